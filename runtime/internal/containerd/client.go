@@ -98,7 +98,7 @@ func (c *Client) Native(err error) error {
 	switch {
 	case errdefs.IsNotFound(err):
 		return fmt.Errorf("%w: %w", ErrNotFound, err)
-	case errdefs.IsUnavailable(err) && (brokenOff(err) || !c.connected()):
+	case errdefs.IsUnavailable(err) && (c.unreached(err) || !c.connected()):
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return err
@@ -116,8 +116,14 @@ func (c *Client) Lost(err error) error {
 	return nil
 }
 
-// brokenOff reports whether the connection broke during the call. The connection's state may not show this yet.
-func brokenOff(err error) bool { return strings.Contains(err.Error(), "error reading from server") }
+// unreached reports whether the error is that of the connection to containerd. The connection's state may not show this yet, or no longer.
+func (c *Client) unreached(err error) bool {
+	text := err.Error()
+	if strings.Contains(text, "Error while dialing") { // containerd passes on the same text about the sockets of its plugins
+		return strings.Contains(text, strings.TrimPrefix(c.Config.Address, "unix://")+": ")
+	}
+	return strings.Contains(text, "error reading from server") || strings.Contains(text, "connection error: ")
+}
 
 func (c *Client) connected() bool {
 	conn, ok := c.Conn().(*grpc.ClientConn)
