@@ -102,7 +102,7 @@ func (r *Runtime) ImportImage(ctx context.Context, archive io.Reader, size int64
 // NormalImage returns a reference in full, "docker.io/library/busybox:latest" for "busybox"; "" if it is invalid.
 func NormalImage(ref string) string { return image.Normal(ref) }
 
-// CollectImages removes unused images of picket when the file system of containerd's snapshots is over the high mark, until it is below
+// CollectImages removes unused images of picket when a file system on which containerd keeps images is over the high mark, until it is below
 // the low one. pinned are references, as in manifests, that are kept even if no container uses them. Call it every few minutes, because
 // it also records which images are in use. If containerd's files are not visible, nothing is removed.
 func (r *Runtime) CollectImages(ctx context.Context, pinned []string) (ImageCollection, error) {

@@ -2,6 +2,7 @@ package runtime_test
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -22,18 +23,23 @@ import (
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
-// newSmallHost is an image host whose containerd has a small disk of its own.
-func newSmallHost(t *testing.T, size string) (h *imageHost, dir string) {
+type smallDisk struct{ path, size string }
+
+// newSmallHost is an image host whose containerd has a small disk of its own, and others below it.
+func newSmallHost(t *testing.T, size string, more ...smallDisk) (h *imageHost, dir string) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pkt-small-") // a socket's path must be short
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.Remove(dir) })
-	if err := unix.Mount("small", dir, "tmpfs", 0, "size="+size); err != nil {
-		t.Fatal(err)
+	for _, d := range append([]smallDisk{{"", size}}, more...) {
+		at := filepath.Join(dir, d.path)
+		if err := errors.Join(os.MkdirAll(at, 0o711), unix.Mount("small", at, "tmpfs", 0, "size="+d.size)); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = unix.Unmount(at, unix.MNT_DETACH) })
 	}
-	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	c, err := runtimetest.Start(t.Context(), filepath.Join(dir, "c"))
 	if err != nil {
 		t.Fatal(err)
@@ -178,6 +184,36 @@ func TestRoomForAPull(t *testing.T) {
 	h.mustEnsure("new:1", runtime.PullIfNotPresent)
 	if c := h.collect(); c.Wanted != 0 {
 		t.Errorf("%+v: what was asked for once is made once", c)
+	}
+}
+
+// containerd's snapshots can have a disk of their own: then images go when either disk is full, and each has to hold only its part of a pull.
+func TestImagesOnTwoDisks(t *testing.T) {
+	const content, snapshots = "c/root/io.containerd.content.v1.content", "c/root/io.containerd.snapshotter.v1.overlayfs"
+	for small, pulled := range map[string]int{content: 4, snapshots: 3} {
+		t.Run(filepath.Base(small), func(t *testing.T) {
+			large := map[string]string{content: snapshots, snapshots: content}[small]
+			h, dir := newSmallHost(t, "64m", smallDisk{small, "24m"}, smallDisk{large, "64m"})
+			for i := range pulled {
+				h.pull(fmt.Sprintf("old:%d", i), 5<<20)
+			}
+			if err := h.registry.Push("library/new:1", h.image("new", noise(t, 5<<20))); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := h.ensure("new:1", runtime.PullIfNotPresent); err == nil || !strings.Contains(err.Error(), "MiB are free in "+filepath.Join(dir, small)) {
+				t.Fatal(err)
+			}
+			if c := h.collect(); c.Short() || len(c.Removed) != 1 || c.Capacity != 24<<20 {
+				t.Errorf("for a pull: %+v", c)
+			}
+			h.mustEnsure("new:1", runtime.PullIfNotPresent)
+			if err := os.WriteFile(filepath.Join(dir, small, "fill"), make([]byte, 30<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
+				t.Fatal(err)
+			}
+			if c := h.collect(); c.Short() || len(c.Removed) != 1 || c.UsedPercent != 100 {
+				t.Errorf("above the mark: %+v", c)
+			}
+		})
 	}
 }
 

@@ -56,17 +56,30 @@ func (c *Client) ImageDir(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// Not every snapshotter reports its directory. It is beside the one of the content store, which holds the images' layers.
-	for _, filter := range []string{"type==io.containerd.snapshotter.v1,id==" + snapshotter, "type==io.containerd.content.v1"} {
-		plugins, err := c.IntrospectionService().Plugins(ctx, filter)
-		if err != nil {
-			return "", fmt.Errorf("cannot ask where images are kept: %w", c.Native(err))
-		}
-		for _, p := range plugins.Plugins {
-			if root := p.Exports["root"]; root != "" {
-				c.imageDir.CompareAndSwap(nil, &root)
-				return root, nil
-			}
+	dir, err := c.rootOf(ctx, "type==io.containerd.snapshotter.v1,id=="+snapshotter)
+	if errors.Is(err, ErrNotFound) { // not every snapshotter reports it; it is beside the other one
+		dir, err = c.ContentDir(ctx)
+	}
+	if err == nil {
+		c.imageDir.CompareAndSwap(nil, &dir)
+	}
+	return dir, err
+}
+
+// ContentDir returns the directory in which containerd keeps the layers of images as they were fetched. It may be on another disk.
+func (c *Client) ContentDir(ctx context.Context) (string, error) {
+	return c.rootOf(ctx, "type==io.containerd.content.v1")
+}
+
+// rootOf returns the directory of a containerd plugin.
+func (c *Client) rootOf(ctx context.Context, filter string) (string, error) {
+	plugins, err := c.IntrospectionService().Plugins(ctx, filter)
+	if err != nil {
+		return "", fmt.Errorf("cannot ask where images are kept: %w", c.Native(err))
+	}
+	for _, p := range plugins.Plugins {
+		if root := p.Exports["root"]; root != "" {
+			return root, nil
 		}
 	}
 	return "", fmt.Errorf("containerd does not tell where images are kept: %w", ErrNotFound)

@@ -21,7 +21,6 @@ import (
 	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
-	"golang.org/x/sys/unix"
 )
 
 // importArchive imports one archive of imagesDir and returns the images' names.
@@ -116,19 +115,16 @@ func (r *roomyReader) Read(p []byte) (int, error) {
 		return n, err
 	}
 	r.next = r.read + lookEvery
-	// What was read is on the disk already.
-	if room, need := r.room(), r.read*(unpackedPart-1); room.known && need > room.free {
-		room.store.wanted.ask(need + room.spare)
-		return n, fmt.Errorf("its first %d MiB need about %d MiB more and %d MiB are free: %w", r.read>>20, need>>20, max(room.free, 0)>>20, unix.ENOSPC)
+	if full := r.room().refuse(0, r.read); full != nil { // what was read is on the disk already
+		return n, full
 	}
 	return n, err
 }
 
 // ImportFrom imports an archive of size bytes, or of any size if it is 0. It refuses one that would fill containerd's disk.
 func (s *Store) ImportFrom(ctx context.Context, archive io.Reader, size int64) (list []Imported, err error) {
-	if room := s.roomNow(ctx); room.known && size*unpackedPart > room.free {
-		s.wanted.ask(size*unpackedPart + room.spare)
-		return nil, fmt.Errorf("it needs about %d MiB and %d MiB are free on containerd's disk", size*unpackedPart>>20, max(room.free, 0)>>20)
+	if err := s.roomNow(ctx).refuse(size, size); err != nil {
+		return nil, fmt.Errorf("containerd's disk is full: %w", err)
 	}
 	if size == 0 {
 		archive = &roomyReader{Reader: archive, room: func() *room { return s.roomNow(ctx) }, next: lookEvery}

@@ -23,7 +23,7 @@ import (
 // the image's snapshots.)
 const ContentLabel = "containerd.io/gc.ref.content.image"
 
-// Collection is the result of Collect.
+// Collection is the result of Collect. If containerd keeps images on two file systems, it is about the one that lacks more space.
 type Collection struct {
 	Wanted  int64    // bytes that were to be freed; 0: there was room enough
 	Freed   int64    // bytes by which the file system's free space has grown
@@ -35,7 +35,7 @@ type Collection struct {
 // Short reports whether too little was freed: the images that fill the disk are in use, or other files fill it.
 func (c Collection) Short() bool { return c.Freed < c.Wanted }
 
-// Collect removes unused images when the file system of containerd's snapshots is over the high mark, until it is below the low one
+// Collect removes unused images when a file system on which containerd keeps images is over the high mark, until it is below the low one
 // (unusedImages describes the order and which images are kept). pinned are references, as in manifests, that are kept even if no
 // container uses them. It also records which images are in use now.
 func (s *Store) Collect(ctx context.Context, pinned []string, began time.Time) (Collection, error) {
@@ -43,27 +43,42 @@ func (s *Store) Collect(ctx context.Context, pinned []string, began time.Time) (
 	if err != nil {
 		return Collection{}, err
 	}
-	dir, err := s.client.ImageDir(ctx)
+	disks, err := s.disks(ctx)
 	if err != nil {
 		return Collection{}, err
 	}
-	before, err := spaceOf(dir)
-	if err != nil {
-		return Collection{}, err
+	pull := s.wanted.take()
+	c, err := collected(disks, pull)
+	if err != nil || !c.Short() {
+		return c, err
 	}
-	c := Collection{Wanted: before.toFree(s.wanted.take()), UsedPercent: before.used(), Capacity: before.capacity}
-	if c.Wanted == 0 {
-		return c, nil
-	}
+	var removed []string
 	err = s.removeImages(ctx, unusedImages(stored, parseImageNames(pinned), began), began, func() (enough bool, err error) {
-		now, err := spaceOf(dir)
-		c.Freed = max(now.available-before.available, 0)
+		c, err = collected(disks, pull)
 		return !c.Short(), err
-	}, func(i storedImage) { c.Removed = append(c.Removed, i.names...) })
+	}, func(i storedImage) { removed = append(removed, i.names...) })
+	c.Removed = removed
 	if len(c.Removed) > 0 {
 		s.imagesChanged(ctx)
 	}
 	return c, err
+}
+
+// collected compares the disks with what they were before. A refused pull of layers of this size needs room on each.
+func collected(before []disk, pull int64) (worst Collection, err error) {
+	for i, d := range before {
+		now, err := spaceOf(d.dir)
+		if err != nil {
+			return worst, err
+		}
+		c := Collection{
+			Wanted: d.toFree(d.need(pull, pull) + d.spare()), Freed: max(now.available-d.available, 0), UsedPercent: d.used(), Capacity: d.capacity,
+		}
+		if i == 0 || c.Wanted-c.Freed > worst.Wanted-worst.Freed {
+			worst = c
+		}
+	}
+	return worst, nil
 }
 
 // parseImageNames leaves out invalid references: no image has such a name.
@@ -240,7 +255,7 @@ func (u *imageUses) note(images map[digest.Digest]*storedImage, now time.Time) [
 	return list
 }
 
-// wantedRoom is the space that a pull needed which was refused because the disk is too full: the largest since the last take.
+// wantedRoom is the size of the layers of a pull that was refused because a disk is too full: the largest since the last take.
 type wantedRoom struct {
 	mu    sync.Mutex
 	bytes int64
@@ -290,6 +305,9 @@ type diskSpace struct{ capacity, available int64 }
 
 // used returns the used space in percent, rounded up as the kubelet does.
 func (d diskSpace) used() int64 { return 100 - d.available*100/max(d.capacity, 1) }
+
+// spare returns how many bytes a pull must leave free.
+func (d diskSpace) spare() int64 { return min(spareRoom, d.capacity/sparePart) }
 
 // toFree returns how many bytes must be freed: none below the high mark; above it, enough to reach the low mark. At least wanted bytes
 // must be available afterwards, for a pull that was refused.
