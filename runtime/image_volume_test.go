@@ -1,6 +1,7 @@
 package runtime_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/picketd/picket/runtime"
+	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // What a pod has mounted of an image is found when nothing else of the pod is known any more, as after the loss of power, and let go.
@@ -42,5 +44,26 @@ func TestImageOfALostPod(t *testing.T) {
 	}
 	if uids := must(h.PodUIDs(t.Context())); held() != 0 || slices.Contains(uids, uid) {
 		t.Errorf("afterwards: %d leases; pods: %v", held(), uids)
+	}
+}
+
+// An image is mounted once, also where a symbolic link leads to the agent's directory.
+func TestImageIsMountedOnce(t *testing.T) {
+	h := newHost(t)
+	uid, data, link := uuid.NewString(), filepath.Join(h.dir, "disk"), filepath.Join(h.dir, "link")
+	if err := errors.Join(os.Mkdir(data, 0o755), os.Symlink(data, link)); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		if err := h.MountImage(t.Context(), uid, busybox, filepath.Join(link, "volume")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mounts := runtimetest.Mounts(data)
+	if err := mount.UnmountAll(filepath.Join(data, "volume"), 0); err != nil || len(mounts) != 1 {
+		t.Errorf("mounts %q, %v", mounts, err)
+	}
+	if err := h.TearDownPod(t.Context(), runtime.PodConfig{UID: uid}); err != nil {
+		t.Error(err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -144,7 +145,11 @@ func (s *Store) Mount(ctx context.Context, podUID, ref, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("cannot make mount point: %w", err)
 	}
-	if at, err := mount.Lookup(dir); err != nil || at.Mountpoint == dir {
+	resolved, err := filepath.EvalSymlinks(dir) // as the kernel lists it
+	if err != nil {
+		return fmt.Errorf("cannot resolve mount point: %w", err)
+	}
+	if at, err := mount.Lookup(resolved); err != nil || at.Mountpoint == resolved {
 		return err
 	}
 	img, err := s.Unpacked(ctx, ref)
