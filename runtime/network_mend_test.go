@@ -2,6 +2,9 @@ package runtime_test
 
 import (
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -45,4 +48,56 @@ func TestFlushedRulesComeBack(t *testing.T) {
 	if after := h.traces(); after != before {
 		t.Errorf("before:\n%s\nafter:\n%s", before, after)
 	}
+}
+
+// A firewall can be flushed again while the rules come back: whatever is missing then comes back too, for each pod, address and purpose.
+func TestEachLostRuleComesBack(t *testing.T) {
+	if !inside(t) {
+		return
+	}
+	h := newNetHost(t)
+	h.config.Pulse, h.config.PodCIDR = 100*time.Millisecond, "10.91.7.0/24,fd91:7::/64"
+	h.reopen()
+	uids := []string{aPod().UID, aPod().UID}
+	slices.Sort(uids) // as they are restored
+	for i, uid := range uids {
+		p := aPod()
+		p.UID, p.Ports = uid, []runtime.PortMapping{{HostPort: 8080 + int32(i), ContainerPort: 80, Protocol: "tcp"}}
+		if _, err := h.SetUpPod(t.Context(), p); err != nil {
+			t.Fatal(err)
+		}
+	}
+	jumps := func(iptables string) (rules []string) { // to the chains of the pods
+		for rule := range strings.Lines(run(t, iptables, "--table", "nat", "--list-rules")) {
+			if strings.Contains(rule, "-j CNI-") && !strings.Contains(rule, "-j CNI-HOSTPORT-SETMARK") {
+				rules = append(rules, rule)
+			}
+		}
+		slices.Sort(rules)
+		return rules
+	}
+	for _, iptables := range []string{"iptables", "ip6tables"} {
+		before := jumps(iptables)
+		if len(before) != 7 { // two of each pod, and three to the chains that all share
+			t.Fatalf("%s: %q", iptables, before)
+		}
+		back := func() error {
+			if now := jumps(iptables); !slices.Equal(now, before) {
+				return fmt.Errorf("%s: %q, not %q", iptables, now, before)
+			}
+			return nil
+		}
+		for _, rule := range before {
+			run(t, "sh", "-c", iptables+" --table nat "+strings.Replace(rule, "-A", "--delete", 1))
+			eventually(t, back)
+		}
+	}
+	h.plugin("portmap", "[ $CNI_CONTAINERID != "+uids[0]+" ] || exit 1\nexec "+realPlugin(t, "portmap"))
+	run(t, "iptables", "--table", "nat", "--flush")
+	eventually(t, func() error {
+		if now := jumps("iptables"); len(now) != 6 {
+			return fmt.Errorf("one pod's ports cannot be restored; the other rules: %q", now)
+		}
+		return nil
+	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 	cni "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/containernetworking/plugins/pkg/ip"
+	"github.com/containernetworking/plugins/pkg/utils"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
@@ -87,35 +88,70 @@ func (n *Network) restoreRules(ctx context.Context) (missing bool, err error) {
 	if err := errors.Join(n.exec.take(ctx), n.allowForwarding(ctx)); err != nil {
 		return false, err
 	}
-	rules, err := natRules(ctx)
+	v4, v6, err := natRules(ctx)
 	if err != nil {
 		return false, err
 	}
+	var errs []error
 	for _, a := range attachments {
-		if strings.Contains(rules, a.ContainerID) { // the plugins add a comment with the id to their rules
-			continue
+		complete, err := n.hasRules(a, v4, v6)
+		if err == nil && !complete {
+			n.log.Info("the host's rules for a pod were flushed: making them anew", "pod", a.ContainerID, "network", a.Network)
+			err = n.restoreAttachment(ctx, a.ContainerID, strings.HasSuffix(a.Network, portsSuffix))
+			missing = missing || err == nil
 		}
-		n.log.Info("the host's rules for a pod were flushed: making them anew", "pod", a.ContainerID, "network", a.Network)
-		if err := n.restoreAttachment(ctx, a.ContainerID, strings.HasSuffix(a.Network, portsSuffix)); err != nil {
-			return false, fmt.Errorf("pod %s: %w", a.ContainerID, err)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("pod %s: %w", a.ContainerID, err))
 		}
-		missing = true
 	}
-	return missing, nil
+	return missing, errors.Join(errs...)
 }
 
-// natRules lists the host's NAT rules, which include those of the plugins. Newer plugins use nftables where there is no iptables.
-func natRules(ctx context.Context) (string, error) {
-	v4, err := exec.CommandContext(ctx, "iptables", "--wait", "--table", "nat", "--list-rules").Output()
-	v6, err6 := exec.CommandContext(ctx, "ip6tables", "--wait", "--table", "nat", "--list-rules").Output()
+// hasRules reports whether the plugins' rules for an attachment are there, for each address of the pod.
+func (n *Network) hasRules(a *libcni.NetworkAttachment, v4, v6 string) (bool, error) {
+	result, err := n.resultOf(a)
+	if result == nil || err != nil { // nil: the pod has just been removed
+		return true, err
+	}
+	for _, address := range addressesIn(result) {
+		rules := v4
+		if strings.Contains(address, ":") {
+			rules = v6
+		}
+		if !complete(rules, a.Network, a.ContainerID) {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// complete reports whether a list of rules has those of an attachment. With iptables these are the jumps to the pod's chain, which the
+// plugins create last, and to those that the published ports of all pods share; with nftables there are comments.
+func complete(rules, network, podUID string) bool {
+	if !strings.HasSuffix(network, portsSuffix) {
+		return strings.Contains(rules, "-j "+utils.FormatChainName(network, podUID)) || strings.Contains(rules, ", id: "+podUID+`"`)
+	}
+	shared := strings.Count(rules, "-j CNI-HOSTPORT-DNAT") >= 2 && strings.Contains(rules, "-j CNI-HOSTPORT-MASQ") // PREROUTING and OUTPUT have the first
+	return shared && strings.Contains(rules, "-j "+utils.MustFormatChainNameWithPrefix(network, podUID, "DN-")) || strings.Contains(rules, ` comment "`+podUID+`"`)
+}
+
+// natRules lists the host's NAT rules for IPv4 and IPv6, which include those of the plugins. Newer plugins use nftables where there is no
+// iptables.
+func natRules(ctx context.Context) (v4, v6 string, err error) {
+	rules, err := exec.CommandContext(ctx, "iptables", "--wait", "--table", "nat", "--list-rules").Output()
+	rules6, err6 := exec.CommandContext(ctx, "ip6tables", "--wait", "--table", "nat", "--list-rules").Output()
 	if err == nil || err6 == nil {
-		return string(v4) + string(v6), nil
+		return string(rules), string(rules6), nil
 	}
-	all, err := exec.CommandContext(ctx, "nft", "list", "ruleset").Output()
-	if err != nil {
-		return "", fmt.Errorf("neither iptables nor nft lists them: %w", err)
+	var tables [3]string
+	for i, family := range []string{"inet", "ip", "ip6"} { // inet is for both
+		rules, err := exec.CommandContext(ctx, "nft", "list", "ruleset", family).Output()
+		if err != nil {
+			return "", "", fmt.Errorf("neither iptables nor nft lists them: %w", err)
+		}
+		tables[i] = string(rules)
 	}
-	return string(all), nil
+	return tables[0] + tables[1], tables[0] + tables[2], nil
 }
 
 // restoreAttachment restores the rules that the plugins made for a pod: with ports those of its published ports, else those that masquerade
