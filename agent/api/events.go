@@ -153,7 +153,7 @@ func (e *fleetEvents) fetch(c *call, node string, version uint64) (events []Obje
 		return nil, "", "no word comes from there"
 	}
 	query := url.Values{}
-	copySelectors(query, c.URL.Query())
+	c.copySelectors(query)
 	var list corev1.EventList
 	answer, err := e.do(c, node, hostRequest{method: http.MethodGet, path: c.eventsPath(), query: query, timeout: remoteReadTimeout})
 	if err == nil {
@@ -171,7 +171,6 @@ func (e *fleetEvents) fetch(c *call, node string, version uint64) (events []Obje
 }
 
 // Events are also served in the group events.k8s.io: clients such as k9s look for them only there, and new controllers write them there.
-// The field selectors are those of the core group.
 
 // storedAs returns the resource under which the objects are stored in the cache.
 func (r *resource) storedAs() *resource {
@@ -179,6 +178,15 @@ func (r *resource) storedAs() *resource {
 		return lookupResource(corev1.SchemeGroupVersion, r.Name)
 	}
 	return r
+}
+
+// storedField renames a field of a selector to what it is called in the objects of the cache.
+func (r *resource) storedField(field, value string) (string, string, error) {
+	if r.GroupVersion == eventsv1.SchemeGroupVersion {
+		field = strings.Replace(field, "regarding.", "involvedObject.", 1)
+		field = strings.Replace(field, "reportingController", "reportingComponent", 1)
+	}
+	return field, value, nil
 }
 
 // convert returns a cached object in the resource's API version.

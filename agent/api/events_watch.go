@@ -10,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/picketd/picket/agent/api/internal/response"
@@ -118,7 +119,7 @@ func (e *fleetEvents) watchHost(ctx context.Context, c *call, f *hostWatch) {
 	} else {
 		query.Set("resourceVersion", f.version)
 	}
-	copySelectors(query, c.URL.Query())
+	c.copySelectors(query)
 	r, err := hostRequest{method: http.MethodGet, path: c.eventsPath(), query: query}.build(ctx, f.node)
 	if err != nil {
 		return
@@ -167,11 +168,13 @@ func (f *hostWatch) handle(ctx context.Context, kind watch.EventType, event *cor
 	return true
 }
 
-// copySelectors copies the label and field selectors of a request.
-func copySelectors(to, from url.Values) {
-	for _, name := range []string{"fieldSelector", "labelSelector"} {
-		if v := from.Get(name); v != "" {
-			to.Set(name, v)
-		}
+// copySelectors copies the request's label and field selectors, which newSelection has read. Other hosts are asked for the stored resource.
+func (c *call) copySelectors(to url.Values) {
+	from := c.URL.Query()
+	if v := from.Get("labelSelector"); v != "" {
+		to.Set("labelSelector", v)
+	}
+	if sel, err := fields.ParseAndTransformSelector(from.Get("fieldSelector"), c.resource.storedField); err == nil && !sel.Empty() {
+		to.Set("fieldSelector", sel.String())
 	}
 }

@@ -96,13 +96,14 @@ type selection struct {
 
 // newSelection parses the selectors of a list or watch. Unknown fields are refused: ignoring one would select too much.
 func newSelection(r *resource, namespace, labelSelector, fieldSelector string) (selection, error) {
+	asked := r
 	r = r.storedAs()
 	s := selection{resource: r, namespace: namespace}
 	var err error
 	if s.labels, err = labels.Parse(labelSelector); err != nil {
 		return s, apierrors.NewBadRequest(err.Error())
 	}
-	if s.fields, err = fields.ParseSelector(fieldSelector); err != nil {
+	if s.fields, err = fields.ParseAndTransformSelector(fieldSelector, asked.storedField); err != nil {
 		return s, apierrors.NewBadRequest(err.Error())
 	}
 	for _, requirement := range s.fields.Requirements() {

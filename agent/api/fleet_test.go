@@ -178,6 +178,11 @@ func TestEventsInTheirOwnGroup(t *testing.T) {
 			t.Errorf("%+v", e)
 		}
 	}
+	for _, selector := range []string{"regarding.name=web-2,reportingController!=x", "involvedObject.name=web-2"} {
+		if of, err := events.List(t.Context(), metav1.ListOptions{FieldSelector: selector}); err != nil || len(of.Items) != 1 {
+			t.Errorf("%s selects %v, %v", selector, of, err)
+		}
+	}
 	one, err := events.Get(t.Context(), list.Items[0].Name, metav1.GetOptions{})
 	if err != nil || one.Regarding.Name != list.Items[0].Regarding.Name {
 		t.Errorf("%+v, %v", one, err)
@@ -189,6 +194,11 @@ func TestEventsInTheirOwnGroup(t *testing.T) {
 	defer watch.Stop()
 	if e, ok := (<-watch.ResultChan()).Object.(*eventsv1.Event); !ok || e.Note == "" {
 		t.Errorf("%+v", e)
+	}
+	c := newClient(t, f.Host("host-01"), "vera", apitest.Viewers)
+	a := c.do("GET", "/apis/events.k8s.io/v1/events?watch=1&timeoutSeconds=1&"+initial, "", "", "Accept", "application/json;as=Table;v=v1;g=meta.k8s.io")
+	if a.code != 200 || !strings.Contains(a.body, `"BOOKMARK"`) {
+		t.Errorf("a watch of tables with bookmarks: %d %s", a.code, a.body)
 	}
 }
 

@@ -206,7 +206,7 @@ func (st *watchStream) send(kind watch.EventType, obj Object) {
 
 // bookmark sends the resourceVersion that the client has reached.
 func (st *watchStream) bookmark(version uint64, annotations map[string]string) {
-	resource := st.call.resource
+	resource := st.call.resource.storedAs()
 	obj, err := codecs.newObject(resource)
 	if err != nil {
 		return
