@@ -128,9 +128,8 @@ func TestManyEventsOfClients(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * time.Hour)
-		write("last")
-		if told := h.eventsOf("Told"); len(told) != 1 {
-			t.Errorf("after two hours %d are left", len(told))
+		if told, own := h.eventsOf("Told"), h.eventsOf("Started"); len(told)+len(own) > 0 {
+			t.Errorf("after two hours without news %d events of clients and %d of picketd's are left", len(told), len(own))
 		}
 	})
 }

@@ -15,7 +15,15 @@ type job struct {
 
 // jobs lists all of them. An error of one ends the agent.
 func (a *Agent) jobs() []job {
-	return []job{a.addressJob(), a.gossipKeysJob(), a.certificateJob(), a.renewalJob(), a.importJob(), a.pressureJob(), a.imageGCJob(), a.storageJob()}
+	return []job{a.addressJob(), a.gossipKeysJob(), a.certificateJob(), a.renewalJob(), a.importJob(), a.pressureJob(), a.imageGCJob(), a.storageJob(), a.expiryJob()}
+}
+
+// expiryJob frees the memory of old changes.
+func (a *Agent) expiryJob() job {
+	return job{every: time.Minute, run: func(context.Context) error {
+		a.loop.cache.Expire()
+		return nil
+	}}
 }
 
 // repeat runs the job until ctx ends.

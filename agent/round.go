@@ -29,6 +29,7 @@ func (l *loop) round(ctx context.Context) time.Duration {
 	l.reportPods()
 	l.showAllEnding()
 	l.keepBound()
+	l.events.Expire()
 	if l.needsStale && !l.fleet.door() {
 		l.findNeeds()
 	}

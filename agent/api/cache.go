@@ -77,6 +77,7 @@ func (c *Cache) Set(gr schema.GroupResource, obj Object) Object {
 		if apiequality.Semantic.DeepEqual(old, obj) {
 			return old
 		}
+		shareUnchanged(obj, old)
 	}
 	c.last = c.next()
 	obj.SetResourceVersion(formatVersion(c.last))

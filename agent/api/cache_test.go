@@ -2,11 +2,13 @@ package api
 
 import (
 	"fmt"
+	goruntime "runtime"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -117,6 +119,51 @@ func TestHistoryIsBounded(t *testing.T) {
 			t.Errorf("the whole history: %d changes", n)
 		}
 	})
+}
+
+// Without news the history ends, too. A client that has seen all of it goes on.
+func TestHistoryExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCache(counter(1))
+		start := c.version()
+		replaced := weak.Make(c.Set(configMaps, configMap("", "a", "1")).(*corev1.ConfigMap))
+		c.Set(configMaps, configMap("", "a", "2"))
+		seen := c.version()
+		time.Sleep(maxHistoryAge)
+		c.Expire()
+		if n := changesOf(t, c, start); n != 2 {
+			t.Errorf("%d changes are kept", n)
+		}
+		time.Sleep(time.Second)
+		c.Expire()
+		if goruntime.GC(); replaced.Value() != nil {
+			t.Error("the replaced object is still in memory")
+		}
+		if _, _, _, err := c.changesSince(configMaps, seen-1); !apierrors.IsResourceExpired(err) {
+			t.Errorf("a client that has missed a change got %v", err)
+		}
+		c.Set(configMaps, configMap("", "a", "3"))
+		if n := changesOf(t, c, seen); n != 1 {
+			t.Errorf("a client that has missed nothing got %d changes", n)
+		}
+	})
+}
+
+func TestHistoryKeepsASpecOnce(t *testing.T) {
+	c := NewCache(counter(1))
+	set := func(image string, phase corev1.PodPhase) *corev1.Pod {
+		return c.Set(schema.GroupResource{Resource: "pods"}, &corev1.Pod{
+			ObjectMeta: metav1.ObjectMeta{Name: "a", Labels: map[string]string{"image": image}},
+			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Image: image}}}, Status: corev1.PodStatus{Phase: phase},
+		}).(*corev1.Pod)
+	}
+	pending, running, other := set("v1", corev1.PodPending), set("v1", corev1.PodRunning), set("v2", corev1.PodRunning)
+	if &pending.Spec.Containers[0] != &running.Spec.Containers[0] {
+		t.Error("a new status has a spec of its own")
+	}
+	if pending.ResourceVersion == running.ResourceVersion || running.Status.Phase != corev1.PodRunning || other.Spec.Containers[0].Image != "v2" || other.Labels["image"] != "v2" {
+		t.Errorf("a change is lost:\n%v\n%v\n%v", pending, running, other)
+	}
 }
 
 // changesOf reads all changes after a version.

@@ -1,17 +1,21 @@
 package api
 
 import (
+	"reflect"
 	"sort"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/watch"
 )
 
 // The bounds of one resource's history. Watches read the history at their own pace. One that falls further behind gets 410 Expired and
 // starts over, so a slow client needs no buffer.
 const (
-	// minHistoryAge is how long every change is kept. Up to maxChanges are kept for longer.
+	// minHistoryAge is how long every change is kept. Up to maxChanges are kept until maxHistoryAge.
 	minHistoryAge = 5 * time.Minute
+	maxHistoryAge = 15 * time.Minute
 	maxChanges    = 512
 	// maxHistoryBytes bounds the encoded size of the replaced states; they take about four times that in memory. When the current
 	// objects are larger, their size is the bound: a host that is lost or returns changes all of its pods at once.
@@ -46,21 +50,58 @@ func (s *resourceStore) record(ch change) {
 	h := &s.history
 	h.changes = append(h.changes, ch)
 	h.bytes += ch.previous.size()
-	drop := 0
-	for left := len(h.changes); left > 1; left-- {
-		oldest := h.changes[drop]
-		if h.bytes <= max(maxHistoryBytes, s.bytes) && (left <= maxChanges || ch.at.Sub(oldest.at) <= minHistoryAge) {
-			break
-		}
-		h.bytes -= oldest.previous.size()
-		h.floor = oldest.version
-		drop++
+	for len(h.changes) > 1 && (h.bytes > max(maxHistoryBytes, s.bytes) || len(h.changes) > maxChanges && ch.at.Sub(h.changes[0].at) > minHistoryAge) {
+		h.dropOldest()
 	}
-	clear(h.changes[:drop]) // release the objects to the garbage collector
-	h.changes = h.changes[drop:]
 	if s.changed != nil {
 		close(s.changed)
 		s.changed = nil
+	}
+}
+
+// shareUnchanged lets an object use the memory of the one that it replaces, which the history keeps. In an update the statuses of pods and
+// DaemonSets change many times, and the rest of them stays.
+func shareUnchanged(obj, old Object) {
+	switch old := old.(type) {
+	case *corev1.Pod:
+		if p, ok := obj.(*corev1.Pod); ok {
+			shareEqual(&p.ObjectMeta, &old.ObjectMeta)
+			shareEqual(&p.Spec, &old.Spec)
+		}
+	case *appsv1.DaemonSet:
+		if ds, ok := obj.(*appsv1.DaemonSet); ok {
+			shareEqual(&ds.ObjectMeta, &old.ObjectMeta)
+			shareEqual(&ds.Spec, &old.Spec)
+		}
+	}
+}
+
+func shareEqual[T any](part, old *T) {
+	if reflect.DeepEqual(part, old) {
+		*part = *old
+	}
+}
+
+// Expire drops the changes that are too old for a watch to go on from. Call it regularly: else a host without news keeps the replaced
+// objects of its last update for ever.
+func (c *Cache) Expire() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	oldest := time.Now().Add(-maxHistoryAge)
+	for _, s := range c.stores {
+		for h := &s.history; len(h.changes) > 0 && h.changes[0].at.Before(oldest); {
+			h.dropOldest()
+		}
+	}
+}
+
+// dropOldest drops one change, and releases its objects to the garbage collector.
+func (h *history) dropOldest() {
+	h.bytes -= h.changes[0].previous.size()
+	h.floor = h.changes[0].version
+	h.changes[0] = change{}
+	if h.changes = h.changes[1:]; len(h.changes) == 0 {
+		h.changes = nil
 	}
 }
 

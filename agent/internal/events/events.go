@@ -42,6 +42,7 @@ type Recorder struct {
 	foreign batch             // those of clients, by namespace and name: they never push out the agent's
 	total   map[string]uint64 // by reason, for metrics
 	last    int64             // the number at the end of the newest name; no two are equal
+	expired time.Time         // when Expire last looked
 }
 
 // batch is a number of events that is bounded.
@@ -111,6 +112,16 @@ func (r *Recorder) Keep(event *corev1.Event) (api.Object, error) {
 	r.foreign[key] = kept{event, now}
 	r.expire(now)
 	return r.cache.Set(Resource, event), nil
+}
+
+// Expire deletes events that are too old, also while no new ones come. It looks once a minute, however often it is called.
+func (r *Recorder) Expire() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now := r.Now(); now.Sub(r.expired).Abs() >= time.Minute {
+		r.expired = now
+		r.expire(now)
+	}
 }
 
 // expire deletes events that are too old or too many. The caller holds r.mu.
