@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -56,6 +58,37 @@ func BenchmarkIdleFleet(b *testing.B) {
 	b.ReportMetric(float64(ours)/float64(bare), "cpu-ratio")
 	for _, pid := range agents {
 		b.Logf("an agent has %.1f MB resident", statusKB(b, pid, "VmRSS")/1024)
+	}
+}
+
+// BenchmarkMemoryAfterAnHour prints the resident memory of three agents, an hour after ten daemons were applied and updated twice. It looks every second
+// for five minutes, because the figure rises with each garbage collection. Without PICKET_SOAK=1 the hour is a minute.
+func BenchmarkMemoryAfterAnHour(b *testing.B) {
+	f := newRealFleet(b, 3, 0, lab.Options{})
+	for n := range 30 {
+		daemon := strings.NewReplacer("web", fmt.Sprint("web-", n%10), "sleep 0.1", fmt.Sprintf("sleep %d & wait", 10000+n))
+		f.run(f.Hosts[0], daemon.Replace(fleetWeb), "apply", "--wait", "-f", "-")
+	}
+	hour := time.Minute
+	if os.Getenv("PICKET_SOAK") != "" {
+		hour = time.Hour
+	}
+	time.Sleep(hour)
+	const looks = 300
+	resident := map[*lab.Host][]float64{}
+	for range looks {
+		time.Sleep(time.Second)
+		for _, h := range f.Hosts {
+			resident[h] = append(resident[h], statusKB(b, h.PID(), "VmRSS")/1024)
+		}
+	}
+	for b.Loop() { // it is measured once, whatever -benchtime says
+	}
+	b.ReportMetric(0, "ns/op")
+	for _, h := range f.Hosts {
+		mb := slices.Sorted(slices.Values(resident[h]))
+		b.Logf("%s: median %.1f MB, nine of ten looks up to %.1f, most %.1f; %.1f MB are not of files",
+			h.Name, mb[looks/2], mb[looks*9/10], mb[looks-1], statusKB(b, h.PID(), "RssAnon")/1024)
 	}
 }
 

@@ -1,12 +1,10 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
+	"fmt"
 	"os"
 	"runtime/debug"
 	"runtime/metrics"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -20,37 +18,41 @@ func collectOften() {
 	}
 }
 
-// returnEvery is how often returnMemory checks.
-const returnEvery = 10 * time.Second
+const (
+	// returnEvery is how often memory is returned. It is also the interval of the agent's checks of containerd and the host, which count from its
+	// start: returnAfter later they are done.
+	returnEvery = 10 * time.Second
+	returnAfter = time.Second
+)
 
 // burst is how many bytes the agent allocates between two checks, at least, if it has worked. An idle one allocates less.
 const burst = 2 << 20
 
 // returnMemory returns memory to the host: Go keeps free memory for long, and the kernel the pages of the program. Free memory costs a garbage
-// collection, so it is returned when a burst of work is over, such as the start. Each collection reads much of the program, which is not needed
-// until the next. It returns when done is closed.
+// collection, so it is returned only when a burst of work is over, such as the start. Call it when the agent is ready. It returns when done is closed.
 func returnMemory(done <-chan struct{}) {
+	select {
+	case <-done:
+		return
+	case <-time.After(returnAfter):
+	}
 	tick := time.NewTicker(returnEvery)
 	defer tick.Stop()
 	program := programMappings()
-	used := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
-	for last, collections, worked := uint64(0), uint64(0), false; ; {
+	allocated := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	for last, worked := uint64(0), false; ; {
 		select {
 		case <-done:
 			return
 		case <-tick.C:
 		}
-		metrics.Read(used)
-		now := used[0].Value.Uint64()
+		metrics.Read(allocated)
+		now := allocated[0].Value.Uint64()
 		works := now-last >= burst
 		if worked && !works {
 			debug.FreeOSMemory()
-			metrics.Read(used)
 		}
-		if n := used[1].Value.Uint64(); n != collections {
-			unmap(program)
-			collections = n
-		}
+		unmap(program)
 		last, worked = now, works
 	}
 }
@@ -73,27 +75,26 @@ func programMappings() []mapping {
 	if err != nil {
 		return nil
 	}
-	maps, err := os.ReadFile("/proc/self/maps")
+	maps, err := os.ReadFile("/proc/self/smaps")
 	if err != nil {
 		return nil
 	}
 	return mappingsOf(maps, self)
 }
 
-// mappingsOf returns the parts of /proc/self/maps that map the file and are not writable.
-func mappingsOf(maps []byte, file string) (list []mapping) {
-	for lines := bufio.NewScanner(bytes.NewReader(maps)); lines.Scan(); {
-		fields := strings.Fields(lines.Text())
-		if len(fields) < 6 || fields[5] != file || strings.Contains(fields[1], "w") {
-			continue
-		}
-		from, to, _ := strings.Cut(fields[0], "-")
-		start, err := strconv.ParseUint(from, 16, 64)
-		if err != nil {
-			continue
-		}
-		if end, err := strconv.ParseUint(to, 16, 64); err == nil && end > start {
-			list = append(list, mapping{uintptr(start), uintptr(end - start)})
+// mappingsOf returns the parts of /proc/self/smaps that map the file, are not writable and were never written. The loader of a
+// position-independent program writes addresses into a part and then protects it.
+func mappingsOf(smaps []byte, file string) (list []mapping) {
+	var start, end uintptr // of the part that the lines describe; 0 for one that does not count
+	for line := range strings.Lines(string(smaps)) {
+		switch fields := strings.Fields(line); {
+		case len(fields) >= 6 && fields[5] == file && !strings.Contains(fields[1], "w"):
+			_, _ = fmt.Sscanf(fields[0], "%x-%x", &start, &end)
+		case len(fields) > 1 && fields[0] == "Anonymous:":
+			if fields[1] == "0" && end > start {
+				list = append(list, mapping{start, end - start})
+			}
+			start, end = 0, 0
 		}
 	}
 	return list

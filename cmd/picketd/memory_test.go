@@ -46,32 +46,33 @@ func TestProgramIsUnmappedAndGoesOn(t *testing.T) {
 	}
 }
 
-// Free memory is returned when a burst of work is over, such as the start, and the program's pages after each garbage collection. An idle agent
-// keeps what it has.
+// Free memory is returned when a burst of work is over, such as the start, and the program's pages after each of the agent's regular checks.
 func TestMemoryIsReturned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		done := make(chan struct{})
 		defer close(done)
 		go returnMemory(done)
+		checks := time.Tick(returnEvery)
 		for _, c := range []struct {
-			what                   string
-			works, freed, unmapped bool
+			what         string
+			works, freed bool
 		}{
-			{"the start", true, false, true},
-			{"the end of the start", false, true, true},
-			{"nothing", false, false, false},
-			{"later work", true, false, true},
-			{"its end", false, true, true},
+			{"the start", true, false},
+			{"the end of the start", false, true},
+			{"nothing", false, false},
+			{"later work", true, false},
+			{"its end", false, true},
 		} {
+			<-checks
+			synctest.Wait()
 			if c.works {
 				work = make([]byte, burst)
-				goruntime.GC()
 			}
 			useProgram(t)
 			used, collected := fileKB(t), collections()
-			time.Sleep(returnEvery)
+			time.Sleep(returnAfter)
 			synctest.Wait()
-			if after := fileKB(t); after <= used/2 != c.unmapped {
+			if after := fileKB(t); after > used/2 {
 				t.Errorf("after %s: %d kB of files were in memory, now %d", c.what, used, after)
 			}
 			if freed := collections() > collected; freed != c.freed {
@@ -100,12 +101,20 @@ func useProgram(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatCannotBeWrittenIsUnmapped(t *testing.T) {
+func TestOnlyWhatEqualsTheFileIsUnmapped(t *testing.T) {
 	const maps = `00400000-013c6000 r-xp 00000000 fe:00 1 /bin/picketd
+Rss:      9728 kB
+Anonymous:   0 kB
 013c6000-024fc000 r--p 00fc6000 fe:00 1 /bin/picketd
-024fc000-0259e000 rw-p 020fc000 fe:00 1 /bin/picketd
+Anonymous:   0 kB
+024fc000-02500000 r--p 020fc000 fe:00 1 /bin/picketd
+Anonymous:  16 kB
+02500000-0259e000 rw-p 02100000 fe:00 1 /bin/picketd
+Anonymous:   0 kB
 7f0000000000-7f0000001000 r--p 00000000 fe:00 2 /lib/other
+Anonymous:   0 kB
 7f0000002000-7f0000003000 r--p 00000000 00:00 0
+Anonymous:   0 kB
 nonsense
 `
 	want := []mapping{{0x400000, 0xfc6000}, {0x13c6000, 0x1136000}}

@@ -32,9 +32,6 @@ func serve(s *source, p process) error {
 	}
 	useFewProcessors()
 	collectOften()
-	done := make(chan struct{})
-	defer close(done)
-	go returnMemory(done)
 	l.config.Logger, l.config.Text = logs.Logger, first.data
 	err = newSupervisor(s, p, logs, notify, first).run(l.config)
 	if err != nil && !errors.Is(err, agent.ErrLeft) {

@@ -123,9 +123,10 @@ func (d *supervisor) whole(ctx, life context.Context, a service) context.Context
 	return whole
 }
 
-// ready is called once the agent works. It tells systemd, and starts the watchdog, the status line and the reloader.
+// ready is called once the agent works. It tells systemd, and starts the watchdog, the status line, the reloader and returnMemory.
 func (d *supervisor) ready(ctx, life context.Context, a service) {
 	d.notify.send(daemon.SdNotifyReady)
+	d.background.Go(func() { returnMemory(life.Done()) })
 	st := &status{summary: a.Summary, notify: d.notify}
 	if d.notify != nil {
 		d.background.Go(func() { st.run(life) })

@@ -82,9 +82,8 @@ func (e *Events) Follow(ctx context.Context, handle func(*events.Envelope)) erro
 	defer checks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	ticker := time.NewTicker(e.pulse)
-	defer ticker.Stop()
 	silent := make(chan error, 1)
+	checks.Go(func() { silent <- e.awaitSilence(ctx) })
 	for {
 		select {
 		case envelope := <-e.envelopes:
@@ -93,20 +92,26 @@ func (e *Events) Follow(ctx context.Context, handle func(*events.Envelope)) erro
 			return fmt.Errorf("stream of containerd's events broke: %w", err)
 		case err := <-silent:
 			return err
-		case <-ticker.C:
-			checks.Go(func() { e.checkAnswer(ctx, silent) })
 		}
 	}
 }
 
-// checkAnswer checks whether containerd answers, and sends an error to silent if it does not.
-func (e *Events) checkAnswer(ctx context.Context, silent chan<- error) {
-	ctx, cancel := context.WithTimeout(ctx, e.pulse)
-	defer cancel()
-	if _, err := e.client.Version(ctx); err != nil {
+// awaitSilence asks containerd at every pulse, and returns when it does not answer or ctx ends. One goroutine asks each time: the stack of
+// a new one would have to grow, for which Go reads megabytes of the program's tables.
+func (e *Events) awaitSilence(ctx context.Context) error {
+	ticker := time.NewTicker(e.pulse)
+	defer ticker.Stop()
+	for {
 		select {
-		case silent <- fmt.Errorf("%w: %w", errSilent, err):
-		default:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-ticker.C:
+		}
+		call, cancel := context.WithTimeout(ctx, e.pulse)
+		_, err := e.client.Version(call)
+		cancel()
+		if err != nil {
+			return fmt.Errorf("%w: %w", errSilent, err)
 		}
 	}
 }
