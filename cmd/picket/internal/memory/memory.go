@@ -9,6 +9,7 @@ import (
 )
 
 func init() {
+	goruntime.MemProfileRate = 0 // each sample walks the stack; package start restores the rate for --profile
 	growHeap()
 	go mapProgram()
 }
@@ -17,6 +18,9 @@ func init() {
 // block would take two garbage collections: with GOMAXPROCS=64 a fifth of the start's processor time.
 func growHeap() {
 	done := make(chan struct{})
+	const collapse = 25 // MADV_COLLAPSE: Linux 6.1 and later have it
+	first := *(*uintptr)(unsafe.Pointer(&done)) &^ (hugePage - 1)
+	_, _, _ = syscall.Syscall(syscall.SYS_MADVISE, first, hugePage, collapse) // Go has begun with small pages
 	go func() {
 		growStack(nil)
 		close(done)
