@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -313,6 +314,29 @@ func TestARenewedCertificate(t *testing.T) {
 		}
 		if isOver(watch)() {
 			t.Error("a user's watch has ended")
+		}
+	})
+}
+
+// An update that has halted stays halted when the door that wrote its DaemonSet signs it anew.
+func TestAHaltedUpdateIsSignedAnew(t *testing.T) {
+	withGuardedFleet(t, 5, func(t *testing.T, f *testFleet) {
+		f.runWeb(5)
+		one, four, five := f.hosts[0], f.hosts[3], f.hosts[4]
+		one.fake.SetFail("start ", errors.New("exec format error"))
+		five.apply(strings.Replace(webUpdating("busybox:2", "2", `picket.io/progress-deadline: "30"`), "spec:\n", "spec:\n  minReadySeconds: 100\n", 1))
+		f.within(2*time.Minute, "host-01 is stuck", func() bool { return one.own().Stuck })
+		time.Sleep(time.Minute)
+		generation := func() uint64 {
+			o, _ := one.loop.store.Get("DaemonSet/default/web")
+			return o.Version.Generation
+		}
+		before := generation()
+		five.certify(true)
+		f.within(time.Minute, "it is signed anew", func() bool { return generation() > before })
+		time.Sleep(time.Hour)
+		if !one.own().Stuck || !four.runs("busybox:1") {
+			t.Errorf("the update goes on:%s", f.whyNot("busybox:1"))
 		}
 	})
 }

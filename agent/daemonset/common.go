@@ -40,8 +40,11 @@ func (v Version) follows(w Version) bool {
 		return v.Generation > w.Generation
 	}
 	changes := binary.BigEndian.Uint16(v.Tag[2:]) - binary.BigEndian.Uint16(w.Tag[2:]) // the count may have wrapped around to 0
-	return [2]byte(v.Tag[:]) == [2]byte(w.Tag[:]) && int16(changes) >= 0
+	return v.sameSpec(w) && int16(changes) >= 0
 }
+
+// sameSpec reports whether two versions differ at most in their generation and in Common.Changes.
+func (v Version) sameSpec(w Version) bool { return [2]byte(v.Tag[:]) == [2]byte(w.Tag[:]) }
 
 // Entry is a host's entry in the roster.
 type Entry struct {

@@ -31,11 +31,42 @@ func TestAStuckHost(t *testing.T) {
 		t.Error("it does not roll back")
 	}
 	// The next version is another attempt.
-	u.view.Revision, u.view.Common.Generation = "cccc", 2
+	u.view.Revision, u.view.Common.Generation, u.view.Common.Hash = "cccc", 2, [32]byte{2}
 	u.now = u.now.Add(time.Hour)
 	d := u.expect("", "delete uid-2 RollingUpdate")
 	if d.Memory.Since != u.now || d.Rollback || d.Status.Stuck {
 		t.Errorf("its deadline counts from %v, or the fix is rolled back", d.Memory.Since)
+	}
+}
+
+// A door that signs objects anew writes them again as they are. That is no new attempt.
+func TestAVersionThatWasOnlySignedAnew(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*View)
+		stuck  bool
+	}{
+		"the DaemonSet is signed anew":      {func(v *View) { v.Common.Generation++ }, true},
+		"so is a ConfigMap that restarts":   {func(v *View) { v.Common.Changes++ }, true},
+		"so are both":                       {func(v *View) { v.Common.Generation++; v.Common.Changes++ }, true},
+		"a label changes":                   {func(v *View) { v.Common.Generation++; v.Common.Hash[0]++ }, false},
+		"a ConfigMap that restarts changes": {func(v *View) { v.Common.Changes++; v.Config = "later" }, false},
+	} {
+		u := newUpdater(t, makeDS(func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{AnnotationDeadline: "20"} }), "host-02")
+		u.view.Config, u.view.Common.Changes = "first", 1
+		u.o.Warm = []Warm{{UID: "warm", Revision: revB, Config: "first", Prepared: true}}
+		u.plan()
+		u.o.Pods = []Pod{makePod(2, revB, func(p *Pod) { p.Config = "first" })}
+		u.now = t0.Add(20 * time.Second)
+		since := u.now
+		if d := u.plan(); !d.Status.Stuck {
+			t.Fatalf("%s: it is not stuck before: %+v", name, d.Status)
+		}
+		u.now = u.now.Add(time.Second)
+		c.change(&u.view)
+		d := u.plan()
+		if d.Status.Stuck != c.stuck || d.Memory.Since.Equal(since) != c.stuck || d.Memory.For != u.view.Common.Version() {
+			t.Errorf("%s: stuck %t, %+v", name, d.Status.Stuck, d.Memory)
+		}
 	}
 }
 
@@ -114,6 +145,15 @@ func TestAReplacementOfABrokenPodHasADeadline(t *testing.T) {
 	u.hear("host-02", done)
 	if d := u.plan(); d.Status.Stuck || d.Rollback {
 		t.Errorf("though it runs elsewhere: stuck %t, rollback %t", d.Status.Stuck, d.Rollback)
+	}
+	// Signed anew it does, too, before the others have said so.
+	u.o.Memory = u.plan().Memory
+	u.view.DaemonSet.Generation++
+	u.view.Generation++
+	u.view.Common.Generation++
+	u.view.Digest = u.view.Common.Digest()
+	if d := u.plan(); d.Status.Stuck || d.Rollback {
+		t.Errorf("signed anew: stuck %t, rollback %t", d.Status.Stuck, d.Rollback)
 	}
 }
 

@@ -59,8 +59,13 @@ func (p *planner) ask() {
 // if it crashes, the crash belongs to the turn.
 func (p *planner) settle() {
 	m := &p.Memory
-	if now := p.view.Common.Version(); !m.Since.IsZero() && (m.For != now || m.Since.After(p.now)) {
-		m.Since, m.For, m.Stuck, m.Anew = p.now, now, false, false // another version is a new attempt; or the clock was set back
+	if now := p.view.Common.Version(); !m.Since.IsZero() {
+		// Another version is a new attempt. So is one that was only signed anew if the pod was broken before: that halts nobody while the
+		// version is available elsewhere, which the others have yet to say again. Or the clock was set back.
+		if m.For != now && (m.Broken || !p.goesOn(now)) || m.Since.After(p.now) {
+			m.Since, m.Stuck, m.Anew = p.now, false, false
+		}
+		m.For = now
 	}
 	switch pod, alone := p.alone(); {
 	case !p.Placement.ShouldRun && len(p.pods) == 0:
@@ -74,6 +79,13 @@ func (p *planner) settle() {
 			*m = Memory{Away: m.Away}
 		}
 	}
+}
+
+// goesOn reports whether a version has the same content as the attempt's: doors write objects again, unchanged, to sign them anew.
+// Common.Changes counts these writes too. So with ConfigMaps and Secrets the pod shows whether their contents have changed.
+func (p *planner) goesOn(now Version) bool {
+	was := p.Memory.For
+	return was.Tag == now.Tag || p.view.Config != "" && was.sameSpec(now) && slices.ContainsFunc(p.pods, p.current)
 }
 
 // expire records that the new pod's deadline has passed. The deadline does not run while the update is paused.
