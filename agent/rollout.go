@@ -201,7 +201,7 @@ func (l *loop) rollBack(name types.NamespacedName, d *daemonSet) {
 		d.wakeUpBy(l.now().Add(tick))
 		return
 	}
-	back, from, whyNot := daemonset.Rollback(d.object, d.revisions, l.statusesOf(d))
+	back, from, whyNot := daemonset.Rollback(d.object, d.revisions, l.tellingStatuses(d))
 	if back == nil {
 		if text := fmt.Sprintf("revision %s was not available within its progress deadline, and it is not rolled back: %s", from, whyNot); d.noRollback != text {
 			d.noRollback = text

@@ -167,7 +167,7 @@ func (l *loop) plan(ctx context.Context, name types.NamespacedName, d *daemonSet
 	observed.Failures, observed.Evictions, observed.Memory, observed.Said = d.memory.Failures, d.memory.Evictions, d.memory.Rollout, d.acknowledged
 	observed.Found = daemonset.Found{Version: d.loaded, Entry: l.foundEntry}
 	if d.object != nil && (d.classes.count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
-		view.Others = l.othersOf(d)
+		view.Others, view.Peers = l.othersOf(d)
 	}
 	decision := daemonset.Plan(view, daemonset.Self{Node: l.node.Current}, observed, now)
 	d.planned = l.workedSince(began) // without the disk, which carryOut waits for

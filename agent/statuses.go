@@ -83,14 +83,7 @@ func (l *loop) sum(d *daemonSet) {
 	} else {
 		d.words = words{}
 	}
-	own := l.statusOf(d, l.node.Name)
-	own.Node = l.node.Name // it is empty until this host has planned
-	words := append(slices.Grow(l.toSum[:0], 1+int(d.classes.count[daemonset.ClassTroubled]+d.classes.count[daemonset.ClassPending])), own)
-	for number, class := range d.classes.of {
-		if class >= daemonset.ClassTroubled {
-			words = append(words, l.statusOf(d, l.names[number]))
-		}
-	}
+	words := l.notable(d, l.toSum[:0])
 	if l.toSum = words; d.words.of == nil {
 		l.toSum = nil
 	}
@@ -104,6 +97,29 @@ func (l *loop) sum(d *daemonSet) {
 		d.object.Status = status
 		l.publishDaemonSet(d)
 	}
+}
+
+// notable appends the statuses that need attention, after this host's own.
+func (l *loop) notable(d *daemonSet, to []daemonset.Status) []daemonset.Status {
+	own := l.statusOf(d, l.node.Name)
+	own.Node = l.node.Name // it is empty until this host has planned
+	to = append(slices.Grow(to, 2+int(d.classes.count[daemonset.ClassTroubled]+d.classes.count[daemonset.ClassPending])), own)
+	for number, class := range d.classes.of {
+		if class >= daemonset.ClassTroubled {
+			to = append(to, l.statusOf(d, l.names[number]))
+		}
+	}
+	return to
+}
+
+// tellingStatuses returns those that tell how an update has gone: of the hosts where it is done one is as good as all.
+func (l *loop) tellingStatuses(d *daemonSet) []daemonset.Status {
+	l.freshen(d)
+	telling := l.notable(d, nil)
+	if done := slices.Index(d.classes.of, daemonset.ClassDone); done >= 0 {
+		telling = append(telling, l.statusOf(d, l.names[done]))
+	}
+	return telling
 }
 
 // statusesOf returns the statuses of all hosts for a DaemonSet, sorted by host.

@@ -8,6 +8,7 @@ import (
 // and only what has changed is made again. In a large fleet it takes megabytes.
 type words struct {
 	of    map[string]daemonset.Word // by host; nil if it is not kept
+	peers map[string]daemonset.Peer // what the rule of updates reads of them
 	stale map[string]bool           // the hosts whose word has to be made again
 	quiet map[string]bool
 }
@@ -19,8 +20,8 @@ func (w *words) changed(node string) {
 	}
 }
 
-// othersOf returns the words of the other hosts that are members of the fleet.
-func (l *loop) othersOf(d *daemonSet) map[string]daemonset.Word {
+// othersOf returns the words of the other hosts that are members of the fleet, and what the rule of updates reads of them.
+func (l *loop) othersOf(d *daemonSet) (map[string]daemonset.Word, map[string]daemonset.Peer) {
 	quiet := l.fleet.quiet()
 	for _, changed := range []map[string]bool{d.words.quiet, quiet} {
 		for node := range changed {
@@ -29,18 +30,18 @@ func (l *loop) othersOf(d *daemonSet) map[string]daemonset.Word {
 	}
 	d.words.quiet = quiet
 	l.renewWords(d)
-	all := d.words.of
+	all, peers := d.words.of, d.words.peers
 	if d.classes.count[daemonset.ClassPending] == 0 {
 		d.words = words{}
 	}
-	return all
+	return all, peers
 }
 
 // renewWords makes the words again that are out of date.
 func (l *loop) renewWords(d *daemonSet) {
 	w := &d.words
 	if w.of == nil {
-		w.of, w.stale = make(map[string]daemonset.Word, len(l.roster)), map[string]bool{}
+		w.of, w.peers, w.stale = make(map[string]daemonset.Word, len(l.roster)), make(map[string]daemonset.Peer, len(l.roster)), map[string]bool{}
 		for node := range l.roster {
 			l.renewWord(d, node)
 		}
@@ -56,6 +57,7 @@ func (l *loop) renewWords(d *daemonSet) {
 func (l *loop) renewWord(d *daemonSet, node string) {
 	if e, listed := l.roster[node]; !listed || e.Out || node == l.node.Name {
 		delete(d.words.of, node)
+		delete(d.words.peers, node)
 		return
 	}
 	status, told := l.heardOf(d, node)
@@ -64,5 +66,5 @@ func (l *loop) renewWord(d *daemonSet, node string) {
 	if word.Failed && len(d.waves) > 0 {
 		word.Wave = l.waveOf(d, node)
 	}
-	d.words.of[node] = word
+	d.words.of[node], d.words.peers[node] = word, word.Peer(currentRevision(d.revisions))
 }

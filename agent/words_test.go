@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"maps"
 	"reflect"
 	"strings"
 	"testing"
@@ -32,15 +31,31 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 		s.meet(notices, reports)
 		said := make([][]cluster.Status, len(s.names)) // host and pod, for each round
 		for i := range s.names {
-			said[i] = s.statuses(i, 3, func(round int, say func(string, []byte)) {
+			said[i] = s.statuses(i, 4, func(round int, say func(string, []byte)) {
 				own := d.own
 				own.PodUID, own.Restarts = types.UID(uuid.NewSHA1(uuid.Nil, []byte(s.names[i])).String()), int32(round)
+				own.Stuck = round == 3
 				say(nodes.StatusUnit, nodes.Status{ContainerdUp: round != 1, Since: time.Now().Add(time.Duration(round))}.Encode())
 				say(d.unit, own.Encode())
 			})
-			said[i] = append(said[i][:2], said[i][len(said[i])-4:]...)
+			said[i] = append(said[i][:2], said[i][len(said[i])-6:]...)
 			s.hear(said[i][:2]...)
 		}
+		judge := func(want string) {
+			t.Helper()
+			s.inLoop(func() {
+				for _, statuses := range [][]daemonset.Status{l.statusesOf(d), l.tellingStatuses(d)} {
+					current := daemonset.Judge(d.revisions, d.object, statuses)[len(d.revisions)-1]
+					if got := current.Annotations[daemonset.AnnotationOutcome]; got != want {
+						t.Errorf("from the statuses of %d hosts the outcome is %q, not %q", len(statuses), got, want)
+					}
+				}
+			})
+		}
+		s.after(time.Minute)
+		judge("Available")
+		s.hear(said[3][7])
+		judge("Failed")
 		var before map[string]daemonset.Word
 		for _, step := range []struct {
 			what string
@@ -60,10 +75,11 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 				if d.words.of == nil {
 					t.Errorf("%s: nothing is kept", step.what)
 				}
-				kept := maps.Clone(l.othersOf(d))
+				kept, peers := l.othersOf(d)
 				d.words = words{}
-				if now := l.othersOf(d); !reflect.DeepEqual(kept, now) {
-					t.Errorf("%s: kept is\n%+v\nand not\n%+v", step.what, kept, now)
+				now, peersNow := l.othersOf(d)
+				if !reflect.DeepEqual(kept, now) || !reflect.DeepEqual(peers, peersNow) {
+					t.Errorf("%s: kept is\n%+v %+v\nand not\n%+v %+v", step.what, kept, peers, now, peersNow)
 				} else if reflect.DeepEqual(before, now) {
 					t.Errorf("%s: that changes nothing", step.what)
 				}

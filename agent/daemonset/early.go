@@ -135,6 +135,6 @@ func (p *planner) advance() {
 		return
 	}
 	wave, _ := s.current()
-	self := Word{Status: p.Status, Told: true}.peer(p.view.Revision)
+	self := Word{Status: p.Status, Told: true}.Peer(p.view.Revision)
 	p.Stage, _ = p.rule.nextStage(self, p.view.Waves[min(wave, s.Waves)-1].Hold, p.view.Ran)
 }

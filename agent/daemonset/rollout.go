@@ -181,14 +181,17 @@ func (pod Pod) finished() bool {
 func (p *planner) turn() Turn {
 	ds := p.view.DaemonSet
 	t := Turn{
-		Self: p.self.Node.Name, View: p.view.Common, Digest: p.view.Digest, Peers: make(map[string]Peer, len(p.view.Others)), Before: before,
+		Self: p.self.Node.Name, View: p.view.Common, Digest: p.view.Digest, Peers: p.view.Peers, Before: before,
 		Budget: func(placed int) int {
 			maxUnavailable, maxSurge := budget(ds, placed)
 			return max(maxUnavailable, maxSurge)
 		},
 	}
-	for node, w := range p.view.Others {
-		t.Peers[node] = w.peer(p.view.Revision)
+	if t.Peers == nil {
+		t.Peers = make(map[string]Peer, len(p.view.Others))
+		for node, w := range p.view.Others {
+			t.Peers[node] = w.Peer(p.view.Revision)
+		}
 	}
 	return t
 }
@@ -196,8 +199,8 @@ func (p *planner) turn() Turn {
 // before sorts hosts in the order of their turns: by name.
 func before(a, b string) bool { return a < b }
 
-// peer returns the fields of another host's status that the rule reads.
-func (w Word) peer(revision string) Peer {
+// Peer returns the fields of another host's status that the rule reads. revision is the current one.
+func (w Word) Peer(revision string) Peer {
 	s := w.Status
 	return Peer{
 		Told: w.Told, View: s.View, Version: Version{uint64(max(s.Generation, 0)), s.Tag}, Placed: s.Placed, Aside: s.Aside, Available: s.Available,
@@ -209,21 +212,28 @@ func (w Word) peer(revision string) Peer {
 // next returns the first hosts that are not done, in the order of their turns: twice as many as may be down at a time, or at least
 // fewest. self says whether this host is one that is not done.
 func (t Turn) next(self bool) []string {
+	names := t.View.names()
+	most := func(placed int) int { return max(2*t.Budget(placed), fewest) }
+	limit := most(len(names)) // how many are placed is known at the end
 	var waiting []string
 	placed := 1
-	for _, node := range t.View.names() {
+	for _, node := range names {
 		if !t.View.counts(node) || node == t.Self && !self {
 			continue
 		}
 		p := t.Peers[node]
 		acknowledged := node != t.Self && p.acknowledges(t.Digest)
 		placed += int(one(acknowledged && p.Placed))
-		if !acknowledged || !p.Done && !p.away() {
-			waiting = append(waiting, node)
+		if acknowledged && (p.Done || p.away()) {
+			continue
+		}
+		at, _ := slices.BinarySearchFunc(waiting, node, func(a, b string) int { return int(one(t.Before(b, a)) - one(t.Before(a, b))) })
+		if at < limit {
+			waiting = slices.Insert(waiting, at, node)
+			waiting = waiting[:min(len(waiting), limit)]
 		}
 	}
-	slices.SortStableFunc(waiting, func(a, b string) int { return int(one(t.Before(b, a)) - one(t.Before(a, b))) })
-	return waiting[:min(len(waiting), max(2*t.Budget(placed), fewest))]
+	return waiting[:min(len(waiting), most(placed))]
 }
 
 // mayNot returns why the host's available pod of an older revision stays; zero if it may be replaced now.

@@ -32,8 +32,9 @@ type View struct {
 	// Earlier are the earlier revisions that a pod can be made of, the newest last. Ran: the current one has been available on all hosts.
 	Earlier []string
 	Ran     bool
-	// Others are the other hosts, by name.
+	// Others are the other hosts, by name. Peers is what Word.Peer returns for each; the caller keeps it, or leaves it out.
 	Others map[string]Word
+	Peers  map[string]Peer
 }
 
 // Word is the last status that another host sent for the DaemonSet, and the state of that host.
