@@ -33,6 +33,7 @@ type daemonSet struct {
 	lacking      time.Time // since when contents of its ConfigMaps and Secrets are missing here, see awaited; zero if none are
 	lacked       bool      // that was reported
 	unkept       bool      // memory has changes that the disk does not have
+	failed       failedStart
 	acknowledged daemonset.Said
 	loaded       daemonset.Version // the version when the agent started
 	returned     time.Time         // since when excluded hosts are back, see lift; zero if there are none

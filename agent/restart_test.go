@@ -159,3 +159,46 @@ func TestStopSurvivesTheAgent(t *testing.T) {
 		}
 	})
 }
+
+// noSpaceFor keeps the next record of a pod from being written: there is no space left.
+func (h *testHost) noSpaceFor(p *corev1.Pod) {
+	h.t.Helper()
+	if err := os.Symlink("/dev/full", filepath.Join(h.cfg.podsDir(), string(p.UID)+".json.new")); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+// On a full disk a pod can be ended all the same: it may be what fills the disk. When there is room again, a restarted agent knows of it.
+func TestAFullDiskKeepsNoPod(t *testing.T) {
+	for name, end := range map[string]func(h *testHost, p *corev1.Pod) error{
+		"deleted": func(h *testHost, p *corev1.Pod) error { return h.delete(pods.Resource, "default", p.Name) },
+		"evicted": func(h *testHost, p *corev1.Pod) error {
+			return h.do(func() error { return h.loop.evict(p.UID, "it fills the disk") })
+		},
+		"its DaemonSet is deleted": func(h *testHost, _ *corev1.Pod) error { return h.delete(resourceDaemonSets, "default", "web") },
+		"the host shuts down": func(h *testHost, _ *corev1.Pod) error {
+			return h.do(func() error { h.loop.pods.EndAll(false, time.Minute, h.loop.now()); return nil })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHost(t, func(t *testing.T, h *testHost) {
+				h.apply(webOf("busybox:1", "terminationGracePeriodSeconds: 60"))
+				h.fake.SetDeaf("web-0")
+				p := h.onlyPod()
+				h.noSpaceFor(p)
+				if err := end(h, p); err != nil {
+					t.Fatal(err)
+				}
+				if h.loop.pods.ByUID[p.UID].Order() == nil {
+					t.Fatal("it runs on")
+				}
+				h.after(2 * tick)
+				h.stop()
+				h.boot()
+				if left := h.loop.pods.ByUID[p.UID]; left != nil && left.Order() == nil {
+					t.Error("a restarted agent lets it run on")
+				}
+			})
+		})
+	}
+}

@@ -26,6 +26,8 @@ import (
 // hosts.
 
 const (
+	// startAgain is how long a host abstains, at least, after its turn could not begin. When it ends that, all hosts agree about it anew.
+	startAgain = time.Minute
 	// raiseEvery is the shortest time between two raises of this host's roster entry.
 	raiseEvery = time.Second
 	// meetWithin is how long this host waits for another one that it has not heard yet, that is not ready or that has not acted yet,
@@ -240,4 +242,50 @@ func (l *loop) recordRollout(d *daemonSet, before, now daemonset.Status) {
 	}
 	l.log.Warn(now.Reason, "reason", reason, "daemonset", d.object.Namespace+"/"+d.object.Name)
 	l.events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.object), corev1.EventTypeWarning, reason, now.Reason)
+}
+
+// failedStart is why this host's turn could not begin although its next pod was prepared: its disk did not take that.
+type failedStart struct {
+	why   string // "" if nothing is wrong
+	since time.Time
+	retry time.Time
+}
+
+// startFailed notes that the host's turn could not begin, and plans again at once: the other hosts wait for its status.
+func (d *daemonSet) startFailed(err error, now time.Time) {
+	d.failed = failedStart{why: "NotStarted: " + err.Error(), since: now, retry: now.Add(startAgain)}
+	d.wakeUpBy(now)
+}
+
+// tryDisk ends what a failed start has left when the disk takes what a start has to write.
+func (l *loop) tryDisk(name types.NamespacedName, d *daemonSet, now time.Time) {
+	if d.failed.why == "" {
+		return
+	}
+	if !now.Before(d.failed.retry) {
+		d.unkept = true // write it although it has not changed
+		err := l.remember(name, d, d.memory)
+		for _, h := range l.pods.Of(name) {
+			err = errors.Join(err, l.pods.Save(h.Record, true))
+		}
+		if err == nil {
+			d.failed = failedStart{}
+			return
+		}
+		d.failed.retry = now.Add(startAgain)
+	}
+	d.wakeUpBy(d.failed.retry)
+}
+
+// trouble gives the warm pods trouble after a failed start, so that the host abstains and the others go on.
+func (f failedStart) trouble(warm []daemonset.Warm) {
+	if f.why == "" {
+		return
+	}
+	for i := range warm {
+		w := &warm[i]
+		if w.Prepared = false; w.Trouble == "" {
+			w.Trouble, w.TroubleSince = f.why, f.since
+		}
+	}
 }

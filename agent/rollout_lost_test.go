@@ -2,6 +2,7 @@ package agent
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -345,6 +346,49 @@ func TestADiskThatFillsUpInATurn(t *testing.T) {
 					return
 				}
 				f.within(time.Minute, "the others know that it is stuck", func() bool { return f.hosts[1].own().Code == daemonset.CodeHalted })
+			})
+		})
+	}
+}
+
+// A host whose disk fails after its next pod was prepared cannot begin its turn. The others go on, and it follows when it can.
+func TestADiskThatFailsBeforeATurn(t *testing.T) {
+	for name, fail := range map[string]func(h *fleetHost) (mend func()){
+		"state": func(h *fleetHost) func() {
+			db := h.loop.state.DB
+			h.fillDisk()
+			return func() { _ = h.do(func() error { h.loop.state.DB = db; return nil }) }
+		},
+		"record": func(h *fleetHost) func() {
+			inTheWay := filepath.Join(h.cfg.podsDir(), string(h.ownPod().UID)+".json.new")
+			if err := os.Mkdir(inTheWay, 0o700); err != nil {
+				h.t.Fatal(err)
+			}
+			return func() { _ = os.Remove(inTheWay) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, 3, func(t *testing.T, f *testFleet) {
+				f.runWeb(3)
+				second := f.hosts[1]
+				f.hosts[2].apply(strings.Replace(webOf("busybox:2", ""), "spec:\n", "spec:\n  minReadySeconds: 5\n", 1))
+				f.within(time.Minute, "host-02 waits for its turn", func() (prepared bool) {
+					_ = second.do(func() error {
+						prepared = slices.ContainsFunc(second.loop.pods.Observed(web).Warm, func(w daemonset.Warm) bool { return w.Prepared && !w.ImagesOnly })
+						return nil
+					})
+					return prepared && f.hosts[0].own().Updating
+				})
+				mend := fail(second)
+				f.within(time.Minute, "the others run it", func() bool {
+					return f.hosts[0].runs("busybox:2") && f.hosts[2].runs("busybox:2") && f.hosts[2].own().Available
+				})
+				if own := second.own(); !own.Aside || own.Updating || !second.runs("busybox:1") {
+					t.Errorf("it says %+v", own)
+				}
+				time.Sleep(10 * time.Minute)
+				mend()
+				f.rollsOut(2*startAgain, "busybox:2", 1)
 			})
 		})
 	}

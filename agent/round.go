@@ -30,6 +30,7 @@ func (l *loop) round(ctx context.Context) time.Duration {
 	l.showAllEnding()
 	l.keepBound()
 	l.events.Expire()
+	l.pods.SaveAgain(now)
 	if l.needsStale && !l.fleet.door() {
 		l.findNeeds()
 	}
@@ -165,6 +166,8 @@ func (l *loop) plan(ctx context.Context, name types.NamespacedName, d *daemonSet
 	}
 	observed := l.pods.Observed(name)
 	observed.Failures, observed.Evictions, observed.Memory, observed.Said = d.memory.Failures, d.memory.Evictions, d.memory.Rollout, d.acknowledged
+	l.tryDisk(name, d, now)
+	d.failed.trouble(observed.Warm)
 	observed.Found = daemonset.Found{Version: d.loaded, Entry: l.foundEntry}
 	if d.object != nil && (d.classes.count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
 		view.Others, view.Peers = l.othersOf(d)
@@ -183,17 +186,21 @@ func (l *loop) carryOut(ctx context.Context, name types.NamespacedName, d *daemo
 		d.wakeUpBy(decision.WakeUp)
 	}
 	m := state.Memory{Failures: decision.Failures, Evictions: decision.Evictions, Rollout: decision.Memory, Said: d.memory.Said, Ports: d.memory.Ports}
+	begins := d.memory.BeginsTurn(m)
 	if err := l.remember(name, d, m); err != nil {
 		d.wakeUpBy(now.Add(tick))
-		if !d.memory.SaysNoMoreThan(m) {
+		if begins {
 			l.trouble("NotRemembered", fmt.Errorf("nothing is done for DaemonSet %s: %w", name, err))
+			d.startFailed(err, now)
 			return
 		}
 		d.memory, d.unkept = m, true
 	}
 	d.acknowledged = decision.Said
 	for _, action := range decision.Actions {
-		l.act(ctx, name, d, action, now) // if it fails, the next plan comes sooner
+		if err := l.act(ctx, name, d, action, begins, now); err != nil && begins { // otherwise the next plan comes sooner
+			d.startFailed(err, now)
+		}
 	}
 	if d.object == nil {
 		d.own = decision.Status
@@ -303,8 +310,8 @@ func (l *loop) rememberDone(name types.NamespacedName, d *daemonSet, placed bool
 }
 
 // act carries out one action. It records the reason in the log and as an event of the DaemonSet, or of the Node if the DaemonSet was
-// deleted.
-func (l *loop) act(ctx context.Context, name types.NamespacedName, d *daemonSet, action daemonset.Action, now time.Time) {
+// deleted. begins: the action begins the host's turn in an update.
+func (l *loop) act(ctx context.Context, name types.NamespacedName, d *daemonSet, action daemonset.Action, begins bool, now time.Time) error {
 	about := l.node.Reference()
 	if d.object != nil {
 		about = events.ReferenceTo("apps/v1", "DaemonSet", d.object)
@@ -324,18 +331,23 @@ func (l *loop) act(ctx context.Context, name types.NamespacedName, d *daemonSet,
 		l.pods.Discard(types.UID(action.UID), action.Message)
 	case daemonset.Delete:
 		failed = "FailedDelete"
-		err = l.pods.Stop(types.UID(action.UID), nil, action.Message, now)
+		if begins {
+			err = l.pods.StopForUpdate(types.UID(action.UID), action.Message, now)
+		} else {
+			err = l.pods.Stop(types.UID(action.UID), nil, action.Message, now)
+		}
 	}
 	if err != nil {
 		l.log.Error("cannot carry out", "daemonset", name, "reason", action.Reason, "error", err)
 		l.events.Record(about, corev1.EventTypeWarning, failed, err.Error())
 		d.wakeUpBy(now.Add(tick))
-		return
+		return err
 	}
 	l.log.Info(message, "reason", action.Reason, "daemonset", name)
 	if action.Reason != daemonset.ReasonPrepare {
 		l.events.Record(about, action.EventType(), action.Reason, message)
 	}
+	return nil
 }
 
 func (d *daemonSet) wakeUpBy(t time.Time) {

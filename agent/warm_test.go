@@ -27,7 +27,7 @@ func (h *testHost) act(actions ...daemonset.Action) {
 	h.t.Helper()
 	if err := h.do(func() error {
 		for _, a := range actions {
-			h.loop.act(context.Background(), webName, h.loop.daemonSets[webName], a, h.loop.now())
+			h.loop.act(context.Background(), webName, h.loop.daemonSets[webName], a, false, h.loop.now())
 		}
 		return nil
 	}); err != nil {

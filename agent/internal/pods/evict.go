@@ -67,11 +67,11 @@ func (h *Pod) Shown() *corev1.Pod {
 // replaceable reports whether a new pod may take this one's place. For an evicted pod, the planner must have removed it first.
 func (h *Pod) replaceable() bool { return h.ended && (h.Evicted == nil || h.Stop != nil) }
 
-// Evict stops a pod for good. It saves that before it tells the worker.
+// Evict stops a pod for good. It saves that before it tells the worker, unless the disk is full.
 func (s *Set) Evict(h *Pod, why Eviction) error {
 	record := h.Record
 	record.Evicted = &why
-	if err := s.Save(record, true); err != nil {
+	if err := s.saveEnd(h, record, why.At); err != nil {
 		return err
 	}
 	h.Record = record

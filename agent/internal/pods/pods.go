@@ -39,6 +39,7 @@ type Set struct {
 	log     *slog.Logger
 	ByUID   map[types.UID]*Pod
 
+	saveAt  time.Time // when to save the records again that the disk did not take; zero if there are none
 	reports reports
 }
 
@@ -58,6 +59,8 @@ type Pod struct {
 	Waits  PortWait
 	ended  bool // its last process is gone and its host ports are free, but its clean-up may still run
 	gone   bool // the clean-up of an evicted pod is done; its record is kept
+	// unsaved: the pod was told to end, and the disk did not take its record.
+	unsaved bool
 
 	// For warm pods only:
 	Since      time.Time // when its preparation began
@@ -105,9 +108,19 @@ func (s *Set) Start(h *Pod, adopted []runtime.ContainerStatus) {
 // minimumStop is the shortest grace period in seconds, as in the kubelet. It leaves time for preStop hooks.
 const minimumStop = 1
 
-// Stop ends a pod. It saves that decision before it tells the worker. grace, in seconds, overrides the pod's own grace period. A
-// second call can only make the deadline earlier.
+// Stop ends a pod. It saves that decision before it tells the worker, unless the disk is full. grace, in seconds, overrides the pod's own
+// grace period. A second call can only make the deadline earlier.
 func (s *Set) Stop(uid types.UID, grace *int64, reason string, now time.Time) error {
+	return s.stop(uid, grace, reason, now, s.saveEnd)
+}
+
+// StopForUpdate ends an available pod in its host's turn. It is an error if that cannot be saved: after a restart, the agent would take
+// the pod for one that stays, and end the turn.
+func (s *Set) StopForUpdate(uid types.UID, reason string, now time.Time) error {
+	return s.stop(uid, nil, reason, now, func(_ *Pod, r Record, _ time.Time) error { return s.Save(r, true) })
+}
+
+func (s *Set) stop(uid types.UID, grace *int64, reason string, now time.Time, save func(*Pod, Record, time.Time) error) error {
 	h, ok := s.ByUID[uid]
 	if !ok {
 		return nil
@@ -132,7 +145,7 @@ func (s *Set) Stop(uid types.UID, grace *int64, reason string, now time.Time) er
 	record.Pod = h.Pod.DeepCopy()
 	deadline := metav1.NewTime(stop.Deadline)
 	record.Pod.DeletionTimestamp, record.Pod.DeletionGracePeriodSeconds = &deadline, &seconds
-	if err := s.Save(record, true); err != nil {
+	if err := save(h, record, now); err != nil {
 		return err
 	}
 	h.Record = record

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -275,15 +274,11 @@ type Memory struct {
 	Ports []corev1.ContainerPort `json:",omitempty"`
 }
 
-// SaysNoMoreThan reports whether the change from m to now is safe to act on before it is saved. While its disk is full, a host must
-// still be able to announce that it will not start the next pod, to end its turn, and to replace a broken pod. The running agent goes
-// by the unsaved memory. After a restart the agent assumes that it may have announced something (daemonset.Found), and that the host
-// is in its turn until it has checked. The beginning of a turn is never announced before it is on disk.
-func (m Memory) SaysNoMoreThan(now Memory) bool {
-	begins := now.Rollout.Updating && !m.Rollout.Updating
-	m.Rollout = now.Rollout
-	return !begins && reflect.DeepEqual(m, now)
-}
+// BeginsTurn reports whether the host begins its turn in an update with the change from m to now. That has to be on disk before it is
+// announced. Anything else goes on while the disk is full: to announce that the host will not start the next pod, to end its turn, to end pods,
+// and to replace a broken one. The running agent goes by the unsaved memory. After a restart the agent assumes that it may have announced
+// something (daemonset.Found), and that the host is in its turn until it has checked; back-offs and the timers of evictions may begin anew.
+func (m Memory) BeginsTurn(now Memory) bool { return now.Rollout.Updating && !m.Rollout.Updating }
 
 // LevelReached is a level that all hosts know while the fleet is still below it, and since when they do, by this host's clock.
 type LevelReached struct {
