@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -125,29 +126,37 @@ func TestRaiseTheFleetAtOnce(t *testing.T) {
 	})
 }
 
+// laterLevel is one that this release does not know.
+const laterLevel = fleetlevel.Known + 1
+
+// runsLater has all hosts run a DaemonSet with a later release, and raises the fleet to its level.
+func (f *testFleet) runsLater() {
+	f.t.Helper()
+	for _, h := range f.hosts {
+		h.becomes(laterLevel)
+	}
+	f.within(time.Minute, "all are of a later release", f.allReady)
+	f.runWeb(int32(len(f.hosts)))
+	if _, err := f.hosts[0].raiseLevel(); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
 // A host comes back with a release that is older than the fleet: it says so and leaves alone what runs, and the fleet goes on without it.
 func TestAnOutdatedHost(t *testing.T) {
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
-		const later = fleetlevel.Known + 1
-		for _, h := range f.hosts {
-			h.becomes(later)
-		}
-		f.within(time.Minute, "all are of a later release", f.allReady)
-		f.runWeb(3)
+		f.runsLater()
 		one, three := f.hosts[0], f.hosts[2]
-		if _, err := one.raiseLevel(); err != nil {
-			t.Fatal(err)
-		}
 		three.quiet()
 		was := three.running()[0].ID
 		three.becomes(fleetlevel.Known)
 		f.within(time.Minute, "all see it", func() bool {
 			return f.everywhere(func(h *fleetHost) bool { return h.nodeReady("host-03") == corev1.ConditionFalse })
 		})
-		if told := three.eventsOf("PicketdOutdated"); len(told) != 1 || !strings.Contains(told[0], fmt.Sprint("level ", later)) {
+		if told := three.eventsOf("PicketdOutdated"); len(told) != 1 || !strings.Contains(told[0], fmt.Sprint("level ", laterLevel)) {
 			t.Errorf("it says %q", told)
 		}
-		if err := three.delete(resourceDaemonSets, "default", "web"); err == nil || !strings.Contains(err.Error(), fmt.Sprint("the fleet is at level ", later)) {
+		if err := three.delete(resourceDaemonSets, "default", "web"); err == nil || !strings.Contains(err.Error(), fmt.Sprint("the fleet is at level ", laterLevel)) {
 			t.Errorf("a write through it: %v", err)
 		}
 		one.apply(webOf("busybox:2", ""))
@@ -155,7 +164,26 @@ func TestAnOutdatedHost(t *testing.T) {
 		if now := three.running(); len(now) != 1 || now[0].ID != was {
 			t.Errorf("it runs %+v", now)
 		}
-		three.becomes(later)
+		three.becomes(laterLevel)
 		f.rollsOut(time.Minute, "busybox:2", 1)
+	})
+}
+
+// The pods of an outdated host stop when it is deleted or leaves: for that nothing has to be read.
+func TestAnOutdatedHostLeaves(t *testing.T) {
+	withFleet(t, 3, func(t *testing.T, f *testFleet) {
+		f.runsLater()
+		one, two, three := f.hosts[0], f.hosts[1], f.hosts[2]
+		for _, h := range []*fleetHost{two, three} {
+			h.becomes(fleetlevel.Known)
+			f.within(time.Minute, "it says that it is outdated", func() bool { return len(h.eventsOf("PicketdOutdated")) > 0 })
+		}
+		if err := two.do(func() error { two.loop.leaving = true; two.loop.setOut(); return nil }); err != nil {
+			t.Fatal(err)
+		}
+		if err := one.delete(nodes.Resource, "", "host-03"); err != nil {
+			t.Fatal(err)
+		}
+		f.within(time.Minute, "their pods stop", func() bool { return len(two.running())+len(three.running()) == 0 })
 	})
 }

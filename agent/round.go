@@ -135,12 +135,15 @@ func (l *loop) planSafely(ctx context.Context, name types.NamespacedName, d *dae
 // plan asks the planner (daemonset.Plan) what to do for one DaemonSet, and carries out its decision.
 func (l *loop) plan(ctx context.Context, name types.NamespacedName, d *daemonSet, now time.Time) {
 	d.dirty, d.wakeUp = false, time.Time{}
-	if !l.adopted || l.outdated != "" {
-		return // the running containers are not known yet, or this agent cannot read the fleet's objects: decide nothing
+	if !l.adopted {
+		return // the running containers are not known yet
 	}
 	if l.out != "" {
 		l.stopAll(name, d, now)
 		return
+	}
+	if l.outdated != "" {
+		return // this agent cannot read the fleet's objects: decide nothing
 	}
 	if !d.known || l.status.GoingDown && l.pods.Live(name) {
 		return // nothing is known of the DaemonSet, or its pods are about to be stopped
