@@ -75,6 +75,7 @@ var (
 // as empty.
 func (l *loop) load() {
 	l.shown(l.store.All())
+	clear(l.emptying) // what is in them was written after their deletion
 	for name, d := range l.daemonSets {
 		if d.object != nil {
 			now, _ := l.commonOf(name, d)
@@ -108,6 +109,7 @@ func (l *loop) shown(list []cluster.Object) {
 			}
 		}
 	}
+	l.endEmptied()
 }
 
 // show applies one stored object (or its tombstone) to the loop's state and the cache.
@@ -256,6 +258,9 @@ func (l *loop) publishDaemonSet(d *daemonSet) {
 
 // forget removes a deleted object from the cache. The loop keeps a DaemonSet until its pods are gone.
 func (l *loop) forget(ref manifest.Ref) {
+	if ref.Kind == manifest.KindNamespace && l.keepUsed(ref.Name) {
+		return
+	}
 	if ref.Kind != manifest.KindNode { // a Node exists as long as its host
 		l.showEnding(ref)
 	}
@@ -307,6 +312,11 @@ func (l *loop) ensureNamespace(name string) {
 	if ns, ok := l.cache.Get(resources[manifest.KindNamespace], "", name); ok && ns.GetDeletionTimestamp() == nil {
 		return
 	}
+	l.showUnwritten(name)
+}
+
+// showUnwritten publishes a namespace as it is without a Namespace object.
+func (l *loop) showUnwritten(name string) {
 	ns := &corev1.Namespace{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Namespace"},
 		ObjectMeta: metav1.ObjectMeta{

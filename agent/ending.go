@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"time"
+
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -44,6 +46,32 @@ func (l *loop) showAllEnding() {
 			continue
 		}
 		l.showEnding(ref)
+	}
+}
+
+// emptiesWithin is how much later than a namespace's deletion those of its contents may arrive.
+const emptiesWithin = time.Minute
+
+// keepUsed keeps a deleted namespace that has objects, and reports whether it has. Usually they were written after its deletion. Then the
+// namespace exists again, but its tombstone stays in the store: it is read at every start, and arrives again when a door signs it anew.
+func (l *loop) keepUsed(namespace string) bool {
+	if len(l.contentsOf(namespace)) == 0 {
+		delete(l.emptying, namespace)
+		return false
+	}
+	l.emptying[namespace] = l.now()
+	l.showUnwritten(namespace)
+	return true
+}
+
+// endEmptied ends deleted namespaces if the deletions of their contents have arrived later than their own.
+func (l *loop) endEmptied() {
+	for name, since := range l.emptying {
+		if l.now().Sub(since) > emptiesWithin {
+			delete(l.emptying, name)
+		} else if len(l.contentsOf(name)) == 0 {
+			l.forget(manifest.Ref{Kind: manifest.KindNamespace, Name: name})
+		}
 	}
 }
 

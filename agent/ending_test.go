@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
 )
 
 // namespacePhase is how a host shows a namespace; "" when it does not.
@@ -84,6 +85,50 @@ func TestNamespaceThatNobodyWrote(t *testing.T) {
 		if phase := two.namespacePhase("lab"); phase != corev1.NamespaceActive {
 			t.Errorf("after a restart: %q", phase)
 		}
+	})
+}
+
+// A namespace that was deleted and is used again stays, with a pod that belongs to no DaemonSet, when an agent starts and when the deletion
+// is signed anew.
+func TestNamespaceThatIsUsedAgain(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		one, two := f.hosts[0], f.hosts[1]
+		const settings = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: lab}"
+		one.apply(settings)
+		if err := one.delete(resources[manifest.KindNamespace], "", "lab"); err != nil {
+			t.Fatal(err)
+		}
+		one.apply(settings)
+		time.Sleep(10 * time.Second)
+		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "look", Namespace: "lab"}}
+		p.Spec.NodeName, p.Spec.Containers = two.loop.node.Name, []corev1.Container{{Name: "look", Image: "busybox:1"}}
+		if _, err := two.write(api.Write{Resource: pods.Resource, Namespace: "lab", Name: "look", Object: p, Create: true}); err != nil {
+			t.Fatal(err)
+		}
+		isUsed := func() bool {
+			return len(two.running()) == 1 && f.everywhere(func(h *fleetHost) bool { return h.namespacePhase("lab") == corev1.NamespaceActive })
+		}
+		f.within(10*time.Second, "its pod runs", isUsed)
+		two.kill()
+		two.boot()
+		if time.Sleep(time.Minute); !isUsed() {
+			t.Errorf("after a restart: %q, %d pods", two.namespacePhase("lab"), len(two.running()))
+		}
+		deletion := cluster.Write{Key: "Namespace//lab", Deleted: true}
+		if err := one.do(func() error { return one.loop.commit([]cluster.Write{deletion}) }); err != nil {
+			t.Fatal(err)
+		}
+		if time.Sleep(time.Minute); !isUsed() {
+			t.Errorf("signed anew: %q, %d pods", two.namespacePhase("lab"), len(two.running()))
+		}
+		// The deletion of its contents may arrive after its own.
+		for _, w := range []cluster.Write{deletion, {Key: "ConfigMap/lab/settings", Deleted: true}} {
+			if err := one.do(func() error { return one.loop.commit([]cluster.Write{w}) }); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(10 * time.Second)
+		}
+		f.within(time.Minute, "it ends", func() bool { return len(two.running()) == 0 && two.namespacePhase("lab") == "" })
 	})
 }
 

@@ -115,6 +115,7 @@ type loop struct {
 	toSum      []daemonset.Status                       // memory for those, while an update is pending
 	excluded   map[types.NamespacedName]map[string]bool // hosts with an exclusion, in force or not, by DaemonSet
 	ending     map[manifest.Ref]bool                    // deleted objects that users see until their pods are gone
+	emptying   map[string]time.Time                     // deleted namespaces that still had objects then, see endEmptied
 	connected  bool                                     // containerd answers
 	adopted    bool                                     // the containers that ran when the agent started have been adopted
 	adoptAt    time.Time                                // when the next attempt to adopt them may begin
@@ -170,7 +171,7 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 	l := &loop{
 		log: log, fleet: f, store: f.store, runtime: rt, now: time.Now, planned: func(time.Duration) {}, calls: make(chan func()), ended: make(chan struct{}), imports: make(chan struct{}, 1), collect: make(chan struct{}, 1),
 		nodes: map[string]*nodes.Node{}, members: map[string]cluster.Member{}, hostNews: map[string]*hostNews{}, numbers: map[string]int{}, excluded: map[types.NamespacedName]map[string]bool{}, met: map[string]bool{},
-		toEncrypt: true, missing: map[string]time.Time{}, lost: lostWrites{}, daemonSets: map[types.NamespacedName]*daemonSet{}, ending: map[manifest.Ref]bool{}, strays: map[types.UID][]runtime.ContainerStatus{},
+		toEncrypt: true, missing: map[string]time.Time{}, lost: lostWrites{}, daemonSets: map[types.NamespacedName]*daemonSet{}, ending: map[manifest.Ref]bool{}, emptying: map[string]time.Time{}, strays: map[types.UID][]runtime.ContainerStatus{},
 	}
 	var err error
 	if l.state, err = state.Open(db, l.now()); err != nil {
