@@ -87,10 +87,13 @@ func (l *loop) start(p *corev1.Pod, now time.Time) error {
 func (l *loop) await(h *pods.Pod, taken string) {
 	h.Waits.Become(taken, l.now())
 	h.Pod = h.Pod.DeepCopy()
-	h.Pod.Status = corev1.PodStatus{Phase: corev1.PodPending, Message: taken, Conditions: []corev1.PodCondition{{
+	scheduled := corev1.PodCondition{
 		Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable, Message: noFreePorts + taken,
 		LastTransitionTime: metav1.NewTime(h.Waits.Since),
-	}}}
+	}
+	ready := scheduled
+	ready.Type = corev1.PodReady // metrics and alerts read it
+	h.Pod.Status = corev1.PodStatus{Phase: corev1.PodPending, Message: taken, Conditions: []corev1.PodCondition{ready, scheduled}}
 	l.pods.Publish(h)
 	l.events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasonFailedScheduling, noFreePorts+taken)
 	l.daemonSet(pods.Owner(h.Pod)).dirty = true

@@ -58,6 +58,9 @@ func (h *testHost) hasPort(has, waits string) {
 	if pending.Status.Phase != corev1.PodPending || c.Status != corev1.ConditionFalse || c.Reason != "Unschedulable" || c.Message != want {
 		h.t.Errorf("%s is %s: %+v", waits, pending.Status.Phase, c)
 	}
+	if c := podCondition(pending, corev1.PodReady); c.Status != corev1.ConditionFalse {
+		h.t.Errorf("%s is ready: %+v", waits, c)
+	}
 	if events := h.eventsOf("FailedScheduling"); len(events) == 0 || events[len(events)-1] != want {
 		h.t.Errorf("events %q", events)
 	}
