@@ -166,7 +166,7 @@ func validateIntOrPercent(v *intstr.IntOrString, path *field.Path) field.ErrorLi
 // would not finish.
 func validateSurgePorts(spec *appsv1.DaemonSetSpec, pod *field.Path) field.ErrorList {
 	u := spec.UpdateStrategy.RollingUpdate
-	if u == nil || !nonZero(u.MaxSurge) {
+	if u == nil || !nonZero(u.MaxSurge) || spec.UpdateStrategy.Type != appsv1.RollingUpdateDaemonSetStrategyType {
 		return nil
 	}
 	var errs field.ErrorList

@@ -52,6 +52,7 @@ var invalidDaemonSets = []struct {
 		"  updateStrategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}\n"), []string{
 		"spec.template.spec.initContainers[0].ports[0].hostPort: Forbidden: the host's port 80 cannot be bound twice",
 	}},
+	{"no surge with OnDelete", with("        ports: [{containerPort: 80, hostPort: 80}]\n  updateStrategy: {type: OnDelete, rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}\n"), nil},
 	{"Ours: surge on the host's network", with("        ports: [{containerPort: 80}]\n      hostNetwork: true\n  updateStrategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}\n"), []string{
 		"spec.template.spec.containers[0].ports[0].containerPort: Forbidden: the host's port 80 cannot be bound twice",
 	}},
