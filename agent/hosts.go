@@ -50,7 +50,10 @@ func (l *loop) publishNode(n *nodes.Node) {
 		l.cache.Delete(nodes.Resource, "", n.Name)
 		return
 	}
-	n.Health, n.Conflict, n.Door = l.healthOf(n.Name), nil, l.fleet.isDoor(n.Name)
+	n.Health, n.Conflict = l.healthOf(n.Name), nil
+	if door := l.fleet.isDoor(n.Name); door != n.Door {
+		n.Door, n.DoorSince = door, l.now()
+	}
 	if c, twice := l.conflicts[n.Name]; twice {
 		n.Conflict = &c
 	}

@@ -127,28 +127,61 @@ const (
 	// shedAfter is how long contents stay that no pod needs any more.
 	shedAfter = time.Minute
 	shedEvery = 10 * time.Minute
+	// heldAfter is how long another door must have been one, and alive, until this host relies on it to have all contents. A new one
+	// has fetched them by then.
+	heldAfter = 3 * time.Minute
 	// scrubAgain is a pause in which the loop does its other work.
 	scrubAgain = 100 * time.Millisecond
 	// contentsWithin is how long pods wait for contents that doors do not give. After that they fail as if there were none.
 	contentsWithin = 3 * time.Second
 )
 
-// shed deletes the contents of ConfigMaps and Secrets that this host no longer needs, and what is left of them in the state file.
+// shed deletes the contents of ConfigMaps and Secrets that this host no longer needs, and what is left of them in the state file. Without
+// another door this host may be the last that has them: then it keeps them.
 func (l *loop) shed() {
-	l.toShed = l.now().Add(shedEvery)
-	shed, err := l.store.Shed()
-	if err != nil {
-		l.trouble("NotForgotten", fmt.Errorf("ConfigMaps and Secrets that no pod needs here stay on the disk: %w", err))
+	now := l.now()
+	l.toShed = now.Add(shedEvery)
+	since := l.otherDoorSince()
+	switch held := since.Add(heldAfter); {
+	case since.IsZero():
+	case now.Before(held):
+		l.toShed = held
+	default:
+		shed, err := l.store.Shed()
+		if err != nil {
+			l.trouble("NotForgotten", fmt.Errorf("ConfigMaps and Secrets that no pod needs here stay on the disk: %w", err))
+		}
+		l.shown(shed)
 	}
-	l.shown(shed)
 	l.encrypt()
 	more, err := l.store.ScrubSome()
 	if err != nil {
 		l.trouble("NotForgotten", err)
 	}
 	if more {
-		l.toShed = l.now().Add(scrubAgain)
+		l.toShed = now.Add(scrubAgain)
+	} else if spare := l.store.Spare(); since.IsZero() && len(spare) > 0 {
+		l.trouble("NotForgotten", fmt.Errorf(
+			"%d ConfigMaps and Secrets that no pod needs here stay on the disk: no other door is alive, and this host may be the last that has them", len(spare)))
 	}
+}
+
+// otherDoorSince returns since when another host has been a door and alive; zero if there is none.
+func (l *loop) otherDoorSince() (since time.Time) {
+	for name, n := range l.nodes {
+		m := l.members[name]
+		if n == l.node || !n.Door || !m.Alive {
+			continue
+		}
+		at := n.DoorSince
+		if m.Since.After(at) {
+			at = m.Since
+		}
+		if since.IsZero() || at.Before(since) {
+			since = at
+		}
+	}
+	return since
 }
 
 // showWithheld removes an object whose content this host does not have from the cache. If pods need it, they keep what they had.

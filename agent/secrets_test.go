@@ -255,3 +255,27 @@ func TestADoorThatBecomesPlainForgetsSecrets(t *testing.T) {
 		f.within(10*time.Minute, "it is gone", func() bool { return !two.hasSecret("login") })
 	})
 }
+
+// When no host is a door any more, those that were keep what nobody else has. The next door gets it from them.
+func TestTheLastDoorKeepsSecrets(t *testing.T) {
+	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
+		one, two, next := f.hosts[0], f.hosts[1], f.hosts[3]
+		one.apply(loginOf)
+		f.within(time.Minute, "every door has it", func() bool { return two.hasSecret("login") })
+		one.certify(false)
+		two.certify(false)
+		time.Sleep(time.Hour)
+		if one.loop.fleet.door() || two.loop.fleet.door() || !one.hasSecret("login") && !two.hasSecret("login") {
+			t.Fatal("the Secret is lost, or a host is still a door")
+		}
+		if told := append(one.eventsOf("NotForgotten"), two.eventsOf("NotForgotten")...); len(told) == 0 || !strings.Contains(told[0], "no other door is alive") {
+			t.Errorf("%q", told)
+		}
+		next.certify(true)
+		f.within(10*time.Minute, "the next door has it", func() bool { return next.hasSecret("login") })
+		f.within(20*time.Minute, "the others forget it", func() bool { return !one.hasSecret("login") && !two.hasSecret("login") })
+		if o, _ := next.loop.cache.Get(resourceSecrets, "default", "login"); o == nil || string(o.(*corev1.Secret).Data["password"]) != loginValue {
+			t.Error("the Secret is lost")
+		}
+	})
+}

@@ -95,15 +95,27 @@ func (s *Store) Lacking() []Object {
 	return slices.DeleteFunc(withheld, func(o Object) bool { return !s.lacks(o) })
 }
 
-// Shed deletes the contents of private objects that this host no longer needs, and of their replaced versions.
+// Spare returns the private objects whose contents this host has and no longer needs.
+func (s *Store) Spare() []Object {
+	if s.keepsAll() {
+		return nil
+	}
+	return slices.DeleteFunc(s.All(), func(o Object) bool {
+		return !o.private || o.Withheld || !o.Deleted && s.privacy.Needs(o.Key)
+	})
+}
+
+// Shed deletes the contents of private objects that this host no longer needs, and of their replaced versions. Those of Orphans stay: as
+// soon as a door has them it signs them anew, and that version replaces them here.
 func (s *Store) Shed() (shed []Object, err error) {
 	if s.keepsAll() {
 		return nil, nil
 	}
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	for _, o := range s.All() {
-		if o.private && !o.Withheld && (o.Deleted || !s.privacy.Needs(o.Key)) {
+	orphans := s.Orphans()
+	for _, o := range s.Spare() {
+		if _, found := slices.BinarySearch(orphans, o.Key); !found {
 			shed = append(shed, o.withoutContent())
 		}
 	}

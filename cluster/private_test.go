@@ -208,6 +208,26 @@ func TestObjectsBecomePrivate(t *testing.T) {
 	})
 }
 
+// The content of the record that is here is taken without another look at its signer. Nothing else of that record may differ.
+func TestOnlyTheSameRecordIsCompleted(t *testing.T) {
+	yes := func(string) bool { return true }
+	from, to := newStore(t), newStore(t)
+	from.KeepPrivate(Privacy{Private: yes, Door: func() bool { return true }, Needs: yes})
+	put(t, from, Write{Key: "Secret/a", Body: []byte("sesame"), Hash: hashOf("a")})
+	whole, _ := from.Get("Secret/a")
+	if to.isRest(whole) {
+		t.Error("nothing of it is here")
+	}
+	if _, err := to.Merge(whole.withoutContent()); err != nil {
+		t.Fatal(err)
+	}
+	forged := whole
+	forged.Author = "mallory"
+	if !to.isRest(whole) || to.isRest(forged) {
+		t.Errorf("the same record: %t; another author: %t", to.isRest(whole), to.isRest(forged))
+	}
+}
+
 // What was readable in the state file is overwritten when it is withheld, also after a restart.
 func TestDeletedContentsAreOverwritten(t *testing.T) {
 	s := newStore(t)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -105,10 +106,11 @@ func (o objectReplica) records(keys []string, to Signer) iter.Seq2[string, []byt
 	return func(yield func(string, []byte) bool) {
 		for _, key := range keys {
 			object, ok := o.store.replicated(key)
-			if !ok {
+			complete := object.private && !object.Withheld
+			if !ok && !(complete && to.Door) { // a door may need the content of an orphan, to sign it anew
 				continue
 			}
-			if object.private && !object.Withheld && !o.store.gives(to, key) {
+			if complete && !o.store.gives(to, key) {
 				object = object.withoutContent()
 			}
 			if !yield(key, encode(object)) {
@@ -152,9 +154,11 @@ func (o objectReplica) mergeOne(object Object, objects *[]Object, m *mergeResult
 	case !object.private && o.store.isPrivate(object.Key):
 		return errNotPrivate
 	}
-	if err := o.store.seal.check(object); err != nil {
-		m.forged++
-		return err
+	if !o.store.isRest(object) {
+		if err := o.store.seal.check(object); err != nil {
+			m.forged++
+			return err
+		}
 	}
 	lacks, waits := o.store.awaits(object)
 	if lacks {
@@ -164,6 +168,13 @@ func (o objectReplica) mergeOne(object Object, objects *[]Object, m *mergeResult
 		*objects = append(*objects, object)
 	}
 	return nil
+}
+
+// isRest reports whether an object is the one that is here, together with its content. Its signature was checked when it came, and covers
+// the content: it counts also if its signer has a newer certificate since.
+func (s *Store) isRest(o Object) bool {
+	current, ok := s.Get(o.Key)
+	return ok && completes(o, current) && bytes.Equal(encode(o.withoutContent()), encode(current))
 }
 
 var errTooManyForged = errors.New("not checked, after too many wrong signatures")

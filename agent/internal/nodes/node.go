@@ -41,6 +41,8 @@ type Node struct {
 	Guarded bool
 	// Door: the host's certificate lets it write for the fleet.
 	Door bool
+	// DoorSince is when this agent last saw Door change.
+	DoorSince time.Time
 }
 
 // Health is how a host stands: its Status, or why that is Unknown. Equal values give equal conditions.
