@@ -32,13 +32,17 @@ func (b *backend) Revoke(ctx context.Context, asked api.Revocation) (done string
 	if r.Serial != "" {
 		return fmt.Sprintf("the certificate %s is revoked", r.Serial), nil
 	}
-	select { // a certificate that is issued from now on has a later time, in seconds
-	case <-time.After(time.Until(r.Time.Add(time.Second))):
-	case <-ctx.Done():
+	if wait := time.Until(r.Time.Add(time.Second)); wait <= time.Second { // not if the clock of an earlier revocation's door was ahead
+		select { // a certificate that is issued from now on has a later time, in seconds
+		case <-time.After(wait):
+		case <-ctx.Done():
+		}
 	}
-	return fmt.Sprintf("all certificates that %s has had so far are revoked; a new one is accepted", r.User), nil
+	return fmt.Sprintf("all certificates that %s has had so far are revoked; a new one is accepted if the clock of the machine that makes it is past %s",
+		r.User, r.Time.Format(time.RFC3339)), nil
 }
 
+// revoke saves a revocation and returns the one that is in force: an earlier one may have a later time.
 func (l *loop) revoke(r pki.Revocation) (pki.Revocation, error) {
 	if err := l.mayRevoke(r); err != nil {
 		return r, err
@@ -49,7 +53,7 @@ func (l *loop) revoke(r pki.Revocation) (pki.Revocation, error) {
 		return r, err
 	}
 	if old, ok := l.store.Get(w.Key); ok && old.Version.Compare(*w.Version) >= 0 {
-		return r, nil // in this second, or the clock of the door that wrote it is ahead: it withdraws as much
+		return objects.ReadRevocation(old) // of this second, or the clock of the door that wrote it was ahead: it withdraws as much
 	}
 	if err := l.commit([]cluster.Write{w}); err != nil {
 		return r, asStatus(err)

@@ -23,6 +23,8 @@ const (
 	expiredFor = 24 * time.Hour
 	// resignBefore is how long before that certificate ends doors begin to sign its objects anew.
 	resignBefore = 7 * 24 * time.Hour
+	// clocksDiffer is how far the clocks of a door and of the machine with the authority may differ unnoticed.
+	clocksDiffer = time.Hour
 )
 
 // guarded reports whether the fleet refuses what was signed with a withdrawn certificate.
@@ -83,11 +85,21 @@ func (f *fleet) refuseUser(cert, authority *x509.Certificate) error {
 	for _, key := range []string{objects.RevocationOfUser(name), objects.RevocationOfSerial(pki.Serial(cert))} {
 		if o, ok := f.store.Get(key); ok {
 			if r, err := objects.ReadRevocation(o); err != nil || r.Covers(cert) {
-				return fmt.Errorf("the certificate of %s was revoked on %s: %s", name, cmp.Or(r.Time, o.Time).UTC().Format(time.DateOnly), helps)
+				return fmt.Errorf("the certificate of %s was revoked on %s: %s%s", name, cmp.Or(r.Time, o.Time).UTC().Format(time.DateOnly), helps, suspectClock(r, cert))
 			}
 		}
 	}
 	return nil
+}
+
+// suspectClock returns what to add for a user whose certificate was made so shortly before the revocation that it may be the new one.
+func suspectClock(r pki.Revocation, cert *x509.Certificate) string {
+	made := pki.Made(cert)
+	if r.Serial != "" || r.Time.Sub(made) > clocksDiffer {
+		return ""
+	}
+	return fmt.Sprintf("; if this is the new one, the clock of the machine that made it is behind: it was made at %s, and only those made after %s are accepted",
+		made.UTC().Format(time.RFC3339), r.Time.UTC().Format(time.RFC3339))
 }
 
 // watchIdentity lets this host sign its objects anew when its certificate has changed, before others refuse the old signatures.

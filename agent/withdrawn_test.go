@@ -16,6 +16,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -210,6 +211,36 @@ func TestRevokedUsers(t *testing.T) {
 			if code, text := root.asks(one, http.MethodPost, pathRevocations+path); code != http.StatusBadRequest || !strings.Contains(text, want) {
 				t.Errorf("%s: %d %s", path, code, text)
 			}
+		}
+	})
+}
+
+// The machine that makes the new certificate has a clock behind that of the door that revoked the old ones: both answers tell when it will do.
+func TestRevokedByAClockThatIsAhead(t *testing.T) {
+	withGuardedFleet(t, 2, func(t *testing.T, f *testFleet) {
+		one, two := f.hosts[0], f.hosts[1]
+		ahead := time.Now().UTC().Add(5 * time.Minute).Truncate(time.Second)
+		w, err := objects.NewRevocation(pki.Revocation{User: "ana", Time: ahead})
+		if err == nil {
+			err = two.do(func() error { return two.loop.commit([]cluster.Write{w}) })
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		began, from := time.Now(), "past "+ahead.Format(time.RFC3339)
+		done, err := (&backend{loop: one.loop}).Revoke(t.Context(), api.Revocation{User: "ana"})
+		if err != nil || !strings.Contains(done, from) || time.Since(began) > 2*time.Second {
+			t.Errorf("after %s: %q, %v", time.Since(began), done, err)
+		}
+		early := f.caller(pki.User{Name: "ana", Role: pki.Viewer})
+		if code, text := early.asks(one, http.MethodGet, pathNodes); code != http.StatusUnauthorized || !strings.Contains(text, "made after "+ahead.Format(time.RFC3339)) {
+			t.Errorf("%d %s", code, text)
+		}
+		time.Sleep(time.Until(ahead.Add(time.Second)))
+		late := f.caller(pki.User{Name: "ana", Role: pki.Viewer})
+		if code, text := late.asks(one, http.MethodGet, pathNodes); code != http.StatusOK {
+			t.Errorf("%d %s", code, text)
 		}
 	})
 }

@@ -21,8 +21,11 @@ func (r Revocation) Covers(cert *x509.Certificate) bool {
 	if r.Serial != "" {
 		return r.Serial == Serial(cert)
 	}
-	return r.User == cert.Subject.CommonName && !cert.NotBefore.Add(clockSkew).After(r.Time)
+	return r.User == cert.Subject.CommonName && !Made(cert).After(r.Time)
 }
+
+// Made returns when a user's certificate was issued, by the clock of the machine that has the authority.
+func Made(cert *x509.Certificate) time.Time { return cert.NotBefore.Add(clockSkew) }
 
 // Serial returns the serial number of a certificate as revocations have it.
 func Serial(cert *x509.Certificate) string { return cert.SerialNumber.Text(16) }

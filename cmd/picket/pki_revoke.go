@@ -36,7 +36,8 @@ func newPKIRevoke(flags *genericclioptions.ConfigFlags, streams genericiooptions
 		Long: templates.LongDesc(`
 			Withdraw the certificates of a user.
 
-			With a NAME, all certificates that this user has had so far are refused from now on. One that is made afterwards works at once.
+			With a NAME, all certificates that this user has had so far are refused from now on. One that is made afterwards works at once,
+			if the clock of the machine that makes it is past the time that the command prints.
 			With --serial or --file it is one certificate: the one with this serial number, or the one in a kubeconfig or certificate file.
 
 			All hosts that can be reached know it within two seconds, and end what the user has open there, such as logs and commands. A host
