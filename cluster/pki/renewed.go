@@ -228,18 +228,27 @@ func (id *Identity) Given() *x509.Certificate {
 // ReadRenewedIdentity is ReadIdentity for a host whose certificate the fleet renews: it uses the renewed one in a file as long as that renews
 // the very host.crt in dir. A file that is missing, or not good for it, changes nothing.
 func ReadRenewedIdentity(dir, renewed string, now time.Time) (*Identity, error) {
-	id, err := ReadIdentity(dir, now)
+	id, _, err := readRenewed(dir, renewed, now)
+	return id, err
+}
+
+// readRenewed is ReadRenewedIdentity. early reports whether only the time keeps it from using the renewed certificate.
+func readRenewed(dir, renewed string, now time.Time) (id *Identity, early bool, err error) {
+	id, err = ReadIdentity(dir, now)
 	if id == nil {
-		return nil, err
+		return nil, false, err
 	}
 	certs, unread := readCertificates(renewed)
-	if unread != nil || id.CanRenew(certs[0], now) != nil {
-		return id, err
+	if unread != nil {
+		return id, false, err
+	}
+	if refused := id.CanRenew(certs[0], now); refused != nil {
+		return id, errors.Is(refused, ErrNotNow), err
 	}
 	next := *id
 	next.Certificate = tls.Certificate{Certificate: [][]byte{certs[0].Raw}, PrivateKey: id.Certificate.PrivateKey, Leaf: certs[0]}
 	next.given = &id.Certificate
-	return &next, nil
+	return &next, false, nil
 }
 
 // CanRenew returns an error unless a certificate renews this host's, and is valid now, and for longer.

@@ -25,8 +25,9 @@ type Serving struct {
 	id     *Identity
 	config *tls.Config // made from id
 	seen   []os.FileInfo
-	early  bool // they are valid at another time: the clock may be set yet
 	looked time.Time
+	// The clock may be set yet: the administrator's certificate is not valid now, which was reported, or the renewed one is not.
+	early, renewedEarly bool
 }
 
 // NewServing reads the identity in dir. One that is not valid now is served all the same, and reported: clients refuse it, but
@@ -42,7 +43,7 @@ func NewRenewedServing(dir, renewed string, now func() time.Time, report func(er
 	s := &Serving{dir: dir, renewed: renewed, now: now, report: report}
 	var err error
 	s.seen = s.look()
-	s.id, err = ReadRenewedIdentity(dir, renewed, now())
+	s.id, s.renewedEarly, err = readRenewed(dir, renewed, now())
 	switch {
 	case errors.Is(err, ErrNotNow):
 		s.early = true
@@ -59,7 +60,7 @@ func (s *Serving) Watch(dir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dir = dir
-	s.seen, s.early = s.look(), false
+	s.seen, s.early, s.renewedEarly = s.look(), false, false
 }
 
 // Identity is the present one, or that of a second ago; it is not changed any more.
@@ -127,12 +128,13 @@ func (s *Serving) reread() (changed bool, err error) {
 	now := s.look()
 	s.looked = time.Now()
 	unchanged := same(now, s.seen)
-	if unchanged && !s.early {
+	if unchanged && !s.early && !s.renewedEarly {
 		return false, nil
 	}
-	id, err := ReadRenewedIdentity(s.dir, s.renewed, s.now())
-	s.seen, s.early = now, errors.Is(err, ErrNotNow)
-	if unchanged && s.early { // as it was told
+	id, renewedEarly, err := readRenewed(s.dir, s.renewed, s.now())
+	told := s.early
+	s.seen, s.early, s.renewedEarly = now, errors.Is(err, ErrNotNow), renewedEarly
+	if unchanged && (s.early || renewedEarly && !told) { // nothing is new
 		return false, nil
 	}
 	if err == nil && id.Node() != s.id.Node() {

@@ -340,6 +340,50 @@ func TestServingWaitsForTheClock(t *testing.T) {
 	}
 }
 
+// So it is when the fleet has renewed the certificate: the clock can be at a time when only the administrator's was valid.
+func TestServingWaitsForARenewedCertificate(t *testing.T) {
+	_, r, dir := renewing(t, epoch)
+	renewed := filepath.Join(t.TempDir(), "renewed.crt")
+	given, err := ReadIdentity(dir, epoch)
+	if err != nil {
+		t.Fatal(err)
+	}
+	next, err := r.Renew(given.Certificate.Leaf, epoch.AddDate(0, 9, 0))
+	if err == nil {
+		err = KeepRenewed(renewed, next)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	clocks := []struct {
+		now  time.Time
+		uses *x509.Certificate
+	}{{epoch.AddDate(-1, 0, 0), given.Certificate.Leaf}, {epoch.AddDate(0, 1, 0), given.Certificate.Leaf}, {epoch.AddDate(1, 1, 0), next}}
+	for first := range clocks {
+		c, told := &clock{now: clocks[first].now}, &reports{}
+		s, err := NewRenewedServing(dir, renewed, c.Now, told.add)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, step := range clocks[first:] {
+			c.set(step.now)
+			for range 3 {
+				s.refresh()
+			}
+			if !s.Identity().Certificate.Leaf.Equal(step.uses) {
+				t.Errorf("from %s, at %s: the certificate in use ends on %s", clocks[first].now, step.now, s.Identity().Certificate.Leaf.NotAfter)
+			}
+			switch got := told.take(); {
+			case i > 0 && slices.Equal(got, []error{nil}):
+			case i == 0 && first > 0 && len(got) == 0: // it started with a good one
+			case i == 0 && first == 0 && len(got) == 1 && errors.Is(got[0], ErrNotNow):
+			default:
+				t.Errorf("from %s, at %s: reports %v", clocks[first].now, step.now, got)
+			}
+		}
+	}
+}
+
 func TestServingRefusesAnotherHostsCertificate(t *testing.T) {
 	s := serve(t)
 	writeHost(t, s.dir, s.authority, issueHost(t, s.authority, Host{Node: "host-03"}, epoch))
