@@ -63,10 +63,10 @@ func TestHostileDeletedHost(t *testing.T) {
 			statusRecord(forgeStatus(t, auth, Status{Node: "gone", Unit: "default/web", Sequence: status.Sequence + 5, Body: []byte("x")})),
 		})
 		for _, a := range f.list {
-			refused := a.r.Stats().Refused
+			was := a.r.Stats()
 			post(relay, a, pathPush, news)
-			if n := a.r.Stats().Refused - refused; n != 2 {
-				t.Errorf("of what it signed since, %d were refused by %s", n, a.name)
+			if now := a.r.Stats(); now.Refused-was.Refused != 2 || now.RefusedObjects-was.RefusedObjects != 1 {
+				t.Errorf("of the object and the status that it signed since, %s refused %d, and %d objects", a.name, now.Refused-was.Refused, now.RefusedObjects-was.RefusedObjects)
 			}
 		}
 		f.unchanged(before)
@@ -187,11 +187,14 @@ func TestRenewedCertificate(t *testing.T) {
 		hosts[1].say("default/web", "running")
 		f.works()
 		time.Sleep(time.Second) // certificates are told apart by the second
+		old, _ := hosts[1].statuses.auth.Self()
 		hosts[1].certify(f.authority)
 		f.works()
-		f.within(settles, "all know the new one and are alike", func() bool {
+		f.within(settles, "all know the new one and what it signed anew, and are alike", func() bool {
 			self, _ := hosts[1].statuses.auth.Self()
-			return alike(f.list) && f.everyone(func(a *agent) bool { return a.statuses.certificate("host-01") == self.Fingerprint })
+			return self.Fingerprint != old.Fingerprint && alike(f.list) && f.everyone(func(a *agent) bool {
+				return a.statuses.certificate("host-01") == self.Fingerprint && a.statuses.byNode["host-01"][0].by.certificate == self.Fingerprint
+			})
 		})
 		late := f.add("late", true, hosts[0])
 		f.within(settles, "a late host knows how it stands", func() bool {

@@ -274,6 +274,9 @@ func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bo
 		r.spendForgeries(from, m.forged)
 		r.stats.merged.Add(uint64(len(m.changed)))
 		r.stats.refused.Add(uint64(m.refused))
+		if set == setObjects {
+			r.stats.refusedObjects.Add(uint64(m.refused))
+		}
 		if m.why != nil { // nil if the roster does not have the statuses' hosts yet
 			r.logRefused(from, m)
 		}
@@ -333,11 +336,12 @@ type ReplicationStats struct {
 	Pushes, FailedCalls    uint64
 	Served, Busy, Rejected uint64 // other hosts' requests: all, those over the limits, and invalid or unauthorized ones
 	Taken, Refused         uint64 // other hosts' elements: new ones and invalid ones
+	RefusedObjects         uint64 // those of Refused that were objects; statuses can also come before the certificate that signed them
 	Malformed              uint64 // broadcasts that cannot be read
 }
 
 type replicationCounters struct {
-	rounds, differing, sent, taken, pushes, failedCalls, served, busy, rejected, merged, refused, malformed atomic.Uint64
+	rounds, differing, sent, taken, pushes, failedCalls, served, busy, rejected, merged, refused, refusedObjects, malformed atomic.Uint64
 }
 
 // Stats returns the current values.
@@ -346,7 +350,7 @@ func (r *Replication) Stats() ReplicationStats {
 	s := ReplicationStats{
 		Rounds: c.rounds.Load(), Differing: c.differing.Load(), BytesSent: c.sent.Load(), BytesTaken: c.taken.Load(), Pushes: c.pushes.Load(),
 		FailedCalls: c.failedCalls.Load(), Served: c.served.Load(), Busy: c.busy.Load(), Rejected: c.rejected.Load(),
-		Taken: c.merged.Load(), Refused: c.refused.Load(), Malformed: c.malformed.Load(),
+		Taken: c.merged.Load(), Refused: c.refused.Load(), RefusedObjects: c.refusedObjects.Load(), Malformed: c.malformed.Load(),
 	}
 	r.sets[setObjects].view(func(k *merkle.Tree) { s.Objects = k.Count })
 	r.sets[setStatuses].view(func(k *merkle.Tree) { s.Statuses = k.Count })

@@ -158,11 +158,14 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketnoticesrefused
 
       - alert: PicketObjectsRefused
-        expr: increase(picket_replication_refused_elements_total[1h]) > 0
+        expr: |
+          increase(picket_replication_refused_objects_total[1h]) > 0
+            or count_over_time((increase(picket_replication_refused_elements_total[5m]) > 0)[30m:5m]) >= 6
+            or (increase(picket_replication_refused_elements_total[1h]) > 0 unless picket_replication_refused_objects_total)
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refused objects of another host"
-          description: A host sends objects that it may not write.
+          description: A host sends objects that it may not write, or for half an hour statuses that are refused.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketobjectsrefused
 
       - alert: PicketGossipKeysDiffer

@@ -128,7 +128,8 @@ var replicationFigures = []fleetFigure{
 		},
 	},
 	total("picket_replication_taken_elements_total", "Objects and statuses of other hosts that were new here.", func(s *Fleet) uint64 { return s.Replication.Taken }),
-	total("picket_replication_refused_elements_total", "Objects and statuses of other hosts that were not to be taken. Alert when it grows: who signed them may not.", func(s *Fleet) uint64 { return s.Replication.Refused }),
+	total("picket_replication_refused_elements_total", "Objects and statuses of other hosts that were not to be taken. Alert when it grows for long: a few statuses come before the certificate that signed them.", func(s *Fleet) uint64 { return s.Replication.Refused }),
+	total("picket_replication_refused_objects_total", "Objects of other hosts that were not to be taken. Alert when it grows: who signed them may not.", func(s *Fleet) uint64 { return s.Replication.RefusedObjects }),
 	total("picket_replication_malformed_broadcasts_total", "Gossip about what is replicated that could not be read. Alert when it grows.", func(s *Fleet) uint64 { return s.Replication.Malformed }),
 }
 

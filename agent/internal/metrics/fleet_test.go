@@ -42,7 +42,7 @@ func testFleetSnapshot() *Fleet {
 		},
 		Replication: cluster.ReplicationStats{
 			Objects: 50, Statuses: 51, Behind: 52, Queued: 53, Rounds: 54, Differing: 55, BytesSent: 56, BytesTaken: 57, Pushes: 58, FailedCalls: 59,
-			Served: 60, Busy: 61, Rejected: 62, Taken: 63, Refused: 64, Malformed: 65,
+			Served: 60, Busy: 61, Rejected: 62, Taken: 63, Refused: 64, RefusedObjects: 4, Malformed: 65,
 		},
 	}
 }
@@ -82,6 +82,7 @@ picket_replication_pushes_total 58
 picket_replication_queued_elements 53
 picket_replication_received_bytes_total 57
 picket_replication_refused_elements_total 64
+picket_replication_refused_objects_total 4
 picket_replication_refused_requests_total{reason="busy"} 61
 picket_replication_refused_requests_total{reason="rejected"} 62
 picket_replication_requests_total 60
