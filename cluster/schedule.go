@@ -79,7 +79,7 @@ func (r *Replication) compareNext(now time.Time) {
 	defer r.mu.Unlock()
 	r.nextNeighbour++
 	switch {
-	case len(near) == 0:
+	case len(near) == 0 || len(members) == 0: // near can be older than members
 	case r.nextNeighbour%randomEvery == 0:
 		r.stateOf(members[rand.N(len(members))]).schedule(now)
 	default:
