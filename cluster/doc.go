@@ -48,9 +48,9 @@
 // an object or a connection.
 //
 // Any goroutine may call anything. Locks are taken in this order: Membership.raising, Statuses.writing, Store.writing, Roster.writing,
-// memberlist's, Replication.mu, contents.mu, those of Membership's parts (one at a time), Statuses.mu, Store.mu, Roster.mu. No lock is held while
-// another package is called, but memberlist calls with its own lock held. Its callbacks (delegate, in gossip.go) never block, write or
-// call back; one loop does the work. Counter returns numbers that must survive a restart, such as incarnations and sequences.
+// memberlist's, Replication.mu, contents.mu, those of Membership's parts (one at a time), Statuses.mu, keptStatuses.mu, Store.mu, Roster.mu. No
+// lock is held while another package is called, but memberlist calls with its own lock held. Its callbacks (delegate, in gossip.go) never block,
+// write or call back; one loop does the work. Counter returns numbers that must survive a restart, such as incarnations and sequences.
 //
 // On disk the objects are records (object.go) in a bucket of the agent's bbolt file. A census (db.go) and replaced versions have buckets
 // of their own. bbolt survives crashes, but trusts its file. Damage must neither stop the agent nor silently lose objects:

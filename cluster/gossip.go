@@ -284,7 +284,7 @@ func (m *Membership) answerSummary(b []byte) error {
 	}
 	batch := []byte{kindNotices}
 	for _, n := range m.roster.missingFrom(ids) {
-		batch = append(batch, encodeNotice(n)...)
+		batch = appendNotice(batch, n)
 		if len(batch) > maxLargeMessage/2 {
 			m.send(node, addr, batch)
 			batch = []byte{kindNotices}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/picketd/picket/cluster/internal/wire"
 )
@@ -286,13 +287,18 @@ func (n Notice) appendSigned(b []byte) []byte {
 }
 
 func encodeNotice(n Notice) []byte {
-	b := n.appendSigned(make([]byte, 0, 64+len(n.Node)+len(n.By)+len(n.Credential)+len(n.Signature)))
+	return appendNotice(make([]byte, 0, 96+len(n.Node)+len(n.By)+len(n.API)+len(n.Credential)+len(n.Signature)), n)
+}
+
+func appendNotice(b []byte, n Notice) []byte {
+	fields := len(b) + 1 // after the format
+	b = n.appendSigned(b)
 	b = wire.AppendBytes(b, n.Credential)
 	b = wire.AppendBytes(b, n.Signature)
 	if n.extension == nil {
 		return b
 	}
-	return wire.AppendBytes(b[:1:1], b[1:])
+	return wire.AppendBytes(b[:fields], slices.Clone(b[fields:]))
 }
 
 // takeNotice reads one notice and leaves the rest. The notice shares no memory with its source. It returns a newerError if only

@@ -93,7 +93,7 @@ func decodeStored(key, b []byte) (Notice, error) {
 	return n, err
 }
 
-// mergedAtOnce is how many notices, or statuses, are merged before others can use the roster, or the statuses.
+// mergedAtOnce is how many notices, or statuses, are merged before others can use the roster, or change the statuses.
 const mergedAtOnce = 128
 
 // Merge merges notices of other hosts. changed lists the new ones, which are saved and should be passed on; refused counts the

@@ -146,8 +146,10 @@ func (r *Roster) Digest() [32]byte {
 		return known.sum
 	}
 	sum := sha256.New()
+	var b []byte
 	for n := range r.kept() {
-		sum.Write(encodeNotice(n.Notice))
+		b = appendNotice(b[:0], n.Notice)
+		sum.Write(b)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

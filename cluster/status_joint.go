@@ -47,13 +47,11 @@ func (s *Statuses) jointHash(node string, added []signedStatus) (hash [32]byte, 
 	if len(digests) < len(added) {
 		return hash, 0, false
 	}
-	s.mu.RLock()
-	for _, k := range s.byNode[node] {
+	for _, k := range s.kept.of(node) {
 		if _, replaced := digests[k.unit.Value()]; !replaced {
 			digests[k.unit.Value()] = k.digest
 		}
 	}
-	s.mu.RUnlock()
 	delete(digests, jointUnit)
 	sum := sha256.New()
 	for _, unit := range slices.Sorted(maps.Keys(digests)) {
@@ -112,7 +110,7 @@ func (s *Statuses) records(keys []string) iter.Seq2[string, []byte] {
 		for _, key := range keys {
 			node, unit, _ := strings.Cut(key, "\x00")
 			s.mu.RLock()
-			w := s.byNode[node]
+			w := s.kept.of(node)
 			k, ok := w.get(unit)
 			var st Status
 			if ok = ok && k.offered; ok {
@@ -146,10 +144,10 @@ func (s *Statuses) checkAlone(k *keptStatus, st Status) bool {
 	if k.unchecked = err != nil || by.Node != st.Node; !k.unchecked {
 		return true
 	}
-	w := s.byNode[st.Node]
+	w := s.kept.of(st.Node)
 	if at, found := w.find(st.Unit); found && w[at] == k {
 		s.offer(k, false)
-		s.byNode[st.Node] = slices.Delete(w, at, at+1)
+		s.kept.set(st.Node, w.without(at))
 	}
 	return false
 }

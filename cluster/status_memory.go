@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"iter"
+	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"unique"
 
 	"github.com/picketd/picket/cluster/internal/merkle"
@@ -64,7 +66,40 @@ func (k *keptStatus) signed() signedStatus {
 	return signedStatus{Status: k.status(), certificate: k.by.certificate, digest: k.digest, unchecked: k.unchecked}
 }
 
-// hostStatuses holds a host's statuses, sorted by unit.
+// keptStatuses holds the statuses of all hosts. Its lock is held for no longer than a map takes: whoever reads thousands one by one, as the
+// agent's loop does, would otherwise wait for a merge each time. Writers also hold Statuses.mu.
+type keptStatuses struct {
+	mu     sync.Mutex
+	byNode map[string]hostStatuses
+}
+
+func (s *keptStatuses) of(node string) hostStatuses {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.byNode[node]
+}
+
+func (s *keptStatuses) set(node string, w hostStatuses) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.byNode[node] = w
+}
+
+func (s *keptStatuses) forget(node string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.byNode, node)
+}
+
+func (s *keptStatuses) nodes() []string {
+	s.mu.Lock()
+	nodes := slices.Collect(maps.Keys(s.byNode))
+	s.mu.Unlock()
+	slices.Sort(nodes)
+	return nodes
+}
+
+// hostStatuses holds a host's statuses, sorted by unit. What a reader can see does not change: put and without return another list.
 type hostStatuses []*keptStatus
 
 func (w hostStatuses) find(unit string) (at int, found bool) {
@@ -86,12 +121,19 @@ func (w hostStatuses) put(st signedStatus) (hostStatuses, *keptStatus) {
 		body: uint8(len(st.Body)), extension: uint8(len(st.extension)), extended: st.extension != nil, unchecked: st.unchecked,
 	}
 	at, found := w.find(st.Unit)
-	if found {
+	switch {
+	case found:
+		w = slices.Clone(w)
 		w[at] = k
-		return w, k
+	case at == len(w):
+		w = append(w, k)
+	default:
+		w = slices.Concat(w[:at], hostStatuses{k}, w[at:])
 	}
-	return slices.Insert(w, at, k), k
+	return w, k
 }
+
+func (w hostStatuses) without(at int) hostStatuses { return slices.Concat(w[:at], w[at+1:]) }
 
 // signer returns the signer of a status, which the host's other statuses share.
 func (w hostStatuses) signer(st signedStatus) *statusSigner {
@@ -134,16 +176,16 @@ func (w hostStatuses) statuses() []Status {
 
 // store stores a status and deletes the lowest one if there are too many. It returns the stored one. The caller holds mu.
 func (s *Statuses) store(st signedStatus) Status {
-	w := s.byNode[st.Node]
+	w := s.kept.of(st.Node)
 	if old, known := w.get(st.Unit); !known || old.withdrawn() != st.withdrawn() {
 		if lowest, full := w.lowest(st.withdrawn(), s.certificate(st.Node)); full {
 			at, _ := w.find(lowest.Unit)
 			s.offer(w[at], false)
-			w = slices.Delete(w, at, at+1)
+			w = w.without(at)
 		}
 	}
 	w, k := w.put(st)
-	s.byNode[k.by.node] = w
+	s.kept.set(k.by.node, w)
 	s.offer(k, s.accepted(k.by))
 	return k.status()
 }
@@ -175,7 +217,7 @@ func (s *Statuses) certificate(node string) (fingerprint [32]byte) {
 func (s *Statuses) refreshTree(hosts iter.Seq[string]) {
 	for node := range hosts {
 		s.mu.Lock()
-		for _, k := range s.byNode[node] {
+		for _, k := range s.kept.of(node) {
 			if accepted := s.accepted(k.by); accepted != k.offered {
 				s.offer(k, accepted)
 			}
@@ -187,7 +229,7 @@ func (s *Statuses) refreshTree(hosts iter.Seq[string]) {
 // fits reports whether a status signed with the host's current certificate is newer than the known one, and whether there is room
 // for it. The caller holds mu.
 func (s *Statuses) fits(st Status) (newer, room bool) {
-	w, k := s.byNode[st.Node], signedStatus{Status: st, certificate: s.certificate(st.Node)}
+	w, k := s.kept.of(st.Node), signedStatus{Status: st, certificate: s.certificate(st.Node)}
 	old, known := w.get(st.Unit)
 	newer, room = !known || k.above(old.signed(), k.certificate), true
 	if known && st.Node == s.node { // this host may have used the sequence before a restart

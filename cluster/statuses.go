@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 
@@ -71,7 +70,7 @@ type Statuses struct {
 	writing sync.Mutex // held while this host's own status changes; taken before mu
 	joint   jointSignature
 	mu      sync.RWMutex
-	byNode  map[string]hostStatuses
+	kept    keptStatuses
 	tree    *merkle.Tree
 	news    statusNews
 }
@@ -84,7 +83,7 @@ func OpenStatuses(db *bbolt.DB, fleet, node string, auth Authenticator, roster *
 	}
 	return &Statuses{
 		fleet: fleet, node: node, auth: auth, roster: roster, sequence: sequence,
-		byNode: map[string]hostStatuses{}, tree: merkle.New(), news: newStatusNews(),
+		kept: keptStatuses{byNode: map[string]hostStatuses{}}, tree: merkle.New(), news: newStatusNews(),
 	}, nil
 }
 
@@ -258,13 +257,11 @@ func (s *Statuses) Renew() ([]Status, error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	var old []Status
-	s.mu.RLock()
-	for _, k := range s.byNode[s.node] {
+	for _, k := range s.kept.of(s.node) {
 		if k.by.certificate != self.Fingerprint {
 			old = append(old, k.status())
 		}
 	}
-	s.mu.RUnlock()
 	slices.SortFunc(old, func(a, b Status) int { return cmp.Compare(a.Sequence, b.Sequence) })
 	var renewed []Status
 	for _, st := range old {
@@ -278,9 +275,7 @@ func (s *Statuses) Renew() ([]Status, error) {
 }
 
 func (s *Statuses) get(id statusID) (Status, bool) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	k, ok := s.byNode[id.node].get(id.unit)
+	k, ok := s.kept.of(id.node).get(id.unit)
 	if !ok {
 		return Status{}, false
 	}
@@ -295,18 +290,14 @@ func (s *Statuses) Get(node, unit string) (Status, bool) {
 
 // Of returns all statuses of a host, sorted by unit. Withdrawn ones have no body.
 func (s *Statuses) Of(node string) []Status {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.byNode[node].statuses()
+	return s.kept.of(node).statuses()
 }
 
 // All returns the statuses of all hosts, sorted by node and unit.
 func (s *Statuses) All() []Status {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
 	var list []Status
-	for _, node := range slices.Sorted(maps.Keys(s.byNode)) {
-		list = append(list, s.byNode[node].statuses()...)
+	for _, node := range s.kept.nodes() {
+		list = append(list, s.kept.of(node).statuses()...)
 	}
 	return list
 }
@@ -315,10 +306,10 @@ func (s *Statuses) All() []Status {
 func (s *Statuses) Forget(node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, k := range s.byNode[node] {
+	for _, k := range s.kept.of(node) {
 		s.offer(k, false)
 	}
-	delete(s.byNode, node)
+	s.kept.forget(node)
 }
 
 // statusNews collects other hosts' changed statuses until the agent takes them.

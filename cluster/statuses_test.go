@@ -197,3 +197,25 @@ func TestStatusNewsComesInPortions(t *testing.T) {
 		t.Errorf("%d of %d statuses come", len(taken), hosts*units)
 	}
 }
+
+// The agent's loop reads thousands of statuses one by one. It waits for no merge meanwhile, and what it has read stays as it was.
+func TestReadersWaitForNoMerge(t *testing.T) {
+	s := openStatuses(t, newPlainKeys("host-01", true, ""))
+	tellStatus(t, s, "default/b", "first")
+	s.mu.Lock() // as a merge does
+	st, ok := s.Get("host-01", "default/b")
+	read := s.kept.of("host-01")
+	s.mu.Unlock()
+	if !ok || string(st.Body) != "first" {
+		t.Errorf("read %q, %t", st.Body, ok)
+	}
+	for _, unit := range []string{"default/b", "default/a", "default/c"} {
+		tellStatus(t, s, unit, "second")
+	}
+	if list := read.statuses(); len(list) != 1 || list[0].Unit != "default/b" || string(list[0].Body) != "first" {
+		t.Errorf("what was read became %v", list)
+	}
+	if list := s.Of("host-01"); len(list) != 3 || string(list[1].Body) != "second" {
+		t.Errorf("the host has %v", list)
+	}
+}

@@ -48,13 +48,19 @@ type Element interface {
 
 // Tree needs a lock also for reads: they update the digests. The owner has the lock.
 type Tree struct {
-	buckets [BucketCount][]Element // sorted by key
+	buckets [BucketCount][]place
 	Count   int
 
 	bucketDigests [BucketCount]Digest // zero for an empty one
 	groupDigests  [GroupCount]Digest
 	root          Digest
-	changed       map[uint16]bool // buckets whose digests are outdated
+	changed       map[uint16]bool // buckets whose digests are outdated; true for those with new elements, which are not in order yet
+}
+
+// place is an element in its bucket. In a large set, to read an element takes longer than to compare a hundred hashes.
+type place struct {
+	hash uint32 // of the key
+	Element
 }
 
 // New returns an empty tree.
@@ -62,20 +68,24 @@ func New() *Tree { return &Tree{changed: map[uint16]bool{}} }
 
 // BucketOf returns the bucket of a key.
 func BucketOf(key string) uint16 {
-	sum := sha256.Sum256([]byte(key))
-	return binary.BigEndian.Uint16(sum[:]) % BucketCount
+	bucket, _ := locate(key)
+	return bucket
 }
 
-// find returns the bucket of a key, and its index there.
-func (t *Tree) find(key string) (bucket uint16, at int, found bool) {
-	bucket = BucketOf(key)
-	at, found = slices.BinarySearchFunc(t.buckets[bucket], key, Element.CompareKey)
-	return bucket, at, found
+func locate(key string) (bucket uint16, hash uint32) {
+	sum := sha256.Sum256([]byte(key))
+	return binary.BigEndian.Uint16(sum[:]) % BucketCount, binary.BigEndian.Uint32(sum[2:])
+}
+
+// find returns the bucket of a key, and its index there, or -1.
+func (t *Tree) find(key string) (bucket uint16, hash uint32, at int) {
+	bucket, hash = locate(key)
+	return bucket, hash, slices.IndexFunc(t.buckets[bucket], func(p place) bool { return p.hash == hash && p.CompareKey(key) == 0 })
 }
 
 func (t *Tree) Get(key string) (Item, bool) {
-	bucket, at, found := t.find(key)
-	if !found {
+	bucket, _, at := t.find(key)
+	if at < 0 {
 		return Item{}, false
 	}
 	return t.buckets[bucket][at].Item(), true
@@ -83,31 +93,46 @@ func (t *Tree) Get(key string) (Item, bool) {
 
 // Put adds or replaces an element.
 func (t *Tree) Put(e Element) {
-	bucket, at, found := t.find(e.Item().Key)
-	if found {
-		t.buckets[bucket][at] = e
+	bucket, hash, at := t.find(e.Item().Key)
+	if at >= 0 {
+		t.buckets[bucket][at].Element = e
 	} else {
-		t.buckets[bucket] = slices.Insert(t.buckets[bucket], at, e)
+		t.buckets[bucket] = append(t.buckets[bucket], place{hash, e})
 		t.Count++
 	}
-	t.changed[bucket] = true
+	t.change(bucket, at < 0)
 }
 
+func (t *Tree) change(bucket uint16, added bool) { t.changed[bucket] = added || t.changed[bucket] }
+
 func (t *Tree) Remove(key string) {
-	if bucket, at, found := t.find(key); found {
+	if bucket, _, at := t.find(key); at >= 0 {
 		t.buckets[bucket] = slices.Delete(t.buckets[bucket], at, at+1)
 		t.Count--
-		t.changed[bucket] = true
+		t.change(bucket, false)
 	}
 }
 
-// update computes the outdated digests.
+// sort sorts a bucket by key.
+func (t *Tree) sort(bucket uint16) {
+	b := t.buckets[bucket]
+	for i, p := range b {
+		at, _ := slices.BinarySearchFunc(b[:i], p.Item().Key, place.CompareKey)
+		copy(b[at+1:], b[at:i])
+		b[at] = p
+	}
+}
+
+// update sorts the buckets with new elements, and computes the outdated digests.
 func (t *Tree) update() {
 	if len(t.changed) == 0 {
 		return
 	}
 	var groups [GroupCount]bool
-	for bucket := range t.changed {
+	for bucket, unsorted := range t.changed {
+		if unsorted {
+			t.sort(bucket)
+		}
 		b := make([]byte, 0, len(t.buckets[bucket])*DigestLength)
 		for _, e := range t.buckets[bucket] {
 			digest := e.StateDigest()
@@ -178,6 +203,7 @@ func CompareKeys(a, b string) int {
 // List returns the elements of some buckets, which are sorted, in the order of CompareKeys. It starts after one key and ends at
 // last; "" is no bound. It returns at most room bytes on the wire and wire.MaxElements; all reports that there are no more.
 func (t *Tree) List(buckets []uint16, after, last string, room int) (list []Item, all bool) {
+	t.update()
 	first, end := BucketOf(after), BucketOf(last)
 	for _, bucket := range buckets {
 		if after != "" && bucket < first {
