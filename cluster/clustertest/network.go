@@ -204,6 +204,36 @@ type Host struct {
 	unplugged bool
 	ports     map[uint16]*Transport
 	ephemeral uint16
+	rate      float64   // bytes a second; 0 is no limit
+	busyUntil time.Time // when the line has sent all that it was given
+	streamed  int
+}
+
+// SetRate limits the bytes a second that all streams of the machine send together. A Write then takes time: call it without a mutex that others
+// wait for, or the bubble's clock stops.
+func (h *Host) SetRate(bytes float64) {
+	h.network.mu.Lock()
+	defer h.network.mu.Unlock()
+	h.rate = bytes
+}
+
+// Streamed returns how many bytes the machine has sent in streams.
+func (h *Host) Streamed() int {
+	h.network.mu.Lock()
+	defer h.network.mu.Unlock()
+	return h.streamed
+}
+
+// occupy gives the line bytes to send. It returns how many it takes before it is another stream's turn, and when they have left.
+func (h *Host) occupy(bytes int) (taken int, left time.Time) {
+	h.network.mu.Lock()
+	defer h.network.mu.Unlock()
+	if h.rate > 0 {
+		bytes = min(bytes, max(int(h.rate*turn.Seconds()), 1))
+		h.busyUntil = time.Now().Add(max(time.Until(h.busyUntil), 0) + time.Duration(float64(bytes)/h.rate*float64(time.Second)))
+	}
+	h.streamed += bytes
+	return bytes, h.busyUntil
 }
 
 // Addr is the machine's only address.

@@ -284,3 +284,27 @@ func TestAStreamThatMeetsAShutdownIsReset(t *testing.T) {
 		}
 	})
 }
+
+func TestStreamsShareTheRateOfTheirMachine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := NewNetwork(1)
+		a, b := listen(t, n, "a"), listen(t, n, "b")
+		a.host.SetRate(1000)
+		began, took := time.Now(), make(chan time.Duration)
+		for range 2 {
+			c, err := a.DialTimeout(b.Address(), time.Second)
+			if err != nil {
+				t.Fatal(err)
+			}
+			go func() {
+				if _, err := c.Write(make([]byte, 5000)); err != nil {
+					t.Error(err)
+				}
+				took <- time.Since(began)
+			}()
+		}
+		if first, second := <-took, <-took; first != 10*time.Second-turn || second != 10*time.Second || a.host.Streamed() != 10000 {
+			t.Errorf("%d bytes have left after %v and %v", a.host.Streamed(), first, second)
+		}
+	})
+}

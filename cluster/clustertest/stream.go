@@ -13,6 +13,9 @@ import (
 // windowSize is how many bytes of a stream may be on their way before a Write waits.
 const windowSize = 1 << 20
 
+// turn is how long one stream sends over a line with a rate, until the next one may.
+const turn = 10 * time.Millisecond
+
 // conn is one end of a stream. What is written while the link is cut arrives when it is mended.
 type conn struct {
 	local, remote *Transport
@@ -198,7 +201,24 @@ func (f *flow) take(b []byte, open bool) (n int, moment time.Time, changed <-cha
 	return n, moment, f.changed, nil
 }
 
-func (f *flow) write(b []byte, by *deadline) (int, error) {
+// write waits for the sender's line.
+func (f *flow) write(b []byte, by *deadline) (written int, _ error) {
+	for {
+		n, left := f.from.occupy(len(b) - written)
+		for time.Now().Before(left) {
+			if err := by.wait(left, nil, nil); err != nil {
+				return written, err
+			}
+		}
+		n, err := f.putAll(b[written:written+n], by)
+		if written += n; err != nil || written == len(b) {
+			return written, err
+		}
+	}
+}
+
+// putAll waits for room in the window.
+func (f *flow) putAll(b []byte, by *deadline) (int, error) {
 	written := 0
 	for {
 		n, changed, err := f.put(b[written:])
