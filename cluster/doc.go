@@ -12,8 +12,9 @@
 //   - Roster (roster.go) holds the state of every host that ever was in the fleet. Hosts sign Notices (notice.go); the roster keeps the
 //     highest one of each source: the host itself, and doors. An outdated certificate cannot change what a host said with a newer one.
 //     Everyone who serves or calls other hosts asks Roster.Refused about their certificates.
-//   - Membership (member.go) finds the other hosts and detects failed ones, with memberlist, and replicates the roster. Replication
-//     (replication.go) replicates objects and statuses over Peers, which are mutual TLS connections bound to the node's name.
+//   - Membership (member.go) finds the other hosts (join.go, and meet.go after the start) and detects failed ones, with memberlist, and
+//     replicates the roster. Replication (replication.go) replicates objects and statuses over Peers, which are mutual TLS connections bound
+//     to the node's name.
 //
 // The content of a private object (private.go) goes only to the hosts that need it. They ask doors for it (contents.go).
 //

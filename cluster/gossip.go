@@ -237,12 +237,16 @@ func (m *Membership) receiveLocalState(h localState) {
 	if c := m.replicaSync.Load(); c != nil && c.digest() != h.replicaDigests {
 		c.differs(h.node)
 	}
-	if h.rosterDigest == m.roster.Digest() {
-		return
+	if h.rosterDigest != m.roster.Digest() {
+		m.stats.exchanges.Add(1)
+		m.askForNotices(h.node, h.addr)
 	}
-	m.stats.exchanges.Add(1)
+}
+
+// askForNotices asks a host for the notices that this one lacks.
+func (m *Membership) askForNotices(node string, addr netip.AddrPort) {
 	b := encodeSummary(m.config.Node, m.members.ownAddress(), m.roster.encodeSummary())
-	m.send(h.node, h.addr, append([]byte{kindSummary}, b...))
+	m.send(node, addr, append([]byte{kindSummary}, b...))
 }
 
 // compareKeys warns if another host has other gossip keys: one of the files may be outdated.

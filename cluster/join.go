@@ -25,9 +25,6 @@ const (
 	joinsPerRound = 3
 	// callers is how many hosts of a large fleet call a missing one in a round, on average.
 	callers = 8
-	// earlyRounds is the number of rounds after the start with additional push/pulls with hosts that are alive: one, and more while the
-	// roster changes.
-	earlyRounds = 4
 	// resolveTimeout bounds the look-ups of a round.
 	resolveTimeout = 2 * time.Second
 	// seedRetryInterval is how long a seed is not called again after it answered. It may not be the address of any member, for
@@ -88,19 +85,15 @@ func (j *rejoiner) resolveSeeds() []netip.AddrPort {
 }
 
 // rejoin regularly calls missing hosts. Without it a partition would never heal: after half a minute each side has forgotten the
-// other.
+// other. At first only a host that is alone calls, and more often: when a whole fleet starts, a seed hangs up on many.
 func (j *rejoiner) rejoin() {
 	usual := j.m.profile.rejoinEvery
-	soon := usual / 8
-	for early, wait := earlyRounds, soon; j.pause(wait); wait = usual {
-		roster := j.m.roster.Digest()
-		j.rejoinRound()
-		for began := time.Now(); early > 0 && time.Since(began) < usual && j.pause(soon); roster = j.m.roster.Digest() {
-			j.lookAround()
-			if j.m.roster.Digest() == roster { // otherwise other hosts are joining, too
-				early--
-				break
-			}
+	for wait := usual / 8; j.pause(wait); wait = min(2*wait, usual) {
+		if wait == usual || j.m.members.aliveCount() < 2 {
+			j.rejoinRound()
+		}
+		if !j.m.hasJoined() {
+			j.lookAround() // among those that askForOthers has found
 		}
 	}
 }
@@ -136,6 +129,11 @@ func (j *rejoiner) rejoinRound() {
 	j.lastTried = called
 	if refused := j.m.refusedUnlisted.Swap(false); refused || j.m.conflicts.own() {
 		j.lookAround()
+	} else if j.m.members.lacksNotice() {
+		for node, addr := range j.m.members.aliveHosts() {
+			j.m.askForNotices(node, addr)
+			break
+		}
 	}
 }
 
@@ -168,6 +166,9 @@ func (j *rejoiner) pushPull(addr netip.AddrPort) {
 		m.stats.joinsTried.Add(1)
 		_, err := m.list.Join([]string{addr.String()})
 		j.pushPullDone(addr, err == nil)
+		if hungUp(err) {
+			j.askForOthers(addr)
+		}
 		if node := m.deaths.failedAt(addr); node != "" && err == nil {
 			m.deaths.revive(node, addr)
 		}

@@ -131,6 +131,7 @@ func StartMembership(config MembershipConfig) (_ *Membership, err error) {
 	m.loops.Go(m.run)
 	m.loops.Go(m.joins.rejoin)
 	m.loops.Go(m.joins.search)
+	m.loops.Go(m.joins.meet)
 	return m, nil
 }
 
@@ -242,6 +243,15 @@ func (m *Membership) Changes() <-chan struct{} { return m.changes }
 
 // Joined is closed when another host has answered.
 func (m *Membership) Joined() <-chan struct{} { return m.joined }
+
+func (m *Membership) hasJoined() bool {
+	select {
+	case <-m.joined:
+		return true
+	default:
+		return false
+	}
+}
 
 // Messages receives other hosts' broadcasts. They may come in any order, twice or never; if nobody reads them, they are dropped and
 // counted. memberlist does not relay them: to pass one on, call Broadcast.

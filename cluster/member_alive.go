@@ -18,6 +18,10 @@ const (
 	maxUnlisted = 32
 	// unlistedTTL is how long an unlisted host counts after it is gone; memberlist remembers it about as long.
 	unlistedTTL = 2 * time.Minute
+	// noticeDue is how long gossip has to bring the notice of a host that is heard. After a large fleet has started, its packets have no room for
+	// minutes. Other hosts are then asked for it, until noticeGivenUp: the host may have no valid certificate.
+	noticeDue     = 2 * time.Second
+	noticeGivenUp = time.Minute
 )
 
 // NotifyAlive decides whether memberlist accepts an alive message.

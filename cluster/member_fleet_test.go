@@ -55,16 +55,24 @@ func inFleet(t *testing.T, seed uint64, f func(t *testing.T, f *testFleet)) {
 // stopAll also waits for memberlist's last probes, which Shutdown does not do. What is still there then is a leak, and the bubble
 // panics.
 func (f *testFleet) stopAll() {
+	var stopping sync.WaitGroup // all at once, so that none looks for the others
 	for _, h := range f.hosts {
-		h.stop()
+		stopping.Go(h.stop)
 	}
+	stopping.Wait()
 	time.Sleep(time.Minute)
 }
 
 // add starts a host that joins at the given ones.
 func (f *testFleet) add(name string, seeds ...*testHost) *testHost {
 	f.t.Helper()
-	h := &testHost{f: f, name: name, auth: newPlainKeys(name, true, ""), db: openRosterDB(f.t), log: &logBook{}}
+	return f.addWith(name, newPlainKeys(name, true, ""), seeds...)
+}
+
+// addWith starts a host with certain keys.
+func (f *testFleet) addWith(name string, auth Authenticator, seeds ...*testHost) *testHost {
+	f.t.Helper()
+	h := &testHost{f: f, name: name, auth: auth, db: openRosterDB(f.t), log: &logBook{}}
 	f.hosts = append(f.hosts, h)
 	h.host = f.net.Host(name)
 	h.start(seeds...)

@@ -136,6 +136,18 @@ func (t *memberTable) admitUnlisted(node string, now time.Time) error {
 	return nil
 }
 
+// lacksNotice reports whether the notice of a host that is alive is overdue.
+func (t *memberTable) lacksNotice() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for node := range t.unlisted {
+		if p := t.hosts[node]; p != nil && p.alive && time.Since(p.since) > noticeDue && time.Since(p.since) < noticeGivenUp {
+			return true
+		}
+	}
+	return false
+}
+
 // restore adds the hosts known before the restart, so that they count as failed until they are heard.
 func (t *memberTable) restore(known map[string]netip.AddrPort, roster *Roster) {
 	now := time.Now()

@@ -282,6 +282,7 @@ func TestTrap9AFewAreJoinedAtOnce(t *testing.T) {
 			seeds = append(seeds, &testHost{name: fmt.Sprint("s", i), host: f.net.Host(fmt.Sprint("s", i))}) // nobody is there yet
 		}
 		a := f.add("a", seeds...)
+		time.Sleep(a.m.profile.rejoinEvery) // it calls more often at first
 		most := uint64(0)
 		for range 60 {
 			before := a.m.Stats().JoinsTried

@@ -33,8 +33,8 @@ func TestHostileReplacedCertificate(t *testing.T) {
 			}
 			return n
 		}
+		time.Sleep(time.Minute) // calls fail while withRogue replaces a server
 		before := failed()
-		time.Sleep(time.Minute)
 		host.door = false
 		host.certify(f.authority)
 		f.within(settles, "all know the new one", func() bool {
