@@ -4,10 +4,12 @@ import (
 	"crypto/ed25519"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"path/filepath"
 	goruntime "runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -32,7 +34,8 @@ type otherHosts struct {
 	fleet     string
 	authority *pki.Authority
 	names     []string
-	ids       []*pki.Identity
+	trusted   *x509.CertPool
+	pairs     []pki.Pair    // not parsed: the collector would read thousands of certificates again and again, at this host's cost
 	now       *pki.Identity // who signs
 	scratch   *bbolt.DB     // the disk of the one who signs
 }
@@ -43,8 +46,8 @@ func newOtherHosts(t *testing.T, fleet string, n int) *otherHosts {
 	var err error
 	o.authority, err = pki.NewAuthority("picket", time.Now())
 	o.must(err)
-	pool := x509.NewCertPool()
-	pool.AppendCertsFromPEM(o.authority.CertificatePEM())
+	o.trusted = x509.NewCertPool()
+	o.trusted.AppendCertsFromPEM(o.authority.CertificatePEM())
 	o.scratch, err = bbolt.Open(filepath.Join(t.TempDir(), "scratch.db"), 0o600, &bbolt.Options{NoSync: true, NoFreelistSync: true})
 	o.must(err)
 	t.Cleanup(func() { _ = o.scratch.Close() })
@@ -52,9 +55,7 @@ func newOtherHosts(t *testing.T, fleet string, n int) *otherHosts {
 		name := fmt.Sprintf("%c-%04d", "az"[i%2], i) // half of them have their turn before host-01
 		pair, err := o.authority.IssueHost(pki.Host{Node: name, Door: i < 5}, time.Now())
 		o.must(err)
-		cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
-		o.must(err)
-		o.names, o.ids = append(o.names, name), append(o.ids, &pki.Identity{Certificate: cert, Authorities: pool})
+		o.names, o.pairs = append(o.names, name), append(o.pairs, pair)
 	}
 	return o
 }
@@ -68,7 +69,9 @@ func (o *otherHosts) must(err error) {
 
 // voice is one of them while it speaks: its disk is empty at first.
 func (o *otherHosts) voice(i int) (auth cluster.Authenticator, roster *cluster.Roster, notice cluster.Notice) {
-	o.now = o.ids[i]
+	cert, err := tls.X509KeyPair(o.pairs[i].Cert, o.pairs[i].Key)
+	o.must(err)
+	o.now = &pki.Identity{Certificate: cert, Authorities: o.trusted}
 	o.must(o.scratch.Update(func(tx *bbolt.Tx) error {
 		var buckets []string
 		_ = tx.ForEach(func(name []byte, _ *bbolt.Bucket) error { buckets = append(buckets, string(name)); return nil })
@@ -80,7 +83,7 @@ func (o *otherHosts) voice(i int) (auth cluster.Authenticator, roster *cluster.R
 		return nil
 	}))
 	auth = cluster.Certificates(func() *pki.Identity { return o.now })
-	roster, err := cluster.OpenRoster(o.scratch, o.fleet, auth)
+	roster, err = cluster.OpenRoster(o.scratch, o.fleet, auth)
 	o.must(err)
 	notice, err = roster.Say(o.names[i], cluster.RosterMember)
 	o.must(err)
@@ -127,6 +130,41 @@ func (o *otherHosts) statuses(i, rounds int, say func(round int, say func(unit s
 	return said
 }
 
+// spoken are a host's statuses, most of them in one piece: the collector would read a hundred thousand again and again, at this host's cost.
+type spoken struct {
+	single   []byte
+	together cluster.Status
+}
+
+func speak(list []cluster.Status) (s spoken) {
+	last := len(list) - 1
+	s.together = list[last]
+	for _, st := range list[:last] {
+		for _, field := range []string{st.Unit, string(st.Body), string(st.Signature)} {
+			s.single = append(append(s.single, byte(len(field))), field...)
+		}
+		s.single = binary.BigEndian.AppendUint64(s.single, st.Sequence)
+	}
+	return s
+}
+
+func (s spoken) statuses() (list []cluster.Status) {
+	rest := s.single
+	next := func(n int) (field []byte) {
+		field, rest = rest[:n:n], rest[n:]
+		return field
+	}
+	for len(rest) > 0 {
+		st := cluster.Status{Node: s.together.Node}
+		st.Unit = string(next(int(next(1)[0])))
+		st.Body = next(int(next(1)[0]))
+		st.Signature = next(int(next(1)[0]))
+		st.Sequence = binary.BigEndian.Uint64(next(8))
+		list = append(list, st)
+	}
+	return append(list, s.together)
+}
+
 // hostShare is one agent among them.
 type hostShare struct {
 	*testHost
@@ -134,6 +172,7 @@ type hostShare struct {
 	plans int
 	costs map[string]time.Duration // of the steps
 	sets  []types.NamespacedName
+	turns *turns
 }
 
 // Steps that are compared.
@@ -172,9 +211,12 @@ func newHostShare(t *testing.T, hosts, sets int) *hostShare {
 	return s
 }
 
-func measureShare(t *testing.T, hosts, sets int) (f figures) {
+// measureShare measures what the steps cost, or how long the loop's turns take in them. For the turns the loop has a thread of its own, and to
+// change between threads costs up to a fifth of a step.
+func measureShare(t *testing.T, hosts, sets int, inTurns bool) (f figures) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newHostShare(t, hosts, sets)
+		s.turns = &turns{own: inTurns}
 		defer func() { s.stop() }() // of the last start
 		f.costs = s.costs
 		s.measure(&f)
@@ -189,6 +231,7 @@ func (s *hostShare) inLoop(f func()) {
 
 // turns measures the loop's turns by the time of the processor. The loop's own clock runs on while it works, as on a real host.
 type turns struct {
+	own         bool // the loop has its own thread; otherwise only its clock runs on
 	last, began time.Duration
 	ended       int64 // lastRound
 	took        []time.Duration
@@ -196,6 +239,9 @@ type turns struct {
 
 // print prints how long the turns took that have ended since the last call.
 func (w *turns) print(s *hostShare, what string) {
+	if !w.own {
+		return
+	}
 	s.inLoop(func() {})
 	took, all := w.took, time.Duration(0)
 	w.took = nil
@@ -207,14 +253,18 @@ func (w *turns) print(s *hostShare, what string) {
 		all.Seconds()*1000, len(took), took[len(took)*99/100].Seconds()*1000, took[len(took)-1].Seconds()*1000)
 }
 
-func (s *hostShare) watchTurns() *turns {
-	w := &turns{}
+// watch begins to measure the turns.
+func (w *turns) watch(s *hostShare) {
 	s.inLoop(func() {
-		goruntime.LockOSThread()
-		w.last, w.ended = threadTime(), s.loop.lastRound.Load()
-		w.began = w.last
+		used := processorTime
+		if w.own {
+			goruntime.LockOSThread()
+			used = threadTime
+		}
+		w.last, w.ended = used(), s.loop.lastRound.Load()
+		w.began, w.took = w.last, nil
 		s.loop.now = func() time.Time {
-			used := threadTime()
+			used := used()
 			if ended := s.loop.lastRound.Load(); ended != w.ended { // a turn ended with the last call
 				w.took = append(w.took, w.last-w.began)
 				w.began, w.ended = w.last, ended
@@ -223,7 +273,16 @@ func (s *hostShare) watchTurns() *turns {
 			return time.Now().Add(used)
 		}
 	})
-	return w
+}
+
+// release ends that. The loop's clock does not go back.
+func (w *turns) release(s *hostShare) {
+	s.inLoop(func() {
+		if w.own {
+			goruntime.UnlockOSThread()
+		}
+		s.loop.now = func() time.Time { return time.Now().Add(w.last) }
+	})
 }
 
 // threadTime is what this thread has used.
@@ -236,6 +295,7 @@ func threadTime() time.Duration {
 // step prints what f costs this host, by the processor's time.
 func (s *hostShare) step(what string, times int, f func(i int)) (plans int) {
 	s.testHost.t.Helper()
+	debug.FreeOSMemory() // this host neither collects what the test has made nor gets that memory for nothing
 	planned, began := s.plans, processorTime()
 	for i := range times {
 		f(i)
@@ -272,6 +332,12 @@ func (s *hostShare) hear(list ...cluster.Status) {
 	}
 }
 
+func (s *hostShare) hearAll(all []spoken) {
+	for _, said := range all {
+		s.hear(said.statuses()...)
+	}
+}
+
 // signatures returns checks of signatures, each with a key of its own, as statuses have.
 func (s *hostShare) signatures(n int) (check []func()) {
 	for range n {
@@ -292,9 +358,9 @@ func (s *hostShare) measure(f *figures) {
 		_, _, notice := s.voice(i)
 		notices, reports = append(notices, notice), append(reports, s.report(i, l.node.Report)...)
 	}
-	w := s.watchTurns()
+	s.turns.watch(s)
 	s.step("it takes in the roster and what all hosts are", 1, func(int) { s.meet(notices, reports) })
-	w.print(s, "it takes in the roster and what all hosts are")
+	s.turns.print(s, "it takes in the roster and what all hosts are")
 	notices, reports = nil, nil
 	said := func(i int, restarts int32) func(set int) []byte {
 		uid := uuid.NewSHA1(uuid.Nil, []byte(s.names[i]))
@@ -307,9 +373,9 @@ func (s *hostShare) measure(f *figures) {
 	}
 	few := min(100, len(s.names)/2)
 	later := map[int][]cluster.Status{}
-	all := make([][]cluster.Status, len(s.names))
+	all := make([]spoken, len(s.names))
 	for i := range s.names {
-		all[i] = s.statuses(i, 3, func(round int, say func(string, []byte)) {
+		list := s.statuses(i, 3, func(round int, say func(string, []byte)) {
 			switch {
 			case round == 0:
 				say(nodes.StatusUnit, nodes.Status{ContainerdUp: true, Since: time.Now()}.Encode())
@@ -321,22 +387,16 @@ func (s *hostShare) measure(f *figures) {
 			}
 		})
 		if i < few {
-			later[i], all[i] = all[i][len(s.sets)+2:], all[i][:len(s.sets)+2]
+			later[i], list = list[len(s.sets)+2:], list[:len(s.sets)+2]
 		}
+		all[i] = speak(list)
 	}
-	s.step("it takes in all statuses", 1, func(int) {
-		for _, list := range all {
-			s.hear(list...)
-		}
-	})
-	w.print(s, "it takes in all statuses")
-	s.restart(w, all)
+	s.pairs = nil // the other hosts' keys are not this one's memory
+	s.step("it takes in all statuses", 1, func(int) { s.hearAll(all) })
+	s.turns.print(s, "it takes in all statuses")
+	s.restart(all)
 	l = s.loop
-	s.inLoop(func() {
-		goruntime.UnlockOSThread()
-		l.now = func() time.Time { return time.Now().Add(w.last) }
-	})
-	all, s.ids, s.now = nil, nil, nil // the other hosts' keys are not this one's memory
+	all = nil
 	s.after(time.Minute)
 	for _, set := range s.sets {
 		if got := s.daemonSet(set.Name).Status; int(got.NumberAvailable) != len(s.names)+1 {
@@ -354,29 +414,29 @@ func (s *hostShare) measure(f *figures) {
 	signed := s.signatures(few)
 	s.step(aSignature, few, func(i int) { signed[i]() })
 	f.status = s.step(aStatus, few, func(i int) { s.hear(later[i][0]) })
-	few = min(few, 20)
-	f.loss = s.step("another host is lost", few, func(i int) { s.inLoop(func() { s.appear(s.names[i], false) }) })
-	s.step("it is back", few, func(i int) { s.inLoop(func() { s.appear(s.names[i], true) }) })
+	lost := min(few, 20)
+	f.loss = s.step("another host is lost", lost, func(i int) { s.inLoop(func() { s.appear(s.names[i], false) }) })
+	s.step("it is back", lost, func(i int) { s.inLoop(func() { s.appear(s.names[i], true) }) })
 	s.step("a DaemonSet is updated", 1, func(int) { s.apply(strings.ReplaceAll(webOf("busybox:2", ""), "web", s.sets[3].Name)) })
 	f.acknowledging = s.step("another host says something of it", few, func(i int) { s.hear(later[i][1]) })
 }
 
 // restart starts the agent again. It has the roster and what all hosts are on its disk, and hears all statuses anew.
-func (s *hostShare) restart(w *turns, all [][]cluster.Status) {
-	s.inLoop(goruntime.UnlockOSThread)
+func (s *hostShare) restart(all []spoken) {
+	s.turns.release(s)
 	s.stop()
 	s.step("it starts again and takes in all statuses", 1, func(int) {
 		s.boot()
-		*w = *s.watchTurns() // the loop paces itself by its clock
+		s.turns.watch(s) // the loop paces itself by its clock
 		s.inLoop(func() {
 			for _, name := range s.names {
 				s.appear(name, true)
 			}
 		})
-		for _, list := range all {
-			s.hear(list...)
-		}
+		s.hearAll(all)
 	})
+	s.turns.print(s, "it starts again and takes in all statuses")
+	s.turns.release(s)
 	s.inLoop(func() { s.loop.planned = func(time.Duration) { s.plans++ } })
 }
 
@@ -397,9 +457,11 @@ func TestShareOfAFleet(t *testing.T) {
 	if n := fleetSize(t, 0); n > 0 {
 		sizes, sets = []int{n / 10, n}, 20
 	}
+	defer debug.SetGCPercent(debug.SetGCPercent(50))    // as in picketd
 	defer goruntime.GOMAXPROCS(goruntime.GOMAXPROCS(1)) // else the garbage collector also works on idle processors, and the time counts
-	alone := measureShare(t, 2, sets)
-	small, large := measureShare(t, sizes[0], sets), measureShare(t, sizes[1], sets)
+	measureShare(t, sizes[1], sets, true)
+	alone := measureShare(t, 2, sets, false)
+	small, large := measureShare(t, sizes[0], sets, false), measureShare(t, sizes[1], sets, false)
 	for _, f := range []figures{small, large} {
 		if f.status != 0 || f.loss != 0 {
 			t.Errorf("statuses that concern no update cost %d plans, lost hosts %d", f.status, f.loss)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"regexp"
 	goruntime "runtime"
+	"runtime/debug"
 	"strconv"
 	"syscall"
 	"testing"
@@ -56,6 +57,7 @@ func BenchmarkFleet(b *testing.B) {
 		unasked := heap()
 		b.ReportMetric((unasked-before)/float64(size), "unasked-B/host")
 		cost := func(unit string, times int, do func(i int)) {
+			debug.FreeOSMemory() // else a small fleet has enough of what came before
 			began := processorTime()
 			for i := range times {
 				do(i)

@@ -160,3 +160,23 @@ func TestNewsOfAPod(t *testing.T) {
 		t.Error("the pod of a new host is not shown")
 	}
 }
+
+// Two hosts that had not met may have given their pods one name. When one of them goes, the other's next word shows its pod.
+func TestTwoPodsOfOneName(t *testing.T) {
+	cache := api.NewCache(apitest.Versions(1))
+	f := newFleet(t, cache, 2, 1)
+	shown(cache, "", "") // asks for all
+	for _, host := range f.hosts {
+		f.report(host, f.daemonSets[0], func(s *daemonset.Status) { s.PodUID = "6a7cb2a0-5d31-5a1f-9f3a-000000000000" })
+	}
+	if pods := shown(cache, "", ""); len(pods) != 1 || pods["host-0001 agent-00"] == nil {
+		t.Fatalf("%d pods, not that of the last word", len(pods))
+	}
+	f.RemoveHost("host-0001")
+	f.report("host-0000", f.daemonSets[0], func(s *daemonset.Status) {
+		s.PodUID, s.View[0], s.Code = "6a7cb2a0-5d31-5a1f-9f3a-000000000000", 1, daemonset.CodeReplacing
+	})
+	if pods := shown(cache, "", ""); pods["host-0000 agent-00"] == nil {
+		t.Error("the pod that is left is not shown")
+	}
+}

@@ -1,6 +1,8 @@
 package others
 
 import (
+	"bytes"
+
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/fields"
@@ -44,7 +46,8 @@ func (r *recipe) Make() api.Object {
 // Same implements api.Recipe.
 func (r *recipe) Same(other api.Recipe) bool {
 	o, ok := other.(*recipe)
-	return ok && r.blueprint == o.blueprint && r.ofPod() == o.ofPod() && r.host.samePod(o.host) && equality.Semantic.DeepEqual(r.reported, o.reported)
+	return ok && r.blueprint == o.blueprint && r.host.samePod(o.host) && (bytes.Equal(r.status, o.status) || r.ofPod() == o.ofPod()) &&
+		equality.Semantic.DeepEqual(r.reported, o.reported)
 }
 
 // ofPod returns the part of the status that concerns the pod.
