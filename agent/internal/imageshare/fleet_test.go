@@ -35,7 +35,7 @@ func TestFiveHundredHosts(t *testing.T) {
 
 // begin has all hosts pull the image, and returns a function that waits for them.
 func (f *testFleet) begin() (end func() time.Duration) {
-	took := make(chan time.Duration)
+	took := make(chan time.Duration, 1)
 	go func() { took <- f.pullAll() }()
 	return func() time.Duration { return <-took }
 }
@@ -49,8 +49,19 @@ func (f *testFleet) tracker() *testHost {
 	return f.host(inOrder(image[0].Digest, names)[0])
 }
 
-// fetching returns a host that fetches a layer from the registry.
+// fetching returns a host other than the tracker that fetches a layer from the registry, as soon as there is one.
 func (f *testFleet) fetching() *testHost {
+	for range 100 {
+		if h := f.fetchingNow(); h != nil {
+			return h
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	f.t.Fatal("nobody asks the registry")
+	return nil
+}
+
+func (f *testFleet) fetchingNow() *testHost {
 	t := f.tracker()
 	t.tracker.mu.Lock()
 	defer t.tracker.mu.Unlock()
@@ -61,7 +72,6 @@ func (f *testFleet) fetching() *testHost {
 			}
 		}
 	}
-	f.t.Fatal("nobody asks the registry")
 	return nil
 }
 
@@ -80,6 +90,9 @@ func (f *testFleet) complete() {
 	}
 }
 
+// othersFetch keeps the tracker from the registry, which it would else often ask for all layers: it hears first what is missing.
+func othersFetch(f *testFleet) { f.tracker().offline = true }
+
 func TestFailures(t *testing.T) {
 	for name, c := range map[string]struct {
 		before func(f *testFleet)
@@ -88,8 +101,8 @@ func TestFailures(t *testing.T) {
 		within time.Duration
 	}{
 		"the tracker goes":                       {nil, 7 * time.Second, func(f *testFleet) { f.tracker().die() }, 40 * time.Second},
-		"a host that asks the registry goes":     {nil, 12 * time.Second, func(f *testFleet) { f.fetching().die() }, 40 * time.Second},
-		"a host that asks the registry gives up": {nil, 12 * time.Second, func(f *testFleet) { close(f.fetching().stop) }, 40 * time.Second},
+		"a host that asks the registry goes":     {othersFetch, 12 * time.Second, func(f *testFleet) { f.fetching().die() }, 40 * time.Second},
+		"a host that asks the registry gives up": {othersFetch, 12 * time.Second, func(f *testFleet) { close(f.fetching().stop) }, 40 * time.Second},
 		"the registry goes when all has left it": {nil, 20 * time.Second, func(f *testFleet) { f.registryGone.Store(true) }, 30 * time.Second},
 		"the tracker does not answer":            {func(f *testFleet) { f.tracker().silent = true }, 0, func(*testFleet) {}, 35 * time.Second},
 		"only one host reaches the registry": {func(f *testFleet) {
