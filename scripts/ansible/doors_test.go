@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -25,10 +26,11 @@ func TestAFleetKeepsItsDoors(t *testing.T) {
 		doors, plain []string // with certificates
 		more         string   // of the inventory
 		want         string
+		remove, node string // a host to remove, and its name in the fleet
 	}{
-		"a new fleet":             {want: "a,b,c"},
-		"new hosts before them":   {doors: []string{"c", "d", "e"}, plain: []string{"node-f"}, want: "c,d,e"},
-		"a door is gone":          {doors: []string{"d", "e"}, plain: []string{"b", "c"}, want: "d,e,a"},
+		"a new fleet":             {want: "a,b,c", remove: "f", node: "node-f"},
+		"new hosts before them":   {doors: []string{"c", "d", "e"}, plain: []string{"node-f"}, want: "c,d,e", remove: "B", node: "b"},
+		"a door is gone":          {doors: []string{"d", "e"}, plain: []string{"b", "c"}, want: "d,e,a", remove: "gone", node: "gone"},
 		"all are doors":           {doors: []string{"a", "b", "c", "d", "e", "node-f"}, want: "a,b,c,d,e,f"},
 		"a group names them":      {doors: []string{"a", "b", "c"}, more: "picket_doors: {hosts: {f: }}", want: "f"},
 		"a variable names them":   {doors: []string{"a", "b", "c"}, more: "all: {vars: {picket_doors: [e, f]}}", want: "e,f"},
@@ -52,17 +54,20 @@ func TestAFleetKeepsItsDoors(t *testing.T) {
 			inventory := fmt.Sprintf("picket:\n  vars: {picket_pki_dir: %s/pki}\n  hosts: {a: , b: , c: , d: , e: , f: {picket_node: node-f}}\n%s\n", at, c.more)
 			play := `[{hosts: picket, gather_facts: false, tasks: [
 				{include_role: {name: picketd.picket.picket, tasks_from: doors, public: true}},
-				{debug: {msg: "doors={{ picket_doors | join(',') }}"}, run_once: true}]}]`
+				{debug: {msg: "doors={{ picket_doors | join(',') }} removed={{ picket_removed_node }}"}, run_once: true}]}]`
 			for name, text := range map[string]string{"inventory.yml": inventory, "play.yml": play} {
 				if err := os.WriteFile(filepath.Join(at, name), []byte(text), 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
-			cmd := exec.Command("ansible-playbook", "-i", "inventory.yml", "play.yml")
+			cmd := exec.Command("ansible-playbook", "-i", "inventory.yml", "play.yml", "--extra-vars", "picket_remove="+c.remove)
 			cmd.Dir, cmd.Env = at, append(os.Environ(), "ANSIBLE_COLLECTIONS_PATH="+dir, "ANSIBLE_NOCOLOR=true")
 			out, err := cmd.CombinedOutput()
 			if got := regexp.MustCompile(`doors=([a-z,]*)`).FindSubmatch(out); err != nil || got == nil || string(got[1]) != c.want {
 				t.Errorf("the doors are %s, want %s: %v\n%s", got, c.want, err, out)
+			}
+			if c.remove != "" && !strings.Contains(string(out), "removed="+c.node+`"`) {
+				t.Errorf("to remove %s is not to delete %s:\n%s", c.remove, c.node, out)
 			}
 		})
 	}

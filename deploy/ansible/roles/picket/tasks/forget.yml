@@ -3,13 +3,13 @@
 
 - name: Delete the host from the fleet
   ansible.builtin.command:
-    argv: [picket, delete, node, "{{ picket_remove | lower }}", --ignore-not-found]
+    argv: [picket, delete, node, "{{ picket_removed_node }}", --ignore-not-found]
   when: inventory_hostname == picket_doors | difference([picket_remove]) | first
   changed_when: true
 
 - name: Remove the copy of its keys
   ansible.builtin.file:
-    path: "{{ picket_authority_dir }}/hosts/{{ picket_remove | lower }}"
+    path: "{{ picket_authority_dir }}/hosts/{{ picket_removed_node }}"
     state: absent
   delegate_to: localhost
   become: false

@@ -26,12 +26,20 @@
 
 # The package does not start picketd: the handler does, when there is a configuration.
 - name: Install the deb file
-  ansible.builtin.apt:
-    deb: /var/cache/{{ picket_package | basename }}
-    allow_downgrade: true
-    policy_rc_d: 101
   when: picket_from == 'file' and picket_package is search('deb$') and not (ansible_check_mode and picket_copied is changed)
-  notify: Restart picketd
+  block:
+    - name: Install it
+      ansible.builtin.apt: &deb
+        deb: /var/cache/{{ picket_package | basename }}
+        allow_downgrade: true
+        policy_rc_d: 101
+      notify: Restart picketd
+  rescue: # a new host has no lists of packages, or old ones; a host without a repository needs none
+    - name: Install it with new lists of packages
+      ansible.builtin.apt:
+        <<: *deb
+        update_cache: true
+      notify: Restart picketd
 
 - name: Install the rpm file
   ansible.builtin.dnf:

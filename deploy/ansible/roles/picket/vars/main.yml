@@ -20,6 +20,8 @@ picket_certified_doors: >-
   {%- endfor -%}
   {{ doors }}
 
+picket_removed_node: "{{ (hostvars[picket_remove] | default({})).picket_node | default(picket_remove | lower) }}"
+
 # The doors are those that all hosts join.
 picket_join: >-
   {%- set places = [] -%}
