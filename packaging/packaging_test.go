@@ -87,7 +87,7 @@ func TestPackage(t *testing.T) {
 	if said := host.run(t, install); strings.Count(said, "was installed by hand") != 2 {
 		t.Error("the package does not tell that other files come before its own")
 	}
-	host.run(t, documented(t, "rm -r /usr/local/bin/picket*"))
+	host.run(t, documented(t, "rm -rf /usr/local/bin/picket*"))
 	same("the upgrade")
 	const agent = "systemctl show --value --property MainPID picketd"
 	host.run(t, "systemctl is-enabled picketd && cmp /proc/$("+agent+")/exe /usr/bin/picketd && picket rollout status --timeout=60s daemonset/web")
