@@ -50,6 +50,7 @@ type rejoiner struct {
 	m         *Membership
 	addresses *addressBook                 // used by the loop only
 	lastTried map[netip.AddrPort]time.Time // when missing hosts were last called; used by the loop only
+	saved     uint64                       // the changes up to which takeStock has run; used by the loop only
 	failed    chan struct{}                // signals that a host has just failed
 
 	mu       sync.Mutex
@@ -108,25 +109,16 @@ func (j *rejoiner) pause(d time.Duration) bool {
 	}
 }
 
+// rejoinRound runs every few seconds, so it makes no list of all hosts unless something has changed.
 func (j *rejoiner) rejoinRound() {
-	j.saveAddresses()
-	j.reapLost()
+	j.takeStock()
+	absent := j.m.members.find(func(p *member) bool { return !p.alive || p.checkingDeath })
+	j.reapLost(absent)
 	j.m.sayAgain()
 	if err := j.m.updateOwnNotice(); err != nil {
 		j.m.log.Error("cannot update this host's roster entry", "error", err)
 	}
-	targets := j.missingAddresses()
-	rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
-	called := make(map[netip.AddrPort]time.Time, len(targets))
-	for _, addr := range targets {
-		called[addr] = j.lastTried[addr]
-	}
-	slices.SortStableFunc(targets, func(a, b netip.AddrPort) int { return called[a].Compare(called[b]) }) // the least recently tried first
-	for _, addr := range targets[:ownShare(len(targets), j.m.members.aliveCount())] {
-		called[addr] = time.Now()
-		j.pushPull(addr)
-	}
-	j.lastTried = called
+	j.callSome(j.missingAddresses(absent))
 	if refused := j.m.refusedUnlisted.Swap(false); refused || j.m.conflicts.own() {
 		j.lookAround()
 	} else if j.m.members.lacksNotice() {
@@ -135,6 +127,25 @@ func (j *rejoiner) rejoinRound() {
 			break
 		}
 	}
+}
+
+// callSome calls this host's share of the missing ones, the least recently tried first.
+func (j *rejoiner) callSome(targets []netip.AddrPort) {
+	if len(targets) == 0 {
+		j.lastTried = nil
+		return
+	}
+	rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
+	called := make(map[netip.AddrPort]time.Time, len(targets))
+	for _, addr := range targets {
+		called[addr] = j.lastTried[addr]
+	}
+	slices.SortStableFunc(targets, func(a, b netip.AddrPort) int { return called[a].Compare(called[b]) })
+	for _, addr := range targets[:ownShare(len(targets), j.m.members.aliveCount())] {
+		called[addr] = time.Now()
+		j.pushPull(addr)
+	}
+	j.lastTried = called
 }
 
 // lookAround exchanges states with a host that is alive. Hosts that join at the same time may miss each other's gossip. Only a
@@ -190,37 +201,26 @@ func (j *rejoiner) pushPullDone(addr netip.AddrPort, answered bool) {
 }
 
 // missingAddresses returns the addresses of members that are not alive, and of seeds that are not members.
-func (j *rejoiner) missingAddresses() []netip.AddrPort {
-	seeds, standings := j.resolveSeeds(), j.m.roster.All()
-	t := &j.m.members
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	here := map[netip.AddrPort]bool{t.self: true}
-	for _, p := range t.hosts {
-		if p.alive && !p.checkingDeath {
-			here[p.addr] = true
+func (j *rejoiner) missingAddresses(absent []failure) []netip.AddrPort {
+	missing := j.resolveSeeds()
+	for _, f := range absent {
+		if f.addr.IsValid() && j.m.roster.inFleet(f.node) {
+			missing = append(missing, f.addr)
 		}
 	}
-	var targets []netip.AddrPort
-	add := func(addr netip.AddrPort) {
-		if addr.IsValid() && !here[addr] {
-			here[addr] = true
-			targets = append(targets, addr)
-		}
-	}
-	for _, s := range standings {
-		if p := t.hosts[s.Node]; p != nil && (!p.alive || p.checkingDeath) && s.State <= RosterReaped {
-			add(p.addr)
-		}
-	}
-	for _, addr := range seeds {
-		add(addr)
-	}
-	return targets
+	slices.SortFunc(missing, netip.AddrPort.Compare)
+	return j.m.members.vacant(slices.Compact(missing))
 }
 
-// saveAddresses saves the members' addresses for the next start.
-func (j *rejoiner) saveAddresses() {
+// takeStock saves the members' addresses for the next start. For a member that was never seen, the time until it is reaped begins.
+func (j *rejoiner) takeStock() {
+	changes := j.m.epoch.Load() + j.m.roster.Version()
+	if changes == j.saved {
+		return
+	}
+	if j.m.config.ReapAfter > 0 {
+		j.m.members.expect(j.m.roster.All())
+	}
 	now := j.m.members.addresses()
 	for node := range now {
 		if _, listed := j.m.roster.Standing(node); !listed {
@@ -229,16 +229,19 @@ func (j *rejoiner) saveAddresses() {
 	}
 	if err := j.addresses.save(now); err != nil {
 		j.m.log.Error("cannot save the addresses of other hosts", "error", err)
+		return
 	}
+	j.saved = changes
 }
 
 // reapLost marks members reaped that have been failed for long. They return by themselves.
-func (j *rejoiner) reapLost() {
+func (j *rejoiner) reapLost(absent []failure) {
 	if j.m.config.ReapAfter <= 0 {
 		return
 	}
-	for _, s := range j.m.roster.All() {
-		if s.State != RosterMember || s.Node == j.m.config.Node || !j.m.members.failedFor(s.Node, j.m.config.ReapAfter) {
+	for _, f := range absent {
+		s, listed := j.m.roster.Standing(f.node)
+		if !listed || s.State != RosterMember || s.Node == j.m.config.Node || !j.m.members.failedFor(s.Node, j.m.config.ReapAfter) {
 			continue
 		}
 		switch err := j.m.publishState(s.Node, RosterReaped); {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 )
@@ -83,16 +84,42 @@ func (t *memberTable) addresses() map[string]netip.AddrPort {
 	return all
 }
 
-// failedWithin returns the hosts that failed less than d ago.
-func (t *memberTable) failedWithin(d time.Duration) (all []failure) {
+// find returns the hosts that match. match is called with mu held.
+func (t *memberTable) find(match func(*member) bool) (all []failure) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for node, p := range t.hosts {
-		if !p.alive && p.addr.IsValid() && time.Since(p.since) < d {
+		if match(p) {
 			all = append(all, failure{node, p.addr, p.since})
 		}
 	}
 	return all
+}
+
+// failedWithin returns the hosts that failed less than d ago.
+func (t *memberTable) failedWithin(d time.Duration) []failure {
+	return t.find(func(p *member) bool { return !p.alive && p.addr.IsValid() && time.Since(p.since) < d })
+}
+
+// vacant returns those of the sorted addresses at which neither this host is nor one that is alive.
+func (t *memberTable) vacant(addresses []netip.AddrPort) []netip.AddrPort {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	remove := func(addr netip.AddrPort) {
+		if at, found := slices.BinarySearchFunc(addresses, addr, netip.AddrPort.Compare); found {
+			addresses = slices.Delete(addresses, at, at+1)
+		}
+	}
+	remove(t.self)
+	for _, p := range t.hosts {
+		if len(addresses) == 0 {
+			break
+		}
+		if p.alive && !p.checkingDeath {
+			remove(p.addr)
+		}
+	}
+	return addresses
 }
 
 func (t *memberTable) ownAddress() netip.AddrPort {
@@ -101,16 +128,23 @@ func (t *memberTable) ownAddress() netip.AddrPort {
 	return t.self
 }
 
-// failedFor reports whether a host has been failed for d. For a host that was never seen, the time starts now.
+// failedFor reports whether a host has been failed for d.
 func (t *memberTable) failedFor(node string, d time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.hosts[node]
-	if p == nil {
-		t.hosts[node] = &member{since: time.Now()}
-		return false
+	return p != nil && !p.alive && time.Since(p.since) >= d
+}
+
+// expect adds the members that were never seen: they count as failed from now on.
+func (t *memberTable) expect(roster []Standing) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range roster {
+		if s.State == RosterMember && s.Node != t.node && t.hosts[s.Node] == nil {
+			t.hosts[s.Node] = &member{since: time.Now()}
+		}
 	}
-	return !p.alive && time.Since(p.since) >= d
 }
 
 func (t *memberTable) stillChecking(d deadReport) bool {

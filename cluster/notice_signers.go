@@ -37,7 +37,8 @@ func (n Notice) saysTheSame(o Notice) bool {
 }
 
 // sayAgain signs the notices whose signers are refused with this host's certificate, at most maxRelayed of them. It returns them, saved.
-func (r *Roster) sayAgain() ([]Notice, error) {
+// If there are any, it first asks whether it is this host's turn.
+func (r *Roster) sayAgain(turn func() bool) ([]Notice, error) {
 	self, err := r.auth.Self()
 	if err != nil || r.refuse == nil || !self.Door || r.refuse(self) != nil {
 		return nil, err
@@ -45,10 +46,15 @@ func (r *Roster) sayAgain() ([]Notice, error) {
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	var said []Notice
-	for n := range r.kept() {
-		if n.Node != self.Node && r.signerRefused(n.Notice) && len(said) < maxRelayed {
-			said = append(said, n.Notice)
+	for node, notices := range r.byDoors { // show changes it, with writing held
+		for _, n := range notices {
+			if node != self.Node && len(said) < maxRelayed && r.signerRefused(n) {
+				said = append(said, n)
+			}
 		}
+	}
+	if len(said) == 0 || !turn() {
+		return nil, nil
 	}
 	changes := map[string]hostNotices{}
 	for i := range said {
@@ -73,16 +79,15 @@ func (r *Roster) sayAgain() ([]Notice, error) {
 // sayAgain has one door of the fleet do so now and then. The doors draw lots: plain hosts do not count, or a new host of a large fleet would
 // learn of a deletion hours late.
 func (m *Membership) sayAgain() {
-	doors := 1
-	for node := range m.members.aliveHosts() {
-		if m.roster.IsDoor(node) {
-			doors++
+	said, err := m.roster.sayAgain(func() bool {
+		doors := 1
+		for node := range m.members.aliveHosts() {
+			if m.roster.IsDoor(node) {
+				doors++
+			}
 		}
-	}
-	if rand.N(doors) > 0 {
-		return
-	}
-	said, err := m.roster.sayAgain()
+		return rand.N(doors) == 0
+	})
 	if err != nil {
 		m.log.Error("cannot sign the notices of other doors anew", "error", err)
 		return

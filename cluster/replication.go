@@ -29,6 +29,8 @@ const (
 	// comparison is with a random host instead, because hostile neighbours may withhold changes.
 	compareEvery = 10 * time.Second
 	randomEvery  = 8
+	// checkPerObject times the number of objects is the least time between two checks of all their certificates: 100 s among 5,000 hosts.
+	checkPerObject = 20 * time.Millisecond
 	// refreshEvery is how often neighbours are computed at most: while many hosts join that is much work.
 	refreshEvery = 50 * time.Millisecond
 	// callTimeout bounds one call to another host.
@@ -82,7 +84,7 @@ type Replication struct {
 	neighboursTime  time.Time // that time
 	rosterVersion   uint64    // the roster's version at that time
 	ownEntry        uint64    // this host's entry in the roster at that time
-	nextNeighbour   int       // index of the next one to compare with
+	nextNeighbour   int       // index of the next one to compare with; used by the loop only
 }
 
 const rootsLength = setCount * merkle.DigestLength
@@ -153,7 +155,7 @@ func (sets *replicas) digest() (d [rootsLength]byte) {
 func (r *Replication) run() {
 	timer := time.NewTimer(rand.N(compareEvery))
 	defer timer.Stop()
-	regular := time.Now().Add(time.Second)
+	regular, checkAll := time.Now().Add(time.Second), time.Now()
 	for {
 		select {
 		case <-r.ctx.Done():
@@ -167,7 +169,10 @@ func (r *Replication) run() {
 		r.neighbours()
 		if !now.Before(regular) {
 			r.renewStatuses()
-			r.refreshSets(true)
+			all := !now.Before(checkAll)
+			if r.refreshSets(all); all {
+				checkAll = now.Add(time.Duration(r.Stats().Objects) * checkPerObject)
+			}
 			r.FetchContents()
 			r.compareNext(now)
 			regular = now.Add(compareEvery*3/4 + rand.N(compareEvery/2))

@@ -33,8 +33,9 @@ type Roster struct {
 	api     string // at and api are this host's addresses; guarded by writing
 	mu      sync.RWMutex
 	hosts   map[string]*rosterHost
-	sorted  []*rosterHost // by name
-	version uint64        // number of changes
+	sorted  []*rosterHost       // by name
+	byDoors map[string][]Notice // the notices that doors have made, by the host that they are about; few hosts have any
+	version uint64              // number of changes
 	digest  rosterDigest
 	watches []*changedHosts
 	damaged []error
@@ -49,7 +50,7 @@ type Refusals struct {
 
 // OpenRoster reads the roster. It skips damaged notices, which other hosts will send again. See Damaged.
 func OpenRoster(db *bbolt.DB, fleet string, auth Authenticator) (*Roster, error) {
-	r := &Roster{db: db, fleet: fleet, auth: auth, hosts: map[string]*rosterHost{}}
+	r := &Roster{db: db, fleet: fleet, auth: auth, hosts: map[string]*rosterHost{}, byDoors: map[string][]Notice{}}
 	hosts := map[string]hostNotices{}
 	err := db.Update(func(tx *bbolt.Tx) error {
 		bucket, err := tx.CreateBucketIfNotExists(bucketRoster)

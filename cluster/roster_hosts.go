@@ -63,6 +63,12 @@ func (r *Roster) show(changes map[string]hostNotices) {
 			r.sorted = slices.Insert(r.sorted, at, h)
 		}
 		r.hosts[node] = h
+		delete(r.byDoors, node)
+		for _, n := range h.notices {
+			if n.Notice.source() != sourceSelf {
+				r.byDoors[node] = append(r.byDoors[node], n.Notice)
+			}
+		}
 		for _, changed := range r.watches {
 			changed.add(node)
 		}

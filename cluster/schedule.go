@@ -74,16 +74,15 @@ func (r *Replication) liveMembers() []string {
 // compareNext schedules the regular comparison.
 func (r *Replication) compareNext(now time.Time) {
 	near := r.neighbours()
-	members := r.liveMembers()
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	r.nextNeighbour++
-	switch {
-	case len(near) == 0 || len(members) == 0: // near can be older than members
-	case r.nextNeighbour%randomEvery == 0:
-		r.stateOf(members[rand.N(len(members))]).schedule(now)
-	default:
-		r.stateOf(near[r.nextNeighbour%len(near)]).schedule(now)
+	at := r.nextNeighbour
+	if at%randomEvery == 0 {
+		near, at = r.liveMembers(), rand.Int()
+	}
+	if len(near) > 0 {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.stateOf(near[at%len(near)]).schedule(now)
 	}
 }
 
