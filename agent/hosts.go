@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -257,7 +256,7 @@ const (
 // resignOrphans signs objects anew that other hosts no longer accept: the door that signed them was deleted, or its certificate was
 // replaced, has expired or belongs to an authority that the fleet no longer trusts. Only the host itself signs its Report.
 func (l *loop) resignOrphans() {
-	l.toResign = l.now().Add(resignEvery + rand.N(resignWithin))
+	l.toResign = l.now().Add(resignEvery + l.resignDelay())
 	if err := l.store.Forget(); err != nil {
 		l.trouble("NotForgotten", fmt.Errorf("exclusions of updates that are over stay on the disk: %w", err))
 	}

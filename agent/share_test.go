@@ -177,8 +177,9 @@ type hostShare struct {
 
 // Steps that are compared.
 const (
-	aSignature = "one signature is checked"
-	aStatus    = "a container of another host was restarted"
+	aSignature   = "one signature is checked"
+	aStatus      = "a container of another host was restarted"
+	anIdleMinute = "a minute without news"
 )
 
 // figures are what TestShareOfAFleet compares.
@@ -410,6 +411,7 @@ func (s *hostShare) measure(f *figures) {
 	f.live = float64(m.HeapAlloc) / 1e6
 	s.testHost.t.Logf("%5d hosts | live heap: %.1f MB", len(s.names)+1, f.live)
 
+	s.step(anIdleMinute, 20, func(int) { time.Sleep(time.Minute) })
 	s.step("a request that asks nothing", 3000, func(int) { s.inLoop(func() {}) })
 	signed := s.signatures(few)
 	s.step(aSignature, few, func(i int) { signed[i]() })
@@ -474,6 +476,7 @@ func TestShareOfAFleet(t *testing.T) {
 		t.Logf("%d hosts cost %4.1f times as much as %d: %s", sizes[1], float64(large.costs[what])/float64(small.costs[what]), sizes[0], what)
 	}
 	t.Logf("a status costs %.1f times as much as the check of its signature", float64(large.costs[aStatus])/float64(large.costs[aSignature]))
+	t.Logf("without news it takes %.3f %% of a core, alone %.3f %%", 100*large.costs[anIdleMinute].Minutes(), 100*alone.costs[anIdleMinute].Minutes())
 	if large.live-alone.live > 11*(small.live-alone.live)+1 {
 		t.Errorf("%.1f MB in a fleet of %d, %.1f MB in one of %d", small.live, sizes[0], large.live, sizes[1])
 	}
