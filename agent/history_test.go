@@ -328,10 +328,10 @@ func (s *story) turn(h *storyHost) {
 	if h.end == nil {
 		return
 	}
-	h.loop.roster, h.loop.members = map[string]daemonset.Entry{}, map[string]cluster.Member{}
+	h.loop.roster, h.loop.members = map[string]daemonset.Entry{}, map[string]member{}
 	for _, other := range s.hosts {
 		h.loop.roster[other.cfg.Node.Name] = daemonset.Entry{Number: 1}
-		h.loop.members[other.cfg.Node.Name] = cluster.Member{Alive: other.end != nil && s.group[other] == s.group[h]}
+		h.loop.members[other.cfg.Node.Name] = member{Alive: other.end != nil && s.group[other] == s.group[h]}
 	}
 	h.loop.objectsChanged()
 	h.loop.placeLost(s.now)

@@ -5,14 +5,13 @@ import (
 	"fmt"
 
 	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/cluster"
 )
 
 // hostNews is what is new about another host and not published yet. After a start, and when a network fails, many hosts have news at
 // once: the loop handles requests in between.
 type hostNews struct {
-	moved, reported bool           // its standing has changed, its Report
-	was             cluster.Member // its standing as last published, if it has changed
+	moved, reported bool   // its standing has changed, its Report
+	was             member // its standing as last published, if it has changed
 }
 
 func (l *loop) newsOf(host string) *hostNews {

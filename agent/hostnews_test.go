@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/cluster"
 )
 
 // When many hosts have news at once, requests do not wait until all of it is published.
@@ -23,7 +22,7 @@ func TestNewsOfManyHosts(t *testing.T) {
 			l.now = func() time.Time { worked += time.Millisecond; return time.Now().Add(worked) } // this host is slow
 			for i := range hosts {
 				name := fmt.Sprintf("other-%02d", i)
-				l.members[name] = cluster.Member{Standing: cluster.Standing{Node: name, Entry: 1}, Listed: true, Alive: true}
+				l.members[name] = member{Listed: true, Alive: true}
 				l.newsOf(name).moved = true
 			}
 			l.showHosts()

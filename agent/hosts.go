@@ -28,6 +28,13 @@ func (l *loop) nodeNamed(name string) *nodes.Node {
 	return n
 }
 
+// member is what the loop keeps of a cluster.Member.
+type member struct {
+	State         cluster.RosterState
+	Listed, Alive bool
+	Since         time.Time
+}
+
 // inFleet reports whether a host is shown and counted: members, including those that were reaped.
 func (l *loop) inFleet(name string) bool {
 	m, ok := l.members[name]
@@ -104,7 +111,7 @@ func (l *loop) healthOf(name string) nodes.Health {
 }
 
 // silence returns a message that says since when a host has not been heard.
-func silence(m cluster.Member) string {
+func silence(m member) string {
 	return "no word from it since " + m.Since.UTC().Format(time.RFC3339)
 }
 
@@ -173,9 +180,9 @@ func (l *loop) fleetChanged() {
 		l.viewsChanged(entries[l.node.Name] != l.roster[l.node.Name])
 	}
 	snapshot := l.fleet.members()
-	l.members = make(map[string]cluster.Member, len(snapshot.Members))
+	l.members = make(map[string]member, len(snapshot.Members))
 	for _, m := range snapshot.Members {
-		l.members[m.Node] = m
+		l.members[m.Node] = member{State: m.State, Listed: m.Listed, Alive: m.Alive, Since: m.Since}
 		l.met[m.Node] = l.met[m.Node] || m.Alive && m.Listed
 		l.nodeNamed(m.Node)
 	}
@@ -228,7 +235,7 @@ func (l *loop) showConflicts(conflicts []cluster.Conflict) {
 }
 
 // memberChanged publishes the new state of a host, and reports it in an event.
-func (l *loop) memberChanged(n *nodes.Node, was, is cluster.Member) {
+func (l *loop) memberChanged(n *nodes.Node, was, is member) {
 	if n != l.node && l.inFleet(n.Name) {
 		switch {
 		case was.Alive && !is.Alive:

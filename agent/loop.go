@@ -105,7 +105,7 @@ type loop struct {
 	nodes      map[string]*nodes.Node // all hosts that this one has ever known
 	status     nodes.Status           // the status that this host reports about itself
 	strain     nodes.Shortages        // when memory, disk and PIDs last ran short here
-	members    map[string]cluster.Member
+	members    map[string]member
 	hostNews   map[string]*hostNews // of other hosts, see showHosts
 	numbers    map[string]int       // of the hosts, see numberOf
 	names      []string             // of the hosts, by number
@@ -170,7 +170,7 @@ type loop struct {
 func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet) (*loop, error) {
 	l := &loop{
 		log: log, fleet: f, store: f.store, runtime: rt, now: time.Now, planned: func(time.Duration) {}, calls: make(chan func()), ended: make(chan struct{}), imports: make(chan struct{}, 1), collect: make(chan struct{}, 1),
-		nodes: map[string]*nodes.Node{}, members: map[string]cluster.Member{}, hostNews: map[string]*hostNews{}, numbers: map[string]int{}, excluded: map[types.NamespacedName]map[string]bool{}, met: map[string]bool{},
+		nodes: map[string]*nodes.Node{}, members: map[string]member{}, hostNews: map[string]*hostNews{}, numbers: map[string]int{}, excluded: map[types.NamespacedName]map[string]bool{}, met: map[string]bool{},
 		toEncrypt: true, missing: map[string]time.Time{}, lost: lostWrites{}, daemonSets: map[types.NamespacedName]*daemonSet{}, ending: map[manifest.Ref]bool{}, emptying: map[string]time.Time{}, strays: map[types.UID][]runtime.ContainerStatus{},
 	}
 	var err error

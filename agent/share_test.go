@@ -388,7 +388,7 @@ func (s *hostShare) measure(f *figures) {
 			}
 		})
 		if i < few {
-			later[i], list = list[len(s.sets)+2:], list[:len(s.sets)+2]
+			later[i], list = slices.Clone(list[len(s.sets)+2:]), list[:len(s.sets)+2]
 		}
 		all[i] = speak(list)
 	}
@@ -446,7 +446,7 @@ func (s *hostShare) restart(all []spoken) {
 func (s *hostShare) appear(name string, alive bool) {
 	l := s.loop
 	was := l.members[name]
-	is := cluster.Member{Standing: cluster.Standing{Node: name, Entry: 1}, Listed: true, Alive: alive, Since: time.Now(), Heard: time.Now()}
+	is := member{Listed: true, Alive: alive, Since: time.Now()}
 	l.members[name] = is
 	l.met[name] = true
 	news := l.newsOf(name)
