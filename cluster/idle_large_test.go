@@ -88,10 +88,14 @@ func measureIdle(t *testing.T, n int) (allocated uint64) {
 		}
 		door := f.addWith("host-00000", hosts.keys(0))
 		door.roster.RefuseSigners(func(Signer) error { return nil })
-		door.hearsOf(hosts, rest, 1)
-		door.m.receiveLocalState(localState{node: "host-00001", rosterDigest: door.roster.Digest()})
+		alive := door.lists(hosts, rest, 1)
 		defer door.replicates(hosts)()
+		unheard := liveMemory()
+		rest.stream(door, alive)
+		door.m.receiveLocalState(localState{node: "host-00001", rosterDigest: door.roster.Digest()})
 		time.Sleep(20 * time.Minute) // gossip has told of them
+		t.Logf("%5d hosts | %.1f MB for the members that it hears", n, (liveMemory()-unheard)/1e6)
+		goruntime.KeepAlive(alive)
 		const minutes = 20
 		var before, after goruntime.MemStats
 		debug.FreeOSMemory()

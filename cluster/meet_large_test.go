@@ -23,8 +23,8 @@ func (s *otherHosts) keys(host int) Authenticator {
 	return Certificates(func() *pki.Identity { return s.identity[host] })
 }
 
-// hearsOf gives a host the notices of other hosts, from the one with the number first on, and tells it that they are alive.
-func (h *testHost) hearsOf(hosts *otherHosts, by *intruder, first int) {
+// lists gives a host the notices of other hosts, from the one with the number first on. It returns a push/pull which says that they are alive.
+func (h *testHost) lists(hosts *otherHosts, by *intruder, first int) []byte {
 	var states [][]byte
 	for i := first; i < len(hosts.identity); i++ {
 		notices := hosts.notice(i)
@@ -32,7 +32,7 @@ func (h *testHost) hearsOf(hosts *otherHosts, by *intruder, first int) {
 		hosts.must(err)
 		states = append(states, by.state(notices[0].Node, 1, notices[0].At, aboutNode(h.f.t, notices[0].Node, notices[0].API, 1)))
 	}
-	by.stream(h, by.pushPull(len(states), 0, states, nil))
+	return by.pushPull(len(states), 0, states, nil)
 }
 
 // sharedChecks has one host of a test check each signature for all: else that is most of the test's time.
@@ -101,7 +101,7 @@ func TestShareOfMeeting(t *testing.T) {
 			f.keyed()
 			hosts, rest := certified(t, n), f.intruder(1)
 			seed, late := f.addWith("host-00000", hosts.keys(0)), f.addWith("host-00001", hosts.keys(1))
-			seed.hearsOf(hosts, rest, 2)
+			rest.stream(seed, seed.lists(hosts, rest, 2))
 			for _, what := range []string{"the roster comes", "all are heard", "nothing is new", "nothing is new"} {
 				began, before := processorTime(), seed.host.Streamed()+late.host.Streamed()
 				late.m.joins.pushPull(seed.m.members.ownAddress())

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"unique"
+	"unsafe"
 
 	"github.com/picketd/picket/cluster/internal/merkle"
 )
@@ -17,7 +18,7 @@ type keptStatus struct {
 	unit     unique.Handle[string]
 	sequence uint64
 	digest   merkle.Digest
-	data     []byte // body, extension and signature
+	data     string // body, extension and signature; as a slice it would make the whole a quarter larger
 
 	body, extension uint8 // their lengths; maxReceivedStatus bounds them
 	extended        bool
@@ -52,12 +53,13 @@ func (k *keptStatus) id() statusID { return statusID{k.by.node, k.unit.Value()} 
 
 func (k *keptStatus) withdrawn() bool { return k.body == 0 }
 
-// status returns the status. It shares its bytes.
+// status returns the status. It shares its bytes, which nobody may change.
 func (k *keptStatus) status() Status {
+	data := unsafe.Slice(unsafe.StringData(k.data), len(k.data))
 	body, signature := int(k.body), int(k.body)+int(k.extension)
-	st := Status{Node: k.by.node, Unit: k.unit.Value(), Sequence: k.sequence, Body: k.data[:body:body], Signature: k.data[signature:]}
+	st := Status{Node: k.by.node, Unit: k.unit.Value(), Sequence: k.sequence, Body: data[:body:body], Signature: data[signature:]}
 	if k.extended {
-		st.extension = k.data[body:signature:signature]
+		st.extension = data[body:signature:signature]
 	}
 	return st
 }
@@ -117,7 +119,7 @@ func (w hostStatuses) get(unit string) (*keptStatus, bool) {
 // put adds or replaces a status.
 func (w hostStatuses) put(st signedStatus) (hostStatuses, *keptStatus) {
 	k := &keptStatus{
-		by: w.signer(st), unit: unique.Make(st.Unit), sequence: st.Sequence, digest: st.digest, data: slices.Concat(st.Body, st.extension, st.Signature),
+		by: w.signer(st), unit: unique.Make(st.Unit), sequence: st.Sequence, digest: st.digest, data: string(st.Body) + string(st.extension) + string(st.Signature),
 		body: uint8(len(st.Body)), extension: uint8(len(st.extension)), extended: st.extension != nil, unchecked: st.unchecked,
 	}
 	at, found := w.find(st.Unit)

@@ -97,7 +97,11 @@ func (t *Tree) Put(e Element) {
 	if at >= 0 {
 		t.buckets[bucket][at].Element = e
 	} else {
-		t.buckets[bucket] = append(t.buckets[bucket], place{hash, e})
+		b := t.buckets[bucket]
+		if len(b) == cap(b) { // append would double it
+			b = append(make([]place, 0, len(b)+len(b)/8+2), b...)
+		}
+		t.buckets[bucket] = append(b, place{hash, e})
 		t.Count++
 	}
 	t.change(bucket, at < 0)
