@@ -253,8 +253,8 @@ func (l *loop) memberChanged(n *nodes.Node, was, is member) {
 	l.reconsider(n.Name)
 }
 
-// resignWithin spreads over time when doors sign the objects of a deleted door anew. resignEvery is how often they check for such
-// objects if no host came or went: an authority may have been removed.
+// resignWithin spreads over time when doors sign the objects of a deleted door anew. They also check for such objects if no host came
+// or went, because an authority may have been removed: after resignEvery and that delay.
 const (
 	resignWithin = 30 * time.Second
 	resignEvery  = time.Minute
