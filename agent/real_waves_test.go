@@ -60,7 +60,8 @@ func TestRealWaves(t *testing.T) {
 	reach("1 0 1 0 1")
 	at := func(h *lab.Host, path string) time.Time {
 		t.Helper()
-		text := f.run(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name+",status.phase=Running", "-o", "jsonpath={.items[0].status."+path+"}")
+		const pod = `.items[?(@.metadata.annotations.version=="1")]` // the old one is listed until its clean-up is done
+		text := f.run(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name, "-o", "jsonpath={"+pod+".status."+path+"}")
 		when, err := time.Parse(time.RFC3339, text)
 		f.must(err)
 		return when
