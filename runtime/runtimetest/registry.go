@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/registry"
@@ -40,13 +41,22 @@ type Registry struct {
 	user, key string
 	status    int           // answered to everything unless 0
 	hang      chan struct{} // closed when requests that hang may go
+	delay     time.Duration // before each answer
+	limits    []limit
 	counts    Requests
 	speed     *rate.Limiter // of all answers together, in bytes per second
+}
+
+// limit answers the requests whose path contains a text with 429.
+type limit struct {
+	path       string
+	retryAfter time.Duration
 }
 
 // Requests counts what a registry was asked, refused requests included. Nothing is counted by Push.
 type Requests struct {
 	Manifests, Blobs, Other int
+	Limited                 int   // how many of these Limit answered with 429
 	Bytes                   int64 // of the answers
 }
 
@@ -185,6 +195,21 @@ func (r *Registry) Fail(status int) {
 	r.status = status
 }
 
+// Limit answers 429 to the requests whose path contains a text, until Heal: "/manifests/" for all manifests, a layer's digest for that
+// layer, "" for every request. The answer has a Retry-After header in whole seconds, unless retryAfter is 0.
+func (r *Registry) Limit(path string, retryAfter time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.limits = append(r.limits, limit{path, retryAfter})
+}
+
+// Delay holds back each answer, as a proxy cache does that waits for its upstream, until Heal.
+func (r *Registry) Delay(d time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.delay = d
+}
+
 // Hang takes requests and does not answer them, until Heal.
 func (r *Registry) Hang() {
 	r.mu.Lock()
@@ -200,11 +225,11 @@ func (r *Registry) Refuse() error { return r.server.Close() }
 // Reopen listens again after Refuse, at the same address.
 func (r *Registry) Reopen() error { return r.listen() }
 
-// Heal ends Fail and Hang.
+// Heal ends Fail, Limit, Delay and Hang.
 func (r *Registry) Heal() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.status = 0
+	r.status, r.limits, r.delay = 0, nil, 0
 	if r.hang != nil {
 		close(r.hang)
 		r.hang = nil
@@ -222,10 +247,17 @@ func (r *Registry) Requests() Requests {
 
 // ServeHTTP is for the server only.
 func (r *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
-	status, hang := r.admit(request)
+	status, hang, delay := r.admit(request, w.Header())
 	if hang != nil {
 		select {
 		case <-hang:
+		case <-request.Context().Done():
+			return
+		}
+	}
+	if delay > 0 {
+		select {
+		case <-time.After(delay):
 		case <-request.Context().Done():
 			return
 		}
@@ -285,8 +317,8 @@ func (w slowWriter) Write(p []byte) (sent int, err error) {
 	return sent, nil
 }
 
-// admit counts a request and decides how it fails; 0 is not at all.
-func (r *Registry) admit(request *http.Request) (status int, hang chan struct{}) {
+// admit counts a request and decides how it fails; 0 is not at all. It adds Retry-After to the answer's header.
+func (r *Registry) admit(request *http.Request, answer http.Header) (status int, hang chan struct{}, delay time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
@@ -299,7 +331,16 @@ func (r *Registry) admit(request *http.Request) (status int, hang chan struct{})
 	}
 	user, password, _ := request.BasicAuth()
 	if r.status == 0 && r.user != "" && (user != r.user || password != r.key) {
-		return http.StatusUnauthorized, r.hang
+		return http.StatusUnauthorized, r.hang, r.delay
 	}
-	return r.status, r.hang
+	for _, l := range r.limits {
+		if strings.Contains(request.URL.Path, l.path) {
+			r.counts.Limited++
+			if l.retryAfter > 0 {
+				answer.Set("Retry-After", strconv.Itoa(int(l.retryAfter/time.Second)))
+			}
+			return http.StatusTooManyRequests, r.hang, r.delay
+		}
+	}
+	return r.status, r.hang, r.delay
 }
