@@ -85,7 +85,14 @@ func TestLinkSpeed(t *testing.T) {
 	write := writer(t, dir)
 	write("eth0/speed", "10000\n")
 	write("eth1/speed", "-1\n")
-	for name, want := range map[string]int64{"eth0": 1_250_000_000, "eth1": 125_000_000, "": 125_000_000} {
+	write("eth0/device/vendor", "0x8086\n")
+	write("eth1/device/vendor", "0x1af4\n")
+	write("tun0/speed", "10\n") // older kernels report this for every tun and tap device
+	write("br0/speed", "10\n")
+	write("br0/lower_tap0/speed", "10\n")
+	write("br0/lower_eth2/speed", "100\n")
+	write("br0/lower_eth2/device/vendor", "0x8086\n")
+	for name, want := range map[string]int64{"eth0": 1_250_000_000, "eth1": 125_000_000, "tun0": 125_000_000, "br0": 12_500_000, "": 125_000_000} {
 		if got := linkSpeed(dir, name); got != want {
 			t.Errorf("%q: %d bytes per second, not %d", name, got, want)
 		}
