@@ -15,7 +15,7 @@ import (
 )
 
 // Known is the newest level that this release knows. The first release has 0.
-const Known = 6
+const Known = 7
 
 // Guarded is the level from which on hosts get only the Secrets and ConfigMaps that they need, and refuse what was signed with a
 // certificate that is replaced, revoked or expired.
