@@ -27,6 +27,8 @@ type Config struct {
 	Log       LogConfig       `yaml:"log"`
 	Audit     AuditConfig     `yaml:"audit"`
 
+	ManifestsRecursive bool `yaml:"manifestsRecursive" help:"also apply the manifests in subdirectories of manifests"`
+
 	// File is the path of the file that this configuration comes from, for messages; "" if there is none.
 	File string `yaml:"-"`
 	// Text is the content of the file. The agent saves it for a start without the file, see LastConfig.
@@ -48,6 +50,8 @@ type NodeConfig struct {
 	Name   string            `yaml:"name" help:"name of this host in the fleet (default the hostname in lower case; once it has run with a certificate, the name in that)"`
 	Labels map[string]string `yaml:"labels" help:"labels of this host, as key=value"`
 	Taints []string          `yaml:"taints" help:"taints of this host, as key=value:Effect or key:Effect"`
+
+	PressureThresholds map[string]string `yaml:"pressureThresholds" help:"thresholds of the pressure conditions, as signal=quantity or signal=percentage, like a kubelet's evictionHard"`
 }
 
 // ClusterConfig is for gossip between hosts.
@@ -96,6 +100,20 @@ type RuntimeConfig struct {
 	PodLogs       string   `yaml:"podLogs" help:"directory of the containers' logs (default /var/log/pods, or /var/log/picket/pods beside a kubelet)"`
 	ContainerLogs string   `yaml:"containerLogs" help:"directory of links to the containers' logs"`
 	LoggerPath    string   `yaml:"loggerPath" help:"picket-logger (default the one beside picketd, then the one in $PATH)"`
+
+	PodMTU int `yaml:"podMTU" help:"MTU of the pods on the built-in bridge; 0: the MTU of the host's uplink"`
+
+	ContainerLogMaxSize  string `yaml:"containerLogMaxSize" help:"size at which a container's log file is rotated"`
+	ContainerLogMaxFiles int    `yaml:"containerLogMaxFiles" help:"number of log files kept for a container, including the current one"`
+
+	ImageGCHighThresholdPercent int           `yaml:"imageGCHighThresholdPercent" help:"disk usage at which unused images are removed; 100: only for a pull that lacks space"`
+	ImageGCLowThresholdPercent  int           `yaml:"imageGCLowThresholdPercent" help:"disk usage at which the removal of unused images stops"`
+	ImageMinimumGCAge           time.Duration `yaml:"imageMinimumGCAge" help:"minimum age of an unused image before it is removed"`
+	ImageUploadRate             string        `yaml:"imageUploadRate" help:"bytes per second at which this host sends images to other hosts, such as 50Mi (default half the speed of its network interface)"`
+
+	DockerConfig                  string `yaml:"dockerConfig" help:"Docker's config.json with registry logins (default the first that a kubelet would find)"`
+	ImageCredentialProviderConfig string `yaml:"imageCredentialProviderConfig" help:"a kubelet's CredentialProviderConfig; empty: no credential providers are used"`
+	ImageCredentialProviderBinDir string `yaml:"imageCredentialProviderBinDir" help:"directory of the programs that runtime.imageCredentialProviderConfig names"`
 }
 
 // LogConfig is the agent's own log.
@@ -119,6 +137,8 @@ func DefaultConfig() Config {
 		Runtime: RuntimeConfig{
 			Address: "/run/containerd/containerd.sock", Namespace: "picket", HostsDir: "/etc/containerd/certs.d",
 			CNIBin: []string{"/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"}, PodCIDR: "10.88.0.0/16", ContainerLogs: "/var/log/containers",
+			ContainerLogMaxSize: "10Mi", ContainerLogMaxFiles: 5,
+			ImageGCHighThresholdPercent: 85, ImageGCLowThresholdPercent: 80, ImageMinimumGCAge: 2 * time.Minute,
 		},
 		Manifests: "/etc/picket/manifests.d",
 		DataDir:   "/var/lib/picket",

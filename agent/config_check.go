@@ -148,6 +148,11 @@ func (f *findings) node(n NodeConfig) {
 		}
 	}
 	f.taints(n.Taints)
+	for _, signal := range slices.Sorted(maps.Keys(n.PressureThresholds)) {
+		if _, err := nodes.ParseThresholds(map[string]string{signal: n.PressureThresholds[signal]}); err != nil {
+			f.add("node.pressureThresholds["+signal+"]", "%v", err)
+		}
+	}
 }
 
 func (f *findings) taints(list []string) {
@@ -205,6 +210,13 @@ func (f *findings) runtime(r RuntimeConfig) {
 		f.path(fmt.Sprintf("runtime.cniBin[%d]", i), dir, "/opt/cni/bin")
 	}
 	f.podCIDR(r.PodCIDR)
+	f.limits(r)
+	f.optionalPath("runtime.dockerConfig", r.DockerConfig)
+	f.optionalPath("runtime.imageCredentialProviderConfig", r.ImageCredentialProviderConfig)
+	f.optionalPath("runtime.imageCredentialProviderBinDir", r.ImageCredentialProviderBinDir)
+	if r.ImageCredentialProviderConfig != "" && r.ImageCredentialProviderBinDir == "" {
+		f.add("runtime.imageCredentialProviderBinDir", "runtime.imageCredentialProviderConfig is set: name the directory of its programs")
+	}
 }
 
 // podCIDR accepts one network, or one of IPv4 and one of IPv6 with a comma between them.

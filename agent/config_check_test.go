@@ -107,6 +107,28 @@ func TestCheck(t *testing.T) {
 			"node.taints[1]: key=value:Effect", "node.taints[2]: effect must be", "node.taints[3]: node.taints[0]: keep one",
 			"node.taints[4]: alphanumeric", "node.taints[5]: picket cordon",
 		}},
+		{"pressure thresholds", func(c *Config) {
+			c.Node.PressureThresholds = map[string]string{"disk": "1%", "memory.available": "500m", "nodefs.available": "5%", "pid.available": "120%"}
+		}, []string{
+			"node.pressureThresholds[disk]: one of memory.available", "node.pressureThresholds[memory.available]: such as 500Mi",
+			"node.pressureThresholds[pid.available]: such as 10%",
+		}},
+		{"limits", func(c *Config) {
+			r := &c.Runtime
+			r.PodMTU, r.ContainerLogMaxSize, r.ImageUploadRate, r.ContainerLogMaxFiles = 150, "10MB", "50", 1
+			r.ImageGCHighThresholdPercent, r.ImageMinimumGCAge = 70, -1
+		}, []string{
+			"runtime.podMTU: from 576", "runtime.containerLogMaxSize: such as 50Mi", "runtime.imageUploadRate: at least 64Ki",
+			"runtime.containerLogMaxFiles: at least 2", "runtime.imageGCLowThresholdPercent: which is 70", "runtime.imageMinimumGCAge: negative",
+		}},
+		{"limits that a program written for an earlier release leaves unset", func(c *Config) {
+			r := &c.Runtime
+			r.ContainerLogMaxSize, r.ContainerLogMaxFiles, r.ImageGCHighThresholdPercent, r.ImageGCLowThresholdPercent = "", 0, 0, 0
+		}, nil},
+		{"an MTU too small for IPv6", func(c *Config) { c.Runtime.PodMTU, c.Runtime.PodCIDR = 1200, "fd00:88::/64" }, []string{"runtime.podMTU: at least 1280"}},
+		{"credential providers without programs", func(c *Config) {
+			c.Runtime.ImageCredentialProviderConfig = "/etc/providers.yaml"
+		}, []string{"runtime.imageCredentialProviderBinDir: name the directory"}},
 		{"a fleet's name", func(c *Config) { c.Cluster.Name = "Prod" }, []string{"cluster.name: lower case"}},
 		{"gossip without a port", func(c *Config) { c.Cluster.Bind = "0.0.0.0" }, []string{"cluster.bind: such as 0.0.0.0:9745"}},
 		{"gossip advertised by name", func(c *Config) { c.Cluster.Advertise = "host-01:9745" }, []string{"cluster.advertise: IP:port"}},

@@ -35,7 +35,7 @@ func (l *loop) changeStatus(change func(*nodes.Status)) {
 
 // pressed processes a measurement of this host's resources. When disk pressure begins, it first has unused images removed.
 func (l *loop) pressed(s hostinfo.Supplies) {
-	short, why := nodes.Short(s)
+	short, why := l.strain.Thresholds.Short(s)
 	changed := l.status
 	for i, on := range l.strain.Update(short, l.now()) {
 		if p := &changed.Pressures[i]; p.On != on {

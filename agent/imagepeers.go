@@ -25,7 +25,7 @@ import (
 // newImageShare returns the exchange of images with other hosts. The loop, the fleet and the runtime may be created after it.
 func (a *Agent) newImageShare() *imageshare.Exchange {
 	return imageshare.New(imageshare.Config{
-		Node: a.cfg.Node.Name, Log: a.log, UploadSpeed: hostinfo.LinkSpeed(a.cfg.hostIP()) / 2, // the rest is for the host's daemons
+		Node: a.cfg.Node.Name, Log: a.log, UploadSpeed: a.cfg.imageUploadRate(),
 		Hosts: func(ctx context.Context, repository string) (h imageshare.Hosts) {
 			a.loop.catchUp(ctx)
 			// After an error there are no other hosts: the registry is asked.
@@ -43,6 +43,11 @@ func (a *Agent) newImageShare() *imageshare.Exchange {
 			return a.runtime.OpenImageBlob(ctx, digest)
 		},
 	})
+}
+
+// imageUploadRate returns the bytes per second at which this host sends images. By default half of the link is left to its daemons.
+func (c Config) imageUploadRate() int64 {
+	return cmp.Or(bytesOf(c.Runtime.ImageUploadRate), hostinfo.LinkSpeed(c.hostIP())/2)
 }
 
 // callerOf returns the host that sent a request.

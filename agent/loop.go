@@ -182,6 +182,9 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 	if err != nil {
 		return nil, fmt.Errorf("node.taints: %w", err)
 	}
+	if l.strain.Thresholds, err = nodes.ParseThresholds(cfg.Node.PressureThresholds); err != nil {
+		return nil, fmt.Errorf("node.pressureThresholds: %w", err)
+	}
 	capacity, info := hostinfo.Capacity(cfg.DataDir), hostinfo.System()
 	info.KubeletVersion = cfg.Version
 	l.node, l.known = l.nodeNamed(cfg.Node.Name), cfg.knownLevel()

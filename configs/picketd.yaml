@@ -13,6 +13,9 @@ node:
   # Labels and taints that DaemonSets are placed by. What is named here cannot be changed with picket label and picket taint.
   #labels: {}          # such as {disktype: ssd, topology.kubernetes.io/zone: a}
   #taints: []          # such as ["dedicated=gpu:NoSchedule"]
+  # When the host reports MemoryPressure, DiskPressure and PIDPressure, in the form of a kubelet's evictionHard. A signal that is not listed
+  # keeps its default (docs/hosts.md); 0 disables it. No pod is evicted.
+  #pressureThresholds: {}   # such as {nodefs.available: 5%, imagefs.available: 20Gi}
 
 # Gossip with the other hosts. Without join, and without a certificate in api.pki, this host is a fleet of one.
 cluster:
@@ -81,9 +84,29 @@ runtime:
   #containerLogs: /var/log/containers
   # Default: picket-logger beside picketd, then the one in $PATH.
   #loggerPath: ""
+  # The MTU of the pods on the built-in bridge. 0: the MTU of the host's uplink.
+  #podMTU: 0
+  # A container's log is rotated at this size, and this many files are kept. A change applies to containers that start afterwards.
+  #containerLogMaxSize: 10Mi
+  #containerLogMaxFiles: 5
+  # Unused images are removed when their disk is this full (100: only for a pull that lacks space), down to the low threshold, but none
+  # that is younger than the minimum age. 0 selects the default.
+  #imageGCHighThresholdPercent: 85
+  #imageGCLowThresholdPercent: 80
+  #imageMinimumGCAge: 2m
+  # Bytes per second at which this host sends images to other hosts. Default: half the speed of its physical network interface, or of
+  # 1 Gbit/s where that is unknown, as in a virtual machine or on a VPN.
+  #imageUploadRate: ""   # such as 50Mi
+  # Registry logins of this host, in Docker's format, with credential helpers. Default: the first file that a kubelet would find.
+  #dockerConfig: ""      # such as /root/.docker/config.json
+  # A kubelet's credential providers: their CredentialProviderConfig, and the directory of their programs.
+  #imageCredentialProviderConfig: ""
+  #imageCredentialProviderBinDir: ""
 
 # Manifests in this directory (*.yaml, *.yml, *.json) are applied whenever they change. Removing a file deletes nothing.
 #manifests: /etc/picket/manifests.d
+# Whether manifests in its subdirectories are applied too, such as the output of helm template --output-dir. If not, they are reported.
+#manifestsRecursive: false
 
 # The agent's state, for root alone: it holds Secrets and keys. seccompProfile.localhostProfile names a file below its
 # directory seccomp or, if there is none, below /var/lib/kubelet/seccomp.

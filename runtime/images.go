@@ -106,7 +106,7 @@ func NormalImage(ref string) string { return image.Normal(ref) }
 // the low one. pinned are references, as in manifests, that are kept even if no container uses them. Call it every few minutes, because
 // it also records which images are in use. If containerd's files are not visible, nothing is removed.
 func (r *Runtime) CollectImages(ctx context.Context, pinned []string) (ImageCollection, error) {
-	c, err := r.images.Collect(ctx, pinned, time.Now())
+	c, err := r.images.Collect(ctx, r.cfg.ImageGC, pinned, time.Now())
 	return ImageCollection(c), err
 }
 

@@ -32,10 +32,19 @@ type Config struct {
 	HostsDir  string // hosts.toml directories, one per registry
 	// Peers are asked for the parts of images before registries are; nil if there are none.
 	Peers ImagePeers
+	// ImageGC sets when unused images are removed.
+	ImageGC ImageGCPolicy
+
+	// DockerConfig is Docker's config.json with the host's registry logins; "" selects the file that a kubelet would use.
+	DockerConfig string
+	// CredentialProviderConfig is a kubelet's CredentialProviderConfig, "" if there is none. Its programs are in CredentialProviderBinDir.
+	CredentialProviderConfig string
+	CredentialProviderBinDir string
 
 	CNIBin  []string
 	CNIConf string // a CNI configuration file or a directory of them; "": the built-in bridge network on PodCIDR
 	PodCIDR string // one subnet, or two separated by a comma: then each pod gets an address from both
+	PodMTU  int    // of the built-in bridge network; 0: the MTU of the host's uplink
 
 	RunDir  string // for files that are not needed after a reboot: the pods' namespaces, the pipes of exec
 	DataDir string // for files that are kept over a reboot: CNI's cache and addresses, the volumes that images declare
@@ -51,6 +60,9 @@ type Config struct {
 
 	Log *slog.Logger
 }
+
+// ImageGCPolicy sets when unused images are removed. A zero field selects the kubelet's default.
+type ImageGCPolicy = image.GCPolicy
 
 func (c Config) containerd() containerd.Config {
 	return containerd.Config{Address: c.Address, Namespace: c.Namespace, Snapshotter: c.Snapshotter, Log: c.Log}

@@ -152,18 +152,25 @@ func (d *document) value(n *yaml.Node, kind reflect.Type, name string) any {
 	switch n = target(n); {
 	case null(n):
 		return nil
-	case kind == reflect.TypeFor[time.Duration]():
-		return d.duration(n, name)
 	case kind.Kind() == reflect.Slice:
 		return d.list(n, name)
 	case kind.Kind() == reflect.Map:
 		return d.pairs(n, name)
 	}
-	text, ok := d.scalar(n, name, "one value")
+	want := "one value"
+	if kind == reflect.TypeFor[time.Duration]() {
+		want = "a duration such as 72h"
+	}
+	text, ok := d.scalar(n, name, want)
 	if !ok {
 		return nil
 	}
-	return text
+	value, err := key{kind: kind}.parse(text)
+	if err != nil {
+		d.fail(n.Line, name, "%v", err)
+		return nil
+	}
+	return value
 }
 
 // scalar returns a value exactly as it was written: in `version: 1.10` the last digit must not be lost.
@@ -173,19 +180,6 @@ func (d *document) scalar(n *yaml.Node, name, want string) (string, bool) {
 		return "", false
 	}
 	return n.Value, true
-}
-
-func (d *document) duration(n *yaml.Node, name string) any {
-	text, ok := d.scalar(n, name, "a duration such as 72h")
-	if !ok {
-		return nil
-	}
-	value, err := parseDuration(text)
-	if err != nil {
-		d.fail(n.Line, name, "%v", err)
-		return nil
-	}
-	return value
 }
 
 func (d *document) list(n *yaml.Node, name string) any {

@@ -104,7 +104,7 @@ var badFiles = []struct {
 	{"not UTF-8", "node: {name: \xff\xfe}", []string{"FILE:1: is not UTF-8 text: save the file as UTF-8"}},
 	{"unknown keys", "node:\n  lables: {a: b}\n  colour: red\nlisten: x\nApi: {}\ndatadir: /d\n", []string{
 		"FILE:2: node.lables: unknown key: did you mean node.labels?",
-		"FILE:3: node.colour: unknown key; the keys here are name, labels, taints",
+		"FILE:3: node.colour: unknown key; the keys here are name, labels, taints, pressureThresholds",
 		"FILE:4: listen: unknown key: did you mean api.listen or metrics.listen or dashboard.listen?",
 		"FILE:5: Api: unknown key: did you mean api?",
 		"FILE:6: datadir: unknown key: did you mean dataDir?",
@@ -129,10 +129,14 @@ var badFiles = []struct {
 		"FILE:6: node.taints[1]: is empty",
 	}},
 	{"elements behind a wrong one, which would be counted wrongly", "node:\n  taints:\n  - [a]\n  - nonsense\n", []string{"FILE:3: node.taints[0]: is a list, not one value"}},
+	{"numbers and switches", "runtime:\n  imageGCHighThresholdPercent: 90%\nmanifestsRecursive: ture\n", []string{
+		`FILE:2: runtime.imageGCHighThresholdPercent: "90%" is not a whole number: write digits only, without a unit`,
+		`FILE:3: manifestsRecursive: "ture" is neither true nor false`,
+	}},
 	{"a label with a list", "node: {labels: {a: [b]}}\n", []string{"FILE:1: node.labels[a]: is a list, not one value"}},
 	{"a complex key", "? [a, b]\n: c\n", []string{"FILE:1: has a list for a key"}},
 	{"two documents", "node: {name: a}\n---\nlog: {}\n", []string{"FILE:2: a second document begins here; a configuration is one"}},
-	{"merge keys", "log: &l {level: info}\nnode:\n  <<: *l\n", []string{"FILE:3: node.<<: unknown key; the keys here are name, labels, taints"}},
+	{"merge keys", "log: &l {level: info}\nnode:\n  <<: *l\n", []string{"FILE:3: node.<<: unknown key; the keys here are name, labels, taints, pressureThresholds"}},
 	{"an alias of itself", "node: &a\n  labels: *a\n", []string{"FILE:1: node.labels[labels]: is keys with values, not one value"}},
 	{"checks with their line", "node:\n  name: host_1\n  taints:\n    - a=b:NoSchedule\n    - nonsense\napi:\n\n  listen: here\n", []string{
 		`FILE:5: node.taints[1]: taint "nonsense" is not key=value:Effect`,

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -16,7 +17,7 @@ type key struct {
 	name  string // "api.listen": the key in the file, with its section, and the flag
 	help  string
 	field []int
-	kind  reflect.Type // string, time.Duration, []string or map[string]string
+	kind  reflect.Type // string, int, bool, time.Duration, []string or map[string]string
 }
 
 // keys are all keys, in the order of the struct.
@@ -55,6 +56,10 @@ func (k key) parse(text string) (any, error) {
 	switch k.kind {
 	case reflect.TypeFor[time.Duration]():
 		return parseDuration(text)
+	case reflect.TypeFor[int]():
+		return parseNumber(text)
+	case reflect.TypeFor[bool]():
+		return parseBool(text)
 	case reflect.TypeFor[[]string]():
 		return list(text), nil
 	case reflect.TypeFor[map[string]string]():
@@ -86,6 +91,25 @@ func parseDuration(text string) (time.Duration, error) {
 		return 0, fmt.Errorf("%q is not a duration: write numbers with units, such as 72h or 1h30m", text)
 	}
 	return d, nil
+}
+
+func parseNumber(text string) (int, error) {
+	n, err := strconv.Atoi(text)
+	if err != nil {
+		return 0, fmt.Errorf("%q is not a whole number: write digits only, without a unit", text)
+	}
+	return n, nil
+}
+
+// parseBool also accepts YAML 1.1's spellings, which Ansible users write.
+func parseBool(text string) (bool, error) {
+	switch strings.ToLower(text) {
+	case "true", "yes", "on", "1":
+		return true, nil
+	case "false", "no", "off", "0":
+		return false, nil
+	}
+	return false, fmt.Errorf("%q is neither true nor false", text)
 }
 
 // shortDuration returns "72h" where time.Duration returns 72h0m0s.
@@ -143,11 +167,15 @@ func (f *flagValue) Set(text string) error {
 	return nil
 }
 
-// Type returns the name that --help shows for the value.
+// Type returns the name that --help shows for the value. It is never "int" or "bool": viper would convert a wrong value to zero.
 func (f *flagValue) Type() string {
 	switch {
 	case f.key.kind == reflect.TypeFor[time.Duration]():
 		return "duration"
+	case f.key.kind.Kind() == reflect.Int:
+		return "number"
+	case f.key.kind.Kind() == reflect.Bool:
+		return "true|false"
 	case f.key.kind.Kind() == reflect.Slice:
 		return "list"
 	case f.key.kind.Kind() == reflect.Map:

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"syscall"
@@ -46,6 +47,9 @@ func newSource(flags *pflag.FlagSet) *source {
 	defaults := agent.DefaultConfig()
 	for _, k := range keys {
 		flags.Var(&flagValue{key: k, text: k.text(k.get(&defaults))}, k.name, k.help)
+		if k.kind.Kind() == reflect.Bool {
+			flags.Lookup(k.name).NoOptDefVal = "true"
+		}
 	}
 	return &source{flags: flags, hostname: os.Hostname, exists: exists, logger: logger}
 }

@@ -33,7 +33,7 @@ func yamlOf(k key, text string) string {
 func TestPrecedence(t *testing.T) {
 	samples := map[reflect.Kind][]string{
 		reflect.String: {"a", "b", "c"}, reflect.Int64: {"1h", "2h", "3h"}, reflect.Slice: {"a,b", "c", "d,e"},
-		reflect.Map: {"a.b/C=d", "e=f,g=h", "i="},
+		reflect.Map: {"a.b/C=d", "e=f,g=h", "i="}, reflect.Int: {"7", "8", "9"}, reflect.Bool: {"true", "false", "true"},
 	}
 	defaults := wantDefaults("")
 	for _, k := range keys {
@@ -61,7 +61,11 @@ func TestPrecedence(t *testing.T) {
 			expect("file", testSource(t).resolve(file), parsed(sample[0]))
 			t.Setenv(k.env(), sample[1])
 			expect("environment", testSource(t).resolve(file), parsed(sample[1]))
-			expect("flag", testSource(t, "--"+k.name, sample[2]).resolve(file), parsed(sample[2]))
+			flag := []string{"--" + k.name, sample[2]}
+			if k.kind.Kind() == reflect.Bool {
+				flag = flag[:1]
+			}
+			expect("flag", testSource(t, flag...).resolve(file), parsed(sample[2]))
 			expect("flag in lower case", testSource(t, "--"+strings.ToLower(k.name)+"="+sample[2]).resolve(file), parsed(sample[2]))
 			t.Setenv(k.env(), "")
 			expect("an empty variable is none", testSource(t).resolve(file), parsed(sample[0]))
@@ -238,6 +242,7 @@ func TestHelp(t *testing.T) {
 		t.Fatalf("code %d: %s", code, out.String())
 	}
 	defaults := agent.DefaultConfig()
+	zero := func(text string) bool { return text == "" || text == "0" || text == "false" } // pflag leaves these defaults out
 	for line := range strings.Lines(out.String()) {
 		for _, k := range keys {
 			if !strings.HasPrefix(strings.TrimSpace(line), "--"+k.name+" ") {

@@ -11,9 +11,6 @@ import (
 // Supply is the total amount of a resource, and the free part of it. It is unknown if Total is 0.
 type Supply struct{ Total, Free int64 }
 
-// Below reports whether less than a percentage is free.
-func (s Supply) Below(percent int64) bool { return s.Total > 0 && s.Free*100 < s.Total*percent }
-
 // Supplies is one measurement of the host: bytes of memory, process ids, and bytes and inodes of two file systems. These are, in the
 // kubelet's terms, the nodefs with picket's data and the imagefs with containerd's snapshots.
 type Supplies struct {

@@ -1,12 +1,9 @@
 package nodes
 
 import (
-	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-
-	"github.com/picketd/picket/agent/internal/hostinfo"
 )
 
 // Pressure is one of the Node conditions that report that a resource of the host runs short.
@@ -48,54 +45,26 @@ var PressureNames = [pressureKinds]struct {
 
 type reasonText struct{ reason, message string }
 
-// The kubelet's default thresholds for hard eviction. It has none for process ids: one percent is enough to log in to the host and to
-// look for the cause.
-const (
-	memoryLeast        = 100 << 20 // bytes
-	nodefsLeast        = 10        // percent
-	imagefsLeast       = 15        // percent
-	inodesLeast        = 5         // percent, of both
-	pidsLeast          = 1         // percent
-	PressureTransition = 5 * time.Minute
-)
-
-// Short returns which resources run short, and the reasons as text.
-func Short(s hostinfo.Supplies) (now [pressureKinds]bool, why string) {
-	for _, signal := range []struct {
-		pressure Pressure
-		name     string
-		supply   hostinfo.Supply
-		short    bool
-	}{
-		{memoryPressure, "memory.available", s.Memory, s.Memory.Total > 0 && s.Memory.Free < memoryLeast},
-		{DiskPressure, "nodefs.available", s.Nodefs, s.Nodefs.Below(nodefsLeast)},
-		{DiskPressure, "nodefs.inodesFree", s.NodefsInodes, s.NodefsInodes.Below(inodesLeast)},
-		{DiskPressure, "imagefs.available", s.Imagefs, s.Imagefs.Below(imagefsLeast)},
-		{DiskPressure, "imagefs.inodesFree", s.ImagefsInodes, s.ImagefsInodes.Below(inodesLeast)},
-		{PIDPressure, "pid.available", s.PIDs, s.PIDs.Below(pidsLeast)},
-	} {
-		if signal.short {
-			now[signal.pressure] = true
-			why += fmt.Sprintf("%s is %d of %d; ", signal.name, signal.supply.Free, signal.supply.Total)
-		}
-	}
-	return now, why
-}
+// PressureTransition is how long a shortage must be over before its condition becomes false.
+const PressureTransition = 5 * time.Minute
 
 // Shortages records when each resource last ran short. A condition becomes true at once, and false when the shortage has been over for
-// pressureTransition.
-type Shortages [pressureKinds]time.Time
+// PressureTransition.
+type Shortages struct {
+	Thresholds Thresholds
+	last       [pressureKinds]time.Time
+}
 
 func (s *Shortages) Update(short [pressureKinds]bool, now time.Time) (conditions [pressureKinds]bool) {
-	for p := range s {
-		if short[p] || s[p].After(now) { // the clock was set back
-			s[p] = now
+	for p := range s.last {
+		if short[p] || s.last[p].After(now) { // the clock was set back
+			s.last[p] = now
 		}
 		if short[p] {
 			conditions[p] = true
 			continue
 		}
-		conditions[p] = !s[p].IsZero() && now.Sub(s[p]) < PressureTransition
+		conditions[p] = !s.last[p].IsZero() && now.Sub(s.last[p]) < PressureTransition
 	}
 	return conditions
 }

@@ -37,7 +37,7 @@ func TestPressureThresholds(t *testing.T) {
 	} {
 		r := plenty
 		c.change(&r)
-		pressed, why := Short(r)
+		pressed, why := Thresholds{}.Short(r)
 		var got []string
 		for p, on := range pressed {
 			if on {

@@ -38,7 +38,8 @@ func (c Collection) Short() bool { return c.Freed < c.Wanted }
 // Collect removes unused images when a file system on which containerd keeps images is over the high mark, until it is below the low one
 // (unusedImages describes the order and which images are kept). pinned are references, as in manifests, that are kept even if no
 // container uses them. It also records which images are in use now.
-func (s *Store) Collect(ctx context.Context, pinned []string, began time.Time) (Collection, error) {
+func (s *Store) Collect(ctx context.Context, policy GCPolicy, pinned []string, began time.Time) (Collection, error) {
+	policy = policy.withDefaults()
 	stored, err := s.storedImages(ctx, began)
 	if err != nil {
 		return Collection{}, err
@@ -48,13 +49,13 @@ func (s *Store) Collect(ctx context.Context, pinned []string, began time.Time) (
 		return Collection{}, err
 	}
 	pull := s.wanted.take()
-	c, err := collected(disks, pull)
+	c, err := collected(policy, disks, pull)
 	if err != nil || !c.Short() {
 		return c, err
 	}
 	var removed []string
-	err = s.removeImages(ctx, unusedImages(stored, parseImageNames(pinned), began), began, func() (enough bool, err error) {
-		c, err = collected(disks, pull)
+	err = s.removeImages(ctx, unusedImages(stored, parseImageNames(pinned), began.Add(-policy.MinAge)), began, func() (enough bool, err error) {
+		c, err = collected(policy, disks, pull)
 		return !c.Short(), err
 	}, func(i storedImage) { removed = append(removed, i.names...) })
 	c.Removed = removed
@@ -65,14 +66,14 @@ func (s *Store) Collect(ctx context.Context, pinned []string, began time.Time) (
 }
 
 // collected compares the disks with what they were before. A refused pull of layers of this size needs room on each.
-func collected(before []disk, pull int64) (worst Collection, err error) {
+func collected(policy GCPolicy, before []disk, pull int64) (worst Collection, err error) {
 	for i, d := range before {
 		now, err := spaceOf(d.dir)
 		if err != nil {
 			return worst, err
 		}
 		c := Collection{
-			Wanted: d.toFree(d.need(pull, pull) + d.spare()), Freed: max(now.available-d.available, 0), UsedPercent: d.used(), Capacity: d.capacity,
+			Wanted: d.toFree(policy, d.need(pull, pull)+d.spare()), Freed: max(now.available-d.available, 0), UsedPercent: d.used(), Capacity: d.capacity,
 		}
 		if i == 0 || c.Wanted-c.Freed > worst.Wanted-worst.Freed {
 			worst = c
@@ -283,12 +284,16 @@ func (w *wantedRoom) take() int64 {
 // RoomWanted returns a channel that signals that a pull was refused because it would fill the disk. Collect then makes room for it.
 func (s *Store) RoomWanted() <-chan struct{} { return s.wanted.bell }
 
-// The kubelet's defaults: imageGCHighThresholdPercent, imageGCLowThresholdPercent and imageMinimumGCAge.
-const (
-	imageGCHighPercent = 85
-	imageGCLowPercent  = 80
-	imageGCMinAge      = 2 * time.Minute
-)
+// GCPolicy has the kubelet's imageGCHighThresholdPercent, imageGCLowThresholdPercent and imageMinimumGCAge. A zero field selects the
+// kubelet's default.
+type GCPolicy struct {
+	HighPercent, LowPercent int64
+	MinAge                  time.Duration
+}
+
+func (p GCPolicy) withDefaults() GCPolicy {
+	return GCPolicy{HighPercent: cmp.Or(p.HighPercent, 85), LowPercent: cmp.Or(p.LowPercent, 80), MinAge: cmp.Or(p.MinAge, 2*time.Minute)}
+}
 
 // storedImage is an image on this host, with all names that refer to its digest.
 type storedImage struct {
@@ -311,18 +316,18 @@ func (d diskSpace) spare() int64 { return min(spareRoom, d.capacity/sparePart) }
 
 // toFree returns how many bytes must be freed: none below the high mark; above it, enough to reach the low mark. At least wanted bytes
 // must be available afterwards, for a pull that was refused.
-func (d diskSpace) toFree(wanted int64) int64 {
+func (d diskSpace) toFree(policy GCPolicy, wanted int64) int64 {
 	free := max(wanted-d.available, 0)
-	if d.used() >= imageGCHighPercent {
-		free = max(free, d.capacity*(100-imageGCLowPercent)/100-d.available)
+	if policy.HighPercent < 100 && d.used() >= policy.HighPercent {
+		free = max(free, d.capacity*(100-policy.LowPercent)/100-d.available)
 	}
 	return free
 }
 
 // unusedImages returns the images that may be removed, the least recently used first. An image is kept if a container uses it, if one of
-// its names or its digest is pinned, if its archive is still in imagesDir, or if it is so new that its container may be about to be
-// created.
-func unusedImages(images []storedImage, pinned []imageName, now time.Time) []storedImage {
+// its names or its digest is pinned, if its archive is still in imagesDir, or if it was pulled after newest: its container may be about
+// to be created.
+func unusedImages(images []storedImage, pinned []imageName, newest time.Time) []storedImage {
 	pins := map[string]bool{}
 	for _, p := range pinned {
 		pins[p.record] = true
@@ -332,7 +337,7 @@ func unusedImages(images []storedImage, pinned []imageName, now time.Time) []sto
 	}
 	isPinned := func(name string) bool { return pins[name] }
 	unused := slices.DeleteFunc(slices.Clone(images), func(i storedImage) bool {
-		return i.inUse || i.imported || pins[i.digest.String()] || slices.ContainsFunc(i.names, isPinned) || now.Sub(i.pulled) < imageGCMinAge
+		return i.inUse || i.imported || pins[i.digest.String()] || slices.ContainsFunc(i.names, isPinned) || i.pulled.After(newest)
 	})
 	slices.SortFunc(unused, func(a, b storedImage) int {
 		return cmp.Or(a.lastUsed.Compare(b.lastUsed), a.pulled.Compare(b.pulled), cmp.Compare(a.digest, b.digest))

@@ -21,13 +21,30 @@ func TestRoomToFree(t *testing.T) {
 		"above the mark, and a large pull":  {1000, 100, 400, 300},
 		"a file system without a size":      {0, 0, 0, 0},
 	} {
-		if got := (diskSpace{c.capacity, c.available}).toFree(c.wanted); got != c.want {
+		if got := (diskSpace{c.capacity, c.available}).toFree(GCPolicy{}.withDefaults(), c.wanted); got != c.want {
+			t.Errorf("%s: %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestConfiguredGCThresholds(t *testing.T) {
+	for name, c := range map[string]struct {
+		policy                  GCPolicy
+		available, wanted, want int64
+	}{
+		"below a raised threshold":      {GCPolicy{HighPercent: 95}, 100, 0, 0},
+		"at a lowered threshold":        {GCPolicy{HighPercent: 50, LowPercent: 40}, 500, 0, 100},
+		"disabled":                      {GCPolicy{HighPercent: 100}, 0, 0, 0},
+		"disabled, and a pull is short": {GCPolicy{HighPercent: 100}, 10, 30, 20},
+	} {
+		if got := (diskSpace{1000, c.available}).toFree(c.policy.withDefaults(), c.wanted); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}
 }
 
 func TestUnusedImages(t *testing.T) {
+	imageGCMinAge := GCPolicy{}.withDefaults().MinAge
 	now := time.Date(2026, 11, 29, 12, 0, 0, 0, time.UTC)
 	ago := func(minutes int) time.Time { return now.Add(-time.Duration(minutes) * time.Minute) }
 	d := func(name string) digest.Digest { return digest.FromString(name) }
@@ -52,7 +69,7 @@ func TestUnusedImages(t *testing.T) {
 	}
 	pinned := parseImageNames([]string{"pinned:1", "other@" + d("by-digest").String(), "quay.io/team/app:v2", "Not A Name"})
 	var got []string
-	for _, i := range unusedImages(images, pinned, now) {
+	for _, i := range unusedImages(images, pinned, now.Add(-imageGCMinAge)) {
 		got = append(got, i.names[0])
 	}
 	want := []string{"docker.io/library/oldest:1", "docker.io/library/oldest-too:1", "docker.io/library/old-enough:1", "docker.io/library/newest:1"}
