@@ -34,6 +34,8 @@ type daemonSet struct {
 	lacked       bool      // that was reported
 	unkept       bool      // memory has changes that the disk does not have
 	failed       failedStart
+	probe        runtimeProbe
+	stage        stageCheck
 	acknowledged daemonset.Said
 	loaded       daemonset.Version // the version when the agent started
 	returned     time.Time         // since when excluded hosts are back, see lift; zero if there are none
