@@ -2,12 +2,15 @@ package pod
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/runtime"
 )
 
 // Everybody who can see a pod reads its events and status, but not the Secrets and files that its variables come from. So errors show
@@ -22,24 +25,48 @@ type concealed struct {
 func (e *concealed) Error() string { return e.text }
 func (e *concealed) Unwrap() error { return e.cause }
 
-// conceal restores the variables in an error of the container runtime, which quotes the command that it could not start.
+// conceal restores the variables in an error of the container runtime, which quotes the command that it could not start. It resolves
+// the variables again; a caller that has the container's configuration uses concealValues.
 func (f facts) conceal(c *corev1.Container, err error) error {
-	written := slices.Concat(c.Command, c.Args)
-	if err == nil || !slices.ContainsFunc(written, func(s string) bool { return strings.Contains(s, "$(") }) {
+	hasVariable := func(s string) bool { return strings.Contains(s, "$(") }
+	if err == nil || errors.As(err, new(*concealed)) || errors.As(err, new(*configFault)) ||
+		!slices.ContainsFunc(slices.Concat(c.Command, c.Args), hasVariable) {
 		return err
 	}
 	env, unknown := f.environment(c)
 	if unknown != nil { // a Secret has gone since the container was created
 		return &concealed{"the container cannot be started, and its command cannot be shown: " + unknown.Error(), err}
 	}
-	var replace []string
-	for _, s := range written {
-		if value := expand(s, env.lookup); value != s && value != "" {
-			quoted := strconv.Quote(value)
-			replace = append(replace, value, s, quoted[1:len(quoted)-1], s)
+	return concealValues(c, runtime.ContainerConfig{Command: expandAll(c.Command, env), Args: expandAll(c.Args, env), Env: env.list()}, err)
+}
+
+// concealValues restores the variables in an error about a container that was given these values. A Secret may have changed since.
+func concealValues(c *corev1.Container, given runtime.ContainerConfig, err error) error {
+	if err == nil {
+		return nil
+	}
+	shown := map[string]string{} // by the text to hide
+	hide := func(value, instead string) {
+		quoted := strconv.Quote(value)
+		shown[value], shown[quoted[1:len(quoted)-1]] = instead, instead
+	}
+	for _, variable := range given.Env {
+		if name, value, _ := strings.Cut(variable, "="); value != "" {
+			hide(variable, name+"=$("+name+")")
 		}
 	}
-	return &concealed{strings.NewReplacer(replace...).Replace(err.Error()), err}
+	written := slices.Concat(c.Command, c.Args)
+	for i, value := range slices.Concat(given.Command, given.Args) {
+		if value != written[i] && value != "" {
+			hide(value, written[i])
+		}
+	}
+	var pairs []string
+	longestFirst := func(a, b string) int { return len(b) - len(a) } // one value may be the beginning of another
+	for _, value := range slices.SortedFunc(maps.Keys(shown), longestFirst) {
+		pairs = append(pairs, value, shown[value])
+	}
+	return &concealed{strings.NewReplacer(pairs...).Replace(err.Error()), err}
 }
 
 // concealPath returns an error about the path that a subPathExpr has become. It keeps the system's reason only.

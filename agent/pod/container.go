@@ -47,7 +47,7 @@ func (w *Worker) create(ctx context.Context, a action) error {
 		}
 	}
 	if err := w.cfg.Runtime.CreateContainer(ctx, c); err != nil {
-		return err
+		return concealValues(a.container, c, err)
 	}
 	w.linkLog(a)
 	return nil

@@ -38,15 +38,20 @@ func (e *configFault) Unwrap() []error { return []error{e.error, runtime.ErrConf
 
 // environment holds a container's variables in order. A later definition of a name replaces the value and keeps the position.
 type environment struct {
-	names  []string
-	values map[string]string
+	names   []string
+	values  map[string]string
+	origins map[string][]string // by variable: the keys that its value comes from, for errors
 }
 
-func (e *environment) set(name, value string) {
+func newEnvironment() *environment {
+	return &environment{values: map[string]string{}, origins: map[string][]string{}}
+}
+
+func (e *environment) set(name, value string, origins ...string) {
 	if _, ok := e.values[name]; !ok {
 		e.names = append(e.names, name)
 	}
-	e.values[name] = value
+	e.values[name], e.origins[name] = value, origins
 }
 
 func (e *environment) lookup(name string) (string, bool) {
@@ -62,9 +67,10 @@ func (e *environment) list() []string {
 	return list
 }
 
-// environment resolves envFrom, then env. $(NAME) can refer only to variables that are defined earlier.
+// environment resolves envFrom, then env. $(NAME) can refer only to variables that are defined earlier. It returns an error if
+// the container's process cannot receive a variable or an argument unchanged.
 func (f facts) environment(c *corev1.Container) (*environment, error) {
-	env := &environment{values: map[string]string{}}
+	env := newEnvironment()
 	for _, from := range c.EnvFrom {
 		if err := f.envFrom(env, from); err != nil {
 			return nil, err
@@ -77,13 +83,17 @@ func (f facts) environment(c *corev1.Container) (*environment, error) {
 			return nil, err
 		}
 		if ok {
-			env.set(v.Name, value)
+			env.set(v.Name, value, f.originsOf(env, v)...)
 		}
+	}
+	if err := env.checkValues(c); err != nil {
+		return nil, err
 	}
 	return env, nil
 }
 
 func (f facts) envFrom(env *environment, from corev1.EnvFromSource) error {
+	var kind, object string
 	data := map[string]string{}
 	switch {
 	case from.ConfigMapRef != nil:
@@ -91,19 +101,20 @@ func (f facts) envFrom(env *environment, from corev1.EnvFromSource) error {
 		if err != nil {
 			return err
 		}
-		data = o.Data
+		kind, object, data = "ConfigMap", from.ConfigMapRef.Name, o.Data
 	case from.SecretRef != nil:
 		o, err := f.secret(from.SecretRef.Name, from.SecretRef.Optional)
 		if err != nil {
 			return err
 		}
+		kind, object = "Secret", from.SecretRef.Name
 		for k, v := range o.Data {
 			data[k] = string(v)
 		}
 	}
 	for _, k := range slices.Sorted(maps.Keys(data)) {
 		if name := from.Prefix + k; len(validation.IsRelaxedEnvVarName(name)) == 0 {
-			env.set(name, data[k])
+			env.set(name, data[k], f.keyOf(kind, object, k))
 		}
 	}
 	return nil

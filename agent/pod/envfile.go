@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"unicode"
 
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
@@ -66,7 +67,7 @@ func envFileValue(text, key string) (value string, found bool, err error) {
 		var line string
 		at := 1 + strings.Count(all[:len(all)-len(text)], "\n")
 		line, text, _ = strings.Cut(text, "\n")
-		line = strings.TrimSpace(line)
+		line = strings.TrimLeftFunc(line, unicode.IsSpace) // space at the end may belong to a value of several lines
 		if line == "" || line[0] == '#' {
 			continue
 		}
@@ -84,7 +85,7 @@ func envFileValue(text, key string) (value string, found bool, err error) {
 			if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
 				return "", false, fmt.Errorf("there is more after the value that begins in line %d", at)
 			}
-		case rest != "" && !strings.ContainsAny(rest[:1], " \t#"):
+		case rest != "" && !strings.ContainsAny(rest[:1], " \t\r#"):
 			return "", false, fmt.Errorf("the value in line %d must be in single quotes", at)
 		}
 		if name == key {

@@ -44,7 +44,7 @@ func expand(s string, lookup func(name string) (string, bool)) string {
 // expandStatic expands a probe's command as Kubernetes does: a variable has the value that the manifest gives, and is empty if it has
 // a valueFrom.
 func expandStatic(command []string, env []corev1.EnvVar) []string {
-	values := &environment{values: map[string]string{}}
+	values := newEnvironment()
 	for _, v := range env {
 		values.set(v.Name, v.Value)
 	}
