@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	resourcehelper "k8s.io/component-helpers/resource"
 )
 
 // emptyDirMode is the default mode of an emptyDir: every container may write, whatever its user.
@@ -150,17 +151,13 @@ func isDirectory(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// requestedHugePages returns the page sizes in bytes that the pod's containers request. It reads the limits, because requests of huge
-// pages always equal them.
+// requestedHugePages returns the page sizes in bytes that the pod or its containers request. It reads the limits, because requests of
+// huge pages always equal them.
 func (v volumes) requestedHugePages() (sizes []int64) {
-	for _, list := range [][]corev1.Container{v.pod.Spec.Containers, v.pod.Spec.InitContainers} {
-		for _, c := range list {
-			for name := range c.Resources.Limits {
-				size, ok := strings.CutPrefix(string(name), corev1.ResourceHugePagesPrefix)
-				if q, err := resource.ParseQuantity(size); ok && err == nil {
-					sizes = append(sizes, q.Value())
-				}
-			}
+	for name := range resourcehelper.PodLimits(v.pod, resourcehelper.PodResourcesOptions{ExcludeOverhead: true}) {
+		size, ok := strings.CutPrefix(string(name), corev1.ResourceHugePagesPrefix)
+		if q, err := resource.ParseQuantity(size); ok && err == nil {
+			sizes = append(sizes, q.Value())
 		}
 	}
 	return sizes

@@ -211,7 +211,8 @@ func (f facts) field(path string) (string, error) {
 	return value, nil
 }
 
-// resourceField resolves a resourceFieldRef. For a limit that is not set it returns the node's allocatable amount.
+// resourceField resolves a resourceFieldRef. For a limit that the container does not set it returns the pod's, else the node's
+// allocatable amount.
 func (f facts) resourceField(c *corev1.Container, ref *corev1.ResourceFieldSelector) (string, error) {
 	if ref.ContainerName != "" && ref.ContainerName != c.Name {
 		c = containerNamed(f.pod, ref.ContainerName)
@@ -220,7 +221,7 @@ func (f facts) resourceField(c *corev1.Container, ref *corev1.ResourceFieldSelec
 		return "", configError("resourceFieldRef: container %q not found", ref.ContainerName)
 	}
 	limited := c.DeepCopy()
-	if limited.Resources.Limits == nil {
+	if limited.Resources.Limits = limitsOf(f.pod, c); limited.Resources.Limits == nil {
 		limited.Resources.Limits = corev1.ResourceList{}
 	}
 	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory, corev1.ResourceEphemeralStorage} {
