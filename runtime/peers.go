@@ -12,6 +12,15 @@ type ImagePeers = image.Peers
 // ImageExchange tells where to get the parts of one image.
 type ImageExchange = image.Exchange
 
+// ImageRateLimit is the time until which a registry or mirror asked, with Retry-After, to receive no requests.
+type ImageRateLimit = image.RateLimit
+
+// ImageRateLimitSharer is an ImageExchange that shares rate limits with the other hosts that pull the image.
+type ImageRateLimitSharer = image.RateLimitSharer
+
+// MaxImageRateLimit bounds the duration of an ImageRateLimit.
+const MaxImageRateLimit = image.MaxRetryAfter
+
 // ImageBlob is a part of an image, packed as it came from the registry.
 type ImageBlob = image.Blob
 

@@ -5,6 +5,8 @@
 // it from the registry (swarm). Whoever has a blob is a source for it at once, first of all for hosts that are near (places). The tracker's
 // knowledge may be lost at any time: hosts then report to the next one. If none answers, a host asks the registry as it would without others.
 //
+// The tracker also passes on a registry's Retry-After (ratelimit.go), so that the other hosts send no requests during that time.
+//
 // Nobody needs to be trusted: containerd checks each blob by its digest.
 package imageshare
 

@@ -23,6 +23,8 @@ type report struct {
 	Why    string    `json:"why,omitempty"`    // the registry failed this host the last time
 	Known  []string  `json:"known,omitempty"`  // hosts that seem to have the image as this host needs it, the nearest first
 	Beside int       `json:"beside,omitempty"` // how many of the known are in the same places as this host
+	// Limits are the rate limits that this host received from servers itself; older releases leave them out.
+	Limits []rateLimit `json:"limits,omitempty"`
 
 	// Wait asks for sources: the answer comes when there is one for a blob, or after answerWithin.
 	Wait bool `json:"wait,omitempty"`
@@ -44,6 +46,8 @@ type failure struct {
 // answer tells a host where to get blobs.
 type answer struct {
 	Sources []source `json:"sources,omitempty"`
+	// Limits are the rate limits that hosts reported for this image. They come with the sources; older releases leave them out.
+	Limits []rateLimit `json:"limits,omitempty"`
 	// Later is set when too many hosts wait here: the host asks again after so many seconds.
 	Later int `json:"later,omitempty"`
 }
@@ -74,7 +78,7 @@ func (r *report) check() error {
 	if r.Image == "" {
 		return errors.New("the report names no image")
 	}
-	if n := max(len(r.Have), len(r.Want), len(r.Failed), len(r.Busy), len(r.Known), len(r.Near)); n > maxEntries {
+	if n := max(len(r.Have), len(r.Want), len(r.Failed), len(r.Busy), len(r.Known), len(r.Near), len(r.Limits)); n > maxEntries {
 		return fmt.Errorf("the report has %d entries, more than %d", n, maxEntries)
 	}
 	if i := slices.IndexFunc(r.Want, func(b blob) bool { return b.Size < 0 || b.Size > maxSize }); i >= 0 {

@@ -31,6 +31,8 @@ type swarm struct {
 	blobs map[string]*copies
 	whole map[archAt][]*host // those that seem to have all blobs
 	queue []*host            // those that wait for a source, the longest first
+
+	limits reportedLimits
 }
 
 type archAt struct {
@@ -69,7 +71,7 @@ type host struct {
 }
 
 func newSwarm() *swarm {
-	return &swarm{hosts: map[string]*host{}, blobs: map[string]*copies{}, whole: map[archAt][]*host{}}
+	return &swarm{hosts: map[string]*host{}, blobs: map[string]*copies{}, whole: map[archAt][]*host{}, limits: reportedLimits{}}
 }
 
 func (s *swarm) host(name string) *host {
@@ -139,6 +141,7 @@ func (s *swarm) forgive(now time.Time) {
 }
 
 func (s *swarm) learn(h *host, r *report, now time.Time) {
+	s.limits.learn(h.name, r.Limits, now)
 	for _, b := range r.Want {
 		s.copies(b.Digest).size = b.Size
 	}
@@ -231,6 +234,11 @@ func (s *swarm) sweep(now time.Time) {
 // match answers the waiting hosts for which there is a source now, those first that bring a blob to a place where it is new. The way there
 // may be slow. So a host sends it there only while it sends nothing else, and has room for a neighbour beside it.
 func (s *swarm) match(now time.Time) {
+	if s.limits.expire(now) {
+		for _, c := range s.blobs {
+			c.failures = 0 // the limit caused them, so one host is enough to try again
+		}
+	}
 	m := matching{busy: map[blobAt]bool{}, hopeful: map[string]bool{}, now: now}
 	for _, m.uploads = range []int{1, uploadsOfImage} {
 		clear(m.busy)
@@ -239,7 +247,7 @@ func (s *swarm) match(now time.Time) {
 			if len(sources) == 0 {
 				return false
 			}
-			h.answer <- answer{Sources: sources} // it has room for one
+			h.answer <- answer{Sources: sources, Limits: s.limits.remaining(now)} // it has room for one
 			h.answer = nil
 			return true
 		})

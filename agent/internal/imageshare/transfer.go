@@ -45,11 +45,14 @@ type transfer struct {
 	mu      sync.Mutex
 	report  report
 	waiting map[string]chan source // by blob
+	// received are the rate limits that this host received from servers, reported those from the tracker.
+	received, reported limitEnds
 }
 
 func (x *Exchange) begin(ctx context.Context, trackers []string, r report) *transfer {
 	ctx, end := context.WithCancel(ctx)
 	t := &transfer{x: x, ctx: ctx, end: end, trackers: trackers, report: r, changed: make(chan struct{}, 1), alone: make(chan struct{}), waiting: map[string]chan source{}}
+	t.received, t.reported = limitEnds{}, limitEnds{}
 	go t.run()
 	return t
 }
@@ -156,7 +159,7 @@ func (t *transfer) current(wait bool) *report {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.report
-	r.Wait = wait
+	r.Wait, r.Limits = wait, t.received.remaining(time.Now())
 	r.Want, r.Have, r.Failed = slices.Clone(r.Want), slices.Clone(r.Have), slices.Clone(r.Failed)
 	t.report.Busy = nil
 	return &r
@@ -187,7 +190,7 @@ func (t *transfer) follow(tracker string) error {
 		if err != nil {
 			return err
 		}
-		t.take(a.Sources)
+		t.take(a)
 		if a.Later > 0 {
 			select {
 			case <-time.After(time.Duration(a.Later) * time.Second):
@@ -198,10 +201,13 @@ func (t *transfer) follow(tracker string) error {
 	}
 }
 
-func (t *transfer) take(sources []source) {
+func (t *transfer) take(a answer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, s := range sources {
+	for _, l := range a.Limits {
+		t.reported.extend(l.Server, l.end(time.Now()))
+	}
+	for _, s := range a.Sources {
 		if to := t.waiting[s.Blob]; to != nil {
 			to <- s // it has room for one
 			t.forget(s.Blob)

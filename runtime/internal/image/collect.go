@@ -50,6 +50,12 @@ func (s *Store) Collect(ctx context.Context, policy GCPolicy, pinned []string, b
 	}
 	pull := s.wanted.take()
 	c, err := collected(policy, disks, pull)
+	if err == nil {
+		err = pullLeases{s.client}.collect(ctx, c.Short(), pull > 0, began)
+	}
+	if err == nil && c.Short() {
+		c, err = collected(policy, disks, pull)
+	}
 	if err != nil || !c.Short() {
 		return c, err
 	}

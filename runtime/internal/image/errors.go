@@ -38,6 +38,9 @@ func unable(status int) bool {
 	return status >= 500 || status == http.StatusTooManyRequests || status == http.StatusRequestTimeout
 }
 
+// hasStatus reports whether an error is a registry's response with an unexpected status.
+func hasStatus(err error) bool { return errors.As(err, &remoteerrors.ErrUnexpectedStatus{}) }
+
 // refused reports whether another login may succeed. "Not found" counts too: a registry may return it for an image that this login may
 // not see.
 func refused(err error) bool { return denied(err) || errdefs.IsNotFound(err) }

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/remotes"
 	"github.com/containerd/errdefs"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
@@ -77,6 +79,8 @@ type peerPull struct {
 	read     meter
 	// root is the image's manifest if this host is the one to fetch it from the registry, which it has asked for its size.
 	root atomic.Pointer[digest.Digest]
+	// fetching is read-locked while a part is fetched.
+	fetching sync.RWMutex
 }
 
 // withPeers prepares the pull of an image. The caller closes it.
@@ -107,15 +111,32 @@ func (p *peerPull) wrap(next images.Handler) images.Handler {
 		if err := p.room.check(ctx, desc); err != nil {
 			return nil, err
 		}
+		p.fetching.RLock()
 		err = p.obtain(ctx, desc, func() (err error) {
 			children, err = next.Handle(ctx, desc)
+			if errdefs.IsFailedPrecondition(err) { // the digest is wrong: the next attempt must not resume this download
+				p.discard(ctx, remotes.MakeRefKey(ctx, desc))
+			}
 			return err
 		})
+		p.fetching.RUnlock()
+		if hasStatus(err) {
+			// The error cancels the other layers, and loses the bytes that are on their way. The registry is reachable, so let them finish.
+			p.fetching.Lock()
+			defer p.fetching.Unlock()
+		}
 		if err == nil && images.IsConfigType(desc.MediaType) && isOnlyOwnPlatform(ctx) && p.store.foreign(ctx, p.image.String()) {
 			return nil, errForeign // containerd's client fetches the layers after the configuration
 		}
 		return children, err
 	})
+}
+
+// discard removes a partial download.
+func (p *peerPull) discard(ctx context.Context, ingest string) {
+	if err := p.store.client.ContentStore().Abort(ctx, ingest); err != nil && !errdefs.IsNotFound(err) {
+		p.store.log.Debug("a part of an image stays until containerd removes it", "ingest", ingest, "error", err)
+	}
 }
 
 // obtain brings a blob into containerd, from other hosts if possible, and calls then. then gets the blob from the registry if it is not there.
@@ -163,9 +184,7 @@ func (p *peerPull) bring(ctx context.Context, desc ocispec.Descriptor) (here boo
 		host, err := p.source(ctx, desc.Digest, desc.Size)
 		if host == "" {
 			// The rest must not come from the registry: the begin may be wrong, and then containerd would refuse the whole again and again.
-			if abort := p.store.client.ContentStore().Abort(ctx, ingestOf(desc)); abort != nil && !errdefs.IsNotFound(abort) {
-				p.store.log.Debug("a part of an image stays until containerd removes it", "digest", name, "error", abort)
-			}
+			p.discard(ctx, ingestOf(desc))
 			return false, err
 		}
 		err = p.copy(ctx, host, desc)

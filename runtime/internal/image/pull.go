@@ -5,25 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/images"
-	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/containerd/containerd/v2/core/remotes"
 	"github.com/containerd/errdefs"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-const (
-	// pullsAtOnce bounds the images that are fetched at the same time, for all pods together. A kubelet's default is one, so that a
-	// small image waits for a large one. More than a few are not faster: most of the time is spent on unpacking, which takes disk and
-	// CPU time from the running containers.
-	pullsAtOnce = 3
-	// unleaseTimeout bounds the deletion of a lease. A lease that is not deleted expires within a day.
-	unleaseTimeout = 20 * time.Second
-)
+// pullsAtOnce bounds the images that are fetched at the same time, for all pods together. A kubelet's default is one, so that a small image
+// waits for a large one. More than a few are not faster: most of the time is spent on unpacking, which takes disk and CPU time from the
+// running containers.
+const pullsAtOnce = 3
 
 // errUnreachable: no registry answered. An image that is present may be used instead.
 var errUnreachable = errors.New("registry cannot be reached")
@@ -69,9 +63,8 @@ func (s *Store) fetchAs(ctx context.Context, image imageName, present presentIma
 }
 
 // pull fetches and unpacks an image. The image's record is created last, so that an interrupted pull never counts as present. A lease
-// keeps the fetched content until pull returns. After a failure the next try uses that content, unless containerd's garbage collector
-// removes it first. If only the digest is known of desc, other hosts or the registry tell the rest. Pulls of one image with different logins
-// take turns, so that the later ones find all of it here.
+// keeps the fetched content, after a failure also for the next attempt. If only the digest is known of desc, other hosts or the registry
+// tell the rest. Pulls of one image with different logins take turns, so that the later ones find all of it here.
 func (s *Store) pull(ctx context.Context, g *registry, desc ocispec.Descriptor) (err error) {
 	key := "image://" + desc.Digest.String()
 	if err := s.locks.Lock(ctx, key); err != nil {
@@ -83,7 +76,7 @@ func (s *Store) pull(ctx context.Context, g *registry, desc ocispec.Descriptor) 
 		return err
 	}
 	defer turn.end()
-	ctx, unlease, err := s.lease(ctx)
+	ctx, unlease, err := pullLeases{s.client}.begin(ctx, desc.Digest)
 	if err != nil {
 		return err
 	}
@@ -94,6 +87,7 @@ func (s *Store) pull(ctx context.Context, g *registry, desc ocispec.Descriptor) 
 	}
 	parts, root := s.withPeers(ctx, g.image, desc.Digest, turn), desc.Digest
 	defer parts.close()
+	g.limits.shareWith(parts.exchange)
 	defer func() { s.noteReceived(ctx, root, parts.read.Load(), g.read.Load()) }()
 	if desc.Size == 0 {
 		if desc, err = parts.manifest(ctx, desc.Digest, func() (ocispec.Descriptor, error) { return g.resolve(ctx) }); err != nil {
@@ -111,27 +105,6 @@ func (s *Store) pull(ctx context.Context, g *registry, desc ocispec.Descriptor) 
 		return errors.Join(err, s.name(ctx, images.Image{Name: g.image.record, Target: desc}))
 	}
 	return err
-}
-
-// lease returns a context with a lease: containerd's garbage collector keeps what is created with this context. The returned function
-// deletes the lease. If its argument is an error because the disk is full, it also waits until the leased content is removed.
-func (s *Store) lease(ctx context.Context) (context.Context, func(error), error) {
-	service := s.client.LeasesService()
-	lease, err := service.Create(ctx, leases.WithRandomID(), leases.WithExpiration(24*time.Hour))
-	if err != nil {
-		return ctx, nil, fmt.Errorf("cannot get a lease: %w", err)
-	}
-	return leases.WithLease(ctx, lease.ID), func(result error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unleaseTimeout)
-		defer cancel()
-		var options []leases.DeleteOpt
-		if result != nil && noSpace(result) {
-			options = append(options, leases.SynchronousDelete)
-		}
-		if err := service.Delete(ctx, lease, options...); err != nil && !errdefs.IsNotFound(err) {
-			s.log.Debug("a lease stays until it expires", "lease", lease.ID, "error", err)
-		}
-	}, nil
 }
 
 // resolved returns a descriptor that is already known, instead of asking the registry again.
@@ -155,7 +128,7 @@ func (s *Store) pullFailed(ctx context.Context, g *registry, err error) error {
 		// That a mirror does not have the image says nothing about the registry behind the mirror.
 		err = fmt.Errorf("%w: %w", errUnreachable, err)
 	}
-	return pullFailure(g.image, err)
+	return g.limits.explain(pullFailure(g.image, err))
 }
 
 // fetched is the result of fetch.

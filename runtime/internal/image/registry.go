@@ -43,6 +43,8 @@ type registry struct {
 	all      []Credential
 	proxy    func(*http.Request) (*url.URL, error)
 
+	limits limitGate
+
 	read     meter
 	patience atomic.Int64 // time.Duration
 	// lastFailed: the last request reached no registry, or one that could not answer it. When all mirrors have failed, the last request
@@ -59,6 +61,7 @@ type registry struct {
 func (s *Store) openRegistry(ctx context.Context, image imageName, login Credential, all []Credential) *registry {
 	g := &registry{read: meter{all: &s.traffic.registries}, image: image, login: login, all: all, proxy: proxiesOf(s.client.Config.Address).forRequest(), hosts: map[string]bool{}}
 	g.wait(pullPatience)
+	g.limits.limits = &s.limits
 	options := config.HostOptions{Credentials: g.credentials, UpdateClient: g.watch}
 	if s.hostsDir != "" {
 		options.HostDir = config.HostDirFromRoot(s.hostsDir)
@@ -126,7 +129,7 @@ func (g *registry) watch(c *http.Client) error {
 		g.idle = append(g.idle, idle)
 		g.mu.Unlock()
 	}
-	c.Transport = &patientTransport{registry: g, base: c.Transport}
+	c.Transport = &patientTransport{registry: g, base: g.limits.transport(c.Transport)}
 	return nil
 }
 

@@ -55,6 +55,7 @@ type Store struct {
 	wanted   wantedRoom
 	peers    Peers // nil: there are none
 	traffic  traffic
+	limits   rateLimits
 	mounted  sync.Map // the uids of pods for which containerd keeps images that Mount has mounted
 }
 

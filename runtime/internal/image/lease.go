@@ -1,0 +1,137 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/containerd/containerd/v2/core/leases"
+	"github.com/containerd/errdefs"
+	"github.com/opencontainers/go-digest"
+
+	"github.com/picketd/picket/runtime/internal/containerd"
+)
+
+const (
+	// labelPull is the label of a pull's lease with the image's digest. labelFailed marks the lease of a pull that has failed.
+	labelPull   = "picket.io/pull"
+	labelFailed = "picket.io/pull-failed"
+	// labelExpire is containerd's label for the time after which a lease protects nothing.
+	labelExpire = "containerd.io/gc.expire"
+
+	// leaseLifetime bounds the lease of an operation whose agent was killed.
+	leaseLifetime = 24 * time.Hour
+	// keepFailed is how long the layers of a failed pull are kept for the next attempt.
+	keepFailed = time.Hour
+	// retriedWithin is the time within which a failed pull is retried if a pod still needs the image: twice the longest back-off.
+	retriedWithin = 10 * time.Minute
+	// unleaseTimeout bounds the deletion of a lease. A lease that is not deleted expires.
+	unleaseTimeout = 20 * time.Second
+)
+
+// lease returns a context with a lease: containerd's garbage collector keeps what is created with this context. The returned function
+// deletes the lease. If its argument is an error because the disk is full, it also waits until the leased content is removed.
+func (s *Store) lease(ctx context.Context) (context.Context, func(error), error) {
+	lease, err := s.client.LeasesService().Create(ctx, leases.WithRandomID(), leases.WithExpiration(leaseLifetime))
+	if err != nil {
+		return ctx, nil, fmt.Errorf("cannot get a lease: %w", err)
+	}
+	return leases.WithLease(ctx, lease.ID), func(result error) { unlease(ctx, s.client, lease, result) }, nil
+}
+
+func unlease(ctx context.Context, client *containerd.Client, lease leases.Lease, result error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unleaseTimeout)
+	defer cancel()
+	var options []leases.DeleteOpt
+	if result != nil && noSpace(result) {
+		options = append(options, leases.SynchronousDelete)
+	}
+	if err := client.LeasesService().Delete(ctx, lease, options...); err != nil && !errdefs.IsNotFound(err) {
+		client.Config.Log.Debug("a lease stays until it expires", "lease", lease.ID, "error", err)
+	}
+}
+
+// pullLeases keep the layers, partial downloads and snapshots of a pull from one attempt to the next. All state is in containerd, so it
+// survives a restart of the agent. An image has one lease. Because the expiry of a lease cannot be changed, each step replaces the lease.
+type pullLeases struct{ client *containerd.Client }
+
+// begin returns a context with a lease that holds what earlier attempts have fetched. The caller passes the pull's result to the returned
+// function, and runs one attempt per image at a time.
+func (p pullLeases) begin(ctx context.Context, image digest.Digest) (context.Context, func(error), error) {
+	lease, err := p.replace(ctx, image, leases.WithExpiration(leaseLifetime))
+	if err != nil {
+		return ctx, nil, fmt.Errorf("cannot get a lease: %w", err)
+	}
+	return leases.WithLease(ctx, lease.ID), func(result error) {
+		if result == nil || noSpace(result) || errors.Is(result, errForeign) {
+			unlease(ctx, p.client, lease, result)
+			return
+		}
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unleaseTimeout)
+		defer cancel()
+		if _, err := p.replace(ctx, image, leases.WithExpiration(keepFailed), leases.WithLabel(labelFailed, "true")); err != nil {
+			p.client.Config.Log.Debug("a lease stays until it expires", "lease", lease.ID, "error", err)
+		}
+	}, nil
+}
+
+// replace creates a lease for an image, and moves the resources of the image's other leases to it.
+func (p pullLeases) replace(ctx context.Context, image digest.Digest, options ...leases.Opt) (leases.Lease, error) {
+	service := p.client.LeasesService()
+	earlier, err := service.List(ctx, fmt.Sprintf("labels.%q==%q", labelPull, image))
+	if err != nil {
+		return leases.Lease{}, err
+	}
+	lease, err := service.Create(ctx, append(options, leases.WithRandomID(), leases.WithLabel(labelPull, image.String()))...)
+	if err != nil {
+		return leases.Lease{}, err
+	}
+	for _, old := range earlier {
+		resources, err := service.ListResources(ctx, old)
+		if err != nil && !errdefs.IsNotFound(err) {
+			return leases.Lease{}, err
+		}
+		for _, resource := range resources {
+			if err := service.AddResource(ctx, lease, resource); err != nil {
+				return leases.Lease{}, err
+			}
+		}
+		unlease(ctx, p.client, old, nil)
+	}
+	return lease, nil
+}
+
+// release deletes the leases of pulls that have expired, and of those that failed before a time. It waits until their content is removed.
+// containerd removes expired leases too, but its garbage collector does not run on an idle host.
+func (p pullLeases) release(ctx context.Context, failedBefore, now time.Time) error {
+	service := p.client.LeasesService()
+	all, err := service.List(ctx, fmt.Sprintf("labels.%q", labelPull))
+	if err != nil {
+		return fmt.Errorf("cannot list the leases of pulls: %w", p.client.Native(err))
+	}
+	for _, lease := range all {
+		end, _ := time.Parse(time.RFC3339, lease.Labels[labelExpire]) // a lease without a valid expiry counts as expired
+		abandoned := lease.Labels[labelFailed] != "" && lease.CreatedAt.Before(failedBefore)
+		if !abandoned && end.After(now) {
+			continue
+		}
+		if err := service.Delete(ctx, lease, leases.SynchronousDelete); err != nil && !errdefs.IsNotFound(err) {
+			return fmt.Errorf("cannot remove the layers of a failed pull: %w", p.client.Native(err))
+		}
+	}
+	return nil
+}
+
+// collect releases expired leases. If the disk is short of space, it also releases those of failed pulls that are not retried any more, and
+// those of all failed pulls if another pull was refused for lack of space.
+func (p pullLeases) collect(ctx context.Context, short, pullRefused bool, now time.Time) error {
+	var failedBefore time.Time
+	switch {
+	case short && pullRefused:
+		failedBefore = now
+	case short:
+		failedBefore = now.Add(-retriedWithin)
+	}
+	return p.release(ctx, failedBefore, now)
+}
