@@ -317,11 +317,17 @@ linters:
             - github.com/picketd/picket/runtime/internal/textfile$
             - github.com/containerd/
             - github.com/distribution/reference
+            - github.com/docker/cli/cli/config/configfile$
+            - github.com/docker/docker-credential-helpers/
             - github.com/opencontainers/
+            - github.com/pelletier/go-toml/v2$ # containerd's configuration
             - github.com/sirupsen/logrus$
             - golang.org/x/net/http/httpproxy$
             - golang.org/x/sync/
             - golang.org/x/sys/
+            - k8s.io/apimachinery/pkg/apis/meta/v1$
+            - k8s.io/kubelet/ # the types of credential providers
+            - sigs.k8s.io/yaml$
         namespace:
           list-mode: strict
           files: ["**/runtime/internal/namespace/*.go", "!$test"]

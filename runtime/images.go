@@ -139,3 +139,16 @@ func (c Config) CheckHosts() (errs []error) { return image.CheckHosts(c.HostsDir
 
 // Proxy returns a text that names the proxy through which images are pulled, "" for none.
 func (c Config) Proxy() string { return image.Proxy(c.Address) }
+
+// ImageSources returns a text for each source of registry mirrors and logins that is in use, and the problems of their files, except for
+// those that CheckHosts returns. It runs no credential helper or provider.
+func (c Config) ImageSources() (inUse []string, problems []error) {
+	return c.imageSources().Describe(c.Address)
+}
+
+func (c Config) imageSources() image.Sources {
+	return image.Sources{
+		HostsDir: c.HostsDir, DockerConfig: c.DockerConfig, DataDir: c.DataDir,
+		ProviderConfig: c.CredentialProviderConfig, ProviderBinDir: c.CredentialProviderBinDir,
+	}
+}

@@ -120,7 +120,7 @@ func New(cfg Config) (*Runtime, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	namespaces := namespace.NewDir(cfg.RunDir)
 	r := &Runtime{
-		cfg: cfg, log: cfg.Log, client: client, images: image.NewStore(client, cfg.ImagesDir, cfg.HostsDir, cfg.Peers),
+		cfg: cfg, log: cfg.Log, client: client, images: image.NewStore(client, cfg.ImagesDir, cfg.imageSources(), cfg.Peers),
 		namespaces: namespaces, network: network.New(cfg.network(), namespaces),
 		cgroups: cgroup.Detect(), selinux: selinuxHost{selinuxRoot, client.ConfinesAll},
 		tasks: shim.NewTasks(client), writers: shim.LogWriters{Log: cfg.Log},

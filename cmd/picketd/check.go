@@ -106,10 +106,21 @@ func (c *checking) configuration(s *source) {
 		c.sum("%s, node %s", file.path, l.config.Node.Name)
 	}
 	if len(c.Errors) == 0 {
+		c.imageSources(l.config)
 		c.containerd(l.config)
 	}
 	if manifests {
 		c.manifests(l.config.Manifests)
+	}
+}
+
+// imageSources adds to the summary which mirrors and logins the agent uses. Their problems are warnings, because the agent reads the files
+// for each pull.
+func (c *checking) imageSources(config agent.Config) {
+	inUse, problems := config.ImageSources()
+	c.Summary = append(c.Summary, inUse...)
+	for _, err := range problems {
+		c.warn("warning: " + err.Error())
 	}
 }
 

@@ -67,6 +67,14 @@ func pullFailure(image imageName, err error) error {
 	return &pullError{"cannot pull " + image.record + ": " + explain(err), err}
 }
 
+// withNote returns an error with a text appended to its own, or nil for nil.
+func withNote(err error, note string) error {
+	if err == nil || note == "" {
+		return err
+	}
+	return &pullError{err.Error() + note, err}
+}
+
 func explain(err error) string {
 	status := remoteerrors.ErrUnexpectedStatus{}
 	switch {

@@ -105,22 +105,31 @@ func (p proxies) forRequest() func(*http.Request) (*url.URL, error) {
 	return func(r *http.Request) (*url.URL, error) { return choose(r.URL) }
 }
 
-// environmentBehind returns the environment of the process that listens on a unix socket; nil if it cannot be read.
-func environmentBehind(socket string) map[string]string {
+// processBehind returns the directory in /proc of the process that listens on a unix socket; "" if it cannot be found.
+func processBehind(socket string) string {
 	conn, err := net.Dial("unix", socket)
 	if err != nil {
-		return nil
+		return ""
 	}
 	defer conn.Close()
 	raw, err := conn.(*net.UnixConn).SyscallConn()
 	if err != nil {
-		return nil
+		return ""
 	}
 	var peer *unix.Ucred
 	if raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }) != nil || err != nil {
+		return ""
+	}
+	return fmt.Sprintf("/proc/%d", peer.Pid)
+}
+
+// environmentBehind returns the environment of the process that listens on a unix socket; nil if it cannot be read.
+func environmentBehind(socket string) map[string]string {
+	process := processBehind(socket)
+	if process == "" {
 		return nil
 	}
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", peer.Pid))
+	text, err := os.ReadFile(process + "/environ")
 	if err != nil {
 		return nil
 	}

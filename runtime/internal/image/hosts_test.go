@@ -34,8 +34,14 @@ func init() {
 // containerdWith is a process with an environment that listens where containerd does, and nothing more.
 func containerdWith(t *testing.T, environment ...string) string {
 	t.Helper()
+	return containerdRunAs(t, nil, environment...)
+}
+
+// containerdRunAs is containerdWith with command-line arguments.
+func containerdRunAs(t *testing.T, args []string, environment ...string) string {
+	t.Helper()
 	socket := filepath.Join(t.TempDir(), "s")
-	cmd := exec.Command(os.Args[0])
+	cmd := exec.Command(os.Args[0], args...)
 	cmd.Env = append(environment, listensAs+"="+socket)
 	stdin, _ := cmd.StdinPipe()
 	stdout, _ := cmd.StdoutPipe()

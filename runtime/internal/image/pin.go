@@ -88,21 +88,20 @@ func (s *Store) named(ctx context.Context, name imageName, importing bool) (Reso
 }
 
 // ask asks the registry which image a tag names now, with each login until one is accepted.
-func (s *Store) ask(ctx context.Context, name imageName, all []Credential) (d digest.Digest, err error) {
+func (s *Store) ask(ctx context.Context, name imageName, secrets []Credential) (d digest.Digest, err error) {
 	ctx = s.client.Quiet(ctx)
-	for _, login := range matching(all, name) {
+	err = s.logins.try(ctx, s.log, name, secrets, func(login Credential, all []Credential) error {
 		g := s.openRegistry(ctx, name, login, all)
+		defer g.close()
 		g.wait(askPatience)
-		desc, failed := g.resolve(ctx)
-		g.close()
-		if failed == nil {
-			return desc.Digest, nil
+		desc, err := g.resolve(ctx)
+		if err != nil {
+			return s.pullFailed(ctx, g, err)
 		}
-		if err = s.pullFailed(ctx, g, failed); !refused(err) {
-			break
-		}
-	}
-	return "", err
+		d = desc.Digest
+		return nil
+	})
+	return d, err
 }
 
 // EnsurePinned is Ensure for a tag that means one digest, whatever it names here or in the registry. An archive in imagesDir of this host

@@ -24,18 +24,12 @@ var errUnreachable = errors.New("registry cannot be reached")
 
 // fetch asks the registry which image the name refers to now, and pulls it unless it is present. It tries the logins for the image until
 // one is accepted. Its error is ErrUnavailable, errUnreachable or a pullError.
-func (s *Store) fetch(ctx context.Context, image imageName, present presentImage, all []Credential) (fetched, error) {
-	var err error
-	for _, login := range matching(all, image) {
-		var result fetched
-		if result, err = s.fetchAs(ctx, image, present, login, all); err == nil {
-			return result, nil
-		}
-		if !refused(err) {
-			break
-		}
-	}
-	return fetched{}, err
+func (s *Store) fetch(ctx context.Context, image imageName, present presentImage, secrets []Credential) (result fetched, err error) {
+	err = s.logins.try(ctx, s.log, image, secrets, func(login Credential, all []Credential) (err error) {
+		result, err = s.fetchAs(ctx, image, present, login, all)
+		return err
+	})
+	return result, err
 }
 
 func (s *Store) fetchAs(ctx context.Context, image imageName, present presentImage, login Credential, all []Credential) (fetched, error) {

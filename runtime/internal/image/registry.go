@@ -62,10 +62,7 @@ func (s *Store) openRegistry(ctx context.Context, image imageName, login Credent
 	g := &registry{read: meter{all: &s.traffic.registries}, image: image, login: login, all: all, proxy: proxiesOf(s.client.Config.Address).forRequest(), hosts: map[string]bool{}}
 	g.wait(pullPatience)
 	g.limits.limits = &s.limits
-	options := config.HostOptions{Credentials: g.credentials, UpdateClient: g.watch}
-	if s.hostsDir != "" {
-		options.HostDir = config.HostDirFromRoot(s.hostsDir)
-	}
+	options := config.HostOptions{Credentials: g.credentials, UpdateClient: g.watch, HostDir: s.hostDirs.finder(s.log)}
 	configured := config.ConfigureHosts(ctx, options)
 	g.resolver = docker.NewResolver(docker.ResolverOptions{Hosts: func(name string) ([]docker.RegistryHost, error) {
 		hosts, err := configured(name)

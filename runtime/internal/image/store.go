@@ -43,7 +43,8 @@ type Store struct {
 	client    *containerd.Client
 	log       *slog.Logger
 	imagesDir string // archives to import
-	hostsDir  string // hosts.toml directories, one per registry
+	hostDirs  hostDirs
+	logins    hostLogins
 
 	cache    sync.Map // *Unpacked by reference, so that the start of a container needs no call to containerd for it
 	pulls    sharedPulls
@@ -60,9 +61,10 @@ type Store struct {
 }
 
 // NewStore returns the images of a containerd, which come from registries, from imagesDir and from peers, which may be nil.
-func NewStore(client *containerd.Client, imagesDir, hostsDir string, peers Peers) *Store {
+func NewStore(client *containerd.Client, imagesDir string, sources Sources, peers Peers) *Store {
 	return &Store{
-		client: client, log: client.Config.Log, imagesDir: imagesDir, hostsDir: hostsDir, peers: peers,
+		client: client, log: client.Config.Log, imagesDir: imagesDir, peers: peers,
+		hostDirs: hostDirs{dir: sources.HostsDir, address: client.Config.Address}, logins: hostLogins{sources: sources},
 		archives: archives{lock: semaphore.NewWeighted(1), failed: map[string]failedArchive{}},
 		slots:    semaphore.NewWeighted(pullsAtOnce), wanted: wantedRoom{bell: make(chan struct{}, 1)},
 	}

@@ -1,0 +1,161 @@
+package image
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"os/exec"
+	"os/user"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/containerd/containerd/v2/core/remotes/docker"
+	"github.com/containerd/errdefs"
+)
+
+// programTimeout is how long a credential helper or provider may run. It is the kubelet's limit for providers.
+const programTimeout = time.Minute
+
+// hostLogins are the logins that the host has, in Docker's configuration and from credential providers. It is safe for concurrent use.
+//
+// No error of this type quotes a file or a program's output, because errors end up in logs, events and the status of pods.
+type hostLogins struct {
+	sources Sources
+	cache   providerCache
+}
+
+// attempt asks a registry with one login. all are the logins from which a mirror takes its own.
+type attempt func(login Credential, all []Credential) error
+
+// try calls ask with one login after the other, until the registry does not refuse it: first the pod's secrets for the image, then the
+// host's logins. If the pod has none, the last attempt has no login, so that an outdated login on the host does not block public images.
+func (h *hostLogins) try(ctx context.Context, log *slog.Logger, image imageName, secrets []Credential, ask attempt) error {
+	var refusal error // of the pod's secrets, else of the host's logins
+	for _, login := range loginsFor(secrets, image) {
+		if refusal = ask(login, secrets); !refused(refusal) {
+			return refusal
+		}
+	}
+	hasSecret := refusal != nil
+	found, problems := h.lookup(ctx, image)
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err()
+	}
+	note := ""
+	for _, err := range problems {
+		log.Warn("cannot get a login of this host", "image", image.record, "error", err)
+		note += "; " + err.Error()
+	}
+	all, own := slices.Concat(secrets, found), loginsFor(found, image)
+	for _, login := range own {
+		err := ask(login, all)
+		if !refused(err) && (!hasStatus(err) || unreachable(err)) { // a token server answers 400 to an expired identity token
+			return withNote(err, note)
+		}
+		if !errdefs.IsNotFound(err) {
+			log.Warn("the registry refuses a login of this host", "image", image.record, "registry", login.Registry)
+			h.cache.forget(login)
+		}
+		if !hasSecret {
+			refusal = err
+		}
+	}
+	if len(own) > 0 {
+		note += "; this host's logins for " + image.registry + " were tried (`picketd check` lists them)"
+	}
+	if !hasSecret {
+		err := ask(Credential{}, all)
+		if !refused(err) {
+			return withNote(err, note)
+		}
+		refusal = cmp.Or(refusal, err)
+	}
+	if len(problems) > 0 && len(own) == 0 && !hasSecret && gone(refusal) {
+		// Without the login, "not found" does not prove that the image is gone.
+		return &pullError{refusal.Error() + note, docker.ErrInvalidAuthorization}
+	}
+	return withNote(refusal, note)
+}
+
+// loginsFor returns the logins that match an image, in their order.
+func loginsFor(all []Credential, image imageName) []Credential {
+	return slices.DeleteFunc(matching(all, image), func(c Credential) bool { return c == Credential{} })
+}
+
+// lookup returns the host's logins: those that programs return for an image, and all in Docker's configuration. A source that fails does not
+// hide the others.
+func (h *hostLogins) lookup(ctx context.Context, image imageName) (found []Credential, problems []error) {
+	config, problems := h.sources.readDockerConfig()
+	fromHelper, err := config.askHelper(ctx, image.registry)
+	if err != nil {
+		problems = append(problems, err)
+	}
+	found = append(fromHelper, config.logins...)
+	providers, errs := h.sources.readProviders()
+	problems = append(problems, errs...)
+	for _, p := range providers {
+		if !p.matches(image) {
+			continue
+		}
+		provided, err := h.cache.logins(ctx, p, image)
+		if err != nil {
+			problems = append(problems, err)
+		}
+		found = append(found, provided...)
+	}
+	return found, problems
+}
+
+// mostSpecificFirst sorts logins as the kubelet does: a path comes before its host, and a name before a pattern.
+func mostSpecificFirst(logins []Credential) {
+	slices.SortFunc(logins, func(a, b Credential) int { return strings.Compare(bareRegistry(b.Registry), bareRegistry(a.Registry)) })
+}
+
+// homeDir returns the home directory of picketd's user, "" if there is none. systemd does not set HOME for a system service.
+func homeDir() string {
+	if home := os.Getenv("HOME"); home != "" {
+		return home
+	}
+	if current, err := user.Current(); err == nil {
+		return current.HomeDir
+	}
+	return ""
+}
+
+// runProgram runs a credential helper or provider, and returns its standard output, also if it fails. Its standard error is discarded,
+// because it may contain secrets.
+func runProgram(ctx context.Context, program string, args, env []string, input []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, programTimeout)
+	defer cancel()
+	var output boundedBuffer
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Env = slices.Concat(os.Environ(), []string{"HOME=" + homeDir()}, env)
+	cmd.Stdin, cmd.Stdout = bytes.NewReader(input), &output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // many are scripts: their children end with them
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = time.Second
+	switch err := cmd.Run(); {
+	case err == nil || errors.Is(err, exec.ErrWaitDelay): // an agent that it started may keep the output open
+		return output.data, nil
+	case ctx.Err() != nil:
+		return nil, errors.New("it did not finish in time")
+	default:
+		return output.data, err
+	}
+}
+
+// boundedBuffer stores at most maxSourceSize bytes.
+type boundedBuffer struct{ data []byte }
+
+func (b *boundedBuffer) Write(p []byte) (int, error) {
+	if len(b.data)+len(p) > maxSourceSize {
+		return 0, errors.New("its output is too long")
+	}
+	b.data = append(b.data, p...)
+	return len(p), nil
+}
