@@ -172,7 +172,7 @@ func (c Config) removeFiles() error {
 		}
 	}
 	own := []string{c.API.Socket, c.ownStateKey()}
-	for _, name := range []string{"attach", "exec", "pods"} {
+	for _, name := range []string{"attach", "exec", "exits", "pods"} {
 		own = append(own, filepath.Join(c.RunDir, name))
 	}
 	for _, name := range []string{"cni", "images", "kubeconfig", "picketd.yaml", "pki", "pki.last", "pods", "seccomp", "volumes"} {

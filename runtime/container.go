@@ -53,7 +53,8 @@ func containerKey(id string) string {
 }
 
 // CreateContainer creates the snapshot, the container and its task, but does not start the process. A container that already has its
-// task is left as it is. ErrNotFound: the image or the pod's namespaces are gone. ErrStart: runc could not create the process.
+// task, or has exited, is left as it is. ErrNotFound: the image or the pod's namespaces are gone. ErrStart: runc could not create the
+// process.
 func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error {
 	key := containerKey(c.ID)
 	img, err := r.images.Unpacked(ctx, c.Image)
@@ -81,7 +82,9 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 	if err != nil {
 		return fmt.Errorf("cannot create container: %w", r.client.Native(err))
 	}
-	err = r.createTask(ctx, record, c, img)
+	if err = r.exits().Forget(key); err == nil { // an older release leaves it when it removes a container
+		err = r.createTask(ctx, record, c, img)
+	}
 	if err == nil {
 		// The container has joined another namespace than the target's if the target's pid was reused. This is ruled out if the target still
 		// runs: a task's id is never used twice.
@@ -100,7 +103,7 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 // alreadyThere reports whether an earlier call created the container completely. If it created only a part, that part is removed.
 func (r *Runtime) alreadyThere(ctx context.Context, key string) (bool, error) {
 	_, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: key})
-	if err == nil {
+	if _, exited := r.exits().Get(key); err == nil || exited {
 		return true, nil
 	}
 	if err = r.client.Native(err); !errors.Is(err, ErrNotFound) {
@@ -315,6 +318,9 @@ func (r *Runtime) remove(ctx context.Context, key string) error {
 	}
 	if err := r.removeLayer(ctx, key); err != nil && !errdefs.IsNotFound(err) {
 		return fmt.Errorf("cannot remove the container's file system: %w", r.client.Native(err))
+	}
+	if err := r.exits().Forget(key); err != nil {
+		return err
 	}
 	if err := r.client.ContainerService().Delete(ctx, key); err != nil && !errdefs.IsNotFound(err) {
 		return fmt.Errorf("cannot remove container: %w", r.client.Native(err))

@@ -84,6 +84,7 @@ func (r *Runtime) handleEvent(ctx context.Context, envelope *events.Envelope) {
 			r.reportOOM(ctx, e.ContainerID, at)
 		}
 		r.hub.publish(Event{Kind: EventExit, ContainerID: c.id, PodUID: c.podUID, ExitCode: int32(e.ExitStatus), At: at})
+		r.collectSoon(ctx, e.ContainerID)
 	case *apievents.TaskOOM:
 		r.reportOOM(ctx, e.ContainerID, envelope.Timestamp)
 	}

@@ -32,14 +32,13 @@ func (r *Runtime) ContainerStatus(ctx context.Context, id string) (ContainerStat
 		return ContainerStatus{}, fmt.Errorf("cannot look up container %s: %w", id, r.client.Native(err))
 	}
 	response, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: key})
-	if err = r.client.Native(err); err != nil && !errors.Is(err, ErrNotFound) {
+	s := r.status(record, response.GetProcess())
+	switch err = r.client.Native(err); {
+	case errors.Is(err, ErrNotFound), err != nil && s.State == ContainerExited: // the call may fail while the task is being deleted
+		return s, nil
+	case err != nil:
 		return ContainerStatus{}, fmt.Errorf("cannot look up the task of container %s: %w", id, err)
-	}
-	if err != nil {
-		return r.status(record, nil), nil
-	}
-	s := r.status(record, response.Process)
-	if s.State == ContainerSilent {
+	case s.State == ContainerSilent:
 		return ContainerStatus{}, fmt.Errorf("the shim of container %s does not answer: %w", id, ErrUnavailable)
 	}
 	if r.known.get(key).silent { // it was silent when the agent found it
@@ -89,6 +88,12 @@ func (r *Runtime) status(record containers.Container, process *task.Process) Con
 		ImageRef: record.Image, State: ContainerUnknown, CreatedAt: record.CreatedAt, StartedAt: c.startedAt,
 		OOMKilled: c.oomKilled || labels[labelOOM] != "", LogWriterLost: c.writerLost,
 	}
+	if process.GetStatus() == task.Status_UNKNOWN { // also without a task
+		if exit, ok := r.exits().Get(record.ID); ok {
+			s.State, s.ExitCode, s.FinishedAt = ContainerExited, exit.Code, exit.At
+			return s
+		}
+	}
 	if process == nil {
 		return s
 	}
@@ -110,7 +115,7 @@ func (r *Runtime) status(record containers.Container, process *task.Process) Con
 }
 
 // findContainers adds all containers to known, because an earlier agent may have created them, or this agent may have missed events. It
-// returns the pids of the running ones, by the container's key.
+// has the tasks of exited ones deleted, and returns the pids of the running ones, by the container's key.
 func (r *Runtime) findContainers(ctx context.Context) (running map[string]int, err error) {
 	records, processes, err := r.list(ctx)
 	if err != nil {
@@ -121,8 +126,11 @@ func (r *Runtime) findContainers(ctx context.Context) (running map[string]int, e
 		p := processes[record.ID]
 		r.addFound(record, p)
 		r.countKills(record.ID)
-		if p.GetStatus() == task.Status_RUNNING {
+		switch state := r.status(record, p).State; {
+		case p.GetStatus() == task.Status_RUNNING:
 			running[record.ID] = int(p.GetPid())
+		case state == ContainerExited, state == ContainerSilent: // a silent one may have exited
+			r.collectSoon(ctx, record.ID)
 		}
 	}
 	return running, errors.Join(r.findReapers(ctx), r.images.FindMounted(ctx))

@@ -148,9 +148,14 @@ func (t *Tasks) Delete(ctx context.Context, podUID, key string) error {
 		}
 	}
 	defer t.lock(podUID)()
+	return t.deleteExited(ctx, key)
+}
+
+// deleteExited deletes a task whose process has exited, and waits for its logger. The caller holds the pod's lock.
+func (t *Tasks) deleteExited(ctx context.Context, key string) error {
 	ctx, cancel := Uninterrupted(ctx)
 	defer cancel()
-	if _, err := service.Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: key}); err != nil {
+	if _, err := t.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: key}); err != nil {
 		return fmt.Errorf("cannot delete the container's task: %w", t.client.Native(err))
 	}
 	return nil

@@ -1,0 +1,8 @@
+package runtimetest
+
+import "context"
+
+// FlushLog has nothing to write. SetFail and SetHang answer for it ("flush web-0").
+func (f *Fake) FlushLog(ctx context.Context, id string) error {
+	return f.answer(ctx, "flush "+ShortID(id))
+}
