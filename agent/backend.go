@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -93,7 +94,19 @@ func (b *backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 	if opts.Stream != nil && *opts.Stream != corev1.LogStreamAll {
 		o.Stream = strings.ToLower(*opts.Stream)
 	}
-	o.Running = func() bool { return b.runs(p, opts.Container, id) }
+	flush := sync.OnceFunc(func() {
+		if err := b.runtime.FlushLog(ctx, pod.ContainerID(id)); err != nil && ctx.Err() == nil {
+			b.loop.log.Warn("the log of an exited container may lack its last line", "pod", p.Namespace+"/"+p.Name, "container", opts.Container, "error", err)
+		}
+	})
+	o.Running = func() bool {
+		runs := b.runs(p, opts.Container, id)
+		if !runs {
+			flush()
+		}
+		return runs
+	}
+	o.Running() // also without Follow, the log of an exited container is read only when it is complete
 	err := runtime.ReadLog(ctx, pod.LogPath(b.podLogs, p, opts.Container, attempt), o, w)
 	if errors.Is(err, runtime.ErrNotFound) {
 		return apierrors.NewBadRequest(fmt.Sprintf("the log of container %q in pod %q is no longer there", opts.Container, p.Name))

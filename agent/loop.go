@@ -59,6 +59,7 @@ type containers interface {
 	ImageRoomWanted() <-chan struct{}
 	NetworkRefused() string
 	LayerUsage(ctx context.Context, id string) (int64, error)
+	FlushLog(ctx context.Context, id string) error
 	Attach(ctx context.Context, id string, a runtime.AttachConfig) error
 	Dial(ctx context.Context, p runtime.PodConfig, port uint16) (net.Conn, error)
 	CollectImages(ctx context.Context, pinned []string) (runtime.ImageCollection, error)
@@ -203,6 +204,7 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 	l.pods = pods.New(&pod.Config{
 		Runtime: rt, Objects: configs{l.cache}, Tags: l.images, Host: func() pod.Host { return host }, Dir: cfg.podsDir(), SeccompDir: cfg.seccompDir(),
 		PodLogs: cfg.Runtime.PodLogs, ContainerLogs: cfg.Runtime.ContainerLogs, Log: log, Checks: pod.NewChecks(),
+		FlushLog:         rt.FlushLog,
 		OnlyFromRegistry: func(p *corev1.Pod) bool { return l.onlyFromRegistry(p) },
 		OnEvent: func(p *corev1.Pod, eventType, reason, message string) {
 			if eventType == corev1.EventTypeWarning {

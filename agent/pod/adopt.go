@@ -217,6 +217,9 @@ func (m *machine) adopt(c *container, s *saved, adopted []runtime.ContainerStatu
 	case runtime.ContainerExited:
 		if ended {
 			c.state = exited
+			if c.terminated.Message == "" { // the earlier agent may have stopped before it read the message
+				m.messages[c.id] = &message{container: c.spec, attempt: c.attempt, code: c.terminated.ExitCode}
+			}
 			return
 		}
 		m.adoptRunning(c, a, known, s != nil)

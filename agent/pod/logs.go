@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
@@ -182,18 +181,12 @@ func (w *Worker) terminationMessage(ctx context.Context, a action) string {
 	if message != "" || !fallback || a.code == 0 || w.cfg.PodLogs == "" {
 		return message
 	}
-	// picket-logger may write the last lines shortly after the exit.
-	for range 10 {
-		if message = w.lastWords(a); message != "" {
-			break
-		}
-		select {
-		case <-ctx.Done():
-			return ""
-		case <-time.After(50 * time.Millisecond):
+	if w.cfg.FlushLog != nil {
+		if err := w.cfg.FlushLog(ctx, a.id); err != nil && ctx.Err() == nil {
+			w.log.Warn("termination message may lack the last line of the log", "container", a.name, "error", err)
 		}
 	}
-	return message
+	return w.lastWords(a)
 }
 
 // lastWords returns the last lines of the attempt's log.

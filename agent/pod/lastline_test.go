@@ -1,0 +1,37 @@
+package pod
+
+import (
+	"context"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// The termination message is read from the complete log, also by an agent that starts after the exit was recorded.
+func TestTerminationMessageHasTheLastLine(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		pod := testPod("web")
+		pod.Spec.RestartPolicy = corev1.RestartPolicyNever
+		pod.Spec.Containers[0].TerminationMessagePolicy = corev1.TerminationMessageFallbackToLogsOnError
+		inBubble(t, pod, func(b *bench) {
+			b.cfg.FlushLog = func(ctx context.Context, id string) error {
+				if !pause(ctx, time.Second) {
+					return ctx.Err()
+				}
+				return os.WriteFile(b.fake.Config(id).LogPath, []byte("2026-01-02T15:04:05.1Z stderr P fatal\n"), 0o600)
+			}
+			b.start(nil)
+			synctest.Wait()
+			b.fake.Exit(id("web", 0), 1)
+			synctest.Wait()
+			if restart {
+				b.restart(nil)
+			}
+			time.Sleep(2 * time.Second)
+			expect(t, "message", b.container("web").State.Terminated.Message, "fatal")
+		})
+	}
+}
