@@ -213,6 +213,7 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 			l.events.Record(events.ReferenceTo("v1", "Pod", p), eventType, reason, message)
 		},
 	}, l.cache)
+	l.pods.Config.ExpiringLogs = pod.OpenExpiringLogs(l.pods.Config, cfg.expiringLogsFile(), l.now())
 	for _, err := range slices.Concat(l.store.Damaged(), l.pods.Load(l.now()), []error{checkFormat(db)}) {
 		switch newer := (*state.NewerError)(nil); {
 		case errors.As(err, &newer):

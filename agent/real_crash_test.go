@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -166,7 +167,7 @@ func (c *crashes) left() map[string]int {
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		all[what] = len(found)
+		all[what] = len(slices.DeleteFunc(found, c.expires))
 	}
 	all["cgroups"] = cgroupsOf(c.uids)
 	cl, ctx := c.containerd()
@@ -177,6 +178,15 @@ func (c *crashes) left() map[string]int {
 		return nil
 	})
 	return all
+}
+
+// expires reports whether a path is a removed pod's log directory, or a link into one, that the agent keeps for log shippers.
+func (c *crashes) expires(path string) bool {
+	if target, err := os.Readlink(path); err == nil {
+		path = filepath.Dir(filepath.Dir(target))
+	}
+	list, _ := os.ReadFile(c.cfg.expiringLogsFile()) // missing: nothing expires
+	return bytes.Contains(list, []byte(`{"pod":"`+filepath.Base(path)+`"}`))
 }
 
 // cgroupsOf counts the cgroups of pods, by their uids.

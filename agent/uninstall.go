@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -164,14 +165,15 @@ func (c Config) removeFiles() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	files := pod.Config{Dir: c.podsDir(), PodLogs: c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs}
+	files := pod.Config{Dir: c.podsDir(), PodLogs: c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: slog.Default()}
 	for _, e := range entries {
 		uid, _, _ := strings.Cut(e.Name(), ".") // of the record, or of the worker's directory
 		if err := files.RemoveLeftovers(uid); err != nil {
 			return err
 		}
 	}
-	own := []string{c.API.Socket, c.ownStateKey()}
+	pod.OpenExpiringLogs(&files, c.expiringLogsFile(), time.Time{}).Expire(time.Now())
+	own := []string{c.API.Socket, c.ownStateKey(), c.expiringLogsFile()}
 	for _, name := range []string{"attach", "exec", "exits", "pods"} {
 		own = append(own, filepath.Join(c.RunDir, name))
 	}

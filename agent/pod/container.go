@@ -42,14 +42,15 @@ func (w *Worker) create(ctx context.Context, a action) error {
 	}
 	if w.cfg.PodLogs != "" {
 		c.LogPath = w.logPath(a.name, a.attempt)
-		if err := os.MkdirAll(filepath.Dir(c.LogPath), 0o755); err != nil {
-			return fmt.Errorf("cannot make the container's log directory: %w", err)
+		if err := w.makeLogDir(a); err != nil {
+			return err
 		}
 	}
 	if err := w.cfg.Runtime.CreateContainer(ctx, c); err != nil {
 		return concealValues(a.container, c, err)
 	}
 	w.linkLog(a)
+	w.expireOldLogs(a)
 	return nil
 }
 
@@ -59,7 +60,6 @@ func (w *Worker) remove(ctx context.Context, a action) error {
 	if err := w.cfg.Runtime.RemoveContainer(ctx, a.id); err != nil && !errors.Is(err, runtime.ErrNotFound) {
 		return err
 	}
-	w.removeLogs(a)
 	if err := os.Remove(w.messagePath(a.name, a.attempt)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		w.log.Warn("termination message stays behind", "error", err)
 	}

@@ -7,8 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
@@ -47,6 +49,15 @@ func (w *Worker) logLink(container string, attempt int) string {
 	return filepath.Join(w.cfg.ContainerLogs, name+suffix)
 }
 
+// makeLogDir creates the directory of an attempt's log.
+func (w *Worker) makeLogDir(a action) error {
+	w.cfg.ExpiringLogs.reclaim(logSet{filepath.Base(w.podLogDir()), a.name, a.attempt})
+	if err := os.MkdirAll(filepath.Join(w.podLogDir(), a.name), 0o755); err != nil {
+		return fmt.Errorf("cannot make the container's log directory: %w", err)
+	}
+	return nil
+}
+
 // linkLog links the attempt's log. If that fails, log shippers do not see the log, but the container runs.
 func (w *Worker) linkLog(a action) {
 	if w.cfg.ContainerLogs == "" || w.cfg.PodLogs == "" {
@@ -62,73 +73,34 @@ func (w *Worker) linkLog(a action) {
 	}
 }
 
-// removeLogs removes the logs of the attempts before this one, and the link to the last of them. The attempt's own log and link stay:
-// it is now the previous attempt, and log shippers still need the end of its log.
-func (w *Worker) removeLogs(a action) {
-	if w.cfg.ContainerLogs != "" && a.attempt > 0 {
-		if err := os.Remove(w.logLink(a.name, a.attempt-1)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			w.log.Warn("link to a log stays behind", "container", a.name, "error", err)
-		}
-	}
-	if w.cfg.PodLogs == "" {
+// expireOldLogs is called when an attempt has been created. The API serves its log and the previous attempt's; older logs expire.
+func (w *Worker) expireOldLogs(a action) {
+	if w.cfg.PodLogs == "" || a.attempt < 2 {
 		return
 	}
-	// Log shippers may write to this directory: their links must not lead to other files.
-	root, err := os.OpenRoot(w.cfg.PodLogs)
-	if err != nil {
-		return // no log was ever written
-	}
-	defer func() { _ = root.Close() }()
-	dir := filepath.Join(filepath.Base(w.podLogDir()), a.name)
-	entries, err := fs.ReadDir(root.FS(), dir)
-	if err != nil {
-		return
-	}
-	for _, e := range entries {
-		number, _, _ := strings.Cut(e.Name(), ".") // 3.log, 3.log.<time>, 3.log.<time>.gz
-		attempt, err := strconv.Atoi(number)
-		if err != nil || attempt >= a.attempt {
-			continue
+	pod := filepath.Base(w.podLogDir())
+	attempts := append(w.cfg.logDirs().attempts(pod, a.name), a.attempt-2) // that one may have only a link
+	slices.Sort(attempts)
+	for _, attempt := range slices.Compact(attempts) {
+		if attempt > a.attempt-2 {
+			break
 		}
-		if err := root.Remove(filepath.Join(dir, e.Name())); err != nil {
+		if err := w.cfg.expire(logSet{pod, a.name, attempt}); err != nil {
 			w.log.Warn("old log stays behind", "container", a.name, "error", err)
 		}
 	}
 }
 
-// removeAllLogs removes a pod's log directory dir and the links to its logs.
-func (c *Config) removeAllLogs(dir string) error {
-	if c.PodLogs == "" {
+// expire removes logs and their links, after LogRetention if possible.
+func (c *Config) expire(s logSet) error {
+	if c.ExpiringLogs.add(s, time.Now()) {
 		return nil
 	}
-	if c.ContainerLogs != "" {
-		if err := c.removeLinks(dir); err != nil {
-			return err
-		}
-	}
-	if err := os.RemoveAll(dir); err != nil {
-		return fmt.Errorf("cannot remove the pod's logs: %w", err)
-	}
-	return nil
+	return c.logDirs().remove(s)
 }
 
-func (c *Config) removeLinks(dir string) error {
-	entries, err := os.ReadDir(c.ContainerLogs)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("cannot list links to logs: %w", err)
-	}
-	for _, e := range entries {
-		link := filepath.Join(c.ContainerLogs, e.Name())
-		target, err := os.Readlink(link)
-		if err != nil || !strings.HasPrefix(target, dir+"/") {
-			continue
-		}
-		if err := os.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("cannot remove the link to a log: %w", err)
-		}
-	}
-	return nil
-}
+// removeAllLogs has a pod's log directory dir expire, with the links to its logs.
+func (c *Config) removeAllLogs(dir string) error { return c.expire(logSet{Pod: filepath.Base(dir)}) }
 
 // RemoveLeftovers removes the files, mounts and logs of a pod of which only the uid is known. None of its containers may exist.
 func (c *Config) RemoveLeftovers(uid string) error {

@@ -77,6 +77,8 @@ type Config struct {
 	// PodLogs and ContainerLogs are the kubelet's /var/log/pods and /var/log/containers.
 	PodLogs       string
 	ContainerLogs string
+	// ExpiringLogs keeps the logs of old attempts and removed pods for log shippers. nil: they are removed at once.
+	ExpiringLogs *ExpiringLogs
 	// FlushLog waits until the log of a container that has exited is complete. nil: the log is read as it is.
 	FlushLog func(ctx context.Context, id string) error
 	// LongIDs: the containers of pods that start from now on get ids of 64 hexadecimal digits. Only releases that know fleet level 1

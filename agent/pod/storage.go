@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	corev1 "k8s.io/api/core/v1"
@@ -93,7 +94,7 @@ func (c *Config) Storage(ctx context.Context, pod *corev1.Pod, layer func(ctx co
 	}
 	for _, list := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
 		for _, status := range list {
-			used, err := diskUsage(ctx, filepath.Join(podLogDir(c.PodLogs, pod), status.Name))
+			used, err := c.logUsage(ctx, pod, status.Name)
 			if err == nil && status.ContainerID != "" {
 				var own int64
 				own, err = layer(ctx, ContainerID(status.ContainerID))
@@ -108,9 +109,15 @@ func (c *Config) Storage(ctx context.Context, pod *corev1.Pod, layer func(ctx co
 	return s, nil
 }
 
+// logUsage measures a container's logs. Expiring logs do not count, so that keeping them evicts no pod.
+func (c *Config) logUsage(ctx context.Context, pod *corev1.Pod, container string) (int64, error) {
+	dir := podLogDir(c.PodLogs, pod)
+	return diskUsage(ctx, filepath.Join(dir, container), c.ExpiringLogs.filesOf(filepath.Base(dir), container)...)
+}
+
 // diskUsage returns the size that du reports: blocks on the disk, files with several hard links once, nothing that is mounted inside.
-// Files that disappear meanwhile, and a directory that does not exist, count as 0.
-func diskUsage(ctx context.Context, dir string) (bytes int64, err error) {
+// Files that disappear meanwhile, a directory that does not exist and the files in except count as 0.
+func diskUsage(ctx context.Context, dir string, except ...string) (bytes int64, err error) {
 	var root syscall.Stat_t
 	if err := syscall.Lstat(dir, &root); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -127,7 +134,7 @@ func diskUsage(ctx context.Context, dir string) (bytes int64, err error) {
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case errors.Is(err, fs.ErrNotExist):
+		case errors.Is(err, fs.ErrNotExist), slices.Contains(except, path):
 			return nil
 		case err != nil:
 			return fmt.Errorf("cannot measure %s: %w", path, err)
