@@ -204,7 +204,7 @@ func closeListener(l net.Listener) error {
 func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer a.cleanUps.run(a.log)
 	group, ctx := errgroup.WithContext(ctx)
-	directory := manifest.NewDirectory(manifest.DirectoryConfig{Path: a.cfg.Manifests, Consumer: a.files, Logger: a.log})
+	directory := manifest.NewDirectory(manifest.DirectoryConfig{Path: a.cfg.Manifests, Recursive: a.cfg.ManifestsRecursive, Consumer: a.files, Logger: a.log})
 	group.Go(func() error { a.loop.run(ctx); return nil })
 	group.Go(func() error {
 		// A manifest file that is new on this host must not bring back what the fleet has replaced since.

@@ -104,6 +104,12 @@ func (p *parsed) document(d *document) {
 			p.fail(d, line, Ref{}, "", text)
 			return
 		}
+		if text := d.dropped(); text != "" {
+			if p.fail(d, d.line, Ref{}, "", text); len(p.errs) <= maxErrors {
+				p.errs[len(p.errs)-1].Dropped = true
+			}
+			return
+		}
 	}
 	if string(raw) == "null" {
 		return

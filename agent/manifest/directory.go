@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/fsnotify/fsnotify"
@@ -39,7 +40,7 @@ type DirectoryConsumer interface {
 	// Apply writes the file's objects and saves path and hash to disk. After an error (an Errors names fields) it is called again at
 	// every rescan.
 	Apply(ctx context.Context, change FileChange) error
-	// Report is called whenever the errors of the file, or of the directory itself, change; errs is nil if there are none any more.
+	// Report is called whenever the errors of the file, or of the directory itself and what it ignores, change; errs is nil if there are none any more.
 	Report(path string, errs Errors)
 }
 
@@ -57,12 +58,17 @@ type DirectoryConfig struct {
 	Logger   *slog.Logger
 	Rescan   time.Duration
 	Settle   time.Duration
+	// Recursive applies the manifests of subdirectories too. Without it they are reported.
+	Recursive bool
 }
 
 // Directory watches a directory of manifests. A file is applied completely or not at all; a removed file deletes nothing.
 type Directory struct {
 	DirectoryConfig
-	files map[string]fileState
+	files       map[string]fileState
+	definitions definitionIndex
+	// subdirectories are those that the last scan found.
+	subdirectories []string
 	// dirErrs is the last report about the directory itself. dir identifies the directory that is being watched.
 	dirErrs string
 	dir     stamp
@@ -87,7 +93,7 @@ func NewDirectory(cfg DirectoryConfig) *Directory {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Directory{DirectoryConfig: cfg, files: map[string]fileState{}}
+	return &Directory{DirectoryConfig: cfg, files: map[string]fileState{}, definitions: definitionIndex{}}
 }
 
 // Run reads the directory, then again after every change in it, until ctx ends. It continues if the directory does not exist (yet) or
@@ -108,6 +114,9 @@ func (d *Directory) Run(ctx context.Context) {
 		if changing := d.scan(ctx); changing {
 			settle = d.Settle
 		}
+		if err == nil && d.watchSubdirectories(watcher) {
+			settle = d.Settle // a file may have appeared between the scan and the watch
+		}
 		d.wait(ctx, watcher, settle)
 	}
 }
@@ -119,8 +128,7 @@ func (d *Directory) watch(watcher *fsnotify.Watcher) {
 		d.dir = stamp{}
 		return
 	}
-	now := stampOf(info)
-	now = stamp{device: now.device, inode: now.inode}
+	now := identityOf(info)
 	if now == d.dir {
 		return
 	}
@@ -132,6 +140,15 @@ func (d *Directory) watch(watcher *fsnotify.Watcher) {
 		return
 	}
 	d.dir = now
+}
+
+// watchSubdirectories reports whether it began to watch one. A subdirectory that cannot be watched is read at every rescan.
+func (d *Directory) watchSubdirectories(watcher *fsnotify.Watcher) bool {
+	watched := len(watcher.WatchList())
+	for _, path := range d.subdirectories {
+		_ = watcher.Add(path) // does nothing if it is watched already
+	}
+	return len(watcher.WatchList()) > watched
 }
 
 // wait returns after atMost, when the directory has been quiet for a while after an event, or when ctx ends.
@@ -163,29 +180,33 @@ func (d *Directory) wait(ctx context.Context, watcher *fsnotify.Watcher, atMost 
 
 // scan reads the files that have changed. It reports whether some file was being written at that moment.
 func (d *Directory) scan(ctx context.Context) (changing bool) {
-	paths, err := manifestFiles(d.Path)
+	found, err := listManifests(d.Path, d.Recursive)
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // perhaps not mounted yet: keep the hashes of its files
-		d.reportDirectory(nil)
+		found = &listing{}
 	case err != nil:
 		d.reportDirectory(Errors{{Source: d.Path, Text: cause(err).Error()}})
 		return false // an unreadable directory is not an empty one
-	default:
-		d.reportDirectory(nil)
-		d.Consumer.Keep(paths)
+	case !found.incomplete:
+		d.Consumer.Keep(found.files)
 	}
-	present := make(map[string]bool, len(paths))
-	for _, path := range paths {
+	d.reportDirectory(found.ignored)
+	d.subdirectories = found.directories
+	d.definitions.update(found.files)
+	conflicts := d.definitions.conflicts(found.files)
+	for _, path := range found.files {
 		if ctx.Err() != nil {
 			return false
 		}
-		present[path] = true
-		if d.file(ctx, path) {
+		if errs := conflicts[path]; errs != nil {
+			d.again(path)
+			d.report(path, errs)
+		} else if d.file(ctx, path) {
 			changing = true
 		}
 	}
 	for path := range d.files {
-		if !present[path] {
+		if _, present := slices.BinarySearch(found.files, path); !present {
 			d.report(path, nil)
 			delete(d.files, path)
 		}
@@ -225,14 +246,18 @@ func (d *Directory) take(ctx context.Context, path string, was stamp) error {
 	if age := time.Since(was.modified()); age >= 0 && age < d.Settle {
 		return errChanging // perhaps only its first half is written
 	}
+	if d.definitions[path].stamp != was {
+		return errChanging // this content was not compared with the other files
+	}
+	// A file that was applied is decoded too: an earlier release may have dropped a part of it.
+	file, err := Decode(path, data)
+	if err != nil {
+		return err
+	}
 	hash := sha256.Sum256(data)
 	applied, known := d.Consumer.Applied(path)
 	if known && applied == hash {
 		return nil
-	}
-	file, err := Decode(path, data)
-	if err != nil {
-		return err
 	}
 	if len(file.Objects)+len(file.Skipped) == 0 && !known {
 		return nil // nothing to remember: a file that is created empty and then filled is still new

@@ -200,7 +200,6 @@ func TestDirectoryOfHostileFiles(t *testing.T) {
 	expect(t, d, c,
 		"apply good.yaml [good]",
 		"report broken.yaml [is a link to gone, which does not exist]",
-		"report dir.yaml [is a directory; subdirectories are not followed]",
 		"report fifo.yaml [is not a regular file but p---------]",
 		"report large.yaml [the file has 10.0 MiB; at most 8 MiB are read]",
 		"report loop.yaml [cannot be read: too many levels of symbolic links]",

@@ -8,45 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
-
-// maxFiles is the most manifests that a directory may have.
-const maxFiles = 10000
-
-// manifestFiles lists the directory's manifests in the order of their names: *.yaml, *.yml and *.json, without hidden and editors'
-// temporary files. Subdirectories are not followed.
-func manifestFiles(dir string) ([]string, error) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, err
-	}
-	var paths []string
-	for _, entry := range entries {
-		if isManifestName(entry.Name()) {
-			paths = append(paths, filepath.Join(dir, entry.Name()))
-		}
-	}
-	if len(paths) > maxFiles {
-		return nil, fmt.Errorf("has %d manifests; at most %d are read", len(paths), maxFiles)
-	}
-	return paths, nil
-}
-
-func isManifestName(name string) bool {
-	if strings.HasPrefix(name, ".") || strings.HasPrefix(name, "#") {
-		return false
-	}
-	switch filepath.Ext(name) {
-	case ".yaml", ".yml", ".json":
-		return true
-	}
-	return false
-}
 
 // stamp changes whenever a file's content may have changed.
 type stamp struct {
@@ -85,7 +51,7 @@ func statManifest(path string) (stamp, error) {
 func regular(info fs.FileInfo) error {
 	switch {
 	case info.IsDir():
-		return errors.New("is a directory; subdirectories are not followed")
+		return errors.New("is a directory, not a manifest")
 	case !info.Mode().IsRegular():
 		return fmt.Errorf("is not a regular file but %s", info.Mode().Type())
 	case info.Size() > maxSource:
@@ -150,18 +116,25 @@ type CheckedFile struct {
 // CheckDirectory reads all manifests of a directory as Directory does, but applies nothing. It also reports objects that two files
 // define. The returned error is about the directory itself.
 func CheckDirectory(dir string) ([]CheckedFile, error) {
-	paths, err := manifestFiles(dir)
+	checked, _, err := CheckTree(dir, false)
+	return checked, err
+}
+
+// CheckTree is CheckDirectory for a Directory that may be recursive. ignored lists the files and subdirectories with manifests that would
+// not be applied.
+func CheckTree(dir string, recursive bool) (checked []CheckedFile, ignored Errors, err error) {
+	found, err := listManifests(dir, recursive)
 	if err != nil {
-		return nil, fmt.Errorf("manifests directory %s: %w", printable(dir), cause(err))
+		return nil, nil, fmt.Errorf("manifests directory %s: %w", printable(dir), cause(err))
 	}
-	checked := make([]CheckedFile, len(paths))
-	for i, path := range paths {
+	checked = make([]CheckedFile, len(found.files))
+	for i, path := range found.files {
 		checked[i] = CheckFile(path)
 	}
 	for i, errs := range Duplicates(checked) {
 		checked[i].Errors = append(checked[i].Errors, errs...)
 	}
-	return checked, nil
+	return checked, found.ignored, nil
 }
 
 // Duplicates returns, for each file, errors about the objects that an earlier file defines too.
@@ -172,13 +145,21 @@ func Duplicates(files []CheckedFile) []Errors {
 		for _, obj := range f.File.Objects {
 			ref := RefOf(obj)
 			if first, ok := owner[ref]; ok && first != f.Path {
-				found[i] = append(found[i], Error{Source: f.Path, Ref: ref, Text: "is also in " + printable(filepath.Base(first)) + "; keep one"})
+				found[i] = append(found[i], Error{Source: f.Path, Ref: ref, Text: "is also in " + relativeTo(f.Path, first) + "; keep one"})
 			} else {
 				owner[ref] = f.Path
 			}
 		}
 	}
 	return found
+}
+
+// relativeTo returns the path of another file as seen from the directory of a file, for messages.
+func relativeTo(path, other string) string {
+	if relative, err := filepath.Rel(filepath.Dir(path), other); err == nil {
+		other = relative
+	}
+	return printable(other)
 }
 
 // CheckFile reads one file as Directory does.

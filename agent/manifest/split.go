@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
+	"go.yaml.in/yaml/v3"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
@@ -29,6 +31,40 @@ type document struct {
 	text   []byte
 	isJSON bool
 	root   *tree // see lines
+	// inComment: the content follows a comment that ends with one of otherLineEnds, so kubectl and earlier releases do not see it.
+	inComment bool
+}
+
+// otherLineEnds end a line for the YAML parser, but not for the code that splits a file into documents, here and in kubectl: a CR
+// without an LF, NEL, and Unicode's line and paragraph separators.
+var otherLineEnds = regexp.MustCompile(`[\r\x{85}\x{2028}\x{2029}]`)
+
+// dropped returns an error text if a YAML document has content that its conversion to JSON would drop, and "" if it has none.
+func (d *document) dropped() string {
+	if !d.inComment && !continuesAfterDocument(d.text) {
+		return ""
+	}
+	if otherLineEnds.Match(bytes.ReplaceAll(d.text, []byte("\r\n"), nil)) {
+		return "has lines that end with CR or a Unicode separator alone, so not all of its documents are read: save the file with LF or CRLF line ends"
+	}
+	return "has text after the end of the document, which is not read: check the indentation, or begin the next document with a line ---"
+}
+
+// continuesAfterDocument reports whether anything but comments and empty documents follows the first YAML document of text.
+func continuesAfterDocument(text []byte) bool {
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	if decoder.Decode(new(yaml.Node)) != nil {
+		return false // the conversion reports syntax errors
+	}
+	for {
+		var next yaml.Node
+		if err := decoder.Decode(&next); err != nil {
+			return !errors.Is(err, io.EOF)
+		}
+		if len(next.Content) > 0 && next.Content[0].ShortTag() != "!!null" {
+			return true
+		}
+	}
 }
 
 // PlainText returns a file's text as UTF-8 without a byte order mark. PowerShell and editors on Windows write other encodings. Data
@@ -102,8 +138,11 @@ func splitYAML(data []byte) []*document {
 	var docs []*document
 	from, fromLine, line := 0, 1, 0
 	finish := func(end int) {
-		if at, ok := contentLine(data[from:end]); ok {
-			docs = append(docs, &document{line: fromLine + at, start: fromLine, text: data[from:end]})
+		text := data[from:end]
+		if at, ok := contentLine(text); ok {
+			docs = append(docs, &document{line: fromLine + at, start: fromLine, text: text})
+		} else if _, ok := contentLine(otherLineEnds.ReplaceAll(text, []byte("\n"))); ok {
+			docs = append(docs, &document{line: fromLine, start: fromLine, text: text, inComment: true})
 		}
 	}
 	for pos := 0; pos < len(data); {

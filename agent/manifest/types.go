@@ -84,6 +84,8 @@ type Error struct {
 	Text     string
 	// Twice: a field or an object is given twice. kubectl sends only the last one, so a server cannot notice this.
 	Twice bool
+	// Dropped: kubectl applies a part of the file and drops the rest without an error.
+	Dropped bool
 }
 
 // Error returns "web.yaml:12: daemonset/default/web: spec.selector: Required value". Parts that are unknown are omitted.

@@ -33,7 +33,7 @@ func checkGiven(root *cobra.Command, streams genericiooptions.IOStreams) *given 
 	return g
 }
 
-// read reads the manifests and warns about fields and objects that are given twice. Files that cannot be read are left to the
+// read reads the manifests and warns about fields and objects that are given twice, and about documents that kubectl drops. Files that cannot be read are left to the
 // command, and so are pipes and URLs; only stdin is read here too.
 func (g *given) read(cmd *cobra.Command) {
 	names, _ := cmd.Flags().GetStringSlice("filename")
@@ -52,8 +52,11 @@ func (g *given) read(cmd *cobra.Command) {
 		}
 	}
 	for _, e := range g.errors() {
-		if e.Twice {
+		switch {
+		case e.Twice:
 			fmt.Fprintf(g.streams.ErrOut, "Warning: %v; the last one counts\n", e)
+		case e.Dropped:
+			fmt.Fprintf(g.streams.ErrOut, "Warning: %v\n", e)
 		}
 	}
 }

@@ -110,7 +110,7 @@ func (c *checking) configuration(s *source) {
 		c.containerd(l.config)
 	}
 	if manifests {
-		c.manifests(l.config.Manifests)
+		c.manifests(l.config.Manifests, l.config.ManifestsRecursive)
 	}
 }
 
@@ -138,8 +138,8 @@ func (c *checking) containerd(config agent.Config) {
 }
 
 // manifests checks the manifests directory. If it does not exist, that is no error: the agent waits for it.
-func (c *checking) manifests(dir string) {
-	files, err := manifest.CheckDirectory(dir)
+func (c *checking) manifests(dir string, recursive bool) {
+	files, ignored, err := manifest.CheckTree(dir, recursive)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		c.sum("no manifests directory %s", dir)
@@ -147,6 +147,9 @@ func (c *checking) manifests(dir string) {
 	case err != nil:
 		c.fail(err.Error())
 		return
+	}
+	for _, e := range ignored {
+		c.warn(manifest.Error{Source: e.Source, Text: "warning: " + e.Text}.Error())
 	}
 	objects := 0
 	for _, f := range files {

@@ -1,0 +1,73 @@
+package manifest
+
+import (
+	"crypto/sha256"
+	"slices"
+)
+
+// definitions are the objects that a file defined when it had a stamp. A file that is invalid defines nothing.
+type definitions struct {
+	stamp   stamp
+	objects []definition
+}
+
+type definition struct {
+	ref     Ref
+	content [sha256.Size]byte
+}
+
+// definitionIndex has the definitions of a directory's files, by path.
+type definitionIndex map[string]definitions
+
+// update reads the files that have changed, and forgets those that are not in paths, which are sorted.
+func (index definitionIndex) update(paths []string) {
+	for path := range index {
+		if _, present := slices.BinarySearch(paths, path); !present {
+			delete(index, path)
+		}
+	}
+	for _, path := range paths {
+		now, err := statManifest(path)
+		if err != nil || index[path].stamp == now {
+			continue
+		}
+		data, err := readManifest(path, now)
+		if err != nil {
+			continue // Directory reports it; until then its last definitions count
+		}
+		found := definitions{stamp: now}
+		if file, err := Decode(path, data); err == nil {
+			for _, object := range file.Objects {
+				found.objects = append(found.objects, definition{RefOf(object), AppliedHash(object)})
+			}
+		}
+		index[path] = found
+	}
+}
+
+// conflicts returns, by path, the errors of the files that define an object differently from another file. Neither file may be applied:
+// names and modification times do not show which one is meant. Equal copies, as of a Namespace, are no conflict.
+func (index definitionIndex) conflicts(paths []string) map[string]Errors {
+	type version struct {
+		content [sha256.Size]byte
+		path    string // the first file that has it
+	}
+	versions := map[Ref][]version{}
+	for _, path := range paths {
+		for _, d := range index[path].objects {
+			if !slices.ContainsFunc(versions[d.ref], func(v version) bool { return v.content == d.content }) {
+				versions[d.ref] = append(versions[d.ref], version{d.content, path})
+			}
+		}
+	}
+	found := map[string]Errors{}
+	for _, path := range paths {
+		for _, d := range index[path].objects {
+			if i := slices.IndexFunc(versions[d.ref], func(v version) bool { return v.content != d.content }); i >= 0 {
+				text := "is defined differently in " + relativeTo(path, versions[d.ref][i].path) + "; neither file is applied until you remove one of the two"
+				found[path] = append(found[path], Error{Source: path, Ref: d.ref, Text: text})
+			}
+		}
+	}
+	return found
+}

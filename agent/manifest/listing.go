@@ -1,0 +1,125 @@
+package manifest
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+const (
+	// maxFiles is the most manifests that a directory may have, including those of its subdirectories.
+	maxFiles = 10000
+	// maxDirectories is the most subdirectories that are searched for manifests.
+	maxDirectories = 1000
+)
+
+// listing is the content of a manifests directory. Hidden files and directories, and editors' temporary files, are left out.
+type listing struct {
+	files []string // the manifests to apply, sorted
+	// directories are the subdirectories that were searched.
+	directories []string
+	// ignored has one error for each file or subdirectory with manifests that are not in files.
+	ignored Errors
+	// incomplete: a subdirectory that may have manifests to apply could not be searched.
+	incomplete bool
+
+	recursive bool
+	visited   map[stamp]bool // so that links cannot form a cycle
+}
+
+// listManifests lists *.yaml, *.yml and *.json of a directory and, if recursive, of its subdirectories. The error is about the directory
+// itself.
+func listManifests(dir string, recursive bool) (*listing, error) {
+	info, err := os.Stat(dir)
+	if err != nil {
+		return nil, err
+	}
+	l := &listing{recursive: recursive, visited: map[stamp]bool{identityOf(info): true}}
+	if err := l.search(dir, recursive); err != nil {
+		return nil, err
+	}
+	if len(l.files) > maxFiles {
+		return nil, fmt.Errorf("has %d manifests; at most %d are read", len(l.files), maxFiles)
+	}
+	slices.Sort(l.files)
+	return l, nil
+}
+
+// search adds the content of a directory. The manifests of its subdirectories are added if descend is set, else reported.
+func (l *listing) search(dir string, descend bool) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		name, path := entry.Name(), filepath.Join(dir, entry.Name())
+		if strings.HasPrefix(name, ".") || strings.HasPrefix(name, "#") {
+			continue
+		}
+		switch info := directoryInfo(path, entry); {
+		case info != nil:
+			l.subdirectory(path, info, descend)
+		case isManifestName(name):
+			l.files = append(l.files, path)
+		case isManifestName(strings.TrimSuffix(strings.ToLower(name), ".txt")):
+			l.ignore(path, "is not applied: the name of a manifest must end in .yaml, .yml or .json, in lower case")
+		}
+	}
+	return nil
+}
+
+// subdirectory adds the manifests of a subdirectory or, unless descend is set, one error for all of them.
+func (l *listing) subdirectory(path string, info fs.FileInfo, descend bool) {
+	if l.visited[identityOf(info)] || len(l.directories) > maxDirectories {
+		return
+	}
+	l.visited[identityOf(info)] = true
+	l.directories = append(l.directories, path)
+	if len(l.directories) > maxDirectories {
+		l.ignore(path, fmt.Sprintf("is not searched for manifests, nor is any directory after it: there are more than %d subdirectories", maxDirectories))
+		l.incomplete = l.recursive
+		return
+	}
+	files := len(l.files)
+	switch err := l.search(path, true); {
+	case err != nil:
+		l.ignore(path, cause(err).Error())
+		l.incomplete = l.recursive
+	case !descend && len(l.files) > files:
+		l.ignore(path, fmt.Sprintf("has manifests that are not applied, such as %s: set manifestsRecursive: true in picketd.yaml, "+
+			"or move the directory away", relativeTo(path, l.files[files])))
+		l.files = l.files[:files]
+	}
+}
+
+func (l *listing) ignore(path, text string) {
+	l.ignored = append(l.ignored, Error{Source: path, Text: text})
+}
+
+// directoryInfo returns nil unless an entry is a directory or a link to one.
+func directoryInfo(path string, entry fs.DirEntry) fs.FileInfo {
+	if entry.Type().IsRegular() {
+		return nil
+	}
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		return info
+	}
+	return nil
+}
+
+// identityOf returns the part of a stamp that stays the same when a directory's content changes.
+func identityOf(info fs.FileInfo) stamp {
+	s := stampOf(info)
+	return stamp{device: s.device, inode: s.inode}
+}
+
+func isManifestName(name string) bool {
+	switch filepath.Ext(name) {
+	case ".yaml", ".yml", ".json":
+		return true
+	}
+	return false
+}
