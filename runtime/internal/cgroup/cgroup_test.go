@@ -51,10 +51,10 @@ func TestPodFiles(t *testing.T) {
 }
 
 func TestSliceProperties(t *testing.T) {
-	if got, want := sliceProperties(halfACPU), []string{"CPUWeight=59", "CPUQuota=50.0%", "MemoryMax=67108864"}; !slices.Equal(got, want) {
+	if got, want := sliceProperties(halfACPU), []string{"CPUWeight=59", "CPUQuota=50%", "MemoryMax=67108864"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got := sliceProperties(Limits{CPUShares: 2, CPUQuota: 1500, CPUPeriod: 100000}); !slices.Equal(got, []string{"CPUWeight=1", "CPUQuota=1.5%"}) {
+	if got := sliceProperties(Limits{CPUShares: 2, CPUQuota: 1500, CPUPeriod: 100000}); !slices.Equal(got, []string{"CPUWeight=1", "CPUQuota=2%"}) {
 		t.Errorf("got %q", got)
 	}
 }

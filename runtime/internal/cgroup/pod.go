@@ -83,7 +83,9 @@ func sliceProperties(l Limits) []string {
 		properties = append(properties, "CPUWeight="+decimal(cpuWeight(l.CPUShares)))
 	}
 	if l.CPUQuota > 0 {
-		properties = append(properties, "CPUQuota="+strconv.FormatFloat(100*float64(l.CPUQuota)/float64(l.CPUPeriod), 'f', 1, 64)+"%")
+		// systemd 239 accepts whole percentages only. Rounded up, the pod's limit is never below its containers' own, which stay exact.
+		period := int64(l.CPUPeriod)
+		properties = append(properties, "CPUQuota="+decimal((100*l.CPUQuota+period-1)/period)+"%")
 	}
 	if l.MemoryLimit > 0 {
 		properties = append(properties, "MemoryMax="+decimal(l.MemoryLimit))
