@@ -49,6 +49,7 @@ overrides:
       - containerd
       - runc
       - iptables
+    recommends: # RHEL 10 has no such package, and pods with hostNetwork need none
       - containernetworking-plugins
     scripts:
       postinstall: packaging/rpm/post
