@@ -128,7 +128,8 @@ func TestDirectoryAppliesWhatChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(t, dir, "sub/d.yaml", cmYAML("d"))
-	expect(t, d, c, "apply a.yaml [a]", "apply b.yml [b b2]", "apply c.json [c]")
+	expect(t, d, c, "apply a.yaml [a]", "apply b.yml [b b2]", "apply c.json [c]",
+		"report . [has manifests that are not applied, such as sub/d.yaml: set manifestsRecursive: true in picketd.yaml, or move the directory away]")
 	expect(t, d, c)
 	write(t, dir, "a.yaml", cmYAML("a")+"data: {x: \"1\"}\n")
 	expect(t, d, c, "apply a.yaml [a]")
