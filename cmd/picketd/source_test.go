@@ -248,7 +248,7 @@ func TestHelp(t *testing.T) {
 			if !strings.HasPrefix(strings.TrimSpace(line), "--"+k.name+" ") {
 				continue
 			}
-			if text := k.text(k.get(&defaults)); !strings.Contains(line, k.help) || text != "" && !strings.Contains(strings.ReplaceAll(line, `"`, ""), "(default "+text+")") {
+			if text := k.text(k.get(&defaults)); !strings.Contains(line, k.help) || !zero(text) && !strings.Contains(strings.ReplaceAll(line, `"`, ""), "(default "+text+")") {
 				t.Errorf("%s: %s does not say %q and %q", k.name, line, k.help, text)
 			}
 			k.help = ""
