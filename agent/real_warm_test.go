@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -80,21 +81,38 @@ func TestRealKill9WhileAPodIsWarm(t *testing.T) {
 
 // BenchmarkExchange prints for how long a host is without its daemon in an update, from the old one's SIGTERM to the new one's first
 // instruction, beside a bare containerd client that makes the same exchange, in turns with it. Image present, host network; medians.
+// The probe writes to the host's /dev/shm, which a pod with hostIPC has without a volume.
 func BenchmarkExchange(b *testing.B) {
+	b.Run("plain", func(b *testing.B) { benchmarkExchange(b, func(*corev1.PodSpec, string) {}) })
+	b.Run("privileged", func(b *testing.B) {
+		benchmarkExchange(b, func(spec *corev1.PodSpec, _ string) {
+			spec.Containers[0].SecurityContext = &corev1.SecurityContext{Privileged: ptr.To(true)}
+		})
+	})
+	b.Run("hostPath", func(b *testing.B) {
+		benchmarkExchange(b, func(spec *corev1.PodSpec, dir string) {
+			spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "dir", MountPath: "/host"}}
+			spec.Volumes = []corev1.Volume{{Name: "dir", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: dir}}}}
+		})
+	})
+}
+
+func benchmarkExchange(b *testing.B, change func(spec *corev1.PodSpec, dir string)) {
+	dir, err := os.MkdirTemp("/dev/shm", "picket-probe")
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { os.RemoveAll(dir) })
 	h := newRealHost(b)
 	h.pushProbe()
 	h.start()
-	dir := filepath.Join(h.dir, "probe")
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		b.Fatal(err)
-	}
 	client, ctx := h.containerd()
 	file := filepath.Join(dir, "exchange")
 	ds := busyDaemon("probe", "probe:1", "")
 	spec := &ds.Spec.Template.Spec
 	spec.Containers[0].Command = []string{runtimetest.ProbePath, file}
-	spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "dir", MountPath: dir}}
-	spec.Volumes = []corev1.Volume{{Name: "dir", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: dir}}}}
+	spec.HostIPC = true
+	change(spec, dir)
 	if _, err := h.clientset().AppsV1().DaemonSets("default").Create(ctx, ds, metav1.CreateOptions{}); err != nil {
 		b.Fatal(err)
 	}
