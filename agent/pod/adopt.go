@@ -196,6 +196,8 @@ func (m *machine) adopt(c *container, s *saved, adopted []runtime.ContainerStatu
 		i.Image = runtime.Image{Ref: a.ImageRef}
 	}
 	c.attempt, c.id = a.Attempt, a.ID
+	// In a pod that may run, a created process may have been released already: it is replaced only if it is known to be outdated.
+	c.ahead = m.stage != StageRun || a.State == runtime.ContainerCreated && !c.late && known.Attempt == a.Attempt && known.Inputs != ""
 	before := newest(adopted, c.spec.Name, a.Attempt)
 	if before != nil && before.State == runtime.ContainerExited && (c.terminated == nil || c.terminated.ContainerID != statusID(a.ID)) {
 		m.remember(c, before, now)

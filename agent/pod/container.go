@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,15 +30,8 @@ const (
 
 // create creates the files and directories that a container needs on the host, then the container.
 func (w *Worker) create(ctx context.Context, a action) error {
-	f := w.facts(a.ips)
-	if err := f.writeFiles(w.dir, etc); err != nil {
-		return err
-	}
-	c, err := f.containerConfig(a)
+	c, err := w.prepareContainer(w.facts(a.ips), a)
 	if err != nil {
-		return err
-	}
-	if c.Mounts, err = w.mounts(f, a, c.Env); err != nil {
 		return err
 	}
 	if w.cfg.PodLogs != "" {
@@ -52,6 +46,19 @@ func (w *Worker) create(ctx context.Context, a action) error {
 	w.linkLog(a)
 	w.expireOldLogs(a)
 	return nil
+}
+
+// prepareContainer creates the files that a container mounts, and returns its configuration without a log path.
+func (w *Worker) prepareContainer(f facts, a action) (runtime.ContainerConfig, error) {
+	if err := f.writeFiles(w.dir, etc); err != nil {
+		return runtime.ContainerConfig{}, err
+	}
+	c, err := f.containerConfig(a)
+	if err != nil {
+		return c, err
+	}
+	c.Mounts, err = w.mounts(f, a, c.Env)
+	return c, err
 }
 
 // remove removes an attempt's container and the files that create made for it. Its log is kept for one more attempt (logs
@@ -138,7 +145,7 @@ func (f facts) containerConfig(a action) (runtime.ContainerConfig, error) {
 		return runtime.ContainerConfig{}, err
 	}
 	return runtime.ContainerConfig{
-		ID: a.id, Pod: podConfig(f.pod, f.host), Name: spec.Name, Attempt: a.attempt, Labels: f.labels(a), Image: a.ref.Ref,
+		ID: a.id, Pod: podConfig(f.pod, f.host), Name: cmp.Or(a.name, spec.Name), Attempt: a.attempt, Labels: f.labels(a), Image: a.ref.Ref,
 		Command: expandAll(spec.Command, env), Args: expandAll(spec.Args, env), Env: env.list(), WorkingDir: spec.WorkingDir,
 		TTY: spec.TTY, Stdin: spec.Stdin, Target: a.target,
 		Resources: resources(f.pod, spec, f.host.Allocatable), Security: sec,
@@ -224,6 +231,9 @@ func (v volumes) volumeMount(a action, index int, env []string) (runtime.Mount, 
 	}
 	sub, err := subPath(vm, env)
 	if err != nil || sub == "" {
+		return m, err
+	}
+	if err := createUntypedHostPath(volume.HostPath); err != nil {
 		return m, err
 	}
 	m.Source, err = v.mountSubPath(m.Source, sub, a.name, a.attempt, index, m.Propagation == "rshared")

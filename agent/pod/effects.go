@@ -14,7 +14,8 @@ const effectTimeout = 2 * time.Minute
 func (w *Worker) effect(all, starts context.Context, a action, finished func()) {
 	ctx := all
 	switch a.kind {
-	case actionEnsureImage, actionSetUpPod, actionPublishPorts, actionMountVolumes, actionRefreshVolumes, actionCreate, actionPostStart:
+	case actionEnsureImage, actionSetUpPod, actionPublishPorts, actionMountVolumes, actionRemountVolumes, actionRefreshVolumes, actionTry,
+		actionCreate, actionPostStart:
 		ctx = starts
 	}
 	bounded, cancel := bound(ctx, a)
@@ -70,11 +71,11 @@ func (w *Worker) perform(ctx context.Context, a action) (event, error) {
 		_, err := w.setUpPod(ctx, false)
 		return func(m *machine, now time.Time) { m.portsPublished(err, now) }, err
 	case actionMountVolumes:
-		err := w.mountImages(ctx, a.refs)
-		if err == nil {
-			err = w.volumes(a.ips).mount(ctx)
-		}
+		err := w.mountVolumes(ctx, a)
 		return func(m *machine, now time.Time) { m.volumesMounted(err, now) }, err
+	case actionRemountVolumes:
+		err := w.volumes(a.ips).mount(ctx)
+		return func(m *machine, now time.Time) { m.volumesRemounted(err, now) }, err
 	case actionRefreshVolumes:
 		err := w.volumes(a.ips).refresh(ctx)
 		return func(m *machine, now time.Time) { m.volumesRefreshed(err, now) }, err
@@ -103,8 +104,12 @@ func (w *Worker) performOnContainer(ctx context.Context, a action) (event, error
 			m.madeOf(a.id, inputs)
 			m.containerCreated(a.id, err, now)
 		}, err
+	case actionTry:
+		inputs := w.facts(a.ips).inputs(a.container)
+		err := w.facts(a.ips).conceal(a.container, w.try(ctx, a))
+		return func(m *machine, now time.Time) { m.containerTried(a, inputs, err, now) }, err
 	case actionStart:
-		err := w.facts(a.ips).conceal(a.container, w.cfg.Runtime.StartContainer(ctx, a.id))
+		err := w.facts(a.ips).conceal(a.container, w.start(ctx, a))
 		return func(m *machine, now time.Time) { m.containerStarted(a.id, err, now) }, err
 	case actionPostStart:
 		err := w.runHook(ctx, *a.container.Lifecycle.PostStart, a.id, a.container, first(a.ips))
@@ -123,6 +128,25 @@ func (w *Worker) performOnContainer(ctx context.Context, a action) (event, error
 		return func(m *machine, now time.Time) { m.removed(a.id, err, now) }, err
 	}
 	panic("pod: no effect for action " + string(a.kind))
+}
+
+func (w *Worker) mountVolumes(ctx context.Context, a action) error {
+	if err := w.mountImages(ctx, a.refs); err != nil {
+		return err
+	}
+	if a.ahead {
+		return w.volumes(a.ips).mountAhead(ctx, w.oldPodWrites)
+	}
+	return w.volumes(a.ips).mount(ctx)
+}
+
+func (w *Worker) start(ctx context.Context, a action) error {
+	if a.ahead {
+		if err := w.verify(a); err != nil {
+			return err
+		}
+	}
+	return w.cfg.Runtime.StartContainer(ctx, a.id)
 }
 
 func (w *Worker) ensureImage(ctx context.Context, a action) (runtime.Image, error) {

@@ -149,7 +149,7 @@ func (n *stepper) stopping() {
 		return
 	}
 	n.removeRemains(true)
-	if len(n.remains) > 0 || n.sandbox.state == doing || n.ports.state == doing || n.volumes.state == doing || n.refresh.state == doing {
+	if len(n.remains) > 0 || slices.Contains([]stepState{n.sandbox.state, n.ports.state, n.volumes.state, n.remount.state, n.refresh.state}, doing) {
 		return
 	}
 	if n.ready(&n.tearDown) {

@@ -101,6 +101,16 @@ func (m *machine) volumesMounted(err error, now time.Time) {
 	m.warn(err, "FailedMount", "")
 }
 
+// volumesRemounted is the answer to actionRemountVolumes.
+func (m *machine) volumesRemounted(err error, now time.Time) {
+	if err == nil {
+		m.remount.succeed()
+		return
+	}
+	m.remount.fail(now, mountDelays, err)
+	m.warn(err, "FailedMount", "")
+}
+
 // volumesRefreshed is the answer to actionRefreshVolumes. A volume that cannot be refreshed keeps its old content.
 func (m *machine) volumesRefreshed(err error, now time.Time) {
 	if m.refresh.state != doing {
@@ -125,10 +135,11 @@ func (m *machine) warn(err error, reason, prefix string) {
 // with the old content and have not been started: they are created again.
 func (m *machine) objectsChanged(outdated []*container) {
 	for _, c := range outdated {
-		c.state = waiting
-		m.abandon(c, true)
+		if c.tried = false; c.state == created {
+			m.recreate(c)
+		}
 	}
-	m.volumes.retry.at = time.Time{}
+	m.volumes.retry.at, m.remount.retry.at = time.Time{}, time.Time{}
 	if hasLiveVolumes(m.pod) {
 		m.stale, m.refresh.retry.at = true, time.Time{}
 	}

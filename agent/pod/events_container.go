@@ -15,7 +15,7 @@ import (
 
 // These are the events of one attempt of a container. As in events.go, an event that comes late or twice does no harm.
 
-// madeOf records the hash of the ConfigMaps and Secrets that an attempt is being created with.
+// madeOf records the hash of the inputs that an attempt is being created with.
 func (m *machine) madeOf(id, inputs string) {
 	if c := m.byID(id); c != nil && c.state == creating {
 		c.inputs = inputs
@@ -104,6 +104,8 @@ func (m *machine) containerStarted(id string, err error, now time.Time) {
 	early := c.early
 	c.early = nil
 	switch {
+	case errors.Is(err, errOutdated):
+		m.recreate(c)
 	case errors.Is(err, runtime.ErrUnavailable) && early == nil:
 		// It is not known whether the process runs: containerd is asked.
 		m.runs(c, now)
@@ -127,6 +129,11 @@ func (m *machine) containerStarted(id string, err error, now time.Time) {
 func (m *machine) lost(c *container, err error, now time.Time) {
 	c.state, c.inspect = waiting, false
 	m.abandon(c, true)
+	m.createAgain(c, err, now)
+}
+
+// createAgain records a failed creation, which is retried at once the first time.
+func (m *machine) createAgain(c *container, err error, now time.Time) {
 	m.createFailed(c, err, now)
 	if c.create.failures == 1 {
 		c.create.at = now

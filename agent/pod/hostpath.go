@@ -6,52 +6,99 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 )
+
+func typeOf(s *corev1.HostPathVolumeSource) corev1.HostPathType {
+	return ptr.Deref(s.Type, corev1.HostPathUnset)
+}
 
 // prepareHostPath checks or creates the path of a hostPath volume, depending on its type.
 func prepareHostPath(s *corev1.HostPathVolumeSource) error {
-	kind := corev1.HostPathUnset
-	if s.Type != nil {
-		kind = *s.Type
+	missing, err := checkHostPath(s)
+	if missing {
+		return createHostPath(s.Path, typeOf(s))
 	}
-	if !filepath.IsAbs(s.Path) {
-		return fmt.Errorf("hostPath %s is no path of Linux: the nodeSelector kubernetes.io/os: windows keeps the pod from this host", s.Path)
-	}
-	info, err := os.Stat(s.Path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("hostPath %s: %w", s.Path, err)
-	}
-	if err != nil {
-		return createHostPath(s.Path, kind)
-	}
-	if wrong := wrongHostPath(info.Mode(), kind); wrong != "" {
-		return fmt.Errorf("hostPath type check failed: %s is not a %s", s.Path, wrong)
-	}
-	return nil
+	return err
 }
 
-// createHostPath creates the path if its type allows that. Without a type it creates a directory, as container runtimes do for a bind
-// mount.
+// checkHostPath checks the path of a hostPath volume and changes nothing. missing: the path has to be created. As with the kubelet, a
+// path without a type is not checked: an init container may create it, or else the runtime does when a container mounts it.
+func checkHostPath(s *corev1.HostPathVolumeSource) (missing bool, err error) {
+	if !filepath.IsAbs(s.Path) {
+		return false, fmt.Errorf("hostPath %s is no path of Linux: the nodeSelector kubernetes.io/os: windows keeps the pod from this host", s.Path)
+	}
+	kind := typeOf(s)
+	if kind == corev1.HostPathUnset {
+		return false, nil
+	}
+	info, err := os.Stat(s.Path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && (kind == corev1.HostPathDirectoryOrCreate || kind == corev1.HostPathFileOrCreate):
+		return true, nil
+	case errors.Is(err, fs.ErrNotExist):
+		return false, fmt.Errorf("hostPath type check failed: %s does not exist", s.Path)
+	case err != nil:
+		return false, fmt.Errorf("hostPath %s: %w", s.Path, err)
+	}
+	if wrong := wrongHostPath(info.Mode(), kind); wrong != "" {
+		return false, fmt.Errorf("hostPath type check failed: %s is not a %s", s.Path, wrong)
+	}
+	return false, nil
+}
+
+// checkHostPathAhead checks a host path of a warm pod, so that the old pod stays if the new one cannot start. It skips a path that the
+// old pod may still change: one of writable, or below one of them.
+func checkHostPathAhead(s *corev1.HostPathVolumeSource, writable []string) error {
+	for _, dir := range writable {
+		if inside, err := filepath.Rel(dir, s.Path); err == nil && filepath.IsLocal(inside) {
+			return nil
+		}
+	}
+	_, err := checkHostPath(s)
+	return err
+}
+
+// WritableHostPaths returns the paths of the hostPath volumes that a pod's containers can write to.
+func WritableHostPaths(pod *corev1.Pod) (paths []string) {
+	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+		for _, vm := range c.VolumeMounts {
+			if volume := (volumes{facts{pod: pod}}).byName(vm.Name); volume != nil && volume.HostPath != nil && !vm.ReadOnly {
+				paths = append(paths, volume.HostPath.Path)
+			}
+		}
+	}
+	return paths
+}
+
+// createUntypedHostPath creates a missing host path without a type as a directory, as container runtimes do for a bind mount. s may be
+// nil.
+func createUntypedHostPath(s *corev1.HostPathVolumeSource) error {
+	if s == nil || typeOf(s) != corev1.HostPathUnset {
+		return nil
+	}
+	return createHostPath(s.Path, corev1.HostPathDirectoryOrCreate)
+}
+
+// createHostPath creates an empty file for the type FileOrCreate, and a directory for any other type.
 func createHostPath(path string, kind corev1.HostPathType) error {
-	switch kind {
-	case corev1.HostPathUnset, corev1.HostPathDirectoryOrCreate:
+	if kind != corev1.HostPathFileOrCreate {
 		if err := os.MkdirAll(path, 0o755); err != nil {
 			return fmt.Errorf("cannot create hostPath directory: %w", err)
 		}
 		return nil
-	case corev1.HostPathFileOrCreate:
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return fmt.Errorf("cannot create the directory of a hostPath file: %w", err)
-		}
-		f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o644)
-		if err != nil {
-			return fmt.Errorf("cannot create hostPath file: %w", err)
-		}
-		return f.Close()
 	}
-	return fmt.Errorf("hostPath type check failed: %s does not exist", path)
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return fmt.Errorf("cannot create the directory of a hostPath file: %w", err)
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o644)
+	if err != nil {
+		return fmt.Errorf("cannot create hostPath file: %w", err)
+	}
+	return f.Close()
 }
 
 // wrongHostPath returns the kind of file that the path should be, "" if it is right.

@@ -31,6 +31,7 @@ type machine struct {
 	sandbox    step // namespaces and network
 	ports      step // host ports, of a pod that was set up without them
 	volumes    step
+	remount    step         // volumes again, of a pod whose volumes were created before it could run
 	refresh    step         // live update of configMap, secret, ... volumes
 	stale      bool         // a refresh is due
 	containers []*container // init containers first
@@ -142,7 +143,11 @@ type container struct {
 	state   containerState
 	attempt int
 	id      string // of attempt
-	inputs  string // hash of the ConfigMaps and Secrets that the attempt was created with, see facts.inputs
+	inputs  string // hash of what the attempt was created with, see facts.inputs
+
+	late  bool // it is created only when it may start, see mountsLate
+	tried bool // of a late container: its trial has succeeded
+	ahead bool // the attempt was not created just before its start, so its inputs have to be verified
 
 	startedAt time.Time
 	readyAt   time.Time // when the attempt became ready for the first time, zero if it never did
@@ -204,15 +209,18 @@ type remain struct {
 	removing  bool
 	alive     bool // its process may run
 	// now: it can be removed at once. Otherwise it stays until its replacement runs.
-	now   bool
-	retry retry
+	now bool
+	// outdated: it was created ahead, and the start of its container waits for its removal.
+	outdated bool
+	retry    retry
 }
 
 // news is an event as kubectl describe shows it.
 type news struct{ kind, reason, message string }
 
 func newMachine(pod *corev1.Pod, longIDs bool, now time.Time) *machine {
-	m := &machine{pod: pod, longIDs: longIDs, images: map[imageKey]*image{}, messages: map[string]*message{}, startTime: now, ports: step{state: done}}
+	m := &machine{pod: pod, longIDs: longIDs, images: map[imageKey]*image{}, messages: map[string]*message{}, startTime: now}
+	m.ports.state, m.remount.state = done, done
 	m.kubelet = manifest.HasKubernetesBackOff(pod.Annotations)
 	for i := range pod.Spec.InitContainers {
 		m.add(&pod.Spec.InitContainers[i], initRole(&pod.Spec.InitContainers[i]))
@@ -240,7 +248,7 @@ func initRole(c *corev1.Container) role {
 
 func (m *machine) add(spec *corev1.Container, r role) *container {
 	c := &container{spec: spec, role: r, state: waiting, image: imageKey{spec.Image, spec.ImagePullPolicy}}
-	c.id = m.newID(spec.Name, 0)
+	c.id, c.late = m.newID(spec.Name, 0), isLate(m.pod, spec)
 	m.containers = append(m.containers, c)
 	if m.images[c.image] == nil {
 		m.images[c.image] = &image{key: c.image}
@@ -287,6 +295,13 @@ func (m *machine) newAttempt(c *container, now bool) {
 	c.oom, c.early, c.kill, c.complete = false, nil, nil, false
 	c.opened = c.opened && c.role == roleSidecar
 	c.inspect, c.inspecting, c.inspectRetry = false, false, retry{} // an answer that is still to come is for the old id
+}
+
+// recreate has an attempt that was created ahead removed and created again, under the same number.
+func (m *machine) recreate(c *container) {
+	c.state, c.inspect = waiting, false
+	m.abandon(c, true)
+	m.remainOf(c.id).outdated = true
 }
 
 // abandon marks the current attempt's container for removal.

@@ -47,6 +47,13 @@ func drawPod(t *rapid.T) *corev1.Pod {
 	if rapid.Bool().Draw(t, "image volume") {
 		pod.Spec.Volumes = []corev1.Volume{imageVolume("data", "data:1")}
 	}
+	for _, list := range [][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
+		for i := range list {
+			if rapid.IntRange(0, 2).Draw(t, "hostPath") == 0 {
+				mountHostPath(pod, &list[i], "/srv", "")
+			}
+		}
+	}
 	always := corev1.ContainerRestartPolicyAlways
 	for i := range pod.Spec.InitContainers {
 		if c := &pod.Spec.InitContainers[i]; c.Name == "sidecar" {
@@ -187,6 +194,9 @@ func (w *model) plan() {
 		switch a.kind {
 		case actionCreate:
 			w.mustBeWanted(a)
+			if w.warm && len(a.container.VolumeMounts) > 0 {
+				w.t.Fatalf("%s mounts a host path while the old pod runs", a.id)
+			}
 		case actionSignal:
 			w.mustBeItsTurn(a)
 		}
@@ -246,6 +256,8 @@ func (w *model) answer(a action, effect bool, err error) {
 			}
 		}
 		m.volumesMounted(err, now)
+	case actionRemountVolumes:
+		m.volumesRemounted(err, now)
 	case actionRefreshVolumes:
 		m.volumesRefreshed(err, now)
 	case actionReadMessage:
@@ -266,7 +278,7 @@ func (w *model) answerContainer(a action, effect bool, err error) {
 	m, now := w.m, w.now
 	c, exists := w.containers[a.id]
 	switch a.kind {
-	case actionCreate:
+	case actionCreate, actionTry:
 		if exists || w.everExited[a.id] {
 			w.t.Fatalf("%s created twice", a.id)
 		}
@@ -275,9 +287,15 @@ func (w *model) answerContainer(a action, effect bool, err error) {
 				ID: a.id, Name: a.name, Attempt: a.attempt, State: runtime.ContainerCreated, CreatedAt: now, ImageRef: "x",
 			}
 		}
-		m.containerCreated(a.id, err, now)
+		if a.kind == actionTry {
+			m.containerTried(a, "", err, now)
+		} else {
+			m.containerCreated(a.id, err, now)
+		}
 	case actionStart:
-		if !exists {
+		if a.ahead && err == nil && rapid.Bool().Draw(w.t, "outdated") {
+			err = errOutdated
+		} else if !exists {
 			err = runtime.ErrNotFound
 		} else if effect && c.State == runtime.ContainerCreated {
 			w.mustBeAlone(a)
@@ -365,7 +383,7 @@ func (w *model) restart() {
 // cutOff ends what was begun, done or not.
 func (w *model) cutOff() {
 	for _, a := range w.begun { // what was on its way may still arrive
-		if a.kind == actionCreate || a.kind == actionStart || a.kind == actionRemove {
+		if a.kind == actionCreate || a.kind == actionTry || a.kind == actionStart || a.kind == actionRemove {
 			w.answer(a, rapid.Bool().Draw(w.t, "arrives"), runtime.ErrUnavailable)
 		}
 	}

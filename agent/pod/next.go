@@ -18,7 +18,9 @@ const (
 	actionSetUpPod       actionKind = "set up pod"
 	actionPublishPorts   actionKind = "publish ports"
 	actionMountVolumes   actionKind = "mount volumes"
+	actionRemountVolumes actionKind = "mount volumes again"
 	actionRefreshVolumes actionKind = "refresh volumes"
+	actionTry            actionKind = "create trial container"
 	actionCreate         actionKind = "create container"
 	actionStart          actionKind = "start container"
 	actionPostStart      actionKind = "run postStart hook"
@@ -42,6 +44,9 @@ type action struct {
 	prefetch bool     // EnsureImage: it is not needed yet
 
 	withoutPorts bool // SetUpPod
+
+	ahead  bool   // MountVolumes: the pod may not run yet. Start: the container was created ahead
+	inputs string // Start: what the container was created with
 
 	container *corev1.Container // Create, PostStart, PreStop, ReadMessage
 	name      string            // of the container
@@ -114,17 +119,36 @@ func (n *stepper) running() {
 	if n.stage == StageRun && n.sandbox.state == done && n.ready(&n.ports) {
 		n.do(action{kind: actionPublishPorts, reason: "the host ports are free"})
 	}
+	n.ensureVolumes()
+	n.advanceAll()
+	n.lookAfter()
+}
+
+// ensureVolumes creates the pod's volumes and keeps their content up to date, one action at a time.
+func (n *stepper) ensureVolumes() {
 	// downwardAPI volumes may need the pod's addresses.
 	if (n.sandbox.state == done || !needsPodIP(n.pod)) && n.missingImage(volumeImages(n.pod)...) == nil && n.ready(&n.volumes) {
-		n.do(action{kind: actionMountVolumes, reason: "pod needs its volumes", ips: n.ips, refs: n.refs()})
+		if n.stage != StageRun && needsRemount(n.pod) {
+			n.remount = step{}
+		}
+		n.do(action{kind: actionMountVolumes, reason: "pod needs its volumes", ips: n.ips, refs: n.refs(), ahead: n.stage != StageRun})
 	}
-	if n.volumes.state == done && n.stale && n.refresh.state != doing && n.due(n.refresh.retry.at) {
+	if n.volumes.state != done || n.refresh.state == doing {
+		return
+	}
+	if n.stage == StageRun && n.ready(&n.remount) {
+		n.do(action{kind: actionRemountVolumes, reason: "the pod may run", ips: n.ips})
+	}
+	if n.hasVolumes() && n.stale && n.due(n.refresh.retry.at) {
 		n.stale = false
 		n.refresh.begin()
 		n.do(action{kind: actionRefreshVolumes, reason: "a ConfigMap or Secret changed", ips: n.ips})
 	}
-	n.advanceAll()
-	n.lookAfter()
+}
+
+// hasVolumes reports whether the volumes are as complete as the pod's stage requires.
+func (m *machine) hasVolumes() bool {
+	return m.volumes.state == done && (m.stage != StageRun || m.remount.state == done)
 }
 
 // lookAfter starts what is due for running containers, reads termination messages and removes old attempts.
@@ -234,14 +258,23 @@ func (n *stepper) advance(c *container) bool {
 	case running:
 		return c.postStart != done
 	case created:
+		if c.ahead && c.late { // an older release created it
+			n.recreate(c)
+			return n.advance(c)
+		}
 		if n.stage != StageRun {
 			return false
 		}
 		if n.sandbox.state != done || n.ports.state != done { // an adopted container may not have its host ports yet
 			return true
 		}
-		c.state = starting
-		n.do(n.actionOn(actionStart, c, "container is created"))
+		if c.ahead && !n.hasVolumes() {
+			return true
+		}
+		a := n.actionOn(actionStart, c, "container is created")
+		a.ahead, a.inputs = c.ahead, c.inputs
+		c.state, c.ahead = starting, false
+		n.do(a)
 		return true
 	case exited:
 		if n.isOver(c) {
@@ -268,21 +301,27 @@ func (n *stepper) create(c *container) bool {
 	if i.state != done {
 		return i.state == doing // as the kubelet: the next container waits for this one's pull, not for its back-off
 	}
-	if n.sandbox.state != done || n.volumes.state != done {
+	if n.sandbox.state != done || !n.hasVolumes() {
 		return true
 	}
-	if r := n.remainOf(c.id); r != nil {
-		return false // left by a creation that failed: it must be removed first
+	if r := n.remainOf(c.id); r != nil { // it must be removed first
+		return r.outdated && r.retry.failures == 0 // as the kubelet: the next container does not wait for one that has failed
 	}
+	trial := c.late && n.stage != StageRun
 	target, there := n.targetOf(c)
-	if !there || !n.due(c.create.at) {
+	if !there || trial && (c.tried || n.hasTrial(c)) || !n.due(c.create.at) {
 		return false
 	}
-	c.state = creating
-	n.do(action{
+	a := action{
 		kind: actionCreate, container: c.spec, name: c.spec.Name, attempt: c.attempt, id: c.id, ref: i.Image, target: target, ips: n.ips,
 		reason: createReason(c),
-	})
+	}
+	if trial {
+		a.kind, a.name, a.attempt = actionTry, trialName(a.name), 0
+		a.id = n.newID(a.name, 0)
+	}
+	c.state, c.ahead = creating, n.stage != StageRun
+	n.do(a)
 	return true
 }
 
@@ -295,13 +334,11 @@ func createReason(c *container) string {
 
 // removeRemains removes the containers of old attempts. all: the pod stops, and all of them are removed. Otherwise it removes those
 // that have a running replacement or nothing worth keeping, and only while no container is being created or started, because users
-// wait for that.
+// wait for that. An outdated container is removed at once.
 func (n *stepper) removeRemains(all bool) {
-	for _, c := range n.containers {
-		if !all && (c.state == creating || c.state == created && n.stage == StageRun || c.state == starting) {
-			return
-		}
-	}
+	busy := !all && slices.ContainsFunc(n.containers, func(c *container) bool {
+		return c.state == creating || c.state == created && n.stage == StageRun || c.state == starting
+	})
 	newest := map[string]int{}
 	for _, r := range n.remains {
 		newest[r.container] = max(newest[r.container], r.attempt)
@@ -309,7 +346,7 @@ func (n *stepper) removeRemains(all bool) {
 	for _, r := range n.remains {
 		c := n.byName(r.container)
 		replaced := c == nil || c.state == running || r.attempt < newest[r.container]
-		if r.removing || n.messages[r.id] != nil && !all || !(all || r.now || replaced) || !n.due(r.retry.at) {
+		if r.removing || busy && !r.outdated || n.messages[r.id] != nil && !all || !(all || r.now || replaced) || !n.due(r.retry.at) {
 			continue
 		}
 		r.removing = true

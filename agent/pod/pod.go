@@ -125,4 +125,6 @@ type Begin struct {
 	Stop *Stop
 	// Stage is how far the pod may go, until Prepare or Release.
 	Stage Stage
+	// OldPodWrites lists the WritableHostPaths of the pods that a warm pod will replace.
+	OldPodWrites []string
 }

@@ -98,6 +98,8 @@ func (m *machine) podMessage() string {
 		return "cannot publish the pod's ports: " + m.ports.err.Error()
 	case m.volumes.state != done && m.volumes.err != nil:
 		return "cannot mount volumes: " + m.volumes.err.Error()
+	case m.remount.state != done && m.remount.err != nil:
+		return "cannot mount volumes: " + m.remount.err.Error()
 	}
 	return ""
 }

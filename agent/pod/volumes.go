@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
@@ -31,7 +32,24 @@ func (v volumes) path(volume *corev1.Volume) string {
 }
 
 // mount creates all volumes.
-func (v volumes) mount(ctx context.Context) error {
+func (v volumes) mount(ctx context.Context) error { return v.mountEach(ctx, v.mountOne) }
+
+// mountAhead creates the volumes of a warm pod. It only checks host paths, see checkHostPathAhead.
+func (v volumes) mountAhead(ctx context.Context, writable []string) error {
+	return v.mountEach(ctx, func(volume *corev1.Volume) error {
+		if volume.HostPath != nil {
+			return checkHostPathAhead(volume.HostPath, writable)
+		}
+		return v.mountOne(volume)
+	})
+}
+
+// needsRemount reports whether volumes that were created ahead may be incomplete or outdated when the pod may run.
+func needsRemount(pod *corev1.Pod) bool {
+	return hasLiveVolumes(pod) || slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.HostPath != nil })
+}
+
+func (v volumes) mountEach(ctx context.Context, mount func(*corev1.Volume) error) error {
 	if err := os.MkdirAll(filepath.Join(v.dir, "volumes"), 0o750); err != nil {
 		return fmt.Errorf("cannot make the pod's directory: %w", err)
 	}
@@ -40,7 +58,7 @@ func (v volumes) mount(ctx context.Context) error {
 			return err
 		}
 		volume := &v.pod.Spec.Volumes[i]
-		if err := v.mountOne(volume); err != nil {
+		if err := mount(volume); err != nil {
 			return fmt.Errorf("MountVolume.SetUp failed for volume %q: %w", volume.Name, err)
 		}
 	}

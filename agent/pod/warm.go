@@ -1,12 +1,8 @@
 package pod
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
-	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -24,7 +20,7 @@ const (
 	StageImages
 	// StagePrepared: the pod is a warm pod. Everything is created that takes nothing from the pod that it will replace; nothing is
 	// started, and host ports are not published. Of a pod with init containers only the first is created, because the others may
-	// mount files that it creates.
+	// mount files that it creates. Host paths are neither created nor mounted (see mountsLate).
 	StagePrepared
 )
 
@@ -41,7 +37,12 @@ func (w *Worker) Prepare() {
 // Release lets a warm pod run, because the pod that it replaces has ended. What does not exist yet is created at once, as for any new
 // pod.
 func (w *Worker) Release() {
-	w.post(func(m *machine, now time.Time) { m.released(now) })
+	w.post(func(m *machine, now time.Time) {
+		if m.stage != StageRun && w.pod.Spec.HostNetwork && m.sandbox.state == done {
+			m.ips = w.cfg.Host().IPs
+		}
+		m.released(now)
+	})
 	w.want()
 }
 
@@ -100,9 +101,12 @@ func (m *machine) preparedness() (prepared bool, trouble string) {
 		}
 		prepared = prepared && s.step.state == done
 	}
+	if m.refresh.err != nil { // a ConfigMap or Secret has gone
+		return false, troubled("FailedMount", m.refresh.err)
+	}
 	for _, c := range m.ahead() {
 		switch {
-		case c.state == created && !c.inspect && !c.inspecting:
+		case c.state == created && !c.inspect && !c.inspecting, c.tried && !m.hasTrial(c):
 			continue
 		case c.create.held:
 			return false, troubled("", runtime.ErrUnavailable)
@@ -123,9 +127,11 @@ func troubled(reason string, err error) string {
 }
 
 // publishWarm reports on a pod that may not run yet. Its events are kept until it may run, because users do not see the pod before.
-// Warnings are dropped: OnPrepared reports the error as trouble instead.
+// Warnings about failures are dropped: OnPrepared reports the error as trouble instead.
 func (p *publisher) publishWarm(m *machine) {
-	m.news = slices.DeleteFunc(m.news, func(n news) bool { return n.kind != corev1.EventTypeNormal })
+	m.news = slices.DeleteFunc(m.news, func(n news) bool {
+		return n.kind != corev1.EventTypeNormal && n.reason != "DNSConfigForming" && n.reason != "LimitLeftOut"
+	})
 	m.news = slices.Compact(m.news) // every try to pull an image adds the same events
 	prepared, trouble := m.preparedness()
 	if p.told && prepared == p.prepared && trouble == p.trouble || m.stop != nil {
@@ -135,46 +141,4 @@ func (p *publisher) publishWarm(m *machine) {
 	if f := p.worker.cfg.OnPrepared; f != nil {
 		f(string(p.worker.pod.UID), prepared, trouble)
 	}
-}
-
-// outdated returns the containers that were created with ConfigMaps or Secrets that have changed since.
-func (w *Worker) outdated(m *machine) []*container {
-	if m.stage != StagePrepared {
-		return nil // as with the kubelet, running containers keep the old content until their next attempt
-	}
-	var list []*container
-	for _, c := range m.containers {
-		if c.state == created && c.inputs != w.facts(m.ips).inputs(c.spec) {
-			list = append(list, c)
-		}
-	}
-	return list
-}
-
-// inputs returns a hash of the ConfigMap and Secret content that is fixed when a container is created: in its environment and under
-// its subPaths. It returns "" if something is missing.
-func (f facts) inputs(c *corev1.Container) string {
-	env, err := f.environment(c)
-	if err != nil {
-		return ""
-	}
-	sum := sha256.New()
-	for _, e := range env.list() {
-		sum.Write([]byte(strconv.Quote(e)))
-	}
-	v := volumes{f}
-	for _, vm := range c.VolumeMounts {
-		volume := v.byName(vm.Name)
-		if volume == nil || vm.SubPath == "" && vm.SubPathExpr == "" {
-			continue
-		}
-		content, _, err := v.payloadOf(volume) // none for a volume of another kind
-		if err != nil {
-			return ""
-		}
-		for _, name := range slices.Sorted(maps.Keys(content)) {
-			sum.Write([]byte(vm.Name + strconv.Quote(name) + strconv.Quote(string(content[name].data))))
-		}
-	}
-	return hex.EncodeToString(sum.Sum(nil))
 }

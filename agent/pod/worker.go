@@ -29,6 +29,8 @@ type Worker struct {
 	log   *slog.Logger
 	began time.Time
 
+	oldPodWrites []string // see Begin
+
 	mu             sync.Mutex
 	mail           []event
 	objectsChanged bool
@@ -57,7 +59,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 	now := time.Now()
 	w := &Worker{
 		cfg: cfg, pod: pod.DeepCopy(), dir: filepath.Join(cfg.Dir, string(pod.UID)),
-		log: cfg.Log.With("pod", pod.Namespace+"/"+pod.Name), began: now,
+		log: cfg.Log.With("pod", pod.Namespace+"/"+pod.Name), began: now, oldPodWrites: begin.OldPodWrites,
 		bell: make(chan struct{}, 1), done: make(chan struct{}), wanted: make(chan struct{}),
 		objectsChanged: begin.Stage != StageRun && len(begin.Adopted) > 0, // perhaps, since the containers were created
 	}

@@ -98,7 +98,7 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, now time.Time) error {
 }
 
 func (s *Set) Start(h *Pod, adopted []runtime.ContainerStatus) {
-	h.Worker = pod.Start(s.Config, h.Pod.DeepCopy(), pod.Begin{Adopted: adopted, Stop: h.Order(), Stage: h.stage()})
+	h.Worker = pod.Start(s.Config, h.Pod.DeepCopy(), pod.Begin{Adopted: adopted, Stop: h.Order(), Stage: h.stage(), OldPodWrites: s.oldPodWrites(h)})
 	if len(adopted) > 0 && h.stage() == pod.StageRun {
 		h.Pod.Status = h.Worker.Status() // before the next plan, which would replace a pod that does not seem to run
 		s.Publish(h)

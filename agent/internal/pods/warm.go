@@ -40,6 +40,19 @@ func (h *Pod) stage() pod.Stage {
 	return pod.StageRun
 }
 
+// oldPodWrites returns the host paths that the pods which a warm pod will replace can write to.
+func (s *Set) oldPodWrites(h *Pod) (paths []string) {
+	if !h.Warm {
+		return nil
+	}
+	for _, old := range s.ByUID {
+		if !old.Warm && Owner(old.Pod) == Owner(h.Pod) {
+			paths = append(paths, pod.WritableHostPaths(old.Pod)...)
+		}
+	}
+	return paths
+}
+
 // Recognise turns a warm pod into an API Pod if its containers run: it was released, but the disk was too full to record that.
 func (s *Set) Recognise(h *Pod, containers []runtime.ContainerStatus) {
 	running := slices.ContainsFunc(containers, func(c runtime.ContainerStatus) bool { return c.State == runtime.ContainerRunning })

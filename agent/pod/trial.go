@@ -1,0 +1,132 @@
+package pod
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/runtime"
+)
+
+// A container gets its mounts when it is created, and keeps their file systems in use from then on. So a container with a mount that
+// others can change is created only when it may start. A warm pod creates and removes a trial container instead, which changes nothing
+// on the host, so that a bad image or command is still found while the old pod runs.
+
+// mountsLate reports whether a volumeMount of a container may be made only when the container may start. That holds for a hostPath, and
+// for an emptyDir that an earlier container may prepare: by creating the subPath, by mounting into it, or in its postStart hook.
+func mountsLate(pod *corev1.Pod, container string, vm corev1.VolumeMount) bool {
+	volume := volumes{facts{pod: pod}}.byName(vm.Name)
+	switch {
+	case volume == nil || volume.Image != nil || isPayload(volume):
+		return false
+	case volume.HostPath != nil:
+		return true
+	}
+	for _, earlier := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+		if earlier.Name == container {
+			break
+		}
+		hook := earlier.Lifecycle != nil && earlier.Lifecycle.PostStart != nil
+		for _, theirs := range earlier.VolumeMounts {
+			if theirs.Name == vm.Name && !theirs.ReadOnly && (hasSubPath(vm) || hook || propagation(theirs.MountPropagation) == "rshared") {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func hasSubPath(vm corev1.VolumeMount) bool { return vm.SubPath != "" || vm.SubPathExpr != "" }
+
+// isLate reports whether a container is created only when it may start.
+func isLate(pod *corev1.Pod, c *corev1.Container) bool {
+	return slices.ContainsFunc(c.VolumeMounts, func(vm corev1.VolumeMount) bool { return mountsLate(pod, c.Name, vm) })
+}
+
+// trialName returns the name of a container's trial. No container of a pod has a name with a dot, so an agent that finds a trial
+// container removes it.
+func trialName(container string) string { return container + ".trial" }
+
+// hasTrial reports whether a container's trial is still to be removed.
+func (m *machine) hasTrial(c *container) bool {
+	return slices.ContainsFunc(m.remains, func(r *remain) bool { return r.container == trialName(c.spec.Name) })
+}
+
+// containerTried is the answer to actionTry.
+func (m *machine) containerTried(a action, inputs string, err error, now time.Time) {
+	c := m.byName(a.container.Name)
+	m.remains = append(m.remains, &remain{id: a.id, container: a.name, now: true})
+	c.state = waiting
+	switch {
+	case m.stage == StageRun: // the creation of the real container follows
+	case err == nil:
+		c.tried, c.inputs, c.failure, c.create = true, inputs, nil, retry{}
+	case errors.Is(err, runtime.ErrNotFound): // the pod's image or namespaces were removed
+		m.images[c.image].step, m.sandbox = step{}, step{}
+		m.createAgain(c, err, now)
+	default:
+		m.createFailed(c, err, now)
+	}
+}
+
+// try creates a trial container without the late mounts. If its process cannot be created, the command may be in one of these mounts:
+// then it is created with read-only copies of them. The error is nil if the trial cannot tell whether the real container would fail.
+func (w *Worker) try(ctx context.Context, a action) error {
+	f, spec := w.facts(a.ips), *a.container
+	var late []corev1.VolumeMount
+	spec.TTY, spec.Stdin, spec.VolumeMounts = false, false, nil
+	for _, vm := range a.container.VolumeMounts {
+		if mountsLate(f.pod, spec.Name, vm) {
+			late = append(late, vm)
+		} else {
+			spec.VolumeMounts = append(spec.VolumeMounts, vm)
+		}
+	}
+	a.container = &spec
+	c, err := w.prepareContainer(f, a)
+	if err != nil {
+		return err
+	}
+	for _, vm := range late {
+		if _, err := subPath(vm, c.Env); err != nil {
+			return err
+		}
+	}
+	if err := w.cfg.Runtime.CreateContainer(ctx, c); !errors.Is(err, runtime.ErrStart) {
+		return err
+	}
+	copies, ok := volumes{f}.readOnlyCopies(late)
+	if !ok {
+		return nil
+	}
+	c.Mounts = append(c.Mounts, copies...)
+	err = w.cfg.Runtime.CreateContainer(ctx, c)
+	if err != nil && strings.Contains(err.Error(), syscall.EROFS.Error()) {
+		return nil // runc has to create a mount point or the working directory in one of the copies
+	}
+	return err
+}
+
+// readOnlyCopies returns read-only, private mounts of the host paths that exist. ok is false if one of the volumeMounts is not a whole
+// host path.
+func (v volumes) readOnlyCopies(list []corev1.VolumeMount) (mounts []runtime.Mount, ok bool) {
+	for _, vm := range list {
+		source := v.byName(vm.Name).HostPath
+		if source == nil || hasSubPath(vm) {
+			return nil, false
+		}
+		if _, err := os.Stat(source.Path); err == nil {
+			mounts = append(mounts, runtime.Mount{
+				Source: source.Path, Destination: filepath.Join("/", vm.MountPath), ReadOnly: true, RecursiveReadOnly: kernelMountsRecursively(),
+			})
+		}
+	}
+	return mounts, true
+}
