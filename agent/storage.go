@@ -22,13 +22,16 @@ const (
 )
 
 // evict evicts a pod for the reason in message. Like a kubelet, it does not evict critical pods.
-func (l *loop) evict(uid types.UID, message string) error {
+func (l *loop) evict(uid types.UID, message string) error { return l.evictPod(uid, message, false) }
+
+// evictPod evicts a pod; a critical pod only if critical is set.
+func (l *loop) evictPod(uid types.UID, message string, critical bool) error {
 	h, ok := l.pods.ByUID[uid]
 	if !ok || h.Warm || h.Stop != nil || h.Evicted != nil || h.Worker == nil {
 		return nil
 	}
 	about := events.ReferenceTo("v1", "Pod", h.Pod)
-	if pods.Critical(h.Pod) {
+	if pods.Critical(h.Pod) && !critical {
 		l.events.Record(about, corev1.EventTypeWarning, "NotEvicted", message+"A critical pod is not evicted.")
 		return nil
 	}
@@ -42,10 +45,13 @@ func (l *loop) evict(uid types.UID, message string) error {
 	return nil
 }
 
-// storageJob measures the disk usage of pods that have a limit, and evicts those that exceed it.
+// storageJob measures the disk usage of pods that have a limit, and evicts those that exceed it. It also evicts pods whose volumes
+// were deleted.
 func (a *Agent) storageJob() job {
 	due := map[types.UID]time.Time{}
+	volumes := &volumeWatch{agent: a}
 	return job{every: storageEvery, run: func(ctx context.Context) error {
+		volumes.check(ctx)
 		next := map[types.UID]time.Time{}
 		for _, p := range ownPods(a.loop) {
 			if p.DeletionTimestamp != nil || p.Status.Reason == pods.ReasonEvicted || !pod.LimitsStorage(p) {
