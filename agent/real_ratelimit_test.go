@@ -18,13 +18,14 @@ func TestRealRetryAfter(t *testing.T) {
 	f.must(f.Registry.Push("large:1", image))
 	f.Registry.Limit(manifest.Layers[len(manifest.Layers)-1].Digest.String(), 5*time.Minute)
 	f.run(f.Hosts[0], strings.Replace(fleetWeb, "image: busybox", "image: large:1", 1), "apply", "-f", "-")
-	var messages string
-	f.eventually("every pod shows the limit", func() bool {
-		messages, _ = f.picket(f.Hosts[0], "", "get", "pods", "-o", `jsonpath={range .items[*]}{.status.containerStatuses[0].state.waiting.message}{"\n"}{end}`)
-		return strings.Count(messages, "Retry-After") == hosts
-	})
+	for _, h := range f.Hosts {
+		f.eventually("the pod on "+h.Name+" shows the limit", func() bool {
+			message, _ := f.picket(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name,
+				"-o", "jsonpath={.items[*].status.containerStatuses[0].state.waiting.message}")
+			return strings.Contains(message, "Retry-After")
+		})
+	}
 	if n := f.Registry.Requests().Limited; n != 1 {
 		t.Errorf("the registry refused %d requests, want 1", n)
 	}
-	t.Log(messages)
 }

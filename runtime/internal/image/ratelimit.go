@@ -53,11 +53,11 @@ func (l limit) response(request *http.Request) *http.Response {
 }
 
 func (l limit) String() string {
-	answer := fmt.Sprintf("answered %d with Retry-After", l.status)
+	receiver := ""
 	if l.shared {
-		answer = "sent Retry-After to another host"
+		receiver = " to another host"
 	}
-	return fmt.Sprintf("%s %s, so no request is sent to it before %s", l.Server, answer, l.Until.UTC().Format(time.RFC3339))
+	return fmt.Sprintf("waiting until %s (Retry-After from %s%s)", l.Until.UTC().Format(time.RFC3339), l.Server, receiver)
 }
 
 // rateLimits are the limits that this host obeys, for all images. It is safe for concurrent use.
@@ -156,13 +156,13 @@ func (g *limitGate) explain(err error) error {
 	return &limitedError{err, g.last}
 }
 
-// limitedError is an error with the rate limit that caused it.
+// limitedError is an error with the rate limit that caused it. The limit comes first in its text, because summaries are shortened.
 type limitedError struct {
 	cause error
 	limit limit
 }
 
-func (e *limitedError) Error() string { return e.cause.Error() + "; " + e.limit.String() }
+func (e *limitedError) Error() string { return e.limit.String() + ": " + e.cause.Error() }
 func (e *limitedError) Unwrap() error { return e.cause }
 
 // transport returns a transport that sends no request to a server during its limit, and repeats the server's response instead. containerd's
