@@ -217,3 +217,29 @@ func TestRetryAfterOfAnotherHost(t *testing.T) {
 		}
 	}
 }
+
+// The kept layers of a failed pull are no image, even if they are complete: they would disappear with their lease.
+func TestKeptLayersAreNoImage(t *testing.T) {
+	h := newImageHost(t)
+	ref := "app@" + h.push("library/app:1", "1")
+	f := h.newFront()
+	layers, err := h.image("1", "").Manifest()
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.limit(layers.Layers[0])
+	if _, err := h.ensure(ref, runtime.PullIfNotPresent); err == nil {
+		t.Fatal("the pull succeeded")
+	}
+	f.set(nil)
+	sibling, err := mutate.Config(h.image("1", ""), v1.Config{Cmd: []string{"other"}}) // it brings the missing layer
+	if err := errors.Join(err, h.registry.Push("library/sibling:1", sibling)); err != nil {
+		t.Fatal(err)
+	}
+	h.mustEnsure("sibling:1", runtime.PullIfNotPresent)
+	h.mustEnsure(ref, runtime.PullIfNotPresent)
+	if _, err := h.CollectImagesAt(t.Context(), []string{ref}, time.Now().Add(2*time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	h.mustEnsure(ref, runtime.PullNever)
+}

@@ -79,7 +79,7 @@ func (p pullLeases) begin(ctx context.Context, image digest.Digest) (context.Con
 // replace creates a lease for an image, and moves the resources of the image's other leases to it.
 func (p pullLeases) replace(ctx context.Context, image digest.Digest, options ...leases.Opt) (leases.Lease, error) {
 	service := p.client.LeasesService()
-	earlier, err := service.List(ctx, fmt.Sprintf("labels.%q==%q", labelPull, image))
+	earlier, err := service.List(ctx, pullOf(image))
 	if err != nil {
 		return leases.Lease{}, err
 	}
@@ -100,6 +100,26 @@ func (p pullLeases) replace(ctx context.Context, image digest.Digest, options ..
 		unlease(ctx, p.client, old, nil)
 	}
 	return lease, nil
+}
+
+// pullOf returns the filter for the leases of an image.
+func pullOf(image digest.Digest) string { return fmt.Sprintf("labels.%q==%q", labelPull, image) }
+
+// unfinished reports whether an image's content belongs to a pull that runs or has failed, and to no image. Such content must not count as
+// present, because it disappears with the lease.
+func (p pullLeases) unfinished(ctx context.Context, image digest.Digest) (bool, error) {
+	pulls, err := p.client.LeasesService().List(ctx, pullOf(image))
+	if err != nil {
+		return false, fmt.Errorf("cannot list the leases of pulls: %w", p.client.Native(err))
+	}
+	if len(pulls) == 0 {
+		return false, nil
+	}
+	records, err := p.client.ImageService().List(ctx, fmt.Sprintf("target.digest==%q", image))
+	if err != nil {
+		return false, fmt.Errorf("cannot list images: %w", p.client.Native(err))
+	}
+	return len(records) == 0, nil
 }
 
 // release deletes the leases of pulls that have expired, and of those that failed before a time. It waits until their content is removed.

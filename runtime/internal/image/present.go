@@ -27,6 +27,11 @@ func (s *Store) present(ctx context.Context, name imageName) (presentImage, erro
 	if err != nil {
 		return presentImage{}, fmt.Errorf("cannot look up image %s: %w", name.record, err)
 	}
+	if _, cached := s.cache.Load(name.record); record.CreatedAt.IsZero() && !cached { // only its content was found
+		if unfinished, err := (pullLeases{s.client}).unfinished(ctx, name.digest); unfinished || err != nil {
+			return presentImage{}, err
+		}
+	}
 	found := presentImage{digest: record.Target.Digest, imported: record.Labels[labelArchive] != ""}
 	unpacked, err := s.isUnpacked(ctx, name.at(record.Target.Digest), record.Target)
 	if err == nil && !unpacked {
