@@ -1,12 +1,15 @@
 package runtime_test
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/picketd/picket/runtime"
+	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // Tag lookups and pulls use a login that appears on the host while the agent runs.
@@ -48,5 +51,24 @@ func TestLoginsOfTheHost(t *testing.T) {
 				t.Errorf("got %v, want an error without the password", err)
 			}
 		})
+	}
+}
+
+// With the default HostsDir, pulls use the mirrors in the config_path of the containerd that runs.
+func TestMirrorsOfContainerd(t *testing.T) {
+	c := runtimetest.StartContainerd(t)
+	h, origin := newImageHostOn(t, c), runtimetest.StartRegistry(t)
+	mirrors := h.config.HostsDir
+	h.config.HostsDir = "/etc/containerd/certs.d"
+	h.open()
+	h.push("team/app:1", "1")
+	config, err := os.ReadFile(c.Dir + "/config.toml")
+	config = fmt.Appendf(config, "[plugins.'io.containerd.grpc.v1.cri'.registry]\nconfig_path = %q\n", mirrors)
+	if err := errors.Join(err, os.WriteFile(c.Dir+"/config.toml", config, 0o600), h.registry.WriteHosts(mirrors, origin.Host)); err != nil {
+		t.Fatal(err)
+	}
+	h.mustEnsure(origin.Host+"/team/app:1", runtime.PullIfNotPresent)
+	if inUse, problems := h.config.ImageSources(); !strings.Contains(fmt.Sprint(inUse), mirrors) {
+		t.Errorf("in use: %v, problems: %v", inUse, problems)
 	}
 }
