@@ -260,6 +260,7 @@ linters:
           allow:
             - $gostd
             - github.com/picketd/picket/cluster/pki$
+            - github.com/picketd/picket/internal/freebind$
             - github.com/hashicorp/memberlist
             - golang.org/x/crypto/
         cluster-internal: # they know nothing of hosts, objects or memberlist

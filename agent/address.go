@@ -8,8 +8,10 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -27,6 +29,9 @@ const (
 	fromOutside                // the source address towards the internet
 	fromSeed                   // the source address towards a host of cluster.join
 )
+
+// loopbackIP is the address of a host that has no other.
+const loopbackIP = "127.0.0.1"
 
 // lookUpWithin bounds the DNS lookups while the agent starts.
 const lookUpWithin = 2 * time.Second
@@ -51,7 +56,7 @@ func findAddress(c ClusterConfig) address {
 			return address{ip.String(), fromAnywhere}
 		}
 	}
-	return address{"127.0.0.1", fromAnywhere}
+	return address{loopbackIP, fromAnywhere}
 }
 
 // seeksOthers reports whether cluster.join names any host but this one. The first host of a fleet may name only itself there, as every
@@ -136,15 +141,12 @@ func advertisedAPI(cfg Config, listener net.Addr) string {
 // lookAtAddress is how often the agent checks whether its host's address has changed.
 const lookAtAddress = 10 * time.Second
 
-// addressJob ends the agent if other hosts now reach this one at another address than the advertised one: there was no network when it
-// started, or DHCP assigned a new address. Gossip, the API and the pods' status keep the address from the start, so the agent must
-// restart, which stops no container. If the configuration names an address of this host, a restart would not help.
+// addressJob ends the agent if the host has another address than the one it advertises: there was no network when it started, or DHCP
+// assigned a new address. Gossip, the API and the pods' status keep the address from the start, so the agent must restart, which stops
+// no container.
 func (a *Agent) addressJob() job {
 	was := a.cfg.address
 	return job{every: lookAtAddress, run: func(ctx context.Context) error {
-		if !a.cfg.mayMove() {
-			return nil
-		}
 		gone := !slices.ContainsFunc(ownIPs(), func(ip netip.Addr) bool { return ip.String() == was.ip })
 		if !gone && was.from == fromSeed {
 			return nil
@@ -155,7 +157,7 @@ func (a *Agent) addressJob() job {
 		}
 		now := findAddress(c)
 		if was.replacedBy(now, gone) {
-			return fmt.Errorf("this host is reached at %s now, and no more at %s: the agent has to start anew", now.ip, was.ip)
+			return fmt.Errorf("this host's address has changed from %s to %s: picketd must restart, which stops no container", was.ip, now.ip)
 		}
 		if now.ip == was.ip {
 			was.from = max(was.from, now.from)
@@ -164,20 +166,56 @@ func (a *Agent) addressJob() job {
 	}}
 }
 
-// replacedBy reports whether now replaces the address: it is more reliable, or the old address is gone and there is another route.
-// Without this rule, a host with several addresses would restart its agent after every other answer of a name server.
+// replacedBy reports whether now replaces the address. Without these rules, a host with several addresses would restart its agent after
+// every other answer of a name server.
 func (a address) replacedBy(now address, gone bool) bool {
-	return now.ip != a.ip && (now.from > a.from || gone && now.from > fromAnywhere)
+	switch {
+	case now.ip == a.ip:
+		return false
+	case now.from > a.from:
+		return true
+	case now.from > fromAnywhere:
+		return gone
+	}
+	// There is no route. A host of a fleet waits for one; a single host may never have one, and follows its interfaces.
+	return (a.from == fromAnywhere || a.from == fromOutside && gone) && a.ip != loopbackIP && now.ip != loopbackIP
 }
 
-// mayMove reports whether no key names an address of this host.
-func (c Config) mayMove() bool {
-	for _, listen := range []string{c.Cluster.Bind, c.API.Listen, c.Metrics.Listen, c.Dashboard.Listen} {
-		if host, _, _ := net.SplitHostPort(listen); listen != "" && !everyAddress(host) && !loopback(listen) {
-			return false
+// listenAddressJob reports the configured listen addresses that no interface has, as a condition of the Node.
+func (a *Agent) listenAddressJob() job {
+	cfg, reported := a.cfg, ""
+	return job{every: lookAtAddress, first: true, run: func(ctx context.Context) error {
+		if missing := strings.Join(cfg.MissingAddresses(), "; "); missing != reported {
+			reported = missing
+			_ = a.loop.do(ctx, func() error { // fails when the agent ends
+				a.loop.setProblem(nodes.ConditionListenAddress, "AddressNotAssigned", missing)
+				return nil
+			})
+		}
+		return nil
+	}}
+}
+
+// MissingAddresses returns one message for each configured listen address that no interface has.
+func (c Config) MissingAddresses() (messages []string) {
+	for _, l := range c.listenAddresses() {
+		host, _, _ := net.SplitHostPort(l.address)
+		ip, err := netip.ParseAddr(host)
+		if err == nil && !ip.IsUnspecified() && !ip.IsLoopback() && !slices.Contains(ownIPs(), ip.Unmap().WithZone("")) {
+			messages = append(messages, fmt.Sprintf("%s is %s, but no interface of this host has that address, so it is unreachable: "+
+				"bring the interface up, or correct the key and restart picketd", l.key, l.address))
 		}
 	}
-	return c.Cluster.Advertise == "" && !loopback(c.Cluster.Bind)
+	return messages
+}
+
+// listenAddress is a key of the configuration with an address to listen on, which may be empty.
+type listenAddress struct{ key, address string }
+
+func (c Config) listenAddresses() []listenAddress {
+	return []listenAddress{
+		{"cluster.bind", c.Cluster.Bind}, {"api.listen", c.API.Listen}, {"metrics.listen", c.Metrics.Listen}, {"dashboard.listen", c.Dashboard.Listen},
+	}
 }
 
 // metricsPort returns the port at which others reach the metrics listener of this host. It is 0 if the kernel chooses the port, or if

@@ -129,31 +129,14 @@ func TestWhenAHostHasMoved(t *testing.T) {
 		{address{"10.0.0.5", fromOutside}, address{"10.0.0.5", fromSeed}, false, false, "it was right"},
 		{address{"10.0.0.5", fromSeed}, address{"10.0.0.9", fromSeed}, true, true, "DHCP gave it another address"},
 		{address{"10.0.0.5", fromSeed}, address{"192.168.0.5", fromSeed}, false, false, "it has two, and names have their answers in any order"},
+		{address{"10.0.0.5", fromAnywhere}, address{"10.0.0.9", fromAnywhere}, true, true, "a single host without a default route got another address"},
+		{address{"10.0.0.5", fromOutside}, address{"10.0.0.9", fromAnywhere}, true, true, "a single host got another address and no route"},
+		{address{"10.0.0.5", fromOutside}, address{"172.17.0.1", fromAnywhere}, false, false, "only the default route is gone"},
+		{address{"10.0.0.5", fromSeed}, address{"172.17.0.1", fromAnywhere}, true, false, "a bridge does not lead to the fleet"},
 		{address{"10.0.0.5", fromSeed}, address{"127.0.0.1", fromAnywhere}, true, false, "the network is gone, and may come back as it was"},
 	} {
 		if got := c.was.replacedBy(c.now, c.gone); got != c.want {
 			t.Errorf("%v, then %v: moved is %v, but %s", c.was, c.now, got, c.why)
-		}
-	}
-}
-
-func TestAHostMovesUnlessItsConfigurationNamesAnAddress(t *testing.T) {
-	for _, c := range []struct {
-		change func(*Config)
-		want   bool
-	}{
-		{func(*Config) {}, true},
-		{func(c *Config) { c.Metrics.Listen = "127.0.0.1:9747" }, true},
-		{func(c *Config) { c.Cluster.Bind = "127.0.0.1:9745" }, false},
-		{func(c *Config) { c.API.Listen = "10.0.0.1:9746" }, false},
-		{func(c *Config) { c.Cluster.Advertise = "10.0.0.1:9745" }, false},
-	} {
-		cfg := DefaultConfig()
-		cfg.Cluster.Join = []string{"10.0.0.1:9745"}
-		cfg.FillIn("host-01", func(string) bool { return false })
-		c.change(&cfg)
-		if got := cfg.mayMove(); got != c.want {
-			t.Errorf("%+v %+v: %v", cfg.Cluster, cfg.API, got)
 		}
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/freebind"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -187,8 +188,9 @@ type fleetAPI struct {
 	*Agent
 }
 
+// listenTCP accepts an address that the host does not have yet: its pods must start all the same. listenAddressJob reports such an address.
 func listenTCP(address string) func() (net.Listener, error) {
-	return func() (net.Listener, error) { return net.Listen("tcp", address) }
+	return func() (net.Listener, error) { return freebind.Config().Listen(context.Background(), "tcp", address) }
 }
 
 // closeListener closes a listener, which its server may have closed before.

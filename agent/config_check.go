@@ -364,7 +364,7 @@ func (f *findings) peer(key, value string, name func(host string) bool, form str
 
 // apart reports addresses that cannot be listened on at the same time.
 func (f *findings) apart(c Config) {
-	keys := []struct{ key, address string }{{"cluster.bind", c.Cluster.Bind}, {"api.listen", c.API.Listen}, {"metrics.listen", c.Metrics.Listen}, {"dashboard.listen", c.Dashboard.Listen}}
+	keys := c.listenAddresses()
 	for i, a := range keys {
 		for _, b := range keys[:i] {
 			if overlap(a.address, b.address) {

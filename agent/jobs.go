@@ -15,7 +15,10 @@ type job struct {
 
 // jobs lists all of them. An error of one ends the agent.
 func (a *Agent) jobs() []job {
-	return []job{a.addressJob(), a.gossipKeysJob(), a.certificateJob(), a.renewalJob(), a.importJob(), a.pressureJob(), a.imageGCJob(), a.storageJob(), a.logsJob(), a.expiryJob()}
+	return []job{
+		a.addressJob(), a.listenAddressJob(), a.gossipKeysJob(), a.certificateJob(), a.renewalJob(), a.importJob(), a.pressureJob(), a.imageGCJob(),
+		a.storageJob(), a.logsJob(), a.expiryJob(),
+	}
 }
 
 // expiryJob frees the memory of old changes.

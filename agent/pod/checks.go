@@ -66,6 +66,9 @@ func (p *prober) check(ctx context.Context, x probing) (a answer, err error) {
 		return answer{}, ctx.Err()
 	}
 	defer free()
+	if x.probe.Exec == nil {
+		x.ip = p.cfg.reachableAt(x.ip)
+	}
 	for range checkTries {
 		if a, err = ask(ctx, p.cfg.Runtime, x); err == nil || ctx.Err() != nil {
 			break

@@ -25,7 +25,7 @@ func (w *Worker) runHook(ctx context.Context, handler corev1.LifecycleHandler, i
 		err = w.hookCommand(ctx, id, handler.Exec.Command)
 	case handler.HTTPGet != nil:
 		what = fmt.Sprintf("HTTP lifecycle hook (%s)", handler.HTTPGet.Path)
-		err = w.hookHTTP(ctx, handler.HTTPGet, container, ip)
+		err = w.hookHTTP(ctx, handler.HTTPGet, container, w.cfg.reachableAt(ip))
 	case handler.Sleep != nil:
 		what = fmt.Sprintf("Sleep lifecycle hook (%d)", handler.Sleep.Seconds)
 		if !pause(ctx, time.Duration(handler.Sleep.Seconds)*time.Second) {

@@ -97,6 +97,9 @@ func (c *checking) configuration(s *source) {
 	if file.path != "" && len(bytes.TrimSpace(file.data)) == 0 {
 		c.warn("warning: " + file.path + " is empty: an agent that runs goes on with what the file held before, until picketd is started anew or told to reload")
 	}
+	for _, text := range l.config.MissingAddresses() {
+		c.warn("warning: " + text)
+	}
 	if err := l.config.CheckNetwork(); err != nil {
 		c.warn("warning: " + err.Error())
 	}

@@ -101,6 +101,7 @@ const (
 	ConditionCertificate   corev1.NodeConditionType = "CertificateProblem"
 	ConditionNetwork       corev1.NodeConditionType = "PodNetworkRefused"
 	ConditionNameTwice     corev1.NodeConditionType = "NameTakenTwice"
+	ConditionListenAddress corev1.NodeConditionType = "ListenAddressMissing"
 )
 
 // Problem is a problem that a host reports about itself, for example with its files. Since stays when only the message changes.

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/picketd/picket/internal/freebind"
 )
 
 const (
@@ -38,9 +40,9 @@ var _ memberlist.NodeAwareTransport = (*Transport)(nil)
 
 // Listen opens an address for packets and streams. Port 0 is any free one. received is called for every packet.
 func Listen(ctx context.Context, at netip.AddrPort, log *log.Logger, received func(bytes int)) (*Transport, error) {
-	tcp, udp, err := listen(at)
+	tcp, udp, err := listen(ctx, at)
 	for tries := 1; err != nil && at.Port() == 0 && tries < 10; tries++ { // the port may be free for TCP and used for UDP
-		tcp, udp, err = listen(at)
+		tcp, udp, err = listen(ctx, at)
 	}
 	if err != nil {
 		return nil, err
@@ -55,17 +57,17 @@ func Listen(ctx context.Context, at netip.AddrPort, log *log.Logger, received fu
 	return t, nil
 }
 
-func listen(at netip.AddrPort) (*net.TCPListener, *net.UDPConn, error) {
-	tcp, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(at))
+func listen(ctx context.Context, at netip.AddrPort) (*net.TCPListener, *net.UDPConn, error) {
+	tcp, err := freebind.Config().Listen(ctx, "tcp", at.String())
 	if err != nil {
 		return nil, nil, err
 	}
 	port := tcp.Addr().(*net.TCPAddr).AddrPort().Port()
-	udp, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(at.Addr(), port)))
+	udp, err := freebind.Config().ListenPacket(ctx, "udp", netip.AddrPortFrom(at.Addr(), port).String())
 	if err != nil {
 		return nil, nil, errors.Join(err, tcp.Close())
 	}
-	return tcp, udp, nil
+	return tcp.(*net.TCPListener), udp.(*net.UDPConn), nil
 }
 
 // Port returns the port that is open.
