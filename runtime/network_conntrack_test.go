@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	goruntime "runtime"
 	"testing"
 	"time"
 
@@ -52,6 +53,7 @@ func TestSteadyClientWithOldPlugins(t *testing.T) {
 	}
 	world := aWorld(t)
 	h := newNetHost(t)
+	h.usePlugins()
 	published, goOn := filepath.Join(t.TempDir(), "published"), filepath.Join(t.TempDir(), "go-on")
 	run(t, "mkfifo", published, goOn)
 	h.plugin("portmap", fmt.Sprintf("%s || exit\n[ $CNI_COMMAND != ADD ] || { echo >%s; cat %s; }", realPlugin(t, "portmap"), published, goOn))
@@ -75,6 +77,82 @@ func TestSteadyClientWithOldPlugins(t *testing.T) {
 		t.Error(err)
 	}
 	h.tearDown(p.UID)
+}
+
+// trackConnections adds UDP connections to the kernel's table that have nothing to do with pods.
+func trackConnections(t testing.TB, n int) {
+	t.Helper()
+	h := must(netlink.NewHandle(unix.NETLINK_NETFILTER))
+	defer h.Close()
+	for i := range n {
+		there := netlink.IPTuple{Protocol: unix.IPPROTO_UDP, SrcIP: net.IP{100, 64 + byte(i>>16), byte(i >> 8), byte(i)}, SrcPort: 4000, DstIP: net.IP{192, 0, 2, 1}, DstPort: 123}
+		back := netlink.IPTuple{Protocol: unix.IPPROTO_UDP, SrcIP: there.DstIP, SrcPort: there.DstPort, DstIP: there.SrcIP, DstPort: there.SrcPort}
+		if err := h.ConntrackCreate(netlink.ConntrackTable, unix.AF_INET, &netlink.ConntrackFlow{FamilyType: unix.AF_INET, Forward: there, Reverse: back, TimeOut: 300}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// Neither the agent nor a plugin reads the connections that are not for a pod's UDP port.
+func TestUDPHostPortBesideManyConnections(t *testing.T) {
+	if !inside(t) {
+		return
+	}
+	h := newNetHost(t)
+	p := aPod()
+	p.Ports = []runtime.PortMapping{{HostPort: 8053, ContainerPort: 53, Protocol: "udp"}}
+	objects := func() uint64 {
+		var before, after goruntime.MemStats
+		goruntime.ReadMemStats(&before)
+		h.setUp(p)
+		h.tearDown(p.UID)
+		goruntime.ReadMemStats(&after)
+		return after.Mallocs - before.Mallocs
+	}
+	const connections = 10_000
+	alone := objects()
+	trackConnections(t, connections)
+	if beside := objects(); beside > alone+connections {
+		t.Errorf("%d allocations beside %d connections, %d without them", beside, connections, alone)
+	}
+	if calls := h.called(); len(calls) != 0 { // portmap reads the whole table once for each port
+		t.Errorf("plugins were called: %v", calls)
+	}
+	if count := run(t, "grep", "-c", "dport=123", "/proc/thread-self/net/nf_conntrack"); count != fmt.Sprintln(connections) {
+		t.Errorf("%s of the other connections are left", count)
+	}
+}
+
+// BenchmarkUDPHostPort measures the setup and teardown of a pod with a UDP host port beside 200,000 connections.
+func BenchmarkUDPHostPort(b *testing.B) {
+	if os.Getenv(envInside) == "" {
+		b.Skip("only in a network of its own: unshare -nm env " + envInside + "=1 go test -bench UDPHostPort")
+	}
+	h := newNetHost(b)
+	h.warmUp()
+	trackConnections(b, 200_000)
+	p := aPod()
+	p.Ports = []runtime.PortMapping{{HostPort: 8053, ContainerPort: 53, Protocol: "udp"}}
+	b.ReportAllocs()
+	defer reportCPU(b)()
+	for b.Loop() {
+		h.setUp(p)
+		h.tearDown(p.UID)
+	}
+}
+
+// reportCPU returns a function that reports the processor time of this process and its children since the call.
+func reportCPU(b *testing.B) func() {
+	used := func() (total time.Duration) {
+		for _, who := range []int{unix.RUSAGE_SELF, unix.RUSAGE_CHILDREN} {
+			var u unix.Rusage
+			_ = unix.Getrusage(who, &u)
+			total += time.Duration(u.Utime.Nano() + u.Stime.Nano())
+		}
+		return total
+	}
+	before := used()
+	return func() { b.ReportMetric((used()-before).Seconds()*1000/float64(b.N), "cpu-ms/op") }
 }
 
 // udpClient sends from one port.

@@ -116,9 +116,7 @@ func TestKilledAtAnyMoment(t *testing.T) {
 	}
 	h := newNetHost(t)
 	h.warmUp()
-	for _, plugin := range []string{"bridge", "portmap"} { // slow ones outlive the agent that called them
-		h.plugin(plugin, "[ $CNI_COMMAND = DEL ] || sleep 0.05\nexec "+realPlugin(t, plugin))
-	}
+	beforeRestore(t, "sleep 0.03") // a slow process outlives the agent that started it
 	before := h.traces()
 	for round := range 12 {
 		if err := h.Close(); err != nil { // two agents at a time are kept apart
@@ -166,6 +164,7 @@ func TestHungPlugin(t *testing.T) {
 		return
 	}
 	h := newNetHost(t)
+	h.usePlugins()
 	hangs, ended := filepath.Join(t.TempDir(), "hangs"), filepath.Join(t.TempDir(), "ended")
 	if err := unix.Mkfifo(hangs, 0o600); err != nil {
 		t.Fatal(err)
@@ -215,13 +214,7 @@ func TestLostNamespaceInAnotherNetwork(t *testing.T) {
 		return
 	}
 	h := newNetHost(t)
-	h.config.CNIConf = filepath.Join(t.TempDir(), "mine.conflist")
-	const conf = `{"cniVersion": "1.0.0", "name": "mine", "plugins": [{"type": "bridge", "bridge": "mine0", "isGateway": true, "ipMasq": true,
-  "ipam": {"type": "host-local", "ranges": [[{"subnet": "10.91.7.0/24"}]], "dataDir": "/run/mine"}}]}`
-	if err := os.WriteFile(h.config.CNIConf, []byte(conf), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	h.reopen()
+	h.usePlugins()
 	h.warmUp()
 	before := h.traces()
 	p := aPod()

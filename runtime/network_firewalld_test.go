@@ -39,7 +39,7 @@ func TestPodNetworkWithFirewalld(t *testing.T) {
 			inNetwork(world, func() error { return errors.Join(expect("192.0.2.1:8080", "pod"), silent(address+":80")) }),
 		)
 	}
-	if err := reach(); err != nil {
+	if err := errors.Join(reach(), h.config.CheckForwarding(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	run(t, "firewall-cmd", "--reload")
@@ -51,7 +51,7 @@ func TestPodNetworkWithFirewalld(t *testing.T) {
 }
 
 // withDebianPackages installs what scripts/test-packages.sh fetched, for this process and those that it starts.
-func withDebianPackages(t *testing.T) {
+func withDebianPackages(t testing.TB) {
 	t.Helper()
 	debian, err := runtimetest.DebianDir()
 	if err != nil {

@@ -117,6 +117,30 @@ func (h *netHost) plugin(name, script string) {
 	}
 }
 
+// usePlugins configures a network like the built-in one, for which the plugins are run.
+func (h *netHost) usePlugins() {
+	h.t.Helper()
+	dir := h.t.TempDir()
+	h.config.CNIConf = filepath.Join(dir, "mine.conflist")
+	conf := fmt.Sprintf(`{"cniVersion": "1.0.0", "name": "mine", "plugins": [{"type": "bridge", "bridge": %q, "isGateway": true, "ipMasq": true,
+  "ipam": {"type": "host-local", "ranges": [[{"subnet": %q}]], "routes": [{"dst": "0.0.0.0/0"}], "dataDir": %q}}]}`, h.config.BridgeName(), h.config.PodCIDR, dir)
+	if err := os.WriteFile(h.config.CNIConf, []byte(conf), 0o600); err != nil {
+		h.t.Fatal(err)
+	}
+	h.reopen()
+}
+
+// beforeRestore runs a shell command before each iptables-restore, whose input is in $rules.
+func beforeRestore(t *testing.T, command string) {
+	t.Helper()
+	dir := t.TempDir()
+	script := fmt.Sprintf("#!/bin/sh\nrules=$(cat)\n%s\nprintf '%%s\\n' \"$rules\" | %s \"$@\"\n", command, must(exec.LookPath("iptables-restore")))
+	if err := os.WriteFile(filepath.Join(dir, "iptables-restore"), []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+}
+
 // called returns which plugins were called since the last time, and how.
 func (h *netHost) called() []string {
 	h.t.Helper()
@@ -202,7 +226,9 @@ func (h *netHost) traces() string {
 	}
 	var links []string
 	for line := range strings.Lines(run(h.t, "ip", "-o", "link")) {
-		links = append(links, strings.Fields(line)[1])
+		if name := strings.Fields(line)[1]; name != "picket-check:" { // exists during a firewall check
+			links = append(links, name)
+		}
 	}
 	cache, _ := filepath.Glob(filepath.Join(h.config.DataDir, "cni", "cache", "results", "*"))
 	dirs, _ := filepath.Glob(h.path("*", "*"))

@@ -92,7 +92,7 @@ func TestEachLostRuleComesBack(t *testing.T) {
 			eventually(t, back)
 		}
 	}
-	h.plugin("portmap", "[ $CNI_CONTAINERID != "+uids[0]+" ] || exit 1\nexec "+realPlugin(t, "portmap"))
+	beforeRestore(t, `case $rules in *"dnat name"*`+uids[0]+`*) exit 1; esac`)
 	run(t, "iptables", "--table", "nat", "--flush")
 	eventually(t, func() error {
 		if now := jumps("iptables"); len(now) != 6 {

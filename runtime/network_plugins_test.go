@@ -2,50 +2,75 @@ package runtime_test
 
 import (
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/containernetworking/cni/libcni"
+
+	"github.com/picketd/picket/runtime"
 )
 
-// Only the first pod of the built-in network needs the plugins. An earlier release, which always runs them, removes the network of a pod that
-// got it without them, and this one removes what they have made.
+// The built-in network runs no plugin, and has the rules that the plugins would make. An earlier release, which runs them, removes the
+// network of a pod that got it without them, and this one removes what they have made.
 func TestPodNetworkWithoutPlugins(t *testing.T) {
 	if !inside(t) {
 		return
 	}
 	h := newNetHost(t)
 	p := aPod()
-	h.setUp(p)
-	h.tearDown(p.UID)
-	if calls := h.called(); !slices.Equal(calls, []string{"bridge ADD\n", "host-local ADD\n"}) {
-		t.Errorf("the first pod: %v", calls)
+	p.Ports = []runtime.PortMapping{{HostPort: 8080, ContainerPort: 80, Protocol: "tcp"}, {HostPort: 8053, ContainerPort: 53, Protocol: "udp", HostIP: "10.91.7.1"}}
+	rules := func() []string {
+		text := regexp.MustCompile(`10\.91\.7\.[2-9]`).ReplaceAllString(run(t, "iptables", "-t", "nat", "-S"), "POD")
+		return slices.Sorted(strings.Lines(text))
 	}
-	before := h.traces()
 	h.setUp(p)
 	if calls := h.called(); len(calls) != 0 {
-		t.Errorf("the second pod: %v", calls)
+		t.Errorf("plugins were called: %v", calls)
 	}
-	earlier := libcni.NewCNIConfigWithCacheDir([]string{h.plugins}, filepath.Join(h.config.DataDir, "cni", "cache"), nil)
-	attachment := must(earlier.GetCachedAttachments(p.UID))[0]
-	list := must(libcni.NetworkConfFromBytes(attachment.Config))
-	conf := &libcni.RuntimeConf{ContainerID: p.UID, NetNS: h.path(p.UID, "net"), IfName: attachment.IfName, Args: attachment.CniArgs}
-	if err := earlier.DelNetworkList(t.Context(), list, conf); err != nil {
-		t.Fatal(err)
+	ours := rules()
+	h.removeAsEarlierRelease(p.UID)
+	if left := h.traces(); strings.Contains(left, "CNI-DN-") || strings.Contains(left, "veth") || len(h.leases()) != 0 {
+		t.Errorf("the plugins leave:\n%s", left)
 	}
 	h.tearDown(p.UID)
-	if after := h.traces(); after != before {
-		t.Errorf("the plugins leave, before:\n%s\nafter:\n%s", before, after)
-	}
+
 	h.setUp(p)
-	if err := earlier.DelNetworkList(t.Context(), list, conf); err != nil {
-		t.Fatal(err)
+	removed := h.removeAsEarlierRelease(p.UID)
+	run(t, "sh", "-c", "iptables -t nat -F && iptables -t nat -X")
+	for _, a := range slices.Backward(removed) {
+		if _, err := h.earlierRelease().AddNetworkList(t.Context(), must(libcni.NetworkConfFromBytes(a.Config)), argumentsOf(a)); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if _, err := earlier.AddNetworkList(t.Context(), list, conf); err != nil {
-		t.Fatal(err)
+	if theirs := rules(); !slices.Equal(ours, theirs) {
+		t.Errorf("our rules:\n%s\nthe plugins' rules:\n%s", ours, theirs)
 	}
 	h.tearDown(p.UID)
-	if after := h.traces(); after != before {
-		t.Errorf("before:\n%s\nafter:\n%s", before, after)
+	if left := h.traces(); strings.Contains(left, p.UID) || strings.Contains(left, "veth") || len(h.leases()) != 0 {
+		t.Errorf("left:\n%s", left)
 	}
+}
+
+// earlierRelease runs the plugins with the host's records.
+func (h *netHost) earlierRelease() *libcni.CNIConfig {
+	return libcni.NewCNIConfigWithCacheDir([]string{h.plugins}, filepath.Join(h.config.DataDir, "cni", "cache"), nil)
+}
+
+// removeAsEarlierRelease has the plugins remove a pod's ports and then its interface, and returns the records in that order.
+func (h *netHost) removeAsEarlierRelease(uid string) []*libcni.NetworkAttachment {
+	h.t.Helper()
+	records := must(h.earlierRelease().GetCachedAttachments(uid))
+	slices.SortFunc(records, func(a, b *libcni.NetworkAttachment) int { return len(b.Network) - len(a.Network) })
+	for _, a := range records {
+		if err := h.earlierRelease().DelNetworkList(h.t.Context(), must(libcni.NetworkConfFromBytes(a.Config)), argumentsOf(a)); err != nil {
+			h.t.Fatal(err)
+		}
+	}
+	return records
+}
+
+func argumentsOf(a *libcni.NetworkAttachment) *libcni.RuntimeConf {
+	return &libcni.RuntimeConf{ContainerID: a.ContainerID, NetNS: a.NetNS, IfName: a.IfName, Args: a.CniArgs, CapabilityArgs: a.CapabilityArgs}
 }

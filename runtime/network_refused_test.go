@@ -1,7 +1,6 @@
 package runtime_test
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -20,23 +19,14 @@ func TestRulesThatRefusePods(t *testing.T) {
 	world := aWorld(t)
 	withDebianPackages(t)
 	h := newNetHost(t)
-	h.config.Pulse = time.Second
+	h.config.Pulse = 100 * time.Millisecond
 	h.reopen()
 	p := aPod()
 	p.Ports = []runtime.PortMapping{{HostPort: 8080, ContainerPort: 80, Protocol: "tcp"}}
 	address := h.setUp(p)
 	serve(t, h.path(p.UID, "net"), ":80", "pod")
 	serve(t, world, ":80", "world")
-	told := func(want string) {
-		t.Helper()
-		eventually(t, func() error {
-			if got := h.NetworkRefused(); !strings.Contains(got, want) || (got == "") != (want == "") {
-				return fmt.Errorf("told is %q, want %q", got, want)
-			}
-			return nil
-		})
-	}
-	told("")
+	h.awaitRefusal("")
 	for _, c := range []struct{ rules, told string }{
 		{"nft 'add table inet filter; add chain inet filter forward { type filter hook forward priority 0; policy drop; }'", "chain forward of table inet filter refuses"},
 		{"nft 'add table inet last; add chain inet last end { type filter hook forward priority 99; }; add rule inet last end reject'", "chain end of table inet last refuses"},
@@ -44,11 +34,11 @@ func TestRulesThatRefusePods(t *testing.T) {
 		{"nft 'add table ip6 filter; add chain ip6 filter forward { type filter hook forward priority 0; policy drop; }'", ""}, // pods have none of these addresses
 	} {
 		run(t, "sh", "-c", c.rules)
-		told(c.told)
+		h.awaitRefusal(c.told)
 		if c.told != "" {
 			run(t, "sh", "-c", regexp.MustCompile(`nft '.*'`).FindString(h.NetworkRefused()))
 		}
-		told("")
+		h.awaitRefusal("")
 		in(t, h.path(p.UID, "net"), func() error { return expect("192.0.2.2:80", "world") })
 		in(t, world, func() error { return expect("192.0.2.1:8080", "pod") })
 	}

@@ -78,7 +78,7 @@ func TestPodEndsWithoutThePlugins(t *testing.T) {
 	}
 	h := newNetHost(t)
 	h.config.CNIBin = []string{t.TempDir()}
-	h.reopen()
+	h.usePlugins()
 	p := aPod()
 	for range 2 {
 		if _, err := h.SetUpPod(t.Context(), p); err == nil || !strings.Contains(err.Error(), "CNI plugin bridge is not in runtime.cniBin") {
@@ -257,6 +257,7 @@ func TestNetworkTrouble(t *testing.T) {
 	h.tearDown(pods[0].UID)
 	h.setUp(pods[0])
 
+	h.usePlugins()
 	h.called()
 	h.plugin("portmap", "echo portmap $CNI_COMMAND >> "+h.calls+"\n[ $CNI_COMMAND = DEL ] || { echo '{\"cniVersion\":\"1.0.0\",\"code\":100,\"msg\":\"no luck\"}'; exit 1; }")
 	pods[0].Ports = []runtime.PortMapping{{HostPort: 8080, ContainerPort: 80, Protocol: "tcp"}}
@@ -277,7 +278,7 @@ func TestNetworkTrouble(t *testing.T) {
 			t.Errorf("%v, want %q", err, s)
 		}
 	}
-	h.config.PodCIDR = "nonsense"
+	h.config.CNIConf, h.config.PodCIDR = "", "nonsense"
 	h.reopen()
 	fails("runtime.podCIDR")
 }
@@ -418,6 +419,7 @@ func TestPodNetworkWithOldPlugins(t *testing.T) {
 	if again := h.setUp(p); again != address {
 		t.Errorf("%s became %s", address, again)
 	}
+	h.removeAsEarlierRelease(p.UID)
 	h.tearDown(p.UID)
 	if leases := h.leases(); len(leases) > 0 {
 		t.Errorf("%v are taken", leases)

@@ -136,7 +136,8 @@ func (r *Runtime) NetworkRefused() string { return r.network.Refused() }
 
 func (c Config) network() network.Config {
 	return network.Config{
-		Bridge: c.BridgeName(), PodCIDR: c.PodCIDR, CNIConf: c.CNIConf, CNIBin: c.CNIBin, Dir: filepath.Join(c.DataDir, "cni"), Pulse: c.Pulse, Log: c.Log,
+		Bridge: c.BridgeName(), PodCIDR: c.PodCIDR, MTU: c.PodMTU, CNIConf: c.CNIConf, CNIBin: c.CNIBin,
+		Dir: filepath.Join(c.DataDir, "cni"), Pulse: c.Pulse, Log: c.Log,
 	}
 }
 
@@ -157,8 +158,8 @@ func (c Config) CheckCNIConf() error { return c.network().CheckCNIConf() }
 // CheckPodCIDR returns an error if another interface, older than the bridge, has an address of the built-in network.
 func (c Config) CheckPodCIDR() error { return c.network().CheckPodCIDR() }
 
-// CheckForwarding returns an error if the host's firewall refuses packets that the host should forward for the bridge. While there is no
-// bridge it returns nil.
+// CheckForwarding returns an error if the host does not forward test packets of the built-in network, or if that cannot be checked. The
+// packets do not leave the host. While no pod is on the bridge it returns nil.
 func (c Config) CheckForwarding(ctx context.Context) error { return c.network().CheckForwarding(ctx) }
 
 // dialWithin bounds the time to connect within the pod. The answer comes at once, unless a firewall rule in the pod prevents it.

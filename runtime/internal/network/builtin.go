@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -15,8 +15,8 @@ import (
 	"github.com/containernetworking/plugins/pkg/ip"
 	"github.com/containernetworking/plugins/pkg/ipam"
 	"github.com/containernetworking/plugins/plugins/ipam/host-local/backend/allocator"
-	"github.com/containernetworking/plugins/plugins/ipam/host-local/backend/disk"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/runtime/internal/namespace"
 )
@@ -24,12 +24,20 @@ import (
 // portPause is the time between two checks whether the bridge forwards a new pod's packets.
 const portPause = time.Millisecond
 
-// plugins runs CNI plugins. For the built-in network it does the work of the plugins bridge and host-local itself, because their dozen
-// processes take six times as much processor time. Only the first pod gets its interface from them, because they also make the bridge.
-// Addresses, interfaces, rules and records are the same either way, so every release removes what another one made.
+// plugins runs CNI plugins. For the built-in network it does the work of the plugins bridge, host-local and portmap itself: not every
+// distribution has them, their dozens of processes take six times as much processor time, and portmap reads all tracked connections into
+// memory. Addresses, interfaces, rules and records are the same as theirs, so every release removes what another one made.
 type plugins struct {
 	*cniExec
 	network *Network
+}
+
+// FindInPath is called by libcni. It returns the bare name of a plugin that is not installed, which matters only if it has to be run.
+func (p plugins) FindInPath(plugin string, dirs []string) (string, error) {
+	if path, err := p.cniExec.FindInPath(plugin, dirs); err == nil {
+		return filepath.Abs(path)
+	}
+	return filepath.Base(plugin), nil
 }
 
 // ExecPlugin is called by libcni.
@@ -37,78 +45,79 @@ func (p plugins) ExecPlugin(ctx context.Context, plugin string, stdin []byte, en
 	if _, err := p.held(); err != nil {
 		return nil, err
 	}
-	call, err := p.network.bridgeCall(stdin, environ)
-	switch {
-	case err != nil:
-		return nil, err
-	case call != nil && call.command == "DEL":
-		return nil, call.del(ctx)
-	case call != nil && call.command == "ADD" && call.bridgeReady():
-		return call.add(ctx)
-	}
-	return p.cniExec.ExecPlugin(ctx, plugin, stdin, environ)
-}
-
-// bridgeCall is a call of the plugin bridge for the built-in network.
-type bridgeCall struct {
-	*Network
-	command, podUID, netns, ifName string
-	cniVersion, bridge             string
-	addresses                      *allocator.IPAMConfig
-}
-
-// bridgeCall returns nil for any other call. Only the built-in network keeps its addresses in Config.Dir.
-func (n *Network) bridgeCall(stdin []byte, environ []string) (*bridgeCall, error) {
-	var conf struct {
-		Bridge string
-		IPAM   struct{ DataDir string }
-	}
-	if json.Unmarshal(stdin, &conf) != nil || conf.Bridge == "" || conf.IPAM.DataDir != n.cfg.Dir {
-		return nil, nil
-	}
 	env := map[string]string{}
 	for _, e := range environ {
 		name, value, _ := strings.Cut(e, "=")
 		env[name] = value
 	}
-	addresses, version, err := allocator.LoadIPAMConfig(stdin, env["CNI_ARGS"])
+	output, err := p.network.execBuiltin(ctx, stdin, env)
+	switch {
+	case !errors.Is(err, errNeedsPlugin):
+		return output, err
+	case !filepath.IsAbs(plugin):
+		return nil, p.network.missingPlugin(plugin)
+	}
+	return p.cniExec.ExecPlugin(ctx, plugin, stdin, environ)
+}
+
+// errNeedsPlugin is the result of a call that only the plugin's program can carry out.
+var errNeedsPlugin = errors.New("not built in")
+
+// execBuiltin carries out the call of a plugin for the built-in network. Only that network keeps its addresses in Config.Dir.
+func (n *Network) execBuiltin(ctx context.Context, stdin []byte, env map[string]string) ([]byte, error) {
+	var conf struct {
+		Name, Type, Bridge string
+		IPAM               struct{ DataDir string }
+	}
+	command, podUID := env["CNI_COMMAND"], env["CNI_CONTAINERID"]
+	switch {
+	case json.Unmarshal(stdin, &conf) != nil || command != "ADD" && command != "DEL":
+		return nil, errNeedsPlugin
+	case conf.Type == pluginPortmap && conf.Name == n.cfg.Bridge+portsSuffix && command == "ADD" && n.cfg.CNIConf == "":
+		return n.nat.publish(ctx, podUID, stdin)
+	case conf.Type == pluginPortmap && conf.Name == n.cfg.Bridge+portsSuffix && command == "DEL":
+		return nil, n.nat.unpublish(ctx, podUID)
+	case conf.Bridge == "" || conf.IPAM.DataDir != n.cfg.Dir:
+		return nil, errNeedsPlugin
+	}
+	ranges, version, err := allocator.LoadIPAMConfig(stdin, env["CNI_ARGS"])
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the network's addresses: %w", err)
 	}
-	return &bridgeCall{
-		Network: n, command: env["CNI_COMMAND"], podUID: env["CNI_CONTAINERID"], netns: env["CNI_NETNS"], ifName: env["CNI_IFNAME"],
-		cniVersion: version, bridge: conf.Bridge, addresses: addresses,
-	}, nil
-}
-
-// bridgeReady reports whether the bridge exists and is the pods' gateway.
-func (c *bridgeCall) bridgeReady() bool {
-	bridge, err := net.InterfaceByName(c.bridge)
-	if err != nil || bridge.Flags&net.FlagUp == 0 {
-		return false
+	call := &bridgeCall{
+		Network: n, podUID: podUID, netns: env["CNI_NETNS"], cniVersion: version, bridge: conf.Bridge, addresses: addressFiles{ranges, n.links},
 	}
-	its, err := bridge.Addrs()
-	return err == nil && !slices.ContainsFunc(c.addresses.Ranges, func(r allocator.RangeSet) bool {
-		return !slices.ContainsFunc(its, func(a net.Addr) bool { return a.(*net.IPNet).IP.Equal(r[0].Gateway) })
-	})
+	if command == "DEL" {
+		return nil, call.del(ctx)
+	}
+	return call.add(ctx)
 }
 
-// add gives the pod addresses and an interface, and returns the plugin's output.
+// bridgeCall is a call of the plugin bridge for the built-in network.
+type bridgeCall struct {
+	*Network
+	podUID, netns      string
+	cniVersion, bridge string
+	addresses          addressFiles
+}
+
+// add gives the pod addresses and an interface, and returns the plugin's output. A pod that has them keeps them.
 func (c *bridgeCall) add(ctx context.Context) ([]byte, error) {
-	result := &cni.Result{CNIVersion: cni.ImplementedSpecVersion, Routes: c.addresses.Routes}
-	var err error
-	if result.IPs, err = c.take(); err != nil {
-		return nil, err
-	}
-	port, err := c.connect()
+	links, err := c.links.of(c.podUID)
 	if err != nil {
-		return nil, fmt.Errorf("cannot connect the pod to bridge %s: %w", c.bridge, err)
-	}
-	result.Interfaces = []*cni.Interface{{Name: c.bridge}, {Name: port}, {Name: c.ifName, Sandbox: c.netns}}
-	if err := namespace.OnOwnThread(func() error { return c.configure(result) }); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(ip.EnableForward(result.IPs), c.masquerade(ctx, result.IPs), awaitPort(ctx, port)); err != nil {
+	link := links[c.podUID]
+	result := &cni.Result{CNIVersion: cni.ImplementedSpecVersion, Routes: c.addresses.Routes, IPs: c.addresses.inUse(link)}
+	if result.IPs != nil {
+		err = c.adopt(link, result)
+	} else {
+		err = c.create(result)
+	}
+	if err == nil {
+		err = errors.Join(ip.EnableForward(result.IPs), c.nat.masquerade(ctx, c.podUID, result.IPs), awaitPort(ctx, result.Interfaces[1].Name))
+	}
+	if err != nil {
 		return nil, err
 	}
 	inVersion, err := result.GetAsVersion(c.cniVersion)
@@ -118,37 +127,65 @@ func (c *bridgeCall) add(ctx context.Context) ([]byte, error) {
 	return json.Marshal(inVersion)
 }
 
-// take reserves an address of each range.
-func (c *bridgeCall) take() (list []*cni.IPConfig, err error) {
-	taken, err := disk.New(c.addresses.Name, c.addresses.DataDir)
+// create reserves addresses, and gives the pod a new interface with them.
+func (c *bridgeCall) create(result *cni.Result) (err error) {
+	if result.IPs, err = c.addresses.reserve(c.podUID); err != nil {
+		return err
+	}
+	bridge, err := ensureBridge(c.bridge, result.IPs)
 	if err != nil {
-		return nil, fmt.Errorf("cannot open the list of addresses: %w", err)
+		return err
 	}
-	defer func() { _ = taken.Close() }() // only its lock
-	for i, ranges := range c.addresses.Ranges {
-		address, err := allocator.NewIPAllocator(&ranges, taken, i).Get(c.podUID, c.ifName, nil)
+	var port string
+	if err := c.mtu.sync(func(mtu int) (err error) { port, err = c.connect(bridge, mtu); return err }); err != nil {
+		return fmt.Errorf("cannot connect the pod to bridge %s: %w", c.bridge, err)
+	}
+	c.describe(result, port)
+	return c.inPod(func() error {
+		set("ipv6", podInterface, "accept_dad", "0") // the pod can use its addresses at once: nobody else has them
+		set("ipv4", podInterface, "arp_notify", "1")
+		return ipam.ConfigureIface(podInterface, result)
+	})
+}
+
+// adopt keeps the interface of a pod whose record is lost. It completes the interface, in case an agent was killed while it created it.
+func (c *bridgeCall) adopt(link podLink, result *cni.Result) error {
+	c.describe(result, link.port.Attrs().Name)
+	if err := c.addresses.with(c.addresses.repair); err != nil {
+		return err
+	}
+	return c.inPod(func() error {
+		eth, err := netlink.LinkByName(podInterface)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		address.Interface = cni.Int(2) // the pod's, in the result
-		list = append(list, address)
+		errs := []error{netlink.LinkSetUp(eth)}
+		for _, a := range result.IPs {
+			if err := netlink.RouteAdd(&netlink.Route{LinkIndex: eth.Attrs().Index, Gw: a.Gateway}); !errors.Is(err, unix.EEXIST) {
+				errs = append(errs, err)
+			}
+		}
+		return errors.Join(errs...)
+	})
+}
+
+// describe adds the interfaces to a result.
+func (c *bridgeCall) describe(result *cni.Result, port string) {
+	result.Interfaces = []*cni.Interface{{Name: c.bridge}, {Name: port}, {Name: podInterface, Sandbox: c.netns}}
+	for _, address := range result.IPs {
+		address.Interface = cni.Int(2)
 	}
-	return list, nil
 }
 
 // connect creates a pair of interfaces, one in the pod and one on the bridge, and returns the name of the latter.
-func (c *bridgeCall) connect() (string, error) {
-	bridge, err := net.InterfaceByName(c.bridge)
-	if err != nil {
-		return "", err
-	}
+func (c *bridgeCall) connect(bridge netlink.Link, mtu int) (string, error) {
 	netns, err := os.Open(c.netns)
 	if err != nil {
 		return "", err
 	}
 	defer netns.Close()
-	port := &netlink.Veth{LinkAttrs: netlink.NewLinkAttrs(), PeerName: c.ifName, PeerNamespace: netlink.NsFd(netns.Fd())}
-	port.MasterIndex, port.Flags = bridge.Index, net.FlagUp
+	port := &netlink.Veth{LinkAttrs: netlink.NewLinkAttrs(), PeerName: podInterface, PeerNamespace: netlink.NsFd(netns.Fd())}
+	port.MasterIndex, port.Flags, port.MTU = bridge.Attrs().Index, net.FlagUp, mtu
 	if port.Name, err = ip.RandomVethName(); err != nil {
 		return "", err
 	}
@@ -159,14 +196,14 @@ func (c *bridgeCall) connect() (string, error) {
 	return port.Name, netlink.LinkSetHairpin(port, true) // a pod may use its own published ports
 }
 
-// configure sets the addresses and routes of the pod's interface. It runs on a thread of its own.
-func (c *bridgeCall) configure(result *cni.Result) error {
-	if err := namespace.EnterNetwork(c.netns); err != nil {
-		return err
-	}
-	set("ipv6", c.ifName, "accept_dad", "0") // the pod can use its addresses at once: nobody else has them
-	set("ipv4", c.ifName, "arp_notify", "1")
-	return ipam.ConfigureIface(c.ifName, result)
+// inPod calls f in the pod's network namespace.
+func (c *bridgeCall) inPod(f func() error) error {
+	return namespace.OnOwnThread(func() error {
+		if err := namespace.EnterNetwork(c.netns); err != nil {
+			return err
+		}
+		return f()
+	})
 }
 
 // set changes a setting of an interface in the thread's network namespace. Pods do without it if the kernel or a container refuses.
@@ -189,31 +226,21 @@ func awaitPort(ctx context.Context, name string) error {
 	}
 }
 
-// del undoes add, or what a plugin or an interrupted call did of it. It needs no namespace for that. The addresses are released last,
-// because they lead to the rules.
+// del undoes add, or what a plugin or an interrupted call did of it. It needs neither the namespace nor a file for that.
 func (c *bridgeCall) del(ctx context.Context) error {
-	taken, err := disk.New(c.addresses.Name, c.addresses.DataDir)
+	reserved, err := c.addresses.reserved(c.podUID)
 	if err != nil {
-		return fmt.Errorf("cannot open the list of addresses: %w", err)
-	}
-	defer func() { _ = taken.Close() }()                     // only its lock
-	if _, err := net.InterfaceByName(c.bridge); err == nil { // else the host was booted since
-		if err := c.unmasquerade(ctx, taken.GetByID(c.podUID, c.ifName)); err != nil {
-			return err
-		}
-	}
-	if c.netns != "" {
-		if err := namespace.OnOwnThread(c.disconnect); err != nil && !errors.Is(err, ip.ErrLinkNotFound) {
-			return err
-		}
-	}
-	return allocator.NewIPAllocator(nil, taken, 0).Release(c.podUID, c.ifName)
-}
-
-// disconnect removes the pod's interface, and with it the bridge's. It runs on a thread of its own.
-func (c *bridgeCall) disconnect() error {
-	if err := namespace.EnterNetwork(c.netns); err != nil {
 		return err
 	}
-	return ip.DelLinkByName(c.ifName)
+	if _, err := net.InterfaceByName(c.bridge); err == nil { // else the host was booted since
+		if err := c.nat.unmasquerade(ctx, c.podUID, reserved); err != nil {
+			return err
+		}
+	}
+	if c.netns != "" { // the bridge's port goes with the pod's interface
+		if err := c.inPod(func() error { return ip.DelLinkByName(podInterface) }); err != nil && !errors.Is(err, ip.ErrLinkNotFound) {
+			return err
+		}
+	}
+	return c.addresses.release(c.podUID)
 }

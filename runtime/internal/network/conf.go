@@ -68,8 +68,8 @@ func (n *Network) cniLists(ctx context.Context) (cniLists, error) {
 	return lists, err
 }
 
-// commonVersion returns the best CNI version that all of these plugins support, and asks them only once. An error of a plugin, or a
-// missing one, is not reported here but when the plugin is used.
+// commonVersion returns the best CNI version that all of these plugins support, and asks them only once. An earlier release runs them
+// with the stored configuration to remove a pod. An error of a plugin, or a missing one, is not reported here but when the plugin is used.
 func (n *Network) commonVersion(ctx context.Context, plugins ...string) string {
 	n.asking.Lock()
 	defer n.asking.Unlock()
@@ -194,18 +194,29 @@ func withPrevResult(list *libcni.NetworkConfigList, before types.Result) (*libcn
 
 // checkPlugins returns an error if a plugin of the list is missing. The error says how to get it.
 func (n *Network) checkPlugins(list *libcni.NetworkConfigList) error {
+	if strings.TrimSuffix(list.Name, portsSuffix) == n.cfg.Bridge {
+		return nil // built in
+	}
 	for _, p := range list.Plugins {
 		for _, plugin := range []string{p.Network.Type, p.Network.IPAM.Type} {
 			if plugin == "" {
 				continue
 			}
 			if _, err := invoke.FindInPath(plugin, n.cfg.CNIBin); err != nil {
-				return fmt.Errorf("CNI plugin %s is not in runtime.cniBin (%s): install the package containernetworking-plugins, or name the directory where it is",
-					plugin, strings.Join(n.cfg.CNIBin, ", "))
+				return n.missingPlugin(plugin)
 			}
 		}
 	}
 	return nil
+}
+
+func (n *Network) missingPlugin(plugin string) error {
+	err := fmt.Errorf("CNI plugin %s is not in runtime.cniBin (%s): install the package containernetworking-plugins, or unpack a release of "+
+		"github.com/containernetworking/plugins into one of these directories", plugin, strings.Join(n.cfg.CNIBin, ", "))
+	if n.cfg.CNIConf == "" {
+		return fmt.Errorf("a hostPort needs iptables (install the package iptables; on RHEL iptables-nft) or a plugin of version 1.6 or later, and %w", err)
+	}
+	return err
 }
 
 // cniError adds to the plugins' most common errors what the user can change.
@@ -214,9 +225,9 @@ func (n *Network) cniError(err error) error {
 	case strings.Contains(text, "no IP addresses available"):
 		return fmt.Errorf("all addresses of the pod network are taken (runtime.podCIDR %s): %w", n.cfg.PodCIDR, err)
 	case strings.Contains(text, "already has an IP address different from"):
-		return fmt.Errorf("the pods' bridge keeps the address of another runtime.podCIDR until the next boot: %w", err)
+		return fmt.Errorf("the pods' bridge keeps the address of an earlier configuration until the next boot: %w", err)
 	case strings.Contains(text, "failed to locate iptables"), strings.Contains(text, `"iptables": executable file not found`):
-		return fmt.Errorf("iptables is not in picketd's PATH (install the package iptables, also for nftables; CNI plugins from 1.6 on do without): %w", err)
+		return fmt.Errorf("iptables is not in picketd's PATH (install the package iptables, also for nftables; on RHEL iptables-nft): %w", err)
 	case strings.Contains(text, noLegacyTables):
 		return fmt.Errorf("iptables is the legacy one, which this kernel does not have: say update-alternatives --set iptables /usr/sbin/iptables-nft (and ip6tables likewise): %w", err)
 	}

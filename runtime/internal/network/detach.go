@@ -5,10 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/containernetworking/cni/libcni"
@@ -30,6 +29,9 @@ func (n *Network) detach(ctx context.Context, podUID string) error {
 	if err := n.exec.take(ctx); err != nil {
 		return err
 	}
+	if err := errors.Join(n.records.remove(podUID, damaged), n.spare.restore(podUID)); err != nil {
+		return err
+	}
 	// Read them again: until the lock was taken, plugins of an earlier agent may still have run.
 	if attachments, err = n.cni.GetCachedAttachments(podUID); err != nil {
 		return err
@@ -40,10 +42,8 @@ func (n *Network) detach(ctx context.Context, podUID string) error {
 	if err := n.unpublishPorts(ctx, podUID, path); err != nil {
 		return err
 	}
+	attachments = slices.DeleteFunc(attachments, func(a *libcni.NetworkAttachment) bool { return strings.HasSuffix(a.Network, portsSuffix) })
 	for _, a := range attachments {
-		if strings.HasSuffix(a.Network, portsSuffix) {
-			continue
-		}
 		masqueraded := n.masqueradedBy(a)
 		if err := n.delAttachment(ctx, a, path); err != nil {
 			return err
@@ -117,93 +117,6 @@ func (n *Network) delAttachment(ctx context.Context, a *libcni.NetworkAttachment
 // confOf returns the arguments that the plugins got for a pod. path is the pod's network namespace, "" when that is gone.
 func confOf(a *libcni.NetworkAttachment, path string) *libcni.RuntimeConf {
 	return &libcni.RuntimeConf{ContainerID: a.ContainerID, NetNS: path, IfName: a.IfName, Args: a.CniArgs, CapabilityArgs: a.CapabilityArgs}
-}
-
-// detachLeftover removes what is left of the network of a pod that is not attached. This is left from before a reboot, which removed the
-// pod's network namespace, or by an agent that was killed while it attached the pod.
-func (n *Network) detachLeftover(ctx context.Context, podUID string) error {
-	path := n.namespaces.Paths(podUID).Net
-	a, err := n.attachment(podUID, false)
-	if err == nil && a != nil && namespace.Check(path) == nil {
-		return nil
-	}
-	if err == nil {
-		err = n.detach(ctx, podUID)
-	}
-	if err != nil {
-		return fmt.Errorf("cannot remove what is left of the pod's network: %w", n.cniError(err))
-	}
-	return nil
-}
-
-// releaseLostPods releases the addresses and rules of pods whose network namespaces were lost in a reboot, because these pods may never be
-// set up again. An agent does this once, with the first pod; if something fails, it tries again with the next pod.
-func (n *Network) releaseLostPods(ctx context.Context, except string) {
-	n.tidying.Lock()
-	defer n.tidying.Unlock()
-	if n.tidy {
-		return
-	}
-	n.tidy = true
-	for _, uid := range n.lostPods() {
-		if uid == except {
-			continue
-		}
-		if err := n.detach(ctx, uid); err != nil {
-			n.log.Warn("cannot give back the network of a pod that is no more", "pod", uid, "error", err)
-			n.tidy = false
-		}
-	}
-	if err := n.releaseLostAddresses(ctx, except); err != nil {
-		n.log.Warn("cannot give back addresses of pods that are no more", "error", err)
-		n.tidy = false
-	}
-}
-
-// lostPods returns the pods of which libcni has a record although their network namespace is gone.
-func (n *Network) lostPods() []string {
-	attachments, _ := n.cni.GetCachedAttachments("") // unreadable: detach returns the error
-	seen := map[string]bool{}
-	var lost []string
-	for _, a := range attachments {
-		path := n.namespaces.Paths(a.ContainerID).Net
-		if !seen[a.ContainerID] && namespace.Check(path) != nil {
-			seen[a.ContainerID] = true
-			lost = append(lost, a.ContainerID)
-		}
-	}
-	return lost
-}
-
-// releaseLostAddresses releases addresses that the host-local plugin gave to pods of which there is no other record.
-func (n *Network) releaseLostAddresses(ctx context.Context, except string) error {
-	lists, err := n.cniLists(ctx)
-	if err != nil || !lists.builtin {
-		return err
-	}
-	dir := filepath.Join(n.cfg.Dir, lists.attach.Name)
-	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("cannot list addresses: %w", err)
-	}
-	var errs []error
-	for _, e := range entries {
-		if net.ParseIP(e.Name()) == nil {
-			continue // the plugin's own files
-		}
-		data, err := os.ReadFile(filepath.Join(dir, e.Name()))
-		if err != nil {
-			errs = append(errs, fmt.Errorf("cannot read who has an address: %w", err))
-			continue
-		}
-		holder, _, _ := strings.Cut(strings.TrimSpace(string(data)), "\n")
-		holder = strings.TrimSpace(holder)
-		if path := n.namespaces.Paths(holder).Net; holder == except || !namespace.IsUID(holder) || namespace.Check(path) == nil {
-			continue
-		}
-		errs = append(errs, n.del(ctx, lists.attach, &libcni.RuntimeConf{ContainerID: holder, IfName: podInterface}))
-	}
-	return errors.Join(errs...)
 }
 
 // masqueradedBy returns the addresses of an attachment for which the plugin bridge has created rules, in a configuration of the user. The

@@ -8,95 +8,41 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/containernetworking/cni/libcni"
 	"github.com/containernetworking/cni/pkg/types"
 	cni "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/containernetworking/plugins/pkg/ip"
 	"github.com/containernetworking/plugins/pkg/utils"
-	"github.com/vishvananda/netlink/nl"
-	"golang.org/x/sys/unix"
-
-	"github.com/picketd/picket/runtime/internal/namespace"
 )
 
-// KeepRules restores the built-in network's firewall rules when another program has flushed them, as firewalld, nftables.service and
-// netfilter-persistent do when they are reloaded. It notices changes by nftables (and iptables-nft) within Config.Pulse, and those by
-// iptables-legacy every 30 pulses.
-func (n *Network) KeepRules(ctx context.Context) {
-	tick := time.NewTicker(n.cfg.Pulse)
-	defer tick.Stop()
-	var (
-		seen            string
-		looked, flushed time.Time
-	)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		now := rulesGeneration()
-		underWay := time.Since(flushed) < 3*n.cfg.Pulse // a firewall that restarts flushes the rules twice
-		if now == seen && !underWay && time.Since(looked) < 30*n.cfg.Pulse {
-			continue
-		}
-		missing, err := n.restoreRules(ctx)
-		if err != nil && ctx.Err() == nil {
-			n.log.Warn("pods may be without a network: cannot make the host's rules for them anew", "error", err)
-		}
-		if missing {
-			flushed = time.Now()
-		}
-		refused := ""
-		if err := n.cfg.CheckForwarding(ctx); err != nil {
-			refused = err.Error()
-		}
-		n.refused.Store(refused)
-		seen, looked = now, time.Now()
-	}
-}
-
-// rulesGeneration returns a value that is different after each change of the host's nftables rules.
-func rulesGeneration() string {
-	request := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_GETGEN, 0)
-	request.AddData(&nl.Nfgenmsg{})
-	answer, err := request.Execute(unix.NETLINK_NETFILTER, 0)
-	if err != nil || len(answer) == 0 || len(answer[0]) < nl.SizeofNfgenmsg {
-		return "" // a kernel without nftables
-	}
-	attributes, _ := nl.ParseRouteAttr(answer[0][nl.SizeofNfgenmsg:])
-	for _, a := range attributes { // the others tell which thread asks
-		if a.Attr.Type == unix.NFTA_GEN_ID {
-			return string(a.Value)
-		}
-	}
-	return ""
-}
-
-// restoreRules restores the rules that pods need, and reports whether any were missing.
+// restoreRules restores the rules and records that pods of the built-in network need, and removes the rules of pods that are gone. It
+// reports whether any rules were missing.
 func (n *Network) restoreRules(ctx context.Context) (missing bool, err error) {
-	attachments, err := n.cni.GetCachedAttachments("")
-	attachments = slices.DeleteFunc(attachments, func(a *libcni.NetworkAttachment) bool {
-		path := n.namespaces.Paths(a.ContainerID).Net
-		return namespace.Check(path) != nil // from before a reboot
-	})
-	if err != nil || len(attachments) == 0 || n.cfg.CNIConf != "" {
+	if !n.used() {
+		return false, nil
+	}
+	if err := n.exec.take(ctx); err != nil {
 		return false, err
 	}
-	if err := errors.Join(n.exec.take(ctx), n.allowForwarding(ctx)); err != nil {
+	errs := []error{n.restoreRecords(ctx)}
+	attachments, err := n.cni.GetCachedAttachments("")
+	attachments = slices.DeleteFunc(attachments, func(a *libcni.NetworkAttachment) bool { return !n.links.exists(a.ContainerID) })
+	if err == nil && len(attachments) > 0 {
+		err = n.allowForwarding(ctx)
+	}
+	if err != nil {
 		return false, err
 	}
 	v4, v6, err := natRules(ctx)
 	if err != nil {
 		return false, err
 	}
-	var errs []error
+	errs = append(errs, n.removeStaleRules(ctx, v4+v6, n.Lock))
 	for _, a := range attachments {
 		complete, err := n.hasRules(a, v4, v6)
 		if err == nil && !complete {
-			n.log.Info("the host's rules for a pod were flushed: making them anew", "pod", a.ContainerID, "network", a.Network)
+			n.log.Info("the host's rules for a pod were flushed: restoring them", "pod", a.ContainerID, "network", a.Network)
 			err = n.restoreAttachment(ctx, a.ContainerID, strings.HasSuffix(a.Network, portsSuffix))
 			missing = missing || err == nil
 		}
@@ -143,15 +89,15 @@ func natRules(ctx context.Context) (v4, v6 string, err error) {
 	if err == nil || err6 == nil {
 		return string(rules), string(rules6), nil
 	}
-	var tables [3]string
-	for i, family := range []string{"inet", "ip", "ip6"} { // inet is for both
-		rules, err := exec.CommandContext(ctx, "nft", "list", "ruleset", family).Output()
-		if err != nil {
-			return "", "", fmt.Errorf("neither iptables nor nft lists them: %w", err)
-		}
-		tables[i] = string(rules)
+	if _, err := exec.LookPath("nft"); err != nil {
+		return "", "", fmt.Errorf("neither iptables nor nft lists them: %w", err)
 	}
-	return tables[0] + tables[1], tables[0] + tables[2], nil
+	table := func(family, name string) string { // only the plugins' tables: others may have huge sets
+		rules, _ := exec.CommandContext(ctx, "nft", "--terse", "list", "table", family, name).Output() // fails if it was flushed
+		return string(rules)
+	}
+	both := table("inet", "cni_plugins_masquerade")
+	return both + table("ip", "cni_hostport"), both + table("ip6", "cni_hostport"), nil
 }
 
 // restoreAttachment restores the rules that the plugins made for a pod: with ports those of its published ports, else those that masquerade

@@ -24,7 +24,7 @@ func TestRulesOfNftables(t *testing.T) {
 // The generation does not depend on the thread that asks: else the rules would be read anew for ever. (TestFlushedRulesComeBack: it changes with
 // the rules.)
 func TestRulesGeneration(t *testing.T) {
-	done := make(chan string, 8)
+	done := make(chan uint32, 8)
 	for range cap(done) {
 		go func() {
 			goruntime.LockOSThread() // and end the thread

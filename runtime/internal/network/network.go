@@ -39,6 +39,7 @@ const (
 type Config struct {
 	Bridge  string // the name of the built-in network's bridge, and of the network
 	PodCIDR string // one subnet, or two separated by a comma: then each pod gets an address from both
+	MTU     int    // of the built-in network; 0: that of the host's uplink
 	CNIConf string // a CNI configuration file or a directory of them; "": the built-in network
 	CNIBin  []string
 	Dir     string        // for files that are kept over a reboot: libcni's cache and the addresses that are taken
@@ -69,6 +70,11 @@ type Network struct {
 	cni        *libcni.CNIConfig
 	exec       *cniExec
 	pods       *locker.Locker
+	links      podLinks
+	records    records
+	spare      spareRecords
+	nat        *natTable
+	mtu        *mtuKeeper
 	// publishing is held while host ports are checked and taken.
 	publishing sync.Mutex
 	// forwarding is held while the host's forwarding rules are checked and added.
@@ -79,13 +85,17 @@ type Network struct {
 	version string // the CNI version that all plugins of the built-in network support; "" until they were asked
 
 	tidying sync.Mutex
-	tidy    bool // the addresses of pods that were lost in a reboot have been released
+	tidy    bool // what pods that are gone have left has been removed
 }
 
 // New returns the network of the pods whose namespaces are in a directory.
 func New(cfg Config, namespaces *namespace.Dir) *Network {
 	run := &cniExec{path: filepath.Join(cfg.Dir, "lock")}
 	n := &Network{cfg: cfg, log: cfg.Log, namespaces: namespaces, pods: locker.New(), exec: run}
+	n.links, n.nat = podLinks{namespaces}, &natTable{cfg: cfg, exec: run}
+	n.records = records(filepath.Join(cfg.Dir, "cache", "results"))
+	n.spare = spareRecords{of: n.records, copies: records(filepath.Join(filepath.Dir(namespaces.Path), "cni")), pods: n.links}
+	n.mtu = &mtuKeeper{cfg: cfg, pods: n.links}
 	n.cni = libcni.NewCNIConfigWithCacheDir(cfg.CNIBin, filepath.Join(cfg.Dir, "cache"), plugins{run, n})
 	return n
 }
@@ -106,6 +116,9 @@ func (n *Network) Prepare(ctx context.Context, podUID string) error {
 		return err
 	}
 	n.releaseLostPods(ctx, podUID)
+	if err := n.spare.restore(podUID); err != nil {
+		return err
+	}
 	return n.detachLeftover(ctx, podUID)
 }
 
@@ -117,11 +130,17 @@ func (n *Network) Attach(ctx context.Context, p Pod) (addresses []string, err er
 		}
 	}
 	result, err := n.attach(ctx, p)
+	if err == nil && n.cfg.CNIConf == "" {
+		err = n.mtu.sync(nil) // the pod may have been attached long before it starts
+	}
 	if err == nil {
 		err = n.allowForwarding(ctx)
 	}
 	if err == nil {
 		err = n.publishPorts(ctx, p, result)
+	}
+	if err == nil && n.cfg.CNIConf != "" {
+		err = n.spare.save(p.UID)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot set up the pod's network: %w", n.cniError(err))
@@ -132,6 +151,9 @@ func (n *Network) Attach(ctx context.Context, p Pod) (addresses []string, err er
 // UnpublishPorts releases the host ports that were published for a pod.
 func (n *Network) UnpublishPorts(ctx context.Context, podUID string) error {
 	if err := n.exec.take(ctx); err != nil {
+		return err
+	}
+	if err := n.spare.restore(podUID); err != nil {
 		return err
 	}
 	path := n.namespaces.Paths(podUID).Net
@@ -166,6 +188,15 @@ func (n *Network) attach(ctx context.Context, p Pod) (types.Result, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	link, err := n.bridgeLink(p.UID)
+	if err != nil {
+		return nil, err
+	}
+	if link != nil { // the pod may be running, so a failure must not undo its network
+		ctx, cancel := context.WithTimeout(ctx, cniTimeout)
+		defer cancel()
+		return n.cni.AddNetworkList(ctx, lists.attach, n.runtimeConf(p))
 	}
 	return n.add(ctx, lists.attach, n.runtimeConf(p))
 }
@@ -323,7 +354,10 @@ func (n *Network) del(ctx context.Context, list *libcni.NetworkConfigList, conf 
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cniTimeout)
 	defer cancel()
-	return n.cni.DelNetworkList(ctx, list, conf)
+	if err := n.cni.DelNetworkList(ctx, list, conf); err != nil {
+		return err
+	}
+	return n.spare.remove(list.Name, conf.ContainerID)
 }
 
 // runtimeConf returns the plugins' arguments for a pod, including those that plugins made for Kubernetes expect.

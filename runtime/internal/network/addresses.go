@@ -1,0 +1,129 @@
+package network
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	cni "github.com/containernetworking/cni/pkg/types/100"
+	"github.com/containernetworking/plugins/plugins/ipam/host-local/backend/allocator"
+	"github.com/containernetworking/plugins/plugins/ipam/host-local/backend/disk"
+)
+
+// addressFiles is the built-in network's list of reserved addresses, in the format of the plugin host-local: one file for each address,
+// with the uid of the pod.
+type addressFiles struct {
+	*allocator.IPAMConfig
+	pods podLinks
+}
+
+// with calls f with the open list.
+func (a addressFiles) with(f func(*disk.Store) error) error {
+	store, err := disk.New(a.Name, a.DataDir)
+	if err != nil {
+		return fmt.Errorf("cannot open the list of addresses: %w", err)
+	}
+	defer func() { _ = store.Close() }() // only its lock
+	return f(store)
+}
+
+// reserve returns a free address of each range, and reserves it for a pod.
+func (a addressFiles) reserve(podUID string) (list []*cni.IPConfig, err error) {
+	err = a.with(func(store *disk.Store) error {
+		if err := a.repair(store); err != nil {
+			return err
+		}
+		for i, ranges := range a.Ranges {
+			address, err := allocator.NewIPAllocator(&ranges, store, i).Get(podUID, podInterface, nil)
+			if err != nil {
+				return err
+			}
+			list = append(list, address)
+		}
+		return nil
+	})
+	return list, err
+}
+
+// reserved returns the addresses that are reserved for a pod.
+func (a addressFiles) reserved(podUID string) (list []net.IP, err error) {
+	err = a.with(func(store *disk.Store) error {
+		list = store.GetByID(podUID, podInterface)
+		return nil
+	})
+	return list, err
+}
+
+func (a addressFiles) release(podUID string) error {
+	return a.with(func(store *disk.Store) error {
+		return allocator.NewIPAllocator(nil, store, 0).Release(podUID, podInterface)
+	})
+}
+
+// inUse returns the address of each range that an interface has, or nil if one is missing.
+func (a addressFiles) inUse(link podLink) (list []*cni.IPConfig) {
+	for _, ranges := range a.Ranges {
+		subnet := net.IPNet(ranges[0].Subnet)
+		i := slices.IndexFunc(link.addresses, prefixOf(&subnet).Contains)
+		if i < 0 {
+			return nil
+		}
+		list = append(list, &cni.IPConfig{Address: net.IPNet{IP: link.addresses[i].AsSlice(), Mask: subnet.Mask}, Gateway: ranges[0].Gateway})
+	}
+	return list
+}
+
+// repair makes the list agree with the pods' interfaces. A power loss leaves empty files and files of pods that are gone. If the directory
+// was emptied, or restored from a backup, addresses of running pods are missing or belong to other pods.
+func (a addressFiles) repair(store *disk.Store) error {
+	if err := store.Lock(); err != nil {
+		return fmt.Errorf("cannot lock the list of addresses: %w", err)
+	}
+	defer func() { _ = store.Unlock() }() // closing unlocks too
+	dir := filepath.Join(a.DataDir, a.Name)
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return fmt.Errorf("cannot list addresses: %w", err)
+	}
+	links, err := a.pods.all()
+	if err != nil {
+		return err
+	}
+	users := map[netip.Addr]string{}
+	for _, uid := range slices.Sorted(maps.Keys(links)) {
+		for _, address := range links[uid].addresses {
+			if slices.ContainsFunc(a.Ranges, func(r allocator.RangeSet) bool { return r.Contains(address.AsSlice()) }) {
+				users[address] = uid
+			}
+		}
+	}
+	var errs []error
+	for _, e := range entries {
+		address, err := netip.ParseAddr(e.Name())
+		if err != nil {
+			continue // the allocator's own files
+		}
+		path := filepath.Join(dir, e.Name())
+		data, _ := os.ReadFile(path) // an unreadable file reserves nothing that the interfaces do not show
+		holder, _, _ := strings.Cut(string(data), disk.LineBreak)
+		switch user, used := users[address]; {
+		case used && user == holder:
+			delete(users, address)
+		case used || !a.pods.exists(holder) || a.inUse(links[holder]) != nil: // otherwise the holder is being set up or removed
+			errs = append(errs, os.RemoveAll(path))
+		}
+	}
+	for address, uid := range users {
+		errs = append(errs, os.WriteFile(filepath.Join(dir, address.String()), []byte(uid+disk.LineBreak+podInterface), 0o600))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("cannot repair the list of addresses: %w", err)
+	}
+	return nil
+}

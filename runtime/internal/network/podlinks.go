@@ -1,0 +1,105 @@
+package network
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/picketd/picket/runtime/internal/namespace"
+)
+
+// podLinks reads the pods' interfaces from the kernel. Unlike the files in Config.Dir, these cannot be lost or outdated while a pod runs.
+type podLinks struct{ namespaces *namespace.Dir }
+
+// podLink is a pod's interface.
+type podLink struct {
+	mtu       int
+	addresses []netip.Addr
+	port      netlink.Link // the other end, on the host
+}
+
+// exists reports whether a pod has a network namespace.
+func (p podLinks) exists(podUID string) bool {
+	return namespace.IsUID(podUID) && namespace.Check(p.namespaces.Paths(podUID).Net) == nil
+}
+
+// all returns the interfaces by the pod's uid. Pods without a veth pair to the host are missing.
+func (p podLinks) all() (map[string]podLink, error) {
+	entries, err := os.ReadDir(p.namespaces.Path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("cannot list pods: %w", err)
+	}
+	var uids []string
+	for _, e := range entries {
+		uids = append(uids, e.Name())
+	}
+	return p.of(uids...)
+}
+
+// of is like all, for the given pods.
+func (p podLinks) of(podUIDs ...string) (map[string]podLink, error) {
+	links, ports := map[string]podLink{}, map[string]int{}
+	err := namespace.OnOwnThread(func() error { // one thread visits all pods
+		for _, uid := range podUIDs {
+			if !p.exists(uid) {
+				continue
+			}
+			link, port, err := readLink(p.namespaces.Paths(uid).Net)
+			if err != nil && p.exists(uid) {
+				return fmt.Errorf("cannot read the interface of pod %s: %w", uid, err)
+			}
+			links[uid], ports[uid] = link, port
+		}
+		return nil
+	})
+	for uid, link := range links {
+		if link.port, _ = netlink.LinkByIndex(ports[uid]); link.port == nil {
+			delete(links, uid)
+			continue
+		}
+		links[uid] = link
+	}
+	return links, err
+}
+
+// readLink moves the thread into a network namespace. It returns the pod's interface and the index of its other end, or 0 if there is none.
+func readLink(netns string) (link podLink, port int, err error) {
+	if err := namespace.EnterNetwork(netns); err != nil {
+		return podLink{}, 0, err
+	}
+	eth, err := netlink.LinkByName(podInterface)
+	if errors.As(err, &netlink.LinkNotFoundError{}) || err == nil && eth.Type() != "veth" {
+		return podLink{}, 0, nil
+	}
+	if err != nil {
+		return podLink{}, 0, err
+	}
+	addresses, err := (&net.Interface{Index: eth.Attrs().Index}).Addrs()
+	for _, a := range addresses {
+		link.addresses = append(link.addresses, addrOf(a.(*net.IPNet).IP))
+	}
+	link.mtu = eth.Attrs().MTU
+	return link, eth.Attrs().ParentIndex, err
+}
+
+// setMTU changes both ends of a pod's interface. It is no error if the pod is removed meanwhile.
+func (p podLinks) setMTU(podUID string, link podLink, mtu int) error {
+	err := netlink.LinkSetMTU(link.port, mtu)
+	if err == nil {
+		err = namespace.OnOwnThread(func() error {
+			if err := namespace.EnterNetwork(p.namespaces.Paths(podUID).Net); err != nil {
+				return err
+			}
+			return netlink.LinkSetMTU(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: podInterface}}, mtu)
+		})
+	}
+	if _, gone := netlink.LinkByIndex(link.port.Attrs().Index); gone != nil {
+		return nil
+	}
+	return err
+}

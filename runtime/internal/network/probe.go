@@ -1,0 +1,217 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// The kernel usually handles a test packet before the write returns. A packet without a verdict is sent again, with tracing, and
+	// counts as dropped after verdictWithin.
+	firstVerdictWithin = 20 * time.Millisecond
+	verdictWithin      = 500 * time.Millisecond
+	// probeTurnWithin bounds the wait for the check of another process.
+	probeTurnWithin = 15 * time.Second
+	// probedUplinks bounds the routes that are tried for an address family.
+	probedUplinks = 4
+
+	portDNS   = 53
+	portHTTPS = 443
+)
+
+// refusal is the error of a check that has found that the host does not forward the pods' packets. Any other error means that the check
+// has failed.
+type refusal struct{ error }
+
+// CheckForwarding returns an error if the host does not forward packets of the built-in network, or if that cannot be checked. While
+// no pod is on the bridge it returns nil.
+//
+// It does not interpret rules. It makes the kernel receive a pod's packet on the bridge and the reply on the uplink, and drops both once the
+// firewall has accepted them. A firewall that accepts DNS or HTTPS to some network restricts pods on purpose, which is no error. Neither
+// are rules on who may connect to a host port.
+func (c Config) CheckForwarding(ctx context.Context) error { return (&probe{cfg: c}).run(ctx) }
+
+// probe is one run of CheckForwarding.
+type probe struct {
+	cfg    Config
+	bridge int
+	tap    *tap
+
+	commits uint32 // by how much the run has raised the generation of the rules
+	skipped bool   // an address family has no route to try
+}
+
+func (p *probe) run(ctx context.Context) error {
+	bridge, err := netlink.LinkByName(p.cfg.Bridge)
+	if err != nil || p.cfg.CNIConf != "" || !hasCarrier(bridge) {
+		return nil
+	}
+	p.bridge = bridge.Attrs().Index
+	defer func() {
+		if p.tap != nil {
+			p.tap.close()
+		}
+	}()
+	for _, subnet := range p.cfg.subnets() {
+		err := p.checkSubnet(ctx, subnet)
+		if errors.As(err, &refusal{}) {
+			return err
+		}
+		if err != nil {
+			return fmt.Errorf("cannot check whether the firewall refuses what pods send: %w", err)
+		}
+	}
+	return nil
+}
+
+// checkSubnet returns the refusal on the first route, unless packets pass on one of the routes.
+func (p *probe) checkSubnet(ctx context.Context, pods netip.Prefix) error {
+	if err := p.cfg.checkSysctls(pods); err != nil {
+		return err
+	}
+	uplinks, err := p.uplinks(pods)
+	if err != nil || len(uplinks) == 0 || !hasGateway(p.bridge, pods) {
+		p.skipped = true
+		return err
+	}
+	if p.tap == nil {
+		ctx, cancel := context.WithTimeout(ctx, probeTurnWithin)
+		defer cancel()
+		if p.tap, err = openTap(ctx); err != nil {
+			return err
+		}
+	}
+	var first error
+	for _, u := range uplinks {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		err := p.checkUplink(pods, u)
+		if !errors.As(err, &refusal{}) {
+			return err
+		}
+		if connected(p.bridge) && connected(u.index) { // else the kernel has dropped the packet before any rule
+			first = cmp.Or(first, err)
+		}
+	}
+	p.skipped = p.skipped || first == nil
+	return first
+}
+
+// uplinks returns the default route and the subnet of its interface, because blocklists often contain the addresses that are reserved for
+// documentation. Without a default route it returns the host's subnets.
+func (p *probe) uplinks(pods netip.Prefix) ([]uplink, error) {
+	list, err := p.cfg.localUplinks(pods)
+	list = slices.DeleteFunc(list, func(u uplink) bool { return !u.remote.IsValid() })
+	if first, ok := defaultUplink(pods); ok {
+		list = append([]uplink{first}, slices.DeleteFunc(list, func(u uplink) bool { return u.index != first.index })...)
+	}
+	return list[:min(len(list), probedUplinks)], err
+}
+
+// hasGateway reports whether the host routes a subnet to the bridge. It does not yet when podCIDR has changed since the boot.
+func hasGateway(bridge int, pods netip.Prefix) bool {
+	u, ok := routeTo(lastAddress(pods).Prev())
+	return ok && u.index == bridge
+}
+
+func (p *probe) checkUplink(pods netip.Prefix, u uplink) error {
+	const ephemeral, ports = 32768, 28000
+	pod := netip.AddrPortFrom(lastAddress(pods).Prev(), uint16(ephemeral+rand.IntN(ports)))
+	flow := tuple{pod, netip.AddrPortFrom(u.remote, portDNS)}
+	t, err := openTrap(flow)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		t.close()
+		p.commits += t.commits
+	}()
+	v, err := p.send(t, p.bridge, flow.packet(unix.IPPROTO_UDP))
+	if err != nil {
+		return err
+	}
+	if !v.passed {
+		if v, err = p.send(t, p.bridge, tuple{pod, netip.AddrPortFrom(u.remote, portHTTPS)}.packet(unix.IPPROTO_TCP)); err != nil || v.passed {
+			return err
+		}
+		return p.cfg.explain(v, "what pods send through "+u.name, pods)
+	}
+	if !v.interfaceOut.is(uint32(u.index)) {
+		return nil // NAT or a routing rule has redirected the packet, so the reply's way is unknown
+	}
+	untrack, err := trackFlow(flow, u.source)
+	if err != nil {
+		return err
+	}
+	defer untrack()
+	if v, err = p.send(t, u.index, tuple{flow.to, netip.AddrPortFrom(u.source, pod.Port())}.packet(unix.IPPROTO_UDP)); err != nil || v.passed {
+		return err
+	}
+	return p.cfg.explain(v, "the replies that pods get through "+u.name, pods)
+}
+
+// send makes an interface receive a packet, and returns what happens to the packet.
+func (p *probe) send(t *trap, index int, packet []byte) (verdict, error) {
+	if err := p.tap.receive(index, packet); err != nil {
+		return verdict{}, err
+	}
+	if t.tracing {
+		return t.await(verdictWithin)
+	}
+	if v, err := t.await(firstVerdictWithin); err != nil || v.passed {
+		return v, err
+	}
+	if err := t.traceAll(); err != nil {
+		return verdict{}, fmt.Errorf("cannot trace a test packet: %w", err)
+	}
+	return p.send(t, index, packet)
+}
+
+// checkSysctls returns a refusal if forwarding is off for the address family of a subnet.
+func (c Config) checkSysctls(pods netip.Prefix) error {
+	names := []string{"ipv6/conf/all/forwarding"}
+	if pods.Addr().Is4() {
+		names = []string{"ipv4/ip_forward", "ipv4/conf/" + c.Bridge + "/forwarding"}
+		if u, ok := defaultUplink(pods); ok {
+			names = append(names, "ipv4/conf/"+u.name+"/forwarding")
+		}
+	}
+	for _, name := range names {
+		if value, _ := os.ReadFile("/proc/sys/net/" + name); string(value) == "0\n" {
+			name = "net." + strings.NewReplacer("/", ".", ".", "/").Replace(name)
+			return refusal{fmt.Errorf("the host does not forward what pods send, because %s is 0: run sysctl -w %[1]s=1, and correct the file in /etc/sysctl.d that sets it", name)}
+		}
+	}
+	return nil
+}
+
+// explain returns the refusal for a verdict, with the command that lets pods through.
+func (c Config) explain(v verdict, packets string, pods netip.Prefix) error {
+	switch v.table {
+	case "":
+		legacy := iptablesFor(pods.Addr().AsSlice()) + "-legacy"
+		return refusal{fmt.Errorf("the host drops %s, but not in nftables: look for the rule with %s -v -L FORWARD, and accept packets from %s and their replies "+
+			"before it; if there is none, check ip rule and rp_filter", packets, legacy, c.Bridge)}
+	case "inet firewalld":
+		return refusal{fmt.Errorf("firewalld refuses %s (chain %s): allow forwarding in the zone of their bridge, or run firewall-cmd --zone=trusted --change-interface=%s",
+			packets, v.chain, c.Bridge)}
+	}
+	var rules []string
+	for _, rule := range []string{"iifname %s accept", "oifname %s ct state established,related accept", "oifname %s ct status dnat accept"} {
+		rules = append(rules, "insert rule "+v.table+" "+v.chain+" "+fmt.Sprintf(rule, c.Bridge))
+	}
+	return refusal{fmt.Errorf("nftables: chain %s of table %s refuses %s: run nft '%s', and write these rules into the file that the table is loaded from",
+		v.chain, v.table, packets, strings.Join(rules, "; "))}
+}

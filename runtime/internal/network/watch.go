@@ -1,0 +1,152 @@
+package network
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+	"unsafe"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+)
+
+// slowPulses is the interval, in pulses, of the checks for changes that leave no trace in rulesVersion.
+const slowPulses = 30
+
+// KeepRules keeps the built-in network in step with the host until ctx ends. It restores the pods' firewall rules when another program has
+// flushed them, as firewalld, nftables.service and netfilter-persistent do when they are reloaded, follows the uplink's MTU, and checks
+// that the host forwards the pods' packets. While nothing changes, a pulse costs a few system calls.
+func (n *Network) KeepRules(ctx context.Context) {
+	tick := time.NewTicker(n.cfg.Pulse)
+	defer tick.Stop()
+	w := watcher{Network: n}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			w.pulse(ctx)
+		}
+	}
+}
+
+// Refused returns why the host does not forward the pods' packets, as KeepRules has found last; "" if it does, or if that is unknown.
+func (n *Network) Refused() string {
+	text, _ := n.refused.Load().(string)
+	return text
+}
+
+// watcher is the state of KeepRules.
+type watcher struct {
+	*Network
+	rules           rulesVersion // at the last check
+	routing         string       // at the last check
+	looked, flushed time.Time
+	unsettled       bool   // the last probe did not find that all is well
+	failure         string // of the last probe
+}
+
+func (w *watcher) pulse(ctx context.Context) {
+	if w.cfg.CNIConf != "" {
+		return
+	}
+	if err := w.mtu.sync(nil); err != nil {
+		w.log.Warn("cannot find the MTU of the host's uplink", "error", err)
+	}
+	rules, routing := readRulesVersion(), w.readRouting()
+	changed, slow := rules != w.rules || routing != w.routing, time.Since(w.looked) >= slowPulses*w.cfg.Pulse
+	underWay := time.Since(w.flushed) < 3*w.cfg.Pulse // a firewall that restarts flushes the rules twice
+	if !changed && !slow && !underWay {
+		return
+	}
+	missing, err := w.restoreRules(ctx)
+	if err != nil && ctx.Err() == nil {
+		w.log.Warn("pods may be without a network: cannot restore the host's rules for them", "error", err)
+	}
+	if missing {
+		w.flushed = time.Now()
+	}
+	if changed || slow && (w.unsettled || rules.legacy != "") { // a probe shows in the logs of udev and NetworkManager
+		rules.generation += w.probe(ctx)
+	}
+	w.rules, w.routing, w.looked = rules, routing, time.Now()
+}
+
+// probe updates the result of Refused, and returns by how much it has raised the generation of the rules.
+func (w *watcher) probe(ctx context.Context) uint32 {
+	p := &probe{cfg: w.cfg}
+	err := p.run(ctx)
+	refused, failure := "", ""
+	if errors.As(err, &refusal{}) {
+		refused = err.Error()
+	} else if err != nil && ctx.Err() == nil {
+		if failure = err.Error(); failure != w.failure {
+			w.log.Warn("the condition PodNetworkRefused may miss a firewall rule", "error", err)
+		}
+	}
+	w.refused.Store(refused)
+	w.unsettled, w.failure = err != nil || p.skipped, failure
+	return p.commits
+}
+
+// readRouting returns a value that changes with the bridge, the default routes and the sysctls for forwarding.
+func (w *watcher) readRouting() string {
+	bridge, err := netlink.LinkByName(w.cfg.Bridge)
+	if err != nil {
+		return ""
+	}
+	state := fmt.Sprint(bridge.Attrs().Index, hasCarrier(bridge))
+	for _, subnet := range w.cfg.subnets() {
+		u, _ := defaultUplink(subnet)
+		state += fmt.Sprintln(u, w.cfg.checkSysctls(subnet))
+	}
+	return state
+}
+
+// rulesVersion changes with the host's firewall rules.
+type rulesVersion struct {
+	generation uint32 // of nftables, which iptables-nft uses too
+	legacy     string // the layout of the tables of iptables-legacy; it misses a change that keeps their sizes
+}
+
+func readRulesVersion() rulesVersion {
+	return rulesVersion{rulesGeneration(), legacyLayout("ip", unix.AF_INET, unix.SOL_IP) + legacyLayout("ip6", unix.AF_INET6, unix.SOL_IPV6)}
+}
+
+// rulesGeneration returns a number that each change of the host's nftables rules raises by one, or 0 on a kernel without nftables.
+func rulesGeneration() uint32 {
+	answer, err := netfilterRequest(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_GETGEN, 0, unix.AF_UNSPEC).Execute(unix.NETLINK_NETFILTER, 0)
+	if err != nil || len(answer) == 0 || len(answer[0]) < nl.SizeofNfgenmsg {
+		return 0
+	}
+	var id [4]byte
+	copy(id[:], attributes(answer[0][nl.SizeofNfgenmsg:]).get(unix.NFTA_GEN_ID))
+	return binary.BigEndian.Uint32(id[:])
+}
+
+// legacyLayout returns the sizes and offsets of the tables that iptables-legacy has loaded for an address family. It does not read rules.
+func legacyLayout(prefix string, family, level int) (layout string) {
+	names, _ := os.ReadFile("/proc/net/" + prefix + "_tables_names") // missing without iptables-legacy
+	if len(names) == 0 {
+		return ""
+	}
+	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
+	if err != nil {
+		return string(names)
+	}
+	defer func() { _ = unix.Close(fd) }()
+	for name := range strings.FieldsSeq(string(names)) {
+		const getInfo = 64 // IPT_SO_GET_INFO
+		var info [84]byte  // struct ipt_getinfo, which begins with the name
+		copy(info[:], name)
+		size := uint32(len(info))
+		_, _, _ = unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), uintptr(level), getInfo, uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
+		layout += string(info[:])
+	}
+	return layout
+}
