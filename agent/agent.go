@@ -49,8 +49,9 @@ type Agent struct {
 	httpOn    net.Listener
 	pagesOn   net.Listener // of the dashboard; nil if it is not served
 
-	leaving sync.Once
-	left    chan struct{} // closed when this host has left the fleet
+	leaving  sync.Once
+	left     chan struct{} // closed when this host has left the fleet
+	leftWith error         // what Leave returns; set before left is closed
 
 	cleanUps cleanUps
 }
