@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/hostinfo"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
 )
@@ -17,12 +18,15 @@ import (
 func (l *loop) createPod(d *daemonSet, action daemonset.Action, now time.Time) (name string, err error) {
 	of := types.NamespacedName{Namespace: d.object.Namespace, Name: d.object.Name}
 	if h := l.pods.WarmOf(of, action.Revision, d.restartsOn()); h != nil {
-		taken := l.takenPort(h.Pod)
-		if taken == "" {
+		unusable := l.takenPort(h.Pod)
+		if unusable == "" && !h.ImagesOnly && h.Network != "" && h.Network != l.networkInputs(h.Pod) {
+			unusable = "the host's network settings have changed since its network was created"
+		}
+		if unusable == "" {
 			l.pods.Release(h, now)
 			return h.Pod.Name, nil
 		}
-		l.pods.Discard(h.Pod.UID, taken)
+		l.pods.Discard(h.Pod.UID, unusable)
 	}
 	p, err := l.newPod(d, action.Revision)
 	if err != nil {
@@ -34,8 +38,8 @@ func (l *loop) createPod(d *daemonSet, action daemonset.Action, now time.Time) (
 // preparePod creates the warm pod of a revision, or only pulls its images. It keeps what is there already.
 func (l *loop) preparePod(name types.NamespacedName, d *daemonSet, revision string, imagesOnly bool, now time.Time) error {
 	if h := l.pods.WarmOf(name, revision, d.restartsOn()); h != nil {
-		if !imagesOnly {
-			l.pods.Complete(h, now)
+		if !imagesOnly && h.ImagesOnly {
+			l.pods.Complete(h, l.networkInputs(h.Pod), now)
 		}
 		return nil
 	}
@@ -43,8 +47,16 @@ func (l *loop) preparePod(name types.NamespacedName, d *daemonSet, revision stri
 	if err != nil {
 		return err
 	}
-	l.pods.Prepare(p, imagesOnly, now)
+	l.pods.Prepare(p, imagesOnly, l.networkInputs(p), now)
 	return nil
+}
+
+// networkInputs returns a hash of the host's settings that a new network for the pod would copy.
+func (l *loop) networkInputs(p *corev1.Pod) string {
+	if p.Spec.HostNetwork {
+		return ""
+	}
+	return hostinfo.PodNetworkInputs(hostinfo.NetSysctls, l.fleet.cfg.Runtime.CNIConf)
 }
 
 // newPod returns a new pod of a revision.

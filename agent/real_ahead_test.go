@@ -189,6 +189,7 @@ func (h *observerHost) changes() []hostChange {
 				`{"defaultAction":"SCMP_ACT_ALLOW","syscalls":[{"names":["mkdir","mkdirat"],"action":"SCMP_ACT_ERRNO","errnoRet":%d}]}`, 1+n%120))
 		}},
 		{"/dev/shm is mounted again", func(s *corev1.PodSpec) { s.HostIPC = true }, func(n int) {
+			_ = unix.Unmount("/dev/shm", unix.MNT_DETACH) // at first nothing is mounted
 			h.must(unix.Mount("shm", "/dev/shm", "tmpfs", 0, ""))
 			h.replace("/dev/shm/file", text(n))
 		}},

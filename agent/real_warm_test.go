@@ -80,10 +80,13 @@ func TestRealKill9WhileAPodIsWarm(t *testing.T) {
 }
 
 // BenchmarkExchange prints for how long a host is without its daemon in an update, from the old one's SIGTERM to the new one's first
-// instruction, beside a bare containerd client that makes the same exchange, in turns with it. Image present, host network; medians.
+// instruction, beside a bare containerd client that makes the same exchange, in turns with it. Image present; medians.
 // The probe writes to the host's /dev/shm, which a pod with hostIPC has without a volume.
 func BenchmarkExchange(b *testing.B) {
 	b.Run("plain", func(b *testing.B) { benchmarkExchange(b, func(*corev1.PodSpec, string) {}) })
+	b.Run("podNetwork", func(b *testing.B) {
+		benchmarkExchange(b, func(spec *corev1.PodSpec, _ string) { spec.HostNetwork = false })
+	})
 	b.Run("privileged", func(b *testing.B) {
 		benchmarkExchange(b, func(spec *corev1.PodSpec, _ string) {
 			spec.Containers[0].SecurityContext = &corev1.SecurityContext{Privileged: ptr.To(true)}

@@ -37,6 +37,8 @@ type Record struct {
 	Labelled bool `json:"labelled,omitempty"`
 	// Warm is set for a warm pod, which has never been started. It is not an API Pod.
 	Warm bool `json:"warm,omitempty"`
+	// Network is hostinfo.PodNetworkInputs from before a warm pod's network was created; "" with hostNetwork. Older releases ignore it.
+	Network string `json:"network,omitempty"`
 }
 
 // readRecord reads a record. With a NewerError, the record holds what this agent understands; its Pod may be nil.

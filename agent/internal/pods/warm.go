@@ -61,9 +61,9 @@ func (s *Set) Recognise(h *Pod, containers []runtime.ContainerStatus) {
 	}
 }
 
-// Prepare starts the worker of a warm pod.
-func (s *Set) Prepare(p *corev1.Pod, imagesOnly bool, now time.Time) {
-	h := &Pod{Record: Record{Pod: p, Warm: true}, ImagesOnly: imagesOnly, Since: now}
+// Prepare starts the worker of a warm pod. network is for Record.Network.
+func (s *Set) Prepare(p *corev1.Pod, imagesOnly bool, network string, now time.Time) {
+	h := &Pod{Record: Record{Pod: p, Warm: true, Network: network}, ImagesOnly: imagesOnly, Since: now}
 	s.ByUID[p.UID] = h
 	if !imagesOnly {
 		s.saveWarm(h)
@@ -72,11 +72,8 @@ func (s *Set) Prepare(p *corev1.Pod, imagesOnly bool, now time.Time) {
 }
 
 // Complete turns a pod of which only the images were pulled into a warm pod.
-func (s *Set) Complete(h *Pod, now time.Time) {
-	if !h.ImagesOnly {
-		return
-	}
-	h.ImagesOnly, h.prepared, h.Since = false, false, now
+func (s *Set) Complete(h *Pod, network string, now time.Time) {
+	h.ImagesOnly, h.prepared, h.Network, h.Since = false, false, network, now
 	s.saveWarm(h)
 	h.Worker.Prepare()
 }
@@ -89,7 +86,7 @@ func (s *Set) Release(h *Pod, now time.Time) {
 
 // appear turns a warm pod into an API Pod.
 func (s *Set) appear(h *Pod, now time.Time) {
-	h.Warm, h.ImagesOnly, h.trouble = false, false, ""
+	h.Warm, h.ImagesOnly, h.Network, h.trouble = false, false, "", ""
 	h.Pod.CreationTimestamp = metav1.NewTime(now)
 	h.Pod.Status.Phase = corev1.PodPending
 	s.saveWarm(h)
