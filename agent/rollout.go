@@ -61,6 +61,7 @@ func (l *loop) view(name types.NamespacedName, d *daemonSet) daemonset.View {
 	if len(d.waves) > 0 {
 		v.Waves, v.TooOld = d.waves, l.withoutWaves(d)
 		v.Earlier, v.Ran = daemonset.Earlier(d.object, d.revisions)
+		v.Fallback = daemonset.Fallback(d.revisions)
 	}
 	v.Generation, v.Revision = d.object.Generation, currentRevision(d.revisions)
 	v.Config, v.Common, v.Digest = d.restartsOn(), d.common, d.digest
@@ -73,10 +74,16 @@ func (l *loop) renewView(name types.NamespacedName, d *daemonSet) {
 		return
 	}
 	d.common, d.config = l.commonOf(name, d)
+	waves := len(d.waves)
 	if l.known >= fleetlevel.Waves {
 		d.waves = daemonset.WavesOf(d.object)
 	}
 	d.common.Stage = l.stageOf(name, d)
+	plan := d.planOf()
+	if len(d.waves) != waves || waves > 0 && plan != d.stage.plan {
+		d.words = words{} // they have the wave of each host
+	}
+	d.stage.note(plan, d.common.Stage, l.now())
 	d.digest, d.viewStale = d.common.Digest(), false
 }
 

@@ -148,7 +148,7 @@ func (l *loop) plan(ctx context.Context, name types.NamespacedName, d *daemonSet
 	if !d.known || l.status.GoingDown && l.pods.Live(name) {
 		return // nothing is known of the DaemonSet, or its pods are about to be stopped
 	}
-	for _, until := range []time.Time{l.held(d), l.awaited(d, now)} {
+	for _, until := range []time.Time{l.held(d), l.awaited(d, now), d.stage.review(l, name, d, now)} {
 		if now.Before(until) {
 			d.wakeUpBy(until)
 			return
@@ -212,7 +212,7 @@ func (l *loop) carryOut(ctx context.Context, name types.NamespacedName, d *daemo
 	}
 	l.recordRollout(d, d.own, decision.Status)
 	waiting := l.waiting(d, decision)
-	d.own, d.statusStale = decision.Status, true
+	d.own, d.stage.untried, d.statusStale = decision.Status, decision.Untried, true
 	if err := l.fleet.setStatus(name.String(), d.toSay(decision.Status, now).Encode(), waiting...); err != nil {
 		d.wakeUpBy(now.Add(tick))
 	}

@@ -112,12 +112,18 @@ func (l *loop) notable(d *daemonSet, to []daemonset.Status) []daemonset.Status {
 	return to
 }
 
-// tellingStatuses returns those that tell how an update has gone: of the hosts where it is done one is as good as all.
+// tellingStatuses returns the statuses that show how an update has gone. Of the hosts that need no attention it returns only enough to
+// outnumber all others.
 func (l *loop) tellingStatuses(d *daemonSet) []daemonset.Status {
 	l.freshen(d)
 	telling := l.notable(d, nil)
-	if done := slices.Index(d.classes.of, daemonset.ClassDone); done >= 0 {
-		telling = append(telling, l.statusOf(d, l.names[done]))
+	enough := 2 * len(telling)
+	for _, wanted := range []daemonset.Class{daemonset.ClassDone, daemonset.ClassAway} {
+		for number, class := range d.classes.of {
+			if class == wanted && len(telling) < enough {
+				telling = append(telling, l.statusOf(d, l.names[number]))
+			}
+		}
 	}
 	return telling
 }

@@ -41,7 +41,7 @@ func (l *loop) stageOf(name types.NamespacedName, d *daemonSet) daemonset.Stage 
 	return s
 }
 
-// waveOf returns the wave of another host by its labels; 0 if it is not known.
+// waveOf returns the wave of a host by its labels; 0 if it is not known.
 func (l *loop) waveOf(d *daemonSet, node string) uint {
 	n, ok := l.cache.Get(nodes.Resource, "", node)
 	if !ok {
@@ -51,7 +51,7 @@ func (l *loop) waveOf(d *daemonSet, node string) uint {
 }
 
 func (l *loop) courseOf(d *daemonSet) daemonset.Course {
-	return daemonset.Course{Waves: d.waves, Stage: d.common.Stage, TooOld: l.withoutWaves(d)}
+	return daemonset.Course{Waves: d.waves, Stage: d.common.Stage, TooOld: l.withoutWaves(d), Untried: d.stage.untried}
 }
 
 // withoutWaves returns the hosts whose picketd knows no waves, as a text; "" if there are none. No update in waves begins beside them: they never

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/cluster"
 )
 
 // words is what this host knows of the others for one DaemonSet. While that is updated, each plan and each sum reads it all: then it is kept,
@@ -20,7 +21,8 @@ func (w *words) changed(node string) {
 	}
 }
 
-// othersOf returns the words of the other hosts that are members of the fleet, and what the rule of updates reads of them.
+// othersOf returns the words of the other hosts that are members of the fleet, and what the rule of updates reads of them. With
+// waves, it includes reaped hosts.
 func (l *loop) othersOf(d *daemonSet) (map[string]daemonset.Word, map[string]daemonset.Peer) {
 	quiet := l.fleet.quiet()
 	for _, changed := range []map[string]bool{d.words.quiet, quiet} {
@@ -55,15 +57,17 @@ func (l *loop) renewWords(d *daemonSet) {
 }
 
 func (l *loop) renewWord(d *daemonSet, node string) {
-	if e, listed := l.roster[node]; !listed || e.Out || node == l.node.Name {
+	e, listed := l.roster[node]
+	reaped := e.Out && len(d.waves) > 0 && l.members[node].State <= cluster.RosterReaped
+	if !listed || e.Out && !reaped || node == l.node.Name {
 		delete(d.words.of, node)
 		delete(d.words.peers, node)
 		return
 	}
 	status, told := l.heardOf(d, node)
-	word := daemonset.Word{Status: status, Told: told, Failed: !l.members[node].Alive, Quiet: d.words.quiet[node]}
+	word := daemonset.Word{Status: status, Told: told, Failed: reaped || !l.members[node].Alive, Quiet: d.words.quiet[node], Reaped: reaped}
 	word.Failed = word.Failed || status.Unheard && l.notReady(node, d)
-	if word.Failed && len(d.waves) > 0 {
+	if len(d.waves) > 0 {
 		word.Wave = l.waveOf(d, node)
 	}
 	d.words.of[node], d.words.peers[node] = word, word.Peer(currentRevision(d.revisions))

@@ -245,7 +245,8 @@ func (l *loop) judged(name types.NamespacedName, revisions []*appsv1.ControllerR
 	if !ok || d.object == nil {
 		return revisions
 	}
-	return daemonset.Judge(revisions, d.object, l.tellingStatuses(d))
+	l.renewView(name, d)
+	return daemonset.JudgeInWaves(revisions, d.object, l.tellingStatuses(d), d.common.Stage)
 }
 
 // commit saves writes in one transaction, sends the stored objects to other hosts, and publishes them.

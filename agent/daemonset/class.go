@@ -47,7 +47,7 @@ func Concerns(settled bool, before, now Class) bool {
 // them.
 func (v *View) NeedsOthers(o Observed) bool {
 	isOld := func(pod Pod) bool { return !v.isCurrent(pod) }
-	return len(v.Waves) > 0 || len(v.Common.Exclusions) > 0 || o.Memory != Memory{Away: o.Memory.Away} || slices.ContainsFunc(o.Pods, isOld)
+	return len(v.Waves) > 0 || len(v.Common.Exclusions) > 0 || o.Memory != o.Memory.afterTurn() || slices.ContainsFunc(o.Pods, isOld)
 }
 
 // Rest stands for the hosts in ClassDone and ClassAway in a sum.

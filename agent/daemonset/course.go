@@ -9,9 +9,10 @@ import (
 
 // Course is an update in waves, for the texts that users see; zero if there are no waves.
 type Course struct {
-	Waves  []Wave
-	Stage  Stage
-	TooOld string // see View
+	Waves   []Wave
+	Stage   Stage
+	TooOld  string // see View
+	Untried bool   // see Decision
 }
 
 const knowsNoWaves = "knows no waves: upgrade it, or remove the annotation " + AnnotationWaves
@@ -75,8 +76,8 @@ const (
 	WaveDone    = "Done"
 )
 
-// Position says where an update in waves is. It is zero if no host that is heard has an older revision, and while the last wave is open:
-// then the update is one without waves.
+// Position says where an update in waves is. It is zero if no host has an older revision, and while the last wave is open: then the update
+// is one without waves. It is also zero if the last wave is next and only unreachable hosts are left.
 type Position struct {
 	Wave     uint      // the one that is open or comes next, from 1
 	State    string    // one of the Wave constants
@@ -92,6 +93,7 @@ func (c Course) position(ds *appsv1.DaemonSet, statuses []Status, tried bool) Po
 	}
 	wave, open := c.Stage.current()
 	p, pending := Position{Wave: wave}, false
+	var unreachable []string // hosts with an older revision that the update continues without
 	for i := range statuses {
 		s := &statuses[i]
 		awaited := c.waitsFor(ds, s)
@@ -102,11 +104,19 @@ func (c Course) position(ds *appsv1.DaemonSet, statuses []Status, tried bool) Po
 				p.Until = end
 			}
 		}
-		pending = pending || s.Placed && s.HasPod && !s.Updated && (awaited || s.Silent == "")
+		switch old := s.Placed && s.HasPod && !s.Updated; {
+		case old && (awaited || s.Silent == ""):
+			pending = true
+		case old && !c.Stage.isReleased():
+			unreachable = append(unreachable, s.Node)
+		}
 		tried = tried || s.Placed && s.Updated && s.Available
 	}
+	if !pending && len(p.WaitsFor) == 0 && p.Until.IsZero() && !(open && c.Waves[wave-1].Hold) {
+		p.WaitsFor = unreachable // by clause l
+	}
 	switch {
-	case !pending:
+	case !pending && len(unreachable) == 0:
 		return Position{}
 	case c.TooOld != "":
 		p.State = WaveStuck
@@ -116,7 +126,7 @@ func (c Course) position(ds *appsv1.DaemonSet, statuses []Status, tried bool) Po
 		p.State = WaveOpen
 	case !p.Until.IsZero():
 		p.State = WaveSoaking
-	case wave == 1 && !tried:
+	case c.Untried, wave == 1 && !tried:
 		p.State = WaveStuck
 	case c.Waves[wave-1].Hold:
 		p.State = WaveHeld

@@ -199,11 +199,13 @@ func TestWhatNoHostCanMakeIsRolledBack(t *testing.T) {
 			u.hear("host-02", tells(func(s *Status) { s.Aside = false }))
 			u.hear("host-02", unavailable)
 		}, 20 * time.Second},
-		"another one is lost": {func(u *updater) {
+		"a minority is lost": {func(u *updater) {
+			u.view.Others["host-00"] = u.view.Others["host-02"]
 			u.hear("host-02", tells(func(s *Status) { s.Aside = false }))
 			u.hear("host-02", lost)
-		}, 20 * time.Second},
-		"the update is paused": {func(u *updater) { u.view.DaemonSet.Annotations[AnnotationPaused] = "true" }, 0},
+		}, 20*time.Second + rollbackPause},
+		"half of the fleet is lost": {func(u *updater) { u.hear("host-02", lost) }, 0},
+		"the update is paused":      {func(u *updater) { u.view.DaemonSet.Annotations[AnnotationPaused] = "true" }, 0},
 	} {
 		u := newUpdater(t, makeDS(rollingBack), "host-00", "host-02")
 		delete(u.view.Others, "host-00")

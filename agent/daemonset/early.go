@@ -1,6 +1,7 @@
 package daemonset
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -34,7 +35,7 @@ func (p *planner) isEarly() bool {
 // to wait for it, it has not.
 func (p *planner) soaks(pod Pod) bool {
 	end := p.soaksUntil(pod)
-	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.isLast() || !p.now.Before(end) || p.rule.isSettled() {
+	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.isLast() || !p.now.Before(end) || !p.rule.needsSoak() {
 		return false
 	}
 	p.wake(end)
@@ -45,51 +46,157 @@ func (p *planner) soaksUntil(pod Pod) time.Time {
 	if len(p.view.Waves) == 0 {
 		return time.Time{}
 	}
-	return p.availableAt(pod).Add(p.view.Waves[p.wave()-1].Soak)
+	return p.availableAt(pod).Add(p.view.Waves[p.wave()-1].Soak + p.Memory.Isolation.at(p.now))
 }
 
-// awaitsWave reports whether the host's wave is still to come in an update that is under way. Until then it tries nothing new by accident.
-func (p *planner) awaitsWave() bool {
-	return p.ruling.Pending && p.Placement.ShouldRun && p.view.Common.Stage.isAhead(p.wave())
+// Isolation measures how long a host has reached no other host during the soak time of its pod. The revision may be the cause, and the
+// other hosts do not count the pod as available meanwhile.
+type Isolation struct {
+	Since time.Time     // when the present isolation began; zero if there is none
+	Total time.Duration // of earlier isolations
 }
 
-// next returns the revision that a pod has which is made now. Before the host's wave it is the one that most other hosts run. An old pod that
-// did not recover gets the new revision: see replace.
-func (p *planner) next() string {
-	if !p.awaitsWave() || p.Memory.Anew {
-		return p.view.Revision
+// isolationStep is how far ahead the end of a soak time is moved while the host is isolated. It limits how often the status changes.
+const isolationStep = 10 * time.Second
+
+// at returns the time in isolation so far. An isolation that continues is rounded up.
+func (i Isolation) at(now time.Time) time.Duration {
+	if i.Since.IsZero() {
+		return i.Total
 	}
+	return i.Total + max(now.Sub(i.Since), 0).Truncate(isolationStep) + isolationStep
+}
+
+// noteTrial records what an update in waves needs to know later: the revision of the host's available pod, and its time in isolation.
+func (p *planner) noteTrial() {
+	m, stage := &p.Memory, p.view.Common.Stage
+	if stage.Waves == 0 {
+		m.Last, m.Isolation = "", Isolation{}
+		return
+	}
+	pod, alone := p.alone()
+	if alone {
+		m.Last = pod.Revision
+	}
+	switch i := &m.Isolation; {
+	case !alone || !p.current(pod) || stage.isLast():
+		*i = Isolation{}
+	case p.rule.isIsolated():
+		if i.Since.IsZero() && p.soaks(pod) {
+			i.Since = p.now
+		}
+	case !i.Since.IsZero():
+		*i = Isolation{Total: i.Total + max(p.now.Sub(i.Since), 0)}
+	}
+}
+
+// isGated reports whether another wave has to end before this host's wave begins. Until then the host does not get the new revision,
+// whatever happens to its pod. A revision that was available on all hosts before needs no waves.
+func (p *planner) isGated() bool {
+	return p.Placement.ShouldRun && !p.view.Ran && p.view.Common.Stage.isGated(p.wave())
+}
+
+// awaitsWave reports whether the host's wave is still to come in an update. Until then it tries nothing new by accident.
+func (p *planner) awaitsWave() bool {
+	return p.isGated() || p.ruling.Pending && p.Placement.ShouldRun && p.view.Common.Stage.isAhead(p.wave())
+}
+
+// next returns the revision of a pod that is created now. If the host's wave is next, an old pod that did not recover is replaced by the
+// new revision: see replace.
+func (p *planner) next() string {
+	switch {
+	case p.isGated():
+		return p.established()
+	case p.awaitsWave() && !p.Memory.Anew:
+		return cmp.Or(p.mostRun(0), p.view.Revision)
+	}
+	return p.view.Revision
+}
+
+// established returns the revision for a host that is gated. It is the current revision only if that is not new to the host or to the
+// fleet, or if there is no other.
+func (p *planner) established() string {
+	last := p.Memory.Last
+	if last == p.view.Revision {
+		return last
+	}
+	if !slices.Contains(p.view.Earlier, last) {
+		last = ""
+	}
+	return cmp.Or(p.mostRun(p.wave()), last, p.unchanged(), p.view.Fallback, p.view.Revision)
+}
+
+// unchanged returns the current revision if the statuses of other hosts show that the template is not being updated; otherwise "".
+func (p *planner) unchanged() (revision string) {
+	for _, w := range p.view.Others {
+		switch s := w.Status; {
+		case !s.HasPod || w.Reaped:
+		case s.Revision != p.view.Revision:
+			return ""
+		case s.OnlyConfig || p.view.Common.Stage.Number == 0:
+			revision = s.Revision
+		}
+	}
+	return revision
+}
+
+// mostRun returns the earlier revision that is available on most other hosts of a wave and of the waves after it; "" if there is none.
+func (p *planner) mostRun(wave uint) (most string) {
 	count := map[string]int{}
 	for _, w := range p.view.Others {
-		if s := w.Status; s.Available && s.Revision != p.view.Revision && slices.Contains(p.view.Earlier, s.Revision) {
-			count[s.Revision]++
+		if w.Status.Available && w.Wave >= wave && !w.Reaped {
+			count[w.Status.Revision]++
 		}
 	}
-	next := p.view.Revision
 	for _, revision := range p.view.Earlier { // the newest is the last
-		if count[revision] > 0 && count[revision] >= count[next] {
-			next = revision
+		if count[revision] > 0 && count[revision] >= count[most] {
+			most = revision
 		}
 	}
-	return next
+	return most
 }
 
-// recovers reports whether a pod that is not available may still become so by itself. Before the host's wave it has the progress deadline
-// for that, unless it is what an update has just brought and is not even ready.
+// recovers reports whether a pod that is not available stays, so that it may recover by itself. It stays while the host is gated, and for
+// the progress deadline if the host's wave is next. A pod that an update has just brought, and that is not even ready, does not stay.
 func (p *planner) recovers(old Pod) bool {
 	if !p.awaitsWave() || p.Memory.Updating && !old.Ready && old.Revision != p.next() {
 		return false
 	}
-	since := old.Created
-	if old.UnreadySince.After(since) {
-		since = old.UnreadySince
+	return p.isGated() || !p.hasExpired(old.unavailableSince())
+}
+
+// giveUp ends the turn of a gated host that has gone back to an earlier revision, if that pod is not available by the deadline either.
+// Only the host's wave can help then, and no wave begins while a host is in its turn.
+func (p *planner) giveUp() {
+	live := p.live()
+	if p.Memory.Since.IsZero() || !p.isGated() || len(live) != 1 {
+		return
 	}
+	if old := live[0]; !p.current(old) && (old.Revision == p.established() || !p.Memory.Updating) && p.hasExpired(p.began()) {
+		p.Memory = p.Memory.afterTurn()
+	}
+}
+
+// isOverdue implements Turn.Overdue.
+func (p *planner) isOverdue(node string) bool {
+	s := p.view.Others[node].Status
+	return s.HasPod && !s.Ready && p.hasExpired(s.Since)
+}
+
+// hasExpired reports whether the progress deadline has passed since a time. If not, it has Plan called again then.
+func (p *planner) hasExpired(since time.Time) bool {
 	end := since.Add(deadline(p.view.DaemonSet))
-	if !p.now.Before(end) {
-		return false
+	if p.now.Before(end) {
+		p.wake(end)
 	}
-	p.wake(end)
-	return true
+	return !p.now.Before(end)
+}
+
+func (pod Pod) unavailableSince() time.Time {
+	if pod.UnreadySince.After(pod.Created) {
+		return pod.UnreadySince
+	}
+	return pod.Created
 }
 
 // itsWave returns the reason why a host waits for its wave. A host that missed its own has its turn in the last one.
@@ -112,7 +219,7 @@ func (p *planner) itsWave() because {
 // wave returns the wave that the host told last that it waits for; 0 if it did not. One whose pod was not available then told the reason of
 // that: its labels say the wave if it is lost.
 func (w Word) wave() uint {
-	if told := w.Status.toldWave(); told > 0 || !w.Status.isEarly() {
+	if told := w.Status.toldWave(); told > 0 || !w.Failed || !w.Status.isEarly() {
 		return told
 	}
 	return w.Wave
@@ -134,7 +241,7 @@ func (p *planner) advance() {
 	if s.Waves == 0 || p.view.TooOld != "" || Paused(p.view.DaemonSet) {
 		return
 	}
-	wave, _ := s.current()
-	self := Word{Status: p.Status, Told: true}.Peer(p.view.Revision)
-	p.Stage, _ = p.rule.nextStage(self, p.view.Waves[min(wave, s.Waves)-1].Hold, p.view.Ran)
+	self := Word{Status: p.Status, Told: true, Wave: p.wave()}.Peer(p.view.Revision)
+	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.view.Ran)
+	p.Untried = p.rule.isUntried(self, p.view.Waves)
 }

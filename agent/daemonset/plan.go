@@ -202,6 +202,9 @@ func (p *planner) replace(old Pod, surging bool) {
 		next += " with its new ConfigMaps and Secrets"
 	}
 	why := fmt.Sprintf("pod %s of revision %s is not available and is replaced by %s at once", old.Name, old.Revision, next)
+	if back := p.next(); back != p.view.Revision {
+		why = fmt.Sprintf("pod %s of revision %s is not available and is replaced by revision %s until the host's wave", old.Name, old.Revision, back)
+	}
 	available := p.available(old)
 	if available {
 		if p.blocked = p.mayNot(); p.blocked.code != CodeNone {
@@ -217,7 +220,7 @@ func (p *planner) replace(old Pod, surging bool) {
 	p.Memory.Broken = !ran && (fresh || p.Memory.Broken)
 	p.Memory.OnlyConfig = onlyConfig && (ran || p.Memory.OnlyConfig)
 	p.Memory.Since, p.Memory.For = p.now, p.view.Common.Version() // the deadline is for this attempt
-	if surging {
+	if surging && p.next() == p.view.Revision {                   // of two pods of older revisions, prunePair would delete the new one
 		p.create(why)
 	} else {
 		p.delete(old, ReasonUpdate, why)
@@ -249,6 +252,9 @@ func (p *planner) create(message string) {
 	revision := p.next()
 	if p.ruling.Pending && p.Memory.Since.IsZero() && !onDelete(p.view.DaemonSet) && revision == p.view.Revision {
 		p.Memory.Since, p.Memory.For, p.Memory.Broken = p.now, p.view.Common.Version(), true
+	}
+	if p.isGated() && p.ruling.Pending && p.view.Config != "" {
+		message += "; it gets the current ConfigMaps and Secrets before its wave, because earlier contents are not kept"
 	}
 	p.Actions = append(p.Actions, Action{Kind: Create, Revision: revision, Reason: ReasonCreate, Message: message})
 }

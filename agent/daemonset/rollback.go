@@ -1,6 +1,7 @@
 package daemonset
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -14,24 +15,30 @@ const (
 )
 
 // outcome returns whether the DaemonSet's template is available on all hosts or has failed, from the statuses of all hosts; "" while
-// that is not known. Failures after a change of ConfigMaps or Secrets only do not count.
-func outcome(ds *appsv1.DaemonSet, words []Status) string {
-	anybody, everybody, able, unable := false, true, false, false
+// that is not known. Failures after a change of ConfigMaps or Secrets only do not count. Unreachable hosts that do not run the template
+// are ignored only while they are a minority, because otherwise this host may be the one that is isolated.
+func outcome(ds *appsv1.DaemonSet, words []Status, stage Stage) string {
+	everybody, able, unable := true, false, false
+	available, reachable, missing := 0, 0, 0
 	for _, s := range asOfNow(ds, words, "") {
+		reachable += int(one(s.Silent == ""))
 		switch {
 		case stuck(ds, &s) && !s.OnlyConfig:
 			return outcomeFailed
 		case s.Silent != "" && !s.Updating: // the host was lost, but not in its turn
+			missing += int(one(!s.Updated && !s.OnlyConfig && (s.Placed || s.Generation == 0)))
 		case behind(ds, &s) || s.Placed && !s.OnlyConfig && !(s.Updated && s.Available):
 			everybody, able, unable = false, able || !s.Aside, unable || s.Aside && !s.isEarly()
 		case s.Placed:
-			anybody = true
+			available++
 		}
 	}
+	inWaves := !stage.isReleased() && (stage.Number > 0 || missing > 0)
 	switch {
-	case anybody && everybody:
+	case missing >= reachable:
+	case available > 0 && everybody && !inWaves:
 		return outcomeAvailable
-	case !anybody && !able && unable:
+	case available == 0 && !able && unable:
 		return outcomeFailed // no host can make its pod
 	}
 	return ""
@@ -40,7 +47,12 @@ func outcome(ds *appsv1.DaemonSet, words []Status) string {
 // Judge records the outcome on the current revision, if it is known. It is called when another revision is about to replace that one.
 // words are the statuses of all hosts. history is sorted, see NextHistory; it is not changed.
 func Judge(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, words []Status) []*appsv1.ControllerRevision {
-	last, outcome := len(history)-1, outcome(ds, words)
+	return JudgeInWaves(history, ds, words, Stage{})
+}
+
+// JudgeInWaves is Judge for a DaemonSet that may have waves. A revision is not available everywhere while hosts wait for their wave.
+func JudgeInWaves(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, words []Status, stage Stage) []*appsv1.ControllerRevision {
+	last, outcome := len(history)-1, outcome(ds, words, stage)
 	if last < 0 || outcome == "" || outcomeOf(history[last]) == outcome {
 		return history
 	}
@@ -64,6 +76,24 @@ func Earlier(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (earlie
 	return nil, false
 }
 
+// Fallback returns the revision for a host that needs a pod before its wave, if no host shows which revision that wave runs: the newest
+// one that was available on all hosts, else the newest earlier one, preferably one that has not failed. It is "" if there is none.
+func Fallback(history []*appsv1.ControllerRevision) string {
+	var available, notFailed, earlier string
+	for i, r := range history {
+		switch hash := RevisionHash(r); {
+		case outcomeOf(r) == outcomeAvailable:
+			available = hash
+		case i == len(history)-1:
+		case outcomeOf(r) == outcomeFailed:
+			earlier = hash
+		default:
+			notFailed = hash
+		}
+	}
+	return cmp.Or(available, notFailed, earlier)
+}
+
 func annotate(annotations *map[string]string, key, value string) {
 	if *annotations == nil {
 		*annotations = map[string]string{}
@@ -85,7 +115,7 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words 
 	})
 	from = RevisionHash(current)
 	switch {
-	case outcomeOf(current) == outcomeAvailable, outcome(ds, words) == outcomeAvailable:
+	case outcomeOf(current) == outcomeAvailable, outcome(ds, words, Stage{}) == outcomeAvailable:
 		return nil, from, fmt.Sprintf("revision %d was available on all hosts before, what is wrong is not its template", current.Revision)
 	case len(earlier) == 0:
 		return nil, from, "every earlier revision has failed, too"

@@ -91,8 +91,8 @@ func TestOutcome(t *testing.T) {
 		"it has not taken up a new ConfigMap": {func(s *Status) { s.Updated, s.OnlyConfig = false, true }, outcomeAvailable},
 	} {
 		words := became(well)
-		if c.change(&words[1]); outcome(makeDS(), words) != c.want {
-			t.Errorf("%s: %q, want %q", name, outcome(makeDS(), words), c.want)
+		if c.change(&words[1]); outcome(makeDS(), words, Stage{}) != c.want {
+			t.Errorf("%s: %q, want %q", name, outcome(makeDS(), words, Stage{}), c.want)
 		}
 	}
 }
@@ -101,11 +101,11 @@ func TestOutcomeOfWhatNobodyCanMake(t *testing.T) {
 	words := became(midway)
 	words[0] = words[1]
 	words[0].Aside = true
-	if got := outcome(makeDS(), words); got != "" {
+	if got := outcome(makeDS(), words, Stage{}); got != "" {
 		t.Errorf("it is %q while one host may be able to", got)
 	}
 	words[1].Aside = true
-	if got := outcome(makeDS(), words); got != outcomeFailed {
+	if got := outcome(makeDS(), words, Stage{}); got != outcomeFailed {
 		t.Errorf("it is %q", got)
 	}
 }
@@ -128,7 +128,34 @@ func TestNobodyHasTriedIt(t *testing.T) {
 		{Node: "a", Generation: ds.Generation, Placed: true, HasPod: true, Aside: true, Available: true, Code: CodeWave, Detail: "1/2"},
 		{Node: "b", Generation: ds.Generation, Placed: true, HasPod: true, Aside: true, Code: CodeCrashLoopBackOff},
 	}
-	if got := outcome(ds, words); got != "" {
+	if got := outcome(ds, words, Stage{}); got != "" {
 		t.Errorf("%q", got)
+	}
+}
+
+// An unreachable host does not prove a revision, and does not disprove it.
+func TestOutcomeWithUnreachableHosts(t *testing.T) {
+	runs := became(well)[0]
+	cannot := Status{Node: "a", Generation: 1, Placed: true, HasPod: true, Available: true, Aside: true, Code: CodeAside, Revision: revA}
+	away := Status{Node: "c", Generation: 1, Placed: true, HasPod: true, Available: true, Revision: revA, Silent: "unreachable"}
+	for name, c := range map[string]struct {
+		words []Status
+		stage Stage
+		want  string
+	}{
+		"a minority is unreachable":           {[]Status{runs, runs, away}, Stage{}, outcomeAvailable},
+		"this host is isolated":               {[]Status{runs, away, away}, Stage{}, ""},
+		"half of the hosts are unreachable":   {[]Status{runs, away}, Stage{}, ""},
+		"an isolated host cannot pull":        {[]Status{cannot, away, away}, Stage{}, ""},
+		"a majority cannot pull":              {[]Status{cannot, cannot, away}, Stage{}, outcomeFailed},
+		"the host of the last wave is away":   {[]Status{runs, runs, away}, Stage{Waves: 2, Number: 1}, ""},
+		"the last wave has been reaped":       {[]Status{runs, runs}, Stage{Waves: 2, Number: 1}, ""},
+		"the canaries were promoted":          {[]Status{runs, runs, away}, Stage{Waves: 2, Number: 2}, outcomeAvailable},
+		"the waves were changed in an update": {[]Status{runs, runs, away}, Stage{Waves: 2}, ""},
+		"the waves were added afterwards":     {[]Status{runs, runs}, Stage{Waves: 2}, outcomeAvailable},
+	} {
+		if got := outcome(makeDS(), c.words, c.stage); got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
 	}
 }

@@ -34,9 +34,11 @@ const (
 // has come.
 func (p *planner) ask() {
 	p.settle()
+	p.giveUp()
 	p.expire()
 	t := p.turn()
 	p.rule = t
+	p.noteTrial()
 	p.own = p.stand()
 	p.ruling = t.Rule(p.own, p.Memory, p.Said)
 	p.Memory, p.Said, p.Raise, p.Blockers, p.Returned = p.ruling.Memory, p.ruling.Said, p.ruling.Raise, p.ruling.Blockers, p.ruling.Returned
@@ -69,14 +71,14 @@ func (p *planner) settle() {
 	}
 	switch pod, alone := p.alone(); {
 	case !p.Placement.ShouldRun && len(p.pods) == 0:
-		*m = Memory{Away: m.Away}
+		*m = m.afterTurn()
 	case m.Since.IsZero() && !m.Updating || !alone:
 	default:
 		m.Updating, m.Stuck = false, false
 		if end := pod.ReadySince.Add(trialFor); p.now.Before(end) {
 			p.wake(end)
 		} else {
-			*m = Memory{Away: m.Away}
+			*m = m.afterTurn()
 		}
 	}
 }
@@ -187,6 +189,9 @@ func (p *planner) turn() Turn {
 			return max(maxUnavailable, maxSurge)
 		},
 	}
+	if len(p.view.Waves) > 0 {
+		t.Overdue = p.isOverdue
+	}
 	if t.Peers == nil {
 		t.Peers = make(map[string]Peer, len(p.view.Others))
 		for node, w := range p.view.Others {
@@ -205,7 +210,8 @@ func (w Word) Peer(revision string) Peer {
 	return Peer{
 		Told: w.Told, View: s.View, Version: Version{uint64(max(s.Generation, 0)), s.Tag}, Placed: s.Placed, Aside: s.Aside, Available: s.Available,
 		Updating: s.Updating, Stuck: s.Stuck, Done: s.Updated && s.Available && !s.Updating,
-		Old: s.HasPod && (!s.Updated || s.Revision != revision), Soaking: s.Code == CodeSoaking, Wave: w.wave(), Failed: w.Failed, Quiet: w.Quiet,
+		Old: s.HasPod && (!s.Updated || s.Revision != revision) && !w.Reaped, Soaking: s.Code == CodeSoaking,
+		Wave: w.wave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, Quiet: w.Quiet,
 	}
 }
 
@@ -319,15 +325,20 @@ func (p *planner) hopeless() bool {
 }
 
 // impossible reports whether this host, if it is a door, has to write the previous revision because no host has been able to create
-// the next pod within the deadline of a turn. The first host that tried writes it at once, the others after a while.
+// the next pod within the deadline of a turn. The first host that tried writes it at once, the others after a while. A host does not
+// write it if it reaches only a minority of the fleet: the network may be the cause, and the other hosts may run the revision.
 func (p *planner) impossible() bool {
 	if !p.own.Aside || Paused(p.view.DaemonSet) || p.trouble().code == CodeNone {
 		return false
 	}
 	limit, tried := deadline(p.view.DaemonSet), !p.early
+	hosts, unreachable := 1, 0
 	for node, w := range p.view.Others {
+		hosts += int(one(!w.Reaped))
 		switch s := w.Status; {
+		case w.Reaped:
 		case w.Failed || !p.view.Common.counts(node):
+			unreachable++
 		case s.View != p.view.Digest || s.Placed && s.Available && !s.Aside:
 			return false // it may be able to create the pod, or has done so
 		case s.Code == CodeWave: // it does not try yet
@@ -335,8 +346,8 @@ func (p *planner) impossible() bool {
 			limit, tried = deadline(p.view.DaemonSet)+rollbackPause, tried || s.Code == CodeAside
 		}
 	}
-	if !tried {
-		return false // no host of the open wave has failed to make it
+	if !tried || 2*unreachable >= hosts {
+		return false // no host of the open wave has failed to make it, or too few hosts could be asked
 	}
 	at := slices.MaxFunc(p.warm, func(a, b Warm) int { return a.Since.Compare(b.Since) }).Since.Add(limit)
 	if p.now.Before(at) {

@@ -172,6 +172,19 @@ var scenarios = []scenario{
 		script: "write a 1; hear b a; hear c a; hear a b; hear a c; next a; hear b a; hear c a; hear a b; hear a c; start a; finish a; soak a; fail a c; fail b c; next a;" +
 			"hear b a; hear a b; exclude a c; hear b a; hear a b; next a; hear b a; hear a b; hear b a; start b",
 	}, {
+		why:     "a, the held canary, is isolated and excludes b: b is still left to update",
+		without: noLeft, hosts: 2, budget: 1, zones: "01", hold: true, starts: "a",
+		script: firstWave + "start a; finish a; soak a; fail a b; exclude a b; next a; heal a b; hear b a; hear a b; hear b a; start b",
+	}, {
+		why:     "b, the whole second wave, is unreachable: c does not get the revision before b has tried it",
+		without: noSkip, hosts: 3, budget: 1, zones: "012", starts: "a",
+		script: "write a 1; fail a b; fail c b; exclude a b; hear c a; hear a c; next a; hear c a; hear a c; start a; finish a; soak a;" +
+			"next a; hear c a; hear a c; next a; hear c a; hear a c; next a; hear c a; hear a c; next a; hear c a; hear a c; start c",
+	}, {
+		why:     "the first wave has no host, and b of the last wave has the revision by accident",
+		without: noHome, hosts: 2, budget: 1, zones: "12", starts: "",
+		script: firstWave + "finish b; soak b; hear a b; next a; hear b a; hear a b; next a; hear b a; hear a b; start a",
+	}, {
 		why:   "d returns and cannot raise its entry: it is taken back, and takes its turn as everybody",
 		hosts: 4, budget: 1, starts: "a b c d",
 		script: "write a 1; hear b a; hear c a; fail a d; exclude a d; fail b d; fail c d; hear b a; hear c a; hear a b; hear a c; start a; finish a;" +
@@ -235,6 +248,7 @@ func (c scenario) content(revision int) simContent {
 func (c scenario) play(t *testing.T, without mutant) scenarioRun {
 	s := newFleet(1, without, true)
 	r := scenarioRun{simulation: s, saved: map[int]*simState{}, onDisk: map[int]simCommon{}}
+	s.waved = c.zones != ""
 	s.version(1, c.content(0))
 	for i := range c.hosts {
 		h := &simHost{exists: true, available: true, placed: true}

@@ -216,7 +216,7 @@ func (s *simulation) proceed(i int) {
 	case len(h.ruling.Returned) > 0:
 		s.lift(i)
 	case h.updating || !h.available && s.places(i):
-		s.finish(i, current)
+		s.finish(i, s.recreated(i, current))
 	case s.mayAct(i):
 		s.act(i, h.ruling)
 		s.say(i)

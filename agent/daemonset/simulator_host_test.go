@@ -7,6 +7,7 @@ import "slices"
 // say makes the host's own word, if it has changed, and rules on how it stands.
 func (s *simulation) say(i int) {
 	h := s.hosts[i]
+	s.record(i)
 	h.ruling = s.ask(i)
 	h.said, h.memory.Away = h.ruling.Said, h.ruling.Memory.Away
 	if s.without != noPersist || s.chance(8) {
@@ -45,7 +46,7 @@ func (s *simulation) word(i int) Peer {
 		word.Updating = false
 	}
 	if stage := s.view(h.common).common.Stage; stage.Waves > 0 {
-		word.Soaking = h.soaked != h.runs+1 && !stage.isLast()
+		word.Soaking = h.soaked != h.runs+1 && !stage.isLast() && (!word.Done || s.turn(i).needsSoak())
 		if h.available && !word.Done && s.isEarly(i) {
 			word.Wave = s.turnOf(i, stage)
 		}

@@ -60,6 +60,9 @@ func (s *simulation) empower() {
 			s.powers = append(s.powers, p)
 		}
 	}
+	if s.waved && s.chance(2) {
+		s.powers = append(s.powers, (*simulation).cutInWave)
+	}
 	alone := s.without != intact && s.chance(2)
 	if alone {
 		s.storm = 80
@@ -83,7 +86,7 @@ func (s *simulation) content(revision int) simContent {
 		c.percent, c.budget = true, []int{1, 10, 20, 25, 30, 34, 50}[s.random.IntN(7)]
 	}
 	if s.waved {
-		c.waves, c.hold = uint8(s.random.IntN(len(simWaves))), s.chance(4)
+		c.waves, c.hold, c.holdSecond = uint8(s.random.IntN(len(simWaves))), s.chance(4), s.chance(4)
 	}
 	return c
 }
@@ -194,7 +197,7 @@ func (s *simulation) progress(i int) {
 			revision = h.runs // it recovers, or is made again as it was
 		}
 		if revision != noPod {
-			s.finish(j, revision)
+			s.finish(j, s.recreated(j, revision))
 			return
 		}
 	}

@@ -47,11 +47,14 @@ const (
 	noHold  mutant = "a wave ends by itself though a user is to end it"
 	noBound mutant = "the stage of a revision holds for the next one"
 	noLost  mutant = "a host that is lost before its wave is waited for"
+	noLeft  mutant = "an unreachable host is not left to update"
+	noSkip  mutant = "a wave whose hosts are unreachable counts as empty"
+	noHome  mutant = "a host of another wave can try the revision for the first wave"
 )
 
 var mutants = []mutant{
 	noAck, noRoster, noRank, noTurn, noStranger, noPersist, noIntent, noAtomic, noEntry, noOwnWord, noConfig, noScope, noVouch, noWipe, noUpdating, noShare, noHalt, noLift, noWord, noDoubt, noSecond,
-	noGate, noWait, noStage, noSoak, noShut, noTrial, noHold, noBound, noLost,
+	noGate, noWait, noStage, noSoak, noShut, noTrial, noHold, noBound, noLost, noLeft, noSkip, noHome,
 }
 
 // waveMutants are those of updates in waves.
@@ -63,14 +66,15 @@ var simNames = [maxSimHosts]string{"a", "b", "c", "d", "e", "f", "g", "h"}
 
 // simContent is what a user writes.
 type simContent struct {
-	revision  int // of the template
-	budget    int // maxUnavailable or, with surge, maxSurge
-	percent   bool
-	surge     bool // the new pod runs beside the old one until it is available
-	backwards bool // the order of turns
-	deleted   bool
-	waves     uint8 // which of simWaves; 0 is none
-	hold      bool  // a user ends the first wave
+	revision   int // of the template
+	budget     int // maxUnavailable or, with surge, maxSurge
+	percent    bool
+	surge      bool // the new pod runs beside the old one until it is available
+	backwards  bool // the order of turns
+	deleted    bool
+	waves      uint8 // which of simWaves; 0 is none
+	hold       bool  // a user ends the first wave
+	holdSecond bool  // a user ends the second wave
 }
 
 type simVersion struct {
@@ -132,6 +136,7 @@ type simHost struct {
 	available bool
 	placed    bool
 	aside     bool
+	excused   bool // at some time it was not placed, or could not create a pod
 	updating  bool
 	second    bool // it runs a new pod beside the old one
 	zone      int  // which says its wave
@@ -184,6 +189,9 @@ type simulation struct {
 	waved    bool                     // updates go in waves
 	late     bool                     // a host may have come too late for its wave
 	setBacks int                      // how often an agent was replaced by one that knows no waves, or by a newer one
+	facts    map[int]simFacts         // by revision
+	released map[simPlan]uint         // the last wave that may start
+	cuts     simCuts
 	flaw     string
 	trace    []string
 	tracing  bool
@@ -194,6 +202,7 @@ func newFleet(seed uint64, without mutant, tracing bool) *simulation {
 	return &simulation{
 		random: rand.New(rand.NewPCG(seed, 1)), without: without, tracing: tracing, configs: []simConfig{{}},
 		lost: map[simScope][maxSimHosts]uint16{}, views: map[simCommon]*simView{}, peers: map[string]Peer{}, storm: 20,
+		facts: map[int]simFacts{}, released: map[simPlan]uint{},
 	}
 }
 
@@ -288,9 +297,16 @@ func (s *simulation) turn(i int) Turn {
 		p := h.words[j].peer
 		p.Failed, p.Quiet = h.failed[j], h.quiet[j]
 		p.Old = p.Told && h.words[j].runs != s.current(h.common) && h.words[j].runs != noPod
+		if p.Reaped = h.common.isOut(j) && s.reaped[j]; p.Reaped {
+			p.Old, p.Failed = false, true
+		}
+		p.Home = simWaves[v.waves][s.hosts[j].zone]
 		s.peers[simNames[j]] = s.mutate(p, view, j)
 	}
 	t := Turn{Self: simNames[i], View: view.common, Digest: view.digest, Peers: s.peers, Before: v.before, Budget: v.allowed}
+	if v.waves > 0 && v.hash>>5&1 == 1 { // the rule has to be safe whenever the deadline passes
+		t.Overdue = func(node string) bool { return !t.Peers[node].Available }
+	}
 	if s.without == noTurn && h.turned {
 		t.Before = func(a, b string) bool { return v.before(b, a) }
 	}
@@ -329,6 +345,10 @@ func (s *simulation) mutate(p Peer, view *simView, j int) Peer {
 		p.Stuck = false
 	case noLost:
 		p.Wave = 0
+	case noSkip:
+		if view.common.Excluded(simNames[j]) {
+			p.Home = 0
+		}
 	}
 	return p
 }

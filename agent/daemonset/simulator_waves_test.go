@@ -3,6 +3,7 @@ package daemonset
 import (
 	"cmp"
 	"fmt"
+	"time"
 )
 
 // Updates in waves, in the simulator: every host has a zone, and a version says which wave a zone is.
@@ -36,7 +37,7 @@ func (s *simulation) compareStages(a, b simStage) int {
 // isOf reports whether a stage is that of a host's revision and waves.
 func (s *simulation) isOf(stage simStage, c simCommon) bool {
 	a, b := s.versions[stage.version], s.versions[c.version]
-	return stage.stored && (s.without == noBound || a.revision == b.revision && stage.config == c.config && a.waves == b.waves && a.hold == b.hold)
+	return stage.stored && (s.without == noBound || a.revision == b.revision && stage.config == c.config && a.waves == b.waves && a.hold == b.hold && a.holdSecond == b.holdSecond)
 }
 
 func (s *simulation) stageOf(c simCommon) Stage {
@@ -116,6 +117,7 @@ func (s *simulation) advance(i int) bool {
 	}
 	t, self, v := s.turn(i), h.words[i].peer, s.versions[h.common.version]
 	self.Old = h.runs != noPod && h.runs != s.current(h.common)
+	self.Home = s.waveOf(i)
 	for name, p := range t.Peers {
 		switch s.without {
 		case noWait:
@@ -124,15 +126,25 @@ func (s *simulation) advance(i int) bool {
 			p.View = t.Digest
 		case noSoak:
 			p.Soaking = false
+		case noLeft:
+			if t.View.Excluded(name) {
+				p = Peer{Told: true, Version: t.View.Version()}
+			}
+		case noHome:
+			p.Home = 1
 		}
 		t.Peers[name] = p
 	}
 	stage := t.View.Stage
 	wave, open := stage.current()
 	if s.without == noTrial && t.isThrough(self, open) {
-		self = Peer{Told: true, View: t.Digest, Done: true, Version: t.View.Version(), Placed: true, Old: self.Old}
+		self = Peer{Told: true, View: t.Digest, Done: true, Version: t.View.Version(), Placed: true, Old: self.Old, Home: wave}
 	}
-	number, ok := t.nextStage(self, v.hold && wave == 1 && s.without != noHold, false)
+	var waves [simLastWave]Wave
+	for k := range waves {
+		waves[k] = Wave{Soak: time.Minute, Hold: v.holds(uint(k+1)) && s.without != noHold}
+	}
+	number, ok := t.nextStage(self, waves[:], false)
 	if !ok {
 		return false
 	}
@@ -142,6 +154,7 @@ func (s *simulation) advance(i int) bool {
 	if number < 2*stage.Waves-1 { // else nobody is left to update, or the last wave is next
 		s.judge(i, stage)
 	}
+	s.releaseIfDue(i, stage, number)
 	s.open(i, number)
 	return true
 }
@@ -167,8 +180,8 @@ func (s *simulation) judge(i int, stage Stage) {
 	if !open {
 		return
 	}
-	if s.versions[h.common.version].hold && wave == 1 {
-		s.flaw = "a user was to be asked before the first wave ends"
+	if s.versions[h.common.version].holds(wave) {
+		s.flaw = fmt.Sprintf("a user was to be asked before wave %d ends", wave)
 	}
 	tried := false
 	waves := simWaves[s.versions[h.common.version].waves]
@@ -195,6 +208,7 @@ func (s *simulation) follow(i int) {
 		return
 	}
 	s.ahead(i)
+	s.checkReleased(i)
 	if !stage.isOpen(s.waveOf(i)) {
 		s.flaw = fmt.Sprintf("%s starts, and its wave is not open", simNames[i])
 	}
@@ -249,6 +263,7 @@ func (s *simulation) promote(i int) {
 	if number, ok := s.view(h.common).common.Stage.Promoted(s.chance(3)); ok {
 		s.late = true
 		s.note("a user ends a wave on %s", simNames[i])
+		s.release(i, number)
 		s.open(i, number)
 	}
 }
@@ -270,8 +285,9 @@ var wavePowers = []func(*simulation, int){(*simulation).relabel, (*simulation).p
 func (s *simulation) askUser() (asked bool) {
 	for i, h := range s.hosts {
 		stage := s.view(h.common).common.Stage
-		if s.up(i) && s.places(i) && stage.Waves > 0 && stage.Number == 1 {
-			s.open(i, 2)
+		if s.up(i) && s.places(i) && stage.Waves > 0 && (stage.Number == 1 || stage.Number == 3 && s.versions[h.common.version].holdSecond) {
+			s.release(i, stage.Number+1)
+			s.open(i, stage.Number+1)
 			return true
 		}
 	}

@@ -36,37 +36,42 @@ func (s Stage) Promoted(all bool) (number uint, ok bool) {
 	return s.Number + 1, s.Number%2 == 1
 }
 
+// isGated reports whether another wave has to end before the given wave begins.
+func (s Stage) isGated(wave uint) bool {
+	next, _ := s.current()
+	return s.Waves > 0 && wave > next
+}
+
+// isReleased reports whether all waves before the last one have ended.
+func (s Stage) isReleased() bool { return s.Waves == 0 || s.Number >= 2*s.Waves-2 }
+
 // nextStage returns the stage that follows when the present one is through, and false while it is not. Every door may write it: those that
-// do so at once write the same. self is this host's own last status. With hold only a user ends the open wave; ran says that the revision
-// has been available on all hosts before, so that no wave has to try it.
-func (t Turn) nextStage(self Peer, hold, ran bool) (number uint, ok bool) {
+// do so at once write the same. self is this host's own last status. ran says that the revision has been available on all hosts before, so
+// that no wave has to try it.
+func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool) {
 	s := t.View.Stage
 	if s.Waves == 0 || s.isLast() || !t.View.counts(t.Self) {
 		return 0, false
 	}
 	wave, open := s.current()
-	next, pending, tried := s.Waves, false, false
+	next, pending := s.Waves, false
 	for _, node := range t.View.names() {
-		p := t.Peers[node]
-		if node == t.Self {
-			p = self
-		}
-		if !t.View.counts(node) {
-			continue
-		}
-		if !t.isThrough(p, open) {
+		switch p := t.peer(node, self); {
+		case !t.View.counts(node):
+			if t.isMissing(node) && p.Home >= wave && waves[p.Home-1].isGate() {
+				next = min(next, p.Home) // clause m
+			}
+		case !t.isThrough(p, open):
 			return 0, false
-		}
-		if p.Placed && p.Old {
+		case p.Placed && p.Old:
 			pending = true
 			next = min(next, max(p.Wave, wave)) // one that is not available does not tell its wave
 		}
-		tried = tried || t.hasSoaked(p)
 	}
 	switch {
-	case !pending && s.Number > 0:
-		return 2*s.Waves - 1, true // the update is over: who returns later waits for nobody
-	case !pending, open && hold, open && wave == 1 && !tried: // clauses g and f
+	case s.Number > 0 && t.isFinished(self) && t.isSettled():
+		return 2*s.Waves - 1, true // no host is left to update, by clause l: hosts that join later wait for no wave
+	case !pending, open && waves[wave-1].Hold, t.isUntried(self, waves): // clauses l, g, and f and m
 		return 0, false
 	case s.Number == 0 && ran:
 		return 2*s.Waves - 2, true
@@ -74,6 +79,49 @@ func (t Turn) nextStage(self Peer, hold, ran bool) (number uint, ok bool) {
 		return s.Number + 1, true
 	}
 	return 2*next - 1, true // a wave without hosts is passed over, but not the first: its selector may be misspelt
+}
+
+// peer returns what is known about a host. self is this host's own last status.
+func (t Turn) peer(node string, self Peer) Peer {
+	if node == t.Self {
+		return self
+	}
+	return t.Peers[node]
+}
+
+// isUntried reports whether the open wave needs one of its own hosts to run the revision for the soak time, and none has. The first wave
+// always needs that (clause f). A later wave needs it if the update continues without some of the wave's hosts (clause m).
+func (t Turn) isUntried(self Peer, waves []Wave) bool {
+	wave, open := t.View.Stage.current()
+	if !open || t.View.Stage.isLast() {
+		return false
+	}
+	needed := wave == 1
+	for _, node := range t.View.names() {
+		switch p := t.peer(node, self); {
+		case p.Home != wave:
+		case t.View.counts(node) && t.hasSoaked(p):
+			return false
+		case !p.Reaped && t.isMissing(node):
+			needed = needed || waves[wave-1].isGate()
+		}
+	}
+	return needed
+}
+
+// isMissing reports whether the update continues without a host that may still need it: the host is excluded or reaped, and can return.
+func (t Turn) isMissing(node string) bool {
+	p := t.Peers[node]
+	return node != t.Self && !t.View.counts(node) && t.belongs(node) && !t.isFinished(p) && (p.Placed || !p.Told)
+}
+
+// belongs reports whether a host is part of the fleet, reachable or not.
+func (t Turn) belongs(node string) bool { return !t.View.Roster[node].Out || t.Peers[node].Reaped }
+
+// isFinished reports whether a host has reported for this version that it runs the current revision, or that it needs no pod. A host whose
+// pod is missing is not finished.
+func (t Turn) isFinished(p Peer) bool {
+	return p.Told && p.Version == t.View.Version() && !p.Old && (p.Done || !p.Placed)
 }
 
 // isThrough reports whether the present stage may end as far as a host is concerned, by clauses c and d.
@@ -87,15 +135,36 @@ func (t Turn) hasSoaked(p Peer) bool {
 	return p.Done && !p.Soaking && (p.acknowledges(t.Digest) || p.Failed && p.Version == t.View.Version())
 }
 
-// isSettled reports whether all other hosts have told that they have no older revision.
+// isSettled reports whether all other hosts are finished. That includes excluded and reaped hosts: an unreachable host is still left to
+// update.
 func (t Turn) isSettled() bool {
 	for _, node := range t.View.names() {
-		p := t.Peers[node]
-		if node != t.Self && t.View.counts(node) && (!p.Told || p.Version != t.View.Version() || p.Old) {
+		if node != t.Self && t.belongs(node) && !t.isFinished(t.Peers[node]) {
 			return false
 		}
 	}
 	return true
+}
+
+// needsSoak reports whether another host may wait for the soak time of this host's pod. Before the first wave that requires a host with an
+// older revision: a DaemonSet that is new, or is not being updated, stays in that stage.
+func (t Turn) needsSoak() bool {
+	return (t.View.Stage.Number > 0 || t.pending(Own{})) && !t.isSettled()
+}
+
+// isIsolated reports whether the fleet has other hosts, and none of them is reachable.
+func (t Turn) isIsolated() bool {
+	others := false
+	for _, node := range t.View.names() {
+		if node == t.Self || !t.belongs(node) {
+			continue
+		}
+		if !t.Peers[node].Failed {
+			return false
+		}
+		others = true
+	}
+	return others
 }
 
 // isUntouched reports whether a host that was lost had only told that it is not placed, or that its wave is to come, for clause i: then the

@@ -100,7 +100,7 @@ func (f *wavedFleet) turnOf(i int) Turn {
 	stage := f.at[i] - 1
 	view, peers := f.viewAt(stage), map[string]Peer{}
 	for j, word := range f.told[i] {
-		p := Peer{Told: word > 0, Version: view.Version(), Placed: true, Available: true, Done: word >= wavedDone, Old: word < wavedDone}
+		p := Peer{Told: word > 0, Version: view.Version(), Placed: true, Available: true, Done: word >= wavedDone, Old: word < wavedDone, Home: f.waveOf(j)}
 		if known := word % wavedDone; known > 0 {
 			p.View = f.digests[known-1]
 			p.Aside = !p.Done && !f.viewAt(known-1).Stage.isOpen(f.waveOf(j))
@@ -133,7 +133,7 @@ func (f *wavedFleet) advance() {
 		}
 	}
 	t := f.turnOf(0)
-	next, ok := t.nextStage(t.Peers[f.names[0]], false, false)
+	next, ok := t.nextStage(t.Peers[f.names[0]], make([]Wave, f.waves), false)
 	if !ok {
 		return
 	}

@@ -24,6 +24,8 @@ type Peer struct {
 	Old       bool // it runs a pod of another revision than the one that is current here
 	Soaking   bool // its new pod has not been available for the soak time of its wave yet
 	Wave      uint // it told last that this wave is its own, and is not open; 0 if it did not
+	Home      uint // its wave according to its labels; 0 if that is not known
+	Reaped    bool // it is out of the roster because it was unreachable for long, and can return by itself
 	// Failed: the host is no longer heard. Quiet: no status of it has arrived for a while, directly or through other hosts.
 	Failed, Quiet bool
 }
@@ -75,12 +77,19 @@ type Memory struct {
 	Broken bool
 	// OnlyConfig: the pod that was replaced was available and had the same template.
 	OnlyConfig bool
-	// Anew: the host's pod did not recover, and so it gets the new revision before its wave.
+	// Anew: the host's pod did not recover, and so it gets the new revision although its wave, which is next, is not open yet.
 	Anew bool `json:",omitempty"`
+	// Last is the revision of the host's last available pod, if the DaemonSet has waves.
+	Last string `json:",omitempty"`
+	// Isolation is the time that does not count as soak time.
+	Isolation Isolation `json:",omitzero"`
 	// Away is the view under which the host last announced that it would not start its update, for clause 10. If the disk is full, it
 	// may not have been saved: see Found.
 	Away Digest
 }
+
+// afterTurn returns the part of the memory that outlasts a turn.
+func (m Memory) afterTurn() Memory { return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation} }
 
 // Said has the views that a host has acknowledged with its present entry, for clause 7. It is kept in memory while the agent runs.
 type Said struct {
@@ -113,6 +122,8 @@ type Turn struct {
 	Before func(a, b string) bool
 	// Budget returns how many hosts may be down at a time. placed is the number of hosts on which the DaemonSet is placed.
 	Budget func(placed int) int
+	// Overdue reports whether a host's pod has been unavailable for the progress deadline. It may be nil.
+	Overdue func(node string) bool
 }
 
 // Ruling is the result of the rule.
@@ -241,6 +252,8 @@ func (t Turn) blocks(node string, p Peer) Code {
 		return CodeUnheard // clause 4
 	case p.Quiet:
 		return CodeQuiet // clause 4
+	case acknowledged && p.Aside && !p.Updating && t.Overdue != nil && t.Overdue(node):
+		return CodeNone // clause n: only its wave can repair its pod, and that wave may wait for this host
 	case !acknowledged && t.View.lifted(node):
 		return CodeReturned // clause 1
 	case !acknowledged:

@@ -42,17 +42,23 @@ func seeds(t testing.TB) (first, count uint64) {
 	return 0, simulated
 }
 
-// campaign runs schedules on all processors until one goes wrong; it returns the seed of that, and how many updates ended.
-func campaign(first, count uint64, without mutant, bad func(wrong string) bool) (seed uint64, found bool, finished int64) {
+// simTotals counts what happened in a campaign: updates of a host, and partitions during a hold and during a soak.
+type simTotals struct{ updates, holdCuts, soakCuts atomic.Int64 }
+
+// campaign runs schedules on all processors until one goes wrong; it returns the seed of that.
+func campaign(first, count uint64, without mutant, bad func(wrong string) bool) (seed uint64, found bool, totals *simTotals) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // much is made, and little of it kept
-	var next, updates atomic.Int64
+	totals = new(simTotals)
+	var next atomic.Int64
 	var lock sync.Mutex
 	var workers sync.WaitGroup
 	for range goruntime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for n := next.Add(1) - 1; n < int64(count); n = next.Add(1) - 1 {
 				wrong, s := simulate(first+uint64(n), without, simSteps, false)
-				updates.Add(int64(s.finished))
+				totals.updates.Add(int64(s.finished))
+				totals.holdCuts.Add(int64(s.cuts.hold))
+				totals.soakCuts.Add(int64(s.cuts.soak))
 				if !bad(wrong) {
 					continue
 				}
@@ -66,13 +72,13 @@ func campaign(first, count uint64, without mutant, bad func(wrong string) bool) 
 		})
 	}
 	workers.Wait()
-	return seed, found, updates.Load()
+	return seed, found, totals
 }
 
 // TestSimulatedRollouts: PICKET_SEED=n replays one schedule and prints it.
 func TestSimulatedRollouts(t *testing.T) {
 	first, count := seeds(t)
-	seed, found, finished := campaign(first, count, intact, func(wrong string) bool { return wrong != "" })
+	seed, found, totals := campaign(first, count, intact, func(wrong string) bool { return wrong != "" })
 	if found || count == 1 {
 		wrong, s := simulate(max(first, seed), intact, simSteps, true)
 		t.Logf("seed %d: %s\n%s", max(first, seed), wrong, strings.Join(s.trace, "\n"))
@@ -80,7 +86,11 @@ func TestSimulatedRollouts(t *testing.T) {
 	if found {
 		t.Fail()
 	}
-	t.Logf("%d updates of a host in %d schedules", finished, count)
+	hold, soak := totals.holdCuts.Load(), totals.soakCuts.Load()
+	t.Logf("%d updates of a host, %d partitions during a hold and %d during a soak in %d schedules", totals.updates.Load(), hold, soak, count)
+	if !found && count >= 1000 && min(hold, soak) < int64(count/100) {
+		t.Error("too few schedules partition the network during a hold or a soak")
+	}
 }
 
 // A clause of the rule is needed when some schedule breaks the promise without it.

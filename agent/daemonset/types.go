@@ -32,6 +32,8 @@ type View struct {
 	// Earlier are the earlier revisions that a pod can be made of, the newest last. Ran: the current one has been available on all hosts.
 	Earlier []string
 	Ran     bool
+	// Fallback is the result of the function Fallback.
+	Fallback string
 	// Others are the other hosts, by name. Peers is what Word.Peer returns for each; the caller keeps it, or leaves it out.
 	Others map[string]Word
 	Peers  map[string]Peer
@@ -43,8 +45,10 @@ type Word struct {
 	Told   bool // a status has arrived
 	// Failed: the host is not heard. Quiet: no status of it has arrived for longer than expected.
 	Failed, Quiet bool
-	// Wave is that of a host with Failed, by its labels; 0 if there are no waves.
+	// Wave is the host's wave according to its labels; 0 if there are no waves.
 	Wave uint
+	// Reaped: see Peer. Only updates in waves consider such hosts.
+	Reaped bool
 }
 
 // Self describes this host.
@@ -178,6 +182,8 @@ type Decision struct {
 	Returned []string
 	// Stage is the next one of an update in waves, for a door to write; 0 while the present one is not through.
 	Stage uint
+	// Untried: the open wave does not end by itself, because none of its hosts has run the revision for the soak time.
+	Untried bool
 	// Rollback: the update has failed, and a door must write the previous revision.
 	Rollback bool
 	// WakeUp is when to call Plan again even if nothing has changed; zero: never.

@@ -32,6 +32,9 @@ type Wave struct {
 	selects labels.Selector
 }
 
+// isGate reports whether the wave delays the next one, for a soak time or until a promotion.
+func (w Wave) isGate() bool { return w.Hold || w.Soak > 0 }
+
 // WavesOf returns the waves of a DaemonSet's updates, the last one included; nil if it asks for none.
 func WavesOf(ds *appsv1.DaemonSet) []Wave {
 	if ds.Annotations[AnnotationWaves] == "" || onDelete(ds) {

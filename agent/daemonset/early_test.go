@@ -1,0 +1,117 @@
+package daemonset
+
+import (
+	"testing"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+)
+
+// revHeld is a revision that reached only the canary, and was then replaced by revB.
+const revHeld = "held"
+
+// newGated returns host-01 in the last wave. The wave of the canary, host-02, is open; host-03 is in the last wave, too.
+func newGated(t *testing.T, change ...func(*appsv1.DaemonSet)) *updater {
+	ds := makeDS(change...)
+	ds.Annotations = map[string]string{AnnotationWaves: "canary", AnnotationWaveSoak: "Hold", AnnotationDeadline: "60"}
+	u := newUpdater(t, ds, "host-02", "host-03")
+	u.view.Waves, u.view.Common.Stage = WavesOf(ds), Stage{Waves: 2, Number: 1}
+	u.view.Earlier, u.o.Warm = []string{revA, revHeld}, nil
+	u.hear("host-02", func(w *Word) { w.Wave = 1; done(w) })
+	u.hear("host-03", func(w *Word) { w.Wave = 2 })
+	return u
+}
+
+// created returns the revision of the pod that a decision creates; "" if there is none.
+func created(d Decision) string {
+	for _, a := range d.Actions {
+		if a.Kind == Create {
+			return a.Revision
+		}
+	}
+	return ""
+}
+
+func TestTheRevisionOfAPodBeforeItsWave(t *testing.T) {
+	alone := func(u *updater) { delete(u.view.Others, "host-03") }
+	for name, c := range map[string]struct {
+		change func(*updater)
+		want   string
+	}{
+		"its wave runs the old one": {func(*updater) {}, revA},
+		"the canary still runs a revision that was never promoted": {func(u *updater) {
+			u.hear("host-02", tells(func(s *Status) { s.Revision, s.Updated = revHeld, false }))
+		}, revA},
+		"a former canary is in its wave":        {func(u *updater) { u.hear("host-03", done); u.o.Memory.Last = revA }, revA},
+		"only its own memory has the old one":   {func(u *updater) { alone(u); u.o.Memory.Last = revA }, revA},
+		"only the history has the old one":      {func(u *updater) { alone(u); u.view.Fallback = revA }, revA},
+		"an older release saved a permission":   {func(u *updater) { u.o.Memory.Anew = true }, revA},
+		"its last revision was pruned":          {func(u *updater) { alone(u); u.o.Memory.Last, u.view.Fallback = "pruned", revA }, revA},
+		"it ran the current one before":         {func(u *updater) { u.o.Memory.Last = revB }, revB},
+		"the current one ran everywhere before": {func(u *updater) { u.view.Ran = true; u.hear("host-03", done) }, revB},
+		"there is no update":                    {func(u *updater) { alone(u); u.view.Common.Stage.Number, u.view.Fallback = 0, revA }, revB},
+		"the DaemonSet is new":                  {func(u *updater) { u.view.Others, u.view.Earlier, u.view.Common.Stage.Number = nil, nil, 0 }, revB},
+		"only ConfigMaps or Secrets are updated": {func(u *updater) {
+			u.view.Fallback = revA
+			u.hear("host-03", tells(func(s *Status) { s.Revision, s.OnlyConfig = revB, true }))
+		}, revB},
+	} {
+		u := newGated(t)
+		u.o.Pods = nil
+		c.change(u)
+		if got := created(u.plan()); got != c.want {
+			t.Errorf("%s: it creates %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestAnUnavailablePodStaysBeforeItsWave(t *testing.T) {
+	u := newGated(t)
+	u.o.Pods, u.now = []Pod{makePod(1, revA)}, t0.Add(24*time.Hour)
+	for _, a := range u.plan().Actions {
+		if a.Kind == Delete || a.Kind == Create {
+			t.Errorf("%+v", a)
+		}
+	}
+}
+
+// A host was in its turn for a bad revision when the next one was written. It goes back, and does not delay the first wave for ever if
+// the earlier revision fails too.
+func TestAGatedHostLeavesItsTurn(t *testing.T) {
+	for _, change := range []func(*appsv1.DaemonSet){func(*appsv1.DaemonSet) {}, surging} {
+		u := newGated(t, change)
+		u.view.Common.Stage.Number = 0
+		u.o.Pods, u.o.Memory = []Pod{makePod(1, revHeld)}, Memory{Updating: true, Since: t0}
+		if d := u.plan(); len(d.Actions) == 0 || d.Actions[0].Kind != Delete {
+			t.Fatalf("the bad pod stays: %+v", d.Actions)
+		}
+		u.o.Pods = nil
+		if got := created(u.plan()); got != revA {
+			t.Fatalf("it creates %q", got)
+		}
+		u.o.Pods, u.now = []Pod{makePod(2, revA, func(p *Pod) { p.Created = t0 })}, t0.Add(59*time.Second)
+		if !u.plan().Status.Updating {
+			t.Error("its turn has ended before the deadline")
+		}
+		u.now = t0.Add(time.Minute)
+		if d := u.plan(); d.Status.Updating || d.Status.Stuck || !d.Status.Aside || created(d) != "" {
+			t.Errorf("after the deadline: %+v", d.Status)
+		}
+	}
+}
+
+func TestFallback(t *testing.T) {
+	for want, outcomes := range map[int][3]string{
+		0: {outcomeAvailable, "", ""}, // not the one that was held
+		1: {outcomeFailed, outcomeFailed, ""},
+		2: {outcomeAvailable, "", outcomeAvailable},
+	} {
+		history := after("a", "b", "c")
+		for i, outcome := range outcomes {
+			annotate(&history[i].Annotations, AnnotationOutcome, outcome)
+		}
+		if got := Fallback(history); got != RevisionHash(history[want]) {
+			t.Errorf("%q: got %q, want revision %d", outcomes, got, want+1)
+		}
+	}
+}
