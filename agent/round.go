@@ -171,6 +171,7 @@ func (l *loop) plan(ctx context.Context, name types.NamespacedName, d *daemonSet
 	observed.Failures, observed.Evictions, observed.Memory, observed.Said = d.memory.Failures, d.memory.Evictions, d.memory.Rollout, d.acknowledged
 	l.tryDisk(name, d, now)
 	d.failed.trouble(observed.Warm)
+	d.probe.trouble(observed.Warm)
 	observed.Found = daemonset.Found{Version: d.loaded, Entry: l.foundEntry}
 	if d.object != nil && (d.classes.count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
 		view.Others, view.Peers = l.othersOf(d)
@@ -213,6 +214,7 @@ func (l *loop) carryOut(ctx context.Context, name types.NamespacedName, d *daemo
 	l.recordRollout(d, d.own, decision.Status)
 	waiting := l.waiting(d, decision)
 	d.own, d.stage.untried, d.statusStale = decision.Status, decision.Untried, true
+	d.probe.start(ctx, l, name, d)
 	if err := l.fleet.setStatus(name.String(), d.toSay(decision.Status, now).Encode(), waiting...); err != nil {
 		d.wakeUpBy(now.Add(tick))
 	}

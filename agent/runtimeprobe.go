@@ -1,10 +1,95 @@
 package agent
 
-import "time"
+import (
+	"context"
+	"time"
 
-// runtimeProbe detects a containerd that accepts calls and does not answer them, while this host has an update to carry out.
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+const (
+	// probeEvery is the pause between two probes of containerd. A probe that takes longer than that delays the host's turn.
+	probeEvery = 500 * time.Millisecond
+	// probeTimeout limits one probe.
+	probeTimeout = 10 * time.Second
+)
+
+// runtimeProbe detects a containerd that accepts calls and does not answer them, while this host waits for its turn in an update. It
+// affects only the planner, which treats the host like one whose containerd is stopped: the host does not begin its turn, and abstains
+// after a few seconds. Pods and their workers are not told, so a slow answer restarts nothing.
 type runtimeProbe struct {
-	running  bool      // a call is in progress
-	next     time.Time // when the next call is due
-	awaiting time.Time // when the oldest call began that has no answer; zero if the last call was answered
+	running bool      // a goroutine sends probes
+	silent  time.Time // since when containerd has not answered; zero if it does
+}
+
+// trouble marks the warm pods as not prepared while containerd does not answer.
+func (p *runtimeProbe) trouble(warm []daemonset.Warm) {
+	if !p.silent.IsZero() {
+		failedStart{why: "ContainerdUnavailable: containerd does not answer", since: p.silent}.trouble(warm)
+	}
+}
+
+// isNeeded reports whether the host has a next pod and its wave is open. At other times no host waits for its containerd.
+func (*runtimeProbe) isNeeded(l *loop, name types.NamespacedName, d *daemonSet) bool {
+	return d.object != nil && d.own.HasPod && !d.own.Updated && d.own.Code != daemonset.CodeWave && len(l.pods.Observed(name).Warm) > 0
+}
+
+// start probes containerd in the background for as long as that is needed. It is called in the loop.
+func (p *runtimeProbe) start(ctx context.Context, l *loop, name types.NamespacedName, d *daemonSet) {
+	if p.running || !p.isNeeded(l, name, d) {
+		return
+	}
+	p.running = true
+	runtime := l.runtime
+	// report passes a result to the loop, and returns whether to continue. Only the last result of a probe may end the goroutine.
+	report := func(silent time.Time, last bool) bool {
+		again := make(chan bool, 1)
+		err := l.do(ctx, func() error {
+			if last && !p.isNeeded(l, name, d) {
+				p.running, silent = false, time.Time{}
+			}
+			if silent.IsZero() != p.silent.IsZero() {
+				p.silent, d.dirty = silent, true
+			}
+			again <- p.running
+			return nil
+		})
+		return err == nil && <-again
+	}
+	go func() {
+		for {
+			asked, silent := l.now(), time.Time{}
+			if !probeRuntime(ctx, runtime, func() { report(asked, false) }) {
+				silent = asked
+			}
+			if !report(silent, true) {
+				return
+			}
+			select {
+			case <-time.After(probeEvery):
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+}
+
+// probeRuntime reports whether containerd answers a call. It calls slow, and continues to wait, if that takes longer than probeEvery.
+func probeRuntime(ctx context.Context, runtime containers, slow func()) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() {
+		_, err := runtime.Version(ctx)
+		result <- err
+	}()
+	select {
+	case err := <-result:
+		return err == nil
+	case <-time.After(probeEvery):
+		slow()
+		return <-result == nil
+	}
 }
