@@ -36,6 +36,9 @@ const (
 func (r *Runtime) Exec(ctx context.Context, id string, e ExecConfig) (int, error) {
 	ctx = r.client.Context(ctx)
 	ctr, err := r.client.LoadContainer(ctx, containerKey(id))
+	if errdefs.IsDeadlineExceeded(err) { // this call involves only containerd, so the timeout says nothing about the container
+		return 0, fmt.Errorf("cannot run in container: %w: %w", ErrUnavailable, err)
+	}
 	if err != nil {
 		return 0, fmt.Errorf("cannot run in container: %w", r.client.Native(err))
 	}

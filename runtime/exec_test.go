@@ -41,6 +41,26 @@ func (h *host) sleeper() runtime.ContainerConfig {
 	return c
 }
 
+// A call that a hung containerd does not answer is no timeout of the command: a probe must not count it as a failure.
+func TestExecWhileContainerdHangs(t *testing.T) {
+	h := own(t)
+	c := h.sleeper()
+	if err := h.containerd.Signal(syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = h.containerd.Signal(syscall.SIGCONT) }()
+	for answers := true; answers; { // the signal takes effect asynchronously
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		_, err := h.Version(ctx)
+		answers = err == nil
+		cancel()
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	_, err := h.Exec(ctx, c.ID, runtime.ExecConfig{Command: []string{"true"}})
+	want(t, err, runtime.ErrUnavailable)
+}
+
 func TestExec(t *testing.T) {
 	h := newHost(t)
 	c := h.sleeper()
