@@ -1,6 +1,9 @@
 package daemonset
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -80,4 +83,41 @@ func (q question) waveOf(h *WhyHost, node *corev1.Node) uint {
 		return uint(len(q.course.Waves))
 	}
 	return wave
+}
+
+// PromotionWarning returns why the waves so far do not show that the revision works; "" if they do, or if there is nothing to promote.
+// The text changes only when a host moves from one kind of problem to another, so that a confirmation can refer to it.
+func (w *Why) PromotionWarning() string {
+	wave := slices.IndexFunc(w.Waves, func(wave WhyWave) bool { return wave.State != WaveDone }) + 1
+	if wave == 0 || wave == len(w.Waves) {
+		return ""
+	}
+	state := w.Waves[wave-1].State
+	var unreachable, failing, unable, problems []string
+	for _, h := range w.Hosts {
+		switch {
+		case h.Wave == 0 || h.Wave > wave || h.Wave == wave && state == WaveWaiting:
+		case h.State == HostSilent:
+			unreachable = append(unreachable, h.Host)
+		case h.State != HostAvailable:
+			failing = append(failing, h.Host)
+		case h.Reason == CodeAside.String():
+			unable = append(unable, h.Host)
+		}
+	}
+	add := func(problem string, hosts []string) {
+		if len(hosts) > 0 {
+			problems = append(problems, problem+Named(hosts))
+		}
+	}
+	add("no pod is available on ", failing)
+	add("the new pod cannot be created on ", unable)
+	add("picket cannot reach ", unreachable)
+	if len(problems) == 0 && state != WaveWaiting && w.Waves[wave-1].Available == 0 {
+		problems = append(problems, fmt.Sprintf("no host of wave %d runs it", wave))
+	}
+	if len(problems) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("revision %d may not work: %s", w.Rollout.Revision, strings.Join(problems, "; "))
 }

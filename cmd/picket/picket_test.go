@@ -112,6 +112,10 @@ func why(name types.NamespacedName) (*daemonset.Why, error) {
 			{Selector: "zone=a", State: daemonset.WaveHeld, Hold: true, Hosts: 1, Updated: 1, Available: 1},
 			{State: daemonset.WaveWaiting, Hosts: 7},
 		}
+	case "shop/failing":
+		answer.Rollout = daemonset.WhyRollout{State: daemonset.RolloutProgressing, Revision: 2}
+		answer.Waves = []daemonset.WhyWave{{Selector: "canary=true", State: daemonset.WaveOpen, Hosts: 1, Updated: 1}, {State: daemonset.WaveWaiting, Hosts: 2}}
+		answer.Hosts = []daemonset.WhyHost{{Host: "host-01", Placed: true, Wave: 1, Current: true, State: daemonset.HostNotReady, Reason: "CrashLoopBackOff"}}
 	case "default/web":
 		answer.Rollout = daemonset.WhyRollout{
 			State: daemonset.RolloutBlocked, Message: "blocked: 1 of 3 pods are updated; host-03, lost in the update, may come back", Command: "picket delete node host-03",
@@ -132,7 +136,7 @@ func why(name types.NamespacedName) (*daemonset.Why, error) {
 func promoted(name types.NamespacedName, p api.Promotion) (string, error) {
 	why := ""
 	switch name.String() {
-	case "default/waves":
+	case "default/waves", "shop/failing":
 		if p.Generation > 1 { // it has 1
 			return "", api.NewOtherGeneration(apitest.DaemonSets, name.Name, 1, p.Generation)
 		}

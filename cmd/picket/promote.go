@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,17 +14,19 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/cli-runtime/pkg/printers"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/report"
 )
 
 // newPromoteCommand returns the command that ends the open wave of an update.
 func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
-	all, generation := false, int64(0)
+	all, yes, generation := false, false, int64(0)
 	cmd := &cobra.Command{
-		Use:                   "promote (NAME | daemonset/NAME) [--all] [--generation=N]",
+		Use:                   "promote (NAME | daemonset/NAME) [--all] [--generation=N] [--yes]",
 		DisableFlagsInUseLine: true,
 		Short:                 "Let a daemon set's rollout go on with its next wave",
 		Long: templates.LongDesc(`
@@ -31,6 +35,9 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			The annotation ` + daemonset.AnnotationWaves + ` divides the hosts into waves. This command ends the one that is open, whatever
 			` + daemonset.AnnotationWaveSoak + ` says: the next one begins as soon as no host is updating. Hosts of the open wave that were not
 			updated yet have their turn in the last one.
+
+			If a host of the open wave or of an earlier one is failing or unreachable, the command prints a warning. In a terminal it then
+			asks for confirmation.
 
 			When the last wave has begun there is nothing to promote, and the exit code is 0 all the same.`),
 		Example: templates.Examples(`
@@ -52,6 +59,15 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			if name.Namespace, _, err = f.ToRawKubeConfigLoader().Namespace(); err != nil {
 				return err
 			}
+			if warning, checked := promotionWarning(cmd.Context(), f, name); warning != "" {
+				fmt.Fprintln(streams.ErrOut, "Warning: "+warning)
+				if !yes && isInteractive(streams) {
+					if !confirmPromotion(streams) {
+						return fmt.Errorf("daemonsets.apps %q is not promoted: it was not confirmed", name.Name)
+					}
+					generation = cmp.Or(generation, checked) // the answer does not cover a change that was made meanwhile
+				}
+			}
 			done, err := promote(cmd.Context(), f, name, all, generation)
 			if err != nil {
 				return err
@@ -62,7 +78,36 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "If true, end all waves of this revision but the last.")
 	cmd.Flags().Int64Var(&generation, "generation", 0, "The metadata.generation that the daemon set must have; 0 accepts any.")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "If true, do not ask for confirmation after a warning.")
 	return cmd
+}
+
+// promotionWarning returns why a promotion is risky, or "", and the generation that was checked.
+func promotionWarning(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (warning string, generation int64) {
+	why, err := askWhy(ctx, f, name)
+	switch {
+	case apierrors.IsNotFound(err):
+		return "", 0 // the promotion reports that
+	case err != nil:
+		return "cannot check the state of the open wave: " + err.Error(), 0
+	}
+	if warning = why.PromotionWarning(); warning == "" {
+		return "", 0
+	}
+	return warning + " (details: picket why ds/" + name.Name + report.InNamespace(name.Namespace) + ")", why.Generation
+}
+
+// isInteractive reports whether a user can see a question and answer it.
+func isInteractive(streams genericiooptions.IOStreams) bool {
+	return printers.IsTerminal(streams.In) && printers.IsTerminal(streams.ErrOut)
+}
+
+// confirmPromotion asks the user. Anything but yes is a no.
+func confirmPromotion(streams genericiooptions.IOStreams) bool {
+	fmt.Fprint(streams.ErrOut, "Promote anyway? [y/N] ")
+	answer, _ := bufio.NewReader(streams.In).ReadString('\n')
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return answer == "y" || answer == "yes"
 }
 
 // promote ends the open wave, or all, and returns what was done.

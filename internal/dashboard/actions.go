@@ -107,7 +107,7 @@ func cordon(on bool) func(context.Context, user, string, string) (request, strin
 	}
 }
 
-// promote ends the open wave, and no later one.
+// promote ends the open wave, and no later one. A warning is part of the question, so a yes does not cover a canary that has failed since.
 func promote(ctx context.Context, u user, namespace, name string) (request, string, error) {
 	why := &daemonset.Why{}
 	if err := u.api.get(ctx, whyPath(namespace, name), nil, why); err != nil {
@@ -118,10 +118,14 @@ func promote(ctx context.Context, u user, namespace, name string) (request, stri
 	if open < 0 || open == len(why.Waves)-1 {
 		return request{}, "", &Refusal{http.StatusConflict, "no wave is open that another one follows"}
 	}
+	exactly := fmt.Sprintf("It ends wave %d of %d (%s) of the update to revision %d.", open+1, len(why.Waves), why.Waves[open].Selector, why.Rollout.Revision)
+	if warning := why.PromotionWarning(); warning != "" {
+		exactly += " Warning: " + warning + ". Promote anyway?"
+	}
 	return request{
 		method: http.MethodPost, path: strings.TrimSuffix(whyPath(namespace, name), "why") + "promote",
 		query: url.Values{"generation": {strconv.FormatInt(why.Generation, 10)}},
-	}, fmt.Sprintf("It ends wave %d of %d (%s) of the update to revision %d.", open+1, len(why.Waves), why.Waves[open].Selector, why.Rollout.Revision), nil
+	}, exactly, nil
 }
 
 // undo applies the revision before the present one, as kubectl does.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -123,6 +124,34 @@ func TestYesToAnotherQuestion(t *testing.T) {
 	b.until(`!document.querySelector('[data-action="promote"]')`)
 	b.press("Undo")
 	b.reads("It is revision 1, with web:1.")
+}
+
+// The question warns of a failing canary, and a yes from before the failure promotes nothing.
+func TestPromoteOverAFailingCanary(t *testing.T) {
+	var promoted atomic.Int32
+	s := simulate(t, 3, 3, []string{"web"}, func(o *api.Options) {
+		o.Promoter = apitest.Promoter(func(types.NamespacedName, api.Promotion) (string, error) {
+			promoted.Add(1)
+			return "wave 1 is over", nil
+		})
+	})
+	s.update(t, "web", "topology.kubernetes.io/zone=a", 1)
+	s.change("web", s.updated("web"), 0)
+	b := open(t, s.Config(t, "bob", "picket:operators"))
+	b.look("#/daemonset/default/web")
+	b.press("Promote")
+	b.reads("It ends wave 1 of 2")
+	s.change("web", crash, 0)
+	b.press("Do it")
+	b.reads("Nothing was done")
+	b.press("Close")
+	b.press("Promote")
+	b.reads("Warning: revision 2 may not work: no pod is available on "+s.names[0], "Promote anyway?")
+	if promoted.Load() != 0 {
+		t.Error("it was promoted before the warning was confirmed")
+	}
+	b.press("Do it")
+	b.reads("wave 1 is over")
 }
 
 // A link in a mail leads to the page, which then asks with the cookie.
