@@ -191,7 +191,7 @@ func TestResolve(t *testing.T) {
 	if got, err := h.ResolveImage(t.Context(), runtime.ImageRequest{Ref: "app:1", Policy: runtime.PullAlways, Digest: never}); err != nil || got.Digest != never {
 		t.Errorf("without a registry: %+v, %v", got, err)
 	}
-	if got, err := h.resolve("app:1", runtime.PullAlways); err != nil || got.Digest != index {
+	if got, err := h.resolve("app:1", runtime.PullAlways); err != nil || got.Digest != index || !strings.Contains(got.Warning, "connection refused") {
 		t.Errorf("without a registry: %+v, %v", got, err)
 	}
 	if _, err := h.resolve("other:1", runtime.PullAlways); err == nil {

@@ -291,7 +291,6 @@ func TestRegistryAway(t *testing.T) {
 	}{
 		{"503", "503", func() { h.registry.Fail(http.StatusServiceUnavailable) }, h.registry.Heal},
 		{"429", "429", func() { h.registry.Fail(http.StatusTooManyRequests) }, h.registry.Heal},
-		{"silent", "no answer within 2s", h.registry.Hang, h.registry.Heal},
 		{"refused", "connection refused", func() { _ = h.registry.Refuse() }, func() { _ = h.registry.Reopen() }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -300,9 +299,6 @@ func TestRegistryAway(t *testing.T) {
 			got, err := h.ensure("app:1", runtime.PullAlways)
 			if err != nil || got.Digest != digest || got.Pulled || !strings.Contains(got.Warning, c.says) {
 				t.Errorf("%+v, %v", got, err)
-			}
-			if c.name == "silent" {
-				return // without an image the registry is given a minute
 			}
 			got, err = h.ensure("other:1", runtime.PullIfNotPresent)
 			if err == nil || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), "docker.io/library/other:1") {

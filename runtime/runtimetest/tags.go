@@ -19,8 +19,13 @@ type Tags struct {
 	moved map[string]string // by reference
 	asked map[string]int
 	gone  map[string]bool // by digest
+	bad   map[string]bool // by digest
 	away  bool
 	slow  time.Duration
+
+	refusal    int // an HTTP status
+	retryAfter time.Duration
+	requests   int
 }
 
 // Digest returns the digest of the image that a reference named when it had been moved to a version; "" is the first one.
@@ -49,11 +54,46 @@ func (t *Tags) Remove(digest string) {
 	t.gone[digest] = true
 }
 
+// Break makes the image with a digest one that the registry has, but that no host can pull.
+func (t *Tags) Break(digest string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.bad == nil {
+		t.bad = map[string]bool{}
+	}
+	t.bad[digest] = true
+}
+
+func (t *Tags) download(ref, digest string) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.bad[digest] {
+		return fmt.Errorf("cannot pull %s@%s: no match for platform in manifest", ref, digest)
+	}
+	return nil
+}
+
 // SetAway sets whether the registry cannot be reached.
 func (t *Tags) SetAway(away bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.away = away
+}
+
+// SetRefusal makes the registry answer all requests with an HTTP status such as 401 or 429; 0 ends that.
+func (t *Tags) SetRefusal(status int, retryAfter time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.refusal, t.retryAfter = status, retryAfter
+}
+
+// Requests returns the number of lookups and pulls since the last call, including those that failed.
+func (t *Tags) Requests() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.requests
+	t.requests = 0
+	return n
 }
 
 // SetSlow sets how long it takes the registry to say what a tag names.
@@ -82,8 +122,12 @@ func (t *Tags) Asked(ref string) int {
 func (t *Tags) pull(ref, digest string) (string, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.requests++
 	if t.away {
-		return "", fmt.Errorf("cannot pull %s: connection refused", ref)
+		return "", &runtime.LookupError{Err: fmt.Errorf("cannot pull %s: connection refused", ref), Unreachable: true}
+	}
+	if t.refusal != 0 {
+		return "", &runtime.LookupError{Err: fmt.Errorf("cannot pull %s: the registry answered %d", ref, t.refusal), RetryAfter: t.retryAfter}
 	}
 	if digest == "" {
 		if t.asked == nil {
@@ -98,6 +142,12 @@ func (t *Tags) pull(ref, digest string) (string, error) {
 		return "", fmt.Errorf("%w: cannot pull %s@%s: not found", runtime.ErrImageGone, ref, digest)
 	}
 	return digest, nil
+}
+
+// unreachable reports whether an error of pull lets a host use its local copy.
+func unreachable(err error) bool {
+	var failed *runtime.LookupError
+	return errors.As(err, &failed) && failed.Unreachable
 }
 
 // UseTags makes the fake pull its images from a registry, and keep them by name and digest as containerd does. Without one, every image is
@@ -165,6 +215,14 @@ func (f *Fake) ensureTagged(r runtime.ImageRequest) (runtime.Image, error) {
 		return runtime.Image{}, runtime.ErrImageNeverPull
 	}
 	digest, err := f.tags.pull(r.Ref, r.Digest)
+	if unreachable(err) && here != "" {
+		local := image(here, false)
+		local.Warning = err.Error() + "; the image that is present is used"
+		return local, nil
+	}
+	if err == nil {
+		err = f.tags.download(r.Ref, digest)
+	}
 	if err != nil {
 		return runtime.Image{}, err
 	}
@@ -182,8 +240,14 @@ func (f *Fake) ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtim
 	defer f.mu.Unlock()
 	if f.tags != nil && r.Policy != runtime.PullNever {
 		f.mu.Unlock()
-		time.Sleep(f.tags.delay())
+		select {
+		case <-time.After(f.tags.delay()):
+		case <-ctx.Done():
+		}
 		f.mu.Lock()
+		if ctx.Err() != nil {
+			return runtime.ResolvedImage{}, &runtime.LookupError{Err: ctx.Err(), Unreachable: true}
+		}
 	}
 	here := f.present[r.Ref]
 	if f.archived[r.Ref] && r.Policy != runtime.PullNever {
@@ -207,8 +271,8 @@ func (f *Fake) ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtim
 		}
 	}
 	digest, err := f.tags.pull(r.Ref, "")
-	if err != nil && here != "" {
-		return runtime.ResolvedImage{Digest: here}, nil
+	if unreachable(err) && here != "" {
+		return runtime.ResolvedImage{Digest: here, Warning: err.Error()}, nil
 	}
 	return runtime.ResolvedImage{Digest: digest}, err
 }

@@ -19,12 +19,13 @@ import (
 type Resolved struct {
 	Digest   string // of the manifest or index that the tag names
 	Imported bool   // by an archive that is in imagesDir of this host; only with policy Never
-	// Warning is set when no registry delivers the digest that was asked for. A refused login does not count: other hosts may have another one.
+	// Warning says why no registry has confirmed Digest: it is that of the local copy because the registry is unreachable, or it is the digest
+	// that was asked for. For the latter a refused login does not count: other hosts may have another one.
 	Warning string
 }
 
 // Resolve returns which image a reference names, and fetches none of its content. It follows the pull policy as Ensure does: an image of this
-// name that is here decides, unless the policy is Always and the registry answers. One from an archive in imagesDir does not: it is for this host
+// name that is here decides, unless the policy is Always and the registry answers or refuses. One from an archive in imagesDir does not: it is for this host
 // alone. With policy Never, Resolve only calls containerd and says what is here.
 //
 // before is the digest that a tag is to keep unless a registry answers that it does not have that any more; "" if there is none. A reference
@@ -63,10 +64,13 @@ func (s *Store) Resolve(ctx context.Context, ref, before, policy string, logins 
 		return Resolved{}, fmt.Errorf("%s: %w", name.record, ErrNeverPull)
 	}
 	asked, err := s.ask(ctx, name, logins)
-	if errors.Is(err, errUnreachable) && here.Digest != "" {
-		return here, nil
+	switch {
+	case err == nil:
+		return Resolved{Digest: asked.String()}, nil
+	case outage(err) && here.Digest != "":
+		return Resolved{Digest: here.Digest, Warning: err.Error()}, nil
 	}
-	return Resolved{Digest: asked.String()}, err
+	return Resolved{}, lookupFailed(err)
 }
 
 // named returns the image that has a name here, zero if none has. Then it can import the archives in imagesDir and look again.

@@ -26,8 +26,9 @@ import (
 )
 
 const (
-	// askPatience is how long a registry may be silent when an image is present and the only question is whether there is a newer one.
-	askPatience = 2 * time.Second
+	// askPatience is how long a registry may be silent when it is asked for the digest of a tag. It is containerd's limit for response
+	// headers: a proxy cache answers only after its upstream has.
+	askPatience = 30 * time.Second
 	// pullPatience is how long it may be silent while an image is fetched. The whole pull has no time limit.
 	pullPatience = time.Minute
 	// layersAtOnce bounds the parallel downloads of one pull.
