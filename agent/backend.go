@@ -235,6 +235,7 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 		}
 	}
 	why := daemonset.NewWhyInWaves(d.object, d.revisions, statuses, hosts, course)
-	why.Generation, why.Images = d.since, b.loop.images.why(name, currentRevision(d.revisions))
+	why.Generation = d.since
+	showRevision(b.loop.images.of(name), currentRevision(d.revisions)).explain(why)
 	return why, nil
 }

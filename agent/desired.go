@@ -252,9 +252,9 @@ func (l *loop) withRestart(r *appsv1.ControllerRevision, ds *appsv1.DaemonSet) *
 func (l *loop) publishDaemonSet(d *daemonSet) {
 	shown := d.object.DeepCopy()
 	shown.Generation, shown.Status.ObservedGeneration = d.since, min(d.since, d.object.Status.ObservedGeneration)
-	if c, ok := l.imagesCondition(d); ok {
-		shown.Status.Conditions = append(shown.Status.Conditions, c)
-	}
+	name := types.NamespacedName{Namespace: shown.Namespace, Name: shown.Name}
+	stored, _ := l.store.Get(objects.ImagesKey(name))
+	showRevision(l.images.of(name), currentRevision(d.revisions)).addTo(&shown.Status, stored.Time)
 	l.cache.Set(resources[manifest.KindDaemonSet], shown)
 }
 

@@ -35,6 +35,12 @@ func TestFormatsBetweenHosts(t *testing.T) {
 		string(images.Body) != `{"revisions":[{"revision":"5d9c","digests":{"app:1":"sha256:12","web:1":""}}]}` {
 		t.Errorf("images are %+v with %s, %v", images, images.Body, err)
 	}
+	failure := objects.LookupFailure{Host: "host-01", At: at.UTC(), Message: "503", Unreachable: true, RetryAfterSeconds: 60, Fallback: true, Imported: true}
+	images, err = objects.Images{}.WithFailure("5d9c", "app:1", "sha256:12", failure).Write(web, 7, cluster.Version{}, "picketd")
+	if err != nil || string(images.Body) != `{"revisions":[{"revision":"5d9c","digests":{"app:1":"sha256:12"},"failures":{"app:1":{"host":"host-01",`+
+		`"at":"2027-01-15T08:00:00Z","message":"503","unreachable":true,"retryAfterSeconds":60,"fallback":true,"imported":true}}}]}` {
+		t.Errorf("images with a failed lookup are %s, %v", images.Body, err)
+	}
 	host := nodes.Report{
 		Created: metav1.NewTime(at), ConfigFile: "/etc/picket/picketd.yaml", Labels: map[string]string{"a": "b"},
 		Taints: []corev1.Taint{{Key: "k", Effect: corev1.TaintEffectNoSchedule}}, Addresses: []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: "host-01"}},

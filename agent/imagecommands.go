@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -68,8 +69,12 @@ func (b *backend) ImagesReceived() (list []daemonset.FleetImage) {
 	return list
 }
 
-// maxAtRisk bounds the images for which ImagesAtRisk asks registries.
-const maxAtRisk = 10
+const (
+	// maxAtRisk bounds the images for which ImagesAtRisk asks registries.
+	maxAtRisk = 10
+	// atRiskWithin is how long `picket status` waits for them.
+	atRiskWithin = 5 * time.Second
+)
 
 // ImagesAtRisk returns the images that several hosts are to run, of which one does, and that no registry delivers now.
 func (b *backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage, err error) {
@@ -78,12 +83,16 @@ func (b *backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage
 	}
 	list = list[:min(len(list), maxAtRisk)]
 	logins := b.allCredentials()
+	ctx, cancel := context.WithTimeout(ctx, atRiskWithin)
+	defer cancel()
 	var asked sync.WaitGroup
 	for n := range list {
 		asked.Go(func() {
 			i := &list[n]
 			found, err := b.runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: i.Pinned(), Digest: i.Digest, Credentials: logins})
-			if i.Registry = found.Warning; err != nil {
+			if i.Registry = found.Warning; errors.Is(err, context.DeadlineExceeded) {
+				i.Registry = fmt.Sprint("no answer within ", atRiskWithin)
+			} else if err != nil {
 				i.Registry = err.Error()
 			}
 		})
@@ -181,7 +190,7 @@ func (l *loop) tellImport(image runtime.ImportedImage, author string) (text stri
 		}
 		if len(now) > 0 {
 			taken = append(taken, name.String())
-			l.resolved(name, currentRevision(d.revisions), now)
+			l.resolved(name, currentRevision(d.revisions), confirmed(now))
 		}
 		if len(next) > 0 {
 			later = append(later, fmt.Sprintf("picket rollout restart -n %s ds/%s", name.Namespace, name.Name))
@@ -199,9 +208,13 @@ func (l *loop) tellImport(image runtime.ImportedImage, author string) (text stri
 	return text
 }
 
-// ResolveImage returns the digest that a reference means now, as this host finds out.
+// ResolveImage returns the digest that a reference means now, as this host finds out. If the registry is unreachable, only an imported image
+// counts: another local copy may be outdated.
 func (b *backend) ResolveImage(ctx context.Context, ref string) (string, error) {
 	i, err := b.runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: ref, Policy: runtime.PullAlways, Credentials: b.allCredentials()})
+	if i.Warning != "" && b.loop.images.of(objects.Imports).Latest(runtime.NormalImage(ref)) != i.Digest {
+		return "", fmt.Errorf("%s; to distribute this host's copy, which may be outdated, pull %s@%s", i.Warning, ref, i.Digest)
+	}
 	return i.Digest, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -63,7 +64,9 @@ func TestImportForTheFleet(t *testing.T) {
 			}
 		}
 		f.within(time.Second, "all hear of it", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { return h.loop.images.latest(web, "busybox:3") != "" })
+			return f.everywhere(func(h *fleetHost) bool {
+				return h.loop.images.of(objects.Imports).Latest("docker.io/library/busybox:3") != ""
+			})
 		})
 		f.hosts[0].put(webOf("busybox:3", ""))
 		f.allRun(runtimetest.Digest("busybox:3", "c"))

@@ -3,99 +3,188 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime"
 )
 
-// This file finds out what the tags of a revision mean, if this host is a door and nobody knows it.
+// This file decides when a door looks up the tags of the current revision, and stores the results. A door retries until the registry has
+// confirmed a digest and a host has run it.
 
 const (
 	// resolveAfter is how long a door waits for each one that is to ask the registry before it.
 	resolveAfter = 5 * time.Second
-	// resolveAgain is how long a door waits until it asks again what nobody could tell; each time twice as long, and resolveTries times.
-	resolveAgain = time.Minute
-	resolveTries = 7
-	// resolveWithin is the time limit for asking what the tags of one revision mean.
-	resolveWithin = 20 * time.Second
+	// The pause before a retry doubles from resolveAgain to resolveAgainMax, like that of a kubelet's pull. The second door pauses twice as
+	// long, the third three times as long and so on, so that 500 doors cost the registry no more than seven.
+	resolveAgain    = 10 * time.Second
+	resolveAgainMax = 5 * time.Minute
+	// levelLookupFailures is the level of the doors that store objects.LookupFailure.
+	levelLookupFailures = 7
+	// annotationRestartedAt is what `kubectl rollout restart` writes into the pod template.
+	annotationRestartedAt = "kubectl.kubernetes.io/restartedAt"
 )
 
-// resolving is how far a door is with finding out what the tags of the current revision mean.
+// resolving is a door's progress with the tags of the current revision.
 type resolving struct {
 	revision string
-	since    time.Time // when it was first seen that nobody knows
-	tries    int       // to find out what nobody could tell
+	since    time.Time       // when the revision was first seen, or the last attempt ended
+	pause    time.Duration   // before the next retry
+	doubted  map[string]bool // by reference, see tagState
 	asking   bool
-	done     bool // all is known, or no more is tried
+	done     bool // all digests are final, and have worked on a host
 }
 
-// resolveImages finds out what the tags of the current revision mean, if this host is a door and nobody knows it. The one where the DaemonSet
-// was written asks at once, the others one after the other.
+// attempted starts the pause before the next retry.
+func (r *resolving) attempted(now time.Time, retry bool) {
+	if r.since = now; retry {
+		r.pause = min(2*r.pause, resolveAgainMax)
+	}
+}
+
+// doubt notes the digests that a door below levelLookupFailures has stored while a lookup was failing or in progress here.
+func (r *resolving) doubt(before, after shownImages) {
+	for ref, digest := range after.digests {
+		_, failed := before.failures[ref]
+		if r.doubted != nil && objects.IsDigest(digest) && (failed || r.asking && !objects.IsDigest(before.digests[ref])) {
+			r.doubted[ref] = true
+		}
+	}
+}
+
+// tagResolver looks up the tags of one DaemonSet's current revision. Its methods run in the loop.
+type tagResolver struct {
+	loop *loop
+	name types.NamespacedName
+	d    *daemonSet
+}
+
+// resolveImages looks up the tags of the current revision, if this host is a door and a lookup is due.
 func (l *loop) resolveImages(ctx context.Context, name types.NamespacedName, d *daemonSet, now time.Time) {
 	revision := currentRevision(d.revisions)
 	if !l.images.on() && l.images.of(name).Of(revision) == nil || revision == "" || l.mayWrite(forAll) != nil {
 		return
 	}
 	if d.resolving.revision != revision {
-		d.resolving = resolving{revision: revision, since: now}
+		d.resolving = resolving{revision: revision, since: now, pause: resolveAgain, doubted: map[string]bool{}}
 	}
-	if d.resolving.asking || d.resolving.done {
-		return
+	if r := (tagResolver{l, name, d}); !d.resolving.asking && !d.resolving.done {
+		if tags := r.due(now); len(tags) > 0 {
+			r.start(ctx, tags)
+		}
 	}
-	tags, pause := l.unresolved(name, revision, &d.object.Spec.Template), time.Duration(0)
-	if len(tags) == 0 && d.resolving.tries < resolveTries {
-		tags, pause = l.untold(name, revision, &d.object.Spec.Template), resolveAgain<<d.resolving.tries
-	}
-	if len(tags) == 0 {
-		d.resolving.done = true
-		return
-	}
-	runs := l.imagesHere(name, revision)
-	if at := d.resolving.since.Add(pause + time.Duration(l.doorsBefore(d, revision, runs))*resolveAfter); now.Before(at) {
-		d.wakeUpBy(at)
-		return
-	}
-	if !l.fleet.isSynced() {
-		d.wakeUpBy(now.Add(tick))
-		return
-	}
-	if d.resolving.asking = true; pause > 0 {
-		d.resolving.tries++
-	}
-	secrets := d.object.Spec.Template.Spec.ImagePullSecrets
-	go func() {
-		digests := l.askFor(ctx, name, revision, tags, runs, secrets)
-		_ = l.do(ctx, func() error { // fails when the agent ends
-			if d.object == nil || d.resolving.revision != revision {
-				return nil // it was deleted, or updated again
-			}
-			d.resolving.asking = false
-			l.resolved(name, revision, digests)
-			d.resolving.since = l.now().Add(tick) // if containerd or the disk refused it, it is tried again then; another door may be faster
-			d.wakeUpBy(d.resolving.since)
-			return nil
-		})
-	}()
 }
 
-// imagesHere returns the digests of the images that a revision's pod runs on this host, by reference. A revision has such a pod before anybody
-// knows what its tags mean when the fleet has just been raised, or when no registry could be reached.
-func (l *loop) imagesHere(name types.NamespacedName, revision string) map[string]string {
+// tags returns the state of all tags.
+func (r tagResolver) tags() (list []tagState) {
+	revision, images := currentRevision(r.d.revisions), r.loop.images.of(r.name)
+	for ref, policy := range tagsOf(&r.d.object.Spec.Template) {
+		t := tagState{ref: ref, revision: revision, policy: policy}
+		t.doubted = policy == corev1.PullAlways && r.d.resolving.revision == revision && r.d.resolving.doubted[ref]
+		t.digest, t.stored = images.Of(revision)[ref]
+		t.failure, t.failed = images.Failures(revision)[ref]
+		list = append(list, t)
+	}
+	return list
+}
+
+func (r tagResolver) history() imageHistory {
+	return newImageHistory(r.loop, r.loop.images.of(r.name), r.d)
+}
+
+// due returns the tags to look up now. Otherwise it has the DaemonSet planned again when a lookup may be due. The door where the DaemonSet was
+// written asks first, the others one after the other.
+func (r tagResolver) due(now time.Time) []tagState {
+	state, tags := &r.d.resolving, r.tags()
+	var pause time.Duration
+	switch {
+	case len(tags) == 0:
+		state.done = true
+		return nil
+	case slices.ContainsFunc(tags, tagState.isNew):
+		tags = slices.DeleteFunc(tags, func(t tagState) bool { return !t.isNew() })
+	case r.waits(now, state.since.Add(state.pause)):
+		return nil
+	default:
+		if pause, tags = state.pause, r.toRetry(tags, now); len(tags) == 0 {
+			return nil
+		}
+	}
+	rank := time.Duration(r.doorsBefore())
+	at := state.since.Add(pause + rank*max(pause, resolveAfter))
+	for _, t := range tags {
+		if wait := t.failure.Wait(now.Add(-rank * resolveAfter)); wait > 0 && now.Add(wait).After(at) {
+			at = now.Add(wait)
+		}
+	}
+	if r.waits(now, at) || !r.mayAsk(now) && r.waits(now, now.Add(time.Second)) {
+		return nil
+	}
+	return tags
+}
+
+// waits reports whether a time is still to come, and has the DaemonSet planned again then.
+func (r tagResolver) waits(now, until time.Time) bool {
+	if now.Before(until) {
+		r.d.wakeUpBy(until)
+	}
+	return now.Before(until)
+}
+
+// toRetry returns the tags whose digest is not final, or cannot be pulled.
+func (r tagResolver) toRetry(tags []tagState, now time.Time) []tagState {
+	h := r.history()
+	unpullable := r.unpullable(h)
+	if tags = slices.DeleteFunc(tags, func(t tagState) bool { return t.isFinal() && unpullable[t.ref] == "" }); len(tags) == 0 {
+		state := &r.d.resolving
+		if state.done = len(h.untried()) == 0; !state.done {
+			state.attempted(now, true)
+			r.d.wakeUpBy(now.Add(state.pause))
+		}
+	}
+	return tags
+}
+
+// unpullable returns the digests that no host runs while a host cannot pull, by reference: the tag may have been pushed again. It returns none
+// after an undo, because the tag may still name the image that was undone.
+func (r tagResolver) unpullable(h imageHistory) map[string]string {
+	if !h.cannotPull() || !h.images.IsLast(currentRevision(h.revisions)) {
+		return nil
+	}
+	return h.untried()
+}
+
+// mayAsk reports whether this door need not wait for another host, which may know the digests. The first host of a fleet has none to wait for.
+func (r tagResolver) mayAsk(now time.Time) bool {
+	return r.isCurrent() || now.Sub(r.loop.born) >= syncWithin
+}
+
+// isCurrent reports whether this door has the fleet's objects: it has compared them with another host, or has never met one.
+func (r tagResolver) isCurrent() bool {
+	return r.loop.fleet.isSynced() || len(r.loop.memberNames()) == 1
+}
+
+// running returns the digests of the images that the revision's pod runs on this host, by reference. A revision has such a pod before its
+// digests are known when the fleet has just been upgraded, or when a lookup has failed. A terminating pod may be of a deleted DaemonSet.
+func (r tagResolver) running() map[string]string {
 	digests := map[string]string{}
-	for _, h := range l.pods.Of(name) {
-		if h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey] != revision {
+	for _, h := range r.loop.pods.Of(r.name) {
+		if h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey] != r.d.resolving.revision || h.Stop != nil {
 			continue
 		}
 		for _, c := range pods.ContainerStatuses(h.Pod) {
@@ -107,13 +196,16 @@ func (l *loop) imagesHere(name types.NamespacedName, revision string) map[string
 	return digests
 }
 
-// doorsBefore returns how many doors are to tell what the tags of a revision mean before this one: first the one where the DaemonSet was written.
-// One that has no pod of the revision leaves it to those that have.
-func (l *loop) doorsBefore(d *daemonSet, revision string, runs map[string]string) (count int) {
-	if len(runs) == 0 && slices.ContainsFunc(l.statusesOf(d), func(s daemonset.Status) bool { return s.HasPod && s.Ready && s.Revision == revision }) {
+// doorsBefore returns how many doors are to look up the tags before this one: first the one where the DaemonSet was written. A door without a
+// pod of the revision leaves it to those that have one.
+func (r tagResolver) doorsBefore() (count int) {
+	l := r.loop
+	if len(r.running()) == 0 && slices.ContainsFunc(l.statusesOf(r.d), func(s daemonset.Status) bool {
+		return s.HasPod && s.Ready && s.Revision == r.d.resolving.revision
+	}) {
 		count = 2
 	}
-	writer := l.writtenAt(d)
+	writer := l.writtenAt(r.d)
 	if writer == l.node.Name {
 		return count
 	}
@@ -125,70 +217,123 @@ func (l *loop) doorsBefore(d *daemonSet, revision string, runs map[string]string
 	return count
 }
 
-// askFor finds out what tags mean: what runs here, or else what containerd or a registry says. An archive in imagesDir is for its host alone and
-// does not count. A tag that nobody knows has "". None is in the result if containerd does not answer.
-func (l *loop) askFor(
-	ctx context.Context, name types.NamespacedName, revision string, tags map[string]corev1.PullPolicy, runs map[string]string, secrets []corev1.LocalObjectReference,
-) map[string]string {
-	ctx, cancel := context.WithTimeout(ctx, resolveWithin)
-	defer cancel()
-	logins := pod.Credentials(configs{l.cache}, name.Namespace, secrets, func(string, string) {}) // the pods report those that are missing
-	digests, known := map[string]string{}, l.images.of(name).Of(revision)
-	var mu sync.Mutex
-	var asked sync.WaitGroup
-	for ref, policy := range tags {
-		asked.Go(func() {
-			r := runtime.ImageRequest{Ref: ref, Policy: runtime.PullPolicy(policy), Credentials: logins}
-			if known[ref] == objects.ToBeAsked {
-				r.Digest, r.Policy = l.images.latest(name, ref), runtime.PullAlways
-			}
-			image, err := l.resolveTag(ctx, r, runs[ref])
-			if err != nil {
-				l.log.Warn("cannot find out which image a tag means", "daemonset", name, "image", ref, "error", err)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case err == nil:
-				digests[ref] = image.Digest
-			case !errors.Is(err, runtime.ErrUnavailable):
-				digests[ref] = l.images.latest(name, ref) // or NobodyKnows
-			}
-		})
+// start runs the lookups outside the loop, and stores their results.
+func (r tagResolver) start(ctx context.Context, tags []tagState) {
+	l, state, h, running := r.loop, &r.d.resolving, r.history(), r.running()
+	revision, retry, secrets := state.revision, !tags[0].isNew(), r.d.object.Spec.Template.Spec.ImagePullSecrets
+	lookups := make([]tagLookup, len(tags))
+	for n, t := range tags {
+		lookups[n] = t.lookup(h, running[t.ref])
 	}
-	asked.Wait()
-	return digests
+	state.asking = true
+	go func() {
+		logins := pod.Credentials(configs{l.cache}, r.name.Namespace, secrets, func(string, string) {}) // the pods report those that are missing
+		for n := range lookups {
+			lookups[n].request.Credentials = logins
+		}
+		runLookups(ctx, l.runtime, lookups)
+		_ = l.do(ctx, func() error { // fails when the agent ends
+			if r.d.object == nil || state.revision != revision {
+				return nil // it was deleted, or updated again
+			}
+			l.objectsChanged() // another door may have been faster
+			state.asking = false
+			if ctx.Err() == nil {
+				l.resolved(r.name, revision, lookups)
+			}
+			state.attempted(l.now().Add(tick), retry) // if containerd or the disk refused it, it is tried again then
+			r.d.wakeUpBy(state.since)
+			return nil
+		})
+	}()
 }
 
-// resolveTag returns the image that a tag means for all hosts. runs is the digest of the one that a pod runs here, if there is one.
-func (l *loop) resolveTag(ctx context.Context, r runtime.ImageRequest, runs string) (runtime.ResolvedImage, error) {
-	if runs != "" {
-		here, err := l.runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: r.Ref, Policy: runtime.PullNever})
-		switch {
-		case errors.Is(err, runtime.ErrUnavailable):
-			return here, err
-		case !here.Imported:
-			return runtime.ResolvedImage{Digest: runs}, nil
+// confirmed returns lookups that have returned these digests, by reference.
+func confirmed(digests map[string]string) (lookups []tagLookup) {
+	for ref, digest := range digests {
+		lookups = append(lookups, tagLookup{request: runtime.ImageRequest{Ref: ref}, digest: digest})
+	}
+	return lookups
+}
+
+// resolved stores the results of lookups for all hosts, unless the revision was replaced or its digests are final.
+func (l *loop) resolved(name types.NamespacedName, revision string, lookups []tagLookup) {
+	l.objectsChanged() // another door may have been faster
+	if d, ok := l.daemonSets[name]; ok && d.object != nil && currentRevision(d.revisions) == revision && l.mayWrite(forAll) == nil {
+		tagResolver{l, name, d}.store(lookups)
+	}
+}
+
+func (r tagResolver) store(lookups []tagLookup) {
+	h, tags := r.history(), r.tags()
+	images, unpullable := h.images, r.unpullable(h)
+	moved, at := map[string]string{}, time.Time{}
+	for _, t := range tags {
+		n := slices.IndexFunc(lookups, func(q tagLookup) bool { return q.request.Ref == t.ref })
+		if n < 0 || t.isFinal() && unpullable[t.ref] == "" || errors.Is(lookups[n].err, runtime.ErrUnavailable) {
+			continue
+		}
+		switch q := &lookups[n]; {
+		case q.err != nil:
+			images = r.withFailure(images, h, t, q)
+		case t.needsRestart(h, q.digest):
+			moved[t.ref] = q.digest
+		default:
+			if delete(r.d.resolving.doubted, t.ref); t.digest != q.digest || t.failed {
+				images = images.With(t.revision, map[string]string{t.ref: q.digest})
+			}
 		}
 	}
-	return l.runtime.ResolveImage(ctx, r)
+	if len(moved) > 0 && r.isCurrent() {
+		stored, _ := r.loop.store.Get(objects.ImagesKey(r.name))
+		images, at = images.WithNext(nextDigests(images, currentRevision(h.revisions), moved)), stored.Time
+	}
+	if !reflect.DeepEqual(images, h.images) {
+		r.loop.writeImages(r.name, uint64(r.d.object.Generation), images, "picketd")
+	}
+	if !at.IsZero() {
+		r.restart(moved, at)
+	}
 }
 
-// resolved tells all hosts what tags of a revision mean, unless they know it.
-func (l *loop) resolved(name types.NamespacedName, revision string, digests map[string]string) {
-	l.objectsChanged() // another door may have been faster
-	d, ok := l.daemonSets[name]
-	if !ok || d.object == nil || currentRevision(d.revisions) != revision || l.mayWrite(forAll) != nil {
-		return
+// withFailure returns the images with a failed lookup, or unchanged if that says nothing new.
+func (r tagResolver) withFailure(images objects.Images, h imageHistory, t tagState, q *tagLookup) objects.Images {
+	if t.isFinal() {
+		return images // the hosts report why they cannot pull it
 	}
-	images := l.images.of(name)
-	known := images.Of(revision)
-	maps.DeleteFunc(digests, func(ref, digest string) bool {
-		before, is := known[ref]
-		return is && before != objects.ToBeAsked && (before != objects.NobodyKnows || digest == objects.NobodyKnows)
+	f := q.failure(r.loop.node.Name, r.loop.now())
+	digest := t.fallback(h, q, &f)
+	stored, _ := r.loop.store.Get(objects.ImagesKey(r.name))
+	if t.failed && digest == t.digest && (!t.differs(f) || objects.ImagesWrittenOften(stored.Version, uint64(r.d.object.Generation))) {
+		return images
+	}
+	r.loop.log.Warn("cannot look up the digest of a tag", "daemonset", r.name, "image", t.ref, "error", q.err)
+	return images.WithFailure(t.revision, t.ref, digest, f)
+}
+
+// nextDigests returns the digests for a revision that replaces this one because tags have moved. The other tags keep theirs.
+func nextDigests(images objects.Images, revision string, moved map[string]string) map[string]string {
+	next := maps.Clone(images.Of(revision))
+	maps.DeleteFunc(next, func(ref, digest string) bool {
+		_, failed := images.Failures(revision)[ref]
+		return failed || !objects.IsDigest(digest) || images.Next(ref) != ""
 	})
-	if len(digests) == 0 {
+	maps.Copy(next, moved)
+	return next
+}
+
+// restart writes a new revision as `kubectl rollout restart` does, so that the hosts get the images in an ordinary update. at is when the
+// replaced digests were stored: doors that do this at the same time write the same version.
+func (r tagResolver) restart(moved map[string]string, at time.Time) {
+	const author = "picketd (image lookup)"
+	next := r.d.object.DeepCopy()
+	metav1.SetMetaDataAnnotation(&next.Spec.Template.ObjectMeta, annotationRestartedAt, at.UTC().Format(time.RFC3339Nano))
+	api.Manage(r.d.object, next, author)
+	if err := r.loop.put(author, next); err != nil {
+		r.loop.trouble("ImagesNotResolved", fmt.Errorf("cannot update DaemonSet %s to the registry's images: %w", r.name, err))
 		return
 	}
-	l.writeImages(name, uint64(d.object.Generation), images.With(revision, digests), "picketd")
+	text := "restarted, because the registry now answers that " + shownImages{digests: moved}.condition().Message
+	r.loop.log.Info(text, "daemonset", r.name)
+	r.loop.events.Record(events.ReferenceTo("apps/v1", "DaemonSet", r.d.object), corev1.EventTypeNormal, "ImagesChanged", text)
 }

@@ -1,10 +1,10 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -16,7 +16,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/objects"
@@ -60,12 +59,6 @@ func (i *images) of(name types.NamespacedName) objects.Images {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.known[name]
-}
-
-// latest returns the digest that a reference had in the revision of a DaemonSet that was resolved last, or when somebody imported it; "" if
-// there was none.
-func (i *images) latest(name types.NamespacedName, ref string) string {
-	return cmp.Or(i.of(name).Latest(ref), i.of(objects.Imports).Latest(runtime.NormalImage(ref)))
 }
 
 func (i *images) set(name types.NamespacedName, images objects.Images) {
@@ -147,10 +140,26 @@ func (i *images) Found(p *corev1.Pod, ref, digest string) {
 	}
 	go func() {
 		_ = i.loop.do(context.Background(), func() error { // fails when the agent ends
-			i.loop.resolved(pods.Owner(p), p.Labels[appsv1.ControllerRevisionHashLabelKey], map[string]string{ref: digest})
+			i.loop.resolved(pods.Owner(p), p.Labels[appsv1.ControllerRevisionHashLabelKey], confirmed(map[string]string{ref: digest}))
 			return nil
 		})
 	}()
+}
+
+// Throttled implements pod.TagLookups.
+func (i *images) Throttled(p *corev1.Pod, ref string) error {
+	f := i.of(pods.Owner(p)).Failures(p.Labels[appsv1.ControllerRevisionHashLabelKey])[ref]
+	if f.Wait(i.loop.now()) == 0 {
+		return nil
+	}
+	return fmt.Errorf("waiting for the registry's Retry-After: %s: %s", f.Host, f.Message)
+}
+
+// AllowsLocalCopy implements pod.TagLookups. A local copy may be older than an image that the DaemonSet has run.
+func (i *images) AllowsLocalCopy(p *corev1.Pod, ref string) bool {
+	images := i.of(pods.Owner(p))
+	f, failed := images.Failures(p.Labels[appsv1.ControllerRevisionHashLabelKey])[ref]
+	return metav1.GetControllerOf(p) == nil || f.Fallback || images.Latest(ref) == "" && (!failed || f.Unreachable)
 }
 
 // look asks containerd what the tags of a DaemonSet name on this host, so that the loop need not wait for that when it writes the DaemonSet.
@@ -226,17 +235,26 @@ func (l *loop) showImages(name types.NamespacedName) error {
 		return nil
 	}
 	revision := currentRevision(d.revisions)
-	digests, asked := images.Of(revision), before.Of(revision)
-	if d.resolving.done = false; digests == nil {
-		d.dirty = true // two doors wrote at the same time, and the other one's revision lost
+	now, was := showRevision(images, revision), showRevision(before, revision)
+	if n, ok := l.nodes[o.Origin]; ok && n != l.node && n.Report.Level < levelLookupFailures && d.resolving.revision == revision && len(now.failures) == 0 {
+		d.resolving.doubt(was, now)
+	}
+	if d.resolving.done = false; now.digests == nil || len(now.failures)+len(d.resolving.doubted) > 0 {
+		d.dirty = true // two doors wrote at the same time and the other one's revision lost, or a lookup is to be retried
 	}
 	l.publishDaemonSet(d)
-	if maps.Equal(digests, asked) {
+	c := now.condition()
+	if !maps.Equal(now.digests, was.digests) {
+		l.pods.ImagesChanged(name)
+	} else if c.Reason == was.condition().Reason {
 		return nil
 	}
-	l.pods.ImagesChanged(name)
-	if asked != nil && o.Origin == l.node.Name && !l.born.IsZero() && o.Time.After(l.born) { // what was known at once is no news
-		l.events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.object), corev1.EventTypeNormal, string(conditionImages), describeImages(digests))
+	if was.digests != nil && c.Reason != "" && o.Origin == l.node.Name && !l.born.IsZero() && o.Time.After(l.born) { // what was known at once is no news
+		kind, reason := corev1.EventTypeNormal, string(conditionImages)
+		if len(now.failures) > 0 {
+			kind, reason = corev1.EventTypeWarning, c.Reason
+		}
+		l.events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.object), kind, reason, c.Message)
 	}
 	return nil
 }
@@ -265,23 +283,14 @@ func (l *loop) withImages(writes []cluster.Write) []cluster.Write {
 
 func (l *loop) imagesWith(w cluster.Write, ds *appsv1.DaemonSet, revision string) []cluster.Write {
 	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
-	known, digests := l.images.of(name), map[string]string{}
-	tags := l.unresolved(name, revision, &ds.Spec.Template)
-	for ref, policy := range tags {
-		here := l.images.seen(ref)
-		switch before := l.images.latest(name, ref); {
-		case known.Next(ref) != "":
-			digests[ref] = known.Next(ref) // it was imported, and the user was told that this revision would run it
-		case policy == corev1.PullAlways:
-		case before != "" && l.lacksImages(name) && !l.hasImport(ref, before):
-			digests[ref] = objects.ToBeAsked
-		case before != "":
-			digests[ref] = before
-		case here.Digest != "":
-			digests[ref] = here.Digest
-		}
+	h := newImageHistory(l, l.images.of(name), l.daemonSets[name])
+	if current := currentRevision(h.revisions); current != "" && current != revision {
+		h.images = h.images.ReplacedBy(revision, h.unusable())
 	}
-	if len(tags) == 0 {
+	next := h.images
+	if digests, unresolved := l.images.knownAtOnce(h, revision, &ds.Spec.Template); unresolved {
+		next = next.WithoutNext().With(revision, digests)
+	} else if len(next.Revisions) == 0 || reflect.DeepEqual(next, l.images.of(name)) {
 		return nil
 	}
 	stored, _ := l.store.Get(w.Key)
@@ -289,7 +298,7 @@ func (l *loop) imagesWith(w cluster.Write, ds *appsv1.DaemonSet, revision string
 	if w.Version != nil {
 		generation = w.Version.Generation
 	}
-	images, err := l.imagesWrite(name, generation, known.WithoutNext().With(revision, digests), w.Author)
+	images, err := l.imagesWrite(name, generation, next, w.Author)
 	if err != nil {
 		l.trouble("ImagesNotResolved", err)
 		return nil
@@ -297,44 +306,33 @@ func (l *loop) imagesWith(w cluster.Write, ds *appsv1.DaemonSet, revision string
 	return []cluster.Write{images}
 }
 
+// knownAtOnce returns the digests of a revision that need no lookup. unresolved is false if all its tags have been looked up before.
+func (i *images) knownAtOnce(h imageHistory, revision string, template *corev1.PodTemplateSpec) (digests map[string]string, unresolved bool) {
+	digests = map[string]string{}
+	for ref, policy := range tagsOf(template) {
+		digest, stored := h.images.Of(revision)[ref]
+		if stored && digest != objects.ToBeAsked {
+			continue
+		}
+		unresolved = true
+		switch before := h.previous(ref, revision); {
+		case h.images.Next(ref) != "":
+			digests[ref] = h.images.Next(ref) // it was imported, or a door restarts the DaemonSet for it
+		case policy == corev1.PullAlways || stored:
+		case before.dropped, before.digest != "" && h.cannotPull() && !h.imported(ref, before.digest):
+			digests[ref] = objects.ToBeAsked
+		case before.digest != "":
+			digests[ref] = before.digest
+		case i.seen(ref).Digest != "":
+			digests[ref] = i.seen(ref).Digest
+		}
+	}
+	return digests, unresolved
+}
+
 func (l *loop) imagesWrite(name types.NamespacedName, generation uint64, images objects.Images, author string) (cluster.Write, error) {
 	stored, _ := l.store.Get(objects.ImagesKey(name))
 	return images.Write(name, generation, stored.Version, author)
-}
-
-// unresolved returns the tags of a revision of which nobody has said what they mean, with the policy to find that out.
-func (l *loop) unresolved(name types.NamespacedName, revision string, template *corev1.PodTemplateSpec) map[string]corev1.PullPolicy {
-	return l.tagsThat(name, revision, template, func(digest string, told bool) bool { return !told || digest == objects.ToBeAsked })
-}
-
-// untold returns the tags of a revision of which no door could find out what they mean.
-func (l *loop) untold(name types.NamespacedName, revision string, template *corev1.PodTemplateSpec) map[string]corev1.PullPolicy {
-	return l.tagsThat(name, revision, template, func(digest string, told bool) bool { return told && digest == objects.NobodyKnows })
-}
-
-func (l *loop) tagsThat(name types.NamespacedName, revision string, template *corev1.PodTemplateSpec, are func(digest string, told bool) bool) map[string]corev1.PullPolicy {
-	tags, known := tagsOf(template), l.images.of(name).Of(revision)
-	maps.DeleteFunc(tags, func(ref string, _ corev1.PullPolicy) bool {
-		digest, told := known[ref]
-		return !are(digest, told)
-	})
-	return tags
-}
-
-// lacksImages reports whether a host cannot get an image of a DaemonSet.
-func (l *loop) lacksImages(name types.NamespacedName) bool {
-	d, ok := l.daemonSets[name]
-	return ok && d.object != nil && slices.ContainsFunc(l.statusesOf(d), func(s daemonset.Status) bool {
-		return s.Code == daemonset.CodeErrImagePull || s.Code == daemonset.CodeImagePullBackOff
-	})
-}
-
-// hasImport reports whether a host of the fleet has the image that a reference means because somebody has imported it: a registry need not know it.
-func (l *loop) hasImport(ref, digest string) bool {
-	name := runtime.NormalImage(ref)
-	return slices.ContainsFunc(l.images.of(objects.Imports).Revisions, func(r objects.RevisionImages) bool {
-		return r.Revision == name && r.Digests[name] == digest && (r.Host == l.node.Name || l.members[r.Host].State == cluster.RosterMember)
-	})
 }
 
 // writeImages stores what tags mean.
@@ -346,54 +344,4 @@ func (l *loop) writeImages(name types.NamespacedName, generation uint64, images 
 	if err != nil {
 		l.trouble("ImagesNotResolved", fmt.Errorf("the hosts may run different images of DaemonSet %s: %w", name, err))
 	}
-}
-
-// why tells what the tags of a revision mean, for `picket why`.
-func (i *images) why(name types.NamespacedName, revision string) (list []daemonset.WhyImage) {
-	digests := i.of(name).Of(revision)
-	for _, ref := range slices.Sorted(maps.Keys(digests)) {
-		image := daemonset.WhyImage{Reference: ref}
-		if objects.IsDigest(digests[ref]) {
-			image.Digest = digests[ref]
-		}
-		list = append(list, image)
-	}
-	return list
-}
-
-// describeImages names the digests of images by reference.
-func describeImages(digests map[string]string) string {
-	var list []string
-	for _, ref := range slices.Sorted(maps.Keys(digests)) {
-		switch digest := digests[ref]; digest {
-		case objects.NobodyKnows:
-			list = append(list, "what "+ref+" means could not be found out: each host does as its pull policy says")
-		case objects.ToBeAsked:
-			list = append(list, "what "+ref+" means now is being asked")
-		default:
-			list = append(list, ref+" is "+digest)
-		}
-	}
-	return strings.Join(list, "; ")
-}
-
-// conditionImages is the type of a DaemonSet's condition that tells which images its tags mean.
-const conditionImages appsv1.DaemonSetConditionType = "ImagesResolved"
-
-// imagesCondition returns that condition; ok is false while nobody knows. It is only shown, not stored.
-func (l *loop) imagesCondition(d *daemonSet) (c appsv1.DaemonSetCondition, ok bool) {
-	name := types.NamespacedName{Namespace: d.object.Namespace, Name: d.object.Name}
-	digests := l.images.of(name).Of(currentRevision(d.revisions))
-	if len(digests) == 0 {
-		return c, false
-	}
-	c = appsv1.DaemonSetCondition{Type: conditionImages, Status: corev1.ConditionTrue, Reason: "Resolved", Message: describeImages(digests)}
-	for _, digest := range digests {
-		if !objects.IsDigest(digest) {
-			c.Status, c.Reason = corev1.ConditionFalse, "NotKnown"
-		}
-	}
-	stored, _ := l.store.Get(objects.ImagesKey(name))
-	c.LastTransitionTime = metav1.NewTime(stored.Time.Truncate(time.Second))
-	return c, true
 }

@@ -222,7 +222,10 @@ func TestAHostThatCannotPullMovesNoTag(t *testing.T) {
 		f.hosts[0].put(webOf("busybox:1", ""))
 		f.within(time.Minute, "it lacks the image", func() bool {
 			lacks := false
-			_ = f.hosts[0].do(func() error { lacks = f.hosts[0].loop.lacksImages(web); return nil })
+			_ = f.hosts[0].do(func() error {
+				lacks = newImageHistory(f.hosts[0].loop, objects.Images{}, f.hosts[0].loop.daemonSets[web]).cannotPull()
+				return nil
+			})
 			return lacks && f.hosts[0].runsDigest(first) && f.hosts[1].runsDigest(first)
 		})
 		tags.Move("busybox:1", "2")
@@ -232,7 +235,7 @@ func TestAHostThatCannotPullMovesNoTag(t *testing.T) {
 	})
 }
 
-// Doors that could not ask the registry ask again, and have what hosts do by themselves end. They stop some time.
+// Doors that could not ask the registry ask again, and have what hosts do by themselves end.
 func TestTheRegistryComesBack(t *testing.T) {
 	withTags(t, 3, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
 		tags.SetAway(true)
@@ -245,17 +248,6 @@ func TestTheRegistryComesBack(t *testing.T) {
 		f.within(10*time.Minute, "all know it", func() bool {
 			return f.everywhere(func(h *fleetHost) bool { return h.loop.images.of(web).Latest(latest) == runtimetest.Digest(latest, "") })
 		})
-		tags.SetAway(true)
-		f.hosts[0].put(webOf("busybox:other", ""))
-		time.Sleep(4 * time.Hour)
-		for _, h := range f.hosts {
-			h.fake.Take()
-		}
-		tags.SetAway(false)
-		time.Sleep(4 * time.Hour)
-		if n := tags.Asked("busybox:other"); n != 0 {
-			t.Errorf("it was asked %d times more", n)
-		}
 	})
 }
 

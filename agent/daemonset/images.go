@@ -9,6 +9,20 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
+// ConditionImages is True when all tags of a DaemonSet's current revision have a digest that needs no further lookup.
+const ConditionImages appsv1.DaemonSetConditionType = "ImagesResolved"
+
+// These are the reasons of ConditionImages.
+const (
+	ImagesResolved    = "Resolved"
+	ImagesNotKnown    = "NotKnown"            // a lookup is in progress
+	ImagesRefused     = "RegistryRefused"     // with a status such as 401, 404 or 429
+	ImagesUnreachable = "RegistryUnreachable" // and there is no fallback
+	ImagesFallback    = "FallbackImage"       // the pods run a digest that the registry has not confirmed
+	ImagesImported    = "ImportedImage"       // the same, but a user has imported that image
+	ImagesLocal       = "LocalImages"         // the pods may run their hosts' local copies
+)
+
 // FleetImage is an image that pods of DaemonSets need, with the hosts that run it, as `picket image list` shows it.
 type FleetImage struct {
 	Reference string `json:"reference"` // as it stands in the templates

@@ -61,6 +61,9 @@ type WhyImage struct {
 	Reference string `json:"reference"`
 	// Digest is that of the manifest or index; empty if it could not be found out, so that each host does as its pull policy says.
 	Digest string `json:"digest,omitempty"`
+	// Reason and Message are set if the lookup has failed. Reason is one of ConditionImages.
+	Reason  string `json:"reason,omitempty"`
+	Message string `json:"message,omitempty"`
 }
 
 // WhyHost describes one host of the fleet.

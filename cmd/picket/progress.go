@@ -82,10 +82,10 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	return text, done, err
 }
 
-// held returns a text if the rollout waits for a user to let the next wave begin.
+// held returns a text if the rollout waits for a user to let the next wave begin. A wave that runs a fallback image is not done.
 func held(ds *appsv1.DaemonSet) string {
 	reason, message := obstacle(ds)
-	if reason != daemonset.BlockedByWave {
+	if reason != daemonset.BlockedByWave || report.ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
 		return ""
 	}
 	s := ds.Status

@@ -206,7 +206,7 @@ func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error
 		text += "To go on: " + why.Rollout.Command + "\n"
 	}
 	for _, i := range why.Images {
-		text += "Image " + i.Reference + ": " + cmp.Or(i.Digest, "each host does as its pull policy says") + "\n"
+		text += "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "each host does as its pull policy says") + "\n"
 	}
 	if _, err := fmt.Fprint(out, text, "\n"); err != nil {
 		return err

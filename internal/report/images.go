@@ -40,6 +40,20 @@ func (s *Status) AddImages(list []daemonset.FleetImage, sets []appsv1.DaemonSet,
 	}
 }
 
+// addLookup reports a failed lookup of a tag. It is a problem while the rollout is not complete, which it never is with a fallback. After
+// that, a note says if the pods run images that the registry has not confirmed.
+func (s *Status) addLookup(ds *appsv1.DaemonSet, line *DaemonSetLine) {
+	c, command := ConditionOf(ds, daemonset.ConditionImages), "picket why ds/"+ds.Name+InNamespace(ds.Namespace)
+	switch c.Reason {
+	case daemonset.ImagesImported, daemonset.ImagesLocal:
+		line.Message, line.Command = c.Message, command
+	case daemonset.ImagesFallback, daemonset.ImagesRefused, daemonset.ImagesUnreachable:
+		if !Settled(ds) {
+			s.Add(Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: c.Reason, Message: c.Message, Since: began(c.LastTransitionTime), Command: command})
+		}
+	}
+}
+
 // selecting returns the flag for the hosts of a daemon set. Affinity and taints cannot be said with it.
 func selecting(ds *appsv1.DaemonSet, nodes []corev1.Node) string {
 	on := labels.Set(ds.Spec.Template.Spec.NodeSelector)

@@ -47,7 +47,7 @@ type DaemonSetLine struct {
 	Updated   int32  `json:"updated"`
 	Available int32  `json:"available"`
 	Rollout   string `json:"rollout"` // one of daemonset's Rollout constants
-	// Message and Command say what a user has to decide if the rollout is held. That is no problem.
+	// Message and Command say what a user has to decide if the rollout is held, or which images run without a registry. That is no problem.
 	Message string `json:"message,omitempty"`
 	Command string `json:"command,omitempty"`
 }
@@ -170,6 +170,7 @@ func (s *Status) AddDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 		Namespace: ds.Namespace, Name: ds.Name, Rollout: daemonset.RolloutComplete,
 		Desired: ds.Status.DesiredNumberScheduled, Updated: ds.Status.UpdatedNumberScheduled, Available: ds.Status.NumberAvailable,
 	}
+	s.addLookup(ds, &line)
 	switch {
 	case why != nil:
 		// The answer is newer than ds: the line must not show the counts of one and the state of the other.

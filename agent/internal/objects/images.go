@@ -27,6 +27,8 @@ type RevisionImages struct {
 	Revision string `json:"revision"` // its hash
 	// Digests has the digest of the manifest or index for each reference without one, as it stands in the template; or one of the two below.
 	Digests map[string]string `json:"digests"`
+	// Failures has the references whose lookup has failed. Their digest is a fallback, or NobodyKnows.
+	Failures map[string]LookupFailure `json:"failures,omitempty"`
 	// Host is where somebody has imported the image; only in Imports.
 	Host string `json:"host,omitempty"`
 }
@@ -34,7 +36,7 @@ type RevisionImages struct {
 const (
 	// NobodyKnows stands for the digest of a tag of which no door could find out what it means: each host does as its pull policy says.
 	NobodyKnows = ""
-	// ToBeAsked stands for the digest of a tag of which a registry has to be asked whether it still has the image, because hosts could not get it.
+	// ToBeAsked stands for the digest of a tag of which a registry has to be asked again, because hosts could not pull or start the image.
 	ToBeAsked = "?"
 )
 
@@ -96,7 +98,7 @@ func (i Images) Latest(ref string) string {
 	return ""
 }
 
-// With returns the images with further digests of a revision, which becomes the last.
+// With returns the images with further digests of a revision, which becomes the last. Failed lookups of these references are dropped.
 func (i Images) With(revision string, digests map[string]string) Images {
 	return i.with(revision, digests, maxRevisionImages)
 }
@@ -125,9 +127,11 @@ func (i Images) with(revision string, digests map[string]string, limit int) Imag
 		all = map[string]string{}
 	}
 	maps.Copy(all, digests)
+	failures := maps.Clone(i.Failures(revision))
+	maps.DeleteFunc(failures, func(ref string, _ LookupFailure) bool { _, set := digests[ref]; return set })
 	rest := slices.DeleteFunc(slices.Clone(i.Revisions), func(r RevisionImages) bool { return r.Revision == revision })
 	rest = rest[max(0, len(rest)+1-limit):]
-	return Images{Revisions: append(rest, RevisionImages{Revision: revision, Digests: all})}
+	return Images{Revisions: append(rest, RevisionImages{Revision: revision, Digests: all, Failures: failures})}
 }
 
 // known returns how many tags of the last revision have a digest. Of two objects that were written at the same time, the one with more wins.

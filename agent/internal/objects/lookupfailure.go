@@ -1,0 +1,88 @@
+package objects
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/picketd/picket/cluster"
+)
+
+// LookupFailure says why a door could not get the digest of a tag from the registry. The doors retry while it is stored. Releases below
+// level 7 ignore it, and drop it when they write Images.
+type LookupFailure struct {
+	Host    string    `json:"host"` // the door
+	At      time.Time `json:"at"`   // by that door's clock
+	Message string    `json:"message"`
+	// Unreachable is true for an outage and false for a refusal.
+	Unreachable bool `json:"unreachable,omitempty"`
+	// RetryAfterSeconds is how long after At the registry wants no request.
+	RetryAfterSeconds int64 `json:"retryAfterSeconds,omitempty"`
+	// Fallback means that pods run an image that the registry has not confirmed: the revision's digest or, without one, their hosts' local
+	// copies. They are replaced if the registry returns another digest.
+	Fallback bool `json:"fallback,omitempty"`
+	// Imported means that the fallback is an image that a user has imported.
+	Imported bool `json:"imported,omitempty"`
+}
+
+// maxClockSkew is how far a door's clock may be ahead for its Retry-After to count on another host.
+const maxClockSkew = time.Minute
+
+// Wait returns how much of Retry-After is left.
+func (f LookupFailure) Wait(now time.Time) time.Duration {
+	if f.RetryAfterSeconds <= 0 || f.At.Sub(now) > maxClockSkew {
+		return 0
+	}
+	return max(f.At.Add(time.Duration(f.RetryAfterSeconds)*time.Second).Sub(now), 0)
+}
+
+// Failures returns the failed lookups of a revision by reference.
+func (i Images) Failures(revision string) map[string]LookupFailure {
+	for _, r := range i.Revisions {
+		if r.Revision == revision {
+			return r.Failures
+		}
+	}
+	return nil
+}
+
+// WithFailure returns the images with a failed lookup of a revision, which becomes the last. digest is the fallback, or NobodyKnows.
+func (i Images) WithFailure(revision, ref, digest string, failure LookupFailure) Images {
+	all := i.With(revision, map[string]string{ref: digest})
+	last := &all.Revisions[len(all.Revisions)-1]
+	if last.Failures == nil {
+		last.Failures = map[string]LookupFailure{}
+	}
+	last.Failures[ref] = failure
+	return all
+}
+
+// ReplacedBy returns the images after a revision has replaced the current one. If that revision has run before, its fallbacks become final: an
+// undo returns to the images that it ran. The unusable digests become ToBeAsked in all revisions.
+func (i Images) ReplacedBy(revision string, unusable []string) Images {
+	list := slices.Clone(i.Revisions)
+	for n := range list {
+		r := &list[n]
+		r.Digests, r.Failures = maps.Clone(r.Digests), maps.Clone(r.Failures)
+		maps.DeleteFunc(r.Failures, func(_ string, f LookupFailure) bool { return r.Revision == revision && f.Fallback })
+		for ref, digest := range r.Digests {
+			if slices.Contains(unusable, digest) {
+				r.Digests[ref] = ToBeAsked
+				delete(r.Failures, ref)
+			}
+		}
+	}
+	return Images{Revisions: list}
+}
+
+// IsLast reports whether no other revision was resolved after this one. That is false after an undo.
+func (i Images) IsLast(revision string) bool {
+	list := i.WithoutNext().Revisions
+	return len(list) > 0 && list[len(list)-1].Revision == revision
+}
+
+// ImagesWrittenOften reports whether half of the writes are used that the version of Images can count for one generation of the DaemonSet.
+// The other half is reserved for digests.
+func ImagesWrittenOften(images cluster.Version, generation uint64) bool {
+	return images.Generation >= generation<<imagesShift+1<<(imagesShift-1)
+}
