@@ -290,7 +290,6 @@ func TestRegistryAway(t *testing.T) {
 		away, back func()
 	}{
 		{"503", "503", func() { h.registry.Fail(http.StatusServiceUnavailable) }, h.registry.Heal},
-		{"429", "429", func() { h.registry.Fail(http.StatusTooManyRequests) }, h.registry.Heal},
 		{"refused", "connection refused", func() { _ = h.registry.Refuse() }, func() { _ = h.registry.Reopen() }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -320,6 +319,7 @@ func TestRegistryRefuses(t *testing.T) {
 	h.mustEnsure("app:1", runtime.PullAlways)
 	for status, says := range map[int]string{
 		http.StatusUnauthorized: "wants a login", http.StatusForbidden: "403 Forbidden", http.StatusNotFound: "not found",
+		http.StatusTooManyRequests: "429",
 	} {
 		h.registry.Fail(status)
 		got, err := h.ensure("app:1", runtime.PullAlways)
@@ -327,10 +327,12 @@ func TestRegistryRefuses(t *testing.T) {
 			t.Errorf("%d: %+v, %v", status, got, err)
 		}
 		found, err := h.ResolveImage(t.Context(), runtime.ImageRequest{Ref: "app@" + digest, Digest: digest})
-		if err != nil || (found.Warning != "") != (status == http.StatusNotFound) {
+		if err != nil || (found.Warning != "") != (status == http.StatusNotFound || status == http.StatusTooManyRequests) {
 			t.Errorf("%d: %+v, %v", status, found, err)
 		}
 	}
+	h.registry.Fail(http.StatusTooManyRequests)
+	h.mustEnsure("app@"+digest, runtime.PullAlways) // a digest cannot be outdated
 }
 
 // A mirror that has not got the image says nothing about the registry behind it.

@@ -116,7 +116,7 @@ func (s *Store) ensure(ctx context.Context, ref, policy string, logins []Credent
 	case err == nil:
 		s.preload(ctx, name.at(result.digest))
 		return name.image(result), nil
-	case errors.Is(err, errUnreachable) && present.digest != "":
+	case present.digest != "" && (outage(err) || name.digest != "" && errors.Is(err, errUnreachable)): // a digest cannot be outdated
 		image := name.image(fetched{digest: present.digest})
 		image.Warning = err.Error() + "; the image that is present is used"
 		return image, nil
