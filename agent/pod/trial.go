@@ -100,7 +100,7 @@ func (w *Worker) try(ctx context.Context, a action) error {
 		}
 	}
 	if err := w.cfg.Runtime.CreateContainer(ctx, c); !errors.Is(err, runtime.ErrStart) {
-		return err
+		return concealValues(a.container, c, err)
 	}
 	copies, ok := volumes{f}.readOnlyCopies(late)
 	if !ok {
@@ -111,7 +111,7 @@ func (w *Worker) try(ctx context.Context, a action) error {
 	if err != nil && strings.Contains(err.Error(), syscall.EROFS.Error()) {
 		return nil // runc has to create a mount point or the working directory in one of the copies
 	}
-	return err
+	return concealValues(a.container, c, err)
 }
 
 // readOnlyCopies returns read-only, private mounts of the host paths that exist. ok is false if one of the volumeMounts is not a whole
