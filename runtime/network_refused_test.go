@@ -69,3 +69,40 @@ func TestPodNetworkWithoutUsableIptables(t *testing.T) {
 	}
 	fails("update-alternatives --set iptables /usr/sbin/iptables-nft")
 }
+
+// With nft alone the built-in network works and is restored after a flush. A host port needs more: the error names the packages, and the
+// pod can be removed, with old plugins and without any.
+func TestPodNetworkWithNftablesOnly(t *testing.T) {
+	if !inside(t) {
+		return
+	}
+	world := aWorld(t)
+	run(t, "ip", "-n", "picket-test-world", "route", "del", "10.91.7.0/24")
+	withDebianPackages(t)
+	sbin := t.TempDir()
+	if err := os.Symlink("/usr/sbin/nft", filepath.Join(sbin, "nft")); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", sbin+":/bin")
+	h := newNetHost(t)
+	h.plugin("portmap", `echo '{"code": 999, "msg": "neither iptables nor ip6tables usable"}'; exit 1`)
+	for _, c := range []struct{ plugins, want string }{{h.plugins, "iptables"}, {t.TempDir(), "install the package iptables"}} {
+		h.config.Pulse, h.config.CNIBin = 50*time.Millisecond, []string{c.plugins}
+		h.reopen()
+		p := aPodWithPort(8080)
+		if _, err := h.SetUpPod(t.Context(), p); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%v, want %q", err, c.want)
+		}
+		h.tearDown(p.UID)
+	}
+	p := aPod()
+	h.setUp(p)
+	echo(t, world, ":53", "world")
+	run(t, "nft", "flush", "ruleset")
+	client := dialUDP(t, h.path(p.UID, "net"), "192.0.2.2:53")
+	eventually(t, func() error { return client.hears("world", 10) })
+	h.tearDown(p.UID)
+	if rules := run(t, "nft", "list", "ruleset"); strings.Contains(rules, p.UID) {
+		t.Errorf("left:\n%s", rules)
+	}
+}

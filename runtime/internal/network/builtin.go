@@ -57,7 +57,12 @@ func (p plugins) ExecPlugin(ctx context.Context, plugin string, stdin []byte, en
 	case !filepath.IsAbs(plugin):
 		return nil, p.network.missingPlugin(plugin)
 	}
-	return p.cniExec.ExecPlugin(ctx, plugin, stdin, environ)
+	output, err = p.cniExec.ExecPlugin(ctx, plugin, stdin, environ)
+	if err != nil && env["CNI_COMMAND"] == "DEL" && strings.Contains(err.Error(), "neither iptables nor ip6tables") {
+		p.network.log.Warn("without iptables, rules that a pod may have for its host ports stay", "pod", env["CNI_CONTAINERID"])
+		return nil, nil // portmap has usually failed to add them for the same reason; the pod must not stay for that
+	}
+	return output, err
 }
 
 // errNeedsPlugin is the result of a call that only the plugin's program can carry out.

@@ -4,16 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 
 	"github.com/vishvananda/netlink"
 )
 
-// Uninstall removes the built-in network's bridge, and the rules that allowForwarding has added.
+// Uninstall removes the copies of records, the built-in network's bridge, and the rules that allowForwarding has added.
 func (n *Network) Uninstall(ctx context.Context) error {
-	if n.cfg.CNIConf != "" {
-		return nil
+	if err := os.RemoveAll(string(n.spare.copies)); err != nil || n.cfg.CNIConf != "" {
+		return err
 	}
 	for _, iptables := range n.cfg.iptables() {
 		for _, rule := range n.cfg.forwardRules() {
