@@ -36,7 +36,10 @@ func newLeaveCommand(flags *genericclioptions.ConfigFlags, streams genericioopti
 
 			The host is the one that the command talks to: this one, or with --kubeconfig the one that the kubeconfig names. The command
 			waits for the end; when it is interrupted, the host leaves all the same. To take out a host that is lost, use picket delete
-			node on another one.`),
+			node on another one.
+
+			If a pod is not removed within a minute after the longest grace period, the host leaves without it. The command then fails,
+			and lists each pod that is left with the cause.`),
 		Example: templates.Examples(`
 			# Take this host out of the fleet
 			picket leave
