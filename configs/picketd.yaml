@@ -73,7 +73,7 @@ runtime:
   #imagesDir: /var/lib/picket/images
   # Mirrors and certificates of registries, as containerd's hosts.toml files.
   #hostsDir: /etc/containerd/certs.d
-  # CNI plugins are looked for in these directories, in this order.
+  # CNI plugins are looked for in these directories, in this order. The built-in bridge needs none where iptables is installed.
   #cniBin: [/opt/cni/bin, /usr/lib/cni, /usr/libexec/cni]
   # A CNI configuration for the pods' network. "": a built-in bridge on podCIDR, which may be the same on every host.
   #cniConf: ""
