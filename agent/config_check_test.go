@@ -125,6 +125,7 @@ func TestCheck(t *testing.T) {
 			r := &c.Runtime
 			r.ContainerLogMaxSize, r.ContainerLogMaxFiles, r.ImageGCHighThresholdPercent, r.ImageGCLowThresholdPercent = "", 0, 0, 0
 		}, nil},
+		{"an MTU for another network", func(c *Config) { c.Runtime.PodMTU, c.Runtime.CNIConf = 1400, "/etc/cni/net.d" }, []string{"runtime.podMTU: only to the built-in bridge"}},
 		{"an MTU too small for IPv6", func(c *Config) { c.Runtime.PodMTU, c.Runtime.PodCIDR = 1200, "fd00:88::/64" }, []string{"runtime.podMTU: at least 1280"}},
 		{"credential providers without programs", func(c *Config) {
 			c.Runtime.ImageCredentialProviderConfig = "/etc/providers.yaml"

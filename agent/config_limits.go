@@ -21,6 +21,8 @@ const (
 func (f *findings) limits(r RuntimeConfig) {
 	switch {
 	case r.PodMTU == 0:
+	case r.CNIConf != "":
+		f.add("runtime.podMTU", "it applies only to the built-in bridge: remove it, and set mtu in the file of runtime.cniConf")
 	case r.PodMTU < minMTU || r.PodMTU > maxMTU:
 		f.add("runtime.podMTU", "%d is not an MTU: write a number from %d to %d, or 0 for the MTU of the uplink", r.PodMTU, minMTU, maxMTU)
 	case r.PodMTU < minIPv6MTU && strings.Contains(r.PodCIDR, ":"):
