@@ -24,10 +24,17 @@ type runtimeProbe struct {
 	silent  time.Time // since when containerd has not answered; zero if it does
 }
 
-// trouble marks the warm pods as not prepared while containerd does not answer.
+// trouble marks the warm pods as not prepared while containerd does not answer. An error that a worker reports later is replaced, because
+// it would make the host wait again before it abstains.
 func (p *runtimeProbe) trouble(warm []daemonset.Warm) {
-	if !p.silent.IsZero() {
-		failedStart{why: "ContainerdUnavailable: containerd does not answer", since: p.silent}.trouble(warm)
+	if p.silent.IsZero() {
+		return
+	}
+	for i := range warm {
+		w := &warm[i]
+		if w.Prepared = false; w.Trouble == "" || w.TroubleSince.After(p.silent) {
+			w.Trouble, w.TroubleSince = "ContainerdUnavailable: containerd does not answer", p.silent
+		}
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/runtime"
 )
 
 // The update passes over a host whose containerd hangs. The host keeps its container, and is updated when containerd answers again.
@@ -25,7 +27,14 @@ func TestUpdatePassesOverAHungContainerd(t *testing.T) {
 				if own := hung.own(); own.Updating || !strings.Contains(own.Reason, "containerd does not answer") || hung.running()[0].ID != container {
 					t.Errorf("updating %t: %s", own.Updating, own.Reason)
 				}
+				hung.fake.Emit(runtime.Event{Kind: runtime.EventDisconnected, At: time.Now()}) // the runtime notices the hang later
+				for range 30 {
+					if time.Sleep(time.Second); !hung.own().Aside {
+						t.Fatalf("it no longer abstains: %s", hung.own().Reason)
+					}
+				}
 				hung.fake.SetHang("", false)
+				hung.fake.Emit(runtime.Event{Kind: runtime.EventConnected, At: time.Now()})
 				image := "busybox:2"
 				if !prepared { // unlike containerd, the fake never answers the calls that it has received meanwhile
 					image = "busybox:3"
