@@ -167,6 +167,9 @@ func processesOn(ctx context.Context, h *lab.Host, all map[string]string) error 
 			if err != nil {
 				continue // it is made, and not started
 			}
+			if status, err := task.Status(ctx); err != nil || status.Status == client.Stopped {
+				continue // releases differ in how long they keep the task of a finished init container
+			}
 			labels, err := container.Labels(ctx)
 			if err != nil {
 				return err

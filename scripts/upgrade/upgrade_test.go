@@ -25,6 +25,9 @@ func TestUpgrade(t *testing.T) {
 	for i, old := range all {
 		t.Run(old.name, func(t *testing.T) {
 			f := newFleet(t, old)
+			if i > 0 { // the first release has level 0 only
+				f.eventually("the fleet cannot be raised", func() error { _, err := f.try(f.Hosts[0], "", "raise"); return err })
+			}
 			f.furnish()
 			f.upgrade(old, this)
 			f.raise(old, this)

@@ -133,7 +133,8 @@ func (f *fleet) furnish() {
 	f.file = daemon{name: "file", spec: "tolerations: [{operator: Exists}]"}
 	f.apply(one, others+f.web.String())
 	f.apply(two, f.config.String())
-	f.apply(three, daemon{name: "steady", annotations: `picket.io/restart-on-config: "true"`, spec: "shareProcessNamespace: true"}.String())
+	const steady = "shareProcessNamespace: true\n      initContainers: [{name: init, image: busybox, command: [\"true\"]}]"
+	f.apply(three, daemon{name: "steady", annotations: `picket.io/restart-on-config: "true"`, spec: steady}.String())
 	for _, h := range f.Hosts {
 		f.write(h, "file.yaml", f.file.String())
 	}
