@@ -353,7 +353,7 @@ func (c Config) runtimeConfig(log *slog.Logger) runtime.Config {
 	return runtime.Config{
 		Address: r.Address, Namespace: r.Namespace, Snapshotter: r.Snapshotter, ImagesDir: r.ImagesDir, HostsDir: r.HostsDir, CNIBin: r.CNIBin, CNIConf: r.CNIConf,
 		PodCIDR: r.PodCIDR, LoggerPath: r.LoggerPath, RunDir: c.RunDir, DataDir: c.DataDir, Log: log,
-		PodMTU: r.PodMTU, LogMaxBytes: bytesOf(r.ContainerLogMaxSize), LogMaxFiles: r.ContainerLogMaxFiles,
+		PodMTU: r.PodMTU, SkipFirewallCheck: r.SkipFirewallCheck, LogMaxBytes: bytesOf(r.ContainerLogMaxSize), LogMaxFiles: r.ContainerLogMaxFiles,
 		ImageGC: runtime.ImageGCPolicy{
 			HighPercent: int64(r.ImageGCHighThresholdPercent), LowPercent: int64(r.ImageGCLowThresholdPercent), MinAge: r.ImageMinimumGCAge,
 		},

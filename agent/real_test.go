@@ -152,6 +152,7 @@ func newRealHost(t testing.TB) *realHost {
 	n := realHosts.Add(1)
 	cfg.Runtime.Address, cfg.Runtime.Namespace = shared.containerd.Address, fmt.Sprintf("pk-%d-%d", os.Getpid(), n)
 	cfg.Runtime.PodCIDR = fmt.Sprintf("10.%d.%d.0/24", 100+os.Getpid()%100, n%256) // tests may run twice on a machine
+	cfg.Runtime.SkipFirewallCheck = true                                           // the firewall and the uplink may be those of the developer's machine
 	cfg.Runtime.HostsDir, cfg.Runtime.LoggerPath = hosts, filepath.Join(shared.binaries, "picket-logger")
 	cfg.Runtime.PodLogs, cfg.Runtime.ContainerLogs = filepath.Join(dir, "logs"), filepath.Join(dir, "links")
 	cfg.Manifests, cfg.DataDir, cfg.RunDir = filepath.Join(dir, "manifests.d"), filepath.Join(dir, "data"), filepath.Join(dir, "run")

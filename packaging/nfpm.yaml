@@ -39,6 +39,7 @@ overrides:
       - containerd | containerd.io
       - runc | containerd.io
       - iptables
+    recommends:
       - containernetworking-plugins | kubernetes-cni
     scripts:
       postinstall: packaging/deb/postinst
@@ -49,7 +50,7 @@ overrides:
       - containerd
       - runc
       - iptables
-    recommends: # RHEL 10 has no such package, and pods with hostNetwork need none
+    recommends: # only runtime.cniConf needs them, and RHEL 10 has no such package
       - containernetworking-plugins
     scripts:
       postinstall: packaging/rpm/post

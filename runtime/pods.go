@@ -137,7 +137,7 @@ func (r *Runtime) NetworkRefused() string { return r.network.Refused() }
 func (c Config) network() network.Config {
 	return network.Config{
 		Bridge: c.BridgeName(), PodCIDR: c.PodCIDR, MTU: c.PodMTU, CNIConf: c.CNIConf, CNIBin: c.CNIBin,
-		Dir: filepath.Join(c.DataDir, "cni"), Pulse: c.Pulse, Log: c.Log,
+		Dir: filepath.Join(c.DataDir, "cni"), Pulse: c.Pulse, NoTestPackets: c.SkipFirewallCheck, Log: c.Log,
 	}
 }
 

@@ -45,6 +45,8 @@ type Config struct {
 	Dir     string        // for files that are kept over a reboot: libcni's cache and the addresses that are taken
 	Pulse   time.Duration // the interval at which the firewall rules are checked
 	Log     *slog.Logger
+
+	NoTestPackets bool // CheckForwarding reads sysctls only
 }
 
 // Pod is a pod with a network of its own.

@@ -77,7 +77,7 @@ func (p *probe) run(ctx context.Context) error {
 
 // checkSubnet returns the refusal on the first route, unless packets pass on one of the routes.
 func (p *probe) checkSubnet(ctx context.Context, pods netip.Prefix) error {
-	if err := p.cfg.checkSysctls(pods); err != nil {
+	if err := p.cfg.checkSysctls(pods); err != nil || p.cfg.NoTestPackets {
 		return err
 	}
 	uplinks, err := p.uplinks(pods)
