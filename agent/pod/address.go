@@ -26,7 +26,7 @@ func (c *Config) reachableAt(ip string) string {
 func isLocal(address netip.Addr) bool {
 	socket, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(address, 0)))
 	if err == nil {
-		socket.Close()
+		_ = socket.Close() // nothing was written
 	}
 	return !errors.Is(err, syscall.EADDRNOTAVAIL)
 }
