@@ -257,6 +257,7 @@ func TestRealUpdatedPodSeesTheSameAsAfterDelete(t *testing.T) {
 		if len(spec.Containers) > 1 && random.IntN(2) == 0 {
 			slices.Reverse(spec.Containers)
 		}
+		h.awaitAvailable()
 		h.apply(ds)
 		h.awaitLog(pod, "stopping")
 		h.awaitWarm("is prepared", func(w daemonset.Warm) bool { return w.Prepared && !w.ImagesOnly })
