@@ -62,13 +62,13 @@ func (f facts) inputs(c *corev1.Container) string {
 		return ""
 	}
 	sum := sha256.New()
-	fmt.Fprintf(sum, "%q %q", env.list(), f.hostname())
+	_, _ = fmt.Fprintf(sum, "%q %q", env.list(), f.hostname())
 	err = errors.Join(json.NewEncoder(sum).Encode(sec), volumes{f}.describeSubPaths(sum, c))
 	if sec.Privileged {
 		err = errors.Join(err, describeDevices(sum, "/dev"))
 	}
 	if shm := (unix.Stat_t{}); f.pod.Spec.HostIPC && unix.Stat("/dev/shm", &shm) == nil {
-		fmt.Fprintln(sum, shm.Dev, shm.Ino)
+		_, _ = fmt.Fprintln(sum, shm.Dev, shm.Ino)
 	}
 	if err != nil {
 		return ""
