@@ -46,7 +46,13 @@ func TestRealDaemons(t *testing.T) {
 	}
 	h := &daemonHost{realHost: newRealHost(t)}
 	h.cfg.Runtime.PodLogs, h.cfg.Runtime.ContainerLogs = "/var/log/pods", "/var/log/containers"
-	h.cfg.Runtime.CNIBin = []string{"/opt/cni/bin"}
+	h.cfg.Runtime.CNIBin, h.cfg.Runtime.CNIConf = []string{"/opt/cni/bin"}, filepath.Join(h.dir, "pods.conflist") // the built-in network needs no plugin
+	conf := fmt.Sprintf(`{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "isGateway": true, "ipMasq": true,
+  "ipam": {"type": "host-local", "ranges": [[{"subnet": %q}]], "routes": [{"dst": "0.0.0.0/0"}]}},
+  {"type": "portmap", "capabilities": {"portMappings": true}}]}`, h.cfg.Runtime.PodCIDR)
+	if err := os.WriteFile(h.cfg.Runtime.CNIConf, []byte(conf), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	if err := shared.registry.WriteHosts(h.cfg.Runtime.HostsDir, "_default"); err != nil {
 		t.Fatal(err)
 	}
