@@ -121,6 +121,7 @@ func (m *machine) restoreInit(s *saved, adopted []runtime.ContainerStatus) {
 	for _, c := range slices.Backward(m.containers) {
 		ended := c.terminated != nil && c.terminated.ContainerID == statusID(c.id) && c.terminated.ExitCode == 0
 		c.complete = left && c.role == roleInit && c.state == exited && ended
+		c.crashLoop = c.crashLoop && !c.complete // an agent that found no task of it has saved a time for a restart
 		c.opened = left && c.role == roleSidecar && later
 		later = later || c.isInit() && (c.state != waiting || c.terminated != nil)
 	}
