@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 
@@ -132,6 +133,13 @@ func (l *loop) restoreOne(o backup.Object, options backup.Options) (w cluster.Wr
 		return w, "", errs.ToAggregate()
 	}
 	previous, known := l.store.Get(o.Key)
+	if previous.Withheld { // its version is known, but no host has given this door its content
+		if previous.Version.Generation >= o.Generation && previous.Version.Hash != objects.Content(o.Hash) && !options.Replace {
+			return w, "", fmt.Errorf("%s changed it after the backup, at %s, and no reachable host has that content: start a host that has it, or restore with --replace",
+				previous.Author, previous.Time.UTC().Format(time.RFC3339))
+		}
+		o.Generation = max(o.Generation, previous.Version.Generation)
+	}
 	if birth := l.store.Birth(o.Key); known || birth > 1 { // there is one, or was
 		o.Birth, o.Generation = birth, max(birth, o.Generation+1)
 	}
@@ -140,7 +148,7 @@ func (l *loop) restoreOne(o backup.Object, options backup.Options) (w cluster.Wr
 			r.OwnerReferences[i].UID = daemonset.UID(ref.Kind, ref.Namespace, ref.Name, o.Birth)
 		}
 	}
-	if known && !previous.Deleted {
+	if known && !previous.Deleted && !previous.Withheld {
 		return l.restoreOver(previous, o, object, b, options)
 	}
 	w, err = bringBack(previous, o, b)
@@ -163,7 +171,7 @@ func bringBack(previous cluster.Object, o backup.Object, b objects.Body) (cluste
 		return cluster.Write{}, err
 	}
 	past := contentsIn(o.Past)
-	if previous.Deleted {
+	if previous.Deleted || previous.Withheld {
 		past = append(previous.Contents(), past...)
 	}
 	return cluster.Write{
