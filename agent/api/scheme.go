@@ -19,11 +19,13 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer/json"
 	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/manifest"
 )
 
 // Media types of bodies.
@@ -89,12 +91,22 @@ func (c *codec) decoder(contentType string) runtime.Decoder {
 	case response.MediaJSON:
 		return c.json
 	case mediaYAML:
-		return c.yaml
+		return boundedYAML{c.yaml}
 	case mediaProtobuf:
 		return c.protobuf
 	default:
 		return nil
 	}
+}
+
+// boundedYAML refuses a body whose aliases expand beyond the size of a document.
+type boundedYAML struct{ runtime.Decoder }
+
+func (b boundedYAML) Decode(body []byte, defaults *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
+	if err := manifest.CheckAliases(body); err != nil {
+		return nil, nil, err
+	}
+	return b.Decoder.Decode(body, defaults, into)
 }
 
 // splitStrict separates unknown and duplicate fields, which fieldValidation judges, from errors that prevent decoding.

@@ -3,6 +3,7 @@ package api_test
 import (
 	"net/http"
 	"reflect"
+	"strings"
 	"testing"
 
 	"sigs.k8s.io/yaml"
@@ -33,5 +34,30 @@ func TestYAML(t *testing.T) {
 	}
 	if a := c.do("GET", inDefault+"/configmaps?watch=true", "", "", "Accept", "application/yaml"); a.code != http.StatusNotAcceptable {
 		t.Errorf("a watch: %d %s", a.code, a.body)
+	}
+}
+
+// Every route that accepts YAML refuses a small body whose aliases expand to a large one.
+func TestYAMLAliasesAreBounded(t *testing.T) {
+	h := apitest.Start(t)
+	populate(t, h)
+	configMap := func(aliases int) string {
+		return "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: aliased\n  annotations: {a: &a " + strings.Repeat("x", 10_000) + "}\n" +
+			"extra: [" + strings.Repeat("*a,", aliases) + "]\n"
+	}
+	admin, viewer := newClient(t, h, "a", apitest.Admins), newClient(t, h, "v", apitest.Viewers)
+	large := configMap(500)
+	for name, a := range map[string]answer{
+		"review": viewer.do("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", "application/yaml", large),
+		"create": admin.do("POST", inDefault+"/configmaps", "application/yaml", large),
+		"apply":  admin.do("PATCH", inDefault+"/configmaps/aliased?fieldManager=test", "application/apply-patch+yaml", large),
+		"delete": admin.do("DELETE", inDefault+"/configmaps/aliased", "application/yaml", large),
+	} {
+		if a.code != http.StatusBadRequest || !strings.Contains(a.body, "with its aliases written out") {
+			t.Errorf("%s: %d %.300s", name, a.code, a.body)
+		}
+	}
+	if a := admin.do("POST", inDefault+"/configmaps", "application/yaml", configMap(5)); a.code != http.StatusCreated {
+		t.Errorf("a few aliases: %d %.300s", a.code, a.body)
 	}
 }

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	yamlv3 "go.yaml.in/yaml/v3"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	kjson "sigs.k8s.io/json"
@@ -117,10 +119,28 @@ func (p *parsed) document(d *document) {
 	p.object(place{d, d.lines}, raw, duplicates, "")
 }
 
+var errExpands = fmt.Errorf("with its aliases written out the document is larger than %d MiB", maxDocument>>20)
+
+// CheckAliases returns an error if a YAML document is too large with its aliases written out. Call it before any decoder that expands
+// aliases: a small document can otherwise use up all memory.
+func CheckAliases(text []byte) error {
+	if !bytes.ContainsRune(text, '&') || !bytes.ContainsRune(text, '*') || json.Valid(text) {
+		return nil
+	}
+	var root yamlv3.Node
+	if err := yamlv3.Unmarshal(text, &root); err != nil {
+		return errors.New(yamlQuotes.ReplaceAllString(err.Error(), ""))
+	}
+	if (&tree{node: &root}).expands(maxDocument) {
+		return errExpands
+	}
+	return nil
+}
+
 // toJSON converts as kubectl does, and reports whether a key was given twice (the last one counts then).
 func (d *document) toJSON() (raw []byte, duplicates bool, err error) {
 	if strings.Contains(string(d.text), "*") && d.lines().expands(maxDocument) {
-		return nil, false, fmt.Errorf("with its aliases written out the document is larger than %d MiB", maxDocument>>20)
+		return nil, false, errExpands
 	}
 	if raw, err = yaml.YAMLToJSONStrict(d.text); err == nil {
 		return raw, false, nil
