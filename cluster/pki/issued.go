@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -82,6 +83,25 @@ func ReadIssued(dir string) ([]IssuedRecord, error) {
 			all = append(all, issued)
 		}
 	}
+}
+
+// WasDoor reports whether the newest known certificate of a host is a door's. It knows the record in dir, and the certificate in hostDir,
+// which may be older than the record, or of another authority. known is false if neither has a certificate of that host.
+func WasDoor(dir, hostDir, node string) (door, known bool, err error) {
+	records, err := ReadIssued(dir)
+	if err != nil {
+		return false, false, err
+	}
+	var issued time.Time
+	if certs, err := readCertificates(filepath.Join(hostDir, FileHost)); err == nil && certs[0].Subject.CommonName == node {
+		door, known, issued = slices.Contains(certs[0].Subject.Organization, GroupDoors), true, certs[0].NotBefore
+	}
+	for _, r := range records {
+		if r.Kind == IssuedHost && r.Name == node && r.Command != "" && !r.NotBefore.Before(issued) {
+			door, known = !slices.Contains(strings.Fields(r.Command), "--door=false"), true
+		}
+	}
+	return door, known, nil
 }
 
 // Fingerprint names the authority, see AuthorityFingerprint.

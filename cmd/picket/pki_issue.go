@@ -126,6 +126,13 @@ func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
 			if err := checkHost(host); err != nil {
 				return err
 			}
+			if !cmd.Flags().Changed("door") {
+				door, known, err := pki.WasDoor(to.dir, to.out, host.Node)
+				if err != nil {
+					return fmt.Errorf("cannot determine whether host %s is a door: %w: give --door=true or --door=false", host.Node, err)
+				}
+				host.Door = door || !known
+			}
 			made, err := pkiHost(to, host, time.Now())
 			if err != nil {
 				return err
@@ -143,7 +150,7 @@ func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
 	requireDirectory(cmd, &to.out, "out", "Directory for the host's files. It is made when it is not there.")
 	// Not StringSliceVar, which reads CSV and drops everything after a line break.
 	cmd.Flags().StringArrayVar(&addresses, "address", nil, "IP addresses and DNS names under which the host is reached, beside its name.")
-	cmd.Flags().BoolVar(&host.Door, "door", true, "If true, the host may change objects for the fleet and pass on the calls of users.")
+	cmd.Flags().BoolVar(&host.Door, "door", true, "If true, the host may change objects for the fleet and pass on the calls of users. Without this flag, a host that has had a certificate keeps its role.")
 	require(cmd, "address")
 	return cmd
 }
