@@ -9,7 +9,7 @@ LDFLAGS = -s -w -X main.version=$(VERSION) -X k8s.io/component-base/version.gitC
 
 export CGO_ENABLED = 0
 
-.PHONY: test-deps build run fleet fleet-down stop test fleet-test upgrade-test ansible-test lint fmt generate bench soak race clean deps packages package-test package-lint
+.PHONY: test-deps build run fleet fleet-down stop test fleet-test upgrade-test ansible-test ansible-newest-test lint fmt generate bench soak race clean deps packages package-test package-lint
 
 # grpcnotrace leaves out gRPC's debugging pages, which nobody serves: 300 KB.
 build:
@@ -54,6 +54,12 @@ upgrade-test: deps
 ansible-test: build test-deps
 	@scripts/install-deps.sh ansible-playbook=ansible-core ansible-lint=ansible-lint systemd-nspawn=systemd-container
 	go test -tags ansible -count 1 -timeout 20m -v ./scripts/ansible
+	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
+
+# ansible-newest-test runs the choice of doors with the newest ansible-core; with PICKET_SOAK=1 all tests of ansible-test.
+ansible-newest-test:
+	playbook=$$(scripts/ansible-newest) && PICKET_ANSIBLE=$$playbook \
+		go test -tags ansible -count 1 -timeout 20m -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors)' ./scripts/ansible
 
 # race needs a C compiler.
 race: test-deps

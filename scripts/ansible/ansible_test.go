@@ -3,6 +3,7 @@
 package ansible
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -39,8 +41,15 @@ func TestPlaybooks(t *testing.T) {
 	if _, err := os.Stat(f.pki()); err == nil {
 		t.Error("check mode has made keys")
 	}
-	out += f.play("site", "--diff")
+	out += f.play("site", "--diff", "--extra-vars", "picket_certificate_days=90 picket_renew_days=10 picket_doors=host-01,host-02,host-03")
 	f.healthy()
+	id, err := pki.ReadIdentity(filepath.Join(f.pki(), "hosts/host-01"), time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if days := time.Until(id.Certificate.Leaf.NotAfter).Hours() / 24; days < 89 || days > 91 {
+		t.Errorf("a certificate for 90 days is valid for %.0f", days)
+	}
 	if out := f.play("site", "--diff"); f.changed(out) {
 		t.Errorf("a second run changes something:\n%s", out)
 	}
@@ -68,7 +77,7 @@ func TestPlaybooks(t *testing.T) {
 		}
 	}
 	f.next()
-	f.play("upgrade", "--extra-vars", "picket_programs="+filepath.Join(f.dir, "next"))
+	f.play("upgrade", "--extra-vars", "picket_serial=1 picket_patience=60 picket_programs="+filepath.Join(f.dir, "next"))
 	unchanged("the upgrade")
 	for _, m := range f.machines {
 		if got, want := m.run("sha256sum </proc/$(pidof picketd)/exe"), must(t, "sh", "-c", "sha256sum <"+f.dir+"/next/bin/picketd"); got != want {
@@ -166,16 +175,23 @@ func (f *fleet) rotate() {
 		f.t.Errorf("the gossip keys were %s, and are %s", old, now)
 	}
 	f.play("rotate_certificates")
-	f.play("rotate_authority")
-	f.play("rotate_authority", "--extra-vars", "picket_finish=true")
+	for _, step := range []struct{ finish, authorities string }{{"false", "2"}, {"true", "1"}} {
+		f.play("rotate_authority", "--extra-vars", "picket_finish="+step.finish)
+		if got := f.machines[0].run("grep -c 'BEGIN CERTIFICATE' /etc/picket/pki/ca.crt"); got != step.authorities {
+			f.t.Errorf("with picket_finish=%s a host trusts %s authorities, want %s", step.finish, got, step.authorities)
+		}
+	}
 }
 
 func (f *fleet) pki() string { return filepath.Join(f.dir, "pki") }
 
+// ansiblePlaybook returns the program under test: that of PICKET_ANSIBLE, or the one in $PATH.
+func ansiblePlaybook() string { return cmp.Or(os.Getenv("PICKET_ANSIBLE"), "ansible-playbook") }
+
 // play runs a playbook of the collection.
 func (f *fleet) play(name string, args ...string) string {
 	f.t.Helper()
-	cmd := exec.Command("ansible-playbook", append([]string{"-i", filepath.Join(f.dir, "inventory.yml"), "picketd.picket." + name}, args...)...)
+	cmd := exec.Command(ansiblePlaybook(), append([]string{"-i", filepath.Join(f.dir, "inventory.yml"), "picketd.picket." + name}, args...)...)
 	cmd.Env = append(os.Environ(), "ANSIBLE_COLLECTIONS_PATH="+f.dir, "ANSIBLE_HOST_KEY_CHECKING=false", "ANSIBLE_PIPELINING=true", "ANSIBLE_NOCOLOR=true")
 	began := time.Now()
 	out, err := cmd.CombinedOutput()

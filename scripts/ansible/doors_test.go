@@ -34,6 +34,7 @@ func TestAFleetKeepsItsDoors(t *testing.T) {
 		"all are doors":           {doors: []string{"a", "b", "c", "d", "e", "node-f"}, want: "a,b,c,d,e,f"},
 		"a group names them":      {doors: []string{"a", "b", "c"}, more: "picket_doors: {hosts: {f: }}", want: "f"},
 		"a variable names them":   {doors: []string{"a", "b", "c"}, more: "all: {vars: {picket_doors: [e, f]}}", want: "e,f"},
+		"a string names them":     {doors: []string{"a", "b", "c"}, more: `all: {vars: {picket_doors: "e, f"}}`, want: "e,f"},
 		"a host has another name": {doors: []string{"node-f"}, want: "f,a,b"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -54,13 +55,13 @@ func TestAFleetKeepsItsDoors(t *testing.T) {
 			inventory := fmt.Sprintf("picket:\n  vars: {picket_pki_dir: %s/pki}\n  hosts: {a: , b: , c: , d: , e: , f: {picket_node: node-f}}\n%s\n", at, c.more)
 			play := `[{hosts: picket, gather_facts: false, tasks: [
 				{include_role: {name: picketd.picket.picket, tasks_from: doors, public: true}},
-				{debug: {msg: "doors={{ picket_doors | join(',') }} removed={{ picket_removed_node }}"}, run_once: true}]}]`
+				{debug: {msg: "doors={{ picket_door_list | join(',') }} removed={{ picket_removed_node }}"}, run_once: true}]}]`
 			for name, text := range map[string]string{"inventory.yml": inventory, "play.yml": play} {
 				if err := os.WriteFile(filepath.Join(at, name), []byte(text), 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
-			cmd := exec.Command("ansible-playbook", "-i", "inventory.yml", "play.yml", "--extra-vars", "picket_remove="+c.remove)
+			cmd := exec.Command(ansiblePlaybook(), "-i", "inventory.yml", "play.yml", "--extra-vars", "picket_remove="+c.remove)
 			cmd.Dir, cmd.Env = at, append(os.Environ(), "ANSIBLE_COLLECTIONS_PATH="+dir, "ANSIBLE_NOCOLOR=true")
 			out, err := cmd.CombinedOutput()
 			if got := regexp.MustCompile(`doors=([a-z,]*)`).FindSubmatch(out); err != nil || got == nil || string(got[1]) != c.want {

@@ -45,7 +45,7 @@
   ansible.builtin.include_tasks: healthy.yml
 
 - name: Trust the next authority alone
-  when: picket_finish | default(false)
+  when: picket_finish | default(false) | bool
   block:
     - name: Forget the old authority, and users who have certificates of no other
       ansible.builtin.command:

@@ -19,10 +19,10 @@
       - host
       - "{{ picket_node }}"
       - --address={{ picket_address }}
-      - --door={{ inventory_hostname in picket_doors }}
-      - --validity={{ picket_certificate_days * 24 }}h
-      - --renew-before={{ picket_renew_days * 24 }}h
-      - --force={{ picket_new_certificate | default(false) }}
+      - --door={{ inventory_hostname in picket_door_list }}
+      - --validity={{ picket_certificate_days | int * 24 }}h
+      - --renew-before={{ picket_renew_days | int * 24 }}h
+      - --force={{ picket_new_certificate | default(false) | bool }}
       - --dry-run={{ ansible_check_mode }}
       - --dir={{ picket_authority_dir }}
       - --out={{ picket_authority_dir }}/hosts/{{ picket_node }}
@@ -55,4 +55,4 @@
     dest: /etc/picket/pki/renew.key
     mode: "0600"
   diff: false
-  when: inventory_hostname in picket_doors and (picket_authority_dir ~ '/renew.key') is file # of picket pki renewer
+  when: inventory_hostname in picket_door_list and (picket_authority_dir ~ '/renew.key') is file # of picket pki renewer

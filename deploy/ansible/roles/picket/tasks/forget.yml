@@ -4,7 +4,7 @@
 - name: Delete the host from the fleet
   ansible.builtin.command:
     argv: [picket, delete, node, "{{ picket_removed_node }}", --ignore-not-found]
-  when: inventory_hostname == picket_doors | difference([picket_remove]) | first
+  when: inventory_hostname == picket_door_list | reject('eq', picket_remove) | first
   changed_when: true
 
 - name: Remove the copy of its keys

@@ -11,7 +11,7 @@
     mode: "0600"
     directory_mode: "0755"
   diff: false # Secrets
-  when: picket_manifests | length > 0 and inventory_hostname in picket_doors
+  when: picket_manifests | length > 0 and inventory_hostname in picket_door_list
 
 - name: Configure picketd
   ansible.builtin.template:

@@ -20,12 +20,15 @@ picket_certified_doors: >-
   {%- endfor -%}
   {{ doors }}
 
+# --extra-vars picket_doors=a,b gives a string.
+picket_door_list: "{{ picket_doors.split(',') | map('trim') | list if picket_doors is string else picket_doors }}"
+
 picket_removed_node: "{{ (hostvars[picket_remove] | default({})).picket_node | default(picket_remove | lower) }}"
 
 # The doors are those that all hosts join.
 picket_join: >-
   {%- set places = [] -%}
-  {%- for host in picket_doors -%}
+  {%- for host in picket_door_list -%}
   {%-   set address = hostvars[host].picket_address | default(hostvars[host].ansible_host | default(host)) -%}
   {%-   set _ = places.append(('[' ~ address ~ ']' if ':' in address else address) ~ ':9745') -%}
   {%- endfor -%}
