@@ -100,6 +100,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (containers, error)) (
 	if a.loop, err = newLoop(cfg, a.log, db, a.runtime, a.fleet); err != nil {
 		return nil, err
 	}
+	a.loop.founding.single = a.trust.own != "" && time.Since(a.loop.state.Born).Abs() < freshState
 	a.trust.tellTo(a.loop.trouble)
 	a.reportIgnoredKeys()
 	a.files = newFiles(a.loop)
@@ -214,7 +215,13 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 		if !a.fleet.synced(ctx) {
 			a.log.Warn("no other host has answered yet; this one goes on with what it knows")
 		}
-		_ = a.loop.do(ctx, func() error { a.loop.takeBack(); return nil }) // before the files, which are merged into the existing objects
+		_ = a.loop.do(ctx, func() error { // before the files, which are merged into the existing objects
+			if err := a.loop.founding.ensure(); err != nil {
+				a.loop.trouble("FleetNotInitialized", err) // the next write tries again
+			}
+			a.loop.takeBack()
+			return nil
+		})
 		directory.Run(ctx)
 		return nil
 	})

@@ -83,7 +83,7 @@ func (b *backend) Restore(ctx context.Context, list []backup.Object, o backup.Op
 
 // restore writes what it can. An object that cannot be restored is refused by name, and keeps no other from coming back.
 func (l *loop) restore(list []backup.Object, options backup.Options) ([]backup.Result, error) {
-	if err := l.mayWrite(forAll); err != nil {
+	if err := cmp.Or(l.mayWrite(forAll), l.founding.ensure()); err != nil {
 		return nil, asStatus(err)
 	}
 	results, writes := make([]backup.Result, 0, len(list)), []cluster.Write(nil)

@@ -52,8 +52,8 @@ func (l *loop) showLevel(o cluster.Object) {
 	l.changeStatus(func(w *nodes.Status) { w.Outdated = true })
 }
 
-// levelStatus returns what this host knows about the fleet level.
-func (l *loop) levelStatus() fleetlevel.Status {
+// levelHosts returns the hosts of a fleet with their releases.
+func levelHosts(l *loop) []fleetlevel.Host {
 	hosts := []fleetlevel.Host{{Name: l.node.Name, Release: l.node.Report.Info.KubeletVersion, Level: l.known}}
 	for name, m := range l.members {
 		if name != l.node.Name && m.Listed && m.State <= cluster.RosterReaped {
@@ -64,7 +64,12 @@ func (l *loop) levelStatus() fleetlevel.Status {
 			hosts = append(hosts, fleetlevel.Host{Name: name, Release: n.Report.Info.KubeletVersion, Level: n.Report.Level})
 		}
 	}
-	s := fleetlevel.Sum(l.level, hosts)
+	return hosts
+}
+
+// levelStatus returns what this host knows about the fleet level.
+func (l *loop) levelStatus() fleetlevel.Status {
+	s := fleetlevel.Sum(l.level, levelHosts(l))
 	if s.Next > s.Level {
 		since := l.reached.Since
 		if l.reached.Level != s.Next {
@@ -102,13 +107,18 @@ func (l *loop) setReached(r state.LevelReached) {
 	}
 }
 
-func (l *loop) raiseLevel(level uint, author string) error {
+// levelWrites returns the writes that bring a fleet to a level.
+func levelWrites(l *loop, level uint, author string) ([]cluster.Write, error) {
 	writes, err := l.adoptLabels(level, author)
-	if err == nil {
-		var w cluster.Write
-		w, err = objects.NewLevel(level, l.node.Report.Info.KubeletVersion, author)
-		writes = append(writes, w)
+	if err != nil {
+		return nil, err
 	}
+	w, err := objects.NewLevel(level, l.node.Report.Info.KubeletVersion, author)
+	return append(writes, w), err
+}
+
+func (l *loop) raiseLevel(level uint, author string) error {
+	writes, err := levelWrites(l, level, author)
 	if err == nil {
 		err = l.commit(writes)
 	}

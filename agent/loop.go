@@ -128,6 +128,7 @@ type loop struct {
 	foundEntry  uint64                     // this host's entry in the roster when the agent started; 0 is none
 	raisedAt    time.Time                  // when a rolling update last raised that entry
 
+	founding  founding
 	known     uint               // the highest fleet level that this agent knows
 	level     uint               // the fleet level
 	outdated  string             // why this agent plans nothing; "" when it knows the fleet level
@@ -178,7 +179,7 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 	if l.state, err = state.Open(db, l.now()); err != nil {
 		return nil, err
 	}
-	l.podNumber = l.state.Pods.Next
+	l.podNumber, l.founding.loop = l.state.Pods.Next, l
 	taints, err := nodes.ParseTaints(cfg.Node.Taints)
 	if err != nil {
 		return nil, fmt.Errorf("node.taints: %w", err)

@@ -134,7 +134,6 @@ func (f *realFleet) routes(as credential, h *lab.Host) []route {
 func TestRealAccess(t *testing.T) {
 	f := newRealFleet(t, 4, 0, lab.Options{NoDoor: func(i int) bool { return i == 2 || i == 3 }})
 	door, user, other := f.Hosts[1], f.Hosts[2], f.Hosts[3]
-	f.run(door, "", "raise")
 	now := time.Now()
 	person := func(name string, role pki.Role, at time.Time, validity time.Duration) pki.Pair {
 		p, err := f.Authority.IssueUser(pki.User{Name: name, Role: role, Validity: validity}, at)

@@ -215,7 +215,6 @@ func TestRealMixin(t *testing.T) {
 			})}
 		}, func() { f.must(os.Remove(filepath.Join(three.DataDir(), "filler"))) }, "KubeNodePressure"},
 		{"a host is lost", func() []scrape {
-			f.run(one, "", "raise") // to the level that has the taint
 			f.must(three.Crash())
 			return []scrape{f.until("the others miss it", notReady)}
 		}, func() { f.must(three.Start(t.Context())) }, "KubeDaemonSetRolloutStuck KubeNodeNotReady KubeNodeUnreachable KubeletInstanceUnreachable"},

@@ -43,9 +43,8 @@ func (f *realFleet) startWithSecret(dir, name string) time.Duration {
 // BenchmarkSecretStart compares two fleets of three hosts: one in which all hosts have all Secrets, and one with a single door, in which
 // the others ask for those that they need. They take turns. Medians.
 func BenchmarkSecretStart(b *testing.B) {
-	all, allDir := newProbeFleet(b, 3, 0)
+	all, allDir := newProbeFleetWith(b, 3, 0, lab.Options{Unraised: true})
 	needed, neededDir := newProbeFleetWith(b, 3, 0, lab.Options{NoDoor: func(i int) bool { return i > 0 }})
-	needed.run(needed.Hosts[0], "", "raise")
 	all.startWithSecret(allDir, "first") // brings the image
 	needed.startWithSecret(neededDir, "first")
 	var before, after []time.Duration

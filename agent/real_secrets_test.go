@@ -69,7 +69,7 @@ func onDisk(t *testing.T, h *lab.Host, text []byte) (found bool) {
 
 // The bytes of a Secret are on doors and where a pod names it, and nowhere on other hosts, also when they had it before the fleet was raised.
 func TestRealSecretsAreWhereTheyAreNeeded(t *testing.T) {
-	f := newRealFleet(t, 3, 0, lab.Options{NoDoor: func(i int) bool { return i > 0 }})
+	f := newRealFleet(t, 3, 0, lab.Options{Unraised: true, NoDoor: func(i int) bool { return i > 0 }})
 	door, user, other := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 	first, second := []byte(rand.Text()), []byte(rand.Text())
 	f.run(door, "", "create", "secret", "generic", "login", "--from-literal=password="+string(first))
@@ -77,6 +77,13 @@ func TestRealSecretsAreWhereTheyAreNeeded(t *testing.T) {
 		out, err := f.picket(other, "", "get", "secret", "login", "-o", "name")
 		return err == nil && out != ""
 	})
+	const warning = "every host has every Secret"
+	if out, _ := f.picket(door, "", "status"); !strings.Contains(out, warning) {
+		t.Errorf("picket status does not warn:\n%s", out)
+	}
+	if out, err := door.Picket(t.Context(), "label", "secret/login", "a=b").CombinedOutput(); err != nil || !strings.Contains(string(out), warning) {
+		t.Errorf("a write of a Secret does not warn: %v: %s", err, out)
+	}
 	f.run(door, "", "raise")
 	web := strings.Replace(fleetWeb, "    spec:\n", "    spec:\n      nodeSelector: {kubernetes.io/hostname: host-02}\n      volumes: [{name: login, secret: {secretName: login}}]\n", 1)
 	f.run(door, web, "apply", "-f", "-")
@@ -106,4 +113,34 @@ func TestRealSecretsAreWhereTheyAreNeeded(t *testing.T) {
 	if inMemory(t, other.PID(), second) {
 		t.Error("a host has a Secret that none of its pods names")
 	}
+}
+
+// A new fleet protects its first Secret and can revoke a certificate, and does not mention levels.
+func TestRealNewFleetIsProtected(t *testing.T) {
+	f := newRealFleet(t, 2, 0, lab.Options{NoDoor: func(i int) bool { return i > 0 }})
+	door, plain := f.Hosts[0], f.Hosts[1]
+	password := []byte(rand.Text())
+	out, err := door.Picket(t.Context(), "create", "secret", "generic", "login", "--from-literal=password="+string(password)).CombinedOutput()
+	if err != nil || strings.Contains(string(out), "Warning") {
+		t.Fatalf("%v: %s", err, out)
+	}
+	f.run(door, "", "create", "namespace", "later")
+	f.eventually("the plain host has what was written after the Secret", func() bool {
+		_, err := f.picket(plain, "", "get", "namespace", "later")
+		return err == nil
+	})
+	encoded := []byte(base64.StdEncoding.EncodeToString(password)[:32])
+	for _, h := range f.Hosts {
+		if onDisk(t, h, password) || onDisk(t, h, encoded) {
+			t.Errorf("%s has the Secret readable on its disk", h.Name)
+		}
+		status, _ := f.picket(h, "", "status")
+		if text := strings.ToLower(status + f.run(h, "", "get", "events", "-A")); strings.Contains(text, "level") || strings.Contains(text, "raise") {
+			t.Errorf("%s shows:\n%s", h.Name, text)
+		}
+	}
+	if inMemory(t, plain.PID(), password) || inMemory(t, plain.PID(), encoded) {
+		t.Error("the plain host has the Secret")
+	}
+	f.run(door, "", "pki", "revoke", "ana")
 }

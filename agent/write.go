@@ -177,6 +177,9 @@ func (l *loop) contentsOf(namespace string) []manifest.Ref {
 
 // put saves objects, all or none, and publishes them.
 func (l *loop) put(author string, list ...manifest.Object) error {
+	if err := l.founding.ensure(); err != nil {
+		return err
+	}
 	writes := make([]cluster.Write, 0, len(list))
 	for _, object := range list {
 		w, err := l.prepare(author, object)

@@ -134,7 +134,7 @@ func New(o Options) (*Server, error) {
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, promoter: o.Promoter, backups: o.Backups, images: o.Images, node: o.NodeName, log: o.Logger, audit: o.Audit,
 		healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
 		hosts: h, events: fleetEvents{hosts: h}, usage: fleetUsage{hosts: h, backend: o.Backend},
-		writer: objectWriter{hosts: h, backend: o.Backend, newer: o.Newer}, containers: containers{backend: o.Backend, log: o.Logger, audit: o.Audit},
+		writer: objectWriter{hosts: h, backend: o.Backend, levels: o.Levels, newer: o.Newer}, containers: containers{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		revocations: o.Revocations, certificates: certificates{refuse: o.Refuse},
 		inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning),
 	}

@@ -31,6 +31,7 @@ const writeAttempts = 5
 type objectWriter struct {
 	*hosts
 	backend Backend
+	levels  Levels                                                                                           // nil if there are none
 	newer   func(ctx context.Context, resource schema.GroupResource, namespace, name string) (*Newer, error) // Options.Newer
 }
 
@@ -101,7 +102,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, obj Object, 
 	if c.dryRun {
 		made = fillDryRun(made)
 	}
-	response.Warn(w, warnings)
+	response.Warn(w, append(warnings, o.unprotected(c, made)...))
 	return c.writeObject(w, http.StatusCreated, made)
 }
 
@@ -193,7 +194,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change fu
 		if err != nil {
 			return err
 		}
-		response.Warn(w, warnings)
+		response.Warn(w, append(warnings, o.unprotected(c, made)...))
 		return c.writeObject(w, http.StatusOK, made)
 	}
 }
@@ -284,6 +285,17 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 		}
 	}
 	return warnings, nil
+}
+
+// unprotected returns a warning if the object is a Secret and the fleet does not protect Secrets yet.
+func (o *objectWriter) unprotected(c *call, obj Object) []string {
+	if _, secret := obj.(*corev1.Secret); !secret || o.levels == nil {
+		return nil
+	}
+	if level, err := o.levels.FleetLevel(c.Context()); err == nil && level.Unprotected() != "" {
+		return []string{level.Unprotected()}
+	}
+	return nil
 }
 
 // emptyWaves returns warnings about waves of a DaemonSet's updates that no host belongs to.

@@ -58,6 +58,18 @@ type Status struct {
 	Releases []Release `json:"releases"`
 }
 
+// Unprotected returns a warning if the fleet's Secrets are not protected yet, and "" otherwise.
+func (s Status) Unprotected() string {
+	const risk = "every host has every Secret, unencrypted on its disk, and certificates cannot be revoked"
+	switch {
+	case s.Level >= Guarded:
+		return ""
+	case s.Next >= Guarded:
+		return risk + ": run picket raise to end this now; hosts cannot be downgraded afterwards"
+	}
+	return risk + ": upgrade picketd on all hosts, then run picket raise"
+}
+
 // Release is one release of picketd, with the hosts that run it.
 type Release struct {
 	Version string   `json:"version"`

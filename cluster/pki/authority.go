@@ -33,19 +33,23 @@ type Authority struct {
 
 // NewAuthority makes an authority that is valid for 20 years. Its name is the fleet's.
 func NewAuthority(cluster string, now time.Time) (*Authority, error) {
+	return generateAuthority(pkix.Name{CommonName: cluster}, now)
+}
+
+func generateAuthority(subject pkix.Name, now time.Time) (*Authority, error) {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("cannot make the authority's key: %w", err)
 	}
-	return authorityOf(key, cluster, now)
+	return authorityOf(key, subject, now)
 }
 
-func authorityOf(key ed25519.PrivateKey, cluster string, now time.Time) (*Authority, error) {
-	if cluster == "" {
+func authorityOf(key ed25519.PrivateKey, subject pkix.Name, now time.Time) (*Authority, error) {
+	if subject.CommonName == "" {
 		return nil, errors.New("cannot make an authority for a fleet without a name")
 	}
 	template := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: cluster},
+		Subject:   subject,
 		NotBefore: now.Add(-authoritySkew), NotAfter: now.Add(authorityValidity),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,

@@ -4,6 +4,7 @@ import (
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"os"
@@ -37,7 +38,7 @@ func FirstStart(dir, cluster string, host Host, now time.Time) (Start, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return s, fmt.Errorf("cannot make the directory of certificates: %w", err)
 	}
-	authority, err := ownAuthority(dir, cluster, now, &s)
+	authority, err := ownAuthority(dir, pkix.Name{CommonName: cluster}, now, &s)
 	if err != nil {
 		return s, fmt.Errorf("cannot prepare certificates: %w", err)
 	}
@@ -57,7 +58,7 @@ func FirstStart(dir, cluster string, host Host, now time.Time) (Start, error) {
 
 // ownAuthority reads the authority or makes it; nil when it is there but its key is not. A key without a certificate is a start
 // that was interrupted: nothing was signed with it.
-func ownAuthority(dir, cluster string, now time.Time, s *Start) (*Authority, error) {
+func ownAuthority(dir string, subject pkix.Name, now time.Time, s *Start) (*Authority, error) {
 	hasCert, err := exists(filepath.Join(dir, FileCA))
 	if err != nil {
 		return nil, err
@@ -77,7 +78,7 @@ func ownAuthority(dir, cluster string, now time.Time, s *Start) (*Authority, err
 		if err != nil {
 			return nil, err
 		}
-		authority, err = authorityOf(key, cluster, now)
+		authority, err = authorityOf(key, subject, now)
 		if err != nil {
 			return nil, err
 		}
@@ -87,7 +88,7 @@ func ownAuthority(dir, cluster string, now time.Time, s *Start) (*Authority, err
 		} else if found {
 			return nil, fmt.Errorf("%s is there, %s is not: put the fleet's %s beside it, or remove it", filepath.Join(dir, FileHost), FileCA, FileCA)
 		}
-		if authority, err = NewAuthority(cluster, now); err != nil {
+		if authority, err = generateAuthority(subject, now); err != nil {
 			return nil, err
 		}
 	}

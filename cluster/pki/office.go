@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,7 +15,13 @@ import (
 
 // Init makes dir, on an administrator's machine, the place where a fleet's certificates come from: an authority and a first gossip
 // key. Nothing that is there is replaced: it is fs.ErrExist when there is an authority. What a crash has interrupted is finished.
+// See InitFleet for a fleet that is new.
 func Init(dir, cluster string, now time.Time) (a *Authority, g GossipKeys, err error) {
+	return initialize(dir, cluster, nil, now)
+}
+
+// initialize is Init for an authority with organizational units.
+func initialize(dir, cluster string, units []string, now time.Time) (a *Authority, g GossipKeys, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, g, fmt.Errorf("cannot make the directory of the authority: %w", err)
 	}
@@ -32,7 +39,7 @@ func Init(dir, cluster string, now time.Time) (a *Authority, g GossipKeys, err e
 		if err != nil {
 			return err
 		}
-		if a, err = ownAuthority(dir, cluster, now, &Start{}); err != nil {
+		if a, err = ownAuthority(dir, pkix.Name{CommonName: cluster, OrganizationalUnit: units}, now, &Start{}); err != nil {
 			return err
 		}
 		return a.Record(dir, a.cert, "")

@@ -2,6 +2,7 @@ package pki
 
 import (
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -99,7 +100,7 @@ func addNext(dir string, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	next, err := ownAuthority(filepath.Join(dir, dirNext), a.Name(), now, &Start{})
+	next, err := ownAuthority(filepath.Join(dir, dirNext), pkix.Name{CommonName: a.Name()}, now, &Start{})
 	switch {
 	case err != nil:
 		return err

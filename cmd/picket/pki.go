@@ -14,6 +14,7 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -52,8 +53,9 @@ func newPKICommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 
 func newPKIInit(out io.Writer) *cobra.Command {
 	var dir, cluster string
+	var existing bool
 	cmd := &cobra.Command{
-		Use:                   "init --dir=DIRECTORY [--cluster=NAME]",
+		Use:                   "init --dir=DIRECTORY [--cluster=NAME] [--existing-fleet]",
 		DisableFlagsInUseLine: true,
 		Short:                 "Make the authority of a fleet",
 		Long: templates.LongDesc(`
@@ -70,16 +72,25 @@ func newPKIInit(out io.Writer) *cobra.Command {
 			if errs := validation.IsDNS1123Label(cluster); len(errs) > 0 {
 				return fmt.Errorf("--cluster: %q cannot be the name of a fleet: %s", cluster, strings.Join(errs, "; "))
 			}
-			return pkiInit(out, dir, cluster, time.Now())
+			return pkiInit(out, dir, cluster, existing, time.Now())
 		},
 	}
 	requireDirectory(cmd, &dir, "dir", "Directory to make the authority in. It is made when it is not there.")
 	cmd.Flags().StringVar(&cluster, "cluster", "picket", "Name of the fleet, the cluster.name of its hosts.")
+	cmd.Flags().BoolVar(&existing, "existing-fleet", false, "If true, the authority is for a fleet that already runs, or that is to have hosts of older releases.")
 	return cmd
 }
 
-func pkiInit(out io.Writer, dir, cluster string, now time.Time) error {
-	a, keys, err := pki.Init(dir, cluster, now)
+// initAuthority creates the authority of a new fleet, which starts at the newest level, or that of an existing one, which keeps its level.
+func initAuthority(dir, cluster string, existing bool, now time.Time) (*pki.Authority, pki.GossipKeys, error) {
+	if existing {
+		return pki.Init(dir, cluster, now)
+	}
+	return pki.InitFleet(dir, cluster, fleetlevel.Known, now)
+}
+
+func pkiInit(out io.Writer, dir, cluster string, existing bool, now time.Time) error {
+	a, keys, err := initAuthority(dir, cluster, existing, now)
 	switch {
 	case errors.Is(err, fs.ErrExist):
 		return fmt.Errorf("cannot make an authority: %w, and nothing is replaced: give a --dir where there is none", err)

@@ -19,7 +19,7 @@ import (
 func TestPKIRenewer(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
-	mustPicket(t, "pki", "init", "--dir="+at("fleet"))
+	mustPicket(t, "pki", "init", "--dir="+at("fleet"), "--existing-fleet")
 	for _, want := range []string{"is in", "was already in"} {
 		if out, err := picket("pki", "renewer", "--dir="+at("fleet")); err != nil || !strings.Contains(out, want) {
 			t.Errorf("%v: %s", err, out)

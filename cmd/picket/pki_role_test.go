@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -37,4 +38,20 @@ func TestReissuedCertificateKeepsTheRole(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect("replaced without the record", false, "a", "--force")
+}
+
+func TestOnlyTheAuthorityOfANewFleetSetsALevel(t *testing.T) {
+	for flag, want := range map[string]uint{"--existing-fleet=false": fleetlevel.Known, "--existing-fleet": 0} {
+		fleet, host := t.TempDir(), t.TempDir()
+		mustPicket(t, "pki", "init", "--dir", fleet, flag)
+		mustPicket(t, "pki", "renewer", "--dir", fleet)
+		mustPicket(t, "pki", "host", "host-01", "--address=10.0.0.1", "--dir", fleet, "--out", host)
+		id, err := pki.ReadIdentity(host, time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := id.InitialLevel(); got != want {
+			t.Errorf("%s: a new fleet starts at level %d, want %d", flag, got, want)
+		}
+	}
 }

@@ -85,6 +85,9 @@ func printFormats(f *fleetlevel.Status, out io.Writer) {
 	case f.Level < f.Newest:
 		fmt.Fprintf(out, "Formats: level %d, and not %d, until a newer picketd runs on %s.\n", f.Level, f.Newest, daemonset.Named(f.HeldBackBy))
 	}
+	if warning := f.Unprotected(); warning != "" {
+		fmt.Fprintf(out, "Warning: %s.\n", warning)
+	}
 	fmt.Fprintln(out)
 }
 

@@ -211,17 +211,19 @@ func TestStatusTellsHowLong(t *testing.T) {
 func TestStatusOfSeveralReleases(t *testing.T) {
 	at := metav1.NewTime(time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC))
 	old, newer := fleetlevel.Host{Name: "host-01", Release: "v0.1.0"}, fleetlevel.Host{Name: "host-02", Release: "v0.2.0", Level: 1}
+	const warning = "Warning: every host has every Secret, unencrypted on its disk, and certificates cannot be revoked: " +
+		"upgrade picketd on all hosts, then run picket raise.\n"
 	for _, c := range []struct {
 		hosts    []fleetlevel.Host
 		raisedAt *metav1.Time
 		want     string
 	}{
 		{[]fleetlevel.Host{old}, nil, ""},
-		{[]fleetlevel.Host{newer}, &at, "Formats: level 0, and level 1 from 2027-01-02T03:04:05Z on. Until then every host can go back to the release before.\n\n"},
+		{[]fleetlevel.Host{newer}, &at, "Formats: level 0, and level 1 from 2027-01-02T03:04:05Z on. Until then every host can go back to the release before.\n" + warning + "\n"},
 		{
 			[]fleetlevel.Host{old, newer},
 			nil,
-			"Releases of picketd:\n    v0.1.0 on host-01\n    v0.2.0 on host-02\nFormats: level 0, and not 1, until a newer picketd runs on host-01.\n\n",
+			"Releases of picketd:\n    v0.1.0 on host-01\n    v0.2.0 on host-02\nFormats: level 0, and not 1, until a newer picketd runs on host-01.\n" + warning + "\n",
 		},
 	} {
 		s, formats := report.New(), fleetlevel.Sum(0, c.hosts)

@@ -15,6 +15,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -34,6 +35,8 @@ type Options struct {
 	Config func(i int, config map[string]any)
 	// NoDoor says that host i gets no door's certificate. nil: all are doors.
 	NoDoor func(i int) bool
+	// Unraised starts the fleet at level 0, like a fleet that was created with an earlier release.
+	Unraised bool
 	// Profile is cluster.profile; empty is lan.
 	Profile string
 	// Log takes what happens in the lab, a line each. nil: nobody wants it.
@@ -139,7 +142,11 @@ func (l *Lab) imageHosts() string { return filepath.Join(l.Dir, "certs.d") }
 // found makes the fleet's authority and its administrator.
 func (l *Lab) found() (err error) {
 	now := time.Now()
-	if l.Authority, l.gossip, err = pki.Init(filepath.Join(l.Dir, "pki"), fleetName, now); err != nil {
+	level := uint(fleetlevel.Known)
+	if l.options.Unraised {
+		level = 0
+	}
+	if l.Authority, l.gossip, err = pki.InitFleet(filepath.Join(l.Dir, "pki"), fleetName, level, now); err != nil {
 		return err
 	}
 	l.admin, err = l.Authority.IssueUser(pki.User{Name: "admin", Role: pki.Admin}, now)

@@ -36,7 +36,7 @@ type fleet struct {
 
 func newFleet(t *testing.T, b build) *fleet {
 	t.Helper()
-	l, err := lab.New("", 3, lab.Options{Binaries: b.dir, Log: t.Output()})
+	l, err := lab.New("", 3, lab.Options{Binaries: b.dir, Unraised: true, Log: t.Output()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -102,6 +102,7 @@ const (
 	ConditionNetwork       corev1.NodeConditionType = "PodNetworkRefused"
 	ConditionNameTwice     corev1.NodeConditionType = "NameTakenTwice"
 	ConditionListenAddress corev1.NodeConditionType = "ListenAddressMissing"
+	ConditionLabels        corev1.NodeConditionType = "LabelsIgnored"
 )
 
 // Problem is a problem that a host reports about itself, for example with its files. Since stays when only the message changes.
@@ -187,6 +188,25 @@ func (n *Node) owned() map[string]string {
 	return labels
 }
 
+// ignoredLabels returns the restricted labels in the host's configuration that its Node does not have, as arguments of kubectl label.
+func (n *Node) ignoredLabels() string {
+	if !n.Guarded {
+		return ""
+	}
+	var written map[string]string
+	if n.Written != nil {
+		written = n.Written.Labels
+	}
+	var ignored []string
+	for key, value := range n.RestrictedLabels() {
+		if _, set := written[key]; !set {
+			ignored = append(ignored, key+"="+value)
+		}
+	}
+	slices.Sort(ignored)
+	return strings.Join(ignored, " ")
+}
+
 // conditions returns all conditions. If the host is not heard, its problems may have been solved since.
 func (n *Node) conditions() (list []corev1.NodeCondition) {
 	if n.Conflict != nil {
@@ -194,6 +214,11 @@ func (n *Node) conditions() (list []corev1.NodeCondition) {
 	}
 	if n.Ready().Status != corev1.ConditionUnknown {
 		list = append(list, n.Report.ProblemConditions()...)
+	}
+	if ignored := n.ignoredLabels(); ignored != "" {
+		message := fmt.Sprintf("a host cannot give itself labels below %s: run picket label node %s %s, or remove them from its picketd.yaml",
+			RestrictedPrefix, n.Name, ignored)
+		list = append(list, ProblemCondition(ConditionLabels, "RestrictedLabel", message, n.Report.Created.Time))
 	}
 	if n.Health != nil {
 		list = append(list, n.Health.Conditions()...)
