@@ -128,6 +128,8 @@ func TestPackage(t *testing.T) {
 	// apt removes containerd before it purges picket.
 	host.run(t, install)
 	host.run(t, apply)
+	// A new host encrypts its first Secret ("open-sesame!" in base64), and can revoke a certificate.
+	host.run(t, "picket create secret generic login --from-literal=password=open-sesame! && ! grep -rl b3Blbi1zZXNhbWUh /var/lib/picket && picket pki revoke ana")
 	purge("apt-get purge --yes picket containerd", traces...)
 }
 

@@ -43,6 +43,8 @@ func TestPlaybooks(t *testing.T) {
 	}
 	out += f.play("site", "--diff", "--extra-vars", "picket_certificate_days=90 picket_renew_days=10 picket_doors=host-01,host-02,host-03")
 	f.healthy()
+	// A new fleet encrypts its first Secret ("open-sesame!" in base64), and can revoke a certificate.
+	f.machines[0].run("picket create secret generic login --from-literal=password=open-sesame! && ! grep -rl b3Blbi1zZXNhbWUh /var/lib/picket && picket pki revoke ana")
 	id, err := pki.ReadIdentity(filepath.Join(f.pki(), "hosts/host-01"), time.Now())
 	if err != nil {
 		t.Fatal(err)
