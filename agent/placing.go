@@ -205,7 +205,10 @@ func (l *loop) placement(winner, loser cluster.Object) (p api.Placement, elsewhe
 	}
 	base, elsewhere, err := l.baseOf(loser, winner)
 	if err != nil {
-		return p, elsewhere, err
+		if same := sameContent(winner, loser); same != nil {
+			return api.Placement{Object: same}, false, nil
+		}
+		return p, elsewhere || winner.Withheld || loser.Withheld, err
 	}
 	into, err := readWhole(winner)
 	if err != nil {
@@ -218,6 +221,17 @@ func (l *loop) placement(winner, loser cluster.Object) (p api.Placement, elsewhe
 		return p, false, errs.ToAggregate()
 	}
 	return p, false, nil
+}
+
+// sameContent returns the object if two versions have the same content, and nil otherwise. The versions of a ConfigMap or Secret then differ
+// because the doors of a new fleet have not agreed on objects.HashKey yet.
+func sameContent(a, b cluster.Object) manifest.Object {
+	x, errA := readWhole(a)
+	y, errB := readWhole(b)
+	if errA != nil || errB != nil || manifest.Hash(x) != manifest.Hash(y) {
+		return nil
+	}
+	return x
 }
 
 // readWhole decodes an object. It refuses one with fields that this agent does not know, because a merge would lose them.
