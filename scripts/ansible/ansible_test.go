@@ -179,7 +179,7 @@ func (f *fleet) rotate() {
 	f.play("rotate_certificates")
 	for _, step := range []struct{ finish, authorities string }{{"false", "2"}, {"true", "1"}} {
 		f.play("rotate_authority", "--extra-vars", "picket_finish="+step.finish)
-		if got := f.machines[0].run("grep -c 'BEGIN CERTIFICATE' /etc/picket/pki/ca.crt"); got != step.authorities {
+		if got := strings.TrimSpace(f.machines[0].run("grep -c 'BEGIN CERTIFICATE' /etc/picket/pki/ca.crt")); got != step.authorities {
 			f.t.Errorf("with picket_finish=%s a host trusts %s authorities, want %s", step.finish, got, step.authorities)
 		}
 	}
