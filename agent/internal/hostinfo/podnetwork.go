@@ -7,8 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
+	"sync"
 )
 
 const (
@@ -27,36 +26,52 @@ func PodNetworkInputs(sysctls, cniConf string) string {
 	}
 	sum, buffer := sha256.New(), make([]byte, maxSysctl)
 	for _, name := range inherited {
-		describeFiles(sum, filepath.Join(sysctls, name), buffer)
+		describeFiles(sum, sysctlFiles(filepath.Join(sysctls, name)), buffer)
 	}
 	if cniConf != "" {
-		describeFiles(sum, cniConf, make([]byte, maxCNIConf))
+		files := openFiles(cniConf)
+		describeFiles(sum, files, make([]byte, maxCNIConf))
+		for _, f := range files {
+			_ = f.Close() // it was only read
+		}
 	}
 	return hex.EncodeToString(sum.Sum(nil))
 }
 
-// describeFiles writes the name and the content of a file, or of each file of a directory, up to the size of the buffer. For a file that
-// cannot be read it writes the error. It uses few system calls, because the new pod of an update waits for it.
-func describeFiles(out io.Writer, path string, buffer []byte) {
-	dir, names := unix.AT_FDCWD, []string{path}
+// openSysctls has a func() []*os.File for each path of sysctlFiles.
+var openSysctls sync.Map
+
+// sysctlFiles is openFiles for sysctls. The files stay open, because the new pod of an update waits for the comparison, and to open them
+// takes much longer than to read them.
+func sysctlFiles(path string) []*os.File {
+	open, _ := openSysctls.LoadOrStore(path, sync.OnceValue(func() []*os.File { return openFiles(path) }))
+	return open.(func() []*os.File)()
+}
+
+// openFiles opens a regular file, or those of a directory. It leaves out a file that cannot be opened, as a new network does.
+func openFiles(path string) (files []*os.File) {
+	paths := []string{path}
 	if entries, err := os.ReadDir(path); err == nil {
-		if dir, err = unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0); err != nil {
-			fmt.Fprintln(out, path, err)
-			return
-		}
-		defer func() { _ = unix.Close(dir) }()
-		names = nil
+		paths = nil
 		for _, e := range entries {
-			names = append(names, e.Name())
+			paths = append(paths, filepath.Join(path, e.Name()))
 		}
 	}
-	for _, name := range names {
-		n := 0
-		fd, err := unix.Openat(dir, name, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
-		if err == nil {
-			n, err = unix.Read(fd, buffer)
-			_ = unix.Close(fd)
+	for _, path := range paths {
+		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+			continue
 		}
-		fmt.Fprintf(out, "%s %v %q\n", name, err, buffer[:max(n, 0)])
+		if f, err := os.Open(path); err == nil {
+			files = append(files, f)
+		}
+	}
+	return files
+}
+
+// describeFiles writes the name and the content of each file, up to the size of the buffer, and the error that ended the read.
+func describeFiles(out io.Writer, files []*os.File, buffer []byte) {
+	for _, f := range files {
+		n, err := f.ReadAt(buffer, 0)
+		fmt.Fprintf(out, "%s %v %q\n", f.Name(), err, buffer[:n])
 	}
 }

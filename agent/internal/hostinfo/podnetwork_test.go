@@ -9,6 +9,9 @@ import (
 
 func TestPodNetworkInputs(t *testing.T) {
 	dir := t.TempDir()
+	for _, sysctl := range []string{"ipv4/conf/default/rp_filter", "ipv4/tcp_congestion_control", "ipv6/conf/all/forwarding"} {
+		writer(t, dir)("net/"+sysctl, "")
+	}
 	for _, step := range []struct {
 		file, content string
 		counts        bool
