@@ -109,7 +109,7 @@ func (s *Status) AddHosts(nodes []corev1.Node) {
 				ready = c
 			case c.Status == corev1.ConditionTrue:
 				strained = strained || strings.HasSuffix(string(c.Type), "Pressure")
-				s.Add(Problem{Hosts: []string{n.Name}, Reason: string(c.Type), Message: c.Message, Since: began(c.LastTransitionTime), Command: "picket describe node " + n.Name, alike: true})
+				s.Add(Problem{Hosts: []string{n.Name}, Reason: string(c.Type), Message: c.Message, Since: began(c.LastTransitionTime), Command: conditionCommand(c.Type, n.Name), alike: true})
 			}
 		}
 		if strained {
