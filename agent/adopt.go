@@ -24,7 +24,7 @@ import (
 func (l *loop) adopt(ctx context.Context) bool {
 	list, err := l.runtime.Containers(ctx)
 	if err != nil {
-		l.log.Warn("cannot list the containers", "error", err)
+		l.log.Error("cannot list the containers", "error", err)
 		return false
 	}
 	byPod := map[types.UID][]runtime.ContainerStatus{}

@@ -19,8 +19,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/health"
 	"github.com/picketd/picket/agent/internal/imageshare"
 	"github.com/picketd/picket/agent/internal/metrics"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/freebind"
@@ -41,6 +43,10 @@ type Agent struct {
 	images  *imageshare.Exchange
 	files   *files
 	metrics *metrics.Metrics
+
+	failures   health.Failures
+	keepConfig health.Retry // saves the copy of the last valid configuration
+	audit      auditLog
 
 	trust     *trust
 	server    *api.Server
@@ -69,6 +75,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (containers, error)) (
 	}
 	cfg.address = findAddress(cfg.Cluster)
 	a := &Agent{cfg: cfg, log: cfg.Logger.With("node", cfg.Node.Name), left: make(chan struct{})}
+	a.log = a.failures.Watch(a.log)
 	defer func() {
 		if err != nil {
 			a.cleanUps.run(a.log)
@@ -114,7 +121,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (containers, error)) (
 	if err := a.meet(); err != nil {
 		return nil, err
 	}
-	if err := cfg.keep(); err != nil {
+	if err := a.keepConfig.Do(cfg.keep); err != nil {
 		a.loop.trouble("ConfigurationNotKept", err)
 	}
 	a.http = metrics.NewServer(metrics.Content{
@@ -258,19 +265,19 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 
 // importJob imports the archives in imagesDir whenever containerd connects, and checks regularly for new ones.
 func (a *Agent) importJob() job {
-	told := ""
+	reported := ""
 	return job{every: 30 * time.Second, wake: [2]<-chan struct{}{a.loop.imports}, run: func(ctx context.Context) error {
 		if !a.loop.containerdUp.Load() {
 			return nil
 		}
-		text := ""
-		if err := a.runtime.ImportImages(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, runtime.ErrUnavailable) {
-			text = err.Error()
+		err := a.runtime.ImportImages(ctx)
+		if ctx.Err() != nil || errors.Is(err, runtime.ErrUnavailable) || messageOf(err) == reported {
+			return nil
 		}
-		if text != "" && text != told {
-			a.loop.trouble("ImageImportFailed", errors.New(text))
+		if reported = messageOf(err); err != nil {
+			a.loop.trouble("ImageImportFailed", err)
 		}
-		told = text
+		a.reportResult(ctx, checkResult{nodes.ConditionImageImport, "InvalidArchive", err})
 		return nil
 	}}
 }

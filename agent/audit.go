@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -49,6 +50,7 @@ func (a *Agent) beginAudit() *slog.Logger {
 	}
 	log := newAuditLog(a.cfg, a.metrics.AuditMissing, a.loop.trouble)
 	own := log.With("node", a.cfg.Node.Name)
+	a.audit = own.Handler().(auditLog)
 	own.Info("audit", "auditing", "begins", "version", a.cfg.Version)
 	a.cleanUps.add("audit log", func() error { own.Info("audit", "auditing", "ends"); return nil })
 	return log
@@ -81,6 +83,22 @@ func (h auditLog) Handle(ctx context.Context, r slog.Record) error {
 		return h.log.Handle(ctx, r)
 	}
 	return err
+}
+
+// resume writes a line with the number of missing lines, if there are any. It returns an error while the log cannot be written.
+func (h auditLog) resume() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.missing == 0 {
+		return nil
+	}
+	r := slog.NewRecord(time.Now(), slog.LevelInfo, "audit", 0)
+	r.Add("auditing", "resumes", "seq", h.lines+1, "missing", h.missing)
+	if err := h.to.Handle(context.Background(), r); err != nil {
+		return fmt.Errorf("cannot write the audit log (audit.file): %w", err)
+	}
+	h.lines, h.missing = h.lines+1, 0
+	return nil
 }
 
 func (h auditLog) WithAttrs(attrs []slog.Attr) slog.Handler {

@@ -108,6 +108,7 @@ func (l *loop) shown(list []cluster.Object) {
 			}
 			if err := l.show(o); err != nil {
 				l.trouble("UnreadableObject", err)
+				l.unreadable[o.Key] = err
 			}
 		}
 	}
@@ -116,6 +117,7 @@ func (l *loop) shown(list []cluster.Object) {
 
 // show applies one stored object (or its tombstone) to the loop's state and the cache.
 func (l *loop) show(o cluster.Object) error {
+	delete(l.unreadable, o.Key)
 	if name, ok := nodes.OfKey(o.Key); ok {
 		l.showHost(name)
 		return nil

@@ -47,7 +47,7 @@ func (f *files) Keep(paths []string) {
 	defer f.compare(paths)
 	gone, err := f.loop.state.KeepApplied(paths)
 	if err != nil {
-		f.loop.log.Warn("manifest files that are gone cannot be forgotten yet", "error", err)
+		f.loop.log.Error("manifest files that are gone cannot be forgotten yet", "error", err)
 		return
 	}
 	for path, file := range gone {

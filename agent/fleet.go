@@ -311,8 +311,8 @@ func (a *Agent) gossipKeysJob() job {
 	var seen os.FileInfo
 	started := false
 	return job{every: keysEvery, first: true, run: func(ctx context.Context) error {
-		now, err := os.Stat(a.cfg.Cluster.GossipKeys)
-		same := err != nil || seen != nil && os.SameFile(seen, now) && seen.ModTime().Equal(now.ModTime()) && seen.Size() == now.Size() && seen.Mode() == now.Mode()
+		now, _ := os.Stat(a.cfg.Cluster.GossipKeys) // ReloadKeys reports a missing file
+		same := now == nil && seen == nil || now != nil && seen != nil && os.SameFile(seen, now) && seen.ModTime().Equal(now.ModTime()) && seen.Size() == now.Size() && seen.Mode() == now.Mode()
 		if started && same {
 			return nil
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -24,6 +25,7 @@ func (a *Agent) keysRead(ctx context.Context, err error) {
 	}
 	keys := a.fleet.membership.Stats().KeyFingerprints
 	_ = a.loop.do(ctx, func() error { // fails when the agent ends
+		a.loop.setProblem(nodes.ConditionGossipKeys, "InvalidGossipKeys", messageOf(err))
 		if report := &a.loop.node.Report; !slices.Equal(report.GossipKeys, keys) {
 			report.GossipKeys = keys
 			a.loop.publishNode(a.loop.node)

@@ -149,7 +149,7 @@ const reportAfter = 2 * time.Second
 
 // reportHost writes this host's Report if it differs from the stored one.
 func (l *loop) reportHost() {
-	l.toReport, l.node.Report.Pods = time.Time{}, l.pods.Untold()
+	l.toReport, l.reportErr, l.node.Report.Pods = time.Time{}, nil, l.pods.Untold()
 	w, err := l.node.Report.Write(l.node.Name)
 	if err == nil {
 		if o, ok := l.store.Get(w.Key); ok && o.Version.Hash == w.Hash && string(o.Body) == string(w.Body) {
@@ -158,7 +158,8 @@ func (l *loop) reportHost() {
 		err = l.commit([]cluster.Write{w})
 	}
 	if err != nil {
-		l.trouble("HostNotTold", fmt.Errorf("other hosts do not hear what this one is: %w", err))
+		l.reportErr = fmt.Errorf("cannot save this host's Node: %w", err)
+		l.trouble("HostNotTold", l.reportErr)
 		l.toReport = l.now().Add(tick)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/runtime"
 )
@@ -29,6 +30,9 @@ func (a *Agent) imageGCJob() job {
 		c, err := a.collectImages(ctx)
 		a.metrics.Collected(c)
 		a.loop.recordCollection(c, err, failed)
+		if failed && !gcPostponed(err) {
+			a.reportResult(ctx, checkResult{nodes.ConditionImageGC, "ImageGCFailed", err})
+		}
 		failed = err != nil
 		return nil
 	}}
@@ -44,6 +48,11 @@ func (a *Agent) collectImages(ctx context.Context) (runtime.ImageCollection, err
 
 // errNotAdopted prevents a collection before the agent knows which containers run.
 var errNotAdopted = errors.New("what runs here is not known yet")
+
+// gcPostponed reports whether a collection did not take place, which is not a failure of its own.
+func gcPostponed(err error) bool {
+	return errors.Is(err, errNotAdopted) || errors.Is(err, runtime.ErrUnavailable) || errors.Is(err, context.Canceled)
+}
 
 // pinnedImages returns the images that must stay even if no container uses them now: those of all pods here, and of the current and
 // the previous revision of every DaemonSet that is placed here. Otherwise an update or a rollback would have to wait for a registry
@@ -104,7 +113,7 @@ func (l *loop) recordCollection(c runtime.ImageCollection, err error, failedBefo
 		l.log.Info("images that nothing uses were removed", "images", c.Removed, "freed", c.Freed, "wanted", c.Wanted)
 	}
 	switch {
-	case errors.Is(err, errNotAdopted) || errors.Is(err, runtime.ErrUnavailable) || errors.Is(err, context.Canceled):
+	case gcPostponed(err):
 	case err != nil && failedBefore:
 		l.trouble("ImageGCFailed", err)
 	case err != nil:

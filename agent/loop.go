@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/health"
 	"github.com/picketd/picket/agent/internal/hostinfo"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/others"
@@ -117,6 +118,7 @@ type loop struct {
 	excluded   map[types.NamespacedName]map[string]bool // hosts with an exclusion, in force or not, by DaemonSet
 	ending     map[manifest.Ref]bool                    // deleted objects that users see until their pods are gone
 	emptying   map[string]time.Time                     // deleted namespaces that still had objects then, see endEmptied
+	unreadable map[string]error                         // stored objects that are not in effect, by key
 	connected  bool                                     // containerd answers
 	adopted    bool                                     // the containers that ran when the agent started have been adopted
 	adoptAt    time.Time                                // when the next attempt to adopt them may begin
@@ -143,6 +145,7 @@ type loop struct {
 	leaving   bool                            // `picket leave` was called
 	out       string                          // why this host is not in the fleet, "" when it is
 	toReport  time.Time                       // when to compare the stored Report of this host with the current one; zero is never
+	reportErr error                           // why the current Report is not saved
 	signedAs  *pki.Identity                   // the identity that this host's objects were last signed with
 	toSignOwn time.Time                       // when to sign those anew that it signed with another one; zero is never
 	toResign  time.Time                       // when to check for orphans, which a door signs anew
@@ -173,7 +176,8 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 	l := &loop{
 		log: log, fleet: f, store: f.store, runtime: rt, now: time.Now, planned: func(time.Duration) {}, calls: make(chan func()), ended: make(chan struct{}), imports: make(chan struct{}, 1), collect: make(chan struct{}, 1),
 		nodes: map[string]*nodes.Node{}, members: map[string]member{}, hostNews: map[string]*hostNews{}, numbers: map[string]int{}, excluded: map[types.NamespacedName]map[string]bool{}, met: map[string]bool{},
-		toEncrypt: true, missing: map[string]time.Time{}, lost: lostWrites{}, daemonSets: map[types.NamespacedName]*daemonSet{}, ending: map[manifest.Ref]bool{}, emptying: map[string]time.Time{}, strays: map[types.UID][]runtime.ContainerStatus{},
+		unreadable: map[string]error{},
+		toEncrypt:  true, missing: map[string]time.Time{}, lost: lostWrites{}, daemonSets: map[types.NamespacedName]*daemonSet{}, ending: map[manifest.Ref]bool{}, emptying: map[string]time.Time{}, strays: map[types.UID][]runtime.ContainerStatus{},
 	}
 	var err error
 	if l.state, err = state.Open(db, l.now()); err != nil {
@@ -243,9 +247,10 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 	return l, nil
 }
 
-// trouble reports a problem of this host in the log and as an event of its Node. It is safe for concurrent use.
+// trouble reports a problem of this host in the log and as an event of its Node. If it recurs, it also becomes a condition
+// (health.Failures). It is safe for concurrent use.
 func (l *loop) trouble(reason string, err error) {
-	l.log.Warn("trouble", "reason", reason, "error", err)
+	l.log.Warn(health.Trouble, "reason", reason, "error", err)
 	l.events.Record(l.node.Reference(), corev1.EventTypeWarning, reason, err.Error())
 }
 

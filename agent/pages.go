@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/netutil"
@@ -81,31 +80,30 @@ func (c DashboardConfig) forBrowsers() (tls.Certificate, error) {
 	return certificate, nil
 }
 
+// certificateError returns why browsers cannot open the dashboard or warn about it; nil if dashboard.certificate is valid or not set.
+func (c DashboardConfig) certificateError() error {
+	if c.Certificate == "" || c.Listen == "" {
+		return nil
+	}
+	certificate, err := c.forBrowsers()
+	if err != nil {
+		return err
+	}
+	return c.expired(certificate)
+}
+
 // forBrowsers shows dashboard.certificate to browsers: they do not take the host's own, whose key is ed25519. New files need no restart.
 func (a *Agent) forBrowsers(own *tls.Config) *tls.Config {
 	if a.cfg.Dashboard.Certificate == "" {
 		return own
 	}
-	var last atomic.Value // the last result: browsers try again and again
-	read := func() (tls.Certificate, error) {
-		certificate, err := a.cfg.Dashboard.forBrowsers()
-		wrong := err
-		if err == nil {
-			wrong = a.cfg.Dashboard.expired(certificate)
-		}
-		if text := fmt.Sprint(wrong); last.Swap(text) != text && wrong != nil {
-			a.log.Warn("browsers cannot open the dashboard, or warn of it", "error", wrong)
-		}
-		return certificate, err
-	}
-	_, _ = read() // warns before the first browser comes
 	config := own.Clone()
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		present, err := own.GetConfigForClient(hello)
 		if err != nil || slices.Contains(hello.SignatureSchemes, tls.Ed25519) {
 			return present, err
 		}
-		certificate, err := read()
+		certificate, err := a.cfg.Dashboard.forBrowsers()
 		if err != nil {
 			return nil, err
 		}

@@ -2,13 +2,11 @@ package agent
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"io"
-	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -124,8 +122,7 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 	cfg.Dashboard = DashboardConfig{Listen: "127.0.0.1:0", Certificate: filepath.Join(dir, "dashboard.crt"), Key: filepath.Join(dir, "dashboard.key")}
 	boots(t, cfg, "host-01")
 
-	var log bytes.Buffer
-	a := &Agent{cfg: cfg, log: slog.New(slog.NewTextHandler(&log, nil))}
+	a := &Agent{cfg: cfg}
 	own := &tls.Config{}
 	config := a.forBrowsers(&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own, nil }})
 	browser := &tls.ClientHelloInfo{SignatureSchemes: []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256}}
@@ -136,10 +133,9 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 				t.Errorf("%v, want %s", err, want)
 			}
 		}
-		if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, want) || !strings.Contains(text, cfg.Dashboard.Certificate) || !strings.Contains(text, cfg.Dashboard.Key) {
-			t.Errorf("the log has:\n%s", text)
+		if text := messageOf(cfg.Dashboard.certificateError()); !strings.Contains(text, want) || !strings.Contains(text, cfg.Dashboard.Certificate) || !strings.Contains(text, cfg.Dashboard.Key) {
+			t.Errorf("the condition is %q", text)
 		}
-		log.Reset()
 	}
 	write := func(browser bool, at time.Time) {
 		t.Helper()
@@ -155,25 +151,25 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 	refuses("put a certificate and the key that belongs to it there")
 	write(false, time.Now())
 	refuses("browsers take no Ed25519 key: use one with ECDSA or RSA")
-	serves := func(warnings int) {
+	serves := func(valid bool) {
 		t.Helper()
 		for range 3 {
 			if present, err := config.GetConfigForClient(browser); err != nil || len(present.Certificates) != 1 {
 				t.Error(err)
 			}
 		}
-		if strings.Count(log.String(), "\n") != warnings {
-			t.Errorf("the log has:\n%s", &log)
+		if err := cfg.Dashboard.certificateError(); (err == nil) != valid {
+			t.Errorf("the condition is %v", err)
 		}
 	}
 	write(true, time.Now())
-	serves(0)
+	serves(true)
 	if err := cfg.CheckDashboard(); err != nil {
 		t.Error(err)
 	}
 	write(true, time.Now().AddDate(-20, 0, 0))
-	serves(1)
-	if err := cfg.CheckDashboard(); err == nil || !strings.Contains(err.Error(), cfg.Dashboard.Certificate+" has expired on ") || !strings.Contains(log.String(), err.Error()) {
-		t.Errorf("%v; the log has:\n%s", err, &log)
+	serves(false)
+	if err := cfg.CheckDashboard(); err == nil || !strings.Contains(err.Error(), cfg.Dashboard.Certificate+" has expired on ") {
+		t.Error(err)
 	}
 }

@@ -91,7 +91,7 @@ func TestNodePressure(t *testing.T) {
 			t.Errorf("taints %v", n.Spec.Taints)
 		}
 		h.press(hostinfo.Supplies{Memory: hostinfo.Supply{Total: 1 << 30, Free: 1 << 29}})
-		h.after(nodes.PressureTransition - time.Second)
+		h.after(29 * time.Second)
 		if got := conditionsText(h.node()); got != short {
 			t.Errorf("too early: %s", got)
 		}

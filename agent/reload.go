@@ -33,7 +33,7 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), stuckAfter)
 	defer cancel()
 	a.keysRead(ctx, a.fleet.membership.ReloadKeys())
-	if err := cfg.keep(); err != nil {
+	if err := a.keepConfig.Do(cfg.keep); err != nil {
 		a.loop.trouble("ConfigurationNotKept", err)
 	}
 	return restart, a.loop.do(ctx, func() error {

@@ -310,7 +310,7 @@ func (l *loop) rememberDone(name types.NamespacedName, d *daemonSet, placed bool
 	m := d.memory
 	m.Said, m.Ports = d.acknowledged, l.portsOf(name, placed)
 	if err := l.remember(name, d, m); err != nil {
-		l.log.Warn("what was acknowledged is not kept", "daemonset", name, "error", err)
+		l.log.Error("cannot save the state of the rollout", "daemonset", name, "error", err)
 	}
 }
 

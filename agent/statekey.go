@@ -12,6 +12,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -84,6 +85,7 @@ func (l *loop) reportStateKeys() {
 	for _, err := range l.fleet.stateKeys.problems {
 		l.trouble("InvalidStateKey", err)
 	}
+	l.setProblem(nodes.ConditionStateKey, "InvalidStateKey", messageOf(errors.Join(l.fleet.stateKeys.problems...)))
 	if l.checkLocked(); l.locked != "" {
 		l.trouble("SecretsLocked", errors.New(l.locked))
 	}

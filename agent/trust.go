@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/health"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/cluster/pki"
@@ -32,7 +33,8 @@ type trust struct {
 	serving *pki.Serving
 	now     func() time.Time
 
-	news chan struct{} // signals that other certificate files were read
+	news         chan struct{} // signals that other certificate files were read
+	keepIdentity health.Retry  // see keep
 
 	mu      sync.Mutex
 	tell    func(reason string, err error) // reports a problem; nil until there is a loop
@@ -116,8 +118,14 @@ func (t *trust) keep() {
 	if t.own != "" {
 		return
 	}
-	if err := t.identity().Write(t.cfg.lastPKI()); err != nil {
-		t.trouble("CertificateNotKept", fmt.Errorf("a start after half a renewal, or under another hostname, would fail: %w", err))
+	err := t.keepIdentity.Do(func() error {
+		if err := t.identity().Write(t.cfg.lastPKI()); err != nil {
+			return fmt.Errorf("a start after half a renewal, or under another hostname, would fail: %w", err)
+		}
+		return nil
+	})
+	if err != nil {
+		t.trouble("CertificateNotKept", err)
 	}
 }
 

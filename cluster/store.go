@@ -165,12 +165,17 @@ func (s *Store) All() []Object {
 
 // Damaged lists the damaged records that have not been written again, and what the census found missing at start.
 func (s *Store) Damaged() []error {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
 	var errs []error
-	if s.censusErr != nil {
+	if s.censusErr != nil { // set when the store is opened
 		errs = append(errs, fmt.Errorf("%s: %w", s.path, s.censusErr))
 	}
+	return append(errs, s.DamagedRecords()...)
+}
+
+// DamagedRecords lists the damaged records that have not been written again.
+func (s *Store) DamagedRecords() (errs []error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	for _, key := range slices.Sorted(maps.Keys(s.damaged)) {
 		errs = append(errs, s.damaged[key].err)
 	}

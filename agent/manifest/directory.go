@@ -136,7 +136,7 @@ func (d *Directory) watch(watcher *fsnotify.Watcher) {
 		_ = watcher.Remove(d.Path) // it fails if the old directory is gone
 	}
 	if err := watcher.Add(d.Path); err != nil {
-		d.Logger.Warn("cannot watch manifests directory; it is read from time to time", "path", d.Path, "every", d.Rescan, "error", err)
+		d.Logger.Error("cannot watch manifests directory; it is read from time to time", "path", d.Path, "every", d.Rescan, "error", err)
 		return
 	}
 	d.dir = now

@@ -314,6 +314,6 @@ func (w *Worker) saveFile(s saved) {
 		return
 	}
 	if err := writeSaved(w.dir, s); err != nil {
-		w.log.Warn("pod's state is not kept", "error", err)
+		w.log.Error("cannot save the pod's state", "error", err)
 	}
 }

@@ -105,6 +105,23 @@ const (
 	ConditionLabels        corev1.NodeConditionType = "LabelsIgnored"
 )
 
+// Conditions of the host's regular health checks, and of files that it cannot use.
+const (
+	ConditionStorage     corev1.NodeConditionType = "StorageFailed"
+	ConditionOperation   corev1.NodeConditionType = "OperationFailing"
+	ConditionDamaged     corev1.NodeConditionType = "StateDamaged"
+	ConditionUnknownPods corev1.NodeConditionType = "UnmanagedContainers"
+	ConditionAudit       corev1.NodeConditionType = "AuditLogFailed"
+	ConditionDashboard   corev1.NodeConditionType = "DashboardCertificateInvalid"
+	ConditionImageImport corev1.NodeConditionType = "ImageImportFailed"
+	ConditionImageGC     corev1.NodeConditionType = "ImageGCFailed"
+	ConditionGossipKeys  corev1.NodeConditionType = "GossipKeysInvalid"
+	ConditionStateKey    corev1.NodeConditionType = "StateKeyInvalid"
+
+	// ReasonStorage is the reason of ConditionStorage.
+	ReasonStorage = "CannotWrite"
+)
+
 // Problem is a problem that a host reports about itself, for example with its files. Since stays when only the message changes.
 type Problem struct {
 	Reason  string      `json:"reason"`
@@ -214,6 +231,9 @@ func (n *Node) conditions() (list []corev1.NodeCondition) {
 	}
 	if n.Ready().Status != corev1.ConditionUnknown {
 		list = append(list, n.Report.ProblemConditions()...)
+	}
+	if s, ok := n.Health.(Status); ok && s.StorageError != "" && n.Report.Problems[ConditionStorage].Message == "" {
+		list = append(list, ProblemCondition(ConditionStorage, ReasonStorage, s.StorageError, s.StorageSince))
 	}
 	if ignored := n.ignoredLabels(); ignored != "" {
 		message := fmt.Sprintf("a host cannot give itself labels below %s: run picket label node %s %s, or remove them from its picketd.yaml",

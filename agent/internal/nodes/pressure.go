@@ -45,26 +45,44 @@ var PressureNames = [pressureKinds]struct {
 
 type reasonText struct{ reason, message string }
 
-// PressureTransition is how long a shortage must be over before its condition becomes false.
-const PressureTransition = 5 * time.Minute
+// How long a shortage must be over before its condition becomes false. A repair shows soon, and a host that keeps running short does not
+// flap.
+const (
+	firstTransition = 30 * time.Second
+	// PressureTransition applies to a shortage that began less than PressureTransition after the one before.
+	PressureTransition = 5 * time.Minute
+)
 
 // Shortages records when each resource last ran short. A condition becomes true at once, and false when the shortage has been over for
-// PressureTransition.
+// the transition time.
 type Shortages struct {
 	Thresholds Thresholds
-	last       [pressureKinds]time.Time
+	of         [pressureKinds]shortage
 }
 
+type shortage struct {
+	last      time.Time // zero if there was none
+	ongoing   bool
+	recurring bool
+}
+
+// Update records a measurement and returns which conditions are true.
 func (s *Shortages) Update(short [pressureKinds]bool, now time.Time) (conditions [pressureKinds]bool) {
-	for p := range s.last {
-		if short[p] || s.last[p].After(now) { // the clock was set back
-			s.last[p] = now
-		}
-		if short[p] {
-			conditions[p] = true
-			continue
-		}
-		conditions[p] = !s.last[p].IsZero() && now.Sub(s.last[p]) < PressureTransition
+	for p := range s.of {
+		conditions[p] = s.of[p].update(short[p], now)
 	}
 	return conditions
+}
+
+func (s *shortage) update(short bool, now time.Time) bool {
+	if short && !s.ongoing {
+		s.recurring = now.Sub(s.last) < PressureTransition
+	}
+	if s.ongoing = short; short || s.last.After(now) { // the clock was set back
+		s.last = now
+	}
+	if s.recurring {
+		return now.Sub(s.last) < PressureTransition
+	}
+	return now.Sub(s.last) < firstTransition
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,6 +22,27 @@ type Status struct {
 	Deleted      bool      // from the fleet; not sent, so only clients of this host see it
 	Since        time.Time // when one of these last changed
 	Pressures    [pressureKinds]pressureState
+	// StorageError is why the host cannot save, and StorageSince since when. Such a host cannot publish a new Report either.
+	StorageError string
+	StorageSince time.Time
+}
+
+// maxStorageError keeps a Status below cluster.MaxStatus.
+const maxStorageError = 80
+
+// WithStorageError returns the status with another StorageError, which it shortens; "" removes it.
+func (w Status) WithStorageError(message string, now time.Time) Status {
+	if len(message) > maxStorageError {
+		message = strings.ToValidUTF8(message[:maxStorageError-len("…")], "") + "…"
+	}
+	switch {
+	case message == "":
+		w.StorageSince = time.Time{}
+	case w.StorageError == "":
+		w.StorageSince = now
+	}
+	w.StorageError = message
+	return w
 }
 
 // pressureState is one pressure condition, and when it last changed.
@@ -29,15 +51,17 @@ type pressureState struct {
 	Since time.Time
 }
 
-// A Status is encoded as: format 2 | flags: 1 containerd answers, 2 going down, 4 << n pressure n, 32 outdated | since, then the
-// time of each pressure, in Unix seconds. Later releases add flags, and fields after the times; a release ignores those it does not
-// know. The first release refuses both, so they are only used at fleet level 1 or higher.
+// A Status is encoded as: format 2 | flags: 1 containerd answers, 2 going down, 4 << n pressure n, 32 outdated, 64 storage
+// error | since, then the time of each pressure, in Unix seconds | with flag 64: its time, the length of its text, the text. Later
+// releases add flags, and fields at the end; a release ignores those it does not know. The first release refuses both, so they are only
+// used at fleet level 1 or higher.
 const (
 	hostWordFormat = 2
 	flagContainerd = 1
 	flagGoingDown  = 2
 	flagPressure   = 4
 	flagOutdated   = flagPressure << pressureKinds
+	flagStorage    = flagOutdated << 1
 )
 
 // NewStatus returns the initial status of a host whose agent has just started.
@@ -67,6 +91,11 @@ func (w Status) Encode() []byte {
 		}
 		times = binary.AppendVarint(times, p.Since.Unix())
 	}
+	if w.StorageError != "" {
+		flags |= flagStorage
+		times = append(binary.AppendVarint(times, w.StorageSince.Unix()), byte(len(w.StorageError)))
+		times = append(times, w.StorageError...)
+	}
 	return append([]byte{hostWordFormat, flags}, times...)
 }
 
@@ -82,12 +111,21 @@ func DecodeStatus(b []byte) (Status, error) {
 		w.Pressures[i].On = flags&(flagPressure<<i) != 0
 		times = append(times, &w.Pressures[i].Since)
 	}
+	if flags&flagStorage != 0 {
+		times = append(times, &w.StorageSince)
+	}
 	for _, at := range times {
 		seconds, n := binary.Varint(rest)
 		if n <= 0 {
 			return Status{}, errors.New("its times cannot be read")
 		}
 		*at, rest = time.Unix(seconds, 0), rest[n:]
+	}
+	if flags&flagStorage != 0 {
+		if len(rest) == 0 || len(rest) <= int(rest[0]) {
+			return Status{}, errors.New("its storage error is truncated")
+		}
+		w.StorageError = strings.ToValidUTF8(string(rest[1:1+int(rest[0])]), "")
 	}
 	return w, nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/hostinfo"
+	"github.com/picketd/picket/cluster"
 )
 
 func TestPressureThresholds(t *testing.T) {
@@ -50,7 +51,7 @@ func TestPressureThresholds(t *testing.T) {
 	}
 }
 
-// A condition is true at once, and false when it was not met for five minutes.
+// A condition is true at once. It is false 30 s after a single shortage, and five minutes after one that has recurred.
 func TestPressureTransition(t *testing.T) {
 	now := time.Date(2026, 11, 29, 12, 0, 0, 0, time.UTC)
 	var s Shortages
@@ -60,14 +61,16 @@ func TestPressureTransition(t *testing.T) {
 	}{
 		{0, false, false},
 		{10 * time.Second, true, true},
-		{10 * time.Second, false, true},
-		{4 * time.Minute, true, true}, // it begins anew
+		{10 * time.Second, true, true},
+		{firstTransition - time.Second, false, true},
+		{time.Second, false, false},
+		{4 * time.Minute, true, true}, // it recurs
 		{PressureTransition - time.Second, false, true},
 		{time.Second, false, false},
 		{time.Hour, false, false},
 		{0, true, true},
 		{-time.Hour, false, true}, // the clock was set back
-		{PressureTransition, false, false},
+		{firstTransition, false, false},
 	} {
 		now = now.Add(step.after)
 		if got := s.Update([pressureKinds]bool{DiskPressure: step.short}, now); got != ([pressureKinds]bool{DiskPressure: step.want}) {
@@ -83,6 +86,10 @@ func TestHostWord(t *testing.T) {
 	encoded := w.Encode()
 	if len(encoded) > 24 {
 		t.Errorf("%d bytes", len(encoded))
+	}
+	w = w.WithStorageError(strings.Repeat("ä", 100), time.Unix(1800000009, 0))
+	if encoded = w.Encode(); len(encoded) > cluster.MaxStatus {
+		t.Errorf("%d bytes with a storage error", len(encoded))
 	}
 	if got, err := DecodeStatus(encoded); err != nil || got != w {
 		t.Errorf("%+v, %v", got, err)
@@ -100,7 +107,7 @@ func TestHostWord(t *testing.T) {
 		}
 	}
 	later := append(slices.Clone(encoded), "more"...)
-	later[1] |= flagOutdated << 1
+	later[1] |= flagStorage << 1
 	if got, err := DecodeStatus(later); err != nil || got != w {
 		t.Errorf("of a later release: %+v, %v", got, err)
 	}

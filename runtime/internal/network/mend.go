@@ -35,6 +35,9 @@ func (n *Network) restoreRules(ctx context.Context) (missing bool, err error) {
 		return false, err
 	}
 	v4, v6, err := natRules(ctx)
+	if errors.Is(err, exec.ErrNotFound) && len(attachments) == 0 {
+		return false, nil // a host without these programs has no rules, and no pod needs any
+	}
 	if err != nil {
 		return false, err
 	}

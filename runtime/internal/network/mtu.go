@@ -80,7 +80,7 @@ func (k *mtuKeeper) sync(connect func(mtu int) error) error {
 		mtu = bridge.Attrs().MTU
 	} else if mtu != k.applied || mtu != bridge.Attrs().MTU {
 		if err := k.apply(bridge, mtu); err != nil {
-			k.cfg.Log.Warn("cannot change the MTU of the pod network; it is tried again", "mtu", mtu, "error", err)
+			k.cfg.Log.Error("cannot change the MTU of the pod network; it is tried again", "mtu", mtu, "error", err)
 		}
 	}
 	if connect == nil {

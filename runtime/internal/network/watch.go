@@ -56,7 +56,7 @@ func (w *watcher) pulse(ctx context.Context) {
 		return
 	}
 	if err := w.mtu.sync(nil); err != nil {
-		w.log.Warn("cannot find the MTU of the host's uplink", "error", err)
+		w.log.Error("cannot find the MTU of the host's uplink", "error", err)
 	}
 	rules, routing := readRulesVersion(), w.readRouting()
 	changed, slow := rules != w.rules || routing != w.routing, time.Since(w.looked) >= slowPulses*w.cfg.Pulse
@@ -66,9 +66,9 @@ func (w *watcher) pulse(ctx context.Context) {
 	}
 	missing, err := w.restoreRules(ctx)
 	if err != nil && ctx.Err() == nil {
-		w.log.Warn("pods may be without a network: cannot restore the host's rules for them", "error", err)
+		w.log.Error("pods may be without a network: cannot restore the host's rules for them", "error", err)
 	}
-	if missing {
+	if missing || err != nil { // the next pulse tries again
 		w.flushed = time.Now()
 	}
 	if changed || slow && (w.unsettled || rules.legacy != "") { // a probe shows in the logs of udev and NetworkManager

@@ -1,0 +1,187 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/internal/metrics"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// checkHealth runs the health checks of the host until the returned function is called.
+func (h *testHost) checkHealth() (a *Agent, stop func()) {
+	a = &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.fleet, trust: h.trust, metrics: &metrics.Metrics{AuditMissing: prometheus.NewCounter(prometheus.CounterOpts{Name: "missing"})}}
+	a.cfg.Logger = slog.New(slog.DiscardHandler)
+	a.log = a.failures.Watch(a.cfg.Logger)
+	a.beginAudit()
+	ctx, cancel := context.WithCancel(h.t.Context())
+	done := make(chan struct{})
+	go func() { defer close(done); _ = a.healthJob().repeat(ctx) }()
+	return a, func() { cancel(); <-done }
+}
+
+// expectCondition waits for a condition of host-01 to contain want; for "" it waits for the condition to disappear.
+func (h *testHost) expectCondition(kind corev1.NodeConditionType, want string) {
+	h.t.Helper()
+	for began := time.Now(); ; h.after(time.Second) {
+		got := conditionOf(h.node(), kind).Message
+		if (got == "") == (want == "") && strings.Contains(got, want) {
+			return
+		}
+		if time.Since(began) > 45*time.Second {
+			h.t.Fatalf("%s on %s is %q, want %q", kind, h.cfg.Node.Name, got, want)
+		}
+	}
+}
+
+func TestIdleHostReportsThatItCannotSave(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		_, stop := h.checkHealth()
+		defer stop()
+		h.after(time.Minute)
+		if got := len(h.node().Status.Conditions); got != 4 {
+			t.Fatalf("a healthy host has the conditions %s", conditionsText(h.node()))
+		}
+		mustSucceed(t, os.WriteFile(h.cfg.Runtime.PodLogs, nil, 0o600))
+		h.expectCondition(nodes.ConditionStorage, "not a directory: cannot write to runtime.podLogs")
+		mustSucceed(t, os.Remove(h.cfg.Runtime.PodLogs))
+		h.expectCondition(nodes.ConditionStorage, "")
+	})
+}
+
+// Conditions travel in the host's Report, which must be saved first.
+func TestOtherHostsSeeThatAHostCannotSave(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		f.raise()
+		affected, other := f.hosts[0], f.hosts[1]
+		a, stop := affected.checkHealth()
+		defer stop()
+		mustSucceed(t, affected.loop.fleet.db.Close())
+		a.reportResult(t.Context(), checkResult{nodes.ConditionRestart, "ConfigurationChanged", errors.New("a change to save")})
+		affected.expectCondition(nodes.ConditionStorage, "database not open")
+		other.expectCondition(nodes.ConditionStorage, "cannot save this host's Node")
+	})
+}
+
+func TestPersistentErrorIsACondition(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		a, stop := h.checkHealth()
+		defer stop()
+		mustSucceed(t, h.do(func() error { h.loop.log = a.log; return nil }))
+		h.loop.pods.Records = os.DevNull
+		h.apply(webOf("busybox:1", ""))
+		h.expectCondition(nodes.ConditionOperation, "default/web")
+		mustSucceed(t, h.do(func() error { h.loop.pods.Records = h.cfg.podsDir(); return nil }))
+		h.expectCondition(nodes.ConditionOperation, "")
+	})
+}
+
+func TestAuditLogThatFailsIsACondition(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		h.cfg.Audit.File = filepath.Join(h.dir, "audit.log")
+		mustSucceed(t, os.Mkdir(h.cfg.Audit.File, 0o700))
+		_, stop := h.checkHealth()
+		defer stop()
+		h.expectCondition(nodes.ConditionAudit, "audit.log: is a directory")
+		mustSucceed(t, os.Remove(h.cfg.Audit.File))
+		h.expectCondition(nodes.ConditionAudit, "")
+		if text, err := os.ReadFile(h.cfg.Audit.File); !strings.HasSuffix(string(text), "auditing=resumes seq=2 missing=1\n") {
+			t.Errorf("%s %v", text, err)
+		}
+	})
+}
+
+func TestUnreadableObjectIsACondition(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		_, stop := h.checkHealth()
+		defer stop()
+		mustSucceed(t, h.do(func() error {
+			stored, err := h.loop.store.PutAll([]cluster.Write{{Key: "DaemonSet/default/web", Body: []byte("{")}})
+			h.loop.shown(stored)
+			return err
+		}))
+		h.expectCondition(nodes.ConditionDamaged, "default/web")
+		h.apply(webOf("busybox:1", ""))
+		h.expectCondition(nodes.ConditionDamaged, "")
+	})
+}
+
+func TestContainersOfAnUnknownDaemonSetAreACondition(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		h.apply(webOf("busybox:1", ""))
+		h.stop()
+		mustSucceed(t, errors.Join(os.RemoveAll(h.cfg.podsDir()), os.Remove(filepath.Join(h.dir, "state.db"))))
+		h.boot()
+		_, stop := h.checkHealth()
+		defer stop()
+		h.expectCondition(nodes.ConditionUnknownPods, "default/web")
+		h.apply(webOf("busybox:1", ""))
+		h.expectCondition(nodes.ConditionUnknownPods, "")
+	})
+}
+
+func TestInvalidKeyFilesAreConditions(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		h.stop()
+		h.cfg.StateKey = filepath.Join(h.dir, "missing.key")
+		h.cfg.Dashboard = DashboardConfig{Listen: ":0", Certificate: filepath.Join(h.dir, "missing.crt")}
+		h.boot()
+		_, stop := h.checkHealth()
+		defer stop()
+		h.expectCondition(nodes.ConditionStateKey, "missing.key")
+		h.expectCondition(nodes.ConditionDashboard, "missing.crt")
+	})
+}
+
+func TestInvalidGossipKeysAreACondition(t *testing.T) {
+	withFleet(t, 1, func(t *testing.T, f *testFleet) {
+		h := f.hosts[0]
+		h.kill()
+		_, err := pki.FirstGossipKey(h.dir, time.Now())
+		mustSucceed(t, err)
+		path := filepath.Join(h.dir, pki.FileGossipKeys)
+		h.cfg.Cluster.GossipKeys = path
+		h.boot()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() { _ = h.agent().gossipKeysJob().repeat(ctx) }()
+		h.quiet()
+		valid := mustRead(t, path)
+		for _, damage := range []func(){func() { mustWrite(t, path, []byte("half"), 0o600) }, func() { mustSucceed(t, os.Remove(path)) }} {
+			damage()
+			h.expectCondition(nodes.ConditionGossipKeys, pki.FileGossipKeys)
+			mustWrite(t, path, valid, 0o600)
+			h.expectCondition(nodes.ConditionGossipKeys, "")
+		}
+	})
+}
+
+func TestArchiveThatCannotBeImportedIsACondition(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		h.fake.SetFail("import", errors.New("web.tar: unexpected EOF"))
+		go func() { _ = (&Agent{loop: h.loop, runtime: h.fake}).importJob().repeat(ctx) }()
+		h.expectCondition(nodes.ConditionImageImport, "web.tar")
+		h.fake.SetFail("import", nil)
+		h.expectCondition(nodes.ConditionImageImport, "")
+	})
+}
+
+func mustSucceed(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,34 @@
+package health
+
+import "sync"
+
+// Retry remembers an operation that has failed, so that a health check can run it again. It is safe for concurrent use.
+type Retry struct {
+	mu     sync.Mutex
+	failed func() error
+}
+
+// Do runs op, which replaces the operation that was remembered.
+func (r *Retry) Do(op func() error) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.run(op)
+}
+
+// Again runs the last operation again if it has failed.
+func (r *Retry) Again() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.failed == nil {
+		return nil
+	}
+	return r.run(r.failed)
+}
+
+func (r *Retry) run(op func() error) error {
+	err := op()
+	if r.failed = nil; err != nil {
+		r.failed = op
+	}
+	return err
+}

@@ -1,0 +1,105 @@
+package health
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// probeEvery is the interval of test writes while they succeed.
+	probeEvery = 30 * time.Second
+	// probeWait is how long Storage.Err waits for a test write. It gets the result of a slower one at its next call.
+	probeWait = time.Second
+	// stalledAfter is how long a test write may take.
+	stalledAfter = 20 * time.Second
+)
+
+// Directory is a directory that the agent writes to.
+type Directory struct {
+	Key  string // in picketd.yaml
+	Path string
+	Sync bool // its files must survive a power cut
+}
+
+// Storage shows with test writes that the host can save. An idle agent writes nothing else, and would not notice a disk that is full,
+// read-only or hung until the next change arrives. It is not safe for concurrent use.
+type Storage struct {
+	dirs  []Directory
+	write func(Directory) error
+
+	running <-chan error // the result of the test that is in progress; nil if there is none
+	started time.Time    // of the last test
+	err     error        // of the last test that has finished
+}
+
+// NewStorage returns a Storage that tests the directories.
+func NewStorage(dirs ...Directory) *Storage { return &Storage{dirs: dirs, write: testWrite} }
+
+// Err returns why the host cannot save, or nil. It starts a test if one is due, and never blocks on a disk that hangs.
+func (s *Storage) Err() error {
+	if s.running == nil && (s.err != nil || time.Since(s.started) >= probeEvery) {
+		result := make(chan error, 1)
+		s.running, s.started = result, time.Now()
+		go func() { result <- s.test() }()
+	}
+	if s.running == nil {
+		return s.err
+	}
+	select {
+	case s.err = <-s.running:
+		s.running = nil
+	case <-time.After(probeWait):
+		if time.Since(s.started) >= stalledAfter {
+			return fmt.Errorf("cannot write to the disk: a test write has not finished after %s", stalledAfter)
+		}
+	}
+	return s.err
+}
+
+func (s *Storage) test() error {
+	for _, dir := range s.dirs {
+		if err := s.write(dir); err != nil {
+			if errno, ok := errors.AsType[unix.Errno](err); ok {
+				err = errno // without the name of the temporary file
+			}
+			return fmt.Errorf("%w: cannot write to %s (%s)", err, dir.Key, dir.Path)
+		}
+	}
+	return nil
+}
+
+// testWrite writes one block to a new file. If the directory does not exist yet, it tests the parent in which it will be created.
+func testWrite(dir Directory) error {
+	f, err := createUnnamed(dir.Path)
+	if parent := filepath.Dir(dir.Path); errors.Is(err, fs.ErrNotExist) && parent != dir.Path && !dir.Sync {
+		return testWrite(Directory{Path: parent})
+	}
+	if err != nil {
+		return err
+	}
+	if _, err = f.Write(make([]byte, 4096)); err == nil && dir.Sync {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
+
+// createUnnamed creates a file that log shippers do not see and that a crash does not leave behind.
+func createUnnamed(dir string) (*os.File, error) {
+	f, err := os.OpenFile(dir, unix.O_TMPFILE|os.O_WRONLY, 0o600)
+	if !errors.Is(err, unix.EOPNOTSUPP) { // as on NFS
+		return f, err
+	}
+	if f, err = os.CreateTemp(dir, ".picket-test-"); err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
