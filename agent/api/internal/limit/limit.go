@@ -1,4 +1,4 @@
-// Package limit bounds how many requests and connections a server has at once, in total and for each client.
+// Package limit bounds how many requests, connections and bytes of bodies a server has at once, in total and for each client.
 package limit
 
 import (
@@ -16,6 +16,7 @@ type Limiter struct {
 	mu       sync.Mutex
 	used     int
 	byClient map[string]int // used slots
+	released chan struct{}  // closed at the next release; nil while nobody waits
 }
 
 // New returns a limiter with that many slots in all, of which one client gets a part.
@@ -23,22 +24,43 @@ func New(all int) *Limiter { return &Limiter{max: all, byClient: map[string]int{
 
 // Acquire takes a slot without waiting. It returns false when the client, or all together, have too many. Call release once.
 func (p *Limiter) Acquire(client string) (release func(), ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.used >= p.max || p.byClient[client] >= p.max/perClient {
+	if ok, _ := p.take(client, 1); !ok {
 		return nil, false
 	}
-	p.used++
-	p.byClient[client]++
-	return func() { p.release(client) }, true
+	return func() { p.release(client, 1) }, true
 }
 
-func (p *Limiter) release(client string) {
+// take takes n slots. If they are not free, it returns a channel that is closed when some are released.
+func (p *Limiter) take(client string, n int) (ok bool, released <-chan struct{}) {
+	if n == 0 {
+		return true, nil
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.used--
-	if p.byClient[client]--; p.byClient[client] == 0 {
+	if p.used+n > p.max || p.byClient[client]+n > p.max/perClient {
+		if p.released == nil {
+			p.released = make(chan struct{})
+		}
+		return false, p.released
+	}
+	p.used += n
+	p.byClient[client] += n
+	return true, nil
+}
+
+func (p *Limiter) release(client string, n int) {
+	if n == 0 {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.used -= n
+	if p.byClient[client] -= n; p.byClient[client] == 0 {
 		delete(p.byClient, client)
+	}
+	if p.released != nil {
+		close(p.released)
+		p.released = nil
 	}
 }
 
