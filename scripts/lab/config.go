@@ -31,17 +31,10 @@ func (h *Host) at(port uint16) string { return netip.AddrPortFrom(h.Address, por
 
 // furnish gives the host its certificates and its configuration.
 func (h *Host) furnish() error {
-	now := time.Now()
-	certificate := pki.Host{Node: h.Name, Addresses: []string{h.Address.String()}, Door: h.lab.options.NoDoor == nil || !h.lab.options.NoDoor(h.index)}
-	pair, err := h.lab.Authority.IssueHost(certificate, now)
-	if err != nil {
+	if err := h.Certify(nil); err != nil {
 		return err
 	}
-	ca := h.lab.Authority.TrustedPEM()
-	if err := (pki.HostKit{CA: ca, Pair: pair, Gossip: h.lab.gossip}).Write(h.pkiDir(), false); err != nil {
-		return err
-	}
-	kubeconfig := pki.Kubeconfig("https://"+h.at(portAPI), ca, h.lab.admin, fleetName, "admin")
+	kubeconfig := pki.Kubeconfig("https://"+h.at(portAPI), h.lab.Authority.TrustedPEM(), h.lab.admin, fleetName, "admin")
 	if err := pki.WriteSecret(h.Kubeconfig, kubeconfig, false); err != nil {
 		return err
 	}
@@ -50,10 +43,27 @@ func (h *Host) furnish() error {
 			return err
 		}
 	}
-	return h.configure()
+	return h.Configure(nil)
 }
 
-func (h *Host) pkiDir() string { return filepath.Join(h.Dir, "pki") }
+// Certify gives the host a new certificate, and the fleet's ca.crt and gossip keys. change may edit the request; nil leaves it as it is.
+func (h *Host) Certify(change func(*pki.Host)) error {
+	if h.lab.lock == nil {
+		return errForeign
+	}
+	request := pki.Host{Node: h.Name, Addresses: []string{h.Address.String()}, Door: h.lab.options.NoDoor == nil || !h.lab.options.NoDoor(h.index)}
+	if change != nil {
+		change(&request)
+	}
+	pair, err := h.lab.Authority.IssueHost(request, time.Now())
+	if err != nil {
+		return err
+	}
+	return pki.HostKit{CA: h.lab.Authority.TrustedPEM(), Pair: pair, Gossip: h.lab.gossip}.Write(h.PKIDir(), true)
+}
+
+// PKIDir has its certificates and gossip keys.
+func (h *Host) PKIDir() string { return filepath.Join(h.Dir, "pki") }
 
 // ManifestsDir is where its agent reads manifests.
 func (h *Host) ManifestsDir() string { return filepath.Join(h.Dir, "manifests.d") }
@@ -64,11 +74,15 @@ func (h *Host) ImagesDir() string { return filepath.Join(h.Dir, "images") }
 // DataDir is its agent's state.
 func (h *Host) DataDir() string { return filepath.Join(h.Dir, "data") }
 
-// configure writes picketd.yaml: nothing of it leads out of the host's directory.
-func (h *Host) configure() error {
+// Configure writes picketd.yaml: nothing of it leads out of the host's directory. change edits it after Options.Config, with the same
+// keys; nil restores the file that the host was created with.
+func (h *Host) Configure(change func(config map[string]any)) error {
 	config := h.defaults()
 	if h.lab.options.Config != nil {
 		h.lab.options.Config(h.index, config)
+	}
+	if change != nil {
+		change(config)
 	}
 	sections := make(map[string]any)
 	for key, value := range config {
@@ -107,8 +121,8 @@ func (h *Host) defaults() map[string]any {
 	return map[string]any{
 		"node.name": h.Name, "node.labels": labels(h.index),
 		"cluster.name": fleetName, "cluster.bind": h.at(portGossip), "cluster.join": join, "cluster.profile": profile,
-		"cluster.gossipKeys": filepath.Join(h.pkiDir(), pki.FileGossipKeys),
-		"api.listen":         h.at(portAPI), "api.socket": h.Socket, "api.pki": h.pkiDir(),
+		"cluster.gossipKeys": filepath.Join(h.PKIDir(), pki.FileGossipKeys),
+		"api.listen":         h.at(portAPI), "api.socket": h.Socket, "api.pki": h.PKIDir(),
 		"metrics.listen":        h.at(portMetrics),
 		"runtime.address":       filepath.Join(h.containerdDir(), "c.sock"),
 		"runtime.namespace":     h.containerdNamespace(),

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -86,8 +87,13 @@ func (h *Host) ConfigFile() string { return filepath.Join(h.Dir, "picketd.yaml")
 
 // Start boots the host, or starts what of it does not run, and returns when it is ready.
 func (h *Host) Start(ctx context.Context) error {
+	return h.start(ctx)
+}
+
+// start is Start. A wrapper is a command that executes the agent's command line, which is appended to it.
+func (h *Host) start(ctx context.Context, wrapper ...string) error {
 	began := time.Now()
-	agent, err := h.launch(ctx)
+	agent, err := h.launch(ctx, wrapper)
 	if err != nil {
 		return err
 	}
@@ -99,7 +105,7 @@ func (h *Host) Start(ctx context.Context) error {
 }
 
 // launch starts containerd and the agent.
-func (h *Host) launch(ctx context.Context) (*process, error) {
+func (h *Host) launch(ctx context.Context, wrapper []string) (*process, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.lab.lock == nil {
@@ -116,7 +122,8 @@ func (h *Host) launch(ctx context.Context) (*process, error) {
 		return nil, err
 	}
 	defer log.Close()
-	cmd := exec.Command(h.binary("picketd"), "--config", h.ConfigFile())
+	line := slices.Concat(wrapper, []string{h.binary("picketd"), "--config", h.ConfigFile()})
+	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = "/", environment(), log, log
 	ended, err := runtimetest.Launch(cmd, h.Namespace)
 	if err != nil {

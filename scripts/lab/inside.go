@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"os/exec"
 
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -14,6 +15,11 @@ import (
 // Inside runs f on a thread in the host's network namespace: what f listens on or dials, without goroutines of its own, is the
 // host's.
 func (h *Host) Inside(f func() error) error { return runtimetest.InNetwork(h.Namespace, f) }
+
+// Run runs a program, such as iptables, to its end in the host's network namespace.
+func (h *Host) Run(program string, args ...string) error {
+	return run(h.Namespace, exec.Command(tool(program), args...))
+}
 
 // Dial connects from the host to an IP address and port, of another host or its own.
 func (h *Host) Dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
