@@ -129,6 +129,7 @@ linters:
           allow:
             - $gostd
             - github.com/picketd/picket/agent/daemonset$
+            - github.com/picketd/picket/agent/internal/decodelimit$
             - github.com/distribution/reference
             - github.com/fsnotify/fsnotify
             - go.yaml.in/yaml/v3
@@ -207,6 +208,7 @@ linters:
             - github.com/picketd/picket/agent/backup$
             - github.com/picketd/picket/agent/daemonset$
             - github.com/picketd/picket/agent/fleetlevel$
+            - github.com/picketd/picket/agent/internal/decodelimit$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/release$
             - github.com/google/btree$
@@ -230,6 +232,7 @@ linters:
           allow:
             - $gostd
             - github.com/picketd/picket/agent/api/internal/response$
+            - github.com/picketd/picket/agent/internal/decodelimit$
             - github.com/picketd/picket/agent/manifest$
             - golang.org/x/net/websocket$
             - golang.org/x/sync/

@@ -115,6 +115,8 @@ type Server struct {
 
 	// inFlight and longRunning limit the requests served at once.
 	inFlight, longRunning *limit.Limiter
+	// bodies limits the memory that their bodies take.
+	bodies *limit.Bodies
 	// active counts running requests, hijacked connections included, which http.Server forgets; and Serve until shutdown begins.
 	active sync.WaitGroup
 }
@@ -136,7 +138,7 @@ func New(o Options) (*Server, error) {
 		hosts: h, events: fleetEvents{hosts: h}, usage: fleetUsage{hosts: h, backend: o.Backend},
 		writer: objectWriter{hosts: h, backend: o.Backend, levels: o.Levels, newer: o.Newer}, containers: containers{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		revocations: o.Revocations, certificates: certificates{refuse: o.Refuse},
-		inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning),
+		inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning), bodies: limit.NewBodies(),
 	}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.serve),
