@@ -94,8 +94,9 @@ func (l *loop) endBare(namespace string) {
 	}
 }
 
-// reportPods publishes the pods of untold when they have changed.
+// reportPods publishes the pods of Untold when they have changed, and the unstable pods that no DaemonSet's status reports.
 func (l *loop) reportPods() {
+	l.setProblem(daemonset.NodePodsUnstable, "RepeatedFailures", daemonset.UnstablePodsMessage(l.pods.UnstableOnNode()))
 	if !equality.Semantic.DeepEqual(l.pods.Untold(), l.node.Report.Pods) {
 		l.reportHost()
 	}

@@ -43,6 +43,10 @@ func (l *loop) showLevel(o cluster.Object) {
 		}
 	}
 	l.pods.Config.LongIDs.Store(l.level > 0)
+	if l.level > 0 && !l.pods.UnstableInStatus {
+		l.pods.UnstableInStatus = true
+		l.planAll()
+	}
 	if l.level <= l.known || l.outdated != "" {
 		l.viewsChanged(true)
 		return

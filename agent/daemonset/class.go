@@ -15,7 +15,7 @@ type Class uint8
 const (
 	ClassNone     Class = iota // the host does not count
 	ClassAway                  // no pod is wanted on the host, and none runs
-	ClassDone                  // the pod is available and up to date
+	ClassDone                  // the pod is available, stable and up to date
 	ClassTroubled              // users should see the host, but no update is concerned
 	ClassPending               // an update concerns the host
 	Classes       = iota
@@ -30,7 +30,7 @@ func (s Status) Class(ds *appsv1.DaemonSet, revision string) Class {
 		return ClassTroubled
 	case !s.Placed:
 		return ClassAway
-	case s.Ready && s.Available:
+	case s.Ready && s.Available && !s.Unstable:
 		return ClassDone
 	}
 	return ClassTroubled

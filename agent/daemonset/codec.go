@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxStatus is the limit of an encoded status in bytes. The largest possible one has 119.
+	// maxStatus is the limit of an encoded status in bytes. The largest possible one has 119, and one more if its pod is unstable.
 	maxStatus = 120
 	// maxHeardStatus is the limit for received statuses. It leaves room for the fields that later releases append.
 	maxHeardStatus = 2 * maxStatus
@@ -60,7 +60,8 @@ var phases = [...]corev1.PodPhase{"", corev1.PodPending, corev1.PodRunning, core
 // whole seconds from 1970 to 2106. A value that does not fit is cut, limited or omitted; the rest is sent all the same.
 //
 //	format 1, view 12, tag 4, bits 2, generation 1-9, code 1, detail 1+24, since 4,
-//	and of a pod: uid 16, addresses 0-20, revision 1+10, restarts 1-4, ready containers 2, created 4, last restart 4
+//	and of a pod: uid 16, addresses 0-20, revision 1+10, restarts 1-4, ready containers 2, created 4, last restart 4,
+//	unstable 0-1
 func (s Status) Encode() []byte { return s.append(make([]byte, 0, maxStatus)) }
 
 func (s *Status) append(b []byte) []byte {
@@ -84,8 +85,16 @@ func (s *Status) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(min(max(s.Restarts, 0), maxRestarts)))
 	b = binary.BigEndian.AppendUint16(b, s.ReadyContainers)
 	b = appendTime(b, s.Created)
-	return appendTime(b, s.LastRestart)
+	b = appendTime(b, s.LastRestart)
+	if s.Unstable {
+		b = append(b, markUnstable)
+	}
+	return b
 }
+
+// markUnstable follows the other fields of an unstable pod. The first release refuses such a status, so the agent sets Pod.Unstable only
+// above fleet level 0. A release that appends further fields must write another value here for a stable pod.
+const markUnstable = 1
 
 func (s *Status) bits() uint16 {
 	bits := bit(s.Placed, bitPlaced) | bit(s.Updating, bitUpdating) | bit(s.Aside, bitAside) | bit(s.Stuck, bitStuck) | bit(s.OnlyConfig, bitOnlyConfig)
@@ -177,6 +186,7 @@ func (r *reader) pod(s *Status, bits uint16) {
 	s.Restarts = int32(r.uvarint() & maxRestarts)
 	s.ReadyContainers = binary.BigEndian.Uint16(r.take(2))
 	s.Created, s.LastRestart = r.time(), r.time()
+	s.Unstable = r.take(1)[0] == markUnstable
 }
 
 // take returns n bytes, or zeros if there are fewer.

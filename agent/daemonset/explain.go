@@ -83,14 +83,17 @@ func (w words) notReady(why, more string) string {
 	if w.status.Phase == corev1.PodPending {
 		text = "pod " + w.pod + " is pending"
 	}
-	text += following(": ", why)
-	switch n := w.status.Restarts; {
+	return text + following(": ", why) + restartsText(w.status.Restarts) + following(": ", more)
+}
+
+func restartsText(n int32) string {
+	switch {
 	case n == 1:
-		text += ", 1 restart"
+		return ", 1 restart"
 	case n > 1:
-		text += ", " + strconv.Itoa(int(n)) + " restarts"
+		return ", " + strconv.Itoa(int(n)) + " restarts"
 	}
-	return text + following(": ", more)
+	return ""
 }
 
 // aside returns because.more in parentheses, "" if there is none.
@@ -129,11 +132,11 @@ func WaitingReason(p *corev1.Pod) string {
 // maxExplained limits the text of ExplainPod in bytes, because a probe may print pages.
 const maxExplained = 1024
 
-// ExplainPod returns why a pod waits, as the host that runs it reports it. The text is complete, while Status.Explain has only
-// maxDetail bytes of the detail. It is "" if the pod does not wait.
+// ExplainPod returns why a pod waits or is unstable, as the host that runs it reports it. The text is complete, while Status.Explain has only
+// maxDetail bytes of the detail. It is "" for other pods.
 func ExplainPod(p *corev1.Pod) string {
-	reason := WaitingReason(p)
-	if reason == "" || p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
+	reason, instability := WaitingReason(p), Instability(p)
+	if reason == "" && instability == nil || p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
 		return ""
 	}
 	s := Status{HasPod: true, Phase: p.Status.Phase}
@@ -141,6 +144,9 @@ func ExplainPod(p *corev1.Pod) string {
 		if !c.Ready || c.State.Running != nil { // otherwise it is an init container that has completed
 			s.Restarts += c.RestartCount
 		}
+	}
+	if reason == "" {
+		return unstableText(p.Name, instability.Message, s.Restarts)
 	}
 	return brief(words{because: notReadyBecause(reason), status: s, pod: p.Name}.text(), maxExplained)
 }

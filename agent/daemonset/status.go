@@ -37,7 +37,7 @@ func (p *planner) describe(s *Status, pod Pod) {
 	s.Revision, s.Updated = pod.Revision, p.current(pod)
 	s.PodUID, s.PodIPs, s.Phase = types.UID(pod.UID), addresses(pod.IPs), pod.Phase
 	s.Restarts, s.LastRestart, s.ReadyContainers = pod.Restarts, pod.LastRestart, pod.ReadyContainers
-	s.Created, s.Terminating = pod.Created, p.leaving(pod)
+	s.Created, s.Terminating, s.Unstable = pod.Created, p.leaving(pod), pod.Unstable
 	s.Since = pod.Created
 	switch {
 	case s.Terminating:

@@ -85,6 +85,7 @@ func SumWith(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonS
 		since(ds, statuses, rest, progressing(ds, sum, statuses, wave)),
 		since(ds, statuses, rest, blocked(ds, sum, statuses, at.State, wave)),
 	}
+	sum.Conditions = append(sum.Conditions, unstable(ds, statuses, rest)...)
 	return sum, at
 }
 

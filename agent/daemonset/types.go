@@ -104,6 +104,8 @@ type Pod struct {
 	// ReadyContainers has bit i set while the template's container i is ready. Init containers come first; there is no bit for
 	// containers after the sixteenth.
 	ReadyContainers uint16
+	// Unstable: it has the condition PodUnstable. The planner only reports that.
+	Unstable bool
 }
 
 // Warm is a warm pod: it was created but not started, so that it can replace another one at once. With ImagesOnly, only its images
@@ -227,6 +229,7 @@ type Status struct {
 	LastRestart     time.Time
 	ReadyContainers uint16 // see Pod
 	Created         time.Time
+	Unstable        bool // see PodUnstable
 
 	Code   Code      // why not available or not updated
 	Detail string    // the subject of Code, cut to maxDetail bytes: a taint, a label, a time

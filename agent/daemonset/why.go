@@ -165,6 +165,10 @@ func (q question) host(w Status, node *corev1.Node) WhyHost {
 		h.Since = &metav1.Time{Time: since}
 	}
 	h.Reason, h.Message = q.said(w)
+	if w.isUnstable() && !w.Code.isTrouble() { // an error of a container says more
+		h.Reason, h.Message = ReasonUnstable, unstableText(h.Pod, failsRepeatedly, w.Restarts)+following("; ", h.Message)
+		h.Since = nil // the status has only the time of the last change of readiness
+	}
 	return h
 }
 

@@ -38,6 +38,9 @@ func (q question) rollout() WhyRollout {
 			r.Message += q.underway()
 		}
 	}
+	if unstable := q.hosts((*Status).isUnstable); len(unstable) > 0 {
+		r.Message += "; unstable on " + Named(unstable)
+	}
 	r.Message += q.rolledBack()
 	return r
 }

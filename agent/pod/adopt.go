@@ -49,6 +49,7 @@ type savedContainer struct {
 	ReadyAt     time.Time                        `json:"readyAt,omitzero"`
 	Backoff     time.Duration                    `json:"backoff,omitempty"`
 	NotBefore   time.Time                        `json:"notBefore,omitzero"`
+	Stability   stability                        `json:"stability,omitzero"`
 }
 
 type savedImage struct {
@@ -58,13 +59,13 @@ type savedImage struct {
 
 // save returns the machine's state for status.json.
 func (m *machine) save(status corev1.PodStatus) saved {
-	s := saved{Format: savedFormat, UID: string(m.pod.UID), Status: status, Containers: map[string]savedContainer{}, Initialized: m.initialized}
+	s := saved{Format: savedFormat, UID: string(m.pod.UID), Status: withoutUnstable(status), Containers: map[string]savedContainer{}, Initialized: m.initialized}
 	for _, c := range m.containers {
 		k := savedContainer{
 			Attempt: c.attempt, Started: c.state == running || c.state == exited, Inputs: c.inputs,
 			PostStarted: c.postStart == done, Up: c.started, Passing: c.passing,
 			Terminated: c.terminated.DeepCopy(), Last: c.last.DeepCopy(), StartedAt: c.startedAt, ReadyAt: c.readyAt,
-			Backoff: c.backoff.Delay, NotBefore: c.notBefore,
+			Backoff: c.backoff.Delay, NotBefore: c.notBefore, Stability: c.stability,
 		}
 		if c.id != shortID(m.pod, c.spec.Name, c.attempt) {
 			if k.ID = c.id; c.state != waiting {
@@ -159,7 +160,7 @@ func (m *machine) restoreSaved(s *saved, now time.Time) {
 		}
 		c.attempt, c.id, c.inputs = k.Attempt, cmp.Or(k.ID, shortID(m.pod, c.spec.Name, k.Attempt)), k.Inputs
 		c.terminated, c.last, c.startedAt = k.Terminated, k.Last, k.StartedAt
-		c.backoff.Delay, c.notBefore = k.Backoff, k.NotBefore
+		c.backoff.Delay, c.notBefore, c.stability = k.Backoff, k.NotBefore, k.Stability.restored(now)
 		if latest := now.Add(restartDelayMax); c.notBefore.After(latest) {
 			c.notBefore = latest // the clock was ahead then
 		}
@@ -229,6 +230,7 @@ func (m *machine) adopt(c *container, s *saved, adopted []runtime.ContainerStatu
 		m.exited(c.id, exitOf(*a, now))
 	case runtime.ContainerUnknown:
 		m.adoptWithoutTask(c, a, known, s != nil, ended, now)
+		c.stability = stability{} // a reboot is not a failure of the container
 	case runtime.ContainerSilent:
 		m.adoptSilent(c, a, known, s != nil, ended)
 	}
@@ -310,7 +312,7 @@ func (m *machine) adoptNothing(c *container, known savedContainer, now time.Time
 	if !known.Started {
 		return // attempt known.Attempt never ran
 	}
-	c.state = exited
+	c.state, c.stability = exited, stability{} // as after a reboot
 	if c.terminated != nil {
 		return
 	}

@@ -212,6 +212,7 @@ func (m *machine) spaceRestart(c *container, finishedAt time.Time) {
 	if m.isOver(c) {
 		return
 	}
+	c.stability.exited(finishedAt)
 	c.notBefore = c.backoff.exited(attempt{c.id, c.startedAt, c.readyAt, finishedAt}, m.kubelet)
 	c.crashLoop = c.notBefore.After(finishedAt)
 	if c.crashLoop && m.stop == nil {

@@ -167,6 +167,7 @@ type container struct {
 	backoff    restartBackoff
 	notBefore  time.Time
 	crashLoop  bool // the restart back-off delays the next attempt
+	stability  stability
 
 	// failure is why the attempt could not be created or started; create says when to retry.
 	failure *failure

@@ -155,6 +155,7 @@ func (m *machine) hasVolumes() bool {
 func (n *stepper) lookAfter() {
 	for _, c := range n.containers {
 		n.attend(c)
+		n.trackRecovery(c)
 	}
 	n.readMessages()
 	n.removeRemains(false)

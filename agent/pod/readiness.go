@@ -60,6 +60,9 @@ func (m *machine) probed(p probed, now time.Time) {
 			m.unhealthy(c, c.spec.LivenessProbe, "liveness", now)
 		}
 	case readinessProbe:
+		if c.ready() && !p.passing && c.kill == nil {
+			c.stability.probeFailed(failedByReadiness, now)
+		}
 		c.passing, c.failing = p.passing, ""
 		if p.failed || p.errored {
 			c.failing = cmp.Or(strings.TrimSpace(p.output), "it says nothing")
@@ -90,6 +93,7 @@ func (m *machine) unhealthy(c *container, probe *corev1.Probe, kind string, now 
 	}
 	if m.stop == nil && c.kill == nil {
 		c.readyAt = time.Time{} // it did not work, whatever its readiness probe said
+		c.stability.probeFailed(failedByProbe(kind), now)
 		m.end(c, "", "Container "+c.spec.Name+" failed "+kind+" probe, will be restarted", now.Add(grace))
 	}
 }

@@ -39,7 +39,7 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickethostnotready
 
       - alert: PicketHostCondition
-        expr: kube_node_status_condition{job=~"picket.*", condition!~"Ready|NameTakenTwice", status="true"} == 1
+        expr: kube_node_status_condition{job=~"picket.*", condition!~"Ready|NameTakenTwice|PodsUnstable", status="true"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -74,6 +74,15 @@ groups:
           summary: "Pod {{ $labels.namespace }}/{{ $labels.pod }} of DaemonSet {{ $labels.owner_name }} is not ready on {{ $labels.instance }}"
           description: Its containers fail, cannot be made or do not pass their readiness probe.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketpodnotready
+
+      - alert: PicketPodUnstable
+        expr: picket_pod_unstable == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Pod {{ $labels.namespace }}/{{ $labels.pod }} fails repeatedly on {{ $labels.instance }}"
+          description: A container exits or fails a probe again and again. The pod may be ready in between.
+          runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketpodunstable
 
       - alert: PicketRolloutBlocked
         expr: max by (job, namespace, daemonset, reason) (picket_rollout_blocked{reason!~"Paused|WaveHeld"}) == 1

@@ -103,6 +103,19 @@ tests:
         exp_samples:
           - {labels: '{owner_name="web", pod="web-1"}', value: 1}
 
+  - name: PicketPodUnstable
+    interval: 1m
+    input_series:
+      - {series: 'picket_pod_unstable{job="picket", instance="host-01", namespace="default", pod="web-1"}', values: '0x9 1x20'}
+      - {series: 'picket_pod_unstable{job="picket", instance="host-02", namespace="default", pod="web-2"}', values: '0x9 1 0x20'}
+    promql_expr_test:
+      - expr: count by (pod) (ALERTS{alertname="PicketPodUnstable", alertstate="firing"})
+        eval_time: 14m
+      - expr: count by (pod) (ALERTS{alertname="PicketPodUnstable", alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{pod="web-1"}', value: 1}
+
   - name: PicketRolloutBlocked
     interval: 1m
     input_series:

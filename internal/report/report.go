@@ -149,9 +149,10 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 	s.Add(p)
 }
 
-// Settled reports whether a rollout is complete, so that the daemon set's counts are enough.
+// Settled reports whether a rollout is complete and its pods are stable, so that the daemon set's counts are enough.
 func Settled(ds *appsv1.DaemonSet) bool {
-	return ds.Status.ObservedGeneration >= ds.Generation && ConditionOf(ds, daemonset.ConditionProgressing).Reason == "RolloutComplete"
+	return ds.Status.ObservedGeneration >= ds.Generation && ConditionOf(ds, daemonset.ConditionProgressing).Reason == "RolloutComplete" &&
+		ConditionOf(ds, daemonset.ConditionUnstable).Status != corev1.ConditionTrue
 }
 
 // ConditionOf returns a condition of a daemon set; an empty one if it has none of that type.
@@ -222,12 +223,12 @@ func Troubled(h daemonset.WhyHost) bool {
 	case daemonset.HostNoPod:
 		return h.Placed
 	}
-	return h.Reason == daemonset.CodeAside.String() || h.Reason == daemonset.CodeSurgeFails.String()
+	return h.Reason == daemonset.ReasonUnstable || h.Reason == daemonset.CodeAside.String() || h.Reason == daemonset.CodeSurgeFails.String()
 }
 
-// PodFails reports whether the problem of a host is that its pod does not become ready.
+// PodFails reports whether the problem of a host is that its pod does not become ready or is unstable.
 func PodFails(h daemonset.WhyHost) bool {
-	return h.Pod != "" && (h.State == daemonset.HostNotReady || h.State == daemonset.HostFailed)
+	return h.Pod != "" && (h.State == daemonset.HostNotReady || h.State == daemonset.HostFailed || h.Reason == daemonset.ReasonUnstable)
 }
 
 // ReasonOf returns a reason that is equal for hosts with the same problem.

@@ -53,7 +53,7 @@ func (k Kubernetes) own(p *page, node *corev1.Node) {
 	writeDaemonSetLabels(p, sets)
 	pods := k.Pods()
 	write(p, pods, podFigures...)
-	write(p, pods, restartsFigure)
+	write(p, pods, restartsFigure, unstableFigure)
 	if node != nil {
 		write(p, []*corev1.Node{node}, nodeFigures...)
 	}

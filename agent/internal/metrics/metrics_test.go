@@ -162,6 +162,7 @@ picket_plan_duration_seconds_bucket{le="1.6384"} 1
 picket_plan_duration_seconds_bucket{le="+Inf"} 1
 picket_plan_duration_seconds_sum 0.0003
 picket_plan_duration_seconds_count 1
+picket_pod_unstable{namespace="default",pod="web-abcde"} 0
 picket_pods{phase="Failed"} 0
 picket_pods{phase="Pending"} 0
 picket_pods{phase="Running"} 1

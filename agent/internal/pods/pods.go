@@ -38,6 +38,8 @@ type Set struct {
 	cache   *api.Cache
 	log     *slog.Logger
 	ByUID   map[types.UID]*Pod
+	// UnstableInStatus: all hosts can read a DaemonSet's status that reports an unstable pod. The first release cannot.
+	UnstableInStatus bool
 
 	saveAt  time.Time // when to save the records again that the disk did not take; zero if there are none
 	reports reports
@@ -199,6 +201,7 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 			UID: string(h.Pod.UID), Name: h.Pod.Name, Revision: h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey],
 			Config: h.Pod.Annotations[daemonset.AnnotationConfig],
 			Phase:  h.phase(), Created: h.Pod.CreationTimestamp.Time, Terminating: h.Stop != nil, Ended: h.replaceable(),
+			Unstable: s.UnstableInStatus && h.isUnstable(),
 		}
 		for _, c := range h.Pod.Status.Conditions {
 			switch {

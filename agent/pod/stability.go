@@ -1,0 +1,127 @@
+package pod
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// A container that fails repeatedly is ready most of the time, so readiness does not show the problem. This file decides when such a
+// container is unstable. The result is only reported: it changes neither restarts nor rollouts.
+
+const (
+	// repeatedWithin: a container is unstable if it fails again within this time after it has recovered from a failure.
+	repeatedWithin = 5 * time.Minute
+	// minStableAfter is the shortest time that an unstable container has to work until it is stable again.
+	minStableAfter = 45 * time.Second
+)
+
+// These are the ways in which a container fails, as the condition's message reports them.
+const (
+	failedByExit      = "exits"
+	failedByReadiness = "fails its readiness probe"
+)
+
+func failedByProbe(kind string) string { return "fails its " + kind + " probe" }
+
+// stability tracks the failures of one container. It is zero until the first failure, and is saved in status.json.
+type stability struct {
+	// Cause is how the container failed the last time.
+	Cause string `json:"cause,omitempty"`
+	// Counted: the running attempt has failed a probe and has not recovered. Its exit belongs to the same failure.
+	Counted bool `json:"counted,omitempty"`
+	// Recovered is when the container became ready after the last failure; zero while it has not.
+	Recovered time.Time `json:"recovered,omitzero"`
+	// Unstable is when the container became unstable; zero while it is stable.
+	Unstable time.Time `json:"unstable,omitzero"`
+	// Uptimes are how long the container was ready before each of its last two repeated failures.
+	Uptimes [2]time.Duration `json:"uptimes,omitzero"`
+}
+
+// probeFailed records that a probe has taken the running attempt out of service.
+func (s *stability) probeFailed(cause string, now time.Time) {
+	if !s.Counted {
+		s.fail(now)
+	}
+	s.Cause, s.Counted = cause, true
+}
+
+// exited records the end of an attempt that will be restarted.
+func (s *stability) exited(at time.Time) {
+	if !s.Counted {
+		s.fail(at)
+		s.Cause = failedByExit
+	}
+	s.Counted = false
+}
+
+func (s *stability) fail(at time.Time) {
+	var uptime time.Duration
+	if !s.Recovered.IsZero() {
+		uptime = max(at.Sub(s.Recovered), 0)
+	}
+	s.Recovered = time.Time{}
+	if s.Unstable.IsZero() {
+		if s.Cause == "" || uptime >= repeatedWithin {
+			return
+		}
+		s.Unstable = at
+	}
+	s.Uptimes = [2]time.Duration{min(uptime, repeatedWithin), s.Uptimes[0]}
+}
+
+// stableAfter returns how long an unstable container has to work until it is stable. That is well beyond the time at which its next
+// failure is expected, so that the condition does not flap.
+func (s *stability) stableAfter() time.Duration {
+	return max(minStableAfter, 2*slices.Max(s.Uptimes[:])).Round(time.Second)
+}
+
+// restored returns the saved state without times in the future, which a clock that was ahead has written.
+func (s stability) restored(now time.Time) stability {
+	for _, at := range []*time.Time{&s.Recovered, &s.Unstable} {
+		if at.After(now) {
+			*at = now
+		}
+	}
+	return s
+}
+
+// trackRecovery records that a container works again after a failure, and ends its instability when it has worked for long enough.
+func (n *stepper) trackRecovery(c *container) {
+	s := &c.stability
+	if s.Cause == "" || c.kill != nil || !c.ready() {
+		return
+	}
+	if s.Recovered.IsZero() {
+		s.Recovered, s.Counted = n.now, false
+	}
+	if !s.Unstable.IsZero() && n.due(s.Recovered.Add(s.stableAfter())) {
+		s.Unstable, s.Uptimes = time.Time{}, [2]time.Duration{}
+	}
+}
+
+// unstableCondition returns the pod's condition manifest.PodUnstable, for the first container that is unstable; none if all are stable.
+func (m *machine) unstableCondition() []corev1.PodCondition {
+	for _, c := range m.containers {
+		if s := &c.stability; !s.Unstable.IsZero() && m.stop == nil && !m.finished && !m.isOver(c) {
+			return []corev1.PodCondition{{
+				Type: manifest.PodUnstable, Status: corev1.ConditionTrue, ObservedGeneration: m.pod.Generation, LastTransitionTime: metav1.NewTime(s.Unstable),
+				Reason:  "RepeatedFailures",
+				Message: fmt.Sprintf("container %s repeatedly %s (stable after %s without a failure)", c.spec.Name, s.Cause, s.stableAfter()),
+			}}
+		}
+	}
+	return nil
+}
+
+// withoutUnstable returns a status without that condition. It is derived from the saved stability, and an older release would never
+// remove it.
+func withoutUnstable(status corev1.PodStatus) corev1.PodStatus {
+	status.Conditions = slices.DeleteFunc(slices.Clone(status.Conditions), func(c corev1.PodCondition) bool { return c.Type == manifest.PodUnstable })
+	return status
+}
