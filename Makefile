@@ -19,7 +19,7 @@ deps:
 	@scripts/install-deps.sh
 
 test-deps: deps
-	@scripts/install-deps.sh chromium=chromium certutil=libnss3-tools
+	@scripts/install-deps.sh chromium=chromium certutil=libnss3-tools age=age jq=jq
 	@scripts/test-packages.sh
 	@scripts/axe
 
@@ -56,10 +56,10 @@ ansible-test: build test-deps
 	go test -tags ansible -count 1 -timeout 20m -v ./scripts/ansible
 	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
 
-# ansible-newest-test runs the choice of doors with the newest ansible-core; with PICKET_SOAK=1 all tests of ansible-test.
+# ansible-newest-test runs the tests that need no machines with the newest ansible-core; with PICKET_SOAK=1 all tests of ansible-test.
 ansible-newest-test:
 	playbook=$$(scripts/ansible-newest) && PICKET_ANSIBLE=$$playbook \
-		go test -tags ansible -count 1 -timeout 20m -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors)' ./scripts/ansible
+		go test -tags ansible -count 1 -timeout 20m -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors|Variables)' ./scripts/ansible
 
 # race needs a C compiler.
 race: test-deps
