@@ -91,7 +91,7 @@ func TestAHostThatFails(t *testing.T) {
 			t.Errorf("the status is %+v", one.daemonSet("web").Status)
 		}
 		for _, c := range one.daemonSet("web").Status.Conditions {
-			if c.Type == "Available" && !strings.Contains(c.Message, "host-03: no word from it since") {
+			if c.Type == "Available" && !strings.Contains(c.Message, "host-03: unreachable since") {
 				t.Errorf("Available says %q", c.Message)
 			}
 		}

@@ -98,7 +98,8 @@ func (l *loop) healthOf(name string) nodes.Health {
 	m := l.members[name]
 	unknown := nodes.Unknown{Since: m.Since, Tainted: l.fleet.level.Load() >= fleetlevel.Waves}
 	if !m.Alive {
-		unknown.Reason, unknown.Message = "NodeStatusUnknown", fmt.Sprintf("%s: %s; what runs there goes on running", name, silence(m))
+		reason, message := whyUnreachable(l.fleet.statuses, name, m)
+		unknown.Reason, unknown.Message = reason, name+": "+message
 		return unknown
 	}
 	if st, ok := l.fleet.statuses.Get(name, nodes.StatusUnit); ok {
@@ -110,9 +111,9 @@ func (l *loop) healthOf(name string) nodes.Health {
 	return unknown
 }
 
-// silence returns a message that says since when a host has not been heard.
+// silence returns a message that says since when a host has been unreachable.
 func silence(m member) string {
-	return "no word from it since " + m.Since.UTC().Format(time.RFC3339)
+	return "unreachable since " + m.Since.UTC().Format(time.RFC3339)
 }
 
 // showHost notes a host's new Report. If it is this host's own, it may date from before a restart; reportHost then corrects it.
@@ -241,10 +242,11 @@ func (l *loop) memberChanged(n *nodes.Node, was, is member) {
 		switch {
 		case was.Alive && !is.Alive:
 			l.log.Warn("a host is not heard any more", "host", n.Name)
-			l.events.Record(n.Reference(), corev1.EventTypeWarning, "NodeNotReady", fmt.Sprintf("%s is not heard by %s any more; what runs there goes on running", n.Name, l.node.Name))
+			_, why := whyUnreachable(l.fleet.statuses, n.Name, is)
+			l.events.Record(n.Reference(), corev1.EventTypeWarning, "NodeNotReady", fmt.Sprintf("%s cannot reach %s: %s", l.node.Name, n.Name, why))
 		case !was.Alive && is.Alive && was.Listed:
 			l.log.Info("a host is heard again", "host", n.Name)
-			l.events.Record(n.Reference(), corev1.EventTypeNormal, "NodeReady", fmt.Sprintf("%s is heard by %s", n.Name, l.node.Name))
+			l.events.Record(n.Reference(), corev1.EventTypeNormal, "NodeReady", fmt.Sprintf("%s can reach %s again", l.node.Name, n.Name))
 		}
 	}
 	if now, _ := l.fleet.roster.Standing(n.Name); now.State >= cluster.RosterLeft && n != l.node { // it may have come back since

@@ -49,7 +49,7 @@ func TestRealFleetCut(t *testing.T) {
 	f.eventually("both sides see the other one as NotReady", func() bool {
 		return strings.Count(f.run(one, "", "get", "nodes"), "NotReady") == 2 && strings.Count(f.run(two, "", "get", "nodes"), "NotReady") == 1
 	})
-	if out := f.run(one, "", "describe", "node", "host-02"); !strings.Contains(out, "no word from it since") {
+	if out := f.run(one, "", "describe", "node", "host-02"); !strings.Contains(out, "unreachable since") {
 		t.Errorf("describe does not say why host-02 is NotReady:\n%s", out)
 	}
 	// A daemon that crashes is restarted, on either side; an agent that is killed comes back and restarts nothing.

@@ -39,7 +39,7 @@ func TestFleetWhy(t *testing.T) {
 		want := []struct{ host, by, state, message string }{
 			{"host-01", "taint broken:NoExecute is not tolerated", daemonset.HostNotPlaced, ""},
 			{"host-02", "disktype=ssd", daemonset.HostAvailable, ""},
-			{"host-03", "disktype=ssd", daemonset.HostSilent, "no word from it since"},
+			{"host-03", "disktype=ssd", daemonset.HostSilent, "unreachable since"},
 		}
 		if len(why.Hosts) != len(want) {
 			t.Fatalf("%d hosts: %+v", len(why.Hosts), why.Hosts)

@@ -144,7 +144,7 @@ func (h *hosts) isLost(node string) bool {
 		return false
 	}
 	ready := readyCondition(obj.(*corev1.Node))
-	return ready.Status == corev1.ConditionUnknown && ready.Reason == "NodeStatusUnknown"
+	return ready.Status == corev1.ConditionUnknown && (ready.Reason == "NodeStatusUnknown" || ready.Reason == "NodeDown")
 }
 
 // fetch returns the selected events of another host and the resourceVersion of its list, or the problem that prevented it.

@@ -216,11 +216,13 @@ func onlyConfig(words []Status, match func(*Status) bool) bool {
 func untold(s *Status) bool { return s.Late && s.Unheard }
 
 // lostHosts returns a function that reports whether a host is silent and the update waits for it: the update may be the cause of the
-// failure, or other hosts report that they wait for this one. It goes on without a host that was lost before its wave.
+// failure, or other hosts report that they wait for this one. It goes on without a host that was lost before its wave. If no pod
+// is left to replace, nothing waits: a host that has shut down has no pod, so the counts alone look like those of an update.
 func lostHosts(ds *appsv1.DaemonSet, words []Status) func(*Status) bool {
 	waitedFor := inTheWay(ds, words, CodeFailed)
+	pending := contains(words, func(s *Status) bool { return s.Updating || s.Placed && s.HasPod && !s.Updated })
 	return func(s *Status) bool {
-		return s.Silent != "" && (s.Updating || s.Placed && !behind(ds, s) && !s.isEarly() || waitedFor(s))
+		return pending && s.Silent != "" && (s.Updating || s.Placed && !behind(ds, s) && !s.isEarly() || waitedFor(s))
 	}
 }
 

@@ -238,7 +238,7 @@ type Status struct {
 
 	// The receiver of a status sets the following fields. They are not encoded.
 
-	// Silent is set if the host has failed, so that its status is unreliable. It has the reason ("no word from it since 12:03:10");
+	// Silent is set if the host has failed, so that its status is unreliable. It has the reason ("unreachable since 12:03:10");
 	// SilentSince is when that began. The host's pod counts neither as ready nor as available.
 	Silent      string
 	SilentSince time.Time

@@ -145,6 +145,9 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 	default:
 		s.Hosts.NotHeard++
 		p.Command = "picket delete node " + host + "  # only when it is gone for good"
+		if ready.Reason == "NodeDown" {
+			p.Command += "; otherwise start the host"
+		}
 	}
 	s.Add(p)
 }
