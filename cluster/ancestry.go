@@ -50,9 +50,17 @@ func (o Object) Contents() [][32]byte {
 	return append(contents, o.Content)
 }
 
-// trace adds the object's ancestry to Past.
-func (o *Object) trace(parents ...Object) {
-	entries := ancestryFrom(parents...).encode(o.Version.Generation)
+// HistoryFull reports whether the object may have had contents that Contents no longer returns.
+func (o Object) HistoryFull() bool { return len(o.Contents()) >= maxPast-ancestryParts-chainParts }
+
+// trace adds the ancestry and the chains of a new version to its Past. The caller holds the writing lock.
+func (s *Store) trace(o *Object, parents ...Object) {
+	c := chainsFrom(parents...)
+	c.list = append(c.list, s.extendChain(*o, parents))
+	var entries [][32]byte
+	for part := range slices.Chunk(append(ancestryFrom(parents...).encode(o.Version.Generation), c.encode(o.Version.Generation)...), ancestryPart) {
+		entries = append(entries, ancestryEntry(len(entries), part))
+	}
 	o.Past = slices.Concat(o.Past[max(0, len(o.Past)+len(entries)-maxPast):], entries)
 }
 
@@ -75,7 +83,7 @@ func trimPast(past [][32]byte, o Object) [][32]byte {
 //
 // and the joined parts are
 //
-//	generation of the object 8 | completeAbove 8 | count 1 | (difference to the generation before, uvarint | start of the hash 5) ...
+//	generation of the object 8 | completeAbove 8 | count 1 | (difference to the generation before, uvarint | start of the hash 5) ... | chains
 //
 // A release without ancestry copies the entries to the version that it writes. The generation in the list shows that it did.
 const (
@@ -83,7 +91,10 @@ const (
 	ancestryPart  = 32 - len(ancestryMark) - 1
 	ancestryHead  = 8 + 8 + 1
 	ancestryParts = 16 // at most; they take room from the hashes of earlier contents
+	chainParts    = 8  // usually at most, in addition
 	shortHash     = 5
+	// fullAncestry is the length from which a list of ancestors may have dropped some.
+	fullAncestry = 50
 )
 
 // ancestor identifies a version by its generation and the start of its hash.
@@ -110,6 +121,12 @@ type ancestry struct {
 // ancestryOf reads an object's ancestry. If a release without ancestry wrote the object, the list is that of an earlier version and
 // incomplete.
 func ancestryOf(o Object) ancestry {
+	a, _, _ := readAncestry(o)
+	return a
+}
+
+// readAncestry also returns what follows the list, and whether the list was made for this version.
+func readAncestry(o Object) (a ancestry, rest wire.Reader, current bool) {
 	unknown := ancestry{completeAbove: o.Version.Generation}
 	var b []byte
 	for _, entry := range o.Past {
@@ -118,23 +135,31 @@ func ancestryOf(o Object) ancestry {
 		}
 	}
 	if len(b) < ancestryHead {
-		return unknown
+		return unknown, rest, false
 	}
 	generation := binary.BigEndian.Uint64(b)
-	a, r := ancestry{completeAbove: binary.BigEndian.Uint64(b[8:])}, wire.Reader{Rest: b[ancestryHead:]}
-	if generation != o.Version.Generation {
+	a, rest = ancestry{completeAbove: binary.BigEndian.Uint64(b[8:])}, wire.Reader{Rest: b[ancestryHead:]}
+	if current = generation == o.Version.Generation; !current {
 		a.completeAbove = o.Version.Generation
 	}
-	for range b[ancestryHead-1] {
+	if a.list = readAncestors(&rest, b[ancestryHead-1], generation); rest.Failed {
+		return unknown, rest, false
+	}
+	return a, rest, current
+}
+
+func appendAncestor(b []byte, above uint64, one ancestor) []byte {
+	return append(binary.AppendUvarint(b, above-one.generation), one.hash[:]...)
+}
+
+func readAncestors(r *wire.Reader, count byte, generation uint64) (list []ancestor) {
+	for range count {
 		generation -= r.Uvarint()
 		one := ancestor{generation: generation}
 		copy(one.hash[:], r.Take(shortHash))
-		a.list = append(a.list, one)
+		list = append(list, one)
 	}
-	if r.Failed {
-		return unknown
-	}
-	return a
+	return list
 }
 
 func isAncestry(entry [32]byte) bool { return string(entry[:len(ancestryMark)]) == ancestryMark }
@@ -155,12 +180,12 @@ func ancestryFrom(parents ...Object) ancestry {
 	return a
 }
 
-// encode returns the entries for the Past of an object of this generation. It drops the oldest ancestors when there is no room.
-func (a ancestry) encode(generation uint64) [][32]byte {
+// encode returns the list for an object of this generation. It drops the oldest ancestors when there is no room.
+func (a ancestry) encode(generation uint64) []byte {
 	var list []byte
 	count, last, floor := 0, generation, a.completeAbove
 	for _, one := range a.list {
-		next := append(binary.AppendUvarint(nil, last-one.generation), one.hash[:]...)
+		next := appendAncestor(nil, last, one)
 		if ancestryHead+len(list)+len(next) > ancestryParts*ancestryPart {
 			floor = max(floor, one.generation)
 			break
@@ -168,12 +193,7 @@ func (a ancestry) encode(generation uint64) [][32]byte {
 		list, last, count = append(list, next...), one.generation, count+1
 	}
 	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, generation), floor)
-	b = append(append(b, byte(count)), list...)
-	var entries [][32]byte
-	for part := range slices.Chunk(b, ancestryPart) {
-		entries = append(entries, ancestryEntry(len(entries), part))
-	}
-	return entries
+	return append(append(b, byte(count)), list...)
 }
 
 func ancestryEntry(number int, part []byte) (entry [32]byte) {
@@ -197,4 +217,24 @@ func (o Object) Knows(other Version) (known, sure bool) {
 		return true, true
 	}
 	return false, other.Generation > a.completeAbove
+}
+
+// DescendsFrom is Knows for a version that is at hand. It is sure after any number of changes, unless a release without chains has
+// written in between, or more than maxChains processes have. About a deletion it is always sure.
+func (o Object) DescendsFrom(other Object) (known, sure bool) {
+	switch known, sure = o.Knows(other.Version); {
+	case sure:
+		return known, true
+	case other.Deleted: // an object that has existed since before the deletion does not descend from it
+		return o.Birth > other.Version.Generation, true
+	case other.Withheld:
+		return false, false
+	}
+	return chainsOf(o).contains(other)
+}
+
+// Outgrew reports whether the object was changed so often that its list of ancestors ends above a version.
+func (o Object) Outgrew(v Version) bool {
+	list := ancestryOf(o).list
+	return len(list) >= fullAncestry && v.Generation <= list[len(list)-1].generation
 }

@@ -115,18 +115,17 @@ const maxOverwrites = 256
 // other write won. Every host that has seen both reports it.
 type Overwrite struct{ Winner, Loser Object }
 
-// concurrent reports whether the winner's author did not know the loser. If neither object has an ancestry, the hashes of earlier
-// contents decide.
+// concurrent reports whether the winner's author did not know the loser, or whether that cannot be ruled out. Where a release without
+// ancestry has written, the hashes of earlier contents decide.
 func concurrent(winner, loser Object) bool {
-	if winner.Withheld || loser.Withheld {
+	if loser.Withheld || winner.Withheld && !loser.Deleted {
 		return false // their ancestry is not here
 	}
-	known, sure := winner.Knows(loser.Version)
-	switch {
-	case known || sure:
+	switch known, sure := winner.DescendsFrom(loser); {
+	case sure:
 		return !known
-	case loser.Deleted:
-		return false // assume that a write with a higher generation knew of the deletion
+	case winner.Outgrew(loser.Version):
+		return true
 	}
 	return !slices.Contains(winner.Past, loser.Content) && (winner.Deleted || winner.Content != loser.Content)
 }

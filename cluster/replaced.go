@@ -111,18 +111,26 @@ func (s *Store) saveReplaced(tx *bbolt.Tx, objects []Object, replaced []replacem
 	}
 	for _, o := range objects {
 		for _, version := range s.lostVersions(o.Key) {
-			k := replacedKey(o.Key, version)
-			v := bytes.Clone(bucket.Get(k))
-			if known, _ := o.Knows(version); !known || !readableReplaced(v) {
+			if known, _ := o.Knows(version); !known {
 				continue
 			}
-			v[1] = 0
-			if err := bucket.Put(k, v); err != nil {
+			if err := markSettled(bucket, o.Key, version); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// markSettled removes the mark of a lost version.
+func markSettled(bucket *bbolt.Bucket, key string, version Version) error {
+	k := replacedKey(key, version)
+	v := bytes.Clone(bucket.Get(k))
+	if !readableReplaced(v) {
+		return nil
+	}
+	v[1] = 0
+	return bucket.Put(k, v)
 }
 
 // updateLost updates s.lost after a commit. The caller holds mu.
@@ -188,24 +196,29 @@ func (s *Store) Lost() []string {
 }
 
 // LostOf returns the lost versions of an object, the lowest first. They stay until a version that knows them is current, or until
-// Settle.
+// Settle. One that cannot be read any more has only its key and version, and is withheld.
 func (s *Store) LostOf(key string) []Object {
 	var lost []Object
 	for _, v := range s.lostVersions(key) {
-		if o, ok := s.findReplaced(key, func(one Version) bool { return one == v }); ok {
-			lost = append(lost, o)
+		o, ok := s.Replaced(key, v)
+		if !ok {
+			o = Object{Key: key, Version: v, Withheld: true}
 		}
+		lost = append(lost, o)
 	}
 	return lost
 }
 
-// Settle forgets a lost version: nobody will merge it any more.
+// Replaced returns a replaced version of an object, if it is still stored.
+func (s *Store) Replaced(key string, v Version) (Object, bool) {
+	return s.findReplaced(key, func(one Version) bool { return one == v })
+}
+
+// Settle turns a lost version into an ordinary replaced one: nobody will merge it any more.
 func (s *Store) Settle(lost Object) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	err := s.db.Update(func(tx *bbolt.Tx) error {
-		return tx.Bucket(bucketReplaced).Delete(replacedKey(lost.Key, lost.Version))
-	})
+	err := s.db.Update(func(tx *bbolt.Tx) error { return markSettled(tx.Bucket(bucketReplaced), lost.Key, lost.Version) })
 	if err != nil {
 		return fmt.Errorf("cannot write to %s: %w", s.path, err)
 	}
@@ -220,22 +233,35 @@ func (s *Store) Settle(lost Object) error {
 // several if the same writes were merged in different orders. ok is false if they are unknown or not stored here: merging with
 // older ones would undo changes. elsewhere reports that another host may have them.
 func (s *Store) Common(o Object, others ...Object) (common []Object, elsewhere, ok bool) {
-	one, other := ancestryFrom(o), ancestryFrom(others...)
-	shared := slices.DeleteFunc(one.list, func(v ancestor) bool { return !slices.Contains(other.list, v) })
-	if len(shared) == 0 || shared[0].generation <= max(one.completeAbove, other.completeAbove) {
-		return nil, false, false
-	}
-	for len(shared) > 0 {
-		newest := shared[0]
-		found, ok := s.findReplaced(o.Key, func(v Version) bool { return ancestorOf(v) == newest })
-		if !ok {
-			return nil, true, false
+	one, other, theirs := ancestryFrom(o), ancestryFrom(others...), chainsFrom(others...)
+	for rest := one.list; len(rest) > 0; {
+		next := rest[0]
+		rest = rest[1:]
+		listed := slices.Contains(other.list, next)
+		if !listed && next.generation > other.completeAbove {
+			continue
+		}
+		if len(common) == 0 && next.generation <= one.completeAbove {
+			return nil, false, false
+		}
+		found, stored := s.findReplaced(o.Key, func(v Version) bool { return ancestorOf(v) == next })
+		if ancestorOf(o.Version) == next {
+			found, stored = o, true
+		}
+		if !stored {
+			return nil, listed || next.generation > theirs.completeAbove, false
+		}
+		if known, sure := theirs.contains(found); !listed && !known {
+			if !sure {
+				return nil, false, false
+			}
+			continue
 		}
 		common = append(common, found)
 		its := ancestryOf(found)
-		shared = slices.DeleteFunc(shared[1:], func(v ancestor) bool { return v.generation <= its.completeAbove || slices.Contains(its.list, v) })
+		rest = slices.DeleteFunc(rest, func(v ancestor) bool { return v.generation <= its.completeAbove || slices.Contains(its.list, v) })
 	}
-	return common, false, true
+	return common, false, len(common) > 0
 }
 
 // Ancestors returns the stored versions that an object descends from, the lowest first.

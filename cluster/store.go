@@ -53,9 +53,11 @@ type Store struct {
 	privacy  Privacy
 	keys     contentKeys
 
-	writing sync.Mutex   // held during a whole write; taken before mu
-	counted *censusTree  // of the records on disk; guarded by writing
-	recount bool         // a write has failed, so counted may be wrong; guarded by writing
+	writing sync.Mutex  // held during a whole write; taken before mu
+	counted *censusTree // of the records on disk; guarded by writing
+	recount bool        // a write has failed, so counted may be wrong; guarded by writing
+	// chains has the last version of each traced object that this process has written; guarded by writing.
+	chains  map[string]ownChain
 	mu      sync.RWMutex // guards the fields below
 	objects map[string]Object
 	// byOrigin has the keys of each origin's objects, unoffered those that are not in the tree.
@@ -82,6 +84,7 @@ func OpenStore(db *bbolt.DB, origin string, now func() time.Time) (*Store, error
 	s := &Store{
 		db: db, path: db.Path(), origin: origin, now: now, objects: map[string]Object{}, byOrigin: map[string][]string{}, unoffered: map[string]bool{},
 		awaited: map[string]uint64{}, damaged: map[string]damagedRecord{}, tree: merkle.New(), lost: map[string][]Version{}, news: newNews(),
+		chains: map[string]ownChain{},
 	}
 	err := db.Update(func(tx *bbolt.Tx) error {
 		objects, err := tx.CreateBucketIfNotExists(bucketObjects)
@@ -212,7 +215,7 @@ func (s *Store) PutAll(writes []Write) ([]Object, error) {
 			o.Birth = min(cmp.Or(w.Birth, o.Birth), o.Version.Generation) // it is higher when the old record is damaged
 		}
 		if s.isTraced(w.Key) {
-			o.trace(append(slices.Clip(w.Merges), previous)...)
+			s.trace(&o, append(slices.Clip(w.Merges), previous)...)
 		}
 		if s.isPrivate(o.Key) {
 			o.hide()
