@@ -173,7 +173,7 @@ linters:
             - k8s.io/apimachinery/
         agent-internal: # none of them knows the loop
           list-mode: strict
-          files: ["**/agent/internal/events/*.go", "**/agent/internal/health/*.go", "**/agent/internal/metrics/*.go", "**/agent/internal/nodes/*.go", "**/agent/internal/objects/*.go", "**/agent/internal/others/*.go", "**/agent/internal/pods/*.go", "**/agent/internal/state/*.go", "!$test"]
+          files: ["**/agent/internal/events/*.go", "**/agent/internal/health/*.go", "**/agent/internal/metrics/*.go", "**/agent/internal/nodes/*.go", "**/agent/internal/objects/*.go", "**/agent/internal/others/*.go", "**/agent/internal/overwritten/*.go", "**/agent/internal/pods/*.go", "**/agent/internal/state/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/picketd/picket/agent/

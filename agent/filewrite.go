@@ -7,6 +7,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/overwritten"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -19,6 +20,7 @@ import (
 func (l *loop) writeFile(path string, last state.AppliedFile, wanted []manifest.Object) (state.Contents, error) {
 	author := objects.FileAuthor + path
 	var changed []manifest.Object
+	var doubtful []cluster.Object // versions that the file replaces, although it may be older
 	for _, object := range wanted {
 		ref := manifest.RefOf(object)
 		previous, exists := l.store.Get(objects.Key(ref))
@@ -44,10 +46,17 @@ func (l *loop) writeFile(path string, last state.AppliedFile, wanted []manifest.
 			return nil, err
 		default:
 			changed = append(changed, merged)
+			if objects.MayBeLate(previous, object, last.Older[objects.Key(ref)]) {
+				doubtful = append(doubtful, previous)
+			}
 		}
 	}
 	if err := l.put(author, changed...); err != nil {
 		return nil, err
+	}
+	for _, previous := range doubtful {
+		now, _ := l.store.Get(previous.Key)
+		l.overwrites.Add(overwritten.ToFile(now, previous), l.now())
 	}
 	older := state.Contents{}
 	for _, object := range wanted {
@@ -56,7 +65,7 @@ func (l *loop) writeFile(path string, last state.AppliedFile, wanted []manifest.
 		past := objects.HistoryOf(now)
 		older[key] = past[:max(0, past.Index(object))]
 	}
-	return older, nil
+	return older, l.overwrites.Save()
 }
 
 // mergeFile merges a file's object into the current one, with kubectl's three-way merge. merged is nil if nothing would change. The

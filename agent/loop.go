@@ -25,6 +25,7 @@ import (
 	"github.com/picketd/picket/agent/internal/hostinfo"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/others"
+	"github.com/picketd/picket/agent/internal/overwritten"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/agent/manifest"
@@ -139,8 +140,8 @@ type loop struct {
 	lost      lostWrites
 	toForget  time.Time // when to delete replaced versions of objects that are no longer needed
 	unheardAt time.Time // when a host of the fleet was last found not alive
-	// overwrittenAt is when an event last reported an overwritten write.
-	overwrittenAt time.Time
+	// overwrites are the reports of lost writes that could not be placed.
+	overwrites *overwritten.Reports
 
 	leaving   bool                            // `picket leave` was called
 	out       string                          // why this host is not in the fleet, "" when it is
@@ -240,6 +241,10 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 	l.reportStateKeys()
 	l.reached, l.toLevel = l.state.Reached(), l.now().Add(levelEvery)
 	l.lookForLost()
+	if l.overwrites, err = overwritten.Open(db, l.store, l.reportOverwritten, l.now()); err != nil {
+		l.trouble("StateDamaged", err)
+	}
+	l.setProblem(conditionOverwritten, "Overwritten", l.overwrites.Message())
 	l.reportHost()
 	l.born = l.now()
 	l.unheardAt, l.toForget = l.born, l.born.Add(forgetAfter)

@@ -15,8 +15,8 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/overwritten"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 )
@@ -39,11 +39,9 @@ const (
 	// while some hosts are not alive.
 	forgetAfter = 5 * time.Minute
 	keepFor     = 14 * 24 * time.Hour
-	// maxPatch is the longest patch, in bytes, that an event shows as a command.
-	maxPatch = 2000
 )
 
-// conditionOverwritten makes `picket status` name the last write that was overwritten, as long as there is an event about it.
+// conditionOverwritten lists the writes that were lost, one on each line; see package overwritten.
 const conditionOverwritten corev1.NodeConditionType = "WriteOverwritten"
 
 // lostWrites holds the objects with a lost write that must be placed, by their keys in the store.
@@ -95,7 +93,7 @@ func (l *loop) found(key string) {
 	}
 }
 
-// placeLost places the lost writes that are due, and returns how long the loop may sleep.
+// placeLost places the lost writes that are due, publishes the reports of the others, and returns how long the loop may sleep.
 func (l *loop) placeLost(now time.Time) time.Duration {
 	sleep := tick
 	for _, key := range slices.Sorted(maps.Keys(l.lost)) {
@@ -109,6 +107,10 @@ func (l *loop) placeLost(now time.Time) time.Duration {
 			sleep = min(sleep, max(lost.due.Sub(now), 0))
 		}
 	}
+	if l.overwrites.Review(now) {
+		_ = l.overwrites.Save() // forgetReplaced tries again, and reports the error
+	}
+	l.setProblem(conditionOverwritten, "Overwritten", l.overwrites.Message())
 	return sleep
 }
 
@@ -120,16 +122,21 @@ func (l *loop) place(key string, lost *lostWrite, now time.Time) error {
 	late := now.Sub(lost.heard) >= giveUpAfter || now.Sub(lost.since) >= giveUpAlone
 	for _, loser := range l.store.LostOf(key) {
 		winner, _ := l.store.Get(key)
-		if known, _ := winner.Knows(loser.Version); known {
+		known, sure := winner.DescendsFrom(loser)
+		// Without certainty only the host that accepted the write reports it. Others may just have missed the changes since.
+		leftToOrigin := !sure && winner.Outgrew(loser.Version) && loser.Origin != l.node.Name
+		if known || leftToOrigin && l.members[loser.Origin].Alive {
+			if err := l.store.Settle(loser); err != nil {
+				return err
+			}
 			continue
 		}
 		p, elsewhere, err := l.placement(winner, loser)
 		switch {
-		case err != nil && elsewhere && !late:
+		case err != nil && (elsewhere || leftToOrigin) && !late:
 			continue // another host may have the versions that are missing here
 		case err != nil, late && l.mayWrite(forAll) != nil: // no door has placed it in time
-			l.overwritten(winner, loser)
-			if err := l.store.Settle(loser); err != nil {
+			if err := l.giveUp(winner, loser); err != nil {
 				return err
 			}
 			continue
@@ -137,8 +144,11 @@ func (l *loop) place(key string, lost *lostWrite, now time.Time) error {
 		for _, clash := range p.Clashes { // the next attempt may have another winner
 			if told := (toldClash{loser.Version, clash.Field}); !lost.told[told] {
 				lost.told[told] = true
-				l.clashed(winner, loser, clash)
+				l.overwrites.Add(overwritten.Field(winner, loser, l.writerOf(clash, loser, winner), clash), now)
 			}
+		}
+		if err := l.overwrites.Save(); err != nil {
+			return err
 		}
 		if turn := lost.since.Add(placeAfter); loser.Origin != l.node.Name && now.Before(turn) {
 			lost.due = turn
@@ -147,20 +157,32 @@ func (l *loop) place(key string, lost *lostWrite, now time.Time) error {
 		if l.mayWrite(forAll) != nil {
 			continue
 		}
-		w, err := l.prepare(loser.Author, p.Object)
+		err = l.writePlaced(winner, loser, p.Object)
+		if tooLarge := (*cluster.TooLargeError)(nil); errors.As(err, &tooLarge) {
+			err = l.giveUp(winner, loser)
+		}
 		if err != nil {
 			return err
 		}
-		w.Merges = []cluster.Object{loser}
-		if ref, _ := objects.RefOf(key); !configKinds[ref.Kind] {
-			w.Hash = descent(w.Hash, winner, loser)
-		}
-		if err := l.commit([]cluster.Write{w}); err != nil {
-			return err
-		}
-		l.log.Info("a write that was lost to another one is placed", "object", key, "author", loser.Author, "origin", loser.Origin)
 	}
 	l.lookForLost()
+	return nil
+}
+
+// writePlaced stores the result of a merge as a version that descends from both.
+func (l *loop) writePlaced(winner, loser cluster.Object, merged manifest.Object) error {
+	w, err := l.prepare(loser.Author, merged)
+	if err != nil {
+		return err
+	}
+	w.Merges = []cluster.Object{loser}
+	if ref, _ := objects.RefOf(loser.Key); !configKinds[ref.Kind] {
+		w.Hash = descent(w.Hash, winner, loser)
+	}
+	if err := l.commit([]cluster.Write{w}); err != nil {
+		return err
+	}
+	l.log.Info("a write that was lost to another one is placed", "object", loser.Key, "author", loser.Author, "origin", loser.Origin)
 	return nil
 }
 
@@ -200,10 +222,13 @@ var errWhole = errors.New("the versions have no fields in common to tell apart")
 // placement returns the winner with the changes of the loser. After an error, elsewhere reports that another host may be able to merge
 // them.
 func (l *loop) placement(winner, loser cluster.Object) (p api.Placement, elsewhere bool, err error) {
-	if winner.Deleted || loser.Deleted || winner.Birth != loser.Birth {
+	if winner.Deleted || loser.Deleted {
 		return p, false, errWhole
 	}
-	base, elsewhere, err := l.baseOf(loser, winner)
+	base, err := manifest.Object(nil), errWhole
+	if winner.Birth == loser.Birth {
+		base, elsewhere, err = l.baseOf(loser, winner)
+	}
 	if err != nil {
 		if same := sameContent(winner, loser); same != nil {
 			return api.Placement{Object: same}, false, nil
@@ -274,18 +299,6 @@ func (l *loop) baseOf(o cluster.Object, others ...cluster.Object) (base manifest
 	return base, false, nil
 }
 
-// clashed reports a field that two users changed without knowledge of each other.
-func (l *loop) clashed(winner, loser cluster.Object, clash api.Clash) {
-	ref, _ := objects.RefOf(loser.Key)
-	back := "write it again"
-	if patch := strings.ReplaceAll(string(clash.Back), "'", `'\''`); ref.Kind != manifest.KindSecret && patch != "" && len(patch) <= maxPatch {
-		back = fmt.Sprintf("picket patch %s %s%s -p '%s'", strings.ToLower(ref.Kind), ref.Name, inNamespace(ref.Namespace), patch)
-	}
-	first := l.writerOf(clash, loser, winner)
-	l.reportOverwritten(winner, first, fmt.Sprintf("%s: %s was %s; the version %s without knowledge of that has another value, which stays; to bring the first one back: %s",
-		ref, clash.Field, writtenBy(first), writtenBy(winner), back))
-}
-
 // writerOf returns the version that gave a field the value that it has in o. It finds only versions that are stored here and that the
 // other object does not descend from.
 func (l *loop) writerOf(clash api.Clash, o, other cluster.Object) cluster.Object {
@@ -298,50 +311,43 @@ func (l *loop) writerOf(clash api.Clash, o, other cluster.Object) cluster.Object
 		if was, _, err := objects.Read(earlier); err != nil || !clash.Same(was, now) {
 			break
 		}
-		if known, _ := other.Knows(earlier.Version); !known {
+		if known, _ := other.DescendsFrom(earlier); !known {
 			writer = earlier
 		}
 	}
 	return writer
 }
 
-func inNamespace(namespace string) string {
-	if namespace == "" {
-		return ""
+// giveUp reports a version as lost, once for each author and host whose changes are lost with it, and stops trying to place it.
+func (l *loop) giveUp(winner, loser cluster.Object) error {
+	if _, sure := winner.DescendsFrom(loser); !sure && winner.Outgrew(loser.Version) {
+		l.overwrites.Add(overwritten.Possible(winner, loser), l.now())
+	} else {
+		l.overwrites.Add(overwritten.Whole(winner, loser, loser), l.now())
 	}
-	return " -n " + namespace
-}
-
-func writtenBy(o cluster.Object) string {
-	what := "written"
-	if o.Deleted {
-		what = "deleted"
-	}
-	return fmt.Sprintf("%s by %s on %s at %s", what, o.Author, o.Origin, o.Time.UTC().Format(time.RFC3339))
-}
-
-// overwritten reports writes that were lost as a whole: the loser, and its earlier versions that the winner does not know either.
-func (l *loop) overwritten(winner, loser cluster.Object) {
-	ref, _ := objects.RefOf(loser.Key)
-	for _, lost := range append(l.store.Ancestors(loser), loser) {
-		if known, sure := winner.Knows(lost.Version); known || !sure && lost.Version != loser.Version {
-			continue
+	reported := map[[2]string]bool{{loser.Author, loser.Origin}: true}
+	for _, earlier := range slices.Backward(l.store.Ancestors(loser)) {
+		by := [2]string{earlier.Author, earlier.Origin}
+		if known, sure := winner.DescendsFrom(earlier); sure && !known && !reported[by] {
+			reported[by] = true
+			l.overwrites.Add(overwritten.Whole(winner, loser, earlier), l.now())
 		}
-		l.reportOverwritten(winner, lost, fmt.Sprintf("%s was %s and, without knowledge of that, %s: the second stays, the first is lost; apply it again if it is to stay",
-			ref, writtenBy(lost), writtenBy(winner)))
 	}
+	if err := l.overwrites.Save(); err != nil {
+		return err
+	}
+	return l.store.Settle(loser)
 }
 
-func (l *loop) reportOverwritten(winner, loser cluster.Object, text string) {
-	ref, _ := objects.RefOf(loser.Key)
+// reportOverwritten logs a lost write of an object, and records an event.
+func (l *loop) reportOverwritten(key, text string) {
+	ref, _ := objects.RefOf(key)
 	about := corev1.ObjectReference{Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name}
 	if current, ok := l.cache.Get(resources[ref.Kind], ref.Namespace, ref.Name); ok {
 		about.UID, about.APIVersion = current.GetUID(), current.GetObjectKind().GroupVersionKind().GroupVersion().String()
 	}
-	l.log.Warn("a write was lost to another one", "object", ref.String(), "lost", loser.Author+" on "+loser.Origin, "kept", winner.Author+" on "+winner.Origin)
+	l.log.Warn("a write was lost to another one", "object", ref.String(), "report", text)
 	l.events.Record(about, corev1.EventTypeWarning, "Overwritten", text)
-	l.overwrittenAt = l.now()
-	l.setProblem(conditionOverwritten, "Overwritten", shortened(text))
 }
 
 // held returns until when a DaemonSet's pods wait for a lost write to be placed: a write of the DaemonSet, or of a ConfigMap or Secret
@@ -365,15 +371,15 @@ func (l *loop) held(d *daemonSet) (until time.Time) {
 // forgetReplaced deletes replaced versions when no host can send a change that is based on them any more.
 func (l *loop) forgetReplaced() {
 	now := l.now()
-	if now.Sub(l.overwrittenAt) >= events.TTL {
-		l.setProblem(conditionOverwritten, "", "")
-	}
 	l.toForget = now.Add(forgetAfter)
 	before := now.Add(-keepFor)
 	if l.allHeard(now) {
 		before = now.Add(-forgetAfter)
 	}
-	if err := l.store.ForgetReplaced(before); err != nil {
+	if at, open := l.overwrites.Oldest(); open && at.Add(-giveUpAlone).Before(before) {
+		before = at.Add(-giveUpAlone) // after a restart a report needs the lost version to notice that it is back
+	}
+	if err := errors.Join(l.overwrites.Save(), l.store.ForgetReplaced(before)); err != nil {
 		l.trouble("NotForgotten", err)
 	}
 }

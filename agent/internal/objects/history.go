@@ -101,5 +101,16 @@ func (h history) Since(older []Content, marked bool) history {
 	return h
 }
 
+// MayBeLate reports whether a file's object may be a content that the history has dropped, and would undo a change that was made by hand.
+// older are the contents before this host's last file from that path. While the history has one of them, it has all that followed that
+// file. A change that came from a file needs no such check: the hosts with that file report it as outdated.
+func MayBeLate(current cluster.Object, object manifest.Object, older []Content) bool {
+	if !current.HistoryFull() || strings.HasPrefix(current.Author, FileAuthor) {
+		return false
+	}
+	h := HistoryOf(current)
+	return !h.Has(object) && !slices.ContainsFunc(older, func(c Content) bool { return slices.Contains(h, c) })
+}
+
 // FileAuthor is the prefix of an author that is a manifest file.
 const FileAuthor = "file:"

@@ -1,0 +1,226 @@
+package agent
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/cluster"
+)
+
+// patchConfig sets one key of the ConfigMap c as kubectl patch does: the last-applied annotation stays.
+func (s *story) patchConfig(h *storyHost, author, key, value string) {
+	s.t.Helper()
+	current, _ := h.loop.cache.Get(resourceConfigMaps, "default", "c")
+	c := current.(*corev1.ConfigMap).DeepCopy()
+	c.Data[key] = value
+	_, err := h.loop.write(api.Write{Resource: resourceConfigMaps, Namespace: "default", Name: "c", Object: c, Author: author})
+	s.must(err)
+}
+
+// config returns the data of the ConfigMap c, or nil if it is deleted.
+func (s *story) config(h *storyHost) map[string]string {
+	if current, ok := h.loop.cache.Get(resourceConfigMaps, "default", "c"); ok {
+		return current.(*corev1.ConfigMap).Data
+	}
+	return nil
+}
+
+// conditions returns the messages of the condition WriteOverwritten of all hosts.
+func (s *story) conditions() (text string) {
+	for _, h := range s.hosts {
+		text += h.loop.node.Report.Problems[conditionOverwritten].Message
+	}
+	return text
+}
+
+func (s *story) endAll() {
+	for _, h := range s.hosts {
+		h.end()
+	}
+}
+
+// Ana and Bob change a ConfigMap on the two sides of a partition, from once to hundreds of times. The last change of each is in effect
+// afterwards, or a condition and an event name both. A host that only missed changes reports nothing.
+func TestLongPartitions(t *testing.T) {
+	hs := newHistories(t)
+	type partition struct {
+		ana, bob int // numbers of changes
+		deletes  bool
+	}
+	partitions := []partition{{0, 70, true}, {0, 70, false}, {1, 70, false}, {1, 300, false}, {40, 200, false}, {100, 200, false}, {200, 1, true}}
+	for seed := range numberFrom("PICKET_PARTITIONS", 6) {
+		random := rand.New(rand.NewPCG(seed, 3))
+		partitions = append(partitions, partition{random.IntN(1 << random.IntN(9)), 1 + random.IntN(1<<random.IntN(9)), random.IntN(2) == 0})
+	}
+	for i, p := range partitions {
+		t.Run(fmt.Sprintf("%+v", p), func(t *testing.T) {
+			hs.t = t
+			s := hs.newStory(uint64(i))
+			defer s.endAll()
+			one, two := s.hosts[0], s.hosts[1]
+			for n := range p.ana {
+				s.patchConfig(one, "ana", "a", fmt.Sprint(n+1))
+			}
+			if p.deletes {
+				_, err := one.loop.write(api.Write{Resource: resourceConfigMaps, Namespace: "default", Name: "c", Author: "ana"})
+				s.must(err)
+			}
+			for n := range p.bob {
+				s.patchConfig(two, "bob", "b", fmt.Sprint(n+1))
+			}
+			s.settle()
+			data, condition := s.config(one), s.conditions()
+			merged := data["a"] == fmt.Sprint(p.ana) && data["b"] == fmt.Sprint(p.bob)
+			if !p.deletes && (merged || min(p.ana, p.bob) <= 50) {
+				if !merged || condition != "" {
+					t.Errorf("both changes should be in effect without a report; the data is %v, the condition %q", data, condition)
+				}
+				return
+			}
+			var events []string
+			for _, h := range s.hosts {
+				events = append(events, eventsIn(h.loop)...)
+			}
+			for _, text := range []string{condition, strings.Join(events, "\n")} {
+				for _, want := range []string{"configmap/default/c", "ana on host-01", "bob on host-02"} {
+					if !strings.Contains(text, want) {
+						t.Errorf("the data is %v, and %q is not in the report %q", data, want, text)
+					}
+				}
+			}
+		})
+	}
+}
+
+// Applied manifests push the old content out of the object's history. The host that missed them has lost nothing.
+func TestMissedChangesAreNotReported(t *testing.T) {
+	s := newHistories(t).newStory(1)
+	defer s.endAll()
+	for n := range 100 {
+		s.must(s.hosts[1].loop.put("bob", s.decoded(configOf("c", fmt.Sprint(n)))))
+	}
+	s.settle()
+	if text := s.conditions(); text != "" {
+		t.Error(text)
+	}
+}
+
+func configOf(name, value string) string {
+	return fmt.Sprintf("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {a: %q}\n", name, value)
+}
+
+// A lost write that is too large together with the winner is reported, and not tried for ever.
+func TestALostWriteThatCannotBeStored(t *testing.T) {
+	s := newHistories(t).newStory(1)
+	defer s.endAll()
+	set := func(h *storyHost, author, name, value string) {
+		current, _ := h.loop.cache.Get(resourceDaemonSets, "default", "web")
+		ds := current.(*appsv1.DaemonSet).DeepCopy()
+		setVariable(name, value)(ds)
+		s.must(h.loop.put(author, ds))
+	}
+	set(s.hosts[0], "ana", "A", "1")
+	set(s.hosts[1], "bob", "B", "1")
+	set(s.hosts[1], "bob", "B", strings.Repeat("x", cluster.MaxBody*2/5)) // stored twice, and the merge adds a revision
+	s.settle()
+	if text := s.conditions(); !strings.Contains(text, "ana on host-01") || !strings.Contains(text, "bob on host-02") {
+		t.Errorf("the condition is %q", text)
+	}
+}
+
+// A file that is older than the object's history cannot be told from a new one. It is applied, and what it replaced is reported.
+func TestAFileOlderThanTheHistory(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		for n := range 60 {
+			h.file("/m/current.yaml", configOf("c", fmt.Sprint(n)))
+		}
+		h.apply(configOf("c", "by hand"))
+		h.file("/m/current.yaml", configOf("c", "next"))
+		if text := h.overwritten(); text != "" {
+			t.Errorf("the next file of a path is reported: %s", text)
+		}
+		h.apply(configOf("c", "by hand again"))
+		h.file("/m/late.yaml", configOf("c", "0"))
+		for _, want := range []string{"configmap/default/c", "tester on ", "/m/late.yaml"} {
+			if text := h.overwritten(); !strings.Contains(text, want) {
+				t.Errorf("%q is not in the condition %q", want, text)
+			}
+		}
+		h.apply(configOf("c", "by hand again"))
+		h.after(tick)
+		if text := h.overwritten(); text != "" {
+			t.Errorf("the replaced content is back, and still reported: %s", text)
+		}
+	})
+}
+
+func (h *testHost) overwritten() string {
+	h.quiet()
+	return conditionOf(h.node(), conditionOverwritten).Message
+}
+
+// Every lost write is reported, also after a restart, until the write is repeated or an hour has passed.
+func TestAllLostWritesAreReported(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		one, two := f.hosts[0], f.hosts[1]
+		names := []string{"changed", "deleted", "ignored"}
+		for _, name := range names {
+			one.apply(configOf(name, "0"))
+		}
+		time.Sleep(10 * time.Second)
+		f.net.Partition([]string{"host-01"}, []string{"host-02"})
+		time.Sleep(30 * time.Second)
+		long := strings.Repeat("x", 1500)
+		one.apply(configOf("changed", long))
+		one.apply(configOf("ignored", "lost"))
+		if err := one.delete(resourceConfigMaps, "default", "deleted"); err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range names {
+			two.apply(configOf(name, "1"))
+			two.apply(configOf(name, "2"))
+		}
+		f.net.Heal()
+		expect := func(when string, want ...string) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			text := conditionOf(two.loop.nodeObject("host-01"), conditionOverwritten).Message
+			got := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.Contains(text, "configmap/default/"+name) })
+			if !slices.Equal(got, want) {
+				t.Fatalf("%s the condition lists %v, not %v: %s", when, got, want, text)
+			}
+			if len(want) == len(names) && (!strings.Contains(text, long+`"}}'`) || !strings.Contains(text, "picket delete configmap deleted -n default")) {
+				t.Errorf("%s a command is missing or cut off: %s", when, text)
+			}
+		}
+		expect("after the partition", names...)
+		time.Sleep(3 * forgetAfter)
+		one.kill()
+		one.boot()
+		expect("after a restart", names...)
+		if events := one.eventsOf("Overwritten"); len(events) != len(names) {
+			t.Errorf("the events after a restart are %q", events)
+		}
+		two.apply(configOf("changed", "3"))
+		expect("after a write of another value", names...)
+		two.apply(configOf("changed", long))
+		expect("after the lost value was written again", "deleted", "ignored")
+		if err := two.delete(resourceConfigMaps, "default", "deleted"); err != nil {
+			t.Fatal(err)
+		}
+		expect("after the deletion was repeated", "ignored")
+		one.kill()
+		one.boot()
+		expect("after another restart", "ignored")
+		time.Sleep(40 * time.Minute)
+		expect("after an hour")
+	})
+}
