@@ -14,6 +14,8 @@ var conditionCommands = map[corev1.NodeConditionType]string{
 	"RestartNeeded": "systemctl restart picketd  # on HOST; its containers keep running",
 
 	"StorageFailed": "df -h; df -i; dmesg | tail  # on HOST",
+
+	"WriteOverwritten": "picket get events -A --field-selector reason=Overwritten",
 }
 
 // conditionCommand returns the command that repairs a condition of a host, or shows its details.

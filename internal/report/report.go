@@ -109,7 +109,9 @@ func (s *Status) AddHosts(nodes []corev1.Node) {
 				ready = c
 			case c.Status == corev1.ConditionTrue:
 				strained = strained || strings.HasSuffix(string(c.Type), "Pressure")
-				s.Add(Problem{Hosts: []string{n.Name}, Reason: string(c.Type), Message: c.Message, Since: began(c.LastTransitionTime), Command: conditionCommand(c.Type, n.Name), alike: true})
+				for _, message := range problemsIn(c) {
+					s.Add(Problem{Hosts: []string{n.Name}, Reason: string(c.Type), Message: message, Since: began(c.LastTransitionTime), Command: conditionCommand(c.Type, n.Name), alike: true})
+				}
 			}
 		}
 		if strained {
@@ -117,6 +119,14 @@ func (s *Status) AddHosts(nodes []corev1.Node) {
 		}
 		s.addReady(n.Name, ready)
 	}
+}
+
+// problemsIn returns the message of a condition, or each of the lost writes that it lists: several hosts may report the same one.
+func problemsIn(c corev1.NodeCondition) []string {
+	if c.Type == "WriteOverwritten" {
+		return strings.Split(c.Message, "\n")
+	}
+	return []string{c.Message}
 }
 
 // began returns when a condition got its status; nil if that is not known.
