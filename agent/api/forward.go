@@ -58,6 +58,8 @@ type hosts struct {
 	keeper func() (string, error)
 	node   string
 	log    *slog.Logger
+
+	confirmations Confirmations // Options.Confirmations
 }
 
 // remoteHost returns the host of a pod that runs on another host; "" for all other objects.
