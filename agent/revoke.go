@@ -42,7 +42,7 @@ func (b *backend) Revoke(ctx context.Context, asked api.Revocation) (done string
 		r.User, r.Time.Format(time.RFC3339)), nil
 }
 
-// revoke saves a revocation and returns the one that is in force: an earlier one may have a later time.
+// revoke applies a revocation, even if it cannot be saved, and returns the one that is in force: an earlier one may have a later time.
 func (l *loop) revoke(r pki.Revocation) (pki.Revocation, error) {
 	if err := l.mayRevoke(r); err != nil {
 		return r, err

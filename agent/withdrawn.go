@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -26,6 +27,16 @@ const (
 	// clocksDiffer is how far the clocks of a door and of the machine with the authority may differ unnoticed.
 	clocksDiffer = time.Hour
 )
+
+// withdrawsAccess reports whether an object takes effect even if it cannot be saved: a revocation, and the removal of a deleted host's
+// labels, which decide about its Secrets.
+func withdrawsAccess(o cluster.Object) bool {
+	if !o.Deleted {
+		return objects.IsRevocation(o.Key)
+	}
+	ref, err := objects.RefOf(o.Key)
+	return err == nil && ref.Kind == manifest.KindNode
+}
 
 // guarded reports whether the fleet refuses what was signed with a withdrawn certificate.
 func (f *fleet) guarded() bool { return f.level.Load() >= fleetlevel.Guarded }

@@ -77,7 +77,10 @@ func shouldRaise(w hostNotices, last, now Notice) bool {
 func (m *Membership) Raise() error {
 	m.raising.Lock()
 	defer m.raising.Unlock()
-	return m.raise()
+	if err := m.raise(); err != nil {
+		return err
+	}
+	return m.roster.saveUnsaved() // the first entry with a new certificate takes effect without the disk
 }
 
 // raise returns errOlderCertificate if this host's certificate is outdated. The caller holds raising.
@@ -101,6 +104,7 @@ func (m *Membership) raise() error {
 }
 
 // Delete removes another host from the fleet: its certificate and all older ones are refused from now on. This host must be a door.
+// The deletion takes effect even if it cannot be saved; Replication.ConfirmDeletion shows where it is saved.
 func (m *Membership) Delete(node string) error { return m.publishState(node, RosterDeleted) }
 
 // Admit returns a deleted host to the fleet with its current certificate. This host must be a door.

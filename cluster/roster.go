@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -20,7 +21,8 @@ var errOlderCertificate = errors.New("this host's certificate is older than one 
 	"put the newer one in place, or make a new one with picket pki host")
 
 // Roster holds the state of every host that ever was in the fleet: the highest notices about it. It is in memory and in a bbolt
-// file; everything it returns has been saved. Any goroutine may call its methods.
+// file; everything it returns has been saved, except for notices that refuse certificates while the file cannot be written (unsaved.go).
+// Any goroutine may call its methods.
 type Roster struct {
 	db    *bbolt.DB
 	fleet string
@@ -31,6 +33,9 @@ type Roster struct {
 	writing sync.Mutex // held during a whole change; taken before mu
 	at      netip.AddrPort
 	api     string // at and api are this host's addresses; guarded by writing
+	// onDisk has the saved notices of the hosts whose current ones are only in memory; guarded by writing.
+	onDisk map[string]hostNotices
+
 	mu      sync.RWMutex
 	hosts   map[string]*rosterHost
 	sorted  []*rosterHost       // by name
@@ -50,7 +55,7 @@ type Refusals struct {
 
 // OpenRoster reads the roster. It skips damaged notices, which other hosts will send again. See Damaged.
 func OpenRoster(db *bbolt.DB, fleet string, auth Authenticator) (*Roster, error) {
-	r := &Roster{db: db, fleet: fleet, auth: auth, hosts: map[string]*rosterHost{}, byDoors: map[string][]Notice{}}
+	r := &Roster{db: db, fleet: fleet, auth: auth, hosts: map[string]*rosterHost{}, byDoors: map[string][]Notice{}, onDisk: map[string]hostNotices{}}
 	hosts := map[string]hostNotices{}
 	err := db.Update(func(tx *bbolt.Tx) error {
 		bucket, err := tx.CreateBucketIfNotExists(bucketRoster)
@@ -97,17 +102,14 @@ func decodeStored(key, b []byte) (Notice, error) {
 // mergedAtOnce is how many notices, or statuses, are merged before others can use the roster, or change the statuses.
 const mergedAtOnce = 128
 
-// Merge merges notices of other hosts. changed lists the new ones, which are saved and should be passed on; refused counts the
-// others. After an error the rest is not merged.
+// Merge merges notices of other hosts. changed lists the new ones, which are in effect and should be passed on; refused counts the
+// invalid and the known ones. After an error, only the notices that refuse certificates may have been merged.
 func (r *Roster) Merge(notices []Notice) (changed []Notice, refused Refusals, err error) {
 	for part := range slices.Chunk(notices, mergedAtOnce) {
-		added, err := r.mergeSome(part, &refused)
-		if err != nil {
-			return changed, refused, err
-		}
-		changed = append(changed, added...)
+		added, failed := r.mergeSome(part, &refused)
+		changed, err = append(changed, added...), cmp.Or(err, failed)
 	}
-	return changed, refused, nil
+	return changed, refused, err
 }
 
 func (r *Roster) mergeSome(notices []Notice, refused *Refusals) (changed []Notice, err error) {
@@ -125,7 +127,12 @@ func (r *Roster) mergeSome(notices []Notice, refused *Refusals) (changed []Notic
 			changed = append(changed, n)
 		}
 	}
-	return changed, r.commit(changes)
+	if err = r.commit(changes); err != nil {
+		changed = slices.DeleteFunc(changed, func(n Notice) bool {
+			return r.noticesOf(n.Node)[n.source()].id() != n.id()
+		})
+	}
+	return changed, err
 }
 
 // mergeVerified merges a notice if its signature is valid. It checks new ones only.
@@ -153,12 +160,27 @@ func (r *Roster) mergeVerified(w hostNotices, n Notice, refused *Refusals) (host
 	return merged, true
 }
 
-// commit saves notices, then shows them to readers.
+// commit saves notices, then shows them to readers. If it cannot save them, it shows those that refuse certificates, and fails if there
+// are others.
 func (r *Roster) commit(changes map[string]hostNotices) error {
 	if len(changes) == 0 {
 		return nil
 	}
+	switch err := r.save(changes); {
+	case err == nil:
+		r.show(changes)
+	case !r.applyUnsaved(changes):
+		return err
+	}
+	return nil
+}
+
+// save writes changes, together with the notices that are only in memory.
+func (r *Roster) save(changes map[string]hostNotices) error {
 	err := r.db.Update(func(tx *bbolt.Tx) error {
+		if err := r.writeUnsaved(tx.Bucket(bucketRoster)); err != nil {
+			return err
+		}
 		for node, w := range changes {
 			if err := writeNotices(tx.Bucket(bucketRoster), node, r.noticesOf(node), w); err != nil {
 				return err
@@ -169,7 +191,7 @@ func (r *Roster) commit(changes map[string]hostNotices) error {
 	if err != nil {
 		return fmt.Errorf("cannot write the roster to %s: %w", r.db.Path(), err)
 	}
-	r.show(changes)
+	clear(r.onDisk)
 	return nil
 }
 

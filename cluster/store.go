@@ -38,7 +38,7 @@ type Write struct {
 var ErrUnseen = errors.New("another host has just changed the object")
 
 // Store keeps all objects in memory and in a bbolt file. The file holds every acknowledged write, also after kill -9 or a power
-// cut.
+// cut. ApplyUnsaved selects the exceptions.
 //
 // Any number of goroutines may read while one writes; writers wait for each other. Callers own the returned Objects, but must not
 // change the bytes of Body and Past, which all readers share.
@@ -50,6 +50,7 @@ type Store struct {
 	seal     *Seal             // nil: objects are not signed and cannot be replicated
 	obsolete func(Object) bool // nil: no object is obsolete
 	traced   func(string) bool // nil: no object is traced
+	urgent   func(Object) bool // nil: no object takes effect before it is saved
 	privacy  Privacy
 	keys     contentKeys
 
@@ -63,6 +64,7 @@ type Store struct {
 	// byOrigin has the keys of each origin's objects, unoffered those that are not in the tree.
 	byOrigin  map[string][]string
 	unoffered map[string]bool
+	unsaved   map[string]bool   // keys of the objects that are only in memory, see ApplyUnsaved; changed with writing held too
 	awaited   map[string]uint64 // generations of private objects that wait for their content; the next write is above them
 	damaged   map[string]damagedRecord
 	// unreadableMax is at least the generation of every object whose record and key are unreadable; 0 when there is none.
@@ -84,7 +86,7 @@ func OpenStore(db *bbolt.DB, origin string, now func() time.Time) (*Store, error
 	s := &Store{
 		db: db, path: db.Path(), origin: origin, now: now, objects: map[string]Object{}, byOrigin: map[string][]string{}, unoffered: map[string]bool{},
 		awaited: map[string]uint64{}, damaged: map[string]damagedRecord{}, tree: merkle.New(), lost: map[string][]Version{}, news: newNews(),
-		chains: map[string]ownChain{},
+		chains: map[string]ownChain{}, unsaved: map[string]bool{},
 	}
 	err := db.Update(func(tx *bbolt.Tx) error {
 		objects, err := tx.CreateBucketIfNotExists(bucketObjects)
@@ -267,8 +269,18 @@ func (s *Store) newest(key string) Object {
 	return Object{Key: key, Version: Version{Generation: s.unreadableMax}, Deleted: true}
 }
 
-// commit saves objects, then shows them to readers. It also saves the versions that they replace, and the losers of overwrites.
+// commit is save, except that it succeeds without the disk if all objects are urgent.
 func (s *Store) commit(objects []Object, overwrites ...Overwrite) error {
+	err := s.save(objects, overwrites)
+	if err == nil || len(objects) == 0 || slices.ContainsFunc(objects, func(o Object) bool { return !s.isUrgent(o) }) {
+		return err
+	}
+	s.applyUnsaved(objects)
+	return nil
+}
+
+// save saves objects, then shows them to readers. It also saves the versions that they replace, and the losers of overwrites.
+func (s *Store) save(objects []Object, overwrites []Overwrite) error {
 	replaced := s.replacedVersions(objects, overwrites)
 	if len(objects)+len(replaced) == 0 {
 		return nil
@@ -299,6 +311,7 @@ func (s *Store) commit(objects []Object, overwrites ...Overwrite) error {
 		s.show(o)
 		s.offer(o, true)
 		delete(s.damaged, o.Key)
+		delete(s.unsaved, o.Key)
 		if o.Version.Generation >= s.awaited[o.Key] {
 			delete(s.awaited, o.Key)
 		}
