@@ -186,7 +186,7 @@ func (a *Agent) meet() (err error) {
 		NodeName: a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
 		Fleet: fleetAPI{fleet: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.door,
 		Healthz: firstFailure(a.liveChecks()), Readyz: firstFailure(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: a.loop.newer, Partial: a.fleet.partial, Vouch: a.fleet.vouch,
-		Revocations: b, Refuse: a.fleet.refuseCaller, Keeper: a.loop.leaseHost,
+		Revocations: b, Confirmations: confirmations{a.fleet}, Refuse: a.fleet.refuseCaller, Keeper: a.loop.leaseHost,
 	})
 	return err
 }

@@ -20,6 +20,7 @@ const (
 	pathItems   = PeerPath + "items"
 	pathFetch   = PeerPath + "fetch"
 	pathRoster  = PeerPath + "roster"
+	pathConfirm = PeerPath + "confirm"
 )
 
 const (
@@ -117,6 +118,8 @@ func (r *Replication) answer(from Signer, path string, body []byte) ([]byte, err
 		return r.sets.answerFetch(from, body)
 	case pathRoster:
 		return r.roster.answerRoster(body)
+	case pathConfirm:
+		return r.answerConfirm(from.Node, body)
 	}
 	return nil, fmt.Errorf("%s is not served", path)
 }

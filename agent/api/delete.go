@@ -32,6 +32,9 @@ func (o *objectWriter) delete(w http.ResponseWriter, c *call) error {
 	if left {
 		response.Warn(w, []string{fmt.Sprintf("%s had already left the fleet; its certificate is refused from now on, until picket admit %[1]s", c.name)})
 	}
+	if o.confirmations != nil && len(opts.DryRun) == 0 && c.resource.GroupResource() == corev1.Resource("nodes") {
+		warnOf(w, o.confirmations.ConfirmDeletion(c.Context(), c.name))
+	}
 	// A pod remains until it has stopped, and a namespace until its pods have: then the client gets the object, else a Status. kubectl
 	// waits for the uid to go.
 	if terminating {

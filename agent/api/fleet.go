@@ -143,6 +143,8 @@ type action struct {
 	plan string
 	// role is the lowest that may run it; admin if there is none here.
 	role role
+	// details is called after do has succeeded. It may add headers, and returns the details of the Status; nil for none.
+	details func(ctx context.Context) *metav1.StatusDetails
 }
 
 // verbAct is the verb of actions, as RBAC counts for paths that are no resource's.
@@ -205,8 +207,10 @@ func (s *Server) runAction(w http.ResponseWriter, c *call, a *action) error {
 	if err != nil {
 		return err
 	}
-	response.JSON(w, http.StatusOK, metav1.Status{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusSuccess, Message: done, Code: http.StatusOK,
-	})
+	status := metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusSuccess, Message: done, Code: http.StatusOK}
+	if a.details != nil && !c.dryRun {
+		status.Details = a.details(c.Context())
+	}
+	response.JSON(w, http.StatusOK, status)
 	return nil
 }

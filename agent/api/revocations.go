@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"regexp"
@@ -72,6 +73,13 @@ func (s *Server) serveRevocations(w http.ResponseWriter, c *call) error {
 			r.Author += "@" + s.node
 		}
 		return s.revocations.Revoke(ctx, r)
+	}, details: func(ctx context.Context) *metav1.StatusDetails {
+		if s.hosts.confirmations == nil {
+			return nil
+		}
+		causes := s.hosts.confirmations.ConfirmRevocation(ctx, r)
+		warnOf(w, causes)
+		return &metav1.StatusDetails{Group: "picket.io", Kind: "revocations", Name: cmp.Or(r.Serial, r.User), Causes: causes}
 	}})
 }
 

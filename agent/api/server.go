@@ -66,6 +66,8 @@ type Options struct {
 	Images Images
 	// Revocations withdraws certificates of users; nil leaves its paths out.
 	Revocations Revocations
+	// Confirmations asks other hosts whether a revocation or the deletion of a host is in effect there; with nil they are not asked.
+	Confirmations Confirmations
 	// Refuse returns why the verified certificate of a caller is not accepted now, or nil. The server calls it for every request, and
 	// then it may wait until this host knows what the fleet does. It also calls it every second for requests that last, with open; then
 	// it must not block. With a nil function only the TLS layer checks certificates.
@@ -131,7 +133,7 @@ func New(o Options) (*Server, error) {
 	}
 	o.Audit = cmp.Or(o.Audit, o.Logger).With("node", o.NodeName)
 	o.Logger = o.Logger.With("node", o.NodeName)
-	h := &hosts{fleet: o.Fleet, cache: o.Cache, door: o.Door, vouch: o.Vouch, keeper: o.Keeper, node: o.NodeName, log: o.Logger}
+	h := &hosts{fleet: o.Fleet, cache: o.Cache, door: o.Door, vouch: o.Vouch, keeper: o.Keeper, confirmations: o.Confirmations, node: o.NodeName, log: o.Logger}
 	s := &Server{
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, promoter: o.Promoter, backups: o.Backups, images: o.Images, node: o.NodeName, log: o.Logger, audit: o.Audit,
 		healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,

@@ -15,6 +15,16 @@ type Revocation struct {
 	Author string    `json:"author,omitempty"`
 }
 
+// The types of the causes in the API's response to a revocation that is not complete.
+const (
+	// CauseNotConfirmed lists hosts that may still accept the certificates.
+	CauseNotConfirmed = "NotConfirmed"
+	// CauseNotSaved lists hosts that refuse the certificates, but could not save the revocation.
+	CauseNotSaved = "NotSaved"
+	// CauseNotDurable is CauseNotSaved when no host has saved the revocation.
+	CauseNotDurable = "NotDurable"
+)
+
 // Covers reports whether the revocation withdraws a certificate. One that was issued after it is good, although certificates are valid
 // from an hour before they are issued.
 func (r Revocation) Covers(cert *x509.Certificate) bool {

@@ -46,6 +46,11 @@ func startHost(t testing.TB) *apitest.Host {
 	fleet := apitest.StartFleet(t, []pki.Host{{Node: "host-01", Door: true}, {Node: "host-02", Door: true}, {Node: "host-03", Door: true}},
 		func(o *api.Options) {
 			o.Backups, o.Revocations, o.Promoter = apitest.Backups{File: saved}, new(apitest.Revocations), apitest.Promoter(promoted)
+			o.Confirmations = apitest.Confirmations{
+				"cut":    {{Type: pki.CauseNotConfirmed, Field: "host-02", Message: "door host-02 has not confirmed"}},
+				"full":   {{Type: pki.CauseNotSaved, Message: "not saved on host-02"}},
+				"memory": {{Type: pki.CauseNotDurable, Message: "saved nowhere"}},
+			}
 		})
 	fleet.Delete("host-03")
 	host, other := serve(fleet.Host("host-01")), serve(fleet.Host("host-02"))

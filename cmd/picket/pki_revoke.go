@@ -44,6 +44,10 @@ func newPKIRevoke(flags *genericclioptions.ConfigFlags, streams genericiooptions
 			that is down or cut off asks the others when it is back, before it answers. There is no way to take a revocation back: make a new
 			certificate with picket pki user.
 
+			The command waits some seconds for every host to confirm, and lists the hosts that have not. A host whose disk is full refuses the
+			certificates too. The exit code is 0 when every host has confirmed, 2 when the revocation is in effect but some hosts have not
+			confirmed it or none could save it, and 1 when nothing was revoked.
+
 			Without arguments, the command lists what is revoked. The certificate of a host is withdrawn with picket delete node.`),
 		Example: templates.Examples(`
 			# Ana's laptop was stolen: refuse all her certificates, and make a new one
@@ -75,13 +79,39 @@ func newPKIRevoke(flags *genericclioptions.ConfigFlags, streams genericiooptions
 				}
 				return list.print(streams.Out)
 			}
-			return say(client.Post().AbsPath(append([]string{pathRevocations}, path...)...).Param("user", query).Do(cmd.Context()), streams.Out)
+			var status metav1.Status
+			if err := client.Post().AbsPath(append([]string{pathRevocations}, path...)...).Param("user", query).Do(cmd.Context()).Into(&status); err != nil {
+				return err
+			}
+			return printRevoked(status, streams)
 		},
 	}
 	cmd.Flags().StringVar(&serial, "serial", "", "Serial number of the certificate to revoke, in hexadecimal digits, as openssl x509 -serial prints it.")
 	cmd.Flags().StringVarP(&file, "file", "f", "", "Kubeconfig or certificate to revoke.")
 	addOutput(cmd, output)
 	return cmd
+}
+
+// printRevoked prints the result of a revocation. It returns an error unless every host has confirmed the revocation and some host has saved
+// it. The client has printed the details already, as warnings.
+func printRevoked(status metav1.Status, streams genericiooptions.IOStreams) error {
+	if _, err := fmt.Fprintln(streams.Out, status.Message); err != nil {
+		return err
+	}
+	if status.Details == nil {
+		fmt.Fprintln(streams.ErrOut, "Warning: this door runs an older picketd, which does not ask the other hosts to confirm: run picket pki revoke without arguments on each door to check")
+		return nil
+	}
+	has := func(t metav1.CauseType) bool {
+		return slices.ContainsFunc(status.Details.Causes, func(c metav1.StatusCause) bool { return c.Type == t })
+	}
+	switch {
+	case has(pki.CauseNotConfirmed):
+		return incomplete("not every host has confirmed the revocation: see the warnings")
+	case has(pki.CauseNotDurable):
+		return incomplete("no host has saved the revocation: see the warnings")
+	}
+	return nil
 }
 
 // revocationOf returns the path of what is to be revoked, below pathRevocations, and whose it is. The path is empty if nothing is.

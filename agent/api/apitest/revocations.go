@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/picketd/picket/agent/api"
 )
 
@@ -28,4 +30,17 @@ func (r *Revocations) Revocations() ([]api.Revocation, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return append([]api.Revocation{}, r.list...), nil
+}
+
+// Confirmations implements api.Confirmations. It has the problems by the name of the revoked user or the deleted host.
+type Confirmations map[string][]metav1.StatusCause
+
+// ConfirmRevocation returns the problems of the user.
+func (c Confirmations) ConfirmRevocation(_ context.Context, r api.Revocation) []metav1.StatusCause {
+	return c[r.User]
+}
+
+// ConfirmDeletion returns the problems of the host.
+func (c Confirmations) ConfirmDeletion(_ context.Context, node string) []metav1.StatusCause {
+	return c[node]
 }

@@ -1,0 +1,225 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/picketd/picket/cluster/internal/wire"
+)
+
+// Replication does not report who has received a change. An administrator who withdraws access has to know, so the host that made the
+// change sends it to other hosts directly, and each answers whether the change is in effect there.
+
+// The request to pathConfirm is a kind and a record or a notice. The answer is one byte.
+const (
+	confirmObject   = 1
+	confirmDeletion = 2
+
+	answerRefused  = 0
+	answerInMemory = 1
+	answerSaved    = 2
+)
+
+const (
+	// confirmAlive is how long a host has to confirm, confirmFailed how long one that gossip considers failed has.
+	confirmAlive  = 5 * time.Second
+	confirmFailed = time.Second
+	// confirmWithin bounds the time for all hosts.
+	confirmWithin = 30 * time.Second
+	// confirmAtOnce is how many hosts are asked at the same time.
+	confirmAtOnce = 128
+	// pollEvery is how often a host of an older release is asked whether it has received the change.
+	pollEvery = 200 * time.Millisecond
+)
+
+// ErrNotInEffect means that a host answers, but has not applied a change.
+var ErrNotInEffect = errors.New("it answers, but has not applied the change")
+
+// Confirmer is a host that is asked to confirm a change. It may be this host.
+type Confirmer struct {
+	Node string
+	// Older means that the host's release has no request for that. Such a host is asked for the change until it has received it.
+	Older bool
+}
+
+// Confirmation is a host's answer.
+type Confirmation struct {
+	Node string
+	// Err is why the change may not be in effect on the host; nil if it is.
+	Err error
+	// Saved means that the change is on the host's disk too.
+	Saved bool
+}
+
+// confirmable is a change that hosts confirm.
+type confirmable struct {
+	request []byte
+	here    func() byte                                          // returns this host's answer
+	poll    func(ctx context.Context, node string) (bool, error) // reports whether a host of an older release has the change
+}
+
+// ConfirmObject sends the current version of a small object to hosts, and returns their answers in the same order.
+func (r *Replication) ConfirmObject(ctx context.Context, key string, hosts []Confirmer) []Confirmation {
+	o, _ := r.config.Store.Get(key)
+	if o.private {
+		o = o.withoutContent()
+	}
+	return r.confirm(ctx, hosts, confirmable{
+		request: wire.AppendRecord([]byte{confirmObject}, wire.Record{Set: setObjects, Key: key, Data: encode(o)}),
+		here:    func() byte { return r.config.Store.confirm(o) },
+		poll: func(ctx context.Context, node string) (bool, error) {
+			answer, err := r.call(ctx, node, pathFetch, wire.AppendKeys([]byte{setObjects}, []string{key}), maxMessage)
+			if err != nil || len(answer) == 0 {
+				return false, err
+			}
+			_, theirs, err := decodeOneObject(answer)
+			return err == nil && theirs.Key == key && theirs.Version.Compare(o.Version) >= 0, err
+		},
+	})
+}
+
+// ConfirmDeletion sends the deletion of a host to other hosts, and returns their answers in the same order.
+func (r *Replication) ConfirmDeletion(ctx context.Context, deleted string, hosts []Confirmer) []Confirmation {
+	n := r.roster.noticesOf(deleted)[sourceDoors]
+	var summary []byte // without the deletion, so that a host that has it sends it
+	for kept := range r.roster.kept() {
+		if kept.Node != deleted {
+			summary = append(summary, kept.id[:]...)
+		}
+	}
+	return r.confirm(ctx, hosts, confirmable{
+		request: appendNotice([]byte{confirmDeletion}, n),
+		here:    func() byte { return r.roster.confirm(n) },
+		poll: func(ctx context.Context, node string) (bool, error) {
+			answer, err := r.call(ctx, node, pathRoster, summary, maxMessage)
+			if err != nil {
+				return false, err
+			}
+			theirs, _, err := decodeNotices(answer)
+			return slices.ContainsFunc(theirs, func(d Notice) bool { return d.Node == deleted && d.State == RosterDeleted && d.Issued >= n.Issued }), err
+		},
+	})
+}
+
+func (r *Replication) confirm(ctx context.Context, hosts []Confirmer, c confirmable) []Confirmation {
+	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
+	defer cancel()
+	answers := make([]Confirmation, len(hosts))
+	var group errgroup.Group
+	group.SetLimit(confirmAtOnce)
+	for i, h := range hosts {
+		group.Go(func() error {
+			answer, err := r.askToConfirm(ctx, h, c)
+			if err == nil && answer == answerRefused {
+				err = ErrNotInEffect
+			}
+			answers[i] = Confirmation{Node: h.Node, Err: err, Saved: answer == answerSaved}
+			return nil
+		})
+		if (i+1)%confirmAtOnce == 0 {
+			r.config.Peers.Close() // a connection to every host of a large fleet would take much memory
+		}
+	}
+	_ = group.Wait()
+	return answers
+}
+
+func (r *Replication) askToConfirm(ctx context.Context, h Confirmer, c confirmable) (byte, error) {
+	if h.Node == r.config.Node {
+		return c.here(), nil
+	}
+	within := confirmFailed
+	if r.config.Membership.members.isAlive(h.Node) {
+		within = confirmAlive
+	}
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	if h.Older {
+		return pollOlder(ctx, h.Node, c)
+	}
+	answer, err := r.call(ctx, h.Node, pathConfirm, c.request, 1)
+	switch {
+	case err != nil:
+		return answerRefused, err
+	case len(answer) != 1 || answer[0] > answerSaved:
+		return answerRefused, errNotRequested
+	}
+	return answer[0], nil
+}
+
+// pollOlder asks a host of an older release until it has a change. Those releases show only what they have saved.
+func pollOlder(ctx context.Context, node string, c confirmable) (byte, error) {
+	for answered := false; ; answered = true {
+		switch has, err := c.poll(ctx, node); {
+		case has:
+			return answerSaved, nil
+		case err != nil && (!answered || ctx.Err() == nil):
+			return answerRefused, err
+		}
+		select {
+		case <-time.After(pollEvery):
+		case <-ctx.Done():
+			return answerRefused, nil
+		}
+	}
+}
+
+// answerConfirm merges the change in a request, and returns whether it is in effect.
+func (r *Replication) answerConfirm(from string, body []byte) ([]byte, error) {
+	switch {
+	case len(body) == 0:
+	case body[0] == confirmObject:
+		record, o, err := decodeOneObject(body[1:])
+		if err != nil {
+			return nil, err
+		}
+		_, _ = r.mergeRecords(from, []wire.Record{record}, true) // the answer shows a failure
+		return []byte{r.config.Store.confirm(o)}, nil
+	case body[0] == confirmDeletion:
+		rest := &wire.Reader{Rest: body[1:]}
+		n, err := takeNotice(rest)
+		if err == nil {
+			err = r.config.Membership.mergeNotices(encodeNotice(n))
+		}
+		return []byte{r.roster.confirm(n)}, err
+	}
+	return nil, errors.New("it asks to confirm an unknown kind of change")
+}
+
+func decodeOneObject(b []byte) (wire.Record, Object, error) {
+	records, err := wire.DecodeRecords(b, setObjects+1)
+	if err != nil {
+		return wire.Record{}, Object{}, err
+	}
+	if len(records) != 1 {
+		return wire.Record{}, Object{}, fmt.Errorf("the message has %d objects instead of one", len(records))
+	}
+	o, err := decode(records[0].Key, records[0].Data)
+	return records[0], o, err
+}
+
+// confirm returns whether an object, or a later version of it, is in effect.
+func (s *Store) confirm(o Object) byte {
+	current, ok := s.Get(o.Key)
+	return answerOf(ok && current.Version.Compare(o.Version) >= 0, s.isSaved(o.Key))
+}
+
+// confirm returns whether the certificates that a deletion withdraws are refused.
+func (r *Roster) confirm(deletion Notice) byte {
+	return answerOf(r.Refused(deletion.Node, time.Unix(deletion.Issued, 0)), r.isSaved(deletion.Node))
+}
+
+func answerOf(inEffect, saved bool) byte {
+	switch {
+	case !inEffect:
+		return answerRefused
+	case !saved:
+		return answerInMemory
+	}
+	return answerSaved
+}
