@@ -88,6 +88,7 @@ func openFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.
 		return nil, err
 	}
 	f.store.ForgetWhen(f.isVoid)
+	f.store.ApplyUnsaved(withdrawsAccess)
 	if err := f.store.Trace(isPlaced); err != nil {
 		return nil, fmt.Errorf("cannot read the replaced versions of objects in %s: %w", db.Path(), err)
 	}
@@ -276,7 +277,7 @@ func (f *fleet) expelled() bool {
 	return ok && s.State == cluster.RosterDeleted
 }
 
-// delete deletes another host from the fleet. The deletion is on disk when it returns.
+// delete deletes another host from the fleet. The deletion is in effect when it returns, even if it cannot be saved.
 func (f *fleet) delete(node string) error {
 	if f.membership == nil {
 		return errors.New("this host is not in a fleet")

@@ -186,7 +186,7 @@ func (r *Replication) exchange(ctx context.Context, node string, set int, bucket
 		r.broadcastDigests() // then the other host compares, and fetches them
 	}
 	r.enqueue(node, set, give)
-	slices.Sort(fetch)
+	r.config.Store.urgentFirst(fetch)
 	for keys := range slices.Chunk(fetch, fetchedAtOnce) {
 		n, err := r.fetch(ctx, node, set, keys)
 		if merged += n; n == 0 {

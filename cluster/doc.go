@@ -37,7 +37,8 @@
 //	ServeHTTP                              of the Replication, for PeerPath of the API's listener
 //	Heard, Ping                            signs of life besides gossip: Member.Quiet needs them in a fleet of more than five
 //	SetJoin, ReloadKeys                    when the configuration or its files have changed
-//	Raise, Delete, Admit                   saved when they return
+//	Raise, Delete, Admit                   saved when they return; but see unsaved.go
+//	ConfirmObject, ConfirmDeletion         ask other hosts whether a revocation or a deletion is in effect there
 //	Leave, Close                           first the Replication's, then the Membership's, then the file's
 //
 // Anyone with the gossip key can send any message to memberlist, so its messages are not trusted. A host in the roster has signed its

@@ -25,7 +25,7 @@ func (s *Store) Merge(o Object) (changed bool, err error) {
 }
 
 // MergeAll merges objects in one transaction. stored lists the objects that changed something, refused the reasons why others are
-// invalid. After err nothing has changed.
+// invalid. After err only the objects that ApplyUnsaved selects have changed.
 func (s *Store) MergeAll(objects []Object) (stored []Object, refused []error, err error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -53,7 +53,9 @@ func (s *Store) MergeAll(objects []Object) (stored []Object, refused []error, er
 	}
 	stored = slices.SortedFunc(maps.Values(merged), func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
 	if err := s.commit(stored, overwrites...); err != nil {
-		return nil, refused, err
+		stored = s.applyUnsaved(stored)
+		s.news.add(stored, nil)
+		return stored, refused, err
 	}
 	s.news.add(stored, overwrites)
 	return stored, refused, nil
