@@ -110,6 +110,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (containers, error)) (
 	a.loop.founding.single = a.trust.own != "" && time.Since(a.loop.state.Born).Abs() < freshState
 	a.trust.tellTo(a.loop.trouble)
 	a.reportIgnoredKeys()
+	a.reportFleetKept()
 	a.files = newFiles(a.loop)
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

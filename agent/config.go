@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/memberlist"
+
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -43,6 +45,10 @@ type Config struct {
 	address address `yaml:"-"` // under which other hosts reach this one; newAgent finds it
 	// otherRelease makes the agent behave like a release that knows formats up to another level; nil except in tests.
 	otherRelease *uint `yaml:"-"`
+	// configuredFleet is cluster.name as it was configured. openBound sets it, and puts the name that is in effect into Cluster.Name.
+	configuredFleet string `yaml:"-"`
+	// newTransport replaces the network before the host joins its fleet; nil except in tests.
+	newTransport func() memberlist.NodeAwareTransport `yaml:"-"`
 }
 
 // NodeConfig describes this host.
@@ -56,7 +62,7 @@ type NodeConfig struct {
 
 // ClusterConfig is for gossip between hosts.
 type ClusterConfig struct {
-	Name       string        `yaml:"name" help:"name of the fleet; the state in dataDir belongs to it"`
+	Name       string        `yaml:"name" help:"name of the fleet; the state in dataDir belongs to it (default the name in the certificates; a host that is in a fleet keeps its name)"`
 	Bind       string        `yaml:"bind" help:"IP:port for gossip, tcp and udp (default 0.0.0.0:9745, or 127.0.0.1:9745 with neither cluster.join nor a host.crt)"`
 	Advertise  string        `yaml:"advertise" help:"IP:port under which other hosts reach this one's gossip (default the source address towards the first of cluster.join)"`
 	Join       []string      `yaml:"join" help:"hosts to join, as host:port, dns+name:port or file:/path of a list"`
@@ -132,7 +138,7 @@ type AuditConfig struct {
 // DefaultConfig returns the defaults that depend on nothing. A key that is empty here is empty by default, or FillIn sets it.
 func DefaultConfig() Config {
 	return Config{
-		Cluster: ClusterConfig{Name: "picket", Profile: "lan", GossipKeys: "/etc/picket/pki/gossip.keys", ReapAfter: 72 * time.Hour},
+		Cluster: ClusterConfig{Profile: "lan", GossipKeys: "/etc/picket/pki/gossip.keys", ReapAfter: 72 * time.Hour},
 		API:     APIConfig{PKI: "/etc/picket/pki"},
 		Metrics: MetricsConfig{Listen: "0.0.0.0:9747"},
 		Runtime: RuntimeConfig{

@@ -177,7 +177,9 @@ func (f *findings) taints(list []string) {
 }
 
 func (f *findings) cluster(c ClusterConfig) {
-	f.all("cluster.name", c.Name, validation.IsDNS1123Label(c.Name))
+	if c.Name != "" {
+		f.all("cluster.name", c.Name, validation.IsDNS1123Label(c.Name))
+	}
 	f.listen("cluster.bind", c.Bind, "0.0.0.0:9745")
 	f.advertised("cluster.advertise", c.Advertise, nil)
 	for i, seed := range c.Join {

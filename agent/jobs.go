@@ -17,7 +17,7 @@ type job struct {
 func (a *Agent) jobs() []job {
 	return []job{
 		a.addressJob(), a.listenAddressJob(), a.gossipKeysJob(), a.certificateJob(), a.renewalJob(), a.importJob(), a.pressureJob(), a.imageGCJob(),
-		a.storageJob(), a.logsJob(), a.expiryJob(), a.healthJob(),
+		a.storageJob(), a.logsJob(), a.expiryJob(), a.fleetNameJob(), a.healthJob(),
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -28,9 +29,11 @@ const (
 type oldState struct {
 	path  string
 	owner owner
-	ours  bool     // it belongs to this fleet, or to this host before it joined one
-	keys  []string // of the objects that users stored in it; none if the host left that fleet with picket leave
-	err   error    // why it was not taken back
+	ours  bool // it belongs to this fleet, or to this host before it joined one
+	// renamed means that the host had it under another name of the fleet, before it met another host.
+	renamed bool
+	keys    []string // of the objects that users stored in it; none if the host left that fleet with picket leave
+	err     error    // why it was not taken back
 }
 
 // takeBack copies objects that exist only in a state that was set aside into the current one, if that state belongs to this fleet: an
@@ -82,13 +85,14 @@ func listed(keys []string) string {
 // readOldStates reads the states that were set aside. One that cannot be read is reported once and left alone.
 func (l *loop) readOldStates() []*oldState {
 	paths, _ := filepath.Glob(l.fleet.db.Path() + ".of.*")
-	paths = slices.DeleteFunc(paths, func(path string) bool { return strings.Contains(path, ".corrupt-") }) // see cluster.OpenDB
+	renamed, _ := filepath.Glob(l.fleet.db.Path() + renamedSuffix + "*")
+	paths = slices.DeleteFunc(append(paths, renamed...), func(path string) bool { return strings.Contains(path, ".corrupt-") }) // see cluster.OpenDB
 	if alone := l.fleet.db.Path() + aloneSuffix; exists(alone) {
 		paths = append(paths, alone)
 	}
 	var all []*oldState
 	for _, path := range paths {
-		a := &oldState{path: path}
+		a := &oldState{path: path, renamed: slices.Contains(renamed, path)}
 		if err := withState(path, func(db *bbolt.DB) error { return l.readOldState(a, db) }); err != nil {
 			l.trouble("StateDamaged", err)
 			continue
@@ -103,7 +107,7 @@ func (l *loop) readOldState(a *oldState, db *bbolt.DB) (err error) {
 		return err
 	}
 	is := owner{l.fleet.cfg.Cluster.Name, sumsOf(l.fleet.identity())}
-	a.ours = len(a.owner.authorities) == 0 || a.owner.fleet == is.fleet && (a.owner.shares(is) || followed(db, l.node.Name, a.owner, l.fleet.identity))
+	a.ours = len(a.owner.authorities) == 0 || (a.renamed || a.owner.fleet == is.fleet) && (a.owner.shares(is) || followed(db, l.node.Name, a.owner, l.fleet.identity))
 	roster, err := cluster.OpenRoster(db, a.owner.fleet, cluster.Certificates(l.fleet.identity))
 	if err != nil {
 		return err
@@ -162,20 +166,33 @@ func (l *loop) take(a *oldState) (taken bool) {
 	var writes []cluster.Write
 	var locked, with []string
 	err := withState(a.path, func(db *bbolt.DB) error {
+		if err := l.founding.ensure(); err != nil { // a fleet with objects no longer counts as new
+			return err
+		}
 		store, err := l.openOld(db)
 		if err == nil {
 			writes, err = l.unknown(store.All())
 			locked, with = store.Locked()
 		}
+		if err == nil && a.renamed {
+			writes = append(writes, newerRevocations(store, l.store)...)
+		}
 		return err
 	})
+	byItself := len(a.owner.authorities) == 0 || a.renamed
+	var refs []manifest.Ref
 	for i := range writes {
-		if len(a.owner.authorities) == 0 {
+		if byItself {
 			writes[i].Hash[0], writes[i].Hash[1] = 0, 0
 		}
+		ref, _ := objects.RefOf(writes[i].Key)
+		refs = append(refs, ref)
 	}
 	if err == nil {
 		err = l.commit(writes)
+	}
+	if err == nil {
+		warnIfUnprotected(l, a.path, refs)
 	}
 	locked = slices.DeleteFunc(locked, func(key string) bool { _, known := l.store.Get(key); return known })
 	if err == nil && len(locked) > 0 {
@@ -183,7 +200,10 @@ func (l *loop) take(a *oldState) (taken bool) {
 	}
 	to, what := a.path, "were applied to this host by itself"
 	if len(a.owner.authorities) > 0 {
-		to, what = l.fleet.db.Path()+".taken", "had been set aside with "+a.path
+		to = l.fleet.db.Path() + ".taken"
+	}
+	if !byItself {
+		what = "had been set aside with " + a.path
 	}
 	if err == nil {
 		err = os.Rename(a.path, to+l.now().UTC().Format(".20060102T150405.000"))
@@ -219,4 +239,14 @@ func (l *loop) unknown(list []cluster.Object) ([]cluster.Write, error) {
 		writes = append(writes, cluster.Write{Key: o.Key, Body: b, Hash: o.Version.Hash, Content: o.Content, Author: o.Author})
 	}
 	return writes, nil
+}
+
+// newerRevocations returns writes for the revocations of an old state that the current one lacks.
+func newerRevocations(old, current *cluster.Store) (writes []cluster.Write) {
+	for _, o := range old.All() {
+		if known, _ := current.Get(o.Key); objects.IsRevocation(o.Key) && o.Version.Compare(known.Version) > 0 {
+			writes = append(writes, cluster.Write{Key: o.Key, Body: o.Body, Author: o.Author, Version: &o.Version})
+		}
+	}
+	return writes
 }

@@ -96,7 +96,7 @@ func TestAStateThatWasSetAsideComesBack(t *testing.T) {
 		certify(t, h.cfg, two)
 		h.boot()
 		h.after(time.Minute)
-		for _, want := range []string{"DaemonSet/default/web", "Node//host-01", "state.db.of.picket.", filepath.Join(h.cfg.API.PKI, pki.FileCA)} {
+		for _, want := range []string{"DaemonSet/default/web", "Node//host-01", "state.db.of.prod.", filepath.Join(h.cfg.API.PKI, pki.FileCA)} {
 			if told := h.complaintOf(conditionAside); !strings.Contains(told, want) {
 				t.Errorf("%s is not in %q", want, told)
 			}

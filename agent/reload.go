@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -22,6 +23,7 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("node.taints: %w", err)
 	}
+	cfg.Cluster.Name = cmp.Or(cfg.Cluster.Name, a.cfg.Cluster.Name)
 	pending := ""
 	if restart = a.cfg.needRestart(cfg); len(restart) > 0 {
 		pending = fmt.Sprintf("systemctl restart picketd takes up what has changed in %s: %s", cfg.File, strings.Join(restart, ", "))
@@ -39,6 +41,9 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	return restart, a.loop.do(ctx, func() error {
 		a.cfg.Node.Labels, a.cfg.Node.Taints, a.cfg.Cluster.Join, a.cfg.Ignored = cfg.Node.Labels, cfg.Node.Taints, cfg.Cluster.Join, cfg.Ignored
 		a.loop.node.Report.Labels, a.loop.node.Report.Taints = cfg.Node.Labels, taints
+		if cfg.Cluster.Name == a.cfg.Cluster.Name {
+			a.loop.setProblem(conditionFleetKept, "", "")
+		}
 		a.loop.publishNode(a.loop.node)
 		a.loop.reportHost()
 		a.loop.setProblem(nodes.ConditionRestart, "ConfigurationChanged", pending)

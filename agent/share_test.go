@@ -193,7 +193,7 @@ type figures struct {
 // newHostShare starts an agent with a number of DaemonSets. The other hosts have said nothing yet. The caller stops it.
 func newHostShare(t *testing.T, hosts, sets int) *hostShare {
 	h := newTestHost(t)
-	s := &hostShare{testHost: h, otherHosts: newOtherHosts(t, h.cfg.Cluster.Name, hosts-1), costs: map[string]time.Duration{}}
+	s := &hostShare{testHost: h, otherHosts: newOtherHosts(t, defaultFleet, hosts-1), costs: map[string]time.Duration{}}
 	own, err := s.authority.IssueHost(pki.Host{Node: "host-01", Door: true}, time.Now())
 	s.must(err)
 	s.must(pki.HostKit{CA: s.authority.TrustedPEM(), Pair: own}.Write(h.cfg.API.PKI, true))

@@ -22,7 +22,8 @@ import (
 // The state file belongs to one fleet: to its name and its authorities, of which at least one must stay when they change. If the file
 // belongs to another fleet:
 //
-//   - A different name alone counts as a mistake while the host has pods: the host stays in its fleet. picket leave stops the pods
+//   - A host that has never met another one follows its cluster.name or its certificates, and takes its objects along.
+//   - Otherwise a different name alone counts as a mistake while the host has pods: the host stays in its fleet. picket leave stops the pods
 //     and lets the host move.
 //   - Otherwise the state is set aside, so that none of it is ever offered to the new fleet. It is used again when the host returns
 //     (oldstate.go).
@@ -46,10 +47,15 @@ type owner struct {
 	authorities []byte
 }
 
-// openBound opens the state of the fleet that this host is in. If the configuration names another fleet by mistake, openBound
-// corrects cfg.
+// openBound opens the state of the fleet that this host is in. It sets cfg.Cluster.Name to the name of that fleet, also if the configuration
+// has no name, or another one by mistake.
 func openBound(cfg *Config, t *trust) (*bbolt.DB, error) {
-	path := filepath.Join(cfg.DataDir, "state.db")
+	cfg.configuredFleet = cfg.Cluster.Name
+	return openState(cfg, t)
+}
+
+func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
+	path := cfg.statePath()
 	db, damaged, err := cluster.OpenDB(path)
 	if err != nil {
 		return nil, err
@@ -62,9 +68,18 @@ func openBound(cfg *Config, t *trust) (*bbolt.DB, error) {
 		return nil, closeAfter(db, err)
 	}
 	is, alone := owner{cfg.Cluster.Name, sumsOf(t.identity())}, t.own != ""
-	same := was.shares(is) || was.fleet == is.fleet && followed(db, cfg.Node.Name, was, t.identity) // of the same authority or its successor
+	same := was.shares(is) || (was.fleet == is.fleet || is.fleet == "") && followed(db, cfg.Node.Name, was, t.identity) // of the same authority or its successor
 	if alone {
 		same, is.authorities = same || len(was.authorities) == 0, nil
+	}
+	isolated := same && !alone && was.fleet != is.fleet && isIsolated(db, was, cfg.Node.Name, t.identity)
+	if is.fleet == "" {
+		namer := fleetNamer{cfg: cfg, trust: t, isolated: isolated}
+		if same {
+			namer.current = was.fleet
+		}
+		is.fleet = namer.choose()
+		cfg.Cluster.Name = is.fleet
 	}
 	from := path
 	var to string
@@ -75,9 +90,11 @@ func openBound(cfg *Config, t *trust) (*bbolt.DB, error) {
 		}
 	case same && (alone || was.fleet == is.fleet):
 		return db, closeAfter(db, bind(db, was, is))
+	case isolated && (is.fleet == certifiedFleet(t.identity()) || cfg.hasPods() && cfg.seeksOthers()):
+		to = path + renamedSuffix + was.fleet + time.Now().UTC().Format(".20060102T150405.000") // see takeBack
 	case same && cfg.hasPods():
-		t.trouble("FleetNameChanged", fmt.Errorf("cluster.name is %s, but this host runs pods of the fleet %s, and stays in it. Put the name right; or, if the host is to move, say picket leave, which ends its pods, and start picketd again", is.fleet, was.fleet))
 		cfg.Cluster.Name, is.fleet = was.fleet, was.fleet
+		t.trouble("FleetNameChanged", cfg.fleetKept())
 		return db, closeAfter(db, bind(db, was, is))
 	default:
 		to = was.aside(path)
@@ -89,7 +106,7 @@ func openBound(cfg *Config, t *trust) (*bbolt.DB, error) {
 	if err := errors.Join(db.Close(), os.Rename(from, to)); err != nil {
 		return nil, fmt.Errorf("cannot change the state of one fleet for that of another: %w", err)
 	}
-	return openBound(cfg, t) // now there is no state, or this fleet's
+	return openState(cfg, t) // now there is no state, or this fleet's
 }
 
 // hasPods reports whether there are records of pods.
@@ -119,6 +136,9 @@ func (o owner) shares(other owner) bool {
 
 // aloneSuffix marks the state of a host before it joined a fleet.
 const aloneSuffix = ".of-this-host"
+
+// renamedSuffix marks the state that a host had under another name of its fleet, before it met another host.
+const renamedSuffix = ".named."
 
 // aside returns the path for an owner's state that is set aside: <path>.of.<fleet>.<authority>.<authority>.<time>.
 func (o owner) aside(path string) string {

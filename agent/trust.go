@@ -187,7 +187,8 @@ func (t *trust) tlsConfig() *tls.Config { return t.serving.TLSConfig() }
 // renew makes the host's own certificates if they are missing, renews those that expire soon, and writes the kubeconfig that goes with
 // them.
 func (t *trust) renew() error {
-	start, err := pki.FirstStart(t.own, t.cfg.Cluster.Name, t.host, t.now())
+	fleet := cmp.Or(t.cfg.Cluster.Name, defaultFleet)
+	start, err := pki.FirstStart(t.own, fleet, t.host, t.now())
 	if err != nil {
 		return err
 	}
@@ -197,7 +198,7 @@ func (t *trust) renew() error {
 	if len(start.Admin.Cert) == 0 {
 		return nil
 	}
-	text := pki.Kubeconfig("https://"+t.server(), start.CA, start.Admin, t.cfg.Cluster.Name, pki.AdminName)
+	text := pki.Kubeconfig("https://"+t.server(), start.CA, start.Admin, fleet, pki.AdminName)
 	path := t.cfg.ownKubeconfig()
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, text) {
 		return nil

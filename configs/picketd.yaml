@@ -19,8 +19,9 @@ node:
 
 # Gossip with the other hosts. Without join, and without a certificate in api.pki, this host is a fleet of one.
 cluster:
-  # The fleet that this host is in. While it runs pods, another name is taken for a slip: say picket leave first (docs/hosts.md).
-  #name: picket
+  # The fleet that this host is in. Default: the name in its certificates; a host that is already in a fleet keeps that name.
+  # To move a host to another fleet, run picket leave first (docs/hosts.md).
+  #name: ""
   # tcp and udp. Default: 127.0.0.1:9745 in a fleet of one, else 0.0.0.0:9745.
   #bind: 127.0.0.1:9745
   # IP:port under which the others reach this host. Default: the source address towards the first host of join.

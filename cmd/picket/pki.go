@@ -76,7 +76,7 @@ func newPKIInit(out io.Writer) *cobra.Command {
 		},
 	}
 	requireDirectory(cmd, &dir, "dir", "Directory to make the authority in. It is made when it is not there.")
-	cmd.Flags().StringVar(&cluster, "cluster", "picket", "Name of the fleet, the cluster.name of its hosts.")
+	cmd.Flags().StringVar(&cluster, "cluster", "picket", "Name of the fleet. Its hosts read it from their certificates.")
 	cmd.Flags().BoolVar(&existing, "existing-fleet", false, "If true, the authority is for a fleet that already runs, or that is to have hosts of older releases.")
 	return cmd
 }
@@ -101,7 +101,7 @@ func pkiInit(out io.Writer, dir, cluster string, existing bool, now time.Time) e
   %-12s for every host and user; expires on %s
   %-12s SECRET: who has it can be any host and any user. It never goes to a host; keep a copy in a safe place
   %-12s SECRET, for every host: encrypts gossip (key %s)
-Its hosts have cluster.name: %s in /etc/picket/picketd.yaml. Next, for every one of them: picket pki host NAME --address=ADDRESS --dir=%s --out=DIRECTORY
+Its hosts get cluster.name: %s from their certificates. Next, for every one of them: picket pki host NAME --address=ADDRESS --dir=%s --out=DIRECTORY
 `, a.Name(), dir, pki.FileCA, day(a.Expiry()), pki.FileCAKey, pki.FileGossipKeys, pki.Fingerprint(keys.Keys[0]), a.Name(), dir)
 	return err
 }

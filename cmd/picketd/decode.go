@@ -137,6 +137,8 @@ func (d *document) mapping(n *yaml.Node, name, want string, in func(name string)
 		switch line, again := first[e.name]; {
 		case k.Kind != yaml.ScalarNode:
 			d.fail(e.line, name, "has %s for a key", describe(k))
+		case again && target(e.value).Kind == yaml.MappingNode:
+			d.fail(e.line, in(e.name), "was given in line %d already: keep one, and move the keys of the other into it", line)
 		case again:
 			d.fail(e.line, in(e.name), "was given in line %d already: keep one", line)
 		default:

@@ -112,7 +112,7 @@ var badFiles = []struct {
 	{"duplicate keys", "log: {level: info}\nnode:\n  name: a\n  name: b\n  labels: {x: a, x: b}\nlog: {level: warn}\n", []string{
 		"FILE:4: node.name: was given in line 3 already: keep one",
 		"FILE:5: node.labels[x]: was given in line 5 already: keep one",
-		"FILE:6: log: was given in line 1 already: keep one",
+		"FILE:6: log: was given in line 1 already: keep one, and move the keys of the other into it",
 	}},
 	{"wrong types", "node: [a]\ncluster:\n  join: 10.0.0.1:9745\n  reapAfter: 72\n  name: {a: b}\nruntime:\n  cniBin: {a: b}\n  podCIDR: []\nlog: info\n", []string{
 		"FILE:1: node: is a list, not keys with values",
