@@ -58,6 +58,11 @@ func (l *loop) writeFile(path string, last state.AppliedFile, wanted []manifest.
 		now, _ := l.store.Get(previous.Key)
 		l.overwrites.Add(overwritten.ToFile(now, previous), l.now())
 	}
+	var written []manifest.Ref
+	for _, object := range changed {
+		written = append(written, manifest.RefOf(object))
+	}
+	warnIfUnprotected(l, path, written)
 	older := state.Contents{}
 	for _, object := range wanted {
 		key := objects.Key(manifest.RefOf(object))

@@ -6,8 +6,10 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
@@ -98,6 +100,13 @@ func (s *Server) restore(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
+	if slices.ContainsFunc(results, writesSecret) {
+		response.Warn(w, s.writer.unprotected(c, &corev1.Secret{}))
+	}
 	response.JSON(w, http.StatusOK, results)
 	return nil
+}
+
+func writesSecret(r backup.Result) bool {
+	return strings.HasPrefix(r.Object, "secret/") && (r.Outcome == backup.Restored || r.Outcome == backup.Replaced)
 }
