@@ -40,6 +40,7 @@ type Network struct {
 	last    netip.Addr
 	hosts   map[netip.Addr]*Host
 	cut     map[link]bool
+	drop    func(Traffic) bool
 	changed chan struct{} // closed, and replaced, when links change
 }
 
@@ -102,8 +103,36 @@ func (n *Network) Partition(groups ...[]string) {
 	})
 }
 
-// Heal ends all cuts.
-func (n *Network) Heal() { n.change(func() { clear(n.cut) }) }
+// Traffic is what a firewall sees of a packet, or of a part of a stream.
+type Traffic struct {
+	From, To string // machines
+	Server   string // the machine that receives the packet, or has accepted the stream
+	Port     uint16 // on Server
+	Stream   bool
+	Opening  bool // the stream is not established yet
+	Size     int
+}
+
+// Drop stops the traffic for which rule returns true. It replaces the previous rule. rule must not call the Network.
+func (n *Network) Drop(rule func(Traffic) bool) { n.change(func() { n.drop = rule }) }
+
+// dropper returns the rule of Drop.
+func (n *Network) dropper() func(Traffic) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.drop == nil {
+		return func(Traffic) bool { return false }
+	}
+	return n.drop
+}
+
+// Heal ends all cuts, and removes the rule of Drop.
+func (n *Network) Heal() {
+	n.change(func() {
+		clear(n.cut)
+		n.drop = nil
+	})
+}
 
 func (n *Network) change(f func()) {
 	n.mu.Lock()
@@ -144,7 +173,8 @@ func (n *Network) send(from *Transport, b []byte, address string) error {
 	n.counts.Sent++
 	n.counts.Bytes += len(b)
 	switch {
-	case to == nil || !n.passesLocked(from.host, to):
+	case to == nil || !n.passesLocked(from.host, to),
+		n.drop != nil && n.drop(Traffic{From: from.host.name, To: to.name, Server: to.name, Port: port, Size: len(b)}):
 		n.counts.Cut++
 		return nil
 	case n.random.Float64() < n.faults.Loss:

@@ -26,7 +26,7 @@ type conn struct {
 }
 
 func newPipe(a, b *Transport) (*conn, *conn) {
-	there, back := newFlow(a.host, b.host), newFlow(b.host, a.host)
+	there, back := newFlow(a.host, b.host, b), newFlow(b.host, a.host, b)
 	near := &conn{local: a, remote: b, in: back, out: there, readBy: newDeadline(), writeBy: newDeadline()}
 	far := &conn{local: b, remote: a, in: there, out: back, readBy: newDeadline(), writeBy: newDeadline()}
 	a.keep(near)
@@ -142,6 +142,7 @@ func (d *deadline) wait(moment time.Time, a, b <-chan struct{}) error {
 // flow is one direction of a stream.
 type flow struct {
 	from, to *Host
+	server   *Transport
 
 	mu      sync.Mutex
 	chunks  []chunk
@@ -156,7 +157,9 @@ type chunk struct {
 	data []byte
 }
 
-func newFlow(from, to *Host) *flow { return &flow{from: from, to: to, changed: make(chan struct{})} }
+func newFlow(from, to *Host, server *Transport) *flow {
+	return &flow{from: from, to: to, server: server, changed: make(chan struct{})}
+}
 
 func (f *flow) tellLocked() {
 	close(f.changed)
@@ -166,7 +169,7 @@ func (f *flow) tellLocked() {
 func (f *flow) read(b []byte, by *deadline) (int, error) {
 	for {
 		open, mended := f.from.network.passes(f.from, f.to)
-		n, moment, changed, err := f.take(b, open)
+		n, moment, changed, err := f.take(b, open, f.from.network.dropper())
 		if n > 0 || err != nil || len(b) == 0 {
 			return n, err
 		}
@@ -177,7 +180,7 @@ func (f *flow) read(b []byte, by *deadline) (int, error) {
 }
 
 // take reads what has arrived; when nothing has, it says when to look again.
-func (f *flow) take(b []byte, open bool) (n int, moment time.Time, changed <-chan struct{}, err error) {
+func (f *flow) take(b []byte, open bool, drop func(Traffic) bool) (n int, moment time.Time, changed <-chan struct{}, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
@@ -186,7 +189,7 @@ func (f *flow) take(b []byte, open bool) (n int, moment time.Time, changed <-cha
 		if f.ended != nil && (open || f.ended == net.ErrClosed) {
 			return 0, moment, nil, f.ended
 		}
-	case !open:
+	case !open, drop(Traffic{From: f.from.name, To: f.to.name, Server: f.server.host.name, Port: f.server.port, Stream: true, Size: len(f.chunks[0].data)}):
 	case time.Now().Before(f.chunks[0].at):
 		moment = f.chunks[0].at
 	default:

@@ -94,7 +94,7 @@ func (t *Transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 	}
 	expired := time.NewTimer(timeout)
 	defer expired.Stop()
-	if err := t.reach(to, expired.C); err != nil {
+	if err := t.reach(to, port, expired.C); err != nil {
 		return nil, dialError(err)
 	}
 	n.mu.Lock()
@@ -116,12 +116,13 @@ func (t *Transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 }
 
 // reach waits until both directions of a link are open and a round trip has passed.
-func (t *Transport) reach(to *Host, expired <-chan time.Time) error {
+func (t *Transport) reach(to *Host, port uint16, expired <-chan time.Time) error {
 	n := t.host.network
 	for repeated := time.Second; to != nil; repeated *= 2 { // as Linux does: after 1, 3 and 7 seconds
 		there, _ := n.passes(t.host, to)
 		back, _ := n.passes(to, t.host)
-		if there && back {
+		dropped := n.dropper()(Traffic{From: t.host.name, To: to.name, Server: to.name, Port: port, Stream: true, Opening: true})
+		if there && back && !dropped {
 			break
 		}
 		select {
