@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"io"
+	"log"
 	"log/slog"
 	"net"
 	"net/http"
@@ -35,6 +37,13 @@ func (c crowd) WriteToAddress(b []byte, _ memberlist.Address) (time.Time, error)
 	return time.Now(), nil
 }
 
+// DialTimeout is what the checks of other hosts' ports use. They find them open.
+func (c crowd) DialTimeout(string, time.Duration) (net.Conn, error) {
+	near, far := net.Pipe()
+	go func() { _, _ = io.Copy(io.Discard, far) }()
+	return near, nil
+}
+
 // replicates starts the replication of the first of the hosts, with an object and the statuses of each other one. It answers its own calls in
 // the others' names, and so serves as many as it makes.
 func (h *testHost) replicates(hosts *otherHosts) (stop func()) {
@@ -60,7 +69,7 @@ func (h *testHost) replicates(hosts *otherHosts) (stop func()) {
 		},
 	})
 	r := StartReplication(ReplicationConfig{Node: h.name, Store: store, Statuses: statuses, Membership: h.m, Peers: peers, Log: slog.New(slog.DiscardHandler)})
-	server := &http.Server{Handler: r, TLSConfig: &tls.Config{
+	server := &http.Server{Handler: r, ErrorLog: log.New(io.Discard, "", 0), TLSConfig: &tls.Config{
 		ClientCAs: own.Authorities, ClientAuth: tls.RequireAndVerifyClientCert,
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			i, err := strconv.Atoi(strings.TrimPrefix(hello.ServerName, "host-"))
@@ -71,6 +80,9 @@ func (h *testHost) replicates(hosts *otherHosts) (stop func()) {
 	return func() {
 		if s := r.Stats(); s.Rounds == 0 || s.FailedCalls+s.Differing > 0 {
 			hosts.t.Errorf("the comparisons were not those of a quiet fleet: %+v", s)
+		}
+		if h := r.Health(); h != (Health{}) {
+			hosts.t.Errorf("a quiet fleet has the problems %+v", h)
 		}
 		r.Close()
 		_ = server.Close()

@@ -9,9 +9,11 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/seeds"
+	"github.com/picketd/picket/cluster/internal/streak"
 	"go.etcd.io/bbolt"
 )
 
@@ -52,6 +54,8 @@ type rejoiner struct {
 	lastTried map[netip.AddrPort]time.Time // when missing hosts were last called; used by the loop only
 	saved     uint64                       // the changes up to which takeStock has run; used by the loop only
 	failed    chan struct{}                // signals that a host has just failed
+	failures  streak.Table                 // of calls and look-ups while this host is alone, by address or line
+	unaware   atomic.Pointer[string]       // a host that is alive and has answered that this one is not
 
 	mu       sync.Mutex
 	seeds    []string
@@ -74,6 +78,7 @@ func (j *rejoiner) resolveSeeds() []netip.AddrPort {
 			j.m.stats.failedPlaces.Add(1)
 			j.m.log.Debug("cannot resolve a line of cluster.join", "place", seed, "error", err)
 		}
+		j.recordLookup(seed, len(found), err)
 		all = append(all, found...)
 	}
 	j.mu.Lock()
@@ -118,7 +123,10 @@ func (j *rejoiner) rejoinRound() {
 	if err := j.m.updateOwnNotice(); err != nil {
 		j.m.log.Error("cannot update this host's roster entry", "error", err)
 	}
-	j.callSome(j.missingAddresses(absent))
+	missing := j.missingAddresses(absent)
+	j.forgetExcept(missing)
+	j.callSome(missing)
+	j.callUnaware()
 	if refused := j.m.refusedUnlisted.Swap(false); refused || j.m.conflicts.own() {
 		j.lookAround()
 	} else if j.m.members.lacksNotice() {
@@ -148,6 +156,14 @@ func (j *rejoiner) callSome(targets []netip.AddrPort) {
 	j.lastTried = called
 }
 
+// callUnaware exchanges states with a host that does not know this one. A host that lost its state and is back within seconds has never
+// failed for the others. If all its seeds did the same, nobody else calls it, and they would form a second fleet.
+func (j *rejoiner) callUnaware() {
+	if node := j.unaware.Swap(nil); node != nil && j.m.members.isAlive(*node) {
+		j.pushPull(j.m.members.addressOf(*node))
+	}
+}
+
 // lookAround exchanges states with a host that is alive. Hosts that join at the same time may miss each other's gossip. Only a
 // push/pull repeats alive messages, which show that a conflict is over, or bring back hosts that were refused as unlisted.
 func (j *rejoiner) lookAround() {
@@ -175,7 +191,9 @@ func (j *rejoiner) pushPull(addr netip.AddrPort) {
 	}
 	started := m.calls.TryGo(func() error {
 		m.stats.joinsTried.Add(1)
+		began := time.Now()
 		_, err := m.list.Join([]string{addr.String()})
+		j.recordJoin(addr, began, err)
 		j.pushPullDone(addr, err == nil)
 		if hungUp(err) {
 			j.askForOthers(addr)

@@ -68,6 +68,7 @@ type Membership struct {
 	keys    *gossip.Keyring
 	queues  *gossip.Queues
 	list    *memberlist.Memberlist
+	guard   *gossip.Guard
 	stats   counters
 	gossip  *gossipMeter
 
@@ -89,6 +90,7 @@ type Membership struct {
 	events       chan any
 	userMessages chan []byte
 	changes      chan struct{}
+	review       chan struct{} // wakes the monitor of the Replication
 	joined       chan struct{}
 	joinedOnce   sync.Once
 
@@ -105,7 +107,7 @@ func StartMembership(config MembershipConfig) (_ *Membership, err error) {
 	m := &Membership{
 		config: config, roster: config.Roster, log: config.Log,
 		inbox: make(chan []byte, inboxSize), largeInbox: make(chan []byte, largeInboxSize), events: make(chan any, inboxSize),
-		userMessages: make(chan []byte, userInboxSize), changes: make(chan struct{}, 1), joined: make(chan struct{}),
+		userMessages: make(chan []byte, userInboxSize), changes: make(chan struct{}, 1), review: make(chan struct{}, 1), joined: make(chan struct{}),
 		members:     memberTable{node: config.Node, hosts: map[string]*member{}, unlisted: map[string]time.Time{}},
 		incarnation: incarnation{node: config.Node, api: config.API},
 		conflicts:   conflicts{node: config.Node, byNode: map[string]Conflict{}},
@@ -232,13 +234,11 @@ func (m *Membership) changed() {
 	if c := m.replicaSync.Load(); c != nil {
 		c.changed()
 	}
-	select {
-	case m.changes <- struct{}{}:
-	default:
-	}
+	wake(m.changes)
+	wake(m.review)
 }
 
-// Changes receives a value when a Snapshot may differ from the last one. It is for one reader.
+// Changes receives a value when a Snapshot, or the Health of the Replication, may differ from the last one. It is for one reader.
 func (m *Membership) Changes() <-chan struct{} { return m.changes }
 
 // Joined is closed when another host has answered.

@@ -88,7 +88,8 @@ func (m *Membership) listConfig() (*memberlist.Config, error) {
 		}
 		transport = t
 	}
-	c.Transport = gossip.NewGuard(transport, m.keys, m.config.Fleet, &m.stats.refusedTraffic)
+	m.guard = gossip.NewGuard(transport, m.keys, m.config.Fleet, &m.stats.refusedTraffic)
+	c.Transport = m.guard
 	return c, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"sync"
@@ -223,28 +224,43 @@ func (e *refusedError) Error() string { return e.text }
 
 // post sends a message to a host and returns its answer, of at most limit bytes.
 func (p *Peers) post(ctx context.Context, node, path string, body []byte, limit int64) ([]byte, error) {
+	answer, _, err := p.send(ctx, node, peerRequest{path: path, body: body, limit: limit})
+	return answer, err
+}
+
+// peerRequest is a message to another host.
+type peerRequest struct {
+	path   string
+	header http.Header // may be nil
+	body   []byte
+	limit  int64 // of the answer, in bytes
+}
+
+// send is post with headers.
+func (p *Peers) send(ctx context.Context, node string, req peerRequest) ([]byte, http.Header, error) {
 	t, err := p.Transport(node)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+node+path, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+node+req.path, bytes.NewReader(req.body))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	maps.Copy(r.Header, req.header)
 	r.Header["User-Agent"] = nil // saves bytes
 	res, err := t.RoundTrip(r)
 	if err != nil {
-		return nil, fmt.Errorf("cannot call %s: %w", node, err)
+		return nil, nil, fmt.Errorf("cannot call %s: %w", node, err)
 	}
 	defer res.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(res.Body, limit+1))
+	answer, err := io.ReadAll(io.LimitReader(res.Body, req.limit+1))
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("cannot read what %s answers: %w", node, err)
+		return nil, nil, fmt.Errorf("cannot read what %s answers: %w", node, err)
 	case res.StatusCode/100 != 2:
-		return nil, &refusedError{fmt.Sprintf("%s answers %s: %.200s", node, res.Status, answer), res.StatusCode}
-	case int64(len(answer)) > limit:
-		return nil, fmt.Errorf("%s answers more than %d bytes", node, limit)
+		return nil, nil, &refusedError{fmt.Sprintf("%s answers %s: %.200s", node, res.Status, answer), res.StatusCode}
+	case int64(len(answer)) > req.limit:
+		return nil, nil, fmt.Errorf("%s answers more than %d bytes", node, req.limit)
 	}
-	return answer, nil
+	return answer, res.Header, nil
 }

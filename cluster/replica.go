@@ -54,6 +54,15 @@ type mergeResult struct {
 	lacking []Object // private objects that came without the content, which this host needs
 	why     error    // of the first refused ones
 	err     error    // the disk failed, and nothing was merged
+	// notStored has the cause, by Store.versionKey, for objects that would have changed something and were not stored.
+	notStored map[string]string
+}
+
+func (m *mergeResult) cannotStore(key, cause string) {
+	if m.notStored == nil {
+		m.notStored = map[string]string{}
+	}
+	m.notStored[key] = cause
 }
 
 func (m *mergeResult) refuse(err error) {
@@ -134,6 +143,9 @@ func (o objectReplica) merge(from string, records []wire.Record, allowed int) (m
 		if err != nil {
 			m.refuse(fmt.Errorf("object %.200q from %s: %w", r.Key, from, err))
 		}
+		if err != nil && !errors.Is(err, errTooManyForged) {
+			m.cannotStore(o.store.versionKey(r.Key), causeOf(err)+"; check ca.crt, the clock and the release of picketd on this host")
+		}
 	}
 	stored, reasons, err := o.store.MergeAll(objects)
 	for _, object := range stored {
@@ -142,7 +154,13 @@ func (o objectReplica) merge(from string, records []wire.Record, allowed int) (m
 	for _, reason := range reasons {
 		m.refuse(fmt.Errorf("from %s: %w", from, reason))
 	}
-	m.err = err
+	if m.err = err; err != nil || len(reasons) > 0 {
+		for _, object := range objects {
+			if current, ok := o.store.Get(object.Key); !ok || wins(object, current) {
+				m.cannotStore(o.store.versionKey(object.Key), causeOf(errors.Join(err, errors.Join(reasons...))))
+			}
+		}
+	}
 	return m
 }
 
@@ -164,7 +182,9 @@ func (o objectReplica) mergeOne(object Object, objects *[]Object, m *mergeResult
 	if lacks {
 		m.lacking = append(m.lacking, object)
 	}
-	if !waits {
+	if waits {
+		m.cannotStore(o.store.versionKey(object.Key), "no host sends its content; check that a door is reachable and has it")
+	} else {
 		*objects = append(*objects, object)
 	}
 	return nil

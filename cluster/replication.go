@@ -70,6 +70,7 @@ type Replication struct {
 	ahead    aheadObjects
 	contents contents
 	catching catchingUp
+	monitor  monitor
 
 	rosterCheck rosterCheck
 	moved       *changedHosts // in the roster, since refreshSets
@@ -96,12 +97,15 @@ func StartReplication(config ReplicationConfig) *Replication {
 		outboxes: map[string]*outbox{}, peerStates: map[string]*peerState{}, ahead: aheadObjects{versions: map[string]aheadVersion{}},
 		moved: config.Membership.roster.watch(), contents: contents{wanted: map[string]*wantedContent{}, more: make(chan struct{}, 1), fewer: make(chan struct{})},
 	}
+	r.monitor.links.r, r.monitor.joins.r, r.monitor.objects.r = r, r, r
+	r.monitor.links.due = time.Now().Add(checkEvery/4 + rand.N(checkEvery/2))
 	r.sets[setObjects], r.sets[setStatuses] = objectReplica{config.Store}, statusReplica{config.Statuses}
 	config.Statuses.refreshTree(slices.Values([]string{config.Node})) // it may have spoken before it was in the roster
 	r.refreshSets(true)
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	config.Membership.replicaSync.Store(&replicaSync{digest: r.sets.digest, differs: r.compareSoon, changed: r.wake})
 	r.loops.Go(r.run)
+	r.loops.Go(func() { r.monitor.run(r.ctx, config.Membership) })
 	return r
 }
 
@@ -258,12 +262,25 @@ func (r *Replication) receiveBroadcast(message []byte) {
 	r.stateOf(node).noteMismatch(digest, time.Now())
 }
 
-// call posts a message to another host's replication and counts the bytes.
+// call posts a message to another host's replication. If that fails, the paths to the host are checked.
 func (r *Replication) call(ctx context.Context, node, path string, body []byte, limit int64) ([]byte, error) {
+	answer, err := r.callWith(ctx, node, peerRequest{path: path, body: body, limit: limit})
+	if err != nil && !isBusy(err) && !errors.Is(err, context.Canceled) {
+		r.monitor.links.suspects.Fail(node, "", time.Now())
+		wake(r.config.Membership.review)
+	}
+	return answer, err
+}
+
+// callWith posts a request and counts the bytes.
+func (r *Replication) callWith(ctx context.Context, node string, req peerRequest) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	r.stats.sent.Add(uint64(len(body)))
-	answer, err := r.config.Peers.post(ctx, node, path, body, limit)
+	r.stats.sent.Add(uint64(len(req.body)))
+	answer, header, err := r.config.Peers.send(ctx, node, req)
+	if header.Get(headerUnknown) != "" {
+		r.config.Membership.joins.unaware.Store(new(node))
+	}
 	r.stats.taken.Add(uint64(len(answer)))
 	return answer, err
 }
@@ -281,6 +298,7 @@ func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bo
 		r.stats.refused.Add(uint64(m.refused))
 		if set == setObjects {
 			r.stats.refusedObjects.Add(uint64(m.refused))
+			r.monitor.objects.merged(m)
 		}
 		if m.why != nil { // nil if the roster does not have the statuses' hosts yet
 			r.logRefused(from, m)

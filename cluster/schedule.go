@@ -24,6 +24,8 @@ func (r *Replication) neighbours() []string {
 	}
 	members := r.liveMembers()
 	now := overlay.Neighbours(r.config.Node, members)
+	next, _ := overlay.Ring(r.config.Node, now)
+	r.monitor.links.next.Store(&next)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, node := range now {
@@ -73,6 +75,9 @@ func (r *Replication) liveMembers() []string {
 
 // compareNext schedules the regular comparison.
 func (r *Replication) compareNext(now time.Time) {
+	if r.monitor.links.compared.Swap(false) {
+		return
+	}
 	near := r.neighbours()
 	r.nextNeighbour++
 	at := r.nextNeighbour
@@ -117,12 +122,7 @@ func (r *Replication) stateOf(node string) *peerState {
 	return d
 }
 
-func (r *Replication) wake() {
-	select {
-	case r.signal <- struct{}{}:
-	default:
-	}
-}
+func (r *Replication) wake() { wake(r.signal) }
 
 // compareDue starts the comparisons that are due, the oldest first. It returns when to call it again, at the latest at regular.
 func (r *Replication) compareDue(now, regular time.Time) time.Time {
@@ -184,6 +184,7 @@ func (r *Replication) compareOnce(node string, d *peerState) {
 	r.awaitRoster(ctx)
 	began := time.Now()
 	differed, gained, err := r.compare(ctx, node)
+	r.monitor.objects.compared(node, began, gained, err)
 	r.mu.Lock()
 	d.comparing = false
 	d.finished(time.Now(), comparisonResult{took: time.Since(began), differed: differed, gained: gained, err: err})

@@ -106,6 +106,8 @@ func (s *Serving) configOf(id *Identity) *tls.Config {
 		Time:       s.now,
 		// A resumed session would outlive the authority its certificate was checked with.
 		SessionTicketsDisabled: true,
+		// Other hosts ask for a padded answer to check the MTU. It must leave in one segment, also if it is the first.
+		DynamicRecordSizingDisabled: true,
 	}
 }
 

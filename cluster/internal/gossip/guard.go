@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,6 +36,9 @@ type Guard struct {
 	once    sync.Once
 	closing chan struct{} // nothing is passed on any more
 	closed  chan struct{} // nothing arrives any more
+
+	expected  sync.Map     // netip.AddrPort -> chan struct{}, see Expect
+	expecting atomic.Int32 // callers of Expect that have not stopped
 }
 
 // NewGuard wraps a transport. refused counts refused packets and streams.
@@ -85,9 +89,27 @@ func (g *Guard) passPacket(p *memberlist.Packet) {
 		g.refused.Add(1)
 		return
 	}
+	if from, ok := p.From.(*net.UDPAddr); ok && g.expecting.Load() > 0 {
+		at := from.AddrPort()
+		if arrived, ok := g.expected.LoadAndDelete(netip.AddrPortFrom(at.Addr().Unmap(), at.Port())); ok {
+			close(arrived.(chan struct{}))
+		}
+	}
 	select {
 	case g.packets <- p:
 	case <-g.closing:
+	}
+}
+
+// Expect returns a channel that is closed when a packet arrives from an address, until stop is called. There may be one caller for each
+// address at a time.
+func (g *Guard) Expect(from netip.AddrPort) (arrived <-chan struct{}, stop func()) {
+	c := make(chan struct{})
+	g.expected.Store(from, c)
+	g.expecting.Add(1)
+	return c, func() {
+		g.expecting.Add(-1)
+		g.expected.Delete(from)
 	}
 }
 

@@ -33,9 +33,17 @@ func Neighbours(self string, names []string) []string {
 	for child := at*fanOut + 1; child <= at*fanOut+fanOut && child < len(all); child++ {
 		add(all[child])
 	}
+	next, previous := Ring(self, all)
+	add(next)
+	add(previous)
+	return found
+}
+
+// Ring returns the hosts after and before this one on the ring; self if there is no other host.
+func Ring(self string, names []string) (next, previous string) {
 	own := place(self)
 	next, previous, nearest, farthest := self, self, uint64(math.MaxUint64), uint64(0)
-	for _, name := range all {
+	for _, name := range names {
 		if name == self {
 			continue
 		}
@@ -47,9 +55,7 @@ func Neighbours(self string, names []string) []string {
 			previous, farthest = name, distance
 		}
 	}
-	add(next)
-	add(previous)
-	return found
+	return next, previous
 }
 
 // place returns the place of a host on the ring.

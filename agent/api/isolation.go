@@ -1,0 +1,26 @@
+package api
+
+import (
+	"net/http"
+
+	"github.com/picketd/picket/agent/api/internal/response"
+)
+
+// writeWarner is an optional extension of Fleet.
+type writeWarner interface {
+	// WriteWarning returns why a write may not reach the other hosts; "" if it will.
+	WriteWarning() string
+}
+
+// warnOfIsolation adds the fleet's warning to the response to a request that changes something.
+func warnOfIsolation(w http.ResponseWriter, c *call, fleet Fleet) {
+	review := c.resource != nil && c.resource.Table == nil
+	if c.Method == http.MethodGet || c.Method == http.MethodHead || c.isStream() || review || c.user.anonymous {
+		return
+	}
+	if f, ok := fleet.(writeWarner); ok {
+		if warning := f.WriteWarning(); warning != "" {
+			response.Warn(w, []string{warning})
+		}
+	}
+}

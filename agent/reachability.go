@@ -1,0 +1,33 @@
+package agent
+
+import (
+	corev1 "k8s.io/api/core/v1"
+)
+
+// Conditions about this host's connections to the fleet. See cluster.Health.
+const (
+	conditionNotJoined       corev1.NodeConditionType = "NotJoined"
+	conditionPeerCannotJoin  corev1.NodeConditionType = "PeerCannotJoin"
+	conditionPeerUnreachable corev1.NodeConditionType = "PeerUnreachable"
+	conditionObjectsOutdated corev1.NodeConditionType = "ObjectsOutdated"
+)
+
+// reportHealth calls set for each of these conditions, with an empty message if it does not apply.
+func (f *fleet) reportHealth(set func(kind corev1.NodeConditionType, reason, message string)) {
+	if f.replication == nil {
+		return
+	}
+	h := f.replication.Health()
+	set(conditionNotJoined, "JoinFailed", h.NotJoined)
+	set(conditionPeerCannotJoin, "JoinFailed", h.JoinFailing)
+	set(conditionPeerUnreachable, "CheckFailed", h.Unreachable)
+	set(conditionObjectsOutdated, "ReplicationFailed", h.Outdated)
+}
+
+// WriteWarning returns the warning for a write on this host; "" if there is none. It extends api.Fleet.
+func (f *fleet) WriteWarning() string {
+	if f.replication == nil || !f.replication.Isolated() {
+		return ""
+	}
+	return f.cfg.Node.Name + " reaches no other host: changes stay on this host until it does, and may then lose against changes made elsewhere; see picket status"
+}

@@ -1,0 +1,253 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/picketd/picket/cluster/internal/streak"
+)
+
+const (
+	// pathJoinFailure receives the reason why a host with a valid certificate cannot join, as text.
+	pathJoinFailure = PeerPath + "join-failure"
+	// headerUnknown in an answer says that the caller is not alive for the host that answers.
+	headerUnknown = "Picket-Unknown-Caller"
+
+	// notifyEvery is how often a host that cannot join reports that to others, and notifiedFor how long they remember it.
+	notifyEvery = 5 * time.Second
+	notifiedFor = 4 * notifyEvery
+	// unlistedAfter is how long a host may gossip without a valid notice. Notices are late when a large fleet starts.
+	unlistedAfter = 30 * time.Second
+)
+
+// joinChecker reports hosts that fail to join: this one, and others that have proved that they are meant for this fleet, by a certificate
+// or by the gossip key. Nobody else can cause a report.
+type joinChecker struct {
+	r        *Replication
+	notified streak.Table // by host: what other hosts have reported of their attempts to join
+
+	// Used by the monitor only.
+	notifyAt time.Time
+	running  bool // a host has received the last report, so its agent runs
+}
+
+// otherMembers returns the number of other hosts that should be alive, and whether this host has ever met another one.
+func (m *Membership) otherMembers() (members int, known bool) {
+	for _, s := range m.roster.All() {
+		if s.Node != m.config.Node {
+			members, known = members+count(s.State == RosterMember), true
+		}
+	}
+	return members, known
+}
+
+// reviewOwn describes why this host finds no other host. It also reports that to the hosts that it calls, over their other port.
+func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool) {
+	m := c.r.config.Membership
+	joined := len(c.r.neighbours()) > 0
+	failures := m.joins.failures.Prune(func(streak.Streak) bool { return joined })
+	if len(failures) == 0 {
+		return "", false
+	}
+	members, known := m.otherMembers()
+	if known && members == 0 { // all others have left
+		return "", false
+	}
+	slices.SortStableFunc(failures, byFirst)
+	since := failures[0].First
+	failures = failures[:min(len(failures), joinsPerRound)]
+	if !time.Now().Before(c.notifyAt) {
+		c.running = c.notify(ctx, failures)
+		c.notifyAt = time.Now().Add(notifyEvery)
+	}
+	// If the only other host is down, that is all there is to report.
+	if members == 1 && !c.running || time.Since(since) < confirmAfter {
+		return "", true
+	}
+	causes := make([]string, len(failures))
+	for i, s := range failures {
+		causes[i] = s.Cause
+	}
+	return strings.Join(causes, ". "), true
+}
+
+func byFirst(a, b streak.Streak) int { return a.First.Compare(b.First) }
+
+// notify sends failures to the hosts that they are about, and reports whether any has answered. Their API is assumed to have the port
+// of this host's.
+func (c *joinChecker) notify(ctx context.Context, failures []streak.Streak) bool {
+	var answered atomic.Bool
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	for _, s := range failures {
+		if addr, err := netip.ParseAddrPort(s.Key); err == nil {
+			calls.Go(func() {
+				api := net.JoinHostPort(addr.Addr().String(), portOf(c.r.config.Membership.config.API))
+				if err := c.r.config.Peers.postToAddress(ctx, api, pathJoinFailure, []byte(s.Cause)); err != nil {
+					c.r.log.Debug("cannot report to another host that this one cannot join", "address", api, "error", err)
+					return
+				}
+				answered.Store(true)
+			})
+		}
+	}
+	calls.Wait()
+	return answered.Load()
+}
+
+// receive records why another host cannot join. Its certificate has been checked.
+func (c *joinChecker) receive(node string, cause []byte) {
+	if node != c.r.config.Node {
+		c.notified.Fail(node, printable(string(cause[:min(len(cause), maxCause)])), time.Now())
+		wake(c.r.config.Membership.review)
+	}
+}
+
+// reviewOthers describes the first other host that fails to join.
+func (c *joinChecker) reviewOthers() (message string, open bool) {
+	m := c.r.config.Membership
+	notified := c.notified.Prune(func(s streak.Streak) bool { return time.Since(s.Last) > notifiedFor || c.r.isLive(s.Key) })
+	if lasting := streak.Lasting(notified, confirmAfter); len(lasting) > 0 {
+		return fmt.Sprintf("%s: %[1]s%s cannot join the fleet: %s", lasting[0].Key, andMore(lasting, "hosts"), lasting[0].Cause), true
+	}
+	// All hosts see an unlisted one, so only the first reports it. Without a gossip key anybody could be that host.
+	var unlisted []failure
+	if c.r.isFirst() && (m.keys != nil || m.hasOthers() && len(c.r.neighbours()) == 0) {
+		unlisted = m.members.aliveUnlisted()
+	}
+	for _, f := range unlisted {
+		if _, listed := m.roster.Standing(f.node); !listed && time.Since(f.at) >= unlistedAfter {
+			return fmt.Sprintf("%s: the host at %s gossips, but its certificate is not accepted; "+
+				"give both hosts certificates of the same authority (picket pki host), and check their clocks", printable(f.node), f.addr), true
+		}
+	}
+	return "", len(notified)+len(unlisted) > 0
+}
+
+// isFirst reports whether no host that is alive has a lower name. Any such host would be this host's parent in the overlay.
+func (r *Replication) isFirst() bool {
+	return !slices.ContainsFunc(r.neighbours(), func(node string) bool { return node < r.config.Node })
+}
+
+// aliveUnlisted returns the hosts that gossip and are not in the roster, sorted by name.
+func (t *memberTable) aliveUnlisted() (all []failure) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for node := range t.unlisted {
+		if p := t.hosts[node]; p != nil && p.alive {
+			all = append(all, failure{node, p.addr, p.since})
+		}
+	}
+	slices.SortFunc(all, func(a, b failure) int { return strings.Compare(a.node, b.node) })
+	return all
+}
+
+// recordJoin records the result of an exchange of states with an address.
+func (j *rejoiner) recordJoin(addr netip.AddrPort, began time.Time, err error) {
+	if err == nil || j.m.members.aliveCount() > 1 || j.m.isOwn(addr) {
+		j.failures.End(addr.String())
+		return
+	}
+	j.failures.Fail(addr.String(), j.m.explainJoin(addr, err), began)
+	wake(j.m.review)
+}
+
+// recordLookup records the result of resolving a line of cluster.join.
+func (j *rejoiner) recordLookup(seed string, found int, err error) {
+	key := "join " + seed // not an address
+	if err == nil || found > 0 || j.m.members.aliveCount() > 1 {
+		j.failures.End(key)
+		return
+	}
+	j.failures.Fail(key, fmt.Sprintf("cannot resolve %s: %s; correct cluster.join or the name server", seed, causeOf(err)), time.Now())
+	wake(j.m.review)
+}
+
+// forgetExcept ends the failures of addresses and lines of cluster.join that are no longer tried. targets is sorted.
+func (j *rejoiner) forgetExcept(targets []netip.AddrPort) {
+	j.mu.Lock()
+	seeds := j.seeds
+	j.mu.Unlock()
+	j.failures.Prune(func(s streak.Streak) bool {
+		addr, err := netip.ParseAddrPort(s.Key)
+		if err != nil {
+			return !slices.Contains(seeds, strings.TrimPrefix(s.Key, "join "))
+		}
+		_, tried := slices.BinarySearchFunc(targets, addr, netip.AddrPort.Compare)
+		return !tried
+	})
+}
+
+// isOwn reports whether an address is this host's, although it does not listen there: its name may resolve to a loopback address, or to one
+// of the other IP version.
+func (m *Membership) isOwn(addr netip.AddrPort) bool {
+	self := m.members.ownAddress()
+	if addr.Port() != self.Port() || self.Addr().IsLoopback() {
+		return false
+	}
+	own, _ := net.InterfaceAddrs() // without them the address counts as another host's
+	return addr.Addr().IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
+		prefix, err := netip.ParsePrefix(a.String())
+		return err == nil && prefix.Addr() == addr.Addr()
+	})
+}
+
+// explainJoin returns cause and fix of a failed exchange. memberlist keeps only the text of its error.
+func (m *Membership) explainJoin(addr netip.AddrPort, err error) string {
+	text := strings.TrimSpace(err.Error())
+	cause := printable(text[strings.LastIndex(text, ": ")+1:])
+	if strings.HasSuffix(cause, causeTimeout) {
+		cause = causeTimeout
+	}
+	switch {
+	case !hungUp(err) && cause == causeRefused:
+		return fmt.Sprintf("cannot reach %s: %s; start picketd there, correct cluster.join, or open %d and %s", addr, cause, addr.Port(), portOf(m.config.API))
+	case !hungUp(err):
+		return fmt.Sprintf("cannot reach %s: %s; open %d and %s", addr, cause, addr.Port(), portOf(m.config.API))
+	case cause == causeTimeout:
+		return fmt.Sprintf("%s accepts connections, but does not answer; check the port in cluster.join, and the MTU", addr)
+	case strings.Contains(strings.ToLower(text), "crypt"):
+		return fmt.Sprintf("%s has another gossip key; copy the fleet's key to the file that cluster.gossipKeys names", addr)
+	}
+	return fmt.Sprintf("%s closes the connection: it is not a gossip port of the fleet %q; check cluster.name and cluster.join", addr, m.config.Fleet)
+}
+
+// postToAddress sends a message to whichever host of the fleet's authorities is at an address.
+func (p *Peers) postToAddress(ctx context.Context, address, path string, body []byte) error {
+	id := p.config.Identity()
+	transport := &http.Transport{DialContext: p.config.Dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{
+		Certificates: []tls.Certificate{id.Certificate}, MinVersion: tls.VersionTLS13,
+		InsecureSkipVerify: true, // the host's name is not known: VerifyConnection checks the rest
+		VerifyConnection: func(state tls.ConnectionState) error {
+			cert := state.PeerCertificates[0]
+			chains, err := cert.Verify(x509.VerifyOptions{Roots: id.Authorities})
+			if err != nil {
+				return err
+			}
+			_, err = signerOf(cert)
+			return errors.Join(err, id.Vouches(cert, chains))
+		},
+	}}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+address+path, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	res, err := transport.RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	return res.Body.Close()
+}

@@ -1,0 +1,280 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/picketd/picket/cluster/internal/merkle"
+	"github.com/picketd/picket/cluster/internal/streak"
+)
+
+const (
+	// checkEvery is how often a host checks the next one on the ring. So every host checks and is checked, at the same cost in a fleet of
+	// any size. With confirmAfter it stays below a minute.
+	checkEvery = 40 * time.Second
+	// checkTimeout bounds a check.
+	checkTimeout = 4 * time.Second
+	// recheckEvery is the pause between the checks of hosts that were reported.
+	recheckEvery = 15 * time.Second
+	// maxChecked bounds the hosts that are checked at once, witnesses those among them that show whether the fault is on this host.
+	maxChecked = 8
+	witnesses  = 2
+
+	// headerPadding in a request asks for the same header in the answer, with which that fills a TCP segment at an MTU of 1500.
+	headerPadding = "Picket-Padding"
+	paddingLength = 1340
+)
+
+// The paths to another host, each of which can fail by itself.
+const (
+	linkPackets = iota // UDP on the gossip port
+	linkStreams        // TCP on the gossip port
+	linkConnect        // a new connection to the API: a firewall may let only established ones pass
+	linkCall           // a request over TLS, with a large answer
+	linkCount
+)
+
+// linkChecker checks all paths to other hosts that are alive: regularly to the next host on the ring, and to every host to which a call
+// has failed, until they work. Hosts of all releases answer these checks.
+type linkChecker struct {
+	r         *Replication
+	failures  [linkCount]streak.Table // by host
+	suspects  streak.Table            // hosts to which a call has failed since their last check
+	next      atomic.Pointer[string]  // on the ring; this host if there is no other
+	allFailed atomic.Bool             // no call of the last round of checks succeeded, and witnesses were among them
+	compared  atomic.Bool             // a regular check has done the work of the next regular comparison
+
+	// Used by the monitor only.
+	due, again time.Time      // of the next regular check, and of the next check of failing hosts
+	passed     [linkCount]int // hosts in the last round
+}
+
+// review checks the hosts that are due, and describes the paths that keep failing.
+func (c *linkChecker) review(ctx context.Context) (message string, open bool) {
+	nodes, failures := c.failing()
+	now := time.Now()
+	if now.Before(c.again) && len(nodes) > 0 {
+		return c.describe(), true
+	}
+	for _, s := range c.suspects.Prune(func(s streak.Streak) bool { return !c.r.isLive(s.Key) }) {
+		c.suspects.End(s.Key)
+		nodes = appendNew(nodes, s.Key)
+	}
+	nodes = nodes[:min(len(nodes), maxChecked-witnesses)]
+	if !now.Before(c.due) {
+		c.due = now.Add(checkEvery)
+		if next := c.next.Load(); next != nil && c.r.isLive(*next) {
+			nodes = appendNew(nodes, *next)
+			c.compared.Store(true)
+		}
+	}
+	if failures > 1 { // one failure may be a lost packet
+		limit := len(nodes) + witnesses
+		for _, node := range c.r.neighbours() {
+			if len(nodes) < limit && c.r.isLive(node) {
+				nodes = appendNew(nodes, node)
+			}
+		}
+	}
+	c.checkAll(ctx, nodes, failures > 1 || len(c.r.neighbours()) == 1)
+	nodes, _ = c.failing()
+	if message = c.describe(); message != "" {
+		c.again = time.Now().Add(recheckEvery)
+	}
+	return message, len(nodes) > 0
+}
+
+func appendNew(nodes []string, node string) []string {
+	if slices.Contains(nodes, node) {
+		return nodes
+	}
+	return append(nodes, node)
+}
+
+// failing returns the hosts with a path that failed in its last check, and the most failures in a row. It forgets hosts that are no longer
+// alive: gossip reports those.
+func (c *linkChecker) failing() (nodes []string, failures int) {
+	for link := range c.failures {
+		for _, s := range c.failures[link].Prune(func(s streak.Streak) bool { return !c.r.isLive(s.Key) }) {
+			nodes, failures = appendNew(nodes, s.Key), max(failures, s.Failures)
+		}
+	}
+	return nodes, failures
+}
+
+func (c *linkChecker) isFailing(node string) bool {
+	return slices.ContainsFunc(c.failures[linkCall].All(), func(s streak.Streak) bool { return s.Key == node })
+}
+
+// checkAll checks hosts at the same time. representative tells that they stand for the whole fleet.
+func (c *linkChecker) checkAll(ctx context.Context, nodes []string, representative bool) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	var checks sync.WaitGroup
+	var passed [linkCount]atomic.Int32
+	began := time.Now()
+	for _, node := range nodes {
+		for link := range linkCount {
+			checks.Go(func() {
+				if err := c.check(ctx, node, link); err != nil {
+					c.failures[link].Fail(node, causeOf(err), began)
+					return
+				}
+				c.failures[link].End(node)
+				passed[link].Add(1)
+			})
+		}
+	}
+	checks.Wait()
+	for link := range passed {
+		c.passed[link] = int(passed[link].Load())
+	}
+	c.allFailed.Store(representative && len(nodes) > 0 && c.passed[linkCall] == 0)
+}
+
+func (c *linkChecker) check(ctx context.Context, node string, link int) error {
+	m := c.r.config.Membership
+	switch link {
+	case linkPackets:
+		return m.checkPackets(ctx, node)
+	case linkStreams:
+		return m.checkStreams(node)
+	case linkConnect:
+		api, _ := m.API(node)
+		conn, err := c.r.config.Peers.config.Dial(ctx, "tcp", api)
+		if err == nil {
+			_ = conn.Close()
+		}
+		return err
+	}
+	digest := c.r.sets.digest()
+	answer, err := c.r.callWith(ctx, node, peerRequest{
+		path: pathCompare, header: http.Header{headerPadding: {"1"}}, body: digest[:], limit: int64(setCount * (1 + merkle.GroupCount*merkle.DigestLength)),
+	})
+	if len(answer) > 0 {
+		c.r.compareSoon(node)
+	}
+	if isBusy(err) {
+		return nil
+	}
+	return err
+}
+
+// isBusy reports whether a host has answered that it has too many requests.
+func isBusy(err error) bool {
+	var refused *refusedError
+	return errors.As(err, &refused) && refused.code == http.StatusTooManyRequests
+}
+
+// checkPackets pings a host. Any packet from it counts as an answer, because Ping does not wait for slow links and busy hosts. A host that
+// only sends packets finds out in its own checks that it receives none.
+func (m *Membership) checkPackets(ctx context.Context, node string) error {
+	arrived, stop := m.guard.Expect(m.members.addressOf(node))
+	defer stop()
+	for ctx.Err() == nil {
+		if _, err := m.Ping(node); err == nil {
+			return nil
+		}
+		select {
+		case <-arrived:
+			return nil
+		case <-time.After(checkTimeout / 4):
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+// checkStreams connects to a host's gossip port. memberlist ignores a stream that ends after the label.
+func (m *Membership) checkStreams(node string) error {
+	conn, err := m.guard.DialTimeout(m.members.addressOf(node).String(), checkTimeout)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return memberlist.AddLabelHeaderToStream(conn, m.config.Fleet)
+}
+
+// describe returns a message about the first host of each path that keeps failing.
+func (c *linkChecker) describe() string {
+	var parts []string
+	var lasting [linkCount][]streak.Streak
+	for link := range lasting {
+		lasting[link] = streak.Lasting(c.failures[link].All(), confirmAfter)
+	}
+	if len(lasting[linkConnect]) > 0 { // calls need a connection
+		lasting[linkCall] = nil
+	}
+	for link, streaks := range lasting {
+		if len(streaks) == 0 {
+			continue
+		}
+		suspect, text := streaks[0].Key, c.explain(link, streaks[0])
+		if c.passed[link] == 0 && len(c.failures[link].All()) > 1 {
+			suspect, text = c.r.config.Node, text+" (other hosts fail too)"
+		}
+		if len(parts) == 0 {
+			text = suspect + ": " + text
+		}
+		parts = append(parts, text)
+	}
+	return strings.Join(parts, ". ")
+}
+
+func (c *linkChecker) explain(link int, s streak.Streak) string {
+	m := c.r.config.Membership
+	gossip := m.members.addressOf(s.Key)
+	api, _ := m.API(s.Key)
+	switch {
+	case link == linkPackets:
+		return fmt.Sprintf("cannot reach %s at %s over UDP: %s; open UDP port %d", s.Key, gossip, s.Cause, gossip.Port())
+	case link == linkStreams:
+		return fmt.Sprintf("cannot reach %s at %s over TCP: %s; open TCP port %d", s.Key, gossip, s.Cause, gossip.Port())
+	case link == linkConnect:
+		return fmt.Sprintf("cannot reach %s at %s: %s; open TCP port %s", s.Key, api, s.Cause, portOf(api))
+	case s.Cause == causeTimeout:
+		return fmt.Sprintf("%s at %s accepts connections, but requests time out: large packets are lost, or a host is overloaded; check the MTU", s.Key, api)
+	}
+	return fmt.Sprintf("cannot call %s at %s: %s; check the certificates and clocks of both hosts", s.Key, api, s.Cause)
+}
+
+func portOf(address string) string {
+	_, port, _ := net.SplitHostPort(address)
+	return port
+}
+
+// isLive reports whether another host is in the fleet and alive.
+func (r *Replication) isLive(node string) bool {
+	return node != r.config.Node && r.config.Membership.members.isAlive(node) && r.roster.inFleet(node)
+}
+
+// addressOf returns the gossip address of a host; an invalid one if it is not known.
+func (t *memberTable) addressOf(node string) netip.AddrPort {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.hosts[node]; p != nil {
+		return p.addr
+	}
+	return netip.AddrPort{}
+}
+
+// addHealthHeaders adds to the answer to another host what its checks need.
+func (r *Replication) addHealthHeaders(answer http.Header, req *http.Request, from string) {
+	if req.Header.Get(headerPadding) != "" {
+		answer.Set(headerPadding, strings.Repeat("0", paddingLength))
+	}
+	if !r.config.Membership.members.isAlive(from) {
+		answer.Set(headerUnknown, "1")
+	}
+}

@@ -1,0 +1,27 @@
+package report
+
+import (
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+// addCondition adds a problem that a condition of a host reports. The messages of the conditions Peer... begin with the name of the host that probably has
+// the fault. The problem is listed under that host, and only once: all its neighbours may report it.
+func (s *Status) addCondition(host string, c corev1.NodeCondition, message string) {
+	suspect, rest, found := strings.Cut(message, ": ")
+	if found && strings.HasPrefix(string(c.Type), "Peer") && len(validation.IsDNS1123Subdomain(suspect)) == 0 {
+		if slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Reason == string(c.Type) && slices.Contains(p.Hosts, suspect) }) {
+			return
+		}
+		if message = rest; suspect != host {
+			message = "reported by " + host + ": " + rest
+		}
+		host = suspect
+	}
+	s.Add(Problem{
+		Hosts: []string{host}, Reason: string(c.Type), Message: message, Since: began(c.LastTransitionTime), Command: conditionCommand(c.Type, host), alike: true,
+	})
+}
