@@ -25,11 +25,10 @@ func TestRestoreOfSecretsWhoseContentIsLost(t *testing.T) {
 			h.kill()
 			h.wipe()
 		}
-		time.Sleep(5 * time.Minute) // the plain hosts notice the loss
 		for _, h := range doors {
 			h.boot()
 		}
-		f.within(30*time.Minute, "all hosts are ready", f.allReady)
+		f.within(time.Minute, "all hosts are ready", f.allReady)
 		time.Sleep(time.Minute)
 		hasPassword := func(name, want string) func() bool {
 			return func() bool {

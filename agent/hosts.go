@@ -205,6 +205,7 @@ func (l *loop) fleetChanged() {
 	}
 	l.showHosts()
 	l.showConflicts(snapshot.Conflicts)
+	l.fleet.reportHealth(l.setProblem)
 	l.setOut()
 	l.electKeeper()
 	if soon := l.now().Add(l.resignDelay()); l.toResign.IsZero() || soon.Before(l.toResign) && len(l.store.Orphans()) > 0 {

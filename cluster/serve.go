@@ -65,6 +65,7 @@ func (r *Replication) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		refuse(w, err, http.StatusBadRequest)
 		return
 	}
+	r.addHealthHeaders(w.Header(), req, from.Node)
 	reply(w, answer)
 }
 
@@ -116,6 +117,9 @@ func (r *Replication) answer(from Signer, path string, body []byte) ([]byte, err
 		return r.sets.answerItems(body)
 	case pathFetch:
 		return r.sets.answerFetch(from, body)
+	case pathJoinFailure:
+		r.monitor.joins.receive(from.Node, body)
+		return nil, nil
 	case pathRoster:
 		return r.roster.answerRoster(body)
 	case pathConfirm:

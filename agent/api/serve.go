@@ -103,6 +103,7 @@ func checkHandler(check func() error) http.HandlerFunc {
 
 // dispatch routes a request of an identified caller, by its resource or by its path.
 func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
+	warnOfIsolation(w, c, s.fleet)
 	if c.resource == nil {
 		if err := c.authorize(); err != nil {
 			return err

@@ -9,6 +9,11 @@ import (
 // conditionCommands has the next command for the Node conditions that have a better one than picket describe node. HOST stands for
 // the name of the host.
 var conditionCommands = map[corev1.NodeConditionType]string{
+	"NotJoined":       "picketd check  # on HOST, after you have corrected the firewall or picketd.yaml",
+	"ObjectsOutdated": "journalctl -u picketd -p warning  # on HOST",
+	"PeerCannotJoin":  "picket status  # on HOST",
+	"PeerUnreachable": "nft list ruleset; ip link  # on HOST, then on the other host",
+
 	"OperationFailing": "journalctl -u picketd -p warning  # on HOST",
 
 	"RestartNeeded": "systemctl restart picketd  # on HOST; its containers keep running",

@@ -110,7 +110,7 @@ func (s *Status) AddHosts(nodes []corev1.Node) {
 			case c.Status == corev1.ConditionTrue:
 				strained = strained || strings.HasSuffix(string(c.Type), "Pressure")
 				for _, message := range problemsIn(c) {
-					s.Add(Problem{Hosts: []string{n.Name}, Reason: string(c.Type), Message: message, Since: began(c.LastTransitionTime), Command: conditionCommand(c.Type, n.Name), alike: true})
+					s.addCondition(n.Name, c, message)
 				}
 			}
 		}
