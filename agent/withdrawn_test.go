@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"strings"
@@ -28,7 +29,7 @@ func (h *fleetHost) serveAPI(listener net.Listener) (end func() error) {
 	b := &backend{loop: h.loop, usage: newUsage(h.loop, h.fake), runtime: h.fake}
 	server, err := api.New(api.Options{
 		Cache: h.loop.cache, Backend: b, TLSConfig: h.trust.tlsConfig(), NodeName: h.cfg.Node.Name, Fleet: fleetAPI{fleet: f}, PeerHandler: h.agent().peerHandler(),
-		Door: f.door, Levels: b, Revocations: b, Confirmations: confirmations{f}, Refuse: f.refuseCaller, Keeper: h.loop.leaseHost,
+		Door: f.door, Levels: b, Backups: b, Revocations: b, Confirmations: confirmations{f}, Refuse: f.refuseCaller, Keeper: h.loop.leaseHost,
 	})
 	if err != nil {
 		h.t.Fatal(err)
@@ -68,6 +69,8 @@ type caller struct {
 	f    *testFleet
 	cert *x509.Certificate
 	http *http.Client
+	// header is added to all requests.
+	header http.Header
 }
 
 func (f *testFleet) caller(u pki.User) *caller {
@@ -112,6 +115,7 @@ func (p *caller) opens(h *fleetHost, method, path string) *http.Response {
 	if err != nil {
 		p.f.t.Fatal(err)
 	}
+	maps.Copy(r.Header, p.header)
 	res, err := p.http.Do(r)
 	if err != nil {
 		p.f.t.Fatalf("%s %s: %v", method, path, err)
