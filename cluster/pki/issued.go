@@ -104,5 +104,24 @@ func WasDoor(dir, hostDir, node string) (door, known bool, err error) {
 	return door, known, nil
 }
 
+// Unrecorded reports whether the record in dir may lack certificates of this authority (own), and of others in its ca.crt: these were made
+// before there was a record, or in a directory that is lost.
+func (a *Authority) Unrecorded(dir string) (own, others bool, err error) {
+	records, err := ReadIssued(dir)
+	for _, cert := range a.trusted {
+		recorded := func(r IssuedRecord) bool {
+			return r.Kind == IssuedAuthority && r.Authority == AuthorityFingerprint(cert)
+		}
+		switch {
+		case isRenewer(cert) || slices.ContainsFunc(records, recorded):
+		case cert.Equal(a.cert):
+			own = true
+		default:
+			others = true
+		}
+	}
+	return own, others, err
+}
+
 // Fingerprint names the authority, see AuthorityFingerprint.
 func (a *Authority) Fingerprint() string { return AuthorityFingerprint(a.cert) }

@@ -41,6 +41,33 @@ type hostFiles struct {
 	dryRun bool
 }
 
+// isDoor returns the role of a host for which --door is not given: the role of its last certificate. A new host is a door.
+func (to hostDestination) isDoor(node string) (bool, error) {
+	a, err := to.authority()
+	if err != nil {
+		return false, err
+	}
+	undecided := func(cause error) error {
+		return fmt.Errorf("cannot determine whether host %s is a door: %w: give --door=true or --door=false", node, cause)
+	}
+	door, known, err := pki.WasDoor(to.dir, to.out, node)
+	if err != nil {
+		return false, undecided(err)
+	} else if known {
+		return door, nil
+	}
+	record := filepath.Join(to.dir, pki.FileIssued)
+	switch own, others, err := a.Unrecorded(to.dir); {
+	case err != nil:
+		return false, undecided(err)
+	case others:
+		return false, undecided(fmt.Errorf("%s does not list the certificates of the previous authority", record))
+	case own:
+		fmt.Fprintf(to.warnings, "Warning: host %s becomes a door. %s does not list all earlier certificates: if it was a plain host, add --door=false.\n", node, record)
+	}
+	return true, nil
+}
+
 func pkiHost(to hostDestination, host pki.Host, now time.Time) (*hostFiles, error) {
 	a, err := to.authority()
 	if err != nil {

@@ -127,11 +127,10 @@ func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
 				return err
 			}
 			if !cmd.Flags().Changed("door") {
-				door, known, err := pki.WasDoor(to.dir, to.out, host.Node)
-				if err != nil {
-					return fmt.Errorf("cannot determine whether host %s is a door: %w: give --door=true or --door=false", host.Node, err)
+				var err error
+				if host.Door, err = to.isDoor(host.Node); err != nil {
+					return err
 				}
-				host.Door = door || !known
 			}
 			made, err := pkiHost(to, host, time.Now())
 			if err != nil {

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -38,6 +39,22 @@ func TestReissuedCertificateKeepsTheRole(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect("replaced without the record", false, "a", "--force")
+}
+
+// The directories of the first release have no record.
+func TestGuessedRoleIsAWarning(t *testing.T) {
+	var warnings strings.Builder
+	to := hostDestination{destination: destination{dir: t.TempDir(), out: t.TempDir(), validity: time.Hour, warnings: &warnings}}
+	mustPicket(t, "pki", "init", "--dir", to.dir)
+	if door, err := to.isDoor("host-07"); !door || err != nil || warnings.Len() > 0 {
+		t.Errorf("a new host: door is %t, %v, %s", door, err, &warnings)
+	}
+	if err := os.Remove(filepath.Join(to.dir, pki.FileIssued)); err != nil {
+		t.Fatal(err)
+	}
+	if door, err := to.isDoor("host-07"); !door || err != nil || !strings.Contains(warnings.String(), "--door=false") {
+		t.Errorf("without the record: door is %t, %v, %s", door, err, &warnings)
+	}
 }
 
 func TestOnlyTheAuthorityOfANewFleetSetsALevel(t *testing.T) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ type rotation struct {
 	hostsDone     string // the step that is over on all hosts; with it none is asked
 	forget        []string
 	forgetUnknown bool
+	connection    []string // the flags that select the host to ask
 	// ask returns the Nodes of the fleet.
 	ask func(context.Context) ([]corev1.Node, error)
 }
@@ -104,6 +106,7 @@ func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
 			if steps := []string{"", stepTrust, stepUsers, stepHosts, stepDrop, stepNone}; !slices.Contains(steps, r.hostsDone) {
 				return cmdutil.UsageErrorf(cmd, "--hosts-done: no step %q: %s", r.hostsDone, strings.Join(steps[1:], ", "))
 			}
+			r.connection = connectionFlags(cmd)
 			change, err := r.do(cmd.Context(), time.Now())
 			if err != nil {
 				return err
@@ -121,6 +124,16 @@ func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
 	cmd.Flags().StringSliceVar(&r.forget, "forget", nil, "Users who get no new certificate. They are locked out at the end.")
 	cmd.Flags().BoolVar(&r.forgetUnknown, "forget-unknown", false, "If true, go on though users may have certificates that issued.jsonl does not have. They are locked out at the end.")
 	return cmd
+}
+
+// connectionFlags returns the flags with which the user has selected a host.
+func connectionFlags(cmd *cobra.Command) (words []string) {
+	for _, name := range []string{"kubeconfig", "context", "server", "socket"} {
+		if flag := cmd.Flag(name); flag != nil && flag.Changed {
+			words = append(words, "--"+name+"="+flag.Value.String())
+		}
+	}
+	return words
 }
 
 // do changes the files for one step at most, for the hosts have to get them before the next.
@@ -214,13 +227,48 @@ func (r rotation) look(s pki.Succession, nodes []corev1.Node, changed bool, now 
 	}
 	c.Step = stepHosts
 	waits(func(_ []string, by string) bool { return by == s.New })
+	if nodes != nil {
+		return c, r.addHostCommands(c, nodes)
+	}
 	hosts, _, err := s.Behind(pki.IssuedHost, now)
 	for _, h := range hosts {
-		if nodes == nil || slices.Contains(c.Hosts, h.Name) {
-			c.Commands = append(c.Commands, h.Command+" --force")
-		}
+		c.Commands = append(c.Commands, h.Command+" --force")
 	}
 	return c, err
+}
+
+// addHostCommands adds a command for each host that the step waits for, unless its new certificate is made already. A host that is not in the
+// record keeps the address and the role that it has in the fleet.
+func (r rotation) addHostCommands(c *authorityChange, nodes []corev1.Node) error {
+	records, err := pki.ReadIssued(r.dir)
+	if err != nil {
+		return err
+	}
+	newest := map[string]pki.IssuedRecord{}
+	for _, record := range records {
+		if record.Kind == pki.IssuedHost {
+			newest[record.Name] = record
+		}
+	}
+	for _, n := range nodes {
+		switch record := newest[n.Name]; {
+		case !slices.Contains(c.Hosts, n.Name) || record.Authority == c.Authority:
+		case record.Command != "":
+			c.Commands = append(c.Commands, record.Command+" --force")
+		default:
+			c.Commands = append(c.Commands, r.hostCommand(n))
+		}
+	}
+	return nil
+}
+
+func (r rotation) hostCommand(n corev1.Node) string {
+	address := "ADDRESS"
+	if i := slices.IndexFunc(n.Status.Addresses, func(a corev1.NodeAddress) bool { return a.Type == corev1.NodeInternalIP }); i >= 0 {
+		address = n.Status.Addresses[i].Address
+	}
+	door := cmp.Or(n.Annotations[pki.AnnotationDoor], "true|false")
+	return shellWords([]string{"picket", "pki", "host", n.Name, "--address=" + address, "--door=" + door, "--dir=" + r.dir, "--out=" + filepath.Join("hosts", n.Name), "--force"})
 }
 
 // maxCommands is how many commands fit on a screen.
@@ -242,8 +290,12 @@ func (r rotation) print(c *authorityChange, out io.Writer) error {
 		text += "Make and hand out new ones, or name with --forget who shall be locked out:\n" + listed(c.Commands)
 	case stepHosts:
 		text = fmt.Sprintf("Make new certificates and copy them to %s of %s:\n%s", hostPKI, r.named(c.Hosts), listed(c.Commands))
-		if len(c.Commands) == 0 {
-			text += fmt.Sprintf("  picket pki host NAME --address=ADDRESS --dir=%s --out=DIRECTORY --force\n", shellWords([]string{r.dir}))
+		switch {
+		case len(c.Commands) > 0:
+		case len(c.Hosts) > 0:
+			text = fmt.Sprintf("The new certificates are made. Copy them to %s of %s.\n", hostPKI, r.named(c.Hosts))
+		default:
+			text += fmt.Sprintf("  picket pki host NAME --address=ADDRESS --door=true|false --dir=%s --out=DIRECTORY --force\n", shellWords([]string{r.dir}))
 		}
 	case stepDrop:
 		text = fmt.Sprintf("%s has authority %s, and no old one any more. Copy it to %s of %s.\n", ca, c.Authority, filepath.Join(hostPKI, pki.FileCA), r.named(c.Hosts))
@@ -264,6 +316,7 @@ func (r rotation) print(c *authorityChange, out io.Writer) error {
 // again is the command that goes on.
 func (r rotation) again() string {
 	words := []string{"picket", "pki", "rotate-ca", "--dir=" + r.dir}
+	words = append(words, r.connection...)
 	if len(r.forget) > 0 {
 		words = append(words, "--forget="+strings.Join(r.forget, ","))
 	}

@@ -38,6 +38,8 @@ func (f *paperFleet) nodes(context.Context) (nodes []corev1.Node, err error) {
 	for _, name := range []string{"host-01", "host-02"} {
 		n := nodeOf(name, corev1.ConditionTrue, "PicketReady", "")
 		n.Annotations = map[string]string{pki.AnnotationAuthorities: strings.Join(f.hosts[name].Trusted(), ","), pki.AnnotationCertifiedBy: f.hosts[name].CertifiedBy()}
+		n.Annotations[pki.AnnotationDoor] = fmt.Sprint(f.hosts[name].Door())
+		n.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: "10.0.0.1"}}
 		nodes = append(nodes, n)
 	}
 	return nodes, nil
@@ -157,7 +159,7 @@ func TestRotateCAWithoutTheOldKey(t *testing.T) {
 		if name == "host-01" {
 			mustPicket(t, "pki", "init", "--dir="+filepath.Join(dir, "lost"))
 		}
-		mustPicket(t, "pki", "host", name, "--address=10.0.0.1", "--dir="+filepath.Join(dir, "lost"), "--out="+filepath.Join(dir, name))
+		mustPicket(t, "pki", "host", name, "--address=10.0.0.1", "--dir="+filepath.Join(dir, "lost"), "--out="+filepath.Join(dir, name), fmt.Sprint("--door=", name == "host-01"))
 		f.copyTo(name)
 	}
 	next := filepath.Join(dir, "next")
@@ -189,8 +191,19 @@ func TestRotateCAWithoutTheOldKey(t *testing.T) {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	r.forgetUnknown = true
-	if c, err := r.do(t.Context(), time.Now()); err != nil || c.Step != stepHosts || len(c.Hosts) != 2 {
+	c, err := r.do(t.Context(), time.Now())
+	if err != nil || c.Step != stepHosts || len(c.Hosts) != 2 || len(c.Commands) != 2 {
 		t.Fatalf("%+v, %v", c, err)
+	}
+	// The new directory knows no roles: the commands have those of the fleet.
+	for i, want := range []string{"host host-01 --address=10.0.0.1 --door=true ", "host host-02 --address=10.0.0.1 --door=false "} {
+		if !strings.Contains(c.Commands[i], want) {
+			t.Errorf("%q lacks %q", c.Commands[i], want)
+		}
+	}
+	to := hostDestination{destination: destination{dir: next, out: t.TempDir(), validity: time.Hour}}
+	if door, err := to.isDoor("host-02"); err == nil {
+		t.Errorf("the role of host-02 is guessed: door is %t", door)
 	}
 }
 
