@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/bbolt"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
@@ -110,6 +111,49 @@ func TestMissedChangesAreNotReported(t *testing.T) {
 	s.settle()
 	if text := s.conditions(); text != "" {
 		t.Error(text)
+	}
+}
+
+// After changes by more processes than a version remembers, a write may be lost or not. Only the host that accepted it reports that.
+func TestAWriteThatMayBeLost(t *testing.T) {
+	s := newHistories(t).newStory(1)
+	defer s.endAll()
+	one, two, three := s.hosts[0], s.hosts[1], s.hosts[2]
+	s.patchConfig(one, "ana", "a", "1")
+	s.exchange(one, three)
+	for n := range 90 {
+		if n%3 == 0 {
+			two.end()
+			s.open(two)
+		}
+		s.patchConfig(two, "bob", "b", fmt.Sprint(n+1))
+	}
+	s.settle()
+	text := one.loop.node.Report.Problems[conditionOverwritten].Message
+	if !strings.Contains(text, "ana on host-01") || !strings.Contains(text, "bob on host-02") || !strings.Contains(text, "too many changes") || s.conditions() != text {
+		t.Errorf("host-01 reports %q, all hosts %q", text, s.conditions())
+	}
+}
+
+// The stored copy of a lost write is damaged before it is placed.
+func TestALostWriteThatCannotBeRead(t *testing.T) {
+	s := newHistories(t).newStory(1)
+	defer s.endAll()
+	one, two := s.hosts[0], s.hosts[1]
+	s.patchConfig(one, "ana", "a", "1")
+	s.patchConfig(two, "bob", "b", "1")
+	s.patchConfig(two, "bob", "b", "2")
+	s.exchange(two, one)
+	s.must(one.loop.fleet.db.Update(func(tx *bbolt.Tx) error {
+		bucket := tx.Bucket([]byte("objects-replaced"))
+		c := bucket.Cursor()
+		c.Seek([]byte("ConfigMap/default/c"))
+		key, value := c.Next()
+		return bucket.Put(slices.Clone(key), slices.Clone(value[:len(value)-1]))
+	}))
+	s.settle()
+	if text := s.conditions(); !strings.Contains(text, "configmap/default/c") || !strings.Contains(text, "cannot read") {
+		t.Errorf("the condition is %q", text)
 	}
 }
 
