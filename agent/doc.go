@@ -4,8 +4,8 @@
 //
 // The package has more than 30 files because the loop is one type, with a file for each subject: only one goroutine may touch its state.
 // What needs no loop has a package in internal/: what the machine has (hostinfo), the Node objects (nodes), this host's pods (pods) and
-// those of others (others), images from other hosts (imageshare), what is kept on disk (state), how objects are stored (objects), events and
-// metrics.
+// those of others (others), images from other hosts (imageshare), what is kept on disk (state), how objects are stored (objects), reports of
+// lost writes (overwritten), events and metrics.
 //
 // docs/design/glossary.md explains the terms that are picket's own; CONTRIBUTING.md says where to change what. Three paths lead through
 // most of the code.
