@@ -132,7 +132,8 @@ func TestAHostThatNeverJoinedIsReported(t *testing.T) {
 			func(h *fleetHost) { h.certifyElsewhere() },
 			"its certificate is not accepted", "new PeerCannotJoin: reported by host-01: the host at 10.0.0.3:9745 gossips, but its certificate is not accepted",
 		},
-		"stranger": {func(h *fleetHost) { h.certifyElsewhere(); h.writeGossipKey("Q") }, "has another gossip key", ""},
+		"other fleet name": {func(h *fleetHost) { h.cfg.Cluster.Name = "other" }, `not a gossip port of the fleet "other"; check cluster.name`, "new cannot join the fleet"},
+		"stranger":         {func(h *fleetHost) { h.certifyElsewhere(); h.writeGossipKey("Q") }, "has another gossip key", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, 0, func(t *testing.T, f *testFleet) {
@@ -203,6 +204,17 @@ func TestUnusualSeedsAreHealthy(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Nothing shows that the survivor has a fault.
+func TestTheLossOfTheOnlyOtherHostIsOneProblem(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		f.hosts[0].kill()
+		time.Sleep(time.Minute)
+		if got := f.hosts[1].hostProblems(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "host-01 NodeStatusUnknown") {
+			t.Errorf("it reports:%s", got)
+		}
+	})
 }
 
 func TestTheLastHostOfAFleetIsHealthy(t *testing.T) {

@@ -23,6 +23,9 @@
 // gossip shows other digests (schedule.go decides when). Gossip carries digests only. A host that lacks much, because it has just started,
 // fetches all of it from one other host.
 //
+// Every host checks all paths to the next one on a ring (health_links.go), and records failed joins (health_join.go) and objects that it
+// fails to get (health_objects.go). Replication.Health describes the failures that last.
+//
 // One piece of news costs the same in a fleet of any size (TestShareOfAFleet). Whatever depends on the roster is updated for the hosts that
 // have changed (Roster.watch).
 //

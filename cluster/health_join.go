@@ -85,8 +85,7 @@ func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool)
 
 func byFirst(a, b streak.Streak) int { return a.First.Compare(b.First) }
 
-// notify sends failures to the hosts that they are about, and reports whether any has answered. Their API is assumed to have the port
-// of this host's.
+// notify sends failures to the hosts that they are about, and reports whether any has answered.
 func (c *joinChecker) notify(ctx context.Context, failures []streak.Streak) bool {
 	var answered atomic.Bool
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
@@ -95,7 +94,7 @@ func (c *joinChecker) notify(ctx context.Context, failures []streak.Streak) bool
 	for _, s := range failures {
 		if addr, err := netip.ParseAddrPort(s.Key); err == nil {
 			calls.Go(func() {
-				api := net.JoinHostPort(addr.Addr().String(), portOf(c.r.config.Membership.config.API))
+				api := c.r.config.Membership.apiAt(addr)
 				if err := c.r.config.Peers.postToAddress(ctx, api, pathJoinFailure, []byte(s.Cause)); err != nil {
 					c.r.log.Debug("cannot report to another host that this one cannot join", "address", api, "error", err)
 					return
@@ -108,9 +107,17 @@ func (c *joinChecker) notify(ctx context.Context, failures []streak.Streak) bool
 	return answered.Load()
 }
 
+// apiAt returns the API of the host at a gossip address. That of an unknown host is assumed to have the port of this host's.
+func (m *Membership) apiAt(addr netip.AddrPort) string {
+	if node := m.deaths.failedAt(addr); node != "" {
+		return m.roster.noticesOf(node)[sourceSelf].API
+	}
+	return net.JoinHostPort(addr.Addr().String(), portOf(m.config.API))
+}
+
 // receive records why another host cannot join. Its certificate has been checked.
 func (c *joinChecker) receive(node string, cause []byte) {
-	if node != c.r.config.Node {
+	if node != c.r.config.Node { // several hosts may share an IP address
 		c.notified.Fail(node, printable(string(cause[:min(len(cause), maxCause)])), time.Now())
 		wake(c.r.config.Membership.review)
 	}
