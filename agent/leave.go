@@ -38,6 +38,9 @@ func (a *Agent) Leave(ctx context.Context) error {
 	}
 }
 
+// Left returns a channel that is closed when this host has left the fleet. Run then ends.
+func (a *Agent) Left() <-chan struct{} { return a.left }
+
 func (a *Agent) leave() {
 	ctx := context.Background()
 	var deadline time.Time

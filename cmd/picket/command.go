@@ -67,7 +67,7 @@ func extend(root *cobra.Command, conn *connection, streams genericiooptions.IOSt
 	f := cmdutil.NewFactory(conn.flags)
 	root.AddCommand(
 		newStatusCommand(f, streams), newWhyCommand(f, streams), newDashboardCommand(f, streams), newCheckCommand(f, streams), newClusterInfoCommand(f, conn, streams),
-		newAdmitCommand(conn.flags, streams), newLeaveCommand(conn.flags, streams), newRaiseCommand(conn.flags, streams), newImageCommand(conn.flags, streams), newBackupCommand(conn.flags, streams), newRestoreCommand(conn.flags, streams), newPKICommand(f, streams), newManCommand(root),
+		newAdmitCommand(conn.flags, streams), newLeaveCommand(conn, streams), newRaiseCommand(conn.flags, streams), newImageCommand(conn.flags, streams), newBackupCommand(conn.flags, streams), newRestoreCommand(conn.flags, streams), newPKICommand(f, streams), newManCommand(root),
 	)
 	if c, _, err := root.Find([]string{"pki"}); err == nil {
 		c.AddCommand(newPKIRevoke(conn.flags, streams))

@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/api/validation"
@@ -23,7 +25,7 @@ const (
 )
 
 // newLeaveCommand returns the command that takes the host it talks to out of its fleet.
-func newLeaveCommand(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
+func newLeaveCommand(conn *connection, streams genericiooptions.IOStreams) *cobra.Command {
 	return &cobra.Command{
 		Use:                   "leave",
 		DisableFlagsInUseLine: true,
@@ -35,7 +37,7 @@ func newLeaveCommand(flags *genericclioptions.ConfigFlags, streams genericioopti
 			no DaemonSet. Start picketd to bring it back.
 
 			The host is the one that the command talks to: this one, or with --kubeconfig the one that the kubeconfig names. The command
-			waits for the end; when it is interrupted, the host leaves all the same. To take out a host that is lost, use picket delete
+			returns when picketd has ended; when it is interrupted, the host leaves all the same. To take out a host that is lost, use picket delete
 			node on another one.
 
 			If a pod is not removed within a minute after the longest grace period, the host leaves without it. The command then fails,
@@ -49,27 +51,28 @@ func newLeaveCommand(flags *genericclioptions.ConfigFlags, streams genericioopti
 			picket --kubeconfig=other-host.kubeconfig delete node host-02`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := cmdutil.NewFactory(flags).RESTClient()
+			client, err := cmdutil.NewFactory(conn.flags).RESTClient()
 			if err != nil {
 				return err
 			}
-			return leave(cmd.Context(), client, streams.Out)
+			return leave(cmd.Context(), client, conn.agentPID(cmd.Context()), streams.Out)
 		},
 	}
 }
 
-// leave first prints what will happen, with a dry run, and then takes the host out of the fleet.
-func leave(ctx context.Context, client *rest.RESTClient, out io.Writer) error {
-	for _, dryRun := range []bool{true, false} {
-		request := client.Post().AbsPath(pathLeave)
-		if dryRun {
-			request.Param("dryRun", metav1.DryRunAll)
-		}
-		if err := say(request.Do(ctx), out); err != nil {
-			return err
-		}
+// leave first prints what will happen, with a dry run, then takes the host out of the fleet and waits for picketd: see awaitExit.
+func leave(ctx context.Context, client *rest.RESTClient, pid int, out io.Writer) error {
+	if err := say(client.Post().AbsPath(pathLeave).Param("dryRun", metav1.DryRunAll).Do(ctx), out); err != nil {
+		return err
 	}
-	return nil
+	err := say(client.Post().AbsPath(pathLeave).Do(ctx), out)
+	if err != nil && !strings.Contains(err.Error(), " has left the fleet") { // it also leaves if pods remain
+		return err
+	}
+	if late := awaitExit(ctx, client, pid); late != nil {
+		return errors.Join(err, late)
+	}
+	return err
 }
 
 // newAdmitCommand returns the command that takes a deleted host back into the fleet.

@@ -17,6 +17,7 @@ type fakeAgent struct {
 	runErr     error         // Run ends with it at once
 	getReady   chan struct{} // it is not ready before it is closed
 	unstopping chan struct{} // Run does not end before it is closed
+	left       chan struct{} // closed when the host has left
 
 	mu       sync.Mutex
 	started  agent.Config
@@ -75,6 +76,8 @@ func (f *fakeAgent) Alive() error {
 	defer f.mu.Unlock()
 	return f.dead
 }
+
+func (f *fakeAgent) Left() <-chan struct{} { return f.left }
 
 func (f *fakeAgent) Summary() string {
 	f.mu.Lock()

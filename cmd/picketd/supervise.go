@@ -21,6 +21,7 @@ type service interface {
 	Alive() error
 	Summary() string
 	ShutDown(ctx context.Context)
+	Left() <-chan struct{}
 }
 
 // supervisor runs one agent and handles signals, systemd and changes of the configuration file.
@@ -95,6 +96,13 @@ func (d *supervisor) work(ctx context.Context, cfg agent.Config) error {
 	life, end := context.WithCancel(context.WithoutCancel(ctx)) // outlives ctx: the watchdog needs signals until the agent has stopped
 	defer d.background.Wait()
 	defer end()
+	d.background.Go(func() {
+		select {
+		case <-a.Left():
+			d.notify.send(daemon.SdNotifyStopping) // systemd ignores a start of an active unit, but queues one while the unit stops
+		case <-life.Done():
+		}
+	})
 	err = a.Run(d.whole(ctx, life, a), func() { d.ready(ctx, life, a) })
 	switch {
 	case err == nil && ctx.Err() == nil:

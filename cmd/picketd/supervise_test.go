@@ -86,6 +86,22 @@ func TestSupervise(t *testing.T) {
 	})
 }
 
+// systemd learns that picketd stops as soon as the host has left, so that it does not ignore a start.
+func TestLeavingIsAnnouncedToSystemd(t *testing.T) {
+	path := write(t, "")
+	synctest.Test(t, func(t *testing.T) {
+		s := supervise(t, path, &fakeAgent{left: make(chan struct{})})
+		s.systemd.take()
+		close(s.agent.left)
+		synctest.Wait()
+		if got := s.systemd.take(); !slices.Equal(got, []string{"STOPPING=1"}) {
+			t.Errorf("systemd was told %q", got)
+		}
+		s.signals <- syscall.SIGTERM
+		_ = s.ended(t)
+	})
+}
+
 // The agent may take its time to stop, and is not killed for it by the watchdog; who cannot wait says so by a second signal.
 func TestSecondSignal(t *testing.T) {
 	path := write(t, "")
