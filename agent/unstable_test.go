@@ -119,9 +119,9 @@ func TestUnstablePodIsReportedWhileItIsUp(t *testing.T) {
 		name, container string
 		every, recovery time.Duration
 	}{
-		{"every 12 s", "web", 12 * time.Second, 45 * time.Second},
+		{"every 12 s", "web", 12 * time.Second, 30 * time.Second},
 		{"every 40 s", "web", 40 * time.Second, 80 * time.Second},
-		{"sidecar", "sidecar", 12 * time.Second, 45 * time.Second},
+		{"sidecar", "sidecar", 12 * time.Second, 30 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withStableWeb(t, func(t *testing.T, f *testFleet, _ *atomic.Value) {
@@ -156,7 +156,7 @@ func TestFailingProbesMakeAPodUnstable(t *testing.T) {
 				outage()
 				f.expectNoProblem(time.Second)
 				outage()
-				f.expectUnstable(t, "host-02", 30*time.Second)
+				f.expectUnstable(t, "host-02", 15*time.Second)
 				f.expectNoProblem(30 * time.Second)
 			})
 		})
@@ -230,7 +230,7 @@ func TestNodeReportsOtherUnstablePods(t *testing.T) {
 				two.crashContainer(container)
 				time.Sleep(12 * time.Second)
 				two.crashContainer(container)
-				f.expectUnstable(t, "host-02", 40*time.Second)
+				f.expectUnstable(t, "host-02", 25*time.Second)
 				if now, _ := two.loop.fleet.statuses.Get("host-02", "default/web"); len(now.Body) != len(before.Body) {
 					t.Errorf("at level 0 the status has %d bytes, and had %d", len(now.Body), len(before.Body))
 				}
@@ -238,4 +238,27 @@ func TestNodeReportsOtherUnstablePods(t *testing.T) {
 			})
 		})
 	}
+}
+
+// All hosts store the bare pods of a host, so these must not contain the end of a log.
+func TestBarePodsAreReplicatedWithoutLogs(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		if err := h.debugNode("look", corev1.RestartPolicyNever); err != nil {
+			t.Fatal(err)
+		}
+		h.crashContainer("debugger")
+		_ = h.do(func() error {
+			for _, own := range h.loop.pods.ByUID {
+				own.Pod = own.Pod.DeepCopy()
+				own.Pod.Spec.Containers[0].TerminationMessagePolicy = corev1.TerminationMessageFallbackToLogsOnError
+				own.Pod.Status.ContainerStatuses[0].State.Terminated.Message = "the end of the log"
+			}
+			return nil
+		})
+		h.after(time.Minute)
+		stored, _ := h.loop.store.Get(nodes.Key(h.cfg.Node.Name))
+		if body := string(stored.Body); !strings.Contains(body, "FallbackToLogsOnError") || strings.Contains(body, "the end of the log") {
+			t.Errorf("other hosts get %s", body)
+		}
+	})
 }

@@ -18,7 +18,7 @@ const (
 	// repeatedWithin: a container is unstable if it fails again within this time after it has recovered from a failure.
 	repeatedWithin = 5 * time.Minute
 	// minStableAfter is the shortest time that an unstable container has to work until it is stable again.
-	minStableAfter = 45 * time.Second
+	minStableAfter = 30 * time.Second
 )
 
 // These are the ways in which a container fails, as the condition's message reports them.

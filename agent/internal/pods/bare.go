@@ -28,6 +28,8 @@ func (s *Set) Untold() []*corev1.Pod {
 			if !IsOver(p) {
 				p.Status.Message = "" // it may change with every probe; a request for this pod alone still returns it
 			}
+			omitLogs(p.Spec.InitContainers, p.Status.InitContainerStatuses)
+			omitLogs(p.Spec.Containers, p.Status.ContainerStatuses)
 			list = append(list, p)
 		default:
 			added := &corev1.Pod{}
@@ -41,4 +43,18 @@ func (s *Set) Untold() []*corev1.Pod {
 	}
 	slices.SortFunc(list, func(a, b *corev1.Pod) int { return strings.Compare(string(a.UID), string(b.UID)) })
 	return list
+}
+
+// omitLogs removes the termination messages that may be the end of a log, because all hosts store what Untold returns.
+func omitLogs(containers []corev1.Container, statuses []corev1.ContainerStatus) {
+	for _, s := range statuses {
+		fromLog := slices.ContainsFunc(containers, func(c corev1.Container) bool {
+			return c.Name == s.Name && c.TerminationMessagePolicy == corev1.TerminationMessageFallbackToLogsOnError
+		})
+		for _, t := range []*corev1.ContainerStateTerminated{s.State.Terminated, s.LastTerminationState.Terminated} {
+			if fromLog && t != nil && t.Reason != "StartError" {
+				t.Message = ""
+			}
+		}
+	}
 }
