@@ -54,6 +54,7 @@ const (
 	RolloutHeld        = "Held" // a user decides whether the next wave begins
 	RolloutPaused      = "Paused"
 	RolloutOnDelete    = "WaitingForDelete"
+	RolloutNoHosts     = "NoHosts" // no host runs the DaemonSet; that is not a failure
 )
 
 // WhyImage tells which image a tag means on all hosts.
@@ -115,6 +116,9 @@ func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, w
 	why.Hosts = slices.Grow(why.Hosts, len(words))
 	for _, w := range words {
 		why.Hosts = append(why.Hosts, q.host(w, nodes[w.Node]))
+	}
+	if why.Rollout.State == RolloutNoHosts {
+		why.Rollout.Message, why.Rollout.Command = noHosts(why.Hosts)
 	}
 	q.addWaves(why, nodes)
 	return why

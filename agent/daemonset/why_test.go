@@ -64,7 +64,6 @@ func TestWhyInOneSentence(t *testing.T) {
 		state, message, command string
 	}{
 		{"done", nil, []Status{whyWord("a", current, true), whyWord("b", current, true)}, RolloutComplete, "complete: 2 of 2 pods are updated to revision 2 and available", ""},
-		{"nowhere", nil, []Status{{Node: "a", Generation: 2}}, RolloutComplete, "complete: no host is to run it", ""},
 		{"a turn", nil, []Status{whyWord("a", current, true), whyWord("b", old, false, updating), whyWord("c", old, false)}, RolloutProgressing, "1 of 3 pods are updated; b is updating", ""},
 		{"two turns", nil, []Status{whyWord("a", old, false, updating), whyWord("b", old, false, updating)}, RolloutProgressing, "0 of 2 pods are updated; a, b are updating", ""},
 		{"just written", nil, []Status{whyWord("a", old, false), whyWord("b", old, false, unheard)}, RolloutProgressing, "0 of 2 pods are updated; b has not told of the latest change yet", ""},

@@ -21,7 +21,7 @@ func (q question) rollout() WhyRollout {
 	why, command := q.obstacle(wave)
 	switch reason := reasonOf(s, ConditionProgressing); {
 	case reason == "RolloutComplete" && r.Desired == 0:
-		r.State, r.Message = RolloutComplete, "complete: no host is to run it"
+		r.State = RolloutNoHosts // noHosts has the message
 	case reason == "RolloutComplete":
 		r.State, r.Message = RolloutComplete, fmt.Sprintf("complete: %s to revision %d and available", counted, r.Revision)
 	case reason == "RolloutPaused":

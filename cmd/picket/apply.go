@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -21,6 +22,7 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 	"k8s.io/kubectl/pkg/validation"
 
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/report"
 )
 
@@ -75,7 +77,8 @@ func withoutOpenAPI(o *apply.ApplyOptions, cmd *cobra.Command) {
 	}
 }
 
-// awaitRollout does the same as rollout status, and prints nothing of its texts but that a user has to let the next wave begin.
+// awaitRollout does the same as rollout status, and prints nothing of its texts but that a user has to let the next wave begin. It adds
+// why pods fail, and warns if no host runs the daemon set.
 func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied *resource.Info, timeout time.Duration) error {
 	if applied.Mapping.GroupVersionKind != appsv1.SchemeGroupVersion.WithKind("DaemonSet") {
 		return nil
@@ -96,15 +99,38 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 		return made, err
 	}
 	err := o.Run()
-	if viewer != nil {
-		fmt.Fprint(streams.ErrOut, viewer.held)
+	if viewer == nil {
+		return err
 	}
-	if wait.Interrupted(err) { // kubectl gives no reason
-		if why, no := askWhy(context.Background(), f, types.NamespacedName{Namespace: applied.Namespace, Name: applied.Name}); no == nil {
-			return fmt.Errorf("%w; picket why ds/%s%s: %s", err, why.Name, report.InNamespace(why.Namespace), why.Rollout.Message)
+	fmt.Fprint(streams.ErrOut, viewer.held)
+	if err == nil && !report.NoHosts(&viewer.seen) && report.ConditionOf(&viewer.seen, daemonset.ConditionUnstable).Type == "" {
+		return nil
+	}
+	why, unknown := askDiagnosedWhy(context.Background(), f, types.NamespacedName{Namespace: applied.Namespace, Name: applied.Name})
+	if unknown != nil {
+		return cmp.Or(err, unknown)
+	}
+	switch {
+	case err == nil:
+		fmt.Fprintf(streams.ErrOut, "Warning: daemon set %q: %s%s\n", why.Name, why.Rollout.Message, rolloutDetails(why))
+		return nil
+	case wait.Interrupted(err): // kubectl gives no reason
+		err = fmt.Errorf("%w; picket why ds/%s%s: %s", err, why.Name, report.InNamespace(why.Namespace), why.Rollout.Message)
+	}
+	return fmt.Errorf("%w%s", err, rolloutDetails(why))
+}
+
+// rolloutDetails returns further lines: one for each reason why pods fail, or the next command if no host runs the daemon set.
+func rolloutDetails(why *daemonset.Why) (lines string) {
+	if why.Rollout.State == daemonset.RolloutNoHosts {
+		return "\n    " + why.Rollout.Command
+	}
+	for _, g := range report.GroupHosts(why.Hosts) {
+		if report.PodFails(g.First) {
+			lines += "\n" + daemonset.Named(g.Names) + ": " + g.First.Message
 		}
 	}
-	return err
+	return lines
 }
 
 func onDelete(applied *resource.Info) bool {

@@ -35,11 +35,7 @@ func showProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer) {
 		v := &progressViewer{StatusViewer: viewer}
 		if follows(root) && printers.IsTerminal(errOut) {
 			v.ask = func(name types.NamespacedName) (*daemonset.Why, error) {
-				why, err := askWhy(context.Background(), f, name)
-				if err == nil {
-					err = askPods(context.Background(), f, why)
-				}
-				return why, err
+				return askDiagnosedWhy(context.Background(), f, name)
 			}
 			v.out = errOut
 		}
@@ -63,7 +59,8 @@ type progressViewer struct {
 	last    chan struct{} // closed when follow must look a last time
 	ended   chan struct{} // closed when follow has ended
 
-	held string // the last text, if it says that the rollout waits for a user
+	held string           // the last text, if it says that the rollout waits for a user
+	seen appsv1.DaemonSet // as of the last call
 }
 
 // Status returns kubectl's text. For a rollout that is halted it returns an error, with the text that kubectl has for a Deployment. One that
@@ -76,6 +73,7 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 			text, done = v.held, true
 		}
 	}
+	v.seen = ds
 	if v.ask != nil {
 		v.tell(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}, done || err != nil)
 	}

@@ -1,12 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	appsv1 "k8s.io/api/apps/v1"
@@ -37,8 +35,8 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 			the hosts, the reason, and a command that helps or tells more. All of it is as the host knows it that the command talks to.
 
 			The exit code is 0 when every host is ready and can read its manifests, and every daemon set is available on all its hosts and up
-			to date, and 1 when not, or when the agent does not answer. What somebody has decided is no trouble: a paused rollout, one that waits for pods to be
-			deleted (OnDelete), a cordoned host. An image that only one host has while no registry delivers it is named, and is no trouble yet.`),
+			to date, and no pod fails repeatedly, and 1 when not, or when the agent does not answer. What somebody has decided is no trouble: a paused rollout, one that waits for pods to be
+			deleted (OnDelete), a cordoned host, a daemon set that matches no host. An image that only one host has while no registry delivers it is named, and is no trouble yet.`),
 		Example: templates.Examples(`
 			# Is all well?
 			picket status
@@ -72,7 +70,8 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 	return cmd
 }
 
-// maxAsked is the number of daemon sets whose hosts are examined: for 5,000 hosts a response has a megabyte.
+// maxAsked is the number of daemon sets whose hosts are examined: for 5,000 hosts a response has a megabyte. The others are
+// judged by their conditions.
 const maxAsked = 10
 
 // askImages returns the images at risk, if a daemon set may have some; none if the agent cannot tell. The agent may wait some seconds for a
@@ -122,29 +121,27 @@ func askStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error) {
 	status.AddKeys(nodes.Items)
 	status.AddDoors(nodes.Items)
 	status.AddImages(askImages(ctx, f, sets.Items), sets.Items, nodes.Items)
-	asked := 0
+	unsettled, unplaced := maxAsked, maxAsked // notes do not take requests from problems
 	for i := range sets.Items {
 		ds := &sets.Items[i]
 		var why *daemonset.Why
-		if !report.Settled(ds) && asked < maxAsked {
-			asked++
-			if why, err = askWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}); err != nil {
+		left := &unsettled
+		if report.NoHosts(ds) {
+			left = &unplaced
+		}
+		if (!report.Settled(ds) || report.NoHosts(ds)) && *left > 0 {
+			*left--
+			why, err = askWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
+			if apierrors.IsNotFound(err) { // it was deleted after the list; its conditions still count
+				why, err = nil, nil
+			}
+			if err != nil {
 				return nil, err
 			}
 		}
 		status.AddDaemonSet(ds, why)
 	}
-	askedPods := 0
-	for i := range status.Problems {
-		if p := &status.Problems[i]; p.Pod != "" && askedPods < maxPodsAsked {
-			askedPods++
-			of, _, _ := strings.Cut(p.DaemonSet, "/")
-			if pod := askPod(ctx, client, of, p.Pod); pod != nil {
-				p.Message = cmp.Or(daemonset.ExplainPod(pod), p.Message)
-				p.Command += report.WhoseLog(pod, p.Reason)
-			}
-		}
-	}
+	status.DiagnoseProblems(podReader{client})
 	return status, nil
 }
 

@@ -44,7 +44,7 @@ func printStatus(s *report.Status, out io.Writer) error {
 	return printProblems(s, out)
 }
 
-// printHeld prints which rollouts wait for a user's decision.
+// printHeld prints the notes on daemon sets, such as a rollout that waits for a user's decision.
 func printHeld(s *report.Status, out io.Writer) {
 	for _, d := range s.DaemonSets {
 		if d.Command != "" {

@@ -94,28 +94,6 @@ func TestStatusProblems(t *testing.T) {
 	}
 }
 
-// What a crash said is asked of the container that had it: kubectl would take the pod's first one.
-func TestStatusNamesTheContainerThatCrashes(t *testing.T) {
-	waits := func(name, reason string) corev1.ContainerStatus {
-		return corev1.ContainerStatus{Name: name, State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}}
-	}
-	const crash = "CrashLoopBackOff"
-	for _, tt := range []struct {
-		inits, containers []corev1.ContainerStatus
-		reason, want      string
-	}{
-		{nil, []corev1.ContainerStatus{waits("web", crash)}, crash, ""},
-		{nil, []corev1.ContainerStatus{{Name: "web"}, waits("side", crash)}, crash, " -c side"},
-		{[]corev1.ContainerStatus{waits("init", crash)}, []corev1.ContainerStatus{waits("web", "PodInitializing")}, crash, " -c init"},
-		{nil, []corev1.ContainerStatus{waits("web", "ImagePullBackOff"), waits("side", crash)}, "ImagePullBackOff", ""},
-	} {
-		pod := &corev1.Pod{Status: corev1.PodStatus{InitContainerStatuses: tt.inits, ContainerStatuses: tt.containers}}
-		if got := report.WhoseLog(pod, tt.reason); got != tt.want {
-			t.Errorf("%+v: %q, want %q", pod.Status, got, tt.want)
-		}
-	}
-}
-
 func TestStatusOfAFleetInTrouble(t *testing.T) {
 	s := report.New()
 	cordoned := nodeOf("host-02", corev1.ConditionTrue, "PicketReady", "", corev1.NodeDiskPressure)

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
@@ -20,7 +19,6 @@ import (
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/cli-runtime/pkg/printers"
-	"k8s.io/client-go/kubernetes"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/completion"
 	"k8s.io/kubectl/pkg/util/templates"
@@ -68,11 +66,8 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 				}
 				return printAs(output, json.RawMessage(answer), streams.Out)
 			}
-			why, err := askWhy(cmd.Context(), f, name)
+			why, err := askDiagnosedWhy(cmd.Context(), f, name)
 			if err != nil {
-				return err
-			}
-			if err := askPods(cmd.Context(), f, why); err != nil {
 				return err
 			}
 			return printWhy(why, wide, time.Now(), streams.Out)
@@ -148,38 +143,17 @@ func ask(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) ([]b
 	return result.Raw()
 }
 
-// maxPodsAsked is the number of pods for which the full reason is requested from their own hosts.
-const maxPodsAsked = 10
-
-// askPods replaces the reasons of pods that fail by the full text. Hosts send each other only its first few bytes. Of many hosts it asks
-// one for each reason.
-func askPods(ctx context.Context, f cmdutil.Factory, why *daemonset.Why) error {
+// askDiagnosedWhy is askWhy with the full reasons of the pods that fail. Hosts send each other only the first few bytes of a reason.
+func askDiagnosedWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
 	client, err := f.KubernetesClientSet()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	asked, known := 0, map[string]bool{}
-	for i := range why.Hosts {
-		if h := &why.Hosts[i]; report.PodFails(*h) && asked < maxPodsAsked && !known[report.ReasonOf(*h)] {
-			asked++
-			known[report.ReasonOf(*h)] = len(why.Hosts) > report.ManyHosts
-			if pod := askPod(ctx, client, why.Namespace, h.Pod); pod != nil {
-				h.Message = cmp.Or(daemonset.ExplainPod(pod), h.Message)
-			}
-		}
+	why, err := askWhy(ctx, f, name)
+	if err == nil {
+		report.DiagnoseHosts(podReader{client}, why)
 	}
-	return nil
-}
-
-// askPod returns a pod as its own host reports it; nil if there is no answer within 2 s.
-func askPod(ctx context.Context, client kubernetes.Interface, namespace, name string) *corev1.Pod {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	pod, err := client.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
-	if err != nil {
-		return nil
-	}
-	return pod
+	return why, err
 }
 
 // printAs prints a result in the format that -o names.
@@ -202,7 +176,10 @@ func printAs(flags *genericclioptions.PrintFlags, answer any, out io.Writer) err
 // printWhy prints the result as text: a line for each host, or if there are many and wide is not set, for each group of them.
 func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error {
 	text := "daemonset.apps/" + why.Name + ": " + why.Rollout.Message + "\n"
-	if why.Rollout.Command != "" {
+	switch {
+	case why.Rollout.State == daemonset.RolloutNoHosts:
+		text += "To check the hosts: " + why.Rollout.Command + "\n"
+	case why.Rollout.Command != "":
 		text += "To go on: " + why.Rollout.Command + "\n"
 	}
 	for _, i := range why.Images {

@@ -14,7 +14,7 @@ import (
 // printWaves prints a line for each wave of an update that is under way. Of many waves it leaves out those that are done, and the last ones.
 func printWaves(why *daemonset.Why, out io.Writer) error {
 	waves := why.Waves
-	if len(waves) == 0 || why.Rollout.State == daemonset.RolloutComplete {
+	if len(waves) == 0 || why.Rollout.State == daemonset.RolloutComplete || why.Rollout.State == daemonset.RolloutNoHosts {
 		return nil
 	}
 	first := 0

@@ -94,7 +94,7 @@ func (u user) host(r *http.Request) (any, error) {
 
 type podPage struct {
 	Pod    *corev1.Pod     `json:"pod"`
-	Why    string          `json:"why"` // it does not run; "" if it does
+	Why    string          `json:"why"` // it does not run or is unstable; "" otherwise
 	Events json.RawMessage `json:"events"`
 }
 
@@ -107,7 +107,7 @@ func (u user) pod(r *http.Request) (any, error) {
 	if err := u.api.get(ctx, podPath(namespace, name), nil, page.Pod); err != nil {
 		return nil, err
 	}
-	page.Why = daemonset.ExplainPod(page.Pod)
+	page.Why = report.DiagnosePod(podReader(u), page.Pod).Message
 	page.Events = u.table(ctx, "/api/v1/namespaces/"+namespace+"/events", "involvedObject.kind=Pod,involvedObject.name="+name)
 	return page, nil
 }
@@ -147,6 +147,7 @@ func (u user) daemonSet(r *http.Request) (any, error) {
 	if err := u.api.get(ctx, whyPath(namespace, name), nil, page.Why); err != nil {
 		return nil, err
 	}
+	report.DiagnoseHosts(podReader(u), page.Why)
 	for _, g := range report.GroupHosts(page.Why.Hosts) {
 		page.Groups = append(page.Groups, group{First: g.First, Names: g.Names[:min(len(g.Names), maxNamed)], Count: len(g.Names), Troubled: report.Troubled(g.First)})
 	}

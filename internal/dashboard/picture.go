@@ -30,6 +30,7 @@ type summary struct {
 	OK       bool               `json:"ok"`
 	Hosts    report.HostCounts  `json:"hosts"`
 	Doors    *report.DoorStatus `json:"doors,omitempty"`
+	Warning  string             `json:"warning,omitempty"` // that Secrets are unprotected
 	Problems []problem          `json:"problems"`
 }
 

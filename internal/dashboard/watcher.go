@@ -50,7 +50,11 @@ type watcher struct {
 	hosts   *hosts // nil if they have changed
 	sets    map[string]*followed
 	trouble string
+	warning string // that Secrets are unprotected
 	asking  int
+
+	diagnosed *hosts // those whose problems details has
+	details   details
 }
 
 // hosts is what the picture has of the Nodes.
@@ -68,16 +72,17 @@ type followed struct {
 	asking  bool // an answer is on its way
 	pace    pace // of questions
 	set     *set
-	hosts   []string          // those of the set's cells
-	lines   *report.Status    // what the set adds to the status
-	details map[string]detail // by pod
+	hosts   []string       // those of the set's cells
+	lines   *report.Status // what the set adds to the status
+	details details
 }
 
-// detail is what a pod's own host says about its problem. Hosts tell each other only the beginning.
+// details has what the pods' own hosts report about their problems, by pod. Hosts send each other only the beginning.
+type details map[string]detail
+
 type detail struct {
-	of   report.Problem // it belongs to this reason and message, and to no later ones
-	text string
-	flag string // with which picket logs shows the container that crashes
+	of report.Problem // it belongs to this reason and message, and to no later ones
+	report.Diagnosis
 }
 
 // pace limits how often something is done.
@@ -106,6 +111,7 @@ func (w *watcher) do(ctx context.Context, change func()) {
 func (w *watcher) run(ctx context.Context) {
 	go follow(ctx, w, pathNodes, w.allNodes, w.nodeChanged)
 	go follow(ctx, w, pathDaemonSets, w.allSets, w.setChanged)
+	go w.followProtection(ctx)
 	shown, again := time.NewTimer(time.Hour), time.NewTicker(looksAgain)
 	defer shown.Stop()
 	defer again.Stop()
@@ -122,6 +128,7 @@ func (w *watcher) run(ctx context.Context) {
 			}
 		case <-shown.C:
 			waits = false
+			w.diagnoseHosts(ctx)
 			if (w.nodes != nil && w.sets != nil || w.trouble != "") && w.show(w.picture()) {
 				messages.use(gathers)
 			}
@@ -345,16 +352,36 @@ func (w *watcher) answered(ctx context.Context, f *followed, why *daemonset.Why)
 	f.lines = report.New()
 	f.lines.AddDaemonSet(f.ds, withoutStarts(why, now))
 	f.lines.Problems = slices.DeleteFunc(f.lines.Problems, func(p report.Problem) bool { return p.Reason == daemonset.RolloutProgressing })
-	before := f.details
-	f.details = map[string]detail{}
-	for _, p := range f.lines.Problems {
-		if p.Pod == "" || len(f.details) == maxDetails {
+	w.diagnose(ctx, &f.details, f.lines.Problems)
+}
+
+// diagnoseHosts requests the details of the pods that the hosts' conditions are about, if the hosts have changed.
+func (w *watcher) diagnoseHosts(ctx context.Context) {
+	if w.nodes != nil && w.known() != w.diagnosed {
+		w.diagnosed = w.known()
+		w.diagnose(ctx, &w.details, w.diagnosed.sum.Problems)
+	}
+}
+
+// diagnose replaces details by those of the problems. It keeps each until the pod's host has answered again.
+func (w *watcher) diagnose(ctx context.Context, into *details, problems []report.Problem) {
+	before, now := *into, details{}
+	*into = now
+	for _, p := range problems {
+		if p.Pod == "" || len(now) == maxDetails {
 			continue
 		}
-		if f.details[p.Pod] = before[p.Pod]; !f.details[p.Pod].isOf(p) {
-			f.details[p.Pod] = detail{of: p}
+		if now[p.Pod] = before[p.Pod]; !now[p.Pod].isOf(p) {
+			now[p.Pod] = detail{of: p}
 		}
-		go w.askPod(ctx, f, f.ds.Namespace, p)
+		go func() {
+			d := detail{p, report.Diagnose(podReader{w.api}, p.Namespace, p.Pod)}
+			w.do(ctx, func() {
+				if d.Message != "" && (*into)[p.Pod].isOf(p) {
+					(*into)[p.Pod] = d
+				}
+			})
+		}()
 	}
 }
 
@@ -365,22 +392,6 @@ func (d detail) isOf(p report.Problem) bool {
 // maxDetails is the number of pods of a daemon set whose own hosts are asked for the full reason.
 const maxDetails = 5
 
-// askPod asks a pod's own host about a problem.
-func (w *watcher) askPod(ctx context.Context, f *followed, namespace string, p report.Problem) {
-	asked, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	pod := &corev1.Pod{}
-	if w.api.get(asked, podPath(namespace, p.Pod), nil, pod) != nil {
-		return // what the others know of it has to do
-	}
-	d := detail{of: p, text: daemonset.ExplainPod(pod), flag: report.WhoseLog(pod, p.Reason)}
-	w.do(ctx, func() {
-		if f.details[p.Pod].isOf(p) {
-			f.details[p.Pod] = d
-		}
-	})
-}
-
 // picture returns the fleet as it is known now.
 func (w *watcher) picture() *picture {
 	if w.nodes == nil || w.sets == nil {
@@ -388,7 +399,7 @@ func (w *watcher) picture() *picture {
 	}
 	h := w.known()
 	p := &picture{Hosts: h.names, Labels: h.labels, Nodes: h.letters, Sets: []*set{}, Trouble: w.trouble}
-	p.Sum = &summary{Hosts: h.sum.Hosts, Doors: h.sum.Doors, Problems: problemsOf(h.sum.Problems, nil)}
+	p.Sum = &summary{Hosts: h.sum.Hosts, Doors: h.sum.Doors, Warning: w.warning, Problems: problemsOf(h.sum.Problems, w.details)}
 	for _, key := range slices.Sorted(maps.Keys(w.sets)) {
 		f := w.sets[key]
 		f.placeOn(h.names)
@@ -406,13 +417,12 @@ func (w *watcher) picture() *picture {
 // maxNamed is how many hosts of a problem are named.
 const maxNamed = 12
 
-func problemsOf(all []report.Problem, details map[string]detail) []problem {
+func problemsOf(all []report.Problem, details details) []problem {
 	out := []problem{}
 	for _, p := range all {
 		q := problem{Problem: p, Count: len(p.Hosts), Pod: p.Pod}
 		if d := details[p.Pod]; d.isOf(p) {
-			q.Message = cmp.Or(d.text, p.Message)
-			q.Command += d.flag
+			q.Complete(d.Diagnosis)
 		}
 		q.Hosts = p.Hosts[:min(len(p.Hosts), maxNamed)]
 		out = append(out, q)

@@ -43,12 +43,12 @@ func (s *Status) AddImages(list []daemonset.FleetImage, sets []appsv1.DaemonSet,
 // addLookup reports a failed lookup of a tag. It is a problem while the rollout is not complete, which it never is with a fallback. After
 // that, a note says if the pods run images that the registry has not confirmed.
 func (s *Status) addLookup(ds *appsv1.DaemonSet, line *DaemonSetLine) {
-	c, command := ConditionOf(ds, daemonset.ConditionImages), "picket why ds/"+ds.Name+InNamespace(ds.Namespace)
+	c, command := ConditionOf(ds, daemonset.ConditionImages), whyCommand(ds)
 	switch c.Reason {
 	case daemonset.ImagesImported, daemonset.ImagesLocal:
 		line.Message, line.Command = c.Message, command
 	case daemonset.ImagesFallback, daemonset.ImagesRefused, daemonset.ImagesUnreachable:
-		if !Settled(ds) {
+		if !complete(ds) {
 			s.Add(Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: c.Reason, Message: c.Message, Since: began(c.LastTransitionTime), Command: command})
 		}
 	}

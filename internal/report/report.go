@@ -47,7 +47,8 @@ type DaemonSetLine struct {
 	Updated   int32  `json:"updated"`
 	Available int32  `json:"available"`
 	Rollout   string `json:"rollout"` // one of daemonset's Rollout constants
-	// Message and Command say what a user has to decide if the rollout is held, or which images run without a registry. That is no problem.
+	// Message and Command say what a user has to decide if the rollout is held, why no host runs the daemon set, or which images run
+	// without a registry. That is no problem.
 	Message string `json:"message,omitempty"`
 	Command string `json:"command,omitempty"`
 }
@@ -63,9 +64,10 @@ type Problem struct {
 	// Command solves the problem or shows details. A comment in it names conditions that only the user can judge.
 	Command string `json:"command,omitempty"`
 
-	// Pod is that of the first host, if that host may know more than Message.
-	Pod   string `json:"-"`
-	alike bool   // only hosts with the same Message have this problem
+	// Namespace and Pod identify the pod of the first host, if that host may know more than Message: see Diagnose.
+	Namespace string `json:"-"`
+	Pod       string `json:"-"`
+	alike     bool   // only hosts with the same Message have this problem
 }
 
 // New returns the status of a fleet without hosts and daemon sets.
@@ -107,6 +109,8 @@ func (s *Status) AddHosts(nodes []corev1.Node) {
 			switch {
 			case c.Type == corev1.NodeReady:
 				ready = c
+			case c.Status == corev1.ConditionTrue && c.Type == daemonset.NodePodsUnstable:
+				s.Add(unstablePods(n.Name, c))
 			case c.Status == corev1.ConditionTrue:
 				strained = strained || strings.HasSuffix(string(c.Type), "Pressure")
 				for _, message := range problemsIn(c) {
@@ -163,10 +167,18 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 }
 
 // Settled reports whether a rollout is complete and its pods are stable, so that the daemon set's counts are enough.
-func Settled(ds *appsv1.DaemonSet) bool {
-	return ds.Status.ObservedGeneration >= ds.Generation && ConditionOf(ds, daemonset.ConditionProgressing).Reason == "RolloutComplete" &&
-		ConditionOf(ds, daemonset.ConditionUnstable).Status != corev1.ConditionTrue
+func Settled(ds *appsv1.DaemonSet) bool { return complete(ds) && !unstable(ds) }
+
+func complete(ds *appsv1.DaemonSet) bool {
+	return ds.Status.ObservedGeneration >= ds.Generation && ConditionOf(ds, daemonset.ConditionProgressing).Reason == "RolloutComplete"
 }
+
+func unstable(ds *appsv1.DaemonSet) bool {
+	return ConditionOf(ds, daemonset.ConditionUnstable).Status == corev1.ConditionTrue
+}
+
+// NoHosts reports whether all hosts have seen a daemon set and none of them runs it.
+func NoHosts(ds *appsv1.DaemonSet) bool { return complete(ds) && ds.Status.DesiredNumberScheduled == 0 }
 
 // ConditionOf returns a condition of a daemon set; an empty one if it has none of that type.
 func ConditionOf(ds *appsv1.DaemonSet, kind appsv1.DaemonSetConditionType) appsv1.DaemonSetCondition {
@@ -178,7 +190,7 @@ func ConditionOf(ds *appsv1.DaemonSet, kind appsv1.DaemonSetConditionType) appsv
 	return appsv1.DaemonSetCondition{}
 }
 
-// AddDaemonSet adds a daemon set. why has the state of its hosts if it is not settled; nil if it was not requested.
+// AddDaemonSet adds a daemon set. why has the state of its hosts if it is not settled or has no hosts; nil if it was not requested.
 func (s *Status) AddDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 	line := DaemonSetLine{
 		Namespace: ds.Namespace, Name: ds.Name, Rollout: daemonset.RolloutComplete,
@@ -189,18 +201,51 @@ func (s *Status) AddDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 	case why != nil:
 		// The answer is newer than ds: the line must not show the counts of one and the state of the other.
 		line.Rollout, line.Desired, line.Updated, line.Available = why.Rollout.State, why.Rollout.Desired, why.Rollout.Updated, why.Rollout.Available
-		if why.Rollout.State == daemonset.RolloutHeld {
+		if why.Rollout.State == daemonset.RolloutHeld || why.Rollout.State == daemonset.RolloutNoHosts {
 			line.Message, line.Command = why.Rollout.Message, why.Rollout.Command
 		}
 		s.addWhy(why)
+	case NoHosts(ds):
+		line.Rollout, line.Message, line.Command = daemonset.RolloutNoHosts, "it matches no host", whyCommand(ds)
 	case !Settled(ds):
-		line.Rollout = daemonset.RolloutProgressing
-		s.Add(Problem{
-			DaemonSet: ds.Namespace + "/" + ds.Name, Reason: "NotAvailable", Message: ConditionOf(ds, daemonset.ConditionAvailable).Message,
-			Command: "picket why ds/" + ds.Name + InNamespace(ds.Namespace),
-		})
+		line.Rollout = s.addUnexamined(ds)
 	}
 	s.DaemonSets = append(s.DaemonSets, line)
+}
+
+// addUnexamined judges a daemon set that is not settled by its conditions alone, and returns the state of its rollout. It adds a problem
+// unless all pods are available and stable and the update waits for a user.
+func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
+	p := Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: "NotAvailable", Message: ConditionOf(ds, daemonset.ConditionAvailable).Message, Command: whyCommand(ds)}
+	state, waits := daemonset.RolloutProgressing, false
+	switch progress, blocked := ConditionOf(ds, daemonset.ConditionProgressing), ConditionOf(ds, daemonset.ConditionBlocked); {
+	case ds.Status.ObservedGeneration < ds.Generation:
+	case complete(ds):
+		state = daemonset.RolloutComplete
+	case progress.Reason == "RolloutPaused":
+		state, waits = daemonset.RolloutPaused, true
+	case blocked.Reason == daemonset.BlockedByWave:
+		state, waits = daemonset.RolloutHeld, true
+	case blocked.Status == corev1.ConditionTrue:
+		state, p.Reason, p.Message = daemonset.RolloutBlocked, daemonset.RolloutBlocked, blocked.Message
+	case progress.Reason == "WaitingForDelete":
+		state, waits = daemonset.RolloutOnDelete, true
+	}
+	switch available := ds.Status.NumberAvailable == ds.Status.DesiredNumberScheduled; {
+	case !available || state == daemonset.RolloutBlocked:
+	case unstable(ds):
+		p.Reason, p.Message = daemonset.ReasonUnstable, ConditionOf(ds, daemonset.ConditionUnstable).Message
+	case waits:
+		return state
+	default:
+		p.Reason, p.Message = state, ConditionOf(ds, daemonset.ConditionProgressing).Message
+	}
+	s.Add(p)
+	return state
+}
+
+func whyCommand(ds *appsv1.DaemonSet) string {
+	return "picket why ds/" + ds.Name + InNamespace(ds.Namespace)
 }
 
 // addWhy adds the problems of the pods. It adds the rollout itself if it is blocked, or if it continues and no pod has a reason. Pods
@@ -218,7 +263,7 @@ func (s *Status) addWhy(why *daemonset.Why) {
 			explained = true
 			p := Problem{DaemonSet: of, Hosts: []string{h.Host}, Reason: ReasonOf(h), Message: h.Message, Since: h.Since, Command: remedy(why, h)}
 			if PodFails(h) {
-				p.Pod = h.Pod
+				p.Namespace, p.Pod = why.Namespace, h.Pod
 			}
 			s.Add(p)
 		}
@@ -266,17 +311,6 @@ func remedy(why *daemonset.Why, h daemonset.WhyHost) string {
 		return "picket logs " + h.Pod + InNamespace(why.Namespace) + " --previous"
 	}
 	return "picket describe pod " + h.Pod + InNamespace(why.Namespace)
-}
-
-// WhoseLog returns the flag with which picket logs shows the container that crashes, "" if it is the pod's only one.
-func WhoseLog(pod *corev1.Pod, reason string) string {
-	containers := slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
-	for _, c := range containers {
-		if reason == daemonset.CodeCrashLoopBackOff.String() && len(containers) > 1 && c.State.Waiting != nil && c.State.Waiting.Reason == reason {
-			return " -c " + c.Name
-		}
-	}
-	return ""
 }
 
 // InNamespace returns the flag for a namespace, "" for the default one.

@@ -47,7 +47,7 @@ export function fleetView(main, address, go) {
 }
 
 function verdict() {
-  const { ok, hosts, problems, doors } = fleet.sum;
+  const { ok, hosts, problems, doors, warning } = fleet.sum;
   const parts = [
     [hosts.notReady, "not ready"], [hosts.notHeard, "not heard"], [hosts.pressure, "under pressure"], [hosts.cordoned, "cordoned"],
   ].filter(([n]) => n > 0).map(([n, what]) => `, ${many(n)} ${what}`);
@@ -56,6 +56,7 @@ function verdict() {
   return h("section", { class: `verdict ${fleet.old ? "old" : ok ? "well" : "wrong"}` },
     h("h1", {}, title),
     h("p", {}, `${many(hosts.ready)} of ${count(hosts.total, "host")} ready`, parts, ` · ${count(fleet.sets.length, "daemon set")}`),
+    warning && h("p", { class: "bad" }, "Warning: ", warning, "."),
     doors?.advice && h("p", { class: "quiet" }, "Advice: ", doors.advice));
 }
 
@@ -118,7 +119,7 @@ export const nameOf = (key) => key.replace(/^default\//, "");
 export function rollout(s) {
   const r = s.rollout;
   if (!r.state) return "…";
-  if (r.state === "Complete") return "complete";
+  if (r.state === "Complete") return s.cells.includes("f") ? h("span", { class: "bad" }, "complete, but pods are unstable") : "complete";
   if (r.state === "Progressing" && !/[ouf]/.test(s.cells)) return h("span", { class: "quiet" }, "complete, but for hosts that are not heard");
   return [waves(s.waves), r.message, s.next?.length > 0 && h("span", { class: "quiet" }, ` · next: ${s.next.slice(0, 3).join(", ")}`), r.command && r.state !== "Blocked" && command(r.command)]; // that of a blocked one is among the problems
 }

@@ -136,7 +136,7 @@ export function daemonSetView(main, namespace, name) {
     for (const letter of cells) n[letter] = (n[letter] ?? 0) + 1;
     const act = (action, text) => button(action, text, namespace, name);
     return [
-      top(name, h("p", { class: `badge ${{ Complete: "good", Blocked: "bad" }[r.state] ?? "busy"}` }, r.message), [
+      top(name, h("p", { class: `badge ${{ Complete: n.f ? "bad" : "good", Blocked: "bad" }[r.state] ?? "busy"}` }, r.message), [
         paused ? act("resume", "Resume") : act("pause", "Pause"), why.waves?.slice(0, -1).some((w) => ["Open", "Soaking", "Held", "Stuck"].includes(w.state)) && act("promote", "Promote"),
         act("restart", "Restart"), revisions.length > 1 && act("undo", "Undo"),
       ], [namespace]),
@@ -201,7 +201,7 @@ export function podView(main, namespace, name) {
     log ??= logView(namespace, name, [...(pod.spec.containers ?? []), ...(pod.spec.initContainers ?? [])].map((c) => c.name));
     log.know(all);
     return [
-      top(name, h("p", { class: `badge ${ready ? "good" : "bad"}` }, why || state), button("delete", "Delete", namespace, name),
+      top(name, h("p", { class: `badge ${ready && !why ? "good" : "bad"}` }, why || state), button("delete", "Delete", namespace, name),
         [owner ? h("a", { href: setLink(`${namespace}/${owner.name}`) }, nameOf(`${namespace}/${owner.name}`)) : namespace, host && h("a", { href: hostLink(host) }, host)].filter(Boolean)),
       facts([["Address", pod.status.podIP], ["Started", pod.status.startTime && `${age(pod.status.startTime)} ago`], ["Uses", usageOf(usage)]]),
       h("section", {}, h("h2", {}, "Containers"), h("table", {}, h("thead", {}, h("tr", {}, ["Name", "State", "Restarts", "Image", "Last end"].map((t) => h("th", { scope: "col" }, t)))),

@@ -1,0 +1,74 @@
+package dashboard_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+)
+
+const lastLine = `exited with code 3, last log line: "the first line <img`
+
+func TestPagesShowWhyAPodCrashes(t *testing.T) {
+	s := simulateShop(t)
+	b := open(t, s.Config(t, "ann", "picket:viewers"))
+	b.reads("1 problem", lastLine)
+	b.look("#/daemonset/default/web")
+	b.reads("Revisions", lastLine)
+	b.look("#/pod/default/" + s.podOf("web", 1).Name)
+	b.reads("Address", lastLine)
+}
+
+// A pod that is unstable is a problem while it is ready, with or without a daemon set.
+func TestUnstablePodsAreProblems(t *testing.T) {
+	s := simulateShop(t)
+	pod := s.podOf("web", 1)
+	pod.Status.ContainerStatuses[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{ExitCode: 3}
+	pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: daemonset.PodUnstable, Status: corev1.ConditionTrue, Message: "container web repeatedly exits"})
+	s.Cache.Set(apitest.Pods, pod)
+	s.change("web", func(told *daemonset.Status) {
+		told.Ready, told.Available, told.Code, told.Unstable = true, true, 0, true
+	}, 1)
+	b := open(t, s.Config(t, "ann", "picket:viewers"))
+	b.reads("1 problem", "is unstable", lastLine, "complete, but pods are unstable")
+
+	s.change("web", func(told *daemonset.Status) { told.Unstable = false }, 1)
+	b.reads("Nothing is wrong")
+
+	node := s.nodes["host-0002"].DeepCopy()
+	node.Status.Conditions = append(node.Status.Conditions, corev1.NodeCondition{
+		Type: daemonset.NodePodsUnstable, Status: corev1.ConditionTrue, Message: daemonset.UnstablePodsMessage([]types.NamespacedName{{Namespace: "default", Name: pod.Name}}),
+	})
+	s.Cache.Set(apitest.Nodes, node)
+	b.reads("1 problem", lastLine)
+}
+
+// raisable is a fleet at level 0 until it is raised.
+type raisable struct{ level atomic.Uint32 }
+
+func (r *raisable) FleetLevel(context.Context) (fleetlevel.Status, error) {
+	return fleetlevel.Status{Level: uint(r.level.Load()), Next: fleetlevel.Known}, nil
+}
+
+func (r *raisable) RaiseFleetLevel(context.Context, string) (string, error) {
+	r.level.Store(fleetlevel.Known)
+	return "", nil
+}
+
+func TestNotesAreShownAndAreNoProblems(t *testing.T) {
+	levels := &raisable{}
+	s := simulate(t, 3, 1, []string{"web"}, func(o *api.Options) { o.Levels = levels })
+	s.sets["web"].object.Spec.Template.Spec.NodeSelector = map[string]string{"gpu": "a"}
+	s.change("web", func(told *daemonset.Status) { *told = daemonset.Status{Node: told.Node, Generation: 1} }, 0, 1, 2)
+	b := open(t, s.Config(t, "ann", "picket:viewers"))
+	b.reads("Nothing is wrong", "Warning: every host has every Secret", "picket raise", "it matches no host: node selector gpu=a", "picket get nodes --show-labels")
+	_, _ = levels.RaiseFleetLevel(t.Context(), "")
+	b.until(`!document.body.innerText.includes("every host has every Secret")`)
+}

@@ -1,0 +1,157 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+// Pods reads pods and their logs through the API, with the rights of the user who gets the report. Logs reach a report only this way:
+// hosts do not send them to each other.
+type Pods interface {
+	// Pod returns a pod as its own host reports it.
+	Pod(namespace, name string) (*corev1.Pod, error)
+	Log(pod *corev1.Pod, options corev1.PodLogOptions) ([]byte, error)
+}
+
+// Diagnosis is what a pod's own host knows about its problem.
+type Diagnosis struct {
+	Message string // "" if the pod has no problem, or its host does not answer
+	Command string // shows the log of the container that crashes; "" if none does
+}
+
+// Diagnose requests a pod and explains its problem.
+func Diagnose(pods Pods, namespace, name string) Diagnosis {
+	pod, err := pods.Pod(namespace, name)
+	if err != nil {
+		return Diagnosis{} // the caller has the reason that the host has sent to all hosts
+	}
+	return DiagnosePod(pods, pod)
+}
+
+// DiagnosePod explains a pod's problem. If a container crashes, it adds the exit code and the termination message or the last log line.
+func DiagnosePod(pods Pods, pod *corev1.Pod) Diagnosis {
+	d := Diagnosis{Message: daemonset.ExplainPod(pod)}
+	containers := slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
+	i := slices.IndexFunc(containers, func(c corev1.ContainerStatus) bool { return crashes(pod, c) })
+	if i < 0 || pod.DeletionTimestamp != nil {
+		return d
+	}
+	c := containers[i]
+	log := corev1.PodLogOptions{Container: c.Name, Previous: c.State.Terminated == nil}
+	d.Command = "picket logs " + pod.Name + InNamespace(pod.Namespace)
+	if log.Previous {
+		d.Command += " --previous"
+	}
+	if len(containers) > 1 {
+		d.Command += " -c " + c.Name
+	}
+	if exit := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated); exit != nil && exit.Reason != "StartError" { // Message has that error
+		d.Message = cmp.Or(d.Message, "pod "+pod.Name+" is not ready") + "; " + exitText(c.Name, exit) + lastOutput(pods, pod, log, exit)
+	}
+	return d
+}
+
+// crashes reports whether a container's last exit is part of its pod's present problem.
+func crashes(pod *corev1.Pod, c corev1.ContainerStatus) bool {
+	last := c.LastTerminationState.Terminated
+	switch {
+	case c.State.Terminated != nil:
+		return c.State.Terminated.ExitCode != 0
+	case c.State.Waiting != nil && c.State.Waiting.Reason == daemonset.CodeCrashLoopBackOff.String():
+		return true
+	}
+	unstable := daemonset.Instability(pod)
+	return unstable != nil && last != nil && strings.HasPrefix(unstable.Message, "container "+c.Name+" ") && !last.FinishedAt.Before(&unstable.LastTransitionTime)
+}
+
+func exitText(container string, exit *corev1.ContainerStateTerminated) string {
+	text := fmt.Sprintf("container %s exited with code %d", container, exit.ExitCode)
+	if reason := exit.Reason; reason != "" && reason != "Error" && reason != "Completed" {
+		text += " (" + strings.Trim(quote(reason), `"`) + ")"
+	}
+	return text
+}
+
+// maxLogBytes limits how much of a log is requested.
+const maxLogBytes = 16 << 10
+
+// lastOutput returns a text with the last line of the termination message or, if there is none, of the log.
+func lastOutput(pods Pods, pod *corev1.Pod, log corev1.PodLogOptions, exit *corev1.ContainerStateTerminated) string {
+	if line := lastLine(exit.Message); line != "" {
+		return ", termination message: " + quote(line)
+	}
+	for _, lines := range []int64{1, 10} { // one line first, because the limit cuts off the end; more if that line is empty
+		log.TailLines, log.LimitBytes = &lines, new(int64(maxLogBytes))
+		text, err := pods.Log(pod, log)
+		if err != nil {
+			return ", cannot read its log: " + quote(err.Error())
+		}
+		if line := lastLine(string(text)); line != "" && (lines == 1 || len(text) < maxLogBytes) {
+			return ", last log line: " + quote(line)
+		}
+	}
+	return ""
+}
+
+func lastLine(text string) string {
+	text = strings.TrimSpace(text)
+	return strings.TrimSpace(text[strings.LastIndexByte(text, '\n')+1:])
+}
+
+// maxQuoted limits the text that a container can put into a report, in characters before they are escaped.
+const maxQuoted = 200
+
+// quote returns a container's text in quotes, shortened, and with escapes for the characters that could control a terminal.
+func quote(text string) string {
+	quoted := fmt.Sprintf("%.*q", maxQuoted, text)
+	if len([]rune(text)) > maxQuoted {
+		quoted += "..."
+	}
+	return quoted
+}
+
+// MaxDiagnosed limits how many pods are requested for one report. The other problems keep the short reason that their hosts have sent.
+const MaxDiagnosed = 10
+
+// DiagnoseProblems completes the problems that are about a pod.
+func (s *Status) DiagnoseProblems(pods Pods) {
+	left := MaxDiagnosed
+	for i := range s.Problems {
+		if p := &s.Problems[i]; p.Pod != "" && left > 0 {
+			left--
+			p.Complete(Diagnose(pods, p.Namespace, p.Pod))
+		}
+	}
+}
+
+// Complete replaces the message and the command by those of a diagnosis, where it has them.
+func (p *Problem) Complete(d Diagnosis) {
+	p.Message, p.Command = cmp.Or(d.Message, p.Message), cmp.Or(d.Command, p.Command)
+}
+
+// DiagnoseHosts completes the messages of the hosts whose pod fails. In a large fleet it requests one pod for each reason.
+func DiagnoseHosts(pods Pods, why *daemonset.Why) {
+	left, known := MaxDiagnosed, map[string]bool{}
+	for i := range why.Hosts {
+		if h := &why.Hosts[i]; PodFails(*h) && left > 0 && !known[ReasonOf(*h)] {
+			left--
+			known[ReasonOf(*h)] = len(why.Hosts) > ManyHosts
+			h.Message = cmp.Or(Diagnose(pods, why.Namespace, h.Pod).Message, h.Message)
+		}
+	}
+}
+
+// unstablePods returns the problem that a host reports with the condition daemonset.NodePodsUnstable.
+func unstablePods(host string, c corev1.NodeCondition) Problem {
+	p := Problem{Hosts: []string{host}, Reason: string(c.Type), Message: c.Message, Since: began(c.LastTransitionTime), Command: conditionCommand(c.Type, host)}
+	if pod, ok := daemonset.UnstablePodIn(c.Message); ok {
+		p.Namespace, p.Pod, p.Command = pod.Namespace, pod.Name, "picket describe pod "+pod.Name+InNamespace(pod.Namespace)
+	}
+	return p
+}

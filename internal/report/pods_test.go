@@ -1,0 +1,88 @@
+package report
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+// logs serves the logs of containers by "name" and "name previous". Reading any other log is forbidden.
+type logs map[string]string
+
+func (logs) Pod(string, string) (*corev1.Pod, error) { return nil, errors.New("unreachable") }
+
+func (l logs) Log(_ *corev1.Pod, o corev1.PodLogOptions) ([]byte, error) {
+	if o.Previous {
+		o.Container += " previous"
+	}
+	text, ok := l[o.Container]
+	if !ok {
+		return nil, errors.New("forbidden")
+	}
+	lines := strings.SplitAfter(strings.TrimSuffix(text, "\n"), "\n")
+	text = strings.Join(lines[max(0, len(lines)-int(*o.TailLines)):], "")
+	return []byte(text[:min(len(text), int(*o.LimitBytes))]), nil
+}
+
+func TestDiagnosePod(t *testing.T) {
+	exit := func(code int32, reason, message string) corev1.ContainerState {
+		return corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: code, Reason: reason, Message: message, FinishedAt: metav1.Unix(100, 0)}}
+	}
+	waiting := func(reason string) corev1.ContainerState {
+		return corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}
+	}
+	web := func(now, last corev1.ContainerState) corev1.PodStatus {
+		return corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{Name: "web", State: now, LastTerminationState: last}}}
+	}
+	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
+	unstable := func(cause string, since int64) corev1.PodStatus {
+		s := web(running, exit(1, "Error", ""))
+		s.InitContainerStatuses = []corev1.ContainerStatus{{Name: "side", State: running, LastTerminationState: exit(2, "Error", "")}}
+		s.Conditions = []corev1.PodCondition{{Type: daemonset.PodUnstable, Status: corev1.ConditionTrue, Message: cause, LastTransitionTime: metav1.Unix(since, 0)}}
+		return s
+	}
+	crash := web(waiting("CrashLoopBackOff"), exit(3, "Error", ""))
+	const crashed, previous = "pod p is not ready: CrashLoopBackOff; container web exited with code ", "picket logs p -n shop --previous"
+	for _, c := range []struct {
+		name   string
+		status corev1.PodStatus
+		logs   logs
+		want   Diagnosis
+	}{
+		{"log", crash, logs{"web previous": "first\nno database\n"}, Diagnosis{crashed + `3, last log line: "no database"`, previous}},
+		{"blank lines", crash, logs{"web previous": "no database\r\n\n \n"}, Diagnosis{crashed + `3, last log line: "no database"`, previous}},
+		{"empty log", crash, logs{"web previous": ""}, Diagnosis{crashed + "3", previous}},
+		{"forbidden", crash, nil, Diagnosis{crashed + `3, cannot read its log: "forbidden"`, previous}},
+		{"control characters", crash, logs{"web previous": "\x1b[2Ja\tb\rc\u009b\u202e\xff"}, Diagnosis{crashed + `3, last log line: "\x1b[2Ja\tb\rc\u009b\u202e\xff"`, previous}},
+		{"long line", crash, logs{"web previous": strings.Repeat("é", 1<<20)}, Diagnosis{crashed + `3, last log line: "` + strings.Repeat("é", 200) + `"...`, previous}},
+		{
+			"termination message", web(waiting("CrashLoopBackOff"), exit(137, "OOMKilled", "a\nb\x07\n")), nil,
+			Diagnosis{crashed + `137 (OOMKilled), termination message: "b\a"`, previous},
+		},
+		{
+			"just exited", web(exit(4, "Error", ""), exit(3, "Error", "")), logs{"web": "now"},
+			Diagnosis{`pod p is not ready; container web exited with code 4, last log line: "now"`, "picket logs p -n shop"},
+		},
+		{
+			"unstable", unstable("container web repeatedly exits", 100), logs{"web previous": "bye"},
+			Diagnosis{`pod p is unstable: container web repeatedly exits; container web exited with code 1, last log line: "bye"`, previous + " -c web"},
+		},
+		{
+			"unstable sidecar", unstable("container side repeatedly exits", 100), logs{"side previous": "bye"},
+			Diagnosis{`pod p is unstable: container side repeatedly exits; container side exited with code 2, last log line: "bye"`, previous + " -c side"},
+		},
+		{"an exit before the problem", unstable("container web flaps", 200), nil, Diagnosis{Message: "pod p is unstable: container web flaps"}},
+		{"one restart", web(running, exit(3, "Error", "")), nil, Diagnosis{}},
+		{"another problem", web(waiting("ImagePullBackOff"), exit(3, "Error", "")), nil, Diagnosis{Message: "pod p is not ready: ImagePullBackOff"}},
+	} {
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "p"}, Status: c.status}
+		if got := DiagnosePod(c.logs, pod); got != c.want {
+			t.Errorf("%s:\n got %q\nwant %q", c.name, got, c.want)
+		}
+	}
+}
