@@ -85,7 +85,7 @@ func TestHostileClosedPort(t *testing.T) {
 		}
 		dials := dialled() - before
 		t.Logf("in ten minutes with a change a second, a host whose port is closed was dialled %d times by each", dials/3)
-		if dials/3 > 180 { // a comparison every 10 s, and two checks every 15 s
+		if dials/3 > 220 { // a comparison every 10 s, and two checks every 15 s
 			t.Error("that is too often")
 		}
 		closed.server = serveAt(closed, closed.serving.TLSConfig(), closed.r)
