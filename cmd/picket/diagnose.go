@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -30,6 +31,8 @@ func (d diagnosis) explain(socket string, err error) error {
 		return fmt.Errorf("cannot talk to picketd: nobody answers on %s, though picketd runs (process %s): it may be starting, or its api.socket may name another one (--socket, PICKET_SOCKET)", socket, pid)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Errorf("cannot talk to picketd: nobody answers on %s and picketd does not run: start it (systemctl start picketd); why it ended is in journalctl -u picketd", socket)
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, syscall.EAGAIN): // EAGAIN: too many connections wait to be accepted
+		return fmt.Errorf("cannot talk to picketd: it has opened %s, but does not answer: it is frozen, overloaded or still starting; see journalctl -u picketd, and restart it (systemctl restart picketd), which stops no container", socket)
 	}
 	return fmt.Errorf("cannot talk to picketd: %w", err)
 }

@@ -29,6 +29,7 @@ func TestDiagnosis(t *testing.T) {
 		{"another socket", running, fs.ErrNotExist, []string{"no socket /s", "process 77", "--socket"}},
 		{"dead", t.TempDir(), syscall.ECONNREFUSED, []string{"nobody answers on /s", "does not run", "journalctl -u picketd"}},
 		{"starting", running, syscall.ECONNREFUSED, []string{"nobody answers on /s", "process 77"}},
+		{"frozen for long", running, syscall.EAGAIN, []string{"does not answer", "systemctl restart picketd"}},
 		{"not allowed", running, fs.ErrPermission, []string{"may not open /s", "group picket", "sudo"}},
 	} {
 		message := diagnosis{proc: c.proc}.explain("/s", &net.OpError{Op: "dial", Err: c.err}).Error()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
@@ -43,20 +44,36 @@ func (t *tunnel) proxy(r *http.Request) (*url.URL, error) {
 	if r.Header.Get("Upgrade") == "" {
 		return nil, nil
 	}
-	if err := t.check(r.Context()); err != nil {
+	conn, err := t.request(r.Context(), "", "") // only here can a failure be explained
+	if err != nil {
 		return nil, err
 	}
+	conn.Close()
 	t.start.Do(t.listen)
 	return t.url, t.err
 }
 
-// check returns an explanation if the socket does not answer.
+// pingWithin is how long picketd may take to answer a request that costs it nothing.
+const pingWithin = 20 * time.Second
+
+// check returns an explanation if the socket does not answer. The kernel accepts connections also for a frozen process, and commands
+// such as logs -f have no timeout. So check sends OPTIONS *, which the HTTP server of every release answers by itself.
 func (t *tunnel) check(ctx context.Context) error {
 	conn, err := t.request(ctx, "", "")
 	if err != nil {
 		return err
 	}
-	return conn.Close()
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, pingWithin)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	if _, err = io.WriteString(conn, "OPTIONS * HTTP/1.1\r\nHost: "+socketHost+"\r\nConnection: close\r\n\r\n"); err == nil {
+		_, err = conn.Read(make([]byte, 512))
+	}
+	if err != nil {
+		return diagnosis{proc: "/proc"}.explain(t.socket, cmp.Or(ctx.Err(), err))
+	}
+	return nil
 }
 
 // dial connects to the socket. It ignores the request's cancellation, because net/http cancels the request when the client's input

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"io"
 	"net"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 // serveSocket serves a handler on a unix socket.
@@ -106,5 +108,25 @@ func TestTunnelHalfClose(t *testing.T) {
 	answer, err := io.ReadAll(conn)
 	if err != nil || !strings.HasSuffix(string(answer), "\r\n\r\ngot input") {
 		t.Errorf("%q, %v", answer, err)
+	}
+}
+
+// A frozen picketd has a socket that accepts connections, and never answers.
+func TestTunnelCheckNeedsAnAnswer(t *testing.T) {
+	unexpected := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("the API got %s %s", r.Method, r.URL) })
+	if err := (&tunnel{socket: serveSocket(t, unexpected)}).check(t.Context()); err != nil {
+		t.Errorf("a running picketd: %v", err)
+	}
+
+	socket := filepath.Join(t.TempDir(), "s")
+	listener, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer cancel()
+	if err := (&tunnel{socket: socket}).check(ctx); err == nil || !strings.Contains(err.Error(), "systemctl restart picketd") {
+		t.Errorf("a frozen picketd: %v", err)
 	}
 }
