@@ -143,6 +143,7 @@ func TestRevocationOvertakesObjectsThatCannotBeSaved(t *testing.T) {
 			one.apply(fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: c%d}, data: {a: %s}}", i, strings.Repeat("x", 50<<10)))
 		}
 		root.withdraws(one, http.MethodPost, pathRevocations+"/user/ana")
+		time.Sleep(time.Minute) // until no push is under way
 		f.net.Partition([]string{"host-01"}, []string{"host-02"})
 		full.boot()
 		full.rejectStateWrites()

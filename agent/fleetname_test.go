@@ -30,7 +30,7 @@ func withProdCertificates(t *testing.T, older bool, run func(t *testing.T, f *te
 }
 
 // addNamed starts a door with a cluster.name. With the name picket it behaves like an older release without a cluster.name.
-func (f *testFleet) addNamed(node, fleet string, change ...func(*Config)) *fleetHost {
+func (f *testFleet) addNamed(node, fleet string) *fleetHost {
 	h := f.prepare(node, true)
 	h.cfg.Cluster.Name = fleet
 	h.cfg.newTransport = func() memberlist.NodeAwareTransport {
@@ -39,9 +39,6 @@ func (f *testFleet) addNamed(node, fleet string, change ...func(*Config)) *fleet
 			f.t.Fatal(err)
 		}
 		return transport
-	}
-	for _, c := range change {
-		c(&h.cfg)
 	}
 	f.hosts = append(f.hosts, h)
 	h.boot()
@@ -85,8 +82,9 @@ func TestFleetNameComesFromTheCertificates(t *testing.T) {
 // A host that asks for the name does not answer, not even itself.
 func TestFirstHostUsesTheCertifiedName(t *testing.T) {
 	withProdCertificates(t, true, func(t *testing.T, f *testFleet) {
-		h := f.addNamed("host-01", "", func(c *Config) { c.Cluster.Join = []string{f.net.Host("host-01").Addr().String() + ":9745"} })
+		h := f.addNamed("host-01", "")
 		h.kill()
+		h.cfg.Cluster.Join = []string{h.machine.Addr().String() + ":9745"}
 		if (fleetNamer{cfg: &h.cfg, trust: h.trust}).answers(defaultFleet) {
 			t.Error("it takes its own answer for that of a fleet")
 		}
