@@ -61,12 +61,16 @@ func TestRealRevocationOnAFullDisk(t *testing.T) {
 		t.Error("the door accepts the revoked certificate")
 	}
 	f.eventually("the command ends", func() bool { return len(ended) > 0 })
-	f.must(full.Restart(t.Context()))
+	f.must(full.Stop())
+	started := make(chan error, 1)
+	go func() { started <- full.Start(t.Context()) }() // it is not ready while its disk is full
+	f.eventually("it answers again", func() bool { _, err := f.picket(full, "", "get", "nodes"); return err == nil })
 	if !isRefused() {
 		t.Error("after a restart with the disk still full, the door accepts the revoked certificate")
 	}
 
 	f.must(os.Remove(filepath.Join(full.DataDir(), "filler")))
+	f.must(<-started)
 	f.eventually("it is saved", func() bool {
 		out, err := one.Picket(t.Context(), "pki", "revoke", "--serial=1").CombinedOutput()
 		state, _ := os.ReadFile(filepath.Join(full.DataDir(), "state.db"))
