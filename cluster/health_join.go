@@ -235,7 +235,11 @@ func (m *Membership) explainJoin(addr netip.AddrPort, err error) string {
 // postToAddress sends a message to whichever host of the fleet's authorities is at an address.
 func (p *Peers) postToAddress(ctx context.Context, address, path string, body []byte) error {
 	id := p.config.Identity()
-	transport := &http.Transport{DialContext: p.config.Dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{
+	// net/http lets a dial and a handshake continue when their request is cancelled.
+	dial := func(_ context.Context, network, address string) (net.Conn, error) {
+		return p.config.Dial(ctx, network, address)
+	}
+	transport := &http.Transport{DialContext: dial, TLSHandshakeTimeout: peerDialTimeout, DisableKeepAlives: true, TLSClientConfig: &tls.Config{
 		Certificates: []tls.Certificate{id.Certificate}, MinVersion: tls.VersionTLS13,
 		InsecureSkipVerify: true, // the host's name is not known: VerifyConnection checks the rest
 		VerifyConnection: func(state tls.ConnectionState) error {

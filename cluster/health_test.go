@@ -93,3 +93,13 @@ func TestCausesDoNotChangeBetweenAttempts(t *testing.T) {
 		}
 	}
 }
+
+// The test's bubble panics if a call outlives the host.
+func TestAHostThatStopsWhileItCannotJoinLeavesNoCalls(t *testing.T) {
+	withAgents(t, 1, lossless, func(t *testing.T, f *agents) {
+		seed := f.add("seed", true)
+		f.net.Partition([]string{"seed"}, []string{"new"})
+		a := f.add("new", true, seed)
+		f.within(time.Minute, "it reports the failure", func() bool { return a.r.Health().NotJoined != "" })
+	})
+}
