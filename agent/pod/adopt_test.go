@@ -20,6 +20,8 @@ func TestRestartedAgentAdoptsWithoutTouching(t *testing.T) {
 		for i := range 2 {
 			b.crash(i, 0)
 		}
+		time.Sleep(minStableAfter) // the condition Unstable ends with time
+		synctest.Wait()
 		before := b.worker.Status()
 		time.Sleep(time.Minute)
 		b.restart(nil)

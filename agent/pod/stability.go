@@ -66,6 +66,9 @@ func (s *stability) fail(at time.Time) {
 		uptime = max(at.Sub(s.Recovered), 0)
 	}
 	s.Recovered = time.Time{}
+	if uptime >= s.stableAfter() { // trackRecovery has missed that if no agent ran
+		s.stabilize()
+	}
 	if s.Unstable.IsZero() {
 		if s.Cause == "" || uptime >= repeatedWithin {
 			return
@@ -74,6 +77,8 @@ func (s *stability) fail(at time.Time) {
 	}
 	s.Uptimes = [2]time.Duration{min(uptime, repeatedWithin), s.Uptimes[0]}
 }
+
+func (s *stability) stabilize() { s.Unstable, s.Uptimes = time.Time{}, [2]time.Duration{} }
 
 // stableAfter returns how long an unstable container has to work until it is stable. That is well beyond the time at which its next
 // failure is expected, so that the condition does not flap.
@@ -101,7 +106,7 @@ func (n *stepper) trackRecovery(c *container) {
 		s.Recovered, s.Counted = n.now, false
 	}
 	if !s.Unstable.IsZero() && n.due(s.Recovered.Add(s.stableAfter())) {
-		s.Unstable, s.Uptimes = time.Time{}, [2]time.Duration{}
+		s.stabilize()
 	}
 }
 
