@@ -3,6 +3,7 @@
 package packaging
 
 import (
+	"crypto/rand"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/picketd/picket/runtime/runtimetest"
+	"github.com/picketd/picket/scripts/recipes"
 )
 
 // before is the release that hosts are upgraded from. It had no package.
@@ -126,11 +128,29 @@ func TestPackage(t *testing.T) {
 	purge("apt-get purge --yes picket", append(traces, "ctr namespaces list | grep picket", "find /sys/fs/cgroup -name 'picket*'")...)
 
 	// apt removes containerd before it purges picket.
-	host.run(t, install)
+	checkNewHost(t, host, host.run(t, install))
 	host.run(t, apply)
-	// A new host encrypts its first Secret ("open-sesame!" in base64), and can revoke a certificate.
-	host.run(t, "picket create secret generic login --from-literal=password=open-sesame! && ! grep -rl b3Blbi1zZXNhbWUh /var/lib/picket && picket pki revoke ana")
 	purge("apt-get purge --yes picket containerd", traces...)
+}
+
+// checkNewHost checks that a new installation encrypts its first Secret, revokes a certificate, and does not mention levels. output is that of apt.
+func checkNewHost(t *testing.T, host container, output string) {
+	t.Helper()
+	password, marker := rand.Text(), rand.Text()
+	output += host.run(t, "picket create secret generic login --from-literal=password="+password+" 2>&1")
+	host.run(t, "picket create namespace later && picket annotate namespace later marker="+marker)
+	host.run(t, recipes.Search(marker, "/var/lib/picket")+" | grep .") // the search works
+	host.nothing(t, recipes.Search(password, "/etc/picket", "/var/lib/picket", "/var/lib/containerd", "/var/log", "/run"))
+
+	const asAdmin = "picket --kubeconfig=/var/lib/picket/kubeconfig get nodes"
+	output += host.run(t, asAdmin+" && picket pki revoke --file=/var/lib/picket/kubeconfig")
+	host.run(t, asAdmin+" 2>&1 | grep 'must be logged in'")
+
+	output += host.run(t, "timeout 60 sh -c 'until picket status; do sleep 1; done'")
+	output += host.run(t, "picket get events -A; journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show --value --property InvocationID picketd)")
+	for _, line := range recipes.LevelMentions(output) {
+		t.Errorf("the user of a new installation reads: %s", line)
+	}
 }
 
 // documented returns the commands of docs/install.md from the line that begins with first.
