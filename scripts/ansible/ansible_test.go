@@ -4,6 +4,7 @@ package ansible
 
 import (
 	"cmp"
+	"crypto/rand"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime/runtimetest"
+	"github.com/picketd/picket/scripts/recipes"
 )
 
 // fleet is three machines, and a controller that reaches them with ssh.
@@ -41,10 +43,10 @@ func TestPlaybooks(t *testing.T) {
 	if _, err := os.Stat(f.pki()); err == nil {
 		t.Error("check mode has made keys")
 	}
-	out += f.play("site", "--diff", "--extra-vars", "picket_certificate_days=90 picket_renew_days=10 picket_doors=host-01,host-02,host-03")
+	const twoDoors = "--extra-vars=picket_doors=host-01,host-02"
+	out += f.play("site", "--diff", twoDoors, "--extra-vars", "picket_certificate_days=90 picket_renew_days=10")
 	f.healthy()
-	// A new fleet encrypts its first Secret ("open-sesame!" in base64), and can revoke a certificate.
-	f.machines[0].run("picket create secret generic login --from-literal=password=open-sesame! && ! grep -rl b3Blbi1zZXNhbWUh /var/lib/picket && picket pki revoke ana")
+	f.checkNewFleet(out)
 	id, err := pki.ReadIdentity(filepath.Join(f.pki(), "hosts/host-01"), time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +54,7 @@ func TestPlaybooks(t *testing.T) {
 	if days := time.Until(id.Certificate.Leaf.NotAfter).Hours() / 24; days < 89 || days > 91 {
 		t.Errorf("a certificate for 90 days is valid for %.0f", days)
 	}
-	if out := f.play("site", "--diff"); f.changed(out) {
+	if out := f.play("site", "--diff", twoDoors); f.changed(out) {
 		t.Errorf("a second run changes something:\n%s", out)
 	}
 	if got, want := f.picket("get", "nodes", "-l", "disktype=ssd", "-o", "jsonpath={.items[*].metadata.name}"), "host-01 host-02"; got != want {
@@ -94,6 +96,7 @@ func TestPlaybooks(t *testing.T) {
 		unchanged("the rotations")
 		f.healthy()
 	}
+	f.checkRoles()
 
 	f.play("remove_host", "--extra-vars", "picket_remove=host-03")
 	if got, want := f.picket("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"), "host-01 host-02"; got != want {
@@ -154,6 +157,49 @@ picket:
 		must(t, "install", "-D", "-t", filepath.Join(m.dir, "root/srv"), filepath.Join(f.dir, "busybox.tar"))
 	}
 	return f
+}
+
+// checkRoles checks that host-03 is the only plain host.
+func (f *fleet) checkRoles() {
+	f.t.Helper()
+	if got := f.picket("get", "nodes", "-o", `jsonpath={.items[*].metadata.annotations.picket\.io/door}`); got != "true true false" {
+		f.t.Errorf("the hosts are doors: %s", got)
+	}
+}
+
+// checkNewFleet checks that the fleet protects its first Secret, revokes a certificate, and does not mention levels. output is that of Ansible.
+func (f *fleet) checkNewFleet(output string) {
+	f.t.Helper()
+	f.checkRoles()
+	door, plain := f.machines[0], f.machines[2]
+	const picket = "../../bin/picket"
+	kubeconfig, password, marker := filepath.Join(f.dir, "ana.kubeconfig"), rand.Text(), rand.Text()
+	must(f.t, picket, "pki", "user", "ana", "--role=admin", "--server="+door.address+":9746", "--dir="+f.pki(), "--out="+kubeconfig)
+	output += must(f.t, picket, "--kubeconfig="+kubeconfig, "create", "secret", "generic", "login", "--from-literal=password="+password)
+	door.run("picket create namespace later && picket annotate namespace later marker=" + marker)
+	for _, m := range f.machines {
+		m.eventually(recipes.Search(marker, "/var/lib/picket") + " | grep .") // the search works, and the host has saved a later write
+		if files := m.eventually(recipes.Search(password, "/etc", "/var", "/run")); files != "" {
+			f.t.Errorf("the Secret is readable on %s: %s", m.name, files)
+		}
+		output += m.eventually("picket status") + m.run("journalctl -u picketd")
+	}
+	plain.run("picket get secret login 2>&1 | grep 'not found'")
+
+	output += door.run("picket pki revoke ana")
+	if out, err := exec.Command(picket, "--kubeconfig="+kubeconfig, "get", "nodes").CombinedOutput(); err == nil || !strings.Contains(string(out), "must be logged in") {
+		f.t.Errorf("ana is not refused: %v: %s", err, out)
+	}
+	audit, err := recipes.Command("../../SECURITY.md", "3. A kubeconfig", "journalctl")
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	if out := door.run(audit); !strings.Contains(out, "name=login") {
+		f.t.Errorf("%s does not show what ana did:\n%s", audit, out)
+	}
+	for _, line := range recipes.LevelMentions(output) {
+		f.t.Errorf("the user of a new fleet reads: %s", line)
+	}
 }
 
 // next makes a release that differs from the installed one: its picketd has one byte more.

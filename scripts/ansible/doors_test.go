@@ -25,12 +25,14 @@ func TestAFleetKeepsItsDoors(t *testing.T) {
 	for name, c := range map[string]struct {
 		doors, plain []string // with certificates
 		more         string   // of the inventory
+		rotate       bool     // as in the playbooks that rotate keys, not as in site
 		want         string
 		remove, node string // a host to remove, and its name in the fleet
 	}{
 		"a new fleet":             {want: "a,b,c", remove: "f", node: "node-f"},
 		"new hosts before them":   {doors: []string{"c", "d", "e"}, plain: []string{"node-f"}, want: "c,d,e", remove: "B", node: "b"},
 		"a door is gone":          {doors: []string{"d", "e"}, plain: []string{"b", "c"}, want: "d,e,a", remove: "gone", node: "gone"},
+		"a rotation adds none":    {doors: []string{"d"}, plain: []string{"a", "b", "c"}, rotate: true, want: "d"},
 		"all are doors":           {doors: []string{"a", "b", "c", "d", "e", "node-f"}, want: "a,b,c,d,e,f"},
 		"a group names them":      {doors: []string{"a", "b", "c"}, more: "picket_doors: {hosts: {f: }}", want: "f"},
 		"a variable names them":   {doors: []string{"a", "b", "c"}, more: "all: {vars: {picket_doors: [e, f]}}", want: "e,f"},
@@ -61,7 +63,8 @@ func TestAFleetKeepsItsDoors(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			cmd := exec.Command(ansiblePlaybook(), "-i", "inventory.yml", "play.yml", "--extra-vars", "picket_remove="+c.remove)
+			cmd := exec.Command(ansiblePlaybook(), "-i", "inventory.yml", "play.yml", "--extra-vars", "picket_remove="+c.remove,
+				"--extra-vars", fmt.Sprintf(`{"picket_add_doors": %t}`, !c.rotate))
 			cmd.Dir, cmd.Env = at, append(os.Environ(), "ANSIBLE_COLLECTIONS_PATH="+dir, "ANSIBLE_NOCOLOR=true")
 			out, err := cmd.CombinedOutput()
 			if got := regexp.MustCompile(`doors=([a-z,]*)`).FindSubmatch(out); err != nil || got == nil || string(got[1]) != c.want {

@@ -3,6 +3,12 @@
   become: true
   gather_facts: false
   tasks:
+    - name: Check that one host is named
+      ansible.builtin.assert:
+        that: inventory_hostname == picket_remove
+        fail_msg: picket_remove must be the name of one host, not {{ picket_remove }}
+        quiet: true
+
     - name: See whether the host answers
       ansible.builtin.ping:
       ignore_unreachable: true

@@ -40,8 +40,8 @@ argument_specs:
         elements: str
         description:
           - The hosts through which users change the fleet, by their names in the inventory. They have all Secrets. All hosts join them.
-          - The default is the group C(picket_doors), or else the hosts that are doors already. If these are fewer than three, the next hosts of the
-            group C(picket) become doors.
+          - The default is the group C(picket_doors), or else the hosts that are doors already. If these are fewer than three, the playbook C(site)
+            makes the next hosts of the group C(picket) doors.
       picket_certificate_days:
         type: int
         default: 365

@@ -1,4 +1,7 @@
 # The authority's key never leaves the controller. picketd takes up new files without a restart.
+- name: Check the variables
+  ansible.builtin.import_tasks: variables.yml
+
 - name: Find the doors
   ansible.builtin.include_tasks: doors.yml
 

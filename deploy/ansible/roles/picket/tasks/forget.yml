@@ -1,5 +1,7 @@
 - name: Find the doors
   ansible.builtin.include_tasks: doors.yml
+  vars:
+    picket_add_doors: true # no certificate is made: it only chooses whom to ask
 
 - name: Delete the host from the fleet
   ansible.builtin.command:

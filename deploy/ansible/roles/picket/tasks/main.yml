@@ -1,8 +1,13 @@
+- name: Check the variables
+  ansible.builtin.import_tasks: variables.yml
+
 - name: Install picket
   ansible.builtin.import_tasks: install.yml
 
 - name: Give the host its certificate and keys
   ansible.builtin.import_tasks: certificates.yml
+  vars:
+    picket_add_doors: true
 
 - name: Copy the manifests to the doors
   ansible.builtin.copy:

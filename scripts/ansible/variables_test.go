@@ -1,0 +1,128 @@
+//go:build ansible
+
+package ansible
+
+import (
+	"encoding/json"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"sigs.k8s.io/yaml"
+)
+
+// showVariables runs only the checks of the role, and writes what it makes of its variables to a file. It connects to no host.
+const showVariables = `
+- hosts: a
+  gather_facts: false
+  roles: [picketd.picket.picket]
+  tasks:
+    - import_role: {name: picketd.picket.picket, tasks_from: doors}
+      vars: {picket_add_doors: true}
+      tags: show
+    - copy:
+        dest: "{{ playbook_dir }}/result.json"
+        content: >-
+          {{ {'config': lookup('template', 'ansible_collections/picketd/picket/roles/picket/templates/picketd.yaml.j2') | from_yaml,
+              'doors': picket_door_list, 'from': picket_from} | to_json }}
+      delegate_to: localhost
+      tags: show
+`
+
+// controller has the collection, and an inventory of hosts that cannot be reached.
+type controller struct{ dir string }
+
+func newController(t *testing.T) controller {
+	t.Helper()
+	c := controller{t.TempDir()}
+	must(t, "ansible-galaxy", "collection", "install", "../../deploy/ansible", "-p", c.dir)
+	const inventory = `
+picket:
+  vars: {picket_pki_dir: pki, ansible_ssh_executable: /bin/false}
+  hosts: {a: , b: , c: }
+ssd:
+  hosts: {a: }`
+	for name, text := range map[string]string{"inventory.yml": inventory, "show.yml": showVariables} {
+		if err := os.WriteFile(filepath.Join(c.dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return c
+}
+
+func (c controller) play(args ...string) (string, error) {
+	cmd := exec.Command(ansiblePlaybook(), append([]string{"-i", "inventory.yml"}, args...)...)
+	cmd.Dir, cmd.Env = c.dir, append(os.Environ(), "ANSIBLE_COLLECTIONS_PATH="+c.dir, "ANSIBLE_NOCOLOR=true")
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// With -e name=value every value is a string. TestPlaybooks checks the effect of the numbers and the paths.
+func TestVariablesAsStrings(t *testing.T) {
+	variables := map[string]string{
+		"picket_package": "picket.deb", "picket_package_state": "latest", "picket_programs": "", "picket_command": "picket", "picket_manifests": "manifests",
+		"picket_fleet": "37", "picket_node": "42", "picket_address": "fd00::1", "picket_doors": `["b", "c"]`,
+		"picket_certificate_days": "90", "picket_renew_days": "10",
+		"picket_labels": `{"rack": "7"}`, "picket_group_labels": `{"ssd": {"disktype": "ssd"}}`, "picket_config": `{"manifestsRecursive": true, "cluster": {"profile": "wan"}}`,
+	}
+	const want = `
+config:
+  node: {name: "42", labels: {rack: "7", disktype: ssd}}
+  cluster: {name: "37", join: ["[fd00::1]:9745", "[fd00::1]:9745"], profile: wan}
+  manifestsRecursive: true
+doors: [b, c]
+from: file`
+	defaults := readYAML(t, must(t, "cat", "../../deploy/ansible/roles/picket/defaults/main.yml"))
+	if got, all := slices.Sorted(maps.Keys(variables)), slices.Sorted(maps.Keys(defaults)); !slices.Equal(got, all) {
+		t.Errorf("the test sets %s, and the role has %s", got, all)
+	}
+	args := []string{"show.yml", "--tags=show"}
+	for name, value := range variables {
+		args = append(args, "-e", name+"='"+value+"'")
+	}
+	c := newController(t)
+	if out, err := c.play(args...); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	if got := readYAML(t, must(t, "cat", filepath.Join(c.dir, "result.json"))); !reflect.DeepEqual(got, readYAML(t, want)) {
+		text, _ := json.Marshal(got)
+		t.Errorf("got %s, want%s", text, want)
+	}
+}
+
+func TestVariablesWithBadValues(t *testing.T) {
+	c := newController(t)
+	for _, bad := range []struct{ playbook, variable, message string }{
+		{"show.yml", "picket_labels=disktype=ssd", "picket_labels must be a mapping"},
+		{"show.yml", "picket_config={log:{level:debug}}", "'picket_config'"},
+		{"show.yml", `picket_group_labels='{"ssd": "disktype"}'`, "picket_group_labels must have a mapping for each group"},
+		{"show.yml", "picket_doors=a,typo", "picket_doors must list hosts of the group picket"},
+		{"picketd.picket.rotate_certificates", "picket_renew_days=month", "picket_renew_days must be a number"},
+		{"picketd.picket.rotate_certificates", "picket_renew_days=10", "No door is known"},
+		{"picketd.picket.remove_host", "picket_remove=a,b", "picket_remove must be the name of one host"},
+	} {
+		t.Run(bad.variable, func(t *testing.T) {
+			t.Parallel()
+			args := []string{bad.playbook, "-e", bad.variable}
+			if bad.playbook == "show.yml" {
+				args = append(args, "--tags=show")
+			}
+			if out, err := c.play(args...); err == nil || !strings.Contains(out, bad.message) {
+				t.Errorf("want a failure with %q: %v\n%s", bad.message, err, out)
+			}
+		})
+	}
+}
+
+func readYAML(t *testing.T, text string) (values map[string]any) {
+	t.Helper()
+	if err := yaml.Unmarshal([]byte(text), &values); err != nil {
+		t.Fatal(err)
+	}
+	return values
+}
