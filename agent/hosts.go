@@ -222,7 +222,7 @@ func (l *loop) showConflicts(conflicts []cluster.Conflict) {
 		if !c.Lasts() {
 			continue
 		}
-		l.lookBy(l.now().Add(time.Minute))
+		l.lookBy(l.now().Add(tick))
 		err := fmt.Errorf("two hosts are called %s, at %s and %s: give one of them another node.name; both go on running", c.Node, c.Addresses[0], c.Addresses[1])
 		l.conflicts[c.Node] = nodes.ProblemCondition(nodes.ConditionNameTwice, "NodeNameTakenTwice", err.Error(), c.Since)
 		if _, told := before[c.Node]; !told {

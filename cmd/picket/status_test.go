@@ -117,7 +117,7 @@ NAMESPACE   DAEMONSET   DESIRED   UP-TO-DATE   AVAILABLE   ROLLOUT
 default     hello       5         5            5           Complete
 
 host-02: it runs short
-    picket describe node host-02
+    df -h; df -i  # on host-02
 host-03: containerd does not answer
     journalctl -u picketd -u containerd  # on host-03
 host-04, host-05; host-04: no word from it since noon

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 // addCondition adds a problem that a condition of a host reports. The messages of the conditions Peer... begin with the name of the host that probably has
 // the fault. The problem is listed under that host, and only once: all its neighbours may report it.
 func (s *Status) addCondition(host string, c corev1.NodeCondition, message string) {
+	message = cmp.Or(plainMessages[message], message)
 	suspect, rest, found := strings.Cut(message, ": ")
 	if found && strings.HasPrefix(string(c.Type), "Peer") && len(validation.IsDNS1123Subdomain(suspect)) == 0 {
 		if slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Reason == string(c.Type) && slices.Contains(p.Hosts, suspect) }) {
