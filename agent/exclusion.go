@@ -80,7 +80,7 @@ func (l *loop) exclude(name types.NamespacedName, d *daemonSet, hosts map[string
 		l.trouble("Excluded", fmt.Errorf("%s is lost: the update of DaemonSet %s goes on without it; it updates itself when it returns", node, name))
 	}
 	if err := l.commit(writes); err != nil {
-		l.trouble("NotExcluded", fmt.Errorf("the update of DaemonSet %s waits for hosts that are lost: %w", name, err))
+		l.failed("NotExcluded", fmt.Errorf("the update of DaemonSet %s waits for hosts that are lost: %w", name, err))
 		d.wakeUpBy(l.now().Add(tick))
 	}
 }
@@ -115,6 +115,6 @@ func (l *loop) lift(name types.NamespacedName, d *daemonSet, hosts []string, now
 		}
 	}
 	if err := l.commit(writes); err != nil {
-		l.trouble("NotExcluded", fmt.Errorf("the update of DaemonSet %s waits for hosts that have returned: %w", name, err))
+		l.failed("NotExcluded", fmt.Errorf("the update of DaemonSet %s waits for hosts that have returned: %w", name, err))
 	}
 }

@@ -160,7 +160,7 @@ func (l *loop) reportHost() {
 	}
 	if err != nil {
 		l.reportErr = fmt.Errorf("cannot save this host's Node: %w", err)
-		l.trouble("HostNotTold", l.reportErr)
+		l.failed("HostNotTold", l.reportErr)
 		l.toReport = l.now().Add(tick)
 	}
 }
@@ -269,7 +269,7 @@ const (
 func (l *loop) resignOrphans() {
 	l.toResign = l.now().Add(resignEvery + l.resignDelay())
 	if err := l.store.Forget(); err != nil {
-		l.trouble("NotForgotten", fmt.Errorf("exclusions of updates that are over stay on the disk: %w", err))
+		l.failed("NotForgotten", fmt.Errorf("exclusions of updates that are over stay on the disk: %w", err))
 	}
 	if !l.makeHashKey() || !l.signAnew(l.unsound()) {
 		l.toResign = l.now().Add(tick)

@@ -330,7 +330,7 @@ func (r tagResolver) restart(moved map[string]string, at time.Time) {
 	metav1.SetMetaDataAnnotation(&next.Spec.Template.ObjectMeta, annotationRestartedAt, at.UTC().Format(time.RFC3339Nano))
 	api.Manage(r.d.object, next, author)
 	if err := r.loop.put(author, next); err != nil {
-		r.loop.trouble("ImagesNotResolved", fmt.Errorf("cannot update DaemonSet %s to the registry's images: %w", r.name, err))
+		r.loop.failed("ImagesNotResolved", fmt.Errorf("cannot update DaemonSet %s to the registry's images: %w", r.name, err))
 		return
 	}
 	text := "restarted, because the registry now answers that " + shownImages{digests: moved}.condition().Message

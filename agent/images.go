@@ -300,7 +300,7 @@ func (l *loop) imagesWith(w cluster.Write, ds *appsv1.DaemonSet, revision string
 	}
 	images, err := l.imagesWrite(name, generation, next, w.Author)
 	if err != nil {
-		l.trouble("ImagesNotResolved", err)
+		l.failed("ImagesNotResolved", err)
 		return nil
 	}
 	return []cluster.Write{images}
@@ -342,6 +342,6 @@ func (l *loop) writeImages(name types.NamespacedName, generation uint64, images 
 		err = l.commit([]cluster.Write{w})
 	}
 	if err != nil {
-		l.trouble("ImagesNotResolved", fmt.Errorf("the hosts may run different images of DaemonSet %s: %w", name, err))
+		l.failed("ImagesNotResolved", fmt.Errorf("the hosts may run different images of DaemonSet %s: %w", name, err))
 	}
 }

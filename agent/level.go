@@ -96,7 +96,7 @@ func (l *loop) watchLevel() {
 		l.setReached(state.LevelReached{Level: s.Next, Since: now})
 	case now.Sub(l.reached.Since) >= fleetlevel.Wait && l.mayWrite(forAll) == nil && l.fleet.isSynced():
 		if err := l.raiseLevel(s.Next, levelAuthor); err != nil {
-			l.trouble("LevelNotRaised", err)
+			l.failed("LevelNotRaised", err)
 		}
 	}
 }

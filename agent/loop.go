@@ -21,7 +21,6 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/events"
-	"github.com/picketd/picket/agent/internal/health"
 	"github.com/picketd/picket/agent/internal/hostinfo"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/others"
@@ -252,10 +251,15 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 	return l, nil
 }
 
-// trouble reports a problem of this host in the log and as an event of its Node. If it recurs, it also becomes a condition
-// (health.Failures). It is safe for concurrent use.
+// trouble reports a problem of this host in the log and as an event of its Node. It is safe for concurrent use.
 func (l *loop) trouble(reason string, err error) {
-	l.log.Warn(health.Trouble, "reason", reason, "error", err)
+	l.log.Warn("trouble", "reason", reason, "error", err)
+	l.events.Record(l.node.Reference(), corev1.EventTypeWarning, reason, err.Error())
+}
+
+// failed is trouble for an operation that is retried. It logs an error, so the failure becomes a condition if it recurs (health.Failures).
+func (l *loop) failed(reason string, err error) {
+	l.log.Error("operation failed", "reason", reason, "error", err)
 	l.events.Record(l.node.Reference(), corev1.EventTypeWarning, reason, err.Error())
 }
 

@@ -120,7 +120,7 @@ func (l *loop) readOldState(a *oldState, db *bbolt.DB) (err error) {
 		return err
 	}
 	if err := errors.Join(store.Encrypt(), store.Scrub()); err != nil { // users may delete a former key
-		l.trouble("NotEncrypted", err)
+		l.failed("NotEncrypted", err)
 	}
 	for _, o := range store.All() {
 		if isUsers(o) {

@@ -100,7 +100,7 @@ func (l *loop) placeLost(now time.Time) time.Duration {
 		if lost := l.lost[key]; !now.Before(lost.due) {
 			lost.due = now.Add(tick)
 			if err := l.place(key, lost, now); err != nil && !errors.Is(err, cluster.ErrUnseen) { // the loop is about to read another host's change
-				l.trouble("NotPlaced", fmt.Errorf("a lost write of %s is not placed: %w", key, err))
+				l.failed("NotPlaced", fmt.Errorf("a lost write of %s is not placed: %w", key, err))
 			}
 		}
 		if lost, still := l.lost[key]; still {
@@ -380,7 +380,7 @@ func (l *loop) forgetReplaced() {
 		before = at.Add(-giveUpAlone) // after a restart a report needs the lost version to notice that it is back
 	}
 	if err := errors.Join(l.overwrites.Save(), l.store.ForgetReplaced(before)); err != nil {
-		l.trouble("NotForgotten", err)
+		l.failed("NotForgotten", err)
 	}
 }
 

@@ -185,7 +185,7 @@ func (l *loop) raise(d *daemonSet, now time.Time) {
 	}
 	l.raisedAt = now
 	if err := l.fleet.raise(); err != nil {
-		l.trouble("EntryNotRaised", err)
+		l.failed("EntryNotRaised", err)
 	}
 	d.wakeUpBy(now.Add(raiseEvery))
 }
@@ -225,7 +225,7 @@ func (l *loop) rollBack(name types.NamespacedName, d *daemonSet) {
 		d.dirty = true // the loop is about to read another host's change of it
 		return
 	} else if err != nil {
-		l.trouble("RollbackFailed", fmt.Errorf("DaemonSet %s cannot be rolled back: %w", name, err))
+		l.failed("RollbackFailed", fmt.Errorf("DaemonSet %s cannot be rolled back: %w", name, err))
 		d.wakeUpBy(l.now().Add(tick))
 		return
 	}

@@ -124,7 +124,7 @@ func (l *loop) planAll() {
 func (l *loop) planSafely(ctx context.Context, name types.NamespacedName, d *daemonSet, now time.Time) {
 	defer func() {
 		if r := recover(); r != nil {
-			l.trouble("Panic", fmt.Errorf("picketd has a bug; nothing is decided for DaemonSet %s: %v", name, r))
+			l.failed("Panic", fmt.Errorf("picketd has a bug; nothing is decided for DaemonSet %s: %v", name, r))
 			l.log.Error("panic", "stack", string(debug.Stack()))
 			d.wakeUpBy(now.Add(time.Minute))
 		}
@@ -194,7 +194,7 @@ func (l *loop) carryOut(ctx context.Context, name types.NamespacedName, d *daemo
 	if err := l.remember(name, d, m); err != nil {
 		d.wakeUpBy(now.Add(tick))
 		if begins {
-			l.trouble("NotRemembered", fmt.Errorf("nothing is done for DaemonSet %s: %w", name, err))
+			l.failed("NotRemembered", fmt.Errorf("nothing is done for DaemonSet %s: %w", name, err))
 			d.startFailed(err, now)
 			return
 		}

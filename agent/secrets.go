@@ -149,14 +149,14 @@ func (l *loop) shed() {
 	default:
 		shed, err := l.store.Shed()
 		if err != nil {
-			l.trouble("NotForgotten", fmt.Errorf("ConfigMaps and Secrets that no pod needs here stay on the disk: %w", err))
+			l.failed("NotForgotten", fmt.Errorf("ConfigMaps and Secrets that no pod needs here stay on the disk: %w", err))
 		}
 		l.shown(shed)
 	}
 	l.encrypt()
 	more, err := l.store.ScrubSome()
 	if err != nil {
-		l.trouble("NotForgotten", err)
+		l.failed("NotForgotten", err)
 	}
 	if more {
 		l.toShed = now.Add(scrubAgain)
@@ -225,7 +225,7 @@ func (l *loop) makeHashKey() bool {
 		return false
 	}
 	if err := l.commit([]cluster.Write{objects.NewHashKey(levelAuthor)}); err != nil {
-		l.trouble("HashKeyNotMade", fmt.Errorf("hosts can check guesses of Secrets that they do not have: %w", err))
+		l.failed("HashKeyNotMade", fmt.Errorf("hosts can check guesses of Secrets that they do not have: %w", err))
 	}
 	return true
 }

@@ -112,7 +112,7 @@ func (c *stageCheck) restore(l *loop, name types.NamespacedName, d *daemonSet, s
 	text := fmt.Sprintf("the picketd of %s is an older release, and has ended all waves while other hosts were unreachable; "+
 		"the update continues at wave %d: upgrade that host", stored.Origin, c.before/2+1)
 	if err := l.commit([]cluster.Write{stage.Write(name)}); err != nil {
-		l.trouble("WaveNotRestored", fmt.Errorf("the update of DaemonSet %s is stalled: cannot restore its wave: %w", name, err))
+		l.failed("WaveNotRestored", fmt.Errorf("the update of DaemonSet %s is stalled: cannot restore its wave: %w", name, err))
 		return
 	}
 	l.log.Warn(text, "daemonset", name)

@@ -118,7 +118,7 @@ func (l *loop) encrypt() {
 		return
 	}
 	if err := l.store.Encrypt(); err != nil {
-		l.trouble("NotEncrypted", err)
+		l.failed("NotEncrypted", err)
 		return
 	}
 	l.toEncrypt = false

@@ -233,7 +233,7 @@ func (l *loop) keepBound() {
 		err := bind(l.fleet.db, l.bound, is)
 		l.owner = is // even if not saved: the next change is compared with this one
 		if err != nil {
-			l.log.Warn("trouble", "reason", "AuthorityNotNoted", "error", err)
+			l.log.Error("operation failed", "reason", "AuthorityNotNoted", "error", err)
 			return
 		}
 		l.bound = is

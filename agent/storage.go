@@ -36,7 +36,7 @@ func (l *loop) evictPod(uid types.UID, message string, critical bool) error {
 		return nil
 	}
 	if err := l.pods.Evict(h, pods.Eviction{Message: message, At: l.now()}); err != nil {
-		l.trouble("EvictionFailed", fmt.Errorf("cannot evict pod %s: %w", h.Pod.Name, err))
+		l.failed("EvictionFailed", fmt.Errorf("cannot evict pod %s: %w", h.Pod.Name, err))
 		return err
 	}
 	l.log.Warn("pod is evicted", "pod", h.Pod.Namespace+"/"+h.Pod.Name, "reason", message)

@@ -104,7 +104,7 @@ func (l *loop) advance(name types.NamespacedName, d *daemonSet, stage uint, now 
 		return
 	}
 	if err := l.writeStage(name, d, stage, "picketd"); err != nil {
-		l.trouble("WaveNotBegun", fmt.Errorf("the update of DaemonSet %s stays in its wave: %w", name, err))
+		l.failed("WaveNotBegun", fmt.Errorf("the update of DaemonSet %s stays in its wave: %w", name, err))
 		d.wakeUpBy(now.Add(tick))
 	}
 }

@@ -151,14 +151,14 @@ func (l *loop) signAnew(keys []string) bool {
 		return false
 	}
 	if err := l.commit(stages); err != nil {
-		l.trouble("NotAdopted", fmt.Errorf("the stages of updates in waves cannot be signed anew: %w", err))
+		l.failed("NotAdopted", fmt.Errorf("the stages of updates in waves cannot be signed anew: %w", err))
 	}
 	if len(keys) == 0 {
 		return true
 	}
 	stored, err := l.store.ResignAll(keys, objects.SameGeneration)
 	if err != nil {
-		l.trouble("NotAdopted", fmt.Errorf("objects whose signatures are refused, such as %s, cannot be signed anew: %w", keys[0], err))
+		l.failed("NotAdopted", fmt.Errorf("objects whose signatures are refused, such as %s, cannot be signed anew: %w", keys[0], err))
 	}
 	l.shown(stored)
 	l.fleet.send(stored)

@@ -15,9 +15,6 @@ import (
 )
 
 const (
-	// Trouble is the message of the warnings that count like errors. Their attribute "reason" identifies the operation.
-	Trouble = "trouble"
-
 	// persistentAfter is how long an error must recur. A restart of containerd or of another host takes less.
 	persistentAfter = 10 * time.Second
 	// maxInterval is the longest pause between two attempts of one operation. After a longer pause the error counts as new.
@@ -95,7 +92,7 @@ func (s *Failures) Err() error {
 	return fmt.Errorf("picketd retries without success: %s", strings.Join(texts, "; "))
 }
 
-// Watch returns a logger that writes to log. Its errors and Trouble warnings count as failed attempts if they have the attribute "error",
+// Watch returns a logger that writes to log. Its errors count as failed attempts if they have the attribute "error",
 // whatever the level of log is.
 func (s *Failures) Watch(log *slog.Logger) *slog.Logger { return slog.New(watcher{log.Handler(), s}) }
 
@@ -105,11 +102,11 @@ type watcher struct {
 }
 
 func (w watcher) Enabled(ctx context.Context, level slog.Level) bool {
-	return level >= slog.LevelWarn || w.next.Enabled(ctx, level)
+	return level >= slog.LevelError || w.next.Enabled(ctx, level)
 }
 
 func (w watcher) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level >= slog.LevelError || r.Message == Trouble {
+	if r.Level >= slog.LevelError {
 		if text, ok := describe(r); ok {
 			w.failures.observe(text, time.Now())
 		}
@@ -139,10 +136,7 @@ func describe(r slog.Record) (text string, ok bool) {
 			subjects = append(subjects, a.String())
 		}
 	}
-	switch {
-	case r.Message == Trouble:
-		return cause, ok
-	case len(subjects) > 0:
+	if len(subjects) > 0 {
 		return fmt.Sprintf("%s (%s): %s", r.Message, strings.Join(subjects, " "), cause), ok
 	}
 	return r.Message + ": " + cause, ok

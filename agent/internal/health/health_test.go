@@ -27,7 +27,7 @@ func TestOnlyPersistentErrorsCount(t *testing.T) {
 			func(l *slog.Logger, _ int) { l.With("node", "a").Error("cannot stop", "pod", "web", "error", refused) }, 3, 5 * time.Second,
 			"cannot stop (pod=web): connection refused",
 		},
-		"trouble, once a minute": {func(l *slog.Logger, _ int) { l.Warn(Trouble, "reason", "Panic", "error", refused) }, 2, time.Minute, "connection refused"},
+		"once a minute": {func(l *slog.Logger, _ int) { l.Error("failed", "error", refused) }, 2, time.Minute, "failed: connection refused"},
 		"numbers differ": {
 			func(l *slog.Logger, i int) { l.Error("cannot save", "error", fmt.Errorf("open tmp%d", i)) }, 3, 5 * time.Second, "cannot save: open tmp0",
 		},
@@ -59,7 +59,7 @@ func TestOnlyPersistentErrorsCount(t *testing.T) {
 func TestWatchKeepsTheLogAndItsLevel(t *testing.T) {
 	var out bytes.Buffer
 	log := new(Failures).Watch(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelError})))
-	log.Warn(Trouble, "error", "hidden")
+	log.Warn("warning", "error", "hidden")
 	log.With("node", "a").Error("shown")
 	if got := out.String(); strings.Contains(got, "hidden") || !strings.Contains(got, "msg=shown node=a") {
 		t.Error(got)
