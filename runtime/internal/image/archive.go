@@ -86,7 +86,9 @@ func (s *Store) readArchive(ctx context.Context, packed io.Reader) (ocispec.Desc
 		return ocispec.Descriptor{}, fmt.Errorf("cannot decompress: %w", err)
 	}
 	defer stream.Close()
-	index, err := archive.ImportIndex(ctx, proxy.NewContentStore(s.client.Conn()), stream) // the client's store refuses to read large layers
+	limited, done := limitArchive(stream)
+	defer done()
+	index, err := archive.ImportIndex(ctx, proxy.NewContentStore(s.client.Conn()), limited) // the client's store refuses to read large layers
 	if err != nil && ctx.Err() == nil && s.client.Lost(err) == nil && !noSpace(err) {
 		err = fmt.Errorf("it is no archive of images, as docker save and ctr images export write them, or only a part of one: %w", err)
 	}
