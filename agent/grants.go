@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"encoding/json"
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/decodelimit"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
@@ -63,7 +63,7 @@ func (g grants) any(node, namespace string, names func(annotations map[string]st
 func (g grants) bare(node string) []*corev1.Pod {
 	var report nodes.Report
 	o, ok := g.fleet.store.Get(nodes.Key(node))
-	if !ok || o.Deleted || json.Unmarshal(o.Body, &report) != nil {
+	if !ok || o.Deleted || decodelimit.Collection.Unmarshal(o.Body, &report) != nil {
 		return nil
 	}
 	return slices.DeleteFunc(report.Pods, func(p *corev1.Pod) bool { return !pods.IsBare(p) })

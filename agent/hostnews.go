@@ -1,9 +1,9 @@
 package agent
 
 import (
-	"encoding/json"
 	"fmt"
 
+	"github.com/picketd/picket/agent/internal/decodelimit"
 	"github.com/picketd/picket/agent/internal/nodes"
 )
 
@@ -51,7 +51,7 @@ func (l *loop) showHosts() {
 func (l *loop) readReport(n *nodes.Node) {
 	var report nodes.Report
 	if o, ok := l.store.Get(nodes.Key(n.Name)); ok && !o.Deleted {
-		if err := json.Unmarshal(o.Body, &report); err != nil {
+		if err := decodelimit.Collection.Unmarshal(o.Body, &report); err != nil {
 			l.trouble("UnreadableObject", fmt.Errorf("cannot read what %s says of itself: %w", n.Name, err))
 			return
 		}

@@ -132,7 +132,7 @@ func who(t *testing.T) map[string]string {
 type route struct{ what, verb, method, path string }
 
 // routes reads all that is served out of legacy discovery, and adds what is known but not served.
-func routes(t *testing.T, admin *client) []route {
+func routes(t testing.TB, admin *client) []route {
 	t.Helper()
 	var groups metav1.APIGroupList
 	if err := json.Unmarshal([]byte(admin.do("GET", "/apis", "", "").body), &groups); err != nil {

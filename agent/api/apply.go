@@ -10,8 +10,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
-
-	"github.com/picketd/picket/agent/manifest"
 )
 
 // apply handles a server-side apply: it sets the fields in the manifest, keeps those of other managers, and removes those that the
@@ -38,9 +36,6 @@ func (o *objectWriter) apply(w http.ResponseWriter, c *call, opts writeOptions, 
 
 // decodeManifest decodes the applied YAML or JSON. It keeps it untyped, since a missing field differs from one with a zero value.
 func decodeManifest(body []byte, opts writeOptions) (*unstructured.Unstructured, []string, error) {
-	if err := manifest.CheckAliases(body); err != nil {
-		return nil, nil, apierrors.NewBadRequest("error decoding patch: " + err.Error())
-	}
 	wanted := &unstructured.Unstructured{}
 	if err := yaml.Unmarshal(body, &wanted.Object); err != nil {
 		return nil, nil, apierrors.NewBadRequest("error decoding patch: " + yamlText(err))

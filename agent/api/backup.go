@@ -15,6 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
 // Backups gives access to what users have stored, with its history.
@@ -28,9 +29,6 @@ type Backups interface {
 // pathBackup sends a backup (GET) and takes objects of one (POST). Both are for admins, because a backup has the values of Secrets, and
 // both are in the audit log.
 const pathBackup = "/picket.io/v1/backup"
-
-// maxRestored is the longest body of a request to restore: one object of the largest size, with room for others.
-const maxRestored = 12 << 20
 
 func (s *Server) backup(w http.ResponseWriter, c *call) error {
 	if c.Method != http.MethodGet && c.Method != http.MethodPost {
@@ -86,7 +84,7 @@ func (s *Server) restore(w http.ResponseWriter, c *call) error {
 	if _, err := c.createOptions(); err != nil {
 		return err
 	}
-	body, err := c.bodyUpTo(w, maxRestored)
+	body, err := c.bodyWithin(w, decodelimit.Collection)
 	if err != nil {
 		return err
 	}
@@ -95,7 +93,8 @@ func (s *Server) restore(w http.ResponseWriter, c *call) error {
 		return apierrors.NewBadRequest("the body is no list of a backup's objects: " + err.Error())
 	}
 	results, err := s.backups.Restore(c.Context(), objects, backup.Options{
-		Replace: c.URL.Query().Get("replace") == "true", DryRun: c.dryRun, Author: c.user.authenticated().name,
+		Replace: c.URL.Query().Get("replace") == "true",
+		DryRun: c.dryRun, Author: c.user.authenticated().name,
 	})
 	if err != nil {
 		return err

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
 const (
@@ -133,7 +133,7 @@ func (e *fleetEvents) watchHost(ctx context.Context, c *call, f *hostWatch) {
 	if res.StatusCode == http.StatusGone {
 		f.version = ""
 	}
-	for decoder := json.NewDecoder(res.Body); res.StatusCode == http.StatusOK; {
+	for decoder := decodelimit.Object.Stream(res.Body); res.StatusCode == http.StatusOK; {
 		var received struct {
 			Type   watch.EventType `json:"type"`
 			Object *corev1.Event   `json:"object"`

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 
@@ -8,6 +9,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
 // selectableFields are the field selectors of a resource besides metadata.name and metadata.namespace.
@@ -99,7 +102,10 @@ func newSelection(r *resource, namespace, labelSelector, fieldSelector string) (
 	asked := r
 	r = r.storedAs()
 	s := selection{resource: r, namespace: namespace}
-	var err error
+	err := cmp.Or(decodelimit.Selector(labelSelector), decodelimit.Selector(fieldSelector))
+	if err != nil {
+		return s, apierrors.NewBadRequest(err.Error())
+	}
 	if s.labels, err = labels.Parse(labelSelector); err != nil {
 		return s, apierrors.NewBadRequest(err.Error())
 	}

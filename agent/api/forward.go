@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/stream"
+	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
 const (
@@ -205,7 +206,11 @@ func (h *hosts) do(c *call, node string, q hostRequest) ([]byte, error) {
 		return nil, &unreachableError{node, "cannot be reached: " + err.Error(), http.StatusServiceUnavailable}
 	case len(answer) > maxRemoteResponse:
 		return nil, fmt.Errorf("%s answers more than %d bytes", node, maxRemoteResponse)
-	case code/100 == 2:
+	}
+	if err := decodelimit.Collection.JSON(answer); err != nil {
+		return nil, fmt.Errorf("cannot decode the response of %s: %w", node, err)
+	}
+	if code/100 == 2 {
 		return answer, nil
 	}
 	var status metav1.Status

@@ -93,7 +93,7 @@ func FuzzRequests(f *testing.F) {
 }
 
 // fuzzObjects returns what puts the cache into the state that every request begins with.
-func fuzzObjects(f *testing.F, h *apitest.Host) func() {
+func fuzzObjects(f testing.TB, h *apitest.Host) func() {
 	k := h.Kubectl(f, "alice", apitest.Admins)
 	k.Run(web, "apply", "-f", "-")
 	pod := runPod(f, h)

@@ -11,17 +11,17 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/stream"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
 // Images gives access to the images of this host, and to what is known of those of others.
@@ -148,6 +148,9 @@ func (s *Server) pull(w http.ResponseWriter, c *call) error {
 		}
 		response.JSON(w, http.StatusOK, PulledImage{Host: s.node, Digest: digest, Pulled: pulled})
 		return nil
+	}
+	if err := decodelimit.Selector(query.Get("hosts")); err != nil {
+		return apierrors.NewBadRequest("the query parameter hosts: " + err.Error())
 	}
 	selector, err := labels.Parse(query.Get("hosts"))
 	if err != nil {

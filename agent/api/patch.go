@@ -18,6 +18,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
 // maxPatchOperations is Kubernetes' own limit of a JSON patch.
@@ -29,7 +30,7 @@ const maxQuoted = 1000
 var acceptedPatches = []string{string(types.JSONPatchType), string(types.MergePatchType), string(types.StrategicMergePatchType), string(types.ApplyYAMLPatchType)}
 
 func init() {
-	jsonpatch.AccumulatedCopySizeLimit = maxBody // each "copy" operation could otherwise double the object
+	jsonpatch.AccumulatedCopySizeLimit = int64(decodelimit.Object.Bytes) // each "copy" operation could otherwise double the object
 }
 
 func (o *objectWriter) patch(w http.ResponseWriter, c *call) error {
@@ -111,6 +112,13 @@ func patchObject(c *call, opts writeOptions, current Object, body patchBody, app
 	after, err := apply(before, body.text, known)
 	if err != nil {
 		return nil, nil, err
+	}
+	limits := decodelimit.Object
+	if limits.JSON(before) != nil { // an earlier release has stored it, or its managed fields make it larger
+		limits = decodelimit.Collection
+	}
+	if err := limits.JSON(after); err != nil {
+		return nil, nil, errPatch(body.text, fmt.Errorf("cannot decode the patched object: %w", err))
 	}
 	obj, err := codecs.newObject(c.resource)
 	if err != nil {

@@ -1,9 +1,6 @@
 package api
 
 import (
-	"errors"
-	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
+	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
@@ -30,6 +28,9 @@ type call struct {
 	// container and exitCode are what a stream on this host has found out, for the audit log.
 	container string
 	exitCode  *int
+	// memory counts the body. objectSize is the size of the object that the body changes.
+	memory     *limit.Body
+	objectSize int
 }
 
 // parsePath reads a path of the API. The resource is nil when the path names none that is served.
@@ -210,29 +211,4 @@ func (s *Server) handleSubresource(w http.ResponseWriter, c *call) error {
 		return s.writer.evict(w, c)
 	}
 	return response.ErrNoSuchPath()
-}
-
-// maxBody is Kubernetes' own limit of a request's body.
-const maxBody = 3 << 20
-
-// body reads the request's body.
-func (c *call) body(w http.ResponseWriter) ([]byte, error) { return c.bodyUpTo(w, maxBody) }
-
-func (c *call) bodyUpTo(w http.ResponseWriter, limit int64) ([]byte, error) {
-	for { // MaxBytesReader needs net/http's own writer: else the connection breaks before the client reads the response
-		around, ok := w.(interface{ Unwrap() http.ResponseWriter })
-		if !ok {
-			break
-		}
-		w = around.Unwrap()
-	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, c.Body, limit))
-	var tooLarge *http.MaxBytesError
-	switch {
-	case errors.As(err, &tooLarge):
-		return nil, apierrors.NewRequestEntityTooLargeError(fmt.Sprintf("limit is %d", limit))
-	case err != nil:
-		return nil, apierrors.NewBadRequest("cannot read the body: " + err.Error())
-	}
-	return body, nil
 }

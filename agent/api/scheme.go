@@ -25,7 +25,7 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
 // Media types of bodies.
@@ -91,22 +91,35 @@ func (c *codec) decoder(contentType string) runtime.Decoder {
 	case response.MediaJSON:
 		return c.json
 	case mediaYAML:
-		return boundedYAML{c.yaml}
+		return c.yaml
 	case mediaProtobuf:
-		return c.protobuf
+		return boundedProtobuf{c}
 	default:
 		return nil
 	}
 }
 
-// boundedYAML refuses a body whose aliases expand beyond the size of a document.
-type boundedYAML struct{ runtime.Decoder }
+// boundedProtobuf applies the limits that call.body applies to JSON and YAML. It measures the message as the type that the decoder
+// chooses: the body may name another kind than the route.
+type boundedProtobuf struct{ *codec }
 
-func (b boundedYAML) Decode(body []byte, defaults *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
-	if err := manifest.CheckAliases(body); err != nil {
+func (b boundedProtobuf) Decode(body []byte, defaults *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
+	var envelope runtime.Unknown
+	_, kind, err := b.protobuf.Decode(body, defaults, &envelope)
+	if err != nil {
 		return nil, nil, err
 	}
-	return b.Decoder.Decode(body, defaults, into)
+	if kind.Kind != defaults.Kind {
+		return nil, kind, fmt.Errorf("no kind %q is served here", kind.Kind)
+	}
+	like, err := b.scheme.New(*kind)
+	if err == nil {
+		err = decodelimit.Object.Protobuf(envelope.Raw, like)
+	}
+	if err != nil {
+		return nil, kind, err
+	}
+	return b.protobuf.Decode(body, defaults, into)
 }
 
 // splitStrict separates unknown and duplicate fields, which fieldValidation judges, from errors that prevent decoding.

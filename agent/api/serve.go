@@ -104,6 +104,8 @@ func checkHandler(check func() error) http.HandlerFunc {
 // dispatch routes a request of an identified caller, by its resource or by its path.
 func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 	warnOfIsolation(w, c, s.fleet)
+	c.memory, c.objectSize = s.bodies.For(c.user.authenticated().name), c.changedSize(s.cache)
+	defer c.memory.Release()
 	if c.resource == nil {
 		if err := c.authorize(); err != nil {
 			return err

@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/decodelimit"
 	"github.com/picketd/picket/agent/manifest"
 )
 
@@ -318,7 +319,7 @@ func (o *objectWriter) emptyWaves(obj Object) (warnings []string) {
 }
 
 func invalid(c *call, name string, errs field.ErrorList) error {
-	return apierrors.NewInvalid(c.resource.GroupKind(), name, errs)
+	return apierrors.NewInvalid(c.resource.GroupKind(), name, decodelimit.Errors(errs))
 }
 
 // write passes a change to the Backend.

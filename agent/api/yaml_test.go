@@ -57,6 +57,10 @@ func TestYAMLAliasesAreBounded(t *testing.T) {
 			t.Errorf("%s: %d %.300s", name, a.code, a.body)
 		}
 	}
+	binary := "metadata: {name: a}\nstringData: {key: !!binary /wAB}"
+	if a := admin.do("POST", inDefault+"/secrets", "application/yaml", binary); a.code != http.StatusBadRequest || !strings.Contains(a.body, "!!binary") {
+		t.Errorf("a binary value: %d %.300s", a.code, a.body)
+	}
 	if a := admin.do("POST", inDefault+"/configmaps", "application/yaml", configMap(5)); a.code != http.StatusCreated {
 		t.Errorf("a few aliases: %d %.300s", a.code, a.body)
 	}

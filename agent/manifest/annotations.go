@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
 const ownPrefix = "picket.io/"
@@ -42,8 +43,16 @@ var ownAnnotations = map[string][]string{
 
 // waveAnnotations have values with a form of their own.
 var waveAnnotations = map[string]func(string) error{
-	daemonset.AnnotationWaves:    func(text string) error { _, err := daemonset.ParseWaves(text); return err },
+	daemonset.AnnotationWaves:    checkWaves,
 	daemonset.AnnotationWaveSoak: func(text string) error { _, err := daemonset.ParseWaveSoak(text); return err },
+}
+
+func checkWaves(text string) error {
+	if err := decodelimit.Selector(text); err != nil {
+		return err
+	}
+	_, err := daemonset.ParseWaves(text)
+	return err
 }
 
 // isOwn reports whether an annotation controls a DaemonSet's updates.

@@ -1,7 +1,6 @@
 package manifest
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,11 +8,12 @@ import (
 	"strconv"
 	"strings"
 
-	yamlv3 "go.yaml.in/yaml/v3"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
+
+	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
 // Decode reads a manifest: one or more documents in YAML or JSON, of the kinds that picket stores. It is strict (an unknown or
@@ -30,7 +30,7 @@ func Decode(source string, data []byte) (File, error) {
 // maxErrors limits the errors that are reported for one source: nobody reads more, and each costs a search for its line.
 const maxErrors = 100
 
-func (p *parsed) full() bool { return len(p.errs) > maxErrors }
+func (p *parsed) full() bool { return len(p.errs) > maxErrors || p.tooLarge }
 
 // parsed is a manifest while it is being turned into a File.
 type parsed struct {
@@ -38,6 +38,9 @@ type parsed struct {
 	file   File
 	errs   Errors
 	places []place // of file.Objects
+
+	bytes, values int // see spend
+	tooLarge      bool
 }
 
 // place is the position of an object in its source.
@@ -66,6 +69,10 @@ func parse(source string, data []byte) *parsed {
 	}
 	for _, d := range docs {
 		if p.full() {
+			break
+		}
+		if d.number > maxDocuments {
+			p.fail(d, d.line, Ref{}, "", fmt.Sprintf("the file has more than %d documents: split it into several files", maxDocuments))
 			break
 		}
 		p.document(d)
@@ -100,6 +107,11 @@ func (p *parsed) document(d *document) {
 		var err error
 		if raw, duplicates, err = d.toJSON(); err != nil {
 			line, text := yamlLine(d, err), yamlText(err)
+			if errors.Is(err, decodelimit.ErrBinary) {
+				p.fail(d, line, Ref{}, "", text)
+				p.errs[len(p.errs)-1].Altered = true
+				return
+			}
 			if at, slip := Slip(d.text, line-d.start+1); slip != "" {
 				line, text = d.start-1+at, slip
 			}
@@ -113,34 +125,35 @@ func (p *parsed) document(d *document) {
 			return
 		}
 	}
-	if string(raw) == "null" {
+	if string(raw) == "null" || !p.spend(d, len(raw), 0) {
+		return
+	}
+	if err := documentLimits.JSON(raw); err != nil {
+		p.fail(d, d.line, Ref{}, "", err.Error())
 		return
 	}
 	p.object(place{d, d.lines}, raw, duplicates, "")
 }
 
-var errExpands = fmt.Errorf("with its aliases written out the document is larger than %d MiB", maxDocument>>20)
+// documentLimits apply to a document, which may be a List. decodelimit.Object applies to each object in it.
+var documentLimits = decodelimit.Limits{Bytes: maxDocument, Values: decodelimit.Collection.Values, Items: decodelimit.Collection.Items}
 
-// CheckAliases returns an error if a YAML document is too large with its aliases written out. Call it before any decoder that expands
-// aliases: a small document can otherwise use up all memory.
-func CheckAliases(text []byte) error {
-	if !bytes.ContainsRune(text, '&') || !bytes.ContainsRune(text, '*') || json.Valid(text) {
-		return nil
+// spend counts a part of the file, and reports whether the file is still within its limits. Documents that are each within theirs can
+// together expand to gigabytes.
+func (p *parsed) spend(d *document, bytes, values int) bool {
+	p.bytes, p.values = p.bytes+bytes, p.values+values
+	if !p.tooLarge && (p.bytes > maxExpanded || p.values > decodelimit.Collection.Values) {
+		p.fail(d, d.line, Ref{}, "", fmt.Sprintf("the file has more than %d values, or more than %d MiB with its aliases written out: split it into several files",
+			decodelimit.Collection.Values, maxExpanded>>20))
+		p.tooLarge = true
 	}
-	var root yamlv3.Node
-	if err := yamlv3.Unmarshal(text, &root); err != nil {
-		return errors.New(yamlQuotes.ReplaceAllString(err.Error(), ""))
-	}
-	if (&tree{node: &root}).expands(maxDocument) {
-		return errExpands
-	}
-	return nil
+	return !p.tooLarge
 }
 
 // toJSON converts as kubectl does, and reports whether a key was given twice (the last one counts then).
 func (d *document) toJSON() (raw []byte, duplicates bool, err error) {
-	if strings.Contains(string(d.text), "*") && d.lines().expands(maxDocument) {
-		return nil, false, errExpands
+	if err := documentLimits.YAML(d.text); err != nil {
+		return nil, false, err
 	}
 	if raw, err = yaml.YAMLToJSONStrict(d.text); err == nil {
 		return raw, false, nil
@@ -244,6 +257,14 @@ func (p *parsed) typed(at place, raw []byte, k kind, ref Ref, duplicates bool) {
 	}
 	if !k.namespaced {
 		ref.Namespace = ""
+	}
+	values, err := decodelimit.Object.CountJSON(raw)
+	if err != nil {
+		p.fail(at.doc, at.tree().start(), ref, "", err.Error())
+		return
+	}
+	if !p.spend(at.doc, 0, values) {
+		return
 	}
 	before := len(p.errs)
 	if duplicates {

@@ -20,6 +20,10 @@ const (
 	// MiB as well.
 	maxSource   = 8 << 20
 	maxDocument = 3 << 20
+	// maxExpanded limits the size of a file as JSON, with its aliases written out.
+	maxExpanded = 4 * maxSource
+	// maxDocuments limits the documents of a file.
+	maxDocuments = 50_000
 )
 
 // document is one document of a source.
@@ -78,7 +82,7 @@ func PlainText(data []byte) []byte {
 
 // split cuts a source into its documents. YAML documents are separated by marker lines as YAML defines them ("---" or "..." in the
 // first column, then a blank or the end of the line), which cannot occur inside a document. Documents without content (blank,
-// comments) are dropped.
+// comments) are dropped. It stops after one more than maxDocuments.
 func split(source string, data []byte) ([]*document, error) {
 	if len(data) > maxSource {
 		return nil, tooLarge("the file", len(data), maxSource)
@@ -113,7 +117,8 @@ func tooLarge(what string, size, limit int) error {
 func splitJSON(data []byte) ([]*document, error) {
 	var docs []*document
 	dec := json.NewDecoder(bytes.NewReader(data))
-	for {
+	line, counted := 1, int64(0)
+	for len(docs) <= maxDocuments {
 		var raw json.RawMessage
 		if err := dec.Decode(&raw); err == io.EOF {
 			return docs, nil
@@ -125,9 +130,11 @@ func splitJSON(data []byte) ([]*document, error) {
 			}
 			return nil, fmt.Errorf("line %d: %w", lineAt(data, offset), err)
 		}
-		line := lineAt(data, dec.InputOffset()-int64(len(raw)))
+		start := dec.InputOffset() - int64(len(raw))
+		line, counted = line+lineAt(data[counted:], start-counted)-1, start
 		docs = append(docs, &document{line: line, start: line, text: raw, isJSON: true})
 	}
+	return docs, nil
 }
 
 func lineAt(data []byte, offset int64) int {
@@ -145,7 +152,7 @@ func splitYAML(data []byte) []*document {
 			docs = append(docs, &document{line: fromLine, start: fromLine, text: text, inComment: true})
 		}
 	}
-	for pos := 0; pos < len(data); {
+	for pos := 0; pos < len(data) && len(docs) <= maxDocuments; {
 		line++
 		next := len(data)
 		if i := bytes.IndexByte(data[pos:], '\n'); i >= 0 {

@@ -8,8 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// tree is a document (or one item of a List) with its line numbers. It is built only if there is an error to report, or if the
-// document has aliases.
+// tree is a document (or one item of a List) with its line numbers. It is built only if there is an error to report.
 type tree struct {
 	node   *yaml.Node
 	offset int // to add to the node's line numbers
@@ -155,30 +154,4 @@ func (t *tree) duplicates() []duplicate {
 		walk(t.node, "")
 	}
 	return found
-}
-
-// expands reports whether the document, with its aliases written out, is larger than limit bytes. It never writes them out.
-func (t *tree) expands(limit int) bool {
-	sizes := map[*yaml.Node]int{}
-	var size func(node *yaml.Node) int
-	size = func(node *yaml.Node) int {
-		node = resolve(node)
-		if node == nil {
-			return 0
-		}
-		if n, ok := sizes[node]; ok {
-			return n // 0 for a node that contains itself, which the decoder refuses
-		}
-		sizes[node] = 0
-		sum := len(node.Value) + 1
-		for _, c := range node.Content {
-			if sum += size(c); sum > limit {
-				sum = limit + 1
-				break
-			}
-		}
-		sizes[node] = sum
-		return sum
-	}
-	return size(t.node) > limit
 }

@@ -86,6 +86,8 @@ type Error struct {
 	Twice bool
 	// Dropped: kubectl applies a part of the file and drops the rest without an error.
 	Dropped bool
+	// Altered: kubectl sends another value than the file has, without an error.
+	Altered bool
 }
 
 // Error returns "web.yaml:12: daemonset/default/web: spec.selector: Required value". Parts that are unknown are omitted.

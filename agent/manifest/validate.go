@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/labels"
+	utilerrors "k8s.io/apimachinery/pkg/util/errors"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -63,6 +64,13 @@ func Validate(obj, old Object) field.ErrorList {
 	return errs
 }
 
+// firstErrors returns the message of an error that may aggregate thousands of others.
+func firstErrors(err error) string {
+	const shown = 10
+	all := utilerrors.Flatten(utilerrors.NewAggregate([]error{err})).Errors()
+	return utilerrors.NewAggregate(all[:min(len(all), shown)]).Error()
+}
+
 func nameRule(k kind) apivalidation.ValidateNameFunc {
 	switch {
 	case k.name == KindNamespace:
@@ -104,7 +112,7 @@ func validateSelector(spec *appsv1.DaemonSetSpec, path *field.Path) field.ErrorL
 	}
 	selector, err := metav1.LabelSelectorAsSelector(spec.Selector)
 	if err != nil {
-		return append(errs, field.Invalid(at, spec.Selector, err.Error()))
+		return append(errs, field.Invalid(at, spec.Selector, firstErrors(err)))
 	}
 	if !selector.Matches(labels.Set(spec.Template.Labels)) {
 		errs = append(errs, field.Invalid(path.Child("template", "metadata", "labels"), spec.Template.Labels, "`selector` does not match template `labels`"))

@@ -215,7 +215,7 @@ func validateNodeAffinity(a *corev1.Affinity, path *field.Path) field.ErrorList 
 		}
 		// Also try the matcher itself: a selector that it cannot parse would match no host, without any error.
 		if _, err := nodeaffinity.NewNodeSelector(required); err != nil && len(errs) == 0 {
-			errs = append(errs, field.Invalid(at, "", err.Error()))
+			errs = append(errs, field.Invalid(at, "", firstErrors(err)))
 		}
 	}
 	for i, preferred := range a.NodeAffinity.PreferredDuringSchedulingIgnoredDuringExecution {

@@ -27,15 +27,15 @@ func checkGiven(root *cobra.Command, streams genericiooptions.IOStreams) *given 
 	g := &given{streams: streams}
 	for _, name := range []string{"apply", "create", "replace"} {
 		if cmd, _, err := root.Find([]string{name}); err == nil {
-			cmd.PreRun = func(cmd *cobra.Command, _ []string) { g.read(cmd) }
+			cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return g.read(cmd) }
 		}
 	}
 	return g
 }
 
 // read reads the manifests and warns about fields and objects that are given twice, and about documents that kubectl drops. Files that cannot be read are left to the
-// command, and so are pipes and URLs; only stdin is read here too.
-func (g *given) read(cmd *cobra.Command) {
+// command, and so are pipes and URLs; only stdin is read here too. It returns an error if kubectl would alter a value.
+func (g *given) read(cmd *cobra.Command) error {
 	names, _ := cmd.Flags().GetStringSlice("filename")
 	recursive, _ := cmd.Flags().GetBool("recursive")
 	g.unread = len(names) == 0 // a kustomization
@@ -53,12 +53,15 @@ func (g *given) read(cmd *cobra.Command) {
 	}
 	for _, e := range g.errors() {
 		switch {
+		case e.Altered:
+			return e
 		case e.Twice:
 			fmt.Fprintf(g.streams.ErrOut, "Warning: %v; the last one counts\n", e)
 		case e.Dropped:
 			fmt.Fprintf(g.streams.ErrOut, "Warning: %v\n", e)
 		}
 	}
+	return nil
 }
 
 // readAhead returns the content of stdin, and replaces os.Stdin by a pipe with the same content for the command.

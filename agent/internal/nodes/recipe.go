@@ -2,7 +2,6 @@ package nodes
 
 import (
 	"bytes"
-	"encoding/json"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -10,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
 // Recipe makes the Node of another host: of its Report as it is stored, and of what this host knows about it. It never changes.
@@ -32,7 +32,7 @@ func (n *Node) Recipe(report []byte) *Recipe {
 func (r *Recipe) Node() *Node {
 	n := &Node{Name: r.name, Written: r.written, Health: r.health, Conflict: r.conflict, Guarded: r.guarded, Door: r.door}
 	if len(r.report) > 0 {
-		_ = json.Unmarshal(r.report, &n.Report) // the loop has reported the error
+		_ = decodelimit.Collection.Unmarshal(r.report, &n.Report) // the loop has reported the error
 	}
 	return n
 }

@@ -15,6 +15,8 @@ import (
 	"k8s.io/cri-streaming/pkg/streaming/remotecommand"
 	"k8s.io/streaming/pkg/httpstream/wsstream"
 	utilexec "k8s.io/utils/exec"
+
+	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
 // IdleTimeout closes a connection on which nothing moves, as the kubelet does: the last resort against vanished clients.
@@ -114,7 +116,7 @@ func readSizes(ctx context.Context, r io.Reader) <-chan terminalSize {
 	out := make(chan terminalSize, 2)
 	go func() {
 		defer close(out)
-		decoder := json.NewDecoder(r)
+		decoder := decodelimit.Object.Stream(r)
 		for ctx.Err() == nil {
 			var size terminalSize
 			if decoder.Decode(&size) != nil {

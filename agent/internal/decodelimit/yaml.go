@@ -1,0 +1,101 @@
+package decodelimit
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"regexp"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// ErrBinary reports a !!binary value that is not text. The conversion to JSON would replace its bytes with U+FFFD.
+var ErrBinary = errors.New("a !!binary value is not UTF-8 text and would be altered: put its base64 text, without the tag, into data of a Secret or binaryData of a ConfigMap")
+
+// separatorsPerValue allows for separators inside strings. A ConfigMap with a JSON file has many.
+const separatorsPerValue = 2
+
+// YAML checks a YAML document before it is converted to JSON. Check the result with JSON, too: only there are merge keys and tags resolved.
+func (l Limits) YAML(text []byte) error {
+	// The parser cannot be interrupted, and needs 200 bytes for a node. A separator adds at most a key and a value.
+	if limit := separatorsPerValue * l.Values; separators(text) > limit {
+		return fmt.Errorf("it has more than %d commas, colons, brackets and list items, which is too many for YAML: use JSON", limit)
+	}
+	var root yaml.Node
+	if err := yaml.Unmarshal(text, &root); err != nil && bytes.ContainsRune(text, '*') { // the decoder's parser might accept it, and expand aliases
+		return errors.New(quotedAnchor.ReplaceAllString(err.Error(), ""))
+	}
+	e := expansion{Limits: l, open: map[*yaml.Node]bool{}}
+	for _, document := range root.Content {
+		if err := e.add(document, 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// quotedAnchor may be a password that lacks its quotes.
+var quotedAnchor = regexp.MustCompile(`(?s) '.*' referenced`)
+
+func separators(text []byte) (n int) {
+	for i, c := range text {
+		switch c {
+		case ',', ':', '?', '[', '{':
+			n++
+		case '-':
+			if i+1 == len(text) || text[i+1] <= ' ' || text[i+1] >= utf8.RuneSelf { // some line ends are not ASCII
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// expansion measures a document with its aliases expanded, until it reaches a limit.
+type expansion struct {
+	Limits
+	nodes, bytes int
+	aliased      bool
+	open         map[*yaml.Node]bool // anchors that are being expanded
+}
+
+func (e *expansion) add(node *yaml.Node, depth int) error {
+	if node.Kind == yaml.AliasNode {
+		if node, e.aliased = node.Alias, true; e.open[node] {
+			return errors.New("yaml: an anchor contains itself")
+		}
+	}
+	e.nodes++
+	e.bytes += len(node.Value) + len(`"",`)
+	switch {
+	case depth > MaxDepth:
+		return errDepth
+	case e.bytes > e.Bytes:
+		return e.exceeds(fmt.Sprintf("is larger than %d MiB", e.Bytes>>20))
+	case e.nodes > 2*e.Values: // keys are nodes, too
+		return e.exceeds(fmt.Sprintf("has more than %d values", e.Values))
+	case node.Tag == "!!binary":
+		if value, err := base64.StdEncoding.DecodeString(node.Value); err == nil && !utf8.Valid(value) {
+			return fmt.Errorf("line %d: %w", node.Line, ErrBinary)
+		}
+	}
+	if node.Anchor != "" {
+		e.open[node] = true
+		defer delete(e.open, node)
+	}
+	for _, child := range node.Content {
+		if err := e.add(child, depth+1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *expansion) exceeds(limit string) error {
+	if e.aliased {
+		return errors.New("with its aliases written out the document " + limit)
+	}
+	return errors.New("the document " + limit)
+}
