@@ -16,7 +16,9 @@ import (
 
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/decodelimit"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/quota"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 )
@@ -87,10 +89,16 @@ func (l *loop) restore(list []backup.Object, options backup.Options) ([]backup.R
 		return nil, asStatus(err)
 	}
 	results, writes := make([]backup.Result, 0, len(list)), []cluster.Write(nil)
+	usage := quota.Of(l.store)
 	for _, o := range list {
 		w, outcome, err := l.restoreOne(o, options)
 		if err == nil && len(w.Body) > cluster.MaxBody {
 			err = &cluster.TooLargeError{Key: o.Key, Size: len(w.Body)}
+		}
+		if err == nil && !options.IgnoreQuota {
+			if err = usage.Add(w); err != nil {
+				err = fmt.Errorf("%w, or restore with --ignore-quota", err)
+			}
 		}
 		result := backup.Result{Object: o.Key, Outcome: outcome}
 		if ref, err := objects.RefOf(o.Key); err == nil {
@@ -130,7 +138,10 @@ func (l *loop) restoreOne(o backup.Object, options backup.Options) (w cluster.Wr
 		return w, "", fmt.Errorf("the body is that of %s", is)
 	}
 	if errs := manifest.Validate(object, object); len(errs) > 0 { // the rules for new objects may have become stricter since
-		return w, "", errs.ToAggregate()
+		return w, "", decodelimit.Errors(errs).ToAggregate()
+	}
+	if err := o.Verify(); err != nil { // picket restore of an earlier release has not done this
+		return w, "", err
 	}
 	previous, known := l.store.Get(o.Key)
 	if previous.Withheld { // its version is known, but no host has given this door its content

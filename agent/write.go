@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/quota"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 )
@@ -129,7 +130,11 @@ func (l *loop) writeObject(w api.Write) error {
 		return apierrors.NewMethodNotSupported(w.Resource, "write")
 	}
 	if w.DryRun {
-		return nil
+		write, err := l.prepare(w.Author, object)
+		if err != nil {
+			return nil // only the quota is tried: any host answers a dry run, also one that could not write the object
+		}
+		return quota.Of(l.store).Add(write)
 	}
 	return l.put(w.Author, object)
 }
@@ -180,9 +185,12 @@ func (l *loop) put(author string, list ...manifest.Object) error {
 	if err := l.founding.ensure(); err != nil {
 		return err
 	}
-	writes := make([]cluster.Write, 0, len(list))
+	writes, usage := make([]cluster.Write, 0, len(list)), quota.Of(l.store)
 	for _, object := range list {
 		w, err := l.prepare(author, object)
+		if err == nil {
+			err = usage.Add(w)
+		}
 		if err != nil {
 			return err
 		}

@@ -93,7 +93,7 @@ func (s *Server) restore(w http.ResponseWriter, c *call) error {
 		return apierrors.NewBadRequest("the body is no list of a backup's objects: " + err.Error())
 	}
 	results, err := s.backups.Restore(c.Context(), objects, backup.Options{
-		Replace: c.URL.Query().Get("replace") == "true",
+		Replace: c.URL.Query().Get("replace") == "true", IgnoreQuota: c.URL.Query().Get("ignoreQuota") == "true",
 		DryRun: c.dryRun, Author: c.user.authenticated().name,
 	})
 	if err != nil {

@@ -19,6 +19,8 @@ type File struct {
 	Time    time.Time `json:"time"`
 	// Problems say why objects may be missing.
 	Problems []string `json:"problems,omitempty"`
+	// Index is nil in a file without checksums.
+	Index *Index `json:"index,omitempty"`
 	// Secrets is a JSON list of further objects, encrypted with age in ASCII armor.
 	Secrets string   `json:"secrets,omitempty"`
 	Objects []Object `json:"objects"`
@@ -38,6 +40,8 @@ type Object struct {
 	Hash    []byte   `json:"hash"`
 	Content []byte   `json:"content"`
 	Past    [][]byte `json:"past,omitempty"`
+	// Checksum is a SHA-256 sum of the other fields. picket backup adds it; earlier releases ignore it.
+	Checksum []byte `json:"checksum,omitempty"`
 }
 
 // Options say how objects are restored.
@@ -46,7 +50,9 @@ type Options struct {
 	Replace bool
 	// DryRun changes nothing.
 	DryRun bool
-	Author string
+	// IgnoreQuota restores objects beyond the limits of a fleet.
+	IgnoreQuota bool
+	Author      string
 }
 
 // Outcome is what a restore has done with one object.

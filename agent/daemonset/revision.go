@@ -166,6 +166,21 @@ func hashOf(data []byte) string {
 	return rand.SafeEncodeString(strconv.FormatUint(uint64(sum.Sum32()), 10))
 }
 
+// MatchesHash reports whether a revision of ds has the data that its name and hash were derived from, however the JSON is formatted.
+func MatchesHash(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision) bool {
+	const maxCollisions = 16 // each has a chance of about one in a billion
+	var fields map[string]any
+	if json.Unmarshal(rev.Data.Raw, &fields) != nil || rev.Name != ds.Name+"-"+RevisionHash(rev) {
+		return false
+	}
+	data, err := json.Marshal(fields)
+	hash := hashOf(data)
+	for collisions := 1; hash != RevisionHash(rev) && collisions <= maxCollisions; collisions++ {
+		hash = hashOf(strconv.AppendInt(slices.Clone(data), int64(collisions), 10))
+	}
+	return err == nil && hash == RevisionHash(rev)
+}
+
 // RevisionHash returns the value of the label controller-revision-hash on the revision's pods.
 func RevisionHash(rev *appsv1.ControllerRevision) string {
 	return rev.Labels[appsv1.ControllerRevisionHashLabelKey]

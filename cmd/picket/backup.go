@@ -75,8 +75,15 @@ func newBackupCommand(flags *genericclioptions.ConfigFlags, streams genericioopt
 				}
 			}
 			file.Objects = slices.DeleteFunc(file.Objects, isSecret)
-			if len(secrets) > 0 && !withoutSecrets {
-				if file.Secrets, err = encrypt(secrets, keys); err != nil {
+			saved := secrets
+			if withoutSecrets {
+				saved = nil
+			}
+			if err := file.AddChecksums(saved); err != nil {
+				return err
+			}
+			if len(saved) > 0 {
+				if file.Secrets, err = encrypt(saved, keys); err != nil {
 					return err
 				}
 			}

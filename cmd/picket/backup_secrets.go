@@ -84,11 +84,15 @@ func decrypt(text string, files []string) (secrets []backup.Object, err error) {
 		identities = append(keys, identities...)
 	}
 	r, err := age.Decrypt(armor.NewReader(strings.NewReader(text)), identities...)
-	if err == nil {
-		err = json.NewDecoder(r).Decode(&secrets)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot decrypt the Secrets; --without-secrets restores the rest: %w", err)
+	}
+	plain, err := io.ReadAll(r) // age verifies the text as it is read
+	if err == nil {
+		err = json.Unmarshal(plain, &secrets)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the Secrets were changed or damaged after the backup; use another copy, or --without-secrets to restore the rest: %w", err)
 	}
 	return secrets, nil
 }

@@ -29,6 +29,8 @@ type restoreCommand struct {
 	identities     []string
 	withoutSecrets bool
 	replace        bool
+	acceptChanged  bool
+	ignoreQuota    bool
 	dryRun         bool
 	output         *genericclioptions.PrintFlags
 }
@@ -53,6 +55,8 @@ func newRestoreCommand(flags *genericclioptions.ConfigFlags, streams genericioop
 			Objects that are missing come back with their history. Objects that differ from the backup are listed and stay as they are, unless
 			--replace is given. Nothing is deleted. Pods of a daemon set that comes back as it was run on.
 
+			Objects that were changed or damaged in the file are refused, and the others are restored.
+
 			The exit code is 0 when the fleet has everything that is in the backup, 2 when objects that differ were kept, and 1 when objects
 			were refused or nothing could be done. The command can be repeated.`),
 		Example: templates.Examples(`
@@ -70,30 +74,38 @@ func newRestoreCommand(flags *genericclioptions.ConfigFlags, streams genericioop
 	cmd.Flags().StringSliceVarP(&c.identities, "identity", "i", nil, "File with the key of age that decrypts the Secrets. May be repeated.")
 	cmd.Flags().BoolVar(&c.withoutSecrets, "without-secrets", false, "Leave the Secrets out.")
 	cmd.Flags().BoolVar(&c.replace, "replace", false, "Replace objects that differ from the backup.")
+	cmd.Flags().BoolVar(&c.acceptChanged, "accept-changed", false, "Restore what the file has now, although it was changed or damaged after the backup.")
+	cmd.Flags().BoolVar(&c.ignoreQuota, "ignore-quota", false, "Restore all objects, although they exceed the limits of a fleet.")
 	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "Only print what would be done.")
 	addOutput(cmd, c.output)
 	return cmd
 }
 
 func (c *restoreCommand) run(ctx context.Context, path string) error {
-	file, err := readBackup(path, c.streams.In)
+	file, err := c.read(path)
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(c.streams.ErrOut, "The backup is of the fleet %s, from %s on %s.\n", file.Fleet, file.Time.Format(time.RFC3339), file.Host)
+	for _, problem := range file.Problems {
+		fmt.Fprintf(c.streams.ErrOut, "Warning: objects may be missing in the backup: %s\n", problem)
+	}
+	var secrets []backup.Object
 	if file.Secrets != "" && !c.withoutSecrets {
-		secrets, err := decrypt(file.Secrets, c.identities)
-		if err != nil {
+		if secrets, err = decrypt(file.Secrets, c.identities); err != nil {
 			return err
 		}
-		file.Objects = append(file.Objects, secrets...)
 	}
+	objects, refused := file.Verify(secrets, !c.withoutSecrets, c.acceptChanged)
 	client, err := cmdutil.NewFactory(c.flags).RESTClient()
 	if err != nil {
 		return err
 	}
-	report := restoreReport{TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "Restore"}, DryRun: c.dryRun, Objects: []backup.Result{}}
-	for _, part := range parts(file.Objects) {
+	report := restoreReport{TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "Restore"}, DryRun: c.dryRun, Objects: append([]backup.Result{}, refused...)}
+	if !c.output.OutputFlagSpecified() {
+		c.print(refused)
+	}
+	for _, part := range parts(objects) {
 		results, err := c.send(ctx, client, part)
 		if err != nil {
 			return err
@@ -111,7 +123,8 @@ func (c *restoreCommand) run(ctx context.Context, path string) error {
 	return report.verdict()
 }
 
-func readBackup(path string, in io.Reader) (file backup.File, err error) {
+func (c *restoreCommand) read(path string) (file backup.File, err error) {
+	in := c.streams.In
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
@@ -124,20 +137,17 @@ func readBackup(path string, in io.Reader) (file backup.File, err error) {
 	if err != nil {
 		return file, err
 	}
-	var head struct { // later formats have these too
-		Format  int
-		Picketd string
-	}
-	err = json.Unmarshal(text, &head)
-	if err == nil && head.Format > backup.Format {
-		return file, fmt.Errorf("%s has format %d, and this picket reads up to %d: use picket %s or later", path, head.Format, backup.Format, head.Picketd)
-	}
-	if err == nil {
-		err = json.Unmarshal(text, &file)
-	}
+	file, err = backup.Parse(text)
 	switch {
+	case file.Format > backup.Format: // later formats also have these two fields
+		return file, fmt.Errorf("%s has format %d, and this picket reads up to %d: use picket %s or later", path, file.Format, backup.Format, file.Picketd)
+	case err != nil && (file.Format == 0 || len(file.Objects) == 0):
+		return file, fmt.Errorf("%s is no backup of picket, or not a whole one: %w; use another copy", path, err)
+	case err != nil && !c.acceptChanged:
+		return file, fmt.Errorf("%s is no backup of picket, or not a whole one: %w; use another copy, or --accept-changed to restore the %d objects up to %s",
+			path, err, len(file.Objects), file.Objects[len(file.Objects)-1].Key)
 	case err != nil:
-		return file, fmt.Errorf("%s is no backup of picket, or not a whole one: %w", path, err)
+		fmt.Fprintf(c.streams.ErrOut, "Warning: %s is damaged, and objects may be missing: %v\n", path, err)
 	case file.Format == 0:
 		return file, fmt.Errorf("%s is no backup of picket: it has no format", path)
 	}
@@ -145,7 +155,7 @@ func readBackup(path string, in io.Reader) (file backup.File, err error) {
 }
 
 // maxPart is how many bytes of objects are sent at once, so that a host takes them in quickly.
-const maxPart = 2 << 20
+const maxPart = 1 << 20
 
 // parts divides the objects into requests. DaemonSets come last: their pods need the other objects.
 func parts(objects []backup.Object) [][]backup.Object {
@@ -175,6 +185,9 @@ func (c *restoreCommand) send(ctx context.Context, client *rest.RESTClient, obje
 	request := client.Post().AbsPath(pathBackup).SetHeader("Content-Type", "application/json").Body(body)
 	if c.replace {
 		request.Param("replace", "true")
+	}
+	if c.ignoreQuota {
+		request.Param("ignoreQuota", "true")
 	}
 	if c.dryRun {
 		request.Param("dryRun", metav1.DryRunAll)

@@ -1,0 +1,89 @@
+// Package quota limits the objects that users store in a fleet. Every door keeps all of them in memory.
+//
+// The limits apply where users write: in the API, to manifest files and to a restore. They never apply to objects from other hosts or from
+// the disk, so a fleet above a limit keeps working.
+package quota
+
+import (
+	"fmt"
+	"net/http"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+// The limits of a fleet. docs/kubectl.md has the memory that they stand for.
+const (
+	MaxObjects = 5000
+	MaxBytes   = 64 << 20 // as stored: with the last applied manifest, managed fields and revisions
+)
+
+// Store is the part of cluster.Store that has the objects.
+type Store interface {
+	All() []cluster.Object
+	Get(key string) (cluster.Object, bool)
+}
+
+// Usage is what a fleet stores, plus the writes of one transaction.
+type Usage struct {
+	store          Store
+	counted        bool
+	objects, bytes int
+}
+
+// Of returns the usage of a store. It counts only when a write makes the store larger.
+func Of(store Store) *Usage { return &Usage{store: store} }
+
+var kinds = manifest.Resources()
+
+// counts reports whether the limits apply to a key. Nodes are exempt: a cordon must always work.
+func counts(key string) bool {
+	ref, err := objects.RefOf(key)
+	_, stored := kinds[ref.Kind]
+	return err == nil && stored && ref.Kind != manifest.KindNode
+}
+
+// Add counts a write, or returns the error for the user. A fleet that is already above a limit can still update every object.
+func (u *Usage) Add(w cluster.Write) error {
+	previous, exists := u.store.Get(w.Key)
+	isNew, growth := !exists || previous.Deleted, len(w.Body)-len(previous.Body)
+	if w.Deleted || !counts(w.Key) || previous.Withheld || growth <= 0 {
+		return nil
+	}
+	u.count()
+	ref, _ := objects.RefOf(w.Key)
+	switch {
+	case isNew && u.objects >= MaxObjects:
+		return exceeded("%s: exceeded quota: the fleet has %d objects, and the limit is %d: delete objects that are no longer needed", ref, u.objects, MaxObjects)
+	case u.bytes+growth > MaxBytes && (isNew || u.bytes <= MaxBytes):
+		return exceeded("%s: exceeded quota: the fleet's objects would have %.1f MiB, and the limit is %d MiB: delete or shrink large ConfigMaps and Secrets",
+			ref, float64(u.bytes+growth)/(1<<20), MaxBytes>>20)
+	case isNew:
+		u.objects++
+	}
+	u.bytes += growth
+	return nil
+}
+
+func (u *Usage) count() {
+	if u.counted {
+		return
+	}
+	u.counted = true
+	for _, o := range u.store.All() {
+		if !o.Deleted && counts(o.Key) {
+			u.objects, u.bytes = u.objects+1, u.bytes+len(o.Body)
+		}
+	}
+}
+
+// exceeded returns 403 Forbidden, as Kubernetes does for a ResourceQuota.
+func exceeded(format string, args ...any) error {
+	return &apierrors.StatusError{ErrStatus: metav1.Status{
+		Status: metav1.StatusFailure, Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: fmt.Sprintf(format, args...),
+	}}
+}

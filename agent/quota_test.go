@@ -1,0 +1,120 @@
+package agent
+
+import (
+	"fmt"
+	"os"
+	goruntime "runtime"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/agent/internal/quota"
+	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+func configMapOfSize(name string, size int) *corev1.ConfigMap {
+	return &corev1.ConfigMap{
+		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "ConfigMap"}, ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name},
+		Data: map[string]string{"a": strings.Repeat("x", size)},
+	}
+}
+
+// storeUnlimited stores objects as a release without limits does.
+func (h *testHost) storeUnlimited(n int, object func(name string) manifest.Object) {
+	h.t.Helper()
+	if err := h.do(func() error {
+		var writes []cluster.Write
+		for i := range n {
+			w, err := h.loop.prepare("old", object(fmt.Sprint("old-", i)))
+			if err != nil {
+				return err
+			}
+			writes = append(writes, w)
+		}
+		return h.loop.commit(writes)
+	}); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+// A fleet above the limit starts, updates and deletes. It creates nothing, whichever way the object comes.
+func TestAFleetAboveTheObjectLimit(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		h.apply(settings("1"))
+		saved := h.backup().Objects
+		h.storeUnlimited(quota.MaxObjects, func(name string) manifest.Object { return configMapOfSize(name, 1) })
+		h.stop()
+		h.boot()
+		h.apply(settings("a longer value"))
+		if err := h.delete(resourceConfigMaps, "default", "settings"); err != nil {
+			t.Fatal(err)
+		}
+		if err := h.changeNode(func(n *corev1.Node) { n.Spec.Unschedulable = true }); err != nil {
+			t.Errorf("cordon: %v", err)
+		}
+		const want = "the limit is 5000: delete objects"
+		create := api.Write{Resource: resourceConfigMaps, Namespace: "default", Name: "new", Object: configMapOfSize("new", 1), Create: true}
+		for _, create.DryRun = range []bool{true, false} {
+			if _, err := h.write(create); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), want) {
+				t.Errorf("create, dry run %v: %v", create.DryRun, err)
+			}
+		}
+		if err := h.do(func() error {
+			_, err := h.loop.writeFile("a.yaml", state.AppliedFile{}, h.objects(settings("2")))
+			return err
+		}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("manifest file: %v", err)
+		}
+		if outcomes, told := h.restore(saved, backup.Options{}); outcomes[backup.Refused] != 1 || !strings.Contains(told, "--ignore-quota") {
+			t.Errorf("restore: %v: %s", outcomes, told)
+		}
+		if outcomes, told := h.restore(saved, backup.Options{IgnoreQuota: true}); outcomes[backup.Restored] != 1 {
+			t.Errorf("restore beyond the limit: %v: %s", outcomes, told)
+		}
+		for _, name := range []string{"old-0", "old-1"} {
+			if err := h.delete(resourceConfigMaps, "default", name); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := h.write(create); err != nil {
+			t.Errorf("create below the limit: %v", err)
+		}
+	})
+}
+
+// TestMemoryAtTheLimits prints the heap of a host with as many objects as the limits allow.
+func TestMemoryAtTheLimits(t *testing.T) {
+	if os.Getenv("PICKET_SOAK") == "" {
+		t.Skip("a measurement: set PICKET_SOAK=1")
+	}
+	heap := func() int {
+		var stats goruntime.MemStats
+		goruntime.GC()
+		goruntime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc >> 20)
+	}
+	measure := func(what string, n int, object func(h *testHost, name string) manifest.Object) {
+		withHost(t, func(t *testing.T, h *testHost) {
+			before := heap()
+			h.storeUnlimited(n, func(name string) manifest.Object { return object(h, name) })
+			t.Logf("%d %s: %d MiB", n, what, heap()-before)
+		})
+	}
+	for _, n := range []int{100, quota.MaxObjects} {
+		size := quota.MaxBytes / n
+		measure(fmt.Sprintf("ConfigMaps of %d bytes", size), n, func(_ *testHost, name string) manifest.Object { return configMapOfSize(name, size) })
+	}
+	measure("ConfigMaps of 1 byte", quota.MaxObjects, func(_ *testHost, name string) manifest.Object { return configMapOfSize(name, 1) })
+	measure("DaemonSets for other hosts", quota.MaxObjects/10, func(h *testHost, name string) manifest.Object {
+		object, _, _ := manifest.Apply(nil, h.objects(strings.ReplaceAll(webOf("busybox:1", "nodeSelector: {a: b}"), "web", name))[0])
+		api.Manage(nil, object, "file:a")
+		return object
+	})
+}
