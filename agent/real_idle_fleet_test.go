@@ -132,7 +132,7 @@ func runBareMember() error {
 	}()
 	config := memberlist.DefaultLANConfig()
 	config.Name, config.BindAddr, config.BindPort = fmt.Sprint("bare-", os.Getpid()), "127.0.0.1", 0
-	config.ProbeInterval, config.ProbeTimeout, config.SuspicionMult = 550*time.Millisecond, 200*time.Millisecond, 1 // as profile lan
+	config.ProbeInterval, config.ProbeTimeout, config.SuspicionMult = 570*time.Millisecond, 200*time.Millisecond, 1 // as profile lan
 	config.GossipInterval, config.GossipNodes, config.EnableCompression = 500*time.Millisecond, 7, false
 	config.PushPullInterval, config.SecretKey, config.LogOutput = 2*time.Minute, make([]byte, 32), io.Discard
 	list, err := memberlist.Create(config)

@@ -31,7 +31,7 @@ var profiles = map[string]profile{
 // lanConfig detects a failed host four times as fast as memberlist's default: the deathChecker corrects mistakes.
 func lanConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
-	c.ProbeInterval, c.ProbeTimeout = 550*time.Millisecond, 200*time.Millisecond
+	c.ProbeInterval, c.ProbeTimeout = 570*time.Millisecond, 200*time.Millisecond
 	// Suspicions need no confirmation by other hosts.
 	c.SuspicionMult = 1
 	c.TCPTimeout = 5 * time.Second
