@@ -119,7 +119,11 @@ func askStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error) {
 	}
 	status.AddHosts(nodes.Items)
 	status.AddKeys(nodes.Items)
-	status.AddDoors(nodes.Items)
+	if status.HasNotJoined() {
+		status.Formats = nil // like the doors, they would describe this host alone and not its fleet
+	} else {
+		status.AddDoors(nodes.Items)
+	}
 	status.AddImages(askImages(ctx, f, sets.Items), sets.Items, nodes.Items)
 	unsettled, unplaced := maxAsked, maxAsked // notes do not take requests from problems
 	for i := range sets.Items {

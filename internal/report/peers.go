@@ -27,3 +27,8 @@ func (s *Status) addCondition(host string, c corev1.NodeCondition, message strin
 		Hosts: []string{host}, Reason: string(c.Type), Message: message, Since: began(c.LastTransitionTime), Command: conditionCommand(c.Type, host), alike: true,
 	})
 }
+
+// HasNotJoined reports whether the status comes from a host that should be in a fleet and has not met any other host. Call AddHosts first.
+func (s *Status) HasNotJoined() bool {
+	return s.Hosts.Total == 1 && slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Reason == "NotJoined" })
+}

@@ -65,15 +65,18 @@ func TestDiagnosePod(t *testing.T) {
 			Diagnosis{crashed + `137 (OOMKilled), termination message: "b\a"`, previous},
 		},
 		{
-			"just exited", web(exit(4, "Error", ""), exit(3, "Error", "")), logs{"web": "now"},
+			"just exited", web(exit(4, "Error", ""), exit(3, "Error", "")),
+			logs{"web": "now"},
 			Diagnosis{`pod p is not ready; container web exited with code 4, last log line: "now"`, "picket logs p -n shop"},
 		},
 		{
-			"unstable", unstable("container web repeatedly exits", 100), logs{"web previous": "bye"},
+			"unstable", unstable("container web repeatedly exits", 100),
+			logs{"web previous": "bye"},
 			Diagnosis{`pod p is unstable: container web repeatedly exits; container web exited with code 1, last log line: "bye"`, previous + " -c web"},
 		},
 		{
-			"unstable sidecar", unstable("container side repeatedly exits", 100), logs{"side previous": "bye"},
+			"unstable sidecar", unstable("container side repeatedly exits", 100),
+			logs{"side previous": "bye"},
 			Diagnosis{`pod p is unstable: container side repeatedly exits; container side exited with code 2, last log line: "bye"`, previous + " -c side"},
 		},
 		{"an exit before the problem", unstable("container web flaps", 200), nil, Diagnosis{Message: "pod p is unstable: container web flaps"}},
