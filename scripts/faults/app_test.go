@@ -1,0 +1,68 @@
+package faults
+
+import (
+	"cmp"
+	"fmt"
+)
+
+// app is a DaemonSet that runs on the affected host alone. Its container sees the file that breakApp creates as /flags/broken.
+type app struct {
+	image  string // default: busybox
+	script string // default: idle
+	// container and pod are further fields, and volume is a further volume, in YAML's flow style.
+	container, pod, volume string
+}
+
+const (
+	idle        = "sleep 1d & wait"
+	untilBroken = "until [ -e /flags/broken ]; do sleep 1; done; "
+)
+
+func (a app) apply(f *fleet) {
+	f.apply(fmt.Sprintf(`
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: app}
+spec:
+  selector: {matchLabels: {app: app}}
+  template:
+    metadata: {labels: {app: app}}
+    spec: {
+      nodeSelector: {kubernetes.io/hostname: $HOST},
+      terminationGracePeriodSeconds: 1,
+      volumes: [{name: flags, hostPath: {path: $DIR/flags, type: DirectoryOrCreate}}, %s],
+      containers: [{
+        name: app, image: %q, imagePullPolicy: IfNotPresent, command: [sh, -c, %q],
+        volumeMounts: [{name: flags, mountPath: /flags}], %s}],
+      %s}
+`, a.volume, cmp.Or(a.image, "busybox"), "trap 'exit 0' TERM; "+cmp.Or(a.script, idle), a.container, a.pod))
+}
+
+// run applies the DaemonSet and waits until its pod is available.
+func (a app) run(f *fleet) {
+	a.apply(f)
+	f.picket(f.Hosts[0], "rollout", "status", "ds/app")
+}
+
+var (
+	breakApp = write("flags/broken", "")
+	// restartApp ends the back-off, which may be longer than the time that a recovery may take.
+	restartApp = picket("rollout", "restart", "ds/app")
+)
+
+// barePod creates the pod bare on the affected host, and waits until it is in a phase. container has fields in YAML's flow style.
+func barePod(container, phase string) step {
+	return func(f *fleet) {
+		f.apply(fmt.Sprintf(`
+apiVersion: v1
+kind: Pod
+metadata: {name: bare}
+spec:
+  nodeName: $HOST
+  restartPolicy: Never
+  terminationGracePeriodSeconds: 1
+  containers: [{name: bare, image: busybox, imagePullPolicy: IfNotPresent, %s}]
+`, container))
+		f.awaitOutput(f.witness, phase, "get", "pod", "bare", "-o", "jsonpath={.status.phase}")
+	}
+}

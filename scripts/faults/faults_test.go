@@ -1,0 +1,303 @@
+package faults
+
+import (
+	"os"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/scripts/lab"
+)
+
+// Each fault is injected into a healthy fleet. `picket status` must report it within a minute on a healthy door and on the affected
+// host, with host, cause and next command; exit 1 until the repair; and exit 0 on all hosts within a minute of the repair.
+func TestRealFaults(t *testing.T) { runTable(t, faults) }
+
+const (
+	describeNode = `^picket describe node host-0\d`
+	describePod  = `^picket describe pod app-\w+`
+	previousLog  = `^picket logs app-\w+ .*--previous`
+	journal      = `^journalctl -u picketd`
+	checkDisk    = `^df -h`
+	checkPorts   = `^nft list ruleset`
+	checkJoin    = `^picketd check +# on host-03`
+)
+
+var (
+	// unreachable is the alarm about a host that does not answer at all.
+	unreachable = alarm{cause: `unreachable since`, command: `^picket delete node host-0\d +# only when it is gone`}
+	// doorsUnreachable is the same alarm on that host.
+	doorsUnreachable = &alarm{host: `host-0\d`, cause: unreachable.cause, command: unreachable.command}
+	notJoined        = alarm{cause: `cannot reach 10\.[\d.]+:9745: .*time.*open .*9745.* and .*9746`, command: checkJoin}
+	notRunning       = &alarm{unanswered: true, cause: `picketd does not run`, command: `systemctl start picketd`}
+)
+
+var faults = []fault{
+	// The network
+	{
+		name: "9745 blocked for UDP", inject: block("udp", 9745), repair: revert,
+		want: alarm{cause: `9745.*(UDP|udp)|(UDP|udp).*9745`, command: checkPorts},
+	},
+	{
+		name: "9745 blocked for TCP", inject: block("tcp", 9745), repair: revert,
+		want: alarm{cause: `9745`, command: checkPorts},
+	},
+	{
+		name: "9745 blocked", inject: steps(block("udp", 9745), block("tcp", 9745)), repair: revert,
+		want: unreachable, local: &alarm{host: `host-0\d`, cause: `9745`, command: checkPorts + `|` + checkJoin},
+	},
+	{
+		name: "never joined", sample: true, layout: layout{off: 1},
+		inject: steps(block("udp", 9745), block("tcp", 9745), start), repair: revert,
+		want: alarm{cause: `9745`, command: `^picket status +# on host-03`}, local: &notJoined,
+	},
+	{
+		name: "never joined with both ports blocked", layout: layout{off: 1},
+		inject: steps(block("udp", 9745), block("tcp", 9745), block("tcp", 9746), start), repair: revert,
+		want:           notJoined,
+		unknownToDoors: "no packet of the host has ever reached a door",
+	},
+	{
+		name: "9746 blocked inbound", inject: firewall(inbound("tcp", 9746)), repair: revert,
+		want: alarm{cause: `9746`, command: checkPorts},
+	},
+	{
+		name: "9746 blocked outbound", inject: firewall(outbound("tcp", 9746)), repair: revert,
+		want: alarm{cause: `9746`, command: checkPorts},
+	},
+	{
+		name: "9746 blocked", inject: block("tcp", 9746), repair: revert,
+		want: alarm{cause: `9746`, command: checkPorts},
+	},
+	{
+		name:   "9746 blocked while a Secret changes",
+		inject: steps(block("tcp", 9746), picket("patch", "secret", "web", "-p", `{"stringData":{"token":"second"}}`)), repair: revert,
+		want: alarm{cause: `9746`, command: checkPorts},
+	},
+	{
+		name: "partition", layout: onDoor, inject: isolate, repair: heal,
+		want: unreachable, local: doorsUnreachable,
+	},
+	{
+		name: "forwarding refused", inject: firewall("FORWARD -j DROP"), repair: revert,
+		prepare: func(f *fleet) { f.must(f.affected.Run("ip", "route", "add", "default", "dev", "eth0")) },
+		want:    alarm{cause: `chain FORWARD .*refuses what pods send`, command: describeNode},
+	},
+	{
+		name: "listen address missing", inject: steps(configure("metrics.listen", "192.0.2.7:9747"), restart), repair: steps(revert, restart),
+		want: alarm{cause: `192\.0\.2\.7`, command: describeNode},
+	},
+
+	// picketd, containerd and the host
+	{
+		name: "picketd killed", inject: kill, repair: start,
+		want: unreachable, local: notRunning,
+	},
+	{
+		name: "picketd stopped", inject: stop, repair: start,
+		want: unreachable, local: notRunning,
+	},
+	{
+		name: "picketd frozen", sample: true, inject: signal(syscall.SIGSTOP), repair: signal(syscall.SIGCONT),
+		want: unreachable, local: &alarm{unanswered: true, cause: `picketd.*does not answer`, command: `systemctl restart picketd`},
+	},
+	{
+		name: "host crash", inject: crash, repair: start,
+		want: alarm{cause: unreachable.cause, command: unreachable.command, untrue: `goes on running`}, hostIsOff: true,
+	},
+	{
+		name: "clean shutdown", sample: true, inject: powerOff, repair: start,
+		want: alarm{cause: `shut(ting)? down`, command: `^picket delete node host-03|` + describeNode, untrue: `goes on running|keep running|continue to run|Blocked`}, hostIsOff: true,
+	},
+	{
+		name:   "containerd stopped",
+		inject: func(f *fleet) { f.must(f.affected.StopContainerd()) }, repair: func(f *fleet) { f.must(f.affected.RestartContainerd(f.t.Context())) },
+		want: alarm{cause: `containerd|container runtime`, command: `^journalctl .*-u containerd`},
+	},
+	{
+		name:   "containerd hung",
+		inject: func(f *fleet) { f.must(f.affected.HangContainerd(true)) }, repair: func(f *fleet) { f.must(f.affected.HangContainerd(false)) },
+		want: alarm{cause: `containerd|container runtime`, command: `^journalctl .*-u containerd`},
+	},
+
+	// Disks
+	{
+		name: "data disk full", layout: onDoor.ownDisk("data"), inject: fill("data"), repair: revert,
+		want: alarm{cause: `no space left`, command: checkDisk},
+	},
+	{
+		name: "data disk out of inodes", layout: layout{}.ownDisk("data"), inject: useAllInodes("data"), repair: revert,
+		want: alarm{cause: `no space left|inodes`, command: `df -i`},
+	},
+	{
+		name: "data disk read-only after an error", sample: true, layout: layout{beforeStart: mountDataDisk},
+		inject: abortDataDisk, repair: steps(crash, mountDataDisk, start),
+		want: alarm{cause: `read-only file system|input/output error`, command: `dmesg`},
+	},
+	{
+		name: "data disk read-only at the start", layout: layout{}.ownDisk("data"),
+		inject: steps(stop, remount("data", unix.MS_RDONLY), startInVain), repair: steps(remount("data", 0), start),
+		want: unreachable, local: notRunning,
+	},
+	{
+		name: "log disk full", layout: layout{}.ownDisk("logs"),
+		prepare: app{script: "while sleep 1; do seq 1000; done"}.run, inject: fill("logs"), repair: revert,
+		want: alarm{cause: `no space left.*runtime\.podLogs`, command: checkDisk},
+	},
+	{
+		name:   "audit log unwritable",
+		layout: onDoor.ownDisk("audit"), prepare: func(f *fleet) { steps(configure("audit.file", f.path("audit/audit.log")), restart)(f) },
+		// The file is removed first, because its last block has room for more lines.
+		inject: steps(remove("audit/audit.log"), fill("audit"), createColour), repair: revert,
+		want: alarm{cause: `audit.*no space left`, command: checkDisk + `|` + describeNode},
+	},
+
+	// Configuration and manifest files
+	{
+		name: "invalid configuration", sample: true, inject: configure("log.level", "loud"), repair: revert,
+		want: alarm{cause: `log\.level`, command: describeNode + `|^picketd check`},
+	},
+	{
+		name: "unknown key", inject: configure("cluster.jion", "10.0.0.1:9745"), repair: revert,
+		want: alarm{cause: `jion`, command: describeNode + `|^picketd check`},
+	},
+	{
+		name: "key that needs a restart", inject: configure("runtime.containerLogMaxFiles", 3), repair: restart,
+		want: alarm{cause: `runtime\.containerLogMaxFiles`, command: `^systemctl restart picketd`},
+	},
+	{
+		name: "restricted label", inject: configure("node.labels", map[string]string{"node-restriction.kubernetes.io/tier": "gold"}), repair: revert,
+		want: alarm{cause: `node-restriction\.kubernetes\.io/tier`, command: describeNode + `|^picketd check`},
+	},
+	{
+		name: "name of another fleet", inject: steps(configure("cluster.name", "other"), restart), repair: steps(revert, restart),
+		want: alarm{cause: `cluster\.name`, command: describeNode + `|^picketd check|` + journal},
+	},
+	{
+		name: "invalid manifest file", layout: onDoor, inject: write("manifests.d/bad.yaml", "kind: [DaemonSet\n"), repair: revert,
+		want: alarm{cause: `bad\.yaml`, command: describeNode + `|^picketd check`},
+	},
+	{
+		name: "invalid image archive", inject: write("images/bad.tar", "half a file"), repair: revert,
+		want: alarm{cause: `bad\.tar`, command: describeNode},
+	},
+
+	// Certificates and keys
+	{
+		name: "invalid certificate file", inject: write("pki/host.crt", "half a file"), repair: revert,
+		want: alarm{cause: `host\.crt`, command: describeNode},
+	},
+	{
+		name: "certificate about to expire", inject: certify(48 * time.Hour), repair: certify(0),
+		want: alarm{cause: `host\.crt.*(expires|ends)`, command: describeNode + `|^picket pki host`},
+	},
+	{
+		name: "invalid gossip keys", inject: write("pki/gossip.keys", "half a file"), repair: revert,
+		want: alarm{cause: `gossip\.keys`, command: describeNode + `|` + journal},
+	},
+	{
+		name: "gossip keys of another fleet", inject: steps(foreignGossipKeys, restart), repair: revert,
+		want: unreachable, local: &alarm{cause: `gossip.key`, command: checkJoin + `|` + describeNode},
+	},
+	{
+		name: "state key unreadable", inject: steps(write("state.key", "half a file"), restart), repair: steps(revert, restart),
+		want: alarm{cause: `state\.key`, command: describeNode},
+	},
+	{
+		// With a second door the Secrets would come back by themselves. So the witness is a plain host.
+		name: "state key lost", layout: layout{doors: 1, affected: 1, witness: 2},
+		prepare: picket("create", "secret", "generic", "unused", "--from-literal=a=b"),
+		inject:  steps(stop, remove("state.key"), start), repair: steps(revert, restart),
+		want: alarm{cause: `unused.*state\.key`, command: describeNode},
+	},
+
+	// Membership and writes
+	{
+		name: "duplicate host name", layout: layout{hosts: 4, off: 1, affected: 3}, inject: takeName, repair: revert,
+		want: alarm{cause: `two hosts are called host-03`, command: describeNode},
+	},
+	{
+		name: "deleted host", inject: picket("delete", "node", "host-03"), repair: picket("admit", "host-03"),
+		want:           alarm{cause: `deleted`, command: `^picket admit host-03`},
+		unknownToDoors: "an administrator has removed the host from the fleet, and doors refuse its certificate",
+	},
+	{
+		// Without the partition the fleet repairs this by itself: see the setup "seeds replaced".
+		name: "seeds back without state", layout: layout{hosts: 4, doors: 3, affected: 1, witness: 3},
+		inject: steps(cutOffSeeds, emptySeeds((*lab.Host).Kill)), repair: heal,
+		want: unreachable, local: &alarm{cause: `web`, command: describeNode},
+	},
+	{
+		name: "lost write", layout: onDoor, prepare: createColour,
+		inject: writeOnBothSides, repair: runPrintedPatch,
+		want: alarm{host: `host-0[12]`, cause: `\.data\.colour.*picket patch configmap colour`, command: `^picket get events`},
+	},
+
+	// Pods
+	{
+		name: "missing image", inject: app{image: "bussybox"}.apply, repair: app{}.apply,
+		want: alarm{cause: `bussybox.*not found`, command: describePod},
+	},
+	{
+		name: "missing Secret", inject: app{container: "envFrom: [{secretRef: {name: login}}]"}.apply,
+		repair: picket("create", "secret", "generic", "login", "--from-literal=a=b"),
+		want:   alarm{cause: `(?i)secret.*login.*not found`, command: describePod},
+	},
+	{
+		name: "missing ConfigMap", inject: app{container: "envFrom: [{configMapRef: {name: settings}}]"}.apply,
+		repair: picket("create", "configmap", "settings", "--from-literal=a=b"),
+		want:   alarm{cause: `(?i)configmap.*settings.*not found`, command: describePod},
+	},
+	{
+		name: "missing hostPath", inject: app{volume: "{name: spool, hostPath: {path: $DIR/spool, type: Directory}}"}.apply,
+		repair: func(f *fleet) { f.must(os.Mkdir(f.path("spool"), 0o755)) },
+		want:   alarm{cause: `/spool`, command: describePod},
+	},
+	{
+		name:    "host port taken by a pod",
+		prepare: barePod(`command: [sleep, 1d], ports: [{containerPort: 80, hostPort: 8080}]`, "Running"),
+		inject:  app{container: "ports: [{containerPort: 80, hostPort: 8080}]"}.apply, repair: picket("delete", "pod", "bare"),
+		want: alarm{cause: `8080.*bare|bare.*8080`, command: `^picket describe`},
+	},
+	{
+		name:   "host port taken by a program",
+		inject: steps(listen(8080), app{pod: "hostNetwork: true", script: "httpd -f -p 8080"}.apply), repair: steps(revert, restartApp),
+		want: alarm{cause: `Address already in use`, command: previousLog},
+	},
+	{
+		name: "crash at once", sample: true,
+		prepare: app{script: untilBroken + "echo no database; exit 3"}.run, inject: breakApp, repair: steps(revert, restartApp),
+		want: alarm{cause: `code 3.*no database`, command: previousLog},
+	},
+	{
+		name:    "crash every 12 s",
+		prepare: app{script: "while sleep 12; do [ -e /flags/broken ] && echo no database && exit 3; done"}.run, inject: breakApp, repair: revert,
+		want: alarm{cause: `code 3.*no database`, command: previousLog},
+	},
+	{
+		name:    "out of memory",
+		prepare: app{script: untilBroken + "exec dd if=/dev/zero of=/dev/null bs=64M", container: "resources: {limits: {memory: 32Mi}}"}.run,
+		inject:  breakApp, repair: steps(revert, restartApp),
+		want: alarm{cause: `OOMKilled|out of memory`, command: previousLog + `|` + describePod},
+	},
+	{
+		name:    "failing readiness probe",
+		prepare: app{container: "readinessProbe: " + probe}.run, inject: breakApp, repair: revert,
+		want: alarm{cause: `(?i)readiness probe`, command: describePod},
+	},
+	{
+		name:    "failing liveness probe",
+		prepare: app{container: "livenessProbe: " + probe}.run, inject: breakApp, repair: steps(revert, restartApp),
+		want: alarm{cause: `(?i)liveness probe`, command: previousLog + `|` + describePod},
+	},
+	{
+		name:   "failing init container",
+		inject: app{pod: `initContainers: [{name: migrate, image: busybox, command: [sh, -c, "echo no schema; exit 4"]}]`}.apply, repair: app{}.apply,
+		want: alarm{cause: `migrate.*code 4.*no schema`, command: `^picket logs app-\w+ .*-c migrate`},
+	},
+}
+
+// probe fails while the app is broken.
+const probe = `{exec: {command: [test, "!", -e, /flags/broken]}, periodSeconds: 2, timeoutSeconds: 10}`

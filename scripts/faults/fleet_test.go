@@ -1,0 +1,182 @@
+package faults
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/scripts/lab"
+)
+
+// layout describes a fleet. The zero value is two doors, which are the seeds in cluster.join, and the plain host host-03, which is
+// the affected host. All run the DaemonSet web.
+type layout struct {
+	hosts, doors int // the first hosts are the doors
+	// off is the number of hosts, counted from the last, that are not started.
+	off int
+	// affected and witness are numbers of hosts, counted from 1. The defaults are the last host and the first door.
+	affected, witness int
+	// config changes the configuration of every host.
+	config func(h *lab.Host, config map[string]any)
+	// beforeStart runs before any host is started.
+	beforeStart step
+}
+
+// onDoor is the default fleet with a door as the affected host.
+var onDoor = layout{affected: 2}
+
+// fleet is the lab of one row.
+type fleet struct {
+	*lab.Lab
+	t *testing.T
+	// affected gets the fault. witness stays healthy, and is the host through which objects are written if it is a door.
+	affected, witness *lab.Host
+	// undo reverts what the steps of the row have injected.
+	undo []func()
+}
+
+// step changes a fleet. It ends the test if it fails.
+type step func(f *fleet)
+
+// steps returns a step that runs several in order.
+func steps(all ...step) step {
+	return func(f *fleet) {
+		for _, s := range all {
+			s(f)
+		}
+	}
+}
+
+// starting limits the fleets that start at the same time. A start keeps a processor busy, and many would starve the hosts of other rows.
+var starting = make(chan struct{}, 2)
+
+// newFleet starts a new fleet and waits until it is healthy.
+func newFleet(t *testing.T, l layout) *fleet {
+	starting <- struct{}{}
+	defer func() { <-starting }()
+	f := &fleet{t: t}
+	dir, err := binaries()
+	f.must(err)
+	hosts, doors := cmp.Or(l.hosts, 3), cmp.Or(l.doors, 2)
+	f.Lab, err = lab.New("", hosts, lab.Options{
+		Binaries: dir,
+		NoDoor:   func(i int) bool { return i >= doors },
+		Config: func(i int, config map[string]any) {
+			seeds := config["cluster.join"].([]string)
+			config["cluster.join"] = seeds[:min(2, len(seeds))]
+			if l.config != nil && f.Lab != nil {
+				l.config(f.Hosts[i], config)
+			}
+		},
+	})
+	f.must(err)
+	t.Cleanup(f.close)
+	f.affected, f.witness = f.Hosts[cmp.Or(l.affected, hosts)-1], f.Hosts[cmp.Or(l.witness, 1)-1]
+	for _, h := range f.Hosts {
+		f.must(h.Configure(nil)) // again, now that l.config can be given the host
+	}
+	if l.beforeStart != nil {
+		l.beforeStart(f)
+	}
+	for _, h := range f.Hosts[:hosts-l.off] {
+		f.must(h.Start(t.Context()))
+	}
+	f.must(f.Meet(t.Context()))
+	f.apply(web)
+	f.picket(f.Hosts[0], "rollout", "status", "ds/web")
+	f.awaitHealth("in a new fleet", within)
+	return f
+}
+
+func (f *fleet) close() {
+	if f.t.Failed() {
+		for _, h := range f.Hosts {
+			lines := strings.Split(strings.TrimSpace(h.Log()), "\n")
+			f.t.Logf("the log of %s ends:\n%s", h.Name, strings.Join(lines[max(0, len(lines)-15):], "\n"))
+		}
+	}
+	if err := f.Close(); err != nil {
+		f.t.Error(err)
+	}
+}
+
+func (f *fleet) must(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// try runs a command on a host, and returns its standard output.
+func (f *fleet) try(h *lab.Host, input string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(f.t.Context(), 2*time.Minute)
+	defer cancel()
+	var stderr strings.Builder
+	cmd := h.Picket(ctx, args...)
+	cmd.Stdin, cmd.Stderr = strings.NewReader(input), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("picket %s on %s: %w: %s%s", strings.Join(args, " "), h.Name, err, out, &stderr)
+	}
+	return string(out), err
+}
+
+// picket is like try for a command without input that must succeed.
+func (f *fleet) picket(h *lab.Host, args ...string) string {
+	f.t.Helper()
+	out, err := f.try(h, "", args...)
+	f.must(err)
+	return out
+}
+
+// apply applies a manifest through the first door. $HOST stands for the name of the affected host, and $DIR for its directory.
+func (f *fleet) apply(manifest string) {
+	f.t.Helper()
+	_, err := f.try(f.Hosts[0], strings.NewReplacer("$HOST", f.affected.Name, "$DIR", f.affected.Dir).Replace(manifest), "apply", "-f", "-")
+	f.must(err)
+}
+
+// awaitOutput repeats a command on a host until its output matches a regular expression.
+func (f *fleet) awaitOutput(h *lab.Host, want string, args ...string) {
+	f.t.Helper()
+	for deadline := time.Now().Add(within); ; time.Sleep(pollEvery) {
+		out, err := f.try(h, "", args...)
+		if err == nil && matches(want, out) {
+			return
+		}
+		if time.Now().After(deadline) {
+			f.t.Fatalf("picket %s on %s: want %q; got %q, %v", strings.Join(args, " "), h.Name, want, out, err)
+		}
+	}
+}
+
+// path returns the path of a file of the affected host.
+func (f *fleet) path(name string) string { return filepath.Join(f.affected.Dir, name) }
+
+// web runs on every host of every fleet.
+const web = `
+apiVersion: v1
+kind: Secret
+metadata: {name: web}
+stringData: {token: first}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+      - name: web
+        image: busybox
+        imagePullPolicy: IfNotPresent
+        command: [sh, -c, "trap 'exit 0' TERM; sleep 1d & wait"]
+        envFrom: [{secretRef: {name: web}}]
+`

@@ -1,0 +1,268 @@
+package faults
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/scripts/lab"
+)
+
+// The steps in this file act on the affected host, and paths are relative to its directory.
+
+// revert undoes the firewall rules and the changes of files that the row has made.
+func revert(f *fleet) {
+	for _, undo := range slices.Backward(f.undo) {
+		undo()
+	}
+	f.undo = nil
+}
+
+// picket runs a command on the first door.
+func picket(args ...string) step { return func(f *fleet) { f.picket(f.Hosts[0], args...) } }
+
+// Processes
+
+func start(f *fleet)    { f.must(f.affected.Start(f.t.Context())) }
+func stop(f *fleet)     { f.must(f.affected.Stop()) }
+func restart(f *fleet)  { f.must(f.affected.Restart(f.t.Context())) }
+func kill(f *fleet)     { f.must(f.affected.Kill()) }
+func crash(f *fleet)    { f.must(f.affected.Crash()) }
+func powerOff(f *fleet) { f.must(f.affected.PowerOff(f.t.Context())) }
+
+// startInVain starts a picketd that must refuse to run.
+func startInVain(f *fleet) {
+	if f.affected.Start(f.t.Context()) == nil {
+		f.t.Fatal("picketd has started")
+	}
+}
+
+func signal(s syscall.Signal) step {
+	return func(f *fleet) {
+		pid := f.affected.PID()
+		if pid == 0 {
+			f.t.Fatal("picketd does not run")
+		}
+		f.must(syscall.Kill(pid, s))
+	}
+}
+
+// Network
+
+// firewall inserts iptables rules.
+func firewall(rules ...string) step {
+	return func(f *fleet) {
+		for _, rule := range rules {
+			iptables := func(verb string) {
+				f.must(f.affected.Run("iptables", append([]string{"--wait", verb}, strings.Fields(rule)...)...))
+			}
+			iptables("-I")
+			f.undo = append(f.undo, func() { iptables("-D") })
+		}
+	}
+}
+
+// inbound and outbound return the rules that drop packets to a port of the host, and to that port of other hosts.
+func inbound(protocol string, port int) string {
+	return fmt.Sprintf("INPUT -i eth0 -p %s --dport %d -j DROP", protocol, port)
+}
+
+func outbound(protocol string, port int) string {
+	return fmt.Sprintf("OUTPUT -o eth0 -p %s --dport %d -j DROP", protocol, port)
+}
+
+// block drops a port in both directions.
+func block(protocol string, port int) step {
+	return firewall(inbound(protocol, port), outbound(protocol, port))
+}
+
+func isolate(f *fleet) { f.must(f.Isolate(f.affected)) }
+func heal(f *fleet)    { f.must(f.Heal()) }
+
+// listen occupies a TCP port of the host, as another program would.
+func listen(port int) step {
+	return func(f *fleet) {
+		f.must(f.affected.Inside(func() error {
+			l, err := net.Listen("tcp", fmt.Sprintf(":%d", port))
+			if err == nil {
+				f.undo = append(f.undo, func() { l.Close() })
+				f.t.Cleanup(func() { l.Close() })
+			}
+			return err
+		}))
+	}
+}
+
+// Files
+
+// write creates or replaces a file.
+func write(name, content string) step {
+	return func(f *fleet) {
+		f.remember(name)
+		f.must(os.MkdirAll(filepath.Dir(f.path(name)), 0o755))
+		f.must(os.WriteFile(f.path(name), []byte(content), 0o600))
+	}
+}
+
+func remove(name string) step {
+	return func(f *fleet) {
+		f.remember(name)
+		f.must(os.Remove(f.path(name)))
+	}
+}
+
+// remember makes revert restore a file as it is now.
+func (f *fleet) remember(name string) {
+	content, err := os.ReadFile(f.path(name))
+	if errors.Is(err, os.ErrNotExist) {
+		f.undo = append(f.undo, func() { f.must(os.RemoveAll(f.path(name))) })
+		return
+	}
+	f.must(err)
+	f.undo = append(f.undo, func() { f.must(os.WriteFile(f.path(name), content, 0o600)) })
+}
+
+// configure sets a key of picketd.yaml.
+func configure(key string, value any) step {
+	return func(f *fleet) {
+		f.remember("picketd.yaml")
+		f.must(f.affected.Configure(func(config map[string]any) { config[key] = value }))
+	}
+}
+
+// certify installs a new certificate. A validity of 0 is the default one.
+func certify(validity time.Duration) step {
+	return func(f *fleet) { f.must(f.affected.Certify(func(h *pki.Host) { h.Validity = validity })) }
+}
+
+// foreignGossipKeys installs the gossip keys of another fleet.
+func foreignGossipKeys(f *fleet) {
+	keys, err := pki.FirstGossipKey(f.t.TempDir(), time.Now())
+	f.must(err)
+	write("pki/gossip.keys", string(keys.Text()))(f)
+}
+
+// Disks
+
+// ownDisk returns the layout with a small tmpfs in the place of a directory.
+func (l layout) ownDisk(dir string) layout {
+	l.beforeStart = func(f *fleet) {
+		f.must(os.MkdirAll(f.path(dir), 0o700))
+		f.must(unix.Mount("picket-lab", f.path(dir), "tmpfs", 0, "mode=700,size=64m,nr_inodes=2000"))
+	}
+	return l
+}
+
+// fill takes all free space of a directory from ownDisk.
+func fill(dir string) step {
+	return exhaust(dir, make([]byte, 1<<20))
+}
+
+// useAllInodes takes all free inodes of a directory from ownDisk.
+func useAllInodes(dir string) step { return exhaust(dir, nil) }
+
+// exhaust writes files until the file system refuses one.
+func exhaust(dir string, content []byte) step {
+	return func(f *fleet) {
+		ballast := filepath.Join(dir, "ballast")
+		f.remember(ballast)
+		err := os.Mkdir(f.path(ballast), 0o700)
+		for i := 0; err == nil && i < 2000; i++ {
+			if i == 100 && content != nil {
+				break // this is not the small disk
+			}
+			err = os.WriteFile(filepath.Join(f.path(ballast), fmt.Sprint(i)), content, 0o600)
+		}
+		if !errors.Is(err, unix.ENOSPC) {
+			f.t.Fatalf("%s is not full: %v", dir, err)
+		}
+	}
+}
+
+// remount changes the flags of a directory from ownDisk. No file may be open for writing if it becomes read-only.
+func remount(dir string, flags uintptr) step {
+	return func(f *fleet) { f.must(unix.Mount("", f.path(dir), "", unix.MS_REMOUNT|flags, "")) }
+}
+
+// mountDataDisk mounts an ext4 image at dataDir, as a boot does. The first call creates the image.
+func mountDataDisk(f *fleet) {
+	image := f.path("data.img")
+	if _, err := os.Stat(image); err != nil {
+		f.must(os.Mkdir(f.affected.DataDir(), 0o700))
+		f.must(f.affected.Run("mkfs.ext4", "-q", image, "64M"))
+	}
+	f.must(f.affected.Run("mount", "-o", "loop", image, f.affected.DataDir()))
+}
+
+// abortDataDisk makes the disk of mountDataDisk refuse all writes, as ext4 does after an I/O error.
+func abortDataDisk(f *fleet) {
+	f.must(f.affected.Run("mount", "-o", "remount,abort", f.affected.DataDir()))
+}
+
+// Fleets
+
+// takeName starts the last host with the name and a certificate of the affected host.
+func takeName(f *fleet) {
+	twin := f.Hosts[len(f.Hosts)-1]
+	f.must(twin.Certify(func(h *pki.Host) { h.Node = f.affected.Name }))
+	f.must(twin.Configure(func(config map[string]any) { config["node.name"] = f.affected.Name }))
+	f.must(twin.Start(f.t.Context()))
+	f.undo = append(f.undo, func() { f.must(twin.Crash()) })
+}
+
+// setColour writes a value of the ConfigMap colour through a host.
+func (f *fleet) setColour(h *lab.Host, value string) {
+	f.picket(h, "patch", "configmap", "colour", "-p", fmt.Sprintf(`{"data":{"colour":%q}}`, value))
+}
+
+func createColour(f *fleet) {
+	f.picket(f.affected, "create", "configmap", "colour", "--from-literal=colour=red")
+	f.awaitOutput(f.witness, "colour", "get", "configmap", "colour")
+}
+
+// writeOnBothSides changes the ConfigMap colour on both sides of a partition, and ends the partition.
+func writeOnBothSides(f *fleet) {
+	isolate(f)
+	f.setColour(f.affected, "green")
+	f.setColour(f.witness, "blue")
+	heal(f)
+}
+
+// runPrintedPatch runs the `picket patch` that the status prints for a lost write.
+func runPrintedPatch(f *fleet) {
+	s := f.status(f.witness)
+	printed := regexp.MustCompile(`picket (patch [^'\n]*)'([^']*)'`).FindStringSubmatch(s.text)
+	if printed == nil {
+		f.t.Fatalf("want a picket patch; got %s", s)
+	}
+	f.picket(f.witness, append(strings.Fields(printed[1]), printed[2])...)
+}
+
+// cutOffSeeds separates the two seeds from the other hosts.
+func cutOffSeeds(f *fleet) { f.must(f.Partition(f.Hosts[:2], f.Hosts[2:])) }
+
+// emptySeeds takes both seeds down, and starts them again with an empty dataDir.
+func emptySeeds(takeDown func(*lab.Host) error) step {
+	return func(f *fleet) {
+		for _, h := range f.Hosts[:2] {
+			f.must(takeDown(h))
+			f.must(os.Rename(h.DataDir(), h.DataDir()+".lost"))
+		}
+		for _, h := range f.Hosts[:2] {
+			f.must(h.Start(f.t.Context()))
+		}
+	}
+}
+
+// awaitOneFleet waits until the running hosts are a healthy fleet again.
+func awaitOneFleet(f *fleet) { f.awaitHealth("after the change", within) }
