@@ -56,7 +56,7 @@ func (l *loop) adopt(ctx context.Context) bool {
 		}
 	}
 	l.sweep(ctx, byPod)
-	go l.removeLeftovers(l.pods.Leftovers(byPod)) // in the background: there may be many files
+	go removeLeftovers(l.pods.Config, l.pods.Leftovers(byPod)) // in the background: there may be many files
 	l.planAll()
 	return true
 }
@@ -187,11 +187,11 @@ func (l *loop) sweep(ctx context.Context, byPod map[types.UID][]runtime.Containe
 }
 
 // removeLeftovers removes the directories and logs of pods that have neither a record nor containers.
-func (l *loop) removeLeftovers(uids []string) {
+func removeLeftovers(c *pod.Config, uids []string) {
 	for _, uid := range uids {
-		l.log.Warn("a pod's files are left, but nothing is known of it and none of its containers is there; removed", "pod", uid)
-		if err := l.pods.Config.RemoveLeftovers(uid); err != nil {
-			l.log.Warn("cannot remove what is left of a pod", "pod", uid, "error", err)
+		c.Log.Warn("a pod's files are left, but nothing is known of it and none of its containers is there; removed", "pod", uid)
+		if err := c.RemoveLeftovers(uid); err != nil {
+			c.Log.Warn("cannot remove what is left of a pod", "pod", uid, "error", err)
 		}
 	}
 }

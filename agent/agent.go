@@ -186,8 +186,8 @@ func (a *Agent) meet() (err error) {
 		Cache: a.loop.cache, Backend: b, TLSConfig: a.trust.tlsConfig(),
 		NodeName: a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
 		Fleet: fleetAPI{fleet: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.door,
-		Healthz: firstFailure(a.liveChecks()), Readyz: firstFailure(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: a.loop.newer, Partial: a.fleet.partial, Vouch: a.fleet.vouch,
-		Revocations: b, Confirmations: confirmations{a.fleet}, Refuse: a.fleet.refuseCaller, Keeper: a.loop.leaseHost,
+		Healthz: firstFailure(a.liveChecks()), Readyz: firstFailure(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newer, Partial: a.fleet.partial, Vouch: a.fleet.vouch,
+		Revocations: b, Confirmations: confirmations{a.fleet}, Refuse: a.fleet.refuseCaller, Keeper: a.loop.keeper.host,
 	})
 	return err
 }

@@ -32,11 +32,11 @@ type auditCount struct {
 }
 
 // newAuditLog returns the agent's audit log. missing counts the lines that could not be written; trouble is told of the first.
-func newAuditLog(cfg Config, missing prometheus.Counter, trouble func(reason string, err error)) *slog.Logger {
-	h := auditLog{auditCount: &auditCount{total: missing, trouble: trouble}, to: cfg.Logger.Handler()}
-	if file := auditFile(cfg.Audit.File); file != "" {
+func newAuditLog(log *slog.Logger, path, format string, missing prometheus.Counter, trouble func(reason string, err error)) *slog.Logger {
+	h := auditLog{auditCount: &auditCount{total: missing, trouble: trouble}, to: log.Handler()}
+	if file := auditFile(path); file != "" {
 		h.log, h.to = h.to, slog.NewTextHandler(file, nil)
-		if cfg.Audit.Format == "json" {
+		if format == "json" {
 			h.to = slog.NewJSONHandler(file, nil)
 		}
 	}
@@ -48,7 +48,7 @@ func (a *Agent) beginAudit() *slog.Logger {
 	if file := a.cfg.Audit.File; file != "" {
 		_ = os.MkdirAll(filepath.Dir(file), 0o755) // the first line tells if that failed
 	}
-	log := newAuditLog(a.cfg, a.metrics.AuditMissing, a.loop.trouble)
+	log := newAuditLog(a.cfg.Logger, a.cfg.Audit.File, a.cfg.Audit.Format, a.metrics.AuditMissing, a.loop.trouble)
 	own := log.With("node", a.cfg.Node.Name)
 	a.audit = own.Handler().(auditLog)
 	own.Info("audit", "auditing", "begins", "version", a.cfg.Version)

@@ -16,11 +16,11 @@ import (
 )
 
 // testAudit returns an audit log beside an agent's log that shows errors only.
-func testAudit(t *testing.T, cfg AuditConfig) (audit *slog.Logger, log *bytes.Buffer, missing prometheus.Counter, troubles *[]string) {
+func testAudit(t *testing.T, path, format string) (audit *slog.Logger, log *bytes.Buffer, missing prometheus.Counter, troubles *[]string) {
 	log, troubles = &bytes.Buffer{}, &[]string{}
 	missing = prometheus.NewCounter(prometheus.CounterOpts{Name: "missing"})
 	logger := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelError, ReplaceAttr: withoutTime}))
-	audit = newAuditLog(Config{Audit: cfg, Logger: logger}, missing, func(reason string, err error) { *troubles = append(*troubles, reason+": "+err.Error()) })
+	audit = newAuditLog(logger, path, format, missing, func(reason string, err error) { *troubles = append(*troubles, reason+": "+err.Error()) })
 	return audit.With("node", "host-01"), log, missing, troubles
 }
 
@@ -32,7 +32,7 @@ func withoutTime(_ []string, a slog.Attr) slog.Attr {
 }
 
 func TestAuditLogIgnoresTheLevelAndCountsItsLines(t *testing.T) {
-	audit, log, _, _ := testAudit(t, AuditConfig{})
+	audit, log, _, _ := testAudit(t, "", "")
 	audit.Info("audit", "user", "ana")
 	audit.Info("audit", "user", "ben")
 	const want = "level=INFO msg=audit node=host-01 user=ana seq=1\nlevel=INFO msg=audit node=host-01 user=ben seq=2\n"
@@ -48,7 +48,7 @@ func TestAuditFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	path, moved := filepath.Join(dir, "audit.log"), filepath.Join(dir, "audit.log.1")
-	audit, log, missing, troubles := testAudit(t, AuditConfig{File: path, Format: "json"})
+	audit, log, missing, troubles := testAudit(t, path, "json")
 	audit.Info("audit", "user", "ana")
 	if err := os.Rename(path, moved); err != nil {
 		t.Fatal(err)
@@ -108,7 +108,7 @@ func TestAuditFileThatTakesNothing(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	path := filepath.Join(dir, "audit.log")
-	audit, _, missing, _ := testAudit(t, AuditConfig{File: path})
+	audit, _, missing, _ := testAudit(t, path, "")
 	audit.Info("audit", "name", strings.Repeat("x", 3000))
 	audit.Info("audit", "name", strings.Repeat("y", 3000))
 	audit.Info("audit", "name", "short")
@@ -124,7 +124,7 @@ func TestAuditFileThatTakesNothing(t *testing.T) {
 	if err := unix.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	audit, log, _, _ := testAudit(t, AuditConfig{File: pipe})
+	audit, log, _, _ := testAudit(t, pipe, "")
 	audit.Info("audit")
 	if !strings.Contains(log.String(), "seq=1") {
 		t.Errorf("%s", log)

@@ -37,8 +37,8 @@ func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 	if inStore := w.Resource != pods.Resource && w.Resource != events.Resource && w.Resource != resourceLeases; inStore {
 		b.loop.catchUp(ctx)
 	}
-	if k := b.loop.keeper.Load(); w.Resource == resourceLeases && k != nil {
-		if err := k.confirm(b.loop.node.Name, b.loop.fleet.answers); err != nil {
+	if w.Resource == resourceLeases {
+		if err := b.loop.keeper.confirm(b.loop.node.Name, b.loop.fleet.answers); err != nil {
 			return nil, apierrors.NewServiceUnavailable("no Lease can be written now: " + err.Error())
 		}
 	}
@@ -47,7 +47,7 @@ func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 	}
 	var written api.Object
 	if err := b.loop.do(ctx, func() (err error) {
-		b.loop.objectsChanged() // first, so that a version that the client has not seen is a conflict
+		b.loop.Refresh() // first, so that a version that the client has not seen is a conflict
 		written, err = b.loop.write(w)
 		return err
 	}); err != nil {

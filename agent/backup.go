@@ -34,7 +34,7 @@ func (b *backend) Backup(ctx context.Context) (file backup.File, err error) {
 }
 
 func (l *loop) backup() backup.File {
-	file := backup.File{Format: backup.Format, Fleet: l.fleet.cfg.Cluster.Name, Host: l.node.Name, Picketd: l.fleet.cfg.Version, Time: l.now().UTC()}
+	file := backup.File{Format: backup.Format, Fleet: l.fleet.settings.name, Host: l.node.Name, Picketd: l.fleet.settings.version, Time: l.now().UTC()}
 	if why := cmp.Or(l.out, l.outdated); why != "" {
 		file.Problems = append(file.Problems, why+": take the backup through another host")
 	}
@@ -74,7 +74,7 @@ func (l *loop) backup() backup.File {
 func (b *backend) Restore(ctx context.Context, list []backup.Object, o backup.Options) (results []backup.Result, err error) {
 	b.loop.catchUp(ctx)
 	err = b.loop.do(ctx, func() error {
-		b.loop.objectsChanged()
+		b.loop.Refresh()
 		return b.loop.seeing(func() (err error) {
 			results, err = b.loop.restore(list, o)
 			return err
@@ -85,7 +85,7 @@ func (b *backend) Restore(ctx context.Context, list []backup.Object, o backup.Op
 
 // restore writes what it can. An object that cannot be restored is refused by name, and keeps no other from coming back.
 func (l *loop) restore(list []backup.Object, options backup.Options) ([]backup.Result, error) {
-	if err := cmp.Or(l.mayWrite(forAll), l.founding.ensure()); err != nil {
+	if err := cmp.Or(l.mayWrite(forAll), l.objects.BeforePut()); err != nil {
 		return nil, asStatus(err)
 	}
 	results, writes := make([]backup.Result, 0, len(list)), []cluster.Write(nil)
@@ -125,7 +125,7 @@ func (l *loop) restore(list []backup.Object, options backup.Options) ([]backup.R
 func (l *loop) restoreOne(o backup.Object, options backup.Options) (w cluster.Write, _ backup.Outcome, err error) {
 	ref, _ := objects.RefOf(o.Key)
 	if _, kept := resources[ref.Kind]; !kept {
-		return w, "", fmt.Errorf("picketd %s does not know this kind: restore it through a newer release", l.fleet.cfg.Version)
+		return w, "", fmt.Errorf("picketd %s does not know this kind: restore it through a newer release", l.fleet.settings.version)
 	}
 	if o.Birth == 0 || o.Birth > o.Generation || o.Generation > maxGeneration || len(o.Hash) != sha256.Size || len(o.Content) != sha256.Size {
 		return w, "", errors.New("generation, birth, hash or content is not as picket backup writes it")
@@ -209,7 +209,7 @@ func (l *loop) restoreOver(previous cluster.Object, o backup.Object, object mani
 	case equal && len(unknown) > 0:
 		return w, backup.Unchanged, nil
 	case len(unknown) > 0:
-		return w, "", fmt.Errorf("picketd %s does not know its fields %s: restore it through a newer release", l.fleet.cfg.Version, strings.Join(unknown, ", "))
+		return w, "", fmt.Errorf("picketd %s does not know its fields %s: restore it through a newer release", l.fleet.settings.version, strings.Join(unknown, ", "))
 	}
 	outcome, author := backup.Replaced, options.Author
 	if equal {

@@ -56,7 +56,7 @@ func (l *loop) networkInputs(p *corev1.Pod) string {
 	if p.Spec.HostNetwork {
 		return ""
 	}
-	return hostinfo.PodNetworkInputs(hostinfo.NetSysctls, l.fleet.cfg.Runtime.CNIConf)
+	return hostinfo.PodNetworkInputs(hostinfo.NetSysctls, l.fleet.settings.cniConf)
 }
 
 // newPod returns a new pod of a revision.

@@ -76,7 +76,7 @@ var (
 // load fills the loop's state and the cache from the store. An object that cannot be read is reported and left alone; it never counts
 // as empty.
 func (l *loop) load() {
-	l.shown(l.store.All())
+	l.ApplyAll(l.store.All())
 	clear(l.emptying) // what is in them was written after their deletion
 	for name, d := range l.daemonSets {
 		if d.object != nil {
@@ -91,22 +91,22 @@ func (l *loop) load() {
 	l.findNeeds()
 }
 
-// objectsChanged processes the objects that other hosts wrote.
-func (l *loop) objectsChanged() {
+// Refresh applies the objects that other hosts wrote.
+func (l *loop) Refresh() {
 	changed, _ := l.store.TakeNews()
 	l.lookForLost() // first, because pods wait until lost writes are placed
-	l.shown(changed)
+	l.ApplyAll(changed)
 }
 
-// shown applies stored objects with show, deleted ones first: an object that still exists brings back its deleted namespace. An
+// ApplyAll applies stored objects, deleted ones first: an object that still exists brings back its deleted namespace. An
 // object that cannot be read is reported and left alone.
-func (l *loop) shown(list []cluster.Object) {
+func (l *loop) ApplyAll(list []cluster.Object) {
 	for _, deleted := range []bool{true, false} {
 		for _, o := range list {
 			if o.Deleted != deleted {
 				continue
 			}
-			if err := l.show(o); err != nil {
+			if err := l.Apply(o); err != nil {
 				l.trouble("UnreadableObject", err)
 				l.unreadable[o.Key] = err
 			}
@@ -115,8 +115,8 @@ func (l *loop) shown(list []cluster.Object) {
 	l.endEmptied()
 }
 
-// show applies one stored object (or its tombstone) to the loop's state and the cache.
-func (l *loop) show(o cluster.Object) error {
+// Apply applies one stored object (or its tombstone) to the loop's state and the cache.
+func (l *loop) Apply(o cluster.Object) error {
 	delete(l.unreadable, o.Key)
 	if name, ok := nodes.OfKey(o.Key); ok {
 		l.showHost(name)
@@ -179,9 +179,15 @@ func (l *loop) show(o cluster.Object) error {
 	return nil
 }
 
+// BeforePut sets the level of a new fleet.
+func (l *loop) BeforePut() error { return l.founding.ensure() }
+
+// BeforeCommit adds the digests of images to the writes of DaemonSets.
+func (l *loop) BeforeCommit(writes []cluster.Write) []cluster.Write { return l.withImages(writes) }
+
 // configChanged notifies the pods and DaemonSets that may use a changed ConfigMap or Secret: all of its namespace.
 func (l *loop) configChanged(namespace string) {
-	l.lockedStale = l.locked != ""
+	l.contentsChanged()
 	l.pods.ObjectsChanged(namespace)
 	for name, d := range l.daemonSets {
 		if name.Namespace == namespace {
@@ -203,7 +209,8 @@ func (l *loop) showDaemonSet(object *appsv1.DaemonSet, b objects.Body) {
 	}
 	d.object, d.revisions, d.since, d.known = object, b.Revisions, int64(b.Since), true
 	d.dirty, d.viewStale, d.classesStale, d.changed = true, true, true, l.now()
-	d.lacked, l.needsStale = false, true
+	d.lacked = false
+	l.invalidateNeeds()
 	if err := l.showImages(types.NamespacedName{Namespace: object.Namespace, Name: object.Name}); err != nil {
 		l.trouble("UnreadableObject", err)
 	}
@@ -254,9 +261,7 @@ func (l *loop) withRestart(r *appsv1.ControllerRevision, ds *appsv1.DaemonSet) *
 func (l *loop) publishDaemonSet(d *daemonSet) {
 	shown := d.object.DeepCopy()
 	shown.Generation, shown.Status.ObservedGeneration = d.since, min(d.since, d.object.Status.ObservedGeneration)
-	name := types.NamespacedName{Namespace: shown.Namespace, Name: shown.Name}
-	stored, _ := l.store.Get(objects.ImagesKey(name))
-	showRevision(l.images.of(name), currentRevision(d.revisions)).addTo(&shown.Status, stored.Time)
+	l.completeStatus(shown, currentRevision(d.revisions))
 	l.cache.Set(resources[manifest.KindDaemonSet], shown)
 }
 
@@ -274,7 +279,7 @@ func (l *loop) forget(ref manifest.Ref) {
 		for _, r := range d.revisions {
 			l.cache.Delete(resourceRevisions, r.Namespace, r.Name)
 		}
-		l.needsStale = true
+		l.invalidateNeeds()
 		l.wavesAt.set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, daemonset.Position{})
 		l.images.set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, objects.Images{})
 		d.object, d.revisions, d.known, d.dirty, d.classesStale = nil, nil, true, true, true // otherPods keeps it: other hosts may still have pods

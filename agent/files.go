@@ -94,7 +94,7 @@ func (f *files) Apply(ctx context.Context, c manifest.FileChange) error {
 	}
 	f.note(c.Path, nil)
 	f.held[c.Path] = &heldFile{hash: c.Hash, objects: c.File.Objects}
-	f.loop.compareFile(f.held[c.Path], 0)
+	f.compareFile(f.held[c.Path], 0)
 	f.reportOutdated()
 	return f.loop.state.SetApplied(c.Path, state.AppliedFile{Format: state.AppliedFormat, Hash: c.Hash, Older: older})
 }

@@ -37,7 +37,7 @@ const (
 // and the replication. The loop reads from it which hosts there are, and hands it what other hosts must receive; these calls never
 // wait for the network.
 type fleet struct {
-	cfg      Config
+	settings fleetSettings
 	log      *slog.Logger
 	identity func() *pki.Identity
 	db       *bbolt.DB
@@ -47,10 +47,7 @@ type fleet struct {
 	statuses *cluster.Statuses
 	level    atomic.Uint32 // the fleet level, for any goroutine
 	needs    needs
-	// stateKeys encrypt the contents of Secrets and ConfigMaps in the state file.
-	stateKeys   stateKeys
-	seeksOthers bool                        // see Config.seeksOthers
-	grants      func(node, key string) bool // set by the loop before join
+	grants   func(node, key string) bool // set by the loop before join
 
 	// wire replaces the network in tests. A nil field means the real one.
 	wire struct {
@@ -64,27 +61,56 @@ type fleet struct {
 	replication *cluster.Replication
 }
 
-// openFleet reads what this host has stored of the fleet. It does not contact other hosts yet.
+// fleetSettings are the parts of the agent's configuration that the owners of its state need.
+type fleetSettings struct {
+	node, name     string // of this host and of its fleet
+	nameConfigured bool   // name is the value of cluster.name
+	nameIgnored    error  // why cluster.name is not in effect; nil if it is
+	version        string // of picketd
+	seeksOthers    bool   // cluster.join lists other hosts
+	gossip         cluster.GossipConfig
+	reapAfter      time.Duration
+	stateKeys      stateKeys // encrypt the contents of Secrets and ConfigMaps in the state file
+
+	configFile, dataDir, pkiDir, stateKeyFile, cniConf string
+}
+
+// openFleet opens the connection to the fleet of a configuration.
 func openFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.Identity, now func() time.Time) (*fleet, error) {
-	f := &fleet{cfg: cfg, log: log, db: db, identity: identity, stateKeys: cfg.findStateKeys(now()), seeksOthers: cfg.seeksOthers()}
+	c := cfg.Cluster
+	keys := c.GossipKeys
+	if _, err := os.Stat(keys); keys != "" && errors.Is(err, os.ErrNotExist) && !cfg.inFleet(exists) {
+		keys = "" // CheckFiles refuses a missing file if the host is to join others
+	}
+	return openConnection(fleetSettings{
+		node: cfg.Node.Name, name: c.Name, nameConfigured: cfg.configuredFleet == c.Name, nameIgnored: cfg.fleetKept(),
+		version: cfg.Version, seeksOthers: cfg.seeksOthers(), reapAfter: c.ReapAfter, stateKeys: cfg.findStateKeys(now()),
+		gossip:     cluster.GossipConfig{Bind: c.Bind, Advertise: cfg.gossipAddress(), Profile: c.Profile, Join: c.Join, KeyFile: keys},
+		configFile: cfg.File, dataDir: cfg.DataDir, pkiDir: cfg.API.PKI, stateKeyFile: cfg.ownStateKey(), cniConf: cfg.Runtime.CNIConf,
+	}, log, db, identity, now)
+}
+
+// openConnection reads what this host has stored of the fleet. It does not contact other hosts yet.
+func openConnection(s fleetSettings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Identity, now func() time.Time) (*fleet, error) {
+	f := &fleet{settings: s, log: log, db: db, identity: identity}
 	auth := cluster.Certificates(identity)
 	f.auth = auth
 	var err error
-	if f.roster, err = cluster.OpenRoster(db, cfg.Cluster.Name, auth); err != nil {
+	if f.roster, err = cluster.OpenRoster(db, s.name, auth); err != nil {
 		return nil, err
 	}
 	f.roster.RefuseSigners(f.refuseNotices)
-	if f.store, err = cluster.OpenStore(db, cfg.Node.Name, now); err != nil {
+	if f.store, err = cluster.OpenStore(db, s.node, now); err != nil {
 		return nil, err
 	}
 	if o, ok := f.store.Get(objects.LevelKey); ok {
 		f.level.Store(uint32(objects.LevelOf(o)))
 	}
-	f.store.SealWith(&cluster.Seal{Fleet: cfg.Cluster.Name, Auth: auth, Permit: permit, Revoked: func(node string, issued int64) bool {
+	f.store.SealWith(&cluster.Seal{Fleet: s.name, Auth: auth, Permit: permit, Revoked: func(node string, issued int64) bool {
 		return f.roster.Refused(node, time.Unix(issued, 0))
 	}, Refuse: f.refuseSigner})
 	f.store.KeepPrivate(f.privacy())
-	if err := f.store.Decrypt(f.stateKeys.keys...); err != nil {
+	if err := f.store.Decrypt(f.settings.stateKeys.keys...); err != nil {
 		return nil, err
 	}
 	f.store.ForgetWhen(f.isVoid)
@@ -92,7 +118,7 @@ func openFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.
 	if err := f.store.Trace(isPlaced); err != nil {
 		return nil, fmt.Errorf("cannot read the replaced versions of objects in %s: %w", db.Path(), err)
 	}
-	if f.statuses, err = cluster.OpenStatuses(db, cfg.Cluster.Name, cfg.Node.Name, auth, f.roster); err != nil {
+	if f.statuses, err = cluster.OpenStatuses(db, s.name, s.node, auth, f.roster); err != nil {
 		return nil, err
 	}
 	f.statuses.SignTogether(func() bool { return f.level.Load() >= fleetlevel.Joint })
@@ -114,17 +140,11 @@ func permit(by cluster.Signer, key string) error {
 
 // join starts gossip and replication. A host that finds no other is a fleet of one.
 func (f *fleet) join(api string) error {
-	c := f.cfg.Cluster
-	keys := c.GossipKeys
-	if _, err := os.Stat(keys); keys != "" && errors.Is(err, os.ErrNotExist) && !f.cfg.inFleet(exists) {
-		keys = "" // CheckFiles refuses a missing file if the host is to join others
-	}
+	s := f.settings
+	s.gossip.Transport = f.wire.transport
 	var err error
 	f.membership, err = cluster.StartMembership(cluster.MembershipConfig{
-		Node: f.cfg.Node.Name, Fleet: c.Name, API: api, ReapAfter: c.ReapAfter, DB: f.db, Roster: f.roster, Log: f.log,
-		Gossip: cluster.GossipConfig{
-			Bind: c.Bind, Advertise: f.cfg.gossipAddress(), Profile: c.Profile, Join: c.Join, KeyFile: keys, Transport: f.wire.transport,
-		},
+		Node: s.node, Fleet: s.name, API: api, ReapAfter: s.reapAfter, DB: f.db, Roster: f.roster, Log: f.log, Gossip: s.gossip,
 	})
 	if err != nil {
 		return err
@@ -133,7 +153,7 @@ func (f *fleet) join(api string) error {
 		Identity: f.identity, Roster: f.roster, Address: f.membership.API, Heard: f.membership.Heard, Dial: f.wire.dial,
 	})
 	f.replication = cluster.StartReplication(cluster.ReplicationConfig{
-		Node: f.cfg.Node.Name, Store: f.store, Statuses: f.statuses, Membership: f.membership, Peers: f.peers, Log: f.log,
+		Node: f.settings.node, Store: f.store, Statuses: f.statuses, Membership: f.membership, Peers: f.peers, Log: f.log,
 	})
 	f.replication.FetchContents() // those that cannot be decrypted here
 	return nil
@@ -155,7 +175,7 @@ func exists(path string) bool {
 
 // alone reports whether this host knows no other host and looks for none.
 func (f *fleet) alone() bool {
-	return !f.seeksOthers && len(f.roster.All()) <= 1
+	return !f.settings.seeksOthers && len(f.roster.All()) <= 1
 }
 
 // changes returns a channel that receives a value when members may have changed; nil before join.
@@ -169,7 +189,7 @@ func (f *fleet) changes() <-chan struct{} {
 // members returns all hosts that are in the roster or were found by gossip.
 func (f *fleet) members() cluster.Snapshot {
 	if f.membership == nil {
-		return cluster.Snapshot{Self: f.cfg.Node.Name}
+		return cluster.Snapshot{Self: f.settings.node}
 	}
 	return f.membership.Snapshot()
 }
@@ -190,7 +210,7 @@ func (f *fleet) roundTrips() map[string]time.Duration {
 func (f *fleet) standings() (version uint64, list []cluster.Standing) {
 	version = f.roster.Version() // first: a change in between must not count as read
 	if list = f.roster.All(); f.membership == nil && len(list) == 0 {
-		list = []cluster.Standing{{Node: f.cfg.Node.Name, Entry: 1}}
+		list = []cluster.Standing{{Node: f.settings.node, Entry: 1}}
 	}
 	return version, list
 }
@@ -265,7 +285,7 @@ func (f *fleet) door() bool { return f.identity().Door() }
 
 // isDoor reports whether a host is a door, by its newest certificate.
 func (f *fleet) isDoor(node string) bool {
-	if node == f.cfg.Node.Name {
+	if node == f.settings.node {
 		return f.door()
 	}
 	return f.roster.IsDoor(node)
@@ -273,7 +293,7 @@ func (f *fleet) isDoor(node string) bool {
 
 // expelled reports whether this host was deleted from the fleet.
 func (f *fleet) expelled() bool {
-	s, ok := f.roster.Standing(f.cfg.Node.Name)
+	s, ok := f.roster.Standing(f.settings.node)
 	return ok && s.State == cluster.RosterDeleted
 }
 

@@ -108,13 +108,13 @@ func (c Config) fleetKept() error {
 // fleetMismatch returns an error if cluster.name contradicts the certificates, and keeps the host from the others. A fleet whose hosts all
 // have that name works, and so does a fleet of one that an older release has created.
 func (f *fleet) fleetMismatch() error {
-	id, name := f.identity(), f.cfg.Cluster.Name
+	id, name := f.identity(), f.settings.name
 	certified := certifiedFleet(id)
-	if f.cfg.configuredFleet != name || certified == name || certified == "" || !f.seeksOthers && id.InitialLevel() == 0 || len(f.roster.All()) > 1 {
+	if !f.settings.nameConfigured || certified == name || certified == "" || !f.settings.seeksOthers && id.InitialLevel() == 0 || len(f.roster.All()) > 1 {
 		return nil
 	}
 	return fmt.Errorf("cluster.name is %s, but the certificates in %s are for the fleet %s, and no other host was found: remove cluster.name from %s and restart picketd; "+
-		"if the other hosts have cluster.name %[1]s too, check that they can be reached", name, f.cfg.API.PKI, certified, f.cfg.File)
+		"if the other hosts have cluster.name %[1]s too, check that they can be reached", name, f.settings.pkiDir, certified, f.settings.configFile)
 }
 
 // fleetNameJob reports a contradiction between cluster.name and the certificates. It first gives the host time to find the others.
@@ -131,5 +131,5 @@ func (a *Agent) fleetNameJob() job {
 
 // reportFleetKept reports that the host is not in the fleet of its cluster.name. Call it before the loop runs, or in the loop.
 func (a *Agent) reportFleetKept() {
-	a.loop.setProblem(conditionFleetKept, "HostRunsPods", messageOf(a.fleet.cfg.fleetKept()))
+	a.loop.setProblem(conditionFleetKept, "HostRunsPods", messageOf(a.fleet.settings.nameIgnored))
 }

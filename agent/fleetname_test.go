@@ -62,7 +62,7 @@ func (f *testFleet) isOneFleet(name string) {
 	f.t.Helper()
 	f.within(time.Minute, "all are ready", f.allReady)
 	for _, h := range f.hosts {
-		if is, problems := h.loop.fleet.cfg.Cluster.Name, h.nameCondition(conditionFleetKept)+h.nameCondition(conditionFleetMismatch); is != name || problems != "" {
+		if is, problems := h.loop.fleet.settings.name, h.nameCondition(conditionFleetKept)+h.nameCondition(conditionFleetMismatch); is != name || problems != "" {
 			f.t.Errorf("%s is in the fleet %s, want %s; its conditions: %s", h.cfg.Node.Name, is, name, problems)
 		}
 	}
@@ -166,7 +166,7 @@ func TestClusterNameThatContradictsTheCertificates(t *testing.T) {
 			t.Errorf("the condition is %q", got)
 		}
 		running, corrected := h.agent(), h.cfg
-		running.cfg, corrected.Cluster.Name = h.loop.fleet.cfg, ""
+		running.cfg.Cluster.Name, corrected.Cluster.Name = h.loop.fleet.settings.name, ""
 		if restart, err := running.Reload(corrected); err != nil || len(restart) > 0 {
 			t.Errorf("after the correction, %q need a restart: %v", restart, err)
 		}

@@ -29,7 +29,7 @@ func (f *founding) ensure() error {
 	if f.over || f.level() == 0 || l.mayWrite(forAll) != nil {
 		return nil
 	}
-	l.objectsChanged() // another door may have been faster
+	l.objects.Refresh() // another door may have been faster
 	l.fleetChanged()
 	if f.over = l.level > 0 || slices.ContainsFunc(l.store.All(), isUsers); f.over {
 		return nil

@@ -108,7 +108,7 @@ func TestUnreadableObjectIsACondition(t *testing.T) {
 		defer stop()
 		mustSucceed(t, h.do(func() error {
 			stored, err := h.loop.store.PutAll([]cluster.Write{{Key: "DaemonSet/default/web", Body: []byte("{")}})
-			h.loop.shown(stored)
+			h.loop.ApplyAll(stored)
 			return err
 		}))
 		h.expectCondition(nodes.ConditionDamaged, "default/web")

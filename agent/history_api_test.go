@@ -34,7 +34,7 @@ func (a *storyAPI) Write(_ context.Context, w api.Write) (written api.Object, er
 	a.writes <- func() {
 		defer close(done)
 		w.Author = a.author
-		a.loop.objectsChanged()
+		a.loop.Refresh()
 		before, _ := a.loop.cache.Get(w.Resource, w.Namespace, w.Name)
 		if written, err = a.loop.write(w); err == nil {
 			a.before, a.wrote = before, true

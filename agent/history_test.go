@@ -283,7 +283,7 @@ func (s *story) edit(h *storyHost) {
 	case 9:
 		s.count++
 		path := fmt.Sprintf("/m/edit-%d.yaml", s.count)
-		h.loop.objectsChanged()
+		h.loop.Refresh()
 		before, _ := h.loop.cache.Get(resourceDaemonSets, "default", "web")
 		file, err := manifest.Decode(path, []byte(s.manifest(name, value())))
 		s.must(err)
@@ -333,7 +333,7 @@ func (s *story) turn(h *storyHost) {
 		h.loop.roster[other.cfg.Node.Name] = daemonset.Entry{Number: 1}
 		h.loop.members[other.cfg.Node.Name] = member{Alive: other.end != nil && s.group[other] == s.group[h]}
 	}
-	h.loop.objectsChanged()
+	h.loop.Refresh()
 	h.loop.placeLost(s.now)
 }
 

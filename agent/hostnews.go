@@ -38,13 +38,13 @@ func (l *loop) showHosts() {
 		if news.moved {
 			l.memberChanged(n, news.was, l.members[name])
 		} else {
-			l.showMember(n) // its pods contain its IP and what it reports about them
+			l.listener.HostChanged(n, false) // its pods contain its IP and what it reports about them
 		}
 		if len(l.hostNews) > 0 && l.now().Sub(began) > maxRound/2 {
 			return
 		}
 	}
-	l.lookWhoKnows()
+	l.listener.HostsPublished()
 }
 
 // readReport reads a host's stored Report. If it cannot be read, the last one stays.
@@ -58,3 +58,6 @@ func (l *loop) readReport(n *nodes.Node) {
 	}
 	n.Report = report.Brief()
 }
+
+// hasUnpublished reports whether showHosts has left changes for the next round.
+func (l *loop) hasUnpublished() bool { return len(l.hostNews) > 0 }

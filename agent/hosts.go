@@ -71,8 +71,7 @@ func (l *loop) publishNode(n *nodes.Node) {
 	n.Current = n.Compose()
 	l.cache.Set(nodes.Resource, n.Current.DeepCopy())
 	if !nodes.SameForPlacement(before, n.Current) {
-		l.needsStale = true
-		l.planAll()
+		l.listener.PlacementChanged()
 	}
 }
 
@@ -150,7 +149,7 @@ const reportAfter = 2 * time.Second
 
 // reportHost writes this host's Report if it differs from the stored one.
 func (l *loop) reportHost() {
-	l.toReport, l.reportErr, l.node.Report.Pods = time.Time{}, nil, l.pods.Untold()
+	l.toReport, l.reportErr, l.node.Report.Pods = time.Time{}, nil, l.extraPods()
 	w, err := l.node.Report.Write(l.node.Name)
 	if err == nil {
 		if o, ok := l.store.Get(w.Key); ok && o.Version.Hash == w.Hash && string(o.Body) == string(w.Body) {
@@ -207,10 +206,7 @@ func (l *loop) fleetChanged() {
 	l.showConflicts(snapshot.Conflicts)
 	l.fleet.reportHealth(l.setProblem)
 	l.setOut()
-	l.electKeeper()
-	if soon := l.now().Add(l.resignDelay()); l.toResign.IsZero() || soon.Before(l.toResign) && len(l.store.Orphans()) > 0 {
-		l.toResign = soon // not all doors at once
-	}
+	l.listener.MembersChanged()
 }
 
 // showConflicts adds a condition to Nodes whose name two hosts use. Nothing reports the end of a conflict, so fleetChanged runs again
@@ -253,8 +249,7 @@ func (l *loop) memberChanged(n *nodes.Node, was, is member) {
 	if now, _ := l.fleet.roster.Standing(n.Name); now.State >= cluster.RosterLeft && n != l.node { // it may have come back since
 		l.fleet.statuses.Forget(n.Name)
 	}
-	l.showMember(n)
-	l.reconsider(n.Name)
+	l.listener.HostChanged(n, true)
 }
 
 // resignWithin spreads over time when doors sign the objects of a deleted door anew. They also check for such objects if no host came
@@ -367,3 +362,12 @@ func (l *loop) memberNames() []string {
 	slices.Sort(names)
 	return names
 }
+
+// reportTask is the next comparison of this host's Report with the stored one.
+func (l *loop) reportTask() task { return task{l.toReport, l.reportHost} }
+
+// membersTask is the next reading of the list of members.
+func (l *loop) membersTask() task { return task{l.toLook, l.fleetChanged} }
+
+// gossipChanged schedules a reading of the list of members.
+func (l *loop) gossipChanged() { l.lookBy(l.looked.next(l.now())) }

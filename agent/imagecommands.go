@@ -151,7 +151,7 @@ func (b *backend) ImportImages(ctx context.Context, archive io.Reader, size int6
 // imported tells the other hosts which images somebody has imported here. DaemonSets whose pods wait for one of them take it at once, others when
 // they are updated.
 func (l *loop) imported(list []runtime.ImportedImage, author string) (done []string) {
-	l.objectsChanged()
+	l.objects.Refresh()
 	for _, image := range list {
 		text := fmt.Sprintf("%s is on %s as %s", image.Name, l.node.Name, image.Digest)
 		switch why := l.mayWrite(forAll); {

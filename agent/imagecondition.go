@@ -9,6 +9,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/objects"
@@ -112,4 +113,11 @@ func (s shownImages) explain(why *daemonset.Why) {
 			r.State, r.Message = daemonset.RolloutBlocked, "blocked: "+waitsForRegistry
 		}
 	}
+}
+
+// addCondition adds the condition about the images of a revision to the status of a DaemonSet.
+func (l *loop) addCondition(ds *appsv1.DaemonSet, revision string) {
+	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
+	stored, _ := l.store.Get(objects.ImagesKey(name))
+	showRevision(l.images.of(name), revision).addTo(&ds.Status, stored.Time)
 }

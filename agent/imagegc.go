@@ -29,7 +29,7 @@ func (a *Agent) imageGCJob() job {
 		}
 		c, err := a.collectImages(ctx)
 		a.metrics.Collected(c)
-		a.loop.recordCollection(c, err, failed)
+		a.recordCollection(c, err, failed)
 		if failed && !gcPostponed(err) {
 			a.reportResult(ctx, checkResult{nodes.ConditionImageGC, "ImageGCFailed", err})
 		}
@@ -108,7 +108,8 @@ func addImages(to map[string]bool, pod *corev1.PodSpec) {
 
 // recordCollection reports the result of a collection with the kubelet's messages. A failure is an event only if the collection before
 // failed too.
-func (l *loop) recordCollection(c runtime.ImageCollection, err error, failedBefore bool) {
+func (a *Agent) recordCollection(c runtime.ImageCollection, err error, failedBefore bool) {
+	l := a.loop
 	if len(c.Removed) > 0 {
 		l.log.Info("images that nothing uses were removed", "images", c.Removed, "freed", c.Freed, "wanted", c.Wanted)
 	}

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/hostinfo"
@@ -136,7 +137,7 @@ func usesRepository(spec *corev1.PodSpec, repositories []string) bool {
 
 // onlyFromRegistry reports whether the pod's own annotations or those of its DaemonSet keep its images from coming from other hosts. Any
 // goroutine may call it.
-func (l *loop) onlyFromRegistry(p *corev1.Pod) bool {
+func onlyFromRegistry(cache *api.Cache, p *corev1.Pod) bool {
 	if manifest.OnlyFromRegistry(p.Annotations) {
 		return true
 	}
@@ -144,7 +145,7 @@ func (l *loop) onlyFromRegistry(p *corev1.Pod) bool {
 	if of == nil {
 		return false
 	}
-	o, _ := l.cache.Get(resourceDaemonSets, p.Namespace, of.Name)
+	o, _ := cache.Get(resourceDaemonSets, p.Namespace, of.Name)
 	ds, ok := o.(*appsv1.DaemonSet)
 	return ok && manifest.OnlyFromRegistry(ds.Annotations)
 }

@@ -50,15 +50,15 @@ type resolving struct {
 	done     bool // all digests are final, and have worked on a host
 }
 
-// attempted starts the pause before the next retry.
-func (r *resolving) attempted(now time.Time, retry bool) {
+// recordAttempt starts the pause before the next retry.
+func recordAttempt(r *resolving, now time.Time, retry bool) {
 	if r.since = now; retry {
 		r.pause = min(2*r.pause, resolveAgainMax)
 	}
 }
 
-// doubt notes the digests that a door below levelLookupFailures has stored while a lookup was failing or in progress here.
-func (r *resolving) doubt(before, after shownImages) {
+// doubtDigests records the digests that a door below levelLookupFailures has stored while a lookup was failing or in progress here.
+func doubtDigests(r *resolving, before, after shownImages) {
 	for ref, digest := range after.digests {
 		_, failed := before.failures[ref]
 		if r.doubted != nil && objects.IsDigest(digest) && (failed || r.asking && !objects.IsDigest(before.digests[ref])) {
@@ -153,7 +153,7 @@ func (r tagResolver) toRetry(tags []tagState, now time.Time) []tagState {
 	if tags = slices.DeleteFunc(tags, func(t tagState) bool { return t.isFinal() && unpullable[t.ref] == "" }); len(tags) == 0 {
 		state := &r.d.resolving
 		if state.done = len(h.untried()) == 0; !state.done {
-			state.attempted(now, true)
+			recordAttempt(state, now, true)
 			r.d.wakeUpBy(now.Add(state.pause))
 		}
 	}
@@ -236,12 +236,12 @@ func (r tagResolver) start(ctx context.Context, tags []tagState) {
 			if r.d.object == nil || state.revision != revision {
 				return nil // it was deleted, or updated again
 			}
-			l.objectsChanged() // another door may have been faster
+			l.objects.Refresh() // another door may have been faster
 			state.asking = false
 			if ctx.Err() == nil {
 				l.resolved(r.name, revision, lookups)
 			}
-			state.attempted(l.now().Add(tick), retry) // if containerd or the disk refused it, it is tried again then
+			recordAttempt(state, l.now().Add(tick), retry) // if containerd or the disk refused it, it is tried again then
 			r.d.wakeUpBy(state.since)
 			return nil
 		})
@@ -258,7 +258,7 @@ func confirmed(digests map[string]string) (lookups []tagLookup) {
 
 // resolved stores the results of lookups for all hosts, unless the revision was replaced or its digests are final.
 func (l *loop) resolved(name types.NamespacedName, revision string, lookups []tagLookup) {
-	l.objectsChanged() // another door may have been faster
+	l.objects.Refresh() // another door may have been faster
 	if d, ok := l.daemonSets[name]; ok && d.object != nil && currentRevision(d.revisions) == revision && l.mayWrite(forAll) == nil {
 		tagResolver{l, name, d}.store(lookups)
 	}

@@ -237,7 +237,7 @@ func (l *loop) showImages(name types.NamespacedName) error {
 	revision := currentRevision(d.revisions)
 	now, was := showRevision(images, revision), showRevision(before, revision)
 	if n, ok := l.nodes[o.Origin]; ok && n != l.node && n.Report.Level < levelLookupFailures && d.resolving.revision == revision && len(now.failures) == 0 {
-		d.resolving.doubt(was, now)
+		doubtDigests(&d.resolving, was, now)
 	}
 	if d.resolving.done = false; now.digests == nil || len(now.failures)+len(d.resolving.doubted) > 0 {
 		d.dirty = true // two doors wrote at the same time and the other one's revision lost, or a lookup is to be retried

@@ -50,7 +50,7 @@ func (f *files) compare(paths []string) {
 			f.held[path] = &heldFile{hash: file.Hash, objects: file.File.Objects}
 		}
 		if held := f.held[path]; held != nil {
-			f.loop.compareFile(held, toldAfter)
+			f.compareFile(held, toldAfter)
 		}
 	}
 	f.reportOutdated()
@@ -85,13 +85,13 @@ func (f *files) reportOutdated() {
 
 // compareFile compares a file with the objects in force, unless they have not changed since it last did, or others have changed one
 // within patience.
-func (l *loop) compareFile(file *heldFile, patience time.Duration) {
+func (f *files) compareFile(file *heldFile, patience time.Duration) {
 	var versions []cluster.Version
 	var outdated []string
 	for _, object := range file.objects {
 		ref := manifest.RefOf(object)
-		now, _ := l.store.Get(objects.Key(ref))
-		if versions = append(versions, now.Version); file.outdated == "" && l.now().Sub(now.Time) < patience {
+		now, _ := f.loop.store.Get(objects.Key(ref))
+		if versions = append(versions, now.Version); file.outdated == "" && f.loop.now().Sub(now.Time) < patience {
 			return
 		}
 	}
@@ -99,7 +99,7 @@ func (l *loop) compareFile(file *heldFile, patience time.Duration) {
 		return
 	}
 	for _, object := range file.objects {
-		if now, exists := l.store.Get(objects.Key(manifest.RefOf(object))); exists && !inForce(now, object) {
+		if now, exists := f.loop.store.Get(objects.Key(manifest.RefOf(object))); exists && !inForce(now, object) {
 			outdated = append(outdated, fmt.Sprintf("%s was %s", manifest.RefOf(object), instead(now, object)))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -104,30 +105,45 @@ func areMost(some, all []string) bool {
 	return 2*len(some) > len(all) || 2*len(some) == len(all) && len(all) > 0 && slices.Contains(some, all[0])
 }
 
-// leaseHost returns the host that keeps the fleet's Leases, or an error that says why there is none. Any goroutine may call it.
-func (l *loop) leaseHost() (string, error) {
-	k := l.keeper.Load()
+// keeperView shows the keeper to the API. Any goroutine may use it.
+type keeperView struct {
+	now     func() time.Time
+	current atomic.Pointer[keeper]
+	turned  atomic.Int64 // when the last round of the loop began, by the wall clock, in Unix nanoseconds
+}
+
+// confirm returns an error unless enough doors answer the keeper.
+func (v *keeperView) confirm(self string, ping func(node string) bool) error {
+	if k := v.current.Load(); k != nil {
+		return k.confirm(self, ping)
+	}
+	return nil
+}
+
+// host returns the host that keeps the fleet's Leases, or an error that says why there is none.
+func (v *keeperView) host() (string, error) {
+	k := v.current.Load()
 	switch {
 	case k == nil:
 		return "", errors.New("picketd has just started")
-	case l.stoodStill():
+	case v.stoodStill():
 		return "", errors.New("picketd stood still and has to find out what has changed")
 	}
 	return k.host, k.err
 }
 
 // stoodStill reports whether the last turn of the loop began long ago. It reads the wall clock: the other one stops while a machine sleeps.
-func (l *loop) stoodStill() bool {
-	return time.Duration(l.now().UnixNano()-l.turned.Load()) > standstill
+func (v *keeperView) stoodStill() bool {
+	return time.Duration(v.now().UnixNano()-v.turned.Load()) > standstill
 }
 
-// beginTurn forgets the Leases when this host stood still. Until then leaseHost fails, so nobody is shown the old ones.
+// beginTurn forgets the Leases when this host stood still. Until then keeperView.host fails, so nobody is shown the old ones.
 func (l *loop) beginTurn() {
-	if l.stoodStill() {
+	if l.keeper.stoodStill() {
 		l.leases.since = l.now()
 		l.forgetLeases()
 	}
-	l.turned.Store(l.now().UnixNano())
+	l.keeper.turned.Store(l.now().UnixNano())
 }
 
 func (l *loop) forgetLeases() {
@@ -152,7 +168,7 @@ func (l *loop) electKeeper() {
 	} else {
 		k.err = fmt.Errorf("%s hears %d of the fleet's %d doors, and more than half are needed", l.node.Name, len(heard), len(all))
 	}
-	if last := l.keeper.Swap(k); last == nil || last.host != k.host {
+	if last := l.keeper.current.Swap(k); last == nil || last.host != k.host {
 		l.leases.since = l.now()
 		l.forgetLeases()
 	}
@@ -161,7 +177,7 @@ func (l *loop) electKeeper() {
 // writeLease carries out a write of a Lease. The API asks only the keeper for it.
 func (l *loop) writeLease(w api.Write) (api.Object, error) {
 	l.beginTurn()
-	if host, _ := l.leaseHost(); host != l.node.Name {
+	if host, _ := l.keeper.host(); host != l.node.Name {
 		return nil, apierrors.NewServiceUnavailable(l.node.Name + " does not keep the fleet's Leases any more: try again")
 	}
 	current, exists := l.cache.Get(resourceLeases, w.Namespace, w.Name)

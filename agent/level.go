@@ -129,7 +129,7 @@ func (l *loop) raiseLevel(level uint, author string) error {
 	if err != nil {
 		return fmt.Errorf("the fleet is not raised to level %d: %w", level, err)
 	}
-	l.toResign = l.now()
+	l.resignAfter(0)
 	l.log.Info("the fleet is raised", "level", level, "by", author)
 	l.events.Record(l.node.Reference(), corev1.EventTypeNormal, "FleetLevelRaised",
 		fmt.Sprintf("the fleet is at level %d of formats and features, by %s: releases of picketd that do not know it can no longer take part", level, author))
@@ -168,3 +168,6 @@ func (b *backend) RaiseFleetLevel(ctx context.Context, author string) (done stri
 func heldBack(s fleetlevel.Status) string {
 	return fmt.Sprintf("level %d is not known on %s", s.Newest, daemonset.Named(s.HeldBackBy))
 }
+
+// levelTask is the next check whether the fleet level can rise.
+func (l *loop) levelTask() task { return task{l.toLevel, l.watchLevel} }

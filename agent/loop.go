@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -91,16 +92,22 @@ type loop struct {
 	// podNumber returns a number that no other pod of this host has had.
 	podNumber func() uint64
 
+	objects  objectRouter
+	listener hostListener
+	// extraPods returns the pods that this host publishes in its Report.
+	extraPods func() []*corev1.Pod
+	// completeStatus adds to the status of a DaemonSet what other owners know about its current revision.
+	completeStatus func(ds *appsv1.DaemonSet, revision string)
+
 	calls        chan func()
 	ended        chan struct{} // closed when run has returned; from then on nothing reads calls
 	imports      chan struct{} // signals that containerd is back, so that imagesDir is imported again
 	collect      chan struct{} // signals that unused images should be removed
 	born         time.Time
 	lastRound    atomic.Int64 // nanoseconds from born to the last turn: clock jumps must not make the loop look stuck
-	containerdUp atomic.Bool  // the same as connected, for readers outside the loop
-	keeper       atomic.Pointer[keeper]
-	wavesAt      wavesAt      // for metrics
-	turned       atomic.Int64 // when the last turn began, by the wall clock, in Unix nanoseconds
+	containerdUp atomic.Bool  // containerd answers
+	keeper       keeperView
+	wavesAt      wavesAt // for metrics
 
 	// ---- touched by run only
 	node       *nodes.Node            // this host's; it is in nodes too
@@ -119,7 +126,6 @@ type loop struct {
 	ending     map[manifest.Ref]bool                    // deleted objects that users see until their pods are gone
 	emptying   map[string]time.Time                     // deleted namespaces that still had objects then, see endEmptied
 	unreadable map[string]error                         // stored objects that are not in effect, by key
-	connected  bool                                     // containerd answers
 	adopted    bool                                     // the containers that ran when the agent started have been adopted
 	adoptAt    time.Time                                // when the next attempt to adopt them may begin
 	strays     map[types.UID][]runtime.ContainerStatus  // containers that ran then without a pod record, until their DaemonSet claims them
@@ -171,53 +177,92 @@ type loop struct {
 	leases leases
 }
 
+// objectRouter passes stored objects to the owners that they concern. The loop implements it. All calls are synchronous.
+type objectRouter interface {
+	// BeforePut is called before objects of users are written. After an error none is written.
+	BeforePut() error
+	// BeforeCommit returns the writes with those that belong in the same transaction.
+	BeforeCommit([]cluster.Write) []cluster.Write
+	// Apply applies one stored object.
+	Apply(cluster.Object) error
+	// ApplyAll applies stored objects, and reports those that cannot be read.
+	ApplyAll([]cluster.Object)
+	// Refresh applies the objects that other hosts have written.
+	Refresh()
+}
+
+// hostListener is notified of changes of hosts. The loop implements it. All calls are synchronous.
+type hostListener interface {
+	// PlacementChanged is called when the labels or taints of this host have changed.
+	PlacementChanged()
+	// MembersChanged is called after the list of members was read.
+	MembersChanged()
+	// HostChanged is called when the Report of another host has changed or, with moved, its membership.
+	HostChanged(n *nodes.Node, moved bool)
+	// HostsPublished is called when HostChanged was called for all pending changes.
+	HostsPublished()
+}
+
+// PlacementChanged implements hostListener.
+func (l *loop) PlacementChanged() {
+	l.invalidateNeeds()
+	l.planAll()
+}
+
+// MembersChanged implements hostListener.
+func (l *loop) MembersChanged() {
+	l.electKeeper()
+	l.resignSoon()
+}
+
+// HostChanged implements hostListener.
+func (l *loop) HostChanged(n *nodes.Node, moved bool) {
+	if l.showMember(n); moved {
+		l.reconsider(n.Name)
+	}
+}
+
+// HostsPublished implements hostListener.
+func (l *loop) HostsPublished() { l.lookWhoKnows() }
+
 // newLoop reads the state file and the pods' records. It starts nothing.
 func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet) (*loop, error) {
-	l := &loop{
-		log: log, fleet: f, store: f.store, runtime: rt, now: time.Now, planned: func(time.Duration) {}, calls: make(chan func()), ended: make(chan struct{}), imports: make(chan struct{}, 1), collect: make(chan struct{}, 1),
-		nodes: map[string]*nodes.Node{}, members: map[string]member{}, hostNews: map[string]*hostNews{}, numbers: map[string]int{}, excluded: map[types.NamespacedName]map[string]bool{}, met: map[string]bool{},
-		unreadable: map[string]error{},
-		toEncrypt:  true, missing: map[string]time.Time{}, lost: lostWrites{}, daemonSets: map[types.NamespacedName]*daemonSet{}, ending: map[manifest.Ref]bool{}, emptying: map[string]time.Time{}, strays: map[types.UID][]runtime.ContainerStatus{},
-	}
+	l := &loop{imports: make(chan struct{}, 1), unreadable: map[string]error{}}
+	// BEGIN
+	l.log, l.fleet, l.store, l.runtime, l.now, l.known = log, f, f.store, rt, time.Now, cfg.knownLevel()
+	l.calls, l.ended, l.objects = make(chan func()), make(chan struct{}), l
 	var err error
 	if l.state, err = state.Open(db, l.now()); err != nil {
 		return nil, err
 	}
-	l.podNumber, l.founding.loop = l.state.Pods.Next, l
-	taints, err := nodes.ParseTaints(cfg.Node.Taints)
+	report, err := cfg.hostReport(f.identity(), l.state.Born)
 	if err != nil {
-		return nil, fmt.Errorf("node.taints: %w", err)
+		return nil, err
 	}
-	if l.strain.Thresholds, err = nodes.ParseThresholds(cfg.Node.PressureThresholds); err != nil {
+	thresholds, err := nodes.ParseThresholds(cfg.Node.PressureThresholds)
+	if err != nil {
 		return nil, fmt.Errorf("node.pressureThresholds: %w", err)
 	}
-	capacity, info := hostinfo.Capacity(cfg.DataDir), hostinfo.System()
-	info.KubeletVersion = cfg.Version
-	l.node, l.known = l.nodeNamed(cfg.Node.Name), cfg.knownLevel()
-	l.node.Report = nodes.Report{
-		Created: metav1.NewTime(l.state.Born), ConfigFile: cfg.File, Labels: cfg.Node.Labels, Taints: taints,
-		Addresses: nodes.Addresses(cfg.apiAddress(), cfg.Node.Name), Capacity: capacity, Info: info,
-		Problems: map[corev1.NodeConditionType]nodes.Problem{}, MetricsPort: cfg.metricsPort(), Level: l.known,
-		GossipKeys: cfg.gossipKeys(), Certificates: cfg.certificates(f.identity()),
-	}
-	l.status = nodes.NewStatus(l.now())
+	l.node = &nodes.Node{Name: cfg.Node.Name, Guarded: f.guarded(), Report: report}
 	l.cache = api.NewCache(l.state.Versions.Next)
-	l.otherPods = others.New(l.cache, f.statuses, log)
 	l.events = events.NewRecorder(l.cache, l.node.Name, l.now)
-	l.images = newImages(l)
-	host := pod.Host{NodeName: l.node.Name, Hostname: hostinfo.Hostname(), IPs: []string{cfg.hostIP()}, Allocatable: capacity}
-	l.pods = pods.New(&pod.Config{
-		Runtime: rt, Objects: configs{l.cache}, Tags: l.images, Host: func() pod.Host { return host }, Dir: cfg.podsDir(), SeccompDir: cfg.seccompDir(),
-		PodLogs: cfg.Runtime.PodLogs, ContainerLogs: cfg.Runtime.ContainerLogs, Log: log, Checks: pod.NewChecks(),
-		FlushLog:         rt.FlushLog,
-		OnlyFromRegistry: func(p *corev1.Pod) bool { return l.onlyFromRegistry(p) },
-		OnEvent: func(p *corev1.Pod, eventType, reason, message string) {
-			if eventType == corev1.EventTypeWarning {
-				log.Warn(message, "reason", reason, "pod", p.Namespace+"/"+p.Name)
-			}
-			l.events.Record(events.ReferenceTo("v1", "Pod", p), eventType, reason, message)
-		},
-	}, l.cache)
+	l.pods = pods.New(cfg.podConfig(l), l.cache)
+	l.initSpecs(l.addCondition)
+	l.initHosts(l.objects.(hostListener), l.pods.Untold, thresholds)
+	l.initProgress()
+	l.initLocalpods(l.pods)
+	l.initSecrets()
+	l.initRegistry()
+	l.initConflicts()
+	l.initTags()
+	l.initLevels()
+	l.initRollout()
+	l.initLeases()
+	if err := l.initArchive(); err != nil {
+		return nil, err
+	}
+	// END
+	l.pods.Config.Tags = l.images
 	l.pods.Config.ExpiringLogs = pod.OpenExpiringLogs(l.pods.Config, cfg.expiringLogsFile(), l.now())
 	for _, err := range slices.Concat(l.store.Damaged(), l.pods.Load(l.now()), []error{checkFormat(db)}) {
 		switch newer := (*state.NewerError)(nil); {
@@ -229,27 +274,118 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 	}
 	f.grants = grants{l.cache, f}.may
 	l.readRoster()
-	if s, ok := f.roster.Standing(l.node.Name); ok {
-		l.foundEntry = s.Entry
-	}
-	if l.owner, err = readOwner(db); err != nil {
-		return nil, err
-	}
-	l.bound, l.boundAs = l.owner, f.identity()
 	l.load()
 	l.reportStateKeys()
-	l.reached, l.toLevel = l.state.Reached(), l.now().Add(levelEvery)
+	l.loadConflicts()
+	l.reportHost()
+	l.resignAfter(resignEvery)
+	l.born = l.now()
+	return l, nil
+}
+
+// hostReport returns what this host reports about itself when the agent starts. created is when its state file was created.
+func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, error) {
+	taints, err := nodes.ParseTaints(c.Node.Taints)
+	if err != nil {
+		return nodes.Report{}, fmt.Errorf("node.taints: %w", err)
+	}
+	info := hostinfo.System()
+	info.KubeletVersion = c.Version
+	return nodes.Report{
+		Created: metav1.NewTime(created), ConfigFile: c.File, Labels: c.Node.Labels, Taints: taints,
+		Addresses: nodes.Addresses(c.apiAddress(), c.Node.Name), Capacity: hostinfo.Capacity(c.DataDir), Info: info,
+		Problems: map[corev1.NodeConditionType]nodes.Problem{}, MetricsPort: c.metricsPort(), Level: c.knownLevel(),
+		GossipKeys: c.gossipKeys(), Certificates: c.certificates(id),
+	}, nil
+}
+
+// podConfig returns what the workers of this host's pods share.
+func (c Config) podConfig(l *loop) *pod.Config {
+	host := pod.Host{NodeName: l.node.Name, Hostname: hostinfo.Hostname(), IPs: []string{c.hostIP()}, Allocatable: l.node.Report.Capacity}
+	return &pod.Config{
+		Runtime: l.runtime, Objects: configs{l.cache}, Host: func() pod.Host { return host }, Dir: c.podsDir(), SeccompDir: c.seccompDir(),
+		PodLogs: c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: l.log, Checks: pod.NewChecks(),
+		FlushLog:         l.runtime.FlushLog,
+		OnlyFromRegistry: func(p *corev1.Pod) bool { return onlyFromRegistry(l.cache, p) },
+		OnEvent: func(p *corev1.Pod, eventType, reason, message string) {
+			if eventType == corev1.EventTypeWarning {
+				l.log.Warn(message, "reason", reason, "pod", p.Namespace+"/"+p.Name)
+			}
+			l.events.Record(events.ReferenceTo("v1", "Pod", p), eventType, reason, message)
+		},
+	}
+}
+
+func (l *loop) initSpecs(completeStatus func(ds *appsv1.DaemonSet, revision string)) {
+	l.daemonSets, l.completeStatus = map[types.NamespacedName]*daemonSet{}, completeStatus
+}
+
+func (l *loop) initHosts(listener hostListener, extraPods func() []*corev1.Pod, thresholds nodes.Thresholds) {
+	l.listener, l.extraPods, l.strain.Thresholds = listener, extraPods, thresholds
+	l.nodes, l.members = map[string]*nodes.Node{l.node.Name: l.node}, map[string]member{}
+	l.hostNews, l.met = map[string]*hostNews{}, map[string]bool{}
+	l.status, l.collect = nodes.NewStatus(l.now()), make(chan struct{}, 1)
+}
+
+func (l *loop) initLocalpods(set *pods.Set) {
+	l.pods, l.podNumber, l.strays = set, l.state.Pods.Next, map[types.UID][]runtime.ContainerStatus{}
+}
+
+func (l *loop) initProgress() {
+	l.otherPods = others.New(l.cache, l.fleet.statuses, l.log)
+	l.numbers, l.excluded = map[string]int{}, map[types.NamespacedName]map[string]bool{}
+}
+
+func (l *loop) initSecrets() {
+	l.missing, l.toEncrypt = map[string]time.Time{}, true
+}
+
+func (l *loop) initRegistry() {
+	l.ending, l.emptying = map[manifest.Ref]bool{}, map[string]time.Time{}
+}
+
+func (l *loop) initConflicts() {
+	l.lost = lostWrites{}
+}
+
+// loadConflicts reads the lost writes and their reports when the agent starts.
+func (l *loop) loadConflicts() {
 	l.lookForLost()
-	if l.overwrites, err = overwritten.Open(db, l.store, l.reportOverwritten, l.now()); err != nil {
+	var err error
+	if l.overwrites, err = overwritten.Open(l.fleet.db, l.store, l.reportOverwritten, l.now()); err != nil {
 		l.trouble("StateDamaged", err)
 	}
 	l.setProblem(conditionOverwritten, "Overwritten", l.overwrites.Message())
-	l.reportHost()
-	l.born = l.now()
-	l.unheardAt, l.toForget = l.born, l.born.Add(forgetAfter)
-	l.toReturn, l.toResign = l.born, l.born.Add(resignEvery)
-	return l, nil
+	l.unheardAt, l.toForget = l.now(), l.now().Add(forgetAfter)
 }
+
+func (l *loop) initTags() {
+	l.images = newImages(l)
+}
+
+func (l *loop) initLevels() {
+	l.founding.loop, l.reached, l.toLevel = l, l.state.Reached(), l.now().Add(levelEvery)
+}
+
+func (l *loop) initRollout() {
+	l.planned = func(time.Duration) {}
+	if s, ok := l.fleet.roster.Standing(l.node.Name); ok {
+		l.foundEntry = s.Entry
+	}
+}
+
+func (l *loop) initLeases() {
+	l.keeper.now = func() time.Time { return l.now() }
+}
+
+func (l *loop) initArchive() (err error) {
+	l.owner, err = readOwner(l.fleet.db)
+	l.bound, l.boundAs, l.toReturn = l.owner, l.fleet.identity(), l.now()
+	return err
+}
+
+// adoptNow ends the pause between two attempts to adopt the running containers.
+func (l *loop) adoptNow() { l.adoptAt = time.Time{} }
 
 // trouble reports a problem of this host in the log and as an event of its Node. It is safe for concurrent use.
 func (l *loop) trouble(reason string, err error) {
@@ -288,13 +424,13 @@ func (l *loop) run(ctx context.Context) {
 			for _, name := range l.pods.TakeReports(l.now()) {
 				l.daemonSet(name).dirty = true
 			}
-			l.needsStale = true
+			l.invalidateNeeds()
 		case <-l.store.News():
-			l.objectsChanged()
+			l.Refresh()
 		case <-l.fleet.statuses.News():
 			l.statusesChanged()
 		case <-l.fleet.changes():
-			l.lookBy(l.looked.next(l.now()))
+			l.gossipChanged()
 		case <-timer.C:
 		}
 		timer.Reset(l.round(ctx))
@@ -336,7 +472,7 @@ func (l *loop) do(ctx context.Context, f func() error) error {
 func (l *loop) heard(ctx context.Context, e runtime.Event) {
 	switch e.Kind {
 	case runtime.EventConnected:
-		l.adoptAt = time.Time{}
+		l.adoptNow()
 		l.setConnected(ctx, true) // the next turn adopts the running containers, unless that has been done
 		l.pods.Broadcast(e)
 	case runtime.EventDisconnected:
@@ -350,7 +486,7 @@ func (l *loop) heard(ctx context.Context, e runtime.Event) {
 // takeOver adopts the running containers. It retries until it has succeeded once, with a pause of one tick between attempts:
 // containerd may accept the call and never answer, and the loop has other work to do.
 func (l *loop) takeOver(ctx context.Context) {
-	if !l.connected || l.adopted || l.now().Before(l.adoptAt) {
+	if !l.containerdUp.Load() || l.adopted || l.now().Before(l.adoptAt) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
@@ -369,11 +505,9 @@ func (l *loop) setConnected(ctx context.Context, up bool) {
 		}
 		ring(l.imports)
 	}
-	if l.connected != up {
+	if l.containerdUp.Swap(up) != up {
 		l.log.Info("containerd", "connected", up, "version", l.node.Report.Info.ContainerRuntimeVersion)
 	}
-	l.connected = up
-	l.containerdUp.Store(up)
 	l.reportContainerd(up)
 }
 

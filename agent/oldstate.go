@@ -66,10 +66,10 @@ func (l *loop) wayBack(a *oldState) string {
 	switch {
 	case a.err != nil:
 		return a.err.Error()
-	case a.owner.fleet != l.fleet.cfg.Cluster.Name, len(l.owner.authorities) == 0:
+	case a.owner.fleet != l.fleet.settings.name, len(l.owner.authorities) == 0:
 		return fmt.Sprintf("they are of the fleet %s, to which this host returns with that cluster.name and its certificates%s", a.owner.fleet, moved)
 	}
-	return fmt.Sprintf("to have them back, put the authority that the fleet had then into %s, beside the present one%s", filepath.Join(l.fleet.cfg.API.PKI, pki.FileCA), moved)
+	return fmt.Sprintf("to have them back, put the authority that the fleet had then into %s, beside the present one%s", filepath.Join(l.fleet.settings.pkiDir, pki.FileCA), moved)
 }
 
 // listed names the first keys, and counts the others.
@@ -106,7 +106,7 @@ func (l *loop) readOldState(a *oldState, db *bbolt.DB) (err error) {
 	if a.owner, err = readOwner(db); err != nil {
 		return err
 	}
-	is := owner{l.fleet.cfg.Cluster.Name, sumsOf(l.fleet.identity())}
+	is := owner{l.fleet.settings.name, sumsOf(l.fleet.identity())}
 	a.ours = len(a.owner.authorities) == 0 || (a.renamed || a.owner.fleet == is.fleet) && (a.owner.shares(is) || followed(db, l.node.Name, a.owner, l.fleet.identity))
 	roster, err := cluster.OpenRoster(db, a.owner.fleet, cluster.Certificates(l.fleet.identity))
 	if err != nil {
@@ -136,7 +136,7 @@ func (l *loop) openOld(db *bbolt.DB) (*cluster.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return store, store.Decrypt(l.fleet.stateKeys.keys...)
+	return store, store.Decrypt(l.fleet.settings.stateKeys.keys...)
 }
 
 // isUsers reports whether the object exists and is of a kind that users write.
@@ -166,7 +166,7 @@ func (l *loop) take(a *oldState) (taken bool) {
 	var writes []cluster.Write
 	var locked, with []string
 	err := withState(a.path, func(db *bbolt.DB) error {
-		if err := l.founding.ensure(); err != nil { // a fleet with objects no longer counts as new
+		if err := l.objects.BeforePut(); err != nil { // a fleet with objects no longer counts as new
 			return err
 		}
 		store, err := l.openOld(db)
@@ -250,3 +250,6 @@ func newerRevocations(old, current *cluster.Store) (writes []cluster.Write) {
 	}
 	return writes
 }
+
+// archiveTask is the next check of the archived states.
+func (l *loop) archiveTask() task { return task{l.toReturn, l.takeBack} }

@@ -407,7 +407,10 @@ func (l *loop) seeing(write func() error) error {
 		if err := write(); !errors.Is(err, cluster.ErrUnseen) {
 			return err
 		}
-		l.objectsChanged()
+		l.objects.Refresh()
 	}
 	return apierrors.NewServiceUnavailable("other hosts change the object all the time; try again")
 }
+
+// forgetTask is the next deletion of replaced versions.
+func (l *loop) forgetTask() task { return task{l.toForget, l.forgetReplaced} }

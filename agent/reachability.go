@@ -29,5 +29,5 @@ func (f *fleet) WriteWarning() string {
 	if f.replication == nil || !f.replication.Isolated() {
 		return ""
 	}
-	return f.cfg.Node.Name + " reaches no other host: changes stay on this host until it does, and may then lose against changes made elsewhere; see picket status"
+	return f.settings.node + " reaches no other host: changes stay on this host until it does, and may then lose against changes made elsewhere; see picket status"
 }

@@ -22,7 +22,7 @@ func (b *backend) Revoke(ctx context.Context, asked api.Revocation) (done string
 	r := pki.Revocation(asked)
 	b.loop.catchUp(ctx)
 	err = b.loop.do(ctx, func() (err error) {
-		b.loop.objectsChanged()
+		b.loop.Refresh()
 		r, err = b.loop.revoke(r)
 		return err
 	})

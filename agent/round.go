@@ -31,39 +31,31 @@ func (l *loop) round(ctx context.Context) time.Duration {
 	l.keepBound()
 	l.events.Expire()
 	l.pods.SaveAgain(now)
-	if l.needsStale && !l.fleet.door() {
-		l.findNeeds()
-	}
-	if l.lockedStale {
-		l.checkLocked()
-	}
+	l.syncSecrets()
 	l.watchIdentity(now)
-	for _, at := range []struct {
-		due time.Time
-		do  func()
-	}{
-		{l.toReport, l.reportHost},
-		{l.toSignOwn, l.signOwn},
-		{l.toResign, l.resignOrphans},
-		{l.toLook, l.fleetChanged},
-		{l.toReturn, l.takeBack},
-		{l.toLevel, l.watchLevel},
-		{l.toForget, l.forgetReplaced},
-		{l.toShed, l.shed},
+	for _, t := range []task{ // a task that one of these schedules runs in the next round
+		l.reportTask(), l.signOwnTask(), l.orphansTask(), l.membersTask(),
+		l.archiveTask(), l.levelTask(), l.forgetTask(), l.shedTask(),
 	} {
-		if !at.due.IsZero() && !now.Before(at.due) {
-			at.do()
+		if !t.due.IsZero() && !now.Before(t.due) {
+			t.run()
 		}
 	}
-	if !l.toLook.IsZero() {
-		sleep = min(sleep, max(l.toLook.Sub(now), 0))
+	if due := l.membersTask().due; !due.IsZero() {
+		sleep = min(sleep, max(due.Sub(now), 0))
 	}
 	l.givePorts() // a plan has to know that a port is taken which a prepared pod needs
 	sleep = min(sleep, l.placeLost(now), l.planDue(ctx, now), l.sumStale(now))
-	if l.givePorts() || len(l.hostNews) > 0 {
+	if l.givePorts() || l.hasUnpublished() {
 		return 0
 	}
 	return sleep
+}
+
+// task is work that an owner has scheduled for a later round.
+type task struct {
+	due time.Time // zero is never
+	run func()
 }
 
 // maxRound is how long the loop plans before it handles what has happened meanwhile.
@@ -148,7 +140,7 @@ func (l *loop) plan(ctx context.Context, name types.NamespacedName, d *daemonSet
 	if !d.known || l.status.GoingDown && l.pods.Live(name) {
 		return // nothing is known of the DaemonSet, or its pods are about to be stopped
 	}
-	for _, until := range []time.Time{l.held(d), l.awaited(d, now), d.stage.review(l, name, d, now)} {
+	for _, until := range []time.Time{l.held(d), l.awaited(d, now), l.reviewStage(name, d, now)} {
 		if now.Before(until) {
 			d.wakeUpBy(until)
 			return
@@ -214,7 +206,7 @@ func (l *loop) carryOut(ctx context.Context, name types.NamespacedName, d *daemo
 	l.recordRollout(d, d.own, decision.Status)
 	waiting := l.waiting(d, decision)
 	d.own, d.stage.untried, d.statusStale = decision.Status, decision.Untried, true
-	d.probe.start(ctx, l, name, d)
+	l.startProbe(ctx, name, d)
 	if err := l.fleet.setStatus(name.String(), d.toSay(decision.Status, now).Encode(), waiting...); err != nil {
 		d.wakeUpBy(now.Add(tick))
 	}

@@ -38,14 +38,15 @@ func (p *runtimeProbe) trouble(warm []daemonset.Warm) {
 	}
 }
 
-// isNeeded reports whether the host has a next pod and its wave is open. At other times no host waits for its containerd.
-func (*runtimeProbe) isNeeded(l *loop, name types.NamespacedName, d *daemonSet) bool {
+// needsProbe reports whether the host has a next pod and its wave is open. At other times no host waits for its containerd.
+func (l *loop) needsProbe(name types.NamespacedName, d *daemonSet) bool {
 	return d.object != nil && d.own.HasPod && !d.own.Updated && d.own.Code != daemonset.CodeWave && len(l.pods.Observed(name).Warm) > 0
 }
 
-// start probes containerd in the background for as long as that is needed. It is called in the loop.
-func (p *runtimeProbe) start(ctx context.Context, l *loop, name types.NamespacedName, d *daemonSet) {
-	if p.running || !p.isNeeded(l, name, d) {
+// startProbe probes containerd in the background for as long as that is needed. It is called in the loop.
+func (l *loop) startProbe(ctx context.Context, name types.NamespacedName, d *daemonSet) {
+	p := &d.probe
+	if p.running || !l.needsProbe(name, d) {
 		return
 	}
 	p.running = true
@@ -54,7 +55,7 @@ func (p *runtimeProbe) start(ctx context.Context, l *loop, name types.Namespaced
 	report := func(silent time.Time, last bool) bool {
 		again := make(chan bool, 1)
 		err := l.do(ctx, func() error {
-			if last && !p.isNeeded(l, name, d) {
+			if last && !l.needsProbe(name, d) {
 				p.running, silent = false, time.Time{}
 			}
 			if silent.IsZero() != p.silent.IsZero() {

@@ -56,7 +56,7 @@ func (f *fleet) partial(resource schema.GroupResource) string {
 	if f.door() || !f.guarded() || resource != resourceConfigMaps && resource != resourceSecrets {
 		return ""
 	}
-	return fmt.Sprintf("%s is no door and has only the %s that its pods name; ask a door for all", f.cfg.Node.Name, resource.Resource)
+	return fmt.Sprintf("%s is no door and has only the %s that its pods name; ask a door for all", f.settings.node, resource.Resource)
 }
 
 // findNeeds updates which ConfigMaps and Secrets this host needs: those of DaemonSets that are placed here, and of pods that are still
@@ -87,7 +87,8 @@ func (l *loop) findNeeds() {
 
 // guard applies what begins with fleetlevel.Guarded. Doors write ConfigMaps and Secrets anew, so that they can be withheld.
 func (l *loop) guard() {
-	l.toResign, l.toShed, l.toEncrypt = l.now().Add(rand.N(resignWithin)), l.now().Add(shedAfter), true
+	l.resignAfter(rand.N(resignWithin))
+	l.beginProtection()
 	for _, n := range l.nodes {
 		n.Guarded = true
 	}
@@ -151,7 +152,7 @@ func (l *loop) shed() {
 		if err != nil {
 			l.failed("NotForgotten", fmt.Errorf("ConfigMaps and Secrets that no pod needs here stay on the disk: %w", err))
 		}
-		l.shown(shed)
+		l.objects.ApplyAll(shed)
 	}
 	l.encrypt()
 	more, err := l.store.ScrubSome()
@@ -242,3 +243,25 @@ func (l *loop) isLost(key string) bool {
 	}
 	return l.fleet.alone() || l.now().Sub(l.missing[key]) >= lostAfter
 }
+
+// beginProtection schedules the removal of the contents that this host does not need, and the encryption of the others.
+func (l *loop) beginProtection() { l.toShed, l.toEncrypt = l.now().Add(shedAfter), true }
+
+// invalidateNeeds records that the DaemonSets, pods or labels of this host have changed.
+func (l *loop) invalidateNeeds() { l.needsStale = true }
+
+// contentsChanged records that a ConfigMap or Secret has changed. It may be one that could not be decrypted.
+func (l *loop) contentsChanged() { l.lockedStale = l.locked != "" }
+
+// syncSecrets updates what this host needs and what it cannot decrypt, if that may have changed.
+func (l *loop) syncSecrets() {
+	if l.needsStale && !l.fleet.door() {
+		l.findNeeds()
+	}
+	if l.lockedStale {
+		l.checkLocked()
+	}
+}
+
+// shedTask is the next removal of contents that this host does not need.
+func (l *loop) shedTask() task { return task{l.toShed, l.shed} }

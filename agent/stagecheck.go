@@ -49,9 +49,10 @@ func (c *stageCheck) note(plan objects.Plan, s daemonset.Stage, now time.Time) {
 	c.plan, c.number = plan, s.Number
 }
 
-// review returns until when the DaemonSet is not planned because its stage is in doubt. A door restores the earlier stage then. A plain
+// reviewStage returns until when the DaemonSet is not planned because its stage is in doubt. A door restores the earlier stage then. A plain
 // host waits for a door to do that, and otherwise has to accept the stage.
-func (c *stageCheck) review(l *loop, name types.NamespacedName, d *daemonSet, now time.Time) (until time.Time) {
+func (l *loop) reviewStage(name types.NamespacedName, d *daemonSet, now time.Time) (until time.Time) {
+	c := &d.stage
 	if d.object == nil {
 		return until
 	}
@@ -61,7 +62,7 @@ func (c *stageCheck) review(l *loop, name types.NamespacedName, d *daemonSet, no
 	}
 	stored, _ := l.store.Get(objects.StageKey(name))
 	writer, known := l.nodes[stored.Origin]
-	if known && writer.Report.Level >= trustedStages || !c.skipsGate(l, d) || !now.Before(c.jumped.Add(meetWithin)) && l.mayWrite(forAll) != nil {
+	if known && writer.Report.Level >= trustedStages || !l.skipsGate(d) || !now.Before(c.jumped.Add(meetWithin)) && l.mayWrite(forAll) != nil {
 		c.jumped = time.Time{}
 		return until
 	}
@@ -69,14 +70,14 @@ func (c *stageCheck) review(l *loop, name types.NamespacedName, d *daemonSet, no
 		return at
 	}
 	if l.mayWrite(forAll) == nil {
-		c.restore(l, name, d, stored)
+		l.restoreStage(name, d, stored)
 	}
 	return now.Add(tick)
 }
 
 // skipsGate reports whether the jump has passed a wave with a hold or a soak time, after which some hosts still run an older revision and
 // none runs the new one.
-func (c *stageCheck) skipsGate(l *loop, d *daemonSet) bool {
+func (l *loop) skipsGate(d *daemonSet) bool {
 	if _, ran := daemonset.Earlier(d.object, d.revisions); ran {
 		return false
 	}
@@ -85,7 +86,7 @@ func (c *stageCheck) skipsGate(l *loop, d *daemonSet) bool {
 	for i := range statuses {
 		waves[i] = l.waveOf(d, statuses[i].Node)
 	}
-	for gate := c.before/2 + 1; gate < uint(len(d.waves)); gate++ {
+	for gate := d.stage.before/2 + 1; gate < uint(len(d.waves)); gate++ {
 		if w := d.waves[gate-1]; !w.Hold && w.Soak == 0 || gate > 1 && !slices.Contains(waves, gate) {
 			continue
 		}
@@ -103,8 +104,9 @@ func (c *stageCheck) skipsGate(l *loop, d *daemonSet) bool {
 	return false
 }
 
-// restore replaces the stored stage by the one before the jump.
-func (c *stageCheck) restore(l *loop, name types.NamespacedName, d *daemonSet, stored cluster.Object) {
+// restoreStage replaces the stored stage by the one before the jump.
+func (l *loop) restoreStage(name types.NamespacedName, d *daemonSet, stored cluster.Object) {
+	c := &d.stage
 	stage, ok := objects.NewStage(d.common, c.plan, c.before, objects.Stage(stored.Version))
 	if !ok {
 		return // the stage belongs to a later version of the DaemonSet, which is about to arrive

@@ -82,16 +82,16 @@ const conditionLocked corev1.NodeConditionType = "SecretsLocked"
 
 // reportStateKeys reports what is wrong with the keys, and which one to keep. It is called once, at the start.
 func (l *loop) reportStateKeys() {
-	for _, err := range l.fleet.stateKeys.problems {
+	for _, err := range l.fleet.settings.stateKeys.problems {
 		l.trouble("InvalidStateKey", err)
 	}
-	l.setProblem(nodes.ConditionStateKey, "InvalidStateKey", messageOf(errors.Join(l.fleet.stateKeys.problems...)))
+	l.setProblem(nodes.ConditionStateKey, "InvalidStateKey", messageOf(errors.Join(l.fleet.settings.stateKeys.problems...)))
 	if l.checkLocked(); l.locked != "" {
 		l.trouble("SecretsLocked", errors.New(l.locked))
 	}
-	if l.fleet.stateKeys.made {
+	if l.fleet.settings.stateKeys.made {
 		l.note("StateKeyMade", fmt.Sprintf("the key in %s encrypts the Secrets in %s: keep a copy of it away from this host, because a copy of the state cannot be read without it",
-			l.fleet.stateKeys.files[0], l.fleet.cfg.DataDir))
+			l.fleet.settings.stateKeys.files[0], l.fleet.settings.dataDir))
 	}
 }
 
@@ -109,7 +109,7 @@ func (l *loop) checkLocked() {
 // keyMissing returns which objects in a state file cannot be decrypted, and what a user can do.
 func (l *loop) keyMissing(objects, fingerprints []string, in string) error {
 	return fmt.Errorf("%s: encrypted in %s with the key %s, which is not here. Add that key to %s and restart picketd, or apply them again",
-		listed(objects), in, strings.Join(fingerprints, ", "), l.fleet.cfg.ownStateKey())
+		listed(objects), in, strings.Join(fingerprints, ", "), l.fleet.settings.stateKeyFile)
 }
 
 // encrypt encrypts the contents that are still readable on the disk, or encrypted with a former key. After that the former keys can go.
@@ -123,14 +123,14 @@ func (l *loop) encrypt() {
 	}
 	l.toEncrypt = false
 	var former []string
-	for i, key := range l.fleet.stateKeys.keys {
+	for i, key := range l.fleet.settings.stateKeys.keys {
 		if i > 0 {
-			former = append(former, fmt.Sprintf("%s in %s", pki.Fingerprint(key), l.fleet.stateKeys.files[i]))
+			former = append(former, fmt.Sprintf("%s in %s", pki.Fingerprint(key), l.fleet.settings.stateKeys.files[i]))
 		}
 	}
 	if len(former) > 0 {
 		l.note("StateKeyReplaced", fmt.Sprintf("the key %s in %s encrypts the Secrets in %s. Not needed any more, except for older copies of the state: %s",
-			pki.Fingerprint(l.fleet.stateKeys.keys[0]), l.fleet.stateKeys.files[0], l.fleet.cfg.DataDir, strings.Join(former, ", ")))
+			pki.Fingerprint(l.fleet.settings.stateKeys.keys[0]), l.fleet.settings.stateKeys.files[0], l.fleet.settings.dataDir, strings.Join(former, ", ")))
 	}
 }
 

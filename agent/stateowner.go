@@ -239,7 +239,7 @@ func (l *loop) keepBound() {
 		l.bound = is
 	} else {
 		lost = fmt.Sprintf("ca.crt in %s has none of the authorities any more that this host's state was written under: picketd will set the state aside at its next start. "+
-			"If the fleet got another authority, put the certificate of the old one beside it until all hosts have new certificates", l.fleet.cfg.API.PKI)
+			"If the fleet got another authority, put the certificate of the old one beside it until all hosts have new certificates", l.fleet.settings.pkiDir)
 	}
 	l.boundAs = id
 	if l.oldStatesOf != id {

@@ -192,7 +192,7 @@ func TestAnotherClusterNameStopsNothing(t *testing.T) {
 		}
 		leaver.after(time.Minute)
 		restart(leaver, "test")
-		if _, ok := leaver.loop.cache.Get(resourceDaemonSets, "default", "web"); ok || leaver.loop.fleet.cfg.Cluster.Name != "test" {
+		if _, ok := leaver.loop.cache.Get(resourceDaemonSets, "default", "web"); ok || leaver.loop.fleet.settings.name != "test" {
 			t.Error("a host that left is in its old fleet still")
 		}
 	})

@@ -37,7 +37,7 @@ func (f *fleet) vouch(node string, p *corev1.Pod) error {
 
 // voucher returns what a door signs: the pod, its host, and the ConfigMaps and Secrets that it names.
 func (f *fleet) voucher(node string, p *corev1.Pod) []byte {
-	parts := []string{"picket pod voucher", f.cfg.Cluster.Name, node, p.Namespace, p.Name}
+	parts := []string{"picket pod voucher", f.settings.name, node, p.Namespace, p.Name}
 	for _, ref := range manifest.PodRefs(p.Namespace, &p.Spec) {
 		parts = append(parts, objects.Key(ref))
 	}

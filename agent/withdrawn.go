@@ -160,7 +160,7 @@ func (l *loop) signAnew(keys []string) bool {
 	if err != nil {
 		l.failed("NotAdopted", fmt.Errorf("objects whose signatures are refused, such as %s, cannot be signed anew: %w", keys[0], err))
 	}
-	l.shown(stored)
+	l.objects.ApplyAll(stored)
 	l.fleet.send(stored)
 	return true
 }
@@ -204,3 +204,19 @@ func (f *fleet) isCurrent() bool {
 func (l *loop) resignDelay() time.Duration {
 	return time.Second + rand.N(max(resignWithin, time.Duration(len(l.members))*resignWithin/100))
 }
+
+// resignSoon schedules a check for orphans after the members of the fleet have changed.
+func (l *loop) resignSoon() {
+	if soon := l.now().Add(l.resignDelay()); l.toResign.IsZero() || soon.Before(l.toResign) && len(l.store.Orphans()) > 0 {
+		l.toResign = soon // not all doors at once
+	}
+}
+
+// resignAfter schedules the next check for orphans.
+func (l *loop) resignAfter(d time.Duration) { l.toResign = l.now().Add(d) }
+
+// signOwnTask is the re-signing of this host's own objects.
+func (l *loop) signOwnTask() task { return task{l.toSignOwn, l.signOwn} }
+
+// orphansTask is the next check for objects whose signature is refused.
+func (l *loop) orphansTask() task { return task{l.toResign, l.resignOrphans} }

@@ -29,7 +29,7 @@ func (h *fleetHost) serveAPI(listener net.Listener) (end func() error) {
 	b := &backend{loop: h.loop, usage: newUsage(h.loop, h.fake), runtime: h.fake}
 	server, err := api.New(api.Options{
 		Cache: h.loop.cache, Backend: b, TLSConfig: h.trust.tlsConfig(), NodeName: h.cfg.Node.Name, Fleet: fleetAPI{fleet: f}, PeerHandler: h.agent().peerHandler(),
-		Door: f.door, Levels: b, Backups: b, Revocations: b, Confirmations: confirmations{f}, Refuse: f.refuseCaller, Keeper: h.loop.leaseHost,
+		Door: f.door, Levels: b, Backups: b, Revocations: b, Confirmations: confirmations{f}, Refuse: f.refuseCaller, Keeper: h.loop.keeper.host,
 	})
 	if err != nil {
 		h.t.Fatal(err)

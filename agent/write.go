@@ -182,7 +182,7 @@ func (l *loop) contentsOf(namespace string) []manifest.Ref {
 
 // put saves objects, all or none, and publishes them.
 func (l *loop) put(author string, list ...manifest.Object) error {
-	if err := l.founding.ensure(); err != nil {
+	if err := l.objects.BeforePut(); err != nil {
 		return err
 	}
 	writes, usage := make([]cluster.Write, 0, len(list)), quota.Of(l.store)
@@ -268,13 +268,13 @@ func (l *loop) commit(writes []cluster.Write) error {
 	if err := l.mayWrite(writes[0].Key); err != nil {
 		return err
 	}
-	stored, err := l.store.PutAll(l.withImages(writes))
+	stored, err := l.store.PutAll(l.objects.BeforeCommit(writes))
 	if err != nil {
 		return err
 	}
 	l.fleet.send(stored)
 	for _, o := range stored {
-		if err := l.show(o); err != nil {
+		if err := l.objects.Apply(o); err != nil {
 			return err
 		}
 	}
@@ -286,7 +286,8 @@ const maxNewerHosts = 3
 
 // newer implements api.Options.Newer. It returns nil if this host knows all fields of an object. Otherwise this host must not write
 // the object, and newer returns the hosts that can.
-func (l *loop) newer(ctx context.Context, resource schema.GroupResource, namespace, name string) (newer *api.Newer, err error) {
+func (b *backend) newer(ctx context.Context, resource schema.GroupResource, namespace, name string) (newer *api.Newer, err error) {
+	l := b.loop
 	for kind, r := range resources {
 		if r != resource {
 			continue

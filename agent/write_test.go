@@ -88,7 +88,7 @@ func TestFieldsOfANewerRelease(t *testing.T) {
 
 		f.within(10*time.Second, "the other host says what it is", func() bool { return h.loop.nodes["host-02"].Report.Level > 0 })
 		newer := func() *api.Newer {
-			n, err := h.loop.newer(t.Context(), resourceDaemonSets, "default", "web")
+			n, err := (&backend{loop: h.loop}).newer(t.Context(), resourceDaemonSets, "default", "web")
 			if err != nil || n == nil {
 				t.Fatalf("%v, %v", n, err)
 			}
