@@ -43,7 +43,7 @@ func fleetConfig(t *testing.T, node string) Config {
 func boots(t *testing.T, cfg Config, hostname string) *Agent {
 	t.Helper()
 	cfg.FillIn(hostname, func(path string) bool { _, err := os.Stat(path); return err == nil })
-	a, err := newAgent(cfg, func(runtime.Config) (containers, error) { return runtimetest.NewFake(), nil })
+	a, err := newAgent(cfg, func(runtime.Config) (containerRuntime, error) { return runtimetest.NewFake(), nil })
 	if err != nil {
 		t.Fatalf("the agent does not start: %v", err)
 	}

@@ -18,10 +18,10 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// adopt takes over what runs when containerd first answers after the agent's start. Pods with a record get workers, which adopt the
+// adoptContainers takes over what runs when containerd first answers after the agent's start. Pods with a record get workers, which adopt the
 // existing containers. Containers without a record are judged by their labels. It returns false if containerd did not list its
 // containers.
-func (l *loop) adopt(ctx context.Context) bool {
+func (l *loop) adoptContainers(ctx context.Context) bool {
 	list, err := l.runtime.Containers(ctx)
 	if err != nil {
 		l.log.Error("cannot list the containers", "error", err)
@@ -39,7 +39,7 @@ func (l *loop) adopt(ctx context.Context) bool {
 	for uid, h := range l.pods.ByUID {
 		l.pods.Recognise(h, byPod[uid])
 	}
-	l.sharePorts(byPod)
+	l.assignPortsAtStart(byPod)
 	for uid, h := range l.pods.ByUID {
 		if h.Worker == nil {
 			l.pods.Start(h, byPod[uid])
@@ -48,30 +48,30 @@ func (l *loop) adopt(ctx context.Context) bool {
 			l.adoptWarm(h)
 			continue
 		}
-		l.leaveOldName(h)
+		l.stopIfRenamed(h)
 		name := pods.Owner(h.Pod)
-		if d := l.daemonSet(name); !d.known && !pods.IsBare(h.Pod) {
+		if d := l.entryOf(name); !d.known && !pods.IsBare(h.Pod) {
 			l.events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, "UnknownDaemonSet",
 				fmt.Sprintf("nothing is known of DaemonSet %s; the pod runs on until it is applied again, or picket delete pod ends it", name))
 		}
 	}
-	l.sweep(ctx, byPod)
+	l.removeOrphanedNetworks(ctx, byPod)
 	go removeLeftovers(l.pods.Config, l.pods.Leftovers(byPod)) // in the background: there may be many files
 	l.planAll()
 	return true
 }
 
-// leaveOldName stops a pod that was created when the host had another name: its spec, environment and files name the old node. The
+// stopIfRenamed stops a pod that was created when the host had another name: its spec, environment and files name the old node. The
 // DaemonSet creates a new pod if it is placed on the host under the new name.
-func (l *loop) leaveOldName(h *pods.Pod) {
+func (l *loop) stopIfRenamed(h *pods.Pod) {
 	was := h.Pod.Spec.NodeName
 	if was == l.node.Name || h.Stop != nil {
 		return
 	}
-	l.trouble("NodeRenamed", fmt.Errorf("this host was %s and is %s: pod %s is replaced; labels and taints that were given to node %s with kubectl are not those of node %s",
+	l.warn("NodeRenamed", fmt.Errorf("this host was %s and is %s: pod %s is replaced; labels and taints that were given to node %s with kubectl are not those of node %s",
 		was, l.node.Name, h.Pod.Name, was, l.node.Name))
 	if err := l.pods.Stop(h.Pod.UID, nil, "the host was renamed", l.now()); err != nil {
-		l.trouble("FailedDelete", err)
+		l.warn("FailedDelete", err)
 	}
 }
 
@@ -80,9 +80,9 @@ func (l *loop) leaveOldName(h *pods.Pod) {
 // claim. It reports whether any container is left.
 func (l *loop) adoptUnrecorded(ctx context.Context, uid types.UID, containers []runtime.ContainerStatus) (left bool) {
 	running := slices.ContainsFunc(containers, func(c runtime.ContainerStatus) bool { return c.State.MayRun() })
-	if name, podName := strayOf(containers); running && name.Name != "" {
+	if name, podName := strayIdentity(containers); running && name.Name != "" {
 		l.strays[uid] = containers
-		if d, ok := l.daemonSets[name]; !ok || d.object == nil {
+		if d, ok := l.entries[name]; !ok || d.object == nil {
 			l.log.Warn("containers run that belong to nothing known; left alone", "pod", podName, "daemonset", name)
 			l.events.Record(l.node.Reference(), corev1.EventTypeWarning, "UnknownPod",
 				fmt.Sprintf("pod %s of DaemonSet %s runs here, but nothing else is known of it; it is left alone until that is applied again", podName, name))
@@ -98,19 +98,19 @@ func (l *loop) adoptUnrecorded(ctx context.Context, uid types.UID, containers []
 	return left
 }
 
-// strayOf returns the DaemonSet and the name of a pod without a record, as its containers' labels give them.
-func strayOf(containers []runtime.ContainerStatus) (daemonSet types.NamespacedName, podName string) {
+// strayIdentity returns the DaemonSet and the name of a pod without a record, as its containers' labels give them.
+func strayIdentity(containers []runtime.ContainerStatus) (daemonSet types.NamespacedName, podName string) {
 	labels := containers[0].Labels
 	return types.NamespacedName{Namespace: labels[pod.LabelPodNamespace], Name: labels[pod.LabelDaemonSet]}, labels[pod.LabelPodName]
 }
 
-// claim writes the lost records of a DaemonSet's running pods. Without them the planner would create a second pod.
-func (l *loop) claim(name types.NamespacedName, d *daemonSet, now time.Time) error {
+// claimStrays writes the lost records of a DaemonSet's running pods. Without them the planner would create a second pod.
+func (l *loop) claimStrays(name types.NamespacedName, d *entry, now time.Time) error {
 	for uid, containers := range l.strays {
-		if owner, _ := strayOf(containers); owner != name {
+		if owner, _ := strayIdentity(containers); owner != name {
 			continue
 		}
-		h, err := l.rebuild(d, uid, containers, now)
+		h, err := l.rebuildRecord(d, uid, containers, now)
 		if err != nil {
 			return fmt.Errorf("cannot rebuild the record of a running pod: %w", err)
 		}
@@ -121,9 +121,9 @@ func (l *loop) claim(name types.NamespacedName, d *daemonSet, now time.Time) err
 	return nil
 }
 
-// rebuild makes a pod's record from its containers' labels and the DaemonSet's history. If the history lacks the pod's revision, its
+// rebuildRecord makes a pod's record from its containers' labels and the DaemonSet's history. If the history lacks the pod's revision, its
 // template is unknown, and the pod is stopped as in an update.
-func (l *loop) rebuild(d *daemonSet, uid types.UID, containers []runtime.ContainerStatus, now time.Time) (*pods.Pod, error) {
+func (l *loop) rebuildRecord(d *entry, uid types.UID, containers []runtime.ContainerStatus, now time.Time) (*pods.Pod, error) {
 	hash, marked := containers[0].Labels[pod.LabelRevision]
 	if !marked { // an older release created the container without this label
 		hash = currentRevision(d.revisions)
@@ -136,7 +136,7 @@ func (l *loop) rebuild(d *daemonSet, uid types.UID, containers []runtime.Contain
 	if err != nil {
 		return nil, err
 	}
-	_, p.Name = strayOf(containers)
+	_, p.Name = strayIdentity(containers)
 	p.UID, p.Labels[appsv1.ControllerRevisionHashLabelKey] = uid, hash
 	oldest := slices.MinFunc(containers, func(a, b runtime.ContainerStatus) int { return a.CreatedAt.Compare(b.CreatedAt) })
 	p.CreationTimestamp.Time = oldest.CreatedAt
@@ -168,8 +168,8 @@ func containersNamed(list []runtime.ContainerStatus) []corev1.Container {
 	return named
 }
 
-// sweep removes the namespaces and networks of pods that no longer exist.
-func (l *loop) sweep(ctx context.Context, byPod map[types.UID][]runtime.ContainerStatus) {
+// removeOrphanedNetworks removes the namespaces and networks of pods that no longer exist.
+func (l *loop) removeOrphanedNetworks(ctx context.Context, byPod map[types.UID][]runtime.ContainerStatus) {
 	uids, err := l.runtime.PodUIDs(ctx)
 	if err != nil {
 		l.log.Warn("cannot list the pods' namespaces", "error", err)

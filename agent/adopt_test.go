@@ -104,11 +104,11 @@ func TestContainerdHangsAtAdoption(t *testing.T) {
 		for i := range 20 {
 			h.apply(fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: c%d}}", i))
 		}
-		if took := time.Since(began); took > askWithin {
+		if took := time.Since(began); took > runtimeTimeout {
 			t.Errorf("20 writes took %s", took)
 		}
 		h.fake.SetHang("containers", false)
-		h.after(askWithin + 2*tick)
+		h.after(runtimeTimeout + 2*tick)
 		if p := h.onlyPod(); p.UID != before.UID || !podReady(p) {
 			t.Errorf("not adopted: %+v", p.Status)
 		}
@@ -159,7 +159,7 @@ func TestNumbersGivenOutAgain(t *testing.T) {
 		if err := h.do(func() error {
 			number := h.loop.podNumber() - 2 // the first pod has the one after it
 			h.loop.podNumber = func() uint64 { number++; return number }
-			name, err := h.loop.createPod(h.loop.daemonSet(pods.Owner(first)), daemonset.Action{Revision: first.Labels["controller-revision-hash"]}, time.Now())
+			name, err := h.loop.createPod(h.loop.entryOf(pods.Owner(first)), daemonset.Action{Revision: first.Labels["controller-revision-hash"]}, time.Now())
 			if err == nil && name == first.Name {
 				t.Error("the name was given out again")
 			}

@@ -39,7 +39,7 @@ type Agent struct {
 	log     *slog.Logger
 	fleet   *fleet
 	loop    *loop
-	runtime containers
+	runtime containerRuntime
 	images  *imageshare.Exchange
 	files   *files
 	metrics *metrics.Metrics
@@ -65,11 +65,11 @@ type Agent struct {
 // New creates the agent and everything it needs before it runs: directories, the state file, certificates, listeners. It starts and
 // stops no pod. After an error it closes everything that it opened.
 func New(cfg Config) (*Agent, error) {
-	return newAgent(cfg, func(c runtime.Config) (containers, error) { return runtime.New(c) })
+	return newAgent(cfg, func(c runtime.Config) (containerRuntime, error) { return runtime.New(c) })
 }
 
 // newAgent is New with a runtime from the caller: tests pass one that keeps its containers in memory.
-func newAgent(cfg Config, newRuntime func(runtime.Config) (containers, error)) (_ *Agent, err error) {
+func newAgent(cfg Config, newRuntime func(runtime.Config) (containerRuntime, error)) (_ *Agent, err error) {
 	if err := cfg.CheckWebConfig(); err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (containers, error)) (
 	if a.trust, err = newTrust(cfg, a.log); err != nil {
 		return nil, err
 	}
-	db, err := openBound(&cfg, a.trust)
+	db, err := openStateFile(&cfg, a.trust)
 	if err != nil {
 		return nil, err
 	}
@@ -108,22 +108,22 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (containers, error)) (
 		return nil, err
 	}
 	a.loop.founding.single = a.trust.own != "" && time.Since(a.loop.state.Born).Abs() < freshState
-	a.trust.tellTo(a.loop.trouble)
+	a.trust.reportTo(a.loop.warn)
 	a.reportIgnoredKeys()
 	a.reportFleetKept()
 	a.files = newFiles(a.loop)
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	a.metrics = metrics.New(registry, cfg.Version, a.snapshot)
-	a.loop.planned = a.metrics.Planned
+	a.loop.observePlan = a.metrics.Planned
 	if err := a.listen(); err != nil {
 		return nil, err
 	}
-	if err := a.meet(); err != nil {
+	if err := a.joinFleet(); err != nil {
 		return nil, err
 	}
-	if err := a.keepConfig.Do(cfg.keep); err != nil {
-		a.loop.trouble("ConfigurationNotKept", err)
+	if err := a.keepConfig.Do(cfg.saveCopy); err != nil {
+		a.loop.warn("ConfigurationNotKept", err)
 	}
 	a.http = metrics.NewServer(metrics.Content{
 		Metrics: registry, Kubernetes: a.kubernetes(), Members: a.fleet.members, Node: a.loop.nodeObject, Live: a.liveChecks(), Ready: a.readyChecks(),
@@ -175,8 +175,8 @@ func (a *Agent) listen() error {
 	return nil
 }
 
-// meet joins the fleet and creates the API server. From now on gossip announces the API's address, and other hosts may connect.
-func (a *Agent) meet() (err error) {
+// joinFleet joins the fleet and creates the API server. From now on gossip announces the API's address, and other hosts may connect.
+func (a *Agent) joinFleet() (err error) {
 	a.cleanUps.add("cluster", a.fleet.close)
 	if err := a.fleet.join(advertisedAPI(a.cfg, a.listeners[1].Addr())); err != nil {
 		return err
@@ -185,8 +185,8 @@ func (a *Agent) meet() (err error) {
 	a.server, err = api.New(api.Options{
 		Cache: a.loop.cache, Backend: b, TLSConfig: a.trust.tlsConfig(),
 		NodeName: a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
-		Fleet: fleetAPI{fleet: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.door,
-		Healthz: firstFailure(a.liveChecks()), Readyz: firstFailure(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newer, Partial: a.fleet.partial, Vouch: a.fleet.vouch,
+		Fleet: fleetAPI{fleet: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.selfIsDoor,
+		Healthz: firstFailure(a.liveChecks()), Readyz: firstFailure(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newer, Partial: a.fleet.partialWarning, Vouch: a.fleet.vouch,
 		Revocations: b, Confirmations: confirmations{a.fleet}, Refuse: a.fleet.refuseCaller, Keeper: a.loop.keeper.host,
 	})
 	return err
@@ -220,14 +220,14 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	group.Go(func() error { a.loop.run(ctx); return nil })
 	group.Go(func() error {
 		// A manifest file that is new on this host must not bring back what the fleet has replaced since.
-		if !a.fleet.synced(ctx) {
+		if !a.fleet.waitSynced(ctx) {
 			a.log.Warn("no other host has answered yet; this one goes on with what it knows")
 		}
 		_ = a.loop.do(ctx, func() error { // before the files, which are merged into the existing objects
 			if err := a.loop.founding.ensure(); err != nil {
-				a.loop.trouble("FleetNotInitialized", err) // the next write tries again
+				a.loop.warn("FleetNotInitialized", err) // the next write tries again
 			}
-			a.loop.takeBack()
+			a.loop.recoverArchived()
 			return nil
 		})
 		directory.Run(ctx)
@@ -276,7 +276,7 @@ func (a *Agent) importJob() job {
 			return nil
 		}
 		if reported = messageOf(err); err != nil {
-			a.loop.trouble("ImageImportFailed", err)
+			a.loop.warn("ImageImportFailed", err)
 		}
 		a.reportResult(ctx, checkResult{nodes.ConditionImageImport, "InvalidArchive", err})
 		return nil

@@ -25,7 +25,7 @@ func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {
 						h.apply(strings.Replace(pausedWeb(image), "hostNetwork: true", "hostNetwork: false", 1))
 					}
 					var revision string
-					_ = h.do(func() error { revision = currentRevision(h.loop.daemonSets[webName].revisions); return nil })
+					_ = h.do(func() error { revision = currentRevision(h.loop.entries[webName].revisions); return nil })
 					h.act(daemonset.Action{Kind: daemonset.Prepare, Revision: revision})
 					old, warm := h.onlyPod(), h.onlyWarm()
 					if changed {

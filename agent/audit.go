@@ -48,7 +48,7 @@ func (a *Agent) beginAudit() *slog.Logger {
 	if file := a.cfg.Audit.File; file != "" {
 		_ = os.MkdirAll(filepath.Dir(file), 0o755) // the first line tells if that failed
 	}
-	log := newAuditLog(a.cfg.Logger, a.cfg.Audit.File, a.cfg.Audit.Format, a.metrics.AuditMissing, a.loop.trouble)
+	log := newAuditLog(a.cfg.Logger, a.cfg.Audit.File, a.cfg.Audit.Format, a.metrics.AuditMissing, a.loop.warn)
 	own := log.With("node", a.cfg.Node.Name)
 	a.audit = own.Handler().(auditLog)
 	own.Info("audit", "auditing", "begins", "version", a.cfg.Version)

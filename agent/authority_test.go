@@ -79,7 +79,7 @@ func (f *testFleet) changeAuthority(between func(step int)) {
 func (h *fleetHost) holds() string {
 	var text strings.Builder
 	for _, resource := range append(slices.SortedFunc(maps.Values(resources), func(a, b schema.GroupResource) int { return strings.Compare(a.String(), b.String()) }), resourceRevisions) {
-		for _, o := range cached[api.Object](h.loop, resource) {
+		for _, o := range listCached[api.Object](h.loop, resource) {
 			o := o.DeepCopyObject().(api.Object)
 			o.SetResourceVersion("")
 			switch o := o.(type) {
@@ -171,7 +171,7 @@ func TestWhoMayWriteWhat(t *testing.T) {
 		{plain, "Node//plain", false},
 		{plain, "", false},
 	} {
-		if err := permit(c.by, c.key); (err == nil) != c.may {
+		if err := checkPermitted(c.by, c.key); (err == nil) != c.may {
 			t.Errorf("%s writes %q: %v", c.by.Node, c.key, err)
 		}
 	}

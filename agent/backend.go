@@ -28,27 +28,27 @@ import (
 type backend struct {
 	*usage
 	loop    *loop
-	runtime containers
+	runtime containerRuntime
 	podLogs string
 }
 
 // Write passes a write to the loop. If the client disconnects first, the loop may still finish the write, and nobody gets the result.
 func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 	if inStore := w.Resource != pods.Resource && w.Resource != events.Resource && w.Resource != resourceLeases; inStore {
-		b.loop.catchUp(ctx)
+		b.loop.waitForSync(ctx)
 	}
 	if w.Resource == resourceLeases {
-		if err := b.loop.keeper.confirm(b.loop.node.Name, b.loop.fleet.answers); err != nil {
+		if err := b.loop.keeper.confirm(b.loop.node.Name, b.loop.fleet.ping); err != nil {
 			return nil, apierrors.NewServiceUnavailable("no Lease can be written now: " + err.Error())
 		}
 	}
 	if ds, ok := w.Object.(*appsv1.DaemonSet); ok && !w.DryRun {
-		b.loop.images.look(ctx, ds)
+		b.loop.digests.prefetchLocal(ctx, ds)
 	}
 	var written api.Object
 	if err := b.loop.do(ctx, func() (err error) {
 		b.loop.Refresh() // first, so that a version that the client has not seen is a conflict
-		written, err = b.loop.write(w)
+		written, err = b.loop.routeWrite(w)
 		return err
 	}); err != nil {
 		return nil, err
@@ -56,12 +56,12 @@ func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 	return written, nil
 }
 
-// catchUp waits until a host that has just started has received what it missed, but no longer than syncWithin after its start.
+// waitForSync waits until a host that has just started has received what it missed, but no longer than syncTimeout after its start.
 // Otherwise its write could lose to newer ones, and it would fetch images from a registry that other hosts have.
-func (l *loop) catchUp(ctx context.Context) {
-	ctx, cancel := context.WithDeadline(ctx, l.born.Add(syncWithin))
+func (l *loop) waitForSync(ctx context.Context) {
+	ctx, cancel := context.WithDeadline(ctx, l.startedAt.Add(syncTimeout))
 	defer cancel()
-	l.fleet.synced(ctx)
+	l.fleet.waitSynced(ctx)
 }
 
 // Logs copies the log of the container's current attempt or, with Previous, of the one before it.
@@ -188,10 +188,10 @@ func containerStatusOf(p *corev1.Pod, name string) *corev1.ContainerStatus {
 	return nil
 }
 
-// configs returns ConfigMaps and Secrets to the pods' workers. It reads the cache, never the loop.
-type configs struct{ cache *api.Cache }
+// configReader returns ConfigMaps and Secrets to the pods' workers. It reads the cache, never the loop.
+type configReader struct{ cache *api.Cache }
 
-func (c configs) ConfigMap(namespace, name string) (*corev1.ConfigMap, bool) {
+func (c configReader) ConfigMap(namespace, name string) (*corev1.ConfigMap, bool) {
 	obj, ok := c.cache.Get(resourceConfigMaps, namespace, name)
 	if !ok {
 		return nil, false
@@ -200,7 +200,7 @@ func (c configs) ConfigMap(namespace, name string) (*corev1.ConfigMap, bool) {
 	return cm, ok
 }
 
-func (c configs) Secret(namespace, name string) (*corev1.Secret, bool) {
+func (c configReader) Secret(namespace, name string) (*corev1.Secret, bool) {
 	obj, ok := c.cache.Get(resourceSecrets, namespace, name)
 	if !ok {
 		return nil, false
@@ -212,12 +212,12 @@ func (c configs) Secret(namespace, name string) (*corev1.Secret, bool) {
 // Why reports how far a DaemonSet's rollout has come, and what every host does about it, as far as this host knows.
 func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonset.Why, error) {
 	var (
-		d        daemonSet
+		d        entry
 		statuses []daemonset.Status
 		course   daemonset.Course
 	)
 	if err := b.loop.do(ctx, func() error {
-		known, ok := b.loop.daemonSets[name]
+		known, ok := b.loop.entries[name]
 		if !ok || known.object == nil {
 			return apierrors.NewNotFound(resourceDaemonSets, name.Name)
 		}
@@ -235,7 +235,7 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 		}
 	}
 	why := daemonset.NewWhyInWaves(d.object, d.revisions, statuses, hosts, course)
-	why.Generation = d.since
-	showRevision(b.loop.images.of(name), currentRevision(d.revisions)).explain(why)
+	why.Generation = d.shownGeneration
+	imagesOfRevision(b.loop.digests.get(name), currentRevision(d.revisions)).explain(why)
 	return why, nil
 }

@@ -28,14 +28,14 @@ const maxGeneration = 1 << 32
 
 // Backup returns every object that users have stored, for the API (api.Backups). Any door has them all.
 func (b *backend) Backup(ctx context.Context) (file backup.File, err error) {
-	b.loop.catchUp(ctx)
-	err = b.loop.do(ctx, func() error { file = b.loop.backup(); return nil })
+	b.loop.waitForSync(ctx)
+	err = b.loop.do(ctx, func() error { file = b.loop.createBackup(); return nil })
 	return file, err
 }
 
-func (l *loop) backup() backup.File {
+func (l *loop) createBackup() backup.File {
 	file := backup.File{Format: backup.Format, Fleet: l.fleet.settings.name, Host: l.node.Name, Picketd: l.fleet.settings.version, Time: l.now().UTC()}
-	if why := cmp.Or(l.out, l.outdated); why != "" {
+	if why := cmp.Or(l.removedReason, l.outdatedReason); why != "" {
 		file.Problems = append(file.Problems, why+": take the backup through another host")
 	}
 	for _, err := range l.store.Damaged() {
@@ -43,7 +43,7 @@ func (l *loop) backup() backup.File {
 	}
 	withheld := 0
 	for _, o := range l.store.All() {
-		if !isUsers(o) {
+		if !isUserObject(o) {
 			continue
 		}
 		if o.Withheld {
@@ -62,8 +62,8 @@ func (l *loop) backup() backup.File {
 		file.Objects = append(file.Objects, saved)
 	}
 	switch {
-	case withheld > 0 && l.locked != "":
-		file.Problems = append(file.Problems, l.locked)
+	case withheld > 0 && l.lockedMessage != "":
+		file.Problems = append(file.Problems, l.lockedMessage)
 	case withheld > 0:
 		file.Problems = append(file.Problems, fmt.Sprintf("%d ConfigMaps and Secrets are not on this host, which is no door: take the backup through a door", withheld))
 	}
@@ -72,20 +72,20 @@ func (l *loop) backup() backup.File {
 
 // Restore writes objects of a backup in one transaction, for the API (api.Backups).
 func (b *backend) Restore(ctx context.Context, list []backup.Object, o backup.Options) (results []backup.Result, err error) {
-	b.loop.catchUp(ctx)
+	b.loop.waitForSync(ctx)
 	err = b.loop.do(ctx, func() error {
 		b.loop.Refresh()
-		return b.loop.seeing(func() (err error) {
-			results, err = b.loop.restore(list, o)
+		return b.loop.retryOnConflict(func() (err error) {
+			results, err = b.loop.restoreObjects(list, o)
 			return err
 		})
 	})
 	return results, err
 }
 
-// restore writes what it can. An object that cannot be restored is refused by name, and keeps no other from coming back.
-func (l *loop) restore(list []backup.Object, options backup.Options) ([]backup.Result, error) {
-	if err := cmp.Or(l.mayWrite(forAll), l.objects.BeforePut()); err != nil {
+// restoreObjects writes what it can. An object that cannot be restored is refused by name, and keeps no other from coming back.
+func (l *loop) restoreObjects(list []backup.Object, options backup.Options) ([]backup.Result, error) {
+	if err := cmp.Or(l.checkWritable(anyKey), l.objects.BeforePut()); err != nil {
 		return nil, asStatus(err)
 	}
 	results, writes := make([]backup.Result, 0, len(list)), []cluster.Write(nil)
@@ -162,13 +162,13 @@ func (l *loop) restoreOne(o backup.Object, options backup.Options) (w cluster.Wr
 	if known && !previous.Deleted && !previous.Withheld {
 		return l.restoreOver(previous, o, object, b, options)
 	}
-	w, err = bringBack(previous, o, b)
+	w, err = restoreMissing(previous, o, b)
 	return w, backup.Restored, err
 }
 
-// bringBack returns the write of an object that is missing. The object comes back as it was stored, with fields that this release does
+// restoreMissing returns the write of an object that is missing. The object comes back as it was stored, with fields that this release does
 // not know, and as the same version: a host that was away with the old state does not undo later changes.
-func bringBack(previous cluster.Object, o backup.Object, b objects.Body) (cluster.Write, error) {
+func restoreMissing(previous cluster.Object, o backup.Object, b objects.Body) (cluster.Write, error) {
 	var all map[string]json.RawMessage
 	err := json.Unmarshal(o.Body, &all)
 	if err == nil && len(b.Revisions) > 0 {
@@ -215,7 +215,7 @@ func (l *loop) restoreOver(previous cluster.Object, o backup.Object, object mani
 	if equal {
 		outcome, author, object = backup.HistoryRestored, previous.Author, current
 	}
-	if w, err = l.prepare(author, object, b.Revisions...); err != nil {
+	if w, err = l.prepareWrite(author, object, b.Revisions...); err != nil {
 		return w, "", err
 	}
 	past := contentsIn(o.Past)

@@ -118,7 +118,7 @@ func TestRestoreOfAnAcceptedChange(t *testing.T) {
 			t.Fatalf("%v: %s %v", outcomes, told, refused)
 		}
 		h.after(time.Minute)
-		if image, revisions := h.onlyPod().Spec.Containers[0].Image, cached[api.Object](h.loop, resourceRevisions); image != "busybox:2" || len(revisions) != 2 {
+		if image, revisions := h.onlyPod().Spec.Containers[0].Image, listCached[api.Object](h.loop, resourceRevisions); image != "busybox:2" || len(revisions) != 2 {
 			t.Errorf("%s runs, and there are %d revisions", image, len(revisions))
 		}
 		if now := h.backup().Objects[0]; now.Verify() != nil || now.Generation != 2 || bytes.Equal(now.Hash, file.Objects[0].Hash) {

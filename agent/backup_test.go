@@ -68,11 +68,11 @@ func (h *testHost) restore(list []backup.Object, o backup.Options) (outcomes map
 func (h *testHost) shown() map[string]string {
 	h.t.Helper()
 	all := map[string]string{}
-	for _, o := range cached[api.Object](h.loop, resourceRevisions) {
+	for _, o := range listCached[api.Object](h.loop, resourceRevisions) {
 		all["revision "+o.GetNamespace()+"/"+o.GetName()] = h.text(o)
 	}
 	for kind, resource := range manifest.Resources() {
-		for _, o := range cached[api.Object](h.loop, resource) {
+		for _, o := range listCached[api.Object](h.loop, resource) {
 			all[kind+" "+o.GetNamespace()+"/"+o.GetName()] = h.text(o)
 		}
 	}
@@ -287,8 +287,8 @@ func TestRestoreBesideWhatIsThere(t *testing.T) {
 		if image := h.onlyPod().Spec.Containers[0].Image; image != "busybox:2" {
 			t.Errorf("%s runs", image)
 		}
-		if d := h.daemonSet("web"); d.Generation != 4 || d.Status.ObservedGeneration != 4 || len(cached[api.Object](h.loop, resourceRevisions)) != 3 {
-			t.Errorf("generation %d, %d observed, revisions %v", d.Generation, d.Status.ObservedGeneration, cached[api.Object](h.loop, resourceRevisions))
+		if d := h.daemonSet("web"); d.Generation != 4 || d.Status.ObservedGeneration != 4 || len(listCached[api.Object](h.loop, resourceRevisions)) != 3 {
+			t.Errorf("generation %d, %d observed, revisions %v", d.Generation, d.Status.ObservedGeneration, listCached[api.Object](h.loop, resourceRevisions))
 		}
 
 		// The host begins anew and reads its manifest file first.
@@ -301,7 +301,7 @@ func TestRestoreBesideWhatIsThere(t *testing.T) {
 		h.file("web.yaml", webOf("busybox:2", ""))
 		again("after the files", backup.Options{}, map[backup.Outcome]int{backup.HistoryRestored: 1, backup.Restored: all - 1})
 		again("after the files, again", backup.Options{}, map[backup.Outcome]int{backup.Unchanged: all})
-		revisions, first := cached[*appsv1.ControllerRevision](h.loop, resourceRevisions), ""
+		revisions, first := listCached[*appsv1.ControllerRevision](h.loop, resourceRevisions), ""
 		for _, r := range revisions {
 			if r.Revision == 1 {
 				first = "revision default/" + r.Name
@@ -330,7 +330,7 @@ func TestRestoreOfWhatIsNotKnown(t *testing.T) {
 			t.Errorf("%v: %s", outcomes, told)
 		}
 		for _, resource := range []schema.GroupResource{resourceDaemonSets, resourceConfigMaps} {
-			for _, o := range cached[api.Object](h.loop, resource) {
+			for _, o := range listCached[api.Object](h.loop, resource) {
 				if err := h.delete(resource, o.GetNamespace(), o.GetName()); err != nil {
 					t.Fatal(err)
 				}

@@ -24,7 +24,7 @@ import (
 
 // This file serves kubectl debug: it manages bare pods, which belong to no DaemonSet, and ephemeral containers in pods that do.
 //
-// The loop keeps bare pods like all others. Their entry in loop.daemonSets has no name and never becomes known, so nothing is planned
+// The loop keeps bare pods like all others. Their entry in loop.entries has no name and never becomes known, so nothing is planned
 // for it: bare pods run until they end or are deleted, and are not replaced. Other hosts cannot derive them from a template, so this
 // host publishes them in its Report.
 
@@ -52,7 +52,7 @@ func (l *loop) writePod(w api.Write, current api.Object) (api.Object, error) {
 // createBare creates a bare pod on this host.
 func (l *loop) createBare(w api.Write) error {
 	p := w.Object.DeepCopyObject().(*corev1.Pod)
-	if l.out != "" || l.status.GoingDown {
+	if l.removedReason != "" || l.status.GoingDown {
 		return apierrors.NewServiceUnavailable(l.node.Name + " starts no pods: it leaves the fleet or shuts down")
 	}
 	of := &appsv1.DaemonSet{Spec: appsv1.DaemonSetSpec{Template: corev1.PodTemplateSpec{Spec: p.Spec}}}
@@ -64,19 +64,19 @@ func (l *loop) createBare(w api.Write) error {
 	if l.pods.Taken(p) {
 		return apierrors.NewAlreadyExists(pods.Resource, p.Name)
 	}
-	if err := l.fitsReport(append(l.pods.Untold(), p)); err != nil || w.DryRun {
+	if err := l.checkReportSize(append(l.pods.Untold(), p)); err != nil || w.DryRun {
 		return err
 	}
-	if err := l.start(p, l.now()); err != nil {
+	if err := l.startPod(p, l.now()); err != nil {
 		return asStatus(err)
 	}
 	l.log.Info("Created pod", "pod", p.Namespace+"/"+p.Name, "by", w.Author)
-	l.daemonSet(pods.Owner(p)).dirty = true
+	l.entryOf(pods.Owner(p)).dirty = true
 	return nil
 }
 
-// fitsReport returns an error if the pods are too large to be published to other hosts.
-func (l *loop) fitsReport(pods []*corev1.Pod) error {
+// checkReportSize returns an error if the pods are too large to be published to other hosts.
+func (l *loop) checkReportSize(pods []*corev1.Pod) error {
 	host := l.node.Report
 	host.Pods = pods
 	if told, err := host.Write(l.node.Name); err != nil || len(told.Body) > cluster.MaxBody/2 { // leaves room for their status
@@ -85,11 +85,11 @@ func (l *loop) fitsReport(pods []*corev1.Pod) error {
 	return nil
 }
 
-// endBare stops the bare pods of a deleted namespace. Pods of DaemonSets stop when their DaemonSet is deleted.
-func (l *loop) endBare(namespace string) {
+// stopBarePods stops the bare pods of a deleted namespace. Pods of DaemonSets stop when their DaemonSet is deleted.
+func (l *loop) stopBarePods(namespace string) {
 	for _, h := range l.pods.Of(types.NamespacedName{Namespace: namespace}) {
 		if err := l.pods.Stop(h.Pod.UID, nil, "its namespace was deleted", l.now()); err != nil {
-			l.trouble("FailedDelete", err)
+			l.warn("FailedDelete", err)
 		}
 	}
 }
@@ -98,12 +98,12 @@ func (l *loop) endBare(namespace string) {
 func (l *loop) reportPods() {
 	l.setProblem(daemonset.NodePodsUnstable, "RepeatedFailures", daemonset.UnstablePodsMessage(l.pods.UnstableOnNode()))
 	if !equality.Semantic.DeepEqual(l.pods.Untold(), l.node.Report.Pods) {
-		l.reportHost()
+		l.saveReport()
 	}
 }
 
-// showBare publishes the bare pods of another host. It ignores a pod whose name is taken by a pod of a third host.
-func (l *loop) showBare(n *nodes.Node) {
+// publishBarePods publishes the bare pods of another host. It ignores a pod whose name is taken by a pod of a third host.
+func (l *loop) publishBarePods(n *nodes.Node) {
 	before := n.Bare
 	n.Bare = map[types.NamespacedName]bool{}
 	for _, told := range n.Report.Pods {
@@ -117,7 +117,7 @@ func (l *loop) showBare(n *nodes.Node) {
 		p := told.DeepCopy()
 		p.Spec.NodeName = n.Name
 		if m := l.members[n.Name]; !m.Alive {
-			unheard(p, silence(m), m.Since)
+			markNotReady(p, unreachableSince(m), m.Since)
 		}
 		if o, ok := l.store.Get(objects.Key(manifest.Ref{Kind: manifest.KindNamespace, Name: name.Namespace})); !ok || !o.Deleted {
 			l.ensureNamespace(name.Namespace) // a deleted namespace ends with its pods and must not come back
@@ -132,8 +132,8 @@ func (l *loop) showBare(n *nodes.Node) {
 	}
 }
 
-// unheard marks a pod as not ready, as Kubernetes does when its node does not respond.
-func unheard(p *corev1.Pod, why string, since time.Time) {
+// markNotReady marks a pod as not ready, as Kubernetes does when its node does not respond.
+func markNotReady(p *corev1.Pod, why string, since time.Time) {
 	for i := range p.Status.Conditions {
 		if c := &p.Status.Conditions[i]; c.Status == corev1.ConditionTrue && (c.Type == corev1.PodReady || c.Type == corev1.ContainersReady) {
 			c.Status, c.Reason, c.Message, c.LastTransitionTime = corev1.ConditionFalse, "NodeNotReady", why, metav1.NewTime(since)

@@ -125,7 +125,7 @@ func TestBarePodOfAHostThatLeaves(t *testing.T) {
 		if err := h.debugNode("look", corev1.RestartPolicyNever); err != nil {
 			t.Fatal(err)
 		}
-		_ = h.do(func() error { h.loop.leaving = true; h.loop.setOut(); return nil })
+		_ = h.do(func() error { h.loop.leaving = true; h.loop.updateRemoved(); return nil })
 		if h.after(time.Second); len(h.pods()) != 0 || len(h.running()) != 0 {
 			t.Errorf("left: %s", names(h.pods()))
 		}

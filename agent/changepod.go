@@ -27,7 +27,7 @@ func (l *loop) changePod(w api.Write, current *corev1.Pod) error {
 	if joins && (h.Worker == nil || h.Order() != nil || pods.IsOver(h.Pod)) {
 		return apierrors.NewBadRequest(fmt.Sprintf("pod %s does not run: nothing can join it", w.Name))
 	}
-	if err := l.staysOwned(h.Pod, wanted); err != nil {
+	if err := l.checkOwnerLabels(h.Pod, wanted); err != nil {
 		return err
 	}
 	delete(wanted.Annotations, daemonset.AnnotationConfig) // clients do not see it, and may not write it
@@ -40,7 +40,7 @@ func (l *loop) changePod(w api.Write, current *corev1.Pod) error {
 	h.Pod = h.Pod.DeepCopy()
 	h.Pod.Labels, h.Pod.Annotations, h.Pod.ManagedFields = wanted.Labels, wanted.Annotations, wanted.ManagedFields
 	h.Pod.Spec.EphemeralContainers = wanted.Spec.EphemeralContainers
-	err := l.fitsReport(l.pods.Untold())
+	err := l.checkReportSize(l.pods.Untold())
 	if err == nil && !w.DryRun {
 		if err = l.pods.Save(h.Record, true); err != nil {
 			err = asStatus(err)
@@ -63,10 +63,10 @@ func (l *loop) changePod(w api.Write, current *corev1.Pod) error {
 	return nil
 }
 
-// staysOwned refuses labels with which a pod no longer belongs to its DaemonSet. Kubernetes leaves such a pod alone and creates
+// checkOwnerLabels refuses labels with which a pod no longer belongs to its DaemonSet. Kubernetes leaves such a pod alone and creates
 // another. Here nothing would manage it, and a host runs only one.
-func (l *loop) staysOwned(p, wanted *corev1.Pod) error {
-	d, ok := l.daemonSets[pods.Owner(p)]
+func (l *loop) checkOwnerLabels(p, wanted *corev1.Pod) error {
+	d, ok := l.entries[pods.Owner(p)]
 	if pods.IsBare(p) || !ok || d.object == nil {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (l *loop) deletePod(w api.Write, current api.Object) (api.Object, error) {
 		if err := l.pods.Stop(current.GetUID(), w.GracePeriodSeconds, "deleted by "+w.Author, l.now()); err != nil {
 			return nil, asStatus(err)
 		}
-		l.daemonSet(pods.Owner(current.(*corev1.Pod))).dirty = true
+		l.entryOf(pods.Owner(current.(*corev1.Pod))).dirty = true
 	}
 	if now, ok := l.cache.Get(pods.Resource, w.Namespace, w.Name); ok {
 		return now, nil

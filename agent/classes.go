@@ -13,9 +13,9 @@ import (
 
 // classes has the other hosts' classes for one DaemonSet, by the host's number.
 type classes struct {
-	of     []daemonset.Class
-	count  [daemonset.Classes]int32
-	latest time.Time // the latest Status.Since
+	byNumber []daemonset.Class
+	count    [daemonset.Classes]int32
+	latest   time.Time // the latest Status.Since
 }
 
 // set notes a host's class, and since when its status holds.
@@ -23,11 +23,11 @@ func (c *classes) set(number int, now daemonset.Class, since time.Time) (before 
 	if since.After(c.latest) {
 		c.latest = since
 	}
-	for len(c.of) <= number {
-		c.of = append(c.of, daemonset.ClassNone)
+	for len(c.byNumber) <= number {
+		c.byNumber = append(c.byNumber, daemonset.ClassNone)
 		c.count[daemonset.ClassNone]++
 	}
-	before, c.of[number] = c.of[number], now
+	before, c.byNumber[number] = c.byNumber[number], now
 	c.count[before]--
 	c.count[now]++
 	return before
@@ -35,17 +35,17 @@ func (c *classes) set(number int, now daemonset.Class, since time.Time) (before 
 
 // numberOf returns a host's number, which it keeps while the agent runs.
 func (l *loop) numberOf(node string) int {
-	n, ok := l.numbers[node]
+	n, ok := l.hostNumbers[node]
 	if !ok {
-		n = len(l.names)
-		l.numbers[node], l.names = n, append(l.names, node)
+		n = len(l.hostNames)
+		l.hostNumbers[node], l.hostNames = n, append(l.hostNames, node)
 	}
 	return n
 }
 
-// toldBy returns the last status of another host for a DaemonSet, or false if there is none that this release can read.
-func (l *loop) toldBy(d *daemonSet, node string) (daemonset.Status, bool) {
-	st, ok := l.fleet.statuses.Get(node, d.unit)
+// reportedStatus returns the last status of another host for a DaemonSet, or false if there is none that this release can read.
+func (l *loop) reportedStatus(d *entry, node string) (daemonset.Status, bool) {
+	st, ok := l.fleet.statuses.Get(node, d.statusUnit)
 	if !ok {
 		return daemonset.Status{}, false
 	}
@@ -54,9 +54,9 @@ func (l *loop) toldBy(d *daemonSet, node string) (daemonset.Status, bool) {
 	return s, err == nil
 }
 
-// classOf returns the class of another host's status, and since when that holds. s and told are those of toldBy. Of a deleted DaemonSet
+// classOf returns the class of another host's status, and since when that holds. s and told are those of reportedStatus. Of a deleted DaemonSet
 // only the hosts that still tell of it have one: those that are alive are troubled, the others away.
-func (l *loop) classOf(d *daemonSet, node string, s daemonset.Status, told bool) (class daemonset.Class, since time.Time) {
+func (l *loop) classOf(d *entry, node string, s daemonset.Status, told bool) (class daemonset.Class, since time.Time) {
 	m := l.members[node]
 	switch {
 	case d.object == nil && !told:
@@ -68,22 +68,22 @@ func (l *loop) classOf(d *daemonSet, node string, s daemonset.Status, told bool)
 	case !m.Listed, m.State != cluster.RosterMember:
 		return daemonset.ClassNone, since
 	}
-	s = l.asHeard(s, node)
+	s = l.withLiveness(s, node)
 	s.Unheard = !told || s.Generation < d.object.Generation
 	return s.Class(d.object, currentRevision(d.revisions)), s.Since
 }
 
-// classify updates the class of another host after the host has changed.
-func (l *loop) classify(d *daemonSet, node string) {
+// classifyHost updates the class of another host after the host has changed.
+func (l *loop) classifyHost(d *entry, node string) {
 	if !d.classesStale {
-		s, told := l.toldBy(d, node)
+		s, told := l.reportedStatus(d, node)
 		l.classifyAs(d, node, s, told)
 	}
 }
 
-// classifyAs updates the class of another host. s and told are those of toldBy. If the change can matter, the DaemonSet is summed or
+// classifyAs updates the class of another host. s and told are those of reportedStatus. If the change can matter, the DaemonSet is summed or
 // planned again.
-func (l *loop) classifyAs(d *daemonSet, node string, s daemonset.Status, told bool) {
+func (l *loop) classifyAs(d *entry, node string, s daemonset.Status, told bool) {
 	if d.classesStale || node == l.node.Name {
 		return
 	}
@@ -97,15 +97,15 @@ func (l *loop) classifyAs(d *daemonSet, node string, s daemonset.Status, told bo
 	}
 }
 
-// freshen computes all classes again if the DaemonSet itself has changed.
-func (l *loop) freshen(d *daemonSet) {
+// refreshClasses computes all classes again if the DaemonSet itself has changed.
+func (l *loop) refreshClasses(d *entry) {
 	if !d.classesStale {
 		return
 	}
-	d.classes, d.words, d.classesStale, d.statusStale = classes{}, words{}, false, true
+	d.classes, d.peers, d.classesStale, d.statusStale = classes{}, peerCache{}, false, true
 	for node := range l.nodes {
 		if node != l.node.Name {
-			s, told := l.toldBy(d, node)
+			s, told := l.reportedStatus(d, node)
 			class, since := l.classOf(d, node, s, told)
 			d.classes.set(l.numberOf(node), class, since)
 		}
@@ -113,35 +113,35 @@ func (l *loop) freshen(d *daemonSet) {
 }
 
 // isSettled reports whether no update concerns this host: see daemonset.Concerns.
-func (d *daemonSet) isSettled() bool {
-	return d.object != nil && d.own.Class(d.object, currentRevision(d.revisions)) != daemonset.ClassPending && !d.memory.Rollout.Stuck && len(d.common.Exclusions) == 0 &&
+func (d *entry) isSettled() bool {
+	return d.object != nil && d.ownStatus.Class(d.object, currentRevision(d.revisions)) != daemonset.ClassPending && !d.memory.Rollout.Stuck && len(d.common.Exclusions) == 0 &&
 		(len(d.waves) == 0 || d.classes.count[daemonset.ClassPending] == 0) // any door may have to begin the next wave
 }
 
 // isPending reports whether an update concerns any host, as far as this one knows.
-func (d *daemonSet) isPending() bool {
+func (d *entry) isPending() bool {
 	return !d.isSettled() || d.classes.count[daemonset.ClassPending] > 0
 }
 
 // runsElsewhere reports whether another host that is alive has a pod of the DaemonSet. It reads the statuses of all hosts if none has.
-func (l *loop) runsElsewhere(d *daemonSet) bool {
+func (l *loop) runsElsewhere(d *entry) bool {
 	return slices.ContainsFunc(l.rosterNames, func(node string) bool {
-		s, _ := l.toldBy(d, node)
+		s, _ := l.reportedStatus(d, node)
 		return s.HasPod && node != l.node.Name && l.members[node].Alive
 	})
 }
 
-// toldElsewhere reports whether another host still tells of a deleted DaemonSet.
-func (l *loop) toldElsewhere(d *daemonSet) bool {
-	l.freshen(d)
+// reportedElsewhere reports whether another host still tells of a deleted DaemonSet.
+func (l *loop) reportedElsewhere(d *entry) bool {
+	l.refreshClasses(d)
 	return d.classes.count[daemonset.ClassTroubled]+d.classes.count[daemonset.ClassAway] > 0
 }
 
-// reconsider updates what follows for the DaemonSets when another host is lost or returns. An update may now go on
+// reclassifyHost updates what follows for the DaemonSets when another host is lost or returns. An update may now go on
 // without it, or has to wait for it again.
-func (l *loop) reconsider(node string) {
-	for _, d := range l.daemonSets {
-		if l.classify(d, node); d.isPending() {
+func (l *loop) reclassifyHost(node string) {
+	for _, d := range l.entries {
+		if l.classifyHost(d, node); d.isPending() {
 			d.planSoon(l.now())
 		}
 	}
@@ -159,14 +159,14 @@ const paceShare = 10
 // maxPause limits the pause: on a host without processor time even little work takes long.
 const maxPause = time.Second
 
-// workedSince returns the pace of work that began at a time and has just ended.
-func (l *loop) workedSince(began time.Time) pace {
+// paceSince returns the pace of work that began at a time and has just ended.
+func (l *loop) paceSince(began time.Time) pace {
 	now := l.now()
 	return pace{now, max(now.Sub(began), l.leastWork)}
 }
 
-// next returns when the work may be done again: now, unless it took long and was done a short time ago.
-func (p pace) next(now time.Time) time.Time {
+// nextRun returns when the work may be done again: now, unless it took long and was done a short time ago.
+func (p pace) nextRun(now time.Time) time.Time {
 	if soon := p.at.Add(min((paceShare-1)*p.took, maxPause)); soon.After(now) {
 		return soon
 	}
@@ -174,8 +174,8 @@ func (p pace) next(now time.Time) time.Time {
 }
 
 // planSoon plans the DaemonSet because of other hosts' news.
-func (d *daemonSet) planSoon(now time.Time) {
-	if soon := d.planned.next(now); soon.After(now) {
+func (d *entry) planSoon(now time.Time) {
+	if soon := d.planPace.nextRun(now); soon.After(now) {
 		d.wakeUpBy(soon)
 		return
 	}

@@ -45,7 +45,7 @@ type Config struct {
 	address address `yaml:"-"` // under which other hosts reach this one; newAgent finds it
 	// otherRelease makes the agent behave like a release that knows formats up to another level; nil except in tests.
 	otherRelease *uint `yaml:"-"`
-	// configuredFleet is cluster.name as it was configured. openBound sets it, and puts the name that is in effect into Cluster.Name.
+	// configuredFleet is cluster.name as it was configured. openStateFile sets it, and puts the name that is in effect into Cluster.Name.
 	configuredFleet string `yaml:"-"`
 	// newTransport replaces the network before the host joins its fleet; nil except in tests.
 	newTransport func() memberlist.NodeAwareTransport `yaml:"-"`

@@ -101,7 +101,7 @@ func (c Config) Proxy() string { return c.runtimeConfig(nil).Proxy() }
 
 // Snapshotter asks containerd which snapshotter this host uses. It returns "" if containerd does not answer.
 func (c Config) Snapshotter() (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), askWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), runtimeTimeout)
 	defer cancel()
 	name, err := c.runtimeConfig(nil).UsedSnapshotter(ctx)
 	if errors.Is(err, runtime.ErrUnavailable) {

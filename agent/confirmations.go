@@ -98,9 +98,9 @@ func (c confirmations) causes(change string, answers []cluster.Confirmation) (ca
 	}
 	if len(unlisted) > 0 {
 		causes = append(causes, metav1.StatusCause{Type: pki.CauseNotConfirmed, Message: fmt.Sprintf(
-			"further hosts have not confirmed %s: %s; picket status lists the hosts that have problems", change, listed(unlisted))})
+			"further hosts have not confirmed %s: %s; picket status lists the hosts that have problems", change, listKeys(unlisted))})
 	}
-	switch names := shortened(strings.Join(unsaved, ", ")); {
+	switch names := shorten(strings.Join(unsaved, ", ")); {
 	case len(unsaved) == 0:
 	case saved:
 		causes = append(causes, metav1.StatusCause{Type: pki.CauseNotSaved, Message: fmt.Sprintf(
@@ -125,5 +125,5 @@ func (c confirmations) unconfirmed(change string, a cluster.Confirmation) string
 	case errors.Is(a.Err, cluster.ErrNotInEffect):
 		next = "run picket status on " + a.Node + " and check its disk space, or stop picketd there"
 	}
-	return fmt.Sprintf("%s %s has not confirmed %s and may still accept the certificate (%s): %s", role, a.Node, change, shortened(a.Err.Error()), next)
+	return fmt.Sprintf("%s %s has not confirmed %s and may still accept the certificate (%s): %s", role, a.Node, change, shorten(a.Err.Error()), next)
 }

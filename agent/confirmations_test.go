@@ -207,7 +207,7 @@ func TestReplacedCertificateOnHostsThatCannotSave(t *testing.T) {
 		demoted.certify(false)
 		f.within(time.Minute, "the old certificate is refused", func() bool { return old.isRefusedBy(one, plain) })
 		f.within(2*time.Second, "the watch ends", isOver(watch))
-		if one.loop.fleet.isDoor("host-03") || demoted.loop.fleet.raise() == nil {
+		if one.loop.fleet.isDoor("host-03") || demoted.loop.fleet.bumpEntry() == nil {
 			t.Error("it still counts as a door, or an entry counts as saved")
 		}
 	})
@@ -267,7 +267,7 @@ func TestTheFirstReleaseCannotConfirmADeletion(t *testing.T) {
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		f.hosts[1].becomes(0)
 		time.Sleep(time.Minute)
-		if err := f.hosts[0].loop.fleet.delete("host-03"); err != nil {
+		if err := f.hosts[0].loop.fleet.deleteHost("host-03"); err != nil {
 			t.Fatal(err)
 		}
 		causes := confirmations{f.hosts[0].loop.fleet}.ConfirmDeletion(t.Context(), "host-03")

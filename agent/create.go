@@ -15,9 +15,9 @@ import (
 
 // createPod starts a pod of a revision: the warm one, if there is one, or else a new one. It does not wait for the disk: if a power
 // cut loses the pod's record, the planner creates another pod, under another name.
-func (l *loop) createPod(d *daemonSet, action daemonset.Action, now time.Time) (name string, err error) {
+func (l *loop) createPod(d *entry, action daemonset.Action, now time.Time) (name string, err error) {
 	of := types.NamespacedName{Namespace: d.object.Namespace, Name: d.object.Name}
-	if h := l.pods.WarmOf(of, action.Revision, d.restartsOn()); h != nil {
+	if h := l.pods.WarmOf(of, action.Revision, d.restartConfig()); h != nil {
 		unusable := l.takenPort(h.Pod)
 		if unusable == "" && !h.ImagesOnly && h.Network != "" && h.Network != l.networkInputs(h.Pod) {
 			unusable = "the host's network settings have changed since its network was created"
@@ -32,12 +32,12 @@ func (l *loop) createPod(d *daemonSet, action daemonset.Action, now time.Time) (
 	if err != nil {
 		return "", err
 	}
-	return p.Name, l.start(p, now)
+	return p.Name, l.startPod(p, now)
 }
 
 // preparePod creates the warm pod of a revision, or only pulls its images. It keeps what is there already.
-func (l *loop) preparePod(name types.NamespacedName, d *daemonSet, revision string, imagesOnly bool, now time.Time) error {
-	if h := l.pods.WarmOf(name, revision, d.restartsOn()); h != nil {
+func (l *loop) preparePod(name types.NamespacedName, d *entry, revision string, imagesOnly bool, now time.Time) error {
+	if h := l.pods.WarmOf(name, revision, d.restartConfig()); h != nil {
 		if !imagesOnly && h.ImagesOnly {
 			l.pods.Complete(h, l.networkInputs(h.Pod), now)
 		}
@@ -60,7 +60,7 @@ func (l *loop) networkInputs(p *corev1.Pod) string {
 }
 
 // newPod returns a new pod of a revision.
-func (l *loop) newPod(d *daemonSet, hash string) (*corev1.Pod, error) {
+func (l *loop) newPod(d *entry, hash string) (*corev1.Pod, error) {
 	revision, err := revisionNamed(d.revisions, hash)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (l *loop) newPod(d *daemonSet, hash string) (*corev1.Pod, error) {
 // adoptWarm keeps a warm pod of an earlier agent, unless its DaemonSet is not known or the host was renamed. The planner decides
 // whether the pod is still needed.
 func (l *loop) adoptWarm(h *pods.Pod) {
-	switch d := l.daemonSet(pods.Owner(h.Pod)); {
+	switch d := l.entryOf(pods.Owner(h.Pod)); {
 	case d.object == nil:
 		l.pods.Discard(h.Pod.UID, "its DaemonSet is not known")
 	case h.Pod.Spec.NodeName != l.node.Name:

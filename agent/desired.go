@@ -20,31 +20,31 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// daemonSet is the loop's state of one DaemonSet. object is nil after a deletion. known is false for bare pods, and if this host has
+// entry is the loop's state of one DaemonSet. object is nil after a deletion. known is false for bare pods, and if this host has
 // pods of a DaemonSet but not the object, for example after it lost its state file. Such pods are left alone.
-type daemonSet struct {
-	unit         string            // the name of its statuses
-	object       *appsv1.DaemonSet // metadata.generation is the stored version's, see body
-	revisions    []*appsv1.ControllerRevision
-	since        int64     // the generation that users see
-	changed      time.Time // when this host received the current version
-	known        bool
-	memory       state.Memory
-	lacking      time.Time // since when contents of its ConfigMaps and Secrets are missing here, see awaited; zero if none are
-	lacked       bool      // that was reported
-	unkept       bool      // memory has changes that the disk does not have
-	failed       failedStart
-	probe        runtimeProbe
-	stage        stageCheck
-	acknowledged daemonset.Said
-	loaded       daemonset.Version // the version when the agent started
-	returned     time.Time         // since when excluded hosts are back, see lift; zero if there are none
-	through      time.Time         // since when the stage of an update in waves is through, see advance; zero if it is not
+type entry struct {
+	statusUnit              string            // the name of its statuses
+	object                  *appsv1.DaemonSet // metadata.generation is the stored version's, see body
+	revisions               []*appsv1.ControllerRevision
+	shownGeneration         int64     // the generation that users see
+	changedAt               time.Time // when this host received the current version
+	known                   bool
+	memory                  state.Memory
+	contentsMissingSince    time.Time // since when contents of its ConfigMaps and Secrets are missing here, see awaitContents; zero if none are
+	contentsMissingReported bool      // that was reported
+	memoryUnsaved           bool      // memory has changes that the disk does not have
+	failed                  failedStart
+	probe                   runtimeProbe
+	stage                   stageCheck
+	acknowledged            daemonset.Said
+	loadedVersion           daemonset.Version // the version when the agent started
+	returnedSince           time.Time         // since when excluded hosts are back, see liftExclusions; zero if there are none
+	stageDoneSince          time.Time         // since when the stage of an update in waves is through, see advanceStage; zero if it is not
 	// noRollback is the last message that explained why there is no rollback; it is not repeated.
 	noRollback string
 	dirty      bool // the next turn plans it
 	wakeUp     time.Time
-	planned    pace // see planSoon
+	planPace   pace // see planSoon
 
 	resolving resolving // of the current revision's images
 
@@ -54,12 +54,12 @@ type daemonSet struct {
 	digest    daemonset.Digest
 	config    string // identifies the contents of the ConfigMaps and Secrets that the template names
 
-	own          daemonset.Status // this host's status, as last decided
-	said         daemonset.Status // the same as other hosts know it, see toSay
-	saidWhy      time.Time        // when they were last told another reason
+	ownStatus    daemonset.Status // this host's status, as last decided
+	sentStatus   daemonset.Status // the same as other hosts know it, see statusToSend
+	reasonSentAt time.Time        // when they were last told another reason
 	classes      classes          // of the other hosts' statuses
 	classesStale bool             // all of them must be computed again
-	words        words
+	peers        peerCache
 	statusStale  bool // a host's status has changed since object.Status was computed
 }
 
@@ -73,28 +73,28 @@ var (
 	resourceSecrets    = resources[manifest.KindSecret]
 )
 
-// load fills the loop's state and the cache from the store. An object that cannot be read is reported and left alone; it never counts
+// loadObjects fills the loop's state and the cache from the store. An object that cannot be read is reported and left alone; it never counts
 // as empty.
-func (l *loop) load() {
+func (l *loop) loadObjects() {
 	l.ApplyAll(l.store.All())
-	clear(l.emptying) // what is in them was written after their deletion
-	for name, d := range l.daemonSets {
+	clear(l.deletedNamespaces) // what is in them was written after their deletion
+	for name, d := range l.entries {
 		if d.object != nil {
 			now, _ := l.commonOf(name, d)
-			d.loaded = now.Version()
+			d.loadedVersion = now.Version()
 		}
 	}
 	for _, name := range []string{metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.NamespacePublic} {
 		l.ensureNamespace(name)
 	}
 	l.publishNode(l.node)
-	l.findNeeds()
+	l.updateNeeds()
 }
 
 // Refresh applies the objects that other hosts wrote.
 func (l *loop) Refresh() {
 	changed, _ := l.store.TakeNews()
-	l.lookForLost() // first, because pods wait until lost writes are placed
+	l.findLost() // first, because pods wait until lost writes are placed
 	l.ApplyAll(changed)
 }
 
@@ -107,37 +107,37 @@ func (l *loop) ApplyAll(list []cluster.Object) {
 				continue
 			}
 			if err := l.Apply(o); err != nil {
-				l.trouble("UnreadableObject", err)
+				l.warn("UnreadableObject", err)
 				l.unreadable[o.Key] = err
 			}
 		}
 	}
-	l.endEmptied()
+	l.deleteEmptiedNamespaces()
 }
 
 // Apply applies one stored object (or its tombstone) to the loop's state and the cache.
 func (l *loop) Apply(o cluster.Object) error {
 	delete(l.unreadable, o.Key)
 	if name, ok := nodes.OfKey(o.Key); ok {
-		l.showHost(name)
+		l.applyReport(name)
 		return nil
 	}
 	if name, node, ok := objects.Excludes(o.Key); ok {
-		l.showExclusion(name, node)
+		l.applyExclusion(name, node)
 		return nil
 	}
 	if name, ok := objects.StagedBy(o.Key); ok {
-		l.showStage(name)
+		l.applyStage(name)
 		return nil
 	}
 	if name, ok := objects.ImagesOf(o.Key); ok {
-		return l.showImages(name)
+		return l.applyImages(name)
 	}
 	if objects.IsRevocation(o.Key) {
 		return nil // refuseCaller reads the store
 	}
 	if o.Key == objects.LevelKey {
-		l.showLevel(o)
+		l.applyLevel(o)
 		return nil
 	}
 	if o.Key == objects.HashKey {
@@ -148,11 +148,11 @@ func (l *loop) Apply(o cluster.Object) error {
 		return err
 	}
 	if o.Deleted {
-		l.forget(ref)
+		l.applyDeletion(ref)
 		return nil
 	}
 	if o.Withheld {
-		l.showWithheld(ref)
+		l.applyWithheld(ref)
 		return nil
 	}
 	object, b, err := objects.Read(o)
@@ -164,9 +164,9 @@ func (l *loop) Apply(o cluster.Object) error {
 	}
 	switch object := object.(type) {
 	case *appsv1.DaemonSet:
-		l.showDaemonSet(object, b)
+		l.applyDaemonSet(object, b)
 	case *corev1.Node:
-		n := l.nodeNamed(object.Name)
+		n := l.nodeEntry(object.Name)
 		n.Written = object
 		l.publishNode(n)
 	case *corev1.Namespace:
@@ -174,7 +174,7 @@ func (l *loop) Apply(o cluster.Object) error {
 		l.cache.Set(resources[ref.Kind], object)
 	default:
 		l.cache.Set(resources[ref.Kind], object.(api.Object))
-		l.configChanged(ref.Namespace)
+		l.applyConfigChange(ref.Namespace)
 	}
 	return nil
 }
@@ -183,22 +183,22 @@ func (l *loop) Apply(o cluster.Object) error {
 func (l *loop) BeforePut() error { return l.founding.ensure() }
 
 // BeforeCommit adds the digests of images to the writes of DaemonSets.
-func (l *loop) BeforeCommit(writes []cluster.Write) []cluster.Write { return l.withImages(writes) }
+func (l *loop) BeforeCommit(writes []cluster.Write) []cluster.Write { return l.addImageWrites(writes) }
 
-// configChanged notifies the pods and DaemonSets that may use a changed ConfigMap or Secret: all of its namespace.
-func (l *loop) configChanged(namespace string) {
+// applyConfigChange notifies the pods and DaemonSets that may use a changed ConfigMap or Secret: all of its namespace.
+func (l *loop) applyConfigChange(namespace string) {
 	l.contentsChanged()
 	l.pods.ObjectsChanged(namespace)
-	for name, d := range l.daemonSets {
+	for name, d := range l.entries {
 		if name.Namespace == namespace {
 			d.viewStale, d.dirty = true, true
-			l.showRevisions(d)
+			l.publishRevisions(d)
 		}
 	}
 }
 
-func (l *loop) showDaemonSet(object *appsv1.DaemonSet, b objects.Body) {
-	d := l.daemonSet(types.NamespacedName{Namespace: object.Namespace, Name: object.Name})
+func (l *loop) applyDaemonSet(object *appsv1.DaemonSet, b objects.Body) {
+	d := l.entryOf(types.NamespacedName{Namespace: object.Namespace, Name: object.Name})
 	for _, old := range d.revisions {
 		if !hasRevision(b.Revisions, old.Name) {
 			l.cache.Delete(resourceRevisions, old.Namespace, old.Name)
@@ -207,14 +207,14 @@ func (l *loop) showDaemonSet(object *appsv1.DaemonSet, b objects.Body) {
 	if d.object != nil {
 		object.Status = d.object.Status
 	}
-	d.object, d.revisions, d.since, d.known = object, b.Revisions, int64(b.Since), true
-	d.dirty, d.viewStale, d.classesStale, d.changed = true, true, true, l.now()
-	d.lacked = false
+	d.object, d.revisions, d.shownGeneration, d.known = object, b.Revisions, int64(b.Since), true
+	d.dirty, d.viewStale, d.classesStale, d.changedAt = true, true, true, l.now()
+	d.contentsMissingReported = false
 	l.invalidateNeeds()
-	if err := l.showImages(types.NamespacedName{Namespace: object.Namespace, Name: object.Name}); err != nil {
-		l.trouble("UnreadableObject", err)
+	if err := l.applyImages(types.NamespacedName{Namespace: object.Namespace, Name: object.Name}); err != nil {
+		l.warn("UnreadableObject", err)
 	}
-	l.showRevisions(d)
+	l.publishRevisions(d)
 	l.pods.Own(object)
 	l.publishDaemonSet(d)
 	l.otherPods.SetDaemonSet(object, b.Revisions)
@@ -223,9 +223,9 @@ func (l *loop) showDaemonSet(object *appsv1.DaemonSet, b objects.Body) {
 	}
 }
 
-// showRevisions publishes a DaemonSet's history. A ConfigMap or Secret that restarted the pods makes no revision; the current
+// publishRevisions publishes a DaemonSet's history. A ConfigMap or Secret that restarted the pods makes no revision; the current
 // revision names it as a change cause.
-func (l *loop) showRevisions(d *daemonSet) {
+func (l *loop) publishRevisions(d *entry) {
 	for i, r := range d.revisions {
 		if i == len(d.revisions)-1 && daemonset.RestartsOnConfig(d.object) {
 			r = l.withRestart(r, d.object)
@@ -258,51 +258,51 @@ func (l *loop) withRestart(r *appsv1.ControllerRevision, ds *appsv1.DaemonSet) *
 
 // publishDaemonSet puts the DaemonSet with its status into the cache. It shows generations of the spec: a version that only changed a
 // label has the same generation as the one before.
-func (l *loop) publishDaemonSet(d *daemonSet) {
+func (l *loop) publishDaemonSet(d *entry) {
 	shown := d.object.DeepCopy()
-	shown.Generation, shown.Status.ObservedGeneration = d.since, min(d.since, d.object.Status.ObservedGeneration)
+	shown.Generation, shown.Status.ObservedGeneration = d.shownGeneration, min(d.shownGeneration, d.object.Status.ObservedGeneration)
 	l.completeStatus(shown, currentRevision(d.revisions))
 	l.cache.Set(resources[manifest.KindDaemonSet], shown)
 }
 
-// forget removes a deleted object from the cache. The loop keeps a DaemonSet until its pods are gone.
-func (l *loop) forget(ref manifest.Ref) {
-	if ref.Kind == manifest.KindNamespace && l.keepUsed(ref.Name) {
+// applyDeletion removes a deleted object from the cache. The loop keeps a DaemonSet until its pods are gone.
+func (l *loop) applyDeletion(ref manifest.Ref) {
+	if ref.Kind == manifest.KindNamespace && l.keepUsedNamespace(ref.Name) {
 		return
 	}
 	if ref.Kind != manifest.KindNode { // a Node exists as long as its host
-		l.showEnding(ref)
+		l.publishTerminating(ref)
 	}
 	switch ref.Kind {
 	case manifest.KindDaemonSet:
-		d := l.daemonSet(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name})
+		d := l.entryOf(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name})
 		for _, r := range d.revisions {
 			l.cache.Delete(resourceRevisions, r.Namespace, r.Name)
 		}
 		l.invalidateNeeds()
 		l.wavesAt.set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, daemonset.Position{})
-		l.images.set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, objects.Images{})
+		l.digests.set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, objects.Images{})
 		d.object, d.revisions, d.known, d.dirty, d.classesStale = nil, nil, true, true, true // otherPods keeps it: other hosts may still have pods
 	case manifest.KindNode:
-		n := l.nodeNamed(ref.Name)
+		n := l.nodeEntry(ref.Name)
 		n.Written = nil
 		l.publishNode(n)
 	case manifest.KindConfigMap, manifest.KindSecret:
-		l.configChanged(ref.Namespace)
+		l.applyConfigChange(ref.Namespace)
 	case manifest.KindNamespace:
-		l.endBare(ref.Name)
+		l.stopBarePods(ref.Name)
 	}
 }
 
-// daemonSet returns the loop's entry for a name, and creates it if there is none.
-func (l *loop) daemonSet(name types.NamespacedName) *daemonSet {
-	d, ok := l.daemonSets[name]
+// entryOf returns the loop's entry for a name, and creates it if there is none.
+func (l *loop) entryOf(name types.NamespacedName) *entry {
+	d, ok := l.entries[name]
 	if !ok {
 		memory, err := l.state.Recall(name.String())
 		if err != nil {
 			l.log.Warn("the memory of past failures and of the rollout is damaged; what is missing begins anew", "daemonset", name, "error", err)
 		}
-		d = &daemonSet{unit: name.String(), memory: memory, classesStale: true}
+		d = &entry{statusUnit: name.String(), memory: memory, classesStale: true}
 		ref := manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}
 		if o, ok := l.store.Get(objects.Key(ref)); ok && o.Deleted {
 			d.known, d.dirty = true, true // a host's status arrived late: the entry goes when the host withdraws it
@@ -311,7 +311,7 @@ func (l *loop) daemonSet(name types.NamespacedName) *daemonSet {
 		if !d.memory.Rollout.Since.IsZero() && !d.memory.Rollout.Stuck {
 			d.memory.Rollout.Since = l.now() // the time without an agent does not count against the progress deadline
 		}
-		l.daemonSets[name] = d
+		l.entries[name] = d
 	}
 	return d
 }
@@ -321,11 +321,11 @@ func (l *loop) ensureNamespace(name string) {
 	if ns, ok := l.cache.Get(resources[manifest.KindNamespace], "", name); ok && ns.GetDeletionTimestamp() == nil {
 		return
 	}
-	l.showUnwritten(name)
+	l.publishImplicitNamespace(name)
 }
 
-// showUnwritten publishes a namespace as it is without a Namespace object.
-func (l *loop) showUnwritten(name string) {
+// publishImplicitNamespace publishes a namespace as it is without a Namespace object.
+func (l *loop) publishImplicitNamespace(name string) {
 	ns := &corev1.Namespace{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Namespace"},
 		ObjectMeta: metav1.ObjectMeta{

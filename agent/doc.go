@@ -12,9 +12,9 @@
 //
 // A manifest, until its container runs:
 //
-//	files.Apply or backend.Write   call loop.writeFile or loop.write in the loop
+//	files.Apply or backend.Write   call loop.writeFile or loop.routeWrite in the loop
 //	loop.commit                    Store.PutAll signs the object and saves it; loop.show publishes it
-//	loop.round                     daemonset.Plan decides; the loop saves what the planner must remember, then acts
+//	loop.runRound                     daemonset.Plan decides; the loop saves what the planner must remember, then acts
 //	loop.createPod                 Set.Create saves the pod's record and starts its pod.Worker
 //	pod.Worker                     pulls the images, then creates and starts the containers through package runtime
 //
@@ -35,7 +35,7 @@
 //
 //	supervisor.whole               in cmd/picketd: asks systemd whether the machine shuts down. If not, Set.Abandon ends the
 //	                               workers, and the containers run on
-//	Agent.ShutDown                 loop.goDown tells the other hosts; from now on the loop starts nothing
+//	Agent.ShutDown                 loop.beginShutdown tells the other hosts; from now on the loop starts nothing
 //	Set.EndAll                     saves in every pod's record that it is to stop; critical pods follow when the others have ended
 //	pod.Worker.Stop                runs preStop hooks and sends the stop signal, and SIGKILL when the grace period is over
 //	loop.run                       returns when all pods have ended or their time is over; then picketd exits

@@ -15,16 +15,16 @@ import (
 // As in Kubernetes, a deleted object is still shown while its pods are ending: a namespace on every host, and a DaemonSet that was
 // deleted in the foreground on the host that received the request. This only affects what clients see.
 
-// showEnding removes a deleted object from the cache, or shows it as terminating.
-func (l *loop) showEnding(ref manifest.Ref) {
+// publishTerminating removes a deleted object from the cache, or shows it as terminating.
+func (l *loop) publishTerminating(ref manifest.Ref) {
 	resource := resources[ref.Kind]
 	shown, ok := l.cache.Get(resource, ref.Namespace, ref.Name)
-	if !ok || ref.Kind != manifest.KindNamespace && !l.ending[ref] || !l.hasPods(ref) {
+	if !ok || ref.Kind != manifest.KindNamespace && !l.terminating[ref] || !l.hasPods(ref) {
 		l.cache.Delete(resource, ref.Namespace, ref.Name)
-		delete(l.ending, ref)
+		delete(l.terminating, ref)
 		return
 	}
-	l.ending[ref] = true
+	l.terminating[ref] = true
 	if shown.GetDeletionTimestamp() != nil {
 		return
 	}
@@ -38,39 +38,39 @@ func (l *loop) showEnding(ref manifest.Ref) {
 	l.cache.Set(resource, object)
 }
 
-// showAllEnding checks all terminating objects again. One that was created again in the meantime is not terminating any more.
-func (l *loop) showAllEnding() {
-	for ref := range l.ending {
+// refreshTerminating checks all terminating objects again. One that was created again in the meantime is not terminating any more.
+func (l *loop) refreshTerminating() {
+	for ref := range l.terminating {
 		if shown, ok := l.cache.Get(resources[ref.Kind], ref.Namespace, ref.Name); ok && shown.GetDeletionTimestamp() == nil {
-			delete(l.ending, ref)
+			delete(l.terminating, ref)
 			continue
 		}
-		l.showEnding(ref)
+		l.publishTerminating(ref)
 	}
 }
 
 // emptiesWithin is how much later than a namespace's deletion those of its contents may arrive.
 const emptiesWithin = time.Minute
 
-// keepUsed keeps a deleted namespace that has objects, and reports whether it has. Usually they were written after its deletion. Then the
+// keepUsedNamespace keeps a deleted namespace that has objects, and reports whether it has. Usually they were written after its deletion. Then the
 // namespace exists again, but its tombstone stays in the store: it is read at every start, and arrives again when a door signs it anew.
-func (l *loop) keepUsed(namespace string) bool {
+func (l *loop) keepUsedNamespace(namespace string) bool {
 	if len(l.contentsOf(namespace)) == 0 {
-		delete(l.emptying, namespace)
+		delete(l.deletedNamespaces, namespace)
 		return false
 	}
-	l.emptying[namespace] = l.now()
-	l.showUnwritten(namespace)
+	l.deletedNamespaces[namespace] = l.now()
+	l.publishImplicitNamespace(namespace)
 	return true
 }
 
-// endEmptied ends deleted namespaces if the deletions of their contents have arrived later than their own.
-func (l *loop) endEmptied() {
-	for name, since := range l.emptying {
+// deleteEmptiedNamespaces ends deleted namespaces if the deletions of their contents have arrived later than their own.
+func (l *loop) deleteEmptiedNamespaces() {
+	for name, since := range l.deletedNamespaces {
 		if l.now().Sub(since) > emptiesWithin {
-			delete(l.emptying, name)
+			delete(l.deletedNamespaces, name)
 		} else if len(l.contentsOf(name)) == 0 {
-			l.forget(manifest.Ref{Kind: manifest.KindNamespace, Name: name})
+			l.applyDeletion(manifest.Ref{Kind: manifest.KindNamespace, Name: name})
 		}
 	}
 }
@@ -86,7 +86,7 @@ func (l *loop) hasPods(ref manifest.Ref) bool {
 			return true
 		}
 	}
-	for name, d := range l.daemonSets {
+	for name, d := range l.entries {
 		if in(name) && l.runsElsewhere(d) {
 			return true
 		}

@@ -154,12 +154,12 @@ func TestDeleteInTheForeground(t *testing.T) {
 		if _, err := one.write(api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: again}); !apierrors.IsConflict(err) {
 			t.Errorf("a change of what is deleted: %v", err)
 		}
-		f.within(time.Minute, "it is gone with its pods", func() bool { return len(cached[*appsv1.DaemonSet](one.loop, resourceDaemonSets)) == 0 })
+		f.within(time.Minute, "it is gone with its pods", func() bool { return len(listCached[*appsv1.DaemonSet](one.loop, resourceDaemonSets)) == 0 })
 		if len(two.running()) != 0 {
 			t.Error("it went before its pods")
 		}
 		one.apply(webOf("busybox:1", ""))
-		if err := one.delete(resourceDaemonSets, "default", "web"); err != nil || len(cached[*appsv1.DaemonSet](one.loop, resourceDaemonSets)) != 0 {
+		if err := one.delete(resourceDaemonSets, "default", "web"); err != nil || len(listCached[*appsv1.DaemonSet](one.loop, resourceDaemonSets)) != 0 {
 			t.Errorf("in the background it goes at once: %v", err)
 		}
 	})

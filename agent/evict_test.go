@@ -107,7 +107,7 @@ func TestEvictedOverARestart(t *testing.T) {
 			if p.Status.Phase == corev1.PodFailed {
 				break
 			}
-			if err := h.do(func() error { return h.loop.evict(p.UID, "It took too much. ") }); err != nil {
+			if err := h.do(func() error { return h.loop.evictUnlessCritical(p.UID, "It took too much. ") }); err != nil {
 				t.Fatal(err)
 			}
 			h.after(pods.EvictionGrace)

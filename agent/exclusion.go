@@ -44,19 +44,19 @@ func (f *fleet) isVoid(o cluster.Object) bool {
 	return ok && (ds.Deleted || !staged) && e.IsOlder(ds.Version)
 }
 
-func (l *loop) showExclusion(name types.NamespacedName, node string) {
+func (l *loop) applyExclusion(name types.NamespacedName, node string) {
 	if l.excluded[name] == nil {
 		l.excluded[name] = map[string]bool{}
 	}
 	l.excluded[name][node] = true
-	if d, ok := l.daemonSets[name]; ok {
+	if d, ok := l.entries[name]; ok {
 		d.viewStale, d.dirty = true, true
 	}
 }
 
-// exclude lets a DaemonSet's current version go on without the given hosts, if this host is a door and has what the others have.
-func (l *loop) exclude(name types.NamespacedName, d *daemonSet, hosts map[string]uint64) {
-	if len(hosts) == 0 || l.mayWrite(forAll) != nil {
+// excludeHosts lets a DaemonSet's current version go on without the given hosts, if this host is a door and has what the others have.
+func (l *loop) excludeHosts(name types.NamespacedName, d *entry, hosts map[string]uint64) {
+	if len(hosts) == 0 || l.checkWritable(anyKey) != nil {
 		return
 	}
 	if !l.fleet.isSynced() {
@@ -65,11 +65,11 @@ func (l *loop) exclude(name types.NamespacedName, d *daemonSet, hosts map[string
 	}
 	var writes []cluster.Write
 	for node, entry := range hosts {
-		if _, told := l.toldBy(d, node); !told && d.common.Version() == d.loaded {
+		if _, told := l.reportedStatus(d, node); !told && d.common.Version() == d.loadedVersion {
 			continue // its last status may be lost, and with it that the host was in its turn
 		}
-		if m := l.members[node]; !l.met[node] && l.now().Before(m.Since.Add(meetWithin)) {
-			d.wakeUpBy(m.Since.Add(meetWithin))
+		if m := l.members[node]; !l.everAlive[node] && l.now().Before(m.Since.Add(lateAfter)) {
+			d.wakeUpBy(m.Since.Add(lateAfter))
 			continue
 		}
 		attempt := uint32(0)
@@ -77,10 +77,10 @@ func (l *loop) exclude(name types.NamespacedName, d *daemonSet, hosts map[string
 			attempt = (e.Attempt() | 1) + 1 // the host that wrote it was deleted
 		}
 		writes = append(writes, objects.NewExclusion(d.common, entry, attempt).Write(name, node))
-		l.trouble("Excluded", fmt.Errorf("%s is lost: the update of DaemonSet %s goes on without it; it updates itself when it returns", node, name))
+		l.warn("Excluded", fmt.Errorf("%s is lost: the update of DaemonSet %s goes on without it; it updates itself when it returns", node, name))
 	}
 	if err := l.commit(writes); err != nil {
-		l.failed("NotExcluded", fmt.Errorf("the update of DaemonSet %s waits for hosts that are lost: %w", name, err))
+		l.reportFailure("NotExcluded", fmt.Errorf("the update of DaemonSet %s waits for hosts that are lost: %w", name, err))
 		d.wakeUpBy(l.now().Add(tick))
 	}
 }
@@ -89,32 +89,32 @@ func (l *loop) exclude(name types.NamespacedName, d *daemonSet, hosts map[string
 // lifts the exclusion, and the host counts with its old entry.
 const liftAfter = 5 * time.Second
 
-// lift makes excluded hosts count again for a DaemonSet's current version, if this host is a door. These hosts are alive, or had
+// liftExclusions makes excluded hosts count again for a DaemonSet's current version, if this host is a door. These hosts are alive, or had
 // acknowledged the version. They may be unable to raise their entries; once they count, the update keeps within its budget.
-func (l *loop) lift(name types.NamespacedName, d *daemonSet, hosts []string, now time.Time) {
+func (l *loop) liftExclusions(name types.NamespacedName, d *entry, hosts []string, now time.Time) {
 	if len(hosts) == 0 {
-		d.returned = time.Time{}
+		d.returnedSince = time.Time{}
 		return
 	}
-	if d.returned.IsZero() {
-		d.returned = now
+	if d.returnedSince.IsZero() {
+		d.returnedSince = now
 	}
-	if at := d.returned.Add(liftAfter); now.Before(at) {
+	if at := d.returnedSince.Add(liftAfter); now.Before(at) {
 		d.wakeUpBy(at)
 		return
 	}
 	d.wakeUpBy(now.Add(tick))
-	if l.mayWrite(forAll) != nil {
+	if l.checkWritable(anyKey) != nil {
 		return
 	}
 	var writes []cluster.Write
 	for _, node := range hosts {
 		if e, ok := l.exclusionOf(name, node, d.common); ok && !e.Lifted() {
 			writes = append(writes, objects.NewExclusion(d.common, e.Entry(), e.Attempt()+1).Write(name, node))
-			l.trouble("NotExcluded", fmt.Errorf("%s is heard again, or had taken up the new version: the update of DaemonSet %s does not go on without it", node, name))
+			l.warn("NotExcluded", fmt.Errorf("%s is heard again, or had taken up the new version: the update of DaemonSet %s does not go on without it", node, name))
 		}
 	}
 	if err := l.commit(writes); err != nil {
-		l.failed("NotExcluded", fmt.Errorf("the update of DaemonSet %s waits for hosts that have returned: %w", name, err))
+		l.reportFailure("NotExcluded", fmt.Errorf("the update of DaemonSet %s waits for hosts that have returned: %w", name, err))
 	}
 }

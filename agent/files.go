@@ -25,14 +25,14 @@ type files struct {
 	mu     sync.Mutex
 	errors map[string]manifest.Errors // by path; empty for a file without errors
 
-	// held are the files that were applied, by path. told is the last message that all hosts received about files that are not in
+	// applied are the files that were applied, by path. told is the last message that all hosts received about files that are not in
 	// force. Only the directory's calls use these two.
-	held map[string]*heldFile
-	told string
+	applied     map[string]*appliedFile
+	lastMessage string
 }
 
 func newFiles(l *loop) *files {
-	return &files{loop: l, errors: map[string]manifest.Errors{}, held: map[string]*heldFile{}}
+	return &files{loop: l, errors: map[string]manifest.Errors{}, applied: map[string]*appliedFile{}}
 }
 
 // Applied returns the hash of the content that was last applied here from a path.
@@ -44,7 +44,7 @@ func (f *files) Applied(path string) (hash [sha256.Size]byte, known bool) {
 // Keep forgets the files that no longer exist, and reports which of their objects still do. If the disk is full, a later call forgets
 // them. Keep compares the other files with the objects in force.
 func (f *files) Keep(paths []string) {
-	defer f.compare(paths)
+	defer f.compareAll(paths)
 	gone, err := f.loop.state.KeepApplied(paths)
 	if err != nil {
 		f.loop.log.Error("manifest files that are gone cannot be forgotten yet", "error", err)
@@ -72,11 +72,11 @@ func (f *files) Apply(ctx context.Context, c manifest.FileChange) error {
 	var older state.Contents
 	for _, object := range c.File.Objects {
 		if ds, ok := object.(*appsv1.DaemonSet); ok {
-			f.loop.images.look(ctx, ds)
+			f.loop.digests.prefetchLocal(ctx, ds)
 		}
 	}
 	err := f.loop.do(ctx, func() error {
-		return f.loop.seeing(func() (err error) {
+		return f.loop.retryOnConflict(func() (err error) {
 			older, err = f.loop.writeFile(c.Path, before, c.File.Objects)
 			return err
 		})
@@ -92,41 +92,41 @@ func (f *files) Apply(ctx context.Context, c manifest.FileChange) error {
 	for _, w := range c.File.Warnings {
 		f.loop.log.Warn("manifest asks for something that is not honoured", "file", c.Path, "object", w.Ref.String(), "field", w.Field, "what", w.Text)
 	}
-	f.note(c.Path, nil)
-	f.held[c.Path] = &heldFile{hash: c.Hash, objects: c.File.Objects}
-	f.compareFile(f.held[c.Path], 0)
+	f.setErrors(c.Path, nil)
+	f.applied[c.Path] = &appliedFile{hash: c.Hash, objects: c.File.Objects}
+	f.compareFile(f.applied[c.Path], 0)
 	f.reportOutdated()
 	return f.loop.state.SetApplied(c.Path, state.AppliedFile{Format: state.AppliedFormat, Hash: c.Hash, Older: older})
 }
 
 // Report stores the errors of a file, or of the directory itself, and publishes them to all hosts.
 func (f *files) Report(path string, errs manifest.Errors) {
-	f.note(path, errs)
-	wrong := f.wrong()
+	f.setErrors(path, errs)
+	wrong := f.errorSummary()
 	_ = f.loop.do(context.Background(), func() error { f.loop.setProblem(manifest.ConditionInvalid, "InvalidManifest", wrong); return nil }) // fails when the agent ends
 	if len(errs) == 0 {
 		f.loop.log.Info("manifest is fine again", "file", path)
 		return
 	}
 	for _, e := range errs {
-		f.loop.trouble("InvalidManifest", e)
+		f.loop.warn("InvalidManifest", e)
 	}
 }
 
-func (f *files) note(path string, errs manifest.Errors) {
+func (f *files) setErrors(path string, errs manifest.Errors) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.errors[path] = errs
 }
 
 const (
-	maxErrorsTold = 3    // of a host's manifests
-	maxErrorTold  = 1024 // bytes of one
+	maxErrorsShown = 3    // of a host's manifests
+	maxMessage     = 1024 // bytes of one
 )
 
-// wrong returns the message for other hosts: one error of every file, then the other errors, or "" if there are none. It names the
+// errorSummary returns the message for other hosts: one error of every file, then the other errors, or "" if there are none. It names the
 // files whose errors do not fit in.
-func (f *files) wrong() string {
+func (f *files) errorSummary() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var first, others manifest.Errors
@@ -137,28 +137,28 @@ func (f *files) wrong() string {
 		}
 	}
 	all := slices.Concat(first, others)
-	for _, e := range all[:min(len(all), maxErrorsTold)] {
-		told = append(told, shortened(e.Error()))
+	for _, e := range all[:min(len(all), maxErrorsShown)] {
+		told = append(told, shorten(e.Error()))
 	}
-	if more := len(all) - maxErrorsTold; more > 0 {
+	if more := len(all) - maxErrorsShown; more > 0 {
 		text := fmt.Sprintf("%d more are in the events of the host", more)
-		if len(paths) > maxErrorsTold {
-			text += ", also of " + shortened(strings.Join(paths[maxErrorsTold:], ", "))
+		if len(paths) > maxErrorsShown {
+			text += ", also of " + shorten(strings.Join(paths[maxErrorsShown:], ", "))
 		}
 		told = append(told, text)
 	}
 	return strings.Join(told, "; ")
 }
 
-func shortened(text string) string {
-	if len(text) > maxErrorTold {
-		return strings.ToValidUTF8(text[:maxErrorTold], "") + "…"
+func shorten(text string) string {
+	if len(text) > maxMessage {
+		return strings.ToValidUTF8(text[:maxMessage], "") + "…"
 	}
 	return text
 }
 
-// counts returns the number of errors of every file, for metrics.
-func (f *files) counts() map[string]int {
+// errorCounts returns the number of errors of every file, for metrics.
+func (f *files) errorCounts() map[string]int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	counts := make(map[string]int, len(f.errors))

@@ -156,15 +156,15 @@ func TestFleetHearsOfInvalidManifests(t *testing.T) {
 func TestInvalidManifestsAreToldBriefly(t *testing.T) {
 	f := newFiles(nil)
 	for i := range 200 {
-		f.note(fmt.Sprintf("%03d.yaml", i), manifest.Errors{{Source: fmt.Sprintf("%03d.yaml", i), Text: strings.Repeat("ü", 5000)}})
+		f.setErrors(fmt.Sprintf("%03d.yaml", i), manifest.Errors{{Source: fmt.Sprintf("%03d.yaml", i), Text: strings.Repeat("ü", 5000)}})
 	}
-	if text := f.wrong(); len(text) > 5000 || !strings.Contains(text, "…; 197 more are in the events of the host, also of 003.yaml, 004.yaml, ") {
+	if text := f.errorSummary(); len(text) > 5000 || !strings.Contains(text, "…; 197 more are in the events of the host, also of 003.yaml, 004.yaml, ") {
 		t.Errorf("%d bytes: %s", len(text), text)
 	}
 	f = newFiles(nil)
-	f.note("/m/a.yaml", manifest.Errors{{Text: "1"}, {Text: "2"}, {Text: "3"}, {Text: "4"}})
-	f.note("/m/b.yaml", manifest.Errors{{Text: "5"}})
-	if text := f.wrong(); text != ": 1; : 5; : 2; 2 more are in the events of the host" {
+	f.setErrors("/m/a.yaml", manifest.Errors{{Text: "1"}, {Text: "2"}, {Text: "3"}, {Text: "4"}})
+	f.setErrors("/m/b.yaml", manifest.Errors{{Text: "5"}})
+	if text := f.errorSummary(); text != ": 1; : 5; : 2; 2 more are in the events of the host" {
 		t.Error(text)
 	}
 }

@@ -25,10 +25,10 @@ func (l *loop) writeFile(path string, last state.AppliedFile, wanted []manifest.
 		ref := manifest.RefOf(object)
 		previous, exists := l.store.Get(objects.Key(ref))
 		if previous.Withheld {
-			if l.mayWrite(forAll) != nil {
+			if l.checkWritable(anyKey) != nil {
 				continue // this host does not need it, and could not write it
 			}
-			if !l.isLost(previous.Key) {
+			if !l.isContentLost(previous.Key) {
 				return nil, fmt.Errorf("%s: what is in force has not come from the other hosts yet", ref)
 			}
 			previous, exists = cluster.Object{}, false
@@ -36,12 +36,12 @@ func (l *loop) writeFile(path string, last state.AppliedFile, wanted []manifest.
 		past := objects.HistoryOf(previous)
 		current, merged, err := l.mergeFile(author, object, previous, exists)
 		switch {
-		case merged == nil && err == nil && past.ByHand(object) && l.mayWrite(forAll) == nil:
+		case merged == nil && err == nil && past.ByHand(object) && l.checkWritable(anyKey) == nil:
 			changed = append(changed, current) // marks the content as that of a file
 		case merged == nil && err == nil: // nothing would change
 		case past.Since(last.Older[objects.Key(ref)], last.Format > 0).Has(object) && !past.ByHand(object):
-			l.trouble("ManifestOutdated", fmt.Errorf("%s: %s was not applied: this content of it was %s; to bring it back use kubectl apply, or change it in the file",
-				path, ref, instead(previous, object)))
+			l.warn("ManifestOutdated", fmt.Errorf("%s: %s was not applied: this content of it was %s; to bring it back use kubectl apply, or change it in the file",
+				path, ref, describeChange(previous, object)))
 		case err != nil:
 			return nil, err
 		default:
@@ -51,7 +51,7 @@ func (l *loop) writeFile(path string, last state.AppliedFile, wanted []manifest.
 			}
 		}
 	}
-	if err := l.put(author, changed...); err != nil {
+	if err := l.putObjects(author, changed...); err != nil {
 		return nil, err
 	}
 	for _, previous := range doubtful {

@@ -25,12 +25,12 @@ import (
 )
 
 const (
-	// syncWithin is how long a starting host waits for data of other hosts before it reads its manifests directory.
-	syncWithin = 10 * time.Second
+	// syncTimeout is how long a starting host waits for data of other hosts before it reads its manifests directory.
+	syncTimeout = 10 * time.Second
 	// keysEvery is how often the file of gossip keys is checked for changes.
 	keysEvery = 10 * time.Second
-	// tellWithin is how long a leaving host may take to announce it.
-	tellWithin = 5 * time.Second
+	// announceTimeout is how long a leaving host may take to announce it.
+	announceTimeout = 5 * time.Second
 )
 
 // fleet connects this host to the fleet. It has the data that hosts share (store, roster, statuses) and, after join, the membership
@@ -106,7 +106,7 @@ func openConnection(s fleetSettings, log *slog.Logger, db *bbolt.DB, identity fu
 	if o, ok := f.store.Get(objects.LevelKey); ok {
 		f.level.Store(uint32(objects.LevelOf(o)))
 	}
-	f.store.SealWith(&cluster.Seal{Fleet: s.name, Auth: auth, Permit: permit, Revoked: func(node string, issued int64) bool {
+	f.store.SealWith(&cluster.Seal{Fleet: s.name, Auth: auth, Permit: checkPermitted, Revoked: func(node string, issued int64) bool {
 		return f.roster.Refused(node, time.Unix(issued, 0))
 	}, Refuse: f.refuseSigner})
 	f.store.KeepPrivate(f.privacy())
@@ -115,7 +115,7 @@ func openConnection(s fleetSettings, log *slog.Logger, db *bbolt.DB, identity fu
 	}
 	f.store.ForgetWhen(f.isVoid)
 	f.store.ApplyUnsaved(withdrawsAccess)
-	if err := f.store.Trace(isPlaced); err != nil {
+	if err := f.store.Trace(isMergeable); err != nil {
 		return nil, fmt.Errorf("cannot read the replaced versions of objects in %s: %w", db.Path(), err)
 	}
 	if f.statuses, err = cluster.OpenStatuses(db, s.name, s.node, auth, f.roster); err != nil {
@@ -125,9 +125,9 @@ func openConnection(s fleetSettings, log *slog.Logger, db *bbolt.DB, identity fu
 	return f, nil
 }
 
-// permit returns an error if a host may not write an object. Only the host itself writes its nodes.Report; only doors write everything
+// checkPermitted returns an error if a host may not write an object. Only the host itself writes its nodes.Report; only doors write everything
 // else.
-func permit(by cluster.Signer, key string) error {
+func checkPermitted(by cluster.Signer, key string) error {
 	owner, own := nodes.OfKey(key)
 	switch {
 	case own && owner != by.Node:
@@ -173,8 +173,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// alone reports whether this host knows no other host and looks for none.
-func (f *fleet) alone() bool {
+// isAlone reports whether this host knows no other host and looks for none.
+func (f *fleet) isAlone() bool {
 	return !f.settings.seeksOthers && len(f.roster.All()) <= 1
 }
 
@@ -215,23 +215,23 @@ func (f *fleet) standings() (version uint64, list []cluster.Standing) {
 	return version, list
 }
 
-// quiet returns the hosts that are alive but have given no sign of life for too long, see quietAfter.
-func (f *fleet) quiet() map[string]bool {
+// quietHosts returns the hosts that are alive but have given no sign of life for too long, see quietAfter.
+func (f *fleet) quietHosts() map[string]bool {
 	if f.membership == nil {
 		return nil
 	}
 	return f.membership.Quiet(quietAfter)
 }
 
-// ask pings a host and calls then if it answers.
-func (f *fleet) ask(node string, then func()) {
+// pingThen pings a host and calls then if it answers.
+func (f *fleet) pingThen(node string, then func()) {
 	if f.membership != nil {
 		f.membership.Ask(node, then)
 	}
 }
 
-// answers pings a host, and reports whether it answers.
-func (f *fleet) answers(node string) bool {
+// ping pings a host, and reports whether it answers.
+func (f *fleet) ping(node string) bool {
 	if f.membership == nil {
 		return false
 	}
@@ -239,8 +239,8 @@ func (f *fleet) answers(node string) bool {
 	return err == nil
 }
 
-// raise gives this host an entry in the roster that is higher than all known ones.
-func (f *fleet) raise() error {
+// bumpEntry gives this host an entry in the roster that is higher than all known ones.
+func (f *fleet) bumpEntry() error {
 	if f.membership == nil {
 		return errors.New("this host is not in a fleet")
 	}
@@ -249,7 +249,7 @@ func (f *fleet) raise() error {
 
 // isSynced reports whether this host has fetched what it lacked from another one. It is true if there is no other host.
 func (f *fleet) isSynced() bool {
-	if f.replication == nil || f.alone() {
+	if f.replication == nil || f.isAlone() {
 		return true
 	}
 	select {
@@ -280,25 +280,25 @@ func (f *fleet) setStatus(unit string, body []byte, waiting ...string) error {
 	return err
 }
 
-// door reports whether this host may write objects and forward users' calls.
-func (f *fleet) door() bool { return f.identity().Door() }
+// selfIsDoor reports whether this host may write objects and forward users' calls.
+func (f *fleet) selfIsDoor() bool { return f.identity().Door() }
 
 // isDoor reports whether a host is a door, by its newest certificate.
 func (f *fleet) isDoor(node string) bool {
 	if node == f.settings.node {
-		return f.door()
+		return f.selfIsDoor()
 	}
 	return f.roster.IsDoor(node)
 }
 
-// expelled reports whether this host was deleted from the fleet.
-func (f *fleet) expelled() bool {
+// isDeleted reports whether this host was deleted from the fleet.
+func (f *fleet) isDeleted() bool {
 	s, ok := f.roster.Standing(f.settings.node)
 	return ok && s.State == cluster.RosterDeleted
 }
 
-// delete deletes another host from the fleet. The deletion is in effect when it returns, even if it cannot be saved.
-func (f *fleet) delete(node string) error {
+// deleteHost deletes another host from the fleet. The deletion is in effect when it returns, even if it cannot be saved.
+func (f *fleet) deleteHost(node string) error {
 	if f.membership == nil {
 		return errors.New("this host is not in a fleet")
 	}
@@ -312,12 +312,12 @@ func (f *fleet) fetchContents() {
 	}
 }
 
-// synced waits until this host has fetched what it lacked from another one, at most for syncWithin. It reports whether it has.
-func (f *fleet) synced(ctx context.Context) (complete bool) {
-	if f.replication == nil || f.alone() {
+// waitSynced waits until this host has fetched what it lacked from another one, at most for syncTimeout. It reports whether it has.
+func (f *fleet) waitSynced(ctx context.Context) (complete bool) {
+	if f.replication == nil || f.isAlone() {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, syncWithin)
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	select {
 	case <-f.replication.Synced():
@@ -338,7 +338,7 @@ func (a *Agent) gossipKeysJob() job {
 			return nil
 		}
 		started, seen = true, now
-		a.keysRead(ctx, a.fleet.membership.ReloadKeys())
+		a.reportGossipKeys(ctx, a.fleet.membership.ReloadKeys())
 		return nil
 	}}
 }
@@ -367,13 +367,13 @@ func (f *fleet) Admit(_ context.Context, node string) error {
 
 // leave announces that this host leaves the fleet.
 func (f *fleet) leave(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, tellWithin)
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 	return f.membership.Leave(ctx)
 }
 
-// snapshot returns nil before join.
-func (f *fleet) snapshot() *metrics.Fleet {
+// metricsSnapshot returns nil before join.
+func (f *fleet) metricsSnapshot() *metrics.Fleet {
 	if f.membership == nil {
 		return nil
 	}

@@ -161,7 +161,7 @@ func (h *fleetHost) kill() {
 // leave does what picket leave does.
 func (h *fleetHost) leave() {
 	h.t.Helper()
-	if err := h.do(func() error { h.loop.leaving = true; h.loop.setOut(); return nil }); err != nil {
+	if err := h.do(func() error { h.loop.leaving = true; h.loop.updateRemoved(); return nil }); err != nil {
 		h.t.Fatal(err)
 	}
 	h.after(time.Minute)
@@ -194,7 +194,7 @@ func (f *testFleet) report() string {
 	var text strings.Builder
 	for _, h := range f.up() {
 		fmt.Fprintf(&text, "%s: nodes", h.cfg.Node.Name)
-		for _, n := range cached[*corev1.Node](h.loop, nodes.Resource) {
+		for _, n := range listCached[*corev1.Node](h.loop, nodes.Resource) {
 			fmt.Fprintf(&text, " %s=%s", n.Name, conditionOf(n, corev1.NodeReady).Status)
 		}
 		fmt.Fprintf(&text, "; pods %s\n", names(h.pods()))

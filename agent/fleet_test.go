@@ -46,7 +46,7 @@ func TestFleetRunsADaemonSet(t *testing.T) {
 		}
 		f.within(time.Minute, "nothing of it is left", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return len(h.pods()) == 0 && len(h.running()) == 0 && len(h.loop.daemonSets) == 0
+				return len(h.pods()) == 0 && len(h.running()) == 0 && len(h.loop.entries) == 0
 			})
 		})
 	})
@@ -61,7 +61,7 @@ func TestALateWordOfADeletedDaemonSet(t *testing.T) {
 		if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
-		gone := func() bool { return len(h.loop.daemonSets) == 0 }
+		gone := func() bool { return len(h.loop.entries) == 0 }
 		f.within(time.Minute, "it is gone", gone)
 		statuses := h.loop.fleet.statuses
 		statuses.Forget("host-02") // as if this host had just started, and heard a third one first
@@ -195,7 +195,7 @@ func TestDeleteANodeThatIsNotThere(t *testing.T) {
 			if _, err := one.loop.fleet.roster.Say("host-03", cluster.RosterReaped); err != nil {
 				t.Fatal(err)
 			}
-			if err := one.do(func() error { one.loop.fleetChanged(); return nil }); err != nil {
+			if err := one.do(func() error { one.loop.refreshMembers(); return nil }); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -245,7 +245,7 @@ func TestAPlainHostIsNoDoor(t *testing.T) {
 		if err := plain.delete(nodes.Resource, "", "host-01"); err == nil {
 			t.Error("a plain host deletes a node")
 		}
-		if err := plain.loop.fleet.delete("host-01"); err == nil {
+		if err := plain.loop.fleet.deleteHost("host-01"); err == nil {
 			t.Error("a plain host's deletion is signed")
 		}
 		time.Sleep(time.Minute)
@@ -299,7 +299,7 @@ func TestBothSidesOfACutGoOn(t *testing.T) {
 		}
 		f.within(10*time.Second, "picket status names both writers, whichever host it asks", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return slices.ContainsFunc(cached[*corev1.Node](h.loop, nodes.Resource), func(n *corev1.Node) bool {
+				return slices.ContainsFunc(listCached[*corev1.Node](h.loop, nodes.Resource), func(n *corev1.Node) bool {
 					text := conditionOf(n, conditionOverwritten).Message
 					return strings.Contains(text, "tester on host-01") && strings.Contains(text, "tester on host-02")
 				})

@@ -65,7 +65,7 @@ func (n fleetNamer) choose() string {
 }
 
 func (n fleetNamer) hasOldState(fleet string) bool {
-	return owner{fleet, sumsOf(n.trust.identity())}.findAside(n.cfg.statePath()) != ""
+	return owner{fleet, authoritySums(n.trust.identity())}.findArchived(n.cfg.statePath()) != ""
 }
 
 // answers reports whether a host of cluster.join is in a fleet.
@@ -96,7 +96,7 @@ func isIsolated(db *bbolt.DB, of owner, self string, identity func() *pki.Identi
 		!slices.ContainsFunc(roster.All(), func(s cluster.Standing) bool { return s.Node != self || s.State != cluster.RosterMember })
 }
 
-// fleetKept returns why the host is not in the fleet of its cluster.name; nil if it is. c is the configuration that openBound has completed.
+// fleetKept returns why the host is not in the fleet of its cluster.name; nil if it is. c is the configuration that openStateFile has completed.
 func (c Config) fleetKept() error {
 	if c.configuredFleet == "" || c.configuredFleet == c.Cluster.Name {
 		return nil

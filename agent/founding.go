@@ -15,7 +15,7 @@ const freshState = time.Minute
 
 // founding starts a new fleet at the newest level, so that its first Secret is already protected. A fleet is new if its authority was
 // created for a new fleet, and it has neither a level nor an object of a user. Any other fleet has the day in which it can be
-// downgraded, see loop.watchLevel. Its methods run in the loop.
+// downgraded, see loop.checkLevel. Its methods run in the loop.
 type founding struct {
 	loop *loop
 	// single: this is a new installation without a fleet's certificates.
@@ -23,21 +23,21 @@ type founding struct {
 	over   bool // the fleet is not new any more
 }
 
-// ensure sets the level of a new fleet. The caller has waited for the other hosts (loop.catchUp), and writes no object after an error.
+// ensure sets the level of a new fleet. The caller has waited for the other hosts (loop.waitForSync), and writes no object after an error.
 func (f *founding) ensure() error {
 	l := f.loop
-	if f.over || f.level() == 0 || l.mayWrite(forAll) != nil {
+	if f.over || f.level() == 0 || l.checkWritable(anyKey) != nil {
 		return nil
 	}
 	l.objects.Refresh() // another door may have been faster
-	l.fleetChanged()
-	if f.over = l.level > 0 || slices.ContainsFunc(l.store.All(), isUsers); f.over {
+	l.refreshMembers()
+	if f.over = l.level > 0 || slices.ContainsFunc(l.store.All(), isUserObject); f.over {
 		return nil
 	}
 	level := f.level()
 	for _, h := range levelHosts(l) {
 		// A host that has not reported yet would otherwise delay the protection by a day.
-		if l.nodeNamed(h.Name).Report.Info.Architecture != "" {
+		if l.nodeEntry(h.Name).Report.Info.Architecture != "" {
 			level = min(level, h.Level)
 		}
 	}
@@ -60,7 +60,7 @@ func (f *founding) ensure() error {
 // level returns the highest level at which the fleet may start; 0 if it is not known to be new.
 func (f *founding) level() uint {
 	if f.single {
-		return f.loop.known
+		return f.loop.knownLevel
 	}
 	return f.loop.fleet.identity().InitialLevel()
 }

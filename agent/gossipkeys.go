@@ -17,11 +17,11 @@ func (c Config) gossipKeys() []string {
 	return keys.Fingerprints()
 }
 
-// keysRead tells all hosts which gossip keys this one uses, so that any of them can answer whether a new key has reached everybody. err
+// reportGossipKeys tells all hosts which gossip keys this one uses, so that any of them can answer whether a new key has reached everybody. err
 // is why the file could not be used; then the keys of before stay.
-func (a *Agent) keysRead(ctx context.Context, err error) {
+func (a *Agent) reportGossipKeys(ctx context.Context, err error) {
 	if err != nil {
-		a.loop.trouble("InvalidGossipKeys", err)
+		a.loop.warn("InvalidGossipKeys", err)
 	}
 	keys := a.fleet.membership.Stats().KeyFingerprints
 	_ = a.loop.do(ctx, func() error { // fails when the agent ends
@@ -29,7 +29,7 @@ func (a *Agent) keysRead(ctx context.Context, err error) {
 		if report := &a.loop.node.Report; !slices.Equal(report.GossipKeys, keys) {
 			report.GossipKeys = keys
 			a.loop.publishNode(a.loop.node)
-			a.loop.reportHost()
+			a.loop.saveReport()
 		}
 		return nil
 	})

@@ -25,16 +25,16 @@ type grants struct {
 	fleet *fleet
 }
 
-// may reports whether a host may have the content of a ConfigMap or Secret.
-func (g grants) may(node, key string) bool {
+// mayRead reports whether a host may have the content of a ConfigMap or Secret.
+func (g grants) mayRead(node, key string) bool {
 	ref, err := objects.RefOf(key)
-	return err == nil && g.any(node, ref.Namespace, func(_ map[string]string, spec *corev1.PodSpec) bool {
+	return err == nil && g.anyPod(node, ref.Namespace, func(_ map[string]string, spec *corev1.PodSpec) bool {
 		return slices.Contains(manifest.PodRefs(ref.Namespace, spec), ref)
 	})
 }
 
-// any reports whether names is true for a pod that a host runs or is to run. names also gets the annotations of the pod and its DaemonSet.
-func (g grants) any(node, namespace string, names func(annotations map[string]string, spec *corev1.PodSpec) bool) bool {
+// anyPod reports whether names is true for a pod that a host runs or is to run. names also gets the annotations of the pod and its DaemonSet.
+func (g grants) anyPod(node, namespace string, names func(annotations map[string]string, spec *corev1.PodSpec) bool) bool {
 	n, known := g.cache.Get(nodes.Resource, "", node)
 	if !known {
 		return false
@@ -50,17 +50,17 @@ func (g grants) any(node, namespace string, names func(annotations map[string]st
 		if named(&ds.Spec.Template) {
 			return true
 		}
-		if old := g.running(node, ds); old != nil && named(old) {
+		if old := g.runningTemplate(node, ds); old != nil && named(old) {
 			return true
 		}
 	}
-	return slices.ContainsFunc(g.bare(node), func(p *corev1.Pod) bool {
-		return (namespace == metav1.NamespaceAll || p.Namespace == namespace) && names(p.Annotations, &p.Spec) && g.fleet.vouched(node, p)
+	return slices.ContainsFunc(g.barePods(node), func(p *corev1.Pod) bool {
+		return (namespace == metav1.NamespaceAll || p.Namespace == namespace) && names(p.Annotations, &p.Spec) && g.fleet.isVouched(node, p)
 	})
 }
 
-// bare returns the pods of a host that belong to no DaemonSet, as it reports them.
-func (g grants) bare(node string) []*corev1.Pod {
+// barePods returns the pods of a host that belong to no DaemonSet, as it reports them.
+func (g grants) barePods(node string) []*corev1.Pod {
 	var report nodes.Report
 	o, ok := g.fleet.store.Get(nodes.Key(node))
 	if !ok || o.Deleted || decodelimit.Collection.Unmarshal(o.Body, &report) != nil {
@@ -69,8 +69,8 @@ func (g grants) bare(node string) []*corev1.Pod {
 	return slices.DeleteFunc(report.Pods, func(p *corev1.Pod) bool { return !pods.IsBare(p) })
 }
 
-// running returns the template of the revision that a host says it runs; nil if that is not in the DaemonSet's history.
-func (g grants) running(node string, ds *appsv1.DaemonSet) *corev1.PodTemplateSpec {
+// runningTemplate returns the template of the revision that a host says it runs; nil if that is not in the DaemonSet's history.
+func (g grants) runningTemplate(node string, ds *appsv1.DaemonSet) *corev1.PodTemplateSpec {
 	st, ok := g.fleet.statuses.Get(node, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}.String())
 	if !ok {
 		return nil

@@ -73,7 +73,7 @@ func messageOf(err error) string {
 	if err == nil {
 		return ""
 	}
-	return shortened(strings.ReplaceAll(err.Error(), "\n", "; "))
+	return shorten(strings.ReplaceAll(err.Error(), "\n", "; "))
 }
 
 // reportResult publishes the result of a check from outside the loop.
@@ -97,8 +97,8 @@ func unreadableObjects(l *loop) error {
 func unknownPods(l *loop) error {
 	var names []string
 	for _, containers := range l.strays {
-		name, _ := strayOf(containers)
-		if d, ok := l.daemonSets[name]; !ok || d.object == nil {
+		name, _ := strayIdentity(containers)
+		if d, ok := l.entries[name]; !ok || d.object == nil {
 			names = append(names, name.String())
 		}
 	}

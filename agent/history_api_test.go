@@ -36,7 +36,7 @@ func (a *storyAPI) Write(_ context.Context, w api.Write) (written api.Object, er
 		w.Author = a.author
 		a.loop.Refresh()
 		before, _ := a.loop.cache.Get(w.Resource, w.Namespace, w.Name)
-		if written, err = a.loop.write(w); err == nil {
+		if written, err = a.loop.routeWrite(w); err == nil {
 			a.before, a.wrote = before, true
 		}
 	}

@@ -157,7 +157,7 @@ func (s *story) open(h *storyHost) {
 	log := slog.New(slog.DiscardHandler)
 	trust, err := newTrust(h.cfg, log)
 	s.must(err)
-	db, err := openBound(&h.cfg, trust)
+	db, err := openStateFile(&h.cfg, trust)
 	s.must(err)
 	db.NoSync = true
 	clock := func() time.Time { return s.now }
@@ -178,7 +178,7 @@ func (s *story) open(h *storyHost) {
 
 func eventsIn(l *loop) []string {
 	var told []string
-	for _, e := range cached[*corev1.Event](l, events.Resource) {
+	for _, e := range listCached[*corev1.Event](l, events.Resource) {
 		if e.Reason == "Overwritten" {
 			told = append(told, e.Message)
 		}
@@ -272,7 +272,7 @@ func (s *story) edit(h *storyHost) {
 	case 5:
 		ds(func(ds *appsv1.DaemonSet) { ds.Labels = map[string]string{name: value()} })
 	case 6: // rollout undo
-		revisions := h.loop.daemonSet(types.NamespacedName{Namespace: "default", Name: "web"}).revisions
+		revisions := h.loop.entryOf(types.NamespacedName{Namespace: "default", Name: "web"}).revisions
 		template, err := daemonset.Template(revisions[s.random.IntN(len(revisions))])
 		s.must(err)
 		ds(func(ds *appsv1.DaemonSet) { ds.Spec.Template = *template })
@@ -287,7 +287,7 @@ func (s *story) edit(h *storyHost) {
 		before, _ := h.loop.cache.Get(resourceDaemonSets, "default", "web")
 		file, err := manifest.Decode(path, []byte(s.manifest(name, value())))
 		s.must(err)
-		s.must(h.loop.seeing(func() error {
+		s.must(h.loop.retryOnConflict(func() error {
 			_, err := h.loop.writeFile(path, state.AppliedFile{Hash: sha256.Sum256([]byte(path))}, file.Objects)
 			return err
 		}))
@@ -316,7 +316,7 @@ func (s *story) exchange(from, to *storyHost) {
 	var news []cluster.Object
 	for _, o := range from.loop.store.All() {
 		mine, ok := to.loop.store.Get(o.Key)
-		if isPlaced(o.Key) && (!ok || o.Version.Compare(mine.Version) > 0 || o.Version != mine.Version && s.random.IntN(4) == 0 || o.Version == mine.Version && o.Origin > mine.Origin) {
+		if isMergeable(o.Key) && (!ok || o.Version.Compare(mine.Version) > 0 || o.Version != mine.Version && s.random.IntN(4) == 0 || o.Version == mine.Version && o.Origin > mine.Origin) {
 			news = append(news, o)
 		}
 	}
@@ -334,7 +334,7 @@ func (s *story) turn(h *storyHost) {
 		h.loop.members[other.cfg.Node.Name] = member{Alive: other.end != nil && s.group[other] == s.group[h]}
 	}
 	h.loop.Refresh()
-	h.loop.placeLost(s.now)
+	h.loop.mergeDue(s.now)
 }
 
 func (s *story) see(h *storyHost) {

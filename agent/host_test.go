@@ -78,7 +78,7 @@ func (h *testHost) boot() {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	db, err := openBound(&cfg, trust)
+	db, err := openStateFile(&cfg, trust)
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func (h *testHost) boot() {
 		h.t.Fatal(err)
 	}
 	h.loop.leastWork = h.leastWork
-	trust.tellTo(h.loop.trouble)
+	trust.reportTo(h.loop.warn)
 	h.trust = trust
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -126,7 +126,7 @@ func (h *testHost) do(f func() error) error {
 func (h *testHost) write(w api.Write) (written api.Object, err error) {
 	h.t.Helper()
 	w.Author = "tester"
-	failed := h.do(func() error { written, err = h.loop.write(w); return nil })
+	failed := h.do(func() error { written, err = h.loop.routeWrite(w); return nil })
 	if failed != nil {
 		h.t.Fatal(failed)
 	}
@@ -169,7 +169,7 @@ func (h *testHost) delete(resource schema.GroupResource, namespace, name string)
 	return err
 }
 
-func (h *testHost) pods() []*corev1.Pod { return cached[*corev1.Pod](h.loop, pods.Resource) }
+func (h *testHost) pods() []*corev1.Pod { return listCached[*corev1.Pod](h.loop, pods.Resource) }
 
 // onlyPod is the pod that is to run alone here.
 func (h *testHost) onlyPod() *corev1.Pod {
@@ -230,7 +230,7 @@ func (h *testHost) running() []runtime.ContainerStatus {
 // eventsOf are the messages of the events with a reason.
 func (h *testHost) eventsOf(reason string) []string {
 	var list []string
-	for _, e := range cached[*corev1.Event](h.loop, events.Resource) {
+	for _, e := range listCached[*corev1.Event](h.loop, events.Resource) {
 		if e.Reason == reason {
 			list = append(list, e.Message)
 		}

@@ -7,31 +7,31 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 )
 
-// hostNews is what is new about another host and not published yet. After a start, and when a network fails, many hosts have news at
+// pendingChange is what is new about another host and not published yet. After a start, and when a network fails, many hosts have news at
 // once: the loop handles requests in between.
-type hostNews struct {
+type pendingChange struct {
 	moved, reported bool   // its standing has changed, its Report
 	was             member // its standing as last published, if it has changed
 }
 
-func (l *loop) newsOf(host string) *hostNews {
-	news, ok := l.hostNews[host]
+func (l *loop) pendingChangeOf(host string) *pendingChange {
+	news, ok := l.pendingChanges[host]
 	if !ok {
-		news = &hostNews{}
-		l.hostNews[host] = news
+		news = &pendingChange{}
+		l.pendingChanges[host] = news
 	}
 	return news
 }
 
-// showHosts publishes other hosts' news, for half of a round at most: the DaemonSets get the other half.
-func (l *loop) showHosts() {
-	if len(l.hostNews) == 0 {
+// publishChanges publishes other hosts' news, for half of a round at most: the DaemonSets get the other half.
+func (l *loop) publishChanges() {
+	if len(l.pendingChanges) == 0 {
 		return
 	}
 	began := l.now()
-	for name, news := range l.hostNews {
-		delete(l.hostNews, name)
-		n := l.nodeNamed(name)
+	for name, news := range l.pendingChanges {
+		delete(l.pendingChanges, name)
+		n := l.nodeEntry(name)
 		if news.reported {
 			l.readReport(n)
 		}
@@ -40,7 +40,7 @@ func (l *loop) showHosts() {
 		} else {
 			l.listener.HostChanged(n, false) // its pods contain its IP and what it reports about them
 		}
-		if len(l.hostNews) > 0 && l.now().Sub(began) > maxRound/2 {
+		if len(l.pendingChanges) > 0 && l.now().Sub(began) > maxRound/2 {
 			return
 		}
 	}
@@ -52,12 +52,12 @@ func (l *loop) readReport(n *nodes.Node) {
 	var report nodes.Report
 	if o, ok := l.store.Get(nodes.Key(n.Name)); ok && !o.Deleted {
 		if err := decodelimit.Collection.Unmarshal(o.Body, &report); err != nil {
-			l.trouble("UnreadableObject", fmt.Errorf("cannot read what %s says of itself: %w", n.Name, err))
+			l.warn("UnreadableObject", fmt.Errorf("cannot read what %s says of itself: %w", n.Name, err))
 			return
 		}
 	}
 	n.Report = report.Brief()
 }
 
-// hasUnpublished reports whether showHosts has left changes for the next round.
-func (l *loop) hasUnpublished() bool { return len(l.hostNews) > 0 }
+// hasUnpublished reports whether publishChanges has left changes for the next round.
+func (l *loop) hasUnpublished() bool { return len(l.pendingChanges) > 0 }

@@ -23,9 +23,9 @@ func TestNewsOfManyHosts(t *testing.T) {
 			for i := range hosts {
 				name := fmt.Sprintf("other-%02d", i)
 				l.members[name] = member{Listed: true, Alive: true}
-				l.newsOf(name).moved = true
+				l.pendingChangeOf(name).moved = true
 			}
-			l.showHosts()
+			l.publishChanges()
 			if n := shown(); n == 0 || n > hosts/2 {
 				t.Errorf("%d of %d hosts are published in one turn", n, hosts)
 			}

@@ -42,7 +42,7 @@ func (l *loop) takenPort(p *corev1.Pod) string {
 			taken = append(taken, port+" is taken by pod "+h.Pod.Namespace+"/"+h.Pod.Name)
 		}
 	}
-	for name, d := range l.daemonSets {
+	for name, d := range l.entries {
 		if name == owner || d.object == nil || !l.pods.Between(name) {
 			continue
 		}
@@ -70,21 +70,21 @@ func (l *loop) portsOf(name types.NamespacedName, placed bool) []corev1.Containe
 	if !placed {
 		return nil
 	}
-	return l.daemonSets[name].memory.Ports
+	return l.entries[name].memory.Ports
 }
 
-// start runs a new pod on this host, at once or when its host ports are free.
-func (l *loop) start(p *corev1.Pod, now time.Time) error {
+// startPod runs a new pod on this host, at once or when its host ports are free.
+func (l *loop) startPod(p *corev1.Pod, now time.Time) error {
 	taken := l.takenPort(p)
 	if err := l.pods.Create(p, pods.PortWait{Taken: taken, Since: now}, now); err != nil || taken == "" {
 		return err
 	}
-	l.await(l.pods.ByUID[p.UID], taken)
+	l.markUnschedulable(l.pods.ByUID[p.UID], taken)
 	return nil
 }
 
-// await publishes a pod as Pending because of a taken port, as Kubernetes shows a pod that cannot be scheduled.
-func (l *loop) await(h *pods.Pod, taken string) {
+// markUnschedulable publishes a pod as Pending because of a taken port, as Kubernetes shows a pod that cannot be scheduled.
+func (l *loop) markUnschedulable(h *pods.Pod, taken string) {
 	h.Waits.Become(taken, l.now())
 	h.Pod = h.Pod.DeepCopy()
 	scheduled := corev1.PodCondition{
@@ -96,12 +96,12 @@ func (l *loop) await(h *pods.Pod, taken string) {
 	h.Pod.Status = corev1.PodStatus{Phase: corev1.PodPending, Message: taken, Conditions: []corev1.PodCondition{ready, scheduled}}
 	l.pods.Publish(h)
 	l.events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasonFailedScheduling, noFreePorts+taken)
-	l.daemonSet(pods.Owner(h.Pod)).dirty = true
+	l.entryOf(pods.Owner(h.Pod)).dirty = true
 }
 
-// givePorts starts the pods whose host ports have become free, the oldest first, and updates what the others wait for. It reports
+// assignFreedPorts starts the pods whose host ports have become free, the oldest first, and updates what the others wait for. It reports
 // whether there is something new to plan.
-func (l *loop) givePorts() (changed bool) {
+func (l *loop) assignFreedPorts() (changed bool) {
 	if !l.adopted || l.status.GoingDown {
 		return false
 	}
@@ -115,26 +115,26 @@ func (l *loop) givePorts() (changed bool) {
 		switch {
 		case prepared(h): // tells the planner, which keeps the old pod while the port is taken
 			h.Waits.Become(taken, l.now())
-			l.daemonSet(pods.Owner(h.Pod)).dirty = true
+			l.entryOf(pods.Owner(h.Pod)).dirty = true
 		case taken == "":
 			h.Waits = pods.PortWait{}
 			h.Worker.Release()
 		default:
-			l.await(h, taken)
+			l.markUnschedulable(h, taken)
 		}
 	}
 	return changed
 }
 
-// sharePorts decides which pods have the host ports when the agent starts: first those that run, then those of DaemonSets that had
+// assignPortsAtStart decides which pods have the host ports when the agent starts: first those that run, then those of DaemonSets that had
 // the ports before, then the older ones.
-func (l *loop) sharePorts(byPod map[types.UID][]runtime.ContainerStatus) {
+func (l *loop) assignPortsAtStart(byPod map[types.UID][]runtime.ContainerStatus) {
 	rank := func(h *pods.Pod) int {
 		mayRun := func(c runtime.ContainerStatus) bool { return c.State.MayRun() }
 		switch {
 		case h.Order() != nil || slices.ContainsFunc(byPod[h.Pod.UID], mayRun):
 			return 0
-		case pods.CommonPort(pod.HostPorts(h.Pod), l.daemonSet(pods.Owner(h.Pod)).memory.Ports) != "":
+		case pods.CommonPort(pod.HostPorts(h.Pod), l.entryOf(pods.Owner(h.Pod)).memory.Ports) != "":
 			return 1
 		}
 		return 2
@@ -149,7 +149,7 @@ func (l *loop) sharePorts(byPod map[types.UID][]runtime.ContainerStatus) {
 		switch taken := l.takenPort(h.Pod); {
 		case taken == "" || h.Order() != nil:
 		case rank(h) > 0:
-			l.await(h, taken)
+			l.markUnschedulable(h, taken)
 		default: // an older release let both run
 			l.events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasonPortConflict, taken+" too; both run on until one of them is replaced")
 		}

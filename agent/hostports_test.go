@@ -118,7 +118,7 @@ func TestHostPortIsKept(t *testing.T) {
 			}
 		},
 		"its pod is evicted": func(h *testHost) {
-			if err := h.do(func() error { return h.loop.evict(h.podOf("first").UID, "it took too much") }); err != nil {
+			if err := h.do(func() error { return h.loop.evictUnlessCritical(h.podOf("first").UID, "it took too much") }); err != nil {
 				h.t.Fatal(err)
 			}
 		},
@@ -230,10 +230,10 @@ func updateToATakenPort(t *testing.T, f *testFleet, busy bool) {
 	h.apply(onPort("web", false, "{containerPort: 8080, hostPort: 81}"))
 	f.within(time.Minute, "it runs", func() bool { return podReady(h.podOf("web")) })
 	before := h.podOf("web")
-	planned := h.loop.planned
+	planned := h.loop.observePlan
 	if busy {
 		if err := h.do(func() error {
-			h.loop.planned = func(time.Duration) { time.Sleep(2 * maxRound); h.loop.planAll() }
+			h.loop.observePlan = func(time.Duration) { time.Sleep(2 * maxRound); h.loop.planAll() }
 			return nil
 		}); err != nil {
 			t.Fatal(err)
@@ -244,10 +244,10 @@ func updateToATakenPort(t *testing.T, f *testFleet, busy bool) {
 	if p := h.podOf("web"); p.UID != before.UID || !podReady(p) {
 		t.Errorf("%s took the place of %s: %+v", p.Name, before.Name, p.Status)
 	}
-	if why := h.loop.daemonSets[webName].own.Reason; !strings.Contains(why, "host port 80/TCP is taken by pod default/first-") {
+	if why := h.loop.entries[webName].ownStatus.Reason; !strings.Contains(why, "host port 80/TCP is taken by pod default/first-") {
 		t.Errorf("it says %q", why)
 	}
-	if err := h.do(func() error { h.loop.planned = planned; return nil }); err != nil {
+	if err := h.do(func() error { h.loop.observePlan = planned; return nil }); err != nil {
 		t.Fatal(err)
 	}
 	h.after(time.Hour)

@@ -18,11 +18,11 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// nodeNamed returns the loop's entry for a host, and creates it if there is none.
-func (l *loop) nodeNamed(name string) *nodes.Node {
+// nodeEntry returns the loop's entry for a host, and creates it if there is none.
+func (l *loop) nodeEntry(name string) *nodes.Node {
 	n, ok := l.nodes[name]
 	if !ok {
-		n = &nodes.Node{Name: name, Guarded: l.fleet.guarded()}
+		n = &nodes.Node{Name: name, Guarded: l.fleet.isProtected()}
 		l.nodes[name] = n
 	}
 	return n
@@ -49,8 +49,8 @@ func (l *loop) hasLeft(name string) bool {
 
 // publishNode puts the current Node into the cache. If this host's labels or taints have changed, every DaemonSet is planned again.
 func (l *loop) publishNode(n *nodes.Node) {
-	for _, d := range l.daemonSets {
-		d.words.changed(n.Name)
+	for _, d := range l.entries {
+		d.peers.invalidate(n.Name)
 	}
 	if !l.inFleet(n.Name) {
 		l.cache.Delete(nodes.Resource, "", n.Name)
@@ -60,11 +60,11 @@ func (l *loop) publishNode(n *nodes.Node) {
 	if door := l.fleet.isDoor(n.Name); door != n.Door {
 		n.Door, n.DoorSince = door, l.now()
 	}
-	if c, twice := l.conflicts[n.Name]; twice {
+	if c, twice := l.nameConflicts[n.Name]; twice {
 		n.Conflict = &c
 	}
 	if n != l.node {
-		l.cache.SetRecipe(nodes.Resource, l.recipe(n))
+		l.cache.SetRecipe(nodes.Resource, l.nodeRecipe(n))
 		return
 	}
 	before := n.Current
@@ -75,18 +75,18 @@ func (l *loop) publishNode(n *nodes.Node) {
 	}
 }
 
-// recipe returns what another host's Node is made of.
-func (l *loop) recipe(n *nodes.Node) *nodes.Recipe {
+// nodeRecipe returns what another host's Node is made of.
+func (l *loop) nodeRecipe(n *nodes.Node) *nodes.Recipe {
 	o, _ := l.store.Get(nodes.Key(n.Name))
 	return n.Recipe(o.Body)
 }
 
-// wholeNode returns a host's entry with all of its Report.
-func (l *loop) wholeNode(name string) *nodes.Node {
+// fullNode returns a host's entry with all of its Report.
+func (l *loop) fullNode(name string) *nodes.Node {
 	if name == l.node.Name {
 		return l.node
 	}
-	return l.recipe(l.nodeNamed(name)).Node()
+	return l.nodeRecipe(l.nodeEntry(name)).Node()
 }
 
 // healthOf returns the status that a host reports. It is Unknown if the host is not alive.
@@ -110,19 +110,19 @@ func (l *loop) healthOf(name string) nodes.Health {
 	return unknown
 }
 
-// silence returns a message that says since when a host has been unreachable.
-func silence(m member) string {
+// unreachableSince returns a message that says since when a host has been unreachable.
+func unreachableSince(m member) string {
 	return "unreachable since " + m.Since.UTC().Format(time.RFC3339)
 }
 
-// showHost notes a host's new Report. If it is this host's own, it may date from before a restart; reportHost then corrects it.
-func (l *loop) showHost(name string) {
+// applyReport notes a host's new Report. If it is this host's own, it may date from before a restart; saveReport then corrects it.
+func (l *loop) applyReport(name string) {
 	if name == l.node.Name {
-		l.toReport = l.now().Add(reportAfter)
+		l.nextReport = l.now().Add(reportAfter)
 		return
 	}
-	l.nodeNamed(name)
-	l.newsOf(name).reported = true
+	l.nodeEntry(name)
+	l.pendingChangeOf(name).reported = true
 }
 
 // setProblem publishes a condition about this host's files to all hosts. An empty message removes the condition.
@@ -141,15 +141,15 @@ func (l *loop) setProblem(kind corev1.NodeConditionType, reason, message string)
 		delete(all, kind)
 	}
 	l.publishNode(l.node)
-	l.reportHost()
+	l.saveReport()
 }
 
 // reportAfter is a pause: two hosts with the same name would otherwise overwrite each other's Report all the time.
 const reportAfter = 2 * time.Second
 
-// reportHost writes this host's Report if it differs from the stored one.
-func (l *loop) reportHost() {
-	l.toReport, l.reportErr, l.node.Report.Pods = time.Time{}, nil, l.extraPods()
+// saveReport writes this host's Report if it differs from the stored one.
+func (l *loop) saveReport() {
+	l.nextReport, l.reportErr, l.node.Report.Pods = time.Time{}, nil, l.extraPods()
 	w, err := l.node.Report.Write(l.node.Name)
 	if err == nil {
 		if o, ok := l.store.Get(w.Key); ok && o.Version.Hash == w.Hash && string(o.Body) == string(w.Body) {
@@ -159,36 +159,36 @@ func (l *loop) reportHost() {
 	}
 	if err != nil {
 		l.reportErr = fmt.Errorf("cannot save this host's Node: %w", err)
-		l.failed("HostNotTold", l.reportErr)
-		l.toReport = l.now().Add(tick)
+		l.reportFailure("HostNotTold", l.reportErr)
+		l.nextReport = l.now().Add(tick)
 	}
 }
 
-// lookBy has fleetChanged called at t at the latest.
-func (l *loop) lookBy(t time.Time) {
-	if l.toLook.IsZero() || t.Before(l.toLook) {
-		l.toLook = t
+// refreshMembersBy has refreshMembers called at t at the latest.
+func (l *loop) refreshMembersBy(t time.Time) {
+	if l.nextMemberRefresh.IsZero() || t.Before(l.nextMemberRefresh) {
+		l.nextMemberRefresh = t
 	}
 }
 
-// fleetChanged processes changes of the roster and of which hosts are alive.
-func (l *loop) fleetChanged() {
+// refreshMembers processes changes of the roster and of which hosts are alive.
+func (l *loop) refreshMembers() {
 	began := l.now()
-	defer func() { l.looked = l.workedSince(began) }()
-	l.toLook = time.Time{}
+	defer func() { l.refreshPace = l.paceSince(began) }()
+	l.nextMemberRefresh = time.Time{}
 	before, entries := l.members, l.roster
 	if l.readRoster() {
-		l.viewsChanged(entries[l.node.Name] != l.roster[l.node.Name])
+		l.invalidateViews(entries[l.node.Name] != l.roster[l.node.Name])
 	}
 	snapshot := l.fleet.members()
 	l.members = make(map[string]member, len(snapshot.Members))
 	for _, m := range snapshot.Members {
 		l.members[m.Node] = member{State: m.State, Listed: m.Listed, Alive: m.Alive, Since: m.Since}
-		l.met[m.Node] = l.met[m.Node] || m.Alive && m.Listed
-		l.nodeNamed(m.Node)
+		l.everAlive[m.Node] = l.everAlive[m.Node] || m.Alive && m.Listed
+		l.nodeEntry(m.Node)
 	}
-	for _, d := range l.daemonSets {
-		d.words = words{}
+	for _, d := range l.entries {
+		d.peers = peerCache{}
 	}
 	for name, n := range l.nodes {
 		was, is := before[name], l.members[name]
@@ -198,37 +198,37 @@ func (l *loop) fleetChanged() {
 			}
 			continue
 		}
-		if news := l.newsOf(name); !news.moved {
+		if news := l.pendingChangeOf(name); !news.moved {
 			news.moved, news.was = true, was
 		}
 	}
-	l.showHosts()
-	l.showConflicts(snapshot.Conflicts)
+	l.publishChanges()
+	l.publishNameConflicts(snapshot.Conflicts)
 	l.fleet.reportHealth(l.setProblem)
-	l.setOut()
+	l.updateRemoved()
 	l.listener.MembersChanged()
 }
 
-// showConflicts adds a condition to Nodes whose name two hosts use. Nothing reports the end of a conflict, so fleetChanged runs again
+// publishNameConflicts adds a condition to Nodes whose name two hosts use. Nothing reports the end of a conflict, so refreshMembers runs again
 // later.
-func (l *loop) showConflicts(conflicts []cluster.Conflict) {
-	before := l.conflicts
-	l.conflicts = map[string]corev1.NodeCondition{}
+func (l *loop) publishNameConflicts(conflicts []cluster.Conflict) {
+	before := l.nameConflicts
+	l.nameConflicts = map[string]corev1.NodeCondition{}
 	for _, c := range conflicts {
 		if !c.Lasts() {
 			continue
 		}
-		l.lookBy(l.now().Add(tick))
+		l.refreshMembersBy(l.now().Add(tick))
 		err := fmt.Errorf("two hosts are called %s, at %s and %s: give one of them another node.name; both go on running", c.Node, c.Addresses[0], c.Addresses[1])
-		l.conflicts[c.Node] = nodes.ProblemCondition(nodes.ConditionNameTwice, "NodeNameTakenTwice", err.Error(), c.Since)
+		l.nameConflicts[c.Node] = nodes.ProblemCondition(nodes.ConditionNameTwice, "NodeNameTakenTwice", err.Error(), c.Since)
 		if _, told := before[c.Node]; !told {
-			l.trouble("NodeNameTakenTwice", err)
-			l.publishNode(l.nodeNamed(c.Node))
+			l.warn("NodeNameTakenTwice", err)
+			l.publishNode(l.nodeEntry(c.Node))
 		}
 	}
 	for name := range before {
-		if _, lasts := l.conflicts[name]; !lasts {
-			l.publishNode(l.nodeNamed(name))
+		if _, lasts := l.nameConflicts[name]; !lasts {
+			l.publishNode(l.nodeEntry(name))
 		}
 	}
 }
@@ -262,36 +262,36 @@ const (
 // resignOrphans signs objects anew that other hosts no longer accept: the door that signed them was deleted, or its certificate was
 // replaced, has expired or belongs to an authority that the fleet no longer trusts. Only the host itself signs its Report.
 func (l *loop) resignOrphans() {
-	l.toResign = l.now().Add(resignEvery + l.resignDelay())
+	l.nextOrphanCheck = l.now().Add(resignEvery + l.resignDelay())
 	if err := l.store.Forget(); err != nil {
-		l.failed("NotForgotten", fmt.Errorf("exclusions of updates that are over stay on the disk: %w", err))
+		l.reportFailure("NotForgotten", fmt.Errorf("exclusions of updates that are over stay on the disk: %w", err))
 	}
-	if !l.makeHashKey() || !l.signAnew(l.unsound()) {
-		l.toResign = l.now().Add(tick)
+	if !l.ensureHashKey() || !l.resignObjects(l.keysToResign()) {
+		l.nextOrphanCheck = l.now().Add(tick)
 	}
 }
 
-// setOut updates whether this host is still in the fleet. If it was deleted, its pods stop; if it is admitted again, they come back.
-func (l *loop) setOut() {
+// updateRemoved updates whether this host is still in the fleet. If it was deleted, its pods stop; if it is admitted again, they come back.
+func (l *loop) updateRemoved() {
 	why := ""
 	switch {
 	case l.leaving:
 		why = "the host leaves the fleet"
-	case l.fleet.expelled():
+	case l.fleet.isDeleted():
 		why = "the host was deleted from the fleet"
 	}
-	if why == l.out {
+	if why == l.removedReason {
 		return
 	}
-	l.out = why
+	l.removedReason = why
 	l.changeStatus(func(w *nodes.Status) { w.Deleted = why != "" && !l.leaving })
 	switch {
 	case why == "":
 		l.log.Info("this host is in the fleet again")
 	case l.leaving:
-		l.trouble("OutOfFleet", fmt.Errorf("%s: its pods stop, then picketd ends; it comes back when picketd is started", why))
+		l.warn("OutOfFleet", fmt.Errorf("%s: its pods stop, then picketd ends; it comes back when picketd is started", why))
 	default:
-		l.trouble("OutOfFleet", fmt.Errorf("%s: its pods stop. picket admit %s, on another host, or a new certificate takes it back", why, l.node.Name))
+		l.warn("OutOfFleet", fmt.Errorf("%s: its pods stop. picket admit %s, on another host, or a new certificate takes it back", why, l.node.Name))
 	}
 	l.planAll()
 }
@@ -308,11 +308,11 @@ func (l *loop) writeNode(w api.Write) error {
 	if !ok {
 		return apierrors.NewMethodNotSupported(nodes.Resource, "write")
 	}
-	section, err := l.wholeNode(w.Name).Split(written)
+	section, err := l.fullNode(w.Name).Split(written)
 	if err != nil || w.DryRun {
 		return err
 	}
-	return l.put(w.Author, &section)
+	return l.putObjects(w.Author, &section)
 }
 
 // deleteNode deletes another host from the fleet, even if it is down or has left. It also deletes what users have set on its Node.
@@ -320,13 +320,13 @@ func (l *loop) deleteNode(w api.Write) error {
 	if w.Name == l.node.Name {
 		return apierrors.NewForbidden(nodes.Resource, w.Name, fmt.Errorf("a host does not delete itself: ask another host, or use picket leave on %s", w.Name))
 	}
-	if err := l.mayWrite(forAll); err != nil {
+	if err := l.checkWritable(anyKey); err != nil {
 		return apierrors.NewForbidden(nodes.Resource, w.Name, err)
 	}
 	if w.DryRun {
 		return nil
 	}
-	if err := l.fleet.delete(w.Name); err != nil {
+	if err := l.fleet.deleteHost(w.Name); err != nil {
 		return err
 	}
 	key := objects.Key(manifest.Ref{Kind: manifest.KindNode, Name: w.Name})
@@ -335,20 +335,20 @@ func (l *loop) deleteNode(w api.Write) error {
 			return err
 		}
 	}
-	l.fleetChanged()
+	l.refreshMembers()
 	return nil
 }
 
-// forAll is the key of no object. It stands for all those that any door may write.
-const forAll = ""
+// anyKey is the key of no object. It stands for all those that any door may write.
+const anyKey = ""
 
-// mayWrite returns an error if this host may not write an object now.
-func (l *loop) mayWrite(key string) error {
-	why := cmp.Or(l.out, l.outdated)
+// checkWritable returns an error if this host may not write an object now.
+func (l *loop) checkWritable(key string) error {
+	why := cmp.Or(l.removedReason, l.outdatedReason)
 	if _, own := nodes.OfKey(key); !own && why != "" {
 		return &cluster.NotPermittedError{Reason: "nothing can be written here: " + why}
 	}
-	return permit(cluster.Signer{Node: l.node.Name, Door: l.fleet.door()}, key)
+	return checkPermitted(cluster.Signer{Node: l.node.Name, Door: l.fleet.selfIsDoor()}, key)
 }
 
 // memberNames returns the sorted names of the hosts that count, including this one.
@@ -364,10 +364,10 @@ func (l *loop) memberNames() []string {
 }
 
 // reportTask is the next comparison of this host's Report with the stored one.
-func (l *loop) reportTask() task { return task{l.toReport, l.reportHost} }
+func (l *loop) reportTask() task { return task{l.nextReport, l.saveReport} }
 
 // membersTask is the next reading of the list of members.
-func (l *loop) membersTask() task { return task{l.toLook, l.fleetChanged} }
+func (l *loop) membersTask() task { return task{l.nextMemberRefresh, l.refreshMembers} }
 
 // gossipChanged schedules a reading of the list of members.
-func (l *loop) gossipChanged() { l.lookBy(l.looked.next(l.now())) }
+func (l *loop) gossipChanged() { l.refreshMembersBy(l.refreshPace.nextRun(l.now())) }

@@ -33,11 +33,11 @@ func (l *loop) changeStatus(change func(*nodes.Status)) {
 	l.publishNode(l.node)
 }
 
-// pressed processes a measurement of this host's resources. When disk pressure begins, it first has unused images removed.
-func (l *loop) pressed(s hostinfo.Supplies) {
-	short, why := l.strain.Thresholds.Short(s)
+// updatePressure processes a measurement of this host's resources. When disk pressure begins, it first has unused images removed.
+func (l *loop) updatePressure(s hostinfo.Supplies) {
+	short, why := l.shortages.Thresholds.Short(s)
 	changed := l.status
-	for i, on := range l.strain.Update(short, l.now()) {
+	for i, on := range l.shortages.Update(short, l.now()) {
 		if p := &changed.Pressures[i]; p.On != on {
 			p.On = on
 			l.recordPressure(nodes.Pressure(i), on, why)
@@ -47,7 +47,7 @@ func (l *loop) pressed(s hostinfo.Supplies) {
 		return
 	}
 	if changed.Pressures[nodes.DiskPressure].On && !l.status.Pressures[nodes.DiskPressure].On {
-		ring(l.collect)
+		signal(l.diskPressureBegan)
 	}
 	l.changeStatus(func(w *nodes.Status) { w.Pressures = changed.Pressures })
 }
@@ -73,9 +73,9 @@ func (a *Agent) pressureJob() job {
 			imagefs = dir
 		}
 		r := hostinfo.Measure(a.cfg.DataDir, imagefs)
-		refused := shortened(a.runtime.NetworkRefused())
+		refused := shorten(a.runtime.NetworkRefused())
 		_ = a.loop.do(ctx, func() error { // after an error the loop has ended, or the next measurement reports it
-			a.loop.pressed(r)
+			a.loop.updatePressure(r)
 			a.loop.setProblem(nodes.ConditionNetwork, "ForwardingRefused", refused)
 			return nil
 		})
@@ -84,7 +84,7 @@ func (a *Agent) pressureJob() job {
 }
 
 func (a *Agent) imageStore(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 	defer cancel()
 	return a.runtime.ImageStore(ctx)
 }

@@ -27,7 +27,7 @@ import (
 // Images returns the images of all DaemonSets with the hosts that run them.
 func (b *backend) Images(ctx context.Context) (list []daemonset.FleetImage, err error) {
 	err = b.loop.do(ctx, func() error {
-		for name, d := range b.loop.daemonSets {
+		for name, d := range b.loop.entries {
 			list = append(list, b.loop.imagesOf(name, d, d.revisions)...)
 		}
 		return nil
@@ -35,13 +35,13 @@ func (b *backend) Images(ctx context.Context) (list []daemonset.FleetImage, err 
 	return daemonset.MergeImages(list), err
 }
 
-func (l *loop) imagesOf(name types.NamespacedName, d *daemonSet, revisions []*appsv1.ControllerRevision) []daemonset.FleetImage {
+func (l *loop) imagesOf(name types.NamespacedName, d *entry, revisions []*appsv1.ControllerRevision) []daemonset.FleetImage {
 	if d.object == nil || len(revisions) == 0 {
 		return nil
 	}
 	digests := map[string]map[string]string{}
 	for _, r := range revisions {
-		known := maps.Clone(l.images.of(name).Of(daemonset.RevisionHash(r)))
+		known := maps.Clone(l.digests.get(name).Of(daemonset.RevisionHash(r)))
 		maps.DeleteFunc(known, func(_, digest string) bool { return !objects.IsDigest(digest) })
 		digests[daemonset.RevisionHash(r)] = known
 	}
@@ -78,7 +78,7 @@ const (
 
 // ImagesAtRisk returns the images that several hosts are to run, of which one does, and that no registry delivers now.
 func (b *backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage, err error) {
-	if err := b.loop.do(ctx, func() error { list = b.loop.soleImages(); return nil }); err != nil {
+	if err := b.loop.do(ctx, func() error { list = b.loop.singleHostImages(); return nil }); err != nil {
 		return nil, err
 	}
 	list = list[:min(len(list), maxAtRisk)]
@@ -101,10 +101,10 @@ func (b *backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage
 	return slices.DeleteFunc(list, func(i daemonset.FleetImage) bool { return i.Registry == "" }), nil
 }
 
-// soleImages returns the images that only one host runs, although their DaemonSet is to run them on several. In a fleet whose DaemonSets are up to
+// singleHostImages returns the images that only one host runs, although their DaemonSet is to run them on several. In a fleet whose DaemonSets are up to
 // date it looks at no host.
-func (l *loop) soleImages() (sole []daemonset.FleetImage) {
-	for name, d := range l.daemonSets {
+func (l *loop) singleHostImages() (sole []daemonset.FleetImage) {
+	for name, d := range l.entries {
 		if d.object == nil || !daemonset.HasOneOfSeveral(d.object.Status) {
 			continue
 		}
@@ -115,7 +115,7 @@ func (l *loop) soleImages() (sole []daemonset.FleetImage) {
 		}
 	}
 	var all []daemonset.FleetImage // other revisions and DaemonSets may run them elsewhere
-	for name, d := range l.daemonSets {
+	for name, d := range l.entries {
 		all = append(all, l.imagesOf(name, d, l.revisionsWith(name, d, sole))...)
 	}
 	return slices.DeleteFunc(daemonset.MergeImages(sole), func(i daemonset.FleetImage) bool {
@@ -126,9 +126,9 @@ func (l *loop) soleImages() (sole []daemonset.FleetImage) {
 }
 
 // revisionsWith returns those revisions of a DaemonSet that have one of the images, by its digest.
-func (l *loop) revisionsWith(name types.NamespacedName, d *daemonSet, list []daemonset.FleetImage) (with []*appsv1.ControllerRevision) {
+func (l *loop) revisionsWith(name types.NamespacedName, d *entry, list []daemonset.FleetImage) (with []*appsv1.ControllerRevision) {
 	for _, r := range d.revisions {
-		known := slices.Collect(maps.Values(l.images.of(name).Of(daemonset.RevisionHash(r))))
+		known := slices.Collect(maps.Values(l.digests.get(name).Of(daemonset.RevisionHash(r))))
 		if slices.ContainsFunc(list, func(i daemonset.FleetImage) bool {
 			return slices.Contains(known, i.Digest) || bytes.Contains(r.Data.Raw, []byte(i.Digest))
 		}) {
@@ -144,41 +144,41 @@ func (b *backend) ImportImages(ctx context.Context, archive io.Reader, size int6
 	if len(list) == 0 {
 		return nil, err
 	}
-	failed := b.loop.do(ctx, func() error { done = b.loop.imported(list, author); return nil })
+	failed := b.loop.do(ctx, func() error { done = b.loop.recordImports(list, author); return nil })
 	return done, errors.Join(err, failed)
 }
 
-// imported tells the other hosts which images somebody has imported here. DaemonSets whose pods wait for one of them take it at once, others when
+// recordImports tells the other hosts which images somebody has imported here. DaemonSets whose pods wait for one of them take it at once, others when
 // they are updated.
-func (l *loop) imported(list []runtime.ImportedImage, author string) (done []string) {
+func (l *loop) recordImports(list []runtime.ImportedImage, author string) (done []string) {
 	l.objects.Refresh()
 	for _, image := range list {
 		text := fmt.Sprintf("%s is on %s as %s", image.Name, l.node.Name, image.Digest)
-		switch why := l.mayWrite(forAll); {
+		switch why := l.checkWritable(anyKey); {
 		case why != nil:
 			text += "; the other hosts do not hear of it: " + why.Error()
-		case !l.images.on():
+		case !l.digests.isEnabled():
 			text += "; the other hosts do not hear of it before all run a release that knows this (picket status)"
 		default:
-			text += l.tellImport(image, author)
+			text += l.publishImport(image, author)
 		}
 		done = append(done, text)
 	}
-	for name := range l.daemonSets {
+	for name := range l.entries {
 		l.pods.ImagesChanged(name) // with policy Never, or below the level, these pods look for themselves
 	}
 	return done
 }
 
-func (l *loop) tellImport(image runtime.ImportedImage, author string) (text string) {
-	l.writeImages(objects.Imports, 0, l.images.of(objects.Imports).WithImport(image.Name, image.Digest, l.node.Name), author)
+func (l *loop) publishImport(image runtime.ImportedImage, author string) (text string) {
+	l.writeImages(objects.Imports, 0, l.digests.get(objects.Imports).WithImport(image.Name, image.Digest, l.node.Name), author)
 	var taken, later []string
-	for name, d := range l.daemonSets {
+	for name, d := range l.entries {
 		if d.object == nil {
 			continue
 		}
 		now, next := map[string]string{}, map[string]string{}
-		known := l.images.of(name).Of(currentRevision(d.revisions))
+		known := l.digests.get(name).Of(currentRevision(d.revisions))
 		for ref := range tagsOf(&d.object.Spec.Template) {
 			switch {
 			case runtime.NormalImage(ref) != image.Name || known[ref] == image.Digest:
@@ -190,11 +190,11 @@ func (l *loop) tellImport(image runtime.ImportedImage, author string) (text stri
 		}
 		if len(now) > 0 {
 			taken = append(taken, name.String())
-			l.resolved(name, currentRevision(d.revisions), confirmed(now))
+			l.storeLookups(name, currentRevision(d.revisions), confirmedLookups(now))
 		}
 		if len(next) > 0 {
 			later = append(later, fmt.Sprintf("picket rollout restart -n %s ds/%s", name.Namespace, name.Name))
-			l.writeImages(name, uint64(d.object.Generation), l.images.of(name).WithNext(next), author)
+			l.writeImages(name, uint64(d.object.Generation), l.digests.get(name).WithNext(next), author)
 		}
 	}
 	slices.Sort(taken)
@@ -212,7 +212,7 @@ func (l *loop) tellImport(image runtime.ImportedImage, author string) (text stri
 // counts: another local copy may be outdated.
 func (b *backend) ResolveImage(ctx context.Context, ref string) (string, error) {
 	i, err := b.runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: ref, Policy: runtime.PullAlways, Credentials: b.allCredentials()})
-	if i.Warning != "" && b.loop.images.of(objects.Imports).Latest(runtime.NormalImage(ref)) != i.Digest {
+	if i.Warning != "" && b.loop.digests.get(objects.Imports).Latest(runtime.NormalImage(ref)) != i.Digest {
 		return "", fmt.Errorf("%s; to distribute this host's copy, which may be outdated, pull %s@%s", i.Warning, ref, i.Digest)
 	}
 	return i.Digest, err
@@ -227,11 +227,11 @@ func (b *backend) PullImage(ctx context.Context, ref, digest string) (pulled boo
 // allCredentials returns the logins of all DaemonSets, as far as this host has them. The runtime takes those for an image's registry.
 func (b *backend) allCredentials() (all []runtime.Credential) {
 	seen := map[types.NamespacedName]bool{}
-	for _, ds := range cached[*appsv1.DaemonSet](b.loop, resourceDaemonSets) {
+	for _, ds := range listCached[*appsv1.DaemonSet](b.loop, resourceDaemonSets) {
 		for _, ref := range ds.Spec.Template.Spec.ImagePullSecrets {
 			if name := (types.NamespacedName{Namespace: ds.Namespace, Name: ref.Name}); !seen[name] {
 				seen[name] = true
-				all = append(all, pod.Credentials(configs{b.loop.cache}, ds.Namespace, []corev1.LocalObjectReference{ref}, func(string, string) {})...)
+				all = append(all, pod.Credentials(configReader{b.loop.cache}, ds.Namespace, []corev1.LocalObjectReference{ref}, func(string, string) {})...)
 			}
 		}
 	}

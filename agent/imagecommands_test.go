@@ -65,7 +65,7 @@ func TestImportForTheFleet(t *testing.T) {
 		}
 		f.within(time.Second, "all hear of it", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return h.loop.images.of(objects.Imports).Latest("docker.io/library/busybox:3") != ""
+				return h.loop.digests.get(objects.Imports).Latest("docker.io/library/busybox:3") != ""
 			})
 		})
 		f.hosts[0].put(webOf("busybox:3", ""))

@@ -25,18 +25,18 @@ var imageReasons = []string{
 	daemonset.ImagesRefused, daemonset.ImagesFallback,
 }
 
-// shownImages are the digests and the failed lookups of one revision.
-type shownImages struct {
+// revisionImages are the digests and the failed lookups of one revision.
+type revisionImages struct {
 	digests  map[string]string
 	failures map[string]objects.LookupFailure
 }
 
-func showRevision(images objects.Images, revision string) shownImages {
-	return shownImages{images.Of(revision), images.Failures(revision)}
+func imagesOfRevision(images objects.Images, revision string) revisionImages {
+	return revisionImages{images.Of(revision), images.Failures(revision)}
 }
 
 // describe returns the reason and the message of the condition for one reference.
-func (s shownImages) describe(ref string) (reason, message string) {
+func (s revisionImages) describe(ref string) (reason, message string) {
 	digest := s.digests[ref]
 	f, failed := s.failures[ref]
 	cause := " (" + f.Host + ": " + f.Message + "); the lookup is retried"
@@ -60,7 +60,7 @@ func (s shownImages) describe(ref string) (reason, message string) {
 }
 
 // condition returns conditionImages without its time. Its reason is "" if the revision has no tags, or if no lookup has ended.
-func (s shownImages) condition() appsv1.DaemonSetCondition {
+func (s revisionImages) condition() appsv1.DaemonSetCondition {
 	c := appsv1.DaemonSetCondition{Type: conditionImages, Status: corev1.ConditionFalse}
 	var messages []string
 	for _, ref := range slices.Sorted(maps.Keys(s.digests)) {
@@ -77,7 +77,7 @@ func (s shownImages) condition() appsv1.DaemonSetCondition {
 
 // addTo adds the condition to the status that users see; changed is when the images were stored. Pods that run a fallback do not count as
 // updated, so that `kubectl rollout status` does not report success for an image that may be outdated.
-func (s shownImages) addTo(status *appsv1.DaemonSetStatus, changed time.Time) {
+func (s revisionImages) addTo(status *appsv1.DaemonSetStatus, changed time.Time) {
 	c := s.condition()
 	if c.Reason == "" {
 		return
@@ -97,7 +97,7 @@ func (s shownImages) addTo(status *appsv1.DaemonSetStatus, changed time.Time) {
 const waitsForRegistry = "the pods run a fallback image, and count as updated when the registry has confirmed it"
 
 // explain adds the images to the result of `picket why`.
-func (s shownImages) explain(why *daemonset.Why) {
+func (s revisionImages) explain(why *daemonset.Why) {
 	for _, ref := range slices.Sorted(maps.Keys(s.digests)) {
 		image := daemonset.WhyImage{Reference: ref}
 		if objects.IsDigest(s.digests[ref]) {
@@ -119,5 +119,5 @@ func (s shownImages) explain(why *daemonset.Why) {
 func (l *loop) addCondition(ds *appsv1.DaemonSet, revision string) {
 	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
 	stored, _ := l.store.Get(objects.ImagesKey(name))
-	showRevision(l.images.of(name), revision).addTo(&ds.Status, stored.Time)
+	imagesOfRevision(l.digests.get(name), revision).addTo(&ds.Status, stored.Time)
 }

@@ -23,7 +23,7 @@ const imageGCEvery = 5 * time.Minute
 // was refused because there was no room.
 func (a *Agent) imageGCJob() job {
 	failed := false
-	return job{every: imageGCEvery, wake: [2]<-chan struct{}{a.loop.collect, a.runtime.ImageRoomWanted()}, run: func(ctx context.Context) error {
+	return job{every: imageGCEvery, wake: [2]<-chan struct{}{a.loop.diskPressureBegan, a.runtime.ImageRoomWanted()}, run: func(ctx context.Context) error {
 		if !a.loop.containerdUp.Load() {
 			return nil
 		}
@@ -65,12 +65,12 @@ func (l *loop) pinnedImages() ([]string, error) {
 	for _, h := range l.pods.ByUID {
 		addImages(pinned, &h.Pod.Spec)
 	}
-	for _, i := range l.images.of(objects.Imports).Revisions {
+	for _, i := range l.digests.get(objects.Imports).Revisions {
 		if i.Host == l.node.Name {
 			pinned[i.Revision+"@"+i.Digests[i.Revision]] = true
 		}
 	}
-	for name, d := range l.daemonSets {
+	for name, d := range l.entries {
 		if d.object == nil {
 			continue
 		}
@@ -83,7 +83,7 @@ func (l *loop) pinnedImages() ([]string, error) {
 				return nil, err // unknown images may be needed
 			}
 			addImages(pinned, &template.Spec)
-			for ref, digest := range l.images.of(name).Of(daemonset.RevisionHash(r)) {
+			for ref, digest := range l.digests.get(name).Of(daemonset.RevisionHash(r)) {
 				if objects.IsDigest(digest) {
 					pinned[ref+"@"+digest] = true
 				}
@@ -116,11 +116,11 @@ func (a *Agent) recordCollection(c runtime.ImageCollection, err error, failedBef
 	switch {
 	case gcPostponed(err):
 	case err != nil && failedBefore:
-		l.trouble("ImageGCFailed", err)
+		l.warn("ImageGCFailed", err)
 	case err != nil:
 		l.log.Warn("cannot remove images", "error", err)
 	case c.Short():
-		l.trouble("FreeDiskSpaceFailed", fmt.Errorf("Insufficient free disk space on the node's image filesystem (%d%% of %s used). "+ //nolint:staticcheck // the kubelet's words
+		l.warn("FreeDiskSpaceFailed", fmt.Errorf("Insufficient free disk space on the node's image filesystem (%d%% of %s used). "+ //nolint:staticcheck // the kubelet's words
 			"Failed to free sufficient space by deleting unused images (freed %d bytes). "+
 			"Investigate disk usage, as it could be used by active images, logs, volumes, or other data.", c.UsedPercent, binarySize(c.Capacity), c.Freed))
 	}

@@ -22,9 +22,9 @@ type imageHistory struct {
 }
 
 // newImageHistory reads the history from the loop. d is nil for a DaemonSet that does not exist yet.
-func newImageHistory(l *loop, images objects.Images, d *daemonSet) imageHistory {
+func newImageHistory(l *loop, images objects.Images, d *entry) imageHistory {
 	h := imageHistory{images: images}
-	for _, r := range l.images.of(objects.Imports).Revisions {
+	for _, r := range l.digests.get(objects.Imports).Revisions {
 		if r.Host == l.node.Name || l.members[r.Host].State == cluster.RosterMember {
 			h.imports.Revisions = append(h.imports.Revisions, r)
 		}

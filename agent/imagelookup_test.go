@@ -299,7 +299,7 @@ func TestHostDoesNotFallBackByItself(t *testing.T) {
 	t.Run("beside a release without digests", func(t *testing.T) {
 		withTags(t, 2, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
 			f.hosts[1].becomes(0)
-			f.within(time.Minute, "it is known", func() bool { return !f.hosts[0].loop.images.on() })
+			f.within(time.Minute, "it is known", func() bool { return !f.hosts[0].loop.digests.isEnabled() })
 			f.hosts[0].put(webOf(latest, ""))
 			f.allRun(runtimetest.Digest(latest, ""))
 			check(t, f.hosts[0], tags, func() { f.hosts[0].put(restarted(latest, "1")) })
@@ -411,7 +411,7 @@ func TestFallbackOfAnOlderDoor(t *testing.T) {
 		f.hosts[0].put(restarted(latest, "1"))
 		time.Sleep(time.Minute)
 		if err := old.do(func() error {
-			d := old.loop.daemonSets[web]
+			d := old.loop.entries[web]
 			guess := objects.Images{}.With(currentRevision(d.revisions), map[string]string{latest: first})
 			old.loop.writeImages(web, uint64(d.object.Generation), guess, "picketd")
 			return nil
@@ -472,7 +472,7 @@ func TestFallbackStaysUntilTheNextRevisionArrives(t *testing.T) {
 		revision, second := h.own().Revision, tags.Move(latest, "2")
 		tags.SetAway(false)
 		f.completes(6*time.Minute, second)
-		if c := showRevision(h.loop.images.of(web), revision).condition(); c.Reason != daemonset.ImagesFallback {
+		if c := imagesOfRevision(h.loop.digests.get(web), revision).condition(); c.Reason != daemonset.ImagesFallback {
 			t.Errorf("the replaced revision shows %+v", c)
 		}
 	})

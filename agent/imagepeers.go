@@ -28,7 +28,7 @@ func (a *Agent) newImageShare() *imageshare.Exchange {
 	return imageshare.New(imageshare.Config{
 		Node: a.cfg.Node.Name, Log: a.log, UploadSpeed: a.cfg.imageUploadRate(),
 		Hosts: func(ctx context.Context, repository string) (h imageshare.Hosts) {
-			a.loop.catchUp(ctx)
+			a.loop.waitForSync(ctx)
 			// After an error there are no other hosts: the registry is asked.
 			roundTrips := a.fleet.roundTrips() // of thousands of hosts: not in the loop
 			_ = a.loop.do(ctx, func() error { h = a.loop.imageHosts(repository, roundTrips); return nil })
@@ -38,7 +38,7 @@ func (a *Agent) newImageShare() *imageshare.Exchange {
 		Transport: func(node string) (http.RoundTripper, error) { return a.fleet.Transport(node) },
 		Caller:    func(r *http.Request) (string, error) { return a.fleet.callerOf(r) },
 		May: func(node string, repositories []string) bool {
-			return grants{a.loop.cache, a.fleet}.images(node, repositories)
+			return grants{a.loop.cache, a.fleet}.mayPull(node, repositories)
 		},
 		Blob: func(ctx context.Context, digest string) (*runtime.ImageBlob, error) {
 			return a.runtime.OpenImageBlob(ctx, digest)
@@ -71,8 +71,8 @@ func (l *loop) imageHosts(repository string, roundTrips map[string]time.Duration
 		if name == l.node.Name || !m.Alive || !m.Listed || m.State != cluster.RosterMember {
 			continue
 		}
-		n := l.nodeNamed(name)
-		if news := l.hostNews[name]; news != nil && news.reported {
+		n := l.nodeEntry(name)
+		if news := l.pendingChanges[name]; news != nil && news.reported {
 			l.readReport(n) // it is not published yet
 		}
 		if n.Report.Level >= fleetlevel.Images {
@@ -80,17 +80,17 @@ func (l *loop) imageHosts(repository string, roundTrips map[string]time.Duration
 		}
 	}
 	alike := slices.DeleteFunc(slices.Clone(h.Others), func(name string) bool {
-		return l.nodeNamed(name).Report.Info.Architecture != h.Arch // it lacks the layers for this host
+		return l.nodeEntry(name).Report.Info.Architecture != h.Arch // it lacks the layers for this host
 	})
 	slices.SortStableFunc(alike, func(a, b string) int {
 		return cmp.Compare(imageshare.Distance(h.RoundTrips[a]), imageshare.Distance(h.RoundTrips[b]))
 	})
-	for _, i := range slices.Backward(l.images.of(objects.Imports).Revisions) {
+	for _, i := range slices.Backward(l.digests.get(objects.Imports).Revisions) {
 		if len(h.Running) < maxImageHolders && runtime.ImageRepository(i.Revision) == repository && slices.Contains(alike, i.Host) && !slices.Contains(h.Running, i.Host) {
 			h.Running = append(h.Running, i.Host) // it may be the only one that has the image
 		}
 	}
-	for _, d := range l.daemonSets {
+	for _, d := range l.entries {
 		if d.object == nil || !usesRepository(&d.object.Spec.Template.Spec, []string{repository}) {
 			continue
 		}
@@ -98,7 +98,7 @@ func (l *loop) imageHosts(repository string, roundTrips map[string]time.Duration
 			if len(h.Running) >= maxImageHolders {
 				return h
 			}
-			if l.hasNewest(name, d.unit) && !slices.Contains(h.Running, name) {
+			if l.hasNewest(name, d.statusUnit) && !slices.Contains(h.Running, name) {
 				h.Running = append(h.Running, name)
 			}
 		}
@@ -116,10 +116,10 @@ func (l *loop) hasNewest(name, unit string) bool {
 	return err == nil && (s.HasPod && s.Updated && s.Phase == corev1.PodRunning || s.WaitsForTurn())
 }
 
-// images reports whether a host may have what came from one of the repositories: those that pods on it use, as for Secrets. A registry gives
+// mayPull reports whether a host may have what came from one of the repositories: those that pods on it use, as for Secrets. A registry gives
 // permissions for whole repositories, too.
-func (g grants) images(node string, repositories []string) bool {
-	return g.any(node, metav1.NamespaceAll, func(annotations map[string]string, spec *corev1.PodSpec) bool {
+func (g grants) mayPull(node string, repositories []string) bool {
+	return g.anyPod(node, metav1.NamespaceAll, func(annotations map[string]string, spec *corev1.PodSpec) bool {
 		return !manifest.OnlyFromRegistry(annotations) && usesRepository(spec, repositories)
 	})
 }

@@ -85,7 +85,7 @@ func TestImageHosts(t *testing.T) {
 		}
 		f.within(time.Minute, "the way to both is measured", func() bool { return len(of("busybox").RoundTrips) == 2 })
 		if err := one.do(func() error {
-			info := &one.loop.nodeNamed("host-02").Report.Info
+			info := &one.loop.nodeEntry("host-02").Report.Info
 			defer func(before string) { info.Architecture = before }(info.Architecture)
 			info.Architecture = "s390x"
 			if h := one.loop.imageHosts(runtime.ImageRepository("busybox"), nil); !slices.Equal(h.Running, []string{"host-03"}) {
@@ -103,7 +103,7 @@ func TestImageHosts(t *testing.T) {
 		f.hosts[2].imports("nginx:1", "a")
 		f.within(time.Minute, "the host of an import is known", func() bool { return slices.Equal(of("nginx").Running, []string{"host-03"}) })
 		if err := one.do(func() error {
-			info := &one.loop.nodeNamed("host-03").Report.Info
+			info := &one.loop.nodeEntry("host-03").Report.Info
 			defer func(before string) { info.Architecture = before }(info.Architecture)
 			info.Architecture = "s390x"
 			if h := one.loop.imageHosts(runtime.ImageRepository("nginx"), nil); len(h.Running) > 0 {

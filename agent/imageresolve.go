@@ -58,7 +58,7 @@ func recordAttempt(r *resolving, now time.Time, retry bool) {
 }
 
 // doubtDigests records the digests that a door below levelLookupFailures has stored while a lookup was failing or in progress here.
-func doubtDigests(r *resolving, before, after shownImages) {
+func doubtDigests(r *resolving, before, after revisionImages) {
 	for ref, digest := range after.digests {
 		_, failed := before.failures[ref]
 		if r.doubted != nil && objects.IsDigest(digest) && (failed || r.asking && !objects.IsDigest(before.digests[ref])) {
@@ -71,13 +71,13 @@ func doubtDigests(r *resolving, before, after shownImages) {
 type tagResolver struct {
 	loop *loop
 	name types.NamespacedName
-	d    *daemonSet
+	d    *entry
 }
 
 // resolveImages looks up the tags of the current revision, if this host is a door and a lookup is due.
-func (l *loop) resolveImages(ctx context.Context, name types.NamespacedName, d *daemonSet, now time.Time) {
+func (l *loop) resolveImages(ctx context.Context, name types.NamespacedName, d *entry, now time.Time) {
 	revision := currentRevision(d.revisions)
-	if !l.images.on() && l.images.of(name).Of(revision) == nil || revision == "" || l.mayWrite(forAll) != nil {
+	if !l.digests.isEnabled() && l.digests.get(name).Of(revision) == nil || revision == "" || l.checkWritable(anyKey) != nil {
 		return
 	}
 	if d.resolving.revision != revision {
@@ -92,7 +92,7 @@ func (l *loop) resolveImages(ctx context.Context, name types.NamespacedName, d *
 
 // tags returns the state of all tags.
 func (r tagResolver) tags() (list []tagState) {
-	revision, images := currentRevision(r.d.revisions), r.loop.images.of(r.name)
+	revision, images := currentRevision(r.d.revisions), r.loop.digests.get(r.name)
 	for ref, policy := range tagsOf(&r.d.object.Spec.Template) {
 		t := tagState{ref: ref, revision: revision, policy: policy}
 		t.doubted = policy == corev1.PullAlways && r.d.resolving.revision == revision && r.d.resolving.doubted[ref]
@@ -104,7 +104,7 @@ func (r tagResolver) tags() (list []tagState) {
 }
 
 func (r tagResolver) history() imageHistory {
-	return newImageHistory(r.loop, r.loop.images.of(r.name), r.d)
+	return newImageHistory(r.loop, r.loop.digests.get(r.name), r.d)
 }
 
 // due returns the tags to look up now. Otherwise it has the DaemonSet planned again when a lookup may be due. The door where the DaemonSet was
@@ -171,7 +171,7 @@ func (r tagResolver) unpullable(h imageHistory) map[string]string {
 
 // mayAsk reports whether this door need not wait for another host, which may know the digests. The first host of a fleet has none to wait for.
 func (r tagResolver) mayAsk(now time.Time) bool {
-	return r.isCurrent() || now.Sub(r.loop.born) >= syncWithin
+	return r.isCurrent() || now.Sub(r.loop.startedAt) >= syncTimeout
 }
 
 // isCurrent reports whether this door has the fleet's objects: it has compared them with another host, or has never met one.
@@ -205,7 +205,7 @@ func (r tagResolver) doorsBefore() (count int) {
 	}) {
 		count = 2
 	}
-	writer := l.writtenAt(r.d)
+	writer := l.originOf(r.d)
 	if writer == l.node.Name {
 		return count
 	}
@@ -227,7 +227,7 @@ func (r tagResolver) start(ctx context.Context, tags []tagState) {
 	}
 	state.asking = true
 	go func() {
-		logins := pod.Credentials(configs{l.cache}, r.name.Namespace, secrets, func(string, string) {}) // the pods report those that are missing
+		logins := pod.Credentials(configReader{l.cache}, r.name.Namespace, secrets, func(string, string) {}) // the pods report those that are missing
 		for n := range lookups {
 			lookups[n].request.Credentials = logins
 		}
@@ -239,7 +239,7 @@ func (r tagResolver) start(ctx context.Context, tags []tagState) {
 			l.objects.Refresh() // another door may have been faster
 			state.asking = false
 			if ctx.Err() == nil {
-				l.resolved(r.name, revision, lookups)
+				l.storeLookups(r.name, revision, lookups)
 			}
 			recordAttempt(state, l.now().Add(tick), retry) // if containerd or the disk refused it, it is tried again then
 			r.d.wakeUpBy(state.since)
@@ -248,18 +248,18 @@ func (r tagResolver) start(ctx context.Context, tags []tagState) {
 	}()
 }
 
-// confirmed returns lookups that have returned these digests, by reference.
-func confirmed(digests map[string]string) (lookups []tagLookup) {
+// confirmedLookups returns lookups that have returned these digests, by reference.
+func confirmedLookups(digests map[string]string) (lookups []tagLookup) {
 	for ref, digest := range digests {
 		lookups = append(lookups, tagLookup{request: runtime.ImageRequest{Ref: ref}, digest: digest})
 	}
 	return lookups
 }
 
-// resolved stores the results of lookups for all hosts, unless the revision was replaced or its digests are final.
-func (l *loop) resolved(name types.NamespacedName, revision string, lookups []tagLookup) {
+// storeLookups stores the results of lookups for all hosts, unless the revision was replaced or its digests are final.
+func (l *loop) storeLookups(name types.NamespacedName, revision string, lookups []tagLookup) {
 	l.objects.Refresh() // another door may have been faster
-	if d, ok := l.daemonSets[name]; ok && d.object != nil && currentRevision(d.revisions) == revision && l.mayWrite(forAll) == nil {
+	if d, ok := l.entries[name]; ok && d.object != nil && currentRevision(d.revisions) == revision && l.checkWritable(anyKey) == nil {
 		tagResolver{l, name, d}.store(lookups)
 	}
 }
@@ -329,11 +329,11 @@ func (r tagResolver) restart(moved map[string]string, at time.Time) {
 	next := r.d.object.DeepCopy()
 	metav1.SetMetaDataAnnotation(&next.Spec.Template.ObjectMeta, annotationRestartedAt, at.UTC().Format(time.RFC3339Nano))
 	api.Manage(r.d.object, next, author)
-	if err := r.loop.put(author, next); err != nil {
-		r.loop.failed("ImagesNotResolved", fmt.Errorf("cannot update DaemonSet %s to the registry's images: %w", r.name, err))
+	if err := r.loop.putObjects(author, next); err != nil {
+		r.loop.reportFailure("ImagesNotResolved", fmt.Errorf("cannot update DaemonSet %s to the registry's images: %w", r.name, err))
 		return
 	}
-	text := "restarted, because the registry now answers that " + shownImages{digests: moved}.condition().Message
+	text := "restarted, because the registry now answers that " + revisionImages{digests: moved}.condition().Message
 	r.loop.log.Info(text, "daemonset", r.name)
 	r.loop.events.Record(events.ReferenceTo("apps/v1", "DaemonSet", r.d.object), corev1.EventTypeNormal, "ImagesChanged", text)
 }

@@ -28,88 +28,88 @@ import (
 // This file lets all hosts run the same image of a revision, whatever its tag names later. A door finds out which one when the revision is
 // written (imageresolve.go), and tells the others (objects.Images).
 
-// lookWithin is the time limit for asking this host's containerd before a DaemonSet is written, and how long its answer counts.
-const lookWithin = 2 * time.Second
+// localLookupTimeout is the time limit for asking this host's containerd before a DaemonSet is written, and how long its answer counts.
+const localLookupTimeout = 2 * time.Second
 
-// images has what the tags of the fleet's revisions mean, for the loop and the pods' workers.
-type images struct {
+// digestCache has what the tags of the fleet's revisions mean, for the loop and the pods' workers.
+type digestCache struct {
 	loop *loop
 
-	mu      sync.Mutex
-	known   map[types.NamespacedName]objects.Images
-	changed chan struct{} // closed at the next change
-	here    map[string]seenImage
+	mu          sync.Mutex
+	byDaemonSet map[types.NamespacedName]objects.Images
+	changed     chan struct{} // closed at the next change
+	local       map[string]localImage
 
-	allKnow atomic.Bool // no host is heard whose release does not know fleetlevel.Tags
+	allSupport atomic.Bool // no host is heard whose release does not know fleetlevel.Tags
 }
 
-// seenImage is the image that a reference named on this host a moment ago.
-type seenImage struct {
+// localImage is the image that a reference named on this host a moment ago.
+type localImage struct {
 	runtime.ResolvedImage
 	at time.Time
 }
 
-func newImages(l *loop) *images {
-	i := &images{loop: l, known: map[types.NamespacedName]objects.Images{}, changed: make(chan struct{}), here: map[string]seenImage{}}
-	i.allKnow.Store(l.known >= fleetlevel.Tags)
+func newDigestCache(l *loop) *digestCache {
+	i := &digestCache{loop: l, byDaemonSet: map[types.NamespacedName]objects.Images{}, changed: make(chan struct{}), local: map[string]localImage{}}
+	i.allSupport.Store(l.knownLevel >= fleetlevel.Tags)
 	return i
 }
 
-func (i *images) of(name types.NamespacedName) objects.Images {
+func (i *digestCache) get(name types.NamespacedName) objects.Images {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return i.known[name]
+	return i.byDaemonSet[name]
 }
 
-func (i *images) set(name types.NamespacedName, images objects.Images) {
+func (i *digestCache) set(name types.NamespacedName, images objects.Images) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.known[name] = images; len(images.Revisions) == 0 {
-		delete(i.known, name)
+	if i.byDaemonSet[name] = images; len(images.Revisions) == 0 {
+		delete(i.byDaemonSet, name)
 	}
 	close(i.changed)
 	i.changed = make(chan struct{})
 }
 
-// on reports whether the fleet stores what tags mean. It does so as soon as all hosts know that.
-func (i *images) on() bool { return i.raised() || i.allKnow.Load() }
+// isEnabled reports whether the fleet stores what tags mean. It does so as soon as all hosts know that.
+func (i *digestCache) isEnabled() bool { return i.isRequired() || i.allSupport.Load() }
 
-func (i *images) raised() bool { return i.loop.fleet.level.Load() >= fleetlevel.Images }
+func (i *digestCache) isRequired() bool { return i.loop.fleet.level.Load() >= fleetlevel.Images }
 
-// lookWhoKnows notes whether all hosts that are heard use what is stored. A host that has not said what it is does not count. When all do, the
+// checkPinningSupport notes whether all hosts that are heard use what is stored. A host that has not said what it is does not count. When all do, the
 // doors find out what the tags of the present revisions mean.
-func (l *loop) lookWhoKnows() {
-	if l.images.raised() {
+func (l *loop) checkPinningSupport() {
+	if l.digests.isRequired() {
 		return
 	}
-	all := l.known >= fleetlevel.Tags
+	all := l.knownLevel >= fleetlevel.Tags
 	for name, m := range l.members {
-		if n := l.nodeNamed(name); m.Alive && n != l.node && l.inFleet(name) && n.Report.Info.Architecture != "" && n.Report.Level < fleetlevel.Tags {
+		if n := l.nodeEntry(name); m.Alive && n != l.node && l.inFleet(name) && n.Report.Info.Architecture != "" && n.Report.Level < fleetlevel.Tags {
 			all = false
 			break
 		}
 	}
-	if l.images.allKnow.Swap(all) != all && all && l.fleet.door() {
+	if l.digests.allSupport.Swap(all) != all && all && l.fleet.selfIsDoor() {
 		l.planAll()
 	}
 }
 
 // Digest implements pod.Tags.
-func (i *images) Digest(p *corev1.Pod, ref string) (digest string, known bool) {
+func (i *digestCache) Digest(p *corev1.Pod, ref string) (digest string, known bool) {
 	digest, known, _ = i.digest(p, ref)
 	return digest, known
 }
 
 // digest returns what a reference of a pod means, as Digest does, and a channel that is closed when that may change.
-func (i *images) digest(p *corev1.Pod, ref string) (digest string, known bool, changed <-chan struct{}) {
+func (i *digestCache) digest(p *corev1.Pod, ref string) (digest string, known bool, changed <-chan struct{}) {
 	revision := p.Labels[appsv1.ControllerRevisionHashLabelKey]
 	if metav1.GetControllerOf(p) == nil || revision == "" || hasDigest(ref) {
 		return "", true, nil
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	digests := i.known[pods.Owner(p)].Of(revision)
-	if digests == nil && !i.raised() {
+	digests := i.byDaemonSet[pods.Owner(p)].Of(revision)
+	if digests == nil && !i.isRequired() {
 		return "", true, nil // it was written beside hosts that do not know this
 	}
 	if digest, known = digests[ref]; digest == objects.ToBeAsked {
@@ -119,7 +119,7 @@ func (i *images) digest(p *corev1.Pod, ref string) (digest string, known bool, c
 }
 
 // Await implements pod.Tags.
-func (i *images) Await(ctx context.Context, p *corev1.Pod, ref string) string {
+func (i *digestCache) Await(ctx context.Context, p *corev1.Pod, ref string) string {
 	for {
 		digest, known, changed := i.digest(p, ref)
 		if known {
@@ -134,21 +134,21 @@ func (i *images) Await(ctx context.Context, p *corev1.Pod, ref string) string {
 }
 
 // Found implements pod.Tags. If no door could tell what the tag means, the first one that has an image for its own pod decides.
-func (i *images) Found(p *corev1.Pod, ref, digest string) {
-	if before, known, changed := i.digest(p, ref); changed == nil || !known || before != objects.NobodyKnows || !i.loop.fleet.door() {
+func (i *digestCache) Found(p *corev1.Pod, ref, digest string) {
+	if before, known, changed := i.digest(p, ref); changed == nil || !known || before != objects.NobodyKnows || !i.loop.fleet.selfIsDoor() {
 		return
 	}
 	go func() {
 		_ = i.loop.do(context.Background(), func() error { // fails when the agent ends
-			i.loop.resolved(pods.Owner(p), p.Labels[appsv1.ControllerRevisionHashLabelKey], confirmed(map[string]string{ref: digest}))
+			i.loop.storeLookups(pods.Owner(p), p.Labels[appsv1.ControllerRevisionHashLabelKey], confirmedLookups(map[string]string{ref: digest}))
 			return nil
 		})
 	}()
 }
 
 // Throttled implements pod.TagLookups.
-func (i *images) Throttled(p *corev1.Pod, ref string) error {
-	f := i.of(pods.Owner(p)).Failures(p.Labels[appsv1.ControllerRevisionHashLabelKey])[ref]
+func (i *digestCache) Throttled(p *corev1.Pod, ref string) error {
+	f := i.get(pods.Owner(p)).Failures(p.Labels[appsv1.ControllerRevisionHashLabelKey])[ref]
 	if f.Wait(i.loop.now()) == 0 {
 		return nil
 	}
@@ -156,37 +156,37 @@ func (i *images) Throttled(p *corev1.Pod, ref string) error {
 }
 
 // AllowsLocalCopy implements pod.TagLookups. A local copy may be older than an image that the DaemonSet has run.
-func (i *images) AllowsLocalCopy(p *corev1.Pod, ref string) bool {
-	images := i.of(pods.Owner(p))
+func (i *digestCache) AllowsLocalCopy(p *corev1.Pod, ref string) bool {
+	images := i.get(pods.Owner(p))
 	f, failed := images.Failures(p.Labels[appsv1.ControllerRevisionHashLabelKey])[ref]
 	return metav1.GetControllerOf(p) == nil || f.Fallback || images.Latest(ref) == "" && (!failed || f.Unreachable)
 }
 
-// look asks containerd what the tags of a DaemonSet name on this host, so that the loop need not wait for that when it writes the DaemonSet.
-func (i *images) look(ctx context.Context, ds *appsv1.DaemonSet) {
-	if !i.on() || !i.loop.fleet.door() || !i.loop.containerdUp.Load() {
+// prefetchLocal asks containerd what the tags of a DaemonSet name on this host, so that the loop need not wait for that when it writes the DaemonSet.
+func (i *digestCache) prefetchLocal(ctx context.Context, ds *appsv1.DaemonSet) {
+	if !i.isEnabled() || !i.loop.fleet.selfIsDoor() || !i.loop.containerdUp.Load() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookWithin)
+	ctx, cancel := context.WithTimeout(ctx, localLookupTimeout)
 	defer cancel()
 	now := i.loop.now()
-	found := map[string]seenImage{}
+	found := map[string]localImage{}
 	for ref := range tagsOf(&ds.Spec.Template) {
 		if image, err := i.loop.runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: ref, Policy: runtime.PullNever}); err == nil && !image.Imported {
-			found[ref] = seenImage{image, now}
+			found[ref] = localImage{image, now}
 		}
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	maps.DeleteFunc(i.here, func(_ string, s seenImage) bool { return now.Sub(s.at) > lookWithin })
-	maps.Copy(i.here, found)
+	maps.DeleteFunc(i.local, func(_ string, s localImage) bool { return now.Sub(s.at) > localLookupTimeout })
+	maps.Copy(i.local, found)
 }
 
-// seen returns what look found for a reference.
-func (i *images) seen(ref string) runtime.ResolvedImage {
+// localImage returns what look found for a reference.
+func (i *digestCache) localImage(ref string) runtime.ResolvedImage {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if s := i.here[ref]; i.loop.now().Sub(s.at) <= lookWithin {
+	if s := i.local[ref]; i.loop.now().Sub(s.at) <= localLookupTimeout {
 		return s.ResolvedImage
 	}
 	return runtime.ResolvedImage{}
@@ -216,26 +216,26 @@ func tagsOf(template *corev1.PodTemplateSpec) map[string]corev1.PullPolicy {
 	return tags
 }
 
-// showImages takes up what the tags of a DaemonSet mean. What is stored of an earlier DaemonSet of the name does not count.
-func (l *loop) showImages(name types.NamespacedName) error {
+// applyImages takes up what the tags of a DaemonSet mean. What is stored of an earlier DaemonSet of the name does not count.
+func (l *loop) applyImages(name types.NamespacedName) error {
 	o, there := l.store.Get(objects.ImagesKey(name))
 	ds, _ := l.store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
 	if !there || ds.Deleted || objects.ImagesAreOlder(o.Version, ds.Birth) {
-		l.images.set(name, objects.Images{})
+		l.digests.set(name, objects.Images{})
 		return nil
 	}
 	images, err := objects.ReadImages(o)
 	if err != nil {
 		return err
 	}
-	before := l.images.of(name)
-	l.images.set(name, images)
-	d, ok := l.daemonSets[name]
+	before := l.digests.get(name)
+	l.digests.set(name, images)
+	d, ok := l.entries[name]
 	if !ok || d.object == nil {
 		return nil
 	}
 	revision := currentRevision(d.revisions)
-	now, was := showRevision(images, revision), showRevision(before, revision)
+	now, was := imagesOfRevision(images, revision), imagesOfRevision(before, revision)
 	if n, ok := l.nodes[o.Origin]; ok && n != l.node && n.Report.Level < levelLookupFailures && d.resolving.revision == revision && len(now.failures) == 0 {
 		doubtDigests(&d.resolving, was, now)
 	}
@@ -249,7 +249,7 @@ func (l *loop) showImages(name types.NamespacedName) error {
 	} else if c.Reason == was.condition().Reason {
 		return nil
 	}
-	if was.digests != nil && c.Reason != "" && o.Origin == l.node.Name && !l.born.IsZero() && o.Time.After(l.born) { // what was known at once is no news
+	if was.digests != nil && c.Reason != "" && o.Origin == l.node.Name && !l.startedAt.IsZero() && o.Time.After(l.startedAt) { // what was known at once is no news
 		kind, reason := corev1.EventTypeNormal, string(conditionImages)
 		if len(now.failures) > 0 {
 			kind, reason = corev1.EventTypeWarning, c.Reason
@@ -259,15 +259,15 @@ func (l *loop) showImages(name types.NamespacedName) error {
 	return nil
 }
 
-// withImages adds to writes of DaemonSets what their tags mean, as far as that is known without asking a registry. Then no host has to wait for
+// addImageWrites adds to writes of DaemonSets what their tags mean, as far as that is known without asking a registry. Then no host has to wait for
 // it. For the others it says that the revision has such tags.
-func (l *loop) withImages(writes []cluster.Write) []cluster.Write {
+func (l *loop) addImageWrites(writes []cluster.Write) []cluster.Write {
 	for _, w := range writes {
 		ref, err := objects.RefOf(w.Key)
 		if err != nil || ref.Kind != manifest.KindDaemonSet || w.Deleted {
 			continue
 		}
-		if !l.images.on() && len(l.images.of(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}).Revisions) == 0 {
+		if !l.digests.isEnabled() && len(l.digests.get(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}).Revisions) == 0 {
 			continue
 		}
 		object, b, err := objects.Read(cluster.Object{Key: w.Key, Body: w.Body})
@@ -275,22 +275,22 @@ func (l *loop) withImages(writes []cluster.Write) []cluster.Write {
 			continue // the write was made of an object
 		}
 		if ds, ok := object.(*appsv1.DaemonSet); ok {
-			writes = append(writes, l.imagesWith(w, ds, currentRevision(b.Revisions))...)
+			writes = append(writes, l.imageWritesFor(w, ds, currentRevision(b.Revisions))...)
 		}
 	}
 	return writes
 }
 
-func (l *loop) imagesWith(w cluster.Write, ds *appsv1.DaemonSet, revision string) []cluster.Write {
+func (l *loop) imageWritesFor(w cluster.Write, ds *appsv1.DaemonSet, revision string) []cluster.Write {
 	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
-	h := newImageHistory(l, l.images.of(name), l.daemonSets[name])
+	h := newImageHistory(l, l.digests.get(name), l.entries[name])
 	if current := currentRevision(h.revisions); current != "" && current != revision {
 		h.images = h.images.ReplacedBy(revision, h.unusable())
 	}
 	next := h.images
-	if digests, unresolved := l.images.knownAtOnce(h, revision, &ds.Spec.Template); unresolved {
+	if digests, unresolved := l.digests.knownAtOnce(h, revision, &ds.Spec.Template); unresolved {
 		next = next.WithoutNext().With(revision, digests)
-	} else if len(next.Revisions) == 0 || reflect.DeepEqual(next, l.images.of(name)) {
+	} else if len(next.Revisions) == 0 || reflect.DeepEqual(next, l.digests.get(name)) {
 		return nil
 	}
 	stored, _ := l.store.Get(w.Key)
@@ -300,14 +300,14 @@ func (l *loop) imagesWith(w cluster.Write, ds *appsv1.DaemonSet, revision string
 	}
 	images, err := l.imagesWrite(name, generation, next, w.Author)
 	if err != nil {
-		l.failed("ImagesNotResolved", err)
+		l.reportFailure("ImagesNotResolved", err)
 		return nil
 	}
 	return []cluster.Write{images}
 }
 
 // knownAtOnce returns the digests of a revision that need no lookup. unresolved is false if all its tags have been looked up before.
-func (i *images) knownAtOnce(h imageHistory, revision string, template *corev1.PodTemplateSpec) (digests map[string]string, unresolved bool) {
+func (i *digestCache) knownAtOnce(h imageHistory, revision string, template *corev1.PodTemplateSpec) (digests map[string]string, unresolved bool) {
 	digests = map[string]string{}
 	for ref, policy := range tagsOf(template) {
 		digest, stored := h.images.Of(revision)[ref]
@@ -323,8 +323,8 @@ func (i *images) knownAtOnce(h imageHistory, revision string, template *corev1.P
 			digests[ref] = objects.ToBeAsked
 		case before.digest != "":
 			digests[ref] = before.digest
-		case i.seen(ref).Digest != "":
-			digests[ref] = i.seen(ref).Digest
+		case i.localImage(ref).Digest != "":
+			digests[ref] = i.localImage(ref).Digest
 		}
 	}
 	return digests, unresolved
@@ -342,6 +342,6 @@ func (l *loop) writeImages(name types.NamespacedName, generation uint64, images 
 		err = l.commit([]cluster.Write{w})
 	}
 	if err != nil {
-		l.failed("ImagesNotResolved", fmt.Errorf("the hosts may run different images of DaemonSet %s: %w", name, err))
+		l.reportFailure("ImagesNotResolved", fmt.Errorf("the hosts may run different images of DaemonSet %s: %w", name, err))
 	}
 }

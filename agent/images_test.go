@@ -28,7 +28,7 @@ func withTags(t *testing.T, n int, f func(t *testing.T, f *testFleet, tags *runt
 		for _, h := range fleet.hosts {
 			h.fake.UseTags(tags)
 		}
-		fleet.within(time.Second, "all know what tags mean", func() bool { return fleet.everywhere(func(h *fleetHost) bool { return h.loop.images.on() }) })
+		fleet.within(time.Second, "all know what tags mean", func() bool { return fleet.everywhere(func(h *fleetHost) bool { return h.loop.digests.isEnabled() }) })
 		f(t, fleet, tags)
 	})
 }
@@ -123,7 +123,7 @@ func TestAnImageThatIsPresent(t *testing.T) {
 		f.hosts[1].fake.SetPresent("busybox:1", ours)
 		f.hosts[0].fake.SetPresent("busybox:1", runtimetest.Digest("busybox:1", "of last year"))
 		f.hosts[1].put(webOf("busybox:1", ""))
-		if digest := f.hosts[1].loop.images.of(web).Latest("busybox:1"); digest != ours {
+		if digest := f.hosts[1].loop.digests.get(web).Latest("busybox:1"); digest != ours {
 			t.Errorf("it was not written with the DaemonSet: %q", digest)
 		}
 		f.allRun(ours)
@@ -170,7 +170,7 @@ func TestAnArchiveIsForItsHostAlone(t *testing.T) {
 			f.hosts[0].put(webOf("busybox:2", ""))
 			f.within(time.Minute, "the host has its own", func() bool { return f.hosts[0].runsDigest(hotfix) })
 			time.Sleep(10 * time.Minute)
-			if d := f.hosts[0].loop.images.of(web).Latest("busybox:2"); d != "" {
+			if d := f.hosts[0].loop.digests.get(web).Latest("busybox:2"); d != "" {
 				t.Errorf("it told the others to run %s", d)
 			}
 		})
@@ -223,7 +223,7 @@ func TestAHostThatCannotPullMovesNoTag(t *testing.T) {
 		f.within(time.Minute, "it lacks the image", func() bool {
 			lacks := false
 			_ = f.hosts[0].do(func() error {
-				lacks = newImageHistory(f.hosts[0].loop, objects.Images{}, f.hosts[0].loop.daemonSets[web]).cannotPull()
+				lacks = newImageHistory(f.hosts[0].loop, objects.Images{}, f.hosts[0].loop.entries[web]).cannotPull()
 				return nil
 			})
 			return lacks && f.hosts[0].runsDigest(first) && f.hosts[1].runsDigest(first)
@@ -246,7 +246,9 @@ func TestTheRegistryComesBack(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		tags.SetAway(false)
 		f.within(10*time.Minute, "all know it", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { return h.loop.images.of(web).Latest(latest) == runtimetest.Digest(latest, "") })
+			return f.everywhere(func(h *fleetHost) bool {
+				return h.loop.digests.get(web).Latest(latest) == runtimetest.Digest(latest, "")
+			})
 		})
 	})
 }
@@ -277,11 +279,11 @@ func TestTwoDoorsResolveAtOnce(t *testing.T) {
 		f.hosts[3].put(webOf("busybox:1", ""))
 		f.net.Heal()
 		agreed := func() bool {
-			digest := f.hosts[0].loop.images.of(web).Latest("busybox:1")
-			return digest != "" && f.everywhere(func(h *fleetHost) bool { return h.loop.images.of(web).Latest("busybox:1") == digest })
+			digest := f.hosts[0].loop.digests.get(web).Latest("busybox:1")
+			return digest != "" && f.everywhere(func(h *fleetHost) bool { return h.loop.digests.get(web).Latest("busybox:1") == digest })
 		}
 		f.within(5*time.Minute, "all have the same", agreed)
-		digest := f.hosts[0].loop.images.of(web).Latest("busybox:1")
+		digest := f.hosts[0].loop.digests.get(web).Latest("busybox:1")
 		f.hosts[1].kill()
 		f.hosts[1].boot()
 		if e := f.hosts[1].eventsOf("ImagesResolved"); len(e) > 0 {
@@ -302,7 +304,7 @@ func TestADoorDiesBeforeItAsks(t *testing.T) {
 		})
 		f.hosts[0].kill()
 		f.within(time.Minute, "another door has asked", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { return h.loop.images.of(web).Latest(latest) != "" })
+			return f.everywhere(func(h *fleetHost) bool { return h.loop.digests.get(web).Latest(latest) != "" })
 		})
 		f.allRun(runtimetest.Digest(latest, ""))
 		t.Logf("asked %d times", tags.Asked(latest))
@@ -322,7 +324,7 @@ func TestImagesOutliveTheirWriter(t *testing.T) {
 		}
 		f.within(10*time.Minute, "another host has signed it", func() bool {
 			o, _ := f.hosts[2].loop.store.Get(objects.ImagesKey(web))
-			return o.Origin != "host-02" && f.hosts[2].loop.images.of(web).Latest(latest) == first
+			return o.Origin != "host-02" && f.hosts[2].loop.digests.get(web).Latest(latest) == first
 		})
 		tags.Move(latest, "2")
 		late := f.prepare("host-04", true)
@@ -344,7 +346,7 @@ func TestTagsBesideAnOldPicketd(t *testing.T) {
 		old := f.hosts[2]
 		old.becomes(fleetlevel.Tags - 1)
 		old.fake.UseTags(tags)
-		f.within(time.Minute, "it is known", func() bool { return !f.hosts[0].loop.images.on() && !f.hosts[1].loop.images.on() })
+		f.within(time.Minute, "it is known", func() bool { return !f.hosts[0].loop.digests.isEnabled() && !f.hosts[1].loop.digests.isEnabled() })
 		f.hosts[0].put(webOf(latest, ""))
 		f.allRun(runtimetest.Digest(latest, ""))
 		if n := tags.Asked(latest); n < 3 {
@@ -360,7 +362,9 @@ func TestTagsBesideAnOldPicketd(t *testing.T) {
 		tags.Move(latest, "2")
 		old.becomes(fleetlevel.Known)
 		f.within(time.Minute, "it is stored", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { return h.loop.images.of(web).Latest(latest) == runtimetest.Digest(latest, "") })
+			return f.everywhere(func(h *fleetHost) bool {
+				return h.loop.digests.get(web).Latest(latest) == runtimetest.Digest(latest, "")
+			})
 		})
 		for _, h := range f.hosts {
 			if !pods[h.ownPod().Name] || !h.runsDigest(runtimetest.Digest(latest, "")) {
@@ -388,7 +392,7 @@ func TestImagesOfADeletedDaemonSet(t *testing.T) {
 		if err := f.hosts[1].delete(resourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
-		f.within(forgetAfter+time.Minute, "nothing is left of its images", func() bool {
+		f.within(pruneAfter+time.Minute, "nothing is left of its images", func() bool {
 			return f.everywhere(func(h *fleetHost) bool { _, ok := h.loop.store.Get(objects.ImagesKey(web)); return !ok })
 		})
 	})

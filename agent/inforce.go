@@ -19,38 +19,38 @@ import (
 )
 
 const (
-	// toldAfter is how long after a change by others a file may count as not in force. Until then, a file that replaces it may be on
+	// outdatedAfter is how long after a change by others a file may count as not in force. Until then, a file that replaces it may be on
 	// its way to all hosts.
-	toldAfter = 10 * time.Minute
-	// maxOutdatedTold bounds the message about a host's files that are not in force, in bytes. All hosts store it.
-	maxOutdatedTold = 4096
+	outdatedAfter = 10 * time.Minute
+	// maxOutdatedMessage bounds the message about a host's files that are not in force, in bytes. All hosts store it.
+	maxOutdatedMessage = 4096
 )
 
-// heldFile is a manifest file that was applied here, and the result of comparing it with the objects in force.
-type heldFile struct {
+// appliedFile is a manifest file that was applied here, and the result of comparing it with the objects in force.
+type appliedFile struct {
 	hash     [sha256.Size]byte
 	objects  []manifest.Object
 	compared []cluster.Version // of the objects at the last comparison
 	outdated string            // how the file's objects were changed since, "" if they are in force
 }
 
-// compare finds the files that are not in force, and publishes them. paths are all existing files, sorted.
-func (f *files) compare(paths []string) {
-	maps.DeleteFunc(f.held, func(path string, _ *heldFile) bool {
+// compareAll finds the files that are not in force, and publishes them. paths are all existing files, sorted.
+func (f *files) compareAll(paths []string) {
+	maps.DeleteFunc(f.applied, func(path string, _ *appliedFile) bool {
 		_, there := slices.BinarySearch(paths, path)
 		return !there
 	})
 	for _, path := range paths {
 		applied, known := f.loop.state.Applied(path)
-		if held := f.held[path]; known && (held == nil || held.hash != applied.Hash) {
+		if held := f.applied[path]; known && (held == nil || held.hash != applied.Hash) {
 			file := manifest.CheckFile(path)
 			if file.Hash != applied.Hash {
 				continue // it is about to be applied
 			}
-			f.held[path] = &heldFile{hash: file.Hash, objects: file.File.Objects}
+			f.applied[path] = &appliedFile{hash: file.Hash, objects: file.File.Objects}
 		}
-		if held := f.held[path]; held != nil {
-			f.compareFile(held, toldAfter)
+		if held := f.applied[path]; held != nil {
+			f.compareFile(held, outdatedAfter)
 		}
 	}
 	f.reportOutdated()
@@ -59,13 +59,13 @@ func (f *files) compare(paths []string) {
 // reportOutdated publishes to all hosts which files are not in force, and why.
 func (f *files) reportOutdated() {
 	var told []string
-	for _, path := range slices.Sorted(maps.Keys(f.held)) {
-		if text := f.held[path].outdated; text != "" {
+	for _, path := range slices.Sorted(maps.Keys(f.applied)) {
+		if text := f.applied[path].outdated; text != "" {
 			told = append(told, filepath.Base(path)+": "+text)
 		}
 	}
 	for i, size := 0, 0; i < len(told); i++ {
-		if size += len(told[i]); size > maxOutdatedTold {
+		if size += len(told[i]); size > maxOutdatedMessage {
 			told = append(told[:i], fmt.Sprintf("%d more files", len(told)-i))
 			break
 		}
@@ -74,18 +74,18 @@ func (f *files) reportOutdated() {
 	if message != "" {
 		message += "; picket apply -f brings back what a file says"
 	}
-	if message == f.told {
+	if message == f.lastMessage {
 		return
 	}
 	err := f.loop.do(context.Background(), func() error { f.loop.setProblem(manifest.ConditionOutdated, "ManifestOutdated", message); return nil })
 	if err == nil { // else the agent ends
-		f.told = message
+		f.lastMessage = message
 	}
 }
 
 // compareFile compares a file with the objects in force, unless they have not changed since it last did, or others have changed one
 // within patience.
-func (f *files) compareFile(file *heldFile, patience time.Duration) {
+func (f *files) compareFile(file *appliedFile, patience time.Duration) {
 	var versions []cluster.Version
 	var outdated []string
 	for _, object := range file.objects {
@@ -99,15 +99,15 @@ func (f *files) compareFile(file *heldFile, patience time.Duration) {
 		return
 	}
 	for _, object := range file.objects {
-		if now, exists := f.loop.store.Get(objects.Key(manifest.RefOf(object))); exists && !inForce(now, object) {
-			outdated = append(outdated, fmt.Sprintf("%s was %s", manifest.RefOf(object), instead(now, object)))
+		if now, exists := f.loop.store.Get(objects.Key(manifest.RefOf(object))); exists && !isApplied(now, object) {
+			outdated = append(outdated, fmt.Sprintf("%s was %s", manifest.RefOf(object), describeChange(now, object)))
 		}
 	}
 	file.compared, file.outdated = versions, strings.Join(outdated, ", ")
 }
 
-// inForce reports whether applying a file's object would change nothing except the last-applied annotation.
-func inForce(now cluster.Object, object manifest.Object) bool {
+// isApplied reports whether applying a file's object would change nothing except the last-applied annotation.
+func isApplied(now cluster.Object, object manifest.Object) bool {
 	if now.Deleted {
 		return false
 	}
@@ -128,8 +128,8 @@ func inForce(now cluster.Object, object manifest.Object) bool {
 	return apiequality.Semantic.DeepEqual(merged, current)
 }
 
-// instead describes how a file's object was changed, by whom and when.
-func instead(now cluster.Object, object manifest.Object) string {
+// describeChange describes how a file's object was changed, by whom and when.
+func describeChange(now cluster.Object, object manifest.Object) string {
 	what := "replaced"
 	switch {
 	case now.Deleted:

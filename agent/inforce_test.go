@@ -52,13 +52,13 @@ func TestFilesThatAreNotInForce(t *testing.T) {
 		if err := h.label("team", "a"); err != nil {
 			t.Fatal(err)
 		}
-		h.after(toldAfter)
+		h.after(outdatedAfter)
 		files.Keep([]string{path})
 		told("a label is added")
 		setImage("busybox:2")
 		files.Keep([]string{path})
 		told("the image has just been changed")
-		h.after(toldAfter)
+		h.after(outdatedAfter)
 		files.Keep([]string{path})
 		told("the image was changed", "web.yaml: daemonset/default/web was changed by tester at ")
 		setImage("busybox:1")
@@ -72,7 +72,7 @@ func TestFilesThatAreNotInForce(t *testing.T) {
 		told("it is corrected")
 
 		h.deleteWeb()
-		h.after(toldAfter)
+		h.after(outdatedAfter)
 		files = newFiles(h.loop) // the agent was restarted, the files are on disk
 		files.Keep([]string{late, path})
 		told("the DaemonSet was deleted", "web.yaml: daemonset/default/web was deleted by tester at ", "late.yaml: ")

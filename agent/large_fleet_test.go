@@ -171,9 +171,9 @@ func (f *largeFleet) rollsOut(image string) {
 		synctest.Wait() // now all loops rest, and their state may be read
 		updating, done := 0, true
 		for _, h := range f.up() {
-			d := h.loop.daemonSets[web]
-			done = done && d != nil && d.own.Available && h.runs(image)
-			if d != nil && d.own.Updating {
+			d := h.loop.entries[web]
+			done = done && d != nil && d.ownStatus.Available && h.runs(image)
+			if d != nil && d.ownStatus.Updating {
 				updating++
 			}
 		}

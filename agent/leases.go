@@ -36,18 +36,18 @@ const (
 	answersLast = 2 * time.Second
 	// maxAsked bounds the doors that are asked in a fleet of many. It is odd, so that no half is as good as the other.
 	maxAsked = 15
-	// standstill is the time between two turns of the loop after which others may have chosen another keeper.
-	standstill = 2 * tick
-	// unequalSight is by how much hosts may differ in when they notice that one is not heard any more.
-	unequalSight = 5 * time.Second
+	// stalledAfter is the time between two turns of the loop after which others may have chosen another keeper.
+	stalledAfter = 2 * tick
+	// detectionSkew is by how much hosts may differ in when they notice that one is not heard any more.
+	detectionSkew = 5 * time.Second
 )
 
 var resourceLeases = coordinationv1.Resource("leases")
 
-// leases is what the loop knows of the keeper.
-type leases struct {
+// leaseDoors is what the loop knows of the keeper.
+type leaseDoors struct {
 	doors []string  // of the fleet
-	heard []string  // those of them that are alive
+	alive []string  // those of them that are alive
 	since time.Time // when the keeper changed last, or forgot the Leases
 }
 
@@ -91,7 +91,7 @@ func (k *keeper) askDoors(self string, ping func(node string) bool) error {
 		if door := <-answers; door != "" {
 			heard = append(heard, door)
 		}
-		if areMost(heard, asked) {
+		if isMajority(heard, asked) {
 			k.answered = began
 			return nil
 		}
@@ -99,9 +99,9 @@ func (k *keeper) askDoors(self string, ping func(node string) bool) error {
 	return fmt.Errorf("%d of %d doors answer %s, and more than half are needed", len(heard), len(asked), self)
 }
 
-// areMost reports whether some of the doors are more than half of all. Of two halves the one with the first door counts: in a fleet of two
+// isMajority reports whether some of the doors are more than half of all. Of two halves the one with the first door counts: in a fleet of two
 // doors that is one host.
-func areMost(some, all []string) bool {
+func isMajority(some, all []string) bool {
 	return 2*len(some) > len(all) || 2*len(some) == len(all) && len(all) > 0 && slices.Contains(some, all[0])
 }
 
@@ -126,20 +126,20 @@ func (v *keeperView) host() (string, error) {
 	switch {
 	case k == nil:
 		return "", errors.New("picketd has just started")
-	case v.stoodStill():
+	case v.isStalled():
 		return "", errors.New("picketd stood still and has to find out what has changed")
 	}
 	return k.host, k.err
 }
 
-// stoodStill reports whether the last turn of the loop began long ago. It reads the wall clock: the other one stops while a machine sleeps.
-func (v *keeperView) stoodStill() bool {
-	return time.Duration(v.now().UnixNano()-v.turned.Load()) > standstill
+// isStalled reports whether the last turn of the loop began long ago. It reads the wall clock: the other one stops while a machine sleeps.
+func (v *keeperView) isStalled() bool {
+	return time.Duration(v.now().UnixNano()-v.turned.Load()) > stalledAfter
 }
 
-// beginTurn forgets the Leases when this host stood still. Until then keeperView.host fails, so nobody is shown the old ones.
-func (l *loop) beginTurn() {
-	if l.keeper.stoodStill() {
+// beginRound forgets the Leases when this host stood still. Until then keeperView.host fails, so nobody is shown the old ones.
+func (l *loop) beginRound() {
+	if l.keeper.isStalled() {
 		l.leases.since = l.now()
 		l.forgetLeases()
 	}
@@ -147,7 +147,7 @@ func (l *loop) beginTurn() {
 }
 
 func (l *loop) forgetLeases() {
-	for _, lease := range cached[*coordinationv1.Lease](l, resourceLeases) {
+	for _, lease := range listCached[*coordinationv1.Lease](l, resourceLeases) {
 		l.cache.Delete(resourceLeases, lease.Namespace, lease.Name)
 	}
 }
@@ -156,14 +156,14 @@ func (l *loop) forgetLeases() {
 func (l *loop) electKeeper() {
 	all := slices.DeleteFunc(l.memberNames(), func(name string) bool { return !l.fleet.isDoor(name) })
 	heard := slices.DeleteFunc(slices.Clone(all), func(name string) bool {
-		return name != l.node.Name && !l.members[name].Alive || name == l.node.Name && l.out != ""
+		return name != l.node.Name && !l.members[name].Alive || name == l.node.Name && l.removedReason != ""
 	})
-	if slices.Equal(all, l.leases.doors) && slices.Equal(heard, l.leases.heard) {
+	if slices.Equal(all, l.leases.doors) && slices.Equal(heard, l.leases.alive) {
 		return
 	}
-	l.leases.doors, l.leases.heard = all, heard
+	l.leases.doors, l.leases.alive = all, heard
 	k := &keeper{doors: all}
-	if areMost(heard, all) {
+	if isMajority(heard, all) {
 		k.host = heard[0]
 	} else {
 		k.err = fmt.Errorf("%s hears %d of the fleet's %d doors, and more than half are needed", l.node.Name, len(heard), len(all))
@@ -176,7 +176,7 @@ func (l *loop) electKeeper() {
 
 // writeLease carries out a write of a Lease. The API asks only the keeper for it.
 func (l *loop) writeLease(w api.Write) (api.Object, error) {
-	l.beginTurn()
+	l.beginRound()
 	if host, _ := l.keeper.host(); host != l.node.Name {
 		return nil, apierrors.NewServiceUnavailable(l.node.Name + " does not keep the fleet's Leases any more: try again")
 	}
@@ -208,7 +208,7 @@ func (l *loop) writeLease(w api.Write) (api.Object, error) {
 
 // mayBeHeld returns for how long somebody may still hold a Lease that this host does not know.
 func (l *loop) mayBeHeld(lease *coordinationv1.Lease) time.Duration {
-	return durationOf(lease) + unequalSight - l.now().Sub(l.leases.since)
+	return durationOf(lease) + detectionSkew - l.now().Sub(l.leases.since)
 }
 
 // isRecent reports whether a Lease was renewed just now. A renewal may have waited in the network while its sender was cut off and others

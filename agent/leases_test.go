@@ -269,7 +269,7 @@ func TestKeeperStoodStill(t *testing.T) {
 		if _, err := leases.Create(ctx, lease, metav1.CreateOptions{}); !apierrors.IsServiceUnavailable(err) {
 			t.Errorf("a new one at once: %v", err)
 		}
-		time.Sleep(defaultLease + unequalSight)
+		time.Sleep(defaultLease + detectionSkew)
 		if _, err := leases.Create(ctx, lease, metav1.CreateOptions{}); err != nil {
 			t.Errorf("a new one later: %v", err)
 		}

@@ -46,7 +46,7 @@ func (a *Agent) leave() {
 	var deadline time.Time
 	err := a.loop.do(ctx, func() error {
 		a.loop.leaving = true
-		a.loop.setOut()
+		a.loop.updateRemoved()
 		a.loop.changeStatus(func(w *nodes.Status) { w.GoingDown = true }) // so that other hosts know why its pods stop
 		deadline = time.Now().Add(longestGrace(a.loop.pods)).Add(removeWithin)
 		return nil
@@ -93,7 +93,7 @@ func longestGrace(set *pods.Set) (longest time.Duration) {
 
 // remainingPods returns a sentence for each pod that is still on the host. Call it in the loop.
 func remainingPods(l *loop) (list []string) {
-	recorded := cached[*corev1.Event](l, events.Resource)
+	recorded := listCached[*corev1.Event](l, events.Resource)
 	slices.SortStableFunc(recorded, func(a, b *corev1.Event) int { return b.LastTimestamp.Compare(a.LastTimestamp.Time) })
 	for uid, h := range l.pods.ByUID {
 		state := "its containers have stopped, but its clean-up has not finished"
@@ -105,12 +105,12 @@ func remainingPods(l *loop) (list []string) {
 		} else if i := slices.IndexFunc(recorded, func(e *corev1.Event) bool {
 			return e.InvolvedObject.UID == uid && e.Type == corev1.EventTypeWarning
 		}); i >= 0 {
-			state += "; its last warning: " + shortened(recorded[i].Message)
+			state += "; its last warning: " + shorten(recorded[i].Message)
 		}
 		list = append(list, fmt.Sprintf("Pod %s/%s is left: %s.", h.Pod.Namespace, h.Pod.Name, state))
 	}
 	for _, containers := range l.strays {
-		owner, name := strayOf(containers)
+		owner, name := strayIdentity(containers)
 		list = append(list, fmt.Sprintf("Pod %s/%s is left running: its record is lost, and its DaemonSet %s is unknown until it is applied again.", owner.Namespace, name, owner))
 	}
 	slices.Sort(list)

@@ -30,12 +30,12 @@ func (c Config) knownLevel() uint {
 	return fleetlevel.Known
 }
 
-// showLevel applies the stored fleet level. An agent that does not know the level decides nothing from then on.
-func (l *loop) showLevel(o cluster.Object) {
+// applyLevel applies the stored fleet level. An agent that does not know the level decides nothing from then on.
+func (l *loop) applyLevel(o cluster.Object) {
 	l.level = max(l.level, objects.LevelOf(o))
 	was := uint(l.fleet.level.Swap(uint32(l.level)))
-	if was < fleetlevel.Guarded && l.fleet.guarded() {
-		l.guard()
+	if was < fleetlevel.Guarded && l.fleet.isProtected() {
+		l.enableProtection()
 	}
 	if was < l.level { // Nodes show more from some levels on
 		for _, n := range l.nodes {
@@ -47,22 +47,22 @@ func (l *loop) showLevel(o cluster.Object) {
 		l.pods.UnstableInStatus = true
 		l.planAll()
 	}
-	if l.level <= l.known || l.outdated != "" {
-		l.viewsChanged(true)
+	if l.level <= l.knownLevel || l.outdatedReason != "" {
+		l.invalidateViews(true)
 		return
 	}
-	l.outdated = fmt.Sprintf("this is picketd %s, which knows formats up to level %d, and the fleet is at level %d", l.node.Report.Info.KubeletVersion, l.known, l.level)
-	l.trouble("PicketdOutdated", fmt.Errorf("%s: install picketd %s or later; until then nothing is decided here, and the containers run on", l.outdated, objects.RaisedBy(o)))
+	l.outdatedReason = fmt.Sprintf("this is picketd %s, which knows formats up to level %d, and the fleet is at level %d", l.node.Report.Info.KubeletVersion, l.knownLevel, l.level)
+	l.warn("PicketdOutdated", fmt.Errorf("%s: install picketd %s or later; until then nothing is decided here, and the containers run on", l.outdatedReason, objects.RaisedBy(o)))
 	l.changeStatus(func(w *nodes.Status) { w.Outdated = true })
 }
 
 // levelHosts returns the hosts of a fleet with their releases.
 func levelHosts(l *loop) []fleetlevel.Host {
-	hosts := []fleetlevel.Host{{Name: l.node.Name, Release: l.node.Report.Info.KubeletVersion, Level: l.known}}
+	hosts := []fleetlevel.Host{{Name: l.node.Name, Release: l.node.Report.Info.KubeletVersion, Level: l.knownLevel}}
 	for name, m := range l.members {
 		if name != l.node.Name && m.Listed && m.State <= cluster.RosterReaped {
-			n := l.nodeNamed(name)
-			if news := l.hostNews[name]; news != nil && news.reported {
+			n := l.nodeEntry(name)
+			if news := l.pendingChanges[name]; news != nil && news.reported {
 				l.readReport(n) // it is not published yet
 			}
 			hosts = append(hosts, fleetlevel.Host{Name: name, Release: n.Report.Info.KubeletVersion, Level: n.Report.Level})
@@ -75,8 +75,8 @@ func levelHosts(l *loop) []fleetlevel.Host {
 func (l *loop) levelStatus() fleetlevel.Status {
 	s := fleetlevel.Sum(l.level, levelHosts(l))
 	if s.Next > s.Level {
-		since := l.reached.Since
-		if l.reached.Level != s.Next {
+		since := l.levelReached.Since
+		if l.levelReached.Level != s.Next {
 			since = l.now()
 		}
 		at := metav1.NewTime(since.Add(fleetlevel.Wait))
@@ -85,27 +85,27 @@ func (l *loop) levelStatus() fleetlevel.Status {
 	return s
 }
 
-// watchLevel raises the fleet level when all hosts have known a higher one for long enough.
-func (l *loop) watchLevel() {
+// checkLevel raises the fleet level when all hosts have known a higher one for long enough.
+func (l *loop) checkLevel() {
 	now := l.now()
-	l.toLevel = now.Add(levelEvery)
+	l.nextLevelCheck = now.Add(levelEvery)
 	switch s := l.levelStatus(); {
 	case s.Next <= s.Level:
-		l.setReached(state.LevelReached{})
-	case l.reached.Level != s.Next, now.Before(l.reached.Since): // the clock was put back
-		l.setReached(state.LevelReached{Level: s.Next, Since: now})
-	case now.Sub(l.reached.Since) >= fleetlevel.Wait && l.mayWrite(forAll) == nil && l.fleet.isSynced():
-		if err := l.raiseLevel(s.Next, levelAuthor); err != nil {
-			l.failed("LevelNotRaised", err)
+		l.saveLevelReached(state.LevelReached{})
+	case l.levelReached.Level != s.Next, now.Before(l.levelReached.Since): // the clock was put back
+		l.saveLevelReached(state.LevelReached{Level: s.Next, Since: now})
+	case now.Sub(l.levelReached.Since) >= fleetlevel.Wait && l.checkWritable(anyKey) == nil && l.fleet.isSynced():
+		if err := l.upgradeFormatLevel(s.Next, levelAuthor); err != nil {
+			l.reportFailure("LevelNotRaised", err)
 		}
 	}
 }
 
-func (l *loop) setReached(r state.LevelReached) {
-	if l.reached == r {
+func (l *loop) saveLevelReached(r state.LevelReached) {
+	if l.levelReached == r {
 		return
 	}
-	l.reached = r
+	l.levelReached = r
 	if err := l.state.SetReached(r); err != nil {
 		l.log.Warn("since when the fleet can be raised is not kept", "error", err)
 	}
@@ -121,7 +121,7 @@ func levelWrites(l *loop, level uint, author string) ([]cluster.Write, error) {
 	return append(writes, w), err
 }
 
-func (l *loop) raiseLevel(level uint, author string) error {
+func (l *loop) upgradeFormatLevel(level uint, author string) error {
 	writes, err := levelWrites(l, level, author)
 	if err == nil {
 		err = l.commit(writes)
@@ -144,19 +144,19 @@ func (b *backend) FleetLevel(ctx context.Context) (s fleetlevel.Status, err erro
 
 // RaiseFleetLevel raises the fleet level at once to the highest one that all hosts know.
 func (b *backend) RaiseFleetLevel(ctx context.Context, author string) (done string, err error) {
-	b.loop.catchUp(ctx)
+	b.loop.waitForSync(ctx)
 	err = b.loop.do(ctx, func() error {
-		b.loop.fleetChanged()
+		b.loop.refreshMembers()
 		s := b.loop.levelStatus()
-		switch err := b.loop.mayWrite(forAll); {
+		switch err := b.loop.checkWritable(anyKey); {
 		case err != nil:
 			return apierrors.NewForbidden(nodes.Resource, "", err)
 		case s.Next > s.Level:
 			done = fmt.Sprintf("the fleet is at level %d", s.Next)
-			return b.loop.raiseLevel(s.Next, author)
+			return b.loop.upgradeFormatLevel(s.Next, author)
 		case len(s.HeldBackBy) > 0:
 			return apierrors.NewConflict(nodes.Resource, s.HeldBackBy[0], fmt.Errorf(
-				"%s: the fleet stays at level %d until a newer picketd has started there, or picket delete node takes the host out", heldBack(s), s.Level))
+				"%s: the fleet stays at level %d until a newer picketd has started there, or picket delete node takes the host out", describeHeldBack(s), s.Level))
 		}
 		done = fmt.Sprintf("the fleet is at level %d already, the newest that its hosts know", s.Level)
 		return nil
@@ -164,10 +164,10 @@ func (b *backend) RaiseFleetLevel(ctx context.Context, author string) (done stri
 	return done, err
 }
 
-// heldBack names the hosts that do not know the newest level.
-func heldBack(s fleetlevel.Status) string {
+// describeHeldBack names the hosts that do not know the newest level.
+func describeHeldBack(s fleetlevel.Status) string {
 	return fmt.Sprintf("level %d is not known on %s", s.Newest, daemonset.Named(s.HeldBackBy))
 }
 
 // levelTask is the next check whether the fleet level can rise.
-func (l *loop) levelTask() task { return task{l.toLevel, l.watchLevel} }
+func (l *loop) levelTask() task { return task{l.nextLevelCheck, l.checkLevel} }

@@ -178,7 +178,7 @@ func TestAnOutdatedHostLeaves(t *testing.T) {
 			h.becomes(fleetlevel.Known)
 			f.within(time.Minute, "it says that it is outdated", func() bool { return len(h.eventsOf("PicketdOutdated")) > 0 })
 		}
-		if err := two.do(func() error { two.loop.leaving = true; two.loop.setOut(); return nil }); err != nil {
+		if err := two.do(func() error { two.loop.leaving = true; two.loop.updateRemoved(); return nil }); err != nil {
 			t.Fatal(err)
 		}
 		if err := one.delete(nodes.Resource, "", "host-03"); err != nil {

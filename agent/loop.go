@@ -38,12 +38,12 @@ import (
 const (
 	// tick is the longest time that the loop sleeps, so that the liveness check can tell an idle loop from a stuck one.
 	tick = 5 * time.Second
-	// askWithin is the timeout of the agent's own calls to containerd, which may accept a call and never answer.
-	askWithin = 10 * time.Second
+	// runtimeTimeout is the timeout of the agent's own calls to containerd, which may accept a call and never answer.
+	runtimeTimeout = 10 * time.Second
 )
 
-// containers is the part of package runtime that the agent uses. The pods' workers use only pod.Runtime.
-type containers interface {
+// containerRuntime is the part of package runtime that the agent uses. The pods' workers use only pod.Runtime.
+type containerRuntime interface {
 	pod.Runtime
 	Containers(ctx context.Context) ([]runtime.ContainerStatus, error)
 	AllUsage(ctx context.Context, ids []string) (map[string]runtime.Usage, error)
@@ -81,14 +81,14 @@ type loop struct {
 	state   *state.State
 	cache   *api.Cache
 	events  *events.Recorder
-	runtime containers
+	runtime containerRuntime
 	pods    *pods.Set
 	// otherPods shows those of other hosts.
-	otherPods *others.Pods
-	images    *images
-	planned   func(took time.Duration) // called after each plan of a DaemonSet, for metrics
-	now       func() time.Time
-	leastWork time.Duration // how long paced work takes at least: for tests in virtual time, which stands still meanwhile
+	otherPods   *others.Pods
+	digests     *digestCache
+	observePlan func(took time.Duration) // called after each plan of a DaemonSet, for metrics
+	now         func() time.Time
+	leastWork   time.Duration // how long paced work takes at least: for tests in virtual time, which stands still meanwhile
 	// podNumber returns a number that no other pod of this host has had.
 	podNumber func() uint64
 
@@ -99,82 +99,82 @@ type loop struct {
 	// completeStatus adds to the status of a DaemonSet what other owners know about its current revision.
 	completeStatus func(ds *appsv1.DaemonSet, revision string)
 
-	calls        chan func()
-	ended        chan struct{} // closed when run has returned; from then on nothing reads calls
-	imports      chan struct{} // signals that containerd is back, so that imagesDir is imported again
-	collect      chan struct{} // signals that unused images should be removed
-	born         time.Time
-	lastRound    atomic.Int64 // nanoseconds from born to the last turn: clock jumps must not make the loop look stuck
-	containerdUp atomic.Bool  // containerd answers
-	keeper       keeperView
-	wavesAt      wavesAt // for metrics
+	requests          chan func()
+	stopped           chan struct{} // closed when run has returned; from then on nothing reads calls
+	imports           chan struct{} // signals that containerd is back, so that imagesDir is imported again
+	diskPressureBegan chan struct{} // signals that unused images should be removed
+	startedAt         time.Time
+	lastRound         atomic.Int64 // nanoseconds from born to the last turn: clock jumps must not make the loop look stuck
+	containerdUp      atomic.Bool  // containerd answers
+	keeper            keeperView
+	wavesAt           wavesAt // for metrics
 
 	// ---- touched by run only
-	node       *nodes.Node            // this host's; it is in nodes too
-	nodes      map[string]*nodes.Node // all hosts that this one has ever known
-	status     nodes.Status           // the status that this host reports about itself
-	strain     nodes.Shortages        // when memory, disk and PIDs last ran short here
-	members    map[string]member
-	hostNews   map[string]*hostNews // of other hosts, see showHosts
-	numbers    map[string]int       // of the hosts, see numberOf
-	names      []string             // of the hosts, by number
-	met        map[string]bool      // hosts that were seen alive since the agent started
-	daemonSets map[types.NamespacedName]*daemonSet
-	summed     pace                                     // the status of one of them, which reads those of all hosts that are not done
-	toSum      []daemonset.Status                       // memory for those, while an update is pending
-	excluded   map[types.NamespacedName]map[string]bool // hosts with an exclusion, in force or not, by DaemonSet
-	ending     map[manifest.Ref]bool                    // deleted objects that users see until their pods are gone
-	emptying   map[string]time.Time                     // deleted namespaces that still had objects then, see endEmptied
-	unreadable map[string]error                         // stored objects that are not in effect, by key
-	adopted    bool                                     // the containers that ran when the agent started have been adopted
-	adoptAt    time.Time                                // when the next attempt to adopt them may begin
-	strays     map[types.UID][]runtime.ContainerStatus  // containers that ran then without a pod record, until their DaemonSet claims them
+	node              *nodes.Node            // this host's; it is in nodes too
+	nodes             map[string]*nodes.Node // all hosts that this one has ever known
+	status            nodes.Status           // the status that this host reports about itself
+	shortages         nodes.Shortages        // when memory, disk and PIDs last ran short here
+	members           map[string]member
+	pendingChanges    map[string]*pendingChange // of other hosts, see publishChanges
+	hostNumbers       map[string]int            // of the hosts, see numberOf
+	hostNames         []string                  // of the hosts, by number
+	everAlive         map[string]bool           // hosts that were seen alive since the agent started
+	entries           map[types.NamespacedName]*entry
+	aggregatePace     pace                                     // the status of one of them, which reads those of all hosts that are not done
+	aggregateBuffer   []daemonset.Status                       // memory for those, while an update is pending
+	excluded          map[types.NamespacedName]map[string]bool // hosts with an exclusion, in force or not, by DaemonSet
+	terminating       map[manifest.Ref]bool                    // deleted objects that users see until their pods are gone
+	deletedNamespaces map[string]time.Time                     // deleted namespaces that still had objects then, see deleteEmptiedNamespaces
+	unreadable        map[string]error                         // stored objects that are not in effect, by key
+	adopted           bool                                     // the containers that ran when the agent started have been adopted
+	nextAdoption      time.Time                                // when the next attempt to adopt them may begin
+	strays            map[types.UID][]runtime.ContainerStatus  // containers that ran then without a pod record, until their DaemonSet claims them
 
-	roster      map[string]daemonset.Entry // shared with the planner: replaced by a new map, never modified
-	rosterNames []string                   // sorted; also shared
-	rosterSeen  uint64                     // its version
-	foundEntry  uint64                     // this host's entry in the roster when the agent started; 0 is none
-	raisedAt    time.Time                  // when a rolling update last raised that entry
+	roster        map[string]daemonset.Entry // shared with the planner: replaced by a new map, never modified
+	rosterNames   []string                   // sorted; also shared
+	rosterVersion uint64                     // its version
+	initialEntry  uint64                     // this host's entry in the roster when the agent started; 0 is none
+	lastBump      time.Time                  // when a rolling update last raised that entry
 
-	founding  founding
-	known     uint               // the highest fleet level that this agent knows
-	level     uint               // the fleet level
-	outdated  string             // why this agent plans nothing; "" when it knows the fleet level
-	reached   state.LevelReached // the level that all hosts know, while the fleet is still below it
-	toLevel   time.Time          // when to check whether the fleet level can rise
-	lost      lostWrites
-	toForget  time.Time // when to delete replaced versions of objects that are no longer needed
-	unheardAt time.Time // when a host of the fleet was last found not alive
+	founding        founding
+	knownLevel      uint               // the highest fleet level that this agent knows
+	level           uint               // the fleet level
+	outdatedReason  string             // why this agent plans nothing; "" when it knows the fleet level
+	levelReached    state.LevelReached // the level that all hosts know, while the fleet is still below it
+	nextLevelCheck  time.Time          // when to check whether the fleet level can rise
+	lost            lostWrites
+	nextPrune       time.Time // when to delete replaced versions of objects that are no longer needed
+	lastUnreachable time.Time // when a host of the fleet was last found not alive
 	// overwrites are the reports of lost writes that could not be placed.
 	overwrites *overwritten.Reports
 
-	leaving   bool                            // `picket leave` was called
-	out       string                          // why this host is not in the fleet, "" when it is
-	toReport  time.Time                       // when to compare the stored Report of this host with the current one; zero is never
-	reportErr error                           // why the current Report is not saved
-	signedAs  *pki.Identity                   // the identity that this host's objects were last signed with
-	toSignOwn time.Time                       // when to sign those anew that it signed with another one; zero is never
-	toResign  time.Time                       // when to check for orphans, which a door signs anew
-	toLook    time.Time                       // when to read the list of members again; zero is never
-	looked    pace                            // it has all hosts
-	conflicts map[string]corev1.NodeCondition // conditions of names that two hosts use, by name
+	leaving           bool                            // `picket leave` was called
+	removedReason     string                          // why this host is not in the fleet, "" when it is
+	nextReport        time.Time                       // when to compare the stored Report of this host with the current one; zero is never
+	reportErr         error                           // why the current Report is not saved
+	signedAs          *pki.Identity                   // the identity that this host's objects were last signed with
+	nextOwnResign     time.Time                       // when to sign those anew that it signed with another one; zero is never
+	nextOrphanCheck   time.Time                       // when to check for orphans, which a door signs anew
+	nextMemberRefresh time.Time                       // when to read the list of members again; zero is never
+	refreshPace       pace                            // it has all hosts
+	nameConflicts     map[string]corev1.NodeCondition // conditions of names that two hosts use, by name
 
-	missing    map[string]time.Time // since when manifest files wait for the contents of objects, see isLost
-	needsStale bool                 // the DaemonSets, pods or labels here have changed, see findNeeds
-	toShed     time.Time            // when to delete contents that this host no longer needs; zero is never
+	missingSince map[string]time.Time // since when manifest files wait for the contents of objects, see isContentLost
+	needsStale   bool                 // the DaemonSets, pods or labels here have changed, see updateNeeds
+	nextDrop     time.Time            // when to delete contents that this host no longer needs; zero is never
 
-	toEncrypt   bool   // contents may be readable on the disk, or encrypted with a former key, see encrypt
-	locked      string // which contents cannot be decrypted, see checkLocked
-	lockedStale bool   // some of them may have come from other hosts
+	needsEncryption bool   // contents may be readable on the disk, or encrypted with a former key, see encryptContents
+	lockedMessage   string // which contents cannot be decrypted, see checkLocked
+	lockedStale     bool   // some of them may have come from other hosts
 
-	owner       owner         // the fleet and the authorities that the state file belongs to
-	bound       owner         // owner, as it is on disk
-	boundAs     *pki.Identity // the identity that owner was last compared with
-	oldStates   []*oldState
-	oldStatesOf *pki.Identity // the identity that oldStates were read with
-	toReturn    time.Time     // when to check oldStates again
+	owner            owner         // the fleet and the authorities that the state file belongs to
+	savedOwner       owner         // owner, as it is on disk
+	ownerIdentity    *pki.Identity // the identity that owner was last compared with
+	oldStates        []*archivedState
+	oldStatesOf      *pki.Identity // the identity that oldStates were read with
+	nextArchiveCheck time.Time     // when to check oldStates again
 
-	leases leases
+	leases leaseDoors
 }
 
 // objectRouter passes stored objects to the owners that they concern. The loop implements it. All calls are synchronous.
@@ -217,20 +217,20 @@ func (l *loop) MembersChanged() {
 
 // HostChanged implements hostListener.
 func (l *loop) HostChanged(n *nodes.Node, moved bool) {
-	if l.showMember(n); moved {
-		l.reconsider(n.Name)
+	if l.publishHost(n); moved {
+		l.reclassifyHost(n.Name)
 	}
 }
 
 // HostsPublished implements hostListener.
-func (l *loop) HostsPublished() { l.lookWhoKnows() }
+func (l *loop) HostsPublished() { l.checkPinningSupport() }
 
 // newLoop reads the state file and the pods' records. It starts nothing.
-func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet) (*loop, error) {
+func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containerRuntime, f *fleet) (*loop, error) {
 	l := &loop{imports: make(chan struct{}, 1), unreadable: map[string]error{}}
 	// BEGIN
-	l.log, l.fleet, l.store, l.runtime, l.now, l.known = log, f, f.store, rt, time.Now, cfg.knownLevel()
-	l.calls, l.ended, l.objects = make(chan func()), make(chan struct{}), l
+	l.log, l.fleet, l.store, l.runtime, l.now, l.knownLevel = log, f, f.store, rt, time.Now, cfg.knownLevel()
+	l.requests, l.stopped, l.objects = make(chan func()), make(chan struct{}), l
 	var err error
 	if l.state, err = state.Open(db, l.now()); err != nil {
 		return nil, err
@@ -243,7 +243,7 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 	if err != nil {
 		return nil, fmt.Errorf("node.pressureThresholds: %w", err)
 	}
-	l.node = &nodes.Node{Name: cfg.Node.Name, Guarded: f.guarded(), Report: report}
+	l.node = &nodes.Node{Name: cfg.Node.Name, Guarded: f.isProtected(), Report: report}
 	l.cache = api.NewCache(l.state.Versions.Next)
 	l.events = events.NewRecorder(l.cache, l.node.Name, l.now)
 	l.pods = pods.New(cfg.podConfig(l), l.cache)
@@ -262,24 +262,24 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt containers, f *fleet
 		return nil, err
 	}
 	// END
-	l.pods.Config.Tags = l.images
+	l.pods.Config.Tags = l.digests
 	l.pods.Config.ExpiringLogs = pod.OpenExpiringLogs(l.pods.Config, cfg.expiringLogsFile(), l.now())
 	for _, err := range slices.Concat(l.store.Damaged(), l.pods.Load(l.now()), []error{checkFormat(db)}) {
 		switch newer := (*state.NewerError)(nil); {
 		case errors.As(err, &newer):
-			l.trouble("NewerFormat", err)
+			l.warn("NewerFormat", err)
 		case err != nil:
-			l.trouble("StateDamaged", err)
+			l.warn("StateDamaged", err)
 		}
 	}
-	f.grants = grants{l.cache, f}.may
+	f.grants = grants{l.cache, f}.mayRead
 	l.readRoster()
-	l.load()
+	l.loadObjects()
 	l.reportStateKeys()
 	l.loadConflicts()
-	l.reportHost()
+	l.saveReport()
 	l.resignAfter(resignEvery)
-	l.born = l.now()
+	l.startedAt = l.now()
 	return l, nil
 }
 
@@ -303,7 +303,7 @@ func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, e
 func (c Config) podConfig(l *loop) *pod.Config {
 	host := pod.Host{NodeName: l.node.Name, Hostname: hostinfo.Hostname(), IPs: []string{c.hostIP()}, Allocatable: l.node.Report.Capacity}
 	return &pod.Config{
-		Runtime: l.runtime, Objects: configs{l.cache}, Host: func() pod.Host { return host }, Dir: c.podsDir(), SeccompDir: c.seccompDir(),
+		Runtime: l.runtime, Objects: configReader{l.cache}, Host: func() pod.Host { return host }, Dir: c.podsDir(), SeccompDir: c.seccompDir(),
 		PodLogs: c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: l.log, Checks: pod.NewChecks(),
 		FlushLog:         l.runtime.FlushLog,
 		OnlyFromRegistry: func(p *corev1.Pod) bool { return onlyFromRegistry(l.cache, p) },
@@ -317,14 +317,14 @@ func (c Config) podConfig(l *loop) *pod.Config {
 }
 
 func (l *loop) initSpecs(completeStatus func(ds *appsv1.DaemonSet, revision string)) {
-	l.daemonSets, l.completeStatus = map[types.NamespacedName]*daemonSet{}, completeStatus
+	l.entries, l.completeStatus = map[types.NamespacedName]*entry{}, completeStatus
 }
 
 func (l *loop) initHosts(listener hostListener, extraPods func() []*corev1.Pod, thresholds nodes.Thresholds) {
-	l.listener, l.extraPods, l.strain.Thresholds = listener, extraPods, thresholds
+	l.listener, l.extraPods, l.shortages.Thresholds = listener, extraPods, thresholds
 	l.nodes, l.members = map[string]*nodes.Node{l.node.Name: l.node}, map[string]member{}
-	l.hostNews, l.met = map[string]*hostNews{}, map[string]bool{}
-	l.status, l.collect = nodes.NewStatus(l.now()), make(chan struct{}, 1)
+	l.pendingChanges, l.everAlive = map[string]*pendingChange{}, map[string]bool{}
+	l.status, l.diskPressureBegan = nodes.NewStatus(l.now()), make(chan struct{}, 1)
 }
 
 func (l *loop) initLocalpods(set *pods.Set) {
@@ -333,15 +333,15 @@ func (l *loop) initLocalpods(set *pods.Set) {
 
 func (l *loop) initProgress() {
 	l.otherPods = others.New(l.cache, l.fleet.statuses, l.log)
-	l.numbers, l.excluded = map[string]int{}, map[types.NamespacedName]map[string]bool{}
+	l.hostNumbers, l.excluded = map[string]int{}, map[types.NamespacedName]map[string]bool{}
 }
 
 func (l *loop) initSecrets() {
-	l.missing, l.toEncrypt = map[string]time.Time{}, true
+	l.missingSince, l.needsEncryption = map[string]time.Time{}, true
 }
 
 func (l *loop) initRegistry() {
-	l.ending, l.emptying = map[manifest.Ref]bool{}, map[string]time.Time{}
+	l.terminating, l.deletedNamespaces = map[manifest.Ref]bool{}, map[string]time.Time{}
 }
 
 func (l *loop) initConflicts() {
@@ -350,27 +350,27 @@ func (l *loop) initConflicts() {
 
 // loadConflicts reads the lost writes and their reports when the agent starts.
 func (l *loop) loadConflicts() {
-	l.lookForLost()
+	l.findLost()
 	var err error
 	if l.overwrites, err = overwritten.Open(l.fleet.db, l.store, l.reportOverwritten, l.now()); err != nil {
-		l.trouble("StateDamaged", err)
+		l.warn("StateDamaged", err)
 	}
 	l.setProblem(conditionOverwritten, "Overwritten", l.overwrites.Message())
-	l.unheardAt, l.toForget = l.now(), l.now().Add(forgetAfter)
+	l.lastUnreachable, l.nextPrune = l.now(), l.now().Add(pruneAfter)
 }
 
 func (l *loop) initTags() {
-	l.images = newImages(l)
+	l.digests = newDigestCache(l)
 }
 
 func (l *loop) initLevels() {
-	l.founding.loop, l.reached, l.toLevel = l, l.state.Reached(), l.now().Add(levelEvery)
+	l.founding.loop, l.levelReached, l.nextLevelCheck = l, l.state.Reached(), l.now().Add(levelEvery)
 }
 
 func (l *loop) initRollout() {
-	l.planned = func(time.Duration) {}
+	l.observePlan = func(time.Duration) {}
 	if s, ok := l.fleet.roster.Standing(l.node.Name); ok {
-		l.foundEntry = s.Entry
+		l.initialEntry = s.Entry
 	}
 }
 
@@ -380,28 +380,28 @@ func (l *loop) initLeases() {
 
 func (l *loop) initArchive() (err error) {
 	l.owner, err = readOwner(l.fleet.db)
-	l.bound, l.boundAs, l.toReturn = l.owner, l.fleet.identity(), l.now()
+	l.savedOwner, l.ownerIdentity, l.nextArchiveCheck = l.owner, l.fleet.identity(), l.now()
 	return err
 }
 
 // adoptNow ends the pause between two attempts to adopt the running containers.
-func (l *loop) adoptNow() { l.adoptAt = time.Time{} }
+func (l *loop) adoptNow() { l.nextAdoption = time.Time{} }
 
-// trouble reports a problem of this host in the log and as an event of its Node. It is safe for concurrent use.
-func (l *loop) trouble(reason string, err error) {
+// warn reports a problem of this host in the log and as an event of its Node. It is safe for concurrent use.
+func (l *loop) warn(reason string, err error) {
 	l.log.Warn("trouble", "reason", reason, "error", err)
 	l.events.Record(l.node.Reference(), corev1.EventTypeWarning, reason, err.Error())
 }
 
-// failed is trouble for an operation that is retried. It logs an error, so the failure becomes a condition if it recurs (health.Failures).
-func (l *loop) failed(reason string, err error) {
+// reportFailure is trouble for an operation that is retried. It logs an error, so the failure becomes a condition if it recurs (health.Failures).
+func (l *loop) reportFailure(reason string, err error) {
 	l.log.Error("operation failed", "reason", reason, "error", err)
 	l.events.Record(l.node.Reference(), corev1.EventTypeWarning, reason, err.Error())
 }
 
 // run is the loop. It handles one event at a time and calls turn after each, until ctx ends.
 func (l *loop) run(ctx context.Context) {
-	defer close(l.ended)
+	defer close(l.stopped)
 	news := l.runtime.Subscribe(ctx)
 	l.reportContainerd(false) // until containerd has answered
 	timer := time.NewTimer(0)
@@ -411,7 +411,7 @@ func (l *loop) run(ctx context.Context) {
 		case <-ctx.Done():
 			l.pods.Abandon()
 			return
-		case call := <-l.calls:
+		case call := <-l.requests:
 			call()
 			goruntime.Gosched() // who asked answers its client before the loop acts
 		case e, ok := <-news:
@@ -419,10 +419,10 @@ func (l *loop) run(ctx context.Context) {
 				news = nil
 				continue
 			}
-			l.heard(ctx, e)
+			l.handleRuntimeEvent(ctx, e)
 		case <-l.pods.Reported():
 			for _, name := range l.pods.TakeReports(l.now()) {
-				l.daemonSet(name).dirty = true
+				l.entryOf(name).dirty = true
 			}
 			l.invalidateNeeds()
 		case <-l.store.News():
@@ -433,8 +433,8 @@ func (l *loop) run(ctx context.Context) {
 			l.gossipChanged()
 		case <-timer.C:
 		}
-		timer.Reset(l.round(ctx))
-		l.lastRound.Store(int64(l.now().Sub(l.born)))
+		timer.Reset(l.runRound(ctx))
+		l.lastRound.Store(int64(l.now().Sub(l.startedAt)))
 	}
 }
 
@@ -453,8 +453,8 @@ func (l *loop) do(ctx context.Context, f func() error) error {
 		done <- f()
 	}
 	select {
-	case l.calls <- call:
-	case <-l.ended:
+	case l.requests <- call:
+	case <-l.stopped:
 		return apierrors.NewServiceUnavailable("picketd is shutting down")
 	case <-ctx.Done():
 		return ctx.Err()
@@ -467,9 +467,9 @@ func (l *loop) do(ctx context.Context, f func() error) error {
 	}
 }
 
-// heard handles an event from containerd. The loop and all workers learn whether containerd is connected. An event about a container
+// handleRuntimeEvent handles an event from containerd. The loop and all workers learn whether containerd is connected. An event about a container
 // goes to its pod's worker.
-func (l *loop) heard(ctx context.Context, e runtime.Event) {
+func (l *loop) handleRuntimeEvent(ctx context.Context, e runtime.Event) {
 	switch e.Kind {
 	case runtime.EventConnected:
 		l.adoptNow()
@@ -483,27 +483,27 @@ func (l *loop) heard(ctx context.Context, e runtime.Event) {
 	}
 }
 
-// takeOver adopts the running containers. It retries until it has succeeded once, with a pause of one tick between attempts:
+// ensureAdopted adopts the running containers. It retries until it has succeeded once, with a pause of one tick between attempts:
 // containerd may accept the call and never answer, and the loop has other work to do.
-func (l *loop) takeOver(ctx context.Context) {
-	if !l.containerdUp.Load() || l.adopted || l.now().Before(l.adoptAt) {
+func (l *loop) ensureAdopted(ctx context.Context) {
+	if !l.containerdUp.Load() || l.adopted || l.now().Before(l.nextAdoption) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 	defer cancel()
-	l.adopted = l.adopt(ctx)
-	l.adoptAt = l.now().Add(tick)
+	l.adopted = l.adoptContainers(ctx)
+	l.nextAdoption = l.now().Add(tick)
 }
 
 func (l *loop) setConnected(ctx context.Context, up bool) {
 	if up {
-		ctx, cancel := context.WithTimeout(ctx, askWithin)
+		ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 		defer cancel()
 		if v, err := l.runtime.Version(ctx); err == nil {
 			l.node.Report.Info.ContainerRuntimeVersion = containerdName(v)
-			l.reportHost()
+			l.saveReport()
 		}
-		ring(l.imports)
+		signal(l.imports)
 	}
 	if l.containerdUp.Swap(up) != up {
 		l.log.Info("containerd", "connected", up, "version", l.node.Report.Info.ContainerRuntimeVersion)
@@ -511,8 +511,8 @@ func (l *loop) setConnected(ctx context.Context, up bool) {
 	l.reportContainerd(up)
 }
 
-// ring signals a channel with a buffer of one. It does nothing when a signal is already pending.
-func ring(bell chan struct{}) {
+// signal signals a channel with a buffer of one. It does nothing when a signal is already pending.
+func signal(bell chan struct{}) {
 	select {
 	case bell <- struct{}{}:
 	default:

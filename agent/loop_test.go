@@ -39,8 +39,8 @@ func TestManifestBecomesAPod(t *testing.T) {
 		if entries, _ := os.ReadDir(h.cfg.podsDir()); len(entries) != 0 {
 			t.Errorf("left behind in the pods' directory: %v", entries)
 		}
-		if len(h.loop.daemonSets) != 0 {
-			t.Errorf("the loop still knows %v", h.loop.daemonSets)
+		if len(h.loop.entries) != 0 {
+			t.Errorf("the loop still knows %v", h.loop.entries)
 		}
 	})
 }
@@ -59,13 +59,13 @@ func TestUpdateReplacesThePod(t *testing.T) {
 		if second.UID == first.UID || second.Spec.Containers[0].Image != "busybox:2" {
 			t.Errorf("pod %s runs %s", second.Name, second.Spec.Containers[0].Image)
 		}
-		if list := cached[api.Object](h.loop, resourceRevisions); len(list) != 2 {
+		if list := listCached[api.Object](h.loop, resourceRevisions); len(list) != 2 {
 			t.Errorf("%d revisions", len(list))
 		}
 		// Going back is the first revision again, under a new number.
 		h.apply(webOf("busybox:1", ""))
 		h.after(pods.HandOverPause)
-		if list := cached[api.Object](h.loop, resourceRevisions); len(list) != 2 {
+		if list := listCached[api.Object](h.loop, resourceRevisions); len(list) != 2 {
 			t.Errorf("%d revisions after going back", len(list))
 		}
 		if third := h.onlyPod(); third.Labels["controller-revision-hash"] != first.Labels["controller-revision-hash"] {
@@ -284,7 +284,7 @@ func TestNothingGrows(t *testing.T) {
 		if entries, _ := os.ReadDir(h.cfg.podsDir()); len(entries) != 2 {
 			t.Errorf("%d entries in the pods' directory", len(entries))
 		}
-		if n := len(cached[api.Object](h.loop, events.Resource)); n > events.EventsLimit {
+		if n := len(listCached[api.Object](h.loop, events.Resource)); n > events.EventsLimit {
 			t.Errorf("%d events", n)
 		}
 	})
@@ -357,7 +357,7 @@ func TestFailedActionsAreTriedAgain(t *testing.T) {
 func TestPlansAreMeasured(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		n := 0
-		if err := h.do(func() error { h.loop.planned = func(time.Duration) { n++ }; return nil }); err != nil {
+		if err := h.do(func() error { h.loop.observePlan = func(time.Duration) { n++ }; return nil }); err != nil {
 			t.Fatal(err)
 		}
 		h.apply(webOf("busybox:1", ""))
@@ -423,7 +423,7 @@ func TestPlannerPanics(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox:1", ""))
 		if err := h.do(func() error {
-			d := h.loop.daemonSet(types.NamespacedName{Namespace: "default", Name: "web"})
+			d := h.loop.entryOf(types.NamespacedName{Namespace: "default", Name: "web"})
 			d.revisions, d.dirty = append(d.revisions, nil), true
 			return nil
 		}); err != nil {

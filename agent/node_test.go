@@ -40,7 +40,7 @@ func TestANameTakenTwiceIsShown(t *testing.T) {
 			want  corev1.NodeConditionType
 		}{{time.Second, ""}, {30 * time.Second, nodes.ConditionNameTwice}} { // a host that has moved is not two
 			c := cluster.Conflict{Node: "host-01", Since: time.Now(), Last: time.Now().Add(test.lasts)}
-			if err := h.do(func() error { h.loop.showConflicts([]cluster.Conflict{c}); return nil }); err != nil {
+			if err := h.do(func() error { h.loop.publishNameConflicts([]cluster.Conflict{c}); return nil }); err != nil {
 				t.Fatal(err)
 			}
 			if got := shown(); got.Type != test.want {

@@ -25,8 +25,8 @@ const (
 	conditionAuthority corev1.NodeConditionType = "AuthorityReplaced"
 )
 
-// oldState is a state file that was set aside, see openBound.
-type oldState struct {
+// archivedState is a state file that was set aside, see openStateFile.
+type archivedState struct {
 	path  string
 	owner owner
 	ours  bool // it belongs to this fleet, or to this host before it joined one
@@ -36,32 +36,32 @@ type oldState struct {
 	err     error    // why it was not taken back
 }
 
-// takeBack copies objects that exist only in a state that was set aside into the current one, if that state belongs to this fleet: an
+// recoverArchived copies objects that exist only in a state that was set aside into the current one, if that state belongs to this fleet: an
 // authority is trusted again, or the host was by itself. It reports the other states in a condition, which all hosts see. It first
 // waits for the fleet's objects, which usually include these.
-func (l *loop) takeBack() {
-	l.toReturn = l.now().Add(resignEvery)
-	if !l.fleet.isSynced() && l.now().Sub(l.born) < syncWithin {
-		l.toReturn = l.now().Add(time.Second)
+func (l *loop) recoverArchived() {
+	l.nextArchiveCheck = l.now().Add(resignEvery)
+	if !l.fleet.isSynced() && l.now().Sub(l.startedAt) < syncTimeout {
+		l.nextArchiveCheck = l.now().Add(time.Second)
 		return
 	}
-	l.boundAs = nil // keepBound checks again: another host may have moved to the new authority
+	l.ownerIdentity = nil // saveOwner checks again: another host may have moved to the new authority
 	if id := l.fleet.identity(); l.oldStatesOf != id {
 		l.oldStatesOf, l.oldStates = id, l.readOldStates()
 	}
-	l.oldStates = slices.DeleteFunc(l.oldStates, func(a *oldState) bool { return a.ours && l.take(a) })
+	l.oldStates = slices.DeleteFunc(l.oldStates, func(a *archivedState) bool { return a.ours && l.importState(a) })
 	var lost []string
 	for _, a := range l.oldStates {
 		missing := slices.DeleteFunc(slices.Clone(a.keys), func(key string) bool { _, known := l.store.Get(key); return known })
 		if len(missing) > 0 {
-			lost = append(lost, fmt.Sprintf("%s, only in %s: %s", listed(missing), a.path, l.wayBack(a)))
+			lost = append(lost, fmt.Sprintf("%s, only in %s: %s", listKeys(missing), a.path, l.recoveryHint(a)))
 		}
 	}
-	l.setProblem(conditionAside, "StateSetAside", shortened(strings.Join(lost, "; ")))
+	l.setProblem(conditionAside, "StateSetAside", shorten(strings.Join(lost, "; ")))
 }
 
-// wayBack returns what a user can do to get the objects of a state back.
-func (l *loop) wayBack(a *oldState) string {
+// recoveryHint returns what a user can do to get the objects of a state back.
+func (l *loop) recoveryHint(a *archivedState) string {
 	const moved = "; if this host was moved, delete the file"
 	switch {
 	case a.err != nil:
@@ -72,8 +72,8 @@ func (l *loop) wayBack(a *oldState) string {
 	return fmt.Sprintf("to have them back, put the authority that the fleet had then into %s, beside the present one%s", filepath.Join(l.fleet.settings.pkiDir, pki.FileCA), moved)
 }
 
-// listed names the first keys, and counts the others.
-func listed(keys []string) string {
+// listKeys names the first keys, and counts the others.
+func listKeys(keys []string) string {
 	const most = 3
 	text := strings.Join(keys[:min(len(keys), most)], ", ")
 	if more := len(keys) - most; more > 0 {
@@ -83,18 +83,18 @@ func listed(keys []string) string {
 }
 
 // readOldStates reads the states that were set aside. One that cannot be read is reported once and left alone.
-func (l *loop) readOldStates() []*oldState {
+func (l *loop) readOldStates() []*archivedState {
 	paths, _ := filepath.Glob(l.fleet.db.Path() + ".of.*")
 	renamed, _ := filepath.Glob(l.fleet.db.Path() + renamedSuffix + "*")
 	paths = slices.DeleteFunc(append(paths, renamed...), func(path string) bool { return strings.Contains(path, ".corrupt-") }) // see cluster.OpenDB
 	if alone := l.fleet.db.Path() + aloneSuffix; exists(alone) {
 		paths = append(paths, alone)
 	}
-	var all []*oldState
+	var all []*archivedState
 	for _, path := range paths {
-		a := &oldState{path: path, renamed: slices.Contains(renamed, path)}
+		a := &archivedState{path: path, renamed: slices.Contains(renamed, path)}
 		if err := withState(path, func(db *bbolt.DB) error { return l.readOldState(a, db) }); err != nil {
-			l.trouble("StateDamaged", err)
+			l.warn("StateDamaged", err)
 			continue
 		}
 		all = append(all, a)
@@ -102,12 +102,12 @@ func (l *loop) readOldStates() []*oldState {
 	return all
 }
 
-func (l *loop) readOldState(a *oldState, db *bbolt.DB) (err error) {
+func (l *loop) readOldState(a *archivedState, db *bbolt.DB) (err error) {
 	if a.owner, err = readOwner(db); err != nil {
 		return err
 	}
-	is := owner{l.fleet.settings.name, sumsOf(l.fleet.identity())}
-	a.ours = len(a.owner.authorities) == 0 || (a.renamed || a.owner.fleet == is.fleet) && (a.owner.shares(is) || followed(db, l.node.Name, a.owner, l.fleet.identity))
+	is := owner{l.fleet.settings.name, authoritySums(l.fleet.identity())}
+	a.ours = len(a.owner.authorities) == 0 || (a.renamed || a.owner.fleet == is.fleet) && (a.owner.shares(is) || followedAuthority(db, l.node.Name, a.owner, l.fleet.identity))
 	roster, err := cluster.OpenRoster(db, a.owner.fleet, cluster.Certificates(l.fleet.identity))
 	if err != nil {
 		return err
@@ -120,10 +120,10 @@ func (l *loop) readOldState(a *oldState, db *bbolt.DB) (err error) {
 		return err
 	}
 	if err := errors.Join(store.Encrypt(), store.Scrub()); err != nil { // users may delete a former key
-		l.failed("NotEncrypted", err)
+		l.reportFailure("NotEncrypted", err)
 	}
 	for _, o := range store.All() {
-		if isUsers(o) {
+		if isUserObject(o) {
 			a.keys = append(a.keys, o.Key)
 		}
 	}
@@ -139,8 +139,8 @@ func (l *loop) openOld(db *bbolt.DB) (*cluster.Store, error) {
 	return store, store.Decrypt(l.fleet.settings.stateKeys.keys...)
 }
 
-// isUsers reports whether the object exists and is of a kind that users write.
-func isUsers(o cluster.Object) bool {
+// isUserObject reports whether the object exists and is of a kind that users write.
+func isUserObject(o cluster.Object) bool {
 	ref, err := objects.RefOf(o.Key)
 	_, kept := resources[ref.Kind]
 	return err == nil && kept && !o.Deleted
@@ -158,11 +158,11 @@ func withState(path string, f func(*bbolt.DB) error) error {
 	return errors.Join(f(db), db.Close())
 }
 
-// take writes the objects of another state into the current one, and renames that state's file. If the fleet has an object of the
+// importState writes the objects of another state into the current one, and renames that state's file. If the fleet has an object of the
 // same name, the fleet's wins. From another state of the fleet, take only uses objects that have never existed here. Objects that
 // were applied to a host by itself get lower hashes than all but one in 65536 others, so that they lose even if the fleet's object
 // arrives later.
-func (l *loop) take(a *oldState) (taken bool) {
+func (l *loop) importState(a *archivedState) (taken bool) {
 	var writes []cluster.Write
 	var locked, with []string
 	err := withState(a.path, func(db *bbolt.DB) error {
@@ -171,7 +171,7 @@ func (l *loop) take(a *oldState) (taken bool) {
 		}
 		store, err := l.openOld(db)
 		if err == nil {
-			writes, err = l.unknown(store.All())
+			writes, err = l.writesForUnknown(store.All())
 			locked, with = store.Locked()
 		}
 		if err == nil && a.renamed {
@@ -196,7 +196,7 @@ func (l *loop) take(a *oldState) (taken bool) {
 	}
 	locked = slices.DeleteFunc(locked, func(key string) bool { _, known := l.store.Get(key); return known })
 	if err == nil && len(locked) > 0 {
-		err = l.keyMissing(locked, with, a.path)
+		err = l.missingKeyError(locked, with, a.path)
 	}
 	to, what := a.path, "were applied to this host by itself"
 	if len(a.owner.authorities) > 0 {
@@ -210,7 +210,7 @@ func (l *loop) take(a *oldState) (taken bool) {
 	}
 	if err != nil {
 		if a.err == nil {
-			l.trouble("NotTakenAlong", fmt.Errorf("objects that %s are not the fleet's yet; their pods run on: %w", what, err))
+			l.warn("NotTakenAlong", fmt.Errorf("objects that %s are not the fleet's yet; their pods run on: %w", what, err))
 		}
 		a.err = err
 		return false
@@ -220,11 +220,11 @@ func (l *loop) take(a *oldState) (taken bool) {
 	return true
 }
 
-// unknown returns writes for those objects of another state that have never existed in this one.
-func (l *loop) unknown(list []cluster.Object) ([]cluster.Write, error) {
+// writesForUnknown returns writes for those objects of another state that have never existed in this one.
+func (l *loop) writesForUnknown(list []cluster.Object) ([]cluster.Write, error) {
 	var writes []cluster.Write
 	for _, o := range list {
-		if _, known := l.store.Get(o.Key); known || !isUsers(o) || o.Withheld {
+		if _, known := l.store.Get(o.Key); known || !isUserObject(o) || o.Withheld {
 			continue
 		}
 		var all map[string]json.RawMessage
@@ -252,4 +252,4 @@ func newerRevocations(old, current *cluster.Store) (writes []cluster.Write) {
 }
 
 // archiveTask is the next check of the archived states.
-func (l *loop) archiveTask() task { return task{l.toReturn, l.takeBack} }
+func (l *loop) archiveTask() task { return task{l.nextArchiveCheck, l.recoverArchived} }

@@ -38,13 +38,13 @@ func TestStatesOfAnAuthorityThatWasNotNoted(t *testing.T) {
 					path := filepath.Join(h.dir, "state.db")
 					db, _, err := cluster.OpenDB(path)
 					if err == nil {
-						err = bind(db, owner{}, old)
+						err = saveBinding(db, owner{}, old)
 					}
 					if err != nil {
 						t.Fatal(err)
 					}
 					if err = db.Close(); err == nil && restartedSince {
-						err = os.Rename(path, old.aside(path))
+						err = os.Rename(path, old.archivePath(path))
 					}
 					if err != nil {
 						t.Fatal(err)

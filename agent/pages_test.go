@@ -37,7 +37,7 @@ func TestPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.FillIn("host-01", func(path string) bool { _, err := os.Stat(path); return err == nil })
-	a, err := newAgent(cfg, func(runtime.Config) (containers, error) { return runtimetest.NewFake(), nil })
+	a, err := newAgent(cfg, func(runtime.Config) (containerRuntime, error) { return runtimetest.NewFake(), nil })
 	if err != nil {
 		t.Fatal(err)
 	}

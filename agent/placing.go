@@ -27,18 +27,18 @@ import (
 // same version.
 
 const (
-	// placeAfter is how long other doors leave a lost write to the host that accepted it.
-	placeAfter = 2 * time.Second
+	// mergeAfter is how long other doors leave a lost write to the host that accepted it.
+	mergeAfter = 2 * time.Second
 	// giveUpAfter is how long a host that cannot place a lost write leaves it to the others, counted from when all of them are alive.
 	// giveUpAlone is the limit when some are not.
 	giveUpAfter = 15 * time.Second
 	giveUpAlone = 10 * time.Minute
 	// holdFor is how long pods wait for a lost write to be placed.
 	holdFor = 4 * time.Second
-	// forgetAfter is how long all hosts must have been alive before replaced versions are deleted. keepFor is how long they are kept
+	// pruneAfter is how long all hosts must have been alive before replaced versions are deleted. keepFor is how long they are kept
 	// while some hosts are not alive.
-	forgetAfter = 5 * time.Minute
-	keepFor     = 14 * 24 * time.Hour
+	pruneAfter = 5 * time.Minute
+	keepFor    = 14 * 24 * time.Hour
 )
 
 // conditionOverwritten lists the writes that were lost, one on each line; see package overwritten.
@@ -47,60 +47,60 @@ const conditionOverwritten corev1.NodeConditionType = "WriteOverwritten"
 // lostWrites holds the objects with a lost write that must be placed, by their keys in the store.
 type lostWrites map[string]*lostWrite
 
-// toldClash is a field of a lost version that an event has reported.
-type toldClash struct {
+// reportedClash is a field of a lost version that an event has reported.
+type reportedClash struct {
 	lost  cluster.Version
 	field string
 }
 
 type lostWrite struct {
-	since time.Time
-	due   time.Time
-	heard time.Time // since when all hosts have been alive
-	told  map[toldClash]bool
+	since         time.Time
+	due           time.Time
+	allAliveSince time.Time // since when all hosts have been alive
+	reported      map[reportedClash]bool
 }
 
-// isPlaced reports whether lost writes of an object are placed. Only objects that users write qualify.
-func isPlaced(key string) bool {
+// isMergeable reports whether lost writes of an object are placed. Only objects that users write qualify.
+func isMergeable(key string) bool {
 	ref, err := objects.RefOf(key)
 	_, kept := resources[ref.Kind]
 	return err == nil && kept
 }
 
-// lookForLost updates the list of objects with lost writes.
-func (l *loop) lookForLost() {
+// findLost updates the list of objects with lost writes.
+func (l *loop) findLost() {
 	now, keys := l.now(), l.store.Lost()
 	for key := range l.lost {
 		if !slices.Contains(keys, key) {
-			l.found(key)
+			l.clearConflict(key)
 		}
 	}
 	for _, key := range keys {
 		if l.lost[key] == nil {
-			l.lost[key] = &lostWrite{since: now, due: now, heard: now, told: map[toldClash]bool{}}
+			l.lost[key] = &lostWrite{since: now, due: now, allAliveSince: now, reported: map[reportedClash]bool{}}
 		}
 	}
 }
 
-// found forgets an object whose lost writes were placed or given up, and plans the DaemonSets that may have waited for that.
-func (l *loop) found(key string) {
+// clearConflict forgets an object whose lost writes were placed or given up, and plans the DaemonSets that may have waited for that.
+func (l *loop) clearConflict(key string) {
 	delete(l.lost, key)
 	ref, _ := objects.RefOf(key)
-	for name, d := range l.daemonSets {
+	for name, d := range l.entries {
 		if name.Namespace == ref.Namespace {
 			d.dirty = true
 		}
 	}
 }
 
-// placeLost places the lost writes that are due, publishes the reports of the others, and returns how long the loop may sleep.
-func (l *loop) placeLost(now time.Time) time.Duration {
+// mergeDue places the lost writes that are due, publishes the reports of the others, and returns how long the loop may sleep.
+func (l *loop) mergeDue(now time.Time) time.Duration {
 	sleep := tick
 	for _, key := range slices.Sorted(maps.Keys(l.lost)) {
 		if lost := l.lost[key]; !now.Before(lost.due) {
 			lost.due = now.Add(tick)
-			if err := l.place(key, lost, now); err != nil && !errors.Is(err, cluster.ErrUnseen) { // the loop is about to read another host's change
-				l.failed("NotPlaced", fmt.Errorf("a lost write of %s is not placed: %w", key, err))
+			if err := l.mergeLost(key, lost, now); err != nil && !errors.Is(err, cluster.ErrUnseen) { // the loop is about to read another host's change
+				l.reportFailure("NotPlaced", fmt.Errorf("a lost write of %s is not placed: %w", key, err))
 			}
 		}
 		if lost, still := l.lost[key]; still {
@@ -108,18 +108,18 @@ func (l *loop) placeLost(now time.Time) time.Duration {
 		}
 	}
 	if l.overwrites.Review(now) {
-		_ = l.overwrites.Save() // forgetReplaced tries again, and reports the error
+		_ = l.overwrites.Save() // pruneReplaced tries again, and reports the error
 	}
 	l.setProblem(conditionOverwritten, "Overwritten", l.overwrites.Message())
 	return sleep
 }
 
-// place places all lost versions of an object, the lowest first.
-func (l *loop) place(key string, lost *lostWrite, now time.Time) error {
-	if !l.hearsAll() {
-		lost.heard = now
+// mergeLost places all lost versions of an object, the lowest first.
+func (l *loop) mergeLost(key string, lost *lostWrite, now time.Time) error {
+	if !l.allReachable() {
+		lost.allAliveSince = now
 	}
-	late := now.Sub(lost.heard) >= giveUpAfter || now.Sub(lost.since) >= giveUpAlone
+	late := now.Sub(lost.allAliveSince) >= giveUpAfter || now.Sub(lost.since) >= giveUpAlone
 	for _, loser := range l.store.LostOf(key) {
 		winner, _ := l.store.Get(key)
 		known, sure := winner.DescendsFrom(loser)
@@ -131,53 +131,53 @@ func (l *loop) place(key string, lost *lostWrite, now time.Time) error {
 			}
 			continue
 		}
-		p, elsewhere, err := l.placement(winner, loser)
+		p, elsewhere, err := l.mergeVersions(winner, loser)
 		switch {
 		case err != nil && (elsewhere || leftToOrigin) && !late:
 			continue // another host may have the versions that are missing here
-		case err != nil, late && l.mayWrite(forAll) != nil: // no door has placed it in time
-			if err := l.giveUp(winner, loser); err != nil {
+		case err != nil, late && l.checkWritable(anyKey) != nil: // no door has placed it in time
+			if err := l.reportLost(winner, loser); err != nil {
 				return err
 			}
 			continue
 		}
 		for _, clash := range p.Clashes { // the next attempt may have another winner
-			if told := (toldClash{loser.Version, clash.Field}); !lost.told[told] {
-				lost.told[told] = true
+			if told := (reportedClash{loser.Version, clash.Field}); !lost.reported[told] {
+				lost.reported[told] = true
 				l.overwrites.Add(overwritten.Field(winner, loser, l.writerOf(clash, loser, winner), clash), now)
 			}
 		}
 		if err := l.overwrites.Save(); err != nil {
 			return err
 		}
-		if turn := lost.since.Add(placeAfter); loser.Origin != l.node.Name && now.Before(turn) {
+		if turn := lost.since.Add(mergeAfter); loser.Origin != l.node.Name && now.Before(turn) {
 			lost.due = turn
 			continue
 		}
-		if l.mayWrite(forAll) != nil {
+		if l.checkWritable(anyKey) != nil {
 			continue
 		}
-		err = l.writePlaced(winner, loser, p.Object)
+		err = l.writeMerged(winner, loser, p.Object)
 		if tooLarge := (*cluster.TooLargeError)(nil); errors.As(err, &tooLarge) {
-			err = l.giveUp(winner, loser)
+			err = l.reportLost(winner, loser)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	l.lookForLost()
+	l.findLost()
 	return nil
 }
 
-// writePlaced stores the result of a merge as a version that descends from both.
-func (l *loop) writePlaced(winner, loser cluster.Object, merged manifest.Object) error {
-	w, err := l.prepare(loser.Author, merged)
+// writeMerged stores the result of a merge as a version that descends from both.
+func (l *loop) writeMerged(winner, loser cluster.Object, merged manifest.Object) error {
+	w, err := l.prepareWrite(loser.Author, merged)
 	if err != nil {
 		return err
 	}
 	w.Merges = []cluster.Object{loser}
 	if ref, _ := objects.RefOf(loser.Key); !configKinds[ref.Kind] {
-		w.Hash = descent(w.Hash, winner, loser)
+		w.Hash = descentHash(w.Hash, winner, loser)
 	}
 	if err := l.commit([]cluster.Write{w}); err != nil {
 		return err
@@ -202,14 +202,14 @@ func (l *loop) versionHash(ref manifest.Ref, previous cluster.Object, content [s
 		return objects.KeyedHash(key, content)
 	}
 	if had, _ := previous.Knows(cluster.Version{Hash: content}); had && l.level > 0 && !configKinds[ref.Kind] {
-		return descent(content, previous)
+		return descentHash(content, previous)
 	}
 	return content
 }
 
-// descent returns a hash of a content and its parent versions, for a version that others may reach in the same generation from other
+// descentHash returns a hash of a content and its parent versions, for a version that others may reach in the same generation from other
 // parents.
-func descent(hash [sha256.Size]byte, from ...cluster.Object) [sha256.Size]byte {
+func descentHash(hash [sha256.Size]byte, from ...cluster.Object) [sha256.Size]byte {
 	b := hash[:]
 	for _, o := range from {
 		b = append(binary.BigEndian.AppendUint64(b, o.Version.Generation), o.Version.Hash[:]...)
@@ -217,15 +217,15 @@ func descent(hash [sha256.Size]byte, from ...cluster.Object) [sha256.Size]byte {
 	return sha256.Sum256(b)
 }
 
-var errWhole = errors.New("the versions have no fields in common to tell apart")
+var errNoCommonBase = errors.New("the versions have no fields in common to tell apart")
 
-// placement returns the winner with the changes of the loser. After an error, elsewhere reports that another host may be able to merge
+// mergeVersions returns the winner with the changes of the loser. After an error, elsewhere reports that another host may be able to merge
 // them.
-func (l *loop) placement(winner, loser cluster.Object) (p api.Placement, elsewhere bool, err error) {
+func (l *loop) mergeVersions(winner, loser cluster.Object) (p api.Placement, elsewhere bool, err error) {
 	if winner.Deleted || loser.Deleted {
-		return p, false, errWhole
+		return p, false, errNoCommonBase
 	}
-	base, err := manifest.Object(nil), errWhole
+	base, err := manifest.Object(nil), errNoCommonBase
 	if winner.Birth == loser.Birth {
 		base, elsewhere, err = l.baseOf(loser, winner)
 	}
@@ -239,7 +239,7 @@ func (l *loop) placement(winner, loser cluster.Object) (p api.Placement, elsewhe
 	if err != nil {
 		return p, true, err
 	}
-	if p, err = placeOn(into, base, loser); err != nil {
+	if p, err = mergeInto(into, base, loser); err != nil {
 		return p, true, err
 	}
 	if errs := manifest.Validate(p.Object, into); len(errs) > 0 {
@@ -268,7 +268,7 @@ func readWhole(o cluster.Object) (manifest.Object, error) {
 	return object, err
 }
 
-func placeOn(into, base manifest.Object, o cluster.Object) (api.Placement, error) {
+func mergeInto(into, base manifest.Object, o cluster.Object) (api.Placement, error) {
 	lost, err := readWhole(o)
 	if err != nil {
 		return api.Placement{}, err
@@ -280,7 +280,7 @@ func placeOn(into, base manifest.Object, o cluster.Object) (api.Placement, error
 func (l *loop) baseOf(o cluster.Object, others ...cluster.Object) (base manifest.Object, elsewhere bool, err error) {
 	common, elsewhere, ok := l.store.Common(o, others...)
 	if !ok {
-		return nil, elsewhere, errWhole
+		return nil, elsewhere, errNoCommonBase
 	}
 	if base, err = readWhole(common[0]); err != nil {
 		return nil, true, err
@@ -290,7 +290,7 @@ func (l *loop) baseOf(o cluster.Object, others ...cluster.Object) (base manifest
 		if err != nil {
 			return nil, elsewhere, err
 		}
-		p, err := placeOn(base, older, next)
+		p, err := mergeInto(base, older, next)
 		if err != nil {
 			return nil, false, err
 		}
@@ -318,8 +318,8 @@ func (l *loop) writerOf(clash api.Clash, o, other cluster.Object) cluster.Object
 	return writer
 }
 
-// giveUp reports a version as lost, once for each author and host whose changes are lost with it, and stops trying to place it.
-func (l *loop) giveUp(winner, loser cluster.Object) error {
+// reportLost reports a version as lost, once for each author and host whose changes are lost with it, and stops trying to place it.
+func (l *loop) reportLost(winner, loser cluster.Object) error {
 	if _, sure := winner.DescendsFrom(loser); !sure && winner.Outgrew(loser.Version) {
 		l.overwrites.Add(overwritten.Possible(winner, loser), l.now())
 	} else {
@@ -350,9 +350,9 @@ func (l *loop) reportOverwritten(key, text string) {
 	l.events.Record(about, corev1.EventTypeWarning, "Overwritten", text)
 }
 
-// held returns until when a DaemonSet's pods wait for a lost write to be placed: a write of the DaemonSet, or of a ConfigMap or Secret
+// waitForMergeUntil returns until when a DaemonSet's pods wait for a lost write to be placed: a write of the DaemonSet, or of a ConfigMap or Secret
 // that restarts its pods. Without this wait, the end of a partition could replace the pods twice.
-func (l *loop) held(d *daemonSet) (until time.Time) {
+func (l *loop) waitForMergeUntil(d *entry) (until time.Time) {
 	if d.object == nil || len(l.lost) == 0 {
 		return until
 	}
@@ -368,31 +368,31 @@ func (l *loop) held(d *daemonSet) (until time.Time) {
 	return until
 }
 
-// forgetReplaced deletes replaced versions when no host can send a change that is based on them any more.
-func (l *loop) forgetReplaced() {
+// pruneReplaced deletes replaced versions when no host can send a change that is based on them any more.
+func (l *loop) pruneReplaced() {
 	now := l.now()
-	l.toForget = now.Add(forgetAfter)
+	l.nextPrune = now.Add(pruneAfter)
 	before := now.Add(-keepFor)
-	if l.allHeard(now) {
-		before = now.Add(-forgetAfter)
+	if l.allCaughtUp(now) {
+		before = now.Add(-pruneAfter)
 	}
 	if at, open := l.overwrites.Oldest(); open && at.Add(-giveUpAlone).Before(before) {
 		before = at.Add(-giveUpAlone) // after a restart a report needs the lost version to notice that it is back
 	}
 	if err := errors.Join(l.overwrites.Save(), l.store.ForgetReplaced(before)); err != nil {
-		l.failed("NotForgotten", err)
+		l.reportFailure("NotForgotten", err)
 	}
 }
 
-// allHeard reports whether every host of the fleet has been alive for long enough to have received all earlier writes.
-func (l *loop) allHeard(now time.Time) bool {
-	if !l.hearsAll() {
-		l.unheardAt = now
+// allCaughtUp reports whether every host of the fleet has been alive for long enough to have received all earlier writes.
+func (l *loop) allCaughtUp(now time.Time) bool {
+	if !l.allReachable() {
+		l.lastUnreachable = now
 	}
-	return now.Sub(l.unheardAt) >= forgetAfter && l.fleet.isSynced()
+	return now.Sub(l.lastUnreachable) >= pruneAfter && l.fleet.isSynced()
 }
 
-func (l *loop) hearsAll() bool {
+func (l *loop) allReachable() bool {
 	for node, e := range l.roster {
 		if node != l.node.Name && !e.Out && !l.members[node].Alive {
 			return false
@@ -401,8 +401,8 @@ func (l *loop) hearsAll() bool {
 	return true
 }
 
-// seeing retries a write that failed because another host had just changed the object. It reads that change first.
-func (l *loop) seeing(write func() error) error {
+// retryOnConflict retries a write that failed because another host had just changed the object. It reads that change first.
+func (l *loop) retryOnConflict(write func() error) error {
 	for range 10 {
 		if err := write(); !errors.Is(err, cluster.ErrUnseen) {
 			return err
@@ -412,5 +412,5 @@ func (l *loop) seeing(write func() error) error {
 	return apierrors.NewServiceUnavailable("other hosts change the object all the time; try again")
 }
 
-// forgetTask is the next deletion of replaced versions.
-func (l *loop) forgetTask() task { return task{l.toForget, l.forgetReplaced} }
+// pruneTask is the next deletion of replaced versions.
+func (l *loop) pruneTask() task { return task{l.nextPrune, l.pruneReplaced} }

@@ -22,7 +22,7 @@ func (s *story) patchConfig(h *storyHost, author, key, value string) {
 	current, _ := h.loop.cache.Get(resourceConfigMaps, "default", "c")
 	c := current.(*corev1.ConfigMap).DeepCopy()
 	c.Data[key] = value
-	_, err := h.loop.write(api.Write{Resource: resourceConfigMaps, Namespace: "default", Name: "c", Object: c, Author: author})
+	_, err := h.loop.routeWrite(api.Write{Resource: resourceConfigMaps, Namespace: "default", Name: "c", Object: c, Author: author})
 	s.must(err)
 }
 
@@ -71,7 +71,7 @@ func TestLongPartitions(t *testing.T) {
 				s.patchConfig(one, "ana", "a", fmt.Sprint(n+1))
 			}
 			if p.deletes {
-				_, err := one.loop.write(api.Write{Resource: resourceConfigMaps, Namespace: "default", Name: "c", Author: "ana"})
+				_, err := one.loop.routeWrite(api.Write{Resource: resourceConfigMaps, Namespace: "default", Name: "c", Author: "ana"})
 				s.must(err)
 			}
 			for n := range p.bob {
@@ -106,7 +106,7 @@ func TestMissedChangesAreNotReported(t *testing.T) {
 	s := newHistories(t).newStory(1)
 	defer s.endAll()
 	for n := range 100 {
-		s.must(s.hosts[1].loop.put("bob", s.decoded(configOf("c", fmt.Sprint(n)))))
+		s.must(s.hosts[1].loop.putObjects("bob", s.decoded(configOf("c", fmt.Sprint(n)))))
 	}
 	s.settle()
 	if text := s.conditions(); text != "" {
@@ -169,7 +169,7 @@ func TestALostWriteThatCannotBeStored(t *testing.T) {
 		current, _ := h.loop.cache.Get(resourceDaemonSets, "default", "web")
 		ds := current.(*appsv1.DaemonSet).DeepCopy()
 		setVariable(name, value)(ds)
-		s.must(h.loop.put(author, ds))
+		s.must(h.loop.putObjects(author, ds))
 	}
 	set(s.hosts[0], "ana", "A", "1")
 	set(s.hosts[1], "bob", "B", "1")
@@ -246,7 +246,7 @@ func TestAllLostWritesAreReported(t *testing.T) {
 			}
 		}
 		expect("after the partition", names...)
-		time.Sleep(3 * forgetAfter)
+		time.Sleep(3 * pruneAfter)
 		one.kill()
 		one.boot()
 		expect("after a restart", names...)

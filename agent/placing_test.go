@@ -132,7 +132,7 @@ func TestReplacedVersionsAreForgotten(t *testing.T) {
 		if n := kept(); n != 1 {
 			t.Errorf("%d versions are kept", n)
 		}
-		h.after(2*forgetAfter + time.Minute)
+		h.after(2*pruneAfter + time.Minute)
 		if n := kept(); n != 0 {
 			t.Errorf("%d versions are kept for good", n)
 		}

@@ -14,7 +14,7 @@ func TestPodNamesOfHostsThatShareThem(t *testing.T) {
 		h.apply(webOf("busybox:1", ""))
 		first := h.onlyPod()
 		if err := h.do(func() error {
-			d, hash, mate := h.loop.daemonSet(pods.Owner(first)), first.Labels["controller-revision-hash"], "host-59050"
+			d, hash, mate := h.loop.entryOf(pods.Owner(first)), first.Labels["controller-revision-hash"], "host-59050"
 			h.loop.rosterNames = []string{h.cfg.Node.Name, mate}
 			theirs := daemonset.NewNameShare(mate, h.loop.rosterNames)
 			var numbers []uint64

@@ -26,7 +26,7 @@ func conditionOf(n *corev1.Node, kind corev1.NodeConditionType) corev1.NodeCondi
 // press has the host look at itself and see this.
 func (h *testHost) press(r hostinfo.Supplies) {
 	h.t.Helper()
-	if err := h.do(func() error { h.loop.pressed(r); return nil }); err != nil {
+	if err := h.do(func() error { h.loop.updatePressure(r); return nil }); err != nil {
 		h.t.Fatal(err)
 	}
 }
@@ -74,7 +74,7 @@ func TestNodePressure(t *testing.T) {
 			}
 		}
 		select {
-		case <-h.loop.collect:
+		case <-h.loop.diskPressureBegan:
 		default:
 			t.Error("no images are collected")
 		}

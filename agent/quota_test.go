@@ -32,7 +32,7 @@ func (h *testHost) storeUnlimited(n int, object func(name string) manifest.Objec
 	if err := h.do(func() error {
 		var writes []cluster.Write
 		for i := range n {
-			w, err := h.loop.prepare("old", object(fmt.Sprint("old-", i)))
+			w, err := h.loop.prepareWrite("old", object(fmt.Sprint("old-", i)))
 			if err != nil {
 				return err
 			}

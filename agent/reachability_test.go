@@ -21,7 +21,7 @@ import (
 // hostProblems returns what picket status prints about hosts when it asks this one.
 func (h *fleetHost) hostProblems() string {
 	var list []corev1.Node
-	for _, n := range cached[*corev1.Node](h.loop, nodes.Resource) {
+	for _, n := range listCached[*corev1.Node](h.loop, nodes.Resource) {
 		list = append(list, *n)
 	}
 	status := report.New()

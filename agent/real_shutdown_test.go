@@ -38,7 +38,7 @@ func TestRealShutdown(t *testing.T) {
 		return err == nil && len(up) == 2
 	})
 	before := map[string]bool{}
-	for _, p := range cached[*corev1.Pod](agent.loop, pods.Resource) {
+	for _, p := range listCached[*corev1.Pod](agent.loop, pods.Resource) {
 		before[string(p.UID)] = true
 	}
 	began := time.Now()
@@ -64,7 +64,7 @@ func TestRealShutdown(t *testing.T) {
 	h.settled(h.clientset())
 	var now []*corev1.Pod
 	h.eventually("the old pods are gone", func() bool {
-		now = cached[*corev1.Pod](agent.loop, pods.Resource)
+		now = listCached[*corev1.Pod](agent.loop, pods.Resource)
 		return len(now) == 2
 	})
 	for _, p := range now {

@@ -227,12 +227,12 @@ func (h *realHost) remove() {
 				zero := int64(0)
 				_ = a.loop.pods.Stop(uid, &zero, "the test is over", time.Now())
 			}
-			for _, d := range a.loop.daemonSets {
+			for _, d := range a.loop.entries {
 				d.object, d.known, d.dirty = nil, true, true
 			}
 			return nil
 		})
-		h.eventually("the host is empty", func() bool { return len(cached[*corev1.Pod](a.loop, pods.Resource)) == 0 })
+		h.eventually("the host is empty", func() bool { return len(listCached[*corev1.Pod](a.loop, pods.Resource)) == 0 })
 		cancel()
 		<-ended
 	}

@@ -88,7 +88,7 @@ func records(t *testing.T, dir string) []record {
 		err = s.Remember("default/web", &m)
 	}
 	if err == nil {
-		err = bind(db, owner{}, of)
+		err = saveBinding(db, owner{}, of)
 	}
 	if err != nil {
 		t.Fatal(err)

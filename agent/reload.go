@@ -34,9 +34,9 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	a.fleet.membership.SetJoin(cfg.Cluster.Join)
 	ctx, cancel := context.WithTimeout(context.Background(), stuckAfter)
 	defer cancel()
-	a.keysRead(ctx, a.fleet.membership.ReloadKeys())
-	if err := a.keepConfig.Do(cfg.keep); err != nil {
-		a.loop.trouble("ConfigurationNotKept", err)
+	a.reportGossipKeys(ctx, a.fleet.membership.ReloadKeys())
+	if err := a.keepConfig.Do(cfg.saveCopy); err != nil {
+		a.loop.warn("ConfigurationNotKept", err)
 	}
 	return restart, a.loop.do(ctx, func() error {
 		a.cfg.Node.Labels, a.cfg.Node.Taints, a.cfg.Cluster.Join, a.cfg.Ignored = cfg.Node.Labels, cfg.Node.Taints, cfg.Cluster.Join, cfg.Ignored
@@ -45,7 +45,7 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 			a.loop.setProblem(conditionFleetKept, "", "")
 		}
 		a.loop.publishNode(a.loop.node)
-		a.loop.reportHost()
+		a.loop.saveReport()
 		a.loop.setProblem(nodes.ConditionRestart, "ConfigurationChanged", pending)
 		return nil
 	})
@@ -64,7 +64,7 @@ func lastConfig(dataDir string) string { return filepath.Join(dataDir, "picketd.
 // one.
 func lastLine(file string) []byte { return []byte("\n# " + file + ", as picketd took it last\n") }
 
-func (c Config) keep() error {
+func (c Config) saveCopy() error {
 	if last, ok := LastConfig(c.DataDir, c.File); c.File == "" || ok && bytes.Equal(last, c.Text) {
 		return nil
 	}
@@ -83,8 +83,8 @@ func (a *Agent) Reloaded(err error) {
 		_ = a.loop.do(ctx, func() error { a.reportIgnoredKeys(); return nil }) // fails when the agent ends
 		return
 	}
-	a.loop.trouble("InvalidConfiguration", err)
-	refused := shortened(strings.ReplaceAll(err.Error(), "\n", "; "))
+	a.loop.warn("InvalidConfiguration", err)
+	refused := shorten(strings.ReplaceAll(err.Error(), "\n", "; "))
 	_ = a.loop.do(ctx, func() error {
 		a.loop.setProblem(nodes.ConditionConfiguration, "InvalidConfiguration", refused)
 		return nil
@@ -95,7 +95,7 @@ func (a *Agent) Reloaded(err error) {
 func (a *Agent) reportIgnoredKeys() {
 	ignored := ""
 	if a.cfg.Ignored != "" {
-		ignored = shortened("picketd runs without keys that this release does not know: " + a.cfg.Ignored)
+		ignored = shorten("picketd runs without keys that this release does not know: " + a.cfg.Ignored)
 	}
 	a.loop.setProblem(nodes.ConditionConfiguration, "UnknownKeys", ignored)
 }

@@ -51,7 +51,7 @@ func (a *Agent) reportCertificates(ctx context.Context) {
 		if report := &a.loop.node.Report; !reflect.DeepEqual(report.Certificates, now) {
 			report.Certificates = now
 			a.loop.publishNode(a.loop.node)
-			a.loop.reportHost()
+			a.loop.saveReport()
 		}
 		return nil
 	})
@@ -107,13 +107,13 @@ func (a *Agent) askRenewal(ctx context.Context, id *pki.Identity, door string) e
 // renewers returns the hosts that can renew certificates now; none and no error if the fleet has none.
 func (a *Agent) renewers(ctx context.Context) (doors []string, err error) {
 	failed := a.loop.do(ctx, func() error {
-		doors, err = a.loop.renewers()
+		doors, err = a.loop.findRenewers()
 		return nil
 	})
 	return doors, cmp.Or(failed, err)
 }
 
-func (l *loop) renewers() (doors []string, err error) {
+func (l *loop) findRenewers() (doors []string, err error) {
 	trusted := map[string]error{}
 	for name, n := range l.nodes {
 		by := n.Report.Certificates.Renews

@@ -125,7 +125,7 @@ func TestTheFleetRenewsCertificates(t *testing.T) {
 
 		// A deleted host gets nothing, and what was renewed does not take it back.
 		three := f.hosts[2]
-		if err := f.hosts[0].loop.fleet.delete("host-03"); err != nil {
+		if err := f.hosts[0].loop.fleet.deleteHost("host-03"); err != nil {
 			t.Fatal(err)
 		}
 		before := three.leaf()

@@ -173,7 +173,7 @@ func TestAFullDiskKeepsNoPod(t *testing.T) {
 	for name, end := range map[string]func(h *testHost, p *corev1.Pod) error{
 		"deleted": func(h *testHost, p *corev1.Pod) error { return h.delete(pods.Resource, "default", p.Name) },
 		"evicted": func(h *testHost, p *corev1.Pod) error {
-			return h.do(func() error { return h.loop.evict(p.UID, "it fills the disk") })
+			return h.do(func() error { return h.loop.evictUnlessCritical(p.UID, "it fills the disk") })
 		},
 		"its DaemonSet is deleted": func(h *testHost, _ *corev1.Pod) error { return h.delete(resourceDaemonSets, "default", "web") },
 		"the host shuts down": func(h *testHost, _ *corev1.Pod) error {

@@ -20,10 +20,10 @@ import (
 // Revoke withdraws certificates of a user, for the API (api.Revocations).
 func (b *backend) Revoke(ctx context.Context, asked api.Revocation) (done string, err error) {
 	r := pki.Revocation(asked)
-	b.loop.catchUp(ctx)
+	b.loop.waitForSync(ctx)
 	err = b.loop.do(ctx, func() (err error) {
 		b.loop.Refresh()
-		r, err = b.loop.revoke(r)
+		r, err = b.loop.revokeUser(r)
 		return err
 	})
 	if err != nil {
@@ -42,9 +42,9 @@ func (b *backend) Revoke(ctx context.Context, asked api.Revocation) (done string
 		r.User, r.Time.Format(time.RFC3339)), nil
 }
 
-// revoke applies a revocation, even if it cannot be saved, and returns the one that is in force: an earlier one may have a later time.
-func (l *loop) revoke(r pki.Revocation) (pki.Revocation, error) {
-	if err := l.mayRevoke(r); err != nil {
+// revokeUser applies a revocation, even if it cannot be saved, and returns the one that is in force: an earlier one may have a later time.
+func (l *loop) revokeUser(r pki.Revocation) (pki.Revocation, error) {
+	if err := l.checkRevocable(r); err != nil {
 		return r, err
 	}
 	r.Time = l.now().UTC().Truncate(time.Second)
@@ -61,8 +61,8 @@ func (l *loop) revoke(r pki.Revocation) (pki.Revocation, error) {
 	return r, nil
 }
 
-func (l *loop) mayRevoke(r pki.Revocation) error {
-	if err := l.mayWrite(forAll); err != nil {
+func (l *loop) checkRevocable(r pki.Revocation) error {
+	if err := l.checkWritable(anyKey); err != nil {
 		return apierrors.NewForbidden(nodes.Resource, "", err)
 	}
 	_, host := l.fleet.roster.Standing(r.User)
@@ -82,7 +82,7 @@ func (l *loop) mayRevoke(r pki.Revocation) error {
 			"nothing is revoked: the fleet is at level %d of formats, and revocations need level %d, which all hosts know: use picket raise first", s.Level, fleetlevel.Guarded))
 	}
 	return apierrors.NewConflict(nodes.Resource, l.node.Name, fmt.Errorf(
-		"nothing is revoked: hosts with an earlier picketd would accept the certificate, and %s: install a newer picketd there, or take the hosts out with picket delete node; then use picket raise", heldBack(s)))
+		"nothing is revoked: hosts with an earlier picketd would accept the certificate, and %s: install a newer picketd there, or take the hosts out with picket delete node; then use picket raise", describeHeldBack(s)))
 }
 
 // Revocations returns all revocations, for the API (api.Revocations).

@@ -26,13 +26,13 @@ import (
 // hosts.
 
 const (
-	// startAgain is how long a host abstains, at least, after its turn could not begin. When it ends that, all hosts agree about it anew.
-	startAgain = time.Minute
-	// raiseEvery is the shortest time between two raises of this host's roster entry.
-	raiseEvery = time.Second
-	// meetWithin is how long this host waits for another one that it has not heard yet, that is not ready or that has not acted yet,
+	// retryStartAfter is how long a host abstains, at least, after its turn could not begin. When it ends that, all hosts agree about it anew.
+	retryStartAfter = time.Minute
+	// bumpEvery is the shortest time between two raises of this host's roster entry.
+	bumpEvery = time.Second
+	// lateAfter is how long this host waits for another one that it has not heard yet, that is not ready or that has not acted yet,
 	// before it considers that host lost or late.
-	meetWithin = 10 * time.Second
+	lateAfter = 10 * time.Second
 	// quietAfter is how long, at least, a host gives no sign of life before it counts as quiet. Updates do not rely on quiet hosts.
 	quietAfter = 2 * time.Second
 )
@@ -40,10 +40,10 @@ const (
 // readRoster reads the entries and states of all hosts from the roster. It reports whether the roster has changed.
 func (l *loop) readRoster() bool {
 	version, roster := l.fleet.standings()
-	if l.roster != nil && version == l.rosterSeen {
+	if l.roster != nil && version == l.rosterVersion {
 		return false
 	}
-	l.rosterSeen, l.roster, l.rosterNames = version, make(map[string]daemonset.Entry, len(roster)), make([]string, 0, len(roster))
+	l.rosterVersion, l.roster, l.rosterNames = version, make(map[string]daemonset.Entry, len(roster)), make([]string, 0, len(roster))
 	for _, s := range roster { // sorted
 		l.rosterNames = append(l.rosterNames, s.Node)
 		l.roster[s.Node] = daemonset.Entry{Number: s.Entry, Out: s.State != cluster.RosterMember}
@@ -51,54 +51,54 @@ func (l *loop) readRoster() bool {
 	return true
 }
 
-// view returns what this host knows of a DaemonSet, for the planner, without the other hosts.
-func (l *loop) view(name types.NamespacedName, d *daemonSet) daemonset.View {
+// plannerView returns what this host knows of a DaemonSet, for the planner, without the other hosts.
+func (l *loop) plannerView(name types.NamespacedName, d *entry) daemonset.View {
 	v := daemonset.View{DaemonSet: d.object}
 	if d.object == nil {
 		return v
 	}
-	l.renewView(name, d)
+	l.refreshView(name, d)
 	if len(d.waves) > 0 {
-		v.Waves, v.TooOld = d.waves, l.withoutWaves(d)
+		v.Waves, v.TooOld = d.waves, l.hostsWithoutWaves(d)
 		v.Earlier, v.Ran = daemonset.Earlier(d.object, d.revisions)
 		v.Fallback = daemonset.Fallback(d.revisions)
 	}
 	v.Generation, v.Revision = d.object.Generation, currentRevision(d.revisions)
-	v.Config, v.Common, v.Digest = d.restartsOn(), d.common, d.digest
+	v.Config, v.Common, v.Digest = d.restartConfig(), d.common, d.digest
 	return v
 }
 
-// renewView computes what all hosts agree on again, if it is out of date.
-func (l *loop) renewView(name types.NamespacedName, d *daemonSet) {
+// refreshView computes what all hosts agree on again, if it is out of date.
+func (l *loop) refreshView(name types.NamespacedName, d *entry) {
 	if !d.viewStale {
 		return
 	}
 	d.common, d.config = l.commonOf(name, d)
 	waves := len(d.waves)
-	if l.known >= fleetlevel.Waves {
+	if l.knownLevel >= fleetlevel.Waves {
 		d.waves = daemonset.WavesOf(d.object)
 	}
 	d.common.Stage = l.stageOf(name, d)
 	plan := d.planOf()
 	if len(d.waves) != waves || waves > 0 && plan != d.stage.plan {
-		d.words = words{} // they have the wave of each host
+		d.peers = peerCache{} // they have the wave of each host
 	}
-	d.stage.note(plan, d.common.Stage, l.now())
+	d.stage.record(plan, d.common.Stage, l.now())
 	d.digest, d.viewStale = d.common.Digest(), false
 }
 
-// restartsOn returns the current value of daemonset.View.Config.
-func (d *daemonSet) restartsOn() string {
+// restartConfig returns the current value of daemonset.View.Config.
+func (d *entry) restartConfig() string {
 	if daemonset.RestartsOnConfig(d.object) {
 		return d.config
 	}
 	return ""
 }
 
-// viewsChanged makes every DaemonSet's view out of date, because the roster or the fleet level has changed. While no update is pending,
+// invalidateViews makes every DaemonSet's view out of date, because the roster or the fleet level has changed. While no update is pending,
 // hosts repeat the view that they acknowledged last: then only a change of this host's own entry needs a plan.
-func (l *loop) viewsChanged(own bool) {
-	for _, d := range l.daemonSets {
+func (l *loop) invalidateViews(own bool) {
+	for _, d := range l.entries {
 		d.viewStale = true
 		if own || d.isPending() {
 			d.planSoon(l.now())
@@ -108,7 +108,7 @@ func (l *loop) viewsChanged(own bool) {
 
 // commonOf returns the part of a DaemonSet's view that is equal on all hosts that have heard the same, and a hash of the ConfigMaps
 // and Secrets that its template names.
-func (l *loop) commonOf(name types.NamespacedName, d *daemonSet) (c daemonset.Common, config string) {
+func (l *loop) commonOf(name types.NamespacedName, d *entry) (c daemonset.Common, config string) {
 	o, _ := l.store.Get(objects.Key(manifest.RefOf(d.object)))
 	c = daemonset.Common{Generation: o.Version.Generation, Hash: o.Version.Hash, Roster: l.roster, Names: l.rosterNames, Exclusions: map[string]daemonset.Exclusion{}, Level: l.level}
 	versions, changes, config := l.configsOf(d.object)
@@ -143,74 +143,74 @@ func (l *loop) configsOf(ds *appsv1.DaemonSet) (versions []byte, changes uint64,
 	return versions, changes, hex.EncodeToString(sum.Sum(nil)[:5])
 }
 
-// sayWhyEvery is how often, at most, a host tells others that it waits for different hosts than before.
-const sayWhyEvery = time.Second
+// sendReasonEvery is how often, at most, a host tells others that it waits for different hosts than before.
+const sendReasonEvery = time.Second
 
-// toSay returns the status for other hosts. Those that wait for their turn wait for different hosts after each news. Each status goes to all
+// statusToSend returns the status for other hosts. Those that wait for their turn wait for different hosts after each news. Each status goes to all
 // hosts, so in a large fleet most of them would tell only that.
-func (d *daemonSet) toSay(s daemonset.Status, now time.Time) daemonset.Status {
-	if next := d.saidWhy.Add(sayWhyEvery); s.WaitsForTurn() && s.Code == d.said.Code && s.Detail != d.said.Detail && now.Before(next) {
-		s.Detail = d.said.Detail
+func (d *entry) statusToSend(s daemonset.Status, now time.Time) daemonset.Status {
+	if next := d.reasonSentAt.Add(sendReasonEvery); s.WaitsForTurn() && s.Code == d.sentStatus.Code && s.Detail != d.sentStatus.Detail && now.Before(next) {
+		s.Detail = d.sentStatus.Detail
 		d.wakeUpBy(next)
 	}
-	if s.Code != d.said.Code || s.Detail != d.said.Detail {
-		d.saidWhy = now
+	if s.Code != d.sentStatus.Code || s.Detail != d.sentStatus.Detail {
+		d.reasonSentAt = now
 	}
-	d.said = s
+	d.sentStatus = s
 	return s
 }
 
-// notReady reports whether a host has not been ready for a while, usually because its containerd does not answer. Until such a host
+// isLongNotReady reports whether a host has not been ready for a while, usually because its containerd does not answer. Until such a host
 // knows what runs there, it decides nothing.
-func (l *loop) notReady(node string, d *daemonSet) bool {
+func (l *loop) isLongNotReady(node string, d *entry) bool {
 	n, ok := l.nodes[node]
 	if !ok || n.Ready().Status != corev1.ConditionFalse {
 		return false
 	}
-	since := n.ReadyAt.Add(meetWithin)
+	since := n.ReadyAt.Add(lateAfter)
 	if l.now().Before(since) {
 		d.wakeUpBy(since)
-		d.words.changed(node)
+		d.peers.invalidate(node)
 		return false
 	}
 	return true
 }
 
-// raise gives this host a higher entry in the roster, so that all hosts acknowledge it anew. Gossip announces the entry to them, and
+// bumpRosterEntry gives this host a higher entry in the roster, so that all hosts acknowledge it anew. Gossip announces the entry to them, and
 // to this host's loop.
-func (l *loop) raise(d *daemonSet, now time.Time) {
-	if soon := l.raisedAt.Add(raiseEvery); now.Before(soon) {
+func (l *loop) bumpRosterEntry(d *entry, now time.Time) {
+	if soon := l.lastBump.Add(bumpEvery); now.Before(soon) {
 		d.wakeUpBy(soon)
 		return
 	}
-	l.raisedAt = now
-	if err := l.fleet.raise(); err != nil {
-		l.failed("EntryNotRaised", err)
+	l.lastBump = now
+	if err := l.fleet.bumpEntry(); err != nil {
+		l.reportFailure("EntryNotRaised", err)
 	}
-	d.wakeUpBy(now.Add(raiseEvery))
+	d.wakeUpBy(now.Add(bumpEvery))
 }
 
-// ask pings the blockers that have been quiet, and plans the DaemonSet again when they answer.
-func (l *loop) ask(ctx context.Context, d *daemonSet, blockers []daemonset.Blocker) {
+// pingBlockers pings the blockers that have been quiet, and plans the DaemonSet again when they answer.
+func (l *loop) pingBlockers(ctx context.Context, d *entry, blockers []daemonset.Blocker) {
 	for _, b := range blockers {
 		if b.Why == daemonset.CodeQuiet {
 			d.wakeUpBy(l.now().Add(quietAfter)) // the ping or its answer may be lost
-			l.fleet.ask(b.Node, func() { _ = l.do(ctx, func() error { d.dirty = true; return nil }) })
+			l.fleet.pingThen(b.Node, func() { _ = l.do(ctx, func() error { d.dirty = true; return nil }) })
 		}
 	}
 }
 
 // rollBack writes an earlier revision as a new version, if this host is a door. Doors that do this at the same time write the same
 // version.
-func (l *loop) rollBack(name types.NamespacedName, d *daemonSet) {
-	if l.mayWrite(forAll) != nil {
+func (l *loop) rollBack(name types.NamespacedName, d *entry) {
+	if l.checkWritable(anyKey) != nil {
 		return
 	}
 	if !l.fleet.isSynced() {
 		d.wakeUpBy(l.now().Add(tick))
 		return
 	}
-	back, from, whyNot := daemonset.Rollback(d.object, d.revisions, l.tellingStatuses(d))
+	back, from, whyNot := daemonset.Rollback(d.object, d.revisions, l.decisiveStatuses(d))
 	if back == nil {
 		if text := fmt.Sprintf("revision %s was not available within its progress deadline, and it is not rolled back: %s", from, whyNot); d.noRollback != text {
 			d.noRollback = text
@@ -221,11 +221,11 @@ func (l *loop) rollBack(name types.NamespacedName, d *daemonSet) {
 	}
 	const author = "picketd (automatic rollback)"
 	api.Manage(d.object, back, author)
-	if err := l.put(author, back); errors.Is(err, cluster.ErrUnseen) {
+	if err := l.putObjects(author, back); errors.Is(err, cluster.ErrUnseen) {
 		d.dirty = true // the loop is about to read another host's change of it
 		return
 	} else if err != nil {
-		l.failed("RollbackFailed", fmt.Errorf("DaemonSet %s cannot be rolled back: %w", name, err))
+		l.reportFailure("RollbackFailed", fmt.Errorf("DaemonSet %s cannot be rolled back: %w", name, err))
 		d.wakeUpBy(l.now().Add(tick))
 		return
 	}
@@ -235,7 +235,7 @@ func (l *loop) rollBack(name types.NamespacedName, d *daemonSet) {
 }
 
 // recordRollout records an event when something begins to keep an update on this host from continuing by itself.
-func (l *loop) recordRollout(d *daemonSet, before, now daemonset.Status) {
+func (l *loop) recordRollout(d *entry, before, now daemonset.Status) {
 	reason := ""
 	switch {
 	case now.Stuck && !before.Stuck:
@@ -253,25 +253,25 @@ func (l *loop) recordRollout(d *daemonSet, before, now daemonset.Status) {
 
 // failedStart is why this host's turn could not begin although its next pod was prepared: its disk did not take that.
 type failedStart struct {
-	why   string // "" if nothing is wrong
-	since time.Time
-	retry time.Time
+	reason string // "" if nothing is wrong
+	since  time.Time
+	retry  time.Time
 }
 
 // startFailed notes that the host's turn could not begin, and plans again at once: the other hosts wait for its status.
-func (d *daemonSet) startFailed(err error, now time.Time) {
-	d.failed = failedStart{why: "NotStarted: " + err.Error(), since: now, retry: now.Add(startAgain)}
+func (d *entry) startFailed(err error, now time.Time) {
+	d.failed = failedStart{reason: "NotStarted: " + err.Error(), since: now, retry: now.Add(retryStartAfter)}
 	d.wakeUpBy(now)
 }
 
-// tryDisk ends what a failed start has left when the disk takes what a start has to write.
-func (l *loop) tryDisk(name types.NamespacedName, d *daemonSet, now time.Time) {
-	if d.failed.why == "" {
+// retryDisk ends what a failed start has left when the disk takes what a start has to write.
+func (l *loop) retryDisk(name types.NamespacedName, d *entry, now time.Time) {
+	if d.failed.reason == "" {
 		return
 	}
 	if !now.Before(d.failed.retry) {
-		d.unkept = true // write it although it has not changed
-		err := l.remember(name, d, d.memory)
+		d.memoryUnsaved = true // write it although it has not changed
+		err := l.saveMemory(name, d, d.memory)
 		for _, h := range l.pods.Of(name) {
 			err = errors.Join(err, l.pods.Save(h.Record, true))
 		}
@@ -279,20 +279,20 @@ func (l *loop) tryDisk(name types.NamespacedName, d *daemonSet, now time.Time) {
 			d.failed = failedStart{}
 			return
 		}
-		d.failed.retry = now.Add(startAgain)
+		d.failed.retry = now.Add(retryStartAfter)
 	}
 	d.wakeUpBy(d.failed.retry)
 }
 
-// trouble gives the warm pods trouble after a failed start, so that the host abstains and the others go on.
-func (f failedStart) trouble(warm []daemonset.Warm) {
-	if f.why == "" {
+// markWarm gives the warm pods trouble after a failed start, so that the host abstains and the others go on.
+func (f failedStart) markWarm(warm []daemonset.Warm) {
+	if f.reason == "" {
 		return
 	}
 	for i := range warm {
 		w := &warm[i]
 		if w.Prepared = false; w.Trouble == "" {
-			w.Trouble, w.TroubleSince = f.why, f.since
+			w.Trouble, w.TroubleSince = f.reason, f.since
 		}
 	}
 }

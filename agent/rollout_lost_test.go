@@ -266,7 +266,7 @@ func TestAHostThatReturnsAndCannotSaySo(t *testing.T) {
 		updates       bool // though it is held
 	}{
 		"it cannot raise its entry": {
-			func(h *fleetHost) { h.loop.raisedAt = time.Now().Add(time.Hour) }, func(*fleetHost) {}, true,
+			func(h *fleetHost) { h.loop.lastBump = time.Now().Add(time.Hour) }, func(*fleetHost) {}, true,
 		},
 		"it decides nothing": { // a pod that it cannot keep a record of
 			func(h *fleetHost) { h.loop.strays["stray"], h.loop.pods.Records = h.fake.List(), "/dev/null" },
@@ -388,7 +388,7 @@ func TestADiskThatFailsBeforeATurn(t *testing.T) {
 				}
 				time.Sleep(10 * time.Minute)
 				mend()
-				f.rollsOut(2*startAgain, "busybox:2", 1)
+				f.rollsOut(2*retryStartAfter, "busybox:2", 1)
 			})
 		})
 	}

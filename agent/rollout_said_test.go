@@ -25,7 +25,7 @@ func TestWhoGetsAStatusDirectly(t *testing.T) {
 		{"the old pod is available again", failed, daemonset.Status{HasPod: true, Code: daemonset.CodeUpdating}, true},
 	} {
 		c.status.View = before.View
-		if got := (&loop{}).waiting(&daemonSet{own: c.own}, daemonset.Decision{Status: c.status, Next: []string{"host-02"}}); (len(got) > 0) != c.direct {
+		if got := (&loop{}).directRecipients(&entry{ownStatus: c.own}, daemonset.Decision{Status: c.status, Next: []string{"host-02"}}); (len(got) > 0) != c.direct {
 			t.Errorf("%s: %q get it directly", c.what, got)
 		}
 	}

@@ -23,8 +23,8 @@ var web = types.NamespacedName{Namespace: "default", Name: "web"}
 func (h *fleetHost) own() (s daemonset.Status) {
 	h.t.Helper()
 	err := h.do(func() error {
-		if d := h.loop.daemonSets[web]; d != nil {
-			s = d.own
+		if d := h.loop.entries[web]; d != nil {
+			s = d.ownStatus
 		}
 		return nil
 	})
@@ -91,7 +91,7 @@ func (f *testFleet) disagreement() (text string) {
 	synctest.Wait() // the loops rest
 	up := f.up()
 	common := func(h *fleetHost) daemonset.Common {
-		return h.loop.daemonSets[types.NamespacedName{Namespace: "default", Name: "web"}].common
+		return h.loop.entries[types.NamespacedName{Namespace: "default", Name: "web"}].common
 	}
 	first := common(up[0])
 	for _, h := range up[1:] {
@@ -345,7 +345,7 @@ func TestConfigThatRestarts(t *testing.T) {
 		})
 		t.Logf("a ConfigMap restarts three hosts in %s", took)
 		for _, h := range f.hosts {
-			list := cached[*appsv1.ControllerRevision](h.loop, resourceRevisions)
+			list := listCached[*appsv1.ControllerRevision](h.loop, resourceRevisions)
 			if cause := list[0].Annotations["kubernetes.io/change-cause"]; len(list) != 1 || !strings.HasPrefix(cause, "ConfigMap/default/settings changed at 2000-01-01T") {
 				t.Errorf("the history of %s names %q", h.cfg.Node.Name, cause)
 			}
@@ -416,7 +416,7 @@ func TestAnAgentThatStartsIsNotAlone(t *testing.T) {
 		first.fake.SetFail("image busybox:2", errors.New("not found"))
 		f.hosts[1].apply(webOf("busybox:2", ""))
 		f.within(time.Minute, "the others run it", func() bool { return f.hosts[1].runs("busybox:2") && f.hosts[2].runs("busybox:2") })
-		if err := first.do(first.loop.fleet.raise); err != nil { // its entry is not the first any more, as that of a host that is alone
+		if err := first.do(first.loop.fleet.bumpEntry); err != nil { // its entry is not the first any more, as that of a host that is alone
 			t.Fatal(err)
 		}
 		first.kill()

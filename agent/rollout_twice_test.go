@@ -40,10 +40,10 @@ func TestTheWriterHearsWhoHasTakenItUp(t *testing.T) {
 		f.within(time.Second, "host-01 has heard of it", func() bool { return first.own().Generation == 2 })
 		var taken, later, done []string
 		if err := first.do(func() error {
-			d := first.loop.daemonSets[web]
-			later = first.loop.waiting(d, daemonset.Decision{Status: d.own, Next: []string{"host-03"}})
-			taken = first.loop.waiting(d, daemonset.Decision{Next: []string{"host-03"}})
-			done = first.loop.waiting(d, daemonset.Decision{})
+			d := first.loop.entries[web]
+			later = first.loop.directRecipients(d, daemonset.Decision{Status: d.ownStatus, Next: []string{"host-03"}})
+			taken = first.loop.directRecipients(d, daemonset.Decision{Next: []string{"host-03"}})
+			done = first.loop.directRecipients(d, daemonset.Decision{})
 			return nil
 		}); err != nil {
 			t.Fatal(err)

@@ -18,24 +18,24 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// round plans every DaemonSet that has changed or whose wake-up time has come, and carries the decisions out. It returns how long the
+// runRound plans every DaemonSet that has changed or whose wake-up time has come, and carries the decisions out. It returns how long the
 // loop may sleep.
-func (l *loop) round(ctx context.Context) time.Duration {
-	l.beginTurn()
+func (l *loop) runRound(ctx context.Context) time.Duration {
+	l.beginRound()
 	now := l.now()
 	sleep := tick
-	l.takeOver(ctx)
-	l.showHosts()
+	l.ensureAdopted(ctx)
+	l.publishChanges()
 	l.reportPods()
-	l.showAllEnding()
-	l.keepBound()
+	l.refreshTerminating()
+	l.saveOwner()
 	l.events.Expire()
 	l.pods.SaveAgain(now)
 	l.syncSecrets()
 	l.watchIdentity(now)
 	for _, t := range []task{ // a task that one of these schedules runs in the next round
-		l.reportTask(), l.signOwnTask(), l.orphansTask(), l.membersTask(),
-		l.archiveTask(), l.levelTask(), l.forgetTask(), l.shedTask(),
+		l.reportTask(), l.resignOwnTask(), l.orphansTask(), l.membersTask(),
+		l.archiveTask(), l.levelTask(), l.pruneTask(), l.dropTask(),
 	} {
 		if !t.due.IsZero() && !now.Before(t.due) {
 			t.run()
@@ -44,9 +44,9 @@ func (l *loop) round(ctx context.Context) time.Duration {
 	if due := l.membersTask().due; !due.IsZero() {
 		sleep = min(sleep, max(due.Sub(now), 0))
 	}
-	l.givePorts() // a plan has to know that a port is taken which a prepared pod needs
-	sleep = min(sleep, l.placeLost(now), l.planDue(ctx, now), l.sumStale(now))
-	if l.givePorts() || l.hasUnpublished() {
+	l.assignFreedPorts() // a plan has to know that a port is taken which a prepared pod needs
+	sleep = min(sleep, l.mergeDue(now), l.planDue(ctx, now), l.aggregateStale(now))
+	if l.assignFreedPorts() || l.hasUnpublished() {
 		return 0
 	}
 	return sleep
@@ -64,15 +64,15 @@ const maxRound = 10 * time.Millisecond
 // planDue plans the DaemonSets that are due, until maxRound has passed. It returns when the next one is.
 func (l *loop) planDue(ctx context.Context, now time.Time) (sleep time.Duration) {
 	sleep = tick
-	for name, d := range l.daemonSets {
+	for name, d := range l.entries {
 		if l.now().Sub(now) > maxRound {
 			return 0 // events and requests come first
 		}
-		l.freshen(d)
+		l.refreshClasses(d)
 		if d.dirty || (!d.wakeUp.IsZero() && !now.Before(d.wakeUp)) {
 			began := l.now()
 			l.planSafely(ctx, name, d, now)
-			l.planned(l.now().Sub(began))
+			l.observePlan(l.now().Sub(began))
 		}
 		if !d.wakeUp.IsZero() {
 			sleep = min(sleep, max(d.wakeUp.Sub(now), 0))
@@ -81,11 +81,11 @@ func (l *loop) planDue(ctx context.Context, now time.Time) (sleep time.Duration)
 	return sleep
 }
 
-// sumStale computes the status of the DaemonSets whose status is stale, for half of a round at most, and takes a part of the time: see
+// aggregateStale computes the status of the DaemonSets whose status is stale, for half of a round at most, and takes a part of the time: see
 // pace. It returns when it is to go on.
-func (l *loop) sumStale(now time.Time) (sleep time.Duration) {
-	if soon := l.summed.next(now); now.Before(soon) {
-		for _, d := range l.daemonSets {
+func (l *loop) aggregateStale(now time.Time) (sleep time.Duration) {
+	if soon := l.aggregatePace.nextRun(now); now.Before(soon) {
+		for _, d := range l.entries {
 			if d.statusStale {
 				return soon.Sub(now)
 			}
@@ -93,61 +93,61 @@ func (l *loop) sumStale(now time.Time) (sleep time.Duration) {
 		return tick
 	}
 	began := l.now()
-	for _, d := range l.daemonSets {
+	for _, d := range l.entries {
 		if !d.statusStale || d.classesStale {
 			continue
 		}
 		if l.now().Sub(began) > maxRound/2 {
-			return l.summed.next(now).Sub(now)
+			return l.aggregatePace.nextRun(now).Sub(now)
 		}
-		l.sum(d)
-		l.summed = l.workedSince(began)
+		l.aggregateStatus(d)
+		l.aggregatePace = l.paceSince(began)
 	}
 	return tick
 }
 
 func (l *loop) planAll() {
-	for _, d := range l.daemonSets {
+	for _, d := range l.entries {
 		d.dirty = true
 	}
 }
 
 // planSafely plans a DaemonSet and recovers from a panic, so that one bad DaemonSet cannot crash-loop the agent.
-func (l *loop) planSafely(ctx context.Context, name types.NamespacedName, d *daemonSet, now time.Time) {
+func (l *loop) planSafely(ctx context.Context, name types.NamespacedName, d *entry, now time.Time) {
 	defer func() {
 		if r := recover(); r != nil {
-			l.failed("Panic", fmt.Errorf("picketd has a bug; nothing is decided for DaemonSet %s: %v", name, r))
+			l.reportFailure("Panic", fmt.Errorf("picketd has a bug; nothing is decided for DaemonSet %s: %v", name, r))
 			l.log.Error("panic", "stack", string(debug.Stack()))
 			d.wakeUpBy(now.Add(time.Minute))
 		}
 	}()
-	l.plan(ctx, name, d, now)
+	l.planDaemonSet(ctx, name, d, now)
 }
 
-// plan asks the planner (daemonset.Plan) what to do for one DaemonSet, and carries out its decision.
-func (l *loop) plan(ctx context.Context, name types.NamespacedName, d *daemonSet, now time.Time) {
+// planDaemonSet asks the planner (daemonset.Plan) what to do for one DaemonSet, and carries out its decision.
+func (l *loop) planDaemonSet(ctx context.Context, name types.NamespacedName, d *entry, now time.Time) {
 	d.dirty, d.wakeUp = false, time.Time{}
 	if !l.adopted {
 		return // the running containers are not known yet
 	}
-	if l.out != "" {
+	if l.removedReason != "" {
 		l.stopAll(name, d, now)
 		return
 	}
-	if l.outdated != "" {
+	if l.outdatedReason != "" {
 		return // this agent cannot read the fleet's objects: decide nothing
 	}
 	if !d.known || l.status.GoingDown && l.pods.Live(name) {
 		return // nothing is known of the DaemonSet, or its pods are about to be stopped
 	}
-	for _, until := range []time.Time{l.held(d), l.awaited(d, now), l.reviewStage(name, d, now)} {
+	for _, until := range []time.Time{l.waitForMergeUntil(d), l.awaitContents(d, now), l.reviewStage(name, d, now)} {
 		if now.Before(until) {
 			d.wakeUpBy(until)
 			return
 		}
 	}
 	if d.object != nil {
-		if err := l.claim(name, d, now); err != nil {
+		if err := l.claimStrays(name, d, now); err != nil {
 			l.log.Error("nothing is decided", "daemonset", name, "error", err)
 			l.events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.object), corev1.EventTypeWarning, "FailedCreate", err.Error())
 			d.wakeUpBy(now.Add(tick))
@@ -155,69 +155,69 @@ func (l *loop) plan(ctx context.Context, name types.NamespacedName, d *daemonSet
 		}
 	}
 	began := l.now()
-	view := l.view(name, d)
+	view := l.plannerView(name, d)
 	if d.object != nil {
 		l.pods.Mark(name, d.config)
 	}
 	observed := l.pods.Observed(name)
 	observed.Failures, observed.Evictions, observed.Memory, observed.Said = d.memory.Failures, d.memory.Evictions, d.memory.Rollout, d.acknowledged
-	l.tryDisk(name, d, now)
-	d.failed.trouble(observed.Warm)
-	d.probe.trouble(observed.Warm)
-	observed.Found = daemonset.Found{Version: d.loaded, Entry: l.foundEntry}
+	l.retryDisk(name, d, now)
+	d.failed.markWarm(observed.Warm)
+	d.probe.markWarm(observed.Warm)
+	observed.Found = daemonset.Found{Version: d.loadedVersion, Entry: l.initialEntry}
 	if d.object != nil && (d.classes.count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
-		view.Others, view.Peers = l.othersOf(d)
+		view.Others, view.Peers = l.peersOf(d)
 	}
 	decision := daemonset.Plan(view, daemonset.Self{Node: l.node.Current}, observed, now)
-	d.planned = l.workedSince(began) // without the disk, which carryOut waits for
+	d.planPace = l.paceSince(began) // without the disk, which executeDecision waits for
 	if l.status.GoingDown {
 		decision = statusOnly(decision, d.memory)
 	}
-	l.carryOut(ctx, name, d, decision, now)
+	l.executeDecision(ctx, name, d, decision, now)
 }
 
-// carryOut carries out a decision in this order: save what the planner must remember, act, tell the other hosts.
-func (l *loop) carryOut(ctx context.Context, name types.NamespacedName, d *daemonSet, decision daemonset.Decision, now time.Time) {
+// executeDecision carries out a decision in this order: save what the planner must remember, act, tell the other hosts.
+func (l *loop) executeDecision(ctx context.Context, name types.NamespacedName, d *entry, decision daemonset.Decision, now time.Time) {
 	if !decision.WakeUp.IsZero() {
 		d.wakeUpBy(decision.WakeUp)
 	}
 	m := state.Memory{Failures: decision.Failures, Evictions: decision.Evictions, Rollout: decision.Memory, Said: d.memory.Said, Ports: d.memory.Ports}
 	begins := d.memory.BeginsTurn(m)
-	if err := l.remember(name, d, m); err != nil {
+	if err := l.saveMemory(name, d, m); err != nil {
 		d.wakeUpBy(now.Add(tick))
 		if begins {
-			l.failed("NotRemembered", fmt.Errorf("nothing is done for DaemonSet %s: %w", name, err))
+			l.reportFailure("NotRemembered", fmt.Errorf("nothing is done for DaemonSet %s: %w", name, err))
 			d.startFailed(err, now)
 			return
 		}
-		d.memory, d.unkept = m, true
+		d.memory, d.memoryUnsaved = m, true
 	}
 	d.acknowledged = decision.Said
 	for _, action := range decision.Actions {
-		if err := l.act(ctx, name, d, action, begins, now); err != nil && begins { // otherwise the next plan comes sooner
+		if err := l.executeAction(ctx, name, d, action, begins, now); err != nil && begins { // otherwise the next plan comes sooner
 			d.startFailed(err, now)
 		}
 	}
 	if d.object == nil {
-		d.own = decision.Status
+		d.ownStatus = decision.Status
 		l.forgetWhenGone(name, d)
 		return
 	}
-	l.recordRollout(d, d.own, decision.Status)
-	waiting := l.waiting(d, decision)
-	d.own, d.stage.untried, d.statusStale = decision.Status, decision.Untried, true
+	l.recordRollout(d, d.ownStatus, decision.Status)
+	waiting := l.directRecipients(d, decision)
+	d.ownStatus, d.stage.untried, d.statusStale = decision.Status, decision.Untried, true
 	l.startProbe(ctx, name, d)
-	if err := l.fleet.setStatus(name.String(), d.toSay(decision.Status, now).Encode(), waiting...); err != nil {
+	if err := l.fleet.setStatus(name.String(), d.statusToSend(decision.Status, now).Encode(), waiting...); err != nil {
 		d.wakeUpBy(now.Add(tick))
 	}
-	l.rememberDone(name, d, decision.Placement.ShouldRun)
-	l.ask(ctx, d, decision.Blockers)
+	l.saveAcknowledged(name, d, decision.Placement.ShouldRun)
+	l.pingBlockers(ctx, d, decision.Blockers)
 	if decision.Raise {
-		l.raise(d, now)
+		l.bumpRosterEntry(d, now)
 	}
-	l.exclude(name, d, decision.Exclude)
-	l.lift(name, d, decision.Returned, now)
-	l.advance(name, d, decision.Stage, now)
+	l.excludeHosts(name, d, decision.Exclude)
+	l.liftExclusions(name, d, decision.Returned, now)
+	l.advanceStage(name, d, decision.Stage, now)
 	l.resolveImages(ctx, name, d, now)
 	if decision.Rollback {
 		l.rollBack(name, d)
@@ -228,60 +228,60 @@ func (l *loop) carryOut(ctx context.Context, name types.NamespacedName, d *daemo
 // connection to each of the few that wait. In a larger fleet the neighbours are faster.
 const maxDirect = 100
 
-// waiting returns the hosts that get this host's status directly: the hosts whose turn comes next and, when this host acknowledges a
+// directRecipients returns the hosts that get this host's status directly: the hosts whose turn comes next and, when this host acknowledges a
 // new view, the host where the DaemonSet was written. People follow the update there.
-func (l *loop) waiting(d *daemonSet, decision daemonset.Decision) []string {
+func (l *loop) directRecipients(d *entry, decision daemonset.Decision) []string {
 	switch s := decision.Status; {
-	case s.View == d.own.View && s.Stuck == d.own.Stuck && (s.Updating || s.WaitsForTurn() && d.own.Available):
+	case s.View == d.ownStatus.View && s.Stuck == d.ownStatus.Stuck && (s.Updating || s.WaitsForTurn() && d.ownStatus.Available):
 		return nil // they go on waiting for it
-	case s.View == d.own.View || len(decision.Next) == 0 && (len(d.waves) == 0 || !d.isPending()):
+	case s.View == d.ownStatus.View || len(decision.Next) == 0 && (len(d.waves) == 0 || !d.isPending()):
 		return decision.Next
 	case len(l.roster) > maxDirect:
 		return nil
 	}
-	return append(decision.Next, l.writtenAt(d))
+	return append(decision.Next, l.originOf(d))
 }
 
-// writtenAt returns the host where the DaemonSet's version was written.
-func (l *loop) writtenAt(d *daemonSet) string {
+// originOf returns the host where the DaemonSet's version was written.
+func (l *loop) originOf(d *entry) string {
 	o, _ := l.store.Get(objects.Key(manifest.RefOf(d.object)))
 	return o.Origin
 }
 
 // forgetWhenGone drops a deleted DaemonSet once its last pod has gone, here and elsewhere.
-func (l *loop) forgetWhenGone(name types.NamespacedName, d *daemonSet) {
+func (l *loop) forgetWhenGone(name types.NamespacedName, d *entry) {
 	if l.pods.Any(name) {
-		_ = l.fleet.setStatus(name.String(), d.own.Encode())
+		_ = l.fleet.setStatus(name.String(), d.ownStatus.Encode())
 		return
 	}
 	_ = l.fleet.setStatus(name.String(), nil)
-	if !l.toldElsewhere(d) {
-		delete(l.daemonSets, name)
+	if !l.reportedElsewhere(d) {
+		delete(l.entries, name)
 		delete(l.excluded, name)
 		l.otherPods.Forget(name)
-		if err := l.remember(name, d, state.Memory{}); err != nil {
+		if err := l.saveMemory(name, d, state.Memory{}); err != nil {
 			l.log.Warn("a deleted DaemonSet is not forgotten", "daemonset", name, "error", err)
 		}
 	}
 }
 
 // stopAll ends the pods of a DaemonSet on a host that is not in the fleet any more.
-func (l *loop) stopAll(name types.NamespacedName, d *daemonSet, now time.Time) {
-	l.pods.DiscardAll(name, l.out)
+func (l *loop) stopAll(name types.NamespacedName, d *entry, now time.Time) {
+	l.pods.DiscardAll(name, l.removedReason)
 	for _, h := range l.pods.Of(name) {
-		if err := l.pods.Stop(h.Pod.UID, nil, l.out, now); err != nil {
+		if err := l.pods.Stop(h.Pod.UID, nil, l.removedReason, now); err != nil {
 			l.log.Error("cannot carry out", "daemonset", name, "reason", daemonset.ReasonDelete, "error", err)
 			d.wakeUpBy(now.Add(tick))
 		}
 	}
-	d.own, d.statusStale = daemonset.Status{Node: l.node.Name}, true
+	d.ownStatus, d.statusStale = daemonset.Status{Node: l.node.Name}, true
 	d.memory.Rollout = daemonset.Memory{Away: d.memory.Rollout.Away}
 	_ = l.fleet.setStatus(name.String(), nil)
 }
 
-// remember saves the planner's memory if it has changed.
-func (l *loop) remember(name types.NamespacedName, d *daemonSet, m state.Memory) error {
-	if reflect.DeepEqual(m, d.memory) && !d.unkept {
+// saveMemory saves the planner's memory if it has changed.
+func (l *loop) saveMemory(name types.NamespacedName, d *entry, m state.Memory) error {
+	if reflect.DeepEqual(m, d.memory) && !d.memoryUnsaved {
 		return nil
 	}
 	kept := &m
@@ -291,24 +291,24 @@ func (l *loop) remember(name types.NamespacedName, d *daemonSet, m state.Memory)
 	if err := l.state.Remember(name.String(), kept); err != nil {
 		return fmt.Errorf("cannot keep the planner's memory: %w", err)
 	}
-	d.memory, d.unkept = m, false
+	d.memory, d.memoryUnsaved = m, false
 	return nil
 }
 
-// rememberDone saves which views this host has acknowledged, after it has done so, and the host ports of the DaemonSet. Without them,
+// saveAcknowledged saves which views this host has acknowledged, after it has done so, and the host ports of the DaemonSet. Without them,
 // a restarted agent would not recognize the last view of a host that has died since (clause 7 of docs/design/rollouts.md), and might
 // give the ports to another DaemonSet.
-func (l *loop) rememberDone(name types.NamespacedName, d *daemonSet, placed bool) {
+func (l *loop) saveAcknowledged(name types.NamespacedName, d *entry, placed bool) {
 	m := d.memory
 	m.Said, m.Ports = d.acknowledged, l.portsOf(name, placed)
-	if err := l.remember(name, d, m); err != nil {
+	if err := l.saveMemory(name, d, m); err != nil {
 		l.log.Error("cannot save the state of the rollout", "daemonset", name, "error", err)
 	}
 }
 
-// act carries out one action. It records the reason in the log and as an event of the DaemonSet, or of the Node if the DaemonSet was
+// executeAction carries out one action. It records the reason in the log and as an event of the DaemonSet, or of the Node if the DaemonSet was
 // deleted. begins: the action begins the host's turn in an update.
-func (l *loop) act(ctx context.Context, name types.NamespacedName, d *daemonSet, action daemonset.Action, begins bool, now time.Time) error {
+func (l *loop) executeAction(ctx context.Context, name types.NamespacedName, d *entry, action daemonset.Action, begins bool, now time.Time) error {
 	about := l.node.Reference()
 	if d.object != nil {
 		about = events.ReferenceTo("apps/v1", "DaemonSet", d.object)
@@ -347,7 +347,7 @@ func (l *loop) act(ctx context.Context, name types.NamespacedName, d *daemonSet,
 	return nil
 }
 
-func (d *daemonSet) wakeUpBy(t time.Time) {
+func (d *entry) wakeUpBy(t time.Time) {
 	if d.wakeUp.IsZero() || t.Before(d.wakeUp) {
 		d.wakeUp = t
 	}

@@ -20,31 +20,31 @@ const (
 // affects only the planner, which treats the host like one whose containerd is stopped: the host does not begin its turn, and abstains
 // after a few seconds. Pods and their workers are not told, so a slow answer restarts nothing.
 type runtimeProbe struct {
-	running bool      // a goroutine sends probes
-	silent  time.Time // since when containerd has not answered; zero if it does
+	running     bool      // a goroutine sends probes
+	silentSince time.Time // since when containerd has not answered; zero if it does
 }
 
-// trouble marks the warm pods as not prepared while containerd does not answer. An error that a worker reports later is replaced, because
+// markWarm marks the warm pods as not prepared while containerd does not answer. An error that a worker reports later is replaced, because
 // it would make the host wait again before it abstains.
-func (p *runtimeProbe) trouble(warm []daemonset.Warm) {
-	if p.silent.IsZero() {
+func (p *runtimeProbe) markWarm(warm []daemonset.Warm) {
+	if p.silentSince.IsZero() {
 		return
 	}
 	for i := range warm {
 		w := &warm[i]
-		if w.Prepared = false; w.Trouble == "" || w.TroubleSince.After(p.silent) {
-			w.Trouble, w.TroubleSince = "ContainerdUnavailable: containerd does not answer", p.silent
+		if w.Prepared = false; w.Trouble == "" || w.TroubleSince.After(p.silentSince) {
+			w.Trouble, w.TroubleSince = "ContainerdUnavailable: containerd does not answer", p.silentSince
 		}
 	}
 }
 
 // needsProbe reports whether the host has a next pod and its wave is open. At other times no host waits for its containerd.
-func (l *loop) needsProbe(name types.NamespacedName, d *daemonSet) bool {
-	return d.object != nil && d.own.HasPod && !d.own.Updated && d.own.Code != daemonset.CodeWave && len(l.pods.Observed(name).Warm) > 0
+func (l *loop) needsProbe(name types.NamespacedName, d *entry) bool {
+	return d.object != nil && d.ownStatus.HasPod && !d.ownStatus.Updated && d.ownStatus.Code != daemonset.CodeWave && len(l.pods.Observed(name).Warm) > 0
 }
 
 // startProbe probes containerd in the background for as long as that is needed. It is called in the loop.
-func (l *loop) startProbe(ctx context.Context, name types.NamespacedName, d *daemonSet) {
+func (l *loop) startProbe(ctx context.Context, name types.NamespacedName, d *entry) {
 	p := &d.probe
 	if p.running || !l.needsProbe(name, d) {
 		return
@@ -58,8 +58,8 @@ func (l *loop) startProbe(ctx context.Context, name types.NamespacedName, d *dae
 			if last && !l.needsProbe(name, d) {
 				p.running, silent = false, time.Time{}
 			}
-			if silent.IsZero() != p.silent.IsZero() {
-				p.silent, d.dirty = silent, true
+			if silent.IsZero() != p.silentSince.IsZero() {
+				p.silentSince, d.dirty = silent, true
 			}
 			again <- p.running
 			return nil
@@ -85,7 +85,7 @@ func (l *loop) startProbe(ctx context.Context, name types.NamespacedName, d *dae
 }
 
 // probeRuntime reports whether containerd answers a call. It calls slow, and continues to wait, if that takes longer than probeEvery.
-func probeRuntime(ctx context.Context, runtime containers, slow func()) bool {
+func probeRuntime(ctx context.Context, runtime containerRuntime, slow func()) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	result := make(chan error, 1)

@@ -64,14 +64,14 @@ func TestUpdateWaitsForASlowContainerd(t *testing.T) {
 
 // slowVersion is a containerd that delays its answers to Version.
 type slowVersion struct {
-	containers
+	containerRuntime
 	delay time.Duration
 }
 
 func (s slowVersion) Version(ctx context.Context) (string, error) {
 	select {
 	case <-time.After(s.delay):
-		return s.containers.Version(ctx)
+		return s.containerRuntime.Version(ctx)
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}

@@ -34,16 +34,16 @@ func (f *fleet) privacy() cluster.Privacy {
 	return cluster.Privacy{
 		Private: func(key string) bool {
 			kind, _, _ := strings.Cut(key, "/")
-			return (configKinds[kind] || key == objects.HashKey) && f.guarded()
+			return (configKinds[kind] || key == objects.HashKey) && f.isProtected()
 		},
-		Door:  f.door,
-		Needs: f.needed,
+		Door:  f.selfIsDoor,
+		Needs: f.isNeeded,
 		May:   func(node, key string) bool { return f.grants(node, key) },
 	}
 }
 
-// needed reports whether this host's pods name a ConfigMap or Secret.
-func (f *fleet) needed(key string) bool {
+// isNeeded reports whether this host's pods name a ConfigMap or Secret.
+func (f *fleet) isNeeded(key string) bool {
 	if found := f.needs.Load(); found != nil {
 		return (*found)[key]
 	}
@@ -51,17 +51,17 @@ func (f *fleet) needed(key string) bool {
 	return ok && !o.Withheld
 }
 
-// partial implements api.Options.Partial.
-func (f *fleet) partial(resource schema.GroupResource) string {
-	if f.door() || !f.guarded() || resource != resourceConfigMaps && resource != resourceSecrets {
+// partialWarning implements api.Options.Partial.
+func (f *fleet) partialWarning(resource schema.GroupResource) string {
+	if f.selfIsDoor() || !f.isProtected() || resource != resourceConfigMaps && resource != resourceSecrets {
 		return ""
 	}
 	return fmt.Sprintf("%s is no door and has only the %s that its pods name; ask a door for all", f.settings.node, resource.Resource)
 }
 
-// findNeeds updates which ConfigMaps and Secrets this host needs: those of DaemonSets that are placed here, and of pods that are still
+// updateNeeds updates which ConfigMaps and Secrets this host needs: those of DaemonSets that are placed here, and of pods that are still
 // here.
-func (l *loop) findNeeds() {
+func (l *loop) updateNeeds() {
 	l.needsStale = false
 	found := map[string]bool{}
 	add := func(namespace string, spec *corev1.PodSpec) {
@@ -69,7 +69,7 @@ func (l *loop) findNeeds() {
 			found[objects.Key(ref)] = true
 		}
 	}
-	for name, d := range l.daemonSets {
+	for name, d := range l.entries {
 		if d.object != nil && daemonset.Place(d.object, l.node.Current).ShouldContinue {
 			add(name.Namespace, &d.object.Spec.Template.Spec)
 		}
@@ -81,12 +81,12 @@ func (l *loop) findNeeds() {
 		return
 	}
 	l.fleet.needs.Store(&found)
-	l.toShed = l.now().Add(shedAfter)
+	l.nextDrop = l.now().Add(dropAfter)
 	l.fleet.fetchContents()
 }
 
-// guard applies what begins with fleetlevel.Guarded. Doors write ConfigMaps and Secrets anew, so that they can be withheld.
-func (l *loop) guard() {
+// enableProtection applies what begins with fleetlevel.Guarded. Doors write ConfigMaps and Secrets anew, so that they can be withheld.
+func (l *loop) enableProtection() {
 	l.resignAfter(rand.N(resignWithin))
 	l.beginProtection()
 	for _, n := range l.nodes {
@@ -97,11 +97,11 @@ func (l *loop) guard() {
 // adoptLabels returns the writes that keep the restricted labels of hosts when the fleet is raised: from then on those in a host's
 // configuration do not count.
 func (l *loop) adoptLabels(level uint, author string) (writes []cluster.Write, err error) {
-	if l.fleet.guarded() || level < fleetlevel.Guarded {
+	if l.fleet.isProtected() || level < fleetlevel.Guarded {
 		return nil, nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.nodes)) {
-		n := l.wholeNode(name)
+		n := l.fullNode(name)
 		restricted := n.RestrictedLabels()
 		if len(restricted) == 0 || !l.inFleet(name) {
 			continue
@@ -115,7 +115,7 @@ func (l *loop) adoptLabels(level uint, author string) (writes []cluster.Write, e
 			section.Labels = map[string]string{}
 		}
 		maps.Copy(section.Labels, restricted)
-		w, err := l.prepare(author, section)
+		w, err := l.prepareWrite(author, section)
 		if err != nil {
 			return nil, err
 		}
@@ -125,44 +125,44 @@ func (l *loop) adoptLabels(level uint, author string) (writes []cluster.Write, e
 }
 
 const (
-	// shedAfter is how long contents stay that no pod needs any more.
-	shedAfter = time.Minute
-	shedEvery = 10 * time.Minute
-	// heldAfter is how long another door must have been one, and alive, until this host relies on it to have all contents. A new one
+	// dropAfter is how long contents stay that no pod needs any more.
+	dropAfter = time.Minute
+	dropEvery = 10 * time.Minute
+	// doorTrustedAfter is how long another door must have been one, and alive, until this host relies on it to have all contents. A new one
 	// has fetched them by then.
-	heldAfter = 3 * time.Minute
+	doorTrustedAfter = 3 * time.Minute
 	// scrubAgain is a pause in which the loop does its other work.
 	scrubAgain = 100 * time.Millisecond
 	// contentsWithin is how long pods wait for contents that doors do not give. After that they fail as if there were none.
 	contentsWithin = 3 * time.Second
 )
 
-// shed deletes the contents of ConfigMaps and Secrets that this host no longer needs, and what is left of them in the state file. Without
+// dropUnneeded deletes the contents of ConfigMaps and Secrets that this host no longer needs, and what is left of them in the state file. Without
 // another door this host may be the last that has them: then it keeps them.
-func (l *loop) shed() {
+func (l *loop) dropUnneeded() {
 	now := l.now()
-	l.toShed = now.Add(shedEvery)
+	l.nextDrop = now.Add(dropEvery)
 	since := l.otherDoorSince()
-	switch held := since.Add(heldAfter); {
+	switch held := since.Add(doorTrustedAfter); {
 	case since.IsZero():
 	case now.Before(held):
-		l.toShed = held
+		l.nextDrop = held
 	default:
 		shed, err := l.store.Shed()
 		if err != nil {
-			l.failed("NotForgotten", fmt.Errorf("ConfigMaps and Secrets that no pod needs here stay on the disk: %w", err))
+			l.reportFailure("NotForgotten", fmt.Errorf("ConfigMaps and Secrets that no pod needs here stay on the disk: %w", err))
 		}
 		l.objects.ApplyAll(shed)
 	}
-	l.encrypt()
+	l.encryptContents()
 	more, err := l.store.ScrubSome()
 	if err != nil {
-		l.failed("NotForgotten", err)
+		l.reportFailure("NotForgotten", err)
 	}
 	if more {
-		l.toShed = now.Add(scrubAgain)
+		l.nextDrop = now.Add(scrubAgain)
 	} else if spare := l.store.Spare(); since.IsZero() && len(spare) > 0 {
-		l.trouble("NotForgotten", fmt.Errorf(
+		l.warn("NotForgotten", fmt.Errorf(
 			"%d ConfigMaps and Secrets that no pod needs here stay on the disk: no other door is alive, and this host may be the last that has them", len(spare)))
 	}
 }
@@ -185,16 +185,16 @@ func (l *loop) otherDoorSince() (since time.Time) {
 	return since
 }
 
-// showWithheld removes an object whose content this host does not have from the cache. If pods need it, they keep what they had.
-func (l *loop) showWithheld(ref manifest.Ref) {
-	if !l.fleet.needed(objects.Key(ref)) {
+// applyWithheld removes an object whose content this host does not have from the cache. If pods need it, they keep what they had.
+func (l *loop) applyWithheld(ref manifest.Ref) {
+	if !l.fleet.isNeeded(objects.Key(ref)) {
 		l.cache.Delete(resources[ref.Kind], ref.Namespace, ref.Name)
 	}
-	l.configChanged(ref.Namespace)
+	l.applyConfigChange(ref.Namespace)
 }
 
-// awaited returns until when a DaemonSet's pods wait for the contents of their ConfigMaps and Secrets, which are on their way.
-func (l *loop) awaited(d *daemonSet, now time.Time) (until time.Time) {
+// awaitContents returns until when a DaemonSet's pods wait for the contents of their ConfigMaps and Secrets, which are on their way.
+func (l *loop) awaitContents(d *entry, now time.Time) (until time.Time) {
 	if d.object == nil {
 		return until
 	}
@@ -204,29 +204,29 @@ func (l *loop) awaited(d *daemonSet, now time.Time) (until time.Time) {
 	})
 	switch {
 	case len(missing) == 0 || !daemonset.Place(d.object, l.node.Current).ShouldRun:
-		d.lacking = time.Time{}
+		d.contentsMissingSince = time.Time{}
 		return until
-	case d.lacking.IsZero():
-		d.lacking = now
-	case !now.Before(d.lacking.Add(contentsWithin)) && !d.lacked && l.locked == "":
-		d.lacked = true
+	case d.contentsMissingSince.IsZero():
+		d.contentsMissingSince = now
+	case !now.Before(d.contentsMissingSince.Add(contentsWithin)) && !d.contentsMissingReported && l.lockedMessage == "":
+		d.contentsMissingReported = true
 		l.events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.object), corev1.EventTypeWarning, "ContentNotReceived", fmt.Sprintf(
 			"%s has not received %s: no door can be reached, or the doors do not place this DaemonSet there", l.node.Name, missing[0]))
 	}
-	return d.lacking.Add(contentsWithin)
+	return d.contentsMissingSince.Add(contentsWithin)
 }
 
-// makeHashKey writes the key of versions if the fleet has none. It returns false if it must be tried again soon.
-func (l *loop) makeHashKey() bool {
+// ensureHashKey writes the key of versions if the fleet has none. It returns false if it must be tried again soon.
+func (l *loop) ensureHashKey() bool {
 	o, exists := l.store.Get(objects.HashKey)
-	if exists && (!o.Withheld || !l.isLost(o.Key)) || !l.fleet.guarded() || l.mayWrite(forAll) != nil {
+	if exists && (!o.Withheld || !l.isContentLost(o.Key)) || !l.fleet.isProtected() || l.checkWritable(anyKey) != nil {
 		return true
 	}
 	if !l.fleet.isCurrent() {
 		return false
 	}
 	if err := l.commit([]cluster.Write{objects.NewHashKey(levelAuthor)}); err != nil {
-		l.failed("HashKeyNotMade", fmt.Errorf("hosts can check guesses of Secrets that they do not have: %w", err))
+		l.reportFailure("HashKeyNotMade", fmt.Errorf("hosts can check guesses of Secrets that they do not have: %w", err))
 	}
 	return true
 }
@@ -234,34 +234,34 @@ func (l *loop) makeHashKey() bool {
 // lostAfter is how long a manifest file waits for the content of an object that it would change.
 const lostAfter = 30 * time.Second
 
-// isLost reports whether no host gives this door the content of an object: the disks that had it are lost, or the key to them. Then a
+// isContentLost reports whether no host gives this door the content of an object: the disks that had it are lost, or the key to them. Then a
 // manifest file writes it anew.
-func (l *loop) isLost(key string) bool {
-	maps.DeleteFunc(l.missing, func(key string, _ time.Time) bool { o, _ := l.store.Get(key); return !o.Withheld })
-	if _, known := l.missing[key]; !known {
-		l.missing[key] = l.now()
+func (l *loop) isContentLost(key string) bool {
+	maps.DeleteFunc(l.missingSince, func(key string, _ time.Time) bool { o, _ := l.store.Get(key); return !o.Withheld })
+	if _, known := l.missingSince[key]; !known {
+		l.missingSince[key] = l.now()
 	}
-	return l.fleet.alone() || l.now().Sub(l.missing[key]) >= lostAfter
+	return l.fleet.isAlone() || l.now().Sub(l.missingSince[key]) >= lostAfter
 }
 
 // beginProtection schedules the removal of the contents that this host does not need, and the encryption of the others.
-func (l *loop) beginProtection() { l.toShed, l.toEncrypt = l.now().Add(shedAfter), true }
+func (l *loop) beginProtection() { l.nextDrop, l.needsEncryption = l.now().Add(dropAfter), true }
 
 // invalidateNeeds records that the DaemonSets, pods or labels of this host have changed.
 func (l *loop) invalidateNeeds() { l.needsStale = true }
 
 // contentsChanged records that a ConfigMap or Secret has changed. It may be one that could not be decrypted.
-func (l *loop) contentsChanged() { l.lockedStale = l.locked != "" }
+func (l *loop) contentsChanged() { l.lockedStale = l.lockedMessage != "" }
 
 // syncSecrets updates what this host needs and what it cannot decrypt, if that may have changed.
 func (l *loop) syncSecrets() {
-	if l.needsStale && !l.fleet.door() {
-		l.findNeeds()
+	if l.needsStale && !l.fleet.selfIsDoor() {
+		l.updateNeeds()
 	}
 	if l.lockedStale {
 		l.checkLocked()
 	}
 }
 
-// shedTask is the next removal of contents that this host does not need.
-func (l *loop) shedTask() task { return task{l.toShed, l.shed} }
+// dropTask is the next removal of contents that this host does not need.
+func (l *loop) dropTask() task { return task{l.nextDrop, l.dropUnneeded} }

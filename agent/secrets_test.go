@@ -265,7 +265,7 @@ func TestTheLastDoorKeepsSecrets(t *testing.T) {
 		one.certify(false)
 		two.certify(false)
 		time.Sleep(time.Hour)
-		if one.loop.fleet.door() || two.loop.fleet.door() || !one.hasSecret("login") && !two.hasSecret("login") {
+		if one.loop.fleet.selfIsDoor() || two.loop.fleet.selfIsDoor() || !one.hasSecret("login") && !two.hasSecret("login") {
 			t.Fatal("the Secret is lost, or a host is still a door")
 		}
 		if told := append(one.eventsOf("NotForgotten"), two.eventsOf("NotForgotten")...); len(told) == 0 || !strings.Contains(told[0], "no other door is alive") {

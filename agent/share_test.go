@@ -95,7 +95,7 @@ func (o *otherHosts) report(i int, like nodes.Report) []cluster.Object {
 	auth, _, _ := o.voice(i)
 	store, err := cluster.OpenStore(o.scratch, o.names[i], time.Now)
 	o.must(err)
-	store.SealWith(&cluster.Seal{Fleet: o.fleet, Auth: auth, Permit: permit})
+	store.SealWith(&cluster.Seal{Fleet: o.fleet, Auth: auth, Permit: checkPermitted})
 	like.Addresses = nodes.Addresses(fmt.Sprintf("10.1.%d.%d", i>>8, i&255), o.names[i])
 	w, err := like.Write(o.names[i])
 	o.must(err)
@@ -201,7 +201,7 @@ func newHostShare(t *testing.T, hosts, sets int) *hostShare {
 	s.inLoop(func() {
 		_, err = h.loop.fleet.roster.Say("host-01", cluster.RosterMember)
 		s.must(err)
-		h.loop.planned = func(time.Duration) { s.plans++ }
+		h.loop.observePlan = func(time.Duration) { s.plans++ }
 	})
 	for i := range sets {
 		name := fmt.Sprintf("agent-%02d", i)
@@ -318,9 +318,9 @@ func (s *hostShare) meet(notices []cluster.Notice, reports []cluster.Object) {
 		for _, name := range s.names {
 			s.appear(name, true)
 		}
-		l.showHosts()
+		l.publishChanges()
 		l.readRoster()
-		l.viewsChanged(false)
+		l.invalidateViews(false)
 	})
 }
 
@@ -366,7 +366,7 @@ func (s *hostShare) measure(f *figures) {
 	said := func(i int, restarts int32) func(set int) []byte {
 		uid := uuid.NewSHA1(uuid.Nil, []byte(s.names[i]))
 		return func(set int) []byte {
-			own := l.daemonSets[s.sets[set]].own
+			own := l.entries[s.sets[set]].ownStatus
 			uid[0] = byte(set)
 			own.PodUID, own.Restarts = types.UID(uid.String()), restarts
 			return own.Encode()
@@ -439,7 +439,7 @@ func (s *hostShare) restart(all []spoken) {
 	})
 	s.turns.print(s, "it starts again and takes in all statuses")
 	s.turns.release(s)
-	s.inLoop(func() { s.loop.planned = func(time.Duration) { s.plans++ } })
+	s.inLoop(func() { s.loop.observePlan = func(time.Duration) { s.plans++ } })
 }
 
 // appear makes another host alive, or lost, for the loop.
@@ -448,8 +448,8 @@ func (s *hostShare) appear(name string, alive bool) {
 	was := l.members[name]
 	is := member{Listed: true, Alive: alive, Since: time.Now()}
 	l.members[name] = is
-	l.met[name] = true
-	news := l.newsOf(name)
+	l.everAlive[name] = true
+	news := l.pendingChangeOf(name)
 	news.moved, news.was = true, was
 }
 

@@ -32,21 +32,21 @@ const (
 // ShutDown ends the pods because the host goes down. It returns when they have ended or their time is over. From then on the agent
 // starts nothing, and the caller must end it.
 func (a *Agent) ShutDown(ctx context.Context) {
-	if a.loop.do(ctx, func() error { a.loop.goDown(); return nil }) != nil {
+	if a.loop.do(ctx, func() error { a.loop.beginShutdown(); return nil }) != nil {
 		return
 	}
 	for _, wave := range []struct {
 		critical bool
 		grace    time.Duration
 	}{{false, shutdownGrace}, {true, shutdownGraceCritical}} {
-		if err := a.endWave(ctx, wave.critical, wave.grace); err != nil {
+		if err := a.stopPods(ctx, wave.critical, wave.grace); err != nil {
 			a.log.Warn("some pods were still running when the host went down", "error", err)
 		}
 	}
 }
 
-// endWave ends the critical pods, or the others, and waits for them.
-func (a *Agent) endWave(ctx context.Context, isCritical bool, grace time.Duration) error {
+// stopPods ends the critical pods, or the others, and waits for them.
+func (a *Agent) stopPods(ctx context.Context, isCritical bool, grace time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, grace+killedWithin)
 	defer cancel()
 	var ending []types.UID
@@ -72,8 +72,8 @@ func (a *Agent) endWave(ctx context.Context, isCritical bool, grace time.Duratio
 	}
 }
 
-// goDown records that the host is shutting down, and reports it to the other hosts.
-func (l *loop) goDown() {
+// beginShutdown records that the host is shutting down, and reports it to the other hosts.
+func (l *loop) beginShutdown() {
 	l.log.Warn("the host is shutting down: its pods stop")
 	l.events.Record(l.node.Reference(), corev1.EventTypeNormal, "Shutdown", "Shutdown manager detected shutdown event")
 	l.changeStatus(func(w *nodes.Status) { w.GoingDown = true })

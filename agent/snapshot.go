@@ -28,8 +28,8 @@ import (
 func (a *Agent) snapshot() metrics.Snapshot {
 	l := a.loop
 	s := metrics.Snapshot{
-		ContainerdUp: l.containerdUp.Load(), ManifestErrors: a.files.counts(), Objects: map[string]int{}, Events: l.events.Totals(),
-		Fleet: a.fleet.snapshot(),
+		ContainerdUp: l.containerdUp.Load(), ManifestErrors: a.files.errorCounts(), Objects: map[string]int{}, Events: l.events.Totals(),
+		Fleet: a.fleet.metricsSnapshot(),
 	}
 	host, authority := a.fleet.identity().Expiry()
 	s.Certificates = map[string]time.Time{"host": host, "authority": authority}
@@ -63,10 +63,10 @@ func (a *Agent) kubernetes() metrics.Kubernetes {
 			host, _ := a.fleet.identity().Expiry()
 			return host.Sub(l.now())
 		},
-		DaemonSets: func() []*appsv1.DaemonSet { return cached[*appsv1.DaemonSet](l, resourceDaemonSets) },
+		DaemonSets: func() []*appsv1.DaemonSet { return listCached[*appsv1.DaemonSet](l, resourceDaemonSets) },
 		Waves:      l.wavesAt.list,
-		Nodes:      func() []*corev1.Node { return cached[*corev1.Node](l, nodes.Resource) },
-		Namespaces: func() []*corev1.Namespace { return cached[*corev1.Namespace](l, corev1.Resource("namespaces")) },
+		Nodes:      func() []*corev1.Node { return listCached[*corev1.Node](l, nodes.Resource) },
+		Namespaces: func() []*corev1.Namespace { return listCached[*corev1.Namespace](l, corev1.Resource("namespaces")) },
 	}
 }
 
@@ -87,8 +87,8 @@ func ownPods(l *loop) (list []*corev1.Pod) {
 	return list
 }
 
-// cached lists the objects of a resource that are of type T. The caller must not change them.
-func cached[T any](l *loop, resource schema.GroupResource) []T {
+// listCached lists the objects of a resource that are of type T. The caller must not change them.
+func listCached[T any](l *loop, resource schema.GroupResource) []T {
 	var list []T
 	for _, o := range l.cache.List(resource, "", labels.Everything(), fields.Everything()) {
 		if t, ok := any(o).(T); ok {
@@ -100,7 +100,7 @@ func cached[T any](l *loop, resource schema.GroupResource) []T {
 
 // liveChecks returns the checks that fail when only a restart of the agent helps.
 func (a *Agent) liveChecks() []metrics.Check {
-	last := func() time.Time { return a.loop.born.Add(time.Duration(a.loop.lastRound.Load())) }
+	last := func() time.Time { return a.loop.startedAt.Add(time.Duration(a.loop.lastRound.Load())) }
 	return []metrics.Check{metrics.TurnedWithin(stuckAfter, last, a.loop.now)}
 }
 

@@ -30,46 +30,46 @@ type stageCheck struct {
 
 	plan   objects.Plan // of the last view; zero before the first one
 	number uint         // the stage in the last view
-	// jumped is when the stage changed to the last one from an earlier one than the last but one; zero if that needs no check any more.
-	jumped time.Time
-	before uint // the stage before the jump
+	// jumpedAt is when the stage changed to the last one from an earlier one than the last but one; zero if that needs no check any more.
+	jumpedAt time.Time
+	before   uint // the stage before the jump
 }
 
-// note records the stage of a new view.
-func (c *stageCheck) note(plan objects.Plan, s daemonset.Stage, now time.Time) {
+// record records the stage of a new view.
+func (c *stageCheck) record(plan objects.Plan, s daemonset.Stage, now time.Time) {
 	if plan != c.plan {
-		c.number, c.jumped = 0, time.Time{}
+		c.number, c.jumpedAt = 0, time.Time{}
 	}
 	switch {
 	case s.Waves == 0 || s.Number < 2*s.Waves-1:
-		c.jumped = time.Time{}
+		c.jumpedAt = time.Time{}
 	case c.plan != objects.Plan{} && c.number < 2*s.Waves-2:
-		c.jumped, c.before = now, c.number
+		c.jumpedAt, c.before = now, c.number
 	}
 	c.plan, c.number = plan, s.Number
 }
 
 // reviewStage returns until when the DaemonSet is not planned because its stage is in doubt. A door restores the earlier stage then. A plain
 // host waits for a door to do that, and otherwise has to accept the stage.
-func (l *loop) reviewStage(name types.NamespacedName, d *daemonSet, now time.Time) (until time.Time) {
+func (l *loop) reviewStage(name types.NamespacedName, d *entry, now time.Time) (until time.Time) {
 	c := &d.stage
 	if d.object == nil {
 		return until
 	}
-	l.renewView(name, d)
-	if c.jumped.IsZero() {
+	l.refreshView(name, d)
+	if c.jumpedAt.IsZero() {
 		return until
 	}
 	stored, _ := l.store.Get(objects.StageKey(name))
 	writer, known := l.nodes[stored.Origin]
-	if known && writer.Report.Level >= trustedStages || !l.skipsGate(d) || !now.Before(c.jumped.Add(meetWithin)) && l.mayWrite(forAll) != nil {
-		c.jumped = time.Time{}
+	if known && writer.Report.Level >= trustedStages || !l.skipsGate(d) || !now.Before(c.jumpedAt.Add(lateAfter)) && l.checkWritable(anyKey) != nil {
+		c.jumpedAt = time.Time{}
 		return until
 	}
-	if at := c.jumped.Add(restoreAfter); now.Before(at) {
+	if at := c.jumpedAt.Add(restoreAfter); now.Before(at) {
 		return at
 	}
-	if l.mayWrite(forAll) == nil {
+	if l.checkWritable(anyKey) == nil {
 		l.restoreStage(name, d, stored)
 	}
 	return now.Add(tick)
@@ -77,7 +77,7 @@ func (l *loop) reviewStage(name types.NamespacedName, d *daemonSet, now time.Tim
 
 // skipsGate reports whether the jump has passed a wave with a hold or a soak time, after which some hosts still run an older revision and
 // none runs the new one.
-func (l *loop) skipsGate(d *daemonSet) bool {
+func (l *loop) skipsGate(d *entry) bool {
 	if _, ran := daemonset.Earlier(d.object, d.revisions); ran {
 		return false
 	}
@@ -105,7 +105,7 @@ func (l *loop) skipsGate(d *daemonSet) bool {
 }
 
 // restoreStage replaces the stored stage by the one before the jump.
-func (l *loop) restoreStage(name types.NamespacedName, d *daemonSet, stored cluster.Object) {
+func (l *loop) restoreStage(name types.NamespacedName, d *entry, stored cluster.Object) {
 	c := &d.stage
 	stage, ok := objects.NewStage(d.common, c.plan, c.before, objects.Stage(stored.Version))
 	if !ok {
@@ -114,7 +114,7 @@ func (l *loop) restoreStage(name types.NamespacedName, d *daemonSet, stored clus
 	text := fmt.Sprintf("the picketd of %s is an older release, and has ended all waves while other hosts were unreachable; "+
 		"the update continues at wave %d: upgrade that host", stored.Origin, c.before/2+1)
 	if err := l.commit([]cluster.Write{stage.Write(name)}); err != nil {
-		l.failed("WaveNotRestored", fmt.Errorf("the update of DaemonSet %s is stalled: cannot restore its wave: %w", name, err))
+		l.reportFailure("WaveNotRestored", fmt.Errorf("the update of DaemonSet %s is stalled: cannot restore its wave: %w", name, err))
 		return
 	}
 	l.log.Warn(text, "daemonset", name)

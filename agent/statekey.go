@@ -83,14 +83,14 @@ const conditionLocked corev1.NodeConditionType = "SecretsLocked"
 // reportStateKeys reports what is wrong with the keys, and which one to keep. It is called once, at the start.
 func (l *loop) reportStateKeys() {
 	for _, err := range l.fleet.settings.stateKeys.problems {
-		l.trouble("InvalidStateKey", err)
+		l.warn("InvalidStateKey", err)
 	}
 	l.setProblem(nodes.ConditionStateKey, "InvalidStateKey", messageOf(errors.Join(l.fleet.settings.stateKeys.problems...)))
-	if l.checkLocked(); l.locked != "" {
-		l.trouble("SecretsLocked", errors.New(l.locked))
+	if l.checkLocked(); l.lockedMessage != "" {
+		l.warn("SecretsLocked", errors.New(l.lockedMessage))
 	}
 	if l.fleet.settings.stateKeys.made {
-		l.note("StateKeyMade", fmt.Sprintf("the key in %s encrypts the Secrets in %s: keep a copy of it away from this host, because a copy of the state cannot be read without it",
+		l.inform("StateKeyMade", fmt.Sprintf("the key in %s encrypts the Secrets in %s: keep a copy of it away from this host, because a copy of the state cannot be read without it",
 			l.fleet.settings.stateKeys.files[0], l.fleet.settings.dataDir))
 	}
 }
@@ -99,29 +99,29 @@ func (l *loop) reportStateKeys() {
 func (l *loop) checkLocked() {
 	locked, with := l.store.Locked()
 	locked = slices.DeleteFunc(locked, func(key string) bool { return key == objects.HashKey }) // doors make another one
-	l.locked, l.lockedStale = "", false
+	l.lockedMessage, l.lockedStale = "", false
 	if len(locked) > 0 {
-		l.locked = l.keyMissing(locked, with, l.fleet.db.Path()).Error()
+		l.lockedMessage = l.missingKeyError(locked, with, l.fleet.db.Path()).Error()
 	}
-	l.setProblem(conditionLocked, "StateKeyMissing", l.locked)
+	l.setProblem(conditionLocked, "StateKeyMissing", l.lockedMessage)
 }
 
-// keyMissing returns which objects in a state file cannot be decrypted, and what a user can do.
-func (l *loop) keyMissing(objects, fingerprints []string, in string) error {
+// missingKeyError returns which objects in a state file cannot be decrypted, and what a user can do.
+func (l *loop) missingKeyError(objects, fingerprints []string, in string) error {
 	return fmt.Errorf("%s: encrypted in %s with the key %s, which is not here. Add that key to %s and restart picketd, or apply them again",
-		listed(objects), in, strings.Join(fingerprints, ", "), l.fleet.settings.stateKeyFile)
+		listKeys(objects), in, strings.Join(fingerprints, ", "), l.fleet.settings.stateKeyFile)
 }
 
-// encrypt encrypts the contents that are still readable on the disk, or encrypted with a former key. After that the former keys can go.
-func (l *loop) encrypt() {
-	if !l.toEncrypt {
+// encryptContents encrypts the contents that are still readable on the disk, or encrypted with a former key. After that the former keys can go.
+func (l *loop) encryptContents() {
+	if !l.needsEncryption {
 		return
 	}
 	if err := l.store.Encrypt(); err != nil {
-		l.failed("NotEncrypted", err)
+		l.reportFailure("NotEncrypted", err)
 		return
 	}
-	l.toEncrypt = false
+	l.needsEncryption = false
 	var former []string
 	for i, key := range l.fleet.settings.stateKeys.keys {
 		if i > 0 {
@@ -129,13 +129,13 @@ func (l *loop) encrypt() {
 		}
 	}
 	if len(former) > 0 {
-		l.note("StateKeyReplaced", fmt.Sprintf("the key %s in %s encrypts the Secrets in %s. Not needed any more, except for older copies of the state: %s",
+		l.inform("StateKeyReplaced", fmt.Sprintf("the key %s in %s encrypts the Secrets in %s. Not needed any more, except for older copies of the state: %s",
 			pki.Fingerprint(l.fleet.settings.stateKeys.keys[0]), l.fleet.settings.stateKeys.files[0], l.fleet.settings.dataDir, strings.Join(former, ", ")))
 	}
 }
 
-// note reports something about this host, which is no problem, in the log and as an event of its Node.
-func (l *loop) note(reason, message string) {
+// inform reports something about this host, which is no problem, in the log and as an event of its Node.
+func (l *loop) inform(reason, message string) {
 	l.log.Info(message, "reason", reason)
 	l.events.Record(l.node.Reference(), corev1.EventTypeNormal, reason, message)
 }

@@ -24,7 +24,7 @@ func withLogin(t *testing.T, f func(t *testing.T, h *testHost)) {
 		if !h.showsLogin() {
 			t.Fatal("the Secret is not on the disk at first: the test shows nothing")
 		}
-		if err := h.do(func() error { return h.loop.raiseLevel(fleetlevel.Known, "ana") }); err != nil {
+		if err := h.do(func() error { return h.loop.upgradeFormatLevel(fleetlevel.Known, "ana") }); err != nil {
 			t.Fatal(err)
 		}
 		h.after(15 * time.Minute)
@@ -219,7 +219,7 @@ func TestEncryptedSecretsGoIntoAFleet(t *testing.T) {
 		h := f.prepare("host-02", true)
 		certify(t, h.cfg, nil)
 		h.testHost.boot()
-		if err := h.do(func() error { return h.loop.raiseLevel(fleetlevel.Known, "ana") }); err != nil {
+		if err := h.do(func() error { return h.loop.upgradeFormatLevel(fleetlevel.Known, "ana") }); err != nil {
 			t.Fatal(err)
 		}
 		h.apply(loginOf)

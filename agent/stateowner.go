@@ -47,9 +47,9 @@ type owner struct {
 	authorities []byte
 }
 
-// openBound opens the state of the fleet that this host is in. It sets cfg.Cluster.Name to the name of that fleet, also if the configuration
+// openStateFile opens the state of the fleet that this host is in. It sets cfg.Cluster.Name to the name of that fleet, also if the configuration
 // has no name, or another one by mistake.
-func openBound(cfg *Config, t *trust) (*bbolt.DB, error) {
+func openStateFile(cfg *Config, t *trust) (*bbolt.DB, error) {
 	cfg.configuredFleet = cfg.Cluster.Name
 	return openState(cfg, t)
 }
@@ -67,8 +67,8 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 	if err != nil {
 		return nil, closeAfter(db, err)
 	}
-	is, alone := owner{cfg.Cluster.Name, sumsOf(t.identity())}, t.own != ""
-	same := was.shares(is) || (was.fleet == is.fleet || is.fleet == "") && followed(db, cfg.Node.Name, was, t.identity) // of the same authority or its successor
+	is, alone := owner{cfg.Cluster.Name, authoritySums(t.identity())}, t.own != ""
+	same := was.shares(is) || (was.fleet == is.fleet || is.fleet == "") && followedAuthority(db, cfg.Node.Name, was, t.identity) // of the same authority or its successor
 	if alone {
 		same, is.authorities = same || len(was.authorities) == 0, nil
 	}
@@ -85,21 +85,21 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 	var to string
 	switch {
 	case was.fleet == "":
-		if from, to = is.findAside(path), path; from == "" {
-			return db, closeAfter(db, bind(db, was, is))
+		if from, to = is.findArchived(path), path; from == "" {
+			return db, closeAfter(db, saveBinding(db, was, is))
 		}
 	case same && (alone || was.fleet == is.fleet):
-		return db, closeAfter(db, bind(db, was, is))
+		return db, closeAfter(db, saveBinding(db, was, is))
 	case isolated && (is.fleet == certifiedFleet(t.identity()) || cfg.hasPods() && cfg.seeksOthers()):
-		to = path + renamedSuffix + was.fleet + time.Now().UTC().Format(".20060102T150405.000") // see takeBack
+		to = path + renamedSuffix + was.fleet + time.Now().UTC().Format(".20060102T150405.000") // see recoverArchived
 	case same && cfg.hasPods():
 		cfg.Cluster.Name, is.fleet = was.fleet, was.fleet
 		t.trouble("FleetNameChanged", cfg.fleetKept())
-		return db, closeAfter(db, bind(db, was, is))
+		return db, closeAfter(db, saveBinding(db, was, is))
 	default:
-		to = was.aside(path)
+		to = was.archivePath(path)
 		if len(was.authorities) == 0 {
-			break // see takeBack
+			break // see recoverArchived
 		}
 		t.trouble("StateSetAside", fmt.Errorf("this host has another cluster.name than %s, or certificates of another authority: the state of that fleet is kept as %s until it returns. All pods run on; picket delete pod ends those that are not wanted", was.fleet, to))
 	}
@@ -115,7 +115,7 @@ func (c Config) hasPods() bool {
 	return err != nil || slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasSuffix(e.Name(), ".json") })
 }
 
-func sumsOf(id *pki.Identity) (sums []byte) {
+func authoritySums(id *pki.Identity) (sums []byte) {
 	for _, ca := range id.AuthorityCertificates() {
 		sum := sha256.Sum256(ca)
 		sums = append(sums, sum[:]...)
@@ -140,8 +140,8 @@ const aloneSuffix = ".of-this-host"
 // renamedSuffix marks the state that a host had under another name of its fleet, before it met another host.
 const renamedSuffix = ".named."
 
-// aside returns the path for an owner's state that is set aside: <path>.of.<fleet>.<authority>.<authority>.<time>.
-func (o owner) aside(path string) string {
+// archivePath returns the path for an owner's state that is set aside: <path>.of.<fleet>.<authority>.<authority>.<time>.
+func (o owner) archivePath(path string) string {
 	if len(o.authorities) == 0 {
 		return path + aloneSuffix
 	}
@@ -152,8 +152,8 @@ func (o owner) aside(path string) string {
 	return path + time.Now().UTC().Format(".20060102T150405.000")
 }
 
-// findAside returns the state that was set aside for an owner, or for one that shares an authority with it; "" if there is none.
-func (o owner) findAside(path string) string {
+// findArchived returns the state that was set aside for an owner, or for one that shares an authority with it; "" if there is none.
+func (o owner) findArchived(path string) string {
 	if alone := path + aloneSuffix; len(o.authorities) == 0 && exists(alone) {
 		return alone
 	}
@@ -189,9 +189,9 @@ func checkFormat(db *bbolt.DB) error {
 	})
 }
 
-// bind saves which fleet the state belongs to. It writes nothing if that is saved already, because an agent must start on a full
+// saveBinding saves which fleet the state belongs to. It writes nothing if that is saved already, because an agent must start on a full
 // disk.
-func bind(db *bbolt.DB, was, is owner) error {
+func saveBinding(db *bbolt.DB, was, is owner) error {
 	if was.fleet == is.fleet && bytes.Equal(was.authorities, is.authorities) {
 		return nil
 	}
@@ -211,9 +211,9 @@ func bind(db *bbolt.DB, was, is owner) error {
 	return nil
 }
 
-// followed reports whether the fleet of a state has moved to an authority that is trusted now. Such states come from a release that
+// followedAuthority reports whether the fleet of a state has moved to an authority that is trusted now. Such states come from a release that
 // did not save changed authorities while it ran.
-func followed(db *bbolt.DB, self string, of owner, identity func() *pki.Identity) bool {
+func followedAuthority(db *bbolt.DB, self string, of owner, identity func() *pki.Identity) bool {
 	if len(of.authorities) == 0 {
 		return false
 	}
@@ -221,29 +221,29 @@ func followed(db *bbolt.DB, self string, of owner, identity func() *pki.Identity
 	return err == nil && roster.Followed(self)
 }
 
-// keepBound saves the authorities that this host trusts when they change. Otherwise the next start would take the state for another
+// saveOwner saves the authorities that this host trusts when they change. Otherwise the next start would take the state for another
 // fleet's. If saving fails, the next turn tries again.
-func (l *loop) keepBound() {
+func (l *loop) saveOwner() {
 	id := l.fleet.identity()
-	if id == l.boundAs || len(l.owner.authorities) == 0 {
+	if id == l.ownerIdentity || len(l.owner.authorities) == 0 {
 		return
 	}
-	is, lost := owner{l.owner.fleet, sumsOf(id)}, ""
+	is, lost := owner{l.owner.fleet, authoritySums(id)}, ""
 	if l.owner.shares(is) || l.fleet.roster.Followed(l.node.Name) {
-		err := bind(l.fleet.db, l.bound, is)
+		err := saveBinding(l.fleet.db, l.savedOwner, is)
 		l.owner = is // even if not saved: the next change is compared with this one
 		if err != nil {
 			l.log.Error("operation failed", "reason", "AuthorityNotNoted", "error", err)
 			return
 		}
-		l.bound = is
+		l.savedOwner = is
 	} else {
 		lost = fmt.Sprintf("ca.crt in %s has none of the authorities any more that this host's state was written under: picketd will set the state aside at its next start. "+
 			"If the fleet got another authority, put the certificate of the old one beside it until all hosts have new certificates", l.fleet.settings.pkiDir)
 	}
-	l.boundAs = id
+	l.ownerIdentity = id
 	if l.oldStatesOf != id {
-		l.toReturn = l.now()
+		l.nextArchiveCheck = l.now()
 	}
 	l.setProblem(conditionAuthority, "AuthorityReplaced", lost)
 }

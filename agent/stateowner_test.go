@@ -60,12 +60,12 @@ func TestStateBelongsToOneFleet(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		db, err := openBound(&cfg, trust)
+		db, err := openStateFile(&cfg, trust)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer db.Close()
-		trust.tellTo(func(reason string, _ error) { told += reason })
+		trust.reportTo(func(reason string, _ error) { told += reason })
 		s, err := cluster.OpenStore(db, "host-01", time.Now)
 		if err != nil {
 			t.Fatal(err)
@@ -187,7 +187,7 @@ func TestAnotherClusterNameStopsNothing(t *testing.T) {
 			}
 		}
 		leaver := f.hosts[2]
-		if err := leaver.do(func() error { leaver.loop.leaving = true; leaver.loop.setOut(); return nil }); err != nil {
+		if err := leaver.do(func() error { leaver.loop.leaving = true; leaver.loop.updateRemoved(); return nil }); err != nil {
 			t.Fatal(err)
 		}
 		leaver.after(time.Minute)
@@ -278,7 +278,7 @@ func TestAHostThatLeavesEndsWhatItDoesNotKnow(t *testing.T) {
 		if len(h.running()) != 1 {
 			t.Fatal("a pod of an unknown DaemonSet was to run on")
 		}
-		if err := h.do(func() error { h.loop.leaving = true; h.loop.setOut(); return nil }); err != nil {
+		if err := h.do(func() error { h.loop.leaving = true; h.loop.updateRemoved(); return nil }); err != nil {
 			t.Fatal(err)
 		}
 		h.after(time.Minute)

@@ -20,22 +20,22 @@ import (
 func (l *loop) statusesChanged() {
 	for _, st := range l.fleet.statuses.TakeNews() {
 		if st.Unit == nodes.StatusUnit {
-			l.hearHost(l.nodeNamed(st.Node))
+			l.applyHostStatus(l.nodeEntry(st.Node))
 			continue
 		}
-		if err := l.hearStatus(st); err != nil {
+		if err := l.applyStatus(st); err != nil {
 			l.log.Warn("what another host says is not understood", "host", st.Node, "daemonset", st.Unit, "error", err)
 		}
 	}
 }
 
-// hearHost handles what a host reports about itself.
-func (l *loop) hearHost(n *nodes.Node) {
+// applyHostStatus handles what a host reports about itself.
+func (l *loop) applyHostStatus(n *nodes.Node) {
 	before := n.Ready().Status
 	l.publishNode(n)
 	if n.Ready().Status != before {
 		n.ReadyAt = l.now()
-		for _, d := range l.daemonSets {
+		for _, d := range l.entries {
 			d.statusStale = d.statusStale || d.classes.count[daemonset.ClassTroubled]+d.classes.count[daemonset.ClassPending] > 0
 			if d.isPending() {
 				d.planSoon(l.now())
@@ -44,19 +44,19 @@ func (l *loop) hearHost(n *nodes.Node) {
 	}
 }
 
-func (l *loop) hearStatus(st cluster.Status) error {
+func (l *loop) applyStatus(st cluster.Status) error {
 	namespace, name, ok := strings.Cut(st.Unit, "/")
 	if !ok {
 		return fmt.Errorf("%q is no DaemonSet", st.Unit)
 	}
 	unit := types.NamespacedName{Namespace: namespace, Name: name}
-	d, known := l.daemonSets[unit]
+	d, known := l.entries[unit]
 	if known {
-		d.words.changed(st.Node)
+		d.peers.invalidate(st.Node)
 	}
 	if len(st.Body) == 0 {
 		if known {
-			l.classify(d, st.Node)
+			l.classifyHost(d, st.Node)
 			l.otherPods.StatusChanged(unit, st.Node)
 		}
 		return nil
@@ -66,26 +66,26 @@ func (l *loop) hearStatus(st cluster.Status) error {
 		return err
 	}
 	s.Node = st.Node
-	d = l.daemonSet(unit)
+	d = l.entryOf(unit)
 	l.classifyAs(d, st.Node, s, true)
 	l.otherPods.StatusChanged(unit, st.Node)
 	return nil
 }
 
-// sum computes the DaemonSet's status from the statuses of all hosts.
-func (l *loop) sum(d *daemonSet) {
+// aggregateStatus computes the DaemonSet's status from the statuses of all hosts.
+func (l *loop) aggregateStatus(d *entry) {
 	d.statusStale = false
 	if d.object == nil {
 		return
 	}
 	if d.classes.count[daemonset.ClassPending] > 0 {
-		l.renewWords(d)
+		l.refreshPeers(d)
 	} else {
-		d.words = words{}
+		d.peers = peerCache{}
 	}
-	words := l.notable(d, l.toSum[:0])
-	if l.toSum = words; d.words.of == nil {
-		l.toSum = nil
+	words := l.appendNotable(d, l.aggregateBuffer[:0])
+	if l.aggregateBuffer = words; d.peers.byHost == nil {
+		l.aggregateBuffer = nil
 	}
 	rest := daemonset.Rest{
 		Done: d.classes.count[daemonset.ClassDone], Away: d.classes.count[daemonset.ClassAway],
@@ -99,29 +99,29 @@ func (l *loop) sum(d *daemonSet) {
 	}
 }
 
-// notable appends the statuses that need attention, after this host's own.
-func (l *loop) notable(d *daemonSet, to []daemonset.Status) []daemonset.Status {
+// appendNotable appends the statuses that need attention, after this host's own.
+func (l *loop) appendNotable(d *entry, to []daemonset.Status) []daemonset.Status {
 	own := l.statusOf(d, l.node.Name)
 	own.Node = l.node.Name // it is empty until this host has planned
 	to = append(slices.Grow(to, 2+int(d.classes.count[daemonset.ClassTroubled]+d.classes.count[daemonset.ClassPending])), own)
-	for number, class := range d.classes.of {
+	for number, class := range d.classes.byNumber {
 		if class >= daemonset.ClassTroubled {
-			to = append(to, l.statusOf(d, l.names[number]))
+			to = append(to, l.statusOf(d, l.hostNames[number]))
 		}
 	}
 	return to
 }
 
-// tellingStatuses returns the statuses that show how an update has gone. Of the hosts that need no attention it returns only enough to
+// decisiveStatuses returns the statuses that show how an update has gone. Of the hosts that need no attention it returns only enough to
 // outnumber all others.
-func (l *loop) tellingStatuses(d *daemonSet) []daemonset.Status {
-	l.freshen(d)
-	telling := l.notable(d, nil)
+func (l *loop) decisiveStatuses(d *entry) []daemonset.Status {
+	l.refreshClasses(d)
+	telling := l.appendNotable(d, nil)
 	enough := 2 * len(telling)
 	for _, wanted := range []daemonset.Class{daemonset.ClassDone, daemonset.ClassAway} {
-		for number, class := range d.classes.of {
+		for number, class := range d.classes.byNumber {
 			if class == wanted && len(telling) < enough {
-				telling = append(telling, l.statusOf(d, l.names[number]))
+				telling = append(telling, l.statusOf(d, l.hostNames[number]))
 			}
 		}
 	}
@@ -129,7 +129,7 @@ func (l *loop) tellingStatuses(d *daemonSet) []daemonset.Status {
 }
 
 // statusesOf returns the statuses of all hosts for a DaemonSet, sorted by host.
-func (l *loop) statusesOf(d *daemonSet) []daemonset.Status {
+func (l *loop) statusesOf(d *entry) []daemonset.Status {
 	names := l.memberNames()
 	words := make([]daemonset.Status, 0, len(names))
 	for _, name := range names {
@@ -141,28 +141,28 @@ func (l *loop) statusesOf(d *daemonSet) []daemonset.Status {
 }
 
 // statusOf returns a host's status for a DaemonSet, with what this host knows about that host.
-func (l *loop) statusOf(d *daemonSet, name string) daemonset.Status {
+func (l *loop) statusOf(d *entry, name string) daemonset.Status {
 	if name == l.node.Name {
 		if !l.adopted {
 			return daemonset.Status{Node: name, Unheard: true, Silent: "containerd does not answer here", SilentSince: l.status.Since}
 		}
-		own := d.own
+		own := d.ownStatus
 		own.Late = l.isLate(d, own)
 		return own
 	}
-	kept, ok := d.words.of[name]
-	if !ok || d.words.stale[name] {
-		kept.Status, _ = l.heardOf(d, name)
+	kept, ok := d.peers.byHost[name]
+	if !ok || d.peers.stale[name] {
+		kept.Status, _ = l.peerStatus(d, name)
 	}
 	kept.Status.Late = l.isLate(d, kept.Status)
 	return kept.Status
 }
 
-// heardOf returns the last status of another host for a DaemonSet, with what is known about that host. told is false if there is none that this
+// peerStatus returns the last status of another host for a DaemonSet, with what is known about that host. told is false if there is none that this
 // release can read.
-func (l *loop) heardOf(d *daemonSet, name string) (status daemonset.Status, told bool) {
-	status, told = l.toldBy(d, name)
-	status = l.asHeard(status, name)
+func (l *loop) peerStatus(d *entry, name string) (status daemonset.Status, told bool) {
+	status, told = l.reportedStatus(d, name)
+	status = l.withLiveness(status, name)
 	status.Unheard = status.Generation < d.object.Generation
 	if n, ok := l.nodes[name]; ok && status.Unheard && status.Silent == "" && n.Ready().Status == corev1.ConditionFalse {
 		status.Silent, status.SilentSince = n.Ready().Message, n.Ready().LastTransitionTime.Time // until it knows what runs there, it decides nothing
@@ -172,8 +172,8 @@ func (l *loop) heardOf(d *daemonSet, name string) (status daemonset.Status, told
 
 // isLate reports whether a host that is alive has had enough time, but has not acknowledged the current version or has no available
 // pod.
-func (l *loop) isLate(d *daemonSet, word daemonset.Status) bool {
-	at := d.changed.Add(meetWithin)
+func (l *loop) isLate(d *entry, word daemonset.Status) bool {
+	at := d.changedAt.Add(lateAfter)
 	switch {
 	case word.Silent != "", !word.Unheard && (word.Available || word.Updating || !word.Placed):
 		return false
@@ -184,11 +184,11 @@ func (l *loop) isLate(d *daemonSet, word daemonset.Status) bool {
 	return true
 }
 
-// asHeard returns a host's status. If the host is not alive, asHeard adds since when.
-func (l *loop) asHeard(word daemonset.Status, name string) daemonset.Status {
+// withLiveness returns a host's status. If the host is not alive, withLiveness adds since when.
+func (l *loop) withLiveness(word daemonset.Status, name string) daemonset.Status {
 	word.Node = name
 	if m := l.members[name]; !m.Alive {
-		word.Silent, word.SilentSince = silence(m), m.Since
+		word.Silent, word.SilentSince = unreachableSince(m), m.Since
 	}
 	return word
 }
@@ -196,12 +196,12 @@ func (l *loop) asHeard(word daemonset.Status, name string) daemonset.Status {
 // revisionsOf returns the revisions of a DaemonSet's pods on all hosts, as far as this host knows. The history must keep them.
 func (l *loop) revisionsOf(unit types.NamespacedName) []string {
 	running := l.pods.RevisionsOf(unit)
-	if d, ok := l.daemonSets[unit]; ok {
+	if d, ok := l.entries[unit]; ok {
 		for _, node := range l.rosterNames {
 			if node == l.node.Name {
 				continue // its own are those of its pods
 			}
-			if word, told := l.toldBy(d, node); told && !slices.Contains(running, word.Revision) {
+			if word, told := l.reportedStatus(d, node); told && !slices.Contains(running, word.Revision) {
 				running = append(running, word.Revision)
 			}
 		}

@@ -21,8 +21,10 @@ const (
 	storageSeldom = time.Minute
 )
 
-// evict evicts a pod for the reason in message. Like a kubelet, it does not evict critical pods.
-func (l *loop) evict(uid types.UID, message string) error { return l.evictPod(uid, message, false) }
+// evictUnlessCritical evicts a pod for the reason in message. Like a kubelet, it does not evict critical pods.
+func (l *loop) evictUnlessCritical(uid types.UID, message string) error {
+	return l.evictPod(uid, message, false)
+}
 
 // evictPod evicts a pod; a critical pod only if critical is set.
 func (l *loop) evictPod(uid types.UID, message string, critical bool) error {
@@ -36,12 +38,12 @@ func (l *loop) evictPod(uid types.UID, message string, critical bool) error {
 		return nil
 	}
 	if err := l.pods.Evict(h, pods.Eviction{Message: message, At: l.now()}); err != nil {
-		l.failed("EvictionFailed", fmt.Errorf("cannot evict pod %s: %w", h.Pod.Name, err))
+		l.reportFailure("EvictionFailed", fmt.Errorf("cannot evict pod %s: %w", h.Pod.Name, err))
 		return err
 	}
 	l.log.Warn("pod is evicted", "pod", h.Pod.Namespace+"/"+h.Pod.Name, "reason", message)
 	l.events.Record(about, corev1.EventTypeWarning, pods.ReasonEvicted, message)
-	l.daemonSet(pods.Owner(h.Pod)).dirty = true
+	l.entryOf(pods.Owner(h.Pod)).dirty = true
 	return nil
 }
 
@@ -61,7 +63,7 @@ func (a *Agent) storageJob() job {
 				continue
 			}
 			began := time.Now()
-			a.measure(ctx, p)
+			a.measureStorage(ctx, p)
 			next[p.UID] = began.Add(min(storagePart*time.Since(began), storageSeldom))
 		}
 		due = next
@@ -69,13 +71,13 @@ func (a *Agent) storageJob() job {
 	}}
 }
 
-// measure measures one pod, and evicts it if it exceeds its limit. If it cannot be measured now, the next measurement follows.
-func (a *Agent) measure(ctx context.Context, p *corev1.Pod) {
+// measureStorage measures one pod, and evicts it if it exceeds its limit. If it cannot be measured now, the next measurement follows.
+func (a *Agent) measureStorage(ctx context.Context, p *corev1.Pod) {
 	used, err := a.loop.pods.Config.Storage(ctx, p, a.runtime.LayerUsage)
 	if err != nil {
 		a.log.Debug("cannot measure what a pod takes of the disk", "pod", p.Namespace+"/"+p.Name, "error", err)
 	}
 	if message := used.Exceeds(p); message != "" {
-		_ = a.loop.do(ctx, func() error { return a.loop.evict(p.UID, message) }) // evict reports its errors
+		_ = a.loop.do(ctx, func() error { return a.loop.evictUnlessCritical(p.UID, message) }) // evict reports its errors
 	}
 }

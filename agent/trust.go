@@ -33,12 +33,12 @@ type trust struct {
 	serving *pki.Serving
 	now     func() time.Time
 
-	news         chan struct{} // signals that other certificate files were read
-	keepIdentity health.Retry  // see keep
+	reloaded     chan struct{} // signals that other certificate files were read
+	keepIdentity health.Retry  // see saveCopy
 
 	mu      sync.Mutex
-	tell    func(reason string, err error) // reports a problem; nil until there is a loop
-	untold  []trouble
+	report  func(reason string, err error) // reports a problem; nil until there is a loop
+	pending []trouble
 	refused string // why the files that are there are not used; "" when they are
 	renewal struct {
 		active bool   // hosts of this fleet renew certificates
@@ -54,7 +54,7 @@ type trouble struct {
 // newTrust reads the certificates, or makes them at the first start of a host that has none, together with an administrator's
 // kubeconfig in <dataDir>/kubeconfig.
 func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
-	t := &trust{cfg: cfg, now: time.Now, news: make(chan struct{}, 1), host: pki.Host{Node: cfg.Node.Name, Door: true, Addresses: []string{cfg.apiAddress()}}}
+	t := &trust{cfg: cfg, now: time.Now, reloaded: make(chan struct{}, 1), host: pki.Host{Node: cfg.Node.Name, Door: true, Addresses: []string{cfg.apiAddress()}}}
 	dir := cfg.API.PKI
 	switch _, err := os.Stat(cfg.hostCert()); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -70,13 +70,13 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 		_ = os.Remove(cfg.ownKubeconfig()) // it belongs to the host's own authority, which users of a fleet do not need
 	}
 	if err := t.serve(dir, func(err error) {
-		if t.refuse(err); err == nil {
+		if t.setRefused(err); err == nil {
 			log.Info("new certificates are in use", "directory", dir)
 		}
 	}); err != nil {
 		return nil, err
 	}
-	t.keep()
+	t.saveCopy()
 	return t, nil
 }
 
@@ -96,12 +96,12 @@ func (t *trust) serve(dir string, report func(error)) error {
 	}
 	t.serving = last
 	last.Watch(dir)
-	t.refuse(fmt.Errorf("those of before are used: %w", err))
+	t.setRefused(fmt.Errorf("those of before are used: %w", err))
 	return nil
 }
 
-// refuse records why new files are not used; nil means that they are.
-func (t *trust) refuse(err error) {
+// setRefused records why new files are not used; nil means that they are.
+func (t *trust) setRefused(err error) {
 	text := ""
 	if err != nil {
 		t.trouble("InvalidCertificate", err)
@@ -110,11 +110,11 @@ func (t *trust) refuse(err error) {
 	t.mu.Lock()
 	t.refused = text
 	t.mu.Unlock()
-	ring(t.news)
+	signal(t.reloaded)
 }
 
-// keep copies the administrator's certificates that are in use.
-func (t *trust) keep() {
+// saveCopy copies the administrator's certificates that are in use.
+func (t *trust) saveCopy() {
 	if t.own != "" {
 		return
 	}
@@ -156,12 +156,12 @@ func (c Config) CheckCertificates() error {
 	return c.certifiedBy(id)
 }
 
-// trouble reports a problem through the loop. Before there is a loop, it keeps the problem for tellTo. It is safe for concurrent use.
+// trouble reports a problem through the loop. Before there is a loop, it keeps the problem for reportTo. It is safe for concurrent use.
 func (t *trust) trouble(reason string, err error) {
 	t.mu.Lock()
-	tell := t.tell
+	tell := t.report
 	if tell == nil {
-		t.untold = append(t.untold, trouble{reason, err})
+		t.pending = append(t.pending, trouble{reason, err})
 	}
 	t.mu.Unlock()
 	if tell != nil {
@@ -169,11 +169,11 @@ func (t *trust) trouble(reason string, err error) {
 	}
 }
 
-// tellTo sets the function that reports problems, and reports those that were kept.
-func (t *trust) tellTo(tell func(reason string, err error)) {
+// reportTo sets the function that reports problems, and reports those that were kept.
+func (t *trust) reportTo(tell func(reason string, err error)) {
 	t.mu.Lock()
-	untold := t.untold
-	t.tell, t.untold = tell, nil
+	untold := t.pending
+	t.report, t.pending = tell, nil
 	t.mu.Unlock()
 	for _, u := range untold {
 		tell(u.reason, u.err)
@@ -223,7 +223,7 @@ func (t *trust) server() string {
 
 // certificateJob renews the host's own certificates. About the administrator's it reports when they expire soon or are refused.
 func (a *Agent) certificateJob() job {
-	return job{every: renewEvery, first: true, wake: [2]<-chan struct{}{a.trust.news}, run: func(ctx context.Context) error {
+	return job{every: renewEvery, first: true, wake: [2]<-chan struct{}{a.trust.reloaded}, run: func(ctx context.Context) error {
 		if a.trust.own != "" {
 			if err := a.trust.renew(); err != nil {
 				a.trust.trouble("CertificateNotRenewed", err)
@@ -231,8 +231,8 @@ func (a *Agent) certificateJob() job {
 			return nil
 		}
 		a.reportCertificates(ctx)
-		reason, message := a.trust.look()
-		_ = a.loop.do(ctx, func() error { a.loop.setProblem(nodes.ConditionCertificate, reason, shortened(message)); return nil }) // fails when the agent ends
+		reason, message := a.trust.checkCertificates()
+		_ = a.loop.do(ctx, func() error { a.loop.setProblem(nodes.ConditionCertificate, reason, shorten(message)); return nil }) // fails when the agent ends
 		return nil
 	}}
 }
@@ -243,16 +243,16 @@ const warnBefore = 14 * 24 * time.Hour
 // warnRenewerBefore is the same for a renewing authority. A new one has to reach every host before it renews anything.
 const warnRenewerBefore = 90 * 24 * time.Hour
 
-// look returns what is wrong with the administrator's certificates; message is "" if nothing is. Then it copies them.
-func (t *trust) look() (reason, message string) {
+// checkCertificates returns what is wrong with the administrator's certificates; message is "" if nothing is. Then it copies them.
+func (t *trust) checkCertificates() (reason, message string) {
 	t.mu.Lock()
 	refused := t.refused
 	t.mu.Unlock()
 	if refused != "" {
 		return "InvalidCertificate", refused
 	}
-	t.keep()
-	return "CertificateExpires", t.expires()
+	t.saveCopy()
+	return "CertificateExpires", t.expiryWarning()
 }
 
 // setRenewal records whether hosts of the fleet renew certificates, and why this host's is not renewed.
@@ -266,12 +266,12 @@ func (t *trust) setRenewal(active bool, err error) {
 	t.renewal.active, t.renewal.failed = active, failed
 	t.mu.Unlock()
 	if changed {
-		ring(t.news)
+		signal(t.reloaded)
 	}
 }
 
-// expires reports which of the administrator's certificates expires soon, or has expired; "" when none does.
-func (t *trust) expires() string {
+// expiryWarning reports which of the administrator's certificates expires soon, or has expired; "" when none does.
+func (t *trust) expiryWarning() string {
 	err := cmp.Or(t.hostExpires(), t.authorityExpires(), t.renewerExpires())
 	if err == nil {
 		return ""

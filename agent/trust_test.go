@@ -33,7 +33,7 @@ func TestAStartWithSpoiltCertificates(t *testing.T) {
 		complaint := func(tr *trust) (text string) {
 			time.Sleep(2 * time.Second) // the files are looked at once a second
 			tr.identity()
-			_, text = tr.look()
+			_, text = tr.checkCertificates()
 			return text
 		}
 		older := t.TempDir()
@@ -93,7 +93,7 @@ func TestACertificateThatRunsOut(t *testing.T) {
 		for days, want := range map[int]string{300: "", 352: "other hosts and users refuse this host from then on", 400: "make a new one"} {
 			tr.now = func() time.Time { return time.Now().AddDate(0, 0, days) }
 			said := ""
-			_, said = tr.look()
+			_, said = tr.checkCertificates()
 			if (said == "") != (want == "") || !strings.Contains(said, want) {
 				t.Errorf("after %d days: %q", days, said)
 			}

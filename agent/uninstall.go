@@ -84,7 +84,7 @@ func (c Config) lockState() (*os.File, error) {
 
 // answers waits until the runtime has listed what containerd runs.
 func answers(ctx context.Context, rt *runtime.Runtime) error {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 	defer cancel()
 	if _, connected := <-rt.Subscribe(ctx); !connected {
 		return errors.New("containerd does not answer")

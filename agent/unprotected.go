@@ -9,7 +9,7 @@ import (
 // warnIfUnprotected records a warning if Secrets were written while the fleet does not protect them. It is for writes that have no client
 // who could get the warning. source is where the objects come from. Call it in the loop.
 func warnIfUnprotected(l *loop, source string, written []manifest.Ref) {
-	if l.fleet.guarded() {
+	if l.fleet.isProtected() {
 		return
 	}
 	var secrets []string
@@ -22,6 +22,6 @@ func warnIfUnprotected(l *loop, source string, written []manifest.Ref) {
 		return
 	}
 	if warning := l.levelStatus().Unprotected(); warning != "" {
-		l.trouble("SecretUnprotected", fmt.Errorf("%s: wrote %s, but %s", source, listed(secrets), warning))
+		l.warn("SecretUnprotected", fmt.Errorf("%s: wrote %s, but %s", source, listKeys(secrets), warning))
 	}
 }

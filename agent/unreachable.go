@@ -15,5 +15,5 @@ func whyUnreachable(statuses *cluster.Statuses, host string, m member) (reason, 
 			return "NodeDown", "the host shut down at " + last.Since.UTC().Format(time.RFC3339) + " and stopped its pods"
 		}
 	}
-	return "NodeStatusUnknown", silence(m) + ": the host, its picketd or the network is down; its pods may still be running"
+	return "NodeStatusUnknown", unreachableSince(m) + ": the host, its picketd or the network is down; its pods may still be running"
 }

@@ -22,12 +22,12 @@ func (h *testHost) podReport() *report.Status {
 	h.t.Helper()
 	h.quiet()
 	var hosts []corev1.Node
-	for _, n := range cached[*corev1.Node](h.loop, nodes.Resource) {
+	for _, n := range listCached[*corev1.Node](h.loop, nodes.Resource) {
 		hosts = append(hosts, *n)
 	}
 	status := report.New()
 	status.AddHosts(hosts)
-	for _, ds := range cached[*appsv1.DaemonSet](h.loop, resourceDaemonSets) {
+	for _, ds := range listCached[*appsv1.DaemonSet](h.loop, resourceDaemonSets) {
 		var why *daemonset.Why
 		if !report.Settled(ds) {
 			var err error

@@ -23,11 +23,11 @@ import (
 type usage struct {
 	node       string
 	loop       *loop
-	runtime    containers
+	runtime    containerRuntime
 	host, pods *hostinfo.Meter
 }
 
-func newUsage(l *loop, r containers) *usage {
+func newUsage(l *loop, r containerRuntime) *usage {
 	u := &usage{node: l.node.Name, loop: l, runtime: r}
 	u.host = hostinfo.NewMeter(func(context.Context) (map[string]hostinfo.Used, error) {
 		used, err := u.hostUsage()

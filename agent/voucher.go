@@ -20,7 +20,7 @@ const annotationVoucher = "picket.io/voucher"
 // vouch implements api.Options.Vouch.
 func (f *fleet) vouch(node string, p *corev1.Pod) error {
 	delete(p.Annotations, annotationVoucher)
-	if !f.guarded() || len(manifest.PodRefs(p.Namespace, &p.Spec)) == 0 {
+	if !f.isProtected() || len(manifest.PodRefs(p.Namespace, &p.Spec)) == 0 {
 		return nil
 	}
 	var certificate []byte
@@ -44,8 +44,8 @@ func (f *fleet) voucher(node string, p *corev1.Pod) []byte {
 	return []byte(strings.Join(parts, "\x00"))
 }
 
-// vouched reports whether a door has sent this pod to its host.
-func (f *fleet) vouched(node string, p *corev1.Pod) bool {
+// isVouched reports whether a door has sent this pod to its host.
+func (f *fleet) isVouched(node string, p *corev1.Pod) bool {
 	certificate, signature, _ := strings.Cut(p.Annotations[annotationVoucher], ".")
 	c, err := base64.StdEncoding.DecodeString(certificate)
 	s, bad := base64.StdEncoding.DecodeString(signature)

@@ -27,7 +27,7 @@ func (h *testHost) act(actions ...daemonset.Action) {
 	h.t.Helper()
 	if err := h.do(func() error {
 		for _, a := range actions {
-			h.loop.act(context.Background(), webName, h.loop.daemonSets[webName], a, false, h.loop.now())
+			h.loop.executeAction(context.Background(), webName, h.loop.entries[webName], a, false, h.loop.now())
 		}
 		return nil
 	}); err != nil {
@@ -60,7 +60,7 @@ func (h *testHost) onlyWarm() daemonset.Warm {
 func (h *testHost) update(image string) (revision string) {
 	h.t.Helper()
 	h.apply(pausedWeb(image))
-	_ = h.do(func() error { revision = currentRevision(h.loop.daemonSets[webName].revisions); return nil })
+	_ = h.do(func() error { revision = currentRevision(h.loop.entries[webName].revisions); return nil })
 	return revision
 }
 
@@ -136,14 +136,14 @@ func TestWarmPodIsDiscarded(t *testing.T) {
 				t.Fatal(err)
 			}
 			gone(t, h, 0)
-			if len(h.loop.daemonSets) != 0 {
-				t.Errorf("DaemonSets are left: %v", h.loop.daemonSets)
+			if len(h.loop.entries) != 0 {
+				t.Errorf("DaemonSets are left: %v", h.loop.entries)
 			}
 		})
 	})
 	t.Run("when the host is out", func(t *testing.T) {
 		withWarm(t, func(t *testing.T, h *testHost, revision string) {
-			if err := h.do(func() error { h.loop.leaving = true; h.loop.setOut(); return nil }); err != nil {
+			if err := h.do(func() error { h.loop.leaving = true; h.loop.updateRemoved(); return nil }); err != nil {
 				t.Fatal(err)
 			}
 			gone(t, h, 0)
@@ -278,7 +278,7 @@ func TestWarmPodFollowsConfigMaps(t *testing.T) {
 		h.apply(text)
 		h.apply(strings.Replace(text, "busybox:1", "busybox:2", 1))
 		var revision string
-		_ = h.do(func() error { revision = currentRevision(h.loop.daemonSets[webName].revisions); return nil })
+		_ = h.do(func() error { revision = currentRevision(h.loop.entries[webName].revisions); return nil })
 		h.act(daemonset.Action{Kind: daemonset.Prepare, Revision: revision})
 		warm := h.onlyWarm()
 		h.apply("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\ndata: {A: new}\n")

@@ -27,12 +27,12 @@ import (
 const stageAfter = 300 * time.Millisecond
 
 // planOf identifies the current revision of a DaemonSet, with its waves.
-func (d *daemonSet) planOf() objects.Plan {
-	return objects.NewPlan(d.object.UID, currentRevision(d.revisions), d.restartsOn(), d.object.Annotations[daemonset.AnnotationWaves])
+func (d *entry) planOf() objects.Plan {
+	return objects.NewPlan(d.object.UID, currentRevision(d.revisions), d.restartConfig(), d.object.Annotations[daemonset.AnnotationWaves])
 }
 
 // stageOf returns how far the current revision has gone through its waves.
-func (l *loop) stageOf(name types.NamespacedName, d *daemonSet) daemonset.Stage {
+func (l *loop) stageOf(name types.NamespacedName, d *entry) daemonset.Stage {
 	s := daemonset.Stage{Waves: uint(len(d.waves))}
 	if o, ok := l.store.Get(objects.StageKey(name)); s.Waves > 0 && ok {
 		stored := objects.Stage(o.Version)
@@ -42,7 +42,7 @@ func (l *loop) stageOf(name types.NamespacedName, d *daemonSet) daemonset.Stage 
 }
 
 // waveOf returns the wave of a host by its labels; 0 if it is not known.
-func (l *loop) waveOf(d *daemonSet, node string) uint {
+func (l *loop) waveOf(d *entry, node string) uint {
 	n, ok := l.cache.Get(nodes.Resource, "", node)
 	if !ok {
 		return 0
@@ -50,13 +50,13 @@ func (l *loop) waveOf(d *daemonSet, node string) uint {
 	return daemonset.WaveOf(d.waves, n.GetLabels())
 }
 
-func (l *loop) courseOf(d *daemonSet) daemonset.Course {
-	return daemonset.Course{Waves: d.waves, Stage: d.common.Stage, TooOld: l.withoutWaves(d), Untried: d.stage.untried}
+func (l *loop) courseOf(d *entry) daemonset.Course {
+	return daemonset.Course{Waves: d.waves, Stage: d.common.Stage, TooOld: l.hostsWithoutWaves(d), Untried: d.stage.untried}
 }
 
-// withoutWaves returns the hosts whose picketd knows no waves, as a text; "" if there are none. No update in waves begins beside them: they never
+// hostsWithoutWaves returns the hosts whose picketd knows no waves, as a text; "" if there are none. No update in waves begins beside them: they never
 // agree with the others about its view.
-func (l *loop) withoutWaves(d *daemonSet) string {
+func (l *loop) hostsWithoutWaves(d *entry) string {
 	if len(d.waves) == 0 || l.level >= fleetlevel.Waves {
 		return ""
 	}
@@ -72,27 +72,27 @@ func (l *loop) withoutWaves(d *daemonSet) string {
 	return daemonset.Named(old)
 }
 
-func (l *loop) showStage(name types.NamespacedName) {
-	if d, ok := l.daemonSets[name]; ok {
+func (l *loop) applyStage(name types.NamespacedName) {
+	if d, ok := l.entries[name]; ok {
 		d.viewStale, d.dirty, d.statusStale = true, true, true
 	}
 }
 
-// advance writes the next stage of an update in waves, if this host is a door. The one where the DaemonSet was written does so at once: the
+// advanceStage writes the next stage of an update in waves, if this host is a door. The one where the DaemonSet was written does so at once: the
 // others tell it first.
-func (l *loop) advance(name types.NamespacedName, d *daemonSet, stage uint, now time.Time) {
+func (l *loop) advanceStage(name types.NamespacedName, d *entry, stage uint, now time.Time) {
 	if stage == 0 {
-		d.through = time.Time{}
+		d.stageDoneSince = time.Time{}
 		return
 	}
-	if l.mayWrite(forAll) != nil {
+	if l.checkWritable(anyKey) != nil {
 		return
 	}
-	if d.through.IsZero() {
-		d.through = now
+	if d.stageDoneSince.IsZero() {
+		d.stageDoneSince = now
 	}
-	at := d.through.Add(stageAfter)
-	if writer := l.writtenAt(d); writer == l.node.Name || !l.members[writer].Alive {
+	at := d.stageDoneSince.Add(stageAfter)
+	if writer := l.originOf(d); writer == l.node.Name || !l.members[writer].Alive {
 		at = now
 	}
 	switch {
@@ -104,12 +104,12 @@ func (l *loop) advance(name types.NamespacedName, d *daemonSet, stage uint, now 
 		return
 	}
 	if err := l.writeStage(name, d, stage, "picketd"); err != nil {
-		l.failed("WaveNotBegun", fmt.Errorf("the update of DaemonSet %s stays in its wave: %w", name, err))
+		l.reportFailure("WaveNotBegun", fmt.Errorf("the update of DaemonSet %s stays in its wave: %w", name, err))
 		d.wakeUpBy(now.Add(tick))
 	}
 }
 
-func (l *loop) writeStage(name types.NamespacedName, d *daemonSet, number uint, author string) error {
+func (l *loop) writeStage(name types.NamespacedName, d *entry, number uint, author string) error {
 	before, exists := l.store.Get(objects.StageKey(name))
 	plan, stored := d.planOf(), objects.Stage(before.Version)
 	if exists && stored.Number(plan) >= number {
@@ -130,10 +130,10 @@ func (l *loop) writeStage(name types.NamespacedName, d *daemonSet, number uint, 
 	return nil
 }
 
-// renewStages signs stages anew whose signer is no longer accepted. A stage has no room for a new generation: its epoch grows.
-func (l *loop) renewStages(keys []string) (writes []cluster.Write) {
+// resignStages signs stages anew whose signer is no longer accepted. A stage has no room for a new generation: its epoch grows.
+func (l *loop) resignStages(keys []string) (writes []cluster.Write) {
 	for _, key := range keys {
-		if name, ok := objects.StagedBy(key); ok && l.mayWrite(key) == nil {
+		if name, ok := objects.StagedBy(key); ok && l.checkWritable(key) == nil {
 			o, _ := l.store.Get(key)
 			writes = append(writes, objects.Stage(o.Version).Renewed().Write(name))
 		}
@@ -171,20 +171,20 @@ func (w *wavesAt) list() (waves []metrics.Wave) {
 
 // Promote ends the open wave of an update, or all waves, for a user (api.Promoter).
 func (b *backend) Promote(ctx context.Context, name types.NamespacedName, p api.Promotion, author string) (done string, err error) {
-	b.loop.catchUp(ctx)
+	b.loop.waitForSync(ctx)
 	l := b.loop
 	err = l.do(ctx, func() error {
-		d, ok := l.daemonSets[name]
+		d, ok := l.entries[name]
 		if !ok || d.object == nil {
 			return apierrors.NewNotFound(resourceDaemonSets, name.Name)
 		}
-		if err := l.mayWrite(forAll); err != nil {
+		if err := l.checkWritable(anyKey); err != nil {
 			return apierrors.NewForbidden(resourceDaemonSets, name.Name, err)
 		}
-		l.freshen(d)
-		l.renewView(name, d)
-		if p.Generation != 0 && p.Generation != d.since {
-			return api.NewOtherGeneration(resourceDaemonSets, name.Name, d.since, p.Generation)
+		l.refreshClasses(d)
+		l.refreshView(name, d)
+		if p.Generation != 0 && p.Generation != d.shownGeneration {
+			return api.NewOtherGeneration(resourceDaemonSets, name.Name, d.shownGeneration, p.Generation)
 		}
 		if why := l.courseOf(d).Refusal(p.All, d.isPending()); why != "" {
 			return apierrors.NewConflict(resourceDaemonSets, name.Name, errors.New(why))
@@ -194,8 +194,8 @@ func (b *backend) Promote(ctx context.Context, name types.NamespacedName, p api.
 		if err := l.writeStage(name, d, number, author); err != nil {
 			return asStatus(err)
 		}
-		l.renewView(name, d)
-		l.sum(d) // whoever asks next is told of the new stage
+		l.refreshView(name, d)
+		l.aggregateStatus(d) // whoever asks next is told of the new stage
 		return nil
 	})
 	return done, err

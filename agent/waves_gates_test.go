@@ -287,7 +287,7 @@ func TestAnOlderDoorDoesNotEndAHold(t *testing.T) {
 		f.updateCanary(canaryFirst("busybox:2", "Hold", ""), "busybox:2")
 		f.isolate("host-01")
 		time.Sleep(30 * time.Second)
-		if err := canary.do(func() error { return canary.loop.writeStage(web, canary.loop.daemonSets[web], 3, "picketd") }); err != nil {
+		if err := canary.do(func() error { return canary.loop.writeStage(web, canary.loop.entries[web], 3, "picketd") }); err != nil {
 			t.Fatal(err)
 		}
 		f.net.Heal()

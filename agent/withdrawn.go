@@ -38,14 +38,14 @@ func withdrawsAccess(o cluster.Object) bool {
 	return err == nil && ref.Kind == manifest.KindNode
 }
 
-// guarded reports whether the fleet refuses what was signed with a withdrawn certificate.
-func (f *fleet) guarded() bool { return f.level.Load() >= fleetlevel.Guarded }
+// isProtected reports whether the fleet refuses what was signed with a withdrawn certificate.
+func (f *fleet) isProtected() bool { return f.level.Load() >= fleetlevel.Guarded }
 
 // refuseSigner returns why objects that a host has signed with a certificate are refused, for cluster.Seal. All hosts must agree about
 // that, so it depends on the fleet level.
 func (f *fleet) refuseSigner(by cluster.Signer) error {
 	switch {
-	case !f.guarded():
+	case !f.isProtected():
 		return nil
 	case f.roster.Replaced(by.Node, time.Unix(by.Issued, 0)):
 		return fmt.Errorf("%s, which signed it, has a newer certificate since", by.Node)
@@ -57,7 +57,7 @@ func (f *fleet) refuseSigner(by cluster.Signer) error {
 
 // refuseNotices returns why the notices of a door about other hosts are refused, for cluster.Roster.
 func (f *fleet) refuseNotices(by cluster.Signer) error {
-	if f.guarded() && f.roster.Refused(by.Node, time.Unix(by.Issued, 0)) {
+	if f.isProtected() && f.roster.Refused(by.Node, time.Unix(by.Issued, 0)) {
 		return fmt.Errorf("%s was deleted", by.Node)
 	}
 	return f.refuseSigner(by)
@@ -115,65 +115,65 @@ func suspectClock(r pki.Revocation, cert *x509.Certificate) string {
 
 // watchIdentity lets this host sign its objects anew when its certificate has changed, before others refuse the old signatures.
 func (l *loop) watchIdentity(now time.Time) {
-	if id := l.fleet.identity(); id != l.signedAs && l.fleet.guarded() {
-		l.signedAs, l.toSignOwn = id, now
+	if id := l.fleet.identity(); id != l.signedAs && l.fleet.isProtected() {
+		l.signedAs, l.nextOwnResign = id, now
 	}
 }
 
-// signOwn signs anew what this host has signed with an earlier certificate.
-func (l *loop) signOwn() {
-	l.toSignOwn = time.Time{}
+// resignOwn signs anew what this host has signed with an earlier certificate.
+func (l *loop) resignOwn() {
+	l.nextOwnResign = time.Time{}
 	var keys []string
 	for _, o := range l.store.All() {
 		if o.Origin == l.node.Name && !bytes.Equal(o.Credential, l.signedAs.Certificate.Leaf.Raw) {
 			keys = append(keys, o.Key)
 		}
 	}
-	if !l.signAnew(keys) {
-		l.toSignOwn = l.now().Add(tick)
+	if !l.resignObjects(keys) {
+		l.nextOwnResign = l.now().Add(tick)
 	}
 }
 
-// signAnew signs objects again with this host's certificate. It returns false if it must be tried again soon: a host that was away must
+// resignObjects signs objects again with this host's certificate. It returns false if it must be tried again soon: a host that was away must
 // not write old versions.
-func (l *loop) signAnew(keys []string) bool {
-	stages := l.renewStages(keys)
+func (l *loop) resignObjects(keys []string) bool {
+	stages := l.resignStages(keys)
 	keys = slices.DeleteFunc(keys, func(key string) bool {
 		_, _, excluded := objects.Excludes(key) // a new version would change its content; doors exclude the host again if needed
-		_, staged := objects.StagedBy(key)      // see renewStages
+		_, staged := objects.StagedBy(key)      // see resignStages
 		o, _ := l.store.Get(key)
-		return excluded || staged || o.Withheld || l.mayWrite(key) != nil
+		return excluded || staged || o.Withheld || l.checkWritable(key) != nil
 	})
-	if len(keys)+len(stages) == 0 || l.out != "" {
+	if len(keys)+len(stages) == 0 || l.removedReason != "" {
 		return true
 	}
 	if !l.fleet.isCurrent() {
 		return false
 	}
 	if err := l.commit(stages); err != nil {
-		l.failed("NotAdopted", fmt.Errorf("the stages of updates in waves cannot be signed anew: %w", err))
+		l.reportFailure("NotAdopted", fmt.Errorf("the stages of updates in waves cannot be signed anew: %w", err))
 	}
 	if len(keys) == 0 {
 		return true
 	}
 	stored, err := l.store.ResignAll(keys, objects.SameGeneration)
 	if err != nil {
-		l.failed("NotAdopted", fmt.Errorf("objects whose signatures are refused, such as %s, cannot be signed anew: %w", keys[0], err))
+		l.reportFailure("NotAdopted", fmt.Errorf("objects whose signatures are refused, such as %s, cannot be signed anew: %w", keys[0], err))
 	}
 	l.objects.ApplyAll(stored)
 	l.fleet.send(stored)
 	return true
 }
 
-// unsound returns the keys of the objects that a door must sign anew: others refuse them, or soon will because their signer's
+// keysToResign returns the keys of the objects that a door must sign anew: others refuse them, or soon will because their signer's
 // certificate ends. For the latter there is time: it is enough if one door does so within some minutes.
-func (l *loop) unsound() []string {
+func (l *loop) keysToResign() []string {
 	by, err := cluster.Certificates(l.fleet.identity).Self()
 	if err != nil || l.fleet.refuseSigner(by) != nil {
 		return nil // this host's signature is no better
 	}
 	keys := l.store.Orphans()
-	if end := l.now().Add(resignBefore); l.fleet.guarded() && by.Expires > end.Unix() && rand.N(l.liveDoors()) == 0 {
+	if end := l.now().Add(resignBefore); l.fleet.isProtected() && by.Expires > end.Unix() && rand.N(l.liveDoors()) == 0 {
 		keys = append(keys, l.store.EndingBefore(end)...)
 	}
 	slices.Sort(keys)
@@ -207,16 +207,16 @@ func (l *loop) resignDelay() time.Duration {
 
 // resignSoon schedules a check for orphans after the members of the fleet have changed.
 func (l *loop) resignSoon() {
-	if soon := l.now().Add(l.resignDelay()); l.toResign.IsZero() || soon.Before(l.toResign) && len(l.store.Orphans()) > 0 {
-		l.toResign = soon // not all doors at once
+	if soon := l.now().Add(l.resignDelay()); l.nextOrphanCheck.IsZero() || soon.Before(l.nextOrphanCheck) && len(l.store.Orphans()) > 0 {
+		l.nextOrphanCheck = soon // not all doors at once
 	}
 }
 
 // resignAfter schedules the next check for orphans.
-func (l *loop) resignAfter(d time.Duration) { l.toResign = l.now().Add(d) }
+func (l *loop) resignAfter(d time.Duration) { l.nextOrphanCheck = l.now().Add(d) }
 
-// signOwnTask is the re-signing of this host's own objects.
-func (l *loop) signOwnTask() task { return task{l.toSignOwn, l.signOwn} }
+// resignOwnTask is the re-signing of this host's own objects.
+func (l *loop) resignOwnTask() task { return task{l.nextOwnResign, l.resignOwn} }
 
 // orphansTask is the next check for objects whose signature is refused.
-func (l *loop) orphansTask() task { return task{l.toResign, l.resignOrphans} }
+func (l *loop) orphansTask() task { return task{l.nextOrphanCheck, l.resignOrphans} }

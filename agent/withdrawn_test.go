@@ -22,14 +22,14 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// serveAPI serves the API as Agent.meet does.
+// serveAPI serves the API as Agent.joinFleet does.
 func (h *fleetHost) serveAPI(listener net.Listener) (end func() error) {
 	h.t.Helper()
 	f := h.loop.fleet
 	b := &backend{loop: h.loop, usage: newUsage(h.loop, h.fake), runtime: h.fake}
 	server, err := api.New(api.Options{
 		Cache: h.loop.cache, Backend: b, TLSConfig: h.trust.tlsConfig(), NodeName: h.cfg.Node.Name, Fleet: fleetAPI{fleet: f}, PeerHandler: h.agent().peerHandler(),
-		Door: f.door, Levels: b, Backups: b, Revocations: b, Confirmations: confirmations{f}, Refuse: f.refuseCaller, Keeper: h.loop.keeper.host,
+		Door: f.selfIsDoor, Levels: b, Backups: b, Revocations: b, Confirmations: confirmations{f}, Refuse: f.refuseCaller, Keeper: h.loop.keeper.host,
 	})
 	if err != nil {
 		h.t.Fatal(err)
@@ -60,7 +60,7 @@ func (f *testFleet) guard() {
 		f.t.Fatal(err)
 	}
 	f.within(time.Minute, "all know the level", func() bool {
-		return f.everywhere(func(h *fleetHost) bool { return h.loop.fleet.guarded() })
+		return f.everywhere(func(h *fleetHost) bool { return h.loop.fleet.isProtected() })
 	})
 }
 

@@ -21,7 +21,7 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 		s := newHostShare(t, 5, 1)
 		defer s.stop()
 		l := s.loop
-		d := l.daemonSets[s.sets[0]]
+		d := l.entries[s.sets[0]]
 		var notices []cluster.Notice
 		var reports []cluster.Object
 		for i := range s.names {
@@ -32,11 +32,11 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 		said := make([][]cluster.Status, len(s.names)) // host and pod, for each round
 		for i := range s.names {
 			said[i] = s.statuses(i, 4, func(round int, say func(string, []byte)) {
-				own := d.own
+				own := d.ownStatus
 				own.PodUID, own.Restarts = types.UID(uuid.NewSHA1(uuid.Nil, []byte(s.names[i])).String()), int32(round)
 				own.Stuck = round == 3
 				say(nodes.StatusUnit, nodes.Status{ContainerdUp: round != 1, Since: time.Now().Add(time.Duration(round))}.Encode())
-				say(d.unit, own.Encode())
+				say(d.statusUnit, own.Encode())
 			})
 			said[i] = append(said[i][:2], said[i][len(said[i])-6:]...)
 			s.hear(said[i][:2]...)
@@ -44,7 +44,7 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 		judge := func(want string) {
 			t.Helper()
 			s.inLoop(func() {
-				for _, statuses := range [][]daemonset.Status{l.statusesOf(d), l.tellingStatuses(d)} {
+				for _, statuses := range [][]daemonset.Status{l.statusesOf(d), l.decisiveStatuses(d)} {
 					current := daemonset.Judge(d.revisions, d.object, statuses)[len(d.revisions)-1]
 					if got := current.Annotations[daemonset.AnnotationOutcome]; got != want {
 						t.Errorf("from the statuses of %d hosts the outcome is %q, not %q", len(statuses), got, want)
@@ -66,18 +66,18 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 			{"a host is lost", func() { s.inLoop(func() { s.appear(s.names[1], false) }) }},
 			{"it is back", func() { s.inLoop(func() { s.appear(s.names[1], true) }) }},
 			{"containerd does not answer on a host", func() { s.hear(said[2][2]) }},
-			{"nor after a while", func() { s.after(2 * meetWithin) }},
+			{"nor after a while", func() { s.after(2 * lateAfter) }},
 			{"it answers", func() { s.hear(said[2][4]) }},
 		} {
 			step.do()
 			s.quiet()
 			s.inLoop(func() {
-				if d.words.of == nil {
+				if d.peers.byHost == nil {
 					t.Errorf("%s: nothing is kept", step.what)
 				}
-				kept, peers := l.othersOf(d)
-				d.words = words{}
-				now, peersNow := l.othersOf(d)
+				kept, peers := l.peersOf(d)
+				d.peers = peerCache{}
+				now, peersNow := l.peersOf(d)
 				if !reflect.DeepEqual(kept, now) || !reflect.DeepEqual(peers, peersNow) {
 					t.Errorf("%s: kept is\n%+v %+v\nand not\n%+v %+v", step.what, kept, peers, now, peersNow)
 				} else if reflect.DeepEqual(before, now) {

@@ -27,22 +27,22 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// write carries out one change from the API: it checks the preconditions, saves the change, publishes it and returns the object.
-func (l *loop) write(w api.Write) (written api.Object, err error) {
-	err = l.seeing(func() error {
-		written, err = l.writeOnce(w)
+// routeWrite carries out one change from the API: it checks the preconditions, saves the change, publishes it and returns the object.
+func (l *loop) routeWrite(w api.Write) (written api.Object, err error) {
+	err = l.retryOnConflict(func() error {
+		written, err = l.tryWrite(w)
 		return err
 	})
 	return written, err
 }
 
-func (l *loop) writeOnce(w api.Write) (api.Object, error) {
+func (l *loop) tryWrite(w api.Write) (api.Object, error) {
 	if w.Resource == resourceLeases {
 		return l.writeLease(w)
 	}
 	current, exists := l.cache.Get(w.Resource, w.Namespace, w.Name)
 	if !exists && w.Resource == nodes.Resource && w.Object == nil && l.hasLeft(w.Name) {
-		current, exists = l.wholeNode(w.Name).Compose(), true
+		current, exists = l.fullNode(w.Name).Compose(), true
 	}
 	if err := checkPreconditions(w, current, exists); err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func (l *loop) writeOnce(w api.Write) (api.Object, error) {
 	case w.Resource == nodes.Resource:
 		err = l.writeNode(w)
 	case w.Object == nil:
-		err = l.remove(w, current)
+		err = l.deleteObject(w, current)
 	default:
 		err = l.writeObject(w)
 	}
@@ -130,17 +130,17 @@ func (l *loop) writeObject(w api.Write) error {
 		return apierrors.NewMethodNotSupported(w.Resource, "write")
 	}
 	if w.DryRun {
-		write, err := l.prepare(w.Author, object)
+		write, err := l.prepareWrite(w.Author, object)
 		if err != nil {
 			return nil // only the quota is tried: any host answers a dry run, also one that could not write the object
 		}
 		return quota.Of(l.store).Add(write)
 	}
-	return l.put(w.Author, object)
+	return l.putObjects(w.Author, object)
 }
 
-// remove writes tombstones: for the object, and for a namespace also for everything in it.
-func (l *loop) remove(w api.Write, current api.Object) error {
+// deleteObject writes tombstones: for the object, and for a namespace also for everything in it.
+func (l *loop) deleteObject(w api.Write, current api.Object) error {
 	kind := current.GetObjectKind().GroupVersionKind().Kind
 	if _, kept := resources[kind]; !kept {
 		return apierrors.NewMethodNotSupported(w.Resource, "delete")
@@ -164,7 +164,7 @@ func (l *loop) remove(w api.Write, current api.Object) error {
 		writes = append(writes, cluster.Write{Key: objects.Key(ref), Deleted: true, Author: w.Author, Past: objects.HistoryOf(previous), Seen: true})
 	}
 	if w.Foreground && kind == manifest.KindDaemonSet {
-		l.ending[refs[0]] = true
+		l.terminating[refs[0]] = true
 	}
 	return l.commit(writes)
 }
@@ -173,21 +173,21 @@ func (l *loop) remove(w api.Write, current api.Object) error {
 func (l *loop) contentsOf(namespace string) []manifest.Ref {
 	var refs []manifest.Ref
 	for _, o := range l.store.All() {
-		if ref, err := objects.RefOf(o.Key); err == nil && !o.Deleted && ref.Namespace == namespace && isPlaced(o.Key) {
+		if ref, err := objects.RefOf(o.Key); err == nil && !o.Deleted && ref.Namespace == namespace && isMergeable(o.Key) {
 			refs = append(refs, ref)
 		}
 	}
 	return refs
 }
 
-// put saves objects, all or none, and publishes them.
-func (l *loop) put(author string, list ...manifest.Object) error {
+// putObjects saves objects, all or none, and publishes them.
+func (l *loop) putObjects(author string, list ...manifest.Object) error {
 	if err := l.objects.BeforePut(); err != nil {
 		return err
 	}
 	writes, usage := make([]cluster.Write, 0, len(list)), quota.Of(l.store)
 	for _, object := range list {
-		w, err := l.prepare(author, object)
+		w, err := l.prepareWrite(author, object)
 		if err == nil {
 			err = usage.Add(w)
 		}
@@ -199,15 +199,15 @@ func (l *loop) put(author string, list ...manifest.Object) error {
 	return l.commit(writes)
 }
 
-// prepare encodes an object for the store. A DaemonSet is stored together with its revision history, to which earlier revisions of a
+// prepareWrite encodes an object for the store. A DaemonSet is stored together with its revision history, to which earlier revisions of a
 // backup are added.
-func (l *loop) prepare(author string, object manifest.Object, earlier ...*appsv1.ControllerRevision) (cluster.Write, error) {
+func (l *loop) prepareWrite(author string, object manifest.Object, earlier ...*appsv1.ControllerRevision) (cluster.Write, error) {
 	ref := manifest.RefOf(object)
 	previous, exists := l.store.Get(objects.Key(ref))
 	b, err := objects.Body{Created: metav1.NewTime(l.now())}, error(nil)
 	if exists && !previous.Deleted {
 		if fields := objects.UnknownFields(previous); len(fields) > 0 {
-			return cluster.Write{}, l.newerThan(previous, fields).Refusal
+			return cluster.Write{}, l.newerHosts(previous, fields).Refusal
 		}
 		if was, old, err := objects.Read(previous); err == nil {
 			b.Created, b.Revisions = old.Created, withEarlier(old.Revisions, earlier)
@@ -240,7 +240,7 @@ func (l *loop) addHistory(b *objects.Body, ds *appsv1.DaemonSet) (err error) {
 	ref := manifest.RefOf(ds)
 	ds.UID = daemonset.UID(ref.Kind, ref.Namespace, ref.Name, l.store.Birth(objects.Key(ref)))
 	name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-	b.Revisions = daemonset.NextHistoryDefaulted(l.judged(name, b.Revisions), ds, l.revisionsOf(name), manifest.DefaultTemplate)
+	b.Revisions = daemonset.NextHistoryDefaulted(l.judgeRevisions(name, b.Revisions), ds, l.revisionsOf(name), manifest.DefaultTemplate)
 	for _, r := range b.Revisions {
 		if r.CreationTimestamp.IsZero() {
 			r.CreationTimestamp = metav1.NewTime(l.now())
@@ -250,14 +250,14 @@ func (l *loop) addHistory(b *objects.Body, ds *appsv1.DaemonSet) (err error) {
 	return err
 }
 
-// judged returns a DaemonSet's revisions, and notes on the current one how its rollout has gone so far.
-func (l *loop) judged(name types.NamespacedName, revisions []*appsv1.ControllerRevision) []*appsv1.ControllerRevision {
-	d, ok := l.daemonSets[name]
+// judgeRevisions returns a DaemonSet's revisions, and notes on the current one how its rollout has gone so far.
+func (l *loop) judgeRevisions(name types.NamespacedName, revisions []*appsv1.ControllerRevision) []*appsv1.ControllerRevision {
+	d, ok := l.entries[name]
 	if !ok || d.object == nil {
 		return revisions
 	}
-	l.renewView(name, d)
-	return daemonset.JudgeInWaves(revisions, d.object, l.tellingStatuses(d), d.common.Stage)
+	l.refreshView(name, d)
+	return daemonset.JudgeInWaves(revisions, d.object, l.decisiveStatuses(d), d.common.Stage)
 }
 
 // commit saves writes in one transaction, sends the stored objects to other hosts, and publishes them.
@@ -265,7 +265,7 @@ func (l *loop) commit(writes []cluster.Write) error {
 	if len(writes) == 0 {
 		return nil
 	}
-	if err := l.mayWrite(writes[0].Key); err != nil {
+	if err := l.checkWritable(writes[0].Key); err != nil {
 		return err
 	}
 	stored, err := l.store.PutAll(l.objects.BeforeCommit(writes))
@@ -294,15 +294,15 @@ func (b *backend) newer(ctx context.Context, resource schema.GroupResource, name
 		}
 		o, _ := l.store.Get(objects.Key(manifest.Ref{Kind: kind, Namespace: namespace, Name: name}))
 		if fields := objects.UnknownFields(o); len(fields) > 0 {
-			return newer, l.do(ctx, func() error { newer = l.newerThan(o, fields); return nil })
+			return newer, l.do(ctx, func() error { newer = l.newerHosts(o, fields); return nil })
 		}
 	}
 	return nil, nil
 }
 
-// newerThan returns the hosts that can write an object with fields that this host does not know: first the host that wrote it, then
+// newerHosts returns the hosts that can write an object with fields that this host does not know: first the host that wrote it, then
 // others that run another release. It leaves out hosts of the first release (level 0), which would delete the fields.
-func (l *loop) newerThan(o cluster.Object, fields []string) *api.Newer {
+func (l *loop) newerHosts(o cluster.Object, fields []string) *api.Newer {
 	ref, _ := objects.RefOf(o.Key)
 	own, install := l.node.Report.Info.KubeletVersion, "the release that wrote them"
 	var hosts []string
