@@ -191,6 +191,23 @@ linters:
             - k8s.io/api/
             - k8s.io/apimachinery/
             - k8s.io/kubectl/pkg/util/qos$
+        agent:
+          list-mode: lax
+          files: ["**/agent/*.go", "!$test"]
+          deny:
+            - {pkg: github.com/picketd/picket/cmd/, desc: commands use the agent}
+            - {pkg: github.com/picketd/picket/internal/report$, desc: the report is assembled by clients of the API}
+            - {pkg: github.com/picketd/picket/scripts/, desc: only for tests}
+        managers: # the compiler keeps their order (agent/doc.go), because imports have no cycles
+          list-mode: lax
+          files: ["**/agent/internal/audit/*.go", "**/agent/internal/fleet/*.go", "**/agent/internal/core/*.go", "**/agent/internal/usage/*.go", "**/agent/internal/specs/*.go", "**/agent/internal/hosts/*.go", "**/agent/internal/localpods/*.go", "**/agent/internal/progress/*.go", "**/agent/internal/secrets/*.go", "**/agent/internal/registry/*.go", "**/agent/internal/conflicts/*.go", "**/agent/internal/tags/*.go", "**/agent/internal/signer/*.go", "**/agent/internal/levels/*.go", "**/agent/internal/rollout/*.go", "**/agent/internal/leases/*.go", "**/agent/internal/archive/*.go", "**/agent/internal/filesync/*.go", "**/agent/internal/revocations/*.go", "!$test"]
+          deny:
+            - {pkg: github.com/picketd/picket/, desc: they need no other part of picket}
+          allow:
+            - github.com/picketd/picket/agent/
+            - github.com/picketd/picket/cluster$
+            - github.com/picketd/picket/cluster/pki$
+            - github.com/picketd/picket/runtime$
         imageshare:
           list-mode: strict
           files: ["**/agent/internal/imageshare/*.go", "!$test"]

@@ -152,7 +152,7 @@ func (a *Agent) addressJob() job {
 			return nil
 		}
 		var c ClusterConfig
-		if a.loop.do(ctx, func() error { c = a.cfg.Cluster; return nil }) != nil {
+		if a.loop.Do(ctx, func() error { c = a.cfg.Cluster; return nil }) != nil {
 			return nil //nolint:nilerr // the agent ends
 		}
 		now := findAddress(c)
@@ -187,8 +187,8 @@ func (a *Agent) listenAddressJob() job {
 	return job{every: lookAtAddress, first: true, run: func(ctx context.Context) error {
 		if missing := strings.Join(cfg.MissingAddresses(), "; "); missing != reported {
 			reported = missing
-			_ = a.loop.do(ctx, func() error { // fails when the agent ends
-				a.loop.setProblem(nodes.ConditionListenAddress, "AddressNotAssigned", missing)
+			_ = a.loop.Do(ctx, func() error { // fails when the agent ends
+				a.loop.hosts.SetProblem(nodes.ConditionListenAddress, "AddressNotAssigned", missing)
 				return nil
 			})
 		}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -43,7 +44,7 @@ func fleetConfig(t *testing.T, node string) Config {
 func boots(t *testing.T, cfg Config, hostname string) *Agent {
 	t.Helper()
 	cfg.FillIn(hostname, func(path string) bool { _, err := os.Stat(path); return err == nil })
-	a, err := newAgent(cfg, func(runtime.Config) (containerRuntime, error) { return runtimetest.NewFake(), nil })
+	a, err := newAgent(cfg, func(runtime.Config) (core.ContainerRuntime, error) { return runtimetest.NewFake(), nil })
 	if err != nil {
 		t.Fatalf("the agent does not start: %v", err)
 	}
@@ -87,7 +88,7 @@ func TestPodsAreToldAnAddressOfTheHost(t *testing.T) {
 		"127.0.0.1:9746": "127.0.0.1",
 	} {
 		cfg.API.Advertise = advertised
-		if got := boots(t, cfg, "host-01").loop.pods.Config.Host().IPs; len(got) != 1 || got[0] != want {
+		if got := boots(t, cfg, "host-01").loop.localPods.Pods.Config.Host().IPs; len(got) != 1 || got[0] != want {
 			t.Errorf("advertised %q: pods are told %q, want %s", advertised, got, want)
 		}
 	}
@@ -169,13 +170,13 @@ func TestAHostBootsWithGossipKeysThatCannotBeUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := boots(t, cfg, "host-01")
-	if err := a.fleet.membership.ReloadKeys(); err == nil {
+	if err := a.fleet.Membership.ReloadKeys(); err == nil {
 		t.Error("nobody hears of it")
 	}
 	if err := os.Chmod(cfg.Cluster.GossipKeys, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.fleet.membership.ReloadKeys(); err != nil {
+	if err := a.fleet.Membership.ReloadKeys(); err != nil {
 		t.Error(err)
 	}
 }

@@ -13,6 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/pod"
 )
@@ -104,11 +106,11 @@ func TestContainerdHangsAtAdoption(t *testing.T) {
 		for i := range 20 {
 			h.apply(fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: c%d}}", i))
 		}
-		if took := time.Since(began); took > runtimeTimeout {
+		if took := time.Since(began); took > core.RuntimeTimeout {
 			t.Errorf("20 writes took %s", took)
 		}
 		h.fake.SetHang("containers", false)
-		h.after(runtimeTimeout + 2*tick)
+		h.after(core.RuntimeTimeout + 2*core.Tick)
 		if p := h.onlyPod(); p.UID != before.UID || !podReady(p) {
 			t.Errorf("not adopted: %+v", p.Status)
 		}
@@ -157,9 +159,9 @@ func TestNumbersGivenOutAgain(t *testing.T) {
 		h.apply(webOf("busybox:1", ""))
 		first := h.onlyPod()
 		if err := h.do(func() error {
-			number := h.loop.podNumber() - 2 // the first pod has the one after it
-			h.loop.podNumber = func() uint64 { number++; return number }
-			name, err := h.loop.createPod(h.loop.entryOf(pods.Owner(first)), daemonset.Action{Revision: first.Labels["controller-revision-hash"]}, time.Now())
+			number := h.loop.localPods.PodNumber() - 2 // the first pod has the one after it
+			h.loop.localPods.PodNumber = func() uint64 { number++; return number }
+			name, err := h.loop.localPods.CreatePod(h.loop.specs.EntryOf(pods.Owner(first)), daemonset.Action{Revision: first.Labels["controller-revision-hash"]}, time.Now())
 			if err == nil && name == first.Name {
 				t.Error("the name was given out again")
 			}
@@ -196,7 +198,7 @@ func TestRecreatedBeforeAdoption(t *testing.T) {
 		h.stop()
 		h.fake.SetDown(true)
 		h.boot()
-		if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
 		h.apply(webOf("busybox:1", ""))

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -19,15 +18,24 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/audit"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/filesync"
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/health"
 	"github.com/picketd/picket/agent/internal/imageshare"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/usage"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/freebind"
 	"github.com/picketd/picket/runtime"
 )
+
+// freshState is how long after its creation the state of a single host counts as that of a new installation.
+const freshState = time.Minute
 
 // stuckAfter is how long one turn of the loop may take before health checks report the agent as not alive. The loop waits for its
 // disk and, for a bounded time, for containerd, but never for the network.
@@ -37,16 +45,16 @@ const stuckAfter = time.Minute
 type Agent struct {
 	cfg     Config
 	log     *slog.Logger
-	fleet   *fleet
+	fleet   *fleet.Connection
 	loop    *loop
-	runtime containerRuntime
+	runtime core.ContainerRuntime
 	images  *imageshare.Exchange
-	files   *files
+	files   *filesync.Consumer
 	metrics *metrics.Metrics
 
 	failures   health.Failures
 	keepConfig health.Retry // saves the copy of the last valid configuration
-	audit      auditLog
+	audit      audit.Handler
 
 	trust     *trust
 	server    *api.Server
@@ -65,11 +73,11 @@ type Agent struct {
 // New creates the agent and everything it needs before it runs: directories, the state file, certificates, listeners. It starts and
 // stops no pod. After an error it closes everything that it opened.
 func New(cfg Config) (*Agent, error) {
-	return newAgent(cfg, func(c runtime.Config) (containerRuntime, error) { return runtime.New(c) })
+	return newAgent(cfg, func(c runtime.Config) (core.ContainerRuntime, error) { return runtime.New(c) })
 }
 
 // newAgent is New with a runtime from the caller: tests pass one that keeps its containers in memory.
-func newAgent(cfg Config, newRuntime func(runtime.Config) (containerRuntime, error)) (_ *Agent, err error) {
+func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime, error)) (_ *Agent, err error) {
 	if err := cfg.CheckWebConfig(); err != nil {
 		return nil, err
 	}
@@ -107,15 +115,15 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (containerRuntime, err
 	if a.loop, err = newLoop(cfg, a.log, db, a.runtime, a.fleet); err != nil {
 		return nil, err
 	}
-	a.loop.founding.single = a.trust.own != "" && time.Since(a.loop.state.Born).Abs() < freshState
-	a.trust.reportTo(a.loop.warn)
+	a.loop.levels.Founding.Single = a.trust.own != "" && time.Since(a.loop.State.Born).Abs() < freshState
+	a.trust.reportTo(a.loop.Warn)
 	a.reportIgnoredKeys()
 	a.reportFleetKept()
-	a.files = newFiles(a.loop)
+	a.files = filesync.NewConsumer(a.loop.fileSync)
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	a.metrics = metrics.New(registry, cfg.Version, a.snapshot)
-	a.loop.observePlan = a.metrics.Planned
+	a.loop.rollout.ObservePlan = a.metrics.Planned
 	if err := a.listen(); err != nil {
 		return nil, err
 	}
@@ -123,10 +131,10 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (containerRuntime, err
 		return nil, err
 	}
 	if err := a.keepConfig.Do(cfg.saveCopy); err != nil {
-		a.loop.warn("ConfigurationNotKept", err)
+		a.loop.Warn("ConfigurationNotKept", err)
 	}
 	a.http = metrics.NewServer(metrics.Content{
-		Metrics: registry, Kubernetes: a.kubernetes(), Members: a.fleet.members, Node: a.loop.nodeObject, Live: a.liveChecks(), Ready: a.readyChecks(),
+		Metrics: registry, Kubernetes: a.kubernetes(), Members: a.fleet.Members, Node: a.loop.NodeObject, Live: a.liveChecks(), Ready: a.readyChecks(),
 	}, a.log)
 	return a, nil
 }
@@ -177,24 +185,24 @@ func (a *Agent) listen() error {
 
 // joinFleet joins the fleet and creates the API server. From now on gossip announces the API's address, and other hosts may connect.
 func (a *Agent) joinFleet() (err error) {
-	a.cleanUps.add("cluster", a.fleet.close)
-	if err := a.fleet.join(advertisedAPI(a.cfg, a.listeners[1].Addr())); err != nil {
+	a.cleanUps.add("cluster", a.fleet.Close)
+	if err := a.fleet.Join(advertisedAPI(a.cfg, a.listeners[1].Addr())); err != nil {
 		return err
 	}
-	b := &backend{usage: newUsage(a.loop, a.runtime), loop: a.loop, runtime: a.runtime, podLogs: a.cfg.Runtime.PodLogs}
+	b := &backend{Meter: usage.NewMeter(a.loop.Env, a.runtime), loop: a.loop, runtime: a.runtime, podLogs: a.cfg.Runtime.PodLogs}
 	a.server, err = api.New(api.Options{
-		Cache: a.loop.cache, Backend: b, TLSConfig: a.trust.tlsConfig(),
+		Cache: a.loop.Cache, Backend: b, TLSConfig: a.trust.tlsConfig(),
 		NodeName: a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
-		Fleet: fleetAPI{fleet: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.selfIsDoor,
-		Healthz: firstFailure(a.liveChecks()), Readyz: firstFailure(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newer, Partial: a.fleet.partialWarning, Vouch: a.fleet.vouch,
-		Revocations: b, Confirmations: confirmations{a.fleet}, Refuse: a.fleet.refuseCaller, Keeper: a.loop.keeper.host,
+		Fleet: fleetAPI{Connection: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.SelfIsDoor,
+		Healthz: firstFailure(a.liveChecks()), Readyz: firstFailure(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newer, Partial: a.fleet.PartialWarning, Vouch: a.fleet.Vouch,
+		Revocations: b, Confirmations: fleet.Confirmations{Fleet: a.fleet}, Refuse: a.fleet.RefuseCaller, Keeper: a.loop.leases.Keeper.Host,
 	})
 	return err
 }
 
 // fleetAPI implements api.Fleet, which the API uses to reach the fleet.
 type fleetAPI struct {
-	*fleet
+	*fleet.Connection
 	*Agent
 }
 
@@ -220,14 +228,14 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	group.Go(func() error { a.loop.run(ctx); return nil })
 	group.Go(func() error {
 		// A manifest file that is new on this host must not bring back what the fleet has replaced since.
-		if !a.fleet.waitSynced(ctx) {
+		if !a.fleet.WaitSynced(ctx) {
 			a.log.Warn("no other host has answered yet; this one goes on with what it knows")
 		}
-		_ = a.loop.do(ctx, func() error { // before the files, which are merged into the existing objects
-			if err := a.loop.founding.ensure(); err != nil {
-				a.loop.warn("FleetNotInitialized", err) // the next write tries again
+		_ = a.loop.Do(ctx, func() error { // before the files, which are merged into the existing objects
+			if err := a.loop.levels.Founding.Ensure(); err != nil {
+				a.loop.Warn("FleetNotInitialized", err) // the next write tries again
 			}
-			a.loop.recoverArchived()
+			a.loop.archive.RecoverArchived()
 			return nil
 		})
 		directory.Run(ctx)
@@ -256,7 +264,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 		a.log.Info("picketd ends: this host has left the fleet")
 		return err
 	}
-	if a.loop.status.GoingDown {
+	if a.loop.hosts.Status.GoingDown {
 		a.log.Info("picketd ends: the host is shutting down")
 		return err
 	}
@@ -268,15 +276,15 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 func (a *Agent) importJob() job {
 	reported := ""
 	return job{every: 30 * time.Second, wake: [2]<-chan struct{}{a.loop.imports}, run: func(ctx context.Context) error {
-		if !a.loop.containerdUp.Load() {
+		if !a.loop.ContainerdUp.Load() {
 			return nil
 		}
 		err := a.runtime.ImportImages(ctx)
-		if ctx.Err() != nil || errors.Is(err, runtime.ErrUnavailable) || messageOf(err) == reported {
+		if ctx.Err() != nil || errors.Is(err, runtime.ErrUnavailable) || nodes.MessageOf(err) == reported {
 			return nil
 		}
-		if reported = messageOf(err); err != nil {
-			a.loop.warn("ImageImportFailed", err)
+		if reported = nodes.MessageOf(err); err != nil {
+			a.loop.Warn("ImageImportFailed", err)
 		}
 		a.reportResult(ctx, checkResult{nodes.ConditionImageImport, "InvalidArchive", err})
 		return nil
@@ -306,8 +314,8 @@ func (a *Agent) Summary() string {
 			ready++
 		}
 	}
-	text := fmt.Sprintf("%d DaemonSets, %d of %d pods ready", a.loop.cache.Len(resourceDaemonSets), ready, all)
-	if missing := a.fleet.membership.Stats().Missing; missing > 0 {
+	text := fmt.Sprintf("%d DaemonSets, %d of %d pods ready", a.loop.Cache.Len(objects.ResourceDaemonSets), ready, all)
+	if missing := a.fleet.Membership.Stats().Missing; missing > 0 {
 		text += fmt.Sprintf("; %d hosts of the fleet are not heard", missing)
 	}
 	if !s.ContainerdUp {
@@ -354,25 +362,6 @@ func (c *cleanUps) run(log *slog.Logger) {
 		if err := last.run(); err != nil {
 			log.Warn("cannot close", "what", last.name, "error", err)
 		}
-	}
-}
-
-// podsDir holds the pods' records and their workers' directories.
-func (c Config) podsDir() string { return filepath.Join(c.DataDir, "pods") }
-
-// seccompDir holds the host's seccomp profiles. Its administrator puts them there.
-func (c Config) seccompDir() string { return filepath.Join(c.DataDir, "seccomp") }
-
-func (c Config) runtimeConfig(log *slog.Logger) runtime.Config {
-	r := c.Runtime
-	return runtime.Config{
-		Address: r.Address, Namespace: r.Namespace, Snapshotter: r.Snapshotter, ImagesDir: r.ImagesDir, HostsDir: r.HostsDir, CNIBin: r.CNIBin, CNIConf: r.CNIConf,
-		PodCIDR: r.PodCIDR, LoggerPath: r.LoggerPath, RunDir: c.RunDir, DataDir: c.DataDir, Log: log,
-		PodMTU: r.PodMTU, SkipFirewallCheck: r.SkipFirewallCheck, LogMaxBytes: bytesOf(r.ContainerLogMaxSize), LogMaxFiles: r.ContainerLogMaxFiles,
-		ImageGC: runtime.ImageGCPolicy{
-			HighPercent: int64(r.ImageGCHighThresholdPercent), LowPercent: int64(r.ImageGCLowThresholdPercent), MinAge: r.ImageMinimumGCAge,
-		},
-		DockerConfig: r.DockerConfig, CredentialProviderConfig: r.ImageCredentialProviderConfig, CredentialProviderBinDir: r.ImageCredentialProviderBinDir,
 	}
 }
 

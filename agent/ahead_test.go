@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/specs"
 )
 
 func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {
@@ -25,7 +26,7 @@ func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {
 						h.apply(strings.Replace(pausedWeb(image), "hostNetwork: true", "hostNetwork: false", 1))
 					}
 					var revision string
-					_ = h.do(func() error { revision = currentRevision(h.loop.entries[webName].revisions); return nil })
+					_ = h.do(func() error { revision = specs.CurrentRevision(h.loop.specs.Entries[webName].Revisions); return nil })
 					h.act(daemonset.Action{Kind: daemonset.Prepare, Revision: revision})
 					old, warm := h.onlyPod(), h.onlyWarm()
 					if changed {
@@ -52,7 +53,7 @@ func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {
 func TestPodWhoseVolumeIsDeletedIsReplaced(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox:1", "priorityClassName: system-node-critical\n      volumes: [{name: cache, emptyDir: {}}]"))
-		watch := &volumeWatch{agent: &Agent{loop: h.loop, runtime: h.fake, log: h.loop.log}}
+		watch := &volumeWatch{agent: &Agent{loop: h.loop, runtime: h.fake, log: h.loop.Log}}
 		check := func() {
 			watch.check(t.Context())
 			h.after(time.Minute)

@@ -14,7 +14,10 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -29,7 +32,7 @@ func TestAnAuthorityThatIsGone(t *testing.T) {
 		f.within(10*time.Second, "web runs", func() bool { return f.everywhere(func(h *fleetHost) bool { return h.webReady(3, 3) }) })
 		f.changeAuthority(nil)
 		f.within(3*time.Minute, "all is signed anew", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { return len(h.loop.fleet.store.Orphans()) == 0 })
+			return f.everywhere(func(h *fleetHost) bool { return len(h.loop.Fleet.Store.Orphans()) == 0 })
 		})
 		for _, h := range f.hosts {
 			if n := len(h.running()); n != 1 {
@@ -78,8 +81,8 @@ func (f *testFleet) changeAuthority(between func(step int)) {
 // a host trusts changes with its files.
 func (h *fleetHost) holds() string {
 	var text strings.Builder
-	for _, resource := range append(slices.SortedFunc(maps.Values(resources), func(a, b schema.GroupResource) int { return strings.Compare(a.String(), b.String()) }), resourceRevisions) {
-		for _, o := range listCached[api.Object](h.loop, resource) {
+	for _, resource := range append(slices.SortedFunc(maps.Values(objects.Resources), func(a, b schema.GroupResource) int { return strings.Compare(a.String(), b.String()) }), objects.ResourceRevisions) {
+		for _, o := range core.ListCached[api.Object](h.loop.Env, resource) {
 			o := o.DeepCopyObject().(api.Object)
 			o.SetResourceVersion("")
 			switch o := o.(type) {
@@ -171,7 +174,7 @@ func TestWhoMayWriteWhat(t *testing.T) {
 		{plain, "Node//plain", false},
 		{plain, "", false},
 	} {
-		if err := checkPermitted(c.by, c.key); (err == nil) != c.may {
+		if err := fleet.CheckPermitted(c.by, c.key); (err == nil) != c.may {
 			t.Errorf("%s writes %q: %v", c.by.Node, c.key, err)
 		}
 	}

@@ -13,40 +13,48 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/leases"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/internal/tags"
+	"github.com/picketd/picket/agent/internal/usage"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime"
 )
 
 // backend executes the requests of the API's clients: writes in the loop; logs, commands and measurements outside of it.
 type backend struct {
-	*usage
+	*usage.Meter
 	loop    *loop
-	runtime containerRuntime
+	runtime core.ContainerRuntime
 	podLogs string
 }
 
 // Write passes a write to the loop. If the client disconnects first, the loop may still finish the write, and nobody gets the result.
 func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
-	if inStore := w.Resource != pods.Resource && w.Resource != events.Resource && w.Resource != resourceLeases; inStore {
-		b.loop.waitForSync(ctx)
+	if inStore := w.Resource != pods.Resource && w.Resource != events.Resource && w.Resource != leases.ResourceLeases; inStore {
+		b.loop.WaitForSync(ctx)
 	}
-	if w.Resource == resourceLeases {
-		if err := b.loop.keeper.confirm(b.loop.node.Name, b.loop.fleet.ping); err != nil {
+	if w.Resource == leases.ResourceLeases {
+		if err := b.loop.leases.Keeper.Confirm(b.loop.Node.Name, b.loop.Fleet.Ping); err != nil {
 			return nil, apierrors.NewServiceUnavailable("no Lease can be written now: " + err.Error())
 		}
 	}
 	if ds, ok := w.Object.(*appsv1.DaemonSet); ok && !w.DryRun {
-		b.loop.digests.prefetchLocal(ctx, ds)
+		b.loop.tags.Digests.PrefetchLocal(ctx, ds)
 	}
 	var written api.Object
-	if err := b.loop.do(ctx, func() (err error) {
+	if err := b.loop.Do(ctx, func() (err error) {
 		b.loop.Refresh() // first, so that a version that the client has not seen is a conflict
 		written, err = b.loop.routeWrite(w)
 		return err
@@ -54,14 +62,6 @@ func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 		return nil, err
 	}
 	return written, nil
-}
-
-// waitForSync waits until a host that has just started has received what it missed, but no longer than syncTimeout after its start.
-// Otherwise its write could lose to newer ones, and it would fetch images from a registry that other hosts have.
-func (l *loop) waitForSync(ctx context.Context) {
-	ctx, cancel := context.WithDeadline(ctx, l.startedAt.Add(syncTimeout))
-	defer cancel()
-	l.fleet.waitSynced(ctx)
 }
 
 // Logs copies the log of the container's current attempt or, with Previous, of the one before it.
@@ -89,14 +89,14 @@ func (b *backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 	case opts.SinceTime != nil:
 		o.Since = opts.SinceTime.Time
 	case opts.SinceSeconds != nil:
-		o.Since = b.loop.now().Add(-time.Duration(*opts.SinceSeconds) * time.Second)
+		o.Since = b.loop.Now().Add(-time.Duration(*opts.SinceSeconds) * time.Second)
 	}
 	if opts.Stream != nil && *opts.Stream != corev1.LogStreamAll {
 		o.Stream = strings.ToLower(*opts.Stream)
 	}
 	flush := sync.OnceFunc(func() {
 		if err := b.runtime.FlushLog(ctx, pod.ContainerID(id)); err != nil && ctx.Err() == nil {
-			b.loop.log.Warn("the log of an exited container may lack its last line", "pod", p.Namespace+"/"+p.Name, "container", opts.Container, "error", err)
+			b.loop.Log.Warn("the log of an exited container may lack its last line", "pod", p.Namespace+"/"+p.Name, "container", opts.Container, "error", err)
 		}
 	})
 	o.Running = func() bool {
@@ -125,7 +125,7 @@ func previousOf(s *corev1.ContainerStatus) string {
 
 // runs reports whether the attempt is still running, according to the pod's status.
 func (b *backend) runs(p *corev1.Pod, container, id string) bool {
-	now, ok := b.loop.cache.Get(pods.Resource, p.Namespace, p.Name)
+	now, ok := b.loop.Cache.Get(pods.Resource, p.Namespace, p.Name)
 	if !ok || now.GetUID() != p.UID {
 		return false
 	}
@@ -188,41 +188,20 @@ func containerStatusOf(p *corev1.Pod, name string) *corev1.ContainerStatus {
 	return nil
 }
 
-// configReader returns ConfigMaps and Secrets to the pods' workers. It reads the cache, never the loop.
-type configReader struct{ cache *api.Cache }
-
-func (c configReader) ConfigMap(namespace, name string) (*corev1.ConfigMap, bool) {
-	obj, ok := c.cache.Get(resourceConfigMaps, namespace, name)
-	if !ok {
-		return nil, false
-	}
-	cm, ok := obj.(*corev1.ConfigMap)
-	return cm, ok
-}
-
-func (c configReader) Secret(namespace, name string) (*corev1.Secret, bool) {
-	obj, ok := c.cache.Get(resourceSecrets, namespace, name)
-	if !ok {
-		return nil, false
-	}
-	s, ok := obj.(*corev1.Secret)
-	return s, ok
-}
-
 // Why reports how far a DaemonSet's rollout has come, and what every host does about it, as far as this host knows.
 func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonset.Why, error) {
 	var (
-		d        entry
+		d        specs.Entry
 		statuses []daemonset.Status
 		course   daemonset.Course
 	)
-	if err := b.loop.do(ctx, func() error {
-		known, ok := b.loop.entries[name]
-		if !ok || known.object == nil {
-			return apierrors.NewNotFound(resourceDaemonSets, name.Name)
+	if err := b.loop.Do(ctx, func() error {
+		known, ok := b.loop.specs.Entries[name]
+		if !ok || known.Object == nil {
+			return apierrors.NewNotFound(objects.ResourceDaemonSets, name.Name)
 		}
-		d, statuses, course = *known, b.loop.statusesOf(known), b.loop.courseOf(known)
-		d.object = d.object.DeepCopy() // its status changes
+		d, statuses, course = *known, b.loop.progress.StatusesOf(known), b.loop.progress.CourseOf(known)
+		d.Object = d.Object.DeepCopy() // its status changes
 		return nil
 	}); err != nil {
 		return nil, err
@@ -230,12 +209,28 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 	hosts := make(map[string]*corev1.Node, len(statuses))
 	for _, s := range statuses { // not in the loop: a large fleet has many
 		hosts[s.Node] = &corev1.Node{}
-		if n := b.loop.nodeObject(s.Node); n != nil {
+		if n := b.loop.NodeObject(s.Node); n != nil {
 			hosts[s.Node] = nodes.ForPlacement(n)
 		}
 	}
-	why := daemonset.NewWhyInWaves(d.object, d.revisions, statuses, hosts, course)
-	why.Generation = d.shownGeneration
-	imagesOfRevision(b.loop.digests.get(name), currentRevision(d.revisions)).explain(why)
+	why := daemonset.NewWhyInWaves(d.Object, d.Revisions, statuses, hosts, course)
+	why.Generation = d.ShownGeneration
+	tags.ImagesOfRevision(b.loop.tags.Digests.Get(name), specs.CurrentRevision(d.Revisions)).Explain(why)
 	return why, nil
+}
+
+// newer implements api.Options.Newer. It returns nil if this host knows all fields of an object. Otherwise this host must not write
+// the object, and newer returns the hosts that can.
+func (b *backend) newer(ctx context.Context, resource schema.GroupResource, namespace, name string) (newer *api.Newer, err error) {
+	l := b.loop
+	for kind, r := range objects.Resources {
+		if r != resource {
+			continue
+		}
+		o, _ := l.Store.Get(objects.Key(manifest.Ref{Kind: kind, Namespace: namespace, Name: name}))
+		if fields := objects.UnknownFields(o); len(fields) > 0 {
+			return newer, l.Do(ctx, func() error { newer = l.registry.NewerHosts(o, fields); return nil })
+		}
+	}
+	return nil, nil
 }

@@ -9,6 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
 )
 
@@ -19,7 +20,7 @@ func TestClientGoesAway(t *testing.T) {
 		for range 100 {
 			ctx, cancel := context.WithCancel(t.Context())
 			go cancel()
-			_, err := b.Write(ctx, api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Author: "tester"})
+			_, err := b.Write(ctx, api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Author: "tester"})
 			if !apierrors.IsNotFound(err) && !errors.Is(err, context.Canceled) {
 				t.Errorf("%v", err)
 			}
@@ -34,7 +35,7 @@ func TestCallsAfterTheEnd(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		b := &backend{loop: h.loop}
-		_, err := b.Write(ctx, api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Author: "tester"})
+		_, err := b.Write(ctx, api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Author: "tester"})
 		if !apierrors.IsServiceUnavailable(err) {
 			t.Errorf("%v", err)
 		}
@@ -53,7 +54,7 @@ func TestAWriteToAHostThatHasJustStarted(t *testing.T) {
 		last.boot()
 		next := last.objects(webOf("busybox:4", ""))[0]
 		manifest.Default(next)
-		w := api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: next, ResourceVersion: last.daemonSet("web").ResourceVersion}
+		w := api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: next, ResourceVersion: last.daemonSet("web").ResourceVersion}
 		b := &backend{loop: last.loop}
 		if _, err := b.Write(t.Context(), w); !apierrors.IsConflict(err) {
 			t.Errorf("who has seen what was there before is told %v", err)

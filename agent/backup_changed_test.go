@@ -14,6 +14,8 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
 )
 
 // replaceIn returns the objects with the first occurrence of a text replaced in the compact body of one of them.
@@ -73,11 +75,11 @@ func TestRestoreOfHashesThatCannotBeRecomputed(t *testing.T) {
 		}
 		h.file("a.yaml", `{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {kept: "1", edited: "1", removed: "1"}}`)
 		h.file("b.yaml", `{apiVersion: v1, kind: Secret, metadata: {name: b}, stringData: {key: one}}`)
-		before, _ := h.loop.cache.Get(resourceConfigMaps, "default", "a")
+		before, _ := h.loop.Cache.Get(objects.ResourceConfigMaps, "default", "a")
 		edited := before.DeepCopyObject().(*corev1.ConfigMap)
 		edited.Data = map[string]string{"kept": "1", "edited": "2"}
 		api.Manage(before, edited, "kubectl-edit")
-		if _, err := h.write(api.Write{Resource: resourceConfigMaps, Namespace: "default", Name: "a", Object: edited}); err != nil {
+		if _, err := h.write(api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "a", Object: edited}); err != nil {
 			t.Fatal(err)
 		}
 		file = h.backup()
@@ -118,7 +120,7 @@ func TestRestoreOfAnAcceptedChange(t *testing.T) {
 			t.Fatalf("%v: %s %v", outcomes, told, refused)
 		}
 		h.after(time.Minute)
-		if image, revisions := h.onlyPod().Spec.Containers[0].Image, listCached[api.Object](h.loop, resourceRevisions); image != "busybox:2" || len(revisions) != 2 {
+		if image, revisions := h.onlyPod().Spec.Containers[0].Image, core.ListCached[api.Object](h.loop.Env, objects.ResourceRevisions); image != "busybox:2" || len(revisions) != 2 {
 			t.Errorf("%s runs, and there are %d revisions", image, len(revisions))
 		}
 		if now := h.backup().Objects[0]; now.Verify() != nil || now.Generation != 2 || bytes.Equal(now.Hash, file.Objects[0].Hash) {

@@ -23,6 +23,9 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/registry"
 	"github.com/picketd/picket/agent/manifest"
 )
 
@@ -68,11 +71,11 @@ func (h *testHost) restore(list []backup.Object, o backup.Options) (outcomes map
 func (h *testHost) shown() map[string]string {
 	h.t.Helper()
 	all := map[string]string{}
-	for _, o := range listCached[api.Object](h.loop, resourceRevisions) {
+	for _, o := range core.ListCached[api.Object](h.loop.Env, objects.ResourceRevisions) {
 		all["revision "+o.GetNamespace()+"/"+o.GetName()] = h.text(o)
 	}
 	for kind, resource := range manifest.Resources() {
-		for _, o := range listCached[api.Object](h.loop, resource) {
+		for _, o := range core.ListCached[api.Object](h.loop.Env, resource) {
 			all[kind+" "+o.GetNamespace()+"/"+o.GetName()] = h.text(o)
 		}
 	}
@@ -228,7 +231,7 @@ func TestAHostReturnsAfterARestore(t *testing.T) {
 		away.boot()
 		time.Sleep(5 * time.Minute)
 		for _, h := range f.hosts {
-			if o, ok := h.loop.cache.Get(resourceConfigMaps, "default", "settings"); !ok || o.(*corev1.ConfigMap).Data["a"] != "3" {
+			if o, ok := h.loop.Cache.Get(objects.ResourceConfigMaps, "default", "settings"); !ok || o.(*corev1.ConfigMap).Data["a"] != "3" {
 				t.Errorf("%s has %v", h.cfg.Node.Name, o)
 			}
 			if told := h.eventsOf("Overwritten"); len(told) > 0 {
@@ -248,7 +251,7 @@ func TestRestoreBesideWhatIsThere(t *testing.T) {
 			TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Service"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
 			Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{}}},
 		}
-		if _, err := h.write(api.Write{Resource: resources["Service"], Namespace: "shop", Name: "web", Object: invalid, Create: true}); err != nil {
+		if _, err := h.write(api.Write{Resource: objects.Resources["Service"], Namespace: "shop", Name: "web", Object: invalid, Create: true}); err != nil {
 			t.Fatal(err)
 		}
 		h.after(time.Minute)
@@ -270,7 +273,7 @@ func TestRestoreBesideWhatIsThere(t *testing.T) {
 
 		h.apply(webOf("busybox:3", ""))
 		h.apply("{apiVersion: v1, kind: Secret, metadata: {name: key}, data: {key: bmV3}}")
-		if err := h.delete(resourceConfigMaps, "shop", "settings"); err != nil {
+		if err := h.delete(objects.ResourceConfigMaps, "shop", "settings"); err != nil {
 			t.Fatal(err)
 		}
 		h.after(time.Minute)
@@ -287,8 +290,8 @@ func TestRestoreBesideWhatIsThere(t *testing.T) {
 		if image := h.onlyPod().Spec.Containers[0].Image; image != "busybox:2" {
 			t.Errorf("%s runs", image)
 		}
-		if d := h.daemonSet("web"); d.Generation != 4 || d.Status.ObservedGeneration != 4 || len(listCached[api.Object](h.loop, resourceRevisions)) != 3 {
-			t.Errorf("generation %d, %d observed, revisions %v", d.Generation, d.Status.ObservedGeneration, listCached[api.Object](h.loop, resourceRevisions))
+		if d := h.daemonSet("web"); d.Generation != 4 || d.Status.ObservedGeneration != 4 || len(core.ListCached[api.Object](h.loop.Env, objects.ResourceRevisions)) != 3 {
+			t.Errorf("generation %d, %d observed, revisions %v", d.Generation, d.Status.ObservedGeneration, core.ListCached[api.Object](h.loop.Env, objects.ResourceRevisions))
 		}
 
 		// The host begins anew and reads its manifest file first.
@@ -301,7 +304,7 @@ func TestRestoreBesideWhatIsThere(t *testing.T) {
 		h.file("web.yaml", webOf("busybox:2", ""))
 		again("after the files", backup.Options{}, map[backup.Outcome]int{backup.HistoryRestored: 1, backup.Restored: all - 1})
 		again("after the files, again", backup.Options{}, map[backup.Outcome]int{backup.Unchanged: all})
-		revisions, first := listCached[*appsv1.ControllerRevision](h.loop, resourceRevisions), ""
+		revisions, first := core.ListCached[*appsv1.ControllerRevision](h.loop.Env, objects.ResourceRevisions), ""
 		for _, r := range revisions {
 			if r.Revision == 1 {
 				first = "revision default/" + r.Name
@@ -329,8 +332,8 @@ func TestRestoreOfWhatIsNotKnown(t *testing.T) {
 		if outcomes, told := h.restore(file.Objects, backup.Options{Replace: true}); outcomes[backup.Refused] != 2 || !strings.Contains(told, "daemonset/default/web refused") || !strings.Contains(told, "mesh") {
 			t.Errorf("%v: %s", outcomes, told)
 		}
-		for _, resource := range []schema.GroupResource{resourceDaemonSets, resourceConfigMaps} {
-			for _, o := range listCached[api.Object](h.loop, resource) {
+		for _, resource := range []schema.GroupResource{objects.ResourceDaemonSets, objects.ResourceConfigMaps} {
+			for _, o := range core.ListCached[api.Object](h.loop.Env, resource) {
 				if err := h.delete(resource, o.GetNamespace(), o.GetName()); err != nil {
 					t.Fatal(err)
 				}
@@ -383,7 +386,7 @@ func TestStoredBackups(t *testing.T) {
 			}
 			now := h.backup().Objects
 			for i := range all {
-				if i >= len(now) || !sameJSON(now[i].Body, all[i].Body) {
+				if i >= len(now) || !registry.SameJSON(now[i].Body, all[i].Body) {
 					t.Fatalf("%s is not what it was", all[i].Key)
 				}
 				now[i].Body, all[i].Body = nil, nil

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/agent/internal/objects"
 )
 
 // The plain hosts survive the loss of all doors, and know the names and versions of Secrets whose content nobody has.
@@ -32,7 +33,7 @@ func TestRestoreOfSecretsWhoseContentIsLost(t *testing.T) {
 		time.Sleep(time.Minute)
 		hasPassword := func(name, want string) func() bool {
 			return func() bool {
-				o, ok := doors[1].loop.cache.Get(resourceSecrets, "default", name)
+				o, ok := doors[1].loop.Cache.Get(objects.ResourceSecrets, "default", name)
 				return ok && string(o.(*corev1.Secret).Data["password"]) == want
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
 )
@@ -43,7 +44,7 @@ func (h *testHost) debugPod(p *corev1.Pod, container string) error {
 }
 
 func (h *testHost) podNamed(name string) *corev1.Pod {
-	o, ok := h.loop.cache.Get(pods.Resource, "default", name)
+	o, ok := h.loop.Cache.Get(pods.Resource, "default", name)
 	if !ok {
 		return &corev1.Pod{}
 	}
@@ -125,7 +126,7 @@ func TestBarePodOfAHostThatLeaves(t *testing.T) {
 		if err := h.debugNode("look", corev1.RestartPolicyNever); err != nil {
 			t.Fatal(err)
 		}
-		_ = h.do(func() error { h.loop.leaving = true; h.loop.updateRemoved(); return nil })
+		_ = h.do(func() error { h.loop.hosts.Leaving = true; h.loop.hosts.UpdateRemoved(); return nil })
 		if h.after(time.Second); len(h.pods()) != 0 || len(h.running()) != 0 {
 			t.Errorf("left: %s", names(h.pods()))
 		}
@@ -143,7 +144,7 @@ func TestBarePodGoesWithItsNamespace(t *testing.T) {
 		if _, err := h.write(api.Write{Resource: pods.Resource, Namespace: "lab", Name: "look", Object: p, Create: true}); err != nil {
 			t.Fatal(err)
 		}
-		if err := h.delete(resources[manifest.KindNamespace], "", "lab"); err != nil {
+		if err := h.delete(objects.Resources[manifest.KindNamespace], "", "lab"); err != nil {
 			t.Fatal(err)
 		}
 		if h.after(time.Second); len(h.pods()) != 0 || len(h.running()) != 0 {

@@ -18,7 +18,7 @@ func TestStopByAClockThatWasAhead(t *testing.T) {
 		h.fake.SetDeaf("web-0")
 		first := h.onlyPod()
 		if err := h.do(func() error {
-			return h.loop.pods.Stop(first.UID, nil, "test", time.Now().AddDate(1, 0, 0))
+			return h.loop.localPods.Pods.Stop(first.UID, nil, "test", time.Now().AddDate(1, 0, 0))
 		}); err != nil {
 			t.Fatal(err)
 		}

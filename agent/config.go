@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"net"
@@ -9,8 +10,18 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/hostinfo"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/tags"
+	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/runtime"
 )
 
 // Config is the agent's whole configuration, in the structure of /etc/picket/picketd.yaml. The yaml tags are its keys; the help tags
@@ -213,4 +224,77 @@ func loopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
+}
+
+// ImageSources returns a text for each source of registry mirrors and logins that this host uses, and the problems of their files.
+func (c Config) ImageSources() (inUse []string, problems []error) {
+	return c.runtimeConfig(nil).ImageSources()
+}
+
+// podsDir holds the pods' records and their workers' directories.
+func (c Config) podsDir() string { return filepath.Join(c.DataDir, "pods") }
+
+// seccompDir holds the host's seccomp profiles. Its administrator puts them there.
+func (c Config) seccompDir() string { return filepath.Join(c.DataDir, "seccomp") }
+
+func (c Config) runtimeConfig(log *slog.Logger) runtime.Config {
+	r := c.Runtime
+	return runtime.Config{
+		Address: r.Address, Namespace: r.Namespace, Snapshotter: r.Snapshotter, ImagesDir: r.ImagesDir, HostsDir: r.HostsDir, CNIBin: r.CNIBin, CNIConf: r.CNIConf,
+		PodCIDR: r.PodCIDR, LoggerPath: r.LoggerPath, RunDir: c.RunDir, DataDir: c.DataDir, Log: log,
+		PodMTU: r.PodMTU, SkipFirewallCheck: r.SkipFirewallCheck, LogMaxBytes: bytesOf(r.ContainerLogMaxSize), LogMaxFiles: r.ContainerLogMaxFiles,
+		ImageGC: runtime.ImageGCPolicy{
+			HighPercent: int64(r.ImageGCHighThresholdPercent), LowPercent: int64(r.ImageGCLowThresholdPercent), MinAge: r.ImageMinimumGCAge,
+		},
+		DockerConfig: r.DockerConfig, CredentialProviderConfig: r.ImageCredentialProviderConfig, CredentialProviderBinDir: r.ImageCredentialProviderBinDir,
+	}
+}
+
+// expiringLogsFile returns the file that lists the logs that are kept only for log shippers.
+func (c Config) expiringLogsFile() string { return filepath.Join(c.DataDir, "expiring-logs.json") }
+
+// imageUploadRate returns the bytes per second at which this host sends images. By default half of the link is left to its daemons.
+func (c Config) imageUploadRate() int64 {
+	return cmp.Or(bytesOf(c.Runtime.ImageUploadRate), hostinfo.LinkSpeed(c.hostIP())/2)
+}
+
+// knownLevel returns the highest fleet level that this agent knows.
+func (c Config) knownLevel() uint {
+	if c.otherRelease != nil {
+		return *c.otherRelease
+	}
+	return fleetlevel.Known
+}
+
+// hostReport returns what this host reports about itself when the agent starts. created is when its state file was created.
+func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, error) {
+	taints, err := nodes.ParseTaints(c.Node.Taints)
+	if err != nil {
+		return nodes.Report{}, fmt.Errorf("node.taints: %w", err)
+	}
+	info := hostinfo.System()
+	info.KubeletVersion = c.Version
+	return nodes.Report{
+		Created: metav1.NewTime(created), ConfigFile: c.File, Labels: c.Node.Labels, Taints: taints,
+		Addresses: nodes.Addresses(c.apiAddress(), c.Node.Name), Capacity: hostinfo.Capacity(c.DataDir), Info: info,
+		Problems: map[corev1.NodeConditionType]nodes.Problem{}, MetricsPort: c.metricsPort(), Level: c.knownLevel(),
+		GossipKeys: c.gossipKeys(), Certificates: c.certificates(id),
+	}, nil
+}
+
+// podConfig returns what the workers of this host's pods share.
+func (c Config) podConfig(env *core.Env) *pod.Config {
+	host := pod.Host{NodeName: env.Node.Name, Hostname: hostinfo.Hostname(), IPs: []string{c.hostIP()}, Allocatable: env.Node.Report.Capacity}
+	return &pod.Config{
+		Runtime: env.Runtime, Objects: core.ConfigReader{Cache: env.Cache}, Host: func() pod.Host { return host }, Dir: c.podsDir(), SeccompDir: c.seccompDir(),
+		PodLogs: c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: env.Log, Checks: pod.NewChecks(),
+		FlushLog:         env.Runtime.FlushLog,
+		OnlyFromRegistry: func(p *corev1.Pod) bool { return tags.OnlyFromRegistry(env.Cache, p) },
+		OnEvent: func(p *corev1.Pod, eventType, reason, message string) {
+			if eventType == corev1.EventTypeWarning {
+				env.Log.Warn(message, "reason", reason, "pod", p.Namespace+"/"+p.Name)
+			}
+			env.Events.Record(events.ReferenceTo("v1", "Pod", p), eventType, reason, message)
+		},
+	}
 }

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,9 +16,12 @@ import (
 
 	"github.com/containerd/containerd/v2/pkg/identifiers"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime"
@@ -87,7 +91,7 @@ func (c Config) CheckNetwork() error {
 // CheckGossipKeys returns why the file of gossip keys cannot be used. CheckFiles reports a file that is missing.
 func (c Config) CheckGossipKeys() error {
 	keys := c.Cluster.GossipKeys
-	if keys == "" || !exists(keys) {
+	if keys == "" || !state.FileExists(keys) {
 		return nil
 	}
 	if _, err := pki.ReadGossipKeys(keys); err != nil {
@@ -101,7 +105,7 @@ func (c Config) Proxy() string { return c.runtimeConfig(nil).Proxy() }
 
 // Snapshotter asks containerd which snapshotter this host uses. It returns "" if containerd does not answer.
 func (c Config) Snapshotter() (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), runtimeTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), core.RuntimeTimeout)
 	defer cancel()
 	name, err := c.runtimeConfig(nil).UsedSnapshotter(ctx)
 	if errors.Is(err, runtime.ErrUnavailable) {
@@ -288,7 +292,7 @@ func (f *findings) optionalPath(key, value string) {
 	}
 }
 
-// systemDirectories must not be dataDir or runDir: the agent would make them private, or fill them with its files.
+// systemDirectories must not be DataDir or runDir: the agent would make them private, or fill them with its files.
 var systemDirectories = []string{
 	"/", "/bin", "/boot", "/dev", "/etc", "/home", "/lib", "/lib64", "/media", "/mnt", "/opt", "/proc", "/root", "/run", "/sbin", "/srv",
 	"/sys", "/tmp", "/usr", "/usr/bin", "/usr/lib", "/usr/local", "/var", "/var/cache", "/var/lib", "/var/log", "/var/run", "/var/tmp",
@@ -424,5 +428,61 @@ func (c Config) CheckNamed() (warnings []string) {
 	return warnings
 }
 
-// CheckCNIConf returns why runtime.cniConf cannot be used.
+// CheckCNIConf returns why runtime.CniConf cannot be used.
 func (c Config) CheckCNIConf() error { return c.runtimeConfig(nil).CheckCNIConf() }
+
+const (
+	minMTU     = 576
+	minIPv6MTU = 1280
+	maxMTU     = 65535
+	// minLogSize keeps a log file larger than the longest record, and rejects a size whose unit was forgotten.
+	minLogSize = 64 << 10
+	// minUploadRate rejects a rate whose unit was forgotten.
+	minUploadRate = 64 << 10
+)
+
+// limits checks the sizes, counts and thresholds of the runtime. A zero value selects the default.
+func (f *findings) limits(r RuntimeConfig) {
+	switch {
+	case r.PodMTU == 0:
+	case r.CNIConf != "":
+		f.add("runtime.podMTU", "it applies only to the built-in bridge: remove it, and set mtu in the file of runtime.cniConf")
+	case r.PodMTU < minMTU || r.PodMTU > maxMTU:
+		f.add("runtime.podMTU", "%d is not an MTU: write a number from %d to %d, or 0 for the MTU of the uplink", r.PodMTU, minMTU, maxMTU)
+	case r.PodMTU < minIPv6MTU && strings.Contains(r.PodCIDR, ":"):
+		f.add("runtime.podMTU", "%d is too small for the IPv6 network in runtime.podCIDR: write at least %d", r.PodMTU, minIPv6MTU)
+	}
+	f.byteSize("runtime.containerLogMaxSize", r.ContainerLogMaxSize, minLogSize)
+	f.byteSize("runtime.imageUploadRate", r.ImageUploadRate, minUploadRate)
+	if r.ContainerLogMaxFiles != 0 && r.ContainerLogMaxFiles < 2 {
+		f.add("runtime.containerLogMaxFiles", "%d is too few: rotation needs at least 2 files", r.ContainerLogMaxFiles)
+	}
+	defaults := DefaultConfig().Runtime
+	high := cmp.Or(r.ImageGCHighThresholdPercent, defaults.ImageGCHighThresholdPercent)
+	low := cmp.Or(r.ImageGCLowThresholdPercent, defaults.ImageGCLowThresholdPercent)
+	switch {
+	case high < 0 || high > 100:
+		f.add("runtime.imageGCHighThresholdPercent", "%d is not a percentage: write a number from 1 to 100", high)
+	case low < 0 || low >= high:
+		f.add("runtime.imageGCLowThresholdPercent", "%d must be positive and below runtime.imageGCHighThresholdPercent, which is %d", low, high)
+	}
+	if r.ImageMinimumGCAge < 0 {
+		f.add("runtime.imageMinimumGCAge", "%s is negative: write a duration such as 2m", r.ImageMinimumGCAge)
+	}
+}
+
+// byteSize checks a quantity of bytes, which may be empty.
+func (f *findings) byteSize(key, value string, least int64) {
+	if value != "" && bytesOf(value) < least {
+		f.add(key, "%q is not a number of bytes of at least %s: write a quantity such as 50Mi", value, resource.NewQuantity(least, resource.BinarySI))
+	}
+}
+
+// bytesOf returns the value of a quantity such as 10Mi; 0 if it is empty or invalid.
+func bytesOf(quantity string) int64 {
+	q, err := resource.ParseQuantity(quantity)
+	if err != nil {
+		return 0
+	}
+	return q.Value()
+}

@@ -17,6 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -30,7 +31,7 @@ func (h *testHost) rejectStateWrites() (repair func()) {
 			h.t.Fatal(err)
 		}
 	}
-	path := h.loop.fleet.db.Path()
+	path := h.loop.Fleet.DB.Path()
 	open, _ := filepath.Glob("/proc/self/fd/*")
 	i := slices.IndexFunc(open, func(link string) bool { target, _ := os.Readlink(link); return target == path })
 	if i < 0 {
@@ -174,7 +175,7 @@ func TestDeletionOnHostsThatCannotSave(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		old := f.asDoor(deleted.loop.fleet.identity().Certificate)
+		old := f.asDoor(deleted.loop.Fleet.Identity().Certificate)
 		watch := old.watches(plain)
 		repair := one.rejectStateWrites()
 		plain.rejectStateWrites()
@@ -189,7 +190,7 @@ func TestDeletionOnHostsThatCannotSave(t *testing.T) {
 		repair()
 		time.Sleep(5 * time.Second)
 		one.restartAlone()
-		if labels, _ := one.loop.store.Get("Node//host-03"); !labels.Deleted || !f.asDoor(old.certificate()).isRefusedBy(one) {
+		if labels, _ := one.loop.Store.Get("Node//host-03"); !labels.Deleted || !f.asDoor(old.certificate()).isRefusedBy(one) {
 			t.Errorf("the deletion was not saved after the repair; its labels are deleted: %t", labels.Deleted)
 		}
 	})
@@ -199,7 +200,7 @@ func TestDeletionOnHostsThatCannotSave(t *testing.T) {
 func TestReplacedCertificateOnHostsThatCannotSave(t *testing.T) {
 	withGuardedPlainHost(t, func(t *testing.T, f *testFleet, _ *caller) {
 		one, demoted, plain := f.hosts[0], f.hosts[2], f.hosts[3]
-		old := f.asDoor(demoted.loop.fleet.identity().Certificate)
+		old := f.asDoor(demoted.loop.Fleet.Identity().Certificate)
 		watch := old.watches(one)
 		for _, h := range f.hosts {
 			h.rejectStateWrites()
@@ -207,7 +208,7 @@ func TestReplacedCertificateOnHostsThatCannotSave(t *testing.T) {
 		demoted.certify(false)
 		f.within(time.Minute, "the old certificate is refused", func() bool { return old.isRefusedBy(one, plain) })
 		f.within(2*time.Second, "the watch ends", isOver(watch))
-		if one.loop.fleet.isDoor("host-03") || demoted.loop.fleet.bumpEntry() == nil {
+		if one.loop.Fleet.IsDoor("host-03") || demoted.loop.Fleet.BumpEntry() == nil {
 			t.Error("it still counts as a door, or an entry counts as saved")
 		}
 	})
@@ -244,7 +245,7 @@ func TestOlderDoorsConfirm(t *testing.T) {
 		one, older := f.hosts[0], f.hosts[1]
 		one.kill()
 		one.boot()
-		older.becomes(levelConfirms - 1)
+		older.becomes(fleet.LevelConfirms - 1)
 		f.within(time.Minute, "all are ready", f.allReady)
 		time.Sleep(10 * time.Second)
 		f.guard()
@@ -254,7 +255,7 @@ func TestOlderDoorsConfirm(t *testing.T) {
 				t.Errorf("%s: %s", path, warnings)
 			}
 		}
-		older.loop.fleet.store.ApplyUnsaved(nil)
+		older.loop.Fleet.Store.ApplyUnsaved(nil)
 		older.rejectStateWrites()
 		warnings, causes := root.withdraws(one, http.MethodPost, pathRevocations+"/user/bob")
 		if !slices.Equal(causes, []string{"NotConfirmed:host-02"}) || !strings.Contains(warnings, "check its disk space") {
@@ -267,10 +268,10 @@ func TestTheFirstReleaseCannotConfirmADeletion(t *testing.T) {
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		f.hosts[1].becomes(0)
 		time.Sleep(time.Minute)
-		if err := f.hosts[0].loop.fleet.deleteHost("host-03"); err != nil {
+		if err := f.hosts[0].loop.Fleet.DeleteHost("host-03"); err != nil {
 			t.Fatal(err)
 		}
-		causes := confirmations{f.hosts[0].loop.fleet}.ConfirmDeletion(t.Context(), "host-03")
+		causes := fleet.Confirmations{Fleet: f.hosts[0].loop.Fleet}.ConfirmDeletion(t.Context(), "host-03")
 		if len(causes) != 1 || !strings.Contains(causes[0].Message, "too old to confirm): check with picket get nodes on host-02") {
 			t.Errorf("%+v", causes)
 		}

@@ -15,7 +15,7 @@ const webKey = "DaemonSet/default/web"
 
 func (h *testHost) deleteWeb() {
 	h.t.Helper()
-	if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+	if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 		h.t.Fatal(err)
 	}
 	h.after(runsFor)
@@ -33,7 +33,7 @@ func TestFileThatWasTriedByHand(t *testing.T) {
 			o := h.objects(web)[0]
 			o.SetAnnotations(nil)
 			manifest.Default(o)
-			if _, err := h.write(api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: o, Create: true}); err != nil {
+			if _, err := h.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: o, Create: true}); err != nil {
 				t.Fatal(err)
 			}
 			h.deleteWeb()
@@ -53,9 +53,9 @@ func TestFileThatWasTriedByHand(t *testing.T) {
 				} else if name == "applied" && now[0].ID != before[0].ID {
 					t.Error("the container was restarted")
 				}
-				o, _ := h.loop.store.Get(webKey)
+				o, _ := h.loop.Store.Get(webKey)
 				h.file("/m/again.yaml", web)
-				if again, _ := h.loop.store.Get(webKey); again.Version != o.Version {
+				if again, _ := h.loop.Store.Get(webKey); again.Version != o.Version {
 					t.Error("another file with the same content is a write")
 				}
 				h.deleteWeb()
@@ -83,7 +83,7 @@ func TestFileOfAPlainHostThatWasTriedByHand(t *testing.T) {
 func (h *testHost) otherDefaults() {
 	h.t.Helper()
 	err := h.do(func() error {
-		o, _ := h.loop.store.Get(webKey)
+		o, _ := h.loop.Store.Get(webKey)
 		contents := slices.Clone(o.Contents())
 		for i := range contents {
 			if !objects.IsMark(contents[i]) {
@@ -94,7 +94,7 @@ func (h *testHost) otherDefaults() {
 		if !o.Deleted {
 			w.Content = contents[len(contents)-1]
 		}
-		return h.loop.commit([]cluster.Write{w})
+		return h.loop.Commit([]cluster.Write{w})
 	})
 	if err != nil {
 		h.t.Fatal(err)
@@ -112,9 +112,9 @@ func TestOldFileOfAnotherRelease(t *testing.T) {
 				h.file("/m/web.yaml", webOf("busybox:1", ""))
 				last(h)
 				h.otherDefaults()
-				before, _ := h.loop.store.Get(webKey)
+				before, _ := h.loop.Store.Get(webKey)
 				h.file("/m/late.yaml", webOf("busybox:1", ""))
-				if o, _ := h.loop.store.Get(webKey); o.Version != before.Version || len(h.eventsOf("ManifestOutdated")) != 1 {
+				if o, _ := h.loop.Store.Get(webKey); o.Version != before.Version || len(h.eventsOf("ManifestOutdated")) != 1 {
 					t.Errorf("an old manifest was taken for a new one; events: %v", h.eventsOf("ManifestOutdated"))
 				}
 			})
@@ -134,14 +134,14 @@ func TestMemoryOfTheFirstRelease(t *testing.T) {
 		}
 		h.file(path, webOf("busybox:1", ""))
 		h.file(path, webOf("busybox:2", ""))
-		file, _ := h.loop.state.Applied(path)
+		file, _ := h.loop.State.Applied(path)
 		file.Format = 0
 		file.Older[webKey] = slices.DeleteFunc(file.Older[webKey], objects.IsMark)
 		if len(file.Older[webKey]) != 1 {
 			t.Errorf("%d contents are older", len(file.Older[webKey]))
 		}
 		remember := func() {
-			if err := h.loop.state.SetApplied(path, file); err != nil {
+			if err := h.loop.State.SetApplied(path, file); err != nil {
 				t.Fatal(err)
 			}
 		}

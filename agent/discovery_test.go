@@ -18,7 +18,7 @@ import (
 // targets is what a host answers Prometheus.
 func (h *fleetHost) targets() string {
 	answer := httptest.NewRecorder()
-	content := metrics.Content{Members: h.loop.fleet.members, Node: h.loop.nodeObject}
+	content := metrics.Content{Members: h.loop.Fleet.Members, Node: h.loop.NodeObject}
 	metrics.NewServer(content, slog.New(slog.DiscardHandler)).Handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/sd", nil))
 	if kind := answer.Header().Get("Content-Type"); answer.Code != http.StatusOK || kind != "application/json" {
 		h.t.Errorf("%d %s: %s", answer.Code, kind, answer.Body)

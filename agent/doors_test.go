@@ -18,7 +18,7 @@ func TestEveryNodeShowsWhetherItIsADoor(t *testing.T) {
 			return func() bool {
 				return f.everywhere(func(h *fleetHost) bool {
 					for name, door := range want {
-						o, found := h.loop.cache.Get(nodes.Resource, "", name)
+						o, found := h.loop.Cache.Get(nodes.Resource, "", name)
 						if !found || o.(*corev1.Node).Annotations[pki.AnnotationDoor] != door {
 							return false
 						}
@@ -35,7 +35,7 @@ func TestEveryNodeShowsWhetherItIsADoor(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if o, _ := f.hosts[0].loop.cache.Get(nodes.Resource, "", "host-03"); o.(*corev1.Node).Annotations[pki.AnnotationDoor] != "false" || o.(*corev1.Node).Annotations["mine"] != "1" {
+		if o, _ := f.hosts[0].loop.Cache.Get(nodes.Resource, "", "host-03"); o.(*corev1.Node).Annotations[pki.AnnotationDoor] != "false" || o.(*corev1.Node).Annotations["mine"] != "1" {
 			t.Errorf("a user has made it a door: %v", o.(*corev1.Node).Annotations)
 		}
 

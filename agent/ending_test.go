@@ -10,6 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -17,7 +19,7 @@ import (
 
 // namespacePhase is how a host shows a namespace; "" when it does not.
 func (h *testHost) namespacePhase(name string) corev1.NamespacePhase {
-	o, ok := h.loop.cache.Get(resources[manifest.KindNamespace], "", name)
+	o, ok := h.loop.Cache.Get(objects.Resources[manifest.KindNamespace], "", name)
 	if !ok {
 		return ""
 	}
@@ -36,16 +38,16 @@ func TestDeletedNamespaceEndsWithItsPods(t *testing.T) {
 		one.apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: lab}")
 		f.within(10*time.Second, "it is there", shown(corev1.NamespaceActive))
 		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "look", Namespace: "lab"}}
-		p.Spec.NodeName, p.Spec.Containers = two.loop.node.Name, []corev1.Container{{Name: "look", Image: "busybox:1"}}
+		p.Spec.NodeName, p.Spec.Containers = two.loop.Node.Name, []corev1.Container{{Name: "look", Image: "busybox:1"}}
 		if _, err := two.write(api.Write{Resource: pods.Resource, Namespace: "lab", Name: "look", Object: p, Create: true}); err != nil {
 			t.Fatal(err)
 		}
 		f.within(10*time.Second, "the other host shows its pod", func() bool {
-			o, ok := one.loop.cache.Get(pods.Resource, "lab", "look")
+			o, ok := one.loop.Cache.Get(pods.Resource, "lab", "look")
 			return ok && podReady(o.(*corev1.Pod))
 		})
 		two.fake.SetDeaf("look-0") // it takes its grace period
-		if err := one.delete(resources[manifest.KindNamespace], "", "lab"); err != nil {
+		if err := one.delete(objects.Resources[manifest.KindNamespace], "", "lab"); err != nil {
 			t.Fatal(err)
 		}
 		f.within(2*time.Second, "it ends", shown(corev1.NamespaceTerminating))
@@ -73,7 +75,7 @@ func TestNamespaceThatNobodyWrote(t *testing.T) {
 		for range 2 {
 			one.apply(settings)
 			f.within(2*time.Second, "it is there", everywhere(corev1.NamespaceActive))
-			if err := two.delete(resources[manifest.KindNamespace], "", "lab"); err != nil {
+			if err := two.delete(objects.Resources[manifest.KindNamespace], "", "lab"); err != nil {
 				t.Fatal(err)
 			}
 			f.within(2*time.Second, "it is gone", everywhere(""))
@@ -95,13 +97,13 @@ func TestNamespaceThatIsUsedAgain(t *testing.T) {
 		one, two := f.hosts[0], f.hosts[1]
 		const settings = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: lab}"
 		one.apply(settings)
-		if err := one.delete(resources[manifest.KindNamespace], "", "lab"); err != nil {
+		if err := one.delete(objects.Resources[manifest.KindNamespace], "", "lab"); err != nil {
 			t.Fatal(err)
 		}
 		one.apply(settings)
 		time.Sleep(10 * time.Second)
 		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "look", Namespace: "lab"}}
-		p.Spec.NodeName, p.Spec.Containers = two.loop.node.Name, []corev1.Container{{Name: "look", Image: "busybox:1"}}
+		p.Spec.NodeName, p.Spec.Containers = two.loop.Node.Name, []corev1.Container{{Name: "look", Image: "busybox:1"}}
 		if _, err := two.write(api.Write{Resource: pods.Resource, Namespace: "lab", Name: "look", Object: p, Create: true}); err != nil {
 			t.Fatal(err)
 		}
@@ -115,7 +117,7 @@ func TestNamespaceThatIsUsedAgain(t *testing.T) {
 			t.Errorf("after a restart: %q, %d pods", two.namespacePhase("lab"), len(two.running()))
 		}
 		deletion := cluster.Write{Key: "Namespace//lab", Deleted: true}
-		if err := one.do(func() error { return one.loop.commit([]cluster.Write{deletion}) }); err != nil {
+		if err := one.do(func() error { return one.loop.Commit([]cluster.Write{deletion}) }); err != nil {
 			t.Fatal(err)
 		}
 		if time.Sleep(time.Minute); !isUsed() {
@@ -123,7 +125,7 @@ func TestNamespaceThatIsUsedAgain(t *testing.T) {
 		}
 		// The deletion of its contents may arrive after its own.
 		for _, w := range []cluster.Write{deletion, {Key: "ConfigMap/lab/settings", Deleted: true}} {
-			if err := one.do(func() error { return one.loop.commit([]cluster.Write{w}) }); err != nil {
+			if err := one.do(func() error { return one.loop.Commit([]cluster.Write{w}) }); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(10 * time.Second)
@@ -143,7 +145,7 @@ func TestDeleteInTheForeground(t *testing.T) {
 		three.kill()
 		f.within(time.Minute, "a host is missed", func() bool { return one.nodeReady("host-03") == corev1.ConditionUnknown })
 		two.fake.SetDeaf("web-0")
-		if _, err := one.write(api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Foreground: true}); err != nil {
+		if _, err := one.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Foreground: true}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(20 * time.Second)
@@ -151,15 +153,17 @@ func TestDeleteInTheForeground(t *testing.T) {
 			t.Errorf("while a pod has yet to end: %+v", ds.ObjectMeta)
 		}
 		again := one.daemonSet("web").DeepCopy()
-		if _, err := one.write(api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: again}); !apierrors.IsConflict(err) {
+		if _, err := one.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: again}); !apierrors.IsConflict(err) {
 			t.Errorf("a change of what is deleted: %v", err)
 		}
-		f.within(time.Minute, "it is gone with its pods", func() bool { return len(listCached[*appsv1.DaemonSet](one.loop, resourceDaemonSets)) == 0 })
+		f.within(time.Minute, "it is gone with its pods", func() bool {
+			return len(core.ListCached[*appsv1.DaemonSet](one.loop.Env, objects.ResourceDaemonSets)) == 0
+		})
 		if len(two.running()) != 0 {
 			t.Error("it went before its pods")
 		}
 		one.apply(webOf("busybox:1", ""))
-		if err := one.delete(resourceDaemonSets, "default", "web"); err != nil || len(listCached[*appsv1.DaemonSet](one.loop, resourceDaemonSets)) != 0 {
+		if err := one.delete(objects.ResourceDaemonSets, "default", "web"); err != nil || len(core.ListCached[*appsv1.DaemonSet](one.loop.Env, objects.ResourceDaemonSets)) != 0 {
 			t.Errorf("in the background it goes at once: %v", err)
 		}
 	})

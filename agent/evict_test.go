@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -107,7 +108,7 @@ func TestEvictedOverARestart(t *testing.T) {
 			if p.Status.Phase == corev1.PodFailed {
 				break
 			}
-			if err := h.do(func() error { return h.loop.evictUnlessCritical(p.UID, "It took too much. ") }); err != nil {
+			if err := h.do(func() error { return h.loop.localPods.EvictUnlessCritical(p.UID, "It took too much. ") }); err != nil {
 				t.Fatal(err)
 			}
 			h.after(pods.EvictionGrace)
@@ -127,10 +128,10 @@ func TestEvictedOverARestart(t *testing.T) {
 				t.Errorf("the restarted agent did: %s", call)
 			}
 		}
-		if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
-		if pods := h.pods(); len(pods) != 0 || len(h.loop.pods.ByUID) != 0 {
+		if pods := h.pods(); len(pods) != 0 || len(h.loop.localPods.Pods.ByUID) != 0 {
 			t.Errorf("left: %s", names(pods))
 		}
 	})

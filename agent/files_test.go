@@ -10,7 +10,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
 )
 
@@ -20,7 +22,7 @@ func TestFileOnItsWayUndoesNothing(t *testing.T) {
 	setImage := func(t *testing.T, h *fleetHost) { // as kubectl rollout undo and set image do: the last-applied annotation stays
 		ds := h.daemonSet("web").DeepCopy()
 		ds.Spec.Template.Spec.Containers[0].Image = "busybox:good"
-		if _, err := h.write(api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
+		if _, err := h.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
 			t.Error(err)
 		}
 	}
@@ -35,7 +37,7 @@ func TestFileOnItsWayUndoesNothing(t *testing.T) {
 			h.file("/elsewhere.yaml", webOf("busybox:good", ""))
 		}, "busybox:good"},
 		"deleted": {webOf("busybox:good", ""), webOf("busybox:bad", ""), func(t *testing.T, h *fleetHost) {
-			if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+			if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 				t.Error(err)
 			}
 		}, ""},
@@ -47,13 +49,13 @@ func TestFileOnItsWayUndoesNothing(t *testing.T) {
 				agree := func() {
 					t.Helper()
 					f.within(10*time.Second, "both have the same", func() bool {
-						a, _ := first.loop.store.Get("DaemonSet/default/web")
-						b, _ := late.loop.store.Get("DaemonSet/default/web")
+						a, _ := first.loop.Store.Get("DaemonSet/default/web")
+						b, _ := late.loop.Store.Get("DaemonSet/default/web")
 						return a.Version == b.Version
 					})
 				}
 				image := func() string {
-					o, ok := late.loop.cache.Get(resourceDaemonSets, "default", "web")
+					o, ok := late.loop.Cache.Get(objects.ResourceDaemonSets, "default", "web")
 					if !ok || o.GetDeletionTimestamp() != nil {
 						return ""
 					}
@@ -88,7 +90,7 @@ func TestFileGoesBackAndForth(t *testing.T) {
 			f.hosts[i%2].file("/m/web.yaml", webOf(image, ""))
 			f.within(10*time.Second, image+" is wanted everywhere", func() bool {
 				return f.everywhere(func(h *fleetHost) bool {
-					o, ok := h.loop.cache.Get(resourceDaemonSets, "default", "web")
+					o, ok := h.loop.Cache.Get(objects.ResourceDaemonSets, "default", "web")
 					return ok && o.(*appsv1.DaemonSet).Spec.Template.Spec.Containers[0].Image == image
 				})
 			})
@@ -105,14 +107,14 @@ func TestFileGoesBackAndForth(t *testing.T) {
 // A file that is put back after its DaemonSet was deleted does not bring that back, and an event says so. Other files stay known.
 func TestFileThatIsPutBack(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		files := newFiles(h.loop)
+		files := filesync.NewConsumer(h.loop.fileSync)
 		h.file("/m/a.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n")
 		h.file("/m/web.yaml", webOf("busybox:1", ""))
 		files.Keep([]string{"/m/a.yaml"})
 		if events := h.eventsOf("ManifestRemoved"); len(events) != 1 || !strings.HasSuffix(events[0], "there is still daemonset/default/web") {
 			t.Errorf("events: %v", events)
 		}
-		if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
 		_, other := files.Applied("/m/a.yaml")
@@ -130,11 +132,11 @@ func TestFileThatIsPutBack(t *testing.T) {
 func TestFleetHearsOfInvalidManifests(t *testing.T) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		shown := func() corev1.NodeCondition {
-			o, _ := f.hosts[0].loop.cache.Get(nodes.Resource, "", "host-02")
+			o, _ := f.hosts[0].loop.Cache.Get(nodes.Resource, "", "host-02")
 			return conditionOf(o.(*corev1.Node), manifest.ConditionInvalid)
 		}
 		f.hosts[1].after(time.Minute) // what else there was to tell has been told
-		files := newFiles(f.hosts[1].loop)
+		files := filesync.NewConsumer(f.hosts[1].loop.fileSync)
 		began := time.Now()
 		files.Report("/m/b.yaml", manifest.Errors{{Source: "/m/b.yaml", Line: 7, Text: "no"}})
 		f.within(10*time.Second, "the other host hears of it", func() bool { return shown().Message == "/m/b.yaml:7: no" })
@@ -143,7 +145,7 @@ func TestFleetHearsOfInvalidManifests(t *testing.T) {
 		if c := shown(); c.Status != corev1.ConditionTrue || c.LastTransitionTime.Sub(began) > time.Second {
 			t.Errorf("%+v", c)
 		}
-		if ready := f.hosts[0].loop.nodes["host-02"].Ready(); ready.Status != corev1.ConditionTrue {
+		if ready := f.hosts[0].loop.hosts.Nodes["host-02"].Ready(); ready.Status != corev1.ConditionTrue {
 			t.Errorf("%+v", ready)
 		}
 		files.Report("/m/a.yaml", nil)
@@ -154,17 +156,17 @@ func TestFleetHearsOfInvalidManifests(t *testing.T) {
 
 // However much is wrong, what others hear of it is short, and names the files.
 func TestInvalidManifestsAreToldBriefly(t *testing.T) {
-	f := newFiles(nil)
+	f := filesync.NewConsumer(nil)
 	for i := range 200 {
-		f.setErrors(fmt.Sprintf("%03d.yaml", i), manifest.Errors{{Source: fmt.Sprintf("%03d.yaml", i), Text: strings.Repeat("ü", 5000)}})
+		f.SetErrors(fmt.Sprintf("%03d.yaml", i), manifest.Errors{{Source: fmt.Sprintf("%03d.yaml", i), Text: strings.Repeat("ü", 5000)}})
 	}
-	if text := f.errorSummary(); len(text) > 5000 || !strings.Contains(text, "…; 197 more are in the events of the host, also of 003.yaml, 004.yaml, ") {
+	if text := f.ErrorSummary(); len(text) > 5000 || !strings.Contains(text, "…; 197 more are in the events of the host, also of 003.yaml, 004.yaml, ") {
 		t.Errorf("%d bytes: %s", len(text), text)
 	}
-	f = newFiles(nil)
-	f.setErrors("/m/a.yaml", manifest.Errors{{Text: "1"}, {Text: "2"}, {Text: "3"}, {Text: "4"}})
-	f.setErrors("/m/b.yaml", manifest.Errors{{Text: "5"}})
-	if text := f.errorSummary(); text != ": 1; : 5; : 2; 2 more are in the events of the host" {
+	f = filesync.NewConsumer(nil)
+	f.SetErrors("/m/a.yaml", manifest.Errors{{Text: "1"}, {Text: "2"}, {Text: "3"}, {Text: "4"}})
+	f.SetErrors("/m/b.yaml", manifest.Errors{{Text: "5"}})
+	if text := f.ErrorSummary(); text != ": 1; : 5; : 2; 2 more are in the events of the host" {
 		t.Error(text)
 	}
 }

@@ -14,7 +14,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -108,15 +110,15 @@ func (h *fleetHost) certify(door bool) {
 func (h *fleetHost) boot() {
 	h.t.Helper()
 	h.testHost.boot()
-	f := h.loop.fleet
+	f := h.loop.Fleet
 	transport, err := h.machine.Transport(9745)
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	f.wire.transport, f.wire.dial = transport, h.machine.Dial
+	f.Wire.Transport, f.Wire.Dial = transport, h.machine.Dial
 	listener, err := h.machine.Listen(9746)
 	if err == nil {
-		err = f.join(h.machine.Addr().String() + ":9746")
+		err = f.Join(h.machine.Addr().String() + ":9746")
 	}
 	if err != nil {
 		h.t.Fatal(err)
@@ -136,7 +138,7 @@ func (h *fleetHost) boot() {
 	}
 	h.end = func() {
 		_ = endServer()
-		if err := f.close(); err != nil {
+		if err := f.Close(); err != nil {
 			h.t.Error(err)
 		}
 		h.stop()
@@ -146,7 +148,7 @@ func (h *fleetHost) boot() {
 
 // agent returns the agent around this host's loop, for what it does beside that.
 func (h *fleetHost) agent() *Agent {
-	a := &Agent{cfg: h.cfg, log: slog.New(slog.NewTextHandler(h.t.Output(), nil)), loop: h.loop, fleet: h.loop.fleet, trust: h.trust, runtime: h.fake}
+	a := &Agent{cfg: h.cfg, log: slog.New(slog.NewTextHandler(h.t.Output(), nil)), loop: h.loop, fleet: h.loop.Fleet, trust: h.trust, runtime: h.fake}
 	a.images = a.newImageShare()
 	return a
 }
@@ -161,11 +163,11 @@ func (h *fleetHost) kill() {
 // leave does what picket leave does.
 func (h *fleetHost) leave() {
 	h.t.Helper()
-	if err := h.do(func() error { h.loop.leaving = true; h.loop.updateRemoved(); return nil }); err != nil {
+	if err := h.do(func() error { h.loop.hosts.Leaving = true; h.loop.hosts.UpdateRemoved(); return nil }); err != nil {
 		h.t.Fatal(err)
 	}
 	h.after(time.Minute)
-	if err := h.loop.fleet.leave(h.t.Context()); err != nil {
+	if err := h.loop.Fleet.AnnounceLeave(h.t.Context()); err != nil {
 		h.t.Fatal(err)
 	}
 	h.kill()
@@ -194,7 +196,7 @@ func (f *testFleet) report() string {
 	var text strings.Builder
 	for _, h := range f.up() {
 		fmt.Fprintf(&text, "%s: nodes", h.cfg.Node.Name)
-		for _, n := range listCached[*corev1.Node](h.loop, nodes.Resource) {
+		for _, n := range core.ListCached[*corev1.Node](h.loop.Env, nodes.Resource) {
 			fmt.Fprintf(&text, " %s=%s", n.Name, conditionOf(n, corev1.NodeReady).Status)
 		}
 		fmt.Fprintf(&text, "; pods %s\n", names(h.pods()))
@@ -211,7 +213,7 @@ func (f *testFleet) everywhere(ok func(h *fleetHost) bool) bool {
 }
 
 func (h *fleetHost) nodeReady(name string) corev1.ConditionStatus {
-	o, ok := h.loop.cache.Get(nodes.Resource, "", name)
+	o, ok := h.loop.Cache.Get(nodes.Resource, "", name)
 	if !ok {
 		return "none"
 	}
@@ -226,7 +228,7 @@ func (f *testFleet) allReady() bool {
 
 // webReady says whether a host shows the DaemonSet web with so many ready pods of so many, and the pods.
 func (h *fleetHost) webReady(ready, desired int32) bool {
-	o, ok := h.loop.cache.Get(resourceDaemonSets, "default", "web")
+	o, ok := h.loop.Cache.Get(objects.ResourceDaemonSets, "default", "web")
 	if !ok {
 		return false
 	}
@@ -258,7 +260,7 @@ func (h *fleetHost) ownPod() *corev1.Pod {
 // changeNodeOf writes a Node, of any host, through this one.
 func (h *fleetHost) changeNodeOf(name string, change func(*corev1.Node)) error {
 	h.t.Helper()
-	o, ok := h.loop.cache.Get(nodes.Resource, "", name)
+	o, ok := h.loop.Cache.Get(nodes.Resource, "", name)
 	if !ok {
 		h.t.Fatalf("%s does not show %s", h.cfg.Node.Name, name)
 	}

@@ -10,7 +10,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/picketd/picket/agent/internal/conflicts"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/runtime"
 )
@@ -41,12 +44,12 @@ func TestFleetRunsADaemonSet(t *testing.T) {
 			}
 		}
 		// Any door deletes it.
-		if err := f.hosts[2].delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := f.hosts[2].delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
 		f.within(time.Minute, "nothing of it is left", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return len(h.pods()) == 0 && len(h.running()) == 0 && len(h.loop.entries) == 0
+				return len(h.pods()) == 0 && len(h.running()) == 0 && len(h.loop.specs.Entries) == 0
 			})
 		})
 	})
@@ -57,13 +60,13 @@ func TestALateWordOfADeletedDaemonSet(t *testing.T) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		f.runWeb(2)
 		h := f.hosts[0]
-		word, _ := h.loop.fleet.statuses.Get("host-02", "default/web")
-		if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+		word, _ := h.loop.Fleet.Statuses.Get("host-02", "default/web")
+		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
-		gone := func() bool { return len(h.loop.entries) == 0 }
+		gone := func() bool { return len(h.loop.specs.Entries) == 0 }
 		f.within(time.Minute, "it is gone", gone)
-		statuses := h.loop.fleet.statuses
+		statuses := h.loop.Fleet.Statuses
 		statuses.Forget("host-02") // as if this host had just started, and heard a third one first
 		if _, refused, err := statuses.Merge([]cluster.Status{word}); err != nil || refused != (cluster.StatusRefusals{}) {
 			t.Fatal(refused, err)
@@ -96,7 +99,7 @@ func TestAHostThatFails(t *testing.T) {
 			}
 		}
 		taints := func() (keys []string) {
-			for _, t := range one.loop.nodeObject("host-03").Spec.Taints {
+			for _, t := range one.loop.NodeObject("host-03").Spec.Taints {
 				keys = append(keys, t.Key)
 			}
 			return keys
@@ -152,16 +155,16 @@ func TestDeleteAndAdmitANode(t *testing.T) {
 				return h.nodeReady("host-03") != "none" || !h.webReady(2, 2)
 			})
 		})
-		if err := three.delete(resourceDaemonSets, "default", "web"); err == nil || !strings.Contains(err.Error(), "the host was deleted from the fleet") {
+		if err := three.delete(objects.ResourceDaemonSets, "default", "web"); err == nil || !strings.Contains(err.Error(), "the host was deleted from the fleet") {
 			t.Errorf("a deleted host deletes a DaemonSet: %v", err)
 		}
 		if is := three.nodeReady("host-03"); is != "False" {
 			t.Errorf("the deleted host shows itself with Ready %s", is)
 		}
-		if _, _, err := one.loop.fleet.Peer(three.loop.fleet.identity().Certificate.Leaf); err == nil {
+		if _, _, err := one.loop.Fleet.Peer(three.loop.Fleet.Identity().Certificate.Leaf); err == nil {
 			t.Error("the deleted host's certificate is taken")
 		}
-		if err := one.loop.fleet.Admit(context.Background(), "host-03"); err != nil {
+		if err := one.loop.Fleet.Admit(context.Background(), "host-03"); err != nil {
 			t.Fatal(err)
 		}
 		f.within(time.Minute, "it is back and runs web", func() bool {
@@ -192,10 +195,10 @@ func TestDeleteANodeThatIsNotThere(t *testing.T) {
 		"reaped": func(t *testing.T, one, three *fleetHost) {
 			three.kill()
 			time.Sleep(time.Minute)
-			if _, err := one.loop.fleet.roster.Say("host-03", cluster.RosterReaped); err != nil {
+			if _, err := one.loop.Fleet.Roster.Say("host-03", cluster.RosterReaped); err != nil {
 				t.Fatal(err)
 			}
-			if err := one.do(func() error { one.loop.refreshMembers(); return nil }); err != nil {
+			if err := one.do(func() error { one.loop.hosts.RefreshMembers(); return nil }); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -221,7 +224,7 @@ func TestDeleteANodeThatIsNotThere(t *testing.T) {
 				if one.nodeReady("host-03") != "none" || len(three.running()) != 0 || !one.webReady(2, 2) {
 					t.Errorf("it is back: %d containers run\n%s", len(three.running()), f.report())
 				}
-				if err := one.loop.fleet.Admit(t.Context(), "host-03"); err != nil {
+				if err := one.loop.Fleet.Admit(t.Context(), "host-03"); err != nil {
 					t.Fatal(err)
 				}
 				f.within(time.Minute, "it is back and runs web", func() bool {
@@ -238,14 +241,14 @@ func TestAPlainHostIsNoDoor(t *testing.T) {
 		f.within(time.Minute, "all are ready", f.allReady)
 		f.hosts[0].apply(webOf("busybox", ""))
 		f.within(10*time.Second, "web runs", func() bool { return f.everywhere(func(h *fleetHost) bool { return h.webReady(3, 3) }) })
-		err := plain.delete(resourceDaemonSets, "default", "web")
+		err := plain.delete(objects.ResourceDaemonSets, "default", "web")
 		if err == nil || !strings.Contains(err.Error(), "plain is no door") {
 			t.Errorf("a plain host deletes: %v", err)
 		}
 		if err := plain.delete(nodes.Resource, "", "host-01"); err == nil {
 			t.Error("a plain host deletes a node")
 		}
-		if err := plain.loop.fleet.deleteHost("host-01"); err == nil {
+		if err := plain.loop.Fleet.DeleteHost("host-01"); err == nil {
 			t.Error("a plain host's deletion is signed")
 		}
 		time.Sleep(time.Minute)
@@ -299,8 +302,8 @@ func TestBothSidesOfACutGoOn(t *testing.T) {
 		}
 		f.within(10*time.Second, "picket status names both writers, whichever host it asks", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return slices.ContainsFunc(listCached[*corev1.Node](h.loop, nodes.Resource), func(n *corev1.Node) bool {
-					text := conditionOf(n, conditionOverwritten).Message
+				return slices.ContainsFunc(core.ListCached[*corev1.Node](h.loop.Env, nodes.Resource), func(n *corev1.Node) bool {
+					text := conditionOf(n, conflicts.ConditionOverwritten).Message
 					return strings.Contains(text, "tester on host-01") && strings.Contains(text, "tester on host-02")
 				})
 			})
@@ -324,7 +327,7 @@ func TestAHostLeftAlone(t *testing.T) {
 		f.net.Heal()
 		f.within(10*time.Second, "all agree", func() bool {
 			return f.allReady() && f.everywhere(func(h *fleetHost) bool {
-				_, ok := h.loop.cache.Get(resourceConfigMaps, "default", "c")
+				_, ok := h.loop.Cache.Get(objects.ResourceConfigMaps, "default", "c")
 				return ok && h.webReady(3, 3)
 			})
 		})
@@ -363,7 +366,7 @@ func TestFiftyWholeAgents(t *testing.T) {
 		f.net.Heal()
 		agreed := f.within(time.Minute, "all agree", func() bool {
 			return f.allReady() && f.everywhere(func(h *fleetHost) bool {
-				n, ok := h.loop.cache.Get(nodes.Resource, "", "host-02")
+				n, ok := h.loop.Cache.Get(nodes.Resource, "", "host-02")
 				return ok && n.GetLabels()["zone"] == "a" && h.daemonSet("web").Spec.Template.Spec.PriorityClassName != ""
 			})
 		})

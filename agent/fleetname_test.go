@@ -54,7 +54,7 @@ func (h *fleetHost) restartNamed(fleet string) {
 // nameCondition returns the message of a condition about the fleet's name.
 func (h *fleetHost) nameCondition(kind corev1.NodeConditionType) (message string) {
 	_ = h.agent().fleetNameJob().run(h.t.Context())
-	_ = h.do(func() error { message = h.loop.node.Report.Problems[kind].Message; return nil })
+	_ = h.do(func() error { message = h.loop.Node.Report.Problems[kind].Message; return nil })
 	return message
 }
 
@@ -62,7 +62,7 @@ func (f *testFleet) isOneFleet(name string) {
 	f.t.Helper()
 	f.within(time.Minute, "all are ready", f.allReady)
 	for _, h := range f.hosts {
-		if is, problems := h.loop.fleet.settings.name, h.nameCondition(conditionFleetKept)+h.nameCondition(conditionFleetMismatch); is != name || problems != "" {
+		if is, problems := h.loop.Fleet.Settings.Name, h.nameCondition(conditionFleetKept)+h.nameCondition(conditionFleetMismatch); is != name || problems != "" {
 			f.t.Errorf("%s is in the fleet %s, want %s; its conditions: %s", h.cfg.Node.Name, is, name, problems)
 		}
 	}
@@ -133,7 +133,7 @@ func TestHostThatIsStuckInTheDefaultFleetJoins(t *testing.T) {
 			if now := stuck.running(); len(now) != 1 || now[0].ID != before {
 				t.Errorf("the container was restarted: %+v", now)
 			}
-			if _, known := one.loop.store.Get(objects.RevocationOfUser("ana")); !known {
+			if _, known := one.loop.Store.Get(objects.RevocationOfUser("ana")); !known {
 				t.Error("the revocation is lost")
 			}
 		})
@@ -166,7 +166,7 @@ func TestClusterNameThatContradictsTheCertificates(t *testing.T) {
 			t.Errorf("the condition is %q", got)
 		}
 		running, corrected := h.agent(), h.cfg
-		running.cfg.Cluster.Name, corrected.Cluster.Name = h.loop.fleet.settings.name, ""
+		running.cfg.Cluster.Name, corrected.Cluster.Name = h.loop.Fleet.Settings.Name, ""
 		if restart, err := running.Reload(corrected); err != nil || len(restart) > 0 {
 			t.Errorf("after the correction, %q need a restart: %v", restart, err)
 		}

@@ -40,7 +40,7 @@ func TestFirstSecretOfANewFleetIsProtected(t *testing.T) {
 		if plain.hasSecret("login") || plain.diskHolds(loginValue) || door.diskHolds(loginValue) {
 			t.Error("the Secret is on the plain host, or readable on a disk")
 		}
-		if key, known := plain.loop.store.Get(objects.HashKey); !known || !key.Withheld {
+		if key, known := plain.loop.Store.Get(objects.HashKey); !known || !key.Withheld {
 			t.Error("the key of the Secret's version is missing, or is not withheld from the plain host")
 		}
 	})
@@ -125,7 +125,7 @@ func TestDoorsApplyTheSameSecretToANewFleet(t *testing.T) {
 			if events := h.eventsOf("Overwritten"); len(events) > 0 {
 				t.Errorf("%s reports %q", h.cfg.Node.Name, events)
 			}
-			o, _ := h.loop.store.Get("Secret/default/login")
+			o, _ := h.loop.Store.Get("Secret/default/login")
 			versions[o.Version] = true
 		}
 		if len(versions) != 1 || !doors[0].hasSecret("login") {

@@ -29,7 +29,7 @@ func TestEveryNodeShowsItsGossipKeys(t *testing.T) {
 			h.boot()
 		}
 		shown := func() string {
-			o, found := other.loop.cache.Get(nodes.Resource, "", "host-01")
+			o, found := other.loop.Cache.Get(nodes.Resource, "", "host-01")
 			if !found {
 				return ""
 			}
@@ -40,7 +40,7 @@ func TestEveryNodeShowsItsGossipKeys(t *testing.T) {
 		if keys, err = pki.AddGossipKey(dir, time.Now()); err != nil {
 			t.Fatal(err)
 		}
-		a := &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.fleet}
+		a := &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.Fleet}
 		if _, err := a.Reload(h.cfg); err != nil {
 			t.Fatal(err)
 		}
@@ -48,9 +48,9 @@ func TestEveryNodeShowsItsGossipKeys(t *testing.T) {
 
 		// What a user writes there is not kept: it would hide what the host uses.
 		err = h.do(func() error {
-			node := h.loop.node.Current.DeepCopy()
+			node := h.loop.Node.Current.DeepCopy()
 			node.Annotations["mine"] = "1"
-			section, err := h.loop.node.Split(node)
+			section, err := h.loop.Node.Split(node)
 			if len(section.Annotations) != 1 {
 				t.Errorf("a user has written %v", section.Annotations)
 			}

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/health"
+	"github.com/picketd/picket/agent/internal/localpods"
 	"github.com/picketd/picket/agent/internal/nodes"
 )
 
@@ -39,28 +39,28 @@ func (a *Agent) healthJob() job {
 		if unsaved == nil { // these would block on a disk that hangs
 			unsaved = errors.Join(a.keepConfig.Again(), a.trust.keepIdentity.Again())
 			results = []checkResult{
-				{nodes.ConditionAudit, "CannotWrite", a.audit.resume()},
+				{nodes.ConditionAudit, "CannotWrite", a.audit.Resume()},
 				{nodes.ConditionDashboard, "InvalidCertificate", a.cfg.Dashboard.certificateError()},
 			}
 		}
 		l := a.loop
-		_ = l.do(ctx, func() error { // fails when the agent ends
-			unsaved = cmp.Or(unsaved, l.reportErr)
+		_ = l.Do(ctx, func() error { // fails when the agent ends
+			unsaved = cmp.Or(unsaved, l.hosts.ReportErr)
 			// The Report, which has all conditions, reaches other hosts only after it was saved. The status does not need the disk.
-			if status := l.status.WithStorageError(messageOf(unsaved), l.now()); l.level > 0 && status != l.status {
-				l.changeStatus(func(s *nodes.Status) { *s = status })
+			if status := l.hosts.Status.WithStorageError(nodes.MessageOf(unsaved), l.Now()); l.Level > 0 && status != l.hosts.Status {
+				l.hosts.ChangeStatus(func(s *nodes.Status) { *s = status })
 			}
 			for _, r := range append(results,
 				checkResult{nodes.ConditionStorage, nodes.ReasonStorage, unsaved},
 				checkResult{nodes.ConditionOperation, "ErrorPersists", a.failures.Err()},
 				checkResult{nodes.ConditionDamaged, "UnreadableObject", unreadableObjects(l)},
-				checkResult{nodes.ConditionUnknownPods, "DaemonSetUnknown", unknownPods(l)},
+				checkResult{nodes.ConditionUnknownPods, "DaemonSetUnknown", localpods.UnknownPods(l.localPods)},
 			) {
-				message := messageOf(r.err)
-				if message != "" && message != l.node.Report.Problems[r.condition].Message {
-					l.log.Warn("a health check fails", "condition", r.condition, "error", r.err)
+				message := nodes.MessageOf(r.err)
+				if message != "" && message != l.Node.Report.Problems[r.condition].Message {
+					l.Log.Warn("a health check fails", "condition", r.condition, "error", r.err)
 				}
-				l.setProblem(r.condition, r.reason, message)
+				l.hosts.SetProblem(r.condition, r.reason, message)
 			}
 			return nil
 		})
@@ -68,22 +68,14 @@ func (a *Agent) healthJob() job {
 	}}
 }
 
-// messageOf returns the message of a condition; "" for nil.
-func messageOf(err error) string {
-	if err == nil {
-		return ""
-	}
-	return shorten(strings.ReplaceAll(err.Error(), "\n", "; "))
-}
-
 // reportResult publishes the result of a check from outside the loop.
 func (a *Agent) reportResult(ctx context.Context, r checkResult) {
-	_ = a.loop.do(ctx, func() error { a.loop.setProblem(r.condition, r.reason, messageOf(r.err)); return nil }) // fails when the agent ends
+	_ = a.loop.Do(ctx, func() error { a.loop.hosts.SetProblem(r.condition, r.reason, nodes.MessageOf(r.err)); return nil }) // fails when the agent ends
 }
 
 // unreadableObjects returns an error if objects are stored here that are not in effect, because they cannot be read.
 func unreadableObjects(l *loop) error {
-	errs := l.store.DamagedRecords()
+	errs := l.Store.DamagedRecords()
 	for _, key := range slices.Sorted(maps.Keys(l.unreadable)) {
 		errs = append(errs, l.unreadable[key])
 	}
@@ -93,19 +85,19 @@ func unreadableObjects(l *loop) error {
 	return fmt.Errorf("stored objects cannot be read; apply them again or run picket restore: %w", errors.Join(errs...))
 }
 
-// unknownPods returns an error if containers run for DaemonSets that this host does not know. Nothing restarts or updates them.
-func unknownPods(l *loop) error {
-	var names []string
-	for _, containers := range l.strays {
-		name, _ := strayIdentity(containers)
-		if d, ok := l.entries[name]; !ok || d.object == nil {
-			names = append(names, name.String())
+// fleetNameJob reports a contradiction between cluster.name and the certificates. It first gives the host time to find the others.
+func (a *Agent) fleetNameJob() job {
+	reported := false
+	return job{every: 10 * time.Second, run: func(ctx context.Context) error {
+		if err := a.fleet.FleetMismatch(); err != nil || reported {
+			a.reportResult(ctx, checkResult{conditionFleetMismatch, "CertificatesOfAnotherFleet", err})
+			reported = err != nil
 		}
-	}
-	if len(names) == 0 {
 		return nil
-	}
-	slices.Sort(names)
-	return fmt.Errorf("containers run unmanaged, because their DaemonSets are unknown: %s; apply these again (and delete them to stop the containers)",
-		strings.Join(slices.Compact(names), ", "))
+	}}
+}
+
+// reportFleetKept reports that the host is not in the fleet of its cluster.name. Call it before the loop runs, or in the loop.
+func (a *Agent) reportFleetKept() {
+	a.loop.hosts.SetProblem(conditionFleetKept, "HostRunsPods", nodes.MessageOf(a.fleet.Settings.NameIgnored))
 }

@@ -21,7 +21,7 @@ import (
 
 // checkHealth runs the health checks of the host until the returned function is called.
 func (h *testHost) checkHealth() (a *Agent, stop func()) {
-	a = &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.fleet, trust: h.trust, metrics: &metrics.Metrics{AuditMissing: prometheus.NewCounter(prometheus.CounterOpts{Name: "missing"})}}
+	a = &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.Fleet, trust: h.trust, metrics: &metrics.Metrics{AuditMissing: prometheus.NewCounter(prometheus.CounterOpts{Name: "missing"})}}
 	a.cfg.Logger = slog.New(slog.DiscardHandler)
 	a.log = a.failures.Watch(a.cfg.Logger)
 	a.beginAudit()
@@ -67,7 +67,7 @@ func TestOtherHostsSeeThatAHostCannotSave(t *testing.T) {
 		affected, other := f.hosts[0], f.hosts[1]
 		a, stop := affected.checkHealth()
 		defer stop()
-		mustSucceed(t, affected.loop.fleet.db.Close())
+		mustSucceed(t, affected.loop.Fleet.DB.Close())
 		a.reportResult(t.Context(), checkResult{nodes.ConditionRestart, "ConfigurationChanged", errors.New("a change to save")})
 		affected.expectCondition(nodes.ConditionStorage, "database not open")
 		other.expectCondition(nodes.ConditionStorage, "cannot save this host's Node")
@@ -78,11 +78,11 @@ func TestPersistentErrorIsACondition(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		a, stop := h.checkHealth()
 		defer stop()
-		mustSucceed(t, h.do(func() error { h.loop.log = a.log; return nil }))
-		h.loop.pods.Records = os.DevNull
+		mustSucceed(t, h.do(func() error { h.loop.Log = a.log; return nil }))
+		h.loop.localPods.Pods.Records = os.DevNull
 		h.apply(webOf("busybox:1", ""))
 		h.expectCondition(nodes.ConditionOperation, "default/web")
-		mustSucceed(t, h.do(func() error { h.loop.pods.Records = h.cfg.podsDir(); return nil }))
+		mustSucceed(t, h.do(func() error { h.loop.localPods.Pods.Records = h.cfg.podsDir(); return nil }))
 		h.expectCondition(nodes.ConditionOperation, "")
 	})
 }
@@ -107,7 +107,7 @@ func TestUnreadableObjectIsACondition(t *testing.T) {
 		_, stop := h.checkHealth()
 		defer stop()
 		mustSucceed(t, h.do(func() error {
-			stored, err := h.loop.store.PutAll([]cluster.Write{{Key: "DaemonSet/default/web", Body: []byte("{")}})
+			stored, err := h.loop.Store.PutAll([]cluster.Write{{Key: "DaemonSet/default/web", Body: []byte("{")}})
 			h.loop.ApplyAll(stored)
 			return err
 		}))

@@ -35,7 +35,7 @@ func (a *storyAPI) Write(_ context.Context, w api.Write) (written api.Object, er
 		defer close(done)
 		w.Author = a.author
 		a.loop.Refresh()
-		before, _ := a.loop.cache.Get(w.Resource, w.Namespace, w.Name)
+		before, _ := a.loop.Cache.Get(w.Resource, w.Namespace, w.Name)
 		if written, err = a.loop.routeWrite(w); err == nil {
 			a.before, a.wrote = before, true
 		}
@@ -46,7 +46,7 @@ func (a *storyAPI) Write(_ context.Context, w api.Write) (written api.Object, er
 
 func (s *story) serve(h *storyHost) {
 	a := &storyAPI{backend: &backend{loop: h.loop}, writes: make(chan func())}
-	server, err := api.New(api.Options{Cache: h.loop.cache, Backend: a, NodeName: h.cfg.Node.Name})
+	server, err := api.New(api.Options{Cache: h.loop.Cache, Backend: a, NodeName: h.cfg.Node.Name})
 	s.must(err)
 	socket := filepath.Join(h.cfg.DataDir, "api")
 	listener, err := api.ListenSocket(socket)

@@ -24,7 +24,9 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/hosts"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/agent/manifest"
@@ -112,8 +114,8 @@ func (hs *histories) newStory(seed uint64) *story {
 	for i := range 3 + s.random.IntN(5) {
 		s.hosts = append(s.hosts, s.start(fmt.Sprintf("host-%02d", i+1)))
 	}
-	s.write(s.hosts[0], resourceDaemonSets, "web", func(_ api.Object) api.Object { return s.decoded(webOf("busybox:0", "")) })
-	s.write(s.hosts[0], resourceConfigMaps, "c", func(_ api.Object) api.Object {
+	s.write(s.hosts[0], objects.ResourceDaemonSets, "web", func(_ api.Object) api.Object { return s.decoded(webOf("busybox:0", "")) })
+	s.write(s.hosts[0], objects.ResourceConfigMaps, "c", func(_ api.Object) api.Object {
 		return s.decoded("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata: {a: '0', b: '0'}\n")
 	})
 	s.settle()
@@ -165,7 +167,7 @@ func (s *story) open(h *storyHost) {
 	s.must(err)
 	h.loop, err = newLoop(h.cfg, log, db, runtimetest.NewFake(), f)
 	s.must(err)
-	h.loop.now, h.loop.events.Now, h.loop.level = clock, clock, fleetlevel.Known
+	h.loop.Now, h.loop.Events.Now, h.loop.Level = clock, clock, fleetlevel.Known
 	s.serve(h)
 	h.end = func() { // its events go with it; somebody has read them
 		h.api.end()
@@ -178,7 +180,7 @@ func (s *story) open(h *storyHost) {
 
 func eventsIn(l *loop) []string {
 	var told []string
-	for _, e := range listCached[*corev1.Event](l, events.Resource) {
+	for _, e := range core.ListCached[*corev1.Event](l.Env, events.Resource) {
 		if e.Reason == "Overwritten" {
 			told = append(told, e.Message)
 		}
@@ -219,7 +221,7 @@ func fieldsOfObject(o api.Object) map[string]string {
 func (s *story) write(h *storyHost, resource schema.GroupResource, name string, change func(api.Object) api.Object) {
 	s.t.Helper()
 	s.count++
-	before, exists := h.loop.cache.Get(resource, "default", name)
+	before, exists := h.loop.Cache.Get(resource, "default", name)
 	var current api.Object
 	if exists {
 		current = before.DeepCopyObject().(api.Object)
@@ -237,10 +239,10 @@ func (s *story) write(h *storyHost, resource schema.GroupResource, name string, 
 
 func (s *story) note(h *storyHost, author string, before api.Object, resource schema.GroupResource, name string) {
 	s.t.Helper()
-	after, _ := h.loop.cache.Get(resource, "default", name)
+	after, _ := h.loop.Cache.Get(resource, "default", name)
 	was, is := fieldsOfObject(before), fieldsOfObject(after)
 	key := manifest.Ref{Kind: after.GetObjectKind().GroupVersionKind().Kind, Namespace: "default", Name: name}
-	version, _ := h.loop.store.Get(objects.Key(key))
+	version, _ := h.loop.Store.Get(objects.Key(key))
 	s.seen[version.Version] = version
 	all := maps.Clone(was)
 	maps.Copy(all, is)
@@ -256,7 +258,7 @@ func (s *story) note(h *storyHost, author string, before api.Object, resource sc
 func (s *story) edit(h *storyHost) {
 	value := func() string { return strconv.Itoa(s.count) }
 	ds := func(change func(*appsv1.DaemonSet)) {
-		s.write(h, resourceDaemonSets, "web", func(o api.Object) api.Object { change(o.(*appsv1.DaemonSet)); return o })
+		s.write(h, objects.ResourceDaemonSets, "web", func(o api.Object) api.Object { change(o.(*appsv1.DaemonSet)); return o })
 	}
 	names := []string{"a", "b", "d"}
 	name := names[s.random.IntN(len(names))]
@@ -272,26 +274,26 @@ func (s *story) edit(h *storyHost) {
 	case 5:
 		ds(func(ds *appsv1.DaemonSet) { ds.Labels = map[string]string{name: value()} })
 	case 6: // rollout undo
-		revisions := h.loop.entryOf(types.NamespacedName{Namespace: "default", Name: "web"}).revisions
+		revisions := h.loop.specs.EntryOf(types.NamespacedName{Namespace: "default", Name: "web"}).Revisions
 		template, err := daemonset.Template(revisions[s.random.IntN(len(revisions))])
 		s.must(err)
 		ds(func(ds *appsv1.DaemonSet) { ds.Spec.Template = *template })
 	case 7:
-		s.write(h, resourceConfigMaps, "c", func(o api.Object) api.Object { o.(*corev1.ConfigMap).Data[name] = value(); return o })
+		s.write(h, objects.ResourceConfigMaps, "c", func(o api.Object) api.Object { o.(*corev1.ConfigMap).Data[name] = value(); return o })
 	case 8: // kubectl apply
-		s.write(h, resourceDaemonSets, "web", func(o api.Object) api.Object { return s.applied(o, name, value()) })
+		s.write(h, objects.ResourceDaemonSets, "web", func(o api.Object) api.Object { return s.applied(o, name, value()) })
 	case 9:
 		s.count++
 		path := fmt.Sprintf("/m/edit-%d.yaml", s.count)
 		h.loop.Refresh()
-		before, _ := h.loop.cache.Get(resourceDaemonSets, "default", "web")
+		before, _ := h.loop.Cache.Get(objects.ResourceDaemonSets, "default", "web")
 		file, err := manifest.Decode(path, []byte(s.manifest(name, value())))
 		s.must(err)
-		s.must(h.loop.retryOnConflict(func() error {
-			_, err := h.loop.writeFile(path, state.AppliedFile{Hash: sha256.Sum256([]byte(path))}, file.Objects)
+		s.must(h.loop.RetryOnConflict(func() error {
+			_, err := h.loop.fileSync.WriteFile(path, state.AppliedFile{Hash: sha256.Sum256([]byte(path))}, file.Objects)
 			return err
 		}))
-		s.note(h, "file:"+path, before, resourceDaemonSets, "web")
+		s.note(h, "file:"+path, before, objects.ResourceDaemonSets, "web")
 	}
 }
 
@@ -314,13 +316,13 @@ func (s *story) exchange(from, to *storyHost) {
 		return
 	}
 	var news []cluster.Object
-	for _, o := range from.loop.store.All() {
-		mine, ok := to.loop.store.Get(o.Key)
-		if isMergeable(o.Key) && (!ok || o.Version.Compare(mine.Version) > 0 || o.Version != mine.Version && s.random.IntN(4) == 0 || o.Version == mine.Version && o.Origin > mine.Origin) {
+	for _, o := range from.loop.Store.All() {
+		mine, ok := to.loop.Store.Get(o.Key)
+		if objects.IsMergeable(o.Key) && (!ok || o.Version.Compare(mine.Version) > 0 || o.Version != mine.Version && s.random.IntN(4) == 0 || o.Version == mine.Version && o.Origin > mine.Origin) {
 			news = append(news, o)
 		}
 	}
-	_, refused, err := to.loop.store.MergeAll(news)
+	_, refused, err := to.loop.Store.MergeAll(news)
 	s.must(errors.Join(append(refused, err)...))
 }
 
@@ -328,19 +330,19 @@ func (s *story) turn(h *storyHost) {
 	if h.end == nil {
 		return
 	}
-	h.loop.roster, h.loop.members = map[string]daemonset.Entry{}, map[string]member{}
+	h.loop.hosts.Roster, h.loop.hosts.Members = map[string]daemonset.Entry{}, map[string]hosts.Member{}
 	for _, other := range s.hosts {
-		h.loop.roster[other.cfg.Node.Name] = daemonset.Entry{Number: 1}
-		h.loop.members[other.cfg.Node.Name] = member{Alive: other.end != nil && s.group[other] == s.group[h]}
+		h.loop.hosts.Roster[other.cfg.Node.Name] = daemonset.Entry{Number: 1}
+		h.loop.hosts.Members[other.cfg.Node.Name] = hosts.Member{Alive: other.end != nil && s.group[other] == s.group[h]}
 	}
 	h.loop.Refresh()
-	h.loop.mergeDue(s.now)
+	h.loop.conflicts.MergeDue(s.now)
 }
 
 func (s *story) see(h *storyHost) {
 	for _, key := range []string{"DaemonSet/default/web", "ConfigMap/default/c"} {
-		o, _ := h.loop.store.Get(key)
-		for _, o := range append(h.loop.store.Ancestors(o), o) {
+		o, _ := h.loop.Store.Get(key)
+		for _, o := range append(h.loop.Store.Ancestors(o), o) {
 			s.seen[o.Version] = o
 		}
 	}
@@ -365,10 +367,10 @@ func (s *story) settle() {
 		agree := true
 		for _, h := range s.hosts {
 			s.turn(h)
-			agree = agree && len(h.loop.store.Lost()) == 0
+			agree = agree && len(h.loop.Store.Lost()) == 0
 			for _, key := range []string{"DaemonSet/default/web", "ConfigMap/default/c"} {
-				one, _ := s.hosts[0].loop.store.Get(key)
-				other, _ := h.loop.store.Get(key)
+				one, _ := s.hosts[0].loop.Store.Get(key)
+				other, _ := h.loop.Store.Get(key)
 				agree = agree && one.Version == other.Version
 			}
 		}
@@ -417,7 +419,7 @@ func (s *story) judge() {
 		s.see(h)
 	}
 	for _, e := range s.edits {
-		o, _ := s.hosts[0].loop.store.Get(e.key)
+		o, _ := s.hosts[0].loop.Store.Get(e.key)
 		object, _, err := objects.Read(o)
 		s.must(err)
 		if now := fieldsOfObject(object.(api.Object))[e.field]; now != e.after && !s.replaced(e) && !s.reported(e) && !s.takenBack(e) {

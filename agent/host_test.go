@@ -19,8 +19,11 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/runtime"
@@ -90,8 +93,8 @@ func (h *testHost) boot() {
 	if h.loop, err = newLoop(cfg, log, db, h.fake, f); err != nil {
 		h.t.Fatal(err)
 	}
-	h.loop.leastWork = h.leastWork
-	trust.reportTo(h.loop.warn)
+	h.loop.LeastWork = h.leastWork
+	trust.reportTo(h.loop.Warn)
 	h.trust = trust
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -117,7 +120,7 @@ func (h *testHost) after(d time.Duration) {
 }
 
 func (h *testHost) do(f func() error) error {
-	err := h.loop.do(context.Background(), f)
+	err := h.loop.Do(context.Background(), f)
 	h.quiet()
 	return err
 }
@@ -138,9 +141,9 @@ func (h *testHost) apply(text string) {
 	h.t.Helper()
 	for _, o := range h.objects(text) {
 		ref := manifest.RefOf(o)
-		_, exists := h.loop.cache.Get(resources[ref.Kind], ref.Namespace, ref.Name)
+		_, exists := h.loop.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
 		manifest.Default(o)
-		if _, err := h.write(api.Write{Resource: resources[ref.Kind], Namespace: ref.Namespace, Name: ref.Name, Object: o, Create: !exists}); err != nil {
+		if _, err := h.write(api.Write{Resource: objects.Resources[ref.Kind], Namespace: ref.Namespace, Name: ref.Name, Object: o, Create: !exists}); err != nil {
 			h.t.Fatalf("%s: %v", ref, err)
 		}
 	}
@@ -150,7 +153,7 @@ func (h *testHost) apply(text string) {
 func (h *testHost) file(path, text string) {
 	h.t.Helper()
 	change := manifest.FileChange{Path: path, Hash: sha256.Sum256([]byte(text)), File: manifest.File{Objects: h.objects(text)}}
-	if err := newFiles(h.loop).Apply(context.Background(), change); err != nil {
+	if err := filesync.NewConsumer(h.loop.fileSync).Apply(context.Background(), change); err != nil {
 		h.t.Fatal(err)
 	}
 }
@@ -169,7 +172,9 @@ func (h *testHost) delete(resource schema.GroupResource, namespace, name string)
 	return err
 }
 
-func (h *testHost) pods() []*corev1.Pod { return listCached[*corev1.Pod](h.loop, pods.Resource) }
+func (h *testHost) pods() []*corev1.Pod {
+	return core.ListCached[*corev1.Pod](h.loop.Env, pods.Resource)
+}
 
 // onlyPod is the pod that is to run alone here.
 func (h *testHost) onlyPod() *corev1.Pod {
@@ -191,7 +196,7 @@ func names(pods []*corev1.Pod) string {
 
 func (h *testHost) daemonSet(name string) *appsv1.DaemonSet {
 	h.t.Helper()
-	o, ok := h.loop.cache.Get(resourceDaemonSets, "default", name)
+	o, ok := h.loop.Cache.Get(objects.ResourceDaemonSets, "default", name)
 	if !ok {
 		h.t.Fatalf("there is no DaemonSet %s", name)
 	}
@@ -200,7 +205,7 @@ func (h *testHost) daemonSet(name string) *appsv1.DaemonSet {
 
 func (h *testHost) node() *corev1.Node {
 	h.t.Helper()
-	o, ok := h.loop.cache.Get(nodes.Resource, "", "host-01")
+	o, ok := h.loop.Cache.Get(nodes.Resource, "", "host-01")
 	if !ok {
 		h.t.Fatal("there is no Node")
 	}
@@ -230,7 +235,7 @@ func (h *testHost) running() []runtime.ContainerStatus {
 // eventsOf are the messages of the events with a reason.
 func (h *testHost) eventsOf(reason string) []string {
 	var list []string
-	for _, e := range listCached[*corev1.Event](h.loop, events.Resource) {
+	for _, e := range core.ListCached[*corev1.Event](h.loop.Env, events.Resource) {
 		if e.Reason == reason {
 			list = append(list, e.Message)
 		}

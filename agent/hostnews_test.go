@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/hosts"
 	"github.com/picketd/picket/agent/internal/nodes"
 )
 
@@ -16,25 +17,25 @@ func TestNewsOfManyHosts(t *testing.T) {
 		h.boot()
 		defer h.stop()
 		l, worked := h.loop, time.Duration(0)
-		const hosts = 100
-		shown := func() int { return l.cache.Len(nodes.Resource) - 1 }
+		const count = 100
+		shown := func() int { return l.Cache.Len(nodes.Resource) - 1 }
 		if err := h.do(func() error {
-			l.now = func() time.Time { worked += time.Millisecond; return time.Now().Add(worked) } // this host is slow
-			for i := range hosts {
+			l.Now = func() time.Time { worked += time.Millisecond; return time.Now().Add(worked) } // this host is slow
+			for i := range count {
 				name := fmt.Sprintf("other-%02d", i)
-				l.members[name] = member{Listed: true, Alive: true}
-				l.pendingChangeOf(name).moved = true
+				l.hosts.Members[name] = hosts.Member{Listed: true, Alive: true}
+				l.hosts.PendingChangeOf(name).Moved = true
 			}
-			l.publishChanges()
-			if n := shown(); n == 0 || n > hosts/2 {
-				t.Errorf("%d of %d hosts are published in one turn", n, hosts)
+			l.hosts.PublishChanges()
+			if n := shown(); n == 0 || n > count/2 {
+				t.Errorf("%d of %d hosts are published in one turn", n, count)
 			}
 			return nil
 		}); err != nil {
 			t.Fatal(err)
 		}
-		if n := shown(); n != hosts {
-			t.Errorf("%d of %d hosts are published", n, hosts)
+		if n := shown(); n != count {
+			t.Errorf("%d of %d hosts are published", n, count)
 		}
 	})
 }

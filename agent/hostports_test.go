@@ -8,6 +8,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 )
 
@@ -95,7 +97,7 @@ func TestHostPortIsTaken(t *testing.T) {
 				if s := h.daemonSet("second").Status; s.DesiredNumberScheduled != 1 || s.NumberReady != 0 {
 					t.Errorf("status %+v", s)
 				}
-				if err := h.delete(resourceDaemonSets, "default", "first"); err != nil {
+				if err := h.delete(objects.ResourceDaemonSets, "default", "first"); err != nil {
 					t.Fatal(err)
 				}
 				if p := h.podOf("second"); !podReady(p) || podCondition(p, corev1.PodScheduled).Status != corev1.ConditionTrue {
@@ -118,7 +120,7 @@ func TestHostPortIsKept(t *testing.T) {
 			}
 		},
 		"its pod is evicted": func(h *testHost) {
-			if err := h.do(func() error { return h.loop.evictUnlessCritical(h.podOf("first").UID, "it took too much") }); err != nil {
+			if err := h.do(func() error { return h.loop.localPods.EvictUnlessCritical(h.podOf("first").UID, "it took too much") }); err != nil {
 				h.t.Fatal(err)
 			}
 		},
@@ -186,7 +188,7 @@ func TestPodsThatShareAPortRunOn(t *testing.T) {
 		h.apply(onPort("first", true, listens))
 		h.apply(onPort("second", true, listens))
 		_ = h.do(func() error { // what an older release did
-			p := h.loop.pods.ByUID[h.podOf("second").UID]
+			p := h.loop.localPods.Pods.ByUID[h.podOf("second").UID]
 			p.Waits = pods.PortWait{}
 			p.Worker.Release()
 			return nil
@@ -230,10 +232,10 @@ func updateToATakenPort(t *testing.T, f *testFleet, busy bool) {
 	h.apply(onPort("web", false, "{containerPort: 8080, hostPort: 81}"))
 	f.within(time.Minute, "it runs", func() bool { return podReady(h.podOf("web")) })
 	before := h.podOf("web")
-	planned := h.loop.observePlan
+	planned := h.loop.rollout.ObservePlan
 	if busy {
 		if err := h.do(func() error {
-			h.loop.observePlan = func(time.Duration) { time.Sleep(2 * maxRound); h.loop.planAll() }
+			h.loop.rollout.ObservePlan = func(time.Duration) { time.Sleep(2 * core.MaxRound); h.loop.specs.PlanAll() }
 			return nil
 		}); err != nil {
 			t.Fatal(err)
@@ -244,14 +246,14 @@ func updateToATakenPort(t *testing.T, f *testFleet, busy bool) {
 	if p := h.podOf("web"); p.UID != before.UID || !podReady(p) {
 		t.Errorf("%s took the place of %s: %+v", p.Name, before.Name, p.Status)
 	}
-	if why := h.loop.entries[webName].ownStatus.Reason; !strings.Contains(why, "host port 80/TCP is taken by pod default/first-") {
+	if why := h.loop.specs.Entries[webName].OwnStatus.Reason; !strings.Contains(why, "host port 80/TCP is taken by pod default/first-") {
 		t.Errorf("it says %q", why)
 	}
-	if err := h.do(func() error { h.loop.observePlan = planned; return nil }); err != nil {
+	if err := h.do(func() error { h.loop.rollout.ObservePlan = planned; return nil }); err != nil {
 		t.Fatal(err)
 	}
 	h.after(time.Hour)
-	if err := h.delete(resourceDaemonSets, "default", "first"); err != nil {
+	if err := h.delete(objects.ResourceDaemonSets, "default", "first"); err != nil {
 		t.Fatal(err)
 	}
 	f.within(time.Minute, "its next pod has the port", func() bool { p := h.podOf("web"); return p.UID != before.UID && podReady(p) })

@@ -58,14 +58,14 @@ func TestImportForTheFleet(t *testing.T) {
 		f.hosts[2].imports("busybox:3", "c")
 		for i, want := range []bool{false, false, true} {
 			var pinned []string
-			err := f.hosts[i].do(func() (err error) { pinned, err = f.hosts[i].loop.pinnedImages(); return err })
+			err := f.hosts[i].do(func() (err error) { pinned, err = f.hosts[i].loop.tags.PinnedImages(); return err })
 			if err != nil || slices.Contains(pinned, "docker.io/library/busybox:3@"+runtimetest.Digest("busybox:3", "c")) != want {
 				t.Errorf("host %d keeps %v, %v", i, pinned, err)
 			}
 		}
 		f.within(time.Second, "all hear of it", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return h.loop.digests.get(objects.Imports).Latest("docker.io/library/busybox:3") != ""
+				return h.loop.tags.Digests.Get(objects.Imports).Latest("docker.io/library/busybox:3") != ""
 			})
 		})
 		f.hosts[0].put(webOf("busybox:3", ""))

@@ -16,6 +16,8 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/internal/tags"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -48,7 +50,7 @@ func (h *fleetHost) fleetStatus() *report.Status {
 }
 
 func (h *fleetHost) imagesCondition() appsv1.DaemonSetCondition {
-	return report.ConditionOf(h.daemonSet("web"), conditionImages)
+	return report.ConditionOf(h.daemonSet("web"), tags.ConditionImages)
 }
 
 // containerIDs returns the containers that run in the fleet.
@@ -299,7 +301,7 @@ func TestHostDoesNotFallBackByItself(t *testing.T) {
 	t.Run("beside a release without digests", func(t *testing.T) {
 		withTags(t, 2, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
 			f.hosts[1].becomes(0)
-			f.within(time.Minute, "it is known", func() bool { return !f.hosts[0].loop.digests.isEnabled() })
+			f.within(time.Minute, "it is known", func() bool { return !f.hosts[0].loop.tags.Digests.IsEnabled() })
 			f.hosts[0].put(webOf(latest, ""))
 			f.allRun(runtimetest.Digest(latest, ""))
 			check(t, f.hosts[0], tags, func() { f.hosts[0].put(restarted(latest, "1")) })
@@ -411,9 +413,9 @@ func TestFallbackOfAnOlderDoor(t *testing.T) {
 		f.hosts[0].put(restarted(latest, "1"))
 		time.Sleep(time.Minute)
 		if err := old.do(func() error {
-			d := old.loop.entries[web]
-			guess := objects.Images{}.With(currentRevision(d.revisions), map[string]string{latest: first})
-			old.loop.writeImages(web, uint64(d.object.Generation), guess, "picketd")
+			d := old.loop.specs.Entries[web]
+			guess := objects.Images{}.With(specs.CurrentRevision(d.Revisions), map[string]string{latest: first})
+			old.loop.tags.WriteImages(web, uint64(d.Object.Generation), guess, "picketd")
 			return nil
 		}); err != nil {
 			t.Fatal(err)
@@ -450,7 +452,7 @@ func TestRecreatedDaemonSetAsksAgain(t *testing.T) {
 		f.start(latest)
 		second := tags.Move(latest, "2")
 		h.fake.SetHang("signal", true)
-		if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
@@ -463,16 +465,16 @@ func TestRecreatedDaemonSetAsksAgain(t *testing.T) {
 
 // A host may receive the images of a new revision before the revision. The fallback must not look confirmed in between.
 func TestFallbackStaysUntilTheNextRevisionArrives(t *testing.T) {
-	withTags(t, 1, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
+	withTags(t, 1, func(t *testing.T, f *testFleet, registry *runtimetest.Tags) {
 		h := f.hosts[0]
 		f.start(latest)
-		tags.SetAway(true)
+		registry.SetAway(true)
 		h.put(changed(latest, "1"))
 		time.Sleep(time.Minute)
-		revision, second := h.own().Revision, tags.Move(latest, "2")
-		tags.SetAway(false)
+		revision, second := h.own().Revision, registry.Move(latest, "2")
+		registry.SetAway(false)
 		f.completes(6*time.Minute, second)
-		if c := imagesOfRevision(h.loop.digests.get(web), revision).condition(); c.Reason != daemonset.ImagesFallback {
+		if c := tags.ImagesOfRevision(h.loop.tags.Digests.Get(web), revision).Condition(); c.Reason != daemonset.ImagesFallback {
 			t.Errorf("the replaced revision shows %+v", c)
 		}
 	})

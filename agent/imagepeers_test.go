@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/imageshare"
+	"github.com/picketd/picket/agent/internal/tags"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -24,7 +25,7 @@ func TestImagesGoWhereTheyAreNeeded(t *testing.T) {
 		door.fake.SetImageBlob(blob, "layer", "private.lan/app")
 		ask := func(h *fleetHost) (status int, body string) {
 			t.Helper()
-			transport, err := h.loop.fleet.Transport("host-01")
+			transport, err := h.loop.Fleet.Transport("host-01")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -55,7 +56,7 @@ func TestImagesGoWhereTheyAreNeeded(t *testing.T) {
 		door.apply(strings.Replace(web, "metadata: {name: web", "metadata: {annotations: {picket.io/image-source: Registry}, name: web", 1))
 		f.within(10*time.Second, "only the registry may have it", func() bool { status, _ := ask(user); return status == http.StatusForbidden })
 		pod := user.ownPod()
-		if !onlyFromRegistry(user.loop.cache, pod) {
+		if !tags.OnlyFromRegistry(user.loop.Cache, pod) {
 			t.Error("the annotation of the DaemonSet does not hold for its pod")
 		}
 	})
@@ -68,7 +69,7 @@ func TestImageHosts(t *testing.T) {
 		f.runWeb(3)
 		of := func(ref string) (h imageshare.Hosts) {
 			if err := one.do(func() error {
-				h = one.loop.imageHosts(runtime.ImageRepository(ref), one.loop.fleet.roundTrips())
+				h = one.loop.tags.ImageHosts(runtime.ImageRepository(ref), one.loop.Fleet.RoundTrips())
 				return nil
 			}); err != nil {
 				t.Fatal(err)
@@ -85,10 +86,10 @@ func TestImageHosts(t *testing.T) {
 		}
 		f.within(time.Minute, "the way to both is measured", func() bool { return len(of("busybox").RoundTrips) == 2 })
 		if err := one.do(func() error {
-			info := &one.loop.nodeEntry("host-02").Report.Info
+			info := &one.loop.hosts.NodeEntry("host-02").Report.Info
 			defer func(before string) { info.Architecture = before }(info.Architecture)
 			info.Architecture = "s390x"
-			if h := one.loop.imageHosts(runtime.ImageRepository("busybox"), nil); !slices.Equal(h.Running, []string{"host-03"}) {
+			if h := one.loop.tags.ImageHosts(runtime.ImageRepository("busybox"), nil); !slices.Equal(h.Running, []string{"host-03"}) {
 				t.Errorf("one has other layers: %+v", h)
 			}
 			return nil
@@ -103,10 +104,10 @@ func TestImageHosts(t *testing.T) {
 		f.hosts[2].imports("nginx:1", "a")
 		f.within(time.Minute, "the host of an import is known", func() bool { return slices.Equal(of("nginx").Running, []string{"host-03"}) })
 		if err := one.do(func() error {
-			info := &one.loop.nodeEntry("host-03").Report.Info
+			info := &one.loop.hosts.NodeEntry("host-03").Report.Info
 			defer func(before string) { info.Architecture = before }(info.Architecture)
 			info.Architecture = "s390x"
-			if h := one.loop.imageHosts(runtime.ImageRepository("nginx"), nil); len(h.Running) > 0 {
+			if h := one.loop.tags.ImageHosts(runtime.ImageRepository("nginx"), nil); len(h.Running) > 0 {
 				t.Errorf("the import has other layers: %+v", h)
 			}
 			return nil
@@ -128,7 +129,7 @@ func TestImageHostsInAnUpdate(t *testing.T) {
 		f.hosts[0].apply(webOf("busybox:2", ""))
 		f.within(time.Minute, "the last host is known to have the image", func() bool {
 			var h imageshare.Hosts
-			if err := f.hosts[0].do(func() error { h = f.hosts[0].loop.imageHosts(runtime.ImageRepository("busybox"), nil); return nil }); err != nil {
+			if err := f.hosts[0].do(func() error { h = f.hosts[0].loop.tags.ImageHosts(runtime.ImageRepository("busybox"), nil); return nil }); err != nil {
 				t.Fatal(err)
 			}
 			return slices.Equal(h.Running, []string{"host-03"})

@@ -13,9 +13,11 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/conflicts"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/tags"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -28,7 +30,9 @@ func withTags(t *testing.T, n int, f func(t *testing.T, f *testFleet, tags *runt
 		for _, h := range fleet.hosts {
 			h.fake.UseTags(tags)
 		}
-		fleet.within(time.Second, "all know what tags mean", func() bool { return fleet.everywhere(func(h *fleetHost) bool { return h.loop.digests.isEnabled() }) })
+		fleet.within(time.Second, "all know what tags mean", func() bool {
+			return fleet.everywhere(func(h *fleetHost) bool { return h.loop.tags.Digests.IsEnabled() })
+		})
 		f(t, fleet, tags)
 	})
 }
@@ -38,9 +42,9 @@ func (h *fleetHost) put(text string) {
 	h.t.Helper()
 	for _, o := range h.objects(text) {
 		ref := manifest.RefOf(o)
-		_, exists := h.loop.cache.Get(resources[ref.Kind], ref.Namespace, ref.Name)
+		_, exists := h.loop.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
 		manifest.Default(o)
-		w := api.Write{Resource: resources[ref.Kind], Namespace: ref.Namespace, Name: ref.Name, Object: o, Create: !exists, Author: "tester"}
+		w := api.Write{Resource: objects.Resources[ref.Kind], Namespace: ref.Namespace, Name: ref.Name, Object: o, Create: !exists, Author: "tester"}
 		if _, err := (&backend{loop: h.loop}).Write(h.t.Context(), w); err != nil {
 			h.t.Fatalf("%s: %v", ref, err)
 		}
@@ -70,21 +74,21 @@ func restarted(image, at string) string {
 
 // A tag that moves in the middle of an update gives no host another program. The registry is asked once for each revision.
 func TestATagMovesDuringAnUpdate(t *testing.T) {
-	withTags(t, 5, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
+	withTags(t, 5, func(t *testing.T, f *testFleet, registry *runtimetest.Tags) {
 		f.hosts[1].put(webOf(latest, ""))
 		first := runtimetest.Digest(latest, "")
 		t.Logf("started within %s", f.allRun(first))
-		if n := tags.Asked(latest); n != 1 {
+		if n := registry.Asked(latest); n != 1 {
 			t.Errorf("the registry was asked %d times", n)
 		}
-		second := tags.Move(latest, "2")
+		second := registry.Move(latest, "2")
 		f.hosts[2].put(restarted(latest, "1"))
 		f.within(time.Minute, "one host has it", func() bool {
 			return slices.ContainsFunc(f.hosts, func(h *fleetHost) bool { return h.runsDigest(second) })
 		})
-		third := tags.Move(latest, "3")
+		third := registry.Move(latest, "3")
 		f.allRun(second)
-		if n := tags.Asked(latest); n != 1 {
+		if n := registry.Asked(latest); n != 1 {
 			t.Errorf("the registry was asked %d times", n)
 		}
 
@@ -93,11 +97,11 @@ func TestATagMovesDuringAnUpdate(t *testing.T) {
 			t.Fatal(err)
 		}
 		late := f.prepare("host-06", true)
-		late.fake.UseTags(tags)
+		late.fake.UseTags(registry)
 		f.hosts = append(f.hosts, late)
 		late.boot()
 		f.allRun(second)
-		if n := tags.Asked(latest); n != 0 {
+		if n := registry.Asked(latest); n != 0 {
 			t.Errorf("the registry was asked %d times", n)
 		}
 
@@ -108,7 +112,7 @@ func TestATagMovesDuringAnUpdate(t *testing.T) {
 		f.allRun(third)
 		for _, h := range f.hosts {
 			c := h.daemonSet("web").Status.Conditions
-			i := slices.IndexFunc(c, func(c appsv1.DaemonSetCondition) bool { return c.Type == conditionImages })
+			i := slices.IndexFunc(c, func(c appsv1.DaemonSetCondition) bool { return c.Type == tags.ConditionImages })
 			if i < 0 || c[i].Status != corev1.ConditionTrue || c[i].Message != latest+" is "+third {
 				t.Errorf("%s shows %+v", h.cfg.Node.Name, c)
 			}
@@ -123,7 +127,7 @@ func TestAnImageThatIsPresent(t *testing.T) {
 		f.hosts[1].fake.SetPresent("busybox:1", ours)
 		f.hosts[0].fake.SetPresent("busybox:1", runtimetest.Digest("busybox:1", "of last year"))
 		f.hosts[1].put(webOf("busybox:1", ""))
-		if digest := f.hosts[1].loop.digests.get(web).Latest("busybox:1"); digest != ours {
+		if digest := f.hosts[1].loop.tags.Digests.Get(web).Latest("busybox:1"); digest != ours {
 			t.Errorf("it was not written with the DaemonSet: %q", digest)
 		}
 		f.allRun(ours)
@@ -135,7 +139,7 @@ func TestAnImageThatIsPresent(t *testing.T) {
 			t.Errorf("%+v, %v", why, err)
 		}
 		var pinned []string
-		err = f.hosts[2].do(func() (err error) { pinned, err = f.hosts[2].loop.pinnedImages(); return err })
+		err = f.hosts[2].do(func() (err error) { pinned, err = f.hosts[2].loop.tags.PinnedImages(); return err })
 		if err != nil || !slices.Contains(pinned, "busybox:1@"+ours) {
 			t.Errorf("a full disk may cost the image: %v, %v", pinned, err)
 		}
@@ -170,7 +174,7 @@ func TestAnArchiveIsForItsHostAlone(t *testing.T) {
 			f.hosts[0].put(webOf("busybox:2", ""))
 			f.within(time.Minute, "the host has its own", func() bool { return f.hosts[0].runsDigest(hotfix) })
 			time.Sleep(10 * time.Minute)
-			if d := f.hosts[0].loop.digests.get(web).Latest("busybox:2"); d != "" {
+			if d := f.hosts[0].loop.tags.Digests.Get(web).Latest("busybox:2"); d != "" {
 				t.Errorf("it told the others to run %s", d)
 			}
 		})
@@ -216,19 +220,19 @@ func TestAnImageIsGone(t *testing.T) {
 
 // A host that cannot pull, as with a full disk, moves no tag for the others: the registry still has the image.
 func TestAHostThatCannotPullMovesNoTag(t *testing.T) {
-	withTags(t, 3, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
+	withTags(t, 3, func(t *testing.T, f *testFleet, registry *runtimetest.Tags) {
 		first := runtimetest.Digest("busybox:1", "")
 		f.hosts[2].fake.SetFail("image", errors.New("no space left on device"))
 		f.hosts[0].put(webOf("busybox:1", ""))
 		f.within(time.Minute, "it lacks the image", func() bool {
 			lacks := false
 			_ = f.hosts[0].do(func() error {
-				lacks = newImageHistory(f.hosts[0].loop, objects.Images{}, f.hosts[0].loop.entries[web]).cannotPull()
+				lacks = tags.NewImageHistory(f.hosts[0].loop.tags, objects.Images{}, f.hosts[0].loop.specs.Entries[web]).CannotPull()
 				return nil
 			})
 			return lacks && f.hosts[0].runsDigest(first) && f.hosts[1].runsDigest(first)
 		})
-		tags.Move("busybox:1", "2")
+		registry.Move("busybox:1", "2")
 		f.hosts[0].put(restarted("busybox:1", "1"))
 		f.hosts[2].fake.SetFail("image", nil)
 		f.allRun(first)
@@ -247,7 +251,7 @@ func TestTheRegistryComesBack(t *testing.T) {
 		tags.SetAway(false)
 		f.within(10*time.Minute, "all know it", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return h.loop.digests.get(web).Latest(latest) == runtimetest.Digest(latest, "")
+				return h.loop.tags.Digests.Get(web).Latest(latest) == runtimetest.Digest(latest, "")
 			})
 		})
 	})
@@ -279,11 +283,11 @@ func TestTwoDoorsResolveAtOnce(t *testing.T) {
 		f.hosts[3].put(webOf("busybox:1", ""))
 		f.net.Heal()
 		agreed := func() bool {
-			digest := f.hosts[0].loop.digests.get(web).Latest("busybox:1")
-			return digest != "" && f.everywhere(func(h *fleetHost) bool { return h.loop.digests.get(web).Latest("busybox:1") == digest })
+			digest := f.hosts[0].loop.tags.Digests.Get(web).Latest("busybox:1")
+			return digest != "" && f.everywhere(func(h *fleetHost) bool { return h.loop.tags.Digests.Get(web).Latest("busybox:1") == digest })
 		}
 		f.within(5*time.Minute, "all have the same", agreed)
-		digest := f.hosts[0].loop.digests.get(web).Latest("busybox:1")
+		digest := f.hosts[0].loop.tags.Digests.Get(web).Latest("busybox:1")
 		f.hosts[1].kill()
 		f.hosts[1].boot()
 		if e := f.hosts[1].eventsOf("ImagesResolved"); len(e) > 0 {
@@ -300,11 +304,14 @@ func TestADoorDiesBeforeItAsks(t *testing.T) {
 		f.hosts[0].fake.SetHang("resolve busybox", true)
 		f.hosts[0].put(webOf(latest, ""))
 		f.within(time.Second, "the others have it", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { _, ok := h.loop.cache.Get(resourceDaemonSets, "default", "web"); return ok })
+			return f.everywhere(func(h *fleetHost) bool {
+				_, ok := h.loop.Cache.Get(objects.ResourceDaemonSets, "default", "web")
+				return ok
+			})
 		})
 		f.hosts[0].kill()
 		f.within(time.Minute, "another door has asked", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { return h.loop.digests.get(web).Latest(latest) != "" })
+			return f.everywhere(func(h *fleetHost) bool { return h.loop.tags.Digests.Get(web).Latest(latest) != "" })
 		})
 		f.allRun(runtimetest.Digest(latest, ""))
 		t.Logf("asked %d times", tags.Asked(latest))
@@ -323,8 +330,8 @@ func TestImagesOutliveTheirWriter(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.within(10*time.Minute, "another host has signed it", func() bool {
-			o, _ := f.hosts[2].loop.store.Get(objects.ImagesKey(web))
-			return o.Origin != "host-02" && f.hosts[2].loop.digests.get(web).Latest(latest) == first
+			o, _ := f.hosts[2].loop.Store.Get(objects.ImagesKey(web))
+			return o.Origin != "host-02" && f.hosts[2].loop.tags.Digests.Get(web).Latest(latest) == first
 		})
 		tags.Move(latest, "2")
 		late := f.prepare("host-04", true)
@@ -346,13 +353,15 @@ func TestTagsBesideAnOldPicketd(t *testing.T) {
 		old := f.hosts[2]
 		old.becomes(fleetlevel.Tags - 1)
 		old.fake.UseTags(tags)
-		f.within(time.Minute, "it is known", func() bool { return !f.hosts[0].loop.digests.isEnabled() && !f.hosts[1].loop.digests.isEnabled() })
+		f.within(time.Minute, "it is known", func() bool {
+			return !f.hosts[0].loop.tags.Digests.IsEnabled() && !f.hosts[1].loop.tags.Digests.IsEnabled()
+		})
 		f.hosts[0].put(webOf(latest, ""))
 		f.allRun(runtimetest.Digest(latest, ""))
 		if n := tags.Asked(latest); n < 3 {
 			t.Errorf("the registry was asked %d times", n)
 		}
-		if _, ok := f.hosts[0].loop.store.Get(objects.ImagesKey(web)); ok {
+		if _, ok := f.hosts[0].loop.Store.Get(objects.ImagesKey(web)); ok {
 			t.Error("it was stored")
 		}
 		pods := map[string]bool{}
@@ -363,7 +372,7 @@ func TestTagsBesideAnOldPicketd(t *testing.T) {
 		old.becomes(fleetlevel.Known)
 		f.within(time.Minute, "it is stored", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return h.loop.digests.get(web).Latest(latest) == runtimetest.Digest(latest, "")
+				return h.loop.tags.Digests.Get(web).Latest(latest) == runtimetest.Digest(latest, "")
 			})
 		})
 		for _, h := range f.hosts {
@@ -382,18 +391,18 @@ func TestImagesOfADeletedDaemonSet(t *testing.T) {
 		if e := f.hosts[0].eventsOf("ImagesResolved"); !slices.Equal(e, []string{latest + " is " + runtimetest.Digest(latest, "")}) {
 			t.Errorf("the registry's answer is told as %q", e)
 		}
-		if err := f.hosts[1].delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := f.hosts[1].delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
 		f.within(time.Minute, "it is gone", func() bool { return f.everywhere(func(h *fleetHost) bool { return len(h.running()) == 0 }) })
 		second := tags.Move(latest, "2")
 		f.hosts[0].put(webOf(latest, ""))
 		f.allRun(second)
-		if err := f.hosts[1].delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := f.hosts[1].delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
-		f.within(pruneAfter+time.Minute, "nothing is left of its images", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { _, ok := h.loop.store.Get(objects.ImagesKey(web)); return !ok })
+		f.within(conflicts.PruneAfter+time.Minute, "nothing is left of its images", func() bool {
+			return f.everywhere(func(h *fleetHost) bool { _, ok := h.loop.Store.Get(objects.ImagesKey(web)); return !ok })
 		})
 	})
 }
@@ -414,7 +423,7 @@ func TestTagsOfATemplate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := tagsOf(&file.Objects[0].(*appsv1.DaemonSet).Spec.Template)
+	got := tags.InTemplate(&file.Objects[0].(*appsv1.DaemonSet).Spec.Template)
 	want := map[string]corev1.PullPolicy{"app:1": "Always", "app": "Always", "init:1": "IfNotPresent", "data:1": "IfNotPresent"}
 	for ref, policy := range want {
 		if got[ref] != policy {

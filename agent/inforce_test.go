@@ -8,13 +8,15 @@ import (
 	"testing"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/filesync"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
 )
 
 // All hosts hear which files are not in force, and why, until they are or are gone.
 func TestFilesThatAreNotInForce(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		files := newFiles(h.loop)
+		files := filesync.NewConsumer(h.loop.fileSync)
 		dir := t.TempDir()
 		path, late := filepath.Join(dir, "web.yaml"), filepath.Join(dir, "late.yaml")
 		apply := func(path, text string) {
@@ -43,7 +45,7 @@ func TestFilesThatAreNotInForce(t *testing.T) {
 			t.Helper()
 			ds := h.daemonSet("web").DeepCopy()
 			ds.Spec.Template.Spec.Containers[0].Image = image
-			if _, err := h.write(api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
+			if _, err := h.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -52,13 +54,13 @@ func TestFilesThatAreNotInForce(t *testing.T) {
 		if err := h.label("team", "a"); err != nil {
 			t.Fatal(err)
 		}
-		h.after(outdatedAfter)
+		h.after(filesync.OutdatedAfter)
 		files.Keep([]string{path})
 		told("a label is added")
 		setImage("busybox:2")
 		files.Keep([]string{path})
 		told("the image has just been changed")
-		h.after(outdatedAfter)
+		h.after(filesync.OutdatedAfter)
 		files.Keep([]string{path})
 		told("the image was changed", "web.yaml: daemonset/default/web was changed by tester at ")
 		setImage("busybox:1")
@@ -72,8 +74,8 @@ func TestFilesThatAreNotInForce(t *testing.T) {
 		told("it is corrected")
 
 		h.deleteWeb()
-		h.after(outdatedAfter)
-		files = newFiles(h.loop) // the agent was restarted, the files are on disk
+		h.after(filesync.OutdatedAfter)
+		files = filesync.NewConsumer(h.loop.fileSync) // the agent was restarted, the files are on disk
 		files.Keep([]string{late, path})
 		told("the DaemonSet was deleted", "web.yaml: daemonset/default/web was deleted by tester at ", "late.yaml: ")
 		files.Keep([]string{late})

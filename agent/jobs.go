@@ -2,8 +2,31 @@ package agent
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"sync"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/internal/audit"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/hostinfo"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/tags"
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/runtime"
 )
+
+// pressureEvery is the kubelet's eviction monitoring period.
+const pressureEvery = 10 * time.Second
 
 // job is work that the agent repeats beside its loop, because it waits for a disk, for containerd or for name servers.
 type job struct {
@@ -24,7 +47,7 @@ func (a *Agent) jobs() []job {
 // expiryJob frees the memory of old changes.
 func (a *Agent) expiryJob() job {
 	return job{every: time.Minute, run: func(context.Context) error {
-		a.loop.cache.Expire()
+		a.loop.Cache.Expire()
 		return nil
 	}}
 }
@@ -52,4 +75,234 @@ func (j job) repeat(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+const (
+	// storageEvery is how often pods with such a limit are measured. A pod that takes long to measure is measured less often, so that
+	// this takes one part in storagePart of the time, but at least once in storageSeldom.
+	storageEvery  = 10 * time.Second
+	storagePart   = 50
+	storageSeldom = time.Minute
+)
+
+// storageJob measures the disk usage of pods that have a limit, and evicts those that exceed it. It also evicts pods whose volumes
+// were deleted.
+func (a *Agent) storageJob() job {
+	due := map[types.UID]time.Time{}
+	volumes := &volumeWatch{agent: a}
+	return job{every: storageEvery, run: func(ctx context.Context) error {
+		volumes.check(ctx)
+		next := map[types.UID]time.Time{}
+		for _, p := range core.OwnPods(a.loop.Env) {
+			if p.DeletionTimestamp != nil || p.Status.Reason == pods.ReasonEvicted || !pod.LimitsStorage(p) {
+				continue
+			}
+			if next[p.UID] = due[p.UID]; time.Now().Before(due[p.UID]) {
+				continue
+			}
+			began := time.Now()
+			a.measureStorage(ctx, p)
+			next[p.UID] = began.Add(min(storagePart*time.Since(began), storageSeldom))
+		}
+		due = next
+		return nil
+	}}
+}
+
+// measureStorage measures one pod, and evicts it if it exceeds its limit. If it cannot be measured now, the next measurement follows.
+func (a *Agent) measureStorage(ctx context.Context, p *corev1.Pod) {
+	used, err := a.loop.localPods.Pods.Config.Storage(ctx, p, a.runtime.LayerUsage)
+	if err != nil {
+		a.log.Debug("cannot measure what a pod takes of the disk", "pod", p.Namespace+"/"+p.Name, "error", err)
+	}
+	if message := used.Exceeds(p); message != "" {
+		_ = a.loop.Do(ctx, func() error { return a.loop.localPods.EvictUnlessCritical(p.UID, message) }) // evict reports its errors
+	}
+}
+
+// imageGCEvery is the kubelet's period.
+const imageGCEvery = 5 * time.Minute
+
+// imageGCJob removes unused images when the disk is nearly full. It checks every few minutes, when disk pressure begins, and when a pull
+// was refused because there was no room.
+func (a *Agent) imageGCJob() job {
+	failed := false
+	return job{every: imageGCEvery, wake: [2]<-chan struct{}{a.loop.hosts.DiskPressureBegan, a.runtime.ImageRoomWanted()}, run: func(ctx context.Context) error {
+		if !a.loop.ContainerdUp.Load() {
+			return nil
+		}
+		c, err := a.collectImages(ctx)
+		a.metrics.Collected(c)
+		a.recordCollection(c, err, failed)
+		if failed && !gcPostponed(err) {
+			a.reportResult(ctx, checkResult{nodes.ConditionImageGC, "ImageGCFailed", err})
+		}
+		failed = err != nil
+		return nil
+	}}
+}
+
+func (a *Agent) collectImages(ctx context.Context) (runtime.ImageCollection, error) {
+	var pinned []string
+	if err := a.loop.Do(ctx, func() (err error) { pinned, err = a.loop.tags.PinnedImages(); return err }); err != nil {
+		return runtime.ImageCollection{}, err
+	}
+	return a.runtime.CollectImages(ctx, pinned)
+}
+
+// gcPostponed reports whether a collection did not take place, which is not a failure of its own.
+func gcPostponed(err error) bool {
+	return errors.Is(err, tags.ErrNotAdopted) || errors.Is(err, runtime.ErrUnavailable) || errors.Is(err, context.Canceled)
+}
+
+// recordCollection reports the result of a collection with the kubelet's messages. A failure is an event only if the collection before
+// failed too.
+func (a *Agent) recordCollection(c runtime.ImageCollection, err error, failedBefore bool) {
+	l := a.loop
+	if len(c.Removed) > 0 {
+		l.Log.Info("images that nothing uses were removed", "images", c.Removed, "freed", c.Freed, "wanted", c.Wanted)
+	}
+	switch {
+	case gcPostponed(err):
+	case err != nil && failedBefore:
+		l.Warn("ImageGCFailed", err)
+	case err != nil:
+		l.Log.Warn("cannot remove images", "error", err)
+	case c.Short():
+		l.Warn("FreeDiskSpaceFailed", fmt.Errorf("Insufficient free disk space on the node's image filesystem (%d%% of %s used). "+ //nolint:staticcheck // the kubelet's words
+			"Failed to free sufficient space by deleting unused images (freed %d bytes). "+
+			"Investigate disk usage, as it could be used by active images, logs, volumes, or other data.", c.UsedPercent, binarySize(c.Capacity), c.Freed))
+	}
+}
+
+// binarySize formats a number of bytes for people, such as "10.0 GiB".
+func binarySize(bytes int64) string {
+	size, unit := float64(bytes), 0
+	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"}
+	for size >= 1024 && unit < len(units)-1 {
+		size, unit = size/1024, unit+1
+	}
+	return fmt.Sprintf("%.1f %s", size, units[unit])
+}
+
+// volumeWatch evicts pods whose volumes were deleted on the host, as happens when DataDir is emptied. Their DaemonSets then create
+// new pods, with new volumes and another run of the init containers.
+type volumeWatch struct {
+	agent *Agent
+	// checked has the directories that each pod had when its volumes were last found intact.
+	checked map[types.UID]pod.Directories
+}
+
+// check reads the mounts of the pods that are new to it, or whose directories have changed. What fails is repeated by the next call.
+func (w *volumeWatch) check(ctx context.Context) {
+	l := w.agent.loop
+	containers := sync.OnceValues(func() ([]runtime.ContainerStatus, error) { return w.agent.runtime.Containers(ctx) })
+	checked := map[types.UID]pod.Directories{}
+	for _, p := range core.OwnPods(l.Env) {
+		if p.DeletionTimestamp != nil || p.Status.Reason == pods.ReasonEvicted || p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
+			continue
+		}
+		before, known := w.checked[p.UID]
+		now := l.localPods.Pods.Config.Directories(p)
+		if known && maps.Equal(before, now) {
+			checked[p.UID] = now
+			continue
+		}
+		deleted, err := volumeMissing(p, before, now), error(nil)
+		if !deleted {
+			deleted, err = mountsDeletedVolume(p, containers)
+		}
+		if deleted {
+			message := fmt.Sprintf("The pod's volumes in %s were deleted on the host. ", l.localPods.Pods.Config.Dir)
+			err = l.Do(ctx, func() error { return l.localPods.EvictPod(p.UID, message, true) })
+		}
+		switch {
+		case err == nil && !deleted:
+			checked[p.UID] = now
+		case known:
+			checked[p.UID] = before
+		}
+		if err != nil {
+			w.agent.log.Debug("cannot check a pod's volumes", "pod", p.Namespace+"/"+p.Name, "error", err)
+		}
+	}
+	w.checked = checked
+}
+
+// volumeMissing reports whether the directory of a volume has disappeared. This also covers containers that do not run at the moment.
+func volumeMissing(p *corev1.Pod, before, now pod.Directories) bool {
+	for path := range before {
+		if _, there := now[path]; !there && filepath.Base(path) != string(p.UID) {
+			return true
+		}
+	}
+	return false
+}
+
+// mountsDeletedVolume reports whether a running container of the pod has a deleted volume.
+func mountsDeletedVolume(p *corev1.Pod, containers func() ([]runtime.ContainerStatus, error)) (bool, error) {
+	list, err := containers()
+	if err != nil {
+		return false, err
+	}
+	for _, c := range list {
+		switch {
+		case c.PodUID != string(p.UID):
+		case c.State == runtime.ContainerSilent:
+			return false, fmt.Errorf("the shim of container %s does not answer", c.Name)
+		case c.State == runtime.ContainerRunning:
+			if deleted, err := pod.HasDeletedVolume(p, c.Name, c.Pid); deleted || err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return deleted, err
+			}
+		}
+	}
+	return false, nil
+}
+
+// expireLogsEvery is how often logs are removed whose pod.LogRetention is over.
+const expireLogsEvery = 10 * time.Second
+
+// logsJob removes the logs of old attempts and removed pods.
+func (a *Agent) logsJob() job {
+	return job{every: expireLogsEvery, run: func(context.Context) error {
+		a.loop.localPods.Pods.Config.ExpiringLogs.Expire(time.Now())
+		return nil
+	}}
+}
+
+// beginAudit opens the audit log and says in it that it begins, and at the end of the agent that it ends.
+func (a *Agent) beginAudit() *slog.Logger {
+	if file := a.cfg.Audit.File; file != "" {
+		_ = os.MkdirAll(filepath.Dir(file), 0o755) // the first line tells if that failed
+	}
+	log := audit.NewLogger(a.cfg.Logger, a.cfg.Audit.File, a.cfg.Audit.Format, a.metrics.AuditMissing, a.loop.Warn)
+	own := log.With("node", a.cfg.Node.Name)
+	a.audit = own.Handler().(audit.Handler)
+	own.Info("audit", "auditing", "begins", "version", a.cfg.Version)
+	a.cleanUps.add("audit log", func() error { own.Info("audit", "auditing", "ends"); return nil })
+	return log
+}
+
+// pressureJob measures the host. It does not run in the loop, which must not wait for a disk.
+func (a *Agent) pressureJob() job {
+	imagefs := ""
+	return job{every: pressureEvery, first: true, run: func(ctx context.Context) error {
+		if dir, err := a.imageStore(ctx); err == nil { // while containerd does not answer, the last directory is used
+			imagefs = dir
+		}
+		r := hostinfo.Measure(a.cfg.DataDir, imagefs)
+		refused := nodes.Shorten(a.runtime.NetworkRefused())
+		_ = a.loop.Do(ctx, func() error { // after an error the loop has ended, or the next measurement reports it
+			a.loop.hosts.UpdatePressure(r)
+			a.loop.hosts.SetProblem(nodes.ConditionNetwork, "ForwardingRefused", refused)
+			return nil
+		})
+		return nil
+	}}
+}
+
+func (a *Agent) imageStore(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, core.RuntimeTimeout)
+	defer cancel()
+	return a.runtime.ImageStore(ctx)
 }

@@ -16,18 +16,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/metrics"
 )
 
 // get returns what a host's metrics listener answers.
 func (h *fleetHost) get(path string) string {
 	h.t.Helper()
-	a := &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.fleet, runtime: h.fake, files: newFiles(h.loop)}
+	a := &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.Fleet, runtime: h.fake, files: filesync.NewConsumer(h.loop.fileSync)}
 	a.images = a.newImageShare()
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	metrics.New(registry, "", a.snapshot)
-	content := metrics.Content{Metrics: registry, Kubernetes: a.kubernetes(), Members: h.loop.fleet.members, Node: h.loop.nodeObject}
+	content := metrics.Content{Metrics: registry, Kubernetes: a.kubernetes(), Members: h.loop.Fleet.Members, Node: h.loop.NodeObject}
 	answer := httptest.NewRecorder()
 	metrics.NewServer(content, slog.New(slog.DiscardHandler)).Handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil))
 	if answer.Code != http.StatusOK {

@@ -63,7 +63,7 @@ func streamed(h *fleetHost) uint64 {
 	if h.testHost.loop == nil {
 		return 0
 	}
-	return h.loop.fleet.replication.Stats().BytesSent
+	return h.loop.Fleet.Replication.Stats().BytesSent
 }
 
 // start starts hosts at the same virtual time.
@@ -78,7 +78,7 @@ func (f *largeFleet) start(hosts []*fleetHost) {
 func (f *largeFleet) met(alive int) bool {
 	return f.everywhere(func(h *fleetHost) bool {
 		heard := 0
-		for _, m := range h.loop.fleet.members().Members {
+		for _, m := range h.loop.Fleet.Members().Members {
 			if m.Alive && m.Listed {
 				heard++
 			}
@@ -171,9 +171,9 @@ func (f *largeFleet) rollsOut(image string) {
 		synctest.Wait() // now all loops rest, and their state may be read
 		updating, done := 0, true
 		for _, h := range f.up() {
-			d := h.loop.entries[web]
-			done = done && d != nil && d.ownStatus.Available && h.runs(image)
-			if d != nil && d.ownStatus.Updating {
+			d := h.loop.specs.Entries[web]
+			done = done && d != nil && d.OwnStatus.Available && h.runs(image)
+			if d != nil && d.OwnStatus.Updating {
 				updating++
 			}
 		}

@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
+	"github.com/picketd/picket/agent/internal/leases"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -222,7 +223,7 @@ func TestLeases(t *testing.T) {
 		f.hosts[2].boot()
 		f.within(time.Minute, "host-03 is back", f.allReady)
 		f.net.Partition([]string{"host-01"}, []string{"host-02", "host-03"})
-		time.Sleep(answersLast) // too short to notice it
+		time.Sleep(leases.AnswersLast) // too short to notice it
 		one := f.client(f.hosts[0], pki.Operator).CoordinationV1().Leases("default")
 		_, err = one.Create(ctx, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "l"}}, metav1.CreateOptions{})
 		if !apierrors.IsServiceUnavailable(err) || !strings.Contains(err.Error(), "1 of 3 doors answer host-01") {
@@ -244,18 +245,18 @@ func TestKeeperStoodStill(t *testing.T) {
 	withClients(t, 1, func(t *testing.T, f *testFleet) {
 		time.Sleep(time.Minute)
 		h, ctx, me := f.hosts[0], t.Context(), "me"
-		leases := f.client(h, pki.Operator).CoordinationV1().Leases("default")
+		client := f.client(h, pki.Operator).CoordinationV1().Leases("default")
 		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "l"}, Spec: coordinationv1.LeaseSpec{HolderIdentity: &me}}
-		if _, err := leases.Create(ctx, lease, metav1.CreateOptions{}); err != nil {
+		if _, err := client.Create(ctx, lease, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		if _, err := leases.Get(ctx, "l", metav1.GetOptions{}); err != nil {
+		if _, err := client.Get(ctx, "l", metav1.GetOptions{}); err != nil {
 			t.Errorf("while nothing happens: %v", err)
 		}
 		if err := h.do(func() error {
 			time.Sleep(40 * time.Second)
-			if _, err := leases.Get(ctx, "l", metav1.GetOptions{}); !apierrors.IsServiceUnavailable(err) {
+			if _, err := client.Get(ctx, "l", metav1.GetOptions{}); !apierrors.IsServiceUnavailable(err) {
 				t.Errorf("before the loop turns again: %v", err)
 			}
 			return nil
@@ -263,14 +264,14 @@ func TestKeeperStoodStill(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		if _, err := leases.Get(ctx, "l", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+		if _, err := client.Get(ctx, "l", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 			t.Errorf("afterwards: %v", err)
 		}
-		if _, err := leases.Create(ctx, lease, metav1.CreateOptions{}); !apierrors.IsServiceUnavailable(err) {
+		if _, err := client.Create(ctx, lease, metav1.CreateOptions{}); !apierrors.IsServiceUnavailable(err) {
 			t.Errorf("a new one at once: %v", err)
 		}
-		time.Sleep(defaultLease + detectionSkew)
-		if _, err := leases.Create(ctx, lease, metav1.CreateOptions{}); err != nil {
+		time.Sleep(leases.DefaultLease + leases.DetectionSkew)
+		if _, err := client.Create(ctx, lease, metav1.CreateOptions{}); err != nil {
 			t.Errorf("a new one later: %v", err)
 		}
 	})
@@ -279,13 +280,13 @@ func TestKeeperStoodStill(t *testing.T) {
 // In a fleet of many doors the keeper asks a few of them, once for all requests that come at the same time.
 func TestConfirmAsksFewDoors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := &keeper{}
+		k := &leases.Keeper{}
 		for i := range 100 {
-			k.doors = append(k.doors, fmt.Sprint("host-", i))
+			k.Doors = append(k.Doors, fmt.Sprint("host-", i))
 		}
 		var asked atomic.Int32
 		confirm := func(answer bool) error {
-			return k.confirm("host-0", func(string) bool {
+			return k.Confirm("host-0", func(string) bool {
 				asked.Add(1)
 				time.Sleep(time.Millisecond)
 				return answer
@@ -300,10 +301,10 @@ func TestConfirmAsksFewDoors(t *testing.T) {
 			})
 		}
 		requests.Wait()
-		if n := asked.Load(); n > maxAsked {
+		if n := asked.Load(); n > leases.MaxAsked {
 			t.Errorf("%d pings", n)
 		}
-		time.Sleep(answersLast)
+		time.Sleep(leases.AnswersLast)
 		if err := confirm(false); err == nil {
 			t.Error("confirmed while no door answers")
 		}

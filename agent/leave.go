@@ -12,9 +12,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/localpods"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/pod"
@@ -44,17 +47,17 @@ func (a *Agent) Left() <-chan struct{} { return a.left }
 func (a *Agent) leave() {
 	ctx := context.Background()
 	var deadline time.Time
-	err := a.loop.do(ctx, func() error {
-		a.loop.leaving = true
-		a.loop.updateRemoved()
-		a.loop.changeStatus(func(w *nodes.Status) { w.GoingDown = true }) // so that other hosts know why its pods stop
-		deadline = time.Now().Add(longestGrace(a.loop.pods)).Add(removeWithin)
+	err := a.loop.Do(ctx, func() error {
+		a.loop.hosts.Leaving = true
+		a.loop.hosts.UpdateRemoved()
+		a.loop.hosts.ChangeStatus(func(w *nodes.Status) { w.GoingDown = true }) // so that other hosts know why its pods stop
+		deadline = time.Now().Add(longestGrace(a.loop.localPods.Pods)).Add(removeWithin)
 		return nil
 	})
 	var problems []string
 	for waiting := true; err == nil && waiting; {
-		err = a.loop.do(ctx, func() error {
-			if waiting = len(a.loop.pods.ByUID) > 0 && time.Now().Before(deadline); !waiting {
+		err = a.loop.Do(ctx, func() error {
+			if waiting = len(a.loop.localPods.Pods.ByUID) > 0 && time.Now().Before(deadline); !waiting {
 				problems = remainingPods(a.loop)
 			}
 			return nil
@@ -69,7 +72,7 @@ func (a *Agent) leave() {
 	if len(problems) > 0 {
 		problems = append(problems, "To remove the pods, correct the cause, start picketd and run picket leave again, or purge picket.")
 	}
-	if err := a.fleet.leave(ctx); err != nil {
+	if err := a.fleet.AnnounceLeave(ctx); err != nil {
 		problems = append(problems, fmt.Sprintf("The other hosts were not notified, and will show this host as unreachable: %v", err))
 	}
 	if len(problems) > 0 {
@@ -93,26 +96,86 @@ func longestGrace(set *pods.Set) (longest time.Duration) {
 
 // remainingPods returns a sentence for each pod that is still on the host. Call it in the loop.
 func remainingPods(l *loop) (list []string) {
-	recorded := listCached[*corev1.Event](l, events.Resource)
+	recorded := core.ListCached[*corev1.Event](l.Env, events.Resource)
 	slices.SortStableFunc(recorded, func(a, b *corev1.Event) int { return b.LastTimestamp.Compare(a.LastTimestamp.Time) })
-	for uid, h := range l.pods.ByUID {
+	for uid, h := range l.localPods.Pods.ByUID {
 		state := "its containers have stopped, but its clean-up has not finished"
 		if slices.ContainsFunc(pods.ContainerStatuses(h.Pod), func(s corev1.ContainerStatus) bool { return s.State.Running != nil }) {
 			state = "its containers may still run"
 		}
-		if !l.containerdUp.Load() {
+		if !l.ContainerdUp.Load() {
 			state += ": containerd does not answer"
 		} else if i := slices.IndexFunc(recorded, func(e *corev1.Event) bool {
 			return e.InvolvedObject.UID == uid && e.Type == corev1.EventTypeWarning
 		}); i >= 0 {
-			state += "; its last warning: " + shorten(recorded[i].Message)
+			state += "; its last warning: " + nodes.Shorten(recorded[i].Message)
 		}
 		list = append(list, fmt.Sprintf("Pod %s/%s is left: %s.", h.Pod.Namespace, h.Pod.Name, state))
 	}
-	for _, containers := range l.strays {
-		owner, name := strayIdentity(containers)
+	for _, containers := range l.localPods.Strays {
+		owner, name := localpods.StrayIdentity(containers)
 		list = append(list, fmt.Sprintf("Pod %s/%s is left running: its record is lost, and its DaemonSet %s is unknown until it is applied again.", owner.Namespace, name, owner))
 	}
 	slices.Sort(list)
 	return list
+}
+
+// When the host shuts down, its pods end as if they were deleted, critical pods after the others, and nothing replaces them. Their
+// records say that they were told to stop. So the next agent removes what is left of them and creates new pods, whose restart counts
+// begin at 0.
+
+const (
+	// shutdownGrace is the longest time that a pod has to end before the host goes down: Kubernetes' default grace period. Critical
+	// pods get shutdownGraceCritical after that. Both numbers are those of the kubelet's own example (shutdownGracePeriod,
+	// shutdownGracePeriodCriticalPods).
+	shutdownGrace         = 30 * time.Second
+	shutdownGraceCritical = 10 * time.Second
+	// killedWithin is how long the agent waits for a pod after SIGKILL. All these times together are shorter than the unit's
+	// TimeoutStopSec.
+	killedWithin = 2 * time.Second
+	// endedEvery is how often the agent checks whether pods have ended.
+	endedEvery = 50 * time.Millisecond
+)
+
+// ShutDown ends the pods because the host goes down. It returns when they have ended or their time is over. From then on the agent
+// starts nothing, and the caller must end it.
+func (a *Agent) ShutDown(ctx context.Context) {
+	if a.loop.Do(ctx, func() error { a.loop.hosts.BeginShutdown(); return nil }) != nil {
+		return
+	}
+	for _, wave := range []struct {
+		critical bool
+		grace    time.Duration
+	}{{false, shutdownGrace}, {true, shutdownGraceCritical}} {
+		if err := a.stopPods(ctx, wave.critical, wave.grace); err != nil {
+			a.log.Warn("some pods were still running when the host went down", "error", err)
+		}
+	}
+}
+
+// stopPods ends the critical pods, or the others, and waits for them.
+func (a *Agent) stopPods(ctx context.Context, isCritical bool, grace time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, grace+killedWithin)
+	defer cancel()
+	var ending []types.UID
+	if err := a.loop.Do(ctx, func() error {
+		ending = a.loop.localPods.Pods.EndAll(isCritical, grace, a.loop.Now())
+		a.loop.specs.PlanAll() // so that other hosts get the new status
+		return nil
+	}); err != nil {
+		return err
+	}
+	ticker := time.NewTicker(endedEvery)
+	defer ticker.Stop()
+	for {
+		left := 0
+		if err := a.loop.Do(ctx, func() error { left = a.loop.localPods.Pods.Running(ending); return nil }); err != nil || left == 0 {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-ticker.C:
+		}
+	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -51,17 +52,17 @@ func TestAFleetIsRaisedAfterADay(t *testing.T) {
 		h.stop()
 		h.boot()
 		h.after(30 * time.Minute)
-		if s := h.loop.levelStatus(); s.Level != 0 || s.Next != fleetlevel.Known || s.RaisedAt == nil || s.RaisedAt.After(time.Now().Add(time.Hour)) {
+		if s := h.loop.levels.LevelStatus(); s.Level != 0 || s.Next != fleetlevel.Known || s.RaisedAt == nil || s.RaisedAt.After(time.Now().Add(time.Hour)) {
 			t.Fatalf("before the day is over: %+v", s)
 		}
 		h.after(time.Hour)
-		if s := h.loop.levelStatus(); s.Level != fleetlevel.Known || s.RaisedAt != nil || len(h.eventsOf("FleetLevelRaised")) != 1 {
+		if s := h.loop.levels.LevelStatus(); s.Level != fleetlevel.Known || s.RaisedAt != nil || len(h.eventsOf("FleetLevelRaised")) != 1 {
 			t.Errorf("%+v", s)
 		}
 		h.stop()
 		h.boot()
 		h.after(time.Minute)
-		if s := h.loop.levelStatus(); s.Level != fleetlevel.Known || h.onlyPod().UID != pod {
+		if s := h.loop.levels.LevelStatus(); s.Level != fleetlevel.Known || h.onlyPod().UID != pod {
 			t.Errorf("after a restart: %+v, pod %s was %s", s, h.onlyPod().UID, pod)
 		}
 		if id() != short || len(short) == 64 {
@@ -82,7 +83,7 @@ func TestJointSignaturesNeedTheLevel(t *testing.T) {
 		h.apply(webOf("busybox", ""))
 		h.apply(strings.ReplaceAll(webOf("busybox", ""), "web", "db"))
 		together := func() bool {
-			return slices.ContainsFunc(h.loop.fleet.statuses.Of(h.cfg.Node.Name), func(st cluster.Status) bool { return st.Unit == "/" })
+			return slices.ContainsFunc(h.loop.Fleet.Statuses.Of(h.cfg.Node.Name), func(st cluster.Status) bool { return st.Unit == "/" })
 		}
 		time.Sleep(5 * time.Minute)
 		if together() {
@@ -156,7 +157,7 @@ func TestAnOutdatedHost(t *testing.T) {
 		if told := three.eventsOf("PicketdOutdated"); len(told) != 1 || !strings.Contains(told[0], fmt.Sprint("level ", laterLevel)) {
 			t.Errorf("it says %q", told)
 		}
-		if err := three.delete(resourceDaemonSets, "default", "web"); err == nil || !strings.Contains(err.Error(), fmt.Sprint("the fleet is at level ", laterLevel)) {
+		if err := three.delete(objects.ResourceDaemonSets, "default", "web"); err == nil || !strings.Contains(err.Error(), fmt.Sprint("the fleet is at level ", laterLevel)) {
 			t.Errorf("a write through it: %v", err)
 		}
 		one.apply(webOf("busybox:2", ""))
@@ -178,7 +179,7 @@ func TestAnOutdatedHostLeaves(t *testing.T) {
 			h.becomes(fleetlevel.Known)
 			f.within(time.Minute, "it says that it is outdated", func() bool { return len(h.eventsOf("PicketdOutdated")) > 0 })
 		}
-		if err := two.do(func() error { two.loop.leaving = true; two.loop.updateRemoved(); return nil }); err != nil {
+		if err := two.do(func() error { two.loop.hosts.Leaving = true; two.loop.hosts.UpdateRemoved(); return nil }); err != nil {
 			t.Fatal(err)
 		}
 		if err := one.delete(nodes.Resource, "", "host-03"); err != nil {

@@ -14,7 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/runtime"
 )
@@ -30,7 +32,7 @@ func TestManifestBecomesAPod(t *testing.T) {
 		if s.DesiredNumberScheduled != 1 || s.NumberAvailable != 1 || s.UpdatedNumberScheduled != 1 || s.ObservedGeneration != h.daemonSet("web").Generation {
 			t.Errorf("status %+v", s)
 		}
-		if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
 		if pods, containers := h.pods(), h.fake.List(); len(pods) != 0 || len(containers) != 0 {
@@ -39,8 +41,8 @@ func TestManifestBecomesAPod(t *testing.T) {
 		if entries, _ := os.ReadDir(h.cfg.podsDir()); len(entries) != 0 {
 			t.Errorf("left behind in the pods' directory: %v", entries)
 		}
-		if len(h.loop.entries) != 0 {
-			t.Errorf("the loop still knows %v", h.loop.entries)
+		if len(h.loop.specs.Entries) != 0 {
+			t.Errorf("the loop still knows %v", h.loop.specs.Entries)
 		}
 	})
 }
@@ -59,13 +61,13 @@ func TestUpdateReplacesThePod(t *testing.T) {
 		if second.UID == first.UID || second.Spec.Containers[0].Image != "busybox:2" {
 			t.Errorf("pod %s runs %s", second.Name, second.Spec.Containers[0].Image)
 		}
-		if list := listCached[api.Object](h.loop, resourceRevisions); len(list) != 2 {
+		if list := core.ListCached[api.Object](h.loop.Env, objects.ResourceRevisions); len(list) != 2 {
 			t.Errorf("%d revisions", len(list))
 		}
 		// Going back is the first revision again, under a new number.
 		h.apply(webOf("busybox:1", ""))
 		h.after(pods.HandOverPause)
-		if list := listCached[api.Object](h.loop, resourceRevisions); len(list) != 2 {
+		if list := core.ListCached[api.Object](h.loop.Env, objects.ResourceRevisions); len(list) != 2 {
 			t.Errorf("%d revisions after going back", len(list))
 		}
 		if third := h.onlyPod(); third.Labels["controller-revision-hash"] != first.Labels["controller-revision-hash"] {
@@ -182,7 +184,7 @@ func TestPreconditions(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox:1", ""))
 		ds := h.daemonSet("web")
-		w := api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: ds.DeepCopy()}
+		w := api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds.DeepCopy()}
 		check := func(what string, is func(error) bool, change func(*api.Write)) {
 			t.Helper()
 			w := w
@@ -206,13 +208,13 @@ func TestNamespaceTakesItsObjectsAlong(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply("{apiVersion: v1, kind: Namespace, metadata: {name: logs}}\n---\n" + strings.Replace(webOf("busybox:1", ""), "name: web}", "name: web, namespace: logs}", 1))
 		h.onlyPod()
-		if err := h.delete(resources["Namespace"], "", "logs"); err != nil {
+		if err := h.delete(objects.Resources["Namespace"], "", "logs"); err != nil {
 			t.Fatal(err)
 		}
 		if pods := h.pods(); len(pods) != 0 {
 			t.Errorf("pods of the deleted namespace: %s", names(pods))
 		}
-		if err := h.delete(resources["Namespace"], "", "default"); !apierrors.IsForbidden(err) {
+		if err := h.delete(objects.Resources["Namespace"], "", "default"); !apierrors.IsForbidden(err) {
 			t.Errorf("deleting default: %v", err)
 		}
 	})
@@ -284,7 +286,7 @@ func TestNothingGrows(t *testing.T) {
 		if entries, _ := os.ReadDir(h.cfg.podsDir()); len(entries) != 2 {
 			t.Errorf("%d entries in the pods' directory", len(entries))
 		}
-		if n := len(listCached[api.Object](h.loop, events.Resource)); n > events.EventsLimit {
+		if n := len(core.ListCached[api.Object](h.loop.Env, events.Resource)); n > events.EventsLimit {
 			t.Errorf("%d events", n)
 		}
 	})
@@ -336,17 +338,17 @@ func TestFailedActionsAreTriedAgain(t *testing.T) {
 			t.Errorf("%d events say the same: %q", len(list), list)
 		}
 		outOfTheWay()
-		h.after(2 * tick)
+		h.after(2 * core.Tick)
 		h.onlyPod()
 		inTheWay()
-		if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
 		if len(h.running()) != 1 || h.eventsOf("FailedDelete") == nil {
 			t.Error("the pod was stopped without a record of it")
 		}
 		outOfTheWay()
-		h.after(2 * tick)
+		h.after(2 * core.Tick)
 		if pods := h.pods(); len(pods) != 0 {
 			t.Error("the deletion is not tried again")
 		}
@@ -357,7 +359,7 @@ func TestFailedActionsAreTriedAgain(t *testing.T) {
 func TestPlansAreMeasured(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		n := 0
-		if err := h.do(func() error { h.loop.observePlan = func(time.Duration) { n++ }; return nil }); err != nil {
+		if err := h.do(func() error { h.loop.rollout.ObservePlan = func(time.Duration) { n++ }; return nil }); err != nil {
 			t.Fatal(err)
 		}
 		h.apply(webOf("busybox:1", ""))
@@ -379,7 +381,7 @@ func TestNewPathWithOldContent(t *testing.T) {
 			t.Helper()
 			ds := h.daemonSet("web").DeepCopy()
 			f(ds)
-			if _, err := h.write(api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
+			if _, err := h.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -406,11 +408,11 @@ func TestNewPathWithOldContent(t *testing.T) {
 		}
 		file("a.yaml", "busybox:1") // git revert: a known path's change is a write
 		image("busybox:1")
-		if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
 		file("d.yaml", "busybox:1")
-		if _, back := h.loop.cache.Get(resourceDaemonSets, "default", "web"); back {
+		if _, back := h.loop.Cache.Get(objects.ResourceDaemonSets, "default", "web"); back {
 			t.Error("a deleted DaemonSet came back with a new host")
 		}
 		file("d.yaml", "busybox:4")
@@ -423,8 +425,8 @@ func TestPlannerPanics(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox:1", ""))
 		if err := h.do(func() error {
-			d := h.loop.entryOf(types.NamespacedName{Namespace: "default", Name: "web"})
-			d.revisions, d.dirty = append(d.revisions, nil), true
+			d := h.loop.specs.EntryOf(types.NamespacedName{Namespace: "default", Name: "web"})
+			d.Revisions, d.Dirty = append(d.Revisions, nil), true
 			return nil
 		}); err != nil {
 			t.Fatal(err)

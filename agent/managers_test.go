@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/objects"
 )
 
 // metadata.generation counts changes of the spec, as in Kubernetes: a label, or whose a field is, makes no new one and no rollout.
@@ -23,7 +24,7 @@ func TestGenerationIsTheSpecs(t *testing.T) {
 			t.Helper()
 			ds := h.daemonSet("web").DeepCopy()
 			f(ds)
-			if _, err := h.write(api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
+			if _, err := h.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
 				t.Fatal(err)
 			}
 			h.after(time.Minute)
@@ -79,7 +80,7 @@ func TestFilesAreManagers(t *testing.T) {
 		ds := before.DeepCopy()
 		ds.Spec.Template.Spec.Containers[0].Image = "busybox:2"
 		api.Manage(before, ds, "kubectl-set")
-		if _, err := h.write(api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
+		if _, err := h.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
 			t.Fatal(err)
 		}
 		if got := ownersOfImage(); !slices.Equal(got, []string{"kubectl-set"}) {

@@ -18,7 +18,7 @@ import (
 // Prometheus' role node scrapes a Node's address at the port that Kubernetes has for its kubelet.
 func TestNodeSaysWhereItsMetricsAre(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		o, ok := h.loop.cache.Get(nodes.Resource, "", "host-01")
+		o, ok := h.loop.Cache.Get(nodes.Resource, "", "host-01")
 		if !ok {
 			t.Fatal("there is no Node")
 		}
@@ -32,7 +32,7 @@ func TestNodeSaysWhereItsMetricsAre(t *testing.T) {
 func TestANameTakenTwiceIsShown(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		shown := func() corev1.NodeCondition {
-			o, _ := h.loop.cache.Get(nodes.Resource, "", "host-01")
+			o, _ := h.loop.Cache.Get(nodes.Resource, "", "host-01")
 			return conditionOf(o.(*corev1.Node), nodes.ConditionNameTwice)
 		}
 		for _, test := range []struct {
@@ -40,7 +40,7 @@ func TestANameTakenTwiceIsShown(t *testing.T) {
 			want  corev1.NodeConditionType
 		}{{time.Second, ""}, {30 * time.Second, nodes.ConditionNameTwice}} { // a host that has moved is not two
 			c := cluster.Conflict{Node: "host-01", Since: time.Now(), Last: time.Now().Add(test.lasts)}
-			if err := h.do(func() error { h.loop.publishNameConflicts([]cluster.Conflict{c}); return nil }); err != nil {
+			if err := h.do(func() error { h.loop.hosts.PublishNameConflicts([]cluster.Conflict{c}); return nil }); err != nil {
 				t.Fatal(err)
 			}
 			if got := shown(); got.Type != test.want {
@@ -59,7 +59,7 @@ func TestARefusedConfigurationIsShown(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		a := &Agent{loop: h.loop, metrics: metrics.New(prometheus.NewRegistry(), "", func() metrics.Snapshot { return metrics.Snapshot{} })}
 		shown := func() corev1.NodeCondition {
-			o, _ := h.loop.cache.Get(nodes.Resource, "", "host-01")
+			o, _ := h.loop.Cache.Get(nodes.Resource, "", "host-01")
 			return conditionOf(o.(*corev1.Node), nodes.ConditionConfiguration)
 		}
 		a.Reloaded(errors.New("picketd.yaml:3: no\npicketd.yaml:4: neither"))
@@ -82,7 +82,7 @@ func TestARefusedConfigurationIsShown(t *testing.T) {
 func TestAPendingRestartIsShown(t *testing.T) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		h := f.hosts[0]
-		a := &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.fleet}
+		a := &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.Fleet}
 		changed, moved := h.cfg, h.cfg
 		changed.Runtime.PodCIDR = "10.99.0.0/16"
 		moved.Cluster.Name, moved.Cluster.Join = "other", []string{"192.0.2.1:9745"} // hosts of another fleet are not joined under this name
@@ -94,7 +94,7 @@ func TestAPendingRestartIsShown(t *testing.T) {
 				t.Fatal(err)
 			}
 			f.within(10*time.Second, "the other host shows "+test.want, func() bool {
-				o, _ := f.hosts[1].loop.cache.Get(nodes.Resource, "", "host-01")
+				o, _ := f.hosts[1].loop.Cache.Get(nodes.Resource, "", "host-01")
 				c := conditionOf(o.(*corev1.Node), nodes.ConditionRestart)
 				return (c.Type == "") == (test.want == "") && strings.HasSuffix(c.Message, test.want)
 			})

@@ -11,7 +11,9 @@ import (
 	"go.etcd.io/bbolt"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/archive"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -30,7 +32,7 @@ func TestStatesOfAnAuthorityThatWasNotNoted(t *testing.T) {
 				one := f.hosts[0]
 				one.apply(webOf("busybox", ""))
 				f.within(10*time.Second, "web runs", func() bool { return f.everywhere(func(h *fleetHost) bool { return h.webReady(2, 2) }) })
-				old := one.loop.owner
+				old := one.loop.archive.Owner
 				f.changeAuthority(nil)
 				ran := one.running()[0].ID
 				for _, h := range f.hosts {
@@ -38,13 +40,13 @@ func TestStatesOfAnAuthorityThatWasNotNoted(t *testing.T) {
 					path := filepath.Join(h.dir, "state.db")
 					db, _, err := cluster.OpenDB(path)
 					if err == nil {
-						err = saveBinding(db, owner{}, old)
+						err = archive.SaveBinding(db, archive.Owner{}, old)
 					}
 					if err != nil {
 						t.Fatal(err)
 					}
 					if err = db.Close(); err == nil && restartedSince {
-						err = os.Rename(path, old.archivePath(path))
+						err = os.Rename(path, old.ArchivePath(path))
 					}
 					if err != nil {
 						t.Fatal(err)
@@ -55,7 +57,7 @@ func TestStatesOfAnAuthorityThatWasNotNoted(t *testing.T) {
 				}
 				f.within(2*time.Minute, "web is there", func() bool {
 					return f.everywhere(func(h *fleetHost) bool {
-						return h.webReady(2, 2) && conditionOf(h.nodeOf(one), conditionAside).Message == ""
+						return h.webReady(2, 2) && conditionOf(h.nodeOf(one), archive.ConditionAside).Message == ""
 					})
 				})
 				if now := one.running(); len(now) != 1 || now[0].ID != ran {
@@ -71,7 +73,7 @@ func TestStatesOfAnAuthorityThatWasNotNoted(t *testing.T) {
 
 func (h *fleetHost) nodeOf(o *fleetHost) *corev1.Node {
 	h.t.Helper()
-	n, ok := h.loop.cache.Get(nodes.Resource, "", o.cfg.Node.Name)
+	n, ok := h.loop.Cache.Get(nodes.Resource, "", o.cfg.Node.Name)
 	if !ok {
 		h.t.Fatalf("%s does not show %s", h.cfg.Node.Name, o.cfg.Node.Name)
 	}
@@ -97,13 +99,13 @@ func TestAStateThatWasSetAsideComesBack(t *testing.T) {
 		h.boot()
 		h.after(time.Minute)
 		for _, want := range []string{"DaemonSet/default/web", "Node//host-01", "state.db.of.prod.", filepath.Join(h.cfg.API.PKI, pki.FileCA)} {
-			if told := h.complaintOf(conditionAside); !strings.Contains(told, want) {
+			if told := h.complaintOf(archive.ConditionAside); !strings.Contains(told, want) {
 				t.Errorf("%s is not in %q", want, told)
 			}
 		}
 		certify(t, h.cfg, two, one)
 		h.after(10 * time.Second)
-		if told := h.complaintOf(conditionAside); told != "" {
+		if told := h.complaintOf(archive.ConditionAside); told != "" {
 			t.Error(told)
 		}
 		h.daemonSet("web")
@@ -128,7 +130,7 @@ func TestAStateThatIsNotMissed(t *testing.T) {
 		sleeper.boot()
 		f.within(time.Minute, "web is there", func() bool { return f.everywhere(func(h *fleetHost) bool { return h.webReady(2, 2) }) })
 		time.Sleep(2 * time.Minute)
-		if told := conditionOf(sleeper.nodeOf(sleeper), conditionAside).Message; told != "" || len(sleeper.running()) != 1 {
+		if told := conditionOf(sleeper.nodeOf(sleeper), archive.ConditionAside).Message; told != "" || len(sleeper.running()) != 1 {
 			t.Errorf("%d containers run, told is %q", len(sleeper.running()), told)
 		}
 
@@ -137,7 +139,7 @@ func TestAStateThatIsNotMissed(t *testing.T) {
 		certify(t, leaver.cfg, newAuthority(t))
 		leaver.testHost.boot()
 		leaver.after(time.Minute)
-		if told := conditionOf(leaver.nodeOf(leaver), conditionAside).Message; told != "" || len(leaver.loop.oldStates) == 0 {
+		if told := conditionOf(leaver.nodeOf(leaver), archive.ConditionAside).Message; told != "" || len(leaver.loop.archive.OldStates) == 0 {
 			t.Errorf("after picket leave: %q", told)
 		}
 		leaver.stop()
@@ -151,19 +153,19 @@ func TestAnAuthorityThatIsReplacedAtOnce(t *testing.T) {
 		one, two := newAuthority(t), newAuthority(t)
 		certify(t, h.cfg, one)
 		h.boot()
-		was := h.loop.owner
+		was := h.loop.archive.Owner
 		for _, step := range []struct {
 			trusted []*pki.Authority
 			told    bool
 		}{{[]*pki.Authority{two}, true}, {[]*pki.Authority{two, one}, false}, {[]*pki.Authority{two}, false}} {
 			certify(t, h.cfg, step.trusted[0], step.trusted[1:]...)
 			h.after(10 * time.Second)
-			if told := h.complaintOf(conditionAuthority); (told != "") != step.told {
+			if told := h.complaintOf(archive.ConditionAuthority); (told != "") != step.told {
 				t.Errorf("trusted are %d: %q", len(step.trusted), told)
 			}
 		}
-		if noted, err := readOwner(h.loop.fleet.db); err != nil || bytes.Equal(noted.authorities, was.authorities) || len(noted.authorities) != len(was.authorities) {
-			t.Errorf("noted is %x, before %x: %v", noted.authorities, was.authorities, err)
+		if noted, err := archive.ReadOwner(h.loop.Fleet.DB); err != nil || bytes.Equal(noted.Authorities, was.Authorities) || len(noted.Authorities) != len(was.Authorities) {
+			t.Errorf("noted is %x, before %x: %v", noted.Authorities, was.Authorities, err)
 		}
 	})
 }
@@ -176,7 +178,7 @@ func TestAnAuthorityThatChangesOnAFullDisk(t *testing.T) {
 		certify(t, h.cfg, one)
 		h.boot()
 		h.apply(webOf("busybox", ""))
-		db := h.loop.fleet.db
+		db := h.loop.Fleet.DB
 		full, err := bbolt.Open(filepath.Join(t.TempDir(), "full"), 0o600, nil)
 		if err == nil {
 			err = full.Close()
@@ -185,7 +187,7 @@ func TestAnAuthorityThatChangesOnAFullDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		use := func(db *bbolt.DB) {
-			if err := h.do(func() error { h.loop.fleet.db = db; return nil }); err != nil {
+			if err := h.do(func() error { h.loop.Fleet.DB = db; return nil }); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -218,11 +220,11 @@ func TestAHostWithoutItsCertificates(t *testing.T) {
 				certify(t, h.cfg, nil)
 			}
 			h.boot()
-			if _, there := h.loop.cache.Get(resourceDaemonSets, "default", "web"); !there && certified {
+			if _, there := h.loop.Cache.Get(objects.ResourceDaemonSets, "default", "web"); !there && certified {
 				h.apply(webOf("busybox", ""))
 			}
 			h.after(time.Minute)
-			if told := h.complaintOf(conditionAside); strings.Contains(told, "returns with that cluster.name and its certificates") == certified || len(h.running()) != 1 {
+			if told := h.complaintOf(archive.ConditionAside); strings.Contains(told, "returns with that cluster.name and its certificates") == certified || len(h.running()) != 1 {
 				t.Errorf("certified %t: %d containers run, told is %q", certified, len(h.running()), told)
 			}
 		}

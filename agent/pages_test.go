@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -37,7 +39,7 @@ func TestPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.FillIn("host-01", func(path string) bool { _, err := os.Stat(path); return err == nil })
-	a, err := newAgent(cfg, func(runtime.Config) (containerRuntime, error) { return runtimetest.NewFake(), nil })
+	a, err := newAgent(cfg, func(runtime.Config) (core.ContainerRuntime, error) { return runtimetest.NewFake(), nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +135,7 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 				t.Errorf("%v, want %s", err, want)
 			}
 		}
-		if text := messageOf(cfg.Dashboard.certificateError()); !strings.Contains(text, want) || !strings.Contains(text, cfg.Dashboard.Certificate) || !strings.Contains(text, cfg.Dashboard.Key) {
+		if text := nodes.MessageOf(cfg.Dashboard.certificateError()); !strings.Contains(text, want) || !strings.Contains(text, cfg.Dashboard.Certificate) || !strings.Contains(text, cfg.Dashboard.Key) {
 			t.Errorf("the condition is %q", text)
 		}
 	}

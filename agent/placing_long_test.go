@@ -13,22 +13,25 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/conflicts"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster"
 )
 
 // patchConfig sets one key of the ConfigMap c as kubectl patch does: the last-applied annotation stays.
 func (s *story) patchConfig(h *storyHost, author, key, value string) {
 	s.t.Helper()
-	current, _ := h.loop.cache.Get(resourceConfigMaps, "default", "c")
+	current, _ := h.loop.Cache.Get(objects.ResourceConfigMaps, "default", "c")
 	c := current.(*corev1.ConfigMap).DeepCopy()
 	c.Data[key] = value
-	_, err := h.loop.routeWrite(api.Write{Resource: resourceConfigMaps, Namespace: "default", Name: "c", Object: c, Author: author})
+	_, err := h.loop.routeWrite(api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "c", Object: c, Author: author})
 	s.must(err)
 }
 
 // config returns the data of the ConfigMap c, or nil if it is deleted.
 func (s *story) config(h *storyHost) map[string]string {
-	if current, ok := h.loop.cache.Get(resourceConfigMaps, "default", "c"); ok {
+	if current, ok := h.loop.Cache.Get(objects.ResourceConfigMaps, "default", "c"); ok {
 		return current.(*corev1.ConfigMap).Data
 	}
 	return nil
@@ -37,7 +40,7 @@ func (s *story) config(h *storyHost) map[string]string {
 // conditions returns the messages of the condition WriteOverwritten of all hosts.
 func (s *story) conditions() (text string) {
 	for _, h := range s.hosts {
-		text += h.loop.node.Report.Problems[conditionOverwritten].Message
+		text += h.loop.Node.Report.Problems[conflicts.ConditionOverwritten].Message
 	}
 	return text
 }
@@ -71,7 +74,7 @@ func TestLongPartitions(t *testing.T) {
 				s.patchConfig(one, "ana", "a", fmt.Sprint(n+1))
 			}
 			if p.deletes {
-				_, err := one.loop.routeWrite(api.Write{Resource: resourceConfigMaps, Namespace: "default", Name: "c", Author: "ana"})
+				_, err := one.loop.routeWrite(api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "c", Author: "ana"})
 				s.must(err)
 			}
 			for n := range p.bob {
@@ -106,7 +109,7 @@ func TestMissedChangesAreNotReported(t *testing.T) {
 	s := newHistories(t).newStory(1)
 	defer s.endAll()
 	for n := range 100 {
-		s.must(s.hosts[1].loop.putObjects("bob", s.decoded(configOf("c", fmt.Sprint(n)))))
+		s.must(s.hosts[1].loop.registry.PutObjects("bob", s.decoded(configOf("c", fmt.Sprint(n)))))
 	}
 	s.settle()
 	if text := s.conditions(); text != "" {
@@ -129,7 +132,7 @@ func TestAWriteThatMayBeLost(t *testing.T) {
 		s.patchConfig(two, "bob", "b", fmt.Sprint(n+1))
 	}
 	s.settle()
-	text := one.loop.node.Report.Problems[conditionOverwritten].Message
+	text := one.loop.Node.Report.Problems[conflicts.ConditionOverwritten].Message
 	if !strings.Contains(text, "ana on host-01") || !strings.Contains(text, "bob on host-02") || !strings.Contains(text, "too many changes") || s.conditions() != text {
 		t.Errorf("host-01 reports %q, all hosts %q", text, s.conditions())
 	}
@@ -144,7 +147,7 @@ func TestALostWriteThatCannotBeRead(t *testing.T) {
 	s.patchConfig(two, "bob", "b", "1")
 	s.patchConfig(two, "bob", "b", "2")
 	s.exchange(two, one)
-	s.must(one.loop.fleet.db.Update(func(tx *bbolt.Tx) error {
+	s.must(one.loop.Fleet.DB.Update(func(tx *bbolt.Tx) error {
 		bucket := tx.Bucket([]byte("objects-replaced"))
 		c := bucket.Cursor()
 		c.Seek([]byte("ConfigMap/default/c"))
@@ -166,10 +169,10 @@ func TestALostWriteThatCannotBeStored(t *testing.T) {
 	s := newHistories(t).newStory(1)
 	defer s.endAll()
 	set := func(h *storyHost, author, name, value string) {
-		current, _ := h.loop.cache.Get(resourceDaemonSets, "default", "web")
+		current, _ := h.loop.Cache.Get(objects.ResourceDaemonSets, "default", "web")
 		ds := current.(*appsv1.DaemonSet).DeepCopy()
 		setVariable(name, value)(ds)
-		s.must(h.loop.putObjects(author, ds))
+		s.must(h.loop.registry.PutObjects(author, ds))
 	}
 	set(s.hosts[0], "ana", "A", "1")
 	set(s.hosts[1], "bob", "B", "1")
@@ -199,7 +202,7 @@ func TestAFileOlderThanTheHistory(t *testing.T) {
 			}
 		}
 		h.apply(configOf("c", "by hand again"))
-		h.after(tick)
+		h.after(core.Tick)
 		if text := h.overwritten(); text != "" {
 			t.Errorf("the replaced content is back, and still reported: %s", text)
 		}
@@ -208,7 +211,7 @@ func TestAFileOlderThanTheHistory(t *testing.T) {
 
 func (h *testHost) overwritten() string {
 	h.quiet()
-	return conditionOf(h.node(), conditionOverwritten).Message
+	return conditionOf(h.node(), conflicts.ConditionOverwritten).Message
 }
 
 // Every lost write is reported, also after a restart, until the write is repeated or an hour has passed.
@@ -225,7 +228,7 @@ func TestAllLostWritesAreReported(t *testing.T) {
 		long := strings.Repeat("x", 1500)
 		one.apply(configOf("changed", long))
 		one.apply(configOf("ignored", "lost"))
-		if err := one.delete(resourceConfigMaps, "default", "deleted"); err != nil {
+		if err := one.delete(objects.ResourceConfigMaps, "default", "deleted"); err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range names {
@@ -236,7 +239,7 @@ func TestAllLostWritesAreReported(t *testing.T) {
 		expect := func(when string, want ...string) {
 			t.Helper()
 			time.Sleep(time.Minute)
-			text := conditionOf(two.loop.nodeObject("host-01"), conditionOverwritten).Message
+			text := conditionOf(two.loop.NodeObject("host-01"), conflicts.ConditionOverwritten).Message
 			got := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.Contains(text, "configmap/default/"+name) })
 			if !slices.Equal(got, want) {
 				t.Fatalf("%s the condition lists %v, not %v: %s", when, got, want, text)
@@ -246,7 +249,7 @@ func TestAllLostWritesAreReported(t *testing.T) {
 			}
 		}
 		expect("after the partition", names...)
-		time.Sleep(3 * pruneAfter)
+		time.Sleep(3 * conflicts.PruneAfter)
 		one.kill()
 		one.boot()
 		expect("after a restart", names...)
@@ -257,7 +260,7 @@ func TestAllLostWritesAreReported(t *testing.T) {
 		expect("after a write of another value", names...)
 		two.apply(configOf("changed", long))
 		expect("after the lost value was written again", "deleted", "ignored")
-		if err := two.delete(resourceConfigMaps, "default", "deleted"); err != nil {
+		if err := two.delete(objects.ResourceConfigMaps, "default", "deleted"); err != nil {
 			t.Fatal(err)
 		}
 		expect("after the deletion was repeated", "ignored")

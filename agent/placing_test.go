@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/conflicts"
+	"github.com/picketd/picket/agent/internal/objects"
 )
 
 // edit changes the DaemonSet web as a client does that reads it before.
@@ -17,7 +19,7 @@ func (h *testHost) edit(change func(*appsv1.DaemonSet)) {
 	h.t.Helper()
 	ds := h.daemonSet("web").DeepCopy()
 	change(ds)
-	if _, err := h.write(api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: ds, ResourceVersion: ds.ResourceVersion}); err != nil {
+	if _, err := h.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds, ResourceVersion: ds.ResourceVersion}); err != nil {
 		h.t.Fatal(err)
 	}
 }
@@ -83,7 +85,7 @@ func TestAWriteOutlivesAPartition(t *testing.T) {
 			if told := h.eventsOf("Overwritten"); len(told) > 0 {
 				t.Errorf("%s tells of a write that was not lost: %v", h.cfg.Node.Name, told)
 			}
-			if len(h.loop.store.Lost()) > 0 {
+			if len(h.loop.Store.Lost()) > 0 {
 				t.Errorf("%s still has something to place", h.cfg.Node.Name)
 			}
 		}
@@ -121,7 +123,7 @@ func TestPodsWaitForALostWrite(t *testing.T) {
 func TestReplacedVersionsAreForgotten(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		kept := func() (n int) {
-			_ = h.loop.fleet.db.View(func(tx *bbolt.Tx) error {
+			_ = h.loop.Fleet.DB.View(func(tx *bbolt.Tx) error {
 				n = tx.Bucket([]byte("objects-replaced")).Stats().KeyN
 				return nil
 			})
@@ -132,7 +134,7 @@ func TestReplacedVersionsAreForgotten(t *testing.T) {
 		if n := kept(); n != 1 {
 			t.Errorf("%d versions are kept", n)
 		}
-		h.after(2*pruneAfter + time.Minute)
+		h.after(2*conflicts.PruneAfter + time.Minute)
 		if n := kept(); n != 0 {
 			t.Errorf("%d versions are kept for good", n)
 		}

@@ -14,14 +14,14 @@ func TestPodNamesOfHostsThatShareThem(t *testing.T) {
 		h.apply(webOf("busybox:1", ""))
 		first := h.onlyPod()
 		if err := h.do(func() error {
-			d, hash, mate := h.loop.entryOf(pods.Owner(first)), first.Labels["controller-revision-hash"], "host-59050"
-			h.loop.rosterNames = []string{h.cfg.Node.Name, mate}
-			theirs := daemonset.NewNameShare(mate, h.loop.rosterNames)
+			d, hash, mate := h.loop.specs.EntryOf(pods.Owner(first)), first.Labels["controller-revision-hash"], "host-59050"
+			h.loop.hosts.RosterNames = []string{h.cfg.Node.Name, mate}
+			theirs := daemonset.NewNameShare(mate, h.loop.hosts.RosterNames)
 			var numbers []uint64
-			next := h.loop.podNumber
-			h.loop.podNumber = func() uint64 { numbers = append(numbers, next()); return numbers[len(numbers)-1] }
+			next := h.loop.localPods.PodNumber
+			h.loop.localPods.PodNumber = func() uint64 { numbers = append(numbers, next()); return numbers[len(numbers)-1] }
 			for range 5 {
-				if _, err := h.loop.newPod(d, hash); err != nil {
+				if _, err := h.loop.localPods.NewPod(d, hash); err != nil {
 					return err
 				}
 				if n := numbers[len(numbers)-1]; theirs.Has(n) {

@@ -26,7 +26,7 @@ func conditionOf(n *corev1.Node, kind corev1.NodeConditionType) corev1.NodeCondi
 // press has the host look at itself and see this.
 func (h *testHost) press(r hostinfo.Supplies) {
 	h.t.Helper()
-	if err := h.do(func() error { h.loop.updatePressure(r); return nil }); err != nil {
+	if err := h.do(func() error { h.loop.hosts.UpdatePressure(r); return nil }); err != nil {
 		h.t.Fatal(err)
 	}
 }
@@ -74,7 +74,7 @@ func TestNodePressure(t *testing.T) {
 			}
 		}
 		select {
-		case <-h.loop.diskPressureBegan:
+		case <-h.loop.hosts.DiskPressureBegan:
 		default:
 			t.Error("no images are collected")
 		}
@@ -110,7 +110,7 @@ func TestNodePressure(t *testing.T) {
 func TestFleetHearsOfPressure(t *testing.T) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		shown := func() *corev1.Node {
-			o, _ := f.hosts[0].loop.cache.Get(nodes.Resource, "", "host-02")
+			o, _ := f.hosts[0].loop.Cache.Get(nodes.Resource, "", "host-02")
 			return o.(*corev1.Node)
 		}
 		f.hosts[1].press(fullDisk)
@@ -138,6 +138,6 @@ func TestFleetHearsOfPressure(t *testing.T) {
 }
 
 func (h *fleetHost) shownSelf() *corev1.Node {
-	o, _ := h.loop.cache.Get(nodes.Resource, "", h.cfg.Node.Name)
+	o, _ := h.loop.Cache.Get(nodes.Resource, "", h.cfg.Node.Name)
 	return o.(*corev1.Node)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/quota"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/agent/manifest"
@@ -32,13 +33,13 @@ func (h *testHost) storeUnlimited(n int, object func(name string) manifest.Objec
 	if err := h.do(func() error {
 		var writes []cluster.Write
 		for i := range n {
-			w, err := h.loop.prepareWrite("old", object(fmt.Sprint("old-", i)))
+			w, err := h.loop.registry.PrepareWrite("old", object(fmt.Sprint("old-", i)))
 			if err != nil {
 				return err
 			}
 			writes = append(writes, w)
 		}
-		return h.loop.commit(writes)
+		return h.loop.Commit(writes)
 	}); err != nil {
 		h.t.Fatal(err)
 	}
@@ -53,21 +54,21 @@ func TestAFleetAboveTheObjectLimit(t *testing.T) {
 		h.stop()
 		h.boot()
 		h.apply(settings("a longer value"))
-		if err := h.delete(resourceConfigMaps, "default", "settings"); err != nil {
+		if err := h.delete(objects.ResourceConfigMaps, "default", "settings"); err != nil {
 			t.Fatal(err)
 		}
 		if err := h.changeNode(func(n *corev1.Node) { n.Spec.Unschedulable = true }); err != nil {
 			t.Errorf("cordon: %v", err)
 		}
 		const want = "the limit is 5000: delete objects"
-		create := api.Write{Resource: resourceConfigMaps, Namespace: "default", Name: "new", Object: configMapOfSize("new", 1), Create: true}
+		create := api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "new", Object: configMapOfSize("new", 1), Create: true}
 		for _, create.DryRun = range []bool{true, false} {
 			if _, err := h.write(create); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), want) {
 				t.Errorf("create, dry run %v: %v", create.DryRun, err)
 			}
 		}
 		if err := h.do(func() error {
-			_, err := h.loop.writeFile("a.yaml", state.AppliedFile{}, h.objects(settings("2")))
+			_, err := h.loop.fileSync.WriteFile("a.yaml", state.AppliedFile{}, h.objects(settings("2")))
 			return err
 		}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("manifest file: %v", err)
@@ -79,7 +80,7 @@ func TestAFleetAboveTheObjectLimit(t *testing.T) {
 			t.Errorf("restore beyond the limit: %v: %s", outcomes, told)
 		}
 		for _, name := range []string{"old-0", "old-1"} {
-			if err := h.delete(resourceConfigMaps, "default", name); err != nil {
+			if err := h.delete(objects.ResourceConfigMaps, "default", name); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/filesync"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/runtime"
 )
@@ -91,11 +93,11 @@ spec:
 		h.after(time.Minute)
 
 		said := h.log.String()
-		for _, resource := range resources {
+		for _, resource := range objects.Resources {
 			if resource.Resource == "secrets" {
 				continue
 			}
-			for _, o := range h.loop.cache.List(resource, "", nil, nil) {
+			for _, o := range h.loop.Cache.List(resource, "", nil, nil) {
 				text, err := json.Marshal(o)
 				if err != nil {
 					t.Fatal(err)
@@ -125,5 +127,5 @@ func (h *testHost) reportFile(t *testing.T, path string, err error) {
 	if !ok {
 		t.Fatalf("%s: %v", path, err)
 	}
-	newFiles(h.loop).Report(path, errs)
+	filesync.NewConsumer(h.loop.fileSync).Report(path, errs)
 }

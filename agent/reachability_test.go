@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
@@ -21,7 +22,7 @@ import (
 // hostProblems returns what picket status prints about hosts when it asks this one.
 func (h *fleetHost) hostProblems() string {
 	var list []corev1.Node
-	for _, n := range listCached[*corev1.Node](h.loop, nodes.Resource) {
+	for _, n := range core.ListCached[*corev1.Node](h.loop.Env, nodes.Resource) {
 		list = append(list, *n)
 	}
 	status := report.New()
@@ -154,7 +155,7 @@ func TestAHostThatNeverJoinedIsReported(t *testing.T) {
 					want[f.hosts[1]] = []string{c.door}
 				}
 				f.reportsAfterAMinute(want)
-				if h.loop.fleet.WriteWarning() == "" {
+				if h.loop.Fleet.WriteWarning() == "" {
 					t.Error("a write would get no warning")
 				}
 				h.kill()
@@ -198,7 +199,7 @@ func TestUnusualSeedsAreHealthy(t *testing.T) {
 				f.hosts = append(f.hosts, h)
 				h.boot()
 				f.healthyAfterAMinute()
-				if warning := h.loop.fleet.WriteWarning(); warning != "" {
+				if warning := h.loop.Fleet.WriteWarning(); warning != "" {
 					t.Error(warning)
 				}
 			})
@@ -221,7 +222,7 @@ func TestTheLastHostOfAFleetIsHealthy(t *testing.T) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		f.hosts[0].leave() // the other's only seed
 		f.healthyAfterAMinute()
-		if warning := f.hosts[1].loop.fleet.WriteWarning(); warning != "" {
+		if warning := f.hosts[1].loop.Fleet.WriteWarning(); warning != "" {
 			t.Error(warning)
 		}
 	})
@@ -243,7 +244,7 @@ func TestABusyFleetOnABadNetworkReportsNoPaths(t *testing.T) {
 			}
 			time.Sleep(500 * time.Millisecond)
 			for _, h := range f.hosts {
-				if health := h.loop.fleet.replication.Health(); health != (cluster.Health{}) {
+				if health := h.loop.Fleet.Replication.Health(); health != (cluster.Health{}) {
 					t.Fatalf("%s reports %+v", h.cfg.Node.Name, health)
 				}
 			}

@@ -14,6 +14,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -87,7 +88,7 @@ func TestRealListenAddressComesLate(t *testing.T) {
 	h.cfg.Cluster.Bind, h.cfg.API.Listen, h.cfg.Metrics.Listen = late+":9745", late+":9746", late+":9747"
 	a := h.start()
 	condition := func() string {
-		for _, c := range listCached[*corev1.Node](a.loop, nodes.Resource)[0].Status.Conditions {
+		for _, c := range core.ListCached[*corev1.Node](a.loop.Env, nodes.Resource)[0].Status.Conditions {
 			if c.Type == nodes.ConditionListenAddress {
 				return c.Message
 			}

@@ -110,8 +110,8 @@ func (h *observerHost) nextPod() (name, log string) {
 func (h *observerHost) awaitWarm(what string, ok func(daemonset.Warm) bool) {
 	h.t.Helper()
 	h.eventually("the warm pod "+what, func() (found bool) {
-		h.must(h.agent.loop.do(h.t.Context(), func() error {
-			found = slices.ContainsFunc(h.agent.loop.pods.Observed(types.NamespacedName{Namespace: "default", Name: "observer"}).Warm, ok)
+		h.must(h.agent.loop.Do(h.t.Context(), func() error {
+			found = slices.ContainsFunc(h.agent.loop.localPods.Pods.Observed(types.NamespacedName{Namespace: "default", Name: "observer"}).Warm, ok)
 			return nil
 		}))
 		return found

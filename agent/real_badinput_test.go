@@ -106,7 +106,7 @@ func TestRealBadInput(t *testing.T) {
 		}
 	}
 	h.eventually("199 of 200 manifests are there", func() bool { return strings.Count(k.Run("", "get", "ds", "-o", "name"), "/good-") == 199 })
-	h.eventually("the wrong one is named", func() bool { return a.files.errorCounts()[filepath.Join(h.cfg.Manifests, "good-100.yaml")] > 0 })
+	h.eventually("the wrong one is named", func() bool { return a.files.ErrorCounts()[filepath.Join(h.cfg.Manifests, "good-100.yaml")] > 0 })
 	check()
 	if err := a.Alive(); err != nil {
 		t.Error(err)

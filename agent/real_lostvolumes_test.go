@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
-// After dataDir was emptied, a pod whose volumes were deleted is replaced, a pod without volumes keeps running, and both can be deleted.
+// After DataDir was emptied, a pod whose volumes were deleted is replaced, a pod without volumes keeps running, and both can be deleted.
 func TestRealVolumesOfAnEmptiedDataDir(t *testing.T) {
 	h := newObserverHost(t)
 	ds := observer(":")

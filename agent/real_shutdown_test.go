@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/pods"
 )
 
@@ -38,7 +39,7 @@ func TestRealShutdown(t *testing.T) {
 		return err == nil && len(up) == 2
 	})
 	before := map[string]bool{}
-	for _, p := range listCached[*corev1.Pod](agent.loop, pods.Resource) {
+	for _, p := range core.ListCached[*corev1.Pod](agent.loop.Env, pods.Resource) {
 		before[string(p.UID)] = true
 	}
 	began := time.Now()
@@ -64,7 +65,7 @@ func TestRealShutdown(t *testing.T) {
 	h.settled(h.clientset())
 	var now []*corev1.Pod
 	h.eventually("the old pods are gone", func() bool {
-		now = listCached[*corev1.Pod](agent.loop, pods.Resource)
+		now = core.ListCached[*corev1.Pod](agent.loop.Env, pods.Resource)
 		return len(now) == 2
 	})
 	for _, p := range now {

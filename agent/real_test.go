@@ -25,6 +25,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -222,17 +223,17 @@ func (h *realHost) remove() {
 		ctx, cancel := context.WithCancel(context.Background())
 		ended := make(chan error, 1)
 		go func() { ended <- a.Run(ctx, func() {}) }()
-		_ = a.loop.do(ctx, func() error {
-			for uid := range a.loop.pods.ByUID {
+		_ = a.loop.Do(ctx, func() error {
+			for uid := range a.loop.localPods.Pods.ByUID {
 				zero := int64(0)
-				_ = a.loop.pods.Stop(uid, &zero, "the test is over", time.Now())
+				_ = a.loop.localPods.Pods.Stop(uid, &zero, "the test is over", time.Now())
 			}
-			for _, d := range a.loop.entries {
-				d.object, d.known, d.dirty = nil, true, true
+			for _, d := range a.loop.specs.Entries {
+				d.Object, d.Known, d.Dirty = nil, true, true
 			}
 			return nil
 		})
-		h.eventually("the host is empty", func() bool { return len(listCached[*corev1.Pod](a.loop, pods.Resource)) == 0 })
+		h.eventually("the host is empty", func() bool { return len(core.ListCached[*corev1.Pod](a.loop.Env, pods.Resource)) == 0 })
 		cancel()
 		<-ended
 	}

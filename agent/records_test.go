@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/archive"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/agent/pod"
@@ -83,12 +84,12 @@ func records(t *testing.T, dir string) []record {
 	}
 	t.Cleanup(func() { _ = db.Close() })
 	s, err := state.Open(db, storedAt)
-	m, of := storedMemory(), owner{"prod", []byte(strings.Repeat("a", 32))}
+	m, of := storedMemory(), archive.Owner{Fleet: "prod", Authorities: []byte(strings.Repeat("a", 32))}
 	if err == nil {
 		err = s.Remember("default/web", &m)
 	}
 	if err == nil {
-		err = saveBinding(db, owner{}, of)
+		err = archive.SaveBinding(db, archive.Owner{}, of)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -100,7 +101,7 @@ func records(t *testing.T, dir string) []record {
 		})
 	}
 	read([]byte("memory"), func(k, v []byte) { remembered += fmt.Sprintf("%s=%s", k, v) })
-	read(bucketBinding, func(k, v []byte) { bound += fmt.Sprintf("%s=%s ", k, hex.EncodeToString(v)) })
+	read(archive.BucketBinding, func(k, v []byte) { bound += fmt.Sprintf("%s=%s ", k, hex.EncodeToString(v)) })
 	put := func(bucket []byte, pairs string, decode func(string) []byte) error {
 		return db.Update(func(tx *bbolt.Tx) error {
 			for pair := range strings.FieldsSeq(pairs) {
@@ -126,12 +127,12 @@ func records(t *testing.T, dir string) []record {
 			}
 			return s.Recall("default/web")
 		}, m},
-		{"owner", stateFormat, bound, func(text string) (any, error) {
-			err := put(bucketBinding, text, func(v string) []byte { b, _ := hex.DecodeString(v); return b })
+		{"owner", archive.StateFormat, bound, func(text string) (any, error) {
+			err := put(archive.BucketBinding, text, func(v string) []byte { b, _ := hex.DecodeString(v); return b })
 			if err != nil {
 				return nil, err
 			}
-			return readOwner(db)
+			return archive.ReadOwner(db)
 		}, of},
 	}
 }
@@ -178,7 +179,7 @@ func TestDamagedMemory(t *testing.T) {
 		h.after(time.Minute)
 		before := h.onlyPod()
 		err := h.do(func() error {
-			return h.loop.state.DB.Update(func(tx *bbolt.Tx) error {
+			return h.loop.State.DB.Update(func(tx *bbolt.Tx) error {
 				return tx.Bucket([]byte("memory")).Put([]byte("default/web"), []byte(`{"Failures":`))
 			})
 		})
@@ -246,7 +247,7 @@ func TestRecordsOfANewerPicketd(t *testing.T) {
 func TestAStateOfANewerPicketd(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox", ""))
-		err := h.loop.fleet.db.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketBinding).Put(keyFormat, []byte("2")) })
+		err := h.loop.Fleet.DB.Update(func(tx *bbolt.Tx) error { return tx.Bucket(archive.BucketBinding).Put(archive.KeyFormat, []byte("2")) })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -31,27 +31,27 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	if cfg.Cluster.Name != a.cfg.Cluster.Name {
 		cfg.Cluster.Join = a.cfg.Cluster.Join // the new ones are hosts of another fleet
 	}
-	a.fleet.membership.SetJoin(cfg.Cluster.Join)
+	a.fleet.Membership.SetJoin(cfg.Cluster.Join)
 	ctx, cancel := context.WithTimeout(context.Background(), stuckAfter)
 	defer cancel()
-	a.reportGossipKeys(ctx, a.fleet.membership.ReloadKeys())
+	a.reportGossipKeys(ctx, a.fleet.Membership.ReloadKeys())
 	if err := a.keepConfig.Do(cfg.saveCopy); err != nil {
-		a.loop.warn("ConfigurationNotKept", err)
+		a.loop.Warn("ConfigurationNotKept", err)
 	}
-	return restart, a.loop.do(ctx, func() error {
+	return restart, a.loop.Do(ctx, func() error {
 		a.cfg.Node.Labels, a.cfg.Node.Taints, a.cfg.Cluster.Join, a.cfg.Ignored = cfg.Node.Labels, cfg.Node.Taints, cfg.Cluster.Join, cfg.Ignored
-		a.loop.node.Report.Labels, a.loop.node.Report.Taints = cfg.Node.Labels, taints
+		a.loop.Node.Report.Labels, a.loop.Node.Report.Taints = cfg.Node.Labels, taints
 		if cfg.Cluster.Name == a.cfg.Cluster.Name {
-			a.loop.setProblem(conditionFleetKept, "", "")
+			a.loop.hosts.SetProblem(conditionFleetKept, "", "")
 		}
-		a.loop.publishNode(a.loop.node)
-		a.loop.saveReport()
-		a.loop.setProblem(nodes.ConditionRestart, "ConfigurationChanged", pending)
+		a.loop.hosts.PublishNode(a.loop.Node)
+		a.loop.hosts.SaveReport()
+		a.loop.hosts.SetProblem(nodes.ConditionRestart, "ConfigurationChanged", pending)
 		return nil
 	})
 }
 
-// LastConfig returns the content that a configuration file had when the agent accepted it last. ok is false if this dataDir has no
+// LastConfig returns the content that a configuration file had when the agent accepted it last. ok is false if this DataDir has no
 // copy.
 func LastConfig(dataDir, file string) (text []byte, ok bool) {
 	text, _ = os.ReadFile(lastConfig(dataDir))
@@ -80,13 +80,13 @@ func (a *Agent) Reloaded(err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), stuckAfter)
 	defer cancel()
 	if err == nil {
-		_ = a.loop.do(ctx, func() error { a.reportIgnoredKeys(); return nil }) // fails when the agent ends
+		_ = a.loop.Do(ctx, func() error { a.reportIgnoredKeys(); return nil }) // fails when the agent ends
 		return
 	}
-	a.loop.warn("InvalidConfiguration", err)
-	refused := shorten(strings.ReplaceAll(err.Error(), "\n", "; "))
-	_ = a.loop.do(ctx, func() error {
-		a.loop.setProblem(nodes.ConditionConfiguration, "InvalidConfiguration", refused)
+	a.loop.Warn("InvalidConfiguration", err)
+	refused := nodes.Shorten(strings.ReplaceAll(err.Error(), "\n", "; "))
+	_ = a.loop.Do(ctx, func() error {
+		a.loop.hosts.SetProblem(nodes.ConditionConfiguration, "InvalidConfiguration", refused)
 		return nil
 	})
 }
@@ -95,9 +95,9 @@ func (a *Agent) Reloaded(err error) {
 func (a *Agent) reportIgnoredKeys() {
 	ignored := ""
 	if a.cfg.Ignored != "" {
-		ignored = shorten("picketd runs without keys that this release does not know: " + a.cfg.Ignored)
+		ignored = nodes.Shorten("picketd runs without keys that this release does not know: " + a.cfg.Ignored)
 	}
-	a.loop.setProblem(nodes.ConditionConfiguration, "UnknownKeys", ignored)
+	a.loop.hosts.SetProblem(nodes.ConditionConfiguration, "UnknownKeys", ignored)
 }
 
 // reloadable lists the keys that may change while the agent runs. cmd/picketd handles log itself.

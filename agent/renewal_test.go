@@ -75,7 +75,7 @@ func (h *fleetHost) renews() (stop func()) {
 func (h *fleetHost) leaf() *x509.Certificate { return h.trust.identity().Certificate.Leaf }
 
 func (h *fleetHost) certificateProblem() string {
-	for _, c := range h.loop.nodeObject(h.cfg.Node.Name).Status.Conditions {
+	for _, c := range h.loop.NodeObject(h.cfg.Node.Name).Status.Conditions {
 		if c.Type == nodes.ConditionCertificate {
 			return c.Message
 		}
@@ -125,7 +125,7 @@ func TestTheFleetRenewsCertificates(t *testing.T) {
 
 		// A deleted host gets nothing, and what was renewed does not take it back.
 		three := f.hosts[2]
-		if err := f.hosts[0].loop.fleet.deleteHost("host-03"); err != nil {
+		if err := f.hosts[0].loop.Fleet.DeleteHost("host-03"); err != nil {
 			t.Fatal(err)
 		}
 		before := three.leaf()
@@ -142,7 +142,7 @@ func TestTheFleetRenewsCertificates(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, cert := range []*x509.Certificate{before, stolen} {
-			if _, err := f.hosts[0].loop.fleet.peers.Caller(cert); err == nil {
+			if _, err := f.hosts[0].loop.Fleet.Peers.Caller(cert); err == nil {
 				t.Errorf("a deleted host comes back with a certificate from %s", cert.NotBefore)
 			}
 		}
@@ -177,7 +177,7 @@ func TestRenewalWaitsForTrust(t *testing.T) {
 			}
 		}
 		// Users see which authorities hosts trust.
-		if node := f.hosts[0].loop.nodeObject("host-02"); node.Annotations[pki.AnnotationAuthorities] != node.Annotations[pki.AnnotationCertifiedBy] {
+		if node := f.hosts[0].loop.NodeObject("host-02"); node.Annotations[pki.AnnotationAuthorities] != node.Annotations[pki.AnnotationCertifiedBy] {
 			t.Errorf("it has %v", node.Annotations)
 		}
 		if err := os.WriteFile(filepath.Join(late.cfg.API.PKI, pki.FileCA), f.authority.TrustedPEM(), 0o600); err != nil {
@@ -191,7 +191,7 @@ func TestRenewalWaitsForTrust(t *testing.T) {
 				return !h.leaf().Equal(h.trust.identity().Given()) && h.certificateProblem() == ""
 			})
 		})
-		if c := conditionOf(f.hosts[0].loop.nodeObject("host-02"), corev1.NodeReady); c.Status != corev1.ConditionTrue {
+		if c := conditionOf(f.hosts[0].loop.NodeObject("host-02"), corev1.NodeReady); c.Status != corev1.ConditionTrue {
 			t.Errorf("%+v", c)
 		}
 	})

@@ -10,6 +10,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 )
 
@@ -95,7 +97,7 @@ func TestLostStateFile(t *testing.T) {
 		if p := h.onlyPod(); p.UID != before.UID {
 			t.Errorf("pod %s was replaced by %s", before.Name, p.Name)
 		}
-		if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
 		if pods := h.pods(); len(pods) != 0 {
@@ -173,11 +175,11 @@ func TestAFullDiskKeepsNoPod(t *testing.T) {
 	for name, end := range map[string]func(h *testHost, p *corev1.Pod) error{
 		"deleted": func(h *testHost, p *corev1.Pod) error { return h.delete(pods.Resource, "default", p.Name) },
 		"evicted": func(h *testHost, p *corev1.Pod) error {
-			return h.do(func() error { return h.loop.evictUnlessCritical(p.UID, "it fills the disk") })
+			return h.do(func() error { return h.loop.localPods.EvictUnlessCritical(p.UID, "it fills the disk") })
 		},
-		"its DaemonSet is deleted": func(h *testHost, _ *corev1.Pod) error { return h.delete(resourceDaemonSets, "default", "web") },
+		"its DaemonSet is deleted": func(h *testHost, _ *corev1.Pod) error { return h.delete(objects.ResourceDaemonSets, "default", "web") },
 		"the host shuts down": func(h *testHost, _ *corev1.Pod) error {
-			return h.do(func() error { h.loop.pods.EndAll(false, time.Minute, h.loop.now()); return nil })
+			return h.do(func() error { h.loop.localPods.Pods.EndAll(false, time.Minute, h.loop.Now()); return nil })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -189,13 +191,13 @@ func TestAFullDiskKeepsNoPod(t *testing.T) {
 				if err := end(h, p); err != nil {
 					t.Fatal(err)
 				}
-				if h.loop.pods.ByUID[p.UID].Order() == nil {
+				if h.loop.localPods.Pods.ByUID[p.UID].Order() == nil {
 					t.Fatal("it runs on")
 				}
-				h.after(2 * tick)
+				h.after(2 * core.Tick)
 				h.stop()
 				h.boot()
-				if left := h.loop.pods.ByUID[p.UID]; left != nil && left.Order() == nil {
+				if left := h.loop.localPods.Pods.ByUID[p.UID]; left != nil && left.Order() == nil {
 					t.Error("a restarted agent lets it run on")
 				}
 			})

@@ -16,6 +16,8 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/signer"
+	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -32,7 +34,7 @@ func TestUpdateGoesOnWithoutALostHost(t *testing.T) {
 		}
 		f.hosts[1].boot()
 		f.rollsOut(20*time.Second, "busybox:2", 1)
-		f.within(2*resignEvery, "no exclusion is left, also none that comes from another host", func() bool {
+		f.within(2*signer.ResignEvery, "no exclusion is left, also none that comes from another host", func() bool {
 			return f.everywhere(func(h *fleetHost) bool { return len(h.exclusions()) == 0 })
 		})
 		f.hosts[2].apply(webOf("busybox:3", ""))
@@ -63,7 +65,7 @@ func TestAConfigChangeGoesOnWithoutALostHost(t *testing.T) {
 
 // exclusions are those in a host's store.
 func (h *fleetHost) exclusions() (list []string) {
-	for _, o := range h.loop.store.All() {
+	for _, o := range h.loop.Store.All() {
 		if _, _, ok := objects.Excludes(o.Key); ok {
 			list = append(list, o.Key)
 		}
@@ -77,9 +79,9 @@ func TestVoidExclusions(t *testing.T) {
 		f.runWeb(2)
 		h := f.hosts[0]
 		key := "DaemonSet/default/web"
-		now, _ := h.loop.store.Get(key)
+		now, _ := h.loop.Store.Get(key)
 		c := daemonset.Common{Generation: now.Version.Generation, Hash: now.Version.Hash}
-		standing, _ := h.loop.fleet.roster.Standing("host-02")
+		standing, _ := h.loop.Fleet.Roster.Standing("host-02")
 		of := func(ds types.NamespacedName, node string, entry uint64) cluster.Object {
 			w := objects.NewExclusion(c, entry, 0).Write(ds, node)
 			return cluster.Object{Key: w.Key, Version: *w.Version}
@@ -94,25 +96,25 @@ func TestVoidExclusions(t *testing.T) {
 			"of another kind":   {now, false},
 			"of an unknown set": {of(types.NamespacedName{Namespace: "default", Name: "db"}, "host-02", standing.Entry), false},
 		} {
-			if got := h.loop.fleet.isVoid(c.o); got != c.want {
+			if got := h.loop.Fleet.IsVoid(c.o); got != c.want {
 				t.Errorf("%s: void %t", name, got)
 			}
 		}
 		before := of(web, "host-02", standing.Entry)
 		h.apply(webOf("busybox:2", ""))
-		if !h.loop.fleet.isVoid(before) {
+		if !h.loop.Fleet.IsVoid(before) {
 			t.Error("one of the version before is not void")
 		}
-		now, _ = h.loop.store.Get(key)
+		now, _ = h.loop.Store.Get(key)
 		c = daemonset.Common{Generation: now.Version.Generation, Hash: now.Version.Hash}
 		present := of(web, "host-02", standing.Entry)
-		if h.loop.fleet.isVoid(present) {
+		if h.loop.Fleet.IsVoid(present) {
 			t.Error("one of the present version is void")
 		}
 		if err := h.delete(nodes.Resource, "", "host-02"); err != nil {
 			t.Fatal(err)
 		}
-		if !h.loop.fleet.isVoid(present) {
+		if !h.loop.Fleet.IsVoid(present) {
 			t.Error("one of a host that was deleted is not void")
 		}
 	})
@@ -139,7 +141,7 @@ func TestAHostThatDiesInItsTurnHoldsTheUpdate(t *testing.T) {
 	})
 }
 
-// A host that stays away holds an update no longer than cluster.reapAfter, whether it died in its turn or is waited for with Count.
+// A host that stays away holds an update no longer than cluster.ReapAfter, whether it died in its turn or is waited for with Count.
 func TestReapedHostHoldsNoUpdate(t *testing.T) {
 	for name, lose := range map[string]func(f *testFleet){
 		"lost in its turn": func(f *testFleet) {
@@ -240,7 +242,7 @@ func TestAHostThatIsHeardAndDecidesNothing(t *testing.T) {
 		f.runWeb(3)
 		last := f.hosts[2]
 		_ = last.do(func() error {
-			last.loop.strays["stray"], last.loop.pods.Records = last.fake.List(), "/dev/null"
+			last.loop.localPods.Strays["stray"], last.loop.localPods.Pods.Records = last.fake.List(), "/dev/null"
 			return nil
 		})
 		f.hosts[0].apply(webOf("busybox:2", ""))
@@ -250,8 +252,8 @@ func TestAHostThatIsHeardAndDecidesNothing(t *testing.T) {
 			})
 		})
 		_ = last.do(func() error {
-			last.loop.pods.Records = last.cfg.podsDir()
-			delete(last.loop.strays, "stray")
+			last.loop.localPods.Pods.Records = last.cfg.podsDir()
+			delete(last.loop.localPods.Strays, "stray")
 			return nil
 		})
 		f.rollsOut(time.Minute, "busybox:2", 1)
@@ -266,11 +268,16 @@ func TestAHostThatReturnsAndCannotSaySo(t *testing.T) {
 		updates       bool // though it is held
 	}{
 		"it cannot raise its entry": {
-			func(h *fleetHost) { h.loop.lastBump = time.Now().Add(time.Hour) }, func(*fleetHost) {}, true,
+			func(h *fleetHost) { h.loop.rollout.LastBump = time.Now().Add(time.Hour) }, func(*fleetHost) {}, true,
 		},
 		"it decides nothing": { // a pod that it cannot keep a record of
-			func(h *fleetHost) { h.loop.strays["stray"], h.loop.pods.Records = h.fake.List(), "/dev/null" },
-			func(h *fleetHost) { h.loop.pods.Records = h.cfg.podsDir(); delete(h.loop.strays, "stray") }, false,
+			func(h *fleetHost) {
+				h.loop.localPods.Strays["stray"], h.loop.localPods.Pods.Records = h.fake.List(), "/dev/null"
+			},
+			func(h *fleetHost) {
+				h.loop.localPods.Pods.Records = h.cfg.podsDir()
+				delete(h.loop.localPods.Strays, "stray")
+			}, false,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -314,7 +321,7 @@ func TestAHostWithAFullDiskStandsAside(t *testing.T) {
 		if own := first.own(); !own.Aside || !first.runs("busybox:1") {
 			t.Errorf("it says %+v", own)
 		}
-		entry := func() uint64 { s, _ := first.loop.fleet.roster.Standing("host-01"); return s.Entry }
+		entry := func() uint64 { s, _ := first.loop.Fleet.Roster.Standing("host-01"); return s.Entry }
 		first.fake.SetFail("image busybox:2", nil)
 		time.Sleep(5 * time.Minute)
 		if !first.runs("busybox:1") {
@@ -355,9 +362,9 @@ func TestADiskThatFillsUpInATurn(t *testing.T) {
 func TestADiskThatFailsBeforeATurn(t *testing.T) {
 	for name, fail := range map[string]func(h *fleetHost) (mend func()){
 		"state": func(h *fleetHost) func() {
-			db := h.loop.state.DB
+			db := h.loop.State.DB
 			h.fillDisk()
-			return func() { _ = h.do(func() error { h.loop.state.DB = db; return nil }) }
+			return func() { _ = h.do(func() error { h.loop.State.DB = db; return nil }) }
 		},
 		"record": func(h *fleetHost) func() {
 			inTheWay := filepath.Join(h.cfg.podsDir(), string(h.ownPod().UID)+".json.new")
@@ -374,7 +381,7 @@ func TestADiskThatFailsBeforeATurn(t *testing.T) {
 				f.hosts[2].apply(strings.Replace(webOf("busybox:2", ""), "spec:\n", "spec:\n  minReadySeconds: 5\n", 1))
 				f.within(time.Minute, "host-02 waits for its turn", func() (prepared bool) {
 					_ = second.do(func() error {
-						prepared = slices.ContainsFunc(second.loop.pods.Observed(web).Warm, func(w daemonset.Warm) bool { return w.Prepared && !w.ImagesOnly })
+						prepared = slices.ContainsFunc(second.loop.localPods.Pods.Observed(web).Warm, func(w daemonset.Warm) bool { return w.Prepared && !w.ImagesOnly })
 						return nil
 					})
 					return prepared && f.hosts[0].own().Updating
@@ -388,7 +395,7 @@ func TestADiskThatFailsBeforeATurn(t *testing.T) {
 				}
 				time.Sleep(10 * time.Minute)
 				mend()
-				f.rollsOut(2*retryStartAfter, "busybox:2", 1)
+				f.rollsOut(2*specs.RetryStartAfter, "busybox:2", 1)
 			})
 		})
 	}
@@ -404,5 +411,5 @@ func (h *fleetHost) fillDisk() {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	_ = h.do(func() error { h.loop.state.DB = none; return nil })
+	_ = h.do(func() error { h.loop.State.DB = none; return nil })
 }

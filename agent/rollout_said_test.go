@@ -3,33 +3,7 @@ package agent
 import (
 	"testing"
 	"time"
-
-	"github.com/picketd/picket/agent/daemonset"
 )
-
-// The next hosts get a status directly when they may have waited for it.
-func TestWhoGetsAStatusDirectly(t *testing.T) {
-	before := daemonset.Status{View: daemonset.Digest{1}, HasPod: true, Available: true, Code: daemonset.CodeBefore}
-	failed := before
-	failed.Available = false
-	for _, c := range []struct {
-		what   string
-		own    daemonset.Status
-		status daemonset.Status
-		direct bool
-	}{
-		{"it waits for another host", before, daemonset.Status{HasPod: true, Code: daemonset.CodeUpdating}, false},
-		{"its turn has begun", before, daemonset.Status{HasPod: true, Updating: true, Terminating: true}, false},
-		{"its turn is over", before, daemonset.Status{HasPod: true, Updated: true, Available: true}, true},
-		{"the new pod does not start", before, daemonset.Status{HasPod: true, Updating: true, Stuck: true}, true},
-		{"the old pod is available again", failed, daemonset.Status{HasPod: true, Code: daemonset.CodeUpdating}, true},
-	} {
-		c.status.View = before.View
-		if got := (&loop{}).directRecipients(&entry{ownStatus: c.own}, daemonset.Decision{Status: c.status, Next: []string{"host-02"}}); (len(got) > 0) != c.direct {
-			t.Errorf("%s: %q get it directly", c.what, got)
-		}
-	}
-}
 
 // While hosts wait for their turn, the hosts that they wait for change all the time. They do not tell the whole fleet about each of them.
 func TestWaitingHostsSayLittle(t *testing.T) {
@@ -43,7 +17,7 @@ func TestWaitingHostsSayLittle(t *testing.T) {
 		f.hosts[0].apply(webUpdating("busybox:1", "50%", ""))
 		f.within(time.Minute, "it runs", runs("busybox:1"))
 		said := func(h *fleetHost) uint64 {
-			st, _ := h.loop.fleet.statuses.Get(h.cfg.Node.Name, "default/web")
+			st, _ := h.loop.Fleet.Statuses.Get(h.cfg.Node.Name, "default/web")
 			return st.Sequence
 		}
 		before := map[string]uint64{}

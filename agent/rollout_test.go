@@ -13,6 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/cluster"
 )
@@ -23,8 +25,8 @@ var web = types.NamespacedName{Namespace: "default", Name: "web"}
 func (h *fleetHost) own() (s daemonset.Status) {
 	h.t.Helper()
 	err := h.do(func() error {
-		if d := h.loop.entries[web]; d != nil {
-			s = d.ownStatus
+		if d := h.loop.specs.Entries[web]; d != nil {
+			s = d.OwnStatus
 		}
 		return nil
 	})
@@ -91,7 +93,7 @@ func (f *testFleet) disagreement() (text string) {
 	synctest.Wait() // the loops rest
 	up := f.up()
 	common := func(h *fleetHost) daemonset.Common {
-		return h.loop.entries[types.NamespacedName{Namespace: "default", Name: "web"}].common
+		return h.loop.specs.Entries[types.NamespacedName{Namespace: "default", Name: "web"}].Common
 	}
 	first := common(up[0])
 	for _, h := range up[1:] {
@@ -142,16 +144,16 @@ func TestRollingUpdate(t *testing.T) {
 // What a host has of the roster is never older than the version that it remembers: it would not look again.
 func TestStandingsAreNotOlderThanTheirVersion(t *testing.T) {
 	withFleet(t, 1, func(t *testing.T, f *testFleet) {
-		fleet := f.hosts[0].loop.fleet
+		fleet := f.hosts[0].loop.Fleet
 		known := map[uint64]int{}
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			for i := range 400 {
-				if _, err := fleet.roster.Say(fmt.Sprint("new-", i), cluster.RosterMember); err != nil {
+				if _, err := fleet.Roster.Say(fmt.Sprint("new-", i), cluster.RosterMember); err != nil {
 					t.Error(err)
 				}
-				known[fleet.roster.Version()] = len(fleet.roster.All())
+				known[fleet.Roster.Version()] = len(fleet.Roster.All())
 			}
 		}()
 		read := map[uint64]int{}
@@ -161,7 +163,7 @@ func TestStandingsAreNotOlderThanTheirVersion(t *testing.T) {
 				ended = true
 			default:
 			}
-			version, list := fleet.standings()
+			version, list := fleet.Standings()
 			read[version] = len(list)
 		}
 		for version, n := range read {
@@ -345,7 +347,7 @@ func TestConfigThatRestarts(t *testing.T) {
 		})
 		t.Logf("a ConfigMap restarts three hosts in %s", took)
 		for _, h := range f.hosts {
-			list := listCached[*appsv1.ControllerRevision](h.loop, resourceRevisions)
+			list := core.ListCached[*appsv1.ControllerRevision](h.loop.Env, objects.ResourceRevisions)
 			if cause := list[0].Annotations["kubernetes.io/change-cause"]; len(list) != 1 || !strings.HasPrefix(cause, "ConfigMap/default/settings changed at 2000-01-01T") {
 				t.Errorf("the history of %s names %q", h.cfg.Node.Name, cause)
 			}
@@ -389,7 +391,7 @@ func TestContainerdRestartsInAnUpdate(t *testing.T) {
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		f.runWeb(3)
 		last := f.hosts[2]
-		entry := func() uint64 { s, _ := last.loop.fleet.roster.Standing("host-03"); return s.Entry }
+		entry := func() uint64 { s, _ := last.loop.Fleet.Roster.Standing("host-03"); return s.Entry }
 		before := entry()
 		f.hosts[0].apply(strings.Replace(webOf("busybox:2", ""), "spec:\n", "spec:\n  minReadySeconds: 10\n", 1))
 		f.within(time.Minute, "its next pod is ready", func() bool { return len(last.observed().Warm) == 1 && last.onlyWarm().Prepared })
@@ -416,7 +418,7 @@ func TestAnAgentThatStartsIsNotAlone(t *testing.T) {
 		first.fake.SetFail("image busybox:2", errors.New("not found"))
 		f.hosts[1].apply(webOf("busybox:2", ""))
 		f.within(time.Minute, "the others run it", func() bool { return f.hosts[1].runs("busybox:2") && f.hosts[2].runs("busybox:2") })
-		if err := first.do(first.loop.fleet.bumpEntry); err != nil { // its entry is not the first any more, as that of a host that is alone
+		if err := first.do(first.loop.Fleet.BumpEntry); err != nil { // its entry is not the first any more, as that of a host that is alone
 			t.Fatal(err)
 		}
 		first.kill()

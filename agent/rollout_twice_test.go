@@ -40,10 +40,10 @@ func TestTheWriterHearsWhoHasTakenItUp(t *testing.T) {
 		f.within(time.Second, "host-01 has heard of it", func() bool { return first.own().Generation == 2 })
 		var taken, later, done []string
 		if err := first.do(func() error {
-			d := first.loop.entries[web]
-			later = first.loop.directRecipients(d, daemonset.Decision{Status: d.ownStatus, Next: []string{"host-03"}})
-			taken = first.loop.directRecipients(d, daemonset.Decision{Next: []string{"host-03"}})
-			done = first.loop.directRecipients(d, daemonset.Decision{})
+			d := first.loop.specs.Entries[web]
+			later = first.loop.rollout.DirectRecipients(d, daemonset.Decision{Status: d.OwnStatus, Next: []string{"host-03"}})
+			taken = first.loop.rollout.DirectRecipients(d, daemonset.Decision{Next: []string{"host-03"}})
+			done = first.loop.rollout.DirectRecipients(d, daemonset.Decision{})
 			return nil
 		}); err != nil {
 			t.Fatal(err)

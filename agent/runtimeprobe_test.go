@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -51,7 +52,7 @@ func TestUpdateWaitsForASlowContainerd(t *testing.T) {
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		f.runWeb(3)
 		slow := f.hosts[2]
-		_ = slow.do(func() error { slow.loop.runtime = slowVersion{slow.loop.runtime, 4 * time.Second}; return nil })
+		_ = slow.do(func() error { slow.loop.Runtime = slowVersion{slow.loop.Runtime, 4 * time.Second}; return nil })
 		f.hosts[0].apply(strings.Replace(webOf("busybox:2", ""), "spec:\n", "spec:\n  minReadySeconds: 10\n", 1))
 		f.within(time.Minute, "the slow host is updated", func() bool {
 			if own := slow.own(); own.Aside {
@@ -64,14 +65,14 @@ func TestUpdateWaitsForASlowContainerd(t *testing.T) {
 
 // slowVersion is a containerd that delays its answers to Version.
 type slowVersion struct {
-	containerRuntime
+	core.ContainerRuntime
 	delay time.Duration
 }
 
 func (s slowVersion) Version(ctx context.Context) (string, error) {
 	select {
 	case <-time.After(s.delay):
-		return s.containerRuntime.Version(ctx)
+		return s.ContainerRuntime.Version(ctx)
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}

@@ -70,7 +70,7 @@ func TestFleetMetricsShowAHostThatFailsAndOneThatIsDeleted(t *testing.T) {
 		f.within(time.Minute, "it is missed", func() bool {
 			return first.has(`picket_cluster_members{state="alive"} 2`, `picket_cluster_members{state="failed"} 1`, "picket_cluster_roster_members 3", "picket_cluster_heard_members 2")
 		})
-		if err := first.loop.fleet.deleteHost(third.cfg.Node.Name); err != nil {
+		if err := first.loop.Fleet.DeleteHost(third.cfg.Node.Name); err != nil {
 			t.Fatal(err)
 		}
 		f.within(time.Minute, "it is missed no more", func() bool {

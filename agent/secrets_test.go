@@ -78,7 +78,7 @@ func (h *testHost) diskHolds(text string) (found bool) {
 }
 
 func (h *fleetHost) hasSecret(name string) bool {
-	_, ok := h.loop.cache.Get(resourceSecrets, "default", name)
+	_, ok := h.loop.Cache.Get(objects.ResourceSecrets, "default", name)
 	return ok
 }
 
@@ -107,7 +107,7 @@ func TestSecretsGoWhereTheyAreNeeded(t *testing.T) {
 		if !user.hasSecret("login") || len(user.running()) != 1 {
 			t.Error("after a restart the Secret is gone, or the pod")
 		}
-		if err := door.delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := door.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
 		f.within(5*time.Minute, "it goes when nobody needs it", func() bool { return !user.hasSecret("login") })
@@ -187,7 +187,7 @@ func TestSecretsOfBarePods(t *testing.T) {
 		if plain.hasSecret("login") || len(plain.running()) != 0 {
 			t.Error("a host that invents a pod gets the Secret that it names")
 		}
-		if err := door.loop.fleet.vouch(plain.cfg.Node.Name, sent); err != nil {
+		if err := door.loop.Fleet.Vouch(plain.cfg.Node.Name, sent); err != nil {
 			t.Fatal(err)
 		}
 		create(sent)
@@ -228,19 +228,19 @@ func TestTheRaiseRestartsNothing(t *testing.T) {
 func TestVersionsTellNothingOfSecrets(t *testing.T) {
 	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
 		f.within(time.Minute, "doors have the key", func() bool {
-			key, _ := f.hosts[1].loop.store.Get(objects.HashKey)
+			key, _ := f.hosts[1].loop.Store.Get(objects.HashKey)
 			return len(key.Body) > 0
 		})
 		f.hosts[1].apply(loginOf)
 		f.within(time.Minute, "all know the Secret", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { _, ok := h.loop.store.Get("Secret/default/login"); return ok })
+			return f.everywhere(func(h *fleetHost) bool { _, ok := h.loop.Store.Get("Secret/default/login"); return ok })
 		})
-		o, _ := f.hosts[1].loop.cache.Get(resourceSecrets, "default", "login")
-		known, _ := f.hosts[3].loop.store.Get("Secret/default/login")
+		o, _ := f.hosts[1].loop.Cache.Get(objects.ResourceSecrets, "default", "login")
+		known, _ := f.hosts[3].loop.Store.Get("Secret/default/login")
 		if guess := manifest.Hash(o.(*corev1.Secret)); known.Version.Hash == guess || !known.Withheld {
 			t.Errorf("the version %x is that of the guess", known.Version.Hash)
 		}
-		if key, ok := f.hosts[3].loop.store.Get(objects.HashKey); !ok || len(key.Body) > 0 {
+		if key, ok := f.hosts[3].loop.Store.Get(objects.HashKey); !ok || len(key.Body) > 0 {
 			t.Error("a plain host has the key of versions, or does not know of it")
 		}
 	})
@@ -265,7 +265,7 @@ func TestTheLastDoorKeepsSecrets(t *testing.T) {
 		one.certify(false)
 		two.certify(false)
 		time.Sleep(time.Hour)
-		if one.loop.fleet.selfIsDoor() || two.loop.fleet.selfIsDoor() || !one.hasSecret("login") && !two.hasSecret("login") {
+		if one.loop.Fleet.SelfIsDoor() || two.loop.Fleet.SelfIsDoor() || !one.hasSecret("login") && !two.hasSecret("login") {
 			t.Fatal("the Secret is lost, or a host is still a door")
 		}
 		if told := append(one.eventsOf("NotForgotten"), two.eventsOf("NotForgotten")...); len(told) == 0 || !strings.Contains(told[0], "no other door is alive") {
@@ -274,7 +274,7 @@ func TestTheLastDoorKeepsSecrets(t *testing.T) {
 		next.certify(true)
 		f.within(10*time.Minute, "the next door has it", func() bool { return next.hasSecret("login") })
 		f.within(20*time.Minute, "the others forget it", func() bool { return !one.hasSecret("login") && !two.hasSecret("login") })
-		if o, _ := next.loop.cache.Get(resourceSecrets, "default", "login"); o == nil || string(o.(*corev1.Secret).Data["password"]) != loginValue {
+		if o, _ := next.loop.Cache.Get(objects.ResourceSecrets, "default", "login"); o == nil || string(o.(*corev1.Secret).Data["password"]) != loginValue {
 			t.Error("the Secret is lost")
 		}
 	})

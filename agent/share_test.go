@@ -21,6 +21,8 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/hosts"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
@@ -95,7 +97,7 @@ func (o *otherHosts) report(i int, like nodes.Report) []cluster.Object {
 	auth, _, _ := o.voice(i)
 	store, err := cluster.OpenStore(o.scratch, o.names[i], time.Now)
 	o.must(err)
-	store.SealWith(&cluster.Seal{Fleet: o.fleet, Auth: auth, Permit: checkPermitted})
+	store.SealWith(&cluster.Seal{Fleet: o.fleet, Auth: auth, Permit: fleet.CheckPermitted})
 	like.Addresses = nodes.Addresses(fmt.Sprintf("10.1.%d.%d", i>>8, i&255), o.names[i])
 	w, err := like.Write(o.names[i])
 	o.must(err)
@@ -199,9 +201,9 @@ func newHostShare(t *testing.T, hosts, sets int) *hostShare {
 	s.must(pki.HostKit{CA: s.authority.TrustedPEM(), Pair: own}.Write(h.cfg.API.PKI, true))
 	h.boot()
 	s.inLoop(func() {
-		_, err = h.loop.fleet.roster.Say("host-01", cluster.RosterMember)
+		_, err = h.loop.Fleet.Roster.Say("host-01", cluster.RosterMember)
 		s.must(err)
-		h.loop.observePlan = func(time.Duration) { s.plans++ }
+		h.loop.rollout.ObservePlan = func(time.Duration) { s.plans++ }
 	})
 	for i := range sets {
 		name := fmt.Sprintf("agent-%02d", i)
@@ -264,7 +266,7 @@ func (w *turns) watch(s *hostShare) {
 		}
 		w.last, w.ended = used(), s.loop.lastRound.Load()
 		w.began, w.took = w.last, nil
-		s.loop.now = func() time.Time {
+		s.loop.Now = func() time.Time {
 			used := used()
 			if ended := s.loop.lastRound.Load(); ended != w.ended { // a turn ended with the last call
 				w.took = append(w.took, w.last-w.began)
@@ -282,7 +284,7 @@ func (w *turns) release(s *hostShare) {
 		if w.own {
 			goruntime.UnlockOSThread()
 		}
-		s.loop.now = func() time.Time { return time.Now().Add(w.last) }
+		s.loop.Now = func() time.Time { return time.Now().Add(w.last) }
 	})
 }
 
@@ -310,23 +312,23 @@ func (s *hostShare) step(what string, times int, f func(i int)) (plans int) {
 // meet has all others appear.
 func (s *hostShare) meet(notices []cluster.Notice, reports []cluster.Object) {
 	l := s.loop
-	_, _, err := l.fleet.roster.Merge(notices)
+	_, _, err := l.Fleet.Roster.Merge(notices)
 	s.must(err)
-	_, _, err = l.store.MergeAll(reports)
+	_, _, err = l.Store.MergeAll(reports)
 	s.must(err)
 	s.inLoop(func() {
 		for _, name := range s.names {
 			s.appear(name, true)
 		}
-		l.publishChanges()
-		l.readRoster()
-		l.invalidateViews(false)
+		l.hosts.PublishChanges()
+		l.hosts.ReadRoster()
+		l.specs.InvalidateViews(false)
 	})
 }
 
 // hear has statuses arrive.
 func (s *hostShare) hear(list ...cluster.Status) {
-	_, refused, err := s.loop.fleet.statuses.Merge(list)
+	_, refused, err := s.loop.Fleet.Statuses.Merge(list)
 	s.must(err)
 	if refused != (cluster.StatusRefusals{}) {
 		s.testHost.t.Fatal(refused)
@@ -357,7 +359,7 @@ func (s *hostShare) measure(f *figures) {
 	var reports []cluster.Object
 	for i := range s.names {
 		_, _, notice := s.voice(i)
-		notices, reports = append(notices, notice), append(reports, s.report(i, l.node.Report)...)
+		notices, reports = append(notices, notice), append(reports, s.report(i, l.Node.Report)...)
 	}
 	s.turns.watch(s)
 	s.step("it takes in the roster and what all hosts are", 1, func(int) { s.meet(notices, reports) })
@@ -366,7 +368,7 @@ func (s *hostShare) measure(f *figures) {
 	said := func(i int, restarts int32) func(set int) []byte {
 		uid := uuid.NewSHA1(uuid.Nil, []byte(s.names[i]))
 		return func(set int) []byte {
-			own := l.entries[s.sets[set]].ownStatus
+			own := l.specs.Entries[s.sets[set]].OwnStatus
 			uid[0] = byte(set)
 			own.PodUID, own.Restarts = types.UID(uid.String()), restarts
 			return own.Encode()
@@ -439,18 +441,18 @@ func (s *hostShare) restart(all []spoken) {
 	})
 	s.turns.print(s, "it starts again and takes in all statuses")
 	s.turns.release(s)
-	s.inLoop(func() { s.loop.observePlan = func(time.Duration) { s.plans++ } })
+	s.inLoop(func() { s.loop.rollout.ObservePlan = func(time.Duration) { s.plans++ } })
 }
 
 // appear makes another host alive, or lost, for the loop.
 func (s *hostShare) appear(name string, alive bool) {
 	l := s.loop
-	was := l.members[name]
-	is := member{Listed: true, Alive: alive, Since: time.Now()}
-	l.members[name] = is
-	l.everAlive[name] = true
-	news := l.pendingChangeOf(name)
-	news.moved, news.was = true, was
+	was := l.hosts.Members[name]
+	is := hosts.Member{Listed: true, Alive: alive, Since: time.Now()}
+	l.hosts.Members[name] = is
+	l.hosts.EverAlive[name] = true
+	news := l.hosts.PendingChangeOf(name)
+	news.Moved, news.Was = true, was
 }
 
 // Most of a fleet's news concerns no update. It costs no plan, whatever the fleet's size, and memory grows with the fleet, not faster.

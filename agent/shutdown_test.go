@@ -102,9 +102,9 @@ func TestShutdown(t *testing.T) {
 		if h.eventsOf("FailedDaemonPod") != nil || h.eventsOf("BackOff") != nil || conditionOf(h.node(), corev1.NodeReady).Status != corev1.ConditionTrue {
 			t.Errorf("%q", h.eventsOf("FailedDaemonPod"))
 		}
-		for name, d := range h.loop.entries {
-			if d.memory.Failures.Count != 0 {
-				t.Errorf("%s: %+v", name, d.memory.Failures)
+		for name, d := range h.loop.specs.Entries {
+			if d.Memory.Failures.Count != 0 {
+				t.Errorf("%s: %+v", name, d.Memory.Failures)
 			}
 		}
 	})

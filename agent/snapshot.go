@@ -11,13 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/fields"
-	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/usage"
+	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -28,14 +29,14 @@ import (
 func (a *Agent) snapshot() metrics.Snapshot {
 	l := a.loop
 	s := metrics.Snapshot{
-		ContainerdUp: l.containerdUp.Load(), ManifestErrors: a.files.errorCounts(), Objects: map[string]int{}, Events: l.events.Totals(),
-		Fleet: a.fleet.metricsSnapshot(),
+		ContainerdUp: l.ContainerdUp.Load(), ManifestErrors: a.files.ErrorCounts(), Objects: map[string]int{}, Events: l.Events.Totals(),
+		Fleet: a.fleet.MetricsSnapshot(),
 	}
-	host, authority := a.fleet.identity().Expiry()
+	host, authority := a.fleet.Identity().Expiry()
 	s.Certificates = map[string]time.Time{"host": host, "authority": authority}
-	s.Pods = ownPods(l) // every host is scraped, so each reports only its own pods and Node
-	for kind, resource := range resources {
-		s.Objects[kind] = l.cache.Len(resource)
+	s.Pods = core.OwnPods(l.Env) // every host is scraped, so each reports only its own pods and Node
+	for kind, resource := range objects.Resources {
+		s.Objects[kind] = l.Cache.Len(resource)
 	}
 	s.Images, s.ImageBytes = a.runtime.ImageUsage()
 	s.ImageTraffic.FromHosts, s.ImageTraffic.FromRegistries = a.runtime.ImageTraffic()
@@ -55,59 +56,35 @@ func isUsedBy(list []*corev1.Pod, digest string) bool {
 
 // kubernetes is the source of what a Kubernetes cluster's exporters tell.
 func (a *Agent) kubernetes() metrics.Kubernetes {
-	l, u := a.loop, newUsage(a.loop, a.runtime)
+	l, u := a.loop, usage.NewMeter(a.loop.Env, a.runtime)
 	return metrics.Kubernetes{
-		Node: a.cfg.Node.Name, Host: u.hostUsage, Containers: u.containers, Interfaces: u.interfaces, Pods: func() []*corev1.Pod { return ownPods(l) },
-		Evictions: func() uint64 { return l.events.Totals()[pods.ReasonEvicted] },
+		Node: a.cfg.Node.Name, Host: u.HostUsage, Containers: u.Containers, Interfaces: u.Interfaces, Pods: func() []*corev1.Pod { return core.OwnPods(l.Env) },
+		Evictions: func() uint64 { return l.Events.Totals()[pods.ReasonEvicted] },
 		Expiry: func() time.Duration {
-			host, _ := a.fleet.identity().Expiry()
-			return host.Sub(l.now())
+			host, _ := a.fleet.Identity().Expiry()
+			return host.Sub(l.Now())
 		},
-		DaemonSets: func() []*appsv1.DaemonSet { return listCached[*appsv1.DaemonSet](l, resourceDaemonSets) },
-		Waves:      l.wavesAt.list,
-		Nodes:      func() []*corev1.Node { return listCached[*corev1.Node](l, nodes.Resource) },
-		Namespaces: func() []*corev1.Namespace { return listCached[*corev1.Namespace](l, corev1.Resource("namespaces")) },
+		DaemonSets: func() []*appsv1.DaemonSet {
+			return core.ListCached[*appsv1.DaemonSet](l.Env, objects.ResourceDaemonSets)
+		},
+		Waves: l.progress.WavesAt.List,
+		Nodes: func() []*corev1.Node { return core.ListCached[*corev1.Node](l.Env, nodes.Resource) },
+		Namespaces: func() []*corev1.Namespace {
+			return core.ListCached[*corev1.Namespace](l.Env, corev1.Resource("namespaces"))
+		},
 	}
-}
-
-// nodeObject returns a host's Node as users see it; nil if there is none. The caller must not change it.
-func (l *loop) nodeObject(name string) *corev1.Node {
-	o, _ := l.cache.Get(nodes.Resource, "", name)
-	n, _ := o.(*corev1.Node)
-	return n
-}
-
-// ownPods lists the pods of this host.
-func ownPods(l *loop) (list []*corev1.Pod) {
-	for _, o := range l.cache.Stored(pods.Resource) {
-		if p := o.(*corev1.Pod); p.Spec.NodeName == l.node.Name {
-			list = append(list, p)
-		}
-	}
-	return list
-}
-
-// listCached lists the objects of a resource that are of type T. The caller must not change them.
-func listCached[T any](l *loop, resource schema.GroupResource) []T {
-	var list []T
-	for _, o := range l.cache.List(resource, "", labels.Everything(), fields.Everything()) {
-		if t, ok := any(o).(T); ok {
-			list = append(list, t)
-		}
-	}
-	return list
 }
 
 // liveChecks returns the checks that fail when only a restart of the agent helps.
 func (a *Agent) liveChecks() []metrics.Check {
-	last := func() time.Time { return a.loop.startedAt.Add(time.Duration(a.loop.lastRound.Load())) }
-	return []metrics.Check{metrics.TurnedWithin(stuckAfter, last, a.loop.now)}
+	last := func() time.Time { return a.loop.StartedAt.Add(time.Duration(a.loop.lastRound.Load())) }
+	return []metrics.Check{metrics.TurnedWithin(stuckAfter, last, a.loop.Now)}
 }
 
 // readyChecks returns the checks that fail while this host does not do its work.
 func (a *Agent) readyChecks() []metrics.Check {
 	containerd := metrics.Check{Name: "containerd", Check: func(context.Context) error {
-		if !a.loop.containerdUp.Load() {
+		if !a.loop.ContainerdUp.Load() {
 			return fmt.Errorf("containerd does not answer at %s; what runs goes on running", a.cfg.Runtime.Address)
 		}
 		return nil
@@ -147,4 +124,30 @@ func firstFailure(checks []metrics.Check) func() error {
 		}
 		return errors.Join(errs...)
 	}
+}
+
+// MetricsSnapshot held the data for one scrape.
+//
+// Deprecated: nothing takes or returns it. It stays for programs that name it.
+type MetricsSnapshot struct {
+	DaemonSets     []*appsv1.DaemonSet
+	Pods           []*corev1.Pod
+	Node           *corev1.Node
+	ContainerdUp   bool
+	Images         int
+	ImageBytes     int64
+	ManifestErrors map[string]int
+	Objects        map[string]int
+	Events         map[string]uint64
+	Certificates   map[string]time.Time
+	Fleet          *FleetSnapshot
+}
+
+// FleetSnapshot was the part of a MetricsSnapshot about the fleet.
+//
+// Deprecated: nothing takes or returns it. It stays for programs that name it.
+type FleetSnapshot struct {
+	Hosts       cluster.Snapshot
+	Membership  cluster.Stats
+	Replication cluster.ReplicationStats
 }

@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/secrets"
+	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -24,7 +27,7 @@ func withLogin(t *testing.T, f func(t *testing.T, h *testHost)) {
 		if !h.showsLogin() {
 			t.Fatal("the Secret is not on the disk at first: the test shows nothing")
 		}
-		if err := h.do(func() error { return h.loop.upgradeFormatLevel(fleetlevel.Known, "ana") }); err != nil {
+		if err := h.do(func() error { return h.loop.levels.UpgradeFormatLevel(fleetlevel.Known, "ana") }); err != nil {
 			t.Fatal(err)
 		}
 		h.after(15 * time.Minute)
@@ -32,14 +35,14 @@ func withLogin(t *testing.T, f func(t *testing.T, h *testHost)) {
 	})
 }
 
-// showsLogin reports whether the value of the Secret login is readable in a file of dataDir.
+// showsLogin reports whether the value of the Secret login is readable in a file of DataDir.
 func (h *testHost) showsLogin() bool {
 	h.t.Helper()
 	return h.diskHolds(loginValue) || h.diskHolds(strings.TrimRight(base64.StdEncoding.EncodeToString([]byte(loginValue)), "=")[:len(loginValue)])
 }
 
 func (h *testHost) hasLogin() bool {
-	_, ok := h.loop.cache.Get(resourceSecrets, "default", "login")
+	_, ok := h.loop.Cache.Get(objects.ResourceSecrets, "default", "login")
 	return ok
 }
 
@@ -110,7 +113,7 @@ func TestALostStateKey(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-		said := h.complaintOf(conditionLocked)
+		said := h.complaintOf(secrets.ConditionLocked)
 		for _, want := range []string{"Secret/default/login", h.cfg.ownStateKey(), strings.Fields(strings.Split(string(old), "# ")[2])[0]} {
 			if !strings.Contains(said, strings.TrimSuffix(want, ",")) {
 				t.Errorf("%q does not name %s", said, want)
@@ -122,8 +125,8 @@ func TestALostStateKey(t *testing.T) {
 		h.apply(otherLogin)
 		h.after(15 * time.Minute)
 		h.restart(func(key string) { mustWrite(t, key, append(mustRead(t, key), old...), 0o600) })
-		if _, ok := h.loop.cache.Get(resourceSecrets, "default", "other"); !ok || !h.hasLogin() || h.complaintOf(conditionLocked) != "" {
-			t.Errorf("with both keys there is still %q", h.complaintOf(conditionLocked))
+		if _, ok := h.loop.Cache.Get(objects.ResourceSecrets, "default", "other"); !ok || !h.hasLogin() || h.complaintOf(secrets.ConditionLocked) != "" {
+			t.Errorf("with both keys there is still %q", h.complaintOf(secrets.ConditionLocked))
 		}
 	})
 }
@@ -132,12 +135,12 @@ func TestALostStateKey(t *testing.T) {
 func TestALockedSecretIsAppliedAgain(t *testing.T) {
 	withLogin(t, func(t *testing.T, h *testHost) {
 		h.restart(func(key string) { mustWrite(t, key, newStateKey(t), 0o600) })
-		if h.hasLogin() || h.complaintOf(conditionLocked) == "" {
+		if h.hasLogin() || h.complaintOf(secrets.ConditionLocked) == "" {
 			t.Fatal("a wrong key opens the Secret")
 		}
 		h.apply(loginOf)
-		if !h.hasLogin() || h.complaintOf(conditionLocked) != "" {
-			t.Errorf("there is still %q", h.complaintOf(conditionLocked))
+		if !h.hasLogin() || h.complaintOf(secrets.ConditionLocked) != "" {
+			t.Errorf("there is still %q", h.complaintOf(secrets.ConditionLocked))
 		}
 	})
 }
@@ -172,7 +175,7 @@ func TestAStateKeyIsReplaced(t *testing.T) {
 						t.Fatal(err)
 					}
 				})
-				if !h.hasLogin() || exists(h.cfg.ownStateKey()) != (name == "in its file") {
+				if !h.hasLogin() || state.FileExists(h.cfg.ownStateKey()) != (name == "in its file") {
 					t.Error("without the former key the Secret is gone, or another key was made")
 				}
 			})
@@ -208,7 +211,7 @@ func TestAStateKeyIsLostInAFleet(t *testing.T) {
 			t.Fatal(err)
 		}
 		one.boot()
-		f.within(time.Minute, "it has the Secret again", func() bool { return one.hasLogin() && one.complaintOf(conditionLocked) == "" })
+		f.within(time.Minute, "it has the Secret again", func() bool { return one.hasLogin() && one.complaintOf(secrets.ConditionLocked) == "" })
 	})
 }
 
@@ -219,7 +222,7 @@ func TestEncryptedSecretsGoIntoAFleet(t *testing.T) {
 		h := f.prepare("host-02", true)
 		certify(t, h.cfg, nil)
 		h.testHost.boot()
-		if err := h.do(func() error { return h.loop.upgradeFormatLevel(fleetlevel.Known, "ana") }); err != nil {
+		if err := h.do(func() error { return h.loop.levels.UpgradeFormatLevel(fleetlevel.Known, "ana") }); err != nil {
 			t.Fatal(err)
 		}
 		h.apply(loginOf)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
@@ -187,12 +188,12 @@ func TestAnotherClusterNameStopsNothing(t *testing.T) {
 			}
 		}
 		leaver := f.hosts[2]
-		if err := leaver.do(func() error { leaver.loop.leaving = true; leaver.loop.updateRemoved(); return nil }); err != nil {
+		if err := leaver.do(func() error { leaver.loop.hosts.Leaving = true; leaver.loop.hosts.UpdateRemoved(); return nil }); err != nil {
 			t.Fatal(err)
 		}
 		leaver.after(time.Minute)
 		restart(leaver, "test")
-		if _, ok := leaver.loop.cache.Get(resourceDaemonSets, "default", "web"); ok || leaver.loop.fleet.settings.name != "test" {
+		if _, ok := leaver.loop.Cache.Get(objects.ResourceDaemonSets, "default", "web"); ok || leaver.loop.Fleet.Settings.Name != "test" {
 			t.Error("a host that left is in its old fleet still")
 		}
 	})
@@ -207,7 +208,7 @@ func TestAHostByItselfJoinsAFleet(t *testing.T) {
 		h.testHost.boot()
 		old := strings.ReplaceAll(webOf("busybox:old", ""), "name: web}\nspec", oldWeb)
 		h.apply(old)
-		if err := h.delete(resourceDaemonSets, "default", "old"); err != nil {
+		if err := h.delete(objects.ResourceDaemonSets, "default", "old"); err != nil {
 			t.Fatal(err)
 		}
 		h.after(time.Minute)
@@ -253,7 +254,7 @@ func TestAHostByItselfBecomesPlain(t *testing.T) {
 			h.certify(door)
 			h.boot()
 			time.Sleep(time.Minute)
-			if _, known := f.hosts[0].loop.cache.Get(resourceDaemonSets, "default", "web"); known != door || len(h.running()) != 1 {
+			if _, known := f.hosts[0].loop.Cache.Get(objects.ResourceDaemonSets, "default", "web"); known != door || len(h.running()) != 1 {
 				t.Errorf("door %t: the fleet knows web: %t, %d containers run", door, known, len(h.running()))
 			}
 			if told := h.eventsOf("NotTakenAlong"); (len(told) == 0) != door {
@@ -278,12 +279,12 @@ func TestAHostThatLeavesEndsWhatItDoesNotKnow(t *testing.T) {
 		if len(h.running()) != 1 {
 			t.Fatal("a pod of an unknown DaemonSet was to run on")
 		}
-		if err := h.do(func() error { h.loop.leaving = true; h.loop.updateRemoved(); return nil }); err != nil {
+		if err := h.do(func() error { h.loop.hosts.Leaving = true; h.loop.hosts.UpdateRemoved(); return nil }); err != nil {
 			t.Fatal(err)
 		}
 		h.after(time.Minute)
-		if len(h.running()) != 0 || len(h.loop.pods.ByUID) != 0 {
-			t.Errorf("%d containers run, %d pods are left", len(h.running()), len(h.loop.pods.ByUID))
+		if len(h.running()) != 0 || len(h.loop.localPods.Pods.ByUID) != 0 {
+			t.Errorf("%d containers run, %d pods are left", len(h.running()), len(h.loop.localPods.Pods.ByUID))
 		}
 	})
 }

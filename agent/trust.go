@@ -3,7 +3,6 @@ package agent
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -15,8 +14,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/health"
-	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -25,7 +24,7 @@ import (
 const renewEvery = 24 * time.Hour
 
 // trust manages the certificates that this host serves its API with. They are those that the administrator put into api.pki. A host
-// that has none uses an authority of its own, in <dataDir>/pki.
+// that has none uses an authority of its own, in <DataDir>/pki.
 type trust struct {
 	cfg     Config
 	host    pki.Host
@@ -52,7 +51,7 @@ type trouble struct {
 }
 
 // newTrust reads the certificates, or makes them at the first start of a host that has none, together with an administrator's
-// kubeconfig in <dataDir>/kubeconfig.
+// kubeconfig in <DataDir>/kubeconfig.
 func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 	t := &trust{cfg: cfg, now: time.Now, reloaded: make(chan struct{}, 1), host: pki.Host{Node: cfg.Node.Name, Door: true, Addresses: []string{cfg.apiAddress()}}}
 	dir := cfg.API.PKI
@@ -110,7 +109,7 @@ func (t *trust) setRefused(err error) {
 	t.mu.Lock()
 	t.refused = text
 	t.mu.Unlock()
-	signal(t.reloaded)
+	core.Signal(t.reloaded)
 }
 
 // saveCopy copies the administrator's certificates that are in use.
@@ -221,22 +220,6 @@ func (t *trust) server() string {
 	return net.JoinHostPort(host, port)
 }
 
-// certificateJob renews the host's own certificates. About the administrator's it reports when they expire soon or are refused.
-func (a *Agent) certificateJob() job {
-	return job{every: renewEvery, first: true, wake: [2]<-chan struct{}{a.trust.reloaded}, run: func(ctx context.Context) error {
-		if a.trust.own != "" {
-			if err := a.trust.renew(); err != nil {
-				a.trust.trouble("CertificateNotRenewed", err)
-			}
-			return nil
-		}
-		a.reportCertificates(ctx)
-		reason, message := a.trust.checkCertificates()
-		_ = a.loop.do(ctx, func() error { a.loop.setProblem(nodes.ConditionCertificate, reason, shorten(message)); return nil }) // fails when the agent ends
-		return nil
-	}}
-}
-
 // warnBefore is how long before an administrator's certificate expires the agent begins to warn, every day.
 const warnBefore = 14 * 24 * time.Hour
 
@@ -266,7 +249,7 @@ func (t *trust) setRenewal(active bool, err error) {
 	t.renewal.active, t.renewal.failed = active, failed
 	t.mu.Unlock()
 	if changed {
-		signal(t.reloaded)
+		core.Signal(t.reloaded)
 	}
 }
 

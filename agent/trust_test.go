@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -115,7 +116,7 @@ func TestKubeconfigOfAHostByItself(t *testing.T) {
 		if _, err := newTrust(cfg, slog.New(slog.DiscardHandler)); err != nil {
 			t.Fatal(err)
 		}
-		if there := exists(cfg.ownKubeconfig()); there == inFleet {
+		if there := state.FileExists(cfg.ownKubeconfig()); there == inFleet {
 			t.Errorf("in a fleet: %v, a kubeconfig: %v", inFleet, there)
 		}
 	}

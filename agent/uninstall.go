@@ -16,16 +16,17 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime"
 )
 
-// ErrInUse is returned by Uninstall while an agent runs with the same dataDir.
+// ErrInUse is returned by Uninstall while an agent runs with the same DataDir.
 var ErrInUse = errors.New("picketd is running")
 
 // Uninstall ends the pods of this host and removes everything that picket has made here: containers, images, the pods' network, their logs,
-// runDir, and dataDir with all Secrets and the key that it made for them. It leaves what others put there: the configuration, certificates,
+// runDir, and DataDir with all Secrets and the key that it made for them. It leaves what others put there: the configuration, certificates,
 // manifests, and files in those directories that the agent does not know. Pods get their stop signal and at most shutdownGrace to end;
 // preStop hooks do not run.
 //
@@ -84,7 +85,7 @@ func (c Config) lockState() (*os.File, error) {
 
 // answers waits until the runtime has listed what containerd runs.
 func answers(ctx context.Context, rt *runtime.Runtime) error {
-	ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, core.RuntimeTimeout)
 	defer cancel()
 	if _, connected := <-rt.Subscribe(ctx); !connected {
 		return errors.New("containerd does not answer")
@@ -159,7 +160,7 @@ func (c Config) graceOf(uid string) time.Duration {
 	return min(pod.Grace(*r.Pod.Spec.TerminationGracePeriodSeconds), shutdownGrace)
 }
 
-// removeFiles removes the pods' logs, what the agent and the runtime keep in dataDir and runDir, and the directories that are empty then.
+// removeFiles removes the pods' logs, what the agent and the runtime keep in DataDir and runDir, and the directories that are empty then.
 func (c Config) removeFiles() error {
 	entries, err := os.ReadDir(c.podsDir())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

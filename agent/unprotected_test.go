@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -66,7 +67,7 @@ func TestUnprotectedSecretFromABackup(t *testing.T) {
 			if protected {
 				f.raise()
 			}
-			if err := h.delete(resourceSecrets, "default", "login"); err != nil {
+			if err := h.delete(objects.ResourceSecrets, "default", "login"); err != nil {
 				t.Fatal(err)
 			}
 			if restoreWarns() == protected {

@@ -12,7 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/runtime"
 )
@@ -22,12 +24,12 @@ func (h *testHost) podReport() *report.Status {
 	h.t.Helper()
 	h.quiet()
 	var hosts []corev1.Node
-	for _, n := range listCached[*corev1.Node](h.loop, nodes.Resource) {
+	for _, n := range core.ListCached[*corev1.Node](h.loop.Env, nodes.Resource) {
 		hosts = append(hosts, *n)
 	}
 	status := report.New()
 	status.AddHosts(hosts)
-	for _, ds := range listCached[*appsv1.DaemonSet](h.loop, resourceDaemonSets) {
+	for _, ds := range core.ListCached[*appsv1.DaemonSet](h.loop.Env, objects.ResourceDaemonSets) {
 		var why *daemonset.Why
 		if !report.Settled(ds) {
 			var err error
@@ -226,12 +228,12 @@ func TestNodeReportsOtherUnstablePods(t *testing.T) {
 					t.Fatal(err)
 				}
 				time.Sleep(time.Minute)
-				before, _ := two.loop.fleet.statuses.Get("host-02", "default/web")
+				before, _ := two.loop.Fleet.Statuses.Get("host-02", "default/web")
 				two.crashContainer(container)
 				time.Sleep(12 * time.Second)
 				two.crashContainer(container)
 				f.expectUnstable(t, "host-02", 25*time.Second)
-				if now, _ := two.loop.fleet.statuses.Get("host-02", "default/web"); len(now.Body) != len(before.Body) {
+				if now, _ := two.loop.Fleet.Statuses.Get("host-02", "default/web"); len(now.Body) != len(before.Body) {
 					t.Errorf("at level 0 the status has %d bytes, and had %d", len(now.Body), len(before.Body))
 				}
 				f.expectNoProblem(10 * time.Second)
@@ -248,7 +250,7 @@ func TestBarePodsAreReplicatedWithoutLogs(t *testing.T) {
 		}
 		h.crashContainer("debugger")
 		_ = h.do(func() error {
-			for _, own := range h.loop.pods.ByUID {
+			for _, own := range h.loop.localPods.Pods.ByUID {
 				own.Pod = own.Pod.DeepCopy()
 				own.Pod.Spec.Containers[0].TerminationMessagePolicy = corev1.TerminationMessageFallbackToLogsOnError
 				own.Pod.Status.ContainerStatuses[0].State.Terminated.Message = "the end of the log"
@@ -256,7 +258,7 @@ func TestBarePodsAreReplicatedWithoutLogs(t *testing.T) {
 			return nil
 		})
 		h.after(time.Minute)
-		stored, _ := h.loop.store.Get(nodes.Key(h.cfg.Node.Name))
+		stored, _ := h.loop.Store.Get(nodes.Key(h.cfg.Node.Name))
 		if body := string(stored.Body); !strings.Contains(body, "FallbackToLogsOnError") || strings.Contains(body, "the end of the log") {
 			t.Errorf("other hosts get %s", body)
 		}

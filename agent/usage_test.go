@@ -9,10 +9,11 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/usage"
 )
 
 // podUsage is what the host's only pod uses, as the API is told: cores, memory and the window.
-func podUsage(t *testing.T, u *usage) (cpu, memory string, window time.Duration) {
+func podUsage(t *testing.T, u *usage.Meter) (cpu, memory string, window time.Duration) {
 	t.Helper()
 	list, err := u.Usage(t.Context(), "PodMetrics")
 	if err != nil {
@@ -33,7 +34,7 @@ func podUsage(t *testing.T, u *usage) (cpu, memory string, window time.Duration)
 func TestUsageOfPods(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox:1", ""))
-		u := newUsage(h.loop, h.fake)
+		u := usage.NewMeter(h.loop.Env, h.fake)
 		notYet := func(when string) {
 			t.Helper()
 			if _, err := u.Usage(t.Context(), "PodMetrics"); !errors.Is(err, api.ErrNotMeasured) {

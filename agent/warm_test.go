@@ -12,6 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -27,7 +29,7 @@ func (h *testHost) act(actions ...daemonset.Action) {
 	h.t.Helper()
 	if err := h.do(func() error {
 		for _, a := range actions {
-			h.loop.executeAction(context.Background(), webName, h.loop.entries[webName], a, false, h.loop.now())
+			h.loop.rollout.ExecuteAction(context.Background(), webName, h.loop.specs.Entries[webName], a, false, h.loop.Now())
 		}
 		return nil
 	}); err != nil {
@@ -39,7 +41,7 @@ func (h *testHost) act(actions ...daemonset.Action) {
 func (h *testHost) observed() (o daemonset.Observed) {
 	h.t.Helper()
 	if err := h.do(func() error {
-		o = h.loop.pods.Observed(webName)
+		o = h.loop.localPods.Pods.Observed(webName)
 		return nil
 	}); err != nil {
 		h.t.Fatal(err)
@@ -60,7 +62,7 @@ func (h *testHost) onlyWarm() daemonset.Warm {
 func (h *testHost) update(image string) (revision string) {
 	h.t.Helper()
 	h.apply(pausedWeb(image))
-	_ = h.do(func() error { revision = currentRevision(h.loop.entries[webName].revisions); return nil })
+	_ = h.do(func() error { revision = specs.CurrentRevision(h.loop.specs.Entries[webName].Revisions); return nil })
 	return revision
 }
 
@@ -95,7 +97,7 @@ func TestWarmHandOver(t *testing.T) {
 		if calls := h.fake.Take(); !slices.Equal(calls, []string{"signal web-0 ", "start web-0"}) {
 			t.Errorf("calls %q: the start comes before all that is left of the old one", calls)
 		}
-		created := h.loop.now()
+		created := h.loop.Now()
 		h.after(time.Minute)
 		p := h.onlyPod()
 		if string(p.UID) != warm.UID || !podReady(p) || !p.CreationTimestamp.Time.Equal(created.Truncate(time.Second)) && !p.CreationTimestamp.Time.Equal(created) {
@@ -117,8 +119,8 @@ func TestWarmPodIsDiscarded(t *testing.T) {
 	gone := func(t *testing.T, h *testHost, pods int) {
 		t.Helper()
 		h.after(time.Minute)
-		if len(h.fake.List()) != pods || len(h.loop.pods.ByUID) != pods || len(h.observed().Warm) != 0 {
-			t.Errorf("left: containers %+v, warm %+v, %d pods", h.fake.List(), h.observed().Warm, len(h.loop.pods.ByUID))
+		if len(h.fake.List()) != pods || len(h.loop.localPods.Pods.ByUID) != pods || len(h.observed().Warm) != 0 {
+			t.Errorf("left: containers %+v, warm %+v, %d pods", h.fake.List(), h.observed().Warm, len(h.loop.localPods.Pods.ByUID))
 		}
 		if records, _ := filepath.Glob(filepath.Join(h.cfg.podsDir(), "*.json")); len(records) != pods {
 			t.Errorf("records %q", records)
@@ -132,18 +134,18 @@ func TestWarmPodIsDiscarded(t *testing.T) {
 	})
 	t.Run("with its DaemonSet", func(t *testing.T) {
 		withWarm(t, func(t *testing.T, h *testHost, revision string) {
-			if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+			if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 				t.Fatal(err)
 			}
 			gone(t, h, 0)
-			if len(h.loop.entries) != 0 {
-				t.Errorf("DaemonSets are left: %v", h.loop.entries)
+			if len(h.loop.specs.Entries) != 0 {
+				t.Errorf("DaemonSets are left: %v", h.loop.specs.Entries)
 			}
 		})
 	})
 	t.Run("when the host is out", func(t *testing.T) {
 		withWarm(t, func(t *testing.T, h *testHost, revision string) {
-			if err := h.do(func() error { h.loop.leaving = true; h.loop.updateRemoved(); return nil }); err != nil {
+			if err := h.do(func() error { h.loop.hosts.Leaving = true; h.loop.hosts.UpdateRemoved(); return nil }); err != nil {
 				t.Fatal(err)
 			}
 			gone(t, h, 0)
@@ -264,7 +266,7 @@ func TestImagesArePulledAheadOfTheTurn(t *testing.T) {
 			return len(warm) == 1 && warm[0].UID == uid && !warm[0].ImagesOnly && warm[0].Prepared && len(last.fake.List()) == 2
 		})
 		f.rollsOut(2*time.Minute, "busybox:2", 1)
-		if now := string(last.ownPod().UID); now != uid || len(last.observed().Warm) > 0 || len(last.loop.pods.ByUID) > 2 {
+		if now := string(last.ownPod().UID); now != uid || len(last.observed().Warm) > 0 || len(last.loop.localPods.Pods.ByUID) > 2 {
 			t.Errorf("pod %s runs in place of %s; left are %+v", now, uid, last.observed().Warm)
 		}
 	})
@@ -278,7 +280,7 @@ func TestWarmPodFollowsConfigMaps(t *testing.T) {
 		h.apply(text)
 		h.apply(strings.Replace(text, "busybox:1", "busybox:2", 1))
 		var revision string
-		_ = h.do(func() error { revision = currentRevision(h.loop.entries[webName].revisions); return nil })
+		_ = h.do(func() error { revision = specs.CurrentRevision(h.loop.specs.Entries[webName].Revisions); return nil })
 		h.act(daemonset.Action{Kind: daemonset.Prepare, Revision: revision})
 		warm := h.onlyWarm()
 		h.apply("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\ndata: {A: new}\n")

@@ -96,7 +96,10 @@ func TestHoldSurvivesReapedHosts(t *testing.T) {
 		f.updateCanary(canaryFirst("busybox:2", "Hold", ""), "busybox:2")
 		f.isolate("host-01")
 		f.within(10*time.Minute, "the canary reaps the others", func() (out bool) {
-			_ = canary.do(func() error { out = canary.loop.roster["host-02"].Out && canary.loop.roster["host-03"].Out; return nil })
+			_ = canary.do(func() error {
+				out = canary.loop.hosts.Roster["host-02"].Out && canary.loop.hosts.Roster["host-03"].Out
+				return nil
+			})
 			return out
 		})
 		time.Sleep(10 * time.Second)
@@ -287,7 +290,7 @@ func TestAnOlderDoorDoesNotEndAHold(t *testing.T) {
 		f.updateCanary(canaryFirst("busybox:2", "Hold", ""), "busybox:2")
 		f.isolate("host-01")
 		time.Sleep(30 * time.Second)
-		if err := canary.do(func() error { return canary.loop.writeStage(web, canary.loop.entries[web], 3, "picketd") }); err != nil {
+		if err := canary.do(func() error { return canary.loop.rollout.WriteStage(web, canary.loop.specs.Entries[web], 3, "picketd") }); err != nil {
 			t.Fatal(err)
 		}
 		f.net.Heal()

@@ -17,7 +17,10 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/signer"
+	"github.com/picketd/picket/agent/internal/usage"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -25,11 +28,11 @@ import (
 // serveAPI serves the API as Agent.joinFleet does.
 func (h *fleetHost) serveAPI(listener net.Listener) (end func() error) {
 	h.t.Helper()
-	f := h.loop.fleet
-	b := &backend{loop: h.loop, usage: newUsage(h.loop, h.fake), runtime: h.fake}
+	f := h.loop.Fleet
+	b := &backend{loop: h.loop, Meter: usage.NewMeter(h.loop.Env, h.fake), runtime: h.fake}
 	server, err := api.New(api.Options{
-		Cache: h.loop.cache, Backend: b, TLSConfig: h.trust.tlsConfig(), NodeName: h.cfg.Node.Name, Fleet: fleetAPI{fleet: f}, PeerHandler: h.agent().peerHandler(),
-		Door: f.selfIsDoor, Levels: b, Backups: b, Revocations: b, Confirmations: confirmations{f}, Refuse: f.refuseCaller, Keeper: h.loop.keeper.host,
+		Cache: h.loop.Cache, Backend: b, TLSConfig: h.trust.tlsConfig(), NodeName: h.cfg.Node.Name, Fleet: fleetAPI{Connection: f}, PeerHandler: h.agent().peerHandler(),
+		Door: f.SelfIsDoor, Levels: b, Backups: b, Revocations: b, Confirmations: fleet.Confirmations{Fleet: f}, Refuse: f.RefuseCaller, Keeper: h.loop.leases.Keeper.Host,
 	})
 	if err != nil {
 		h.t.Fatal(err)
@@ -60,7 +63,7 @@ func (f *testFleet) guard() {
 		f.t.Fatal(err)
 	}
 	f.within(time.Minute, "all know the level", func() bool {
-		return f.everywhere(func(h *fleetHost) bool { return h.loop.fleet.isProtected() })
+		return f.everywhere(func(h *fleetHost) bool { return h.loop.Fleet.IsProtected() })
 	})
 }
 
@@ -208,7 +211,7 @@ func TestRevokedUsers(t *testing.T) {
 		}
 		for path, want := range map[string]string{
 			"/user/host-02": "picket delete node host-02",
-			"/serial/" + pki.Serial(one.loop.fleet.identity().Certificate.Leaf): "picket delete node host-01",
+			"/serial/" + pki.Serial(one.loop.Fleet.Identity().Certificate.Leaf): "picket delete node host-01",
 			"/serial/xyz": "hexadecimal",
 			"/user/":      "1 to 64",
 		} {
@@ -226,7 +229,7 @@ func TestRevokedByAClockThatIsAhead(t *testing.T) {
 		ahead := time.Now().UTC().Add(5 * time.Minute).Truncate(time.Second)
 		w, err := objects.NewRevocation(pki.Revocation{User: "ana", Time: ahead})
 		if err == nil {
-			err = two.do(func() error { return two.loop.commit([]cluster.Write{w}) })
+			err = two.do(func() error { return two.loop.Commit([]cluster.Write{w}) })
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -316,7 +319,7 @@ func TestARenewedCertificate(t *testing.T) {
 		f.runWeb(3)
 		one, two := f.hosts[0], f.hosts[1]
 		one.apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {a: b}}")
-		old, before := one.loop.fleet.identity().Certificate, map[string]string{}
+		old, before := one.loop.Fleet.Identity().Certificate, map[string]string{}
 		for _, h := range f.hosts {
 			before[h.cfg.Node.Name] = h.running()[0].ID
 		}
@@ -326,16 +329,16 @@ func TestARenewedCertificate(t *testing.T) {
 		time.Sleep(time.Minute)
 		one.certify(true)
 		f.within(10*time.Second, "the others know it", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { return h.loop.fleet.roster.Replaced("host-01", old.Leaf.NotBefore) })
+			return f.everywhere(func(h *fleetHost) bool { return h.loop.Fleet.Roster.Replaced("host-01", old.Leaf.NotBefore) })
 		})
 		f.within(10*time.Second, "all is signed anew", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { return len(h.loop.fleet.store.Orphans()) == 0 })
+			return f.everywhere(func(h *fleetHost) bool { return len(h.loop.Fleet.Store.Orphans()) == 0 })
 		})
-		o, _ := two.loop.store.Get("ConfigMap/default/settings")
+		o, _ := two.loop.Store.Get("ConfigMap/default/settings")
 		if o.Origin != "host-01" {
 			t.Errorf("it was signed anew by %s", o.Origin)
 		}
-		if _, _, err := two.loop.fleet.Peer(old.Leaf); err == nil || !strings.Contains(err.Error(), "newer certificate") {
+		if _, _, err := two.loop.Fleet.Peer(old.Leaf); err == nil || !strings.Contains(err.Error(), "newer certificate") {
 			t.Errorf("the old certificate: %v", err)
 		}
 		if code, text := thief.asks(two, http.MethodGet, "/api/v1/secrets"); code != http.StatusForbidden || !strings.Contains(text, "newer certificate") {
@@ -363,7 +366,7 @@ func TestAHaltedUpdateIsSignedAnew(t *testing.T) {
 		f.within(2*time.Minute, "host-01 is stuck", func() bool { return one.own().Stuck })
 		time.Sleep(time.Minute)
 		generation := func() uint64 {
-			o, _ := one.loop.store.Get("DaemonSet/default/web")
+			o, _ := one.loop.Store.Get("DaemonSet/default/web")
 			return o.Version.Generation
 		}
 		before := generation()
@@ -380,7 +383,7 @@ func TestAHaltedUpdateIsSignedAnew(t *testing.T) {
 func TestObjectsOutliveTheirSigner(t *testing.T) {
 	withGuardedFleet(t, 3, func(t *testing.T, f *testFleet) {
 		three := f.hosts[2]
-		pair, err := f.authority.IssueHost(pki.Host{Node: "host-03", Door: true, Validity: resignBefore + time.Hour}, time.Now())
+		pair, err := f.authority.IssueHost(pki.Host{Node: "host-03", Door: true, Validity: signer.ResignBefore + time.Hour}, time.Now())
 		if err == nil {
 			err = pki.HostKit{CA: f.authority.TrustedPEM(), Pair: pair}.Write(three.cfg.API.PKI, true)
 		}
@@ -390,7 +393,7 @@ func TestObjectsOutliveTheirSigner(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		three.apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {a: b}}")
 		origin := func() string {
-			o, _ := f.hosts[0].loop.store.Get("ConfigMap/default/settings")
+			o, _ := f.hosts[0].loop.Store.Get("ConfigMap/default/settings")
 			return o.Origin
 		}
 		time.Sleep(30 * time.Minute)
@@ -399,7 +402,7 @@ func TestObjectsOutliveTheirSigner(t *testing.T) {
 		}
 		f.within(time.Hour+30*time.Minute, "another door has signed it anew", func() bool { return origin() != "host-03" })
 		writes := func() (n uint64) {
-			for _, o := range f.hosts[0].loop.store.All() {
+			for _, o := range f.hosts[0].loop.Store.All() {
 				n += o.Version.Generation
 			}
 			return n
@@ -409,13 +412,13 @@ func TestObjectsOutliveTheirSigner(t *testing.T) {
 		if n := writes() - before; n != 0 {
 			t.Errorf("%d more were written", n)
 		}
-		auth := f.hosts[0].loop.fleet
-		signer := cluster.Signer{Node: "gone", Door: true, Expires: time.Now().Add(-expiredFor + time.Hour).Unix()}
-		if err := auth.refuseSigner(signer); err != nil {
+		auth := f.hosts[0].loop.Fleet
+		signer := cluster.Signer{Node: "gone", Door: true, Expires: time.Now().Add(-fleet.ExpiredFor + time.Hour).Unix()}
+		if err := auth.RefuseSigner(signer); err != nil {
 			t.Errorf("within the day for clocks: %v", err)
 		}
 		signer.Expires -= int64((2 * time.Hour).Seconds())
-		if err := auth.refuseSigner(signer); err == nil {
+		if err := auth.RefuseSigner(signer); err == nil {
 			t.Error("an expired signer is accepted")
 		}
 	})

@@ -12,6 +12,8 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/progress"
+	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -21,22 +23,22 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 		s := newHostShare(t, 5, 1)
 		defer s.stop()
 		l := s.loop
-		d := l.entries[s.sets[0]]
+		d := l.specs.Entries[s.sets[0]]
 		var notices []cluster.Notice
 		var reports []cluster.Object
 		for i := range s.names {
 			_, _, notice := s.voice(i)
-			notices, reports = append(notices, notice), append(reports, s.report(i, l.node.Report)...)
+			notices, reports = append(notices, notice), append(reports, s.report(i, l.Node.Report)...)
 		}
 		s.meet(notices, reports)
 		said := make([][]cluster.Status, len(s.names)) // host and pod, for each round
 		for i := range s.names {
 			said[i] = s.statuses(i, 4, func(round int, say func(string, []byte)) {
-				own := d.ownStatus
+				own := d.OwnStatus
 				own.PodUID, own.Restarts = types.UID(uuid.NewSHA1(uuid.Nil, []byte(s.names[i])).String()), int32(round)
 				own.Stuck = round == 3
 				say(nodes.StatusUnit, nodes.Status{ContainerdUp: round != 1, Since: time.Now().Add(time.Duration(round))}.Encode())
-				say(d.statusUnit, own.Encode())
+				say(d.StatusUnit, own.Encode())
 			})
 			said[i] = append(said[i][:2], said[i][len(said[i])-6:]...)
 			s.hear(said[i][:2]...)
@@ -44,8 +46,8 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 		judge := func(want string) {
 			t.Helper()
 			s.inLoop(func() {
-				for _, statuses := range [][]daemonset.Status{l.statusesOf(d), l.decisiveStatuses(d)} {
-					current := daemonset.Judge(d.revisions, d.object, statuses)[len(d.revisions)-1]
+				for _, statuses := range [][]daemonset.Status{l.progress.StatusesOf(d), l.progress.DecisiveStatuses(d)} {
+					current := daemonset.Judge(d.Revisions, d.Object, statuses)[len(d.Revisions)-1]
 					if got := current.Annotations[daemonset.AnnotationOutcome]; got != want {
 						t.Errorf("from the statuses of %d hosts the outcome is %q, not %q", len(statuses), got, want)
 					}
@@ -66,18 +68,18 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 			{"a host is lost", func() { s.inLoop(func() { s.appear(s.names[1], false) }) }},
 			{"it is back", func() { s.inLoop(func() { s.appear(s.names[1], true) }) }},
 			{"containerd does not answer on a host", func() { s.hear(said[2][2]) }},
-			{"nor after a while", func() { s.after(2 * lateAfter) }},
+			{"nor after a while", func() { s.after(2 * progress.LateAfter) }},
 			{"it answers", func() { s.hear(said[2][4]) }},
 		} {
 			step.do()
 			s.quiet()
 			s.inLoop(func() {
-				if d.peers.byHost == nil {
+				if d.Peers.ByHost == nil {
 					t.Errorf("%s: nothing is kept", step.what)
 				}
-				kept, peers := l.peersOf(d)
-				d.peers = peerCache{}
-				now, peersNow := l.peersOf(d)
+				kept, peers := l.progress.PeersOf(d)
+				d.Peers = specs.PeerCache{}
+				now, peersNow := l.progress.PeersOf(d)
 				if !reflect.DeepEqual(kept, now) || !reflect.DeepEqual(peers, peersNow) {
 					t.Errorf("%s: kept is\n%+v %+v\nand not\n%+v %+v", step.what, kept, peers, now, peersNow)
 				} else if reflect.DeepEqual(before, now) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -18,12 +19,12 @@ import (
 func (h *testHost) rewrite(key string, change func(body string) string) {
 	h.t.Helper()
 	err := h.do(func() error {
-		o, _ := h.loop.store.Get(key)
+		o, _ := h.loop.Store.Get(key)
 		body := change(string(o.Body))
 		if body == string(o.Body) {
 			h.t.Fatal("nothing was changed in " + body)
 		}
-		return h.loop.commit([]cluster.Write{{Key: key, Body: []byte(body), Hash: o.Version.Hash, Content: o.Content, Author: o.Author}})
+		return h.loop.Commit([]cluster.Write{{Key: key, Body: []byte(body), Hash: o.Version.Hash, Content: o.Content, Author: o.Author}})
 	})
 	if err != nil {
 		h.t.Fatal(err)
@@ -33,7 +34,7 @@ func (h *testHost) rewrite(key string, change func(body string) string) {
 func (h *testHost) label(name, value string) error {
 	ds := h.daemonSet("web").DeepCopy()
 	metav1.SetMetaDataLabel(&ds.ObjectMeta, name, value)
-	_, err := h.write(api.Write{Resource: resourceDaemonSets, Namespace: "default", Name: "web", Object: ds})
+	_, err := h.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds})
 	return err
 }
 
@@ -50,7 +51,7 @@ func TestMoreDefaultsRestartNothing(t *testing.T) {
 		if err := h.label("team", "a"); err != nil {
 			t.Fatal(err)
 		}
-		o, _ := h.loop.store.Get("DaemonSet/default/web")
+		o, _ := h.loop.Store.Get("DaemonSet/default/web")
 		if text := string(o.Body); text != fewer(text) {
 			t.Errorf("an agent with one default less finds another template than the revision's: %s", text)
 		}
@@ -72,23 +73,23 @@ func TestFieldsOfANewerRelease(t *testing.T) {
 		h.rewrite(webKey, func(body string) string {
 			return strings.Replace(body, `"spec":{"containers"`, `"spec":{"future":{"x":1},"containers"`, 1)
 		})
-		o, _ := h.loop.store.Get(webKey)
+		o, _ := h.loop.Store.Get(webKey)
 		refused := func(err error) {
 			t.Helper()
 			if err == nil || !strings.Contains(err.Error(), "spec.template.spec.future") || !strings.Contains(err.Error(), "install ") {
 				t.Errorf("the error is %v", err)
 			}
-			if now, _ := h.loop.store.Get(webKey); now.Version != o.Version {
+			if now, _ := h.loop.Store.Get(webKey); now.Version != o.Version {
 				t.Error("the object was written")
 			}
 		}
 		refused(h.label("team", "a"))
 		file := manifest.FileChange{Path: "/m/web.yaml", File: manifest.File{Objects: h.objects(webOf("busybox:2", ""))}}
-		refused(newFiles(h.loop).Apply(t.Context(), file))
+		refused(filesync.NewConsumer(h.loop.fileSync).Apply(t.Context(), file))
 
-		f.within(10*time.Second, "the other host says what it is", func() bool { return h.loop.nodes["host-02"].Report.Level > 0 })
+		f.within(10*time.Second, "the other host says what it is", func() bool { return h.loop.hosts.Nodes["host-02"].Report.Level > 0 })
 		newer := func() *api.Newer {
-			n, err := (&backend{loop: h.loop}).newer(t.Context(), resourceDaemonSets, "default", "web")
+			n, err := (&backend{loop: h.loop}).newer(t.Context(), objects.ResourceDaemonSets, "default", "web")
 			if err != nil || n == nil {
 				t.Fatalf("%v, %v", n, err)
 			}
@@ -97,13 +98,13 @@ func TestFieldsOfANewerRelease(t *testing.T) {
 		if hosts := newer().Hosts; len(hosts) > 0 {
 			t.Errorf("%v with the same release are to know more", hosts)
 		}
-		if err := h.do(func() error { h.loop.nodes["host-02"].Report.Info.KubeletVersion = "v9"; return nil }); err != nil {
+		if err := h.do(func() error { h.loop.hosts.Nodes["host-02"].Report.Info.KubeletVersion = "v9"; return nil }); err != nil {
 			t.Fatal(err)
 		}
 		if hosts := newer().Hosts; len(hosts) != 1 || hosts[0] != "host-02" {
 			t.Errorf("%v are to know more", hosts)
 		}
-		if err := h.delete(resourceDaemonSets, "default", "web"); err != nil {
+		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Error(err)
 		}
 	})

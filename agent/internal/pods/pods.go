@@ -330,7 +330,7 @@ func (s *Set) Own(ds *appsv1.DaemonSet) {
 	}
 }
 
-// Owner returns the DaemonSet that a pod belongs to; for a bare pod, only the namespace (see bare.go). The name counts, not the uid,
+// Owner returns the DaemonSet that a pod belongs to; for a bare pod, only the namespace (see package localpods). The name counts, not the uid,
 // so that a DaemonSet that was lost and applied again finds its pods.
 func Owner(p *corev1.Pod) types.NamespacedName {
 	if owner := metav1.GetControllerOfNoCopy(p); owner != nil {

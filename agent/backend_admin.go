@@ -1,0 +1,146 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/revocations"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// Backup returns every object that users have stored, for the API (api.Backups). Any door has them all.
+func (b *backend) Backup(ctx context.Context) (file backup.File, err error) {
+	b.loop.WaitForSync(ctx)
+	err = b.loop.Do(ctx, func() error { file = b.loop.registry.CreateBackup(); return nil })
+	return file, err
+}
+
+// Restore writes objects of a backup in one transaction, for the API (api.Backups).
+func (b *backend) Restore(ctx context.Context, list []backup.Object, o backup.Options) (results []backup.Result, err error) {
+	b.loop.WaitForSync(ctx)
+	err = b.loop.Do(ctx, func() error {
+		b.loop.Refresh()
+		return b.loop.RetryOnConflict(func() (err error) {
+			results, err = b.loop.registry.RestoreObjects(list, o)
+			return err
+		})
+	})
+	return results, err
+}
+
+// FleetLevel returns what this host knows about the fleet level, for the API (api.Levels).
+func (b *backend) FleetLevel(ctx context.Context) (s fleetlevel.Status, err error) {
+	err = b.loop.Do(ctx, func() error { s = b.loop.levels.LevelStatus(); return nil })
+	return s, err
+}
+
+// RaiseFleetLevel raises the fleet level at once to the highest one that all hosts know.
+func (b *backend) RaiseFleetLevel(ctx context.Context, author string) (done string, err error) {
+	b.loop.WaitForSync(ctx)
+	err = b.loop.Do(ctx, func() error {
+		b.loop.hosts.RefreshMembers()
+		s := b.loop.levels.LevelStatus()
+		switch err := b.loop.CheckWritable(core.AnyKey); {
+		case err != nil:
+			return apierrors.NewForbidden(nodes.Resource, "", err)
+		case s.Next > s.Level:
+			done = fmt.Sprintf("the fleet is at level %d", s.Next)
+			return b.loop.levels.UpgradeFormatLevel(s.Next, author)
+		case len(s.HeldBackBy) > 0:
+			return apierrors.NewConflict(nodes.Resource, s.HeldBackBy[0], fmt.Errorf(
+				"%s: the fleet stays at level %d until a newer picketd has started there, or picket delete node takes the host out", revocations.DescribeHeldBack(s), s.Level))
+		}
+		done = fmt.Sprintf("the fleet is at level %d already, the newest that its hosts know", s.Level)
+		return nil
+	})
+	return done, err
+}
+
+// Revoke withdraws certificates of a user, for the API (api.Revocations).
+func (b *backend) Revoke(ctx context.Context, asked api.Revocation) (done string, err error) {
+	r := pki.Revocation(asked)
+	b.loop.WaitForSync(ctx)
+	err = b.loop.Do(ctx, func() (err error) {
+		b.loop.Refresh()
+		r, err = b.loop.revocations.RevokeUser(r)
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	if r.Serial != "" {
+		return fmt.Sprintf("the certificate %s is revoked", r.Serial), nil
+	}
+	if wait := time.Until(r.Time.Add(time.Second)); wait <= time.Second { // not if the clock of an earlier revocation's door was ahead
+		select { // a certificate that is issued from now on has a later time, in seconds
+		case <-time.After(wait):
+		case <-ctx.Done():
+		}
+	}
+	return fmt.Sprintf("all certificates that %s has had so far are revoked; a new one is accepted if the clock of the machine that makes it is past %s",
+		r.User, r.Time.Format(time.RFC3339)), nil
+}
+
+// Revocations returns all revocations, for the API (api.Revocations).
+func (b *backend) Revocations() ([]api.Revocation, error) {
+	list := []api.Revocation{}
+	for _, o := range b.loop.Store.All() {
+		if !objects.IsRevocation(o.Key) {
+			continue
+		}
+		r, err := objects.ReadRevocation(o)
+		if err != nil {
+			return nil, fmt.Errorf("cannot read %s: %w", o.Key, err)
+		}
+		list = append(list, api.Revocation(r))
+	}
+	slices.SortFunc(list, func(a, b api.Revocation) int {
+		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Serial, b.Serial))
+	})
+	return list, nil
+}
+
+// Promote ends the open wave of an update, or all waves, for a user (api.Promoter).
+func (b *backend) Promote(ctx context.Context, name types.NamespacedName, p api.Promotion, author string) (done string, err error) {
+	b.loop.WaitForSync(ctx)
+	l := b.loop
+	err = l.Do(ctx, func() error {
+		d, ok := l.specs.Entries[name]
+		if !ok || d.Object == nil {
+			return apierrors.NewNotFound(objects.ResourceDaemonSets, name.Name)
+		}
+		if err := l.CheckWritable(core.AnyKey); err != nil {
+			return apierrors.NewForbidden(objects.ResourceDaemonSets, name.Name, err)
+		}
+		l.progress.RefreshClasses(d)
+		l.progress.RefreshView(name, d)
+		if p.Generation != 0 && p.Generation != d.ShownGeneration {
+			return api.NewOtherGeneration(objects.ResourceDaemonSets, name.Name, d.ShownGeneration, p.Generation)
+		}
+		if why := l.progress.CourseOf(d).Refusal(p.All, d.IsPending()); why != "" {
+			return apierrors.NewConflict(objects.ResourceDaemonSets, name.Name, errors.New(why))
+		}
+		number, _ := d.Common.Stage.Promoted(p.All)
+		done = l.progress.CourseOf(d).Entered(number)
+		if err := l.rollout.WriteStage(name, d, number, author); err != nil {
+			return core.AsStatus(err)
+		}
+		l.progress.RefreshView(name, d)
+		l.progress.AggregateStatus(d) // whoever asks next is told of the new stage
+		return nil
+	})
+	return done, err
+}

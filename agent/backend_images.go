@@ -1,0 +1,155 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/imageshare"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/usage"
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/runtime"
+)
+
+// This file does what `picket image` asks for (api.Images).
+
+// Images returns the images of all DaemonSets with the hosts that run them.
+func (b *backend) Images(ctx context.Context) (list []daemonset.FleetImage, err error) {
+	err = b.loop.Do(ctx, func() error {
+		for name, d := range b.loop.specs.Entries {
+			list = append(list, b.loop.tags.ImagesOf(name, d, d.Revisions)...)
+		}
+		return nil
+	})
+	return daemonset.MergeImages(list), err
+}
+
+// ImagesReady returns the images that this host has and no container runs, by digest with their names.
+func (b *backend) ImagesReady(ctx context.Context) (map[string]string, error) {
+	ready, err := b.runtime.PresentImages(ctx)
+	for _, p := range core.OwnPods(b.loop.Env) {
+		for _, c := range usage.RunningContainers(p) {
+			_, digest, _ := strings.Cut(c.ImageID, "@")
+			delete(ready, digest)
+		}
+	}
+	return ready, err
+}
+
+// ImagesReceived returns how much of its images this host got from where.
+func (b *backend) ImagesReceived() (list []daemonset.FleetImage) {
+	for _, i := range b.runtime.ImagesReceived() {
+		received := daemonset.ReceivedImage{Host: b.loop.Node.Name, FromHosts: i.FromHosts, FromRegistries: i.FromRegistries}
+		list = append(list, daemonset.FleetImage{Reference: i.Name, Digest: i.Digest, DaemonSets: []string{}, Received: []daemonset.ReceivedImage{received}})
+	}
+	return list
+}
+
+const (
+	// maxAtRisk bounds the images for which ImagesAtRisk asks registries.
+	maxAtRisk = 10
+	// atRiskWithin is how long `picket status` waits for them.
+	atRiskWithin = 5 * time.Second
+)
+
+// ImagesAtRisk returns the images that several hosts are to run, of which one does, and that no registry delivers now.
+func (b *backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage, err error) {
+	if err := b.loop.Do(ctx, func() error { list = b.loop.tags.SingleHostImages(); return nil }); err != nil {
+		return nil, err
+	}
+	list = list[:min(len(list), maxAtRisk)]
+	logins := b.allCredentials()
+	ctx, cancel := context.WithTimeout(ctx, atRiskWithin)
+	defer cancel()
+	var asked sync.WaitGroup
+	for n := range list {
+		asked.Go(func() {
+			i := &list[n]
+			found, err := b.runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: i.Pinned(), Digest: i.Digest, Credentials: logins})
+			if i.Registry = found.Warning; errors.Is(err, context.DeadlineExceeded) {
+				i.Registry = fmt.Sprint("no answer within ", atRiskWithin)
+			} else if err != nil {
+				i.Registry = err.Error()
+			}
+		})
+	}
+	asked.Wait()
+	return slices.DeleteFunc(list, func(i daemonset.FleetImage) bool { return i.Registry == "" }), nil
+}
+
+// ImportImages imports an archive to this host, and tells the fleet what its images are called. It returns a sentence for each image.
+func (b *backend) ImportImages(ctx context.Context, archive io.Reader, size int64, author string) (done []string, err error) {
+	list, err := b.runtime.ImportImage(ctx, archive, size)
+	if len(list) == 0 {
+		return nil, err
+	}
+	failed := b.loop.Do(ctx, func() error { done = b.loop.tags.RecordImports(list, author); return nil })
+	return done, errors.Join(err, failed)
+}
+
+// ResolveImage returns the digest that a reference means now, as this host finds out. If the registry is unreachable, only an imported image
+// counts: another local copy may be outdated.
+func (b *backend) ResolveImage(ctx context.Context, ref string) (string, error) {
+	i, err := b.runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: ref, Policy: runtime.PullAlways, Credentials: b.allCredentials()})
+	if i.Warning != "" && b.loop.tags.Digests.Get(objects.Imports).Latest(runtime.NormalImage(ref)) != i.Digest {
+		return "", fmt.Errorf("%s; to distribute this host's copy, which may be outdated, pull %s@%s", i.Warning, ref, i.Digest)
+	}
+	return i.Digest, err
+}
+
+// PullImage makes an image present on this host. pulled is false if it was there.
+func (b *backend) PullImage(ctx context.Context, ref, digest string) (pulled bool, err error) {
+	i, err := b.runtime.EnsureImage(ctx, runtime.ImageRequest{Ref: ref, Policy: runtime.PullAlways, Digest: digest, Credentials: b.allCredentials()})
+	return i.Pulled, err
+}
+
+// allCredentials returns the logins of all DaemonSets, as far as this host has them. The runtime takes those for an image's registry.
+func (b *backend) allCredentials() (all []runtime.Credential) {
+	seen := map[types.NamespacedName]bool{}
+	for _, ds := range core.ListCached[*appsv1.DaemonSet](b.loop.Env, objects.ResourceDaemonSets) {
+		for _, ref := range ds.Spec.Template.Spec.ImagePullSecrets {
+			if name := (types.NamespacedName{Namespace: ds.Namespace, Name: ref.Name}); !seen[name] {
+				seen[name] = true
+				all = append(all, pod.Credentials(core.ConfigReader{Cache: b.loop.Cache}, ds.Namespace, []corev1.LocalObjectReference{ref}, func(string, string) {})...)
+			}
+		}
+	}
+	return all
+}
+
+// newImageShare returns the exchange of images with other hosts. The loop, the fleet and the runtime may be created after it.
+func (a *Agent) newImageShare() *imageshare.Exchange {
+	return imageshare.New(imageshare.Config{
+		Node: a.cfg.Node.Name, Log: a.log, UploadSpeed: a.cfg.imageUploadRate(),
+		Hosts: func(ctx context.Context, repository string) (h imageshare.Hosts) {
+			a.loop.WaitForSync(ctx)
+			// After an error there are no other hosts: the registry is asked.
+			roundTrips := a.fleet.RoundTrips() // of thousands of hosts: not in the loop
+			_ = a.loop.Do(ctx, func() error { h = a.loop.tags.ImageHosts(repository, roundTrips); return nil })
+			return h
+		},
+		Ping:      func(node string) (time.Duration, error) { return a.fleet.Membership.Ping(node) }, // there are others, so it has joined
+		Transport: func(node string) (http.RoundTripper, error) { return a.fleet.Transport(node) },
+		Caller:    func(r *http.Request) (string, error) { return a.fleet.CallerOf(r) },
+		May: func(node string, repositories []string) bool {
+			return fleet.Grants{Cache: a.loop.Cache, Fleet: a.fleet}.MayPull(node, repositories)
+		},
+		Blob: func(ctx context.Context, digest string) (*runtime.ImageBlob, error) {
+			return a.runtime.OpenImageBlob(ctx, digest)
+		},
+	})
+}

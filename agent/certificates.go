@@ -1,0 +1,221 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// keysEvery is how often the file of gossip keys is checked for changes.
+const keysEvery = 10 * time.Second
+
+// The fleet renews the certificates of its hosts if some of them have the key of a renewing authority (pki.Renewer). A host asks one of
+// those when its certificate is due, and keeps the administrator's files as they are: see pki.ReadRenewedIdentity.
+
+const (
+	// askEvery is how often a host checks whether its certificate is due, and asks again after a failure.
+	askEvery = 10 * time.Minute
+	// renewWithin bounds one request.
+	renewWithin = 10 * time.Second
+)
+
+// renewedCert returns the path of this host's renewed certificate.
+func (c Config) renewedCert() string { return filepath.Join(c.DataDir, "renewed.crt") }
+
+// certificates returns what this host reports of its certificates; nothing if it made them itself.
+func (c Config) certificates(id *pki.Identity) nodes.Certificates {
+	if !state.FileExists(c.hostCert()) {
+		return nodes.Certificates{}
+	}
+	report := nodes.Certificates{Authorities: id.Trusted(), By: id.CertifiedBy()}
+	if r, err := pki.ReadRenewer(c.API.PKI); err == nil {
+		report.Renews = r.Fingerprint()
+	}
+	return report
+}
+
+// reportCertificates tells all hosts which certificates this one uses.
+func (a *Agent) reportCertificates(ctx context.Context) {
+	now := a.cfg.certificates(a.trust.identity())
+	_ = a.loop.Do(ctx, func() error { // fails when the agent ends
+		if report := &a.loop.Node.Report; !reflect.DeepEqual(report.Certificates, now) {
+			report.Certificates = now
+			a.loop.hosts.PublishNode(a.loop.Node)
+			a.loop.hosts.SaveReport()
+		}
+		return nil
+	})
+}
+
+// renewalJob has this host's certificate renewed when it is due.
+func (a *Agent) renewalJob() job {
+	return job{every: askEvery, first: true, run: func(ctx context.Context) error {
+		if a.trust.own != "" {
+			return nil
+		}
+		a.reportCertificates(ctx)
+		doors, err := a.renewers(ctx)
+		id, now := a.trust.identity(), a.trust.now()
+		if leaf := id.Certificate.Leaf; len(doors) > 0 && !now.Before(pki.RenewalDue(leaf)) && now.Before(leaf.NotAfter) {
+			err = a.askRenewal(ctx, id, doors[rand.N(len(doors))])
+		}
+		if ctx.Err() == nil {
+			a.trust.setRenewal(len(doors) > 0, err)
+		}
+		return nil
+	}}
+}
+
+// askRenewal has one of the hosts that can do it renew this host's certificate, and keeps the answer.
+func (a *Agent) askRenewal(ctx context.Context, id *pki.Identity, door string) error {
+	ctx, cancel := context.WithTimeout(ctx, renewWithin)
+	defer cancel()
+	var cert *x509.Certificate
+	var err error
+	if door == a.cfg.Node.Name {
+		cert, err = a.renew(ctx, id.Certificate.Leaf)
+	} else {
+		var answer []byte
+		if answer, err = a.fleet.Peers.AskRenewal(ctx, door); err == nil {
+			cert, err = x509.ParseCertificate(answer)
+		}
+	}
+	if err == nil {
+		err = id.CanRenew(cert, a.trust.now())
+	}
+	if err == nil {
+		err = pki.KeepRenewed(a.cfg.renewedCert(), cert)
+	}
+	if err != nil {
+		a.log.Warn("this host's certificate is not renewed yet", "by", door, "error", err)
+		return fmt.Errorf("%s does not renew it: %w", door, err)
+	}
+	a.log.Info("this host's certificate was renewed", "by", door, "until", cert.NotAfter)
+	return nil
+}
+
+// renewers returns the hosts that can renew certificates now; none and no error if the fleet has none.
+func (a *Agent) renewers(ctx context.Context) (doors []string, err error) {
+	failed := a.loop.Do(ctx, func() error {
+		doors, err = a.loop.hosts.FindRenewers()
+		return nil
+	})
+	return doors, cmp.Or(failed, err)
+}
+
+// renew renews a certificate if this host has the key for that, and all hosts would accept the result.
+func (a *Agent) renew(ctx context.Context, cert *x509.Certificate) (*x509.Certificate, error) {
+	r, err := pki.ReadRenewer(a.cfg.API.PKI)
+	if err != nil {
+		return nil, err
+	}
+	err = a.loop.Do(ctx, func() error { return a.loop.hosts.TrustedByAll(r.Fingerprint()) })
+	if err != nil {
+		return nil, err
+	}
+	return r.Renew(cert, a.trust.now())
+}
+
+// peerHandler answers the agents of other hosts.
+func (a *Agent) peerHandler() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle(cluster.PeerPath, a.fleet.Replication)
+	mux.HandleFunc("POST "+cluster.PathRenew, a.serveRenewal)
+	a.images.Handle(mux)
+	return mux
+}
+
+// serveRenewal renews the certificate of the connection.
+func (a *Agent) serveRenewal(w http.ResponseWriter, r *http.Request) {
+	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
+		http.Error(w, "this is for other hosts' agents", http.StatusForbidden)
+		return
+	}
+	cert := r.TLS.VerifiedChains[0][0]
+	by, err := a.fleet.Peers.Caller(cert) // refuses hosts that were deleted
+	if err == nil {
+		cert, err = a.renew(r.Context(), cert)
+	}
+	if err != nil {
+		a.log.Info("a certificate is not renewed", "host", by.Node, "error", err)
+		http.Error(w, err.Error(), http.StatusForbidden)
+		return
+	}
+	a.log.Info("renewed the certificate of a host", "host", by.Node, "until", cert.NotAfter)
+	_, _ = w.Write(cert.Raw) // a host that does not get it asks again
+}
+
+// gossipKeys returns the fingerprints of the keys in the file; none if it cannot be used or gossip is not encrypted.
+func (c Config) gossipKeys() []string {
+	keys, err := pki.ReadGossipKeys(c.Cluster.GossipKeys)
+	if err != nil {
+		return nil
+	}
+	return keys.Fingerprints()
+}
+
+// reportGossipKeys tells all hosts which gossip keys this one uses, so that any of them can answer whether a new key has reached everybody. err
+// is why the file could not be used; then the keys of before stay.
+func (a *Agent) reportGossipKeys(ctx context.Context, err error) {
+	if err != nil {
+		a.loop.Warn("InvalidGossipKeys", err)
+	}
+	keys := a.fleet.Membership.Stats().KeyFingerprints
+	_ = a.loop.Do(ctx, func() error { // fails when the agent ends
+		a.loop.hosts.SetProblem(nodes.ConditionGossipKeys, "InvalidGossipKeys", nodes.MessageOf(err))
+		if report := &a.loop.Node.Report; !slices.Equal(report.GossipKeys, keys) {
+			report.GossipKeys = keys
+			a.loop.hosts.PublishNode(a.loop.Node)
+			a.loop.hosts.SaveReport()
+		}
+		return nil
+	})
+}
+
+// gossipKeysJob loads the file of gossip keys at the start and after every change. It reports files that it cannot use.
+func (a *Agent) gossipKeysJob() job {
+	var seen os.FileInfo
+	started := false
+	return job{every: keysEvery, first: true, run: func(ctx context.Context) error {
+		now, _ := os.Stat(a.cfg.Cluster.GossipKeys) // ReloadKeys reports a missing file
+		same := now == nil && seen == nil || now != nil && seen != nil && os.SameFile(seen, now) && seen.ModTime().Equal(now.ModTime()) && seen.Size() == now.Size() && seen.Mode() == now.Mode()
+		if started && same {
+			return nil
+		}
+		started, seen = true, now
+		a.reportGossipKeys(ctx, a.fleet.Membership.ReloadKeys())
+		return nil
+	}}
+}
+
+// certificateJob renews the host's own certificates. About the administrator's it reports when they expire soon or are refused.
+func (a *Agent) certificateJob() job {
+	return job{every: renewEvery, first: true, wake: [2]<-chan struct{}{a.trust.reloaded}, run: func(ctx context.Context) error {
+		if a.trust.own != "" {
+			if err := a.trust.renew(); err != nil {
+				a.trust.trouble("CertificateNotRenewed", err)
+			}
+			return nil
+		}
+		a.reportCertificates(ctx)
+		reason, message := a.trust.checkCertificates()
+		_ = a.loop.Do(ctx, func() error {
+			a.loop.hosts.SetProblem(nodes.ConditionCertificate, reason, nodes.Shorten(message))
+			return nil
+		}) // fails when the agent ends
+		return nil
+	}}
+}

@@ -1,0 +1,182 @@
+package archive
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// The state file belongs to one fleet: to its name and its authorities, of which at least one must stay when they change. If the file
+// belongs to another fleet:
+//
+//   - A host that has never met another one follows its cluster.name or its certificates, and takes its objects along.
+//   - Otherwise a different name alone counts as a mistake while the host has pods: the host stays in its fleet. picket leave stops the pods
+//     and lets the host move.
+//   - Otherwise the state is set aside, so that none of it is ever offered to the new fleet. It is used again when the host returns
+//     (recover.go).
+//   - Objects that were applied to a host by itself go with it into a fleet.
+//
+// This stops no pod: a pod whose DaemonSet is not known keeps running.
+
+// The bucket and the keys that record the owner.
+var (
+	BucketBinding = []byte("binding") // cluster -> name; authorities -> their SHA-256, one after the other, none for a host by itself; format
+	keyCluster    = []byte("cluster")
+	keyAuthority  = []byte("authorities")
+	KeyFormat     = []byte("format")
+)
+
+// StateFormat is the format of everything in the state file that has no format number of its own. The first release wrote none.
+const StateFormat = 1
+
+// Owner is the fleet that a state belongs to. A new state has none, and fleet is empty.
+type Owner struct {
+	Fleet       string
+	Authorities []byte
+}
+
+// AuthoritySums returns the SHA-256 of each authority that a host trusts, one after the other.
+func AuthoritySums(id *pki.Identity) (sums []byte) {
+	for _, ca := range id.AuthorityCertificates() {
+		sum := sha256.Sum256(ca)
+		sums = append(sums, sum[:]...)
+	}
+	return sums
+}
+
+func (o Owner) Shares(other Owner) bool {
+	for sum := range slices.Chunk(o.Authorities, sha256.Size) {
+		for s := range slices.Chunk(other.Authorities, sha256.Size) {
+			if bytes.Equal(sum, s) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// aloneSuffix marks the state of a host before it joined a fleet.
+const aloneSuffix = ".of-this-host"
+
+// RenamedSuffix marks the state that a host had under another name of its fleet, before it met another host.
+const RenamedSuffix = ".named."
+
+// ArchivePath returns the path for an owner's state that is set aside: <path>.of.<fleet>.<authority>.<authority>.<time>.
+func (o Owner) ArchivePath(path string) string {
+	if len(o.Authorities) == 0 {
+		return path + aloneSuffix
+	}
+	path += ".of." + o.Fleet
+	for sum := range slices.Chunk(o.Authorities, sha256.Size) {
+		path += fmt.Sprintf(".%x", sum[:8])
+	}
+	return path + time.Now().UTC().Format(".20060102T150405.000")
+}
+
+// FindArchived returns the state that was set aside for an owner, or for one that shares an authority with it; "" if there is none.
+func (o Owner) FindArchived(path string) string {
+	if alone := path + aloneSuffix; len(o.Authorities) == 0 && state.FileExists(alone) {
+		return alone
+	}
+	for sum := range slices.Chunk(o.Authorities, sha256.Size) {
+		if found, _ := filepath.Glob(fmt.Sprintf("%s.of.%s.*%x.*", path, o.Fleet, sum[:8])); len(found) > 0 {
+			return found[len(found)-1]
+		}
+	}
+	return ""
+}
+
+// ReadOwner returns the fleet that a state file belongs to.
+func ReadOwner(db *bbolt.DB) (o Owner, err error) {
+	err = db.View(func(tx *bbolt.Tx) error {
+		if b := tx.Bucket(BucketBinding); b != nil {
+			o = Owner{string(b.Get(keyCluster)), bytes.Clone(b.Get(keyAuthority))}
+		}
+		return nil
+	})
+	return o, err
+}
+
+// CheckFormat returns a NewerError when a newer picketd has written the state.
+func CheckFormat(db *bbolt.DB) error {
+	return db.View(func(tx *bbolt.Tx) error {
+		b := tx.Bucket(BucketBinding)
+		if b == nil {
+			return nil
+		}
+		if format, _ := strconv.Atoi(string(b.Get(KeyFormat))); format > StateFormat {
+			return &state.NewerError{What: db.Path()}
+		}
+		return nil
+	})
+}
+
+// SaveBinding saves which fleet the state belongs to. It writes nothing if that is saved already, because an agent must start on a full
+// disk.
+func SaveBinding(db *bbolt.DB, was, is Owner) error {
+	if was.Fleet == is.Fleet && bytes.Equal(was.Authorities, is.Authorities) {
+		return nil
+	}
+	err := db.Update(func(tx *bbolt.Tx) error {
+		b, err := tx.CreateBucketIfNotExists(BucketBinding)
+		if err != nil {
+			return err
+		}
+		if b.Get(KeyFormat) == nil { // that of a newer picketd stays
+			err = b.Put(KeyFormat, strconv.AppendInt(nil, StateFormat, 10))
+		}
+		return errors.Join(err, b.Put(keyCluster, []byte(is.Fleet)), b.Put(keyAuthority, is.Authorities))
+	})
+	if err != nil {
+		return fmt.Errorf("cannot note in %s which fleet it belongs to: %w", db.Path(), err)
+	}
+	return nil
+}
+
+// FollowedAuthority reports whether the fleet of a state has moved to an authority that is trusted now. Such states come from a release that
+// did not save changed authorities while it ran.
+func FollowedAuthority(db *bbolt.DB, self string, of Owner, identity func() *pki.Identity) bool {
+	if len(of.Authorities) == 0 {
+		return false
+	}
+	roster, err := cluster.OpenRoster(db, of.Fleet, cluster.Certificates(identity))
+	return err == nil && roster.Followed(self)
+}
+
+// SaveOwner saves the authorities that this host trusts when they change. Otherwise the next start would take the state for another
+// fleet's. If saving fails, the next turn tries again.
+func (m *Manager) SaveOwner() {
+	id := m.Fleet.Identity()
+	if id == m.ownerIdentity || len(m.Owner.Authorities) == 0 {
+		return
+	}
+	is, lost := Owner{m.Owner.Fleet, AuthoritySums(id)}, ""
+	if m.Owner.Shares(is) || m.Fleet.Roster.Followed(m.Node.Name) {
+		err := SaveBinding(m.Fleet.DB, m.savedOwner, is)
+		m.Owner = is // even if not saved: the next change is compared with this one
+		if err != nil {
+			m.Log.Error("operation failed", "reason", "AuthorityNotNoted", "error", err)
+			return
+		}
+		m.savedOwner = is
+	} else {
+		lost = fmt.Sprintf("ca.crt in %s has none of the authorities any more that this host's state was written under: picketd will set the state aside at its next start. "+
+			"If the fleet got another authority, put the certificate of the old one beside it until all hosts have new certificates", m.Fleet.Settings.PKIDir)
+	}
+	m.ownerIdentity = id
+	if m.oldStatesOf != id {
+		m.nextArchiveCheck = m.Now()
+	}
+	m.hosts.SetProblem(ConditionAuthority, "AuthorityReplaced", lost)
+}

@@ -1,0 +1,129 @@
+// Package audit writes the audit log, and counts the lines that it could not write.
+package audit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Handler is the handler of the audit log. Its lines go to audit.file or, without one, to the agent's log whatever log.level is. It
+// numbers them from the start of the agent, lost ones included, so that a gap shows.
+type Handler struct {
+	*auditCount
+	to  slog.Handler
+	log slog.Handler // takes what cannot be written to the file; nil without a file
+}
+
+// auditCount is what the handlers of one audit log share.
+type auditCount struct {
+	mu      sync.Mutex
+	lines   uint64
+	missing uint64 // lines since the last one that was written
+	total   prometheus.Counter
+	trouble func(reason string, err error)
+}
+
+// NewLogger returns the agent's audit log. missing counts the lines that could not be written; trouble is told of the first.
+func NewLogger(log *slog.Logger, path, format string, missing prometheus.Counter, trouble func(reason string, err error)) *slog.Logger {
+	h := Handler{auditCount: &auditCount{total: missing, trouble: trouble}, to: log.Handler()}
+	if file := auditFile(path); file != "" {
+		h.log, h.to = h.to, slog.NewTextHandler(file, nil)
+		if format == "json" {
+			h.to = slog.NewJSONHandler(file, nil)
+		}
+	}
+	return slog.New(h)
+}
+
+// Enabled reports true: log.level is not for the audit log.
+func (h Handler) Enabled(context.Context, slog.Level) bool { return true }
+
+// Handle writes one line. It does not ask the handler behind it whether it is enabled, so that handler's level does not count.
+func (h Handler) Handle(ctx context.Context, r slog.Record) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.lines++
+	r.AddAttrs(slog.Uint64("seq", h.lines))
+	line := r.Clone()
+	if h.missing > 0 {
+		line.AddAttrs(slog.Uint64("missing", h.missing))
+	}
+	err := h.to.Handle(ctx, line)
+	if err == nil {
+		h.missing = 0
+		return nil
+	}
+	h.missing++
+	h.total.Inc()
+	if h.missing == 1 {
+		h.trouble("AuditLogFailed", fmt.Errorf("cannot write the audit log: %w", err))
+	}
+	if h.log != nil {
+		return h.log.Handle(ctx, r)
+	}
+	return err
+}
+
+// Resume writes a line with the number of missing lines, if there are any. It returns an error while the log cannot be written.
+func (h Handler) Resume() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.missing == 0 {
+		return nil
+	}
+	r := slog.NewRecord(time.Now(), slog.LevelInfo, "audit", 0)
+	r.Add("auditing", "resumes", "seq", h.lines+1, "missing", h.missing)
+	if err := h.to.Handle(context.Background(), r); err != nil {
+		return fmt.Errorf("cannot write the audit log (audit.file): %w", err)
+	}
+	h.lines, h.missing = h.lines+1, 0
+	return nil
+}
+
+func (h Handler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return h.with(func(to slog.Handler) slog.Handler { return to.WithAttrs(attrs) })
+}
+
+func (h Handler) WithGroup(name string) slog.Handler {
+	return h.with(func(to slog.Handler) slog.Handler { return to.WithGroup(name) })
+}
+
+func (h Handler) with(change func(slog.Handler) slog.Handler) slog.Handler {
+	h.to = change(h.to)
+	if h.log != nil {
+		h.log = change(h.log)
+	}
+	return h
+}
+
+// auditFile appends lines to the file of this path, for root alone. It opens the file for each: logrotate may have moved it, and a
+// directory that was gone may be back.
+type auditFile string
+
+func (path auditFile) Write(line []byte) (n int, err error) {
+	// O_NONBLOCK: a pipe that nobody reads must not stop requests.
+	f, err := os.OpenFile(string(path), os.O_APPEND|os.O_CREATE|os.O_WRONLY|syscall.O_NONBLOCK, 0o600)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	info, err := f.Stat()
+	if err != nil {
+		return 0, err
+	}
+	if !info.Mode().IsRegular() {
+		return 0, fmt.Errorf("%s is not a regular file", path)
+	}
+	if n, err = f.Write(line); err != nil {
+		err = errors.Join(err, f.Truncate(info.Size())) // the disk is full: half a line would spoil the next one
+	}
+	return n, err
+}

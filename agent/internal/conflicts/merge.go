@@ -1,0 +1,114 @@
+package conflicts
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+var errNoCommonBase = errors.New("the versions have no fields in common to tell apart")
+
+// mergeVersions returns the winner with the changes of the loser. After an error, elsewhere reports that another host may be able to merge
+// them.
+func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.Placement, elsewhere bool, err error) {
+	if winner.Deleted || loser.Deleted {
+		return p, false, errNoCommonBase
+	}
+	base, err := manifest.Object(nil), errNoCommonBase
+	if winner.Birth == loser.Birth {
+		base, elsewhere, err = m.baseOf(loser, winner)
+	}
+	if err != nil {
+		if same := sameContent(winner, loser); same != nil {
+			return api.Placement{Object: same}, false, nil
+		}
+		return p, elsewhere || winner.Withheld || loser.Withheld, err
+	}
+	into, err := readWhole(winner)
+	if err != nil {
+		return p, true, err
+	}
+	if p, err = mergeInto(into, base, loser); err != nil {
+		return p, true, err
+	}
+	if errs := manifest.Validate(p.Object, into); len(errs) > 0 {
+		return p, false, errs.ToAggregate()
+	}
+	return p, false, nil
+}
+
+// sameContent returns the object if two versions have the same content, and nil otherwise. The versions of a ConfigMap or Secret then differ
+// because the doors of a new fleet have not agreed on objects.HashKey yet.
+func sameContent(a, b cluster.Object) manifest.Object {
+	x, errA := readWhole(a)
+	y, errB := readWhole(b)
+	if errA != nil || errB != nil || manifest.Hash(x) != manifest.Hash(y) {
+		return nil
+	}
+	return x
+}
+
+// readWhole decodes an object. It refuses one with fields that this agent does not know, because a merge would lose them.
+func readWhole(o cluster.Object) (manifest.Object, error) {
+	if fields := objects.UnknownFields(o); len(fields) > 0 {
+		return nil, fmt.Errorf("a newer picketd wrote %s", strings.Join(fields, ", "))
+	}
+	object, _, err := objects.Read(o)
+	return object, err
+}
+
+func mergeInto(into, base manifest.Object, o cluster.Object) (api.Placement, error) {
+	lost, err := readWhole(o)
+	if err != nil {
+		return api.Placement{}, err
+	}
+	return api.Place(base, lost, into)
+}
+
+// baseOf returns the common ancestor of an object and others. If there are several, it merges them.
+func (m *Manager) baseOf(o cluster.Object, others ...cluster.Object) (base manifest.Object, elsewhere bool, err error) {
+	common, elsewhere, ok := m.Store.Common(o, others...)
+	if !ok {
+		return nil, elsewhere, errNoCommonBase
+	}
+	if base, err = readWhole(common[0]); err != nil {
+		return nil, true, err
+	}
+	for i, next := range common[1:] {
+		older, elsewhere, err := m.baseOf(next, common[:i+1]...)
+		if err != nil {
+			return nil, elsewhere, err
+		}
+		p, err := mergeInto(base, older, next)
+		if err != nil {
+			return nil, false, err
+		}
+		base = p.Object
+	}
+	return base, false, nil
+}
+
+// writerOf returns the version that gave a field the value that it has in o. It finds only versions that are stored here and that the
+// other object does not descend from.
+func (m *Manager) writerOf(clash api.Clash, o, other cluster.Object) cluster.Object {
+	now, _, err := objects.Read(o)
+	if err != nil {
+		return o
+	}
+	writer := o
+	for _, earlier := range slices.Backward(m.Store.Ancestors(o)) {
+		if was, _, err := objects.Read(earlier); err != nil || !clash.Same(was, now) {
+			break
+		}
+		if known, _ := other.DescendsFrom(earlier); !known {
+			writer = earlier
+		}
+	}
+	return writer
+}

@@ -1,0 +1,62 @@
+package core
+
+import (
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/pods"
+)
+
+// ConfigReader returns ConfigMaps and Secrets to the pods' workers. It reads the cache, never the loop.
+type ConfigReader struct{ Cache *api.Cache }
+
+func (c ConfigReader) ConfigMap(namespace, name string) (*corev1.ConfigMap, bool) {
+	obj, ok := c.Cache.Get(objects.ResourceConfigMaps, namespace, name)
+	if !ok {
+		return nil, false
+	}
+	cm, ok := obj.(*corev1.ConfigMap)
+	return cm, ok
+}
+
+func (c ConfigReader) Secret(namespace, name string) (*corev1.Secret, bool) {
+	obj, ok := c.Cache.Get(objects.ResourceSecrets, namespace, name)
+	if !ok {
+		return nil, false
+	}
+	s, ok := obj.(*corev1.Secret)
+	return s, ok
+}
+
+// NodeObject returns a host's Node as users see it; nil if there is none. The caller must not change it.
+func (e *Env) NodeObject(name string) *corev1.Node {
+	o, _ := e.Cache.Get(nodes.Resource, "", name)
+	n, _ := o.(*corev1.Node)
+	return n
+}
+
+// OwnPods lists the pods of this host.
+func OwnPods(e *Env) (list []*corev1.Pod) {
+	for _, o := range e.Cache.Stored(pods.Resource) {
+		if p := o.(*corev1.Pod); p.Spec.NodeName == e.Node.Name {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// ListCached lists the objects of a resource that are of type T. The caller must not change them.
+func ListCached[T any](e *Env, resource schema.GroupResource) []T {
+	var list []T
+	for _, o := range e.Cache.List(resource, "", labels.Everything(), fields.Everything()) {
+		if t, ok := any(o).(T); ok {
+			list = append(list, t)
+		}
+	}
+	return list
+}

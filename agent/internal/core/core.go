@@ -1,0 +1,168 @@
+// Package core has what all owners of the agent's state share: the store, the API's cache, this host's Node, and the ways into the loop.
+package core
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	goruntime "runtime"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/runtime"
+)
+
+// Env is shared by all owners. Level, OutdatedReason, RemovedReason, Objects and Node (except its name) belong to the loop's goroutine, as do
+// Commit, CheckWritable and RetryOnConflict. Any goroutine may use the rest; Do runs a function in the loop.
+type Env struct {
+	Log          *slog.Logger
+	Fleet        *fleet.Connection
+	Store        *cluster.Store // the fleet's objects
+	State        *state.State
+	Cache        *api.Cache
+	Events       *events.Recorder
+	Runtime      ContainerRuntime
+	Now          func() time.Time
+	LeastWork    time.Duration // how long paced work takes at least: for tests in virtual time, which stands still meanwhile
+	Objects      Router
+	Requests     chan func()
+	Stopped      chan struct{} // closed when run has returned; from then on nothing reads calls
+	StartedAt    time.Time
+	ContainerdUp atomic.Bool // containerd answers
+	// ---- touched by run only
+	Node           *nodes.Node // this host's; it is in nodes too
+	KnownLevel     uint        // the highest fleet level that this agent knows
+	Level          uint        // the fleet level
+	OutdatedReason string      // why this agent plans nothing; "" when it knows the fleet level
+	RemovedReason  string      // why this host is not in the fleet, "" when it is
+}
+
+const (
+	// Tick is the longest time that the loop sleeps, so that the liveness check can tell an idle loop from a stuck one.
+	Tick = 5 * time.Second
+	// RuntimeTimeout is the timeout of the agent's own calls to containerd, which may accept a call and never answer.
+	RuntimeTimeout = 10 * time.Second
+)
+
+// WaitForSync waits until a host that has just started has received what it missed, but no longer than fleet.SyncTimeout after its start.
+// Otherwise its write could lose to newer ones, and it would fetch images from a registry that other hosts have.
+func (e *Env) WaitForSync(ctx context.Context) {
+	ctx, cancel := context.WithDeadline(ctx, e.StartedAt.Add(fleet.SyncTimeout))
+	defer cancel()
+	e.Fleet.WaitSynced(ctx)
+}
+
+// ContainerRuntime is the part of package runtime that the agent uses. The pods' workers use only pod.Runtime.
+type ContainerRuntime interface {
+	pod.Runtime
+	Containers(ctx context.Context) ([]runtime.ContainerStatus, error)
+	AllUsage(ctx context.Context, ids []string) (map[string]runtime.Usage, error)
+	Traffic(podUIDs []string) map[string][]runtime.Interface
+	PodUIDs(ctx context.Context) ([]string, error)
+	Subscribe(ctx context.Context) <-chan runtime.Event
+	Version(ctx context.Context) (string, error)
+	ImportImages(ctx context.Context) error
+	ImageUsage() (count int, bytes int64)
+	ImageTraffic() (peers, registries int64)
+	ImagesReceived() []runtime.ReceivedImage
+	OpenImageBlob(ctx context.Context, digest string) (*runtime.ImageBlob, error)
+	ImageStore(ctx context.Context) (string, error)
+	PresentImages(ctx context.Context) (map[string]string, error)
+	ImageRoomWanted() <-chan struct{}
+	NetworkRefused() string
+	LayerUsage(ctx context.Context, id string) (int64, error)
+	FlushLog(ctx context.Context, id string) error
+	Attach(ctx context.Context, id string, a runtime.AttachConfig) error
+	Dial(ctx context.Context, p runtime.PodConfig, port uint16) (net.Conn, error)
+	CollectImages(ctx context.Context, pinned []string) (runtime.ImageCollection, error)
+	ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtime.ResolvedImage, error)
+	ImportImage(ctx context.Context, archive io.Reader, size int64) ([]runtime.ImportedImage, error)
+	Close() error
+}
+
+// Router passes stored objects to the owners that they concern. The loop implements it. All calls are synchronous.
+type Router interface {
+	// BeforePut is called before objects of users are written. After an error none is written.
+	BeforePut() error
+	// BeforeCommit returns the writes with those that belong in the same transaction.
+	BeforeCommit([]cluster.Write) []cluster.Write
+	// Apply applies one stored object.
+	Apply(cluster.Object) error
+	// ApplyAll applies stored objects, and reports those that cannot be read.
+	ApplyAll([]cluster.Object)
+	// Refresh applies the objects that other hosts have written.
+	Refresh()
+}
+
+// Warn reports a problem of this host in the log and as an event of its Node. It is safe for concurrent use.
+func (e *Env) Warn(reason string, err error) {
+	e.Log.Warn("trouble", "reason", reason, "error", err)
+	e.Events.Record(e.Node.Reference(), corev1.EventTypeWarning, reason, err.Error())
+}
+
+// ReportFailure is trouble for an operation that is retried. It logs an error, so the failure becomes a condition if it recurs (health.Failures).
+func (e *Env) ReportFailure(reason string, err error) {
+	e.Log.Error("operation failed", "reason", reason, "error", err)
+	e.Events.Record(e.Node.Reference(), corev1.EventTypeWarning, reason, err.Error())
+}
+
+// Do runs f in the loop, waits for it and returns its error. If ctx ends first, f may still run. A panic in f is returned as an error,
+// so that one bad request or manifest cannot crash the agent, or crash-loop it.
+func (e *Env) Do(ctx context.Context, f func() error) error {
+	done := make(chan error, 1)
+	call := func() {
+		defer func() {
+			if r := recover(); r != nil {
+				stack := make([]byte, 8<<10)
+				e.Log.Error("panic", "panic", r, "stack", string(stack[:goruntime.Stack(stack, false)]))
+				done <- fmt.Errorf("picketd has a bug: %v", r)
+			}
+		}()
+		done <- f()
+	}
+	select {
+	case e.Requests <- call:
+	case <-e.Stopped:
+		return apierrors.NewServiceUnavailable("picketd is shutting down")
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Signal signals a channel with a buffer of one. It does nothing when a signal is already pending.
+func Signal(bell chan struct{}) {
+	select {
+	case bell <- struct{}{}:
+	default:
+	}
+}
+
+// Task is work that an owner has scheduled for a later round.
+type Task struct {
+	Due time.Time // zero is never
+	Run func()
+}
+
+// Inform reports something about this host, which is no problem, in the log and as an event of its Node.
+func (e *Env) Inform(reason, message string) {
+	e.Log.Info(message, "reason", reason)
+	e.Events.Record(e.Node.Reference(), corev1.EventTypeNormal, reason, message)
+}

@@ -1,0 +1,98 @@
+package core
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/cluster"
+)
+
+// AnyKey is the key of no object. It stands for all those that any door may write.
+const AnyKey = ""
+
+// CheckWritable returns an error if this host may not write an object now.
+func (e *Env) CheckWritable(key string) error {
+	why := cmp.Or(e.RemovedReason, e.OutdatedReason)
+	if _, own := nodes.OfKey(key); !own && why != "" {
+		return &cluster.NotPermittedError{Reason: "nothing can be written here: " + why}
+	}
+	return fleet.CheckPermitted(cluster.Signer{Node: e.Node.Name, Door: e.Fleet.SelfIsDoor()}, key)
+}
+
+// RetryOnConflict retries a write that failed because another host had just changed the object. It reads that change first.
+func (e *Env) RetryOnConflict(write func() error) error {
+	for range 10 {
+		if err := write(); !errors.Is(err, cluster.ErrUnseen) {
+			return err
+		}
+		e.Objects.Refresh()
+	}
+	return apierrors.NewServiceUnavailable("other hosts change the object all the time; try again")
+}
+
+// CheckPreconditions returns the API's error if a write does not fit the current object.
+func CheckPreconditions(w api.Write, current api.Object, exists bool) error {
+	switch {
+	case w.Create && exists:
+		return apierrors.NewAlreadyExists(w.Resource, w.Name)
+	case !w.Create && !exists:
+		return apierrors.NewNotFound(w.Resource, w.Name)
+	case !exists:
+		return nil
+	case w.Object != nil && w.Resource != pods.Resource && current.GetDeletionTimestamp() != nil:
+		return apierrors.NewConflict(w.Resource, w.Name, errors.New("it was deleted and ends with its last pod; try again when it is gone"))
+	case w.UID != "" && w.UID != current.GetUID():
+		return apierrors.NewConflict(w.Resource, w.Name, fmt.Errorf("precondition failed: UID in precondition: %s, UID in object meta: %s", w.UID, current.GetUID()))
+	case w.ResourceVersion != "" && w.ResourceVersion != current.GetResourceVersion():
+		return apierrors.NewConflict(w.Resource, w.Name, errors.New("the object has been modified; please apply your changes to the latest version and try again"))
+	}
+	return nil
+}
+
+// AsStatus converts errors, for example of a full or read-only disk, to answers that a kubectl user understands.
+func AsStatus(err error) error {
+	var status apierrors.APIStatus
+	var tooLarge *cluster.TooLargeError
+	var forbidden *cluster.NotPermittedError
+	switch {
+	case errors.As(err, &status), errors.Is(err, cluster.ErrUnseen):
+		return err
+	case errors.As(err, &tooLarge):
+		return apierrors.NewRequestEntityTooLargeError(tooLarge.Error())
+	case errors.As(err, &forbidden):
+		return &apierrors.StatusError{ErrStatus: metav1.Status{
+			Status: metav1.StatusFailure, Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: forbidden.Error(),
+		}}
+	}
+	return apierrors.NewInternalError(fmt.Errorf("nothing was changed: %w", err))
+}
+
+// Commit saves writes in one transaction, sends the stored objects to other hosts, and publishes them.
+func (e *Env) Commit(writes []cluster.Write) error {
+	if len(writes) == 0 {
+		return nil
+	}
+	if err := e.CheckWritable(writes[0].Key); err != nil {
+		return err
+	}
+	stored, err := e.Store.PutAll(e.Objects.BeforeCommit(writes))
+	if err != nil {
+		return err
+	}
+	e.Fleet.Send(stored)
+	for _, o := range stored {
+		if err := e.Objects.Apply(o); err != nil {
+			return err
+		}
+	}
+	return nil
+}

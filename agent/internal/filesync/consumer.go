@@ -1,0 +1,164 @@
+package filesync
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// Consumer applies the files of the manifests directory (manifest.Directory) through the loop, and remembers their errors.
+type Consumer struct {
+	manager *Manager
+
+	mu     sync.Mutex
+	errors map[string]manifest.Errors // by path; empty for a file without errors
+
+	// applied are the files that were applied, by path. told is the last message that all hosts received about files that are not in
+	// force. Only the directory's calls use these two.
+	applied     map[string]*appliedFile
+	lastMessage string
+}
+
+// NewConsumer returns a Consumer that has not seen a file yet.
+func NewConsumer(m *Manager) *Consumer {
+	return &Consumer{manager: m, errors: map[string]manifest.Errors{}, applied: map[string]*appliedFile{}}
+}
+
+// Applied returns the hash of the content that was last applied here from a path.
+func (f *Consumer) Applied(path string) (hash [sha256.Size]byte, known bool) {
+	file, known := f.manager.State.Applied(path)
+	return file.Hash, known
+}
+
+// Keep forgets the files that no longer exist, and reports which of their objects still do. If the disk is full, a later call forgets
+// them. Keep compares the other files with the objects in force.
+func (f *Consumer) Keep(paths []string) {
+	defer f.compareAll(paths)
+	gone, err := f.manager.State.KeepApplied(paths)
+	if err != nil {
+		f.manager.Log.Error("manifest files that are gone cannot be forgotten yet", "error", err)
+		return
+	}
+	for path, file := range gone {
+		var left []string
+		for _, key := range slices.Sorted(maps.Keys(file.Older)) {
+			ref, _ := objects.RefOf(key)
+			if _, there := f.manager.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name); there {
+				left = append(left, ref.String())
+			}
+		}
+		if len(left) > 0 {
+			f.manager.Events.Record(f.manager.Node.Reference(), corev1.EventTypeNormal, "ManifestRemoved",
+				fmt.Sprintf("%s is gone, which deletes nothing: until kubectl delete there is still %s", path, strings.Join(left, ", ")))
+		}
+	}
+}
+
+// Apply writes all of the file's objects or none. The loop does not wait until it is saved that the file was applied. If that is
+// lost, the file is applied again, which changes nothing.
+func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
+	before, _ := f.manager.State.Applied(c.Path)
+	var older state.Contents
+	for _, object := range c.File.Objects {
+		if ds, ok := object.(*appsv1.DaemonSet); ok {
+			f.manager.tags.Digests.PrefetchLocal(ctx, ds)
+		}
+	}
+	err := f.manager.Do(ctx, func() error {
+		return f.manager.RetryOnConflict(func() (err error) {
+			older, err = f.manager.WriteFile(c.Path, before, c.File.Objects)
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+	for _, s := range c.File.Skipped {
+		f.manager.Log.Info("manifest has an object that does nothing here; it is left out", "file", c.Path, "object", s.String())
+		f.manager.Events.Record(f.manager.Node.Reference(), corev1.EventTypeNormal, "ManifestSkipped",
+			fmt.Sprintf("%s: %s does nothing here and is left out", filepath.Base(c.Path), s))
+	}
+	for _, w := range c.File.Warnings {
+		f.manager.Log.Warn("manifest asks for something that is not honoured", "file", c.Path, "object", w.Ref.String(), "field", w.Field, "what", w.Text)
+	}
+	f.SetErrors(c.Path, nil)
+	f.applied[c.Path] = &appliedFile{hash: c.Hash, objects: c.File.Objects}
+	f.compareFile(f.applied[c.Path], 0)
+	f.reportOutdated()
+	return f.manager.State.SetApplied(c.Path, state.AppliedFile{Format: state.AppliedFormat, Hash: c.Hash, Older: older})
+}
+
+// Report stores the errors of a file, or of the directory itself, and publishes them to all hosts.
+func (f *Consumer) Report(path string, errs manifest.Errors) {
+	f.SetErrors(path, errs)
+	wrong := f.ErrorSummary()
+	_ = f.manager.Do(context.Background(), func() error {
+		f.manager.hosts.SetProblem(manifest.ConditionInvalid, "InvalidManifest", wrong)
+		return nil
+	}) // fails when the agent ends
+	if len(errs) == 0 {
+		f.manager.Log.Info("manifest is fine again", "file", path)
+		return
+	}
+	for _, e := range errs {
+		f.manager.Warn("InvalidManifest", e)
+	}
+}
+
+func (f *Consumer) SetErrors(path string, errs manifest.Errors) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.errors[path] = errs
+}
+
+const maxErrorsShown = 3 // of a host's manifests
+
+// ErrorSummary returns the message for other hosts: one error of every file, then the other errors, or "" if there are none. It names the
+// files whose errors do not fit in.
+func (f *Consumer) ErrorSummary() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var first, others manifest.Errors
+	var paths, told []string
+	for _, path := range slices.Sorted(maps.Keys(f.errors)) {
+		if errs := f.errors[path]; len(errs) > 0 {
+			first, others, paths = append(first, errs[0]), append(others, errs[1:]...), append(paths, filepath.Base(path))
+		}
+	}
+	all := slices.Concat(first, others)
+	for _, e := range all[:min(len(all), maxErrorsShown)] {
+		told = append(told, nodes.Shorten(e.Error()))
+	}
+	if more := len(all) - maxErrorsShown; more > 0 {
+		text := fmt.Sprintf("%d more are in the events of the host", more)
+		if len(paths) > maxErrorsShown {
+			text += ", also of " + nodes.Shorten(strings.Join(paths[maxErrorsShown:], ", "))
+		}
+		told = append(told, text)
+	}
+	return strings.Join(told, "; ")
+}
+
+// ErrorCounts returns the number of errors of every file, for metrics.
+func (f *Consumer) ErrorCounts() map[string]int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	counts := make(map[string]int, len(f.errors))
+	for path, errs := range f.errors {
+		counts[path] = len(errs)
+	}
+	return counts
+}

@@ -1,0 +1,123 @@
+// Package filesync applies the files of the manifests directory, and reports those that are invalid or no longer in effect.
+package filesync
+
+import (
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/conflicts"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/hosts"
+	"github.com/picketd/picket/agent/internal/levels"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/overwritten"
+	"github.com/picketd/picket/agent/internal/registry"
+	"github.com/picketd/picket/agent/internal/secrets"
+	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/agent/internal/tags"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+// Manager writes the objects of a file. Its methods run in the agent's loop; Consumer calls them from outside.
+type Manager struct {
+	*core.Env
+	hosts     *hosts.Manager
+	secrets   *secrets.Manager
+	registry  *registry.Manager
+	conflicts *conflicts.Manager
+	tags      *tags.Manager
+	levels    *levels.Manager
+}
+
+// New returns a Manager.
+func New(
+	env *core.Env, hosts *hosts.Manager, secrets *secrets.Manager, registry *registry.Manager, conflicts *conflicts.Manager,
+	tags *tags.Manager, levels *levels.Manager,
+) *Manager {
+	return &Manager{Env: env, hosts: hosts, secrets: secrets, registry: registry, conflicts: conflicts, tags: tags, levels: levels}
+}
+
+// WriteFile applies one manifest file: all of its objects or none. All hosts get the same file, some of them late. A late file must
+// not bring back a content that the fleet has had since this host last applied a file from the path, and has replaced. A content that
+// the fleet had before that is written: somebody has returned to it. So is a content that was only applied by hand: no file can be
+// late with it. last is the last file; it is empty for a path that is new here.
+func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manifest.Object) (state.Contents, error) {
+	author := objects.FileAuthor + path
+	var changed []manifest.Object
+	var doubtful []cluster.Object // versions that the file replaces, although it may be older
+	for _, object := range wanted {
+		ref := manifest.RefOf(object)
+		previous, exists := m.Store.Get(objects.Key(ref))
+		if previous.Withheld {
+			if m.CheckWritable(core.AnyKey) != nil {
+				continue // this host does not need it, and could not write it
+			}
+			if !m.secrets.IsContentLost(previous.Key) {
+				return nil, fmt.Errorf("%s: what is in force has not come from the other hosts yet", ref)
+			}
+			previous, exists = cluster.Object{}, false
+		}
+		past := objects.HistoryOf(previous)
+		current, merged, err := m.mergeFile(author, object, previous, exists)
+		switch {
+		case merged == nil && err == nil && past.ByHand(object) && m.CheckWritable(core.AnyKey) == nil:
+			changed = append(changed, current) // marks the content as that of a file
+		case merged == nil && err == nil: // nothing would change
+		case past.Since(last.Older[objects.Key(ref)], last.Format > 0).Has(object) && !past.ByHand(object):
+			m.Warn("ManifestOutdated", fmt.Errorf("%s: %s was not applied: this content of it was %s; to bring it back use kubectl apply, or change it in the file",
+				path, ref, describeChange(previous, object)))
+		case err != nil:
+			return nil, err
+		default:
+			changed = append(changed, merged)
+			if objects.MayBeLate(previous, object, last.Older[objects.Key(ref)]) {
+				doubtful = append(doubtful, previous)
+			}
+		}
+	}
+	if err := m.registry.PutObjects(author, changed...); err != nil {
+		return nil, err
+	}
+	for _, previous := range doubtful {
+		now, _ := m.Store.Get(previous.Key)
+		m.conflicts.Overwrites.Add(overwritten.ToFile(now, previous), m.Now())
+	}
+	var written []manifest.Ref
+	for _, object := range changed {
+		written = append(written, manifest.RefOf(object))
+	}
+	m.levels.WarnIfUnprotected(path, written)
+	older := state.Contents{}
+	for _, object := range wanted {
+		key := objects.Key(manifest.RefOf(object))
+		now, _ := m.Store.Get(key)
+		past := objects.HistoryOf(now)
+		older[key] = past[:max(0, past.Index(object))]
+	}
+	return older, m.conflicts.Overwrites.Save()
+}
+
+// mergeFile merges a file's object into the current one, with kubectl's three-way merge. merged is nil if nothing would change. The
+// file owns the fields that it changes: a server-side apply of them reports a conflict that names the file.
+func (m *Manager) mergeFile(author string, object manifest.Object, previous cluster.Object, exists bool) (current, merged manifest.Object, err error) {
+	if exists && !previous.Deleted {
+		if current, _, err = objects.Read(previous); err != nil {
+			return nil, nil, err
+		}
+	}
+	merged, changed, err := manifest.Apply(current, object)
+	if err != nil || !changed {
+		return current, nil, err
+	}
+	if errs := manifest.Validate(merged, current); len(errs) > 0 {
+		return nil, nil, fmt.Errorf("%s: %w", manifest.RefOf(object), errs.ToAggregate())
+	}
+	if n, ok := merged.(*corev1.Node); ok {
+		return nil, nil, fmt.Errorf("node %s: a Node is configured in its own picketd.yaml or with kubectl label and taint, not by a manifest file", n.Name)
+	}
+	api.Manage(current, merged, author)
+	return current, merged, nil
+}

@@ -1,0 +1,144 @@
+package filesync
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+const (
+	// OutdatedAfter is how long after a change by others a file may count as not in force. Until then, a file that replaces it may be on
+	// its way to all hosts.
+	OutdatedAfter = 10 * time.Minute
+	// maxOutdatedMessage bounds the message about a host's files that are not in force, in bytes. All hosts store it.
+	maxOutdatedMessage = 4096
+)
+
+// appliedFile is a manifest file that was applied here, and the result of comparing it with the objects in force.
+type appliedFile struct {
+	hash     [sha256.Size]byte
+	objects  []manifest.Object
+	compared []cluster.Version // of the objects at the last comparison
+	outdated string            // how the file's objects were changed since, "" if they are in force
+}
+
+// compareAll finds the files that are not in force, and publishes them. paths are all existing files, sorted.
+func (f *Consumer) compareAll(paths []string) {
+	maps.DeleteFunc(f.applied, func(path string, _ *appliedFile) bool {
+		_, there := slices.BinarySearch(paths, path)
+		return !there
+	})
+	for _, path := range paths {
+		applied, known := f.manager.State.Applied(path)
+		if held := f.applied[path]; known && (held == nil || held.hash != applied.Hash) {
+			file := manifest.CheckFile(path)
+			if file.Hash != applied.Hash {
+				continue // it is about to be applied
+			}
+			f.applied[path] = &appliedFile{hash: file.Hash, objects: file.File.Objects}
+		}
+		if held := f.applied[path]; held != nil {
+			f.compareFile(held, OutdatedAfter)
+		}
+	}
+	f.reportOutdated()
+}
+
+// reportOutdated publishes to all hosts which files are not in force, and why.
+func (f *Consumer) reportOutdated() {
+	var told []string
+	for _, path := range slices.Sorted(maps.Keys(f.applied)) {
+		if text := f.applied[path].outdated; text != "" {
+			told = append(told, filepath.Base(path)+": "+text)
+		}
+	}
+	for i, size := 0, 0; i < len(told); i++ {
+		if size += len(told[i]); size > maxOutdatedMessage {
+			told = append(told[:i], fmt.Sprintf("%d more files", len(told)-i))
+			break
+		}
+	}
+	message := strings.Join(told, "; ")
+	if message != "" {
+		message += "; picket apply -f brings back what a file says"
+	}
+	if message == f.lastMessage {
+		return
+	}
+	err := f.manager.Do(context.Background(), func() error {
+		f.manager.hosts.SetProblem(manifest.ConditionOutdated, "ManifestOutdated", message)
+		return nil
+	})
+	if err == nil { // else the agent ends
+		f.lastMessage = message
+	}
+}
+
+// compareFile compares a file with the objects in force, unless they have not changed since it last did, or others have changed one
+// within patience.
+func (f *Consumer) compareFile(file *appliedFile, patience time.Duration) {
+	var versions []cluster.Version
+	var outdated []string
+	for _, object := range file.objects {
+		ref := manifest.RefOf(object)
+		now, _ := f.manager.Store.Get(objects.Key(ref))
+		if versions = append(versions, now.Version); file.outdated == "" && f.manager.Now().Sub(now.Time) < patience {
+			return
+		}
+	}
+	if slices.Equal(versions, file.compared) {
+		return
+	}
+	for _, object := range file.objects {
+		if now, exists := f.manager.Store.Get(objects.Key(manifest.RefOf(object))); exists && !isApplied(now, object) {
+			outdated = append(outdated, fmt.Sprintf("%s was %s", manifest.RefOf(object), describeChange(now, object)))
+		}
+	}
+	file.compared, file.outdated = versions, strings.Join(outdated, ", ")
+}
+
+// isApplied reports whether applying a file's object would change nothing except the last-applied annotation.
+func isApplied(now cluster.Object, object manifest.Object) bool {
+	if now.Deleted {
+		return false
+	}
+	current, _, err := objects.Read(now)
+	if err != nil || now.Withheld {
+		return true // the object that cannot be read is reported elsewhere
+	}
+	merged, changed, err := manifest.Apply(current, object)
+	if err != nil || !changed {
+		return err == nil
+	}
+	current = current.DeepCopyObject().(manifest.Object)
+	for _, o := range []manifest.Object{merged, current} {
+		annotations := maps.Clone(o.GetAnnotations())
+		delete(annotations, corev1.LastAppliedConfigAnnotation)
+		o.SetAnnotations(annotations)
+	}
+	return apiequality.Semantic.DeepEqual(merged, current)
+}
+
+// describeChange describes how a file's object was changed, by whom and when.
+func describeChange(now cluster.Object, object manifest.Object) string {
+	what := "replaced"
+	switch {
+	case now.Deleted:
+		what = "deleted"
+	case now.Content == manifest.AppliedHash(object):
+		what = "changed"
+	}
+	return fmt.Sprintf("%s by %s at %s", what, now.Author, now.Time.UTC().Format(time.RFC3339))
+}

@@ -1,0 +1,122 @@
+package fleet
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// Certificates can be withdrawn before they expire: a host's by a newer one or by its deletion, a user's by a revocation.
+
+const (
+	// ExpiredFor is how long objects stay valid after their signer's certificate has expired: clocks differ.
+	ExpiredFor = 24 * time.Hour
+	// clocksDiffer is how far the clocks of a door and of the machine with the authority may differ unnoticed.
+	clocksDiffer = time.Hour
+)
+
+// CallerOf returns the host that sent a request.
+func (f *Connection) CallerOf(r *http.Request) (string, error) {
+	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
+		return "", errors.New("this is for other hosts' agents")
+	}
+	by, err := f.Peers.Caller(r.TLS.VerifiedChains[0][0])
+	return by.Node, err
+}
+
+// withdrawsAccess reports whether an object takes effect even if it cannot be saved: a revocation, and the removal of a deleted host's
+// labels, which decide about its Secrets.
+func withdrawsAccess(o cluster.Object) bool {
+	if !o.Deleted {
+		return objects.IsRevocation(o.Key)
+	}
+	ref, err := objects.RefOf(o.Key)
+	return err == nil && ref.Kind == manifest.KindNode
+}
+
+// IsProtected reports whether the fleet refuses what was signed with a withdrawn certificate.
+func (f *Connection) IsProtected() bool { return f.Level.Load() >= fleetlevel.Guarded }
+
+// RefuseSigner returns why objects that a host has signed with a certificate are refused, for cluster.Seal. All hosts must agree about
+// that, so it depends on the fleet level.
+func (f *Connection) RefuseSigner(by cluster.Signer) error {
+	switch {
+	case !f.IsProtected():
+		return nil
+	case f.Roster.Replaced(by.Node, time.Unix(by.Issued, 0)):
+		return fmt.Errorf("%s, which signed it, has a newer certificate since", by.Node)
+	case time.Since(time.Unix(by.Expires, 0)) > ExpiredFor:
+		return fmt.Errorf("the certificate of %s, which signed it, has expired", by.Node)
+	}
+	return nil
+}
+
+// refuseNotices returns why the notices of a door about other hosts are refused, for cluster.Roster.
+func (f *Connection) refuseNotices(by cluster.Signer) error {
+	if f.IsProtected() && f.Roster.Refused(by.Node, time.Unix(by.Issued, 0)) {
+		return fmt.Errorf("%s was deleted", by.Node)
+	}
+	return f.RefuseSigner(by)
+}
+
+// RefuseCaller returns why the certificate of a caller is not accepted, for api.Options.Refuse.
+func (f *Connection) RefuseCaller(ctx context.Context, chain []*x509.Certificate, open bool) error {
+	if _, caughtUp := f.Replication.Current(); caughtUp != nil && !open {
+		select {
+		case <-caughtUp:
+		case <-ctx.Done():
+		}
+	}
+	cert := chain[0]
+	switch host := slices.Contains(cert.Subject.Organization, pki.GroupHosts); {
+	case host && open:
+		return f.Peers.CheckOpen(cert)
+	case host:
+		_, err := f.Peers.Caller(cert)
+		return err
+	}
+	return f.refuseUser(cert, chain[len(chain)-1])
+}
+
+func (f *Connection) refuseUser(cert, authority *x509.Certificate) error {
+	const helps = "ask for a new kubeconfig (picket pki user)"
+	name := cert.Subject.CommonName
+	if time.Now().After(cert.NotAfter) {
+		return fmt.Errorf("the certificate of %s expired on %s: %s", name, cert.NotAfter.UTC().Format(time.DateOnly), helps)
+	}
+	if id := f.Identity(); !slices.ContainsFunc(id.AuthorityCertificates(), func(ca []byte) bool { return bytes.Equal(ca, authority.Raw) }) {
+		if _, err := cert.Verify(x509.VerifyOptions{Roots: id.Authorities, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}); err != nil {
+			return fmt.Errorf("the certificate of %s is of an authority that this host no longer trusts: %s", name, helps)
+		}
+	}
+	for _, key := range []string{objects.RevocationOfUser(name), objects.RevocationOfSerial(pki.Serial(cert))} {
+		if o, ok := f.Store.Get(key); ok {
+			if r, err := objects.ReadRevocation(o); err != nil || r.Covers(cert) {
+				return fmt.Errorf("the certificate of %s was revoked on %s: %s%s", name, cmp.Or(r.Time, o.Time).UTC().Format(time.DateOnly), helps, suspectClock(r, cert))
+			}
+		}
+	}
+	return nil
+}
+
+// suspectClock returns what to add for a user whose certificate was made so shortly before the revocation that it may be the new one.
+func suspectClock(r pki.Revocation, cert *x509.Certificate) string {
+	made := pki.Made(cert)
+	if r.Serial != "" || r.Time.Sub(made) > clocksDiffer {
+		return ""
+	}
+	return fmt.Sprintf("; if this is the new one, the clock of the machine that made it is behind: it was made at %s, and only those made after %s are accepted",
+		made.UTC().Format(time.RFC3339), r.Time.UTC().Format(time.RFC3339))
+}

@@ -1,0 +1,129 @@
+package fleet
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+const (
+	// LevelConfirms is the first level whose releases apply withdrawn certificates from memory, and confirm them.
+	LevelConfirms = 7
+	// maxUnconfirmedListed is how many hosts that have not confirmed get a message of their own. Doors come first.
+	maxUnconfirmedListed = 20
+)
+
+// Confirmations implements api.Confirmations. It does not use the loop, so any goroutine may call it.
+type Confirmations struct{ Fleet *Connection }
+
+// ConfirmRevocation asks every host: users can connect to plain hosts too.
+func (c Confirmations) ConfirmRevocation(ctx context.Context, r api.Revocation) []metav1.StatusCause {
+	key := objects.RevocationOfUser(r.User)
+	if r.Serial != "" {
+		key = objects.RevocationOfSerial(r.Serial)
+	}
+	return c.causes("the revocation", c.Fleet.Replication.ConfirmObject(ctx, key, c.hosts(true)))
+}
+
+// ConfirmDeletion asks the doors. It asks plain hosts only if the deleted host is a door: a plain host can get little from them.
+func (c Confirmations) ConfirmDeletion(ctx context.Context, node string) []metav1.StatusCause {
+	hosts := c.hosts(c.Fleet.IsDoor(node))
+	var first []cluster.Confirmation // the first release has no request that shows its roster
+	hosts = slices.DeleteFunc(hosts, func(h cluster.Confirmer) bool {
+		if level, known := c.levelOf(h.Node); !known || level > 0 {
+			return false
+		}
+		first = append(first, cluster.Confirmation{Node: h.Node, Err: errCannotConfirm})
+		return true
+	})
+	return c.causes("the deletion of "+node, append(c.Fleet.Replication.ConfirmDeletion(ctx, node, hosts), first...))
+}
+
+var errCannotConfirm = errors.New("its picketd is too old to confirm")
+
+// hosts returns the doors of the fleet, followed by the plain hosts if plain is set.
+func (c Confirmations) hosts(plain bool) []cluster.Confirmer {
+	var doors, others []cluster.Confirmer
+	for _, s := range c.Fleet.Roster.All() {
+		door := c.Fleet.IsDoor(s.Node)
+		if s.State >= cluster.RosterLeft || !door && !plain {
+			continue
+		}
+		level, known := c.levelOf(s.Node)
+		if h := (cluster.Confirmer{Node: s.Node, Older: known && level < LevelConfirms}); door {
+			doors = append(doors, h)
+		} else {
+			others = append(others, h)
+		}
+	}
+	return append(doors, others...)
+}
+
+// levelOf returns the highest fleet level that a host's release knows; false if the host has not reported it.
+func (c Confirmations) levelOf(node string) (uint, bool) {
+	var report nodes.Report
+	o, ok := c.Fleet.Store.Get(nodes.Key(node))
+	if !ok || json.Unmarshal(o.Body, &report) != nil {
+		return 0, false
+	}
+	return report.Level, true
+}
+
+// causes returns what a user has to know of the answers. change is what the hosts were asked to confirm.
+func (c Confirmations) causes(change string, answers []cluster.Confirmation) (causes []metav1.StatusCause) {
+	var unlisted, unsaved []string
+	saved := false
+	for _, a := range answers {
+		switch {
+		case a.Err == nil && a.Saved:
+			saved = true
+		case a.Err == nil:
+			unsaved = append(unsaved, a.Node)
+		case len(causes) == maxUnconfirmedListed:
+			unlisted = append(unlisted, a.Node)
+		default:
+			causes = append(causes, metav1.StatusCause{Type: pki.CauseNotConfirmed, Field: a.Node, Message: c.unconfirmed(change, a)})
+		}
+	}
+	if len(unlisted) > 0 {
+		causes = append(causes, metav1.StatusCause{Type: pki.CauseNotConfirmed, Message: fmt.Sprintf(
+			"further hosts have not confirmed %s: %s; picket status lists the hosts that have problems", change, objects.ListKeys(unlisted))})
+	}
+	switch names := nodes.Shorten(strings.Join(unsaved, ", ")); {
+	case len(unsaved) == 0:
+	case saved:
+		causes = append(causes, metav1.StatusCause{Type: pki.CauseNotSaved, Message: fmt.Sprintf(
+			"%s is in effect on %s, but could not be saved there: free disk space in dataDir; until then, a restart of picketd there needs another host to get it back", change, names)})
+	default:
+		causes = append(causes, metav1.StatusCause{Type: pki.CauseNotDurable, Message: fmt.Sprintf(
+			"%s is in effect on %s, but no host could save it, and it is lost if picketd restarts there: free disk space in dataDir first; it is then saved automatically", change, names)})
+	}
+	return causes
+}
+
+// unconfirmed returns the cause and the next step for a host that has not confirmed a change.
+func (c Confirmations) unconfirmed(change string, a cluster.Confirmation) string {
+	role := "plain host"
+	if c.Fleet.IsDoor(a.Node) {
+		role = "door"
+	}
+	next := "if it is down, it gets the change before it answers again; if it runs, restore its network or stop picketd there; if it is gone for good, run picket delete node " + a.Node
+	switch {
+	case errors.Is(a.Err, errCannotConfirm):
+		next = "check with picket get nodes on " + a.Node
+	case errors.Is(a.Err, cluster.ErrNotInEffect):
+		next = "run picket status on " + a.Node + " and check its disk space, or stop picketd there"
+	}
+	return fmt.Sprintf("%s %s has not confirmed %s and may still accept the certificate (%s): %s", role, a.Node, change, nodes.Shorten(a.Err.Error()), next)
+}

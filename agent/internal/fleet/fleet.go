@@ -1,0 +1,393 @@
+// Package fleet connects this host to its fleet: it opens the data that hosts share, starts gossip and replication, and decides which
+// certificates are accepted and which host may get which Secret. It does not use the agent's loop.
+package fleet
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+	"go.etcd.io/bbolt"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/metrics"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// QuietAfter is how long, at least, a host gives no sign of life before it counts as quiet. Updates do not rely on quiet hosts.
+const QuietAfter = 2 * time.Second
+
+const (
+	// SyncTimeout is how long a starting host waits for data of other hosts before it reads its manifests directory.
+	SyncTimeout = 10 * time.Second
+	// announceTimeout is how long a leaving host may take to announce it.
+	announceTimeout = 5 * time.Second
+)
+
+// Connection connects this host to the fleet. It has the data that hosts share (store, roster, statuses) and, after join, the membership
+// and the replication. The loop reads from it which hosts there are, and hands it what other hosts must receive; these calls never
+// wait for the network.
+type Connection struct {
+	Settings Settings
+	log      *slog.Logger
+	Identity func() *pki.Identity
+	DB       *bbolt.DB
+	auth     cluster.Authenticator
+	Store    *cluster.Store
+	Roster   *cluster.Roster
+	Statuses *cluster.Statuses
+	Level    atomic.Uint32 // the fleet level, for any goroutine
+	Needs    needs
+	Grants   func(node, key string) bool // set by the loop before join
+
+	// Wire replaces the network in tests. A nil field means the real one.
+	Wire struct {
+		Transport memberlist.NodeAwareTransport
+		Dial      func(ctx context.Context, network, address string) (net.Conn, error)
+	}
+
+	// Nil until join.
+	Membership  *cluster.Membership
+	Peers       *cluster.Peers
+	Replication *cluster.Replication
+}
+
+// Settings are the parts of the agent's configuration that the owners of its state need.
+type Settings struct {
+	Node, Name     string // of this host and of its fleet
+	NameConfigured bool   // name is the value of cluster.name
+	NameIgnored    error  // why cluster.name is not in effect; nil if it is
+	Version        string // of picketd
+	SeeksOthers    bool   // cluster.join lists other hosts
+	Gossip         cluster.GossipConfig
+	ReapAfter      time.Duration
+	StateKeys      StateKeys // encrypt the contents of Secrets and ConfigMaps in the state file
+
+	ConfigFile, DataDir, PKIDir, StateKeyFile, CniConf string
+}
+
+// Open reads what this host has stored of the fleet. It does not contact other hosts yet.
+func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Identity, now func() time.Time) (*Connection, error) {
+	f := &Connection{Settings: s, log: log, DB: db, Identity: identity}
+	auth := cluster.Certificates(identity)
+	f.auth = auth
+	var err error
+	if f.Roster, err = cluster.OpenRoster(db, s.Name, auth); err != nil {
+		return nil, err
+	}
+	f.Roster.RefuseSigners(f.refuseNotices)
+	if f.Store, err = cluster.OpenStore(db, s.Node, now); err != nil {
+		return nil, err
+	}
+	if o, ok := f.Store.Get(objects.LevelKey); ok {
+		f.Level.Store(uint32(objects.LevelOf(o)))
+	}
+	f.Store.SealWith(&cluster.Seal{Fleet: s.Name, Auth: auth, Permit: CheckPermitted, Revoked: func(node string, issued int64) bool {
+		return f.Roster.Refused(node, time.Unix(issued, 0))
+	}, Refuse: f.RefuseSigner})
+	f.Store.KeepPrivate(f.privacy())
+	if err := f.Store.Decrypt(f.Settings.StateKeys.Keys...); err != nil {
+		return nil, err
+	}
+	f.Store.ForgetWhen(f.IsVoid)
+	f.Store.ApplyUnsaved(withdrawsAccess)
+	if err := f.Store.Trace(objects.IsMergeable); err != nil {
+		return nil, fmt.Errorf("cannot read the replaced versions of objects in %s: %w", db.Path(), err)
+	}
+	if f.Statuses, err = cluster.OpenStatuses(db, s.Name, s.Node, auth, f.Roster); err != nil {
+		return nil, err
+	}
+	f.Statuses.SignTogether(func() bool { return f.Level.Load() >= fleetlevel.Joint })
+	return f, nil
+}
+
+// CheckPermitted returns an error if a host may not write an object. Only the host itself writes its nodes.Report; only doors write everything
+// else.
+func CheckPermitted(by cluster.Signer, key string) error {
+	owner, own := nodes.OfKey(key)
+	switch {
+	case own && owner != by.Node:
+		return &cluster.NotPermittedError{Reason: fmt.Sprintf("what %s says of itself is not for %s to write", owner, by.Node)}
+	case !own && !by.Door:
+		return &cluster.NotPermittedError{Reason: by.Node + " is no door: its certificate was made with --door=false; apply through another host"}
+	}
+	return nil
+}
+
+// Join starts gossip and replication. A host that finds no other is a fleet of one.
+func (f *Connection) Join(api string) error {
+	s := f.Settings
+	s.Gossip.Transport = f.Wire.Transport
+	var err error
+	f.Membership, err = cluster.StartMembership(cluster.MembershipConfig{
+		Node: s.Node, Fleet: s.Name, API: api, ReapAfter: s.ReapAfter, DB: f.DB, Roster: f.Roster, Log: f.log, Gossip: s.Gossip,
+	})
+	if err != nil {
+		return err
+	}
+	f.Peers = cluster.NewPeers(cluster.PeersConfig{
+		Identity: f.Identity, Roster: f.Roster, Address: f.Membership.API, Heard: f.Membership.Heard, Dial: f.Wire.Dial,
+	})
+	f.Replication = cluster.StartReplication(cluster.ReplicationConfig{
+		Node: f.Settings.Node, Store: f.Store, Statuses: f.Statuses, Membership: f.Membership, Peers: f.Peers, Log: f.log,
+	})
+	f.Replication.FetchContents() // those that cannot be decrypted here
+	return nil
+}
+
+// Close stops gossip without announcing it; other hosts mark this host failed unless leave was called.
+func (f *Connection) Close() error {
+	if f.Membership == nil {
+		return nil
+	}
+	f.Replication.Close()
+	return f.Membership.Close()
+}
+
+// IsAlone reports whether this host knows no other host and looks for none.
+func (f *Connection) IsAlone() bool {
+	return !f.Settings.SeeksOthers && len(f.Roster.All()) <= 1
+}
+
+// Changes returns a channel that receives a value when members may have changed; nil before join.
+func (f *Connection) Changes() <-chan struct{} {
+	if f.Membership == nil {
+		return nil
+	}
+	return f.Membership.Changes()
+}
+
+// Members returns all hosts that are in the roster or were found by gossip.
+func (f *Connection) Members() cluster.Snapshot {
+	if f.Membership == nil {
+		return cluster.Snapshot{Self: f.Settings.Node}
+	}
+	return f.Membership.Snapshot()
+}
+
+// RoundTrips returns the times to other hosts that gossip has measured.
+func (f *Connection) RoundTrips() map[string]time.Duration {
+	times := map[string]time.Duration{}
+	for _, m := range f.Members().Members {
+		if m.RTT > 0 {
+			times[m.Node] = m.RTT
+		}
+	}
+	return times
+}
+
+// Standings returns the states of all hosts, and the version of the roster that they come from. Before join they are those saved
+// earlier; a host that has never joined is a fleet of one.
+func (f *Connection) Standings() (version uint64, list []cluster.Standing) {
+	version = f.Roster.Version() // first: a change in between must not count as read
+	if list = f.Roster.All(); f.Membership == nil && len(list) == 0 {
+		list = []cluster.Standing{{Node: f.Settings.Node, Entry: 1}}
+	}
+	return version, list
+}
+
+// QuietHosts returns the hosts that are alive but have given no sign of life for too long, see QuietAfter.
+func (f *Connection) QuietHosts() map[string]bool {
+	if f.Membership == nil {
+		return nil
+	}
+	return f.Membership.Quiet(QuietAfter)
+}
+
+// PingThen pings a host and calls then if it answers.
+func (f *Connection) PingThen(node string, then func()) {
+	if f.Membership != nil {
+		f.Membership.Ask(node, then)
+	}
+}
+
+// Ping pings a host, and reports whether it answers.
+func (f *Connection) Ping(node string) bool {
+	if f.Membership == nil {
+		return false
+	}
+	_, err := f.Membership.Ping(node)
+	return err == nil
+}
+
+// BumpEntry gives this host an entry in the roster that is higher than all known ones.
+func (f *Connection) BumpEntry() error {
+	if f.Membership == nil {
+		return errors.New("this host is not in a fleet")
+	}
+	return f.Membership.Raise()
+}
+
+// IsSynced reports whether this host has fetched what it lacked from another one. It is true if there is no other host.
+func (f *Connection) IsSynced() bool {
+	if f.Replication == nil || f.IsAlone() {
+		return true
+	}
+	select {
+	case <-f.Replication.Synced():
+		return true
+	default:
+		return false
+	}
+}
+
+// Send sends stored objects to the other hosts.
+func (f *Connection) Send(objects []cluster.Object) {
+	if f.Replication != nil {
+		f.Replication.Tell(objects)
+	}
+}
+
+// SetStatus sets this host's status of a unit; nil withdraws it. All hosts receive it eventually; those in waiting get it directly. An
+// error has been logged already.
+func (f *Connection) SetStatus(unit string, body []byte, waiting ...string) error {
+	said, changed, err := f.Statuses.Say(unit, body)
+	switch {
+	case err != nil:
+		f.log.Error("other hosts do not hear how this one stands", "unit", unit, "error", err)
+	case changed && f.Replication != nil:
+		f.Replication.TellStatus(said, waiting...)
+	}
+	return err
+}
+
+// SelfIsDoor reports whether this host may write objects and forward users' calls.
+func (f *Connection) SelfIsDoor() bool { return f.Identity().Door() }
+
+// IsDoor reports whether a host is a door, by its newest certificate.
+func (f *Connection) IsDoor(node string) bool {
+	if node == f.Settings.Node {
+		return f.SelfIsDoor()
+	}
+	return f.Roster.IsDoor(node)
+}
+
+// IsDeleted reports whether this host was deleted from the fleet.
+func (f *Connection) IsDeleted() bool {
+	s, ok := f.Roster.Standing(f.Settings.Node)
+	return ok && s.State == cluster.RosterDeleted
+}
+
+// DeleteHost deletes another host from the fleet. The deletion is in effect when it returns, even if it cannot be saved.
+func (f *Connection) DeleteHost(node string) error {
+	if f.Membership == nil {
+		return errors.New("this host is not in a fleet")
+	}
+	return f.Membership.Delete(node)
+}
+
+// FetchContents asks other hosts for the contents that this one needs and does not have.
+func (f *Connection) FetchContents() {
+	if f.Replication != nil {
+		f.Replication.FetchContents()
+	}
+}
+
+// WaitSynced waits until this host has fetched what it lacked from another one, at most for SyncTimeout. It reports whether it has.
+func (f *Connection) WaitSynced(ctx context.Context) (complete bool) {
+	if f.Replication == nil || f.IsAlone() {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, SyncTimeout)
+	defer cancel()
+	select {
+	case <-f.Replication.Synced():
+		return f.Replication.Complete(ctx)
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// The methods below implement api.Fleet.
+
+// Peer returns the host that a certificate belongs to, and whether it is a door.
+func (f *Connection) Peer(cert *x509.Certificate) (node string, door bool, err error) {
+	by, err := f.Peers.Caller(cert)
+	return by.Node, by.Door, err
+}
+
+// Transport returns a transport to another host's API.
+func (f *Connection) Transport(node string) (http.RoundTripper, error) {
+	return f.Peers.Transport(node)
+}
+
+// Admit lets a deleted host return to the fleet.
+func (f *Connection) Admit(_ context.Context, node string) error {
+	switch s, ok := f.Roster.Standing(node); {
+	case !ok:
+		return apierrors.NewNotFound(nodes.Resource, node)
+	case s.State != cluster.RosterDeleted:
+		return apierrors.NewBadRequest(fmt.Sprintf("%s was not deleted: its state is %s", node, s.State))
+	}
+	return f.Membership.Admit(node)
+}
+
+// AnnounceLeave announces that this host leaves the fleet.
+func (f *Connection) AnnounceLeave(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
+	defer cancel()
+	return f.Membership.Leave(ctx)
+}
+
+// MetricsSnapshot returns nil before join.
+func (f *Connection) MetricsSnapshot() *metrics.Fleet {
+	if f.Membership == nil {
+		return nil
+	}
+	return &metrics.Fleet{Hosts: f.Membership.Snapshot(), Membership: f.Membership.Stats(), Replication: f.Replication.Stats()}
+}
+
+// IsVoid reports whether an object is an exclusion, a stage or the images of a DaemonSet and has no effect any more. An exclusion's DaemonSet
+// has a later version, or its host has a higher entry or does not count; the DaemonSet of the others was deleted. None of that is ever undone.
+// Safe for concurrent use.
+func (f *Connection) IsVoid(o cluster.Object) bool {
+	if name, ok := objects.ImagesOf(o.Key); ok {
+		ds, known := f.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
+		return known && ds.Deleted && objects.ImagesAreOlder(o.Version, ds.Version.Generation)
+	}
+	e := objects.Exclusion(o.Version) // a stage begins in the same way
+	name, staged := objects.StagedBy(o.Key)
+	if !staged {
+		of, node, ok := objects.Excludes(o.Key)
+		if !ok || len(o.Body) > 0 {
+			return false
+		}
+		if s, listed := f.Roster.Standing(node); listed && (s.Entry > e.Entry() || s.State != cluster.RosterMember) {
+			return true
+		}
+		name = of
+	}
+	ds, ok := f.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
+	return ok && (ds.Deleted || !staged) && e.IsOlder(ds.Version)
+}
+
+// The contents of Secrets and ConfigMaps are encrypted in the state file (cluster.Store.Decrypt). The key is outside of DataDir, so that a
+// copy of the state file does not show them, and outside of api.pki, which people delete for new certificates.
+
+// StateKeys are the keys that were found, each with its file. The first encrypts, all of them decrypt.
+type StateKeys struct {
+	Keys     [][]byte
+	Files    []string
+	Made     bool // this start has made the only one
+	Problems []error
+}
+
+// IsCurrent reports whether this host has what the others have. It does not wait.
+func (f *Connection) IsCurrent() bool {
+	if f.Replication == nil {
+		return true
+	}
+	return f.Replication.IsCurrent() && f.IsSynced()
+}

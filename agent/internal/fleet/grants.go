@@ -1,0 +1,127 @@
+package fleet
+
+import (
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/runtime"
+)
+
+// Grants decides which ConfigMaps, Secrets and images another host may have: those that DaemonSets name which are placed there, in their current
+// template or in the one that the host still runs. Any goroutine may call it.
+type Grants struct {
+	Cache *api.Cache
+	Fleet *Connection
+}
+
+// MayRead reports whether a host may have the content of a ConfigMap or Secret.
+func (g Grants) MayRead(node, key string) bool {
+	ref, err := objects.RefOf(key)
+	return err == nil && g.anyPod(node, ref.Namespace, func(_ map[string]string, spec *corev1.PodSpec) bool {
+		return slices.Contains(manifest.PodRefs(ref.Namespace, spec), ref)
+	})
+}
+
+// anyPod reports whether names is true for a pod that a host runs or is to run. names also gets the annotations of the pod and its DaemonSet.
+func (g Grants) anyPod(node, namespace string, names func(annotations map[string]string, spec *corev1.PodSpec) bool) bool {
+	n, known := g.Cache.Get(nodes.Resource, "", node)
+	if !known {
+		return false
+	}
+	for _, o := range g.Cache.List(objects.ResourceDaemonSets, namespace, nil, nil) {
+		ds := o.(*appsv1.DaemonSet)
+		if !daemonset.Place(ds, nodes.ForPlacement(n.(*corev1.Node))).ShouldContinue {
+			continue
+		}
+		named := func(t *corev1.PodTemplateSpec) bool {
+			return names(labels.Merge(ds.Annotations, t.Annotations), &t.Spec)
+		}
+		if named(&ds.Spec.Template) {
+			return true
+		}
+		if old := g.runningTemplate(node, ds); old != nil && named(old) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(g.barePods(node), func(p *corev1.Pod) bool {
+		return (namespace == metav1.NamespaceAll || p.Namespace == namespace) && names(p.Annotations, &p.Spec) && g.Fleet.isVouched(node, p)
+	})
+}
+
+// barePods returns the pods of a host that belong to no DaemonSet, as it reports them.
+func (g Grants) barePods(node string) []*corev1.Pod {
+	var report nodes.Report
+	o, ok := g.Fleet.Store.Get(nodes.Key(node))
+	if !ok || o.Deleted || decodelimit.Collection.Unmarshal(o.Body, &report) != nil {
+		return nil
+	}
+	return slices.DeleteFunc(report.Pods, func(p *corev1.Pod) bool { return !pods.IsBare(p) })
+}
+
+// runningTemplate returns the template of the revision that a host says it runs; nil if that is not in the DaemonSet's history.
+func (g Grants) runningTemplate(node string, ds *appsv1.DaemonSet) *corev1.PodTemplateSpec {
+	st, ok := g.Fleet.Statuses.Get(node, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}.String())
+	if !ok {
+		return nil
+	}
+	status, err := daemonset.DecodeStatus(st.Body)
+	if err != nil {
+		return nil
+	}
+	for _, o := range g.Cache.List(objects.ResourceRevisions, ds.Namespace, nil, nil) {
+		r := o.(*appsv1.ControllerRevision)
+		if r.Labels[appsv1.ControllerRevisionHashLabelKey] != status.Revision || !slices.ContainsFunc(r.OwnerReferences, func(of metav1.OwnerReference) bool { return of.UID == ds.UID }) {
+			continue
+		}
+		if template, err := daemonset.Template(r); err == nil {
+			return template
+		}
+	}
+	return nil
+}
+
+// AddImages adds the image references of a pod to a set.
+func AddImages(to map[string]bool, pod *corev1.PodSpec) {
+	for _, list := range [][]corev1.Container{pod.InitContainers, pod.Containers} {
+		for _, c := range list {
+			to[c.Image] = true
+		}
+	}
+	for _, v := range pod.Volumes {
+		if v.Image != nil {
+			to[v.Image.Reference] = true
+		}
+	}
+}
+
+// MayPull reports whether a host may have what came from one of the repositories: those that pods on it use, as for Secrets. A registry gives
+// permissions for whole repositories, too.
+func (g Grants) MayPull(node string, repositories []string) bool {
+	return g.anyPod(node, metav1.NamespaceAll, func(annotations map[string]string, spec *corev1.PodSpec) bool {
+		return !manifest.OnlyFromRegistry(annotations) && UsesRepository(spec, repositories)
+	})
+}
+
+// UsesRepository reports whether a pod has an image from one of the repositories.
+func UsesRepository(spec *corev1.PodSpec, repositories []string) bool {
+	used := map[string]bool{}
+	AddImages(used, spec)
+	for ref := range used {
+		if slices.Contains(repositories, runtime.ImageRepository(ref)) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,31 @@
+package fleet
+
+import corev1 "k8s.io/api/core/v1"
+
+// Conditions about this host's connections to the fleet. See cluster.Health.
+const (
+	conditionNotJoined       corev1.NodeConditionType = "NotJoined"
+	conditionPeerCannotJoin  corev1.NodeConditionType = "PeerCannotJoin"
+	conditionPeerUnreachable corev1.NodeConditionType = "PeerUnreachable"
+	conditionObjectsOutdated corev1.NodeConditionType = "ObjectsOutdated"
+)
+
+// ReportHealth calls set for each of these conditions, with an empty message if it does not apply.
+func (f *Connection) ReportHealth(set func(kind corev1.NodeConditionType, reason, message string)) {
+	if f.Replication == nil {
+		return
+	}
+	h := f.Replication.Health()
+	set(conditionNotJoined, "JoinFailed", h.NotJoined)
+	set(conditionPeerCannotJoin, "JoinFailed", h.JoinFailing)
+	set(conditionPeerUnreachable, "CheckFailed", h.Unreachable)
+	set(conditionObjectsOutdated, "ReplicationFailed", h.Outdated)
+}
+
+// WriteWarning returns the warning for a write on this host; "" if there is none. It extends api.Fleet.
+func (f *Connection) WriteWarning() string {
+	if f.Replication == nil || !f.Replication.Isolated() {
+		return ""
+	}
+	return f.Settings.Node + " reaches no other host: changes stay on this host until it does, and may then lose against changes made elsewhere; see picket status"
+}

@@ -1,0 +1,64 @@
+package hosts
+
+import (
+	"fmt"
+
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/agent/internal/nodes"
+)
+
+// pendingChange is what is new about another host and not published yet. After a start, and when a network fails, many hosts have news at
+// once: the loop handles requests in between.
+type pendingChange struct {
+	Moved, Reported bool   // its standing has changed, its Report
+	Was             Member // its standing as last published, if it has changed
+}
+
+func (m *Manager) PendingChangeOf(host string) *pendingChange {
+	news, ok := m.PendingChanges[host]
+	if !ok {
+		news = &pendingChange{}
+		m.PendingChanges[host] = news
+	}
+	return news
+}
+
+// PublishChanges publishes other hosts' news, for half of a round at most: the DaemonSets get the other half.
+func (m *Manager) PublishChanges() {
+	if len(m.PendingChanges) == 0 {
+		return
+	}
+	began := m.Now()
+	for name, news := range m.PendingChanges {
+		delete(m.PendingChanges, name)
+		n := m.NodeEntry(name)
+		if news.Reported {
+			m.ReadReport(n)
+		}
+		if news.Moved {
+			m.memberChanged(n, news.Was, m.Members[name])
+		} else {
+			m.listener.HostChanged(n, false) // its pods contain its IP and what it reports about them
+		}
+		if len(m.PendingChanges) > 0 && m.Now().Sub(began) > core.MaxRound/2 {
+			return
+		}
+	}
+	m.listener.HostsPublished()
+}
+
+// ReadReport reads a host's stored Report. If it cannot be read, the last one stays.
+func (m *Manager) ReadReport(n *nodes.Node) {
+	var report nodes.Report
+	if o, ok := m.Store.Get(nodes.Key(n.Name)); ok && !o.Deleted {
+		if err := decodelimit.Collection.Unmarshal(o.Body, &report); err != nil {
+			m.Warn("UnreadableObject", fmt.Errorf("cannot read what %s says of itself: %w", n.Name, err))
+			return
+		}
+	}
+	n.Report = report.Brief()
+}
+
+// HasUnpublished reports whether PublishChanges has left changes for the next round.
+func (m *Manager) HasUnpublished() bool { return len(m.PendingChanges) > 0 }

@@ -1,0 +1,63 @@
+// Package hosts tracks the members of the fleet, publishes their Nodes, and reports the status and the conditions of this host.
+package hosts
+
+import (
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/specs"
+)
+
+// Manager owns what this host knows about all hosts. Its methods run in the agent's loop.
+type Manager struct {
+	*core.Env
+	specs *specs.Manager
+
+	listener Listener
+	// extraPods returns the pods that this host publishes in its Report.
+	extraPods         func() []*corev1.Pod
+	DiskPressureBegan chan struct{}          // signals that unused images should be removed
+	Nodes             map[string]*nodes.Node // all hosts that this one has ever known
+	Status            nodes.Status           // the status that this host reports about itself
+	shortages         nodes.Shortages        // when memory, disk and PIDs last ran short here
+	Members           map[string]Member
+	PendingChanges    map[string]*pendingChange       // of other hosts, see PublishChanges
+	EverAlive         map[string]bool                 // hosts that were seen alive since the agent started
+	Roster            map[string]daemonset.Entry      // shared with the planner: replaced by a new map, never modified
+	RosterNames       []string                        // sorted; also shared
+	rosterVersion     uint64                          // its version
+	Leaving           bool                            // `picket leave` was called
+	nextReport        time.Time                       // when to compare the stored Report of this host with the current one; zero is never
+	ReportErr         error                           // why the current Report is not saved
+	nextMemberRefresh time.Time                       // when to read the list of members again; zero is never
+	refreshPace       core.Pace                       // it has all hosts
+	nameConflicts     map[string]corev1.NodeCondition // conditions of names that two hosts use, by name
+}
+
+// New returns a Manager.
+func New(
+	env *core.Env, specs *specs.Manager, listener Listener, extraPods func() []*corev1.Pod, thresholds nodes.Thresholds,
+) *Manager {
+	m := &Manager{Env: env, specs: specs}
+	m.listener, m.extraPods, m.shortages.Thresholds = listener, extraPods, thresholds
+	m.Nodes, m.Members = map[string]*nodes.Node{m.Node.Name: m.Node}, map[string]Member{}
+	m.PendingChanges, m.EverAlive = map[string]*pendingChange{}, map[string]bool{}
+	m.Status, m.DiskPressureBegan = nodes.NewStatus(m.Now()), make(chan struct{}, 1)
+	return m
+}
+
+// Listener is notified of changes of hosts. The loop implements it. All calls are synchronous.
+type Listener interface {
+	// PlacementChanged is called when the labels or taints of this host have changed.
+	PlacementChanged()
+	// MembersChanged is called after the list of members was read.
+	MembersChanged()
+	// HostChanged is called when the Report of another host has changed or, with moved, its membership.
+	HostChanged(n *nodes.Node, moved bool)
+	// HostsPublished is called when HostChanged was called for all pending changes.
+	HostsPublished()
+}

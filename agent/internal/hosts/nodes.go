@@ -1,0 +1,98 @@
+package hosts
+
+import (
+	"time"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/cluster"
+)
+
+// NodeEntry returns the loop's entry for a host, and creates it if there is none.
+func (m *Manager) NodeEntry(name string) *nodes.Node {
+	n, ok := m.Nodes[name]
+	if !ok {
+		n = &nodes.Node{Name: name, Guarded: m.Fleet.IsProtected()}
+		m.Nodes[name] = n
+	}
+	return n
+}
+
+// PublishNode puts the current Node into the cache. If this host's labels or taints have changed, every DaemonSet is planned again.
+func (m *Manager) PublishNode(n *nodes.Node) {
+	for _, d := range m.specs.Entries {
+		d.Peers.Invalidate(n.Name)
+	}
+	if !m.InFleet(n.Name) {
+		m.Cache.Delete(nodes.Resource, "", n.Name)
+		return
+	}
+	n.Health, n.Conflict = m.healthOf(n.Name), nil
+	if door := m.Fleet.IsDoor(n.Name); door != n.Door {
+		n.Door, n.DoorSince = door, m.Now()
+	}
+	if c, twice := m.nameConflicts[n.Name]; twice {
+		n.Conflict = &c
+	}
+	if n != m.Node {
+		m.Cache.SetRecipe(nodes.Resource, m.nodeRecipe(n))
+		return
+	}
+	before := n.Current
+	n.Current = n.Compose()
+	m.Cache.Set(nodes.Resource, n.Current.DeepCopy())
+	if !nodes.SameForPlacement(before, n.Current) {
+		m.listener.PlacementChanged()
+	}
+}
+
+// nodeRecipe returns what another host's Node is made of.
+func (m *Manager) nodeRecipe(n *nodes.Node) *nodes.Recipe {
+	o, _ := m.Store.Get(nodes.Key(n.Name))
+	return n.Recipe(o.Body)
+}
+
+// FullNode returns a host's entry with all of its Report.
+func (m *Manager) FullNode(name string) *nodes.Node {
+	if name == m.Node.Name {
+		return m.Node
+	}
+	return m.nodeRecipe(m.NodeEntry(name)).Node()
+}
+
+// healthOf returns the status that a host reports. It is Unknown if the host is not alive.
+func (m *Manager) healthOf(name string) nodes.Health {
+	if name == m.Node.Name {
+		return m.Status
+	}
+	member := m.Members[name]
+	unknown := nodes.Unknown{Since: member.Since, Tainted: m.Fleet.Level.Load() >= fleetlevel.Waves}
+	if !member.Alive {
+		reason, message := whyUnreachable(m.Fleet.Statuses, name, member)
+		unknown.Reason, unknown.Message = reason, name+": "+message
+		return unknown
+	}
+	if st, ok := m.Fleet.Statuses.Get(name, nodes.StatusUnit); ok {
+		if w, err := nodes.DecodeStatus(st.Body); err == nil {
+			return w
+		}
+	}
+	unknown.Reason, unknown.Message = "NodeStatusNeverUpdated", "the host is heard, but has not said yet how it stands"
+	return unknown
+}
+
+// UnreachableSince returns a message that says since when a host has been unreachable.
+func UnreachableSince(m Member) string {
+	return "unreachable since " + m.Since.UTC().Format(time.RFC3339)
+}
+
+// whyUnreachable returns the reason and the message of the Ready condition of a host that is not alive. Only a host that has announced its
+// shutdown is known to have stopped its pods.
+func whyUnreachable(statuses *cluster.Statuses, host string, m Member) (reason, message string) {
+	if st, ok := statuses.Get(host, nodes.StatusUnit); ok {
+		if last, err := nodes.DecodeStatus(st.Body); err == nil && last.GoingDown {
+			return "NodeDown", "the host shut down at " + last.Since.UTC().Format(time.RFC3339) + " and stopped its pods"
+		}
+	}
+	return "NodeStatusUnknown", UnreachableSince(m) + ": the host, its picketd or the network is down; its pods may still be running"
+}

@@ -1,0 +1,51 @@
+package hosts
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+func (m *Manager) FindRenewers() (doors []string, err error) {
+	trusted := map[string]error{}
+	for name, n := range m.Nodes {
+		by := n.Report.Certificates.Renews
+		if by == "" || n != m.Node && !(m.InFleet(name) && m.Members[name].Alive) {
+			continue
+		}
+		if _, asked := trusted[by]; !asked {
+			trusted[by] = m.TrustedByAll(by)
+		}
+		if trusted[by] == nil {
+			doors = append(doors, name)
+		} else {
+			err = trusted[by]
+		}
+	}
+	if len(doors) > 0 {
+		err = nil
+	}
+	return doors, err
+}
+
+// TrustedByAll returns an error while hosts of the fleet do not trust an authority: they would refuse what it signs. Hosts that are down count.
+func (m *Manager) TrustedByAll(authority string) error {
+	if m.Level < fleetlevel.Guarded {
+		return fmt.Errorf("certificates are renewed when the fleet is at level %d of formats, see picket status", fleetlevel.Guarded)
+	}
+	var missing []string
+	for name, n := range m.Nodes {
+		if m.InFleet(name) && !slices.Contains(n.Report.Certificates.Authorities, authority) {
+			missing = append(missing, name)
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	slices.Sort(missing)
+	return fmt.Errorf("authority %s, which renews certificates, is not in %s of %s: copy the fleet's %[2]s there, or take out hosts that are gone with picket delete node",
+		authority, pki.FileCA, daemonset.Named(missing))
+}

@@ -1,0 +1,216 @@
+// Package leases serves the Leases with which clients elect a leader.
+package leases
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/hosts"
+)
+
+// Manager elects the keeper and writes Leases. Its methods run in the agent's loop; any goroutine may use Keeper.
+type Manager struct {
+	*core.Env
+	hosts *hosts.Manager
+
+	Keeper keeperView
+	doors  leaseDoors
+}
+
+// New returns a Manager.
+func New(env *core.Env, hosts *hosts.Manager) *Manager {
+	m := &Manager{Env: env, hosts: hosts}
+	m.Keeper.now = func() time.Time { return m.Now() }
+	return m
+}
+
+// Clients elect a leader among them with a Lease: who writes its name there first leads, and the others wait until the Lease was not
+// renewed for as long as it says. So there has to be one host that knows who was first, the keeper. It is the first door by name of those
+// that are heard, as long as these are more than half of all; the other hosts pass on what they are asked (api.Options.Keeper). Hosts
+// that are cut off from that half have no keeper, so the leader there gives up before the other side elects another one. A keeper that was
+// cut off may not have noticed it: it pings doors before it writes. One whose process stood still forgets the Leases.
+//
+// Leases are in the keeper's memory only. After a restart, or when another host becomes the keeper, it knows none. Then it creates none for
+// as long as an unknown one may last, but takes those that are renewed: only their holders do that.
+
+const (
+	maxLeases = 1000
+	// DefaultLease is how long a Lease lasts that does not say it; longestLease bounds how long the creation of one is refused.
+	DefaultLease = 15 * time.Second
+	longestLease = 5 * time.Minute
+	// DetectionSkew is by how much hosts may differ in when they notice that one is not heard any more.
+	DetectionSkew = 5 * time.Second
+)
+
+// ResourceLeases is the name of Leases in the API.
+var ResourceLeases = coordinationv1.Resource("leases")
+
+// leaseDoors is what the loop knows of the keeper.
+type leaseDoors struct {
+	doors []string  // of the fleet
+	alive []string  // those of them that are alive
+	since time.Time // when the keeper changed last, or forgot the Leases
+}
+
+// Confirm returns an error unless enough doors answer. Requests that come at the same time share one check.
+func (k *Keeper) Confirm(self string, ping func(node string) bool) error {
+	_, err, _ := k.check.Do("", func() (any, error) { return nil, k.askDoors(self, ping) })
+	return err
+}
+
+func (k *Keeper) askDoors(self string, ping func(node string) bool) error {
+	began := time.Now()
+	if began.Sub(k.answered) < AnswersLast {
+		return nil
+	}
+	asked := k.Doors
+	if len(asked) > MaxAsked {
+		asked = slices.Clone(asked)
+		rand.Shuffle(len(asked), func(i, j int) { asked[i], asked[j] = asked[j], asked[i] })
+		asked = asked[:MaxAsked]
+	}
+	answers := make(chan string, len(asked))
+	for _, door := range asked {
+		go func() {
+			if door != self && !ping(door) {
+				door = ""
+			}
+			answers <- door
+		}()
+	}
+	var heard []string
+	for range asked {
+		if door := <-answers; door != "" {
+			heard = append(heard, door)
+		}
+		if isMajority(heard, asked) {
+			k.answered = began
+			return nil
+		}
+	}
+	return fmt.Errorf("%d of %d doors answer %s, and more than half are needed", len(heard), len(asked), self)
+}
+
+// Confirm returns an error unless enough doors answer the keeper.
+func (v *keeperView) Confirm(self string, ping func(node string) bool) error {
+	if k := v.current.Load(); k != nil {
+		return k.Confirm(self, ping)
+	}
+	return nil
+}
+
+// Host returns the host that keeps the fleet's Leases, or an error that says why there is none.
+func (v *keeperView) Host() (string, error) {
+	k := v.current.Load()
+	switch {
+	case k == nil:
+		return "", errors.New("picketd has just started")
+	case v.isStalled():
+		return "", errors.New("picketd stood still and has to find out what has changed")
+	}
+	return k.host, k.err
+}
+
+// isStalled reports whether the last turn of the loop began long ago. It reads the wall clock: the other one stops while a machine sleeps.
+func (v *keeperView) isStalled() bool {
+	return time.Duration(v.now().UnixNano()-v.turned.Load()) > stalledAfter
+}
+
+// BeginRound forgets the Leases when this host stood still. Until then keeperView.host fails, so nobody is shown the old ones.
+func (m *Manager) BeginRound() {
+	if m.Keeper.isStalled() {
+		m.doors.since = m.Now()
+		m.forgetLeases()
+	}
+	m.Keeper.turned.Store(m.Now().UnixNano())
+}
+
+func (m *Manager) forgetLeases() {
+	for _, lease := range core.ListCached[*coordinationv1.Lease](m.Env, ResourceLeases) {
+		m.Cache.Delete(ResourceLeases, lease.Namespace, lease.Name)
+	}
+}
+
+// ElectKeeper finds the keeper again. The loop calls it when hosts come and go.
+func (m *Manager) ElectKeeper() {
+	all := slices.DeleteFunc(m.hosts.MemberNames(), func(name string) bool { return !m.Fleet.IsDoor(name) })
+	heard := slices.DeleteFunc(slices.Clone(all), func(name string) bool {
+		return name != m.Node.Name && !m.hosts.Members[name].Alive || name == m.Node.Name && m.RemovedReason != ""
+	})
+	if slices.Equal(all, m.doors.doors) && slices.Equal(heard, m.doors.alive) {
+		return
+	}
+	m.doors.doors, m.doors.alive = all, heard
+	k := &Keeper{Doors: all}
+	if isMajority(heard, all) {
+		k.host = heard[0]
+	} else {
+		k.err = fmt.Errorf("%s hears %d of the fleet's %d doors, and more than half are needed", m.Node.Name, len(heard), len(all))
+	}
+	if last := m.Keeper.current.Swap(k); last == nil || last.host != k.host {
+		m.doors.since = m.Now()
+		m.forgetLeases()
+	}
+}
+
+// WriteLease carries out a write of a Lease. The API asks only the keeper for it.
+func (m *Manager) WriteLease(w api.Write) (api.Object, error) {
+	m.BeginRound()
+	if host, _ := m.Keeper.Host(); host != m.Node.Name {
+		return nil, apierrors.NewServiceUnavailable(m.Node.Name + " does not keep the fleet's Leases any more: try again")
+	}
+	current, exists := m.Cache.Get(ResourceLeases, w.Namespace, w.Name)
+	lease, _ := w.Object.(*coordinationv1.Lease)
+	renewed := !w.Create && !exists && lease != nil && m.mayBeHeld(lease) > 0 && m.isRecent(lease)
+	if !renewed {
+		if err := core.CheckPreconditions(w, current, exists); err != nil {
+			return nil, err
+		}
+	}
+	if wait := m.mayBeHeld(lease); w.Create && wait > 0 {
+		return nil, apierrors.NewServiceUnavailable(fmt.Sprintf(
+			"%s has begun to keep the fleet's Leases and does not know yet who holds this one: try again in %s", m.Node.Name, wait.Round(time.Second)))
+	}
+	switch {
+	case w.DryRun:
+		return w.Object, nil
+	case lease == nil:
+		return m.Cache.Delete(ResourceLeases, w.Namespace, w.Name), nil
+	case !exists && m.Cache.Len(ResourceLeases) >= maxLeases:
+		return nil, apierrors.NewForbidden(ResourceLeases, w.Name, fmt.Errorf("there are %d already: delete those that nobody needs", maxLeases))
+	}
+	if lease.UID == "" {
+		lease.UID, lease.CreationTimestamp = types.UID(uuid.NewString()), metav1.NewTime(m.Now())
+	}
+	return m.Cache.Set(ResourceLeases, lease), nil
+}
+
+// mayBeHeld returns for how long somebody may still hold a Lease that this host does not know.
+func (m *Manager) mayBeHeld(lease *coordinationv1.Lease) time.Duration {
+	return durationOf(lease) + DetectionSkew - m.Now().Sub(m.doors.since)
+}
+
+// isRecent reports whether a Lease was renewed just now. A renewal may have waited in the network while its sender was cut off and others
+// elected another leader.
+func (m *Manager) isRecent(lease *coordinationv1.Lease) bool {
+	return lease.Spec.RenewTime != nil && m.Now().Sub(lease.Spec.RenewTime.Time).Abs() < durationOf(lease)
+}
+
+// durationOf returns how long a Lease lasts; nil is one that does not say it.
+func durationOf(lease *coordinationv1.Lease) time.Duration {
+	if lease == nil || lease.Spec.LeaseDurationSeconds == nil {
+		return DefaultLease
+	}
+	return min(time.Duration(*lease.Spec.LeaseDurationSeconds)*time.Second, longestLease)
+}

@@ -1,0 +1,177 @@
+// Package levels sets the format level of a new fleet, and raises that of an existing one (see package fleetlevel).
+package levels
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/hosts"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/registry"
+	"github.com/picketd/picket/agent/internal/secrets"
+	"github.com/picketd/picket/agent/internal/signer"
+	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+// Manager owns the time since which all hosts know a higher level. Its methods run in the agent's loop.
+type Manager struct {
+	*core.Env
+	hosts    *hosts.Manager
+	registry *registry.Manager
+	signer   *signer.Manager
+
+	Founding       founding
+	levelReached   state.LevelReached // the level that all hosts know, while the fleet is still below it
+	nextLevelCheck time.Time          // when to check whether the fleet level can rise
+}
+
+// New returns a Manager.
+func New(env *core.Env, hosts *hosts.Manager, registry *registry.Manager, signer *signer.Manager) *Manager {
+	m := &Manager{Env: env, hosts: hosts, registry: registry, signer: signer}
+	m.Founding.manager, m.levelReached, m.nextLevelCheck = m, m.State.Reached(), m.Now().Add(levelEvery)
+	return m
+}
+
+const levelEvery = time.Minute // how often a host checks whether the fleet level can rise
+
+// levelHosts returns the hosts of a fleet with their releases.
+func levelHosts(m *Manager) []fleetlevel.Host {
+	hosts := []fleetlevel.Host{{Name: m.Node.Name, Release: m.Node.Report.Info.KubeletVersion, Level: m.KnownLevel}}
+	for name, member := range m.hosts.Members {
+		if name != m.Node.Name && member.Listed && member.State <= cluster.RosterReaped {
+			n := m.hosts.NodeEntry(name)
+			if news := m.hosts.PendingChanges[name]; news != nil && news.Reported {
+				m.hosts.ReadReport(n) // it is not published yet
+			}
+			hosts = append(hosts, fleetlevel.Host{Name: name, Release: n.Report.Info.KubeletVersion, Level: n.Report.Level})
+		}
+	}
+	return hosts
+}
+
+// LevelStatus returns what this host knows about the fleet level.
+func (m *Manager) LevelStatus() fleetlevel.Status {
+	s := fleetlevel.Sum(m.Level, levelHosts(m))
+	if s.Next > s.Level {
+		since := m.levelReached.Since
+		if m.levelReached.Level != s.Next {
+			since = m.Now()
+		}
+		at := metav1.NewTime(since.Add(fleetlevel.Wait))
+		s.RaisedAt = &at
+	}
+	return s
+}
+
+// checkLevel raises the fleet level when all hosts have known a higher one for long enough.
+func (m *Manager) checkLevel() {
+	now := m.Now()
+	m.nextLevelCheck = now.Add(levelEvery)
+	switch s := m.LevelStatus(); {
+	case s.Next <= s.Level:
+		m.saveLevelReached(state.LevelReached{})
+	case m.levelReached.Level != s.Next, now.Before(m.levelReached.Since): // the clock was put back
+		m.saveLevelReached(state.LevelReached{Level: s.Next, Since: now})
+	case now.Sub(m.levelReached.Since) >= fleetlevel.Wait && m.CheckWritable(core.AnyKey) == nil && m.Fleet.IsSynced():
+		if err := m.UpgradeFormatLevel(s.Next, secrets.LevelAuthor); err != nil {
+			m.ReportFailure("LevelNotRaised", err)
+		}
+	}
+}
+
+func (m *Manager) saveLevelReached(r state.LevelReached) {
+	if m.levelReached == r {
+		return
+	}
+	m.levelReached = r
+	if err := m.State.SetReached(r); err != nil {
+		m.Log.Warn("since when the fleet can be raised is not kept", "error", err)
+	}
+}
+
+// levelWrites returns the writes that bring a fleet to a level.
+func levelWrites(m *Manager, level uint, author string) ([]cluster.Write, error) {
+	writes, err := m.adoptLabels(level, author)
+	if err != nil {
+		return nil, err
+	}
+	w, err := objects.NewLevel(level, m.Node.Report.Info.KubeletVersion, author)
+	return append(writes, w), err
+}
+
+func (m *Manager) UpgradeFormatLevel(level uint, author string) error {
+	writes, err := levelWrites(m, level, author)
+	if err == nil {
+		err = m.Commit(writes)
+	}
+	if err != nil {
+		return fmt.Errorf("the fleet is not raised to level %d: %w", level, err)
+	}
+	m.signer.ResignAfter(0)
+	m.Log.Info("the fleet is raised", "level", level, "by", author)
+	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, "FleetLevelRaised",
+		fmt.Sprintf("the fleet is at level %d of formats and features, by %s: releases of picketd that do not know it can no longer take part", level, author))
+	return nil
+}
+
+// LevelTask is the next check whether the fleet level can rise.
+func (m *Manager) LevelTask() core.Task { return core.Task{Due: m.nextLevelCheck, Run: m.checkLevel} }
+
+// adoptLabels returns the writes that keep the restricted labels of hosts when the fleet is raised: from then on those in a host's
+// configuration do not count.
+func (m *Manager) adoptLabels(level uint, author string) (writes []cluster.Write, err error) {
+	if m.Fleet.IsProtected() || level < fleetlevel.Guarded {
+		return nil, nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(m.hosts.Nodes)) {
+		n := m.hosts.FullNode(name)
+		restricted := n.RestrictedLabels()
+		if len(restricted) == 0 || !m.hosts.InFleet(name) {
+			continue
+		}
+		section := &corev1.Node{}
+		if n.Written != nil {
+			section = n.Written.DeepCopy()
+		}
+		section.TypeMeta, section.Name = metav1.TypeMeta{APIVersion: "v1", Kind: manifest.KindNode}, name
+		if section.Labels == nil {
+			section.Labels = map[string]string{}
+		}
+		maps.Copy(section.Labels, restricted)
+		w, err := m.registry.PrepareWrite(author, section)
+		if err != nil {
+			return nil, err
+		}
+		writes = append(writes, w)
+	}
+	return writes, nil
+}
+
+// WarnIfUnprotected records a warning if Secrets were written while the fleet does not protect them. It is for writes that have no client
+// who could get the warning. source is where the objects come from.
+func (m *Manager) WarnIfUnprotected(source string, written []manifest.Ref) {
+	if m.Fleet.IsProtected() {
+		return
+	}
+	var secrets []string
+	for _, ref := range written {
+		if ref.Kind == manifest.KindSecret {
+			secrets = append(secrets, ref.String())
+		}
+	}
+	if len(secrets) == 0 {
+		return
+	}
+	if warning := m.LevelStatus().Unprotected(); warning != "" {
+		m.Warn("SecretUnprotected", fmt.Errorf("%s: wrote %s, but %s", source, objects.ListKeys(secrets), warning))
+	}
+}

@@ -1,0 +1,232 @@
+package localpods
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/runtime"
+)
+
+// adoptContainers takes over what runs when containerd first answers after the agent's start. Pods with a record get workers, which adopt the
+// existing containers. Containers without a record are judged by their labels. It returns false if containerd did not list its
+// containers.
+func (m *Manager) adoptContainers(ctx context.Context) bool {
+	list, err := m.Runtime.Containers(ctx)
+	if err != nil {
+		m.Log.Error("cannot list the containers", "error", err)
+		return false
+	}
+	byPod := map[types.UID][]runtime.ContainerStatus{}
+	for _, c := range list {
+		byPod[types.UID(c.PodUID)] = append(byPod[types.UID(c.PodUID)], c)
+	}
+	for uid, containers := range byPod {
+		if _, recorded := m.Pods.ByUID[uid]; !recorded && !m.adoptUnrecorded(ctx, uid, containers) {
+			delete(byPod, uid)
+		}
+	}
+	for uid, h := range m.Pods.ByUID {
+		m.Pods.Recognise(h, byPod[uid])
+	}
+	m.assignPortsAtStart(byPod)
+	for uid, h := range m.Pods.ByUID {
+		if h.Worker == nil {
+			m.Pods.Start(h, byPod[uid])
+		}
+		if h.Warm {
+			m.adoptWarm(h)
+			continue
+		}
+		m.stopIfRenamed(h)
+		name := pods.Owner(h.Pod)
+		if d := m.specs.EntryOf(name); !d.Known && !pods.IsBare(h.Pod) {
+			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, "UnknownDaemonSet",
+				fmt.Sprintf("nothing is known of DaemonSet %s; the pod runs on until it is applied again, or picket delete pod ends it", name))
+		}
+	}
+	m.removeOrphanedNetworks(ctx, byPod)
+	go removeLeftovers(m.Pods.Config, m.Pods.Leftovers(byPod)) // in the background: there may be many files
+	m.specs.PlanAll()
+	return true
+}
+
+// stopIfRenamed stops a pod that was created when the host had another name: its spec, environment and files name the old node. The
+// DaemonSet creates a new pod if it is placed on the host under the new name.
+func (m *Manager) stopIfRenamed(h *pods.Pod) {
+	was := h.Pod.Spec.NodeName
+	if was == m.Node.Name || h.Stop != nil {
+		return
+	}
+	m.Warn("NodeRenamed", fmt.Errorf("this host was %s and is %s: pod %s is replaced; labels and taints that were given to node %s with kubectl are not those of node %s",
+		was, m.Node.Name, h.Pod.Name, was, m.Node.Name))
+	if err := m.Pods.Stop(h.Pod.UID, nil, "the host was renamed", m.Now()); err != nil {
+		m.Warn("FailedDelete", err)
+	}
+}
+
+// adoptUnrecorded judges the containers of a pod without a record by their labels. If any of them runs, they are kept for their
+// DaemonSet to claim, even if it is not known yet. Otherwise they are removed, as are those of bare pods, which no DaemonSet can
+// claim. It reports whether any container is left.
+func (m *Manager) adoptUnrecorded(ctx context.Context, uid types.UID, containers []runtime.ContainerStatus) (left bool) {
+	running := slices.ContainsFunc(containers, func(c runtime.ContainerStatus) bool { return c.State.MayRun() })
+	if name, podName := StrayIdentity(containers); running && name.Name != "" {
+		m.Strays[uid] = containers
+		if d, ok := m.specs.Entries[name]; !ok || d.Object == nil {
+			m.Log.Warn("containers run that belong to nothing known; left alone", "pod", podName, "daemonset", name)
+			m.Events.Record(m.Node.Reference(), corev1.EventTypeWarning, "UnknownPod",
+				fmt.Sprintf("pod %s of DaemonSet %s runs here, but nothing else is known of it; it is left alone until that is applied again", podName, name))
+		}
+		return true
+	}
+	for _, c := range containers {
+		if err := m.Runtime.RemoveContainer(ctx, c.ID); err != nil {
+			m.Log.Warn("cannot remove a container that belongs to nothing", "container", c.ID, "error", err)
+			left = true
+		}
+	}
+	return left
+}
+
+// StrayIdentity returns the DaemonSet and the name of a pod without a record, as its containers' labels give them.
+func StrayIdentity(containers []runtime.ContainerStatus) (daemonSet types.NamespacedName, podName string) {
+	labels := containers[0].Labels
+	return types.NamespacedName{Namespace: labels[pod.LabelPodNamespace], Name: labels[pod.LabelDaemonSet]}, labels[pod.LabelPodName]
+}
+
+// ClaimStrays writes the lost records of a DaemonSet's running pods. Without them the planner would create a second pod.
+func (m *Manager) ClaimStrays(name types.NamespacedName, d *specs.Entry, now time.Time) error {
+	for uid, containers := range m.Strays {
+		if owner, _ := StrayIdentity(containers); owner != name {
+			continue
+		}
+		h, err := m.rebuildRecord(d, uid, containers, now)
+		if err != nil {
+			return fmt.Errorf("cannot rebuild the record of a running pod: %w", err)
+		}
+		delete(m.Strays, uid)
+		m.Pods.Start(h, containers)
+		h.Worker.Event(runtime.Event{Kind: runtime.EventConnected}) // the containers may have changed since they were listed
+	}
+	return nil
+}
+
+// rebuildRecord makes a pod's record from its containers' labels and the DaemonSet's history. If the history lacks the pod's revision, its
+// template is unknown, and the pod is stopped as in an update.
+func (m *Manager) rebuildRecord(d *specs.Entry, uid types.UID, containers []runtime.ContainerStatus, now time.Time) (*pods.Pod, error) {
+	hash, marked := containers[0].Labels[pod.LabelRevision]
+	if !marked { // an older release created the container without this label
+		hash = specs.CurrentRevision(d.Revisions)
+	}
+	revision, unknown := specs.RevisionNamed(d.Revisions, hash)
+	if unknown != nil {
+		revision = d.Revisions[len(d.Revisions)-1]
+	}
+	p, err := daemonset.NewPod(d.Object, revision, m.Node.Current, 0)
+	if err != nil {
+		return nil, err
+	}
+	_, p.Name = StrayIdentity(containers)
+	p.UID, p.Labels[appsv1.ControllerRevisionHashLabelKey] = uid, hash
+	oldest := slices.MinFunc(containers, func(a, b runtime.ContainerStatus) int { return a.CreatedAt.Compare(b.CreatedAt) })
+	p.CreationTimestamp.Time = oldest.CreatedAt
+	if unknown != nil {
+		p.Spec.Containers = containersNamed(containers)
+	}
+	manifest.DefaultPod(p)
+	h := &pods.Pod{Record: pods.Record{Pod: p}}
+	if err := m.Pods.Save(h.Record, false); err != nil {
+		return nil, err
+	}
+	m.Pods.ByUID[uid] = h
+	m.Pods.Publish(h)
+	if unknown != nil {
+		return h, m.Pods.Stop(uid, nil, unknown.Error(), now)
+	}
+	return h, nil
+}
+
+// containersNamed returns containers that have only their names, for a pod of which nothing else is known. That is enough to stop
+// them.
+func containersNamed(list []runtime.ContainerStatus) []corev1.Container {
+	var named []corev1.Container
+	for _, c := range list {
+		if !slices.ContainsFunc(named, func(o corev1.Container) bool { return o.Name == c.Name }) {
+			named = append(named, corev1.Container{Name: c.Name})
+		}
+	}
+	return named
+}
+
+// removeOrphanedNetworks removes the namespaces and networks of pods that no longer exist.
+func (m *Manager) removeOrphanedNetworks(ctx context.Context, byPod map[types.UID][]runtime.ContainerStatus) {
+	uids, err := m.Runtime.PodUIDs(ctx)
+	if err != nil {
+		m.Log.Warn("cannot list the pods' namespaces", "error", err)
+		return
+	}
+	for _, uid := range uids {
+		_, recorded := m.Pods.ByUID[types.UID(uid)]
+		if _, used := byPod[types.UID(uid)]; recorded || used {
+			continue
+		}
+		if err := m.Runtime.TearDownPod(ctx, runtime.PodConfig{UID: uid}); err != nil {
+			m.Log.Warn("cannot remove what is left of a pod", "pod", uid, "error", err)
+		}
+	}
+}
+
+// removeLeftovers removes the directories and logs of pods that have neither a record nor containers.
+func removeLeftovers(c *pod.Config, uids []string) {
+	for _, uid := range uids {
+		c.Log.Warn("a pod's files are left, but nothing is known of it and none of its containers is there; removed", "pod", uid)
+		if err := c.RemoveLeftovers(uid); err != nil {
+			c.Log.Warn("cannot remove what is left of a pod", "pod", uid, "error", err)
+		}
+	}
+}
+
+// UnknownPods returns an error if containers run for DaemonSets that this host does not know. Nothing restarts or updates them.
+func UnknownPods(m *Manager) error {
+	var names []string
+	for _, containers := range m.Strays {
+		name, _ := StrayIdentity(containers)
+		if d, ok := m.specs.Entries[name]; !ok || d.Object == nil {
+			names = append(names, name.String())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return fmt.Errorf("containers run unmanaged, because their DaemonSets are unknown: %s; apply these again (and delete them to stop the containers)",
+		strings.Join(slices.Compact(names), ", "))
+}
+
+// AdoptNow ends the pause between two attempts to adopt the running containers.
+func (m *Manager) AdoptNow() { m.nextAdoption = time.Time{} }
+
+// EnsureAdopted adopts the running containers. It retries until it has succeeded once, with a pause of one tick between attempts:
+// containerd may accept the call and never answer, and the loop has other work to do.
+func (m *Manager) EnsureAdopted(ctx context.Context) {
+	if !m.ContainerdUp.Load() || m.Adopted || m.Now().Before(m.nextAdoption) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, core.RuntimeTimeout)
+	defer cancel()
+	m.Adopted = m.adoptContainers(ctx)
+	m.nextAdoption = m.Now().Add(core.Tick)
+}

@@ -1,0 +1,100 @@
+package localpods
+
+import (
+	"fmt"
+
+	"github.com/google/uuid"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+// This file serves kubectl debug: it manages bare pods, which belong to no DaemonSet, and ephemeral containers in pods that do.
+//
+// The loop keeps bare pods like all others. Their entry in specs.Manager.Entries has no name and never becomes known, so nothing is planned
+// for it: bare pods run until they end or are deleted, and are not replaced. Other hosts cannot derive them from a template, so this
+// host publishes them in its Report.
+
+// WritePod executes a client's write of a pod on this host.
+func (m *Manager) WritePod(w api.Write, current api.Object) (api.Object, error) {
+	var err error
+	switch {
+	case w.Object == nil:
+		return m.deletePod(w, current)
+	case w.Create:
+		err = m.createBare(w)
+	default:
+		err = m.changePod(w, current.(*corev1.Pod))
+	}
+	if err != nil || w.DryRun {
+		return w.Object, err
+	}
+	now, ok := m.Cache.Get(pods.Resource, w.Namespace, w.Name)
+	if !ok {
+		return nil, apierrors.NewInternalError(fmt.Errorf("pod %s was made but is not shown", w.Name))
+	}
+	return now, nil
+}
+
+// createBare creates a bare pod on this host.
+func (m *Manager) createBare(w api.Write) error {
+	p := w.Object.DeepCopyObject().(*corev1.Pod)
+	if m.RemovedReason != "" || m.hosts.Status.GoingDown {
+		return apierrors.NewServiceUnavailable(m.Node.Name + " starts no pods: it leaves the fleet or shuts down")
+	}
+	of := &appsv1.DaemonSet{Spec: appsv1.DaemonSetSpec{Template: corev1.PodTemplateSpec{Spec: p.Spec}}}
+	if place := daemonset.Place(of, m.Node.Current); !place.ShouldContinue { // a pod that names its host runs there even if it is cordoned
+		return apierrors.NewInvalid(p.GroupVersionKind().GroupKind(), p.Name, field.ErrorList{field.Invalid(field.NewPath("spec", "nodeName"), p.Spec.NodeName, place.Reason)})
+	}
+	p.UID = types.UID(uuid.NewString())
+	manifest.DefaultPod(p)
+	if m.Pods.Taken(p) {
+		return apierrors.NewAlreadyExists(pods.Resource, p.Name)
+	}
+	if err := m.checkReportSize(append(m.Pods.Untold(), p)); err != nil || w.DryRun {
+		return err
+	}
+	if err := m.startPod(p, m.Now()); err != nil {
+		return core.AsStatus(err)
+	}
+	m.Log.Info("Created pod", "pod", p.Namespace+"/"+p.Name, "by", w.Author)
+	m.specs.EntryOf(pods.Owner(p)).Dirty = true
+	return nil
+}
+
+// checkReportSize returns an error if the pods are too large to be published to other hosts.
+func (m *Manager) checkReportSize(pods []*corev1.Pod) error {
+	host := m.Node.Report
+	host.Pods = pods
+	if told, err := host.Write(m.Node.Name); err != nil || len(told.Body) > cluster.MaxBody/2 { // leaves room for their status
+		return apierrors.NewRequestEntityTooLargeError("the pods on this host that belong to no DaemonSet, and what was added to others, are too large to tell other hosts of")
+	}
+	return nil
+}
+
+// StopBarePods stops the bare pods of a deleted namespace. Pods of DaemonSets stop when their DaemonSet is deleted.
+func (m *Manager) StopBarePods(namespace string) {
+	for _, h := range m.Pods.Of(types.NamespacedName{Namespace: namespace}) {
+		if err := m.Pods.Stop(h.Pod.UID, nil, "its namespace was deleted", m.Now()); err != nil {
+			m.Warn("FailedDelete", err)
+		}
+	}
+}
+
+// ReportPods publishes the pods of Untold when they have changed, and the unstable pods that no DaemonSet's status reports.
+func (m *Manager) ReportPods() {
+	m.hosts.SetProblem(daemonset.NodePodsUnstable, "RepeatedFailures", daemonset.UnstablePodsMessage(m.Pods.UnstableOnNode()))
+	if !equality.Semantic.DeepEqual(m.Pods.Untold(), m.Node.Report.Pods) {
+		m.hosts.SaveReport()
+	}
+}

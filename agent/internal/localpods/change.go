@@ -1,0 +1,104 @@
+package localpods
+
+import (
+	"fmt"
+	"maps"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/pods"
+)
+
+// changePod applies what clients may change in an existing pod: its labels and annotations, and new ephemeral containers.
+func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
+	h, ok := m.Pods.ByUID[current.UID]
+	if !ok {
+		return apierrors.NewServiceUnavailable(fmt.Sprintf("pod %s is on %s: only that host can change it", w.Name, current.Spec.NodeName))
+	}
+	wanted := w.Object.DeepCopyObject().(*corev1.Pod)
+	joins := len(wanted.Spec.EphemeralContainers) > len(h.Pod.Spec.EphemeralContainers)
+	if joins && (h.Worker == nil || h.Order() != nil || pods.IsOver(h.Pod)) {
+		return apierrors.NewBadRequest(fmt.Sprintf("pod %s does not run: nothing can join it", w.Name))
+	}
+	if err := m.checkOwnerLabels(h.Pod, wanted); err != nil {
+		return err
+	}
+	delete(wanted.Annotations, daemonset.AnnotationConfig) // clients do not see it, and may not write it
+	if config, ok := h.Pod.Annotations[daemonset.AnnotationConfig]; ok {
+		metav1.SetMetaDataAnnotation(&wanted.ObjectMeta, daemonset.AnnotationConfig, config)
+	}
+	labelled := !maps.Equal(wanted.Labels, h.Pod.Labels) || !maps.Equal(wanted.Annotations, h.Pod.Annotations)
+	before := h.Record
+	h.Labelled = h.Labelled || labelled
+	h.Pod = h.Pod.DeepCopy()
+	h.Pod.Labels, h.Pod.Annotations, h.Pod.ManagedFields = wanted.Labels, wanted.Annotations, wanted.ManagedFields
+	h.Pod.Spec.EphemeralContainers = wanted.Spec.EphemeralContainers
+	err := m.checkReportSize(m.Pods.Untold())
+	if err == nil && !w.DryRun {
+		if err = m.Pods.Save(h.Record, true); err != nil {
+			err = core.AsStatus(err)
+		}
+	}
+	if err != nil || w.DryRun {
+		h.Record = before
+		return err
+	}
+	m.Pods.Publish(h)
+	if h.Worker == nil {
+		return nil // the worker starts with what is recorded
+	}
+	if labelled {
+		h.Worker.Label(h.Pod.Labels, h.Pod.Annotations)
+	}
+	for _, c := range h.Pod.Spec.EphemeralContainers {
+		h.Worker.Join(*c.DeepCopy()) // Join ignores those that it knows
+	}
+	return nil
+}
+
+// checkOwnerLabels refuses labels with which a pod no longer belongs to its DaemonSet. Kubernetes leaves such a pod alone and creates
+// another. Here nothing would manage it, and a host runs only one.
+func (m *Manager) checkOwnerLabels(p, wanted *corev1.Pod) error {
+	d, ok := m.specs.Entries[pods.Owner(p)]
+	if pods.IsBare(p) || !ok || d.Object == nil {
+		return nil
+	}
+	refuse := func(because string) error {
+		return apierrors.NewInvalid(corev1.SchemeGroupVersion.WithKind("Pod").GroupKind(), p.Name,
+			field.ErrorList{field.Forbidden(field.NewPath("metadata", "labels"), because)})
+	}
+	const revision = appsv1.ControllerRevisionHashLabelKey
+	if wanted.Labels[revision] != p.Labels[revision] {
+		return refuse(revision + " says which revision the pod is of")
+	}
+	selector, err := metav1.LabelSelectorAsSelector(d.Object.Spec.Selector)
+	if err == nil && !selector.Matches(labels.Set(wanted.Labels)) {
+		return refuse(fmt.Sprintf("DaemonSet %s selects its pods by %s, and nothing would look after this one: to have another one made, delete it", d.Object.Name, selector))
+	}
+	return nil
+}
+
+// deletePod serves `kubectl delete pod`: it stops the pod. If the pod belongs to a DaemonSet, that creates another one.
+func (m *Manager) deletePod(w api.Write, current api.Object) (api.Object, error) {
+	if on := current.(*corev1.Pod).Spec.NodeName; on != m.Node.Name {
+		return nil, apierrors.NewServiceUnavailable(fmt.Sprintf("pod %s is on %s: only that host can end it", w.Name, on))
+	}
+	if !w.DryRun {
+		if err := m.Pods.Stop(current.GetUID(), w.GracePeriodSeconds, "deleted by "+w.Author, m.Now()); err != nil {
+			return nil, core.AsStatus(err)
+		}
+		m.specs.EntryOf(pods.Owner(current.(*corev1.Pod))).Dirty = true
+	}
+	if now, ok := m.Cache.Get(pods.Resource, w.Namespace, w.Name); ok {
+		return now, nil
+	}
+	return current, nil
+}

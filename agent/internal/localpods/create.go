@@ -1,0 +1,98 @@
+package localpods
+
+import (
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/hostinfo"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// CreatePod starts a pod of a revision: the warm one, if there is one, or else a new one. It does not wait for the disk: if a power
+// cut loses the pod's record, the planner creates another pod, under another name.
+func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Time) (name string, err error) {
+	of := types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}
+	if h := m.Pods.WarmOf(of, action.Revision, d.RestartConfig()); h != nil {
+		unusable := m.takenPort(h.Pod)
+		if unusable == "" && !h.ImagesOnly && h.Network != "" && h.Network != m.networkInputs(h.Pod) {
+			unusable = "the host's network settings have changed since its network was created"
+		}
+		if unusable == "" {
+			m.Pods.Release(h, now)
+			return h.Pod.Name, nil
+		}
+		m.Pods.Discard(h.Pod.UID, unusable)
+	}
+	p, err := m.NewPod(d, action.Revision)
+	if err != nil {
+		return "", err
+	}
+	return p.Name, m.startPod(p, now)
+}
+
+// PreparePod creates the warm pod of a revision, or only pulls its images. It keeps what is there already.
+func (m *Manager) PreparePod(name types.NamespacedName, d *specs.Entry, revision string, imagesOnly bool, now time.Time) error {
+	if h := m.Pods.WarmOf(name, revision, d.RestartConfig()); h != nil {
+		if !imagesOnly && h.ImagesOnly {
+			m.Pods.Complete(h, m.networkInputs(h.Pod), now)
+		}
+		return nil
+	}
+	p, err := m.NewPod(d, revision)
+	if err != nil {
+		return err
+	}
+	m.Pods.Prepare(p, imagesOnly, m.networkInputs(p), now)
+	return nil
+}
+
+// networkInputs returns a hash of the host's settings that a new network for the pod would copy.
+func (m *Manager) networkInputs(p *corev1.Pod) string {
+	if p.Spec.HostNetwork {
+		return ""
+	}
+	return hostinfo.PodNetworkInputs(hostinfo.NetSysctls, m.Fleet.Settings.CniConf)
+}
+
+// NewPod returns a new pod of a revision.
+func (m *Manager) NewPod(d *specs.Entry, hash string) (*corev1.Pod, error) {
+	revision, err := specs.RevisionNamed(d.Revisions, hash)
+	if err != nil {
+		return nil, err
+	}
+	share := daemonset.NewNameShare(m.Node.Name, m.hosts.RosterNames)
+	for {
+		number := m.PodNumber()
+		if !share.Has(number) {
+			continue
+		}
+		p, err := daemonset.NewPod(d.Object, revision, m.Node.Current, number)
+		if err != nil {
+			return nil, err
+		}
+		// If the state file was lost while the clock was behind, its new numbers may have been used before.
+		if _, stray := m.Strays[p.UID]; !stray && !m.Pods.Taken(p) {
+			manifest.DefaultPod(p)
+			metav1.SetMetaDataAnnotation(&p.ObjectMeta, daemonset.AnnotationConfig, d.Config)
+			return p, nil
+		}
+	}
+}
+
+// adoptWarm keeps a warm pod of an earlier agent, unless its DaemonSet is not known or the host was renamed. The planner decides
+// whether the pod is still needed.
+func (m *Manager) adoptWarm(h *pods.Pod) {
+	switch d := m.specs.EntryOf(pods.Owner(h.Pod)); {
+	case d.Object == nil:
+		m.Pods.Discard(h.Pod.UID, "its DaemonSet is not known")
+	case h.Pod.Spec.NodeName != m.Node.Name:
+		m.Pods.Discard(h.Pod.UID, "the host was renamed")
+	}
+	h.Since = m.Now() // the time while no agent ran does not count
+}

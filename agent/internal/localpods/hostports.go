@@ -1,0 +1,157 @@
+package localpods
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/runtime"
+)
+
+// Only one pod at a time has a port of the host, whether it publishes the port (hostPort) or listens on the host itself
+// (hostNetwork). As in Kubernetes, a pod that asks for a taken port is Pending, and starts when the port is free. A DaemonSet keeps
+// its ports between two of its pods, also over a reboot, so that the next pod finds them free.
+
+// Kubernetes' reasons and message for a pod whose port is taken.
+const (
+	reasonFailedScheduling = "FailedScheduling"
+	reasonPortConflict     = "HostPortConflict"
+	noFreePorts            = "0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports: "
+)
+
+// takenPort names a host port that a pod asks for and that is taken, with the pod or DaemonSet that has it. It returns "" if all are
+// free. Pods of one DaemonSet do not conflict: the planner starts one only when the other has ended.
+func (m *Manager) takenPort(p *corev1.Pod) string {
+	wanted, owner := pod.HostPorts(p), pods.Owner(p)
+	if len(wanted) == 0 {
+		return ""
+	}
+	var taken []string
+	for uid, h := range m.Pods.ByUID {
+		if uid == p.UID || !pods.IsBare(p) && pods.Owner(h.Pod) == owner || !h.HasPorts() {
+			continue
+		}
+		if port := pods.CommonPort(wanted, pod.HostPorts(h.Pod)); port != "" {
+			taken = append(taken, port+" is taken by pod "+h.Pod.Namespace+"/"+h.Pod.Name)
+		}
+	}
+	for name, d := range m.specs.Entries {
+		if name == owner || d.Object == nil || !m.Pods.Between(name) {
+			continue
+		}
+		if port := pods.CommonPort(wanted, d.Memory.Ports); port != "" {
+			taken = append(taken, port+" is kept for the next pod of DaemonSet "+name.String())
+		}
+	}
+	if len(taken) == 0 {
+		return ""
+	}
+	return slices.Min(taken)
+}
+
+// PortsOf returns the host ports that a DaemonSet has here: those of its pod or, until there is a next pod, those of the last one.
+func (m *Manager) PortsOf(name types.NamespacedName, placed bool) []corev1.ContainerPort {
+	for _, h := range m.Pods.Of(name) {
+		switch {
+		case h.Stop != nil:
+		case h.Waits.Taken != "":
+			return nil
+		default:
+			return pod.HostPorts(h.Pod)
+		}
+	}
+	if !placed {
+		return nil
+	}
+	return m.specs.Entries[name].Memory.Ports
+}
+
+// startPod runs a new pod on this host, at once or when its host ports are free.
+func (m *Manager) startPod(p *corev1.Pod, now time.Time) error {
+	taken := m.takenPort(p)
+	if err := m.Pods.Create(p, pods.PortWait{Taken: taken, Since: now}, now); err != nil || taken == "" {
+		return err
+	}
+	m.markUnschedulable(m.Pods.ByUID[p.UID], taken)
+	return nil
+}
+
+// markUnschedulable publishes a pod as Pending because of a taken port, as Kubernetes shows a pod that cannot be scheduled.
+func (m *Manager) markUnschedulable(h *pods.Pod, taken string) {
+	h.Waits.Become(taken, m.Now())
+	h.Pod = h.Pod.DeepCopy()
+	scheduled := corev1.PodCondition{
+		Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable, Message: noFreePorts + taken,
+		LastTransitionTime: metav1.NewTime(h.Waits.Since),
+	}
+	ready := scheduled
+	ready.Type = corev1.PodReady // metrics and alerts read it
+	h.Pod.Status = corev1.PodStatus{Phase: corev1.PodPending, Message: taken, Conditions: []corev1.PodCondition{ready, scheduled}}
+	m.Pods.Publish(h)
+	m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasonFailedScheduling, noFreePorts+taken)
+	m.specs.EntryOf(pods.Owner(h.Pod)).Dirty = true
+}
+
+// AssignFreedPorts starts the pods whose host ports have become free, the oldest first, and updates what the others wait for. It reports
+// whether there is something new to plan.
+func (m *Manager) AssignFreedPorts() (changed bool) {
+	if !m.Adopted || m.hosts.Status.GoingDown {
+		return false
+	}
+	prepared := func(h *pods.Pod) bool { return h.Warm && !h.ImagesOnly && !h.Dropped }
+	for _, h := range m.Pods.OldestFirst(func(h *pods.Pod) bool { return h.Order() == nil && (h.Waits.Taken != "" || prepared(h)) }) {
+		taken := m.takenPort(h.Pod)
+		if taken == h.Waits.Taken {
+			continue
+		}
+		changed = true
+		switch {
+		case prepared(h): // tells the planner, which keeps the old pod while the port is taken
+			h.Waits.Become(taken, m.Now())
+			m.specs.EntryOf(pods.Owner(h.Pod)).Dirty = true
+		case taken == "":
+			h.Waits = pods.PortWait{}
+			h.Worker.Release()
+		default:
+			m.markUnschedulable(h, taken)
+		}
+	}
+	return changed
+}
+
+// assignPortsAtStart decides which pods have the host ports when the agent starts: first those that run, then those of DaemonSets that had
+// the ports before, then the older ones.
+func (m *Manager) assignPortsAtStart(byPod map[types.UID][]runtime.ContainerStatus) {
+	rank := func(h *pods.Pod) int {
+		mayRun := func(c runtime.ContainerStatus) bool { return c.State.MayRun() }
+		switch {
+		case h.Order() != nil || slices.ContainsFunc(byPod[h.Pod.UID], mayRun):
+			return 0
+		case pods.CommonPort(pod.HostPorts(h.Pod), m.specs.EntryOf(pods.Owner(h.Pod)).Memory.Ports) != "":
+			return 1
+		}
+		return 2
+	}
+	list := m.Pods.OldestFirst(func(h *pods.Pod) bool { return !h.Warm && h.Worker == nil })
+	slices.SortStableFunc(list, func(a, b *pods.Pod) int { return cmp.Compare(rank(a), rank(b)) })
+	for _, h := range list {
+		h.Waits.Taken = "not decided yet"
+	}
+	for _, h := range list {
+		h.Waits = pods.PortWait{}
+		switch taken := m.takenPort(h.Pod); {
+		case taken == "" || h.Order() != nil:
+		case rank(h) > 0:
+			m.markUnschedulable(h, taken)
+		default: // an older release let both run
+			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasonPortConflict, taken+" too; both run on until one of them is replaced")
+		}
+	}
+}

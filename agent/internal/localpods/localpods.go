@@ -1,0 +1,35 @@
+// Package localpods creates, adopts, changes and evicts the pods of this host, and assigns host ports to them.
+package localpods
+
+import (
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/hosts"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/runtime"
+)
+
+// Manager owns the pods of this host. Its methods run in the agent's loop.
+type Manager struct {
+	*core.Env
+	specs *specs.Manager
+	hosts *hosts.Manager
+
+	Pods *pods.Set
+	// PodNumber returns a number that no other pod of this host has had.
+	PodNumber    func() uint64
+	Adopted      bool                                    // the containers that ran when the agent started have been adopted
+	nextAdoption time.Time                               // when the next attempt to adopt them may begin
+	Strays       map[types.UID][]runtime.ContainerStatus // containers that ran then without a pod record, until their DaemonSet claims them
+}
+
+// New returns a Manager.
+func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, set *pods.Set) *Manager {
+	m := &Manager{Env: env, specs: specs, hosts: hosts}
+	m.Pods, m.PodNumber, m.Strays = set, m.State.Pods.Next, map[types.UID][]runtime.ContainerStatus{}
+	return m
+}

@@ -1,0 +1,22 @@
+package nodes
+
+import "strings"
+
+// maxMessage is the longest message of a condition, in bytes.
+const maxMessage = 1024
+
+// Shorten cuts a text to the length that a message of a condition may have.
+func Shorten(text string) string {
+	if len(text) > maxMessage {
+		return strings.ToValidUTF8(text[:maxMessage], "") + "…"
+	}
+	return text
+}
+
+// MessageOf returns the message of a condition; "" for nil.
+func MessageOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	return Shorten(strings.ReplaceAll(err.Error(), "\n", "; "))
+}

@@ -1,0 +1,49 @@
+package objects
+
+import (
+	"fmt"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+// Resources maps the kinds that the store keeps to the resources that the API serves.
+var Resources = manifest.Resources()
+
+// Resources that the agent refers to by name.
+var (
+	ResourceRevisions  = schema.GroupResource{Group: "apps", Resource: "controllerrevisions"}
+	ResourceDaemonSets = Resources[manifest.KindDaemonSet]
+	ResourceConfigMaps = Resources[manifest.KindConfigMap]
+	ResourceSecrets    = Resources[manifest.KindSecret]
+)
+
+// ConfigKinds are the kinds whose version hash depends on nothing but their content, because it decides whether pods restart.
+var ConfigKinds = map[string]bool{manifest.KindConfigMap: true, manifest.KindSecret: true}
+
+// ListKeys names the first keys, and counts the others.
+func ListKeys(keys []string) string {
+	const most = 3
+	text := strings.Join(keys[:min(len(keys), most)], ", ")
+	if more := len(keys) - most; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
+
+// IsUserObject reports whether the object exists and is of a kind that users write.
+func IsUserObject(o cluster.Object) bool {
+	ref, err := RefOf(o.Key)
+	_, kept := Resources[ref.Kind]
+	return err == nil && kept && !o.Deleted
+}
+
+// IsMergeable reports whether lost writes of an object are placed. Only objects that users write qualify.
+func IsMergeable(key string) bool {
+	ref, err := RefOf(key)
+	_, kept := Resources[ref.Kind]
+	return err == nil && kept
+}

@@ -1,0 +1,113 @@
+package progress
+
+import (
+	"slices"
+	"time"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/cluster"
+)
+
+// numberOf returns a host's number, which it keeps while the agent runs.
+func (m *Manager) numberOf(node string) int {
+	n, ok := m.hostNumbers[node]
+	if !ok {
+		n = len(m.hostNames)
+		m.hostNumbers[node], m.hostNames = n, append(m.hostNames, node)
+	}
+	return n
+}
+
+// ReportedStatus returns the last status of another host for a DaemonSet, or false if there is none that this release can read.
+func (m *Manager) ReportedStatus(d *specs.Entry, node string) (daemonset.Status, bool) {
+	st, ok := m.Fleet.Statuses.Get(node, d.StatusUnit)
+	if !ok {
+		return daemonset.Status{}, false
+	}
+	s, err := daemonset.DecodeStatus(st.Body)
+	s.Node = node
+	return s, err == nil
+}
+
+// classOf returns the class of another host's status, and since when that holds. s and told are those of ReportedStatus. Of a deleted DaemonSet
+// only the hosts that still tell of it have one: those that are alive are troubled, the others away.
+func (m *Manager) classOf(d *specs.Entry, node string, s daemonset.Status, told bool) (class daemonset.Class, since time.Time) {
+	member := m.hosts.Members[node]
+	switch {
+	case d.Object == nil && !told:
+		return daemonset.ClassNone, since
+	case d.Object == nil && member.Alive:
+		return daemonset.ClassTroubled, since
+	case d.Object == nil:
+		return daemonset.ClassAway, since
+	case !member.Listed, member.State != cluster.RosterMember:
+		return daemonset.ClassNone, since
+	}
+	s = m.withLiveness(s, node)
+	s.Unheard = !told || s.Generation < d.Object.Generation
+	return s.Class(d.Object, specs.CurrentRevision(d.Revisions)), s.Since
+}
+
+// classifyHost updates the class of another host after the host has changed.
+func (m *Manager) classifyHost(d *specs.Entry, node string) {
+	if !d.ClassesStale {
+		s, told := m.ReportedStatus(d, node)
+		m.classifyAs(d, node, s, told)
+	}
+}
+
+// classifyAs updates the class of another host. s and told are those of ReportedStatus. If the change can matter, the DaemonSet is summed or
+// planned again.
+func (m *Manager) classifyAs(d *specs.Entry, node string, s daemonset.Status, told bool) {
+	if d.ClassesStale || node == m.Node.Name {
+		return
+	}
+	now, since := m.classOf(d, node, s, told)
+	before := d.Classes.Set(m.numberOf(node), now, since)
+	if before != now || now >= daemonset.ClassTroubled {
+		d.StatusStale = true
+	}
+	if daemonset.Concerns(d.IsSettled(), before, now) {
+		d.PlanSoon(m.Now())
+	}
+}
+
+// RefreshClasses computes all classes again if the DaemonSet itself has changed.
+func (m *Manager) RefreshClasses(d *specs.Entry) {
+	if !d.ClassesStale {
+		return
+	}
+	d.Classes, d.Peers, d.ClassesStale, d.StatusStale = specs.Classes{}, specs.PeerCache{}, false, true
+	for node := range m.hosts.Nodes {
+		if node != m.Node.Name {
+			s, told := m.ReportedStatus(d, node)
+			class, since := m.classOf(d, node, s, told)
+			d.Classes.Set(m.numberOf(node), class, since)
+		}
+	}
+}
+
+// RunsElsewhere reports whether another host that is alive has a pod of the DaemonSet. It reads the statuses of all hosts if none has.
+func (m *Manager) RunsElsewhere(d *specs.Entry) bool {
+	return slices.ContainsFunc(m.hosts.RosterNames, func(node string) bool {
+		s, _ := m.ReportedStatus(d, node)
+		return s.HasPod && node != m.Node.Name && m.hosts.Members[node].Alive
+	})
+}
+
+// ReportedElsewhere reports whether another host still tells of a deleted DaemonSet.
+func (m *Manager) ReportedElsewhere(d *specs.Entry) bool {
+	m.RefreshClasses(d)
+	return d.Classes.Count[daemonset.ClassTroubled]+d.Classes.Count[daemonset.ClassAway] > 0
+}
+
+// ReclassifyHost updates what follows for the DaemonSets when another host is lost or returns. An update may now go on
+// without it, or has to wait for it again.
+func (m *Manager) ReclassifyHost(node string) {
+	for _, d := range m.specs.Entries {
+		if m.classifyHost(d, node); d.IsPending() {
+			d.PlanSoon(m.Now())
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package progress
+
+import (
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/cluster"
+)
+
+// PeersOf returns the words of the other hosts that are members of the fleet, and what the rule of updates reads of them. With
+// waves, it includes reaped hosts.
+func (m *Manager) PeersOf(d *specs.Entry) (map[string]daemonset.Word, map[string]daemonset.Peer) {
+	quiet := m.Fleet.QuietHosts()
+	for _, changed := range []map[string]bool{d.Peers.Quiet, quiet} {
+		for node := range changed {
+			d.Peers.Invalidate(node)
+		}
+	}
+	d.Peers.Quiet = quiet
+	m.refreshPeers(d)
+	all, peers := d.Peers.ByHost, d.Peers.Peers
+	if d.Classes.Count[daemonset.ClassPending] == 0 {
+		d.Peers = specs.PeerCache{}
+	}
+	return all, peers
+}
+
+// refreshPeers makes the words again that are out of date.
+func (m *Manager) refreshPeers(d *specs.Entry) {
+	w := &d.Peers
+	if w.ByHost == nil {
+		w.ByHost, w.Peers, w.Stale = make(map[string]daemonset.Word, len(m.hosts.Roster)), make(map[string]daemonset.Peer, len(m.hosts.Roster)), map[string]bool{}
+		for node := range m.hosts.Roster {
+			m.refreshPeer(d, node)
+		}
+		return
+	}
+	stale := w.Stale
+	w.Stale = map[string]bool{}
+	for node := range stale {
+		m.refreshPeer(d, node)
+	}
+}
+
+func (m *Manager) refreshPeer(d *specs.Entry, node string) {
+	e, listed := m.hosts.Roster[node]
+	reaped := e.Out && len(d.Waves) > 0 && m.hosts.Members[node].State <= cluster.RosterReaped
+	if !listed || e.Out && !reaped || node == m.Node.Name {
+		delete(d.Peers.ByHost, node)
+		delete(d.Peers.Peers, node)
+		return
+	}
+	status, told := m.peerStatus(d, node)
+	word := daemonset.Word{Status: status, Told: told, Failed: reaped || !m.hosts.Members[node].Alive, Quiet: d.Peers.Quiet[node], Reaped: reaped}
+	word.Failed = word.Failed || status.Unheard && m.isLongNotReady(node, d)
+	if len(d.Waves) > 0 {
+		word.Wave = m.WaveOf(d, node)
+	}
+	d.Peers.ByHost[node], d.Peers.Peers[node] = word, word.Peer(specs.CurrentRevision(d.Revisions))
+}
+
+// isLongNotReady reports whether a host has not been ready for a while, usually because its containerd does not answer. Until such a host
+// knows what runs there, it decides nothing.
+func (m *Manager) isLongNotReady(node string, d *specs.Entry) bool {
+	n, ok := m.hosts.Nodes[node]
+	if !ok || n.Ready().Status != corev1.ConditionFalse {
+		return false
+	}
+	since := n.ReadyAt.Add(LateAfter)
+	if m.Now().Before(since) {
+		d.WakeUpBy(since)
+		d.Peers.Invalidate(node)
+		return false
+	}
+	return true
+}

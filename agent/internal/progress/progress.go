@@ -1,0 +1,45 @@
+// Package progress collects what other hosts report about each DaemonSet, and computes the DaemonSet's status and the view that all hosts
+// must agree on during an update.
+package progress
+
+import (
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/hosts"
+	"github.com/picketd/picket/agent/internal/localpods"
+	"github.com/picketd/picket/agent/internal/others"
+	"github.com/picketd/picket/agent/internal/specs"
+)
+
+// Manager owns the statuses of other hosts. Its methods run in the agent's loop.
+type Manager struct {
+	*core.Env
+	specs     *specs.Manager
+	hosts     *hosts.Manager
+	localPods *localpods.Manager
+
+	// OtherPods shows those of other hosts.
+	OtherPods       *others.Pods
+	WavesAt         wavesAt                                  // for metrics
+	hostNumbers     map[string]int                           // of the hosts, see numberOf
+	hostNames       []string                                 // of the hosts, by number
+	aggregatePace   core.Pace                                // the status of one of them, which reads those of all hosts that are not done
+	aggregateBuffer []daemonset.Status                       // memory for those, while an update is pending
+	Excluded        map[types.NamespacedName]map[string]bool // hosts with an exclusion, in force or not, by DaemonSet
+}
+
+// New returns a Manager.
+func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, localPods *localpods.Manager) *Manager {
+	m := &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods}
+	m.OtherPods = others.New(m.Cache, m.Fleet.Statuses, m.Log)
+	m.hostNumbers, m.Excluded = map[string]int{}, map[types.NamespacedName]map[string]bool{}
+	return m
+}
+
+// LateAfter is how long this host waits for another one that it has not heard yet, that is not ready or that has not acted yet,
+// before it considers that host lost or late.
+const LateAfter = 10 * time.Second

@@ -1,0 +1,239 @@
+package progress
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/hosts"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/cluster"
+)
+
+// This file handles the statuses that other hosts report for DaemonSets. The DaemonSets' own status is made from them.
+
+// StatusesChanged handles the statuses that have arrived, or a part of them if there are many.
+func (m *Manager) StatusesChanged() {
+	for _, st := range m.Fleet.Statuses.TakeNews() {
+		if st.Unit == nodes.StatusUnit {
+			m.applyHostStatus(m.hosts.NodeEntry(st.Node))
+			continue
+		}
+		if err := m.applyStatus(st); err != nil {
+			m.Log.Warn("what another host says is not understood", "host", st.Node, "daemonset", st.Unit, "error", err)
+		}
+	}
+}
+
+// applyHostStatus handles what a host reports about itself.
+func (m *Manager) applyHostStatus(n *nodes.Node) {
+	before := n.Ready().Status
+	m.hosts.PublishNode(n)
+	if n.Ready().Status != before {
+		n.ReadyAt = m.Now()
+		for _, d := range m.specs.Entries {
+			d.StatusStale = d.StatusStale || d.Classes.Count[daemonset.ClassTroubled]+d.Classes.Count[daemonset.ClassPending] > 0
+			if d.IsPending() {
+				d.PlanSoon(m.Now())
+			}
+		}
+	}
+}
+
+func (m *Manager) applyStatus(st cluster.Status) error {
+	namespace, name, ok := strings.Cut(st.Unit, "/")
+	if !ok {
+		return fmt.Errorf("%q is no DaemonSet", st.Unit)
+	}
+	unit := types.NamespacedName{Namespace: namespace, Name: name}
+	d, known := m.specs.Entries[unit]
+	if known {
+		d.Peers.Invalidate(st.Node)
+	}
+	if len(st.Body) == 0 {
+		if known {
+			m.classifyHost(d, st.Node)
+			m.OtherPods.StatusChanged(unit, st.Node)
+		}
+		return nil
+	}
+	s, err := daemonset.DecodeStatus(st.Body)
+	if err != nil {
+		return err
+	}
+	s.Node = st.Node
+	d = m.specs.EntryOf(unit)
+	m.classifyAs(d, st.Node, s, true)
+	m.OtherPods.StatusChanged(unit, st.Node)
+	return nil
+}
+
+// AggregateStatus computes the DaemonSet's status from the statuses of all hosts.
+func (m *Manager) AggregateStatus(d *specs.Entry) {
+	d.StatusStale = false
+	if d.Object == nil {
+		return
+	}
+	if d.Classes.Count[daemonset.ClassPending] > 0 {
+		m.refreshPeers(d)
+	} else {
+		d.Peers = specs.PeerCache{}
+	}
+	words := m.appendNotable(d, m.aggregateBuffer[:0])
+	if m.aggregateBuffer = words; d.Peers.ByHost == nil {
+		m.aggregateBuffer = nil
+	}
+	rest := daemonset.Rest{
+		Done: d.Classes.Count[daemonset.ClassDone], Away: d.Classes.Count[daemonset.ClassAway],
+		Revision: specs.CurrentRevision(d.Revisions), Latest: d.Classes.Latest, Course: m.CourseOf(d),
+	}
+	status, at := daemonset.SumWith(d.Object, words, rest)
+	m.WavesAt.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at)
+	if !reflect.DeepEqual(status, d.Object.Status) {
+		d.Object.Status = status
+		m.specs.PublishDaemonSet(d)
+	}
+}
+
+// appendNotable appends the statuses that need attention, after this host's own.
+func (m *Manager) appendNotable(d *specs.Entry, to []daemonset.Status) []daemonset.Status {
+	own := m.statusOf(d, m.Node.Name)
+	own.Node = m.Node.Name // it is empty until this host has planned
+	to = append(slices.Grow(to, 2+int(d.Classes.Count[daemonset.ClassTroubled]+d.Classes.Count[daemonset.ClassPending])), own)
+	for number, class := range d.Classes.ByNumber {
+		if class >= daemonset.ClassTroubled {
+			to = append(to, m.statusOf(d, m.hostNames[number]))
+		}
+	}
+	return to
+}
+
+// DecisiveStatuses returns the statuses that show how an update has gone. Of the hosts that need no attention it returns only enough to
+// outnumber all others.
+func (m *Manager) DecisiveStatuses(d *specs.Entry) []daemonset.Status {
+	m.RefreshClasses(d)
+	telling := m.appendNotable(d, nil)
+	enough := 2 * len(telling)
+	for _, wanted := range []daemonset.Class{daemonset.ClassDone, daemonset.ClassAway} {
+		for number, class := range d.Classes.ByNumber {
+			if class == wanted && len(telling) < enough {
+				telling = append(telling, m.statusOf(d, m.hostNames[number]))
+			}
+		}
+	}
+	return telling
+}
+
+// StatusesOf returns the statuses of all hosts for a DaemonSet, sorted by host.
+func (m *Manager) StatusesOf(d *specs.Entry) []daemonset.Status {
+	names := m.hosts.MemberNames()
+	words := make([]daemonset.Status, 0, len(names))
+	for _, name := range names {
+		word := m.statusOf(d, name)
+		word.Node = name // this host's own is empty until it has planned
+		words = append(words, word)
+	}
+	return words
+}
+
+// statusOf returns a host's status for a DaemonSet, with what this host knows about that host.
+func (m *Manager) statusOf(d *specs.Entry, name string) daemonset.Status {
+	if name == m.Node.Name {
+		if !m.localPods.Adopted {
+			return daemonset.Status{Node: name, Unheard: true, Silent: "containerd does not answer here", SilentSince: m.hosts.Status.Since}
+		}
+		own := d.OwnStatus
+		own.Late = m.isLate(d, own)
+		return own
+	}
+	kept, ok := d.Peers.ByHost[name]
+	if !ok || d.Peers.Stale[name] {
+		kept.Status, _ = m.peerStatus(d, name)
+	}
+	kept.Status.Late = m.isLate(d, kept.Status)
+	return kept.Status
+}
+
+// peerStatus returns the last status of another host for a DaemonSet, with what is known about that host. told is false if there is none that this
+// release can read.
+func (m *Manager) peerStatus(d *specs.Entry, name string) (status daemonset.Status, told bool) {
+	status, told = m.ReportedStatus(d, name)
+	status = m.withLiveness(status, name)
+	status.Unheard = status.Generation < d.Object.Generation
+	if n, ok := m.hosts.Nodes[name]; ok && status.Unheard && status.Silent == "" && n.Ready().Status == corev1.ConditionFalse {
+		status.Silent, status.SilentSince = n.Ready().Message, n.Ready().LastTransitionTime.Time // until it knows what runs there, it decides nothing
+	}
+	return status, told
+}
+
+// isLate reports whether a host that is alive has had enough time, but has not acknowledged the current version or has no available
+// pod.
+func (m *Manager) isLate(d *specs.Entry, word daemonset.Status) bool {
+	at := d.ChangedAt.Add(LateAfter)
+	switch {
+	case word.Silent != "", !word.Unheard && (word.Available || word.Updating || !word.Placed):
+		return false
+	case m.Now().Before(at):
+		d.WakeUpBy(at)
+		return false
+	}
+	return true
+}
+
+// withLiveness returns a host's status. If the host is not alive, withLiveness adds since when.
+func (m *Manager) withLiveness(word daemonset.Status, name string) daemonset.Status {
+	word.Node = name
+	if member := m.hosts.Members[name]; !member.Alive {
+		word.Silent, word.SilentSince = hosts.UnreachableSince(member), member.Since
+	}
+	return word
+}
+
+// RevisionsOf returns the revisions of a DaemonSet's pods on all hosts, as far as this host knows. The history must keep them.
+func (m *Manager) RevisionsOf(unit types.NamespacedName) []string {
+	running := m.localPods.Pods.RevisionsOf(unit)
+	if d, ok := m.specs.Entries[unit]; ok {
+		for _, node := range m.hosts.RosterNames {
+			if node == m.Node.Name {
+				continue // its own are those of its pods
+			}
+			if word, told := m.ReportedStatus(d, node); told && !slices.Contains(running, word.Revision) {
+				running = append(running, word.Revision)
+			}
+		}
+	}
+	return running
+}
+
+// AggregateStale computes the status of the DaemonSets whose status is stale, for half of a round at most, and takes a part of the time: see
+// pace. It returns when it is to go on.
+func (m *Manager) AggregateStale(now time.Time) (sleep time.Duration) {
+	if soon := m.aggregatePace.NextRun(now); now.Before(soon) {
+		for _, d := range m.specs.Entries {
+			if d.StatusStale {
+				return soon.Sub(now)
+			}
+		}
+		return core.Tick
+	}
+	began := m.Now()
+	for _, d := range m.specs.Entries {
+		if !d.StatusStale || d.ClassesStale {
+			continue
+		}
+		if m.Now().Sub(began) > core.MaxRound/2 {
+			return m.aggregatePace.NextRun(now).Sub(now)
+		}
+		m.AggregateStatus(d)
+		m.aggregatePace = m.PaceSince(began)
+	}
+	return core.Tick
+}

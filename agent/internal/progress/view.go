@@ -1,0 +1,90 @@
+package progress
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+
+	appsv1 "k8s.io/api/apps/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// An exclusion lets an update go on without a host that was lost. All hosts receive it.
+
+// ExclusionOf returns a host's exclusion from the DaemonSet's current version, or false if there is none.
+func (m *Manager) ExclusionOf(name types.NamespacedName, node string, c daemonset.Common) (objects.Exclusion, bool) {
+	o, ok := m.Store.Get(objects.ExclusionKey(name, node))
+	return objects.Exclusion(o.Version), ok && objects.Exclusion(o.Version).IsFrom(c) && len(o.Body) == 0
+}
+
+func (m *Manager) ApplyExclusion(name types.NamespacedName, node string) {
+	if m.Excluded[name] == nil {
+		m.Excluded[name] = map[string]bool{}
+	}
+	m.Excluded[name][node] = true
+	if d, ok := m.specs.Entries[name]; ok {
+		d.ViewStale, d.Dirty = true, true
+	}
+}
+
+// RefreshView computes what all hosts agree on again, if it is out of date.
+func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
+	if !d.ViewStale {
+		return
+	}
+	d.Common, d.Config = m.CommonOf(name, d)
+	waves := len(d.Waves)
+	if m.KnownLevel >= fleetlevel.Waves {
+		d.Waves = daemonset.WavesOf(d.Object)
+	}
+	d.Common.Stage = m.stageOf(name, d)
+	plan := d.PlanOf()
+	if len(d.Waves) != waves || waves > 0 && plan != d.Stage.Plan {
+		d.Peers = specs.PeerCache{} // they have the wave of each host
+	}
+	d.Stage.Record(plan, d.Common.Stage, m.Now())
+	d.Digest, d.ViewStale = d.Common.Digest(), false
+}
+
+// CommonOf returns the part of a DaemonSet's view that is equal on all hosts that have heard the same, and a hash of the ConfigMaps
+// and Secrets that its template names.
+func (m *Manager) CommonOf(name types.NamespacedName, d *specs.Entry) (c daemonset.Common, config string) {
+	o, _ := m.Store.Get(objects.Key(manifest.RefOf(d.Object)))
+	c = daemonset.Common{Generation: o.Version.Generation, Hash: o.Version.Hash, Roster: m.hosts.Roster, Names: m.hosts.RosterNames, Exclusions: map[string]daemonset.Exclusion{}, Level: m.Level}
+	versions, changes, config := m.configsOf(d.Object)
+	if daemonset.RestartsOnConfig(d.Object) {
+		c.Configs, c.Changes = versions, changes
+	}
+	for node := range m.Excluded[name] {
+		if e, ok := m.ExclusionOf(name, node, c); ok && m.Store.Believed(objects.ExclusionKey(name, node)) {
+			c.Exclusions[node] = daemonset.Exclusion{Entry: e.Entry(), Lifted: e.Lifted()}
+		}
+	}
+	return c, config
+}
+
+// configsOf returns the versions of the ConfigMaps and Secrets that a template names, how often they were written, and a short hash of
+// their contents. The versions include deleted objects, so that no host takes a later state for an earlier one.
+func (m *Manager) configsOf(ds *appsv1.DaemonSet) (versions []byte, changes uint64, contents string) {
+	sum := sha256.New()
+	for _, ref := range manifest.ConfigRefs(ds) {
+		o, ok := m.Store.Get(objects.Key(ref))
+		if !ok {
+			continue
+		}
+		changes += o.Version.Generation
+		versions = append(versions, o.Key...)
+		versions = binary.BigEndian.AppendUint64(append(versions, 0), o.Version.Generation)
+		versions = append(versions, o.Version.Hash[:]...)
+		if !o.Deleted {
+			sum.Write(append([]byte(o.Key), o.Version.Hash[:]...))
+		}
+	}
+	return versions, changes, hex.EncodeToString(sum.Sum(nil)[:5])
+}

@@ -1,0 +1,89 @@
+package progress
+
+import (
+	"sync"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/metrics"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/specs"
+)
+
+// stageOf returns how far the current revision has gone through its waves.
+func (m *Manager) stageOf(name types.NamespacedName, d *specs.Entry) daemonset.Stage {
+	s := daemonset.Stage{Waves: uint(len(d.Waves))}
+	if o, ok := m.Store.Get(objects.StageKey(name)); s.Waves > 0 && ok {
+		stored := objects.Stage(o.Version)
+		s.Number, s.Stored = stored.Number(d.PlanOf()), stored.Identity()
+	}
+	return s
+}
+
+// WaveOf returns the wave of a host by its labels; 0 if it is not known.
+func (m *Manager) WaveOf(d *specs.Entry, node string) uint {
+	n, ok := m.Cache.Get(nodes.Resource, "", node)
+	if !ok {
+		return 0
+	}
+	return daemonset.WaveOf(d.Waves, n.GetLabels())
+}
+
+func (m *Manager) CourseOf(d *specs.Entry) daemonset.Course {
+	return daemonset.Course{Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried}
+}
+
+// HostsWithoutWaves returns the hosts whose picketd knows no waves, as a text; "" if there are none. No update in waves begins beside them: they never
+// agree with the others about its view.
+func (m *Manager) HostsWithoutWaves(d *specs.Entry) string {
+	if len(d.Waves) == 0 || m.Level >= fleetlevel.Waves {
+		return ""
+	}
+	var old []string
+	for _, name := range m.hosts.RosterNames {
+		if n, ok := m.hosts.Nodes[name]; name != m.Node.Name && m.hosts.Members[name].Alive && (!ok || n.Report.Level < fleetlevel.Waves) {
+			old = append(old, name)
+		}
+	}
+	if len(old) == 0 {
+		return ""
+	}
+	return daemonset.Named(old)
+}
+
+func (m *Manager) ApplyStage(name types.NamespacedName) {
+	if d, ok := m.specs.Entries[name]; ok {
+		d.ViewStale, d.Dirty, d.StatusStale = true, true, true
+	}
+}
+
+// wavesAt has the updates that are in waves now. Scrapes read it, which do not wait for the loop.
+type wavesAt struct {
+	mu  sync.Mutex
+	all map[types.NamespacedName]daemonset.Position
+}
+
+func (w *wavesAt) Set(name types.NamespacedName, at daemonset.Position) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if at.Wave == 0 {
+		delete(w.all, name)
+		return
+	}
+	if w.all == nil {
+		w.all = map[types.NamespacedName]daemonset.Position{}
+	}
+	w.all[name] = at
+}
+
+func (w *wavesAt) List() (waves []metrics.Wave) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for name, at := range w.all {
+		waves = append(waves, metrics.Wave{Namespace: name.Namespace, DaemonSet: name.Name, Position: at})
+	}
+	return waves
+}

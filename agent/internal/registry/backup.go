@@ -1,0 +1,252 @@
+package registry
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/quota"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+// maxGeneration bounds the generation of an object in a backup. Other hosts accept no higher one for an object that is new to them.
+const maxGeneration = 1 << 32
+
+func (m *Manager) CreateBackup() backup.File {
+	file := backup.File{Format: backup.Format, Fleet: m.Fleet.Settings.Name, Host: m.Node.Name, Picketd: m.Fleet.Settings.Version, Time: m.Now().UTC()}
+	if why := cmp.Or(m.RemovedReason, m.OutdatedReason); why != "" {
+		file.Problems = append(file.Problems, why+": take the backup through another host")
+	}
+	for _, err := range m.Store.Damaged() {
+		file.Problems = append(file.Problems, err.Error()+": take the backup through another host")
+	}
+	withheld := 0
+	for _, o := range m.Store.All() {
+		if !objects.IsUserObject(o) {
+			continue
+		}
+		if o.Withheld {
+			withheld++
+			continue
+		}
+		saved := backup.Object{
+			Key: o.Key, Generation: o.Version.Generation, Birth: o.Birth, Author: o.Author, Time: o.Time,
+			Body: objects.SameGeneration(o), Hash: o.Version.Hash[:], Content: o.Content[:],
+		}
+		for _, c := range o.Contents() {
+			if c != o.Content {
+				saved.Past = append(saved.Past, c[:])
+			}
+		}
+		file.Objects = append(file.Objects, saved)
+	}
+	switch {
+	case withheld > 0 && m.secrets.LockedMessage != "":
+		file.Problems = append(file.Problems, m.secrets.LockedMessage)
+	case withheld > 0:
+		file.Problems = append(file.Problems, fmt.Sprintf("%d ConfigMaps and Secrets are not on this host, which is no door: take the backup through a door", withheld))
+	}
+	return file
+}
+
+// RestoreObjects writes what it can. An object that cannot be restored is refused by name, and keeps no other from coming back.
+func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options) ([]backup.Result, error) {
+	if err := cmp.Or(m.CheckWritable(core.AnyKey), m.Objects.BeforePut()); err != nil {
+		return nil, core.AsStatus(err)
+	}
+	results, writes := make([]backup.Result, 0, len(list)), []cluster.Write(nil)
+	usage := quota.Of(m.Store)
+	for _, o := range list {
+		w, outcome, err := m.restoreOne(o, options)
+		if err == nil && len(w.Body) > cluster.MaxBody {
+			err = &cluster.TooLargeError{Key: o.Key, Size: len(w.Body)}
+		}
+		if err == nil && !options.IgnoreQuota {
+			if err = usage.Add(w); err != nil {
+				err = fmt.Errorf("%w, or restore with --ignore-quota", err)
+			}
+		}
+		result := backup.Result{Object: o.Key, Outcome: outcome}
+		if ref, err := objects.RefOf(o.Key); err == nil {
+			result.Object = ref.String()
+		}
+		switch {
+		case err != nil:
+			result.Outcome, result.Message = backup.Refused, err.Error()
+		case w.Key != "":
+			writes = append(writes, w)
+		}
+		results = append(results, result)
+	}
+	if options.DryRun {
+		return results, nil
+	}
+	if err := m.Commit(writes); err != nil {
+		return nil, core.AsStatus(err)
+	}
+	return results, nil
+}
+
+// restoreOne returns the write that brings an object back; the write is empty if there is nothing to do.
+func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster.Write, _ backup.Outcome, err error) {
+	ref, _ := objects.RefOf(o.Key)
+	if _, kept := objects.Resources[ref.Kind]; !kept {
+		return w, "", fmt.Errorf("picketd %s does not know this kind: restore it through a newer release", m.Fleet.Settings.Version)
+	}
+	if o.Birth == 0 || o.Birth > o.Generation || o.Generation > maxGeneration || len(o.Hash) != sha256.Size || len(o.Content) != sha256.Size {
+		return w, "", errors.New("generation, birth, hash or content is not as picket backup writes it")
+	}
+	object, b, err := objects.Read(cluster.Object{Key: o.Key, Body: o.Body})
+	if err != nil {
+		return w, "", err
+	}
+	if is := manifest.RefOf(object); is != ref {
+		return w, "", fmt.Errorf("the body is that of %s", is)
+	}
+	if errs := manifest.Validate(object, object); len(errs) > 0 { // the rules for new objects may have become stricter since
+		return w, "", decodelimit.Errors(errs).ToAggregate()
+	}
+	if err := o.Verify(); err != nil { // picket restore of an earlier release has not done this
+		return w, "", err
+	}
+	previous, known := m.Store.Get(o.Key)
+	if previous.Withheld { // its version is known, but no host has given this door its content
+		if previous.Version.Generation >= o.Generation && previous.Version.Hash != objects.Content(o.Hash) && !options.Replace {
+			return w, "", fmt.Errorf("%s changed it after the backup, at %s, and no reachable host has that content: start a host that has it, or restore with --replace",
+				previous.Author, previous.Time.UTC().Format(time.RFC3339))
+		}
+		o.Generation = max(o.Generation, previous.Version.Generation)
+	}
+	if birth := m.Store.Birth(o.Key); known || birth > 1 { // there is one, or was
+		o.Birth, o.Generation = birth, max(birth, o.Generation+1)
+	}
+	for _, r := range b.Revisions {
+		for i := range r.OwnerReferences { // kubectl rollout history shows only revisions of the present object
+			r.OwnerReferences[i].UID = daemonset.UID(ref.Kind, ref.Namespace, ref.Name, o.Birth)
+		}
+	}
+	if known && !previous.Deleted && !previous.Withheld {
+		return m.restoreOver(previous, o, object, b, options)
+	}
+	w, err = restoreMissing(previous, o, b)
+	return w, backup.Restored, err
+}
+
+// restoreMissing returns the write of an object that is missing. The object comes back as it was stored, with fields that this release does
+// not know, and as the same version: a host that was away with the old state does not undo later changes.
+func restoreMissing(previous cluster.Object, o backup.Object, b objects.Body) (cluster.Write, error) {
+	var all map[string]json.RawMessage
+	err := json.Unmarshal(o.Body, &all)
+	if err == nil && len(b.Revisions) > 0 {
+		all["revisions"], err = json.Marshal(b.Revisions)
+	}
+	if err != nil {
+		return cluster.Write{}, err
+	}
+	body, err := json.Marshal(all)
+	if err != nil {
+		return cluster.Write{}, err
+	}
+	past := contentsIn(o.Past)
+	if previous.Deleted || previous.Withheld {
+		past = append(previous.Contents(), past...)
+	}
+	return cluster.Write{
+		Key: o.Key, Version: &cluster.Version{Generation: o.Generation, Hash: objects.Content(o.Hash)}, Birth: o.Birth, Body: body,
+		Content: objects.Content(o.Content), Past: past, Author: o.Author, Time: o.Time, Seen: true,
+	}, nil
+}
+
+// restoreOver compares an object of a backup with the present one. If they are equal, the present one only gets the history that it
+// lacks: a manifest file may have made it anew.
+func (m *Manager) restoreOver(previous cluster.Object, o backup.Object, object manifest.Object, b objects.Body, options backup.Options) (w cluster.Write, _ backup.Outcome, err error) {
+	current, old, err := objects.Read(previous)
+	if err != nil {
+		return w, "", err
+	}
+	equal := manifest.Hash(current) == manifest.Hash(object)
+	unknown := append(objects.UnknownFields(previous), manifest.UnknownFields(b.Object)...)
+	if len(unknown) > 0 {
+		equal = SameJSON(old.Object, b.Object)
+	}
+	switch {
+	case !equal && !options.Replace:
+		return w, backup.Kept, nil
+	case equal && len(unknown) > 0:
+		return w, backup.Unchanged, nil
+	case len(unknown) > 0:
+		return w, "", fmt.Errorf("picketd %s does not know its fields %s: restore it through a newer release", m.Fleet.Settings.Version, strings.Join(unknown, ", "))
+	}
+	outcome, author := backup.Replaced, options.Author
+	if equal {
+		outcome, author, object = backup.HistoryRestored, previous.Author, current
+	}
+	if w, err = m.PrepareWrite(author, object, b.Revisions...); err != nil {
+		return w, "", err
+	}
+	past := contentsIn(o.Past)
+	if equal && !lacksPast(previous.Contents(), past) && !lacksRevisions(old.Revisions, w.Body) {
+		return cluster.Write{}, backup.Unchanged, nil
+	}
+	w.Past = append(past, w.Past...)
+	return w, outcome, nil
+}
+
+// SameJSON reports whether two JSON documents have the same value.
+func SameJSON(a, b []byte) bool {
+	var x, y any
+	return json.Unmarshal(a, &x) == nil && json.Unmarshal(b, &y) == nil && reflect.DeepEqual(x, y)
+}
+
+// lacksPast reports whether the newest earlier content in a backup is not among the known ones.
+func lacksPast(known, past []objects.Content) bool {
+	for _, c := range slices.Backward(past) {
+		if !objects.IsMark(c) {
+			return !slices.Contains(known, c)
+		}
+	}
+	return false
+}
+
+// lacksRevisions reports whether a new body has revisions that the DaemonSet does not have now.
+func lacksRevisions(now []*appsv1.ControllerRevision, body []byte) bool {
+	var next objects.Body
+	return json.Unmarshal(body, &next) == nil && slices.ContainsFunc(next.Revisions, func(r *appsv1.ControllerRevision) bool { return !specs.HasRevision(now, r.Name) })
+}
+
+// withEarlier adds the revisions that a DaemonSet lacks as its oldest ones. Its own get higher numbers where that is necessary.
+func withEarlier(own, earlier []*appsv1.ControllerRevision) []*appsv1.ControllerRevision {
+	all := slices.DeleteFunc(slices.Clone(earlier), func(r *appsv1.ControllerRevision) bool { return specs.HasRevision(own, r.Name) })
+	for _, r := range own {
+		if len(all) > 0 {
+			r.Revision = max(r.Revision, all[len(all)-1].Revision+1)
+		}
+		all = append(all, r)
+	}
+	return all
+}
+
+func contentsIn(list [][]byte) []objects.Content {
+	var contents []objects.Content
+	for _, c := range list {
+		if len(c) == sha256.Size {
+			contents = append(contents, objects.Content(c))
+		}
+	}
+	return contents
+}

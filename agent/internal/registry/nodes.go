@@ -1,0 +1,58 @@
+package registry
+
+import (
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+// WriteNode executes a client's write of a Node. The Node's host may be down: it applies the change when it returns.
+func (m *Manager) WriteNode(w api.Write) error {
+	if w.Object == nil {
+		return m.deleteNode(w)
+	}
+	if _, known := m.hosts.Nodes[w.Name]; !known || !m.hosts.InFleet(w.Name) {
+		return apierrors.NewNotFound(nodes.Resource, w.Name)
+	}
+	written, ok := w.Object.(*corev1.Node)
+	if !ok {
+		return apierrors.NewMethodNotSupported(nodes.Resource, "write")
+	}
+	section, err := m.hosts.FullNode(w.Name).Split(written)
+	if err != nil || w.DryRun {
+		return err
+	}
+	return m.PutObjects(w.Author, &section)
+}
+
+// deleteNode deletes another host from the fleet, even if it is down or has left. It also deletes what users have set on its Node.
+func (m *Manager) deleteNode(w api.Write) error {
+	if w.Name == m.Node.Name {
+		return apierrors.NewForbidden(nodes.Resource, w.Name, fmt.Errorf("a host does not delete itself: ask another host, or use picket leave on %s", w.Name))
+	}
+	if err := m.CheckWritable(core.AnyKey); err != nil {
+		return apierrors.NewForbidden(nodes.Resource, w.Name, err)
+	}
+	if w.DryRun {
+		return nil
+	}
+	if err := m.Fleet.DeleteHost(w.Name); err != nil {
+		return err
+	}
+	key := objects.Key(manifest.Ref{Kind: manifest.KindNode, Name: w.Name})
+	if o, ok := m.Store.Get(key); ok && !o.Deleted {
+		if err := m.Commit([]cluster.Write{{Key: key, Deleted: true, Author: w.Author}}); err != nil {
+			return err
+		}
+	}
+	m.hosts.RefreshMembers()
+	return nil
+}

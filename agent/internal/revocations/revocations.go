@@ -1,0 +1,77 @@
+// Package revocations revokes the certificates of users.
+package revocations
+
+import (
+	"fmt"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/levels"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// Manager writes revocations. Its methods run in the agent's loop.
+type Manager struct {
+	*core.Env
+	levels *levels.Manager
+}
+
+// New returns a Manager.
+func New(env *core.Env, levels *levels.Manager) *Manager {
+	return &Manager{Env: env, levels: levels}
+}
+
+// RevokeUser applies a revocation, even if it cannot be saved, and returns the one that is in force: an earlier one may have a later time.
+func (m *Manager) RevokeUser(r pki.Revocation) (pki.Revocation, error) {
+	if err := m.checkRevocable(r); err != nil {
+		return r, err
+	}
+	r.Time = m.Now().UTC().Truncate(time.Second)
+	w, err := objects.NewRevocation(r)
+	if err != nil {
+		return r, err
+	}
+	if old, ok := m.Store.Get(w.Key); ok && old.Version.Compare(*w.Version) >= 0 {
+		return objects.ReadRevocation(old) // of this second, or the clock of the door that wrote it was ahead: it withdraws as much
+	}
+	if err := m.Commit([]cluster.Write{w}); err != nil {
+		return r, core.AsStatus(err)
+	}
+	return r, nil
+}
+
+func (m *Manager) checkRevocable(r pki.Revocation) error {
+	if err := m.CheckWritable(core.AnyKey); err != nil {
+		return apierrors.NewForbidden(nodes.Resource, "", err)
+	}
+	_, host := m.Fleet.Roster.Standing(r.User)
+	if r.Serial != "" {
+		r.User = m.Fleet.Roster.HostOf(r.Serial)
+		host = r.User != ""
+	}
+	if host {
+		return apierrors.NewBadRequest(fmt.Sprintf("%s is a host: picket delete node %[1]s withdraws its certificate", r.User))
+	}
+	s := m.levels.LevelStatus()
+	switch {
+	case s.Level >= fleetlevel.Guarded:
+		return nil
+	case s.Next >= fleetlevel.Guarded:
+		return apierrors.NewConflict(nodes.Resource, m.Node.Name, fmt.Errorf(
+			"nothing is revoked: the fleet is at level %d of formats, and revocations need level %d, which all hosts know: use picket raise first", s.Level, fleetlevel.Guarded))
+	}
+	return apierrors.NewConflict(nodes.Resource, m.Node.Name, fmt.Errorf(
+		"nothing is revoked: hosts with an earlier picketd would accept the certificate, and %s: install a newer picketd there, or take the hosts out with picket delete node; then use picket raise", DescribeHeldBack(s)))
+}
+
+// DescribeHeldBack names the hosts that do not know the newest level.
+func DescribeHeldBack(s fleetlevel.Status) string {
+	return fmt.Sprintf("level %d is not known on %s", s.Newest, daemonset.Named(s.HeldBackBy))
+}

@@ -1,0 +1,134 @@
+package rollout
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/cluster"
+)
+
+// bumpEvery is the shortest time between two raises of this host's roster entry.
+const bumpEvery = time.Second
+
+// plannerView returns what this host knows of a DaemonSet, for the planner, without the other hosts.
+func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemonset.View {
+	v := daemonset.View{DaemonSet: d.Object}
+	if d.Object == nil {
+		return v
+	}
+	m.progress.RefreshView(name, d)
+	if len(d.Waves) > 0 {
+		v.Waves, v.TooOld = d.Waves, m.progress.HostsWithoutWaves(d)
+		v.Earlier, v.Ran = daemonset.Earlier(d.Object, d.Revisions)
+		v.Fallback = daemonset.Fallback(d.Revisions)
+	}
+	v.Generation, v.Revision = d.Object.Generation, specs.CurrentRevision(d.Revisions)
+	v.Config, v.Common, v.Digest = d.RestartConfig(), d.Common, d.Digest
+	return v
+}
+
+// bumpRosterEntry gives this host a higher entry in the roster, so that all hosts acknowledge it anew. Gossip announces the entry to them, and
+// to this host's loop.
+func (m *Manager) bumpRosterEntry(d *specs.Entry, now time.Time) {
+	if soon := m.LastBump.Add(bumpEvery); now.Before(soon) {
+		d.WakeUpBy(soon)
+		return
+	}
+	m.LastBump = now
+	if err := m.Fleet.BumpEntry(); err != nil {
+		m.ReportFailure("EntryNotRaised", err)
+	}
+	d.WakeUpBy(now.Add(bumpEvery))
+}
+
+// pingBlockers pings the blockers that have been quiet, and plans the DaemonSet again when they answer.
+func (m *Manager) pingBlockers(ctx context.Context, d *specs.Entry, blockers []daemonset.Blocker) {
+	for _, b := range blockers {
+		if b.Why == daemonset.CodeQuiet {
+			d.WakeUpBy(m.Now().Add(fleet.QuietAfter)) // the ping or its answer may be lost
+			m.Fleet.PingThen(b.Node, func() { _ = m.Do(ctx, func() error { d.Dirty = true; return nil }) })
+		}
+	}
+}
+
+// rollBack writes an earlier revision as a new version, if this host is a door. Doors that do this at the same time write the same
+// version.
+func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
+	if m.CheckWritable(core.AnyKey) != nil {
+		return
+	}
+	if !m.Fleet.IsSynced() {
+		d.WakeUpBy(m.Now().Add(core.Tick))
+		return
+	}
+	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, m.progress.DecisiveStatuses(d))
+	if back == nil {
+		if text := fmt.Sprintf("revision %s was not available within its progress deadline, and it is not rolled back: %s", from, whyNot); d.NoRollback != text {
+			d.NoRollback = text
+			m.Log.Warn(text, "daemonset", name)
+			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RollbackFailed", text)
+		}
+		return
+	}
+	const author = "picketd (automatic rollback)"
+	api.Manage(d.Object, back, author)
+	if err := m.registry.PutObjects(author, back); errors.Is(err, cluster.ErrUnseen) {
+		d.Dirty = true // the loop is about to read another host's change of it
+		return
+	} else if err != nil {
+		m.ReportFailure("RollbackFailed", fmt.Errorf("DaemonSet %s cannot be rolled back: %w", name, err))
+		d.WakeUpBy(m.Now().Add(core.Tick))
+		return
+	}
+	text := fmt.Sprintf("revision %s was not available within its progress deadline and was rolled back to %s", from, specs.CurrentRevision(d.Revisions))
+	m.Log.Warn(text, "daemonset", name)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RolledBack", text)
+}
+
+// recordRollout records an event when something begins to keep an update on this host from continuing by itself.
+func (m *Manager) recordRollout(d *specs.Entry, before, now daemonset.Status) {
+	reason := ""
+	switch {
+	case now.Stuck && !before.Stuck:
+		reason = "ProgressDeadlineExceeded"
+	case now.Code == before.Code && now.Detail == before.Detail:
+	case now.Code == daemonset.CodeFailed, now.Code == daemonset.CodeHalted, now.Code == daemonset.CodeAside:
+		reason = "RolloutBlocked"
+	}
+	if reason == "" {
+		return
+	}
+	m.Log.Warn(now.Reason, "reason", reason, "daemonset", d.Object.Namespace+"/"+d.Object.Name)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reason, now.Reason)
+}
+
+// retryDisk ends what a failed start has left when the disk takes what a start has to write.
+func (m *Manager) retryDisk(name types.NamespacedName, d *specs.Entry, now time.Time) {
+	if d.Failed.Reason == "" {
+		return
+	}
+	if !now.Before(d.Failed.Retry) {
+		d.MemoryUnsaved = true // write it although it has not changed
+		err := m.saveMemory(name, d, d.Memory)
+		for _, h := range m.localPods.Pods.Of(name) {
+			err = errors.Join(err, m.localPods.Pods.Save(h.Record, true))
+		}
+		if err == nil {
+			d.Failed = specs.FailedStart{}
+			return
+		}
+		d.Failed.Retry = now.Add(specs.RetryStartAfter)
+	}
+	d.WakeUpBy(d.Failed.Retry)
+}

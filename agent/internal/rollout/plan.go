@@ -1,0 +1,272 @@
+package rollout
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"runtime/debug"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/internal/state"
+)
+
+// PlanDue plans the DaemonSets that are due, until core.MaxRound has passed. It returns when the next one is.
+func (m *Manager) PlanDue(ctx context.Context, now time.Time) (sleep time.Duration) {
+	sleep = core.Tick
+	for name, d := range m.specs.Entries {
+		if m.Now().Sub(now) > core.MaxRound {
+			return 0 // events and requests come first
+		}
+		m.progress.RefreshClasses(d)
+		if d.Dirty || (!d.WakeUp.IsZero() && !now.Before(d.WakeUp)) {
+			began := m.Now()
+			m.planSafely(ctx, name, d, now)
+			m.ObservePlan(m.Now().Sub(began))
+		}
+		if !d.WakeUp.IsZero() {
+			sleep = min(sleep, max(d.WakeUp.Sub(now), 0))
+		}
+	}
+	return sleep
+}
+
+// planSafely plans a DaemonSet and recovers from a panic, so that one bad DaemonSet cannot crash-loop the agent.
+func (m *Manager) planSafely(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
+	defer func() {
+		if r := recover(); r != nil {
+			m.ReportFailure("Panic", fmt.Errorf("picketd has a bug; nothing is decided for DaemonSet %s: %v", name, r))
+			m.Log.Error("panic", "stack", string(debug.Stack()))
+			d.WakeUpBy(now.Add(time.Minute))
+		}
+	}()
+	m.planDaemonSet(ctx, name, d, now)
+}
+
+// planDaemonSet asks the planner (daemonset.Plan) what to do for one DaemonSet, and carries out its decision.
+func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
+	d.Dirty, d.WakeUp = false, time.Time{}
+	if !m.localPods.Adopted {
+		return // the running containers are not known yet
+	}
+	if m.RemovedReason != "" {
+		m.stopAll(name, d, now)
+		return
+	}
+	if m.OutdatedReason != "" {
+		return // this agent cannot read the fleet's objects: decide nothing
+	}
+	if !d.Known || m.hosts.Status.GoingDown && m.localPods.Pods.Live(name) {
+		return // nothing is known of the DaemonSet, or its pods are about to be stopped
+	}
+	for _, until := range []time.Time{m.conflicts.WaitForMergeUntil(d), m.secrets.AwaitContents(d, now), m.reviewStage(name, d, now)} {
+		if now.Before(until) {
+			d.WakeUpBy(until)
+			return
+		}
+	}
+	if d.Object != nil {
+		if err := m.localPods.ClaimStrays(name, d, now); err != nil {
+			m.Log.Error("nothing is decided", "daemonset", name, "error", err)
+			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "FailedCreate", err.Error())
+			d.WakeUpBy(now.Add(core.Tick))
+			return
+		}
+	}
+	began := m.Now()
+	view := m.plannerView(name, d)
+	if d.Object != nil {
+		m.localPods.Pods.Mark(name, d.Config)
+	}
+	observed := m.localPods.Pods.Observed(name)
+	observed.Failures, observed.Evictions, observed.Memory, observed.Said = d.Memory.Failures, d.Memory.Evictions, d.Memory.Rollout, d.Acknowledged
+	m.retryDisk(name, d, now)
+	d.Failed.MarkWarm(observed.Warm)
+	d.Probe.MarkWarm(observed.Warm)
+	observed.Found = daemonset.Found{Version: d.LoadedVersion, Entry: m.initialEntry}
+	if d.Object != nil && (d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
+		view.Others, view.Peers = m.progress.PeersOf(d)
+	}
+	decision := daemonset.Plan(view, daemonset.Self{Node: m.Node.Current}, observed, now)
+	d.PlanPace = m.PaceSince(began) // without the disk, which executeDecision waits for
+	if m.hosts.Status.GoingDown {
+		decision = statusOnly(decision, d.Memory)
+	}
+	m.executeDecision(ctx, name, d, decision, now)
+}
+
+// executeDecision carries out a decision in this order: save what the planner must remember, act, tell the other hosts.
+func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName, d *specs.Entry, decision daemonset.Decision, now time.Time) {
+	if !decision.WakeUp.IsZero() {
+		d.WakeUpBy(decision.WakeUp)
+	}
+	memory := state.Memory{Failures: decision.Failures, Evictions: decision.Evictions, Rollout: decision.Memory, Said: d.Memory.Said, Ports: d.Memory.Ports}
+	begins := d.Memory.BeginsTurn(memory)
+	if err := m.saveMemory(name, d, memory); err != nil {
+		d.WakeUpBy(now.Add(core.Tick))
+		if begins {
+			m.ReportFailure("NotRemembered", fmt.Errorf("nothing is done for DaemonSet %s: %w", name, err))
+			d.StartFailed(err, now)
+			return
+		}
+		d.Memory, d.MemoryUnsaved = memory, true
+	}
+	d.Acknowledged = decision.Said
+	for _, action := range decision.Actions {
+		if err := m.ExecuteAction(ctx, name, d, action, begins, now); err != nil && begins { // otherwise the next plan comes sooner
+			d.StartFailed(err, now)
+		}
+	}
+	if d.Object == nil {
+		d.OwnStatus = decision.Status
+		m.forgetWhenGone(name, d)
+		return
+	}
+	m.recordRollout(d, d.OwnStatus, decision.Status)
+	waiting := m.DirectRecipients(d, decision)
+	d.OwnStatus, d.Stage.Untried, d.StatusStale = decision.Status, decision.Untried, true
+	m.startProbe(ctx, name, d)
+	if err := m.Fleet.SetStatus(name.String(), d.StatusToSend(decision.Status, now).Encode(), waiting...); err != nil {
+		d.WakeUpBy(now.Add(core.Tick))
+	}
+	m.saveAcknowledged(name, d, decision.Placement.ShouldRun)
+	m.pingBlockers(ctx, d, decision.Blockers)
+	if decision.Raise {
+		m.bumpRosterEntry(d, now)
+	}
+	m.excludeHosts(name, d, decision.Exclude)
+	m.liftExclusions(name, d, decision.Returned, now)
+	m.advanceStage(name, d, decision.Stage, now)
+	m.tags.ResolveImages(ctx, name, d, now)
+	if decision.Rollback {
+		m.rollBack(name, d)
+	}
+}
+
+// maxDirect is the size of a fleet up to which hosts acknowledge a new view directly. All of them do so at the same time, and each needs a
+// connection to each of the few that wait. In a larger fleet the neighbours are faster.
+const maxDirect = 100
+
+// DirectRecipients returns the hosts that get this host's status directly: the hosts whose turn comes next and, when this host acknowledges a
+// new view, the host where the DaemonSet was written. People follow the update there.
+func (m *Manager) DirectRecipients(d *specs.Entry, decision daemonset.Decision) []string {
+	switch s := decision.Status; {
+	case s.View == d.OwnStatus.View && s.Stuck == d.OwnStatus.Stuck && (s.Updating || s.WaitsForTurn() && d.OwnStatus.Available):
+		return nil // they go on waiting for it
+	case s.View == d.OwnStatus.View || len(decision.Next) == 0 && (len(d.Waves) == 0 || !d.IsPending()):
+		return decision.Next
+	case len(m.hosts.Roster) > maxDirect:
+		return nil
+	}
+	return append(decision.Next, m.specs.OriginOf(d))
+}
+
+// forgetWhenGone drops a deleted DaemonSet once its last pod has gone, here and elsewhere.
+func (m *Manager) forgetWhenGone(name types.NamespacedName, d *specs.Entry) {
+	if m.localPods.Pods.Any(name) {
+		_ = m.Fleet.SetStatus(name.String(), d.OwnStatus.Encode())
+		return
+	}
+	_ = m.Fleet.SetStatus(name.String(), nil)
+	if !m.progress.ReportedElsewhere(d) {
+		delete(m.specs.Entries, name)
+		delete(m.progress.Excluded, name)
+		m.progress.OtherPods.Forget(name)
+		if err := m.saveMemory(name, d, state.Memory{}); err != nil {
+			m.Log.Warn("a deleted DaemonSet is not forgotten", "daemonset", name, "error", err)
+		}
+	}
+}
+
+// stopAll ends the pods of a DaemonSet on a host that is not in the fleet any more.
+func (m *Manager) stopAll(name types.NamespacedName, d *specs.Entry, now time.Time) {
+	m.localPods.Pods.DiscardAll(name, m.RemovedReason)
+	for _, h := range m.localPods.Pods.Of(name) {
+		if err := m.localPods.Pods.Stop(h.Pod.UID, nil, m.RemovedReason, now); err != nil {
+			m.Log.Error("cannot carry out", "daemonset", name, "reason", daemonset.ReasonDelete, "error", err)
+			d.WakeUpBy(now.Add(core.Tick))
+		}
+	}
+	d.OwnStatus, d.StatusStale = daemonset.Status{Node: m.Node.Name}, true
+	d.Memory.Rollout = daemonset.Memory{Away: d.Memory.Rollout.Away}
+	_ = m.Fleet.SetStatus(name.String(), nil)
+}
+
+// saveMemory saves the planner's memory if it has changed.
+func (m *Manager) saveMemory(name types.NamespacedName, d *specs.Entry, memory state.Memory) error {
+	if reflect.DeepEqual(memory, d.Memory) && !d.MemoryUnsaved {
+		return nil
+	}
+	kept := &memory
+	if reflect.DeepEqual(memory, state.Memory{}) {
+		kept = nil
+	}
+	if err := m.State.Remember(name.String(), kept); err != nil {
+		return fmt.Errorf("cannot keep the planner's memory: %w", err)
+	}
+	d.Memory, d.MemoryUnsaved = memory, false
+	return nil
+}
+
+// saveAcknowledged saves which views this host has acknowledged, after it has done so, and the host ports of the DaemonSet. Without them,
+// a restarted agent would not recognize the last view of a host that has died since (clause 7 of docs/design/rollouts.md), and might
+// give the ports to another DaemonSet.
+func (m *Manager) saveAcknowledged(name types.NamespacedName, d *specs.Entry, placed bool) {
+	memory := d.Memory
+	memory.Said, memory.Ports = d.Acknowledged, m.localPods.PortsOf(name, placed)
+	if err := m.saveMemory(name, d, memory); err != nil {
+		m.Log.Error("cannot save the state of the rollout", "daemonset", name, "error", err)
+	}
+}
+
+// ExecuteAction carries out one action. It records the reason in the log and as an event of the DaemonSet, or of the Node if the DaemonSet was
+// deleted. begins: the action begins the host's turn in an update.
+func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, d *specs.Entry, action daemonset.Action, begins bool, now time.Time) error {
+	about := m.Node.Reference()
+	if d.Object != nil {
+		about = events.ReferenceTo("apps/v1", "DaemonSet", d.Object)
+	}
+	message, failed := action.Message, "FailedCreate" // Kubernetes' own reasons
+	var err error
+	switch action.Kind {
+	case daemonset.Create:
+		var pod string
+		pod, err = m.localPods.CreatePod(d, action, now)
+		message = "Created pod: " + pod + " (" + message + ")"
+	case daemonset.Prepare:
+		err = m.localPods.PreparePod(name, d, action.Revision, false, now)
+	case daemonset.Prefetch:
+		err = m.localPods.PreparePod(name, d, action.Revision, true, now)
+	case daemonset.Discard:
+		m.localPods.Pods.Discard(types.UID(action.UID), action.Message)
+	case daemonset.Delete:
+		failed = "FailedDelete"
+		if begins {
+			err = m.localPods.Pods.StopForUpdate(types.UID(action.UID), action.Message, now)
+		} else {
+			err = m.localPods.Pods.Stop(types.UID(action.UID), nil, action.Message, now)
+		}
+	}
+	if err != nil {
+		m.Log.Error("cannot carry out", "daemonset", name, "reason", action.Reason, "error", err)
+		m.Events.Record(about, corev1.EventTypeWarning, failed, err.Error())
+		d.WakeUpBy(now.Add(core.Tick))
+		return err
+	}
+	m.Log.Info(message, "reason", action.Reason, "daemonset", name)
+	if action.Reason != daemonset.ReasonPrepare {
+		m.Events.Record(about, action.EventType(), action.Reason, message)
+	}
+	return nil
+}
+
+// statusOnly returns a decision without actions. Other hosts still get the status of the pods, and the planner's memory stays as it was.
+func statusOnly(d daemonset.Decision, m state.Memory) daemonset.Decision {
+	return daemonset.Decision{Placement: d.Placement, Status: d.Status, Failures: m.Failures, Evictions: m.Evictions, Memory: m.Rollout, Said: d.Said, Next: d.Next}
+}

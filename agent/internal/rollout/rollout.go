@@ -1,0 +1,49 @@
+// Package rollout asks the planner (package daemonset) what to do for each DaemonSet, and executes its decisions.
+package rollout
+
+import (
+	"time"
+
+	"github.com/picketd/picket/agent/internal/conflicts"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/hosts"
+	"github.com/picketd/picket/agent/internal/localpods"
+	"github.com/picketd/picket/agent/internal/progress"
+	"github.com/picketd/picket/agent/internal/registry"
+	"github.com/picketd/picket/agent/internal/secrets"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/internal/tags"
+)
+
+// Manager plans the DaemonSets that are due. Its methods run in the agent's loop.
+type Manager struct {
+	*core.Env
+	specs     *specs.Manager
+	hosts     *hosts.Manager
+	localPods *localpods.Manager
+	progress  *progress.Manager
+	secrets   *secrets.Manager
+	registry  *registry.Manager
+	conflicts *conflicts.Manager
+	tags      *tags.Manager
+
+	ObservePlan  func(took time.Duration) // called after each plan of a DaemonSet, for metrics
+	initialEntry uint64                   // this host's entry in the roster when the agent started; 0 is none
+	LastBump     time.Time                // when a rolling update last raised that entry
+}
+
+// New returns a Manager.
+func New(
+	env *core.Env, specs *specs.Manager, hosts *hosts.Manager, localPods *localpods.Manager, progress *progress.Manager,
+	secrets *secrets.Manager, registry *registry.Manager, conflicts *conflicts.Manager, tags *tags.Manager,
+) *Manager {
+	m := &Manager{
+		Env: env, specs: specs, hosts: hosts, localPods: localPods, progress: progress, secrets: secrets, registry: registry,
+		conflicts: conflicts, tags: tags,
+	}
+	m.ObservePlan = func(time.Duration) {}
+	if s, ok := m.Fleet.Roster.Standing(m.Node.Name); ok {
+		m.initialEntry = s.Entry
+	}
+	return m
+}

@@ -1,0 +1,158 @@
+package rollout
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/progress"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/cluster"
+)
+
+// This file keeps how far an update in waves has gone. All hosts receive that; any door may write it.
+
+// stageAfter is how long the other doors wait for the one where the DaemonSet was written to write the next stage.
+const stageAfter = 300 * time.Millisecond
+
+// advanceStage writes the next stage of an update in waves, if this host is a door. The one where the DaemonSet was written does so at once: the
+// others tell it first.
+func (m *Manager) advanceStage(name types.NamespacedName, d *specs.Entry, stage uint, now time.Time) {
+	if stage == 0 {
+		d.StageDoneSince = time.Time{}
+		return
+	}
+	if m.CheckWritable(core.AnyKey) != nil {
+		return
+	}
+	if d.StageDoneSince.IsZero() {
+		d.StageDoneSince = now
+	}
+	at := d.StageDoneSince.Add(stageAfter)
+	if writer := m.specs.OriginOf(d); writer == m.Node.Name || !m.hosts.Members[writer].Alive {
+		at = now
+	}
+	switch {
+	case now.Before(at):
+		d.WakeUpBy(at)
+		return
+	case !m.Fleet.IsSynced():
+		d.WakeUpBy(now.Add(core.Tick))
+		return
+	}
+	if err := m.WriteStage(name, d, stage, "picketd"); err != nil {
+		m.ReportFailure("WaveNotBegun", fmt.Errorf("the update of DaemonSet %s stays in its wave: %w", name, err))
+		d.WakeUpBy(now.Add(core.Tick))
+	}
+}
+
+func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number uint, author string) error {
+	before, exists := m.Store.Get(objects.StageKey(name))
+	plan, stored := d.PlanOf(), objects.Stage(before.Version)
+	if exists && stored.Number(plan) >= number {
+		return nil // another door was faster, and the loop is about to hear of it
+	}
+	stage, ok := objects.NewStage(d.Common, plan, number, stored)
+	if !ok {
+		return errors.New("it has a later version that is not known here yet")
+	}
+	w := stage.Write(name)
+	w.Author = author
+	if err := m.Commit([]cluster.Write{w}); err != nil {
+		return err
+	}
+	text := m.progress.CourseOf(d).Entered(number)
+	m.Log.Info(text, "daemonset", name, "by", author)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeNormal, "Wave", text+", by "+author)
+	return nil
+}
+
+// A door of a release below fleet level 7 writes the last stage when the only hosts that are left to update are unreachable. That ends a
+// hold without a promotion. A newer host that receives such a stage does not act on it, and a newer door restores the stage before it.
+
+const (
+	// trustedStages is the level of the releases whose last stage needs no check.
+	trustedStages = 7
+	// restoreAfter is how long a door waits for statuses that show that the waves have ended regularly.
+	restoreAfter = 2 * time.Second
+)
+
+// reviewStage returns until when the DaemonSet is not planned because its stage is in doubt. A door restores the earlier stage then. A plain
+// host waits for a door to do that, and otherwise has to accept the stage.
+func (m *Manager) reviewStage(name types.NamespacedName, d *specs.Entry, now time.Time) (until time.Time) {
+	c := &d.Stage
+	if d.Object == nil {
+		return until
+	}
+	m.progress.RefreshView(name, d)
+	if c.JumpedAt.IsZero() {
+		return until
+	}
+	stored, _ := m.Store.Get(objects.StageKey(name))
+	writer, known := m.hosts.Nodes[stored.Origin]
+	if known && writer.Report.Level >= trustedStages || !m.skipsGate(d) || !now.Before(c.JumpedAt.Add(progress.LateAfter)) && m.CheckWritable(core.AnyKey) != nil {
+		c.JumpedAt = time.Time{}
+		return until
+	}
+	if at := c.JumpedAt.Add(restoreAfter); now.Before(at) {
+		return at
+	}
+	if m.CheckWritable(core.AnyKey) == nil {
+		m.restoreStage(name, d, stored)
+	}
+	return now.Add(core.Tick)
+}
+
+// skipsGate reports whether the jump has passed a wave with a hold or a soak time, after which some hosts still run an older revision and
+// none runs the new one.
+func (m *Manager) skipsGate(d *specs.Entry) bool {
+	if _, ran := daemonset.Earlier(d.Object, d.Revisions); ran {
+		return false
+	}
+	statuses := m.progress.StatusesOf(d)
+	waves := make([]uint, len(statuses))
+	for i := range statuses {
+		waves[i] = m.progress.WaveOf(d, statuses[i].Node)
+	}
+	for gate := d.Stage.Before/2 + 1; gate < uint(len(d.Waves)); gate++ {
+		if w := d.Waves[gate-1]; !w.Hold && w.Soak == 0 || gate > 1 && !slices.Contains(waves, gate) {
+			continue
+		}
+		var old, updated bool
+		for i, s := range statuses {
+			if waves[i] > gate && s.Placed && s.HasPod {
+				current := s.Updated && s.Generation == d.Object.Generation
+				old, updated = old || !current, updated || current
+			}
+		}
+		if old && !updated {
+			return true
+		}
+	}
+	return false
+}
+
+// restoreStage replaces the stored stage by the one before the jump.
+func (m *Manager) restoreStage(name types.NamespacedName, d *specs.Entry, stored cluster.Object) {
+	c := &d.Stage
+	stage, ok := objects.NewStage(d.Common, c.Plan, c.Before, objects.Stage(stored.Version))
+	if !ok {
+		return // the stage belongs to a later version of the DaemonSet, which is about to arrive
+	}
+	text := fmt.Sprintf("the picketd of %s is an older release, and has ended all waves while other hosts were unreachable; "+
+		"the update continues at wave %d: upgrade that host", stored.Origin, c.Before/2+1)
+	if err := m.Commit([]cluster.Write{stage.Write(name)}); err != nil {
+		m.ReportFailure("WaveNotRestored", fmt.Errorf("the update of DaemonSet %s is stalled: cannot restore its wave: %w", name, err))
+		return
+	}
+	m.Log.Warn(text, "daemonset", name)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "WaveRestored", text)
+}

@@ -1,0 +1,41 @@
+package secrets
+
+import (
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/cluster"
+)
+
+const LevelAuthor = "picketd"
+
+// lostAfter is how long a manifest file waits for the content of an object that it would change.
+const lostAfter = 30 * time.Second
+
+// EnsureHashKey writes the key of versions if the fleet has none. It returns false if it must be tried again soon.
+func (m *Manager) EnsureHashKey() bool {
+	o, exists := m.Store.Get(objects.HashKey)
+	if exists && (!o.Withheld || !m.IsContentLost(o.Key)) || !m.Fleet.IsProtected() || m.CheckWritable(core.AnyKey) != nil {
+		return true
+	}
+	if !m.Fleet.IsCurrent() {
+		return false
+	}
+	if err := m.Commit([]cluster.Write{objects.NewHashKey(LevelAuthor)}); err != nil {
+		m.ReportFailure("HashKeyNotMade", fmt.Errorf("hosts can check guesses of Secrets that they do not have: %w", err))
+	}
+	return true
+}
+
+// IsContentLost reports whether no host gives this door the content of an object: the disks that had it are lost, or the key to them. Then a
+// manifest file writes it anew.
+func (m *Manager) IsContentLost(key string) bool {
+	maps.DeleteFunc(m.missingSince, func(key string, _ time.Time) bool { o, _ := m.Store.Get(key); return !o.Withheld })
+	if _, known := m.missingSince[key]; !known {
+		m.missingSince[key] = m.Now()
+	}
+	return m.Fleet.IsAlone() || m.Now().Sub(m.missingSince[key]) >= lostAfter
+}

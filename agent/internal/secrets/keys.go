@@ -1,0 +1,71 @@
+package secrets
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// ConditionLocked exists while contents in the state file are encrypted with a key that is not here.
+const ConditionLocked corev1.NodeConditionType = "SecretsLocked"
+
+// ReportStateKeys reports what is wrong with the keys, and which one to keep. It is called once, at the start.
+func (m *Manager) ReportStateKeys() {
+	for _, err := range m.Fleet.Settings.StateKeys.Problems {
+		m.Warn("InvalidStateKey", err)
+	}
+	m.hosts.SetProblem(nodes.ConditionStateKey, "InvalidStateKey", nodes.MessageOf(errors.Join(m.Fleet.Settings.StateKeys.Problems...)))
+	if m.checkLocked(); m.LockedMessage != "" {
+		m.Warn("SecretsLocked", errors.New(m.LockedMessage))
+	}
+	if m.Fleet.Settings.StateKeys.Made {
+		m.Inform("StateKeyMade", fmt.Sprintf("the key in %s encrypts the Secrets in %s: keep a copy of it away from this host, because a copy of the state cannot be read without it",
+			m.Fleet.Settings.StateKeys.Files[0], m.Fleet.Settings.DataDir))
+	}
+}
+
+// checkLocked publishes which Secrets and ConfigMaps cannot be decrypted. Another host may have given them back since.
+func (m *Manager) checkLocked() {
+	locked, with := m.Store.Locked()
+	locked = slices.DeleteFunc(locked, func(key string) bool { return key == objects.HashKey }) // doors make another one
+	m.LockedMessage, m.lockedStale = "", false
+	if len(locked) > 0 {
+		m.LockedMessage = m.MissingKeyError(locked, with, m.Fleet.DB.Path()).Error()
+	}
+	m.hosts.SetProblem(ConditionLocked, "StateKeyMissing", m.LockedMessage)
+}
+
+// MissingKeyError returns which objects in a state file cannot be decrypted, and what a user can do.
+func (m *Manager) MissingKeyError(keys, fingerprints []string, in string) error {
+	return fmt.Errorf("%s: encrypted in %s with the key %s, which is not here. Add that key to %s and restart picketd, or apply them again",
+		objects.ListKeys(keys), in, strings.Join(fingerprints, ", "), m.Fleet.Settings.StateKeyFile)
+}
+
+// encryptContents encrypts the contents that are still readable on the disk, or encrypted with a former key. After that the former keys can go.
+func (m *Manager) encryptContents() {
+	if !m.needsEncryption {
+		return
+	}
+	if err := m.Store.Encrypt(); err != nil {
+		m.ReportFailure("NotEncrypted", err)
+		return
+	}
+	m.needsEncryption = false
+	var former []string
+	for i, key := range m.Fleet.Settings.StateKeys.Keys {
+		if i > 0 {
+			former = append(former, fmt.Sprintf("%s in %s", pki.Fingerprint(key), m.Fleet.Settings.StateKeys.Files[i]))
+		}
+	}
+	if len(former) > 0 {
+		m.Inform("StateKeyReplaced", fmt.Sprintf("the key %s in %s encrypts the Secrets in %s. Not needed any more, except for older copies of the state: %s",
+			pki.Fingerprint(m.Fleet.Settings.StateKeys.Keys[0]), m.Fleet.Settings.StateKeys.Files[0], m.Fleet.Settings.DataDir, strings.Join(former, ", ")))
+	}
+}

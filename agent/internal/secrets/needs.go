@@ -1,0 +1,131 @@
+package secrets
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// UpdateNeeds updates which ConfigMaps and Secrets this host needs: those of DaemonSets that are placed here, and of pods that are still
+// here.
+func (m *Manager) UpdateNeeds() {
+	m.needsStale = false
+	found := map[string]bool{}
+	add := func(namespace string, spec *corev1.PodSpec) {
+		for _, ref := range manifest.PodRefs(namespace, spec) {
+			found[objects.Key(ref)] = true
+		}
+	}
+	for name, d := range m.specs.Entries {
+		if d.Object != nil && daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
+			add(name.Namespace, &d.Object.Spec.Template.Spec)
+		}
+	}
+	for _, h := range m.localPods.Pods.ByUID {
+		add(h.Pod.Namespace, &h.Pod.Spec)
+	}
+	if before := m.Fleet.Needs.Load(); before != nil && maps.Equal(*before, found) {
+		return
+	}
+	m.Fleet.Needs.Store(&found)
+	m.nextDrop = m.Now().Add(dropAfter)
+	m.Fleet.FetchContents()
+}
+
+const (
+	// dropAfter is how long contents stay that no pod needs any more.
+	dropAfter = time.Minute
+	dropEvery = 10 * time.Minute
+	// doorTrustedAfter is how long another door must have been one, and alive, until this host relies on it to have all contents. A new one
+	// has fetched them by then.
+	doorTrustedAfter = 3 * time.Minute
+	// scrubAgain is a pause in which the loop does its other work.
+	scrubAgain = 100 * time.Millisecond
+	// contentsWithin is how long pods wait for contents that doors do not give. After that they fail as if there were none.
+	contentsWithin = 3 * time.Second
+)
+
+// dropUnneeded deletes the contents of ConfigMaps and Secrets that this host no longer needs, and what is left of them in the state file. Without
+// another door this host may be the last that has them: then it keeps them.
+func (m *Manager) dropUnneeded() {
+	now := m.Now()
+	m.nextDrop = now.Add(dropEvery)
+	since := m.hosts.OtherDoorSince()
+	switch held := since.Add(doorTrustedAfter); {
+	case since.IsZero():
+	case now.Before(held):
+		m.nextDrop = held
+	default:
+		shed, err := m.Store.Shed()
+		if err != nil {
+			m.ReportFailure("NotForgotten", fmt.Errorf("ConfigMaps and Secrets that no pod needs here stay on the disk: %w", err))
+		}
+		m.Objects.ApplyAll(shed)
+	}
+	m.encryptContents()
+	more, err := m.Store.ScrubSome()
+	if err != nil {
+		m.ReportFailure("NotForgotten", err)
+	}
+	if more {
+		m.nextDrop = now.Add(scrubAgain)
+	} else if spare := m.Store.Spare(); since.IsZero() && len(spare) > 0 {
+		m.Warn("NotForgotten", fmt.Errorf(
+			"%d ConfigMaps and Secrets that no pod needs here stay on the disk: no other door is alive, and this host may be the last that has them", len(spare)))
+	}
+}
+
+// AwaitContents returns until when a DaemonSet's pods wait for the contents of their ConfigMaps and Secrets, which are on their way.
+func (m *Manager) AwaitContents(d *specs.Entry, now time.Time) (until time.Time) {
+	if d.Object == nil {
+		return until
+	}
+	missing := slices.DeleteFunc(manifest.PodRefs(d.Object.Namespace, &d.Object.Spec.Template.Spec), func(ref manifest.Ref) bool {
+		o, _ := m.Store.Get(objects.Key(ref))
+		return !o.Withheld || o.Deleted
+	})
+	switch {
+	case len(missing) == 0 || !daemonset.Place(d.Object, m.Node.Current).ShouldRun:
+		d.ContentsMissingSince = time.Time{}
+		return until
+	case d.ContentsMissingSince.IsZero():
+		d.ContentsMissingSince = now
+	case !now.Before(d.ContentsMissingSince.Add(contentsWithin)) && !d.ContentsMissingReported && m.LockedMessage == "":
+		d.ContentsMissingReported = true
+		m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "ContentNotReceived", fmt.Sprintf(
+			"%s has not received %s: no door can be reached, or the doors do not place this DaemonSet there", m.Node.Name, missing[0]))
+	}
+	return d.ContentsMissingSince.Add(contentsWithin)
+}
+
+// BeginProtection schedules the removal of the contents that this host does not need, and the encryption of the others.
+func (m *Manager) BeginProtection() { m.nextDrop, m.needsEncryption = m.Now().Add(dropAfter), true }
+
+// InvalidateNeeds records that the DaemonSets, pods or labels of this host have changed.
+func (m *Manager) InvalidateNeeds() { m.needsStale = true }
+
+// ContentsChanged records that a ConfigMap or Secret has changed. It may be one that could not be decrypted.
+func (m *Manager) ContentsChanged() { m.lockedStale = m.LockedMessage != "" }
+
+// SyncSecrets updates what this host needs and what it cannot decrypt, if that may have changed.
+func (m *Manager) SyncSecrets() {
+	if m.needsStale && !m.Fleet.SelfIsDoor() {
+		m.UpdateNeeds()
+	}
+	if m.lockedStale {
+		m.checkLocked()
+	}
+}
+
+// DropTask is the next removal of contents that this host does not need.
+func (m *Manager) DropTask() core.Task { return core.Task{Due: m.nextDrop, Run: m.dropUnneeded} }

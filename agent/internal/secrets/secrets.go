@@ -1,0 +1,33 @@
+// Package secrets decides which ConfigMaps and Secrets this host needs, removes the others from its disk, and encrypts those that stay.
+package secrets
+
+import (
+	"time"
+
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/hosts"
+	"github.com/picketd/picket/agent/internal/localpods"
+	"github.com/picketd/picket/agent/internal/specs"
+)
+
+// Manager owns the schedule of that work. Its methods run in the agent's loop.
+type Manager struct {
+	*core.Env
+	specs     *specs.Manager
+	hosts     *hosts.Manager
+	localPods *localpods.Manager
+
+	missingSince    map[string]time.Time // since when manifest files wait for the contents of objects, see IsContentLost
+	needsStale      bool                 // the DaemonSets, pods or labels here have changed, see UpdateNeeds
+	nextDrop        time.Time            // when to delete contents that this host no longer needs; zero is never
+	needsEncryption bool                 // contents may be readable on the disk, or encrypted with a former key, see encryptContents
+	LockedMessage   string               // which contents cannot be decrypted, see checkLocked
+	lockedStale     bool                 // some of them may have come from other hosts
+}
+
+// New returns a Manager.
+func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, localPods *localpods.Manager) *Manager {
+	m := &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods}
+	m.missingSince, m.needsEncryption = map[string]time.Time{}, true
+	return m
+}

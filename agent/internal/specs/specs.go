@@ -1,0 +1,81 @@
+// Package specs keeps one Entry for each DaemonSet, and publishes DaemonSets, their revisions and implicit namespaces.
+package specs
+
+import (
+	appsv1 "k8s.io/api/apps/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// Manager owns the entries. Its methods run in the agent's loop.
+type Manager struct {
+	*core.Env
+
+	// completeStatus adds to the status of a DaemonSet what other owners know about its current revision.
+	completeStatus func(ds *appsv1.DaemonSet, revision string)
+	Entries        map[types.NamespacedName]*Entry
+}
+
+// New returns a Manager.
+func New(env *core.Env, completeStatus func(ds *appsv1.DaemonSet, revision string)) *Manager {
+	m := &Manager{Env: env}
+	m.Entries, m.completeStatus = map[types.NamespacedName]*Entry{}, completeStatus
+	return m
+}
+
+// PublishDaemonSet puts the DaemonSet with its status into the cache. It shows generations of the spec: a version that only changed a
+// label has the same generation as the one before.
+func (m *Manager) PublishDaemonSet(d *Entry) {
+	shown := d.Object.DeepCopy()
+	shown.Generation, shown.Status.ObservedGeneration = d.ShownGeneration, min(d.ShownGeneration, d.Object.Status.ObservedGeneration)
+	m.completeStatus(shown, CurrentRevision(d.Revisions))
+	m.Cache.Set(objects.Resources[manifest.KindDaemonSet], shown)
+}
+
+// EntryOf returns the loop's entry for a name, and creates it if there is none.
+func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
+	d, ok := m.Entries[name]
+	if !ok {
+		memory, err := m.State.Recall(name.String())
+		if err != nil {
+			m.Log.Warn("the memory of past failures and of the rollout is damaged; what is missing begins anew", "daemonset", name, "error", err)
+		}
+		d = &Entry{StatusUnit: name.String(), Memory: memory, ClassesStale: true}
+		ref := manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}
+		if o, ok := m.Store.Get(objects.Key(ref)); ok && o.Deleted {
+			d.Known, d.Dirty = true, true // a host's status arrived late: the entry goes when the host withdraws it
+		}
+		d.Acknowledged = d.Memory.Said
+		if !d.Memory.Rollout.Since.IsZero() && !d.Memory.Rollout.Stuck {
+			d.Memory.Rollout.Since = m.Now() // the time without an agent does not count against the progress deadline
+		}
+		m.Entries[name] = d
+	}
+	return d
+}
+
+// InvalidateViews makes every DaemonSet's view out of date, because the roster or the fleet level has changed. While no update is pending,
+// hosts repeat the view that they acknowledged last: then only a change of this host's own entry needs a plan.
+func (m *Manager) InvalidateViews(own bool) {
+	for _, d := range m.Entries {
+		d.ViewStale = true
+		if own || d.IsPending() {
+			d.PlanSoon(m.Now())
+		}
+	}
+}
+
+func (m *Manager) PlanAll() {
+	for _, d := range m.Entries {
+		d.Dirty = true
+	}
+}
+
+// OriginOf returns the host where the DaemonSet's version was written.
+func (m *Manager) OriginOf(d *Entry) string {
+	o, _ := m.Store.Get(objects.Key(manifest.RefOf(d.Object)))
+	return o.Origin
+}

@@ -1,0 +1,220 @@
+package tags
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/runtime"
+)
+
+// This file lets all hosts run the same image of a revision, whatever its tag names later. A door finds out which one when the revision is
+// written (resolve.go), and tells the others (objects.Images).
+
+// localLookupTimeout is the time limit for asking this host's containerd before a DaemonSet is written, and how long its answer counts.
+const localLookupTimeout = 2 * time.Second
+
+// digestCache has what the tags of the fleet's revisions mean, for the loop and the pods' workers.
+type digestCache struct {
+	manager *Manager
+
+	mu          sync.Mutex
+	byDaemonSet map[types.NamespacedName]objects.Images
+	changed     chan struct{} // closed at the next change
+	local       map[string]localImage
+
+	allSupport atomic.Bool // no host is heard whose release does not know fleetlevel.Tags
+}
+
+// localImage is the image that a reference named on this host a moment ago.
+type localImage struct {
+	runtime.ResolvedImage
+	at time.Time
+}
+
+func newDigestCache(m *Manager) *digestCache {
+	i := &digestCache{manager: m, byDaemonSet: map[types.NamespacedName]objects.Images{}, changed: make(chan struct{}), local: map[string]localImage{}}
+	i.allSupport.Store(m.KnownLevel >= fleetlevel.Tags)
+	return i
+}
+
+func (i *digestCache) Get(name types.NamespacedName) objects.Images {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.byDaemonSet[name]
+}
+
+func (i *digestCache) Set(name types.NamespacedName, images objects.Images) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.byDaemonSet[name] = images; len(images.Revisions) == 0 {
+		delete(i.byDaemonSet, name)
+	}
+	close(i.changed)
+	i.changed = make(chan struct{})
+}
+
+// IsEnabled reports whether the fleet stores what tags mean. It does so as soon as all hosts know that.
+func (i *digestCache) IsEnabled() bool { return i.isRequired() || i.allSupport.Load() }
+
+func (i *digestCache) isRequired() bool { return i.manager.Fleet.Level.Load() >= fleetlevel.Images }
+
+// Digest implements pod.Tags.
+func (i *digestCache) Digest(p *corev1.Pod, ref string) (digest string, known bool) {
+	digest, known, _ = i.digest(p, ref)
+	return digest, known
+}
+
+// digest returns what a reference of a pod means, as Digest does, and a channel that is closed when that may change.
+func (i *digestCache) digest(p *corev1.Pod, ref string) (digest string, known bool, changed <-chan struct{}) {
+	revision := p.Labels[appsv1.ControllerRevisionHashLabelKey]
+	if metav1.GetControllerOf(p) == nil || revision == "" || hasDigest(ref) {
+		return "", true, nil
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	digests := i.byDaemonSet[pods.Owner(p)].Of(revision)
+	if digests == nil && !i.isRequired() {
+		return "", true, nil // it was written beside hosts that do not know this
+	}
+	if digest, known = digests[ref]; digest == objects.ToBeAsked {
+		digest, known = "", false
+	}
+	return digest, known, i.changed
+}
+
+// Await implements pod.Tags.
+func (i *digestCache) Await(ctx context.Context, p *corev1.Pod, ref string) string {
+	for {
+		digest, known, changed := i.digest(p, ref)
+		if known {
+			return digest
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ""
+		}
+	}
+}
+
+// Found implements pod.Tags. If no door could tell what the tag means, the first one that has an image for its own pod decides.
+func (i *digestCache) Found(p *corev1.Pod, ref, digest string) {
+	if before, known, changed := i.digest(p, ref); changed == nil || !known || before != objects.NobodyKnows || !i.manager.Fleet.SelfIsDoor() {
+		return
+	}
+	go func() {
+		_ = i.manager.Do(context.Background(), func() error { // fails when the agent ends
+			i.manager.storeLookups(pods.Owner(p), p.Labels[appsv1.ControllerRevisionHashLabelKey], confirmedLookups(map[string]string{ref: digest}))
+			return nil
+		})
+	}()
+}
+
+// Throttled implements pod.TagLookups.
+func (i *digestCache) Throttled(p *corev1.Pod, ref string) error {
+	f := i.Get(pods.Owner(p)).Failures(p.Labels[appsv1.ControllerRevisionHashLabelKey])[ref]
+	if f.Wait(i.manager.Now()) == 0 {
+		return nil
+	}
+	return fmt.Errorf("waiting for the registry's Retry-After: %s: %s", f.Host, f.Message)
+}
+
+// AllowsLocalCopy implements pod.TagLookups. A local copy may be older than an image that the DaemonSet has run.
+func (i *digestCache) AllowsLocalCopy(p *corev1.Pod, ref string) bool {
+	images := i.Get(pods.Owner(p))
+	f, failed := images.Failures(p.Labels[appsv1.ControllerRevisionHashLabelKey])[ref]
+	return metav1.GetControllerOf(p) == nil || f.Fallback || images.Latest(ref) == "" && (!failed || f.Unreachable)
+}
+
+// PrefetchLocal asks containerd what the tags of a DaemonSet name on this host, so that the loop need not wait for that when it writes the DaemonSet.
+func (i *digestCache) PrefetchLocal(ctx context.Context, ds *appsv1.DaemonSet) {
+	if !i.IsEnabled() || !i.manager.Fleet.SelfIsDoor() || !i.manager.ContainerdUp.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, localLookupTimeout)
+	defer cancel()
+	now := i.manager.Now()
+	found := map[string]localImage{}
+	for ref := range InTemplate(&ds.Spec.Template) {
+		if image, err := i.manager.Runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: ref, Policy: runtime.PullNever}); err == nil && !image.Imported {
+			found[ref] = localImage{image, now}
+		}
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	maps.DeleteFunc(i.local, func(_ string, s localImage) bool { return now.Sub(s.at) > localLookupTimeout })
+	maps.Copy(i.local, found)
+}
+
+// localImage returns what look found for a reference.
+func (i *digestCache) localImage(ref string) runtime.ResolvedImage {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if s := i.local[ref]; i.manager.Now().Sub(s.at) <= localLookupTimeout {
+		return s.ResolvedImage
+	}
+	return runtime.ResolvedImage{}
+}
+
+func hasDigest(ref string) bool { return strings.Contains(ref, "@") }
+
+// InTemplate returns the references of a template that may mean other images at another time, with their pull policies. With policy Never a host
+// uses what somebody has put there.
+func InTemplate(template *corev1.PodTemplateSpec) map[string]corev1.PullPolicy {
+	template = template.DeepCopy()
+	manifest.DefaultTemplate(template)
+	tags := map[string]corev1.PullPolicy{}
+	add := func(ref string, policy corev1.PullPolicy) {
+		if ref != "" && !hasDigest(ref) && policy != corev1.PullNever && tags[ref] != corev1.PullAlways {
+			tags[ref] = policy
+		}
+	}
+	for _, c := range slices.Concat(template.Spec.InitContainers, template.Spec.Containers) {
+		add(c.Image, c.ImagePullPolicy)
+	}
+	for _, v := range template.Spec.Volumes {
+		if v.Image != nil {
+			add(v.Image.Reference, v.Image.PullPolicy)
+		}
+	}
+	return tags
+}
+
+// knownAtOnce returns the digests of a revision that need no lookup. unresolved is false if all its tags have been looked up before.
+func (i *digestCache) knownAtOnce(h imageHistory, revision string, template *corev1.PodTemplateSpec) (digests map[string]string, unresolved bool) {
+	digests = map[string]string{}
+	for ref, policy := range InTemplate(template) {
+		digest, stored := h.images.Of(revision)[ref]
+		if stored && digest != objects.ToBeAsked {
+			continue
+		}
+		unresolved = true
+		switch before := h.previous(ref, revision); {
+		case h.images.Next(ref) != "":
+			digests[ref] = h.images.Next(ref) // it was imported, or a door restarts the DaemonSet for it
+		case policy == corev1.PullAlways || stored:
+		case before.dropped, before.digest != "" && h.CannotPull() && !h.imported(ref, before.digest):
+			digests[ref] = objects.ToBeAsked
+		case before.digest != "":
+			digests[ref] = before.digest
+		case i.localImage(ref).Digest != "":
+			digests[ref] = i.localImage(ref).Digest
+		}
+	}
+	return digests, unresolved
+}

@@ -1,0 +1,133 @@
+package tags
+
+import (
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/runtime"
+)
+
+// imageHistory answers which images the revisions of a DaemonSet run, from their digests and the statuses of all hosts.
+type imageHistory struct {
+	images     objects.Images
+	imports    objects.Images               // only those whose host is in the fleet
+	revisions  []*appsv1.ControllerRevision // the current one is the last
+	generation int64
+	statuses   []daemonset.Status
+}
+
+// NewImageHistory reads the history from the loop. d is nil for a DaemonSet that does not exist yet.
+func NewImageHistory(m *Manager, images objects.Images, d *specs.Entry) imageHistory {
+	h := imageHistory{images: images}
+	for _, r := range m.Digests.Get(objects.Imports).Revisions {
+		if r.Host == m.Node.Name || m.hosts.Members[r.Host].State == cluster.RosterMember {
+			h.imports.Revisions = append(h.imports.Revisions, r)
+		}
+	}
+	if d != nil && d.Object != nil {
+		h.revisions, h.generation, h.statuses = d.Revisions, d.Object.Generation, m.progress.StatusesOf(d)
+	}
+	return h
+}
+
+// imported reports whether a user has imported the image to a host of the fleet, so that no registry needs to have it.
+func (h imageHistory) imported(ref, digest string) bool {
+	return objects.IsDigest(digest) && h.imports.Latest(runtime.NormalImage(ref)) == digest
+}
+
+// runs reports whether a pod of a revision has started on any host.
+func (h imageHistory) runs(revision string) bool {
+	return slices.ContainsFunc(h.statuses, func(s daemonset.Status) bool {
+		return s.HasPod && s.Revision == revision && s.Phase == corev1.PodRunning
+	})
+}
+
+// previousImage is what a tag meant before a revision.
+type previousImage struct {
+	digest string // "" if there is none
+	// dropped is true if a newer digest than this one was unusable.
+	dropped bool
+	// unknown is true if pods run an image of the tag whose digest the fleet does not know. Any other image may be older than theirs.
+	unknown bool
+}
+
+// previous returns what a tag meant in the newest revision other than this one. It follows the order of the DaemonSet's history, so an image
+// that was undone does not count.
+func (h imageHistory) previous(ref, revision string) (p previousImage) {
+	for _, r := range slices.Backward(h.revisions) {
+		hash := daemonset.RevisionHash(r)
+		digest := h.images.Of(hash)[ref]
+		switch {
+		case hash == revision:
+			continue
+		case objects.IsDigest(digest):
+			p.digest = digest
+			return p
+		case digest == objects.ToBeAsked:
+			p.dropped = true
+		case h.runs(hash) && hasTag(r, ref):
+			p.unknown = true
+			return p
+		}
+	}
+	if p.digest = h.images.Latest(ref); p.digest == "" { // the history may be shorter
+		p.digest = h.imports.Latest(runtime.NormalImage(ref))
+	}
+	return p
+}
+
+func hasTag(r *appsv1.ControllerRevision, ref string) bool {
+	template, err := daemonset.Template(r)
+	return err != nil || InTemplate(template)[ref] != ""
+}
+
+// CannotPull reports whether a host cannot pull an image: for its pod, or for the next pod while it keeps the old one.
+func (h imageHistory) CannotPull() bool {
+	return slices.ContainsFunc(h.statuses, func(s daemonset.Status) bool {
+		next := s.Code == daemonset.CodeAside && s.Detail == daemonset.CodeErrImagePull.String() && s.Generation == h.generation
+		return next || s.Code == daemonset.CodeErrImagePull || s.Code == daemonset.CodeImagePullBackOff
+	})
+}
+
+// failsUpdate reports whether the new pod of an update does not start, or crashes. A pod that crashes after its update does not count: its
+// image has run.
+func failsUpdate(s daemonset.Status) bool {
+	return s.HasPod && s.Updated && !s.Ready && !s.OnlyConfig && (s.Stuck || s.Updating && (s.Restarts > 0 || s.Code == daemonset.CodeRunContainerError || s.Code == daemonset.CodeStartError))
+}
+
+// untried returns the digests of the current revision that have worked on no host, by reference. Imported images are left out.
+func (h imageHistory) untried() map[string]string {
+	worked := map[string]bool{} // by revision
+	for _, s := range h.statuses {
+		worked[s.Revision] = worked[s.Revision] || s.HasPod && s.Phase == corev1.PodRunning && !failsUpdate(s)
+	}
+	for n, r := range h.revisions {
+		if _, ran := daemonset.Earlier(&appsv1.DaemonSet{}, h.revisions[:n+1]); ran {
+			worked[daemonset.RevisionHash(r)] = true
+		}
+	}
+	untried := map[string]string{}
+	for ref, digest := range h.images.Of(specs.CurrentRevision(h.revisions)) {
+		tried := slices.ContainsFunc(h.images.Revisions, func(r objects.RevisionImages) bool { return worked[r.Revision] && r.Digests[ref] == digest })
+		if objects.IsDigest(digest) && !tried && !h.imported(ref, digest) {
+			untried[ref] = digest
+		}
+	}
+	return untried
+}
+
+// unusable returns the digests of the current revision that hosts have failed to pull or to start, and that have worked on none.
+func (h imageHistory) unusable() (digests []string) {
+	if h.CannotPull() || slices.ContainsFunc(h.statuses, failsUpdate) {
+		for _, digest := range h.untried() {
+			digests = append(digests, digest)
+		}
+	}
+	return digests
+}

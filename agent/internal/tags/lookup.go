@@ -1,0 +1,147 @@
+package tags
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/runtime"
+)
+
+// This file looks up the digest of one tag, and decides what the fleet does with the result.
+
+const (
+	// lookupWithin limits the lookups of one revision. Each request may take 30 s, and a login with a token takes three requests.
+	lookupWithin = 2 * time.Minute
+	// maxFailureMessage limits the registry's error in objects.LookupFailure, in bytes.
+	maxFailureMessage = 600
+)
+
+// imageResolver is the part of the runtime that lookups use.
+type imageResolver interface {
+	ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtime.ResolvedImage, error)
+}
+
+// tagLookup is one lookup of a tag: the question and, after run, the result.
+type tagLookup struct {
+	request runtime.ImageRequest
+	// running is the digest that the revision's pod runs on this host, if that settles the question.
+	running string
+
+	digest   string // confirmed, or with err the local copy; may be ""
+	archived bool   // this host has the tag from an archive in imagesDir, which counts for no other host
+	err      error
+}
+
+// runLookups runs lookups at the same time.
+func runLookups(ctx context.Context, resolver imageResolver, lookups []tagLookup) {
+	ctx, cancel := context.WithTimeout(ctx, lookupWithin)
+	defer cancel()
+	var running sync.WaitGroup
+	for n := range lookups {
+		running.Go(func() { lookups[n].run(ctx, resolver) })
+	}
+	running.Wait()
+}
+
+func (q *tagLookup) run(ctx context.Context, resolver imageResolver) {
+	local, err := resolver.ResolveImage(ctx, runtime.ImageRequest{Ref: q.request.Ref, Policy: runtime.PullNever})
+	switch q.archived = local.Imported; {
+	case errors.Is(err, runtime.ErrUnavailable):
+		q.err = err
+	case q.running != "" && !q.archived:
+		q.digest = q.running
+	default:
+		found, err := resolver.ResolveImage(ctx, q.request)
+		if q.digest, q.err = found.Digest, err; found.Warning != "" && q.request.Digest == "" {
+			q.err = &runtime.LookupError{Err: errors.New(found.Warning), Unreachable: true}
+		}
+	}
+}
+
+// failure returns the record of a lookup that has failed.
+func (q *tagLookup) failure(host string, now time.Time) objects.LookupFailure {
+	text := q.err.Error()
+	f := objects.LookupFailure{Host: host, At: now.UTC(), Message: strings.ToValidUTF8(text[:min(len(text), maxFailureMessage)], "")}
+	if failed := (*runtime.LookupError)(nil); errors.As(q.err, &failed) {
+		f.Unreachable, f.RetryAfterSeconds = failed.Unreachable, int64((failed.RetryAfter+time.Second-1)/time.Second)
+	}
+	return f
+}
+
+// tagState is what the fleet has stored of one tag of the current revision.
+type tagState struct {
+	ref, revision string
+	policy        corev1.PullPolicy
+	digest        string // or objects.NobodyKnows, objects.ToBeAsked
+	stored        bool   // false until the first lookup has ended
+	failure       objects.LookupFailure
+	failed        bool // failure is set
+	// doubted is true if a door below level 7 has stored the digest. Such a door stores a fallback like an answer.
+	doubted bool
+}
+
+// isNew reports whether pods wait for the first lookup.
+func (t tagState) isNew() bool { return !t.stored || t.digest == objects.ToBeAsked }
+
+// isFinal reports whether the digest needs no further lookup, as long as hosts can pull it.
+func (t tagState) isFinal() bool { return objects.IsDigest(t.digest) && !t.failed && !t.doubted }
+
+// lookup returns the question for a tag. running is the digest that the revision's pod runs on this host, if any.
+func (t tagState) lookup(h imageHistory, running string) tagLookup {
+	q := tagLookup{request: runtime.ImageRequest{Ref: t.ref, Policy: runtime.PullPolicy(t.policy)}}
+	switch {
+	case objects.IsDigest(t.digest):
+		q.request.Policy = runtime.PullAlways
+	case t.policy == corev1.PullAlways && t.failed: // the pod may run a local copy
+	case t.policy != corev1.PullAlways && t.digest == objects.ToBeAsked:
+		q.request.Policy, q.request.Digest, q.running = runtime.PullAlways, h.previous(t.ref, t.revision).digest, running
+	default:
+		q.running = running
+	}
+	return q
+}
+
+// needsRestart reports whether pods may have another image than the confirmed one, so that only a new revision brings it to all hosts.
+func (t tagState) needsRestart(h imageHistory, confirmed string) bool {
+	if objects.IsDigest(t.digest) {
+		return confirmed != t.digest
+	}
+	return t.failure.Fallback && h.runs(t.revision)
+}
+
+// fallback returns the digest to store after a failed lookup, and completes the failure. local is this host's copy of the tag, if any.
+//
+// A refusal has no fallback: the hosts ask for themselves, because they may have other logins or mirrors, and keep their old pods if they
+// are refused too. In an outage the revision gets the image of the previous one. A local copy may be older than that, and counts only if
+// no pod has run the tag.
+func (t tagState) fallback(h imageHistory, q *tagLookup, f *objects.LookupFailure) string {
+	previous := h.previous(t.ref, t.revision)
+	digest := objects.NobodyKnows
+	switch {
+	case objects.IsDigest(t.digest):
+		digest = t.digest
+	case t.policy != corev1.PullAlways:
+		return objects.NobodyKnows
+	case h.runs(t.revision): // its hosts have chosen
+	case f.Unreachable && previous.digest == "" && !previous.unknown && !previous.dropped:
+		digest = q.digest
+	case f.Unreachable || h.imported(t.ref, previous.digest):
+		digest = previous.digest
+	}
+	f.Imported = h.imported(t.ref, digest)
+	f.Fallback = objects.IsDigest(digest) || t.failure.Fallback || t.failed && f.Unreachable && !q.archived && h.runs(t.revision)
+	return digest
+}
+
+// differs reports whether a failure is worth a write because it says more than the stored one.
+func (t tagState) differs(f objects.LookupFailure) bool {
+	was := t.failure
+	return f.Fallback != was.Fallback || f.Imported != was.Imported || f.RetryAfterSeconds > 0 ||
+		f.Unreachable != was.Unreachable || f.Host == was.Host && f.Message != was.Message
+}

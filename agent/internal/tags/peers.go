@@ -1,0 +1,92 @@
+package tags
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/imageshare"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/runtime"
+)
+
+// maxImageHolders is how many hosts are named to an image's tracker because they have it or somebody has
+// imported it there. They are sources only until others have it.
+const maxImageHolders = 8
+
+// ImageHosts returns the hosts that may bring an image of a repository.
+func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Duration) imageshare.Hosts {
+	h := imageshare.Hosts{Zone: m.Node.Current.Labels[corev1.LabelTopologyZone], Arch: m.Node.Report.Info.Architecture, RoundTrips: roundTrips}
+	for name, member := range m.hosts.Members {
+		if name == m.Node.Name || !member.Alive || !member.Listed || member.State != cluster.RosterMember {
+			continue
+		}
+		n := m.hosts.NodeEntry(name)
+		if news := m.hosts.PendingChanges[name]; news != nil && news.Reported {
+			m.hosts.ReadReport(n) // it is not published yet
+		}
+		if n.Report.Level >= fleetlevel.Images {
+			h.Others = append(h.Others, name)
+		}
+	}
+	alike := slices.DeleteFunc(slices.Clone(h.Others), func(name string) bool {
+		return m.hosts.NodeEntry(name).Report.Info.Architecture != h.Arch // it lacks the layers for this host
+	})
+	slices.SortStableFunc(alike, func(a, b string) int {
+		return cmp.Compare(imageshare.Distance(h.RoundTrips[a]), imageshare.Distance(h.RoundTrips[b]))
+	})
+	for _, i := range slices.Backward(m.Digests.Get(objects.Imports).Revisions) {
+		if len(h.Running) < maxImageHolders && runtime.ImageRepository(i.Revision) == repository && slices.Contains(alike, i.Host) && !slices.Contains(h.Running, i.Host) {
+			h.Running = append(h.Running, i.Host) // it may be the only one that has the image
+		}
+	}
+	for _, d := range m.specs.Entries {
+		if d.Object == nil || !fleet.UsesRepository(&d.Object.Spec.Template.Spec, []string{repository}) {
+			continue
+		}
+		for _, name := range alike { // the near ones in the random order of the map
+			if len(h.Running) >= maxImageHolders {
+				return h
+			}
+			if m.hasNewest(name, d.StatusUnit) && !slices.Contains(h.Running, name) {
+				h.Running = append(h.Running, name)
+			}
+		}
+	}
+	return h
+}
+
+// hasNewest reports whether a host says that it runs the newest revision of a DaemonSet, or has a pod of it ready.
+func (m *Manager) hasNewest(name, unit string) bool {
+	st, ok := m.Fleet.Statuses.Get(name, unit)
+	if !ok {
+		return false
+	}
+	s, err := daemonset.DecodeStatus(st.Body)
+	return err == nil && (s.HasPod && s.Updated && s.Phase == corev1.PodRunning || s.WaitsForTurn())
+}
+
+// OnlyFromRegistry reports whether the pod's own annotations or those of its DaemonSet keep its images from coming from other hosts. Any
+// goroutine may call it.
+func OnlyFromRegistry(cache *api.Cache, p *corev1.Pod) bool {
+	if manifest.OnlyFromRegistry(p.Annotations) {
+		return true
+	}
+	of := metav1.GetControllerOf(p)
+	if of == nil {
+		return false
+	}
+	o, _ := cache.Get(objects.ResourceDaemonSets, p.Namespace, of.Name)
+	ds, ok := o.(*appsv1.DaemonSet)
+	return ok && manifest.OnlyFromRegistry(ds.Annotations)
+}

@@ -1,0 +1,53 @@
+package tags
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/objects"
+)
+
+// ErrNotAdopted prevents a collection before the agent knows which containers run.
+var ErrNotAdopted = errors.New("what runs here is not known yet")
+
+// PinnedImages returns the images that must stay even if no container uses them now: those of all pods here, and of the current and
+// the previous revision of every DaemonSet that is placed here. Otherwise an update or a rollback would have to wait for a registry
+// because the disk was full. What somebody has imported here stays too: no other host may have it.
+func (m *Manager) PinnedImages() ([]string, error) {
+	if !m.localPods.Adopted {
+		return nil, ErrNotAdopted
+	}
+	pinned := map[string]bool{}
+	for _, h := range m.localPods.Pods.ByUID {
+		fleet.AddImages(pinned, &h.Pod.Spec)
+	}
+	for _, i := range m.Digests.Get(objects.Imports).Revisions {
+		if i.Host == m.Node.Name {
+			pinned[i.Revision+"@"+i.Digests[i.Revision]] = true
+		}
+	}
+	for name, d := range m.specs.Entries {
+		if d.Object == nil {
+			continue
+		}
+		if p := daemonset.Place(d.Object, m.Node.Current); !p.ShouldRun && !p.ShouldContinue {
+			continue
+		}
+		for _, r := range d.Revisions[max(len(d.Revisions)-2, 0):] {
+			template, err := daemonset.Template(r)
+			if err != nil {
+				return nil, err // unknown images may be needed
+			}
+			fleet.AddImages(pinned, &template.Spec)
+			for ref, digest := range m.Digests.Get(name).Of(daemonset.RevisionHash(r)) {
+				if objects.IsDigest(digest) {
+					pinned[ref+"@"+digest] = true
+				}
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(pinned)), nil
+}

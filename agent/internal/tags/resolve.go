@@ -1,0 +1,332 @@
+package tags
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/runtime"
+)
+
+// This file decides when a door looks up the tags of the current revision, and stores the results. A door retries until the registry has
+// confirmed a digest and a host has run it.
+
+const (
+	// resolveAfter is how long a door waits for each one that is to ask the registry before it.
+	resolveAfter = 5 * time.Second
+	// The pause before a retry doubles from resolveAgain to resolveAgainMax, like that of a kubelet's pull. The second door pauses twice as
+	// long, the third three times as long and so on, so that 500 doors cost the registry no more than seven.
+	resolveAgain    = 10 * time.Second
+	resolveAgainMax = 5 * time.Minute
+	// levelLookupFailures is the level of the doors that store objects.LookupFailure.
+	levelLookupFailures = 7
+	// annotationRestartedAt is what `kubectl rollout restart` writes into the pod template.
+	annotationRestartedAt = "kubectl.kubernetes.io/restartedAt"
+)
+
+// recordAttempt starts the pause before the next retry.
+func recordAttempt(r *specs.Resolving, now time.Time, retry bool) {
+	if r.Since = now; retry {
+		r.Pause = min(2*r.Pause, resolveAgainMax)
+	}
+}
+
+// doubtDigests records the digests that a door below levelLookupFailures has stored while a lookup was failing or in progress here.
+func doubtDigests(r *specs.Resolving, before, after revisionImages) {
+	for ref, digest := range after.digests {
+		_, failed := before.failures[ref]
+		if r.Doubted != nil && objects.IsDigest(digest) && (failed || r.Asking && !objects.IsDigest(before.digests[ref])) {
+			r.Doubted[ref] = true
+		}
+	}
+}
+
+// tagResolver looks up the tags of one DaemonSet's current revision. Its methods run in the loop.
+type tagResolver struct {
+	manager *Manager
+	name    types.NamespacedName
+	d       *specs.Entry
+}
+
+// ResolveImages looks up the tags of the current revision, if this host is a door and a lookup is due.
+func (m *Manager) ResolveImages(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
+	revision := specs.CurrentRevision(d.Revisions)
+	if !m.Digests.IsEnabled() && m.Digests.Get(name).Of(revision) == nil || revision == "" || m.CheckWritable(core.AnyKey) != nil {
+		return
+	}
+	if d.Resolving.Revision != revision {
+		d.Resolving = specs.Resolving{Revision: revision, Since: now, Pause: resolveAgain, Doubted: map[string]bool{}}
+	}
+	if r := (tagResolver{m, name, d}); !d.Resolving.Asking && !d.Resolving.Done {
+		if tags := r.due(now); len(tags) > 0 {
+			r.start(ctx, tags)
+		}
+	}
+}
+
+// tags returns the state of all tags.
+func (r tagResolver) tags() (list []tagState) {
+	revision, images := specs.CurrentRevision(r.d.Revisions), r.manager.Digests.Get(r.name)
+	for ref, policy := range InTemplate(&r.d.Object.Spec.Template) {
+		t := tagState{ref: ref, revision: revision, policy: policy}
+		t.doubted = policy == corev1.PullAlways && r.d.Resolving.Revision == revision && r.d.Resolving.Doubted[ref]
+		t.digest, t.stored = images.Of(revision)[ref]
+		t.failure, t.failed = images.Failures(revision)[ref]
+		list = append(list, t)
+	}
+	return list
+}
+
+func (r tagResolver) history() imageHistory {
+	return NewImageHistory(r.manager, r.manager.Digests.Get(r.name), r.d)
+}
+
+// due returns the tags to look up now. Otherwise it has the DaemonSet planned again when a lookup may be due. The door where the DaemonSet was
+// written asks first, the others one after the other.
+func (r tagResolver) due(now time.Time) []tagState {
+	state, tags := &r.d.Resolving, r.tags()
+	var pause time.Duration
+	switch {
+	case len(tags) == 0:
+		state.Done = true
+		return nil
+	case slices.ContainsFunc(tags, tagState.isNew):
+		tags = slices.DeleteFunc(tags, func(t tagState) bool { return !t.isNew() })
+	case r.waits(now, state.Since.Add(state.Pause)):
+		return nil
+	default:
+		if pause, tags = state.Pause, r.toRetry(tags, now); len(tags) == 0 {
+			return nil
+		}
+	}
+	rank := time.Duration(r.doorsBefore())
+	at := state.Since.Add(pause + rank*max(pause, resolveAfter))
+	for _, t := range tags {
+		if wait := t.failure.Wait(now.Add(-rank * resolveAfter)); wait > 0 && now.Add(wait).After(at) {
+			at = now.Add(wait)
+		}
+	}
+	if r.waits(now, at) || !r.mayAsk(now) && r.waits(now, now.Add(time.Second)) {
+		return nil
+	}
+	return tags
+}
+
+// waits reports whether a time is still to come, and has the DaemonSet planned again then.
+func (r tagResolver) waits(now, until time.Time) bool {
+	if now.Before(until) {
+		r.d.WakeUpBy(until)
+	}
+	return now.Before(until)
+}
+
+// toRetry returns the tags whose digest is not final, or cannot be pulled.
+func (r tagResolver) toRetry(tags []tagState, now time.Time) []tagState {
+	h := r.history()
+	unpullable := r.unpullable(h)
+	if tags = slices.DeleteFunc(tags, func(t tagState) bool { return t.isFinal() && unpullable[t.ref] == "" }); len(tags) == 0 {
+		state := &r.d.Resolving
+		if state.Done = len(h.untried()) == 0; !state.Done {
+			recordAttempt(state, now, true)
+			r.d.WakeUpBy(now.Add(state.Pause))
+		}
+	}
+	return tags
+}
+
+// unpullable returns the digests that no host runs while a host cannot pull, by reference: the tag may have been pushed again. It returns none
+// after an undo, because the tag may still name the image that was undone.
+func (r tagResolver) unpullable(h imageHistory) map[string]string {
+	if !h.CannotPull() || !h.images.IsLast(specs.CurrentRevision(h.revisions)) {
+		return nil
+	}
+	return h.untried()
+}
+
+// mayAsk reports whether this door need not wait for another host, which may know the digests. The first host of a fleet has none to wait for.
+func (r tagResolver) mayAsk(now time.Time) bool {
+	return r.isCurrent() || now.Sub(r.manager.StartedAt) >= fleet.SyncTimeout
+}
+
+// isCurrent reports whether this door has the fleet's objects: it has compared them with another host, or has never met one.
+func (r tagResolver) isCurrent() bool {
+	return r.manager.Fleet.IsSynced() || len(r.manager.hosts.MemberNames()) == 1
+}
+
+// running returns the digests of the images that the revision's pod runs on this host, by reference. A revision has such a pod before its
+// digests are known when the fleet has just been upgraded, or when a lookup has failed. A terminating pod may be of a deleted DaemonSet.
+func (r tagResolver) running() map[string]string {
+	digests := map[string]string{}
+	for _, h := range r.manager.localPods.Pods.Of(r.name) {
+		if h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey] != r.d.Resolving.Revision || h.Stop != nil {
+			continue
+		}
+		for _, c := range pods.ContainerStatuses(h.Pod) {
+			if _, digest, ok := strings.Cut(c.ImageID, "@"); ok {
+				digests[c.Image] = digest
+			}
+		}
+	}
+	return digests
+}
+
+// doorsBefore returns how many doors are to look up the tags before this one: first the one where the DaemonSet was written. A door without a
+// pod of the revision leaves it to those that have one.
+func (r tagResolver) doorsBefore() (count int) {
+	m := r.manager
+	if len(r.running()) == 0 && slices.ContainsFunc(m.progress.StatusesOf(r.d), func(s daemonset.Status) bool {
+		return s.HasPod && s.Ready && s.Revision == r.d.Resolving.Revision
+	}) {
+		count = 2
+	}
+	writer := m.specs.OriginOf(r.d)
+	if writer == m.Node.Name {
+		return count
+	}
+	for name, n := range m.hosts.Nodes {
+		if n.Door && m.hosts.Members[name].Alive && (name == writer || name < m.Node.Name) {
+			count++
+		}
+	}
+	return count
+}
+
+// start runs the lookups outside the loop, and stores their results.
+func (r tagResolver) start(ctx context.Context, tags []tagState) {
+	m, state, h, running := r.manager, &r.d.Resolving, r.history(), r.running()
+	revision, retry, secrets := state.Revision, !tags[0].isNew(), r.d.Object.Spec.Template.Spec.ImagePullSecrets
+	lookups := make([]tagLookup, len(tags))
+	for n, t := range tags {
+		lookups[n] = t.lookup(h, running[t.ref])
+	}
+	state.Asking = true
+	go func() {
+		logins := pod.Credentials(core.ConfigReader{Cache: m.Cache}, r.name.Namespace, secrets, func(string, string) {}) // the pods report those that are missing
+		for n := range lookups {
+			lookups[n].request.Credentials = logins
+		}
+		runLookups(ctx, m.Runtime, lookups)
+		_ = m.Do(ctx, func() error { // fails when the agent ends
+			if r.d.Object == nil || state.Revision != revision {
+				return nil // it was deleted, or updated again
+			}
+			m.Objects.Refresh() // another door may have been faster
+			state.Asking = false
+			if ctx.Err() == nil {
+				m.storeLookups(r.name, revision, lookups)
+			}
+			recordAttempt(state, m.Now().Add(core.Tick), retry) // if containerd or the disk refused it, it is tried again then
+			r.d.WakeUpBy(state.Since)
+			return nil
+		})
+	}()
+}
+
+// confirmedLookups returns lookups that have returned these digests, by reference.
+func confirmedLookups(digests map[string]string) (lookups []tagLookup) {
+	for ref, digest := range digests {
+		lookups = append(lookups, tagLookup{request: runtime.ImageRequest{Ref: ref}, digest: digest})
+	}
+	return lookups
+}
+
+// storeLookups stores the results of lookups for all hosts, unless the revision was replaced or its digests are final.
+func (m *Manager) storeLookups(name types.NamespacedName, revision string, lookups []tagLookup) {
+	m.Objects.Refresh() // another door may have been faster
+	if d, ok := m.specs.Entries[name]; ok && d.Object != nil && specs.CurrentRevision(d.Revisions) == revision && m.CheckWritable(core.AnyKey) == nil {
+		tagResolver{m, name, d}.store(lookups)
+	}
+}
+
+func (r tagResolver) store(lookups []tagLookup) {
+	h, tags := r.history(), r.tags()
+	images, unpullable := h.images, r.unpullable(h)
+	moved, at := map[string]string{}, time.Time{}
+	for _, t := range tags {
+		n := slices.IndexFunc(lookups, func(q tagLookup) bool { return q.request.Ref == t.ref })
+		if n < 0 || t.isFinal() && unpullable[t.ref] == "" || errors.Is(lookups[n].err, runtime.ErrUnavailable) {
+			continue
+		}
+		switch q := &lookups[n]; {
+		case q.err != nil:
+			images = r.withFailure(images, h, t, q)
+		case t.needsRestart(h, q.digest):
+			moved[t.ref] = q.digest
+		default:
+			if delete(r.d.Resolving.Doubted, t.ref); t.digest != q.digest || t.failed {
+				images = images.With(t.revision, map[string]string{t.ref: q.digest})
+			}
+		}
+	}
+	if len(moved) > 0 && r.isCurrent() {
+		stored, _ := r.manager.Store.Get(objects.ImagesKey(r.name))
+		images, at = images.WithNext(nextDigests(images, specs.CurrentRevision(h.revisions), moved)), stored.Time
+	}
+	if !reflect.DeepEqual(images, h.images) {
+		r.manager.WriteImages(r.name, uint64(r.d.Object.Generation), images, "picketd")
+	}
+	if !at.IsZero() {
+		r.restart(moved, at)
+	}
+}
+
+// withFailure returns the images with a failed lookup, or unchanged if that says nothing new.
+func (r tagResolver) withFailure(images objects.Images, h imageHistory, t tagState, q *tagLookup) objects.Images {
+	if t.isFinal() {
+		return images // the hosts report why they cannot pull it
+	}
+	f := q.failure(r.manager.Node.Name, r.manager.Now())
+	digest := t.fallback(h, q, &f)
+	stored, _ := r.manager.Store.Get(objects.ImagesKey(r.name))
+	if t.failed && digest == t.digest && (!t.differs(f) || objects.ImagesWrittenOften(stored.Version, uint64(r.d.Object.Generation))) {
+		return images
+	}
+	r.manager.Log.Warn("cannot look up the digest of a tag", "daemonset", r.name, "image", t.ref, "error", q.err)
+	return images.WithFailure(t.revision, t.ref, digest, f)
+}
+
+// nextDigests returns the digests for a revision that replaces this one because tags have moved. The other tags keep theirs.
+func nextDigests(images objects.Images, revision string, moved map[string]string) map[string]string {
+	next := maps.Clone(images.Of(revision))
+	maps.DeleteFunc(next, func(ref, digest string) bool {
+		_, failed := images.Failures(revision)[ref]
+		return failed || !objects.IsDigest(digest) || images.Next(ref) != ""
+	})
+	maps.Copy(next, moved)
+	return next
+}
+
+// restart writes a new revision as `kubectl rollout restart` does, so that the hosts get the images in an ordinary update. at is when the
+// replaced digests were stored: doors that do this at the same time write the same version.
+func (r tagResolver) restart(moved map[string]string, at time.Time) {
+	const author = "picketd (image lookup)"
+	next := r.d.Object.DeepCopy()
+	metav1.SetMetaDataAnnotation(&next.Spec.Template.ObjectMeta, annotationRestartedAt, at.UTC().Format(time.RFC3339Nano))
+	api.Manage(r.d.Object, next, author)
+	if err := r.manager.registry.PutObjects(author, next); err != nil {
+		r.manager.ReportFailure("ImagesNotResolved", fmt.Errorf("cannot update DaemonSet %s to the registry's images: %w", r.name, err))
+		return
+	}
+	text := "restarted, because the registry now answers that " + revisionImages{digests: moved}.Condition().Message
+	r.manager.Log.Info(text, "daemonset", r.name)
+	r.manager.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", r.d.Object), corev1.EventTypeNormal, "ImagesChanged", text)
+}

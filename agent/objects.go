@@ -1,0 +1,314 @@
+package agent
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/leases"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/signer"
+	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+// emptiesWithin is how much later than a namespace's deletion those of its contents may arrive.
+const emptiesWithin = time.Minute
+
+// loadObjects fills the loop's state and the cache from the store. An object that cannot be read is reported and left alone; it never counts
+// as empty.
+func (l *loop) loadObjects() {
+	l.ApplyAll(l.Store.All())
+	clear(l.registry.DeletedNamespaces) // what is in them was written after their deletion
+	for name, d := range l.specs.Entries {
+		if d.Object != nil {
+			now, _ := l.progress.CommonOf(name, d)
+			d.LoadedVersion = now.Version()
+		}
+	}
+	for _, name := range []string{metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.NamespacePublic} {
+		l.specs.EnsureNamespace(name)
+	}
+	l.hosts.PublishNode(l.Node)
+	l.secrets.UpdateNeeds()
+}
+
+// Refresh applies the objects that other hosts wrote.
+func (l *loop) Refresh() {
+	changed, _ := l.Store.TakeNews()
+	l.conflicts.FindLost() // first, because pods wait until lost writes are placed
+	l.ApplyAll(changed)
+}
+
+// ApplyAll applies stored objects, deleted ones first: an object that still exists brings back its deleted namespace. An
+// object that cannot be read is reported and left alone.
+func (l *loop) ApplyAll(list []cluster.Object) {
+	for _, deleted := range []bool{true, false} {
+		for _, o := range list {
+			if o.Deleted != deleted {
+				continue
+			}
+			if err := l.Apply(o); err != nil {
+				l.Warn("UnreadableObject", err)
+				l.unreadable[o.Key] = err
+			}
+		}
+	}
+	l.deleteEmptiedNamespaces()
+}
+
+// Apply applies one stored object (or its tombstone) to the loop's state and the cache.
+func (l *loop) Apply(o cluster.Object) error {
+	delete(l.unreadable, o.Key)
+	if name, ok := nodes.OfKey(o.Key); ok {
+		l.hosts.ApplyReport(name)
+		return nil
+	}
+	if name, node, ok := objects.Excludes(o.Key); ok {
+		l.progress.ApplyExclusion(name, node)
+		return nil
+	}
+	if name, ok := objects.StagedBy(o.Key); ok {
+		l.progress.ApplyStage(name)
+		return nil
+	}
+	if name, ok := objects.ImagesOf(o.Key); ok {
+		return l.tags.ApplyImages(name)
+	}
+	if objects.IsRevocation(o.Key) {
+		return nil // RefuseCaller reads the store
+	}
+	if o.Key == objects.LevelKey {
+		l.applyLevel(o)
+		return nil
+	}
+	if o.Key == objects.HashKey {
+		return nil
+	}
+	ref, err := objects.RefOf(o.Key)
+	if err != nil {
+		return err
+	}
+	if o.Deleted {
+		l.applyDeletion(ref)
+		return nil
+	}
+	if o.Withheld {
+		l.applyWithheld(ref)
+		return nil
+	}
+	object, b, err := objects.Read(o)
+	if err != nil {
+		return err
+	}
+	if ref.Namespace != "" {
+		l.specs.EnsureNamespace(ref.Namespace)
+	}
+	switch object := object.(type) {
+	case *appsv1.DaemonSet:
+		l.applyDaemonSet(object, b)
+	case *corev1.Node:
+		n := l.hosts.NodeEntry(object.Name)
+		n.Written = object
+		l.hosts.PublishNode(n)
+	case *corev1.Namespace:
+		object.Status.Phase = corev1.NamespaceActive
+		l.Cache.Set(objects.Resources[ref.Kind], object)
+	default:
+		l.Cache.Set(objects.Resources[ref.Kind], object.(api.Object))
+		l.applyConfigChange(ref.Namespace)
+	}
+	return nil
+}
+
+// BeforePut sets the level of a new fleet.
+func (l *loop) BeforePut() error { return l.levels.Founding.Ensure() }
+
+// BeforeCommit adds the digests of images to the writes of DaemonSets.
+func (l *loop) BeforeCommit(writes []cluster.Write) []cluster.Write {
+	return l.tags.AddImageWrites(writes)
+}
+
+// applyConfigChange notifies the pods and DaemonSets that may use a changed ConfigMap or Secret: all of its namespace.
+func (l *loop) applyConfigChange(namespace string) {
+	l.secrets.ContentsChanged()
+	l.localPods.Pods.ObjectsChanged(namespace)
+	for name, d := range l.specs.Entries {
+		if name.Namespace == namespace {
+			d.ViewStale, d.Dirty = true, true
+			l.specs.PublishRevisions(d)
+		}
+	}
+}
+
+func (l *loop) applyDaemonSet(object *appsv1.DaemonSet, b objects.Body) {
+	d := l.specs.EntryOf(types.NamespacedName{Namespace: object.Namespace, Name: object.Name})
+	for _, old := range d.Revisions {
+		if !specs.HasRevision(b.Revisions, old.Name) {
+			l.Cache.Delete(objects.ResourceRevisions, old.Namespace, old.Name)
+		}
+	}
+	if d.Object != nil {
+		object.Status = d.Object.Status
+	}
+	d.Object, d.Revisions, d.ShownGeneration, d.Known = object, b.Revisions, int64(b.Since), true
+	d.Dirty, d.ViewStale, d.ClassesStale, d.ChangedAt = true, true, true, l.Now()
+	d.ContentsMissingReported = false
+	l.secrets.InvalidateNeeds()
+	if err := l.tags.ApplyImages(types.NamespacedName{Namespace: object.Namespace, Name: object.Name}); err != nil {
+		l.Warn("UnreadableObject", err)
+	}
+	l.specs.PublishRevisions(d)
+	l.localPods.Pods.Own(object)
+	l.specs.PublishDaemonSet(d)
+	l.progress.OtherPods.SetDaemonSet(object, b.Revisions)
+	for _, w := range manifest.Warnings(object) {
+		l.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", object), corev1.EventTypeWarning, "FieldNotHonoured", w.Field+": "+w.Text)
+	}
+}
+
+// applyDeletion removes a deleted object from the cache. The loop keeps a DaemonSet until its pods are gone.
+func (l *loop) applyDeletion(ref manifest.Ref) {
+	if ref.Kind == manifest.KindNamespace && l.registry.KeepUsedNamespace(ref.Name) {
+		return
+	}
+	if ref.Kind != manifest.KindNode { // a Node exists as long as its host
+		l.registry.PublishTerminating(ref)
+	}
+	switch ref.Kind {
+	case manifest.KindDaemonSet:
+		d := l.specs.EntryOf(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name})
+		for _, r := range d.Revisions {
+			l.Cache.Delete(objects.ResourceRevisions, r.Namespace, r.Name)
+		}
+		l.secrets.InvalidateNeeds()
+		l.progress.WavesAt.Set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, daemonset.Position{})
+		l.tags.Digests.Set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, objects.Images{})
+		d.Object, d.Revisions, d.Known, d.Dirty, d.ClassesStale = nil, nil, true, true, true // progress.Manager.OtherPods keeps it: other hosts may still have pods
+	case manifest.KindNode:
+		n := l.hosts.NodeEntry(ref.Name)
+		n.Written = nil
+		l.hosts.PublishNode(n)
+	case manifest.KindConfigMap, manifest.KindSecret:
+		l.applyConfigChange(ref.Namespace)
+	case manifest.KindNamespace:
+		l.localPods.StopBarePods(ref.Name)
+	}
+}
+
+// deleteEmptiedNamespaces ends deleted namespaces if the deletions of their contents have arrived later than their own.
+func (l *loop) deleteEmptiedNamespaces() {
+	for name, since := range l.registry.DeletedNamespaces {
+		if l.Now().Sub(since) > emptiesWithin {
+			delete(l.registry.DeletedNamespaces, name)
+		} else if len(l.registry.ContentsOf(name)) == 0 {
+			l.applyDeletion(manifest.Ref{Kind: manifest.KindNamespace, Name: name})
+		}
+	}
+}
+
+// applyLevel applies the stored fleet level. An agent that does not know the level decides nothing from then on.
+func (l *loop) applyLevel(o cluster.Object) {
+	l.Level = max(l.Level, objects.LevelOf(o))
+	was := uint(l.Fleet.Level.Swap(uint32(l.Level)))
+	if was < fleetlevel.Guarded && l.Fleet.IsProtected() {
+		l.enableProtection()
+	}
+	if was < l.Level { // Nodes show more from some levels on
+		for _, n := range l.hosts.Nodes {
+			l.hosts.PublishNode(n)
+		}
+	}
+	l.localPods.Pods.Config.LongIDs.Store(l.Level > 0)
+	if l.Level > 0 && !l.localPods.Pods.UnstableInStatus {
+		l.localPods.Pods.UnstableInStatus = true
+		l.specs.PlanAll()
+	}
+	if l.Level <= l.KnownLevel || l.OutdatedReason != "" {
+		l.specs.InvalidateViews(true)
+		return
+	}
+	l.OutdatedReason = fmt.Sprintf("this is picketd %s, which knows formats up to level %d, and the fleet is at level %d", l.Node.Report.Info.KubeletVersion, l.KnownLevel, l.Level)
+	l.Warn("PicketdOutdated", fmt.Errorf("%s: install picketd %s or later; until then nothing is decided here, and the containers run on", l.OutdatedReason, objects.RaisedBy(o)))
+	l.hosts.ChangeStatus(func(w *nodes.Status) { w.Outdated = true })
+}
+
+// enableProtection applies what begins with fleetlevel.Guarded. Doors write ConfigMaps and Secrets anew, so that they can be withheld.
+func (l *loop) enableProtection() {
+	l.signer.ResignAfter(rand.N(signer.ResignWithin))
+	l.secrets.BeginProtection()
+	for _, n := range l.hosts.Nodes {
+		n.Guarded = true
+	}
+}
+
+// applyWithheld removes an object whose content this host does not have from the cache. If pods need it, they keep what they had.
+func (l *loop) applyWithheld(ref manifest.Ref) {
+	if !l.Fleet.IsNeeded(objects.Key(ref)) {
+		l.Cache.Delete(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
+	}
+	l.applyConfigChange(ref.Namespace)
+}
+
+// routeWrite carries out one change from the API: it checks the preconditions, saves the change, publishes it and returns the object.
+func (l *loop) routeWrite(w api.Write) (written api.Object, err error) {
+	err = l.RetryOnConflict(func() error {
+		written, err = l.tryWrite(w)
+		return err
+	})
+	return written, err
+}
+
+func (l *loop) tryWrite(w api.Write) (api.Object, error) {
+	if w.Resource == leases.ResourceLeases {
+		return l.leases.WriteLease(w)
+	}
+	current, exists := l.Cache.Get(w.Resource, w.Namespace, w.Name)
+	if !exists && w.Resource == nodes.Resource && w.Object == nil && l.hosts.HasLeft(w.Name) {
+		current, exists = l.hosts.FullNode(w.Name).Compose(), true
+	}
+	if err := core.CheckPreconditions(w, current, exists); err != nil {
+		return nil, err
+	}
+	var err error
+	switch {
+	case w.Resource == pods.Resource:
+		return l.localPods.WritePod(w, current)
+	case w.Resource == events.Resource:
+		return l.registry.WriteEvent(w)
+	case w.Resource == nodes.Resource:
+		err = l.registry.WriteNode(w)
+	case w.Object == nil:
+		err = l.registry.DeleteObject(w, current)
+	default:
+		err = l.registry.WriteObject(w)
+	}
+	if err != nil {
+		return nil, core.AsStatus(err)
+	}
+	if w.DryRun && w.Object != nil {
+		return w.Object, nil
+	}
+	if w.Object == nil {
+		return current, nil
+	}
+	now, ok := l.Cache.Get(w.Resource, w.Namespace, w.Name)
+	if !ok {
+		return nil, apierrors.NewInternalError(fmt.Errorf("%s %s was written but is not shown", w.Resource, w.Name))
+	}
+	return now, nil
+}

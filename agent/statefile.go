@@ -1,0 +1,244 @@
+package agent
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"go.etcd.io/bbolt"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/internal/archive"
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// defaultFleet is the name of a single host's fleet. Older releases use it for every fleet without a cluster.name, whatever the name in
+// its certificates.
+const defaultFleet = "picket"
+
+const (
+	// conditionFleetKept: cluster.name is not the fleet that the host is in.
+	conditionFleetKept corev1.NodeConditionType = "FleetNameChanged"
+	// conditionFleetMismatch: cluster.name is not the name in the certificates, and no other host was found under it.
+	conditionFleetMismatch corev1.NodeConditionType = "FleetNameMismatch"
+)
+
+// fleetNamer chooses the fleet's name when cluster.name is not set.
+type fleetNamer struct {
+	cfg   *Config
+	trust *trust
+	// current is the fleet of the state file, if that has the host's present authority. isolated means that it knows no other host.
+	current  string
+	isolated bool
+}
+
+// choose returns the name in the certificates, except for a fleet that already runs under another name: the name is part of every
+// signature, so it cannot change.
+func (n fleetNamer) choose() string {
+	id := n.trust.identity()
+	certified := fleet.CertifiedFleet(id)
+	switch {
+	case n.trust.own != "" || certified == "" || n.current != "" && !n.isolated:
+		return cmp.Or(n.current, defaultFleet)
+	case id.InitialLevel() > 0: // no fleet of an older release has this authority
+		return certified
+	case n.current != "" && !n.cfg.seeksOthers():
+		return n.current
+	case certified == defaultFleet || n.hasOldState(certified):
+		return certified
+	case n.hasOldState(defaultFleet) || !n.answers(certified) && n.answers(defaultFleet):
+		return defaultFleet
+	}
+	return certified
+}
+
+func (n fleetNamer) hasOldState(fleet string) bool {
+	return archive.Owner{Fleet: fleet, Authorities: archive.AuthoritySums(n.trust.identity())}.FindArchived(n.cfg.statePath()) != ""
+}
+
+// answers reports whether a host of cluster.join is in a fleet.
+func (n fleetNamer) answers(fleet string) bool {
+	c := n.cfg.Cluster
+	if len(c.Join) == 0 {
+		return false
+	}
+	config := cluster.MembershipConfig{Node: n.cfg.Node.Name, Fleet: fleet, Gossip: cluster.GossipConfig{
+		Bind: c.Bind, Advertise: n.cfg.gossipAddress(), Profile: c.Profile, Join: c.Join, KeyFile: c.GossipKeys,
+	}}
+	if n.cfg.newTransport != nil {
+		config.Gossip.Transport = n.cfg.newTransport()
+	}
+	answers, err := cluster.FleetAnswers(config)
+	if err != nil {
+		n.trust.trouble("FleetNameUnknown", err)
+	}
+	return answers
+}
+
+func (c Config) statePath() string { return filepath.Join(c.DataDir, "state.db") }
+
+// isIsolated reports whether a state is that of a host which has never met another one, and has not left its fleet.
+func isIsolated(db *bbolt.DB, of archive.Owner, self string, identity func() *pki.Identity) bool {
+	roster, err := cluster.OpenRoster(db, of.Fleet, cluster.Certificates(identity))
+	return err == nil && len(roster.Damaged()) == 0 &&
+		!slices.ContainsFunc(roster.All(), func(s cluster.Standing) bool { return s.Node != self || s.State != cluster.RosterMember })
+}
+
+// fleetKept returns why the host is not in the fleet of its cluster.name; nil if it is. c is the configuration that openStateFile has completed.
+func (c Config) fleetKept() error {
+	if c.configuredFleet == "" || c.configuredFleet == c.Cluster.Name {
+		return nil
+	}
+	return fmt.Errorf("cluster.name is %s, but this host runs pods of the fleet %s, and stays in it: set cluster.name to %[2]s in %s; "+
+		"or, to move the host, run picket leave, which stops its pods, and start picketd again", c.configuredFleet, c.Cluster.Name, c.File)
+}
+
+// openFleet opens the connection to the fleet of a configuration.
+func openFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.Identity, now func() time.Time) (*fleet.Connection, error) {
+	c := cfg.Cluster
+	keys := c.GossipKeys
+	if _, err := os.Stat(keys); keys != "" && errors.Is(err, os.ErrNotExist) && !cfg.inFleet(state.FileExists) {
+		keys = "" // CheckFiles refuses a missing file if the host is to join others
+	}
+	return fleet.Open(fleet.Settings{
+		Node: cfg.Node.Name, Name: c.Name, NameConfigured: cfg.configuredFleet == c.Name, NameIgnored: cfg.fleetKept(),
+		Version: cfg.Version, SeeksOthers: cfg.seeksOthers(), ReapAfter: c.ReapAfter, StateKeys: cfg.findStateKeys(now()),
+		Gossip:     cluster.GossipConfig{Bind: c.Bind, Advertise: cfg.gossipAddress(), Profile: c.Profile, Join: c.Join, KeyFile: keys},
+		ConfigFile: cfg.File, DataDir: cfg.DataDir, PKIDir: cfg.API.PKI, StateKeyFile: cfg.ownStateKey(), CniConf: cfg.Runtime.CNIConf,
+	}, log, db, identity, now)
+}
+
+// ownStateKey returns the path of the key that the agent makes if there is no other.
+func (c Config) ownStateKey() string { return filepath.Join(filepath.Dir(c.API.PKI), pki.FileStateKey) }
+
+// findStateKeys reads the keys in the order in which they are preferred: systemd's credential, the configured file, the agent's own. It
+// reads all of them, because the state may still be encrypted with one that was replaced.
+func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
+	own := c.ownStateKey()
+	paths := []string{c.StateKey, own}
+	if dir := os.Getenv("CREDENTIALS_DIRECTORY"); dir != "" {
+		paths = slices.Insert(paths, 0, filepath.Join(dir, pki.FileStateKey))
+	}
+	for _, path := range slices.Compact(paths) {
+		if path == "" || path != c.StateKey && !state.FileExists(path) {
+			continue
+		}
+		keys, err := pki.ReadStateKeys(path)
+		if err != nil {
+			found.Problems = append(found.Problems, fmt.Errorf("a key for the Secrets in dataDir cannot be used until it is right and picketd is restarted: %w", err))
+		}
+		for _, key := range keys {
+			found.Keys, found.Files = append(found.Keys, key), append(found.Files, path)
+		}
+	}
+	if len(found.Keys) > 0 {
+		return found
+	}
+	err := os.MkdirAll(filepath.Dir(own), 0o755)
+	if err == nil {
+		found.Keys, err = pki.FirstStateKey(own, now)
+	}
+	if found.Made = err == nil; found.Made {
+		found.Files = []string{own}
+	} else if !errors.Is(err, fs.ErrExist) { // one that is there, and cannot be used, was reported
+		found.Problems = append(found.Problems, fmt.Errorf("no key can be made, so Secrets in dataDir are not encrypted. Make one in another directory, and name it in stateKey: %w", err))
+	}
+	return found
+}
+
+// CheckStateKey returns why the file of stateKey cannot be used.
+func (c Config) CheckStateKey() error {
+	if c.StateKey == "" {
+		return nil
+	}
+	if _, err := pki.ReadStateKeys(c.StateKey); err != nil {
+		return fmt.Errorf("stateKey: %w", err)
+	}
+	return nil
+}
+
+// openStateFile opens the state of the fleet that this host is in. It sets cfg.Cluster.Name to the name of that fleet, also if the configuration
+// has no name, or another one by mistake.
+func openStateFile(cfg *Config, t *trust) (*bbolt.DB, error) {
+	cfg.configuredFleet = cfg.Cluster.Name
+	return openState(cfg, t)
+}
+
+func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
+	path := cfg.statePath()
+	db, damaged, err := cluster.OpenDB(path)
+	if err != nil {
+		return nil, err
+	}
+	if damaged != "" {
+		t.trouble("StateSetAside", fmt.Errorf("the state file was damaged; it is kept as %s. What runs goes on; DaemonSets that are missing now come back from other hosts, from the manifests directory or by kubectl apply", damaged))
+	}
+	was, err := archive.ReadOwner(db)
+	if err != nil {
+		return nil, closeAfter(db, err)
+	}
+	is, alone := archive.Owner{Fleet: cfg.Cluster.Name, Authorities: archive.AuthoritySums(t.identity())}, t.own != ""
+	same := was.Shares(is) || (was.Fleet == is.Fleet || is.Fleet == "") && archive.FollowedAuthority(db, cfg.Node.Name, was, t.identity) // of the same authority or its successor
+	if alone {
+		same, is.Authorities = same || len(was.Authorities) == 0, nil
+	}
+	isolated := same && !alone && was.Fleet != is.Fleet && isIsolated(db, was, cfg.Node.Name, t.identity)
+	if is.Fleet == "" {
+		namer := fleetNamer{cfg: cfg, trust: t, isolated: isolated}
+		if same {
+			namer.current = was.Fleet
+		}
+		is.Fleet = namer.choose()
+		cfg.Cluster.Name = is.Fleet
+	}
+	from := path
+	var to string
+	switch {
+	case was.Fleet == "":
+		if from, to = is.FindArchived(path), path; from == "" {
+			return db, closeAfter(db, archive.SaveBinding(db, was, is))
+		}
+	case same && (alone || was.Fleet == is.Fleet):
+		return db, closeAfter(db, archive.SaveBinding(db, was, is))
+	case isolated && (is.Fleet == fleet.CertifiedFleet(t.identity()) || cfg.hasPods() && cfg.seeksOthers()):
+		to = path + archive.RenamedSuffix + was.Fleet + time.Now().UTC().Format(".20060102T150405.000") // see archive.Manager.RecoverArchived
+	case same && cfg.hasPods():
+		cfg.Cluster.Name, is.Fleet = was.Fleet, was.Fleet
+		t.trouble("FleetNameChanged", cfg.fleetKept())
+		return db, closeAfter(db, archive.SaveBinding(db, was, is))
+	default:
+		to = was.ArchivePath(path)
+		if len(was.Authorities) == 0 {
+			break // see archive.Manager.RecoverArchived
+		}
+		t.trouble("StateSetAside", fmt.Errorf("this host has another cluster.name than %s, or certificates of another authority: the state of that fleet is kept as %s until it returns. All pods run on; picket delete pod ends those that are not wanted", was.Fleet, to))
+	}
+	if err := errors.Join(db.Close(), os.Rename(from, to)); err != nil {
+		return nil, fmt.Errorf("cannot change the state of one fleet for that of another: %w", err)
+	}
+	return openState(cfg, t) // now there is no state, or this fleet's
+}
+
+// hasPods reports whether there are records of pods.
+func (c Config) hasPods() bool {
+	entries, err := os.ReadDir(c.podsDir())
+	return err != nil || slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasSuffix(e.Name(), ".json") })
+}
+
+// closeAfter closes the file when there is an error.
+func closeAfter(db *bbolt.DB, err error) error {
+	if err != nil {
+		_ = db.Close()
+	}
+	return err
+}
