@@ -19,8 +19,8 @@ type Manager struct {
 	levels  *levels.Manager
 
 	Owner            Owner         // the fleet and the authorities that the state file belongs to
-	savedOwner       Owner         // owner, as it is on disk
-	ownerIdentity    *pki.Identity // the identity that owner was last compared with
+	savedOwner       Owner         // Owner, as it is on disk
+	ownerIdentity    *pki.Identity // the identity that Owner was last compared with
 	OldStates        []*archivedState
 	oldStatesOf      *pki.Identity // the identity that OldStates were read with
 	nextArchiveCheck time.Time     // when to check OldStates again

@@ -55,6 +55,7 @@ func AuthoritySums(id *pki.Identity) (sums []byte) {
 	return sums
 }
 
+// Shares reports whether two owners have an authority in common.
 func (o Owner) Shares(other Owner) bool {
 	for sum := range slices.Chunk(o.Authorities, sha256.Size) {
 		for s := range slices.Chunk(other.Authorities, sha256.Size) {

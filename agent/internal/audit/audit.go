@@ -88,10 +88,12 @@ func (h Handler) Resume() error {
 	return nil
 }
 
+// WithAttrs implements slog.Handler.
 func (h Handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return h.with(func(to slog.Handler) slog.Handler { return to.WithAttrs(attrs) })
 }
 
+// WithGroup implements slog.Handler.
 func (h Handler) WithGroup(name string) slog.Handler {
 	return h.with(func(to slog.Handler) slog.Handler { return to.WithGroup(name) })
 }

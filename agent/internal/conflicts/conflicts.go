@@ -31,7 +31,7 @@ type Manager struct {
 	lost            lostWrites
 	nextPrune       time.Time // when to delete replaced versions of objects that are no longer needed
 	lastUnreachable time.Time // when a host of the fleet was last found not alive
-	// Overwrites are the reports of lost writes that could not be placed.
+	// Overwrites are the reports of lost writes that could not be merged.
 	Overwrites *overwritten.Reports
 }
 

@@ -15,6 +15,7 @@ import (
 // ConfigReader returns ConfigMaps and Secrets to the pods' workers. It reads the cache, never the loop.
 type ConfigReader struct{ Cache *api.Cache }
 
+// ConfigMap returns a ConfigMap. The caller must not change it.
 func (c ConfigReader) ConfigMap(namespace, name string) (*corev1.ConfigMap, bool) {
 	obj, ok := c.Cache.Get(objects.ResourceConfigMaps, namespace, name)
 	if !ok {
@@ -24,6 +25,7 @@ func (c ConfigReader) ConfigMap(namespace, name string) (*corev1.ConfigMap, bool
 	return cm, ok
 }
 
+// Secret returns a Secret. The caller must not change it.
 func (c ConfigReader) Secret(namespace, name string) (*corev1.Secret, bool) {
 	obj, ok := c.Cache.Get(objects.ResourceSecrets, namespace, name)
 	if !ok {

@@ -35,14 +35,14 @@ type Env struct {
 	Events       *events.Recorder
 	Runtime      ContainerRuntime
 	Now          func() time.Time
-	LeastWork    time.Duration // how long paced work takes at least: for tests in virtual time, which stands still meanwhile
+	LeastWork    time.Duration // the least duration of paced work: for tests, whose virtual time does not pass meanwhile
 	Objects      Router
 	Requests     chan func()
-	Stopped      chan struct{} // closed when run has returned; from then on nothing reads calls
+	Stopped      chan struct{} // closed when the loop has ended; from then on nothing reads Requests
 	StartedAt    time.Time
 	ContainerdUp atomic.Bool // containerd answers
-	// ---- touched by run only
-	Node           *nodes.Node // this host's; it is in nodes too
+
+	Node           *nodes.Node // this host's; it is also in hosts.Manager.Nodes
 	KnownLevel     uint        // the highest fleet level that this agent knows
 	Level          uint        // the fleet level
 	OutdatedReason string      // why this agent plans nothing; "" when it knows the fleet level
@@ -112,7 +112,7 @@ func (e *Env) Warn(reason string, err error) {
 	e.Events.Record(e.Node.Reference(), corev1.EventTypeWarning, reason, err.Error())
 }
 
-// ReportFailure is trouble for an operation that is retried. It logs an error, so the failure becomes a condition if it recurs (health.Failures).
+// ReportFailure is Warn for an operation that is retried. It logs an error, so the failure becomes a condition if it recurs (health.Failures).
 func (e *Env) ReportFailure(reason string, err error) {
 	e.Log.Error("operation failed", "reason", reason, "error", err)
 	e.Events.Record(e.Node.Reference(), corev1.EventTypeWarning, reason, err.Error())

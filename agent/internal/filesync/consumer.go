@@ -118,6 +118,7 @@ func (f *Consumer) Report(path string, errs manifest.Errors) {
 	}
 }
 
+// SetErrors records the errors of a file without publishing them.
 func (f *Consumer) SetErrors(path string, errs manifest.Errors) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -15,6 +15,7 @@ type pendingChange struct {
 	Was             Member // its standing as last published, if it has changed
 }
 
+// PendingChangeOf returns the unpublished change of a host, and creates it if there is none.
 func (m *Manager) PendingChangeOf(host string) *pendingChange {
 	news, ok := m.PendingChanges[host]
 	if !ok {

@@ -29,12 +29,12 @@ type Manager struct {
 	EverAlive         map[string]bool                 // hosts that were seen alive since the agent started
 	Roster            map[string]daemonset.Entry      // shared with the planner: replaced by a new map, never modified
 	RosterNames       []string                        // sorted; also shared
-	rosterVersion     uint64                          // its version
+	rosterVersion     uint64                          // of Roster
 	Leaving           bool                            // `picket leave` was called
 	nextReport        time.Time                       // when to compare the stored Report of this host with the current one; zero is never
 	ReportErr         error                           // why the current Report is not saved
 	nextMemberRefresh time.Time                       // when to read the list of members again; zero is never
-	refreshPace       core.Pace                       // it has all hosts
+	refreshPace       core.Pace                       // limits how often the list of members is read
 	nameConflicts     map[string]corev1.NodeCondition // conditions of names that two hosts use, by name
 }
 

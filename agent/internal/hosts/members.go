@@ -141,6 +141,7 @@ func (m *Manager) MembersTask() core.Task {
 // GossipChanged schedules a reading of the list of members.
 func (m *Manager) GossipChanged() { m.refreshMembersBy(m.refreshPace.NextRun(m.Now())) }
 
+// AllReachable reports whether every member of the fleet is alive.
 func (m *Manager) AllReachable() bool {
 	for node, e := range m.Roster {
 		if node != m.Node.Name && !e.Out && !m.Members[node].Alive {

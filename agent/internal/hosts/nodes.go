@@ -8,7 +8,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// NodeEntry returns the loop's entry for a host, and creates it if there is none.
+// NodeEntry returns the entry for a host, and creates it if there is none.
 func (m *Manager) NodeEntry(name string) *nodes.Node {
 	n, ok := m.Nodes[name]
 	if !ok {

@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
+// FindRenewers returns the hosts that can renew certificates now; none and no error if the fleet has none.
 func (m *Manager) FindRenewers() (doors []string, err error) {
 	trusted := map[string]error{}
 	for name, n := range m.Nodes {

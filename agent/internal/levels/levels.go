@@ -108,6 +108,7 @@ func levelWrites(m *Manager, level uint, author string) ([]cluster.Write, error)
 	return append(writes, w), err
 }
 
+// UpgradeFormatLevel raises the fleet to a level.
 func (m *Manager) UpgradeFormatLevel(level uint, author string) error {
 	writes, err := levelWrites(m, level, author)
 	if err == nil {

@@ -24,7 +24,7 @@ var (
 // ConfigKinds are the kinds whose version hash depends on nothing but their content, because it decides whether pods restart.
 var ConfigKinds = map[string]bool{manifest.KindConfigMap: true, manifest.KindSecret: true}
 
-// ListKeys names the first keys, and counts the others.
+// ListKeys lists the first keys, and counts the others.
 func ListKeys(keys []string) string {
 	const most = 3
 	text := strings.Join(keys[:min(len(keys), most)], ", ")
@@ -41,7 +41,7 @@ func IsUserObject(o cluster.Object) bool {
 	return err == nil && kept && !o.Deleted
 }
 
-// IsMergeable reports whether lost writes of an object are placed. Only objects that users write qualify.
+// IsMergeable reports whether lost writes of an object are merged. Only objects that users write qualify.
 func IsMergeable(key string) bool {
 	ref, err := RefOf(key)
 	_, kept := Resources[ref.Kind]

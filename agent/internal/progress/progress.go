@@ -22,14 +22,14 @@ type Manager struct {
 	hosts     *hosts.Manager
 	localPods *localpods.Manager
 
-	// OtherPods shows those of other hosts.
+	// OtherPods publishes the pods of other hosts.
 	OtherPods       *others.Pods
 	WavesAt         wavesAt                                  // for metrics
 	hostNumbers     map[string]int                           // of the hosts, see numberOf
 	hostNames       []string                                 // of the hosts, by number
-	aggregatePace   core.Pace                                // the status of one of them, which reads those of all hosts that are not done
-	aggregateBuffer []daemonset.Status                       // memory for those, while an update is pending
-	Excluded        map[types.NamespacedName]map[string]bool // hosts with an exclusion, in force or not, by DaemonSet
+	aggregatePace   core.Pace                                // limits how often a DaemonSet's status is computed
+	aggregateBuffer []daemonset.Status                       // reused for that while an update is pending
+	Excluded        map[types.NamespacedName]map[string]bool // hosts with an exclusion, in effect or not, by DaemonSet
 }
 
 // New returns a Manager.

@@ -23,6 +23,7 @@ func (m *Manager) ExclusionOf(name types.NamespacedName, node string, c daemonse
 	return objects.Exclusion(o.Version), ok && objects.Exclusion(o.Version).IsFrom(c) && len(o.Body) == 0
 }
 
+// ApplyExclusion records that an exclusion of a host from an update is stored.
 func (m *Manager) ApplyExclusion(name types.NamespacedName, node string) {
 	if m.Excluded[name] == nil {
 		m.Excluded[name] = map[string]bool{}

@@ -32,6 +32,7 @@ func (m *Manager) WaveOf(d *specs.Entry, node string) uint {
 	return daemonset.WaveOf(d.Waves, n.GetLabels())
 }
 
+// CourseOf returns the waves of a DaemonSet's update, and how far it has come.
 func (m *Manager) CourseOf(d *specs.Entry) daemonset.Course {
 	return daemonset.Course{Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried}
 }
@@ -54,6 +55,7 @@ func (m *Manager) HostsWithoutWaves(d *specs.Entry) string {
 	return daemonset.Named(old)
 }
 
+// ApplyStage records that the stored stage of an update has changed.
 func (m *Manager) ApplyStage(name types.NamespacedName) {
 	if d, ok := m.specs.Entries[name]; ok {
 		d.ViewStale, d.Dirty, d.StatusStale = true, true, true

@@ -27,6 +27,7 @@ import (
 // maxGeneration bounds the generation of an object in a backup. Other hosts accept no higher one for an object that is new to them.
 const maxGeneration = 1 << 32
 
+// CreateBackup returns all objects of users that this host has, and why any are missing.
 func (m *Manager) CreateBackup() backup.File {
 	file := backup.File{Format: backup.Format, Fleet: m.Fleet.Settings.Name, Host: m.Node.Name, Picketd: m.Fleet.Settings.Version, Time: m.Now().UTC()}
 	if why := cmp.Or(m.RemovedReason, m.OutdatedReason); why != "" {

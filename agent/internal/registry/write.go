@@ -34,6 +34,7 @@ func (m *Manager) WriteEvent(w api.Write) (api.Object, error) {
 	return m.Events.Keep(event)
 }
 
+// WriteObject executes a client's write of a stored object.
 func (m *Manager) WriteObject(w api.Write) error {
 	object, ok := w.Object.(manifest.Object)
 	if !ok || objects.Resources[object.GetObjectKind().GroupVersionKind().Kind] != w.Resource {

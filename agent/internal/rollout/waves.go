@@ -54,6 +54,7 @@ func (m *Manager) advanceStage(name types.NamespacedName, d *specs.Entry, stage 
 	}
 }
 
+// WriteStage stores the stage of an update in waves, unless a later one is stored.
 func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number uint, author string) error {
 	before, exists := m.Store.Get(objects.StageKey(name))
 	plan, stored := d.PlanOf(), objects.Stage(before.Version)

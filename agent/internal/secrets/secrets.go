@@ -10,7 +10,7 @@ import (
 	"github.com/picketd/picket/agent/internal/specs"
 )
 
-// Manager owns the schedule of that work. Its methods run in the agent's loop.
+// Manager owns the schedule of removal and encryption. Its methods run in the agent's loop.
 type Manager struct {
 	*core.Env
 	specs     *specs.Manager
@@ -22,7 +22,7 @@ type Manager struct {
 	nextDrop        time.Time            // when to delete contents that this host no longer needs; zero is never
 	needsEncryption bool                 // contents may be readable on the disk, or encrypted with a former key, see encryptContents
 	LockedMessage   string               // which contents cannot be decrypted, see checkLocked
-	lockedStale     bool                 // some of them may have come from other hosts
+	lockedStale     bool                 // other hosts may have sent some of these contents again
 }
 
 // New returns a Manager.

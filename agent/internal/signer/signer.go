@@ -16,15 +16,15 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// Manager owns the schedule of that work. Its methods run in the agent's loop.
+// Manager owns the schedule of re-signing. Its methods run in the agent's loop.
 type Manager struct {
 	*core.Env
 	hosts   *hosts.Manager
 	secrets *secrets.Manager
 
 	signedAs        *pki.Identity // the identity that this host's objects were last signed with
-	nextOwnResign   time.Time     // when to sign those anew that it signed with another one; zero is never
-	nextOrphanCheck time.Time     // when to check for orphans, which a door signs anew
+	nextOwnResign   time.Time     // when to re-sign those that it signed with an earlier identity; zero is never
+	nextOrphanCheck time.Time     // when to check for orphans, which a door re-signs
 }
 
 // New returns a Manager.

@@ -11,40 +11,17 @@ import (
 	"github.com/picketd/picket/agent/internal/state"
 )
 
-// This file gathers what the planner must know about the fleet for a rolling update, and carries out its decisions that concern other
-// hosts.
-
-// RetryStartAfter is how long a host abstains, at least, after its turn could not begin. When it ends that, all hosts agree about it anew.
+// RetryStartAfter is how long a host abstains, at least, after its turn could not begin. Afterwards all hosts must acknowledge it again.
 const RetryStartAfter = time.Minute
 
 // sendReasonEvery is how often, at most, a host tells others that it waits for different hosts than before.
 const sendReasonEvery = time.Second
 
-// IsSettled reports whether no update concerns this host: see daemonset.Concerns.
-func (d *Entry) IsSettled() bool {
-	return d.Object != nil && d.OwnStatus.Class(d.Object, CurrentRevision(d.Revisions)) != daemonset.ClassPending && !d.Memory.Rollout.Stuck && len(d.Common.Exclusions) == 0 &&
-		(len(d.Waves) == 0 || d.Classes.Count[daemonset.ClassPending] == 0) // any door may have to begin the next wave
-}
-
-// IsPending reports whether an update concerns any host, as far as this one knows.
-func (d *Entry) IsPending() bool {
-	return !d.IsSettled() || d.Classes.Count[daemonset.ClassPending] > 0
-}
-
-// PlanSoon plans the DaemonSet because of other hosts' news.
-func (d *Entry) PlanSoon(now time.Time) {
-	if soon := d.PlanPace.NextRun(now); soon.After(now) {
-		d.WakeUpBy(soon)
-		return
-	}
-	d.Dirty = true
-}
-
-// Entry is the loop's state of one DaemonSet. object is nil after a deletion. known is false for bare pods, and if this host has
+// Entry is this host's state of one DaemonSet. Object is nil after a deletion. Known is false for bare pods, and if this host has
 // pods of a DaemonSet but not the object, for example after it lost its state file. Such pods are left alone.
 type Entry struct {
 	StatusUnit              string            // the name of its statuses
-	Object                  *appsv1.DaemonSet // metadata.generation is the stored version's, see body
+	Object                  *appsv1.DaemonSet // metadata.generation is the stored version's, see objects.Body
 	Revisions               []*appsv1.ControllerRevision
 	ShownGeneration         int64     // the generation that users see
 	ChangedAt               time.Time // when this host received the current version
@@ -83,6 +60,26 @@ type Entry struct {
 	StatusStale  bool // a host's status has changed since object.Status was computed
 }
 
+// IsSettled reports whether no update concerns this host: see daemonset.Concerns.
+func (d *Entry) IsSettled() bool {
+	return d.Object != nil && d.OwnStatus.Class(d.Object, CurrentRevision(d.Revisions)) != daemonset.ClassPending && !d.Memory.Rollout.Stuck && len(d.Common.Exclusions) == 0 &&
+		(len(d.Waves) == 0 || d.Classes.Count[daemonset.ClassPending] == 0) // any door may have to begin the next wave
+}
+
+// IsPending reports whether an update concerns any host, as far as this one knows.
+func (d *Entry) IsPending() bool {
+	return !d.IsSettled() || d.Classes.Count[daemonset.ClassPending] > 0
+}
+
+// PlanSoon plans the DaemonSet because the status of another host has changed.
+func (d *Entry) PlanSoon(now time.Time) {
+	if soon := d.PlanPace.NextRun(now); soon.After(now) {
+		d.WakeUpBy(soon)
+		return
+	}
+	d.Dirty = true
+}
+
 // RestartConfig returns the current value of daemonset.View.Config.
 func (d *Entry) RestartConfig() string {
 	if daemonset.RestartsOnConfig(d.Object) {
@@ -111,6 +108,7 @@ func (d *Entry) StartFailed(err error, now time.Time) {
 	d.WakeUpBy(now)
 }
 
+// WakeUpBy schedules a plan of the DaemonSet at t at the latest.
 func (d *Entry) WakeUpBy(t time.Time) {
 	if d.WakeUp.IsZero() || t.Before(d.WakeUp) {
 		d.WakeUp = t

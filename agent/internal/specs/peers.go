@@ -6,10 +6,8 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 )
 
-// This file keeps the class of every other host's status, one byte each. The statuses themselves stay encoded in package cluster. So
-// a status that concerns no update costs the same in a fleet of any size.
-
-// Classes has the other hosts' classes for one DaemonSet, by the host's number.
+// Classes has the class of every other host's status for one DaemonSet, one byte each, by the host's number. The statuses themselves stay
+// encoded in package cluster, so a status that concerns no update costs the same in a fleet of any size.
 type Classes struct {
 	ByNumber []daemonset.Class
 	Count    [daemonset.Classes]int32

@@ -35,7 +35,7 @@ func (m *Manager) PublishDaemonSet(d *Entry) {
 	m.Cache.Set(objects.Resources[manifest.KindDaemonSet], shown)
 }
 
-// EntryOf returns the loop's entry for a name, and creates it if there is none.
+// EntryOf returns the entry for a name, and creates it if there is none.
 func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
 	d, ok := m.Entries[name]
 	if !ok {
@@ -68,6 +68,7 @@ func (m *Manager) InvalidateViews(own bool) {
 	}
 }
 
+// PlanAll schedules a plan of every DaemonSet for the next round.
 func (m *Manager) PlanAll() {
 	for _, d := range m.Entries {
 		d.Dirty = true

@@ -22,7 +22,7 @@ type imageHistory struct {
 	statuses   []daemonset.Status
 }
 
-// NewImageHistory reads the history from the loop. d is nil for a DaemonSet that does not exist yet.
+// NewImageHistory reads the history of a DaemonSet. d is nil for a DaemonSet that does not exist yet.
 func NewImageHistory(m *Manager, images objects.Images, d *specs.Entry) imageHistory {
 	h := imageHistory{images: images}
 	for _, r := range m.Digests.Get(objects.Imports).Revisions {

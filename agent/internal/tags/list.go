@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/specs"
 )
 
+// ImagesOf returns the images of a DaemonSet's revisions, with the hosts that run them.
 func (m *Manager) ImagesOf(name types.NamespacedName, d *specs.Entry, revisions []*appsv1.ControllerRevision) []daemonset.FleetImage {
 	if d.Object == nil || len(revisions) == 0 {
 		return nil

@@ -40,6 +40,7 @@ func NewMeter(env *core.Env, r core.ContainerRuntime) *Meter {
 	return u
 }
 
+// HostUsage reads the processor time and the memory that the whole host uses.
 func (u *Meter) HostUsage() (hostinfo.Used, error) {
 	return hostinfo.UsedByHost("/proc", u.env.Now())
 }
