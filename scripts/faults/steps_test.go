@@ -217,7 +217,10 @@ func takeName(f *fleet) {
 	f.must(twin.Certify(func(h *pki.Host) { h.Node = f.affected.Name }))
 	f.must(twin.Configure(func(config map[string]any) { config["node.name"] = f.affected.Name }))
 	f.must(twin.Start(f.t.Context()))
-	f.undo = append(f.undo, func() { f.must(twin.Crash()) })
+	f.undo = append(f.undo, func() {
+		f.must(twin.Crash())
+		f.must(f.affected.Certify(nil)) // the fleet refuses a certificate that is older than the twin's
+	})
 }
 
 // setColour writes a value of the ConfigMap colour through a host.
