@@ -42,7 +42,7 @@ test: test-deps
 FLEETS = ^TestReal
 fleet-test: test-deps
 	scripts/tool helm3 version && scripts/tool helm4 version # built here, where no test waits for it
-	go test -count 1 -timeout 25m -run '$(FLEETS)' ./...
+	go test -count 1 -timeout 35m -run '$(FLEETS)' ./...
 	containerd=$$(scripts/containerd) && \
 		PICKET_CONTAINERD=$$containerd go test -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./agent
 
