@@ -19,16 +19,16 @@ var nextChanges = []struct{ file, before, after string }{
 	{"api/core/v1/types.go", "type PodSpec struct {\n", "type PodSpec struct {\n\tLater string `json:\"later,omitempty\"`\n"},
 	{"agent/manifest/default.go", "func defaultPodSpec(spec *corev1.PodSpec) {\n", "func defaultPodSpec(spec *corev1.PodSpec) {\n\tsetIfZero(&spec.Later, \"yes\")\n"},
 	{"agent/fleetlevel/fleetlevel.go", "const Known = ", "const Known = 1 + "},
-	{"agent/round.go", "d.toSay(decision.Status, now).Encode()", "l.withLater(d.toSay(decision.Status, now).Encode())"},
-	{"agent/round.go", "d.own.Encode()", "l.withLater(d.own.Encode())"},
-	{"agent/level.go", "func (l *loop) showLevel(", `func (l *loop) withLater(status []byte) []byte {
-	if l.level > 0 {
+	{"agent/internal/rollout/plan.go", "d.StatusToSend(decision.Status, now).Encode()", "m.withLater(d.StatusToSend(decision.Status, now).Encode())"},
+	{"agent/internal/rollout/plan.go", "d.OwnStatus.Encode()", "m.withLater(d.OwnStatus.Encode())"},
+	{"agent/internal/rollout/rollout.go", "func New(", `func (m *Manager) withLater(status []byte) []byte {
+	if m.Level > 0 {
 		return append(status, 1)
 	}
 	return status
 }
 
-func (l *loop) showLevel(`},
+func New(`},
 	{"agent/manifest/support.go", "t.honour(podPath, ", "t.honour(podPath, \"later\", "},
 	{"agent/manifest/kinds.go", "var kinds = []kind{\n", "var kinds = []kind{\n\t{\"ResourceQuota\", corev1.SchemeGroupVersion, true, &corev1.ResourceQuota{}, true},\n"},
 	{
