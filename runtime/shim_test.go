@@ -125,6 +125,9 @@ func TestHalfMadeTask(t *testing.T) {
 	c := h.shell(p, "web", "exit 0")
 	h.setUp(p)
 	h.create(c)
+	if err := h.Close(); err != nil { // a running agent would record the loss of the task as an exit
+		t.Fatal(err)
+	}
 	for _, id := range []string{c.ID, "pause." + p.UID} {
 		h.loseTask(p.UID, id)
 	}
@@ -146,7 +149,7 @@ func TestHalfMadeTask(t *testing.T) {
 	if err := h.containerd.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h.reopen()
+	h.open()
 	h.watch()
 	h.setUp(p)
 	h.output(c)
