@@ -107,7 +107,10 @@ func TestUnreadableObjectIsACondition(t *testing.T) {
 		_, stop := h.checkHealth()
 		defer stop()
 		mustSucceed(t, h.do(func() error {
-			stored, err := h.loop.Store.PutAll([]cluster.Write{{Key: "DaemonSet/default/web", Body: []byte("{")}})
+			stored, err := h.loop.Store.PutAll([]cluster.Write{
+				{Key: "DaemonSet/default/web", Body: []byte("{")},
+				{Key: "KindOfANewerRelease/default/other", Body: []byte("{}")},
+			})
 			h.loop.ApplyAll(stored)
 			return err
 		}))

@@ -64,7 +64,9 @@ func (l *loop) ApplyAll(list []cluster.Object) {
 			}
 			if err := l.Apply(o); err != nil {
 				l.Warn("UnreadableObject", err)
-				l.unreadable[o.Key] = err
+				if objects.IsUserObject(o) { // a kind of a newer release is not damaged
+					l.unreadable[o.Key] = err
+				}
 			}
 		}
 	}

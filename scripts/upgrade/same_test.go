@@ -154,7 +154,7 @@ func differences(path string, a, b any) []string {
 		return found
 	}
 	if was, is := said(a), said(b); was != is {
-		return []string{fmt.Sprintf("%s: %.300s | %.300s", strings.TrimPrefix(path, "."), was, is)}
+		return []string{fmt.Sprintf("%s: %.900s | %.900s", strings.TrimPrefix(path, "."), was, is)}
 	}
 	return nil
 }
