@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/scripts/lab"
 )
@@ -107,9 +108,11 @@ func alike(v any) any {
 			delete(v, "annotations")
 		}
 	case []any:
-		v = slices.DeleteFunc(v, func(e any) bool { // another that only the pod's host knows
-			condition, ok := e.(map[string]any)
-			return ok && condition["type"] == string(corev1.PodReadyToStartContainers)
+		v = slices.DeleteFunc(v, func(e any) bool {
+			condition, _ := e.(map[string]any)
+			// Only the pod's host knows the first. The first release does not show the second, which a door may write before it has seen
+			// that a host of that release is alive.
+			return condition["type"] == string(corev1.PodReadyToStartContainers) || condition["type"] == string(daemonset.ConditionImages)
 		})
 		for i := range v {
 			v[i] = alike(v[i])
