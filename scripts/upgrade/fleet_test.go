@@ -20,8 +20,8 @@ import (
 	"github.com/picketd/picket/scripts/lab"
 )
 
-// patience is how long anything may take on a busy machine.
-const patience = 30 * time.Second
+// patience is how long anything may take on a busy machine. A manifest file that was refused is retried after 30 s.
+const patience = time.Minute
 
 // fleet is three hosts whose programs are replaced one by one.
 type fleet struct {
