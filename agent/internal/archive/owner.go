@@ -23,7 +23,7 @@ import (
 //   - A host that has never met another one follows its cluster.name or its certificates, and takes its objects along.
 //   - Otherwise a different name alone counts as a mistake while the host has pods: the host stays in its fleet. picket leave stops the pods
 //     and lets the host move.
-//   - Otherwise the state is set aside, so that none of it is ever offered to the new fleet. It is used again when the host returns
+//   - Otherwise the state is archived, so that none of it is ever offered to the new fleet. It is used again when the host returns
 //     (recover.go).
 //   - Objects that were applied to a host by itself go with it into a fleet.
 //
@@ -73,7 +73,7 @@ const aloneSuffix = ".of-this-host"
 // RenamedSuffix marks the state that a host had under another name of its fleet, before it met another host.
 const RenamedSuffix = ".named."
 
-// ArchivePath returns the path for an owner's state that is set aside: <path>.of.<fleet>.<authority>.<authority>.<time>.
+// ArchivePath returns the path for an owner's state that is archived: <path>.of.<fleet>.<authority>.<authority>.<time>.
 func (o Owner) ArchivePath(path string) string {
 	if len(o.Authorities) == 0 {
 		return path + aloneSuffix
@@ -85,7 +85,7 @@ func (o Owner) ArchivePath(path string) string {
 	return path + time.Now().UTC().Format(".20060102T150405.000")
 }
 
-// FindArchived returns the state that was set aside for an owner, or for one that shares an authority with it; "" if there is none.
+// FindArchived returns the state that was archived for an owner, or for one that shares an authority with it; "" if there is none.
 func (o Owner) FindArchived(path string) string {
 	if alone := path + aloneSuffix; len(o.Authorities) == 0 && state.FileExists(alone) {
 		return alone

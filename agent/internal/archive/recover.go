@@ -24,13 +24,13 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// Conditions of a host that has set a state aside, or will do so at its next start, because it belongs to another fleet.
+// Conditions of a host that has archived a state, or will do so at its next start, because it belongs to another fleet.
 const (
 	ConditionAside     corev1.NodeConditionType = "StateSetAside"
 	ConditionAuthority corev1.NodeConditionType = "AuthorityReplaced"
 )
 
-// archivedState is a state file that was set aside, see agent.openStateFile.
+// archivedState is a state file that was archived, see agent.openStateFile.
 type archivedState struct {
 	path  string
 	owner Owner
@@ -41,7 +41,7 @@ type archivedState struct {
 	err     error    // why it was not taken back
 }
 
-// RecoverArchived copies objects that exist only in a state that was set aside into the current one, if that state belongs to this fleet: an
+// RecoverArchived copies objects that exist only in a state that was archived into the current one, if that state belongs to this fleet: an
 // authority is trusted again, or the host was by itself. It reports the other states in a condition, which all hosts see. It first
 // waits for the fleet's objects, which usually include these.
 func (m *Manager) RecoverArchived() {
@@ -77,7 +77,7 @@ func (m *Manager) recoveryHint(a *archivedState) string {
 	return fmt.Sprintf("to have them back, put the authority that the fleet had then into %s, beside the present one%s", filepath.Join(m.Fleet.Settings.PKIDir, pki.FileCA), moved)
 }
 
-// readOldStates reads the states that were set aside. One that cannot be read is reported once and left alone.
+// readOldStates reads the states that were archived. One that cannot be read is reported once and left alone.
 func (m *Manager) readOldStates() []*archivedState {
 	paths, _ := filepath.Glob(m.Fleet.DB.Path() + ".of.*")
 	renamed, _ := filepath.Glob(m.Fleet.DB.Path() + RenamedSuffix + "*")
@@ -125,7 +125,7 @@ func (m *Manager) readOldState(a *archivedState, db *bbolt.DB) (err error) {
 	return nil
 }
 
-// openOld opens the objects of a state that was set aside.
+// openOld opens the objects of a state that was archived.
 func (m *Manager) openOld(db *bbolt.DB) (*cluster.Store, error) {
 	store, err := cluster.OpenStore(db, m.Node.Name, m.Now)
 	if err != nil {

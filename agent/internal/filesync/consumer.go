@@ -44,7 +44,7 @@ func (f *Consumer) Applied(path string) (hash [sha256.Size]byte, known bool) {
 }
 
 // Keep forgets the files that no longer exist, and reports which of their objects still do. If the disk is full, a later call forgets
-// them. Keep compares the other files with the objects in force.
+// them. Keep compares the other files with the objects in effect.
 func (f *Consumer) Keep(paths []string) {
 	defer f.compareAll(paths)
 	gone, err := f.manager.State.KeepApplied(paths)

@@ -19,14 +19,14 @@ import (
 )
 
 const (
-	// OutdatedAfter is how long after a change by others a file may count as not in force. Until then, a file that replaces it may be on
+	// OutdatedAfter is how long after a change by others a file may count as not in effect. Until then, a file that replaces it may be on
 	// its way to all hosts.
 	OutdatedAfter = 10 * time.Minute
-	// maxOutdatedMessage bounds the message about a host's files that are not in force, in bytes. All hosts store it.
+	// maxOutdatedMessage bounds the message about a host's files that are not in effect, in bytes. All hosts store it.
 	maxOutdatedMessage = 4096
 )
 
-// appliedFile is a manifest file that was applied here, and the result of comparing it with the objects in force.
+// appliedFile is a manifest file that was applied here, and the result of comparing it with the objects in effect.
 type appliedFile struct {
 	hash     [sha256.Size]byte
 	objects  []manifest.Object
@@ -34,7 +34,7 @@ type appliedFile struct {
 	outdated string            // how the file's objects were changed since, "" if they are in force
 }
 
-// compareAll finds the files that are not in force, and publishes them. paths are all existing files, sorted.
+// compareAll finds the files that are not in effect, and publishes them. paths are all existing files, sorted.
 func (f *Consumer) compareAll(paths []string) {
 	maps.DeleteFunc(f.applied, func(path string, _ *appliedFile) bool {
 		_, there := slices.BinarySearch(paths, path)
@@ -56,7 +56,7 @@ func (f *Consumer) compareAll(paths []string) {
 	f.reportOutdated()
 }
 
-// reportOutdated publishes to all hosts which files are not in force, and why.
+// reportOutdated publishes to all hosts which files are not in effect, and why.
 func (f *Consumer) reportOutdated() {
 	var told []string
 	for _, path := range slices.Sorted(maps.Keys(f.applied)) {
@@ -86,7 +86,7 @@ func (f *Consumer) reportOutdated() {
 	}
 }
 
-// compareFile compares a file with the objects in force, unless they have not changed since it last did, or others have changed one
+// compareFile compares a file with the objects in effect, unless they have not changed since it last did, or others have changed one
 // within patience.
 func (f *Consumer) compareFile(file *appliedFile, patience time.Duration) {
 	var versions []cluster.Version

@@ -37,7 +37,7 @@ func New(env *core.Env, hosts *hosts.Manager) *Manager {
 
 // Clients elect a leader among them with a Lease: who writes its name there first leads, and the others wait until the Lease was not
 // renewed for as long as it says. So there has to be one host that knows who was first, the keeper. It is the first door by name of those
-// that are heard, as long as these are more than half of all; the other hosts pass on what they are asked (api.Options.Keeper). Hosts
+// that are reachable, as long as these are more than half of all; the other hosts pass on what they are asked (api.Options.Keeper). Hosts
 // that are cut off from that half have no keeper, so the leader there gives up before the other side elects another one. A keeper that was
 // cut off may not have noticed it: it pings doors before it writes. One whose process stood still forgets the Leases.
 //
@@ -49,7 +49,7 @@ const (
 	// DefaultLease is how long a Lease lasts that does not say it; longestLease bounds how long the creation of one is refused.
 	DefaultLease = 15 * time.Second
 	longestLease = 5 * time.Minute
-	// DetectionSkew is by how much hosts may differ in when they notice that one is not heard any more.
+	// DetectionSkew is by how much hosts may differ in when they notice that a host has become unreachable.
 	DetectionSkew = 5 * time.Second
 )
 

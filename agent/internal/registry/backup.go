@@ -174,7 +174,7 @@ func restoreMissing(previous cluster.Object, o backup.Object, b objects.Body) (c
 }
 
 // restoreOver compares an object of a backup with the present one. If they are equal, the present one only gets the history that it
-// lacks: a manifest file may have made it anew.
+// lacks: a manifest file may have recreated it.
 func (m *Manager) restoreOver(previous cluster.Object, o backup.Object, object manifest.Object, b objects.Body, options backup.Options) (w cluster.Write, _ backup.Outcome, err error) {
 	current, old, err := objects.Read(previous)
 	if err != nil {

@@ -49,7 +49,7 @@ func (m *Manager) RefreshTerminating() {
 }
 
 // KeepUsedNamespace keeps a deleted namespace that has objects, and reports whether it has. Usually they were written after its deletion. Then the
-// namespace exists again, but its tombstone stays in the store: it is read at every start, and arrives again when a door signs it anew.
+// namespace exists again, but its tombstone stays in the store: it is read at every start, and arrives again when a door signs it again.
 func (m *Manager) KeepUsedNamespace(namespace string) bool {
 	if len(m.ContentsOf(namespace)) == 0 {
 		delete(m.DeletedNamespaces, namespace)

@@ -28,7 +28,7 @@ func New(env *core.Env, levels *levels.Manager) *Manager {
 	return &Manager{Env: env, levels: levels}
 }
 
-// RevokeUser applies a revocation, even if it cannot be saved, and returns the one that is in force: an earlier one may have a later time.
+// RevokeUser applies a revocation, even if it cannot be saved, and returns the one that is in effect: an earlier one may have a later time.
 func (m *Manager) RevokeUser(r pki.Revocation) (pki.Revocation, error) {
 	if err := m.checkRevocable(r); err != nil {
 		return r, err

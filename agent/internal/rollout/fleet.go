@@ -38,7 +38,7 @@ func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemons
 	return v
 }
 
-// bumpRosterEntry gives this host a higher entry in the roster, so that all hosts acknowledge it anew. Gossip announces the entry to them, and
+// bumpRosterEntry gives this host a higher entry in the roster, so that all hosts acknowledge it again. Gossip announces the entry to them, and
 // to this host's loop.
 func (m *Manager) bumpRosterEntry(d *specs.Entry, now time.Time) {
 	if soon := m.LastBump.Add(bumpEvery); now.Before(soon) {

@@ -31,7 +31,7 @@ func (m *Manager) EnsureHashKey() bool {
 }
 
 // IsContentLost reports whether no host gives this door the content of an object: the disks that had it are lost, or the key to them. Then a
-// manifest file writes it anew.
+// manifest file writes it again.
 func (m *Manager) IsContentLost(key string) bool {
 	maps.DeleteFunc(m.missingSince, func(key string, _ time.Time) bool { o, _ := m.Store.Get(key); return !o.Withheld })
 	if _, known := m.missingSince[key]; !known {

@@ -32,24 +32,24 @@ func New(env *core.Env, hosts *hosts.Manager, secrets *secrets.Manager) *Manager
 	return &Manager{Env: env, hosts: hosts, secrets: secrets}
 }
 
-// resignWithin spreads over time when doors sign the objects of a deleted door anew. They also check for such objects if no host came
+// resignWithin spreads over time when doors sign the objects of a deleted door again. They also check for such objects if no host came
 // or went, because an authority may have been removed: after resignEvery and that delay.
 const (
 	ResignWithin = 30 * time.Second
 	ResignEvery  = time.Minute
 )
 
-// ResignBefore is how long before that certificate ends doors begin to sign its objects anew.
+// ResignBefore is how long before that certificate ends doors begin to sign its objects again.
 const ResignBefore = 7 * 24 * time.Hour
 
-// WatchIdentity lets this host sign its objects anew when its certificate has changed, before others refuse the old signatures.
+// WatchIdentity lets this host sign its objects again when its certificate has changed, before others refuse the old signatures.
 func (m *Manager) WatchIdentity(now time.Time) {
 	if id := m.Fleet.Identity(); id != m.signedAs && m.Fleet.IsProtected() {
 		m.signedAs, m.nextOwnResign = id, now
 	}
 }
 
-// resignOwn signs anew what this host has signed with an earlier certificate.
+// resignOwn re-signs what this host has signed with an earlier certificate.
 func (m *Manager) resignOwn() {
 	m.nextOwnResign = time.Time{}
 	var keys []string
@@ -94,7 +94,7 @@ func (m *Manager) resignObjects(keys []string) bool {
 	return true
 }
 
-// keysToResign returns the keys of the objects that a door must sign anew: others refuse them, or soon will because their signer's
+// keysToResign returns the keys of the objects that a door must sign again: others refuse them, or soon will because their signer's
 // certificate ends. For the latter there is time: it is enough if one door does so within some minutes.
 func (m *Manager) keysToResign() []string {
 	by, err := cluster.Certificates(m.Fleet.Identity).Self()
@@ -109,7 +109,7 @@ func (m *Manager) keysToResign() []string {
 	return slices.Compact(keys)
 }
 
-// resignDelay returns how long a door waits before it signs others' objects anew. It is random, and longer in a large fleet, so that
+// resignDelay returns how long a door waits before it signs others' objects again. It is random, and longer in a large fleet, so that
 // few doors do the same work.
 func (m *Manager) resignDelay() time.Duration {
 	return time.Second + rand.N(max(ResignWithin, time.Duration(len(m.hosts.Members))*ResignWithin/100))
@@ -133,7 +133,7 @@ func (m *Manager) OrphansTask() core.Task {
 	return core.Task{Due: m.nextOrphanCheck, Run: m.resignOrphans}
 }
 
-// resignOrphans signs objects anew that other hosts no longer accept: the door that signed them was deleted, or its certificate was
+// resignOrphans re-signs objects that other hosts no longer accept: the door that signed them was deleted, or its certificate was
 // replaced, has expired or belongs to an authority that the fleet no longer trusts. Only the host itself signs its Report.
 func (m *Manager) resignOrphans() {
 	m.nextOrphanCheck = m.Now().Add(ResignEvery + m.resignDelay())
@@ -145,7 +145,7 @@ func (m *Manager) resignOrphans() {
 	}
 }
 
-// resignStages signs stages anew whose signer is no longer accepted. A stage has no room for a new generation: its epoch grows.
+// resignStages re-signs stages whose signer is no longer accepted. A stage has no room for a new generation: its epoch grows.
 func (m *Manager) resignStages(keys []string) (writes []cluster.Write) {
 	for _, key := range keys {
 		if name, ok := objects.StagedBy(key); ok && m.CheckWritable(key) == nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// CheckPinningSupport notes whether all hosts that are heard use what is stored. A host that has not said what it is does not count. When all do, the
+// CheckPinningSupport notes whether all hosts that are reachable use what is stored. A host that has not said what it is does not count. When all do, the
 // doors find out what the tags of the present revisions mean.
 func (m *Manager) CheckPinningSupport() {
 	if m.Digests.isRequired() {
@@ -35,7 +35,7 @@ func (m *Manager) CheckPinningSupport() {
 	}
 }
 
-// ApplyImages takes up what the tags of a DaemonSet mean. What is stored of an earlier DaemonSet of the name does not count.
+// ApplyImages applies what the tags of a DaemonSet mean. What is stored of an earlier DaemonSet of the name does not count.
 func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	o, there := m.Store.Get(objects.ImagesKey(name))
 	ds, _ := m.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
