@@ -47,7 +47,6 @@ linters:
             - github.com/picketd/picket/agent/fleetlevel$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/cluster/pki$
-            - github.com/picketd/picket/cmd/picket/internal/memory$
             - github.com/picketd/picket/cmd/picket/internal/start$
             - github.com/picketd/picket/internal/dashboard$
             - github.com/picketd/picket/internal/file$
@@ -78,10 +77,6 @@ linters:
             - github.com/picketd/picket/internal/report$
             - k8s.io/api/
             - k8s.io/apimachinery/
-        memory: # what it imports is initialised before it, with small pages
-          list-mode: strict
-          files: ["**/cmd/picket/internal/memory/*.go", "!$test"]
-          allow: [runtime$, syscall$, unsafe$]
         start: # every import would make each command start later
           list-mode: strict
           files: ["**/cmd/picket/internal/start/*.go", "!$test"]

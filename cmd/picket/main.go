@@ -5,10 +5,10 @@ package main
 import (
 	"os"
 
-	_ "github.com/picketd/picket/cmd/picket/internal/memory"
-	_ "github.com/picketd/picket/cmd/picket/internal/start"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+
+	_ "github.com/picketd/picket/cmd/picket/internal/start"
 )
 
 func main() {

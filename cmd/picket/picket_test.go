@@ -250,9 +250,8 @@ func TestStartIsLight(t *testing.T) {
 	}
 	total := 0
 	for _, init := range regexp.MustCompile(`(?m)^init (\S+) .* (\d+) bytes`).FindAllSubmatch(out, -1) {
-		if n, _ := strconv.Atoi(string(init[2])); !strings.HasSuffix(string(init[1]), "/internal/memory") { // that one only makes room
-			total += n
-		}
+		n, _ := strconv.Atoi(string(init[2]))
+		total += n
 	}
 	if total == 0 || total > 7<<20 {
 		t.Errorf("the packages allocate %d bytes", total)

@@ -7,7 +7,6 @@ import (
 	"os"
 	goruntime "runtime"
 	"runtime/debug"
-	"slices"
 	"strings"
 
 	"k8s.io/kubectl/pkg/util/i18n"
@@ -15,9 +14,6 @@ import (
 
 func init() {
 	collectLater()
-	if slices.ContainsFunc(os.Args, func(arg string) bool { return strings.HasPrefix(arg, "--profile") }) {
-		goruntime.MemProfileRate = 512 << 10 // Go's own
-	}
 	if lang := cmp.Or(os.Getenv("LC_ALL"), os.Getenv("LC_MESSAGES"), os.Getenv("LANG")); english(lang) {
 		_ = i18n.SetLoadTranslationsFunc(func() error { return nil }) // fails only after the first translation
 	}
