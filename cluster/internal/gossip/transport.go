@@ -31,7 +31,7 @@ type Transport struct {
 	log      *log.Logger
 	received func(bytes int)
 	tcp      *net.TCPListener
-	udp      *packetConn
+	udp      *net.UDPConn
 	streams  chan net.Conn
 	loops    sync.WaitGroup
 }
@@ -48,11 +48,7 @@ func Listen(ctx context.Context, at netip.AddrPort, log *log.Logger, received fu
 		return nil, err
 	}
 	_ = udp.SetReadBuffer(receiveBuffer) // the kernel may allow less
-	packets, err := newPacketConn(udp)
-	if err != nil {
-		return nil, errors.Join(err, tcp.Close(), udp.Close())
-	}
-	t := &Transport{ctx: ctx, log: log, received: received, tcp: tcp, udp: packets, streams: make(chan net.Conn)}
+	t := &Transport{ctx: ctx, log: log, received: received, tcp: tcp, udp: udp, streams: make(chan net.Conn)}
 	t.loops.Go(t.accept)
 	return t, nil
 }
@@ -88,7 +84,7 @@ func (t *Transport) StreamCh() <-chan net.Conn { return t.streams }
 func (t *Transport) Receive(pass func(*memberlist.Packet)) {
 	buffer := make([]byte, largestPacket)
 	for {
-		n, from, err := t.udp.receive(buffer)
+		n, from, err := t.udp.ReadFromUDPAddrPort(buffer)
 		now := time.Now()
 		switch {
 		case errors.Is(err, net.ErrClosed):
@@ -97,6 +93,7 @@ func (t *Transport) Receive(pass func(*memberlist.Packet)) {
 			t.log.Printf("[ERR] memberlist: Error reading UDP packet: %v", err)
 		case n > 0:
 			t.received(n)
+			from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port()) // a dual-stack socket reports IPv4 addresses in IPv6 form
 			pass(&memberlist.Packet{Buf: bytes.Clone(buffer[:n]), From: net.UDPAddrFromAddrPort(from), Timestamp: now})
 		}
 	}
@@ -122,7 +119,7 @@ func (t *Transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	err = t.udp.send(b, to)
+	_, err = t.udp.WriteToUDPAddrPort(b, to)
 	return time.Now(), err
 }
 
