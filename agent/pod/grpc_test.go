@@ -89,10 +89,14 @@ func TestGRPCProbeOfOthers(t *testing.T) {
 	defer plain.Close()
 	h2 := serveHTTP2(t, http.NotFoundHandler())
 	error13 := serveHTTP2(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
 		w.Header().Set("Grpc-Status", "13")
 		w.Header().Set("Grpc-Message", "100%25 l%C3%A4ngst aus")
 	}))
-	empty := serveHTTP2(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Grpc-Status", "0") }))
+	empty := serveHTTP2(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		w.Header().Set("Grpc-Status", "0")
+	}))
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -105,9 +109,9 @@ func TestGRPCProbeOfOthers(t *testing.T) {
 	}{
 		"gRPC without health": {serveGRPC(t, grpc.NewServer()), patience, "error: this server does not implement the grpc health protocol (grpc.health.v1.Health): unknown service grpc.health.v1.Health"},
 		"HTTP/1":              {int32(portOf(t, plain.URL)), patience, "error: health rpc probe failed: "},
-		"HTTP/2":              {h2, patience, "error: health rpc probe failed: HTTP status 404"},
+		"HTTP/2":              {h2, patience, "(grpc.health.v1.Health): unexpected HTTP status code received from server: 404"},
 		"an error":            {error13, patience, "error: health rpc probe failed: rpc error: code = Internal desc = 100% längst aus"},
-		"no message":          {empty, patience, "error: health rpc probe failed: no message that can be read"},
+		"no message":          {empty, patience, "error: health rpc probe failed: rpc error: code = Internal desc = cardinality violation"},
 		"silent":              {int32(silent.Addr().(*net.TCPAddr).Port), 1, "timeout: health rpc did not complete within 1s"},
 		"nobody":              {1, patience, "connect: connection refused"},
 	} {
