@@ -14,22 +14,24 @@ type figure[T any] struct {
 	read       func(of T, put func(value float64, labels ...string))
 }
 
-// write writes the metrics of all. There may be thousands: Prometheus' registry, which describes, checks and sorts each of them at every
-// scrape, would take several times as long.
-func write[T any](p *page, all []T, list ...figure[T]) {
-	for i := range list {
-		f := &list[i]
-		names, begun := newLabelNames(f.labels), false
-		for _, of := range all {
-			f.read(of, func(value float64, labels ...string) {
-				if !begun {
-					p.begin(f.name, f.help, f.kind)
-					begun = true
-				}
-				p.sample(f.name, names, labels, value)
-			})
-		}
+// collect sends the listed metrics of all objects.
+func collect[T any](out sender, all []T, list ...figure[T]) {
+	f := newFigures(list)
+	for _, of := range all {
+		f.send(out, of)
 	}
+}
+
+// collectorFunc is an unchecked collector: it describes nothing in advance, because label names may come from the objects.
+type collectorFunc func(out sender)
+
+func (collectorFunc) Describe(chan<- *prometheus.Desc)       {}
+func (c collectorFunc) Collect(out chan<- prometheus.Metric) { c(out) }
+
+func newGatherer(c collectorFunc) prometheus.Gatherer {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(c)
+	return registry
 }
 
 // figures are metrics with descriptions for Prometheus' registry.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/cluster"
@@ -49,17 +50,20 @@ func NewServer(h Content, log *slog.Logger) *http.Server {
 	}
 }
 
-// metrics writes what /metrics serves.
-func (h Content) metrics(p *page) error {
-	err := writeRegistry(p, h.Metrics)
-	h.Kubernetes.own(p, h.Node(h.Kubernetes.Node))
-	return err
+// gatherer returns the source of /metrics.
+func (h Content) gatherer() prometheus.Gatherer {
+	return prometheus.Gatherers{h.Metrics, newGatherer(func(out sender) { h.Kubernetes.own(out, h.Node(h.Kubernetes.Node)) })}
+}
+
+// newMetricsHandler serves at most inFlight clients at a time. A metric that cannot be gathered is left out.
+func newMetricsHandler(g prometheus.Gatherer, inFlight int) http.Handler {
+	return promhttp.HandlerFor(g, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, MaxRequestsInFlight: inFlight})
 }
 
 // newHealthMux serves /metrics, /sd, what is below these, /healthz and /readyz.
 func newHealthMux(h Content) *http.ServeMux {
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", newMetricsHandler(h.metrics, scrapesInFlight))
+	mux.Handle("GET /metrics", newMetricsHandler(h.gatherer(), scrapesInFlight))
 	h.Kubernetes.addTo(mux)
 	mux.Handle("GET /sd", newDiscoveryHandler(h.Members, h.Node, targets))
 	mux.Handle("GET /sd/kubernetes", newDiscoveryHandler(h.Members, h.Node, func(members []cluster.Member, node nodeByName) ([]targetGroup, error) {

@@ -75,13 +75,9 @@ func unitOf(name corev1.ResourceName, q resource.Quantity) (unit string, value f
 	return "integer", q.AsApproximateFloat64()
 }
 
-// writeDaemonSetLabels writes the labels of the DaemonSets, which become label names of the metric.
-func writeDaemonSetLabels(p *page, all []*appsv1.DaemonSet) {
-	const metric = "kube_daemonset_labels"
-	for i, ds := range all {
-		if i == 0 {
-			p.begin(metric, "The labels of a DaemonSet; always 1."+fleetWide, prometheus.GaugeValue)
-		}
+// collectDaemonSetLabels sends the labels of the DaemonSets, which become label names of the metric.
+func collectDaemonSetLabels(out sender, all []*appsv1.DaemonSet) {
+	for _, ds := range all {
 		names, values := slices.Clone(daemonSetLabels), []string{ds.Namespace, ds.Name}
 		used := map[string]bool{}
 		for _, key := range slices.Sorted(maps.Keys(ds.Labels)) {
@@ -92,7 +88,7 @@ func writeDaemonSetLabels(p *page, all []*appsv1.DaemonSet) {
 			used[name] = true
 			names, values = append(names, name), append(values, ds.Labels[key])
 		}
-		p.sample(metric, newLabelNames(names), values, 1)
+		out.gauge(describe("kube_daemonset_labels", "The labels of a DaemonSet; always 1."+fleetWide, names...), 1, values...)
 	}
 }
 

@@ -30,43 +30,35 @@ type Kubernetes struct {
 // addTo serves the paths that a scrape job for Kubernetes has: /metrics/state and /metrics/fleet are a kube-state-metrics, of this host's
 // pods and of what belongs to no host; /metrics/cadvisor and /metrics/resource are a kubelet.
 func (k Kubernetes) addTo(mux *http.ServeMux) {
-	for _, p := range []struct {
-		path     string
-		inFlight int
-		write    func(*page)
-	}{
-		{"/metrics/state", scrapesInFlight, k.state},
-		{"/metrics/fleet", 1, k.fleet}, // it grows with the fleet
-		{"/metrics/cadvisor", scrapesInFlight, k.cadvisor},
-		{"/metrics/resource", scrapesInFlight, k.resource},
-	} {
-		mux.Handle("GET "+p.path, newMetricsHandler(func(answer *page) error { p.write(answer); return nil }, p.inFlight))
-	}
+	mux.Handle("GET /metrics/state", newMetricsHandler(newGatherer(k.state), scrapesInFlight))
+	mux.Handle("GET /metrics/fleet", newMetricsHandler(newGatherer(k.fleet), 1)) // it grows with the fleet
+	mux.Handle("GET /metrics/cadvisor", newMetricsHandler(newGatherer(k.cadvisor), scrapesInFlight))
+	mux.Handle("GET /metrics/resource", newMetricsHandler(newGatherer(k.resource), scrapesInFlight))
 }
 
-// own writes what /metrics has of these: the DaemonSets of the fleet, and this host with its pods.
-func (k Kubernetes) own(p *page, node *corev1.Node) {
+// own sends what /metrics has of these: the DaemonSets of the fleet, and this host with its pods.
+func (k Kubernetes) own(out sender, node *corev1.Node) {
 	sets := k.DaemonSets()
-	write(p, sets, daemonSetFigures...)
-	write(p, sets, blockedFigure)
-	write(p, k.Waves(), waveFigures...)
-	writeDaemonSetLabels(p, sets)
+	collect(out, sets, daemonSetFigures...)
+	collect(out, sets, blockedFigure)
+	collect(out, k.Waves(), waveFigures...)
+	collectDaemonSetLabels(out, sets)
 	pods := k.Pods()
-	write(p, pods, podFigures...)
-	write(p, pods, restartsFigure, unstableFigure)
+	collect(out, pods, podFigures...)
+	collect(out, pods, restartsFigure, unstableFigure)
 	if node != nil {
-		write(p, []*corev1.Node{node}, nodeFigures...)
+		collect(out, []*corev1.Node{node}, nodeFigures...)
 	}
 }
 
-func (k Kubernetes) state(p *page) { write(p, k.Pods(), podFigures...) }
+func (k Kubernetes) state(out sender) { collect(out, k.Pods(), podFigures...) }
 
-func (k Kubernetes) fleet(p *page) {
+func (k Kubernetes) fleet(out sender) {
 	sets := k.DaemonSets()
-	write(p, sets, daemonSetFigures...)
-	writeDaemonSetLabels(p, sets)
-	write(p, k.Nodes(), nodeFigures...)
-	write(p, k.Namespaces(), namespaceFigures...)
+	collect(out, sets, daemonSetFigures...)
+	collectDaemonSetLabels(out, sets)
+	collect(out, k.Nodes(), nodeFigures...)
+	collect(out, k.Namespaces(), namespaceFigures...)
 }
 
 var namespaceFigures = []figure[*corev1.Namespace]{{
@@ -80,15 +72,15 @@ var namespaceFigures = []figure[*corev1.Namespace]{{
 }}
 
 // cadvisor leaves out what could not be measured; /metrics/resource has a metric for that.
-func (k Kubernetes) cadvisor(p *page) {
+func (k Kubernetes) cadvisor(out sender) {
 	ctx, cancel := context.WithTimeout(context.Background(), measureTimeout)
 	defer cancel()
 	containers, _ := k.Containers(ctx)
-	write(p, containers, cadvisorFigures...)
-	write(p, k.Interfaces(), interfaceFigures...)
+	collect(out, containers, cadvisorFigures...)
+	collect(out, k.Interfaces(), interfaceFigures...)
 }
 
-func (k Kubernetes) resource(p *page) {
+func (k Kubernetes) resource(out sender) {
 	ctx, cancel := context.WithTimeout(context.Background(), measureTimeout)
 	defer cancel()
 	self := kubelet{node: k.Node, evictions: k.Evictions(), expiry: k.Expiry()}
@@ -100,8 +92,8 @@ func (k Kubernetes) resource(p *page) {
 	containers, err := k.Containers(ctx)
 	host, hostErr := k.Host()
 	self.containers, self.host, self.failed = len(containers), host, err != nil || hostErr != nil
-	write(p, containers, resourceFigures...)
-	write(p, []kubelet{self}, kubeletFigures...)
+	collect(out, containers, resourceFigures...)
+	collect(out, []kubelet{self}, kubeletFigures...)
 }
 
 // measureTimeout is less than the 10 seconds that Prometheus waits.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+	"github.com/prometheus/common/expfmt"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -97,11 +98,23 @@ func (h testHost) metrics(t *testing.T) string {
 
 func pageOf(t *testing.T, c Content) string {
 	t.Helper()
-	var p page
-	if err := c.metrics(&p); err != nil {
+	text, err := gatherText(c)
+	if err != nil {
 		t.Fatal(err)
 	}
-	return p.String()
+	return text
+}
+
+// gatherText returns the metrics that could be gathered, also after an error.
+func gatherText(c Content) (string, error) {
+	var text strings.Builder
+	families, err := c.gatherer().Gather()
+	for _, f := range families {
+		if _, err := expfmt.MetricFamilyToText(&text, f); err != nil {
+			return "", err
+		}
+	}
+	return text.String(), err
 }
 
 // expectSeries compares the lines that begin with prefix, in any order.
@@ -241,8 +254,7 @@ func TestOneBadMetricSpoilsNoOther(t *testing.T) {
 	h := newTestHost()
 	h.ManifestErrors = map[string]int{"\xff": 1, "\xfe": 1}
 	c, _ := h.content()
-	var p page
-	if err := c.metrics(&p); err == nil || strings.Count(p.String(), "# TYPE ") < 40 {
-		t.Errorf("error %v, and\n%s", err, p.String())
+	if text, err := gatherText(c); err == nil || strings.Count(text, "# TYPE ") < 40 {
+		t.Errorf("error %v, and\n%s", err, text)
 	}
 }

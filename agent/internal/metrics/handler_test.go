@@ -9,15 +9,19 @@ import (
 	"testing"
 )
 
-// Clients that take it get the same text compressed. One more than may ask at a time is sent away.
+const (
+	upText     = "# HELP up Up.\n# TYPE up gauge\nup 1\n"
+	visitsText = "# HELP visits Visits.\n# TYPE visits gauge\nvisits 2\n"
+)
+
+// Clients that accept gzip get the same text compressed. A client beyond the limit is refused.
 func TestAnswers(t *testing.T) {
 	hold, held := make(chan struct{}), make(chan struct{}, 1)
-	h := newMetricsHandler(func(p *page) error {
-		p.WriteString("up 1\n")
+	h := newMetricsHandler(newGatherer(func(out sender) {
+		out.gauge(describe("up", "Up."), 1)
 		held <- struct{}{}
 		<-hold
-		return nil
-	}, 1)
+	}), 1)
 	answers := make(chan *httptest.ResponseRecorder)
 	ask := func(encoding string) *httptest.ResponseRecorder {
 		request, answer := httptest.NewRequest(http.MethodGet, "/metrics", nil), httptest.NewRecorder()
@@ -36,21 +40,24 @@ func TestAnswers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := io.ReadAll(text); err != nil || string(got) != "up 1\n" || first.Header().Get("Content-Encoding") != "gzip" {
+	if got, err := io.ReadAll(text); err != nil || string(got) != upText || first.Header().Get("Content-Encoding") != "gzip" {
 		t.Errorf("%q, %v, %v", got, err, first.Header())
 	}
-	if plain := ask(""); plain.Body.String() != "up 1\n" || plain.Header().Get("Content-Type") != "text/plain; version=0.0.4; charset=utf-8" {
+	if plain := ask(""); plain.Body.String() != upText || !strings.HasPrefix(plain.Header().Get("Content-Type"), "text/plain; version=0.0.4; charset=utf-8") {
 		t.Errorf("%q %v", plain.Body, plain.Header())
 	}
 }
 
-// Requests that the text as it is does not answer get what Prometheus' own handler makes of it. That one names the type of each metric.
+// A client chooses the format, the encoding and the metrics.
 func TestNegotiatedAnswers(t *testing.T) {
-	h := newMetricsHandler(func(p *page) error { p.WriteString("up 1\nvisits 2\n"); return nil }, 1)
+	h := newMetricsHandler(newGatherer(func(out sender) {
+		out.gauge(describe("up", "Up."), 1)
+		out.gauge(describe("visits", "Visits."), 2)
+	}), 1)
 	const (
 		text     = "text/plain"
 		protobuf = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited"
-		all      = "up 1\nvisits 2\n"
+		all      = upText + visitsText
 	)
 	for name, c := range map[string]struct {
 		query, accept, encoding string
@@ -59,12 +66,11 @@ func TestNegotiatedAnswers(t *testing.T) {
 		"Prometheus 2": {"", "application/openmetrics-text;version=1.0.0;q=0.5,application/openmetrics-text;version=0.0.1;q=0.4,text/plain;version=0.0.4;q=0.3,*/*;q=0.2", "", text, all},
 		"Prometheus 3": {"", "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.6,application/openmetrics-text;version=0.0.1;q=0.5," +
 			"text/plain;version=1.0.0;escaping=allow-utf-8;q=0.4,text/plain;version=0.0.4;q=0.3,*/*;q=0.2", "", text, all},
-		"protobuf or text": {"", protobuf + ";q=0.7,text/plain;version=0.0.4;q=0.3", "", text, all},
-		"anything":         {"", "*/*", "", text, all},
-		"one name":         {"?name[]=up", "", "", text, "# TYPE up untyped\nup 1\n"},
-		"two names":        {"?name[]=visits&name[]=up", "", "", text, "# TYPE up untyped\nup 1\n# TYPE visits untyped\nvisits 2\n"},
-		"no gzip":          {"", "", "gzip;q=0", text, "# TYPE up untyped\nup 1\n# TYPE visits untyped\nvisits 2\n"},
-		"protobuf":         {"?name[]=up", protobuf, "", "application/vnd.google.protobuf", "\x13\n\x02up\x18\x03\"\x0b*\t\t\x00\x00\x00\x00\x00\x00\xf0?"},
+		"anything":  {"", "*/*", "", text, all},
+		"one name":  {"?name[]=up", "", "", text, upText},
+		"two names": {"?name[]=visits&name[]=up", "", "", text, all},
+		"no gzip":   {"", "", "gzip;q=0", text, all},
+		"protobuf":  {"?name[]=up", protobuf, "", "application/vnd.google.protobuf", "\x18\n\x02up\x12\x03Up.\x18\x01\"\x0b\x12\t\t\x00\x00\x00\x00\x00\x00\xf0?"},
 	} {
 		request, answer := httptest.NewRequest(http.MethodGet, "/metrics"+c.query, nil), httptest.NewRecorder()
 		request.Header.Set("Accept", c.accept)
