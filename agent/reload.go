@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/internal/file"
 )
 
 // Reload applies the settings that may change while the agent runs: the host's labels and taints, and the addresses where other hosts
@@ -68,7 +68,7 @@ func (c Config) saveCopy() error {
 	if last, ok := LastConfig(c.DataDir, c.File); c.File == "" || ok && bytes.Equal(last, c.Text) {
 		return nil
 	}
-	if err := state.WriteFile(lastConfig(c.DataDir), slices.Concat(c.Text, lastLine(c.File)), true); err != nil {
+	if err := file.ReplaceState(lastConfig(c.DataDir), slices.Concat(c.Text, lastLine(c.File)), true); err != nil {
 		return fmt.Errorf("a start without %s would have the configuration of before: %w", c.File, err)
 	}
 	return nil

@@ -16,8 +16,8 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/health"
-	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/file"
 )
 
 // renewEvery is how often a host with an authority of its own checks whether its certificates must be renewed.
@@ -202,7 +202,7 @@ func (t *trust) renew() error {
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, text) {
 		return nil
 	}
-	if err := state.WriteFile(path, text, false); err != nil {
+	if err := file.ReplaceState(path, text, false); err != nil {
 		return fmt.Errorf("cannot write the administrator's kubeconfig: %w", err)
 	}
 	return nil

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/picketd/picket/internal/file"
 )
 
 const (
@@ -158,10 +160,7 @@ func (e *ExpiringLogs) save() error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(e.file+".new", data, 0o600); err != nil {
-		return errors.Join(err, os.RemoveAll(e.file+".new"))
-	}
-	return os.Rename(e.file+".new", e.file)
+	return file.ReplaceState(e.file, data, false)
 }
 
 // filesOf returns the files of a container's expiring attempts.

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/picketd/picket/internal/file"
 )
 
 // statusFile has the state that a restarted agent cannot get from containerd.
@@ -53,11 +55,8 @@ func writeSaved(dir string, s saved) error {
 		return fmt.Errorf("cannot make the pod's directory: %w", err)
 	}
 	path := filepath.Join(dir, statusFile)
-	if err := os.WriteFile(path+".new", data, 0o600); err != nil {
+	if err := file.ReplaceState(path, data, false); err != nil {
 		return fmt.Errorf("cannot write %s: %w", path, err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		return fmt.Errorf("cannot replace %s: %w", path, err)
 	}
 	return nil
 }

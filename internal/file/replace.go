@@ -1,16 +1,15 @@
-// Package file writes files that must never be half there.
+// Package file replaces files atomically: a reader sees the old content or the new one. An interrupted write leaves at most one
+// temporary file, which the next write to the same path removes.
 package file
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 )
 
-// Replace replaces a file or leaves it as it was, also when the power fails. The content never has a wider mode than its own,
-// and a write that was cut off leaves at most one file, which the next write of that name takes.
+// Replace replaces a file in any directory, durably. The content is never readable with a wider mode than the given one.
 func Replace(path string, data []byte, mode os.FileMode) (err error) {
 	defer func() {
 		if err != nil {
@@ -25,21 +24,41 @@ func Replace(path string, data []byte, mode os.FileMode) (err error) {
 	if err != nil {
 		return err
 	}
-	_, err = bytes.NewReader(data).WriteTo(f)
-	if err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err == nil {
-		err = os.Rename(hidden, path)
+	if err := f.Chmod(mode); err != nil {
+		return errors.Join(err, f.Close(), os.Remove(hidden))
 	}
-	if err != nil {
-		return errors.Join(err, os.Remove(hidden))
-	}
-	return syncDir(filepath.Dir(path))
+	return commit(f, path, data, true)
 }
 
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
+// ReplaceState replaces a file of mode 0600 in a directory to which only the agent writes. Only with durable does the new content survive a
+// power failure.
+func ReplaceState(path string, data []byte, durable bool) error {
+	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	defer d.Close()
-	return d.Sync()
+	return commit(f, path, data, durable)
+}
+
+// commit writes a temporary file and renames it to path.
+func commit(temporary *os.File, path string, data []byte, durable bool) error {
+	_, err := temporary.Write(data)
+	if err == nil && durable {
+		err = temporary.Sync()
+	}
+	if err = errors.Join(err, temporary.Close()); err == nil {
+		err = os.Rename(temporary.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(temporary.Name()))
+	}
+	if !durable {
+		return nil
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return dir.Sync() // the new name must survive too
 }

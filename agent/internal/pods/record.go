@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/file"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -124,7 +125,7 @@ func (s *Set) Save(r Record, durable bool) error {
 	if err != nil {
 		return err
 	}
-	if err := state.WriteFile(filepath.Join(s.Records, string(r.Pod.UID)+".json"), b, durable); err != nil {
+	if err := file.ReplaceState(filepath.Join(s.Records, string(r.Pod.UID)+".json"), b, durable); err != nil {
 		if in := (*fs.PathError)(nil); errors.As(err, &in) {
 			err = in.Err // without the path, which has the pod's uid: the next attempt has another uid, but the same problem
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/containerd/containerd/api/services/tasks/v1"
 	"github.com/containerd/containerd/api/types/task"
 
+	"github.com/picketd/picket/internal/file"
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
@@ -112,9 +113,5 @@ func (e Exits) save(key string, p *task.Process) error {
 	if err := os.MkdirAll(e.Dir, 0o700); err != nil {
 		return err
 	}
-	unfinished := e.path("." + key) // no key begins with a dot
-	if err := os.WriteFile(unfinished, data, 0o600); err != nil {
-		return errors.Join(err, os.Remove(unfinished))
-	}
-	return os.Rename(unfinished, e.path(key))
+	return file.ReplaceState(e.path(key), data, false)
 }

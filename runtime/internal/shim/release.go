@@ -10,6 +10,8 @@ import (
 
 	"github.com/containerd/containerd/api/services/tasks/v1"
 	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/internal/file"
 )
 
 // runcRoot is the directory in which runc keeps the state of the shims' containers, with one subdirectory for each containerd namespace.
@@ -34,12 +36,7 @@ func (t *Tasks) Release(ctx context.Context, key string) bool {
 	if crun == nil && !t.readFifo(ctx, key, path) || crun != nil && !writeFifo(path) {
 		return false
 	}
-	done := path + ".read"
-	err := os.WriteFile(done, []byte{'0'}, 0o600)
-	if err == nil {
-		err = os.Rename(done, path)
-	}
-	if err != nil {
+	if err := file.ReplaceState(path, []byte{'0'}, false); err != nil {
 		t.log.Warn("runc will not know that the container runs", "container", key, "error", err)
 	}
 	return true
