@@ -15,6 +15,8 @@ import (
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/picketd/picket/internal/typo"
 )
 
 // kind describes one kind of object that picket stores.
@@ -120,28 +122,14 @@ func meantKind(apiVersion, name string) string {
 	if foreign(apiVersion) {
 		return ""
 	}
+	candidates := []string{"List"}
 	for _, k := range kinds {
-		if !k.inert && mistyped(name, k.name) {
-			return k.name
+		if !k.inert {
+			candidates = append(candidates, k.name)
 		}
 	}
-	if mistyped(name, "List") {
-		return "List"
-	}
-	return ""
-}
-
-// mistyped reports whether a word equals another one except for capitals and one typing error: a letter too many, missing or wrong,
-// or two letters swapped.
-func mistyped(word, meant string) bool {
-	a, b := strings.ToLower(word), strings.ToLower(meant)
-	for a != "" && b != "" && a[0] == b[0] {
-		a, b = a[1:], b[1:]
-	}
-	for a != "" && b != "" && a[len(a)-1] == b[len(b)-1] {
-		a, b = a[:len(a)-1], b[:len(b)-1]
-	}
-	return len(a) <= 1 && len(b) <= 1 || len(a) == 2 && len(b) == 2 && a[0] == b[1] && a[1] == b[0]
+	meant, _ := typo.Nearest(name, candidates, 1)
+	return meant
 }
 
 // new returns an empty object of the kind, with apiVersion and kind filled in.

@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/viper"
 
 	"github.com/picketd/picket/agent"
+	"github.com/picketd/picket/internal/typo"
 )
 
 const (
@@ -370,7 +371,7 @@ func unknownEnvironment(environ []string) (warnings []string) {
 			continue
 		}
 		inSection := slices.ContainsFunc(sections, func(s string) bool { return strings.HasPrefix(name, s) })
-		if near, ok := nearest(name, known); ok {
+		if near, ok := typo.Nearest(name, known, maxTypos); ok {
 			warnings = append(warnings, fmt.Sprintf("environment variable %s is no key of the configuration: did you mean %s?", name, near))
 		} else if inSection {
 			warnings = append(warnings, fmt.Sprintf("environment variable %s is no key of the configuration", name))

@@ -262,19 +262,6 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-func TestNearest(t *testing.T) {
-	candidates := []string{"name", "labels", "taints", "listen"}
-	for word, want := range map[string]string{
-		"lables": "labels", "Labels": "labels", "taint": "taints", "nam": "name", "x": "", "nmea": "name", "colour": "", "": "", "listn": "listen",
-		strings.Repeat("labels", 100): "",
-	} {
-		got, ok := nearest(word, candidates)
-		if ok != (want != "") || ok && got != want {
-			t.Errorf("%q is taken for %q, want %q", word, got, want)
-		}
-	}
-}
-
 func TestShortDuration(t *testing.T) {
 	for _, text := range []string{"72h", "1h30m", "90s", "1m", "10m", "20h", "1.5s", "0s", "1h0m5s"} {
 		d, err := parseDuration(text)

@@ -2,9 +2,13 @@ package main
 
 import (
 	"reflect"
-	"slices"
 	"strings"
+
+	"github.com/picketd/picket/internal/typo"
 )
+
+// maxTypos is the number of typing errors up to which a key is suggested.
+const maxTypos = 2
 
 // suggestKey returns a hint for an unknown key of a section: a similar key, or else the list of keys that exist.
 func suggestKey(word string, section reflect.Type, prefix string) string {
@@ -14,7 +18,7 @@ func suggestKey(word string, section reflect.Type, prefix string) string {
 			here = append(here, name)
 		}
 	}
-	if name, ok := nearest(word, here); ok {
+	if name, ok := typo.Nearest(word, here, maxTypos); ok {
 		return ": did you mean " + prefix + name + "?"
 	}
 	var elsewhere []string
@@ -27,42 +31,4 @@ func suggestKey(word string, section reflect.Type, prefix string) string {
 		return ": did you mean " + strings.Join(elsewhere, " or ") + "?"
 	}
 	return "; the keys here are " + strings.Join(here, ", ")
-}
-
-// maxWord is the greatest length of a word for which nearest searches, in bytes.
-const maxWord = 64
-
-// nearest returns the candidate that is most similar to word, if it is similar enough to be what the user meant.
-func nearest(word string, candidates []string) (string, bool) {
-	if len(word) > maxWord {
-		return "", false
-	}
-	word = strings.ToLower(word)
-	best, least := "", 3 // at most two typing errors
-	for _, c := range candidates {
-		if d := distance(word, strings.ToLower(c)); d < least {
-			best, least = c, d
-		}
-	}
-	return best, best != "" && least*2 <= len(word)
-}
-
-// distance returns how many letters have to be inserted, removed or replaced to turn a into b (Levenshtein distance).
-func distance(a, b string) int {
-	row := make([]int, len(b)+1) // the distances of a's letters so far from each prefix of b
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		before := slices.Clone(row)
-		row[0] = i + 1
-		for j := range len(b) {
-			replaced := before[j]
-			if a[i] != b[j] {
-				replaced++
-			}
-			row[j+1] = min(before[j+1]+1, row[j]+1, replaced)
-		}
-	}
-	return row[len(b)]
 }
