@@ -43,13 +43,13 @@ func parseRolloutPath(path string) (name types.NamespacedName, part string) {
 	return types.NamespacedName{Namespace: parts[0], Name: parts[2]}, parts[3]
 }
 
-// why explains the state of a DaemonSet's rollout.
-func (s *Server) why(w http.ResponseWriter, c *call, name types.NamespacedName) error {
+// serveWhy explains the state of a DaemonSet's rollout.
+func (s *Server) serveWhy(w http.ResponseWriter, c *call, name types.NamespacedName) error {
 	if c.Method != http.MethodGet {
 		w.Header().Set("Allow", http.MethodGet)
 		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
 	}
-	release, err := s.admit(w, c)
+	release, err := s.acquireSlot(w, c)
 	if err != nil {
 		return err
 	}
@@ -104,8 +104,8 @@ const (
 	pathRaise = "/picket.io/v1/raise"
 )
 
-// level answers GET /apis/picket.io/v1/fleetlevel.
-func (s *Server) level(w http.ResponseWriter, c *call) error {
+// serveFleetLevel answers GET /apis/picket.io/v1/fleetlevel.
+func (s *Server) serveFleetLevel(w http.ResponseWriter, c *call) error {
 	if c.Method != http.MethodGet {
 		w.Header().Set("Allow", http.MethodGet)
 		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))

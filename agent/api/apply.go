@@ -73,7 +73,7 @@ func (c *call) mergeApplied(opts writeOptions, current Object, wanted *unstructu
 	if err != nil {
 		return nil, err
 	}
-	merged, err := fields.Apply(c.resource.convert(current), wanted.DeepCopy(), opts.manager, opts.force)
+	merged, err := fields.Apply(c.resource.toServedVersion(current), wanted.DeepCopy(), opts.manager, opts.force)
 	if err != nil {
 		if apierrors.ReasonForError(err) == metav1.StatusReasonUnknown {
 			err = apierrors.NewBadRequest(err.Error())
@@ -87,7 +87,7 @@ func (c *call) mergeApplied(opts writeOptions, current Object, wanted *unstructu
 	if wanted.GetResourceVersion() == "" {
 		after.SetResourceVersion("") // the manifest does not require one
 	}
-	return stored(after), c.checkNames(after)
+	return toStoredVersion(after), c.checkNames(after)
 }
 
 // createApplied creates the object that is applied.

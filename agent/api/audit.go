@@ -45,7 +45,7 @@ func (s *Server) serveAudited(w http.ResponseWriter, c *call) (err error) {
 	}
 	r := &auditEntry{ResponseWriter: w, log: s.audit, call: c}
 	err = errors.New("the handler panicked")
-	defer func() { r.end(err) }()
+	defer func() { r.logCompletion(err) }()
 	err = s.dispatch(r, c)
 	return err
 }
@@ -54,7 +54,7 @@ func (s *Server) serveAudited(w http.ResponseWriter, c *call) (err error) {
 func (s *Server) auditRefusal(c *call, err error) {
 	c.parsePath()
 	c.setVerb()
-	(&auditEntry{log: s.audit, call: c}).write(err)
+	(&auditEntry{log: s.audit, call: c}).logOnce(err)
 }
 
 // isWrite reports whether the request asks for a change, or for a backup, which has every Secret.
@@ -65,16 +65,16 @@ func (c *call) isWrite() bool {
 
 func (c *call) isSecret() bool { return c.resource != nil && c.resource.Kind == "Secret" }
 
-// isQuiet reports whether a request needs no line: a dry run, a read of Secrets that neither shows values nor was forbidden, or what
+// skipsAudit reports whether a request needs no line: a dry run, a read of Secrets that neither shows values nor was forbidden, or what
 // clients write about themselves, every few seconds.
-func (c *call) isQuiet(err error) bool {
+func (c *call) skipsAudit(err error) bool {
 	switch {
-	case c.isSecret() && c.showsValues():
+	case c.isSecret() && c.revealsSecretData():
 		return false
 	case c.isSecret() && !c.isWrite():
 		return !apierrors.IsForbidden(err)
 	}
-	return c.dryRun || c.resource != nil && c.isKept() && !apierrors.IsForbidden(err)
+	return c.dryRun || c.resource != nil && c.isForKeeper() && !apierrors.IsForbidden(err)
 }
 
 func (r *auditEntry) Unwrap() http.ResponseWriter { return r.ResponseWriter }
@@ -82,7 +82,7 @@ func (r *auditEntry) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 func (r *auditEntry) WriteHeader(code int) {
 	r.code = code
 	if r.call.verb == verbWatch {
-		r.write(nil) // it may last for days
+		r.logOnce(nil) // it may last for days
 	}
 	r.ResponseWriter.WriteHeader(code)
 }
@@ -91,17 +91,17 @@ func (r *auditEntry) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, rw, err := http.NewResponseController(r.ResponseWriter).Hijack()
 	if err == nil {
 		r.code = http.StatusSwitchingProtocols
-		r.write(nil)
+		r.logOnce(nil)
 		r.upgraded = time.Now()
 	}
 	return conn, rw, err
 }
 
-// end writes the line of a request that is over, or the second one of a stream, with its length and the exit code if this host
+// logCompletion writes the line of a request that is over, or the second one of a stream, with its length and the exit code if this host
 // knows it.
-func (r *auditEntry) end(err error) {
+func (r *auditEntry) logCompletion(err error) {
 	if r.upgraded.IsZero() {
-		r.write(err)
+		r.logOnce(err)
 		return
 	}
 	attrs := []any{"seconds", time.Since(r.upgraded).Round(time.Millisecond).Seconds()}
@@ -109,18 +109,18 @@ func (r *auditEntry) end(err error) {
 		attrs = append(attrs, "exitCode", *r.call.exitCode)
 	}
 	r.written = false
-	r.write(err, attrs...)
+	r.logOnce(err, attrs...)
 }
 
-// write logs the line, at most once.
-func (r *auditEntry) write(err error, more ...any) {
+// logOnce logs the line, at most once.
+func (r *auditEntry) logOnce(err error, more ...any) {
 	c := r.call
-	if r.written || c.isQuiet(err) {
+	if r.written || c.skipsAudit(err) {
 		return
 	}
 	r.written = true
-	attrs := append(c.user.attrs(), c.source(), "verb", c.verb)
-	attrs = append(attrs, c.target()...)
+	attrs := append(c.user.logAttrs(), c.sourceAttr(), "verb", c.verb)
+	attrs = append(attrs, c.targetAttrs()...)
 	if err != nil {
 		status := response.StatusOf(err)
 		r.code = int(status.Code)
@@ -135,8 +135,8 @@ func (r *auditEntry) write(err error, more ...any) {
 	r.log.Info("audit", append(append(attrs, "code", r.code), more...)...)
 }
 
-// target returns the log attributes that name the object or path of the request.
-func (c *call) target() []any {
+// targetAttrs returns the log attributes that name the object or path of the request.
+func (c *call) targetAttrs() []any {
 	if c.resource == nil {
 		return []any{"path", c.URL.Path}
 	}
@@ -160,10 +160,10 @@ func (c *call) target() []any {
 	return attrs
 }
 
-// source returns the log attribute that says where the request comes from.
-func (c *call) source() slog.Attr {
+// sourceAttr returns the log attribute that says where the request comes from.
+func (c *call) sourceAttr() slog.Attr {
 	if p, ok := c.Context().Value(socketPeerKey{}).(socketPeer); ok {
-		return slog.Group("from", p.attrs()...)
+		return slog.Group("from", p.logAttrs()...)
 	}
 	return slog.Group("from", "address", c.RemoteAddr)
 }
@@ -208,7 +208,7 @@ func peerOf(conn net.Conn) (p socketPeer) {
 	return p
 }
 
-func (p socketPeer) attrs() []any {
+func (p socketPeer) logAttrs() []any {
 	attrs := []any{"uid", p.uid, "user", userName(strconv.FormatUint(uint64(p.uid), 10)), "pid", p.pid, "process", p.process}
 	if p.login != "" {
 		attrs = append(attrs, "login", userName(p.login))

@@ -57,9 +57,9 @@ type identity struct {
 	impersonator *identity
 }
 
-// attrs returns the log attributes that name the caller.
-func (u identity) attrs() []any {
-	attrs := []any{"user", u.authenticated().name}
+// logAttrs returns the log attributes that name the caller.
+func (u identity) logAttrs() []any {
+	attrs := []any{"user", u.realUser().name}
 	if u.impersonator != nil {
 		attrs = append(attrs, "as", u.name)
 	}
@@ -77,9 +77,9 @@ func withSocketPeer(ctx context.Context, conn net.Conn) context.Context {
 	return ctx
 }
 
-// identify returns the caller: the owner of the connection, the user that a door forwards, or the user that either of them
+// authenticate returns the caller: the owner of the connection, the user that a door forwards, or the user that either of them
 // impersonates. With an error it returns the caller that was refused.
-func (s *Server) identify(r *http.Request) (identity, error) {
+func (s *Server) authenticate(r *http.Request) (identity, error) {
 	caller := connectionUser(r)
 	if isForwarded(r.Header) && !caller.anonymous {
 		var err error
@@ -97,8 +97,8 @@ func connectionUser(r *http.Request) identity {
 		id.socket = true
 		return id
 	}
-	if r.Context().Value(insideKey{}) != nil {
-		return identityOf(insideUser, []string{groupViewers})
+	if r.Context().Value(loopbackKey{}) != nil {
+		return identityOf(loopbackUser, []string{groupViewers})
 	}
 	if cert := clientCertificate(r); cert != nil && cert.Subject.CommonName != "" {
 		id := identityOf(cert.Subject.CommonName, cert.Subject.Organization)
@@ -167,11 +167,11 @@ func (c *call) authorize() error {
 	if c.resource == nil {
 		return response.Errorf(http.StatusForbidden, "Forbidden", "forbidden: User %q cannot %s path %q", c.user.name, c.verb, c.URL.Path)
 	}
-	return c.forbidden(c.user.missingRole(need))
+	return c.errForbidden(c.user.missingRole(need))
 }
 
-// forbiddenPath returns the 403 for a path that is no resource's and needs a higher role.
-func (c *call) forbiddenPath(need role) error {
+// errForbiddenPath returns the 403 for a path that is no resource's and needs a higher role.
+func (c *call) errForbiddenPath(need role) error {
 	return response.Errorf(http.StatusForbidden, "Forbidden", "forbidden: User %q cannot %s path %q: %s", c.user.name, c.verb, c.URL.Path, c.user.missingRole(need))
 }
 
@@ -184,8 +184,8 @@ func (u identity) missingRole(need role) string {
 	return fmt.Sprintf("it needs the role %s, %s %s", need, giver, u.role)
 }
 
-// forbidden returns the 403 for a request; because says what is missing.
-func (c *call) forbidden(because string) error {
+// errForbidden returns the 403 for a request; because says what is missing.
+func (c *call) errForbidden(because string) error {
 	what := c.resource.Name
 	if c.sub != nil {
 		what += "/" + c.sub.Name
@@ -221,8 +221,8 @@ func impersonate(h http.Header, caller identity) (identity, error) {
 	return id, nil
 }
 
-// authenticated returns the user whose credentials were checked: the impersonator, if there is one.
-func (u identity) authenticated() identity {
+// realUser returns the user whose credentials were checked: the impersonator, if there is one.
+func (u identity) realUser() identity {
 	if u.impersonator != nil {
 		return *u.impersonator
 	}

@@ -30,21 +30,21 @@ type Backups interface {
 // both are in the audit log.
 const pathBackup = "/picket.io/v1/backup"
 
-func (s *Server) backup(w http.ResponseWriter, c *call) error {
+func (s *Server) serveBackup(w http.ResponseWriter, c *call) error {
 	if c.Method != http.MethodGet && c.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodGet+", "+http.MethodPost)
 		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
 	}
 	if c.user.role < admin {
-		return c.forbiddenPath(admin)
+		return c.errForbiddenPath(admin)
 	}
-	release, err := s.admit(w, c)
+	release, err := s.acquireSlot(w, c)
 	if err != nil {
 		return err
 	}
 	defer release()
 	if c.Method == http.MethodPost {
-		return s.restore(w, c)
+		return s.restoreBackup(w, c)
 	}
 	file, err := s.backups.Backup(c.Context())
 	if err != nil {
@@ -80,11 +80,11 @@ func sendBackup(w http.ResponseWriter, file backup.File) error {
 	return nil
 }
 
-func (s *Server) restore(w http.ResponseWriter, c *call) error {
+func (s *Server) restoreBackup(w http.ResponseWriter, c *call) error {
 	if _, err := c.createOptions(); err != nil {
 		return err
 	}
-	body, err := c.bodyWithin(w, decodelimit.Collection)
+	body, err := c.readBodyWithLimits(w, decodelimit.Collection)
 	if err != nil {
 		return err
 	}
@@ -94,13 +94,13 @@ func (s *Server) restore(w http.ResponseWriter, c *call) error {
 	}
 	results, err := s.backups.Restore(c.Context(), objects, backup.Options{
 		Replace: c.URL.Query().Get("replace") == "true", IgnoreQuota: c.URL.Query().Get("ignoreQuota") == "true",
-		DryRun: c.dryRun, Author: c.user.authenticated().name,
+		DryRun: c.dryRun, Author: c.user.realUser().name,
 	})
 	if err != nil {
 		return err
 	}
 	if slices.ContainsFunc(results, writesSecret) {
-		response.Warn(w, s.writer.unprotected(c, &corev1.Secret{}))
+		response.Warn(w, s.writer.unprotectedSecretWarnings(c, &corev1.Secret{}))
 	}
 	response.JSON(w, http.StatusOK, results)
 	return nil

@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
-// Handlers read a body only with call.body, after authorization. It applies the limits of one document (package decodelimit) and those of
+// Handlers read a body only with call.readBody, after authorization. It applies the limits of one document (package decodelimit) and those of
 // all requests together (limit.Bodies).
 
 const (
@@ -28,17 +28,17 @@ const (
 	decodeWait = 20 * time.Second
 )
 
-// body reads the request's body, which is one object, patch or set of options.
-func (c *call) body(w http.ResponseWriter) ([]byte, error) {
-	return c.bodyWithin(w, decodelimit.Object)
+// readBody reads the request's body, which is one object, patch or set of options.
+func (c *call) readBody(w http.ResponseWriter) ([]byte, error) {
+	return c.readBodyWithLimits(w, decodelimit.Object)
 }
 
-func (c *call) bodyWithin(w http.ResponseWriter, limits decodelimit.Limits) ([]byte, error) {
+func (c *call) readBodyWithLimits(w http.ResponseWriter, limits decodelimit.Limits) ([]byte, error) {
 	size := limits.Bytes
 	if c.user.role < operator {
 		size = maxViewerBody
 	}
-	body, err := io.ReadAll(c.memory.Reader(http.MaxBytesReader(innermost(w), c.Body, int64(size))))
+	body, err := io.ReadAll(c.memory.Reader(http.MaxBytesReader(unwrapWriter(w), c.Body, int64(size))))
 	var tooLarge *http.MaxBytesError
 	switch {
 	case errors.As(err, &tooLarge):
@@ -53,12 +53,12 @@ func (c *call) bodyWithin(w http.ResponseWriter, limits decodelimit.Limits) ([]b
 	media := types.PatchType(mediaType(c.Header.Get("Content-Type")))
 	isYAML := (media == mediaYAML || media == types.ApplyYAMLPatchType) && !json.Valid(body)
 	expanded := len(body) + c.objectSize
-	if isYAML && bytes.ContainsRune(body, '*') || media == types.JSONPatchType && copies(body) {
+	if isYAML && bytes.ContainsRune(body, '*') || media == types.JSONPatchType && mayHaveCopyOp(body) {
 		expanded = limits.Bytes
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), decodeWait)
 	defer cancel()
-	if err := c.memory.Decode(ctx, expanded); err != nil {
+	if err := c.memory.AcquireDecode(ctx, expanded); err != nil {
 		return nil, apierrors.NewTooManyRequests(err.Error(), 1)
 	}
 	switch {
@@ -73,8 +73,8 @@ func (c *call) bodyWithin(w http.ResponseWriter, limits decodelimit.Limits) ([]b
 	return body, nil
 }
 
-// innermost returns net/http's own writer. With another one MaxBytesReader breaks the connection before the client reads the response.
-func innermost(w http.ResponseWriter) http.ResponseWriter {
+// unwrapWriter returns net/http's own writer. With another one MaxBytesReader breaks the connection before the client reads the response.
+func unwrapWriter(w http.ResponseWriter) http.ResponseWriter {
 	for {
 		around, ok := w.(interface{ Unwrap() http.ResponseWriter })
 		if !ok {
@@ -84,8 +84,8 @@ func innermost(w http.ResponseWriter) http.ResponseWriter {
 	}
 }
 
-// copies reports whether a JSON patch may have a copy operation.
-func copies(patch []byte) bool {
+// mayHaveCopyOp reports whether a JSON patch may have a copy operation.
+func mayHaveCopyOp(patch []byte) bool {
 	return bytes.Contains(patch, []byte(`"copy"`)) || bytes.Contains(patch, []byte(`\u00`))
 }
 
@@ -97,8 +97,8 @@ func checkYAML(body []byte, limits decodelimit.Limits) error {
 	return limits.JSON(converted)
 }
 
-// changedSize returns the encoded size of the object that an update or a patch changes, and 0 for other requests.
-func (c *call) changedSize(cache *Cache) int {
+// targetObjectSize returns the encoded size of the object that an update or a patch changes, and 0 for other requests.
+func (c *call) targetObjectSize(cache *Cache) int {
 	if c.resource == nil || c.verb != verbUpdate && c.verb != verbPatch {
 		return 0
 	}

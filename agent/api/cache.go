@@ -45,12 +45,12 @@ type resourceStore struct {
 	history history
 	// changed is closed and replaced at the next change; nil while nobody waits.
 	changed chan struct{}
-	supplied
+	supplyState
 }
 
-func newEntries() *btree.BTreeG[entry] { return btree.NewG(16, entry.before) }
+func newEntries() *btree.BTreeG[entry] { return btree.NewG(16, entry.less) }
 
-func (c *Cache) store(gr schema.GroupResource) *resourceStore {
+func (c *Cache) storeFor(gr schema.GroupResource) *resourceStore {
 	s, ok := c.stores[gr]
 	if !ok {
 		s = &resourceStore{entries: newEntries(), history: history{floor: c.first}}
@@ -67,7 +67,7 @@ func (c *Cache) Set(gr schema.GroupResource, obj Object) Object {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.store(gr)
+	s := c.storeFor(gr)
 	known, _ := s.entries.Get(entry{named: obj})
 	if old, ok := known.named.(Object); ok {
 		if old == obj {
@@ -92,33 +92,33 @@ func (s *resourceStore) put(e entry) {
 	if exists {
 		kind = watch.Modified
 	}
-	s.record(change{version: e.version, kind: kind, now: e, previous: previous})
+	s.recordChange(change{version: e.version, kind: kind, current: e, previous: previous})
 }
 
 // Delete removes an object. It returns its last state, with the resourceVersion of the deletion; nil when there was none.
 func (c *Cache) Delete(gr schema.GroupResource, namespace, name string) Object {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.store(gr)
+	s := c.storeFor(gr)
 	old, exists := s.entries.Get(entry{named: objectKey{namespace, name}})
 	if !exists {
 		return nil
 	}
-	return c.remove(s, old).object()
+	return c.removeLocked(s, old).object()
 }
 
-// remove removes an entry, and returns it with the resourceVersion of the deletion.
-func (c *Cache) remove(s *resourceStore, old entry) entry {
+// removeLocked removes an entry, and returns it with the resourceVersion of the deletion.
+func (c *Cache) removeLocked(s *resourceStore, old entry) entry {
 	c.last = c.next()
 	s.entries.Delete(old)
-	final := old.at(c.last)
-	s.record(change{version: c.last, kind: watch.Deleted, now: final, previous: old})
+	final := old.withVersion(c.last)
+	s.recordChange(change{version: c.last, kind: watch.Deleted, current: final, previous: old})
 	return final
 }
 
 // Get returns one object. It must not be changed.
 func (c *Cache) Get(gr schema.GroupResource, namespace, name string) (Object, bool) {
-	e, found := c.find(gr, objectKey{namespace, name})
+	e, found := c.findEntry(gr, objectKey{namespace, name})
 	if !found {
 		return nil, false
 	}
@@ -132,7 +132,7 @@ func (c *Cache) List(gr schema.GroupResource, namespace string, label labels.Sel
 	if sel.resource == nil {
 		return nil
 	}
-	return objectsOf(c.snapshot(sel.resource.GroupResource()).selected(sel))
+	return objectsOf(c.snapshot(sel.resource.GroupResource()).selectEntries(sel))
 }
 
 // Len returns how many objects of a resource the cache holds.
@@ -147,15 +147,15 @@ func (c *Cache) Len(gr schema.GroupResource) int {
 
 // snapshot returns the current state of a resource.
 func (c *Cache) snapshot(gr schema.GroupResource) snapshot {
-	s := c.open(gr)
+	s := c.lockFilledStore(gr)
 	defer c.mu.Unlock()
 	return snapshot{s.entries.Clone(), c.last}
 }
 
 // snapshotAt returns the state of a resource at a resourceVersion, by undoing later changes. It fails as changesSince does.
 func (c *Cache) snapshotAt(gr schema.GroupResource, version uint64) (snapshot, error) {
-	s := c.open(gr)
-	changes, err := c.since(s, version)
+	s := c.lockFilledStore(gr)
+	changes, err := c.changesSinceLocked(s, version)
 	changes = slices.Clone(changes)
 	state := snapshot{s.entries.Clone(), version}
 	c.mu.Unlock()
@@ -164,7 +164,7 @@ func (c *Cache) snapshotAt(gr schema.GroupResource, version uint64) (snapshot, e
 	}
 	for _, ch := range slices.Backward(changes) {
 		if ch.previous.named == nil {
-			state.entries.Delete(ch.now)
+			state.entries.Delete(ch.current)
 		} else {
 			state.entries.ReplaceOrInsert(ch.previous)
 		}
@@ -172,8 +172,8 @@ func (c *Cache) snapshotAt(gr schema.GroupResource, version uint64) (snapshot, e
 	return state, nil
 }
 
-// version returns the newest resourceVersion.
-func (c *Cache) version() uint64 {
+// currentVersion returns the newest resourceVersion.
+func (c *Cache) currentVersion() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.last
@@ -194,9 +194,9 @@ const maxChangesPerRead = 512
 // closed at the next change. It fails with 410 Expired when some of the changes were dropped, or when another agent gave out the
 // resourceVersion.
 func (c *Cache) changesSince(gr schema.GroupResource, version uint64) ([]change, uint64, <-chan struct{}, error) {
-	s := c.open(gr)
+	s := c.lockFilledStore(gr)
 	defer c.mu.Unlock()
-	changes, err := c.since(s, version)
+	changes, err := c.changesSinceLocked(s, version)
 	if err != nil {
 		return nil, 0, nil, err
 	}
@@ -216,15 +216,15 @@ func (s *resourceStore) nextChange() <-chan struct{} {
 	return s.changed
 }
 
-// news returns the newest resourceVersion, and a channel that is closed at the next change of a resource.
-func (c *Cache) news(gr schema.GroupResource) (version uint64, more <-chan struct{}) {
+// versionAndNextChange returns the newest resourceVersion, and a channel that is closed at the next change of a resource.
+func (c *Cache) versionAndNextChange(gr schema.GroupResource) (version uint64, more <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.last, c.store(gr).nextChange()
+	return c.last, c.storeFor(gr).nextChange()
 }
 
-// since returns the changes after a version. The caller holds the lock, also while it uses the result.
-func (c *Cache) since(s *resourceStore, version uint64) ([]change, error) {
+// changesSinceLocked returns the changes after a version. The caller holds the lock, also while it uses the result.
+func (c *Cache) changesSinceLocked(s *resourceStore, version uint64) ([]change, error) {
 	if err := c.checkVersion(version); err != nil {
 		return nil, err
 	}
@@ -234,7 +234,7 @@ func (c *Cache) since(s *resourceStore, version uint64) ([]change, error) {
 	if version < s.history.floor {
 		return nil, response.ErrTooOld(version, s.history.floor)
 	}
-	return s.history.after(version), nil
+	return s.history.changesAfter(version), nil
 }
 
 // checkVersion refuses versions that another agent, or this one before its store was replaced, gave out: their id differs.

@@ -102,7 +102,7 @@ func TestCacheList(t *testing.T) {
 func TestHistoryIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCache(counter(1))
-		start := c.version()
+		start := c.currentVersion()
 		for i := range 3 * maxChanges {
 			c.Set(configMaps, configMap("", "a", fmt.Sprint("v", i)))
 		}
@@ -125,10 +125,10 @@ func TestHistoryIsBounded(t *testing.T) {
 func TestHistoryExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCache(counter(1))
-		start := c.version()
+		start := c.currentVersion()
 		replaced := weak.Make(c.Set(configMaps, configMap("", "a", "1")).(*corev1.ConfigMap))
 		c.Set(configMaps, configMap("", "a", "2"))
-		seen := c.version()
+		seen := c.currentVersion()
 		time.Sleep(maxHistoryAge)
 		c.Expire()
 		if n := changesOf(t, c, start); n != 2 {
@@ -169,7 +169,7 @@ func TestHistoryKeepsASpecOnce(t *testing.T) {
 // changesOf reads all changes after a version.
 func changesOf(t *testing.T, c *Cache, version uint64) (n int) {
 	t.Helper()
-	for version != c.version() {
+	for version != c.currentVersion() {
 		changes, upTo, _, err := c.changesSince(configMaps, version)
 		if err != nil {
 			t.Fatal(err)
@@ -222,7 +222,7 @@ func TestSnapshotAt(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := NewCache(counter(1))
 		type state = map[string]string
-		then := map[uint64]state{c.version(): {}}
+		then := map[uint64]state{c.currentVersion(): {}}
 		now := state{}
 		for range rapid.IntRange(1, 60).Draw(rt, "steps") {
 			name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "name")
@@ -241,7 +241,7 @@ func TestSnapshotAt(t *testing.T) {
 			for k, v := range now {
 				copied[k] = v
 			}
-			then[c.version()] = copied
+			then[c.currentVersion()] = copied
 		}
 		for version, want := range then {
 			past, err := c.snapshotAt(configMaps, version)
@@ -249,7 +249,7 @@ func TestSnapshotAt(t *testing.T) {
 				rt.Fatal(err)
 			}
 			got := state{}
-			for _, o := range objectsOf(past.selected(selection{})) {
+			for _, o := range objectsOf(past.selectEntries(selection{})) {
 				got[o.GetName()] = o.(*corev1.ConfigMap).Data["v"]
 			}
 			if fmt.Sprint(got) != fmt.Sprint(want) {
@@ -261,9 +261,9 @@ func TestSnapshotAt(t *testing.T) {
 			}
 			for _, ch := range changes {
 				if ch.kind == watch.Deleted {
-					delete(got, ch.now.GetName())
+					delete(got, ch.current.GetName())
 				} else {
-					got[ch.now.GetName()] = ch.now.object().(*corev1.ConfigMap).Data["v"]
+					got[ch.current.GetName()] = ch.current.object().(*corev1.ConfigMap).Data["v"]
 				}
 			}
 			if fmt.Sprint(got) != fmt.Sprint(now) {

@@ -14,27 +14,27 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// recheckEvery is how often the callers' certificates are checked again while requests last.
-const recheckEvery = time.Second
+// recheckInterval is how often the callers' certificates are checked again while requests last.
+const recheckInterval = time.Second
 
-// certificates asks Options.Refuse about every request. TLS checks a certificate only when a connection is opened, and connections and
+// certificateChecker asks Options.Refuse about every request. TLS checks a certificate only when a connection is opened, and connections and
 // requests may last for months.
-type certificates struct {
+type certificateChecker struct {
 	refuse func(ctx context.Context, chain []*x509.Certificate, open bool) error // nil accepts all
 
-	mu      sync.Mutex
-	open    map[*openRequest]bool
-	waiting bool // a timer runs that calls recheck; there is none without open requests
+	mu          sync.Mutex
+	open        map[*openRequest]bool
+	timerActive bool // a timer runs that calls recheck; there is none without open requests
 }
 
 // openRequest is a request that lasts, such as a watch.
 type openRequest struct {
-	chain []*x509.Certificate
-	end   func()
+	chain  []*x509.Certificate
+	cancel func()
 }
 
 // check refuses a request if its caller's certificate is not accepted any more.
-func (cs *certificates) check(r *http.Request) error {
+func (cs *certificateChecker) check(r *http.Request) error {
 	if cs.refuse == nil || clientCertificate(r) == nil {
 		return nil
 	}
@@ -49,13 +49,13 @@ func (cs *certificates) check(r *http.Request) error {
 	return apierrors.NewUnauthorized("Unauthorized: " + err.Error())
 }
 
-// follow makes a request that lasts end when its caller's certificate is not accepted any more. The caller calls done at its end.
-func (cs *certificates) follow(c *call) (done func()) {
+// cancelOnRevocation makes a request that lasts end when its caller's certificate is not accepted any more. The caller calls done at its end.
+func (cs *certificateChecker) cancelOnRevocation(c *call) (done func()) {
 	if cs.refuse == nil || clientCertificate(c.Request) == nil {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(c.Context())
-	r := &openRequest{chain: c.TLS.VerifiedChains[0], end: cancel}
+	r := &openRequest{chain: c.TLS.VerifiedChains[0], cancel: cancel}
 	c.Request = c.WithContext(ctx)
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -63,7 +63,7 @@ func (cs *certificates) follow(c *call) (done func()) {
 		cs.open = map[*openRequest]bool{}
 	}
 	cs.open[r] = true
-	cs.wait()
+	cs.scheduleRecheck()
 	return func() {
 		cancel()
 		cs.mu.Lock()
@@ -72,22 +72,22 @@ func (cs *certificates) follow(c *call) (done func()) {
 	}
 }
 
-// wait has recheck called if there are open requests. The caller holds mu.
-func (cs *certificates) wait() {
-	if !cs.waiting && len(cs.open) > 0 {
-		cs.waiting = true
-		time.AfterFunc(recheckEvery, cs.recheck)
+// scheduleRecheck has recheck called if there are open requests. The caller holds mu.
+func (cs *certificateChecker) scheduleRecheck() {
+	if !cs.timerActive && len(cs.open) > 0 {
+		cs.timerActive = true
+		time.AfterFunc(recheckInterval, cs.recheck)
 	}
 }
 
-func (cs *certificates) recheck() {
+func (cs *certificateChecker) recheck() {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	for r := range cs.open {
 		if cs.refuse(context.Background(), r.chain, true) != nil {
-			r.end()
+			r.cancel()
 		}
 	}
-	cs.waiting = false
-	cs.wait()
+	cs.timerActive = false
+	cs.scheduleRecheck()
 }

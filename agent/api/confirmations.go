@@ -16,7 +16,7 @@ type Confirmations interface {
 	ConfirmDeletion(ctx context.Context, node string) []metav1.StatusCause
 }
 
-func warnOf(w http.ResponseWriter, causes []metav1.StatusCause) {
+func addCauseWarnings(w http.ResponseWriter, causes []metav1.StatusCause) {
 	var warnings []string
 	for _, c := range causes {
 		warnings = append(warnings, c.Message)

@@ -23,7 +23,7 @@ func (o *objectWriter) delete(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	left := o.isHiddenNode(c)
+	left := o.isUncachedNode(c)
 	last, terminating, err := o.deleteObject(c, opts)
 	if err != nil {
 		return err
@@ -33,7 +33,7 @@ func (o *objectWriter) delete(w http.ResponseWriter, c *call) error {
 		response.Warn(w, []string{fmt.Sprintf("%s had already left the fleet; its certificate is refused from now on, until picket admit %[1]s", c.name)})
 	}
 	if o.confirmations != nil && len(opts.DryRun) == 0 && c.resource.GroupResource() == corev1.Resource("nodes") {
-		warnOf(w, o.confirmations.ConfirmDeletion(c.Context(), c.name))
+		addCauseWarnings(w, o.confirmations.ConfirmDeletion(c.Context(), c.name))
 	}
 	// A pod remains until it has stopped, and a namespace until its pods have: then the client gets the object, else a Status. kubectl
 	// waits for the uid to go.
@@ -44,9 +44,9 @@ func (o *objectWriter) delete(w http.ResponseWriter, c *call) error {
 	return nil
 }
 
-// isHiddenNode reports whether the request names a Node that is not in the cache. A host that left by itself can still be deleted;
+// isUncachedNode reports whether the request names a Node that is not in the cache. A host that left by itself can still be deleted;
 // the backend knows these hosts.
-func (o *objectWriter) isHiddenNode(c *call) bool {
+func (o *objectWriter) isUncachedNode(c *call) bool {
 	_, shown := o.cache.Get(c.resource.GroupResource(), c.namespace, c.name)
 	return !shown && c.resource.GroupVersionKind() == corev1.SchemeGroupVersion.WithKind("Node")
 }
@@ -63,8 +63,8 @@ func manifestFileWarnings(obj Object) (warnings []string) {
 
 // deleteObject deletes the object of the request. terminating reports that the object remains until it has stopped.
 func (o *objectWriter) deleteObject(c *call, opts metav1.DeleteOptions) (last Object, terminating bool, err error) {
-	before, err := c.current(o.cache)
-	if err != nil && !o.isHiddenNode(c) {
+	before, err := c.cachedObject(o.cache)
+	if err != nil && !o.isUncachedNode(c) {
 		return nil, false, err
 	}
 	if node := o.remoteHost(before); node != "" {
@@ -103,7 +103,7 @@ func refuseOrphan(c *call, opts metav1.DeleteOptions) error {
 	if !orphan || c.resource.GroupVersionKind() != appsv1.SchemeGroupVersion.WithKind("DaemonSet") {
 		return nil
 	}
-	return invalid(c, c.name, field.ErrorList{field.Invalid(field.NewPath("propagationPolicy"), string(metav1.DeletePropagationOrphan),
+	return errInvalid(c, c.name, field.ErrorList{field.Invalid(field.NewPath("propagationPolicy"), string(metav1.DeletePropagationOrphan),
 		"its pods cannot outlive it, for nothing would look after them: delete it with them, or keep it and set spec.updateStrategy.type to OnDelete if they are to stay as they are")})
 }
 
@@ -126,7 +126,7 @@ func (o *objectWriter) deleteCollection(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	l.items = slices.Values(removed)
-	l.ResourceVersion = formatVersion(o.cache.version())
+	l.ResourceVersion = formatVersion(o.cache.currentVersion())
 	return c.writeList(w, l)
 }
 
@@ -135,7 +135,7 @@ const maxParallelDeletes = 8
 
 // deleteSelected deletes the selected objects. An error for one of them, such as an unreachable host, does not keep the others.
 func (o *objectWriter) deleteSelected(c *call, sel selection, opts metav1.DeleteOptions) ([]Object, error) {
-	objects := o.cache.snapshot(sel.resource.GroupResource()).selected(sel)
+	objects := o.cache.snapshot(sel.resource.GroupResource()).selectEntries(sel)
 	removed := make([]Object, len(objects))
 	var group errgroup.Group
 	group.SetLimit(maxParallelDeletes)
@@ -157,7 +157,7 @@ func (o *objectWriter) deleteSelected(c *call, sel selection, opts metav1.Delete
 
 // evict deletes a pod for `kubectl drain`. There are no disruption budgets that could refuse it.
 func (o *objectWriter) evict(w http.ResponseWriter, c *call) error {
-	body, err := c.body(w)
+	body, err := c.readBody(w)
 	if err != nil {
 		return err
 	}

@@ -71,11 +71,11 @@ func groupVersions() []schema.GroupVersion {
 // Discovery describes everything the API serves as aggregated discovery (v2), the core group included. scripts/openapi builds the
 // OpenAPI documents from it.
 func Discovery() *apidiscoveryv2.APIGroupDiscoveryList {
-	return aggregated(func(schema.GroupVersion) bool { return true })
+	return aggregatedDiscovery(func(schema.GroupVersion) bool { return true })
 }
 
-// aggregated describes the group versions that keep selects.
-func aggregated(keep func(schema.GroupVersion) bool) *apidiscoveryv2.APIGroupDiscoveryList {
+// aggregatedDiscovery describes the group versions that keep selects.
+func aggregatedDiscovery(keep func(schema.GroupVersion) bool) *apidiscoveryv2.APIGroupDiscoveryList {
 	list := &apidiscoveryv2.APIGroupDiscoveryList{
 		TypeMeta: metav1.TypeMeta{Kind: "APIGroupDiscoveryList", APIVersion: apidiscoveryv2.SchemeGroupVersion.String()},
 	}
@@ -86,7 +86,7 @@ func aggregated(keep func(schema.GroupVersion) bool) *apidiscoveryv2.APIGroupDis
 		version := apidiscoveryv2.APIVersionDiscovery{Version: gv.Version, Freshness: apidiscoveryv2.DiscoveryFreshnessCurrent}
 		for _, r := range resources {
 			if r.GroupVersion == gv {
-				version.Resources = append(version.Resources, r.discovery())
+				version.Resources = append(version.Resources, r.aggregatedDiscovery())
 			}
 		}
 		list.Items = append(list.Items, apidiscoveryv2.APIGroupDiscovery{
@@ -96,7 +96,7 @@ func aggregated(keep func(schema.GroupVersion) bool) *apidiscoveryv2.APIGroupDis
 	return list
 }
 
-func (r *resource) discovery() apidiscoveryv2.APIResourceDiscovery {
+func (r *resource) aggregatedDiscovery() apidiscoveryv2.APIResourceDiscovery {
 	d := apidiscoveryv2.APIResourceDiscovery{
 		Resource: r.Name, SingularResource: r.Singular, ResponseKind: &metav1.GroupVersionKind{Group: r.Group, Version: r.Version, Kind: r.Kind},
 		Scope: apidiscoveryv2.ScopeCluster, Verbs: r.Verbs, ShortNames: r.Short, Categories: r.Categories,
@@ -138,7 +138,7 @@ func discoverPaths(w http.ResponseWriter, _ *http.Request) {
 // discoverCore answers /api.
 func discoverCore(w http.ResponseWriter, r *http.Request) {
 	if wantsAggregated(r) {
-		writeAggregated(w, aggregated(func(gv schema.GroupVersion) bool { return gv.Group == "" }))
+		writeAggregated(w, aggregatedDiscovery(func(gv schema.GroupVersion) bool { return gv.Group == "" }))
 		return
 	}
 	writeDiscovery(w, metav1.APIVersions{
@@ -149,7 +149,7 @@ func discoverCore(w http.ResponseWriter, r *http.Request) {
 // discoverGroups answers /apis.
 func discoverGroups(w http.ResponseWriter, r *http.Request) {
 	if wantsAggregated(r) {
-		writeAggregated(w, aggregated(func(gv schema.GroupVersion) bool { return gv.Group != "" }))
+		writeAggregated(w, aggregatedDiscovery(func(gv schema.GroupVersion) bool { return gv.Group != "" }))
 		return
 	}
 	list := metav1.APIGroupList{TypeMeta: metav1.TypeMeta{Kind: "APIGroupList", APIVersion: "v1"}}

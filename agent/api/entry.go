@@ -39,10 +39,10 @@ type objectKey struct{ namespace, name string }
 func (k objectKey) GetNamespace() string { return k.namespace }
 func (k objectKey) GetName() string      { return k.name }
 
-// before is the order of lists: by namespace and name.
-func (e entry) before(other entry) bool { return compare(e.named, other.named) < 0 }
+// less is the order of lists: by namespace and name.
+func (e entry) less(other entry) bool { return compareKeys(e.named, other.named) < 0 }
 
-func compare(a, b named) int {
+func compareKeys(a, b named) int {
 	if order := cmp.Compare(a.GetNamespace(), b.GetNamespace()); order != 0 {
 		return order
 	}
@@ -59,8 +59,8 @@ func (e entry) object() Object {
 	return e.named.(Object)
 }
 
-// at returns the entry with another resourceVersion.
-func (e entry) at(version uint64) entry {
+// withVersion returns the entry with another resourceVersion.
+func (e entry) withVersion(version uint64) entry {
 	if obj, ok := e.named.(Object); ok {
 		obj = obj.DeepCopyObject().(Object)
 		obj.SetResourceVersion(formatVersion(version))

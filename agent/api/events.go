@@ -27,7 +27,7 @@ const (
 
 // fleetEvents lists and watches the events of all hosts.
 type fleetEvents struct {
-	*hosts
+	*hostClient
 	lists eventLists
 }
 
@@ -75,8 +75,8 @@ func (e *fleetEvents) involvedHost(sel selection, name string) (node string, kno
 // new resourceVersion, under which lists remembers the other hosts' resourceVersions for a later watch.
 func (e *fleetEvents) list(w http.ResponseWriter, c *call, sel selection, nodes []string) error {
 	version := e.cache.nextVersion()
-	own := objectsOf(e.cache.snapshot(sel.resource.GroupResource()).selected(sel))
-	all, positions := e.collect(w, c, nodes, own, version)
+	own := objectsOf(e.cache.snapshot(sel.resource.GroupResource()).selectEntries(sel))
+	all, positions := e.collectFromHosts(w, c, nodes, own, version)
 	if len(nodes) <= maxWatchedHosts {
 		e.lists.add(version, positions)
 	}
@@ -85,8 +85,8 @@ func (e *fleetEvents) list(w http.ResponseWriter, c *call, sel selection, nodes 
 	return c.writeList(w, l)
 }
 
-// collect adds the selected events of other hosts to own. It also returns the resourceVersion of each host's list.
-func (e *fleetEvents) collect(w http.ResponseWriter, c *call, nodes []string, own []Object, version uint64) (all []Object, positions map[string]string) {
+// collectFromHosts adds the selected events of other hosts to own. It also returns the resourceVersion of each host's list.
+func (e *fleetEvents) collectFromHosts(w http.ResponseWriter, c *call, nodes []string, own []Object, version uint64) (all []Object, positions map[string]string) {
 	all, positions = own, map[string]string{}
 	var (
 		mu       sync.Mutex
@@ -103,7 +103,7 @@ func (e *fleetEvents) collect(w http.ResponseWriter, c *call, nodes []string, ow
 			var at string
 			problem := fmt.Sprintf("there are more than %d: ask for fewer, with -n, --for or --field-selector", maxEvents)
 			if !full {
-				events, at, problem = e.fetch(c, node, version)
+				events, at, problem = e.fetchFromHost(c, node, version)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -137,8 +137,8 @@ func hostNames(hosts []string) string {
 	return strings.Join(hosts, ", ")
 }
 
-// isLost reports whether the fleet has lost contact with a host. Waiting for its answer would delay those of the others.
-func (h *hosts) isLost(node string) bool {
+// isUnreachable reports whether the fleet has lost contact with a host. Waiting for its answer would delay those of the others.
+func (h *hostClient) isUnreachable(node string) bool {
 	obj, ok := h.cache.Get(corev1.Resource("nodes"), "", node)
 	if !ok {
 		return false
@@ -147,9 +147,9 @@ func (h *hosts) isLost(node string) bool {
 	return ready.Status == corev1.ConditionUnknown && (ready.Reason == "NodeStatusUnknown" || ready.Reason == "NodeDown")
 }
 
-// fetch returns the selected events of another host and the resourceVersion of its list, or the problem that prevented it.
-func (e *fleetEvents) fetch(c *call, node string, version uint64) (events []Object, at, problem string) {
-	if e.isLost(node) {
+// fetchFromHost returns the selected events of another host and the resourceVersion of its list, or the problem that prevented it.
+func (e *fleetEvents) fetchFromHost(c *call, node string, version uint64) (events []Object, at, problem string) {
+	if e.isUnreachable(node) {
 		return nil, "", "no word comes from there"
 	}
 	query := url.Values{}
@@ -189,8 +189,8 @@ func (r *resource) storedField(field, value string) (string, string, error) {
 	return field, value, nil
 }
 
-// convert returns a cached object in the resource's API version.
-func (r *resource) convert(obj Object) Object {
+// toServedVersion returns a cached object in the resource's API version.
+func (r *resource) toServedVersion(obj Object) Object {
 	e, ok := obj.(*corev1.Event)
 	if !ok || r.GroupVersion != eventsv1.SchemeGroupVersion {
 		return obj
@@ -207,8 +207,8 @@ func (r *resource) convert(obj Object) Object {
 	return event
 }
 
-// stored is the opposite of convert.
-func stored(obj Object) Object {
+// toStoredVersion is the opposite of convert.
+func toStoredVersion(obj Object) Object {
 	e, ok := obj.(*eventsv1.Event)
 	if !ok {
 		return obj

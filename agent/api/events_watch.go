@@ -85,7 +85,7 @@ func (e *fleetEvents) watch(ctx context.Context, w http.ResponseWriter, c *call,
 	events := make(chan hostEvent)
 	for _, node := range nodes {
 		go func() {
-			f := hostWatch{node: node, version: positions[node], sending: sending, events: events}
+			f := hostWatch{node: node, version: positions[node], forwarding: sending, events: events}
 			for ctx.Err() == nil {
 				e.watchHost(ctx, c, &f)
 				select {
@@ -100,15 +100,15 @@ func (e *fleetEvents) watch(ctx context.Context, w http.ResponseWriter, c *call,
 
 // hostWatch is a watch of another host's events, with its position.
 type hostWatch struct {
-	node    string
-	version string // the last resourceVersion seen, of that host; "" starts with its current events
-	sending bool   // false until the initial events are over, for a client that wants only new ones
-	events  chan<- hostEvent
+	node       string
+	version    string // the last resourceVersion seen, of that host; "" starts with its current events
+	forwarding bool   // false until the initial events are over, for a client that wants only new ones
+	events     chan<- hostEvent
 }
 
 // watchHost watches another host's events until the connection ends.
 func (e *fleetEvents) watchHost(ctx context.Context, c *call, f *hostWatch) {
-	transport, err := e.transport(c, f.node)
+	transport, err := e.transportTo(c, f.node)
 	if err != nil {
 		return
 	}
@@ -120,7 +120,7 @@ func (e *fleetEvents) watchHost(ctx context.Context, c *call, f *hostWatch) {
 		query.Set("resourceVersion", f.version)
 	}
 	c.copySelectors(query)
-	r, err := hostRequest{method: http.MethodGet, path: c.eventsPath(), query: query}.build(ctx, f.node)
+	r, err := hostRequest{method: http.MethodGet, path: c.eventsPath(), query: query}.newHTTPRequest(ctx, f.node)
 	if err != nil {
 		return
 	}
@@ -138,24 +138,24 @@ func (e *fleetEvents) watchHost(ctx context.Context, c *call, f *hostWatch) {
 			Type   watch.EventType `json:"type"`
 			Object *corev1.Event   `json:"object"`
 		}
-		if decoder.Decode(&received) != nil || received.Object == nil || !f.handle(ctx, received.Type, received.Object) {
+		if decoder.Decode(&received) != nil || received.Object == nil || !f.handleEvent(ctx, received.Type, received.Object) {
 			return
 		}
 	}
 }
 
-// handle passes one event of the host on to the client's watch. It returns false when the host's watch has to start anew.
-func (f *hostWatch) handle(ctx context.Context, kind watch.EventType, event *corev1.Event) bool {
+// handleEvent passes one event of the host on to the client's watch. It returns false when the host's watch has to start anew.
+func (f *hostWatch) handleEvent(ctx context.Context, kind watch.EventType, event *corev1.Event) bool {
 	version := event.ResourceVersion
 	switch kind {
 	case watch.Error: // the host no longer has the changes after f.version
 		f.version = ""
 		return false
 	case watch.Bookmark: // the first one ends the initial events, which are in no order
-		f.version, f.sending = version, true
+		f.version, f.forwarding = version, true
 		return true
 	}
-	if f.sending {
+	if f.forwarding {
 		select {
 		case f.events <- hostEvent{kind, event}:
 		case <-ctx.Done():

@@ -70,7 +70,7 @@ func TestFollowAHostAgain(t *testing.T) {
 				}
 				r := httptest.NewRequestWithContext(context.WithValue(t.Context(), socketPeerKey{}, socketPeer{}), "GET", "/api/v1/events?watch=true&timeoutSeconds=60"+tt.query, nil)
 				w := httptest.NewRecorder()
-				s.serve(w, r)
+				s.serveHTTP(w, r)
 				synctest.Wait()
 				var got []string
 				for line := range strings.Lines(w.Body.String()) {

@@ -15,18 +15,18 @@ import (
 	"github.com/picketd/picket/agent/api/internal/stream"
 )
 
-// containers gives clients the logs and streams of this host's containers.
-type containers struct {
+// containerHandler gives clients the logs and streams of this host's containers.
+type containerHandler struct {
 	backend Backend
 	log     *slog.Logger
 	audit   *slog.Logger
 }
 
-// process runs in a container with the client's streams. It returns when the process has ended or the client is gone.
-type process func(ctx context.Context, container string, streams Streams) error
+// streamFunc runs in a container with the client's streams. It returns when the process has ended or the client is gone.
+type streamFunc func(ctx context.Context, container string, streams Streams) error
 
 // exec runs a command in a container.
-func (cs *containers) exec(w http.ResponseWriter, c *call, pod *corev1.Pod) error {
+func (cs *containerHandler) exec(w http.ResponseWriter, c *call, pod *corev1.Pod) error {
 	command := c.URL.Query()["command"]
 	if len(command) == 0 || command[0] == "" {
 		return apierrors.NewBadRequest("you must specify at least one command for the container")
@@ -46,7 +46,7 @@ func (cs *containers) exec(w http.ResponseWriter, c *call, pod *corev1.Pod) erro
 }
 
 // attach connects the client to the running main process of a container.
-func (cs *containers) attach(w http.ResponseWriter, c *call, pod *corev1.Pod) error {
+func (cs *containerHandler) attach(w http.ResponseWriter, c *call, pod *corev1.Pod) error {
 	return cs.runInContainer(w, c, pod, func(ctx context.Context, container string, streams Streams) error {
 		if err := cs.backend.Attach(ctx, pod, container, streams); err != nil {
 			return fmt.Errorf("error attaching to container: %w", err)
@@ -56,7 +56,7 @@ func (cs *containers) attach(w http.ResponseWriter, c *call, pod *corev1.Pod) er
 }
 
 // runInContainer checks a request for exec or attach, upgrades its connection and calls run with the streams.
-func (cs *containers) runInContainer(w http.ResponseWriter, c *call, pod *corev1.Pod, run process) error {
+func (cs *containerHandler) runInContainer(w http.ResponseWriter, c *call, pod *corev1.Pod, run streamFunc) error {
 	want, err := parseStreamOptions(c)
 	if err != nil {
 		return err
@@ -90,8 +90,8 @@ func checkRunning(pod *corev1.Pod, container, how string) error {
 }
 
 func parseStreamOptions(c *call) (stream.Options, error) {
-	p := parameters{values: c.URL.Query()}
-	want := stream.Options{Stdin: p.boolean("stdin"), Stdout: p.boolean("stdout"), Stderr: p.boolean("stderr"), Tty: p.boolean("tty")}
+	p := queryParser{values: c.URL.Query()}
+	want := stream.Options{Stdin: p.parseBool("stdin"), Stdout: p.parseBool("stdout"), Stderr: p.parseBool("stderr"), Tty: p.parseBool("tty")}
 	if want.Tty {
 		want.Stderr = false // a terminal has a single output
 	}
@@ -102,7 +102,7 @@ func parseStreamOptions(c *call) (stream.Options, error) {
 }
 
 // portForward connects the client to ports of a pod.
-func (cs *containers) portForward(w http.ResponseWriter, c *call, pod *corev1.Pod) error {
+func (cs *containerHandler) portForward(w http.ResponseWriter, c *call, pod *corev1.Pod) error {
 	switch {
 	case pod.Status.Phase != corev1.PodRunning:
 		return apierrors.NewBadRequest(fmt.Sprintf("unable to forward port because pod is not running. Current status=%v", pod.Status.Phase))
@@ -110,5 +110,5 @@ func (cs *containers) portForward(w http.ResponseWriter, c *call, pod *corev1.Po
 		return errNoUpgrade()
 	}
 	dial := func(ctx context.Context, port uint16) (net.Conn, error) { return cs.backend.Dial(ctx, pod, port) }
-	return stream.ServePorts(w, c.Request, pod, dial, cs.audit.With(c.user.attrs()...).With("namespace", c.namespace, "pod", c.name))
+	return stream.ServePorts(w, c.Request, pod, dial, cs.audit.With(c.user.logAttrs()...).With("namespace", c.namespace, "pod", c.name))
 }

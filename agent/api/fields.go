@@ -15,8 +15,8 @@ import (
 
 // selectableFields are the field selectors of a resource besides metadata.name and metadata.namespace.
 type selectableFields struct {
-	names []string
-	of    func(Object) fields.Set
+	names    []string
+	valuesOf func(Object) fields.Set
 }
 
 var podFields = selectableFields{
@@ -24,7 +24,7 @@ var podFields = selectableFields{
 		"spec.nodeName", "spec.restartPolicy", "spec.schedulerName", "spec.serviceAccountName", "spec.hostNetwork",
 		"status.phase", "status.podIP", "status.podIPs", "status.nominatedNodeName",
 	},
-	of: func(obj Object) fields.Set {
+	valuesOf: func(obj Object) fields.Set {
 		pod := obj.(*corev1.Pod)
 		set := fields.Set{
 			"spec.nodeName":            pod.Spec.NodeName,
@@ -43,21 +43,21 @@ var podFields = selectableFields{
 
 var nodeFields = selectableFields{
 	names: []string{"spec.unschedulable"},
-	of: func(obj Object) fields.Set {
+	valuesOf: func(obj Object) fields.Set {
 		return fields.Set{"spec.unschedulable": strconv.FormatBool(obj.(*corev1.Node).Spec.Unschedulable)}
 	},
 }
 
 var namespaceFields = selectableFields{
 	names: []string{"status.phase"},
-	of: func(obj Object) fields.Set {
+	valuesOf: func(obj Object) fields.Set {
 		return fields.Set{"status.phase": string(obj.(*corev1.Namespace).Status.Phase)}
 	},
 }
 
 var secretFields = selectableFields{
-	names: []string{"type"},
-	of:    func(obj Object) fields.Set { return fields.Set{"type": string(obj.(*corev1.Secret).Type)} },
+	names:    []string{"type"},
+	valuesOf: func(obj Object) fields.Set { return fields.Set{"type": string(obj.(*corev1.Secret).Type)} },
 }
 
 var eventFields = selectableFields{
@@ -65,7 +65,7 @@ var eventFields = selectableFields{
 		"involvedObject.kind", "involvedObject.namespace", "involvedObject.name", "involvedObject.uid", "involvedObject.apiVersion",
 		"involvedObject.resourceVersion", "involvedObject.fieldPath", "reason", "reportingComponent", "source", "type",
 	},
-	of: func(obj Object) fields.Set {
+	valuesOf: func(obj Object) fields.Set {
 		event := obj.(*corev1.Event)
 		source := event.Source.Component
 		if source == "" {
@@ -128,17 +128,17 @@ func (f selectableFields) supports(field string, namespaced bool) bool {
 	return slices.Contains(f.names, field)
 }
 
-// isAll reports whether there is neither a label nor a field selector.
-func (s selection) isAll() bool {
+// isEmpty reports whether there is neither a label nor a field selector.
+func (s selection) isEmpty() bool {
 	return (s.labels == nil || s.labels.Empty()) && (s.fields == nil || s.fields.Empty())
 }
 
-// selects reports whether the object of an entry is selected. It makes the object only if the selectors read more than its name.
-func (s selection) selects(e entry) bool {
+// matchesEntry reports whether the object of an entry is selected. It makes the object only if the selectors read more than its name.
+func (s selection) matchesEntry(e entry) bool {
 	if e.named == nil || s.namespace != "" && e.GetNamespace() != s.namespace || s.name != "" && e.GetName() != s.name {
 		return false
 	}
-	if s.isAll() {
+	if s.isEmpty() {
 		return true
 	}
 	if r, ok := e.named.(Recipe); ok && r.Excluded(s.labels, s.fields) {
@@ -161,8 +161,8 @@ func (s selection) matches(obj Object) bool {
 
 func (s selection) fieldSet(obj Object) fields.Set {
 	set := fields.Set{}
-	if s.resource.Fields.of != nil {
-		set = s.resource.Fields.of(obj)
+	if s.resource.Fields.valuesOf != nil {
+		set = s.resource.Fields.valuesOf(obj)
 	}
 	set["metadata.name"] = obj.GetName()
 	set["metadata.namespace"] = obj.GetNamespace()

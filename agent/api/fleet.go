@@ -57,7 +57,7 @@ func isForwarded(h http.Header) bool {
 }
 
 // forwardedUser returns the user that a door forwards a request for. It refuses callers that are no door.
-func (h *hosts) forwardedUser(r *http.Request, caller identity) (identity, error) {
+func (h *hostClient) forwardedUser(r *http.Request, caller identity) (identity, error) {
 	refuse := func(because string) (identity, error) {
 		return caller, response.Errorf(http.StatusForbidden, metav1.StatusReasonForbidden, "forbidden: %q may not call in the name of another user: %s", caller.name, because)
 	}
@@ -84,7 +84,7 @@ func (h *hosts) forwardedUser(r *http.Request, caller identity) (identity, error
 }
 
 // setUser names the user in the headers of a request to another host, and removes the client's credentials.
-func (h *hosts) setUser(header http.Header, u identity) {
+func (h *hostClient) setUser(header http.Header, u identity) {
 	for name := range header {
 		if strings.HasPrefix(name, headerPrefix) {
 			delete(header, name)
@@ -110,10 +110,10 @@ func (h *hosts) setUser(header http.Header, u identity) {
 }
 
 // isDoor reports whether this host may forward its users' requests and write for the fleet.
-func (h *hosts) isDoor() bool { return h.door == nil || h.door() }
+func (h *hostClient) isDoor() bool { return h.door == nil || h.door() }
 
 // checkDoor refuses to change the fleet's objects on a host that is no door. Pods and events belong to their host and may be changed.
-func (h *hosts) checkDoor(gr schema.GroupResource, name string) error {
+func (h *hostClient) checkDoor(gr schema.GroupResource, name string) error {
 	if gr == corev1.Resource("pods") || gr == corev1.Resource("events") || h.isDoor() {
 		return nil
 	}
@@ -138,17 +138,17 @@ func (s *Server) servePeer(w http.ResponseWriter, r *http.Request) error {
 
 // action is an order to a host or the fleet that changes no API object. do returns a sentence that says what was done.
 type action struct {
-	do func(ctx context.Context, author string) (string, error)
-	// plan says what do would do, for a dry run; "" when there is none.
-	plan string
+	run func(ctx context.Context, author string) (string, error)
+	// dryRunMessage says what do would do, for a dry run; "" when there is none.
+	dryRunMessage string
 	// role is the lowest that may run it; admin if there is none here.
 	role role
 	// details is called after do has succeeded. It may add headers, and returns the details of the Status; nil for none.
 	details func(ctx context.Context) *metav1.StatusDetails
 }
 
-// verbAct is the verb of actions, as RBAC counts for paths that are no resource's.
-const verbAct = "post"
+// verbPost is the verb of actions, as RBAC counts for paths that are no resource's.
+const verbPost = "post"
 
 // isAction reports whether a path is an action's.
 func isAction(path string) bool {
@@ -156,26 +156,26 @@ func isAction(path string) bool {
 	return path == pathLeave || path == pathRaise || admits && node != "" && !strings.Contains(node, "/")
 }
 
-// actionOf returns the action of a path; nil when there is none.
-func (s *Server) actionOf(path string) *action {
+// actionForPath returns the action of a path; nil when there is none.
+func (s *Server) actionForPath(path string) *action {
 	if s.fleet == nil || !isAction(path) {
 		return nil
 	}
 	switch {
 	case path == pathLeave:
 		return &action{
-			do: func(ctx context.Context, _ string) (string, error) {
+			run: func(ctx context.Context, _ string) (string, error) {
 				return s.node + " has left the fleet", s.fleet.Leave(ctx)
 			},
-			plan: s.node + " leaves: its pods stop, then picketd ends; start picketd to bring it back",
+			dryRunMessage: s.node + " leaves: its pods stop, then picketd ends; start picketd to bring it back",
 		}
 	case path == pathRaise && s.levels == nil:
 		return nil
 	case path == pathRaise:
-		return &action{do: s.levels.RaiseFleetLevel}
+		return &action{run: s.levels.RaiseFleetLevel}
 	}
 	node := strings.TrimPrefix(path, pathAdmit)
-	return &action{do: func(ctx context.Context, _ string) (string, error) {
+	return &action{run: func(ctx context.Context, _ string) (string, error) {
 		if err := s.hosts.checkDoor(corev1.Resource("nodes"), node); err != nil {
 			return "", err
 		}
@@ -190,19 +190,19 @@ func (s *Server) runAction(w http.ResponseWriter, c *call, a *action) error {
 		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
 	}
 	if need := cmp.Or(a.role, admin); c.user.role < need {
-		return c.forbiddenPath(need)
+		return c.errForbiddenPath(need)
 	}
 	_, err := c.createOptions()
 	if err != nil {
 		return err
 	}
-	done := a.plan
+	done := a.dryRunMessage
 	switch {
 	case c.dryRun && done == "":
 		return apierrors.NewBadRequest("dryRun is not served here")
 	case !c.dryRun:
 		setDeadlines(w, time.Time{}, time.Time{})
-		done, err = a.do(c.Context(), c.user.authenticated().name)
+		done, err = a.run(c.Context(), c.user.realUser().name)
 	}
 	if err != nil {
 		return err

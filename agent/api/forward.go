@@ -49,8 +49,8 @@ func (u *unreachableError) forPod(pod string) error {
 	return response.Errorf(u.code, reason, "pod %s is on %s, which %s", pod, u.node, u.reason)
 }
 
-// hosts sends requests to the other hosts of the fleet, in the name of the user who made them.
-type hosts struct {
+// hostClient sends requests to the other hosts of the fleet, in the name of the user who made them.
+type hostClient struct {
 	fleet Fleet // nil: no other hosts
 	cache *Cache
 	door  func() bool                              // Options.Door
@@ -64,7 +64,7 @@ type hosts struct {
 }
 
 // remoteHost returns the host of a pod that runs on another host; "" for all other objects.
-func (h *hosts) remoteHost(obj Object) string {
+func (h *hostClient) remoteHost(obj Object) string {
 	pod, ok := obj.(*corev1.Pod)
 	if !ok || h.fleet == nil || pod.Spec.NodeName == h.node {
 		return ""
@@ -72,21 +72,21 @@ func (h *hosts) remoteHost(obj Object) string {
 	return pod.Spec.NodeName
 }
 
-// onPodHost calls answer if the pod of the request runs here, and else forwards the request to its host.
-func (s *Server) onPodHost(w http.ResponseWriter, c *call, answer func(http.ResponseWriter, *call, *corev1.Pod) error) error {
-	pod, err := s.pod(c)
+// serveOrForward calls answer if the pod of the request runs here, and else forwards the request to its host.
+func (s *Server) serveOrForward(w http.ResponseWriter, c *call, answer func(http.ResponseWriter, *call, *corev1.Pod) error) error {
+	pod, err := s.requestedPod(c)
 	if err != nil {
 		return err
 	}
 	if node := s.hosts.remoteHost(pod); node != "" {
-		return s.hosts.forward(w, c, node)
+		return s.hosts.forwardToPodHost(w, c, node)
 	}
 	return answer(w, c, pod)
 }
 
-// transport returns the connection to another host. It refuses requests that were forwarded already, since they could circle for
+// transportTo returns the connection to another host. It refuses requests that were forwarded already, since they could circle for
 // ever.
-func (h *hosts) transport(c *call, node string) (http.RoundTripper, error) {
+func (h *hostClient) transportTo(c *call, node string) (http.RoundTripper, error) {
 	if c.user.forwardedBy != "" {
 		return nil, response.Errorf(http.StatusServiceUnavailable, metav1.StatusReasonServiceUnavailable,
 			"%s forwarded this to %s, which leaves it to %s and does not forward it again: one of them has not heard the news yet; try again", c.user.forwardedBy, h.node, node)
@@ -94,7 +94,7 @@ func (h *hosts) transport(c *call, node string) (http.RoundTripper, error) {
 	if !h.isDoor() {
 		return nil, &unreachableError{node, fmt.Sprintf("cannot be reached through %s, which is no door: its certificate was made with --door=false", h.node), http.StatusForbidden}
 	}
-	if h.isLost(node) {
+	if h.isUnreachable(node) {
 		return nil, &unreachableError{node, "cannot be reached: no word comes from there", http.StatusServiceUnavailable}
 	}
 	transport, err := h.fleet.Transport(node)
@@ -104,10 +104,10 @@ func (h *hosts) transport(c *call, node string) (http.RoundTripper, error) {
 	return transport, nil
 }
 
-// forward passes a request on to the pod's host, with streams and upgraded connections. They end when the client goes. That host
+// forwardToPodHost passes a request on to the pod's host, with streams and upgraded connections. They end when the client goes. That host
 // checks the user's role again.
-func (h *hosts) forward(w http.ResponseWriter, c *call, node string) error {
-	err := h.pass(w, c, node)
+func (h *hostClient) forwardToPodHost(w http.ResponseWriter, c *call, node string) error {
+	err := h.forward(w, c, node)
 	var u *unreachableError
 	if errors.As(err, &u) {
 		return u.forPod(c.name)
@@ -115,17 +115,17 @@ func (h *hosts) forward(w http.ResponseWriter, c *call, node string) error {
 	return err
 }
 
-// pass is forward for requests about anything. It returns an *unreachableError when the host cannot be asked.
-func (h *hosts) pass(w http.ResponseWriter, c *call, node string) error {
-	transport, err := h.transport(c, node)
+// forward is forward for requests about anything. It returns an *unreachableError when the host cannot be asked.
+func (h *hostClient) forward(w http.ResponseWriter, c *call, node string) error {
+	transport, err := h.transportTo(c, node)
 	if err != nil {
 		return err
 	}
-	h.log.With(c.user.attrs()...).Debug("forwarded", "to", node, "path", c.URL.Path)
+	h.log.With(c.user.logAttrs()...).Debug("forwarded", "to", node, "path", c.URL.Path)
 	return h.proxy(w, c, node, transport)
 }
 
-func (h *hosts) proxy(w http.ResponseWriter, c *call, node string, transport http.RoundTripper) (err error) {
+func (h *hostClient) proxy(w http.ResponseWriter, c *call, node string, transport http.RoundTripper) (err error) {
 	proxy := &httputil.ReverseProxy{
 		Transport: transport,
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -133,7 +133,7 @@ func (h *hosts) proxy(w http.ResponseWriter, c *call, node string, transport htt
 			h.setUser(r.Out.Header, c.user)
 		},
 		ModifyResponse: func(res *http.Response) error {
-			if c.isUnfit(res.StatusCode) {
+			if c.isNonKeeperResponse(res.StatusCode) {
 				return &unreachableError{node, "answers " + res.Status, http.StatusServiceUnavailable}
 			}
 			for name := range w.Header() {
@@ -183,14 +183,14 @@ type hostRequest struct {
 
 // do sends a request to another host in the caller's name and returns the body of the response. A failure Status comes back as the
 // same error; *unreachableError says that no response came.
-func (h *hosts) do(c *call, node string, q hostRequest) ([]byte, error) {
-	transport, err := h.transport(c, node)
+func (h *hostClient) do(c *call, node string, q hostRequest) ([]byte, error) {
+	transport, err := h.transportTo(c, node)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), q.timeout)
 	defer cancel()
-	r, err := q.build(ctx, node)
+	r, err := q.newHTTPRequest(ctx, node)
 	if err != nil {
 		return nil, err
 	}
@@ -198,7 +198,7 @@ func (h *hosts) do(c *call, node string, q hostRequest) ([]byte, error) {
 	if q.version != "" {
 		r.Header.Set(headerVersion, q.version)
 	}
-	code, answer, err := exchange(transport, r)
+	code, answer, err := roundTrip(transport, r)
 	switch {
 	case ctx.Err() != nil:
 		return nil, &unreachableError{node, fmt.Sprintf("cannot be reached: it did not answer within %s", q.timeout), http.StatusServiceUnavailable}
@@ -220,7 +220,7 @@ func (h *hosts) do(c *call, node string, q hostRequest) ([]byte, error) {
 	return nil, &apierrors.StatusError{ErrStatus: status}
 }
 
-func (q hostRequest) build(ctx context.Context, node string) (*http.Request, error) {
+func (q hostRequest) newHTTPRequest(ctx context.Context, node string) (*http.Request, error) {
 	var body io.Reader
 	if q.body != nil {
 		encoded, err := json.Marshal(q.body)
@@ -242,7 +242,7 @@ func (q hostRequest) build(ctx context.Context, node string) (*http.Request, err
 	return r, nil
 }
 
-func exchange(transport http.RoundTripper, r *http.Request) (code int, answer []byte, err error) {
+func roundTrip(transport http.RoundTripper, r *http.Request) (code int, answer []byte, err error) {
 	res, err := transport.RoundTrip(r)
 	if err != nil {
 		return 0, nil, err

@@ -27,8 +27,8 @@ type change struct {
 	version uint64
 	at      time.Time
 	kind    watch.EventType // Added, Modified or Deleted
-	// now is the state after the change; for a deletion, the last state with the deletion's resourceVersion.
-	now entry
+	// current is the state after the change; for a deletion, the last state with the deletion's resourceVersion.
+	current entry
 	// previous is the state before the change; zero for Added. Only the history still holds it.
 	previous entry
 }
@@ -40,11 +40,11 @@ type history struct {
 	bytes   int // size of the previous states
 }
 
-// record appends a change, drops the oldest ones over the bounds (never the newest), and wakes watchers.
-func (s *resourceStore) record(ch change) {
+// recordChange appends a change, drops the oldest ones over the bounds (never the newest), and wakes watchers.
+func (s *resourceStore) recordChange(ch change) {
 	ch.at = time.Now()
 	if ch.kind != watch.Deleted {
-		s.bytes += ch.now.size()
+		s.bytes += ch.current.size()
 	}
 	s.bytes -= ch.previous.size()
 	h := &s.history
@@ -105,8 +105,8 @@ func (h *history) dropOldest() {
 	}
 }
 
-// after returns the changes after a version.
-func (h *history) after(version uint64) []change {
+// changesAfter returns the changes after a version.
+func (h *history) changesAfter(version uint64) []change {
 	i := sort.Search(len(h.changes), func(i int) bool { return h.changes[i].version > version })
 	return h.changes[i:]
 }

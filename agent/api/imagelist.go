@@ -18,13 +18,13 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 )
 
-// maxAskedAtRisk is how many hosts are asked whether they have an image at risk: people may ask for the fleet's status every other second.
-const maxAskedAtRisk = 20
+// maxAtRiskQueries is how many hosts are asked whether they have an image at risk: people may ask for the fleet's status every other second.
+const maxAtRiskQueries = 20
 
 // listImages answers with the images that DaemonSets run and those that hosts have ready, or only with those at risk. Statuses say who runs what;
 // for the rest the hosts are asked.
 func (s *Server) listImages(w http.ResponseWriter, c *call) error {
-	release, err := s.admit(w, c)
+	release, err := s.acquireSlot(w, c)
 	if err != nil {
 		return err
 	}
@@ -32,11 +32,11 @@ func (s *Server) listImages(w http.ResponseWriter, c *call) error {
 	var images []daemonset.FleetImage
 	switch {
 	case c.URL.Path == pathReady:
-		images, err = s.imagesReady(c, s.node, false)
+		images, err = s.fetchReadyImages(c, s.node, false)
 	case c.URL.Query().Has("atRisk"):
-		images, err = s.imagesAtRisk(c)
+		images, err = s.listImagesAtRisk(c)
 	default:
-		images, err = s.allImages(w, c)
+		images, err = s.listAllImages(w, c)
 	}
 	if err == nil {
 		response.JSON(w, http.StatusOK, images)
@@ -44,7 +44,7 @@ func (s *Server) listImages(w http.ResponseWriter, c *call) error {
 	return err
 }
 
-func (s *Server) allImages(w http.ResponseWriter, c *call) ([]daemonset.FleetImage, error) {
+func (s *Server) listAllImages(w http.ResponseWriter, c *call) ([]daemonset.FleetImage, error) {
 	images, err := s.images.Images(c.Context())
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (s *Server) allImages(w http.ResponseWriter, c *call) ([]daemonset.FleetIma
 	for _, node := range s.cache.List(corev1.Resource("nodes"), "", nil, nil) {
 		hosts = append(hosts, node.GetName())
 	}
-	ready, failed := s.allImagesReady(c, hosts)
+	ready, failed := s.collectReadyImages(c, hosts)
 	if len(failed) > 0 {
 		response.Warn(w, []string{"which images are prepared there is not known: " + failedHostsText(failed)})
 	}
@@ -62,8 +62,8 @@ func (s *Server) allImages(w http.ResponseWriter, c *call) ([]daemonset.FleetIma
 	return images, nil
 }
 
-// imagesAtRisk names an image only if other hosts that need it have answered that they do not have it.
-func (s *Server) imagesAtRisk(c *call) ([]daemonset.FleetImage, error) {
+// listImagesAtRisk names an image only if other hosts that need it have answered that they do not have it.
+func (s *Server) listImagesAtRisk(c *call) ([]daemonset.FleetImage, error) {
 	none := []daemonset.FleetImage{}
 	if !s.hosts.isDoor() { // it may ask no other host
 		return none, nil
@@ -73,22 +73,22 @@ func (s *Server) imagesAtRisk(c *call) ([]daemonset.FleetImage, error) {
 		return nil, err
 	}
 	var hosts []string
-	most := maxAskedAtRisk / max(len(images), 1)
+	most := maxAtRiskQueries / max(len(images), 1)
 	images = slices.DeleteFunc(images, func(i daemonset.FleetImage) bool {
-		needing := s.hostsNeeding(i, most)
+		needing := s.sampleHostsNeeding(i, most)
 		hosts = append(hosts, needing...)
 		return len(needing) == 0
 	})
 	slices.Sort(hosts)
-	ready, failed := s.allImagesReady(c, slices.Compact(hosts))
+	ready, failed := s.collectReadyImages(c, slices.Compact(hosts))
 	if len(failed) > 0 {
 		return none, nil
 	}
 	return slices.DeleteFunc(daemonset.AddPrepared(images, ready), func(i daemonset.FleetImage) bool { return i.Registry == "" || len(i.Prepared) > 0 }), nil
 }
 
-// hostsNeeding draws hosts that are to run an image and do not. Those that are not heard have a taint, which keeps them out.
-func (s *Server) hostsNeeding(image daemonset.FleetImage, most int) (hosts []string) {
+// sampleHostsNeeding draws hosts that are to run an image and do not. Those that are not heard have a taint, which keeps them out.
+func (s *Server) sampleHostsNeeding(image daemonset.FleetImage, most int) (hosts []string) {
 	nodes := s.cache.List(corev1.Resource("nodes"), "", nil, nil)
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	for _, name := range image.DaemonSets {
@@ -107,8 +107,8 @@ func (s *Server) hostsNeeding(image daemonset.FleetImage, most int) (hosts []str
 	return hosts
 }
 
-// allImagesReady asks hosts which images they have that no container runs.
-func (s *Server) allImagesReady(c *call, hosts []string) (ready []daemonset.FleetImage, failed []failedHost) {
+// collectReadyImages asks hosts which images they have that no container runs.
+func (s *Server) collectReadyImages(c *call, hosts []string) (ready []daemonset.FleetImage, failed []failedHost) {
 	ctx, cancel := context.WithTimeout(c.Context(), usageTimeout)
 	defer cancel()
 	asking := *c
@@ -118,7 +118,7 @@ func (s *Server) allImagesReady(c *call, hosts []string) (ready []daemonset.Flee
 	group.SetLimit(maxParallelUsage)
 	for _, host := range hosts {
 		group.Go(func() error {
-			images, err := s.imagesReady(&asking, host, len(hosts) > maxParallelUsage)
+			images, err := s.fetchReadyImages(&asking, host, len(hosts) > maxParallelUsage)
 			mu.Lock()
 			defer mu.Unlock()
 			if ready = append(ready, images...); err != nil {
@@ -132,9 +132,9 @@ func (s *Server) allImagesReady(c *call, hosts []string) (ready []daemonset.Flee
 	return ready, failed
 }
 
-// imagesReady asks one host, with the query parameter received also how much it got of its images from where: such entries are no prepared ones.
+// fetchReadyImages asks one host, with the query parameter received also how much it got of its images from where: such entries are no prepared ones.
 // Hosts of earlier releases do not know the path, or not the parameter.
-func (s *Server) imagesReady(c *call, host string, once bool) (list []daemonset.FleetImage, err error) {
+func (s *Server) fetchReadyImages(c *call, host string, once bool) (list []daemonset.FleetImage, err error) {
 	query := url.Values{}
 	if c.URL.Query().Has("received") {
 		query.Set("received", "true")

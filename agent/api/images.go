@@ -52,14 +52,14 @@ const (
 	// pathReady lists the images that this host alone has ready (GET), with received also what it got of its images. Other hosts ask for them.
 	pathReady = pathImages + "/ready"
 
-	// maxArchive is the largest archive in bytes; what the disk has room for is less as a rule.
-	maxArchive = 1 << 40
-	// pullsAsked is how many hosts are asked at the same time to pull an image. Those that wait for their turn have more sources.
-	pullsAsked = 64
-	// pullWithin bounds the time that a host may take to pull an image.
-	pullWithin = time.Hour
-	// sendsWithin is how long a client may send nothing of its archive.
-	sendsWithin = 2 * time.Minute
+	// maxArchiveBytes is the largest archive in bytes; what the disk has room for is less as a rule.
+	maxArchiveBytes = 1 << 40
+	// maxParallelPulls is how many hosts are asked at the same time to pull an image. Those that wait for their turn have more sources.
+	maxParallelPulls = 64
+	// pullTimeout bounds the time that a host may take to pull an image.
+	pullTimeout = time.Hour
+	// uploadIdleTimeout is how long a client may send nothing of its archive.
+	uploadIdleTimeout = 2 * time.Minute
 )
 
 func isImagesPath(path string) bool { return path == pathImages || path == pathPull }
@@ -72,7 +72,7 @@ func (s *Server) serveImages(w http.ResponseWriter, c *call) error {
 		w.Header().Set("Allow", map[string]string{pathImages: "GET, POST", pathPull: http.MethodPost, pathReady: http.MethodGet}[c.URL.Path])
 		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
 	case c.user.role < admin:
-		return c.forbiddenPath(admin)
+		return c.errForbiddenPath(admin)
 	}
 	if _, err := c.createOptions(); err != nil {
 		return err
@@ -80,47 +80,47 @@ func (s *Server) serveImages(w http.ResponseWriter, c *call) error {
 	if c.dryRun {
 		return apierrors.NewBadRequest("dryRun is not served here")
 	}
-	release, ok := s.longRunning.Acquire(c.user.authenticated().name)
+	release, ok := s.longRunning.Acquire(c.user.realUser().name)
 	if !ok {
 		return apierrors.NewTooManyRequests("Too many requests, please try again later.", 1)
 	}
 	defer release()
 	setDeadlines(w, time.Time{}, time.Time{})
 	if c.URL.Path == pathPull {
-		return s.pull(w, c)
+		return s.servePull(w, c)
 	}
 	size := max(c.ContentLength, 0)
 	if text := c.URL.Query().Get("size"); text != "" { // client-go sends a file without its length
 		n, err := strconv.ParseInt(text, 10, 64)
-		if err != nil || n < 0 || n > maxArchive {
-			return apierrors.NewBadRequest(fmt.Sprintf("the query parameter size is no number of bytes up to %d: %q", int64(maxArchive), text))
+		if err != nil || n < 0 || n > maxArchiveBytes {
+			return apierrors.NewBadRequest(fmt.Sprintf("the query parameter size is no number of bytes up to %d: %q", int64(maxArchiveBytes), text))
 		}
 		size = n
 	}
-	body := &patientBody{http.MaxBytesReader(w, c.Body, maxArchive), http.NewResponseController(w)}
-	done, err := s.images.ImportImages(c.Context(), body, size, c.user.authenticated().name)
+	body := &idleTimeoutReader{http.MaxBytesReader(w, c.Body, maxArchiveBytes), http.NewResponseController(w)}
+	done, err := s.images.ImportImages(c.Context(), body, size, c.user.realUser().name)
 	if err != nil {
 		return apierrors.NewBadRequest(strings.Join(append(done, "cannot import the archive: "+err.Error()), "; "))
 	}
-	succeed(w, strings.Join(done, "\n"))
+	writeSuccess(w, strings.Join(done, "\n"))
 	return nil
 }
 
-func succeed(w http.ResponseWriter, done string) {
+func writeSuccess(w http.ResponseWriter, done string) {
 	response.JSON(w, http.StatusOK, metav1.Status{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusSuccess, Message: done, Code: http.StatusOK,
 	})
 }
 
-// patientBody reads a body of any length, as long as the client goes on sending. Between reads there is no deadline: the server looks then
+// idleTimeoutReader reads a body of any length, as long as the client goes on sending. Between reads there is no deadline: the server looks then
 // whether the client leaves, and would end the request at the deadline, while the images are unpacked.
-type patientBody struct {
+type idleTimeoutReader struct {
 	io.Reader
 	deadlines *http.ResponseController
 }
 
-func (b *patientBody) Read(p []byte) (int, error) {
-	_ = b.deadlines.SetReadDeadline(time.Now().Add(sendsWithin)) // unsupported only by test recorders
+func (b *idleTimeoutReader) Read(p []byte) (int, error) {
+	_ = b.deadlines.SetReadDeadline(time.Now().Add(uploadIdleTimeout)) // unsupported only by test recorders
 	defer func() { _ = b.deadlines.SetReadDeadline(time.Time{}) }()
 	return b.Reader.Read(p)
 }
@@ -133,9 +133,9 @@ type PulledImage struct {
 	Error  string `json:"error,omitempty"`
 }
 
-// pull has the selected hosts pull an image, all the same one. It answers with a line for each host as soon as that is done. Another host that
+// servePull has the selected hosts pull an image, all the same one. It answers with a line for each host as soon as that is done. Another host that
 // forwards such a request means this host alone.
-func (s *Server) pull(w http.ResponseWriter, c *call) error {
+func (s *Server) servePull(w http.ResponseWriter, c *call) error {
 	query := c.URL.Query()
 	ref, digest := query.Get("image"), query.Get("digest")
 	if ref == "" {
@@ -167,10 +167,10 @@ func (s *Server) pull(w http.ResponseWriter, c *call) error {
 	go func() {
 		defer close(lines)
 		var group errgroup.Group
-		group.SetLimit(pullsAsked)
+		group.SetLimit(maxParallelPulls)
 		for _, node := range nodes {
 			group.Go(func() error {
-				lines <- s.pullOn(c, node.GetName(), ref, digest)
+				lines <- s.pullOnHost(c, node.GetName(), ref, digest)
 				return nil
 			})
 		}
@@ -186,8 +186,8 @@ func (s *Server) pull(w http.ResponseWriter, c *call) error {
 	return nil
 }
 
-// pullOn has one host pull an image.
-func (s *Server) pullOn(c *call, node, ref, digest string) PulledImage {
+// pullOnHost has one host pull an image.
+func (s *Server) pullOnHost(c *call, node, ref, digest string) PulledImage {
 	done := PulledImage{Host: node, Digest: digest}
 	var err error
 	if node == s.node {
@@ -195,7 +195,7 @@ func (s *Server) pullOn(c *call, node, ref, digest string) PulledImage {
 	} else {
 		var answer []byte
 		answer, err = s.hosts.do(c, node, hostRequest{
-			method: http.MethodPost, path: pathPull, query: url.Values{"image": {ref}, "digest": {digest}}, timeout: pullWithin,
+			method: http.MethodPost, path: pathPull, query: url.Values{"image": {ref}, "digest": {digest}}, timeout: pullTimeout,
 		})
 		if err == nil {
 			err = json.Unmarshal(answer, &done)

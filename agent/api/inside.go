@@ -8,25 +8,25 @@ import (
 	"sync"
 )
 
-// insideKey marks the requests that this agent sends to itself.
-type insideKey struct{}
+// loopbackKey marks the requests that this agent sends to itself.
+type loopbackKey struct{}
 
-// insideUser is the name of this agent among the callers.
-const insideUser = "picketd"
+// loopbackUser is the name of this agent among the callers.
+const loopbackUser = "picketd"
 
 // Inside returns a transport for a part of this agent that calls the API without a connection. With a request of a client, which has come to
 // another server of this agent, the calls are that client's. With nil they are the agent's own, which may do what viewers may.
-func (s *Server) Inside(client *http.Request) http.RoundTripper { return inside{s, client} }
+func (s *Server) Inside(client *http.Request) http.RoundTripper { return loopbackTransport{s, client} }
 
-type inside struct {
+type loopbackTransport struct {
 	server *Server
 	client *http.Request
 }
 
-func (i inside) RoundTrip(r *http.Request) (*http.Response, error) {
+func (i loopbackTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(r.Context())
 	if i.client == nil {
-		ctx = context.WithValue(ctx, insideKey{}, true)
+		ctx = context.WithValue(ctx, loopbackKey{}, true)
 	}
 	asked := r.Clone(ctx)
 	asked.RequestURI = r.URL.RequestURI()
@@ -37,7 +37,7 @@ func (i inside) RoundTrip(r *http.Request) (*http.Response, error) {
 		asked.Body = http.NoBody
 	}
 	out, in := io.Pipe()
-	w := &insideWriter{header: http.Header{}, body: in, answered: make(chan *http.Response, 1)}
+	w := &loopbackWriter{header: http.Header{}, body: in, response: make(chan *http.Response, 1)}
 	go func() {
 		defer func() {
 			if recover() != nil { // http.ErrAbortHandler: the server has given up in the middle
@@ -46,11 +46,11 @@ func (i inside) RoundTrip(r *http.Request) (*http.Response, error) {
 			w.WriteHeader(http.StatusOK)
 			_ = in.Close() // never fails
 		}()
-		i.server.serve(w, asked)
+		i.server.serveHTTP(w, asked)
 	}()
 	select {
-	case response := <-w.answered:
-		response.Body, response.Request = &insideBody{out, cancel}, r
+	case response := <-w.response:
+		response.Body, response.Request = &loopbackBody{out, cancel}, r
 		return response, nil
 	case <-r.Context().Done():
 		cancel()
@@ -59,39 +59,39 @@ func (i inside) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// insideBody ends the request when it is closed.
-type insideBody struct {
+// loopbackBody ends the request when it is closed.
+type loopbackBody struct {
 	*io.PipeReader
 	cancel context.CancelFunc
 }
 
-func (b *insideBody) Close() error {
+func (b *loopbackBody) Close() error {
 	b.cancel()
 	return b.PipeReader.Close()
 }
 
-// insideWriter passes on what is written as soon as somebody reads it.
-type insideWriter struct {
+// loopbackWriter passes on what is written as soon as somebody reads it.
+type loopbackWriter struct {
 	header   http.Header
 	body     *io.PipeWriter
 	once     sync.Once
-	answered chan *http.Response
+	response chan *http.Response
 }
 
-func (w *insideWriter) Header() http.Header { return w.header }
+func (w *loopbackWriter) Header() http.Header { return w.header }
 
-func (w *insideWriter) WriteHeader(code int) {
+func (w *loopbackWriter) WriteHeader(code int) {
 	w.once.Do(func() {
-		w.answered <- &http.Response{
+		w.response <- &http.Response{
 			StatusCode: code, Status: http.StatusText(code), Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: maps.Clone(w.header), ContentLength: -1,
 		}
 	})
 }
 
-func (w *insideWriter) Write(text []byte) (int, error) {
+func (w *loopbackWriter) Write(text []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
 	return w.body.Write(text)
 }
 
 // Flush implements http.Flusher.
-func (w *insideWriter) Flush() { w.WriteHeader(http.StatusOK) }
+func (w *loopbackWriter) Flush() { w.WriteHeader(http.StatusOK) }

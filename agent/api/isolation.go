@@ -12,8 +12,8 @@ type writeWarner interface {
 	WriteWarning() string
 }
 
-// warnOfIsolation adds the fleet's warning to the response to a request that changes something.
-func warnOfIsolation(w http.ResponseWriter, c *call, fleet Fleet) {
+// addIsolationWarning adds the fleet's warning to the response to a request that changes something.
+func addIsolationWarning(w http.ResponseWriter, c *call, fleet Fleet) {
 	review := c.resource != nil && c.resource.Table == nil
 	if c.Method == http.MethodGet || c.Method == http.MethodHead || c.isStream() || review || c.user.anonymous {
 		return

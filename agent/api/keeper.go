@@ -18,8 +18,8 @@ import (
 
 // Clients write Leases, to elect a leader among them, and Events. One host keeps both for the fleet (Options.Keeper), in memory.
 
-// isKept reports whether the keeper answers a request: any about Leases, and writes of Events. Every host lists the Events of all.
-func (c *call) isKept() bool {
+// isForKeeper reports whether the keeper answers a request: any about Leases, and writes of Events. Every host lists the Events of all.
+func (c *call) isForKeeper() bool {
 	switch c.resource.storedAs().GroupResource() {
 	case coordinationv1.Resource("leases"):
 		return true
@@ -29,9 +29,9 @@ func (c *call) isKept() bool {
 	return false
 }
 
-// passToKeeper passes a request on to the keeper. done is false when this host has to answer it: it is the keeper or, for Events, the
+// forwardToKeeper passes a request on to the keeper. done is false when this host has to answer it: it is the keeper or, for Events, the
 // keeper cannot take them.
-func (h *hosts) passToKeeper(w http.ResponseWriter, c *call) (done bool, err error) {
+func (h *hostClient) forwardToKeeper(w http.ResponseWriter, c *call) (done bool, err error) {
 	if h.fleet == nil || h.keeper == nil {
 		return false, nil
 	}
@@ -43,31 +43,31 @@ func (h *hosts) passToKeeper(w http.ResponseWriter, c *call) (done bool, err err
 		if err != nil || c.user.forwardedBy != "" || !h.isDoor() {
 			return false, nil
 		}
-		return h.passEvent(w, c, keeper)
+		return h.forwardEvent(w, c, keeper)
 	}
 	if err != nil {
 		err = response.Errorf(http.StatusServiceUnavailable, metav1.StatusReasonServiceUnavailable, "no host keeps the fleet's Leases now: %v", err)
 	} else {
-		err = h.pass(w, c, keeper)
+		err = h.forward(w, c, keeper)
 	}
 	var u *unreachableError
 	if errors.As(err, &u) {
 		err = response.Errorf(u.code, metav1.StatusReasonServiceUnavailable, "the fleet's Leases are kept by %s, which %s", u.node, u.reason)
 	}
 	if err != nil && c.verb == verbList {
-		return true, h.listNoLeases(w, c, err)
+		return true, h.writeEmptyLeaseList(w, c, err)
 	}
 	return true, err
 }
 
-// passEvent leaves the request as it was when the keeper cannot take the event.
-func (h *hosts) passEvent(w http.ResponseWriter, c *call, keeper string) (done bool, err error) {
-	body, err := c.body(w)
+// forwardEvent leaves the request as it was when the keeper cannot take the event.
+func (h *hostClient) forwardEvent(w http.ResponseWriter, c *call, keeper string) (done bool, err error) {
+	body, err := c.readBody(w)
 	if err != nil {
 		return true, err
 	}
 	c.Body = io.NopCloser(bytes.NewReader(body))
-	err = h.pass(w, c, keeper)
+	err = h.forward(w, c, keeper)
 	if u := (*unreachableError)(nil); errors.As(err, &u) {
 		c.Body = io.NopCloser(bytes.NewReader(body))
 		return false, nil
@@ -75,18 +75,18 @@ func (h *hosts) passEvent(w http.ResponseWriter, c *call, keeper string) (done b
 	return true, err
 }
 
-// listNoLeases answers a list that the keeper cannot answer. Some clients list all kinds that there are, and give up when one fails.
-func (h *hosts) listNoLeases(w http.ResponseWriter, c *call, why error) error {
+// writeEmptyLeaseList answers a list that the keeper cannot answer. Some clients list all kinds that there are, and give up when one fails.
+func (h *hostClient) writeEmptyLeaseList(w http.ResponseWriter, c *call, why error) error {
 	response.Warn(w, []string{"no Leases are shown: " + why.Error()})
 	l := list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String(), items: slices.Values([]Object(nil))}
-	l.ResourceVersion = formatVersion(h.cache.version())
+	l.ResourceVersion = formatVersion(h.cache.currentVersion())
 	return c.writeList(w, l)
 }
 
-// isUnfit reports whether the keeper's answer is that of an earlier release, which has no Leases and takes no Events, or of a host that is
+// isNonKeeperResponse reports whether the keeper's answer is that of an earlier release, which has no Leases and takes no Events, or of a host that is
 // not the keeper.
-func (c *call) isUnfit(code int) bool {
-	if !c.isKept() {
+func (c *call) isNonKeeperResponse(code int) bool {
+	if !c.isForKeeper() {
 		return false
 	}
 	if c.resource.Kind == "Event" {
@@ -96,7 +96,7 @@ func (c *call) isUnfit(code int) bool {
 }
 
 // eventKeeper returns the host that keeps the events of clients; "" when there is none that this host may ask.
-func (h *hosts) eventKeeper() string {
+func (h *hostClient) eventKeeper() string {
 	if h.keeper == nil || !h.isDoor() {
 		return ""
 	}
@@ -104,8 +104,8 @@ func (h *hosts) eventKeeper() string {
 	return keeper
 }
 
-// agentsEvent matches the names that agents give their events, and client-go too.
-var agentsEvent = regexp.MustCompile(`\.[0-9a-f]{16}$`)
+// generatedEventName matches the names that agents give their events, and client-go too.
+var generatedEventName = regexp.MustCompile(`\.[0-9a-f]{16}$`)
 
 // findEvent returns an event that another host has: the keeper or, when the name is like that of an agent's event, any.
 func (s *Server) findEvent(w http.ResponseWriter, c *call) (Object, error) {
@@ -122,13 +122,13 @@ func (s *Server) findEvent(w http.ResponseWriter, c *call) (Object, error) {
 	var found []Object
 	if i := slices.Index(others, keeper); i >= 0 {
 		others = slices.Delete(others, i, i+1)
-		found, _ = s.events.collect(w, &one, []string{keeper}, nil, s.cache.version())
+		found, _ = s.events.collectFromHosts(w, &one, []string{keeper}, nil, s.cache.currentVersion())
 	}
-	if len(found) == 0 && agentsEvent.MatchString(c.name) {
-		found, _ = s.events.collect(w, &one, others, nil, s.cache.version())
+	if len(found) == 0 && generatedEventName.MatchString(c.name) {
+		found, _ = s.events.collectFromHosts(w, &one, others, nil, s.cache.currentVersion())
 	}
 	if len(found) == 0 {
-		return c.current(s.cache) // not found
+		return c.cachedObject(s.cache) // not found
 	}
 	return found[0], nil
 }

@@ -24,7 +24,7 @@ import (
 // annotationDefaultContainer names the container that logs and exec use when the request names none.
 const annotationDefaultContainer = "kubectl.kubernetes.io/default-container"
 
-func (cs *containers) logs(w http.ResponseWriter, c *call, pod *corev1.Pod) error {
+func (cs *containerHandler) logs(w http.ResponseWriter, c *call, pod *corev1.Pod) error {
 	opts, err := logOptions(c.URL.Query(), c.name)
 	if err != nil {
 		return err
@@ -38,7 +38,7 @@ func (cs *containers) logs(w http.ResponseWriter, c *call, pod *corev1.Pod) erro
 	endedEarly := func(err error) {
 		cs.log.Debug("log ended early", "pod", c.name, "container", opts.Container, "error", err)
 	}
-	if stream.IsSocket(c.Request) {
+	if stream.IsWebSocket(c.Request) {
 		stream.ServeOutput(c.Context(), w, c.Request, func(ctx context.Context, out io.Writer) {
 			if err := cs.backend.Logs(ctx, pod, opts, out); err != nil {
 				endedEarly(err)
@@ -60,9 +60,9 @@ func (cs *containers) logs(w http.ResponseWriter, c *call, pod *corev1.Pod) erro
 	return nil
 }
 
-// pod returns the pod that the request names.
-func (s *Server) pod(c *call) (*corev1.Pod, error) {
-	obj, err := c.current(s.cache)
+// requestedPod returns the pod that the request names.
+func (s *Server) requestedPod(c *call) (*corev1.Pod, error) {
+	obj, err := c.cachedObject(s.cache)
 	if err != nil {
 		return nil, err
 	}
@@ -98,16 +98,16 @@ func (l *logWriter) Write(p []byte) (int, error) {
 
 // logOptions reads PodLogOptions from the query and checks them as Kubernetes does.
 func logOptions(q url.Values, pod string) (*corev1.PodLogOptions, error) {
-	p := parameters{values: q}
+	p := queryParser{values: q}
 	opts := &corev1.PodLogOptions{
 		Container:    q.Get("container"),
-		Follow:       p.boolean("follow"),
-		Previous:     p.boolean("previous"),
-		Timestamps:   p.boolean("timestamps"),
-		SinceSeconds: p.number("sinceSeconds", 1),
-		SinceTime:    p.time("sinceTime"),
-		TailLines:    p.number("tailLines", 0),
-		LimitBytes:   p.number("limitBytes", 1),
+		Follow:       p.parseBool("follow"),
+		Previous:     p.parseBool("previous"),
+		Timestamps:   p.parseBool("timestamps"),
+		SinceSeconds: p.parseInt("sinceSeconds", 1),
+		SinceTime:    p.parseTime("sinceTime"),
+		TailLines:    p.parseInt("tailLines", 0),
+		LimitBytes:   p.parseInt("limitBytes", 1),
 	}
 	if opts.SinceSeconds != nil && opts.SinceTime != nil {
 		p.errs = append(p.errs, field.Forbidden(field.NewPath(""), "at most one of `sinceTime` or `sinceSeconds` may be specified"))
@@ -127,14 +127,14 @@ func logOptions(q url.Values, pod string) (*corev1.PodLogOptions, error) {
 	return opts, nil
 }
 
-// parameters parses typed query parameters and collects the errors.
-type parameters struct {
+// queryParser parses typed query parameters and collects the errors.
+type queryParser struct {
 	values url.Values
 	errs   field.ErrorList
 }
 
-// boolean is true for a parameter that is there and neither "0" nor "false", as in Kubernetes.
-func (p *parameters) boolean(name string) bool {
+// parseBool is true for a parameter that is there and neither "0" nor "false", as in Kubernetes.
+func (p *queryParser) parseBool(name string) bool {
 	if !p.values.Has(name) {
 		return false
 	}
@@ -142,7 +142,7 @@ func (p *parameters) boolean(name string) bool {
 	return v != "0" && !strings.EqualFold(v, "false")
 }
 
-func (p *parameters) number(name string, least int64) *int64 {
+func (p *queryParser) parseInt(name string, least int64) *int64 {
 	v := p.values.Get(name)
 	if v == "" {
 		return nil
@@ -159,7 +159,7 @@ func (p *parameters) number(name string, least int64) *int64 {
 	return &n
 }
 
-func (p *parameters) time(name string) *metav1.Time {
+func (p *queryParser) parseTime(name string) *metav1.Time {
 	v := p.values.Get(name)
 	if v == "" {
 		return nil

@@ -46,8 +46,8 @@ func Manage(before, after Object, manager string) {
 	fields.UpdateNoErrors(before, after, managerName(manager))
 }
 
-// unchanged reports whether a write changes nothing but the time of its field manager.
-func unchanged(before, after Object) bool {
+// isNoOpUpdate reports whether a write changes nothing but the time of its field manager.
+func isNoOpUpdate(before, after Object) bool {
 	was, now := before.GetManagedFields(), after.GetManagedFields()
 	if !slices.EqualFunc(was, now, func(a, b metav1.ManagedFieldsEntry) bool {
 		b.Time = a.Time
@@ -116,8 +116,8 @@ func (defaulter) Default(obj runtime.Object) {
 	}
 }
 
-// manager returns the field manager of a request: the parameter fieldManager, or the program in the User-Agent.
-func (c *call) manager(opts writeOptions) string {
+// fieldManager returns the field manager of a request: the parameter fieldManager, or the program in the User-Agent.
+func (c *call) fieldManager(opts writeOptions) string {
 	if opts.manager != "" {
 		return opts.manager
 	}

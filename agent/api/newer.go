@@ -21,20 +21,20 @@ type Newer struct {
 	Refusal error
 }
 
-// changeOnNewerHost passes an update or patch to a host that knows all fields of the object. When none can be reached, the change
+// updateOnNewerHost passes an update or patch to a host that knows all fields of the object. When none can be reached, the change
 // is refused.
-func (o *objectWriter) changeOnNewerHost(w http.ResponseWriter, c *call, newer *Newer) error {
+func (o *objectWriter) updateOnNewerHost(w http.ResponseWriter, c *call, newer *Newer) error {
 	if c.user.forwardedBy != "" {
 		return newer.Refusal // the forwarding door asks the next host
 	}
-	body, err := c.body(w)
+	body, err := c.readBody(w)
 	if err != nil {
 		return err
 	}
 	if !json.Valid(body) {
 		return response.ErrUnsupportedMediaType(response.MediaJSON)
 	}
-	known, err := c.current(o.cache)
+	known, err := c.cachedObject(o.cache)
 	if err != nil {
 		return err
 	}
@@ -59,18 +59,18 @@ func (o *objectWriter) changeOnNewerHost(w http.ResponseWriter, c *call, newer *
 		}
 		made.SetResourceVersion(known.GetResourceVersion())
 		if manifest.Default(made); !c.dryRun {
-			if made, err = o.awaitCached(c, made, func(shown Object) bool { return sameContent(shown, made) }); err != nil {
+			if made, err = o.waitForCache(c, made, func(shown Object) bool { return hasSameContent(shown, made) }); err != nil {
 				return err
 			}
 		}
-		o.log.With(c.user.attrs()...).Info("another host has written an object with fields that this one does not know", "host", node, "resource", c.resource.Name, "namespace", c.namespace, "name", c.name)
+		o.log.With(c.user.logAttrs()...).Info("another host has written an object with fields that this one does not know", "host", node, "resource", c.resource.Name, "namespace", c.namespace, "name", c.name)
 		return c.writeObject(w, http.StatusOK, made)
 	}
 	return newer.Refusal
 }
 
-// sameContent compares an object as two hosts show it, without status, managed fields and resourceVersion.
-func sameContent(a, b Object) bool {
+// hasSameContent compares an object as two hosts show it, without status, managed fields and resourceVersion.
+func hasSameContent(a, b Object) bool {
 	a, b = a.DeepCopyObject().(Object), b.DeepCopyObject().(Object)
 	for _, o := range []Object{a, b} {
 		o.SetResourceVersion("")
@@ -85,7 +85,7 @@ func sameContent(a, b Object) bool {
 func (o *objectWriter) updateOrPatch(w http.ResponseWriter, c *call) error {
 	known, _ := o.cache.Get(c.resource.GroupResource(), c.namespace, c.name) // server-side apply may create it
 	if node := o.remoteHost(known); node != "" {
-		return o.changeRemote(w, c, node, known)
+		return o.updateRemote(w, c, node, known)
 	}
 	if o.newer != nil && known != nil {
 		newer, err := o.newer(c.Context(), c.resource.GroupResource(), c.namespace, c.name)
@@ -93,7 +93,7 @@ func (o *objectWriter) updateOrPatch(w http.ResponseWriter, c *call) error {
 			return err
 		}
 		if newer != nil {
-			return o.changeOnNewerHost(w, c, newer)
+			return o.updateOnNewerHost(w, c, newer)
 		}
 	}
 	if c.verb == verbUpdate {

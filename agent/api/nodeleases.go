@@ -17,7 +17,7 @@ func (c *call) isNodeLease() bool {
 	return c.resource.Kind == "Lease" && c.namespace == corev1.NamespaceNodeLease
 }
 
-func (s *Server) nodeLeases(w http.ResponseWriter, c *call) error {
+func (s *Server) serveNodeLeases(w http.ResponseWriter, c *call) error {
 	nodes := corev1.Resource("nodes")
 	switch c.verb {
 	case verbGet:
@@ -42,7 +42,7 @@ func (s *Server) nodeLeases(w http.ResponseWriter, c *call) error {
 			}
 		}
 		l := list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String(), items: slices.Values(leases)}
-		l.ResourceVersion = formatVersion(s.cache.version())
+		l.ResourceVersion = formatVersion(s.cache.currentVersion())
 		return c.writeList(w, l)
 	}
 	return apierrors.NewMethodNotSupported(c.resource.GroupResource(), c.verb)
@@ -51,7 +51,7 @@ func (s *Server) nodeLeases(w http.ResponseWriter, c *call) error {
 // nodeLease returns a Lease whose renewTime is now, or the time when the fleet lost contact with the host.
 func (s *Server) nodeLease(node *corev1.Node) Object {
 	heard := metav1.NowMicro()
-	if s.hosts.isLost(node.Name) {
+	if s.hosts.isUnreachable(node.Name) {
 		heard = metav1.NewMicroTime(readyCondition(node).LastTransitionTime.Time)
 	}
 	return &coordinationv1.Lease{

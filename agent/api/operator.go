@@ -41,7 +41,7 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 		allowed += ", and cordon"
 	case *appsv1.DaemonSet:
 		now := rest.(*appsv1.DaemonSet)
-		if restartOnly(was, now) || o.isRevision(was, now) {
+		if isRestartOnly(was, now) || o.isRevision(was, now) {
 			now.Spec.Template = was.Spec.Template
 		}
 		allowed += ", restart and undo"
@@ -52,8 +52,8 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 	return ""
 }
 
-// restartOnly reports whether the templates differ at most in the restart annotation.
-func restartOnly(a, b *appsv1.DaemonSet) bool {
+// isRestartOnly reports whether the templates differ at most in the restart annotation.
+func isRestartOnly(a, b *appsv1.DaemonSet) bool {
 	return apiequality.Semantic.DeepEqual(withoutRestart(a), withoutRestart(b))
 }
 

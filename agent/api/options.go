@@ -91,7 +91,7 @@ func listOptions(q url.Values) (metav1.ListOptions, error) {
 // Unknown fields of a newer client cause a warning, not an error.
 func (c *call) deleteOptions(w http.ResponseWriter) (metav1.DeleteOptions, error) {
 	var o metav1.DeleteOptions
-	body, err := c.body(w)
+	body, err := c.readBody(w)
 	if err != nil {
 		return o, err
 	}

@@ -15,16 +15,16 @@ import (
 
 var sameOrigin = http.NewCrossOriginProtection()
 
-// checkSite refuses requests that a browser sends for a page of another site. Such a page could otherwise act with the certificate that its
+// checkCrossOrigin refuses requests that a browser sends for a page of another site. Such a page could otherwise act with the certificate that its
 // reader has in the browser. Pages cannot set the two headers that programs and proxies are known by. A proxy lets its own pages in, and has to
 // keep others out; `kubectl proxy` does not, so what comes through a proxy on the reader's machine has to be from a page of that machine.
-func checkSite(r *http.Request) error {
+func checkCrossOrigin(r *http.Request) error {
 	through := r.Header.Get("X-Forwarded-For")
-	if !strings.HasPrefix(r.UserAgent(), "Mozilla/") || through != "" && (!isLocal(strings.Split(through, ",")...) || hasLocalOrigin(r)) {
+	if !strings.HasPrefix(r.UserAgent(), "Mozilla/") || through != "" && (!areLoopbackHosts(strings.Split(through, ",")...) || hasLocalOrigin(r)) {
 		return nil
 	}
 	asked := r
-	if stream.IsSocket(r) { // it is a GET, but the page may read the answers, and send more
+	if stream.IsWebSocket(r) { // it is a GET, but the page may read the answers, and send more
 		asked = r.Clone(r.Context())
 		asked.Method = http.MethodPost
 	}
@@ -36,11 +36,11 @@ func checkSite(r *http.Request) error {
 
 func hasLocalOrigin(r *http.Request) bool {
 	origin, err := url.Parse(r.Header.Get("Origin"))
-	return err == nil && isLocal(origin.Hostname())
+	return err == nil && areLoopbackHosts(origin.Hostname())
 }
 
-// isLocal reports whether all hosts are the machine itself.
-func isLocal(hosts ...string) bool {
+// areLoopbackHosts reports whether all hosts are the machine itself.
+func areLoopbackHosts(hosts ...string) bool {
 	return !slices.ContainsFunc(hosts, func(host string) bool {
 		ip := net.ParseIP(strings.TrimSpace(host))
 		return host != "localhost" && (ip == nil || !ip.IsLoopback())

@@ -21,7 +21,7 @@ import (
 // this host's resourceVersions, since clients watch here.
 
 // getRemote returns a pod as its host reports it. When that host cannot be reached it returns the cached pod, with a warning.
-func (h *hosts) getRemote(w http.ResponseWriter, c *call, known Object, node string) (Object, error) {
+func (h *hostClient) getRemote(w http.ResponseWriter, c *call, known Object, node string) (Object, error) {
 	answer, err := h.do(c, node, hostRequest{method: http.MethodGet, path: podPath(c), timeout: remoteReadTimeout})
 	var u *unreachableError
 	if errors.As(err, &u) {
@@ -69,7 +69,7 @@ func decodePodOrStatus(answer []byte, known Object, node string) (Object, error)
 }
 
 // deleteRemote deletes a pod through its host. terminating reports that the pod has yet to stop.
-func (h *hosts) deleteRemote(c *call, node string, known Object, opts metav1.DeleteOptions) (last Object, terminating bool, err error) {
+func (h *hostClient) deleteRemote(c *call, node string, known Object, opts metav1.DeleteOptions) (last Object, terminating bool, err error) {
 	if p := opts.Preconditions; p != nil && p.ResourceVersion != nil {
 		if *p.ResourceVersion != known.GetResourceVersion() {
 			return nil, false, response.ErrModified(c.resource.GroupResource(), c.name)
@@ -97,8 +97,8 @@ func (h *hosts) deleteRemote(c *call, node string, known Object, opts metav1.Del
 // Clients write pods with kubectl debug (an ephemeral container, or a pod without a DaemonSet), label and annotate. The pod's host carries
 // out these writes.
 
-// changeRemote passes an update or patch of a pod to the pod's host.
-func (h *hosts) changeRemote(w http.ResponseWriter, c *call, node string, known Object) error {
+// updateRemote passes an update or patch of a pod to the pod's host.
+func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, known Object) error {
 	media, err := c.Header.Get("Content-Type"), error(nil)
 	if c.verb == verbUpdate {
 		_, err = c.updateOptions()
@@ -108,7 +108,7 @@ func (h *hosts) changeRemote(w http.ResponseWriter, c *call, node string, known 
 	if err != nil {
 		return err
 	}
-	body, err := c.body(w)
+	body, err := c.readBody(w)
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (h *hosts) changeRemote(w http.ResponseWriter, c *call, node string, known 
 		return err
 	}
 	if !c.dryRun {
-		pod, err = h.awaitCached(c, pod, func(shown Object) bool {
+		pod, err = h.waitForCache(c, pod, func(shown Object) bool {
 			return maps.Equal(shown.GetLabels(), pod.GetLabels()) && maps.Equal(shown.GetAnnotations(), pod.GetAnnotations())
 		})
 	}
@@ -138,10 +138,10 @@ func (h *hosts) changeRemote(w http.ResponseWriter, c *call, node string, known 
 }
 
 // createRemote creates a pod on another host and waits until the cache has it, since the client looks for it next.
-func (h *hosts) createRemote(c *call, node string, pod Object) (Object, error) {
+func (h *hostClient) createRemote(c *call, node string, pod Object) (Object, error) {
 	nodes := corev1.Resource("nodes")
 	if _, known := h.cache.Get(nodes, "", node); !known {
-		return nil, invalid(c, pod.GetName(), field.ErrorList{field.NotFound(field.NewPath("spec", "nodeName"), node)})
+		return nil, errInvalid(c, pod.GetName(), field.ErrorList{field.NotFound(field.NewPath("spec", "nodeName"), node)})
 	}
 	if p, ok := pod.(*corev1.Pod); ok && h.vouch != nil {
 		if err := h.vouch(node, p); err != nil {
@@ -152,16 +152,16 @@ func (h *hosts) createRemote(c *call, node string, pod Object) (Object, error) {
 	if err != nil || c.dryRun {
 		return made, err
 	}
-	return h.awaitCached(c, made, func(Object) bool { return true })
+	return h.waitForCache(c, made, func(Object) bool { return true })
 }
 
-// awaitCached waits until the cache shows an object that another host has written, since the client looks for it next. It returns
+// waitForCache waits until the cache shows an object that another host has written, since the client looks for it next. It returns
 // the object as that host answered, with this host's resourceVersion. After remoteReadTimeout it returns without the cache.
-func (h *hosts) awaitCached(c *call, made Object, same func(shown Object) bool) (Object, error) {
+func (h *hostClient) waitForCache(c *call, made Object, same func(shown Object) bool) (Object, error) {
 	ctx, cancel := context.WithTimeout(c.Context(), remoteReadTimeout)
 	defer cancel()
 	for {
-		version, more := h.cache.news(c.resource.GroupResource())
+		version, more := h.cache.versionAndNextChange(c.resource.GroupResource())
 		if shown, ok := h.cache.Get(c.resource.GroupResource(), c.namespace, made.GetName()); ok && shown.GetUID() == made.GetUID() && same(shown) {
 			made.SetResourceVersion(shown.GetResourceVersion())
 			return made, nil
@@ -176,7 +176,7 @@ func (h *hosts) awaitCached(c *call, made Object, same func(shown Object) bool) 
 }
 
 // writeRemote sends a write to the pod's host. The pod in the response gets the resourceVersion of known.
-func (h *hosts) writeRemote(c *call, node string, known Object, q hostRequest) (Object, error) {
+func (h *hostClient) writeRemote(c *call, node string, known Object, q hostRequest) (Object, error) {
 	q.query, q.timeout = c.URL.Query(), remoteWriteTimeout
 	answer, err := h.do(c, node, q)
 	var u *unreachableError

@@ -24,8 +24,8 @@ import (
 // maxPatchOperations is Kubernetes' own limit of a JSON patch.
 const maxPatchOperations = 10000
 
-// maxQuoted bounds the bytes of a patch that an error repeats.
-const maxQuoted = 1000
+// maxQuotedPatch bounds the bytes of a patch that an error repeats.
+const maxQuotedPatch = 1000
 
 var acceptedPatches = []string{string(types.JSONPatchType), string(types.MergePatchType), string(types.StrategicMergePatchType), string(types.ApplyYAMLPatchType)}
 
@@ -43,7 +43,7 @@ func (o *objectWriter) patch(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	body, err := c.body(w)
+	body, err := c.readBody(w)
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (o *objectWriter) patch(w http.ResponseWriter, c *call) error {
 		if err != nil {
 			return nil, nil, err
 		}
-		Manage(current, after, c.manager(opts))
+		Manage(current, after, c.fieldManager(opts))
 		return after, warnings, nil
 	})
 }
@@ -70,8 +70,8 @@ type patchBody struct {
 	problems []error
 }
 
-// operation lists the fields that an operation of a JSON patch can have.
-type operation struct {
+// jsonPatchOperation lists the fields that an operation of a JSON patch can have.
+type jsonPatchOperation struct {
 	Op    string `json:"op"`
 	Path  string `json:"path"`
 	From  string `json:"from"`
@@ -81,7 +81,7 @@ type operation struct {
 // checkPatch finds duplicate fields, of which a patch would silently drop one, and unknown fields of JSON patch operations.
 func checkPatch(kind types.PatchType, body []byte) (problems []error, err error) {
 	if kind == types.JSONPatchType {
-		problems, err = kjson.UnmarshalStrict(body, &[]operation{})
+		problems, err = kjson.UnmarshalStrict(body, &[]jsonPatchOperation{})
 		for i, problem := range problems {
 			problems[i] = fmt.Errorf("json patch %w", problem)
 		}
@@ -96,15 +96,15 @@ func checkPatch(kind types.PatchType, body []byte) (problems []error, err error)
 
 // errPatch refuses a patch whose result is no valid object. It quotes the beginning of the patch.
 func errPatch(patch []byte, err error) error {
-	if len(patch) > maxQuoted {
-		patch = append(slices.Clone(patch[:maxQuoted]), "..."...)
+	if len(patch) > maxQuotedPatch {
+		patch = append(slices.Clone(patch[:maxQuotedPatch]), "..."...)
 	}
 	return apierrors.NewInvalid(schema.GroupKind{}, "", field.ErrorList{field.Invalid(field.NewPath("patch"), string(patch), err.Error())})
 }
 
 // patchObject returns a patched copy of an object.
 func patchObject(c *call, opts writeOptions, current Object, body patchBody, apply patchFunc) (Object, []string, error) {
-	known := c.resource.convert(current)
+	known := c.resource.toServedVersion(current)
 	before, err := json.Marshal(known)
 	if err != nil {
 		return nil, nil, err
@@ -138,7 +138,7 @@ func patchObject(c *call, opts writeOptions, current Object, body patchBody, app
 	if obj.GetResourceVersion() == current.GetResourceVersion() && !strings.Contains(string(body.text), "resourceVersion") {
 		obj.SetResourceVersion("") // the patch does not require one
 	}
-	return stored(obj), warnings, nil
+	return toStoredVersion(obj), warnings, nil
 }
 
 // checkProblems turns unknown and duplicate fields into an error (Strict), warnings (Warn) or nothing (Ignore).

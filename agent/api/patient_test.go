@@ -31,10 +31,10 @@ func TestALongImport(t *testing.T) {
 		listener := make(oneConn, 1)
 		listener <- conn
 		s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			body := &patientBody{r.Body, http.NewResponseController(w)}
+			body := &idleTimeoutReader{r.Body, http.NewResponseController(w)}
 			text, err := io.ReadAll(body)
 			_, _ = body.Read(make([]byte, 1)) // a decompressor may look again
-			time.Sleep(10 * sendsWithin)
+			time.Sleep(10 * uploadIdleTimeout)
 			fmt.Fprint(w, string(text), " ", err, " ", r.Context().Err())
 		})}
 		go func() { _ = s.Serve(listener) }()

@@ -18,9 +18,9 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// Placement is the current version of an object with the changes of another version merged in: the one that lost to it when two
+// MergeResult is the current version of an object with the changes of another version merged in: the one that lost to it when two
 // parts of the fleet had changed the object separately.
-type Placement struct {
+type MergeResult struct {
 	Object manifest.Object
 	// Clashes are the fields that both versions changed to different values. They keep the current value.
 	Clashes []Clash
@@ -49,36 +49,36 @@ func (c Clash) Same(a, b manifest.Object) bool {
 	if err != nil {
 		return false
 	}
-	different, err := merge.Changed(one, other)
+	different, err := merge.ChangedFields(one, other)
 	return err == nil && !merge.Overlaps(c.path, different)
 }
 
-// Place merges the changes from base to lost into winner, which also comes from base. Fields are compared as in server-side apply;
+// MergeConflict merges the changes from base to lost into winner, which also comes from base. Fields are compared as in server-side apply;
 // a list item counts as one field, unless it is a container. The result depends on the three objects alone. It returns an error
 // when the changes cannot be combined.
-func Place(base, lost, winner manifest.Object) (Placement, error) {
+func MergeConflict(base, lost, winner manifest.Object) (MergeResult, error) {
 	converter, err := converterFor(winner)
 	if err != nil {
-		return Placement{}, err
+		return MergeResult{}, err
 	}
 	var three [3]*typed.TypedValue
 	var applied [3]string
 	for i, object := range []manifest.Object{base, lost, winner} {
 		if three[i], applied[i], err = toTyped(converter, object); err != nil {
-			return Placement{}, err
+			return MergeResult{}, err
 		}
 	}
 	m, err := merge.ThreeWay(three[0], three[1], three[2])
 	if err != nil {
-		return Placement{}, err
+		return MergeResult{}, err
 	}
-	p := Placement{}
+	p := MergeResult{}
 	if p.Object, err = fromTyped(converter, m.Value, winner); err != nil {
-		return Placement{}, err
+		return MergeResult{}, err
 	}
 	text, err := mergeLastApplied(converter, applied)
 	if err != nil {
-		return Placement{}, err
+		return MergeResult{}, err
 	}
 	if text != "" {
 		annotations := maps.Clone(p.Object.GetAnnotations())
@@ -88,11 +88,11 @@ func Place(base, lost, winner manifest.Object) (Placement, error) {
 		annotations[corev1.LastAppliedConfigAnnotation] = text
 		p.Object.SetAnnotations(annotations)
 	}
-	p.Object.SetManagedFields(merge.Managers(lost.GetManagedFields(), winner.GetManagedFields(), m.Taken))
-	for _, field := range m.Clashes {
+	p.Object.SetManagedFields(merge.TransferManagedFields(lost.GetManagedFields(), winner.GetManagedFields(), m.Merged))
+	for _, field := range m.Conflicts {
 		clash := Clash{Field: field.String(), path: field}
 		if back, err := merge.Copy(m.Value, three[1], []fieldpath.Path{field}); err == nil {
-			clash.Back = patchTo(m.Value, back, winner)
+			clash.Back = patchBetween(m.Value, back, winner)
 		}
 		p.Clashes = append(p.Clashes, clash)
 	}
@@ -159,21 +159,21 @@ func contentOf(converter managedfields.TypeConverter, value *typed.TypedValue) (
 		return nil, err
 	}
 	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(object)
-	withoutFields(content, func(_ string, value any) bool { return value == nil })
+	deleteFields(content, func(_ string, value any) bool { return value == nil })
 	return content, err
 }
 
-// withoutFields removes fields from nested maps.
-func withoutFields(v any, drop func(name string, value any) bool) {
+// deleteFields removes fields from nested maps.
+func deleteFields(v any, drop func(name string, value any) bool) {
 	switch v := v.(type) {
 	case map[string]any:
 		maps.DeleteFunc(v, drop)
 		for _, value := range v {
-			withoutFields(value, drop)
+			deleteFields(value, drop)
 		}
 	case []any:
 		for _, value := range v {
-			withoutFields(value, drop)
+			deleteFields(value, drop)
 		}
 	}
 }
@@ -213,8 +213,8 @@ func mergeLastApplied(converter managedfields.TypeConverter, texts [3]string) (s
 	return string(text) + "\n", err
 }
 
-// patchTo returns the strategic merge patch from one value to another; nil when there is none.
-func patchTo(from, to *typed.TypedValue, like manifest.Object) []byte {
+// patchBetween returns the strategic merge patch from one value to another; nil when there is none.
+func patchBetween(from, to *typed.TypedValue, like manifest.Object) []byte {
 	before, err := json.Marshal(from.AsValue().Unstructured())
 	if err != nil {
 		return nil
@@ -229,7 +229,7 @@ func patchTo(from, to *typed.TypedValue, like manifest.Object) []byte {
 		return nil
 	}
 	// The order of lists is as long as they are.
-	withoutFields(content, func(name string, _ any) bool { return strings.HasPrefix(name, "$setElementOrder") })
+	deleteFields(content, func(name string, _ any) bool { return strings.HasPrefix(name, "$setElementOrder") })
 	patch, _ = json.Marshal(content)
 	return patch
 }

@@ -92,7 +92,7 @@ func TestPlace(t *testing.T) {
 		},
 	} {
 		base, lost, winner, want := decoded(t, c.base), decoded(t, c.lost), decoded(t, c.winner), decoded(t, c.want)
-		p, err := api.Place(base, lost, winner)
+		p, err := api.MergeConflict(base, lost, winner)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -168,7 +168,7 @@ func TestPlaceKeepsManagersAndManifests(t *testing.T) {
 	base := apply(nil, "first", daemon("", "", "image: busybox", ""))
 	lost := apply(base, "lost", daemon("", "", "image: busybox, env: [{name: A, value: '1'}]", ""))
 	winner := apply(base, "winner", daemon("", "", "image: 'busybox:2'", ""))
-	p, err := api.Place(base, lost, winner)
+	p, err := api.MergeConflict(base, lost, winner)
 	if err != nil || len(p.Clashes) > 0 {
 		t.Fatalf("clashes %v: %v", p.Clashes, err)
 	}

@@ -20,7 +20,7 @@ var profiles = func() *http.ServeMux {
 	return mux
 }()
 
-// asksForProfile reports whether a request is for a profile and came through the unix socket.
-func (c *call) asksForProfile() bool {
+// isProfileRequest reports whether a request is for a profile and came through the unix socket.
+func (c *call) isProfileRequest() bool {
 	return c.user.socket && strings.HasPrefix(c.URL.Path, pathProfiles)
 }

@@ -31,10 +31,10 @@ func NewOtherGeneration(resource schema.GroupResource, name string, is, wanted i
 	return err
 }
 
-// promotion is the action of /apis/picket.io/v1/namespaces/NAMESPACE/daemonsets/NAME/promote. Its parameters are those of a Promotion:
+// promoteAction is the action of /apis/picket.io/v1/namespaces/NAMESPACE/daemonsets/NAME/promote. Its parameters are those of a Promotion:
 // ?all=true&generation=7.
-func (s *Server) promotion(c *call, name types.NamespacedName) *action {
-	return &action{role: operator, do: func(ctx context.Context, author string) (string, error) {
+func (s *Server) promoteAction(c *call, name types.NamespacedName) *action {
+	return &action{role: operator, run: func(ctx context.Context, author string) (string, error) {
 		if err := s.hosts.checkDoor(appsv1.Resource("daemonsets"), name.Name); err != nil {
 			return "", err
 		}

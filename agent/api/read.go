@@ -16,8 +16,8 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// current returns the cached object that the request names.
-func (c *call) current(cache *Cache) (Object, error) {
+// cachedObject returns the cached object that the request names.
+func (c *call) cachedObject(cache *Cache) (Object, error) {
 	obj, ok := cache.Get(c.resource.storedAs().GroupResource(), c.namespace, c.name)
 	if !ok {
 		return nil, apierrors.NewNotFound(c.resource.GroupResource(), c.name)
@@ -26,7 +26,7 @@ func (c *call) current(cache *Cache) (Object, error) {
 }
 
 func (s *Server) get(w http.ResponseWriter, c *call) error {
-	obj, err := c.current(s.cache)
+	obj, err := c.cachedObject(s.cache)
 	if apierrors.IsNotFound(err) && c.resource.Kind == "Event" {
 		obj, err = s.findEvent(w, c)
 	}
@@ -53,21 +53,21 @@ func parseVersion(s string) (uint64, error) {
 	return v, nil
 }
 
-// position is the content of a continue token: the resourceVersion of the list and the last object sent.
-type position struct {
+// continueToken is the content of a continue token: the resourceVersion of the list and the last object sent.
+type continueToken struct {
 	APIVersion string `json:"v"`
 	Version    uint64 `json:"rv"`    // 0 is the current state
 	Start      string `json:"start"` // the last object sent, "namespace/name"
-	// Left is how many objects follow; 0 if that is not known.
-	Left int64 `json:"left,omitempty"`
+	// Remaining is how many objects follow; 0 if that is not known.
+	Remaining int64 `json:"left,omitempty"`
 }
 
-func (p position) after() objectKey {
+func (p continueToken) lastKey() objectKey {
 	namespace, name, _ := strings.Cut(p.Start, "/")
 	return objectKey{namespace, name}
 }
 
-func (p position) token() string {
+func (p continueToken) encode() string {
 	b, err := json.Marshal(p)
 	if err != nil {
 		panic(err) // strings and numbers always marshal
@@ -75,8 +75,8 @@ func (p position) token() string {
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-func parsePosition(token string) (position, error) {
-	var p position
+func parseContinueToken(token string) (continueToken, error) {
+	var p continueToken
 	b, err := base64.RawURLEncoding.DecodeString(token)
 	if err == nil {
 		err = json.Unmarshal(b, &p)
@@ -102,31 +102,31 @@ func (s *Server) list(w http.ResponseWriter, c *call) error {
 	if others := s.events.hostsFor(c, sel); len(others) > 0 && opts.Continue == "" {
 		return s.events.list(w, c, sel, others)
 	}
-	state, from, err := s.stateFor(sel.resource.GroupResource(), opts)
+	state, from, err := s.snapshotForList(sel.resource.GroupResource(), opts)
 	if err != nil {
 		return err
 	}
-	entries, more := state.page(sel, from.after(), int(opts.Limit))
-	l := list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String(), items: made(entries)}
+	entries, more := state.page(sel, from.lastKey(), int(opts.Limit))
+	l := list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String(), items: iterObjects(entries)}
 	l.ResourceVersion = formatVersion(state.version)
 	if more {
 		last := entries[len(entries)-1]
-		next := position{APIVersion: "meta.k8s.io/v1", Version: state.version, Start: last.GetNamespace() + "/" + last.GetName()}
-		if sel.isAll() {
-			if from.Left == 0 {
-				from.Left = state.count(sel.namespace, from.after())
+		next := continueToken{APIVersion: "meta.k8s.io/v1", Version: state.version, Start: last.GetNamespace() + "/" + last.GetName()}
+		if sel.isEmpty() {
+			if from.Remaining == 0 {
+				from.Remaining = state.count(sel.namespace, from.lastKey())
 			}
-			next.Left = from.Left - int64(len(entries))
-			l.RemainingItemCount = &next.Left
+			next.Remaining = from.Remaining - int64(len(entries))
+			l.RemainingItemCount = &next.Remaining
 		}
-		l.Continue = next.token()
+		l.Continue = next.encode()
 	}
 	return c.writeList(w, l)
 }
 
-// stateFor returns the state that a list shows, and where the page begins. All pages of a list show the state of the first one, so a client
+// snapshotForList returns the state that a list shows, and where the page begins. All pages of a list show the state of the first one, so a client
 // that watches from there misses nothing.
-func (s *Server) stateFor(gr schema.GroupResource, opts metav1.ListOptions) (state snapshot, from position, err error) {
+func (s *Server) snapshotForList(gr schema.GroupResource, opts metav1.ListOptions) (state snapshot, from continueToken, err error) {
 	wanted, err := parseVersion(opts.ResourceVersion)
 	if err != nil {
 		return state, from, err
@@ -135,13 +135,13 @@ func (s *Server) stateFor(gr schema.GroupResource, opts metav1.ListOptions) (sta
 		if wanted != 0 {
 			return state, from, apierrors.NewBadRequest("specifying resource version is not allowed when using continue")
 		}
-		return s.continued(gr, opts.Continue)
+		return s.resumeList(gr, opts.Continue)
 	}
 	if wanted != 0 {
 		if err := s.cache.checkVersion(wanted); err != nil {
 			return state, from, err
 		}
-		if current := s.cache.version(); wanted > current {
+		if current := s.cache.currentVersion(); wanted > current {
 			return state, from, response.ErrTooNew(wanted, current)
 		}
 		if opts.ResourceVersionMatch == metav1.ResourceVersionMatchExact {
@@ -152,9 +152,9 @@ func (s *Server) stateFor(gr schema.GroupResource, opts metav1.ListOptions) (sta
 	return s.cache.snapshot(gr), from, nil
 }
 
-// continued returns the state and the position of a continue token.
-func (s *Server) continued(gr schema.GroupResource, token string) (state snapshot, p position, err error) {
-	if p, err = parsePosition(token); err != nil {
+// resumeList returns the state and the position of a continue token.
+func (s *Server) resumeList(gr schema.GroupResource, token string) (state snapshot, p continueToken, err error) {
+	if p, err = parseContinueToken(token); err != nil {
 		return state, p, err
 	}
 	if p.Version == 0 {
@@ -168,11 +168,11 @@ func (s *Server) continued(gr schema.GroupResource, token string) (state snapsho
 
 // errTooOldToContinue refuses a page of a list whose state is no longer known. As in Kubernetes it carries a continue token for
 // the rest of the list as it is now.
-func errTooOldToContinue(p position) error {
+func errTooOldToContinue(p continueToken) error {
 	err := apierrors.NewResourceExpired("The provided continue parameter is too old to display a consistent list result. " +
 		"You can start a new list without the continue parameter, or go on with the continue token of this answer: " +
 		"the rest of the list then shows what has changed since its first page.")
-	p.Version, p.Left = 0, 0
-	err.ErrStatus.Continue = p.token()
+	p.Version, p.Remaining = 0, 0
+	err.ErrStatus.Continue = p.encode()
 	return err
 }

@@ -226,8 +226,8 @@ func (r *resource) ListKind() schema.GroupVersionKind {
 	return r.WithKind(r.Kind + "List")
 }
 
-// subresource returns the subresource of that name; nil when there is none.
-func (r *resource) subresource(name string) *subresource {
+// findSubresource returns the subresource of that name; nil when there is none.
+func (r *resource) findSubresource(name string) *subresource {
 	for i := range r.Subresources {
 		if r.Subresources[i].Name == name {
 			return &r.Subresources[i]

@@ -20,17 +20,17 @@ import (
 	"github.com/picketd/picket/agent/api/internal/table"
 )
 
-// form is the representation that a client asks for: whole objects, a Table, or metadata only.
-type form struct {
+// responseFormat is the representation that a client asks for: whole objects, a Table, or metadata only.
+type responseFormat struct {
 	yaml    bool   // whole objects as YAML, everything else is JSON
 	as      string // "", "Table", "PartialObjectMetadata"
 	version string // of meta.k8s.io
 	include metav1.IncludeObjectPolicy
 }
 
-// negotiate returns the first supported representation of the Accept header; clients list their preferred one first.
-func negotiate(accept string, query url.Values) (form, error) {
-	f := form{version: "v1", include: metav1.IncludeObjectPolicy(query.Get("includeObject"))}
+// negotiateFormat returns the first supported representation of the Accept header; clients list their preferred one first.
+func negotiateFormat(accept string, query url.Values) (responseFormat, error) {
+	f := responseFormat{version: "v1", include: metav1.IncludeObjectPolicy(query.Get("includeObject"))}
 	switch f.include {
 	case "", metav1.IncludeNone, metav1.IncludeMetadata, metav1.IncludeObject:
 	default:
@@ -65,16 +65,16 @@ func negotiate(accept string, query url.Values) (form, error) {
 	return f, response.ErrNotAcceptable()
 }
 
-// gv returns the apiVersion of a Table or PartialObjectMetadata.
-func (f form) gv() string { return metav1.GroupName + "/" + f.version }
+// apiVersion returns the apiVersion of a Table or PartialObjectMetadata.
+func (f responseFormat) apiVersion() string { return metav1.GroupName + "/" + f.version }
 
-// object returns one object in the requested representation.
-func (f form) object(c *call, obj Object, columns bool) runtime.Object {
+// render returns one object in the requested representation.
+func (f responseFormat) render(c *call, obj Object, columns bool) runtime.Object {
 	obj = c.redact(obj)
 	switch f.as {
 	case "Table":
 		t := &metav1.Table{
-			TypeMeta: metav1.TypeMeta{APIVersion: f.gv(), Kind: "Table"}, ListMeta: metav1.ListMeta{ResourceVersion: obj.GetResourceVersion()},
+			TypeMeta: metav1.TypeMeta{APIVersion: f.apiVersion(), Kind: "Table"}, ListMeta: metav1.ListMeta{ResourceVersion: obj.GetResourceVersion()},
 			Rows: []metav1.TableRow{c.resource.Table.Row(obj, f.include, time.Now())},
 		}
 		if columns {
@@ -83,10 +83,10 @@ func (f form) object(c *call, obj Object, columns bool) runtime.Object {
 		return t
 	case "PartialObjectMetadata":
 		m := table.PartialMetadata(obj)
-		m.APIVersion = f.gv()
+		m.APIVersion = f.apiVersion()
 		return m
 	default:
-		return c.resource.convert(obj)
+		return c.resource.toServedVersion(obj)
 	}
 }
 
@@ -105,17 +105,17 @@ func (c *call) writeList(w http.ResponseWriter, l list) error {
 		Metadata   metav1.ListMeta                `json:"metadata"`
 		Columns    []metav1.TableColumnDefinition `json:"columnDefinitions,omitempty"`
 	}{l.kind, l.apiVersion, l.ListMeta, nil}
-	if c.form.yaml {
+	if c.format.yaml {
 		return c.writeYAMLList(w, head, l.items)
 	}
 	items := "items"
 	out := bufio.NewWriterSize(w, listBuffer)
 	write := c.itemWriter(out)
-	switch c.form.as {
+	switch c.format.as {
 	case "Table":
-		head.Kind, head.APIVersion, head.Columns, items = "Table", c.form.gv(), c.resource.Table.Columns, "rows"
+		head.Kind, head.APIVersion, head.Columns, items = "Table", c.format.apiVersion(), c.resource.Table.Columns, "rows"
 	case "PartialObjectMetadata":
-		head.Kind, head.APIVersion = "PartialObjectMetadataList", c.form.gv()
+		head.Kind, head.APIVersion = "PartialObjectMetadataList", c.format.apiVersion()
 	}
 	encoded, err := json.Marshal(head)
 	if err != nil {
@@ -144,11 +144,11 @@ func (c *call) writeList(w http.ResponseWriter, l list) error {
 func (c *call) itemWriter(out *bufio.Writer) func(Object) error {
 	encoder, now, rows := json.NewEncoder(out), time.Now(), rowEncoder{}
 	switch {
-	case c.form.as != "Table":
-		return func(obj Object) error { return encoder.Encode(c.form.object(c, obj, false)) }
-	case c.form.include == metav1.IncludeNone, c.form.include == metav1.IncludeObject:
+	case c.format.as != "Table":
+		return func(obj Object) error { return encoder.Encode(c.format.render(c, obj, false)) }
+	case c.format.include == metav1.IncludeNone, c.format.include == metav1.IncludeObject:
 		return func(obj Object) error {
-			return encoder.Encode(c.resource.Table.Row(c.redact(obj), c.form.include, now))
+			return encoder.Encode(c.resource.Table.Row(c.redact(obj), c.format.include, now))
 		}
 	}
 	return func(obj Object) error {
@@ -166,10 +166,10 @@ const listBuffer = 64 << 10
 
 // writeObject sends one object in the requested representation.
 func (c *call) writeObject(w http.ResponseWriter, code int, obj Object) error {
-	if c.form.yaml {
-		return writeYAML(w, code, c.form.object(c, obj, true))
+	if c.format.yaml {
+		return writeYAML(w, code, c.format.render(c, obj, true))
 	}
-	response.JSON(w, code, c.form.object(c, obj, true))
+	response.JSON(w, code, c.format.render(c, obj, true))
 	return nil
 }
 
@@ -185,16 +185,16 @@ func (c *call) successStatus(name string, uid Object) metav1.Status {
 	return s
 }
 
-// showsValues reports whether a response to this caller has the values of Secrets: it is an admin, and asks for whole objects.
-func (c *call) showsValues() bool {
-	return c.user.role >= admin && (c.form.as == "" || c.form.as == "Table" && c.form.include == metav1.IncludeObject)
+// revealsSecretData reports whether a response to this caller has the values of Secrets: it is an admin, and asks for whole objects.
+func (c *call) revealsSecretData() bool {
+	return c.user.role >= admin && (c.format.as == "" || c.format.as == "Table" && c.format.include == metav1.IncludeObject)
 }
 
-// redact returns the object as this response may show it: a Secret without its values, unless showsValues. The last-applied annotation
+// redact returns the object as this response may show it: a Secret without its values, unless revealsSecretData. The last-applied annotation
 // repeats the values, so it is removed too.
 func (c *call) redact(obj Object) Object {
 	secret, ok := obj.(*corev1.Secret)
-	if !ok || c.showsValues() {
+	if !ok || c.revealsSecretData() {
 		return obj
 	}
 	hidden := secret.DeepCopy()

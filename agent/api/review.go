@@ -12,9 +12,9 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// review answers the self-subject reviews of `kubectl auth whoami` and `kubectl auth can-i`.
-func (s *Server) review(w http.ResponseWriter, c *call) error {
-	body, err := c.body(w)
+// serveReview answers the self-subject reviews of `kubectl auth whoami` and `kubectl auth can-i`.
+func (s *Server) serveReview(w http.ResponseWriter, c *call) error {
+	body, err := c.readBody(w)
 	if err != nil {
 		return err
 	}
@@ -29,18 +29,18 @@ func (s *Server) review(w http.ResponseWriter, c *call) error {
 	case *authenticationv1.SelfSubjectReview:
 		r.Status.UserInfo = authenticationv1.UserInfo{Username: c.user.name, Groups: c.user.groups}
 	case *authorizationv1.SelfSubjectAccessReview:
-		r.Status.Allowed, r.Status.Reason = c.user.allowed(r.Spec)
+		r.Status.Allowed, r.Status.Reason = c.user.reviewAccess(r.Spec)
 	case *authorizationv1.SelfSubjectRulesReview:
-		r.Status = c.user.rules()
+		r.Status = c.user.reviewRules()
 	}
 	response.JSON(w, http.StatusCreated, obj)
 	return nil
 }
 
-// allowed answers one access review.
-func (u identity) allowed(spec authorizationv1.SelfSubjectAccessReviewSpec) (bool, string) {
+// reviewAccess answers one access review.
+func (u identity) reviewAccess(spec authorizationv1.SelfSubjectAccessReviewSpec) (bool, string) {
 	if path := spec.NonResourceAttributes; path != nil {
-		return u.allowedPath(path.Path, path.Verb)
+		return u.reviewPathAccess(path.Path, path.Verb)
 	}
 	a := spec.ResourceAttributes
 	if a == nil {
@@ -62,13 +62,13 @@ func (u identity) allowed(spec authorizationv1.SelfSubjectAccessReviewSpec) (boo
 	return true, ""
 }
 
-// allowedPath answers for paths without a resource: every role may read them, operators may end a wave, and admins may post actions, revoke certificates, and take and restore backups.
-func (u identity) allowedPath(path, verb string) (bool, string) {
+// reviewPathAccess answers for paths without a resource: every role may read them, operators may end a wave, and admins may post actions, revoke certificates, and take and restore backups.
+func (u identity) reviewPathAccess(path, verb string) (bool, string) {
 	need := viewer
-	if _, part := parseRolloutPath(path); part == partPromote && verb == verbAct {
+	if _, part := parseRolloutPath(path); part == partPromote && verb == verbPost {
 		need = operator
 	} else if verb != verbGet || path == pathBackup {
-		if need = admin; verb != verbGet && (verb != verbAct || !isAction(path) && path != pathBackup && !isImagesPath(path) && !strings.HasPrefix(path, pathRevocations+"/")) {
+		if need = admin; verb != verbGet && (verb != verbPost || !isAction(path) && path != pathBackup && !isImagesPath(path) && !strings.HasPrefix(path, pathRevocations+"/")) {
 			return false, fmt.Sprintf("%s is not supported on %s", verb, path)
 		}
 	}
@@ -86,7 +86,7 @@ func requiredRoleFor(a *authorizationv1.ResourceAttributes) (role, string) {
 		}
 		verbs, sub := r.Verbs, (*subresource)(nil)
 		if a.Subresource != "" {
-			if sub = r.subresource(a.Subresource); sub == nil {
+			if sub = r.findSubresource(a.Subresource); sub == nil {
 				break
 			}
 			verbs = sub.Verbs
@@ -99,8 +99,8 @@ func requiredRoleFor(a *authorizationv1.ResourceAttributes) (role, string) {
 	return noRole, "the resource is not served here"
 }
 
-// rules lists everything that the caller may do.
-func (u identity) rules() authorizationv1.SubjectRulesReviewStatus {
+// reviewRules lists everything that the caller may do.
+func (u identity) reviewRules() authorizationv1.SubjectRulesReviewStatus {
 	status := authorizationv1.SubjectRulesReviewStatus{ResourceRules: []authorizationv1.ResourceRule{}, NonResourceRules: []authorizationv1.NonResourceRule{}}
 	add := func(group, name string, verbs []string, need func(verb string) role) {
 		var may []string
@@ -128,13 +128,13 @@ func (u identity) rules() authorizationv1.SubjectRulesReviewStatus {
 		}})
 	}
 	if u.role >= operator {
-		status.NonResourceRules = append(status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbAct}, NonResourceURLs: []string{pathPromotion}})
+		status.NonResourceRules = append(status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathPromotion}})
 	}
 	if u.role >= admin {
 		status.NonResourceRules = append(
-			status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbAct}, NonResourceURLs: []string{pathLeave, pathAdmit + "*", pathRaise}},
-			authorizationv1.NonResourceRule{Verbs: []string{verbGet, verbAct}, NonResourceURLs: []string{pathBackup}},
-			authorizationv1.NonResourceRule{Verbs: []string{verbAct}, NonResourceURLs: []string{pathRevocations + "/*", pathImages, pathPull}},
+			status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathLeave, pathAdmit + "*", pathRaise}},
+			authorizationv1.NonResourceRule{Verbs: []string{verbGet, verbPost}, NonResourceURLs: []string{pathBackup}},
+			authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathRevocations + "/*", pathImages, pathPull}},
 		)
 	}
 	return status

@@ -68,7 +68,7 @@ func (s *Server) serveRevocations(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	return s.runAction(w, c, &action{do: func(ctx context.Context, author string) (string, error) {
+	return s.runAction(w, c, &action{run: func(ctx context.Context, author string) (string, error) {
 		if r.Author = author; author == SocketUser {
 			r.Author += "@" + s.node
 		}
@@ -78,7 +78,7 @@ func (s *Server) serveRevocations(w http.ResponseWriter, c *call) error {
 			return nil
 		}
 		causes := s.hosts.confirmations.ConfirmRevocation(ctx, r)
-		warnOf(w, causes)
+		addCauseWarnings(w, causes)
 		return &metav1.StatusDetails{Group: "picket.io", Kind: "revocations", Name: cmp.Or(r.Serial, r.User), Causes: causes}
 	}})
 }

@@ -22,7 +22,7 @@ type call struct {
 	sub       *subresource
 	namespace string
 	name      string
-	form      form
+	format    responseFormat
 	// dryRun is set by handlers that support dry runs: a request may ask for one where there is none.
 	dryRun bool
 	// container and exitCode are what a stream on this host has found out, for the audit log.
@@ -49,7 +49,7 @@ func (c *call) parsePath() {
 		return
 	}
 	namespaced := false
-	if len(parts) > 2 && parts[0] == "namespaces" && lookupNamespaces().subresource(parts[2]) == nil {
+	if len(parts) > 2 && parts[0] == "namespaces" && lookupNamespaces().findSubresource(parts[2]) == nil {
 		namespaced = true
 		c.namespace, parts = parts[1], parts[2:]
 	}
@@ -63,7 +63,7 @@ func (c *call) parsePath() {
 		}
 	}
 	if len(parts) > 2 {
-		if c.sub = r.subresource(parts[2]); c.sub == nil {
+		if c.sub = r.findSubresource(parts[2]); c.sub == nil {
 			return
 		}
 	}
@@ -142,18 +142,18 @@ func (c *call) checkVerb() error {
 	return err
 }
 
-// longRunning reports whether the request may last. Such requests have their own limit and no deadline.
-func (c *call) longRunning() bool {
+// isLongRunning reports whether the request may last. Such requests have their own limit and no deadline.
+func (c *call) isLongRunning() bool {
 	return c.verb == verbWatch || c.isStream()
 }
 
-// handle routes a request for a resource to its handler.
-func (s *Server) handle(w http.ResponseWriter, c *call) error {
+// serveResource routes a request for a resource to its handler.
+func (s *Server) serveResource(w http.ResponseWriter, c *call) error {
 	if c.sub != nil {
-		return s.handleSubresource(w, c)
+		return s.serveSubresource(w, c)
 	}
 	if c.resource.Table == nil {
-		return s.review(w, c)
+		return s.serveReview(w, c)
 	}
 	if c.resource.Group == metricsv1beta1.GroupName {
 		return s.usage.serve(w, c)
@@ -164,10 +164,10 @@ func (s *Server) handle(w http.ResponseWriter, c *call) error {
 		}
 	}
 	if c.isNodeLease() {
-		return s.nodeLeases(w, c)
+		return s.serveNodeLeases(w, c)
 	}
-	if c.isKept() {
-		if done, err := s.hosts.passToKeeper(w, c); done {
+	if c.isForKeeper() {
+		if done, err := s.hosts.forwardToKeeper(w, c); done {
 			return err
 		}
 	}
@@ -190,23 +190,23 @@ func (s *Server) handle(w http.ResponseWriter, c *call) error {
 	return apierrors.NewMethodNotSupported(c.resource.GroupResource(), c.verb)
 }
 
-func (s *Server) handleSubresource(w http.ResponseWriter, c *call) error {
+func (s *Server) serveSubresource(w http.ResponseWriter, c *call) error {
 	switch c.sub.Name {
 	case "status":
 		return s.get(w, c)
 	case "log":
-		return s.onPodHost(w, c, s.containers.logs)
+		return s.serveOrForward(w, c, s.containers.logs)
 	case "ephemeralcontainers":
 		if c.verb == verbGet {
 			return s.get(w, c)
 		}
 		return s.writer.updateOrPatch(w, c)
 	case "exec":
-		return s.onPodHost(w, c, s.containers.exec)
+		return s.serveOrForward(w, c, s.containers.exec)
 	case "attach":
-		return s.onPodHost(w, c, s.containers.attach)
+		return s.serveOrForward(w, c, s.containers.attach)
 	case "portforward":
-		return s.onPodHost(w, c, s.containers.portForward)
+		return s.serveOrForward(w, c, s.containers.portForward)
 	case "eviction":
 		return s.writer.evict(w, c)
 	}

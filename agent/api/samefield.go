@@ -21,7 +21,7 @@ func SameField(field string, a, b manifest.Object) bool {
 	if errA != nil || errB != nil {
 		return false
 	}
-	different, err := merge.Changed(one, other)
+	different, err := merge.ChangedFields(one, other)
 	return err == nil && !slices.ContainsFunc(different, func(path fieldpath.Path) bool {
 		return isWithin(path.String(), field) || isWithin(field, path.String())
 	})

@@ -99,7 +99,7 @@ func (c *codec) decoder(contentType string) runtime.Decoder {
 	}
 }
 
-// boundedProtobuf applies the limits that call.body applies to JSON and YAML. It measures the message as the type that the decoder
+// boundedProtobuf applies the limits that call.readBody applies to JSON and YAML. It measures the message as the type that the decoder
 // chooses: the body may name another kind than the route.
 type boundedProtobuf struct{ *codec }
 

@@ -35,11 +35,11 @@ const (
 	writeTimeout = 2 * time.Minute
 )
 
-// serve handles every request: it identifies the caller, finds the handler, checks the role, and turns errors into Statuses.
-func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+// serveHTTP handles every request: it identifies the caller, finds the handler, checks the role, and turns errors into Statuses.
+func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	s.active.Add(1)
 	defer s.active.Done()
-	defer s.recover(w, r)
+	defer s.recoverPanic(w, r)
 	now := time.Now()
 	setDeadlines(w, now.Add(readTimeout), now.Add(writeTimeout))
 	w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -47,7 +47,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		handler(w, r)
 		return
 	}
-	if err := s.serveCaller(w, r); err != nil {
+	if err := s.serveAuthenticated(w, r); err != nil {
 		if apierrors.IsUnauthorized(err) {
 			w.Header().Set("Connection", "close") // unknown clients keep no connection
 		}
@@ -55,17 +55,17 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveCaller identifies the caller and answers the request.
-func (s *Server) serveCaller(w http.ResponseWriter, r *http.Request) error {
+// serveAuthenticated identifies the caller and answers the request.
+func (s *Server) serveAuthenticated(w http.ResponseWriter, r *http.Request) error {
 	if strings.HasPrefix(r.URL.Path, pathPeers) {
 		return s.servePeer(w, r)
 	}
 	if err := s.certificates.check(r); err != nil {
 		return err
 	}
-	user, err := s.identify(r)
+	user, err := s.authenticate(r)
 	if err == nil && user.forwardedBy == "" { // else the host that forwards it has checked
-		err = checkSite(r)
+		err = checkCrossOrigin(r)
 	}
 	if err != nil {
 		s.auditRefusal(&call{Request: r, user: user}, err)
@@ -103,35 +103,35 @@ func checkHandler(check func() error) http.HandlerFunc {
 
 // dispatch routes a request of an identified caller, by its resource or by its path.
 func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
-	warnOfIsolation(w, c, s.fleet)
-	c.memory, c.objectSize = s.bodies.For(c.user.authenticated().name), c.changedSize(s.cache)
+	addIsolationWarning(w, c, s.fleet)
+	c.memory, c.objectSize = s.bodies.For(c.user.realUser().name), c.targetObjectSize(s.cache)
 	defer c.memory.Release()
 	if c.resource == nil {
 		if err := c.authorize(); err != nil {
 			return err
 		}
-		if a := s.actionOf(c.URL.Path); a != nil {
+		if a := s.actionForPath(c.URL.Path); a != nil {
 			return s.runAction(w, c, a)
 		}
 		switch name, part := parseRolloutPath(c.URL.Path); {
 		case part == partWhy:
-			return s.why(w, c, name)
+			return s.serveWhy(w, c, name)
 		case part == partPromote && s.promoter != nil:
-			return s.runAction(w, c, s.promotion(c, name))
+			return s.runAction(w, c, s.promoteAction(c, name))
 		}
 		if c.URL.Path == pathLevel && s.levels != nil {
-			return s.level(w, c)
+			return s.serveFleetLevel(w, c)
 		}
 		if s.revocations != nil && isRevocationPath(c.URL.Path) {
 			return s.serveRevocations(w, c)
 		}
 		if c.URL.Path == pathBackup && s.backups != nil {
-			return s.backup(w, c)
+			return s.serveBackup(w, c)
 		}
 		if (isImagesPath(c.URL.Path) || c.URL.Path == pathReady) && s.images != nil {
 			return s.serveImages(w, c)
 		}
-		if c.asksForProfile() {
+		if c.isProfileRequest() {
 			profiles.ServeHTTP(w, c.Request)
 			return nil
 		}
@@ -145,7 +145,7 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 		return c.authorize()
 	}
 	if err := c.checkVerb(); err != nil {
-		if there := s.createsNode(w, c); there != nil {
+		if there := s.checkNodeExists(w, c); there != nil {
 			return there
 		}
 		return err
@@ -154,28 +154,28 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	var err error
-	if c.form, err = negotiate(c.Header.Get("Accept"), c.URL.Query()); err != nil && !c.isStream() {
+	if c.format, err = negotiateFormat(c.Header.Get("Accept"), c.URL.Query()); err != nil && !c.isStream() {
 		return err
 	}
-	release, err := s.admit(w, c)
+	release, err := s.acquireSlot(w, c)
 	if err != nil {
 		return err
 	}
 	defer release()
-	if c.longRunning() {
-		defer s.certificates.follow(c)()
+	if c.isLongRunning() {
+		defer s.certificates.cancelOnRevocation(c)()
 	}
-	return s.handle(w, c)
+	return s.serveResource(w, c)
 }
 
-// createsNode returns the error for a client that creates a Node which exists; nil for all other requests. Nobody can create a Node, but some
+// checkNodeExists returns the error for a client that creates a Node which exists; nil for all other requests. Nobody can create a Node, but some
 // clients change an object by creating it, and update it when they hear that it is there.
-func (s *Server) createsNode(w http.ResponseWriter, c *call) error {
+func (s *Server) checkNodeExists(w http.ResponseWriter, c *call) error {
 	nodes := corev1.Resource("nodes")
 	if c.verb != verbCreate || c.sub != nil || c.resource.GroupResource() != nodes || c.user.role < viewer {
 		return nil
 	}
-	body, err := c.body(w)
+	body, err := c.readBody(w)
 	if err != nil {
 		return err
 	}
@@ -201,8 +201,8 @@ func setDeadlines(w http.ResponseWriter, read, write time.Time) {
 	_ = rc.SetWriteDeadline(write)
 }
 
-// recover answers 500 when a handler panics, so that other clients are still served.
-func (s *Server) recover(w http.ResponseWriter, r *http.Request) {
+// recoverPanic answers 500 when a handler panics, so that other clients are still served.
+func (s *Server) recoverPanic(w http.ResponseWriter, r *http.Request) {
 	p := recover()
 	if p == nil {
 		return
@@ -245,14 +245,14 @@ func (h debugHandler) WithGroup(name string) slog.Handler {
 	return debugHandler{h.Handler.WithGroup(name)}
 }
 
-// admit takes a slot for a request, or refuses it with 429.
-func (s *Server) admit(w http.ResponseWriter, c *call) (release func(), err error) {
+// acquireSlot takes a slot for a request, or refuses it with 429.
+func (s *Server) acquireSlot(w http.ResponseWriter, c *call) (release func(), err error) {
 	slots := s.inFlight
-	if c.longRunning() {
+	if c.isLongRunning() {
 		slots = s.longRunning
 		setDeadlines(w, time.Time{}, time.Time{})
 	}
-	release, ok := slots.Acquire(c.user.authenticated().name)
+	release, ok := slots.Acquire(c.user.realUser().name)
 	if !ok {
 		return nil, apierrors.NewTooManyRequests("Too many requests, please try again later.", 1)
 	}

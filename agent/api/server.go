@@ -99,7 +99,7 @@ type Server struct {
 	node     string
 
 	revocations  Revocations
-	certificates certificates
+	certificates certificateChecker
 
 	log     *slog.Logger
 	audit   *slog.Logger
@@ -109,13 +109,13 @@ type Server struct {
 	version release.Info
 	partial func(resource schema.GroupResource) string // Options.Partial
 
-	hosts      *hosts
+	hosts      *hostClient
 	events     fleetEvents
 	usage      fleetUsage
 	writer     objectWriter
-	containers containers
+	containers containerHandler
 
-	// inFlight and longRunning limit the requests served at once.
+	// inFlight and isLongRunning limit the requests served at once.
 	inFlight, longRunning *limit.Limiter
 	// bodies limits the memory that their bodies take.
 	bodies *limit.Bodies
@@ -133,17 +133,17 @@ func New(o Options) (*Server, error) {
 	}
 	o.Audit = cmp.Or(o.Audit, o.Logger).With("node", o.NodeName)
 	o.Logger = o.Logger.With("node", o.NodeName)
-	h := &hosts{fleet: o.Fleet, cache: o.Cache, door: o.Door, vouch: o.Vouch, keeper: o.Keeper, confirmations: o.Confirmations, node: o.NodeName, log: o.Logger}
+	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, vouch: o.Vouch, keeper: o.Keeper, confirmations: o.Confirmations, node: o.NodeName, log: o.Logger}
 	s := &Server{
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, promoter: o.Promoter, backups: o.Backups, images: o.Images, node: o.NodeName, log: o.Logger, audit: o.Audit,
 		healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
-		hosts: h, events: fleetEvents{hosts: h}, usage: fleetUsage{hosts: h, backend: o.Backend},
-		writer: objectWriter{hosts: h, backend: o.Backend, levels: o.Levels, newer: o.Newer}, containers: containers{backend: o.Backend, log: o.Logger, audit: o.Audit},
-		revocations: o.Revocations, certificates: certificates{refuse: o.Refuse},
+		hosts: h, events: fleetEvents{hostClient: h}, usage: fleetUsage{hostClient: h, backend: o.Backend},
+		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
+		revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
 		inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning), bodies: limit.NewBodies(),
 	}
 	s.http = &http.Server{
-		Handler:           http.HandlerFunc(s.serve),
+		Handler:           http.HandlerFunc(s.serveHTTP),
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       3 * time.Minute,
 		MaxHeaderBytes:    64 << 10,

@@ -52,7 +52,7 @@ func TestAHostThatDoesNotAnswer(t *testing.T) {
 		} {
 			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), socketPeerKey{}, socketPeer{}), tt.method, tt.path, nil)
 			w := httptest.NewRecorder()
-			s.serve(w, r)
+			s.serveHTTP(w, r)
 			if w.Code != tt.code || !strings.Contains(w.Header().Get("Warning"), tt.warning) {
 				t.Errorf("%s %s: %d %s %v", tt.method, tt.path, w.Code, w.Body, w.Header())
 			}
@@ -116,7 +116,7 @@ func TestAClientThatPauses(t *testing.T) {
 	}
 	for path, want := range map[string]string{"/on-host-01/log": "first\nlast\n", "/on-host-02/log": "first\nlast\n", "?watch=true": ""} {
 		w := &paused{ResponseRecorder: httptest.NewRecorder()}
-		s.serve(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), socketPeerKey{}, socketPeer{}), "GET", "/api/v1/namespaces/default/pods"+path, nil))
+		s.serveHTTP(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), socketPeerKey{}, socketPeer{}), "GET", "/api/v1/namespaces/default/pods"+path, nil))
 		if w.Code != 200 || w.Body.String() != want {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
 		}
@@ -138,7 +138,7 @@ func TestAHostThatIsLost(t *testing.T) {
 		for _, request := range []string{"DELETE /api/v1/namespaces/default/pods/web", "GET /api/v1/namespaces/default/pods/web/log"} {
 			method, path, _ := strings.Cut(request, " ")
 			began, w := time.Now(), httptest.NewRecorder()
-			s.serve(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), socketPeerKey{}, socketPeer{}), method, path, nil))
+			s.serveHTTP(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), socketPeerKey{}, socketPeer{}), method, path, nil))
 			if w.Code != 503 || !strings.Contains(w.Body.String(), "pod web is on host-02, which cannot be reached: no word comes from there") || time.Since(began) > 0 {
 				t.Errorf("%s: %d %s after %s", request, w.Code, w.Body, time.Since(began))
 			}
@@ -170,7 +170,7 @@ func TestAnswersThatAreNone(t *testing.T) {
 			t.Fatal(err)
 		}
 		w := httptest.NewRecorder()
-		s.serve(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), socketPeerKey{}, socketPeer{}), "GET", "/api/v1/namespaces/default/pods/web", nil))
+		s.serveHTTP(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), socketPeerKey{}, socketPeer{}), "GET", "/api/v1/namespaces/default/pods/web", nil))
 		var status metav1.Status
 		if err := json.Unmarshal(w.Body.Bytes(), &status); err != nil || status.Code != 500 || !strings.Contains(status.Message, tt.want) {
 			t.Errorf("%d %.40q: %d %s", tt.code, tt.body, w.Code, w.Body)
@@ -218,7 +218,7 @@ func TestWhatMayLast(t *testing.T) {
 		method, path, _ := strings.Cut(request, " ")
 		c := &call{Request: httptest.NewRequest(method, path, nil)}
 		c.parsePath()
-		if c.setVerb(); c.longRunning() != lasts {
+		if c.setVerb(); c.isLongRunning() != lasts {
 			t.Errorf("%s: %v", request, !lasts)
 		}
 	}

@@ -13,8 +13,8 @@ type snapshot struct {
 	version uint64
 }
 
-// selected returns all selected entries, sorted by namespace and name.
-func (s snapshot) selected(sel selection) []entry {
+// selectEntries returns all selected entries, sorted by namespace and name.
+func (s snapshot) selectEntries(sel selection) []entry {
 	list, _ := s.page(sel, objectKey{}, 0)
 	return list
 }
@@ -23,7 +23,7 @@ func (s snapshot) selected(sel selection) []entry {
 // returns, unless selectors make it search.
 func (s snapshot) page(sel selection, after objectKey, limit int) (list []entry, more bool) {
 	s.ascend(sel.namespace, after, func(e entry) bool {
-		if !sel.selects(e) {
+		if !sel.matchesEntry(e) {
 			return true
 		}
 		if more = limit > 0 && len(list) == limit; !more {
@@ -50,7 +50,7 @@ func (s snapshot) ascend(namespace string, after objectKey, f func(entry) bool) 
 	}
 	first := true
 	s.entries.AscendGreaterOrEqual(entry{named: after}, func(e entry) bool {
-		if first && compare(e.named, after) == 0 {
+		if first && compareKeys(e.named, after) == 0 {
 			return true
 		}
 		first = false
@@ -58,8 +58,8 @@ func (s snapshot) ascend(namespace string, after objectKey, f func(entry) bool) 
 	})
 }
 
-// made makes the objects of entries, one at a time.
-func made(entries []entry) iter.Seq[Object] {
+// iterObjects makes the objects of entries, one at a time.
+func iterObjects(entries []entry) iter.Seq[Object] {
 	return func(yield func(Object) bool) {
 		for _, e := range entries {
 			if !yield(e.object()) {
@@ -69,8 +69,8 @@ func made(entries []entry) iter.Seq[Object] {
 	}
 }
 
-func objectsOf(entries []entry) []Object { return slices.Collect(made(entries)) }
+func objectsOf(entries []entry) []Object { return slices.Collect(iterObjects(entries)) }
 
 func sortObjects(objects []Object) {
-	slices.SortFunc(objects, func(a, b Object) int { return compare(a, b) })
+	slices.SortFunc(objects, func(a, b Object) int { return compareKeys(a, b) })
 }

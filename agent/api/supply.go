@@ -17,39 +17,39 @@ type Supply interface {
 	Find(namespace, name string)
 }
 
-// supplied is the state of a resource with a Supply.
-type supplied struct {
-	supply   Supply // nil: everything is in the cache
-	filling  sync.Mutex
-	complete bool         // all recipes are in the cache
-	asked    atomic.Int64 // when a client last asked for one, in nanoseconds since 1970
+// supplyState is the state of a resource with a Supply.
+type supplyState struct {
+	supply     Supply // nil: everything is in the cache
+	fillMu     sync.Mutex
+	complete   bool         // all recipes are in the cache
+	lastAccess atomic.Int64 // when a client last asked for one, in nanoseconds since 1970
 }
 
 // Supply sets the Supply of a resource. Call it before the cache is used.
 func (c *Cache) Supply(gr schema.GroupResource, s Supply) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.store(gr).supply = s
+	c.storeFor(gr).supply = s
 }
 
-// open locks the cache and returns a resource's store, which is complete.
-func (c *Cache) open(gr schema.GroupResource) *resourceStore {
+// lockFilledStore locks the cache and returns a resource's store, which is complete.
+func (c *Cache) lockFilledStore(gr schema.GroupResource) *resourceStore {
 	for {
 		c.mu.Lock()
-		s := c.store(gr)
-		s.asked.Store(time.Now().UnixNano())
+		s := c.storeFor(gr)
+		s.lastAccess.Store(time.Now().UnixNano())
 		if s.supply == nil || s.complete {
 			return s
 		}
 		c.mu.Unlock()
-		c.fill(s)
+		c.fillFromSupply(s)
 	}
 }
 
-// fill completes a store. No watch can begin at an earlier resourceVersion, because what has changed until then is not known.
-func (c *Cache) fill(s *resourceStore) {
-	s.filling.Lock()
-	defer s.filling.Unlock()
+// fillFromSupply completes a store. No watch can begin at an earlier resourceVersion, because what has changed until then is not known.
+func (c *Cache) fillFromSupply(s *resourceStore) {
+	s.fillMu.Lock()
+	defer s.fillMu.Unlock()
 	c.mu.RLock()
 	complete := s.complete
 	c.mu.RUnlock()
@@ -63,8 +63,8 @@ func (c *Cache) fill(s *resourceStore) {
 	s.complete, s.history = true, history{floor: c.last}
 }
 
-// find returns an entry. If it is not in the cache, find asks the resource's Supply.
-func (c *Cache) find(gr schema.GroupResource, key objectKey) (entry, bool) {
+// findEntry returns an entry. If it is not in the cache, find asks the resource's Supply.
+func (c *Cache) findEntry(gr schema.GroupResource, key objectKey) (entry, bool) {
 	for asked := false; ; asked = true {
 		c.mu.RLock()
 		s, ok := c.stores[gr]
@@ -76,7 +76,7 @@ func (c *Cache) find(gr schema.GroupResource, key objectKey) (entry, bool) {
 		complete := s.supply == nil || s.complete
 		c.mu.RUnlock()
 		if _, made := e.named.(Recipe); made || !found && !complete {
-			s.asked.Store(time.Now().UnixNano())
+			s.lastAccess.Store(time.Now().UnixNano())
 		}
 		if found || complete || asked {
 			return e, found
@@ -90,7 +90,7 @@ func (c *Cache) find(gr schema.GroupResource, key objectKey) (entry, bool) {
 func (c *Cache) Add(gr schema.GroupResource, recipes []Recipe) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.store(gr)
+	s := c.storeFor(gr)
 	c.last = c.next()
 	for _, r := range recipes {
 		e := entry{r, c.last}
@@ -106,7 +106,7 @@ func (c *Cache) Add(gr schema.GroupResource, recipes []Recipe) {
 func (c *Cache) SetRecipe(gr schema.GroupResource, r Recipe) Recipe {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.store(gr)
+	s := c.storeFor(gr)
 	known, _ := s.entries.Get(entry{named: r})
 	if old, ok := known.named.(Recipe); ok && old.Same(r) {
 		return old
@@ -120,9 +120,9 @@ func (c *Cache) SetRecipe(gr schema.GroupResource, r Recipe) Recipe {
 func (c *Cache) DeleteRecipe(gr schema.GroupResource, r Recipe) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.store(gr)
+	s := c.storeFor(gr)
 	if old, _ := s.entries.Get(entry{named: r}); old.named == named(r) {
-		c.remove(s, old)
+		c.removeLocked(s, old)
 	}
 }
 
@@ -130,8 +130,8 @@ func (c *Cache) DeleteRecipe(gr schema.GroupResource, r Recipe) {
 func (c *Cache) Release(gr schema.GroupResource, unasked time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.store(gr)
-	if time.Since(time.Unix(0, s.asked.Load())) < unasked {
+	s := c.storeFor(gr)
+	if time.Since(time.Unix(0, s.lastAccess.Load())) < unasked {
 		return false
 	}
 	kept := newEntries()

@@ -65,7 +65,7 @@ func TestSupply(t *testing.T) {
 		s := &shelf{cache: c}
 		c.Supply(configMaps, s)
 		c.Set(configMaps, configMap("default", "c", "stored"))
-		start := c.version()
+		start := c.currentVersion()
 		if _, ok := c.Get(configMaps, "default", "x"); ok || c.Len(configMaps) != 1 {
 			t.Errorf("a missing object is found, and the cache holds %d", c.Len(configMaps))
 		}
@@ -79,10 +79,10 @@ func TestSupply(t *testing.T) {
 		if _, _, _, err := c.changesSince(configMaps, start); !apierrors.IsResourceExpired(err) {
 			t.Errorf("a watch from before the fill: %v", err)
 		}
-		listed := c.version()
+		listed := c.currentVersion()
 		c.SetRecipe(configMaps, recipe{configMap("default", "a", "supplied")}) // the same
 		c.SetRecipe(configMaps, recipe{configMap("default", "a", "changed")})
-		if changes, _, _, err := c.changesSince(configMaps, listed); err != nil || len(changes) != 1 || changes[0].now.object().(*corev1.ConfigMap).Data["v"] != "changed" {
+		if changes, _, _, err := c.changesSince(configMaps, listed); err != nil || len(changes) != 1 || changes[0].current.object().(*corev1.ConfigMap).Data["v"] != "changed" {
 			t.Errorf("the changes since the fill: %v, %v", changes, err)
 		}
 		time.Sleep(time.Minute)

@@ -33,9 +33,9 @@ const (
 )
 
 // ErrNotMeasured says that the first measurement is still running; clients retry after a second.
-var ErrNotMeasured = notMeasured()
+var ErrNotMeasured = newErrNotMeasured()
 
-func notMeasured() error {
+func newErrNotMeasured() error {
 	err := apierrors.NewServiceUnavailable("metrics not available yet")
 	err.ErrStatus.Details = &metav1.StatusDetails{RetryAfterSeconds: 1}
 	return err
@@ -43,7 +43,7 @@ func notMeasured() error {
 
 // fleetUsage measures nodes and pods, here and on other hosts.
 type fleetUsage struct {
-	*hosts
+	*hostClient
 	backend Backend
 }
 
@@ -91,7 +91,7 @@ func (c *call) usageSelection() (selection, error) {
 func (u *fleetUsage) hostsFor(sel selection) []string {
 	sel.resource = lookupResource(corev1.SchemeGroupVersion, sel.resource.Name)
 	var hosts []string
-	for obj := range made(u.cache.snapshot(sel.resource.GroupResource()).selected(sel)) {
+	for obj := range iterObjects(u.cache.snapshot(sel.resource.GroupResource()).selectEntries(sel)) {
 		if pod, ok := obj.(*corev1.Pod); ok {
 			hosts = append(hosts, pod.Spec.NodeName)
 		} else {
@@ -126,15 +126,15 @@ func (u *fleetUsage) measure(c *call, sel selection, hosts []string) (found []Ob
 	asking.Request = c.WithContext(ctx)
 	for len(hosts) > 0 {
 		again := time.After(time.Second)
-		answers := u.askAll(&asking, sel, hosts)
+		answers := u.measureOnce(&asking, sel, hosts)
 		var begun []string
 		for i, host := range hosts {
 			switch a := answers[i]; {
 			case a.err == nil:
 				found = append(found, a.objects...)
-			case a.pending() && c.user.forwardedBy != "":
+			case a.isPending() && c.user.forwardedBy != "":
 				return nil, nil, a.err
-			case a.pending() && ctx.Err() == nil:
+			case a.isPending() && ctx.Err() == nil:
 				begun = append(begun, host)
 			default:
 				failed = append(failed, failedHost{host, a.err})
@@ -157,23 +157,23 @@ type hostUsage struct {
 	err     error
 }
 
-// pending reports whether the host has only begun to measure.
-func (f hostUsage) pending() bool {
+// isPending reports whether the host has only begun to measure.
+func (f hostUsage) isPending() bool {
 	_, delay := apierrors.SuggestsClientDelay(f.err)
 	return delay
 }
 
-// askAll asks every host once.
-func (u *fleetUsage) askAll(c *call, sel selection, hosts []string) []hostUsage {
+// measureOnce asks every host once.
+func (u *fleetUsage) measureOnce(c *call, sel selection, hosts []string) []hostUsage {
 	answers := make([]hostUsage, len(hosts))
 	var group errgroup.Group
 	group.SetLimit(maxParallelUsage)
 	for i, host := range hosts {
 		group.Go(func() error {
 			if host == u.node {
-				answers[i] = u.local(c, sel)
+				answers[i] = u.measureLocal(c, sel)
 			} else {
-				answers[i] = u.remote(c, sel, host, len(hosts) > maxParallelUsage)
+				answers[i] = u.measureRemote(c, sel, host, len(hosts) > maxParallelUsage)
 			}
 			return nil
 		})
@@ -182,8 +182,8 @@ func (u *fleetUsage) askAll(c *call, sel selection, hosts []string) []hostUsage 
 	return answers
 }
 
-// local measures this host.
-func (u *fleetUsage) local(c *call, sel selection) hostUsage {
+// measureLocal measures this host.
+func (u *fleetUsage) measureLocal(c *call, sel selection) hostUsage {
 	measured, err := u.backend.Usage(c.Context(), c.resource.Kind)
 	var selected []Object
 	for _, obj := range measured {
@@ -195,8 +195,8 @@ func (u *fleetUsage) local(c *call, sel selection) hostUsage {
 	return hostUsage{selected, err}
 }
 
-// remote asks another host, unless the fleet has lost contact with it.
-func (u *fleetUsage) remote(c *call, sel selection, host string, once bool) hostUsage {
+// measureRemote asks another host, unless the fleet has lost contact with it.
+func (u *fleetUsage) measureRemote(c *call, sel selection, host string, once bool) hostUsage {
 	if node, ok := u.cache.Get(corev1.Resource("nodes"), "", host); ok {
 		if ready := readyCondition(node.(*corev1.Node)); ready.Status == corev1.ConditionUnknown {
 			why := "cannot be reached: " + strings.TrimPrefix(ready.Message, host+": ")

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// bookmarkEvery is how often an idle watch that allows bookmarks gets the newest resourceVersion.
-	bookmarkEvery = time.Minute
+	// bookmarkInterval is how often an idle watch that allows bookmarks gets the newest resourceVersion.
+	bookmarkInterval = time.Minute
 	// slowClientTimeout bounds one write to a watching client. Then the connection is closed, and the client can watch again.
 	slowClientTimeout = 30 * time.Second
 )
@@ -34,7 +34,7 @@ func (s *Server) watch(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	if c.form.yaml { // its documents have no end that a client could see
+	if c.format.yaml { // its documents have no end that a client could see
 		return response.ErrNotAcceptable()
 	}
 	st := &watchStream{w: w, call: c, sel: sel, bookmarks: opts.AllowWatchBookmarks}
@@ -46,21 +46,21 @@ func (s *Server) watch(w http.ResponseWriter, c *call) error {
 	}
 	from, initial, err := s.watchStart(sel, opts)
 	if err != nil {
-		return st.refuse(ctx, err)
+		return st.rejectStart(ctx, err)
 	}
 	response.Warn(w, s.rolloutWarnings(sel))
 	if st.hostEvents, err = s.events.watch(ctx, w, c, sel, opts); err != nil {
-		return st.refuse(ctx, err)
+		return st.rejectStart(ctx, err)
 	}
 	st.open(ctx, func(ctx context.Context) {
-		for obj := range made(initial) {
+		for obj := range iterObjects(initial) {
 			st.send(watch.Added, obj)
 		}
 		if opts.SendInitialEvents != nil && *opts.SendInitialEvents && opts.AllowWatchBookmarks {
-			st.bookmark(from, map[string]string{metav1.InitialEventsAnnotationKey: "true"})
+			st.sendBookmark(from, map[string]string{metav1.InitialEventsAnnotationKey: "true"})
 		}
 		st.flush()
-		st.follow(ctx, s.cache, from)
+		st.streamChanges(ctx, s.cache, from)
 	})
 	return nil
 }
@@ -89,11 +89,11 @@ func (s *Server) watchStart(sel selection, opts metav1.ListOptions) (from uint64
 		}
 	}
 	if wantsInitialEvents(opts) {
-		if current := s.cache.version(); wanted > current {
+		if current := s.cache.currentVersion(); wanted > current {
 			return 0, nil, response.ErrTooNew(wanted, current)
 		}
 		state := s.cache.snapshot(sel.resource.GroupResource())
-		return state.version, state.selected(sel), nil
+		return state.version, state.selectEntries(sel), nil
 	}
 	if wanted == 0 {
 		return s.cache.snapshot(sel.resource.GroupResource()).version, nil, nil
@@ -104,20 +104,20 @@ func (s *Server) watchStart(sel selection, opts metav1.ListOptions) (from uint64
 
 // watchStream is the response to one watch.
 type watchStream struct {
-	w          http.ResponseWriter
-	call       *call
-	sel        selection
-	bookmarks  bool
-	columns    bool // the column definitions of a Table have been sent
-	hostEvents <-chan hostEvent
-	write      func([]byte) error
-	out        bytes.Buffer
-	err        error
+	w           http.ResponseWriter
+	call        *call
+	sel         selection
+	bookmarks   bool
+	columnsSent bool // the column definitions of a Table have been sent
+	hostEvents  <-chan hostEvent
+	write       func([]byte) error
+	out         bytes.Buffer
+	err         error
 }
 
 // open begins the response and calls follow, which sends the events.
 func (st *watchStream) open(ctx context.Context, follow func(ctx context.Context)) {
-	if stream.IsSocket(st.call.Request) {
+	if stream.IsWebSocket(st.call.Request) {
 		stream.ServeLines(ctx, st.w, st.call.Request, slowClientTimeout, func(ctx context.Context, send func([]byte) error) {
 			st.write = send
 			follow(ctx)
@@ -131,32 +131,32 @@ func (st *watchStream) open(ctx context.Context, follow func(ctx context.Context
 	follow(ctx)
 }
 
-// refuse answers a watch that cannot start where the client wants it to. As in Kubernetes that is an event of a watch that ends: clients
+// rejectStart answers a watch that cannot start where the client wants it to. As in Kubernetes that is an event of a watch that ends: clients
 // take a status code for a fault that passes, and try the same again for ever.
-func (st *watchStream) refuse(ctx context.Context, err error) error {
+func (st *watchStream) rejectStart(ctx context.Context, err error) error {
 	if !apierrors.IsResourceExpired(err) && !apierrors.IsTimeout(err) {
 		return err
 	}
-	st.open(ctx, func(context.Context) { st.fail(err) })
+	st.open(ctx, func(context.Context) { st.sendError(err) })
 	return nil
 }
 
-// fail ends the watch with an error.
-func (st *watchStream) fail(err error) {
+// sendError ends the watch with an error.
+func (st *watchStream) sendError(err error) {
 	status := response.StatusOf(err)
 	st.encode(watch.Error, &status)
 	st.flush()
 }
 
-// follow sends the changes after a version until the watch ends.
-func (st *watchStream) follow(ctx context.Context, cache *Cache, at uint64) {
-	ticker := time.NewTicker(bookmarkEvery)
+// streamChanges sends the changes after a version until the watch ends.
+func (st *watchStream) streamChanges(ctx context.Context, cache *Cache, at uint64) {
+	ticker := time.NewTicker(bookmarkInterval)
 	defer ticker.Stop()
 	marked, due := at, false
 	for st.err == nil {
 		changes, now, more, err := cache.changesSince(st.sel.resource.GroupResource(), at)
 		if err != nil {
-			st.fail(err)
+			st.sendError(err)
 			return
 		}
 		for _, ch := range changes {
@@ -165,7 +165,7 @@ func (st *watchStream) follow(ctx context.Context, cache *Cache, at uint64) {
 		// Everything up to now has been sent: this is the moment to say so.
 		at = now
 		if due && at != marked {
-			st.bookmark(at, nil)
+			st.sendBookmark(at, nil)
 			marked = at
 		}
 		due = false
@@ -185,27 +185,27 @@ func (st *watchStream) follow(ctx context.Context, cache *Cache, at uint64) {
 
 // sendChange sends one change as the selectors see it: an object that no longer matches is deleted for this client.
 func (st *watchStream) sendChange(ch change) {
-	before := st.sel.selects(ch.previous)
-	after := ch.kind != watch.Deleted && st.sel.selects(ch.now)
+	before := st.sel.matchesEntry(ch.previous)
+	after := ch.kind != watch.Deleted && st.sel.matchesEntry(ch.current)
 	switch {
 	case after && before:
-		st.send(watch.Modified, ch.now.object())
+		st.send(watch.Modified, ch.current.object())
 	case after:
-		st.send(watch.Added, ch.now.object())
+		st.send(watch.Added, ch.current.object())
 	case before && ch.kind == watch.Deleted:
-		st.send(watch.Deleted, ch.now.object())
+		st.send(watch.Deleted, ch.current.object())
 	case before:
-		st.send(watch.Deleted, ch.previous.at(ch.version).object())
+		st.send(watch.Deleted, ch.previous.withVersion(ch.version).object())
 	}
 }
 
 func (st *watchStream) send(kind watch.EventType, obj Object) {
-	st.encode(kind, st.call.form.object(st.call, obj, !st.columns))
-	st.columns = true
+	st.encode(kind, st.call.format.render(st.call, obj, !st.columnsSent))
+	st.columnsSent = true
 }
 
-// bookmark sends the resourceVersion that the client has reached.
-func (st *watchStream) bookmark(version uint64, annotations map[string]string) {
+// sendBookmark sends the resourceVersion that the client has reached.
+func (st *watchStream) sendBookmark(version uint64, annotations map[string]string) {
 	resource := st.call.resource.storedAs()
 	obj, err := codecs.newObject(resource)
 	if err != nil {
@@ -225,13 +225,13 @@ func (st *watchStream) encode(kind watch.EventType, obj runtime.Object) {
 		Type   watch.EventType `json:"type"`
 		Object runtime.Object  `json:"object"`
 	}{kind, obj})
-	if st.out.Len() > maxPending {
+	if st.out.Len() > maxBufferedBytes {
 		st.flush()
 	}
 }
 
-// maxPending bounds what a watch buffers before it sends.
-const maxPending = 32 << 10
+// maxBufferedBytes bounds what a watch buffers before it sends.
+const maxBufferedBytes = 32 << 10
 
 // flush sends the buffer. It fails when the client does not take it in time.
 func (st *watchStream) flush() {
@@ -240,7 +240,7 @@ func (st *watchStream) flush() {
 	}
 	st.err = st.write(st.out.Bytes())
 	st.out.Reset()
-	if st.out.Cap() > 4*maxPending {
+	if st.out.Cap() > 4*maxBufferedBytes {
 		st.out = bytes.Buffer{}
 	}
 }

@@ -30,7 +30,7 @@ const writeAttempts = 5
 // objectWriter carries out the writes of clients: it decodes, patches, defaults and validates objects, and passes them to the Backend or
 // to the pod's host.
 type objectWriter struct {
-	*hosts
+	*hostClient
 	backend Backend
 	levels  Levels                                                                                           // nil if there are none
 	newer   func(ctx context.Context, resource schema.GroupResource, namespace, name string) (*Newer, error) // Options.Newer
@@ -51,12 +51,12 @@ func (o *objectWriter) create(w http.ResponseWriter, c *call) error {
 	if err := o.checkNamespace(c); err != nil {
 		return err
 	}
-	generated, err := c.setName(obj)
+	generated, err := c.generateName(obj)
 	if err != nil {
 		return err
 	}
 	clearServerFields(obj)
-	Manage(nil, obj, c.manager(opts))
+	Manage(nil, obj, c.fieldManager(opts))
 	err = o.createObject(w, c, obj, warnings)
 	if generated && apierrors.IsAlreadyExists(err) {
 		return apierrors.NewGenerateNameConflict(c.resource.GroupResource(), obj.GetName(), 1)
@@ -90,7 +90,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, obj Object, 
 		response.Warn(w, warnings)
 		return err
 	}
-	warnings = append(warnings, o.emptyWaves(obj)...)
+	warnings = append(warnings, o.emptyWaveWarnings(obj)...)
 	var made Object
 	if node := o.remoteHost(obj); node != "" {
 		made, err = o.createRemote(c, node, obj)
@@ -103,7 +103,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, obj Object, 
 	if c.dryRun {
 		made = fillDryRun(made)
 	}
-	response.Warn(w, append(warnings, o.unprotected(c, made)...))
+	response.Warn(w, append(warnings, o.unprotectedSecretWarnings(c, made)...))
 	return c.writeObject(w, http.StatusCreated, made)
 }
 
@@ -131,7 +131,7 @@ func (o *objectWriter) update(w http.ResponseWriter, c *call) error {
 	if err := c.checkNames(obj); err != nil {
 		return err
 	}
-	if _, err := c.current(o.cache); apierrors.IsNotFound(err) && c.resource.Kind == "Lease" {
+	if _, err := c.cachedObject(o.cache); apierrors.IsNotFound(err) && c.resource.Kind == "Lease" {
 		return o.renewLease(w, c, obj)
 	}
 	return o.updateWithRetry(w, c, func(current Object) (Object, []string, error) {
@@ -140,7 +140,7 @@ func (o *objectWriter) update(w http.ResponseWriter, c *call) error {
 				fmt.Errorf("Precondition failed: UID in precondition: %v, UID in object meta: %v", uid, current.GetUID()))
 		}
 		after := obj.DeepCopyObject().(Object)
-		Manage(current, after, c.manager(opts))
+		Manage(current, after, c.fieldManager(opts))
 		return after, warnings, nil
 	})
 }
@@ -161,7 +161,7 @@ func (o *objectWriter) renewLease(w http.ResponseWriter, c *call, lease Object) 
 // unless the client requires a resourceVersion. change returns an object of its own.
 func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change func(current Object) (Object, []string, error)) error {
 	for attempt := 1; ; attempt++ {
-		before, err := c.current(o.cache)
+		before, err := c.cachedObject(o.cache)
 		if err != nil {
 			return err
 		}
@@ -169,7 +169,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change fu
 		if err != nil {
 			return err
 		}
-		pinned, err := c.keepServerFields(after, before)
+		pinned, err := c.preserveServerFields(after, before)
 		if err != nil {
 			return err
 		}
@@ -180,11 +180,11 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change fu
 		}
 		if c.user.role < admin {
 			if refused := o.operatorRefusal(before, after); refused != "" {
-				return c.forbidden(refused)
+				return c.errForbidden(refused)
 			}
 		}
-		warnings = append(warnings, o.emptyWaves(after)...)
-		if unchanged(before, after) {
+		warnings = append(warnings, o.emptyWaveWarnings(after)...)
+		if isNoOpUpdate(before, after) {
 			response.Warn(w, warnings)
 			return c.writeObject(w, http.StatusOK, before)
 		}
@@ -195,14 +195,14 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change fu
 		if err != nil {
 			return err
 		}
-		response.Warn(w, append(warnings, o.unprotected(c, made)...))
+		response.Warn(w, append(warnings, o.unprotectedSecretWarnings(c, made)...))
 		return c.writeObject(w, http.StatusOK, made)
 	}
 }
 
-// keepServerFields copies the fields that clients cannot change, and checks the resourceVersion. pinned reports that the client
+// preserveServerFields copies the fields that clients cannot change, and checks the resourceVersion. pinned reports that the client
 // requires one.
-func (c *call) keepServerFields(after, before Object) (pinned bool, err error) {
+func (c *call) preserveServerFields(after, before Object) (pinned bool, err error) {
 	version := after.GetResourceVersion()
 	if c.user.forwardedBy != "" && version != "" && version == c.Header.Get(headerVersion) {
 		version = before.GetResourceVersion()
@@ -266,7 +266,7 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 	if pod, ok := obj.(*corev1.Pod); ok && before != nil && c.sub == nil {
 		// Only the subresource takes ephemeral containers, and its role.
 		if specUnchanged = apiequality.Semantic.DeepEqual(pod.Spec.EphemeralContainers, before.(*corev1.Pod).Spec.EphemeralContainers); !specUnchanged {
-			return warnings, invalid(c, pod.Name, field.ErrorList{field.Forbidden(field.NewPath("spec", "ephemeralContainers"), "pod updates may not change it: kubectl debug does")})
+			return warnings, errInvalid(c, pod.Name, field.ErrorList{field.Forbidden(field.NewPath("spec", "ephemeralContainers"), "pod updates may not change it: kubectl debug does")})
 		}
 	}
 	var old manifest.Object
@@ -278,7 +278,7 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 		errs = append(errs, apivalidation.ValidateObjectMetaAccessorUpdate(obj, before, field.NewPath("metadata"))...)
 	}
 	if len(errs) > 0 {
-		return warnings, invalid(c, obj.GetName(), errs)
+		return warnings, errInvalid(c, obj.GetName(), errs)
 	}
 	for _, warning := range append(manifest.Warnings(obj), manifest.Doubts(obj)...) {
 		if !specUnchanged || !strings.HasPrefix(warning.Field, "spec.") {
@@ -288,8 +288,8 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 	return warnings, nil
 }
 
-// unprotected returns a warning if the object is a Secret and the fleet does not protect Secrets yet.
-func (o *objectWriter) unprotected(c *call, obj Object) []string {
+// unprotectedSecretWarnings returns a warning if the object is a Secret and the fleet does not protect Secrets yet.
+func (o *objectWriter) unprotectedSecretWarnings(c *call, obj Object) []string {
 	if _, secret := obj.(*corev1.Secret); !secret || o.levels == nil {
 		return nil
 	}
@@ -299,8 +299,8 @@ func (o *objectWriter) unprotected(c *call, obj Object) []string {
 	return nil
 }
 
-// emptyWaves returns warnings about waves of a DaemonSet's updates that no host belongs to.
-func (o *objectWriter) emptyWaves(obj Object) (warnings []string) {
+// emptyWaveWarnings returns warnings about waves of a DaemonSet's updates that no host belongs to.
+func (o *objectWriter) emptyWaveWarnings(obj Object) (warnings []string) {
 	ds, ok := obj.(*appsv1.DaemonSet)
 	if !ok || ds.Annotations[daemonset.AnnotationWaves] == "" {
 		return nil
@@ -318,13 +318,13 @@ func (o *objectWriter) emptyWaves(obj Object) (warnings []string) {
 	return warnings
 }
 
-func invalid(c *call, name string, errs field.ErrorList) error {
+func errInvalid(c *call, name string, errs field.ErrorList) error {
 	return apierrors.NewInvalid(c.resource.GroupKind(), name, decodelimit.Errors(errs))
 }
 
 // write passes a change to the Backend.
 func (o *objectWriter) write(c *call, write Write) (Object, error) {
-	write.Resource, write.Namespace, write.Author = c.resource.storedAs().GroupResource(), c.namespace, c.user.authenticated().name
+	write.Resource, write.Namespace, write.Author = c.resource.storedAs().GroupResource(), c.namespace, c.user.realUser().name
 	if !write.DryRun { // any host may answer `kubectl diff`
 		if err := o.checkDoor(write.Resource, write.Name); err != nil {
 			return nil, err
@@ -336,7 +336,7 @@ func (o *objectWriter) write(c *call, write Write) (Object, error) {
 // decodeObject decodes the object in the body. The request chooses whether unknown and duplicate fields cause an error, warnings
 // or nothing.
 func (o *objectWriter) decodeObject(w http.ResponseWriter, c *call, opts writeOptions) (Object, []string, error) {
-	body, err := c.body(w)
+	body, err := c.readBody(w)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -352,7 +352,7 @@ func (o *objectWriter) decodeObject(w http.ResponseWriter, c *call, opts writeOp
 	if err != nil {
 		return nil, nil, apierrors.NewBadRequest(fmt.Sprintf("%s in version %q cannot be handled as a %s: %v", c.resource.Kind, c.resource.Version, c.resource.Kind, err))
 	}
-	return stored(obj), warnings, nil
+	return toStoredVersion(obj), warnings, nil
 }
 
 // checkNames compares the object's name and namespace with those of the path, and fills in the namespace.
@@ -370,15 +370,15 @@ func (c *call) checkNames(obj Object) error {
 	return nil
 }
 
-// setName generates a name from metadata.generateName when the object has none.
-func (c *call) setName(obj Object) (generated bool, err error) {
+// generateName generates a name from metadata.generateName when the object has none.
+func (c *call) generateName(obj Object) (generated bool, err error) {
 	const room = 63 - 5 // a label value, less the suffix
 	prefix := obj.GetGenerateName()
 	switch {
 	case obj.GetName() != "":
 		return false, nil
 	case prefix == "":
-		return false, invalid(c, "", field.ErrorList{field.Required(field.NewPath("metadata", "name"), "name or generateName is required")})
+		return false, errInvalid(c, "", field.ErrorList{field.Required(field.NewPath("metadata", "name"), "name or generateName is required")})
 	case len(prefix) > room:
 		prefix = prefix[:room]
 	}

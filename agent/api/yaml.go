@@ -35,7 +35,7 @@ func (c *call) writeYAMLList(w http.ResponseWriter, head any, items iter.Seq[Obj
 	_, _ = out.Write(text)
 	separator := "items:\n"
 	for obj := range items {
-		text, err := yaml.Marshal([]any{c.form.object(c, obj, false)})
+		text, err := yaml.Marshal([]any{c.format.render(c, obj, false)})
 		if err == nil {
 			_, err = out.WriteString(separator + string(text))
 		}

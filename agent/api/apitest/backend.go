@@ -104,13 +104,13 @@ func (b *Backend) Write(_ context.Context, w api.Write) (api.Object, error) {
 		obj.SetCreationTimestamp(metav1.Now().Rfc3339Copy())
 	}
 	if ds, ok := obj.(*appsv1.DaemonSet); ok {
-		b.remember(ds)
+		b.updateHistory(ds)
 	}
 	return b.Cache.Set(w.Resource, obj), nil
 }
 
-// remember keeps the DaemonSet's revision history.
-func (b *Backend) remember(ds *appsv1.DaemonSet) {
+// updateHistory keeps the DaemonSet's revision history.
+func (b *Backend) updateHistory(ds *appsv1.DaemonSet) {
 	var history []*appsv1.ControllerRevision
 	for _, obj := range b.Cache.List(ControllerRevisions, ds.Namespace, nil, nil) {
 		if rev := obj.(*appsv1.ControllerRevision); metav1.IsControlledBy(rev, ds) {

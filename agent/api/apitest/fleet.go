@@ -27,7 +27,7 @@ type Fleet struct {
 	mu      sync.Mutex
 	members map[string]*member
 	// Asked are the calls of Admit ("admit NODE") and Leave ("leave NODE") so far.
-	asked []string
+	calls []string
 }
 
 type member struct {
@@ -57,12 +57,12 @@ func StartFleet(t testing.TB, hosts []pki.Host, configure ...func(*api.Options))
 		if err := (pki.HostKit{CA: authority.TrustedPEM(), Pair: pair, Gossip: keys}).Write(at, false); err != nil {
 			t.Fatal(err)
 		}
-		f.start(t, host, ca, at, uint16(i+1), configure)
+		f.startHost(t, host, ca, at, uint16(i+1), configure)
 	}
 	return f
 }
 
-func (f *Fleet) start(t testing.TB, host pki.Host, ca *Authority, dir string, prefix uint16, configure []func(*api.Options)) {
+func (f *Fleet) startHost(t testing.TB, host pki.Host, ca *Authority, dir string, prefix uint16, configure []func(*api.Options)) {
 	t.Helper()
 	serving, err := pki.NewServing(dir, time.Now, func(err error) { t.Errorf("the certificates of %s: %v", host.Node, err) })
 	if err != nil {
@@ -130,13 +130,13 @@ func (f *Fleet) Delete(node string) {
 func (f *Fleet) Asked() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.asked)
+	return slices.Clone(f.calls)
 }
 
-func (f *Fleet) ask(what, node string) {
+func (f *Fleet) recordCall(what, node string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked = append(f.asked, what+" "+node)
+	f.calls = append(f.calls, what+" "+node)
 }
 
 // Transport reaches to's API with from's certificate, for requests that from's agent would not make.
@@ -197,11 +197,11 @@ func (v *view) Admit(_ context.Context, node string) error {
 	if m := v.fleet.member(node); m == nil || !m.deleted {
 		return fmt.Errorf("%s was not deleted", node)
 	}
-	v.fleet.ask("admit", node)
+	v.fleet.recordCall("admit", node)
 	return nil
 }
 
 func (v *view) Leave(context.Context) error {
-	v.fleet.ask("leave", v.self)
+	v.fleet.recordCall("leave", v.self)
 	return nil
 }

@@ -107,7 +107,7 @@ func (h *Host) Config(t testing.TB, user string, organizations ...string) *rest.
 	config := &rest.Config{Host: h.URL, TLSClientConfig: rest.TLSClientConfig{CAData: h.authority.pem}, QPS: -1}
 	if len(organizations) > 0 {
 		cert := h.authority.issue(t, user, x509.ExtKeyUsageClientAuth, organizations...)
-		config.CertData, config.KeyData = encode(t, cert)
+		config.CertData, config.KeyData = encodePEM(t, cert)
 	}
 	return config
 }
@@ -177,7 +177,7 @@ func (a *Authority) WriteServer(t testing.TB) (authority, cert, key string) {
 	t.Helper()
 	dir := t.TempDir()
 	authority, cert, key = filepath.Join(dir, "ca.crt"), filepath.Join(dir, "server.crt"), filepath.Join(dir, "server.key")
-	certText, keyText := encode(t, a.issue(t, "localhost", x509.ExtKeyUsageServerAuth))
+	certText, keyText := encodePEM(t, a.issue(t, "localhost", x509.ExtKeyUsageServerAuth))
 	for path, text := range map[string][]byte{authority: a.pem, cert: certText, key: keyText} {
 		if err := os.WriteFile(path, text, 0o600); err != nil {
 			t.Fatal(err)
@@ -215,7 +215,7 @@ func (a *Authority) issue(t testing.TB, name string, usage x509.ExtKeyUsage, org
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-func encode(t testing.TB, c tls.Certificate) (cert, key []byte) {
+func encodePEM(t testing.TB, c tls.Certificate) (cert, key []byte) {
 	t.Helper()
 	der, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
 	if err != nil {

@@ -16,7 +16,7 @@ var errNoCommonBase = errors.New("the versions have no fields in common to tell 
 
 // mergeVersions returns the winner with the changes of the loser. After an error, elsewhere reports that another host may be able to merge
 // them.
-func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.Placement, elsewhere bool, err error) {
+func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult, elsewhere bool, err error) {
 	if winner.Deleted || loser.Deleted {
 		return p, false, errNoCommonBase
 	}
@@ -26,7 +26,7 @@ func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.Placement, 
 	}
 	if err != nil {
 		if same := sameContent(winner, loser); same != nil {
-			return api.Placement{Object: same}, false, nil
+			return api.MergeResult{Object: same}, false, nil
 		}
 		return p, elsewhere || winner.Withheld || loser.Withheld, err
 	}
@@ -63,12 +63,12 @@ func readWhole(o cluster.Object) (manifest.Object, error) {
 	return object, err
 }
 
-func mergeInto(into, base manifest.Object, o cluster.Object) (api.Placement, error) {
+func mergeInto(into, base manifest.Object, o cluster.Object) (api.MergeResult, error) {
 	lost, err := readWhole(o)
 	if err != nil {
-		return api.Placement{}, err
+		return api.MergeResult{}, err
 	}
-	return api.Place(base, lost, into)
+	return api.MergeConflict(base, lost, into)
 }
 
 // baseOf returns the common ancestor of an object and others. If there are several, it merges them.

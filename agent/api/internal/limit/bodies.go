@@ -44,18 +44,18 @@ type countedReader struct {
 
 func (r countedReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
-	if ok, _ := r.body.all.buffered.take(r.body.client, n); !ok {
+	if ok, _ := r.body.all.buffered.tryAcquire(r.body.client, n); !ok {
 		return 0, ErrBusy
 	}
 	r.body.buffered += n
 	return n, err
 }
 
-// Decode waits until the request may process size bytes. It returns ErrBusy when ctx ends first. A second call returns at once.
-func (b *Body) Decode(ctx context.Context, size int) error {
-	size = min(size, maxDecoded/perClient)
+// AcquireDecode waits until the request may process size bytes. It returns ErrBusy when ctx ends first. A second call returns at once.
+func (b *Body) AcquireDecode(ctx context.Context, size int) error {
+	size = min(size, maxDecoded/clientShareDivisor)
 	for b.decoded == 0 {
-		ok, released := b.all.decoded.take(b.client, size)
+		ok, released := b.all.decoded.tryAcquire(b.client, size)
 		if ok {
 			b.decoded = size
 			break

@@ -16,7 +16,7 @@ func TestOneClientDecodesOneLargeBodyAtATime(t *testing.T) {
 		decode := func(b *Body) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			return b.Decode(ctx, 3<<20)
+			return b.AcquireDecode(ctx, 3<<20)
 		}
 		first := all.For("a")
 		if err := errors.Join(decode(first), decode(first), decode(all.For("b"))); err != nil {
@@ -33,7 +33,7 @@ func TestOneClientDecodesOneLargeBodyAtATime(t *testing.T) {
 }
 
 func TestOneClientBuffersItsShare(t *testing.T) {
-	all, share := NewBodies(), make([]byte, maxBuffered/perClient)
+	all, share := NewBodies(), make([]byte, maxBuffered/clientShareDivisor)
 	read := func(b *Body, data []byte) error {
 		_, err := io.Copy(io.Discard, b.Reader(bytes.NewReader(data)))
 		return err

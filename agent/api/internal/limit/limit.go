@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// perClient is the divisor of each limit for a single client, so that no client can take all of it.
-const perClient = 4
+// clientShareDivisor is the divisor of each limit for a single client, so that no client can take all of it.
+const clientShareDivisor = 4
 
 // Limiter bounds how many requests or connections are served at once, in total and for each client.
 type Limiter struct {
@@ -24,20 +24,20 @@ func New(all int) *Limiter { return &Limiter{max: all, byClient: map[string]int{
 
 // Acquire takes a slot without waiting. It returns false when the client, or all together, have too many. Call release once.
 func (p *Limiter) Acquire(client string) (release func(), ok bool) {
-	if ok, _ := p.take(client, 1); !ok {
+	if ok, _ := p.tryAcquire(client, 1); !ok {
 		return nil, false
 	}
 	return func() { p.release(client, 1) }, true
 }
 
-// take takes n slots. If they are not free, it returns a channel that is closed when some are released.
-func (p *Limiter) take(client string, n int) (ok bool, released <-chan struct{}) {
+// tryAcquire takes n slots. If they are not free, it returns a channel that is closed when some are released.
+func (p *Limiter) tryAcquire(client string, n int) (ok bool, released <-chan struct{}) {
 	if n == 0 {
 		return true, nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.used+n > p.max || p.byClient[client]+n > p.max/perClient {
+	if p.used+n > p.max || p.byClient[client]+n > p.max/clientShareDivisor {
 		if p.released == nil {
 			p.released = make(chan struct{})
 		}

@@ -12,23 +12,23 @@ import (
 
 // Result is the result of a three-way merge.
 type Result struct {
-	Value   *typed.TypedValue
-	Taken   []fieldpath.Path // fields with the value of lost
-	Clashes []fieldpath.Path // fields that both changed
+	Value     *typed.TypedValue
+	Merged    []fieldpath.Path // fields with the value of lost
+	Conflicts []fieldpath.Path // fields that both changed
 }
 
 // ThreeWay merges the changes from base to lost into winner.
 func ThreeWay(base, lost, winner *typed.TypedValue) (Result, error) {
 	m := Result{}
-	ours, err := Changed(base, lost)
+	ours, err := ChangedFields(base, lost)
 	if err != nil {
 		return m, err
 	}
-	theirs, err := Changed(base, winner)
+	theirs, err := ChangedFields(base, winner)
 	if err != nil {
 		return m, err
 	}
-	different, err := Changed(lost, winner)
+	different, err := ChangedFields(lost, winner)
 	if err != nil {
 		return m, err
 	}
@@ -36,12 +36,12 @@ func ThreeWay(base, lost, winner *typed.TypedValue) (Result, error) {
 		switch {
 		case !Overlaps(field, different): // both have the same value
 		case Overlaps(field, theirs):
-			m.Clashes = append(m.Clashes, field)
+			m.Conflicts = append(m.Conflicts, field)
 		default:
-			m.Taken = append(m.Taken, field)
+			m.Merged = append(m.Merged, field)
 		}
 	}
-	m.Value, err = Copy(winner, lost, m.Taken)
+	m.Value, err = Copy(winner, lost, m.Merged)
 	return m, err
 }
 
@@ -68,8 +68,8 @@ func Copy(into, from *typed.TypedValue, fields []fieldpath.Path) (*typed.TypedVa
 	return into.RemoveItems(remove).Merge(from.ExtractItems(wanted, typed.WithAppendKeyFields()))
 }
 
-// Changed returns the fields in which two values differ.
-func Changed(a, b *typed.TypedValue) ([]fieldpath.Path, error) {
+// ChangedFields returns the fields in which two values differ.
+func ChangedFields(a, b *typed.TypedValue) ([]fieldpath.Path, error) {
 	c, err := a.Compare(b)
 	if err != nil {
 		return nil, err
@@ -122,10 +122,10 @@ func fieldsWithin(set *fieldpath.Set, fields []fieldpath.Path) *fieldpath.Set {
 	return found
 }
 
-// Managers moves the taken fields in metadata.managedFields from the winner's managers to those of the lost version, with
+// TransferManagedFields moves the taken fields in metadata.managedFields from the winner's managers to those of the lost version, with
 // their times.
-func Managers(lost, winner []metav1.ManagedFieldsEntry, placed []fieldpath.Path) []metav1.ManagedFieldsEntry {
-	if len(placed) == 0 {
+func TransferManagedFields(lost, winner []metav1.ManagedFieldsEntry, merged []fieldpath.Path) []metav1.ManagedFieldsEntry {
+	if len(merged) == 0 {
 		return winner
 	}
 	var entries []metav1.ManagedFieldsEntry
@@ -151,10 +151,10 @@ func Managers(lost, winner []metav1.ManagedFieldsEntry, placed []fieldpath.Path)
 	}
 	for _, e := range winner {
 		fields := fieldsOf(e)
-		add(e, fields.Difference(fieldsWithin(fields, placed)))
+		add(e, fields.Difference(fieldsWithin(fields, merged)))
 	}
 	for _, e := range lost {
-		add(e, fieldsWithin(fieldsOf(e), placed))
+		add(e, fieldsWithin(fieldsOf(e), merged))
 	}
 	return entries
 }

@@ -40,7 +40,7 @@ func Warn(w http.ResponseWriter, texts []string) {
 		if i == maxWarnings {
 			text = fmt.Sprintf("%d more warnings are not shown", len(texts)-i)
 		}
-		header, err := utilnet.NewWarningHeader(http.StatusOK+99, "-", strings.ToValidUTF8(strings.Map(printable, text), "?"))
+		header, err := utilnet.NewWarningHeader(http.StatusOK+99, "-", strings.ToValidUTF8(strings.Map(controlToSpace, text), "?"))
 		if err == nil {
 			w.Header().Add("Warning", header)
 		}
@@ -50,8 +50,8 @@ func Warn(w http.ResponseWriter, texts []string) {
 	}
 }
 
-// printable keeps line breaks and control characters out of headers.
-func printable(r rune) rune {
+// controlToSpace keeps line breaks and control characters out of headers.
+func controlToSpace(r rune) rune {
 	if r < ' ' || r == 0x7f {
 		return ' '
 	}

@@ -54,18 +54,18 @@ func (h *Hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 		return nil, nil, errors.Join(err, conn.Close())
 	}
 	closed, closes := context.WithCancel(context.Background())
-	watched := &watchedConn{Conn: conn, buffered: slices.Clone(ahead), onClosed: h.onClosed, closes: closes}
-	go watched.watch(h.ctx, closed)
+	watched := &watchedConn{Conn: conn, buffered: slices.Clone(ahead), onClosed: h.onClosed, stopPolling: closes}
+	go watched.pollPeer(h.ctx, closed)
 	return watched, bufio.NewReadWriter(bufio.NewReader(watched), bufio.NewWriter(watched)), nil
 }
 
 // watchedConn calls onClosed once: when a read or write fails, the client closes the connection, or Close is called.
 type watchedConn struct {
 	net.Conn
-	buffered []byte // read by net/http before the upgrade; only the one reader uses it
-	once     sync.Once
-	onClosed func()
-	closes   func()
+	buffered    []byte // read by net/http before the upgrade; only the one reader uses it
+	once        sync.Once
+	onClosed    func()
+	stopPolling func()
 }
 
 func (c *watchedConn) Read(p []byte) (int, error) {
@@ -92,7 +92,7 @@ func (c *watchedConn) Write(p []byte) (int, error) {
 // Close first reads what the client still sends, for up to drainTimeout. Closing a connection with unread input resets it, and a
 // forwarding host would then drop the last output, such as the exit status.
 func (c *watchedConn) Close() error {
-	c.closes()
+	c.stopPolling()
 	c.once.Do(c.onClosed)
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		_ = c.SetReadDeadline(time.Now().Add(drainTimeout))
@@ -101,15 +101,15 @@ func (c *watchedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// watch polls for a client that has closed the connection while nobody reads its input: a command that reads none would else run
+// pollPeer polls for a client that has closed the connection while nobody reads its input: a command that reads none would else run
 // on.
-func (c *watchedConn) watch(ctx, closed context.Context) {
+func (c *watchedConn) pollPeer(ctx, closed context.Context) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
-			if peerClosed(c.Conn) {
+			if isPeerClosed(c.Conn) {
 				c.once.Do(c.onClosed)
 			}
 		case <-closed.Done():
@@ -125,8 +125,8 @@ func (c *watchedConn) watch(ctx, closed context.Context) {
 	}
 }
 
-// peerClosed reports whether the other end has closed the connection, even with unread input.
-func peerClosed(conn net.Conn) bool {
+// isPeerClosed reports whether the other end has closed the connection, even with unread input.
+func isPeerClosed(conn net.Conn) bool {
 	for {
 		around, ok := conn.(interface{ NetConn() net.Conn }) // tls.Conn and limitedConn
 		if !ok {

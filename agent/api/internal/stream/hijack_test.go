@@ -30,7 +30,7 @@ func TestLastWordsArrive(t *testing.T) {
 	}
 	ended := make(chan error, 1)
 	go func() {
-		server := &watchedConn{Conn: conn, onClosed: func() {}, closes: func() {}}
+		server := &watchedConn{Conn: conn, onClosed: func() {}, stopPolling: func() {}}
 		_, _ = io.WriteString(server, "exit 5")
 		ended <- server.Close()
 	}()

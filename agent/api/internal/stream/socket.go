@@ -13,13 +13,13 @@ import (
 	"k8s.io/streaming/pkg/httpstream/wsstream"
 )
 
-// IsSocket reports whether a client asks for a WebSocket: that is how pages watch objects and follow logs.
-func IsSocket(r *http.Request) bool { return wsstream.IsWebSocketRequest(r) }
+// IsWebSocket reports whether a client asks for a WebSocket: that is how pages watch objects and follow logs.
+func IsWebSocket(r *http.Request) bool { return wsstream.IsWebSocketRequest(r) }
 
 // ServeLines answers a request for a WebSocket. What serve sends arrives as one message for each line; sending fails when the client does not
 // take a message within the time limit. The context of serve ends when the client is gone.
 func ServeLines(ctx context.Context, w http.ResponseWriter, r *http.Request, within time.Duration, serve func(ctx context.Context, send func(lines []byte) error)) {
-	serveSocket(ctx, w, r, func(ctx context.Context, ws *websocket.Conn) {
+	serveWebSocket(ctx, w, r, func(ctx context.Context, ws *websocket.Conn) {
 		serve(ctx, func(lines []byte) error {
 			_ = ws.SetWriteDeadline(time.Now().Add(within)) // a later write fails if this does
 			for line := range bytes.Lines(lines) {
@@ -34,23 +34,23 @@ func ServeLines(ctx context.Context, w http.ResponseWriter, r *http.Request, wit
 
 // ServeOutput answers a request for a WebSocket with what serve writes.
 func ServeOutput(ctx context.Context, w http.ResponseWriter, r *http.Request, serve func(ctx context.Context, out io.Writer)) {
-	serveSocket(ctx, w, r, func(ctx context.Context, ws *websocket.Conn) {
-		out := &output{ws: ws, text: slices.Contains(ws.Config().Protocol, "base64.binary.k8s.io")}
+	serveWebSocket(ctx, w, r, func(ctx context.Context, ws *websocket.Conn) {
+		out := &webSocketWriter{ws: ws, useBase64: slices.Contains(ws.Config().Protocol, "base64.binary.k8s.io")}
 		if _, err := out.Write(nil); err == nil { // as Kubernetes begins
 			serve(ctx, out)
 		}
 	})
 }
 
-type output struct {
-	ws   *websocket.Conn
-	text bool // the client wants Base64
+type webSocketWriter struct {
+	ws        *websocket.Conn
+	useBase64 bool // the client wants Base64
 }
 
-func (o *output) Write(p []byte) (int, error) {
+func (o *webSocketWriter) Write(p []byte) (int, error) {
 	_ = o.ws.SetWriteDeadline(time.Now().Add(IdleTimeout)) // a later write fails if this does
 	var message any = p
-	if o.text {
+	if o.useBase64 {
 		message = base64.StdEncoding.EncodeToString(p)
 	}
 	if err := websocket.Message.Send(o.ws, message); err != nil {
@@ -59,7 +59,7 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func serveSocket(ctx context.Context, w http.ResponseWriter, r *http.Request, serve func(ctx context.Context, ws *websocket.Conn)) {
+func serveWebSocket(ctx context.Context, w http.ResponseWriter, r *http.Request, serve func(ctx context.Context, ws *websocket.Conn)) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	websocket.Server{

@@ -17,8 +17,8 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// streamSetup bounds how long a client may take to open all its streams.
-const streamSetup = 30 * time.Second
+// streamSetupTimeout bounds how long a client may take to open all its streams.
+const streamSetupTimeout = 30 * time.Second
 
 var errClientGone = errors.New("the client has hung up")
 
@@ -54,7 +54,7 @@ func newSPDY(ctx context.Context, open func(httpstream.NewStreamHandler) httpstr
 func (c *spdyConn) accept(timeout <-chan time.Time) (httpstream.Stream, error) {
 	select {
 	case stream := <-c.opened:
-		if c.ended() { // the client may not know of the stream; writes to it would be lost
+		if c.isClosed() { // the client may not know of the stream; writes to it would be lost
 			return nil, errClientGone
 		}
 		return stream, nil
@@ -66,7 +66,7 @@ func (c *spdyConn) accept(timeout <-chan time.Time) (httpstream.Stream, error) {
 	return nil, errClientGone
 }
 
-func (c *spdyConn) ended() bool {
+func (c *spdyConn) isClosed() bool {
 	select {
 	case <-c.CloseChan():
 		return true
@@ -129,7 +129,7 @@ func openSPDY(ctx context.Context, w *Hijacker, r *http.Request, want Options) (
 
 // acceptAll waits for one stream of each type.
 func (c *spdyConn) acceptAll(kinds []string) (map[string]httpstream.Stream, error) {
-	timeout := time.After(streamSetup)
+	timeout := time.After(streamSetupTimeout)
 	streams := map[string]httpstream.Stream{}
 	for range kinds {
 		stream, err := c.accept(timeout)

@@ -24,12 +24,12 @@ type Printer struct {
 	Cells   func(obj manifest.Object, now time.Time) []any
 }
 
-// column declares a string column.
-func column(name, description string) metav1.TableColumnDefinition {
+// stringColumn declares a string column.
+func stringColumn(name, description string) metav1.TableColumnDefinition {
 	return metav1.TableColumnDefinition{Name: name, Type: "string", Description: description}
 }
 
-func number(name, description string) metav1.TableColumnDefinition {
+func integerColumn(name, description string) metav1.TableColumnDefinition {
 	return metav1.TableColumnDefinition{Name: name, Type: "integer", Description: description}
 }
 
@@ -41,7 +41,7 @@ func wide(c metav1.TableColumnDefinition) metav1.TableColumnDefinition {
 
 var (
 	nameColumn = metav1.TableColumnDefinition{Name: "Name", Type: "string", Format: "name", Description: "Name must be unique within a namespace."}
-	ageColumn  = column("Age", "Time since the object was created.")
+	ageColumn  = stringColumn("Age", "Time since the object was created.")
 )
 
 // PartialMetadata returns the object without spec, data and status.
@@ -92,7 +92,7 @@ var Plain = Printer{
 
 // Leases prints Leases.
 var Leases = Printer{
-	Columns: []metav1.TableColumnDefinition{nameColumn, column("Holder", "Who holds the lease."), ageColumn},
+	Columns: []metav1.TableColumnDefinition{nameColumn, stringColumn("Holder", "Who holds the lease."), ageColumn},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		l := obj.(*coordinationv1.Lease)
 		return []any{l.Name, ptr.Deref(l.Spec.HolderIdentity, ""), age(l.CreationTimestamp, now)}
@@ -101,7 +101,7 @@ var Leases = Printer{
 
 // ConfigMaps prints ConfigMaps.
 var ConfigMaps = Printer{
-	Columns: []metav1.TableColumnDefinition{nameColumn, number("Data", "Number of keys."), ageColumn},
+	Columns: []metav1.TableColumnDefinition{nameColumn, integerColumn("Data", "Number of keys."), ageColumn},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		cm := obj.(*corev1.ConfigMap)
 		return []any{cm.Name, int64(len(cm.Data) + len(cm.BinaryData)), age(cm.CreationTimestamp, now)}
@@ -110,7 +110,7 @@ var ConfigMaps = Printer{
 
 // Secrets prints Secrets.
 var Secrets = Printer{
-	Columns: []metav1.TableColumnDefinition{nameColumn, column("Type", "What the secret is for."), number("Data", "Number of keys."), ageColumn},
+	Columns: []metav1.TableColumnDefinition{nameColumn, stringColumn("Type", "What the secret is for."), integerColumn("Data", "Number of keys."), ageColumn},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		s := obj.(*corev1.Secret)
 		return []any{s.Name, string(s.Type), int64(len(s.Data)), age(s.CreationTimestamp, now)}
@@ -119,7 +119,7 @@ var Secrets = Printer{
 
 // Namespaces prints Namespaces.
 var Namespaces = Printer{
-	Columns: []metav1.TableColumnDefinition{nameColumn, column("Status", "Active or Terminating."), ageColumn},
+	Columns: []metav1.TableColumnDefinition{nameColumn, stringColumn("Status", "Active or Terminating."), ageColumn},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		ns := obj.(*corev1.Namespace)
 		return []any{ns.Name, string(ns.Status.Phase), age(ns.CreationTimestamp, now)}
@@ -130,15 +130,15 @@ var Namespaces = Printer{
 var Nodes = Printer{
 	Columns: []metav1.TableColumnDefinition{
 		nameColumn,
-		column("Status", "Whether the host runs pods."),
-		column("Roles", "Roles, from labels."),
+		stringColumn("Status", "Whether the host runs pods."),
+		stringColumn("Roles", "Roles, from labels."),
 		ageColumn,
-		column("Version", "Version of the agent."),
-		wide(column("Internal-IP", "Address within the fleet.")),
-		wide(column("External-IP", "Address from outside.")),
-		wide(column("OS-Image", "Operating system.")),
-		wide(column("Kernel-Version", "Kernel.")),
-		wide(column("Container-Runtime", "Runtime and its version.")),
+		stringColumn("Version", "Version of the agent."),
+		wide(stringColumn("Internal-IP", "Address within the fleet.")),
+		wide(stringColumn("External-IP", "Address from outside.")),
+		wide(stringColumn("OS-Image", "Operating system.")),
+		wide(stringColumn("Kernel-Version", "Kernel.")),
+		wide(stringColumn("Container-Runtime", "Runtime and its version.")),
 	},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		n := obj.(*corev1.Node)
@@ -146,13 +146,13 @@ var Nodes = Printer{
 		return []any{
 			n.Name, nodeStatus(n), nodeRoles(n), age(n.CreationTimestamp, now), info.KubeletVersion,
 			nodeAddress(n, corev1.NodeInternalIP), nodeAddress(n, corev1.NodeExternalIP),
-			orUnknown(info.OSImage), kernel(info), orUnknown(info.ContainerRuntimeVersion),
+			orUnknown(info.OSImage), kernelVersion(info), orUnknown(info.ContainerRuntimeVersion),
 		}
 	},
 }
 
-// kernel returns the kernel's version and architecture.
-func kernel(info corev1.NodeSystemInfo) string {
+// kernelVersion returns the kernel's version and architecture.
+func kernelVersion(info corev1.NodeSystemInfo) string {
 	if info.Architecture == "" {
 		return orUnknown(info.KernelVersion)
 	}
@@ -208,15 +208,15 @@ func nodeAddress(n *corev1.Node, kind corev1.NodeAddressType) string {
 // Events prints events.
 var Events = Printer{
 	Columns: []metav1.TableColumnDefinition{
-		column("Last Seen", "Time since it last happened."),
-		column("Type", "Normal or Warning."),
-		column("Reason", "A short, machine understandable reason."),
-		column("Object", "What it happened to."),
-		wide(column("Subobject", "The field or container it happened to.")),
-		wide(column("Source", "Who reported it.")),
-		column("Message", "What happened."),
-		wide(column("First Seen", "Time since it first happened.")),
-		wide(number("Count", "How often it happened.")),
+		stringColumn("Last Seen", "Time since it last happened."),
+		stringColumn("Type", "Normal or Warning."),
+		stringColumn("Reason", "A short, machine understandable reason."),
+		stringColumn("Object", "What it happened to."),
+		wide(stringColumn("Subobject", "The field or container it happened to.")),
+		wide(stringColumn("Source", "Who reported it.")),
+		stringColumn("Message", "What happened."),
+		wide(stringColumn("First Seen", "Time since it first happened.")),
+		wide(integerColumn("Count", "How often it happened.")),
 		wide(nameColumn),
 	},
 	Cells: func(obj manifest.Object, now time.Time) []any {

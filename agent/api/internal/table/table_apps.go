@@ -14,16 +14,16 @@ import (
 var DaemonSets = Printer{
 	Columns: []metav1.TableColumnDefinition{
 		nameColumn,
-		number("Desired", "Hosts that should run the pod."),
-		number("Current", "Of those, hosts that have a pod."),
-		number("Ready", "Of those, hosts whose pod is ready."),
-		number("Up-to-date", "Of those, hosts whose pod is of the current revision."),
-		number("Available", "Of those, hosts whose pod has been ready for minReadySeconds."),
-		column("Node Selector", "Labels a host must have."),
+		integerColumn("Desired", "Hosts that should run the pod."),
+		integerColumn("Current", "Of those, hosts that have a pod."),
+		integerColumn("Ready", "Of those, hosts whose pod is ready."),
+		integerColumn("Up-to-date", "Of those, hosts whose pod is of the current revision."),
+		integerColumn("Available", "Of those, hosts whose pod has been ready for minReadySeconds."),
+		stringColumn("Node Selector", "Labels a host must have."),
 		ageColumn,
-		wide(column("Containers", "Names of the containers.")),
-		wide(column("Images", "Images of the containers.")),
-		wide(column("Selector", "Label selector of the pods.")),
+		wide(stringColumn("Containers", "Names of the containers.")),
+		wide(stringColumn("Images", "Images of the containers.")),
+		wide(stringColumn("Selector", "Label selector of the pods.")),
 	},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		ds := obj.(*appsv1.DaemonSet)
@@ -40,7 +40,7 @@ var DaemonSets = Printer{
 
 // ControllerRevisions prints ControllerRevisions.
 var ControllerRevisions = Printer{
-	Columns: []metav1.TableColumnDefinition{nameColumn, column("Controller", "What it is a revision of."), number("Revision", "Its number."), ageColumn},
+	Columns: []metav1.TableColumnDefinition{nameColumn, stringColumn("Controller", "What it is a revision of."), integerColumn("Revision", "Its number."), ageColumn},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		rev := obj.(*appsv1.ControllerRevision)
 		controller := "<none>"

@@ -16,18 +16,18 @@ import (
 var Pods = Printer{
 	Columns: []metav1.TableColumnDefinition{
 		nameColumn,
-		column("Ready", "Ready containers of all containers."),
-		column("Status", "What the pod is doing, or why it is not."),
-		column("Restarts", "Restarts of the containers, and when the last one was."),
+		stringColumn("Ready", "Ready containers of all containers."),
+		stringColumn("Status", "What the pod is doing, or why it is not."),
+		stringColumn("Restarts", "Restarts of the containers, and when the last one was."),
 		ageColumn,
-		wide(column("IP", "Address of the pod.")),
-		wide(column("Node", "Host it runs on.")),
-		wide(column("Nominated Node", "Not used: pods of DaemonSets are bound to their host.")),
-		wide(column("Readiness Gates", "Conditions beyond the containers' readiness.")),
+		wide(stringColumn("IP", "Address of the pod.")),
+		wide(stringColumn("Node", "Host it runs on.")),
+		wide(stringColumn("Nominated Node", "Not used: pods of DaemonSets are bound to their host.")),
+		wide(stringColumn("Readiness Gates", "Conditions beyond the containers' readiness.")),
 	},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		pod := obj.(*corev1.Pod)
-		s := summarize(pod)
+		s := summarizePod(pod)
 		restarts := strconv.Itoa(s.restarts)
 		if s.restarts > 0 && !s.lastRestart.IsZero() {
 			restarts += fmt.Sprintf(" (%s ago)", duration.HumanDuration(now.Sub(s.lastRestart)))
@@ -48,8 +48,8 @@ type podSummary struct {
 	lastRestart time.Time
 }
 
-// summarize computes the Status column with its counts, as Kubernetes' printer does.
-func summarize(pod *corev1.Pod) podSummary {
+// summarizePod computes the Status column with its counts, as Kubernetes' printer does.
+func summarizePod(pod *corev1.Pod) podSummary {
 	s := podSummary{status: string(pod.Status.Phase), containers: len(pod.Spec.Containers)}
 	if pod.Status.Reason != "" {
 		s.status = pod.Status.Reason
@@ -62,7 +62,7 @@ func summarize(pod *corev1.Pod) podSummary {
 		}
 	}
 	initializing := s.addInit(pod, sidecars)
-	if !initializing || podCondition(pod, corev1.PodInitialized) {
+	if !initializing || isConditionTrue(pod, corev1.PodInitialized) {
 		s.addMain(pod, sidecars)
 	}
 	switch {
@@ -129,7 +129,7 @@ func (s *podSummary) addMain(pod *corev1.Pod, sidecars map[string]bool) {
 	}
 	switch { // "Completed" holds for one container; look at the others
 	case s.status != "Completed":
-	case running && podCondition(pod, corev1.PodReady):
+	case running && isConditionTrue(pod, corev1.PodReady):
 		s.status = "Running"
 	case failed != "":
 		s.status = failed
@@ -156,7 +156,7 @@ func terminatedReason(t *corev1.ContainerStateTerminated) string {
 	}
 }
 
-func podCondition(pod *corev1.Pod, kind corev1.PodConditionType) bool {
+func isConditionTrue(pod *corev1.Pod, kind corev1.PodConditionType) bool {
 	for _, c := range pod.Status.Conditions {
 		if c.Type == kind {
 			return c.Status == corev1.ConditionTrue
@@ -171,7 +171,7 @@ func readinessGates(pod *corev1.Pod) string {
 	}
 	met := 0
 	for _, gate := range pod.Spec.ReadinessGates {
-		if podCondition(pod, gate.ConditionType) {
+		if isConditionTrue(pod, gate.ConditionType) {
 			met++
 		}
 	}

@@ -14,9 +14,9 @@ import (
 var Usage = Printer{
 	Columns: []metav1.TableColumnDefinition{
 		nameColumn,
-		column("CPU", "Cores used, on average over the window."),
-		column("Memory", "Working set."),
-		column("Window", "How long was measured."),
+		stringColumn("CPU", "Cores used, on average over the window."),
+		stringColumn("Memory", "Working set."),
+		stringColumn("Window", "How long was measured."),
 	},
 	Cells: func(obj manifest.Object, _ time.Time) []any {
 		used, window := corev1.ResourceList{}, metav1.Duration{}
