@@ -18,7 +18,7 @@ import (
 // asNewVersion returns a changed object as the version after the one in the backup. Under the old version, hosts that still have the
 // original would never notice the difference.
 func (o Object) asNewVersion() (Object, error) {
-	object, b, err := o.read()
+	object, b, err := o.decodeBody()
 	if err != nil {
 		return o, fmt.Errorf("it is damaged: %w; restore it from another copy, or repair the file", err)
 	}

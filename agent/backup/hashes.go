@@ -28,7 +28,7 @@ type body struct {
 	Revisions []*appsv1.ControllerRevision `json:"revisions"`
 }
 
-func (o Object) read() (manifest.Object, body, error) {
+func (o Object) decodeBody() (manifest.Object, body, error) {
 	var b body
 	if err := json.Unmarshal(o.Body, &b); err != nil {
 		return nil, b, err
@@ -42,7 +42,7 @@ func (o Object) read() (manifest.Object, body, error) {
 
 // verifyHashes checks an object without a checksum.
 func (o Object) verifyHashes() error {
-	object, b, err := o.read()
+	object, b, err := o.decodeBody()
 	if err != nil || len(o.Hash) != sha256.Size || len(o.Content) != sha256.Size {
 		return nil // the host refuses it, unless its release is newer and knows the kind
 	}

@@ -15,13 +15,13 @@ func Parse(text []byte) (File, error) {
 	var file File
 	err := json.Unmarshal(text, &file)
 	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) {
-		file = salvage(text)
+		file = salvageFile(text)
 	}
 	return file, err
 }
 
-// salvage returns the fields and objects that are complete before a syntax error.
-func salvage(text []byte) (file File) {
+// salvageFile returns the fields and objects that are complete before a syntax error.
+func salvageFile(text []byte) (file File) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	fields := map[string]json.RawMessage{}
 	_, err := decoder.Token()

@@ -13,10 +13,10 @@ import (
 	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
-const ownPrefix = "picket.io/"
+const annotationPrefix = "picket.io/"
 
 // AnnotationBackOff, on a pod template or a pod, chooses how long the restarts of its containers wait. "Kubernetes" is the only value.
-const AnnotationBackOff = ownPrefix + "back-off"
+const AnnotationBackOff = annotationPrefix + "back-off"
 
 // HasKubernetesBackOff reports whether a pod with these annotations restarts its containers at Kubernetes' own times.
 func HasKubernetesBackOff(annotations map[string]string) bool {
@@ -25,15 +25,15 @@ func HasKubernetesBackOff(annotations map[string]string) bool {
 
 // AnnotationImageSource, on a DaemonSet, its pod template or a pod, chooses where images come from. "Registry" is the only value: none comes
 // from another host.
-const AnnotationImageSource = ownPrefix + "image-source"
+const AnnotationImageSource = annotationPrefix + "image-source"
 
 // OnlyFromRegistry reports whether the images of pods with these annotations may not come from other hosts.
 func OnlyFromRegistry(annotations map[string]string) bool {
 	return strings.EqualFold(annotations[AnnotationImageSource], "Registry")
 }
 
-// ownAnnotations are the annotations that control a DaemonSet's updates, with their possible values; nil is a number of seconds.
-var ownAnnotations = map[string][]string{
+// rolloutAnnotations are the annotations that control a DaemonSet's updates, with their possible values; nil is a number of seconds.
+var rolloutAnnotations = map[string][]string{
 	daemonset.AnnotationPaused:          {"true", "false"},
 	daemonset.AnnotationOnFailure:       {"Halt", "Rollback"},
 	daemonset.AnnotationDeadline:        nil,
@@ -43,11 +43,11 @@ var ownAnnotations = map[string][]string{
 
 // waveAnnotations have values with a form of their own.
 var waveAnnotations = map[string]func(string) error{
-	daemonset.AnnotationWaves:    checkWaves,
+	daemonset.AnnotationWaves:    validateWaves,
 	daemonset.AnnotationWaveSoak: func(text string) error { _, err := daemonset.ParseWaveSoak(text); return err },
 }
 
-func checkWaves(text string) error {
+func validateWaves(text string) error {
 	if err := decodelimit.Selector(text); err != nil {
 		return err
 	}
@@ -55,9 +55,9 @@ func checkWaves(text string) error {
 	return err
 }
 
-// isOwn reports whether an annotation controls a DaemonSet's updates.
-func isOwn(key string) bool {
-	_, own := ownAnnotations[key]
+// isRolloutAnnotation reports whether an annotation controls a DaemonSet's updates.
+func isRolloutAnnotation(key string) bool {
+	_, own := rolloutAnnotations[key]
 	return own || waveAnnotations[key] != nil
 }
 
@@ -80,9 +80,9 @@ func validateImageSource(annotations map[string]string, path *field.Path) field.
 // validateAnnotations refuses invalid values, which would otherwise be treated like the default.
 func validateAnnotations(ds *appsv1.DaemonSet, path *field.Path) field.ErrorList {
 	errs := validateImageSource(ds.Annotations, path)
-	for _, key := range slices.Sorted(maps.Keys(ownAnnotations)) {
+	for _, key := range slices.Sorted(maps.Keys(rolloutAnnotations)) {
 		value, given := ds.Annotations[key]
-		values := ownAnnotations[key]
+		values := rolloutAnnotations[key]
 		switch {
 		case !given:
 		case values != nil && !slices.ContainsFunc(values, func(v string) bool { return strings.EqualFold(v, value) }):
@@ -103,36 +103,36 @@ func validateAnnotations(ds *appsv1.DaemonSet, path *field.Path) field.ErrorList
 	return errs
 }
 
-// waves adds warnings about waves that have no effect.
-func (d *doubtful) waves(ds *appsv1.DaemonSet, path *field.Path) {
+// checkWaves adds warnings about waves that have no effect.
+func (d *linter) checkWaves(ds *appsv1.DaemonSet, path *field.Path) {
 	_, waves := ds.Annotations[daemonset.AnnotationWaves]
 	_, soak := ds.Annotations[daemonset.AnnotationWaveSoak]
 	switch {
 	case soak && !waves:
-		d.add(path.Key(daemonset.AnnotationWaveSoak), "has no effect without "+daemonset.AnnotationWaves)
+		d.warn(path.Key(daemonset.AnnotationWaveSoak), "has no effect without "+daemonset.AnnotationWaves)
 	case waves && ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType:
-		d.add(path.Key(daemonset.AnnotationWaves), "has no effect with the update strategy OnDelete")
+		d.warn(path.Key(daemonset.AnnotationWaves), "has no effect with the update strategy OnDelete")
 	}
 }
 
-// annotations adds warnings about annotations without effect: unknown ones of picket.io, and those that belong on the DaemonSet but
+// checkAnnotations adds warnings about annotations without effect: unknown ones of picket.io, and those that belong on the DaemonSet but
 // are on its template.
-func (d *doubtful) annotations(ds *appsv1.DaemonSet) {
+func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 	path := field.NewPath("metadata", "annotations")
-	d.waves(ds, path)
+	d.checkWaves(ds, path)
 	for _, key := range slices.Sorted(maps.Keys(ds.Annotations)) {
-		known := isOwn(key)
+		known := isRolloutAnnotation(key)
 		switch {
 		case key == AnnotationBackOff:
-			d.add(path.Key(key), "is read from the template's annotations, not from the DaemonSet's own")
+			d.warn(path.Key(key), "is read from the template's annotations, not from the DaemonSet's own")
 		case key == AnnotationImageSource:
-		case !known && strings.HasPrefix(key, ownPrefix) && key != daemonset.AnnotationRolledBack:
-			d.add(path.Key(key), "picket knows no such annotation")
+		case !known && strings.HasPrefix(key, annotationPrefix) && key != daemonset.AnnotationRolledBack:
+			d.warn(path.Key(key), "picket knows no such annotation")
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(ds.Spec.Template.Annotations)) {
-		if isOwn(key) {
-			d.add(field.NewPath("spec", "template", "metadata", "annotations").Key(key), "is read from the DaemonSet's own annotations, not from its template's")
+		if isRolloutAnnotation(key) {
+			d.warn(field.NewPath("spec", "template", "metadata", "annotations").Key(key), "is read from the DaemonSet's own annotations, not from its template's")
 		}
 	}
 }

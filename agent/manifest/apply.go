@@ -23,35 +23,35 @@ import (
 func Apply(current, modified Object) (merged Object, changed bool, err error) {
 	if _, ok := modified.GetAnnotations()[corev1.LastAppliedConfigAnnotation]; !ok {
 		modified = modified.DeepCopyObject().(Object)
-		if err := annotate(modified); err != nil {
+		if err := addLastApplied(modified); err != nil {
 			return nil, false, err
 		}
 	}
 	if current == nil {
 		merged = modified.DeepCopyObject().(Object)
-		serverOwned(merged, kindOf(merged).new())
+		copyServerFields(merged, kindOf(merged).new())
 		Default(merged)
-		return merged, true, asErrors(merged, nil)
+		return merged, true, validateMerged(merged, nil)
 	}
 	if RefOf(current) != RefOf(modified) {
 		return nil, false, fmt.Errorf("cannot apply %s to %s", RefOf(modified), RefOf(current))
 	}
 	if _, ok := modified.GetAnnotations()[corev1.LastAppliedConfigAnnotation]; !ok {
 		merged = modified.DeepCopyObject().(Object)
-	} else if merged, err = merge(current, modified); err != nil {
+	} else if merged, err = threeWayMerge(current, modified); err != nil {
 		return nil, false, fmt.Errorf("cannot apply %s: %w", RefOf(modified), err)
 	}
-	serverOwned(merged, current)
+	copyServerFields(merged, current)
 	Default(merged)
 	before := current.DeepCopyObject().(Object)
 	Default(before)
 	before.GetObjectKind().SetGroupVersionKind(merged.GetObjectKind().GroupVersionKind())
-	return merged, !apiequality.Semantic.DeepEqual(before, merged), asErrors(merged, current)
+	return merged, !apiequality.Semantic.DeepEqual(before, merged), validateMerged(merged, current)
 }
 
-// serverOwned replaces the fields that only the server writes by the current ones. Manifests made by kubectl get -o yaml have such
+// copyServerFields replaces the fields that only the server writes by the current ones. Manifests made by kubectl get -o yaml have such
 // fields.
-func serverOwned(obj, current Object) {
+func copyServerFields(obj, current Object) {
 	obj.SetUID(current.GetUID())
 	obj.SetResourceVersion(current.GetResourceVersion())
 	obj.SetGeneration(current.GetGeneration())
@@ -70,8 +70,8 @@ func serverOwned(obj, current Object) {
 	}
 }
 
-// merge is the three-way merge itself, on JSON.
-func merge(current, modified Object) (Object, error) {
+// threeWayMerge is the three-way merge itself, on JSON.
+func threeWayMerge(current, modified Object) (Object, error) {
 	k := kindOf(current)
 	schema, err := strategicpatch.NewPatchMetaFromStruct(k.empty)
 	if err != nil {
@@ -82,11 +82,11 @@ func merge(current, modified Object) (Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	now, err := json.Marshal(withoutImplied(current, last))
+	now, err := json.Marshal(withoutDerivedDefaults(current, last))
 	if err != nil {
 		return nil, err
 	}
-	if last, wanted, now, err = mergeable(last, wanted, now, schema); err != nil {
+	if last, wanted, now, err = prepareMerge(last, wanted, now, schema); err != nil {
 		return nil, err
 	}
 	patch, err := strategicpatch.CreateThreeWayMergePatch(last, wanted, now, schema, true)
@@ -97,7 +97,7 @@ func merge(current, modified Object) (Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	if result, err = original(result, schema); err != nil {
+	if result, err = restoreMergeKeys(result, schema); err != nil {
 		return nil, err
 	}
 	merged := k.new()
@@ -107,10 +107,10 @@ func merge(current, modified Object) (Object, error) {
 	return merged, nil
 }
 
-// withoutImplied removes defaults that were derived from another field of the last applied manifest, so that they follow when that
+// withoutDerivedDefaults removes defaults that were derived from another field of the last applied manifest, so that they follow when that
 // field changes. kubectl leaves them as they are: an imagePullPolicy survives a change of the tag from which it was derived. Here a
 // file must mean the same on every host, whatever was applied there before, so that all hosts create the same version from it.
-func withoutImplied(current Object, original []byte) Object {
+func withoutDerivedDefaults(current Object, original []byte) Object {
 	ds, ok := current.(*appsv1.DaemonSet)
 	var was appsv1.DaemonSet
 	if !ok || kjson.UnmarshalCaseSensitivePreserveInts(original, &was) != nil {
@@ -173,7 +173,7 @@ func setLastApplied(obj Object, raw []byte) error {
 	if namespace := obj.GetNamespace(); namespace != "" {
 		metadata["namespace"] = namespace
 	}
-	spellOutNulls(content, reflect.TypeOf(obj).Elem())
+	replaceNullValues(content, reflect.TypeOf(obj).Elem())
 	annotations, _ := metadata["annotations"].(map[string]any)
 	if annotations == nil {
 		annotations = map[string]any{}
@@ -197,9 +197,9 @@ func setLastApplied(obj Object, raw []byte) error {
 	return nil
 }
 
-// spellOutNulls replaces null as a map's value (a label "x:" with nothing after it) by the value that it decodes to. In a patch, null
+// replaceNullValues replaces null as a map's value (a label "x:" with nothing after it) by the value that it decodes to. In a patch, null
 // deletes: kubectl apply creates such a label and removes it the next time. Here the same file has the same result each time.
-func spellOutNulls(v any, t reflect.Type) {
+func replaceNullValues(v any, t reflect.Type) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
@@ -207,7 +207,7 @@ func spellOutNulls(v any, t reflect.Type) {
 	case []any:
 		if t.Kind() == reflect.Slice {
 			for _, item := range v {
-				spellOutNulls(item, t.Elem())
+				replaceNullValues(item, t.Elem())
 			}
 		}
 	case map[string]any:
@@ -215,7 +215,7 @@ func spellOutNulls(v any, t reflect.Type) {
 			switch {
 			case t.Kind() == reflect.Struct:
 				if ft, ok := fieldByJSON(t, key); ok {
-					spellOutNulls(value, ft)
+					replaceNullValues(value, ft)
 				}
 			case t.Kind() == reflect.Map && value == nil && t.Elem() == reflect.TypeFor[resource.Quantity]():
 				v[key] = "0"
@@ -226,9 +226,9 @@ func spellOutNulls(v any, t reflect.Type) {
 	}
 }
 
-// annotate adds the last-applied annotation to an object that did not come from Decode.
-func annotate(obj Object) error {
-	content, err := bodyOf(obj)
+// addLastApplied adds the last-applied annotation to an object that did not come from Decode.
+func addLastApplied(obj Object) error {
+	content, err := toBodyMap(obj)
 	if err != nil {
 		return err
 	}
@@ -242,7 +242,7 @@ func annotate(obj Object) error {
 	return setLastApplied(obj, raw)
 }
 
-func asErrors(obj, old Object) error {
+func validateMerged(obj, old Object) error {
 	var errs Errors
 	for _, e := range Validate(obj, old) {
 		errs = append(errs, Error{Source: "merged object", Ref: RefOf(obj), Field: e.Field, Text: e.ErrorBody()})

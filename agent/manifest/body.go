@@ -14,7 +14,7 @@ import (
 // Encode returns the body to store: everything that the user wrote, with the last-applied annotation and managedFields, but without
 // status and the fields that the store adds (uid, resourceVersion, generation, deletion). Equal objects have equal bytes.
 func Encode(obj Object) ([]byte, error) {
-	content, err := bodyOf(obj)
+	content, err := toBodyMap(obj)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func UnknownFields(body []byte) []string {
 func Hash(obj Object) [32]byte {
 	defaulted := obj.DeepCopyObject().(Object)
 	Default(defaulted)
-	content, err := bodyOf(defaulted)
+	content, err := toBodyMap(defaulted)
 	if err != nil {
 		panic(fmt.Sprintf("manifest: cannot encode %s: %v", RefOf(obj), err)) // typed API objects always encode
 	}
@@ -107,8 +107,8 @@ func AppliedHash(obj Object) [32]byte {
 	return Hash(applied)
 }
 
-// bodyOf returns the object as JSON maps, which encoding/json writes with sorted keys.
-func bodyOf(obj Object) (map[string]any, error) {
+// toBodyMap returns the object as JSON maps, which encoding/json writes with sorted keys.
+func toBodyMap(obj Object) (map[string]any, error) {
 	k := kindOf(obj)
 	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(obj)
 	if err != nil {

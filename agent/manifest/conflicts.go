@@ -7,7 +7,7 @@ import (
 
 // definitions are the objects that a file defined when it had a stamp. A file that is invalid defines nothing.
 type definitions struct {
-	stamp   stamp
+	stamp   fileStamp
 	objects []definition
 }
 
@@ -45,9 +45,9 @@ func (index definitionIndex) update(paths []string) {
 	}
 }
 
-// conflicts returns, by path, the errors of the files that define an object differently from another file. Neither file may be applied:
+// findConflicts returns, by path, the errors of the files that define an object differently from another file. Neither file may be applied:
 // names and modification times do not show which one is meant. Equal copies, as of a Namespace, are no conflict.
-func (index definitionIndex) conflicts(paths []string) map[string]Errors {
+func (index definitionIndex) findConflicts(paths []string) map[string]Errors {
 	type version struct {
 		content [sha256.Size]byte
 		path    string // the first file that has it

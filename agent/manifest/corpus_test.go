@@ -149,7 +149,7 @@ func TestReferenceManifestIsNeverIgnoredInSilence(t *testing.T) {
 		}
 		for _, r := range verdictOf {
 			if r.verdict == honoured || r.key != nil {
-				return !r.below
+				return !r.subtree
 			}
 		}
 		checked++
@@ -185,15 +185,15 @@ func walkSet(v reflect.Value, pattern string, path *field.Path, visit func(strin
 			walkSet(value, pattern, path, visit)
 			continue
 		}
-		if !value.IsValid() || value.IsZero() || !visit(join(pattern, name), below(path, name)) {
+		if !value.IsValid() || value.IsZero() || !visit(joinPath(pattern, name), below(path, name)) {
 			continue
 		}
 		switch {
 		case value.Kind() == reflect.Struct && !isLeaf(value.Type()):
-			walkSet(value, join(pattern, name), below(path, name), visit)
+			walkSet(value, joinPath(pattern, name), below(path, name), visit)
 		case value.Kind() == reflect.Slice && value.Type().Elem().Kind() == reflect.Struct:
 			for j := range value.Len() {
-				walkSet(value.Index(j), join(pattern, name)+"[]", below(path, name).Index(j), visit)
+				walkSet(value.Index(j), joinPath(pattern, name)+"[]", below(path, name).Index(j), visit)
 			}
 		}
 	}
@@ -208,7 +208,7 @@ func TestEveryFieldHasAVerdict(t *testing.T) {
 			if r.verdict != honoured && r.text == "" && r.verdict != forbidden {
 				t.Errorf("%s: the rule does not say what happens instead", pattern)
 			}
-			if r.below || leaf || r.verdict == forbidden || r.verdict != honoured && r.when == nil && r.key == nil {
+			if r.subtree || leaf || r.verdict == forbidden || r.verdict != honoured && r.when == nil && r.key == nil {
 				return false
 			}
 		}
@@ -235,7 +235,7 @@ func walkTypes(typ reflect.Type, pattern string, visit func(string, bool) bool) 
 			walkTypes(t, pattern, visit)
 			continue
 		}
-		at, elem := join(pattern, name), t
+		at, elem := joinPath(pattern, name), t
 		if t.Kind() == reflect.Slice {
 			elem = t.Elem()
 		}

@@ -21,8 +21,8 @@ import (
 // Errors with all faults; the caller must not use a part of a faulty file. source names the file in messages.
 func Decode(source string, data []byte) (File, error) {
 	p := parse(source, data)
-	if !p.full() {
-		p.check()
+	if !p.hasReachedLimit() {
+		p.validate()
 	}
 	return p.file, p.errs.orNil()
 }
@@ -30,21 +30,21 @@ func Decode(source string, data []byte) (File, error) {
 // maxErrors limits the errors that are reported for one source: nobody reads more, and each costs a search for its line.
 const maxErrors = 100
 
-func (p *parsed) full() bool { return len(p.errs) > maxErrors || p.tooLarge }
+func (p *parser) hasReachedLimit() bool { return len(p.errs) > maxErrors || p.tooLarge }
 
-// parsed is a manifest while it is being turned into a File.
-type parsed struct {
-	source string
-	file   File
-	errs   Errors
-	places []place // of file.Objects
+// parser is a manifest while it is being turned into a File.
+type parser struct {
+	source    string
+	file      File
+	errs      Errors
+	locations []location // of file.Objects
 
 	bytes, values int // see spend
 	tooLarge      bool
 }
 
-// place is the position of an object in its source.
-type place struct {
+// location is the position of an object in its source.
+type location struct {
 	doc  *document
 	tree func() *tree
 }
@@ -60,29 +60,29 @@ type header struct {
 }
 
 // parse decodes strictly, without validation.
-func parse(source string, data []byte) *parsed {
-	p := &parsed{source: source}
-	docs, err := split(source, data)
+func parse(source string, data []byte) *parser {
+	p := &parser{source: source}
+	docs, err := splitDocuments(source, data)
 	if err != nil {
 		p.errs = Errors{{Source: source, Text: err.Error()}}
 		return p
 	}
 	for _, d := range docs {
-		if p.full() {
+		if p.hasReachedLimit() {
 			break
 		}
 		if d.number > maxDocuments {
-			p.fail(d, d.line, Ref{}, "", fmt.Sprintf("the file has more than %d documents: split it into several files", maxDocuments))
+			p.addError(d, d.line, Ref{}, "", fmt.Sprintf("the file has more than %d documents: split it into several files", maxDocuments))
 			break
 		}
-		p.document(d)
+		p.parseDocument(d)
 	}
 	return p
 }
 
-func (p *parsed) fail(d *document, line int, ref Ref, field, text string) {
+func (p *parser) addError(d *document, line int, ref Ref, field, text string) {
 	switch {
-	case p.full():
+	case p.hasReachedLimit():
 		return
 	case len(p.errs) == maxErrors:
 		d, line, ref, field, text = &document{}, 0, Ref{}, "", fmt.Sprintf("there is more; the first %d errors are shown", maxErrors)
@@ -90,16 +90,16 @@ func (p *parsed) fail(d *document, line int, ref Ref, field, text string) {
 	p.errs = append(p.errs, Error{Source: p.source, Document: d.number, Line: line, Ref: ref, Field: field, Text: text})
 }
 
-// twice reports a field or an object that is given twice.
-func (p *parsed) twice(d *document, line int, ref Ref, field, text string) {
-	if p.fail(d, line, ref, field, text); len(p.errs) <= maxErrors {
+// addDuplicateError reports a field or an object that is given twice.
+func (p *parser) addDuplicateError(d *document, line int, ref Ref, field, text string) {
+	if p.addError(d, line, ref, field, text); len(p.errs) <= maxErrors {
 		p.errs[len(p.errs)-1].Twice = true
 	}
 }
 
-func (p *parsed) document(d *document) {
+func (p *parser) parseDocument(d *document) {
 	if len(d.text) > maxDocument {
-		p.fail(d, d.line, Ref{}, "", tooLarge("the document", len(d.text), maxDocument).Error())
+		p.addError(d, d.line, Ref{}, "", tooLarge("the document", len(d.text), maxDocument).Error())
 		return
 	}
 	raw, duplicates := d.text, false
@@ -108,42 +108,42 @@ func (p *parsed) document(d *document) {
 		if raw, duplicates, err = d.toJSON(); err != nil {
 			line, text := yamlLine(d, err), yamlText(err)
 			if errors.Is(err, decodelimit.ErrBinary) {
-				p.fail(d, line, Ref{}, "", text)
+				p.addError(d, line, Ref{}, "", text)
 				p.errs[len(p.errs)-1].Altered = true
 				return
 			}
 			if at, slip := Slip(d.text, line-d.start+1); slip != "" {
 				line, text = d.start-1+at, slip
 			}
-			p.fail(d, line, Ref{}, "", text)
+			p.addError(d, line, Ref{}, "", text)
 			return
 		}
-		if text := d.dropped(); text != "" {
-			if p.fail(d, d.line, Ref{}, "", text); len(p.errs) <= maxErrors {
+		if text := d.droppedContentError(); text != "" {
+			if p.addError(d, d.line, Ref{}, "", text); len(p.errs) <= maxErrors {
 				p.errs[len(p.errs)-1].Dropped = true
 			}
 			return
 		}
 	}
-	if string(raw) == "null" || !p.spend(d, len(raw), 0) {
+	if string(raw) == "null" || !p.chargeLimits(d, len(raw), 0) {
 		return
 	}
 	if err := documentLimits.JSON(raw); err != nil {
-		p.fail(d, d.line, Ref{}, "", err.Error())
+		p.addError(d, d.line, Ref{}, "", err.Error())
 		return
 	}
-	p.object(place{d, d.lines}, raw, duplicates, "")
+	p.parseObject(location{d, d.lineTree}, raw, duplicates, "")
 }
 
 // documentLimits apply to a document, which may be a List. decodelimit.Object applies to each object in it.
 var documentLimits = decodelimit.Limits{Bytes: maxDocument, Values: decodelimit.Collection.Values, Items: decodelimit.Collection.Items}
 
-// spend counts a part of the file, and reports whether the file is still within its limits. Documents that are each within theirs can
+// chargeLimits counts a part of the file, and reports whether the file is still within its limits. Documents that are each within theirs can
 // together expand to gigabytes.
-func (p *parsed) spend(d *document, bytes, values int) bool {
+func (p *parser) chargeLimits(d *document, bytes, values int) bool {
 	p.bytes, p.values = p.bytes+bytes, p.values+values
 	if !p.tooLarge && (p.bytes > maxExpanded || p.values > decodelimit.Collection.Values) {
-		p.fail(d, d.line, Ref{}, "", fmt.Sprintf("the file has more than %d values, or more than %d MiB with its aliases written out: split it into several files",
+		p.addError(d, d.line, Ref{}, "", fmt.Sprintf("the file has more than %d values, or more than %d MiB with its aliases written out: split it into several files",
 			decodelimit.Collection.Values, maxExpanded>>20))
 		p.tooLarge = true
 	}
@@ -165,11 +165,11 @@ func (d *document) toJSON() (raw []byte, duplicates bool, err error) {
 	return raw, true, err
 }
 
-// object decodes one object, or the items of a List.
-func (p *parsed) object(at place, raw []byte, duplicates bool, defaultKind string) {
+// parseObject decodes one object, or the items of a List.
+func (p *parser) parseObject(at location, raw []byte, duplicates bool, defaultKind string) {
 	var h header
 	if err := kjson.UnmarshalCaseSensitivePreserveInts(raw, &h); err != nil {
-		p.fail(at.doc, at.tree().start(), Ref{}, "", headerText(raw, err))
+		p.addError(at.doc, at.tree().startLine(), Ref{}, "", headerText(raw, err))
 		return
 	}
 	if h.Kind == "" {
@@ -178,23 +178,23 @@ func (p *parsed) object(at place, raw []byte, duplicates bool, defaultKind strin
 	ref := Ref{Kind: h.Kind, Namespace: h.Metadata.Namespace, Name: h.Metadata.Name}
 	for field, value := range map[string]string{"kind": h.Kind, "apiVersion": h.APIVersion} {
 		if value == "" {
-			p.fail(at.doc, at.tree().start(), ref, field, "Required value")
+			p.addError(at.doc, at.tree().startLine(), ref, field, "Required value")
 			return
 		}
 	}
-	if itemKind, ok := listOf(h); ok {
-		p.list(at, raw, duplicates, itemKind)
+	if itemKind, ok := listItemKind(h); ok {
+		p.parseList(at, raw, duplicates, itemKind)
 		return
 	}
-	k, known, err := lookUpKind(h.APIVersion, h.Kind)
+	k, known, err := lookupKind(h.APIVersion, h.Kind)
 	if err != nil {
-		p.fail(at.doc, at.tree().line("apiVersion"), ref, "apiVersion", err.Error())
+		p.addError(at.doc, at.tree().fieldLine("apiVersion"), ref, "apiVersion", err.Error())
 		return
 	}
 	if known {
-		p.typed(at, raw, k, ref, duplicates)
-	} else if meant := meantKind(h.APIVersion, h.Kind); meant != "" {
-		p.fail(at.doc, at.tree().line("kind"), ref, "kind", notServed(h.Kind, meant))
+		p.decodeTyped(at, raw, k, ref, duplicates)
+	} else if meant := suggestKind(h.APIVersion, h.Kind); meant != "" {
+		p.addError(at.doc, at.tree().fieldLine("kind"), ref, "kind", notServed(h.Kind, meant))
 	} else {
 		p.file.Skipped = append(p.file.Skipped, Skipped{
 			Document: at.doc.number, Line: at.doc.line, APIVersion: h.APIVersion, Kind: h.Kind, Name: h.Metadata.Name,
@@ -202,8 +202,8 @@ func (p *parsed) object(at place, raw []byte, duplicates bool, defaultKind strin
 	}
 }
 
-// listOf recognises "List" and the typed lists of picket's kinds, whose items may omit their kind.
-func listOf(h header) (itemKind string, ok bool) {
+// listItemKind recognises "List" and the typed lists of picket's kinds, whose items may omit their kind.
+func listItemKind(h header) (itemKind string, ok bool) {
 	if h.Kind == "List" {
 		return "", true
 	}
@@ -218,21 +218,21 @@ func listOf(h header) (itemKind string, ok bool) {
 	return k.name, true
 }
 
-func (p *parsed) list(at place, raw []byte, duplicates bool, itemKind string) {
+func (p *parser) parseList(at location, raw []byte, duplicates bool, itemKind string) {
 	var list metav1.List
 	strictErrs, err := kjson.UnmarshalStrict(raw, &list)
 	if err != nil {
-		p.fail(at.doc, at.tree().start(), Ref{}, "", err.Error())
+		p.addError(at.doc, at.tree().startLine(), Ref{}, "", err.Error())
 		return
 	}
-	p.strict(at, Ref{Kind: "List"}, strictErrs)
+	p.addStrictErrors(at, Ref{Kind: "List"}, strictErrs)
 	for i, item := range list.Items {
 		tree := func() *tree { return at.tree().item(i) }
 		body := item.Raw
 		if itemKind != "" {
 			body = withAPIVersion(body, list.APIVersion)
 		}
-		p.object(place{at.doc, tree}, body, duplicates, itemKind)
+		p.parseObject(location{at.doc, tree}, body, duplicates, itemKind)
 	}
 }
 
@@ -250,8 +250,8 @@ func withAPIVersion(raw []byte, apiVersion string) []byte {
 	return filled
 }
 
-// typed decodes an object of a kind that picket stores.
-func (p *parsed) typed(at place, raw []byte, k kind, ref Ref, duplicates bool) {
+// decodeTyped decodes an object of a kind that picket stores.
+func (p *parser) decodeTyped(at location, raw []byte, k kind, ref Ref, duplicates bool) {
 	if k.namespaced && ref.Namespace == "" {
 		ref.Namespace = corev1.NamespaceDefault
 	}
@@ -260,25 +260,25 @@ func (p *parsed) typed(at place, raw []byte, k kind, ref Ref, duplicates bool) {
 	}
 	values, err := decodelimit.Object.CountJSON(raw)
 	if err != nil {
-		p.fail(at.doc, at.tree().start(), ref, "", err.Error())
+		p.addError(at.doc, at.tree().startLine(), ref, "", err.Error())
 		return
 	}
-	if !p.spend(at.doc, 0, values) {
+	if !p.chargeLimits(at.doc, 0, values) {
 		return
 	}
 	before := len(p.errs)
 	if duplicates {
-		for _, dup := range at.tree().duplicates() {
-			p.twice(at.doc, dup.line, ref, dup.path, fmt.Sprintf("duplicate field, first given in line %d", dup.first))
+		for _, dup := range at.tree().findDuplicateKeys() {
+			p.addDuplicateError(at.doc, dup.line, ref, dup.path, fmt.Sprintf("duplicate field, first given in line %d", dup.first))
 		}
 	}
 	obj := k.new()
 	strictErrs, err := kjson.UnmarshalStrict(raw, obj)
 	if err != nil {
-		p.typeErrors(at, ref, raw, obj, err)
+		p.addTypeErrors(at, ref, raw, obj, err)
 		return
 	}
-	p.strict(at, ref, strictErrs)
+	p.addStrictErrors(at, ref, strictErrs)
 	obj.GetObjectKind().SetGroupVersionKind(k.gv.WithKind(k.name))
 	if len(p.errs) > before {
 		return
@@ -287,15 +287,15 @@ func (p *parsed) typed(at place, raw []byte, k kind, ref Ref, duplicates bool) {
 		obj.SetNamespace(ref.Namespace)
 	}
 	if err := setLastApplied(obj, raw); err != nil {
-		p.fail(at.doc, at.tree().start(), ref, "", err.Error())
+		p.addError(at.doc, at.tree().startLine(), ref, "", err.Error())
 		return
 	}
 	p.file.Objects = append(p.file.Objects, obj)
-	p.places = append(p.places, at)
+	p.locations = append(p.locations, at)
 }
 
-// strict reports unknown and duplicate fields.
-func (p *parsed) strict(at place, ref Ref, errs []error) {
+// addStrictErrors reports unknown and duplicate fields.
+func (p *parser) addStrictErrors(at location, ref Ref, errs []error) {
 	for _, err := range errs {
 		path, text := "", err.Error()
 		var fieldErr kjson.FieldError
@@ -303,42 +303,42 @@ func (p *parsed) strict(at place, ref Ref, errs []error) {
 			path = fieldErr.FieldPath()
 			text = strings.TrimSuffix(text, " "+strconv.Quote(path))
 		}
-		fail := p.fail
+		fail := p.addError
 		if text == "duplicate field" {
-			fail = p.twice
+			fail = p.addDuplicateError
 		}
-		fail(at.doc, at.tree().line(path), ref, path, text)
+		fail(at.doc, at.tree().fieldLine(path), ref, path, text)
 	}
 }
 
-// typeErrors reports all values of a wrong type, with their full path.
-func (p *parsed) typeErrors(at place, ref Ref, raw []byte, obj Object, err error) {
-	found := typeErrors(raw, obj)
+// addTypeErrors reports all values of a wrong type, with their full path.
+func (p *parser) addTypeErrors(at location, ref Ref, raw []byte, obj Object, err error) {
+	found := findTypeErrors(raw, obj)
 	for _, e := range found {
-		p.fail(at.doc, at.tree().line(e.field), ref, e.field, e.text)
+		p.addError(at.doc, at.tree().fieldLine(e.field), ref, e.field, e.text)
 	}
 	if len(found) == 0 {
-		p.fail(at.doc, at.tree().start(), ref, "", err.Error())
+		p.addError(at.doc, at.tree().startLine(), ref, "", err.Error())
 	}
 }
 
-// check validates the decoded objects and collects the warnings.
-func (p *parsed) check() {
+// validate validates the decoded objects and collects the warnings.
+func (p *parser) validate() {
 	seen := map[Ref]int{}
 	for i, obj := range p.file.Objects {
-		at, ref := p.places[i], RefOf(obj)
+		at, ref := p.locations[i], RefOf(obj)
 		if first, ok := seen[ref]; ok {
-			p.twice(at.doc, at.tree().start(), ref, "", fmt.Sprintf("is also in document %d of this file; keep one", first))
+			p.addDuplicateError(at.doc, at.tree().startLine(), ref, "", fmt.Sprintf("is also in document %d of this file; keep one", first))
 			continue
 		}
 		seen[ref] = at.doc.number
 		defaulted := obj.DeepCopyObject().(Object)
 		Default(defaulted)
 		for _, e := range Validate(defaulted, nil) {
-			p.fail(at.doc, at.tree().line(e.Field), ref, e.Field, e.ErrorBody())
+			p.addError(at.doc, at.tree().fieldLine(e.Field), ref, e.Field, e.ErrorBody())
 		}
 		for _, w := range append(Warnings(obj), Doubts(obj)...) {
-			w.Line = at.tree().line(w.Field)
+			w.Line = at.tree().fieldLine(w.Field)
 			p.file.Warnings = append(p.file.Warnings, w)
 		}
 	}
@@ -346,7 +346,7 @@ func (p *parsed) check() {
 
 // headerText explains why a document is not an object.
 func headerText(raw []byte, err error) string {
-	if found := typeErrors(raw, &header{}); len(found) > 0 && found[0].field != "" {
+	if found := findTypeErrors(raw, &header{}); len(found) > 0 && found[0].field != "" {
 		return found[0].field + ": " + found[0].text
 	} else if len(found) > 0 {
 		return "the document is not an object with apiVersion and kind: " + found[0].text

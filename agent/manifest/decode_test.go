@@ -135,7 +135,7 @@ func TestMeantKind(t *testing.T) {
 		{"apps/v1", "DemonSets", ""},
 		{"apps.kruise.io/v1alpha1", "Daemonset", ""},
 	} {
-		if got := meantKind(c.apiVersion, c.kind); got != c.want {
+		if got := suggestKind(c.apiVersion, c.kind); got != c.want {
 			t.Errorf("%s %s is taken for %q, want %q", c.apiVersion, c.kind, got, c.want)
 		}
 	}
@@ -143,7 +143,7 @@ func TestMeantKind(t *testing.T) {
 		if _, ours := kindNamed(gvk.Kind); ours || gvk.Kind == "List" {
 			continue
 		}
-		if got := meantKind(gvk.GroupVersion().String(), gvk.Kind); got != "" {
+		if got := suggestKind(gvk.GroupVersion().String(), gvk.Kind); got != "" {
 			t.Errorf("%s is taken for %s", gvk, got)
 		}
 	}

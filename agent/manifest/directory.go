@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// rescanEvery is how often the directory is read if no event arrives. Events get lost on some file systems, and there are none
+	// defaultRescan is how often the directory is read if no event arrives. Events get lost on some file systems, and there are none
 	// for a directory that does not exist.
-	rescanEvery = 30 * time.Second
-	// settleFor is how long the directory must be quiet after an event before it is read. At the latest it is read settleAtMost after
+	defaultRescan = 30 * time.Second
+	// defaultSettle is how long the directory must be quiet after an event before it is read. At the latest it is read maxSettle after
 	// the first event. Files are often written in several steps, and many at once.
-	settleFor    = 200 * time.Millisecond
-	settleAtMost = 2 * time.Second
+	defaultSettle = 200 * time.Millisecond
+	maxSettle     = 2 * time.Second
 )
 
 // FileChange is a manifest file with a content that was not applied on this host before.
@@ -71,24 +71,24 @@ type Directory struct {
 	subdirectories []string
 	// dirErrs is the last report about the directory itself. dir identifies the directory that is being watched.
 	dirErrs string
-	dir     stamp
+	dir     fileStamp
 }
 
 // fileState is the state of a file when it was last read.
 type fileState struct {
-	stamp stamp
-	// again: it must be read again although its stamp has not changed.
-	again bool
+	stamp fileStamp
+	// retry: it must be read again although its stamp has not changed.
+	retry bool
 	errs  string // as reported
 }
 
 // NewDirectory returns a Directory; Run starts it.
 func NewDirectory(cfg DirectoryConfig) *Directory {
 	if cfg.Rescan == 0 {
-		cfg.Rescan = rescanEvery
+		cfg.Rescan = defaultRescan
 	}
 	if cfg.Settle == 0 {
-		cfg.Settle = settleFor
+		cfg.Settle = defaultSettle
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -117,7 +117,7 @@ func (d *Directory) Run(ctx context.Context) {
 		if err == nil && d.watchSubdirectories(watcher) {
 			settle = d.Settle // a file may have appeared between the scan and the watch
 		}
-		d.wait(ctx, watcher, settle)
+		d.waitForChange(ctx, watcher, settle)
 	}
 }
 
@@ -125,14 +125,14 @@ func (d *Directory) Run(ctx context.Context) {
 func (d *Directory) watch(watcher *fsnotify.Watcher) {
 	info, err := os.Stat(d.Path)
 	if err != nil {
-		d.dir = stamp{}
+		d.dir = fileStamp{}
 		return
 	}
 	now := identityOf(info)
 	if now == d.dir {
 		return
 	}
-	if d.dir != (stamp{}) {
+	if d.dir != (fileStamp{}) {
 		_ = watcher.Remove(d.Path) // it fails if the old directory is gone
 	}
 	if err := watcher.Add(d.Path); err != nil {
@@ -151,8 +151,8 @@ func (d *Directory) watchSubdirectories(watcher *fsnotify.Watcher) bool {
 	return len(watcher.WatchList()) > watched
 }
 
-// wait returns after atMost, when the directory has been quiet for a while after an event, or when ctx ends.
-func (d *Directory) wait(ctx context.Context, watcher *fsnotify.Watcher, atMost time.Duration) {
+// waitForChange returns after atMost, when the directory has been quiet for a while after an event, or when ctx ends.
+func (d *Directory) waitForChange(ctx context.Context, watcher *fsnotify.Watcher, atMost time.Duration) {
 	rescan := time.NewTimer(atMost)
 	defer rescan.Stop()
 	var quiet, enough <-chan time.Time
@@ -172,7 +172,7 @@ func (d *Directory) wait(ctx context.Context, watcher *fsnotify.Watcher, atMost 
 		case <-watcher.Events:
 			quiet = time.After(d.Settle)
 			if enough == nil {
-				enough = time.After(max(settleAtMost, d.Settle))
+				enough = time.After(max(maxSettle, d.Settle))
 			}
 		}
 	}
@@ -185,7 +185,7 @@ func (d *Directory) scan(ctx context.Context) (changing bool) {
 	case errors.Is(err, fs.ErrNotExist): // perhaps not mounted yet: keep the hashes of its files
 		found = &listing{}
 	case err != nil:
-		d.reportDirectory(Errors{{Source: d.Path, Text: cause(err).Error()}})
+		d.reportDirectory(Errors{{Source: d.Path, Text: withoutPath(err).Error()}})
 		return false // an unreadable directory is not an empty one
 	case !found.incomplete:
 		d.Consumer.Keep(found.files)
@@ -193,57 +193,57 @@ func (d *Directory) scan(ctx context.Context) (changing bool) {
 	d.reportDirectory(found.ignored)
 	d.subdirectories = found.directories
 	d.definitions.update(found.files)
-	conflicts := d.definitions.conflicts(found.files)
+	conflicts := d.definitions.findConflicts(found.files)
 	for _, path := range found.files {
 		if ctx.Err() != nil {
 			return false
 		}
 		if errs := conflicts[path]; errs != nil {
-			d.again(path)
-			d.report(path, errs)
-		} else if d.file(ctx, path) {
+			d.markForRetry(path)
+			d.reportFile(path, errs)
+		} else if d.syncFile(ctx, path) {
 			changing = true
 		}
 	}
 	for path := range d.files {
 		if _, present := slices.BinarySearch(found.files, path); !present {
-			d.report(path, nil)
+			d.reportFile(path, nil)
 			delete(d.files, path)
 		}
 	}
 	return changing
 }
 
-// file applies one file if it has changed.
-func (d *Directory) file(ctx context.Context, path string) (changing bool) {
+// syncFile applies one file if it has changed.
+func (d *Directory) syncFile(ctx context.Context, path string) (changing bool) {
 	was, err := statManifest(path)
 	state, seen := d.files[path]
-	if seen && state.stamp == was && !state.again {
+	if seen && state.stamp == was && !state.retry {
 		return false
 	}
-	state.stamp, state.again = was, false
+	state.stamp, state.retry = was, false
 	d.files[path] = state
 	if err == nil {
-		err = d.take(ctx, path, was)
+		err = d.applyFile(ctx, path, was)
 	}
 	if errors.Is(err, errChanging) || errors.Is(err, fs.ErrNotExist) { // it was removed after the directory was listed
-		d.again(path)
+		d.markForRetry(path)
 		return true
 	}
-	d.report(path, toErrors(path, err))
+	d.reportFile(path, toErrors(path, err))
 	return false
 }
 
-// take reads, decodes and applies one file.
-func (d *Directory) take(ctx context.Context, path string, was stamp) error {
+// applyFile reads, decodes and applies one file.
+func (d *Directory) applyFile(ctx context.Context, path string, was fileStamp) error {
 	data, err := readManifest(path, was)
 	if err != nil {
 		if !errors.Is(err, errChanging) {
-			d.again(path) // permissions may change while the file's stamp stays the same
+			d.markForRetry(path) // permissions may change while the file's stamp stays the same
 		}
 		return err
 	}
-	if age := time.Since(was.modified()); age >= 0 && age < d.Settle {
+	if age := time.Since(was.modTime()); age >= 0 && age < d.Settle {
 		return errChanging // perhaps only its first half is written
 	}
 	if d.definitions[path].stamp != was {
@@ -263,7 +263,7 @@ func (d *Directory) take(ctx context.Context, path string, was stamp) error {
 		return nil // nothing to remember: a file that is created empty and then filled is still new
 	}
 	if err := d.Consumer.Apply(ctx, FileChange{Path: path, Hash: hash, File: file}); err != nil {
-		d.again(path)
+		d.markForRetry(path)
 		errs := toErrors(path, err)
 		for i := range errs {
 			errs[i].Source = path
@@ -273,14 +273,14 @@ func (d *Directory) take(ctx context.Context, path string, was stamp) error {
 	return nil
 }
 
-func (d *Directory) again(path string) {
+func (d *Directory) markForRetry(path string) {
 	state := d.files[path]
-	state.again = true
+	state.retry = true
 	d.files[path] = state
 }
 
-// report calls the consumer if the errors have changed.
-func (d *Directory) report(path string, errs Errors) {
+// reportFile calls the consumer if the errors have changed.
+func (d *Directory) reportFile(path string, errs Errors) {
 	state := d.files[path]
 	text := errs.Error()
 	if text == state.errs {

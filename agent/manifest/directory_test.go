@@ -218,7 +218,7 @@ func TestReadManifestDoesNotWaitForWriters(t *testing.T) {
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readManifest(path, stamp{size: 5}); !errors.Is(err, errChanging) {
+	if _, err := readManifest(path, fileStamp{size: 5}); !errors.Is(err, errChanging) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -17,26 +17,26 @@ import (
 // image without a valid name (Kubernetes warns only for pods) and memory without a unit. They are needed here because an update keeps
 // the old pods until the new ones can be created, so no pod would show the error.
 func Doubts(obj Object) []Warning {
-	d := doubtful{ref: RefOf(obj)}
+	d := linter{ref: RefOf(obj)}
 	switch o := obj.(type) {
 	case *appsv1.DaemonSet:
-		d.annotations(o)
-		d.appArmor(o.Spec.Template.Annotations, &o.Spec.Template.Spec, field.NewPath("spec", "template", "metadata", "annotations"))
-		d.pod(&o.Spec.Template.Spec, field.NewPath("spec", "template", "spec"))
+		d.checkAnnotations(o)
+		d.checkAppArmor(o.Spec.Template.Annotations, &o.Spec.Template.Spec, field.NewPath("spec", "template", "metadata", "annotations"))
+		d.checkPod(&o.Spec.Template.Spec, field.NewPath("spec", "template", "spec"))
 	case *corev1.Pod:
-		d.appArmor(o.Annotations, &o.Spec, field.NewPath("metadata", "annotations"))
-		d.pod(&o.Spec, field.NewPath("spec"))
+		d.checkAppArmor(o.Annotations, &o.Spec, field.NewPath("metadata", "annotations"))
+		d.checkPod(&o.Spec, field.NewPath("spec"))
 	}
 	return d.warnings
 }
 
-// oldLabels are node labels that have been renamed.
-var oldLabels = map[string]string{
+// deprecatedNodeLabels are node labels that have been renamed.
+var deprecatedNodeLabels = map[string]string{
 	"beta.kubernetes.io/arch": `deprecated since v1.14; use "kubernetes.io/arch" instead`,
 	"beta.kubernetes.io/os":   `deprecated since v1.14; use "kubernetes.io/os" instead`,
 }
 
-type doubtful struct {
+type linter struct {
 	ref      Ref
 	warnings []Warning
 	ports    []knownPort // of all containers: they share their addresses
@@ -47,118 +47,118 @@ type knownPort struct {
 	at   *field.Path
 }
 
-func (d *doubtful) add(at *field.Path, format string, args ...any) {
+func (d *linter) warn(at *field.Path, format string, args ...any) {
 	d.warnings = append(d.warnings, Warning{Ref: d.ref, Field: at.String(), Text: fmt.Sprintf(format, args...)})
 }
 
-// appArmor warns about AppArmor annotations that no field replaces.
-func (d *doubtful) appArmor(annotations map[string]string, pod *corev1.PodSpec, path *field.Path) {
+// checkAppArmor warns about AppArmor annotations that no field replaces.
+func (d *linter) checkAppArmor(annotations map[string]string, pod *corev1.PodSpec, path *field.Path) {
 	for _, c := range slices.Concat(pod.InitContainers, pod.Containers) {
 		key := corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix + c.Name
 		if annotations[key] != "" && (c.SecurityContext == nil || c.SecurityContext.AppArmorProfile == nil) {
-			d.add(path.Key(key), `deprecated since v1.30; use the "appArmorProfile" field instead`)
+			d.warn(path.Key(key), `deprecated since v1.30; use the "appArmorProfile" field instead`)
 		}
 	}
 }
 
-func (d *doubtful) pod(pod *corev1.PodSpec, path *field.Path) {
+func (d *linter) checkPod(pod *corev1.PodSpec, path *field.Path) {
 	for _, key := range slices.Sorted(maps.Keys(pod.NodeSelector)) {
-		if text := oldLabels[key]; text != "" {
-			d.add(path.Child("nodeSelector").Key(key), "%s", text)
+		if text := deprecatedNodeLabels[key]; text != "" {
+			d.warn(path.Child("nodeSelector").Key(key), "%s", text)
 		}
 	}
 	var ips, secrets []string
 	for i, alias := range pod.HostAliases {
 		if slices.Contains(ips, alias.IP) {
-			d.add(path.Child("hostAliases").Index(i).Child("ip"), "duplicate ip %q", alias.IP)
+			d.warn(path.Child("hostAliases").Index(i).Child("ip"), "duplicate ip %q", alias.IP)
 		}
 		ips = append(ips, alias.IP)
 	}
 	for i, secret := range pod.ImagePullSecrets {
 		if slices.Contains(secrets, secret.Name) {
-			d.add(path.Child("imagePullSecrets").Index(i).Child("name"), "duplicate name %q", secret.Name)
+			d.warn(path.Child("imagePullSecrets").Index(i).Child("name"), "duplicate name %q", secret.Name)
 		}
 		secrets = append(secrets, secret.Name)
 	}
 	for i, volume := range pod.Volumes {
 		if volume.Image != nil {
-			d.image(volume.Image.Reference, path.Child("volumes").Index(i).Child("image", "reference"))
+			d.checkImage(volume.Image.Reference, path.Child("volumes").Index(i).Child("image", "reference"))
 		}
 	}
 	for i := range pod.InitContainers {
-		d.container(&pod.InitContainers[i], path.Child("initContainers").Index(i))
+		d.checkContainer(&pod.InitContainers[i], path.Child("initContainers").Index(i))
 	}
 	for i := range pod.Containers {
-		d.container(&pod.Containers[i], path.Child("containers").Index(i))
+		d.checkContainer(&pod.Containers[i], path.Child("containers").Index(i))
 	}
 }
 
-func (d *doubtful) container(c *corev1.Container, path *field.Path) {
-	d.image(c.Image, path.Child("image"))
-	d.fractions(c.Resources.Limits, path.Child("resources", "limits"))
-	d.fractions(c.Resources.Requests, path.Child("resources", "requests"))
-	d.unitless(c.Resources.Limits, path.Child("resources", "limits"))
+func (d *linter) checkContainer(c *corev1.Container, path *field.Path) {
+	d.checkImage(c.Image, path.Child("image"))
+	d.checkFractionalBytes(c.Resources.Limits, path.Child("resources", "limits"))
+	d.checkFractionalBytes(c.Resources.Requests, path.Child("resources", "requests"))
+	d.checkMemoryUnit(c.Resources.Limits, path.Child("resources", "limits"))
 	var names []string
 	for i, v := range c.Env {
 		// A=$(A):more extends the earlier definition.
 		reference := "$(" + v.Name + ")"
 		builds := v.ValueFrom == nil && v.Value != reference && strings.Contains(v.Value, reference)
 		if slices.Contains(names, v.Name) && !builds {
-			d.add(path.Child("env").Index(i), "hides previous definition of %q, which may be dropped when using apply", v.Name)
+			d.warn(path.Child("env").Index(i), "hides previous definition of %q, which may be dropped when using apply", v.Name)
 		}
 		names = append(names, v.Name)
 	}
 	for i, port := range c.Ports {
-		d.port(port, path.Child("ports").Index(i))
+		d.checkPort(port, path.Child("ports").Index(i))
 	}
 }
 
-// image warns about names that the runtime will refuse. Validate reports missing names and spaces around them.
-func (d *doubtful) image(name string, at *field.Path) {
+// checkImage warns about names that the runtime will refuse. Validate reports missing names and spaces around them.
+func (d *linter) checkImage(name string, at *field.Path) {
 	if name = strings.TrimSpace(name); name == "" {
 		return
 	}
 	if _, err := reference.ParseDockerRef(name); err != nil {
-		d.add(at, "no image can be called %q, and the pod will not start: %v", name, err)
+		d.warn(at, "no image can be called %q, and the pod will not start: %v", name, err)
 	}
 }
 
-// fractions warns about "memory: 100m", which is a tenth of a byte.
-func (d *doubtful) fractions(list corev1.ResourceList, path *field.Path) {
+// checkFractionalBytes warns about "memory: 100m", which is a tenth of a byte.
+func (d *linter) checkFractionalBytes(list corev1.ResourceList, path *field.Path) {
 	for _, name := range []corev1.ResourceName{corev1.ResourceMemory, corev1.ResourceEphemeralStorage} {
 		if value, ok := list[name]; ok && value.MilliValue()%1000 != 0 {
-			d.add(path.Key(string(name)), "fractional byte value %q is invalid, must be an integer", value.String())
+			d.warn(path.Key(string(name)), "fractional byte value %q is invalid, must be an integer", value.String())
 		}
 	}
 }
 
-// unitless warns about "memory: 512", which is half a kilobyte.
-func (d *doubtful) unitless(limits corev1.ResourceList, path *field.Path) {
+// checkMemoryUnit warns about "memory: 512", which is half a kilobyte.
+func (d *linter) checkMemoryUnit(limits corev1.ResourceList, path *field.Path) {
 	if value := limits.Memory(); value.Value() > 0 && value.Value() < 1<<20 && value.MilliValue()%1000 == 0 {
-		d.add(path.Key(string(corev1.ResourceMemory)), "%q is %d bytes, with which no process starts; mebibytes are written as in 64Mi", value.String(), value.Value())
+		d.warn(path.Key(string(corev1.ResourceMemory)), "%q is %d bytes, with which no process starts; mebibytes are written as in 64Mi", value.String(), value.Value())
 	}
 }
 
-func (d *doubtful) port(p corev1.ContainerPort, at *field.Path) {
+func (d *linter) checkPort(p corev1.ContainerPort, at *field.Path) {
 	setIfZero(&p.Protocol, corev1.ProtocolTCP)
 	if p.HostIP != "" && p.HostPort == 0 {
-		d.add(at, "hostIP set without hostPort")
+		d.warn(at, "hostIP set without hostPort")
 	}
 	for _, known := range d.ports {
 		other := known.port
 		if p.Name != "" && p.Name == other.Name {
-			d.add(at, "duplicate port name %q with %s", p.Name, known.at)
+			d.warn(at, "duplicate port name %q with %s", p.Name, known.at)
 		}
 		if p.ContainerPort != other.ContainerPort || p.Protocol != other.Protocol {
 			continue
 		}
 		switch {
 		case p.HostIP == other.HostIP && p.HostPort == other.HostPort:
-			d.add(at, "duplicate port definition with %s", known.at)
+			d.warn(at, "duplicate port definition with %s", known.at)
 		case p.HostPort == 0 || other.HostPort == 0:
-			d.add(at, "overlapping port definition with %s", known.at)
+			d.warn(at, "overlapping port definition with %s", known.at)
 		case p.HostPort == other.HostPort && (p.HostIP == "" || other.HostIP == ""):
-			d.add(at, "dangerously ambiguous port definition with %s", known.at)
+			d.warn(at, "dangerously ambiguous port definition with %s", known.at)
 		}
 	}
 	d.ports = append(d.ports, knownPort{p, at})

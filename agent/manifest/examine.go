@@ -17,9 +17,9 @@ func Warnings(obj Object) []Warning {
 	var warnings []Warning
 	switch o := obj.(type) {
 	case *appsv1.DaemonSet:
-		_, warnings = examine(o)
+		_, warnings = checkSupport(o)
 	case *corev1.Pod:
-		_, warnings = examinePod(o)
+		_, warnings = checkPodSupport(o)
 	case *corev1.Event, *coordinationv1.Lease:
 	default:
 		if k := kindOf(obj); k.inert {
@@ -29,30 +29,30 @@ func Warnings(obj Object) []Warning {
 	return warnings
 }
 
-// examine checks every field that is set against the rules in support.go.
-func examine(ds *appsv1.DaemonSet) (field.ErrorList, []Warning) {
-	e := examination{pod: &ds.Spec.Template.Spec, ref: RefOf(ds)}
-	e.structure(reflect.ValueOf(*ds), "", nil)
+// checkSupport checks every field that is set against the rules in support.go.
+func checkSupport(ds *appsv1.DaemonSet) (field.ErrorList, []Warning) {
+	e := supportChecker{pod: &ds.Spec.Template.Spec, ref: RefOf(ds)}
+	e.checkStruct(reflect.ValueOf(*ds), "", nil)
 	return e.refused, e.warnings
 }
 
-type examination struct {
+type supportChecker struct {
 	pod      *corev1.PodSpec
 	ref      Ref
 	refused  field.ErrorList
 	warnings []Warning
 }
 
-// structure checks the fields of a struct. pattern is the path with "[]" for indexes, as in the rules.
-func (e *examination) structure(v reflect.Value, pattern string, path *field.Path) {
+// checkStruct checks the fields of a struct. pattern is the path with "[]" for indexes, as in the rules.
+func (e *supportChecker) checkStruct(v reflect.Value, pattern string, path *field.Path) {
 	t := v.Type()
 	for i := range t.NumField() {
 		name, inline := jsonName(t.Field(i))
 		switch {
 		case inline:
-			e.structure(v.Field(i), pattern, path)
+			e.checkStruct(v.Field(i), pattern, path)
 		case name != "" && !v.Field(i).IsZero():
-			e.field(v, v.Field(i), join(pattern, name), below(path, name))
+			e.checkField(v, v.Field(i), joinPath(pattern, name), below(path, name))
 		}
 	}
 }
@@ -73,17 +73,17 @@ func jsonName(f reflect.StructField) (name string, inline bool) {
 	return name, f.Anonymous && (name == "" || strings.Contains(opts, "inline"))
 }
 
-// field applies the rules to a field that is set, and checks the fields below it unless a rule covers them.
-func (e *examination) field(parent, v reflect.Value, pattern string, path *field.Path) {
+// checkField applies the rules to a field that is set, and checks the fields below it unless a rule covers them.
+func (e *supportChecker) checkField(parent, v reflect.Value, pattern string, path *field.Path) {
 	v = reflect.Indirect(v)
 	if v.Kind() == reflect.Slice && v.Len() == 0 || v.Kind() == reflect.Map && v.Len() == 0 {
 		return
 	}
 	for _, r := range rules[pattern] {
-		if r.below || r.verdict == forbidden {
+		if r.subtree || r.verdict == forbidden {
 			return
 		}
-		if r.verdict == honoured || r.when != nil && !r.when(set{v.Interface(), parent.Interface(), e.pod}) {
+		if r.verdict == honoured || r.when != nil && !r.when(fieldValue{v.Interface(), parent.Interface(), e.pod}) {
 			continue
 		}
 		if r.key == nil {
@@ -98,10 +98,10 @@ func (e *examination) field(parent, v reflect.Value, pattern string, path *field
 	}
 	switch {
 	case v.Kind() == reflect.Struct && !isLeaf(v.Type()):
-		e.structure(v, pattern, path)
+		e.checkStruct(v, pattern, path)
 	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct:
 		for i := range v.Len() {
-			e.structure(v.Index(i), pattern+"[]", path.Index(i))
+			e.checkStruct(v.Index(i), pattern+"[]", path.Index(i))
 		}
 	}
 }
@@ -118,7 +118,7 @@ func stringKeys(m reflect.Value) []string {
 // isLeaf reports whether a manifest writes the struct as one value: quantities, times, IntOrString.
 func isLeaf(t reflect.Type) bool { return reflect.PointerTo(t).Implements(unmarshaler) }
 
-func (e *examination) report(r rule, path *field.Path) {
+func (e *supportChecker) report(r rule, path *field.Path) {
 	if r.verdict == refused {
 		e.refused = append(e.refused, field.Forbidden(path, fmt.Sprintf("picket cannot do this: %s", r.text)))
 		return

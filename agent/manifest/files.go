@@ -14,41 +14,41 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stamp changes whenever a file's content may have changed.
-type stamp struct {
+// fileStamp changes whenever a file's content may have changed.
+type fileStamp struct {
 	device, inode uint64
 	size          int64
 	mtime, ctime  syscall.Timespec
 }
 
-func stampOf(info fs.FileInfo) stamp {
+func stampOf(info fs.FileInfo) fileStamp {
 	s, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
-		return stamp{size: info.Size()}
+		return fileStamp{size: info.Size()}
 	}
-	return stamp{device: uint64(s.Dev), inode: s.Ino, size: s.Size, mtime: s.Mtim, ctime: s.Ctim}
+	return fileStamp{device: uint64(s.Dev), inode: s.Ino, size: s.Size, mtime: s.Mtim, ctime: s.Ctim}
 }
 
-func (s stamp) modified() time.Time { return time.Unix(s.mtime.Unix()) }
+func (s fileStamp) modTime() time.Time { return time.Unix(s.mtime.Unix()) }
 
 // statManifest follows links and accepts only regular files, because opening a FIFO or a device may block for ever.
-func statManifest(path string) (stamp, error) {
+func statManifest(path string) (fileStamp, error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if target, linkErr := os.Readlink(path); linkErr == nil {
-			return stamp{}, fmt.Errorf("is a link to %s, which does not exist", printable(target))
+			return fileStamp{}, fmt.Errorf("is a link to %s, which does not exist", printable(target))
 		}
 	}
 	if err != nil {
-		return stamp{}, cause(err)
+		return fileStamp{}, withoutPath(err)
 	}
-	if err := regular(info); err != nil {
+	if err := checkRegularFile(info); err != nil {
 		return stampOf(info), err
 	}
 	return stampOf(info), nil
 }
 
-func regular(info fs.FileInfo) error {
+func checkRegularFile(info fs.FileInfo) error {
 	switch {
 	case info.IsDir():
 		return errors.New("is a directory, not a manifest")
@@ -63,12 +63,12 @@ func regular(info fs.FileInfo) error {
 // errChanging means that the file is being written at this moment.
 var errChanging = errors.New("was changed while it was read")
 
-// writerPause is how long a process that has the file open may pause while it writes.
-const writerPause = 10 * time.Second
+// maxWriterPause is how long a process that has the file open may pause while it writes.
+const maxWriterPause = 10 * time.Second
 
 // isBeingWritten reports whether a process has the file open for writing and has written lately: half a manifest may be valid, too.
-func isBeingWritten(f *os.File, s stamp) bool {
-	if age := time.Since(s.modified()); age < 0 || age > writerPause {
+func isBeingWritten(f *os.File, s fileStamp) bool {
+	if age := time.Since(s.modTime()); age < 0 || age > maxWriterPause {
 		return false
 	}
 	// The kernel grants no read lease while there is a writer. A file system without leases returns another error.
@@ -77,10 +77,10 @@ func isBeingWritten(f *os.File, s stamp) bool {
 }
 
 // readManifest reads a file that statManifest has checked. O_NONBLOCK is for a file that has been replaced by a FIFO since.
-func readManifest(path string, want stamp) ([]byte, error) {
+func readManifest(path string, want fileStamp) ([]byte, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
-		return nil, cause(err)
+		return nil, withoutPath(err)
 	}
 	defer func() { _ = f.Close() }() // the file was only read, so an error loses nothing
 	if info, err := f.Stat(); err != nil || stampOf(info) != want || isBeingWritten(f, want) {
@@ -88,7 +88,7 @@ func readManifest(path string, want stamp) ([]byte, error) {
 	}
 	data, err := io.ReadAll(io.LimitReader(f, maxSource+1))
 	if err != nil {
-		return nil, cause(err)
+		return nil, withoutPath(err)
 	}
 	if info, err := f.Stat(); err != nil || stampOf(info) != want {
 		return nil, errChanging
@@ -96,8 +96,8 @@ func readManifest(path string, want stamp) ([]byte, error) {
 	return data, nil
 }
 
-// cause returns the error without the path, which the message names anyway.
-func cause(err error) error {
+// withoutPath returns the error without the path, which the message names anyway.
+func withoutPath(err error) error {
 	var pathErr *fs.PathError
 	if errors.As(err, &pathErr) {
 		return fmt.Errorf("cannot be read: %w", pathErr.Err)
@@ -125,7 +125,7 @@ func CheckDirectory(dir string) ([]CheckedFile, error) {
 func CheckTree(dir string, recursive bool) (checked []CheckedFile, ignored Errors, err error) {
 	found, err := listManifests(dir, recursive)
 	if err != nil {
-		return nil, nil, fmt.Errorf("manifests directory %s: %w", printable(dir), cause(err))
+		return nil, nil, fmt.Errorf("manifests directory %s: %w", printable(dir), withoutPath(err))
 	}
 	checked = make([]CheckedFile, len(found.files))
 	for i, path := range found.files {

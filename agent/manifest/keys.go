@@ -17,15 +17,15 @@ import (
 // keySeparator separates the merge key's own value, in JSON, from what makes it unique. No valid name or path contains it.
 const keySeparator = "\x00"
 
-// besides has the fields that identify items together with the merge key, and their defaults. These are the list map keys of
+// secondaryKeys has the fields that identify items together with the merge key, and their defaults. These are the list map keys of
 // Kubernetes' types, which server-side apply uses.
-var besides = map[string]struct{ field, implied string }{
+var secondaryKeys = map[string]struct{ field, implied string }{
 	"containerPort": {"protocol", "TCP"},
 	"topologyKey":   {"whenUnsatisfiable", "DoNotSchedule"},
 }
 
-// mergeable prepares the documents of a three-way merge.
-func mergeable(last, wanted, now []byte, schema strategicpatch.LookupPatchMeta) (_, _, _ []byte, err error) {
+// prepareMerge prepares the documents of a three-way merge.
+func prepareMerge(last, wanted, now []byte, schema strategicpatch.LookupPatchMeta) (_, _, _ []byte, err error) {
 	var documents [3]map[string]any
 	for i, text := range [][]byte{last, wanted, now} {
 		if len(text) == 0 {
@@ -34,9 +34,9 @@ func mergeable(last, wanted, now []byte, schema strategicpatch.LookupPatchMeta) 
 		if err := kjson.UnmarshalCaseSensitivePreserveInts(text, &documents[i]); err != nil {
 			return nil, nil, nil, err
 		}
-		keyedLists(documents[i], schema, uniqueKeys)
+		walkKeyedLists(documents[i], schema, makeKeysUnique)
 	}
-	spellOutEmpty(documents[0], documents[1], schema)
+	addEmptyCollections(documents[0], documents[1], schema)
 	var texts [3][]byte
 	for i := range documents {
 		if texts[i], err = json.Marshal(documents[i]); err != nil {
@@ -46,17 +46,17 @@ func mergeable(last, wanted, now []byte, schema strategicpatch.LookupPatchMeta) 
 	return texts[0], texts[1], texts[2], nil
 }
 
-// original restores the merge keys that mergeable has changed.
-func original(document []byte, schema strategicpatch.LookupPatchMeta) ([]byte, error) {
+// restoreMergeKeys restores the merge keys that mergeable has changed.
+func restoreMergeKeys(document []byte, schema strategicpatch.LookupPatchMeta) ([]byte, error) {
 	var content map[string]any
 	if err := kjson.UnmarshalCaseSensitivePreserveInts(document, &content); err != nil {
 		return nil, err
 	}
-	keyedLists(content, schema, originalKeys)
+	walkKeyedLists(content, schema, restoreKeys)
 	return json.Marshal(content)
 }
 
-func uniqueKeys(items []map[string]any, key string) {
+func makeKeysUnique(items []map[string]any, key string) {
 	seen := map[string]int{}
 	for _, item := range items {
 		value, err := json.Marshal(item[key])
@@ -64,7 +64,7 @@ func uniqueKeys(items []map[string]any, key string) {
 			continue
 		}
 		unique := string(value)
-		if b, ok := besides[key]; ok && item[b.field] != nil && item[b.field] != b.implied {
+		if b, ok := secondaryKeys[key]; ok && item[b.field] != nil && item[b.field] != b.implied {
 			unique += fmt.Sprint(keySeparator, item[b.field])
 		}
 		if seen[unique]++; seen[unique] > 1 {
@@ -76,7 +76,7 @@ func uniqueKeys(items []map[string]any, key string) {
 	}
 }
 
-func originalKeys(items []map[string]any, key string) {
+func restoreKeys(items []map[string]any, key string) {
 	for _, item := range items {
 		unique, _ := item[key].(string)
 		var value any
@@ -86,19 +86,19 @@ func originalKeys(items []map[string]any, key string) {
 	}
 }
 
-// keyedLists calls f for every list of a document that is merged by a key.
-func keyedLists(document map[string]any, schema strategicpatch.LookupPatchMeta, f func(items []map[string]any, key string)) {
+// walkKeyedLists calls f for every list of a document that is merged by a key.
+func walkKeyedLists(document map[string]any, schema strategicpatch.LookupPatchMeta, f func(items []map[string]any, key string)) {
 	for name, value := range document {
 		switch value := value.(type) {
 		case map[string]any:
 			if below, _, err := schema.LookupPatchMetadataForStruct(name); err == nil { // else the document is a map, of labels for example
-				keyedLists(value, below, f)
+				walkKeyedLists(value, below, f)
 			}
 		case []any:
-			if below, key := listBy(schema, name); key != "" {
+			if below, key := listMergeKey(schema, name); key != "" {
 				items := mapsIn(value)
 				for _, item := range items {
-					keyedLists(item, below, f)
+					walkKeyedLists(item, below, f)
 				}
 				f(items, key)
 			}
@@ -106,8 +106,8 @@ func keyedLists(document map[string]any, schema strategicpatch.LookupPatchMeta, 
 	}
 }
 
-// listBy returns the schema of a list's items and the key that they are merged by, "" for a list that is replaced as a whole.
-func listBy(schema strategicpatch.LookupPatchMeta, name string) (items strategicpatch.LookupPatchMeta, key string) {
+// listMergeKey returns the schema of a list's items and the key that they are merged by, "" for a list that is replaced as a whole.
+func listMergeKey(schema strategicpatch.LookupPatchMeta, name string) (items strategicpatch.LookupPatchMeta, key string) {
 	items, meta, err := schema.LookupPatchMetadataForSlice(name)
 	if err != nil {
 		return nil, ""
@@ -125,9 +125,9 @@ func mapsIn(list []any) []map[string]any {
 	return items
 }
 
-// spellOutEmpty adds empty maps and lists to wanted where it lacks one that was applied last. Otherwise the merge would remove the
+// addEmptyCollections adds empty maps and lists to wanted where it lacks one that was applied last. Otherwise the merge would remove the
 // whole map or list, with the entries that others have added.
-func spellOutEmpty(last, wanted map[string]any, schema strategicpatch.LookupPatchMeta) {
+func addEmptyCollections(last, wanted map[string]any, schema strategicpatch.LookupPatchMeta) {
 	for name, was := range last {
 		now, named := wanted[name]
 		switch was := was.(type) {
@@ -137,12 +137,12 @@ func spellOutEmpty(last, wanted map[string]any, schema strategicpatch.LookupPatc
 				continue
 			}
 			if now, ok := now.(map[string]any); ok {
-				spellOutEmpty(was, now, below)
+				addEmptyCollections(was, now, below)
 			} else if !named && below.Name() == reflect.Map.String() {
 				wanted[name] = map[string]any{}
 			}
 		case []any:
-			below, key := listBy(schema, name)
+			below, key := listMergeKey(schema, name)
 			if key == "" {
 				continue
 			}
@@ -153,7 +153,7 @@ func spellOutEmpty(last, wanted map[string]any, schema strategicpatch.LookupPatc
 			for _, item := range mapsIn(list) {
 				for _, before := range mapsIn(was) {
 					if before[key] == item[key] {
-						spellOutEmpty(before, item, below)
+						addEmptyCollections(before, item, below)
 					}
 				}
 			}

@@ -169,12 +169,12 @@ func TestBesidesAreKubernetesListMapKeys(t *testing.T) {
 				continue
 			}
 			found[f.Key] = true
-			if want := []string{f.Key, besides[f.Key].field}; !slices.Equal(f.Keys, want) {
+			if want := []string{f.Key, secondaryKeys[f.Key].field}; !slices.Equal(f.Keys, want) {
 				t.Errorf("the keys of %s.%s are %v, not %v", kind, name, f.Keys, want)
 			}
 		}
 	}
-	if len(found) != len(besides) {
+	if len(found) != len(secondaryKeys) {
 		t.Errorf("found %v", found)
 	}
 }
@@ -185,11 +185,11 @@ func TestMergeKeysComeBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	const document = `{"spec":{"template":{"spec":{"containers":[{"env":[{"name":"A"},{"name":"A"}],"name":"web","ports":[{"containerPort":53,"protocol":"UDP"},{"containerPort":53}]}]}}}}`
-	_, _, keyed, err := mergeable(nil, nil, []byte(document), schema)
+	_, _, keyed, err := prepareMerge(nil, nil, []byte(document), schema)
 	if err != nil || !strings.Contains(string(keyed), `"containerPort":53}`) || strings.Contains(string(keyed), `"containerPort":53,`) {
 		t.Errorf("%v: %s", err, keyed)
 	}
-	if back, err := original(keyed, schema); err != nil || string(back) != document {
+	if back, err := restoreMergeKeys(keyed, schema); err != nil || string(back) != document {
 		t.Errorf("%v: %s", err, back)
 	}
 }

@@ -76,11 +76,11 @@ func kindOf(obj Object) kind {
 	panic(fmt.Sprintf("manifest: %T is not a kind that picket keeps", obj))
 }
 
-// lookUpKind finds the kind of a document. known is false for documents that are skipped: inert kinds, and those of other APIs. An
+// lookupKind finds the kind of a document. known is false for documents that are skipped: inert kinds, and those of other APIs. An
 // error means that picket has the kind, but not in this version.
-func lookUpKind(apiVersion, name string) (k kind, known bool, err error) {
+func lookupKind(apiVersion, name string) (k kind, known bool, err error) {
 	k, ok := kindNamed(name)
-	if !ok || k.inert || foreign(apiVersion) {
+	if !ok || k.inert || isThirdPartyAPI(apiVersion) {
 		return kind{}, false, nil
 	}
 	if apiVersion == k.gv.String() {
@@ -96,10 +96,10 @@ func lookUpKind(apiVersion, name string) (k kind, known bool, err error) {
 // NotServed returns what to write instead of a kind that is not served in an apiVersion, if that is a typing error or an old version.
 // It returns "" for kinds that need Kubernetes, see Skipped.
 func NotServed(apiVersion, kind string) string {
-	if _, _, err := lookUpKind(apiVersion, kind); err != nil {
+	if _, _, err := lookupKind(apiVersion, kind); err != nil {
 		return "apiVersion: " + err.Error()
 	}
-	if meant := meantKind(apiVersion, kind); meant != "" {
+	if meant := suggestKind(apiVersion, kind); meant != "" {
 		return "kind: " + notServed(kind, meant)
 	}
 	return ""
@@ -109,17 +109,17 @@ func notServed(kind, meant string) string {
 	return fmt.Sprintf("%q is not served: did you mean %s?", kind, meant)
 }
 
-// foreign reports whether an apiVersion belongs to another project's API, which may use any name for its kinds. The groups of such
+// isThirdPartyAPI reports whether an apiVersion belongs to another project's API, which may use any name for its kinds. The groups of such
 // APIs contain a dot; those of picket's kinds never did.
-func foreign(apiVersion string) bool {
+func isThirdPartyAPI(apiVersion string) bool {
 	group, _, found := strings.Cut(apiVersion, "/")
 	return found && strings.Contains(group, ".")
 }
 
-// meantKind returns the kind that an unknown one was probably meant to be, or "". If such a document were skipped, its pods would be
+// suggestKind returns the kind that an unknown one was probably meant to be, or "". If such a document were skipped, its pods would be
 // missing on all hosts without any message.
-func meantKind(apiVersion, name string) string {
-	if foreign(apiVersion) {
+func suggestKind(apiVersion, name string) string {
+	if isThirdPartyAPI(apiVersion) {
 		return ""
 	}
 	candidates := []string{"List"}

@@ -27,7 +27,7 @@ type listing struct {
 	incomplete bool
 
 	recursive bool
-	visited   map[stamp]bool // so that links cannot form a cycle
+	visited   map[fileStamp]bool // so that links cannot form a cycle
 }
 
 // listManifests lists *.yaml, *.yml and *.json of a directory and, if recursive, of its subdirectories. The error is about the directory
@@ -37,8 +37,8 @@ func listManifests(dir string, recursive bool) (*listing, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &listing{recursive: recursive, visited: map[stamp]bool{identityOf(info): true}}
-	if err := l.search(dir, recursive); err != nil {
+	l := &listing{recursive: recursive, visited: map[fileStamp]bool{identityOf(info): true}}
+	if err := l.addDirectory(dir, recursive); err != nil {
 		return nil, err
 	}
 	if len(l.files) > maxFiles {
@@ -48,8 +48,8 @@ func listManifests(dir string, recursive bool) (*listing, error) {
 	return l, nil
 }
 
-// search adds the content of a directory. The manifests of its subdirectories are added if descend is set, else reported.
-func (l *listing) search(dir string, descend bool) error {
+// addDirectory adds the content of a directory. The manifests of its subdirectories are added if descend is set, else reported.
+func (l *listing) addDirectory(dir string, descend bool) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ func (l *listing) search(dir string, descend bool) error {
 		}
 		switch info := directoryInfo(path, entry); {
 		case info != nil:
-			l.subdirectory(path, info, descend)
+			l.addSubdirectory(path, info, descend)
 		case isManifestName(name):
 			l.files = append(l.files, path)
 		case isManifestName(strings.TrimSuffix(strings.ToLower(name), ".txt")):
@@ -71,8 +71,8 @@ func (l *listing) search(dir string, descend bool) error {
 	return nil
 }
 
-// subdirectory adds the manifests of a subdirectory or, unless descend is set, one error for all of them.
-func (l *listing) subdirectory(path string, info fs.FileInfo, descend bool) {
+// addSubdirectory adds the manifests of a subdirectory or, unless descend is set, one error for all of them.
+func (l *listing) addSubdirectory(path string, info fs.FileInfo, descend bool) {
 	if l.visited[identityOf(info)] || len(l.directories) > maxDirectories {
 		return
 	}
@@ -84,9 +84,9 @@ func (l *listing) subdirectory(path string, info fs.FileInfo, descend bool) {
 		return
 	}
 	files := len(l.files)
-	switch err := l.search(path, true); {
+	switch err := l.addDirectory(path, true); {
 	case err != nil:
-		l.ignore(path, cause(err).Error())
+		l.ignore(path, withoutPath(err).Error())
 		l.incomplete = l.recursive
 	case !descend && len(l.files) > files:
 		l.ignore(path, fmt.Sprintf("has manifests that are not applied, such as %s: set manifestsRecursive: true in picketd.yaml, "+
@@ -111,9 +111,9 @@ func directoryInfo(path string, entry fs.DirEntry) fs.FileInfo {
 }
 
 // identityOf returns the part of a stamp that stays the same when a directory's content changes.
-func identityOf(info fs.FileInfo) stamp {
+func identityOf(info fs.FileInfo) fileStamp {
 	s := stampOf(info)
-	return stamp{device: s.device, inode: s.inode}
+	return fileStamp{device: s.device, inode: s.inode}
 }
 
 func isManifestName(name string) bool {

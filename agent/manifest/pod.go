@@ -43,7 +43,7 @@ func validatePod(pod, old *corev1.Pod) field.ErrorList {
 	if len(spec.EphemeralContainers) > 0 {
 		errs = append(errs, field.Forbidden(path.Child("ephemeralContainers"), "cannot be set on create"))
 	}
-	refused, _ := examinePod(pod)
+	refused, _ := checkPodSupport(pod)
 	return append(errs, refused...)
 }
 
@@ -68,7 +68,7 @@ func validatePodUpdate(pod, old *corev1.Pod, path *field.Path) field.ErrorList {
 		}
 	}
 	errs := append(validateEphemeral(&pod.Spec, path), validatePodAnnotations(pod.Annotations, field.NewPath("metadata", "annotations"))...)
-	refused, _ := examinePod(pod)
+	refused, _ := checkPodSupport(pod)
 	return append(errs, refused...)
 }
 
@@ -123,19 +123,19 @@ func validateEphemeral(spec *corev1.PodSpec, path *field.Path) field.ErrorList {
 	return errs
 }
 
-// examinePod checks a pod against the rules for a DaemonSet's template. If the pod has ephemeral containers, it checks only these,
+// checkPodSupport checks a pod against the rules for a DaemonSet's template. If the pod has ephemeral containers, it checks only these,
 // because the rest is not new.
-func examinePod(pod *corev1.Pod) (field.ErrorList, []Warning) {
-	e := examination{pod: &pod.Spec, ref: RefOf(pod)}
+func checkPodSupport(pod *corev1.Pod) (field.ErrorList, []Warning) {
+	e := supportChecker{pod: &pod.Spec, ref: RefOf(pod)}
 	path := field.NewPath("spec")
 	for i, c := range pod.Spec.EphemeralContainers {
-		e.structure(reflect.ValueOf(corev1.Container(c.EphemeralContainerCommon)), containerPath, path.Child("ephemeralContainers").Index(i))
+		e.checkStruct(reflect.ValueOf(corev1.Container(c.EphemeralContainerCommon)), containerPath, path.Child("ephemeralContainers").Index(i))
 	}
 	if len(pod.Spec.EphemeralContainers) == 0 {
-		e.structure(reflect.ValueOf(pod.ObjectMeta), templatePath+".metadata", field.NewPath("metadata"))
+		e.checkStruct(reflect.ValueOf(pod.ObjectMeta), templatePath+".metadata", field.NewPath("metadata"))
 		spec := pod.Spec
 		spec.EnableServiceLinks = nil // it is set in every pod, so the user may not have written it
-		e.structure(reflect.ValueOf(spec), podPath, path)
+		e.checkStruct(reflect.ValueOf(spec), podPath, path)
 	}
 	return e.refused, e.warnings
 }

@@ -7,15 +7,15 @@ import (
 	"unicode/utf8"
 )
 
-// notText is the error for a file in another encoding. Which one it is cannot be known.
-const notText = "is not UTF-8 text: save the file as UTF-8"
+// notUTF8Message is the error for a file in another encoding. Which one it is cannot be known.
+const notUTF8Message = "is not UTF-8 text: save the file as UTF-8"
 
 // Slip finds mistakes that a YAML parser does not explain, in the line that it complains about or next to it: a tab, a space that is
 // not an ASCII space, or the ``` around code in Markdown. line is 0 if the parser names none; what is "" if nothing is found.
 func Slip(text []byte, line int) (at int, what string) {
 	lines := bytes.Split(text, []byte("\n"))
 	if at := slices.IndexFunc(lines, func(l []byte) bool { return !utf8.Valid(l) }); at >= 0 {
-		return at + 1, notText
+		return at + 1, notUTF8Message
 	}
 	for _, at := range []int{max(line, 1), line + 1, line - 1} {
 		if at < 1 || at > len(lines) {

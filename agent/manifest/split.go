@@ -43,8 +43,8 @@ type document struct {
 // without an LF, NEL, and Unicode's line and paragraph separators.
 var otherLineEnds = regexp.MustCompile(`[\r\x{85}\x{2028}\x{2029}]`)
 
-// dropped returns an error text if a YAML document has content that its conversion to JSON would drop, and "" if it has none.
-func (d *document) dropped() string {
+// droppedContentError returns an error text if a YAML document has content that its conversion to JSON would drop, and "" if it has none.
+func (d *document) droppedContentError() string {
 	if !d.inComment && !continuesAfterDocument(d.text) {
 		return ""
 	}
@@ -80,15 +80,15 @@ func PlainText(data []byte) []byte {
 	return data
 }
 
-// split cuts a source into its documents. YAML documents are separated by marker lines as YAML defines them ("---" or "..." in the
+// splitDocuments cuts a source into its documents. YAML documents are separated by marker lines as YAML defines them ("---" or "..." in the
 // first column, then a blank or the end of the line), which cannot occur inside a document. Documents without content (blank,
 // comments) are dropped. It stops after one more than maxDocuments.
-func split(source string, data []byte) ([]*document, error) {
+func splitDocuments(source string, data []byte) ([]*document, error) {
 	if len(data) > maxSource {
 		return nil, tooLarge("the file", len(data), maxSource)
 	}
 	if data = PlainText(data); !utf8.Valid(data) {
-		return nil, errors.New(notText)
+		return nil, errors.New(notUTF8Message)
 	}
 	var docs []*document
 	if trimmed := bytes.TrimLeft(data, " \t\r\n"); bytes.HasPrefix(trimmed, []byte("{")) {
@@ -160,7 +160,7 @@ func splitYAML(data []byte) []*document {
 		}
 		switch text := data[pos:next]; {
 		case isMarker(text, "---"):
-			if !onlyDirectives(data[from:pos]) {
+			if !hasOnlyDirectives(data[from:pos]) {
 				finish(pos)
 				from, fromLine = pos, line
 			}
@@ -195,9 +195,9 @@ func contentLine(text []byte) (int, bool) {
 	return 0, false
 }
 
-// onlyDirectives reports whether text has a %YAML or %TAG line and otherwise only comments and blank lines: the marker after it
+// hasOnlyDirectives reports whether text has a %YAML or %TAG line and otherwise only comments and blank lines: the marker after it
 // belongs to the same document.
-func onlyDirectives(text []byte) bool {
+func hasOnlyDirectives(text []byte) bool {
 	found := false
 	for l := range bytes.Lines(text) {
 		trimmed := bytes.TrimSpace(l)

@@ -13,7 +13,7 @@ import (
 //
 // To honour a field of a container, change these places. The example is workingDir:
 //
-//	table.container                       moves its name from a warned or refused rule to a list of honoured ones
+//	table.addContainerRules                       moves its name from a warned or refused rule to a list of honoured ones
 //	defaultContainer, validateContainer   have Kubernetes' default and validation of it; workingDir has neither
 //	runtime.ContainerConfig               gets a field for it
 //	containerConfig, in package pod       translates it
@@ -44,16 +44,16 @@ const (
 type rule struct {
 	verdict verdict
 	text    string
-	// below makes honoured cover all fields below, too.
-	below bool
+	// subtree makes honoured cover all fields below, too.
+	subtree bool
 	// when narrows a warned or refused rule to some values; with others the field is honoured.
-	when func(f set) bool
+	when func(f fieldValue) bool
 	// key narrows a rule about a map to some of its keys.
 	key func(key string) bool
 }
 
-// set is a field that is set.
-type set struct {
+// fieldValue is a field that is set.
+type fieldValue struct {
 	value  any // without its pointer
 	parent any // the struct that has the field
 	pod    *corev1.PodSpec
@@ -70,27 +70,27 @@ const (
 )
 
 func buildRules() map[string][]rule {
-	t := table{}
+	t := ruleTable{}
 	t.honour("", "apiVersion", "kind")
-	t.subtree("status") // Kubernetes also ignores it if users write it
-	t.metadata()
+	t.honourSubtrees("status") // Kubernetes also ignores it if users write it
+	t.addMetadataRules()
 	t.honour("spec", "minReadySeconds", "revisionHistoryLimit", "updateStrategy.type", "updateStrategy.rollingUpdate.maxUnavailable",
 		"updateStrategy.rollingUpdate.maxSurge")
-	t.subtree("spec.selector")
-	t.pod()
-	t.podSecurity(podPath + ".securityContext")
+	t.honourSubtrees("spec.selector")
+	t.addPodRules()
+	t.addPodSecurityRules(podPath + ".securityContext")
 	for _, path := range []string{containerPath, initPath} {
-		t.container(path)
-		t.containerSecurity(path + ".securityContext")
+		t.addContainerRules(path)
+		t.addContainerSecurityRules(path + ".securityContext")
 	}
-	t.restartPolicies()
-	t.volumes(podPath + ".volumes[]")
+	t.addRestartPolicyRules()
+	t.addVolumeRules(podPath + ".volumes[]")
 	return t
 }
 
-type table map[string][]rule
+type ruleTable map[string][]rule
 
-func join(path, name string) string {
+func joinPath(path, name string) string {
 	if path == "" {
 		return name
 	}
@@ -98,70 +98,70 @@ func join(path, name string) string {
 }
 
 // honour lists leaves: a new field below a struct must not become honoured by itself.
-func (t table) honour(path string, names ...string) {
+func (t ruleTable) honour(path string, names ...string) {
 	for _, name := range names {
-		t.add(join(path, name), rule{verdict: honoured})
+		t.add(joinPath(path, name), rule{verdict: honoured})
 	}
 }
 
-// subtree honours a whole type that a Kubernetes library evaluates.
-func (t table) subtree(paths ...string) {
+// honourSubtrees honours a whole type that a Kubernetes library evaluates.
+func (t ruleTable) honourSubtrees(paths ...string) {
 	for _, path := range paths {
-		t.add(path, rule{verdict: honoured, below: true})
+		t.add(path, rule{verdict: honoured, subtree: true})
 	}
 }
 
-func (t table) warn(path, text string)   { t.add(path, rule{verdict: warned, text: text}) }
-func (t table) refuse(path, text string) { t.add(path, rule{verdict: refused, text: text}) }
+func (t ruleTable) warn(path, text string)   { t.add(path, rule{verdict: warned, text: text}) }
+func (t ruleTable) refuse(path, text string) { t.add(path, rule{verdict: refused, text: text}) }
 
-func (t table) add(path string, r rule) { t[path] = append(t[path], r) }
+func (t ruleTable) add(path string, r rule) { t[path] = append(t[path], r) }
 
-func (t table) metadata() {
+func (t ruleTable) addMetadataRules() {
 	// The second line is set by the server; Kubernetes ignores it if users write it.
 	t.honour("metadata", "name", "generateName", "namespace", "labels", "annotations",
 		"uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds")
-	t.subtree("metadata.managedFields")
+	t.honourSubtrees("metadata.managedFields")
 	t.warn("metadata.finalizers", "there is no controller that would remove them: deletion does not wait for finalizers")
 	t.warn("metadata.ownerReferences", "there is no garbage collector: deleting the owner does not delete this object")
 	// A template's other metadata is ignored by Kubernetes as well.
 	m := templatePath + ".metadata"
 	t.honour(m, "labels", "annotations", "name", "generateName", "namespace",
 		"uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds")
-	t.subtree(m+".managedFields", m+".ownerReferences")
+	t.honourSubtrees(m+".managedFields", m+".ownerReferences")
 	t.warn(m+".finalizers", "there is no controller that would remove them: a pod's deletion does not wait for finalizers")
 }
 
-func (t table) pod() {
+func (t ruleTable) addPodRules() {
 	t.honour(podPath, "restartPolicy", "terminationGracePeriodSeconds", "dnsPolicy", "nodeSelector", "nodeName",
 		"hostNetwork", "hostPID", "hostIPC", "shareProcessNamespace", "hostname", "subdomain",
 		"setHostnameAsFQDN", "hostnameOverride",
 		"dnsConfig.nameservers", "dnsConfig.searches", "dnsConfig.options[].name", "dnsConfig.options[].value",
 		"imagePullSecrets[].name", "hostAliases[].ip", "hostAliases[].hostnames",
 		"tolerations[].key", "tolerations[].operator", "tolerations[].value", "tolerations[].effect", "tolerations[].tolerationSeconds")
-	t.subtree(podPath + ".affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution")
-	t.placement()
-	t.identity()
+	t.honourSubtrees(podPath + ".affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution")
+	t.addSchedulingRules()
+	t.addServiceAccountRules()
 	t.add(podPath+".ephemeralContainers", rule{verdict: forbidden})
 	t.add(podPath+".activeDeadlineSeconds", rule{verdict: forbidden})
 	t.add(podPath+".hostUsers", rule{
-		verdict: refused, when: is(false),
+		verdict: refused, when: valueIs(false),
 		text: "user namespaces are not supported: root in the container would be root on the host",
 	})
 	t.add(podPath+".os.name", rule{
 		verdict: warned, text: "all hosts run Linux: the pod is placed nowhere",
-		when: func(f set) bool { return f.value != corev1.Linux },
+		when: func(f fieldValue) bool { return f.value != corev1.Linux },
 	})
 	t.warn(podPath+".runtimeClassName", "there are no runtime classes: the containers run with runc")
 	t.warn(podPath+".overhead", "it is reserved nowhere: there are no runtime classes")
-	t.resources(podPath + ".resources")
+	t.addResourceRules(podPath + ".resources")
 	t.warn(podPath+".readinessGates", "nothing sets these conditions: the pod is ready when its containers are")
 	t.warn(podPath+".evictionResponders", "pods are not evicted through the eviction API")
 	t.refuse(podPath+".resourceClaims", "there is no dynamic resource allocation: the containers would lack their devices")
 	t.refuse(podPath+".schedulingGates", "there is no scheduler and nobody to lift the gate: the pod would start at once")
 }
 
-// placement covers the fields for the scheduler, which picket does not have.
-func (t table) placement() {
+// addSchedulingRules covers the fields for the scheduler, which picket does not have.
+func (t ruleTable) addSchedulingRules() {
 	t.warn(podPath+".affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution",
 		"a preference changes nothing: the pod runs on every host that is required")
 	const others = "it does not depend on other pods where this one runs"
@@ -171,35 +171,35 @@ func (t table) placement() {
 	t.warn(podPath+".schedulingGroup", others)
 	t.add(podPath+".schedulerName", rule{
 		verdict: warned, text: "there is no scheduler: every host decides for itself",
-		when: func(f set) bool { return f.value != corev1.DefaultSchedulerName },
+		when: func(f fieldValue) bool { return f.value != corev1.DefaultSchedulerName },
 	})
 	t.add(podPath+".priorityClassName", rule{
 		verdict: warned, text: "nothing is preempted; only system-node-critical has an effect, on the order of out-of-memory kills",
-		when: func(f set) bool { return f.value != "system-node-critical" },
+		when: func(f fieldValue) bool { return f.value != "system-node-critical" },
 	})
 	t.warn(podPath+".priority", "nothing is preempted: a priority has no effect")
 	t.warn(podPath+".preemptionPolicy", "nothing is preempted")
 }
 
-// identity covers service accounts. There is no Kubernetes API server to log in to.
-func (t table) identity() {
+// addServiceAccountRules covers service accounts. There is no Kubernetes API server to log in to.
+func (t ruleTable) addServiceAccountRules() {
 	const token = "there is no Kubernetes API to log in to: no token is mounted at /var/run/secrets/kubernetes.io/serviceaccount"
 	t.add(podPath+".serviceAccountName", rule{
 		verdict: warned, text: token,
-		when: func(f set) bool { return f.value != "default" && mountsToken(f.pod) },
+		when: func(f fieldValue) bool { return f.value != "default" && mountsToken(f.pod) },
 	})
 	t.add(podPath+".serviceAccount", rule{
 		verdict: warned, text: "this is the older name of serviceAccountName, which counts",
-		when: func(f set) bool { return f.pod.ServiceAccountName != "" && f.value != f.pod.ServiceAccountName },
+		when: func(f fieldValue) bool { return f.pod.ServiceAccountName != "" && f.value != f.pod.ServiceAccountName },
 	})
 	t.add(podPath+".serviceAccount", rule{
 		verdict: warned, text: token,
-		when: func(f set) bool {
+		when: func(f fieldValue) bool {
 			return f.pod.ServiceAccountName == "" && f.value != "default" && mountsToken(f.pod)
 		},
 	})
-	t.add(podPath+".automountServiceAccountToken", rule{verdict: warned, text: token, when: is(true)})
-	t.add(podPath+".enableServiceLinks", rule{verdict: warned, when: is(true), text: "there are no Services: no variables are set for them"})
+	t.add(podPath+".automountServiceAccountToken", rule{verdict: warned, text: token, when: valueIs(true)})
+	t.add(podPath+".enableServiceLinks", rule{verdict: warned, when: valueIs(true), text: "there are no Services: no variables are set for them"})
 }
 
 func mountsToken(pod *corev1.PodSpec) bool {
@@ -207,29 +207,29 @@ func mountsToken(pod *corev1.PodSpec) bool {
 	return mount == nil || *mount
 }
 
-func is(value any) func(set) bool {
-	return func(f set) bool { return f.value == value }
+func valueIs(value any) func(fieldValue) bool {
+	return func(f fieldValue) bool { return f.value == value }
 }
 
-func (t table) podSecurity(path string) {
+func (t ruleTable) addPodSecurityRules(path string) {
 	t.honour(path, "runAsUser", "runAsGroup", "runAsNonRoot", "supplementalGroups", "supplementalGroupsPolicy", "fsGroup", "sysctls[].name", "sysctls[].value",
 		"fsGroupChangePolicy", "seLinuxChangePolicy") // Kubernetes ignores these policies for the kinds of volumes that are supported here
-	t.securityShared(path)
+	t.addCommonSecurityRules(path)
 }
 
-func (t table) containerSecurity(path string) {
+func (t ruleTable) addContainerSecurityRules(path string) {
 	t.honour(path, "runAsUser", "runAsGroup", "runAsNonRoot", "privileged", "allowPrivilegeEscalation", "readOnlyRootFilesystem", "procMount",
 		"capabilities.add", "capabilities.drop")
-	t.securityShared(path)
+	t.addCommonSecurityRules(path)
 }
 
-func (t table) securityShared(path string) {
+func (t ruleTable) addCommonSecurityRules(path string) {
 	t.honour(path, "seLinuxOptions.user", "seLinuxOptions.role", "seLinuxOptions.type", "seLinuxOptions.level")
 	t.honour(path, "seccompProfile.type", "seccompProfile.localhostProfile", "appArmorProfile.type", "appArmorProfile.localhostProfile")
 	t.warn(path+".windowsOptions", "all hosts run Linux: options for Windows have no effect")
 }
 
-func (t table) container(path string) {
+func (t ruleTable) addContainerRules(path string) {
 	t.honour(path, "name", "image", "imagePullPolicy", "command", "args", "workingDir", "tty",
 		"stdinOnce", // input is possible only with a terminal, and for a terminal the field has no effect in Kubernetes either
 		"terminationMessagePath", "terminationMessagePolicy",
@@ -242,27 +242,27 @@ func (t table) container(path string) {
 		"volumeMounts[].subPath", "volumeMounts[].subPathExpr", "volumeMounts[].mountPropagation",
 		"volumeMounts[].bindMountOptions")
 	t.honour(path+".env[].valueFrom.resourceFieldRef", "containerName", "resource", "divisor")
-	t.resources(path + ".resources")
+	t.addResourceRules(path + ".resources")
 	t.honour(path+".env[].valueFrom.fileKeyRef", "volumeName", "path", "key", "optional")
 	t.refuse(path+".volumeDevices", "there are no persistent volumes: the container would lack this device; mount it with hostPath")
 	t.add(path+".stdin", rule{
 		verdict: warned, text: "only a terminal can be typed to: without tty the container reads the end of its input",
-		when: func(f set) bool { return f.value == true && !f.parent.(corev1.Container).TTY },
+		when: func(f fieldValue) bool { return f.value == true && !f.parent.(corev1.Container).TTY },
 	})
 	t.warn(path+".resizePolicy", "containers are not resized in place: a change of resources is an update")
 	t.honour(path, "lifecycle.stopSignal")
 	for _, hook := range []string{".lifecycle.postStart", ".lifecycle.preStop"} {
-		t.handler(path + hook)
+		t.addHandlerRules(path + hook)
 		t.honour(path+hook, "sleep.seconds")
 		t.warn(path+hook+".tcpSocket", "Kubernetes does not support it either: the hook fails, and after a failed postStart the container is ended")
 	}
 	for _, name := range []string{".livenessProbe", ".readinessProbe", ".startupProbe"} {
 		probe := path + name
-		t.handler(probe)
+		t.addHandlerRules(probe)
 		t.honour(probe, "tcpSocket.port", "tcpSocket.host")
 		for _, port := range []string{".tcpSocket.port", ".httpGet.port"} {
 			t.add(probe+port, rule{
-				verdict: warned, when: isNoPort, text: "no container of the pod has a port of this name: the probe cannot be made, and the container is never found well",
+				verdict: warned, when: isUnknownPortName, text: "no container of the pod has a port of this name: the probe cannot be made, and the container is never found well",
 			})
 		}
 		t.honour(probe, "grpc.port", "grpc.service", "grpc.mode", "initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold",
@@ -270,24 +270,24 @@ func (t table) container(path string) {
 	}
 }
 
-// handler covers the actions of probes and hooks.
-func (t table) handler(path string) {
+// addHandlerRules covers the actions of probes and hooks.
+func (t ruleTable) addHandlerRules(path string) {
 	t.honour(path, "exec.command", "httpGet.path", "httpGet.port", "httpGet.host", "httpGet.scheme",
 		"httpGet.httpHeaders[].name", "httpGet.httpHeaders[].value", "httpGet.protocol")
 }
 
-// isNoPort reports whether the field names a port that the pod does not have.
-func isNoPort(f set) bool {
+// isUnknownPortName reports whether the field names a port that the pod does not have.
+func isUnknownPortName(f fieldValue) bool {
 	port := f.value.(intstr.IntOrString)
 	return port.Type == intstr.String && !slices.ContainsFunc(slices.Concat(f.pod.InitContainers, f.pod.Containers), func(c corev1.Container) bool {
 		return slices.ContainsFunc(c.Ports, func(p corev1.ContainerPort) bool { return p.Name == port.StrVal })
 	})
 }
 
-// restartPolicies covers the containers' restartPolicy. Always makes an init container a sidecar.
-func (t table) restartPolicies() {
+// addRestartPolicyRules covers the containers' restartPolicy. Always makes an init container a sidecar.
+func (t ruleTable) addRestartPolicyRules() {
 	const pods = "the pod's restartPolicy counts for all of its containers"
-	others := func(f set) bool { return f.value != corev1.ContainerRestartPolicyAlways }
+	others := func(f fieldValue) bool { return f.value != corev1.ContainerRestartPolicyAlways }
 	t.add(containerPath+".restartPolicy", rule{verdict: refused, text: pods, when: others})
 	t.add(initPath+".restartPolicy", rule{
 		verdict: refused, text: "only Always is supported, which makes it a sidecar; without a restartPolicy it is started again until it succeeds",
@@ -298,7 +298,7 @@ func (t table) restartPolicies() {
 	}
 }
 
-func (t table) resources(path string) {
+func (t ruleTable) addResourceRules(path string) {
 	t.refuse(path+".claims", "there is no dynamic resource allocation: the container would lack its device")
 	for _, list := range []string{".limits", ".requests"} {
 		t.add(path+list, rule{
@@ -308,17 +308,17 @@ func (t table) resources(path string) {
 	}
 }
 
-// volumes honours the volume types that package pod can create and refuses all others.
-func (t table) volumes(path string) {
+// addVolumeRules honours the volume types that package pod can create and refuses all others.
+func (t ruleTable) addVolumeRules(path string) {
 	t.honour(path, "name", "hostPath.path", "hostPath.type",
 		"configMap.name", "configMap.optional", "configMap.defaultMode", "secret.secretName", "secret.optional", "secret.defaultMode",
 		"downwardAPI.defaultMode", "projected.defaultMode",
 		"configMap.defaultUser", "secret.defaultUser", "downwardAPI.defaultUser", "projected.defaultUser", "emptyDir.mode")
-	t.items(path+".configMap.items[]", path+".secret.items[]")
-	t.downwardItems(path + ".downwardAPI.items[]")
+	t.addKeyToPathRules(path+".configMap.items[]", path+".secret.items[]")
+	t.addDownwardAPIRules(path + ".downwardAPI.items[]")
 	t.add(path+".emptyDir.medium", rule{
 		verdict: refused, text: "only the disk, Memory and HugePages are supported",
-		when: func(f set) bool {
+		when: func(f fieldValue) bool {
 			medium := f.value.(corev1.StorageMedium)
 			return medium != corev1.StorageMediumMemory && medium != corev1.StorageMediumHugePages &&
 				!strings.HasPrefix(string(medium), string(corev1.StorageMediumHugePagesPrefix))
@@ -326,7 +326,7 @@ func (t table) volumes(path string) {
 	})
 	t.add(path+".emptyDir.sizeLimit", rule{
 		verdict: warned, text: "the huge pages of a volume are limited by the containers' own limits alone",
-		when: func(f set) bool {
+		when: func(f fieldValue) bool {
 			medium := f.parent.(corev1.EmptyDirVolumeSource).Medium
 			return medium != corev1.StorageMediumDefault && medium != corev1.StorageMediumMemory
 		},
@@ -334,8 +334,8 @@ func (t table) volumes(path string) {
 	t.honour(path, "image.reference", "image.pullPolicy")
 	source := path + ".projected.sources[]"
 	t.honour(source, "configMap.name", "configMap.optional", "secret.name", "secret.optional")
-	t.items(source+".configMap.items[]", source+".secret.items[]")
-	t.downwardItems(source + ".downwardAPI.items[]")
+	t.addKeyToPathRules(source+".configMap.items[]", source+".secret.items[]")
+	t.addDownwardAPIRules(source + ".downwardAPI.items[]")
 	t.warn(source+".serviceAccountToken", "there is no Kubernetes API to log in to: the token is left out of the volume")
 	t.refuse(source+".clusterTrustBundle", "there are no ClusterTrustBundles: the file would be missing")
 	t.refuse(source+".podCertificate", "there are no pod certificates: the file would be missing")
@@ -344,13 +344,13 @@ func (t table) volumes(path string) {
 	}
 }
 
-func (t table) items(paths ...string) {
+func (t ruleTable) addKeyToPathRules(paths ...string) {
 	for _, path := range paths {
 		t.honour(path, "key", "path", "mode", "user")
 	}
 }
 
-func (t table) downwardItems(path string) {
+func (t ruleTable) addDownwardAPIRules(path string) {
 	t.honour(path, "path", "mode", "user", "fieldRef.apiVersion", "fieldRef.fieldPath",
 		"resourceFieldRef.containerName", "resourceFieldRef.resource", "resourceFieldRef.divisor")
 }

@@ -14,8 +14,8 @@ type tree struct {
 	offset int // to add to the node's line numbers
 }
 
-// lines parses the document once more, keeping positions. If that fails, all line numbers are 0.
-func (d *document) lines() *tree {
+// lineTree parses the document once more, keeping positions. If that fails, all line numbers are 0.
+func (d *document) lineTree() *tree {
 	if d.root == nil {
 		d.root = &tree{offset: d.start - 1}
 		var root yaml.Node
@@ -28,40 +28,40 @@ func (d *document) lines() *tree {
 
 // item returns the i-th item of a List.
 func (t *tree) item(i int) *tree {
-	items := child(t.node, "items")
+	items := mapValue(t.node, "items")
 	if items == nil || items.Kind != yaml.SequenceNode || i >= len(items.Content) {
 		return &tree{offset: t.offset}
 	}
-	return &tree{node: resolve(items.Content[i]), offset: t.offset}
+	return &tree{node: resolveAlias(items.Content[i]), offset: t.offset}
 }
 
-// start returns the first line, 0 if unknown.
-func (t *tree) start() int {
+// startLine returns the first line, 0 if unknown.
+func (t *tree) startLine() int {
 	if t.node == nil {
 		return 0
 	}
 	return t.node.Line + t.offset
 }
 
-// line returns the line of a field ("spec.template.spec.containers[0].ports", "data[a.b]"), or of the deepest field above it that
+// fieldLine returns the line of a field ("spec.template.spec.containers[0].ports", "data[a.b]"), or of the deepest field above it that
 // exists.
-func (t *tree) line(field string) int {
+func (t *tree) fieldLine(field string) int {
 	if t.node == nil {
 		return 0
 	}
 	node, line := t.node, t.node.Line
 	for rest := field; rest != ""; {
-		next, at, remaining := step(node, rest)
+		next, at, remaining := followSegment(node, rest)
 		if next == nil {
 			break
 		}
-		node, line, rest = resolve(next), at, remaining
+		node, line, rest = resolveAlias(next), at, remaining
 	}
 	return line + t.offset
 }
 
-// step follows one segment of the path.
-func step(node *yaml.Node, path string) (next *yaml.Node, line int, rest string) {
+// followSegment follows one segment of the path.
+func followSegment(node *yaml.Node, path string) (next *yaml.Node, line int, rest string) {
 	if node == nil {
 		return nil, 0, ""
 	}
@@ -74,13 +74,13 @@ func step(node *yaml.Node, path string) (next *yaml.Node, line int, rest string)
 		}
 		return node.Content[i], node.Content[i].Line, rest
 	case yaml.MappingNode:
-		return stepMap(node, path)
+		return followMapKey(node, path)
 	}
 	return nil, 0, ""
 }
 
-// stepMap follows the longest key that the path begins with, because keys of labels and data may contain dots.
-func stepMap(node *yaml.Node, path string) (next *yaml.Node, line int, rest string) {
+// followMapKey follows the longest key that the path begins with, because keys of labels and data may contain dots.
+func followMapKey(node *yaml.Node, path string) (next *yaml.Node, line int, rest string) {
 	longest := -1
 	for i := 0; i+1 < len(node.Content); i += 2 {
 		key := node.Content[i].Value
@@ -99,19 +99,19 @@ func stepMap(node *yaml.Node, path string) (next *yaml.Node, line int, rest stri
 	return next, line, rest
 }
 
-func child(node *yaml.Node, key string) *yaml.Node {
+func mapValue(node *yaml.Node, key string) *yaml.Node {
 	if node == nil || node.Kind != yaml.MappingNode {
 		return nil
 	}
 	for i := 0; i+1 < len(node.Content); i += 2 {
 		if node.Content[i].Value == key {
-			return resolve(node.Content[i+1])
+			return resolveAlias(node.Content[i+1])
 		}
 	}
 	return nil
 }
 
-func resolve(node *yaml.Node) *yaml.Node {
+func resolveAlias(node *yaml.Node) *yaml.Node {
 	for node != nil && node.Kind == yaml.AliasNode {
 		node = node.Alias
 	}
@@ -124,8 +124,8 @@ type duplicate struct {
 	line, first int
 }
 
-// duplicates finds all keys given twice, in order.
-func (t *tree) duplicates() []duplicate {
+// findDuplicateKeys finds all keys given twice, in order.
+func (t *tree) findDuplicateKeys() []duplicate {
 	var found []duplicate
 	var walk func(node *yaml.Node, path string)
 	walk = func(node *yaml.Node, path string) {

@@ -16,9 +16,9 @@ import (
 // typeError is a value that does not fit its field.
 type typeError struct{ field, text string }
 
-// typeErrors compares JSON with the Go type that it failed to decode into, and returns every value that does not fit. The decoder
+// findTypeErrors compares JSON with the Go type that it failed to decode into, and returns every value that does not fit. The decoder
 // itself stops at the first and often cannot name its path.
-func typeErrors(raw []byte, obj any) []typeError {
+func findTypeErrors(raw []byte, obj any) []typeError {
 	var found []typeError
 	walkType(raw, reflect.TypeOf(obj).Elem(), nil, &found)
 	return found
@@ -41,7 +41,7 @@ func walkType(raw []byte, t reflect.Type, path *field.Path, found *[]typeError) 
 	case t.Kind() == reflect.Slice:
 		var items []json.RawMessage
 		if json.Unmarshal(raw, &items) != nil {
-			*found = append(*found, typeError{path.String(), "must be a list, not " + describe(raw)})
+			*found = append(*found, typeError{path.String(), "must be a list, not " + describeValue(raw)})
 			return
 		}
 		for i, item := range items {
@@ -76,7 +76,7 @@ func rawFields(raw []byte, path *field.Path, found *[]typeError) []rawField {
 		if path == nil {
 			name = ""
 		}
-		*found = append(*found, typeError{name, "must be an object, not " + describe(raw)})
+		*found = append(*found, typeError{name, "must be an object, not " + describeValue(raw)})
 		return nil
 	}
 	fields := make([]rawField, 0, len(m))
@@ -110,9 +110,9 @@ func tryValue(raw []byte, t reflect.Type, path *field.Path, found *[]typeError) 
 	text := err.Error()
 	var wrong *json.UnmarshalTypeError
 	if errors.As(err, &wrong) {
-		text = fmt.Sprintf("must be %s, not %s", want(t), describe(raw))
+		text = fmt.Sprintf("must be %s, not %s", describeType(t), describeValue(raw))
 		if t.Kind() == reflect.String {
-			text += quoteIt(raw)
+			text += quotingHint(raw)
 		}
 	} else if s := strings.Trim(string(raw), `"`); len(s) <= 100 && t.Kind() != reflect.Slice {
 		text = fmt.Sprintf("Invalid value: %q: %s", s, text)
@@ -120,14 +120,14 @@ func tryValue(raw []byte, t reflect.Type, path *field.Path, found *[]typeError) 
 	*found = append(*found, typeError{path.String(), text})
 }
 
-func quoteIt(raw []byte) string {
+func quotingHint(raw []byte) string {
 	if raw[0] == 't' || raw[0] == 'f' {
 		return "; write it in quotes (in YAML also y, yes, on, n, no and off are booleans)"
 	}
 	return "; write it in quotes"
 }
 
-func want(t reflect.Type) string {
+func describeType(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Bool:
 		return "true or false"
@@ -141,9 +141,9 @@ func want(t reflect.Type) string {
 	return "a " + t.Name()
 }
 
-// describe names the type of a JSON value. It does not quote the value, which may be a password: errors of manifest files are in the log
+// describeValue names the type of a JSON value. It does not quote the value, which may be a password: errors of manifest files are in the log
 // and in the Node's conditions.
-func describe(raw []byte) string {
+func describeValue(raw []byte) string {
 	if len(raw) == 0 {
 		return "nothing"
 	}

@@ -44,7 +44,7 @@ func Validate(obj, old Object) field.ErrorList {
 		}
 		errs = append(errs, validateAnnotations(o, metadata.Child("annotations"))...)
 		errs = append(errs, validateDaemonSet(o)...)
-		refused, _ := examine(o)
+		refused, _ := checkSupport(o)
 		errs = append(errs, refused...)
 	case *corev1.ConfigMap:
 		errs = append(errs, validateConfigMap(o)...)
@@ -136,7 +136,7 @@ func validateUpdateStrategy(s *appsv1.DaemonSetUpdateStrategy, path *field.Path)
 	unavailable, surge := s.RollingUpdate.MaxUnavailable, s.RollingUpdate.MaxSurge
 	errs := validateIntOrPercent(unavailable, path.Child("maxUnavailable"))
 	errs = append(errs, validateIntOrPercent(surge, path.Child("maxSurge"))...)
-	switch hasUnavailable, hasSurge := nonZero(unavailable), nonZero(surge); {
+	switch hasUnavailable, hasSurge := isNonZero(unavailable), isNonZero(surge); {
 	case hasUnavailable && hasSurge:
 		errs = append(errs, field.Invalid(path.Child("maxSurge"), surge, "may not be set when maxUnavailable is non-zero"))
 	case !hasUnavailable && !hasSurge:
@@ -145,7 +145,7 @@ func validateUpdateStrategy(s *appsv1.DaemonSetUpdateStrategy, path *field.Path)
 	return errs
 }
 
-func nonZero(v *intstr.IntOrString) bool {
+func isNonZero(v *intstr.IntOrString) bool {
 	if v == nil {
 		return false
 	}
@@ -174,7 +174,7 @@ func validateIntOrPercent(v *intstr.IntOrString, path *field.Path) field.ErrorLi
 // would not finish.
 func validateSurgePorts(spec *appsv1.DaemonSetSpec, pod *field.Path) field.ErrorList {
 	u := spec.UpdateStrategy.RollingUpdate
-	if u == nil || !nonZero(u.MaxSurge) || spec.UpdateStrategy.Type != appsv1.RollingUpdateDaemonSetStrategyType {
+	if u == nil || !isNonZero(u.MaxSurge) || spec.UpdateStrategy.Type != appsv1.RollingUpdateDaemonSetStrategyType {
 		return nil
 	}
 	var errs field.ErrorList

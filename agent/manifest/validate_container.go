@@ -59,7 +59,7 @@ func validateContainer(c *corev1.Container, spec *corev1.PodSpec, volumes map[st
 	case names.Has(c.Name):
 		errs = append(errs, field.Duplicate(path.Child("name"), c.Name))
 	default:
-		errs = append(errs, invalid(path.Child("name"), c.Name, validation.IsDNS1123Label(c.Name))...)
+		errs = append(errs, invalidErrors(path.Child("name"), c.Name, validation.IsDNS1123Label(c.Name))...)
 	}
 	names.Insert(c.Name)
 	if c.Image == "" {
@@ -87,7 +87,7 @@ func validatePorts(c *corev1.Container, hostNetwork bool, path *field.Path) fiel
 		at := path.Index(i)
 		if p.Name != "" {
 			if msgs := validation.IsValidPortName(p.Name); len(msgs) > 0 {
-				errs = append(errs, invalid(at.Child("name"), p.Name, msgs)...)
+				errs = append(errs, invalidErrors(at.Child("name"), p.Name, msgs)...)
 			} else if names.Has(p.Name) {
 				errs = append(errs, field.Duplicate(at.Child("name"), p.Name))
 			}
@@ -96,10 +96,10 @@ func validatePorts(c *corev1.Container, hostNetwork bool, path *field.Path) fiel
 		if p.ContainerPort == 0 {
 			errs = append(errs, field.Required(at.Child("containerPort"), ""))
 		} else {
-			errs = append(errs, invalid(at.Child("containerPort"), p.ContainerPort, validation.IsValidPortNum(int(p.ContainerPort)))...)
+			errs = append(errs, invalidErrors(at.Child("containerPort"), p.ContainerPort, validation.IsValidPortNum(int(p.ContainerPort)))...)
 		}
 		if p.HostPort != 0 {
-			errs = append(errs, invalid(at.Child("hostPort"), p.HostPort, validation.IsValidPortNum(int(p.HostPort)))...)
+			errs = append(errs, invalidErrors(at.Child("hostPort"), p.HostPort, validation.IsValidPortNum(int(p.HostPort)))...)
 			if hostNetwork && p.HostPort != p.ContainerPort {
 				errs = append(errs, field.Invalid(at.Child("hostPort"), p.HostPort, "must match `containerPort` when `hostNetwork` is true"))
 			}
@@ -151,7 +151,7 @@ func validateResources(r *corev1.ResourceRequirements, path *field.Path) field.E
 				errs = append(errs, field.Invalid(at, quantity.String(), "must be greater than or equal to 0"))
 			}
 			if !isNative(name) || strings.HasPrefix(string(name), corev1.ResourceHugePagesPrefix) {
-				errs = append(errs, validateWhole(name, quantity, r, at)...)
+				errs = append(errs, validateNonOvercommittable(name, quantity, r, at)...)
 			}
 		}
 	}
@@ -200,8 +200,8 @@ func validatePodResources(spec *corev1.PodSpec, path *field.Path) field.ErrorLis
 	return errs
 }
 
-// validateWhole checks resources that cannot be divided or over-committed.
-func validateWhole(name corev1.ResourceName, q resource.Quantity, r *corev1.ResourceRequirements, at *field.Path) field.ErrorList {
+// validateNonOvercommittable checks resources that cannot be divided or over-committed.
+func validateNonOvercommittable(name corev1.ResourceName, q resource.Quantity, r *corev1.ResourceRequirements, at *field.Path) field.ErrorList {
 	var errs field.ErrorList
 	if !isNative(name) && q.MilliValue()%1000 != 0 {
 		errs = append(errs, field.Invalid(at, q.String(), "must be an integer"))
@@ -221,7 +221,7 @@ func isNative(name corev1.ResourceName) bool {
 }
 
 func validateResourceName(name corev1.ResourceName, path *field.Path) field.ErrorList {
-	errs := invalid(path, name, validation.IsQualifiedName(string(name)))
+	errs := invalidErrors(path, name, validation.IsQualifiedName(string(name)))
 	if len(errs) > 0 || strings.Contains(string(name), "/") || strings.HasPrefix(string(name), corev1.ResourceHugePagesPrefix) {
 		return errs
 	}

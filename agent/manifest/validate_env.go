@@ -26,7 +26,7 @@ func validateEnv(env []corev1.EnvVar, volumes map[string]*corev1.Volume, path *f
 		if e.Name == "" {
 			errs = append(errs, field.Required(at.Child("name"), ""))
 		} else {
-			errs = append(errs, invalid(at.Child("name"), e.Name, validation.IsRelaxedEnvVarName(e.Name))...)
+			errs = append(errs, invalidErrors(at.Child("name"), e.Name, validation.IsRelaxedEnvVarName(e.Name))...)
 		}
 		if e.ValueFrom != nil {
 			errs = append(errs, validateValueFrom(&e, volumes, at.Child("valueFrom"))...)
@@ -70,15 +70,15 @@ func validateValueFrom(e *corev1.EnvVar, volumes map[string]*corev1.Volume, path
 }
 
 func validateKeyRef(name, key string, path *field.Path) field.ErrorList {
-	errs := required(name, path.Child("name"))
+	errs := validateRequired(name, path.Child("name"))
 	if key == "" {
 		return append(errs, field.Required(path.Child("key"), ""))
 	}
-	return append(errs, invalid(path.Child("key"), key, validation.IsConfigMapKey(key))...)
+	return append(errs, invalidErrors(path.Child("key"), key, validation.IsConfigMapKey(key))...)
 }
 
 func validateFileKeyRef(ref *corev1.FileKeySelector, volumes map[string]*corev1.Volume, path *field.Path) field.ErrorList {
-	errs := append(required(ref.Key, path.Child("key")), validateFilePath(ref.Path, path.Child("path"))...)
+	errs := append(validateRequired(ref.Key, path.Child("key")), validateFilePath(ref.Path, path.Child("path"))...)
 	at := path.Child("volumeName")
 	switch v := volumes[ref.VolumeName]; {
 	case ref.VolumeName == "":
@@ -108,9 +108,9 @@ func validateFieldRef(ref *corev1.ObjectFieldSelector, allowed []string, path *f
 	}
 	switch base {
 	case "metadata.annotations":
-		return invalid(at, key, validation.IsQualifiedName(strings.ToLower(key)))
+		return invalidErrors(at, key, validation.IsQualifiedName(strings.ToLower(key)))
 	case "metadata.labels":
-		return invalid(at, key, validation.IsQualifiedName(key))
+		return invalidErrors(at, key, validation.IsQualifiedName(key))
 	}
 	return field.ErrorList{field.Invalid(at, ref.FieldPath, "does not support subscript")}
 }
@@ -158,15 +158,15 @@ func validateEnvFrom(sources []corev1.EnvFromSource, path *field.Path) field.Err
 	for i, s := range sources {
 		at := path.Index(i)
 		if s.Prefix != "" {
-			errs = append(errs, invalid(at.Child("prefix"), s.Prefix, validation.IsRelaxedEnvVarName(s.Prefix))...)
+			errs = append(errs, invalidErrors(at.Child("prefix"), s.Prefix, validation.IsRelaxedEnvVarName(s.Prefix))...)
 		}
 		switch {
 		case s.ConfigMapRef != nil && s.SecretRef != nil:
 			errs = append(errs, field.Invalid(at, "", "may not have more than one field specified at a time"))
 		case s.ConfigMapRef != nil:
-			errs = append(errs, required(s.ConfigMapRef.Name, at.Child("configMapRef", "name"))...)
+			errs = append(errs, validateRequired(s.ConfigMapRef.Name, at.Child("configMapRef", "name"))...)
 		case s.SecretRef != nil:
-			errs = append(errs, required(s.SecretRef.Name, at.Child("secretRef", "name"))...)
+			errs = append(errs, validateRequired(s.SecretRef.Name, at.Child("secretRef", "name"))...)
 		default:
 			errs = append(errs, field.Invalid(at, "", "must specify one of: `configMapRef` or `secretRef`"))
 		}

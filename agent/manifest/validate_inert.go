@@ -21,7 +21,7 @@ import (
 // validateInert checks the kinds that have no effect, so that a mistake shows here as it would in Kubernetes. Earlier releases stored
 // anything: an update that changes only metadata is not refused for the rest.
 func validateInert(obj, old Object) field.ErrorList {
-	if old != nil && sameBesidesMetadata(obj, old) {
+	if old != nil && equalIgnoringMetadata(obj, old) {
 		return nil
 	}
 	spec := field.NewPath("spec")
@@ -57,9 +57,9 @@ func validateInert(obj, old Object) field.ErrorList {
 	return nil
 }
 
-func sameBesidesMetadata(a, b Object) bool {
-	is, err := bodyOf(a)
-	was, wasErr := bodyOf(b)
+func equalIgnoringMetadata(a, b Object) bool {
+	is, err := toBodyMap(a)
+	was, wasErr := toBodyMap(b)
 	if err != nil || wasErr != nil {
 		return false
 	}
@@ -74,7 +74,7 @@ func validateService(spec *corev1.ServiceSpec, path *field.Path) field.ErrorList
 		corev1.ServiceTypeClusterIP, corev1.ServiceTypeExternalName, corev1.ServiceTypeLoadBalancer, corev1.ServiceTypeNodePort)...)
 	errs = append(errs, oneOf(spec.SessionAffinity, path.Child("sessionAffinity"), corev1.ServiceAffinityClientIP, corev1.ServiceAffinityNone)...)
 	if spec.Type == corev1.ServiceTypeExternalName {
-		errs = append(errs, invalid(path.Child("externalName"), spec.ExternalName, validation.IsDNS1123Subdomain(strings.TrimSuffix(spec.ExternalName, ".")))...)
+		errs = append(errs, invalidErrors(path.Child("externalName"), spec.ExternalName, validation.IsDNS1123Subdomain(strings.TrimSuffix(spec.ExternalName, ".")))...)
 	}
 	names, numbers := map[string]bool{}, map[corev1.ServicePort]bool{}
 	for i, port := range spec.Ports {
@@ -85,14 +85,14 @@ func validateService(spec *corev1.ServiceSpec, path *field.Path) field.ErrorList
 		case names[port.Name]:
 			errs = append(errs, field.Duplicate(at.Child("name"), port.Name))
 		case port.Name != "":
-			errs = append(errs, invalid(at.Child("name"), port.Name, validation.IsDNS1123Label(port.Name))...)
+			errs = append(errs, invalidErrors(at.Child("name"), port.Name, validation.IsDNS1123Label(port.Name))...)
 		}
 		number := corev1.ServicePort{Port: port.Port, Protocol: port.Protocol}
 		if numbers[number] {
 			errs = append(errs, field.Duplicate(at, number))
 		}
 		names[port.Name], numbers[number] = true, true
-		errs = append(errs, invalid(at.Child("port"), port.Port, validation.IsValidPortNum(int(port.Port)))...)
+		errs = append(errs, invalidErrors(at.Child("port"), port.Port, validation.IsValidPortNum(int(port.Port)))...)
 		errs = append(errs, oneOf(port.Protocol, at.Child("protocol"), corev1.ProtocolSCTP, corev1.ProtocolTCP, corev1.ProtocolUDP)...)
 		errs = append(errs, validatePort(port.TargetPort, at.Child("targetPort"))...)
 	}

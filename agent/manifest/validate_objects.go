@@ -29,7 +29,7 @@ func validateConfigMap(cm *corev1.ConfigMap) field.ErrorList {
 		size += len(cm.BinaryData[key])
 	}
 	if size > corev1.MaxSecretSize {
-		errs = append(errs, holdsTooMuch(field.NewPath("data"), size))
+		errs = append(errs, errTooLarge(field.NewPath("data"), size))
 	}
 	return errs
 }
@@ -42,7 +42,7 @@ func validateKey(path *field.Path, key string) field.ErrorList {
 	return errs
 }
 
-const immutable = "field is immutable when `immutable` is set"
+const immutableMessage = "field is immutable when `immutable` is set"
 
 func validateConfigMapUpdate(cm, old *corev1.ConfigMap) field.ErrorList {
 	var errs field.ErrorList
@@ -50,13 +50,13 @@ func validateConfigMapUpdate(cm, old *corev1.ConfigMap) field.ErrorList {
 		return nil
 	}
 	if !isTrue(cm.Immutable) {
-		errs = append(errs, field.Forbidden(field.NewPath("immutable"), immutable))
+		errs = append(errs, field.Forbidden(field.NewPath("immutable"), immutableMessage))
 	}
 	if !apiequality.Semantic.DeepEqual(cm.Data, old.Data) {
-		errs = append(errs, field.Forbidden(field.NewPath("data"), immutable))
+		errs = append(errs, field.Forbidden(field.NewPath("data"), immutableMessage))
 	}
 	if !apiequality.Semantic.DeepEqual(cm.BinaryData, old.BinaryData) {
-		errs = append(errs, field.Forbidden(field.NewPath("binaryData"), immutable))
+		errs = append(errs, field.Forbidden(field.NewPath("binaryData"), immutableMessage))
 	}
 	return errs
 }
@@ -79,7 +79,7 @@ func validateSecret(s *corev1.Secret) field.ErrorList {
 		size += len(s.Data[key])
 	}
 	if size > corev1.MaxSecretSize {
-		errs = append(errs, holdsTooMuch(data, size))
+		errs = append(errs, errTooLarge(data, size))
 	}
 	for _, key := range requiredKeys[s.Type] {
 		if _, ok := s.Data[key]; !ok {
@@ -113,10 +113,10 @@ func validateSecretUpdate(s, old *corev1.Secret) field.ErrorList {
 		return errs
 	}
 	if !isTrue(s.Immutable) {
-		errs = append(errs, field.Forbidden(field.NewPath("immutable"), immutable))
+		errs = append(errs, field.Forbidden(field.NewPath("immutable"), immutableMessage))
 	}
 	if !apiequality.Semantic.DeepEqual(s.Data, old.Data) {
-		errs = append(errs, field.Forbidden(field.NewPath("data"), immutable))
+		errs = append(errs, field.Forbidden(field.NewPath("data"), immutableMessage))
 	}
 	return errs
 }
@@ -154,8 +154,8 @@ func validateTaintEffect(effect corev1.TaintEffect, allowEmpty bool, path *field
 	return field.ErrorList{field.NotSupported(path, effect, taintEffects)}
 }
 
-// holdsTooMuch returns Kubernetes' error for an object that is too large, with its size.
-func holdsTooMuch(path *field.Path, size int) *field.Error {
+// errTooLarge returns Kubernetes' error for an object that is too large, with its size.
+func errTooLarge(path *field.Path, size int) *field.Error {
 	err := field.TooLong(path, "", corev1.MaxSecretSize)
 	err.Detail = fmt.Sprintf("it has %d bytes, may not be more than %d bytes", size, corev1.MaxSecretSize)
 	return err

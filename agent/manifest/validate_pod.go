@@ -36,8 +36,8 @@ func oneOfIfSet[T ~string](value *T, path *field.Path, allowed ...T) field.Error
 	return oneOf(*value, path, allowed...)
 }
 
-// invalid converts the messages of a k8s.io validation function into errors.
-func invalid(path *field.Path, value any, messages []string) field.ErrorList {
+// invalidErrors converts the messages of a k8s.io validation function into errors.
+func invalidErrors(path *field.Path, value any, messages []string) field.ErrorList {
 	var errs field.ErrorList
 	for _, msg := range messages {
 		errs = append(errs, field.Invalid(path, value, msg))
@@ -108,7 +108,7 @@ func validatePodSpec(spec *corev1.PodSpec, path *field.Path) field.ErrorList {
 		at := path.Child("hostAliases").Index(i)
 		errs = append(errs, validation.IsValidIPForLegacyField(at.Child("ip"), alias.IP, false, nil)...)
 		for j, name := range alias.Hostnames {
-			errs = append(errs, invalid(at.Child("hostnames").Index(j), name, validation.IsDNS1123Subdomain(name))...)
+			errs = append(errs, invalidErrors(at.Child("hostnames").Index(j), name, validation.IsDNS1123Subdomain(name))...)
 		}
 	}
 	if grace := spec.TerminationGracePeriodSeconds; grace != nil {
@@ -126,7 +126,7 @@ func validateHostnameOverride(spec *corev1.PodSpec, path *field.Path) field.Erro
 		return nil
 	}
 	name := *spec.HostnameOverride
-	errs := invalid(path, name, validation.IsDNS1123Subdomain(name))
+	errs := invalidErrors(path, name, validation.IsDNS1123Subdomain(name))
 	if len(name) > 64 {
 		errs = append(errs, field.TooLong(path, name, 64))
 	}
@@ -152,7 +152,7 @@ func validateNames(spec *corev1.PodSpec, path *field.Path) field.ErrorList {
 		{"priorityClassName", spec.PriorityClassName, validation.IsDNS1123Subdomain},
 	} {
 		if n.value != "" {
-			errs = append(errs, invalid(path.Child(n.name), n.value, n.rule(n.value))...)
+			errs = append(errs, invalidErrors(path.Child(n.name), n.value, n.rule(n.value))...)
 		}
 	}
 	for i, secret := range spec.ImagePullSecrets {
@@ -188,7 +188,7 @@ func validateDNSConfig(c *corev1.PodDNSConfig, policy corev1.DNSPolicy, path *fi
 	}
 	for i, search := range c.Searches {
 		if search != "." {
-			errs = append(errs, invalid(path.Child("searches").Index(i), search,
+			errs = append(errs, invalidErrors(path.Child("searches").Index(i), search,
 				validation.IsDNS1123SubdomainWithUnderscore(strings.TrimSuffix(search, ".")))...)
 		}
 	}
@@ -284,7 +284,7 @@ func validateTolerations(tolerations []corev1.Toleration, path *field.Path) fiel
 		}
 		switch t.Operator {
 		case corev1.TolerationOpEqual, "":
-			errs = append(errs, invalid(at.Child("operator"), t.Value, validation.IsValidLabelValue(t.Value))...)
+			errs = append(errs, invalidErrors(at.Child("operator"), t.Value, validation.IsValidLabelValue(t.Value))...)
 		case corev1.TolerationOpExists:
 			if t.Value != "" {
 				errs = append(errs, field.Invalid(at.Child("operator"), t.Value, "value must be empty when `operator` is 'Exists'"))
@@ -307,10 +307,10 @@ func validatePodSecurity(spec *corev1.PodSpec, path *field.Path) field.ErrorList
 	}
 	errs := validateUserAndGroup(s.RunAsUser, s.RunAsGroup, path)
 	if s.FSGroup != nil {
-		errs = append(errs, invalid(path.Child("fsGroup"), *s.FSGroup, validation.IsValidGroupID(*s.FSGroup))...)
+		errs = append(errs, invalidErrors(path.Child("fsGroup"), *s.FSGroup, validation.IsValidGroupID(*s.FSGroup))...)
 	}
 	for i, gid := range s.SupplementalGroups {
-		errs = append(errs, invalid(path.Child("supplementalGroups").Index(i), gid, validation.IsValidGroupID(gid))...)
+		errs = append(errs, invalidErrors(path.Child("supplementalGroups").Index(i), gid, validation.IsValidGroupID(gid))...)
 	}
 	errs = append(errs, oneOfIfSet(s.FSGroupChangePolicy, path.Child("fsGroupChangePolicy"), corev1.FSGroupChangeOnRootMismatch, corev1.FSGroupChangeAlways)...)
 	errs = append(errs, oneOfIfSet(s.SupplementalGroupsPolicy, path.Child("supplementalGroupsPolicy"),
@@ -349,10 +349,10 @@ func validateSysctls(spec *corev1.PodSpec, path *field.Path) field.ErrorList {
 func validateUserAndGroup(user, group *int64, path *field.Path) field.ErrorList {
 	var errs field.ErrorList
 	if user != nil {
-		errs = append(errs, invalid(path.Child("runAsUser"), *user, validation.IsValidUserID(*user))...)
+		errs = append(errs, invalidErrors(path.Child("runAsUser"), *user, validation.IsValidUserID(*user))...)
 	}
 	if group != nil {
-		errs = append(errs, invalid(path.Child("runAsGroup"), *group, validation.IsValidGroupID(*group))...)
+		errs = append(errs, invalidErrors(path.Child("runAsGroup"), *group, validation.IsValidGroupID(*group))...)
 	}
 	return errs
 }

@@ -118,12 +118,12 @@ func validateHandler(h handler, path *field.Path) field.ErrorList {
 }
 
 func validateHTTPGet(get *corev1.HTTPGetAction, path *field.Path) field.ErrorList {
-	errs := required(get.Path, path.Child("path"))
+	errs := validateRequired(get.Path, path.Child("path"))
 	errs = append(errs, validatePort(get.Port, path.Child("port"))...)
 	errs = append(errs, oneOf(get.Scheme, path.Child("scheme"), corev1.URISchemeHTTP, corev1.URISchemeHTTPS)...)
 	for i, header := range get.HTTPHeaders {
 		at := path.Child("httpHeaders").Index(i)
-		errs = append(errs, invalid(at.Child("name"), header.Name, validation.IsHTTPHeaderName(header.Name))...)
+		errs = append(errs, invalidErrors(at.Child("name"), header.Name, validation.IsHTTPHeaderName(header.Name))...)
 		if strings.ContainsAny(header.Value, "\r\n") {
 			errs = append(errs, field.Invalid(at.Child("value"), header.Value, "must not contain line breaks"))
 		}
@@ -133,7 +133,7 @@ func validateHTTPGet(get *corev1.HTTPGetAction, path *field.Path) field.ErrorLis
 
 func validatePort(port intstr.IntOrString, path *field.Path) field.ErrorList {
 	if port.Type == intstr.Int {
-		return invalid(path, port.IntVal, validation.IsValidPortNum(int(port.IntVal)))
+		return invalidErrors(path, port.IntVal, validation.IsValidPortNum(int(port.IntVal)))
 	}
-	return invalid(path, port.StrVal, validation.IsValidPortName(port.StrVal))
+	return invalidErrors(path, port.StrVal, validation.IsValidPortName(port.StrVal))
 }

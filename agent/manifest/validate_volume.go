@@ -26,7 +26,7 @@ func validateVolumes(volumes []corev1.Volume, path *field.Path) (map[string]*cor
 		case byName[v.Name] != nil:
 			errs = append(errs, field.Duplicate(at.Child("name"), v.Name))
 		default:
-			errs = append(errs, invalid(at.Child("name"), v.Name, validation.IsDNS1123Label(v.Name))...)
+			errs = append(errs, invalidErrors(at.Child("name"), v.Name, validation.IsDNS1123Label(v.Name))...)
 			byName[v.Name] = v
 		}
 		errs = append(errs, validateVolumeSource(&v.VolumeSource, at)...)
@@ -59,29 +59,29 @@ func validateVolumeSource(s *corev1.VolumeSource, path *field.Path) field.ErrorL
 		errs = append(errs, validateHostPath(s.HostPath, path.Child("hostPath"))...)
 	case s.Secret != nil:
 		at := path.Child("secret")
-		errs = append(errs, required(s.Secret.SecretName, at.Child("secretName"))...)
-		errs = append(errs, validateOwned(s.Secret.DefaultMode, s.Secret.DefaultUser, at.Child("defaultMode"), at.Child("defaultUser"))...)
+		errs = append(errs, validateRequired(s.Secret.SecretName, at.Child("secretName"))...)
+		errs = append(errs, validateModeAndUser(s.Secret.DefaultMode, s.Secret.DefaultUser, at.Child("defaultMode"), at.Child("defaultUser"))...)
 		errs = append(errs, validateItems(s.Secret.Items, at.Child("items"))...)
 	case s.ConfigMap != nil:
 		at := path.Child("configMap")
-		errs = append(errs, required(s.ConfigMap.Name, at.Child("name"))...)
-		errs = append(errs, validateOwned(s.ConfigMap.DefaultMode, s.ConfigMap.DefaultUser, at.Child("defaultMode"), at.Child("defaultUser"))...)
+		errs = append(errs, validateRequired(s.ConfigMap.Name, at.Child("name"))...)
+		errs = append(errs, validateModeAndUser(s.ConfigMap.DefaultMode, s.ConfigMap.DefaultUser, at.Child("defaultMode"), at.Child("defaultUser"))...)
 		errs = append(errs, validateItems(s.ConfigMap.Items, at.Child("items"))...)
 	case s.DownwardAPI != nil:
 		at := path.Child("downwardAPI")
-		errs = append(errs, validateOwned(s.DownwardAPI.DefaultMode, s.DownwardAPI.DefaultUser, at.Child("defaultMode"), at.Child("defaultUser"))...)
+		errs = append(errs, validateModeAndUser(s.DownwardAPI.DefaultMode, s.DownwardAPI.DefaultUser, at.Child("defaultMode"), at.Child("defaultUser"))...)
 		errs = append(errs, validateDownwardAPI(s.DownwardAPI.Items, at.Child("items"))...)
 	case s.Projected != nil:
 		errs = append(errs, validateProjected(s.Projected, path.Child("projected"))...)
 	case s.Image != nil:
 		at := path.Child("image")
-		errs = append(errs, required(s.Image.Reference, at.Child("reference"))...)
+		errs = append(errs, validateRequired(s.Image.Reference, at.Child("reference"))...)
 		errs = append(errs, oneOf(s.Image.PullPolicy, at.Child("pullPolicy"), corev1.PullAlways, corev1.PullIfNotPresent, corev1.PullNever)...)
 	}
 	return errs
 }
 
-func required(value string, path *field.Path) field.ErrorList {
+func validateRequired(value string, path *field.Path) field.ErrorList {
 	if value == "" {
 		return field.ErrorList{field.Required(path, "")}
 	}
@@ -95,7 +95,7 @@ func isWindowsPath(path string) bool {
 }
 
 func validateHostPath(h *corev1.HostPathVolumeSource, at *field.Path) field.ErrorList {
-	errs := required(h.Path, at.Child("path"))
+	errs := validateRequired(h.Path, at.Child("path"))
 	for _, part := range strings.Split(h.Path, "/") {
 		if part == ".." {
 			errs = append(errs, field.Invalid(at.Child("path"), h.Path, "must not contain '..'"))
@@ -113,14 +113,14 @@ func validateHostPath(h *corev1.HostPathVolumeSource, at *field.Path) field.Erro
 		corev1.HostPathFileOrCreate, corev1.HostPathSocket, corev1.HostPathCharDev, corev1.HostPathBlockDev)...)
 }
 
-// validateOwned checks the mode and the owner of files.
-func validateOwned(mode *int32, user *int64, modeAt, userAt *field.Path) field.ErrorList {
+// validateModeAndUser checks the mode and the owner of files.
+func validateModeAndUser(mode *int32, user *int64, modeAt, userAt *field.Path) field.ErrorList {
 	var errs field.ErrorList
 	if mode != nil && (*mode < 0 || *mode > 0o777) {
 		errs = append(errs, field.Invalid(modeAt, *mode, "must be a number between 0 and 0777 (octal), both inclusive"))
 	}
 	if user != nil {
-		errs = append(errs, invalid(userAt, *user, validation.IsValidUserID(*user))...)
+		errs = append(errs, invalidErrors(userAt, *user, validation.IsValidUserID(*user))...)
 	}
 	return errs
 }
@@ -129,9 +129,9 @@ func validateItems(items []corev1.KeyToPath, path *field.Path) field.ErrorList {
 	var errs field.ErrorList
 	for i, item := range items {
 		at := path.Index(i)
-		errs = append(errs, required(item.Key, at.Child("key"))...)
+		errs = append(errs, validateRequired(item.Key, at.Child("key"))...)
 		errs = append(errs, validateFilePath(item.Path, at.Child("path"))...)
-		errs = append(errs, validateOwned(item.Mode, item.User, at.Child("mode"), at.Child("user"))...)
+		errs = append(errs, validateModeAndUser(item.Mode, item.User, at.Child("mode"), at.Child("user"))...)
 	}
 	return errs
 }
@@ -139,7 +139,7 @@ func validateItems(items []corev1.KeyToPath, path *field.Path) field.ErrorList {
 // validateFilePath checks the path of a file that a volume creates: it must be inside the volume and must not collide with its ..data
 // link.
 func validateFilePath(name string, at *field.Path) field.ErrorList {
-	errs := append(required(name, at), validateLocalPath(name, at)...)
+	errs := append(validateRequired(name, at), validateLocalPath(name, at)...)
 	if strings.HasPrefix(name, "..") && len(errs) == 0 {
 		errs = append(errs, field.Invalid(at, name, "must not start with '..'"))
 	}
@@ -163,7 +163,7 @@ func validateDownwardAPI(items []corev1.DownwardAPIVolumeFile, path *field.Path)
 	for i, item := range items {
 		at := path.Index(i)
 		errs = append(errs, validateFilePath(item.Path, at.Child("path"))...)
-		errs = append(errs, validateOwned(item.Mode, item.User, at.Child("mode"), at.Child("user"))...)
+		errs = append(errs, validateModeAndUser(item.Mode, item.User, at.Child("mode"), at.Child("user"))...)
 		switch {
 		case item.FieldRef != nil && item.ResourceFieldRef != nil:
 			errs = append(errs, field.Invalid(at, "resource", "fieldRef and resourceFieldRef can not be specified simultaneously"))
@@ -179,7 +179,7 @@ func validateDownwardAPI(items []corev1.DownwardAPIVolumeFile, path *field.Path)
 }
 
 func validateProjected(p *corev1.ProjectedVolumeSource, path *field.Path) field.ErrorList {
-	errs := validateOwned(p.DefaultMode, p.DefaultUser, path.Child("defaultMode"), path.Child("defaultUser"))
+	errs := validateModeAndUser(p.DefaultMode, p.DefaultUser, path.Child("defaultMode"), path.Child("defaultUser"))
 	files := sets.New[string]()
 	file := func(name string, at *field.Path) {
 		if files.Has(name) {
@@ -193,14 +193,14 @@ func validateProjected(p *corev1.ProjectedVolumeSource, path *field.Path) field.
 			errs = append(errs, field.Forbidden(at, fmt.Sprintf("must specify exactly 1 volume type, not %d", n)))
 		}
 		if s := source.Secret; s != nil {
-			errs = append(errs, required(s.Name, at.Child("secret", "name"))...)
+			errs = append(errs, validateRequired(s.Name, at.Child("secret", "name"))...)
 			errs = append(errs, validateItems(s.Items, at.Child("secret", "items"))...)
 			for _, item := range s.Items {
 				file(item.Path, at.Child("secret", "items"))
 			}
 		}
 		if c := source.ConfigMap; c != nil {
-			errs = append(errs, required(c.Name, at.Child("configMap", "name"))...)
+			errs = append(errs, validateRequired(c.Name, at.Child("configMap", "name"))...)
 			errs = append(errs, validateItems(c.Items, at.Child("configMap", "items"))...)
 			for _, item := range c.Items {
 				file(item.Path, at.Child("configMap", "items"))
