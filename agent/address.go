@@ -42,7 +42,7 @@ const lookUpWithin = 2 * time.Second
 func findAddress(c ClusterConfig) address {
 	ctx, cancel := context.WithTimeout(context.Background(), lookUpWithin)
 	defer cancel()
-	for _, seed := range cluster.Places(ctx, c.Join) {
+	for _, seed := range cluster.SeedAddresses(ctx, c.Join) {
 		// A name that resolves to loopback is this host's own, from /etc/hosts.
 		if ip := sourceTowards(seed.String()); ip.IsValid() && (!ip.IsLoopback() || c.Profile == "local") {
 			return address{ip.String(), fromSeed}
@@ -71,7 +71,7 @@ func (c Config) seeksOthers() bool {
 	own := ownIPs()
 	isOther := func(at netip.AddrPort) bool { return !slices.Contains(own, at.Addr()) || fmt.Sprint(at.Port()) != port }
 	return slices.ContainsFunc(c.Cluster.Join, func(place string) bool {
-		found := cluster.Places(ctx, []string{place})
+		found := cluster.SeedAddresses(ctx, []string{place})
 		return len(found) == 0 || slices.ContainsFunc(found, isOther)
 	})
 }

@@ -417,7 +417,7 @@ func (f *findings) reachable(c Config) {
 func (c Config) CheckNamed() (warnings []string) {
 	for i, place := range c.Cluster.Join {
 		if path, ok := strings.CutPrefix(place, "file:"); ok {
-			for _, err := range cluster.CheckPlaces(path) {
+			for _, err := range cluster.CheckSeedFile(path) {
 				warnings = append(warnings, fmt.Sprintf("cluster.join[%d]: %v", i, err))
 			}
 		}

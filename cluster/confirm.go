@@ -87,7 +87,7 @@ func (r *Replication) ConfirmObject(ctx context.Context, key string, hosts []Con
 func (r *Replication) ConfirmDeletion(ctx context.Context, deleted string, hosts []Confirmer) []Confirmation {
 	n := r.roster.noticesOf(deleted)[sourceDoors]
 	var summary []byte // without the deletion, so that a host that has it sends it
-	for kept := range r.roster.kept() {
+	for kept := range r.roster.allNotices() {
 		if kept.Node != deleted {
 			summary = append(summary, kept.id[:]...)
 		}
@@ -182,7 +182,7 @@ func (r *Replication) answerConfirm(from string, body []byte) ([]byte, error) {
 		return []byte{r.config.Store.confirm(o)}, nil
 	case body[0] == confirmDeletion:
 		rest := &wire.Reader{Rest: body[1:]}
-		n, err := takeNotice(rest)
+		n, err := readNotice(rest)
 		if err == nil {
 			err = r.config.Membership.mergeNotices(encodeNotice(n))
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
 	"github.com/picketd/picket/cluster/internal/gossip"
 	"github.com/picketd/picket/cluster/internal/wire"
 )
@@ -42,19 +43,19 @@ const (
 	maxConflicts = 64
 )
 
-// conflicts holds the current name conflicts.
-type conflicts struct {
+// conflictTracker holds the current name conflicts.
+type conflictTracker struct {
 	node string // this host
 
 	mu     sync.Mutex
 	byNode map[string]Conflict
 }
 
-// note records a sign of a conflict. due reports whether to log and send it again.
-func (c *conflicts) note(sign conflict, now time.Time) (known Conflict, due bool) {
+// record records a sign of a conflict. due reports whether to log and send it again.
+func (c *conflictTracker) record(sign conflict, now time.Time) (known Conflict, due bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.expire(now)
+	c.dropExpired(now)
 	known, found := c.byNode[sign.node]
 	if !found {
 		if len(c.byNode) >= maxConflicts {
@@ -70,20 +71,20 @@ func (c *conflicts) note(sign conflict, now time.Time) (known Conflict, due bool
 	return known, due
 }
 
-func (c *conflicts) expire(now time.Time) {
+func (c *conflictTracker) dropExpired(now time.Time) {
 	maps.DeleteFunc(c.byNode, func(_ string, known Conflict) bool { return now.Sub(known.Last) > conflictExpiry })
 }
 
 // list returns the current conflicts, sorted by name.
-func (c *conflicts) list() []Conflict {
+func (c *conflictTracker) list() []Conflict {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.expire(time.Now())
+	c.dropExpired(time.Now())
 	return slices.SortedFunc(maps.Values(c.byNode), func(a, b Conflict) int { return strings.Compare(a.Node, b.Node) })
 }
 
-// own reports whether another host uses this host's name.
-func (c *conflicts) own() bool {
+// hasOwnConflict reports whether another host uses this host's name.
+func (c *conflictTracker) hasOwnConflict() bool {
 	return slices.ContainsFunc(c.list(), func(known Conflict) bool { return known.Node == c.node })
 }
 
@@ -91,16 +92,16 @@ func (c *conflicts) own() bool {
 func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	d.m.stats.conflicts.Add(1)
 	c := conflict{node: existing.Name, addresses: [2]netip.AddrPort{addrPort(existing.Addr, existing.Port), addrPort(other.Addr, other.Port)}}
-	offer(d.m.events, any(c), &d.m.stats.dropped)
+	trySend(d.m.events, any(c), &d.m.stats.dropped)
 }
 
 // noteConflict records a conflict. It logs it and returns true if conflictReportInterval has passed.
 func (m *Membership) noteConflict(c conflict) bool {
-	known, due := m.conflicts.note(c, time.Now())
+	known, due := m.conflicts.record(c, time.Now())
 	if !due {
 		return false
 	}
-	m.changed()
+	m.notifyChanged()
 	args := []any{"node", known.Node, "at", known.Addresses[0], "and", known.Addresses[1], "since", known.Since}
 	switch {
 	case !known.Lasts():

@@ -40,7 +40,7 @@
 //	ServeHTTP                              of the Replication, for PeerPath of the API's listener
 //	Heard, Ping                            signs of life besides gossip: Member.Quiet needs them in a fleet of more than five
 //	SetJoin, ReloadKeys                    when the configuration or its files have changed
-//	Raise, Delete, Admit                   saved when they return; but see unsaved.go
+//	BumpRosterEntry, Delete, Admit         saved when they return; but see unsaved.go
 //	ConfirmObject, ConfirmDeletion         ask other hosts whether a revocation or a deletion is in effect there
 //	Leave, Close                           first the Replication's, then the Membership's, then the file's
 //
@@ -52,8 +52,8 @@
 // until it has the roster; then the host whose name was taken counts as failed while the impostor answers. Neither attack allows a status,
 // an object or a connection.
 //
-// Any goroutine may call anything. Locks are taken in this order: Membership.raising, Statuses.writing, Store.writing, Roster.writing,
-// memberlist's, Replication.mu, contents.mu, those of Membership's parts (one at a time), Statuses.mu, keptStatuses.mu, Store.mu, Roster.mu. No
+// Any goroutine may call anything. Locks are taken in this order: Membership.bumpMu, Statuses.writing, Store.writing, Roster.writing,
+// memberlist's, Replication.mu, contents.mu, those of Membership's parts (one at a time), Statuses.mu, statusTable.mu, Store.mu, Roster.mu. No
 // lock is held while another package is called, but memberlist calls with its own lock held. Its callbacks (delegate, in gossip.go) never block,
 // write or call back; one loop does the work. Counter returns numbers that must survive a restart, such as incarnations and sequences.
 //

@@ -15,28 +15,28 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// maxAskedSeeds bounds the hosts that FleetAnswers pings.
-const maxAskedSeeds = 16
+// maxPingedSeeds bounds the hosts that FleetAnswers pings.
+const maxPingedSeeds = 16
 
 // FleetAnswers reports whether a host of config.Gossip.Join is in the fleet config.Fleet: hosts answer only pings that have their fleet's
 // name and gossip key. It does not join the fleet. It needs the gossip port for some seconds at most, so call it before StartMembership.
 // config needs no DB and no Roster.
 func FleetAnswers(config MembershipConfig) (bool, error) {
 	config.Log = slog.New(slog.DiscardHandler)
-	m := &Membership{config: config, log: config.Log, gossip: newGossipMeter()}
-	defer m.gossip.close()
+	m := &Membership{config: config, log: config.Log, meter: newGossipMeter()}
+	defer m.meter.close()
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	defer m.stop()
 	resolving, cancel := context.WithTimeout(m.ctx, resolveTimeout)
 	defer cancel()
-	seeds := Places(resolving, config.Gossip.Join)
-	list, err := m.silentList()
+	seeds := SeedAddresses(resolving, config.Gossip.Join)
+	list, err := m.newPingOnlyList()
 	if err != nil {
 		return false, fmt.Errorf("cannot ask the hosts of cluster.join for the name of their fleet: %w", err)
 	}
 	var answered atomic.Bool
 	var pings sync.WaitGroup
-	for _, seed := range seeds[:min(len(seeds), maxAskedSeeds)] {
+	for _, seed := range seeds[:min(len(seeds), maxPingedSeeds)] {
 		pings.Go(func() {
 			for attempt := 0; attempt < 2 && !answered.Load(); attempt++ {
 				if _, err := list.Ping("", udpAddr(seed)); err == nil {
@@ -49,8 +49,8 @@ func FleetAnswers(config MembershipConfig) (bool, error) {
 	return answered.Load(), list.Shutdown()
 }
 
-// silentList returns a memberlist that only sends pings. It has no members, so it gossips nothing.
-func (m *Membership) silentList() (_ *memberlist.Memberlist, err error) {
+// newPingOnlyList returns a memberlist that only sends pings. It has no members, so it gossips nothing.
+func (m *Membership) newPingOnlyList() (_ *memberlist.Memberlist, err error) {
 	if m.profile, err = profileOf(m.config.Gossip.Profile); err != nil {
 		return nil, err
 	}
@@ -63,13 +63,13 @@ func (m *Membership) silentList() (_ *memberlist.Memberlist, err error) {
 			return nil, err
 		}
 	}
-	c, err := m.listConfig()
+	c, err := m.memberlistConfig()
 	if err != nil {
 		return nil, err
 	}
-	c.Delegate, c.Events, c.Conflict, c.Ping, c.Alive = nil, nil, nil, nil, noMembers{}
+	c.Delegate, c.Events, c.Conflict, c.Ping, c.Alive = nil, nil, nil, nil, refuseAllMembers{}
 	c.PushPullInterval, c.GossipInterval = 0, 0
-	c.Transport = pingsOnly{c.Transport.(memberlist.NodeAwareTransport)}
+	c.Transport = pingOnlyTransport{c.Transport.(memberlist.NodeAwareTransport)}
 	list, err := memberlist.Create(c)
 	if err != nil {
 		return nil, errors.Join(err, c.Transport.Shutdown())
@@ -77,18 +77,18 @@ func (m *Membership) silentList() (_ *memberlist.Memberlist, err error) {
 	return list, nil
 }
 
-// noMembers refuses every host, also this one.
-type noMembers struct{}
+// refuseAllMembers refuses every host, also this one.
+type refuseAllMembers struct{}
 
-func (noMembers) NotifyAlive(*memberlist.Node) error {
+func (refuseAllMembers) NotifyAlive(*memberlist.Node) error {
 	return errors.New("this host is not in a fleet yet")
 }
 
-// pingsOnly drops the answers to pings, which are addressed to a host by name. Otherwise two hosts that ask at the same time would take each
+// pingOnlyTransport drops the answers to pings, which are addressed to a host by name. Otherwise two hosts that ask at the same time would take each
 // other for the fleet.
-type pingsOnly struct{ memberlist.NodeAwareTransport }
+type pingOnlyTransport struct{ memberlist.NodeAwareTransport }
 
-func (t pingsOnly) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
+func (t pingOnlyTransport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	if to.Name != "" {
 		return time.Now(), nil
 	}

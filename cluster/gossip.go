@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/memberlist"
+
 	"github.com/picketd/picket/cluster/internal/gossip"
 	"github.com/picketd/picket/cluster/internal/wire"
 )
@@ -46,16 +47,16 @@ func (d delegate) NotifyMsg(b []byte) {
 	case b[0] == kindUser && len(b) > gossip.PacketSize:
 		m.stats.malformed.Add(1) // broadcasts are small, so this came over a stream
 	case b[0] == kindUser:
-		offer(m.userMessages, slices.Clone(b[1:]), &m.stats.dropped)
+		trySend(m.userMessages, slices.Clone(b[1:]), &m.stats.dropped)
 	case len(b) > gossip.PacketSize:
-		offer(m.largeInbox, slices.Clone(b), &m.stats.dropped)
+		trySend(m.largeInbox, slices.Clone(b), &m.stats.dropped)
 	default:
-		offer(m.inbox, slices.Clone(b), &m.stats.dropped)
+		trySend(m.inbox, slices.Clone(b), &m.stats.dropped)
 	}
 }
 
-// offer sends without blocking, and counts the value if there is no room.
-func offer[T any](to chan<- T, v T, dropped *atomic.Uint64) {
+// trySend sends without blocking, and counts the value if there is no room.
+func trySend[T any](to chan<- T, v T, dropped *atomic.Uint64) {
 	select {
 	case to <- v:
 	default:
@@ -64,7 +65,7 @@ func offer[T any](to chan<- T, v T, dropped *atomic.Uint64) {
 }
 
 func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
-	return d.m.queues.Take(overhead, limit)
+	return d.m.queues.GetBroadcasts(overhead, limit)
 }
 
 // LocalState returns this host's part of a push/pull: no state, only digests that show whether anything is missing.
@@ -83,7 +84,7 @@ func (d delegate) MergeRemoteState(b []byte, _ bool) {
 		d.m.stats.malformed.Add(1)
 		return
 	}
-	offer(d.m.events, any(h), &d.m.stats.dropped)
+	trySend(d.m.events, any(h), &d.m.stats.dropped)
 }
 
 // run is the loop that handles messages and events. Only it writes other hosts' notices to disk.
@@ -91,9 +92,9 @@ func (m *Membership) run() {
 	for {
 		select {
 		case b := <-m.inbox:
-			m.receive(b)
+			m.handleMessage(b)
 		case b := <-m.largeInbox:
-			m.receive(b)
+			m.handleMessage(b)
 		case e := <-m.events:
 			m.handleEvent(e)
 		case <-m.ctx.Done():
@@ -102,7 +103,7 @@ func (m *Membership) run() {
 	}
 }
 
-func (m *Membership) receive(b []byte) {
+func (m *Membership) handleMessage(b []byte) {
 	var err error
 	switch b[0] {
 	case kindNotices:
@@ -123,11 +124,11 @@ func (m *Membership) receive(b []byte) {
 func (m *Membership) handleEvent(event any) {
 	switch e := event.(type) {
 	case localState:
-		m.receiveLocalState(e)
+		m.handleRemoteState(e)
 	case conflict:
 		m.reportConflict(e)
 	case deadReport:
-		m.deaths.running.Go(func() { m.deaths.check(e) })
+		m.deaths.running.Go(func() { m.deaths.confirmDeath(e) })
 	case otherIncarnation:
 		if err := m.supersedeIncarnation(e); err != nil {
 			m.log.Error("cannot raise this host's incarnation", "error", err)
@@ -146,7 +147,7 @@ func (m *Membership) mergeNotices(b []byte) error {
 		return err
 	}
 	changed, refused, err := m.roster.Merge(notices)
-	m.stats.refuse(refused)
+	m.stats.addRefusals(refused)
 	if err != nil {
 		m.log.Error("cannot save changes of the roster", "error", err) // those in changed are saved
 	}
@@ -166,7 +167,7 @@ func (m *Membership) mergeNotices(b []byte) error {
 	if err := m.updateOwnNotice(); err != nil {
 		m.log.Error("cannot update this host's roster entry", "error", err)
 	}
-	m.changed()
+	m.notifyChanged()
 	return nil
 }
 
@@ -227,8 +228,8 @@ func decodeLocalState(b []byte) (localState, error) {
 	return h, nil
 }
 
-// receiveLocalState finds out what this host lacks.
-func (m *Membership) receiveLocalState(h localState) {
+// handleRemoteState finds out what this host lacks.
+func (m *Membership) handleRemoteState(h localState) {
 	if h.node == m.config.Node {
 		return // a push/pull with itself, or with a host of the same name
 	}
@@ -239,14 +240,14 @@ func (m *Membership) receiveLocalState(h localState) {
 	}
 	if h.rosterDigest != m.roster.Digest() {
 		m.stats.exchanges.Add(1)
-		m.askForNotices(h.node, h.addr)
+		m.requestNotices(h.node, h.addr)
 	}
 }
 
-// askForNotices asks a host for the notices that this one lacks.
-func (m *Membership) askForNotices(node string, addr netip.AddrPort) {
+// requestNotices asks a host for the notices that this one lacks.
+func (m *Membership) requestNotices(node string, addr netip.AddrPort) {
 	b := encodeSummary(m.config.Node, m.members.ownAddress(), m.roster.encodeSummary())
-	m.send(node, addr, append([]byte{kindSummary}, b...))
+	m.sendAsync(node, addr, append([]byte{kindSummary}, b...))
 }
 
 // compareKeys warns if another host has other gossip keys: one of the files may be outdated.
@@ -290,18 +291,18 @@ func (m *Membership) answerSummary(b []byte) error {
 	for _, n := range m.roster.missingFrom(ids) {
 		batch = appendNotice(batch, n)
 		if len(batch) > maxLargeMessage/2 {
-			m.send(node, addr, batch)
+			m.sendAsync(node, addr, batch)
 			batch = []byte{kindNotices}
 		}
 	}
 	if len(batch) > 1 {
-		m.send(node, addr, batch)
+		m.sendAsync(node, addr, batch)
 	}
 	return nil
 }
 
-// send sends a message to another host in the background. If that fails, the next push/pull finds the difference.
-func (m *Membership) send(node string, addr netip.AddrPort, message []byte) {
+// sendAsync sends a message to another host in the background. If that fails, the next push/pull finds the difference.
+func (m *Membership) sendAsync(node string, addr netip.AddrPort, message []byte) {
 	to := &memberlist.Node{Name: node, Addr: addr.Addr().AsSlice(), Port: addr.Port()}
 	started := m.calls.TryGo(func() error {
 		if err := m.list.SendReliable(to, message); err != nil && m.ctx.Err() == nil {

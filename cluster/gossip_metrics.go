@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-metrics"
+
 	"github.com/picketd/picket/cluster/internal/gossip"
 )
 
@@ -45,7 +46,7 @@ func newDistribution(bounds ...float64) Distribution {
 	return d
 }
 
-func (d *Distribution) add(v float64) {
+func (d *Distribution) observe(v float64) {
 	d.Count++
 	d.Sum += v
 	for bound := range d.AtMost {
@@ -60,20 +61,20 @@ func (d Distribution) clone() Distribution {
 	return d
 }
 
-// gossipNames maps memberlist's metrics to GossipStats. Those with nil are ignored:
+// gossipMetrics maps memberlist's metrics to GossipStats. Those with nil are ignored:
 //
 //   - health.score is in Stats already, and node.instances in Snapshot, where it is newer;
 //   - size.local is wrong (memberlist reads four bytes of the message as its size), size.remote exists with encryption only.
-var gossipNames = map[string]func(s *GossipStats, v float64){
-	"memberlist.udp.sent":         func(s *GossipStats, v float64) { s.PacketsSent.add(v) },
-	"memberlist.udp.received":     func(s *GossipStats, v float64) { s.PacketsReceived.add(v) },
+var gossipMetrics = map[string]func(s *GossipStats, v float64){
+	"memberlist.udp.sent":         func(s *GossipStats, v float64) { s.PacketsSent.observe(v) },
+	"memberlist.udp.received":     func(s *GossipStats, v float64) { s.PacketsReceived.observe(v) },
 	"memberlist.tcp.sent":         func(s *GossipStats, v float64) { s.StreamBytesSent += uint64(v) },
 	"memberlist.tcp.connect":      func(s *GossipStats, _ float64) { s.StreamsOpened++ },
 	"memberlist.tcp.accept":       func(s *GossipStats, _ float64) { s.StreamsAccepted++ },
 	"memberlist.queue.broadcasts": func(s *GossipStats, v float64) { s.Queued = int(v) },
-	"memberlist.probeNode":        func(s *GossipStats, v float64) { s.Probes.add(v) },
-	"memberlist.gossip":           func(s *GossipStats, v float64) { s.Rounds.add(v) },
-	"memberlist.pushPullNode":     func(s *GossipStats, v float64) { s.PushPulls.add(v) },
+	"memberlist.probeNode":        func(s *GossipStats, v float64) { s.Probes.observe(v) },
+	"memberlist.gossip":           func(s *GossipStats, v float64) { s.Rounds.observe(v) },
+	"memberlist.pushPullNode":     func(s *GossipStats, v float64) { s.PushPulls.observe(v) },
 	"memberlist.msg.alive":        func(s *GossipStats, _ float64) { s.SaidAlive++ },
 	"memberlist.msg.suspect":      func(s *GossipStats, _ float64) { s.SaidSuspect++ },
 	"memberlist.msg.dead":         func(s *GossipStats, _ float64) { s.SaidDead++ },
@@ -133,7 +134,7 @@ func (m *gossipMeter) labels() []metrics.Label {
 	return []metrics.Label{{Name: meterLabel, Value: m.id}}
 }
 
-func (m *gossipMeter) read() GossipStats {
+func (m *gossipMeter) snapshot() GossipStats {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.stats
@@ -143,10 +144,10 @@ func (m *gossipMeter) read() GossipStats {
 	return s
 }
 
-func (m *gossipMeter) add(name string, v float64) {
+func (m *gossipMeter) observe(name string, v float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	switch add, known := gossipNames[name]; {
+	switch add, known := gossipMetrics[name]; {
 	case !known:
 		m.stats.Unknown++
 	case add != nil:
@@ -154,27 +155,27 @@ func (m *gossipMeter) add(name string, v float64) {
 	}
 }
 
-// add ignores metrics without a gossipMeter: the Membership is closed, or another library uses go-metrics.
-func (s *meterSink) add(key []string, v float32, labels []metrics.Label) {
+// dispatchMetric ignores metrics without a gossipMeter: the Membership is closed, or another library uses go-metrics.
+func (s *meterSink) dispatchMetric(key []string, v float32, labels []metrics.Label) {
 	for _, label := range labels {
 		if label.Name != meterLabel {
 			continue
 		}
 		if m, ok := s.byID.Load(label.Value); ok {
-			m.(*gossipMeter).add(strings.Join(key, "."), float64(v))
+			m.(*gossipMeter).observe(strings.Join(key, "."), float64(v))
 		}
 		return
 	}
 }
 
 func (s *meterSink) SetGaugeWithLabels(key []string, v float32, labels []metrics.Label) {
-	s.add(key, v, labels)
+	s.dispatchMetric(key, v, labels)
 }
 
 func (s *meterSink) IncrCounterWithLabels(key []string, v float32, labels []metrics.Label) {
-	s.add(key, v, labels)
+	s.dispatchMetric(key, v, labels)
 }
 
 func (s *meterSink) AddSampleWithLabels(key []string, v float32, labels []metrics.Label) {
-	s.add(key, v, labels)
+	s.dispatchMetric(key, v, labels)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-metrics"
+
 	"github.com/picketd/picket/cluster/internal/gossip"
 )
 
@@ -65,19 +66,19 @@ func TestMetersAreBoundedAndForgotten(t *testing.T) {
 	}
 	metrics.IncrCounter([]string{"memberlist", "udp", "sent"}, 100) // of nobody
 	metrics.IncrCounterWithLabels([]string{"memberlist", "udp", "sent"}, 100, []metrics.Label{{Name: meterLabel, Value: "none"}})
-	s := a.read()
+	s := a.snapshot()
 	if s.PacketsSent.Count != 1 || s.PacketsSent.Sum != 100 || s.PacketsSent.AtMost[64] != 0 || s.PacketsSent.AtMost[128] != 1 || s.Unknown != 3 {
 		t.Errorf("%+v", s)
 	}
 	if s.Probes.Sum != 3 || s.Probes.Count != 1 || s.Rounds.Sum < 3599 || s.Rounds.Sum > 3660 {
 		t.Errorf("times are seconds: %+v", s)
 	}
-	if s := b.read(); s.PacketsSent.Count != 0 || s.Unknown != 0 {
+	if s := b.snapshot(); s.PacketsSent.Count != 0 || s.Unknown != 0 {
 		t.Errorf("another's: %+v", s)
 	}
 	a.close()
 	metrics.IncrCounterWithLabels([]string{"memberlist", "udp", "sent"}, 100, a.labels())
-	if s := a.read(); s.PacketsSent.Count != 1 {
+	if s := a.snapshot(); s.PacketsSent.Count != 1 {
 		t.Errorf("after its end: %+v", s)
 	}
 }

@@ -73,7 +73,7 @@ func (o *monitor) run(ctx context.Context, m *Membership) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.review:
+		case <-m.reviewHealth:
 		case <-timer.C:
 		}
 		h, open := o.review(ctx, m)
@@ -86,7 +86,7 @@ func (o *monitor) run(ctx context.Context, m *Membership) {
 		case <-ctx.Done():
 		case <-time.After(reviewEvery):
 		}
-		if timer.Reset(time.Until(o.links.due)); open {
+		if timer.Reset(time.Until(o.links.nextCheck)); open {
 			timer.Reset(0)
 		}
 	}
@@ -95,11 +95,11 @@ func (o *monitor) run(ctx context.Context, m *Membership) {
 // review makes the attempts that are due. open reports whether any streak is open.
 func (o *monitor) review(ctx context.Context, m *Membership) (h Health, open bool) {
 	if own, _ := m.roster.Standing(m.config.Node); own.State >= RosterLeft { // other hosts refuse it, as they should
-		o.links.due = time.Now().Add(checkEvery)
+		o.links.nextCheck = time.Now().Add(linkCheckInterval)
 		return Health{}, false
 	}
 	var opened [4]bool
-	h.Unreachable, opened[0] = o.links.review(ctx)
+	h.Unreachable, opened[0] = o.links.reviewLinks(ctx)
 	h.NotJoined, opened[1] = o.joins.reviewOwn(ctx)
 	h.JoinFailing, opened[2] = o.joins.reviewOthers()
 	h.Outdated, opened[3] = o.objects.review(o.links.isFailing)

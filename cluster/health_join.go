@@ -25,11 +25,11 @@ const (
 	// headerUnknown in an answer says that the caller is not alive for the host that answers.
 	headerUnknown = "Picket-Unknown-Caller"
 
-	// notifyEvery is how often a host that cannot join reports that to others, and notifiedFor how long they remember it.
-	notifyEvery = 5 * time.Second
-	notifiedFor = 4 * notifyEvery
-	// unlistedAfter is how long a host may gossip without a valid notice. Notices are late when a large fleet starts.
-	unlistedAfter = 30 * time.Second
+	// notifyInterval is how often a host that cannot join reports that to others, and notificationTTL how long they remember it.
+	notifyInterval  = 5 * time.Second
+	notificationTTL = 4 * notifyInterval
+	// unlistedGracePeriod is how long a host may gossip without a valid notice. Notices are late when a large fleet starts.
+	unlistedGracePeriod = 30 * time.Second
 )
 
 // joinChecker reports hosts that fail to join: this one, and others that have proved that they are meant for this fleet, by a certificate
@@ -39,15 +39,15 @@ type joinChecker struct {
 	notified streak.Table // by host: what other hosts have reported of their attempts to join
 
 	// Used by the monitor only.
-	notifyAt time.Time
-	running  bool // a host has received the last report, so its agent runs
+	notifyAt     time.Time
+	peerAnswered bool // a host has received the last report, so its agent runs
 }
 
 // otherMembers returns the number of other hosts that should be alive, and whether this host has ever met another one.
 func (m *Membership) otherMembers() (members int, known bool) {
 	for _, s := range m.roster.All() {
 		if s.Node != m.config.Node {
-			members, known = members+count(s.State == RosterMember), true
+			members, known = members+boolToInt(s.State == RosterMember), true
 		}
 	}
 	return members, known
@@ -69,11 +69,11 @@ func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool)
 	since := failures[0].First
 	failures = failures[:min(len(failures), joinsPerRound)]
 	if !time.Now().Before(c.notifyAt) {
-		c.running = c.notify(ctx, failures)
-		c.notifyAt = time.Now().Add(notifyEvery)
+		c.peerAnswered = c.notifyPeers(ctx, failures)
+		c.notifyAt = time.Now().Add(notifyInterval)
 	}
 	// If the only other host is down, that is all there is to report.
-	if members == 1 && !c.running || time.Since(since) < confirmAfter {
+	if members == 1 && !c.peerAnswered || time.Since(since) < confirmAfter {
 		return "", true
 	}
 	causes := make([]string, len(failures))
@@ -85,10 +85,10 @@ func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool)
 
 func byFirst(a, b streak.Streak) int { return a.First.Compare(b.First) }
 
-// notify sends failures to the hosts that they are about, and reports whether any has answered.
-func (c *joinChecker) notify(ctx context.Context, failures []streak.Streak) bool {
+// notifyPeers sends failures to the hosts that they are about, and reports whether any has answered.
+func (c *joinChecker) notifyPeers(ctx context.Context, failures []streak.Streak) bool {
 	var answered atomic.Bool
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, linkCheckTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
 	for _, s := range failures {
@@ -109,34 +109,34 @@ func (c *joinChecker) notify(ctx context.Context, failures []streak.Streak) bool
 
 // apiAt returns the API of the host at a gossip address. That of an unknown host is assumed to have the port of this host's.
 func (m *Membership) apiAt(addr netip.AddrPort) string {
-	if node := m.deaths.failedAt(addr); node != "" {
+	if node := m.deaths.failedHostAt(addr); node != "" {
 		return m.roster.noticesOf(node)[sourceSelf].API
 	}
 	return net.JoinHostPort(addr.Addr().String(), portOf(m.config.API))
 }
 
-// receive records why another host cannot join. Its certificate has been checked.
-func (c *joinChecker) receive(node string, cause []byte) {
+// recordPeerFailure records why another host cannot join. Its certificate has been checked.
+func (c *joinChecker) recordPeerFailure(node string, cause []byte) {
 	if node != c.r.config.Node { // several hosts may share an IP address
 		c.notified.Fail(node, printable(string(cause[:min(len(cause), maxCause)])), time.Now())
-		wake(c.r.config.Membership.review)
+		wake(c.r.config.Membership.reviewHealth)
 	}
 }
 
 // reviewOthers describes the first other host that fails to join.
 func (c *joinChecker) reviewOthers() (message string, open bool) {
 	m := c.r.config.Membership
-	notified := c.notified.Prune(func(s streak.Streak) bool { return time.Since(s.Last) > notifiedFor || c.r.isLive(s.Key) })
+	notified := c.notified.Prune(func(s streak.Streak) bool { return time.Since(s.Last) > notificationTTL || c.r.isLive(s.Key) })
 	if lasting := streak.Lasting(notified, confirmAfter); len(lasting) > 0 {
 		return fmt.Sprintf("%s: %[1]s%s cannot join the fleet: %s", lasting[0].Key, andMore(lasting, "hosts"), lasting[0].Cause), true
 	}
 	// All hosts see an unlisted one, so only the first reports it. Without a gossip key anybody could be that host.
-	var unlisted []failure
-	if c.r.isFirst() && (m.keys != nil || m.hasOthers() && len(c.r.neighbours()) == 0) {
+	var unlisted []hostState
+	if c.r.hasLowestName() && (m.keys != nil || m.hasOthers() && len(c.r.neighbours()) == 0) {
 		unlisted = m.members.aliveUnlisted()
 	}
 	for _, f := range unlisted {
-		if _, listed := m.roster.Standing(f.node); !listed && time.Since(f.at) >= unlistedAfter {
+		if _, listed := m.roster.Standing(f.node); !listed && time.Since(f.since) >= unlistedGracePeriod {
 			return fmt.Sprintf("%s: the host at %s gossips, but its certificate is not accepted; "+
 				"give both hosts certificates of the same authority (picket pki host), and check their clocks", printable(f.node), f.addr), true
 		}
@@ -144,32 +144,32 @@ func (c *joinChecker) reviewOthers() (message string, open bool) {
 	return "", len(notified)+len(unlisted) > 0
 }
 
-// isFirst reports whether no host that is alive has a lower name. Any such host would be this host's parent in the overlay.
-func (r *Replication) isFirst() bool {
+// hasLowestName reports whether no host that is alive has a lower name. Any such host would be this host's parent in the overlay.
+func (r *Replication) hasLowestName() bool {
 	return !slices.ContainsFunc(r.neighbours(), func(node string) bool { return node < r.config.Node })
 }
 
 // aliveUnlisted returns the hosts that gossip and are not in the roster, sorted by name.
-func (t *memberTable) aliveUnlisted() (all []failure) {
+func (t *memberTable) aliveUnlisted() (all []hostState) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for node := range t.unlisted {
 		if p := t.hosts[node]; p != nil && p.alive {
-			all = append(all, failure{node, p.addr, p.since})
+			all = append(all, hostState{node, p.addr, p.since})
 		}
 	}
-	slices.SortFunc(all, func(a, b failure) int { return strings.Compare(a.node, b.node) })
+	slices.SortFunc(all, func(a, b hostState) int { return strings.Compare(a.node, b.node) })
 	return all
 }
 
 // recordJoin records the result of an exchange of states with an address.
 func (j *rejoiner) recordJoin(addr netip.AddrPort, began time.Time, err error) {
-	if err == nil || j.m.members.aliveCount() > 1 || j.m.isOwn(addr) {
+	if err == nil || j.m.members.aliveCount() > 1 || j.m.isOwnAddress(addr) {
 		j.failures.End(addr.String())
 		return
 	}
-	j.failures.Fail(addr.String(), j.m.explainJoin(addr, err), began)
-	wake(j.m.review)
+	j.failures.Fail(addr.String(), j.m.explainJoinFailure(addr, err), began)
+	wake(j.m.reviewHealth)
 }
 
 // recordLookup records the result of resolving a line of cluster.join.
@@ -180,11 +180,11 @@ func (j *rejoiner) recordLookup(seed string, found int, err error) {
 		return
 	}
 	j.failures.Fail(key, fmt.Sprintf("cannot resolve %s: %s; correct cluster.join or the name server", seed, causeOf(err)), time.Now())
-	wake(j.m.review)
+	wake(j.m.reviewHealth)
 }
 
-// forgetExcept ends the failures of addresses and lines of cluster.join that are no longer tried. targets is sorted.
-func (j *rejoiner) forgetExcept(targets []netip.AddrPort) {
+// pruneFailures ends the failures of addresses and lines of cluster.join that are no longer tried. targets is sorted.
+func (j *rejoiner) pruneFailures(targets []netip.AddrPort) {
 	j.mu.Lock()
 	seeds := j.seeds
 	j.mu.Unlock()
@@ -198,9 +198,9 @@ func (j *rejoiner) forgetExcept(targets []netip.AddrPort) {
 	})
 }
 
-// isOwn reports whether an address is this host's, although it does not listen there: its name may resolve to a loopback address, or to one
+// isOwnAddress reports whether an address is this host's, although it does not listen there: its name may resolve to a loopback address, or to one
 // of the other IP version.
-func (m *Membership) isOwn(addr netip.AddrPort) bool {
+func (m *Membership) isOwnAddress(addr netip.AddrPort) bool {
 	self := m.members.ownAddress()
 	if addr.Port() != self.Port() || self.Addr().IsLoopback() {
 		return false
@@ -212,17 +212,17 @@ func (m *Membership) isOwn(addr netip.AddrPort) bool {
 	})
 }
 
-// explainJoin returns cause and fix of a failed exchange. memberlist keeps only the text of its error.
-func (m *Membership) explainJoin(addr netip.AddrPort, err error) string {
+// explainJoinFailure returns cause and fix of a failed exchange. memberlist keeps only the text of its error.
+func (m *Membership) explainJoinFailure(addr netip.AddrPort, err error) string {
 	text := strings.TrimSpace(err.Error())
 	cause := printable(text[strings.LastIndex(text, ": ")+1:])
 	if strings.HasSuffix(cause, causeTimeout) {
 		cause = causeTimeout
 	}
 	switch {
-	case !hungUp(err) && cause == causeRefused:
+	case !failedAfterConnect(err) && cause == causeRefused:
 		return fmt.Sprintf("cannot reach %s: %s; start picketd there, correct cluster.join, or open %d and %s", addr, cause, addr.Port(), portOf(m.config.API))
-	case !hungUp(err):
+	case !failedAfterConnect(err):
 		return fmt.Sprintf("cannot reach %s: %s; open %d and %s", addr, cause, addr.Port(), portOf(m.config.API))
 	case cause == causeTimeout:
 		return fmt.Sprintf("%s accepts connections, but does not answer; check the port in cluster.join, and the MTU", addr)

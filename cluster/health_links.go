@@ -20,16 +20,16 @@ import (
 )
 
 const (
-	// checkEvery is how often a host checks the next one on the ring. So every host checks and is checked, at the same cost in a fleet of
+	// linkCheckInterval is how often a host checks the next one on the ring. So every host checks and is checked, at the same cost in a fleet of
 	// any size. With confirmAfter it stays below a minute.
-	checkEvery = 40 * time.Second
-	// checkTimeout bounds a check.
-	checkTimeout = 4 * time.Second
-	// recheckEvery is the pause between the checks of hosts that were reported.
-	recheckEvery = 15 * time.Second
-	// maxChecked bounds the hosts that are checked at once, witnesses those among them that show whether the fault is on this host.
-	maxChecked = 8
-	witnesses  = 2
+	linkCheckInterval = 40 * time.Second
+	// linkCheckTimeout bounds a check.
+	linkCheckTimeout = 4 * time.Second
+	// linkRecheckInterval is the pause between the checks of hosts that were reported.
+	linkRecheckInterval = 15 * time.Second
+	// maxCheckedHosts bounds the hosts that are checked at once, witnesses those among them that show whether the fault is on this host.
+	maxCheckedHosts = 8
+	controlHosts    = 2
 
 	// headerPadding in a request asks for the same header in the answer, with which that fills a TCP segment at an MTU of 1500.
 	headerPadding = "Picket-Padding"
@@ -56,58 +56,58 @@ type linkChecker struct {
 	compared  atomic.Bool             // a regular check has done the work of the next regular comparison
 
 	// Used by the monitor only.
-	due, again time.Time      // of the next regular check, and of the next check of failing hosts
-	passed     [linkCount]int // hosts in the last round
+	nextCheck, nextRecheck time.Time      // of the next regular check, and of the next check of failing hosts
+	passed                 [linkCount]int // hosts in the last round
 }
 
-// review checks the hosts that are due, and describes the paths that keep failing.
-func (c *linkChecker) review(ctx context.Context) (message string, open bool) {
-	nodes, failures := c.failing()
+// reviewLinks checks the hosts that are due, and describes the paths that keep failing.
+func (c *linkChecker) reviewLinks(ctx context.Context) (message string, open bool) {
+	nodes, failures := c.failingHosts()
 	now := time.Now()
-	if now.Before(c.again) && len(nodes) > 0 {
-		return c.describe(), true
+	if now.Before(c.nextRecheck) && len(nodes) > 0 {
+		return c.describeFailures(), true
 	}
 	for _, s := range c.suspects.Prune(func(s streak.Streak) bool { return !c.r.isLive(s.Key) }) {
 		c.suspects.End(s.Key)
-		nodes = appendNew(nodes, s.Key)
+		nodes = appendUnique(nodes, s.Key)
 	}
-	nodes = nodes[:min(len(nodes), maxChecked-witnesses)]
-	if !now.Before(c.due) {
-		c.due = now.Add(checkEvery)
+	nodes = nodes[:min(len(nodes), maxCheckedHosts-controlHosts)]
+	if !now.Before(c.nextCheck) {
+		c.nextCheck = now.Add(linkCheckInterval)
 		if next := c.next.Load(); next != nil && c.r.isLive(*next) {
-			nodes = appendNew(nodes, *next)
+			nodes = appendUnique(nodes, *next)
 			c.compared.Store(true)
 		}
 	}
 	if failures > 1 { // one failure may be a lost packet
-		limit := len(nodes) + witnesses
+		limit := len(nodes) + controlHosts
 		for _, node := range c.r.neighbours() {
 			if len(nodes) < limit && c.r.isLive(node) {
-				nodes = appendNew(nodes, node)
+				nodes = appendUnique(nodes, node)
 			}
 		}
 	}
 	c.checkAll(ctx, nodes, failures > 1 || len(c.r.neighbours()) == 1)
-	nodes, _ = c.failing()
-	if message = c.describe(); message != "" {
-		c.again = time.Now().Add(recheckEvery)
+	nodes, _ = c.failingHosts()
+	if message = c.describeFailures(); message != "" {
+		c.nextRecheck = time.Now().Add(linkRecheckInterval)
 	}
 	return message, len(nodes) > 0
 }
 
-func appendNew(nodes []string, node string) []string {
+func appendUnique(nodes []string, node string) []string {
 	if slices.Contains(nodes, node) {
 		return nodes
 	}
 	return append(nodes, node)
 }
 
-// failing returns the hosts with a path that failed in its last check, and the most failures in a row. It forgets hosts that are no longer
+// failingHosts returns the hosts with a path that failed in its last check, and the most failures in a row. It forgets hosts that are no longer
 // alive: gossip reports those.
-func (c *linkChecker) failing() (nodes []string, failures int) {
+func (c *linkChecker) failingHosts() (nodes []string, failures int) {
 	for link := range c.failures {
 		for _, s := range c.failures[link].Prune(func(s streak.Streak) bool { return !c.r.isLive(s.Key) }) {
-			nodes, failures = appendNew(nodes, s.Key), max(failures, s.Failures)
+			nodes, failures = appendUnique(nodes, s.Key), max(failures, s.Failures)
 		}
 	}
 	return nodes, failures
@@ -119,7 +119,7 @@ func (c *linkChecker) isFailing(node string) bool {
 
 // checkAll checks hosts at the same time. representative tells that they stand for the whole fleet.
 func (c *linkChecker) checkAll(ctx context.Context, nodes []string, representative bool) {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, linkCheckTimeout)
 	defer cancel()
 	var checks sync.WaitGroup
 	var passed [linkCount]atomic.Int32
@@ -127,7 +127,7 @@ func (c *linkChecker) checkAll(ctx context.Context, nodes []string, representati
 	for _, node := range nodes {
 		for link := range linkCount {
 			checks.Go(func() {
-				if err := c.check(ctx, node, link); err != nil {
+				if err := c.checkLink(ctx, node, link); err != nil {
 					c.failures[link].Fail(node, causeOf(err), began)
 					return
 				}
@@ -143,7 +143,7 @@ func (c *linkChecker) checkAll(ctx context.Context, nodes []string, representati
 	c.allFailed.Store(representative && len(nodes) > 0 && c.passed[linkCall] == 0)
 }
 
-func (c *linkChecker) check(ctx context.Context, node string, link int) error {
+func (c *linkChecker) checkLink(ctx context.Context, node string, link int) error {
 	m := c.r.config.Membership
 	switch link {
 	case linkPackets:
@@ -189,7 +189,7 @@ func (m *Membership) checkPackets(ctx context.Context, node string) error {
 		select {
 		case <-arrived:
 			return nil
-		case <-time.After(checkTimeout / 4):
+		case <-time.After(linkCheckTimeout / 4):
 		case <-ctx.Done():
 		}
 	}
@@ -198,7 +198,7 @@ func (m *Membership) checkPackets(ctx context.Context, node string) error {
 
 // checkStreams connects to a host's gossip port. memberlist ignores a stream that ends after the label.
 func (m *Membership) checkStreams(node string) error {
-	conn, err := m.guard.DialTimeout(m.members.addressOf(node).String(), checkTimeout)
+	conn, err := m.guard.DialTimeout(m.members.addressOf(node).String(), linkCheckTimeout)
 	if err != nil {
 		return err
 	}
@@ -206,8 +206,8 @@ func (m *Membership) checkStreams(node string) error {
 	return memberlist.AddLabelHeaderToStream(conn, m.config.Fleet)
 }
 
-// describe returns a message about the first host of each path that keeps failing.
-func (c *linkChecker) describe() string {
+// describeFailures returns a message about the first host of each path that keeps failing.
+func (c *linkChecker) describeFailures() string {
 	var parts []string
 	var lasting [linkCount][]streak.Streak
 	for link := range lasting {
@@ -220,7 +220,7 @@ func (c *linkChecker) describe() string {
 		if len(streaks) == 0 {
 			continue
 		}
-		suspect, text := streaks[0].Key, c.explain(link, streaks[0])
+		suspect, text := streaks[0].Key, c.explainFailure(link, streaks[0])
 		if c.passed[link] == 0 && len(c.failures[link].All()) > 1 {
 			suspect, text = c.r.config.Node, text+" (other hosts fail too)"
 		}
@@ -232,7 +232,7 @@ func (c *linkChecker) describe() string {
 	return strings.Join(parts, ". ")
 }
 
-func (c *linkChecker) explain(link int, s streak.Streak) string {
+func (c *linkChecker) explainFailure(link int, s streak.Streak) string {
 	m := c.r.config.Membership
 	gossip := m.members.addressOf(s.Key)
 	api, _ := m.API(s.Key)

@@ -42,7 +42,7 @@ func (c *objectChecker) merged(m mergeResult) {
 		c.rejected.Fail(key, cause, time.Now())
 	}
 	if len(m.notStored) > 0 {
-		wake(c.r.config.Membership.review)
+		wake(c.r.config.Membership.reviewHealth)
 	}
 }
 
@@ -53,7 +53,7 @@ func (c *objectChecker) compared(node string, began time.Time, gained int, err e
 		c.comparisons.End(node)
 	case !isBusy(err):
 		c.comparisons.Fail(node, causeOf(err), began)
-		wake(c.r.config.Membership.review)
+		wake(c.r.config.Membership.reviewHealth)
 	}
 }
 

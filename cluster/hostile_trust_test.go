@@ -193,7 +193,7 @@ func TestRenewedCertificate(t *testing.T) {
 		f.within(settles, "all know the new one and what it signed anew, and are alike", func() bool {
 			self, _ := hosts[1].statuses.auth.Self()
 			return self.Fingerprint != old.Fingerprint && alike(f.list) && f.everyone(func(a *agent) bool {
-				return a.statuses.certificate("host-01") == self.Fingerprint && a.statuses.kept.of("host-01")[0].by.certificate == self.Fingerprint
+				return a.statuses.currentFingerprint("host-01") == self.Fingerprint && a.statuses.table.get("host-01")[0].by.certificate == self.Fingerprint
 			})
 		})
 		late := f.add("late", true, hosts[0])

@@ -104,7 +104,7 @@ func measureIdle(t *testing.T, n int) (allocated uint64) {
 		defer door.replicates(hosts)()
 		unheard := liveMemory()
 		rest.stream(door, alive)
-		door.m.receiveLocalState(localState{node: "host-00001", rosterDigest: door.roster.Digest()})
+		door.m.handleRemoteState(localState{node: "host-00001", rosterDigest: door.roster.Digest()})
 		time.Sleep(20 * time.Minute) // gossip has told of them
 		t.Logf("%5d hosts | %.1f MB for the members that it hears", n, (liveMemory()-unheard)/1e6)
 		goruntime.KeepAlive(alive)

@@ -12,9 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/bbolt"
+
 	"github.com/picketd/picket/cluster/internal/seeds"
 	"github.com/picketd/picket/cluster/internal/streak"
-	"go.etcd.io/bbolt"
 )
 
 // Resolver looks up the addresses of a name; *net.Resolver is one.
@@ -25,8 +26,8 @@ type Resolver interface {
 const (
 	// joinsPerRound is how many missing hosts are called in a round. Each call is a push/pull of the whole fleet's state.
 	joinsPerRound = 3
-	// callers is how many hosts of a large fleet call a missing one in a round, on average.
-	callers = 8
+	// dialersPerMissingHost is how many hosts of a large fleet call a missing one in a round, on average.
+	dialersPerMissingHost = 8
 	// resolveTimeout bounds the look-ups of a round.
 	resolveTimeout = 2 * time.Second
 	// seedRetryInterval is how long a seed is not called again after it answered. It may not be the address of any member, for
@@ -34,28 +35,28 @@ const (
 	seedRetryInterval = 30 * time.Second
 )
 
-// Places returns the addresses of cluster.join, without those that cannot be resolved now.
-func Places(ctx context.Context, join []string) []netip.AddrPort {
+// SeedAddresses returns the addresses of cluster.join, without those that cannot be resolved now.
+func SeedAddresses(ctx context.Context, join []string) []netip.AddrPort {
 	var all []netip.AddrPort
-	for _, place := range join {
-		found, _ := seeds.Resolve(ctx, nil, place)
+	for _, seed := range join {
+		found, _ := seeds.Resolve(ctx, nil, seed)
 		all = append(all, found...)
 	}
 	return all
 }
 
-// CheckPlaces returns what is wrong with the lines of a file that cluster.join names, or that the file cannot be read.
-func CheckPlaces(path string) []error { return seeds.CheckFile(path) }
+// CheckSeedFile returns what is wrong with the lines of a file that cluster.join names, or that the file cannot be read.
+func CheckSeedFile(path string) []error { return seeds.CheckFile(path) }
 
 // rejoiner calls missing hosts: failed members, and the seeds of cluster.join.
 type rejoiner struct {
-	m         *Membership
-	addresses *addressBook                 // used by the loop only
-	lastTried map[netip.AddrPort]time.Time // when missing hosts were last called; used by the loop only
-	saved     uint64                       // the changes up to which takeStock has run; used by the loop only
-	failed    chan struct{}                // signals that a host has just failed
-	failures  streak.Table                 // of calls and look-ups while this host is alone, by address or line
-	unaware   atomic.Pointer[string]       // a host that is alive and has answered that this one is not
+	m            *Membership
+	addresses    *addressBook                 // used by the loop only
+	lastTried    map[netip.AddrPort]time.Time // when missing hosts were last called; used by the loop only
+	savedChanges uint64                       // the changes up to which saveAddresses has run; used by the loop only
+	hostFailed   chan struct{}                // signals that a host has just failed
+	failures     streak.Table                 // of calls and look-ups while this host is alone, by address or line
+	unaware      atomic.Pointer[string]       // a host that is alive and has answered that this one is not
 
 	mu       sync.Mutex
 	seeds    []string
@@ -75,7 +76,7 @@ func (j *rejoiner) resolveSeeds() []netip.AddrPort {
 	for _, seed := range join {
 		found, err := seeds.Resolve(ctx, j.m.config.Gossip.Resolver, seed)
 		if err != nil {
-			j.m.stats.failedPlaces.Add(1)
+			j.m.stats.failedLookups.Add(1)
 			j.m.log.Debug("cannot resolve a line of cluster.join", "place", seed, "error", err)
 		}
 		j.recordLookup(seed, len(found), err)
@@ -90,22 +91,22 @@ func (j *rejoiner) resolveSeeds() []netip.AddrPort {
 	})
 }
 
-// rejoin regularly calls missing hosts. Without it a partition would never heal: after half a minute each side has forgotten the
+// runRejoinLoop regularly calls missing hosts. Without it a partition would never heal: after half a minute each side has forgotten the
 // other. At first only a host that is alone calls, and more often: when a whole fleet starts, a seed hangs up on many.
-func (j *rejoiner) rejoin() {
-	usual := j.m.profile.rejoinEvery
-	for wait := usual / 8; j.pause(wait); wait = min(2*wait, usual) {
+func (j *rejoiner) runRejoinLoop() {
+	usual := j.m.profile.rejoinInterval
+	for wait := usual / 8; j.sleepJittered(wait); wait = min(2*wait, usual) {
 		if wait == usual || j.m.members.aliveCount() < 2 {
 			j.rejoinRound()
 		}
 		if !j.m.hasJoined() {
-			j.lookAround() // among those that askForOthers has found
+			j.syncWithRandomPeer() // among those that pingBusySeed has found
 		}
 	}
 }
 
-// pause waits for half of d to d. It returns false when the Membership closes.
-func (j *rejoiner) pause(d time.Duration) bool {
+// sleepJittered waits for half of d to d. It returns false when the Membership closes.
+func (j *rejoiner) sleepJittered(d time.Duration) bool {
 	select {
 	case <-j.m.ctx.Done():
 		return false
@@ -116,29 +117,29 @@ func (j *rejoiner) pause(d time.Duration) bool {
 
 // rejoinRound runs every few seconds, so it makes no list of all hosts unless something has changed.
 func (j *rejoiner) rejoinRound() {
-	j.takeStock()
-	absent := j.m.members.find(func(p *member) bool { return !p.alive || p.checkingDeath })
-	j.reapLost(absent)
-	j.m.sayAgain()
+	j.saveAddresses()
+	absent := j.m.members.findHosts(func(p *member) bool { return !p.alive || p.checkingDeath })
+	j.reapFailed(absent)
+	j.m.resignNotices()
 	if err := j.m.updateOwnNotice(); err != nil {
 		j.m.log.Error("cannot update this host's roster entry", "error", err)
 	}
 	missing := j.missingAddresses(absent)
-	j.forgetExcept(missing)
-	j.callSome(missing)
-	j.callUnaware()
-	if refused := j.m.refusedUnlisted.Swap(false); refused || j.m.conflicts.own() {
-		j.lookAround()
-	} else if j.m.members.lacksNotice() {
+	j.pruneFailures(missing)
+	j.dialMissing(missing)
+	j.syncWithUnawarePeer()
+	if refused := j.m.refusedUnlisted.Swap(false); refused || j.m.conflicts.hasOwnConflict() {
+		j.syncWithRandomPeer()
+	} else if j.m.members.hasOverdueNotice() {
 		for node, addr := range j.m.members.aliveHosts() {
-			j.m.askForNotices(node, addr)
+			j.m.requestNotices(node, addr)
 			break
 		}
 	}
 }
 
-// callSome calls this host's share of the missing ones, the least recently tried first.
-func (j *rejoiner) callSome(targets []netip.AddrPort) {
+// dialMissing calls this host's share of the missing ones, the least recently tried first.
+func (j *rejoiner) dialMissing(targets []netip.AddrPort) {
 	if len(targets) == 0 {
 		j.lastTried = nil
 		return
@@ -149,34 +150,34 @@ func (j *rejoiner) callSome(targets []netip.AddrPort) {
 		called[addr] = j.lastTried[addr]
 	}
 	slices.SortStableFunc(targets, func(a, b netip.AddrPort) int { return called[a].Compare(called[b]) })
-	for _, addr := range targets[:ownShare(len(targets), j.m.members.aliveCount())] {
+	for _, addr := range targets[:dialQuota(len(targets), j.m.members.aliveCount())] {
 		called[addr] = time.Now()
 		j.pushPull(addr)
 	}
 	j.lastTried = called
 }
 
-// callUnaware exchanges states with a host that does not know this one. A host that lost its state and is back within seconds has never
+// syncWithUnawarePeer exchanges states with a host that does not know this one. A host that lost its state and is back within seconds has never
 // failed for the others. If all its seeds did the same, nobody else calls it, and they would form a second fleet.
-func (j *rejoiner) callUnaware() {
+func (j *rejoiner) syncWithUnawarePeer() {
 	if node := j.unaware.Swap(nil); node != nil && j.m.members.isAlive(*node) {
 		j.pushPull(j.m.members.addressOf(*node))
 	}
 }
 
-// lookAround exchanges states with a host that is alive. Hosts that join at the same time may miss each other's gossip. Only a
+// syncWithRandomPeer exchanges states with a host that is alive. Hosts that join at the same time may miss each other's gossip. Only a
 // push/pull repeats alive messages, which show that a conflict is over, or bring back hosts that were refused as unlisted.
-func (j *rejoiner) lookAround() {
+func (j *rejoiner) syncWithRandomPeer() {
 	for _, addr := range j.m.members.aliveHosts() {
 		j.pushPull(addr)
 		break
 	}
 }
 
-// ownShare returns how many of the missing hosts this one calls in a round. The hosts that are alive share the work.
-func ownShare(missing, alive int) int {
+// dialQuota returns how many of the missing hosts this one calls in a round. The hosts that are alive share the work.
+func dialQuota(missing, alive int) int {
 	alive = max(alive, 1) // a host that leaves counts no more
-	return min(missing, joinsPerRound, (callers*missing+rand.N(alive))/alive)
+	return min(missing, joinsPerRound, (dialersPerMissingHost*missing+rand.N(alive))/alive)
 }
 
 // pushPull exchanges states with an address in the background.
@@ -195,11 +196,11 @@ func (j *rejoiner) pushPull(addr netip.AddrPort) {
 		_, err := m.list.Join([]string{addr.String()})
 		j.recordJoin(addr, began, err)
 		j.pushPullDone(addr, err == nil)
-		if hungUp(err) {
-			j.askForOthers(addr)
+		if failedAfterConnect(err) {
+			j.pingBusySeed(addr)
 		}
-		if node := m.deaths.failedAt(addr); node != "" && err == nil {
-			m.deaths.revive(node, addr)
+		if node := m.deaths.failedHostAt(addr); node != "" && err == nil {
+			m.deaths.markAlive(node, addr)
 		}
 		return nil
 	})
@@ -219,7 +220,7 @@ func (j *rejoiner) pushPullDone(addr netip.AddrPort, answered bool) {
 }
 
 // missingAddresses returns the addresses of members that are not alive, and of seeds that are not members.
-func (j *rejoiner) missingAddresses(absent []failure) []netip.AddrPort {
+func (j *rejoiner) missingAddresses(absent []hostState) []netip.AddrPort {
 	missing := j.resolveSeeds()
 	for _, f := range absent {
 		if f.addr.IsValid() && j.m.roster.inFleet(f.node) {
@@ -227,19 +228,19 @@ func (j *rejoiner) missingAddresses(absent []failure) []netip.AddrPort {
 		}
 	}
 	slices.SortFunc(missing, netip.AddrPort.Compare)
-	return j.m.members.vacant(slices.Compact(missing))
+	return j.m.members.unusedAddresses(slices.Compact(missing))
 }
 
-// takeStock saves the members' addresses for the next start. For a member that was never seen, the time until it is reaped begins.
-func (j *rejoiner) takeStock() {
+// saveAddresses saves the members' addresses for the next start. For a member that was never seen, the time until it is reaped begins.
+func (j *rejoiner) saveAddresses() {
 	changes := j.m.epoch.Load() + j.m.roster.Version()
-	if changes == j.saved {
+	if changes == j.savedChanges {
 		return
 	}
 	if j.m.config.ReapAfter > 0 {
-		j.m.members.expect(j.m.roster.All())
+		j.m.members.addUnseenMembers(j.m.roster.All())
 	}
-	now := j.m.members.addresses()
+	now := j.m.members.knownAddresses()
 	for node := range now {
 		if _, listed := j.m.roster.Standing(node); !listed {
 			delete(now, node)
@@ -249,17 +250,17 @@ func (j *rejoiner) takeStock() {
 		j.m.log.Error("cannot save the addresses of other hosts", "error", err)
 		return
 	}
-	j.saved = changes
+	j.savedChanges = changes
 }
 
-// reapLost marks members reaped that have been failed for long. They return by themselves.
-func (j *rejoiner) reapLost(absent []failure) {
+// reapFailed marks members reaped that have been failed for long. They return by themselves.
+func (j *rejoiner) reapFailed(absent []hostState) {
 	if j.m.config.ReapAfter <= 0 {
 		return
 	}
 	for _, f := range absent {
 		s, listed := j.m.roster.Standing(f.node)
-		if !listed || s.State != RosterMember || s.Node == j.m.config.Node || !j.m.members.failedFor(s.Node, j.m.config.ReapAfter) {
+		if !listed || s.State != RosterMember || s.Node == j.m.config.Node || !j.m.members.hasBeenFailedFor(s.Node, j.m.config.ReapAfter) {
 			continue
 		}
 		switch err := j.m.publishState(s.Node, RosterReaped); {
@@ -281,8 +282,8 @@ type addressBook struct {
 	known map[string]netip.AddrPort
 }
 
-// openAddresses skips addresses that cannot be read.
-func openAddresses(db *bbolt.DB) (*addressBook, error) {
+// openAddressBook skips addresses that cannot be read.
+func openAddressBook(db *bbolt.DB) (*addressBook, error) {
 	b := &addressBook{db: db, known: map[string]netip.AddrPort{}}
 	err := db.Update(func(tx *bbolt.Tx) error {
 		bucket, err := tx.CreateBucketIfNotExists(bucketAddresses)

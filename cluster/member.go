@@ -11,10 +11,11 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/picketd/picket/cluster/internal/gossip"
-	"github.com/picketd/picket/cluster/pki"
 	"go.etcd.io/bbolt"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/picketd/picket/cluster/internal/gossip"
+	"github.com/picketd/picket/cluster/pki"
 )
 
 // MembershipConfig configures StartMembership.
@@ -70,11 +71,11 @@ type Membership struct {
 	list    *memberlist.Memberlist
 	guard   *gossip.Guard
 	stats   counters
-	gossip  *gossipMeter
+	meter   *gossipMeter
 
 	members     memberTable
 	incarnation incarnation
-	conflicts   conflicts
+	conflicts   conflictTracker
 	joins       rejoiner
 	deaths      deathChecker
 	contact     contact
@@ -90,7 +91,7 @@ type Membership struct {
 	events       chan any
 	userMessages chan []byte
 	changes      chan struct{}
-	review       chan struct{} // wakes the monitor of the Replication
+	reviewHealth chan struct{} // wakes the monitor of the Replication
 	joined       chan struct{}
 	joinedOnce   sync.Once
 
@@ -98,7 +99,7 @@ type Membership struct {
 	refusedUnlisted atomic.Bool   // a host was refused because too many others are not in the roster
 	epoch           atomic.Uint64 // counts changes
 
-	raising   sync.Mutex // held while this host's own notice changes; taken before the others
+	bumpMu    sync.Mutex // held while this host's own notice changes; taken before the others
 	ownNotice ownNotice
 }
 
@@ -107,38 +108,38 @@ func StartMembership(config MembershipConfig) (_ *Membership, err error) {
 	m := &Membership{
 		config: config, roster: config.Roster, log: config.Log,
 		inbox: make(chan []byte, inboxSize), largeInbox: make(chan []byte, largeInboxSize), events: make(chan any, inboxSize),
-		userMessages: make(chan []byte, userInboxSize), changes: make(chan struct{}, 1), review: make(chan struct{}, 1), joined: make(chan struct{}),
+		userMessages: make(chan []byte, userInboxSize), changes: make(chan struct{}, 1), reviewHealth: make(chan struct{}, 1), joined: make(chan struct{}),
 		members:     memberTable{node: config.Node, hosts: map[string]*member{}, unlisted: map[string]time.Time{}},
 		incarnation: incarnation{node: config.Node, api: config.API},
-		conflicts:   conflicts{node: config.Node, byNode: map[string]Conflict{}},
-		gossip:      newGossipMeter(),
+		conflicts:   conflictTracker{node: config.Node, byNode: map[string]Conflict{}},
+		meter:       newGossipMeter(),
 	}
 	m.deaths.m = m
-	m.joins = rejoiner{m: m, failed: make(chan struct{}, 1), seeds: config.Gossip.Join, dialing: map[netip.AddrPort]bool{}, answered: map[netip.AddrPort]time.Time{}}
+	m.joins = rejoiner{m: m, hostFailed: make(chan struct{}, 1), seeds: config.Gossip.Join, dialing: map[netip.AddrPort]bool{}, answered: map[netip.AddrPort]time.Time{}}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.calls.SetLimit(maxCalls)
 	defer func() {
 		if err != nil {
 			m.stop()
-			m.gossip.close()
+			m.meter.close()
 			err = fmt.Errorf("cannot take part in the cluster: %w", err)
 		}
 	}()
-	if err := m.prepare(); err != nil {
+	if err := m.loadState(); err != nil {
 		return nil, err
 	}
-	if err := m.create(); err != nil {
+	if err := m.createMemberlist(); err != nil {
 		return nil, err
 	}
 	m.loops.Go(m.run)
-	m.loops.Go(m.joins.rejoin)
-	m.loops.Go(m.joins.search)
-	m.loops.Go(m.joins.meet)
+	m.loops.Go(m.joins.runRejoinLoop)
+	m.loops.Go(m.joins.runFastRejoin)
+	m.loops.Go(m.joins.runInitialSync)
 	return m, nil
 }
 
-// prepare does everything that can fail before other hosts hear of this one.
-func (m *Membership) prepare() (err error) {
+// loadState does everything that can fail before other hosts hear of this one.
+func (m *Membership) loadState() (err error) {
 	c := m.config
 	if c.Node == "" || len(c.Node) > maxNameLength {
 		return fmt.Errorf("%q is not a valid node name: it needs 1 to 253 bytes", c.Node)
@@ -149,12 +150,12 @@ func (m *Membership) prepare() (err error) {
 	if m.profile, err = profileOf(c.Gossip.Profile); err != nil {
 		return err
 	}
-	m.contact.limit = missedProbes * m.profile.list().ProbeInterval
+	m.contact.limit = missedProbes * m.profile.newConfig().ProbeInterval
 	if c.Gossip.KeyFile != "" {
 		file, err := pki.ReadGossipKeys(c.Gossip.KeyFile)
 		if err != nil {
 			m.log.Error("this host is isolated until its gossip keys are valid", "error", err)
-			file.Keys = [][]byte{gossip.NobodysKey()}
+			file.Keys = [][]byte{gossip.RandomKey()}
 		}
 		if m.keys, err = gossip.NewKeyring(file.Keys); err != nil {
 			return err
@@ -163,14 +164,14 @@ func (m *Membership) prepare() (err error) {
 	if m.incarnation.counter, err = OpenCounter(c.DB, incarnationName, incarnationMargin); err != nil {
 		return err
 	}
-	if m.joins.addresses, err = openAddresses(c.DB); err != nil {
+	if m.joins.addresses, err = openAddressBook(c.DB); err != nil {
 		return err
 	}
-	if err := m.incarnation.start(0); err != nil {
+	if err := m.incarnation.advanceAbove(0); err != nil {
 		return err
 	}
-	m.members.restore(m.joins.addresses.known, m.roster)
-	m.queues = gossip.NewQueues(gossip.MaxBroadcast(c.Fleet), m.profile.list().RetransmitMult, m.members.aliveCount)
+	m.members.addKnownHosts(m.joins.addresses.known, m.roster)
+	m.queues = gossip.NewQueues(gossip.MaxBroadcast(c.Fleet), m.profile.newConfig().RetransmitMult, m.members.aliveCount)
 	return nil
 }
 
@@ -190,8 +191,8 @@ func (m *Membership) publishSelf() error {
 	return err
 }
 
-func (m *Membership) create() error {
-	config, err := m.listConfig()
+func (m *Membership) createMemberlist() error {
+	config, err := m.memberlistConfig()
 	if err != nil {
 		return err
 	}
@@ -228,14 +229,14 @@ func (m *Membership) API(node string) (string, bool) {
 	return p.meta.api, true
 }
 
-// changed notifies the agent that a new Snapshot may differ.
-func (m *Membership) changed() {
+// notifyChanged notifies the agent that a new Snapshot may differ.
+func (m *Membership) notifyChanged() {
 	m.epoch.Add(1)
 	if c := m.replicaSync.Load(); c != nil {
 		c.changed()
 	}
 	wake(m.changes)
-	wake(m.review)
+	wake(m.reviewHealth)
 }
 
 // Changes receives a value when a Snapshot, or the Health of the Replication, may differ from the last one. It is for one reader.
@@ -274,8 +275,8 @@ func (m *Membership) Heard(node string, at time.Time) {
 	m.contact.heard(at)
 	m.members.mu.Lock()
 	defer m.members.mu.Unlock()
-	if p := m.members.hosts[node]; p != nil && at.After(p.heard) {
-		p.heard = at
+	if p := m.members.hosts[node]; p != nil && at.After(p.lastContact) {
+		p.lastContact = at
 	}
 }
 
@@ -331,7 +332,7 @@ func (m *Membership) Leave(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot leave the cluster: %w", err)
 	}
-	m.sendToSome(ctx, n)
+	m.sendToSomePeers(ctx, n)
 	wait := m.profile.leaveTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline))
@@ -349,6 +350,6 @@ func (m *Membership) Close() error {
 	err := m.list.Shutdown()
 	m.loops.Wait()
 	m.deaths.running.Wait()
-	m.gossip.close()
+	m.meter.close()
 	return errors.Join(err, m.calls.Wait())
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
 	"github.com/picketd/picket/cluster/internal/wire"
 )
 
@@ -18,10 +19,10 @@ const (
 	maxUnlisted = 32
 	// unlistedTTL is how long an unlisted host counts after it is gone; memberlist remembers it about as long.
 	unlistedTTL = 2 * time.Minute
-	// noticeDue is how long gossip has to bring the notice of a host that is heard. After a large fleet has started, its packets have no room for
-	// minutes. Other hosts are then asked for it, until noticeGivenUp: the host may have no valid certificate.
-	noticeDue     = 2 * time.Second
-	noticeGivenUp = time.Minute
+	// noticeGracePeriod is how long gossip has to bring the notice of a host that is heard. After a large fleet has started, its packets have no room for
+	// minutes. Other hosts are then asked for it, until noticeTimeout: the host may have no valid certificate.
+	noticeGracePeriod = 2 * time.Second
+	noticeTimeout     = time.Minute
 )
 
 // NotifyAlive decides whether memberlist accepts an alive message.
@@ -31,8 +32,8 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	switch {
 	case err != nil:
 	case n.Name == m.config.Node:
-		if m.incarnation.superseded(info.incarnation, addrPort(n.Addr, n.Port) == m.members.ownAddress()) {
-			offer(m.events, any(otherIncarnation{info.incarnation}), &m.stats.dropped)
+		if m.incarnation.isSuperseded(info.incarnation, addrPort(n.Addr, n.Port) == m.members.ownAddress()) {
+			trySend(m.events, any(otherIncarnation{info.incarnation}), &m.stats.dropped)
 		}
 	default:
 		err = m.checkAlive(n.Name, claimOf(n, info))
@@ -40,7 +41,7 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	switch {
 	case errors.Is(err, errTooManyUnlisted):
 		m.refusedUnlisted.Store(true)
-		m.stats.turnedAway.Add(1)
+		m.stats.refusedUnlisted.Add(1)
 	case err != nil:
 		m.stats.refusedAlive.Add(1)
 	}
@@ -61,14 +62,14 @@ func checkNode(n *memberlist.Node) (meta, error) {
 		return meta{}, fmt.Errorf("its metadata has another name, %q", info.node)
 	case !addrPort(n.Addr, n.Port).IsValid():
 		return meta{}, errors.New("its address is invalid")
-	case !sameProtocol(n):
+	case !hasSameProtocol(n):
 		// One host with another version would break push/pull for all hosts that know it.
 		return meta{}, errors.New("it uses another version of memberlist's protocol")
 	}
 	return info, nil
 }
 
-func sameProtocol(n *memberlist.Node) bool {
+func hasSameProtocol(n *memberlist.Node) bool {
 	const protocol, ours = memberlist.ProtocolVersion2Compatible, 0 // of the delegate
 	return n.PMin <= protocol && n.PCur == protocol && n.PMax >= protocol && n.DMin <= ours && n.DCur == ours
 }
@@ -82,13 +83,13 @@ func (m *Membership) checkAlive(node string, c claim) error {
 	if listed && s.State == RosterDeleted {
 		return errors.New("it was deleted")
 	}
-	verified := m.roster.verifies(node, c)
+	verified := m.roster.isClaimSigned(node, c)
 	m.members.mu.Lock()
 	defer m.members.mu.Unlock()
 	p := m.members.hosts[node]
 	switch {
 	case p != nil && p.checkingDeath && p.addr != c.addr:
-		offer(m.events, any(conflict{node: node, addresses: [2]netip.AddrPort{p.addr, c.addr}}), &m.stats.dropped)
+		trySend(m.events, any(conflict{node: node, addresses: [2]netip.AddrPort{p.addr, c.addr}}), &m.stats.dropped)
 		return errors.New("it answers at another address")
 	case !listed:
 		return m.members.admitUnlisted(node, time.Now())
@@ -96,12 +97,12 @@ func (m *Membership) checkAlive(node string, c claim) error {
 		delete(m.members.unlisted, node)
 		return nil
 	}
-	m.rememberRefused(node, c)
+	m.recordRefusedClaim(node, c)
 	return errUnverified
 }
 
-// rememberRefused keeps a refused claim: the notice that confirms it may still come. The caller holds mu.
-func (m *Membership) rememberRefused(node string, c claim) {
+// recordRefusedClaim keeps a refused claim: the notice that confirms it may still come. The caller holds mu.
+func (m *Membership) recordRefusedClaim(node string, c claim) {
 	p := m.members.hosts[node]
 	if p == nil {
 		p = &member{since: time.Now()}
@@ -110,7 +111,7 @@ func (m *Membership) rememberRefused(node string, c claim) {
 	p.refused = c
 	if p.alive && p.addr != c.addr {
 		m.stats.conflicts.Add(1)
-		offer(m.events, any(conflict{node: node, addresses: [2]netip.AddrPort{p.addr, c.addr}}), &m.stats.dropped)
+		trySend(m.events, any(conflict{node: node, addresses: [2]netip.AddrPort{p.addr, c.addr}}), &m.stats.dropped)
 	}
 }
 
@@ -137,8 +138,8 @@ func (n Notice) matchesClaim(c claim) bool {
 	return n.Entry > 0 && n.At == c.addr && n.API == c.meta.api
 }
 
-// verifies reports whether a host has signed the claim made in its name.
-func (r *Roster) verifies(node string, c claim) bool {
+// isClaimSigned reports whether a host has signed the claim made in its name.
+func (r *Roster) isClaimSigned(node string, c claim) bool {
 	return r.noticesOf(node)[sourceSelf].matchesClaim(c)
 }
 
@@ -190,7 +191,7 @@ func (m *Membership) updateMember(n *memberlist.Node, alive bool) {
 	c := claimOf(n, info)
 	_, listed := m.roster.Standing(n.Name)
 	inFleet := m.roster.inFleet(n.Name)
-	verified := m.roster.verifies(n.Name, c) || n.Name == m.config.Node
+	verified := m.roster.isClaimSigned(n.Name, c) || n.Name == m.config.Node
 	now := time.Now()
 	m.members.mu.Lock()
 	defer m.members.mu.Unlock()
@@ -199,7 +200,7 @@ func (m *Membership) updateMember(n *memberlist.Node, alive bool) {
 		p = &member{since: now}
 		m.members.hosts[n.Name] = p
 	}
-	if !alive && p.alive && m.deaths.queue(n.Name, p, inFleet) {
+	if !alive && p.alive && m.deaths.enqueue(n.Name, p, inFleet) {
 		return
 	}
 	was := p.alive
@@ -216,11 +217,11 @@ func (m *Membership) updateMember(n *memberlist.Node, alive bool) {
 	case n.Name == m.config.Node:
 		m.members.self = p.addr
 	case p.alive:
-		p.heard = now
+		p.lastContact = now
 	case !listed:
 		delete(m.members.hosts, n.Name) // anyone with the gossip key can invent names
 	}
-	m.changed()
+	m.notifyChanged()
 }
 
 // NotifyPingComplete is called when a host has answered a ping.
@@ -230,7 +231,7 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, _ []
 	d.m.members.mu.Lock()
 	defer d.m.members.mu.Unlock()
 	if p := d.m.members.hosts[n.Name]; p != nil && !p.unverified {
-		p.heard, p.rtt = now, rtt
+		p.lastContact, p.rtt = now, rtt
 	}
 }
 

@@ -351,7 +351,7 @@ func (c *churn) check() {
 		if len(snapshot.Members) != len(c.hosts) || len(snapshot.Conflicts) > 0 {
 			c.t.Errorf("%s sees %d hosts and conflicts %v", h.name, len(snapshot.Members), snapshot.Conflicts)
 		}
-		if stats.HealthScore > 0 || stats.Missing > 0 || stats.Queued > churnHosts*sources || stats.DroppedQueued > 0 || stats.Malformed > 0 {
+		if stats.HealthScore > 0 || stats.Missing > 0 || stats.Queued > churnHosts*sourceCount || stats.DroppedQueued > 0 || stats.Malformed > 0 {
 			c.t.Errorf("%s: %+v", h.name, stats)
 		}
 		if !slices.Equal(stats.KeyFingerprints, c.hosts[0].m.Stats().KeyFingerprints) {

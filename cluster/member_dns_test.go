@@ -113,11 +113,11 @@ func TestANameOfAHundredAddresses(t *testing.T) {
 		a, b := f.add("a"), f.add("b")
 		all = append(all, a.host.Addr())
 		names.set(func() { names.hosts["fleet.lan"] = all })
-		time.Sleep(b.m.profile.rejoinEvery) // a host that is alone calls more often at first
+		time.Sleep(b.m.profile.rejoinInterval) // a host that is alone calls more often at first
 		most := uint64(0)
 		took := f.within(140*time.Second, "one of a hundred is a", func() bool {
 			before := b.m.Stats().JoinsTried
-			time.Sleep(b.m.profile.rejoinEvery/2 - 51*time.Millisecond)
+			time.Sleep(b.m.profile.rejoinInterval/2 - 51*time.Millisecond)
 			if calls := b.m.Stats().JoinsTried - before; b.m.members.aliveCount() == 1 { // later it also calls a, to meet the fleet
 				most = max(most, calls)
 			}

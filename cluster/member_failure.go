@@ -22,13 +22,13 @@ const (
 	deathPingInterval = 50 * time.Millisecond
 	// maxStall is how long an agent may be silent that has no processor time, while its machine still accepts connections.
 	maxStall = 3 * time.Second
-	// ownStall is how much longer than planned the pings may take. After more than that, the answers may wait to be read here.
-	ownStall = 100 * time.Millisecond
-	// pushPullEvery is the number of probe intervals between two push/pulls with a host that answers and is dead for memberlist.
-	pushPullEvery = 10
-	// missedAfter is how long after several hosts have failed this one compares with another one. memberlist sends each dead message a few
+	// localStallMargin is how much longer than planned the pings may take. After more than that, the answers may wait to be read here.
+	localStallMargin = 100 * time.Millisecond
+	// probesPerPushPull is the number of probe intervals between two push/pulls with a host that answers and is dead for memberlist.
+	probesPerPushPull = 10
+	// missedFailuresDelay is how long after several hosts have failed this one compares with another one. memberlist sends each dead message a few
 	// times only, some of them along with the pings above, to hosts that are gone. So in a large fleet, some hosts miss a few.
-	missedAfter = 3 * time.Second
+	missedFailuresDelay = 3 * time.Second
 )
 
 // deadReport is the event that memberlist considers a host dead.
@@ -39,14 +39,14 @@ type deadReport struct {
 
 // deathChecker pings hosts that memberlist considers dead.
 type deathChecker struct {
-	m       *Membership
-	running sync.WaitGroup // checks, which the loop starts
-	failed  int            // hosts since the last comparison; the lock of the members guards it
+	m              *Membership
+	running        sync.WaitGroup // checks, which the loop starts
+	recentFailures int            // hosts since the last comparison; the lock of the members guards it
 }
 
-// queue starts a check of a host before it is marked failed. It returns false if the host is not in the fleet, or the event queue is
+// enqueue starts a check of a host before it is marked failed. It returns false if the host is not in the fleet, or the event queue is
 // full. The caller holds the lock of the members.
-func (d *deathChecker) queue(node string, p *member, inFleet bool) bool {
+func (d *deathChecker) enqueue(node string, p *member, inFleet bool) bool {
 	if !inFleet || !p.addr.IsValid() || d.m.leaving.Load() || d.m.ctx.Err() != nil {
 		return false
 	}
@@ -59,31 +59,31 @@ func (d *deathChecker) queue(node string, p *member, inFleet bool) bool {
 	return p.checkingDeath
 }
 
-// check pings a host until it has failed, left or moved, or memberlist considers it alive again.
-func (d *deathChecker) check(dead deadReport) {
-	for heard, answers := time.Now(), 0; ; {
-		answered, stalled := d.ask(dead)
-		if d.m.ctx.Err() != nil || !d.m.members.stillChecking(dead) {
+// confirmDeath pings a host until it has failed, left or moved, or memberlist considers it alive again.
+func (d *deathChecker) confirmDeath(dead deadReport) {
+	for lastAnswer, answers := time.Now(), 0; ; {
+		answered, stalled := d.pingRepeatedly(dead)
+		if d.m.ctx.Err() != nil || !d.m.members.isCheckingDeath(dead) {
 			return
 		}
 		if answered {
-			heard = time.Now()
+			lastAnswer = time.Now()
 			answers++
-			d.correct(dead, answers)
+			d.refuteDeath(dead, answers)
 		}
-		if !answered && (!stalled || time.Since(heard) >= maxStall) || !d.m.roster.inFleet(dead.node) {
+		if !answered && (!stalled || time.Since(lastAnswer) >= maxStall) || !d.m.roster.inFleet(dead.node) {
 			d.markFailed(dead)
 			return
 		}
 		select {
-		case <-time.After(d.m.profile.list().ProbeInterval):
+		case <-time.After(d.m.profile.newConfig().ProbeInterval):
 		case <-d.m.ctx.Done():
 		}
 	}
 }
 
-// correct makes memberlist accept a host again that has answered, unless the host does so itself after the first answer.
-func (d *deathChecker) correct(dead deadReport, answers int) {
+// refuteDeath makes memberlist accept a host again that has answered, unless the host does so itself after the first answer.
+func (d *deathChecker) refuteDeath(dead deadReport, answers int) {
 	switch answers {
 	case 1:
 		d.m.stats.falseDeaths.Add(1)
@@ -91,13 +91,13 @@ func (d *deathChecker) correct(dead deadReport, answers int) {
 		d.m.log.Warn("memberlist considers a host dead that answers: its link is bad, or somebody sends false messages", "node", dead.node, "at", dead.addr)
 	}
 	// Repeat it: the call may be lost, or somebody may send another dead message.
-	if answers%pushPullEvery == 2 && ownShare(1, d.m.members.aliveCount()) > 0 {
+	if answers%probesPerPushPull == 2 && dialQuota(1, d.m.members.aliveCount()) > 0 {
 		d.m.joins.pushPull(dead.addr)
 	}
 }
 
-// ask pings a host several times. If it does not answer, stalled reports whether its agent or this one may have had no processor time.
-func (d *deathChecker) ask(dead deadReport) (answered, stalled bool) {
+// pingRepeatedly pings a host several times. If it does not answer, stalled reports whether its agent or this one may have had no processor time.
+func (d *deathChecker) pingRepeatedly(dead deadReport) (answered, stalled bool) {
 	begun := time.Now()
 	answer := make(chan bool, deathPings)
 	for i := range deathPings {
@@ -117,15 +117,15 @@ func (d *deathChecker) ask(dead deadReport) (answered, stalled bool) {
 			}
 			left--
 		case <-late:
-			d.running.Go(func() { accepted.Store(d.accepts(dead)) })
+			d.running.Go(func() { accepted.Store(d.acceptsConnection(dead)) })
 		}
 	}
-	planned := d.m.profile.list().ProbeTimeout + (deathPings-1)*deathPingInterval
-	return false, accepted.Load() || time.Since(begun) > planned+ownStall
+	planned := d.m.profile.newConfig().ProbeTimeout + (deathPings-1)*deathPingInterval
+	return false, accepted.Load() || time.Since(begun) > planned+localStallMargin
 }
 
-// accepts reports whether a host's machine accepts a message. Any will do: the agent need not read it.
-func (d *deathChecker) accepts(dead deadReport) bool {
+// acceptsConnection reports whether a host's machine accepts a message. Any will do: the agent need not read it.
+func (d *deathChecker) acceptsConnection(dead deadReport) bool {
 	to := &memberlist.Node{Name: dead.node, Addr: dead.addr.Addr().AsSlice(), Port: dead.addr.Port()}
 	own := encodeNotice(d.m.roster.noticesOf(d.m.config.Node)[sourceSelf])
 	return d.m.list.SendReliable(to, append([]byte{kindNotices}, own...)) == nil
@@ -137,27 +137,27 @@ func (d *deathChecker) markFailed(dead deadReport) {
 	defer d.m.members.mu.Unlock()
 	if p := d.m.members.hosts[dead.node]; p != nil && p.checkingDeath {
 		p.checkingDeath, p.alive, p.since = false, false, time.Now()
-		d.m.changed()
-		if d.failed++; d.failed == 2 {
-			d.running.Go(d.findMissed)
+		d.m.notifyChanged()
+		if d.recentFailures++; d.recentFailures == 2 {
+			d.running.Go(d.syncMissedFailures)
 		}
 		select {
-		case d.m.joins.failed <- struct{}{}:
+		case d.m.joins.hostFailed <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// findMissed exchanges states with any two hosts that are alive, to find failures that only one side knows. One of the two may be gone as well.
+// syncMissedFailures exchanges states with any two hosts that are alive, to find failures that only one side knows. One of the two may be gone as well.
 // The hosts of a fleet do so at different times.
-func (d *deathChecker) findMissed() {
+func (d *deathChecker) syncMissedFailures() {
 	select {
-	case <-time.After(missedAfter + rand.N(missedAfter/2)):
+	case <-time.After(missedFailuresDelay + rand.N(missedFailuresDelay/2)):
 	case <-d.m.ctx.Done():
 		return
 	}
 	d.m.members.mu.Lock()
-	d.failed = 0
+	d.recentFailures = 0
 	d.m.members.mu.Unlock()
 	others := slices.Collect(maps.Values(d.m.members.aliveHosts())) // in random order
 	for _, addr := range others[:min(len(others), 2)] {
@@ -165,8 +165,8 @@ func (d *deathChecker) findMissed() {
 	}
 }
 
-// failedAt returns the host that is not alive and has signed that it is at an address, or "".
-func (d *deathChecker) failedAt(addr netip.AddrPort) string {
+// failedHostAt returns the host that is not alive and has signed that it is at an address, or "".
+func (d *deathChecker) failedHostAt(addr netip.AddrPort) string {
 	d.m.members.mu.Lock()
 	defer d.m.members.mu.Unlock()
 	for node, p := range d.m.members.hosts {
@@ -177,14 +177,14 @@ func (d *deathChecker) failedAt(addr netip.AddrPort) string {
 	return ""
 }
 
-// revive marks a host alive that answers although memberlist does not accept it. memberlist ignores a host that somebody
+// markAlive marks a host alive that answers although memberlist does not accept it. memberlist ignores a host that somebody
 // declared dead with the highest possible incarnation, until it forgets the host.
-func (d *deathChecker) revive(node string, addr netip.AddrPort) {
+func (d *deathChecker) markAlive(node string, addr netip.AddrPort) {
 	select {
-	case <-time.After(d.m.profile.list().ProbeInterval): // normally memberlist has accepted it by then
+	case <-time.After(d.m.profile.newConfig().ProbeInterval): // normally memberlist has accepted it by then
 	case <-d.m.ctx.Done():
 	}
-	if d.failedAt(addr) != node {
+	if d.failedHostAt(addr) != node {
 		return
 	}
 	if _, err := d.m.Ping(node); err != nil {
@@ -195,8 +195,8 @@ func (d *deathChecker) revive(node string, addr netip.AddrPort) {
 	d.m.members.mu.Lock()
 	defer d.m.members.mu.Unlock()
 	p := d.m.members.hosts[node]
-	if p != nil && !p.alive && p.addr == addr && d.queue(node, p, inFleet) {
+	if p != nil && !p.alive && p.addr == addr && d.enqueue(node, p, inFleet) {
 		p.alive, p.verified, p.since, p.meta.api = true, true, time.Now(), own.API
-		d.m.changed()
+		d.m.notifyChanged()
 	}
 }

@@ -139,7 +139,7 @@ func FuzzAffordable(f *testing.F) {
 		f.Add(append(b, 1, 2, 3))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if err := gossip.Affordable(b); err == nil && b[0] == gossip.MessageUser && len(b) < 13 {
+		if err := gossip.CheckSizes(b); err == nil && b[0] == gossip.MessageUser && len(b) < 13 {
 			t.Fatalf("%x is too short", b)
 		}
 	})

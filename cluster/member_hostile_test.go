@@ -26,7 +26,7 @@ func attacked(t *testing.T, seed uint64, attack func(t *testing.T, f *testFleet,
 		i := f.intruder(1)
 		i.old = hosts[0].roster.missingFrom(nil)
 		for range 3 { // so that they are old
-			if err := hosts[1].m.Raise(); err != nil {
+			if err := hosts[1].m.BumpRosterEntry(); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -312,7 +312,7 @@ func TestThousandsOfNames(t *testing.T) {
 	})
 }
 
-// failedFor measures in how many of many looks a host was not alive for another one.
+// hasBeenFailedFor measures in how many of many looks a host was not alive for another one.
 func failedFor(hosts []*testHost, name string, during time.Duration, every func()) (failed time.Duration) {
 	const step = 20 * time.Millisecond
 	for begun := time.Now(); time.Since(begun) < during; time.Sleep(step) {

@@ -282,7 +282,7 @@ func TestAnOlderCertificateIsPutBack(t *testing.T) {
 		if said < 3 || said > 15 {
 			t.Errorf("it says so %d times in ten minutes", said)
 		}
-		if err := c.m.Raise(); !errors.Is(err, errOlderCertificate) {
+		if err := c.m.BumpRosterEntry(); !errors.Is(err, errOlderCertificate) {
 			t.Errorf("it raises its entry: %v", err)
 		}
 		if hosts[0].roster.Digest() != digest || hosts[0].member(c.name).Fingerprint != newer.self.Fingerprint {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
 	"github.com/picketd/picket/cluster/internal/gossip"
 )
 
@@ -16,16 +17,16 @@ const maxFleetName = 64
 
 // profile holds the time-outs for a kind of network.
 type profile struct {
-	list func() *memberlist.Config
-	// rejoinEvery is the maximum time between two rounds of the rejoin loop; the minimum is half of it.
-	rejoinEvery  time.Duration
-	leaveTimeout time.Duration
+	newConfig func() *memberlist.Config
+	// rejoinInterval is the maximum time between two rounds of the rejoin loop; the minimum is half of it.
+	rejoinInterval time.Duration
+	leaveTimeout   time.Duration
 }
 
 var profiles = map[string]profile{
-	"lan":   {list: lanConfig, rejoinEvery: 4 * time.Second, leaveTimeout: 2 * time.Second},
-	"wan":   {list: memberlist.DefaultWANConfig, rejoinEvery: 15 * time.Second, leaveTimeout: 5 * time.Second},
-	"local": {list: memberlist.DefaultLocalConfig, rejoinEvery: 2 * time.Second, leaveTimeout: time.Second},
+	"lan":   {newConfig: lanConfig, rejoinInterval: 4 * time.Second, leaveTimeout: 2 * time.Second},
+	"wan":   {newConfig: memberlist.DefaultWANConfig, rejoinInterval: 15 * time.Second, leaveTimeout: 5 * time.Second},
+	"local": {newConfig: memberlist.DefaultLocalConfig, rejoinInterval: 2 * time.Second, leaveTimeout: time.Second},
 }
 
 // lanConfig detects a failed host four times as fast as memberlist's default: the deathChecker corrects mistakes.
@@ -56,11 +57,11 @@ func profileOf(name string) (profile, error) {
 // reclaimAfter is how long a host must be failed before another address may take over its name.
 const reclaimAfter = time.Second
 
-func (m *Membership) listConfig() (*memberlist.Config, error) {
-	c := m.profile.list()
+func (m *Membership) memberlistConfig() (*memberlist.Config, error) {
+	c := m.profile.newConfig()
 	c.Name, c.Label = m.config.Node, m.config.Fleet
 	c.UDPBufferSize = gossip.PacketSize
-	c.MetricLabels = m.gossip.labels()
+	c.MetricLabels = m.meter.labels()
 	c.DeadNodeReclaimTime = reclaimAfter
 	// Packets are small, and compressing one takes longer than all else that is done with it. memberlist reads both forms.
 	c.EnableCompression = false
@@ -76,10 +77,10 @@ func (m *Membership) listConfig() (*memberlist.Config, error) {
 	c.BindAddr, c.BindPort = bind.Addr().String(), int(bind.Port())
 	transport := m.config.Gossip.Transport
 	if transport == nil {
-		if err := advertise(c, m.config.Gossip, bind); err != nil {
+		if err := setAdvertiseAddr(c, m.config.Gossip, bind); err != nil {
 			return nil, err
 		}
-		t, err := gossip.Listen(m.ctx, bind, c.Logger, func(bytes int) { m.gossip.add("memberlist.udp.received", float64(bytes)) })
+		t, err := gossip.Listen(m.ctx, bind, c.Logger, func(bytes int) { m.meter.observe("memberlist.udp.received", float64(bytes)) })
 		if err != nil {
 			return nil, fmt.Errorf("cannot listen for other hosts: %w", err)
 		}
@@ -93,8 +94,8 @@ func (m *Membership) listConfig() (*memberlist.Config, error) {
 	return c, nil
 }
 
-// advertise sets the address that other hosts use. memberlist's default is a private address, and fails where there is none.
-func advertise(c *memberlist.Config, config GossipConfig, bind netip.AddrPort) error {
+// setAdvertiseAddr sets the address that other hosts use. memberlist's default is a private address, and fails where there is none.
+func setAdvertiseAddr(c *memberlist.Config, config GossipConfig, bind netip.AddrPort) error {
 	host, port := config.Advertise, bind.Port()
 	if at, err := netip.ParseAddrPort(host); err == nil {
 		host, port = at.Addr().String(), at.Port()

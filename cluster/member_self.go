@@ -19,25 +19,25 @@ type ownNotice struct {
 	last        time.Time
 }
 
-// raisesBeforeBackoff is how many times in a row the entry is raised at once; then the delay doubles from firstRaiseBackoff to
-// maxRaiseBackoff.
+// bumpsBeforeBackoff is how many times in a row the entry is raised at once; then the delay doubles from firstBumpBackoff to
+// maxBumpBackoff.
 const (
-	raisesBeforeBackoff = 3
-	firstRaiseBackoff   = 10 * time.Second
-	maxRaiseBackoff     = 10 * time.Minute
+	bumpsBeforeBackoff = 3
+	firstBumpBackoff   = 10 * time.Second
+	maxBumpBackoff     = 10 * time.Minute
 )
 
-func (d ownNotice) mayRaise(self Signer, now time.Time) bool {
-	if d.count < raisesBeforeBackoff || d.fingerprint != self.Fingerprint {
+func (d ownNotice) canBump(self Signer, now time.Time) bool {
+	if d.count < bumpsBeforeBackoff || d.fingerprint != self.Fingerprint {
 		return true
 	}
-	pause := min(firstRaiseBackoff<<min(d.count-raisesBeforeBackoff, 10), maxRaiseBackoff)
+	pause := min(firstBumpBackoff<<min(d.count-bumpsBeforeBackoff, 10), maxBumpBackoff)
 	return now.Sub(d.last) >= pause
 }
 
-// countRaise records that the entry was raised.
-func (d *ownNotice) countRaise(self Signer, now time.Time) {
-	if now.Sub(d.last) > 2*maxRaiseBackoff || d.fingerprint != self.Fingerprint {
+// recordBump records that the entry was raised.
+func (d *ownNotice) recordBump(self Signer, now time.Time) {
+	if now.Sub(d.last) > 2*maxBumpBackoff || d.fingerprint != self.Fingerprint {
 		d.count = 0
 	}
 	d.count, d.last, d.fingerprint = d.count+1, now, self.Fingerprint
@@ -46,8 +46,8 @@ func (d *ownNotice) countRaise(self Signer, now time.Time) {
 // updateOwnNotice raises this host's roster entry if the roster is wrong about it: the host is new or back, was reaped or admitted,
 // has a new certificate or address, or lost its disk. A deleted host does nothing.
 func (m *Membership) updateOwnNotice() error {
-	m.raising.Lock()
-	defer m.raising.Unlock()
+	m.bumpMu.Lock()
+	defer m.bumpMu.Unlock()
 	if m.leaving.Load() {
 		return nil
 	}
@@ -56,14 +56,14 @@ func (m *Membership) updateOwnNotice() error {
 		return err
 	}
 	now := Notice{Fingerprint: self.Fingerprint, Issued: self.Issued, At: m.members.ownAddress(), API: m.config.API}
-	if !shouldRaise(m.roster.noticesOf(m.config.Node), m.ownNotice.notice, now) || !m.ownNotice.mayRaise(self, time.Now()) {
+	if !needsBump(m.roster.noticesOf(m.config.Node), m.ownNotice.notice, now) || !m.ownNotice.canBump(self, time.Now()) {
 		return nil // the rejoin loop tries again
 	}
-	return m.raise()
+	return m.bumpEntryLocked()
 }
 
-// shouldRaise compares the roster with this host's last notice and with the one it would make now.
-func shouldRaise(w hostNotices, last, now Notice) bool {
+// needsBump compares the roster with this host's last notice and with the one it would make now.
+func needsBump(w hostNotices, last, now Notice) bool {
 	own, d := w[sourceSelf], w[sourceDoors]
 	if d.State == RosterDeleted && d.Entry > 0 && now.Issued <= d.Issued {
 		return false
@@ -73,18 +73,18 @@ func shouldRaise(w hostNotices, last, now Notice) bool {
 		own.Fingerprint != now.Fingerprint || own.At != now.At || own.API != now.API
 }
 
-// Raise gives this host a new roster entry, above all known ones, and gossips it. It returns when the entry is saved.
-func (m *Membership) Raise() error {
-	m.raising.Lock()
-	defer m.raising.Unlock()
-	if err := m.raise(); err != nil {
+// BumpRosterEntry gives this host a new roster entry, above all known ones, and gossips it. It returns when the entry is saved.
+func (m *Membership) BumpRosterEntry() error {
+	m.bumpMu.Lock()
+	defer m.bumpMu.Unlock()
+	if err := m.bumpEntryLocked(); err != nil {
 		return err
 	}
 	return m.roster.saveUnsaved() // the first entry with a new certificate takes effect without the disk
 }
 
-// raise returns errOlderCertificate if this host's certificate is outdated. The caller holds raising.
-func (m *Membership) raise() error {
+// bumpEntryLocked returns errOlderCertificate if this host's certificate is outdated. The caller holds raising.
+func (m *Membership) bumpEntryLocked() error {
 	self, err := m.roster.auth.Self()
 	if err != nil {
 		return err
@@ -93,13 +93,13 @@ func (m *Membership) raise() error {
 	if err != nil && !errors.Is(err, errOlderCertificate) {
 		return err
 	}
-	m.ownNotice.countRaise(self, time.Now())
+	m.ownNotice.recordBump(self, time.Now())
 	if err != nil {
 		return err
 	}
 	m.ownNotice.notice = n
 	m.gossipNotice(n)
-	m.changed()
+	m.notifyChanged()
 	return nil
 }
 
@@ -121,12 +121,12 @@ func (m *Membership) publishState(node string, state RosterState) error {
 		return err
 	}
 	m.gossipNotice(n)
-	m.changed()
+	m.notifyChanged()
 	return nil
 }
 
-// sendToSome sends a notice directly to some hosts, because this host may stop before gossip has spread it.
-func (m *Membership) sendToSome(ctx context.Context, n Notice) {
+// sendToSomePeers sends a notice directly to some hosts, because this host may stop before gossip has spread it.
+func (m *Membership) sendToSomePeers(ctx context.Context, n Notice) {
 	m.gossipNotice(n)
 	message := append([]byte{kindNotices}, encodeNotice(n)...)
 	done := make(chan struct{}, joinsPerRound)
@@ -161,14 +161,14 @@ type incarnation struct {
 	counter   *Counter
 	meta      atomic.Pointer[[]byte] // in this host's alive messages
 
-	mu        sync.Mutex
-	current   uint64
-	freshDisk bool // the agent started with an empty disk and has not received its old incarnation yet
-	raised    bool // the roster entry was raised because others remember an old incarnation
+	mu          sync.Mutex
+	current     uint64
+	freshDisk   bool // the agent started with an empty disk and has not received its old incarnation yet
+	entryBumped bool // the roster entry was raised because others remember an old incarnation
 }
 
-// start starts an incarnation above floor. It is saved before other hosts see it.
-func (i *incarnation) start(floor uint64) error {
+// advanceAbove starts an incarnation above floor. It is saved before other hosts see it.
+func (i *incarnation) advanceAbove(floor uint64) error {
 	next, err := i.counter.NextAbove(floor)
 	if err != nil {
 		return err
@@ -184,8 +184,8 @@ func (i *incarnation) start(floor uint64) error {
 	return nil
 }
 
-// superseded reports whether an incarnation that others remember requires a new one. here tells that it has this host's address.
-func (i *incarnation) superseded(remembered uint64, here bool) bool {
+// isSuperseded reports whether an incarnation that others remember requires a new one. here tells that it has this host's address.
+func (i *incarnation) isSuperseded(remembered uint64, here bool) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return here && remembered > i.current || i.freshDisk && remembered != i.current
@@ -199,7 +199,7 @@ type otherIncarnation struct{ incarnation uint64 }
 func (m *Membership) supersedeIncarnation(o otherIncarnation) error {
 	i := &m.incarnation
 	i.mu.Lock()
-	current, fresh, raised := i.current, i.freshDisk, i.raised
+	current, fresh, bumped := i.current, i.freshDisk, i.entryBumped
 	i.freshDisk = false
 	i.mu.Unlock()
 	if o.incarnation <= current && !fresh {
@@ -210,15 +210,15 @@ func (m *Membership) supersedeIncarnation(o otherIncarnation) error {
 		return errors.New("the incarnation that others report is too high")
 	}
 	m.log.Warn("other hosts remember a different incarnation of this one: its state was lost or is an old copy", "incarnation", o.incarnation)
-	if err := i.start(o.incarnation); err != nil {
+	if err := i.advanceAbove(o.incarnation); err != nil {
 		return err
 	}
-	if !raised {
-		if err := m.Raise(); err != nil {
+	if !bumped {
+		if err := m.BumpRosterEntry(); err != nil {
 			return err
 		}
 		i.mu.Lock()
-		i.raised = true
+		i.entryBumped = true
 		i.mu.Unlock()
 	}
 	m.calls.TryGo(func() error {

@@ -41,9 +41,9 @@ func (m *Membership) Quiet(least time.Duration) map[string]bool {
 	m.members.mu.Lock()
 	defer m.members.mu.Unlock()
 	quiet := map[string]bool{}
-	d := max(least, 2*m.profile.list().ProbeInterval*time.Duration(len(m.members.hosts)))
+	d := max(least, 2*m.profile.newConfig().ProbeInterval*time.Duration(len(m.members.hosts)))
 	for node, p := range m.members.hosts {
-		if p.alive && node != m.config.Node && now.Sub(p.heard) >= d {
+		if p.alive && node != m.config.Node && now.Sub(p.lastContact) >= d {
 			quiet[node] = true
 		}
 	}
@@ -79,7 +79,7 @@ func (m *Membership) Snapshot() Snapshot {
 			i, s.Members = len(s.Members), append(s.Members, Member{Standing: Standing{Node: node}})
 		}
 		member := &s.Members[i]
-		member.Alive, member.Since, member.Heard, member.RTT = p.alive, p.since, p.heard, p.rtt
+		member.Alive, member.Since, member.Heard, member.RTT = p.alive, p.since, p.lastContact, p.rtt
 		member.Gossip, member.API, member.Incarnation, member.Keys = p.addr, p.meta.api, p.meta.incarnation, slices.Clone(p.keys)
 		if node == m.config.Node {
 			member.Heard, member.Keys = time.Now(), m.keys.Fingerprints()
@@ -118,12 +118,12 @@ type Stats struct {
 
 type counters struct {
 	received, dropped, malformed, refusedAlive, conflicts   atomic.Uint64
-	joinsTried, joinsAnswered, failedPlaces, failedCalls    atomic.Uint64
+	joinsTried, joinsAnswered, failedLookups, failedCalls   atomic.Uint64
 	exchanges, keyErrors, stale, badNotices, unsignedNotice atomic.Uint64
-	refusedTraffic, falseDeaths, turnedAway                 atomic.Uint64
+	refusedTraffic, falseDeaths, refusedUnlisted            atomic.Uint64
 }
 
-func (c *counters) refuse(r Refusals) {
+func (c *counters) addRefusals(r Refusals) {
 	c.stale.Add(r.Stale)
 	c.badNotices.Add(r.Malformed)
 	c.unsignedNotice.Add(r.Unsigned)
@@ -133,21 +133,21 @@ func (c *counters) refuse(r Refusals) {
 func (m *Membership) Stats() Stats {
 	c := &m.stats
 	s := Stats{
-		HealthScore: m.list.GetHealthScore(), Queued: m.queues.Waiting(), KeyFingerprints: m.keys.Fingerprints(),
+		HealthScore: m.list.GetHealthScore(), Queued: m.queues.NumQueued(), KeyFingerprints: m.keys.Fingerprints(),
 		RefusedOversize: m.queues.Refused.Load(), DroppedQueued: m.queues.Dropped.Load(),
 		Received: c.received.Load(), DroppedReceived: c.dropped.Load(), Malformed: c.malformed.Load(),
-		RefusedTraffic: c.refusedTraffic.Load(), TurnedAway: c.turnedAway.Load(),
+		RefusedTraffic: c.refusedTraffic.Load(), TurnedAway: c.refusedUnlisted.Load(),
 		RefusedAlive: c.refusedAlive.Load(), Conflicts: c.conflicts.Load(),
 		JoinsTried: c.joinsTried.Load(), JoinsAnswered: c.joinsAnswered.Load(),
-		FailedPlaces: c.failedPlaces.Load(), FailedCalls: c.failedCalls.Load(), FalseDeaths: c.falseDeaths.Load(),
+		FailedPlaces: c.failedLookups.Load(), FailedCalls: c.failedCalls.Load(), FalseDeaths: c.falseDeaths.Load(),
 		Exchanges: c.exchanges.Load(), KeyErrors: c.keyErrors.Load(),
 		Roster: Refusals{Stale: c.stale.Load(), Malformed: c.badNotices.Load(), Unsigned: c.unsignedNotice.Load()},
-		Gossip: m.gossip.read(),
+		Gossip: m.meter.snapshot(),
 	}
 	for _, member := range m.Snapshot().Members {
-		s.Alive += count(member.Alive)
-		s.Listed += count(member.Listed && member.State == RosterMember)
-		s.Missing += count(member.Missing())
+		s.Alive += boolToInt(member.Alive)
+		s.Listed += boolToInt(member.Listed && member.State == RosterMember)
+		s.Missing += boolToInt(member.Missing())
 	}
 	m.incarnation.mu.Lock()
 	defer m.incarnation.mu.Unlock()
@@ -155,7 +155,7 @@ func (m *Membership) Stats() Stats {
 	return s
 }
 
-func count(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}

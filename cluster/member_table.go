@@ -21,7 +21,7 @@ type member struct {
 	// checkingDeath: memberlist considers the host dead, and it still answers pings or is being pinged.
 	checkingDeath bool
 	since         time.Time // last change of alive
-	heard         time.Time
+	lastContact   time.Time
 	rtt           time.Duration
 	keys          []string
 }
@@ -71,8 +71,8 @@ func (t *memberTable) aliveHosts() map[string]netip.AddrPort {
 	return all
 }
 
-// addresses returns the last known addresses of the other hosts.
-func (t *memberTable) addresses() map[string]netip.AddrPort {
+// knownAddresses returns the last known addresses of the other hosts.
+func (t *memberTable) knownAddresses() map[string]netip.AddrPort {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := map[string]netip.AddrPort{}
@@ -84,25 +84,25 @@ func (t *memberTable) addresses() map[string]netip.AddrPort {
 	return all
 }
 
-// find returns the hosts that match. match is called with mu held.
-func (t *memberTable) find(match func(*member) bool) (all []failure) {
+// findHosts returns the hosts that match. match is called with mu held.
+func (t *memberTable) findHosts(match func(*member) bool) (all []hostState) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for node, p := range t.hosts {
 		if match(p) {
-			all = append(all, failure{node, p.addr, p.since})
+			all = append(all, hostState{node, p.addr, p.since})
 		}
 	}
 	return all
 }
 
 // failedWithin returns the hosts that failed less than d ago.
-func (t *memberTable) failedWithin(d time.Duration) []failure {
-	return t.find(func(p *member) bool { return !p.alive && p.addr.IsValid() && time.Since(p.since) < d })
+func (t *memberTable) failedWithin(d time.Duration) []hostState {
+	return t.findHosts(func(p *member) bool { return !p.alive && p.addr.IsValid() && time.Since(p.since) < d })
 }
 
-// vacant returns those of the sorted addresses at which neither this host is nor one that is alive.
-func (t *memberTable) vacant(addresses []netip.AddrPort) []netip.AddrPort {
+// unusedAddresses returns those of the sorted addresses at which neither this host is nor one that is alive.
+func (t *memberTable) unusedAddresses(addresses []netip.AddrPort) []netip.AddrPort {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	remove := func(addr netip.AddrPort) {
@@ -128,16 +128,16 @@ func (t *memberTable) ownAddress() netip.AddrPort {
 	return t.self
 }
 
-// failedFor reports whether a host has been failed for d.
-func (t *memberTable) failedFor(node string, d time.Duration) bool {
+// hasBeenFailedFor reports whether a host has been failed for d.
+func (t *memberTable) hasBeenFailedFor(node string, d time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.hosts[node]
 	return p != nil && !p.alive && time.Since(p.since) >= d
 }
 
-// expect adds the members that were never seen: they count as failed from now on.
-func (t *memberTable) expect(roster []Standing) {
+// addUnseenMembers adds the members that were never seen: they count as failed from now on.
+func (t *memberTable) addUnseenMembers(roster []Standing) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, s := range roster {
@@ -147,7 +147,7 @@ func (t *memberTable) expect(roster []Standing) {
 	}
 }
 
-func (t *memberTable) stillChecking(d deadReport) bool {
+func (t *memberTable) isCheckingDeath(d deadReport) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.hosts[d.node]
@@ -170,20 +170,20 @@ func (t *memberTable) admitUnlisted(node string, now time.Time) error {
 	return nil
 }
 
-// lacksNotice reports whether the notice of a host that is alive is overdue.
-func (t *memberTable) lacksNotice() bool {
+// hasOverdueNotice reports whether the notice of a host that is alive is overdue.
+func (t *memberTable) hasOverdueNotice() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for node := range t.unlisted {
-		if p := t.hosts[node]; p != nil && p.alive && time.Since(p.since) > noticeDue && time.Since(p.since) < noticeGivenUp {
+		if p := t.hosts[node]; p != nil && p.alive && time.Since(p.since) > noticeGracePeriod && time.Since(p.since) < noticeTimeout {
 			return true
 		}
 	}
 	return false
 }
 
-// restore adds the hosts known before the restart, so that they count as failed until they are heard.
-func (t *memberTable) restore(known map[string]netip.AddrPort, roster *Roster) {
+// addKnownHosts adds the hosts known before the restart, so that they count as failed until they are heard.
+func (t *memberTable) addKnownHosts(known map[string]netip.AddrPort, roster *Roster) {
 	now := time.Now()
 	for node, addr := range known {
 		if _, listed := roster.Standing(node); listed && node != t.node {

@@ -282,11 +282,11 @@ func TestTrap9AFewAreJoinedAtOnce(t *testing.T) {
 			seeds = append(seeds, &testHost{name: fmt.Sprint("s", i), host: f.net.Host(fmt.Sprint("s", i))}) // nobody is there yet
 		}
 		a := f.add("a", seeds...)
-		time.Sleep(a.m.profile.rejoinEvery) // it calls more often at first
+		time.Sleep(a.m.profile.rejoinInterval) // it calls more often at first
 		most := uint64(0)
 		for range 60 {
 			before := a.m.Stats().JoinsTried
-			time.Sleep(a.m.profile.rejoinEvery/2 - time.Millisecond)
+			time.Sleep(a.m.profile.rejoinInterval/2 - time.Millisecond)
 			most = max(most, a.m.Stats().JoinsTried-before)
 		}
 		if most == 0 || most > joinsPerRound {

@@ -64,7 +64,7 @@ const (
 	sourceReaper // doors, when the host is lost for long
 	sourceDoors
 	sourceFormer
-	sources
+	sourceCount
 )
 
 // source returns sourceSelf for all notices of the host itself: hostNotices finds the former ones.
@@ -95,7 +95,7 @@ func (n Notice) supersedesOwn(o Notice) bool {
 }
 
 // hostNotices holds the highest notice about a host from each source. Entry 0 means none.
-type hostNotices [sources]Notice
+type hostNotices [sourceCount]Notice
 
 // merge adds a notice. It is pure, commutative, associative and idempotent.
 func (w hostNotices) merge(n Notice) (hostNotices, bool) {
@@ -119,10 +119,10 @@ func (w hostNotices) mergeSelf(n Notice) (hostNotices, bool) {
 	switch {
 	case n.supersedesOwn(self):
 		w[sourceSelf] = n
-		if self.higherFormer(former) {
+		if self.higherThanFormer(former) {
 			w[sourceFormer] = self
 		}
-	case n.higherFormer(former) && n.standing().Compare(self.standing()) > 0:
+	case n.higherThanFormer(former) && n.standing().Compare(self.standing()) > 0:
 		w[sourceFormer] = n
 	default:
 		return w, false
@@ -135,8 +135,8 @@ func (w hostNotices) mergeSelf(n Notice) (hostNotices, bool) {
 
 func (n Notice) standing() Standing { return Standing{Entry: n.Entry, State: n.State} }
 
-// higherFormer orders notices with former certificates: by entry and state, then by certificate.
-func (n Notice) higherFormer(o Notice) bool {
+// higherThanFormer orders notices with former certificates: by entry and state, then by certificate.
+func (n Notice) higherThanFormer(o Notice) bool {
 	if c := n.standing().Compare(o.standing()); c != 0 {
 		return c > 0
 	}
@@ -176,29 +176,29 @@ func (s Standing) Compare(o Standing) int {
 func (w hostNotices) standing(node string) Standing {
 	s := Standing{Node: node, Fingerprint: w[sourceSelf].Fingerprint}
 	for v, n := range w {
-		if v == sourceFormer && w.formerRefused() {
+		if v == sourceFormer && w.isFormerRefused() {
 			continue
 		}
 		if n.Entry > 0 && n.State != RosterDeleted && s.Compare(n.standing()) < 0 {
 			s.Entry, s.State = n.Entry, n.State
 		}
 	}
-	if d := w[sourceDoors]; d.State == RosterDeleted && w.deletionHolds() {
+	if d := w[sourceDoors]; d.State == RosterDeleted && w.isDeletionInEffect() {
 		s.Entry, s.State, s.Fingerprint = max(s.Entry, d.Entry), RosterDeleted, d.Fingerprint
 	}
 	return s
 }
 
-func (w hostNotices) deletionHolds() bool {
+func (w hostNotices) isDeletionInEffect() bool {
 	self, d := w[sourceSelf], w[sourceDoors]
 	return self.Entry <= d.Entry || self.Issued <= d.Issued
 }
 
-// formerRefused reports whether the former notice was signed with a certificate that was refused by a deletion, and the host has
+// isFormerRefused reports whether the former notice was signed with a certificate that was refused by a deletion, and the host has
 // returned with a newer one.
-func (w hostNotices) formerRefused() bool {
+func (w hostNotices) isFormerRefused() bool {
 	d := w[sourceDoors]
-	return d.State == RosterDeleted && !w.deletionHolds() && w[sourceFormer].Issued <= d.Issued
+	return d.State == RosterDeleted && !w.isDeletionInEffect() && w[sourceFormer].Issued <= d.Issued
 }
 
 // Bounds of a notice's fields. A DNS name has at most 253 bytes, an ed25519 host certificate about 500.
@@ -209,8 +209,8 @@ const (
 	maxSignatureLength  = 128
 )
 
-// check refuses notices that no host can have made, whoever signed them. known is the highest known entry.
-func (n Notice) check(known uint64) error {
+// validate refuses notices that no host can have made, whoever signed them. known is the highest known entry.
+func (n Notice) validate(known uint64) error {
 	switch {
 	case n.Node == "" || len(n.Node) > maxNameLength || n.By == "" || len(n.By) > maxNameLength:
 		return errors.New("it has no name, or one that is too long")
@@ -301,15 +301,15 @@ func appendNotice(b []byte, n Notice) []byte {
 	return wire.AppendBytes(b[:fields], slices.Clone(b[fields:]))
 }
 
-// takeNotice reads one notice and leaves the rest. The notice shares no memory with its source. It returns a newerError if only
+// readNotice reads one notice and leaves the rest. The notice shares no memory with its source. It returns a newerError if only
 // this notice cannot be read.
-func takeNotice(r *wire.Reader) (Notice, error) {
+func readNotice(r *wire.Reader) (Notice, error) {
 	format := r.Take(1)
 	if r.Failed {
 		return Notice{}, errors.New("the notice is cut off")
 	}
 	if format[0] == noticeFormat {
-		return takeFields(r, false)
+		return readNoticeFields(r, false)
 	}
 	unread := fmt.Errorf("the notice has format %d", format[0])
 	if format[0] < noticeFormat {
@@ -322,14 +322,14 @@ func takeNotice(r *wire.Reader) (Notice, error) {
 	case format[0] > noticeFormatExtended:
 		return Notice{}, &newerError{what: unread.Error()}
 	}
-	n, err := takeFields(framed, true)
+	n, err := readNoticeFields(framed, true)
 	if err == nil && len(framed.Rest) > 0 {
 		err = errors.New("the notice has the wrong length")
 	}
 	return n, err
 }
 
-func takeFields(r *wire.Reader, extended bool) (Notice, error) {
+func readNoticeFields(r *wire.Reader, extended bool) (Notice, error) {
 	state := r.Take(1)
 	if r.Failed {
 		return Notice{}, errors.New("the notice is cut off")
@@ -354,7 +354,7 @@ func takeFields(r *wire.Reader, extended bool) (Notice, error) {
 func decodeNotices(b []byte) (notices []Notice, unread uint64, err error) {
 	r := &wire.Reader{Rest: b}
 	for len(r.Rest) > 0 {
-		n, err := takeNotice(r)
+		n, err := readNotice(r)
 		if newer := (*newerError)(nil); errors.As(err, &newer) {
 			unread++
 			continue

@@ -11,54 +11,54 @@ import (
 
 // RefuseSigners sets the function that returns why notices about other hosts are refused from a signer, or nil. All hosts must agree about
 // that. Call it before the first merge.
-func (r *Roster) RefuseSigners(refuse func(Signer) error) { r.refuse = refuse }
+func (r *Roster) RefuseSigners(refuse func(Signer) error) { r.checkDoor = refuse }
 
-// signerRefused reports whether a notice is a door's, and the door's certificate is refused.
-func (r *Roster) signerRefused(n Notice) bool {
-	if r.refuse == nil || n.source() == sourceSelf {
+// isSignerRefused reports whether a notice is a door's, and the door's certificate is refused.
+func (r *Roster) isSignerRefused(n Notice) bool {
+	if r.checkDoor == nil || n.source() == sourceSelf {
 		return false
 	}
 	by, err := r.auth.Whose(n.Credential)
-	return err != nil || r.refuse(by) != nil
+	return err != nil || r.checkDoor(by) != nil
 }
 
-// mergeSaidAgain replaces a notice whose signer is refused by one that says the same.
-func (r *Roster) mergeSaidAgain(w hostNotices, n Notice) (hostNotices, bool) {
+// mergeResigned replaces a notice whose signer is refused by one that says the same.
+func (r *Roster) mergeResigned(w hostNotices, n Notice) (hostNotices, bool) {
 	v := n.source()
-	if v == sourceSelf || !w[v].saysTheSame(n) || !r.signerRefused(w[v]) {
+	if v == sourceSelf || !w[v].hasSameContent(n) || !r.isSignerRefused(w[v]) {
 		return w, false
 	}
 	w[v] = n
 	return w, true
 }
 
-func (n Notice) saysTheSame(o Notice) bool {
+func (n Notice) hasSameContent(o Notice) bool {
 	return n.Entry == o.Entry && n.State == o.State && n.Fingerprint == o.Fingerprint && n.Issued == o.Issued
 }
 
-// sayAgain signs the notices whose signers are refused with this host's certificate, at most maxRelayed of them. It returns them, saved.
+// resignNotices signs the notices whose signers are refused with this host's certificate, at most maxRelayed of them. It returns them, saved.
 // If there are any, it first asks whether it is this host's turn.
-func (r *Roster) sayAgain(turn func() bool) ([]Notice, error) {
+func (r *Roster) resignNotices(isElected func() bool) ([]Notice, error) {
 	self, err := r.auth.Self()
-	if err != nil || r.refuse == nil || !self.Door || r.refuse(self) != nil {
+	if err != nil || r.checkDoor == nil || !self.Door || r.checkDoor(self) != nil {
 		return nil, err
 	}
 	r.writing.Lock()
 	defer r.writing.Unlock()
-	var said []Notice
+	var resigned []Notice
 	for node, notices := range r.byDoors { // show changes it, with writing held
 		for _, n := range notices {
-			if node != self.Node && len(said) < maxRelayed && r.signerRefused(n) {
-				said = append(said, n)
+			if node != self.Node && len(resigned) < maxRelayed && r.isSignerRefused(n) {
+				resigned = append(resigned, n)
 			}
 		}
 	}
-	if len(said) == 0 || !turn() {
+	if len(resigned) == 0 || !isElected() {
 		return nil, nil
 	}
 	changes := map[string]hostNotices{}
-	for i := range said {
-		n := &said[i]
+	for i := range resigned {
+		n := &resigned[i]
 		n.Signature, err = r.auth.Sign(func(s Signer, credential []byte) []byte {
 			n.By, n.Credential = s.Node, credential
 			return n.signedMessage(r.fleet)
@@ -73,13 +73,13 @@ func (r *Roster) sayAgain(turn func() bool) ([]Notice, error) {
 		w[n.source()] = *n
 		changes[n.Node] = w
 	}
-	return said, r.commit(changes)
+	return resigned, r.commit(changes)
 }
 
-// sayAgain has one door of the fleet do so now and then. The doors draw lots: plain hosts do not count, or a new host of a large fleet would
+// resignNotices has one door of the fleet do so now and then. The doors draw lots: plain hosts do not count, or a new host of a large fleet would
 // learn of a deletion hours late.
-func (m *Membership) sayAgain() {
-	said, err := m.roster.sayAgain(func() bool {
+func (m *Membership) resignNotices() {
+	resigned, err := m.roster.resignNotices(func() bool {
 		doors := 1
 		for node := range m.members.aliveHosts() {
 			if m.roster.IsDoor(node) {
@@ -92,10 +92,10 @@ func (m *Membership) sayAgain() {
 		m.log.Error("cannot sign the notices of other doors anew", "error", err)
 		return
 	}
-	for _, n := range said {
+	for _, n := range resigned {
 		m.gossipNotice(n)
 	}
-	if len(said) > 0 {
-		m.changed()
+	if len(resigned) > 0 {
+		m.notifyChanged()
 	}
 }

@@ -50,7 +50,7 @@ type Peers struct {
 	trust  *certificates
 
 	mu         sync.Mutex
-	used       *pki.Identity // of the open connections
+	identity   *pki.Identity // of the open connections
 	identities int           // number of identities so far
 }
 
@@ -61,7 +61,7 @@ func NewPeers(config PeersConfig) *Peers {
 	}
 	p := &Peers{config: config, trust: &certificates{identity: config.Identity, trusted: map[[sha256.Size]byte]trusted{}}}
 	p.http = &http.Transport{
-		DialTLSContext: p.dial, MaxIdleConnsPerHost: idlePerHost, IdleConnTimeout: peerIdleTimeout, DisableCompression: true,
+		DialTLSContext: p.dialTLS, MaxIdleConnsPerHost: idlePerHost, IdleConnTimeout: peerIdleTimeout, DisableCompression: true,
 		ForceAttemptHTTP2: false, MaxResponseHeaderBytes: 64 << 10,
 	}
 	return p
@@ -142,9 +142,9 @@ func (t peerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func (p *Peers) currentIdentity() int {
 	id := p.config.Identity()
 	p.mu.Lock()
-	changed := p.used != id
+	changed := p.identity != id
 	if changed {
-		p.used = id
+		p.identity = id
 		p.identities++
 	}
 	identities := p.identities
@@ -155,8 +155,8 @@ func (p *Peers) currentIdentity() int {
 	return identities
 }
 
-// dial connects to the node in the URL's host.
-func (p *Peers) dial(ctx context.Context, network, hostPort string) (net.Conn, error) {
+// dialTLS connects to the node in the URL's host.
+func (p *Peers) dialTLS(ctx context.Context, network, hostPort string) (net.Conn, error) {
 	node, _, err := net.SplitHostPort(hostPort)
 	if err != nil {
 		return nil, err
@@ -224,7 +224,7 @@ func (e *refusedError) Error() string { return e.text }
 
 // post sends a message to a host and returns its answer, of at most limit bytes.
 func (p *Peers) post(ctx context.Context, node, path string, body []byte, limit int64) ([]byte, error) {
-	answer, _, err := p.send(ctx, node, peerRequest{path: path, body: body, limit: limit})
+	answer, _, err := p.doRequest(ctx, node, peerRequest{path: path, body: body, limit: limit})
 	return answer, err
 }
 
@@ -236,8 +236,8 @@ type peerRequest struct {
 	limit  int64 // of the answer, in bytes
 }
 
-// send is post with headers.
-func (p *Peers) send(ctx context.Context, node string, req peerRequest) ([]byte, http.Header, error) {
+// doRequest is post with headers.
+func (p *Peers) doRequest(ctx context.Context, node string, req peerRequest) ([]byte, http.Header, error) {
 	t, err := p.Transport(node)
 	if err != nil {
 		return nil, nil, err

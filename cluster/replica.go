@@ -218,7 +218,7 @@ func (s statusReplica) view(f func(*merkle.Tree)) {
 }
 
 func (s statusReplica) records(keys []string, _ Signer) iter.Seq2[string, []byte] {
-	return s.statuses.records(keys)
+	return s.statuses.encodeRecords(keys)
 }
 
 func (s statusReplica) merge(from string, records []wire.Record, allowed int) (m mergeResult) {
@@ -234,7 +234,7 @@ func (s statusReplica) merge(from string, records []wire.Record, allowed int) (m
 		}
 		statuses = append(statuses, st)
 	}
-	changed, refused, err := s.statuses.merge(statuses, allowed)
+	changed, refused, err := s.statuses.mergeLimited(statuses, allowed)
 	for _, st := range changed {
 		m.changed = append(m.changed, st.id().key())
 	}

@@ -12,9 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/picketd/picket/cluster/internal/merkle"
 	"github.com/picketd/picket/cluster/internal/wire"
-	"golang.org/x/sync/errgroup"
 )
 
 // The replicated sets, as numbered in messages.
@@ -98,7 +99,7 @@ func StartReplication(config ReplicationConfig) *Replication {
 		moved: config.Membership.roster.watch(), contents: contents{wanted: map[string]*wantedContent{}, more: make(chan struct{}, 1), fewer: make(chan struct{})},
 	}
 	r.monitor.links.r, r.monitor.joins.r, r.monitor.objects.r = r, r, r
-	r.monitor.links.due = time.Now().Add(checkEvery/4 + rand.N(checkEvery/2))
+	r.monitor.links.nextCheck = time.Now().Add(linkCheckInterval/4 + rand.N(linkCheckInterval/2))
 	r.sets[setObjects], r.sets[setStatuses] = objectReplica{config.Store}, statusReplica{config.Statuses}
 	config.Statuses.refreshTree(slices.Values([]string{config.Node})) // it may have spoken before it was in the roster
 	r.refreshSets(true)
@@ -210,7 +211,7 @@ func (r *Replication) renewStatuses() {
 // refreshSets updates which elements other hosts accept, and broadcasts the digests if that has changed. That depends on the roster.
 // Certificates also expire, and authorities are replaced; so all objects are looked at now and then.
 func (r *Replication) refreshSets(all bool) {
-	before, moved := r.sets.digest(), r.moved.take()
+	before, moved := r.sets.digest(), r.moved.drain()
 	r.config.Statuses.refreshTree(maps.Keys(moved))
 	if all {
 		moved = nil
@@ -267,7 +268,7 @@ func (r *Replication) call(ctx context.Context, node, path string, body []byte, 
 	answer, err := r.callWith(ctx, node, peerRequest{path: path, body: body, limit: limit})
 	if err != nil && !isBusy(err) && !errors.Is(err, context.Canceled) {
 		r.monitor.links.suspects.Fail(node, "", time.Now())
-		wake(r.config.Membership.review)
+		wake(r.config.Membership.reviewHealth)
 	}
 	return answer, err
 }
@@ -277,7 +278,7 @@ func (r *Replication) callWith(ctx context.Context, node string, req peerRequest
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	r.stats.sent.Add(uint64(len(req.body)))
-	answer, header, err := r.config.Peers.send(ctx, node, req)
+	answer, header, err := r.config.Peers.doRequest(ctx, node, req)
 	if header.Get(headerUnknown) != "" {
 		r.config.Membership.joins.unaware.Store(new(node))
 	}

@@ -10,8 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/picketd/picket/cluster/internal/wire"
 	"go.etcd.io/bbolt"
+
+	"github.com/picketd/picket/cluster/internal/wire"
 )
 
 var bucketRoster = []byte("roster") // source 1, node -> notice, checksum 4
@@ -27,12 +28,12 @@ type Roster struct {
 	db    *bbolt.DB
 	fleet string
 	auth  Authenticator
-	// refuse returns why a door's notices are refused; see RefuseSigners.
-	refuse func(Signer) error
+	// checkDoor returns why a door's notices are refused; see RefuseSigners.
+	checkDoor func(Signer) error
 
-	writing sync.Mutex // held during a whole change; taken before mu
-	at      netip.AddrPort
-	api     string // at and api are this host's addresses; guarded by writing
+	writing    sync.Mutex // held during a whole change; taken before mu
+	gossipAddr netip.AddrPort
+	api        string // at and api are this host's addresses; guarded by writing
 	// onDisk has the saved notices of the hosts whose current ones are only in memory; guarded by writing.
 	onDisk map[string]hostNotices
 
@@ -75,7 +76,7 @@ func OpenRoster(db *bbolt.DB, fleet string, auth Authenticator) (*Roster, error)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the roster in %s: %w", db.Path(), err)
 	}
-	r.show(hosts)
+	r.applyChanges(hosts)
 	return r, nil
 }
 
@@ -92,27 +93,27 @@ func decodeStored(key, b []byte) (Notice, error) {
 		return Notice{}, errors.New("its checksum is wrong")
 	}
 	r := &wire.Reader{Rest: b[:end]}
-	n, err := takeNotice(r)
+	n, err := readNotice(r)
 	if err == nil && len(r.Rest) > 0 {
 		err = errors.New("there is data after the notice")
 	}
 	return n, err
 }
 
-// mergedAtOnce is how many notices, or statuses, are merged before others can use the roster, or change the statuses.
-const mergedAtOnce = 128
+// mergeBatchSize is how many notices, or statuses, are merged before others can use the roster, or change the statuses.
+const mergeBatchSize = 128
 
 // Merge merges notices of other hosts. changed lists the new ones, which are in effect and should be passed on; refused counts the
 // invalid and the known ones. After an error, only the notices that refuse certificates may have been merged.
 func (r *Roster) Merge(notices []Notice) (changed []Notice, refused Refusals, err error) {
-	for part := range slices.Chunk(notices, mergedAtOnce) {
-		added, failed := r.mergeSome(part, &refused)
+	for part := range slices.Chunk(notices, mergeBatchSize) {
+		added, failed := r.mergeBatch(part, &refused)
 		changed, err = append(changed, added...), cmp.Or(err, failed)
 	}
 	return changed, refused, err
 }
 
-func (r *Roster) mergeSome(notices []Notice, refused *Refusals) (changed []Notice, err error) {
+func (r *Roster) mergeBatch(notices []Notice, refused *Refusals) (changed []Notice, err error) {
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	changes := map[string]hostNotices{}
@@ -137,15 +138,15 @@ func (r *Roster) mergeSome(notices []Notice, refused *Refusals) (changed []Notic
 
 // mergeVerified merges a notice if its signature is valid. It checks new ones only.
 func (r *Roster) mergeVerified(w hostNotices, n Notice, refused *Refusals) (hostNotices, bool) {
-	if err := n.check(w.highestEntry()); err != nil {
+	if err := n.validate(w.highestEntry()); err != nil {
 		refused.Malformed++
 		return w, false
 	}
 	merged, added := w.merge(n)
 	if !added {
-		merged, added = r.mergeSaidAgain(w, n)
+		merged, added = r.mergeResigned(w, n)
 	}
-	if !added || r.signerRefused(n) {
+	if !added || r.isSignerRefused(n) {
 		refused.Stale++
 		return w, false
 	}
@@ -168,7 +169,7 @@ func (r *Roster) commit(changes map[string]hostNotices) error {
 	}
 	switch err := r.save(changes); {
 	case err == nil:
-		r.show(changes)
+		r.applyChanges(changes)
 	case !r.applyUnsaved(changes):
 		return err
 	}
@@ -226,7 +227,7 @@ func (r *Roster) Say(node string, state RosterState) (Notice, error) {
 		self, n.By, n.Credential = s, s.Node, credential
 		switch {
 		case n.source() == sourceSelf:
-			n.Fingerprint, n.Issued, n.At, n.API = s.Fingerprint, s.Issued, r.at, r.api
+			n.Fingerprint, n.Issued, n.At, n.API = s.Fingerprint, s.Issued, r.gossipAddr, r.api
 			n.Entry++
 		case state == RosterMember:
 			n.Entry++
@@ -237,7 +238,7 @@ func (r *Roster) Say(node string, state RosterState) (Notice, error) {
 	})
 	if err == nil {
 		n.Signature = signature
-		err = errors.Join(n.check(w.highestEntry()), n.checkSigner(self))
+		err = errors.Join(n.validate(w.highestEntry()), n.checkSigner(self))
 	}
 	if err == nil && n.source() == sourceSelf && n.Issued < w[sourceSelf].Issued {
 		err = errOlderCertificate
@@ -256,12 +257,12 @@ func (r *Roster) Say(node string, state RosterState) (Notice, error) {
 func (r *Roster) setAddress(at netip.AddrPort, api string) {
 	r.writing.Lock()
 	defer r.writing.Unlock()
-	r.at, r.api = at, api
+	r.gossipAddr, r.api = at, api
 }
 
 // Refused reports whether a deletion refuses a host's certificate, given the start of its validity.
 func (r *Roster) Refused(node string, issued time.Time) bool {
-	d := r.notice(node, sourceDoors)
+	d := r.noticeFrom(node, sourceDoors)
 	return d != nil && d.State == RosterDeleted && issued.Unix() <= d.Issued
 }
 
@@ -271,7 +272,7 @@ func (r *Roster) Damaged() []error { return r.damaged }
 // encodeSummary returns the IDs of all notices. Another host uses them to find out what this one lacks.
 func (r *Roster) encodeSummary() []byte {
 	var b []byte
-	for n := range r.kept() {
+	for n := range r.allNotices() {
 		b = append(b, n.id[:]...)
 	}
 	return b
@@ -280,7 +281,7 @@ func (r *Roster) encodeSummary() []byte {
 // missingFrom returns the notices that are not in a host's summary.
 func (r *Roster) missingFrom(has map[noticeID]bool) []Notice {
 	var missing []Notice
-	for n := range r.kept() {
+	for n := range r.allNotices() {
 		if !has[n.id] {
 			missing = append(missing, n.Notice)
 		}

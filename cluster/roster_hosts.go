@@ -11,10 +11,10 @@ import (
 // rosterHost is what the roster has of one host. It never changes: the next one replaces it.
 type rosterHost struct {
 	standing Standing
-	notices  []keptNotice // by source
+	notices  []storedNotice // by source
 }
 
-type keptNotice struct {
+type storedNotice struct {
 	Notice
 	id     noticeID
 	source int
@@ -31,14 +31,14 @@ func (r *Roster) newHost(node string, w hostNotices) *rosterHost {
 			n.By = node // most notices name one host, whose name is kept once
 		}
 		n.Credential = shareCredential(r.auth, n.Credential)
-		h.notices = append(h.notices, keptNotice{Notice: n, id: id, source: source})
+		h.notices = append(h.notices, storedNotice{Notice: n, id: id, source: source})
 	}
 	h.notices = slices.Clip(h.notices)
 	return h
 }
 
-// from returns the notice of a source, or nil.
-func (h *rosterHost) from(source int) *Notice {
+// noticeFrom returns the notice of a source, or nil.
+func (h *rosterHost) noticeFrom(source int) *Notice {
 	if h != nil {
 		for i := range h.notices {
 			if h.notices[i].source == source {
@@ -49,8 +49,8 @@ func (h *rosterHost) from(source int) *Notice {
 	return nil
 }
 
-// show shows changed hosts to readers.
-func (r *Roster) show(changes map[string]hostNotices) {
+// applyChanges shows changed hosts to readers.
+func (r *Roster) applyChanges(changes map[string]hostNotices) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.version++
@@ -75,18 +75,20 @@ func (r *Roster) show(changes map[string]hostNotices) {
 	}
 }
 
-func (r *Roster) host(node string) *rosterHost {
+func (r *Roster) hostByName(node string) *rosterHost {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.hosts[node]
 }
 
-// notice returns the notice about a host from a source, or nil. Callers must not change it.
-func (r *Roster) notice(node string, source int) *Notice { return r.host(node).from(source) }
+// noticeFrom returns the notice about a host from a source, or nil. Callers must not change it.
+func (r *Roster) noticeFrom(node string, source int) *Notice {
+	return r.hostByName(node).noticeFrom(source)
+}
 
 // noticesOf returns all notices about a host.
 func (r *Roster) noticesOf(node string) (w hostNotices) {
-	if h := r.host(node); h != nil {
+	if h := r.hostByName(node); h != nil {
 		for _, n := range h.notices {
 			w[n.source] = n.Notice
 		}
@@ -96,7 +98,7 @@ func (r *Roster) noticesOf(node string) (w hostNotices) {
 
 // Standing returns a host's state, or false if it was never in the fleet.
 func (r *Roster) Standing(node string) (Standing, bool) {
-	if h := r.host(node); h != nil {
+	if h := r.hostByName(node); h != nil {
 		return h.standing, true
 	}
 	return Standing{}, false
@@ -105,7 +107,7 @@ func (r *Roster) Standing(node string) (Standing, bool) {
 // inFleet reports whether a host is a member, or reaped. Hosts that only gossip do not count: anyone with the gossip key can invent
 // names.
 func (r *Roster) inFleet(node string) bool {
-	h := r.host(node)
+	h := r.hostByName(node)
 	return h != nil && h.standing.State < RosterLeft
 }
 
@@ -120,12 +122,12 @@ func (r *Roster) All() []Standing {
 	return all
 }
 
-// kept iterates over all notices, sorted by node and source.
-func (r *Roster) kept() iter.Seq[*keptNotice] {
+// allNotices iterates over all notices, sorted by node and source.
+func (r *Roster) allNotices() iter.Seq[*storedNotice] {
 	r.mu.RLock()
 	hosts := slices.Clone(r.sorted)
 	r.mu.RUnlock()
-	return func(yield func(*keptNotice) bool) {
+	return func(yield func(*storedNotice) bool) {
 		for _, h := range hosts {
 			for i := range h.notices {
 				if !yield(&h.notices[i]) {
@@ -153,7 +155,7 @@ func (r *Roster) Digest() [32]byte {
 	}
 	sum := sha256.New()
 	var b []byte
-	for n := range r.kept() {
+	for n := range r.allNotices() {
 		b = appendNotice(b[:0], n.Notice)
 		sum.Write(b)
 	}
@@ -192,8 +194,8 @@ func (c *changedHosts) add(node string) {
 	c.nodes[node] = true
 }
 
-// take returns the hosts that have changed since the last call.
-func (c *changedHosts) take() map[string]bool {
+// drain returns the hosts that have changed since the last call.
+func (c *changedHosts) drain() map[string]bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	nodes := c.nodes

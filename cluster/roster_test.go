@@ -8,10 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/cluster/internal/gossip"
-	"github.com/picketd/picket/cluster/pki"
 	"go.etcd.io/bbolt"
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/cluster/internal/gossip"
+	"github.com/picketd/picket/cluster/pki"
 )
 
 func openRosterDB(t testing.TB) *bbolt.DB {
@@ -156,7 +157,7 @@ func TestRosterOnlyGrows(t *testing.T) {
 			before, after := w.standing("a"), next.standing("a")
 			ended := before.State == RosterDeleted && after.State != RosterDeleted
 			// Whoever has the certificate with which the host was deleted can take it down to its own newest word, and no further.
-			stolen := next.formerRefused() && after.Compare(next[sourceSelf].standing()) >= 0
+			stolen := next.isFormerRefused() && after.Compare(next[sourceSelf].standing()) >= 0
 			if after.Entry < before.Entry && !stolen || after.Compare(before) < 0 && !ended && !stolen {
 				t.Fatalf("%+v came after %+v", after, before)
 			}

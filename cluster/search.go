@@ -9,57 +9,57 @@ import (
 )
 
 const (
-	// searchFor is how long a failed host is searched for: most that come back at all do so soon. After that the rejoin loop finds it.
-	searchFor = time.Minute
-	// searchEvery is the maximum time between two rounds of pings; the minimum is half of it.
-	searchEvery = 200 * time.Millisecond
-	// fewLost is how many failed hosts are called one by one. Each call exchanges the states of the whole fleet.
-	fewLost = 8
+	// fastRejoinWindow is how long a failed host is searched for: most that come back at all do so soon. After that the rejoin loop finds it.
+	fastRejoinWindow = time.Minute
+	// fastRejoinInterval is the maximum time between two rounds of pings; the minimum is half of it.
+	fastRejoinInterval = 200 * time.Millisecond
+	// maxIndividualRejoins is how many failed hosts are called one by one. Each call exchanges the states of the whole fleet.
+	maxIndividualRejoins = 8
 )
 
-// failure is that a host failed at some time.
-type failure struct {
-	node string
-	addr netip.AddrPort
-	at   time.Time
+// hostState is that a host failed at some time.
+type hostState struct {
+	node  string
+	addr  netip.AddrPort
+	since time.Time
 }
 
-// search pings hosts that have just failed. The rejoin loop would find them too, but seconds later: its rounds are rare, and a call that
+// runFastRejoin pings hosts that have just failed. The rejoin loop would find them too, but seconds later: its rounds are rare, and a call that
 // began during a cut is repeated only after a second or more.
-func (j *rejoiner) search() {
+func (j *rejoiner) runFastRejoin() {
 	for {
 		select {
 		case <-j.m.ctx.Done():
 			return
-		case <-j.failed:
+		case <-j.hostFailed:
 		}
-		called := map[failure]bool{} // if they stay failed although they answer, they are left to the rejoin loop
-		for j.pause(searchEvery) {
-			lost := slices.DeleteFunc(j.m.members.failedWithin(searchFor), func(f failure) bool {
+		called := map[hostState]bool{} // if they stay failed although they answer, they are left to the rejoin loop
+		for j.sleepJittered(fastRejoinInterval) {
+			lost := slices.DeleteFunc(j.m.members.failedWithin(fastRejoinWindow), func(f hostState) bool {
 				return called[f] || !j.m.roster.inFleet(f.node)
 			})
 			if len(lost) == 0 {
 				break
 			}
-			answered := j.pingSome(lost)
+			answered := j.pingFailed(lost)
 			for _, f := range answered {
 				called[f] = true
 			}
-			if len(answered) > 0 && len(lost) > fewLost {
+			if len(answered) > 0 && len(lost) > maxIndividualRejoins {
 				break // a cut has ended: the one that was called tells of the others
 			}
 		}
 	}
 }
 
-// pingSome pings this host's share of the failed hosts. It returns those that have answered and were called.
-func (j *rejoiner) pingSome(lost []failure) (called []failure) {
+// pingFailed pings this host's share of the failed hosts. It returns those that have answered and were called.
+func (j *rejoiner) pingFailed(lost []hostState) (called []hostState) {
 	rand.Shuffle(len(lost), func(i, j int) { lost[i], lost[j] = lost[j], lost[i] })
-	lost = lost[:ownShare(len(lost), j.m.members.aliveCount())]
+	lost = lost[:dialQuota(len(lost), j.m.members.aliveCount())]
 	answered := make([]bool, len(lost))
 	var pings sync.WaitGroup
 	for i, f := range lost {
-		pings.Go(func() { answered[i] = j.callBack(f) })
+		pings.Go(func() { answered[i] = j.rejoinIfReachable(f) })
 	}
 	pings.Wait()
 	for i, f := range lost {
@@ -70,9 +70,9 @@ func (j *rejoiner) pingSome(lost []failure) (called []failure) {
 	return called
 }
 
-// callBack exchanges states with a failed host if it answers a ping. Each may consider the other dead. The first exchange tells them so,
+// rejoinIfReachable exchanges states with a failed host if it answers a ping. Each may consider the other dead. The first exchange tells them so,
 // and the second that they are alive.
-func (j *rejoiner) callBack(f failure) (answered bool) {
+func (j *rejoiner) rejoinIfReachable(f hostState) (answered bool) {
 	if _, err := j.m.Ping(f.node); err != nil {
 		return false
 	}

@@ -118,7 +118,7 @@ func (r *Replication) answer(from Signer, path string, body []byte) ([]byte, err
 	case pathFetch:
 		return r.sets.answerFetch(from, body)
 	case pathJoinFailure:
-		r.monitor.joins.receive(from.Node, body)
+		r.monitor.joins.recordPeerFailure(from.Node, body)
 		return nil, nil
 	case pathRoster:
 		return r.roster.answerRoster(body)

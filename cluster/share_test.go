@@ -167,7 +167,7 @@ func (s *otherHosts) statusesOf(host int) (list []Status) {
 
 // refresh is what the replication does after a change of the roster or of a set.
 func (s *share) refresh(moved *changedHosts) {
-	nodes := moved.take()
+	nodes := moved.drain()
 	s.statuses.refreshTree(maps.Keys(nodes))
 	s.store.refreshTree(nodes)
 	sets := replicas{objectReplica{s.store}, statusReplica{s.statuses}}

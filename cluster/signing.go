@@ -168,7 +168,7 @@ func shareCredential(auth Authenticator, credential []byte) []byte {
 
 // credential returns the certificate with which a host signed its own notice.
 func (r *Roster) credential(node string) ([]byte, bool) {
-	own := r.notice(node, sourceSelf)
+	own := r.noticeFrom(node, sourceSelf)
 	if own == nil {
 		return nil, false
 	}
@@ -191,7 +191,7 @@ func (r *Roster) IsDoor(node string) bool { return r.signer(node).Door }
 // Followed reports whether another host's notice has a certificate of an authority that is trusted now. It tells that the fleet has
 // moved to the current authorities.
 func (r *Roster) Followed(self string) bool {
-	for n := range r.kept() {
+	for n := range r.allNotices() {
 		if by, err := r.auth.Whose(n.Credential); err == nil && by.Node != self {
 			return true
 		}

@@ -66,11 +66,11 @@ func decodeStatus(b []byte) (Status, error) {
 	if r.Failed || len(r.Rest) > 0 {
 		return Status{}, errors.New("the status has the wrong length")
 	}
-	return s, s.check()
+	return s, s.validate()
 }
 
-// check refuses statuses that no host can have made.
-func (s Status) check() error {
+// validate refuses statuses that no host can have made.
+func (s Status) validate() error {
 	switch {
 	case s.Node == "" || len(s.Node) > maxNameLength:
 		return errors.New("it has no node, or a name that is too long")
@@ -97,20 +97,20 @@ type signedStatus struct {
 	unchecked   bool // only the host's joint signature was checked, see jointUnit
 }
 
-// newer is a total order of a host's statuses.
-func (s Status) newer(o Status) bool {
+// isNewerThan is a total order of a host's statuses.
+func (s Status) isNewerThan(o Status) bool {
 	if s.Sequence != o.Sequence {
 		return s.Sequence > o.Sequence
 	}
 	return bytes.Compare(s.encode(), o.encode()) > 0
 }
 
-func (s Status) withdrawn() bool { return len(s.Body) == 0 }
+func (s Status) isWithdrawn() bool { return len(s.Body) == 0 }
 
-// above orders statuses that may have been signed with a former certificate.
-func (k signedStatus) above(o signedStatus, now [32]byte) bool {
+// outranks orders statuses that may have been signed with a former certificate.
+func (k signedStatus) outranks(o signedStatus, now [32]byte) bool {
 	if (k.certificate == now) != (o.certificate == now) {
 		return k.certificate == now
 	}
-	return k.newer(o.Status)
+	return k.isNewerThan(o.Status)
 }

@@ -21,10 +21,10 @@ import (
 const (
 	// jointUnit is no DaemonSet's. Releases that do not know it ignore a withdrawn status.
 	jointUnit = "/"
-	// jointAfter is how long a host's statuses must not have changed before it signs them together.
-	jointAfter = time.Minute
-	// minJoint is the number of statuses from which on a joint signature saves work.
-	minJoint = 3
+	// jointSignDelay is how long a host's statuses must not have changed before it signs them together.
+	jointSignDelay = time.Minute
+	// minJointStatuses is the number of statuses from which on a joint signature saves work.
+	minJointStatuses = 3
 )
 
 // jointSignature is the state of this host's own one. Statuses.writing guards it.
@@ -47,7 +47,7 @@ func (s *Statuses) jointHash(node string, added []signedStatus) (hash [32]byte, 
 	if len(digests) < len(added) {
 		return hash, 0, false
 	}
-	for _, k := range s.kept.of(node) {
+	for _, k := range s.table.get(node) {
 		if _, replaced := digests[k.unit.Value()]; !replaced {
 			digests[k.unit.Value()] = k.digest
 		}
@@ -73,21 +73,21 @@ func (s *Statuses) SignDue(now time.Time) (signed Status, changed bool, err erro
 		s.joint.hash, s.joint.since = hash, now
 	}
 	last, _ := s.get(statusID{s.node, jointUnit})
-	if count < minJoint || string(last.extension) == string(hash[:]) || now.Sub(s.joint.since) < jointAfter {
+	if count < minJointStatuses || string(last.extension) == string(hash[:]) || now.Sub(s.joint.since) < jointSignDelay {
 		return last, false, nil
 	}
 	signed, err = s.signNext(Status{Unit: jointUnit, extension: hash[:]}, 0)
 	return signed, err == nil, err
 }
 
-// verifyTogether returns who signed all these statuses of a host, if its joint signature covers them. Otherwise it returns nobody.
-func (s *Statuses) verifyTogether(list []signedStatus, credential []byte) (by Signer) {
+// verifyJoint returns who signed all these statuses of a host, if its joint signature covers them. Otherwise it returns nobody.
+func (s *Statuses) verifyJoint(list []signedStatus, credential []byte) (by Signer) {
 	node := list[0].Node
 	joint, known := s.get(statusID{node, jointUnit})
 	if i := slices.IndexFunc(list, func(k signedStatus) bool { return k.Unit == jointUnit }); i >= 0 {
 		joint, known = list[i].Status, true
 	}
-	if !known || len(list) < minJoint {
+	if !known || len(list) < minJointStatuses {
 		return by
 	}
 	if hash, _, ok := s.jointHash(node, list); !ok || string(joint.extension) != string(hash[:]) {
@@ -99,8 +99,8 @@ func (s *Statuses) verifyTogether(list []signedStatus, credential []byte) (by Si
 	return Signer{}
 }
 
-// records returns statuses as they are sent. Receivers can use the joint signature of a host only if they get all its statuses.
-func (s *Statuses) records(keys []string) iter.Seq2[string, []byte] {
+// encodeRecords returns statuses as they are sent. Receivers can use the joint signature of a host only if they get all its statuses.
+func (s *Statuses) encodeRecords(keys []string) iter.Seq2[string, []byte] {
 	requested, together := map[string]int{}, map[string]bool{}
 	for _, key := range keys {
 		node, _, _ := strings.Cut(key, "\x00")
@@ -110,33 +110,33 @@ func (s *Statuses) records(keys []string) iter.Seq2[string, []byte] {
 		for _, key := range keys {
 			node, unit, _ := strings.Cut(key, "\x00")
 			s.mu.RLock()
-			w := s.kept.of(node)
+			w := s.table.get(node)
 			k, ok := w.get(unit)
 			var st Status
-			if ok = ok && k.offered; ok {
-				st = k.status()
+			if ok = ok && k.inTree; ok {
+				st = k.toStatus()
 			}
 			unchecked, all := ok && k.unchecked, requested[node] >= len(w)
 			s.mu.RUnlock()
 			if _, known := together[node]; unchecked && !known {
-				together[node] = all && s.coveredTogether(node)
+				together[node] = all && s.isCoveredByJoint(node)
 			}
-			if ok && (!unchecked || together[node] || s.checkAlone(k, st)) && !yield(key, st.encode()) {
+			if ok && (!unchecked || together[node] || s.verifySingle(k, st)) && !yield(key, st.encode()) {
 				return
 			}
 		}
 	}
 }
 
-// coveredTogether reports whether a host's joint signature covers its statuses as they are now.
-func (s *Statuses) coveredTogether(node string) bool {
+// isCoveredByJoint reports whether a host's joint signature covers its statuses as they are now.
+func (s *Statuses) isCoveredByJoint(node string) bool {
 	joint, _ := s.get(statusID{node, jointUnit})
 	hash, _, _ := s.jointHash(node, nil)
 	return string(joint.extension) == string(hash[:])
 }
 
-// checkAlone checks the own signature of a status that came with a joint one. If it is wrong, the status is deleted.
-func (s *Statuses) checkAlone(k *keptStatus, st Status) bool {
+// verifySingle checks the own signature of a status that came with a joint one. If it is wrong, the status is deleted.
+func (s *Statuses) verifySingle(k *storedStatus, st Status) bool {
 	credential, _ := s.roster.credential(st.Node)
 	by, err := s.auth.Verify(credential, st.signedMessage(s.fleet), st.Signature)
 	s.mu.Lock()
@@ -144,10 +144,10 @@ func (s *Statuses) checkAlone(k *keptStatus, st Status) bool {
 	if k.unchecked = err != nil || by.Node != st.Node; !k.unchecked {
 		return true
 	}
-	w := s.kept.of(st.Node)
-	if at, found := w.find(st.Unit); found && w[at] == k {
-		s.offer(k, false)
-		s.kept.set(st.Node, w.without(at))
+	w := s.table.get(st.Node)
+	if at, found := w.indexOf(st.Unit); found && w[at] == k {
+		s.setInTree(k, false)
+		s.table.set(st.Node, w.withoutIndex(at))
 	}
 	return false
 }

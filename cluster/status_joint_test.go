@@ -18,17 +18,17 @@ func sayTogether(t *testing.T, there *Statuses, count int) []Status {
 	if _, signed, err := there.SignDue(now); signed || err != nil {
 		t.Fatalf("signed at once: %t, %v", signed, err)
 	}
-	if _, signed, err := there.SignDue(now.Add(jointAfter)); !signed || err != nil {
+	if _, signed, err := there.SignDue(now.Add(jointSignDelay)); !signed || err != nil {
 		t.Fatalf("signed after a while: %t, %v", signed, err)
 	}
-	if _, signed, err := there.SignDue(now.Add(2 * jointAfter)); signed || err != nil {
+	if _, signed, err := there.SignDue(now.Add(2 * jointSignDelay)); signed || err != nil {
 		t.Fatalf("signed again: %t, %v", signed, err)
 	}
 	return there.All()
 }
 
 func sent(s *Statuses, keys ...string) (list []Status) {
-	for _, data := range s.records(keys) {
+	for _, data := range s.encodeRecords(keys) {
 		st, err := decodeStatus(data)
 		if err != nil {
 			panic(err)
@@ -124,7 +124,7 @@ func sayUnsigned(t *testing.T, there *Statuses, by *plainKeys) []Status {
 	wrong := signedOf([]Status{unsigned})[0]
 	wrong.certificate = by.self.Fingerprint
 	there.mu.Lock()
-	there.store(wrong)
+	there.storeLocked(wrong)
 	there.mu.Unlock()
 	return sayTogether(t, there, 4)
 }

@@ -7,8 +7,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/picketd/picket/cluster/internal/merkle"
 	"go.etcd.io/bbolt"
+
+	"github.com/picketd/picket/cluster/internal/merkle"
 )
 
 const (
@@ -70,9 +71,9 @@ type Statuses struct {
 	writing sync.Mutex // held while this host's own status changes; taken before mu
 	joint   jointSignature
 	mu      sync.RWMutex
-	kept    keptStatuses
+	table   statusTable
 	tree    *merkle.Tree
-	news    statusNews
+	updates statusUpdates
 }
 
 // OpenStatuses returns empty Statuses. The sequence of this host's statuses continues above those before the restart.
@@ -83,7 +84,7 @@ func OpenStatuses(db *bbolt.DB, fleet, node string, auth Authenticator, roster *
 	}
 	return &Statuses{
 		fleet: fleet, node: node, auth: auth, roster: roster, sequence: sequence,
-		kept: keptStatuses{byNode: map[string]hostStatuses{}}, tree: merkle.New(), news: newStatusNews(),
+		table: statusTable{byNode: map[string]hostStatuses{}}, tree: merkle.New(), updates: newStatusNews(),
 	}, nil
 }
 
@@ -104,7 +105,7 @@ func (s *Statuses) Say(unit string, body []byte) (signed Status, changed bool, e
 func (s *Statuses) signNext(signed Status, floor uint64) (Status, error) {
 	unit := signed.Unit
 	signed.Node = s.node
-	err := signed.check()
+	err := signed.validate()
 	if len(signed.Body) > MaxStatus {
 		err = fmt.Errorf("it has %d bytes; the maximum is %d", len(signed.Body), MaxStatus)
 	}
@@ -124,26 +125,26 @@ func (s *Statuses) signNext(signed Status, floor uint64) (Status, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.store(signedStatus{Status: signed, certificate: self.Fingerprint, digest: signed.digest()}), nil
+	return s.storeLocked(signedStatus{Status: signed, certificate: self.Fingerprint, digest: signed.digest()}), nil
 }
 
 // Merge merges statuses of other hosts. changed lists the new ones, which should be passed on. If it receives this host's own
 // statuses from before a restart, it signs newer ones and returns them too.
 func (s *Statuses) Merge(statuses []Status) (changed []Status, refused StatusRefusals, err error) {
-	return s.merge(statuses, len(statuses))
+	return s.mergeLimited(statuses, len(statuses))
 }
 
-// merge refuses the rest unchecked after the allowed number of wrong signatures.
-func (s *Statuses) merge(statuses []Status, allowed int) (changed []Status, refused StatusRefusals, err error) {
-	signed := s.verify(statuses, allowed, &refused)
+// mergeLimited refuses the rest unchecked after the allowed number of wrong signatures.
+func (s *Statuses) mergeLimited(statuses []Status, allowed int) (changed []Status, refused StatusRefusals, err error) {
+	signed := s.verifyNew(statuses, allowed, &refused)
 	var earlier []Status
-	for part := range slices.Chunk(signed, mergedAtOnce) {
+	for part := range slices.Chunk(signed, mergeBatchSize) {
 		added, own := s.storeNew(part)
 		changed, earlier = append(changed, added...), append(earlier, own...)
 	}
-	s.news.add(changed)
+	s.updates.add(changed)
 	for _, st := range earlier {
-		signed, e := s.supersede(st)
+		signed, e := s.resignAbove(st)
 		if e == nil {
 			changed = append(changed, signed)
 		}
@@ -159,18 +160,18 @@ func (s *Statuses) storeNew(signed []signedStatus) (changed, earlier []Status) {
 	defer s.mu.Unlock()
 	for _, k := range signed {
 		switch {
-		case !s.stillFits(k): // another goroutine was faster, or the host has been deleted meanwhile
+		case !s.canStillStore(k): // another goroutine was faster, or the host has been deleted meanwhile
 		case k.Node == s.node:
 			earlier = append(earlier, k.Status)
 		default:
-			changed = append(changed, s.store(k))
+			changed = append(changed, s.storeLocked(k))
 		}
 	}
 	return changed, earlier
 }
 
-// verify returns the statuses that are new and signed by their hosts. It checks the signatures of new ones only.
-func (s *Statuses) verify(statuses []Status, allowed int, refused *StatusRefusals) (signed []signedStatus) {
+// verifyNew returns the statuses that are new and signed by their hosts. It checks the signatures of new ones only.
+func (s *Statuses) verifyNew(statuses []Status, allowed int, refused *StatusRefusals) (signed []signedStatus) {
 	for i, st := range statuses {
 		if s.isNew(st, refused) {
 			if signed == nil {
@@ -192,15 +193,15 @@ func (s *Statuses) verify(statuses []Status, allowed int, refused *StatusRefusal
 }
 
 func (s *Statuses) isNew(st Status, refused *StatusRefusals) bool {
-	if st.check() != nil {
+	if st.validate() != nil {
 		refused.Malformed++
 		return false
 	}
 	s.mu.RLock()
-	newer, room := s.fits(st)
+	newer, room := s.canStore(st)
 	s.mu.RUnlock()
 	switch {
-	case !newer, !room && st.withdrawn():
+	case !newer, !room && st.isWithdrawn():
 		refused.Stale++
 	case !room:
 		refused.Malformed++
@@ -218,7 +219,7 @@ func (s *Statuses) verifyHost(list []signedStatus, allowed int, refused *StatusR
 		return nil
 	}
 	valid := list[:0]
-	together := s.verifyTogether(list, credential)
+	together := s.verifyJoint(list, credential)
 	for _, k := range list {
 		by := together
 		switch {
@@ -240,12 +241,12 @@ func (s *Statuses) verifyHost(list []signedStatus, allowed int, refused *StatusR
 	return valid
 }
 
-// supersede signs this host's current status of a unit again, above one from before a restart.
-func (s *Statuses) supersede(heard Status) (Status, error) {
+// resignAbove signs this host's current status of a unit again, above one from before a restart.
+func (s *Statuses) resignAbove(old Status) (Status, error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	now, _ := s.get(heard.id())
-	return s.signNext(Status{Unit: heard.Unit, Body: now.Body, extension: now.extension}, heard.Sequence)
+	now, _ := s.get(old.id())
+	return s.signNext(Status{Unit: old.Unit, Body: now.Body, extension: now.extension}, old.Sequence)
 }
 
 // Renew signs this host's statuses again if its certificate has changed, and returns them.
@@ -257,9 +258,9 @@ func (s *Statuses) Renew() ([]Status, error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	var old []Status
-	for _, k := range s.kept.of(s.node) {
+	for _, k := range s.table.get(s.node) {
 		if k.by.certificate != self.Fingerprint {
-			old = append(old, k.status())
+			old = append(old, k.toStatus())
 		}
 	}
 	slices.SortFunc(old, func(a, b Status) int { return cmp.Compare(a.Sequence, b.Sequence) })
@@ -275,11 +276,11 @@ func (s *Statuses) Renew() ([]Status, error) {
 }
 
 func (s *Statuses) get(id statusID) (Status, bool) {
-	k, ok := s.kept.of(id.node).get(id.unit)
+	k, ok := s.table.get(id.node).get(id.unit)
 	if !ok {
 		return Status{}, false
 	}
-	return k.status(), true
+	return k.toStatus(), true
 }
 
 // Get returns a host's status of a unit, or false if there is none or it was withdrawn.
@@ -290,14 +291,14 @@ func (s *Statuses) Get(node, unit string) (Status, bool) {
 
 // Of returns all statuses of a host, sorted by unit. Withdrawn ones have no body.
 func (s *Statuses) Of(node string) []Status {
-	return s.kept.of(node).statuses()
+	return s.table.get(node).toStatuses()
 }
 
 // All returns the statuses of all hosts, sorted by node and unit.
 func (s *Statuses) All() []Status {
 	var list []Status
-	for _, node := range s.kept.nodes() {
-		list = append(list, s.kept.of(node).statuses()...)
+	for _, node := range s.table.sortedNodes() {
+		list = append(list, s.table.get(node).toStatuses()...)
 	}
 	return list
 }
@@ -306,24 +307,24 @@ func (s *Statuses) All() []Status {
 func (s *Statuses) Forget(node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, k := range s.kept.of(node) {
-		s.offer(k, false)
+	for _, k := range s.table.get(node) {
+		s.setInTree(k, false)
 	}
-	s.kept.forget(node)
+	s.table.remove(node)
 }
 
-// statusNews collects other hosts' changed statuses until the agent takes them.
-type statusNews struct {
+// statusUpdates collects other hosts' changed statuses until the agent takes them.
+type statusUpdates struct {
 	mu     sync.Mutex
 	units  map[string]map[string]bool // by node: whoever takes the news of one host after the other reads its memory once
 	signal chan struct{}
 }
 
-func newStatusNews() statusNews {
-	return statusNews{units: map[string]map[string]bool{}, signal: make(chan struct{}, 1)}
+func newStatusNews() statusUpdates {
+	return statusUpdates{units: map[string]map[string]bool{}, signal: make(chan struct{}, 1)}
 }
 
-func (n *statusNews) add(changed []Status) {
+func (n *statusUpdates) add(changed []Status) {
 	if len(changed) == 0 {
 		return
 	}
@@ -345,20 +346,20 @@ func (n *statusNews) add(changed []Status) {
 	}
 }
 
-func (n *statusNews) notify() {
+func (n *statusUpdates) notify() {
 	select {
 	case n.signal <- struct{}{}:
 	default:
 	}
 }
 
-func (n *statusNews) take() []statusID {
+func (n *statusUpdates) drain() []statusID {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var ids []statusID
 	for node, units := range n.units {
 		for unit := range units {
-			if len(ids) == maxNews {
+			if len(ids) == maxUpdatesPerTake {
 				n.notify()
 				return ids
 			}
@@ -372,16 +373,16 @@ func (n *statusNews) take() []statusID {
 }
 
 // News receives a value when another host's status has changed. One reader calls TakeNews then.
-func (s *Statuses) News() <-chan struct{} { return s.news.signal }
+func (s *Statuses) News() <-chan struct{} { return s.updates.signal }
 
-// maxNews bounds what TakeNews returns at once: after a start that is all statuses of the fleet.
-const maxNews = 256
+// maxUpdatesPerTake bounds what TakeNews returns at once: after a start that is all statuses of the fleet.
+const maxUpdatesPerTake = 256
 
 // TakeNews returns the current version of other hosts' statuses that have changed since the last call. If there are many, it returns a
 // part of them, and News receives another value.
 func (s *Statuses) TakeNews() []Status {
 	var list []Status
-	for _, id := range s.news.take() {
+	for _, id := range s.updates.drain() {
 		if st, ok := s.get(id); ok {
 			list = append(list, st)
 		}

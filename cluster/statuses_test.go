@@ -6,8 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/cluster/internal/merkle"
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/cluster/internal/merkle"
 )
 
 // openStatuses is a host's statuses with a roster in which all the given hosts are.
@@ -182,8 +183,8 @@ func TestStatusNewsComesInPortions(t *testing.T) {
 	}
 	for len(news.signal) > 0 {
 		<-news.signal
-		part := news.take()
-		if len(part) > maxNews || len(part) == hosts*units {
+		part := news.drain()
+		if len(part) > maxUpdatesPerTake || len(part) == hosts*units {
 			t.Errorf("%d statuses come at once", len(part))
 		}
 		for _, id := range part {
@@ -204,7 +205,7 @@ func TestReadersWaitForNoMerge(t *testing.T) {
 	tellStatus(t, s, "default/b", "first")
 	s.mu.Lock() // as a merge does
 	st, ok := s.Get("host-01", "default/b")
-	read := s.kept.of("host-01")
+	read := s.table.get("host-01")
 	s.mu.Unlock()
 	if !ok || string(st.Body) != "first" {
 		t.Errorf("read %q, %t", st.Body, ok)
@@ -212,7 +213,7 @@ func TestReadersWaitForNoMerge(t *testing.T) {
 	for _, unit := range []string{"default/b", "default/a", "default/c"} {
 		tellStatus(t, s, unit, "second")
 	}
-	if list := read.statuses(); len(list) != 1 || list[0].Unit != "default/b" || string(list[0].Body) != "first" {
+	if list := read.toStatuses(); len(list) != 1 || list[0].Unit != "default/b" || string(list[0].Body) != "first" {
 		t.Errorf("what was read became %v", list)
 	}
 	if list := s.Of("host-01"); len(list) != 3 || string(list[1].Body) != "second" {

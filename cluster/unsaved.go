@@ -108,7 +108,7 @@ func (r *Roster) applyUnsaved(changes map[string]hostNotices) (all bool) {
 		applied[node] = w
 	}
 	if len(applied) > 0 {
-		r.show(applied)
+		r.applyChanges(applied)
 	}
 	return len(applied) == len(changes)
 }

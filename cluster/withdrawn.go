@@ -21,7 +21,7 @@ func (r *Roster) Replaced(node string, issued time.Time) bool {
 
 // newestIssued returns the start of the validity of a host's newest certificate, in Unix seconds; 0 if the host is not known.
 func (r *Roster) newestIssued(node string) int64 {
-	own := r.notice(node, sourceSelf)
+	own := r.noticeFrom(node, sourceSelf)
 	if own == nil {
 		return 0
 	}
@@ -30,7 +30,7 @@ func (r *Roster) newestIssued(node string) int64 {
 
 // HostOf returns the host that uses a certificate now, given its serial number; "" if there is none.
 func (r *Roster) HostOf(serial string) string {
-	for n := range r.kept() {
+	for n := range r.allNotices() {
 		if cert, err := x509.ParseCertificate(n.Credential); err == nil && n.Notice.source() == sourceSelf && pki.Serial(cert) == serial {
 			return n.Node
 		}

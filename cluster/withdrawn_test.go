@@ -176,7 +176,7 @@ func TestNoticesOfWithdrawnDoors(t *testing.T) {
 		f.within(time.Minute, "another door has said again what they said", func() bool {
 			return f.everyone(func(a *agent) bool {
 				return a.roster.Digest() == one.roster.Digest() && a.roster.Replaced(one.name, old) &&
-					!slices.ContainsFunc(a.roster.missingFrom(nil), a.roster.signerRefused)
+					!slices.ContainsFunc(a.roster.missingFrom(nil), a.roster.isSignerRefused)
 			})
 		})
 		late := f.add("late", true, last)

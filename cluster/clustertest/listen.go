@@ -39,16 +39,16 @@ func (l *listener) Close() (err error) {
 	return err
 }
 
-// dialWithin is the time-out of a dial whose context has none.
-const dialWithin = 2 * time.Minute
+// defaultDialTimeout is the time-out of a dial whose context has none.
+const defaultDialTimeout = 2 * time.Minute
 
 // Dial opens a stream to a port of another machine, from any free port of this one.
 func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	limit := dialWithin
+	limit := defaultDialTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = time.Until(deadline)
 	}
-	t, err := h.anyPort()
+	t, err := h.openEphemeralPort()
 	if err != nil {
 		return nil, err
 	}
@@ -60,10 +60,10 @@ func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, err
 	if err != nil {
 		return nil, errors.Join(err, t.Shutdown())
 	}
-	return &dialled{Conn: near, transport: t}, nil
+	return &dialedConn{Conn: near, transport: t}, nil
 }
 
-func (h *Host) anyPort() (*Transport, error) {
+func (h *Host) openEphemeralPort() (*Transport, error) {
 	h.network.mu.Lock()
 	for h.ephemeral < firstEphemeral || h.ports[h.ephemeral] != nil {
 		h.ephemeral = max(h.ephemeral+1, firstEphemeral)
@@ -76,12 +76,12 @@ func (h *Host) anyPort() (*Transport, error) {
 
 const firstEphemeral = 32768
 
-// dialled gives its port back when it is closed.
-type dialled struct {
+// dialedConn gives its port back when it is closed.
+type dialedConn struct {
 	net.Conn
 	transport *Transport
 }
 
-func (d *dialled) Close() error {
+func (d *dialedConn) Close() error {
 	return errors.Join(d.Conn.Close(), d.transport.Shutdown())
 }

@@ -82,17 +82,17 @@ func (n *Network) Host(name string) *Host {
 
 // Cut stops everything from one machine to another; the other direction goes on.
 func (n *Network) Cut(from, to string) {
-	n.change(func() { n.cut[link{from, to}] = true })
+	n.updateLinks(func() { n.cut[link{from, to}] = true })
 }
 
 // Mend ends a Cut.
 func (n *Network) Mend(from, to string) {
-	n.change(func() { delete(n.cut, link{from, to}) })
+	n.updateLinks(func() { delete(n.cut, link{from, to}) })
 }
 
 // Partition cuts both ways between machines of different groups. Machines in no group keep all their links.
 func (n *Network) Partition(groups ...[]string) {
-	n.change(func() {
+	n.updateLinks(func() {
 		for i, a := range groups {
 			for _, b := range slices.Concat(groups[i+1:]...) {
 				for _, name := range a {
@@ -114,10 +114,10 @@ type Traffic struct {
 }
 
 // Drop stops the traffic for which rule returns true. It replaces the previous rule. rule must not call the Network.
-func (n *Network) Drop(rule func(Traffic) bool) { n.change(func() { n.drop = rule }) }
+func (n *Network) Drop(rule func(Traffic) bool) { n.updateLinks(func() { n.drop = rule }) }
 
-// dropper returns the rule of Drop.
-func (n *Network) dropper() func(Traffic) bool {
+// dropRule returns the rule of Drop.
+func (n *Network) dropRule() func(Traffic) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.drop == nil {
@@ -128,13 +128,13 @@ func (n *Network) dropper() func(Traffic) bool {
 
 // Heal ends all cuts, and removes the rule of Drop.
 func (n *Network) Heal() {
-	n.change(func() {
+	n.updateLinks(func() {
 		clear(n.cut)
 		n.drop = nil
 	})
 }
 
-func (n *Network) change(f func()) {
+func (n *Network) updateLinks(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f()
@@ -142,19 +142,19 @@ func (n *Network) change(f func()) {
 	n.changed = make(chan struct{})
 }
 
-// passes says whether the link is open, and what is closed when that may have changed.
-func (n *Network) passes(from, to *Host) (bool, <-chan struct{}) {
+// isLinkOpen says whether the link is open, and what is closed when that may have changed.
+func (n *Network) isLinkOpen(from, to *Host) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.passesLocked(from, to), n.changed
+	return n.isLinkOpenLocked(from, to), n.changed
 }
 
-func (n *Network) passesLocked(from, to *Host) bool {
+func (n *Network) isLinkOpenLocked(from, to *Host) bool {
 	return !from.unplugged && !to.unplugged && !n.cut[link{from.name, to.name}]
 }
 
-// at finds the machine with an address; nil when there is none.
-func (n *Network) at(address string) (*Host, uint16, error) {
+// hostAt finds the machine with an address; nil when there is none.
+func (n *Network) hostAt(address string) (*Host, uint16, error) {
 	parsed, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return nil, 0, err
@@ -162,18 +162,18 @@ func (n *Network) at(address string) (*Host, uint16, error) {
 	return n.hosts[parsed.Addr()], parsed.Port(), nil
 }
 
-// send decides what becomes of one packet.
-func (n *Network) send(from *Transport, b []byte, address string) error {
+// sendPacket decides what becomes of one packet.
+func (n *Network) sendPacket(from *Transport, b []byte, address string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	to, port, err := n.at(address)
+	to, port, err := n.hostAt(address)
 	if err != nil {
 		return err
 	}
 	n.counts.Sent++
 	n.counts.Bytes += len(b)
 	switch {
-	case to == nil || !n.passesLocked(from.host, to),
+	case to == nil || !n.isLinkOpenLocked(from.host, to),
 		n.drop != nil && n.drop(Traffic{From: from.host.name, To: to.name, Server: to.name, Port: port, Size: len(b)}):
 		n.counts.Cut++
 		return nil
@@ -187,7 +187,7 @@ func (n *Network) send(from *Transport, b []byte, address string) error {
 	}
 	for range copies {
 		packet := slices.Clone(b)
-		time.AfterFunc(n.delayLocked(true), func() { n.deliver(from, to, port, packet) })
+		time.AfterFunc(n.delayLocked(true), func() { n.deliverPacket(from, to, port, packet) })
 	}
 	return nil
 }
@@ -203,22 +203,22 @@ func (n *Network) delayLocked(reorder bool) time.Duration {
 	return d
 }
 
-func (n *Network) delay() time.Duration {
+func (n *Network) streamDelay() time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.delayLocked(false)
 }
 
-// deliver hands a packet over, unless the link was cut while it was on its way.
-func (n *Network) deliver(from *Transport, to *Host, port uint16, b []byte) {
+// deliverPacket hands a packet over, unless the link was cut while it was on its way.
+func (n *Network) deliverPacket(from *Transport, to *Host, port uint16, b []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	t := to.ports[port]
-	if t == nil || !n.passesLocked(from.host, to) {
+	if t == nil || !n.isLinkOpenLocked(from.host, to) {
 		n.counts.Cut++
 		return
 	}
-	if t.take(b, from.addr()) {
+	if t.enqueuePacket(b, from.udpAddr()) {
 		n.counts.Delivered++
 	} else {
 		n.counts.Overflow++
@@ -254,12 +254,12 @@ func (h *Host) Streamed() int {
 	return h.streamed
 }
 
-// occupy gives the line bytes to send. It returns how many it takes before it is another stream's turn, and when they have left.
-func (h *Host) occupy(bytes int) (taken int, left time.Time) {
+// reserveBandwidth gives the line bytes to send. It returns how many it takes before it is another stream's turn, and when they have left.
+func (h *Host) reserveBandwidth(bytes int) (taken int, left time.Time) {
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
 	if h.rate > 0 {
-		bytes = min(bytes, max(int(h.rate*turn.Seconds()), 1))
+		bytes = min(bytes, max(int(h.rate*sendQuantum.Seconds()), 1))
 		h.busyUntil = time.Now().Add(max(time.Until(h.busyUntil), 0) + time.Duration(float64(bytes)/h.rate*float64(time.Second)))
 	}
 	h.streamed += bytes
@@ -271,7 +271,7 @@ func (h *Host) Addr() netip.Addr { return h.addr }
 
 // Unplug takes the machine off the network without a word to anybody, as a power cut does; what runs on it may still be closed.
 // It is for ever: make another Host of the same name.
-func (h *Host) Unplug() { h.network.change(func() { h.unplugged = true }) }
+func (h *Host) Unplug() { h.network.updateLinks(func() { h.unplugged = true }) }
 
 // Transport listens on a port, until it is shut down.
 func (h *Host) Transport(port uint16) (*Transport, error) {

@@ -303,7 +303,7 @@ func TestStreamsShareTheRateOfTheirMachine(t *testing.T) {
 				took <- time.Since(began)
 			}()
 		}
-		if first, second := <-took, <-took; first != 10*time.Second-turn || second != 10*time.Second || a.host.Streamed() != 10000 {
+		if first, second := <-took, <-took; first != 10*time.Second-sendQuantum || second != 10*time.Second || a.host.Streamed() != 10000 {
 			t.Errorf("%d bytes have left after %v and %v", a.host.Streamed(), first, second)
 		}
 	})

@@ -13,30 +13,30 @@ import (
 // windowSize is how many bytes of a stream may be on their way before a Write waits.
 const windowSize = 1 << 20
 
-// turn is how long one stream sends over a line with a rate, until the next one may.
-const turn = 10 * time.Millisecond
+// sendQuantum is how long one stream sends over a line with a rate, until the next one may.
+const sendQuantum = 10 * time.Millisecond
 
 // conn is one end of a stream. What is written while the link is cut arrives when it is mended.
 type conn struct {
 	local, remote *Transport
 	in, out       *flow
 	once          sync.Once
-	readBy        *deadline
-	writeBy       *deadline
+	readDeadline  *deadline
+	writeDeadline *deadline
 }
 
 func newPipe(a, b *Transport) (*conn, *conn) {
 	there, back := newFlow(a.host, b.host, b), newFlow(b.host, a.host, b)
-	near := &conn{local: a, remote: b, in: back, out: there, readBy: newDeadline(), writeBy: newDeadline()}
-	far := &conn{local: b, remote: a, in: there, out: back, readBy: newDeadline(), writeBy: newDeadline()}
-	a.keep(near)
-	b.keep(far)
+	near := &conn{local: a, remote: b, in: back, out: there, readDeadline: newDeadline(), writeDeadline: newDeadline()}
+	far := &conn{local: b, remote: a, in: there, out: back, readDeadline: newDeadline(), writeDeadline: newDeadline()}
+	a.trackConn(near)
+	b.trackConn(far)
 	return near, far
 }
 
 // Read waits for bytes until the other end or this one is closed, or the deadline.
 func (c *conn) Read(b []byte) (int, error) {
-	n, err := c.in.read(b, c.readBy)
+	n, err := c.in.read(b, c.readDeadline)
 	if err != nil && err != io.EOF {
 		err = &net.OpError{Op: "read", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
 	}
@@ -45,7 +45,7 @@ func (c *conn) Read(b []byte) (int, error) {
 
 // Write waits for room.
 func (c *conn) Write(b []byte) (int, error) {
-	n, err := c.out.write(b, c.writeBy)
+	n, err := c.out.write(b, c.writeDeadline)
 	if err != nil {
 		err = &net.OpError{Op: "write", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
 	}
@@ -55,9 +55,9 @@ func (c *conn) Write(b []byte) (int, error) {
 // Close ends both directions. What was written still arrives.
 func (c *conn) Close() error {
 	c.once.Do(func() {
-		c.local.forget(c)
-		c.out.finish(io.EOF)
-		c.in.abandon(net.ErrClosed)
+		c.local.untrackConn(c)
+		c.out.closeWrite(io.EOF)
+		c.in.abort(net.ErrClosed)
 	})
 	return nil
 }
@@ -65,29 +65,29 @@ func (c *conn) Close() error {
 // reset is Close of a host that is gone: what was not read is lost.
 func (c *conn) reset() {
 	c.once.Do(func() {
-		c.out.abandon(syscall.ECONNRESET)
-		c.in.abandon(net.ErrClosed)
+		c.out.abort(syscall.ECONNRESET)
+		c.in.abort(net.ErrClosed)
 	})
 }
 
 func (c *conn) LocalAddr() net.Addr  { return tcpAddr(c.local) }
 func (c *conn) RemoteAddr() net.Addr { return tcpAddr(c.remote) }
 
-func tcpAddr(t *Transport) net.Addr { return &net.TCPAddr{IP: t.addr().IP, Port: t.addr().Port} }
+func tcpAddr(t *Transport) net.Addr { return &net.TCPAddr{IP: t.udpAddr().IP, Port: t.udpAddr().Port} }
 
 func (c *conn) SetDeadline(t time.Time) error {
-	c.readBy.set(t)
-	c.writeBy.set(t)
+	c.readDeadline.set(t)
+	c.writeDeadline.set(t)
 	return nil
 }
 
 func (c *conn) SetReadDeadline(t time.Time) error {
-	c.readBy.set(t)
+	c.readDeadline.set(t)
 	return nil
 }
 
 func (c *conn) SetWriteDeadline(t time.Time) error {
-	c.writeBy.set(t)
+	c.writeDeadline.set(t)
 	return nil
 }
 
@@ -144,12 +144,12 @@ type flow struct {
 	from, to *Host
 	server   *Transport
 
-	mu      sync.Mutex
-	chunks  []chunk
-	length  int
-	ended   error // what a reader gets after the last chunk
-	gone    error // what a writer gets
-	changed chan struct{}
+	mu       sync.Mutex
+	chunks   []chunk
+	length   int
+	readErr  error // what a reader gets after the last chunk
+	writeErr error // what a writer gets
+	changed  chan struct{}
 }
 
 type chunk struct {
@@ -161,33 +161,33 @@ func newFlow(from, to *Host, server *Transport) *flow {
 	return &flow{from: from, to: to, server: server, changed: make(chan struct{})}
 }
 
-func (f *flow) tellLocked() {
+func (f *flow) notifyLocked() {
 	close(f.changed)
 	f.changed = make(chan struct{})
 }
 
 func (f *flow) read(b []byte, by *deadline) (int, error) {
 	for {
-		open, mended := f.from.network.passes(f.from, f.to)
-		n, moment, changed, err := f.take(b, open, f.from.network.dropper())
+		open, linkChanged := f.from.network.isLinkOpen(f.from, f.to)
+		n, moment, changed, err := f.tryRead(b, open, f.from.network.dropRule())
 		if n > 0 || err != nil || len(b) == 0 {
 			return n, err
 		}
-		if err := by.wait(moment, changed, mended); err != nil {
+		if err := by.wait(moment, changed, linkChanged); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// take reads what has arrived; when nothing has, it says when to look again.
-func (f *flow) take(b []byte, open bool, drop func(Traffic) bool) (n int, moment time.Time, changed <-chan struct{}, err error) {
+// tryRead reads what has arrived; when nothing has, it says when to look again.
+func (f *flow) tryRead(b []byte, open bool, drop func(Traffic) bool) (n int, moment time.Time, changed <-chan struct{}, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
 	case len(f.chunks) == 0:
 		// A host off the network cannot even say that it is gone.
-		if f.ended != nil && (open || f.ended == net.ErrClosed) {
-			return 0, moment, nil, f.ended
+		if f.readErr != nil && (open || f.readErr == net.ErrClosed) {
+			return 0, moment, nil, f.readErr
 		}
 	case !open, drop(Traffic{From: f.from.name, To: f.to.name, Server: f.server.host.name, Port: f.server.port, Stream: true, Size: len(f.chunks[0].data)}):
 	case time.Now().Before(f.chunks[0].at):
@@ -199,7 +199,7 @@ func (f *flow) take(b []byte, open bool, drop func(Traffic) bool) (n int, moment
 			f.chunks[0] = chunk{} // or its bytes stay in memory
 			f.chunks = f.chunks[1:]
 		}
-		f.tellLocked()
+		f.notifyLocked()
 	}
 	return n, moment, f.changed, nil
 }
@@ -207,24 +207,24 @@ func (f *flow) take(b []byte, open bool, drop func(Traffic) bool) (n int, moment
 // write waits for the sender's line.
 func (f *flow) write(b []byte, by *deadline) (written int, _ error) {
 	for {
-		n, left := f.from.occupy(len(b) - written)
+		n, left := f.from.reserveBandwidth(len(b) - written)
 		for time.Now().Before(left) {
 			if err := by.wait(left, nil, nil); err != nil {
 				return written, err
 			}
 		}
-		n, err := f.putAll(b[written:written+n], by)
+		n, err := f.writeAll(b[written:written+n], by)
 		if written += n; err != nil || written == len(b) {
 			return written, err
 		}
 	}
 }
 
-// putAll waits for room in the window.
-func (f *flow) putAll(b []byte, by *deadline) (int, error) {
+// writeAll waits for room in the window.
+func (f *flow) writeAll(b []byte, by *deadline) (int, error) {
 	written := 0
 	for {
-		n, changed, err := f.put(b[written:])
+		n, changed, err := f.tryWrite(b[written:])
 		written += n
 		if err != nil || written == len(b) {
 			return written, err
@@ -235,11 +235,11 @@ func (f *flow) putAll(b []byte, by *deadline) (int, error) {
 	}
 }
 
-func (f *flow) put(b []byte) (n int, changed <-chan struct{}, err error) {
-	at := time.Now().Add(f.from.network.delay())
+func (f *flow) tryWrite(b []byte) (n int, changed <-chan struct{}, err error) {
+	at := time.Now().Add(f.from.network.streamDelay())
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.gone != nil || f.ended != nil {
+	if f.writeErr != nil || f.readErr != nil {
 		return 0, nil, net.ErrClosed
 	}
 	if last := len(f.chunks) - 1; last >= 0 && at.Before(f.chunks[last].at) {
@@ -248,29 +248,29 @@ func (f *flow) put(b []byte) (n int, changed <-chan struct{}, err error) {
 	if n = min(len(b), windowSize-f.length); n > 0 {
 		f.chunks = append(f.chunks, chunk{at: at, data: slices.Clone(b[:n])})
 		f.length += n
-		f.tellLocked()
+		f.notifyLocked()
 	}
 	return n, f.changed, nil
 }
 
-// finish is the writer's end.
-func (f *flow) finish(err error) {
+// closeWrite is the writer's end.
+func (f *flow) closeWrite(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.ended == nil {
-		f.ended = err
+	if f.readErr == nil {
+		f.readErr = err
 	}
-	f.tellLocked()
+	f.notifyLocked()
 }
 
-// abandon ends the flow at once, for both.
-func (f *flow) abandon(err error) {
+// abort ends the flow at once, for both.
+func (f *flow) abort(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.chunks, f.length = nil, 0
-	if f.ended == nil {
-		f.ended = err
+	if f.readErr == nil {
+		f.readErr = err
 	}
-	f.gone = err
-	f.tellLocked()
+	f.writeErr = err
+	f.notifyLocked()
 }

@@ -42,7 +42,7 @@ func newTransport(h *Host, port uint16) *Transport {
 // Address is host:port.
 func (t *Transport) Address() string { return netip.AddrPortFrom(t.host.addr, t.port).String() }
 
-func (t *Transport) addr() *net.UDPAddr {
+func (t *Transport) udpAddr() *net.UDPAddr {
 	return net.UDPAddrFromAddrPort(netip.AddrPortFrom(t.host.addr, t.port))
 }
 
@@ -56,7 +56,7 @@ func (t *Transport) WriteTo(b []byte, address string) (time.Time, error) {
 	if t.isClosed() {
 		return time.Time{}, &net.OpError{Op: "write", Net: "udp", Err: net.ErrClosed}
 	}
-	return time.Now(), t.host.network.send(t, b, address)
+	return time.Now(), t.host.network.sendPacket(t, b, address)
 }
 
 // WriteToAddress is WriteTo.
@@ -67,8 +67,8 @@ func (t *Transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 // PacketCh has the packets that arrived.
 func (t *Transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
-// take is called with the network's lock held and never blocks.
-func (t *Transport) take(b []byte, from net.Addr) bool {
+// enqueuePacket is called with the network's lock held and never blocks.
+func (t *Transport) enqueuePacket(b []byte, from net.Addr) bool {
 	select {
 	case t.packets <- &memberlist.Packet{Buf: b, From: from, Timestamp: time.Now()}:
 		return true
@@ -87,14 +87,14 @@ func (t *Transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 func (t *Transport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
 	n := t.host.network
 	n.mu.Lock()
-	to, port, err := n.at(address)
+	to, port, err := n.hostAt(address)
 	n.mu.Unlock()
 	if err != nil {
 		return nil, dialError(err)
 	}
 	expired := time.NewTimer(timeout)
 	defer expired.Stop()
-	if err := t.reach(to, port, expired.C); err != nil {
+	if err := t.awaitHandshake(to, port, expired.C); err != nil {
 		return nil, dialError(err)
 	}
 	n.mu.Lock()
@@ -115,13 +115,13 @@ func (t *Transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 	}
 }
 
-// reach waits until both directions of a link are open and a round trip has passed.
-func (t *Transport) reach(to *Host, port uint16, expired <-chan time.Time) error {
+// awaitHandshake waits until both directions of a link are open and a round trip has passed.
+func (t *Transport) awaitHandshake(to *Host, port uint16, expired <-chan time.Time) error {
 	n := t.host.network
 	for repeated := time.Second; to != nil; repeated *= 2 { // as Linux does: after 1, 3 and 7 seconds
-		there, _ := n.passes(t.host, to)
-		back, _ := n.passes(to, t.host)
-		dropped := n.dropper()(Traffic{From: t.host.name, To: to.name, Server: to.name, Port: port, Stream: true, Opening: true})
+		there, _ := n.isLinkOpen(t.host, to)
+		back, _ := n.isLinkOpen(to, t.host)
+		dropped := n.dropRule()(Traffic{From: t.host.name, To: to.name, Server: to.name, Port: port, Stream: true, Opening: true})
 		if there && back && !dropped {
 			break
 		}
@@ -135,7 +135,7 @@ func (t *Transport) reach(to *Host, port uint16, expired <-chan time.Time) error
 	}
 	var arrived <-chan time.Time
 	if to != nil {
-		arrived = time.After(n.delay() + n.delay())
+		arrived = time.After(n.streamDelay() + n.streamDelay())
 	}
 	select {
 	case <-arrived:
@@ -180,7 +180,7 @@ func (t *Transport) isClosed() bool {
 	}
 }
 
-func (t *Transport) keep(c *conn) {
+func (t *Transport) trackConn(c *conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.conns != nil {
@@ -188,7 +188,7 @@ func (t *Transport) keep(c *conn) {
 	}
 }
 
-func (t *Transport) forget(c *conn) {
+func (t *Transport) untrackConn(c *conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.conns, c)

@@ -54,7 +54,7 @@ func authorityOf(key ed25519.PrivateKey, subject pkix.Name, now time.Time) (*Aut
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
-	cert, err := sign(template, template, key.Public(), key)
+	cert, err := signCertificate(template, template, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("cannot make the authority's certificate: %w", err)
 	}
@@ -106,8 +106,8 @@ func (a *Authority) Expiry() time.Time { return a.cert.NotAfter }
 // Name is the fleet's.
 func (a *Authority) Name() string { return a.cert.Subject.CommonName }
 
-// sign makes a certificate of a template and reads it back: what is returned is what others will see.
-func sign(template, parent *x509.Certificate, public crypto.PublicKey, key ed25519.PrivateKey) (*x509.Certificate, error) {
+// signCertificate makes a certificate of a template and reads it back: what is returned is what others will see.
+func signCertificate(template, parent *x509.Certificate, public crypto.PublicKey, key ed25519.PrivateKey) (*x509.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, public, key)
 	if err != nil {
 		return nil, err

@@ -71,7 +71,7 @@ func readKey(path string) (ed25519.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkSecret(path); err != nil {
+	if err := checkKeyFileMode(path); err != nil {
 		return nil, err
 	}
 	block, _ := pem.Decode(data)
@@ -89,8 +89,8 @@ func readKey(path string) (ed25519.PrivateKey, error) {
 	return key, nil
 }
 
-// checkSecret refuses a file that others can read or change.
-func checkSecret(path string) error {
+// checkKeyFileMode refuses a file that others can read or change.
+func checkKeyFileMode(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err

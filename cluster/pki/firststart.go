@@ -38,14 +38,14 @@ func FirstStart(dir, cluster string, host Host, now time.Time) (Start, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return s, fmt.Errorf("cannot make the directory of certificates: %w", err)
 	}
-	authority, err := ownAuthority(dir, pkix.Name{CommonName: cluster}, now, &s)
+	authority, err := loadOrCreateAuthority(dir, pkix.Name{CommonName: cluster}, now, &s)
 	if err != nil {
 		return s, fmt.Errorf("cannot prepare certificates: %w", err)
 	}
 	if authority == nil {
-		err = s.leaveAsIs(dir, host, now)
+		err = s.inspectOnly(dir, host, now)
 	} else {
-		err = s.complete(dir, authority, host, now)
+		err = s.ensureCertificates(dir, authority, host, now)
 	}
 	if err != nil {
 		return s, fmt.Errorf("cannot prepare certificates: %w", err)
@@ -56,14 +56,14 @@ func FirstStart(dir, cluster string, host Host, now time.Time) (Start, error) {
 	return s, nil
 }
 
-// ownAuthority reads the authority or makes it; nil when it is there but its key is not. A key without a certificate is a start
+// loadOrCreateAuthority reads the authority or makes it; nil when it is there but its key is not. A key without a certificate is a start
 // that was interrupted: nothing was signed with it.
-func ownAuthority(dir string, subject pkix.Name, now time.Time, s *Start) (*Authority, error) {
-	hasCert, err := exists(filepath.Join(dir, FileCA))
+func loadOrCreateAuthority(dir string, subject pkix.Name, now time.Time, s *Start) (*Authority, error) {
+	hasCert, err := pathExists(filepath.Join(dir, FileCA))
 	if err != nil {
 		return nil, err
 	}
-	hasKey, err := exists(filepath.Join(dir, FileCAKey))
+	hasKey, err := pathExists(filepath.Join(dir, FileCAKey))
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func ownAuthority(dir string, subject pkix.Name, now time.Time, s *Start) (*Auth
 			return nil, err
 		}
 	default:
-		if found, err := exists(filepath.Join(dir, FileHost)); err != nil {
+		if found, err := pathExists(filepath.Join(dir, FileHost)); err != nil {
 			return nil, err
 		} else if found {
 			return nil, fmt.Errorf("%s is there, %s is not: put the fleet's %s beside it, or remove it", filepath.Join(dir, FileHost), FileCA, FileCA)
@@ -96,13 +96,13 @@ func ownAuthority(dir string, subject pkix.Name, now time.Time, s *Start) (*Auth
 	return authority, authority.Write(dir)
 }
 
-// leaveAsIs only looks: the authority's key is elsewhere.
-func (s *Start) leaveAsIs(dir string, host Host, now time.Time) error {
+// inspectOnly only looks: the authority's key is elsewhere.
+func (s *Start) inspectOnly(dir string, host Host, now time.Time) error {
 	id, err := ReadIdentity(dir, now)
 	if err != nil && !errors.Is(err, ErrNotNow) {
 		return err
 	}
-	s.Stale = whyRenew(id.Certificate.Leaf, id.Authorities, host, now)
+	s.Stale = renewalReason(id.Certificate.Leaf, id.Authorities, host, now)
 	pair := [2]string{filepath.Join(dir, FileAdmin), filepath.Join(dir, FileAdminKey)}
 	if _, err := readPair(pair[0], pair[1]); err == nil {
 		return s.readAdmin(pair[0], pair[1])
@@ -110,20 +110,20 @@ func (s *Start) leaveAsIs(dir string, host Host, now time.Time) error {
 	return nil
 }
 
-// complete makes the host's and the administrator's certificates what they should be.
-func (s *Start) complete(dir string, a *Authority, host Host, now time.Time) error {
+// ensureCertificates makes the host's and the administrator's certificates what they should be.
+func (s *Start) ensureCertificates(dir string, a *Authority, host Host, now time.Time) error {
 	pool := x509.NewCertPool()
 	pool.AddCert(a.cert)
-	err := s.ensure(dir, FileHost, FileHostKey,
-		func(cert *x509.Certificate) bool { return whyRenew(cert, pool, host, now) == "" },
+	err := s.ensurePair(dir, FileHost, FileHostKey,
+		func(cert *x509.Certificate) bool { return renewalReason(cert, pool, host, now) == "" },
 		func(public crypto.PublicKey) (*x509.Certificate, error) { return a.hostCertificate(host, public, now) })
 	if err != nil {
 		return err
 	}
 	user := User{Name: AdminName, Role: Admin}
-	err = s.ensure(dir, FileAdmin, FileAdminKey,
+	err = s.ensurePair(dir, FileAdmin, FileAdminKey,
 		func(cert *x509.Certificate) bool {
-			return verify(cert, pool, now, x509.ExtKeyUsageClientAuth) == nil && !nearExpiry(cert, now)
+			return verifyCertificate(cert, pool, now, x509.ExtKeyUsageClientAuth) == nil && !nearExpiry(cert, now)
 		},
 		func(public crypto.PublicKey) (*x509.Certificate, error) { return a.userCertificate(user, public, now) })
 	if err != nil {
@@ -140,9 +140,9 @@ func (s *Start) readAdmin(certPath, keyPath string) (err error) {
 	return err
 }
 
-// ensure keeps a pair that is good, renews the certificate of a key that is good, or makes both. The key comes first: a crash
+// ensurePair keeps a pair that is good, renews the certificate of a key that is good, or makes both. The key comes first: a crash
 // in between leaves a pair that does not match, and that is made anew.
-func (s *Start) ensure(dir, certFile, keyFile string, good func(*x509.Certificate) bool, certificate func(crypto.PublicKey) (*x509.Certificate, error)) error {
+func (s *Start) ensurePair(dir, certFile, keyFile string, good func(*x509.Certificate) bool, certificate func(crypto.PublicKey) (*x509.Certificate, error)) error {
 	certPath, keyPath := filepath.Join(dir, certFile), filepath.Join(dir, keyFile)
 	var pair tls.Certificate
 	pair, err := readPair(certPath, keyPath)
@@ -157,7 +157,7 @@ func (s *Start) ensure(dir, certFile, keyFile string, good func(*x509.Certificat
 		s.Made = append(s.Made, certFile)
 		return file.Replace(certPath, certificatePEM(cert.Raw), 0o644)
 	}
-	fresh, err := issue(false, certificate)
+	fresh, err := issuePair(false, certificate)
 	if err != nil {
 		return err
 	}
@@ -165,9 +165,9 @@ func (s *Start) ensure(dir, certFile, keyFile string, good func(*x509.Certificat
 	return WritePair(certPath, keyPath, fresh)
 }
 
-// whyRenew says what is wrong with a host's certificate, "" when nothing is.
-func whyRenew(cert *x509.Certificate, pool *x509.CertPool, host Host, now time.Time) string {
-	if err := verify(cert, pool, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth); err != nil {
+// renewalReason says what is wrong with a host's certificate, "" when nothing is.
+func renewalReason(cert *x509.Certificate, pool *x509.CertPool, host Host, now time.Time) string {
+	if err := verifyCertificate(cert, pool, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth); err != nil {
 		return FileHost + " " + err.Error()
 	}
 	if cert.Subject.CommonName != host.Node {
@@ -177,7 +177,7 @@ func whyRenew(cert *x509.Certificate, pool *x509.CertPool, host Host, now time.T
 		return fmt.Sprintf("%s does not name %s", FileHost, strings.Join(missing, ", "))
 	}
 	if nearExpiry(cert, now) {
-		return fmt.Sprintf("%s expires on %s", FileHost, day(cert.NotAfter))
+		return fmt.Sprintf("%s expires on %s", FileHost, formatDate(cert.NotAfter))
 	}
 	return ""
 }

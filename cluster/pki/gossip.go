@@ -69,7 +69,7 @@ func ReadGossipKeys(path string) (GossipKeys, error) {
 	if err != nil {
 		return GossipKeys{}, err
 	}
-	if err := checkSecret(path); err != nil {
+	if err := checkKeyFileMode(path); err != nil {
 		return GossipKeys{}, err
 	}
 	g, err := ParseGossipKeys(text)
@@ -82,8 +82,8 @@ func ReadGossipKeys(path string) (GossipKeys, error) {
 // Text is the content of the file, comments included.
 func (g GossipKeys) Text() []byte { return slices.Clone(g.text) }
 
-// with adds a new key behind the others. Without any it is the first.
-func (g GossipKeys) with(now time.Time) (GossipKeys, error) {
+// withNewKey adds a new key behind the others. Without any it is the first.
+func (g GossipKeys) withNewKey(now time.Time) (GossipKeys, error) {
 	key := make([]byte, gossipKeySize)
 	if _, err := rand.Read(key); err != nil {
 		return GossipKeys{}, fmt.Errorf("cannot make a gossip key: %w", err)
@@ -92,7 +92,7 @@ func (g GossipKeys) with(now time.Time) (GossipKeys, error) {
 	if len(text) > 0 && !bytes.HasSuffix(text, []byte("\n")) {
 		text = append(text, '\n')
 	}
-	text = fmt.Appendf(text, "# %s, made on %s\n%s\n", Fingerprint(key), day(now), base64.StdEncoding.EncodeToString(key))
+	text = fmt.Appendf(text, "# %s, made on %s\n%s\n", Fingerprint(key), formatDate(now), base64.StdEncoding.EncodeToString(key))
 	return ParseGossipKeys(text)
 }
 
@@ -104,7 +104,7 @@ func Fingerprint(key []byte) string {
 
 // FirstGossipKey makes gossip.keys, with one key; fs.ErrExist when it is there.
 func FirstGossipKey(dir string, now time.Time) (g GossipKeys, err error) {
-	err = alone(dir, func() error {
+	err = withDirLock(dir, func() error {
 		g, err = firstGossipKey(dir, now)
 		return err
 	})
@@ -113,10 +113,10 @@ func FirstGossipKey(dir string, now time.Time) (g GossipKeys, err error) {
 
 func firstGossipKey(dir string, now time.Time) (GossipKeys, error) {
 	path := filepath.Join(dir, FileGossipKeys)
-	if err := absent(path); err != nil {
+	if err := checkNotExist(path); err != nil {
 		return GossipKeys{}, err
 	}
-	g, err := GossipKeys{text: []byte("# The first key encrypts gossip, all of them decrypt it.\n")}.with(now)
+	g, err := GossipKeys{text: []byte("# The first key encrypts gossip, all of them decrypt it.\n")}.withNewKey(now)
 	if err != nil {
 		return GossipKeys{}, err
 	}
@@ -126,7 +126,7 @@ func firstGossipKey(dir string, now time.Time) (GossipKeys, error) {
 // AddGossipKey adds a key to gossip.keys, behind the others: hosts that have it understand those that will encrypt with it. The
 // error is fs.ErrNotExist when the file is not there: whose hosts have keys must not begin anew.
 func AddGossipKey(dir string, now time.Time) (g GossipKeys, err error) {
-	err = alone(dir, func() error {
+	err = withDirLock(dir, func() error {
 		path := filepath.Join(dir, FileGossipKeys)
 		if g, err = ReadGossipKeys(path); err != nil {
 			return err
@@ -134,7 +134,7 @@ func AddGossipKey(dir string, now time.Time) (g GossipKeys, err error) {
 		if len(g.Keys) == maxGossipKeys {
 			return fmt.Errorf("%s holds %d keys, as many as may be in use at once: remove those that no host has as its first any more", path, maxGossipKeys)
 		}
-		if g, err = g.with(now); err != nil {
+		if g, err = g.withNewKey(now); err != nil {
 			return err
 		}
 		return file.Replace(path, g.text, 0o600)

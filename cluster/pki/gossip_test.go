@@ -127,7 +127,7 @@ func FuzzParseGossipKeys(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := g.with(epoch)
+		again, err := g.withNewKey(epoch)
 		if len(g.Keys) == maxGossipKeys {
 			return
 		}

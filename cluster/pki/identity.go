@@ -20,7 +20,7 @@ type Identity struct {
 	Authorities *x509.CertPool
 
 	authorities []*x509.Certificate
-	given       *tls.Certificate // the administrator's, when Certificate renews it
+	original    *tls.Certificate // the administrator's, when Certificate renews it
 }
 
 // ErrNotNow is a certificate that is fine but for the time: expired, or not valid yet.
@@ -38,7 +38,7 @@ func ReadIdentity(dir string, now time.Time) (*Identity, error) {
 		return nil, err
 	}
 	id := &Identity{Certificate: cert, Authorities: pool, authorities: authorities}
-	err = id.check(dir, now)
+	err = id.validate(dir, now)
 	if err != nil && !errors.Is(err, ErrNotNow) {
 		return nil, err
 	}
@@ -152,20 +152,20 @@ func readPair(certPath, keyPath string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-func (id *Identity) check(dir string, now time.Time) error {
+func (id *Identity) validate(dir string, now time.Time) error {
 	path := filepath.Join(dir, FileHost)
 	leaf := id.Certificate.Leaf
 	if !slices.Contains(leaf.Subject.Organization, GroupHosts) || leaf.Subject.CommonName == "" {
 		return fmt.Errorf("%s is no host's certificate: its subject %q lacks O=%s or a name", path, leaf.Subject, GroupHosts)
 	}
-	if err := verify(leaf, id.Authorities, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth); err != nil {
+	if err := verifyCertificate(leaf, id.Authorities, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth); err != nil {
 		return fmt.Errorf("%s %w", path, err)
 	}
 	return nil
 }
 
-// verify checks one certificate; the error goes on from the name of its file. What is wrong with the time comes last.
-func verify(cert *x509.Certificate, pool *x509.CertPool, now time.Time, usages ...x509.ExtKeyUsage) error {
+// verifyCertificate checks one certificate; the error goes on from the name of its file. What is wrong with the time comes last.
+func verifyCertificate(cert *x509.Certificate, pool *x509.CertPool, now time.Time, usages ...x509.ExtKeyUsage) error {
 	within := now
 	if now.After(cert.NotAfter) {
 		within = cert.NotAfter
@@ -180,30 +180,32 @@ func verify(cert *x509.Certificate, pool *x509.CertPool, now time.Time, usages .
 		case errors.As(err, &unknown):
 			return fmt.Errorf("was signed by %q, which is not an authority in %s beside it: it belongs to another fleet, or %s is an old one", cert.Issuer.CommonName, FileCA, FileCA)
 		case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-			return timeError("was signed by %q, whose own certificate in %s is not valid on %s: set this host's clock, or make a new authority", cert.Issuer.CommonName, FileCA, day(now))
+			return newValidityError("was signed by %q, whose own certificate in %s is not valid on %s: set this host's clock, or make a new authority", cert.Issuer.CommonName, FileCA, formatDate(now))
 		case err != nil:
 			return fmt.Errorf("is not good for this: %w", err)
 		}
 	}
 	switch {
 	case within.Before(now):
-		return timeError("expired on %s (it is %s now): make a new one with the fleet's ca.key", day(cert.NotAfter), day(now))
+		return newValidityError("expired on %s (it is %s now): make a new one with the fleet's ca.key", formatDate(cert.NotAfter), formatDate(now))
 	case within.After(now):
-		return timeError("is not valid before %s (it is %s now): set this host's clock", cert.NotBefore.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+		return newValidityError("is not valid before %s (it is %s now): set this host's clock", cert.NotBefore.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	}
 	return nil
 }
 
-// notNow is an ErrNotNow in words of its own.
-type notNow string
+// validityError is an ErrNotNow in words of its own.
+type validityError string
 
-func timeError(format string, args ...any) error { return notNow(fmt.Sprintf(format, args...)) }
+func newValidityError(format string, args ...any) error {
+	return validityError(fmt.Sprintf(format, args...))
+}
 
-func (e notNow) Error() string        { return string(e) }
-func (e notNow) Is(target error) bool { return target == ErrNotNow }
+func (e validityError) Error() string        { return string(e) }
+func (e validityError) Is(target error) bool { return target == ErrNotNow }
 
-// exists tells a missing file from one that cannot be looked at.
-func exists(path string) (bool, error) {
+// pathExists tells a missing file from one that cannot be looked at.
+func pathExists(path string) (bool, error) {
 	_, err := os.Lstat(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil

@@ -66,15 +66,15 @@ func (p Pair) PKCS12(password string) ([]byte, error) {
 
 // IssueHost makes a host's key and certificate.
 func (a *Authority) IssueHost(h Host, now time.Time) (Pair, error) {
-	return issue(false, func(public crypto.PublicKey) (*x509.Certificate, error) { return a.hostCertificate(h, public, now) })
+	return issuePair(false, func(public crypto.PublicKey) (*x509.Certificate, error) { return a.hostCertificate(h, public, now) })
 }
 
 // IssueUser makes a user's key and certificate.
 func (a *Authority) IssueUser(u User, now time.Time) (Pair, error) {
-	return issue(u.Browser, func(public crypto.PublicKey) (*x509.Certificate, error) { return a.userCertificate(u, public, now) })
+	return issuePair(u.Browser, func(public crypto.PublicKey) (*x509.Certificate, error) { return a.userCertificate(u, public, now) })
 }
 
-func issue(browser bool, certificate func(crypto.PublicKey) (*x509.Certificate, error)) (Pair, error) {
+func issuePair(browser bool, certificate func(crypto.PublicKey) (*x509.Certificate, error)) (Pair, error) {
 	key, err := newKey(browser)
 	if err != nil {
 		return Pair{}, fmt.Errorf("cannot make a key: %w", err)
@@ -103,34 +103,34 @@ func (a *Authority) hostCertificate(h Host, public crypto.PublicKey, now time.Ti
 	if h.Door {
 		template.Subject.Organization = append(template.Subject.Organization, GroupDoors)
 	}
-	for _, address := range h.names() {
+	for _, address := range h.subjectAltNames() {
 		if ip, err := netip.ParseAddr(address); err == nil {
 			template.IPAddresses = append(template.IPAddresses, ip.AsSlice())
 		} else {
 			template.DNSNames = append(template.DNSNames, address)
 		}
 	}
-	return a.certify(template, public, h.Validity, now)
+	return a.signLeaf(template, public, h.Validity, now)
 }
 
 func (a *Authority) userCertificate(u User, public crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
 	if !slices.Contains([]Role{Viewer, Operator, Admin}, u.Role) {
 		return nil, fmt.Errorf("cannot make a certificate for user %q: no role %q", u.Name, u.Role)
 	}
-	return a.certify(&x509.Certificate{
+	return a.signLeaf(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: u.Name, Organization: []string{string(u.Role)}},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}, public, u.Validity, now)
 }
 
-// certify completes a template and signs it. No certificate outlives its authority.
-func (a *Authority) certify(template *x509.Certificate, public crypto.PublicKey, validity time.Duration, now time.Time) (*x509.Certificate, error) {
+// signLeaf completes a template and signs it. No certificate outlives its authority.
+func (a *Authority) signLeaf(template *x509.Certificate, public crypto.PublicKey, validity time.Duration, now time.Time) (*x509.Certificate, error) {
 	name := template.Subject.CommonName
 	if name == "" {
 		return nil, errors.New("cannot make a certificate without a name")
 	}
 	if now.After(a.cert.NotAfter) {
-		return nil, fmt.Errorf("cannot make a certificate for %s: the authority expired on %s", name, day(a.cert.NotAfter))
+		return nil, fmt.Errorf("cannot make a certificate for %s: the authority expired on %s", name, formatDate(a.cert.NotAfter))
 	}
 	if validity <= 0 {
 		validity = DefaultValidity
@@ -141,15 +141,15 @@ func (a *Authority) certify(template *x509.Certificate, public crypto.PublicKey,
 	}
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.BasicConstraintsValid = true
-	cert, err := sign(template, a.cert, public, a.key)
+	cert, err := signCertificate(template, a.cert, public, a.key)
 	if err != nil {
 		return nil, fmt.Errorf("cannot make a certificate for %s: %w", name, err)
 	}
 	return cert, nil
 }
 
-// names are all names and addresses of the certificate, in canonical form, once each. Wildcard addresses name nothing.
-func (h Host) names() []string {
+// subjectAltNames are all names and addresses of the certificate, in canonical form, once each. Wildcard addresses name nothing.
+func (h Host) subjectAltNames() []string {
 	var names []string
 	for _, address := range slices.Concat([]string{h.Node, "localhost", "127.0.0.1", "::1"}, h.Addresses) {
 		if ip, err := netip.ParseAddr(address); err == nil {
@@ -167,7 +167,7 @@ func (h Host) names() []string {
 
 // missing are the names that a certificate does not have.
 func (h Host) missing(cert *x509.Certificate) []string {
-	return slices.DeleteFunc(h.names(), func(name string) bool { return cert.VerifyHostname(name) == nil })
+	return slices.DeleteFunc(h.subjectAltNames(), func(name string) bool { return cert.VerifyHostname(name) == nil })
 }
 
-func day(t time.Time) string { return t.UTC().Format(time.DateOnly) }
+func formatDate(t time.Time) string { return t.UTC().Format(time.DateOnly) }

@@ -28,12 +28,12 @@ contexts:
     cluster: %[1]s
     user: %[4]s
 current-context: %[7]s
-`, quote(cluster), quote(server), base64.StdEncoding.EncodeToString(ca), quote(user),
-		base64.StdEncoding.EncodeToString(pair.Cert), base64.StdEncoding.EncodeToString(pair.Key), quote(context))
+`, quoteYAML(cluster), quoteYAML(server), base64.StdEncoding.EncodeToString(ca), quoteYAML(user),
+		base64.StdEncoding.EncodeToString(pair.Cert), base64.StdEncoding.EncodeToString(pair.Key), quoteYAML(context))
 }
 
-// quote makes a string of YAML: JSON's are.
-func quote(s string) string {
+// quoteYAML makes a string of YAML: JSON's are.
+func quoteYAML(s string) string {
 	b, err := json.Marshal(s)
 	if err != nil {
 		panic(err) // a string cannot fail

@@ -15,7 +15,7 @@ const newFleetMark = "picket:new-fleet-"
 // InitFleet is Init for a fleet that does not exist yet. Its hosts start at the given fleet level, and do not wait for hosts of older
 // releases.
 func InitFleet(dir, cluster string, level uint, now time.Time) (*Authority, GossipKeys, error) {
-	return initialize(dir, cluster, []string{newFleetMark + strconv.FormatUint(uint64(level), 10)}, now)
+	return initDirectory(dir, cluster, []string{newFleetMark + strconv.FormatUint(uint64(level), 10)}, now)
 }
 
 // InitialLevel returns the fleet level at which a new fleet with this host's authorities starts. It is 0 if one of them was not created

@@ -17,17 +17,17 @@ import (
 // key. Nothing that is there is replaced: it is fs.ErrExist when there is an authority. What a crash has interrupted is finished.
 // See InitFleet for a fleet that is new.
 func Init(dir, cluster string, now time.Time) (a *Authority, g GossipKeys, err error) {
-	return initialize(dir, cluster, nil, now)
+	return initDirectory(dir, cluster, nil, now)
 }
 
-// initialize is Init for an authority with organizational units.
-func initialize(dir, cluster string, units []string, now time.Time) (a *Authority, g GossipKeys, err error) {
+// initDirectory is Init for an authority with organizational units.
+func initDirectory(dir, cluster string, units []string, now time.Time) (a *Authority, g GossipKeys, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, g, fmt.Errorf("cannot make the directory of the authority: %w", err)
 	}
-	err = alone(dir, func() error {
+	err = withDirLock(dir, func() error {
 		for _, name := range []string{FileCA, FileHost} {
-			if err := absent(filepath.Join(dir, name)); err != nil {
+			if err := checkNotExist(filepath.Join(dir, name)); err != nil {
 				return err
 			}
 		}
@@ -39,7 +39,7 @@ func initialize(dir, cluster string, units []string, now time.Time) (a *Authorit
 		if err != nil {
 			return err
 		}
-		if a, err = ownAuthority(dir, pkix.Name{CommonName: cluster, OrganizationalUnit: units}, now, &Start{}); err != nil {
+		if a, err = loadOrCreateAuthority(dir, pkix.Name{CommonName: cluster, OrganizationalUnit: units}, now, &Start{}); err != nil {
 			return err
 		}
 		return a.Record(dir, a.cert, "")
@@ -61,13 +61,13 @@ func (k HostKit) Write(dir string, replace bool) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("cannot make the directory of the host's certificate: %w", err)
 	}
-	if found, err := exists(filepath.Join(dir, FileCAKey)); err != nil {
+	if found, err := pathExists(filepath.Join(dir, FileCAKey)); err != nil {
 		return err
 	} else if found {
 		return fmt.Errorf("%s holds %s, which must not get to a host: a host's files go into another directory", dir, FileCAKey)
 	}
 	for _, name := range []string{FileCA, FileGossipKeys, FileHostKey, FileHost} {
-		if err := absent(filepath.Join(dir, name)); err != nil && !(replace && errors.Is(err, fs.ErrExist)) {
+		if err := checkNotExist(filepath.Join(dir, name)); err != nil && !(replace && errors.Is(err, fs.ErrExist)) {
 			return err
 		}
 	}
@@ -82,7 +82,7 @@ func (k HostKit) Write(dir string, replace bool) error {
 
 // WriteSecret writes a file of mode 0600 and makes the directories it is in. Without replace it is fs.ErrExist when it is there.
 func WriteSecret(path string, data []byte, replace bool) error {
-	if err := absent(path); err != nil && !(replace && errors.Is(err, fs.ErrExist)) {
+	if err := checkNotExist(path); err != nil && !(replace && errors.Is(err, fs.ErrExist)) {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -91,17 +91,17 @@ func WriteSecret(path string, data []byte, replace bool) error {
 	return file.Replace(path, data, 0o600)
 }
 
-// absent is fs.ErrExist when there is something.
-func absent(path string) error {
-	found, err := exists(path)
+// checkNotExist is fs.ErrExist when there is something.
+func checkNotExist(path string) error {
+	found, err := pathExists(path)
 	if found {
 		return fmt.Errorf("%s: %w", path, fs.ErrExist)
 	}
 	return err
 }
 
-// alone runs f unless another process is at it in the same directory: two would each make an authority, or lose a key of the other.
-func alone(dir string, f func() error) error {
+// withDirLock runs f unless another process is at it in the same directory: two would each make an authority, or lose a key of the other.
+func withDirLock(dir string, f func() error) error {
 	d, err := os.Open(dir)
 	if err != nil {
 		return err

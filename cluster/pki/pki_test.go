@@ -312,7 +312,7 @@ func checkStart(t *testing.T, dir string, s Start, h Host, now time.Time) {
 		t.Errorf("the administrator's: %v", err)
 	}
 	admin := parse(t, s.Admin.Cert)
-	if err := verify(admin, id.Authorities, now, x509.ExtKeyUsageClientAuth); err != nil || !slices.Contains(admin.Subject.Organization, string(Admin)) {
+	if err := verifyCertificate(admin, id.Authorities, now, x509.ExtKeyUsageClientAuth); err != nil || !slices.Contains(admin.Subject.Organization, string(Admin)) {
 		t.Errorf("the administrator is %s: %v", admin.Subject, err)
 	}
 }

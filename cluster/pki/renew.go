@@ -16,7 +16,7 @@ import (
 // RenewHost returns the pair in dir if it is the one that IssueHost would make now, and valid for longer than before. Otherwise it makes
 // a new one and returns the reason.
 func (a *Authority) RenewHost(dir string, h Host, before time.Duration, now time.Time) (p Pair, why string, err error) {
-	if why = a.whyReplace(dir, h, before, now); why != "" {
+	if why = a.replacementReason(dir, h, before, now); why != "" {
 		p, err = a.IssueHost(h, now)
 		return p, why, err
 	}
@@ -27,8 +27,8 @@ func (a *Authority) RenewHost(dir string, h Host, before time.Duration, now time
 	return p, "", err
 }
 
-// whyReplace is stricter than whyRenew: a certificate must not say more than it should either, and must come from this very authority.
-func (a *Authority) whyReplace(dir string, h Host, before time.Duration, now time.Time) string {
+// replacementReason is stricter than renewalReason: a certificate must not say more than it should either, and must come from this very authority.
+func (a *Authority) replacementReason(dir string, h Host, before time.Duration, now time.Time) string {
 	pair, err := readPair(filepath.Join(dir, FileHost), filepath.Join(dir, FileHostKey))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "there is none yet"
@@ -37,10 +37,10 @@ func (a *Authority) whyReplace(dir string, h Host, before time.Duration, now tim
 	}
 	cert, pool := pair.Leaf, x509.NewCertPool()
 	pool.AddCert(a.cert)
-	if err := verify(cert, pool, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth); err != nil {
+	if err := verifyCertificate(cert, pool, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth); err != nil {
 		return FileHost + " " + err.Error()
 	}
-	is, should := NamesIn(cert), h.names()
+	is, should := NamesIn(cert), h.subjectAltNames()
 	slices.Sort(is)
 	slices.Sort(should)
 	switch {
@@ -51,7 +51,7 @@ func (a *Authority) whyReplace(dir string, h Host, before time.Duration, now tim
 	case !slices.Equal(is, should):
 		return fmt.Sprintf("%s is for %s", FileHost, strings.Join(is, ", "))
 	case cert.NotAfter.Sub(now) < before && cert.NotAfter.Before(a.cert.NotAfter): // a new one would not be valid for longer than the authority
-		return fmt.Sprintf("%s expires on %s", FileHost, day(cert.NotAfter))
+		return fmt.Sprintf("%s expires on %s", FileHost, formatDate(cert.NotAfter))
 	}
 	return ""
 }

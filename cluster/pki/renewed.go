@@ -97,8 +97,8 @@ func Issued(cert *x509.Certificate) time.Time {
 	return cert.NotBefore
 }
 
-// original returns the administrator's certificate that a renewed one stands for.
-func original(cert *x509.Certificate, authorities []*x509.Certificate) (*x509.Certificate, error) {
+// restoreOriginal returns the administrator's certificate that a renewed one stands for.
+func restoreOriginal(cert *x509.Certificate, authorities []*x509.Certificate) (*x509.Certificate, error) {
 	o, ok := originOf(cert)
 	if !ok {
 		return nil, fmt.Errorf("the certificate of %q was signed by a renewing authority, and renews none of the administrator's", cert.Subject.CommonName)
@@ -107,7 +107,7 @@ func original(cert *x509.Certificate, authorities []*x509.Certificate) (*x509.Ce
 		if isRenewer(by) {
 			continue
 		}
-		restored, err := resign(cert, by, o.serial, o.validity, nil, func([]byte) []byte { return o.signature })
+		restored, err := reissueCertificate(cert, by, o.serial, o.validity, nil, func([]byte) []byte { return o.signature })
 		if err != nil || restored.CheckSignatureFrom(by) != nil {
 			continue
 		}
@@ -122,8 +122,8 @@ func original(cert *x509.Certificate, authorities []*x509.Certificate) (*x509.Ce
 	return nil, fmt.Errorf("the certificate of %q is renewed, and the one that the administrator made is of no authority in %s", cert.Subject.CommonName, FileCA)
 }
 
-// resign makes a certificate that differs from another in its serial number, issuer, time and comment only.
-func resign(cert, by *x509.Certificate, serial *big.Int, v validity, comment []pkix.Extension, signature func(signed []byte) []byte) (*x509.Certificate, error) {
+// reissueCertificate makes a certificate that differs from another in its serial number, issuer, time and comment only.
+func reissueCertificate(cert, by *x509.Certificate, serial *big.Int, v validity, comment []pkix.Extension, signature func(signed []byte) []byte) (*x509.Certificate, error) {
 	var t toBeSigned
 	if _, err := asn1.Unmarshal(cert.RawTBSCertificate, &t); err != nil {
 		return nil, err
@@ -162,14 +162,14 @@ func (r *Renewer) Renew(cert *x509.Certificate, now time.Time) (*x509.Certificat
 	given := cert
 	if _, renewed := originOf(cert); renewed {
 		var err error
-		if given, err = original(cert, r.trusted); err != nil {
+		if given, err = restoreOriginal(cert, r.trusted); err != nil {
 			return nil, err
 		}
 	}
 	if !slices.Contains(given.Subject.Organization, GroupHosts) {
 		return nil, fmt.Errorf("%q is no host: only certificates of hosts are renewed", given.Subject.CommonName)
 	}
-	v := validity{now.Add(-clockSkew), now.Add(lifeOf(given) - clockSkew)}
+	v := validity{now.Add(-clockSkew), now.Add(lifetimeOf(given) - clockSkew)}
 	for _, by := range r.trusted {
 		if (by.Equal(r.cert) || given.CheckSignatureFrom(by) == nil) && v.NotAfter.After(by.NotAfter) {
 			v.NotAfter = by.NotAfter
@@ -177,11 +177,11 @@ func (r *Renewer) Renew(cert *x509.Certificate, now time.Time) (*x509.Certificat
 	}
 	switch {
 	case now.After(cert.NotAfter):
-		return nil, fmt.Errorf("the certificate of %q expired on %s: it can only be replaced, by one that is made with %s", cert.Subject.CommonName, day(cert.NotAfter), FileCAKey)
-	case now.Before(cert.NotBefore.Add(lifeOf(cert) / 2)):
-		return nil, fmt.Errorf("the certificate of %q is too new to be renewed: it is valid until %s", cert.Subject.CommonName, day(cert.NotAfter))
+		return nil, fmt.Errorf("the certificate of %q expired on %s: it can only be replaced, by one that is made with %s", cert.Subject.CommonName, formatDate(cert.NotAfter), FileCAKey)
+	case now.Before(cert.NotBefore.Add(lifetimeOf(cert) / 2)):
+		return nil, fmt.Errorf("the certificate of %q is too new to be renewed: it is valid until %s", cert.Subject.CommonName, formatDate(cert.NotAfter))
 	case !v.NotAfter.After(cert.NotAfter):
-		return nil, fmt.Errorf("an authority in %s ends on %s: renewing would not make the certificate of %q valid for longer", FileCA, day(v.NotAfter), cert.Subject.CommonName)
+		return nil, fmt.Errorf("an authority in %s ends on %s: renewing would not make the certificate of %q valid for longer", FileCA, formatDate(v.NotAfter), cert.Subject.CommonName)
 	}
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
@@ -191,17 +191,17 @@ func (r *Renewer) Renew(cert *x509.Certificate, now time.Time) (*x509.Certificat
 	if err != nil {
 		return nil, err
 	}
-	return resign(given, r.cert, serial, v, []pkix.Extension{{Id: oidComment, Value: comment}}, func(signed []byte) []byte { return ed25519.Sign(r.key, signed) })
+	return reissueCertificate(given, r.cert, serial, v, []pkix.Extension{{Id: oidComment, Value: comment}}, func(signed []byte) []byte { return ed25519.Sign(r.key, signed) })
 }
 
-func lifeOf(cert *x509.Certificate) time.Duration { return cert.NotAfter.Sub(cert.NotBefore) }
+func lifetimeOf(cert *x509.Certificate) time.Duration { return cert.NotAfter.Sub(cert.NotBefore) }
 
 // RenewalDue returns when a host asks for the renewal of its certificate: when two thirds of its life are over, or up to a sixth later, so that
 // the hosts of a fleet that was made on one day do not ask on one day.
 func RenewalDue(cert *x509.Certificate) time.Time {
 	sum := sha256.Sum256(cert.Raw)
 	part := float64(binary.BigEndian.Uint32(sum[:])) / (1 << 32)
-	life := lifeOf(cert)
+	life := lifetimeOf(cert)
 	return cert.NotBefore.Add(life*2/3 + time.Duration(part*float64(life/6)))
 }
 
@@ -213,13 +213,13 @@ func (id *Identity) Vouches(cert *x509.Certificate, chains [][]*x509.Certificate
 			return nil
 		}
 	}
-	_, err := original(cert, id.authorities)
+	_, err := restoreOriginal(cert, id.authorities)
 	return err
 }
 
 // Given is the certificate that the administrator made for this host. The present one may renew it.
 func (id *Identity) Given() *x509.Certificate {
-	if given, err := original(id.Certificate.Leaf, id.authorities); err == nil {
+	if given, err := restoreOriginal(id.Certificate.Leaf, id.authorities); err == nil {
 		return given
 	}
 	return id.Certificate.Leaf
@@ -247,22 +247,22 @@ func readRenewed(dir, renewed string, now time.Time) (id *Identity, early bool, 
 	}
 	next := *id
 	next.Certificate = tls.Certificate{Certificate: [][]byte{certs[0].Raw}, PrivateKey: id.Certificate.PrivateKey, Leaf: certs[0]}
-	next.given = &id.Certificate
+	next.original = &id.Certificate
 	return &next, false, nil
 }
 
 // CanRenew returns an error unless a certificate renews this host's, and is valid now, and for longer.
 func (id *Identity) CanRenew(renewed *x509.Certificate, now time.Time) error {
-	given, err := original(renewed, id.authorities)
+	given, err := restoreOriginal(renewed, id.authorities)
 	switch {
 	case err != nil:
 		return err
 	case !given.Equal(id.Given()):
-		return fmt.Errorf("it does not renew %s, which was made on %s", FileHost, day(id.Given().NotBefore))
+		return fmt.Errorf("it does not renew %s, which was made on %s", FileHost, formatDate(id.Given().NotBefore))
 	case !renewed.NotAfter.After(id.Certificate.Leaf.NotAfter):
-		return fmt.Errorf("it expires on %s, no later than the present one", day(renewed.NotAfter))
+		return fmt.Errorf("it expires on %s, no later than the present one", formatDate(renewed.NotAfter))
 	}
-	return verify(renewed, id.Authorities, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
+	return verifyCertificate(renewed, id.Authorities, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
 }
 
 // KeepRenewed writes a renewed certificate for ReadRenewedIdentity.
@@ -274,11 +274,11 @@ func KeepRenewed(path string, cert *x509.Certificate) error {
 	return file.Replace(path, text, 0o600)
 }
 
-// shown is the certificate for the clients of this host: the administrator's until it ends, because a user's kubeconfig may be older than the
+// servingCertificate is the certificate for the clients of this host: the administrator's until it ends, because a user's kubeconfig may be older than the
 // renewing authority.
-func (id *Identity) shown(now time.Time) *tls.Certificate {
-	if id.given != nil && now.Before(id.given.Leaf.NotAfter) {
-		return id.given
+func (id *Identity) servingCertificate(now time.Time) *tls.Certificate {
+	if id.original != nil && now.Before(id.original.Leaf.NotAfter) {
+		return id.original
 	}
 	return &id.Certificate
 }

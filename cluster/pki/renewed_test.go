@@ -81,7 +81,7 @@ func TestRenewedCertificate(t *testing.T) {
 		if err != nil || !id.Given().Equal(given) || !Issued(next).Equal(given.NotBefore) {
 			t.Errorf("renewal %d: %v: it stands for %v", i, err, id.Given().SerialNumber)
 		}
-		if got := next.NotAfter.Sub(next.NotBefore); got != lifeOf(given) || !next.NotBefore.Equal(now.Add(-clockSkew)) {
+		if got := next.NotAfter.Sub(next.NotBefore); got != lifetimeOf(given) || !next.NotBefore.Equal(now.Add(-clockSkew)) {
 			t.Errorf("renewal %d is valid for %s from %s", i, got, next.NotBefore)
 		}
 		if string(next.RawSubject) != string(given.RawSubject) || !slices.Equal(NamesIn(next), NamesIn(given)) || next.SerialNumber.Cmp(given.SerialNumber) == 0 {
@@ -142,7 +142,7 @@ func TestRenewerMakesNothingElse(t *testing.T) {
 			c := *id.Certificate.Leaf
 			c.ExtraExtensions, c.NotAfter = []pkix.Extension{comment(id.Certificate.Leaf)}, later.AddDate(1, 0, 0)
 			change(&c)
-			return sign(&c, r.cert, c.PublicKey, r.key)
+			return signCertificate(&c, r.cert, c.PublicKey, r.key)
 		})
 	}
 	for name, cert := range map[string]*x509.Certificate{
@@ -159,10 +159,10 @@ func TestRenewerMakesNothingElse(t *testing.T) {
 		"a user, extended": signed(func() (*x509.Certificate, error) {
 			c := *ana
 			c.NotAfter, c.ExtraExtensions = later, []pkix.Extension{comment(ana)}
-			return sign(&c, r.cert, c.PublicKey, r.key)
+			return signCertificate(&c, r.cert, c.PublicKey, r.key)
 		}),
 		"its own signature": signed(func() (*x509.Certificate, error) {
-			return resign(good, r.cert, good.SerialNumber, validity{good.NotBefore, good.NotAfter}, []pkix.Extension{comment(good)}, func(b []byte) []byte { return ed25519.Sign(r.key, b) })
+			return reissueCertificate(good, r.cert, good.SerialNumber, validity{good.NotBefore, good.NotAfter}, []pkix.Extension{comment(good)}, func(b []byte) []byte { return ed25519.Sign(r.key, b) })
 		}),
 	} {
 		chains, err := chainsOf(id, cert)
@@ -229,7 +229,7 @@ func TestRenewalsAreSpread(t *testing.T) {
 	days := map[int]int{}
 	for range 2000 {
 		cert := hostCertOf(t, a, made)
-		if due := RenewalDue(cert); due.Before(cert.NotBefore.Add(lifeOf(cert)*2/3)) || due.After(cert.NotBefore.Add(lifeOf(cert)*5/6)) {
+		if due := RenewalDue(cert); due.Before(cert.NotBefore.Add(lifetimeOf(cert)*2/3)) || due.After(cert.NotBefore.Add(lifetimeOf(cert)*5/6)) {
 			t.Fatalf("due on %s", due)
 		} else {
 			days[int(due.Sub(made).Hours()/24)]++

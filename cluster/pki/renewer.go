@@ -76,7 +76,7 @@ func ReadRenewer(dir string) (*Renewer, error) {
 // stays, and a certificate with less than a third of its time left is replaced by one for the same key. With replace there is a new key, and
 // the renewing authorities of before are removed from ca.crt.
 func MakeRenewer(dir string, validity time.Duration, replace bool, now time.Time) (r *Renewer, changed bool, err error) {
-	err = alone(dir, func() error {
+	err = withDirLock(dir, func() error {
 		authority, err := ReadAuthority(dir)
 		if err != nil {
 			return err
@@ -115,7 +115,7 @@ func renewerCertificate(key ed25519.PrivateKey, fleet string, validity time.Dura
 		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(validity),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}
-	return sign(template, template, key.Public(), key)
+	return signCertificate(template, template, key.Public(), key)
 }
 
 func writeAuthorities(dir string, certs []*x509.Certificate) error {

@@ -24,10 +24,10 @@ func SwitchGossipKey(dir, fingerprint string) (g GossipKeys, changed bool, err e
 		if i == 0 {
 			return lines, nil
 		}
-		from, to := entry(lines, g.Keys[i])
+		from, to := keyLineRange(lines, g.Keys[i])
 		moved := slices.Clone(lines[from:to])
 		lines = slices.Delete(lines, from, to)
-		first, _ := entry(lines, g.Keys[0])
+		first, _ := keyLineRange(lines, g.Keys[0])
 		return slices.Insert(lines, first, moved...), nil
 	})
 }
@@ -36,7 +36,7 @@ func SwitchGossipKey(dir, fingerprint string) (g GossipKeys, changed bool, err e
 func DropGossipKeys(dir string) (g GossipKeys, changed bool, err error) {
 	return changeGossipKeys(dir, func(g GossipKeys, lines [][]byte) ([][]byte, error) {
 		for _, key := range g.Keys[1:] {
-			from, to := entry(lines, key)
+			from, to := keyLineRange(lines, key)
 			lines = slices.Delete(lines, from, to)
 		}
 		return lines, nil
@@ -44,7 +44,7 @@ func DropGossipKeys(dir string) (g GossipKeys, changed bool, err error) {
 }
 
 func changeGossipKeys(dir string, change func(GossipKeys, [][]byte) ([][]byte, error)) (g GossipKeys, changed bool, err error) {
-	err = alone(dir, func() error {
+	err = withDirLock(dir, func() error {
 		path := filepath.Join(dir, FileGossipKeys)
 		if g, err = ReadGossipKeys(path); err != nil {
 			return err
@@ -67,8 +67,8 @@ func changeGossipKeys(dir string, change func(GossipKeys, [][]byte) ([][]byte, e
 	return g, changed, err
 }
 
-// entry returns the lines of a key: its own, and the comment above it if that names the key.
-func entry(lines [][]byte, key []byte) (from, to int) {
+// keyLineRange returns the lines of a key: its own, and the comment above it if that names the key.
+func keyLineRange(lines [][]byte, key []byte) (from, to int) {
 	text := []byte(base64.StdEncoding.EncodeToString(key))
 	i := slices.IndexFunc(lines, func(line []byte) bool { return bytes.Equal(bytes.TrimSpace(line), text) })
 	if i > 0 && bytes.HasPrefix(lines[i-1], []byte("#")) && bytes.Contains(lines[i-1], []byte(Fingerprint(key))) {

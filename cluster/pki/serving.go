@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// lookEvery is how long new files may wait to be seen by who asks for the identity: every signature that is checked does.
-const lookEvery = time.Second
+// reloadCheckInterval is how long new files may wait to be seen by who asks for the identity: every signature that is checked does.
+const reloadCheckInterval = time.Second
 
 // Serving is a host's identity on its listeners. It takes up new files without a restart: every handshake looks whether they
 // have changed, which costs four stats.
@@ -21,13 +21,13 @@ type Serving struct {
 	now     func() time.Time
 	report  func(error)
 
-	mu     sync.Mutex
-	id     *Identity
-	config *tls.Config // made from id
-	seen   []os.FileInfo
-	looked time.Time
+	mu        sync.Mutex
+	id        *Identity
+	config    *tls.Config // made from id
+	fileInfos []os.FileInfo
+	lastCheck time.Time
 	// The clock may be set yet: the administrator's certificate is not valid now, which was reported, or the renewed one is not.
-	early, renewedEarly bool
+	invalidTime, renewedInvalidTime bool
 }
 
 // NewServing reads the identity in dir. One that is not valid now is served all the same, and reported: clients refuse it, but
@@ -42,12 +42,12 @@ func NewServing(dir string, now func() time.Time, report func(error)) (*Serving,
 func NewRenewedServing(dir, renewed string, now func() time.Time, report func(error)) (*Serving, error) {
 	s := &Serving{dir: dir, renewed: renewed, now: now, report: report}
 	var err error
-	s.seen = s.look()
-	s.id, s.renewedEarly, err = readRenewed(dir, renewed, now())
+	s.fileInfos = s.statFiles()
+	s.id, s.renewedInvalidTime, err = readRenewed(dir, renewed, now())
 	switch {
 	case errors.Is(err, ErrNotNow):
-		s.early = true
-		s.tell(fmt.Errorf("clients will refuse this host: %w", err))
+		s.invalidTime = true
+		s.reportResult(fmt.Errorf("clients will refuse this host: %w", err))
 	case err != nil:
 		return nil, fmt.Errorf("cannot use the certificates of this host: %w", err)
 	}
@@ -60,16 +60,16 @@ func (s *Serving) Watch(dir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dir = dir
-	s.seen, s.early, s.renewedEarly = s.look(), false, false
+	s.fileInfos, s.invalidTime, s.renewedInvalidTime = s.statFiles(), false, false
 }
 
 // Identity is the present one, or that of a second ago; it is not changed any more.
 func (s *Serving) Identity() *Identity {
 	s.mu.Lock()
-	due := time.Since(s.looked) >= lookEvery
+	due := time.Since(s.lastCheck) >= reloadCheckInterval
 	s.mu.Unlock()
 	if due {
-		s.refresh()
+		s.reloadAndReport()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -82,7 +82,7 @@ func (s *Serving) TLSConfig() *tls.Config {
 	defer s.mu.Unlock()
 	config := s.config.Clone()
 	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		s.refresh()
+		s.reloadAndReport()
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return s.config, nil
@@ -92,7 +92,7 @@ func (s *Serving) TLSConfig() *tls.Config {
 
 func (s *Serving) configOf(id *Identity) *tls.Config {
 	return &tls.Config{
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return id.shown(s.now()), nil },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return id.servingCertificate(s.now()), nil },
 		ClientCAs:      id.Authorities,
 		ClientAuth:     tls.VerifyClientCertIfGiven,
 		VerifyConnection: func(state tls.ConnectionState) error {
@@ -111,32 +111,32 @@ func (s *Serving) configOf(id *Identity) *tls.Config {
 	}
 }
 
-// refresh reads the files again when they have changed since they were last read.
-func (s *Serving) refresh() {
-	if changed, err := s.reread(); changed {
-		s.tell(err)
+// reloadAndReport reads the files again when they have changed since they were last read.
+func (s *Serving) reloadAndReport() {
+	if changed, err := s.reloadIfChanged(); changed {
+		s.reportResult(err)
 	}
 }
 
-func (s *Serving) tell(err error) {
+func (s *Serving) reportResult(err error) {
 	if s.report != nil {
 		s.report(err)
 	}
 }
 
-func (s *Serving) reread() (changed bool, err error) {
+func (s *Serving) reloadIfChanged() (changed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.look()
-	s.looked = time.Now()
-	unchanged := same(now, s.seen)
-	if unchanged && !s.early && !s.renewedEarly {
+	now := s.statFiles()
+	s.lastCheck = time.Now()
+	unchanged := sameFiles(now, s.fileInfos)
+	if unchanged && !s.invalidTime && !s.renewedInvalidTime {
 		return false, nil
 	}
 	id, renewedEarly, err := readRenewed(s.dir, s.renewed, s.now())
-	told := s.early
-	s.seen, s.early, s.renewedEarly = now, errors.Is(err, ErrNotNow), renewedEarly
-	if unchanged && (s.early || renewedEarly && !told) { // nothing is new
+	reported := s.invalidTime
+	s.fileInfos, s.invalidTime, s.renewedInvalidTime = now, errors.Is(err, ErrNotNow), renewedEarly
+	if unchanged && (s.invalidTime || renewedEarly && !reported) { // nothing is new
 		return false, nil
 	}
 	if err == nil && id.Node() != s.id.Node() {
@@ -152,8 +152,8 @@ func (s *Serving) reread() (changed bool, err error) {
 	return true, nil
 }
 
-// look describes the files; nil stands for one that cannot be looked at.
-func (s *Serving) look() []os.FileInfo {
+// statFiles describes the files; nil stands for one that cannot be looked at.
+func (s *Serving) statFiles() []os.FileInfo {
 	var infos []os.FileInfo
 	for _, path := range []string{filepath.Join(s.dir, FileCA), filepath.Join(s.dir, FileHost), filepath.Join(s.dir, FileHostKey), s.renewed} {
 		info, err := os.Stat(path)
@@ -165,7 +165,7 @@ func (s *Serving) look() []os.FileInfo {
 	return infos
 }
 
-func same(a, b []os.FileInfo) bool {
+func sameFiles(a, b []os.FileInfo) bool {
 	for i := range a {
 		if (a[i] == nil) != (b[i] == nil) {
 			return false

@@ -324,13 +324,13 @@ func TestServingWaitsForTheClock(t *testing.T) {
 			}
 		}
 		for range 3 {
-			s.refresh()
+			s.reloadAndReport()
 		}
 		if got := s.reports.take(); len(got) != 1 || !errors.Is(got[0], ErrNotNow) {
 			t.Errorf("day %d, too early: reports %v", day, got)
 		}
 		s.clock.set(today)
-		s.refresh()
+		s.reloadAndReport()
 		if end, _ := s.Identity().Expiry(); !end.Equal(today.Add(DefaultValidity)) {
 			t.Errorf("day %d: the certificate in use ends on %s", day, end)
 		}
@@ -368,7 +368,7 @@ func TestServingWaitsForARenewedCertificate(t *testing.T) {
 		for i, step := range clocks[first:] {
 			c.set(step.now)
 			for range 3 {
-				s.refresh()
+				s.reloadAndReport()
 			}
 			if !s.Identity().Certificate.Leaf.Equal(step.uses) {
 				t.Errorf("from %s, at %s: the certificate in use ends on %s", clocks[first].now, step.now, s.Identity().Certificate.Leaf.NotAfter)
@@ -387,7 +387,7 @@ func TestServingWaitsForARenewedCertificate(t *testing.T) {
 func TestServingRefusesAnotherHostsCertificate(t *testing.T) {
 	s := serve(t)
 	writeHost(t, s.dir, s.authority, issueHost(t, s.authority, Host{Node: "host-03"}, epoch))
-	s.refresh()
+	s.reloadAndReport()
 	if got := s.reports.take(); len(got) != 1 || got[0] == nil || !strings.Contains(got[0].Error(), "host-03") {
 		t.Errorf("reports %v", got)
 	}
@@ -395,7 +395,7 @@ func TestServingRefusesAnotherHostsCertificate(t *testing.T) {
 		t.Errorf("this host goes by the certificate of %s", name)
 	}
 	writeHost(t, s.dir, s.authority, issueHost(t, s.authority, host, epoch))
-	s.refresh()
+	s.reloadAndReport()
 	if got := s.reports.take(); len(got) != 1 || got[0] != nil {
 		t.Errorf("its own is back: reports %v", got)
 	}
@@ -438,6 +438,6 @@ func BenchmarkUnchangedFiles(b *testing.B) {
 		b.Fatal(err)
 	}
 	for b.Loop() {
-		s.refresh()
+		s.reloadAndReport()
 	}
 }

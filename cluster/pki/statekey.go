@@ -18,11 +18,11 @@ func ReadStateKeys(path string) ([][]byte, error) {
 
 // FirstStateKey makes a file with one key; fs.ErrExist when it is there.
 func FirstStateKey(path string, now time.Time) (keys [][]byte, err error) {
-	err = alone(filepath.Dir(path), func() error {
-		if err := absent(path); err != nil {
+	err = withDirLock(filepath.Dir(path), func() error {
+		if err := checkNotExist(path); err != nil {
 			return err
 		}
-		g, err := GossipKeys{text: []byte("# Encrypts the Secrets in the state of picketd on this host. Without it they cannot be read.\n")}.with(now)
+		g, err := GossipKeys{text: []byte("# Encrypts the Secrets in the state of picketd on this host. Without it they cannot be read.\n")}.withNewKey(now)
 		if err != nil {
 			return err
 		}

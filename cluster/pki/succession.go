@@ -31,19 +31,19 @@ type Succession struct {
 
 // ReadSuccession finishes what was interrupted, and tells where the change is.
 func ReadSuccession(dir string, now time.Time) (s Succession, err error) {
-	err = alone(dir, func() error {
-		begun, err := exists(filepath.Join(dir, dirNext))
+	err = withDirLock(dir, func() error {
+		begun, err := pathExists(filepath.Join(dir, dirNext))
 		if err != nil {
 			return err
 		}
 		if begun {
-			if err := addNext(dir, now); err != nil {
+			if err := ensureNextAuthority(dir, now); err != nil {
 				return err
 			}
 		}
 		s, err = readSuccession(dir)
 		if err == nil && len(s.Old) == 0 {
-			err = removeNext(dir)
+			err = removeNextDir(dir)
 		}
 		return err
 	})
@@ -77,14 +77,14 @@ func readSuccession(dir string) (Succession, error) {
 
 // Begin makes the next authority, and adds it to ca.crt.
 func (s Succession) Begin(now time.Time) (Succession, error) {
-	err := alone(s.dir, func() error {
+	err := withDirLock(s.dir, func() error {
 		if len(s.Old) > 0 {
 			return errors.New("another change of the authority is under way")
 		}
 		if err := os.MkdirAll(filepath.Join(s.dir, dirNext), 0o700); err != nil {
 			return err
 		}
-		if err := addNext(s.dir, now); err != nil {
+		if err := ensureNextAuthority(s.dir, now); err != nil {
 			return err
 		}
 		var err error
@@ -94,13 +94,13 @@ func (s Succession) Begin(now time.Time) (Succession, error) {
 	return s, err
 }
 
-// addNext completes the next authority, the record of it, and ca.crt.
-func addNext(dir string, now time.Time) error {
+// ensureNextAuthority completes the next authority, the record of it, and ca.crt.
+func ensureNextAuthority(dir string, now time.Time) error {
 	a, err := ReadAuthority(dir)
 	if err != nil {
 		return err
 	}
-	next, err := ownAuthority(filepath.Join(dir, dirNext), pkix.Name{CommonName: a.Name()}, now, &Start{})
+	next, err := loadOrCreateAuthority(filepath.Join(dir, dirNext), pkix.Name{CommonName: a.Name()}, now, &Start{})
 	switch {
 	case err != nil:
 		return err
@@ -120,8 +120,8 @@ func addNext(dir string, now time.Time) error {
 	return writeAuthorities(dir, append(slices.Clone(a.trusted), next.cert))
 }
 
-// removeNext removes the directory as a whole: half of it would look like the beginning of another change.
-func removeNext(dir string) error {
+// removeNextDir removes the directory as a whole: half of it would look like the beginning of another change.
+func removeNextDir(dir string) error {
 	next, over := filepath.Join(dir, dirNext), filepath.Join(dir, "."+dirNext+".over")
 	if err := os.RemoveAll(over); err != nil {
 		return err
@@ -134,7 +134,7 @@ func removeNext(dir string) error {
 
 // Sign has the next authority make all certificates from now on. Every host must trust it.
 func (s Succession) Sign() (Succession, error) {
-	err := alone(s.dir, func() error {
+	err := withDirLock(s.dir, func() error {
 		key, err := readKey(filepath.Join(s.dir, dirNext, FileCAKey))
 		if err == nil {
 			err = writeKey(filepath.Join(s.dir, FileCAKey), key)
@@ -149,7 +149,7 @@ func (s Succession) Sign() (Succession, error) {
 
 // Drop removes the old authorities from ca.crt. Those that renew certificates stay. No host and no user may need the old ones any more.
 func (s Succession) Drop() (Succession, error) {
-	err := alone(s.dir, func() error {
+	err := withDirLock(s.dir, func() error {
 		a, err := ReadAuthority(s.dir)
 		if err != nil {
 			return err
@@ -161,7 +161,7 @@ func (s Succession) Drop() (Succession, error) {
 		if err := writeAuthorities(s.dir, left); err != nil {
 			return err
 		}
-		if err := removeNext(s.dir); err != nil {
+		if err := removeNextDir(s.dir); err != nil {
 			return err
 		}
 		s, err = readSuccession(s.dir)
@@ -200,7 +200,7 @@ func (s Succession) Behind(kind string, now time.Time) (all []Behind, unknown bo
 	}
 	unrecorded := slices.Clone(s.Old)
 	for _, i := range issued {
-		at := slices.IndexFunc(all, func(b Behind) bool { return b.Name == i.Name && forBrowser(b.Command) == forBrowser(i.Command) })
+		at := slices.IndexFunc(all, func(b Behind) bool { return b.Name == i.Name && isForBrowser(b.Command) == isForBrowser(i.Command) })
 		switch {
 		case i.Kind == IssuedAuthority:
 			unrecorded = slices.DeleteFunc(unrecorded, func(old string) bool { return old == i.Authority })
@@ -217,5 +217,5 @@ func (s Succession) Behind(kind string, now time.Time) (all []Behind, unknown bo
 	return all, len(unrecorded) > 0, nil
 }
 
-// forBrowser reports whether a command of the record makes a certificate for a browser.
-func forBrowser(command string) bool { return slices.Contains(strings.Fields(command), "--browser") }
+// isForBrowser reports whether a command of the record makes a certificate for a browser.
+func isForBrowser(command string) bool { return slices.Contains(strings.Fields(command), "--browser") }

@@ -53,7 +53,7 @@ func TestSuccessionGoesOn(t *testing.T) {
 		if err != nil || !slices.ContainsFunc(issued, func(i IssuedRecord) bool { return i.Kind == IssuedAuthority && i.Authority == s.New }) {
 			t.Errorf("the record lacks the authority: %+v, %v", issued, err)
 		}
-		if found, _ := exists(filepath.Join(dir, dirNext)); found {
+		if found, _ := pathExists(filepath.Join(dir, dirNext)); found {
 			t.Error("the files of the change are still there")
 		}
 	}

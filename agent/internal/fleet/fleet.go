@@ -227,7 +227,7 @@ func (f *Connection) BumpEntry() error {
 	if f.Membership == nil {
 		return errors.New("this host is not in a fleet")
 	}
-	return f.Membership.Raise()
+	return f.Membership.BumpRosterEntry()
 }
 
 // IsSynced reports whether this host has fetched what it lacked from another one. It is true if there is no other host.

@@ -27,7 +27,7 @@ const (
 
 // Open opens or creates a file as cluster.OpenDB describes it. Before bbolt gets the file, visit is called for every key and value, and
 // then complete, whose error means that some are missing.
-func Open(path string, visit visitor, complete func() error) (db *bbolt.DB, setAside string, err error) {
+func Open(path string, visit visitor, complete func() error) (db *bbolt.DB, archived string, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("cannot open the state file %s: %w", path, err)
@@ -38,9 +38,9 @@ func Open(path string, visit visitor, complete func() error) (db *bbolt.DB, setA
 		return nil, "", err
 	}
 	info, err := f.Stat()
-	whole := true
+	intact := true
 	if err == nil && info.Size() > 0 { // a new file is empty
-		whole, err = Walk(f, visit)
+		intact, err = Walk(f, visit)
 	}
 	if err == nil {
 		if missing := complete(); missing != nil {
@@ -49,12 +49,12 @@ func Open(path string, visit visitor, complete func() error) (db *bbolt.DB, setA
 	}
 	switch {
 	case errors.Is(err, ErrCorrupt):
-		if setAside, err = moveAside(path); err == nil {
+		if archived, err = moveToArchive(path); err == nil {
 			_ = f.Close()
 			f, err = openLocked(path)
 		}
-	case err == nil && !whole:
-		setAside, err = copyAside(path, f)
+	case err == nil && !intact:
+		archived, err = copyToArchive(path, f)
 	}
 	if err != nil {
 		_ = f.Close()
@@ -62,13 +62,13 @@ func Open(path string, visit visitor, complete func() error) (db *bbolt.DB, setA
 	}
 	db, err = openBolt(path, f)
 	if err != nil {
-		return nil, setAside, err
+		return nil, archived, err
 	}
 	// bbolt syncs the new file, but not its directory entry.
 	if err := syncDir(filepath.Dir(path)); err != nil {
-		return nil, setAside, errors.Join(err, db.Close())
+		return nil, archived, errors.Join(err, db.Close())
 	}
-	return db, setAside, nil
+	return db, archived, nil
 }
 
 // openLocked opens the file and locks it as bbolt does. It stays locked until the database is closed, so nobody writes to the file
@@ -132,8 +132,8 @@ func openBolt(path string, f *os.File) (db *bbolt.DB, err error) {
 	return db, nil
 }
 
-// asideName returns an unused name for a damaged file.
-func asideName(path string) string {
+// archiveName returns an unused name for a damaged file.
+func archiveName(path string) string {
 	name := path + ".corrupt-" + time.Now().UTC().Format("20060102T150405Z")
 	for try, n := name, 2; ; n++ {
 		if _, err := os.Lstat(try); errors.Is(err, os.ErrNotExist) || n > 1000 {
@@ -143,16 +143,16 @@ func asideName(path string) string {
 	}
 }
 
-func moveAside(path string) (string, error) {
-	name := asideName(path)
+func moveToArchive(path string) (string, error) {
+	name := archiveName(path)
 	if err := os.Rename(path, name); err != nil {
 		return "", fmt.Errorf("it is damaged and cannot be set aside: %w", err)
 	}
 	return name, syncDir(filepath.Dir(path))
 }
 
-func copyAside(path string, f *os.File) (name string, err error) {
-	name = asideName(path)
+func copyToArchive(path string, f *os.File) (name string, err error) {
+	name = archiveName(path)
 	to, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return "", fmt.Errorf("it is damaged and cannot be copied: %w", err)

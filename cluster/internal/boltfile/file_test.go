@@ -17,7 +17,7 @@ func TestALockedFileThatWasMovedIsNotUsed(t *testing.T) {
 	if err := checkSameFile(f, path); err != nil {
 		t.Error(err)
 	}
-	if _, err := moveAside(path); err != nil {
+	if _, err := moveToArchive(path); err != nil {
 		t.Fatal(err)
 	}
 	if err := checkSameFile(f, path); !errors.Is(err, errMoved) {

@@ -36,7 +36,7 @@ const (
 // ErrCorrupt wraps every damage found by a pageWalk. Other errors are read errors.
 var ErrCorrupt = errors.New("the file is damaged")
 
-func corrupt(format string, args ...any) error {
+func corruptionError(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrCorrupt, fmt.Sprintf(format, args...))
 }
 
@@ -70,7 +70,7 @@ func readMeta(r io.ReaderAt, offset int64) (m boltMeta, ok bool, err error) {
 
 // newestMeta finds the state that bbolt would open. whole is false if only one meta page is readable: it may be the state before
 // the last transaction.
-func newestMeta(r io.ReaderAt) (newest boltMeta, whole bool, err error) {
+func newestMeta(r io.ReaderAt) (newest boltMeta, intact bool, err error) {
 	first, ok0, err := readMeta(r, 0)
 	if err != nil {
 		return newest, false, err
@@ -88,14 +88,14 @@ func newestMeta(r io.ReaderAt) (newest boltMeta, whole bool, err error) {
 		case err != nil:
 			return newest, false, err
 		case ok1 && second.pageSize != size:
-			return newest, false, corrupt("its meta pages disagree on the page size, %d or %d bytes", size, second.pageSize)
+			return newest, false, corruptionError("its meta pages disagree on the page size, %d or %d bytes", size, second.pageSize)
 		case ok0 && ok1 && first.txid > second.txid, ok0 && !ok1:
 			return first, ok1, nil
 		case ok1:
 			return second, ok0, nil
 		}
 	}
-	return newest, false, corrupt("both meta pages are damaged")
+	return newest, false, corruptionError("both meta pages are damaged")
 }
 
 // visitor is called for a key and its value. bucket is the name of the top-level one. The slices are valid during the call only.
@@ -111,34 +111,34 @@ type pageWalk struct {
 
 // Walk checks all pages of the newest state and calls visit for every key and value. It returns ErrCorrupt if a page is damaged, and
 // other errors if the file cannot be read. whole is false if the last transaction may be lost.
-func Walk(file io.ReaderAt, visit visitor) (whole bool, err error) {
-	meta, whole, err := newestMeta(file)
+func Walk(file io.ReaderAt, visit visitor) (intact bool, err error) {
+	meta, intact, err := newestMeta(file)
 	if err != nil {
 		return false, err
 	}
 	w := &pageWalk{file: file, meta: meta, seen: map[uint64]bool{}, visit: visit}
-	return whole, w.page(meta.root, keyRange{}, nil, 0)
+	return intact, w.walkPage(meta.root, keyRange{}, nil, 0)
 }
 
 // keyRange bounds the keys of a page: from is included, to is not; nil is no bound.
 type keyRange struct{ from, to []byte }
 
-// page checks a page and all pages below it. bucket is nil in the tree of the top-level buckets.
-func (w *pageWalk) page(id uint64, keys keyRange, bucket []byte, depth int) error {
+// walkPage checks a page and all pages below it. bucket is nil in the tree of the top-level buckets.
+func (w *pageWalk) walkPage(id uint64, keys keyRange, bucket []byte, depth int) error {
 	if depth > maxDepth {
-		return corrupt("page %d is nested too deeply", id)
+		return corruptionError("page %d is nested too deeply", id)
 	}
-	b, err := w.read(id)
+	b, err := w.readPage(id)
 	if err != nil {
 		return err
 	}
 	switch flags := binary.NativeEndian.Uint16(b[8:]); flags {
 	case PageLeaf:
-		err = w.leaf(b, keys, bucket, depth)
+		err = w.walkLeaf(b, keys, bucket, depth)
 	case PageBranch:
-		err = w.branch(b, keys, bucket, depth)
+		err = w.walkBranch(b, keys, bucket, depth)
 	default:
-		err = corrupt("its type is %#x", flags)
+		err = corruptionError("its type is %#x", flags)
 	}
 	if err != nil {
 		return fmt.Errorf("page %d: %w", id, err)
@@ -146,14 +146,14 @@ func (w *pageWalk) page(id uint64, keys keyRange, bucket []byte, depth int) erro
 	return nil
 }
 
-// read reads a page and its overflow pages. Every page may occur once in the tree.
-func (w *pageWalk) read(id uint64) ([]byte, error) {
+// readPage reads a page and its overflow pages. Every page may occur once in the tree.
+func (w *pageWalk) readPage(id uint64) ([]byte, error) {
 	b, err := w.readAt(id, 1)
 	if err != nil {
 		return nil, err
 	}
 	if own := binary.NativeEndian.Uint64(b); own != id {
-		return nil, corrupt("page %d has the number %d", id, own)
+		return nil, corruptionError("page %d has the number %d", id, own)
 	}
 	n := 1 + uint64(binary.NativeEndian.Uint32(b[12:]))
 	if n > 1 {
@@ -163,7 +163,7 @@ func (w *pageWalk) read(id uint64) ([]byte, error) {
 	}
 	for i := range n {
 		if w.seen[id+i] {
-			return nil, corrupt("page %d is used twice", id+i)
+			return nil, corruptionError("page %d is used twice", id+i)
 		}
 		w.seen[id+i] = true
 	}
@@ -172,7 +172,7 @@ func (w *pageWalk) read(id uint64) ([]byte, error) {
 
 func (w *pageWalk) readAt(id, n uint64) ([]byte, error) {
 	if id < 2 || id >= w.meta.pages || n > w.meta.pages-id {
-		return nil, corrupt("page %d, with length %d, is beyond the last of %d pages", id, n, w.meta.pages)
+		return nil, corruptionError("page %d, with length %d, is beyond the last of %d pages", id, n, w.meta.pages)
 	}
 	size := int64(w.meta.pageSize)
 	// Find out that the file is too short before allocating the size that a damaged page claims.
@@ -189,54 +189,54 @@ func (w *pageWalk) readAt(id, n uint64) ([]byte, error) {
 
 func readError(id uint64, err error) error {
 	if errors.Is(err, io.EOF) {
-		return corrupt("page %d is behind the end of the file", id)
+		return corruptionError("page %d is behind the end of the file", id)
 	}
 	return err
 }
 
-func (w *pageWalk) leaf(b []byte, keys keyRange, bucket []byte, depth int) error {
-	return elements(b, keys, func(header, key, value []byte) error {
+func (w *pageWalk) walkLeaf(b []byte, keys keyRange, bucket []byte, depth int) error {
+	return forEachElement(b, keys, func(header, key, value []byte) error {
 		nested := binary.NativeEndian.Uint32(header)
 		switch {
 		case nested == ElementBucket && bucket == nil:
-			return w.bucket(key, value, key, depth)
+			return w.walkBucket(key, value, key, depth)
 		case nested == ElementBucket:
-			return w.bucket(key, value, bucket, depth)
+			return w.walkBucket(key, value, bucket, depth)
 		case nested != 0 || bucket == nil:
-			return corrupt("element %q has the flags %#x", key, nested)
+			return corruptionError("element %q has the flags %#x", key, nested)
 		}
 		w.visit(bucket, key, value)
 		return nil
 	})
 }
 
-// bucket checks a nested bucket. A small one has its only page inside the value.
-func (w *pageWalk) bucket(key, value, top []byte, depth int) error {
+// walkBucket checks a nested bucket. A small one has its only page inside the value.
+func (w *pageWalk) walkBucket(key, value, top []byte, depth int) error {
 	if len(value) < bucketHeader {
-		return corrupt("bucket %q has no root", key)
+		return corruptionError("bucket %q has no root", key)
 	}
 	if root := binary.NativeEndian.Uint64(value); root != 0 {
-		return w.page(root, keyRange{}, top, depth+1)
+		return w.walkPage(root, keyRange{}, top, depth+1)
 	}
 	inline := value[bucketHeader:]
 	if len(inline) < PageHeader || binary.NativeEndian.Uint16(inline[8:]) != PageLeaf || depth > maxDepth {
-		return corrupt("bucket %q has no page", key)
+		return corruptionError("bucket %q has no page", key)
 	}
-	return w.leaf(inline, keyRange{}, top, depth+1)
+	return w.walkLeaf(inline, keyRange{}, top, depth+1)
 }
 
-func (w *pageWalk) branch(b []byte, keys keyRange, bucket []byte, depth int) error {
+func (w *pageWalk) walkBranch(b []byte, keys keyRange, bucket []byte, depth int) error {
 	type child struct {
 		id  uint64
 		key []byte
 	}
 	var children []child
-	err := elements(b, keys, func(header, key, _ []byte) error {
+	err := forEachElement(b, keys, func(header, key, _ []byte) error {
 		children = append(children, child{binary.NativeEndian.Uint64(header[8:]), key})
 		return nil
 	})
 	if err == nil && len(children) == 0 {
-		return corrupt("it has no children")
+		return corruptionError("it has no children")
 	}
 	for i, c := range children {
 		if err != nil {
@@ -246,22 +246,22 @@ func (w *pageWalk) branch(b []byte, keys keyRange, bucket []byte, depth int) err
 		if i+1 < len(children) {
 			within.to = children[i+1].key
 		}
-		err = w.page(c.id, within, bucket, depth+1)
+		err = w.walkPage(c.id, within, bucket, depth+1)
 	}
 	return err
 }
 
-// elements calls each for every element of a page, in order. It first checks that they lie as bbolt writes them: the headers, then
+// forEachElement calls each for every element of a page, in order. It first checks that they lie as bbolt writes them: the headers, then
 // each key and value directly after the one before, sorted by key.
-func elements(b []byte, keys keyRange, each func(header, key, value []byte) error) error {
+func forEachElement(b []byte, keys keyRange, each func(header, key, value []byte) error) error {
 	ne := binary.NativeEndian
 	flags, count := ne.Uint16(b[8:]), int(ne.Uint16(b[10:]))
 	next := uint64(PageHeader + count*ElementHeader)
 	if next > uint64(len(b)) {
-		return corrupt("%d elements do not fit", count)
+		return corruptionError("%d elements do not fit", count)
 	}
 	if count == 0 && len(b) >= PageHeader+ElementHeader && !bytes.Equal(b[PageHeader:PageHeader+ElementHeader], make([]byte, ElementHeader)) {
-		return corrupt("it has elements but its count is 0")
+		return corruptionError("it has elements but its count is 0")
 	}
 	previous := keys.from
 	for i := range count {
@@ -273,12 +273,12 @@ func elements(b []byte, keys keyRange, each func(header, key, value []byte) erro
 		}
 		end := next + uint64(keySize) + uint64(valueSize)
 		if uint64(at)+uint64(pos) != next || keySize == 0 || end > uint64(len(b)) {
-			return corrupt("element %d is in the wrong place", i)
+			return corruptionError("element %d is in the wrong place", i)
 		}
 		key := b[next : next+uint64(keySize)]
 		order := bytes.Compare(previous, key)
 		if order > 0 || order == 0 && i > 0 || keys.to != nil && bytes.Compare(key, keys.to) >= 0 {
-			return corrupt("key %q is out of order", key)
+			return corruptionError("key %q is out of order", key)
 		}
 		if err := each(header, key, b[next+uint64(keySize):end]); err != nil {
 			return err
@@ -286,7 +286,7 @@ func elements(b []byte, keys keyRange, each func(header, key, value []byte) erro
 		previous, next = key, end
 	}
 	if inline := ne.Uint64(b) == 0; inline && next != uint64(len(b)) {
-		return corrupt("an inline page has %d bytes, its elements fill %d", len(b), next)
+		return corruptionError("an inline page has %d bytes, its elements fill %d", len(b), next)
 	}
 	return nil
 }

@@ -85,7 +85,7 @@ func (g *Guard) pumpPackets() {
 }
 
 func (g *Guard) passPacket(p *memberlist.Packet) {
-	if g.keys != nil && isOld(p.Buf) {
+	if g.keys != nil && usesOldEncryption(p.Buf) {
 		g.refused.Add(1)
 		return
 	}
@@ -113,7 +113,7 @@ func (g *Guard) Expect(from netip.AddrPort) (arrived <-chan struct{}, stop func(
 	}
 }
 
-func isOld(packet []byte) bool {
+func usesOldEncryption(packet []byte) bool {
 	rest, _, err := memberlist.RemoveLabelHeaderFromPacket(packet)
 	return err == nil && len(rest) > 0 && rest[0] == OldEncryption
 }
@@ -142,14 +142,14 @@ func (g *Guard) pumpStreams() {
 }
 
 func (g *Guard) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	return g.dialled(g.NodeAwareTransport.DialTimeout(addr, timeout))
+	return g.guardDialed(g.NodeAwareTransport.DialTimeout(addr, timeout))
 }
 
 func (g *Guard) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	return g.dialled(g.NodeAwareTransport.DialAddressTimeout(a, timeout))
+	return g.guardDialed(g.NodeAwareTransport.DialAddressTimeout(a, timeout))
 }
 
-func (g *Guard) dialled(c net.Conn, err error) (net.Conn, error) {
+func (g *Guard) guardDialed(c net.Conn, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +171,7 @@ func (g *Guard) guardStream(c net.Conn) *guardedConn { return &guardedConn{Conn:
 // Read supports one reader, which is all that memberlist has.
 func (c *guardedConn) Read(b []byte) (int, error) {
 	if c.in == nil {
-		if c.in, c.err = c.begin(); c.err != nil {
+		if c.in, c.err = c.checkFirstMessage(); c.err != nil {
 			c.guard.refused.Add(1)
 		}
 	}
@@ -181,9 +181,9 @@ func (c *guardedConn) Read(b []byte) (int, error) {
 	return c.in.Read(b)
 }
 
-// begin checks the first message of a stream; memberlist sends one each way. Messages that are cut off, unencrypted or encrypted
+// checkFirstMessage checks the first message of a stream; memberlist sends one each way. Messages that are cut off, unencrypted or encrypted
 // with another key are passed on, because memberlist refuses them itself.
-func (c *guardedConn) begin() (io.Reader, error) {
+func (c *guardedConn) checkFirstMessage() (io.Reader, error) {
 	if c.guard.keys == nil {
 		return c.Conn, nil
 	}
@@ -202,23 +202,23 @@ func (c *guardedConn) begin() (io.Reader, error) {
 	}
 	var whole bytes.Buffer
 	if _, err := io.CopyN(&whole, in, int64(at)+5+int64(length)); err != nil {
-		return io.MultiReader(&whole, failing{err}), nil
+		return io.MultiReader(&whole, errorReader{err}), nil
 	}
 	sealed := whole.Bytes()[at+5:]
 	if sealed[0] == OldEncryption {
 		return in, errRefusedStream
 	}
-	plain, opened := openSealed(c.guard.keys.Ring.GetKeys(), sealed, slices.Concat(whole.Bytes()[at:at+5], []byte(c.guard.label)))
+	plain, opened := decryptMessage(c.guard.keys.Ring.GetKeys(), sealed, slices.Concat(whole.Bytes()[at:at+5], []byte(c.guard.label)))
 	if opened {
-		err = Affordable(plain)
+		err = CheckSizes(plain)
 	}
 	return io.MultiReader(&whole, in), err
 }
 
-// failing is a reader that always fails.
-type failing struct{ err error }
+// errorReader is a reader that always fails.
+type errorReader struct{ err error }
 
-func (f failing) Read([]byte) (int, error) { return 0, f.err }
+func (f errorReader) Read([]byte) (int, error) { return 0, f.err }
 
 func (c *guardedConn) Close() error {
 	c.once.Do(func() {

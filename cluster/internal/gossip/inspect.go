@@ -25,16 +25,16 @@ const (
 const (
 	// maxStream bounds a message over a stream, also decompressed. The state of 10,000 hosts has 3 MB.
 	maxStream = 8 << 20
-	// leastState is less than the smallest state of one host in a push/pull.
-	leastState = 32
+	// minNodeStateSize is less than the smallest state of one host in a push/pull.
+	minNodeStateSize = 32
 	// emptyEncrypted is the length of an empty encrypted message: version, nonce and tag.
 	emptyEncrypted = 1 + 12 + 16
 )
 
 var errRefusedStream = errors.New("refused: no host of the fleet sends this")
 
-// openSealed decrypts a message, or returns false if no key fits.
-func openSealed(keys [][]byte, sealed, authenticated []byte) ([]byte, bool) {
+// decryptMessage decrypts a message, or returns false if no key fits.
+func decryptMessage(keys [][]byte, sealed, authenticated []byte) ([]byte, bool) {
 	for _, key := range keys {
 		block, err := aes.NewCipher(key)
 		if err != nil {
@@ -51,39 +51,39 @@ func openSealed(keys [][]byte, sealed, authenticated []byte) ([]byte, bool) {
 	return nil, false
 }
 
-// Affordable refuses a message that claims more data than it contains.
-func Affordable(message []byte) error {
+// CheckSizes refuses a message that claims more data than it contains.
+func CheckSizes(message []byte) error {
 	if len(message) == 0 {
 		return errRefusedStream
 	}
 	if message[0] == MessageCompressed {
 		var err error
-		if message, err = unfold(message[1:]); err != nil {
+		if message, err = decompress(message[1:]); err != nil {
 			return err
 		}
 	}
-	p := &packed{rest: message[1:]}
+	p := &msgpackReader{rest: message[1:]}
 	switch message[0] {
 	case MessagePushPull:
-		said := p.numbers("Nodes", "UserStateLen", "Join")
-		if p.bad || said[0] > len(p.rest)/leastState || said[1] > len(p.rest) {
+		sizes := p.readIntFields("Nodes", "UserStateLen", "Join")
+		if p.failed || sizes[0] > len(p.rest)/minNodeStateSize || sizes[1] > len(p.rest) {
 			return errRefusedStream
 		}
 	case MessageUser:
-		if said := p.numbers("UserMsgLen"); p.bad || said[0] > len(p.rest) {
+		if sizes := p.readIntFields("UserMsgLen"); p.failed || sizes[0] > len(p.rest) {
 			return errRefusedStream
 		}
 	}
 	return nil
 }
 
-func unfold(b []byte) ([]byte, error) {
-	p := &packed{rest: b}
-	folded := p.compressed()
-	if p.bad {
+func decompress(b []byte) ([]byte, error) {
+	p := &msgpackReader{rest: b}
+	data := p.readCompressed()
+	if p.failed {
 		return nil, errRefusedStream
 	}
-	r := lzw.NewReader(bytes.NewReader(folded), lzw.LSB, 8)
+	r := lzw.NewReader(bytes.NewReader(data), lzw.LSB, 8)
 	defer r.Close()
 	var message bytes.Buffer
 	if n, err := io.Copy(&message, io.LimitReader(r, maxStream+1)); err != nil || n == 0 || n > maxStream {
@@ -92,15 +92,15 @@ func unfold(b []byte) ([]byte, error) {
 	return message.Bytes(), nil
 }
 
-// packed reads msgpack as memberlist writes it, and sets bad for anything else.
-type packed struct {
-	rest []byte
-	bad  bool
+// msgpackReader reads msgpack as memberlist writes it, and sets bad for anything else.
+type msgpackReader struct {
+	rest   []byte
+	failed bool
 }
 
-func (p *packed) take(n int) []byte {
-	if p.bad || n < 0 || n > len(p.rest) {
-		p.bad = true
+func (p *msgpackReader) readN(n int) []byte {
+	if p.failed || n < 0 || n > len(p.rest) {
+		p.failed = true
 		return make([]byte, min(max(n, 0), 8))
 	}
 	b := p.rest[:n]
@@ -108,86 +108,86 @@ func (p *packed) take(n int) []byte {
 	return b
 }
 
-// fields reads the head of a map with n fields.
-func (p *packed) fields(n int) {
-	if p.take(1)[0] != 0x80|byte(n) {
-		p.bad = true
+// readMapHeader reads the head of a map with n fields.
+func (p *msgpackReader) readMapHeader(n int) {
+	if p.readN(1)[0] != 0x80|byte(n) {
+		p.failed = true
 	}
 }
 
-func (p *packed) name() string {
-	first := p.take(1)[0]
+func (p *msgpackReader) readFieldName() string {
+	first := p.readN(1)[0]
 	if first&0xe0 != 0xa0 {
-		p.bad = true
+		p.failed = true
 	}
-	return string(p.take(int(first & 0x1f)))
+	return string(p.readN(int(first & 0x1f)))
 }
 
-// numbers reads a map of numbers and booleans, in any order.
-func (p *packed) numbers(names ...string) []int {
+// readIntFields reads a map of numbers and booleans, in any order.
+func (p *msgpackReader) readIntFields(names ...string) []int {
 	values := make([]int, len(names))
-	p.fields(len(names))
+	p.readMapHeader(len(names))
 	for range names {
-		name, value, known := p.name(), p.number(), false
+		name, value, known := p.readFieldName(), p.readInt(), false
 		for i := range names {
 			if names[i] == name {
 				values[i], known = value, true
 			}
 		}
-		p.bad = p.bad || !known
+		p.failed = p.failed || !known
 	}
 	return values
 }
 
-func (p *packed) number() int {
-	switch first := p.take(1)[0]; {
+func (p *msgpackReader) readInt() int {
+	switch first := p.readN(1)[0]; {
 	case first < 0x80:
 		return int(first)
 	case first == 0xc2 || first == 0xc3:
 		return int(first & 1)
 	case first >= 0xcc && first <= 0xce:
-		return int(p.unsigned(1 << (first - 0xcc)))
+		return int(p.readUint(1 << (first - 0xcc)))
 	case first >= 0xd0 && first <= 0xd2: // signed, but never negative
 		size := 1 << (first - 0xd0)
-		if n := p.unsigned(size); n>>(8*size-1) == 0 {
+		if n := p.readUint(size); n>>(8*size-1) == 0 {
 			return int(n)
 		}
 	}
-	p.bad = true
+	p.failed = true
 	return 0
 }
 
-func (p *packed) unsigned(size int) uint64 {
+func (p *msgpackReader) readUint(size int) uint64 {
 	var b [8]byte
-	copy(b[8-size:], p.take(size))
+	copy(b[8-size:], p.readN(size))
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// compressed reads a compressed message. There is only one algorithm.
-func (p *packed) compressed() (folded []byte) {
-	p.fields(2)
+// readCompressed reads a compressed message. There is only one algorithm.
+func (p *msgpackReader) readCompressed() (data []byte) {
+	p.readMapHeader(2)
 	for range 2 {
-		switch p.name() {
+		switch p.readFieldName() {
 		case "Algo":
-			p.bad = p.bad || p.number() != 0
+			p.failed = p.failed || p.readInt() != 0
 		case "Buf":
-			folded = p.bytes()
+			data = p.readBytes()
 		default:
-			p.bad = true
+			p.failed = true
 		}
 	}
-	return folded
+	return data
 }
 
-func (p *packed) bytes() []byte {
-	switch first := p.take(1)[0]; {
+func (p *msgpackReader) readBytes() []byte {
+	switch first := p.readN(1)[0]; {
 	case first&0xe0 == 0xa0:
-		return p.take(int(first & 0x1f))
+		return p.readN(int(first & 0x1f))
 	case first >= 0xd9 && first <= 0xdb:
-		return p.take(int(p.unsigned(1 << (first - 0xd9))))
+		return p.readN(int(p.readUint(1 << (first - 0xd9))))
 	case first >= 0xc4 && first <= 0xc6:
-		return p.take(int(p.unsigned(1 << (first - 0xc4))))
+		return p.readN(int(p.readUint(1 << (first - 0xc4))))
 	}
-	p.bad = true
+	p.failed = true
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/hashicorp/memberlist"
+
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -43,9 +44,9 @@ func NewKeyring(keys [][]byte) (*Keyring, error) {
 	return &Keyring{Ring: ring}, nil
 }
 
-// NobodysKey returns a random key. With it a host without usable keys is isolated, but its gossip stays encrypted, until
+// RandomKey returns a random key. With it a host without usable keys is isolated, but its gossip stays encrypted, until
 // ReloadKeys.
-func NobodysKey() []byte {
+func RandomKey() []byte {
 	key := make([]byte, 32)
 	_, _ = rand.Read(key) // never fails
 	return key

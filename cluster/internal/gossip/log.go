@@ -15,9 +15,9 @@ var memberlistLevels = map[string]slog.Level{
 	"[DEBUG]": slog.LevelDebug, "[INFO]": slog.LevelInfo, "[WARN]": slog.LevelWarn, "[ERR]": slog.LevelError, "[ERROR]": slog.LevelError,
 }
 
-// refusals are the beginnings of log lines about refused traffic, which memberlist reports in no other way. Tests produce all of
+// refusalPrefixes are the beginnings of log lines about refused traffic, which memberlist reports in no other way. Tests produce all of
 // them.
-var refusals = []string{
+var refusalPrefixes = []string{
 	"Decrypt packet failed", "discarding packet with unacceptable label", "discarding stream with unacceptable label",
 	"failed to receive", "Failed to decode", "Failed to decompress", "Failed to read remote state", "Failed to receive user message",
 	"cannot decode label", "label header cannot be empty", "msg type", "missing message type", "Received invalid msgType",
@@ -25,19 +25,19 @@ var refusals = []string{
 }
 
 const (
-	// sameLines bounds the lines of one kind in sameEvery, because anyone who can send packets causes them.
-	sameLines = 10
-	sameEvery = time.Minute
+	// maxLinesPerKind bounds the lines of one kind in logLimitWindow, because anyone who can send packets causes them.
+	maxLinesPerKind = 10
+	logLimitWindow  = time.Minute
 	// maxLineKinds bounds the kinds that are counted.
 	maxLineKinds = 256
 )
 
 // Logger forwards memberlist's log to slog with its levels, and calls refused for lines about refused traffic.
 func Logger(to *slog.Logger, refused func()) *log.Logger {
-	return log.New(&logLines{to: to, refused: refused, kinds: map[string]*lineKind{}}, "", 0)
+	return log.New(&logWriter{to: to, refused: refused, kinds: map[string]*lineKind{}}, "", 0)
 }
 
-type logLines struct {
+type logWriter struct {
 	to      *slog.Logger
 	refused func()
 
@@ -47,11 +47,11 @@ type logLines struct {
 
 // lineKind counts lines with the same beginning.
 type lineKind struct {
-	since        time.Time
-	seen, hidden int
+	since            time.Time
+	seen, suppressed int
 }
 
-func (l *logLines) Write(b []byte) (int, error) {
+func (l *logWriter) Write(b []byte) (int, error) {
 	line := strings.TrimSpace(string(b))
 	level := slog.LevelInfo
 	if mark, rest, found := strings.Cut(line, " "); found {
@@ -63,7 +63,7 @@ func (l *logLines) Write(b []byte) (int, error) {
 	if isRefusal(line) {
 		l.refused()
 	}
-	if hidden, shown := l.show(line, time.Now()); shown {
+	if hidden, shown := l.shouldLog(line, time.Now()); shown {
 		args := []any{"from", "memberlist"}
 		if hidden > 0 {
 			args = append(args, "likeIt", hidden)
@@ -76,11 +76,11 @@ func (l *logLines) Write(b []byte) (int, error) {
 // isRefusal ignores what Guard refused and counted itself.
 func isRefusal(line string) bool {
 	return !strings.Contains(line, errRefusedStream.Error()) &&
-		slices.ContainsFunc(refusals, func(start string) bool { return strings.HasPrefix(line, start) })
+		slices.ContainsFunc(refusalPrefixes, func(start string) bool { return strings.HasPrefix(line, start) })
 }
 
-// show reports whether to log a line, and how many like it were hidden before.
-func (l *logLines) show(line string, now time.Time) (hidden int, shown bool) {
+// shouldLog reports whether to log a line, and how many like it were hidden before.
+func (l *logWriter) shouldLog(line string, now time.Time) (hidden int, shown bool) {
 	kind := line[:min(len(line), 24)]
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -92,12 +92,12 @@ func (l *logLines) show(line string, now time.Time) (hidden int, shown bool) {
 		k = &lineKind{since: now}
 		l.kinds[kind] = k
 	}
-	if now.Sub(k.since) >= sameEvery {
-		hidden = k.hidden
+	if now.Sub(k.since) >= logLimitWindow {
+		hidden = k.suppressed
 		*k = lineKind{since: now}
 	}
-	if k.seen++; k.seen > sameLines {
-		k.hidden++
+	if k.seen++; k.seen > maxLinesPerKind {
+		k.suppressed++
 		return 0, false
 	}
 	return hidden, true

@@ -63,8 +63,8 @@ func (q *Queues) Add(queue *memberlist.TransmitLimitedQueue, name string, kind b
 	return nil
 }
 
-// Take returns messages for the free part of a packet. Each takes overhead bytes more, and all together at most limit.
-func (q *Queues) Take(overhead, limit int) [][]byte {
+// GetBroadcasts returns messages for the free part of a packet. Each takes overhead bytes more, and all together at most limit.
+func (q *Queues) GetBroadcasts(overhead, limit int) [][]byte {
 	messages := q.Roster.GetBroadcasts(overhead, limit)
 	for _, m := range messages {
 		limit -= overhead + len(m)
@@ -75,7 +75,7 @@ func (q *Queues) Take(overhead, limit int) [][]byte {
 	return append(messages, q.User.GetBroadcasts(overhead, limit)...)
 }
 
-func (q *Queues) Waiting() int { return q.Roster.NumQueued() + q.User.NumQueued() }
+func (q *Queues) NumQueued() int { return q.Roster.NumQueued() + q.User.NumQueued() }
 
 // broadcast is memberlist's NamedBroadcast.
 type broadcast struct {

@@ -19,7 +19,7 @@ func TestQueuesShareOnePacket(t *testing.T) {
 	}
 	for limit := range 400 {
 		used := 0
-		for _, m := range q.Take(3, limit) {
+		for _, m := range q.GetBroadcasts(3, limit) {
 			used += 3 + len(m)
 		}
 		if used > limit {
@@ -33,21 +33,21 @@ func TestBothQueuesGetTheirTurn(t *testing.T) {
 	if err := errors.Join(q.Add(&q.Roster, "r", 1, make([]byte, 90)), q.Add(&q.User, "u", 2, make([]byte, 90))); err != nil {
 		t.Fatal(err)
 	}
-	if got := q.Take(3, 1300); len(got) != 2 || got[0][0] != 1 || got[1][0] != 2 {
+	if got := q.GetBroadcasts(3, 1300); len(got) != 2 || got[0][0] != 1 || got[1][0] != 2 {
 		t.Fatalf("%d messages", len(got))
 	}
 	for range 100 {
-		q.Take(3, 1300)
+		q.GetBroadcasts(3, 1300)
 	}
-	if q.Waiting() != 0 {
-		t.Errorf("%d wait for ever", q.Waiting())
+	if q.NumQueued() != 0 {
+		t.Errorf("%d wait for ever", q.NumQueued())
 	}
 }
 
 func TestOversizeIsRefusedAndCounted(t *testing.T) {
 	q := NewQueues(100, 4, func() int { return 3 })
-	if err := q.Add(&q.User, "u", 2, make([]byte, 101)); !errors.Is(err, ErrTooLarge) || q.Refused.Load() != 1 || q.Waiting() != 0 {
-		t.Errorf("%v, %d refused, %d waiting", err, q.Refused.Load(), q.Waiting())
+	if err := q.Add(&q.User, "u", 2, make([]byte, 101)); !errors.Is(err, ErrTooLarge) || q.Refused.Load() != 1 || q.NumQueued() != 0 {
+		t.Errorf("%v, %d refused, %d waiting", err, q.Refused.Load(), q.NumQueued())
 	}
 }
 
@@ -58,7 +58,7 @@ func TestANewerBroadcastTakesTheOldOnesPlace(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := q.Take(3, 1300); len(got) != 1 || got[0][1] != 4 {
+	if got := q.GetBroadcasts(3, 1300); len(got) != 1 || got[0][1] != 4 {
 		t.Errorf("%v", got)
 	}
 }
@@ -70,7 +70,7 @@ func TestQueuesAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if q.Waiting() != maxQueued || q.Dropped.Load() != 10 {
-		t.Errorf("%d wait, %d were dropped", q.Waiting(), q.Dropped.Load())
+	if q.NumQueued() != maxQueued || q.Dropped.Load() != 10 {
+		t.Errorf("%d wait, %d were dropped", q.NumQueued(), q.Dropped.Load())
 	}
 }

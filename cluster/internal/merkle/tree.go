@@ -48,43 +48,43 @@ type Element interface {
 
 // Tree needs a lock also for reads: they update the digests. The owner has the lock.
 type Tree struct {
-	buckets [BucketCount][]place
+	buckets [BucketCount][]slot
 	Count   int
 
 	bucketDigests [BucketCount]Digest // zero for an empty one
 	groupDigests  [GroupCount]Digest
 	root          Digest
-	changed       map[uint16]bool // buckets whose digests are outdated; true for those with new elements, which are not in order yet
+	dirty         map[uint16]bool // buckets whose digests are outdated; true for those with new elements, which are not in order yet
 }
 
-// place is an element in its bucket. In a large set, to read an element takes longer than to compare a hundred hashes.
-type place struct {
+// slot is an element in its bucket. In a large set, to read an element takes longer than to compare a hundred hashes.
+type slot struct {
 	hash uint32 // of the key
 	Element
 }
 
 // New returns an empty tree.
-func New() *Tree { return &Tree{changed: map[uint16]bool{}} }
+func New() *Tree { return &Tree{dirty: map[uint16]bool{}} }
 
 // BucketOf returns the bucket of a key.
 func BucketOf(key string) uint16 {
-	bucket, _ := locate(key)
+	bucket, _ := hashKey(key)
 	return bucket
 }
 
-func locate(key string) (bucket uint16, hash uint32) {
+func hashKey(key string) (bucket uint16, hash uint32) {
 	sum := sha256.Sum256([]byte(key))
 	return binary.BigEndian.Uint16(sum[:]) % BucketCount, binary.BigEndian.Uint32(sum[2:])
 }
 
-// find returns the bucket of a key, and its index there, or -1.
-func (t *Tree) find(key string) (bucket uint16, hash uint32, at int) {
-	bucket, hash = locate(key)
-	return bucket, hash, slices.IndexFunc(t.buckets[bucket], func(p place) bool { return p.hash == hash && p.CompareKey(key) == 0 })
+// findSlot returns the bucket of a key, and its index there, or -1.
+func (t *Tree) findSlot(key string) (bucket uint16, hash uint32, at int) {
+	bucket, hash = hashKey(key)
+	return bucket, hash, slices.IndexFunc(t.buckets[bucket], func(p slot) bool { return p.hash == hash && p.CompareKey(key) == 0 })
 }
 
 func (t *Tree) Get(key string) (Item, bool) {
-	bucket, _, at := t.find(key)
+	bucket, _, at := t.findSlot(key)
 	if at < 0 {
 		return Item{}, false
 	}
@@ -93,69 +93,69 @@ func (t *Tree) Get(key string) (Item, bool) {
 
 // Put adds or replaces an element.
 func (t *Tree) Put(e Element) {
-	bucket, hash, at := t.find(e.Item().Key)
+	bucket, hash, at := t.findSlot(e.Item().Key)
 	if at >= 0 {
 		t.buckets[bucket][at].Element = e
 	} else {
 		b := t.buckets[bucket]
 		if len(b) == cap(b) { // append would double it
-			b = append(make([]place, 0, len(b)+len(b)/8+2), b...)
+			b = append(make([]slot, 0, len(b)+len(b)/8+2), b...)
 		}
-		t.buckets[bucket] = append(b, place{hash, e})
+		t.buckets[bucket] = append(b, slot{hash, e})
 		t.Count++
 	}
-	t.change(bucket, at < 0)
+	t.markDirty(bucket, at < 0)
 }
 
-func (t *Tree) change(bucket uint16, added bool) { t.changed[bucket] = added || t.changed[bucket] }
+func (t *Tree) markDirty(bucket uint16, added bool) { t.dirty[bucket] = added || t.dirty[bucket] }
 
 func (t *Tree) Remove(key string) {
-	if bucket, _, at := t.find(key); at >= 0 {
+	if bucket, _, at := t.findSlot(key); at >= 0 {
 		t.buckets[bucket] = slices.Delete(t.buckets[bucket], at, at+1)
 		t.Count--
-		t.change(bucket, false)
+		t.markDirty(bucket, false)
 	}
 }
 
-// sort sorts a bucket by key.
-func (t *Tree) sort(bucket uint16) {
+// sortBucket sorts a bucket by key.
+func (t *Tree) sortBucket(bucket uint16) {
 	b := t.buckets[bucket]
 	for i, p := range b {
-		at, _ := slices.BinarySearchFunc(b[:i], p.Item().Key, place.CompareKey)
+		at, _ := slices.BinarySearchFunc(b[:i], p.Item().Key, slot.CompareKey)
 		copy(b[at+1:], b[at:i])
 		b[at] = p
 	}
 }
 
-// update sorts the buckets with new elements, and computes the outdated digests.
-func (t *Tree) update() {
-	if len(t.changed) == 0 {
+// updateDigests sorts the buckets with new elements, and computes the outdated digests.
+func (t *Tree) updateDigests() {
+	if len(t.dirty) == 0 {
 		return
 	}
 	var groups [GroupCount]bool
-	for bucket, unsorted := range t.changed {
+	for bucket, unsorted := range t.dirty {
 		if unsorted {
-			t.sort(bucket)
+			t.sortBucket(bucket)
 		}
 		b := make([]byte, 0, len(t.buckets[bucket])*DigestLength)
 		for _, e := range t.buckets[bucket] {
 			digest := e.StateDigest()
 			b = append(b, digest[:]...)
 		}
-		t.bucketDigests[bucket] = combine(b)
+		t.bucketDigests[bucket] = hashDigests(b)
 		groups[bucket/GroupSize] = true
 	}
 	for group, changed := range groups {
 		if changed {
-			t.groupDigests[group] = combine(concat(t.bucketDigests[group*GroupSize:][:GroupSize]))
+			t.groupDigests[group] = hashDigests(concatDigests(t.bucketDigests[group*GroupSize:][:GroupSize]))
 		}
 	}
-	t.root = combine(concat(t.groupDigests[:]))
-	clear(t.changed)
+	t.root = hashDigests(concatDigests(t.groupDigests[:]))
+	clear(t.dirty)
 }
 
-// combine hashes joined digests. Nothing, or only zeros, gives zero.
-func combine(b []byte) Digest {
+// hashDigests hashes joined digests. Nothing, or only zeros, gives zero.
+func hashDigests(b []byte) Digest {
 	if !slices.ContainsFunc(b, func(x byte) bool { return x != 0 }) {
 		return Digest{}
 	}
@@ -164,23 +164,23 @@ func combine(b []byte) Digest {
 
 // RootDigest returns the digest of the whole set.
 func (t *Tree) RootDigest() Digest {
-	t.update()
+	t.updateDigests()
 	return t.root
 }
 
 // EncodeGroups returns the digests of all groups, as they are sent.
 func (t *Tree) EncodeGroups() []byte {
-	t.update()
-	return concat(t.groupDigests[:])
+	t.updateDigests()
+	return concatDigests(t.groupDigests[:])
 }
 
 // EncodeBuckets returns the digests of one group's buckets.
 func (t *Tree) EncodeBuckets(group byte) []byte {
-	t.update()
-	return concat(t.bucketDigests[int(group)*GroupSize:][:GroupSize])
+	t.updateDigests()
+	return concatDigests(t.bucketDigests[int(group)*GroupSize:][:GroupSize])
 }
 
-func concat(list []Digest) []byte {
+func concatDigests(list []Digest) []byte {
 	b := make([]byte, 0, len(list)*DigestLength)
 	for _, i := range list {
 		b = append(b, i[:]...)
@@ -190,13 +190,13 @@ func concat(list []Digest) []byte {
 
 // Differing returns the indices at which two lists of digests differ.
 func Differing(a, b []byte) []int {
-	var places []int
+	var indices []int
 	for i := 0; i+DigestLength <= len(a) && i+DigestLength <= len(b); i += DigestLength {
 		if Digest(a[i:]) != Digest(b[i:]) {
-			places = append(places, i/DigestLength)
+			indices = append(indices, i/DigestLength)
 		}
 	}
-	return places
+	return indices
 }
 
 // CompareKeys is the order of List: by bucket, then by key.
@@ -207,7 +207,7 @@ func CompareKeys(a, b string) int {
 // List returns the elements of some buckets, which are sorted, in the order of CompareKeys. It starts after one key and ends at
 // last; "" is no bound. It returns at most room bytes on the wire and wire.MaxElements; all reports that there are no more.
 func (t *Tree) List(buckets []uint16, after, last string, room int) (list []Item, all bool) {
-	t.update()
+	t.updateDigests()
 	first, end := BucketOf(after), BucketOf(last)
 	for _, bucket := range buckets {
 		if after != "" && bucket < first {

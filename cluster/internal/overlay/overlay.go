@@ -41,13 +41,13 @@ func Neighbours(self string, names []string) []string {
 
 // Ring returns the hosts after and before this one on the ring; self if there is no other host.
 func Ring(self string, names []string) (next, previous string) {
-	own := place(self)
+	own := ringPosition(self)
 	next, previous, nearest, farthest := self, self, uint64(math.MaxUint64), uint64(0)
 	for _, name := range names {
 		if name == self {
 			continue
 		}
-		distance := place(name) - own
+		distance := ringPosition(name) - own
 		if distance <= nearest {
 			next, nearest = name, distance
 		}
@@ -58,8 +58,8 @@ func Ring(self string, names []string) (next, previous string) {
 	return next, previous
 }
 
-// place returns the place of a host on the ring.
-func place(name string) uint64 {
+// ringPosition returns the place of a host on the ring.
+func ringPosition(name string) uint64 {
 	sum := sha256.Sum256([]byte(name))
 	return binary.BigEndian.Uint64(sum[:])
 }

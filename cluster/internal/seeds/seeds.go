@@ -30,10 +30,10 @@ type hostResolver interface {
 }
 
 // Resolve returns the addresses of host:port, dns+name:port or file:PATH. A nil resolver is the system's.
-func Resolve(ctx context.Context, resolver hostResolver, place string) ([]netip.AddrPort, error) {
-	path, ok := strings.CutPrefix(place, schemeFile)
+func Resolve(ctx context.Context, resolver hostResolver, seed string) ([]netip.AddrPort, error) {
+	path, ok := strings.CutPrefix(seed, schemeFile)
 	if !ok {
-		return resolveHostPort(ctx, resolver, strings.TrimPrefix(place, schemeDNS))
+		return resolveHostPort(ctx, resolver, strings.TrimPrefix(seed, schemeDNS))
 	}
 	lines, err := readSeedFile(path)
 	if err != nil {
@@ -80,8 +80,8 @@ func readSeedFile(path string) ([]string, error) {
 }
 
 // resolveHostPort returns all addresses of host:port. A nil resolver is the system's.
-func resolveHostPort(ctx context.Context, resolver hostResolver, place string) ([]netip.AddrPort, error) {
-	host, port, err := splitSeed(place)
+func resolveHostPort(ctx context.Context, resolver hostResolver, seed string) ([]netip.AddrPort, error) {
+	host, port, err := splitSeed(seed)
 	if err != nil {
 		return nil, err
 	}
@@ -102,14 +102,14 @@ func resolveHostPort(ctx context.Context, resolver hostResolver, place string) (
 	return all, nil
 }
 
-func splitSeed(place string) (host string, port uint16, err error) {
-	host, digits, err := net.SplitHostPort(place)
+func splitSeed(seed string) (host string, port uint16, err error) {
+	host, digits, err := net.SplitHostPort(seed)
 	if err != nil || host == "" {
-		return "", 0, fmt.Errorf("%q is not host:port, dns+name:port or file:PATH", place)
+		return "", 0, fmt.Errorf("%q is not host:port, dns+name:port or file:PATH", seed)
 	}
 	n, err := strconv.ParseUint(digits, 10, 16)
 	if err != nil || n == 0 {
-		return "", 0, fmt.Errorf("%q has no port", place)
+		return "", 0, fmt.Errorf("%q has no port", seed)
 	}
 	return host, uint16(n), nil
 }
