@@ -193,7 +193,7 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 	var (
 		d        specs.Entry
 		statuses []daemonset.Status
-		course   daemonset.Course
+		course   daemonset.WaveProgress
 	)
 	if err := b.loop.Do(ctx, func() error {
 		known, ok := b.loop.specs.Entries[name]

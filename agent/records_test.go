@@ -54,7 +54,7 @@ func storedMemory() state.Memory {
 		Failures:  daemonset.Failures{Generation: 3, Count: 2, Last: storedAt},
 		Evictions: map[string]daemonset.Eviction{"a=b:NoExecute": {Since: storedAt, Evicted: true}},
 		Rollout:   daemonset.Memory{Updating: true, Since: storedAt, For: version, Stuck: true, Broken: true, OnlyConfig: true, Away: daemonset.Digest{1}},
-		Said:      daemonset.Said{Entry: 4, Version: version, Views: []daemonset.Digest{{2}, {3}}},
+		Said:      daemonset.AckedViews{Entry: 4, Version: version, Views: []daemonset.Digest{{2}, {3}}},
 	}
 }
 

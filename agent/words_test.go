@@ -58,7 +58,7 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 		judge("Available")
 		s.hear(said[3][7])
 		judge("Failed")
-		var before map[string]daemonset.Word
+		var before map[string]daemonset.PeerStatus
 		for _, step := range []struct {
 			what string
 			do   func()

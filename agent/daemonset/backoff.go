@@ -10,8 +10,8 @@ const (
 	forgetBackoff = 2 * maxBackoff
 )
 
-// current returns f if it is still valid for this generation at now. A new generation and a long time without failures start over.
-func (f Failures) current(generation int64, now time.Time) Failures {
+// validAt returns f if it is still valid for this generation at now. A new generation and a long time without failures start over.
+func (f Failures) validAt(generation int64, now time.Time) Failures {
 	if f.Last.After(now) { // the clock was set back
 		f.Last = now
 	}
@@ -21,8 +21,8 @@ func (f Failures) current(generation int64, now time.Time) Failures {
 	return f
 }
 
-// until returns when the next failed pod may be removed to make room for another attempt; zero: at once.
-func (f Failures) until() time.Time {
+// backoffEnd returns when the next failed pod may be removed to make room for another attempt; zero: at once.
+func (f Failures) backoffEnd() time.Time {
 	if f.Count == 0 {
 		return time.Time{}
 	}
@@ -33,7 +33,7 @@ func (f Failures) until() time.Time {
 	return f.Last.Add(min(delay, maxBackoff))
 }
 
-// again adds one more failed pod of this generation at now.
-func (f Failures) again(generation int64, now time.Time) Failures {
+// withFailure adds one more failed pod of this generation at now.
+func (f Failures) withFailure(generation int64, now time.Time) Failures {
 	return Failures{Generation: generation, Count: f.Count + 1, Last: now}
 }

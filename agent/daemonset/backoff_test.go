@@ -52,20 +52,20 @@ func TestSurgeDoesNotStepAroundTheBackOff(t *testing.T) {
 
 func TestBackOffDoublesTo15Minutes(t *testing.T) {
 	var f Failures
-	if !f.until().IsZero() {
-		t.Errorf("nothing failed, but the next attempt is at %v", f.until())
+	if !f.backoffEnd().IsZero() {
+		t.Errorf("nothing failed, but the next attempt is at %v", f.backoffEnd())
 	}
 	for i, want := range []time.Duration{
 		time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 16 * time.Second, 32 * time.Second, 64 * time.Second,
 		128 * time.Second, 256 * time.Second, 512 * time.Second, 15 * time.Minute, 15 * time.Minute,
 	} {
-		f = f.again(1, t0)
-		if got := f.until().Sub(t0); got != want {
+		f = f.withFailure(1, t0)
+		if got := f.backoffEnd().Sub(t0); got != want {
 			t.Errorf("after failure %d: %v, want %v", i+1, got, want)
 		}
 	}
 	f.Count = 1 << 40
-	if got := f.until().Sub(t0); got != 15*time.Minute {
+	if got := f.backoffEnd().Sub(t0); got != 15*time.Minute {
 		t.Errorf("after very many: %v", got)
 	}
 }
@@ -84,7 +84,7 @@ func TestBackOffIsForgotten(t *testing.T) {
 		{"after more than that", 1, t0.Add(30*time.Minute + time.Second), Failures{}},
 		{"clock set back", 1, t0.Add(-time.Hour), Failures{Generation: 1, Count: 5, Last: t0.Add(-time.Hour)}},
 	} {
-		if got := f.current(c.generation, c.now); got != c.want {
+		if got := f.validAt(c.generation, c.now); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
 		}
 	}

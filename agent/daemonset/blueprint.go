@@ -37,7 +37,7 @@ func NewBlueprint(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, complete
 	if own := pod.Spec.TerminationGracePeriodSeconds; own != nil {
 		grace = *own
 	}
-	return &Blueprint{daemonSet: ds.Name, pod: pod, minReady: seconds(int64(ds.Spec.MinReadySeconds)), grace: seconds(grace)}, nil
+	return &Blueprint{daemonSet: ds.Name, pod: pod, minReady: toDuration(int64(ds.Spec.MinReadySeconds)), grace: toDuration(grace)}, nil
 }
 
 // Equal reports whether another blueprint creates equal pods.
@@ -84,8 +84,8 @@ func (b *Blueprint) Pod(node, hostIP string, s Status) *corev1.Pod {
 	if len(status.PodIPs) > 0 {
 		status.PodIP = status.PodIPs[0].IP
 	}
-	b.containers(s, status)
-	status.Conditions = b.conditions(s, status)
+	b.setContainerStatuses(s, status)
+	status.Conditions = b.podConditions(s, status)
 	return &pod
 }
 
@@ -102,8 +102,8 @@ func (b *Blueprint) podIPs(hostIP string, s Status) []corev1.PodIP {
 	return list
 }
 
-// conditions returns the pod's conditions. As in Kubernetes, a pod is not ready if its host is silent.
-func (b *Blueprint) conditions(s Status, status *corev1.PodStatus) []corev1.PodCondition {
+// podConditions returns the pod's conditions. As in Kubernetes, a pod is not ready if its host is silent.
+func (b *Blueprint) podConditions(s Status, status *corev1.PodStatus) []corev1.PodCondition {
 	ready := corev1.PodCondition{Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(s.Since)}
 	if s.Available { // Since is when it became available
 		ready.LastTransitionTime = metav1.NewTime(s.Since.Add(-b.minReady))
@@ -116,14 +116,14 @@ func (b *Blueprint) conditions(s Status, status *corev1.PodStatus) []corev1.PodC
 		}
 	case !s.Ready:
 		ready.Status = corev1.ConditionFalse
-		if names := unready(b.longLived(status)); len(names) > 0 {
+		if names := unreadyNames(b.longLived(status)); len(names) > 0 {
 			ready.Reason, ready.Message = "ContainersNotReady", fmt.Sprintf("containers with unready status: [%s]", strings.Join(names, " "))
 		}
 	}
 	done := corev1.PodCondition{Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(s.Created)}
 	initialized := done
-	if !b.initialized(s) {
-		incomplete := strings.Join(unready(status.InitContainerStatuses), " ")
+	if !b.isInitialized(s) {
+		incomplete := strings.Join(unreadyNames(status.InitContainerStatuses), " ")
 		initialized.Status, initialized.Reason = corev1.ConditionFalse, "ContainersNotInitialized"
 		initialized.Message = fmt.Sprintf("containers with incomplete status: [%s]", incomplete)
 	}
@@ -134,7 +134,7 @@ func (b *Blueprint) conditions(s Status, status *corev1.PodStatus) []corev1.PodC
 	return list
 }
 
-func unready(containers []corev1.ContainerStatus) []string {
+func unreadyNames(containers []corev1.ContainerStatus) []string {
 	var names []string
 	for i := range containers {
 		if !containers[i].Ready {

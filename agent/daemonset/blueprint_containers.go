@@ -9,14 +9,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// containers sets the states of the template's containers, as far as a status has them. A status has only the sum of all restarts. It
+// setContainerStatuses sets the states of the template's containers, as far as a status has them. A status has only the sum of all restarts. It
 // is shown at the first main container, or at the init container that runs now, so that kubectl's columns and sums include it.
-func (b *Blueprint) containers(s Status, status *corev1.PodStatus) {
+func (b *Blueprint) setContainerStatuses(s Status, status *corev1.PodStatus) {
 	spec := &b.pod.Spec
-	status.InitContainerStatuses = b.statuses(s, spec.InitContainers, 0, b.initState)
-	status.ContainerStatuses = b.statuses(s, spec.Containers, len(spec.InitContainers), b.mainState)
+	status.InitContainerStatuses = b.containerStatuses(s, spec.InitContainers, 0, b.initState)
+	status.ContainerStatuses = b.containerStatuses(s, spec.Containers, len(spec.InitContainers), b.mainState)
 	list := status.ContainerStatuses
-	if !b.initialized(s) {
+	if !b.isInitialized(s) {
 		list = status.InitContainerStatuses[slices.IndexFunc(spec.InitContainers, b.notReady(s)):]
 	}
 	if len(list) == 0 {
@@ -28,8 +28,8 @@ func (b *Blueprint) containers(s Status, status *corev1.PodStatus) {
 	}
 }
 
-// statuses returns the statuses of a list of containers. offset is the first one's bit in Status.ReadyContainers.
-func (b *Blueprint) statuses(
+// containerStatuses returns the statuses of a list of containers. offset is the first one's bit in Status.ReadyContainers.
+func (b *Blueprint) containerStatuses(
 	s Status, specs []corev1.Container, offset int, state func(s Status, i int, ready bool) corev1.ContainerState,
 ) []corev1.ContainerStatus {
 	if len(specs) == 0 {
@@ -51,12 +51,12 @@ func (s Status) readyContainer(i int) bool { return s.Ready || (i < 16 && s.Read
 
 func (b *Blueprint) mainState(s Status, _ int, ready bool) corev1.ContainerState {
 	switch {
-	case !b.initialized(s):
-		return waitingFor(CodePodInitializing.String())
-	case ready, s.Phase == corev1.PodRunning && !s.Code.ofContainer():
-		return s.running()
+	case !b.isInitialized(s):
+		return waitingState(CodePodInitializing.String())
+	case ready, s.Phase == corev1.PodRunning && !s.Code.isContainerReason():
+		return s.runningState()
 	}
-	return waitingFor(b.waitingReason(s))
+	return waitingState(b.waitingReason(s))
 }
 
 // initState returns the state of an init container. A plain one has completed, is the one that runs now, or is still to come; a
@@ -64,17 +64,17 @@ func (b *Blueprint) mainState(s Status, _ int, ready bool) corev1.ContainerState
 func (b *Blueprint) initState(s Status, i int, ready bool) corev1.ContainerState {
 	sidecar := isSidecar(b.pod.Spec.InitContainers[i])
 	switch {
-	case sidecar && (ready || b.initialized(s)):
-		return s.running()
-	case ready || b.initialized(s):
+	case sidecar && (ready || b.isInitialized(s)):
+		return s.runningState()
+	case ready || b.isInitialized(s):
 		return corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: CodeCompleted.String()}}
 	case slices.IndexFunc(b.pod.Spec.InitContainers, b.notReady(s)) != i, s.Code == CodePodInitializing:
-		return waitingFor(CodePodInitializing.String())
+		return waitingState(CodePodInitializing.String())
 	}
-	return waitingFor(b.waitingReason(s))
+	return waitingState(b.waitingReason(s))
 }
 
-// notReady returns a function that finds init containers that are not ready, by their bit. It must be called for the containers in
+// notReadyMessage returns a function that finds init containers that are not ready, by their bit. It must be called for the containers in
 // order.
 func (b *Blueprint) notReady(s Status) func(corev1.Container) bool {
 	i := -1
@@ -88,8 +88,8 @@ func isSidecar(c corev1.Container) bool {
 	return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
 }
 
-// initialized reports whether all init containers are done, as far as the status shows it.
-func (b *Blueprint) initialized(s Status) bool {
+// isInitialized reports whether all init containers are done, as far as the status shows it.
+func (b *Blueprint) isInitialized(s Status) bool {
 	return s.Phase != corev1.PodPending || !slices.ContainsFunc(b.pod.Spec.InitContainers, b.notReady(s))
 }
 
@@ -104,11 +104,11 @@ func (b *Blueprint) longLived(status *corev1.PodStatus) []corev1.ContainerStatus
 	return append(list, status.ContainerStatuses...)
 }
 
-func waitingFor(reason string) corev1.ContainerState {
+func waitingState(reason string) corev1.ContainerState {
 	return corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}
 }
 
-func (s Status) running() corev1.ContainerState {
+func (s Status) runningState() corev1.ContainerState {
 	return corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(s.startedBy())}}
 }
 
@@ -123,7 +123,7 @@ func (s Status) startedBy() time.Time {
 // waitingReason returns why a container does not run, as kubectl shows it.
 func (b *Blueprint) waitingReason(s Status) string {
 	switch {
-	case s.Code.ofContainer():
+	case s.Code.isContainerReason():
 		return s.Code.String()
 	case s.Code == CodeOther && s.Detail != "" && !strings.ContainsAny(s.Detail, " :"):
 		return s.Detail

@@ -227,7 +227,7 @@ func BenchmarkBlueprint(b *testing.B) {
 	}
 	var words []Status
 	for n := range 5000 {
-		words = append(words, told(func(s *Status) { s.PodUID = types.UID(derive("Pod", fmt.Sprint(n)).String()) }))
+		words = append(words, told(func(s *Status) { s.PodUID = types.UID(deriveUUID("Pod", fmt.Sprint(n)).String()) }))
 	}
 	for name, status := range map[string]func(*Status){"ready": func(*Status) {}, "crashing": crashing} {
 		b.Run(name, func(b *testing.B) {

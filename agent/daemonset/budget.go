@@ -33,13 +33,13 @@ const (
 
 const defaultDeadline = 600 * time.Second
 
-// deadline returns how long a host's turn may take.
-func deadline(ds *appsv1.DaemonSet) time.Duration {
+// progressDeadline returns how long a host's turn may take.
+func progressDeadline(ds *appsv1.DaemonSet) time.Duration {
 	n, err := strconv.ParseInt(strings.TrimSuffix(ds.Annotations[AnnotationDeadline], "s"), 10, 64)
 	if err != nil || n <= 0 {
 		return defaultDeadline
 	}
-	return seconds(n)
+	return toDuration(n)
 }
 
 func rollsBack(ds *appsv1.DaemonSet) bool {
@@ -60,19 +60,19 @@ func Paused(ds *appsv1.DaemonSet) bool {
 	return strings.EqualFold(ds.Annotations[AnnotationPaused], "true")
 }
 
-// onDelete reports whether pods are replaced only when a user deletes them.
-func onDelete(ds *appsv1.DaemonSet) bool {
+// isOnDelete reports whether pods are replaced only when a user deletes them.
+func isOnDelete(ds *appsv1.DaemonSet) bool {
 	return ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType
 }
 
-// budget returns maxUnavailable and maxSurge of a rolling update, scaled to the number of hosts on which the DaemonSet is placed and
+// updateBudget returns maxUnavailable and maxSurge of a rolling update, scaled to the number of hosts on which the DaemonSet is placed and
 // rounded up. If both are zero, maxUnavailable is 1, so that an update can make progress.
-func budget(ds *appsv1.DaemonSet, desired int) (maxUnavailable, maxSurge int) {
-	if onDelete(ds) {
+func updateBudget(ds *appsv1.DaemonSet, desired int) (maxUnavailable, maxSurge int) {
+	if isOnDelete(ds) {
 		return 0, 0
 	}
 	if r := ds.Spec.UpdateStrategy.RollingUpdate; r != nil {
-		maxUnavailable, maxSurge = scaled(r.MaxUnavailable, desired), scaled(r.MaxSurge, desired)
+		maxUnavailable, maxSurge = scaledValue(r.MaxUnavailable, desired), scaledValue(r.MaxSurge, desired)
 	}
 	if desired > 0 && maxUnavailable == 0 && maxSurge == 0 {
 		maxUnavailable = 1
@@ -80,8 +80,8 @@ func budget(ds *appsv1.DaemonSet, desired int) (maxUnavailable, maxSurge int) {
 	return maxUnavailable, maxSurge
 }
 
-// scaled returns 0 if the value is absent or, against validation, not a number.
-func scaled(n *intstr.IntOrString, of int) int {
+// scaledValue returns 0 if the value is absent or, against validation, not a number.
+func scaledValue(n *intstr.IntOrString, of int) int {
 	value, err := intstr.GetScaledValueFromIntOrPercent(n, of, true)
 	if err != nil {
 		return 0
@@ -89,8 +89,8 @@ func scaled(n *intstr.IntOrString, of int) int {
 	return value
 }
 
-// surges reports whether an update starts the new pod beside the old one.
-func surges(ds *appsv1.DaemonSet) bool {
-	_, maxSurge := budget(ds, 1)
+// usesSurge reports whether an update starts the new pod beside the old one.
+func usesSurge(ds *appsv1.DaemonSet) bool {
+	_, maxSurge := updateBudget(ds, 1)
 	return maxSurge > 0
 }

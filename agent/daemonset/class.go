@@ -56,5 +56,5 @@ type Rest struct {
 	Revision   string    // the one that those in ClassDone run
 	Latest     time.Time // the latest Status.Since of these hosts
 	// Course is how far the update has gone through its waves.
-	Course Course
+	Course WaveProgress
 }

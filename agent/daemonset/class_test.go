@@ -13,11 +13,11 @@ func TestPlanNeedsNoOthers(t *testing.T) {
 	omitted := 0
 	rapid.Check(t, func(t *rapid.T) {
 		v := viewOf(drawDS(t))
-		v.Others = map[string]Word{}
+		v.Others = map[string]PeerStatus{}
 		v.Common.Roster["host-00"], v.Common.Roster["host-02"] = Entry{Number: 1}, Entry{Number: 1}
 		v.Digest = v.Common.Digest()
 		for _, name := range []string{"host-00", "host-02"} {
-			w := Word{Told: rapid.Bool().Draw(t, "told"), Failed: rapid.Bool().Draw(t, "failed"), Quiet: rapid.Bool().Draw(t, "quiet")}
+			w := PeerStatus{Told: rapid.Bool().Draw(t, "told"), Failed: rapid.Bool().Draw(t, "failed"), Quiet: rapid.Bool().Draw(t, "quiet")}
 			if w.Told {
 				w.Status = drawStatus(t)
 				w.Status.Revision = rapid.SampledFrom([]string{revA, revB}).Draw(t, "its revision")

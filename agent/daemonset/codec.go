@@ -19,8 +19,8 @@ import (
 const (
 	// maxStatus is the limit of an encoded status in bytes. The largest possible one has 119, and one more if its pod is unstable.
 	maxStatus = 120
-	// maxHeardStatus is the limit for received statuses. It leaves room for the fields that later releases append.
-	maxHeardStatus = 2 * maxStatus
+	// maxReceivedStatus is the limit for received statuses. It leaves room for the fields that later releases append.
+	maxReceivedStatus = 2 * maxStatus
 )
 
 // statusFormat is the first byte of an encoded status. A new code, or a field that is appended to the others, does not change the
@@ -62,26 +62,26 @@ var phases = [...]corev1.PodPhase{"", corev1.PodPending, corev1.PodRunning, core
 //	format 1, view 12, tag 4, bits 2, generation 1-9, code 1, detail 1+24, since 4,
 //	and of a pod: uid 16, addresses 0-20, revision 1+10, restarts 1-4, ready containers 2, created 4, last restart 4,
 //	unstable 0-1
-func (s Status) Encode() []byte { return s.append(make([]byte, 0, maxStatus)) }
+func (s Status) Encode() []byte { return s.appendTo(make([]byte, 0, maxStatus)) }
 
-func (s *Status) append(b []byte) []byte {
+func (s *Status) appendTo(b []byte) []byte {
 	b = append(b, statusFormat)
 	b = append(b, s.View[:]...)
 	b = append(b, s.Tag[:]...)
-	b = binary.BigEndian.AppendUint16(b, s.bits())
+	b = binary.BigEndian.AppendUint16(b, s.flagBits())
 	b = binary.AppendUvarint(b, uint64(max(s.Generation, 0)))
 	b = append(b, byte(s.Code))
-	b = appendText(b, brief(s.Detail, maxDetail))
+	b = appendText(b, shortenText(s.Detail, maxDetail))
 	b = appendTime(b, s.Since)
 	if !s.HasPod {
 		return b
 	}
 	id, _ := uuid.Parse(string(s.PodUID)) // every pod has one, see NewPod
 	b = append(b, id[:]...)
-	for _, ip := range addresses(s.PodIPs[:]) {
+	for _, ip := range statusIPs(s.PodIPs[:]) {
 		b = append(b, ip.AsSlice()...)
 	}
-	b = appendText(b, encodable(s.Revision))
+	b = appendText(b, encodableRevision(s.Revision))
 	b = binary.AppendUvarint(b, uint64(min(max(s.Restarts, 0), maxRestarts)))
 	b = binary.BigEndian.AppendUint16(b, s.ReadyContainers)
 	b = appendTime(b, s.Created)
@@ -96,26 +96,26 @@ func (s *Status) append(b []byte) []byte {
 // above fleet level 0. A release that appends further fields must write another value here for a stable pod.
 const markUnstable = 1
 
-func (s *Status) bits() uint16 {
-	bits := bit(s.Placed, bitPlaced) | bit(s.Updating, bitUpdating) | bit(s.Aside, bitAside) | bit(s.Stuck, bitStuck) | bit(s.OnlyConfig, bitOnlyConfig)
+func (s *Status) flagBits() uint16 {
+	bits := bitIf(s.Placed, bitPlaced) | bitIf(s.Updating, bitUpdating) | bitIf(s.Aside, bitAside) | bitIf(s.Stuck, bitStuck) | bitIf(s.OnlyConfig, bitOnlyConfig)
 	if !s.HasPod {
 		return bits
 	}
-	bits |= bitPod | bit(s.Ready, bitReady) | bit(s.Available, bitAvailable) | bit(s.Updated, bitUpdated) | bit(s.Terminating, bitTerminating)
-	ips := addresses(s.PodIPs[:])
-	bits |= bit(ips[0].IsValid(), bitFirstIP) | bit(ips[0].Is6(), bitFirstIP6) | bit(ips[1].IsValid(), bitSecondIP)
+	bits |= bitPod | bitIf(s.Ready, bitReady) | bitIf(s.Available, bitAvailable) | bitIf(s.Updated, bitUpdated) | bitIf(s.Terminating, bitTerminating)
+	ips := statusIPs(s.PodIPs[:])
+	bits |= bitIf(ips[0].IsValid(), bitFirstIP) | bitIf(ips[0].Is6(), bitFirstIP6) | bitIf(ips[1].IsValid(), bitSecondIP)
 	return bits | uint16(max(slices.Index(phases[:], s.Phase), 0)*bitPhase)
 }
 
-func bit(set bool, mask uint16) uint16 {
+func bitIf(set bool, mask uint16) uint16 {
 	if set {
 		return mask
 	}
 	return 0
 }
 
-// encodable returns the revision, or "" if it is too long or has characters that no revision has.
-func encodable(revision string) string {
+// encodableRevision returns the revision, or "" if it is too long or has characters that no revision has.
+func encodableRevision(revision string) string {
 	odd := func(r rune) bool { return r != '-' && (r < '0' || r > '9') && (r < 'a' || r > 'z') }
 	if len(revision) > maxRevision || strings.ContainsFunc(revision, odd) {
 		return ""
@@ -135,14 +135,14 @@ func appendTime(b []byte, t time.Time) []byte {
 // a pod without a uid, which would have no name. Node, Reason and the fields that only the receiver knows stay zero.
 func DecodeStatus(b []byte) (Status, error) {
 	switch {
-	case len(b) == 0 || len(b) > maxHeardStatus:
+	case len(b) == 0 || len(b) > maxReceivedStatus:
 		return Status{}, fmt.Errorf("cannot read a status of %d bytes", len(b))
 	case b[0] != statusFormat:
 		return Status{}, fmt.Errorf("cannot read a status of format %d: this version of picketd knows format %d", b[0], statusFormat)
 	}
 	r := reader{b[1:]}
-	s := r.status()
-	if s.HasPod && s.PodUID == "" || !bytes.HasPrefix(b, s.append(make([]byte, 0, maxStatus))) {
+	s := r.readStatus()
+	if s.HasPod && s.PodUID == "" || !bytes.HasPrefix(b, s.appendTo(make([]byte, 0, maxStatus))) {
 		return Status{}, errors.New("cannot read a status: it is damaged")
 	}
 	return s, nil
@@ -151,46 +151,46 @@ func DecodeStatus(b []byte) (Status, error) {
 // reader decodes a status. It reports no errors: DecodeStatus encodes the result again and compares the bytes.
 type reader struct{ rest []byte }
 
-func (r *reader) status() Status {
+func (r *reader) readStatus() Status {
 	var s Status
-	s.View, s.Tag = Digest(r.take(len(s.View))), [4]byte(r.take(len(s.Tag)))
-	bits := binary.BigEndian.Uint16(r.take(2))
+	s.View, s.Tag = Digest(r.readBytes(len(s.View))), [4]byte(r.readBytes(len(s.Tag)))
+	bits := binary.BigEndian.Uint16(r.readBytes(2))
 	s.Placed, s.Updating, s.HasPod = bits&bitPlaced != 0, bits&bitUpdating != 0, bits&bitPod != 0
 	s.Aside, s.Stuck, s.OnlyConfig = bits&bitAside != 0, bits&bitStuck != 0, bits&bitOnlyConfig != 0
-	s.Generation = int64(r.uvarint() & math.MaxInt64)
-	s.Code, s.Detail = Code(r.take(1)[0]), r.text()
-	s.Since = r.time()
+	s.Generation = int64(r.readUvarint() & math.MaxInt64)
+	s.Code, s.Detail = Code(r.readBytes(1)[0]), r.readText()
+	s.Since = r.readTime()
 	if s.HasPod {
-		r.pod(&s, bits)
+		r.readPod(&s, bits)
 	}
 	return s
 }
 
-func (r *reader) pod(s *Status, bits uint16) {
+func (r *reader) readPod(s *Status, bits uint16) {
 	s.Ready, s.Available, s.Updated = bits&bitReady != 0, bits&bitAvailable != 0, bits&bitUpdated != 0
 	s.Terminating = bits&bitTerminating != 0
 	if phase := int(bits % bitAfterPhase / bitPhase); phase < len(phases) {
 		s.Phase = phases[phase]
 	}
-	if id := uuid.UUID(r.take(16)); id != (uuid.UUID{}) {
+	if id := uuid.UUID(r.readBytes(16)); id != (uuid.UUID{}) {
 		s.PodUID = types.UID(id.String())
 	}
 	six := bits&bitFirstIP6 != 0
 	if bits&bitFirstIP != 0 {
-		s.PodIPs[0] = r.ip(six)
+		s.PodIPs[0] = r.readIP(six)
 	}
 	if bits&bitSecondIP != 0 {
-		s.PodIPs[1] = r.ip(!six)
+		s.PodIPs[1] = r.readIP(!six)
 	}
-	s.Revision = r.text()
-	s.Restarts = int32(r.uvarint() & maxRestarts)
-	s.ReadyContainers = binary.BigEndian.Uint16(r.take(2))
-	s.Created, s.LastRestart = r.time(), r.time()
-	s.Unstable = r.take(1)[0] == markUnstable
+	s.Revision = r.readText()
+	s.Restarts = int32(r.readUvarint() & maxRestarts)
+	s.ReadyContainers = binary.BigEndian.Uint16(r.readBytes(2))
+	s.Created, s.LastRestart = r.readTime(), r.readTime()
+	s.Unstable = r.readBytes(1)[0] == markUnstable
 }
 
-// take returns n bytes, or zeros if there are fewer.
-func (r *reader) take(n int) []byte {
+// readBytes returns n bytes, or zeros if there are fewer.
+func (r *reader) readBytes(n int) []byte {
 	if len(r.rest) < n {
 		return make([]byte, n)
 	}
@@ -199,23 +199,23 @@ func (r *reader) take(n int) []byte {
 	return taken
 }
 
-func (r *reader) uvarint() uint64 {
+func (r *reader) readUvarint() uint64 {
 	v, n := binary.Uvarint(r.rest)
 	r.rest = r.rest[max(n, 0):]
 	return v
 }
 
-func (r *reader) text() string { return string(r.take(int(r.take(1)[0]))) }
+func (r *reader) readText() string { return string(r.readBytes(int(r.readBytes(1)[0]))) }
 
-func (r *reader) ip(six bool) netip.Addr {
+func (r *reader) readIP(six bool) netip.Addr {
 	if six {
-		return netip.AddrFrom16([16]byte(r.take(16)))
+		return netip.AddrFrom16([16]byte(r.readBytes(16)))
 	}
-	return netip.AddrFrom4([4]byte(r.take(4)))
+	return netip.AddrFrom4([4]byte(r.readBytes(4)))
 }
 
-func (r *reader) time() time.Time {
-	seconds := binary.BigEndian.Uint32(r.take(4))
+func (r *reader) readTime() time.Time {
+	seconds := binary.BigEndian.Uint32(r.readBytes(4))
 	if seconds == 0 {
 		return time.Time{}
 	}

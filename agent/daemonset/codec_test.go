@@ -115,7 +115,7 @@ func TestDecodeStatusRefuses(t *testing.T) {
 		says string
 	}{
 		"nothing":             {nil, "0 bytes"},
-		"too much":            {make([]byte, maxHeardStatus+1), "241 bytes"},
+		"too much":            {make([]byte, maxReceivedStatus+1), "241 bytes"},
 		"a newer format":      {change(0, 2), "format 2"},
 		"no format":           {change(0, 0), "format 0"},
 		"an unknown phase":    {change(17, whole[17]|0x1c), "damaged"},
@@ -217,7 +217,7 @@ func FuzzDecodeStatus(f *testing.F) {
 		if again := s.Encode(); !bytes.HasPrefix(b, again) {
 			t.Errorf("%x became %x", b, again)
 		}
-		if text := s.Explain("web"); text != brief(text, len(text)) || len(text) > 400 {
+		if text := s.Explain("web"); text != shortenText(text, len(text)) || len(text) > 400 {
 			t.Errorf("%x says %q", b, text)
 		}
 	})

@@ -85,101 +85,103 @@ const (
 	CodeLogWriterLost Code = 101
 )
 
-// saying has a code's name and its text for users.
-type saying struct {
+// codeInfo has a code's name and its text for users.
+type codeInfo struct {
 	name string
-	text func(w words) string
+	text func(w messageArgs) string
 }
 
-var sayings = [...]saying{
-	CodeDeleted:  {"Deleted", plainly("the DaemonSet was deleted")},
-	CodeNodeName: {"NodeName", of("spec.nodeName asks for ", "")},
-	CodeOS: {"OS", func(w words) string {
-		return "spec.os.name asks for " + w.detail + following(", the host runs ", w.more)
+var codeInfos = [...]codeInfo{
+	CodeDeleted:  {"Deleted", fixedText("the DaemonSet was deleted")},
+	CodeNodeName: {"NodeName", detailText("spec.nodeName asks for ", "")},
+	CodeOS: {"OS", func(w messageArgs) string {
+		return "spec.os.name asks for " + w.detail + withPrefix(", the host runs ", w.localDetail)
 	}},
-	CodeNodeSelector:       {"NodeSelector", of("node selector ", " does not match")},
-	CodeAffinity:           {"NodeAffinity", of("required node affinity does not match: ", "")},
-	CodeAffinityUnreadable: {"NodeAffinityUnreadable", of("required node affinity cannot be read: ", "")},
-	CodeTaint:              {"Taint", of("taint ", " is not tolerated")},
-	CodeEvicted: {"Evicted", func(w words) string {
-		limit := w.more
+	CodeNodeSelector:       {"NodeSelector", detailText("node selector ", " does not match")},
+	CodeAffinity:           {"NodeAffinity", detailText("required node affinity does not match: ", "")},
+	CodeAffinityUnreadable: {"NodeAffinityUnreadable", detailText("required node affinity cannot be read: ", "")},
+	CodeTaint:              {"Taint", detailText("taint ", " is not tolerated")},
+	CodeEvicted: {"Evicted", func(w messageArgs) string {
+		limit := w.localDetail
 		if limit == "" {
 			limit = "a limited time"
 		}
 		return "taint " + w.detail + " is tolerated for " + limit + " only; the pod stays away until the taint is removed"
 	}},
 
-	CodeNoPod:       {"NoPod", plainly("no pod runs yet")},
-	CodeTerminating: {"Terminating", func(w words) string { return "pod " + w.pod + " is terminating" }},
-	CodeFinished: {"Finished", func(w words) string {
-		return "pod " + w.pod + " is " + string(w.status.Phase) + ", the next attempt" + w.aside("", " so far") + " is at " + w.detail
+	CodeNoPod:       {"NoPod", fixedText("no pod runs yet")},
+	CodeTerminating: {"Terminating", func(w messageArgs) string { return "pod " + w.pod + " is terminating" }},
+	CodeFinished: {"Finished", func(w messageArgs) string {
+		return "pod " + w.pod + " is " + string(w.status.Phase) + ", the next attempt" + w.parenthesize("", " so far") + " is at " + w.detail
 	}},
-	CodeNotReady: {"NotReady", func(w words) string { return w.notReady("", "") }},
-	CodeOther:    {"Other", func(w words) string { return w.notReady(w.detail, "") }},
-	CodeMinReady: {"MinReadySeconds", func(w words) string {
-		return "pod " + w.pod + " is ready and counts as available at " + w.detail + w.aside("minReadySeconds ", "")
+	CodeNotReady: {"NotReady", func(w messageArgs) string { return w.notReadyMessage("", "") }},
+	CodeOther:    {"Other", func(w messageArgs) string { return w.notReadyMessage(w.detail, "") }},
+	CodeMinReady: {"MinReadySeconds", func(w messageArgs) string {
+		return "pod " + w.pod + " is ready and counts as available at " + w.detail + w.parenthesize("minReadySeconds ", "")
 	}},
 
-	CodeProbe: {"ReadinessProbe", func(w words) string { return w.notReady("its readiness probe fails", w.more) }},
+	CodeProbe: {"ReadinessProbe", func(w messageArgs) string { return w.notReadyMessage("its readiness probe fails", w.localDetail) }},
 
-	CodeReplacing: {"Replacing", func(w words) string {
+	CodeReplacing: {"Replacing", func(w messageArgs) string {
 		if w.status.OnlyConfig {
 			return "pod " + w.pod + " is being replaced: its ConfigMaps or Secrets have changed"
 		}
 		return "pod " + w.pod + " of the older revision " + w.status.Revision + " is being replaced"
 	}},
-	CodePaused:   {"Paused", held("the update is paused by the annotation " + AnnotationPaused)},
-	CodeOnDelete: {"OnDelete", held("the update strategy is OnDelete: the pod is replaced when it is deleted")},
-	CodeSurging: {"Surging", func(w words) string {
-		return w.held("waiting for pod" + following(" ", w.more) + " of revision " + w.detail + " to become available")
+	CodePaused:   {"Paused", delayedText("the update is paused by the annotation " + AnnotationPaused)},
+	CodeOnDelete: {"OnDelete", delayedText("the update strategy is OnDelete: the pod is replaced when it is deleted")},
+	CodeSurging: {"Surging", func(w messageArgs) string {
+		return w.delayedMessage("waiting for pod" + withPrefix(" ", w.localDetail) + " of revision " + w.detail + " to become available")
 	}},
-	CodeSurgeFails: {"SurgePodFails", func(w words) string {
-		return w.held("the new pod beside it does not become ready: " + w.detail + w.aside("pod ", ""))
+	CodeSurgeFails: {"SurgePodFails", func(w messageArgs) string {
+		return w.delayedMessage("the new pod beside it does not become ready: " + w.detail + w.parenthesize("pod ", ""))
 	}},
-	CodeOthersHere: {"OthersHere", held("waiting for the other pods of this host to be gone")},
-	CodeNoRevision: {"NoRevision", held("the DaemonSet has no revision history")},
+	CodeOthersHere: {"OthersHere", delayedText("waiting for the other pods of this host to be gone")},
+	CodeNoRevision: {"NoRevision", delayedText("the DaemonSet has no revision history")},
 
-	CodeUnheard:        waits("Unheard", "which has not said anything of the DaemonSet"),
-	CodeFailed:         waits("Failed", "which is not heard any more; if it does not come back: kubectl delete node"),
-	CodeQuiet:          waits("Quiet", "which has not been heard for a moment"),
-	CodeUnacknowledged: waits("Unacknowledged", "which has not told what this host knows"),
-	CodeUpdating:       waits("Updating", "which is being updated"),
-	CodeUnavailable:    waits("Unavailable", "which has no available pod"),
-	CodeBefore:         waits("Before", "whose turn is before"),
-	CodeReturned:       waits("Returned", "which the update was to go on without: it is heard again, or had taken up the new version"),
-	CodeStranger:       waits("Stranger", "which does not know this host yet"),
-	CodeHalted:         waits("Halted", "which is stuck in its turn: the update is halted"),
+	CodeUnheard:        waitCode("Unheard", "which has not said anything of the DaemonSet"),
+	CodeFailed:         waitCode("Failed", "which is not heard any more; if it does not come back: kubectl delete node"),
+	CodeQuiet:          waitCode("Quiet", "which has not been heard for a moment"),
+	CodeUnacknowledged: waitCode("Unacknowledged", "which has not told what this host knows"),
+	CodeUpdating:       waitCode("Updating", "which is being updated"),
+	CodeUnavailable:    waitCode("Unavailable", "which has no available pod"),
+	CodeBefore:         waitCode("Before", "whose turn is before"),
+	CodeReturned:       waitCode("Returned", "which the update was to go on without: it is heard again, or had taken up the new version"),
+	CodeStranger:       waitCode("Stranger", "which does not know this host yet"),
+	CodeHalted:         waitCode("Halted", "which is stuck in its turn: the update is halted"),
 
-	CodeRaising:   {"Raising", held("all hosts agree about this one anew first")},
-	CodePreparing: {"Preparing", held("the next pod is being prepared")},
-	CodeAside: {"Aside", func(w words) string {
-		return w.held("the next pod cannot be made" + following(": ", w.detail) + following(": ", w.more))
+	CodeRaising:   {"Raising", delayedText("all hosts agree about this one anew first")},
+	CodePreparing: {"Preparing", delayedText("the next pod is being prepared")},
+	CodeAside: {"Aside", func(w messageArgs) string {
+		return w.delayedMessage("the next pod cannot be made" + withPrefix(": ", w.detail) + withPrefix(": ", w.localDetail))
 	}},
 
-	CodeWave: {"Wave", func(w words) string {
-		return w.held("its wave is " + strings.Replace(w.detail, "/", " of ", 1) + w.aside("", ""))
+	CodeWave: {"Wave", func(w messageArgs) string {
+		return w.delayedMessage("its wave is " + strings.Replace(w.detail, "/", " of ", 1) + w.parenthesize("", ""))
 	}},
-	CodeNoWaves: {"NoWaves", func(w words) string { return w.held("the picketd of " + w.detail + " " + knowsNoWaves) }},
-	CodeSoaking: {"Soaking", of("its wave goes on until ", " at least")},
+	CodeNoWaves: {"NoWaves", func(w messageArgs) string {
+		return w.delayedMessage("the picketd of " + w.detail + " " + wavesUnsupported)
+	}},
+	CodeSoaking: {"Soaking", detailText("its wave goes on until ", " at least")},
 
-	CodeContainerCreating:          container("ContainerCreating"),
-	CodePodInitializing:            container("PodInitializing"),
-	CodeCrashLoopBackOff:           container("CrashLoopBackOff"),
-	CodeErrImagePull:               container("ErrImagePull"),
-	CodeImagePullBackOff:           container("ImagePullBackOff"),
-	CodeErrImageNeverPull:          container("ErrImageNeverPull"),
-	CodeInvalidImageName:           container("InvalidImageName"),
-	CodeCreateContainerConfigError: container("CreateContainerConfigError"),
-	CodeCreateContainerError:       container("CreateContainerError"),
-	CodeRunContainerError:          container("RunContainerError"),
-	CodePostStartHookError:         container("PostStartHookError"),
+	CodeContainerCreating:          containerCode("ContainerCreating"),
+	CodePodInitializing:            containerCode("PodInitializing"),
+	CodeCrashLoopBackOff:           containerCode("CrashLoopBackOff"),
+	CodeErrImagePull:               containerCode("ErrImagePull"),
+	CodeImagePullBackOff:           containerCode("ImagePullBackOff"),
+	CodeErrImageNeverPull:          containerCode("ErrImageNeverPull"),
+	CodeInvalidImageName:           containerCode("InvalidImageName"),
+	CodeCreateContainerConfigError: containerCode("CreateContainerConfigError"),
+	CodeCreateContainerError:       containerCode("CreateContainerError"),
+	CodeRunContainerError:          containerCode("RunContainerError"),
+	CodePostStartHookError:         containerCode("PostStartHookError"),
 
-	CodeCompleted:     container("Completed"),
-	CodeError:         container("Error"),
-	CodeOOMKilled:     container("OOMKilled"),
-	CodeStartError:    container("StartError"),
-	CodeUnknown:       container("Unknown"),
-	CodeLogWriterLost: container("LogWriterLost"),
+	CodeCompleted:     containerCode("Completed"),
+	CodeError:         containerCode("Error"),
+	CodeOOMKilled:     containerCode("OOMKilled"),
+	CodeStartError:    containerCode("StartError"),
+	CodeUnknown:       containerCode("Unknown"),
+	CodeLogWriterLost: containerCode("LogWriterLost"),
 }
 
 // String returns the code's name, in one word.
@@ -187,26 +189,26 @@ func (c Code) String() string {
 	switch {
 	case c == CodeNone:
 		return "None"
-	case c.known():
-		return sayings[c].name
+	case c.isKnown():
+		return codeInfos[c].name
 	}
 	return "Code" + strconv.Itoa(int(c))
 }
 
-func (c Code) known() bool { return int(c) < len(sayings) && sayings[c].text != nil }
+func (c Code) isKnown() bool { return int(c) < len(codeInfos) && codeInfos[c].text != nil }
 
-// ofContainer reports whether the code's name is the reason of a container's state, as kubectl shows it.
-func (c Code) ofContainer() bool { return c >= CodeContainerCreating && c.known() }
+// isContainerReason reports whether the code's name is the reason of a container's state, as kubectl shows it.
+func (c Code) isContainerReason() bool { return c >= CodeContainerCreating && c.isKnown() }
 
-// isTrouble reports whether a new pod with this code has an error, so that it will not become ready by waiting alone.
-func (c Code) isTrouble() bool {
-	return c == CodeFinished || c == CodeOther || c.ofContainer() && c != CodeContainerCreating && c != CodePodInitializing
+// isError reports whether a new pod with this code has an error, so that it will not become ready by waiting alone.
+func (c Code) isError() bool {
+	return c == CodeFinished || c == CodeOther || c.isContainerReason() && c != CodeContainerCreating && c != CodePodInitializing
 }
 
 // codeOf returns the code of a container's reason.
 func codeOf(reason string) (Code, bool) {
-	for c := CodeContainerCreating; int(c) < len(sayings); c++ {
-		if c.known() && sayings[c].name == reason {
+	for c := CodeContainerCreating; int(c) < len(codeInfos); c++ {
+		if c.isKnown() && codeInfos[c].name == reason {
 			return c, true
 		}
 	}

@@ -12,17 +12,17 @@ type Digest [12]byte
 
 const bitLapsed = 0x80
 
-// lapsed returns the digest that a host sends while it acknowledges no view. It is that of the last view that it acknowledged, with a
+// markLapsed returns the digest that a host sends while it acknowledges no view. It is that of the last view that it acknowledged, with a
 // mark: the host still knows the hosts in that view, which clause 7 of docs/design/rollouts.md requires.
-func (d Digest) lapsed() Digest {
+func (d Digest) markLapsed() Digest {
 	if d != (Digest{}) {
 		d[0] |= bitLapsed
 	}
 	return d
 }
 
-// known returns the digest of the view that a host acknowledges or, if the digest is marked by lapsed, has acknowledged.
-func (d Digest) known() Digest {
+// clearLapsed returns the digest of the view that a host acknowledges or, if the digest is marked by lapsed, has acknowledged.
+func (d Digest) clearLapsed() Digest {
 	d[0] &^= bitLapsed
 	return d
 }
@@ -34,8 +34,8 @@ type Version struct {
 	Tag        [4]byte // the beginning of the hash of its content; the last two bytes are Common.Changes where there are any
 }
 
-// follows reports whether v is w or a later version. If both were written at the same time, neither follows the other.
-func (v Version) follows(w Version) bool {
+// isAtLeast reports whether v is w or a later version. If both were written at the same time, neither follows the other.
+func (v Version) isAtLeast(w Version) bool {
 	if v.Generation != w.Generation {
 		return v.Generation > w.Generation
 	}
@@ -81,11 +81,11 @@ type Common struct {
 	Stage Stage
 }
 
-func (c Common) names() []string {
+func (c Common) sortedNames() []string {
 	if len(c.Names) == len(c.Roster) {
 		return c.Names
 	}
-	return sorted(c.Roster)
+	return sortedKeys(c.Roster)
 }
 
 // Version returns the DaemonSet's version in the view.
@@ -104,16 +104,16 @@ func (c Common) Digest() Digest {
 	b = append(b, c.Hash[:]...)
 	b = binary.AppendUvarint(b, uint64(len(c.Configs)))
 	b = append(b, c.Configs...)
-	for _, node := range sorted(c.Exclusions) {
-		if e := c.Exclusions[node]; !c.void(node, e) {
+	for _, node := range sortedKeys(c.Exclusions) {
+		if e := c.Exclusions[node]; !c.isObsolete(node, e) {
 			b = appendText(b, node)
-			b = binary.AppendUvarint(b, e.Entry<<1|uint64(one(e.Lifted)))
+			b = binary.AppendUvarint(b, e.Entry<<1|uint64(oneIf(e.Lifted)))
 		}
 	}
 	b = append(b, 0)
-	for _, node := range c.names() {
+	for _, node := range c.sortedNames() {
 		b = appendText(b, node)
-		b = binary.AppendUvarint(b, c.Roster[node].Number<<1|uint64(one(c.Roster[node].Out)))
+		b = binary.AppendUvarint(b, c.Roster[node].Number<<1|uint64(oneIf(c.Roster[node].Out)))
 	}
 	if c.Level > 0 { // the first release has none
 		b = binary.AppendUvarint(append(b, 0), uint64(c.Level))
@@ -123,11 +123,11 @@ func (c Common) Digest() Digest {
 		b = appendText(b, s.Stored)
 	}
 	sum := sha256.Sum256(b)
-	return Digest(sum[:]).known()
+	return Digest(sum[:]).clearLapsed()
 }
 
-// sorted returns the keys of a map, sorted.
-func sorted[T any](m map[string]T) []string {
+// sortedKeys returns the keys of a map, sorted.
+func sortedKeys[T any](m map[string]T) []string {
 	names := make([]string, 0, len(m))
 	for name := range m {
 		names = append(names, name)
@@ -142,20 +142,20 @@ func (c Common) Excluded(node string) bool {
 	return !e.Lifted && e.Entry >= max(c.Roster[node].Number, 1)
 }
 
-// lifted reports whether the host was excluded with its present entry and the exclusion was lifted.
-func (c Common) lifted(node string) bool {
+// isLifted reports whether the host was excluded with its present entry and the exclusion was lifted.
+func (c Common) isLifted(node string) bool {
 	e := c.Exclusions[node]
 	return e.Lifted && e.Entry >= max(c.Roster[node].Number, 1)
 }
 
-// void reports whether an exclusion will never have an effect again, because the host has raised its entry above it or is out of the
+// isObsolete reports whether an exclusion will never have an effect again, because the host has raised its entry above it or is out of the
 // roster. Such an exclusion does not belong to the view, so that every host may drop it independently.
-func (c Common) void(node string, e Exclusion) bool {
+func (c Common) isObsolete(node string, e Exclusion) bool {
 	return e.Entry < c.Roster[node].Number || c.Roster[node].Out
 }
 
-// counts reports whether the rule considers a host.
-func (c Common) counts(node string) bool {
+// isCounted reports whether the rule considers a host.
+func (c Common) isCounted(node string) bool {
 	e, listed := c.Roster[node]
 	return listed && !e.Out && !c.Excluded(node)
 }

@@ -7,18 +7,18 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 )
 
-// Course is an update in waves, for the texts that users see; zero if there are no waves.
-type Course struct {
+// WaveProgress is an update in waves, for the texts that users see; zero if there are no waves.
+type WaveProgress struct {
 	Waves   []Wave
 	Stage   Stage
 	TooOld  string // see View
 	Untried bool   // see Decision
 }
 
-const knowsNoWaves = "knows no waves: upgrade it, or remove the annotation " + AnnotationWaves
+const wavesUnsupported = "knows no waves: upgrade it, or remove the annotation " + AnnotationWaves
 
-// title names a wave: "wave 1 of 4 (canary=true)".
-func (c Course) title(wave uint) string {
+// waveTitle names a wave: "wave 1 of 4 (canary=true)".
+func (c WaveProgress) waveTitle(wave uint) string {
 	selector := c.Waves[wave-1].Selector
 	if selector == "" {
 		selector = "all other hosts"
@@ -27,41 +27,41 @@ func (c Course) title(wave uint) string {
 }
 
 // Entered says that a stage has begun, and how it ends.
-func (c Course) Entered(stage uint) string {
+func (c WaveProgress) Entered(stage uint) string {
 	switch {
 	case stage == 2*c.Stage.Waves-1 && c.Stage.Number%2 == 1:
 		return "all waves are over"
 	case stage == 2*c.Stage.Waves-2 && stage > c.Stage.Number+1:
 		return "the last wave is next"
 	case stage == 2*c.Stage.Waves-2:
-		return c.title(stage/2) + " is over, the last one is next"
+		return c.waveTitle(stage/2) + " is over, the last one is next"
 	case stage%2 == 0:
-		return c.title(stage/2) + " is over"
+		return c.waveTitle(stage/2) + " is over"
 	}
 	switch w := c.Waves[stage/2]; {
 	case w.Hold:
-		return c.title(stage/2+1) + " begins (it lasts until picket rollout promote)"
+		return c.waveTitle(stage/2+1) + " begins (it lasts until picket rollout promote)"
 	case w.Soak > 0:
-		return c.title(stage/2+1) + " begins (it lasts until its pods have been available for " + w.Soak.String() + ")"
+		return c.waveTitle(stage/2+1) + " begins (it lasts until its pods have been available for " + w.Soak.String() + ")"
 	}
-	return c.title(stage/2+1) + " begins"
+	return c.waveTitle(stage/2+1) + " begins"
 }
 
 // Refusal says why there is no wave for a user to end; "" if there is one. pending says whether any host has an older revision.
-func (c Course) Refusal(all, pending bool) string {
+func (c WaveProgress) Refusal(all, pending bool) string {
 	_, ok := c.Stage.Promoted(all)
 	switch {
 	case len(c.Waves) == 0:
 		return "it has no waves: see the annotation " + AnnotationWaves
 	case c.TooOld != "":
-		return "the picketd of " + c.TooOld + " " + knowsNoWaves
+		return "the picketd of " + c.TooOld + " " + wavesUnsupported
 	case !pending:
 		return "all hosts have the current revision"
 	case c.Stage.isLast() || c.Stage.Number == 2*c.Stage.Waves-2:
 		return "the last wave has begun, or is about to"
 	case !ok:
-		wave, _ := c.Stage.current()
-		return c.title(wave) + " has not begun yet: it does as soon as no host is updating"
+		wave, _ := c.Stage.currentWave()
+		return c.waveTitle(wave) + " has not begun yet: it does as soon as no host is updating"
 	}
 	return ""
 }
@@ -85,13 +85,13 @@ type Position struct {
 	WaitsFor []string  // the hosts that the wave cannot begin or end without
 }
 
-// position returns where the update is. statuses are those of asOfNow; tried says whether any other host has an available pod of the current
+// currentPosition returns where the update is. statuses are those of normalizedCopy; tried says whether any other host has an available pod of the current
 // revision.
-func (c Course) position(ds *appsv1.DaemonSet, statuses []Status, tried bool) Position {
+func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, tried bool) Position {
 	if len(c.Waves) == 0 || c.Stage.isLast() {
 		return Position{}
 	}
-	wave, open := c.Stage.current()
+	wave, open := c.Stage.currentWave()
 	p, pending := Position{Wave: wave}, false
 	var unreachable []string // hosts with an older revision that the update continues without
 	for i := range statuses {
@@ -136,39 +136,39 @@ func (c Course) position(ds *appsv1.DaemonSet, statuses []Status, tried bool) Po
 	return p
 }
 
-// waitsFor reports whether the present stage cannot end because of a host. It follows Turn.isThrough as far as statuses tell.
-func (c Course) waitsFor(ds *appsv1.DaemonSet, s *Status) bool {
-	wave, open := c.Stage.current()
+// waitsFor reports whether the present stage cannot end because of a host. It follows Turn.allowsStageEnd as far as statuses tell.
+func (c WaveProgress) waitsFor(ds *appsv1.DaemonSet, s *Status) bool {
+	wave, open := c.Stage.currentWave()
 	switch {
 	case s.Updating:
 		return true
-	case behind(ds, s):
+	case isBehind(ds, s):
 		return s.Silent == "" // a lost host is excluded
 	case !s.Placed || !open:
 		return false
 	case s.Code == CodeWave: // it may not have heard yet that its wave is open
-		return s.Silent == "" && s.toldWave() == wave
+		return s.Silent == "" && s.reportedWave() == wave
 	case s.Silent != "":
 		return !s.Updated || s.Code != CodeNone // its last word counts
 	}
 	return !s.Aside && !(s.Updated && s.Available)
 }
 
-// describe returns a position as a text; "" if there is none.
-func (c Course) describe(p Position) string {
+// describePosition returns a position as a text; "" if there is none.
+func (c WaveProgress) describePosition(p Position) string {
 	if p.Wave == 0 {
 		return ""
 	}
-	title := c.title(p.Wave)
+	title := c.waveTitle(p.Wave)
 	switch {
 	case c.TooOld != "":
-		return "the picketd of " + c.TooOld + " " + knowsNoWaves
+		return "the picketd of " + c.TooOld + " " + wavesUnsupported
 	case p.State == WaveWaiting && len(p.WaitsFor) > 0:
 		return title + " begins after " + Named(p.WaitsFor)
 	case p.State == WaveWaiting:
 		return title + " is about to begin"
 	case p.State == WaveSoaking:
-		return title + " ends at " + clock(p.Until) + " if its pods stay available"
+		return title + " ends at " + formatTime(p.Until) + " if its pods stay available"
 	case p.State == WaveHeld:
 		return title + " is through"
 	case p.State == WaveStuck:

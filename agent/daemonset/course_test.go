@@ -77,7 +77,7 @@ func TestWhyInWaves(t *testing.T) {
 		{
 			"an old picketd", "", "c", 0,
 			[]Status{whyWord("a", old, false), whyWord("b", old, false), whyWord("c", old, false)},
-			RolloutBlocked, "blocked: 0 of 3 pods are updated; the picketd of c " + knowsNoWaves, "", "Stuck 0/1, Waiting 0/1, Waiting 0/1",
+			RolloutBlocked, "blocked: 0 of 3 pods are updated; the picketd of c " + wavesUnsupported, "", "Stuck 0/1, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"between two waves", "Hold", "", 2,
@@ -108,7 +108,7 @@ func TestWhyInWaves(t *testing.T) {
 		q, _, _ := webInTwoRevisions(t, func(ds *appsv1.DaemonSet) {
 			ds.Annotations = map[string]string{AnnotationWaves: "host=a; host=b", AnnotationWaveSoak: tt.soak}
 		})
-		course := Course{Waves: WavesOf(q.ds), Stage: Stage{Waves: 3, Number: tt.stage}, TooOld: tt.tooOld}
+		course := WaveProgress{Waves: WavesOf(q.ds), Stage: Stage{Waves: 3, Number: tt.stage}, TooOld: tt.tooOld}
 		q.ds.Status, _ = SumWith(q.ds, tt.words, Rest{Course: course})
 		nodes := map[string]*corev1.Node{}
 		for _, w := range tt.words {
@@ -143,7 +143,7 @@ func TestSumOfAHeldWave(t *testing.T) {
 		ds.Namespace, ds.Annotations = "shop", map[string]string{AnnotationWaves: "canary", AnnotationWaveSoak: "Hold"}
 	})
 	waits := Status{Node: "b", Generation: ds.Generation, Placed: true, HasPod: true, Ready: true, Available: true, Aside: true, Revision: revA, Code: CodeWave, Detail: "2/2"}
-	rest := Rest{Revision: revB, Course: Course{Waves: WavesOf(ds), Stage: Stage{Waves: 2, Number: 1}}}
+	rest := Rest{Revision: revB, Course: WaveProgress{Waves: WavesOf(ds), Stage: Stage{Waves: 2, Number: 1}}}
 	for done, want := range map[int32]string{
 		0: "RolloutBlocked=True WaveStuck: no host of wave 1 of 2 (canary) has run the new revision",
 		1: "RolloutBlocked=True WaveHeld: wave 1 of 2 (canary) is through; picket rollout promote ds/web -n shop lets the update go on",

@@ -114,7 +114,7 @@ func TestAPodThatCrashesOnTrial(t *testing.T) {
 	}), "host-02")
 	u.plan()
 	u.o.Pods = []Pod{makePod(2, revB, readySince(t0))}
-	u.now = t0.Add(settleMost)
+	u.now = t0.Add(maxSettleTime)
 	if d := u.plan(); !d.Status.Available || d.Status.Updating {
 		t.Fatalf("it is not available: %+v", d.Status)
 	}
@@ -189,7 +189,7 @@ func TestWhatNoHostCanMakeIsRolledBack(t *testing.T) {
 		after  time.Duration // 0 is never
 	}{
 		"this is the first":         {func(*updater) {}, 20 * time.Second},
-		"another one is before":     {func(u *updater) { u.view.Others["host-00"] = u.view.Others["host-02"] }, 20*time.Second + rollbackPause},
+		"another one is before":     {func(u *updater) { u.view.Others["host-00"] = u.view.Others["host-02"] }, 20*time.Second + rollbackDelay},
 		"another one has not tried": {func(u *updater) { u.hear("host-02", tells(func(s *Status) { s.Aside = false })) }, 0},
 		"another one runs it": {func(u *updater) {
 			u.hear("host-02", tells(func(s *Status) { s.Aside = false }))
@@ -203,7 +203,7 @@ func TestWhatNoHostCanMakeIsRolledBack(t *testing.T) {
 			u.view.Others["host-00"] = u.view.Others["host-02"]
 			u.hear("host-02", tells(func(s *Status) { s.Aside = false }))
 			u.hear("host-02", lost)
-		}, 20*time.Second + rollbackPause},
+		}, 20*time.Second + rollbackDelay},
 		"half of the fleet is lost": {func(u *updater) { u.hear("host-02", lost) }, 0},
 		"the update is paused":      {func(u *updater) { u.view.DaemonSet.Annotations[AnnotationPaused] = "true" }, 0},
 	} {
@@ -212,7 +212,7 @@ func TestWhatNoHostCanMakeIsRolledBack(t *testing.T) {
 		u.hear("host-02", aside)
 		u.o.Warm = []Warm{{UID: "warm", Since: t0, Revision: revB, Trouble: "ErrImagePull: not found", TroubleSince: t0}}
 		c.change(u)
-		for _, after := range []time.Duration{19 * time.Second, 20 * time.Second, 20*time.Second + rollbackPause} {
+		for _, after := range []time.Duration{19 * time.Second, 20 * time.Second, 20*time.Second + rollbackDelay} {
 			u.now = t0.Add(after)
 			if d := u.plan(); d.Rollback != (c.after > 0 && after >= c.after) {
 				t.Errorf("%s: after %s rollback is %t: %s", name, after, d.Rollback, d.Status.Reason)
@@ -225,10 +225,10 @@ func TestAnotherDoorRollsBackLater(t *testing.T) {
 	ds := makeDS(func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{AnnotationOnFailure: "rollback"} })
 	u := newUpdater(t, ds, "host-00")
 	u.hear("host-00", tells(func(s *Status) { s.Stuck, s.Updating, s.Available, s.Since = true, true, false, t0 }))
-	if d := u.plan(); d.Rollback || !d.WakeUp.Equal(t0.Add(rollbackPause)) {
+	if d := u.plan(); d.Rollback || !d.WakeUp.Equal(t0.Add(rollbackDelay)) {
 		t.Errorf("at once, or never: %v", d.WakeUp)
 	}
-	u.now = t0.Add(rollbackPause)
+	u.now = t0.Add(rollbackDelay)
 	if d := u.plan(); !d.Rollback {
 		t.Error("it does not roll back")
 	}

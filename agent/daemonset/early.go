@@ -13,40 +13,40 @@ import (
 
 // This file has what a host does while its wave is not open, and in its wave until the soak time is over. See stage.go.
 
-// isShut reports whether this host's wave is not open.
-func (p *planner) isShut() bool {
-	return p.Placement.ShouldRun && !p.view.Common.Stage.isOpen(p.wave())
+// isWaveClosed reports whether this host's wave is not open.
+func (p *planner) isWaveClosed() bool {
+	return p.Placement.ShouldRun && !p.view.Common.Stage.isOpen(p.ownWave())
 }
 
-// wave returns the number of this host's wave; 0 if there are no waves.
-func (p *planner) wave() uint { return WaveOf(p.view.Waves, labels.Set(p.self.Node.Labels)) }
+// ownWave returns the number of this host's wave; 0 if there are no waves.
+func (p *planner) ownWave() uint { return WaveOf(p.view.Waves, labels.Set(p.self.Node.Labels)) }
 
-// isEarly reports whether this host will not start its update under the present view because its wave is not open. One that is in its turn
+// isHeldByWave reports whether this host will not start its update under the present view because its wave is not open. One that is in its turn
 // already, or is through, has nothing to wait for.
-func (p *planner) isEarly() bool {
-	if p.Memory.Updating || !p.isShut() {
+func (p *planner) isHeldByWave() bool {
+	if p.Memory.Updating || !p.isWaveClosed() {
 		return false
 	}
-	pod, alone := p.alone()
-	return !alone || !p.current(pod) || p.soaks(pod)
+	pod, alone := p.soleAvailablePod()
+	return !alone || !p.isCurrent(pod) || p.isSoaking(pod)
 }
 
-// soaks reports whether an available pod of the current revision has still to prove itself before the next wave begins. Once no update is left
+// isSoaking reports whether an available pod of the current revision has still to prove itself before the next wave begins. Once no update is left
 // to wait for it, it has not.
-func (p *planner) soaks(pod Pod) bool {
-	end := p.soaksUntil(pod)
+func (p *planner) isSoaking(pod Pod) bool {
+	end := p.soakEnd(pod)
 	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.isLast() || !p.now.Before(end) || !p.rule.needsSoak() {
 		return false
 	}
-	p.wake(end)
+	p.wakeAt(end)
 	return true
 }
 
-func (p *planner) soaksUntil(pod Pod) time.Time {
+func (p *planner) soakEnd(pod Pod) time.Time {
 	if len(p.view.Waves) == 0 {
 		return time.Time{}
 	}
-	return p.availableAt(pod).Add(p.view.Waves[p.wave()-1].Soak + p.Memory.Isolation.at(p.now))
+	return p.availableAt(pod).Add(p.view.Waves[p.ownWave()-1].Soak + p.Memory.Isolation.totalAt(p.now))
 }
 
 // Isolation measures how long a host has reached no other host during the soak time of its pod. The revision may be the cause, and the
@@ -59,30 +59,30 @@ type Isolation struct {
 // isolationStep is how far ahead the end of a soak time is moved while the host is isolated. It limits how often the status changes.
 const isolationStep = 10 * time.Second
 
-// at returns the time in isolation so far. An isolation that continues is rounded up.
-func (i Isolation) at(now time.Time) time.Duration {
+// totalAt returns the time in isolation so far. An isolation that continues is rounded up.
+func (i Isolation) totalAt(now time.Time) time.Duration {
 	if i.Since.IsZero() {
 		return i.Total
 	}
 	return i.Total + max(now.Sub(i.Since), 0).Truncate(isolationStep) + isolationStep
 }
 
-// noteTrial records what an update in waves needs to know later: the revision of the host's available pod, and its time in isolation.
-func (p *planner) noteTrial() {
+// recordSoakState records what an update in waves needs to know later: the revision of the host's available pod, and its time in isolation.
+func (p *planner) recordSoakState() {
 	m, stage := &p.Memory, p.view.Common.Stage
 	if stage.Waves == 0 {
 		m.Last, m.Isolation = "", Isolation{}
 		return
 	}
-	pod, alone := p.alone()
+	pod, alone := p.soleAvailablePod()
 	if alone {
 		m.Last = pod.Revision
 	}
 	switch i := &m.Isolation; {
-	case !alone || !p.current(pod) || stage.isLast():
+	case !alone || !p.isCurrent(pod) || stage.isLast():
 		*i = Isolation{}
 	case p.rule.isIsolated():
-		if i.Since.IsZero() && p.soaks(pod) {
+		if i.Since.IsZero() && p.isSoaking(pod) {
 			i.Since = p.now
 		}
 	case !i.Since.IsZero():
@@ -93,29 +93,29 @@ func (p *planner) noteTrial() {
 // isGated reports whether another wave has to end before this host's wave begins. Until then the host does not get the new revision,
 // whatever happens to its pod. A revision that was available on all hosts before needs no waves.
 func (p *planner) isGated() bool {
-	return p.Placement.ShouldRun && !p.view.Ran && p.view.Common.Stage.isGated(p.wave())
+	return p.Placement.ShouldRun && !p.view.Ran && p.view.Common.Stage.isGated(p.ownWave())
 }
 
 // awaitsWave reports whether the host's wave is still to come in an update. Until then it tries nothing new by accident.
 func (p *planner) awaitsWave() bool {
-	return p.isGated() || p.ruling.Pending && p.Placement.ShouldRun && p.view.Common.Stage.isAhead(p.wave())
+	return p.isGated() || p.ruling.Pending && p.Placement.ShouldRun && p.view.Common.Stage.isAhead(p.ownWave())
 }
 
-// next returns the revision of a pod that is created now. If the host's wave is next, an old pod that did not recover is replaced by the
+// revisionToCreate returns the revision of a pod that is created now. If the host's wave is next, an old pod that did not recover is replaced by the
 // new revision: see replace.
-func (p *planner) next() string {
+func (p *planner) revisionToCreate() string {
 	switch {
 	case p.isGated():
-		return p.established()
+		return p.gatedRevision()
 	case p.awaitsWave() && !p.Memory.Anew:
-		return cmp.Or(p.mostRun(0), p.view.Revision)
+		return cmp.Or(p.mostCommonRevision(0), p.view.Revision)
 	}
 	return p.view.Revision
 }
 
-// established returns the revision for a host that is gated. It is the current revision only if that is not new to the host or to the
+// gatedRevision returns the revision for a host that is gated. It is the current revision only if that is not new to the host or to the
 // fleet, or if there is no other.
-func (p *planner) established() string {
+func (p *planner) gatedRevision() string {
 	last := p.Memory.Last
 	if last == p.view.Revision {
 		return last
@@ -123,11 +123,11 @@ func (p *planner) established() string {
 	if !slices.Contains(p.view.Earlier, last) {
 		last = ""
 	}
-	return cmp.Or(p.mostRun(p.wave()), last, p.unchanged(), p.view.Fallback, p.view.Revision)
+	return cmp.Or(p.mostCommonRevision(p.ownWave()), last, p.steadyRevision(), p.view.Fallback, p.view.Revision)
 }
 
-// unchanged returns the current revision if the statuses of other hosts show that the template is not being updated; otherwise "".
-func (p *planner) unchanged() (revision string) {
+// steadyRevision returns the current revision if the statuses of other hosts show that the template is not being updated; otherwise "".
+func (p *planner) steadyRevision() (revision string) {
 	for _, w := range p.view.Others {
 		switch s := w.Status; {
 		case !s.HasPod || w.Reaped:
@@ -140,8 +140,8 @@ func (p *planner) unchanged() (revision string) {
 	return revision
 }
 
-// mostRun returns the earlier revision that is available on most other hosts of a wave and of the waves after it; "" if there is none.
-func (p *planner) mostRun(wave uint) (most string) {
+// mostCommonRevision returns the earlier revision that is available on most other hosts of a wave and of the waves after it; "" if there is none.
+func (p *planner) mostCommonRevision(wave uint) (most string) {
 	count := map[string]int{}
 	for _, w := range p.view.Others {
 		if w.Status.Available && w.Wave >= wave && !w.Reaped {
@@ -156,23 +156,23 @@ func (p *planner) mostRun(wave uint) (most string) {
 	return most
 }
 
-// recovers reports whether a pod that is not available stays, so that it may recover by itself. It stays while the host is gated, and for
+// awaitsRecovery reports whether a pod that is not available stays, so that it may recover by itself. It stays while the host is gated, and for
 // the progress deadline if the host's wave is next. A pod that an update has just brought, and that is not even ready, does not stay.
-func (p *planner) recovers(old Pod) bool {
-	if !p.awaitsWave() || p.Memory.Updating && !old.Ready && old.Revision != p.next() {
+func (p *planner) awaitsRecovery(old Pod) bool {
+	if !p.awaitsWave() || p.Memory.Updating && !old.Ready && old.Revision != p.revisionToCreate() {
 		return false
 	}
 	return p.isGated() || !p.hasExpired(old.unavailableSince())
 }
 
-// giveUp ends the turn of a gated host that has gone back to an earlier revision, if that pod is not available by the deadline either.
+// endGatedTurn ends the turn of a gated host that has gone back to an earlier revision, if that pod is not available by the deadline either.
 // Only the host's wave can help then, and no wave begins while a host is in its turn.
-func (p *planner) giveUp() {
-	live := p.live()
+func (p *planner) endGatedTurn() {
+	live := p.livePods()
 	if p.Memory.Since.IsZero() || !p.isGated() || len(live) != 1 {
 		return
 	}
-	if old := live[0]; !p.current(old) && (old.Revision == p.established() || !p.Memory.Updating) && p.hasExpired(p.began()) {
+	if old := live[0]; !p.isCurrent(old) && (old.Revision == p.gatedRevision() || !p.Memory.Updating) && p.hasExpired(p.deadlineStart()) {
 		p.Memory = p.Memory.afterTurn()
 	}
 }
@@ -185,9 +185,9 @@ func (p *planner) isOverdue(node string) bool {
 
 // hasExpired reports whether the progress deadline has passed since a time. If not, it has Plan called again then.
 func (p *planner) hasExpired(since time.Time) bool {
-	end := since.Add(deadline(p.view.DaemonSet))
+	end := since.Add(progressDeadline(p.view.DaemonSet))
 	if p.now.Before(end) {
-		p.wake(end)
+		p.wakeAt(end)
 	}
 	return !p.now.Before(end)
 }
@@ -199,34 +199,34 @@ func (pod Pod) unavailableSince() time.Time {
 	return pod.Created
 }
 
-// itsWave returns the reason why a host waits for its wave. A host that missed its own has its turn in the last one.
-func (p *planner) itsWave() because {
-	s, wave := p.view.Common.Stage, p.wave()
+// waveReason returns the reason why a host waits for its wave. A host that missed its own has its turn in the last one.
+func (p *planner) waveReason() cause {
+	s, wave := p.view.Common.Stage, p.ownWave()
 	if p.view.TooOld != "" {
-		return because{code: CodeNoWaves, detail: p.view.TooOld}
+		return cause{code: CodeNoWaves, detail: p.view.TooOld}
 	}
 	if !s.isAhead(wave) {
 		wave = s.Waves
 	}
-	why := because{code: CodeWave, detail: fmt.Sprintf("%d/%d", wave, s.Waves), more: p.view.Waves[wave-1].Selector}
-	if now, open := s.current(); open {
-		why.more += fmt.Sprintf(", wave %d is open", now)
+	why := cause{code: CodeWave, detail: fmt.Sprintf("%d/%d", wave, s.Waves), localDetail: p.view.Waves[wave-1].Selector}
+	if now, open := s.currentWave(); open {
+		why.localDetail += fmt.Sprintf(", wave %d is open", now)
 	}
-	why.more = strings.TrimPrefix(why.more, ", ")
+	why.localDetail = strings.TrimPrefix(why.localDetail, ", ")
 	return why
 }
 
-// wave returns the wave that the host told last that it waits for; 0 if it did not. One whose pod was not available then told the reason of
+// awaitedWave returns the wave that the host told last that it waits for; 0 if it did not. One whose pod was not available then told the reason of
 // that: its labels say the wave if it is lost.
-func (w Word) wave() uint {
-	if told := w.Status.toldWave(); told > 0 || !w.Failed || !w.Status.isEarly() {
+func (w PeerStatus) awaitedWave() uint {
+	if told := w.Status.reportedWave(); told > 0 || !w.Failed || !w.Status.isHeldByWave() {
 		return told
 	}
 	return w.Wave
 }
 
-// toldWave returns the wave in a status with CodeWave, 0 in others.
-func (s *Status) toldWave() uint {
+// reportedWave returns the wave in a status with CodeWave, 0 in others.
+func (s *Status) reportedWave() uint {
 	if s.Code != CodeWave {
 		return 0
 	}
@@ -235,13 +235,13 @@ func (s *Status) toldWave() uint {
 	return uint(wave)
 }
 
-// advance sets the stage that follows, if the present one is through.
-func (p *planner) advance() {
+// advanceStage sets the stage that follows, if the present one is through.
+func (p *planner) advanceStage() {
 	s := p.view.Common.Stage
 	if s.Waves == 0 || p.view.TooOld != "" || Paused(p.view.DaemonSet) {
 		return
 	}
-	self := Word{Status: p.Status, Told: true, Wave: p.wave()}.Peer(p.view.Revision)
+	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
 	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.view.Ran)
 	p.Untried = p.rule.isUntried(self, p.view.Waves)
 }

@@ -17,8 +17,8 @@ func newGated(t *testing.T, change ...func(*appsv1.DaemonSet)) *updater {
 	u := newUpdater(t, ds, "host-02", "host-03")
 	u.view.Waves, u.view.Common.Stage = WavesOf(ds), Stage{Waves: 2, Number: 1}
 	u.view.Earlier, u.o.Warm = []string{revA, revHeld}, nil
-	u.hear("host-02", func(w *Word) { w.Wave = 1; done(w) })
-	u.hear("host-03", func(w *Word) { w.Wave = 2 })
+	u.hear("host-02", func(w *PeerStatus) { w.Wave = 1; done(w) })
+	u.hear("host-03", func(w *PeerStatus) { w.Wave = 2 })
 	return u
 }
 
@@ -108,7 +108,7 @@ func TestFallback(t *testing.T) {
 	} {
 		history := after("a", "b", "c")
 		for i, outcome := range outcomes {
-			annotate(&history[i].Annotations, AnnotationOutcome, outcome)
+			setAnnotation(&history[i].Annotations, AnnotationOutcome, outcome)
 		}
 		if got := Fallback(history); got != RevisionHash(history[want]) {
 			t.Errorf("%q: got %q, want revision %d", outcomes, got, want+1)

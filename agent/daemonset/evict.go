@@ -10,14 +10,14 @@ import (
 // evictions is the effect of NoExecute taints that are tolerated for a limited time.
 type evictions struct {
 	timers map[string]Eviction // the caller must save them; nil when there are none
-	reason because             // why the pod must go or stay away; zero when it may run
+	reason cause               // why the pod must go or stay away; zero when it may run
 	next   time.Time           // when the next timer runs out; zero: none runs
 }
 
-// evict runs the timers. As in Kubernetes' taint manager, each taint's timer starts when the taint is first seen, and the first
+// runEvictionTimers runs the timers. As in Kubernetes' taint manager, each taint's timer starts when the taint is first seen, and the first
 // toleration that matches it sets the limit; the earliest end counts. A timer that ran out stays so, whatever happens to the pods,
 // until its taint is gone or is tolerated without limit. If the DaemonSet is not placed on the host, no timer starts.
-func evict(placed bool, taints []corev1.Taint, tolerations []corev1.Toleration, before map[string]Eviction, now time.Time) evictions {
+func runEvictionTimers(placed bool, taints []corev1.Taint, tolerations []corev1.Toleration, before map[string]Eviction, now time.Time) evictions {
 	var out evictions
 	for i := range taints {
 		taint := &taints[i]
@@ -38,7 +38,7 @@ func evict(placed bool, taints []corev1.Taint, tolerations []corev1.Toleration, 
 		} else {
 			timer.Evicted = true
 			if out.reason.code == CodeNone {
-				out.reason = because{code: CodeEvicted, detail: key, more: limit.String()}
+				out.reason = cause{code: CodeEvicted, detail: key, localDetail: limit.String()}
 			}
 		}
 		if out.timers == nil {
@@ -55,18 +55,18 @@ func toleratedFor(taint *corev1.Taint, tolerations []corev1.Toleration) (limit t
 	if taint.Effect != corev1.TaintEffectNoExecute {
 		return 0, false
 	}
-	used := slices.IndexFunc(tolerations, func(t corev1.Toleration) bool { return t.ToleratesTaint(silent, taint, true) })
+	used := slices.IndexFunc(tolerations, func(t corev1.Toleration) bool { return t.ToleratesTaint(discardLogger, taint, true) })
 	if used < 0 || tolerations[used].TolerationSeconds == nil {
 		return 0, false
 	}
-	return seconds(*tolerations[used].TolerationSeconds), true
+	return toDuration(*tolerations[used].TolerationSeconds), true
 }
 
 // maxSeconds is the longest time.Duration in seconds.
 const maxSeconds = int64(1<<63-1) / int64(time.Second)
 
-// seconds converts a count of seconds from a manifest. A negative count becomes 0, and one that is too large becomes the maximum.
-func seconds(n int64) time.Duration {
+// toDuration converts a count of seconds from a manifest. A negative count becomes 0, and one that is too large becomes the maximum.
+func toDuration(n int64) time.Duration {
 	return time.Duration(min(max(n, 0), maxSeconds)) * time.Second
 }
 

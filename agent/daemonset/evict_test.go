@@ -20,7 +20,7 @@ type host struct {
 	failures  Failures
 	evictions map[string]Eviction
 	memory    Memory
-	said      Said
+	said      AckedViews
 }
 
 func (h *host) plan(after time.Duration, pods ...Pod) Decision {

@@ -11,29 +11,29 @@ import (
 // maxDetail limits the detail of a reason that is sent to other hosts, in bytes.
 const maxDetail = 24
 
-// because is a reason and its subject. code and detail are sent to other hosts, the detail cut to maxDetail; more is used only in
+// cause is a reason and its subject. code and detail are sent to other hosts, the detail cut to maxDetail; more is used only in
 // texts of this host.
-type because struct {
-	code   Code
-	detail string
-	more   string
+type cause struct {
+	code        Code
+	detail      string
+	localDetail string
 }
 
-// words has the data for a reason's text. Only the host itself knows because.more, so every text must be complete without it.
-type words struct {
-	because
+// messageArgs has the data for a reason's text. Only the host itself knows because.localDetail, so every text must be complete without it.
+type messageArgs struct {
+	cause
 	status Status
 	pod    string // its name
 }
 
-func (w words) text() string {
+func (w messageArgs) formatMessage() string {
 	switch {
 	case w.code == CodeNone:
 		return ""
-	case w.code.known():
-		return sayings[w.code].text(w)
+	case w.code.isKnown():
+		return codeInfos[w.code].text(w)
 	}
-	return "for a reason this version of picketd does not know (" + w.code.String() + following(": ", w.detail) + ")"
+	return "for a reason this version of picketd does not know (" + w.code.String() + withPrefix(": ", w.detail) + ")"
 }
 
 // Explain returns, as text for users, why the host is not available or not up to date; "" if it is both. For another host the text
@@ -42,27 +42,29 @@ func (s Status) Explain(daemonSet string) string {
 	if s.Reason != "" || s.Code == CodeNone {
 		return s.Reason
 	}
-	return words{because: because{code: s.Code, detail: s.Detail}, status: s, pod: PodName(daemonSet, s.PodUID)}.text()
+	return messageArgs{cause: cause{code: s.Code, detail: s.Detail}, status: s, pod: PodName(daemonSet, s.PodUID)}.formatMessage()
 }
 
-// plainly, of and held create the texts of most reasons.
-func plainly(text string) func(words) string { return func(words) string { return text } }
+// fixedText, of and held create the texts of most reasons.
+func fixedText(text string) func(messageArgs) string { return func(messageArgs) string { return text } }
 
-func of(before, after string) func(words) string {
-	return func(w words) string { return before + w.detail + after }
+func detailText(before, after string) func(messageArgs) string {
+	return func(w messageArgs) string { return before + w.detail + after }
 }
 
-func held(why string) func(words) string { return func(w words) string { return w.held(why) } }
+func delayedText(why string) func(messageArgs) string {
+	return func(w messageArgs) string { return w.delayedMessage(why) }
+}
 
-// waits creates the text of a reason that refers to other hosts. detail has the name of the first, and how many more there are.
-func waits(name, which string) saying {
-	return saying{name, func(w words) string {
-		return w.held("waiting for " + w.detail + ", " + which + w.aside("", ""))
+// waitCode creates the text of a reason that refers to other hosts. detail has the name of the first, and how many more there are.
+func waitCode(name, which string) codeInfo {
+	return codeInfo{name, func(w messageArgs) string {
+		return w.delayedMessage("waiting for " + w.detail + ", " + which + w.parenthesize("", ""))
 	}}
 }
 
-// held returns the text that says why the pod stays at an older revision, or why there is none.
-func (w words) held(why string) string {
+// delayedMessage returns the text that says why the pod stays at an older revision, or why there is none.
+func (w messageArgs) delayedMessage(why string) string {
 	if !w.status.HasPod {
 		return "no pod runs yet: " + why
 	}
@@ -72,18 +74,18 @@ func (w words) held(why string) string {
 	return "pod " + w.pod + " runs the older revision " + w.status.Revision + ": " + why
 }
 
-// container creates the text of a code whose name is a container's reason, as kubectl shows it.
-func container(name string) saying {
-	return saying{name, func(w words) string { return w.notReady(name, w.detail+w.more) }} // one of the two at most, see notReadyBecause
+// containerCode creates the text of a code whose name is a container's reason, as kubectl shows it.
+func containerCode(name string) codeInfo {
+	return codeInfo{name, func(w messageArgs) string { return w.notReadyMessage(name, w.detail+w.localDetail) }} // one of the two at most, see notReadyCause
 }
 
-// notReady returns the text for a pod that is not ready: the reason, the number of restarts, and further details.
-func (w words) notReady(why, more string) string {
+// notReadyMessage returns the text for a pod that is not ready: the reason, the number of restarts, and further details.
+func (w messageArgs) notReadyMessage(why, more string) string {
 	text := "pod " + w.pod + " is not ready"
 	if w.status.Phase == corev1.PodPending {
 		text = "pod " + w.pod + " is pending"
 	}
-	return text + following(": ", why) + restartsText(w.status.Restarts) + following(": ", more)
+	return text + withPrefix(": ", why) + restartsText(w.status.Restarts) + withPrefix(": ", more)
 }
 
 func restartsText(n int32) string {
@@ -96,15 +98,15 @@ func restartsText(n int32) string {
 	return ""
 }
 
-// aside returns because.more in parentheses, "" if there is none.
-func (w words) aside(before, after string) string {
-	if w.more == "" {
+// parenthesize returns because.localDetail in parentheses, "" if there is none.
+func (w messageArgs) parenthesize(before, after string) string {
+	if w.localDetail == "" {
 		return ""
 	}
-	return " (" + before + w.more + after + ")"
+	return " (" + before + w.localDetail + after + ")"
 }
 
-func following(before, text string) string {
+func withPrefix(before, text string) string {
 	if text == "" {
 		return ""
 	}
@@ -116,9 +118,9 @@ func WaitingReason(p *corev1.Pod) string {
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		if w := c.State.Waiting; w != nil && w.Reason != "ContainerCreating" && w.Reason != "PodInitializing" {
 			if last := c.LastTerminationState.Terminated; last != nil && last.Reason == "StartError" { // there is no log that would tell
-				return w.Reason + following(": ", last.Message)
+				return w.Reason + withPrefix(": ", last.Message)
 			}
-			return w.Reason + following(": ", w.Message)
+			return w.Reason + withPrefix(": ", w.Message)
 		}
 	}
 	for _, c := range p.Status.Conditions {
@@ -148,31 +150,31 @@ func ExplainPod(p *corev1.Pod) string {
 	if reason == "" {
 		return unstableText(p.Name, instability.Message, s.Restarts)
 	}
-	return brief(words{because: notReadyBecause(reason), status: s, pod: p.Name}.text(), maxExplained)
+	return shortenText(messageArgs{cause: notReadyCause(reason), status: s, pod: p.Name}.formatMessage(), maxExplained)
 }
 
-// notReadyBecause parses a pod's own reason, such as "CrashLoopBackOff: back-off 10s ...". The message becomes the detail only if it
+// notReadyCause parses a pod's own reason, such as "CrashLoopBackOff: back-off 10s ...". The message becomes the detail only if it
 // names a missing object: other messages are useless when cut to 24 bytes.
-func notReadyBecause(reason string) because {
+func notReadyCause(reason string) cause {
 	word, message, _ := strings.Cut(reason, ": ")
 	code, ok := codeOf(word)
 	switch {
 	case reason == "":
-		return because{code: CodeNotReady}
+		return cause{code: CodeNotReady}
 	case word == "readiness probe failed": // see package pod
-		return because{code: CodeProbe, more: message}
+		return cause{code: CodeProbe, localDetail: message}
 	case !ok:
-		return because{code: CodeOther, detail: reason}
+		return cause{code: CodeOther, detail: reason}
 	case code == CodeCreateContainerConfigError:
-		return because{code: code, detail: message}
+		return cause{code: code, detail: message}
 	}
-	return because{code: code, more: message}
+	return cause{code: code, localDetail: message}
 }
 
-// brief shortens a text for other hosts: at most size bytes, one line, no control characters that could affect a terminal. A text
+// shortenText shortens a text for other hosts: at most size bytes, one line, no control characters that could affect a terminal. A text
 // that is cut is marked. Of a label's or taint's key the domain is cut first. A text that is short enough already is not changed,
 // except for such characters.
-func brief(text string, size int) string {
+func shortenText(text string, size int) string {
 	text = strings.Map(func(r rune) rune {
 		if r == '\uFFFD' || !strconv.IsPrint(r) {
 			return '?'

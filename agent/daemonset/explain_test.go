@@ -152,7 +152,7 @@ func TestReasons(t *testing.T) {
 	}
 	seen[CodeNoRevision] = true // TestWithoutHistoryNothingIsReplaced
 	for c := CodeNone; c < CodeContainerCreating; c++ {
-		if (c == CodeNone || c.known()) && !seen[c] && c < CodeUnheard { // the rest: TestWhyNot
+		if (c == CodeNone || c.isKnown()) && !seen[c] && c < CodeUnheard { // the rest: TestWhyNot
 			t.Errorf("%v has no case", c)
 		}
 	}
@@ -162,9 +162,9 @@ func TestReasons(t *testing.T) {
 func TestCodesAreForEver(t *testing.T) {
 	var list []string
 	for c := range 256 {
-		if Code(c).known() {
-			list = append(list, sayings[c].name)
-		} else if c > 0 && c < len(sayings) && list[len(list)-1] != "-" {
+		if Code(c).isKnown() {
+			list = append(list, codeInfos[c].name)
+		} else if c > 0 && c < len(codeInfos) && list[len(list)-1] != "-" {
 			list = append(list, "-")
 		}
 	}
@@ -179,7 +179,7 @@ func TestCodesAreForEver(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	for name, number := range map[string]Code{"Deleted": 1, "NoPod": 16, "Replacing": 32, "ContainerCreating": 64, "Completed": 96} {
-		if sayings[number].name != name {
+		if codeInfos[number].name != name {
 			t.Errorf("%d is %v, want %s", number, number, name)
 		}
 	}
@@ -199,8 +199,8 @@ func TestBrief(t *testing.T) {
 		"ääääääääääääa":                     "ääääääääää…",
 		"line\nline":                        "line?line",
 	} {
-		got := brief(text, maxDetail)
-		if got != want || brief(got, maxDetail) != got || len(got) > maxDetail {
+		got := shortenText(text, maxDetail)
+		if got != want || shortenText(got, maxDetail) != got || len(got) > maxDetail {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}

@@ -45,8 +45,8 @@ type ReceivedImage struct {
 	FromRegistries int64  `json:"fromRegistries"`
 }
 
-// is reports whether an image that a host has is this one.
-func (i FleetImage) is(reference, digest string) bool {
+// matchesImage reports whether an image that a host has is this one.
+func (i FleetImage) matchesImage(reference, digest string) bool {
 	return i.Digest == digest || i.Digest == "" && (i.Reference == reference || i.Reference+":latest" == reference)
 }
 
@@ -77,7 +77,7 @@ func ImagesOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, digest
 		if err != nil || i < len(history)-1 && len(running)+len(lacking) == 0 {
 			continue
 		}
-		for _, ref := range references(&template.Spec) {
+		for _, ref := range imageReferences(&template.Spec) {
 			_, digest, _ := strings.Cut(ref, "@")
 			list = append(list, FleetImage{
 				Reference: ref, Digest: cmp.Or(digest, digests[hash][ref]), DaemonSets: []string{ds.Namespace + "/" + ds.Name}, Running: slices.Clone(running), Lacking: slices.Clone(lacking),
@@ -87,8 +87,8 @@ func ImagesOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, digest
 	return list
 }
 
-// references returns the images that a pod names, each once.
-func references(spec *corev1.PodSpec) (list []string) {
+// imageReferences returns the images that a pod names, each once.
+func imageReferences(spec *corev1.PodSpec) (list []string) {
 	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
 		list = append(list, c.Image)
 	}
@@ -110,7 +110,7 @@ func MergeImages(list []FleetImage) []FleetImage {
 	for _, i := range list {
 		if n := len(merged); n > 0 && merged[n-1].Reference == i.Reference && merged[n-1].Digest == i.Digest {
 			last := &merged[n-1]
-			last.DaemonSets, last.Running, last.Lacking = union(last.DaemonSets, i.DaemonSets), union(last.Running, i.Running), union(last.Lacking, i.Lacking)
+			last.DaemonSets, last.Running, last.Lacking = sortedUnion(last.DaemonSets, i.DaemonSets), sortedUnion(last.Running, i.Running), sortedUnion(last.Lacking, i.Lacking)
 			continue
 		}
 		merged = append(merged, i)
@@ -131,11 +131,11 @@ func AddPrepared(list, prepared []FleetImage) []FleetImage {
 			hosts[key] = append(hosts[key], p.Prepared...)
 		}
 	}
-	for _, key := range slices.Backward(sorted(hosts)) { // names with a tag first
+	for _, key := range slices.Backward(sortedKeys(hosts)) { // names with a tag first
 		digest, reference, _ := strings.Cut(key, " ")
 		found := false
 		for n := range list {
-			if i := &list[n]; i.is(reference, digest) {
+			if i := &list[n]; i.matchesImage(reference, digest) {
 				found = true
 				i.Prepared = append(i.Prepared, hosts[key]...)
 			}
@@ -149,7 +149,7 @@ func AddPrepared(list, prepared []FleetImage) []FleetImage {
 		for _, host := range i.Running {
 			runs[host] = true
 		}
-		i.Prepared = slices.DeleteFunc(union(i.Prepared, nil), func(host string) bool { return runs[host] })
+		i.Prepared = slices.DeleteFunc(sortedUnion(i.Prepared, nil), func(host string) bool { return runs[host] })
 	}
 	return MergeImages(list)
 }
@@ -159,7 +159,7 @@ func AddReceived(list, received []FleetImage) {
 	for n := range list {
 		i := &list[n]
 		for _, r := range received {
-			if i.is(r.Reference, r.Digest) {
+			if i.matchesImage(r.Reference, r.Digest) {
 				i.Received = append(i.Received, r.Received...)
 			}
 		}
@@ -167,7 +167,7 @@ func AddReceived(list, received []FleetImage) {
 	}
 }
 
-func union(a, b []string) []string {
+func sortedUnion(a, b []string) []string {
 	all := append(a, b...)
 	slices.Sort(all)
 	return slices.Compact(all)

@@ -73,7 +73,7 @@ func (f *planFleet) expect(when string, creates, deletes int) {
 	for _, h := range f.hosts {
 		live := map[string]int{}
 		for _, p := range h.o.Pods {
-			live[p.Revision] += int(one(!p.Terminating))
+			live[p.Revision] += int(oneIf(!p.Terminating))
 			if live[p.Revision] > 1 {
 				f.t.Errorf("%s: %s runs two pods of revision %s", when, h.node.Name, p.Revision)
 			}
@@ -85,10 +85,10 @@ func (f *planFleet) expect(when string, creates, deletes int) {
 func (f *planFleet) plan(h *planHost) (created, deleted int) {
 	view := f.view
 	view.Common.Roster = maps.Clone(view.Common.Roster)
-	view.Others = map[string]Word{}
+	view.Others = map[string]PeerStatus{}
 	for _, o := range f.hosts {
 		if o != h {
-			view.Others[o.node.Name] = Word{Told: o.word.Node != "", Status: o.word}
+			view.Others[o.node.Name] = PeerStatus{Told: o.word.Node != "", Status: o.word}
 		}
 	}
 	h.o.Warm = []Warm{{Revision: view.Revision, Prepared: true}}

@@ -12,59 +12,59 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// silent is the logger that component-helpers requires; its zero value logs nothing.
-var silent klog.Logger
+// discardLogger is the logger that component-helpers requires; its zero value logs nothing.
+var discardLogger klog.Logger
 
 // Place answers the two questions of Kubernetes' NodeShouldRunDaemonPod for one host. Plan handles the timers of NoExecute taints
 // that are tolerated for a limited time, because they need saved state and the time.
 func Place(ds *appsv1.DaemonSet, node *corev1.Node) Placement {
 	spec := &ds.Spec.Template.Spec
-	if why := mismatch(spec, node); why.code != CodeNone {
+	if why := nodeMismatch(spec, node); why.code != CodeNone {
 		return notPlaced(why)
 	}
 	tolerations := Tolerations(spec)
-	if taint, found := untolerated(node, tolerations, corev1.TaintEffectNoExecute); found {
-		return notPlaced(because{code: CodeTaint, detail: taint.ToString()})
+	if taint, found := untoleratedTaint(node, tolerations, corev1.TaintEffectNoExecute); found {
+		return notPlaced(cause{code: CodeTaint, detail: taint.ToString()})
 	}
-	if taint, found := untolerated(node, tolerations, corev1.TaintEffectNoSchedule); found {
-		p := notPlaced(because{code: CodeTaint, detail: taint.ToString()})
+	if taint, found := untoleratedTaint(node, tolerations, corev1.TaintEffectNoSchedule); found {
+		p := notPlaced(cause{code: CodeTaint, detail: taint.ToString()})
 		p.ShouldContinue = true
 		return p
 	}
 	return Placement{ShouldRun: true, ShouldContinue: true}
 }
 
-func notPlaced(why because) Placement {
-	return Placement{Reason: words{because: why}.text(), because: why}
+func notPlaced(why cause) Placement {
+	return Placement{Reason: messageArgs{cause: why}.formatMessage(), cause: why}
 }
 
-// untolerated returns the node's first taint of this effect that is not tolerated.
-func untolerated(node *corev1.Node, tolerations []corev1.Toleration, effect corev1.TaintEffect) (corev1.Taint, bool) {
+// untoleratedTaint returns the node's first taint of this effect that is not tolerated.
+func untoleratedTaint(node *corev1.Node, tolerations []corev1.Toleration, effect corev1.TaintEffect) (corev1.Taint, bool) {
 	ofEffect := func(t *corev1.Taint) bool { return t.Effect == effect }
-	return corev1helpers.FindMatchingUntoleratedTaint(silent, node.Spec.Taints, tolerations, ofEffect, true)
+	return corev1helpers.FindMatchingUntoleratedTaint(discardLogger, node.Spec.Taints, tolerations, ofEffect, true)
 }
 
-// mismatch returns why the pod's spec (nodeName, os, nodeSelector, required affinity) excludes the node; zero if it does not.
-func mismatch(spec *corev1.PodSpec, node *corev1.Node) because {
+// nodeMismatch returns why the pod's spec (nodeName, os, nodeSelector, required affinity) excludes the node; zero if it does not.
+func nodeMismatch(spec *corev1.PodSpec, node *corev1.Node) cause {
 	if spec.NodeName != "" && spec.NodeName != node.Name {
-		return because{code: CodeNodeName, detail: spec.NodeName}
+		return cause{code: CodeNodeName, detail: spec.NodeName}
 	}
 	// A kubelet would refuse such a pod after it was placed; here it is not placed at all.
 	if os := node.Labels[corev1.LabelOSStable]; spec.OS != nil && os != "" && string(spec.OS.Name) != os {
-		return because{code: CodeOS, detail: string(spec.OS.Name), more: os}
+		return cause{code: CodeOS, detail: string(spec.OS.Name), localDetail: os}
 	}
 	ok, err := nodeaffinity.NewRequiredNodeAffinity(spec.NodeSelector, spec.Affinity).Match(node)
 	if ok {
-		return because{}
+		return cause{}
 	}
 	if missing := missingLabels(spec.NodeSelector, node.Labels); missing != "" {
-		return because{code: CodeNodeSelector, detail: missing}
+		return cause{code: CodeNodeSelector, detail: missing}
 	}
 	if err != nil {
-		return because{code: CodeAffinityUnreadable, detail: err.Error()}
+		return cause{code: CodeAffinityUnreadable, detail: err.Error()}
 	}
 	terms := spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms
-	return because{code: CodeAffinity, detail: describeTerms(terms)}
+	return cause{code: CodeAffinity, detail: describeTerms(terms)}
 }
 
 // missingLabels returns the pairs of selector that are not in labels, sorted.

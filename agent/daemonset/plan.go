@@ -14,34 +14,34 @@ import (
 // pods, and it does not change its arguments. The caller saves the parts of the Decision that have to be kept, carries out the
 // actions, and calls Plan again when something has changed or at WakeUp.
 func Plan(v View, self Self, o Observed, now time.Time) Decision {
-	p := planner{view: v, self: self, now: now, pods: oldestFirst(o.Pods), warm: o.Warm, condemned: map[string]bool{}}
+	p := planner{view: v, self: self, now: now, pods: oldestFirst(o.Pods), warm: o.Warm, deleted: map[string]bool{}}
 	if v.DaemonSet == nil {
-		p.Placement = notPlaced(because{code: CodeDeleted})
+		p.Placement = notPlaced(cause{code: CodeDeleted})
 		p.deleteAll(ReasonDelete)
 		p.discardWarm(false)
 		p.discardImages(false)
-		p.Status = p.status()
+		p.Status = p.buildStatus()
 		return p.Decision
 	}
-	eventReason := p.place(o.Evictions)
-	p.Failures = o.Failures.current(v.Generation, now)
-	p.Memory, p.Said, p.found = o.Memory, o.Said, o.Found
+	eventReason := p.evaluatePlacement(o.Evictions)
+	p.Failures = o.Failures.validAt(v.Generation, now)
+	p.Memory, p.Said, p.startup = o.Memory, o.Said, o.Found
 	if v.Revision != "" {
-		p.ask()
+		p.applyRule()
 	}
 	switch {
 	case !p.Placement.ShouldContinue:
 		p.deleteAll(eventReason)
 	case v.Revision == "":
-		p.blocked = because{code: CodeNoRevision} // no pod can be created, and no running one is known to be old
+		p.blocked = cause{code: CodeNoRevision} // no pod can be created, and no running one is known to be old
 	case p.Placement.ShouldRun && len(p.pods) == 0:
-		p.create(p.vacancy(o.Pods))
+		p.createPod(p.createMessage(o.Pods))
 	default:
-		p.keep()
+		p.managePods()
 	}
-	p.prepare()
-	p.Status = p.status()
-	p.advance()
+	p.prepareNextPod()
+	p.Status = p.buildStatus()
+	p.advanceStage()
 	return p.Decision
 }
 
@@ -54,18 +54,18 @@ type planner struct {
 	pods []Pod // oldest first, without those that have ended
 	warm []Warm
 
-	found     Found
-	rule      Turn
-	ruling    Ruling
-	own       Own
-	near      bool            // this host's turn comes soon
-	early     bool            // its wave is not open
-	condemned map[string]bool // uids that Actions delete
-	blocked   because         // why an older revision's pod is not replaced
+	startup    StartupState
+	rule       Turn
+	ruling     Ruling
+	own        SelfState
+	turnIsNear bool            // this host's turn comes soon
+	heldByWave bool            // its wave is not open
+	deleted    map[string]bool // uids that Actions delete
+	blocked    cause           // why an older revision's pod is not replaced
 }
 
-// current reports whether a pod is of the current revision.
-func (p *planner) current(pod Pod) bool { return p.view.isCurrent(pod) }
+// isCurrent reports whether a pod is of the current revision.
+func (p *planner) isCurrent(pod Pod) bool { return p.view.isCurrent(pod) }
 
 func (v *View) isCurrent(pod Pod) bool {
 	return pod.Revision == v.Revision && (v.Config == "" || pod.Config == v.Config)
@@ -82,28 +82,28 @@ func byAge(a, b Pod) int {
 	return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Name, b.Name), cmp.Compare(a.UID, b.UID))
 }
 
-// place sets Placement and Evictions. It returns the event reason for pods that must be deleted.
-func (p *planner) place(before map[string]Eviction) string {
+// evaluatePlacement sets Placement and Evictions. It returns the event reason for pods that must be deleted.
+func (p *planner) evaluatePlacement(before map[string]Eviction) string {
 	node, spec := p.self.Node, &p.view.DaemonSet.Spec.Template.Spec
 	p.Placement = Place(p.view.DaemonSet, node)
 	tolerations := Tolerations(spec)
-	timed := evict(p.Placement.ShouldContinue, node.Spec.Taints, tolerations, before, p.now)
+	timed := runEvictionTimers(p.Placement.ShouldContinue, node.Spec.Taints, tolerations, before, p.now)
 	p.Evictions = timed.timers
 	if p.Placement.ShouldContinue && timed.reason.code != CodeNone {
 		p.Placement = notPlaced(timed.reason)
 		return ReasonEviction
 	}
-	p.wake(timed.next)
-	if _, found := untolerated(node, tolerations, corev1.TaintEffectNoExecute); found {
+	p.wakeAt(timed.next)
+	if _, found := untoleratedTaint(node, tolerations, corev1.TaintEffectNoExecute); found {
 		return ReasonEviction
 	}
 	return ReasonDelete
 }
 
-// keep decides for a host where pods may run. It deletes surplus pods first; only when there are none can an update begin.
-func (p *planner) keep() {
-	live, backingOff := p.live(), p.sweep()
-	surging := surges(p.view.DaemonSet)
+// managePods decides for a host where pods may run. It deletes surplus pods first; only when there are none can an update begin.
+func (p *planner) managePods() {
+	live, backingOff := p.livePods(), p.deleteFinished()
+	surging := usesSurge(p.view.DaemonSet)
 	if surging {
 		p.prunePair(live)
 	} else {
@@ -114,31 +114,31 @@ func (p *planner) keep() {
 	}
 	switch {
 	case len(live) == 0:
-		if surging && !backingOff && p.room() {
-			p.create("only a terminating pod is left here")
+		if surging && !backingOff && p.canSurge() {
+			p.createPod("only a terminating pod is left here")
 		}
-	case len(live) == 1 && !p.current(live[0]):
-		p.replace(live[0], surging)
+	case len(live) == 1 && !p.isCurrent(live[0]):
+		p.replacePod(live[0], surging)
 	}
 }
 
-// sweep deletes finished pods, one per back-off.
-func (p *planner) sweep() (backingOff bool) {
+// deleteFinished deletes finished pods, one per back-off.
+func (p *planner) deleteFinished() (backingOff bool) {
 	for _, pod := range p.pods {
-		if pod.Terminating || !pod.finished() {
+		if pod.Terminating || !pod.isFinished() {
 			continue
 		}
-		if until := p.Failures.until(); p.now.Before(until) {
+		if until := p.Failures.backoffEnd(); p.now.Before(until) {
 			backingOff = true
-			p.wake(until)
+			p.wakeAt(until)
 			continue
 		}
-		p.Failures = p.Failures.again(p.view.Generation, p.now)
+		p.Failures = p.Failures.withFailure(p.view.Generation, p.now)
 		reason, state, then := ReasonFailed, "failed", "kill"
 		if pod.Phase == corev1.PodSucceeded {
 			reason, state, then = ReasonSucceeded, "succeeded", "delete"
 		}
-		p.delete(pod, reason, fmt.Sprintf("Found %s daemon pod %s/%s on node %s, will try to %s it",
+		p.deletePod(pod, reason, fmt.Sprintf("Found %s daemon pod %s/%s on node %s, will try to %s it",
 			state, p.view.DaemonSet.Namespace, pod.Name, p.self.Node.Name, then))
 	}
 	return backingOff
@@ -147,16 +147,16 @@ func (p *planner) sweep() (backingOff bool) {
 // pruneTo deletes all pods but the n oldest.
 func (p *planner) pruneTo(live []Pod, n int) {
 	for _, pod := range live[min(n, len(live)):] {
-		p.delete(pod, ReasonDelete, fmt.Sprintf("pod %s is one too many on this host", pod.Name))
+		p.deletePod(pod, ReasonDelete, fmt.Sprintf("pod %s is one too many on this host", pod.Name))
 	}
 }
 
 // prunePair deletes surplus pods of a DaemonSet that surges. The oldest pod of the current revision and the oldest of the others may
 // run side by side until the new one is available or the old one is no longer ready.
 func (p *planner) prunePair(live []Pod) {
-	isOld := func(pod Pod) bool { return !p.current(pod) }
+	isOld := func(pod Pod) bool { return !p.isCurrent(pod) }
 	newPods := slices.DeleteFunc(slices.Clone(live), isOld)
-	oldPods := slices.DeleteFunc(slices.Clone(live), p.current)
+	oldPods := slices.DeleteFunc(slices.Clone(live), p.isCurrent)
 	p.pruneTo(newPods, 1)
 	p.pruneTo(oldPods, 1)
 	if len(newPods) == 0 || len(oldPods) == 0 {
@@ -164,37 +164,37 @@ func (p *planner) prunePair(live []Pod) {
 	}
 	switch newPod, oldPod := newPods[0], oldPods[0]; {
 	case !oldPod.Ready:
-		p.delete(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is not ready and pod %s of revision %s takes its place",
+		p.deletePod(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is not ready and pod %s of revision %s takes its place",
 			oldPod.Name, oldPod.Revision, newPod.Name, newPod.Revision))
-	case !p.available(newPod):
-		p.blocked = whyBeside(newPod)
+	case !p.isAvailable(newPod):
+		p.blocked = surgeCause(newPod)
 	case Paused(p.view.DaemonSet):
-		p.blocked = because{code: CodePaused}
+		p.blocked = cause{code: CodePaused}
 	default:
-		p.delete(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is available and replaces pod %s of revision %s",
+		p.deletePod(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is available and replaces pod %s of revision %s",
 			newPod.Name, newPod.Revision, oldPod.Name, oldPod.Revision))
-		p.wake(p.now.Add(time.Millisecond)) // the old pod has been told to stop then, which ends the host's turn
+		p.wakeAt(p.now.Add(time.Millisecond)) // the old pod has been told to stop then, which ends the host's turn
 	}
 }
 
-// whyBeside returns why an old pod stays: the new one beside it is not available yet, or has an error when it starts.
-func whyBeside(newPod Pod) because {
-	if newPod.Ready || !notReadyBecause(newPod.Reason).code.isTrouble() {
-		return because{code: CodeSurging, detail: newPod.Revision, more: newPod.Name}
+// surgeCause returns why an old pod stays: the new one beside it is not available yet, or has an error when it starts.
+func surgeCause(newPod Pod) cause {
+	if newPod.Ready || !notReadyCause(newPod.Reason).code.isError() {
+		return cause{code: CodeSurging, detail: newPod.Revision, localDetail: newPod.Name}
 	}
 	word, message, _ := strings.Cut(newPod.Reason, ": ")
-	return because{code: CodeSurgeFails, detail: word, more: newPod.Name + following(": ", message)}
+	return cause{code: CodeSurgeFails, detail: word, localDetail: newPod.Name + withPrefix(": ", message)}
 }
 
-// replace updates this host if that is allowed. old is its one live pod, of an older revision. The other hosts matter only if that
+// replacePod updates this host if that is allowed. old is its one live pod, of an older revision. The other hosts matter only if that
 // pod is available.
-func (p *planner) replace(old Pod, surging bool) {
-	if onDelete(p.view.DaemonSet) {
-		p.blocked = because{code: CodeOnDelete}
+func (p *planner) replacePod(old Pod, surging bool) {
+	if isOnDelete(p.view.DaemonSet) {
+		p.blocked = cause{code: CodeOnDelete}
 		return
 	}
-	if surging && !p.room() {
-		p.blocked = because{code: CodeOthersHere}
+	if surging && !p.canSurge() {
+		p.blocked = cause{code: CodeOthersHere}
 		return
 	}
 	next, onlyConfig := "revision "+p.view.Revision, old.Revision == p.view.Revision
@@ -202,40 +202,40 @@ func (p *planner) replace(old Pod, surging bool) {
 		next += " with its new ConfigMaps and Secrets"
 	}
 	why := fmt.Sprintf("pod %s of revision %s is not available and is replaced by %s at once", old.Name, old.Revision, next)
-	if back := p.next(); back != p.view.Revision {
+	if back := p.revisionToCreate(); back != p.view.Revision {
 		why = fmt.Sprintf("pod %s of revision %s is not available and is replaced by revision %s until the host's wave", old.Name, old.Revision, back)
 	}
-	available := p.available(old)
+	available := p.isAvailable(old)
 	if available {
-		if p.blocked = p.mayNot(); p.blocked.code != CodeNone {
+		if p.blocked = p.blockingCause(); p.blocked.code != CodeNone {
 			return
 		}
 		why = fmt.Sprintf("%s replaces pod %s of revision %s", next, old.Name, old.Revision)
-	} else if p.recovers(old) {
+	} else if p.awaitsRecovery(old) {
 		return
 	}
 	fresh := p.Memory.Since.IsZero()
 	ran := available || fresh && p.Memory.Updating // in the host's turn, a pod that has just become ready does not count as available yet
-	p.Memory.Anew = p.Memory.Anew || !ran && p.awaitsWave() && old.Revision == p.next()
+	p.Memory.Anew = p.Memory.Anew || !ran && p.awaitsWave() && old.Revision == p.revisionToCreate()
 	p.Memory.Broken = !ran && (fresh || p.Memory.Broken)
 	p.Memory.OnlyConfig = onlyConfig && (ran || p.Memory.OnlyConfig)
 	p.Memory.Since, p.Memory.For = p.now, p.view.Common.Version() // the deadline is for this attempt
-	if surging && p.next() == p.view.Revision {                   // of two pods of older revisions, prunePair would delete the new one
-		p.create(why)
+	if surging && p.revisionToCreate() == p.view.Revision {       // of two pods of older revisions, prunePair would delete the new one
+		p.createPod(why)
 	} else {
-		p.delete(old, ReasonUpdate, why)
+		p.deletePod(old, ReasonUpdate, why)
 	}
 }
 
-// room reports whether a surge may start one more pod. There is never a third pod on the host, nor a second one of the current
+// canSurge reports whether a surge may start one more pod. There is never a third pod on the host, nor a second one of the current
 // revision, counting those that are still terminating.
-func (p *planner) room() bool {
-	return len(p.pods) < 2 && !slices.ContainsFunc(p.pods, p.current)
+func (p *planner) canSurge() bool {
+	return len(p.pods) < 2 && !slices.ContainsFunc(p.pods, p.isCurrent)
 }
 
-// vacancy returns why a pod is created where none runs. All pods that are left have ended; there may be several if updates follow
+// createMessage returns why a pod is created where none runs. All pods that are left have ended; there may be several if updates follow
 // each other.
-func (p *planner) vacancy(ended []Pod) string {
+func (p *planner) createMessage(ended []Pod) string {
 	if len(ended) > 0 {
 		last := slices.MaxFunc(ended, byAge)
 		return fmt.Sprintf("it takes the place of pod %s of revision %s, which has ended", last.Name, last.Revision)
@@ -246,11 +246,11 @@ func (p *planner) vacancy(ended []Pod) string {
 	return "no pod runs here"
 }
 
-func (p *planner) create(message string) {
+func (p *planner) createPod(message string) {
 	// Where no pod ran, the other hosts wait for this one too, but only until a deadline. With OnDelete there is no deadline: a user
 	// who deletes pods one by one must not be overruled.
-	revision := p.next()
-	if p.ruling.Pending && p.Memory.Since.IsZero() && !onDelete(p.view.DaemonSet) && revision == p.view.Revision {
+	revision := p.revisionToCreate()
+	if p.ruling.Pending && p.Memory.Since.IsZero() && !isOnDelete(p.view.DaemonSet) && revision == p.view.Revision {
 		p.Memory.Since, p.Memory.For, p.Memory.Broken = p.now, p.view.Common.Version(), true
 	}
 	if p.isGated() && p.ruling.Pending && p.view.Config != "" {
@@ -259,30 +259,30 @@ func (p *planner) create(message string) {
 	p.Actions = append(p.Actions, Action{Kind: Create, Revision: revision, Reason: ReasonCreate, Message: message})
 }
 
-func (p *planner) delete(pod Pod, reason, message string) {
-	p.condemned[pod.UID] = true
+func (p *planner) deletePod(pod Pod, reason, message string) {
+	p.deleted[pod.UID] = true
 	p.Actions = append(p.Actions, Action{Kind: Delete, UID: pod.UID, Reason: reason, Message: message})
 }
 
 func (p *planner) deleteAll(reason string) {
 	for _, pod := range p.pods {
 		if !pod.Terminating {
-			p.delete(pod, reason, fmt.Sprintf("pod %s must not run on this host: %s", pod.Name, p.Placement.Reason))
+			p.deletePod(pod, reason, fmt.Sprintf("pod %s must not run on this host: %s", pod.Name, p.Placement.Reason))
 		}
 	}
 }
 
-// leaving reports whether the pod is terminating, or is deleted by this decision.
-func (p *planner) leaving(pod Pod) bool { return pod.Terminating || p.condemned[pod.UID] }
+// isTerminating reports whether the pod is terminating, or is deleted by this decision.
+func (p *planner) isTerminating(pod Pod) bool { return pod.Terminating || p.deleted[pod.UID] }
 
-// available reports whether the pod has been ready for minReadySeconds. If not yet, it has Plan called again at that time.
-func (p *planner) available(pod Pod) bool {
+// isAvailable reports whether the pod has been ready for minReadySeconds. If not yet, it has Plan called again at that time.
+func (p *planner) isAvailable(pod Pod) bool {
 	if !pod.Ready {
 		return false
 	}
 	at := p.availableAt(pod)
 	if p.now.Before(at) {
-		p.wake(at)
+		p.wakeAt(at)
 		return false
 	}
 	return true
@@ -294,14 +294,14 @@ func (p *planner) available(pod Pod) bool {
 // replaced at once.
 func (p *planner) availableAt(pod Pod) time.Time {
 	after := time.Duration(0)
-	if p.current(pod) {
-		after = seconds(int64(p.view.DaemonSet.Spec.MinReadySeconds))
+	if p.isCurrent(pod) {
+		after = toDuration(int64(p.view.DaemonSet.Spec.MinReadySeconds))
 	}
 	switch {
 	case p.Memory.Updating && pod.Restarts > 0:
-		after = max(after, trialFor) // it has failed once
+		after = max(after, probationTime) // it has failed once
 	case p.Memory.Updating:
-		after = max(after, settles(pod))
+		after = max(after, settleTime(pod))
 	}
 	since := pod.ReadySince
 	if since.After(p.now) {
@@ -310,11 +310,11 @@ func (p *planner) availableAt(pod Pod) time.Time {
 	return since.Add(after)
 }
 
-// settles returns how long a pod has to be ready in an update, at least. On a host where its start took long, it also takes long
+// settleTime returns how long a pod has to be ready in an update, at least. On a host where its start took long, it also takes long
 // until a failure is noticed.
-func settles(pod Pod) time.Duration {
-	return min(max(settleFor, settlePart*pod.ReadySince.Sub(pod.Created)), settleMost)
+func settleTime(pod Pod) time.Duration {
+	return min(max(minSettleTime, settleFactor*pod.ReadySince.Sub(pod.Created)), maxSettleTime)
 }
 
-// wake has Plan called again at t at the latest; zero changes nothing.
-func (p *planner) wake(t time.Time) { p.WakeUp = earliest(p.WakeUp, t) }
+// wakeAt has Plan called again at t at the latest; zero changes nothing.
+func (p *planner) wakeAt(t time.Time) { p.WakeUp = earliest(p.WakeUp, t) }

@@ -259,15 +259,15 @@ func TestGetUnavailableNumbers(t *testing.T) {
 		{"not a number", p("many"), i(0), 10, 1, 0},
 	} {
 		ds := makeDS(func(ds *appsv1.DaemonSet) { ds.Spec.UpdateStrategy = rolling(c.unavailable, c.surge) })
-		if u, s := budget(ds, c.desired); u != c.wantUnavail || s != c.wantSurg {
+		if u, s := updateBudget(ds, c.desired); u != c.wantUnavail || s != c.wantSurg {
 			t.Errorf("%s: got %d, %d, want %d, %d", c.name, u, s, c.wantUnavail, c.wantSurg)
 		}
 	}
 	undefaulted := makeDS(func(ds *appsv1.DaemonSet) { ds.Spec.UpdateStrategy = appsv1.DaemonSetUpdateStrategy{} })
-	if u, s := budget(undefaulted, 3); u != 1 || s != 0 {
+	if u, s := updateBudget(undefaulted, 3); u != 1 || s != 0 {
 		t.Errorf("without a strategy: got %d, %d, want 1, 0", u, s)
 	}
-	if u, s := budget(makeDS(deleting), 3); u != 0 || s != 0 {
+	if u, s := updateBudget(makeDS(deleting), 3); u != 0 || s != 0 {
 		t.Errorf("OnDelete: got %d, %d, want 0, 0", u, s)
 	}
 }

@@ -20,7 +20,7 @@ func NewPod(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, node *corev1.N
 	if err != nil {
 		return nil, err
 	}
-	id := derive("Pod", string(ds.UID), node.Name, strconv.FormatUint(n, 10))
+	id := deriveUUID("Pod", string(ds.UID), node.Name, strconv.FormatUint(n, 10))
 	chooseSuffix(&id, ds.UID, node.Name, n)
 	pod := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
 	pod.Name = podName(ds.Name, id)

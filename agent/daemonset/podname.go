@@ -21,10 +21,10 @@ const (
 )
 
 const (
-	letters   = 27           // in Kubernetes' vowel-free alphabet
-	perPlace  = 9 * letters  // suffixes of a place
-	allPlaces = 81 * 27 * 27 // letters^suffixLength / perPlace
-	suffixes  = perPlace * allPlaces
+	letters           = 27           // in Kubernetes' vowel-free alphabet
+	suffixesPerBucket = 9 * letters  // suffixes of a place
+	bucketCount       = 81 * 27 * 27 // letters^suffixLength / suffixesPerBucket
+	suffixes          = suffixesPerBucket * bucketCount
 )
 
 // PodName returns the name that NewPod gives the pod with this uid; "" if uid is not a UUID.
@@ -61,7 +61,7 @@ func chooseSuffix(id *uuid.UUID, daemonSet types.UID, node string, n uint64) {
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(daemonSet))
 	const scatter = 8_675_309 // no multiple of 3, so different suffixes stay different
-	suffix := ((placeOf(node)*perPlace+n%perPlace)*scatter + uint64(hash.Sum32())) % suffixes
+	suffix := ((bucketOf(node)*suffixesPerBucket+n%suffixesPerBucket)*scatter + uint64(hash.Sum32())) % suffixes
 	for i := range suffixLength {
 		b := &id[len(id)-1-i]
 		low := *b & 0x7f
@@ -72,21 +72,21 @@ func chooseSuffix(id *uuid.UUID, daemonSet types.UID, node string, n uint64) {
 	}
 }
 
-// placeOf returns a host's place. The numbers in its name count as they are, so that they keep hosts apart.
-func placeOf(node string) uint64 {
+// bucketOf returns a host's place. The numbers in its name count as they are, so that they keep hosts apart.
+func bucketOf(node string) uint64 {
 	place, number, text := uint64(0), uint64(0), uint64(0)
 	for i := range len(node) {
 		c := node[i]
 		if '0' <= c && c <= '9' {
-			number = (number*10 + uint64(c-'0')) % allPlaces
+			number = (number*10 + uint64(c-'0')) % bucketCount
 			continue
 		}
 		if i > 0 && '0' <= node[i-1] && node[i-1] <= '9' {
-			place, number = (place+number)*1000%allPlaces, 0
+			place, number = (place+number)*1000%bucketCount, 0
 		}
-		text = (text*37 + uint64(c)) % allPlaces
+		text = (text*37 + uint64(c)) % bucketCount
 	}
-	return (place + number + text) % allPlaces
+	return (place + number + text) % bucketCount
 }
 
 // NameShare says which numbers a host may give NewPod. It is computed from the roster: hosts with one place use different numbers.
@@ -94,9 +94,9 @@ type NameShare struct{ hosts, rank uint64 }
 
 // NewNameShare returns the share of a host in its place. names are those of all hosts.
 func NewNameShare(node string, names []string) NameShare {
-	share, place := NameShare{hosts: 1}, placeOf(node)
+	share, place := NameShare{hosts: 1}, bucketOf(node)
 	for _, name := range names {
-		if name == node || placeOf(name) != place {
+		if name == node || bucketOf(name) != place {
 			continue
 		}
 		share.hosts++
@@ -109,6 +109,6 @@ func NewNameShare(node string, names []string) NameShare {
 
 // Has reports whether the host may use the number.
 func (s NameShare) Has(n uint64) bool {
-	hosts := min(s.hosts, perPlace)
-	return n%perPlace%hosts == s.rank%hosts
+	hosts := min(s.hosts, suffixesPerBucket)
+	return n%suffixesPerBucket%hosts == s.rank%hosts
 }

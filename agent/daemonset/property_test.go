@@ -112,12 +112,12 @@ func checkActions(t *rapid.T, v View, d Decision, pods []Pod) {
 			continue
 		}
 		healthy := pods[i].Ready && !t0.Before(pods[i].ReadySince.Add(time.Duration(v.DaemonSet.Spec.MinReadySeconds)*time.Second))
-		if pods[i].Revision == v.Revision || onDelete(v.DaemonSet) || (healthy && Paused(v.DaemonSet)) {
+		if pods[i].Revision == v.Revision || isOnDelete(v.DaemonSet) || (healthy && Paused(v.DaemonSet)) {
 			t.Fatalf("an update deletes %+v", pods[i])
 		}
 	}
 	most := 1
-	if v.DaemonSet != nil && surges(v.DaemonSet) {
+	if v.DaemonSet != nil && usesSurge(v.DaemonSet) {
 		most = 2
 	}
 	if creates > 0 && (creates > 1 || !d.Placement.ShouldRun || len(pods)+creates > most) {
@@ -202,7 +202,7 @@ func (w *world) checkPods(t *rapid.T) {
 		}
 		live[p.Revision]++
 	}
-	if live[revB] > 1 || (!surges(w.view.DaemonSet) && w.made > 0 && len(live) > 1) {
+	if live[revB] > 1 || (!usesSurge(w.view.DaemonSet) && w.made > 0 && len(live) > 1) {
 		t.Fatalf("too many pods on the host: %+v", w.pods)
 	}
 }
@@ -221,11 +221,11 @@ func TestPlanConverges(t *testing.T) {
 		d := Plan(w.view, Self{Node: w.node}, w.observed(), w.now)
 		switch {
 		case d.Placement.ShouldRun:
-			held := onDelete(w.view.DaemonSet) || Paused(w.view.DaemonSet)
+			held := isOnDelete(w.view.DaemonSet) || Paused(w.view.DaemonSet)
 			if !d.Status.Available || (!held && !d.Status.Updated) {
 				t.Fatalf("not done: %+v with %+v", d.Status, w.pods)
 			}
-			if len(w.pods) != 1 && !(surges(w.view.DaemonSet) && held && len(w.pods) == 2) {
+			if len(w.pods) != 1 && !(usesSurge(w.view.DaemonSet) && held && len(w.pods) == 2) {
 				t.Fatalf("%d pods run: %+v", len(w.pods), w.pods)
 			}
 		case !d.Placement.ShouldContinue && len(w.pods) > 0:
@@ -292,8 +292,8 @@ func checkRest(t *rapid.T, ds *appsv1.DaemonSet, words []Status, sum appsv1.Daem
 	for _, s := range words {
 		switch class := s.Class(ds, revB); class {
 		case ClassDone, ClassAway:
-			rest.Done += one(class == ClassDone)
-			rest.Away += one(class == ClassAway)
+			rest.Done += oneIf(class == ClassDone)
+			rest.Away += oneIf(class == ClassAway)
 			if s.Since.After(rest.Latest) {
 				rest.Latest = s.Since
 			}

@@ -72,7 +72,7 @@ func NextHistoryDefaulted(
 		current = current.DeepCopy()
 		current.Revision = next
 	}
-	return append(prune(old, historyLimit(ds), isLive), current)
+	return append(pruneHistory(old, historyLimit(ds), isLive), current)
 }
 
 // revisionOf returns a function that reports whether a revision has this template. data is that of a new revision with the template.
@@ -92,8 +92,8 @@ func revisionOf(template *corev1.PodTemplateSpec, data []byte, complete func(*co
 	}
 }
 
-// prune drops the oldest revisions that no pod runs, until limit are left.
-func prune(old []*appsv1.ControllerRevision, limit int, isLive func(*appsv1.ControllerRevision) bool) []*appsv1.ControllerRevision {
+// pruneHistory drops the oldest revisions that no pod runs, until limit are left.
+func pruneHistory(old []*appsv1.ControllerRevision, limit int, isLive func(*appsv1.ControllerRevision) bool) []*appsv1.ControllerRevision {
 	excess := len(old) - limit
 	return slices.DeleteFunc(old, func(r *appsv1.ControllerRevision) bool {
 		if excess <= 0 || isLive(r) {
@@ -149,7 +149,7 @@ func newRevision(ds *appsv1.DaemonSet, data []byte, number int64, history []*app
 		ObjectMeta: metav1.ObjectMeta{
 			Name:            name,
 			Namespace:       ds.Namespace,
-			UID:             types.UID(derive("ControllerRevision", string(ds.UID), name).String()),
+			UID:             types.UID(deriveUUID("ControllerRevision", string(ds.UID), name).String()),
 			Labels:          labels,
 			Annotations:     annotations,
 			OwnerReferences: []metav1.OwnerReference{ownerRef(ds)},

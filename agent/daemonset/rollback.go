@@ -14,21 +14,21 @@ const (
 	outcomeFailed    = "Failed"    // on some host, by the deadline
 )
 
-// outcome returns whether the DaemonSet's template is available on all hosts or has failed, from the statuses of all hosts; "" while
+// revisionOutcome returns whether the DaemonSet's template is available on all hosts or has failed, from the statuses of all hosts; "" while
 // that is not known. Failures after a change of ConfigMaps or Secrets only do not count. Unreachable hosts that do not run the template
 // are ignored only while they are a minority, because otherwise this host may be the one that is isolated.
-func outcome(ds *appsv1.DaemonSet, words []Status, stage Stage) string {
+func revisionOutcome(ds *appsv1.DaemonSet, words []Status, stage Stage) string {
 	everybody, able, unable := true, false, false
 	available, reachable, missing := 0, 0, 0
-	for _, s := range asOfNow(ds, words, "") {
-		reachable += int(one(s.Silent == ""))
+	for _, s := range normalizedCopy(ds, words, "") {
+		reachable += int(oneIf(s.Silent == ""))
 		switch {
-		case stuck(ds, &s) && !s.OnlyConfig:
+		case isStuck(ds, &s) && !s.OnlyConfig:
 			return outcomeFailed
 		case s.Silent != "" && !s.Updating: // the host was lost, but not in its turn
-			missing += int(one(!s.Updated && !s.OnlyConfig && (s.Placed || s.Generation == 0)))
-		case behind(ds, &s) || s.Placed && !s.OnlyConfig && !(s.Updated && s.Available):
-			everybody, able, unable = false, able || !s.Aside, unable || s.Aside && !s.isEarly()
+			missing += int(oneIf(!s.Updated && !s.OnlyConfig && (s.Placed || s.Generation == 0)))
+		case isBehind(ds, &s) || s.Placed && !s.OnlyConfig && !(s.Updated && s.Available):
+			everybody, able, unable = false, able || !s.Aside, unable || s.Aside && !s.isHeldByWave()
 		case s.Placed:
 			available++
 		}
@@ -52,13 +52,13 @@ func Judge(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, words []S
 
 // JudgeInWaves is Judge for a DaemonSet that may have waves. A revision is not available everywhere while hosts wait for their wave.
 func JudgeInWaves(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, words []Status, stage Stage) []*appsv1.ControllerRevision {
-	last, outcome := len(history)-1, outcome(ds, words, stage)
+	last, outcome := len(history)-1, revisionOutcome(ds, words, stage)
 	if last < 0 || outcome == "" || outcomeOf(history[last]) == outcome {
 		return history
 	}
 	history = slices.Clone(history)
 	history[last] = history[last].DeepCopy()
-	annotate(&history[last].ObjectMeta.Annotations, AnnotationOutcome, outcome)
+	setAnnotation(&history[last].ObjectMeta.Annotations, AnnotationOutcome, outcome)
 	return history
 }
 
@@ -94,7 +94,7 @@ func Fallback(history []*appsv1.ControllerRevision) string {
 	return cmp.Or(available, notFailed, earlier)
 }
 
-func annotate(annotations *map[string]string, key, value string) {
+func setAnnotation(annotations *map[string]string, key, value string) {
 	if *annotations == nil {
 		*annotations = map[string]string{}
 	}
@@ -115,7 +115,7 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words 
 	})
 	from = RevisionHash(current)
 	switch {
-	case outcomeOf(current) == outcomeAvailable, outcome(ds, words, Stage{}) == outcomeAvailable:
+	case outcomeOf(current) == outcomeAvailable, revisionOutcome(ds, words, Stage{}) == outcomeAvailable:
 		return nil, from, fmt.Sprintf("revision %d was available on all hosts before, what is wrong is not its template", current.Revision)
 	case len(earlier) == 0:
 		return nil, from, "every earlier revision has failed, too"
@@ -132,6 +132,6 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words 
 	}
 	back = ds.DeepCopy()
 	back.Spec.Template = *template
-	annotate(&back.Annotations, AnnotationRolledBack, from+">"+RevisionHash(to))
+	setAnnotation(&back.Annotations, AnnotationRolledBack, from+">"+RevisionHash(to))
 	return back, from, ""
 }

@@ -91,8 +91,8 @@ func TestOutcome(t *testing.T) {
 		"it has not taken up a new ConfigMap": {func(s *Status) { s.Updated, s.OnlyConfig = false, true }, outcomeAvailable},
 	} {
 		words := became(well)
-		if c.change(&words[1]); outcome(makeDS(), words, Stage{}) != c.want {
-			t.Errorf("%s: %q, want %q", name, outcome(makeDS(), words, Stage{}), c.want)
+		if c.change(&words[1]); revisionOutcome(makeDS(), words, Stage{}) != c.want {
+			t.Errorf("%s: %q, want %q", name, revisionOutcome(makeDS(), words, Stage{}), c.want)
 		}
 	}
 }
@@ -101,11 +101,11 @@ func TestOutcomeOfWhatNobodyCanMake(t *testing.T) {
 	words := became(midway)
 	words[0] = words[1]
 	words[0].Aside = true
-	if got := outcome(makeDS(), words, Stage{}); got != "" {
+	if got := revisionOutcome(makeDS(), words, Stage{}); got != "" {
 		t.Errorf("it is %q while one host may be able to", got)
 	}
 	words[1].Aside = true
-	if got := outcome(makeDS(), words, Stage{}); got != outcomeFailed {
+	if got := revisionOutcome(makeDS(), words, Stage{}); got != outcomeFailed {
 		t.Errorf("it is %q", got)
 	}
 }
@@ -128,7 +128,7 @@ func TestNobodyHasTriedIt(t *testing.T) {
 		{Node: "a", Generation: ds.Generation, Placed: true, HasPod: true, Aside: true, Available: true, Code: CodeWave, Detail: "1/2"},
 		{Node: "b", Generation: ds.Generation, Placed: true, HasPod: true, Aside: true, Code: CodeCrashLoopBackOff},
 	}
-	if got := outcome(ds, words, Stage{}); got != "" {
+	if got := revisionOutcome(ds, words, Stage{}); got != "" {
 		t.Errorf("%q", got)
 	}
 }
@@ -154,7 +154,7 @@ func TestOutcomeWithUnreachableHosts(t *testing.T) {
 		"the waves were changed in an update": {[]Status{runs, runs, away}, Stage{Waves: 2}, ""},
 		"the waves were added afterwards":     {[]Status{runs, runs}, Stage{Waves: 2}, outcomeAvailable},
 	} {
-		if got := outcome(makeDS(), c.words, c.stage); got != c.want {
+		if got := revisionOutcome(makeDS(), c.words, c.stage); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}

@@ -12,34 +12,34 @@ import (
 // This file prepares the question to the rule in turn.go, and acts on the answer.
 
 const (
-	// settleFor is how long a pod has to be ready in an update, at least, before the next host takes its turn. If the pod's start
-	// took long, it is settlePart times that, up to settleMost.
-	settleFor  = 100 * time.Millisecond
-	settlePart = 3
-	settleMost = 2 * time.Second
-	// fewest is the least number of hosts that prepare their next pod: to prepare one takes longer than a turn.
-	fewest = 4
-	// maxTold is the most hosts that get the status directly. Each needs a connection of its own, and in a large fleet all hosts may
+	// minSettleTime is how long a pod has to be ready in an update, at least, before the next host takes its turn. If the pod's start
+	// took long, it is settleFactor times that, up to maxSettleTime.
+	minSettleTime = 100 * time.Millisecond
+	settleFactor  = 3
+	maxSettleTime = 2 * time.Second
+	// minPreparingHosts is the least number of hosts that prepare their next pod: to prepare one takes longer than a turn.
+	minPreparingHosts = 4
+	// maxDirectRecipients is the most hosts that get the status directly. Each needs a connection of its own, and in a large fleet all hosts may
 	// be next.
-	maxTold = 64
-	// trialFor is how long a new pod has to be ready until Plan forgets its host's turn.
-	trialFor = 10 * time.Second
-	// asideAfter is how long the next pod must have an error until its host abstains: containerd may only be restarting.
-	asideAfter = 5 * time.Second
-	// rollbackPause is how long the other doors wait for the stuck host to write the rollback. It does not if it is not a door.
-	rollbackPause = 5 * time.Second
+	maxDirectRecipients = 64
+	// probationTime is how long a new pod has to be ready until Plan forgets its host's turn.
+	probationTime = 10 * time.Second
+	// abstainAfter is how long the next pod must have an error until its host abstains: containerd may only be restarting.
+	abstainAfter = 5 * time.Second
+	// rollbackDelay is how long the other doors wait for the stuck host to write the rollback. It does not if it is not a door.
+	rollbackDelay = 5 * time.Second
 )
 
-// ask applies the rule: it decides what this host has to save and to acknowledge, whether it raises its entry, and whether its turn
+// applyRule applies the rule: it decides what this host has to save and to acknowledge, whether it raises its entry, and whether its turn
 // has come.
-func (p *planner) ask() {
-	p.settle()
-	p.giveUp()
-	p.expire()
-	t := p.turn()
+func (p *planner) applyRule() {
+	p.settleTurn()
+	p.endGatedTurn()
+	p.checkDeadline()
+	t := p.newTurn()
 	p.rule = t
-	p.noteTrial()
-	p.own = p.stand()
+	p.recordSoakState()
+	p.own = p.ownState()
 	p.ruling = t.Rule(p.own, p.Memory, p.Said)
 	p.Memory, p.Said, p.Raise, p.Blockers, p.Returned = p.ruling.Memory, p.ruling.Said, p.ruling.Raise, p.ruling.Blockers, p.ruling.Returned
 	if p.ruling.Pending && !countsLost(p.view.DaemonSet) {
@@ -49,86 +49,86 @@ func (p *planner) ask() {
 		}
 	}
 	if p.ruling.Pending {
-		p.Next = t.next(p.own.Old)
-		p.near = p.own.Old && !p.early && slices.Contains(p.Next, t.Self)
+		p.Next = t.nextHosts(p.own.Old)
+		p.turnIsNear = p.own.Old && !p.heldByWave && slices.Contains(p.Next, t.Self)
 		p.Next = slices.DeleteFunc(p.Next, func(node string) bool { return node == t.Self || t.Peers[node].Updating })
-		p.Next = p.Next[:min(len(p.Next), maxTold)]
+		p.Next = p.Next[:min(len(p.Next), maxDirectRecipients)]
 	}
-	p.Rollback = rollsBack(p.view.DaemonSet) && (p.hopeless() || p.impossible())
+	p.Rollback = rollsBack(p.view.DaemonSet) && (p.hasStuckHost() || p.isUncreatable())
 }
 
-// settle ends the host's turn when one available pod is left, or when no pod is wanted. After that the pod is on trial for a while:
+// settleTurn ends the host's turn when one available pod is left, or when no pod is wanted. After that the pod is on trial for a while:
 // if it crashes, the crash belongs to the turn.
-func (p *planner) settle() {
+func (p *planner) settleTurn() {
 	m := &p.Memory
 	if now := p.view.Common.Version(); !m.Since.IsZero() {
 		// Another version is a new attempt. So is one that was only signed anew if the pod was broken before: that halts nobody while the
 		// version is available elsewhere, which the others have yet to say again. Or the clock was set back.
-		if m.For != now && (m.Broken || !p.goesOn(now)) || m.Since.After(p.now) {
+		if m.For != now && (m.Broken || !p.isSameAttempt(now)) || m.Since.After(p.now) {
 			m.Since, m.Stuck, m.Anew = p.now, false, false
 		}
 		m.For = now
 	}
-	switch pod, alone := p.alone(); {
+	switch pod, alone := p.soleAvailablePod(); {
 	case !p.Placement.ShouldRun && len(p.pods) == 0:
 		*m = m.afterTurn()
 	case m.Since.IsZero() && !m.Updating || !alone:
 	default:
 		m.Updating, m.Stuck = false, false
-		if end := pod.ReadySince.Add(trialFor); p.now.Before(end) {
-			p.wake(end)
+		if end := pod.ReadySince.Add(probationTime); p.now.Before(end) {
+			p.wakeAt(end)
 		} else {
 			*m = m.afterTurn()
 		}
 	}
 }
 
-// goesOn reports whether a version has the same content as the attempt's: doors write objects again, unchanged, to sign them anew.
+// isSameAttempt reports whether a version has the same content as the attempt's: doors write objects again, unchanged, to sign them anew.
 // Common.Changes counts these writes too. So with ConfigMaps and Secrets the pod shows whether their contents have changed.
-func (p *planner) goesOn(now Version) bool {
+func (p *planner) isSameAttempt(now Version) bool {
 	was := p.Memory.For
-	return was.Tag == now.Tag || p.view.Config != "" && was.sameSpec(now) && slices.ContainsFunc(p.pods, p.current)
+	return was.Tag == now.Tag || p.view.Config != "" && was.sameSpec(now) && slices.ContainsFunc(p.pods, p.isCurrent)
 }
 
-// expire records that the new pod's deadline has passed. The deadline does not run while the update is paused.
-func (p *planner) expire() {
+// checkDeadline records that the new pod's deadline has passed. The deadline does not run while the update is paused.
+func (p *planner) checkDeadline() {
 	m := &p.Memory
 	if m.Since.IsZero() || Paused(p.view.DaemonSet) {
 		return
 	}
-	if end := p.began().Add(deadline(p.view.DaemonSet)); p.now.Before(end) {
-		p.wake(end)
-	} else if _, alone := p.alone(); !m.Stuck && !alone {
+	if end := p.deadlineStart().Add(progressDeadline(p.view.DaemonSet)); p.now.Before(end) {
+		p.wakeAt(end)
+	} else if _, alone := p.soleAvailablePod(); !m.Stuck && !alone {
 		m.Stuck, m.Since = true, p.now
 	}
 }
 
-// alone returns the host's one pod, if that is available. Pods that are ending beside it do not count: with maxSurge, the next host does
+// soleAvailablePod returns the host's one pod, if that is available. Pods that are ending beside it do not count: with maxSurge, the next host does
 // not wait for the end of the old pod.
-func (p *planner) alone() (pod Pod, ok bool) {
-	live := p.live()
-	if len(live) != 1 || !p.available(live[0]) {
+func (p *planner) soleAvailablePod() (pod Pod, ok bool) {
+	live := p.livePods()
+	if len(live) != 1 || !p.isAvailable(live[0]) {
 		return Pod{}, false
 	}
 	return live[0], true
 }
 
-// stand returns this host's own state for the rule.
-func (p *planner) stand() Own {
-	now := Found{p.view.Common.Version(), p.view.Common.Roster[p.self.Node.Name].Number}
-	own := Own{Placed: p.Placement.ShouldRun, Unsure: p.found == now}
-	live := p.live()
+// ownState returns this host's own state for the rule.
+func (p *planner) ownState() SelfState {
+	now := StartupState{p.view.Common.Version(), p.view.Common.Roster[p.self.Node.Name].Number}
+	own := SelfState{Placed: p.Placement.ShouldRun, Unsure: p.startup == now}
+	live := p.livePods()
 	for _, pod := range live {
-		own.Old = own.Old || !p.current(pod)
+		own.Old = own.Old || !p.isCurrent(pod)
 	}
 	ds := p.view.DaemonSet
 	own.Stuck = p.Memory.Stuck && !Paused(ds) && !(p.Memory.Broken && p.runsElsewhere())
-	turn := own.Placed && len(live) == 1 && own.Old && p.available(live[0]) && !onDelete(ds) && (!surges(ds) || p.room())
+	turn := own.Placed && len(live) == 1 && own.Old && p.isAvailable(live[0]) && !isOnDelete(ds) && (!usesSurge(ds) || p.canSurge())
 	if turn && !p.Memory.Updating {
-		own.Aside = p.trouble().code != CodeNone
-		own.Wants = !own.Aside && !Paused(ds) && p.prepared()
+		own.Aside = p.prepareFailure().code != CodeNone
+		own.Wants = !own.Aside && !Paused(ds) && p.isPrepared()
 	}
-	if p.early = p.isEarly(); p.early {
+	if p.heldByWave = p.isHeldByWave(); p.heldByWave {
 		own.Aside, own.Wants = true, false
 	}
 	return own
@@ -138,23 +138,23 @@ func (p *planner) stand() Own {
 // pod was broken before, and not the update.
 func (p *planner) runsElsewhere() bool {
 	for _, w := range p.view.Others {
-		if s := w.Status; w.Told && !w.Failed && !behind(p.view.DaemonSet, &s) && s.Updated && s.Available {
+		if s := w.Status; w.Told && !w.Failed && !isBehind(p.view.DaemonSet, &s) && s.Updated && s.Available {
 			return true
 		}
 	}
 	return false
 }
 
-// began returns when the new pod's deadline starts. It does not run while the old pod may still be ending, nor while the new one is
+// deadlineStart returns when the new pod's deadline starts. It does not run while the old pod may still be ending, nor while the new one is
 // ready and only has to stay so.
-func (p *planner) began() time.Time {
+func (p *planner) deadlineStart() time.Time {
 	began := p.Memory.Since
 	for _, pod := range p.pods {
 		at := pod.EndsBy
 		switch {
-		case p.current(pod) && pod.Ready:
+		case p.isCurrent(pod) && pod.Ready:
 			at = p.availableAt(pod)
-		case p.current(pod):
+		case p.isCurrent(pod):
 			at = pod.Created
 		}
 		if at.After(began) {
@@ -164,28 +164,28 @@ func (p *planner) began() time.Time {
 	return began
 }
 
-// live returns the pods that run and are not terminating. Deletions by this decision do not count.
-func (p *planner) live() []Pod {
+// livePods returns the pods that run and are not terminating. Deletions by this decision do not count.
+func (p *planner) livePods() []Pod {
 	var live []Pod
 	for _, pod := range p.pods {
-		if !pod.Terminating && !pod.finished() {
+		if !pod.Terminating && !pod.isFinished() {
 			live = append(live, pod)
 		}
 	}
 	return live
 }
 
-func (pod Pod) finished() bool {
+func (pod Pod) isFinished() bool {
 	return pod.Phase == corev1.PodFailed || pod.Phase == corev1.PodSucceeded
 }
 
-// turn returns the arguments for the rule.
-func (p *planner) turn() Turn {
+// newTurn returns the arguments for the rule.
+func (p *planner) newTurn() Turn {
 	ds := p.view.DaemonSet
 	t := Turn{
-		Self: p.self.Node.Name, View: p.view.Common, Digest: p.view.Digest, Peers: p.view.Peers, Before: before,
+		Self: p.self.Node.Name, View: p.view.Common, Digest: p.view.Digest, Peers: p.view.Peers, Before: orderByName,
 		Budget: func(placed int) int {
-			maxUnavailable, maxSurge := budget(ds, placed)
+			maxUnavailable, maxSurge := updateBudget(ds, placed)
 			return max(maxUnavailable, maxSurge)
 		},
 	}
@@ -201,39 +201,39 @@ func (p *planner) turn() Turn {
 	return t
 }
 
-// before sorts hosts in the order of their turns: by name.
-func before(a, b string) bool { return a < b }
+// orderByName sorts hosts in the order of their turns: by name.
+func orderByName(a, b string) bool { return a < b }
 
 // Peer returns the fields of another host's status that the rule reads. revision is the current one.
-func (w Word) Peer(revision string) Peer {
+func (w PeerStatus) Peer(revision string) Peer {
 	s := w.Status
 	return Peer{
 		Told: w.Told, View: s.View, Version: Version{uint64(max(s.Generation, 0)), s.Tag}, Placed: s.Placed, Aside: s.Aside, Available: s.Available,
 		Updating: s.Updating, Stuck: s.Stuck, Done: s.Updated && s.Available && !s.Updating,
 		Old: s.HasPod && (!s.Updated || s.Revision != revision) && !w.Reaped, Soaking: s.Code == CodeSoaking,
-		Wave: w.wave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, Quiet: w.Quiet,
+		Wave: w.awaitedWave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, Quiet: w.Quiet,
 	}
 }
 
-// next returns the first hosts that are not done, in the order of their turns: twice as many as may be down at a time, or at least
+// nextHosts returns the first hosts that are not done, in the order of their turns: twice as many as may be down at a time, or at least
 // fewest. self says whether this host is one that is not done.
-func (t Turn) next(self bool) []string {
-	names := t.View.names()
-	most := func(placed int) int { return max(2*t.Budget(placed), fewest) }
+func (t Turn) nextHosts(self bool) []string {
+	names := t.View.sortedNames()
+	most := func(placed int) int { return max(2*t.Budget(placed), minPreparingHosts) }
 	limit := most(len(names)) // how many are placed is known at the end
 	var waiting []string
 	placed := 1
 	for _, node := range names {
-		if !t.View.counts(node) || node == t.Self && !self {
+		if !t.View.isCounted(node) || node == t.Self && !self {
 			continue
 		}
 		p := t.Peers[node]
-		acknowledged := node != t.Self && p.acknowledges(t.Digest)
-		placed += int(one(acknowledged && p.Placed))
-		if acknowledged && (p.Done || p.away()) {
+		acknowledged := node != t.Self && p.hasAcked(t.Digest)
+		placed += int(oneIf(acknowledged && p.Placed))
+		if acknowledged && (p.Done || p.isAbstaining()) {
 			continue
 		}
-		at, _ := slices.BinarySearchFunc(waiting, node, func(a, b string) int { return int(one(t.Before(b, a)) - one(t.Before(a, b))) })
+		at, _ := slices.BinarySearchFunc(waiting, node, func(a, b string) int { return int(oneIf(t.Before(b, a)) - oneIf(t.Before(a, b))) })
 		if at < limit {
 			waiting = slices.Insert(waiting, at, node)
 			waiting = waiting[:min(len(waiting), limit)]
@@ -242,35 +242,35 @@ func (t Turn) next(self bool) []string {
 	return waiting[:min(len(waiting), most(placed))]
 }
 
-// mayNot returns why the host's available pod of an older revision stays; zero if it may be replaced now.
-func (p *planner) mayNot() because {
+// blockingCause returns why the host's available pod of an older revision stays; zero if it may be replaced now.
+func (p *planner) blockingCause() cause {
 	r := p.ruling
 	switch {
-	case p.early:
-		return p.itsWave()
+	case p.heldByWave:
+		return p.waveReason()
 	case p.own.Aside:
-		return p.trouble()
+		return p.prepareFailure()
 	case Paused(p.view.DaemonSet):
-		return because{code: CodePaused}
+		return cause{code: CodePaused}
 	case !p.own.Wants:
-		return because{code: CodePreparing}
+		return cause{code: CodePreparing}
 	case r.Raise:
-		return because{code: CodeRaising}
+		return cause{code: CodeRaising}
 	case len(r.Returned) > 0:
-		return p.waiting(CodeReturned, r.Returned...)
+		return p.waitCause(CodeReturned, r.Returned...)
 	case r.Start:
-		return because{}
+		return cause{}
 	case r.Halted != "":
-		return p.waiting(CodeHalted, r.Halted)
+		return p.waitCause(CodeHalted, r.Halted)
 	case r.Stranger != "" && len(r.Blockers) == 0:
-		return p.waiting(CodeStranger, r.Stranger)
+		return p.waitCause(CodeStranger, r.Stranger)
 	}
 	return p.blockedBy(r.Blockers)
 }
 
 // blockedBy returns the most serious reason for waiting, and the hosts with that reason: these are the ones that a user should look
 // at.
-func (p *planner) blockedBy(blockers []Blocker) because {
+func (p *planner) blockedBy(blockers []Blocker) cause {
 	for _, code := range []Code{CodeFailed, CodeUnavailable, CodeUpdating, CodeQuiet, CodeUnheard, CodeReturned, CodeUnacknowledged, CodeBefore} {
 		var nodes []string
 		for _, b := range blockers {
@@ -279,71 +279,71 @@ func (p *planner) blockedBy(blockers []Blocker) because {
 			}
 		}
 		if len(nodes) > 0 {
-			return p.waiting(code, nodes...)
+			return p.waitCause(code, nodes...)
 		}
 	}
-	return because{code: CodeRaising} // this host itself does not count in the roster
+	return cause{code: CodeRaising} // this host itself does not count in the roster
 }
 
-// manyMore separates the first of the hosts that are waited for from the number of the others; maxFirst then limits the first one's
+// moreHostsSeparator separates the first of the hosts that are waited for from the number of the others; maxFirstHostName then limits the first one's
 // name.
 const (
-	manyMore = " +"
-	maxFirst = maxDetail - len(manyMore+"1000")
+	moreHostsSeparator = " +"
+	maxFirstHostName   = maxDetail - len(moreHostsSeparator+"1000")
 )
 
-// waiting returns a reason that names other hosts. The text on this host also has the first one's own reason.
-func (p *planner) waiting(code Code, nodes ...string) because {
-	why := because{code: code, detail: nodes[0]}
+// waitCause returns a reason that names other hosts. The text on this host also has the first one's own reason.
+func (p *planner) waitCause(code Code, nodes ...string) cause {
+	why := cause{code: code, detail: nodes[0]}
 	if more := len(nodes) - 1; more > 0 {
-		why.detail = fmt.Sprint(brief(nodes[0], maxFirst), manyMore, more)
+		why.detail = fmt.Sprint(shortenText(nodes[0], maxFirstHostName), moreHostsSeparator, more)
 	}
 	if s := p.view.Others[nodes[0]].Status; code == CodeUnavailable || code == CodeHalted || code == CodeUpdating {
-		why.more = brief(s.Explain(p.view.DaemonSet.Name), maxReason)
+		why.localDetail = shortenText(s.Explain(p.view.DaemonSet.Name), maxReason)
 	}
 	return why
 }
 
-// hopeless reports whether this host, if it is a door, has to write the previous revision: it is stuck itself, or another host has
+// hasStuckHost reports whether this host, if it is a door, has to write the previous revision: it is stuck itself, or another host has
 // been stuck for a while.
-func (p *planner) hopeless() bool {
+func (p *planner) hasStuckHost() bool {
 	if p.own.Stuck {
 		return true
 	}
-	for _, node := range sorted(p.view.Others) {
+	for _, node := range sortedKeys(p.view.Others) {
 		s := p.view.Others[node].Status
 		if !s.Stuck || s.View != p.view.Digest {
 			continue
 		}
-		at := s.Since.Add(rollbackPause)
-		if !p.now.Before(at) || at.After(p.now.Add(2*rollbackPause)) { // or its clock is ahead
+		at := s.Since.Add(rollbackDelay)
+		if !p.now.Before(at) || at.After(p.now.Add(2*rollbackDelay)) { // or its clock is ahead
 			return true
 		}
-		p.wake(at)
+		p.wakeAt(at)
 	}
 	return false
 }
 
-// impossible reports whether this host, if it is a door, has to write the previous revision because no host has been able to create
+// isUncreatable reports whether this host, if it is a door, has to write the previous revision because no host has been able to create
 // the next pod within the deadline of a turn. The first host that tried writes it at once, the others after a while. A host does not
 // write it if it reaches only a minority of the fleet: the network may be the cause, and the other hosts may run the revision.
-func (p *planner) impossible() bool {
-	if !p.own.Aside || Paused(p.view.DaemonSet) || p.trouble().code == CodeNone {
+func (p *planner) isUncreatable() bool {
+	if !p.own.Aside || Paused(p.view.DaemonSet) || p.prepareFailure().code == CodeNone {
 		return false
 	}
-	limit, tried := deadline(p.view.DaemonSet), !p.early
+	limit, tried := progressDeadline(p.view.DaemonSet), !p.heldByWave
 	hosts, unreachable := 1, 0
 	for node, w := range p.view.Others {
-		hosts += int(one(!w.Reaped))
+		hosts += int(oneIf(!w.Reaped))
 		switch s := w.Status; {
 		case w.Reaped:
-		case w.Failed || !p.view.Common.counts(node):
+		case w.Failed || !p.view.Common.isCounted(node):
 			unreachable++
 		case s.View != p.view.Digest || s.Placed && s.Available && !s.Aside:
 			return false // it may be able to create the pod, or has done so
 		case s.Code == CodeWave: // it does not try yet
-		case s.Aside && (p.early || before(node, p.self.Node.Name)):
-			limit, tried = deadline(p.view.DaemonSet)+rollbackPause, tried || s.Code == CodeAside
+		case s.Aside && (p.heldByWave || orderByName(node, p.self.Node.Name)):
+			limit, tried = progressDeadline(p.view.DaemonSet)+rollbackDelay, tried || s.Code == CodeAside
 		}
 	}
 	if !tried || 2*unreachable >= hosts {
@@ -351,36 +351,36 @@ func (p *planner) impossible() bool {
 	}
 	at := slices.MaxFunc(p.warm, func(a, b Warm) int { return a.Since.Compare(b.Since) }).Since.Add(limit)
 	if p.now.Before(at) {
-		p.wake(at)
+		p.wakeAt(at)
 		return false
 	}
 	return true
 }
 
-// prepare creates the next pod ahead of the host's turn, and discards preparations that are no longer needed.
-func (p *planner) prepare() {
+// prepareNextPod creates the next pod ahead of the host's turn, and discards preparations that are no longer needed.
+func (p *planner) prepareNextPod() {
 	ds := p.view.DaemonSet
-	next := p.own.Old && p.Placement.ShouldRun && !onDelete(ds) && len(p.live()) == 1
+	next := p.own.Old && p.Placement.ShouldRun && !isOnDelete(ds) && len(p.livePods()) == 1
 	// The old pod is terminating, and there may be another version since then: prepare now what can be done before the old pod has
 	// ended.
-	ends := !p.Memory.Since.IsZero() && p.Placement.ShouldRun && !surges(ds) && len(p.pods) > 0 && len(p.live()) == 0 && p.next() == p.view.Revision
-	p.near = p.near || ends
+	ends := !p.Memory.Since.IsZero() && p.Placement.ShouldRun && !usesSurge(ds) && len(p.pods) > 0 && len(p.livePods()) == 0 && p.revisionToCreate() == p.view.Revision
+	p.turnIsNear = p.turnIsNear || ends
 	p.discardWarm(next || ends || p.Memory.Updating)
 	ahead := ends || next && !p.Memory.Updating && !Paused(ds)
-	if kind := p.ahead(); ahead && kind != "" {
+	if kind := p.missingPreparation(); ahead && kind != "" {
 		p.Actions = append(p.Actions, Action{Kind: kind, Revision: p.view.Revision, Reason: ReasonPrepare, Message: fmt.Sprintf("revision %s is made ready ahead of its turn", p.view.Revision)})
 	}
 	p.discardImages(ahead) // last, so that a pull of an image that both need continues
 }
 
-// ahead returns which preparation of the next pod is still missing; "" for none.
-func (p *planner) ahead() ActionKind {
+// missingPreparation returns which preparation of the next pod is still missing; "" for none.
+func (p *planner) missingPreparation() ActionKind {
 	kind := Prefetch
-	if p.near {
+	if p.turnIsNear {
 		kind = Prepare
 	}
 	for _, w := range p.warm {
-		if p.ofCurrent(w) && (kind == Prefetch || !w.ImagesOnly) {
+		if p.isCurrentWarm(w) && (kind == Prefetch || !w.ImagesOnly) {
 			return ""
 		}
 	}
@@ -390,8 +390,8 @@ func (p *planner) ahead() ActionKind {
 // discardWarm drops the warm pods of other revisions or, if none is needed, all.
 func (p *planner) discardWarm(needed bool) {
 	for _, w := range p.warm {
-		if !w.ImagesOnly && (!needed || !p.ofCurrent(w)) {
-			p.discard(w, fmt.Sprintf("the pod that was prepared of revision %s is not needed", w.Revision))
+		if !w.ImagesOnly && (!needed || !p.isCurrentWarm(w)) {
+			p.addDiscard(w, fmt.Sprintf("the pod that was prepared of revision %s is not needed", w.Revision))
 		}
 	}
 }
@@ -399,51 +399,51 @@ func (p *planner) discardWarm(needed bool) {
 // discardImages stops pulling images that are not needed: those for another revision, those for a turn that will not come, and those
 // for which there is a warm pod by now.
 func (p *planner) discardImages(ahead bool) {
-	whole := slices.ContainsFunc(p.warm, func(w Warm) bool { return !w.ImagesOnly && p.ofCurrent(w) })
+	whole := slices.ContainsFunc(p.warm, func(w Warm) bool { return !w.ImagesOnly && p.isCurrentWarm(w) })
 	for _, w := range p.warm {
-		if w.ImagesOnly && (!ahead || whole || !p.ofCurrent(w)) {
-			p.discard(w, fmt.Sprintf("the images of revision %s are not what comes next", w.Revision))
+		if w.ImagesOnly && (!ahead || whole || !p.isCurrentWarm(w)) {
+			p.addDiscard(w, fmt.Sprintf("the images of revision %s are not what comes next", w.Revision))
 		}
 	}
 }
 
-func (p *planner) discard(w Warm, message string) {
+func (p *planner) addDiscard(w Warm, message string) {
 	p.Actions = append(p.Actions, Action{Kind: Discard, UID: w.UID, Reason: ReasonPrepare, Message: message})
 }
 
-func (p *planner) ofCurrent(w Warm) bool {
+func (p *planner) isCurrentWarm(w Warm) bool {
 	return w.Revision == p.view.Revision && (p.view.Config == "" || w.Config == p.view.Config || w.ImagesOnly)
 }
 
-// prepared reports whether every step of the next pod that can fail is done. No pod is stopped before.
-func (p *planner) prepared() bool {
+// isPrepared reports whether every step of the next pod that can fail is done. No pod is stopped before.
+func (p *planner) isPrepared() bool {
 	for _, w := range p.warm {
-		if p.ofCurrent(w) && w.Prepared && !w.ImagesOnly {
+		if p.isCurrentWarm(w) && w.Prepared && !w.ImagesOnly {
 			return true
 		}
 	}
 	return false
 }
 
-// trouble returns why the next pod cannot be created; zero if there is no error. If it is not finished by the deadline of a turn,
+// prepareFailure returns why the next pod cannot be created; zero if there is no error. If it is not finished by the deadline of a turn,
 // that counts as an error, because it may wait for something that never answers.
-func (p *planner) trouble() because {
-	limit := deadline(p.view.DaemonSet)
+func (p *planner) prepareFailure() cause {
+	limit := progressDeadline(p.view.DaemonSet)
 	for _, w := range p.warm {
 		end := w.Since.Add(limit)
 		if w.Trouble != "" {
-			end = w.TroubleSince.Add(min(limit, asideAfter))
+			end = w.TroubleSince.Add(min(limit, abstainAfter))
 		}
 		switch {
-		case !p.ofCurrent(w) || w.Prepared:
+		case !p.isCurrentWarm(w) || w.Prepared:
 		case p.now.Before(end):
-			p.wake(end)
+			p.wakeAt(end)
 		case w.Trouble != "":
 			word, message, _ := strings.Cut(w.Trouble, ": ")
-			return because{code: CodeAside, detail: word, more: message}
+			return cause{code: CodeAside, detail: word, localDetail: message}
 		default:
-			return because{code: CodeAside, detail: "DeadlineExceeded", more: "it is being made since " + clock(w.Since)}
+			return cause{code: CodeAside, detail: "DeadlineExceeded", localDetail: "it is being made since " + formatTime(w.Since)}
 		}
 	}
-	return because{}
+	return cause{}
 }

@@ -22,13 +22,13 @@ type updater struct {
 // newUpdater is in a fleet with others, which all have told what there is to know: their pods are of the older revision, and available.
 func newUpdater(t *testing.T, ds *appsv1.DaemonSet, others ...string) *updater {
 	u := &updater{t: t, view: viewOf(ds), now: t0, o: Observed{Pods: []Pod{makePod(1, revA, ready)}, Warm: warmed}}
-	u.view.Others = map[string]Word{}
+	u.view.Others = map[string]PeerStatus{}
 	for _, node := range others {
 		u.view.Common.Roster[node] = Entry{Number: 1}
 	}
 	u.view.Digest = u.view.Common.Digest()
 	for _, node := range others {
-		u.view.Others[node] = Word{Told: true, Status: Status{
+		u.view.Others[node] = PeerStatus{Told: true, Status: Status{
 			Node: node, View: u.view.Digest, Generation: 1, Placed: true, HasPod: true, Ready: true, Available: true, Revision: revA,
 		}}
 	}
@@ -36,18 +36,18 @@ func newUpdater(t *testing.T, ds *appsv1.DaemonSet, others ...string) *updater {
 }
 
 // hear changes what another host says.
-func (u *updater) hear(node string, change func(*Word)) {
+func (u *updater) hear(node string, change func(*PeerStatus)) {
 	w := u.view.Others[node]
 	change(&w)
 	u.view.Others[node] = w
 }
 
-func done(w *Word) { w.Status.Revision, w.Status.Updated = revB, true }
-func unavailable(w *Word) {
+func done(w *PeerStatus) { w.Status.Revision, w.Status.Updated = revB, true }
+func unavailable(w *PeerStatus) {
 	w.Status.Ready, w.Status.Available, w.Status.Code = false, false, CodeCrashLoopBackOff
 }
-func lost(w *Word)                      { w.Failed = true }
-func tells(c func(*Status)) func(*Word) { return func(w *Word) { c(&w.Status) } }
+func lost(w *PeerStatus)                      { w.Failed = true }
+func tells(c func(*Status)) func(*PeerStatus) { return func(w *PeerStatus) { c(&w.Status) } }
 
 // plan decides and keeps what is to be kept.
 func (u *updater) plan() Decision {
@@ -106,23 +106,23 @@ func TestAHostUpdatesUntilANewPodIsAvailable(t *testing.T) {
 		t.Error("it says that it does not update any more while its pod is not ready")
 	}
 	u.o.Pods[0].Ready, u.o.Pods[0].ReadySince, u.o.Pods[0].Created = true, t0, t0.Add(-20*time.Millisecond)
-	if d := u.expect("counts as available"); !d.Status.Updating || !d.WakeUp.Equal(t0.Add(settleFor)) {
+	if d := u.expect("counts as available"); !d.Status.Updating || !d.WakeUp.Equal(t0.Add(minSettleTime)) {
 		t.Errorf("a pod that has been ready for no time is available: %+v", d.Status)
 	}
 	u.o.Pods[0].Restarts = 1
-	if d := u.plan(); !d.WakeUp.Equal(t0.Add(trialFor)) {
+	if d := u.plan(); !d.WakeUp.Equal(t0.Add(probationTime)) {
 		t.Errorf("one that has failed once is trusted at %v", d.WakeUp)
 	}
 	u.o.Pods[0].Restarts, u.o.Pods[0].Created = 0, t0.Add(-200*time.Millisecond)
-	if d := u.plan(); !d.WakeUp.Equal(t0.Add(settlePart * 200 * time.Millisecond)) {
+	if d := u.plan(); !d.WakeUp.Equal(t0.Add(settleFactor * 200 * time.Millisecond)) {
 		t.Errorf("one that started slowly is trusted at %v", d.WakeUp)
 	}
 	u.o.Pods[0].Created = t0.Add(-20 * time.Millisecond)
-	u.now = t0.Add(settleFor)
+	u.now = t0.Add(minSettleTime)
 	if d := u.expect(""); d.Status.Updating || !d.Status.Available {
 		t.Errorf("it updates for ever: %+v", d.Status)
 	}
-	u.now = t0.Add(trialFor)
+	u.now = t0.Add(probationTime)
 	if d := u.expect(""); !d.Memory.Since.IsZero() {
 		t.Errorf("its turn is never forgotten: %+v", d.Memory)
 	}
@@ -131,16 +131,16 @@ func TestAHostUpdatesUntilANewPodIsAvailable(t *testing.T) {
 // What a person reads when a host does not start, here and, in 120 bytes, elsewhere.
 func TestWhyNot(t *testing.T) {
 	const old = "pod web-1 runs the older revision aaaa: "
-	first := func(w *Word) { w.Status.Node = "host-00" }
+	first := func(w *PeerStatus) { w.Status.Node = "host-00" }
 	for _, c := range []struct {
 		code   Code
 		ds     *appsv1.DaemonSet
 		change func(u *updater)
 		here   string
 	}{
-		{CodeUnheard, nil, func(u *updater) { u.view.Others["host-00"] = Word{} }, "waiting for host-00, which has not said anything of the DaemonSet"},
+		{CodeUnheard, nil, func(u *updater) { u.view.Others["host-00"] = PeerStatus{} }, "waiting for host-00, which has not said anything of the DaemonSet"},
 		{CodeFailed, nil, func(u *updater) { u.hear("host-00", lost) }, "waiting for host-00, which is not heard any more; if it does not come back: kubectl delete node"},
-		{CodeQuiet, nil, func(u *updater) { u.hear("host-00", func(w *Word) { w.Quiet = true }) }, "waiting for host-00, which has not been heard for a moment"},
+		{CodeQuiet, nil, func(u *updater) { u.hear("host-00", func(w *PeerStatus) { w.Quiet = true }) }, "waiting for host-00, which has not been heard for a moment"},
 		{CodeUnacknowledged, nil, func(u *updater) {
 			u.plan()
 			u.view.Common.Configs = []byte("new")
@@ -259,7 +259,7 @@ func TestAPodThatIsNeverPrepared(t *testing.T) {
 		t.Errorf("it looks again at %v", d.WakeUp)
 	}
 	u.now = t0.Add(20 * time.Second)
-	if d := u.expect("the next pod cannot be made: DeadlineExceeded: it is being made since " + clock(t0)); !d.Status.Aside {
+	if d := u.expect("the next pod cannot be made: DeadlineExceeded: it is being made since " + formatTime(t0)); !d.Status.Aside {
 		t.Error("it does not stand aside")
 	}
 	u.o.Warm[0].Prepared = true
@@ -298,7 +298,7 @@ func TestFewAreToldDirectly(t *testing.T) {
 		ds.Spec.UpdateStrategy = rolling(intstr.FromString("100%"), intstr.FromInt32(0))
 	}), others...)
 	u.hear("host-100", tells(func(s *Status) { s.Updating, s.Available = true, false }))
-	if next := u.plan().Next; len(next) != maxTold || next[0] != "host-101" {
+	if next := u.plan().Next; len(next) != maxDirectRecipients || next[0] != "host-101" {
 		t.Errorf("%d are told directly: %v", len(next), next)
 	}
 }
@@ -307,10 +307,10 @@ func TestFewAreToldDirectly(t *testing.T) {
 func TestAHostThatStandsAside(t *testing.T) {
 	u := newUpdater(t, makeDS(), "host-02")
 	u.o.Warm = []Warm{{UID: "warm", Since: t0, Revision: revB, Trouble: "DiskFull: 3 MB left", TroubleSince: t0}}
-	if d := u.expect("being prepared"); d.Status.Aside || !d.WakeUp.Equal(t0.Add(asideAfter)) {
+	if d := u.expect("being prepared"); d.Status.Aside || !d.WakeUp.Equal(t0.Add(abstainAfter)) {
 		t.Errorf("it stands aside at once: %+v", d.Status)
 	}
-	u.now = t0.Add(asideAfter)
+	u.now = t0.Add(abstainAfter)
 	if d := u.expect("cannot be made: DiskFull: 3 MB left"); !d.Status.Aside || d.Status.View != u.view.Digest || d.Memory.Away != u.view.Digest {
 		t.Errorf("it does not stand aside: %+v", d.Status)
 	}
@@ -326,7 +326,7 @@ func TestAHostThatStandsAside(t *testing.T) {
 
 func TestAnUpdateGoesOnWithoutALostHost(t *testing.T) {
 	u := newUpdater(t, makeDS(), "host-00", "host-02")
-	u.hear("host-00", func(w *Word) { w.Failed, w.Status.Generation, w.Status.View = true, 0, Digest{} })
+	u.hear("host-00", func(w *PeerStatus) { w.Failed, w.Status.Generation, w.Status.View = true, 0, Digest{} })
 	if d := u.expect("waiting for host-00"); len(d.Exclude) != 1 || d.Exclude["host-00"] != 1 {
 		t.Errorf("excluded are %v", d.Exclude)
 	}
@@ -335,7 +335,7 @@ func TestAnUpdateGoesOnWithoutALostHost(t *testing.T) {
 		t.Errorf("excluded are %v", d.Exclude)
 	}
 	u.view.DaemonSet.Annotations = nil
-	u.hear("host-00", func(w *Word) { w.Status.Generation = 1 }) // it may have died of it
+	u.hear("host-00", func(w *PeerStatus) { w.Status.Generation = 1 }) // it may have died of it
 	if d := u.plan(); len(d.Exclude) > 0 {
 		t.Errorf("excluded are %v", d.Exclude)
 	}

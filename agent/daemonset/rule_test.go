@@ -9,9 +9,9 @@ import (
 // asks is host b of a, b and c, whose pod is available and old; the others have acknowledged, a is done and c's turn is after.
 type asks struct {
 	turn   Turn
-	own    Own
+	own    SelfState
 	memory Memory
-	said   Said
+	said   AckedViews
 }
 
 func newAsks(change ...func(*asks)) asks {
@@ -25,8 +25,8 @@ func newAsks(change ...func(*asks)) asks {
 			Self: "b", View: view, Digest: digest, Before: forwards, Budget: func(int) int { return 1 },
 			Peers: map[string]Peer{"a": done, "c": old},
 		},
-		own:  Own{Placed: true, Wants: true, Old: true},
-		said: Said{Entry: 1, Version: view.Version(), Views: []Digest{digest}},
+		own:  SelfState{Placed: true, Wants: true, Old: true},
+		said: AckedViews{Entry: 1, Version: view.Version(), Views: []Digest{digest}},
 	}
 	for _, c := range change {
 		c(&a)
@@ -159,7 +159,7 @@ func TestRuleAcknowledges(t *testing.T) {
 		t.Errorf("but a version is: %+v", r)
 	}
 	a = newAsks(func(a *asks) { a.turn.View.Roster["b"] = Entry{Number: 2}; a.turn.Digest = a.turn.View.Digest() })
-	if r := a.rule(); !reflect.DeepEqual(r.Said, Said{2, a.turn.View.Version(), []Digest{a.turn.Digest}}) || r.Stranger != "a" || r.Start {
+	if r := a.rule(); !reflect.DeepEqual(r.Said, AckedViews{2, a.turn.View.Version(), []Digest{a.turn.Digest}}) || r.Stranger != "a" || r.Start {
 		t.Errorf("what was said with an earlier entry counts: %+v", r)
 	}
 	away := newAsks(func(a *asks) { a.own.Aside = true }).rule()
@@ -167,7 +167,7 @@ func TestRuleAcknowledges(t *testing.T) {
 	if !back.Raise || back.Start || back.Memory.Updating {
 		t.Errorf("who said that it shall not start starts: %+v", back)
 	}
-	if r := newAsks(func(a *asks) { a.excludes("b") }).rule(); !r.Raise || r.Start || r.Acknowledge != before.turn.Digest.lapsed() {
+	if r := newAsks(func(a *asks) { a.excludes("b") }).rule(); !r.Raise || r.Start || r.Acknowledge != before.turn.Digest.markLapsed() {
 		t.Errorf("who is excluded acknowledges: %+v", r)
 	}
 }
@@ -175,13 +175,13 @@ func TestRuleAcknowledges(t *testing.T) {
 // TestSaidIsBounded: the latest views are remembered.
 func TestSaidIsBounded(t *testing.T) {
 	a := newAsks()
-	for i := range 3 * maxSaid {
+	for i := range 3 * maxAckedViews {
 		a.turn.View.Roster["c"] = Entry{Number: uint64(i + 2)}
 		a.turn.Digest = a.turn.View.Digest()
 		a.said = a.rule().Said
 	}
-	if n := len(a.said.Views); n != maxSaid || a.said.last() != a.turn.Digest {
-		t.Errorf("%d views are remembered, the last is of now: %t", n, a.said.last() == a.turn.Digest)
+	if n := len(a.said.Views); n != maxAckedViews || a.said.lastView() != a.turn.Digest {
+		t.Errorf("%d views are remembered, the last is of now: %t", n, a.said.lastView() == a.turn.Digest)
 	}
 }
 

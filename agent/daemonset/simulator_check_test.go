@@ -78,7 +78,7 @@ func (s *simulation) witness(i int) {
 	h := s.hosts[i]
 	s.follow(i)
 	for j, w := range h.words {
-		if j != i && w.peer.Stuck && w.peer.View == s.view(h.common).digest && s.view(h.common).common.counts(simNames[j]) {
+		if j != i && w.peer.Stuck && w.peer.View == s.view(h.common).digest && s.view(h.common).common.isCounted(simNames[j]) {
 			s.flaw = fmt.Sprintf("%s starts though it knows that %s is stuck", simNames[i], simNames[j])
 		}
 	}
@@ -228,7 +228,7 @@ func (s *simulation) proceed(i int) {
 func (s *simulation) state() []uint64 {
 	state := make([]uint64, 0, maxSimHosts*(2+maxSimHosts))
 	for _, h := range s.hosts {
-		state = append(state, h.sequence, uint64(one(h.updating)))
+		state = append(state, h.sequence, uint64(oneIf(h.updating)))
 		for i := range s.hosts {
 			state = append(state, h.words[i].sequence)
 		}

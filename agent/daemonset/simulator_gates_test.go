@@ -61,7 +61,7 @@ func (s *simulation) releaseIfDue(i int, from Stage, number uint) {
 		s.release(i, number)
 		return
 	}
-	wave, _ := from.current()
+	wave, _ := from.currentWave()
 	for ; wave < number/2+1 && s.mayPass(c, wave); wave++ {
 		if wave <= max(s.released[s.plan(c)], 1) {
 			s.release(i, 2*wave)
@@ -115,7 +115,7 @@ func (s *simulation) checkReleased(i int) {
 func (s *simulation) recreated(i, revision int) int {
 	h := s.hosts[i]
 	stage := s.view(h.common).common.Stage
-	if next, _ := stage.current(); stage.Waves == 0 || s.waveOf(i) <= next || revision != s.current(h.common) {
+	if next, _ := stage.currentWave(); stage.Waves == 0 || s.waveOf(i) <= next || revision != s.current(h.common) {
 		return revision
 	}
 	return max(h.runs, 0)
@@ -142,7 +142,7 @@ func (s *simulation) cutInWave(i int) {
 func (s *simulation) isOnTrial(i int) bool {
 	h := s.hosts[i]
 	stage := s.view(h.common).common.Stage
-	wave, open := stage.current()
+	wave, open := stage.currentWave()
 	return s.up(i) && open && !stage.isLast() && s.waveOf(i) == wave && h.available && !h.updating && h.runs == s.current(h.common) &&
 		(h.soaked != h.runs+1 || s.versions[h.common.version].holds(wave))
 }

@@ -27,7 +27,7 @@ func (s *simulation) say(i int) {
 		view.placed |= 1 << i
 	}
 	for j := range s.hosts {
-		if j == i || !h.failed[j] || s.turn(i).tookUp(h.words[j].peer) {
+		if j == i || !h.failed[j] || s.turn(i).mayHaveApplied(h.words[j].peer) {
 			view.heard |= 1 << j
 		}
 	}
@@ -220,7 +220,7 @@ func (s *simulation) act(i int, r Ruling) {
 // finish ends the turn of host i, or brings back a pod that failed.
 func (s *simulation) finish(i, revision int) {
 	h := s.hosts[i]
-	s.finished += int(one(h.updating))
+	s.finished += int(oneIf(h.updating))
 	h.runs, h.updating, h.second, h.forgot, h.stuck, h.available, h.memory.Updating = revision, false, false, false, false, true, false
 	h.soaked = 0
 
@@ -261,11 +261,11 @@ func (s *simulation) restart(i int) {
 		h.forgot, h.memory.Updating, h.available = true, false, true
 	}
 	h.words = [maxSimHosts]simWord{}
-	h.said, h.permit = Said{}, nil
+	h.said, h.permit = AckedViews{}, nil
 	if h.full {
 		h.memory.Away = Digest{}
 	}
-	h.found = Found{s.view(h.common).common.Version(), uint64(h.common.roster[i])}
+	h.found = StartupState{s.view(h.common).common.Version(), uint64(h.common.roster[i])}
 	s.note("the agent of %s restarts", simNames[i])
 	s.settle(i)
 }

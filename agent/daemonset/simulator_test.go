@@ -146,8 +146,8 @@ type simHost struct {
 	stuck     bool
 	started   simCommon // the view it took its pod down under
 	// In memory.
-	said          Said
-	found         Found
+	said          AckedViews
+	found         StartupState
 	failed, quiet [maxSimHosts]bool // what it thinks of the others
 	ruling        Ruling            // on how it stands now
 	permit        *Ruling           // noAtomic
@@ -358,8 +358,8 @@ func (s *simulation) ask(i int) Ruling {
 	h, t := s.hosts[i], s.turn(i)
 	aside := h.aside || s.isEarly(i) && s.without != noGate
 	old := h.runs != s.current(h.common) && h.runs != noPod
-	own := Own{Placed: s.places(i), Aside: aside, Old: old, Wants: h.available && old && (!h.updating || h.forgot), Stuck: h.stuck}
-	own.Unsure = s.without != noDoubt && h.found == Found{t.View.Version(), t.View.Roster[t.Self].Number}
+	own := SelfState{Placed: s.places(i), Aside: aside, Old: old, Wants: h.available && old && (!h.updating || h.forgot), Stuck: h.stuck}
+	own.Unsure = s.without != noDoubt && h.found == StartupState{t.View.Version(), t.View.Roster[t.Self].Number}
 	memory, said := h.memory, h.said
 	if s.without == noEntry {
 		memory.Away, own.Unsure = Digest{}, false
@@ -367,7 +367,7 @@ func (s *simulation) ask(i int) Ruling {
 	if s.without != noStranger {
 		return t.Rule(own, memory, said)
 	}
-	met := t.present(said)
+	met := t.dropStaleAcks(said)
 	for _, p := range t.Peers {
 		met.Views = append(slices.Clip(met.Views), p.View)
 	}

@@ -25,7 +25,7 @@ type simStage struct {
 // compareStages orders them as the store does.
 func (s *simulation) compareStages(a, b simStage) int {
 	if !a.stored || !b.stored {
-		return int(one(a.stored)) - int(one(b.stored))
+		return int(oneIf(a.stored)) - int(oneIf(b.stored))
 	}
 	x, y := s.versions[a.version], s.versions[b.version]
 	return cmp.Or(
@@ -64,7 +64,7 @@ func (s *simulation) turnOf(i int, stage Stage) uint {
 	return simLastWave
 }
 
-// isEarly reports whether host i has to wait for its wave.
+// isHeldByWave reports whether host i has to wait for its wave.
 func (s *simulation) isEarly(i int) bool {
 	h := s.hosts[i]
 	through := h.available && h.runs == s.current(h.common) && h.soaked == h.runs+1
@@ -136,8 +136,8 @@ func (s *simulation) advance(i int) bool {
 		t.Peers[name] = p
 	}
 	stage := t.View.Stage
-	wave, open := stage.current()
-	if s.without == noTrial && t.isThrough(self, open) {
+	wave, open := stage.currentWave()
+	if s.without == noTrial && t.allowsStageEnd(self, open) {
 		self = Peer{Told: true, View: t.Digest, Done: true, Version: t.View.Version(), Placed: true, Old: self.Old, Home: wave}
 	}
 	var waves [simLastWave]Wave
@@ -176,7 +176,7 @@ func (s *simulation) open(i int, number uint) {
 // judge looks at a wave that host i ends, by what is true and not by what it has heard.
 func (s *simulation) judge(i int, stage Stage) {
 	h := s.hosts[i]
-	wave, open := stage.current()
+	wave, open := stage.currentWave()
 	if !open {
 		return
 	}
@@ -237,7 +237,7 @@ func (s *simulation) ahead(i int) {
 	if stage.Waves == 0 || s.late || s.partial || h.common.exclusions != [maxSimHosts]uint16{} {
 		return
 	}
-	wave, _ := stage.current()
+	wave, _ := stage.currentWave()
 	for j, o := range s.hosts {
 		if waves[o.zone] < wave && o.exists && s.within(o.common, h.common) && o.proved != s.current(h.common)+1 && !o.aside {
 			s.flaw = fmt.Sprintf("%s starts ahead of %s, which is of an earlier wave", simNames[i], simNames[j])

@@ -22,8 +22,8 @@ func (s Stage) isLast() bool { return s.Waves > 0 && s.Number >= 2*s.Waves-1 }
 // isAhead reports whether a wave has not begun yet. Wave 0, of a host that is not placed, never does.
 func (s Stage) isAhead(wave uint) bool { return s.Waves > 0 && (wave == 0 || 2*wave-1 > s.Number) }
 
-// current returns the wave that is open or comes next.
-func (s Stage) current() (wave uint, open bool) { return s.Number/2 + 1, s.Number%2 == 1 }
+// currentWave returns the wave that is open or comes next.
+func (s Stage) currentWave() (wave uint, open bool) { return s.Number/2 + 1, s.Number%2 == 1 }
 
 // Promoted returns the stage after a user has ended the open wave, or all waves. ok is false if there is nothing to end.
 func (s Stage) Promoted(all bool) (number uint, ok bool) {
@@ -38,7 +38,7 @@ func (s Stage) Promoted(all bool) (number uint, ok bool) {
 
 // isGated reports whether another wave has to end before the given wave begins.
 func (s Stage) isGated(wave uint) bool {
-	next, _ := s.current()
+	next, _ := s.currentWave()
 	return s.Waves > 0 && wave > next
 }
 
@@ -50,18 +50,18 @@ func (s Stage) isReleased() bool { return s.Waves == 0 || s.Number >= 2*s.Waves-
 // that no wave has to try it.
 func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool) {
 	s := t.View.Stage
-	if s.Waves == 0 || s.isLast() || !t.View.counts(t.Self) {
+	if s.Waves == 0 || s.isLast() || !t.View.isCounted(t.Self) {
 		return 0, false
 	}
-	wave, open := s.current()
+	wave, open := s.currentWave()
 	next, pending := s.Waves, false
-	for _, node := range t.View.names() {
-		switch p := t.peer(node, self); {
-		case !t.View.counts(node):
+	for _, node := range t.View.sortedNames() {
+		switch p := t.peerOrSelf(node, self); {
+		case !t.View.isCounted(node):
 			if t.isMissing(node) && p.Home >= wave && waves[p.Home-1].isGate() {
 				next = min(next, p.Home) // clause m
 			}
-		case !t.isThrough(p, open):
+		case !t.allowsStageEnd(p, open):
 			return 0, false
 		case p.Placed && p.Old:
 			pending = true
@@ -69,7 +69,7 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 		}
 	}
 	switch {
-	case s.Number > 0 && t.isFinished(self) && t.isSettled():
+	case s.Number > 0 && t.isFinished(self) && t.othersFinished():
 		return 2*s.Waves - 1, true // no host is left to update, by clause l: hosts that join later wait for no wave
 	case !pending, open && waves[wave-1].Hold, t.isUntried(self, waves): // clauses l, g, and f and m
 		return 0, false
@@ -81,8 +81,8 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 	return 2*next - 1, true // a wave without hosts is passed over, but not the first: its selector may be misspelt
 }
 
-// peer returns what is known about a host. self is this host's own last status.
-func (t Turn) peer(node string, self Peer) Peer {
+// peerOrSelf returns what is known about a host. self is this host's own last status.
+func (t Turn) peerOrSelf(node string, self Peer) Peer {
 	if node == t.Self {
 		return self
 	}
@@ -92,15 +92,15 @@ func (t Turn) peer(node string, self Peer) Peer {
 // isUntried reports whether the open wave needs one of its own hosts to run the revision for the soak time, and none has. The first wave
 // always needs that (clause f). A later wave needs it if the update continues without some of the wave's hosts (clause m).
 func (t Turn) isUntried(self Peer, waves []Wave) bool {
-	wave, open := t.View.Stage.current()
+	wave, open := t.View.Stage.currentWave()
 	if !open || t.View.Stage.isLast() {
 		return false
 	}
 	needed := wave == 1
-	for _, node := range t.View.names() {
-		switch p := t.peer(node, self); {
+	for _, node := range t.View.sortedNames() {
+		switch p := t.peerOrSelf(node, self); {
 		case p.Home != wave:
-		case t.View.counts(node) && t.hasSoaked(p):
+		case t.View.isCounted(node) && t.hasSoaked(p):
 			return false
 		case !p.Reaped && t.isMissing(node):
 			needed = needed || waves[wave-1].isGate()
@@ -112,11 +112,11 @@ func (t Turn) isUntried(self Peer, waves []Wave) bool {
 // isMissing reports whether the update continues without a host that may still need it: the host is excluded or reaped, and can return.
 func (t Turn) isMissing(node string) bool {
 	p := t.Peers[node]
-	return node != t.Self && !t.View.counts(node) && t.belongs(node) && !t.isFinished(p) && (p.Placed || !p.Told)
+	return node != t.Self && !t.View.isCounted(node) && t.isMember(node) && !t.isFinished(p) && (p.Placed || !p.Told)
 }
 
-// belongs reports whether a host is part of the fleet, reachable or not.
-func (t Turn) belongs(node string) bool { return !t.View.Roster[node].Out || t.Peers[node].Reaped }
+// isMember reports whether a host is part of the fleet, reachable or not.
+func (t Turn) isMember(node string) bool { return !t.View.Roster[node].Out || t.Peers[node].Reaped }
 
 // isFinished reports whether a host has reported for this version that it runs the current revision, or that it needs no pod. A host whose
 // pod is missing is not finished.
@@ -124,22 +124,22 @@ func (t Turn) isFinished(p Peer) bool {
 	return p.Told && p.Version == t.View.Version() && !p.Old && (p.Done || !p.Placed)
 }
 
-// isThrough reports whether the present stage may end as far as a host is concerned, by clauses c and d.
-func (t Turn) isThrough(p Peer, open bool) bool {
-	return t.hasSoaked(p) || p.acknowledges(t.Digest) && !p.Updating && (p.away() || p.Done && !open)
+// allowsStageEnd reports whether the present stage may end as far as a host is concerned, by clauses c and d.
+func (t Turn) allowsStageEnd(p Peer, open bool) bool {
+	return t.hasSoaked(p) || p.hasAcked(t.Digest) && !p.Updating && (p.isAbstaining() || p.Done && !open)
 }
 
 // hasSoaked reports whether the host's pod of this version has been available for the soak time. Such a host has nothing left to start for
 // the version. If it was lost since, its last word counts: the version alone does not tell apart ConfigMaps that were changed at the same time.
 func (t Turn) hasSoaked(p Peer) bool {
-	return p.Done && !p.Soaking && (p.acknowledges(t.Digest) || p.Failed && p.Version == t.View.Version())
+	return p.Done && !p.Soaking && (p.hasAcked(t.Digest) || p.Failed && p.Version == t.View.Version())
 }
 
-// isSettled reports whether all other hosts are finished. That includes excluded and reaped hosts: an unreachable host is still left to
+// othersFinished reports whether all other hosts are finished. That includes excluded and reaped hosts: an unreachable host is still left to
 // update.
-func (t Turn) isSettled() bool {
-	for _, node := range t.View.names() {
-		if node != t.Self && t.belongs(node) && !t.isFinished(t.Peers[node]) {
+func (t Turn) othersFinished() bool {
+	for _, node := range t.View.sortedNames() {
+		if node != t.Self && t.isMember(node) && !t.isFinished(t.Peers[node]) {
 			return false
 		}
 	}
@@ -149,14 +149,14 @@ func (t Turn) isSettled() bool {
 // needsSoak reports whether another host may wait for the soak time of this host's pod. Before the first wave that requires a host with an
 // older revision: a DaemonSet that is new, or is not being updated, stays in that stage.
 func (t Turn) needsSoak() bool {
-	return (t.View.Stage.Number > 0 || t.pending(Own{})) && !t.isSettled()
+	return (t.View.Stage.Number > 0 || t.hasOldPods(SelfState{})) && !t.othersFinished()
 }
 
 // isIsolated reports whether the fleet has other hosts, and none of them is reachable.
 func (t Turn) isIsolated() bool {
 	others := false
-	for _, node := range t.View.names() {
-		if node == t.Self || !t.belongs(node) {
+	for _, node := range t.View.sortedNames() {
+		if node == t.Self || !t.isMember(node) {
 			continue
 		}
 		if !t.Peers[node].Failed {

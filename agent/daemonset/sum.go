@@ -60,7 +60,7 @@ func SumWith(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonS
 	if rest.Done > 0 {
 		current = rest.Revision
 	}
-	correct(ds, statuses, current)
+	normalizeStatuses(ds, statuses, current)
 	sum := appsv1.DaemonSetStatus{
 		CollisionCount: ds.Status.CollisionCount, ObservedGeneration: observedGeneration(ds, statuses, rest),
 		DesiredNumberScheduled: rest.Done, CurrentNumberScheduled: rest.Done, NumberReady: rest.Done, NumberAvailable: rest.Done, UpdatedNumberScheduled: rest.Done,
@@ -68,37 +68,37 @@ func SumWith(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonS
 	for i := range statuses {
 		s := &statuses[i]
 		if !s.Placed {
-			sum.NumberMisscheduled += one(s.HasPod)
+			sum.NumberMisscheduled += oneIf(s.HasPod)
 			continue
 		}
 		sum.DesiredNumberScheduled++
-		sum.CurrentNumberScheduled += one(s.HasPod)
-		sum.NumberReady += one(s.HasPod && s.Ready)
-		sum.NumberAvailable += one(s.HasPod && s.Available)
-		sum.UpdatedNumberScheduled += one(s.HasPod && s.Updated)
+		sum.CurrentNumberScheduled += oneIf(s.HasPod)
+		sum.NumberReady += oneIf(s.HasPod && s.Ready)
+		sum.NumberAvailable += oneIf(s.HasPod && s.Available)
+		sum.UpdatedNumberScheduled += oneIf(s.HasPod && s.Updated)
 	}
 	sum.NumberUnavailable = sum.DesiredNumberScheduled - sum.NumberAvailable
-	at := rest.Course.position(ds, statuses, rest.Done > 0)
-	wave := rest.Course.describe(at)
+	at := rest.Course.currentPosition(ds, statuses, rest.Done > 0)
+	wave := rest.Course.describePosition(at)
 	sum.Conditions = []appsv1.DaemonSetCondition{
-		since(ds, statuses, rest, available(ds, sum, statuses)),
-		since(ds, statuses, rest, progressing(ds, sum, statuses, wave)),
-		since(ds, statuses, rest, blocked(ds, sum, statuses, at.State, wave)),
+		withTransitionTime(ds, statuses, rest, availableCondition(ds, sum, statuses)),
+		withTransitionTime(ds, statuses, rest, progressingCondition(ds, sum, statuses, wave)),
+		withTransitionTime(ds, statuses, rest, blockedCondition(ds, sum, statuses, at.State, wave)),
 	}
-	sum.Conditions = append(sum.Conditions, unstable(ds, statuses, rest)...)
+	sum.Conditions = append(sum.Conditions, unstableCondition(ds, statuses, rest)...)
 	return sum, at
 }
 
-// asOfNow returns the statuses as correct leaves them.
-func asOfNow(ds *appsv1.DaemonSet, statuses []Status, current string) []Status {
+// normalizedCopy returns the statuses as correct leaves them.
+func normalizedCopy(ds *appsv1.DaemonSet, statuses []Status, current string) []Status {
 	statuses = slices.Clone(statuses)
-	correct(ds, statuses, current)
+	normalizeStatuses(ds, statuses, current)
 	return statuses
 }
 
-// correct corrects statuses that are out of date. The pod of a silent host counts as not ready, although it may still run. A status
+// normalizeStatuses corrects statuses that are out of date. The pod of a silent host counts as not ready, although it may still run. A status
 // for another generation has no valid Updated: it is set if the pod's revision is the one that other hosts now report as current.
-func correct(ds *appsv1.DaemonSet, statuses []Status, current string) {
+func normalizeStatuses(ds *appsv1.DaemonSet, statuses []Status, current string) {
 	for i := range statuses {
 		if s := &statuses[i]; s.Generation == ds.Generation && s.HasPod && s.Updated {
 			current = max(current, s.Revision) // all report the same, or one of them is wrong; max makes the result independent of their order
@@ -138,33 +138,33 @@ func observedGeneration(ds *appsv1.DaemonSet, statuses []Status, rest Rest) int6
 	return observed
 }
 
-func one(yes bool) int32 {
+func oneIf(yes bool) int32 {
 	if yes {
 		return 1
 	}
 	return 0
 }
 
-func available(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status) appsv1.DaemonSetCondition {
+func availableCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status) appsv1.DaemonSetCondition {
 	c := appsv1.DaemonSetCondition{Type: ConditionAvailable, Status: corev1.ConditionTrue, Reason: "AllPodsAvailable"}
 	c.Message = fmt.Sprintf("%d of %d pods are available", sum.NumberAvailable, sum.DesiredNumberScheduled)
 	if sum.NumberUnavailable > 0 {
 		c.Status, c.Reason = corev1.ConditionFalse, "PodsUnavailable"
 		missing := func(s *Status) bool { return s.Placed && !s.Available }
-		c.Message += hosts(statuses, missing, func(s *Status) string { return cmp.Or(s.Silent, s.Explain(ds.Name)) })
+		c.Message += describeHosts(statuses, missing, func(s *Status) string { return cmp.Or(s.Silent, s.Explain(ds.Name)) })
 	}
 	return c
 }
 
-func progressing(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, wave string) appsv1.DaemonSetCondition {
+func progressingCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, wave string) appsv1.DaemonSetCondition {
 	c := appsv1.DaemonSetCondition{Type: ConditionProgressing, Status: corev1.ConditionTrue}
 	c.Message = fmt.Sprintf("%d of %d pods are updated", sum.UpdatedNumberScheduled, sum.DesiredNumberScheduled)
-	complete := complete(ds, sum)
-	named := func(s *Status) bool { return behind(ds, s) || (s.Placed && !s.Updated) }
+	complete := isComplete(ds, sum)
+	named := func(s *Status) bool { return isBehind(ds, s) || (s.Placed && !s.Updated) }
 	switch {
-	case contains(statuses, func(s *Status) bool { return stuck(ds, s) }):
+	case anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) }):
 		c.Status, c.Reason = corev1.ConditionFalse, "ProgressDeadlineExceeded"
-		named = func(s *Status) bool { return stuck(ds, s) }
+		named = func(s *Status) bool { return isStuck(ds, s) }
 	case complete && sum.NumberUnavailable == 0:
 		c.Reason = "RolloutComplete"
 	case complete:
@@ -172,96 +172,96 @@ func progressing(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []St
 		c.Message += fmt.Sprintf(", %d of them available", sum.NumberAvailable)
 	case Paused(ds):
 		c.Status, c.Reason = corev1.ConditionUnknown, "RolloutPaused"
-	case onDelete(ds):
+	case isOnDelete(ds):
 		c.Reason = "WaitingForDelete"
 	default:
 		c.Reason = "RolloutInProgress"
-		c.Message += following("; ", wave)
+		c.Message += withPrefix("; ", wave)
 	}
-	c.Message += hosts(statuses, named, func(s *Status) string {
+	c.Message += describeHosts(statuses, named, func(s *Status) string {
 		switch {
 		case s.Silent != "":
 			return s.Silent
-		case behind(ds, s):
-			return notTold
+		case isBehind(ds, s):
+			return behindMessage
 		}
 		return s.Explain(ds.Name)
 	})
 	return c
 }
 
-func complete(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus) bool {
+func isComplete(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus) bool {
 	return sum.ObservedGeneration >= ds.Generation && sum.UpdatedNumberScheduled == sum.DesiredNumberScheduled
 }
 
-// stuck reports whether the host was not available in time in its turn. It no longer counts once a newer version exists that the host
+// isStuck reports whether the host was not available in time in its turn. It no longer counts once a newer version exists that the host
 // has not acted on.
-func stuck(ds *appsv1.DaemonSet, s *Status) bool { return s.Stuck && !behind(ds, s) }
+func isStuck(ds *appsv1.DaemonSet, s *Status) bool { return s.Stuck && !isBehind(ds, s) }
 
-// isEarly reports whether a host abstains because its wave is not open. One that cannot make its next pod says that instead.
-func (s *Status) isEarly() bool {
+// isHeldByWave reports whether a host abstains because its wave is not open. One that cannot make its next pod says that instead.
+func (s *Status) isHeldByWave() bool {
 	return s.Code == CodeWave || s.Aside && s.Code != CodeAside && s.Code != CodeNone
 }
 
 // cannotUpdate reports whether a host keeps its older pod because it cannot make the next one.
-func (s *Status) cannotUpdate() bool { return s.Aside && s.Placed && !s.Updated && !s.isEarly() }
+func (s *Status) cannotUpdate() bool { return s.Aside && s.Placed && !s.Updated && !s.isHeldByWave() }
 
 // onlyConfig reports whether only ConfigMaps and Secrets have changed for the hosts that match. An earlier template does not restore
 // these.
 func onlyConfig(words []Status, match func(*Status) bool) bool {
-	return !contains(words, func(s *Status) bool { return match(s) && !s.OnlyConfig })
+	return !anyStatus(words, func(s *Status) bool { return match(s) && !s.OnlyConfig })
 }
 
-// untold reports whether a host is heard but has not acted on the present version in time.
-func untold(s *Status) bool { return s.Late && s.Unheard }
+// isLate reports whether a host is heard but has not acted on the present version in time.
+func isLate(s *Status) bool { return s.Late && s.Unheard }
 
 // lostHosts returns a function that reports whether a host is silent and the update waits for it: the update may be the cause of the
 // failure, or other hosts report that they wait for this one. It goes on without a host that was lost before its wave. If no pod
 // is left to replace, nothing waits: a host that has shut down has no pod, so the counts alone look like those of an update.
 func lostHosts(ds *appsv1.DaemonSet, words []Status) func(*Status) bool {
-	waitedFor := inTheWay(ds, words, CodeFailed)
-	pending := contains(words, func(s *Status) bool { return s.Updating || s.Placed && s.HasPod && !s.Updated })
+	waitedFor := awaitedHosts(ds, words, CodeFailed)
+	pending := anyStatus(words, func(s *Status) bool { return s.Updating || s.Placed && s.HasPod && !s.Updated })
 	return func(s *Status) bool {
-		return pending && s.Silent != "" && (s.Updating || s.Placed && !behind(ds, s) && !s.isEarly() || waitedFor(s))
+		return pending && s.Silent != "" && (s.Updating || s.Placed && !isBehind(ds, s) && !s.isHeldByWave() || waitedFor(s))
 	}
 }
 
 // failingHosts returns a function that reports whether a host has had no available pod for a while and other hosts report that they
 // wait for it.
 func failingHosts(ds *appsv1.DaemonSet, words []Status) func(*Status) bool {
-	waitedFor := inTheWay(ds, words, CodeUnavailable)
+	waitedFor := awaitedHosts(ds, words, CodeUnavailable)
 	return func(s *Status) bool { return s.Late && !s.Unheard && waitedFor(s) }
 }
 
-// inTheWay returns a function that reports whether other hosts wait for a host, for the given reason. Each of them names only the
+// awaitedHosts returns a function that reports whether other hosts wait for a host, for the given reason. Each of them names only the
 // first host that it waits for.
-func inTheWay(ds *appsv1.DaemonSet, words []Status, code Code) func(*Status) bool {
+func awaitedHosts(ds *appsv1.DaemonSet, words []Status, code Code) func(*Status) bool {
 	named := map[string]bool{}
 	for i := range words {
-		if s := &words[i]; s.Code == code && s.Placed && s.Silent == "" && !behind(ds, s) {
-			first, _, _ := strings.Cut(s.Detail, manyMore)
+		if s := &words[i]; s.Code == code && s.Placed && s.Silent == "" && !isBehind(ds, s) {
+			first, _, _ := strings.Cut(s.Detail, moreHostsSeparator)
 			named[first] = true
 		}
 	}
 	return func(s *Status) bool {
-		return len(named) > 0 && (named[brief(s.Node, maxDetail)] || named[brief(s.Node, maxFirst)])
+		return len(named) > 0 && (named[shortenText(s.Node, maxDetail)] || named[shortenText(s.Node, maxFirstHostName)])
 	}
 }
 
-// blocked returns ConditionBlocked, with the hosts that a user has to look at if an update does not continue. state is that of the present
+// blockedCondition returns ConditionBlocked, with the hosts that a user has to look at if an update does not continue. state is that of the present
 // wave, wave its text.
-func blocked(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, state, wave string) appsv1.DaemonSetCondition {
+func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, state, wave string) appsv1.DaemonSetCondition {
 	c := appsv1.DaemonSetCondition{Type: ConditionBlocked, Status: corev1.ConditionFalse, Reason: "NotBlocked", Message: "nothing is in the way"}
 	explain := func(s *Status) string {
-		if untold(s) {
-			return notTold
+		if isLate(s) {
+			return behindMessage
 		}
 		return cmp.Or(s.Silent, s.Explain(ds.Name))
 	}
 	isWave := func(is string) func(*Status) bool {
 		return func(*Status) bool { return state == is && !Paused(ds) }
 	}
-	isStuck := func(s *Status) bool { return stuck(ds, s) }
+	isStuck := func(s *Status) bool { return isStuck(ds, s) }
 	halted := "halted: not available within the progress deadline; apply a version that works, or kubectl rollout undo"
 	if onlyConfig(statuses, isStuck) {
 		halted = "halted: not available within the progress deadline since ConfigMaps or Secrets have changed; apply some that work"
@@ -273,16 +273,16 @@ func blocked(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status
 		{BlockedByStuckHost, halted, isStuck},
 		{BlockedByLostHost, "waiting for hosts that are lost; kubectl delete node gives one up", lostHosts(ds, statuses)},
 		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses)},
-		{BlockedByLateHost, "waiting for hosts that are heard and have not taken up the change; their logs say why", untold},
-		{BlockedByWave, wave + "; " + promotion(ds) + " lets the update go on", isWave(WaveHeld)},
+		{BlockedByLateHost, "waiting for hosts that are heard and have not taken up the change; their logs say why", isLate},
+		{BlockedByWave, wave + "; " + promoteCommand(ds) + " lets the update go on", isWave(WaveHeld)},
 		{BlockedByAsideHosts, "hosts cannot make the next pod and keep the one they have", (*Status).cannotUpdate},
 		{BlockedByStuckWave, wave, isWave(WaveStuck)},
 		{BlockedByPause, "the update is paused; picket rollout resume goes on", func(s *Status) bool { return Paused(ds) && s.Placed && !s.Updated }},
 	} {
-		if contains(statuses, cause.match) && (!complete(ds, sum) || cause.reason == BlockedByStuckHost) {
+		if anyStatus(statuses, cause.match) && (!isComplete(ds, sum) || cause.reason == BlockedByStuckHost) {
 			c.Status, c.Reason, c.Message = corev1.ConditionTrue, cause.reason, cause.message
 			if cause.reason != BlockedByWave && cause.reason != BlockedByStuckWave {
-				c.Message += hosts(statuses, cause.match, explain)
+				c.Message += describeHosts(statuses, cause.match, explain)
 			}
 			break
 		}
@@ -290,15 +290,15 @@ func blocked(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status
 	return c
 }
 
-// notTold is the text for a host that is behind. It names no generation, because the change may be outside the spec and then has none
+// behindMessage is the text for a host that is behind. It names no generation, because the change may be outside the spec and then has none
 // that users know.
-const notTold = "it has not told of the latest change yet"
+const behindMessage = "it has not told of the latest change yet"
 
-// behind reports whether the host, as far as is known, has not acted on the present generation.
-func behind(ds *appsv1.DaemonSet, s *Status) bool { return s.Unheard || s.Generation < ds.Generation }
+// isBehind reports whether the host, as far as is known, has not acted on the present generation.
+func isBehind(ds *appsv1.DaemonSet, s *Status) bool { return s.Unheard || s.Generation < ds.Generation }
 
-// contains reports whether a status matches.
-func contains(statuses []Status, match func(*Status) bool) bool {
+// anyStatus reports whether a status matches.
+func anyStatus(statuses []Status, match func(*Status) bool) bool {
 	for i := range statuses {
 		if match(&statuses[i]) {
 			return true
@@ -307,8 +307,8 @@ func contains(statuses []Status, match func(*Status) bool) bool {
 	return false
 }
 
-// hosts returns a text with the hosts that match and the reason of each: the first few by name, and the number of the others.
-func hosts(statuses []Status, match func(*Status) bool, why func(*Status) string) string {
+// describeHosts returns a text with the hosts that match and the reason of each: the first few by name, and the number of the others.
+func describeHosts(statuses []Status, match func(*Status) bool, why func(*Status) string) string {
 	var first []*Status
 	matching := 0
 	for i := range statuses {
@@ -328,7 +328,7 @@ func hosts(statuses []Status, match func(*Status) bool, why func(*Status) string
 	}
 	var named []string
 	for _, s := range first {
-		named = append(named, s.Node+": "+brief(why(s), maxReason))
+		named = append(named, s.Node+": "+shortenText(why(s), maxReason))
 	}
 	if more := matching - len(named); more > 0 {
 		named = append(named, fmt.Sprintf("and %d more", more))
@@ -336,10 +336,10 @@ func hosts(statuses []Status, match func(*Status) bool, why func(*Status) string
 	return " (" + strings.Join(named, "; ") + ")"
 }
 
-// since sets a condition's transition time. If the condition does not change, it keeps its time. Otherwise it is the latest time in
+// withTransitionTime sets a condition's transition time. If the condition does not change, it keeps its time. Otherwise it is the latest time in
 // the hosts' statuses, but never before the last transition. No clock is read, so all hosts with the same statuses show the same
 // time.
-func since(ds *appsv1.DaemonSet, statuses []Status, rest Rest, c appsv1.DaemonSetCondition) appsv1.DaemonSetCondition {
+func withTransitionTime(ds *appsv1.DaemonSet, statuses []Status, rest Rest, c appsv1.DaemonSetCondition) appsv1.DaemonSetCondition {
 	var before appsv1.DaemonSetCondition
 	for _, old := range ds.Status.Conditions {
 		if old.Type == c.Type {

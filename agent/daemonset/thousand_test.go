@@ -43,7 +43,7 @@ type largeHost struct {
 	stage   stage
 	known   []stage // by host
 	memory  Memory
-	said    Said
+	said    AckedViews
 	pending []news // to pass on in the tree
 	queued  bool
 	young   []news // to hand on directly
@@ -104,7 +104,7 @@ func newLargeFleet(n, budget int) *largeFleet {
 	f.old = Common{Generation: 1, Hash: [32]byte{1}, Roster: roster}
 	f.view = Common{Generation: 2, Hash: [32]byte{2}, Roster: roster}
 	f.digest = f.view.Digest()
-	said := Said{Entry: 1, Version: f.old.Version(), Views: []Digest{f.old.Digest()}}
+	said := AckedViews{Entry: 1, Version: f.old.Version(), Views: []Digest{f.old.Digest()}}
 	for range n {
 		f.hosts = append(f.hosts, &largeHost{known: make([]stage, n), said: said})
 	}
@@ -181,7 +181,7 @@ func (f *largeFleet) next(i int) []int {
 		if j != i && known < stageUpdating {
 			found = append(found, j)
 		}
-		if len(found) == min(2*f.budget, maxTold) {
+		if len(found) == min(2*f.budget, maxDirectRecipients) {
 			break
 		}
 	}
@@ -232,7 +232,7 @@ func (f *largeFleet) hear(i int, words []news) {
 func (f *largeFleet) ask(i int) {
 	h := f.hosts[i]
 	f.asked++
-	r := f.turn(i).Rule(Own{Placed: true, Wants: true, Old: true}, h.memory, h.said)
+	r := f.turn(i).Rule(SelfState{Placed: true, Wants: true, Old: true}, h.memory, h.said)
 	h.said = r.Said
 	if !r.Start {
 		h.waits = map[int]bool{}
@@ -326,7 +326,7 @@ func BenchmarkRule(b *testing.B) {
 			}
 			t := f.turn(n - 1)
 			for b.Loop() {
-				t.Rule(Own{Placed: true, Wants: true, Old: true}, Memory{}, f.hosts[n-1].said)
+				t.Rule(SelfState{Placed: true, Wants: true, Old: true}, Memory{}, f.hosts[n-1].said)
 			}
 		})
 	}

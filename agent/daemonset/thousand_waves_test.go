@@ -36,7 +36,7 @@ func (f *wavedFleet) enter(i int, stage uint) {
 	}
 	f.at[i], f.agreed[i] = stage+1, 0
 	for _, word := range f.told[i] {
-		f.agreed[i] += int(one(word%wavedDone == f.at[i]))
+		f.agreed[i] += int(oneIf(word%wavedDone == f.at[i]))
 	}
 	for _, j := range f.around(i) {
 		f.send(j, sizeWord, func() { f.enter(j, stage) })
@@ -60,7 +60,7 @@ func (f *wavedFleet) spread(i, about int, word uint) {
 		return
 	}
 	f.told[i][about] = word
-	f.agreed[i] += int(one(word%wavedDone == f.at[i])) - int(one(before%wavedDone == f.at[i]))
+	f.agreed[i] += int(oneIf(word%wavedDone == f.at[i])) - int(oneIf(before%wavedDone == f.at[i]))
 	f.fresh[i] = append(f.fresh[i], about)
 	if len(f.fresh[i]) > 1 {
 		return

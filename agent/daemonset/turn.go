@@ -30,11 +30,11 @@ type Peer struct {
 	Failed, Quiet bool
 }
 
-// acknowledges reports whether its last status acknowledges the view.
-func (p Peer) acknowledges(view Digest) bool { return p.Told && p.View == view && view != Digest{} }
+// hasAcked reports whether its last status acknowledges the view.
+func (p Peer) hasAcked(view Digest) bool { return p.Told && p.View == view && view != Digest{} }
 
-// away reports whether the host will not start its update under the view that it acknowledged.
-func (p Peer) away() bool { return !p.Placed || p.Aside }
+// isAbstaining reports whether the host will not start its update under the view that it acknowledged.
+func (p Peer) isAbstaining() bool { return !p.Placed || p.Aside }
 
 // Blocker is a host that another one waits for, and why.
 type Blocker struct {
@@ -42,8 +42,8 @@ type Blocker struct {
 	Why  Code
 }
 
-// Own is this host's own state.
-type Own struct {
+// SelfState is this host's own state.
+type SelfState struct {
 	Placed, Aside bool // see Peer
 	// Wants: its pod is available and of an older revision, and only the other hosts can keep it from being replaced.
 	Wants bool
@@ -54,9 +54,9 @@ type Own struct {
 	Unsure bool
 }
 
-// Found is the state when the agent starts: the version, and its host's entry in the roster. Before the restart, the agent may have
+// StartupState is the state when the agent starts: the version, and its host's entry in the roster. Before the restart, the agent may have
 // sent a status for them.
-type Found struct {
+type StartupState struct {
 	Version Version
 	Entry   uint64
 }
@@ -91,21 +91,21 @@ type Memory struct {
 // afterTurn returns the part of the memory that outlasts a turn.
 func (m Memory) afterTurn() Memory { return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation} }
 
-// Said has the views that a host has acknowledged with its present entry, for clause 7. It is kept in memory while the agent runs.
-type Said struct {
+// AckedViews has the views that a host has acknowledged with its present entry, for clause 7. It is kept in memory while the agent runs.
+type AckedViews struct {
 	Entry   uint64
 	Version Version
 	Views   []Digest // the latest is the last
 }
 
-// maxSaid limits Said.Views. A peer whose status has an older view counts as one that does not know this host, until it acknowledges
+// maxAckedViews limits Said.Views. A peer whose status has an older view counts as one that does not know this host, until it acknowledges
 // a newer one.
-const maxSaid = 64
+const maxAckedViews = 64
 
-// maxSaidIn returns the limit for a view: an update in waves has two for each wave.
-func maxSaidIn(s Stage) int { return maxSaid + 2*int(s.Waves) }
+// ackedViewsLimit returns the limit for a view: an update in waves has two for each wave.
+func ackedViewsLimit(s Stage) int { return maxAckedViews + 2*int(s.Waves) }
 
-func (s Said) last() Digest {
+func (s AckedViews) lastView() Digest {
 	if len(s.Views) == 0 {
 		return Digest{}
 	}
@@ -129,7 +129,7 @@ type Turn struct {
 // Ruling is the result of the rule.
 type Ruling struct {
 	Memory Memory
-	Said   Said
+	Said   AckedViews
 	// Acknowledge is the view that the host's status has: lapsed, or zero, if it acknowledges none.
 	Acknowledge Digest
 	// Raise: the host must raise its entry before it may do anything else, so that all hosts agree about it again.
@@ -150,9 +150,9 @@ type Ruling struct {
 }
 
 // Rule decides what the host may do and which view it acknowledges. The caller must save Memory before it does anything else.
-func (t Turn) Rule(own Own, m Memory, said Said) Ruling {
-	r := Ruling{Memory: m, Said: t.present(said), Lost: t.lost(), Returned: t.returned(), Pending: t.pending(own)}
-	r.Acknowledge = r.Said.last().lapsed()
+func (t Turn) Rule(own SelfState, m Memory, said AckedViews) Ruling {
+	r := Ruling{Memory: m, Said: t.dropStaleAcks(said), Lost: t.lostHosts(), Returned: t.returnedHosts(), Pending: t.hasOldPods(own)}
+	r.Acknowledge = r.Said.lastView().markLapsed()
 	if t.View.Excluded(t.Self) && t.View.Roster[t.Self].Number > 0 {
 		r.Raise = true // clause 12, even if this host waits for others: all hosts may be excluded at once
 		return r
@@ -160,12 +160,12 @@ func (t Turn) Rule(own Own, m Memory, said Said) Ruling {
 	if len(r.Returned) > 0 { // clause 12
 		return r
 	}
-	r.acknowledge(t, own)
+	r.ackView(t, own)
 	if !own.Wants || own.Stuck || m.Updating || !own.Placed || own.Aside {
 		return r
 	}
 	may := false
-	may, r.Blockers, r.Stranger, r.Halted = t.may(r.Said)
+	may, r.Blockers, r.Stranger, r.Halted = t.canStart(r.Said)
 	switch {
 	case !may:
 	case r.Memory.Away == t.Digest, own.Unsure:
@@ -176,23 +176,23 @@ func (t Turn) Rule(own Own, m Memory, said Said) Ruling {
 	return r
 }
 
-// present drops the views that were acknowledged with an earlier entry.
-func (t Turn) present(said Said) Said {
+// dropStaleAcks drops the views that were acknowledged with an earlier entry.
+func (t Turn) dropStaleAcks(said AckedViews) AckedViews {
 	if entry := t.View.Roster[t.Self].Number; said.Entry != entry {
-		return Said{Entry: entry}
+		return AckedViews{Entry: entry}
 	}
 	return said
 }
 
-// acknowledge sets the view that the host acknowledges. While no pod is of an older revision, the host repeats the last view of this
+// ackView sets the view that the host acknowledges. While no pod is of an older revision, the host repeats the last view of this
 // version. So a change of the roster does not make all hosts send a status for all DaemonSets.
-func (r *Ruling) acknowledge(t Turn, own Own) {
+func (r *Ruling) ackView(t Turn, own SelfState) {
 	r.Acknowledge = t.Digest
-	if last := r.Said.last(); !r.Pending && r.Said.Version == t.View.Version() && last != (Digest{}) {
+	if last := r.Said.lastView(); !r.Pending && r.Said.Version == t.View.Version() && last != (Digest{}) {
 		r.Acknowledge = last
 	}
 	if !slices.Contains(r.Said.Views, r.Acknowledge) {
-		r.Said.Views = append(slices.Clip(r.Said.Views[max(0, len(r.Said.Views)-maxSaidIn(t.View.Stage)+1):]), r.Acknowledge)
+		r.Said.Views = append(slices.Clip(r.Said.Views[max(0, len(r.Said.Views)-ackedViewsLimit(t.View.Stage)+1):]), r.Acknowledge)
 	}
 	r.Said.Version = t.View.Version()
 	if !own.Placed || own.Aside {
@@ -200,8 +200,8 @@ func (r *Ruling) acknowledge(t Turn, own Own) {
 	}
 }
 
-// pending reports whether any pod is known to be of an older revision.
-func (t Turn) pending(own Own) bool {
+// hasOldPods reports whether any pod is known to be of an older revision.
+func (t Turn) hasOldPods(own SelfState) bool {
 	if own.Old {
 		return true
 	}
@@ -213,17 +213,17 @@ func (t Turn) pending(own Own) bool {
 	return false
 }
 
-// may reports whether the host may stop its available pod of an older revision now and, if not, which hosts it waits for. It
+// canStart reports whether the host may stop its available pod of an older revision now and, if not, which hosts it waits for. It
 // implements clauses 6 to 8.
-func (t Turn) may(said Said) (may bool, blockers []Blocker, stranger, halted string) {
+func (t Turn) canStart(said AckedViews) (may bool, blockers []Blocker, stranger, halted string) {
 	placed := 1
-	for _, node := range t.View.names() {
-		if node == t.Self || !t.View.counts(node) {
+	for _, node := range t.View.sortedNames() {
+		if node == t.Self || !t.View.isCounted(node) {
 			continue
 		}
 		p := t.Peers[node]
-		acknowledged := p.acknowledges(t.Digest)
-		if met := p.Told && slices.Contains(said.Views, p.View.known()); !met && stranger == "" {
+		acknowledged := p.hasAcked(t.Digest)
+		if met := p.Told && slices.Contains(said.Views, p.View.clearLapsed()); !met && stranger == "" {
 			stranger = node
 		}
 		if acknowledged && p.Stuck && halted == "" {
@@ -232,19 +232,19 @@ func (t Turn) may(said Said) (may bool, blockers []Blocker, stranger, halted str
 		if acknowledged && p.Placed {
 			placed++
 		}
-		if why := t.blocks(node, p); why != CodeNone {
+		if why := t.blockingCode(node, p); why != CodeNone {
 			blockers = append(blockers, Blocker{node, why})
 		}
 	}
-	may = t.View.counts(t.Self) && stranger == "" && halted == "" && len(blockers) < t.Budget(placed)
+	may = t.View.isCounted(t.Self) && stranger == "" && halted == "" && len(blockers) < t.Budget(placed)
 	return may, blockers, stranger, halted
 }
 
-// blocks returns why a host counts against the budget, by clauses 1 to 5.
-func (t Turn) blocks(node string, p Peer) Code {
-	acknowledged := p.acknowledges(t.Digest)
+// blockingCode returns why a host counts against the budget, by clauses 1 to 5.
+func (t Turn) blockingCode(node string, p Peer) Code {
+	acknowledged := p.hasAcked(t.Digest)
 	switch {
-	case acknowledged && p.away() && !p.Updating && (!p.Placed || p.Available):
+	case acknowledged && p.isAbstaining() && !p.Updating && (!p.Placed || p.Available):
 		return CodeNone // clause 5
 	case p.Failed:
 		return CodeFailed // clause 4, also if there is no status of it: a user can delete its Node
@@ -254,7 +254,7 @@ func (t Turn) blocks(node string, p Peer) Code {
 		return CodeQuiet // clause 4
 	case acknowledged && p.Aside && !p.Updating && t.Overdue != nil && t.Overdue(node):
 		return CodeNone // clause n: only its wave can repair its pod, and that wave may wait for this host
-	case !acknowledged && t.View.lifted(node):
+	case !acknowledged && t.View.isLifted(node):
 		return CodeReturned // clause 1
 	case !acknowledged:
 		return CodeUnacknowledged // clause 1
@@ -268,32 +268,32 @@ func (t Turn) blocks(node string, p Peer) Code {
 	return CodeNone
 }
 
-// lost returns the hosts that this version may continue without by clause 12: they have failed, but not in their turn, and never
+// lostHosts returns the hosts that this version may continue without by clause 12: they have failed, but not in their turn, and never
 // acknowledged the version.
-func (t Turn) lost() []string {
+func (t Turn) lostHosts() []string {
 	var lost []string
-	for _, node := range t.View.names() {
+	for _, node := range t.View.sortedNames() {
 		p := t.Peers[node]
-		if node != t.Self && t.View.counts(node) && p.Failed && (!t.tookUp(p) || t.isUntouched(p) && t.View.Stage.isAhead(p.Wave)) && !t.View.lifted(node) {
+		if node != t.Self && t.View.isCounted(node) && p.Failed && (!t.mayHaveApplied(p) || t.isUntouched(p) && t.View.Stage.isAhead(p.Wave)) && !t.View.isLifted(node) {
 			lost = append(lost, node)
 		}
 	}
 	return lost
 }
 
-// tookUp reports whether the version may be the cause of a host's failure: the host was in its turn, or had acknowledged the version.
-func (t Turn) tookUp(p Peer) bool {
-	return p.Updating || p.Told && p.Version.follows(t.View.Version())
+// mayHaveApplied reports whether the version may be the cause of a host's failure: the host was in its turn, or had acknowledged the version.
+func (t Turn) mayHaveApplied(p Peer) bool {
+	return p.Updating || p.Told && p.Version.isAtLeast(t.View.Version())
 }
 
-// returned returns the hosts that are excluded although they are heard or have acknowledged the version, for clause 12: the door that
+// returnedHosts returns the hosts that are excluded although they are heard or have acknowledged the version, for clause 12: the door that
 // excluded them did not know that. If no host knows this about an excluded host, the update continues; rollouts.md says what is not
 // promised then.
-func (t Turn) returned() []string {
+func (t Turn) returnedHosts() []string {
 	var returned []string
-	for _, node := range sorted(t.View.Exclusions) {
+	for _, node := range sortedKeys(t.View.Exclusions) {
 		p := t.Peers[node]
-		if node != t.Self && !t.View.Roster[node].Out && t.View.Excluded(node) && (!p.Failed || t.tookUp(p) && !t.isUntouched(p)) {
+		if node != t.Self && !t.View.Roster[node].Out && t.View.Excluded(node) && (!p.Failed || t.mayHaveApplied(p) && !t.isUntouched(p)) {
 			returned = append(returned, node)
 		}
 	}

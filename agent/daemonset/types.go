@@ -35,12 +35,12 @@ type View struct {
 	// Fallback is the result of the function Fallback.
 	Fallback string
 	// Others are the other hosts, by name. Peers is what Word.Peer returns for each; the caller keeps it, or leaves it out.
-	Others map[string]Word
+	Others map[string]PeerStatus
 	Peers  map[string]Peer
 }
 
-// Word is the last status that another host sent for the DaemonSet, and the state of that host.
-type Word struct {
+// PeerStatus is the last status that another host sent for the DaemonSet, and the state of that host.
+type PeerStatus struct {
 	Status Status
 	Told   bool // a status has arrived
 	// Failed: the host is not heard. Quiet: no status of it has arrived for longer than expected.
@@ -63,9 +63,9 @@ type Observed struct {
 	Failures Failures
 	// Memory and Said are as Decision returned them. Said is lost when the agent ends.
 	Memory Memory
-	Said   Said
+	Said   AckedViews
 	// Found is zero when the agent found no version.
-	Found Found
+	Found StartupState
 	// Warm are the pods that were created ahead of the host's turn, and the revisions whose images were pulled.
 	Warm []Warm
 	// Evictions has the timer of each NoExecute taint that is tolerated for a limited time, keyed by taint ("key=value:NoExecute").
@@ -171,7 +171,7 @@ type Decision struct {
 	Failures  Failures
 	Evictions map[string]Eviction
 	Memory    Memory
-	Said      Said
+	Said      AckedViews
 	// Raise: this host must raise its entry in the roster; it starts no update before.
 	Raise bool
 	// Blockers are the hosts that this one waits for in a rolling update.
@@ -198,7 +198,7 @@ type Placement struct {
 	ShouldContinue bool
 	Reason         string // "node selector disktype=ssd does not match", "taint dedicated=gpu:NoSchedule is not tolerated", ...
 
-	because because // the reason as data
+	cause cause // the reason as data
 }
 
 // Status is a host's status of one DaemonSet; Sum combines those of all hosts into the fleet's. Fields that Encode omits are marked.

@@ -35,7 +35,7 @@ func HostsByWave(ds *appsv1.DaemonSet, nodes []*corev1.Node) []WaveHosts {
 	}
 	for i := range all[:len(all)-1] {
 		if w := &all[i]; placed && len(w.Hosts) == 0 {
-			w.Doubt = Course{Waves: waves}.title(uint(i+1)) + " has no hosts: " + whyEmpty(ds, w.selects, nodes)
+			w.Doubt = WaveProgress{Waves: waves}.waveTitle(uint(i+1)) + " has no hosts: " + whyEmpty(ds, w.selects, nodes)
 			if i == 0 {
 				w.Doubt += "; a new revision waits there for picket rollout promote"
 			}

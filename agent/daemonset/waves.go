@@ -37,7 +37,7 @@ func (w Wave) isGate() bool { return w.Hold || w.Soak > 0 }
 
 // WavesOf returns the waves of a DaemonSet's updates, the last one included; nil if it asks for none.
 func WavesOf(ds *appsv1.DaemonSet) []Wave {
-	if ds.Annotations[AnnotationWaves] == "" || onDelete(ds) {
+	if ds.Annotations[AnnotationWaves] == "" || isOnDelete(ds) {
 		return nil
 	}
 	waves, err := ParseWaves(ds.Annotations[AnnotationWaves])

@@ -106,16 +106,16 @@ const (
 // NewWhy returns the Why of a DaemonSet with its history. words are the statuses of the fleet's hosts, in the order of their turns;
 // nodes are the hosts' Nodes by name.
 func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words []Status, nodes map[string]*corev1.Node) *Why {
-	return NewWhyInWaves(ds, history, words, nodes, Course{})
+	return NewWhyInWaves(ds, history, words, nodes, WaveProgress{})
 }
 
 // NewWhyInWaves is NewWhy for a DaemonSet that may have waves.
-func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words []Status, nodes map[string]*corev1.Node, course Course) *Why {
-	q := question{ds: ds, history: history, words: words, course: course}
-	why := &Why{ObjectMeta: metav1.ObjectMeta{Namespace: ds.Namespace, Name: ds.Name, UID: ds.UID, Generation: ds.Generation}, Rollout: q.rollout()}
+func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words []Status, nodes map[string]*corev1.Node, course WaveProgress) *Why {
+	q := whyBuilder{ds: ds, history: history, statuses: words, course: course}
+	why := &Why{ObjectMeta: metav1.ObjectMeta{Namespace: ds.Namespace, Name: ds.Name, UID: ds.UID, Generation: ds.Generation}, Rollout: q.describeRollout()}
 	why.Hosts = slices.Grow(why.Hosts, len(words))
 	for _, w := range words {
-		why.Hosts = append(why.Hosts, q.host(w, nodes[w.Node]))
+		why.Hosts = append(why.Hosts, q.describeHost(w, nodes[w.Node]))
 	}
 	if why.Rollout.State == RolloutNoHosts {
 		why.Rollout.Message, why.Rollout.Command = noHosts(why.Hosts)
@@ -124,16 +124,16 @@ func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, w
 	return why
 }
 
-// question has the arguments of one call of NewWhy.
-type question struct {
-	ds      *appsv1.DaemonSet
-	history []*appsv1.ControllerRevision
-	words   []Status
-	course  Course
+// whyBuilder has the arguments of one call of NewWhy.
+type whyBuilder struct {
+	ds       *appsv1.DaemonSet
+	history  []*appsv1.ControllerRevision
+	statuses []Status
+	course   WaveProgress
 }
 
-// current returns the revision that the pods should have; its hash is "" if there is none.
-func (q question) current() (hash string, number int64) {
+// currentRevision returns the revision that the pods should have; its hash is "" if there is none.
+func (q whyBuilder) currentRevision() (hash string, number int64) {
 	if len(q.history) == 0 {
 		return "", 0
 	}
@@ -141,8 +141,8 @@ func (q question) current() (hash string, number int64) {
 	return RevisionHash(last), last.Revision
 }
 
-// number returns a revision's number, 0 if it is not in the history.
-func (q question) number(hash string) int64 {
+// revisionNumber returns a revision's number, 0 if it is not in the history.
+func (q whyBuilder) revisionNumber(hash string) int64 {
 	for _, r := range q.history {
 		if RevisionHash(r) == hash {
 			return r.Revision
@@ -151,15 +151,15 @@ func (q question) number(hash string) int64 {
 	return 0
 }
 
-// host returns the description of one host.
-func (q question) host(w Status, node *corev1.Node) WhyHost {
+// describeHost returns the description of one host.
+func (q whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 	h := WhyHost{Host: w.Node, State: stateOf(w)}
-	h.Placed, h.Guess, h.By = q.placed(w, node)
+	h.Placed, h.Guess, h.By = q.hostPlacement(w, node)
 	if w.HasPod {
-		current, _ := q.current()
+		current, _ := q.currentRevision()
 		h.Pod, h.RevisionHash = PodName(q.ds.Name, w.PodUID), w.Revision
 		h.Current = w.Revision == current && (w.Updated || w.Unheard)
-		h.Revision = q.number(w.Revision)
+		h.Revision = q.revisionNumber(w.Revision)
 	}
 	since := w.Since
 	if w.Silent != "" {
@@ -168,17 +168,17 @@ func (q question) host(w Status, node *corev1.Node) WhyHost {
 	if !since.IsZero() {
 		h.Since = &metav1.Time{Time: since}
 	}
-	h.Reason, h.Message = q.said(w)
-	if w.isUnstable() && !w.Code.isTrouble() { // an error of a container says more
-		h.Reason, h.Message = ReasonUnstable, unstableText(h.Pod, failsRepeatedly, w.Restarts)+following("; ", h.Message)
+	h.Reason, h.Message = q.hostReason(w)
+	if w.isUnstable() && !w.Code.isError() { // an error of a container says more
+		h.Reason, h.Message = ReasonUnstable, unstableText(h.Pod, failsRepeatedly, w.Restarts)+withPrefix("; ", h.Message)
 		h.Since = nil // the status has only the time of the last change of readiness
 	}
 	return h
 }
 
-// placed returns whether the DaemonSet is placed on the host, whether that is a guess, and which label or taint decides. For a host
+// hostPlacement returns whether the DaemonSet is placed on the host, whether that is a guess, and which label or taint decides. For a host
 // that has sent no status yet it evaluates the Node, as the host itself will do.
-func (q question) placed(w Status, node *corev1.Node) (placed, guess bool, by string) {
+func (q whyBuilder) hostPlacement(w Status, node *corev1.Node) (placed, guess bool, by string) {
 	placed, guess = w.Placed, w.Unheard
 	var here Placement
 	if guess || !placed { // not for each host of a large fleet
@@ -250,16 +250,16 @@ func stateOf(w Status) string {
 
 // newPodFails reports whether the pod of the current revision has an error when it starts. A slow start is none.
 func (s Status) newPodFails() bool {
-	return s.HasPod && s.Updated && !s.Unheard && !s.Terminating && !s.Ready && (s.Code.isTrouble() || s.Restarts > 0)
+	return s.HasPod && s.Updated && !s.Unheard && !s.Terminating && !s.Ready && (s.Code.isError() || s.Restarts > 0)
 }
 
-// said returns why the host is not available or not up to date, and which hosts it waits for.
-func (q question) said(w Status) (reason, message string) {
+// hostReason returns why the host is not available or not up to date, and which hosts it waits for.
+func (q whyBuilder) hostReason(w Status) (reason, message string) {
 	switch {
 	case w.Silent != "":
 		return "", w.Silent
-	case behind(q.ds, &w):
-		return "", notTold
+	case isBehind(q.ds, &w):
+		return "", behindMessage
 	case !w.Placed && !w.HasPod:
 		return "", "" // By has the reason
 	case !w.Placed && !w.Terminating:

@@ -15,7 +15,7 @@ import (
 const whyUID = "6a1fd4c8-4cf2-5bd5-8a1c-0d8c1f0a7b9e"
 
 // webInTwoRevisions is a DaemonSet of generation 2, with the hashes of its revisions 1 and 2.
-func webInTwoRevisions(t *testing.T, change ...func(*appsv1.DaemonSet)) (q question, old, current string) {
+func webInTwoRevisions(t *testing.T, change ...func(*appsv1.DaemonSet)) (q whyBuilder, old, current string) {
 	t.Helper()
 	ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", Generation: 2}}
 	ds.Spec.Template.Labels = map[string]string{"app": "web"}
@@ -25,7 +25,7 @@ func webInTwoRevisions(t *testing.T, change ...func(*appsv1.DaemonSet)) (q quest
 		c(ds)
 	}
 	history = NextHistory(history, ds, nil)
-	return question{ds: ds, history: history}, RevisionHash(history[0]), RevisionHash(history[1])
+	return whyBuilder{ds: ds, history: history}, RevisionHash(history[0]), RevisionHash(history[1])
 }
 
 // whyWord is a host's word of generation 2, with an available pod.
@@ -113,8 +113,8 @@ func TestWhyInOneSentence(t *testing.T) {
 			changes = append(changes, tt.change)
 		}
 		q, _, _ := webInTwoRevisions(t, changes...)
-		q.ds.Status, q.words = Sum(q.ds, tt.words), tt.words
-		r := q.rollout()
+		q.ds.Status, q.statuses = Sum(q.ds, tt.words), tt.words
+		r := q.describeRollout()
 		if r.State != tt.state || r.Message != tt.message || r.Command != tt.command {
 			t.Errorf("%s:\n got %s %q %q\nwant %s %q %q", tt.name, r.State, r.Message, r.Command, tt.state, tt.message, tt.command)
 		}
@@ -178,7 +178,7 @@ func TestWhyOfAHost(t *testing.T) {
 			WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, State: "Available", Reason: "Before", Message: "waiting for b"},
 		},
 	} {
-		got := q.host(tt.word, &corev1.Node{})
+		got := q.describeHost(tt.word, &corev1.Node{})
 		if !strings.Contains(got.Message, tt.want.Message) || tt.want.Message == "" && got.Message != "" {
 			t.Errorf("%s: it says %q, want %q", tt.name, got.Message, tt.want.Message)
 		}
@@ -233,7 +233,7 @@ func TestWhyAHostIsChosen(t *testing.T) {
 		if tt.word != nil {
 			tt.word(&word)
 		}
-		h := q.host(word, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "a", Labels: tt.labels}, Spec: corev1.NodeSpec{Taints: tt.taints}})
+		h := q.describeHost(word, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "a", Labels: tt.labels}, Spec: corev1.NodeSpec{Taints: tt.taints}})
 		if h.Placed != tt.placed || h.Guess != tt.guess || h.By != tt.by {
 			t.Errorf("%s: placed %t (guess %t) by %q, want %t (%t) %q", tt.name, h.Placed, h.Guess, h.By, tt.placed, tt.guess, tt.by)
 		}

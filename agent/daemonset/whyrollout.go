@@ -11,14 +11,14 @@ import (
 // maxHostsNamed limits how many hosts one sentence names.
 const maxHostsNamed = 3
 
-// rollout describes the progress of the rollout in one sentence, with a command that lets a blocked one continue.
-func (q question) rollout() WhyRollout {
+// describeRollout describes the progress of the rollout in one sentence, with a command that lets a blocked one continue.
+func (q whyBuilder) describeRollout() WhyRollout {
 	s := q.ds.Status
 	r := WhyRollout{Desired: s.DesiredNumberScheduled, Updated: s.UpdatedNumberScheduled, Available: s.NumberAvailable}
-	r.RevisionHash, r.Revision = q.current()
+	r.RevisionHash, r.Revision = q.currentRevision()
 	counted := fmt.Sprintf("%d of %d pods are updated", r.Updated, r.Desired)
-	wave := q.course.describe(q.position())
-	why, command := q.obstacle(wave)
+	wave := q.course.describePosition(q.wavePosition())
+	why, command := q.describeBlocker(wave)
 	switch reason := reasonOf(s, ConditionProgressing); {
 	case reason == "RolloutComplete" && r.Desired == 0:
 		r.State = RolloutNoHosts // noHosts has the message
@@ -33,12 +33,12 @@ func (q question) rollout() WhyRollout {
 	case reason == "WaitingForDelete":
 		r.State, r.Message, r.Command = RolloutOnDelete, counted+"; the others are replaced when they are deleted (OnDelete)", q.deleteOldPod()
 	default:
-		r.State, r.Message = RolloutProgressing, counted+following("; ", wave)
+		r.State, r.Message = RolloutProgressing, counted+withPrefix("; ", wave)
 		if wave == "" {
-			r.Message += q.underway()
+			r.Message += q.describeProgress()
 		}
 	}
-	if unstable := q.hosts((*Status).isUnstable); len(unstable) > 0 {
+	if unstable := q.matchingHosts((*Status).isUnstable); len(unstable) > 0 {
 		r.Message += "; unstable on " + Named(unstable)
 	}
 	r.Message += q.rolledBack()
@@ -46,20 +46,20 @@ func (q question) rollout() WhyRollout {
 }
 
 // rolledBack returns a text if an automatic rollback made the current revision current.
-func (q question) rolledBack() string {
+func (q whyBuilder) rolledBack() string {
 	from, to, _ := strings.Cut(q.ds.Annotations[AnnotationRolledBack], ">")
-	if current, _ := q.current(); to == "" || to != current {
+	if current, _ := q.currentRevision(); to == "" || to != current {
 		return ""
 	}
-	return fmt.Sprintf("; it was rolled back from revision %d, which was not available in time", q.number(from))
+	return fmt.Sprintf("; it was rolled back from revision %d, which was not available in time", q.revisionNumber(from))
 }
 
 // notRolledBack returns why an automatic rollback does not happen although the DaemonSet asks for it.
-func (q question) notRolledBack() string {
+func (q whyBuilder) notRolledBack() string {
 	if !rollsBack(q.ds) {
 		return ""
 	}
-	if _, _, whyNot := Rollback(q.ds, q.history, q.words); whyNot != "" {
+	if _, _, whyNot := Rollback(q.ds, q.history, q.statuses); whyNot != "" {
 		return ", and it is not rolled back: " + whyNot
 	}
 	return ""
@@ -74,72 +74,72 @@ func reasonOf(s appsv1.DaemonSetStatus, condition appsv1.DaemonSetConditionType)
 	return ""
 }
 
-// obstacle returns what keeps the rollout from continuing, and a command that helps: undo for a revision that cannot run, deletion
+// describeBlocker returns what keeps the rollout from continuing, and a command that helps: undo for a revision that cannot run, deletion
 // for a host that was lost in its turn. why is "" if there is no obstacle or other hosts are still updating. wave says where an update in
 // waves is.
-func (q question) obstacle(wave string) (why, command string) {
+func (q whyBuilder) describeBlocker(wave string) (why, command string) {
 	switch reason := reasonOf(q.ds.Status, ConditionBlocked); {
 	case reason == BlockedByStuckHost:
-		isStuck := func(w *Status) bool { return stuck(q.ds, w) }
-		hint, command := q.undo(isStuck)
-		return Named(q.hosts(isStuck)) + " did not become available in time" + q.notRolledBack() + hint, command
-	case len(q.updating()) > 0:
+		isStuck := func(w *Status) bool { return isStuck(q.ds, w) }
+		hint, command := q.undoAdvice(isStuck)
+		return Named(q.matchingHosts(isStuck)) + " did not become available in time" + q.notRolledBack() + hint, command
+	case len(q.updatingHosts()) > 0:
 	case reason == BlockedByLostHost:
-		if lost := q.hosts(lostHosts(q.ds, q.words)); len(lost) > 0 { // otherwise the hosts' statuses are newer than the DaemonSet's
+		if lost := q.matchingHosts(lostHosts(q.ds, q.statuses)); len(lost) > 0 { // otherwise the hosts' statuses are newer than the DaemonSet's
 			return "waiting for lost hosts that may come back: " + Named(lost), "picket delete node " + lost[0] + "  # only when it is gone for good"
 		}
 	case reason == BlockedByFailingHost:
-		return "waiting for hosts whose pod is not available: " + Named(q.hosts(failingHosts(q.ds, q.words))), ""
+		return "waiting for hosts whose pod is not available: " + Named(q.matchingHosts(failingHosts(q.ds, q.statuses))), ""
 	case reason == BlockedByLateHost:
-		return "waiting for hosts that are heard and have not taken up the change: " + Named(q.hosts(untold)) + "; their logs say why", ""
+		return "waiting for hosts that are heard and have not taken up the change: " + Named(q.matchingHosts(isLate)) + "; their logs say why", ""
 	case reason == BlockedByAsideHosts:
 		isAside, hint := (*Status).cannotUpdate, ""
 		if q.ds.Status.UpdatedNumberScheduled == 0 { // otherwise the cause is the host, not the revision
-			hint, command = q.undo(isAside)
+			hint, command = q.undoAdvice(isAside)
 		}
-		return Named(q.hosts(isAside)) + " cannot make the next pod" + hint, command
+		return Named(q.matchingHosts(isAside)) + " cannot make the next pod" + hint, command
 	case reason == BlockedByWave:
-		return wave, promotion(q.ds)
+		return wave, promoteCommand(q.ds)
 	case reason == BlockedByStuckWave && q.course.TooOld == "" && wave != "":
-		return wave, promotion(q.ds) + "  # the other hosts then get it untried"
+		return wave, promoteCommand(q.ds) + "  # the other hosts then get it untried"
 	case reason == BlockedByStuckWave:
 		return wave, ""
 	}
 	return "", ""
 }
 
-// undo returns the command that restores the previous revision, or a hint if that would not help.
-func (q question) undo(cannot func(*Status) bool) (hint, command string) {
-	if onlyConfig(q.words, cannot) {
+// undoAdvice returns the command that restores the previous revision, or a hint if that would not help.
+func (q whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string) {
+	if onlyConfig(q.statuses, cannot) {
 		return "; what has changed are ConfigMaps or Secrets: apply some that work", ""
 	}
 	return "", q.command("undo")
 }
 
-// updating returns the hosts that are in their turn and heard.
-func (q question) updating() []string {
-	return q.hosts(func(w *Status) bool { return w.Updating && w.Silent == "" })
+// updatingHosts returns the hosts that are in their turn and heard.
+func (q whyBuilder) updatingHosts() []string {
+	return q.matchingHosts(func(w *Status) bool { return w.Updating && w.Silent == "" })
 }
 
-// underway returns a text with the hosts that are updating, or with those that the rollout waits for.
-func (q question) underway() string {
-	unheard := q.hosts(func(w *Status) bool { return behind(q.ds, w) && w.Silent == "" })
-	missing := q.hosts(func(w *Status) bool { return w.Placed && (!w.Available || w.Silent != "") })
-	switch updating := q.updating(); {
+// describeProgress returns a text with the hosts that are updating, or with those that the rollout waits for.
+func (q whyBuilder) describeProgress() string {
+	unheard := q.matchingHosts(func(w *Status) bool { return isBehind(q.ds, w) && w.Silent == "" })
+	missing := q.matchingHosts(func(w *Status) bool { return w.Placed && (!w.Available || w.Silent != "") })
+	switch updating := q.updatingHosts(); {
 	case len(updating) == 1:
 		return "; " + updating[0] + " is updating"
 	case len(updating) > 1:
 		return "; " + Named(updating) + " are updating"
 	case len(unheard) > 0:
-		return "; " + have(unheard) + " not told of the latest change yet"
+		return "; " + hostsHave(unheard) + " not told of the latest change yet"
 	case len(missing) > 0:
 		return fmt.Sprintf(", %d available; not available: %s", q.ds.Status.NumberAvailable, Named(missing))
 	}
 	return ""
 }
 
-// have returns "host-01 has" for one host, "... have" for several.
-func have(names []string) string {
+// hostsHave returns "host-01 has" for one host, "... have" for several.
+func hostsHave(names []string) string {
 	if len(names) == 1 {
 		return names[0] + " has"
 	}
@@ -147,8 +147,8 @@ func have(names []string) string {
 }
 
 // deleteOldPod returns the command that deletes the first old pod, which OnDelete waits for.
-func (q question) deleteOldPod() string {
-	for _, w := range q.words {
+func (q whyBuilder) deleteOldPod() string {
+	for _, w := range q.statuses {
 		if w.HasPod && !w.Updated && w.Silent == "" {
 			return "picket delete pod " + PodName(q.ds.Name, w.PodUID) + inNamespace(q.ds)
 		}
@@ -156,14 +156,14 @@ func (q question) deleteOldPod() string {
 	return ""
 }
 
-func (q question) command(verb string) string { return command(q.ds, verb) }
+func (q whyBuilder) command(verb string) string { return rolloutCommand(q.ds, verb) }
 
-func command(ds *appsv1.DaemonSet, verb string) string {
+func rolloutCommand(ds *appsv1.DaemonSet, verb string) string {
 	return "picket rollout " + verb + " ds/" + ds.Name + inNamespace(ds)
 }
 
-// promotion returns the command that ends the open wave.
-func promotion(ds *appsv1.DaemonSet) string { return command(ds, "promote") }
+// promoteCommand returns the command that ends the open wave.
+func promoteCommand(ds *appsv1.DaemonSet) string { return rolloutCommand(ds, "promote") }
 
 func inNamespace(ds *appsv1.DaemonSet) string {
 	if ds.Namespace == metav1.NamespaceDefault {
@@ -172,10 +172,10 @@ func inNamespace(ds *appsv1.DaemonSet) string {
 	return " -n " + ds.Namespace
 }
 
-func (q question) hosts(match func(*Status) bool) []string {
+func (q whyBuilder) matchingHosts(match func(*Status) bool) []string {
 	var names []string
-	for i := range q.words {
-		if w := &q.words[i]; match(w) {
+	for i := range q.statuses {
+		if w := &q.statuses[i]; match(w) {
 			names = append(names, w.Node)
 		}
 	}

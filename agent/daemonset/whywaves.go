@@ -28,17 +28,17 @@ type WhyWave struct {
 	Until *metav1.Time `json:"until,omitempty"`
 }
 
-// position returns where the update in waves is.
-func (q question) position() Position {
+// wavePosition returns where the update in waves is.
+func (q whyBuilder) wavePosition() Position {
 	if len(q.course.Waves) == 0 {
 		return Position{}
 	}
-	current, _ := q.current()
-	return q.course.position(q.ds, asOfNow(q.ds, q.words, current), false)
+	current, _ := q.currentRevision()
+	return q.course.currentPosition(q.ds, normalizedCopy(q.ds, q.statuses, current), false)
 }
 
 // addWaves adds the waves, and to each host its own.
-func (q question) addWaves(why *Why, nodes map[string]*corev1.Node) {
+func (q whyBuilder) addWaves(why *Why, nodes map[string]*corev1.Node) {
 	if len(q.course.Waves) == 0 {
 		return
 	}
@@ -52,11 +52,11 @@ func (q question) addWaves(why *Why, nodes map[string]*corev1.Node) {
 			h.Wave = int(q.waveOf(h, node))
 			w := &waves[h.Wave-1]
 			w.Hosts++
-			w.Updated += one(h.Current)
-			w.Available += one(h.Current && h.State == HostAvailable)
+			w.Updated += oneIf(h.Current)
+			w.Available += oneIf(h.Current && h.State == HostAvailable)
 		}
 	}
-	at := q.position()
+	at := q.wavePosition()
 	for i := range waves {
 		w, number := &waves[i], uint(i+1)
 		switch {
@@ -77,7 +77,7 @@ func (q question) addWaves(why *Why, nodes map[string]*corev1.Node) {
 }
 
 // waveOf returns the wave in which a host has its turn. One that was not updated in its own has it in the last one.
-func (q question) waveOf(h *WhyHost, node *corev1.Node) uint {
+func (q whyBuilder) waveOf(h *WhyHost, node *corev1.Node) uint {
 	wave := WaveOf(q.course.Waves, labels.Set(node.Labels))
 	if s := q.course.Stage; 2*wave-1 < s.Number && !h.Current && h.State != HostUpdating {
 		return uint(len(q.course.Waves))

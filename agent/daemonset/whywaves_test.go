@@ -24,7 +24,7 @@ func TestPromotionWarning(t *testing.T) {
 		"there are no waves":              {nil, host(0, HostNotReady, ""), ""},
 	} {
 		why := Why{Rollout: WhyRollout{Revision: 2}, Waves: c.waves, Hosts: []WhyHost{well, c.other}}
-		if got, want := why.PromotionWarning(), following("revision 2 may not work: ", c.want); got != want {
+		if got, want := why.PromotionWarning(), withPrefix("revision 2 may not work: ", c.want); got != want {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}

@@ -12,15 +12,15 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// saved is the content of status.json: the state that a restarted agent cannot get from containerd. It is written without fsync: if a
+// checkpoint is the content of status.json: the state that a restarted agent cannot get from containerd. It is written without fsync: if a
 // power failure leaves an old file or none, only restart counts and back-offs are lost. An older agent may not have written all
 // fields; the zero value of a field means what was the case before the field existed.
-type saved struct {
-	Format     int                       `json:"format,omitempty"` // savedFormat
-	UID        string                    `json:"uid"`
-	Status     corev1.PodStatus          `json:"status"`
-	Containers map[string]savedContainer `json:"containers"`
-	Images     []savedImage              `json:"images,omitempty"`
+type checkpoint struct {
+	Format     int                            `json:"format,omitempty"` // checkpointFormat
+	UID        string                         `json:"uid"`
+	Status     corev1.PodStatus               `json:"status"`
+	Containers map[string]containerCheckpoint `json:"containers"`
+	Images     []imageCheckpoint              `json:"images,omitempty"`
 	// Initialized: all init containers have completed or, as sidecars, started.
 	Initialized bool `json:"initialized,omitempty"`
 }
@@ -29,7 +29,7 @@ type saved struct {
 // knows, and would remove the container. A newer attempt than it knows it adopts with the id that containerd has.
 const hiddenAttempt = -1
 
-type savedContainer struct {
+type containerCheckpoint struct {
 	Attempt int `json:"attempt"`
 	// ID is the attempt's container id; "" stands for its shortID.
 	ID string `json:"id,omitempty"`
@@ -52,18 +52,18 @@ type savedContainer struct {
 	Stability   stability                        `json:"stability,omitzero"`
 }
 
-type savedImage struct {
+type imageCheckpoint struct {
 	Key   imageKey      `json:"key"`
 	Image runtime.Image `json:"image"`
 }
 
-// save returns the machine's state for status.json.
-func (m *machine) save(status corev1.PodStatus) saved {
-	s := saved{Format: savedFormat, UID: string(m.pod.UID), Status: withoutUnstable(status), Containers: map[string]savedContainer{}, Initialized: m.initialized}
+// toCheckpoint returns the machine's state for status.json.
+func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
+	s := checkpoint{Format: checkpointFormat, UID: string(m.pod.UID), Status: withoutUnstable(status), Containers: map[string]containerCheckpoint{}, Initialized: m.initialized}
 	for _, c := range m.containers {
-		k := savedContainer{
+		k := containerCheckpoint{
 			Attempt: c.attempt, Started: c.state == running || c.state == exited, Inputs: c.inputs,
-			PostStarted: c.postStart == done, Up: c.started, Passing: c.passing,
+			PostStarted: c.postStart == stepDone, Up: c.started, Passing: c.passing,
 			Terminated: c.terminated.DeepCopy(), Last: c.last.DeepCopy(), StartedAt: c.startedAt, ReadyAt: c.readyAt,
 			Backoff: c.backoff.Delay, NotBefore: c.notBefore, Stability: c.stability,
 		}
@@ -75,8 +75,8 @@ func (m *machine) save(status corev1.PodStatus) saved {
 		s.Containers[c.spec.Name] = k
 	}
 	for _, key := range m.allImages() {
-		if i := m.images[key]; i.state == done {
-			s.Images = append(s.Images, savedImage{key, i.Image})
+		if i := m.images[key]; i.state == stepDone {
+			s.Images = append(s.Images, imageCheckpoint{key, i.Image})
 		}
 	}
 	return s
@@ -84,9 +84,9 @@ func (m *machine) save(status corev1.PodStatus) saved {
 
 // restore sets a new machine to the state in which an earlier agent left the pod. s is nil if status.json is missing or unreadable:
 // then the state is derived from the containers alone.
-func (m *machine) restore(s *saved, adopted []runtime.ContainerStatus, now time.Time) {
+func (m *machine) restore(s *checkpoint, adopted []runtime.ContainerStatus, now time.Time) {
 	if s != nil {
-		m.restoreSaved(s, now)
+		m.restoreCheckpoint(s, now)
 	} else {
 		for _, a := range adopted {
 			if !a.CreatedAt.IsZero() && a.CreatedAt.Before(m.startTime) {
@@ -95,19 +95,19 @@ func (m *machine) restore(s *saved, adopted []runtime.ContainerStatus, now time.
 		}
 	}
 	for _, c := range m.containers {
-		m.adopt(c, s, adopted, now)
+		m.adoptContainer(c, s, adopted, now)
 	}
 	m.restoreInit(s, adopted)
 	for _, a := range adopted {
-		if m.byID(a.ID) == nil && m.remainOf(a.ID) == nil {
-			m.remains = append(m.remains, &remain{id: a.ID, container: a.Name, attempt: a.Attempt, alive: a.State.MayRun()})
+		if m.byID(a.ID) == nil && m.removalOf(a.ID) == nil {
+			m.removals = append(m.removals, &removal{id: a.ID, container: a.Name, attempt: a.Attempt, alive: a.State.MayRun()})
 		}
 	}
 }
 
 // restoreInit decides which init containers are done. If no task of the pod is left, as after a reboot, the results of the init
 // containers may be lost as well. Then they run again, as the kubelet's do in a new sandbox.
-func (m *machine) restoreInit(s *saved, adopted []runtime.ContainerStatus) {
+func (m *machine) restoreInit(s *checkpoint, adopted []runtime.ContainerStatus) {
 	if len(m.pod.Spec.InitContainers) == 0 {
 		return
 	}
@@ -123,12 +123,12 @@ func (m *machine) restoreInit(s *saved, adopted []runtime.ContainerStatus) {
 		ended := c.terminated != nil && c.terminated.ContainerID == statusID(c.id) && c.terminated.ExitCode == 0
 		c.complete = left && c.role == roleInit && c.state == exited && ended
 		c.crashLoop = c.crashLoop && !c.complete // an agent that found no task of it has saved a time for a restart
-		c.opened = left && c.role == roleSidecar && later
+		c.unblocked = left && c.role == roleSidecar && later
 		later = later || c.isInit() && (c.state != waiting || c.terminated != nil)
 	}
 }
 
-func (m *machine) restoreSaved(s *saved, now time.Time) {
+func (m *machine) restoreCheckpoint(s *checkpoint, now time.Time) {
 	for name, k := range s.Containers {
 		if k.Attempt == hiddenAttempt {
 			k.Attempt = k.LongAttempt
@@ -160,7 +160,7 @@ func (m *machine) restoreSaved(s *saved, now time.Time) {
 		}
 		c.attempt, c.id, c.inputs = k.Attempt, cmp.Or(k.ID, shortID(m.pod, c.spec.Name, k.Attempt)), k.Inputs
 		c.terminated, c.last, c.startedAt = k.Terminated, k.Last, k.StartedAt
-		c.backoff.Delay, c.notBefore, c.stability = k.Backoff, k.NotBefore, k.Stability.restored(now)
+		c.backoff.Delay, c.notBefore, c.stability = k.Backoff, k.NotBefore, k.Stability.clampTo(now)
 		if latest := now.Add(restartDelayMax); c.notBefore.After(latest) {
 			c.notBefore = latest // the clock was ahead then
 		}
@@ -168,8 +168,8 @@ func (m *machine) restoreSaved(s *saved, now time.Time) {
 	}
 }
 
-// newest returns the container's latest attempt below a number, nil when there is none.
-func newest(adopted []runtime.ContainerStatus, name string, below int) *runtime.ContainerStatus {
+// latestAttempt returns the container's latest attempt below a number, nil when there is none.
+func latestAttempt(adopted []runtime.ContainerStatus, name string, below int) *runtime.ContainerStatus {
 	var found *runtime.ContainerStatus
 	for i, a := range adopted {
 		if a.Name == name && a.Attempt < below && (found == nil || a.Attempt > found.Attempt) {
@@ -179,35 +179,35 @@ func newest(adopted []runtime.ContainerStatus, name string, below int) *runtime.
 	return found
 }
 
-// adopt derives the state of one container from what containerd has and from what was saved.
-func (m *machine) adopt(c *container, s *saved, adopted []runtime.ContainerStatus, now time.Time) {
-	a := newest(adopted, c.spec.Name, math.MaxInt)
-	known := savedContainer{Attempt: -1}
+// adoptContainer derives the state of one container from what containerd has and from what was saved.
+func (m *machine) adoptContainer(c *container, s *checkpoint, adopted []runtime.ContainerStatus, now time.Time) {
+	a := latestAttempt(adopted, c.spec.Name, math.MaxInt)
+	known := containerCheckpoint{Attempt: -1}
 	if s != nil {
 		if k, ok := s.Containers[c.spec.Name]; ok {
 			known = k
 		}
 	}
 	if a == nil || a.Attempt < known.Attempt { // at most an older attempt exists; it is over, and its number is not used again
-		m.adoptNothing(c, known, now)
+		m.adoptMissing(c, known, now)
 		return
 	}
-	if i := m.images[c.image]; i.state != done {
+	if i := m.images[c.image]; i.state != stepDone {
 		// The container was created from this image: the registry need not be asked again.
 		i.succeed()
 		i.Image = runtime.Image{Ref: a.ImageRef}
 	}
 	c.attempt, c.id = a.Attempt, a.ID
 	// In a pod that may run, a created process may have been released already: it is replaced only if it is known to be outdated.
-	c.ahead = m.stage != StageRun || a.State == runtime.ContainerCreated && !c.late && known.Attempt == a.Attempt && known.Inputs != ""
-	before := newest(adopted, c.spec.Name, a.Attempt)
+	c.createdAhead = m.stage != StageRun || a.State == runtime.ContainerCreated && !c.createsLate && known.Attempt == a.Attempt && known.Inputs != ""
+	before := latestAttempt(adopted, c.spec.Name, a.Attempt)
 	if before != nil && before.State == runtime.ContainerExited && (c.terminated == nil || c.terminated.ContainerID != statusID(a.ID)) {
-		m.remember(c, before, now)
+		m.restoreLastTermination(c, before, now)
 	}
 	ended := c.terminated != nil && c.terminated.ContainerID == statusID(a.ID)
 	if m.stage != StageRun && a.State != runtime.ContainerCreated && a.State != runtime.ContainerSilent {
 		c.state = waiting // its task is gone, and it was never started
-		m.abandon(c, true)
+		m.queueRemoval(c, true)
 		return
 	}
 	switch a.State {
@@ -222,12 +222,12 @@ func (m *machine) adopt(c *container, s *saved, adopted []runtime.ContainerStatu
 		if ended {
 			c.state = exited
 			if c.terminated.Message == "" { // the earlier agent may have stopped before it read the message
-				m.messages[c.id] = &message{container: c.spec, attempt: c.attempt, code: c.terminated.ExitCode}
+				m.messages[c.id] = &pendingMessage{container: c.spec, attempt: c.attempt, code: c.terminated.ExitCode}
 			}
 			return
 		}
 		m.adoptRunning(c, a, known, s != nil)
-		m.exited(c.id, exitOf(*a, now))
+		m.containerExited(c.id, exitOf(*a, now))
 	case runtime.ContainerUnknown:
 		m.adoptWithoutTask(c, a, known, s != nil, ended, now)
 		c.stability = stability{} // a reboot is not a failure of the container
@@ -237,7 +237,7 @@ func (m *machine) adopt(c *container, s *saved, adopted []runtime.ContainerStatu
 }
 
 // adoptSilent relies on what was saved until the container's shim answers.
-func (m *machine) adoptSilent(c *container, a *runtime.ContainerStatus, known savedContainer, readable, ended bool) {
+func (m *machine) adoptSilent(c *container, a *runtime.ContainerStatus, known containerCheckpoint, readable, ended bool) {
 	switch {
 	case ended:
 		c.state = exited
@@ -247,29 +247,29 @@ func (m *machine) adoptSilent(c *container, a *runtime.ContainerStatus, known sa
 	default:
 		m.adoptRunning(c, a, known, readable)
 	}
-	c.inspect = true
+	c.needsInspect = true
 }
 
 // neverRan reports whether an attempt had not been started when its pod was last saved.
-func neverRan(a *runtime.ContainerStatus, known savedContainer) bool {
+func neverRan(a *runtime.ContainerStatus, known containerCheckpoint) bool {
 	return known.Attempt < a.Attempt || !known.Started
 }
 
-// remember reads from the previous attempt's container, which still exists, how that attempt ended.
-func (m *machine) remember(c *container, before *runtime.ContainerStatus, now time.Time) {
+// restoreLastTermination reads from the previous attempt's container, which still exists, how that attempt ended.
+func (m *machine) restoreLastTermination(c *container, before *runtime.ContainerStatus, now time.Time) {
 	id := statusID(before.ID)
 	if c.terminated != nil && c.terminated.ContainerID == id || c.last != nil && c.last.ContainerID == id {
 		return
 	}
 	e := exitOf(*before, now)
 	c.terminated = &corev1.ContainerStateTerminated{
-		ExitCode: e.code, Reason: e.why(), StartedAt: metav1.NewTime(before.StartedAt), FinishedAt: metav1.NewTime(e.at), ContainerID: id,
+		ExitCode: e.code, Reason: e.terminatedReason(), StartedAt: metav1.NewTime(before.StartedAt), FinishedAt: metav1.NewTime(e.at), ContainerID: id,
 	}
 }
 
 // adoptRunning adopts a container whose process was started, with the results of its probes. Its postStart hook runs again unless it is
 // known to have run. If status.json is not readable, the hook counts as run and the container as started.
-func (m *machine) adoptRunning(c *container, a *runtime.ContainerStatus, known savedContainer, readable bool) {
+func (m *machine) adoptRunning(c *container, a *runtime.ContainerStatus, known containerCheckpoint, readable bool) {
 	started := a.StartedAt
 	if started.IsZero() {
 		started = c.startedAt
@@ -277,38 +277,38 @@ func (m *machine) adoptRunning(c *container, a *runtime.ContainerStatus, known s
 	if started.IsZero() {
 		started = a.CreatedAt
 	}
-	m.runs(c, started)
+	m.markRunning(c, started)
 	c.oom = a.OOMKilled
 	switch {
 	case !readable:
-		c.postStart, c.started = done, true
+		c.postStart, c.started = stepDone, true
 	case known.Attempt == c.attempt:
 		c.started, c.passing, c.readyAt = c.started || known.Up, known.Passing, known.ReadyAt
 		if known.PostStarted {
-			c.postStart = done
+			c.postStart = stepDone
 		}
 	}
 }
 
 // adoptWithoutTask adopts a container without a task: the host or the shim went down, or the agent ended before it had created the
 // task.
-func (m *machine) adoptWithoutTask(c *container, a *runtime.ContainerStatus, known savedContainer, readable, ended bool, now time.Time) {
+func (m *machine) adoptWithoutTask(c *container, a *runtime.ContainerStatus, known containerCheckpoint, readable, ended bool, now time.Time) {
 	if ended {
 		c.state, c.notBefore, c.crashLoop = exited, now, false
 		return
 	}
 	if readable && neverRan(a, known) {
 		c.state = waiting
-		m.abandon(c, true) // never ran: created again with the same number
+		m.queueRemoval(c, true) // never ran: created again with the same number
 		return
 	}
 	m.adoptRunning(c, a, known, readable)
-	m.exited(c.id, exit{code: 255, at: now, reason: "Unknown"})
+	m.containerExited(c.id, exit{code: 255, at: now, reason: "Unknown"})
 	c.notBefore, c.crashLoop = now, false
 }
 
-// adoptNothing handles a container whose saved attempt containerd does not know.
-func (m *machine) adoptNothing(c *container, known savedContainer, now time.Time) {
+// adoptMissing handles a container whose saved attempt containerd does not know.
+func (m *machine) adoptMissing(c *container, known containerCheckpoint, now time.Time) {
 	if !known.Started {
 		return // attempt known.Attempt never ran
 	}

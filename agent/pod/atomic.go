@@ -78,7 +78,7 @@ func sameContent(dir string, want payload) bool {
 		if !ok {
 			return errDiffers
 		}
-		if !holds(path, file.data) {
+		if !hasContent(path, file.data) {
 			return errDiffers
 		}
 		seen++
@@ -135,7 +135,7 @@ func swapData(dir, fresh string) error {
 // linkNames creates the links that users see, one for each first path component.
 func linkNames(dir string, want payload) error {
 	for name := range want {
-		top := topOf(name)
+		top := firstComponent(name)
 		link := filepath.Join(dir, top)
 		if _, err := os.Lstat(link); err == nil {
 			continue
@@ -147,7 +147,7 @@ func linkNames(dir string, want payload) error {
 	return nil
 }
 
-func topOf(name string) string {
+func firstComponent(name string) string {
 	top, _, _ := strings.Cut(name, string(filepath.Separator))
 	return top
 }
@@ -156,7 +156,7 @@ func topOf(name string) string {
 func removeStale(dir, current string, want payload) error {
 	keep := map[string]bool{dataLink: true, current: true}
 	for name := range want {
-		keep[topOf(name)] = true
+		keep[firstComponent(name)] = true
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {

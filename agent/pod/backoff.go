@@ -24,28 +24,28 @@ const (
 
 const (
 	restartDelayMin = 500 * time.Millisecond
-	// provenAfter is how long a container has to be ready until it is restarted immediately again.
-	provenAfter = 10 * time.Second
-	// failureShown is how long the status shows ErrImagePull and RunContainerError before it shows the reason of the back-off.
-	failureShown = 5 * time.Second
+	// backoffResetAfter is how long a container has to be ready until it is restarted immediately again.
+	backoffResetAfter = 10 * time.Second
+	// failureDisplayTime is how long the status shows ErrImagePull and RunContainerError before it shows the reason of the back-off.
+	failureDisplayTime = 5 * time.Second
 	// unavailableDelay limits the wait for EventConnected, in case it came before the failure did.
 	unavailableDelay = 5 * time.Second
-	// stuckDelay is the time between two SIGKILLs to a process that does not end.
-	stuckDelay = 10 * time.Second
+	// sigkillInterval is the time between two SIGKILLs to a process that does not end.
+	sigkillInterval = 10 * time.Second
 )
 
-// delays is an exponential back-off between two bounds.
-type delays struct{ min, max time.Duration }
+// backoffPolicy is an exponential back-off between two bounds.
+type backoffPolicy struct{ min, max time.Duration }
 
 var (
-	pullDelays   = delays{pullDelayMin, pullDelayMax}
-	createDelays = delays{createDelay, createDelay}
-	mountDelays  = delays{mountDelayMin, mountDelayMax}
-	podDelays    = delays{podDelayMin, podDelayMax}
+	pullDelays   = backoffPolicy{pullDelayMin, pullDelayMax}
+	createDelays = backoffPolicy{createDelay, createDelay}
+	mountDelays  = backoffPolicy{mountDelayMin, mountDelayMax}
+	podDelays    = backoffPolicy{podDelayMin, podDelayMax}
 )
 
-// after returns the wait after the nth failure in a row, counted from 1.
-func (d delays) after(failures int) time.Duration {
+// delayAfter returns the wait after the nth failure in a row, counted from 1.
+func (d backoffPolicy) delayAfter(failures int) time.Duration {
 	wait := d.min
 	for range failures - 1 {
 		if wait *= 2; wait >= d.max {
@@ -60,27 +60,27 @@ type retry struct {
 	failures int
 	at       time.Time // not before; zero: now
 	failedAt time.Time
-	// held: the effect failed only because containerd was away; EventConnected ends the wait.
-	held bool
+	// awaitsContainerd: the effect failed only because containerd was away; EventConnected ends the wait.
+	awaitsContainerd bool
 }
 
-// failed records a failure at now.
-func (r *retry) failed(now time.Time, d delays, err error) {
+// recordFailure records a failure at now.
+func (r *retry) recordFailure(now time.Time, d backoffPolicy, err error) {
 	if errors.Is(err, runtime.ErrUnavailable) {
-		r.held = true
+		r.awaitsContainerd = true
 		r.at = now.Add(unavailableDelay)
 		return
 	}
 	r.failures++
-	r.held = false
+	r.awaitsContainerd = false
 	r.failedAt = now
-	r.at = now.Add(d.after(r.failures))
+	r.at = now.Add(d.delayAfter(r.failures))
 }
 
-// release ends the wait if it is for containerd.
-func (r *retry) release() {
-	if r.held {
-		r.held, r.at = false, time.Time{}
+// resumeAfterReconnect ends the wait if it is for containerd.
+func (r *retry) resumeAfterReconnect() {
+	if r.awaitsContainerd {
+		r.awaitsContainerd, r.at = false, time.Time{}
 	}
 }
 
@@ -93,17 +93,17 @@ type restartBackoff struct {
 	Delay time.Duration
 }
 
-// attempt has the times of one that has ended. readyAt is when it became ready for the first time, zero if it never did.
-type attempt struct {
+// attemptTimes has the times of one that has ended. readyAt is when it became ready for the first time, zero if it never did.
+type attemptTimes struct {
 	id                             string
 	startedAt, readyAt, finishedAt time.Time
 }
 
-// exited returns when the next attempt may start. kubelet: at Kubernetes' own times, which are 10 s, 20 s and so on after the end of the
+// recordExit returns when the next attempt may start. kubelet: at Kubernetes' own times, which are 10 s, 20 s and so on after the end of the
 // one before. There an attempt that ran for 600 s resets the delay.
-func (b *restartBackoff) exited(a attempt, kubelet bool) time.Time {
+func (b *restartBackoff) recordExit(a attemptTimes, kubelet bool) time.Time {
 	ran := max(a.finishedAt.Sub(a.startedAt), 0) // the clock may have been set back
-	first, proven := restartDelayMin, !a.readyAt.IsZero() && a.finishedAt.Sub(a.readyAt) >= provenAfter
+	first, proven := restartDelayMin, !a.readyAt.IsZero() && a.finishedAt.Sub(a.readyAt) >= backoffResetAfter
 	if kubelet {
 		first, proven = kubeletDelayMin, ran >= kubeletReset
 	}
@@ -113,14 +113,14 @@ func (b *restartBackoff) exited(a attempt, kubelet bool) time.Time {
 	wait := b.Delay
 	b.Delay = min(max(2*wait, first), restartDelayMax)
 	if !kubelet {
-		wait = max(spread(wait, a.id)-ran, 0)
+		wait = max(jitterByID(wait, a.id)-ran, 0)
 	}
 	return a.finishedAt.Add(wait)
 }
 
-// spread shortens a delay by up to a quarter, by another part for each id. Daemons that fail on all hosts at the same time, because of
+// jitterByID shortens a delay by up to a quarter, by another part for each id. Daemons that fail on all hosts at the same time, because of
 // a server that they share, would otherwise all come back to it at the same time.
-func spread(delay time.Duration, id string) time.Duration {
+func jitterByID(delay time.Duration, id string) time.Duration {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(id))
 	return delay - delay/4*time.Duration(h.Sum32()%1000)/1000

@@ -12,7 +12,7 @@ import (
 // Pulls are tried again after 10 s, doubling to 300 s, however long it goes on.
 func TestPullDelays(t *testing.T) {
 	for failures, seconds := range map[int]time.Duration{1: 10, 2: 20, 3: 40, 4: 80, 5: 160, 6: 300, 7: 300, 1000: 300} {
-		if got := pullDelays.after(failures); got != seconds*time.Second {
+		if got := pullDelays.delayAfter(failures); got != seconds*time.Second {
 			t.Errorf("after %d failures: %s", failures, got)
 		}
 	}
@@ -36,11 +36,11 @@ func TestRestartDelays(t *testing.T) {
 	} {
 		b, at := restartBackoff{}, time.Unix(1e9, 0)
 		for i, want := range c.want {
-			a := attempt{id: fmt.Sprint(i), startedAt: at, finishedAt: at.Add(c.ran)}
+			a := attemptTimes{id: fmt.Sprint(i), startedAt: at, finishedAt: at.Add(c.ran)}
 			if c.ready > 0 {
 				a.readyAt = a.finishedAt.Add(-c.ready)
 			}
-			at = b.exited(a, false)
+			at = b.recordExit(a, false)
 			if got := at.Sub(a.finishedAt); got > want || got < want-(want+c.ran)/4 {
 				t.Errorf("%s: waits %s after attempt %d, want %s", c.name, got, i, want)
 			}
@@ -51,7 +51,7 @@ func TestRestartDelays(t *testing.T) {
 func TestRestartDelaysDifferBetweenHosts(t *testing.T) {
 	delays := map[time.Duration]bool{}
 	for host := range 100 {
-		delays[spread(time.Minute, fmt.Sprint("container-", host))] = true
+		delays[jitterByID(time.Minute, fmt.Sprint("container-", host))] = true
 	}
 	if len(delays) < 50 {
 		t.Errorf("100 hosts have %d delays", len(delays))
@@ -60,7 +60,7 @@ func TestRestartDelaysDifferBetweenHosts(t *testing.T) {
 
 func TestClockSetBackDuringAnAttempt(t *testing.T) {
 	b, now := restartBackoff{Delay: time.Second}, time.Unix(1e9, 0)
-	if wait := b.exited(attempt{startedAt: now.Add(time.Hour), readyAt: now.Add(time.Hour), finishedAt: now}, false).Sub(now); wait > time.Second {
+	if wait := b.recordExit(attemptTimes{startedAt: now.Add(time.Hour), readyAt: now.Add(time.Hour), finishedAt: now}, false).Sub(now); wait > time.Second {
 		t.Errorf("waits %s", wait)
 	}
 }
@@ -102,7 +102,7 @@ func TestBackOffSurvivesTheAgent(t *testing.T) {
 			t.Errorf("the next attempt began after %s", waited)
 		}
 
-		b.after(provenAfter - time.Second)
+		b.after(backoffResetAfter - time.Second)
 		b.restart(nil)
 		expect(t, "wait after 10 s, of which the agent saw 1", b.crash(7, time.Second), 0)
 	})

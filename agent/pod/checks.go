@@ -28,8 +28,8 @@ func NewChecks() *Checks {
 	return &Checks{exec: make(chan struct{}, 2*goruntime.NumCPU()), network: make(chan struct{}, networkChecks)}
 }
 
-// slot waits until the probe may run; ok is false if ctx ended first.
-func (c *Checks) slot(ctx context.Context, probe *corev1.Probe) (free func(), ok bool) {
+// acquireSlot waits until the probe may run; ok is false if ctx ended first.
+func (c *Checks) acquireSlot(ctx context.Context, probe *corev1.Probe) (free func(), ok bool) {
 	if c == nil {
 		return func() {}, true
 	}
@@ -45,51 +45,51 @@ func (c *Checks) slot(ctx context.Context, probe *corev1.Probe) (free func(), ok
 	}
 }
 
-// answer is the result of one check. The zero value is a pass.
-type answer struct {
+// checkResult is the result of one check. The zero value is a pass.
+type checkResult struct {
 	failed bool
 	warned bool // it passed, but with a warning
 	output string
 }
 
-func failing(format string, args ...any) answer {
-	return answer{failed: true, output: fmt.Sprintf(format, args...)}
+func checkFailure(format string, args ...any) checkResult {
+	return checkResult{failed: true, output: fmt.Sprintf(format, args...)}
 }
 
 var errNoIP = errors.New("the pod has no IP")
 
-// check runs one check as soon as Checks permits. An error means that the check could not be carried out, which is neither a pass nor
+// runCheck runs one check as soon as Checks permits. An error means that the check could not be carried out, which is neither a pass nor
 // a failure.
-func (p *prober) check(ctx context.Context, x probing) (a answer, err error) {
-	free, ok := p.cfg.Checks.slot(ctx, x.probe)
+func (p *prober) runCheck(ctx context.Context, x probeTask) (a checkResult, err error) {
+	free, ok := p.cfg.Checks.acquireSlot(ctx, x.probe)
 	if !ok {
-		return answer{}, ctx.Err()
+		return checkResult{}, ctx.Err()
 	}
 	defer free()
 	if x.probe.Exec == nil {
 		x.ip = p.cfg.reachableAt(x.ip)
 	}
 	for range checkTries {
-		if a, err = ask(ctx, p.cfg.Runtime, x); err == nil || ctx.Err() != nil {
+		if a, err = runHandler(ctx, p.cfg.Runtime, x); err == nil || ctx.Err() != nil {
 			break
 		}
 	}
 	return a, err
 }
 
-func ask(ctx context.Context, r Runtime, x probing) (answer, error) {
-	timeout := seconds(x.probe.TimeoutSeconds, 1)
+func runHandler(ctx context.Context, r Runtime, x probeTask) (checkResult, error) {
+	timeout := secondsOr(x.probe.TimeoutSeconds, 1)
 	switch h := x.probe.ProbeHandler; {
 	case h.Exec != nil:
-		return askCommand(ctx, r, x.id, expandStatic(h.Exec.Command, x.container.Env), timeout)
+		return checkExec(ctx, r, x.id, expandStatic(h.Exec.Command, x.container.Env), timeout)
 	case h.HTTPGet != nil:
-		return askHTTP(ctx, h.HTTPGet, x.container, x.ip, timeout)
+		return checkHTTP(ctx, h.HTTPGet, x.container, x.ip, timeout)
 	case h.TCPSocket != nil:
-		return askTCP(ctx, h.TCPSocket, x.container, x.ip, timeout)
+		return checkTCP(ctx, h.TCPSocket, x.container, x.ip, timeout)
 	case h.GRPC != nil:
-		return askGRPC(ctx, h.GRPC, x.ip, timeout)
+		return checkGRPC(ctx, h.GRPC, x.ip, timeout)
 	}
-	return answer{}, errors.New("the probe has no handler")
+	return checkResult{}, errors.New("the probe has no handler")
 }
 
 // limitedOutput keeps the first maxOutput bytes that several goroutines write. It accepts and drops the rest, so that the writer is

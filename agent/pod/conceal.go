@@ -16,32 +16,32 @@ import (
 // Everybody who can see a pod reads its events and status, but not the Secrets and files that its variables come from. So errors show
 // a variable as the manifest has it, $(PASSWORD), and never its value.
 
-// concealed is an error with a text that has no value of a variable. Unwrap returns the cause.
-type concealed struct {
+// redactedError is an error with a text that has no value of a variable. Unwrap returns the cause.
+type redactedError struct {
 	text  string
 	cause error
 }
 
-func (e *concealed) Error() string { return e.text }
-func (e *concealed) Unwrap() error { return e.cause }
+func (e *redactedError) Error() string { return e.text }
+func (e *redactedError) Unwrap() error { return e.cause }
 
-// conceal restores the variables in an error of the container runtime, which quotes the command that it could not start. It resolves
-// the variables again; a caller that has the container's configuration uses concealValues.
-func (f facts) conceal(c *corev1.Container, err error) error {
+// redactError restores the variables in an error of the container runtime, which quotes the command that it could not start. It resolves
+// the variables again; a caller that has the container's configuration uses redactValues.
+func (f resolver) redactError(c *corev1.Container, err error) error {
 	hasVariable := func(s string) bool { return strings.Contains(s, "$(") }
-	if err == nil || errors.As(err, new(*concealed)) || errors.As(err, new(*configFault)) ||
+	if err == nil || errors.As(err, new(*redactedError)) || errors.As(err, new(*invalidConfigError)) ||
 		!slices.ContainsFunc(slices.Concat(c.Command, c.Args), hasVariable) {
 		return err
 	}
-	env, unknown := f.environment(c)
+	env, unknown := f.resolveEnv(c)
 	if unknown != nil { // a Secret has gone since the container was created
-		return &concealed{"the container cannot be started, and its command cannot be shown: " + unknown.Error(), err}
+		return &redactedError{"the container cannot be started, and its command cannot be shown: " + unknown.Error(), err}
 	}
-	return concealValues(c, runtime.ContainerConfig{Command: expandAll(c.Command, env), Args: expandAll(c.Args, env), Env: env.list()}, err)
+	return redactValues(c, runtime.ContainerConfig{Command: expandAll(c.Command, env), Args: expandAll(c.Args, env), Env: env.list()}, err)
 }
 
-// concealValues restores the variables in an error about a container that was given these values. A Secret may have changed since.
-func concealValues(c *corev1.Container, given runtime.ContainerConfig, err error) error {
+// redactValues restores the variables in an error about a container that was given these values. A Secret may have changed since.
+func redactValues(c *corev1.Container, given runtime.ContainerConfig, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -66,11 +66,11 @@ func concealValues(c *corev1.Container, given runtime.ContainerConfig, err error
 	for _, value := range slices.SortedFunc(maps.Keys(shown), longestFirst) {
 		pairs = append(pairs, value, shown[value])
 	}
-	return &concealed{strings.NewReplacer(pairs...).Replace(err.Error()), err}
+	return &redactedError{strings.NewReplacer(pairs...).Replace(err.Error()), err}
 }
 
-// concealPath returns an error about the path that a subPathExpr has become. It keeps the system's reason only.
-func concealPath(expr string, err error) error {
+// redactPath returns an error about the path that a subPathExpr has become. It keeps the system's reason only.
+func redactPath(expr string, err error) error {
 	if err == nil || expr == "" {
 		return err
 	}
@@ -78,5 +78,5 @@ func concealPath(expr string, err error) error {
 	if reason := syscall.Errno(0); errors.As(err, &reason) {
 		text += ": " + reason.Error()
 	}
-	return &concealed{text, err}
+	return &redactedError{text, err}
 }

@@ -28,9 +28,9 @@ const (
 	LabelRevision     = "picket.io/revision"
 )
 
-// create creates the files and directories that a container needs on the host, then the container.
-func (w *Worker) create(ctx context.Context, a action) error {
-	c, err := w.prepareContainer(w.facts(a.ips), a)
+// createContainer creates the files and directories that a container needs on the host, then the container.
+func (w *Worker) createContainer(ctx context.Context, a action) error {
+	c, err := w.prepareContainer(w.newResolver(a.ips), a)
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (w *Worker) create(ctx context.Context, a action) error {
 		}
 	}
 	if err := w.cfg.Runtime.CreateContainer(ctx, c); err != nil {
-		return concealValues(a.container, c, err)
+		return redactValues(a.container, c, err)
 	}
 	w.linkLog(a)
 	w.expireOldLogs(a)
@@ -49,39 +49,39 @@ func (w *Worker) create(ctx context.Context, a action) error {
 }
 
 // prepareContainer creates the files that a container mounts, and returns its configuration without a log path.
-func (w *Worker) prepareContainer(f facts, a action) (runtime.ContainerConfig, error) {
-	if err := f.writeFiles(w.dir, etc); err != nil {
+func (w *Worker) prepareContainer(f resolver, a action) (runtime.ContainerConfig, error) {
+	if err := f.writeFiles(w.dir, defaultHostFiles); err != nil {
 		return runtime.ContainerConfig{}, err
 	}
 	c, err := f.containerConfig(a)
 	if err != nil {
 		return c, err
 	}
-	c.Mounts, err = w.mounts(f, a, c.Env)
+	c.Mounts, err = w.containerMounts(f, a, c.Env)
 	return c, err
 }
 
-// remove removes an attempt's container and the files that create made for it. Its log is kept for one more attempt (logs
+// removeContainer removes an attempt's container and the files that create made for it. Its log is kept for one more attempt (logs
 // --previous).
-func (w *Worker) remove(ctx context.Context, a action) error {
+func (w *Worker) removeContainer(ctx context.Context, a action) error {
 	if err := w.cfg.Runtime.RemoveContainer(ctx, a.id); err != nil && !errors.Is(err, runtime.ErrNotFound) {
 		return err
 	}
 	if err := os.Remove(w.messagePath(a.name, a.attempt)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		w.log.Warn("termination message stays behind", "error", err)
 	}
-	return removeTree(w.volumes(nil).subPaths(a.name, a.attempt))
+	return removeTree(w.newVolumes(nil).subPaths(a.name, a.attempt))
 }
 
 // cleanUp removes the pod's volumes, files and logs.
 func (w *Worker) cleanUp() error {
-	w.files.Lock()
+	w.filesMu.Lock()
 	w.removed = true
-	w.files.Unlock()
+	w.filesMu.Unlock()
 	if err := removeTree(w.dir); err != nil {
 		return err
 	}
-	return w.cfg.removeAllLogs(w.podLogDir())
+	return w.cfg.expirePodLogs(w.podLogDir())
 }
 
 // podConfig returns the settings that the pod's containers share.
@@ -90,7 +90,7 @@ func podConfig(pod *corev1.Pod, host Host) runtime.PodConfig {
 		UID: string(pod.UID), Namespace: pod.Namespace, Name: pod.Name,
 		HostNetwork: pod.Spec.HostNetwork, HostPID: pod.Spec.HostPID, HostIPC: pod.Spec.HostIPC,
 		ShareProcessNamespace: isTrue(pod.Spec.ShareProcessNamespace),
-		Hostname:              facts{pod: pod, host: host}.hostname(),
+		Hostname:              resolver{pod: pod, host: host}.hostname(),
 		CgroupParent:          "/picket/pod" + string(pod.UID),
 		Resources:             podResources(pod),
 	}
@@ -134,21 +134,21 @@ func protocol(p corev1.Protocol) string {
 }
 
 // containerConfig translates a container. The caller adds the mounts and the log path.
-func (f facts) containerConfig(a action) (runtime.ContainerConfig, error) {
+func (f resolver) containerConfig(a action) (runtime.ContainerConfig, error) {
 	spec := a.container
-	env, err := f.environment(spec)
+	env, err := f.resolveEnv(spec)
 	if err != nil {
 		return runtime.ContainerConfig{}, err
 	}
-	sec, err := security(f.pod, spec, f.seccompDir)
+	sec, err := securityConfig(f.pod, spec, f.seccompDir)
 	if err != nil {
 		return runtime.ContainerConfig{}, err
 	}
 	return runtime.ContainerConfig{
-		ID: a.id, Pod: podConfig(f.pod, f.host), Name: cmp.Or(a.name, spec.Name), Attempt: a.attempt, Labels: f.labels(a), Image: a.ref.Ref,
+		ID: a.id, Pod: podConfig(f.pod, f.host), Name: cmp.Or(a.name, spec.Name), Attempt: a.attempt, Labels: f.containerLabels(a), Image: a.ref.Ref,
 		Command: expandAll(spec.Command, env), Args: expandAll(spec.Args, env), Env: env.list(), WorkingDir: spec.WorkingDir,
 		TTY: spec.TTY, Stdin: spec.Stdin, Target: a.target,
-		Resources: resources(f.pod, spec, f.host.Allocatable), Security: sec,
+		Resources: containerResources(f.pod, spec, f.host.Allocatable), Security: sec,
 	}, nil
 }
 
@@ -160,7 +160,7 @@ func expandAll(list []string, env *environment) []string {
 	return out
 }
 
-func (f facts) labels(a action) map[string]string {
+func (f resolver) containerLabels(a action) map[string]string {
 	l := map[string]string{
 		LabelPodUID: string(f.pod.UID), LabelPodName: f.pod.Name, LabelPodNamespace: f.pod.Namespace,
 		LabelContainer: a.name, LabelAttempt: strconv.Itoa(a.attempt),
@@ -176,8 +176,8 @@ func (f facts) labels(a action) map[string]string {
 	return l
 }
 
-// mounts returns the mounts of the container's volumes, then those of the files that every container has.
-func (w *Worker) mounts(f facts, a action, env []string) ([]runtime.Mount, error) {
+// containerMounts returns the mounts of the container's volumes, then those of the files that every container has.
+func (w *Worker) containerMounts(f resolver, a action, env []string) ([]runtime.Mount, error) {
 	v := volumes{f}
 	var mounts []runtime.Mount
 	for i := range a.container.VolumeMounts {
@@ -218,7 +218,7 @@ func (v volumes) volumeMount(a action, index int, env []string) (runtime.Mount, 
 	m := runtime.Mount{
 		Source: v.path(volume), Destination: vm.MountPath, ReadOnly: vm.ReadOnly,
 		RecursiveReadOnly: recursiveReadOnly(vm.RecursiveReadOnly, kernelMountsRecursively()),
-		Propagation:       propagation(vm.MountPropagation), Options: vm.BindMountOptions,
+		Propagation:       mountPropagation(vm.MountPropagation), Options: vm.BindMountOptions,
 		Relabel: volume.HostPath == nil && volume.Image == nil, // the host's files keep their labels; an image's can be read by all
 	}
 	if volume.Image != nil { // as with the kubelet
@@ -237,7 +237,7 @@ func (v volumes) volumeMount(a action, index int, env []string) (runtime.Mount, 
 		return m, err
 	}
 	m.Source, err = v.mountSubPath(m.Source, sub, a.name, a.attempt, index, m.Propagation == "rshared")
-	return m, concealPath(vm.SubPathExpr, err)
+	return m, redactPath(vm.SubPathExpr, err)
 }
 
 // subPath returns the volumeMount's subPath. Every variable in a subPathExpr must have a value.
@@ -266,7 +266,7 @@ func recursiveReadOnly(mode *corev1.RecursiveReadOnlyMode, possible bool) bool {
 	return mode != nil && (*mode == corev1.RecursiveReadOnlyEnabled || *mode == corev1.RecursiveReadOnlyIfPossible && possible)
 }
 
-func propagation(p *corev1.MountPropagationMode) string {
+func mountPropagation(p *corev1.MountPropagationMode) string {
 	if p != nil {
 		switch *p {
 		case corev1.MountPropagationHostToContainer:

@@ -62,7 +62,7 @@ func TestResources(t *testing.T) {
 			}
 			c := &pod.Spec.Containers[0]
 			c.Resources.Requests, c.Resources.Limits = test.requests, test.limits
-			if got := resources(pod, c, testHost().Allocatable); !reflect.DeepEqual(got, test.want) {
+			if got := containerResources(pod, c, testHost().Allocatable); !reflect.DeepEqual(got, test.want) {
 				t.Errorf("got %+v, want %+v", got, test.want)
 			}
 		})
@@ -154,7 +154,7 @@ func TestPodResources(t *testing.T) {
 			if got := podConfig(pod, testHost()).Resources; !reflect.DeepEqual(*got, test.want) {
 				t.Errorf("pod:\n got %+v\nwant %+v", *got, test.want)
 			}
-			if got := resources(pod, &pod.Spec.Containers[0], testHost().Allocatable); !reflect.DeepEqual(got, test.wantFirst) {
+			if got := containerResources(pod, &pod.Spec.Containers[0], testHost().Allocatable); !reflect.DeepEqual(got, test.wantFirst) {
 				t.Errorf("container:\n got %+v\nwant %+v", got, test.wantFirst)
 			}
 		})
@@ -197,7 +197,7 @@ func TestAppArmorProfile(t *testing.T) {
 		pod.Annotations = map[string]string{"container.apparmor.security.beta.kubernetes.io/web": test.annotation}
 		c := &pod.Spec.Containers[0]
 		c.SecurityContext = &corev1.SecurityContext{AppArmorProfile: test.container}
-		got, err := security(pod, c, "")
+		got, err := securityConfig(pod, c, "")
 		if err != nil || got.AppArmorProfile != test.want {
 			t.Errorf("%+v: %q, %v", test, got.AppArmorProfile, err)
 		}
@@ -231,13 +231,13 @@ func TestSecurityMergesContainerOverPod(t *testing.T) {
 		RunAsUser: &other, AllowPrivilegeEscalation: &no, ReadOnlyRootFilesystem: &yes, SELinuxOptions: &corev1.SELinuxOptions{Type: "t"},
 		Capabilities: &corev1.Capabilities{Add: []corev1.Capability{"net_admin", "CAP_SYS_TIME"}, Drop: []corev1.Capability{"all"}},
 	}
-	got, err := security(pod, c, "")
+	got, err := securityConfig(pod, c, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	strict := corev1.SupplementalGroupsPolicyStrict
 	pod.Spec.SecurityContext.SupplementalGroupsPolicy = &strict
-	if strictly, err := security(pod, c, ""); err != nil || got.OnlyTheseGroups || !strictly.OnlyTheseGroups {
+	if strictly, err := securityConfig(pod, c, ""); err != nil || got.OnlyTheseGroups || !strictly.OnlyTheseGroups {
 		t.Errorf("supplementalGroupsPolicy: %v", err)
 	}
 	profile := got.Seccomp
@@ -258,7 +258,7 @@ func TestSecurityMergesContainerOverPod(t *testing.T) {
 	expect(t, "reboot allowed", allows("reboot"), false)
 
 	c.SecurityContext.Privileged = &yes
-	if got, err := security(pod, c, ""); err != nil || got.Seccomp != nil || !got.Privileged {
+	if got, err := securityConfig(pod, c, ""); err != nil || got.Seccomp != nil || !got.Privileged {
 		t.Errorf("privileged: %v, %v", got, err)
 	}
 }

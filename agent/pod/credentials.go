@@ -16,13 +16,13 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// credentials returns the logins in the pod's imagePullSecrets.
-func (w *Worker) credentials() []runtime.Credential {
-	return Credentials(w.cfg.Objects, w.pod.Namespace, w.pod.Spec.ImagePullSecrets, w.noLogin)
+// pullCredentials returns the logins in the pod's imagePullSecrets.
+func (w *Worker) pullCredentials() []runtime.Credential {
+	return Credentials(w.cfg.Objects, w.pod.Namespace, w.pod.Spec.ImagePullSecrets, w.reportUnusableSecret)
 }
 
 // Credentials returns the logins in imagePullSecrets. As with the kubelet, a missing or broken secret fails no pull, because the registry may
-// not require a login: noLogin is called for it.
+// not require a login: reportUnusableSecret is called for it.
 func Credentials(o Objects, namespace string, secrets []corev1.LocalObjectReference, noLogin func(secret, why string)) []runtime.Credential {
 	var all []runtime.Credential
 	for _, ref := range secrets {
@@ -41,8 +41,8 @@ func Credentials(o Objects, namespace string, secrets []corev1.LocalObjectRefere
 	return all
 }
 
-// noLogin reports, with the kubelet's event, that a pull is tried without a secret.
-func (w *Worker) noLogin(secret, why string) {
+// reportUnusableSecret reports, with the kubelet's event, that a pull is tried without a secret.
+func (w *Worker) reportUnusableSecret(secret, why string) {
 	w.post(func(m *machine, _ time.Time) {
 		m.report(corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret",
 			"Unable to retrieve image pull secret %s (%s); attempting to pull the image may not succeed.", secret, why)
@@ -79,7 +79,7 @@ func parseCredentials(secret *corev1.Secret) ([]runtime.Credential, error) {
 	}
 	var all []runtime.Credential
 	for i, registry := range slices.Sorted(maps.Keys(logins)) {
-		c, err := logins[registry].credential(registry)
+		c, err := logins[registry].toCredential(registry)
 		if err != nil {
 			return nil, fmt.Errorf("in its key %s, login %d by the registries' names: %w", key, i+1, err)
 		}
@@ -89,7 +89,7 @@ func parseCredentials(secret *corev1.Secret) ([]runtime.Credential, error) {
 	return all, nil
 }
 
-func (l dockerLogin) credential(registry string) (runtime.Credential, error) {
+func (l dockerLogin) toCredential(registry string) (runtime.Credential, error) {
 	c := runtime.Credential{
 		Registry: registryHost(registry), Username: l.Username, Password: l.Password, IdentityToken: l.IdentityToken,
 	}

@@ -19,7 +19,7 @@ type Directories map[string]uint64
 
 // Directories returns the pod's directories as they are now. It is cheap, and its result changes when one of them is deleted.
 func (c *Config) Directories(pod *corev1.Pod) Directories {
-	v := volumes{facts{pod: pod, dir: filepath.Join(c.Dir, string(pod.UID))}}
+	v := volumes{resolver{pod: pod, dir: filepath.Join(c.Dir, string(pod.UID))}}
 	paths := []string{v.dir}
 	for i := range pod.Spec.Volumes {
 		if volume := &pod.Spec.Volumes[i]; onDisk(volume) || volume.ConfigMap != nil {
@@ -72,7 +72,7 @@ func hasDeletedVolume(pod *corev1.Pod, container, mountinfo string) bool {
 func losesContent(pod *corev1.Pod, container string) bool {
 	c := containerNamed(pod, container)
 	return c != nil && slices.ContainsFunc(c.VolumeMounts, func(vm corev1.VolumeMount) bool {
-		volume := volumes{facts{pod: pod}}.byName(vm.Name)
+		volume := volumes{resolver{pod: pod}}.byName(vm.Name)
 		return volume != nil && (volume.EmptyDir != nil || isPayload(volume) && hasSubPath(vm))
 	})
 }

@@ -10,15 +10,15 @@ import (
 // effectTimeout limits every effect except pulls and hooks, because containerd may accept a call and never answer.
 const effectTimeout = 2 * time.Minute
 
-// effect performs an action and posts its result. finished is called on the worker's goroutine, after the machine got the result.
-func (w *Worker) effect(all, starts context.Context, a action, finished func()) {
+// runAction performs an action and posts its result. finished is called on the worker's goroutine, after the machine got the result.
+func (w *Worker) runAction(all, starts context.Context, a action, finished func()) {
 	ctx := all
 	switch a.kind {
 	case actionEnsureImage, actionSetUpPod, actionPublishPorts, actionMountVolumes, actionRemountVolumes, actionRefreshVolumes, actionTry,
 		actionCreate, actionPostStart:
 		ctx = starts
 	}
-	bounded, cancel := bound(ctx, a)
+	bounded, cancel := withActionTimeout(ctx, a)
 	defer cancel()
 	ctx = bounded
 	began := time.Now()
@@ -41,8 +41,8 @@ func (w *Worker) effect(all, starts context.Context, a action, finished func()) 
 	})
 }
 
-// bound sets the effect's time limit: none for a pull and a postStart hook, the action's deadline for a preStop hook.
-func bound(ctx context.Context, a action) (context.Context, context.CancelFunc) {
+// withActionTimeout sets the effect's time limit: none for a pull and a postStart hook, the action's deadline for a preStop hook.
+func withActionTimeout(ctx context.Context, a action) (context.Context, context.CancelFunc) {
 	switch a.kind {
 	case actionEnsureImage, actionPostStart:
 		return context.WithCancel(ctx)
@@ -60,11 +60,11 @@ func (w *Worker) perform(ctx context.Context, a action) (event, error) {
 		return func(m *machine, now time.Time) { m.imageEnsured(a.image, img, err, now) }, err
 	case actionSetUpPod:
 		s, err := w.setUpPod(ctx, a.withoutPorts)
-		omitted := append(w.facts(s.IPs).omissions(etc), withoutLimits(w.pod, s.MissingControllers)...)
+		omitted := append(w.newResolver(s.IPs).dnsWarnings(defaultHostFiles), missingLimitEvents(w.pod, s.MissingControllers)...)
 		return func(m *machine, now time.Time) {
 			m.podSetUp(s.IPs, err, now)
 			if err == nil {
-				m.news = append(m.news, omitted...)
+				m.events = append(m.events, omitted...)
 			}
 		}, err
 	case actionPublishPorts:
@@ -74,14 +74,14 @@ func (w *Worker) perform(ctx context.Context, a action) (event, error) {
 		err := w.mountVolumes(ctx, a)
 		return func(m *machine, now time.Time) { m.volumesMounted(err, now) }, err
 	case actionRemountVolumes:
-		err := w.volumes(a.ips).mount(ctx)
+		err := w.newVolumes(a.ips).mountAll(ctx)
 		return func(m *machine, now time.Time) { m.volumesRemounted(err, now) }, err
 	case actionRefreshVolumes:
-		err := w.volumes(a.ips).refresh(ctx)
+		err := w.newVolumes(a.ips).refreshAll(ctx)
 		return func(m *machine, now time.Time) { m.volumesRefreshed(err, now) }, err
 	case actionReadMessage:
 		message := w.terminationMessage(ctx, a)
-		return func(m *machine, _ time.Time) { m.terminationMessage(a.id, message) }, nil
+		return func(m *machine, _ time.Time) { m.messageRead(a.id, message) }, nil
 	case actionUnpublishPorts:
 		err := w.cfg.Runtime.UnpublishPorts(ctx, podConfig(w.pod, w.cfg.Host()))
 		return func(m *machine, now time.Time) { m.portsUnpublished(err, now) }, err
@@ -98,18 +98,18 @@ func (w *Worker) perform(ctx context.Context, a action) (event, error) {
 func (w *Worker) performOnContainer(ctx context.Context, a action) (event, error) {
 	switch a.kind {
 	case actionCreate:
-		inputs := w.facts(a.ips).inputs(a.container) // read first, in case they change during create
-		err := w.facts(a.ips).conceal(a.container, w.create(ctx, a))
+		inputs := w.newResolver(a.ips).inputsHash(a.container) // read first, in case they change during create
+		err := w.newResolver(a.ips).redactError(a.container, w.createContainer(ctx, a))
 		return func(m *machine, now time.Time) {
-			m.madeOf(a.id, inputs)
+			m.recordInputs(a.id, inputs)
 			m.containerCreated(a.id, err, now)
 		}, err
 	case actionTry:
-		inputs := w.facts(a.ips).inputs(a.container)
-		err := w.facts(a.ips).conceal(a.container, w.try(ctx, a))
+		inputs := w.newResolver(a.ips).inputsHash(a.container)
+		err := w.newResolver(a.ips).redactError(a.container, w.createTrial(ctx, a))
 		return func(m *machine, now time.Time) { m.containerTried(a, inputs, err, now) }, err
 	case actionStart:
-		err := w.facts(a.ips).conceal(a.container, w.start(ctx, a))
+		err := w.newResolver(a.ips).redactError(a.container, w.startContainer(ctx, a))
 		return func(m *machine, now time.Time) { m.containerStarted(a.id, err, now) }, err
 	case actionPostStart:
 		err := w.runHook(ctx, *a.container.Lifecycle.PostStart, a.id, a.container, first(a.ips))
@@ -119,13 +119,13 @@ func (w *Worker) performOnContainer(ctx context.Context, a action) (event, error
 		return func(m *machine, _ time.Time) { m.preStopRan(a.id, err) }, err
 	case actionSignal:
 		err := w.cfg.Runtime.SignalContainer(ctx, a.id, a.signal)
-		return func(m *machine, now time.Time) { m.signalled(a.id, err, now) }, err
+		return func(m *machine, now time.Time) { m.containerSignalled(a.id, err, now) }, err
 	case actionInspect:
 		s, err := w.cfg.Runtime.ContainerStatus(ctx, a.id)
-		return func(m *machine, now time.Time) { m.inspected(a.id, s, err, now) }, err
+		return func(m *machine, now time.Time) { m.containerInspected(a.id, s, err, now) }, err
 	case actionRemove:
-		err := w.remove(ctx, a)
-		return func(m *machine, now time.Time) { m.removed(a.id, err, now) }, err
+		err := w.removeContainer(ctx, a)
+		return func(m *machine, now time.Time) { m.containerRemoved(a.id, err, now) }, err
 	}
 	panic("pod: no effect for action " + string(a.kind))
 }
@@ -135,14 +135,14 @@ func (w *Worker) mountVolumes(ctx context.Context, a action) error {
 		return err
 	}
 	if a.ahead {
-		return w.volumes(a.ips).mountAhead(ctx, w.oldPodWrites)
+		return w.newVolumes(a.ips).mountAhead(ctx, w.oldPodWrites)
 	}
-	return w.volumes(a.ips).mount(ctx)
+	return w.newVolumes(a.ips).mountAll(ctx)
 }
 
-func (w *Worker) start(ctx context.Context, a action) error {
+func (w *Worker) startContainer(ctx context.Context, a action) error {
 	if a.ahead {
-		if err := w.verify(a); err != nil {
+		if err := w.verifyInputs(a); err != nil {
 			return err
 		}
 	}
@@ -154,20 +154,20 @@ func (w *Worker) ensureImage(ctx context.Context, a action) (runtime.Image, erro
 		select {
 		case w.cfg.Prefetch <- struct{}{}:
 			defer func() { <-w.cfg.Prefetch }()
-		case <-w.wanted:
+		case <-w.expedited:
 		case <-ctx.Done():
 			return runtime.Image{}, ctx.Err()
 		}
 	}
 	return w.ensureTagged(ctx, runtime.ImageRequest{
-		Ref: a.image.Ref, Policy: runtime.PullPolicy(a.image.Policy), Credentials: w.credentials(),
+		Ref: a.image.Ref, Policy: runtime.PullPolicy(a.image.Policy), Credentials: w.pullCredentials(),
 		RegistryOnly: w.cfg.OnlyFromRegistry != nil && w.cfg.OnlyFromRegistry(w.pod),
 	})
 }
 
 func (w *Worker) setUpPod(ctx context.Context, withoutPorts bool) (runtime.PodStatus, error) {
 	host := w.cfg.Host()
-	if err := w.facts(nil).checkHostname(); err != nil {
+	if err := w.newResolver(nil).checkHostname(); err != nil {
 		return runtime.PodStatus{}, err
 	}
 	config := podConfig(w.pod, host)

@@ -79,7 +79,7 @@ func (v volumes) makeEmptyDir(dir string, mode uint32) error {
 	if err := os.MkdirAll(unfinished, 0o755); err != nil {
 		return fmt.Errorf("cannot make emptyDir: %w", err)
 	}
-	if err := v.open(unfinished, mode); err != nil {
+	if err := v.setEmptyDirAccess(unfinished, mode); err != nil {
 		return err
 	}
 	if err := os.Rename(unfinished, dir); err != nil {
@@ -100,11 +100,11 @@ func (v volumes) mountEmpty(dir, kind string, magic int64, options string, mode 
 	if info.Mode()&(fs.ModePerm|fs.ModeSticky|fs.ModeSetgid) != 0 {
 		return nil
 	}
-	return v.open(dir, mode)
+	return v.setEmptyDirAccess(dir, mode)
 }
 
-// open gives the containers access to an empty directory.
-func (v volumes) open(dir string, mode uint32) error {
+// setEmptyDirAccess gives the containers access to an empty directory.
+func (v volumes) setEmptyDirAccess(dir string, mode uint32) error {
 	if group := v.fsGroup(); group != nil {
 		if err := os.Chown(dir, -1, int(*group)); err != nil {
 			return fmt.Errorf("cannot give emptyDir to fsGroup %d: %w", *group, err)

@@ -101,7 +101,7 @@ func TestHugePages(t *testing.T) {
 	} {
 		v := testVolumes(t, emptyDir(test.medium, nil))
 		v.pod.Spec.Containers[0].Resources.Limits = test.limits
-		err := v.mount(t.Context())
+		err := v.mountAll(t.Context())
 		if test.says != "" {
 			if err == nil || !strings.Contains(err.Error(), test.says) {
 				t.Errorf("%s: error %v", test.medium, err)

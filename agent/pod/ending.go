@@ -12,87 +12,87 @@ import (
 // or the containers that end first, have used up the grace period.
 const minimumGrace = 2 * time.Second
 
-// kill is the state of ending a running container: its preStop hook, its stop signal (SIGTERM by default), then SIGKILL at the
+// killState is the state of ending a running container: its preStop hook, its stop signal (SIGTERM by default), then SIGKILL at the
 // deadline.
-type kill struct {
-	reason   string // becomes the terminated reason; "" leaves it to the exit code
-	deadline time.Time
-	hook     stepState
-	least    time.Time // SIGKILL is not sent earlier
-	inFlight bool
-	termSent bool
-	killSent bool
-	retry    retry
+type killState struct {
+	reason       string // becomes the terminated reason; "" leaves it to the exit code
+	deadline     time.Time
+	hook         stepState
+	earliestKill time.Time // SIGKILL is not sent earlier
+	inFlight     bool
+	termSent     bool
+	killSent     bool
+	retry        retry
 }
 
-// end begins to end a running container, with SIGKILL at the deadline, and reports the event Killing. If the container is being ended
+// killContainer begins to end a running container, with SIGKILL at the deadline, and reports the event Killing. If the container is being ended
 // already, only an earlier deadline has an effect.
-func (m *machine) end(c *container, reason, message string, deadline time.Time) {
+func (m *machine) killContainer(c *container, reason, message string, deadline time.Time) {
 	if c.kill != nil {
 		if deadline.Before(c.kill.deadline) {
 			c.kill.deadline = deadline
 		}
 		return
 	}
-	c.kill = &kill{reason: reason, deadline: deadline, hook: done}
+	c.kill = &killState{reason: reason, deadline: deadline, hook: stepDone}
 	if l := c.spec.Lifecycle; l != nil && l.PreStop != nil {
-		c.kill.hook = todo
+		c.kill.hook = stepPending
 	}
 	m.report(corev1.EventTypeNormal, "Killing", "%s", message)
 }
 
 func stoppingMessage(c *container) string { return "Stopping container " + c.spec.Name }
 
-// endNow takes the next step of ending a container, if one is due.
-func (n *stepper) endNow(c *container) {
+// advanceKill takes the next step of ending a container, if one is due.
+func (n *stepper) advanceKill(c *container) {
 	k := c.kill
-	if k.inFlight || !n.due(k.next()) {
+	if k.inFlight || !n.isDue(k.nextStepAt()) {
 		return
 	}
 	switch {
 	case k.killSent: // a process in a system call may not end at once; ask and repeat
-		c.inspect = true
-		n.sigkill(c, "it does not end")
+		c.needsInspect = true
+		n.sendSIGKILL(c, "it does not end")
 	case k.termSent:
-		if n.due(later(k.deadline, k.least)) {
-			n.sigkill(c, "its time to stop is over")
+		if n.isDue(maxTime(k.deadline, k.earliestKill)) {
+			n.sendSIGKILL(c, "its time to stop is over")
 		}
-	case k.retry.failures > 0 && n.due(k.deadline):
-		n.sigkill(c, "it could not be told to stop")
-	case n.beforeTerm(c):
+	case k.retry.failures > 0 && n.isDue(k.deadline):
+		n.sendSIGKILL(c, "it could not be told to stop")
+	case n.delaysStopSignal(c):
 	default:
 		k.termSent = true
-		k.least = n.now.Add(minimumGrace)
-		n.due(later(k.deadline, k.least))
-		n.signal(c, stopSignal(c.spec), "pod or container is told to stop")
+		k.earliestKill = n.now.Add(minimumGrace)
+		n.isDue(maxTime(k.deadline, k.earliestKill))
+		n.sendSignal(c, stopSignal(c.spec), "pod or container is told to stop")
 	}
 }
 
-// next returns when the next step may be due. SIGKILL does not wait until the stop signal would be repeated.
-func (k *kill) next() time.Time {
-	if !k.killSent && !k.retry.held && k.deadline.Before(k.retry.at) {
+// nextStepAt returns when the next step may be due. SIGKILL does not wait until the stop signal would be repeated.
+func (k *killState) nextStepAt() time.Time {
+	if !k.killSent && !k.retry.awaitsContainerd && k.deadline.Before(k.retry.at) {
 		return k.deadline
 	}
 	return k.retry.at
 }
 
-// beforeTerm runs the preStop hook and waits for containers that must end first. It reports whether the stop signal has to wait; that
+// delaysStopSignal runs the preStop hook and waits for containers that must end first. It reports whether the stop signal has to wait; that
 // ends with the grace period.
-func (n *stepper) beforeTerm(c *container) bool {
+func (n *stepper) delaysStopSignal(c *container) bool {
 	k := c.kill
-	over := n.due(k.deadline)
-	if k.hook == todo && !over {
-		k.hook = doing
+	over := n.isDue(k.deadline)
+	if k.hook == stepPending && !over {
+		k.hook = stepRunning
 		a := n.actionOn(actionPreStop, c, "container is told to stop")
 		a.deadline = k.deadline
-		n.do(a)
+		n.addAction(a)
 	}
-	return !over && (k.hook == doing || !n.mayEnd(c))
+	return !over && (k.hook == stepRunning || !n.canSignal(c))
 }
 
-// mayEnd reports whether the container may get its stop signal. When the pod stops, a sidecar gets it after the main containers and
+// canSignal reports whether the container may get its stop signal. When the pod stops, a sidecar gets it after the main containers and
 // the sidecars after it have ended.
-func (m *machine) mayEnd(c *container) bool {
+func (m *machine) canSignal(c *container) bool {
 	if m.stop == nil || c.role != roleSidecar {
 		return true
 	}
@@ -102,41 +102,41 @@ func (m *machine) mayEnd(c *container) bool {
 	})
 }
 
-func (n *stepper) sigkill(c *container, reason string) {
+func (n *stepper) sendSIGKILL(c *container, reason string) {
 	k := c.kill
 	k.killSent = true
-	k.retry.at = n.now.Add(stuckDelay)
-	n.due(k.retry.at)
-	n.signal(c, "SIGKILL", reason)
+	k.retry.at = n.now.Add(sigkillInterval)
+	n.isDue(k.retry.at)
+	n.sendSignal(c, "SIGKILL", reason)
 }
 
-func (n *stepper) signal(c *container, signal, reason string) {
+func (n *stepper) sendSignal(c *container, signal, reason string) {
 	c.kill.inFlight = true
-	n.do(action{kind: actionSignal, name: c.spec.Name, id: c.id, signal: signal, reason: reason})
+	n.addAction(action{kind: actionSignal, name: c.spec.Name, id: c.id, signal: signal, reason: reason})
 }
 
-func later(a, b time.Time) time.Time {
+func maxTime(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}
 	return b
 }
 
-// stopping ends the pod: all containers in parallel, then it removes host ports, containers, namespaces and volumes.
-func (n *stepper) stopping() {
+// syncTerminating ends the pod: all containers in parallel, then it removes host ports, containers, namespaces and volumes.
+func (n *stepper) syncTerminating() {
 	if n.gone {
 		return
 	}
 	for _, c := range n.containers {
 		switch c.state {
 		case running:
-			n.end(c, "", stoppingMessage(c), n.stop.Deadline)
-			if n.outlived(c) {
-				c.kill.termSent, c.kill.deadline, c.kill.least = true, n.now, time.Time{}
+			n.killContainer(c, "", stoppingMessage(c), n.stop.Deadline)
+			if n.isLeftoverEphemeral(c) {
+				c.kill.termSent, c.kill.deadline, c.kill.earliestKill = true, n.now, time.Time{}
 			}
-			n.attend(c)
+			n.syncContainer(c)
 		case created, exited:
-			n.abandon(c, false)
+			n.queueRemoval(c, false)
 			c.state = waiting
 		}
 	}
@@ -145,32 +145,32 @@ func (n *stepper) stopping() {
 			return
 		}
 	}
-	if n.endedAt.IsZero() && !n.free() || !n.due(n.endedAt.Add(n.stop.Linger)) {
+	if n.endedAt.IsZero() && !n.releasePorts() || !n.isDue(n.endedAt.Add(n.stop.Linger)) {
 		return
 	}
-	n.removeRemains(true)
-	if len(n.remains) > 0 || slices.Contains([]stepState{n.sandbox.state, n.ports.state, n.volumes.state, n.remount.state, n.refresh.state}, doing) {
+	n.removeOldAttempts(true)
+	if len(n.removals) > 0 || slices.Contains([]stepState{n.sandbox.state, n.ports.state, n.volumes.state, n.remount.state, n.refresh.state}, stepRunning) {
 		return
 	}
-	if n.ready(&n.tearDown) {
-		n.do(action{kind: actionTearDownPod, reason: n.stop.Reason})
+	if n.tryBegin(&n.tearDown) {
+		n.addAction(action{kind: actionTearDownPod, reason: n.stop.Reason})
 	}
-	if n.tearDown.state == done && n.ready(&n.cleanUp) {
-		n.do(action{kind: actionCleanUp, reason: n.stop.Reason})
+	if n.tearDown.state == stepDone && n.tryBegin(&n.cleanUp) {
+		n.addAction(action{kind: actionCleanUp, reason: n.stop.Reason})
 	}
-	n.gone = n.cleanUp.state == done
+	n.gone = n.cleanUp.state == stepDone
 }
 
-// free releases the host ports of a pod whose containers have ended, after removing containers whose process may still run. It
+// releasePorts releases the host ports of a pod whose containers have ended, after removing containers whose process may still run. It
 // returns true when that is done.
-func (n *stepper) free() bool {
-	if slices.ContainsFunc(n.remains, func(r *remain) bool { return r.alive }) {
-		n.removeRemains(true)
+func (n *stepper) releasePorts() bool {
+	if slices.ContainsFunc(n.removals, func(r *removal) bool { return r.alive }) {
+		n.removeOldAttempts(true)
 		return false
 	}
-	if n.stage == StageRun && n.unpublish.state != done && hasHostPorts(n.pod) {
-		if n.sandbox.state != doing && n.ports.state != doing && n.ready(&n.unpublish) {
-			n.do(action{kind: actionUnpublishPorts, reason: n.stop.Reason})
+	if n.stage == StageRun && n.unpublish.state != stepDone && hasHostPorts(n.pod) {
+		if n.sandbox.state != stepRunning && n.ports.state != stepRunning && n.tryBegin(&n.unpublish) {
+			n.addAction(action{kind: actionUnpublishPorts, reason: n.stop.Reason})
 		}
 		return false
 	}
@@ -189,10 +189,10 @@ func stopSignal(c *corev1.Container) string {
 // preStopRan is the answer to actionPreStop. The container is ended even if the hook failed.
 func (m *machine) preStopRan(id string, err error) {
 	c := m.byID(id)
-	if c == nil || c.kill == nil || c.kill.hook != doing {
+	if c == nil || c.kill == nil || c.kill.hook != stepRunning {
 		return
 	}
-	c.kill.hook = done
+	c.kill.hook = stepDone
 	if err != nil && c.state == running {
 		m.report(corev1.EventTypeWarning, "FailedPreStopHook", "PreStopHook failed: %v", err)
 	}
@@ -201,14 +201,14 @@ func (m *machine) preStopRan(id string, err error) {
 // postStartRan is the answer to actionPostStart. A container whose hook failed is ended and restarted.
 func (m *machine) postStartRan(id string, err error, now time.Time) {
 	c := m.byID(id)
-	if c == nil || c.state != running || c.postStart != doing {
+	if c == nil || c.state != running || c.postStart != stepRunning {
 		return
 	}
-	c.postStart = done
+	c.postStart = stepDone
 	if err == nil || m.stop != nil {
 		return
 	}
 	c.hookFailed = fmt.Sprintf("PostStartHook failed: %v", err)
 	m.report(corev1.EventTypeWarning, "FailedPostStartHook", "%s", c.hookFailed)
-	m.end(c, "", fmt.Sprintf("FailedPostStartHook: container %s will be restarted", c.spec.Name), now.Add(gracePeriod(m.pod)))
+	m.killContainer(c, "", fmt.Sprintf("FailedPostStartHook: container %s will be restarted", c.spec.Name), now.Add(gracePeriod(m.pod)))
 }

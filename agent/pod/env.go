@@ -14,8 +14,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// facts holds the data that references in a pod are resolved with.
-type facts struct {
+// resolver holds the data that references in a pod are resolved with.
+type resolver struct {
 	pod     *corev1.Pod
 	dir     string // of the pod's files
 	host    Host
@@ -28,13 +28,13 @@ type facts struct {
 // configError returns an error in an object that the pod refers to. Its reason is CreateContainerConfigError, and it is retried when
 // an object changes.
 func configError(format string, args ...any) error {
-	return &configFault{fmt.Errorf(format, args...)}
+	return &invalidConfigError{fmt.Errorf(format, args...)}
 }
 
-// configFault is a runtime.ErrConfig with the kubelet's own text.
-type configFault struct{ error }
+// invalidConfigError is a runtime.ErrConfig with the kubelet's own text.
+type invalidConfigError struct{ error }
 
-func (e *configFault) Unwrap() []error { return []error{e.error, runtime.ErrConfig} }
+func (e *invalidConfigError) Unwrap() []error { return []error{e.error, runtime.ErrConfig} }
 
 // environment holds a container's variables in order. A later definition of a name replaces the value and keeps the position.
 type environment struct {
@@ -67,9 +67,9 @@ func (e *environment) list() []string {
 	return list
 }
 
-// environment resolves envFrom, then env. $(NAME) can refer only to variables that are defined earlier. It returns an error if
+// resolveEnv resolves envFrom, then env. $(NAME) can refer only to variables that are defined earlier. It returns an error if
 // the container's process cannot receive a variable or an argument unchanged.
-func (f facts) environment(c *corev1.Container) (*environment, error) {
+func (f resolver) resolveEnv(c *corev1.Container) (*environment, error) {
 	env := newEnvironment()
 	for _, from := range c.EnvFrom {
 		if err := f.envFrom(env, from); err != nil {
@@ -92,7 +92,7 @@ func (f facts) environment(c *corev1.Container) (*environment, error) {
 	return env, nil
 }
 
-func (f facts) envFrom(env *environment, from corev1.EnvFromSource) error {
+func (f resolver) envFrom(env *environment, from corev1.EnvFromSource) error {
 	var kind, object string
 	data := map[string]string{}
 	switch {
@@ -114,20 +114,20 @@ func (f facts) envFrom(env *environment, from corev1.EnvFromSource) error {
 	}
 	for _, k := range slices.Sorted(maps.Keys(data)) {
 		if name := from.Prefix + k; len(validation.IsRelaxedEnvVarName(name)) == 0 {
-			env.set(name, data[k], f.keyOf(kind, object, k))
+			env.set(name, data[k], f.describeKey(kind, object, k))
 		}
 	}
 	return nil
 }
 
 // envValue returns false if an optional reference has no target: then the variable is not set.
-func (f facts) envValue(env *environment, c *corev1.Container, v *corev1.EnvVar) (string, bool, error) {
+func (f resolver) envValue(env *environment, c *corev1.Container, v *corev1.EnvVar) (string, bool, error) {
 	from := v.ValueFrom
 	switch {
 	case v.Value != "" || from == nil:
 		return expand(v.Value, env.lookup), true, nil
 	case from.FieldRef != nil:
-		value, err := f.field(from.FieldRef.FieldPath)
+		value, err := f.fieldRef(from.FieldRef.FieldPath)
 		return value, true, err
 	case from.ResourceFieldRef != nil:
 		value, err := f.resourceField(c, from.ResourceFieldRef)
@@ -142,7 +142,7 @@ func (f facts) envValue(env *environment, c *corev1.Container, v *corev1.EnvVar)
 	return "", false, configError("env %s: its valueFrom is not supported", v.Name)
 }
 
-func (f facts) configMapKey(ref *corev1.ConfigMapKeySelector) (string, bool, error) {
+func (f resolver) configMapKey(ref *corev1.ConfigMapKeySelector) (string, bool, error) {
 	o, err := f.configMap(ref.Name, ref.Optional)
 	if err != nil {
 		return "", false, err
@@ -154,7 +154,7 @@ func (f facts) configMapKey(ref *corev1.ConfigMapKeySelector) (string, bool, err
 	return value, ok, nil
 }
 
-func (f facts) secretKey(ref *corev1.SecretKeySelector) (string, bool, error) {
+func (f resolver) secretKey(ref *corev1.SecretKeySelector) (string, bool, error) {
 	o, err := f.secret(ref.Name, ref.Optional)
 	if err != nil {
 		return "", false, err
@@ -167,7 +167,7 @@ func (f facts) secretKey(ref *corev1.SecretKeySelector) (string, bool, error) {
 }
 
 // configMap returns a ConfigMap of the pod's namespace. If it does not exist and is optional, the result is empty.
-func (f facts) configMap(name string, optional *bool) (*corev1.ConfigMap, error) {
+func (f resolver) configMap(name string, optional *bool) (*corev1.ConfigMap, error) {
 	if o, ok := f.objects.ConfigMap(f.pod.Namespace, name); ok {
 		return o, nil
 	}
@@ -178,7 +178,7 @@ func (f facts) configMap(name string, optional *bool) (*corev1.ConfigMap, error)
 }
 
 // secret returns a Secret of the pod's namespace. If it does not exist and is optional, the result is empty.
-func (f facts) secret(name string, optional *bool) (*corev1.Secret, error) {
+func (f resolver) secret(name string, optional *bool) (*corev1.Secret, error) {
 	if o, ok := f.objects.Secret(f.pod.Namespace, name); ok {
 		return o, nil
 	}
@@ -188,8 +188,8 @@ func (f facts) secret(name string, optional *bool) (*corev1.Secret, error) {
 	return nil, configError("secret %q not found", name)
 }
 
-// field resolves a fieldRef.
-func (f facts) field(path string) (string, error) {
+// fieldRef resolves a fieldRef.
+func (f resolver) fieldRef(path string) (string, error) {
 	switch path {
 	case "spec.nodeName":
 		return f.host.NodeName, nil
@@ -213,7 +213,7 @@ func (f facts) field(path string) (string, error) {
 
 // resourceField resolves a resourceFieldRef. For a limit that the container does not set it returns the pod's, else the node's
 // allocatable amount.
-func (f facts) resourceField(c *corev1.Container, ref *corev1.ResourceFieldSelector) (string, error) {
+func (f resolver) resourceField(c *corev1.Container, ref *corev1.ResourceFieldSelector) (string, error) {
 	if ref.ContainerName != "" && ref.ContainerName != c.Name {
 		c = containerNamed(f.pod, ref.ContainerName)
 	}

@@ -38,8 +38,8 @@ func TestExpand(t *testing.T) {
 	}
 }
 
-func testFacts() facts {
-	return facts{
+func testFacts() resolver {
+	return resolver{
 		pod: testPod("web"), host: testHost(), ips: []string{"10.88.0.2", "fd00::2"},
 		objects: &fakeObjects{
 			configs: map[string]*corev1.ConfigMap{"conf": {Data: map[string]string{"one": "1", "two": "2", "bad=name": "x"}}},
@@ -104,7 +104,7 @@ func TestEnvironment(t *testing.T) {
 			Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("250m")},
 		},
 	}
-	env, err := testFacts().environment(&c)
+	env, err := testFacts().resolveEnv(&c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +127,7 @@ func TestEnvironmentErrors(t *testing.T) {
 		`fieldRef spec.x: unsupported fieldPath: spec.x`:     fieldEnv("A", "spec.x"),
 		`resourceFieldRef limits.gpu: Unsupported container`: resourceEnv("A", "limits.gpu", ""),
 	} {
-		_, err := testFacts().environment(&corev1.Container{Name: "web", Env: []corev1.EnvVar{v}})
+		_, err := testFacts().resolveEnv(&corev1.Container{Name: "web", Env: []corev1.EnvVar{v}})
 		if err == nil || !strings.HasPrefix(err.Error(), want) || !errors.Is(err, runtime.ErrConfig) {
 			t.Errorf("got error %v, want %s and ErrConfig", err, want)
 		}

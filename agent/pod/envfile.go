@@ -18,7 +18,7 @@ import (
 const maxEnvFile = 1 << 20
 
 // fileKey resolves a fileKeyRef: an init container has written the file into an emptyDir.
-func (f facts) fileKey(ref *corev1.FileKeySelector) (string, bool, error) {
+func (f resolver) fileKey(ref *corev1.FileKeySelector) (string, bool, error) {
 	volume := volumes{f}.byName(ref.VolumeName)
 	if volume == nil {
 		return "", false, configError("volume %q is not in the pod", ref.VolumeName)

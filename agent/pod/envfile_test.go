@@ -71,7 +71,7 @@ func TestEnvFileOfAContainer(t *testing.T) {
 		t.Fatal(err)
 	}
 	ask := func(path, key string, optional bool) ([]string, error) {
-		env, err := f.environment(&corev1.Container{Env: []corev1.EnvVar{{Name: "V", ValueFrom: &corev1.EnvVarSource{
+		env, err := f.resolveEnv(&corev1.Container{Env: []corev1.EnvVar{{Name: "V", ValueFrom: &corev1.EnvVarSource{
 			FileKeyRef: &corev1.FileKeySelector{VolumeName: "data", Path: path, Key: key, Optional: &optional},
 		}}}})
 		if err != nil {

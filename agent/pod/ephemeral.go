@@ -13,14 +13,14 @@ import (
 func (w *Worker) Join(c corev1.EphemeralContainer) {
 	w.post(func(m *machine, _ time.Time) {
 		if m.byName(c.Name) == nil {
-			m.join(&c)
+			m.addEphemeral(&c)
 		}
 	})
 }
 
-func (m *machine) join(e *corev1.EphemeralContainer) {
+func (m *machine) addEphemeral(e *corev1.EphemeralContainer) {
 	spec := corev1.Container(e.EphemeralContainerCommon)
-	m.add(&spec, roleEphemeral).target = e.TargetContainerName
+	m.addContainer(&spec, roleEphemeral).target = e.TargetContainerName
 }
 
 // targetOf returns the id of the container whose processes an ephemeral container sees, "" for none. there is false while that
@@ -32,9 +32,9 @@ func (m *machine) targetOf(c *container) (id string, there bool) {
 	return "", c.target == ""
 }
 
-// outlived reports whether only ephemeral containers are left in a pod that stops. They are ended at once, even if someone is using
+// isLeftoverEphemeral reports whether only ephemeral containers are left in a pod that stops. They are ended at once, even if someone is using
 // them.
-func (m *machine) outlived(c *container) bool {
+func (m *machine) isLeftoverEphemeral(c *container) bool {
 	if c.role != roleEphemeral {
 		return false
 	}

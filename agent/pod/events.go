@@ -16,7 +16,7 @@ import (
 // imageEnsured is the answer to actionEnsureImage.
 func (m *machine) imageEnsured(key imageKey, img runtime.Image, err error, now time.Time) {
 	i := m.images[key]
-	if i == nil || i.state != doing {
+	if i == nil || i.state != stepRunning {
 		return
 	}
 	if err == nil {
@@ -58,7 +58,7 @@ func (m *machine) reportPulled(key imageKey, img runtime.Image, took time.Durati
 
 // podSetUp is the answer to actionSetUpPod.
 func (m *machine) podSetUp(ips []string, err error, now time.Time) {
-	if m.sandbox.state != doing {
+	if m.sandbox.state != stepRunning {
 		return
 	}
 	if err == nil {
@@ -67,12 +67,12 @@ func (m *machine) podSetUp(ips []string, err error, now time.Time) {
 		return
 	}
 	m.sandbox.fail(now, podDelays, err)
-	m.warn(err, "FailedCreatePodSandBox", "Failed to create pod sandbox: ")
+	m.reportFailure(err, "FailedCreatePodSandBox", "Failed to create pod sandbox: ")
 }
 
 // portsPublished is the answer to actionPublishPorts.
 func (m *machine) portsPublished(err error, now time.Time) {
-	if m.ports.state != doing {
+	if m.ports.state != stepRunning {
 		return
 	}
 	if err == nil {
@@ -80,12 +80,12 @@ func (m *machine) portsPublished(err error, now time.Time) {
 		return
 	}
 	m.ports.fail(now, podDelays, err)
-	m.warn(err, "FailedCreatePodSandBox", "Failed to publish the pod's ports: ")
+	m.reportFailure(err, "FailedCreatePodSandBox", "Failed to publish the pod's ports: ")
 }
 
 // volumesMounted is the answer to actionMountVolumes.
 func (m *machine) volumesMounted(err error, now time.Time) {
-	if m.volumes.state != doing {
+	if m.volumes.state != stepRunning {
 		return
 	}
 	if err == nil {
@@ -98,7 +98,7 @@ func (m *machine) volumesMounted(err error, now time.Time) {
 		}
 	}
 	m.volumes.fail(now, mountDelays, err)
-	m.warn(err, "FailedMount", "")
+	m.reportFailure(err, "FailedMount", "")
 }
 
 // volumesRemounted is the answer to actionRemountVolumes.
@@ -108,24 +108,24 @@ func (m *machine) volumesRemounted(err error, now time.Time) {
 		return
 	}
 	m.remount.fail(now, mountDelays, err)
-	m.warn(err, "FailedMount", "")
+	m.reportFailure(err, "FailedMount", "")
 }
 
 // volumesRefreshed is the answer to actionRefreshVolumes. A volume that cannot be refreshed keeps its old content.
 func (m *machine) volumesRefreshed(err error, now time.Time) {
-	if m.refresh.state != doing {
+	if m.refresh.state != stepRunning {
 		return
 	}
 	if err == nil {
 		m.refresh.succeed()
 		return
 	}
-	m.stale = true
+	m.needsRefresh = true
 	m.refresh.fail(now, mountDelays, err)
-	m.warn(err, "FailedMount", "")
+	m.reportFailure(err, "FailedMount", "")
 }
 
-func (m *machine) warn(err error, reason, prefix string) {
+func (m *machine) reportFailure(err error, reason, prefix string) {
 	if m.stop == nil && !errors.Is(err, runtime.ErrUnavailable) && !errors.Is(err, context.Canceled) {
 		m.report(corev1.EventTypeWarning, reason, "%s%v", prefix, err)
 	}
@@ -135,13 +135,13 @@ func (m *machine) warn(err error, reason, prefix string) {
 // with the old content and have not been started: they are created again.
 func (m *machine) objectsChanged(outdated []*container) {
 	for _, c := range outdated {
-		if c.tried = false; c.state == created {
-			m.recreate(c)
+		if c.trialPassed = false; c.state == created {
+			m.recreateContainer(c)
 		}
 	}
 	m.volumes.retry.at, m.remount.retry.at = time.Time{}, time.Time{}
 	if hasLiveVolumes(m.pod) {
-		m.stale, m.refresh.retry.at = true, time.Time{}
+		m.needsRefresh, m.refresh.retry.at = true, time.Time{}
 	}
 	for _, c := range m.containers {
 		if c.failure != nil && c.failure.reason == "CreateContainerConfigError" {
@@ -150,8 +150,8 @@ func (m *machine) objectsChanged(outdated []*container) {
 	}
 }
 
-// stopped begins to stop the pod. A second call can only shorten the time that it has.
-func (m *machine) stopped(s Stop) {
+// stopRequested begins to stop the pod. A second call can only shorten the time that it has.
+func (m *machine) stopRequested(s Stop) {
 	if m.stop == nil {
 		m.stop = &s
 	} else if s.Deadline.Before(m.stop.Deadline) {
@@ -160,45 +160,47 @@ func (m *machine) stopped(s Stop) {
 }
 
 // portsUnpublished is the answer to actionUnpublishPorts.
-func (m *machine) portsUnpublished(err error, now time.Time) { m.ended(&m.unpublish, err, now) }
+func (m *machine) portsUnpublished(err error, now time.Time) {
+	m.finishTeardownStep(&m.unpublish, err, now)
+}
 
 // tornDown is the answer to actionTearDownPod.
-func (m *machine) tornDown(err error, now time.Time) { m.ended(&m.tearDown, err, now) }
+func (m *machine) tornDown(err error, now time.Time) { m.finishTeardownStep(&m.tearDown, err, now) }
 
 // cleanedUp is the answer to actionCleanUp, after which nothing is left of the pod.
-func (m *machine) cleanedUp(err error, now time.Time) { m.ended(&m.cleanUp, err, now) }
+func (m *machine) cleanedUp(err error, now time.Time) { m.finishTeardownStep(&m.cleanUp, err, now) }
 
-func (m *machine) ended(s *step, err error, now time.Time) {
+func (m *machine) finishTeardownStep(s *step, err error, now time.Time) {
 	if err == nil || errors.Is(err, runtime.ErrNotFound) {
 		s.succeed()
 		return
 	}
 	s.fail(now, podDelays, err)
-	if !s.retry.held {
+	if !s.retry.awaitsContainerd {
 		m.report(corev1.EventTypeWarning, "FailedKillPod", "error killing pod: %v", err)
 	}
 }
 
-// connected handles that containerd is back: effects that waited for it are retried, and running containers are inspected.
-func (m *machine) connected() {
-	m.away = false
-	for _, r := range m.retries() {
-		r.release()
+// containerdConnected handles that containerd is back: effects that waited for it are retried, and running containers are inspected.
+func (m *machine) containerdConnected() {
+	m.disconnected = false
+	for _, r := range m.allRetries() {
+		r.resumeAfterReconnect()
 	}
 	for _, c := range m.containers {
 		if c.state == running || c.state == created && m.stage != StageRun {
-			c.inspect = true
+			c.needsInspect = true
 		}
 	}
 }
 
-// retries lists everything that may wait for containerd.
-func (m *machine) retries() []*retry {
+// allRetries lists everything that may wait for containerd.
+func (m *machine) allRetries() []*retry {
 	all := []*retry{&m.sandbox.retry, &m.ports.retry, &m.volumes.retry, &m.unpublish.retry, &m.tearDown.retry}
 	for _, i := range m.images {
 		all = append(all, &i.retry)
 	}
-	for _, r := range m.remains {
+	for _, r := range m.removals {
 		all = append(all, &r.retry)
 	}
 	for _, c := range m.containers {

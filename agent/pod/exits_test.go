@@ -141,7 +141,7 @@ func TestExitBeforeTheStartHasAnswered(t *testing.T) {
 	m := newMachine(testPod("web"), false, time.Unix(0, 0))
 	c := m.containers[0]
 	c.state = starting
-	m.exited(c.id, exit{code: 4, at: time.Unix(1, 0)})
+	m.containerExited(c.id, exit{code: 4, at: time.Unix(1, 0)})
 	expect(t, "state", c.state, starting)
 	m.containerStarted(c.id, nil, time.Unix(1, 0))
 	expect(t, "state", c.state, exited)

@@ -54,7 +54,7 @@ func OpenExpiringLogs(cfg *Config, file string, now time.Time) *ExpiringLogs {
 		return e
 	}
 	for _, s := range sets {
-		if s.valid() {
+		if s.isValid() {
 			e.list = append(e.list, expiringLog{s, e.dirs.size(s), now.Add(LogRetention)})
 		}
 	}
@@ -73,7 +73,7 @@ func (e *ExpiringLogs) add(s logSet, now time.Time) bool {
 		return true
 	}
 	bytes := e.dirs.size(s)
-	if bytes == 0 && s.wholePod() {
+	if bytes == 0 && s.isWholePod() {
 		return false
 	}
 	e.list = append(e.list, expiringLog{s, bytes, now.Add(LogRetention)})
@@ -82,13 +82,13 @@ func (e *ExpiringLogs) add(s logSet, now time.Time) bool {
 		e.list = e.list[:len(e.list)-1]
 		return false
 	}
-	e.trim()
+	e.enforceLimits()
 	return true
 }
 
-// trim removes logs early until the list is within its bounds. For space the largest go first, because the log of a container that
+// enforceLimits removes logs early until the list is within its bounds. For space the largest go first, because the log of a container that
 // crashed before a log shipper found it is usually small.
-func (e *ExpiringLogs) trim() {
+func (e *ExpiringLogs) enforceLimits() {
 	for {
 		total := int64(0)
 		for _, l := range e.list {
@@ -115,9 +115,9 @@ func (e *ExpiringLogs) Expire(now time.Time) {
 	e.list = append(e.list, e.remove(func(l expiringLog) bool { return !now.Before(l.until) })...)
 }
 
-// reclaim removes expiring logs at the path of a new attempt's log. A pod's uid and an attempt's number can be used again after the
+// reclaimPath removes expiring logs at the path of a new attempt's log. A pod's uid and an attempt's number can be used again after the
 // loss of the agent's state. The new attempt would append to the old log, and lose its own when that expires.
-func (e *ExpiringLogs) reclaim(attempt logSet) {
+func (e *ExpiringLogs) reclaimPath(attempt logSet) {
 	if e == nil {
 		return
 	}
@@ -172,7 +172,7 @@ func (e *ExpiringLogs) filesOf(pod, container string) (paths []string) {
 	defer e.mu.Unlock()
 	for _, l := range e.list {
 		if l.Pod == pod && l.Container == container {
-			for _, name := range e.dirs.files(l.logSet) {
+			for _, name := range e.dirs.listFiles(l.logSet) {
 				paths = append(paths, filepath.Join(e.dirs.pods, name))
 			}
 		}

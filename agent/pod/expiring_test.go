@@ -112,7 +112,7 @@ func TestExpiringLogsAreBounded(t *testing.T) {
 	dir := func(n int) string { return filepath.Join(cfg.PodLogs, fmt.Sprint("default_web_", n)) }
 	remove := func(n int, bytes int64) {
 		path := filepath.Join(dir(n), "0.log")
-		if err := errors.Join(os.Mkdir(dir(n), 0o755), os.WriteFile(path, nil, 0o600), os.Truncate(path, bytes), cfg.removeAllLogs(dir(n))); err != nil {
+		if err := errors.Join(os.Mkdir(dir(n), 0o755), os.WriteFile(path, nil, 0o600), os.Truncate(path, bytes), cfg.expirePodLogs(dir(n))); err != nil {
 			t.Fatal(err)
 		}
 	}

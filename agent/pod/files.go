@@ -17,7 +17,7 @@ type hostFiles struct{ hosts, resolvConf, resolved string }
 
 // systemd-resolved writes the real name servers to a file of its own. /etc/resolv.conf has only its stub, which a pod's network
 // cannot reach.
-var etc = hostFiles{hosts: "/etc/hosts", resolvConf: "/etc/resolv.conf", resolved: "/run/systemd/resolve/resolv.conf"}
+var defaultHostFiles = hostFiles{hosts: "/etc/hosts", resolvConf: "/etc/resolv.conf", resolved: "/run/systemd/resolve/resolv.conf"}
 
 // The text is the kubelet's, so that users find what they search for.
 const (
@@ -38,7 +38,7 @@ const maxHostname = 64
 
 // writeFiles writes the pod's etc-hosts, hostname and resolv.conf below its directory. Running containers have these files mounted,
 // so they are changed in place, and only if their content differs.
-func (f facts) writeFiles(dir string, from hostFiles) error {
+func (f resolver) writeFiles(dir string, from hostFiles) error {
 	hosts, err := f.hostsFile(from)
 	if err != nil {
 		return err
@@ -51,7 +51,7 @@ func (f facts) writeFiles(dir string, from hostFiles) error {
 		"etc-hosts": hosts, "resolv.conf": resolvConf, "hostname": f.hostname() + "\n",
 	} {
 		path := filepath.Join(dir, name)
-		if holds(path, []byte(content)) {
+		if hasContent(path, []byte(content)) {
 			continue
 		}
 		if err := os.WriteFile(path, []byte(content), 0o644); err != nil {
@@ -64,9 +64,9 @@ func (f facts) writeFiles(dir string, from hostFiles) error {
 	return nil
 }
 
-// holds reports whether path is a regular file with that content. It compares the size first, because a container may have written a
+// hasContent reports whether path is a regular file with that content. It compares the size first, because a container may have written a
 // file that does not fit into memory.
-func holds(path string, content []byte) bool {
+func hasContent(path string, content []byte) bool {
 	info, err := os.Lstat(path)
 	if err != nil || !info.Mode().IsRegular() || info.Size() != int64(len(content)) {
 		return false
@@ -76,7 +76,7 @@ func holds(path string, content []byte) bool {
 }
 
 // hostname returns the hostname that the kernel has inside the pod: the node's with hostNetwork.
-func (f facts) hostname() string {
+func (f resolver) hostname() string {
 	if f.pod.Spec.HostNetwork {
 		return f.host.Hostname
 	}
@@ -88,7 +88,7 @@ func (f facts) hostname() string {
 }
 
 // checkHostname returns an error if the hostname is longer than the kernel accepts.
-func (f facts) checkHostname() error {
+func (f resolver) checkHostname() error {
 	if name := f.hostname(); len(name) > maxHostname && !f.pod.Spec.HostNetwork {
 		return fmt.Errorf("failed to construct FQDN from pod hostname and cluster domain, FQDN %s is too long (%d characters is the max, %d characters requested)",
 			name, maxHostname, len(name))
@@ -121,7 +121,7 @@ func podHostname(pod *corev1.Pod) string {
 }
 
 // hostsFile returns the content of /etc/hosts as the kubelet writes it.
-func (f facts) hostsFile(from hostFiles) (string, error) {
+func (f resolver) hostsFile(from hostFiles) (string, error) {
 	var out strings.Builder
 	if f.pod.Spec.HostNetwork {
 		host, err := os.ReadFile(from.hosts)
@@ -158,34 +158,34 @@ const maxNameservers, maxSearches, maxSearchLine, maxSearchPath = 3, 32, 2048, 2
 
 // resolvConf returns the pod's resolv.conf, following dnsPolicy and dnsConfig. There is no cluster DNS, so ClusterFirst uses the
 // host's DNS, as a kubelet without cluster DNS does.
-func (f facts) resolvConf(from hostFiles) (string, error) {
-	d, err := f.dns(from)
-	d.fit()
+func (f resolver) resolvConf(from hostFiles) (string, error) {
+	d, err := f.dnsConfig(from)
+	d.applyLimits()
 	return d.String(), err
 }
 
-func (f facts) dns(from hostFiles) (d dns, err error) {
+func (f resolver) dnsConfig(from hostFiles) (d dns, err error) {
 	if f.pod.Spec.DNSPolicy != corev1.DNSNone {
 		if d, err = hostDNS(from); err != nil {
 			return dns{}, err
 		}
 	}
 	if extra := f.pod.Spec.DNSConfig; extra != nil {
-		d.add(extra)
+		d.addConfig(extra)
 	}
 	return d, nil
 }
 
-// omissions returns the kubelet's events for entries that are left out of the pod's resolv.conf.
-func (f facts) omissions(from hostFiles) (list []news) {
-	d, err := f.dns(from)
+// dnsWarnings returns the kubelet's events for entries that are left out of the pod's resolv.conf.
+func (f resolver) dnsWarnings(from hostFiles) (list []kubeEvent) {
+	d, err := f.dnsConfig(from)
 	if err != nil {
 		return nil // it is reported when the file is written
 	}
 	servers, searches := len(d.nameservers), len(d.searches)
-	d.fit()
+	d.applyLimits()
 	say := func(what, line string) {
-		list = append(list, news{corev1.EventTypeWarning, "DNSConfigForming", what + " have been omitted, the applied " + line})
+		list = append(list, kubeEvent{corev1.EventTypeWarning, "DNSConfigForming", what + " have been omitted, the applied " + line})
 	}
 	if len(d.searches) < searches {
 		say("Search Line limits were exceeded, some search paths", "search line is: "+strings.Join(d.searches, " "))
@@ -260,8 +260,8 @@ func (d *dns) setOption(option string) {
 	d.options = append(d.options, option)
 }
 
-// add appends the entries of a dnsConfig.
-func (d *dns) add(extra *corev1.PodDNSConfig) {
+// addConfig appends the entries of a dnsConfig.
+func (d *dns) addConfig(extra *corev1.PodDNSConfig) {
 	for _, s := range extra.Nameservers {
 		if !slices.Contains(d.nameservers, s) {
 			d.nameservers = append(d.nameservers, s)
@@ -281,8 +281,8 @@ func (d *dns) add(extra *corev1.PodDNSConfig) {
 	}
 }
 
-// fit removes the entries beyond the limits of resolvers.
-func (d *dns) fit() {
+// applyLimits removes the entries beyond the limits of resolvers.
+func (d *dns) applyLimits() {
 	d.nameservers = d.nameservers[:min(len(d.nameservers), maxNameservers)]
 	d.searches = slices.DeleteFunc(slices.Clone(d.searches), func(path string) bool { return len(path) > maxSearchPath })
 	d.searches = d.searches[:min(len(d.searches), maxSearches)]

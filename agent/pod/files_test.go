@@ -170,7 +170,7 @@ func TestResolvConfHasLimits(t *testing.T) {
 	f := testFacts()
 	f.pod.Spec.DNSPolicy = corev1.DNSNone
 	f.pod.Spec.DNSConfig = &corev1.PodDNSConfig{Nameservers: []string{"1.0.0.1", "1.0.0.2", "1.0.0.3"}, Searches: []string{"a", "b"}}
-	if got := f.omissions(hostFiles{}); len(got) != 0 {
+	if got := f.dnsWarnings(hostFiles{}); len(got) != 0 {
 		t.Errorf("all fits: %v", got)
 	}
 	f.pod.Spec.DNSConfig.Nameservers = append(f.pod.Spec.DNSConfig.Nameservers, "1.0.0.4")
@@ -182,7 +182,7 @@ func TestResolvConfHasLimits(t *testing.T) {
 	if err != nil || len(strings.TrimPrefix(search, "search ")) > 2048 || len(search) < 1900 || rest != "nameserver 1.0.0.1\nnameserver 1.0.0.2\nnameserver 1.0.0.3\n" {
 		t.Errorf("%d bytes of %q, then %q; %v", len(search), search, rest, err)
 	}
-	said := f.omissions(hostFiles{})
+	said := f.dnsWarnings(hostFiles{})
 	if len(said) != 2 || said[0].reason != "DNSConfigForming" || !strings.HasPrefix(said[0].message, "Search Line limits were exceeded, some search paths have been omitted, the applied search line is: a b ") ||
 		said[1].message != "Nameserver limits were exceeded, some nameservers have been omitted, the applied nameserver line is: 1.0.0.1 1.0.0.2 1.0.0.3" {
 		t.Errorf("%+v", said)

@@ -18,10 +18,10 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// askGRPC calls grpc.health.v1.Health/Check. The probe passes if the service reports that it is serving.
-func askGRPC(ctx context.Context, g *corev1.GRPCAction, ip string, timeout time.Duration) (answer, error) {
+// checkGRPC calls grpc.health.v1.Health/Check. The probe passes if the service reports that it is serving.
+func checkGRPC(ctx context.Context, g *corev1.GRPCAction, ip string, timeout time.Duration) (checkResult, error) {
 	if ip == "" {
-		return answer{}, errNoIP
+		return checkResult{}, errNoIP
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -30,9 +30,9 @@ func askGRPC(ctx context.Context, g *corev1.GRPCAction, ip string, timeout time.
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return failing("timeout: failed to connect service %q within %v: %v", address, timeout, err), nil
+		return checkFailure("timeout: failed to connect service %q within %v: %v", address, timeout, err), nil
 	case err != nil:
-		return failing("error: failed to connect service at %q: %v", address, err), nil
+		return checkFailure("error: failed to connect service at %q: %v", address, err), nil
 	}
 	defer conn.Close()
 	security, useTLS := insecure.NewCredentials(), ptr.Deref(g.Mode, "") == corev1.GRPCProbeModeTLS
@@ -43,7 +43,7 @@ func askGRPC(ctx context.Context, g *corev1.GRPCAction, ip string, timeout time.
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return conn, nil }),
 		grpc.WithReadBufferSize(0), grpc.WithWriteBufferSize(0), grpc.WithMaxHeaderListSize(maxOutput))
 	if err != nil {
-		return answer{}, err
+		return checkResult{}, err
 	}
 	defer func() { _ = client.Close() }()
 	var server peer.Peer // stays empty if the handshake fails
@@ -51,15 +51,15 @@ func askGRPC(ctx context.Context, g *corev1.GRPCAction, ip string, timeout time.
 	health, err := healthv1.NewHealthClient(client).Check(ctx, request, grpc.Peer(&server), grpc.MaxCallRecvMsgSize(maxOutput))
 	switch s := status.Convert(err); {
 	case s.Code() == codes.DeadlineExceeded:
-		return failing("timeout: health rpc did not complete within %v", timeout), nil
+		return checkFailure("timeout: health rpc did not complete within %v", timeout), nil
 	case s.Code() == codes.Unimplemented:
-		return failing("error: this server does not implement the grpc health protocol (grpc.health.v1.Health): %s", s.Message()), nil
+		return checkFailure("error: this server does not implement the grpc health protocol (grpc.health.v1.Health): %s", s.Message()), nil
 	case err != nil && useTLS && server.Addr == nil:
-		return failing("error: failed to connect service at %q: %s", address, s.Message()), nil
+		return checkFailure("error: failed to connect service at %q: %s", address, s.Message()), nil
 	case err != nil:
-		return failing("error: health rpc probe failed: %v", err), nil
+		return checkFailure("error: health rpc probe failed: %v", err), nil
 	case health.Status != healthv1.HealthCheckResponse_SERVING:
-		return failing("service unhealthy (responded with %q)", health.Status), nil
+		return checkFailure("service unhealthy (responded with %q)", health.Status), nil
 	}
-	return answer{}, nil
+	return checkResult{}, nil
 }

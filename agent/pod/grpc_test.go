@@ -43,14 +43,14 @@ func TestGRPCProbe(t *testing.T) {
 	name := func(s string) *string { return &s }
 	for what, test := range map[string]struct {
 		service *string
-		want    answer
+		want    checkResult
 	}{
-		"the server":         {nil, answer{}},
-		"no name":            {name(""), answer{}},
-		"serving":            {name("up"), answer{}},
-		"not serving":        {name("down"), answer{failed: true, output: `service unhealthy (responded with "NOT_SERVING")`}},
-		"a state of its own": {name("odd"), answer{failed: true, output: `service unhealthy (responded with "17")`}},
-		"unknown":            {name("nobody's"), answer{failed: true, output: "error: health rpc probe failed: rpc error: code = NotFound desc = unknown service"}},
+		"the server":         {nil, checkResult{}},
+		"no name":            {name(""), checkResult{}},
+		"serving":            {name("up"), checkResult{}},
+		"not serving":        {name("down"), checkResult{failed: true, output: `service unhealthy (responded with "NOT_SERVING")`}},
+		"a state of its own": {name("odd"), checkResult{failed: true, output: `service unhealthy (responded with "17")`}},
+		"unknown":            {name("nobody's"), checkResult{failed: true, output: "error: health rpc probe failed: rpc error: code = NotFound desc = unknown service"}},
 	} {
 		t.Run(what, func(t *testing.T) {
 			got, err := askHere(t, corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: port, Service: test.service}}, patience)
@@ -67,10 +67,10 @@ func TestGRPCProbeWithTLS(t *testing.T) {
 	healthv1.RegisterHealthServer(server, health.NewServer())
 	port, mode := serveGRPC(t, server), corev1.GRPCProbeModeTLS
 	got, err := askHere(t, corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: port, Mode: &mode}}, 5)
-	checkAnswer(t, got, err, answer{})
+	checkAnswer(t, got, err, checkResult{})
 	plain := serveGRPC(t, grpc.NewServer())
 	got, err = askHere(t, corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: plain, Mode: &mode}}, 5)
-	checkAnswer(t, got, err, answer{failed: true, output: "error: failed to connect service at "})
+	checkAnswer(t, got, err, checkResult{failed: true, output: "error: failed to connect service at "})
 }
 
 // serveHTTP2 serves HTTP/2 without TLS until the test ends.
@@ -117,7 +117,7 @@ func TestGRPCProbeOfOthers(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			got, err := askHere(t, corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: test.port}}, test.timeout)
-			checkAnswer(t, got, err, answer{failed: true, output: test.want})
+			checkAnswer(t, got, err, checkResult{failed: true, output: test.want})
 		})
 	}
 }

@@ -46,47 +46,47 @@ func unencryptedHTTP2() *http.Protocols {
 	return p
 }
 
-// askCommand runs a command in the container. A command that takes longer than timeout is killed, and the check fails.
-func askCommand(ctx context.Context, r Runtime, id string, command []string, timeout time.Duration) (answer, error) {
+// checkExec runs a command in the container. A command that takes longer than timeout is killed, and the check fails.
+func checkExec(ctx context.Context, r Runtime, id string, command []string, timeout time.Duration) (checkResult, error) {
 	within, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var output limitedOutput
 	code, err := r.Exec(within, id, runtime.ExecConfig{Command: command, Stdout: &output, Stderr: &output})
 	switch {
 	case err == nil:
-		return answer{failed: code != 0, output: output.String()}, nil
+		return checkResult{failed: code != 0, output: output.String()}, nil
 	case errors.Is(err, runtime.ErrUnavailable), errors.Is(err, runtime.ErrNotFound), within.Err() == nil:
-		return answer{}, err
+		return checkResult{}, err
 	}
-	return failing("command timed out: %q timed out after %v", strings.Join(command, " "), timeout), nil
+	return checkFailure("command timed out: %q timed out after %v", strings.Join(command, " "), timeout), nil
 }
 
-// askHTTP makes a GET request. Status codes from 200 to 399 pass. A redirect to another host is not followed: the check passes with a
+// checkHTTP makes a GET request. Status codes from 200 to 399 pass. A redirect to another host is not followed: the check passes with a
 // warning.
-func askHTTP(ctx context.Context, get *corev1.HTTPGetAction, c *corev1.Container, ip string, timeout time.Duration) (answer, error) {
+func checkHTTP(ctx context.Context, get *corev1.HTTPGetAction, c *corev1.Container, ip string, timeout time.Duration) (checkResult, error) {
 	request, err := httpRequest(ctx, get, c, ip, probeAgent)
 	if err != nil {
-		return answer{}, err
+		return checkResult{}, err
 	}
-	client := http.Client{Transport: transport, Timeout: timeout, CheckRedirect: onThisHost}
+	client := http.Client{Transport: transport, Timeout: timeout, CheckRedirect: sameHostRedirects}
 	if get.Protocol != nil && *get.Protocol == corev1.HTTPProtocolHTTP2 {
 		client.Transport = transportH2
 	}
 	response, err := client.Do(request)
 	if err != nil {
-		return failing("%v", err), nil
+		return checkFailure("%v", err), nil
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxOutput))
 	switch code := response.StatusCode; {
 	case err != nil:
-		return answer{}, err
+		return checkResult{}, err
 	case code < http.StatusOK || code >= http.StatusBadRequest:
-		return failing("HTTP probe failed with statuscode: %d", code), nil
+		return checkFailure("HTTP probe failed with statuscode: %d", code), nil
 	case code >= http.StatusMultipleChoices:
-		return answer{warned: true, output: "Probe terminated redirects, Response body: " + string(body)}, nil
+		return checkResult{warned: true, output: "Probe terminated redirects, Response body: " + string(body)}, nil
 	}
-	return answer{}, nil
+	return checkResult{}, nil
 }
 
 // httpRequest returns the request for the httpGet of a probe or a hook.
@@ -126,8 +126,8 @@ func setDefault(h http.Header, name, value string) {
 	}
 }
 
-// onThisHost follows redirects to the same host, ten at most.
-func onThisHost(request *http.Request, via []*http.Request) error {
+// sameHostRedirects follows redirects to the same host, ten at most.
+func sameHostRedirects(request *http.Request, via []*http.Request) error {
 	if request.URL.Hostname() != via[0].URL.Hostname() {
 		return http.ErrUseLastResponse
 	}
@@ -137,20 +137,20 @@ func onThisHost(request *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// askTCP passes if a connection can be made.
-func askTCP(ctx context.Context, socket *corev1.TCPSocketAction, c *corev1.Container, ip string, timeout time.Duration) (answer, error) {
+// checkTCP passes if a connection can be made.
+func checkTCP(ctx context.Context, socket *corev1.TCPSocketAction, c *corev1.Container, ip string, timeout time.Duration) (checkResult, error) {
 	address, err := addressOf(socket.Host, ip, socket.Port, c)
 	if err != nil {
-		return answer{}, err
+		return checkResult{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
-		return failing("%v", err), nil
+		return checkFailure("%v", err), nil
 	}
 	conn.Close()
-	return answer{}, nil
+	return checkResult{}, nil
 }
 
 // addressOf returns the address to connect to: the handler's host, else the pod's IP, and the port, given by number or by its name in

@@ -41,15 +41,15 @@ func portOf(t *testing.T, address string) int {
 const patience = 60
 
 // askHere asks a probe of a pod on this machine.
-func askHere(t *testing.T, handler corev1.ProbeHandler, timeout int32, ports ...corev1.ContainerPort) (answer, error) {
+func askHere(t *testing.T, handler corev1.ProbeHandler, timeout int32, ports ...corev1.ContainerPort) (checkResult, error) {
 	t.Helper()
-	return ask(t.Context(), nil, probing{
+	return runHandler(t.Context(), nil, probeTask{
 		ip: "127.0.0.1", container: &corev1.Container{Name: "web", Ports: ports},
 		probe: &corev1.Probe{ProbeHandler: handler, TimeoutSeconds: timeout},
 	})
 }
 
-func checkAnswer(t *testing.T, got answer, err error, want answer) {
+func checkAnswer(t *testing.T, got checkResult, err error, want checkResult) {
 	t.Helper()
 	if err != nil {
 		t.Errorf("error: %v", err)
@@ -78,7 +78,7 @@ func statuses(w http.ResponseWriter, r *http.Request) {
 func TestHTTPProbe(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(statuses))
 	defer server.Close()
-	for path, want := range map[string]answer{
+	for path, want := range map[string]checkResult{
 		"/200":         {},
 		"/204":         {},
 		"204":          {},
@@ -107,9 +107,9 @@ func TestHTTPSProbe(t *testing.T) {
 		return corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/200", Port: intstr.FromInt(portOf(t, url)), Scheme: corev1.URISchemeHTTPS}}
 	}
 	got, err := askHere(t, get(server.URL), patience)
-	checkAnswer(t, got, err, answer{})
+	checkAnswer(t, got, err, checkResult{})
 	got, err = askHere(t, get(plain.URL), patience)
-	checkAnswer(t, got, err, answer{failed: true, output: "server gave HTTP response to HTTPS client"})
+	checkAnswer(t, got, err, checkResult{failed: true, output: "server gave HTTP response to HTTPS client"})
 }
 
 func TestHTTPRequest(t *testing.T) {
@@ -138,7 +138,7 @@ func TestHTTPRequest(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			get := &corev1.HTTPGetAction{Path: test.path, Port: intstr.FromInt(port), HTTPHeaders: test.headers}
 			got, err := askHere(t, corev1.ProbeHandler{HTTPGet: get}, patience)
-			checkAnswer(t, got, err, answer{})
+			checkAnswer(t, got, err, checkResult{})
 			for name, want := range test.want {
 				value := strings.Join(heard.Header.Values(name), ",")
 				switch name {
@@ -169,7 +169,7 @@ func TestHTTPProbeTimesOut(t *testing.T) {
 	defer close(done)
 	get := &corev1.HTTPGetAction{Path: "/", Port: intstr.FromInt(portOf(t, server.URL))}
 	got, err := askHere(t, corev1.ProbeHandler{HTTPGet: get}, 1)
-	checkAnswer(t, got, err, answer{failed: true, output: "(Client.Timeout exceeded while awaiting headers)"})
+	checkAnswer(t, got, err, checkResult{failed: true, output: "(Client.Timeout exceeded while awaiting headers)"})
 	get.Path = "/begins"
 	got, err = askHere(t, corev1.ProbeHandler{HTTPGet: get}, 1)
 	for tries := 1; err == nil && tries < 10; tries++ { // a busy server may not have begun within a second
@@ -193,7 +193,7 @@ func TestHTTPProbeEndless(t *testing.T) {
 	defer server.Close()
 	get := &corev1.HTTPGetAction{Port: intstr.FromInt(portOf(t, server.URL))}
 	got, err := askHere(t, corev1.ProbeHandler{HTTPGet: get}, patience)
-	checkAnswer(t, got, err, answer{warned: true, output: "more and more"})
+	checkAnswer(t, got, err, checkResult{warned: true, output: "more and more"})
 	if len(got.output) > maxOutput+100 {
 		t.Errorf("%d bytes", len(got.output))
 	}
@@ -216,7 +216,7 @@ func TestProbeOfNetworkCancelled(t *testing.T) {
 			ended := make(chan struct{})
 			go func() {
 				defer close(ended)
-				_, _ = ask(ctx, nil, probing{ip: "127.0.0.1", container: &corev1.Container{}, probe: &corev1.Probe{ProbeHandler: handler, TimeoutSeconds: 1000}})
+				_, _ = runHandler(ctx, nil, probeTask{ip: "127.0.0.1", container: &corev1.Container{}, probe: &corev1.Probe{ProbeHandler: handler, TimeoutSeconds: 1000}})
 			}()
 			conn, err := silent.Accept()
 			if err != nil {
@@ -237,10 +237,10 @@ func TestTCPProbe(t *testing.T) {
 	defer listener.Close()
 	socket := &corev1.TCPSocketAction{Port: intstr.FromInt(listener.Addr().(*net.TCPAddr).Port)}
 	got, err := askHere(t, corev1.ProbeHandler{TCPSocket: socket}, patience)
-	checkAnswer(t, got, err, answer{})
+	checkAnswer(t, got, err, checkResult{})
 	socket.Port = intstr.FromInt(1) // a port that was free a moment ago may be another program's now
 	got, err = askHere(t, corev1.ProbeHandler{TCPSocket: socket}, patience)
-	checkAnswer(t, got, err, answer{failed: true, output: "dial tcp 127.0.0.1:1: connect: connection refused"})
+	checkAnswer(t, got, err, checkResult{failed: true, output: "dial tcp 127.0.0.1:1: connect: connection refused"})
 }
 
 func TestAddressOf(t *testing.T) {
@@ -280,8 +280,8 @@ func TestProbesOfIPv6(t *testing.T) {
 		"grpc": {GRPC: &corev1.GRPCAction{Port: 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := ask(t.Context(), nil, probing{ip: "::1", container: &corev1.Container{}, probe: &corev1.Probe{ProbeHandler: handler, TimeoutSeconds: patience}})
-			checkAnswer(t, got, err, answer{failed: true, output: "dial tcp [::1]:1: connect:"})
+			got, err := runHandler(t.Context(), nil, probeTask{ip: "::1", container: &corev1.Container{}, probe: &corev1.Probe{ProbeHandler: handler, TimeoutSeconds: patience}})
+			checkAnswer(t, got, err, checkResult{failed: true, output: "dial tcp [::1]:1: connect:"})
 		})
 	}
 }
@@ -292,12 +292,12 @@ func TestExecProbe(t *testing.T) {
 	for name, test := range map[string]struct {
 		code      int
 		out, errs string
-		want      answer
+		want      checkResult
 	}{
-		"passes":          {0, "fine", "", answer{}},
-		"fails":           {1, "out ", "err", answer{failed: true, output: "out err"}},
-		"fails silently":  {7, "", "", answer{failed: true}},
-		"fails at length": {1, long, long, answer{failed: true, output: long[:maxOutput]}},
+		"passes":          {0, "fine", "", checkResult{}},
+		"fails":           {1, "out ", "err", checkResult{failed: true, output: "out err"}},
+		"fails silently":  {7, "", "", checkResult{failed: true}},
+		"fails at length": {1, long, long, checkResult{failed: true, output: long[:maxOutput]}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fake.SetExec(func(id string, e runtime.ExecConfig) (int, error) {
@@ -312,7 +312,7 @@ func TestExecProbe(t *testing.T) {
 				}
 				return test.code, nil
 			})
-			got, err := askCommand(t.Context(), fake, "web-0", []string{"check", "-v"}, patience*time.Second)
+			got, err := checkExec(t.Context(), fake, "web-0", []string{"check", "-v"}, patience*time.Second)
 			checkAnswer(t, got, err, test.want)
 			if len(got.output) > maxOutput {
 				t.Errorf("%d bytes are kept", len(got.output))
@@ -331,15 +331,15 @@ func TestExecProbeWithVariables(t *testing.T) {
 	})
 	env := []corev1.EnvVar{{Name: "PORT", Value: "80"}, {Name: "PORT", Value: "81"}, {Name: "NODE", ValueFrom: &corev1.EnvVarSource{}}}
 	probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"nc", "$(PORT)", "$$(PORT)", "$(date)", "<$(NODE)>"}}}}
-	got, err := ask(t.Context(), fake, probing{container: &corev1.Container{Env: env}, probe: probe})
-	checkAnswer(t, got, err, answer{})
+	got, err := runHandler(t.Context(), fake, probeTask{container: &corev1.Container{Env: env}, probe: probe})
+	checkAnswer(t, got, err, checkResult{})
 	expect(t, "command", heard, "nc 81 $(PORT) $(date) <>")
 }
 
 func TestHTTP2Probe(t *testing.T) {
 	port, protocol := serveHTTP2(t, http.HandlerFunc(statuses)), corev1.HTTPProtocolHTTP2
 	got, err := askHere(t, corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/200", Port: intstr.FromInt32(port), Protocol: &protocol}}, 5)
-	checkAnswer(t, got, err, answer{})
+	checkAnswer(t, got, err, checkResult{})
 }
 
 func TestProbeWithoutHandler(t *testing.T) {

@@ -22,13 +22,13 @@ func (w *Worker) runHook(ctx context.Context, handler corev1.LifecycleHandler, i
 	switch {
 	case handler.Exec != nil:
 		what = fmt.Sprintf("Exec lifecycle hook (%v)", handler.Exec.Command)
-		err = w.hookCommand(ctx, id, handler.Exec.Command)
+		err = w.runExecHook(ctx, id, handler.Exec.Command)
 	case handler.HTTPGet != nil:
 		what = fmt.Sprintf("HTTP lifecycle hook (%s)", handler.HTTPGet.Path)
-		err = w.hookHTTP(ctx, handler.HTTPGet, container, w.cfg.reachableAt(ip))
+		err = w.runHTTPHook(ctx, handler.HTTPGet, container, w.cfg.reachableAt(ip))
 	case handler.Sleep != nil:
 		what = fmt.Sprintf("Sleep lifecycle hook (%d)", handler.Sleep.Seconds)
-		if !pause(ctx, time.Duration(handler.Sleep.Seconds)*time.Second) {
+		if !sleepContext(ctx, time.Duration(handler.Sleep.Seconds)*time.Second) {
 			err = errors.New("container terminated before sleep hook finished")
 		}
 	default:
@@ -40,7 +40,7 @@ func (w *Worker) runHook(ctx context.Context, handler corev1.LifecycleHandler, i
 	return nil
 }
 
-func (w *Worker) hookCommand(ctx context.Context, id string, command []string) error {
+func (w *Worker) runExecHook(ctx context.Context, id string, command []string) error {
 	var output limitedOutput
 	code, err := w.cfg.Runtime.Exec(ctx, id, runtime.ExecConfig{Command: command, Stdout: &output, Stderr: &output})
 	if err == nil && code != 0 {
@@ -49,29 +49,29 @@ func (w *Worker) hookCommand(ctx context.Context, id string, command []string) e
 	return err
 }
 
-// hookHTTP makes a GET request. If a server responds to HTTPS with plain HTTP, the request is repeated without TLS, because hooks of
+// runHTTPHook makes a GET request. If a server responds to HTTPS with plain HTTP, the request is repeated without TLS, because hooks of
 // old Kubernetes releases ignored the scheme.
-func (w *Worker) hookHTTP(ctx context.Context, get *corev1.HTTPGetAction, c *corev1.Container, ip string) error {
+func (w *Worker) runHTTPHook(ctx context.Context, get *corev1.HTTPGetAction, c *corev1.Container, ip string) error {
 	request, err := httpRequest(ctx, get, c, ip, hookAgent)
 	if err != nil {
 		return err
 	}
-	if err = call(request); !errors.Is(err, http.ErrSchemeMismatch) {
+	if err = sendRequest(request); !errors.Is(err, http.ErrSchemeMismatch) {
 		return err
 	}
 	request = request.Clone(ctx)
 	request.URL.Scheme = "http"
 	request.Header.Del("Authorization") // it must only be sent encrypted
-	if call(request) != nil {
+	if sendRequest(request) != nil {
 		return err
 	}
 	w.log.Warn("request to HTTPS lifecycle hook got HTTP response, retry with HTTP succeeded", "container", c.Name, "host", request.URL.Host)
 	return nil
 }
 
-// call makes a request and ignores the response.
-func call(request *http.Request) error {
-	client := http.Client{Transport: transport, CheckRedirect: onThisHost}
+// sendRequest makes a request and ignores the response.
+func sendRequest(request *http.Request) error {
+	client := http.Client{Transport: transport, CheckRedirect: sameHostRedirects}
 	response, err := client.Do(request)
 	if err != nil {
 		return err

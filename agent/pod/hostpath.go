@@ -12,7 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-func typeOf(s *corev1.HostPathVolumeSource) corev1.HostPathType {
+func hostPathType(s *corev1.HostPathVolumeSource) corev1.HostPathType {
 	return ptr.Deref(s.Type, corev1.HostPathUnset)
 }
 
@@ -20,7 +20,7 @@ func typeOf(s *corev1.HostPathVolumeSource) corev1.HostPathType {
 func prepareHostPath(s *corev1.HostPathVolumeSource) error {
 	missing, err := checkHostPath(s)
 	if missing {
-		return createHostPath(s.Path, typeOf(s))
+		return createHostPath(s.Path, hostPathType(s))
 	}
 	return err
 }
@@ -31,7 +31,7 @@ func checkHostPath(s *corev1.HostPathVolumeSource) (missing bool, err error) {
 	if !filepath.IsAbs(s.Path) {
 		return false, fmt.Errorf("hostPath %s is no path of Linux: the nodeSelector kubernetes.io/os: windows keeps the pod from this host", s.Path)
 	}
-	kind := typeOf(s)
+	kind := hostPathType(s)
 	if kind == corev1.HostPathUnset {
 		return false, nil
 	}
@@ -44,7 +44,7 @@ func checkHostPath(s *corev1.HostPathVolumeSource) (missing bool, err error) {
 	case err != nil:
 		return false, fmt.Errorf("hostPath %s: %w", s.Path, err)
 	}
-	if wrong := wrongHostPath(info.Mode(), kind); wrong != "" {
+	if wrong := mismatchedHostPathType(info.Mode(), kind); wrong != "" {
 		return false, fmt.Errorf("hostPath type check failed: %s is not a %s", s.Path, wrong)
 	}
 	return false, nil
@@ -66,7 +66,7 @@ func checkHostPathAhead(s *corev1.HostPathVolumeSource, writable []string) error
 func WritableHostPaths(pod *corev1.Pod) (paths []string) {
 	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 		for _, vm := range c.VolumeMounts {
-			if volume := (volumes{facts{pod: pod}}).byName(vm.Name); volume != nil && volume.HostPath != nil && !vm.ReadOnly {
+			if volume := (volumes{resolver{pod: pod}}).byName(vm.Name); volume != nil && volume.HostPath != nil && !vm.ReadOnly {
 				paths = append(paths, volume.HostPath.Path)
 			}
 		}
@@ -77,7 +77,7 @@ func WritableHostPaths(pod *corev1.Pod) (paths []string) {
 // createUntypedHostPath creates a missing host path without a type as a directory, as container runtimes do for a bind mount. s may be
 // nil.
 func createUntypedHostPath(s *corev1.HostPathVolumeSource) error {
-	if s == nil || typeOf(s) != corev1.HostPathUnset {
+	if s == nil || hostPathType(s) != corev1.HostPathUnset {
 		return nil
 	}
 	return createHostPath(s.Path, corev1.HostPathDirectoryOrCreate)
@@ -101,8 +101,8 @@ func createHostPath(path string, kind corev1.HostPathType) error {
 	return f.Close()
 }
 
-// wrongHostPath returns the kind of file that the path should be, "" if it is right.
-func wrongHostPath(mode fs.FileMode, kind corev1.HostPathType) string {
+// mismatchedHostPathType returns the kind of file that the path should be, "" if it is right.
+func mismatchedHostPathType(mode fs.FileMode, kind corev1.HostPathType) string {
 	switch kind {
 	case corev1.HostPathDirectory, corev1.HostPathDirectoryOrCreate:
 		if !mode.IsDir() {

@@ -30,15 +30,15 @@ func (m *machine) allImages() []imageKey {
 // missingImage returns the first of the images that is not present yet, nil if all are.
 func (m *machine) missingImage(keys ...imageKey) *image {
 	for _, key := range keys {
-		if i := m.images[key]; i.state != done {
+		if i := m.images[key]; i.state != stepDone {
 			return i
 		}
 	}
 	return nil
 }
 
-// refs returns the runtime's names of the volumes' images.
-func (m *machine) refs() map[imageKey]string {
+// volumeImageRefs returns the runtime's names of the volumes' images.
+func (m *machine) volumeImageRefs() map[imageKey]string {
 	refs := map[imageKey]string{}
 	for _, key := range volumeImages(m.pod) {
 		refs[key] = m.images[key].Ref
@@ -54,7 +54,7 @@ func (w *Worker) mountImages(ctx context.Context, refs map[imageKey]string) erro
 			continue
 		}
 		ref := refs[imageKey{volume.Image.Reference, volume.Image.PullPolicy}]
-		if err := w.cfg.Runtime.MountImage(ctx, string(w.pod.UID), ref, w.volumes(nil).path(volume)); err != nil {
+		if err := w.cfg.Runtime.MountImage(ctx, string(w.pod.UID), ref, w.newVolumes(nil).path(volume)); err != nil {
 			return fmt.Errorf("MountVolume.SetUp failed for volume %q: %w", volume.Name, err)
 		}
 	}

@@ -23,41 +23,41 @@ import (
 // errOutdated means that a container was not started, because its inputs have changed since it was created.
 var errOutdated = errors.New("its inputs have changed since it was created")
 
-// verify updates the files that a container which was created ahead shares with its pod. It returns errOutdated if the container has to
+// verifyInputs updates the files that a container which was created ahead shares with its pod. It returns errOutdated if the container has to
 // be created again.
-func (w *Worker) verify(a action) error {
-	f := w.facts(a.ips)
-	if err := f.writeFiles(w.dir, etc); err != nil {
+func (w *Worker) verifyInputs(a action) error {
+	f := w.newResolver(a.ips)
+	if err := f.writeFiles(w.dir, defaultHostFiles); err != nil {
 		return fmt.Errorf("%w: %w", errOutdated, err) // the next creation reports it
 	}
-	if now := f.inputs(a.container); now == "" || now != a.inputs {
+	if now := f.inputsHash(a.container); now == "" || now != a.inputs {
 		return errOutdated
 	}
 	return nil
 }
 
-// outdated returns the containers of a warm pod that were created or tried with inputs that have changed since.
-func (w *Worker) outdated(m *machine) []*container {
+// outdatedContainers returns the containers of a warm pod that were created or tried with inputs that have changed since.
+func (w *Worker) outdatedContainers(m *machine) []*container {
 	if m.stage != StagePrepared {
 		return nil // as with the kubelet, running containers keep the old content until their next attempt
 	}
 	var list []*container
 	for _, c := range m.containers {
-		if (c.state == created || c.tried) && c.inputs != w.facts(m.ips).inputs(c.spec) {
+		if (c.state == created || c.trialPassed) && c.inputs != w.newResolver(m.ips).inputsHash(c.spec) {
 			list = append(list, c)
 		}
 	}
 	return list
 }
 
-// inputs returns a hash of everything outside the pod's spec that is fixed when a container is created, except for hostPath volumes
+// inputsHash returns a hash of everything outside the pod's spec that is fixed when a container is created, except for hostPath volumes
 // (see mountsLate). It returns "" if something is missing.
-func (f facts) inputs(c *corev1.Container) string {
-	env, err := f.environment(c)
+func (f resolver) inputsHash(c *corev1.Container) string {
+	env, err := f.resolveEnv(c)
 	if err != nil {
 		return ""
 	}
-	sec, err := security(f.pod, c, f.seccompDir)
+	sec, err := securityConfig(f.pod, c, f.seccompDir)
 	if err != nil {
 		return ""
 	}
@@ -100,8 +100,8 @@ func (v volumes) describeSubPaths(out io.Writer, c *corev1.Container) error {
 	return nil
 }
 
-// notCopied are the directories of /dev whose devices a privileged container does not get from the host.
-var notCopied = []string{"pts", "shm", "fd", "mqueue"}
+// skippedDevDirs are the directories of /dev whose devices a privileged container does not get from the host.
+var skippedDevDirs = []string{"pts", "shm", "fd", "mqueue"}
 
 // describeDevices writes the devices below dir, of which a privileged container gets copies.
 func describeDevices(out io.Writer, dir string) error {
@@ -111,7 +111,7 @@ func describeDevices(out io.Writer, dir string) error {
 		case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
 		case err != nil:
 			return err
-		case d.IsDir() && slices.Contains(notCopied, d.Name()):
+		case d.IsDir() && slices.Contains(skippedDevDirs, d.Name()):
 			return fs.SkipDir
 		case d.Type()&fs.ModeDevice != 0 && unix.Lstat(path, &st) == nil:
 			fmt.Fprintln(out, path, st.Rdev, st.Mode, st.Uid, st.Gid)

@@ -18,7 +18,7 @@ func TestTerminationMessageHasTheLastLine(t *testing.T) {
 		pod.Spec.Containers[0].TerminationMessagePolicy = corev1.TerminationMessageFallbackToLogsOnError
 		inBubble(t, pod, func(b *bench) {
 			b.cfg.FlushLog = func(ctx context.Context, id string) error {
-				if !pause(ctx, time.Second) {
+				if !sleepContext(ctx, time.Second) {
 					return ctx.Err()
 				}
 				return os.WriteFile(b.fake.Config(id).LogPath, []byte("2026-01-02T15:04:05.1Z stderr P fatal\n"), 0o600)

@@ -17,16 +17,16 @@ type logSet struct {
 	Attempt   int    `json:"attempt,omitempty"`
 }
 
-func (s logSet) wholePod() bool { return s.Container == "" }
+func (s logSet) isWholePod() bool { return s.Container == "" }
 
-// valid reports whether a set that was read from a file names logs, and nothing above them.
-func (s logSet) valid() bool {
+// isValid reports whether a set that was read from a file names logs, and nothing above them.
+func (s logSet) isValid() bool {
 	return strings.Count(s.Pod, "_") >= 2 && !strings.Contains(s.Pod+s.Container, "/") && !strings.HasPrefix(s.Container, ".")
 }
 
 // String returns the path of the pod's directory or of the attempt's current file, relative to Config.PodLogs.
 func (s logSet) String() string {
-	if s.wholePod() {
+	if s.isWholePod() {
 		return s.Pod
 	}
 	return filepath.Join(s.Pod, s.Container, strconv.Itoa(s.Attempt)+".log")
@@ -34,7 +34,7 @@ func (s logSet) String() string {
 
 // contains reports whether a path, relative to Config.PodLogs, is a file of the set: 3.log, 3.log.<time>, 3.log.<time>.gz.
 func (s logSet) contains(path string) bool {
-	if s.wholePod() {
+	if s.isWholePod() {
 		return strings.HasPrefix(path, s.Pod+"/")
 	}
 	return strings.HasPrefix(path, s.String())
@@ -60,8 +60,8 @@ func (d logDirs) walk(dir string, visit func(path string, e fs.DirEntry)) {
 	})
 }
 
-// files returns the paths of a set's files, relative to d.pods.
-func (d logDirs) files(s logSet) (paths []string) {
+// listFiles returns the paths of a set's files, relative to d.pods.
+func (d logDirs) listFiles(s logSet) (paths []string) {
 	d.walk(filepath.Join(s.Pod, s.Container), func(path string, _ fs.DirEntry) {
 		if s.contains(path) {
 			paths = append(paths, path)
@@ -80,8 +80,8 @@ func (d logDirs) size(s logSet) (bytes int64) {
 	return bytes
 }
 
-// attempts returns the numbers of a container's attempts that have a log, some of them more than once.
-func (d logDirs) attempts(pod, container string) (numbers []int) {
+// listAttempts returns the numbers of a container's attempts that have a log, some of them more than once.
+func (d logDirs) listAttempts(pod, container string) (numbers []int) {
 	d.walk(filepath.Join(pod, container), func(_ string, e fs.DirEntry) {
 		number, _, _ := strings.Cut(e.Name(), ".")
 		if attempt, err := strconv.Atoi(number); err == nil {
@@ -108,8 +108,8 @@ func (d logDirs) remove(s logSet) error {
 	}
 	defer func() { _ = root.Close() }()
 	paths := []string{s.Pod}
-	if !s.wholePod() {
-		paths = d.files(s)
+	if !s.isWholePod() {
+		paths = d.listFiles(s)
 	}
 	for _, path := range paths {
 		if err := root.RemoveAll(path); err != nil {

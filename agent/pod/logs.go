@@ -51,7 +51,7 @@ func (w *Worker) logLink(container string, attempt int) string {
 
 // makeLogDir creates the directory of an attempt's log.
 func (w *Worker) makeLogDir(a action) error {
-	w.cfg.ExpiringLogs.reclaim(logSet{filepath.Base(w.podLogDir()), a.name, a.attempt})
+	w.cfg.ExpiringLogs.reclaimPath(logSet{filepath.Base(w.podLogDir()), a.name, a.attempt})
 	if err := os.MkdirAll(filepath.Join(w.podLogDir(), a.name), 0o755); err != nil {
 		return fmt.Errorf("cannot make the container's log directory: %w", err)
 	}
@@ -79,28 +79,30 @@ func (w *Worker) expireOldLogs(a action) {
 		return
 	}
 	pod := filepath.Base(w.podLogDir())
-	attempts := append(w.cfg.logDirs().attempts(pod, a.name), a.attempt-2) // that one may have only a link
+	attempts := append(w.cfg.logDirs().listAttempts(pod, a.name), a.attempt-2) // that one may have only a link
 	slices.Sort(attempts)
 	for _, attempt := range slices.Compact(attempts) {
 		if attempt > a.attempt-2 {
 			break
 		}
-		if err := w.cfg.expire(logSet{pod, a.name, attempt}); err != nil {
+		if err := w.cfg.expireLogs(logSet{pod, a.name, attempt}); err != nil {
 			w.log.Warn("old log stays behind", "container", a.name, "error", err)
 		}
 	}
 }
 
-// expire removes logs and their links, after LogRetention if possible.
-func (c *Config) expire(s logSet) error {
+// expireLogs removes logs and their links, after LogRetention if possible.
+func (c *Config) expireLogs(s logSet) error {
 	if c.ExpiringLogs.add(s, time.Now()) {
 		return nil
 	}
 	return c.logDirs().remove(s)
 }
 
-// removeAllLogs has a pod's log directory dir expire, with the links to its logs.
-func (c *Config) removeAllLogs(dir string) error { return c.expire(logSet{Pod: filepath.Base(dir)}) }
+// expirePodLogs has a pod's log directory dir expire, with the links to its logs.
+func (c *Config) expirePodLogs(dir string) error {
+	return c.expireLogs(logSet{Pod: filepath.Base(dir)})
+}
 
 // RemoveLeftovers removes the files, mounts and logs of a pod of which only the uid is known. None of its containers may exist.
 func (c *Config) RemoveLeftovers(uid string) error {
@@ -113,7 +115,7 @@ func (c *Config) RemoveLeftovers(uid string) error {
 	}
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), "_"+uid) {
-			if err := c.removeAllLogs(filepath.Join(c.PodLogs, e.Name())); err != nil {
+			if err := c.expirePodLogs(filepath.Join(c.PodLogs, e.Name())); err != nil {
 				return err
 			}
 		}
@@ -145,7 +147,7 @@ func (w *Worker) makeMessageFile(a action) (string, error) {
 	return path, nil
 }
 
-// terminationMessage returns the content of the attempt's message file. If that is empty and the policy is FallbackToLogsOnError, it
+// messageRead returns the content of the attempt's message file. If that is empty and the policy is FallbackToLogsOnError, it
 // returns the end of the log of a failed attempt.
 func (w *Worker) terminationMessage(ctx context.Context, a action) string {
 	message := readTail(w.dir, w.messagePath(a.name, a.attempt), messageBytes)
@@ -158,11 +160,11 @@ func (w *Worker) terminationMessage(ctx context.Context, a action) string {
 			w.log.Warn("termination message may lack the last line of the log", "container", a.name, "error", err)
 		}
 	}
-	return w.lastWords(a)
+	return w.logTail(a)
 }
 
-// lastWords returns the last lines of the attempt's log.
-func (w *Worker) lastWords(a action) string {
+// logTail returns the last lines of the attempt's log.
+func (w *Worker) logTail(a action) string {
 	lines := strings.SplitAfter(readTail(w.cfg.PodLogs, w.logPath(a.name, a.attempt), 16*messageLogBytes), "\n")
 	var text strings.Builder
 	for _, line := range lines[max(0, len(lines)-messageLogLines-1):] {

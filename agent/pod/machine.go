@@ -22,32 +22,32 @@ import (
 //   - every id that was ever passed to CreateContainer is a container's current id or in remains until the container is removed;
 //   - an exit counts only if it belongs to the current attempt.
 type machine struct {
-	pod     *corev1.Pod
-	longIDs bool // whether new attempts get ids of 64 digits
-	kubelet bool // containers are restarted at Kubernetes' own times
+	pod            *corev1.Pod
+	longIDs        bool // whether new attempts get ids of 64 digits
+	kubeletBackoff bool // containers are restarted at Kubernetes' own times
 
-	images     map[imageKey]*image
-	stage      Stage
-	sandbox    step // namespaces and network
-	ports      step // host ports, of a pod that was set up without them
-	volumes    step
-	remount    step         // volumes again, of a pod whose volumes were created before it could run
-	refresh    step         // live update of configMap, secret, ... volumes
-	stale      bool         // a refresh is due
-	containers []*container // init containers first
-	remains    []*remain
+	images       map[imageKey]*image
+	stage        Stage
+	sandbox      step // namespaces and network
+	ports        step // host ports, of a pod that was set up without them
+	volumes      step
+	remount      step         // volumes again, of a pod whose volumes were created before it could run
+	refresh      step         // live update of configMap, secret, ... volumes
+	needsRefresh bool         // a refresh is due
+	containers   []*container // init containers first
+	removals     []*removal
 	// initialized: all init containers have completed or, as sidecars, started. They run again only if a restarted agent finds no
 	// task of the pod.
 	initialized bool
 	finished    bool // see isFinished
 
-	stop      *Stop
-	endedAt   time.Time // when a stopped pod's last process had exited and its host ports were free
-	unpublish step
-	tearDown  step
-	cleanUp   step // volumes, files and logs
-	gone      bool
-	away      bool // containerd does not answer
+	stop         *Stop
+	endedAt      time.Time // when a stopped pod's last process had exited and its host ports were free
+	unpublish    step
+	tearDown     step
+	cleanUp      step // volumes, files and logs
+	gone         bool
+	disconnected bool // containerd does not answer
 
 	ips       []string // of the pod; the host's with hostNetwork
 	startTime time.Time
@@ -55,12 +55,12 @@ type machine struct {
 	conditions []corev1.PodCondition
 
 	// messages are the termination messages to read (todo) or being read (doing), by the attempt's id.
-	messages map[string]*message
+	messages map[string]*pendingMessage
 
-	// wake is when next must be called again even if no event arrives; zero: never. next sets it.
-	wake time.Time
-	// news holds the Kubernetes events that the worker has not published yet.
-	news []news
+	// wakeAt is when next must be called again even if no event arrives; zero: never. next sets it.
+	wakeAt time.Time
+	// events holds the Kubernetes events that the worker has not published yet.
+	events []kubeEvent
 }
 
 // imageKey identifies an image to pull. Containers with the same key share one pull.
@@ -83,9 +83,9 @@ type image struct {
 type stepState int
 
 const (
-	todo stepState = iota
-	doing
-	done
+	stepPending stepState = iota
+	stepRunning
+	stepDone
 )
 
 // step is an effect on the whole pod. It is retried until it succeeds.
@@ -95,13 +95,13 @@ type step struct {
 	err   error // of the last try
 }
 
-func (s *step) begin() { s.state = doing }
+func (s *step) begin() { s.state = stepRunning }
 
-func (s *step) succeed() { *s = step{state: done} }
+func (s *step) succeed() { *s = step{state: stepDone} }
 
-func (s *step) fail(now time.Time, d delays, err error) {
-	s.state, s.err = todo, err
-	s.retry.failed(now, d, err)
+func (s *step) fail(now time.Time, d backoffPolicy, err error) {
+	s.state, s.err = stepPending, err
+	s.retry.recordFailure(now, d, err)
 }
 
 // containerState is the state of a container's current attempt.
@@ -143,24 +143,24 @@ type container struct {
 	state   containerState
 	attempt int
 	id      string // of attempt
-	inputs  string // hash of what the attempt was created with, see facts.inputs
+	inputs  string // hash of what the attempt was created with, see facts.inputsHash
 
-	late  bool // it is created only when it may start, see mountsLate
-	tried bool // of a late container: its trial has succeeded
-	ahead bool // the attempt was not created just before its start, so its inputs have to be verified
+	createsLate  bool // it is created only when it may start, see mountsLate
+	trialPassed  bool // of a late container: its trial has succeeded
+	createdAhead bool // the attempt was not created just before its start, so its inputs have to be verified
 
-	startedAt time.Time
-	readyAt   time.Time // when the attempt became ready for the first time, zero if it never did
-	postStart stepState // the hook, of a running attempt; done without one
-	started   bool      // a running attempt's startup probe has succeeded, or there is none
-	passing   bool      // its readiness probe succeeds
-	failing   string    // why its readiness probe failed the last time
+	startedAt        time.Time
+	readyAt          time.Time // when the attempt became ready for the first time, zero if it never did
+	postStart        stepState // the hook, of a running attempt; done without one
+	started          bool      // a running attempt's startup probe has succeeded, or there is none
+	passing          bool      // its readiness probe succeeds
+	readinessFailure string    // why its readiness probe failed the last time
 	// hookFailed is the failure of the postStart hook that a running attempt is being ended for.
 	hookFailed string
 	complete   bool // of roleInit: it exited with code 0
-	// opened: opensTheWay has been true for this init container. If a sidecar crashes later, it is restarted and no other container
+	// unblocked: unblocksNext has been true for this init container. If a sidecar crashes later, it is restarted and no other container
 	// waits for it.
-	opened bool
+	unblocked bool
 	// terminated is how the newest ended attempt ended, nil while an attempt runs; last is the same for the attempt before.
 	terminated *corev1.ContainerStateTerminated
 	last       *corev1.ContainerStateTerminated
@@ -173,21 +173,21 @@ type container struct {
 	failure *failure
 	create  retry
 	// kill is set while a running attempt is being ended.
-	kill *kill
+	kill *killState
 	// oom: the kernel killed a process of the attempt.
 	oom bool
-	// early is an exit that was reported before the result of actionStart.
-	early *exit
-	// inspect: the attempt's state is uncertain, for example because containerd was away; ask containerd for it.
-	inspect      bool
+	// earlyExit is an exit that was reported before the result of actionStart.
+	earlyExit *exit
+	// needsInspect: the attempt's state is uncertain, for example because containerd was away; ask containerd for it.
+	needsInspect bool
 	inspecting   bool
 	inspectRetry retry
 }
 
 type failure struct{ reason, message string }
 
-// message is a termination message of an attempt that has to be read.
-type message struct {
+// pendingMessage is a termination message of an attempt that has to be read.
+type pendingMessage struct {
 	state     stepState
 	container *corev1.Container
 	attempt   int
@@ -202,35 +202,35 @@ type exit struct {
 	reason string // if "", it is derived from code and oom
 }
 
-// remain is a container to remove, because its attempt has ended or was never fully created.
-type remain struct {
+// removal is a container to remove, because its attempt has ended or was never fully created.
+type removal struct {
 	id        string
 	container string
 	attempt   int
 	removing  bool
 	alive     bool // its process may run
-	// now: it can be removed at once. Otherwise it stays until its replacement runs.
-	now bool
+	// immediate: it can be removed at once. Otherwise it stays until its replacement runs.
+	immediate bool
 	// outdated: it was created ahead, and the start of its container waits for its removal.
 	outdated bool
 	retry    retry
 }
 
-// news is an event as kubectl describe shows it.
-type news struct{ kind, reason, message string }
+// kubeEvent is an event as kubectl describe shows it.
+type kubeEvent struct{ kind, reason, message string }
 
 func newMachine(pod *corev1.Pod, longIDs bool, now time.Time) *machine {
-	m := &machine{pod: pod, longIDs: longIDs, images: map[imageKey]*image{}, messages: map[string]*message{}, startTime: now}
-	m.ports.state, m.remount.state = done, done
-	m.kubelet = manifest.HasKubernetesBackOff(pod.Annotations)
+	m := &machine{pod: pod, longIDs: longIDs, images: map[imageKey]*image{}, messages: map[string]*pendingMessage{}, startTime: now}
+	m.ports.state, m.remount.state = stepDone, stepDone
+	m.kubeletBackoff = manifest.HasKubernetesBackOff(pod.Annotations)
 	for i := range pod.Spec.InitContainers {
-		m.add(&pod.Spec.InitContainers[i], initRole(&pod.Spec.InitContainers[i]))
+		m.addContainer(&pod.Spec.InitContainers[i], initRole(&pod.Spec.InitContainers[i]))
 	}
 	for i := range pod.Spec.Containers {
-		m.add(&pod.Spec.Containers[i], roleMain)
+		m.addContainer(&pod.Spec.Containers[i], roleMain)
 	}
 	for i := range pod.Spec.EphemeralContainers {
-		m.join(&pod.Spec.EphemeralContainers[i])
+		m.addEphemeral(&pod.Spec.EphemeralContainers[i])
 	}
 	m.initialized = len(pod.Spec.InitContainers) == 0
 	for _, key := range volumeImages(pod) {
@@ -247,9 +247,9 @@ func initRole(c *corev1.Container) role {
 	return roleInit
 }
 
-func (m *machine) add(spec *corev1.Container, r role) *container {
+func (m *machine) addContainer(spec *corev1.Container, r role) *container {
 	c := &container{spec: spec, role: r, state: waiting, image: imageKey{spec.Image, spec.ImagePullPolicy}}
-	c.id, c.late = m.newID(spec.Name, 0), isLate(m.pod, spec)
+	c.id, c.createsLate = m.newID(spec.Name, 0), isCreatedLate(m.pod, spec)
 	m.containers = append(m.containers, c)
 	if m.images[c.image] == nil {
 		m.images[c.image] = &image{key: c.image}
@@ -275,39 +275,39 @@ func (m *machine) byName(name string) *container {
 	return nil
 }
 
-func (m *machine) remainOf(id string) *remain {
-	i := slices.IndexFunc(m.remains, func(r *remain) bool { return r.id == id })
+func (m *machine) removalOf(id string) *removal {
+	i := slices.IndexFunc(m.removals, func(r *removal) bool { return r.id == id })
 	if i < 0 {
 		return nil
 	}
-	return m.remains[i]
+	return m.removals[i]
 }
 
 func (m *machine) report(kind, reason, format string, args ...any) {
-	m.news = append(m.news, news{kind, reason, fmt.Sprintf(format, args...)})
+	m.events = append(m.events, kubeEvent{kind, reason, fmt.Sprintf(format, args...)})
 }
 
 // newAttempt replaces the current attempt by the next one; now: the old container can be removed at once.
 func (m *machine) newAttempt(c *container, now bool) {
-	m.abandon(c, now)
+	m.queueRemoval(c, now)
 	c.attempt++
 	c.id = m.newID(c.spec.Name, c.attempt)
 	c.state = waiting
-	c.oom, c.early, c.kill, c.complete = false, nil, nil, false
-	c.opened = c.opened && c.role == roleSidecar
-	c.inspect, c.inspecting, c.inspectRetry = false, false, retry{} // an answer that is still to come is for the old id
+	c.oom, c.earlyExit, c.kill, c.complete = false, nil, nil, false
+	c.unblocked = c.unblocked && c.role == roleSidecar
+	c.needsInspect, c.inspecting, c.inspectRetry = false, false, retry{} // an answer that is still to come is for the old id
 }
 
-// recreate has an attempt that was created ahead removed and created again, under the same number.
-func (m *machine) recreate(c *container) {
-	c.state, c.inspect = waiting, false
-	m.abandon(c, true)
-	m.remainOf(c.id).outdated = true
+// recreateContainer has an attempt that was created ahead removed and created again, under the same number.
+func (m *machine) recreateContainer(c *container) {
+	c.state, c.needsInspect = waiting, false
+	m.queueRemoval(c, true)
+	m.removalOf(c.id).outdated = true
 }
 
-// abandon marks the current attempt's container for removal.
-func (m *machine) abandon(c *container, now bool) {
-	if m.remainOf(c.id) == nil {
-		m.remains = append(m.remains, &remain{id: c.id, container: c.spec.Name, attempt: c.attempt, now: now})
+// queueRemoval marks the current attempt's container for removal.
+func (m *machine) queueRemoval(c *container, now bool) {
+	if m.removalOf(c.id) == nil {
+		m.removals = append(m.removals, &removal{id: c.id, container: c.spec.Name, attempt: c.attempt, immediate: now})
 	}
 }

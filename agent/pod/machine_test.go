@@ -111,10 +111,10 @@ func TestMachineAlwaysGetsThere(t *testing.T) {
 			t.Fatalf("phase %s: %s", got.Phase, w.describe())
 		}
 		for _, c := range w.m.containers {
-			if _, there := w.m.targetOf(c); !there || w.m.isOver(c) {
+			if _, there := w.m.targetOf(c); !there || w.m.isDone(c) {
 				continue
 			}
-			if got := w.containers[c.id]; !c.ready() || c.role != roleInit && got.State != runtime.ContainerRunning {
+			if got := w.containers[c.id]; !c.isReady() || c.role != roleInit && got.State != runtime.ContainerRunning {
 				t.Fatalf("%s: the machine says %s, containerd %s", c.id, c.state, got.State)
 			}
 		}
@@ -140,13 +140,13 @@ func (w *model) step() {
 		w.now = w.now.Add(time.Duration(rapid.IntRange(0, 400).Draw(w.t, "seconds")) * time.Second)
 		clear(w.failed)
 	case 7:
-		w.m.connected()
+		w.m.containerdConnected()
 		clear(w.failed)
 	case 8:
 		w.restart()
 	case 9:
 		if rapid.IntRange(0, 3).Draw(w.t, "stop") == 0 {
-			w.m.stopped(Stop{Deadline: w.now.Add(30 * time.Second)})
+			w.m.stopRequested(Stop{Deadline: w.now.Add(30 * time.Second)})
 		}
 	}
 }
@@ -164,7 +164,7 @@ func (w *model) newMachine() *machine {
 func (w *model) release() {
 	if w.m.stop == nil {
 		w.warm = false
-		w.m.released(w.now)
+		w.m.podReleased(w.now)
 	}
 }
 
@@ -179,11 +179,11 @@ func (w *model) join() {
 		e.TargetContainerName = "a"
 	}
 	w.pod.Spec.EphemeralContainers = append(w.pod.Spec.EphemeralContainers, e)
-	w.m.join(&e)
+	w.m.addEphemeral(&e)
 }
 
 func (w *model) plan() {
-	actions := w.m.next(w.now)
+	actions := w.m.nextActions(w.now)
 	if !w.m.endedAt.IsZero() {
 		w.mustHaveEnded()
 	}
@@ -261,7 +261,7 @@ func (w *model) answer(a action, effect bool, err error) {
 	case actionRefreshVolumes:
 		m.volumesRefreshed(err, now)
 	case actionReadMessage:
-		m.terminationMessage(a.id, "bye")
+		m.messageRead(a.id, "bye")
 	case actionTearDownPod:
 		if len(w.containers) > 0 {
 			w.t.Fatalf("torn down under %v", w.containers)
@@ -317,17 +317,17 @@ func (w *model) answerContainer(a action, effect bool, err error) {
 		} else if effect {
 			w.end(a.id, 3, true)
 		}
-		m.signalled(a.id, err, now)
+		m.containerSignalled(a.id, err, now)
 	case actionInspect:
 		if !exists && err == nil {
 			err = runtime.ErrNotFound
 		}
-		m.inspected(a.id, c, err, now)
+		m.containerInspected(a.id, c, err, now)
 	case actionRemove:
 		if effect {
 			delete(w.containers, a.id)
 		}
-		m.removed(a.id, err, now)
+		m.containerRemoved(a.id, err, now)
 	}
 }
 
@@ -341,7 +341,7 @@ func (w *model) end(id string, code int32, heard bool) {
 		w.done[c.Name] = true
 	}
 	if heard {
-		w.m.exited(id, exit{code: code, at: w.now})
+		w.m.containerExited(id, exit{code: code, at: w.now})
 	}
 }
 
@@ -356,8 +356,8 @@ func (w *model) exitOne(heard bool) {
 
 // probe has every probe that is to be run answer.
 func (w *model) probe(passes bool) {
-	for _, p := range w.m.probings() {
-		w.m.probed(probed{id: p.id, kind: p.kind, passing: passes, failed: !passes, gaveUp: !passes}, w.now)
+	for _, p := range w.m.desiredProbes() {
+		w.m.probeReported(probeReport{id: p.id, kind: p.kind, passing: passes, failed: !passes, thresholdReached: !passes}, w.now)
 	}
 }
 
@@ -391,7 +391,7 @@ func (w *model) cutOff() {
 }
 
 func (w *model) begin() {
-	known := w.m.save(w.m.status(testHost(), w.now))
+	known := w.m.toCheckpoint(w.m.status(testHost(), w.now))
 	stop := w.m.stop
 	clear(w.failed)
 	w.m = w.newMachine()
@@ -407,7 +407,7 @@ func (w *model) begin() {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	read := &saved{}
+	read := &checkpoint{}
 	if err := json.Unmarshal(data, read); err != nil {
 		w.t.Fatal(err)
 	}
@@ -420,7 +420,7 @@ func (w *model) settle() {
 	w.faults = false
 	w.release()
 	if w.missed {
-		w.m.connected() // package runtime promises it after it has lost events
+		w.m.containerdConnected() // package runtime promises it after it has lost events
 	}
 	for range 200 {
 		moment := 0
@@ -434,15 +434,15 @@ func (w *model) settle() {
 		if w.m.stop == nil && w.workOn() {
 			continue
 		}
-		if w.m.wake.IsZero() {
+		if w.m.wakeAt.IsZero() {
 			return
 		}
-		if !w.m.wake.After(w.now) {
-			w.t.Fatalf("woken for the past: now %v, wake %v", w.now, w.m.wake)
+		if !w.m.wakeAt.After(w.now) {
+			w.t.Fatalf("woken for the past: now %v, wake %v", w.now, w.m.wakeAt)
 		}
-		w.now = w.m.wake
+		w.now = w.m.wakeAt
 	}
-	w.t.Fatalf("still waiting for %v: %s", w.m.wake, w.describe())
+	w.t.Fatalf("still waiting for %v: %s", w.m.wakeAt, w.describe())
 }
 
 // workOn lets what runs do what it is for: init containers end well, probes succeed.
@@ -453,7 +453,7 @@ func (w *model) workOn() (more bool) {
 			more = true
 		}
 	}
-	for _, p := range w.m.probings() {
+	for _, p := range w.m.desiredProbes() {
 		more = more || p.kind == startupProbe
 	}
 	w.probe(true)
@@ -463,9 +463,9 @@ func (w *model) workOn() (more bool) {
 func (w *model) describe() string {
 	text := fmt.Sprintf("begun %v", w.begun)
 	for _, c := range w.m.containers {
-		text += fmt.Sprintf("\n%s %s kill=%+v inspect=%v %v; containerd: %s", c.id, c.state, c.kill, c.inspect, c.inspecting, w.containers[c.id].State)
+		text += fmt.Sprintf("\n%s %s kill=%+v inspect=%v %v; containerd: %s", c.id, c.state, c.kill, c.needsInspect, c.inspecting, w.containers[c.id].State)
 	}
-	for _, r := range w.m.remains {
+	for _, r := range w.m.removals {
 		text += fmt.Sprintf("\nremain %+v", *r)
 	}
 	return text

@@ -61,14 +61,14 @@ type action struct {
 	code      int32               // ReadMessage: the exit code
 }
 
-// next returns the actions that are due at now, and marks them as begun. m.wake is when to call it again at the latest.
-func (m *machine) next(now time.Time) []action {
-	m.wake = time.Time{}
+// nextActions returns the actions that are due at now, and marks them as begun. m.wake is when to call it again at the latest.
+func (m *machine) nextActions(now time.Time) []action {
+	m.wakeAt = time.Time{}
 	n := &stepper{machine: m, now: now}
 	if m.stop != nil {
-		n.stopping()
+		n.syncTerminating()
 	} else {
-		n.running()
+		n.syncRunning()
 	}
 	return n.actions
 }
@@ -80,31 +80,31 @@ type stepper struct {
 	actions []action
 }
 
-func (n *stepper) do(a action) { n.actions = append(n.actions, a) }
+func (n *stepper) addAction(a action) { n.actions = append(n.actions, a) }
 
-// due reports whether a time has come. If not, it has next called again at that time. The zero time is always due.
-func (n *stepper) due(at time.Time) bool {
+// isDue reports whether a time has come. If not, it has next called again at that time. The zero time is always due.
+func (n *stepper) isDue(at time.Time) bool {
 	if !at.After(n.now) {
 		return true
 	}
-	if n.wake.IsZero() || at.Before(n.wake) {
-		n.wake = at
+	if n.wakeAt.IsZero() || at.Before(n.wakeAt) {
+		n.wakeAt = at
 	}
 	return false
 }
 
-// ready begins a step if it is still to be done and its retry is due. It reports whether it did.
-func (n *stepper) ready(s *step) bool {
-	if s.state != todo || !n.due(s.retry.at) {
+// tryBegin begins a step if it is still to be done and its retry is due. It reports whether it did.
+func (n *stepper) tryBegin(s *step) bool {
+	if s.state != stepPending || !n.isDue(s.retry.at) {
 		return false
 	}
 	s.begin()
 	return true
 }
 
-func (n *stepper) running() {
+func (n *stepper) syncRunning() {
 	if n.isFinished() {
-		n.finish()
+		n.syncFinished()
 		return
 	}
 	for _, key := range n.allImages() {
@@ -113,92 +113,92 @@ func (n *stepper) running() {
 	if n.stage == StageImages {
 		return
 	}
-	if n.ready(&n.sandbox) {
-		n.do(action{kind: actionSetUpPod, withoutPorts: n.stage != StageRun, reason: "pod needs namespaces and network"})
+	if n.tryBegin(&n.sandbox) {
+		n.addAction(action{kind: actionSetUpPod, withoutPorts: n.stage != StageRun, reason: "pod needs namespaces and network"})
 	}
-	if n.stage == StageRun && n.sandbox.state == done && n.ready(&n.ports) {
-		n.do(action{kind: actionPublishPorts, reason: "the host ports are free"})
+	if n.stage == StageRun && n.sandbox.state == stepDone && n.tryBegin(&n.ports) {
+		n.addAction(action{kind: actionPublishPorts, reason: "the host ports are free"})
 	}
 	n.ensureVolumes()
 	n.advanceAll()
-	n.lookAfter()
+	n.syncContainers()
 }
 
 // ensureVolumes creates the pod's volumes and keeps their content up to date, one action at a time.
 func (n *stepper) ensureVolumes() {
 	// downwardAPI volumes may need the pod's addresses.
-	if (n.sandbox.state == done || !needsPodIP(n.pod)) && n.missingImage(volumeImages(n.pod)...) == nil && n.ready(&n.volumes) {
+	if (n.sandbox.state == stepDone || !needsPodIP(n.pod)) && n.missingImage(volumeImages(n.pod)...) == nil && n.tryBegin(&n.volumes) {
 		if n.stage != StageRun && needsRemount(n.pod) {
 			n.remount = step{}
 		}
-		n.do(action{kind: actionMountVolumes, reason: "pod needs its volumes", ips: n.ips, refs: n.refs(), ahead: n.stage != StageRun})
+		n.addAction(action{kind: actionMountVolumes, reason: "pod needs its volumes", ips: n.ips, refs: n.volumeImageRefs(), ahead: n.stage != StageRun})
 	}
-	if n.volumes.state != done || n.refresh.state == doing {
+	if n.volumes.state != stepDone || n.refresh.state == stepRunning {
 		return
 	}
-	if n.stage == StageRun && n.ready(&n.remount) {
-		n.do(action{kind: actionRemountVolumes, reason: "the pod may run", ips: n.ips})
+	if n.stage == StageRun && n.tryBegin(&n.remount) {
+		n.addAction(action{kind: actionRemountVolumes, reason: "the pod may run", ips: n.ips})
 	}
-	if n.hasVolumes() && n.stale && n.due(n.refresh.retry.at) {
-		n.stale = false
+	if n.hasVolumes() && n.needsRefresh && n.isDue(n.refresh.retry.at) {
+		n.needsRefresh = false
 		n.refresh.begin()
-		n.do(action{kind: actionRefreshVolumes, reason: "a ConfigMap or Secret changed", ips: n.ips})
+		n.addAction(action{kind: actionRefreshVolumes, reason: "a ConfigMap or Secret changed", ips: n.ips})
 	}
 }
 
 // hasVolumes reports whether the volumes are as complete as the pod's stage requires.
 func (m *machine) hasVolumes() bool {
-	return m.volumes.state == done && (m.stage != StageRun || m.remount.state == done)
+	return m.volumes.state == stepDone && (m.stage != StageRun || m.remount.state == stepDone)
 }
 
-// lookAfter starts what is due for running containers, reads termination messages and removes old attempts.
-func (n *stepper) lookAfter() {
+// syncContainers starts what is due for running containers, reads termination messages and removes old attempts.
+func (n *stepper) syncContainers() {
 	for _, c := range n.containers {
-		n.attend(c)
+		n.syncContainer(c)
 		n.trackRecovery(c)
 	}
 	n.readMessages()
-	n.removeRemains(false)
+	n.removeOldAttempts(false)
 }
 
 // advanceAll takes all containers one step towards running, in their order.
 func (n *stepper) advanceAll() {
 	for _, c := range n.containers {
-		c.opened = c.opened || c.opensTheWay()
+		c.unblocked = c.unblocked || c.unblocksNext()
 	}
 	n.initialized = n.initialized || n.initComplete()
 	wait := false
 	for _, c := range n.containers {
 		switch {
 		case c.role == roleEphemeral:
-			n.advance(c)
+			n.advanceContainer(c)
 		case wait || n.initialized && c.role == roleInit:
 		default:
-			wait = n.advance(c) || !n.initialized && c.isInit() && !c.opened
+			wait = n.advanceContainer(c) || !n.initialized && c.isInit() && !c.unblocked
 		}
 	}
 }
 
 // initComplete reports whether all init containers have completed or, as sidecars, started.
 func (m *machine) initComplete() bool {
-	return !slices.ContainsFunc(m.containers, func(c *container) bool { return c.isInit() && !c.opened })
+	return !slices.ContainsFunc(m.containers, func(c *container) bool { return c.isInit() && !c.unblocked })
 }
 
 // isInit reports whether a container is one of spec.initContainers.
 func (c *container) isInit() bool { return c.role == roleInit || c.role == roleSidecar }
 
-// opensTheWay reports whether the container after this init container may start.
-func (c *container) opensTheWay() bool {
-	return c.complete || c.role == roleSidecar && c.state == running && c.started && c.postStart == done
+// unblocksNext reports whether the container after this init container may start.
+func (c *container) unblocksNext() bool {
+	return c.complete || c.role == roleSidecar && c.state == running && c.started && c.postStart == stepDone
 }
 
 func (n *stepper) readMessages() {
 	for id, m := range n.messages {
-		if m.state != todo {
+		if m.state != stepPending {
 			continue
 		}
-		m.state = doing
-		n.do(action{
+		m.state = stepRunning
+		n.addAction(action{
 			kind: actionReadMessage, container: m.container, name: m.container.Name, attempt: m.attempt, id: id, code: m.code,
 			reason: "container ended",
 		})
@@ -207,43 +207,43 @@ func (n *stepper) readMessages() {
 
 func (n *stepper) ensureImage(key imageKey) {
 	i := n.images[key]
-	if i.state == doing && !i.announced && n.due(i.since.Add(pullShown)) {
+	if i.state == stepRunning && !i.announced && n.isDue(i.since.Add(pullingEventDelay)) {
 		i.announced = true
 		n.report(corev1.EventTypeNormal, "Pulling", "Pulling image %q", key.Ref)
 	}
-	if i.state == todo && i.retry.failures > 0 {
-		n.due(i.retry.failedAt.Add(failureShown)) // the reason changes then
+	if i.state == stepPending && i.retry.failures > 0 {
+		n.isDue(i.retry.failedAt.Add(failureDisplayTime)) // the reason changes then
 	}
-	if errors.Is(i.err, runtime.ErrInvalidImageName) || !n.ready(&i.step) {
+	if errors.Is(i.err, runtime.ErrInvalidImageName) || !n.tryBegin(&i.step) {
 		return
 	}
 	i.since, i.announced = n.now, false
-	n.due(n.now.Add(pullShown))
-	n.do(action{kind: actionEnsureImage, image: key, prefetch: n.stage == StageImages, reason: "containers need the image"})
+	n.isDue(n.now.Add(pullingEventDelay))
+	n.addAction(action{kind: actionEnsureImage, image: key, prefetch: n.stage == StageImages, reason: "containers need the image"})
 }
 
-// pullShown is how long it may take to ensure an image before the event Pulling is reported.
-const pullShown = time.Second
+// pullingEventDelay is how long it may take to ensure an image before the event Pulling is reported.
+const pullingEventDelay = time.Second
 
-// attend starts what is due for a container that exists: its hooks and signals, and an inspection if its state is uncertain.
-func (n *stepper) attend(c *container) {
+// syncContainer starts what is due for a container that exists: its hooks and signals, and an inspection if its state is uncertain.
+func (n *stepper) syncContainer(c *container) {
 	if c.state != running && (c.state != created || n.stage == StageRun) {
 		return
 	}
-	if c.readyAt.IsZero() && c.kill == nil && c.ready() {
+	if c.readyAt.IsZero() && c.kill == nil && c.isReady() {
 		c.readyAt = n.now
 	}
-	if c.inspect && !c.inspecting && n.due(c.inspectRetry.at) {
-		c.inspect, c.inspecting = false, true
-		n.do(action{kind: actionInspect, name: c.spec.Name, id: c.id, reason: "containerd may have missed its exit"})
+	if c.needsInspect && !c.inspecting && n.isDue(c.inspectRetry.at) {
+		c.needsInspect, c.inspecting = false, true
+		n.addAction(action{kind: actionInspect, name: c.spec.Name, id: c.id, reason: "containerd may have missed its exit"})
 	}
 	if c.kill != nil {
-		n.endNow(c)
+		n.advanceKill(c)
 		return
 	}
-	if c.state == running && c.postStart == todo && !c.inspect && !c.inspecting { // it is known to run
-		c.postStart = doing
-		n.do(n.actionOn(actionPostStart, c, "container runs"))
+	if c.state == running && c.postStart == stepPending && !c.needsInspect && !c.inspecting { // it is known to run
+		c.postStart = stepRunning
+		n.addAction(n.actionOn(actionPostStart, c, "container runs"))
 	}
 }
 
@@ -251,66 +251,66 @@ func (n *stepper) actionOn(kind actionKind, c *container, reason string) action 
 	return action{kind: kind, container: c.spec, name: c.spec.Name, attempt: c.attempt, id: c.id, ips: n.ips, reason: reason}
 }
 
-// advance takes a container one step towards running. It returns true if the containers after it must wait.
-func (n *stepper) advance(c *container) bool {
+// advanceContainer takes a container one step towards running. It returns true if the containers after it must wait.
+func (n *stepper) advanceContainer(c *container) bool {
 	switch c.state {
 	case creating, starting:
 		return true
 	case running:
-		return c.postStart != done
+		return c.postStart != stepDone
 	case created:
-		if c.ahead && c.late { // an older release created it
-			n.recreate(c)
-			return n.advance(c)
+		if c.createdAhead && c.createsLate { // an older release created it
+			n.recreateContainer(c)
+			return n.advanceContainer(c)
 		}
 		if n.stage != StageRun {
 			return false
 		}
-		if n.sandbox.state != done || n.ports.state != done { // an adopted container may not have its host ports yet
+		if n.sandbox.state != stepDone || n.ports.state != stepDone { // an adopted container may not have its host ports yet
 			return true
 		}
-		if c.ahead && !n.hasVolumes() {
+		if c.createdAhead && !n.hasVolumes() {
 			return true
 		}
 		a := n.actionOn(actionStart, c, "container is created")
-		a.ahead, a.inputs = c.ahead, c.inputs
-		c.state, c.ahead = starting, false
-		n.do(a)
+		a.ahead, a.inputs = c.createdAhead, c.inputs
+		c.state, c.createdAhead = starting, false
+		n.addAction(a)
 		return true
 	case exited:
-		if n.isOver(c) {
+		if n.isDone(c) {
 			return false
 		}
 		if c.failure != nil {
-			n.due(c.create.failedAt.Add(failureShown)) // the reason changes then
+			n.isDue(c.create.failedAt.Add(failureDisplayTime)) // the reason changes then
 		}
-		if !n.due(c.notBefore) {
+		if !n.isDue(c.notBefore) {
 			return false
 		}
 		// A failed start left nothing worth keeping.
 		n.newAttempt(c, c.terminated != nil && c.terminated.Reason == "StartError")
-		return n.advance(c)
+		return n.advanceContainer(c)
 	case waiting:
-		return n.create(c)
+		return n.beginCreate(c)
 	}
 	return false
 }
 
-// create begins to create a container once everything that it needs exists. It returns true if the containers after it must wait.
-func (n *stepper) create(c *container) bool {
+// beginCreate begins to create a container once everything that it needs exists. It returns true if the containers after it must wait.
+func (n *stepper) beginCreate(c *container) bool {
 	i := n.images[c.image]
-	if i.state != done {
-		return i.state == doing // as the kubelet: the next container waits for this one's pull, not for its back-off
+	if i.state != stepDone {
+		return i.state == stepRunning // as the kubelet: the next container waits for this one's pull, not for its back-off
 	}
-	if n.sandbox.state != done || !n.hasVolumes() {
+	if n.sandbox.state != stepDone || !n.hasVolumes() {
 		return true
 	}
-	if r := n.remainOf(c.id); r != nil { // it must be removed first
+	if r := n.removalOf(c.id); r != nil { // it must be removed first
 		return r.outdated && r.retry.failures == 0 // as the kubelet: the next container does not wait for one that has failed
 	}
-	trial := c.late && n.stage != StageRun
+	trial := c.createsLate && n.stage != StageRun
 	target, there := n.targetOf(c)
-	if !there || trial && (c.tried || n.hasTrial(c)) || !n.due(c.create.at) {
+	if !there || trial && (c.trialPassed || n.hasTrial(c)) || !n.isDue(c.create.at) {
 		return false
 	}
 	a := action{
@@ -321,8 +321,8 @@ func (n *stepper) create(c *container) bool {
 		a.kind, a.name, a.attempt = actionTry, trialName(a.name), 0
 		a.id = n.newID(a.name, 0)
 	}
-	c.state, c.ahead = creating, n.stage != StageRun
-	n.do(a)
+	c.state, c.createdAhead = creating, n.stage != StageRun
+	n.addAction(a)
 	return true
 }
 
@@ -333,24 +333,24 @@ func createReason(c *container) string {
 	return "the previous attempt ended: " + c.terminated.Reason
 }
 
-// removeRemains removes the containers of old attempts. all: the pod stops, and all of them are removed. Otherwise it removes those
+// removeOldAttempts removes the containers of old attempts. all: the pod stops, and all of them are removed. Otherwise it removes those
 // that have a running replacement or nothing worth keeping, and only while no container is being created or started, because users
 // wait for that. An outdated container is removed at once.
-func (n *stepper) removeRemains(all bool) {
+func (n *stepper) removeOldAttempts(all bool) {
 	busy := !all && slices.ContainsFunc(n.containers, func(c *container) bool {
 		return c.state == creating || c.state == created && n.stage == StageRun || c.state == starting
 	})
 	newest := map[string]int{}
-	for _, r := range n.remains {
+	for _, r := range n.removals {
 		newest[r.container] = max(newest[r.container], r.attempt)
 	}
-	for _, r := range n.remains {
+	for _, r := range n.removals {
 		c := n.byName(r.container)
 		replaced := c == nil || c.state == running || r.attempt < newest[r.container]
-		if r.removing || busy && !r.outdated || n.messages[r.id] != nil && !all || !(all || r.now || replaced) || !n.due(r.retry.at) {
+		if r.removing || busy && !r.outdated || n.messages[r.id] != nil && !all || !(all || r.immediate || replaced) || !n.isDue(r.retry.at) {
 			continue
 		}
 		r.removing = true
-		n.do(action{kind: actionRemove, name: r.container, attempt: r.attempt, id: r.id, reason: "attempt is over"})
+		n.addAction(action{kind: actionRemove, name: r.container, attempt: r.attempt, id: r.id, reason: "attempt is over"})
 	}
 }

@@ -9,8 +9,8 @@ import (
 // The pods of a DaemonSet run for ever. A bare pod may finish, depending on its restartPolicy. Its status and its logs stay until it
 // is deleted.
 
-// isOver reports whether a container has ended and will not be restarted.
-func (m *machine) isOver(c *container) bool {
+// isDone reports whether a container has ended and will not be restarted.
+func (m *machine) isDone(c *container) bool {
 	if c.state != exited {
 		return false
 	}
@@ -29,18 +29,18 @@ func (m *machine) isOver(c *container) bool {
 
 // isFinished reports whether the pod has finished: its main containers are over, or an init container has failed for good.
 func (m *machine) isFinished() bool {
-	isLeft := func(c *container) bool { return c.role == roleMain && !m.isOver(c) }
+	isLeft := func(c *container) bool { return c.role == roleMain && !m.isDone(c) }
 	m.finished = m.finished || !slices.ContainsFunc(m.containers, isLeft) || slices.ContainsFunc(m.containers, m.hasFailed)
 	return m.finished
 }
 
 // hasFailed reports whether an init container has failed for good.
 func (m *machine) hasFailed(c *container) bool {
-	return c.role == roleInit && !c.complete && m.isOver(c)
+	return c.role == roleInit && !c.complete && m.isDone(c)
 }
 
-// outcome returns the phase of a finished pod, and the kubelet's reason why it is not ready.
-func (m *machine) outcome() (phase corev1.PodPhase, reason string) {
+// finalPhase returns the phase of a finished pod, and the kubelet's reason why it is not ready.
+func (m *machine) finalPhase() (phase corev1.PodPhase, reason string) {
 	failed := func(c *container) bool {
 		return (c.role == roleMain || c.role == roleInit) && c.terminated != nil && c.terminated.ExitCode != 0
 	}
@@ -50,15 +50,15 @@ func (m *machine) outcome() (phase corev1.PodPhase, reason string) {
 	return corev1.PodSucceeded, "PodCompleted"
 }
 
-// finish ends the sidecars and ephemeral containers of a finished pod that still run, and frees its host ports.
-func (n *stepper) finish() {
+// syncFinished ends the sidecars and ephemeral containers of a finished pod that still run, and frees its host ports.
+func (n *stepper) syncFinished() {
 	for _, c := range n.containers {
 		if c.state == running {
-			n.end(c, "", stoppingMessage(c), n.now.Add(gracePeriod(n.pod)))
+			n.killContainer(c, "", stoppingMessage(c), n.now.Add(gracePeriod(n.pod)))
 		}
 	}
-	n.lookAfter()
-	if hasHostPorts(n.pod) && n.sandbox.state != doing && n.ports.state != doing && n.ready(&n.unpublish) {
-		n.do(action{kind: actionUnpublishPorts, reason: "the pod has come to its end"})
+	n.syncContainers()
+	if hasHostPorts(n.pod) && n.sandbox.state != stepRunning && n.ports.state != stepRunning && n.tryBegin(&n.unpublish) {
+		n.addAction(action{kind: actionUnpublishPorts, reason: "the pod has come to its end"})
 	}
 }

@@ -9,16 +9,16 @@ import (
 )
 
 // payloadOf returns the content of a volume that is made of API objects. It returns false for other volumes.
-func (f facts) payloadOf(v *corev1.Volume) (payload, bool, error) {
+func (f resolver) payloadOf(v *corev1.Volume) (payload, bool, error) {
 	p := payload{}
 	var err error
 	switch {
 	case v.ConfigMap != nil:
-		err = f.addConfigMap(p, v.ConfigMap.Name, v.ConfigMap.Items, v.ConfigMap.Optional, owned{v.ConfigMap.DefaultMode, v.ConfigMap.DefaultUser})
+		err = f.addConfigMap(p, v.ConfigMap.Name, v.ConfigMap.Items, v.ConfigMap.Optional, fileDefaults{v.ConfigMap.DefaultMode, v.ConfigMap.DefaultUser})
 	case v.Secret != nil:
-		err = f.addSecret(p, v.Secret.SecretName, v.Secret.Items, v.Secret.Optional, owned{v.Secret.DefaultMode, v.Secret.DefaultUser})
+		err = f.addSecret(p, v.Secret.SecretName, v.Secret.Items, v.Secret.Optional, fileDefaults{v.Secret.DefaultMode, v.Secret.DefaultUser})
 	case v.DownwardAPI != nil:
-		err = f.addDownward(p, v.DownwardAPI.Items, owned{v.DownwardAPI.DefaultMode, v.DownwardAPI.DefaultUser})
+		err = f.addDownward(p, v.DownwardAPI.Items, fileDefaults{v.DownwardAPI.DefaultMode, v.DownwardAPI.DefaultUser})
 	case v.Projected != nil:
 		err = f.addProjected(p, v.Projected)
 	default:
@@ -34,8 +34,8 @@ func isPayload(v *corev1.Volume) bool {
 
 // addProjected adds the sources of a projected volume, except those that need an API server: serviceAccountToken, clusterTrustBundle,
 // podCertificate.
-func (f facts) addProjected(p payload, s *corev1.ProjectedVolumeSource) error {
-	defaults := owned{s.DefaultMode, s.DefaultUser}
+func (f resolver) addProjected(p payload, s *corev1.ProjectedVolumeSource) error {
+	defaults := fileDefaults{s.DefaultMode, s.DefaultUser}
 	for _, source := range s.Sources {
 		var err error
 		switch {
@@ -53,7 +53,7 @@ func (f facts) addProjected(p payload, s *corev1.ProjectedVolumeSource) error {
 	return nil
 }
 
-func (f facts) addConfigMap(p payload, name string, items []corev1.KeyToPath, optional *bool, defaults owned) error {
+func (f resolver) addConfigMap(p payload, name string, items []corev1.KeyToPath, optional *bool, defaults fileDefaults) error {
 	o, err := f.configMap(name, optional)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (f facts) addConfigMap(p payload, name string, items []corev1.KeyToPath, op
 	return addItems(p, "configmap", name, data, items, isTrue(optional), defaults)
 }
 
-func (f facts) addSecret(p payload, name string, items []corev1.KeyToPath, optional *bool, defaults owned) error {
+func (f resolver) addSecret(p payload, name string, items []corev1.KeyToPath, optional *bool, defaults fileDefaults) error {
 	o, err := f.secret(name, optional)
 	if err != nil {
 		return err
@@ -77,10 +77,10 @@ func (f facts) addSecret(p payload, name string, items []corev1.KeyToPath, optio
 }
 
 // addItems adds all keys, or only those in items if there are any.
-func addItems(p payload, kind, name string, data map[string][]byte, items []corev1.KeyToPath, optional bool, defaults owned) error {
+func addItems(p payload, kind, name string, data map[string][]byte, items []corev1.KeyToPath, optional bool, defaults fileDefaults) error {
 	if len(items) == 0 {
 		for k, v := range data {
-			p[k] = defaults.file(v, nil, nil)
+			p[k] = defaults.newFile(v, nil, nil)
 		}
 		return nil
 	}
@@ -92,37 +92,37 @@ func addItems(p payload, kind, name string, data map[string][]byte, items []core
 		if !ok {
 			return configError("%s %q: references non-existent config key: %s", kind, name, item.Key)
 		}
-		p[path.Clean(item.Path)] = defaults.file(content, item.Mode, item.User)
+		p[path.Clean(item.Path)] = defaults.newFile(content, item.Mode, item.User)
 	}
 	return nil
 }
 
-func (f facts) addDownward(p payload, items []corev1.DownwardAPIVolumeFile, defaults owned) error {
+func (f resolver) addDownward(p payload, items []corev1.DownwardAPIVolumeFile, defaults fileDefaults) error {
 	for _, item := range items {
 		var value string
 		var err error
 		switch {
 		case item.FieldRef != nil:
-			value, err = f.field(item.FieldRef.FieldPath)
+			value, err = f.fieldRef(item.FieldRef.FieldPath)
 		case item.ResourceFieldRef != nil:
 			value, err = f.resourceField(containerNamed(f.pod, item.ResourceFieldRef.ContainerName), item.ResourceFieldRef)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", item.Path, err)
 		}
-		p[path.Clean(item.Path)] = defaults.file([]byte(value), item.Mode, item.User)
+		p[path.Clean(item.Path)] = defaults.newFile([]byte(value), item.Mode, item.User)
 	}
 	return nil
 }
 
-// owned has the default mode and owner of a volume's files; nil leaves them to Kubernetes' defaults.
-type owned struct {
+// fileDefaults has the default mode and owner of a volume's files; nil leaves them to Kubernetes' defaults.
+type fileDefaults struct {
 	mode *int32
 	user *int64
 }
 
-// file returns a file of the volume. The mode and user of its item override the volume's.
-func (o owned) file(data []byte, mode *int32, user *int64) payloadFile {
+// newFile returns a file of the volume. The mode and user of its item override the volume's.
+func (o fileDefaults) newFile(data []byte, mode *int32, user *int64) payloadFile {
 	f := payloadFile{data: data, mode: os.FileMode(corev1.ConfigMapVolumeSourceDefaultMode), uid: either(user, o.user)}
 	if m := either(mode, o.mode); m != nil {
 		f.mode = os.FileMode(*m)

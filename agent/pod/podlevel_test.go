@@ -35,7 +35,7 @@ func TestDownwardAPIUsesPodLevelLimits(t *testing.T) {
 		for _, container := range []*corev1.Container{&f.pod.Spec.Containers[0], &f.pod.Spec.InitContainers[0]} {
 			container.Resources.Limits = c.container
 			container.Env = []corev1.EnvVar{resourceEnv("A", "limits.cpu", "1m"), resourceEnv("B", "limits.memory", "1Mi"), resourceEnv("C", "requests.memory", "")}
-			env, err := f.environment(container)
+			env, err := f.resolveEnv(container)
 			if err != nil {
 				t.Fatal(err)
 			}

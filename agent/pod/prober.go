@@ -12,22 +12,22 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// beat is the interval to which the times of checks are rounded up, except a probe's first. The checks of many pods then share one
+// checkAlignment is the interval to which the times of checks are rounded up, except a probe's first. The checks of many pods then share one
 // wake-up of the CPU, which on an idle host costs more than a check.
-const beat = 100 * time.Millisecond
+const checkAlignment = 100 * time.Millisecond
 
 // prober runs the probes of one pod's containers, each in its own loop, as the kubelet does (pkg/kubelet/prober/worker.go). want and
 // stop are called on the worker's goroutine only.
 type prober struct {
 	cfg *Config
 	// report is called from the loops; it must not block.
-	report func(probed)
+	report func(probeReport)
 	// jitter returns a random number in [0, 1).
 	jitter func() float64
 
-	began   time.Time
-	loops   map[loopKey]context.CancelFunc // includes loops that have ended but are still wanted
-	running sync.WaitGroup
+	startedAt time.Time
+	loops     map[loopKey]context.CancelFunc // includes loops that have ended but are still wanted
+	running   sync.WaitGroup
 }
 
 // loopKey identifies a loop. If the pod's IP changes, its probes start anew.
@@ -37,16 +37,16 @@ type loopKey struct {
 	ip   string
 }
 
-func (p *probing) key() loopKey { return loopKey{p.id, p.kind, p.ip} }
+func (p *probeTask) key() loopKey { return loopKey{p.id, p.kind, p.ip} }
 
-func newProber(cfg *Config, report func(probed)) *prober {
-	return &prober{cfg: cfg, report: report, jitter: rand.Float64, began: time.Now(), loops: map[loopKey]context.CancelFunc{}}
+func newProber(cfg *Config, report func(probeReport)) *prober {
+	return &prober{cfg: cfg, report: report, jitter: rand.Float64, startedAt: time.Now(), loops: map[loopKey]context.CancelFunc{}}
 }
 
-// want starts the probes in the list that do not run, and ends those that are not in it. An ended probe may still report a result.
-func (p *prober) want(list []probing) {
+// syncProbes starts the probes in the list that do not run, and ends those that are not in it. An ended probe may still report a result.
+func (p *prober) syncProbes(list []probeTask) {
 	maps.DeleteFunc(p.loops, func(key loopKey, cancel context.CancelFunc) bool {
-		wanted := slices.ContainsFunc(list, func(x probing) bool { return x.key() == key })
+		wanted := slices.ContainsFunc(list, func(x probeTask) bool { return x.key() == key })
 		if !wanted {
 			cancel()
 		}
@@ -64,7 +64,7 @@ func (p *prober) want(list []probing) {
 
 // stop ends all probes; the returned channel is closed when the last goroutine has ended.
 func (p *prober) stop() <-chan struct{} {
-	p.want(nil)
+	p.syncProbes(nil)
 	ended := make(chan struct{})
 	go func() {
 		p.running.Wait()
@@ -74,12 +74,12 @@ func (p *prober) stop() <-chan struct{} {
 }
 
 // run is the loop of one probe.
-func (p *prober) run(ctx context.Context, x probing) {
+func (p *prober) run(ctx context.Context, x probeTask) {
 	now := time.Now()
-	due := now.Add(p.delay(x, now))
+	due := now.Add(p.initialDelay(x, now))
 	t := newThresholds(x)
-	for pause(ctx, time.Until(due)) && p.once(ctx, x, &t) {
-		due = nextCheck(due, time.Now(), seconds(x.probe.PeriodSeconds, 10))
+	for sleepContext(ctx, time.Until(due)) && p.checkOnce(ctx, x, &t) {
+		due = nextCheck(due, time.Now(), secondsOr(x.probe.PeriodSeconds, 10))
 	}
 }
 
@@ -87,30 +87,30 @@ func (p *prober) run(ctx context.Context, x probing) {
 // only the newest is made up for.
 func nextCheck(due, now time.Time, period time.Duration) time.Time {
 	due = due.Add(period * max(1, now.Sub(due)/period))
-	if after := due.Sub(due.Truncate(beat)); after > 0 {
-		due = due.Add(beat - after)
+	if after := due.Sub(due.Truncate(checkAlignment)); after > 0 {
+		due = due.Add(checkAlignment - after)
 	}
 	return due
 }
 
-// delay returns how long the first check waits. After a restart of the agent, checks that are due are spread over their period.
-func (p *prober) delay(x probing, now time.Time) time.Duration {
-	first := x.startedAt.Add(seconds(x.probe.InitialDelaySeconds, 0))
-	period := seconds(x.probe.PeriodSeconds, 10)
-	adopted := x.startedAt.Before(p.began) && now.Sub(p.began) < period
+// initialDelay returns how long the first check waits. After a restart of the agent, checks that are due are spread over their period.
+func (p *prober) initialDelay(x probeTask, now time.Time) time.Duration {
+	first := x.startedAt.Add(secondsOr(x.probe.InitialDelaySeconds, 0))
+	period := secondsOr(x.probe.PeriodSeconds, 10)
+	adopted := x.startedAt.Before(p.startedAt) && now.Sub(p.startedAt) < period
 	if adopted && !first.After(now) {
 		return time.Duration(p.jitter() * float64(period))
 	}
 	return max(0, min(first.Sub(now), first.Sub(x.startedAt))) // the clock may have been set back
 }
 
-// once runs one check and reports it if there is something new. It returns false to end the loop.
-func (p *prober) once(ctx context.Context, x probing, t *thresholds) bool {
-	a, err := p.check(ctx, x)
+// checkOnce runs one check and reports it if there is something new. It returns false to end the loop.
+func (p *prober) checkOnce(ctx context.Context, x probeTask, t *thresholds) bool {
+	a, err := p.runCheck(ctx, x)
 	if ctx.Err() != nil {
 		return false
 	}
-	found := probed{id: x.id, kind: x.kind, failed: a.failed, warned: a.warned, output: a.output}
+	found := probeReport{id: x.id, kind: x.kind, failed: a.failed, warned: a.warned, output: a.output}
 	changed := false
 	switch {
 	case errors.Is(err, runtime.ErrUnavailable), errors.Is(err, runtime.ErrNotFound):
@@ -118,8 +118,8 @@ func (p *prober) once(ctx context.Context, x probing, t *thresholds) bool {
 	case err != nil:
 		found.errored, found.output = true, err.Error()
 	default:
-		changed = t.count(!a.failed)
-		found.gaveUp = changed && a.failed
+		changed = t.addResult(!a.failed)
+		found.thresholdReached = changed && a.failed
 	}
 	found.passing = t.passing
 	if changed || found.failed || found.warned || found.errored {
@@ -136,45 +136,45 @@ type thresholds struct {
 	passing bool // the result
 	unknown bool // there is no result yet: the first one counts as a change
 	last    bool // the last check passed
-	row     int32
+	streak  int32
 }
 
 // newThresholds starts as the kubelet does: a startup probe without a result, the others with the current one.
-func newThresholds(x probing) thresholds {
+func newThresholds(x probeTask) thresholds {
 	unknown := x.kind == startupProbe
 	return thresholds{
 		success: x.probe.SuccessThreshold, failure: x.probe.FailureThreshold, passing: x.passing && !unknown, unknown: unknown,
 	}
 }
 
-// count adds one check and reports whether the result has changed.
-func (t *thresholds) count(passed bool) (changed bool) {
+// addResult adds one check and reports whether the result has changed.
+func (t *thresholds) addResult(passed bool) (changed bool) {
 	if passed != t.last {
-		t.row = 0
+		t.streak = 0
 	}
 	t.last = passed
-	t.row++
+	t.streak++
 	need := t.failure
 	if passed {
 		need = t.success
 	}
-	if t.row < need || passed == t.passing && !t.unknown {
+	if t.streak < need || passed == t.passing && !t.unknown {
 		return false
 	}
 	t.passing, t.unknown = passed, false
 	return true
 }
 
-// seconds converts a duration in a probe. If it is not set, otherwise is used: Kubernetes' default.
-func seconds(n, otherwise int32) time.Duration {
+// secondsOr converts a duration in a probe. If it is not set, otherwise is used: Kubernetes' default.
+func secondsOr(n, otherwise int32) time.Duration {
 	if n <= 0 {
 		n = otherwise
 	}
 	return time.Duration(n) * time.Second
 }
 
-// pause waits for d. It returns false if ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleepContext waits for d. It returns false if ctx ended first.
+func sleepContext(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -43,14 +43,14 @@ func inProbedBench(t *testing.T, test func(b *probedBench)) {
 
 func (b *probedBench) at() string { return time.Since(b.start).String() }
 
-func (b *probedBench) hear(p probed) {
+func (b *probedBench) hear(p probeReport) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	text := fmt.Sprintf("%s %s %s passing=%v", b.at(), p.kind, p.id, p.passing)
-	if p.gaveUp {
+	if p.thresholdReached {
 		text += " gaveUp"
 	}
-	if n, ok := p.news(); ok {
+	if n, ok := p.toEvent(); ok {
 		text += " " + n.reason + ": " + n.message
 	}
 	b.reports = append(b.reports, text)
@@ -83,7 +83,7 @@ func (b *probedBench) after(d time.Duration) (checks, reports []string) {
 }
 
 // probing is a probe of a container that has just started: every 10 s, two successes or three failures make a result.
-func (b *probedBench) probing(id string, kind probeKind, change func(*corev1.Probe)) probing {
+func (b *probedBench) probing(id string, kind probeKind, change func(*corev1.Probe)) probeTask {
 	probe := &corev1.Probe{
 		ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"check"}}}, PeriodSeconds: 10, TimeoutSeconds: 1,
 		SuccessThreshold: 1, FailureThreshold: 3,
@@ -91,7 +91,7 @@ func (b *probedBench) probing(id string, kind probeKind, change func(*corev1.Pro
 	if change != nil {
 		change(probe)
 	}
-	return probing{
+	return probeTask{
 		id: id, kind: kind, container: &corev1.Container{Name: id}, probe: probe, startedAt: time.Now(), ip: "10.88.0.2",
 		passing: kind == livenessProbe,
 	}
@@ -123,12 +123,12 @@ func TestThresholds(t *testing.T) {
 		"thresholds that nobody defaulted": {livenessProbe, true, 0, 0, "fp", "FP"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			th := newThresholds(probing{
+			th := newThresholds(probeTask{
 				kind: test.kind, passing: test.passing, probe: &corev1.Probe{SuccessThreshold: test.success, FailureThreshold: test.failure},
 			})
 			var got strings.Builder
 			for _, check := range test.checks {
-				switch changed := th.count(check == 'p'); {
+				switch changed := th.addResult(check == 'p'); {
 				case !changed:
 					got.WriteByte('.')
 				case th.passing:
@@ -143,13 +143,13 @@ func TestThresholds(t *testing.T) {
 }
 
 func TestProbeNews(t *testing.T) {
-	for want, p := range map[string]probed{
+	for want, p := range map[string]probeReport{
 		"":                                     {kind: readinessProbe, passing: true},
 		"Unhealthy Readiness probe failed: no": {kind: readinessProbe, passing: true, failed: true, output: "no"},
 		"Unhealthy Startup probe errored and resulted in unknown state: no such file": {kind: startupProbe, errored: true, output: "no such file"},
 		"ProbeWarning Liveness probe warning: moved":                                  {kind: livenessProbe, passing: true, warned: true, output: "moved"},
 	} {
-		n, ok := p.news()
+		n, ok := p.toEvent()
 		expect(t, "told", ok, want != "")
 		expect(t, "news", strings.TrimSpace(n.reason+" "+n.message), want)
 	}
@@ -159,7 +159,7 @@ func TestProbeTimes(t *testing.T) {
 	inProbedBench(t, func(b *probedBench) {
 		web := b.probing("web", livenessProbe, func(p *corev1.Probe) { p.InitialDelaySeconds = 15 })
 		log := b.probing("log", readinessProbe, nil)
-		b.want([]probing{web, log})
+		b.syncProbes([]probeTask{web, log})
 		checks, _ := b.after(0)
 		same(t, "at once", checks, "log 0s")
 		checks, _ = b.after(26 * time.Second)
@@ -172,7 +172,7 @@ func TestProbeBeginsLate(t *testing.T) {
 	inProbedBench(t, func(b *probedBench) {
 		web := b.probing("web", readinessProbe, func(p *corev1.Probe) { p.InitialDelaySeconds = 15 })
 		time.Sleep(40 * time.Second)
-		b.want([]probing{web})
+		b.syncProbes([]probeTask{web})
 		checks, _ := b.after(time.Second)
 		same(t, "checks", checks, "web 40s")
 	})
@@ -183,7 +183,7 @@ func TestProbeClockSetBack(t *testing.T) {
 	inProbedBench(t, func(b *probedBench) {
 		web := b.probing("web", readinessProbe, func(p *corev1.Probe) { p.InitialDelaySeconds = 5 })
 		web.startedAt = time.Now().Add(time.Hour)
-		b.want([]probing{web})
+		b.syncProbes([]probeTask{web})
 		checks, _ := b.after(6 * time.Second)
 		same(t, "checks", checks, "web 5s")
 	})
@@ -198,12 +198,12 @@ func TestProbesSpreadAfterRestart(t *testing.T) {
 		young := b.probing("young", livenessProbe, func(p *corev1.Probe) { p.InitialDelaySeconds = 30 })
 		young.startedAt = time.Now().Add(-27 * time.Second)
 		own := b.probing("own", livenessProbe, nil)
-		b.want([]probing{old, young, own})
+		b.syncProbes([]probeTask{old, young, own})
 		checks, _ := b.after(12 * time.Second)
 		same(t, "after the start", checks, "own 0s", "old 2.5s", "young 3s", "own 10s")
 		late := old
 		late.kind = readinessProbe
-		b.want([]probing{late})
+		b.syncProbes([]probeTask{late})
 		checks, _ = b.after(0)
 		same(t, "later", checks, "old 12s")
 	})
@@ -246,12 +246,12 @@ func TestProbeReports(t *testing.T) {
 			inProbedBench(t, func(b *probedBench) {
 				b.script["web"] = test.script
 				web := b.probing("web", test.kind, nil)
-				b.want([]probing{web})
+				b.syncProbes([]probeTask{web})
 				var checks, reports []string
 				for range 12 { // as the worker does after every turn
 					c, r := b.after(10*time.Second - time.Millisecond)
 					checks, reports = append(checks, c...), append(reports, r...)
-					b.want([]probing{web})
+					b.syncProbes([]probeTask{web})
 					time.Sleep(time.Millisecond)
 				}
 				expect(t, "checks", len(checks), test.checks)
@@ -266,10 +266,10 @@ func TestProbeOfNextAttempt(t *testing.T) {
 	inProbedBench(t, func(b *probedBench) {
 		b.script["web-0"] = "fff"
 		web := b.probing("web-0", livenessProbe, nil)
-		b.want([]probing{web})
+		b.syncProbes([]probeTask{web})
 		b.after(60 * time.Second)
 		next := b.probing("web-1", livenessProbe, nil)
-		b.want([]probing{next})
+		b.syncProbes([]probeTask{next})
 		checks, reports := b.after(11 * time.Second)
 		same(t, "checks", checks, "web-1 1m0s", "web-1 1m10s")
 		same(t, "reports", reports)
@@ -280,11 +280,11 @@ func TestProbeOfNextAttempt(t *testing.T) {
 func TestProbeOfNewIP(t *testing.T) {
 	inProbedBench(t, func(b *probedBench) {
 		web := b.probing("web", readinessProbe, nil)
-		b.want([]probing{web})
+		b.syncProbes([]probeTask{web})
 		b.after(5 * time.Second)
 		web.ip = "10.88.0.3"
-		b.want([]probing{web})
-		b.want([]probing{web})
+		b.syncProbes([]probeTask{web})
+		b.syncProbes([]probeTask{web})
 		checks, _ := b.after(6 * time.Second)
 		same(t, "checks", checks, "web 5s")
 	})
@@ -293,7 +293,7 @@ func TestProbeOfNewIP(t *testing.T) {
 func TestProbeTimesOut(t *testing.T) {
 	inProbedBench(t, func(b *probedBench) {
 		b.fake.SetHang("exec web", true)
-		b.want([]probing{b.probing("web", livenessProbe, func(p *corev1.Probe) { p.TimeoutSeconds = 4 })})
+		b.syncProbes([]probeTask{b.probing("web", livenessProbe, func(p *corev1.Probe) { p.TimeoutSeconds = 4 })})
 		_, reports := b.after(4*time.Second - 1)
 		same(t, "before", reports)
 		_, reports = b.after(1)
@@ -308,7 +308,7 @@ func TestSlowProbe(t *testing.T) {
 			defer time.Sleep(25 * time.Second)
 			return b.exec(id, e)
 		})
-		b.want([]probing{b.probing("web", livenessProbe, func(p *corev1.Probe) { p.TimeoutSeconds = 30 })})
+		b.syncProbes([]probeTask{b.probing("web", livenessProbe, func(p *corev1.Probe) { p.TimeoutSeconds = 30 })})
 		checks, _ := b.after(70 * time.Second)
 		same(t, "checks", checks, "web 0s", "web 25s", "web 50s")
 	})
@@ -343,7 +343,7 @@ func TestProbeErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inProbedBench(t, func(b *probedBench) {
 				b.script["web"] = "ffff"
-				b.want([]probing{b.probing("web", livenessProbe, nil)})
+				b.syncProbes([]probeTask{b.probing("web", livenessProbe, nil)})
 				_, reports := b.after(11 * time.Second)
 				expect(t, "reports of failures", len(reports), 2)
 				b.fake.SetFail("exec web", test.err)
@@ -371,7 +371,7 @@ func TestProbeErrorIsTriedAgain(t *testing.T) {
 			}
 			return 0, nil
 		})
-		b.want([]probing{b.probing("web", readinessProbe, nil)})
+		b.syncProbes([]probeTask{b.probing("web", readinessProbe, nil)})
 		_, reports := b.after(11 * time.Second)
 		same(t, "reports", reports, "0s Readiness web passing=true")
 		expect(t, "tries", tries, 6)
@@ -384,9 +384,9 @@ func TestProbeCancelled(t *testing.T) {
 		b.fake.SetHang("exec web", true)
 		web := b.probing("web", livenessProbe, func(p *corev1.Probe) { p.TimeoutSeconds = 8 })
 		log := b.probing("log", livenessProbe, func(p *corev1.Probe) { p.InitialDelaySeconds = 3 })
-		b.want([]probing{web, log})
+		b.syncProbes([]probeTask{web, log})
 		b.after(time.Second)
-		b.want([]probing{log})
+		b.syncProbes([]probeTask{log})
 		checks, reports := b.after(20 * time.Second)
 		same(t, "checks", checks, "log 3s", "log 13s")
 		same(t, "reports", reports)
@@ -401,7 +401,7 @@ func TestStopWaits(t *testing.T) {
 			time.Sleep(5 * time.Second) // the command is being killed
 			return 1, nil
 		})
-		b.want([]probing{b.probing("web", readinessProbe, nil)})
+		b.syncProbes([]probeTask{b.probing("web", readinessProbe, nil)})
 		b.after(time.Second)
 		began := time.Now()
 		<-b.stop()
@@ -422,13 +422,13 @@ func TestChecksAtOnce(t *testing.T) {
 			time.Sleep(900 * time.Millisecond)
 			return 0, nil
 		})
-		var mine, others []probing
+		var mine, others []probeTask
 		for i := range 3 {
 			mine = append(mine, b.probing(fmt.Sprint("a", i), readinessProbe, nil))
 			others = append(others, b.probing(fmt.Sprint("b", i), readinessProbe, nil))
 		}
-		b.want(mine)
-		other.want(others)
+		b.syncProbes(mine)
+		other.syncProbes(others)
 		asked, reports := b.after(5 * time.Second)
 		at := map[string]int{}
 		for _, a := range asked {
@@ -453,9 +453,9 @@ func TestCheckCancelledBeforeItsTurn(t *testing.T) {
 		b.cfg.Checks = &Checks{exec: make(chan struct{}, 1)}
 		b.cfg.Checks.exec <- struct{}{}
 		web, log := b.probing("web", readinessProbe, nil), b.probing("log", readinessProbe, nil)
-		b.want([]probing{web, log})
+		b.syncProbes([]probeTask{web, log})
 		b.after(time.Second)
-		b.want([]probing{log})
+		b.syncProbes([]probeTask{log})
 		b.after(time.Second)
 		<-b.cfg.Checks.exec
 		checks, _ := b.after(time.Second)

@@ -88,10 +88,10 @@ func BenchmarkProbes(b *testing.B) {
 	for _, kinds := range []string{"http", "tcp", "grpc", "http tcp grpc"} {
 		b.Run(kinds, func(b *testing.B) {
 			const rate = 200
-			var list []probing
+			var list []probeTask
 			for i := range rate {
 				kinds := strings.Fields(kinds)
-				list = append(list, probing{
+				list = append(list, probeTask{
 					id: fmt.Sprint(i), kind: livenessProbe, ip: "127.0.0.1", passing: true, container: &corev1.Container{},
 					startedAt: time.Now().Add(time.Duration(i) * time.Second / rate),
 					probe:     &corev1.Probe{ProbeHandler: handlers[kinds[i%len(kinds)]], PeriodSeconds: 1, TimeoutSeconds: 10},
@@ -106,14 +106,14 @@ func BenchmarkProbes(b *testing.B) {
 }
 
 // costOf is what probes cost this process in a second.
-func costOf(b *testing.B, list []probing) time.Duration {
+func costOf(b *testing.B, list []probeTask) time.Duration {
 	b.Helper()
-	p := newProber(&Config{Checks: NewChecks()}, func(f probed) {
+	p := newProber(&Config{Checks: NewChecks()}, func(f probeReport) {
 		if f.failed || f.errored {
 			b.Errorf("%+v", f)
 		}
 	})
-	p.want(list)
+	p.syncProbes(list)
 	time.Sleep(time.Second) // all have begun
 	var costs []time.Duration
 	for range b.N {

@@ -18,9 +18,9 @@ const (
 	readinessProbe probeKind = "Readiness"
 )
 
-// probing is one probe of one attempt of a container. The machine decides which probes run (machine.probings); the worker's prober
+// probeTask is one probe of one attempt of a container. The machine decides which probes run (machine.desiredProbes); the worker's prober
 // runs them and reports changes.
-type probing struct {
+type probeTask struct {
 	id        string // of the attempt
 	kind      probeKind
 	container *corev1.Container
@@ -30,14 +30,14 @@ type probing struct {
 	passing   bool      // the result before the first check: the initial one, or the one from before the agent restarted
 }
 
-// probed is a report of a probe: its result has changed, or one check has something to report.
-type probed struct {
+// probeReport is a report of a probe: its result has changed, or one check has something to report.
+type probeReport struct {
 	id   string
 	kind probeKind
 	// passing is the result after the thresholds.
 	passing bool
-	// gaveUp: the failures have reached the threshold.
-	gaveUp bool
+	// thresholdReached: the failures have reached the threshold.
+	thresholdReached bool
 	// failed: this check failed, whatever the thresholds say; output is the reason.
 	failed bool
 	// warned: the check passed with a warning; output is its text.
@@ -47,9 +47,9 @@ type probed struct {
 	output  string
 }
 
-// news returns the event for a check, with the kubelet's text. ok is false if there is none.
-func (p probed) news() (n news, ok bool) {
-	n = news{kind: corev1.EventTypeWarning, reason: "Unhealthy"}
+// toEvent returns the event for a check, with the kubelet's text. ok is false if there is none.
+func (p probeReport) toEvent() (n kubeEvent, ok bool) {
+	n = kubeEvent{kind: corev1.EventTypeWarning, reason: "Unhealthy"}
 	switch {
 	case p.failed:
 		n.message = string(p.kind) + " probe failed: " + p.output
@@ -58,7 +58,7 @@ func (p probed) news() (n news, ok bool) {
 	case p.warned:
 		n.reason, n.message = "ProbeWarning", string(p.kind)+" probe warning: "+p.output
 	default:
-		return news{}, false
+		return kubeEvent{}, false
 	}
 	return n, true
 }

@@ -9,13 +9,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// probings returns the probes that have to run now, as with the kubelet: the startup probe before the others, and only the readiness
+// desiredProbes returns the probes that have to run now, as with the kubelet: the startup probe before the others, and only the readiness
 // probe of a container that is being ended.
-func (m *machine) probings() []probing {
+func (m *machine) desiredProbes() []probeTask {
 	if m.stage != StageRun {
 		return nil
 	}
-	var list []probing
+	var list []probeTask
 	for _, c := range m.containers {
 		if c.state != running {
 			continue
@@ -23,7 +23,7 @@ func (m *machine) probings() []probing {
 		ending := c.kill != nil
 		add := func(kind probeKind, probe *corev1.Probe, passing bool) {
 			if probe != nil {
-				p := probing{id: c.id, kind: kind, container: c.spec, probe: probe, startedAt: c.startedAt, ip: first(m.ips), passing: passing}
+				p := probeTask{id: c.id, kind: kind, container: c.spec, probe: probe, startedAt: c.startedAt, ip: first(m.ips), passing: passing}
 				list = append(list, p)
 			}
 		}
@@ -40,32 +40,32 @@ func (m *machine) probings() []probing {
 	return list
 }
 
-// probed handles a probe's report about an attempt.
-func (m *machine) probed(p probed, now time.Time) {
+// probeReported handles a probe's report about an attempt.
+func (m *machine) probeReported(p probeReport, now time.Time) {
 	c := m.byID(p.id)
 	if c == nil || c.state != running {
 		return
 	}
-	if n, ok := p.news(); ok {
-		m.news = append(m.news, n)
+	if n, ok := p.toEvent(); ok {
+		m.events = append(m.events, n)
 	}
 	switch p.kind {
 	case startupProbe:
 		c.started = c.started || p.passing
-		if p.gaveUp {
-			m.unhealthy(c, c.spec.StartupProbe, "startup", now)
+		if p.thresholdReached {
+			m.killUnhealthy(c, c.spec.StartupProbe, "startup", now)
 		}
 	case livenessProbe:
-		if p.gaveUp {
-			m.unhealthy(c, c.spec.LivenessProbe, "liveness", now)
+		if p.thresholdReached {
+			m.killUnhealthy(c, c.spec.LivenessProbe, "liveness", now)
 		}
 	case readinessProbe:
-		if c.ready() && !p.passing && c.kill == nil {
+		if c.isReady() && !p.passing && c.kill == nil {
 			c.stability.probeFailed(failedByReadiness, now)
 		}
-		c.passing, c.failing = p.passing, ""
+		c.passing, c.readinessFailure = p.passing, ""
 		if p.failed || p.errored {
-			c.failing = cmp.Or(strings.TrimSpace(p.output), "it says nothing")
+			c.readinessFailure = cmp.Or(strings.TrimSpace(p.output), "it says nothing")
 		}
 	}
 }
@@ -78,15 +78,15 @@ func (m *machine) unreadyMessage() string {
 			return fmt.Sprintf("container %s ended after %s (%s, exit code %d): the next attempt begins at %s", c.spec.Name,
 				t.FinishedAt.Sub(t.StartedAt.Time).Round(time.Second), t.Reason, t.ExitCode, c.notBefore.UTC().Format(time.RFC3339))
 		}
-		if c.state == running && c.started && c.spec.ReadinessProbe != nil && !c.passing && c.failing != "" {
-			return "readiness probe failed: container " + c.spec.Name + ": " + c.failing
+		if c.state == running && c.started && c.spec.ReadinessProbe != nil && !c.passing && c.readinessFailure != "" {
+			return "readiness probe failed: container " + c.spec.Name + ": " + c.readinessFailure
 		}
 	}
 	return ""
 }
 
-// unhealthy ends a container whose probe has failed. The probe's own grace period applies if it has one.
-func (m *machine) unhealthy(c *container, probe *corev1.Probe, kind string, now time.Time) {
+// killUnhealthy ends a container whose probe has failed. The probe's own grace period applies if it has one.
+func (m *machine) killUnhealthy(c *container, probe *corev1.Probe, kind string, now time.Time) {
 	grace := gracePeriod(m.pod)
 	if s := probe.TerminationGracePeriodSeconds; s != nil {
 		grace = Grace(*s)
@@ -94,6 +94,6 @@ func (m *machine) unhealthy(c *container, probe *corev1.Probe, kind string, now 
 	if m.stop == nil && c.kill == nil {
 		c.readyAt = time.Time{} // it did not work, whatever its readiness probe said
 		c.stability.probeFailed(failedByProbe(kind), now)
-		m.end(c, "", "Container "+c.spec.Name+" failed "+kind+" probe, will be restarted", now.Add(grace))
+		m.killContainer(c, "", "Container "+c.spec.Name+" failed "+kind+" probe, will be restarted", now.Add(grace))
 	}
 }

@@ -229,7 +229,7 @@ func TestPostStart(t *testing.T) {
 		b.fake.When(t, "signal web-1 ") // then comes the back-off
 		expect(t, "state", b.state("web"), "PostStartHookError")
 		expect(t, "events", b.reported("FailedPostStartHook"), 2)
-		b.after(40 * time.Second) // it is in a back-off that is longer than failureShown
+		b.after(40 * time.Second) // it is in a back-off that is longer than failureDisplayTime
 		expect(t, "state later", b.state("web"), "CrashLoopBackOff")
 		c.answer("prepare", 0)
 		b.after(restartDelayMax)

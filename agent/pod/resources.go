@@ -28,9 +28,9 @@ const (
 
 const systemNodeCritical = "system-node-critical"
 
-// resources returns a container's cgroup values. For a limit that the container does not set, the one in the pod's spec.resources
+// containerResources returns a container's cgroup values. For a limit that the container does not set, the one in the pod's spec.resources
 // applies.
-func resources(pod *corev1.Pod, c *corev1.Container, allocatable corev1.ResourceList) runtime.Resources {
+func containerResources(pod *corev1.Pod, c *corev1.Container, allocatable corev1.ResourceList) runtime.Resources {
 	limits := limitsOf(pod, c)
 	cpu, ok := c.Resources.Requests[corev1.ResourceCPU]
 	if !ok {
@@ -66,13 +66,13 @@ func isZero(list corev1.ResourceList, name corev1.ResourceName) bool {
 // limitedBy maps cgroup controllers to the prefix of the resources that they limit.
 var limitedBy = map[string]string{"cpu": "cpu", "memory": "memory", "hugetlb": corev1.ResourceHugePagesPrefix}
 
-// withoutLimits returns events about limits that do not apply because the host's cgroups lack the controller.
-func withoutLimits(pod *corev1.Pod, missing []string) (list []news) {
+// missingLimitEvents returns events about limits that do not apply because the host's cgroups lack the controller.
+func missingLimitEvents(pod *corev1.Pod, missing []string) (list []kubeEvent) {
 	for _, controller := range missing {
 		for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 			for name := range limitsOf(pod, &c) {
 				if strings.HasPrefix(string(name), limitedBy[controller]) {
-					list = append(list, news{corev1.EventTypeWarning, "LimitLeftOut", fmt.Sprintf(
+					list = append(list, kubeEvent{corev1.EventTypeWarning, "LimitLeftOut", fmt.Sprintf(
 						"Container %s runs without its limit of %s: this host's cgroups have no controller %s", c.Name, name, controller)})
 				}
 			}

@@ -38,7 +38,7 @@ func TestLocalhostSeccomp(t *testing.T) {
 		pod.Spec.SecurityContext = &corev1.PodSecurityContext{
 			SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeLocalhost, LocalhostProfile: &name},
 		}
-		return security(pod, &pod.Spec.Containers[0], dir)
+		return securityConfig(pod, &pod.Spec.Containers[0], dir)
 	}
 	got, err := read("audit.json")
 	if err != nil || got.Seccomp.DefaultAction != "SCMP_ACT_LOG" || len(got.Seccomp.Architectures) != 1 {

@@ -19,8 +19,8 @@ var defaultCapabilities = []string{
 	"CAP_SETPCAP", "CAP_NET_BIND_SERVICE", "CAP_SYS_CHROOT", "CAP_KILL", "CAP_AUDIT_WRITE",
 }
 
-// security merges the container's security context over the pod's. seccompDir has the seccomp profiles of the host are.
-func security(pod *corev1.Pod, c *corev1.Container, seccompDir string) (runtime.Security, error) {
+// securityConfig merges the container's security context over the pod's. seccompDir has the seccomp profiles of the host are.
+func securityConfig(pod *corev1.Pod, c *corev1.Container, seccompDir string) (runtime.Security, error) {
 	p, k := pod.Spec.SecurityContext, c.SecurityContext
 	if p == nil {
 		p = &corev1.PodSecurityContext{}

@@ -46,28 +46,28 @@ type stability struct {
 // probeFailed records that a probe has taken the running attempt out of service.
 func (s *stability) probeFailed(cause string, now time.Time) {
 	if !s.Counted {
-		s.fail(now)
+		s.recordFailure(now)
 	}
 	s.Cause, s.Counted = cause, true
 }
 
-// exited records the end of an attempt that will be restarted.
-func (s *stability) exited(at time.Time) {
+// recordExit records the end of an attempt that will be restarted.
+func (s *stability) recordExit(at time.Time) {
 	if !s.Counted {
-		s.fail(at)
+		s.recordFailure(at)
 		s.Cause = failedByExit
 	}
 	s.Counted = false
 }
 
-func (s *stability) fail(at time.Time) {
+func (s *stability) recordFailure(at time.Time) {
 	var uptime time.Duration
 	if !s.Recovered.IsZero() {
 		uptime = max(at.Sub(s.Recovered), 0)
 	}
 	s.Recovered = time.Time{}
 	if uptime >= s.stableAfter() { // trackRecovery has missed that if no agent ran
-		s.stabilize()
+		s.markStable()
 	}
 	if s.Unstable.IsZero() {
 		if s.Cause == "" || uptime >= repeatedWithin {
@@ -78,7 +78,7 @@ func (s *stability) fail(at time.Time) {
 	s.Uptimes = [2]time.Duration{min(uptime, repeatedWithin), s.Uptimes[0]}
 }
 
-func (s *stability) stabilize() { s.Unstable, s.Uptimes = time.Time{}, [2]time.Duration{} }
+func (s *stability) markStable() { s.Unstable, s.Uptimes = time.Time{}, [2]time.Duration{} }
 
 // stableAfter returns how long an unstable container has to work until it is stable. That is well beyond the time at which its next
 // failure is expected, so that the condition does not flap.
@@ -86,8 +86,8 @@ func (s *stability) stableAfter() time.Duration {
 	return max(minStableAfter, 2*slices.Max(s.Uptimes[:])).Round(time.Second)
 }
 
-// restored returns the saved state without times in the future, which a clock that was ahead has written.
-func (s stability) restored(now time.Time) stability {
+// clampTo returns the saved state without times in the future, which a clock that was ahead has written.
+func (s stability) clampTo(now time.Time) stability {
 	for _, at := range []*time.Time{&s.Recovered, &s.Unstable} {
 		if at.After(now) {
 			*at = now
@@ -99,21 +99,21 @@ func (s stability) restored(now time.Time) stability {
 // trackRecovery records that a container works again after a failure, and ends its instability when it has worked for long enough.
 func (n *stepper) trackRecovery(c *container) {
 	s := &c.stability
-	if s.Cause == "" || c.kill != nil || !c.ready() {
+	if s.Cause == "" || c.kill != nil || !c.isReady() {
 		return
 	}
 	if s.Recovered.IsZero() {
 		s.Recovered, s.Counted = n.now, false
 	}
-	if !s.Unstable.IsZero() && n.due(s.Recovered.Add(s.stableAfter())) {
-		s.stabilize()
+	if !s.Unstable.IsZero() && n.isDue(s.Recovered.Add(s.stableAfter())) {
+		s.markStable()
 	}
 }
 
 // unstableCondition returns the pod's condition manifest.PodUnstable, for the first container that is unstable; none if all are stable.
 func (m *machine) unstableCondition() []corev1.PodCondition {
 	for _, c := range m.containers {
-		if s := &c.stability; !s.Unstable.IsZero() && m.stop == nil && !m.finished && !m.isOver(c) {
+		if s := &c.stability; !s.Unstable.IsZero() && m.stop == nil && !m.finished && !m.isDone(c) {
 			return []corev1.PodCondition{{
 				Type: manifest.PodUnstable, Status: corev1.ConditionTrue, ObservedGeneration: m.pod.Generation, LastTransitionTime: metav1.NewTime(s.Unstable),
 				Reason:  "RepeatedFailures",

@@ -9,13 +9,13 @@ import (
 func TestStabilityReturnsWhileNoAgentRuns(t *testing.T) {
 	var s stability
 	at := time.Unix(1000, 0)
-	s.exited(at)
-	s.exited(at)
+	s.recordExit(at)
+	s.recordExit(at)
 	if s.Unstable.IsZero() {
 		t.Fatal("the container is stable after two exits")
 	}
 	s.Recovered = at
-	if s.exited(at.Add(time.Hour)); !s.Unstable.IsZero() {
+	if s.recordExit(at.Add(time.Hour)); !s.Unstable.IsZero() {
 		t.Errorf("the container is unstable after it has worked for an hour: %+v", s)
 	}
 }

@@ -74,7 +74,7 @@ func (m *machine) status(host Host, now time.Time) corev1.PodStatus {
 func (m *machine) phase(containers []corev1.ContainerStatus) corev1.PodPhase {
 	switch {
 	case m.isFinished():
-		phase, _ := m.outcome()
+		phase, _ := m.finalPhase()
 		return phase
 	case !m.initialized:
 		return corev1.PodPending
@@ -92,13 +92,13 @@ func (m *machine) podMessage() string {
 	switch {
 	case m.stop != nil:
 		return ""
-	case m.sandbox.state != done && m.sandbox.err != nil:
+	case m.sandbox.state != stepDone && m.sandbox.err != nil:
 		return "cannot set up the pod's network: " + m.sandbox.err.Error()
-	case m.ports.state != done && m.ports.err != nil:
+	case m.ports.state != stepDone && m.ports.err != nil:
 		return "cannot publish the pod's ports: " + m.ports.err.Error()
-	case m.volumes.state != done && m.volumes.err != nil:
+	case m.volumes.state != stepDone && m.volumes.err != nil:
 		return "cannot mount volumes: " + m.volumes.err.Error()
-	case m.remount.state != done && m.remount.err != nil:
+	case m.remount.state != stepDone && m.remount.err != nil:
 		return "cannot mount volumes: " + m.remount.err.Error()
 	}
 	return ""
@@ -108,7 +108,7 @@ func (m *machine) containerStatus(c *container, now time.Time) corev1.ContainerS
 	started := c.state == running && c.started
 	s := corev1.ContainerStatus{
 		Name: c.spec.Name, Image: c.spec.Image, ImageID: m.images[c.image].ID,
-		Ready: c.ready(), Started: &started, RestartCount: c.restarts(),
+		Ready: c.isReady(), Started: &started, RestartCount: c.restartCount(),
 	}
 	switch {
 	case c.state == running:
@@ -118,14 +118,14 @@ func (m *machine) containerStatus(c *container, now time.Time) corev1.ContainerS
 	case c.terminated != nil:
 		s.ContainerID = c.terminated.ContainerID
 		s.LastTerminationState.Terminated = c.terminated.DeepCopy()
-		if w := m.waitingFor(c, now); w != nil && m.stop == nil {
+		if w := m.waitingState(c, now); w != nil && m.stop == nil {
 			s.State.Waiting = w
 			break
 		}
 		s.State.Terminated = c.terminated.DeepCopy()
 		s.LastTerminationState.Terminated = c.last.DeepCopy()
 	default:
-		s.State.Waiting = m.waitingFor(c, now)
+		s.State.Waiting = m.waitingState(c, now)
 		if s.State.Waiting == nil {
 			s.State.Waiting = &corev1.ContainerStateWaiting{Reason: m.creatingReason()}
 		}
@@ -133,12 +133,12 @@ func (m *machine) containerStatus(c *container, now time.Time) corev1.ContainerS
 	return s
 }
 
-// ready reports whether the container lets the pod be ready: an init container has completed, any other passes its probes.
-func (c *container) ready() bool {
+// isReady reports whether the container lets the pod be ready: an init container has completed, any other passes its probes.
+func (c *container) isReady() bool {
 	if c.role == roleInit {
 		return c.complete
 	}
-	return c.state == running && c.started && c.postStart == done && (c.spec.ReadinessProbe == nil || c.passing)
+	return c.state == running && c.started && c.postStart == stepDone && (c.spec.ReadinessProbe == nil || c.passing)
 }
 
 // creatingReason returns the reason why a container does not run yet when there is no error.
@@ -149,8 +149,8 @@ func (m *machine) creatingReason() string {
 	return "ContainerCreating"
 }
 
-// restarts returns the number of the attempts before the newest one that exists or has ended.
-func (c *container) restarts() int32 {
+// restartCount returns the number of the attempts before the newest one that exists or has ended.
+func (c *container) restartCount() int32 {
 	n := c.attempt
 	if n > 0 && c.state != running && c.state != exited && (c.terminated == nil || c.terminated.ContainerID != statusID(c.id)) {
 		n--
@@ -158,34 +158,34 @@ func (c *container) restarts() int32 {
 	return int32(n)
 }
 
-// waitingFor returns the reason why a container does not run, nil if it is only being created.
-func (m *machine) waitingFor(c *container, now time.Time) *corev1.ContainerStateWaiting {
+// waitingState returns the reason why a container does not run, nil if it is only being created.
+func (m *machine) waitingState(c *container, now time.Time) *corev1.ContainerStateWaiting {
 	missing := m.missingImage(append([]imageKey{c.image}, volumeImages(m.pod)...)...)
-	fresh := now.Before(c.create.failedAt.Add(failureShown))
+	fresh := now.Before(c.create.failedAt.Add(failureDisplayTime))
 	_, there := m.targetOf(c)
 	switch {
-	case m.isOver(c):
+	case m.isDone(c):
 		return nil
-	case c.failure != nil && (!c.failure.ofStart() || fresh || !c.crashLoop):
+	case c.failure != nil && (!c.failure.isStartFailure() || fresh || !c.crashLoop):
 		return &corev1.ContainerStateWaiting{Reason: c.failure.reason, Message: c.failure.message}
 	case missing != nil && missing.reason != "":
-		return missing.waiting(now)
+		return missing.waitingState(now)
 	case c.state == waiting && !there:
 		return &corev1.ContainerStateWaiting{Reason: "TargetNotRunning", Message: "it is to see the processes of container " + c.target + ", which does not run"}
 	case c.crashLoop:
-		message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s", m.wait(c), c.spec.Name, m.fullName())
+		message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s", m.restartDelay(c), c.spec.Name, m.fullName())
 		return &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: message}
 	}
 	return nil
 }
 
-// ofStart reports whether the restart back-off follows the failure.
-func (f *failure) ofStart() bool {
+// isStartFailure reports whether the restart back-off follows the failure.
+func (f *failure) isStartFailure() bool {
 	return f.reason == "RunContainerError" || f.reason == "PostStartHookError"
 }
 
-// wait returns the length of a container's current back-off.
-func (m *machine) wait(c *container) time.Duration {
+// restartDelay returns the length of a container's current back-off.
+func (m *machine) restartDelay(c *container) time.Duration {
 	wait := c.notBefore.Sub(c.terminated.FinishedAt.Time)
 	if wait < time.Second {
 		return wait.Round(100 * time.Millisecond)
@@ -193,8 +193,8 @@ func (m *machine) wait(c *container) time.Duration {
 	return wait.Round(time.Second)
 }
 
-func (i *image) waiting(now time.Time) *corev1.ContainerStateWaiting {
-	if i.reason == "ErrImagePull" && !now.Before(i.retry.failedAt.Add(failureShown)) {
+func (i *image) waitingState(now time.Time) *corev1.ContainerStateWaiting {
+	if i.reason == "ErrImagePull" && !now.Before(i.retry.failedAt.Add(failureDisplayTime)) {
 		message := fmt.Sprintf("Back-off pulling image %q: %s: %s", i.key.Ref, i.reason, i.message)
 		return &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff", Message: message}
 	}
@@ -209,23 +209,23 @@ func (m *machine) setConditions(now time.Time) {
 		if c.role == roleEphemeral {
 			continue
 		}
-		if c.role != roleInit && !c.ready() {
+		if c.role != roleInit && !c.isReady() {
 			unready = append(unready, c.spec.Name)
 		}
-		if !m.initialized && c.isInit() && !c.opensTheWay() {
+		if !m.initialized && c.isInit() && !c.unblocksNext() {
 			incomplete = append(incomplete, c.spec.Name)
 		}
-		ran = ran || c.ready()
+		ran = ran || c.isReady()
 	}
-	initialized := condition(incomplete, "ContainersNotInitialized", "containers with incomplete status: [%s]")
-	ready := condition(unready, "ContainersNotReady", "containers with unready status: [%s]")
+	initialized := containersCondition(incomplete, "ContainersNotInitialized", "containers with incomplete status: [%s]")
+	ready := containersCondition(unready, "ContainersNotReady", "containers with unready status: [%s]")
 	if m.isFinished() {
-		_, reason := m.outcome()
+		_, reason := m.finalPhase()
 		ready = corev1.PodCondition{Status: corev1.ConditionFalse, Reason: reason}
 	}
 	sandbox := corev1.PodCondition{Status: corev1.ConditionFalse}
 	// After a restart of the agent, running containers prove that the namespaces exist before SetUpPod has found them.
-	if (m.sandbox.state == done || ran) && m.tearDown.state == todo {
+	if (m.sandbox.state == stepDone || ran) && m.tearDown.state == stepPending {
 		sandbox.Status = corev1.ConditionTrue
 	}
 	m.setCondition(corev1.PodReadyToStartContainers, sandbox, now)
@@ -235,8 +235,8 @@ func (m *machine) setConditions(now time.Time) {
 	m.setCondition(corev1.PodScheduled, corev1.PodCondition{Status: corev1.ConditionTrue}, now)
 }
 
-// condition returns a condition that is true if no containers are against it.
-func condition(against []string, reason, format string) corev1.PodCondition {
+// containersCondition returns a condition that is true if no containers are against it.
+func containersCondition(against []string, reason, format string) corev1.PodCondition {
 	if len(against) == 0 {
 		return corev1.PodCondition{Status: corev1.ConditionTrue}
 	}

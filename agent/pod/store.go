@@ -14,12 +14,12 @@ import (
 // statusFile has the state that a restarted agent cannot get from containerd.
 const statusFile = "status.json"
 
-// savedFormat is the number of the format of status.json; the first release wrote no number.
-const savedFormat = 1
+// checkpointFormat is the number of the format of status.json; the first release wrote no number.
+const checkpointFormat = 1
 
-// readSaved reads a pod's status.json. An unreadable file is renamed and reported; the state is then derived from the containers. A
+// readCheckpoint reads a pod's status.json. An unreadable file is renamed and reported; the state is then derived from the containers. A
 // file of a newer agent, left after a rollback, is used as far as this release understands it, and is not renamed.
-func readSaved(dir, uid string) (*saved, error) {
+func readCheckpoint(dir, uid string) (*checkpoint, error) {
 	path := filepath.Join(dir, statusFile)
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -28,9 +28,9 @@ func readSaved(dir, uid string) (*saved, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read what is known of the pod: %w", err)
 	}
-	s := &saved{}
+	s := &checkpoint{}
 	err = json.Unmarshal(data, s)
-	if err != nil && s.Format > savedFormat {
+	if err != nil && s.Format > checkpointFormat {
 		return nil, fmt.Errorf("cannot use %s, which a newer picketd has written: %w", path, err)
 	}
 	if err == nil && s.UID != uid {
@@ -45,8 +45,8 @@ func readSaved(dir, uid string) (*saved, error) {
 	return s, nil
 }
 
-// writeSaved replaces status.json without fsync, because the start of a container must not wait for the disk.
-func writeSaved(dir string, s saved) error {
+// writeCheckpoint replaces status.json without fsync, because the start of a container must not wait for the disk.
+func writeCheckpoint(dir string, s checkpoint) error {
 	data, err := json.Marshal(s)
 	if err != nil {
 		return fmt.Errorf("cannot encode %s: %w", statusFile, err)

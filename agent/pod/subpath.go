@@ -24,7 +24,7 @@ func (v volumes) mountSubPath(volume, sub, container string, attempt, index int,
 		return "", fmt.Errorf("cannot open volume for subPath: %w", err)
 	}
 	defer root.Close()
-	sub = onTheHost(volume, sub)
+	sub = resolveOnHost(volume, sub)
 	at, err := pathrs.OpenatInRoot(root, sub) // openat2, or step by step where the kernel has none: before Linux 5.6
 	if errors.Is(err, unix.ENOENT) {
 		if err := makeInVolume(volume, sub); err != nil {
@@ -48,9 +48,9 @@ func (v volumes) subPaths(container string, attempt int) string {
 	return filepath.Join(v.dir, "volume-subpaths", container, strconv.Itoa(attempt))
 }
 
-// onTheHost resolves links in sub as the host does, if the result is inside the volume: /srv/app/current -> /srv/app/1.2. A container
+// resolveOnHost resolves links in sub as the host does, if the result is inside the volume: /srv/app/current -> /srv/app/1.2. A container
 // may change the links meanwhile; OpenatInRoot still keeps the result inside the volume.
-func onTheHost(volume, sub string) string {
+func resolveOnHost(volume, sub string) string {
 	root, err := filepath.EvalSymlinks(volume)
 	if err != nil {
 		return sub

@@ -13,8 +13,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// tagPatience is how long a new pod waits for a door's lookup of its tags. It is longer than a door waits for a silent registry.
-const tagPatience = 40 * time.Second
+// tagLookupTimeout is how long a new pod waits for a door's lookup of its tags. It is longer than a door waits for a silent registry.
+const tagLookupTimeout = 40 * time.Second
 
 // TagLookups is implemented by Tags that know how the fleet's lookup of a tag has failed. A worker calls it for tags without a digest.
 type TagLookups interface {
@@ -34,7 +34,7 @@ func (w *Worker) ensureTagged(ctx context.Context, r runtime.ImageRequest) (runt
 		if i, err := w.localCopy(ctx, r); err == nil && i.Imported || err != nil && !errors.Is(err, runtime.ErrImageNeverPull) {
 			return i, err // an archive on this host counts, whatever the others run
 		}
-		ctx, cancel := context.WithDeadline(ctx, w.began.Add(tagPatience))
+		ctx, cancel := context.WithDeadline(ctx, w.startedAt.Add(tagLookupTimeout))
 		digest = w.cfg.Tags.Await(ctx, w.pod, r.Ref)
 		cancel()
 	}
@@ -75,7 +75,7 @@ func (w *Worker) ensureByPolicy(ctx context.Context, r runtime.ImageRequest) (ru
 	switch {
 	case err != nil:
 	case i.Warning == "":
-		w.found(r.Ref, i)
+		w.reportDigest(r.Ref, i)
 	case !strings.Contains(r.Ref, "@") && (replaces || lookups != nil && !lookups.AllowsLocalCopy(w.pod, r.Ref)):
 		cause, _, _ := strings.Cut(i.Warning, "; the image that is present")
 		return runtime.Image{}, fmt.Errorf("%s; this host's copy is not used, because it may be outdated and imagePullPolicy is Always", cause)
@@ -83,8 +83,8 @@ func (w *Worker) ensureByPolicy(ctx context.Context, r runtime.ImageRequest) (ru
 	return i, err
 }
 
-// found tells the fleet which image this host has chosen. One from an archive in imagesDir is for this host alone.
-func (w *Worker) found(ref string, i runtime.Image) {
+// reportDigest tells the fleet which image this host has chosen. One from an archive in imagesDir is for this host alone.
+func (w *Worker) reportDigest(ref string, i runtime.Image) {
 	if !i.Imported {
 		w.cfg.Tags.Found(w.pod, ref, i.Digest)
 	}

@@ -22,7 +22,7 @@ import (
 // mountsLate reports whether a volumeMount of a container may be made only when the container may start. That holds for a hostPath, and
 // for an emptyDir that an earlier container may prepare: by creating the subPath, by mounting into it, or in its postStart hook.
 func mountsLate(pod *corev1.Pod, container string, vm corev1.VolumeMount) bool {
-	volume := volumes{facts{pod: pod}}.byName(vm.Name)
+	volume := volumes{resolver{pod: pod}}.byName(vm.Name)
 	switch {
 	case volume == nil || volume.Image != nil || isPayload(volume):
 		return false
@@ -35,7 +35,7 @@ func mountsLate(pod *corev1.Pod, container string, vm corev1.VolumeMount) bool {
 		}
 		hook := earlier.Lifecycle != nil && earlier.Lifecycle.PostStart != nil
 		for _, theirs := range earlier.VolumeMounts {
-			if theirs.Name == vm.Name && !theirs.ReadOnly && (hasSubPath(vm) || hook || propagation(theirs.MountPropagation) == "rshared") {
+			if theirs.Name == vm.Name && !theirs.ReadOnly && (hasSubPath(vm) || hook || mountPropagation(theirs.MountPropagation) == "rshared") {
 				return true
 			}
 		}
@@ -45,8 +45,8 @@ func mountsLate(pod *corev1.Pod, container string, vm corev1.VolumeMount) bool {
 
 func hasSubPath(vm corev1.VolumeMount) bool { return vm.SubPath != "" || vm.SubPathExpr != "" }
 
-// isLate reports whether a container is created only when it may start.
-func isLate(pod *corev1.Pod, c *corev1.Container) bool {
+// isCreatedLate reports whether a container is created only when it may start.
+func isCreatedLate(pod *corev1.Pod, c *corev1.Container) bool {
 	return slices.ContainsFunc(c.VolumeMounts, func(vm corev1.VolumeMount) bool { return mountsLate(pod, c.Name, vm) })
 }
 
@@ -56,30 +56,30 @@ func trialName(container string) string { return container + ".trial" }
 
 // hasTrial reports whether a container's trial is still to be removed.
 func (m *machine) hasTrial(c *container) bool {
-	return slices.ContainsFunc(m.remains, func(r *remain) bool { return r.container == trialName(c.spec.Name) })
+	return slices.ContainsFunc(m.removals, func(r *removal) bool { return r.container == trialName(c.spec.Name) })
 }
 
 // containerTried is the answer to actionTry.
 func (m *machine) containerTried(a action, inputs string, err error, now time.Time) {
 	c := m.byName(a.container.Name)
-	m.remains = append(m.remains, &remain{id: a.id, container: a.name, now: true})
+	m.removals = append(m.removals, &removal{id: a.id, container: a.name, immediate: true})
 	c.state = waiting
 	switch {
 	case m.stage == StageRun: // the creation of the real container follows
 	case err == nil:
-		c.tried, c.inputs, c.failure, c.create = true, inputs, nil, retry{}
+		c.trialPassed, c.inputs, c.failure, c.create = true, inputs, nil, retry{}
 	case errors.Is(err, runtime.ErrNotFound): // the pod's image or namespaces were removed
 		m.images[c.image].step, m.sandbox = step{}, step{}
-		m.createAgain(c, err, now)
+		m.retryCreate(c, err, now)
 	default:
 		m.createFailed(c, err, now)
 	}
 }
 
-// try creates a trial container without the late mounts. If its process cannot be created, the command may be in one of these mounts:
+// createTrial creates a trial container without the late mounts. If its process cannot be created, the command may be in one of these mounts:
 // then it is created with read-only copies of them. The error is nil if the trial cannot tell whether the real container would fail.
-func (w *Worker) try(ctx context.Context, a action) error {
-	f, spec := w.facts(a.ips), *a.container
+func (w *Worker) createTrial(ctx context.Context, a action) error {
+	f, spec := w.newResolver(a.ips), *a.container
 	var late []corev1.VolumeMount
 	spec.TTY, spec.Stdin, spec.VolumeMounts = false, false, nil
 	for _, vm := range a.container.VolumeMounts {
@@ -100,7 +100,7 @@ func (w *Worker) try(ctx context.Context, a action) error {
 		}
 	}
 	if err := w.cfg.Runtime.CreateContainer(ctx, c); !errors.Is(err, runtime.ErrStart) {
-		return concealValues(a.container, c, err)
+		return redactValues(a.container, c, err)
 	}
 	copies, ok := volumes{f}.readOnlyCopies(late)
 	if !ok {
@@ -111,7 +111,7 @@ func (w *Worker) try(ctx context.Context, a action) error {
 	if err != nil && strings.Contains(err.Error(), syscall.EROFS.Error()) {
 		return nil // runc has to create a mount point or the working directory in one of the copies
 	}
-	return concealValues(a.container, c, err)
+	return redactValues(a.container, c, err)
 }
 
 // readOnlyCopies returns read-only, private mounts of the host paths that exist. ok is false if one of the volumeMounts is not a whole

@@ -20,7 +20,7 @@ var maxArgument = 32 * os.Getpagesize()
 // that the value comes from, and never the value.
 func (e *environment) checkValues(c *corev1.Container) error {
 	for _, name := range e.names {
-		if fault := faultOf(name + "=" + e.values[name]); fault != "" {
+		if fault := whyInvalid(name + "=" + e.values[name]); fault != "" {
 			return valueError("variable "+name, e.origins[name], fault)
 		}
 	}
@@ -29,7 +29,7 @@ func (e *environment) checkValues(c *corev1.Container) error {
 		items []string
 	}{{"command", c.Command}, {"args", c.Args}} {
 		for i, written := range list.items {
-			if fault := faultOf(expand(written, e.lookup)); fault != "" {
+			if fault := whyInvalid(expand(written, e.lookup)); fault != "" {
 				return valueError(fmt.Sprintf("%s[%d]", list.field, i), e.originsIn(written), fault)
 			}
 		}
@@ -37,8 +37,8 @@ func (e *environment) checkValues(c *corev1.Container) error {
 	return nil
 }
 
-// faultOf returns why a process cannot receive a string, "" if it can.
-func faultOf(s string) string {
+// whyInvalid returns why a process cannot receive a string, "" if it can.
+func whyInvalid(s string) string {
 	switch {
 	case strings.Contains(s, "\x00"):
 		return "contains a zero byte"
@@ -68,20 +68,20 @@ func (e *environment) originsIn(s string) (origins []string) {
 }
 
 // originsOf returns the keys of Secrets, ConfigMaps and env files that a variable gets its value from.
-func (f facts) originsOf(env *environment, v *corev1.EnvVar) []string {
+func (f resolver) originsOf(env *environment, v *corev1.EnvVar) []string {
 	switch from := v.ValueFrom; {
 	case v.Value != "" || from == nil:
 		return env.originsIn(v.Value)
 	case from.SecretKeyRef != nil:
-		return []string{f.keyOf("Secret", from.SecretKeyRef.Name, from.SecretKeyRef.Key)}
+		return []string{f.describeKey("Secret", from.SecretKeyRef.Name, from.SecretKeyRef.Key)}
 	case from.ConfigMapKeyRef != nil:
-		return []string{f.keyOf("ConfigMap", from.ConfigMapKeyRef.Name, from.ConfigMapKeyRef.Key)}
+		return []string{f.describeKey("ConfigMap", from.ConfigMapKeyRef.Name, from.ConfigMapKeyRef.Key)}
 	case from.FileKeyRef != nil:
 		return []string{fmt.Sprintf("key %s of env file %s in volume %s", from.FileKeyRef.Key, from.FileKeyRef.Path, from.FileKeyRef.VolumeName)}
 	}
 	return nil
 }
 
-func (f facts) keyOf(kind, object, key string) string {
+func (f resolver) describeKey(kind, object, key string) string {
 	return fmt.Sprintf("key %s of %s %s/%s", key, kind, f.pod.Namespace, object)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-func factsWithSecret(value string) facts {
+func factsWithSecret(value string) resolver {
 	f := testFacts()
 	f.objects = &fakeObjects{secrets: map[string]*corev1.Secret{"login": {Data: map[string][]byte{"KEY": []byte(value)}}}}
 	return f

@@ -15,12 +15,12 @@ import (
 
 // volumes creates a pod's volumes below <dir>/volumes and returns their paths to its containers. Everything is idempotent: a
 // restarted agent runs it again while containers run, and it changes only what differs.
-type volumes struct{ facts }
+type volumes struct{ resolver }
 
-func (w *Worker) volumes(ips []string) volumes { return volumes{w.facts(ips)} }
+func (w *Worker) newVolumes(ips []string) volumes { return volumes{w.newResolver(ips)} }
 
-func (w *Worker) facts(ips []string) facts {
-	return facts{pod: w.labelled.Load(), dir: w.dir, host: w.cfg.Host(), ips: ips, objects: w.cfg.Objects, seccompDir: w.cfg.SeccompDir}
+func (w *Worker) newResolver(ips []string) resolver {
+	return resolver{pod: w.latest.Load(), dir: w.dir, host: w.cfg.Host(), ips: ips, objects: w.cfg.Objects, seccompDir: w.cfg.SeccompDir}
 }
 
 // path returns a volume's path on the host.
@@ -31,8 +31,8 @@ func (v volumes) path(volume *corev1.Volume) string {
 	return filepath.Join(v.dir, "volumes", volume.Name)
 }
 
-// mount creates all volumes.
-func (v volumes) mount(ctx context.Context) error { return v.mountEach(ctx, v.mountOne) }
+// mountAll creates all volumes.
+func (v volumes) mountAll(ctx context.Context) error { return v.mountEach(ctx, v.mountOne) }
 
 // mountAhead creates the volumes of a warm pod. It only checks host paths, see checkHostPathAhead.
 func (v volumes) mountAhead(ctx context.Context, writable []string) error {
@@ -65,8 +65,8 @@ func (v volumes) mountEach(ctx context.Context, mount func(*corev1.Volume) error
 	return nil
 }
 
-// refresh updates the volumes that are made of API objects.
-func (v volumes) refresh(ctx context.Context) error {
+// refreshAll updates the volumes that are made of API objects.
+func (v volumes) refreshAll(ctx context.Context) error {
 	var failed error
 	for i := range v.pod.Spec.Volumes {
 		if err := ctx.Err(); err != nil {
@@ -113,10 +113,10 @@ func (v volumes) mountPayload(volume *corev1.Volume, content payload) error {
 	} else if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("cannot make the volume's directory: %w", err)
 	}
-	if err := v.ownOne(dir, 0o440); err != nil {
+	if err := v.applyFSGroupToFile(dir, 0o440); err != nil {
 		return err
 	}
-	_, err := writePayload(dir, content, func(dir string) error { return v.own(dir, 0o440) })
+	_, err := writePayload(dir, content, func(dir string) error { return v.applyFSGroup(dir, 0o440) })
 	return err
 }
 
@@ -128,22 +128,22 @@ func (v volumes) fsGroup() *int64 {
 	return nil
 }
 
-// own gives dir and everything below it to the pod's fsGroup, as the kubelet does. The group gets the permissions add; new files in
+// applyFSGroup gives dir and everything below it to the pod's fsGroup, as the kubelet does. The group gets the permissions add; new files in
 // directories inherit the group.
-func (v volumes) own(dir string, add fs.FileMode) error {
+func (v volumes) applyFSGroup(dir string, add fs.FileMode) error {
 	if v.fsGroup() == nil {
 		return nil
 	}
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err == nil {
-			err = v.ownOne(path, add)
+			err = v.applyFSGroupToFile(path, add)
 		}
 		return err
 	})
 }
 
-// ownOne does the same as own for one file or directory.
-func (v volumes) ownOne(path string, add fs.FileMode) error {
+// applyFSGroupToFile does the same as own for one file or directory.
+func (v volumes) applyFSGroupToFile(path string, add fs.FileMode) error {
 	group := v.fsGroup()
 	if group == nil {
 		return nil

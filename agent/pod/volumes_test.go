@@ -38,7 +38,7 @@ func testVolumes(t *testing.T, list ...corev1.Volume) volumes {
 
 func (v volumes) mustMount(t *testing.T) {
 	t.Helper()
-	if err := v.mount(t.Context()); err != nil {
+	if err := v.mountAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -115,7 +115,7 @@ func TestConfigMapVolumeFollowsItsObject(t *testing.T) {
 	}
 	defer open.Close()
 	v.objects.(*fakeObjects).setConfig("conf", map[string]string{"one": "uno", "three": "3"})
-	if err := v.refresh(t.Context()); err != nil {
+	if err := v.refreshAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, "files", names(t, dir), "..stamp ..data one three")
@@ -125,7 +125,7 @@ func TestConfigMapVolumeFollowsItsObject(t *testing.T) {
 		t.Errorf("what was open reads %q, %v", old, err)
 	}
 	delete(v.objects.(*fakeObjects).configs, "conf")
-	if err := v.refresh(t.Context()); err == nil || !strings.Contains(err.Error(), `configmap "conf" not found`) {
+	if err := v.refreshAll(t.Context()); err == nil || !strings.Contains(err.Error(), `configmap "conf" not found`) {
 		t.Errorf("error %v", err)
 	}
 	expect(t, "content of a lost object", content(t, dir+"/one"), "uno")
@@ -142,11 +142,11 @@ func TestVolumeItemsAndModes(t *testing.T) {
 
 	v = testVolumes(t, configVolume("conf", corev1.KeyToPath{Key: "nine", Path: "x"}))
 	want := `MountVolume.SetUp failed for volume "conf": configmap "conf": references non-existent config key: nine`
-	if err := v.mount(t.Context()); err == nil || err.Error() != want {
+	if err := v.mountAll(t.Context()); err == nil || err.Error() != want {
 		t.Errorf("error %v", err)
 	}
 	v = testVolumes(t, configVolume("conf", corev1.KeyToPath{Key: "one", Path: "../../../evil"}))
-	if err := v.mount(t.Context()); err == nil || !strings.Contains(err.Error(), "outside of its volume") {
+	if err := v.mountAll(t.Context()); err == nil || !strings.Contains(err.Error(), "outside of its volume") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -388,7 +388,7 @@ func TestSubPathLeavesTheHostsMountsAlone(t *testing.T) {
 		mount("", host, unix.MS_SHARED)
 		before, later := filepath.Join(host, "data", "before"), filepath.Join(host, "data", "later")
 		mount("tmpfs", before, 0)
-		v := volumes{facts{dir: filepath.Join(host, "pods", "uid")}}
+		v := volumes{resolver{dir: filepath.Join(host, "pods", "uid")}}
 		copied, err := v.mountSubPath(host, "data", "web", 0, 0, shared)
 		if err != nil {
 			t.Fatal(err)
@@ -454,7 +454,7 @@ func TestUnsupportedVolumeIsRefused(t *testing.T) {
 		{EmptyDir: &corev1.EmptyDirVolumeSource{Medium: "Paper"}},
 	} {
 		v := testVolumes(t, volume("x", source))
-		if err := v.mount(t.Context()); err == nil || !strings.Contains(err.Error(), "not supported") {
+		if err := v.mountAll(t.Context()); err == nil || !strings.Contains(err.Error(), "not supported") {
 			t.Errorf("%v: error %v", source, err)
 		}
 	}

@@ -31,60 +31,60 @@ func (w *Worker) Prepare() {
 			m.stage = StagePrepared
 		}
 	})
-	w.want()
+	w.expeditePulls()
 }
 
 // Release lets a warm pod run, because the pod that it replaces has ended. What does not exist yet is created at once, as for any new
 // pod.
 func (w *Worker) Release() {
 	w.post(func(m *machine, now time.Time) {
-		if m.stage != StageRun && w.pod.Spec.HostNetwork && m.sandbox.state == done {
+		if m.stage != StageRun && w.pod.Spec.HostNetwork && m.sandbox.state == stepDone {
 			m.ips = w.cfg.Host().IPs
 		}
-		m.released(now)
+		m.podReleased(now)
 	})
-	w.want()
+	w.expeditePulls()
 }
 
-// want lets image pulls start without waiting for Config.Prefetch.
-func (w *Worker) want() { w.wantOnce.Do(func() { close(w.wanted) }) }
+// expeditePulls lets image pulls start without waiting for Config.Prefetch.
+func (w *Worker) expeditePulls() { w.expediteOnce.Do(func() { close(w.expedited) }) }
 
-// released handles Release.
-func (m *machine) released(now time.Time) {
+// podReleased handles Release.
+func (m *machine) podReleased(now time.Time) {
 	if m.stage == StageRun || m.stop != nil {
 		return
 	}
-	if m.stage == StagePrepared && m.sandbox.state != todo && hasHostPorts(m.pod) {
+	if m.stage == StagePrepared && m.sandbox.state != stepPending && hasHostPorts(m.pod) {
 		m.ports = step{} // it was set up without them
 	}
 	m.stage, m.startTime = StageRun, now
-	for _, r := range m.retries() {
-		r.at, r.held = time.Time{}, false
+	for _, r := range m.allRetries() {
+		r.at, r.awaitsContainerd = time.Time{}, false
 	}
 }
 
 // hasHostPorts reports whether the pod publishes host ports, which only one pod of a host can do.
 func hasHostPorts(pod *corev1.Pod) bool { return len(podConfig(pod, Host{}).Ports) > 0 }
 
-// ahead returns the containers that are created before the pod may run.
-func (m *machine) ahead() []*container {
+// warmContainers returns the containers that are created before the pod may run.
+func (m *machine) warmContainers() []*container {
 	if len(m.pod.Spec.InitContainers) > 0 {
 		return m.containers[:1]
 	}
 	return m.containers
 }
 
-// preparedness reports whether everything exists that can be created before the pod may run. If not, trouble is the error that
+// warmProgress reports whether everything exists that can be created before the pod may run. If not, trouble is the error that
 // prevents it, as "CamelCaseReason: message", or "" if it is still in progress.
-func (m *machine) preparedness() (prepared bool, trouble string) {
-	if m.away {
-		return false, troubled("", runtime.ErrUnavailable)
+func (m *machine) warmProgress() (prepared bool, trouble string) {
+	if m.disconnected {
+		return false, formatTrouble("", runtime.ErrUnavailable)
 	}
 	prepared = true
 	for _, key := range m.allImages() {
-		if i := m.images[key]; i.state != done {
+		if i := m.images[key]; i.state != stepDone {
 			if i.err != nil {
-				return false, troubled(imageFailure(i.err), i.err)
+				return false, formatTrouble(imageFailure(i.err), i.err)
 			}
 			prepared = false
 		}
@@ -96,20 +96,20 @@ func (m *machine) preparedness() (prepared bool, trouble string) {
 		step   *step
 		reason string
 	}{{&m.sandbox, "FailedCreatePodSandBox"}, {&m.volumes, "FailedMount"}} {
-		if s.step.state != done && s.step.err != nil {
-			return false, troubled(s.reason, s.step.err)
+		if s.step.state != stepDone && s.step.err != nil {
+			return false, formatTrouble(s.reason, s.step.err)
 		}
-		prepared = prepared && s.step.state == done
+		prepared = prepared && s.step.state == stepDone
 	}
 	if m.refresh.err != nil { // a ConfigMap or Secret has gone
-		return false, troubled("FailedMount", m.refresh.err)
+		return false, formatTrouble("FailedMount", m.refresh.err)
 	}
-	for _, c := range m.ahead() {
+	for _, c := range m.warmContainers() {
 		switch {
-		case c.state == created && !c.inspect && !c.inspecting, c.tried && !m.hasTrial(c):
+		case c.state == created && !c.needsInspect && !c.inspecting, c.trialPassed && !m.hasTrial(c):
 			continue
-		case c.create.held:
-			return false, troubled("", runtime.ErrUnavailable)
+		case c.create.awaitsContainerd:
+			return false, formatTrouble("", runtime.ErrUnavailable)
 		case c.failure != nil:
 			return false, c.failure.reason + ": " + c.failure.message
 		}
@@ -118,8 +118,8 @@ func (m *machine) preparedness() (prepared bool, trouble string) {
 	return prepared, ""
 }
 
-// troubled returns an error with its reason. If containerd is away, that is the reason.
-func troubled(reason string, err error) string {
+// formatTrouble returns an error with its reason. If containerd is away, that is the reason.
+func formatTrouble(reason string, err error) string {
 	if errors.Is(err, runtime.ErrUnavailable) {
 		return "ContainerdUnavailable: containerd does not answer"
 	}
@@ -129,15 +129,15 @@ func troubled(reason string, err error) string {
 // publishWarm reports on a pod that may not run yet. Its events are kept until it may run, because users do not see the pod before.
 // Warnings about failures are dropped: OnPrepared reports the error as trouble instead.
 func (p *publisher) publishWarm(m *machine) {
-	m.news = slices.DeleteFunc(m.news, func(n news) bool {
+	m.events = slices.DeleteFunc(m.events, func(n kubeEvent) bool {
 		return n.kind != corev1.EventTypeNormal && n.reason != "DNSConfigForming" && n.reason != "LimitLeftOut"
 	})
-	m.news = slices.Compact(m.news) // every try to pull an image adds the same events
-	prepared, trouble := m.preparedness()
-	if p.told && prepared == p.prepared && trouble == p.trouble || m.stop != nil {
+	m.events = slices.Compact(m.events) // every try to pull an image adds the same events
+	prepared, trouble := m.warmProgress()
+	if p.published && prepared == p.prepared && trouble == p.trouble || m.stop != nil {
 		return
 	}
-	p.told, p.prepared, p.trouble = true, prepared, trouble
+	p.published, p.prepared, p.trouble = true, prepared, trouble
 	if f := p.worker.cfg.OnPrepared; f != nil {
 		f(string(p.worker.pod.UID), prepared, trouble)
 	}

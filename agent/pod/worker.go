@@ -22,31 +22,31 @@ import (
 type Worker struct {
 	cfg *Config
 	pod *corev1.Pod
-	// labelled is the pod with its current labels and annotations. Nothing else of the pod changes.
-	labelled atomic.Pointer[corev1.Pod]
+	// latest is the pod with its current labels and annotations. Nothing else of the pod changes.
+	latest atomic.Pointer[corev1.Pod]
 
-	dir   string // of this pod, under Config.Dir
-	log   *slog.Logger
-	began time.Time
+	dir       string // of this pod, under Config.Dir
+	log       *slog.Logger
+	startedAt time.Time
 
 	oldPodWrites []string // see Begin
 
 	mu             sync.Mutex
-	mail           []event
+	events         []event
 	objectsChanged bool
 	status         corev1.PodStatus
 
-	bell chan struct{} // wakes the worker's goroutine
-	done chan struct{}
+	wakeCh chan struct{} // wakes the worker's goroutine
+	done   chan struct{}
 
 	cancel       context.CancelFunc // cancels all effects, see Abandon
 	cancelStarts context.CancelFunc // cancels the effects that are useless once the pod stops
 
-	wanted   chan struct{} // closed when the images are needed now: pulls do not wait for Config.Prefetch any more
-	wantOnce sync.Once
+	expedited    chan struct{} // closed when the images are needed now: pulls do not wait for Config.Prefetch any more
+	expediteOnce sync.Once
 
-	// files keeps status.json from being written after its directory was removed.
-	files   sync.Mutex
+	// filesMu keeps status.json from being written after its directory was removed.
+	filesMu sync.Mutex
 	removed bool
 }
 
@@ -59,14 +59,14 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 	now := time.Now()
 	w := &Worker{
 		cfg: cfg, pod: pod.DeepCopy(), dir: filepath.Join(cfg.Dir, string(pod.UID)),
-		log: cfg.Log.With("pod", pod.Namespace+"/"+pod.Name), began: now, oldPodWrites: begin.OldPodWrites,
-		bell: make(chan struct{}, 1), done: make(chan struct{}), wanted: make(chan struct{}),
+		log: cfg.Log.With("pod", pod.Namespace+"/"+pod.Name), startedAt: now, oldPodWrites: begin.OldPodWrites,
+		wakeCh: make(chan struct{}, 1), done: make(chan struct{}), expedited: make(chan struct{}),
 		objectsChanged: begin.Stage != StageRun && len(begin.Adopted) > 0, // perhaps, since the containers were created
 	}
-	w.labelled.Store(w.pod)
+	w.latest.Store(w.pod)
 	m := newMachine(w.pod, cfg.LongIDs.Load(), now)
 	m.stage = begin.Stage
-	known, err := readSaved(w.dir, string(pod.UID))
+	known, err := readCheckpoint(w.dir, string(pod.UID))
 	if err != nil {
 		w.log.Warn("pod's state is rebuilt from its containers", "error", err)
 		m.report(corev1.EventTypeWarning, "StateRebuilt", "%v", err)
@@ -75,7 +75,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 		m.restore(known, begin.Adopted, now)
 	}
 	if begin.Stop != nil {
-		m.stopped(*begin.Stop)
+		m.stopRequested(*begin.Stop)
 	}
 	w.status = w.statusOf(m, now)
 
@@ -89,7 +89,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 // Stop ends the pod: it sends the stop signal to all containers and SIGKILL at the deadline, then removes all that belongs to the pod
 // and calls OnGone. A second call can only shorten the time.
 func (w *Worker) Stop(s Stop) {
-	w.post(func(m *machine, _ time.Time) { m.stopped(s) })
+	w.post(func(m *machine, _ time.Time) { m.stopRequested(s) })
 	w.cancelStarts() // after post: the machine does not report effects that fail because of the stop
 }
 
@@ -99,15 +99,15 @@ func (w *Worker) Event(e runtime.Event) {
 	w.post(func(m *machine, now time.Time) {
 		switch e.Kind {
 		case runtime.EventExit:
-			m.exited(e.ContainerID, exit{code: e.ExitCode, at: happened(e.At, now)})
+			m.containerExited(e.ContainerID, exit{code: e.ExitCode, at: toLocalClock(e.At, now)})
 		case runtime.EventOOM:
 			m.oomKilled(e.ContainerID)
 		case runtime.EventLogWriterLost:
 			m.logWriterLost(e.ContainerID, now)
 		case runtime.EventConnected:
-			m.connected()
+			m.containerdConnected()
 		case runtime.EventDisconnected:
-			m.away = true // the containers may still run; effects fail with ErrUnavailable and wait
+			m.disconnected = true // the containers may still run; effects fail with ErrUnavailable and wait
 		}
 	})
 }
@@ -117,7 +117,7 @@ func (w *Worker) ObjectsChanged() {
 	w.mu.Lock()
 	w.objectsChanged = true
 	w.mu.Unlock()
-	w.ring()
+	w.wakeUp()
 }
 
 // ImagesChanged tells the worker that the images that the pod lacks may be there now.
@@ -132,10 +132,10 @@ func (w *Worker) ImagesChanged() {
 // Label replaces the pod's labels and annotations. Volumes that show them are updated; containers see the new ones when they are
 // created next. Calls must not be concurrent.
 func (w *Worker) Label(labels, annotations map[string]string) {
-	p := w.labelled.Load().DeepCopy()
+	p := w.latest.Load().DeepCopy()
 	p.Labels, p.Annotations = maps.Clone(labels), maps.Clone(annotations)
-	w.labelled.Store(p)
-	w.post(func(m *machine, _ time.Time) { m.kubelet = manifest.HasKubernetesBackOff(p.Annotations) })
+	w.latest.Store(p)
+	w.post(func(m *machine, _ time.Time) { m.kubeletBackoff = manifest.HasKubernetesBackOff(p.Annotations) })
 	w.ObjectsChanged()
 }
 
@@ -154,27 +154,27 @@ func (w *Worker) Done() <-chan struct{} { return w.done }
 
 func (w *Worker) post(e event) {
 	w.mu.Lock()
-	w.mail = append(w.mail, e)
+	w.events = append(w.events, e)
 	w.mu.Unlock()
-	w.ring()
+	w.wakeUp()
 }
 
-func (w *Worker) ring() {
+func (w *Worker) wakeUp() {
 	select {
-	case w.bell <- struct{}{}:
+	case w.wakeCh <- struct{}{}:
 	default: // it is signalled already
 	}
 }
 
-// take returns the events that have arrived and removes them from the mailbox.
-func (w *Worker) take() []event {
+// takeEvents returns the events that have arrived and removes them from the mailbox.
+func (w *Worker) takeEvents() []event {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	mail := w.mail
-	w.mail = nil
+	mail := w.events
+	w.events = nil
 	if w.objectsChanged {
 		w.objectsChanged = false
-		mail = append(mail, func(m *machine, _ time.Time) { m.objectsChanged(w.outdated(m)) })
+		mail = append(mail, func(m *machine, _ time.Time) { m.objectsChanged(w.outdatedContainers(m)) })
 	}
 	return mail
 }
@@ -186,37 +186,37 @@ func (w *Worker) run(all, starts context.Context, m *machine) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	p := &publisher{worker: w}
-	probes := newProber(w.cfg, func(x probed) { w.post(func(m *machine, now time.Time) { m.probed(x, now) }) })
+	probes := newProber(w.cfg, func(x probeReport) { w.post(func(m *machine, now time.Time) { m.probeReported(x, now) }) })
 	defer func() { <-probes.stop() }()
 	inFlight := 0
 	abandoned := all.Done()
 	for {
 		now := time.Now()
 		if all.Err() == nil {
-			for _, a := range m.next(now) {
+			for _, a := range m.nextActions(now) {
 				inFlight++
-				go w.effect(all, starts, a, func() { inFlight-- })
+				go w.runAction(all, starts, a, func() { inFlight-- })
 			}
-			probes.want(m.probings())
+			probes.syncProbes(m.desiredProbes())
 			p.publish(m, now)
 		}
 		if inFlight == 0 && !p.saving && (m.gone || all.Err() != nil) {
-			p.last(m, now)
+			p.saveFinal(m, now)
 			return
 		}
-		if wake := m.wake; wake.IsZero() {
+		if wake := m.wakeAt; wake.IsZero() {
 			timer.Stop()
 		} else {
 			timer.Reset(wake.Sub(now))
 		}
 		select {
-		case <-w.bell:
+		case <-w.wakeCh:
 		case <-timer.C: // next finds out what is due; if the timer is outdated, that is nothing
 		case <-abandoned:
 			abandoned = nil
 		}
 		now = time.Now()
-		for _, e := range w.take() {
+		for _, e := range w.takeEvents() {
 			e(m, now)
 		}
 	}
@@ -224,12 +224,12 @@ func (w *Worker) run(all, starts context.Context, m *machine) {
 
 // publisher reports changes through the callbacks in Config and saves status.json, on the worker's goroutine.
 type publisher struct {
-	worker *Worker
-	saved  saved // as last written to status.json
-	saving bool
-	ended  bool
-	gone   bool
-	told   bool // OnStatus was called before or, for a pod that may not run yet, OnPrepared
+	worker    *Worker
+	saved     checkpoint // as last written to status.json
+	saving    bool
+	ended     bool
+	gone      bool
+	published bool // OnStatus was called before or, for a pod that may not run yet, OnPrepared
 
 	prepared bool // like trouble, as last passed to OnPrepared
 	trouble  string
@@ -261,19 +261,19 @@ func (p *publisher) publishPod(m *machine, now time.Time) {
 			w.cfg.OnEnded(string(w.pod.UID))
 		}
 	}
-	for _, n := range m.news {
+	for _, n := range m.events {
 		if w.cfg.OnEvent != nil {
 			w.cfg.OnEvent(w.pod, n.kind, n.reason, n.message)
 		}
 	}
-	m.news = nil
+	m.events = nil
 	status := m.status(w.cfg.Host(), now)
 	w.mu.Lock()
 	changed := !equality.Semantic.DeepEqual(w.status, status)
 	w.status = status
 	w.mu.Unlock()
-	if (changed || !p.told) && w.cfg.OnStatus != nil {
-		p.told = true
+	if (changed || !p.published) && w.cfg.OnStatus != nil {
+		p.published = true
 		w.cfg.OnStatus(string(w.pod.UID), *status.DeepCopy())
 	}
 }
@@ -288,32 +288,32 @@ func (w *Worker) statusOf(m *machine, now time.Time) corev1.PodStatus {
 
 // save writes status.json on a goroutine of its own if its content changed, one write at a time.
 func (p *publisher) save(m *machine, status corev1.PodStatus) {
-	s := m.save(status)
+	s := m.toCheckpoint(status)
 	if p.saving || m.gone || m.stage == StageImages || reflect.DeepEqual(s, p.saved) {
 		return
 	}
 	p.saved, p.saving = s, true
 	go func() {
-		p.worker.saveFile(s)
+		p.worker.saveCheckpoint(s)
 		p.worker.post(func(*machine, time.Time) { p.saving = false })
 	}()
 }
 
-// last updates status.json before the worker ends.
-func (p *publisher) last(m *machine, now time.Time) {
+// saveFinal updates status.json before the worker ends.
+func (p *publisher) saveFinal(m *machine, now time.Time) {
 	if !m.gone && m.stage != StageImages {
-		p.worker.saveFile(m.save(p.worker.statusOf(m, now)))
+		p.worker.saveCheckpoint(m.toCheckpoint(p.worker.statusOf(m, now)))
 	}
 }
 
-// saveFile writes status.json unless the pod's directory has been removed. After a failure the next agent may show an old restart count.
-func (w *Worker) saveFile(s saved) {
-	w.files.Lock()
-	defer w.files.Unlock()
+// saveCheckpoint writes status.json unless the pod's directory has been removed. After a failure the next agent may show an old restart count.
+func (w *Worker) saveCheckpoint(s checkpoint) {
+	w.filesMu.Lock()
+	defer w.filesMu.Unlock()
 	if w.removed {
 		return
 	}
-	if err := writeSaved(w.dir, s); err != nil {
+	if err := writeCheckpoint(w.dir, s); err != nil {
 		w.log.Error("cannot save the pod's state", "error", err)
 	}
 }

@@ -112,10 +112,10 @@ func TestPullBackoff(t *testing.T) {
 		synctest.Wait()
 		expect(t, "state", b.state("web"), "ErrImagePull")
 		expect(t, "message", b.container("web").State.Waiting.Message, "connection refused")
-		time.Sleep(failureShown)
+		time.Sleep(failureDisplayTime)
 		synctest.Wait()
 		expect(t, "state later", b.state("web"), "ImagePullBackOff")
-		time.Sleep(10*time.Second - failureShown)
+		time.Sleep(10*time.Second - failureDisplayTime)
 		synctest.Wait()
 		expect(t, "tries after 10 s", len(b.fake.Asked()), 2)
 		b.fake.SetFail("image", nil)
@@ -149,7 +149,7 @@ func TestFailureReasons(t *testing.T) {
 				synctest.Wait()
 				if test.reason == "CrashLoopBackOff" {
 					expect(t, "state at first", b.state("web"), "RunContainerError")
-					time.Sleep(40 * time.Second) // it is in a back-off that is longer than failureShown
+					time.Sleep(40 * time.Second) // it is in a back-off that is longer than failureDisplayTime
 					synctest.Wait()
 					last := b.container("web").LastTerminationState.Terminated
 					expect(t, "last", fmt.Sprint(last.Reason, last.ExitCode), "StartError128")

@@ -32,7 +32,7 @@ type simulated struct {
 type simulatedSet struct {
 	object  *appsv1.DaemonSet
 	history []*appsv1.ControllerRevision
-	course  daemonset.Course
+	course  daemonset.WaveProgress
 	told    []daemonset.Status // in the order of simulated.names
 }
 

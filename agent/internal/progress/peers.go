@@ -10,7 +10,7 @@ import (
 
 // PeersOf returns the words of the other hosts that are members of the fleet, and what the rule of updates reads of them. With
 // waves, it includes reaped hosts.
-func (m *Manager) PeersOf(d *specs.Entry) (map[string]daemonset.Word, map[string]daemonset.Peer) {
+func (m *Manager) PeersOf(d *specs.Entry) (map[string]daemonset.PeerStatus, map[string]daemonset.Peer) {
 	quiet := m.Fleet.QuietHosts()
 	for _, changed := range []map[string]bool{d.Peers.Quiet, quiet} {
 		for node := range changed {
@@ -30,7 +30,7 @@ func (m *Manager) PeersOf(d *specs.Entry) (map[string]daemonset.Word, map[string
 func (m *Manager) refreshPeers(d *specs.Entry) {
 	w := &d.Peers
 	if w.ByHost == nil {
-		w.ByHost, w.Peers, w.Stale = make(map[string]daemonset.Word, len(m.hosts.Roster)), make(map[string]daemonset.Peer, len(m.hosts.Roster)), map[string]bool{}
+		w.ByHost, w.Peers, w.Stale = make(map[string]daemonset.PeerStatus, len(m.hosts.Roster)), make(map[string]daemonset.Peer, len(m.hosts.Roster)), map[string]bool{}
 		for node := range m.hosts.Roster {
 			m.refreshPeer(d, node)
 		}
@@ -52,7 +52,7 @@ func (m *Manager) refreshPeer(d *specs.Entry, node string) {
 		return
 	}
 	status, told := m.peerStatus(d, node)
-	word := daemonset.Word{Status: status, Told: told, Failed: reaped || !m.hosts.Members[node].Alive, Quiet: d.Peers.Quiet[node], Reaped: reaped}
+	word := daemonset.PeerStatus{Status: status, Told: told, Failed: reaped || !m.hosts.Members[node].Alive, Quiet: d.Peers.Quiet[node], Reaped: reaped}
 	word.Failed = word.Failed || status.Unheard && m.isLongNotReady(node, d)
 	if len(d.Waves) > 0 {
 		word.Wave = m.WaveOf(d, node)

@@ -33,8 +33,8 @@ func (m *Manager) WaveOf(d *specs.Entry, node string) uint {
 }
 
 // CourseOf returns the waves of a DaemonSet's update, and how far it has come.
-func (m *Manager) CourseOf(d *specs.Entry) daemonset.Course {
-	return daemonset.Course{Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried}
+func (m *Manager) CourseOf(d *specs.Entry) daemonset.WaveProgress {
+	return daemonset.WaveProgress{Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried}
 }
 
 // HostsWithoutWaves returns the hosts whose picketd knows no waves, as a text; "" if there are none. No update in waves begins beside them: they never

@@ -89,7 +89,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	m.retryDisk(name, d, now)
 	d.Failed.MarkWarm(observed.Warm)
 	d.Probe.MarkWarm(observed.Warm)
-	observed.Found = daemonset.Found{Version: d.LoadedVersion, Entry: m.initialEntry}
+	observed.Found = daemonset.StartupState{Version: d.LoadedVersion, Entry: m.initialEntry}
 	if d.Object != nil && (d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
 		view.Others, view.Peers = m.progress.PeersOf(d)
 	}

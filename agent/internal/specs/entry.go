@@ -33,7 +33,7 @@ type Entry struct {
 	Failed                  FailedStart
 	Probe                   runtimeProbe
 	Stage                   stageCheck
-	Acknowledged            daemonset.Said
+	Acknowledged            daemonset.AckedViews
 	LoadedVersion           daemonset.Version // the version when the agent started
 	ReturnedSince           time.Time         // since when excluded hosts are back, see rollout.Manager.liftExclusions; zero if there are none
 	StageDoneSince          time.Time         // since when the stage of an update in waves is through, see rollout.Manager.advanceStage; zero if it is not

@@ -32,9 +32,9 @@ func (c *Classes) Set(number int, now daemonset.Class, since time.Time) (before 
 // PeerCache is what this host knows of the others for one DaemonSet. While that is updated, each plan and each sum reads it all: then it is kept,
 // and only what has changed is made again. In a large fleet it takes megabytes.
 type PeerCache struct {
-	ByHost map[string]daemonset.Word // by host; nil if it is not kept
-	Peers  map[string]daemonset.Peer // what the rule of updates reads of them
-	Stale  map[string]bool           // the hosts whose word has to be made again
+	ByHost map[string]daemonset.PeerStatus // by host; nil if it is not kept
+	Peers  map[string]daemonset.Peer       // what the rule of updates reads of them
+	Stale  map[string]bool                 // the hosts whose word has to be made again
 	Quiet  map[string]bool
 }
 

@@ -269,7 +269,7 @@ type Memory struct {
 	Failures  daemonset.Failures
 	Evictions map[string]daemonset.Eviction
 	Rollout   daemonset.Memory
-	Said      daemonset.Said // as last saved; daemonSet.said may be newer
+	Said      daemonset.AckedViews // as last saved; daemonSet.said may be newer
 	// Ports are the host ports that this host keeps for the DaemonSet, see portsOf.
 	Ports []corev1.ContainerPort `json:",omitempty"`
 }
@@ -277,7 +277,7 @@ type Memory struct {
 // BeginsTurn reports whether the host begins its turn in an update with the change from m to now. That has to be on disk before it is
 // announced. Anything else goes on while the disk is full: to announce that the host will not start the next pod, to end its turn, to end pods,
 // and to replace a broken one. The running agent goes by the unsaved memory. After a restart the agent assumes that it may have announced
-// something (daemonset.Found), and that the host is in its turn until it has checked; back-offs and the timers of evictions may begin anew.
+// something (daemonset.StartupState), and that the host is in its turn until it has checked; back-offs and the timers of evictions may begin anew.
 func (m Memory) BeginsTurn(now Memory) bool { return now.Rollout.Updating && !m.Rollout.Updating }
 
 // LevelReached is a level that all hosts know while the fleet is still below it, and since when they do, by this host's clock.
