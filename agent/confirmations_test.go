@@ -91,7 +91,7 @@ func (p *caller) certificate() tls.Certificate {
 func (p *caller) isRefusedBy(hosts ...*fleetHost) bool {
 	return !slices.ContainsFunc(hosts, func(h *fleetHost) bool {
 		code, _ := p.asks(h, http.MethodGet, pathNodes)
-		return !refused(code)
+		return code != http.StatusUnauthorized && code != http.StatusForbidden
 	})
 }
 

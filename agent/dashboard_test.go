@@ -10,17 +10,22 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/scripts/promtest"
 )
+
+// rulesDir has the files that users copy to their Prometheus.
+const rulesDir = "../deploy/prometheus"
 
 // TestQueriesFindWhatAgentsExpose gives promtool the metrics of a fleet. Every query of the dashboard has to find something there, and the
 // alerts' own tests may use only such series.
 func TestQueriesFindWhatAgentsExpose(t *testing.T) {
 	exposed := scrapedFleet(t)
-	queries := ruleTest{Interval: "1m", InputSeries: exposed}
-	var picket dashboard
-	readYAML(t, "../deploy/grafana/picket.json", &picket)
-	for _, query := range picket.queries("$job", "picket", "$namespace", "default", "$daemonset", "web", "$instance", "host-01") {
-		queries.Queries = append(queries.Queries, queryTest{"count(" + query + ") > bool 0", "30m", []map[string]any{{"labels": "{}", "value": 1}}})
+	queries := promtest.RuleTest{Interval: "1m", InputSeries: exposed}
+	var picket promtest.Dashboard
+	promtest.ReadYAML(t, "../deploy/grafana/picket.json", &picket)
+	for _, query := range picket.Queries("$job", "picket", "$namespace", "default", "$daemonset", "web", "$instance", "host-01") {
+		queries.Queries = append(queries.Queries, promtest.QueryTest{"count(" + query + ") > bool 0", "30m", []map[string]any{{"labels": "{}", "value": 1}}})
 	}
 	if len(queries.Queries) < 20 {
 		t.Errorf("the dashboard has only %d queries", len(queries.Queries))
@@ -29,7 +34,7 @@ func TestQueriesFindWhatAgentsExpose(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := json.Marshal(ruleTests{RuleFiles: []string{rules}, Tests: []ruleTest{queries}})
+	text, err := json.Marshal(promtest.RuleTests{RuleFiles: []string{rules}, Tests: []promtest.RuleTest{queries}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,14 +42,14 @@ func TestQueriesFindWhatAgentsExpose(t *testing.T) {
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	promtool(t, "test", "rules", file)
+	promtest.Promtool(t, "test", "rules", file)
 
 	known := map[string]bool{}
 	for _, s := range exposed {
 		maps.Insert(known, maps.All(labelsOf(s.Series)))
 	}
-	var alerts ruleTests
-	readYAML(t, rulesDir+"/picket-rules_test.yml", &alerts)
+	var alerts promtest.RuleTests
+	promtest.ReadYAML(t, rulesDir+"/picket-rules_test.yml", &alerts)
 	for _, test := range alerts.Tests {
 		for _, s := range test.InputSeries {
 			for label := range labelsOf(s.Series) {
@@ -74,7 +79,7 @@ func labelsOf(series string) map[string]bool {
 }
 
 // scrapedFleet returns what Prometheus has of a fleet with a container that fails and a host that has just gone down.
-func scrapedFleet(t *testing.T) (list []inputSeries) {
+func scrapedFleet(t *testing.T) (list []promtest.InputSeries) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		first := f.hosts[0]
 		first.apply(webUpdating("busybox", "1", waved)) // with all reasons for which an update may wait
@@ -91,58 +96,16 @@ func scrapedFleet(t *testing.T) (list []inputSeries) {
 			if h != first {
 				up = "0"
 			}
-			list = append(list, inputSeries{"up" + target + "}", up + "x60"})
+			list = append(list, promtest.InputSeries{"up" + target + "}", up + "x60"})
 			for line := range strings.Lines(h.scrape("")) {
 				if strings.HasPrefix(line, "#") {
 					continue
 				}
 				end := strings.LastIndex(line, " ")
 				name, labels, _ := strings.Cut(line[:end], "{")
-				list = append(list, inputSeries{name + target + "," + cmp.Or(labels, "}"), strings.TrimSpace(line[end:]) + "x60"})
+				list = append(list, promtest.InputSeries{name + target + "," + cmp.Or(labels, "}"), strings.TrimSpace(line[end:]) + "x60"})
 			}
 		}
 	})
-	return list
-}
-
-// labelValues is Grafana's query for the values of a variable.
-var labelValues = regexp.MustCompile(`^label_values\(([\w:]+)(?:{(.*)})?, (\w+)\)$`)
-
-// dashboard is what the tests need of Grafana's format.
-type dashboard struct {
-	Panels     []panel
-	Templating struct {
-		List []struct{ Type, Query string }
-	}
-}
-
-type panel struct {
-	Title   string
-	Targets []struct{ Expr string }
-	Panels  []panel // of a row
-}
-
-// queries returns the queries of the panels and variables, with values for the variables.
-func (d dashboard) queries(variables ...string) (list []string) {
-	add := func(panels []panel) {
-		for _, p := range panels {
-			for _, target := range p.Targets {
-				list = append(list, target.Expr)
-			}
-		}
-	}
-	add(d.Panels)
-	for _, row := range d.Panels {
-		add(row.Panels)
-	}
-	for _, v := range d.Templating.List {
-		if v.Type == "query" {
-			list = append(list, labelValues.ReplaceAllString(v.Query, `$1{$3!="",$2}`))
-		}
-	}
-	values := strings.NewReplacer(append(variables, "$__rate_interval", "5m")...)
-	for i := range list {
-		list[i] = values.Replace(list[i])
-	}
 	return list
 }

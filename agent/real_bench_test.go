@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -117,14 +116,9 @@ func BenchmarkStart(b *testing.B) {
 		name       string
 		ours, bare []time.Duration
 	}{{"start", start, bareStart}, {"restart", restart, bareRestart}, {"second", second, bareRestart}} {
-		ours, floor := median(m.ours), median(m.bare)
+		ours, floor := runtimetest.Median(m.ours), runtimetest.Median(m.bare)
 		b.ReportMetric(float64(ours.Microseconds())/1000, m.name+"-ms")
 		b.ReportMetric(float64(floor.Microseconds())/1000, m.name+"-bare-ms")
 		b.ReportMetric(float64(ours)/float64(floor), m.name+"-ratio")
 	}
-}
-
-func median(list []time.Duration) time.Duration {
-	slices.Sort(list)
-	return list[len(list)/2]
 }

@@ -57,8 +57,8 @@ func TestRealCharts(t *testing.T) {
 		for _, chart := range publishedCharts {
 			t.Run(chart.name, func(t *testing.T) {
 				t.Parallel()
-				r := chartRun{helm: helm{t: t, version: "helm4", env: append(os.Environ(), "KUBECONFIG="+h.kubeconfig(),
-					"HELM_CACHE_HOME="+home, "HELM_CONFIG_HOME="+home, "HELM_DATA_HOME="+home)}, name: chart.name, path: findChart(t, dir, chart.name)}
+				r := chartRun{t: t, env: append(os.Environ(), "KUBECONFIG="+h.kubeconfig(),
+					"HELM_CACHE_HOME="+home, "HELM_CONFIG_HOME="+home, "HELM_DATA_HOME="+home), name: chart.name, path: findChart(t, dir, chart.name)}
 				for _, value := range chart.values {
 					r.values = append(r.values, "--set="+value)
 				}
@@ -82,7 +82,8 @@ func findChart(t *testing.T, dir, name string) string {
 
 // chartRun installs one chart, as a release and into a namespace of its name.
 type chartRun struct {
-	helm
+	t          *testing.T
+	env        []string
 	name, path string
 	values     []string
 }
@@ -113,7 +114,7 @@ func (r *chartRun) on(h *realHost) {
 }
 
 func (r *chartRun) command(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(context.WithoutCancel(r.t.Context()), "../scripts/tool", append([]string{r.version, "--namespace=" + r.name}, args...)...)
+	cmd := exec.CommandContext(context.WithoutCancel(r.t.Context()), "../scripts/tool", append([]string{"helm4", "--namespace=" + r.name}, args...)...)
 	cmd.Env = r.env
 	return cmd
 }

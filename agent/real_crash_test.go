@@ -58,7 +58,7 @@ func TestRealCrashesInAPodsLife(t *testing.T) {
 		kill func()
 	}{
 		{"agent", func() { c.agent.signal(syscall.SIGKILL); c.agent = h.launch() }},
-		{"log writer", func() { kill(processesOf(t, "picket-logger", h.dir)) }},
+		{"log writer", func() { kill(runtimetest.ProcessesOf(t, "picket-logger", h.dir)) }},
 		{"shim", func() { kill(own.Shims()) }},
 		{"reaper", func() { kill(reapersOf(own)) }},
 		{"containerd", func() {
@@ -156,7 +156,7 @@ func kill(pids []int) {
 // left counts what there is of pods on the host; tests of other packages may run on the machine.
 func (c *crashes) left() map[string]int {
 	all := map[string]int{
-		"shims": len(c.ownContainerd.Shims()), "log writers": len(processesOf(c.t, "picket-logger", c.dir)), "mounts": len(runtimetest.Mounts(c.dir)),
+		"shims": len(c.ownContainerd.Shims()), "log writers": len(runtimetest.ProcessesOf(c.t, "picket-logger", c.dir)), "mounts": len(runtimetest.Mounts(c.dir)),
 	}
 	for what, pattern := range map[string]string{
 		"links": filepath.Join("/sys/class/net", c.cfg.runtimeConfig(c.cfg.Logger).BridgeName(), "brif/*"), "records": filepath.Join(c.cfg.podsDir(), "*"),

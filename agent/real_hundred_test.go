@@ -100,18 +100,18 @@ func BenchmarkHundredPods(b *testing.B) {
 		}
 	}
 	pid := agent.cmd.Process.Pid
-	busy := statusKB(b, pid, "VmRSS") / 1024
-	before := cpuTime(b, pid)
+	busy := runtimetest.StatusKB(b, pid, "VmRSS") / 1024
+	before := runtimetest.CPUTime(b, pid)
 	time.Sleep(time.Minute) // the idle minute itself
-	used := cpuTime(b, pid) - before
+	used := runtimetest.CPUTime(b, pid) - before
 	for b.Loop() { // once, whatever -benchtime says
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(median(took).Seconds(), "start-s")
-	b.ReportMetric(median(floors).Seconds(), "start-bare-s")
-	b.ReportMetric(float64(median(took))/float64(median(floors)), "start-ratio")
+	b.ReportMetric(runtimetest.Median(took).Seconds(), "start-s")
+	b.ReportMetric(runtimetest.Median(floors).Seconds(), "start-bare-s")
+	b.ReportMetric(float64(runtimetest.Median(took))/float64(runtimetest.Median(floors)), "start-ratio")
 	b.ReportMetric(busy, "RSS-MB-at-once")
-	b.ReportMetric(statusKB(b, pid, "VmRSS")/1024, "RSS-MB")
+	b.ReportMetric(runtimetest.StatusKB(b, pid, "VmRSS")/1024, "RSS-MB")
 	b.ReportMetric(100*used.Seconds()/60, "cpu-%")
 }
 

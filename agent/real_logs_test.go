@@ -12,6 +12,8 @@ import (
 	"github.com/containerd/containerd/api/services/tasks/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // awaitPod returns the pod with the label app once ok accepts its status.
@@ -108,8 +110,8 @@ spec:
 	cl, ctx := h.containerd()
 	h.eventually("no task, shim or logger is left", func() bool {
 		list, err := cl.TaskService().List(ctx, &tasks.ListTasksRequest{})
-		return err == nil && len(list.Tasks) == 0 && len(processesOf(t, "picket-logger", h.dir)) == 0 &&
-			len(processesOf(t, "containerd-shim", "\x00"+h.cfg.Runtime.Namespace+"\x00")) == 0
+		return err == nil && len(list.Tasks) == 0 && len(runtimetest.ProcessesOf(t, "picket-logger", h.dir)) == 0 &&
+			len(runtimetest.ProcessesOf(t, "containerd-shim", "\x00"+h.cfg.Runtime.Namespace+"\x00")) == 0
 	})
 	// Nobody has asked for this log: a log shipper finds it complete.
 	if got := readFile(t, filepath.Join(h.cfg.Runtime.PodLogs, "default_"+crash.Name+"_"+string(crash.UID), "init", "0.log")); !strings.HasSuffix(got, " unread\n") {

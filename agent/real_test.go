@@ -42,13 +42,6 @@ var shared struct {
 }
 
 func TestMain(m *testing.M) {
-	if os.Getenv(envBareMember) != "" {
-		if err := runBareMember(); err != nil {
-			fmt.Fprintln(os.Stderr, "the bare member failed:", err)
-			os.Exit(1)
-		}
-		return
-	}
 	code := m.Run()
 	shared.Lock()
 	if shared.containerd != nil {

@@ -149,7 +149,7 @@ func benchmarkExchange(b *testing.B, change func(spec *corev1.PodSpec, dir strin
 		b.Fatal(err)
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(median(ours).Microseconds())/1000, "without-ms")
-	b.ReportMetric(float64(median(bares).Microseconds())/1000, "bare-without-ms")
-	b.ReportMetric(float64(median(ours))/float64(median(bares)), "ratio")
+	b.ReportMetric(float64(runtimetest.Median(ours).Microseconds())/1000, "without-ms")
+	b.ReportMetric(float64(runtimetest.Median(bares).Microseconds())/1000, "bare-without-ms")
+	b.ReportMetric(float64(runtimetest.Median(ours))/float64(runtimetest.Median(bares)), "ratio")
 }

@@ -12,6 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // BenchmarkWatchers prints what 200 clients cost an agent that watch its pods and DaemonSets, each over a connection of its own, while a
@@ -36,7 +38,7 @@ func BenchmarkWatchers(b *testing.B) {
 		}
 	}
 	change(0)
-	before := statusKB(b, pid, "RssAnon")
+	before := runtimetest.StatusKB(b, pid, "RssAnon")
 	config, err := clientcmd.BuildConfigFromFlags("", h.kubeconfig())
 	if err != nil {
 		b.Fatal(err)
@@ -51,7 +53,7 @@ func BenchmarkWatchers(b *testing.B) {
 	for b.Loop() {          // once, whatever -benchtime says
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric((statusKB(b, pid, "RssAnon")-before)/1024, "watchers-MB")
+	b.ReportMetric((runtimetest.StatusKB(b, pid, "RssAnon")-before)/1024, "watchers-MB")
 	b.ReportMetric(before/1024, "before-MB")
 }
 

@@ -3,6 +3,7 @@ package agent
 import (
 	"encoding/hex"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -23,6 +24,8 @@ import (
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 )
+
+var update = flag.Bool("update", false, "add new formats to testdata/records.txt")
 
 // storedAt is a time in records of tests.
 var storedAt = time.Unix(1800000000, 0).UTC()

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -49,7 +48,7 @@ func BenchmarkStart(b *testing.B) {
 		took.start, took.restart = append(took.start, start), append(took.restart, restart)
 	}
 	report := func(what string, ours, bare []time.Duration) {
-		a, b2 := median(ours), median(bare)
+		a, b2 := runtimetest.Median(ours), runtimetest.Median(bare)
 		b.ReportMetric(float64(a.Microseconds())/1000, what+"-ms")
 		b.ReportMetric(float64(b2.Microseconds())/1000, "bare-"+what+"-ms")
 		b.ReportMetric(float64(a)/float64(b2), what+"-ratio")
@@ -117,9 +116,9 @@ func BenchmarkExchange(b *testing.B) {
 	if err := bare.Delete(b.Context()); err != nil {
 		b.Fatal(err)
 	}
-	b.ReportMetric(float64(median(ours).Microseconds())/1000, "without-ms")
-	b.ReportMetric(float64(median(bares).Microseconds())/1000, "bare-without-ms")
-	b.ReportMetric(float64(median(ours))/float64(median(bares)), "ratio")
+	b.ReportMetric(float64(runtimetest.Median(ours).Microseconds())/1000, "without-ms")
+	b.ReportMetric(float64(runtimetest.Median(bares).Microseconds())/1000, "bare-without-ms")
+	b.ReportMetric(float64(runtimetest.Median(ours))/float64(runtimetest.Median(bares)), "ratio")
 	b.ReportMetric(0, "ns/op")
 }
 
@@ -170,9 +169,4 @@ func measured(t testing.TB, d time.Duration, err error) time.Duration {
 		t.Fatal(err)
 	}
 	return d
-}
-
-func median(list []time.Duration) time.Duration {
-	slices.Sort(list)
-	return list[len(list)/2]
 }

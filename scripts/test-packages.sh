@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Fetches the Debian packages whose programs the tests run in containers (agent/real_daemons_test.go), in runc's place
 # (runtime/start_test.go), in networks of their own (runtime/network_firewalld_test.go), on the rules for Prometheus
-# (agent/prometheus_test.go) and in machines (scripts/ansible), and unpacks them into the user's cache. Nothing is installed: no machine gets
+# (scripts/promtest) and in machines (scripts/ansible), and unpacks them into the user's cache. Nothing is installed: no machine gets
 # a syslog daemon, a firewall or sshd for a test. With everything there it does nothing.
 set -euo pipefail
 

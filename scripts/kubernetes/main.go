@@ -1,4 +1,4 @@
-// Command kubernetes has Kubernetes itself play the sessions of agent/testdata/kubectl, and prints where it says something else than
+// Command kubernetes has Kubernetes itself play the sessions of scripts/e2e/testdata/kubectl, and prints where it says something else than
 // the files do. Run it from the top directory: go run ./scripts/kubernetes.
 //
 // It is Kubernetes of the version whose types we use: etcd, the API server and the controllers, built from their modules in
@@ -45,7 +45,7 @@ func compare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	files, err := transcript.Sessions("agent/testdata/kubectl")
+	files, err := transcript.Sessions("scripts/e2e/testdata/kubectl")
 	if err != nil {
 		return err
 	}

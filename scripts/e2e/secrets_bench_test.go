@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"context"
@@ -56,7 +56,7 @@ func BenchmarkSecretStart(b *testing.B) {
 		n++
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(median(before).Microseconds())/1000, "all-ms")
-	b.ReportMetric(float64(median(after).Microseconds())/1000, "needed-ms")
-	b.ReportMetric(float64(median(after))/float64(median(before)), "ratio")
+	b.ReportMetric(float64(runtimetest.Median(before).Microseconds())/1000, "all-ms")
+	b.ReportMetric(float64(runtimetest.Median(after).Microseconds())/1000, "needed-ms")
+	b.ReportMetric(float64(runtimetest.Median(after))/float64(runtimetest.Median(before)), "ratio")
 }

@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"context"
@@ -97,7 +97,7 @@ func (f *realFleet) bares(dir string) (bare []*runtimetest.Bare, contexts []cont
 		f.must(err)
 		own := filepath.Join(dir, h.Name)
 		f.must(os.Mkdir(own, 0o755))
-		bare = append(bare, &runtimetest.Bare{Client: c, Image: image, Logger: filepath.Join(shared.binaries, "picket-logger"), Dir: own})
+		bare = append(bare, &runtimetest.Bare{Client: c, Image: image, Logger: filepath.Join(binaries, "picket-logger"), Dir: own})
 		contexts = append(contexts, ctx)
 	}
 	return bare, contexts
@@ -158,9 +158,9 @@ func benchmarkFleetStart(b *testing.B, hostNetwork bool) {
 		n++
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(median(ours).Microseconds())/1000, "start-ms")
-	b.ReportMetric(float64(median(floor).Microseconds())/1000, "bare-ms")
-	b.ReportMetric(float64(median(ours))/float64(median(floor)), "ratio")
+	b.ReportMetric(float64(runtimetest.Median(ours).Microseconds())/1000, "start-ms")
+	b.ReportMetric(float64(runtimetest.Median(floor).Microseconds())/1000, "bare-ms")
+	b.ReportMetric(float64(runtimetest.Median(ours))/float64(runtimetest.Median(floor)), "ratio")
 }
 
 // BenchmarkLostHost prints after what time a host whose agent was killed is NotReady on all others. Median and maximum.
@@ -181,7 +181,7 @@ func BenchmarkLostHost(b *testing.B) {
 		})
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(median(took).Seconds(), "median-s")
+	b.ReportMetric(runtimetest.Median(took).Seconds(), "median-s")
 	b.ReportMetric(slices.Max(took).Seconds(), "max-s")
 }
 
@@ -190,7 +190,12 @@ func nodeStatus(c *kubernetes.Clientset, name string) corev1.ConditionStatus {
 	if err != nil {
 		return ""
 	}
-	return conditionOf(n, corev1.NodeReady).Status
+	for _, c := range n.Status.Conditions {
+		if c.Type == corev1.NodeReady {
+			return c.Status
+		}
+	}
+	return ""
 }
 
 // BenchmarkLateHost prints after what time a host that is started beside two others runs what they run: from the start of its agent
@@ -220,7 +225,7 @@ func BenchmarkLateHost(b *testing.B) {
 		took = append(took, await().Sub(began))
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(median(took).Milliseconds()), "median-ms")
+	b.ReportMetric(float64(runtimetest.Median(took).Milliseconds()), "median-ms")
 	b.ReportMetric(float64(slices.Max(took).Milliseconds()), "max-ms")
 }
 

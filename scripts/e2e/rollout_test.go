@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"context"
@@ -90,12 +90,12 @@ func BenchmarkFleetUpdate(b *testing.B) {
 		f.must(bare[i].Delete(contexts[i]))
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(milliseconds(median(total)), "update-ms")
+	b.ReportMetric(milliseconds(runtimetest.Median(total)), "update-ms")
 	b.ReportMetric(milliseconds(slices.Max(total)), "update-max-ms")
-	b.ReportMetric(milliseconds(median(without)), "without-ms")
+	b.ReportMetric(milliseconds(runtimetest.Median(without)), "without-ms")
 	b.ReportMetric(milliseconds(slices.Max(without)), "without-max-ms")
-	b.ReportMetric(milliseconds(median(floor)), "bare-without-ms")
-	b.ReportMetric(milliseconds(median(cold)), "bare-cold-ms")
+	b.ReportMetric(milliseconds(runtimetest.Median(floor)), "bare-without-ms")
+	b.ReportMetric(milliseconds(runtimetest.Median(cold)), "bare-cold-ms")
 }
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
@@ -146,9 +146,9 @@ func BenchmarkFleetSurge(b *testing.B) {
 		f.must(bare[i].Delete(contexts[i]))
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(milliseconds(median(total)), "update-ms")
+	b.ReportMetric(milliseconds(runtimetest.Median(total)), "update-ms")
 	b.ReportMetric(milliseconds(slices.Min(total)), "update-min-ms")
-	b.ReportMetric(milliseconds(median(floor)), "bare-ms")
+	b.ReportMetric(milliseconds(runtimetest.Median(floor)), "bare-ms")
 	b.ReportMetric(milliseconds(slices.Min(floor)), "bare-min-ms")
 }
 

@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"bytes"
@@ -39,7 +39,7 @@ func TestRealCommands(t *testing.T) {
 	f := newRealFleet(t, 3, 0, lab.Options{})
 	files, err := transcript.Sessions("testdata/kubectl")
 	f.must(err)
-	f.must(buildKubectl(shared.binaries))
+	f.must(buildKubectl(binaries))
 	var fleet sync.RWMutex
 	busy := make(map[string]*sync.Mutex) // one plays a session at a time: what it makes outside of the namespace has one name
 	for _, file := range files {
@@ -105,7 +105,7 @@ func (p person) play(t *testing.T, file string, env []string, write bool) {
 func (p person) shell(t *testing.T) []string {
 	t.Helper()
 	home := t.TempDir()
-	script := fmt.Sprintf("#!/bin/sh\nexec %s/%s --namespace=%s \"$@\"\n", shared.binaries, p.client, p.namespace)
+	script := fmt.Sprintf("#!/bin/sh\nexec %s/%s --namespace=%s \"$@\"\n", binaries, p.client, p.namespace)
 	if err := os.WriteFile(filepath.Join(home, "kubectl"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +118,7 @@ func buildKubectl(dir string) error {
 	const stamp = "-X k8s.io/component-base/version."
 	flags := stamp + "gitVersion=v1.37.0 " + stamp + "gitMajor=1 " + stamp + "gitMinor=37"
 	cmd := exec.Command("go", "build", "-ldflags", flags, "-o", dir+string(os.PathSeparator), "./scripts/kubectl")
-	cmd.Dir, cmd.Env = "..", append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Dir, cmd.Env = "../..", append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("cannot build kubectl: %w: %s", err, out)
 	}

@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"archive/tar"
@@ -65,9 +65,9 @@ func (f *realFleet) metric(h *lab.Host, name string) (sum float64) {
 // processorTime returns what the agents of the first hosts have used on average, and their containerds with the shims.
 func (f *realFleet) processorTime(hosts int) (agents, containerds time.Duration) {
 	for _, h := range f.Hosts[:hosts] {
-		agents += cpuTime(f.t, h.PID())
-		for _, pid := range processesOf(f.t, "containerd", filepath.Join(h.Dir, "c")) {
-			containerds += cpuTime(f.t, pid)
+		agents += runtimetest.CPUTime(f.t, h.PID())
+		for _, pid := range runtimetest.ProcessesOf(f.t, "containerd", filepath.Join(h.Dir, "c")) {
+			containerds += runtimetest.CPUTime(f.t, pid)
 		}
 	}
 	round := func(d time.Duration) time.Duration { return (d / time.Duration(hosts)).Round(10 * time.Millisecond) }

@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"bytes"
@@ -60,13 +60,13 @@ type streams struct {
 }
 
 func (s *streams) kubectl(ctx context.Context, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, filepath.Join(shared.binaries, "kubectl"), append([]string{"--kubeconfig", s.Hosts[0].Kubeconfig}, args...)...)
+	return exec.CommandContext(ctx, filepath.Join(binaries, "kubectl"), append([]string{"--kubeconfig", s.Hosts[0].Kubeconfig}, args...)...)
 }
 
 // Everything that enters a running pod works through another host, as a user types it.
 func TestRealFleetStreams(t *testing.T) {
 	s := &streams{realFleet: newRealFleet(t, 2, 0, lab.Options{})}
-	s.must(buildKubectl(shared.binaries))
+	s.must(buildKubectl(binaries))
 	s.run(s.Hosts[0], streamsSet, "apply", "-f", "-")
 	s.eventually("the pods run", func() bool { return len(s.pods(s.Hosts[0])) == 2 })
 	for _, p := range s.pods(s.Hosts[0]) {

@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"encoding/json"
@@ -16,6 +16,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+
+	"github.com/picketd/picket/scripts/promtest"
 )
 
 // scrape is what Prometheus has after one look at all targets, by series.
@@ -124,7 +126,7 @@ func (s scrape) has(name string, value float64, parts ...string) bool {
 }
 
 // played are the series of a Prometheus that has seen these scrapes a minute apart, over and over again. Counters go on growing.
-func played(scrapes []scrape, minutes int) (list []inputSeries) {
+func played(scrapes []scrape, minutes int) (list []promtest.InputSeries) {
 	all := scrape{}
 	for _, s := range scrapes {
 		maps.Copy(all, s)
@@ -147,7 +149,7 @@ func played(scrapes []scrape, minutes int) (list []inputSeries) {
 			}
 			last, values[i] = is.value, strconv.FormatFloat(total, 'g', -1, 64)
 		}
-		list = append(list, inputSeries{series, strings.Join(values, " ")})
+		list = append(list, promtest.InputSeries{series, strings.Join(values, " ")})
 	}
 	return list
 }

@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"encoding/json"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/promtest"
 )
 
 // mixinRules returns the file with the rules and alerts of kubernetes-mixin. Its dashboards are beside it.
@@ -37,17 +38,17 @@ const fired = `count by (alertname) (count_over_time(ALERTS{alertstate="firing",
 
 // alertTest returns a test in which a Prometheus sees these scrapes, a minute apart and again and again, for two hours. Each of the alerts
 // has to fire once by then, and no other.
-func alertTest(name string, scrapes []scrape, alerts string) ruleTest {
+func alertTest(name string, scrapes []scrape, alerts string) promtest.RuleTest {
 	samples := []map[string]any{}
 	for _, alert := range strings.Fields(alerts) {
 		samples = append(samples, map[string]any{"labels": fmt.Sprintf("{alertname=%q}", alert), "value": 1})
 	}
-	return ruleTest{Name: name, Interval: "1m", InputSeries: played(scrapes, 121), Queries: []queryTest{{fired, "2h", samples}}}
+	return promtest.RuleTest{Name: name, Interval: "1m", InputSeries: played(scrapes, 121), Queries: []promtest.QueryTest{{fired, "2h", samples}}}
 }
 
-func testRules(t *testing.T, rules string, tests []ruleTest) {
+func testRules(t *testing.T, rules string, tests []promtest.RuleTest) {
 	t.Helper()
-	text, err := json.Marshal(ruleTests{RuleFiles: []string{rules}, Tests: tests})
+	text, err := json.Marshal(promtest.RuleTests{RuleFiles: []string{rules}, Tests: tests})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +56,7 @@ func testRules(t *testing.T, rules string, tests []ruleTest) {
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	promtool(t, "test", "rules", file)
+	promtest.Promtool(t, "test", "rules", file)
 }
 
 // mixinFleet is a fleet of real hosts that is looked at as a Prometheus would.
@@ -117,7 +118,7 @@ func TestRealMixin(t *testing.T) {
 	f.must(os.MkdirAll(three.DataDir(), 0o700))
 	f.must(unix.Mount("tmpfs", three.DataDir(), "tmpfs", 0, "size=64m")) // a disk of its own, to fill it
 	f.must(three.Start(t.Context()))
-	records := Config{DataDir: two.DataDir()}.podsDir()
+	records := filepath.Join(two.DataDir(), "pods")
 	const resources = "resources: {requests: {cpu: 10m, memory: 16Mi}, limits: {cpu: 1, memory: 64Mi}}\n        command:"
 	f.run(one, strings.Replace(fleetWeb, "command:", resources, 1), "apply", "-f", "-")
 
@@ -228,7 +229,7 @@ func TestRealMixin(t *testing.T) {
 				}
 				f.run(one, "", "delete", "daemonsets", "--selector=made=for-a-while")
 			}()
-			testRules(t, rules, []ruleTest{alertTest(trouble.name, trouble.make(), trouble.alerts)})
+			testRules(t, rules, []promtest.RuleTest{alertTest(trouble.name, trouble.make(), trouble.alerts)})
 		})
 	}
 }
@@ -242,33 +243,33 @@ var notTold = regexp.MustCompile(`node_netstat|:node_memory_MemAvailable|cluster
 
 // Every query of kubernetes-mixin's dashboards finds something, unless it is for what no host tells.
 func (f mixinFleet) queries(t *testing.T, rules string) {
-	var all map[string]dashboard
-	readYAML(t, filepath.Join(filepath.Dir(rules), "dashboards.json"), &all)
+	var all map[string]promtest.Dashboard
+	promtest.ReadYAML(t, filepath.Join(filepath.Dir(rules), "dashboards.json"), &all)
 	scrapes := f.twice(f.until("all is well", well))
 	pod := ""
 	for _, p := range f.pods(f.Hosts[0]) {
 		_, pod, _ = strings.Cut(p, "/")
 	}
-	test := ruleTest{Interval: "1m", InputSeries: played(scrapes, 31)}
+	test := promtest.RuleTest{Interval: "1m", InputSeries: played(scrapes, 31)}
 	left := 0
 	for name, d := range all {
 		if notHere.MatchString(name) {
 			continue
 		}
-		for _, query := range d.queries("$cluster", "", "$namespace", "default", "$pod", pod, "$node", "host-01", "$workload", "web", "$type", "daemonset", "$instance", "host-01") {
+		for _, query := range d.Queries("$cluster", "", "$namespace", "default", "$pod", pod, "$node", "host-01", "$workload", "web", "$type", "daemonset", "$instance", "host-01") {
 			noDisks := cgroups.Mode() != cgroups.Unified && strings.Contains(query, "container_fs_") // the kernel counts them on cgroup v2 only
 			if notTold.MatchString(query) || noDisks || strings.Contains(query, `cluster!=""`) {
 				left++
 				continue
 			}
-			test.Queries = append(test.Queries, queryTest{"count(" + query + ") > bool 0", "30m", []map[string]any{{"labels": "{}", "value": 1}}})
+			test.Queries = append(test.Queries, promtest.QueryTest{"count(" + query + ") > bool 0", "30m", []map[string]any{{"labels": "{}", "value": 1}}})
 		}
 	}
 	t.Logf("%d queries, %d others", len(test.Queries), left)
 	if len(test.Queries) < 200 {
 		t.Errorf("only %d queries are for picket", len(test.Queries))
 	}
-	testRules(t, rules, []ruleTest{test})
+	testRules(t, rules, []promtest.RuleTest{test})
 }
 
 // twice is a scrape with a second one, after the containers have worked for a while.

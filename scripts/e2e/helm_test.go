@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"context"
@@ -18,7 +18,7 @@ func TestRealHelm(t *testing.T) {
 	for _, version := range []string{"helm3", "helm4"} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
-			if out, err := exec.Command("../scripts/tool", version, "version").CombinedOutput(); err != nil { // builds it if it is missing
+			if out, err := exec.Command("../tool", version, "version").CombinedOutput(); err != nil { // builds it if it is missing
 				t.Fatalf("%v\n%s", err, out)
 			}
 			home := t.TempDir()
@@ -68,7 +68,7 @@ type helm struct {
 func (h helm) try(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(h.t.Context(), time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "../scripts/tool", append([]string{h.version, "--namespace=" + h.version, "--wait", "--timeout=40s"}, args...)...)
+	cmd := exec.CommandContext(ctx, "../tool", append([]string{h.version, "--namespace=" + h.version, "--wait", "--timeout=40s"}, args...)...)
 	cmd.Env = h.env
 	out, err := cmd.CombinedOutput()
 	return string(out), err

@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"context"
@@ -8,6 +8,8 @@ import (
 
 	"github.com/picketd/picket/scripts/lab"
 )
+
+const waved = `picket.io/waves: "kubernetes.io/hostname=host-03; kubernetes.io/hostname in (host-05, host-01)"`
 
 // versions returns the version that each host's available pod has, in the order of the hosts.
 func (f *realFleet) versions(h *lab.Host) string {

@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"errors"
@@ -56,7 +56,7 @@ func TestRealRevocationOnAFullDisk(t *testing.T) {
 	if err != nil || !strings.Contains(string(out), "are revoked") || !strings.Contains(string(out), "could not be saved") {
 		t.Errorf("%v: %s", err, out)
 	}
-	isRefused := func() bool { code, _ := ana.ask(t, full, http.MethodGet, pathNodes, nil); return refused(code) }
+	isRefused := func() bool { code, _ := ana.ask(t, full, http.MethodGet, "/api/v1/nodes", nil); return refused(code) }
 	if !isRefused() {
 		t.Error("the door accepts the revoked certificate")
 	}

@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"bufio"
@@ -16,6 +16,7 @@ import (
 	"github.com/containerd/containerd/v2/client"
 	"github.com/hashicorp/memberlist"
 
+	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -43,7 +44,7 @@ func BenchmarkIdleFleet(b *testing.B) {
 	time.Sleep(time.Minute) // what the starts left behind is done
 	used := func(pids []int) (sum time.Duration) {
 		for _, pid := range pids {
-			sum += cpuTime(b, pid)
+			sum += runtimetest.CPUTime(b, pid)
 		}
 		return sum
 	}
@@ -57,7 +58,7 @@ func BenchmarkIdleFleet(b *testing.B) {
 	b.ReportMetric(100*bare.Minutes()/hosts, "bare-cpu-%")
 	b.ReportMetric(float64(ours)/float64(bare), "cpu-ratio")
 	for _, pid := range agents {
-		b.Logf("an agent has %.1f MB resident", statusKB(b, pid, "VmRSS")/1024)
+		b.Logf("an agent has %.1f MB resident", runtimetest.StatusKB(b, pid, "VmRSS")/1024)
 	}
 }
 
@@ -79,7 +80,7 @@ func BenchmarkMemoryAfterAnHour(b *testing.B) {
 	for range looks {
 		time.Sleep(time.Second)
 		for _, h := range f.Hosts {
-			resident[h] = append(resident[h], statusKB(b, h.PID(), "VmRSS")/1024)
+			resident[h] = append(resident[h], runtimetest.StatusKB(b, h.PID(), "VmRSS")/1024)
 		}
 	}
 	for b.Loop() { // it is measured once, whatever -benchtime says
@@ -88,7 +89,7 @@ func BenchmarkMemoryAfterAnHour(b *testing.B) {
 	for _, h := range f.Hosts {
 		mb := slices.Sorted(slices.Values(resident[h]))
 		b.Logf("%s: median %.1f MB, nine of ten looks up to %.1f, most %.1f; %.1f MB are not of files",
-			h.Name, mb[looks/2], mb[looks*9/10], mb[looks-1], statusKB(b, h.PID(), "RssAnon")/1024)
+			h.Name, mb[looks/2], mb[looks*9/10], mb[looks-1], runtimetest.StatusKB(b, h.PID(), "RssAnon")/1024)
 	}
 }
 

@@ -1,4 +1,4 @@
-package agent
+package e2e
 
 import (
 	"bytes"
@@ -26,8 +26,7 @@ type realFleet struct {
 // newRealFleet starts n hosts; more may be there that are not started yet.
 func newRealFleet(t testing.TB, n, more int, options lab.Options) *realFleet {
 	t.Helper()
-	share(t)
-	options.Binaries = shared.binaries
+	options.Binaries = binaries
 	l, err := lab.New("", n+more, options)
 	if err != nil {
 		t.Fatal(err)
