@@ -40,12 +40,12 @@
 //
 //	core.Env.Commit                gives the saved object to Replication.Tell
 //	Replication.push               sends it to a few neighbours over mutual TLS
-//	Replication.ServeHTTP          on a neighbour: Seal.check verifies who signed it, Store.MergeAll keeps the higher version
+//	Replication.ServeHTTP          on a neighbour: Seal.verifyObject verifies who signed it, Store.MergeAll keeps the higher version
 //	Replication.spread             passes on to the next neighbours what was new here
 //	loop.Refresh                   publishes the object; the next round plans with it
 //
 // A host that missed a push learns of it from a digest in gossip, or when it next compares its objects with another host's
-// (Replication.compare). It fetches what it lacks.
+// (Replication.compareWith). It fetches what it lacks.
 //
 // SIGTERM, until the pods have ended. It ends them only when the machine shuts down:
 //

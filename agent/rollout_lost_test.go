@@ -96,25 +96,25 @@ func TestVoidExclusions(t *testing.T) {
 			"of another kind":   {now, false},
 			"of an unknown set": {of(types.NamespacedName{Namespace: "default", Name: "db"}, "host-02", standing.Entry), false},
 		} {
-			if got := h.loop.Fleet.IsVoid(c.o); got != c.want {
+			if got := h.loop.Fleet.IsObsolete(c.o); got != c.want {
 				t.Errorf("%s: void %t", name, got)
 			}
 		}
 		before := of(web, "host-02", standing.Entry)
 		h.apply(webOf("busybox:2", ""))
-		if !h.loop.Fleet.IsVoid(before) {
+		if !h.loop.Fleet.IsObsolete(before) {
 			t.Error("one of the version before is not void")
 		}
 		now, _ = h.loop.Store.Get(key)
 		c = daemonset.Common{Generation: now.Version.Generation, Hash: now.Version.Hash}
 		present := of(web, "host-02", standing.Entry)
-		if h.loop.Fleet.IsVoid(present) {
+		if h.loop.Fleet.IsObsolete(present) {
 			t.Error("one of the present version is void")
 		}
 		if err := h.delete(nodes.Resource, "", "host-02"); err != nil {
 			t.Fatal(err)
 		}
-		if !h.loop.Fleet.IsVoid(present) {
+		if !h.loop.Fleet.IsObsolete(present) {
 			t.Error("one of a host that was deleted is not void")
 		}
 	})

@@ -53,8 +53,8 @@ func (o Object) Contents() [][32]byte {
 // HistoryFull reports whether the object may have had contents that Contents no longer returns.
 func (o Object) HistoryFull() bool { return len(o.Contents()) >= maxPast-ancestryParts-chainParts }
 
-// trace adds the ancestry and the chains of a new version to its Past. The caller holds the writing lock.
-func (s *Store) trace(o *Object, parents ...Object) {
+// addAncestry adds the ancestry and the chains of a new version to its Past. The caller holds the writing lock.
+func (s *Store) addAncestry(o *Object, parents ...Object) {
 	c := chainsFrom(parents...)
 	c.list = append(c.list, s.extendChain(*o, parents))
 	var entries [][32]byte

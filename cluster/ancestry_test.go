@@ -148,7 +148,7 @@ func TestAncestryOfAnOlderRelease(t *testing.T) {
 	if _, sure := old.Knows(first[1].Version); sure {
 		t.Error("it is sure of what nobody noted")
 	}
-	if concurrent(old, first[1]) {
+	if isConcurrent(old, first[1]) {
 		t.Error("its contents show that it knows the one before")
 	}
 	if _, err := s.Merge(old); err != nil || len(s.Lost()) != 0 {

@@ -27,34 +27,34 @@ var prioritySeed = maphash.MakeSeed()
 // newCensusTree returns the tree of one record. Only the record's head is read.
 func newCensusTree(key string, record []byte) *censusTree {
 	t := &censusTree{key: key, priority: maphash.String(prioritySeed, key), own: partialCensus{shift: shiftBy(0)}}
-	if t.own.add([]byte(key), record); t.own.unreadable == 0 {
+	if t.own.addRecord([]byte(key), record); t.own.unreadable == 0 {
 		t.own.shift = shiftBy(len(key) + headLength)
 	}
 	t.all = t.own
 	return t
 }
 
-func (t *censusTree) total() partialCensus {
+func (t *censusTree) totalCensus() partialCensus {
 	if t == nil {
 		return partialCensus{shift: shiftBy(0)}
 	}
 	return t.all
 }
 
-// with returns a copy with other children.
-func (t *censusTree) with(left, right *censusTree) *censusTree {
+// withChildren returns a copy with other children.
+func (t *censusTree) withChildren(left, right *censusTree) *censusTree {
 	c := *t
 	c.left, c.right = left, right
-	c.all = left.total().join(t.own).join(right.total())
+	c.all = left.totalCensus().join(t.own).join(right.totalCensus())
 	return &c
 }
 
 func (a partialCensus) join(b partialCensus) partialCensus {
 	return partialCensus{
 		census: census{
-			count: a.count + b.count, sum: multiply(a.sum, b.shift) ^ b.sum, highest: max(a.highest, b.highest), unreadable: a.unreadable + b.unreadable,
+			count: a.count + b.count, sum: multiplyPolynomials(a.sum, b.shift) ^ b.sum, highest: max(a.highest, b.highest), unreadable: a.unreadable + b.unreadable,
 		},
-		shift: multiply(a.shift, b.shift),
+		shift: multiplyPolynomials(a.shift, b.shift),
 	}
 }
 
@@ -64,13 +64,13 @@ func (t *censusTree) put(n *censusTree) *censusTree {
 	case t == nil:
 		return n
 	case n.key == t.key:
-		return n.with(t.left, t.right)
+		return n.withChildren(t.left, t.right)
 	case n.priority > t.priority: // equal keys have equal priorities, so the key is not below
-		return n.with(t.split(n.key))
+		return n.withChildren(t.split(n.key))
 	case n.key < t.key:
-		return t.with(t.left.put(n), t.right)
+		return t.withChildren(t.left.put(n), t.right)
 	}
-	return t.with(t.left, t.right.put(n))
+	return t.withChildren(t.left, t.right.put(n))
 }
 
 // split returns the records before and after a key.
@@ -80,10 +80,10 @@ func (t *censusTree) split(key string) (before, after *censusTree) {
 		return nil, nil
 	case t.key < key:
 		before, after = t.right.split(key)
-		return t.with(t.left, before), after
+		return t.withChildren(t.left, before), after
 	}
 	before, after = t.left.split(key)
-	return before, t.with(after, t.right)
+	return before, t.withChildren(after, t.right)
 }
 
 func (t *censusTree) remove(key string) *censusTree {
@@ -91,28 +91,28 @@ func (t *censusTree) remove(key string) *censusTree {
 	case t == nil:
 		return nil
 	case key == t.key:
-		return t.left.append(t.right)
+		return t.left.concat(t.right)
 	case key < t.key:
-		return t.with(t.left.remove(key), t.right)
+		return t.withChildren(t.left.remove(key), t.right)
 	}
-	return t.with(t.left, t.right.remove(key))
+	return t.withChildren(t.left, t.right.remove(key))
 }
 
-// append joins two trees; all keys of the second one are higher.
-func (t *censusTree) append(o *censusTree) *censusTree {
+// concat joins two trees; all keys of the second one are higher.
+func (t *censusTree) concat(o *censusTree) *censusTree {
 	switch {
 	case t == nil:
 		return o
 	case o == nil:
 		return t
 	case t.priority > o.priority:
-		return t.with(t.left, t.right.append(o))
+		return t.withChildren(t.left, t.right.concat(o))
 	}
-	return o.with(t.append(o.left), o.right)
+	return o.withChildren(t.concat(o.left), o.right)
 }
 
-// multiply multiplies two polynomials modulo that of crc64Table. The highest bit is the coefficient of 1.
-func multiply(a, b uint64) (product uint64) {
+// multiplyPolynomials multiplies two polynomials modulo that of crc64Table. The highest bit is the coefficient of 1.
+func multiplyPolynomials(a, b uint64) (product uint64) {
 	for ; a != 0; a <<= 1 {
 		if a>>63 == 1 {
 			product ^= b
@@ -131,9 +131,9 @@ func shiftBy(length int) uint64 {
 	power, square := uint64(1)<<63, uint64(1)<<(63-8)
 	for ; length > 0; length >>= 1 {
 		if length&1 == 1 {
-			power = multiply(power, square)
+			power = multiplyPolynomials(power, square)
 		}
-		square = multiply(square, square)
+		square = multiplyPolynomials(square, square)
 	}
 	return power
 }

@@ -28,9 +28,9 @@ func TestCensusInMemory(t *testing.T) {
 		}
 		want := census{}
 		for _, key := range slices.Sorted(maps.Keys(records)) {
-			want.add([]byte(key), records[key])
+			want.addRecord([]byte(key), records[key])
 		}
-		if got := tree.total().census; got != want {
+		if got := tree.totalCensus().census; got != want {
 			t.Fatalf("%+v, not %+v", got, want)
 		}
 	})

@@ -115,8 +115,8 @@ func TestDeletionsNeedNoAncestry(t *testing.T) {
 	unaware, aware := changes(t, there, "unaware", 200)[199], changes(t, here, "aware", 200)[199]
 	for _, withheld := range []bool{false, true} {
 		unaware.Past, unaware.Withheld, aware.Past, aware.Withheld = nil, withheld, nil, withheld
-		if !concurrent(unaware, deleted) || concurrent(aware, deleted) {
-			t.Errorf("withheld %t: concurrent are the unaware %t, the aware %t", withheld, concurrent(unaware, deleted), concurrent(aware, deleted))
+		if !isConcurrent(unaware, deleted) || isConcurrent(aware, deleted) {
+			t.Errorf("withheld %t: concurrent are the unaware %t, the aware %t", withheld, isConcurrent(unaware, deleted), isConcurrent(aware, deleted))
 		}
 	}
 }
@@ -134,7 +134,7 @@ func TestChainsAreBounded(t *testing.T) {
 			t.Fatalf("after %d writers: known %t, sure %t, %d entries", i+1, known, sure, len(last.Past))
 		}
 	}
-	if !concurrent(last, first) {
+	if !isConcurrent(last, first) {
 		t.Error("a write that may be lost is dropped")
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/picketd/picket/cluster/internal/wire"
 )
 
-var errNotThere = errors.New("it does not send the elements that it was asked for")
+var errElementsMissing = errors.New("it does not send the elements that it was asked for")
 
-// errNotRequested reports an answer that does not fit the request.
-var errNotRequested = errors.New("its answer does not fit the request")
+// errUnexpectedResponse reports an answer that does not fit the request.
+var errUnexpectedResponse = errors.New("its answer does not fit the request")
 
-// compare finds the differences between this host's sets and another's, and sends and fetches what is missing. Equal parts cost
+// compareWith finds the differences between this host's sets and another's, and sends and fetches what is missing. Equal parts cost
 // only their digests. differed reports that a set differed, gained the number of elements received.
-func (r *Replication) compare(ctx context.Context, node string) (differed bool, gained int, err error) {
+func (r *Replication) compareWith(ctx context.Context, node string) (differed bool, gained int, err error) {
 	r.stats.rounds.Add(1)
 	digest := r.sets.digest()
 	answer, err := r.call(ctx, node, pathCompare, digest[:], int64(setCount*(1+merkle.GroupCount*merkle.DigestLength)))
@@ -30,13 +30,13 @@ func (r *Replication) compare(ctx context.Context, node string) (differed bool, 
 	for len(f.Rest) > 0 {
 		set, groups := f.Take(1), f.Take(uint64(merkle.GroupCount*merkle.DigestLength))
 		if f.Failed || int(set[0]) >= setCount || int(set[0]) < next { // each set once
-			return true, gained, errNotRequested
+			return true, gained, errUnexpectedResponse
 		}
 		next = int(set[0]) + 1
 		n, failed := r.compareSet(ctx, node, int(set[0]), groups)
 		gained += n
 		err = errors.Join(err, failed) // a full disk takes no objects, but statuses are in memory
-		if ctx.Err() != nil || errors.Is(failed, errNotRequested) {
+		if ctx.Err() != nil || errors.Is(failed, errUnexpectedResponse) {
 			break
 		}
 	}
@@ -50,7 +50,7 @@ func (sets *replicas) answerCompare(body []byte) ([]byte, error) {
 	}
 	var answer []byte
 	for i, set := range sets {
-		set.view(func(s *merkle.Tree) {
+		set.withTree(func(s *merkle.Tree) {
 			if theirs := merkle.Digest(body[i*merkle.DigestLength:]); s.RootDigest() != theirs {
 				answer = append(append(answer, byte(i)), s.EncodeGroups()...)
 			}
@@ -61,7 +61,7 @@ func (sets *replicas) answerCompare(body []byte) ([]byte, error) {
 
 func (r *Replication) compareSet(ctx context.Context, node string, set int, theirs []byte) (gained int, err error) {
 	request := []byte{byte(set)}
-	r.sets[set].view(func(s *merkle.Tree) {
+	r.sets[set].withTree(func(s *merkle.Tree) {
 		for _, group := range merkle.Differing(s.EncodeGroups(), theirs) {
 			request = append(request, byte(group))
 		}
@@ -74,17 +74,17 @@ func (r *Replication) compareSet(ctx context.Context, node string, set int, thei
 		return 0, err
 	}
 	if len(answer) != (len(request)-1)*merkle.GroupSize*merkle.DigestLength {
-		return 0, errNotRequested
+		return 0, errUnexpectedResponse
 	}
 	var buckets []uint16
-	r.sets[set].view(func(s *merkle.Tree) {
+	r.sets[set].withTree(func(s *merkle.Tree) {
 		for i, group := range request[1:] {
 			for _, place := range merkle.Differing(s.EncodeBuckets(group), answer[i*merkle.GroupSize*merkle.DigestLength:][:merkle.GroupSize*merkle.DigestLength]) {
 				buckets = append(buckets, uint16(group)*merkle.GroupSize+uint16(place))
 			}
 		}
 	})
-	return r.reconcile(ctx, node, set, buckets)
+	return r.reconcileBuckets(ctx, node, set, buckets)
 }
 
 // answerBuckets returns the bucket digests of some groups.
@@ -97,7 +97,7 @@ func (sets *replicas) answerBuckets(body []byte) ([]byte, error) {
 		return nil, err
 	}
 	var answer []byte
-	sets[set].view(func(s *merkle.Tree) {
+	sets[set].withTree(func(s *merkle.Tree) {
 		for _, group := range rest {
 			answer = append(answer, s.EncodeBuckets(group)...)
 		}
@@ -126,15 +126,15 @@ const (
 	awaitFetch = 5 * time.Second
 )
 
-// reconcile exchanges the elements that differ in some buckets.
-func (r *Replication) reconcile(ctx context.Context, node string, set int, buckets []uint16) (gained int, err error) {
+// reconcileBuckets exchanges the elements that differ in some buckets.
+func (r *Replication) reconcileBuckets(ctx context.Context, node string, set int, buckets []uint16) (gained int, err error) {
 	after, all, useless := "", len(buckets) == 0, 0
 	for !all {
 		var theirs []merkle.Item
 		last := after
 		for size := 0; !all && size < maxListed; {
 			var page []merkle.Item
-			if page, all, err = r.askItems(ctx, node, set, buckets, last); err != nil {
+			if page, all, err = r.requestItems(ctx, node, set, buckets, last); err != nil {
 				return gained, err
 			}
 			for _, i := range page {
@@ -146,7 +146,7 @@ func (r *Replication) reconcile(ctx context.Context, node string, set int, bucke
 		if all {
 			last = ""
 		}
-		n, unused, err := r.exchange(ctx, node, set, buckets, after, last, theirs)
+		n, unused, err := r.exchangeElements(ctx, node, set, buckets, after, last, theirs)
 		gained += n
 		if useless += unused; err == nil && useless > maxUselessElements {
 			err = errUseless
@@ -159,10 +159,10 @@ func (r *Replication) reconcile(ctx context.Context, node string, set int, bucke
 	return gained, nil
 }
 
-// exchange sends and fetches the elements that differ from another host's items. unused is the number of those that it has requested in
+// exchangeElements sends and fetches the elements that differ from another host's items. unused is the number of those that it has requested in
 // vain.
-func (r *Replication) exchange(ctx context.Context, node string, set int, buckets []uint16, after, last string, theirs []merkle.Item) (gained, unused int, err error) {
-	fetch, give := r.diff(set, buckets, after, last, theirs)
+func (r *Replication) exchangeElements(ctx context.Context, node string, set int, buckets []uint16, after, last string, theirs []merkle.Item) (gained, unused int, err error) {
+	fetch, give := r.diffItems(set, buckets, after, last, theirs)
 	merged := 0
 	if len(fetch) > manyElements {
 		defer func() {
@@ -171,14 +171,14 @@ func (r *Replication) exchange(ctx context.Context, node string, set int, bucket
 			}
 		}()
 		select {
-		case r.fetching <- struct{}{}:
-			defer func() { <-r.fetching }()
+		case r.bulkFetch <- struct{}{}:
+			defer func() { <-r.bulkFetch }()
 		case <-time.After(awaitFetch):
 		case <-ctx.Done():
 			return 0, 0, ctx.Err()
 		}
 		lacked := len(fetch)
-		fetch, give = r.diff(set, buckets, after, last, theirs)
+		fetch, give = r.diffItems(set, buckets, after, last, theirs)
 		gained = lacked - len(fetch) // another comparison has brought them
 	}
 	if len(give) > manyElements {
@@ -186,9 +186,9 @@ func (r *Replication) exchange(ctx context.Context, node string, set int, bucket
 		r.broadcastDigests() // then the other host compares, and fetches them
 	}
 	r.enqueue(node, set, give)
-	r.config.Store.urgentFirst(fetch)
+	r.config.Store.sortUrgentFirst(fetch)
 	for keys := range slices.Chunk(fetch, fetchedAtOnce) {
-		n, err := r.fetch(ctx, node, set, keys)
+		n, err := r.fetchElements(ctx, node, set, keys)
 		if merged += n; n == 0 {
 			unused += len(keys)
 		}
@@ -199,9 +199,9 @@ func (r *Replication) exchange(ctx context.Context, node string, set int, bucket
 	return gained + merged, unused, nil
 }
 
-// askItems requests one page of the items in some buckets, starting after a key. all reports the last page. The request is set 1 |
+// requestItems requests one page of the items in some buckets, starting after a key. all reports the last page. The request is set 1 |
 // key | buckets 2 ..., the answer all 1 | items.
-func (r *Replication) askItems(ctx context.Context, node string, set int, buckets []uint16, after string) (theirs []merkle.Item, all bool, err error) {
+func (r *Replication) requestItems(ctx context.Context, node string, set int, buckets []uint16, after string) (theirs []merkle.Item, all bool, err error) {
 	request := wire.AppendBytes([]byte{byte(set)}, after)
 	for _, bucket := range buckets {
 		request = binary.BigEndian.AppendUint16(request, bucket)
@@ -211,14 +211,14 @@ func (r *Replication) askItems(ctx context.Context, node string, set int, bucket
 		return nil, false, err
 	}
 	if len(answer) == 0 || answer[0] > 1 {
-		return nil, false, errNotRequested
+		return nil, false, errUnexpectedResponse
 	}
 	if theirs, err = merkle.DecodeItems(answer[1:]); err != nil {
 		return nil, false, err
 	}
 	for _, i := range theirs {
 		if _, asked := slices.BinarySearch(buckets, merkle.BucketOf(i.Key)); !asked || after != "" && merkle.CompareKeys(i.Key, after) <= 0 {
-			return nil, false, errNotRequested
+			return nil, false, errUnexpectedResponse
 		}
 		after = i.Key
 	}
@@ -249,7 +249,7 @@ func (sets *replicas) answerItems(body []byte) ([]byte, error) {
 		buckets = append(buckets, bucket)
 	}
 	answer := []byte{0}
-	sets[set].view(func(s *merkle.Tree) {
+	sets[set].withTree(func(s *merkle.Tree) {
 		list, all := s.List(buckets, string(after), "", maxPush)
 		if all {
 			answer[0] = 1
@@ -261,12 +261,12 @@ func (sets *replicas) answerItems(body []byte) ([]byte, error) {
 	return answer, nil
 }
 
-// diff returns the keys to fetch from another host and those to send to it, among the elements of some buckets after one key and up
+// diffItems returns the keys to fetch from another host and those to send to it, among the elements of some buckets after one key and up
 // to a last one. If neither version is newer, the key is in both lists.
-func (r *Replication) diff(set int, buckets []uint16, after, last string, theirs []merkle.Item) (fetch, give []string) {
+func (r *Replication) diffItems(set int, buckets []uint16, after, last string, theirs []merkle.Item) (fetch, give []string) {
 	mine := map[string]merkle.Item{}
 	for key, all := after, false; !all; { // others may use the set between two pages
-		r.sets[set].view(func(s *merkle.Tree) {
+		r.sets[set].withTree(func(s *merkle.Tree) {
 			var list []merkle.Item
 			list, all = s.List(buckets, key, last, maxMessage)
 			for _, i := range list {
@@ -281,7 +281,7 @@ func (r *Replication) diff(set int, buckets []uint16, after, last string, theirs
 		if !known || i.Sequence >= own.Sequence && i.Digest != own.Digest {
 			fetch = append(fetch, i.Key)
 			if set == setObjects {
-				r.ahead.note(i)
+				r.ahead.recordVersion(i)
 			}
 		}
 		if known && i.Sequence <= own.Sequence && i.Digest != own.Digest {
@@ -302,8 +302,8 @@ const (
 
 var errUseless = errors.New("everything it sends is invalid")
 
-// fetch requests elements until all have come, as many at a time as fit into an answer. gained is the number of new ones.
-func (r *Replication) fetch(ctx context.Context, node string, set int, keys []string) (gained int, err error) {
+// fetchElements requests elements until all have come, as many at a time as fit into an answer. gained is the number of new ones.
+func (r *Replication) fetchElements(ctx context.Context, node string, set int, keys []string) (gained int, err error) {
 	wanted, many := map[string]bool{}, len(keys) > manyElements
 	for _, key := range keys {
 		wanted[key] = true
@@ -341,11 +341,11 @@ func (r *Replication) mergeFetched(node string, set int, answer []byte, wanted m
 		return 0, err
 	}
 	if len(records) == 0 {
-		return 0, errNotThere // it has been deleted meanwhile, or has not come yet
+		return 0, errElementsMissing // it has been deleted meanwhile, or has not come yet
 	}
 	for _, rec := range records {
 		if int(rec.Set) != set || !wanted[rec.Key] {
-			return 0, errNotRequested
+			return 0, errUnexpectedResponse
 		}
 		delete(wanted, rec.Key)
 	}

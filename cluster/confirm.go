@@ -59,7 +59,7 @@ type Confirmation struct {
 // confirmable is a change that hosts confirm.
 type confirmable struct {
 	request []byte
-	here    func() byte                                          // returns this host's answer
+	local   func() byte                                          // returns this host's answer
 	poll    func(ctx context.Context, node string) (bool, error) // reports whether a host of an older release has the change
 }
 
@@ -69,9 +69,9 @@ func (r *Replication) ConfirmObject(ctx context.Context, key string, hosts []Con
 	if o.private {
 		o = o.withoutContent()
 	}
-	return r.confirm(ctx, hosts, confirmable{
+	return r.collectConfirmations(ctx, hosts, confirmable{
 		request: wire.AppendRecord([]byte{confirmObject}, wire.Record{Set: setObjects, Key: key, Data: encode(o)}),
-		here:    func() byte { return r.config.Store.confirm(o) },
+		local:   func() byte { return r.config.Store.confirmationOf(o) },
 		poll: func(ctx context.Context, node string) (bool, error) {
 			answer, err := r.call(ctx, node, pathFetch, wire.AppendKeys([]byte{setObjects}, []string{key}), maxMessage)
 			if err != nil || len(answer) == 0 {
@@ -92,9 +92,9 @@ func (r *Replication) ConfirmDeletion(ctx context.Context, deleted string, hosts
 			summary = append(summary, kept.id[:]...)
 		}
 	}
-	return r.confirm(ctx, hosts, confirmable{
+	return r.collectConfirmations(ctx, hosts, confirmable{
 		request: appendNotice([]byte{confirmDeletion}, n),
-		here:    func() byte { return r.roster.confirm(n) },
+		local:   func() byte { return r.roster.confirmationOf(n) },
 		poll: func(ctx context.Context, node string) (bool, error) {
 			answer, err := r.call(ctx, node, pathRoster, summary, maxMessage)
 			if err != nil {
@@ -106,7 +106,7 @@ func (r *Replication) ConfirmDeletion(ctx context.Context, deleted string, hosts
 	})
 }
 
-func (r *Replication) confirm(ctx context.Context, hosts []Confirmer, c confirmable) []Confirmation {
+func (r *Replication) collectConfirmations(ctx context.Context, hosts []Confirmer, c confirmable) []Confirmation {
 	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
 	defer cancel()
 	answers := make([]Confirmation, len(hosts))
@@ -114,7 +114,7 @@ func (r *Replication) confirm(ctx context.Context, hosts []Confirmer, c confirma
 	group.SetLimit(confirmAtOnce)
 	for i, h := range hosts {
 		group.Go(func() error {
-			answer, err := r.askToConfirm(ctx, h, c)
+			answer, err := r.requestConfirmation(ctx, h, c)
 			if err == nil && answer == answerRefused {
 				err = ErrNotInEffect
 			}
@@ -129,9 +129,9 @@ func (r *Replication) confirm(ctx context.Context, hosts []Confirmer, c confirma
 	return answers
 }
 
-func (r *Replication) askToConfirm(ctx context.Context, h Confirmer, c confirmable) (byte, error) {
+func (r *Replication) requestConfirmation(ctx context.Context, h Confirmer, c confirmable) (byte, error) {
 	if h.Node == r.config.Node {
-		return c.here(), nil
+		return c.local(), nil
 	}
 	within := confirmFailed
 	if r.config.Membership.members.isAlive(h.Node) {
@@ -147,7 +147,7 @@ func (r *Replication) askToConfirm(ctx context.Context, h Confirmer, c confirmab
 	case err != nil:
 		return answerRefused, err
 	case len(answer) != 1 || answer[0] > answerSaved:
-		return answerRefused, errNotRequested
+		return answerRefused, errUnexpectedResponse
 	}
 	return answer[0], nil
 }
@@ -179,14 +179,14 @@ func (r *Replication) answerConfirm(from string, body []byte) ([]byte, error) {
 			return nil, err
 		}
 		_, _ = r.mergeRecords(from, []wire.Record{record}, true) // the answer shows a failure
-		return []byte{r.config.Store.confirm(o)}, nil
+		return []byte{r.config.Store.confirmationOf(o)}, nil
 	case body[0] == confirmDeletion:
 		rest := &wire.Reader{Rest: body[1:]}
 		n, err := readNotice(rest)
 		if err == nil {
 			err = r.config.Membership.mergeNotices(encodeNotice(n))
 		}
-		return []byte{r.roster.confirm(n)}, err
+		return []byte{r.roster.confirmationOf(n)}, err
 	}
 	return nil, errors.New("it asks to confirm an unknown kind of change")
 }
@@ -203,14 +203,14 @@ func decodeOneObject(b []byte) (wire.Record, Object, error) {
 	return records[0], o, err
 }
 
-// confirm returns whether an object, or a later version of it, is in effect.
-func (s *Store) confirm(o Object) byte {
+// confirmationOf returns whether an object, or a later version of it, is in effect.
+func (s *Store) confirmationOf(o Object) byte {
 	current, ok := s.Get(o.Key)
 	return answerOf(ok && current.Version.Compare(o.Version) >= 0, s.isSaved(o.Key))
 }
 
-// confirm returns whether the certificates that a deletion withdraws are refused.
-func (r *Roster) confirm(deletion Notice) byte {
+// confirmationOf returns whether the certificates that a deletion withdraws are refused.
+func (r *Roster) confirmationOf(deletion Notice) byte {
 	return answerOf(r.Refused(deletion.Node, time.Unix(deletion.Issued, 0)), r.isSaved(deletion.Node))
 }
 

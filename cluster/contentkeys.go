@@ -10,9 +10,10 @@ import (
 	"maps"
 	"slices"
 
+	"go.etcd.io/bbolt"
+
 	"github.com/picketd/picket/cluster/internal/wire"
 	"github.com/picketd/picket/cluster/pki"
-	"go.etcd.io/bbolt"
 )
 
 // contentKeys encrypt the contents of private objects on the disk. The first encrypts, all of them decrypt. Without any, contents are
@@ -54,7 +55,7 @@ func (s *Store) Decrypt(keys ...[]byte) error {
 				continue
 			}
 			if o, err := decodeWith(key, tx.Bucket(bucketObjects).Get([]byte(key)), s.keys); err == nil {
-				s.show(o)
+				s.setObject(o)
 			}
 		}
 		return nil
@@ -92,7 +93,7 @@ func (s *Store) Encrypt() error {
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		for _, bucket := range [][]byte{bucketObjects, bucketReplaced} {
 			_ = tx.Bucket(bucket).ForEach(func(k, v []byte) error {
-				if s.encrypted(bucket, k, v) != nil {
+				if s.reencryptValue(bucket, k, v) != nil {
 					due[string(bucket)] = append(due[string(bucket)], bytes.Clone(k))
 				}
 				return nil
@@ -107,7 +108,7 @@ func (s *Store) Encrypt() error {
 		for bucket, keys := range due {
 			b := tx.Bucket([]byte(bucket))
 			for _, k := range keys {
-				if err := b.Put(k, s.encrypted([]byte(bucket), k, b.Get(k))); err != nil {
+				if err := b.Put(k, s.reencryptValue([]byte(bucket), k, b.Get(k))); err != nil {
 					return err
 				}
 			}
@@ -121,11 +122,11 @@ func (s *Store) Encrypt() error {
 	return nil
 }
 
-// encrypted returns a value of one of the buckets with its content encrypted with the first key, or nil if the value stays as it is.
-func (s *Store) encrypted(bucket, k, v []byte) []byte {
+// reencryptValue returns a value of one of the buckets with its content encrypted with the first key, or nil if the value stays as it is.
+func (s *Store) reencryptValue(bucket, k, v []byte) []byte {
 	key, head := string(k), 0
 	if bytes.Equal(bucket, bucketReplaced) {
-		if key, _, _ = parseReplacedKey(k); !readableReplaced(v) {
+		if key, _, _ = parseReplacedKey(k); !hasReplacedFormat(v) {
 			return nil
 		}
 		head = replacedHead
@@ -135,7 +136,7 @@ func (s *Store) encrypted(bucket, k, v []byte) []byte {
 	case err != nil:
 		return nil
 	case o.private:
-		if len(content) == 0 || bytes.HasPrefix(content, s.keys[0].head) || s.keys.open(&o, content) != nil {
+		if len(content) == 0 || bytes.HasPrefix(content, s.keys[0].head) || s.keys.decryptContent(&o, content) != nil {
 			return nil
 		}
 	case head == 0 || !s.isPrivate(key): // it is signed as it is: a door makes it private (Orphans)
@@ -148,15 +149,15 @@ func (s *Store) encrypted(bucket, k, v []byte) []byte {
 // the object became private are encrypted too.
 func (s *Store) encodeReplaced(o Object) []byte {
 	if s.isPrivate(o.Key) && !o.private {
-		o.hide()
+		o.makePrivate()
 	}
 	return o.encodeWith(s.keys)
 }
 
-// bound returns what a ciphertext belongs to: it cannot be moved to another object or version.
-func bound(o *Object) []byte { return append([]byte(o.Key), o.commitment[:]...) }
+// associatedData returns what a ciphertext belongs to: it cannot be moved to another object or version.
+func associatedData(o *Object) []byte { return append([]byte(o.Key), o.commitment[:]...) }
 
-func (keys contentKeys) seal(o Object) []byte {
+func (keys contentKeys) encryptContent(o Object) []byte {
 	switch {
 	case o.Withheld:
 		return nil
@@ -165,7 +166,7 @@ func (keys contentKeys) seal(o Object) []byte {
 	}
 	nonce := make([]byte, keys[0].NonceSize())
 	_, _ = rand.Read(nonce) // it never fails
-	return keys[0].Seal(slices.Concat(keys[0].head, nonce), nonce, o.plainContent(), bound(&o))
+	return keys[0].Seal(slices.Concat(keys[0].head, nonce), nonce, o.plainContent(), associatedData(&o))
 }
 
 // lockedError reports a content that is encrypted with a key that is not here.
@@ -175,8 +176,8 @@ func (e *lockedError) Error() string {
 	return "its content is encrypted with the key " + e.fingerprint + ", which is not here"
 }
 
-// open sets the content of an object from the end of its record. After a lockedError the object is withheld.
-func (keys contentKeys) open(o *Object, b []byte) error {
+// decryptContent sets the content of an object from the end of its record. After a lockedError the object is withheld.
+func (keys contentKeys) decryptContent(o *Object, b []byte) error {
 	if len(b) == 0 {
 		o.Withheld = true
 		return nil
@@ -195,7 +196,7 @@ func (keys contentKeys) open(o *Object, b []byte) error {
 		if r.Failed {
 			return errors.New("the record's content is too short")
 		}
-		plain, err := keys[at].Open(nil, nonce, r.Rest, bound(o))
+		plain, err := keys[at].Open(nil, nonce, r.Rest, associatedData(o))
 		if err != nil {
 			return errors.New("the record's content cannot be decrypted")
 		}

@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// contents lists the private objects whose contents this host needs and does not have. A goroutine asks other hosts for them while there
+// contentFetcher lists the private objects whose contents this host needs and does not have. A goroutine asks other hosts for them while there
 // are any: first the neighbour that sent the object, because a door could not serve a whole fleet at once, then the door that wrote it, then
 // other doors.
-type contents struct {
+type contentFetcher struct {
 	mu      sync.Mutex
 	wanted  map[string]*wantedContent // by key
 	running bool
-	more    chan struct{} // signals the goroutine that there are new ones
-	fewer   chan struct{} // closed and replaced when some have come
+	added   chan struct{} // signals the goroutine that there are new ones
+	arrived chan struct{} // closed and replaced when some have come
 }
 
 // wantedContent is a private object as another host sent it, without the content.
@@ -43,7 +43,7 @@ func (r *Replication) FetchContents() { r.fetchContents("", r.config.Store.Lacki
 func (r *Replication) Complete(ctx context.Context) bool {
 	for {
 		r.contents.mu.Lock()
-		left, fewer := len(r.contents.wanted), r.contents.fewer
+		left, fewer := len(r.contents.wanted), r.contents.arrived
 		r.contents.mu.Unlock()
 		if left == 0 {
 			return true
@@ -66,12 +66,12 @@ func (r *Replication) fetchContents(from string, lacking []Object) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range lacking {
-		if w := c.wanted[o.Key]; w == nil || wins(o, w.object) {
+		if w := c.wanted[o.Key]; w == nil || winsOver(o, w.object) {
 			c.wanted[o.Key] = &wantedContent{object: o, from: from}
 		}
 	}
 	select {
-	case c.more <- struct{}{}:
+	case c.added <- struct{}{}:
 	default:
 	}
 	if !c.running && !r.closed {
@@ -82,26 +82,26 @@ func (r *Replication) fetchContents(from string, lacking []Object) {
 
 func (r *Replication) runContents() {
 	for r.ctx.Err() == nil {
-		due, next := r.contents.due(time.Now())
+		due, next := r.contents.dueContents(time.Now())
 		if next.IsZero() {
 			return
 		}
 		if len(due) > 0 {
-			r.askForContents(due)
+			r.requestContents(due)
 			continue
 		}
 		timer := time.NewTimer(time.Until(next))
 		select {
 		case <-timer.C:
-		case <-r.contents.more:
+		case <-r.contents.added:
 		case <-r.ctx.Done():
 		}
 		timer.Stop()
 	}
 }
 
-// due returns what to ask for now, and when to ask for more. next is zero if nothing is wanted; then the goroutine ends.
-func (c *contents) due(now time.Time) (due []*wantedContent, next time.Time) {
+// dueContents returns what to ask for now, and when to ask for more. next is zero if nothing is wanted; then the goroutine ends.
+func (c *contentFetcher) dueContents(now time.Time) (due []*wantedContent, next time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, w := range c.wanted {
@@ -109,15 +109,15 @@ func (c *contents) due(now time.Time) (due []*wantedContent, next time.Time) {
 			due = append(due, w)
 		}
 		if next.IsZero() || w.due.Before(next) {
-			next = later(w.due, now)
+			next = maxTime(w.due, now)
 		}
 	}
 	c.running = !next.IsZero()
 	return due, next
 }
 
-// askForContents asks one host for each of the objects.
-func (r *Replication) askForContents(due []*wantedContent) {
+// requestContents asks one host for each of the objects.
+func (r *Replication) requestContents(due []*wantedContent) {
 	doors, others := r.contentHosts()
 	near := r.neighbours()
 	asked := map[string][]*wantedContent{}
@@ -146,10 +146,10 @@ func (r *Replication) askForContents(due []*wantedContent) {
 		answered := false
 		if node != "" {
 			ctx, cancel := context.WithTimeout(r.ctx, callTimeout)
-			_, err := r.fetch(ctx, node, setObjects, keys)
+			_, err := r.fetchElements(ctx, node, setObjects, keys)
 			cancel()
-			if answered = err == nil || errors.Is(err, errNotThere); !answered && r.ctx.Err() == nil {
-				r.callFailed(node, "cannot fetch contents from another host", err)
+			if answered = err == nil || errors.Is(err, errElementsMissing); !answered && r.ctx.Err() == nil {
+				r.recordFailedCall(node, "cannot fetch contents from another host", err)
 			}
 		}
 		for _, w := range list {
@@ -163,11 +163,11 @@ func (r *Replication) askForContents(due []*wantedContent) {
 func (r *Replication) settleContent(w *wantedContent, answered bool) {
 	store, newest := r.config.Store, w.object
 	current, exists := store.Get(newest.Key)
-	behind := !exists || wins(newest, current)
+	behind := !exists || winsOver(newest, current)
 	if !behind {
 		newest = current
 	}
-	lacks := store.lacks(newest)
+	lacks := store.needsContent(newest)
 	if behind && !lacks { // it is not needed any more
 		if stored, _, err := store.MergeAll([]Object{newest}); err == nil && len(stored) > 0 {
 			r.publish(setObjects, []string{newest.Key}, "")
@@ -179,8 +179,8 @@ func (r *Replication) settleContent(w *wantedContent, answered bool) {
 	if !lacks {
 		if c.wanted[newest.Key] == w {
 			delete(c.wanted, newest.Key)
-			close(c.fewer)
-			c.fewer = make(chan struct{})
+			close(c.arrived)
+			c.arrived = make(chan struct{})
 		}
 		return
 	}

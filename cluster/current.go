@@ -14,68 +14,68 @@ import (
 const (
 	// missedProbes is how many probe intervals may pass without an answer before this host counts as having been away.
 	missedProbes = 4
-	// reachWithin is how long a host that was away looks for another one, and retryAlone the pause after it has found none.
-	reachWithin = 2500 * time.Millisecond
-	retryAlone  = 2 * time.Second
-	// askedAtOnce is how many hosts it asks at the same time: some may be down, and the first answer counts.
-	askedAtOnce = 3
+	// catchUpTimeout is how long a host that was away looks for another one, and isolatedRetryDelay the pause after it has found none.
+	catchUpTimeout     = 2500 * time.Millisecond
+	isolatedRetryDelay = 2 * time.Second
+	// catchUpFanout is how many hosts it asks at the same time: some may be down, and the first answer counts.
+	catchUpFanout = 3
 )
 
-// contact tracks whether this host has heard others without a gap since it last caught up with one of them.
-type contact struct {
+// contactTracker tracks whether this host has heard others without a gap since it last caught up with one of them.
+type contactTracker struct {
 	mu       sync.Mutex
 	limit    time.Duration // a longer silence is a gap
 	last     time.Time     // when another host was last heard
 	gaps     int
-	complete bool // there was no gap since this host caught up
-	alone    bool // somebody has waited for an attempt to catch up that failed, and there was no gap since
+	upToDate bool // there was no gap since this host caught up
+	isolated bool // somebody has waited for an attempt to catch up that failed, and there was no gap since
 }
 
-// away reports whether a silence is a gap. It compares the wall clock too: the monotonic one stands still while the machine sleeps.
-func (c *contact) away(now time.Time) bool {
+// isGap reports whether a silence is a gap. It compares the wall clock too: the monotonic one stands still while the machine sleeps.
+func (c *contactTracker) isGap(now time.Time) bool {
 	return max(now.Sub(c.last), now.Round(0).Sub(c.last.Round(0))) > c.limit
 }
 
-// heard records a sign of life of another host.
-func (c *contact) heard(now time.Time) {
+// recordContact records a sign of life of another host.
+func (c *contactTracker) recordContact(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.away(now) {
+	if c.isGap(now) {
 		c.gaps++
-		c.complete, c.alone = false, false
+		c.upToDate, c.isolated = false, false
 	}
 	c.last = now
 }
 
-func (c *contact) state(now time.Time) (complete, alone bool) {
+func (c *contactTracker) state(now time.Time) (complete, alone bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.complete && !c.away(now), c.alone
+	return c.upToDate && !c.isGap(now), c.isolated
 }
 
-// lastHeard returns when another host was last heard.
-func (c *contact) lastHeard() time.Time {
+// lastContact returns when another host was last heard.
+func (c *contactTracker) lastContact() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.last
 }
 
-// begin returns the number of gaps that there will be when another host answers now.
-func (c *contact) begin(now time.Time) int {
+// gapCount returns the number of gaps that there will be when another host answers now.
+func (c *contactTracker) gapCount(now time.Time) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.away(now) {
+	if c.isGap(now) {
 		return c.gaps + 1
 	}
 	return c.gaps
 }
 
-// end records the result of an attempt to catch up, and whether somebody has waited for it. It does not count if there was another gap
+// recordAttempt records the result of an attempt to catch up, and whether somebody has waited for it. It does not count if there was another gap
 // meanwhile.
-func (c *contact) end(now time.Time, gaps int, caughtUp, awaited bool) {
+func (c *contactTracker) recordAttempt(now time.Time, gaps int, caughtUp, awaited bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.complete, c.alone = caughtUp && c.gaps <= gaps && !c.away(now), !caughtUp && (awaited || c.alone)
+	c.upToDate, c.isolated = caughtUp && c.gaps <= gaps && !c.isGap(now), !caughtUp && (awaited || c.isolated)
 }
 
 // catchingUp is the attempt that runs, and when the last one has ended.
@@ -93,7 +93,7 @@ func (r *Replication) Current() (current bool, caughtUp <-chan struct{}) { retur
 // IsCurrent is Current for work that is tried again later. It asks nobody while no other host is heard.
 func (r *Replication) IsCurrent() bool {
 	touch, now := &r.config.Membership.contact, time.Now()
-	if now.Sub(touch.lastHeard()) > touch.limit {
+	if now.Sub(touch.lastContact()) > touch.limit {
 		return !r.config.Membership.hasOthers()
 	}
 	current, _ := r.current(false)
@@ -109,7 +109,7 @@ func (r *Replication) current(awaited bool) (current bool, caughtUp <-chan struc
 	c := &r.catching
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.done == nil && (!alone || now.Sub(c.ended) >= retryAlone) {
+	if c.done == nil && (!alone || now.Sub(c.ended) >= isolatedRetryDelay) {
 		if !r.config.Membership.hasOthers() {
 			return true, nil
 		}
@@ -142,29 +142,29 @@ func (m *Membership) hasOthers() bool {
 	return seeds > 0 || slices.ContainsFunc(m.roster.All(), func(s Standing) bool { return s.Node != m.config.Node && s.State < RosterLeft })
 }
 
-// catchUp tries for reachWithin, because a host that has just started finds others soon. It tries once if nobody was reached before.
+// catchUp tries for catchUpTimeout, because a host that has just started finds others soon. It tries once if nobody was reached before.
 func (r *Replication) catchUp(c *catchingUp, once bool) {
 	touch, began := &r.config.Membership.contact, time.Now()
-	gaps := touch.begin(began)
+	gaps := touch.gapCount(began)
 	caughtUp := r.learn()
-	for !caughtUp && !once && r.ctx.Err() == nil && time.Since(began) < reachWithin {
+	for !caughtUp && !once && r.ctx.Err() == nil && time.Since(began) < catchUpTimeout {
 		select {
-		case <-time.After(reachWithin / 50):
+		case <-time.After(catchUpTimeout / 50):
 		case <-r.ctx.Done():
 		}
-		gaps = touch.begin(time.Now())
+		gaps = touch.gapCount(time.Now())
 		caughtUp = r.learn()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	touch.end(time.Now(), gaps, caughtUp, c.awaited)
+	touch.recordAttempt(time.Now(), gaps, caughtUp, c.awaited)
 	close(c.done)
 	c.done, c.ended = nil, time.Now()
 }
 
 // learn asks some hosts at the same time, and returns when the first one has sent what this host lacks or all have failed.
 func (r *Replication) learn() bool {
-	nodes := r.someHosts(askedAtOnce)
+	nodes := r.someHosts(catchUpFanout)
 	ctx, cancel := context.WithTimeout(r.ctx, 2*callTimeout)
 	defer cancel()
 	learnt := make(chan error, len(nodes))
@@ -189,14 +189,14 @@ func (r *Replication) learn() bool {
 func (r *Replication) someHosts(n int) []string {
 	nodes := r.liveMembers()
 	if len(nodes) == 0 {
-		nodes = r.config.Membership.reachable()
+		nodes = r.config.Membership.addressableHosts()
 	}
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	return nodes[:min(len(nodes), n)]
 }
 
-// reachable returns the other hosts of the fleet whose address is known, alive or not.
-func (m *Membership) reachable() []string {
+// addressableHosts returns the other hosts of the fleet whose address is known, alive or not.
+func (m *Membership) addressableHosts() []string {
 	var nodes []string
 	for _, s := range m.roster.All() {
 		if _, known := m.API(s.Node); known && s.Node != m.config.Node && s.State < RosterLeft {
@@ -208,12 +208,12 @@ func (m *Membership) reachable() []string {
 
 // learnFrom fetches the notices and the elements that this host lacks and another one has.
 func (r *Replication) learnFrom(ctx context.Context, node string) error {
-	soon, cancel := context.WithTimeout(ctx, reachWithin)
+	soon, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	if err := r.learnRoster(soon, node); err != nil {
 		return err
 	}
-	_, _, err := r.compare(ctx, node)
+	_, _, err := r.compareWith(ctx, node)
 	return err
 }
 

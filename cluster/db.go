@@ -10,9 +10,10 @@ import (
 	"slices"
 	"sync"
 
+	"go.etcd.io/bbolt"
+
 	"github.com/picketd/picket/cluster/internal/boltfile"
 	"github.com/picketd/picket/cluster/internal/wire"
-	"go.etcd.io/bbolt"
 )
 
 // A record's checksum cannot show that the record is missing. So the store keeps a census in a bucket of its own: the number of
@@ -45,7 +46,7 @@ type census struct {
 	unreadable uint64
 }
 
-func (c *census) add(key, record []byte) {
+func (c *census) addRecord(key, record []byte) {
 	c.count++
 	h, err := decodeHead(string(key), record)
 	if err != nil {
@@ -75,12 +76,12 @@ func OpenDB(path string) (db *bbolt.DB, setAside string, err error) {
 	return boltfile.Open(path, func(bucket, key, value []byte) {
 		switch {
 		case bytes.Equal(bucket, bucketObjects):
-			found.add(key, value)
+			found.addRecord(key, value)
 		case bytes.Equal(bucket, bucketCensus):
 			stored = slices.Clone(value)
 		}
 	}, func() error {
-		if err := found.compare(stored); errors.Is(err, errMissing) {
+		if err := found.checkAgainst(stored); errors.Is(err, errMissing) {
 			return err
 		}
 		return nil
@@ -90,7 +91,7 @@ func OpenDB(path string) (db *bbolt.DB, setAside string, err error) {
 // saveCensus stores the census in the transaction that changes the records. floor preserves the highest generation that damaged records
 // may have.
 func saveCensus(tx *bbolt.Tx, t *censusTree, floor uint64) error {
-	c := t.total().census
+	c := t.totalCensus().census
 	c.highest = max(c.highest, floor)
 	return tx.Bucket(bucketCensus).Put(keyCensus, c.encode())
 }
@@ -110,9 +111,9 @@ func decodeCensus(b []byte) (*census, error) {
 	return &census{count: binary.BigEndian.Uint64(b[1:]), sum: binary.BigEndian.Uint64(b[9:]), highest: binary.BigEndian.Uint64(b[17:])}, nil
 }
 
-// compare checks the counted records against the stored census, nil when there is none. It returns errMissing if records are
+// checkAgainst checks the counted records against the stored census, nil when there is none. It returns errMissing if records are
 // missing or old.
-func (c *census) compare(kept []byte) error {
+func (c *census) checkAgainst(kept []byte) error {
 	if kept == nil {
 		if c.count == 0 {
 			return nil
@@ -194,7 +195,7 @@ func (c *Counter) NextAbove(floor uint64) (uint64, error) {
 	defer c.mu.Unlock()
 	next := max(c.last, floor) + 1
 	if next > c.limit {
-		if err := c.write(next + c.margin - 1); err != nil {
+		if err := c.saveLimit(next + c.margin - 1); err != nil {
 			return 0, fmt.Errorf("cannot write the counter %s to %s: %w", c.name, c.db.Path(), err)
 		}
 	}
@@ -202,7 +203,7 @@ func (c *Counter) NextAbove(floor uint64) (uint64, error) {
 	return next, nil
 }
 
-func (c *Counter) write(limit uint64) error {
+func (c *Counter) saveLimit(limit uint64) error {
 	v := binary.BigEndian.AppendUint64(nil, limit)
 	v = binary.BigEndian.AppendUint32(v, wire.Sum(c.name, v))
 	err := c.db.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketCounters).Put([]byte(c.name), v) })

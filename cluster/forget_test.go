@@ -25,7 +25,7 @@ func TestForget(t *testing.T) {
 	if changed, refused := take(here, note); changed != 0 || refused != 0 {
 		t.Errorf("it comes back from another host: changed %d, refused %d", changed, refused)
 	}
-	if _, offered := here.replicated("note/1"); offered || here.tree.Count != 1 {
+	if _, offered := here.getReplicated("note/1"); offered || here.tree.Count != 1 {
 		t.Errorf("it is offered, or compared: %d elements", here.tree.Count)
 	}
 	again, err := OpenStore(here.db, "host-01", here.now)

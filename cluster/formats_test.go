@@ -37,7 +37,7 @@ func formats() []struct {
 	later.extension = anyBytes("later")
 	private := web
 	private.private, private.salt = true, [saltLength]byte{1, 2, 3}
-	private.commitment = private.commit()
+	private.commitment = private.computeCommitment()
 	notice := Notice{
 		Node: "host-01", Entry: 300, State: RosterLeft, Fingerprint: hashOf("c"), Issued: 1700000000, At: netip.MustParseAddrPort("10.0.0.1:9745"),
 		API: "10.0.0.1:9746", By: "host-01", Credential: anyBytes("certificate"), Signature: anyBytes("signature"),

@@ -103,7 +103,7 @@ func FuzzRequests(f *testing.F) {
 	f.Add(byte(4), wire.AppendKeys([]byte{setObjects}, []string{web.Key, "ConfigMap/default/web"}))
 	f.Add(byte(4), wire.AppendKeys([]byte{setStatuses}, []string{status.id().key()}))
 	f.Fuzz(func(t *testing.T, path byte, body []byte) {
-		answer, _ := a.r.answer(Signer{Node: "host-00"}, paths[int(path)%len(paths)], body)
+		answer, _ := a.r.dispatchRequest(Signer{Node: "host-00"}, paths[int(path)%len(paths)], body)
 		if len(answer) > maxMessage {
 			t.Errorf("the answer has %d bytes", len(answer))
 		}
@@ -160,7 +160,7 @@ func FuzzAnswers(f *testing.F) {
 	f.Fuzz(func(t *testing.T, compare, buckets, items, fetch, push []byte) {
 		canned.calls = 0
 		canned.bodies = map[string][]byte{pathCompare: compare, pathBuckets: buckets, pathItems: items, pathFetch: fetch, pathPush: push}
-		_, _, _ = a.r.compare(t.Context(), "host-99")
+		_, _, _ = a.r.compareWith(t.Context(), "host-99")
 		_ = a.r.pushBatch("host-99", []element{{setObjects, web.Key}, {setStatuses, "host-00\x00" + web.Key}})
 		if canned.calls > 40 {
 			t.Errorf("%d calls", canned.calls)

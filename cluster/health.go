@@ -76,7 +76,7 @@ func (o *monitor) run(ctx context.Context, m *Membership) {
 		case <-m.reviewHealth:
 		case <-timer.C:
 		}
-		h, open := o.review(ctx, m)
+		h, open := o.checkHealth(ctx, m)
 		if h != last {
 			last = h
 			o.health.Store(&h)
@@ -92,8 +92,8 @@ func (o *monitor) run(ctx context.Context, m *Membership) {
 	}
 }
 
-// review makes the attempts that are due. open reports whether any streak is open.
-func (o *monitor) review(ctx context.Context, m *Membership) (h Health, open bool) {
+// checkHealth makes the attempts that are due. open reports whether any streak is open.
+func (o *monitor) checkHealth(ctx context.Context, m *Membership) (h Health, open bool) {
 	if own, _ := m.roster.Standing(m.config.Node); own.State >= RosterLeft { // other hosts refuse it, as they should
 		o.links.nextCheck = time.Now().Add(linkCheckInterval)
 		return Health{}, false
@@ -102,7 +102,7 @@ func (o *monitor) review(ctx context.Context, m *Membership) (h Health, open boo
 	h.Unreachable, opened[0] = o.links.reviewLinks(ctx)
 	h.NotJoined, opened[1] = o.joins.reviewOwn(ctx)
 	h.JoinFailing, opened[2] = o.joins.reviewOthers()
-	h.Outdated, opened[3] = o.objects.review(o.links.isFailing)
+	h.Outdated, opened[3] = o.objects.describeFailures(o.links.isFailing)
 	return h, slices.Contains(opened[:], true)
 }
 
@@ -134,7 +134,7 @@ func causeOf(err error) string {
 	)
 	switch {
 	case errors.As(err, &lookup):
-		return fmt.Sprintf("lookup %s: %s", lookup.Name, printable(lookup.Err[strings.LastIndex(lookup.Err, ": ")+1:]))
+		return fmt.Sprintf("lookup %s: %s", lookup.Name, sanitizeLine(lookup.Err[strings.LastIndex(lookup.Err, ": ")+1:]))
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():
 		return causeTimeout
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
@@ -142,15 +142,15 @@ func causeOf(err error) string {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return "its certificate has expired or is not valid yet"
 	case errors.As(err, &verify):
-		return printable(verify.Err.Error())
+		return sanitizeLine(verify.Err.Error())
 	case errors.As(err, &op) && errors.As(err, &errno):
 		return errno.Error()
 	}
-	return printable(err.Error())
+	return sanitizeLine(err.Error())
 }
 
-// printable returns a text as one line of at most maxCause bytes.
-func printable(text string) string {
+// sanitizeLine returns a text as one line of at most maxCause bytes.
+func sanitizeLine(text string) string {
 	text = strings.ToValidUTF8(text[:min(len(text), maxCause)], "")
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
 }

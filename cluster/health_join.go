@@ -118,7 +118,7 @@ func (m *Membership) apiAt(addr netip.AddrPort) string {
 // recordPeerFailure records why another host cannot join. Its certificate has been checked.
 func (c *joinChecker) recordPeerFailure(node string, cause []byte) {
 	if node != c.r.config.Node { // several hosts may share an IP address
-		c.notified.Fail(node, printable(string(cause[:min(len(cause), maxCause)])), time.Now())
+		c.notified.Fail(node, sanitizeLine(string(cause[:min(len(cause), maxCause)])), time.Now())
 		wake(c.r.config.Membership.reviewHealth)
 	}
 }
@@ -138,7 +138,7 @@ func (c *joinChecker) reviewOthers() (message string, open bool) {
 	for _, f := range unlisted {
 		if _, listed := m.roster.Standing(f.node); !listed && time.Since(f.since) >= unlistedGracePeriod {
 			return fmt.Sprintf("%s: the host at %s gossips, but its certificate is not accepted; "+
-				"give both hosts certificates of the same authority (picket pki host), and check their clocks", printable(f.node), f.addr), true
+				"give both hosts certificates of the same authority (picket pki host), and check their clocks", sanitizeLine(f.node), f.addr), true
 		}
 	}
 	return "", len(notified)+len(unlisted) > 0
@@ -215,7 +215,7 @@ func (m *Membership) isOwnAddress(addr netip.AddrPort) bool {
 // explainJoinFailure returns cause and fix of a failed exchange. memberlist keeps only the text of its error.
 func (m *Membership) explainJoinFailure(addr netip.AddrPort, err error) string {
 	text := strings.TrimSpace(err.Error())
-	cause := printable(text[strings.LastIndex(text, ": ")+1:])
+	cause := sanitizeLine(text[strings.LastIndex(text, ": ")+1:])
 	if strings.HasSuffix(cause, causeTimeout) {
 		cause = causeTimeout
 	}

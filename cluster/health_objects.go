@@ -36,8 +36,8 @@ func objectKey(s streak.Streak) string {
 	return key
 }
 
-// merged records what became of another host's objects.
-func (c *objectChecker) merged(m mergeResult) {
+// recordMerge records what became of another host's objects.
+func (c *objectChecker) recordMerge(m mergeResult) {
 	for key, cause := range m.notStored {
 		c.rejected.Fail(key, cause, time.Now())
 	}
@@ -46,8 +46,8 @@ func (c *objectChecker) merged(m mergeResult) {
 	}
 }
 
-// compared records the result of a comparison.
-func (c *objectChecker) compared(node string, began time.Time, gained int, err error) {
+// recordComparison records the result of a comparison.
+func (c *objectChecker) recordComparison(node string, began time.Time, gained int, err error) {
 	switch {
 	case err == nil || gained > 0:
 		c.comparisons.End(node)
@@ -57,8 +57,8 @@ func (c *objectChecker) compared(node string, began time.Time, gained int, err e
 	}
 }
 
-// review describes what this host keeps failing to get. It omits the hosts that are unreachable, which are reported as such.
-func (c *objectChecker) review(unreachable func(node string) bool) (message string, open bool) {
+// describeFailures describes what this host keeps failing to get. It omits the hosts that are unreachable, which are reported as such.
+func (c *objectChecker) describeFailures(unreachable func(node string) bool) (message string, open bool) {
 	rejected := c.rejected.Prune(func(s streak.Streak) bool {
 		return time.Since(s.Last) > offeredWithin || s.Key != c.r.config.Store.versionKey(objectKey(s))
 	})

@@ -78,7 +78,7 @@ type Membership struct {
 	conflicts   conflictTracker
 	joins       rejoiner
 	deaths      deathChecker
-	contact     contact
+	contact     contactTracker
 
 	ctx   context.Context // cancelled by Close; memberlist's callbacks have no context
 	stop  context.CancelFunc
@@ -272,7 +272,7 @@ func (m *Membership) Broadcast(name string, message []byte) error {
 
 // Heard records a sign of life that did not come by gossip: an answer over mTLS, or a signed status.
 func (m *Membership) Heard(node string, at time.Time) {
-	m.contact.heard(at)
+	m.contact.recordContact(at)
 	m.members.mu.Lock()
 	defer m.members.mu.Unlock()
 	if p := m.members.hosts[node]; p != nil && at.After(p.lastContact) {

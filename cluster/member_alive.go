@@ -227,7 +227,7 @@ func (m *Membership) updateMember(n *memberlist.Node, alive bool) {
 // NotifyPingComplete is called when a host has answered a ping.
 func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, _ []byte) {
 	now := time.Now()
-	d.m.contact.heard(now)
+	d.m.contact.recordContact(now)
 	d.m.members.mu.Lock()
 	defer d.m.members.mu.Unlock()
 	if p := d.m.members.hosts[n.Name]; p != nil && !p.unverified {

@@ -42,9 +42,9 @@ func (s *Store) MergeAll(objects []Object) (stored []Object, refused []error, er
 		case err != nil:
 			refused = append(refused, fmt.Errorf("cannot merge object %q: %w", o.Key, err))
 			continue
-		case exists && added && concurrent(o, current):
+		case exists && added && isConcurrent(o, current):
 			overwrites = append(overwrites, Overwrite{Winner: o, Loser: current})
-		case exists && !added && concurrent(current, o):
+		case exists && !added && isConcurrent(current, o):
 			overwrites = append(overwrites, Overwrite{Winner: current, Loser: o})
 		}
 		if added {
@@ -54,10 +54,10 @@ func (s *Store) MergeAll(objects []Object) (stored []Object, refused []error, er
 	stored = slices.SortedFunc(maps.Values(merged), func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
 	if err := s.commit(stored, overwrites...); err != nil {
 		stored = s.applyUnsaved(stored)
-		s.news.add(stored, nil)
+		s.updates.add(stored, nil)
 		return stored, refused, err
 	}
-	s.news.add(stored, overwrites)
+	s.updates.add(stored, overwrites)
 	return stored, refused, nil
 }
 
@@ -66,28 +66,28 @@ func (s *Store) shouldReplace(o, current Object, exists bool) (bool, error) {
 	if err := checkMerged(o); err != nil {
 		return false, err
 	}
-	known := s.newest(o.Key).Version
+	known := s.highestVersion(o.Key).Version
 	if ahead := o.Version.Generation - known.Generation; o.Version.Generation > known.Generation && ahead > maxJump {
 		return false, fmt.Errorf("generation %d is more than 2^32 above the known one, %d", o.Version.Generation, known.Generation)
 	}
 	if exists {
-		return wins(o, current) || completes(o, current), nil
+		return winsOver(o, current) || addsContentTo(o, current), nil
 	}
 	d, ok := s.damaged[o.Key]
 	return !ok || d.head == nil || o.Version.Compare(d.head.version) >= 0, nil
 }
 
-// wins is a total order of the versions of one object. Two hosts that write the same content at once make the same Version, but
+// winsOver is a total order of the versions of one object. Two hosts that write the same content at once make the same Version, but
 // author, origin, time and unhashed annotations may differ. Then the higher record wins, so that all hosts agree.
-func wins(a, b Object) bool {
+func winsOver(a, b Object) bool {
 	if c := a.Version.Compare(b.Version); c != 0 {
 		return c > 0
 	}
 	return bytes.Compare(encode(a.withoutContent()), encode(b.withoutContent())) > 0
 }
 
-// completes reports whether o is the current object together with its content, which is not here yet.
-func completes(o, current Object) bool {
+// addsContentTo reports whether o is the current object together with its content, which is not here yet.
+func addsContentTo(o, current Object) bool {
 	return current.Withheld && !o.Withheld && o.Version == current.Version && o.commitment == current.commitment && bytes.Equal(o.Signature, current.Signature)
 }
 
@@ -117,9 +117,9 @@ const maxOverwrites = 256
 // other write won. Every host that has seen both reports it.
 type Overwrite struct{ Winner, Loser Object }
 
-// concurrent reports whether the winner's author did not know the loser, or whether that cannot be ruled out. Where a release without
+// isConcurrent reports whether the winner's author did not know the loser, or whether that cannot be ruled out. Where a release without
 // ancestry has written, the hashes of earlier contents decide.
-func concurrent(winner, loser Object) bool {
+func isConcurrent(winner, loser Object) bool {
 	if loser.Withheld || winner.Withheld && !loser.Deleted {
 		return false // their ancestry is not here
 	}
@@ -132,8 +132,8 @@ func concurrent(winner, loser Object) bool {
 	return !slices.Contains(winner.Past, loser.Content) && (winner.Deleted || winner.Content != loser.Content)
 }
 
-// news collects the changes made by merges until the agent takes them. The number of objects bounds it.
-type news struct {
+// updateQueue collects the changes made by merges until the agent takes them. The number of objects bounds it.
+type updateQueue struct {
 	mu         sync.Mutex
 	keys       map[string]bool
 	overwrites []Overwrite
@@ -141,9 +141,11 @@ type news struct {
 	signal     chan struct{}
 }
 
-func newNews() news { return news{keys: map[string]bool{}, signal: make(chan struct{}, 1)} }
+func newUpdateQueue() updateQueue {
+	return updateQueue{keys: map[string]bool{}, signal: make(chan struct{}, 1)}
+}
 
-func (n *news) add(changed []Object, overwrites []Overwrite) {
+func (n *updateQueue) add(changed []Object, overwrites []Overwrite) {
 	if len(changed)+len(overwrites) == 0 {
 		return
 	}
@@ -162,18 +164,18 @@ func (n *news) add(changed []Object, overwrites []Overwrite) {
 }
 
 // has reports whether a merge has changed an object since the last TakeNews.
-func (n *news) has(key string) bool {
+func (n *updateQueue) has(key string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.keys[key]
 }
 
 // News receives a value when a merge has changed something. One reader calls TakeNews then.
-func (s *Store) News() <-chan struct{} { return s.news.signal }
+func (s *Store) News() <-chan struct{} { return s.updates.signal }
 
 // TakeNews returns the current version of all objects that merges have changed since the last call, and the writes that were lost.
 func (s *Store) TakeNews() (changed []Object, overwrites []Overwrite) {
-	n := &s.news
+	n := &s.updates
 	n.mu.Lock()
 	keys := slices.Sorted(maps.Keys(n.keys))
 	overwrites = n.overwrites

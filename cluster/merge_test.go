@@ -68,13 +68,13 @@ func TestMergeIsCommutativeAssociativeIdempotent(t *testing.T) {
 func TestWinsIsATotalOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b, c := anyObject("k").Draw(t, "a"), anyObject("k").Draw(t, "b"), anyObject("k").Draw(t, "c")
-		if same := sameObjects([]Object{a}, []Object{b}); same == (wins(a, b) || wins(b, a)) || wins(a, b) && wins(b, a) {
-			t.Fatalf("same %t, a wins %t, b wins %t", same, wins(a, b), wins(b, a))
+		if same := sameObjects([]Object{a}, []Object{b}); same == (winsOver(a, b) || winsOver(b, a)) || winsOver(a, b) && winsOver(b, a) {
+			t.Fatalf("same %t, a wins %t, b wins %t", same, winsOver(a, b), winsOver(b, a))
 		}
-		if wins(a, b) && wins(b, c) && !wins(a, c) {
+		if winsOver(a, b) && winsOver(b, c) && !winsOver(a, c) {
 			t.Fatal("a beats b, b beats c, c beats a")
 		}
-		if a.Version.Compare(b.Version) > 0 && !wins(a, b) {
+		if a.Version.Compare(b.Version) > 0 && !winsOver(a, b) {
 			t.Fatalf("the lower version wins: %+v against %+v", a.Version, b.Version)
 		}
 	})

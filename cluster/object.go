@@ -91,14 +91,16 @@ const (
 	flagDeleted = 1
 )
 
-// head is the readable part of a record that is damaged or has a newer format.
-type head struct {
+// recordHead is the readable part of a record that is damaged or has a newer format.
+type recordHead struct {
 	version Version
 	birth   uint64
 	deleted bool
 }
 
-func headOf(o Object) head { return head{version: o.Version, birth: o.Birth, deleted: o.Deleted} }
+func headOf(o Object) recordHead {
+	return recordHead{version: o.Version, birth: o.Birth, deleted: o.Deleted}
+}
 
 // encode returns an object's record. Equal objects have equal records.
 func encode(o Object) []byte { return o.encodeWith(nil) }
@@ -110,7 +112,7 @@ func (o Object) encodeWith(keys contentKeys) []byte {
 	b = wire.AppendBytes(b, o.Credential)
 	b = wire.AppendBytes(b, o.Signature)
 	if o.private {
-		b = wire.AppendBytes(b, keys.seal(o))
+		b = wire.AppendBytes(b, keys.encryptContent(o))
 	}
 	return binary.BigEndian.AppendUint32(b, wire.Sum(o.Key, b))
 }
@@ -175,14 +177,14 @@ func (o *Object) readContent(r *wire.Reader) {
 }
 
 // decodeHead reads the head, which is the same in every format.
-func decodeHead(key string, b []byte) (head, error) {
+func decodeHead(key string, b []byte) (recordHead, error) {
 	if len(b) < headLength+sumLength {
-		return head{}, fmt.Errorf("the record of %d bytes is too short", len(b))
+		return recordHead{}, fmt.Errorf("the record of %d bytes is too short", len(b))
 	}
 	if wire.Sum(key, b[:headLength]) != binary.BigEndian.Uint32(b[headLength:]) {
-		return head{}, errors.New("the checksum of the record's head is wrong")
+		return recordHead{}, errors.New("the checksum of the record's head is wrong")
 	}
-	h := head{deleted: b[1]&flagDeleted != 0, birth: binary.BigEndian.Uint64(b[10:])}
+	h := recordHead{deleted: b[1]&flagDeleted != 0, birth: binary.BigEndian.Uint64(b[10:])}
 	h.version.Generation = binary.BigEndian.Uint64(b[2:])
 	copy(h.version.Hash[:], b[18:])
 	return h, nil
@@ -195,7 +197,7 @@ func decode(key string, b []byte) (Object, error) { return decodeWith(key, b, ni
 func decodeWith(key string, b []byte, keys contentKeys) (Object, error) {
 	o, content, err := decodeRecord(key, b)
 	if err == nil && o.private {
-		err = keys.open(&o, content)
+		err = keys.decryptContent(&o, content)
 	}
 	return o, err
 }

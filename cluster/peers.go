@@ -59,7 +59,7 @@ func NewPeers(config PeersConfig) *Peers {
 	if config.Dial == nil {
 		config.Dial = (&net.Dialer{KeepAliveConfig: keepAlive, Control: setUserTimeout}).DialContext
 	}
-	p := &Peers{config: config, trust: &certificates{identity: config.Identity, trusted: map[[sha256.Size]byte]trusted{}}}
+	p := &Peers{config: config, trust: &certificates{identity: config.Identity, trusted: map[[sha256.Size]byte]trustedCertificate{}}}
 	p.http = &http.Transport{
 		DialTLSContext: p.dialTLS, MaxIdleConnsPerHost: idlePerHost, IdleConnTimeout: peerIdleTimeout, DisableCompression: true,
 		ForceAttemptHTTP2: false, MaxResponseHeaderBytes: 64 << 10,
@@ -90,7 +90,7 @@ func (p *Peers) Close() { p.http.CloseIdleConnections() }
 // Caller returns the host of a client certificate. The connection was verified when it was opened, but may be old: Caller also
 // refuses certificates that have expired or were replaced since, or whose authority is no longer trusted.
 func (p *Peers) Caller(cert *x509.Certificate) (Signer, error) {
-	t, err := p.trust.trust(cert.Raw)
+	t, err := p.trust.verifyCertificate(cert.Raw)
 	if err == nil {
 		err = p.checkCertificate(cert, t.signer.Node)
 	}

@@ -48,38 +48,40 @@ func (s *Store) KeepPrivate(p Privacy) { s.privacy = p }
 
 func (s *Store) isPrivate(key string) bool { return s.privacy.Private != nil && s.privacy.Private(key) }
 
-// keepsAll reports whether this host has the contents of all private objects, also of replaced versions.
-func (s *Store) keepsAll() bool { return s.privacy.Private == nil || s.privacy.Door() }
+// keepsAllContents reports whether this host has the contents of all private objects, also of replaced versions.
+func (s *Store) keepsAllContents() bool { return s.privacy.Private == nil || s.privacy.Door() }
 
-// lacks reports whether an object came without its content, and this host needs it.
-func (s *Store) lacks(o Object) bool {
-	return o.Withheld && (s.keepsAll() || !o.Deleted && s.privacy.Needs(o.Key))
+// needsContent reports whether an object came without its content, and this host needs it.
+func (s *Store) needsContent(o Object) bool {
+	return o.Withheld && (s.keepsAllContents() || !o.Deleted && s.privacy.Needs(o.Key))
 }
 
-// awaits reports whether this host lacks the content of another host's object, and whether the object is stored only together with
+// awaitContent reports whether this host lacks the content of another host's object, and whether the object is stored only together with
 // it: the content that is here stays in use until then.
-func (s *Store) awaits(o Object) (lacks, waits bool) {
-	if lacks = s.lacks(o); !lacks {
+func (s *Store) awaitContent(o Object) (lacks, waits bool) {
+	if lacks = s.needsContent(o); !lacks {
 		return false, false
 	}
 	current, ok := s.Get(o.Key)
 	if waits = ok && !current.Withheld && !current.Deleted; waits {
 		s.mu.Lock()
-		s.awaited[o.Key] = max(s.awaited[o.Key], o.Version.Generation)
+		s.awaitedGenerations[o.Key] = max(s.awaitedGenerations[o.Key], o.Version.Generation)
 		s.mu.Unlock()
 	}
 	return true, waits
 }
 
-// awaitedAt returns the generation of a version whose content this host waits for; 0 if there is none.
-func (s *Store) awaitedAt(key string) uint64 {
+// awaitedGeneration returns the generation of a version whose content this host waits for; 0 if there is none.
+func (s *Store) awaitedGeneration(key string) uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.awaited[key]
+	return s.awaitedGenerations[key]
 }
 
-// gives reports whether another host gets the content of a private object from this one.
-func (s *Store) gives(to Signer, key string) bool { return to.Door || s.privacy.May(to.Node, key) }
+// maySendContent reports whether another host gets the content of a private object from this one.
+func (s *Store) maySendContent(to Signer, key string) bool {
+	return to.Door || s.privacy.May(to.Node, key)
+}
 
 // Lacking returns the objects whose contents this host needs and does not have.
 func (s *Store) Lacking() []Object {
@@ -92,12 +94,12 @@ func (s *Store) Lacking() []Object {
 	}
 	s.mu.RUnlock()
 	slices.SortFunc(withheld, func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
-	return slices.DeleteFunc(withheld, func(o Object) bool { return !s.lacks(o) })
+	return slices.DeleteFunc(withheld, func(o Object) bool { return !s.needsContent(o) })
 }
 
 // Spare returns the private objects whose contents this host has and no longer needs.
 func (s *Store) Spare() []Object {
-	if s.keepsAll() {
+	if s.keepsAllContents() {
 		return nil
 	}
 	return slices.DeleteFunc(s.All(), func(o Object) bool {
@@ -108,7 +110,7 @@ func (s *Store) Spare() []Object {
 // Shed deletes the contents of private objects that this host no longer needs, and of their replaced versions. Those of Orphans stay: as
 // soon as a door has them it signs them anew, and that version replaces them here.
 func (s *Store) Shed() (shed []Object, err error) {
-	if s.keepsAll() {
+	if s.keepsAllContents() {
 		return nil, nil
 	}
 	s.writing.Lock()
@@ -119,20 +121,20 @@ func (s *Store) Shed() (shed []Object, err error) {
 			shed = append(shed, o.withoutContent())
 		}
 	}
-	if err := s.forgetReplaced(func(key string, _ []byte) bool { return s.isPrivate(key) }); err != nil {
+	if err := s.deleteReplaced(func(key string, _ []byte) bool { return s.isPrivate(key) }); err != nil {
 		return nil, err
 	}
 	return shed, s.commit(shed)
 }
 
-// hide makes an object that is written here private.
-func (o *Object) hide() {
+// makePrivate makes an object that is written here private.
+func (o *Object) makePrivate() {
 	o.private = true
 	_, _ = rand.Read(o.salt[:]) // it never fails
-	o.commitment = o.commit()
+	o.commitment = o.computeCommitment()
 }
 
-func (o *Object) commit() [32]byte {
+func (o *Object) computeCommitment() [32]byte {
 	return sha256.Sum256(append(wire.AppendBytes([]byte(contentContext), o.Key), o.plainContent()...))
 }
 
@@ -150,7 +152,7 @@ func (o Object) withoutContent() Object {
 func (o *Object) setContent(b []byte) error {
 	r := wire.Reader{Rest: b}
 	copy(o.salt[:], r.Take(saltLength))
-	if o.readContent(&r); r.Failed || len(r.Rest) > 0 || o.commit() != o.commitment {
+	if o.readContent(&r); r.Failed || len(r.Rest) > 0 || o.computeCommitment() != o.commitment {
 		*o = o.withoutContent()
 		return errors.New("the record's content is not the one that was signed")
 	}

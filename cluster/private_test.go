@@ -215,7 +215,7 @@ func TestOnlyTheSameRecordIsCompleted(t *testing.T) {
 	from.KeepPrivate(Privacy{Private: yes, Door: func() bool { return true }, Needs: yes})
 	put(t, from, Write{Key: "Secret/a", Body: []byte("sesame"), Hash: hashOf("a")})
 	whole, _ := from.Get("Secret/a")
-	if to.isRest(whole) {
+	if to.completesStored(whole) {
 		t.Error("nothing of it is here")
 	}
 	if _, err := to.Merge(whole.withoutContent()); err != nil {
@@ -223,8 +223,8 @@ func TestOnlyTheSameRecordIsCompleted(t *testing.T) {
 	}
 	forged := whole
 	forged.Author = "mallory"
-	if !to.isRest(whole) || to.isRest(forged) {
-		t.Errorf("the same record: %t; another author: %t", to.isRest(whole), to.isRest(forged))
+	if !to.completesStored(whole) || to.completesStored(forged) {
+		t.Errorf("the same record: %t; another author: %t", to.completesStored(whole), to.completesStored(forged))
 	}
 }
 

@@ -17,18 +17,18 @@ const (
 	maxInline = 64 << 10
 	// maxPush bounds the bytes of a message with several records. A larger record has a message of its own.
 	maxPush = 1 << 20
-	// maxPassedOn is how many changes are pushed to neighbours at once. If there are more, for example after this host's start, the
+	// maxForwarded is how many changes are pushed to neighbours at once. If there are more, for example after this host's start, the
 	// neighbours may have most of them: comparisons send only what they lack.
-	maxPassedOn = 512
+	maxForwarded = 512
 	// maxMessage bounds every message from or to another host.
 	maxMessage = MaxBody + maxPush + maxInline
 )
 
-// gatherPerHost is how long a host gathers changes for a neighbour after each push, by the size of the fleet, and maxGather the longest.
+// batchDelayPerHost is how long a host gathers changes for a neighbour after each push, by the size of the fleet, and maxBatchDelay the longest.
 // In a large fleet something changes all the time, and a message costs more than the few changes in it.
 const (
-	gatherPerHost = 50 * time.Microsecond
-	maxGather     = 20 * time.Millisecond
+	batchDelayPerHost = 50 * time.Microsecond
+	maxBatchDelay     = 20 * time.Millisecond
 )
 
 // outbox lists the elements to send to a neighbour. Their state is read when they are sent, so that many changes of one element
@@ -51,7 +51,7 @@ func (r *Replication) publish(set int, keys []string, except string) {
 	for _, node := range r.neighbours() {
 		switch {
 		case node == except:
-		case len(keys) > maxPassedOn:
+		case len(keys) > maxForwarded:
 			r.compareSoon(node)
 		default:
 			r.enqueue(node, set, keys)
@@ -77,13 +77,13 @@ func (r *Replication) enqueue(node string, set int, keys []string) {
 	}
 	if !o.draining && len(o.pending) > 0 {
 		o.draining = true
-		r.calls.Go(func() error { r.drain(node, o); return nil })
+		r.calls.Go(func() error { r.drainOutbox(node, o); return nil })
 	}
 }
 
-// drain sends until the outbox is empty. If the neighbour does not answer, drain drops the elements: a comparison sends them once
+// drainOutbox sends until the outbox is empty. If the neighbour does not answer, drain drops the elements: a comparison sends them once
 // it answers again.
-func (r *Replication) drain(node string, o *outbox) {
+func (r *Replication) drainOutbox(node string, o *outbox) {
 	for {
 		r.mu.Lock()
 		if d := r.peerStates[node]; d != nil && d.failures > 0 {
@@ -102,16 +102,16 @@ func (r *Replication) drain(node string, o *outbox) {
 		clear(o.pending)
 		r.mu.Unlock()
 		if err := r.pushBatch(node, batch); err != nil && r.ctx.Err() == nil {
-			r.callFailed(node, "cannot push to a neighbour", err)
+			r.recordFailedCall(node, "cannot push to a neighbour", err)
 		}
-		r.gather()
+		r.waitForBatch()
 	}
 }
 
-// gather waits before the next push to a neighbour. In a small fleet that is not worth it.
-func (r *Replication) gather() {
+// waitForBatch waits before the next push to a neighbour. In a small fleet that is not worth it.
+func (r *Replication) waitForBatch() {
 	r.mu.Lock()
-	pause := min(time.Duration(r.others)*gatherPerHost, maxGather)
+	pause := min(time.Duration(r.otherHosts)*batchDelayPerHost, maxBatchDelay)
 	r.mu.Unlock()
 	if pause < time.Millisecond {
 		return
@@ -139,7 +139,7 @@ func (r *Replication) pushBatch(node string, batch []element) error {
 	for _, key := range wanted {
 		e := element{setObjects, key}
 		if !offered[e] { // or it was asked for twice
-			return errNotRequested
+			return errUnexpectedResponse
 		}
 		delete(offered, e)
 		large = append(large, e)
@@ -170,8 +170,8 @@ func (r *Replication) pushAll(node string, batch []element, inline int) (wanted 
 		p = pushMessage{}
 		return err
 	}
-	to := r.roster.signer(node)
-	for e, data := range r.sets.records(batch, to) {
+	to := r.roster.signerFor(node)
+	for e, data := range r.sets.encodeRecords(batch, to) {
 		along, size := len(data) <= inline || e.set != setObjects, len(e.key)+merkle.ItemOverhead
 		if along {
 			size += len(data)
@@ -186,7 +186,7 @@ func (r *Replication) pushAll(node string, batch []element, inline int) (wanted 
 			p.records = wire.AppendRecord(p.records, wire.Record{Set: byte(e.set), Key: e.key, Data: data})
 			continue
 		}
-		r.sets[e.set].view(func(s *merkle.Tree) {
+		r.sets[e.set].withTree(func(s *merkle.Tree) {
 			if i, ok := s.Get(e.key); ok {
 				p.items = merkle.AppendItem(p.items, i)
 			}
@@ -216,8 +216,8 @@ func (r *Replication) receivePush(from string, body []byte) ([]byte, error) {
 	r.dropKnown(from, records)
 	var wanted []byte
 	for _, i := range offered {
-		if r.wants(i) {
-			r.ahead.note(i)
+		if r.mayBeNewer(i) {
+			r.ahead.recordVersion(i)
 			wanted = wire.AppendBytes(wanted, i.Key)
 		}
 	}
@@ -232,7 +232,7 @@ func (r *Replication) dropKnown(from string, records []wire.Record) {
 	if o == nil || len(o.pending) == 0 {
 		return
 	}
-	r.sets[setStatuses].view(func(s *merkle.Tree) {
+	r.sets[setStatuses].withTree(func(s *merkle.Tree) {
 		for _, rec := range records {
 			e := element{setStatuses, rec.Key}
 			if int(rec.Set) != e.set || !o.pending[e] {
@@ -245,8 +245,8 @@ func (r *Replication) dropKnown(from string, records []wire.Record) {
 	})
 }
 
-// wants reports whether another host's object may be newer than the one here.
-func (r *Replication) wants(i merkle.Item) bool {
+// mayBeNewer reports whether another host's object may be newer than the one here.
+func (r *Replication) mayBeNewer(i merkle.Item) bool {
 	mine, ok := r.config.Store.Get(i.Key)
 	order := mine.Version.Generation
 	return !ok || i.Sequence > order || i.Sequence == order && i.Digest != digestOfObject(mine)

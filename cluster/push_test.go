@@ -19,7 +19,7 @@ func TestChangesAreGatheredInALargeFleet(t *testing.T) {
 			time.Sleep(time.Minute)
 			r := list[0].r
 			r.mu.Lock()
-			r.others = hosts - 1
+			r.otherHosts = hosts - 1
 			r.mu.Unlock()
 			before := r.Stats().Pushes
 			for i := range changes {

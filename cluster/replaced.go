@@ -33,7 +33,7 @@ func (s *Store) Trace(traced func(key string) bool) error {
 	defer s.mu.Unlock()
 	return s.db.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucketReplaced).ForEach(func(k, v []byte) error {
-			if key, version, ok := parseReplacedKey(k); ok && readableReplaced(v) && v[1] == 1 {
+			if key, version, ok := parseReplacedKey(k); ok && hasReplacedFormat(v) && v[1] == 1 {
 				s.lost[key] = append(s.lost[key], version)
 				s.pruneLost(key)
 			}
@@ -46,11 +46,11 @@ func (s *Store) isTraced(key string) bool { return s.traced != nil && s.traced(k
 
 // keepsReplaced reports whether a version stays on the disk when it is replaced.
 func (s *Store) keepsReplaced(o Object) bool {
-	return s.isTraced(o.Key) && !o.Withheld && (s.keepsAll() || !s.isPrivate(o.Key))
+	return s.isTraced(o.Key) && !o.Withheld && (s.keepsAllContents() || !s.isPrivate(o.Key))
 }
 
-// readableReplaced reports whether a value has a known format.
-func readableReplaced(v []byte) bool { return len(v) > replacedHead && v[0] == replacedFormat }
+// hasReplacedFormat reports whether a value has a known format.
+func hasReplacedFormat(v []byte) bool { return len(v) > replacedHead && v[0] == replacedFormat }
 
 func replacedKey(key string, v Version) []byte {
 	return append(binary.BigEndian.AppendUint64(append([]byte(key), 0), v.Generation), v.Hash[:]...)
@@ -79,7 +79,7 @@ func (s *Store) replacedVersions(objects []Object, overwrites []Overwrite) []rep
 	for _, o := range objects {
 		stays[o.Key] = o
 		if previous, ok := s.Get(o.Key); ok && previous.Version != o.Version && s.keepsReplaced(previous) {
-			replaced = append(replaced, replacement{previous, concurrent(o, previous)})
+			replaced = append(replaced, replacement{previous, isConcurrent(o, previous)})
 		}
 	}
 	for _, o := range overwrites {
@@ -88,7 +88,7 @@ func (s *Store) replacedVersions(objects []Object, overwrites []Overwrite) []rep
 			winner = o.Winner
 		}
 		if s.keepsReplaced(o.Loser) && winner.Version != o.Loser.Version {
-			replaced = append(replaced, replacement{o.Loser, concurrent(winner, o.Loser)})
+			replaced = append(replaced, replacement{o.Loser, isConcurrent(winner, o.Loser)})
 		}
 	}
 	return replaced
@@ -126,7 +126,7 @@ func (s *Store) saveReplaced(tx *bbolt.Tx, objects []Object, replaced []replacem
 func markSettled(bucket *bbolt.Bucket, key string, version Version) error {
 	k := replacedKey(key, version)
 	v := bytes.Clone(bucket.Get(k))
-	if !readableReplaced(v) {
+	if !hasReplacedFormat(v) {
 		return nil
 	}
 	v[1] = 0
@@ -166,7 +166,7 @@ func (s *Store) pruneReplaced(bucket *bbolt.Bucket, key string) error {
 		if count <= maxReplaced && size <= maxReplacedSize {
 			break
 		}
-		if v := bucket.Get(k); !readableReplaced(v) || v[1] == 0 {
+		if v := bucket.Get(k); !hasReplacedFormat(v) || v[1] == 0 {
 			count, size = count-1, size-sizes[i]
 			if err := bucket.Delete(k); err != nil {
 				return err
@@ -267,23 +267,23 @@ func (s *Store) Common(o Object, others ...Object) (common []Object, elsewhere, 
 // Ancestors returns the stored versions that an object descends from, the lowest first.
 func (s *Store) Ancestors(o Object) []Object {
 	a := ancestryOf(o)
-	return s.allReplaced(o.Key, func(v Version) bool { return slices.Contains(a.list, ancestorOf(v)) })
+	return s.listReplaced(o.Key, func(v Version) bool { return slices.Contains(a.list, ancestorOf(v)) })
 }
 
 func (s *Store) findReplaced(key string, is func(Version) bool) (found Object, ok bool) {
-	if all := s.allReplaced(key, is); len(all) > 0 {
+	if all := s.listReplaced(key, is); len(all) > 0 {
 		return all[0], true
 	}
 	return found, false
 }
 
-// allReplaced returns the stored versions that match, without damaged ones.
-func (s *Store) allReplaced(key string, is func(Version) bool) (found []Object) {
+// listReplaced returns the stored versions that match, without damaged ones.
+func (s *Store) listReplaced(key string, is func(Version) bool) (found []Object) {
 	_ = s.db.View(func(tx *bbolt.Tx) error {
 		prefix := append([]byte(key), 0)
 		c := tx.Bucket(bucketReplaced).Cursor()
 		for k, v := c.Seek(prefix); bytes.HasPrefix(k, prefix); k, v = c.Next() {
-			if _, version, readable := parseReplacedKey(k); readable && is(version) && readableReplaced(v) {
+			if _, version, readable := parseReplacedKey(k); readable && is(version) && hasReplacedFormat(v) {
 				if o, err := decodeWith(key, v[replacedHead:], s.keys); err == nil {
 					found = append(found, o)
 				}
@@ -298,13 +298,13 @@ func (s *Store) allReplaced(key string, is func(Version) bool) (found []Object) 
 func (s *Store) ForgetReplaced(before time.Time) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	return s.forgetReplaced(func(_ string, v []byte) bool {
-		return !readableReplaced(v) || v[1] == 0 && int64(binary.BigEndian.Uint64(v[2:])) < before.Unix()
+	return s.deleteReplaced(func(_ string, v []byte) bool {
+		return !hasReplacedFormat(v) || v[1] == 0 && int64(binary.BigEndian.Uint64(v[2:])) < before.Unix()
 	})
 }
 
-// forgetReplaced deletes the replaced versions that match. The caller holds the writing lock.
-func (s *Store) forgetReplaced(is func(key string, v []byte) bool) error {
+// deleteReplaced deletes the replaced versions that match. The caller holds the writing lock.
+func (s *Store) deleteReplaced(is func(key string, v []byte) bool) error {
 	var old [][]byte
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucketReplaced).ForEach(func(k, v []byte) error {

@@ -16,8 +16,8 @@ import (
 
 // replica is what replication needs of a set: the objects, or the statuses.
 type replica interface {
-	// view calls f with the set's hash tree, locked. The tree holds the elements that other hosts accept.
-	view(f func(*merkle.Tree))
+	// withTree calls f with the set's hash tree, locked. The tree holds the elements that other hosts accept.
+	withTree(f func(*merkle.Tree))
 	// records returns elements as they are sent to a host, without those that other hosts do not accept.
 	records(keys []string, to Signer) iter.Seq2[string, []byte]
 	// merge merges other hosts' records. After the allowed number of wrong signatures it refuses the rest unchecked.
@@ -27,8 +27,8 @@ type replica interface {
 // replicas are the replicated sets, by their number in messages.
 type replicas [setCount]replica
 
-// records returns elements of several sets as they are sent to a host.
-func (sets *replicas) records(elements []element, to Signer) iter.Seq2[element, []byte] {
+// encodeRecords returns elements of several sets as they are sent to a host.
+func (sets *replicas) encodeRecords(elements []element, to Signer) iter.Seq2[element, []byte] {
 	return func(yield func(element, []byte) bool) {
 		for set := range sets {
 			var keys []string
@@ -52,23 +52,23 @@ type mergeResult struct {
 	refused int      // number of those not accepted
 	forged  int      // of the refused, those with a wrong signature
 	lacking []Object // private objects that came without the content, which this host needs
-	why     error    // of the first refused ones
+	reasons error    // of the first refused ones
 	err     error    // the disk failed, and nothing was merged
 	// notStored has the cause, by Store.versionKey, for objects that would have changed something and were not stored.
 	notStored map[string]string
 }
 
-func (m *mergeResult) cannotStore(key, cause string) {
+func (m *mergeResult) addNotStored(key, cause string) {
 	if m.notStored == nil {
 		m.notStored = map[string]string{}
 	}
 	m.notStored[key] = cause
 }
 
-func (m *mergeResult) refuse(err error) {
+func (m *mergeResult) addRefusal(err error) {
 	m.refused++
 	if m.refused <= maxReasons {
-		m.why = errors.Join(m.why, err)
+		m.reasons = errors.Join(m.reasons, err)
 	}
 }
 
@@ -93,7 +93,7 @@ func checkName(name string) error {
 // objectReplica replicates the Store.
 type objectReplica struct{ store *Store }
 
-func (o objectReplica) view(f func(*merkle.Tree)) {
+func (o objectReplica) withTree(f func(*merkle.Tree)) {
 	o.store.mu.Lock()
 	defer o.store.mu.Unlock()
 	f(o.store.tree)
@@ -114,12 +114,12 @@ func itemOf(o Object) merkle.Item {
 func (o objectReplica) records(keys []string, to Signer) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		for _, key := range keys {
-			object, ok := o.store.replicated(key)
+			object, ok := o.store.getReplicated(key)
 			complete := object.private && !object.Withheld
 			if !ok && !(complete && to.Door) { // a door may need the content of an orphan, to sign it anew
 				continue
 			}
-			if complete && !o.store.gives(to, key) {
+			if complete && !o.store.maySendContent(to, key) {
 				object = object.withoutContent()
 			}
 			if !yield(key, encode(object)) {
@@ -137,14 +137,14 @@ func (o objectReplica) merge(from string, records []wire.Record, allowed int) (m
 		if err == nil {
 			err = checkName(r.Key)
 		}
-		if err == nil && o.store.wants(object) {
+		if err == nil && o.store.isRelevant(object) {
 			err = o.mergeOne(object, &objects, &m, allowed)
 		}
 		if err != nil {
-			m.refuse(fmt.Errorf("object %.200q from %s: %w", r.Key, from, err))
+			m.addRefusal(fmt.Errorf("object %.200q from %s: %w", r.Key, from, err))
 		}
 		if err != nil && !errors.Is(err, errTooManyForged) {
-			m.cannotStore(o.store.versionKey(r.Key), causeOf(err)+"; check ca.crt, the clock and the release of picketd on this host")
+			m.addNotStored(o.store.versionKey(r.Key), causeOf(err)+"; check ca.crt, the clock and the release of picketd on this host")
 		}
 	}
 	stored, reasons, err := o.store.MergeAll(objects)
@@ -152,12 +152,12 @@ func (o objectReplica) merge(from string, records []wire.Record, allowed int) (m
 		m.changed = append(m.changed, object.Key)
 	}
 	for _, reason := range reasons {
-		m.refuse(fmt.Errorf("from %s: %w", from, reason))
+		m.addRefusal(fmt.Errorf("from %s: %w", from, reason))
 	}
 	if m.err = err; err != nil || len(reasons) > 0 {
 		for _, object := range objects {
-			if current, ok := o.store.Get(object.Key); !ok || wins(object, current) {
-				m.cannotStore(o.store.versionKey(object.Key), causeOf(errors.Join(err, errors.Join(reasons...))))
+			if current, ok := o.store.Get(object.Key); !ok || winsOver(object, current) {
+				m.addNotStored(o.store.versionKey(object.Key), causeOf(errors.Join(err, errors.Join(reasons...))))
 			}
 		}
 	}
@@ -172,46 +172,46 @@ func (o objectReplica) mergeOne(object Object, objects *[]Object, m *mergeResult
 	case !object.private && o.store.isPrivate(object.Key):
 		return errNotPrivate
 	}
-	if !o.store.isRest(object) {
-		if err := o.store.seal.check(object); err != nil {
+	if !o.store.completesStored(object) {
+		if err := o.store.seal.verifyObject(object); err != nil {
 			m.forged++
 			return err
 		}
 	}
-	lacks, waits := o.store.awaits(object)
+	lacks, waits := o.store.awaitContent(object)
 	if lacks {
 		m.lacking = append(m.lacking, object)
 	}
 	if waits {
-		m.cannotStore(o.store.versionKey(object.Key), "no host sends its content; check that a door is reachable and has it")
+		m.addNotStored(o.store.versionKey(object.Key), "no host sends its content; check that a door is reachable and has it")
 	} else {
 		*objects = append(*objects, object)
 	}
 	return nil
 }
 
-// isRest reports whether an object is the one that is here, together with its content. Its signature was checked when it came, and covers
+// completesStored reports whether an object is the one that is here, together with its content. Its signature was checked when it came, and covers
 // the content: it counts also if its signer has a newer certificate since.
-func (s *Store) isRest(o Object) bool {
+func (s *Store) completesStored(o Object) bool {
 	current, ok := s.Get(o.Key)
-	return ok && completes(o, current) && bytes.Equal(encode(o.withoutContent()), encode(current))
+	return ok && addsContentTo(o, current) && bytes.Equal(encode(o.withoutContent()), encode(current))
 }
 
 var errTooManyForged = errors.New("not checked, after too many wrong signatures")
 
-// wants reports whether an object would change something here: it wins, or it is a lost write.
-func (s *Store) wants(o Object) bool {
+// isRelevant reports whether an object would change something here: it wins, or it is a lost write.
+func (s *Store) isRelevant(o Object) bool {
 	if s.isObsolete(o) {
 		return false
 	}
 	current, ok := s.Get(o.Key)
-	return !ok || wins(o, current) || completes(o, current) || concurrent(current, o)
+	return !ok || winsOver(o, current) || addsContentTo(o, current) || isConcurrent(current, o)
 }
 
 // statusReplica replicates the Statuses.
 type statusReplica struct{ statuses *Statuses }
 
-func (s statusReplica) view(f func(*merkle.Tree)) {
+func (s statusReplica) withTree(f func(*merkle.Tree)) {
 	s.statuses.mu.Lock()
 	defer s.statuses.mu.Unlock()
 	f(s.statuses.tree)
@@ -229,7 +229,7 @@ func (s statusReplica) merge(from string, records []wire.Record, allowed int) (m
 			err = errors.New("it has another key")
 		}
 		if err != nil {
-			m.refuse(fmt.Errorf("a status from %s: %w", from, err))
+			m.addRefusal(fmt.Errorf("a status from %s: %w", from, err))
 			continue
 		}
 		statuses = append(statuses, st)

@@ -63,25 +63,25 @@ type Replication struct {
 	loops sync.WaitGroup
 	calls errgroup.Group
 
-	signal   chan struct{} // wakes the loop
-	fetching chan struct{} // holds a value while a comparison fetches many elements
-	synced   chan struct{}
-	syncOnce sync.Once
-	limiter  requestLimiter // limits the requests of other hosts
-	ahead    aheadObjects
-	contents contents
-	catching catchingUp
-	monitor  monitor
+	signal    chan struct{} // wakes the loop
+	bulkFetch chan struct{} // holds a value while a comparison fetches many elements
+	synced    chan struct{}
+	syncOnce  sync.Once
+	limiter   requestLimiter // limits the requests of other hosts
+	ahead     aheadObjects
+	contents  contentFetcher
+	catching  catchingUp
+	monitor   monitor
 
-	rosterCheck rosterCheck
-	moved       *changedHosts // in the roster, since refreshSets
+	rosterCheck   rosterCheck
+	rosterChanges *changedHosts // in the roster, since refreshSets
 
 	mu              sync.Mutex
 	closed          bool
 	outboxes        map[string]*outbox
 	peerStates      map[string]*peerState
 	neighbourNames  []string  // as last computed
-	others          int       // the hosts that they were computed from
+	otherHosts      int       // the hosts that they were computed from
 	neighboursEpoch uint64    // the Membership's epoch at that time
 	neighboursTime  time.Time // that time
 	rosterVersion   uint64    // the roster's version at that time
@@ -94,9 +94,9 @@ const rootsLength = setCount * merkle.DigestLength
 // StartReplication starts replication. Close it before the Membership.
 func StartReplication(config ReplicationConfig) *Replication {
 	r := &Replication{
-		config: config, log: config.Log, roster: config.Membership.roster, signal: make(chan struct{}, 1), fetching: make(chan struct{}, 1), synced: make(chan struct{}), limiter: requestLimiter{hosts: map[string]requestLoad{}},
+		config: config, log: config.Log, roster: config.Membership.roster, signal: make(chan struct{}, 1), bulkFetch: make(chan struct{}, 1), synced: make(chan struct{}), limiter: requestLimiter{hosts: map[string]requestLoad{}},
 		outboxes: map[string]*outbox{}, peerStates: map[string]*peerState{}, ahead: aheadObjects{versions: map[string]aheadVersion{}},
-		moved: config.Membership.roster.watch(), contents: contents{wanted: map[string]*wantedContent{}, more: make(chan struct{}, 1), fewer: make(chan struct{})},
+		rosterChanges: config.Membership.roster.watch(), contents: contentFetcher{wanted: map[string]*wantedContent{}, added: make(chan struct{}, 1), arrived: make(chan struct{})},
 	}
 	r.monitor.links.r, r.monitor.joins.r, r.monitor.objects.r = r, r, r
 	r.monitor.links.nextCheck = time.Now().Add(linkCheckInterval/4 + rand.N(linkCheckInterval/2))
@@ -148,7 +148,7 @@ func (r *Replication) TellStatus(st Status, waiting ...string) {
 // digest returns the root digests of all sets.
 func (sets *replicas) digest() (d [rootsLength]byte) {
 	for i, set := range sets {
-		set.view(func(s *merkle.Tree) {
+		set.withTree(func(s *merkle.Tree) {
 			sum := s.RootDigest()
 			copy(d[i*merkle.DigestLength:], sum[:])
 		})
@@ -179,12 +179,12 @@ func (r *Replication) run() {
 				checkAll = now.Add(time.Duration(r.Stats().Objects) * checkPerObject)
 			}
 			r.FetchContents()
-			r.compareNext(now)
+			r.scheduleRegular(now)
 			regular = now.Add(compareEvery*3/4 + rand.N(compareEvery/2))
 		}
-		next := r.compareDue(now, regular)
+		next := r.startDue(now, regular)
 		if !r.neighboursCurrent(r.config.Membership.epoch.Load()) {
-			next = earlier(next, now.Add(refreshEvery))
+			next = minTime(next, now.Add(refreshEvery))
 		}
 		timer.Reset(max(time.Until(next), time.Millisecond))
 	}
@@ -211,7 +211,7 @@ func (r *Replication) renewStatuses() {
 // refreshSets updates which elements other hosts accept, and broadcasts the digests if that has changed. That depends on the roster.
 // Certificates also expire, and authorities are replaced; so all objects are looked at now and then.
 func (r *Replication) refreshSets(all bool) {
-	before, moved := r.sets.digest(), r.moved.drain()
+	before, moved := r.sets.digest(), r.rosterChanges.drain()
 	r.config.Statuses.refreshTree(maps.Keys(moved))
 	if all {
 		moved = nil
@@ -222,8 +222,8 @@ func (r *Replication) refreshSets(all bool) {
 	}
 }
 
-// callFailed records a failed call and schedules a comparison.
-func (r *Replication) callFailed(node, what string, err error) {
+// recordFailedCall records a failed call and schedules a comparison.
+func (r *Replication) recordFailedCall(node, what string, err error) {
 	r.stats.failedCalls.Add(1)
 	r.log.Debug(what, "node", node, "error", err)
 	if !r.roster.inFleet(node) {
@@ -231,7 +231,7 @@ func (r *Replication) callFailed(node, what string, err error) {
 	}
 	r.mu.Lock()
 	d := r.stateOf(node)
-	d.schedule(time.Now().Add(max(d.backoff(), retryAfter)))
+	d.scheduleAt(time.Now().Add(max(d.backoff(), retryAfter)))
 	r.mu.Unlock()
 	r.wake()
 }
@@ -260,7 +260,7 @@ func (r *Replication) receiveBroadcast(message []byte) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.stateOf(node).noteMismatch(digest, time.Now())
+	r.stateOf(node).recordMismatch(digest, time.Now())
 }
 
 // call posts a message to another host's replication. If that fails, the paths to the host are checked.
@@ -299,13 +299,13 @@ func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bo
 		r.stats.refused.Add(uint64(m.refused))
 		if set == setObjects {
 			r.stats.refusedObjects.Add(uint64(m.refused))
-			r.monitor.objects.merged(m)
+			r.monitor.objects.recordMerge(m)
 		}
-		if m.why != nil { // nil if the roster does not have the statuses' hosts yet
+		if m.reasons != nil { // nil if the roster does not have the statuses' hosts yet
 			r.logRefused(from, m)
 		}
 		if len(m.changed) > 0 {
-			r.gotNews(from)
+			r.recordProgress(from)
 		}
 		r.fetchContents(from, m.lacking)
 		gained += len(m.changed)
@@ -317,8 +317,8 @@ func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bo
 	return gained, err
 }
 
-// gotNews records that a host has sent something new.
-func (r *Replication) gotNews(node string) {
+// recordProgress records that a host has sent something new.
+func (r *Replication) recordProgress(node string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if d := r.peerStates[node]; d != nil {
@@ -334,7 +334,7 @@ func (r *Replication) logRefused(from string, m mergeResult) {
 		d.lastWarning, level = now, slog.LevelWarn
 	}
 	r.mu.Unlock()
-	r.log.Log(r.ctx, level, "another host sends invalid elements", "node", from, "elements", m.refused, "error", m.why)
+	r.log.Log(r.ctx, level, "another host sends invalid elements", "node", from, "elements", m.refused, "error", m.reasons)
 }
 
 // spendForgeries records wrong signatures from a host and returns how many more this host will check.
@@ -376,9 +376,9 @@ func (r *Replication) Stats() ReplicationStats {
 		FailedCalls: c.failedCalls.Load(), Served: c.served.Load(), Busy: c.busy.Load(), Rejected: c.rejected.Load(),
 		Taken: c.merged.Load(), Refused: c.refused.Load(), RefusedObjects: c.refusedObjects.Load(), Malformed: c.malformed.Load(),
 	}
-	r.sets[setObjects].view(func(k *merkle.Tree) { s.Objects = k.Count })
-	r.sets[setStatuses].view(func(k *merkle.Tree) { s.Statuses = k.Count })
-	s.Behind = r.ahead.count(r.config.Store)
+	r.sets[setObjects].withTree(func(k *merkle.Tree) { s.Objects = k.Count })
+	r.sets[setStatuses].withTree(func(k *merkle.Tree) { s.Statuses = k.Count })
+	s.Behind = r.ahead.countBehind(r.config.Store)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, o := range r.outboxes {
@@ -405,8 +405,8 @@ type aheadObjects struct {
 	versions map[string]aheadVersion
 }
 
-// note records that another host has a version of an object that this one lacks.
-func (a *aheadObjects) note(i merkle.Item) {
+// recordVersion records that another host has a version of an object that this one lacks.
+func (a *aheadObjects) recordVersion(i merkle.Item) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if _, known := a.versions[i.Key]; known || len(a.versions) < maxAheadKeys {
@@ -414,8 +414,8 @@ func (a *aheadObjects) note(i merkle.Item) {
 	}
 }
 
-// count returns the number of objects that are still behind.
-func (a *aheadObjects) count(store *Store) int {
+// countBehind returns the number of objects that are still behind.
+func (a *aheadObjects) countBehind(store *Store) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	maps.DeleteFunc(a.versions, func(key string, v aheadVersion) bool {

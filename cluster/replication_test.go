@@ -7,8 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/cluster/clustertest"
 	"go.etcd.io/bbolt"
+
+	"github.com/picketd/picket/cluster/clustertest"
 )
 
 var lossless = clustertest.Faults{Delay: time.Millisecond, Jitter: time.Millisecond}
@@ -92,7 +93,7 @@ func TestComparisonAfterTheLastNeighbourIsLost(t *testing.T) {
 		r.neighbourNames, r.neighboursEpoch, r.neighboursTime = []string{"host-01"}, 0, time.Now()
 		r.nextNeighbour = randomEvery - 1
 		r.mu.Unlock()
-		r.compareNext(time.Now())
+		r.scheduleRegular(time.Now())
 	})
 }
 

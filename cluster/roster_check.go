@@ -23,7 +23,7 @@ type rosterCheck struct {
 func (r *Replication) awaitRoster(ctx context.Context) (waited bool) {
 	c, touch := &r.rosterCheck, &r.config.Membership.contact
 	c.mu.Lock()
-	if c.known == touch.begin(time.Now())+1 || !c.alone.IsZero() && c.alone.Equal(touch.lastHeard()) {
+	if c.known == touch.gapCount(time.Now())+1 || !c.alone.IsZero() && c.alone.Equal(touch.lastContact()) {
 		c.mu.Unlock()
 		return false
 	}
@@ -43,15 +43,15 @@ func (r *Replication) awaitRoster(ctx context.Context) (waited bool) {
 }
 
 func (r *Replication) checkRoster() {
-	ctx, cancel := context.WithTimeout(r.ctx, reachWithin)
+	ctx, cancel := context.WithTimeout(r.ctx, catchUpTimeout)
 	defer cancel()
 	touch := &r.config.Membership.contact
-	gaps, known := touch.begin(time.Now()), !r.config.Membership.hasOthers()
+	gaps, known := touch.gapCount(time.Now()), !r.config.Membership.hasOthers()
 	for !known && ctx.Err() == nil {
-		gaps = touch.begin(time.Now())
+		gaps = touch.gapCount(time.Now())
 		if known = r.askForRoster(ctx); !known {
 			select {
-			case <-time.After(reachWithin / 50):
+			case <-time.After(catchUpTimeout / 50):
 			case <-ctx.Done():
 			}
 		}
@@ -59,7 +59,7 @@ func (r *Replication) checkRoster() {
 	c := &r.rosterCheck
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.alone = touch.lastHeard(); known {
+	if c.alone = touch.lastContact(); known {
 		c.known, c.alone = gaps+1, time.Time{}
 	}
 	close(c.done)

@@ -34,7 +34,7 @@ func (r *Replication) neighbours() []string {
 		}
 	}
 	r.resetFailures()
-	r.others = len(members)
+	r.otherHosts = len(members)
 	r.neighbourNames, r.neighboursEpoch, r.neighboursTime, r.rosterVersion = now, epoch+1, time.Now(), roster // 0 means never computed
 	return now
 }
@@ -73,8 +73,8 @@ func (r *Replication) liveMembers() []string {
 	return names
 }
 
-// compareNext schedules the regular comparison.
-func (r *Replication) compareNext(now time.Time) {
+// scheduleRegular schedules the regular comparison.
+func (r *Replication) scheduleRegular(now time.Time) {
 	if r.monitor.links.compared.Swap(false) {
 		return
 	}
@@ -87,7 +87,7 @@ func (r *Replication) compareNext(now time.Time) {
 	if len(near) > 0 {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.stateOf(near[at%len(near)]).schedule(now)
+		r.stateOf(near[at%len(near)]).scheduleAt(now)
 	}
 }
 
@@ -107,7 +107,7 @@ func (r *Replication) compareSoon(node string) {
 	}
 	r.mu.Lock()
 	d := r.stateOf(node)
-	d.schedule(later(time.Now(), d.last.Add(d.backoff())))
+	d.scheduleAt(maxTime(time.Now(), d.last.Add(d.backoff())))
 	r.mu.Unlock()
 	r.wake()
 }
@@ -124,8 +124,8 @@ func (r *Replication) stateOf(node string) *peerState {
 
 func (r *Replication) wake() { wake(r.signal) }
 
-// compareDue starts the comparisons that are due, the oldest first. It returns when to call it again, at the latest at regular.
-func (r *Replication) compareDue(now, regular time.Time) time.Time {
+// startDue starts the comparisons that are due, the oldest first. It returns when to call it again, at the latest at regular.
+func (r *Replication) startDue(now, regular time.Time) time.Time {
 	digest := r.sets.digest()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -136,11 +136,11 @@ func (r *Replication) compareDue(now, regular time.Time) time.Time {
 			d.due, d.mismatch = time.Time{}, mismatch{} // if it returns as a neighbour, or with a differing push/pull, a comparison is scheduled again
 		case d.mismatch.digest == digest:
 			d.mismatch = mismatch{}
-		case d.mismatched() && !now.Before(d.mismatch.checkAt):
+		case d.hasMismatch() && !now.Before(d.mismatch.checkAt):
 			d.mismatch = mismatch{}
-			d.schedule(now)
-		case d.mismatched():
-			regular = earlier(regular, d.mismatch.checkAt)
+			d.scheduleAt(now)
+		case d.hasMismatch():
+			regular = minTime(regular, d.mismatch.checkAt)
 		}
 		if !d.due.IsZero() && !d.comparing {
 			due = append(due, node)
@@ -150,7 +150,7 @@ func (r *Replication) compareDue(now, regular time.Time) time.Time {
 	for _, node := range due {
 		d := r.peerStates[node]
 		if now.Before(d.due) {
-			return earlier(regular, d.due)
+			return minTime(regular, d.due)
 		}
 		r.startComparison(node, d) // if there is no room, the end of a comparison wakes the loop
 	}
@@ -171,7 +171,7 @@ func (r *Replication) startComparison(node string, d *peerState) {
 	}
 }
 
-func earlier(a, b time.Time) time.Time {
+func minTime(a, b time.Time) time.Time {
 	if b.Before(a) {
 		return b
 	}
@@ -183,11 +183,11 @@ func (r *Replication) compareOnce(node string, d *peerState) {
 	defer cancel()
 	r.awaitRoster(ctx)
 	began := time.Now()
-	differed, gained, err := r.compare(ctx, node)
-	r.monitor.objects.compared(node, began, gained, err)
+	differed, gained, err := r.compareWith(ctx, node)
+	r.monitor.objects.recordComparison(node, began, gained, err)
 	r.mu.Lock()
 	d.comparing = false
-	d.finished(time.Now(), comparisonResult{took: time.Since(began), differed: differed, gained: gained, err: err})
+	d.recordResult(time.Now(), comparisonResult{took: time.Since(began), differed: differed, gained: gained, err: err})
 	r.mu.Unlock()
 	switch {
 	case err == nil:
@@ -241,9 +241,9 @@ type mismatch struct {
 	checkAt time.Time // when to compare; zero: no mismatch
 }
 
-func (d *peerState) mismatched() bool { return !d.mismatch.checkAt.IsZero() }
+func (d *peerState) hasMismatch() bool { return !d.mismatch.checkAt.IsZero() }
 
-func (d *peerState) schedule(at time.Time) {
+func (d *peerState) scheduleAt(at time.Time) {
 	if d.due.IsZero() || at.Before(d.due) {
 		d.due = at
 	}
@@ -252,16 +252,16 @@ func (d *peerState) schedule(at time.Time) {
 // reset forgets failures and schedules a comparison: the host has become a neighbour or has come back.
 func (d *peerState) reset(now time.Time) {
 	d.failures, d.idleRounds = 0, 0
-	d.schedule(later(now, d.last.Add(mismatchDelay)))
+	d.scheduleAt(maxTime(now, d.last.Add(mismatchDelay)))
 }
 
-// noteMismatch records a host's differing digests. Repeated ones do not delay the comparison.
-func (d *peerState) noteMismatch(digest [rootsLength]byte, now time.Time) {
-	if d.mismatched() {
+// recordMismatch records a host's differing digests. Repeated ones do not delay the comparison.
+func (d *peerState) recordMismatch(digest [rootsLength]byte, now time.Time) {
+	if d.hasMismatch() {
 		d.mismatch.digest = digest
 		return
 	}
-	d.mismatch = mismatch{digest: digest, checkAt: later(now.Add(mismatchDelay), d.last.Add(d.backoff()))}
+	d.mismatch = mismatch{digest: digest, checkAt: maxTime(now.Add(mismatchDelay), d.last.Add(d.backoff()))}
 }
 
 // backoff returns the minimum time between two comparisons, except regular ones.
@@ -275,7 +275,7 @@ func (d *peerState) backoff() time.Duration {
 	return 0
 }
 
-func later(a, b time.Time) time.Time {
+func maxTime(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
 	}
@@ -290,7 +290,7 @@ type comparisonResult struct {
 	err      error
 }
 
-func (d *peerState) finished(now time.Time, o comparisonResult) {
+func (d *peerState) recordResult(now time.Time, o comparisonResult) {
 	d.last = now
 	if o.gained > 0 {
 		d.idleRounds = 0
@@ -300,10 +300,10 @@ func (d *peerState) finished(now time.Time, o comparisonResult) {
 	switch {
 	case o.gained > 0 && o.err != nil: // it takes long, or the sets change meanwhile
 		d.failures = 0
-		d.schedule(now.Add(mismatchDelay))
+		d.scheduleAt(now.Add(mismatchDelay))
 	case o.err != nil || o.gained == 0 && o.took > slowComparison:
 		d.failures++
-		d.schedule(now.Add(d.backoff()))
+		d.scheduleAt(now.Add(d.backoff()))
 	default:
 		d.failures = 0
 		if !o.differed {

@@ -16,8 +16,8 @@ var (
 	bucketFiller = []byte("objects-filler")
 )
 
-// leavesContent reports whether the record of an object that is about to be replaced has a readable content.
-func (s *Store) leavesContent(key string) bool {
+// hasPlaintextContent reports whether the record of an object that is about to be replaced has a readable content.
+func (s *Store) hasPlaintextContent(key string) bool {
 	previous, ok := s.Get(key)
 	return ok && !previous.Withheld && s.isPrivate(key) && (!previous.private || len(s.keys) == 0)
 }
@@ -53,7 +53,7 @@ func (s *Store) ScrubSome() (more bool, err error) {
 				return errors.Join(err, deleteBuckets(tx, bucketFiller, bucketScrub))
 			}
 		}
-		return overwrite(tx, min(free*fillersPerPage, maxFillers))
+		return writeFiller(tx, min(free*fillersPerPage, maxFillers))
 	})
 	if err != nil {
 		return false, fmt.Errorf("cannot overwrite deleted contents in %s: %w", s.path, err)
@@ -61,8 +61,8 @@ func (s *Store) ScrubSome() (more bool, err error) {
 	return more, nil
 }
 
-// overwrite adds values of zeros to a bucket, which frees them when it is deleted.
-func overwrite(tx *bbolt.Tx, count int) error {
+// writeFiller adds values of zeros to a bucket, which frees them when it is deleted.
+func writeFiller(tx *bbolt.Tx, count int) error {
 	filler, err := tx.CreateBucketIfNotExists(bucketFiller)
 	if err != nil {
 		return err

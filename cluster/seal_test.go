@@ -105,7 +105,7 @@ func TestOverwritesAreTold(t *testing.T) {
 	put(t, two, content("web", "y"))
 	y, _ := two.Get("web")
 	winner, loser := y, a2
-	if wins(a2, y) {
+	if winsOver(a2, y) {
 		winner, loser = a2, y
 	}
 	take(two, a2)

@@ -37,24 +37,24 @@ const (
 func (r *Replication) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	r.stats.served.Add(1)
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(callTimeout)) // fails with a test's recorder
-	from, err := r.caller(req)
+	from, err := r.authenticateCaller(req)
 	if err == nil && req.URL.Path != pathRoster && r.awaitRoster(req.Context()) {
-		from, err = r.caller(req)
+		from, err = r.authenticateCaller(req)
 	}
 	if err != nil {
 		r.stats.rejected.Add(1)
-		refuse(w, err, http.StatusForbidden)
+		writeError(w, err, http.StatusForbidden)
 		return
 	}
 	size := req.ContentLength
 	if size < 0 || size > maxMessage {
 		r.stats.rejected.Add(1)
-		refuse(w, fmt.Errorf("the request needs a Content-Length of at most %d bytes", maxMessage), http.StatusRequestEntityTooLarge)
+		writeError(w, fmt.Errorf("the request needs a Content-Length of at most %d bytes", maxMessage), http.StatusRequestEntityTooLarge)
 		return
 	}
 	if !r.limiter.acquire(from.Node, size) {
 		r.stats.busy.Add(1)
-		refuse(w, errors.New("too many requests"), http.StatusTooManyRequests)
+		writeError(w, errors.New("too many requests"), http.StatusTooManyRequests)
 		return
 	}
 	defer r.limiter.release(from.Node, size)
@@ -62,15 +62,15 @@ func (r *Replication) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if err != nil {
 		r.stats.rejected.Add(1)
 		r.log.Debug("refused a request of another host", "node", from.Node, "path", req.URL.Path, "error", err)
-		refuse(w, err, http.StatusBadRequest)
+		writeError(w, err, http.StatusBadRequest)
 		return
 	}
 	r.addHealthHeaders(w.Header(), req, from.Node)
-	reply(w, answer)
+	writeResponse(w, answer)
 }
 
-// refuse answers with an error and closes the connection instead of reading the rest of the body.
-func refuse(w http.ResponseWriter, err error, code int) {
+// writeError answers with an error and closes the connection instead of reading the rest of the body.
+func writeError(w http.ResponseWriter, err error, code int) {
 	if code != http.StatusTooManyRequests {
 		w.Header().Set("Connection", "close")
 	}
@@ -83,11 +83,11 @@ func (r *Replication) readRequest(w http.ResponseWriter, req *http.Request, from
 		return nil, fmt.Errorf("cannot read the message: %w", err)
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-	return r.answer(from, req.URL.Path, body)
+	return r.dispatchRequest(from, req.URL.Path, body)
 }
 
-// reply sends an answer, with a time-out for hosts that do not read it.
-func reply(w http.ResponseWriter, answer []byte) {
+// writeResponse sends an answer, with a time-out for hosts that do not read it.
+func writeResponse(w http.ResponseWriter, answer []byte) {
 	w.Header()["Date"] = nil // saves bytes
 	w.Header()["Content-Type"] = nil
 	w.Header().Set("Content-Length", strconv.Itoa(len(answer)))
@@ -98,14 +98,14 @@ func reply(w http.ResponseWriter, answer []byte) {
 	}
 }
 
-func (r *Replication) caller(req *http.Request) (Signer, error) {
+func (r *Replication) authenticateCaller(req *http.Request) (Signer, error) {
 	if req.TLS == nil || len(req.TLS.VerifiedChains) == 0 || req.Method != http.MethodPost {
 		return Signer{}, fmt.Errorf("%s is for other hosts' agents", req.URL.Path)
 	}
 	return r.config.Peers.Caller(req.TLS.VerifiedChains[0][0])
 }
 
-func (r *Replication) answer(from Signer, path string, body []byte) ([]byte, error) {
+func (r *Replication) dispatchRequest(from Signer, path string, body []byte) ([]byte, error) {
 	switch path {
 	case pathPush:
 		return r.receivePush(from.Node, body)

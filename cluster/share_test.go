@@ -270,7 +270,7 @@ func measureShare(t *testing.T, hosts int) figures {
 	if n := testing.AllocsPerRun(100, func() { s.statuses.Get(names[hosts-1], "default/agent-07") }); n > 0 {
 		t.Errorf("reading a status allocates %f times", n)
 	}
-	credential, _ := s.roster.credential(one.Node)
+	credential, _ := s.roster.credentialOf(one.Node)
 	for what, recheck := range map[string]func(){
 		"one signature, for comparison": func() {
 			_, err := s.statuses.auth.Verify(credential, one.signedMessage("fleet"), one.Signature)

@@ -37,20 +37,20 @@ type Signer struct {
 // Certificates returns the Authenticator of a host with an identity. The credential is the host's certificate. identity is called
 // every time, so that new files take effect.
 func Certificates(identity func() *pki.Identity) Authenticator {
-	return &certificates{identity: identity, trusted: map[[sha256.Size]byte]trusted{}, shared: map[[sha256.Size]byte][]byte{}}
+	return &certificates{identity: identity, trusted: map[[sha256.Size]byte]trustedCertificate{}, shared: map[[sha256.Size]byte][]byte{}}
 }
 
 type certificates struct {
 	identity func() *pki.Identity
 
-	mu      sync.Mutex
-	of      *pki.Identity // the authorities that verified the trusted certificates
-	trusted map[[sha256.Size]byte]trusted
-	shared  map[[sha256.Size]byte][]byte
+	mu           sync.Mutex
+	verifiedWith *pki.Identity // the authorities that verified the trusted certificates
+	trusted      map[[sha256.Size]byte]trustedCertificate
+	shared       map[[sha256.Size]byte][]byte
 }
 
-// trusted is a verified certificate. Verifying it is half the cost of checking a signature, so the result is kept.
-type trusted struct {
+// trustedCertificate is a verified certificate. Verifying it is half the cost of checking a signature, so the result is kept.
+type trustedCertificate struct {
 	signer Signer
 	key    ed25519.PublicKey
 }
@@ -75,7 +75,7 @@ func (c *certificates) Sign(message func(Signer, []byte) []byte) ([]byte, error)
 
 // Verify accepts expired certificates: Seal.Refuse decides about those.
 func (c *certificates) Verify(credential, message, signature []byte) (Signer, error) {
-	t, err := c.trust(credential)
+	t, err := c.verifyCertificate(credential)
 	if err != nil {
 		return Signer{}, err
 	}
@@ -86,16 +86,16 @@ func (c *certificates) Verify(credential, message, signature []byte) (Signer, er
 }
 
 func (c *certificates) Whose(credential []byte) (Signer, error) {
-	t, err := c.trust(credential)
+	t, err := c.verifyCertificate(credential)
 	return t.signer, err
 }
 
-// trust verifies that an authority of the fleet signed a certificate, and reads it.
-func (c *certificates) trust(credential []byte) (trusted, error) {
+// verifyCertificate verifies that an authority of the fleet signed a certificate, and reads it.
+func (c *certificates) verifyCertificate(credential []byte) (trustedCertificate, error) {
 	id, sum := c.identity(), sha256.Sum256(credential)
 	c.mu.Lock()
-	if c.of != id || len(c.trusted) >= maxTrusted {
-		c.of = id
+	if c.verifiedWith != id || len(c.trusted) >= maxTrusted {
+		c.verifiedWith = id
 		clear(c.trusted)
 	}
 	known, ok := c.trusted[sum]
@@ -105,7 +105,7 @@ func (c *certificates) trust(credential []byte) (trusted, error) {
 	}
 	cert, err := x509.ParseCertificate(credential)
 	if err != nil {
-		return trusted{}, fmt.Errorf("cannot read the signer's certificate: %w", err)
+		return trustedCertificate{}, fmt.Errorf("cannot read the signer's certificate: %w", err)
 	}
 	chains, err := cert.Verify(x509.VerifyOptions{
 		Roots: id.Authorities, CurrentTime: cert.NotAfter, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
@@ -114,20 +114,20 @@ func (c *certificates) trust(credential []byte) (trusted, error) {
 		err = id.Vouches(cert, chains)
 	}
 	if err != nil {
-		return trusted{}, fmt.Errorf("no authority of this fleet signed the signer's certificate: %w", err)
+		return trustedCertificate{}, fmt.Errorf("no authority of this fleet signed the signer's certificate: %w", err)
 	}
 	key, ok := cert.PublicKey.(ed25519.PublicKey)
 	if !ok {
-		return trusted{}, fmt.Errorf("the signer's key is a %T, not ed25519", cert.PublicKey)
+		return trustedCertificate{}, fmt.Errorf("the signer's key is a %T, not ed25519", cert.PublicKey)
 	}
 	signer, err := signerOf(cert)
 	if err != nil {
-		return trusted{}, err
+		return trustedCertificate{}, err
 	}
-	t := trusted{signer: signer, key: key}
+	t := trustedCertificate{signer: signer, key: key}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.of == id {
+	if c.verifiedWith == id {
 		c.trusted[sum] = t
 	}
 	return t, nil
@@ -144,8 +144,8 @@ func signerOf(cert *x509.Certificate) (Signer, error) {
 	}, nil
 }
 
-// share returns a certificate in the memory that it has elsewhere: many notices and objects have the same.
-func (c *certificates) share(credential []byte) []byte {
+// internCredential returns a certificate in the memory that it has elsewhere: many notices and objects have the same.
+func (c *certificates) internCredential(credential []byte) []byte {
 	sum := sha256.Sum256(credential)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -160,14 +160,14 @@ func (c *certificates) share(credential []byte) []byte {
 }
 
 func shareCredential(auth Authenticator, credential []byte) []byte {
-	if c, ok := auth.(interface{ share([]byte) []byte }); ok && len(credential) > 0 {
-		return c.share(credential)
+	if c, ok := auth.(interface{ internCredential([]byte) []byte }); ok && len(credential) > 0 {
+		return c.internCredential(credential)
 	}
 	return credential
 }
 
-// credential returns the certificate with which a host signed its own notice.
-func (r *Roster) credential(node string) ([]byte, bool) {
+// credentialOf returns the certificate with which a host signed its own notice.
+func (r *Roster) credentialOf(node string) ([]byte, bool) {
 	own := r.noticeFrom(node, sourceSelf)
 	if own == nil {
 		return nil, false
@@ -175,9 +175,9 @@ func (r *Roster) credential(node string) ([]byte, bool) {
 	return own.Credential, true
 }
 
-// signer returns a host according to the certificate with which it signed its own notice. An unknown host is no door.
-func (r *Roster) signer(node string) Signer {
-	if credential, ok := r.credential(node); ok {
+// signerFor returns a host according to the certificate with which it signed its own notice. An unknown host is no door.
+func (r *Roster) signerFor(node string) Signer {
+	if credential, ok := r.credentialOf(node); ok {
 		if by, err := r.auth.Whose(credential); err == nil && by.Node == node {
 			return by
 		}
@@ -186,7 +186,7 @@ func (r *Roster) signer(node string) Signer {
 }
 
 // IsDoor reports whether a host is a door. An unknown host is none.
-func (r *Roster) IsDoor(node string) bool { return r.signer(node).Door }
+func (r *Roster) IsDoor(node string) bool { return r.signerFor(node).Door }
 
 // Followed reports whether another host's notice has a certificate of an authority that is trusted now. It tells that the fleet has
 // moved to the current authorities.
@@ -211,8 +211,8 @@ type Seal struct {
 	Refuse func(s Signer) error
 }
 
-// refuses returns an error if the signatures of a host do not count any more.
-func (s *Seal) refuses(by Signer) error {
+// checkSigner returns an error if the signatures of a host do not count any more.
+func (s *Seal) checkSigner(by Signer) error {
 	switch {
 	case s.Revoked != nil && s.Revoked(by.Node, by.Issued):
 		return fmt.Errorf("%s, which signed it, was deleted", by.Node)
@@ -233,7 +233,7 @@ func (s *Store) SealWith(seal *Seal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.objects {
-		s.show(o)
+		s.setObject(o)
 	}
 }
 
@@ -259,8 +259,8 @@ func (s *Store) Orphans() []string {
 		return nil
 	}
 	var keys []string
-	accepted := s.accepted()
-	for _, o := range s.sealed(nil) {
+	accepted := s.acceptanceFilter()
+	for _, o := range s.listSignatures(nil) {
 		if !accepted(o) {
 			keys = append(keys, o.key)
 		}
@@ -269,30 +269,30 @@ func (s *Store) Orphans() []string {
 	return keys
 }
 
-// accepted returns a function that reports whether other hosts accept an object.
-func (s *Store) accepted() func(sealedObject) bool {
+// acceptanceFilter returns a function that reports whether other hosts accept an object.
+func (s *Store) acceptanceFilter() func(objectSignature) bool {
 	believed := s.seal.acceptedByPeers()
-	return func(o sealedObject) bool { return believed(o) && (o.private || !s.isPrivate(o.key)) }
+	return func(o objectSignature) bool { return believed(o) && (o.private || !s.isPrivate(o.key)) }
 }
 
-// sealedObject is what decides whether other hosts accept an object.
-type sealedObject struct {
+// objectSignature is what decides whether other hosts accept an object.
+type objectSignature struct {
 	key                   string
 	credential, signature []byte
 	private               bool
 	offered               bool // it is in the hash tree
 }
 
-// sealed returns all objects, or those of some origins.
-func (s *Store) sealed(origins map[string]bool) []sealedObject {
+// listSignatures returns all objects, or those of some origins.
+func (s *Store) listSignatures(origins map[string]bool) []objectSignature {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	var list []sealedObject
+	var list []objectSignature
 	add := func(o *Object) {
-		list = append(list, sealedObject{key: o.Key, credential: o.Credential, signature: o.Signature, private: o.private, offered: !s.unoffered[o.Key]})
+		list = append(list, objectSignature{key: o.Key, credential: o.Credential, signature: o.Signature, private: o.private, offered: !s.notReplicated[o.Key]})
 	}
 	if origins == nil {
-		list = make([]sealedObject, 0, len(s.objects))
+		list = make([]objectSignature, 0, len(s.objects))
 		for _, o := range s.objects {
 			add(&o)
 		}
@@ -309,7 +309,7 @@ func (s *Store) sealed(origins map[string]bool) []sealedObject {
 // Believed reports whether the object exists and other hosts accept it, see Orphans.
 func (s *Store) Believed(key string) bool {
 	o, ok := s.Get(key)
-	return ok && (s.seal == nil || s.seal.acceptedByPeers()(sealedObject{credential: o.Credential, signature: o.Signature}))
+	return ok && (s.seal == nil || s.seal.acceptedByPeers()(objectSignature{credential: o.Credential, signature: o.Signature}))
 }
 
 // refreshTree removes orphans from the hash tree: they would be offered, and refused, for ever. It looks at the objects of some origins
@@ -318,40 +318,40 @@ func (s *Store) refreshTree(origins map[string]bool) {
 	if s.seal == nil {
 		return
 	}
-	accepted := s.accepted()
-	for _, o := range s.sealed(origins) {
+	accepted := s.acceptanceFilter()
+	for _, o := range s.listSignatures(origins) {
 		offered := accepted(o)
 		if offered == o.offered {
 			continue
 		}
 		s.mu.Lock()
 		if now, exists := s.objects[o.key]; exists && bytes.Equal(now.Signature, o.signature) { // otherwise it has been written again meanwhile
-			s.offer(now, offered)
+			s.setReplicated(now, offered)
 		}
 		s.mu.Unlock()
 	}
 }
 
-// offer puts an object into the hash tree, or removes it. The caller holds mu.
-func (s *Store) offer(o Object, offered bool) {
+// setReplicated puts an object into the hash tree, or removes it. The caller holds mu.
+func (s *Store) setReplicated(o Object, offered bool) {
 	if offered {
 		s.tree.Put(itemOf(o))
-		delete(s.unoffered, o.Key)
+		delete(s.notReplicated, o.Key)
 		return
 	}
 	s.tree.Remove(o.Key)
-	s.unoffered[o.Key] = true
+	s.notReplicated[o.Key] = true
 }
 
-// replicated returns an object if it is sent to other hosts.
-func (s *Store) replicated(key string) (Object, bool) {
+// getReplicated returns an object if it is sent to other hosts.
+func (s *Store) getReplicated(key string) (Object, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	o, ok := s.objects[key]
-	return o, ok && !s.unoffered[key]
+	return o, ok && !s.notReplicated[key]
 }
 
-func (s *Seal) permit(by Signer, key string) error {
+func (s *Seal) checkPermitted(by Signer, key string) error {
 	if s.Permit != nil {
 		return s.Permit(by, key)
 	}
@@ -368,7 +368,7 @@ func (s *Seal) sign(o *Object) error {
 	}
 	var permitted error
 	signature, err := s.Auth.Sign(func(self Signer, credential []byte) []byte {
-		permitted = s.permit(self, o.Key)
+		permitted = s.checkPermitted(self, o.Key)
 		o.Origin, o.Credential = self.Node, credential
 		return o.signedMessage(s.Fleet)
 	})
@@ -379,8 +379,8 @@ func (s *Seal) sign(o *Object) error {
 	return nil
 }
 
-// check verifies another host's object and its right to write it.
-func (s *Seal) check(o Object) error {
+// verifyObject verifies another host's object and its right to write it.
+func (s *Seal) verifyObject(o Object) error {
 	by, err := s.Auth.Verify(o.Credential, o.signedMessage(s.Fleet), o.Signature)
 	switch {
 	case err != nil:
@@ -388,26 +388,26 @@ func (s *Seal) check(o Object) error {
 	case by.Node != o.Origin:
 		return fmt.Errorf("it is signed by %s, not by its origin %s", by.Node, o.Origin)
 	}
-	if err := s.refuses(by); err != nil {
+	if err := s.checkSigner(by); err != nil {
 		return err
 	}
-	return s.permit(by, o.Key)
+	return s.checkPermitted(by, o.Key)
 }
 
 // acceptedByPeers returns a function that reports whether other hosts accept the signature of an object of this store. It was checked
 // when the object came, so only the signer's certificate is checked again, and each certificate once.
-func (s *Seal) acceptedByPeers() func(sealedObject) bool {
-	return ofCertificates(func(credential []byte) bool {
+func (s *Seal) acceptedByPeers() func(objectSignature) bool {
+	return cachedByCertificate(func(credential []byte) bool {
 		by, err := s.Auth.Whose(credential)
-		return err == nil && s.refuses(by) == nil
+		return err == nil && s.checkSigner(by) == nil
 	})
 }
 
-// ofCertificates returns a function that reports whether the certificate that signed an object fits. Objects share the bytes of
+// cachedByCertificate returns a function that reports whether the certificate that signed an object fits. Objects share the bytes of
 // certificates, so their place in memory tells them apart.
-func ofCertificates(fits func(credential []byte) bool) func(sealedObject) bool {
+func cachedByCertificate(fits func(credential []byte) bool) func(objectSignature) bool {
 	known := map[*byte]bool{}
-	return func(o sealedObject) bool {
+	return func(o objectSignature) bool {
 		if len(o.signature) == 0 || len(o.credential) == 0 {
 			return false
 		}

@@ -137,7 +137,7 @@ func (s *Statuses) isCoveredByJoint(node string) bool {
 
 // verifySingle checks the own signature of a status that came with a joint one. If it is wrong, the status is deleted.
 func (s *Statuses) verifySingle(k *storedStatus, st Status) bool {
-	credential, _ := s.roster.credential(st.Node)
+	credential, _ := s.roster.credentialOf(st.Node)
 	by, err := s.auth.Verify(credential, st.signedMessage(s.fleet), st.Signature)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -213,7 +213,7 @@ func (s *Statuses) isNew(st Status, refused *StatusRefusals) bool {
 
 // verifyHost returns those of a host's statuses that it has signed. They share the list's memory.
 func (s *Statuses) verifyHost(list []signedStatus, allowed int, refused *StatusRefusals) []signedStatus {
-	credential, known := s.roster.credential(list[0].Node)
+	credential, known := s.roster.credentialOf(list[0].Node)
 	if !known || !s.roster.inFleet(list[0].Node) {
 		refused.Unsigned += uint64(len(list))
 		return nil

@@ -9,8 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/picketd/picket/cluster/internal/merkle"
 	"go.etcd.io/bbolt"
+
+	"github.com/picketd/picket/cluster/internal/merkle"
 )
 
 // Write is one change of one object on this host. A deletion has no body and no hash.
@@ -54,38 +55,38 @@ type Store struct {
 	privacy  Privacy
 	keys     contentKeys
 
-	writing sync.Mutex  // held during a whole write; taken before mu
-	counted *censusTree // of the records on disk; guarded by writing
-	recount bool        // a write has failed, so counted may be wrong; guarded by writing
+	writing     sync.Mutex  // held during a whole write; taken before mu
+	census      *censusTree // of the records on disk; guarded by writing
+	censusStale bool        // a write has failed, so counted may be wrong; guarded by writing
 	// chains has the last version of each traced object that this process has written; guarded by writing.
 	chains  map[string]ownChain
 	mu      sync.RWMutex // guards the fields below
 	objects map[string]Object
 	// byOrigin has the keys of each origin's objects, unoffered those that are not in the tree.
-	byOrigin  map[string][]string
-	unoffered map[string]bool
-	unsaved   map[string]bool   // keys of the objects that are only in memory, see ApplyUnsaved; changed with writing held too
-	awaited   map[string]uint64 // generations of private objects that wait for their content; the next write is above them
-	damaged   map[string]damagedRecord
+	byOrigin           map[string][]string
+	notReplicated      map[string]bool
+	unsaved            map[string]bool   // keys of the objects that are only in memory, see ApplyUnsaved; changed with writing held too
+	awaitedGenerations map[string]uint64 // generations of private objects that wait for their content; the next write is above them
+	damaged            map[string]damagedRecord
 	// unreadableMax is at least the generation of every object whose record and key are unreadable; 0 when there is none.
 	unreadableMax uint64
 	censusErr     error // what the census found at start
 	tree          *merkle.Tree
 	lost          map[string][]Version // versions in bucketReplaced that the current ones do not descend from
-	news          news
+	updates       updateQueue
 }
 
 // damagedRecord describes a record that cannot be read. The record stays on disk until its key is written again.
 type damagedRecord struct {
 	err  error
-	head *head // nil when the head is damaged too
+	head *recordHead // nil when the head is damaged too
 }
 
 // OpenStore reads all objects into memory. It succeeds also when some records are damaged: see Damaged. origin is this node's name.
 func OpenStore(db *bbolt.DB, origin string, now func() time.Time) (*Store, error) {
 	s := &Store{
-		db: db, path: db.Path(), origin: origin, now: now, objects: map[string]Object{}, byOrigin: map[string][]string{}, unoffered: map[string]bool{},
-		awaited: map[string]uint64{}, damaged: map[string]damagedRecord{}, tree: merkle.New(), lost: map[string][]Version{}, news: newNews(),
+		db: db, path: db.Path(), origin: origin, now: now, objects: map[string]Object{}, byOrigin: map[string][]string{}, notReplicated: map[string]bool{},
+		awaitedGenerations: map[string]uint64{}, damaged: map[string]damagedRecord{}, tree: merkle.New(), lost: map[string][]Version{}, updates: newUpdateQueue(),
 		chains: map[string]ownChain{}, unsaved: map[string]bool{},
 	}
 	err := db.Update(func(tx *bbolt.Tx) error {
@@ -100,12 +101,12 @@ func OpenStore(db *bbolt.DB, origin string, now func() time.Time) (*Store, error
 		if err != nil {
 			return err
 		}
-		if s.counted, err = censusOf(objects); err != nil {
+		if s.census, err = censusOf(objects); err != nil {
 			return err
 		}
-		found, kept := s.counted.total(), counted.Get(keyCensus)
-		s.unreadableMax, s.censusErr = found.unreadableMax(kept), found.compare(kept)
-		return objects.ForEach(s.load)
+		found, kept := s.census.totalCensus(), counted.Get(keyCensus)
+		s.unreadableMax, s.censusErr = found.unreadableMax(kept), found.checkAgainst(kept)
+		return objects.ForEach(s.loadRecord)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the objects in %s: %w", db.Path(), err)
@@ -113,12 +114,12 @@ func OpenStore(db *bbolt.DB, origin string, now func() time.Time) (*Store, error
 	return s, nil
 }
 
-func (s *Store) load(k, v []byte) error {
+func (s *Store) loadRecord(k, v []byte) error {
 	key := string(k)
 	o, err := decode(key, v)
 	if locked := (*lockedError)(nil); err == nil || errors.As(err, &locked) { // until Decrypt
-		s.show(o)
-		s.offer(o, true)
+		s.setObject(o)
+		s.setReplicated(o, true)
 		return nil
 	}
 	d := damagedRecord{err: fmt.Errorf("object %q in %s: %w", key, s.path, err)}
@@ -129,20 +130,20 @@ func (s *Store) load(k, v []byte) error {
 	return nil
 }
 
-// show shows an object to readers. The caller holds mu.
-func (s *Store) show(o Object) {
+// setObject shows an object to readers. The caller holds mu.
+func (s *Store) setObject(o Object) {
 	if s.seal != nil {
 		o.Credential = shareCredential(s.seal.Auth, o.Credential)
 	}
 	if old, exists := s.objects[o.Key]; !exists || old.Origin != o.Origin {
-		s.unlist(old)
+		s.removeFromOrigin(old)
 		s.byOrigin[o.Origin] = append(s.byOrigin[o.Origin], o.Key)
 	}
 	s.objects[o.Key] = o
 }
 
-// unlist removes an object from those of its origin. The caller holds mu.
-func (s *Store) unlist(o Object) {
+// removeFromOrigin removes an object from those of its origin. The caller holds mu.
+func (s *Store) removeFromOrigin(o Object) {
 	keys := s.byOrigin[o.Origin]
 	if at := slices.Index(keys, o.Key); at >= 0 {
 		s.byOrigin[o.Origin] = slices.Delete(keys, at, at+1)
@@ -200,27 +201,27 @@ func (s *Store) PutAll(writes []Write) ([]Object, error) {
 		if w.Key == "" {
 			return nil, errors.New("cannot store an object without a key")
 		}
-		if err := s.checkNewer(w.Key); err != nil {
+		if err := s.checkNotNewerFormat(w.Key); err != nil {
 			return nil, err
 		}
-		if w.Seen && s.news.has(w.Key) {
+		if w.Seen && s.updates.has(w.Key) {
 			return nil, fmt.Errorf("cannot write object %q: %w", w.Key, ErrUnseen)
 		}
 		previous, again := written[w.Key]
 		if !again {
-			previous = s.newest(w.Key)
+			previous = s.highestVersion(w.Key)
 		}
 		o := nextVersion(previous, w)
-		o.Version.Generation = max(o.Version.Generation, s.awaitedAt(w.Key)+1)
+		o.Version.Generation = max(o.Version.Generation, s.awaitedGeneration(w.Key)+1)
 		if w.Version != nil {
 			o.Version = *w.Version
 			o.Birth = min(cmp.Or(w.Birth, o.Birth), o.Version.Generation) // it is higher when the old record is damaged
 		}
 		if s.isTraced(w.Key) {
-			s.trace(&o, append(slices.Clip(w.Merges), previous)...)
+			s.addAncestry(&o, append(slices.Clip(w.Merges), previous)...)
 		}
 		if s.isPrivate(o.Key) {
-			o.hide()
+			o.makePrivate()
 		}
 		o.Origin, o.Time = s.origin, recordTime(cmp.Or(w.Time, s.now()))
 		if len(o.Body) > MaxBody {
@@ -238,8 +239,8 @@ func (s *Store) PutAll(writes []Write) ([]Object, error) {
 	return stored, nil
 }
 
-// checkNewer refuses to overwrite an object that has fields of a later release: they would be lost.
-func (s *Store) checkNewer(key string) error {
+// checkNotNewerFormat refuses to overwrite an object that has fields of a later release: they would be lost.
+func (s *Store) checkNotNewerFormat(key string) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if newer := (*newerError)(nil); s.objects[key].extension == nil && !errors.As(s.damaged[key].err, &newer) {
@@ -250,14 +251,14 @@ func (s *Store) checkNewer(key string) error {
 
 // Birth returns the Birth that the object would get if it were written now.
 func (s *Store) Birth(key string) uint64 {
-	return nextVersion(s.newest(key), Write{Key: key}).Birth
+	return nextVersion(s.highestVersion(key), Write{Key: key}).Birth
 }
 
 // recordTime rounds a time to what records store.
 func recordTime(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
 
-// newest returns the highest known version of a key. Of a damaged record only the head is known.
-func (s *Store) newest(key string) Object {
+// highestVersion returns the highest known version of a key. Of a damaged record only the head is known.
+func (s *Store) highestVersion(key string) Object {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if o, ok := s.objects[key]; ok {
@@ -271,7 +272,7 @@ func (s *Store) newest(key string) Object {
 
 // commit is save, except that it succeeds without the disk if all objects are urgent.
 func (s *Store) commit(objects []Object, overwrites ...Overwrite) error {
-	err := s.save(objects, overwrites)
+	err := s.saveObjects(objects, overwrites)
 	if err == nil || len(objects) == 0 || slices.ContainsFunc(objects, func(o Object) bool { return !s.isUrgent(o) }) {
 		return err
 	}
@@ -279,14 +280,14 @@ func (s *Store) commit(objects []Object, overwrites ...Overwrite) error {
 	return nil
 }
 
-// save saves objects, then shows them to readers. It also saves the versions that they replace, and the losers of overwrites.
-func (s *Store) save(objects []Object, overwrites []Overwrite) error {
+// saveObjects saves objects, then shows them to readers. It also saves the versions that they replace, and the losers of overwrites.
+func (s *Store) saveObjects(objects []Object, overwrites []Overwrite) error {
 	replaced := s.replacedVersions(objects, overwrites)
 	if len(objects)+len(replaced) == 0 {
 		return nil
 	}
-	leaves := slices.ContainsFunc(objects, func(o Object) bool { return s.leavesContent(o.Key) })
-	err := s.update(func(tx *bbolt.Tx, counted *censusTree) (*censusTree, error) {
+	leaves := slices.ContainsFunc(objects, func(o Object) bool { return s.hasPlaintextContent(o.Key) })
+	err := s.updateRecords(func(tx *bbolt.Tx, counted *censusTree) (*censusTree, error) {
 		if leaves {
 			if _, err := tx.CreateBucketIfNotExists(bucketScrub); err != nil {
 				return nil, err
@@ -308,24 +309,24 @@ func (s *Store) save(objects []Object, overwrites []Overwrite) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range objects {
-		s.show(o)
-		s.offer(o, true)
+		s.setObject(o)
+		s.setReplicated(o, true)
 		delete(s.damaged, o.Key)
 		delete(s.unsaved, o.Key)
-		if o.Version.Generation >= s.awaited[o.Key] {
-			delete(s.awaited, o.Key)
+		if o.Version.Generation >= s.awaitedGenerations[o.Key] {
+			delete(s.awaitedGenerations, o.Key)
 		}
 	}
 	s.updateLost(objects, replaced)
 	return nil
 }
 
-// update changes records and their census in one transaction. change gets the census before it and returns the one after it. The caller
+// updateRecords changes records and their census in one transaction. change gets the census before it and returns the one after it. The caller
 // holds writing.
-func (s *Store) update(change func(*bbolt.Tx, *censusTree) (*censusTree, error)) error {
-	counted := s.counted
+func (s *Store) updateRecords(change func(*bbolt.Tx, *censusTree) (*censusTree, error)) error {
+	counted := s.census
 	err := s.db.Update(func(tx *bbolt.Tx) (err error) {
-		if s.recount { // if only bbolt's last sync failed, the next transaction sees the failed one's records
+		if s.censusStale { // if only bbolt's last sync failed, the next transaction sees the failed one's records
 			if counted, err = censusOf(tx.Bucket(bucketObjects)); err != nil {
 				return err
 			}
@@ -335,10 +336,10 @@ func (s *Store) update(change func(*bbolt.Tx, *censusTree) (*censusTree, error))
 		}
 		return saveCensus(tx, counted, s.unreadableMax)
 	})
-	if s.recount = err != nil; err != nil {
+	if s.censusStale = err != nil; err != nil {
 		return fmt.Errorf("cannot write to %s: %w", s.path, err)
 	}
-	s.counted = counted
+	s.census = counted
 	return nil
 }
 
@@ -361,7 +362,7 @@ func (s *Store) Forget() error {
 	if len(keys) == 0 {
 		return nil
 	}
-	err := s.update(func(tx *bbolt.Tx, counted *censusTree) (*censusTree, error) {
+	err := s.updateRecords(func(tx *bbolt.Tx, counted *censusTree) (*censusTree, error) {
 		bucket := tx.Bucket(bucketObjects)
 		for _, key := range keys {
 			if err := bucket.Delete([]byte(key)); err != nil {
@@ -377,10 +378,10 @@ func (s *Store) Forget() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, key := range keys {
-		s.unlist(s.objects[key])
+		s.removeFromOrigin(s.objects[key])
 		delete(s.objects, key)
 		s.tree.Remove(key)
-		delete(s.unoffered, key)
+		delete(s.notReplicated, key)
 	}
 	return nil
 }

@@ -32,8 +32,8 @@ func (s *Store) ApplyUnsaved(urgent func(Object) bool) { s.urgent = urgent }
 
 func (s *Store) isUrgent(o Object) bool { return s.urgent != nil && s.urgent(o) }
 
-// urgentFirst sorts keys, those of urgent objects first. A fetch ends with the first message that cannot be saved.
-func (s *Store) urgentFirst(keys []string) {
+// sortUrgentFirst sorts keys, those of urgent objects first. A fetch ends with the first message that cannot be saved.
+func (s *Store) sortUrgentFirst(keys []string) {
 	slices.Sort(keys)
 	var urgent, others []string
 	for _, key := range keys {
@@ -57,8 +57,8 @@ func (s *Store) applyUnsaved(objects []Object) (applied []Object) {
 		if len(s.unsaved) == 0 {
 			retrySave(s.saveUnsaved)
 		}
-		s.show(o)
-		s.offer(o, true)
+		s.setObject(o)
+		s.setReplicated(o, true)
 		s.unsaved[o.Key] = true
 		applied = append(applied, o)
 	}
@@ -74,7 +74,7 @@ func (s *Store) saveUnsaved() error {
 			objects = append(objects, o)
 		}
 	}
-	return s.save(objects, nil)
+	return s.saveObjects(objects, nil)
 }
 
 // isSaved reports whether the current version of an object is on disk.
@@ -84,8 +84,8 @@ func (s *Store) isSaved(key string) bool {
 	return !s.unsaved[key]
 }
 
-// withdraws reports whether a change of a host's notices refuses certificates: the host is deleted, or has a newer certificate.
-func withdraws(old, w hostNotices) bool {
+// withdrawsCertificate reports whether a change of a host's notices refuses certificates: the host is deleted, or has a newer certificate.
+func withdrawsCertificate(old, w hostNotices) bool {
 	deleted := w[sourceDoors].State == RosterDeleted && w[sourceDoors].id() != old[sourceDoors].id()
 	return deleted || w[sourceSelf].Issued > old[sourceSelf].Issued
 }
@@ -96,7 +96,7 @@ func (r *Roster) applyUnsaved(changes map[string]hostNotices) (all bool) {
 	applied := map[string]hostNotices{}
 	for node, w := range changes {
 		old := r.noticesOf(node)
-		if !withdraws(old, w) {
+		if !withdrawsCertificate(old, w) {
 			continue
 		}
 		if len(r.onDisk) == 0 {

@@ -59,14 +59,14 @@ func (p *Peers) checkOpen(cert *x509.Certificate, node string) error {
 
 // CheckOpen returns an error if a request that a host began with a certificate must end.
 func (p *Peers) CheckOpen(cert *x509.Certificate) error {
-	t, err := p.trust.trust(cert.Raw)
+	t, err := p.trust.verifyCertificate(cert.Raw)
 	if err == nil {
 		err = p.checkOpen(cert, t.signer.Node)
 	}
 	if err != nil || !t.signer.Door || !p.config.Roster.Replaced(t.signer.Node, pki.Issued(cert)) {
 		return err
 	}
-	newest, _ := p.config.Roster.credential(t.signer.Node)
+	newest, _ := p.config.Roster.credentialOf(t.signer.Node)
 	if by, err := p.trust.Whose(newest); err != nil || !by.Door {
 		return fmt.Errorf("%s is no door any more: its newest certificate was made with --door=false", t.signer.Node)
 	}
@@ -75,12 +75,12 @@ func (p *Peers) CheckOpen(cert *x509.Certificate) error {
 
 // EndingBefore returns the keys of the objects that were signed with a certificate that ends before a time.
 func (s *Store) EndingBefore(end time.Time) []string {
-	early := ofCertificates(func(credential []byte) bool {
+	early := cachedByCertificate(func(credential []byte) bool {
 		by, err := s.seal.Auth.Whose(credential)
 		return err == nil && by.Expires < end.Unix()
 	})
 	var keys []string
-	for _, o := range s.sealed(nil) {
+	for _, o := range s.listSignatures(nil) {
 		if early(o) {
 			keys = append(keys, o.key)
 		}
@@ -98,7 +98,7 @@ func (s *Store) ResignAll(keys []string, body func(Object) []byte) (signed []Obj
 	for part := range slices.Chunk(keys, maxResigned) {
 		var writes []Write
 		for _, key := range part {
-			if o, ok := s.Get(key); ok && !o.Withheld && !s.news.has(key) && s.checkNewer(key) == nil {
+			if o, ok := s.Get(key); ok && !o.Withheld && !s.updates.has(key) && s.checkNotNewerFormat(key) == nil {
 				writes = append(writes, Write{
 					Key: key, Body: body(o), Hash: o.Version.Hash, Content: o.Content, Deleted: o.Deleted, Author: o.Author, Seen: true,
 				})

@@ -64,8 +64,8 @@ func TestHostileReplacedCertificate(t *testing.T) {
 
 func TestContact(t *testing.T) {
 	now := time.Now()
-	c := contact{limit: 2 * time.Second}
-	catchUp := func() { gaps := c.begin(now); c.heard(now); c.end(now, gaps, true, true) }
+	c := contactTracker{limit: 2 * time.Second}
+	catchUp := func() { gaps := c.gapCount(now); c.recordContact(now); c.recordAttempt(now, gaps, true, true) }
 	expect := func(complete bool, what string) {
 		t.Helper()
 		if is, _ := c.state(now); is != complete {
@@ -73,18 +73,18 @@ func TestContact(t *testing.T) {
 		}
 	}
 	expect(false, "after the start")
-	c.heard(now)
+	c.recordContact(now)
 	expect(false, "a host is heard")
 	catchUp()
 	expect(true, "caught up")
 	for range 10 {
 		now = now.Add(time.Second)
-		c.heard(now)
+		c.recordContact(now)
 	}
 	expect(true, "heard all the time")
 	now = now.Add(3 * time.Second)
 	expect(false, "silence")
-	c.heard(now)
+	c.recordContact(now)
 	expect(false, "heard again")
 	catchUp()
 	expect(true, "caught up again")
@@ -93,11 +93,11 @@ func TestContact(t *testing.T) {
 	if complete, _ := c.state(asleep); complete {
 		t.Error("a machine that was asleep has missed nothing")
 	}
-	gaps := c.begin(now)
-	c.heard(now)
+	gaps := c.gapCount(now)
+	c.recordContact(now)
 	now = now.Add(time.Minute) // frozen while it caught up
-	c.heard(now)
-	c.end(now, gaps, true, true)
+	c.recordContact(now)
+	c.recordAttempt(now, gaps, true, true)
 	expect(false, "frozen meanwhile")
 }
 

@@ -23,8 +23,8 @@ import (
 const (
 	// ExpiredFor is how long objects stay valid after their signer's certificate has expired: clocks differ.
 	ExpiredFor = 24 * time.Hour
-	// clocksDiffer is how far the clocks of a door and of the machine with the authority may differ unnoticed.
-	clocksDiffer = time.Hour
+	// maxClockSkew is how far the clocks of a door and of the machine with the authority may differ unnoticed.
+	maxClockSkew = time.Hour
 )
 
 // CallerOf returns the host that sent a request.
@@ -104,17 +104,17 @@ func (f *Connection) refuseUser(cert, authority *x509.Certificate) error {
 	for _, key := range []string{objects.RevocationOfUser(name), objects.RevocationOfSerial(pki.Serial(cert))} {
 		if o, ok := f.Store.Get(key); ok {
 			if r, err := objects.ReadRevocation(o); err != nil || r.Covers(cert) {
-				return fmt.Errorf("the certificate of %s was revoked on %s: %s%s", name, cmp.Or(r.Time, o.Time).UTC().Format(time.DateOnly), helps, suspectClock(r, cert))
+				return fmt.Errorf("the certificate of %s was revoked on %s: %s%s", name, cmp.Or(r.Time, o.Time).UTC().Format(time.DateOnly), helps, clockSkewHint(r, cert))
 			}
 		}
 	}
 	return nil
 }
 
-// suspectClock returns what to add for a user whose certificate was made so shortly before the revocation that it may be the new one.
-func suspectClock(r pki.Revocation, cert *x509.Certificate) string {
+// clockSkewHint returns what to add for a user whose certificate was made so shortly before the revocation that it may be the new one.
+func clockSkewHint(r pki.Revocation, cert *x509.Certificate) string {
 	made := pki.Made(cert)
-	if r.Serial != "" || r.Time.Sub(made) > clocksDiffer {
+	if r.Serial != "" || r.Time.Sub(made) > maxClockSkew {
 		return ""
 	}
 	return fmt.Sprintf("; if this is the new one, the clock of the machine that made it is behind: it was made at %s, and only those made after %s are accepted",

@@ -33,12 +33,12 @@ func (c Confirmations) ConfirmRevocation(ctx context.Context, r api.Revocation) 
 	if r.Serial != "" {
 		key = objects.RevocationOfSerial(r.Serial)
 	}
-	return c.causes("the revocation", c.Fleet.Replication.ConfirmObject(ctx, key, c.hosts(true)))
+	return c.statusCauses("the revocation", c.Fleet.Replication.ConfirmObject(ctx, key, c.listConfirmers(true)))
 }
 
 // ConfirmDeletion asks the doors. It asks plain hosts only if the deleted host is a door: a plain host can get little from them.
 func (c Confirmations) ConfirmDeletion(ctx context.Context, node string) []metav1.StatusCause {
-	hosts := c.hosts(c.Fleet.IsDoor(node))
+	hosts := c.listConfirmers(c.Fleet.IsDoor(node))
 	var first []cluster.Confirmation // the first release has no request that shows its roster
 	hosts = slices.DeleteFunc(hosts, func(h cluster.Confirmer) bool {
 		if level, known := c.levelOf(h.Node); !known || level > 0 {
@@ -47,13 +47,13 @@ func (c Confirmations) ConfirmDeletion(ctx context.Context, node string) []metav
 		first = append(first, cluster.Confirmation{Node: h.Node, Err: errCannotConfirm})
 		return true
 	})
-	return c.causes("the deletion of "+node, append(c.Fleet.Replication.ConfirmDeletion(ctx, node, hosts), first...))
+	return c.statusCauses("the deletion of "+node, append(c.Fleet.Replication.ConfirmDeletion(ctx, node, hosts), first...))
 }
 
 var errCannotConfirm = errors.New("its picketd is too old to confirm")
 
-// hosts returns the doors of the fleet, followed by the plain hosts if plain is set.
-func (c Confirmations) hosts(plain bool) []cluster.Confirmer {
+// listConfirmers returns the doors of the fleet, followed by the plain hosts if plain is set.
+func (c Confirmations) listConfirmers(plain bool) []cluster.Confirmer {
 	var doors, others []cluster.Confirmer
 	for _, s := range c.Fleet.Roster.All() {
 		door := c.Fleet.IsDoor(s.Node)
@@ -80,8 +80,8 @@ func (c Confirmations) levelOf(node string) (uint, bool) {
 	return report.Level, true
 }
 
-// causes returns what a user has to know of the answers. change is what the hosts were asked to confirm.
-func (c Confirmations) causes(change string, answers []cluster.Confirmation) (causes []metav1.StatusCause) {
+// statusCauses returns what a user has to know of the answers. change is what the hosts were asked to confirm.
+func (c Confirmations) statusCauses(change string, answers []cluster.Confirmation) (causes []metav1.StatusCause) {
 	var unlisted, unsaved []string
 	saved := false
 	for _, a := range answers {
@@ -93,7 +93,7 @@ func (c Confirmations) causes(change string, answers []cluster.Confirmation) (ca
 		case len(causes) == maxUnconfirmedListed:
 			unlisted = append(unlisted, a.Node)
 		default:
-			causes = append(causes, metav1.StatusCause{Type: pki.CauseNotConfirmed, Field: a.Node, Message: c.unconfirmed(change, a)})
+			causes = append(causes, metav1.StatusCause{Type: pki.CauseNotConfirmed, Field: a.Node, Message: c.unconfirmedMessage(change, a)})
 		}
 	}
 	if len(unlisted) > 0 {
@@ -112,8 +112,8 @@ func (c Confirmations) causes(change string, answers []cluster.Confirmation) (ca
 	return causes
 }
 
-// unconfirmed returns the cause and the next step for a host that has not confirmed a change.
-func (c Confirmations) unconfirmed(change string, a cluster.Confirmation) string {
+// unconfirmedMessage returns the cause and the next step for a host that has not confirmed a change.
+func (c Confirmations) unconfirmedMessage(change string, a cluster.Confirmation) string {
 	role := "plain host"
 	if c.Fleet.IsDoor(a.Node) {
 		role = "door"

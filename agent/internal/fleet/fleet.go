@@ -97,11 +97,11 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	f.Store.SealWith(&cluster.Seal{Fleet: s.Name, Auth: auth, Permit: CheckPermitted, Revoked: func(node string, issued int64) bool {
 		return f.Roster.Refused(node, time.Unix(issued, 0))
 	}, Refuse: f.RefuseSigner})
-	f.Store.KeepPrivate(f.privacy())
+	f.Store.KeepPrivate(f.privacyRules())
 	if err := f.Store.Decrypt(f.Settings.StateKeys.Keys...); err != nil {
 		return nil, err
 	}
-	f.Store.ForgetWhen(f.IsVoid)
+	f.Store.ForgetWhen(f.IsObsolete)
 	f.Store.ApplyUnsaved(withdrawsAccess)
 	if err := f.Store.Trace(objects.IsMergeable); err != nil {
 		return nil, fmt.Errorf("cannot read the replaced versions of objects in %s: %w", db.Path(), err)
@@ -349,10 +349,10 @@ func (f *Connection) MetricsSnapshot() *metrics.Fleet {
 	return &metrics.Fleet{Hosts: f.Membership.Snapshot(), Membership: f.Membership.Stats(), Replication: f.Replication.Stats()}
 }
 
-// IsVoid reports whether an object is an exclusion, a stage or the images of a DaemonSet and has no effect any more. An exclusion's DaemonSet
+// IsObsolete reports whether an object is an exclusion, a stage or the images of a DaemonSet and has no effect any more. An exclusion's DaemonSet
 // has a later version, or its host has a higher entry or does not count; the DaemonSet of the others was deleted. None of that is ever undone.
 // Safe for concurrent use.
-func (f *Connection) IsVoid(o cluster.Object) bool {
+func (f *Connection) IsObsolete(o cluster.Object) bool {
 	if name, ok := objects.ImagesOf(o.Key); ok {
 		ds, known := f.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
 		return known && ds.Deleted && objects.ImagesAreOlder(o.Version, ds.Version.Generation)

@@ -20,7 +20,7 @@ type needs struct {
 	atomic.Pointer[map[string]bool]
 }
 
-func (f *Connection) privacy() cluster.Privacy {
+func (f *Connection) privacyRules() cluster.Privacy {
 	return cluster.Privacy{
 		Private: func(key string) bool {
 			kind, _, _ := strings.Cut(key, "/")

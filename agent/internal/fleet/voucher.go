@@ -26,7 +26,7 @@ func (f *Connection) Vouch(node string, p *corev1.Pod) error {
 	var certificate []byte
 	signature, err := f.auth.Sign(func(_ cluster.Signer, credential []byte) []byte {
 		certificate = credential
-		return f.voucher(node, p)
+		return f.voucherMessage(node, p)
 	})
 	if err != nil {
 		return fmt.Errorf("cannot vouch for the pod: %w", err)
@@ -35,8 +35,8 @@ func (f *Connection) Vouch(node string, p *corev1.Pod) error {
 	return nil
 }
 
-// voucher returns what a door signs: the pod, its host, and the ConfigMaps and Secrets that it names.
-func (f *Connection) voucher(node string, p *corev1.Pod) []byte {
+// voucherMessage returns what a door signs: the pod, its host, and the ConfigMaps and Secrets that it names.
+func (f *Connection) voucherMessage(node string, p *corev1.Pod) []byte {
 	parts := []string{"picket pod voucher", f.Settings.Name, node, p.Namespace, p.Name}
 	for _, ref := range manifest.PodRefs(p.Namespace, &p.Spec) {
 		parts = append(parts, objects.Key(ref))
@@ -52,6 +52,6 @@ func (f *Connection) isVouched(node string, p *corev1.Pod) bool {
 	if err != nil || bad != nil {
 		return false
 	}
-	by, err := f.auth.Verify(c, f.voucher(node, p), s)
+	by, err := f.auth.Verify(c, f.voucherMessage(node, p), s)
 	return err == nil && by.Door && f.refuseNotices(by) == nil
 }
