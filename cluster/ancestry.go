@@ -12,7 +12,7 @@ import (
 // maxPast bounds the entries of Object.Past.
 const maxPast = 100
 
-// nextVersion returns the object that a write makes of the previous one. For a new key, previous is a tombstone of generation 0.
+// nextVersion returns the result of applying a write to the previous version. For a new key, previous is a tombstone of generation 0.
 func nextVersion(previous Object, w Write) Object {
 	o := Object{
 		Key: w.Key, Version: Version{Generation: previous.Version.Generation + 1, Hash: w.Hash}, Deleted: w.Deleted,
@@ -76,7 +76,7 @@ func trimPast(past [][32]byte, o Object) [][32]byte {
 	return kept
 }
 
-// A traced object (Store.Trace) lists the versions that it descends from. With it hosts tell a write that replaced another one from
+// A traced object (Store.Trace) lists the versions that it descends from. With it hosts distinguish a write that replaced another from
 // a concurrent write. The list is stored at the end of Past, which every release keeps unchanged, in tombstones too. One entry is
 //
 //	mark 6 | number 1 | part of the list 25
@@ -114,7 +114,7 @@ func (a ancestor) compare(b ancestor) int {
 // ancestry lists the versions that an object descends from, the highest first.
 type ancestry struct {
 	list []ancestor
-	// completeAbove: the list has all ancestors above this generation.
+	// completeAbove is the generation above which the list has all ancestors.
 	completeAbove uint64
 }
 
@@ -125,7 +125,7 @@ func ancestryOf(o Object) ancestry {
 	return a
 }
 
-// readAncestry also returns what follows the list, and whether the list was made for this version.
+// readAncestry is like ancestryOf. It also returns the bytes after the list, and whether the list was written for this version.
 func readAncestry(o Object) (a ancestry, rest wire.Reader, current bool) {
 	unknown := ancestry{completeAbove: o.Version.Generation}
 	var b []byte
@@ -219,8 +219,8 @@ func (o Object) Knows(other Version) (known, sure bool) {
 	return false, other.Generation > a.completeAbove
 }
 
-// DescendsFrom is Knows for a version that is at hand. It is sure after any number of changes, unless a release without chains has
-// written in between, or more than maxChains processes have. About a deletion it is always sure.
+// DescendsFrom is like Knows, but takes the whole other object. The result is certain after any number of changes, unless a release without
+// chains, or more than maxChains processes, wrote in between. It is always certain if other is a tombstone.
 func (o Object) DescendsFrom(other Object) (known, sure bool) {
 	switch known, sure = o.Knows(other.Version); {
 	case sure:

@@ -5,15 +5,14 @@ import (
 	"hash/maphash"
 )
 
-// censusTree keeps the census in memory, so that a write need not read all records. The sum is a checksum over the records in the order
-// of their keys. A checksum of joined parts can be computed from those of the parts, so each node of this search tree has the census of
-// the records below it. The tree is balanced by random priorities (a treap). Its nodes do not change: a write makes new ones, which
-// count when it is on disk.
+// censusTree keeps the census in memory, so that a write need not read all records. The sum is a checksum over the records in key order.
+// The checksum of a concatenation can be computed from the checksums of its parts, so each node of this search tree has the census of its
+// subtree. The tree is a treap. Nodes are immutable: a write builds a new tree, which replaces the old tree once the write is on disk.
 type censusTree struct {
 	left, right *censusTree
 	key         string
 	priority    uint64
-	own, all    partialCensus // of this record, and of all below
+	own, all    partialCensus // of this record, and of the subtree
 }
 
 // partialCensus is the census of adjacent records.
@@ -41,7 +40,6 @@ func (t *censusTree) totalCensus() partialCensus {
 	return t.all
 }
 
-// withChildren returns a copy with other children.
 func (t *censusTree) withChildren(left, right *censusTree) *censusTree {
 	c := *t
 	c.left, c.right = left, right
@@ -98,7 +96,7 @@ func (t *censusTree) remove(key string) *censusTree {
 	return t.withChildren(t.left, t.right.remove(key))
 }
 
-// concat joins two trees; all keys of the second one are higher.
+// concat joins two trees; all keys of o must be higher.
 func (t *censusTree) concat(o *censusTree) *censusTree {
 	switch {
 	case t == nil:

@@ -39,7 +39,7 @@ func chainsOf(o Object) chains {
 	return chains{list: []ancestor{{generation, [shortHash]byte(id[:])}}, completeAbove: generation}
 }
 
-// chainsFrom returns the chains that these versions have together.
+// chainsFrom returns the union of the chains of several versions.
 func chainsFrom(parents ...Object) chains {
 	var all chains
 	for _, o := range parents {
@@ -77,8 +77,8 @@ func (c chains) encode(generation uint64) []byte {
 	return b
 }
 
-// extendChain adds a new version to this process's chain and returns its head. It starts another chain if the parents do not know the
-// last version of the present one: that write was lost, or failed. The caller holds the writing lock.
+// extendChain adds a new version to this process's chain and returns its head. It starts a new chain if no parent descends from the last
+// version of the current chain, because that write was lost or failed. The caller holds writing.
 func (s *Store) extendChain(o Object, parents []Object) ancestor {
 	own, continues := s.chains[o.Key]
 	if continues {

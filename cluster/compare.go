@@ -35,7 +35,7 @@ func (r *Replication) compareWith(ctx context.Context, node string) (differed bo
 		next = int(set[0]) + 1
 		n, failed := r.compareSet(ctx, node, int(set[0]), groups)
 		gained += n
-		err = errors.Join(err, failed) // a full disk takes no objects, but statuses are in memory
+		err = errors.Join(err, failed) // with a full disk objects fail, but statuses are in memory
 		if ctx.Err() != nil || errors.Is(failed, errUnexpectedResponse) {
 			break
 		}
@@ -113,16 +113,16 @@ func splitSet(body []byte) (set int, rest []byte, err error) {
 }
 
 const (
-	// maxListed bounds the bytes of the items that are listed before their elements are fetched. The lists are in the order of hashes, and
-	// a host's statuses are checked faster if they come together: so all of a large fleet fit.
+	// maxListed bounds the bytes of the items that are listed before their elements are fetched. It fits all statuses of a large fleet,
+	// because lists are in hash order and a host's statuses are verified faster if they arrive together.
 	maxListed = 16 << 20
-	// fetchedAtOnce is how many elements are requested at once. As many statuses fit into one answer.
+	// fetchedAtOnce is how many elements are requested at once. That many statuses fit into one response.
 	fetchedAtOnce = 4096
-	// manyElements is a number of elements that only a host lacks that has just started, or was cut off. It fetches them from one other
-	// host at a time, and nobody pushes them: others would do so at the same time, and its neighbours have them. It compares with those
-	// again.
+	// manyElements is the threshold of a bulk fetch, which a host needs after a start or a network partition. The host fetches from one
+	// host at a time. Nobody pushes that many elements, because several hosts would do so at once. The host does not forward them either,
+	// because its neighbours probably have them; it compares with the neighbours again.
 	manyElements = 1024
-	// awaitFetch is how long one comparison waits for another one that fetches many elements.
+	// awaitFetch is how long a bulk fetch waits for another one to finish.
 	awaitFetch = 5 * time.Second
 )
 
@@ -159,8 +159,8 @@ func (r *Replication) reconcileBuckets(ctx context.Context, node string, set int
 	return gained, nil
 }
 
-// exchangeElements sends and fetches the elements that differ from another host's items. unused is the number of those that it has requested in
-// vain.
+// exchangeElements sends and fetches the elements that differ from another host's items. unused is the number of elements that were
+// requested without any gain.
 func (r *Replication) exchangeElements(ctx context.Context, node string, set int, buckets []uint16, after, last string, theirs []merkle.Item) (gained, unused int, err error) {
 	fetch, give := r.diffItems(set, buckets, after, last, theirs)
 	merged := 0
@@ -179,7 +179,7 @@ func (r *Replication) exchangeElements(ctx context.Context, node string, set int
 		}
 		lacked := len(fetch)
 		fetch, give = r.diffItems(set, buckets, after, last, theirs)
-		gained = lacked - len(fetch) // another comparison has brought them
+		gained = lacked - len(fetch) // another comparison has fetched them
 	}
 	if len(give) > manyElements {
 		give = nil
@@ -265,7 +265,7 @@ func (sets *replicas) answerItems(body []byte) ([]byte, error) {
 // to a last one. If neither version is newer, the key is in both lists.
 func (r *Replication) diffItems(set int, buckets []uint16, after, last string, theirs []merkle.Item) (fetch, give []string) {
 	mine := map[string]merkle.Item{}
-	for key, all := after, false; !all; { // others may use the set between two pages
+	for key, all := after, false; !all; { // release the lock between pages
 		r.sets[set].withTree(func(s *merkle.Tree) {
 			var list []merkle.Item
 			list, all = s.List(buckets, key, last, maxMessage)
@@ -294,7 +294,7 @@ func (r *Replication) diffItems(set int, buckets []uint16, after, last string, t
 	return fetch, give
 }
 
-// maxUselessAnswers and maxUselessElements end a comparison in which nothing that the other host sends is accepted.
+// maxUselessAnswers and maxUselessElements abort a comparison in which nothing that the other host sends is accepted.
 const (
 	maxUselessAnswers  = 8
 	maxUselessElements = 1024
@@ -302,7 +302,7 @@ const (
 
 var errUseless = errors.New("everything it sends is invalid")
 
-// fetchElements requests elements until all have come, as many at a time as fit into an answer. gained is the number of new ones.
+// fetchElements requests elements until all have arrived, as many at a time as fit into a response. gained is the number of new elements.
 func (r *Replication) fetchElements(ctx context.Context, node string, set int, keys []string) (gained int, err error) {
 	wanted, many := map[string]bool{}, len(keys) > manyElements
 	for _, key := range keys {
@@ -334,7 +334,7 @@ func (r *Replication) fetchElements(ctx context.Context, node string, set int, k
 	return gained, nil
 }
 
-// mergeFetched merges the records of an answer and removes them from wanted. It passes them on unless they are many.
+// mergeFetched merges the records of a response and removes them from wanted. It forwards them unless they belong to a bulk fetch (many).
 func (r *Replication) mergeFetched(node string, set int, answer []byte, wanted map[string]bool, many bool) (gained int, err error) {
 	records, err := wire.DecodeRecords(answer, setCount)
 	if err != nil {

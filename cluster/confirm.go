@@ -12,8 +12,8 @@ import (
 	"github.com/picketd/picket/cluster/internal/wire"
 )
 
-// Replication does not report who has received a change. An administrator who withdraws access has to know, so the host that made the
-// change sends it to other hosts directly, and each answers whether the change is in effect there.
+// Replication does not report which hosts have received a change. An administrator who withdraws access needs to know, so the host that
+// made the change sends it to other hosts directly, and each responds whether the change is in effect there.
 
 // The request to pathConfirm is a kind and a record or a notice. The answer is one byte.
 const (
@@ -26,7 +26,7 @@ const (
 )
 
 const (
-	// confirmAlive is how long a host has to confirm, confirmFailed how long one that gossip considers failed has.
+	// confirmAlive and confirmFailed are the timeouts for a host that gossip considers alive or failed.
 	confirmAlive  = 5 * time.Second
 	confirmFailed = time.Second
 	// confirmWithin bounds the time for all hosts.
@@ -43,7 +43,7 @@ var ErrNotInEffect = errors.New("it answers, but has not applied the change")
 // Confirmer is a host that is asked to confirm a change. It may be this host.
 type Confirmer struct {
 	Node string
-	// Older means that the host's release has no request for that. Such a host is asked for the change until it has received it.
+	// Older means that the host's release does not serve confirmation requests. Such a host is polled until it has received the change.
 	Older bool
 }
 
@@ -152,7 +152,7 @@ func (r *Replication) requestConfirmation(ctx context.Context, h Confirmer, c co
 	return answer[0], nil
 }
 
-// pollOlder asks a host of an older release until it has a change. Those releases show only what they have saved.
+// pollOlder polls a host of an older release until it has a change. Those releases serve only saved changes.
 func pollOlder(ctx context.Context, node string, c confirmable) (byte, error) {
 	for answered := false; ; answered = true {
 		switch has, err := c.poll(ctx, node); {
@@ -203,13 +203,13 @@ func decodeOneObject(b []byte) (wire.Record, Object, error) {
 	return records[0], o, err
 }
 
-// confirmationOf returns whether an object, or a later version of it, is in effect.
+// confirmationOf reports whether an object, or a later version of it, is in effect and saved.
 func (s *Store) confirmationOf(o Object) byte {
 	current, ok := s.Get(o.Key)
 	return answerOf(ok && current.Version.Compare(o.Version) >= 0, s.isSaved(o.Key))
 }
 
-// confirmationOf returns whether the certificates that a deletion withdraws are refused.
+// confirmationOf reports whether a host's deletion is in effect and saved.
 func (r *Roster) confirmationOf(deletion Notice) byte {
 	return answerOf(r.Refused(deletion.Node, time.Unix(deletion.Issued, 0)), r.isSaved(deletion.Node))
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// contentKeys encrypt the contents of private objects on the disk. The first encrypts, all of them decrypt. Without any, contents are
-// readable there.
+// contentKeys encrypt the contents of private objects on disk. The first key encrypts, and all keys decrypt. Without keys, contents are
+// stored as plaintext.
 type contentKeys []contentKey
 
 // fingerprintLength is the length of a pki.Fingerprint.
@@ -25,7 +25,7 @@ const fingerprintLength = 8
 
 type contentKey struct {
 	cipher.AEAD
-	head []byte // of what it encrypts: the format and the key's fingerprint
+	head []byte // prefix of its ciphertexts: the format and the key's fingerprint
 }
 
 func newContentKey(key []byte) (contentKey, error) {
@@ -37,8 +37,8 @@ func newContentKey(key []byte) (contentKey, error) {
 	return contentKey{aead, append([]byte{contentEncrypted}, pki.Fingerprint(key)...)}, err
 }
 
-// Decrypt makes the store encrypt the contents of private objects on the disk with the first of the keys, and decrypt those that it has
-// with all of them. Call it before the first write. Contents that are encrypted with another key count as withheld, see Locked.
+// Decrypt sets the keys for the contents of private objects on disk, and decrypts the stored contents. The first key encrypts new contents.
+// Call it before the first write. Contents that are encrypted with an unknown key count as withheld, see Locked.
 func (s *Store) Decrypt(keys ...[]byte) error {
 	for _, key := range keys {
 		k, err := newContentKey(key)
@@ -62,8 +62,8 @@ func (s *Store) Decrypt(keys ...[]byte) error {
 	})
 }
 
-// Locked returns the objects whose contents this host needs and has on its disk, but encrypted with keys that are not here, and the
-// pki.Fingerprint of those keys. The contents stay there until the object is written again, or another host sends it with its content.
+// Locked returns the needed objects whose stored contents are encrypted with unknown keys, and the pki.Fingerprint of those keys. Such a
+// content stays on disk until the object is written again, or another host sends it with its content.
 func (s *Store) Locked() (objects, fingerprints []string) {
 	missing, lacking := map[string]bool{}, s.Lacking()
 	_ = s.db.View(func(tx *bbolt.Tx) error {
@@ -81,8 +81,8 @@ func (s *Store) Locked() (objects, fingerprints []string) {
 	return objects, slices.Sorted(maps.Keys(missing))
 }
 
-// Encrypt encrypts all contents of private objects anew that are readable on the disk, or encrypted with another key than the first. It
-// writes all of them or none. Scrub then overwrites what was there.
+// Encrypt re-encrypts all contents of private objects that are stored as plaintext or with a key other than the first, in one transaction.
+// Scrub then overwrites the old data.
 func (s *Store) Encrypt() error {
 	if len(s.keys) == 0 {
 		return nil
@@ -122,7 +122,7 @@ func (s *Store) Encrypt() error {
 	return nil
 }
 
-// reencryptValue returns a value of one of the buckets with its content encrypted with the first key, or nil if the value stays as it is.
+// reencryptValue returns a bucket's value with its content encrypted with the first key, or nil if the value needs no change.
 func (s *Store) reencryptValue(bucket, k, v []byte) []byte {
 	key, head := string(k), 0
 	if bytes.Equal(bucket, bucketReplaced) {
@@ -139,14 +139,14 @@ func (s *Store) reencryptValue(bucket, k, v []byte) []byte {
 		if len(content) == 0 || bytes.HasPrefix(content, s.keys[0].head) || s.keys.decryptContent(&o, content) != nil {
 			return nil
 		}
-	case head == 0 || !s.isPrivate(key): // it is signed as it is: a door makes it private (Orphans)
+	case head == 0 || !s.isPrivate(key): // the signature covers the plaintext: a door must re-sign it as private (Orphans)
 		return nil
 	}
 	return append(bytes.Clone(v[:head]), s.encodeReplaced(o)...)
 }
 
-// encodeReplaced returns the record of a version that only this host reads from now on. It needs no signature, so that versions from before
-// the object became private are encrypted too.
+// encodeReplaced returns the record of a replaced version. Only this host reads it, so the signature need not stay valid, and versions from
+// before the object became private are encrypted too.
 func (s *Store) encodeReplaced(o Object) []byte {
 	if s.isPrivate(o.Key) && !o.private {
 		o.makePrivate()
@@ -154,7 +154,7 @@ func (s *Store) encodeReplaced(o Object) []byte {
 	return o.encodeWith(s.keys)
 }
 
-// associatedData returns what a ciphertext belongs to: it cannot be moved to another object or version.
+// associatedData binds a ciphertext to its object and version.
 func associatedData(o *Object) []byte { return append([]byte(o.Key), o.commitment[:]...) }
 
 func (keys contentKeys) encryptContent(o Object) []byte {
@@ -169,7 +169,7 @@ func (keys contentKeys) encryptContent(o Object) []byte {
 	return keys[0].Seal(slices.Concat(keys[0].head, nonce), nonce, o.plainContent(), associatedData(&o))
 }
 
-// lockedError reports a content that is encrypted with a key that is not here.
+// lockedError reports a content that is encrypted with an unknown key.
 type lockedError struct{ fingerprint string }
 
 func (e *lockedError) Error() string {

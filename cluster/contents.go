@@ -9,34 +9,34 @@ import (
 	"time"
 )
 
-// contentFetcher lists the private objects whose contents this host needs and does not have. A goroutine asks other hosts for them while there
-// are any: first the neighbour that sent the object, because a door could not serve a whole fleet at once, then the door that wrote it, then
-// other doors.
+// contentFetcher fetches the contents of private objects that this host needs and lacks. A goroutine runs while any content is missing. It
+// first asks the neighbour that sent the object, because a door cannot serve a whole fleet at once, then the door that wrote the object,
+// then other doors.
 type contentFetcher struct {
 	mu      sync.Mutex
 	wanted  map[string]*wantedContent // by key
 	running bool
-	added   chan struct{} // signals the goroutine that there are new ones
-	arrived chan struct{} // closed and replaced when some have come
+	added   chan struct{} // signals the goroutine that wanted has grown
+	arrived chan struct{} // closed and replaced when wanted shrinks
 }
 
 // wantedContent is a private object as another host sent it, without the content.
 type wantedContent struct {
 	object Object
-	from   string // who sent it; "" if that is not known
+	from   string // host that sent the object; "" if unknown
 	tries  int    // hosts that have answered without the content
-	turn   int    // of the plain hosts that are asked one after the other
+	turn   int    // index of the next plain host to ask
 	due    time.Time
 }
 
 const (
 	// contentRetry is the delay before another host is asked; it doubles up to maxContentRetry. A door may not know yet that this host
-	// needs the content: the DaemonSet, or the host's labels, are on their way.
+	// needs the content, because it has not received the DaemonSet or the host's labels.
 	contentRetry    = 10 * time.Millisecond
 	maxContentRetry = 3 * compareEvery
 )
 
-// FetchContents fetches the contents that this host needs and does not have. Call it when this host needs more than before.
+// FetchContents fetches the contents that this host needs and lacks, in the background. Call it when the host needs additional contents.
 func (r *Replication) FetchContents() { r.fetchContents("", r.config.Store.Lacking()) }
 
 // Complete waits until this host has all contents that it needs. It returns false if ctx ends first.
@@ -100,7 +100,8 @@ func (r *Replication) runContents() {
 	}
 }
 
-// dueContents returns what to ask for now, and when to ask for more. next is zero if nothing is wanted; then the goroutine ends.
+// dueContents returns the contents to request now, and the time of the next request. If next is zero, nothing is missing and the goroutine
+// must exit.
 func (c *contentFetcher) dueContents(now time.Time) (due []*wantedContent, next time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +133,7 @@ func (r *Replication) requestContents(due []*wantedContent) {
 			node = w.object.Origin
 		case len(doors) > 0 && (w.tries%4 < 3 || len(others) == 0):
 			node = doors[rand.N(len(doors))]
-		case len(others) > 0: // the doors may have lost it: one after the other is asked
+		case len(others) > 0: // the doors may have lost it: ask the plain hosts in turn
 			node = others[w.turn%len(others)]
 			w.turn++
 		}
@@ -158,8 +159,8 @@ func (r *Replication) requestContents(due []*wantedContent) {
 	}
 }
 
-// settleContent removes an object from wanted if nothing of it is missing any more. Otherwise it is asked for again, for ever: until the
-// content of a new version has come, the host uses the one that it has. answered reports whether another host has answered.
+// settleContent removes an object from wanted if its content is no longer missing. Otherwise it schedules a retry, without limit: the host
+// uses the old content until the new one arrives. answered reports whether the last request got a response.
 func (r *Replication) settleContent(w *wantedContent, answered bool) {
 	store, newest := r.config.Store, w.object
 	current, exists := store.Get(newest.Key)
@@ -194,7 +195,7 @@ func (r *Replication) settleContent(w *wantedContent, answered bool) {
 	w.due = time.Now().Add(wait)
 }
 
-// contentHosts returns the other hosts that are alive: doors, and those that are none.
+// contentHosts returns the other live hosts, as doors and plain hosts.
 func (r *Replication) contentHosts() (doors, others []string) {
 	for _, node := range r.liveMembers() {
 		if r.roster.IsDoor(node) {

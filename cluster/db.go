@@ -27,7 +27,7 @@ var (
 const (
 	censusFormat = 1
 	censusLength = 1 + 3*8
-	// unknownGenerations is added to the highest known generation when the census cannot tell the real one.
+	// unknownGenerations is added to the highest known generation when the stored census is unreadable.
 	unknownGenerations = 1 << 20
 )
 
@@ -67,9 +67,9 @@ func censusOf(objects *bbolt.Bucket) (t *censusTree, err error) {
 	return t, err
 }
 
-// OpenDB opens the state file, or creates it. A damaged file is kept under the name in setAside. The database then holds the state
-// before the last transaction if only a meta page is damaged, and otherwise nothing. A file that cannot be read or locked stays as it
-// is. OpenDB does not check single values, but notices missing objects of the Store.
+// OpenDB opens the state file, or creates it. A damaged file is archived under the name in setAside. The database then holds the state
+// before the last transaction if only a meta page is damaged, and is empty otherwise. A file that cannot be read or locked is left
+// unchanged. OpenDB does not check single values, but detects missing objects of the Store.
 func OpenDB(path string) (db *bbolt.DB, setAside string, err error) {
 	var found census
 	var stored []byte
@@ -111,8 +111,7 @@ func decodeCensus(b []byte) (*census, error) {
 	return &census{count: binary.BigEndian.Uint64(b[1:]), sum: binary.BigEndian.Uint64(b[9:]), highest: binary.BigEndian.Uint64(b[17:])}, nil
 }
 
-// checkAgainst checks the counted records against the stored census, nil when there is none. It returns errMissing if records are
-// missing or old.
+// checkAgainst compares the census with the stored census, which is nil if absent. It returns errMissing if records are missing or old.
 func (c *census) checkAgainst(kept []byte) error {
 	if kept == nil {
 		if c.count == 0 {
@@ -155,11 +154,11 @@ type Counter struct {
 	margin uint64
 
 	mu    sync.Mutex
-	last  uint64 // number returned
+	last  uint64 // last number returned
 	limit uint64 // on disk
 }
 
-// firstNumbers is the range in which a new counter starts at random: two that start after a lost disk should differ.
+// firstNumbers is the range in which a new counter starts at random, so that it is unlikely to repeat the numbers from before a disk loss.
 const firstNumbers = 1 << 20
 
 // OpenCounter reads a counter. A new or damaged one starts at random in the first million: if the disk was lost, other hosts
@@ -186,7 +185,7 @@ func OpenCounter(db *bbolt.DB, name string, margin uint64) (*Counter, error) {
 	return c, nil
 }
 
-// Next returns a number above all those returned before, by any process.
+// Next returns a number above all numbers that any process has returned before.
 func (c *Counter) Next() (uint64, error) { return c.NextAbove(0) }
 
 // NextAbove returns a number that is also above floor.

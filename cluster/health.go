@@ -18,8 +18,8 @@ import (
 	"github.com/picketd/picket/cluster/internal/streak"
 )
 
-// Every host reports what it has itself tried in vain. A host that cannot send its report is in the report of the host that checks it.
-// Each attempt starts, extends or ends a streak of failures (package streak), and the monitor turns lasting streaks into Health.
+// Every host reports its own failed attempts. A host that cannot send its report appears in the report of the host that checks it. Each
+// attempt starts, extends or ends a streak of failures (package streak), and the monitor turns lasting streaks into Health.
 
 const (
 	// confirmAfter is how long attempts must fail before that is reported. Gossip marks a host failed sooner if it restarts or stalls.
@@ -92,7 +92,7 @@ func (o *monitor) run(ctx context.Context, m *Membership) {
 	}
 }
 
-// checkHealth makes the attempts that are due. open reports whether any streak is open.
+// checkHealth runs the checks that are due. open reports whether any streak is open.
 func (o *monitor) checkHealth(ctx context.Context, m *Membership) (h Health, open bool) {
 	if own, _ := m.roster.Standing(m.config.Node); own.State >= RosterLeft { // other hosts refuse it, as they should
 		o.links.nextCheck = time.Now().Add(linkCheckInterval)
@@ -155,7 +155,7 @@ func sanitizeLine(text string) string {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
 }
 
-// andMore returns what follows the first of several streaks in a message. Their number would change too often.
+// andMore returns the suffix for a message that names the first of several streaks. It omits their number, which would change too often.
 func andMore(streaks []streak.Streak, what string) string {
 	if len(streaks) < 2 {
 		return ""

@@ -10,22 +10,22 @@ import (
 )
 
 const (
-	// outdatedAfter is how long this host must fail to get an object before that is reported. An object may come before the certificate
-	// that signed it, and before the news that this host needs its content.
+	// outdatedAfter is how long this host must fail to get an object before that is reported. An object may arrive before the certificate
+	// that signed it, and before a door knows that this host needs its content.
 	outdatedAfter = 2 * compareEvery
-	// offeredWithin is how soon other hosts offer an object again that this host still lacks: every comparison does.
+	// offeredWithin is the time within which a comparison offers a missing object again.
 	offeredWithin = 3 * compareEvery
 )
 
-// objectChecker tracks the objects that other hosts have and this host fails to get. Objects that are on their way do not count, so a
-// fleet with constant writes is healthy.
+// objectChecker tracks the objects that other hosts have and this host fails to get. Objects in transit do not count, so a fleet with
+// constant writes is healthy.
 type objectChecker struct {
 	r           *Replication
 	rejected    streak.Table // by Store.versionKey: a newer version came and was not stored
-	comparisons streak.Table // by host: they failed and brought nothing
+	comparisons streak.Table // by host: failed comparisons that fetched nothing
 }
 
-// versionKey returns the key of an object with the version that is here. So a streak ends whenever the object changes.
+// versionKey returns an object's key with its local version, so that a streak ends whenever the object changes.
 func (s *Store) versionKey(key string) string {
 	o, _ := s.Get(key)
 	return fmt.Sprintf("%d.%x %s", o.Version.Generation, o.Version.Hash[:8], key)
@@ -36,7 +36,7 @@ func objectKey(s streak.Streak) string {
 	return key
 }
 
-// recordMerge records what became of another host's objects.
+// recordMerge records the received objects that were not stored.
 func (c *objectChecker) recordMerge(m mergeResult) {
 	for key, cause := range m.notStored {
 		c.rejected.Fail(key, cause, time.Now())
@@ -46,7 +46,6 @@ func (c *objectChecker) recordMerge(m mergeResult) {
 	}
 }
 
-// recordComparison records the result of a comparison.
 func (c *objectChecker) recordComparison(node string, began time.Time, gained int, err error) {
 	switch {
 	case err == nil || gained > 0:
@@ -57,7 +56,7 @@ func (c *objectChecker) recordComparison(node string, began time.Time, gained in
 	}
 }
 
-// describeFailures describes what this host keeps failing to get. It omits the hosts that are unreachable, which are reported as such.
+// describeFailures describes the objects and comparisons that keep failing. It omits unreachable hosts, which are reported separately.
 func (c *objectChecker) describeFailures(unreachable func(node string) bool) (message string, open bool) {
 	rejected := c.rejected.Prune(func(s streak.Streak) bool {
 		return time.Since(s.Last) > offeredWithin || s.Key != c.r.config.Store.versionKey(objectKey(s))

@@ -14,9 +14,9 @@ import (
 // generations, and nobody could write the object again.
 const maxJump = 1 << 32
 
-// Merge stores another host's version of an object if it is higher than the one here. All hosts end up with the same version,
-// whatever the order and number of merges. Merge returns when the object is on disk; only a changed object needs to be passed on.
-// The caller must not change Body and Past afterwards. Merge does not check the signature: see Seal.
+// Merge stores another host's version of an object if it is higher than the local version. All hosts converge on the same version,
+// regardless of the order and number of merges. Merge returns when the object is on disk; only a changed object needs to be forwarded. The
+// caller must not change Body and Past afterwards. Merge does not check the signature: see Seal.
 //
 // A damaged record is replaced by any version that is not lower than its own.
 func (s *Store) Merge(o Object) (changed bool, err error) {
@@ -86,12 +86,12 @@ func winsOver(a, b Object) bool {
 	return bytes.Compare(encode(a.withoutContent()), encode(b.withoutContent())) > 0
 }
 
-// addsContentTo reports whether o is the current object together with its content, which is not here yet.
+// addsContentTo reports whether o is the same version as current and has the content that current lacks.
 func addsContentTo(o, current Object) bool {
 	return current.Withheld && !o.Withheld && o.Version == current.Version && o.commitment == current.commitment && bytes.Equal(o.Signature, current.Signature)
 }
 
-// checkMerged refuses objects that no Store can have made.
+// checkMerged rejects objects that no Store can have written.
 func checkMerged(o Object) error {
 	switch {
 	case o.Key == "":
@@ -132,7 +132,7 @@ func isConcurrent(winner, loser Object) bool {
 	return !slices.Contains(winner.Past, loser.Content) && (winner.Deleted || winner.Content != loser.Content)
 }
 
-// updateQueue collects the changes made by merges until the agent takes them. The number of objects bounds it.
+// updateQueue collects the changes made by merges until TakeNews is called. Its size is bounded by the number of objects.
 type updateQueue struct {
 	mu         sync.Mutex
 	keys       map[string]bool
@@ -170,7 +170,7 @@ func (n *updateQueue) has(key string) bool {
 	return n.keys[key]
 }
 
-// News receives a value when a merge has changed something. One reader calls TakeNews then.
+// News receives a value when a merge has changed something. The single reader then calls TakeNews.
 func (s *Store) News() <-chan struct{} { return s.updates.signal }
 
 // TakeNews returns the current version of all objects that merges have changed since the last call, and the writes that were lost.

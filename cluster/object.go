@@ -79,7 +79,7 @@ func (e *TooLargeError) Error() string {
 // The head, up to headSum, is the same in every format, so the version of an unreadable record is known. Numbers are big endian,
 // fields of variable length have a length prefix. The signature covers everything before the credential. Format 1 has no credential
 // and no signature. Format 3 has an extension after the body, for fields of later releases; a release that does not know them keeps
-// them and passes them on. Format 4 is for private objects (private.go).
+// and forwards them. Format 4 is for private objects (private.go).
 const (
 	recordFormat         = 2
 	recordFormatExtended = 3

@@ -11,27 +11,27 @@ import (
 )
 
 // The content of a private object, a Secret for example, is only for the hosts that need it. All others have the object without it
-// (Object.Withheld): they know its version, take part in its replication, and pass it on. The signature covers a commitment to the
+// (Object.Withheld): they know its version, take part in its replication, and forward it. The signature covers a commitment to the
 // content instead of the content itself, so that both forms are the same object with the same digest:
 //
 //	commitment: SHA-256 of "picket content", key and content
 //	content:    salt 16 | content 32 | past | body
 //
-// The salt keeps those without the content from guessing it. A record has the content at its end, after the signature:
+// The salt prevents hosts without the content from guessing it. A record has the content at its end, after the signature:
 //
 //	nothing                              it is withheld
 //	0 | content                          as it is sent
 //	1 | key 8 | nonce 12 | ciphertext    as it is stored by a host that encrypts (Store.Decrypt); key is the key's pki.Fingerprint
 
-// Privacy says which objects are private, and who gets their contents. Any goroutine may call its functions.
+// Privacy defines which objects are private, and which hosts get their contents. Its functions must be safe for concurrent use.
 type Privacy struct {
 	// Private reports whether an object is private from its next write on. Other hosts refuse it in another form.
 	Private func(key string) bool
 	// Door reports whether this host is a door. Doors need all contents, and keep replaced ones.
 	Door func() bool
-	// Needs reports whether this host needs the content of an object although it is no door.
+	// Needs reports whether this host, if it is a plain host, needs the content of an object.
 	Needs func(key string) bool
-	// May reports whether a host that is no door may have the content of an object.
+	// May reports whether a plain host may have the content of an object.
 	May func(node, key string) bool
 }
 
@@ -56,8 +56,8 @@ func (s *Store) needsContent(o Object) bool {
 	return o.Withheld && (s.keepsAllContents() || !o.Deleted && s.privacy.Needs(o.Key))
 }
 
-// awaitContent reports whether this host lacks the content of another host's object, and whether the object is stored only together with
-// it: the content that is here stays in use until then.
+// awaitContent reports whether this host needs the missing content of a received object, and whether storing the object must wait for that
+// content, so that the old content stays in use. In that case it records the awaited generation.
 func (s *Store) awaitContent(o Object) (lacks, waits bool) {
 	if lacks = s.needsContent(o); !lacks {
 		return false, false
@@ -78,7 +78,7 @@ func (s *Store) awaitedGeneration(key string) uint64 {
 	return s.awaitedGenerations[key]
 }
 
-// maySendContent reports whether another host gets the content of a private object from this one.
+// maySendContent reports whether another host may receive the content of a private object.
 func (s *Store) maySendContent(to Signer, key string) bool {
 	return to.Door || s.privacy.May(to.Node, key)
 }
@@ -107,8 +107,8 @@ func (s *Store) Spare() []Object {
 	})
 }
 
-// Shed deletes the contents of private objects that this host no longer needs, and of their replaced versions. Those of Orphans stay: as
-// soon as a door has them it signs them anew, and that version replaces them here.
+// Shed deletes the contents of private objects that this host no longer needs, and of their replaced versions. The contents of Orphans stay
+// until a door has fetched and re-signed them.
 func (s *Store) Shed() (shed []Object, err error) {
 	if s.keepsAllContents() {
 		return nil, nil
@@ -140,7 +140,7 @@ func (o *Object) computeCommitment() [32]byte {
 
 func (o *Object) plainContent() []byte { return o.appendContent(o.salt[:]) }
 
-// withoutContent returns a private object without its content, and others as they are.
+// withoutContent returns a private object without its content. Other objects are returned unchanged.
 func (o Object) withoutContent() Object {
 	if o.private {
 		o.Withheld, o.salt, o.Content, o.Past, o.Body = true, [saltLength]byte{}, [32]byte{}, nil, nil
@@ -159,5 +159,5 @@ func (o *Object) setContent(b []byte) error {
 	return nil
 }
 
-// errNotPrivate reports an object of a host that does not know yet that the object is private.
+// errNotPrivate reports an object from a host that does not know yet that the object is private.
 var errNotPrivate = errors.New("its content is not kept from hosts that do not need it")

@@ -24,8 +24,8 @@ const (
 	maxMessage = MaxBody + maxPush + maxInline
 )
 
-// batchDelayPerHost is how long a host gathers changes for a neighbour after each push, by the size of the fleet, and maxBatchDelay the longest.
-// In a large fleet something changes all the time, and a message costs more than the few changes in it.
+// batchDelayPerHost times the size of the fleet is how long changes for a neighbour are batched after each push, at most maxBatchDelay. In
+// a large fleet something changes all the time, and a message costs more than the few changes in it.
 const (
 	batchDelayPerHost = 50 * time.Microsecond
 	maxBatchDelay     = 20 * time.Millisecond
@@ -108,7 +108,7 @@ func (r *Replication) drainOutbox(node string, o *outbox) {
 	}
 }
 
-// waitForBatch waits before the next push to a neighbour. In a small fleet that is not worth it.
+// waitForBatch delays the next push to a neighbour, except in a small fleet.
 func (r *Replication) waitForBatch() {
 	r.mu.Lock()
 	pause := min(time.Duration(r.otherHosts)*batchDelayPerHost, maxBatchDelay)
@@ -224,9 +224,9 @@ func (r *Replication) receivePush(from string, body []byte) ([]byte, error) {
 	return wanted, nil
 }
 
-// dropKnown takes the statuses out of a neighbour's outbox that it has just sent itself.
+// dropKnown removes the statuses that a neighbour has just sent from that neighbour's outbox.
 func (r *Replication) dropKnown(from string, records []wire.Record) {
-	r.mu.Lock() // all the time: a newer status that comes now is put into the outbox after that
+	r.mu.Lock() // held throughout, so that a newer status is enqueued after the removal
 	defer r.mu.Unlock()
 	o := r.outboxes[from]
 	if o == nil || len(o.pending) == 0 {

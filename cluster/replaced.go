@@ -133,7 +133,7 @@ func markSettled(bucket *bbolt.Bucket, key string, version Version) error {
 	return bucket.Put(k, v)
 }
 
-// updateLost updates s.lost after a commit. The caller holds mu.
+// updateLost updates the lost versions after a commit. The caller holds mu.
 func (s *Store) updateLost(objects []Object, replaced []replacement) {
 	for _, o := range replaced {
 		if o.lost && !slices.Contains(s.lost[o.Key], o.Version) {
@@ -176,7 +176,7 @@ func (s *Store) pruneReplaced(bucket *bbolt.Bucket, key string) error {
 	return nil
 }
 
-// pruneLost removes versions that the current object knows from s.lost. The caller holds mu.
+// pruneLost removes the versions that the current object descends from. The caller holds mu.
 func (s *Store) pruneLost(key string) {
 	o := s.objects[key]
 	s.lost[key] = slices.DeleteFunc(s.lost[key], func(v Version) bool {
@@ -195,8 +195,8 @@ func (s *Store) Lost() []string {
 	return slices.Sorted(maps.Keys(s.lost))
 }
 
-// LostOf returns the lost versions of an object, the lowest first. They stay until a version that knows them is current, or until
-// Settle. One that cannot be read any more has only its key and version, and is withheld.
+// LostOf returns the lost versions of an object, the lowest first. A version stays lost until the current version descends from it, or
+// until Settle. A version that is no longer readable has only its key and version, and is withheld.
 func (s *Store) LostOf(key string) []Object {
 	var lost []Object
 	for _, v := range s.lostVersions(key) {
@@ -214,7 +214,7 @@ func (s *Store) Replaced(key string, v Version) (Object, bool) {
 	return s.findReplaced(key, func(one Version) bool { return one == v })
 }
 
-// Settle turns a lost version into an ordinary replaced one: nobody will merge it any more.
+// Settle turns a lost version into an ordinary replaced version, which will not be merged.
 func (s *Store) Settle(lost Object) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()

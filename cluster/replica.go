@@ -14,11 +14,11 @@ import (
 	"github.com/picketd/picket/cluster/internal/wire"
 )
 
-// replica is what replication needs of a set: the objects, or the statuses.
+// replica is a replicated set: the objects, or the statuses.
 type replica interface {
 	// withTree calls f with the set's hash tree, locked. The tree holds the elements that other hosts accept.
 	withTree(f func(*merkle.Tree))
-	// records returns elements as they are sent to a host, without those that other hosts do not accept.
+	// records returns elements encoded for a host. It omits elements that other hosts do not accept.
 	records(keys []string, to Signer) iter.Seq2[string, []byte]
 	// merge merges other hosts' records. After the allowed number of wrong signatures it refuses the rest unchecked.
 	merge(from string, records []wire.Record, allowed int) mergeResult
@@ -46,13 +46,13 @@ func (sets *replicas) encodeRecords(elements []element, to Signer) iter.Seq2[ele
 	}
 }
 
-// mergeResult says what happened to merged records.
+// mergeResult is the outcome of merging records.
 type mergeResult struct {
-	changed []string // keys of the new ones
-	refused int      // number of those not accepted
-	forged  int      // of the refused, those with a wrong signature
+	changed []string // keys of the new elements
+	refused int      // number of rejected elements
+	forged  int      // how many of them had a wrong signature
 	lacking []Object // private objects that came without the content, which this host needs
-	reasons error    // of the first refused ones
+	reasons error    // errors of the first maxReasons rejected elements
 	err     error    // the disk failed, and nothing was merged
 	// notStored has the cause, by Store.versionKey, for objects that would have changed something and were not stored.
 	notStored map[string]string
@@ -99,7 +99,7 @@ func (o objectReplica) withTree(f func(*merkle.Tree)) {
 	f(o.store.tree)
 }
 
-// digestOfObject covers the object's metadata too: hosts agree on all of it.
+// digestOfObject covers the object's metadata too, so that hosts converge on all fields.
 func digestOfObject(o Object) merkle.Digest {
 	h := sha256.New()
 	h.Write(wire.AppendBytes(nil, o.Key))
@@ -116,7 +116,7 @@ func (o objectReplica) records(keys []string, to Signer) iter.Seq2[string, []byt
 		for _, key := range keys {
 			object, ok := o.store.getReplicated(key)
 			complete := object.private && !object.Withheld
-			if !ok && !(complete && to.Door) { // a door may need the content of an orphan, to sign it anew
+			if !ok && !(complete && to.Door) { // a door may need the content of an orphan to re-sign it
 				continue
 			}
 			if complete && !o.store.maySendContent(to, key) {
@@ -129,7 +129,7 @@ func (o objectReplica) records(keys []string, to Signer) iter.Seq2[string, []byt
 	}
 }
 
-// merge checks the signatures of those objects only that would change something.
+// merge verifies signatures only for objects that would change something.
 func (o objectReplica) merge(from string, records []wire.Record, allowed int) (m mergeResult) {
 	var objects []Object
 	for _, r := range records {
@@ -164,7 +164,7 @@ func (o objectReplica) merge(from string, records []wire.Record, allowed int) (m
 	return m
 }
 
-// mergeOne checks an object and adds it to those that are stored, or to those whose content has to be fetched, or to both.
+// mergeOne verifies an object and adds it to the objects to store, to the objects whose content must be fetched, or to both.
 func (o objectReplica) mergeOne(object Object, objects *[]Object, m *mergeResult, allowed int) error {
 	switch {
 	case m.forged >= allowed:
@@ -190,8 +190,8 @@ func (o objectReplica) mergeOne(object Object, objects *[]Object, m *mergeResult
 	return nil
 }
 
-// completesStored reports whether an object is the one that is here, together with its content. Its signature was checked when it came, and covers
-// the content: it counts also if its signer has a newer certificate since.
+// completesStored reports whether o is the stored object plus its content. The stored signature was verified on receipt and covers the
+// content, so o is valid even if its signer has since got a newer certificate.
 func (s *Store) completesStored(o Object) bool {
 	current, ok := s.Get(o.Key)
 	return ok && addsContentTo(o, current) && bytes.Equal(encode(o.withoutContent()), encode(current))
@@ -199,7 +199,7 @@ func (s *Store) completesStored(o Object) bool {
 
 var errTooManyForged = errors.New("not checked, after too many wrong signatures")
 
-// isRelevant reports whether an object would change something here: it wins, or it is a lost write.
+// isRelevant reports whether a received object would change something: it wins, adds a content, or is a lost write.
 func (s *Store) isRelevant(o Object) bool {
 	if s.isObsolete(o) {
 		return false

@@ -26,13 +26,13 @@ const (
 )
 
 const (
-	// compareEvery is how often a host compares its sets with a neighbour's if nothing calls for it sooner. Every randomEvery-th
-	// comparison is with a random host instead, because hostile neighbours may withhold changes.
+	// compareEvery is the interval of regular comparisons with a neighbour. Every randomEvery-th comparison is with a random host instead,
+	// because hostile neighbours may withhold changes.
 	compareEvery = 10 * time.Second
 	randomEvery  = 8
 	// checkPerObject times the number of objects is the least time between two checks of all their certificates: 100 s among 5,000 hosts.
 	checkPerObject = 20 * time.Millisecond
-	// refreshEvery is how often neighbours are computed at most: while many hosts join that is much work.
+	// refreshEvery is the minimum interval between computations of the neighbours, which are expensive while many hosts join.
 	refreshEvery = 50 * time.Millisecond
 	// callTimeout bounds one call to another host.
 	callTimeout = 10 * time.Second
@@ -101,7 +101,7 @@ func StartReplication(config ReplicationConfig) *Replication {
 	r.monitor.links.r, r.monitor.joins.r, r.monitor.objects.r = r, r, r
 	r.monitor.links.nextCheck = time.Now().Add(linkCheckInterval/4 + rand.N(linkCheckInterval/2))
 	r.sets[setObjects], r.sets[setStatuses] = objectReplica{config.Store}, statusReplica{config.Statuses}
-	config.Statuses.refreshTree(slices.Values([]string{config.Node})) // it may have spoken before it was in the roster
+	config.Statuses.refreshTree(slices.Values([]string{config.Node})) // it may have set statuses before it was in the roster
 	r.refreshSets(true)
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	config.Membership.replicaSync.Store(&replicaSync{digest: r.sets.digest, differs: r.compareSoon, changed: r.wake})
@@ -156,7 +156,7 @@ func (sets *replicas) digest() (d [rootsLength]byte) {
 	return d
 }
 
-// run is the loop: it starts comparisons when they are due and receives other hosts' digests.
+// run starts comparisons when they are due, and receives other hosts' digests.
 func (r *Replication) run() {
 	timer := time.NewTimer(rand.N(compareEvery))
 	defer timer.Stop()
@@ -208,8 +208,8 @@ func (r *Replication) renewStatuses() {
 	}
 }
 
-// refreshSets updates which elements other hosts accept, and broadcasts the digests if that has changed. That depends on the roster.
-// Certificates also expire, and authorities are replaced; so all objects are looked at now and then.
+// refreshSets updates which elements other hosts accept, and broadcasts the digests if they changed. It checks the elements of hosts that
+// changed in the roster. With all it checks every object, because certificates also expire and authorities are replaced.
 func (r *Replication) refreshSets(all bool) {
 	before, moved := r.sets.digest(), r.rosterChanges.drain()
 	r.config.Statuses.refreshTree(maps.Keys(moved))
@@ -286,7 +286,7 @@ func (r *Replication) callWith(ctx context.Context, node string, req peerRequest
 	return answer, err
 }
 
-// mergeRecords merges another host's records, and passes the new ones on if it should. gained is their number.
+// mergeRecords merges another host's records, and forwards the new ones if passOn is set. gained is the number of new records.
 func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bool) (gained int, err error) {
 	for set := range r.sets {
 		mine := slices.DeleteFunc(slices.Clone(records), func(rec wire.Record) bool { return int(rec.Set) != set })
@@ -317,7 +317,7 @@ func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bo
 	return gained, err
 }
 
-// recordProgress records that a host has sent something new.
+// recordProgress records that a host has sent a new element.
 func (r *Replication) recordProgress(node string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -360,7 +360,7 @@ type ReplicationStats struct {
 	Pushes, FailedCalls    uint64
 	Served, Busy, Rejected uint64 // other hosts' requests: all, those over the limits, and invalid or unauthorized ones
 	Taken, Refused         uint64 // other hosts' elements: new ones and invalid ones
-	RefusedObjects         uint64 // those of Refused that were objects; statuses can also come before the certificate that signed them
+	RefusedObjects         uint64 // the objects among Refused; a status may be refused because it arrived before its certificate
 	Malformed              uint64 // broadcasts that cannot be read
 }
 
@@ -387,7 +387,7 @@ func (r *Replication) Stats() ReplicationStats {
 	return s
 }
 
-// maxAheadKeys and aheadFor bound what aheadVersions are kept. Every comparison renews them.
+// maxAheadKeys and aheadFor bound the number and the age of aheadVersions. Every comparison renews them.
 const (
 	maxAheadKeys = 4096
 	aheadFor     = 3 * compareEvery
@@ -414,7 +414,7 @@ func (a *aheadObjects) recordVersion(i merkle.Item) {
 	}
 }
 
-// countBehind returns the number of objects that are still behind.
+// countBehind returns the number of objects of which this host still has a lower version.
 func (a *aheadObjects) countBehind(store *Store) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()

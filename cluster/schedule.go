@@ -39,8 +39,8 @@ func (r *Replication) neighbours() []string {
 	return now
 }
 
-// resetFailures resets the backoff of hosts with a new roster entry, and of all hosts if this host has one: one of them may have
-// been admitted, or have a new certificate. The caller holds mu.
+// resetFailures resets the backoff of hosts with a new roster entry, and of all hosts if this host has a new entry: the host may have been
+// admitted, or have a new certificate. The caller holds mu.
 func (r *Replication) resetFailures() {
 	roster := r.roster
 	own, _ := roster.Standing(r.config.Node)
@@ -124,7 +124,7 @@ func (r *Replication) stateOf(node string) *peerState {
 
 func (r *Replication) wake() { wake(r.signal) }
 
-// startDue starts the comparisons that are due, the oldest first. It returns when to call it again, at the latest at regular.
+// startDue starts the comparisons that are due, the oldest first. It returns when to call it again, which is no later than regular.
 func (r *Replication) startDue(now, regular time.Time) time.Time {
 	digest := r.sets.digest()
 	r.mu.Lock()
@@ -152,12 +152,12 @@ func (r *Replication) startDue(now, regular time.Time) time.Time {
 		if now.Before(d.due) {
 			return minTime(regular, d.due)
 		}
-		r.startComparison(node, d) // if there is no room, the end of a comparison wakes the loop
+		r.startComparison(node, d) // if too many are running, the end of one wakes the loop
 	}
 	return regular
 }
 
-// startComparison compares with a host if there is room. Hosts whose last comparison failed share a smaller limit of their own.
+// startComparison starts a comparison unless too many are running. Hosts whose last comparison failed have a separate, smaller limit.
 func (r *Replication) startComparison(node string, d *peerState) {
 	running := 0
 	for _, o := range r.peerStates {
@@ -200,17 +200,17 @@ func (r *Replication) compareOnce(node string, d *peerState) {
 }
 
 const (
-	// mismatchDelay is how long to wait before comparing with a host whose gossiped digests differ: the changes may be on their
-	// way. It doubles while such comparisons bring nothing.
+	// mismatchDelay is how long to wait before comparing with a host whose gossiped digests differ, because the changes may be in transit.
+	// It doubles while such comparisons fetch nothing.
 	mismatchDelay = time.Second
 	// retryAfter is the delay before a failed comparison is repeated; it doubles up to compareEvery.
 	retryAfter = 2 * time.Second
-	// maxComparing bounds the concurrent comparisons, maxRetrying those with hosts whose last comparison failed.
+	// maxComparing bounds the concurrent comparisons, and maxRetrying the comparisons with hosts whose last comparison failed.
 	maxComparing = 4
 	maxRetrying  = 2
-	// maxIdle is how many comparisons in a row may bring nothing before backoff starts: sending elements is useful too.
+	// maxIdle is how many comparisons in a row may fetch nothing before backoff starts: they may still send elements.
 	maxIdle = 3
-	// slowComparison is how long a comparison that brings nothing may take; a longer one counts as failed.
+	// slowComparison is how long a comparison that fetches nothing may take before it counts as failed.
 	slowComparison = 3 * time.Second
 	// maxForged is how many wrong signatures of one host are checked; one more is allowed every forgedInterval. Each costs as much
 	// as a valid one. Honest hosts relay some after a change of certificates.
@@ -219,8 +219,8 @@ const (
 	warnEvery      = time.Minute
 )
 
-// peerState is the state of replication with another host. It bounds the work that a host can cause which answers slowly, wrongly
-// or endlessly, or in whose name somebody gossips.
+// peerState is the state of replication with another host. It bounds the work caused by a host that responds slowly, wrongly or endlessly,
+// or whose name is used in forged gossip.
 type peerState struct {
 	due        time.Time // when to compare; zero: not scheduled
 	mismatch   mismatch
@@ -228,7 +228,7 @@ type peerState struct {
 	last       time.Time // end of the last comparison
 	entry      uint64    // in the roster, as last read
 	failures   int       // failed comparisons in a row
-	idleRounds int       // comparisons in a row that found a difference and brought nothing
+	idleRounds int       // comparisons in a row that found a difference and fetched nothing
 
 	forgedLeft  int // wrong signatures that may still be checked
 	forgedTime  time.Time

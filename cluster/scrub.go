@@ -9,14 +9,14 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// bbolt does not overwrite what it deletes. So readable contents of private objects would stay in the state file after they were
-// withheld or encrypted. The bucket exists while there may be some.
+// bbolt does not overwrite deleted data, so plaintext contents of private objects would stay in the state file after they are withheld or
+// encrypted. bucketScrub exists while free pages may hold such plaintext.
 var (
 	bucketScrub  = []byte("objects-scrub")
 	bucketFiller = []byte("objects-filler")
 )
 
-// hasPlaintextContent reports whether the record of an object that is about to be replaced has a readable content.
+// hasPlaintextContent reports whether the stored record of a private object has its content in plaintext.
 func (s *Store) hasPlaintextContent(key string) bool {
 	previous, ok := s.Get(key)
 	return ok && !previous.Withheld && s.isPrivate(key) && (!previous.private || len(s.keys) == 0)
@@ -25,9 +25,9 @@ func (s *Store) hasPlaintextContent(key string) bool {
 const (
 	fillersPerPage = 8 // values are small, so that single pages are used too
 	maxFillers     = 512 * fillersPerPage
-	// fewPages is how many pages a transaction frees itself. They have been overwritten when it happens that no more are free.
+	// fewPages is the number of pages that a transaction frees itself. When no more than these are free, they were already overwritten.
 	fewPages = 16
-	// lastFills is how many transactions find few free pages before all that were free at first are overwritten.
+	// lastFills is how many transactions must find at most fewPages free before all initially free pages are overwritten.
 	lastFills = 3
 )
 
@@ -39,7 +39,7 @@ func (s *Store) Scrub() (err error) {
 	return err
 }
 
-// ScrubSome does a small part of what Scrub does. more reports that something is left to do.
+// ScrubSome does a small part of the work of Scrub, and reports whether work remains.
 func (s *Store) ScrubSome() (more bool, err error) {
 	err = s.db.Update(func(tx *bbolt.Tx) error {
 		scrub := tx.Bucket(bucketScrub)

@@ -24,11 +24,11 @@ const (
 )
 
 const (
-	// maxRequests bounds the concurrent requests of all hosts, maxRequestsPerHost those of one host. An honest host has one that
-	// pushes and one that compares, and as many left over from before a restart.
+	// maxRequests bounds the concurrent requests of all hosts, and maxRequestsPerHost those of one host. An honest host has one push and
+	// one comparison in flight, and two more may be left over from before its restart.
 	maxRequests        = 32
 	maxRequestsPerHost = 4
-	// maxRequestBytes bounds the memory for their bodies. One host may use that of one largest message.
+	// maxRequestBytes bounds the memory for request bodies. One host may use at most maxMessage.
 	maxRequestBytes = 4 * maxMessage
 )
 
@@ -86,7 +86,7 @@ func (r *Replication) readRequest(w http.ResponseWriter, req *http.Request, from
 	return r.dispatchRequest(from, req.URL.Path, body)
 }
 
-// writeResponse sends an answer, with a time-out for hosts that do not read it.
+// writeResponse sends a response, with a timeout for hosts that do not read it.
 func writeResponse(w http.ResponseWriter, answer []byte) {
 	w.Header()["Date"] = nil // saves bytes
 	w.Header()["Content-Type"] = nil

@@ -73,7 +73,7 @@ func (c *certificates) Sign(message func(Signer, []byte) []byte) ([]byte, error)
 	return ed25519.Sign(key, message(self, pair.Leaf.Raw)), nil
 }
 
-// Verify accepts expired certificates: Seal.Refuse decides about those.
+// Verify accepts expired certificates; Seal.Refuse may reject them.
 func (c *certificates) Verify(credential, message, signature []byte) (Signer, error) {
 	t, err := c.verifyCertificate(credential)
 	if err != nil {
@@ -144,7 +144,7 @@ func signerOf(cert *x509.Certificate) (Signer, error) {
 	}, nil
 }
 
-// internCredential returns a certificate in the memory that it has elsewhere: many notices and objects have the same.
+// internCredential returns a shared copy of a certificate. It saves memory, because many notices and objects have the same signer.
 func (c *certificates) internCredential(credential []byte) []byte {
 	sum := sha256.Sum256(credential)
 	c.mu.Lock()
@@ -175,7 +175,7 @@ func (r *Roster) credentialOf(node string) ([]byte, bool) {
 	return own.Credential, true
 }
 
-// signerFor returns a host according to the certificate with which it signed its own notice. An unknown host is no door.
+// signerFor returns a host's identity from the certificate that signed its own notice. An unknown host is not a door.
 func (r *Roster) signerFor(node string) Signer {
 	if credential, ok := r.credentialOf(node); ok {
 		if by, err := r.auth.Whose(credential); err == nil && by.Node == node {
@@ -185,11 +185,11 @@ func (r *Roster) signerFor(node string) Signer {
 	return Signer{Node: node}
 }
 
-// IsDoor reports whether a host is a door. An unknown host is none.
+// IsDoor reports whether a host is a door. It returns false for an unknown host.
 func (r *Roster) IsDoor(node string) bool { return r.signerFor(node).Door }
 
-// Followed reports whether another host's notice has a certificate of an authority that is trusted now. It tells that the fleet has
-// moved to the current authorities.
+// Followed reports whether another host's notice has a certificate of a currently trusted authority, which shows that the fleet has moved
+// to the current authorities.
 func (r *Roster) Followed(self string) bool {
 	for n := range r.allNotices() {
 		if by, err := r.auth.Whose(n.Credential); err == nil && by.Node != self {
@@ -203,15 +203,15 @@ func (r *Roster) Followed(self string) bool {
 type Seal struct {
 	Fleet string
 	Auth  Authenticator
-	// Permit returns an error if a host may not write an object. With nil, doors may write everything and other hosts nothing.
+	// Permit returns an error if a host may not write an object. If it is nil, doors may write everything and plain hosts nothing.
 	Permit func(s Signer, key string) error
 	// Revoked reports whether a host's signatures are refused if its certificate was issued at that time, in Unix seconds.
 	Revoked func(node string, issued int64) bool
-	// Refuse returns why a host's signatures are refused for another reason, or nil. With nil there is no other.
+	// Refuse, if set, returns an error if a host's signatures are refused for any other reason.
 	Refuse func(s Signer) error
 }
 
-// checkSigner returns an error if the signatures of a host do not count any more.
+// checkSigner returns an error if a host's signatures are no longer accepted.
 func (s *Seal) checkSigner(by Signer) error {
 	switch {
 	case s.Revoked != nil && s.Revoked(by.Node, by.Issued):
@@ -237,8 +237,8 @@ func (s *Store) SealWith(seal *Seal) {
 	}
 }
 
-// Resign writes an object again with this host's signature, in the next generation and with the same content: other hosts refuse
-// that of its origin.
+// Resign writes an object again with this host's signature, in the next generation and with the same content. It is for objects whose
+// signature other hosts refuse.
 func (s *Store) Resign(key string) ([]Object, error) {
 	return s.ResignWith(key, func(o Object) []byte { return o.Body })
 }
@@ -275,7 +275,7 @@ func (s *Store) acceptanceFilter() func(objectSignature) bool {
 	return func(o objectSignature) bool { return believed(o) && (o.private || !s.isPrivate(o.key)) }
 }
 
-// objectSignature is what decides whether other hosts accept an object.
+// objectSignature holds the fields that decide whether other hosts accept an object.
 type objectSignature struct {
 	key                   string
 	credential, signature []byte
@@ -283,7 +283,7 @@ type objectSignature struct {
 	offered               bool // it is in the hash tree
 }
 
-// listSignatures returns all objects, or those of some origins.
+// listSignatures returns the signatures of the objects of some origins, or of all objects if origins is nil.
 func (s *Store) listSignatures(origins map[string]bool) []objectSignature {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -312,8 +312,8 @@ func (s *Store) Believed(key string) bool {
 	return ok && (s.seal == nil || s.seal.acceptedByPeers()(objectSignature{credential: o.Credential, signature: o.Signature}))
 }
 
-// refreshTree removes orphans from the hash tree: they would be offered, and refused, for ever. It looks at the objects of some origins
-// only, or at all with nil.
+// refreshTree removes orphans from the hash tree, because they would be offered and refused forever, and adds objects that are accepted
+// again. It checks the objects of some origins, or all objects if origins is nil.
 func (s *Store) refreshTree(origins map[string]bool) {
 	if s.seal == nil {
 		return
@@ -394,8 +394,8 @@ func (s *Seal) verifyObject(o Object) error {
 	return s.checkPermitted(by, o.Key)
 }
 
-// acceptedByPeers returns a function that reports whether other hosts accept the signature of an object of this store. It was checked
-// when the object came, so only the signer's certificate is checked again, and each certificate once.
+// acceptedByPeers returns a function that reports whether other hosts accept the signature of a stored object. The signature was verified
+// on receipt, so only the signer's certificate is checked again.
 func (s *Seal) acceptedByPeers() func(objectSignature) bool {
 	return cachedByCertificate(func(credential []byte) bool {
 		by, err := s.Auth.Whose(credential)
@@ -403,8 +403,8 @@ func (s *Seal) acceptedByPeers() func(objectSignature) bool {
 	})
 }
 
-// cachedByCertificate returns a function that reports whether the certificate that signed an object fits. Objects share the bytes of
-// certificates, so their place in memory tells them apart.
+// cachedByCertificate returns a function that applies fits to an object's certificate, once per certificate. Certificates are interned, so
+// their address identifies them.
 func cachedByCertificate(fits func(credential []byte) bool) func(objectSignature) bool {
 	known := map[*byte]bool{}
 	return func(o objectSignature) bool {

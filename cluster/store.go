@@ -24,10 +24,10 @@ type Write struct {
 	Past    [][32]byte
 	Deleted bool
 	Author  string
-	// Time and Birth are for objects that come back from a backup. With zero the write gets those of its own.
+	// Time and Birth are set for objects that are restored from a backup. If they are zero, PutAll assigns them.
 	Time  time.Time
 	Birth uint64
-	// Version is for objects that every host writes alike. With nil the write gets the next generation and Hash.
+	// Version is set for objects that every host writes identically. If it is nil, the write gets the next generation and Hash.
 	Version *Version
 	// Seen makes PutAll fail with ErrUnseen if a merge has changed the object and TakeNews has not returned that change yet.
 	Seen bool
@@ -130,7 +130,7 @@ func (s *Store) loadRecord(k, v []byte) error {
 	return nil
 }
 
-// setObject shows an object to readers. The caller holds mu.
+// setObject makes an object visible to readers. The caller holds mu.
 func (s *Store) setObject(o Object) {
 	if s.seal != nil {
 		o.Credential = shareCredential(s.seal.Auth, o.Credential)
@@ -142,7 +142,7 @@ func (s *Store) setObject(o Object) {
 	s.objects[o.Key] = o
 }
 
-// removeFromOrigin removes an object from those of its origin. The caller holds mu.
+// removeFromOrigin removes an object from byOrigin. The caller holds mu.
 func (s *Store) removeFromOrigin(o Object) {
 	keys := s.byOrigin[o.Origin]
 	if at := slices.Index(keys, o.Key); at >= 0 {
@@ -270,7 +270,7 @@ func (s *Store) highestVersion(key string) Object {
 	return Object{Key: key, Version: Version{Generation: s.unreadableMax}, Deleted: true}
 }
 
-// commit is save, except that it succeeds without the disk if all objects are urgent.
+// commit is like saveObjects, but applies the objects in memory if the disk fails and all of them are urgent.
 func (s *Store) commit(objects []Object, overwrites ...Overwrite) error {
 	err := s.saveObjects(objects, overwrites)
 	if err == nil || len(objects) == 0 || slices.ContainsFunc(objects, func(o Object) bool { return !s.isUrgent(o) }) {
@@ -280,7 +280,7 @@ func (s *Store) commit(objects []Object, overwrites ...Overwrite) error {
 	return nil
 }
 
-// saveObjects saves objects, then shows them to readers. It also saves the versions that they replace, and the losers of overwrites.
+// saveObjects writes objects to disk, then makes them visible. It also saves the versions that they replace, and the losers of overwrites.
 func (s *Store) saveObjects(objects []Object, overwrites []Overwrite) error {
 	replaced := s.replacedVersions(objects, overwrites)
 	if len(objects)+len(replaced) == 0 {
@@ -321,8 +321,7 @@ func (s *Store) saveObjects(objects []Object, overwrites []Overwrite) error {
 	return nil
 }
 
-// updateRecords changes records and their census in one transaction. change gets the census before it and returns the one after it. The caller
-// holds writing.
+// updateRecords changes records and their census in one transaction. change returns the updated census. The caller holds writing.
 func (s *Store) updateRecords(change func(*bbolt.Tx, *censusTree) (*censusTree, error)) error {
 	counted := s.census
 	err := s.db.Update(func(tx *bbolt.Tx) (err error) {

@@ -12,7 +12,7 @@ import (
 
 // A change takes effect only after it is saved, with one exception: a change that withdraws access takes effect from memory if the state
 // file cannot be written. It is replicated as usual, and saved when the file can be written again. After a restart the host fetches it
-// again before it answers anybody, see Replication.Current.
+// again before it serves a request, see UpToDate.
 
 // saveEvery is the interval between attempts to save such changes.
 const saveEvery = 2 * time.Second
@@ -32,7 +32,7 @@ func (s *Store) ApplyUnsaved(urgent func(Object) bool) { s.urgent = urgent }
 
 func (s *Store) isUrgent(o Object) bool { return s.urgent != nil && s.urgent(o) }
 
-// sortUrgentFirst sorts keys, those of urgent objects first. A fetch ends with the first message that cannot be saved.
+// sortUrgentFirst sorts keys, with the keys of urgent objects first, because a fetch stops at the first message that cannot be saved.
 func (s *Store) sortUrgentFirst(keys []string) {
 	slices.Sort(keys)
 	var urgent, others []string
@@ -46,7 +46,7 @@ func (s *Store) sortUrgentFirst(keys []string) {
 	copy(keys, append(urgent, others...))
 }
 
-// applyUnsaved shows the urgent ones of objects that could not be saved, and returns them. The caller holds writing.
+// applyUnsaved makes the urgent objects visible after a failed save, and returns them. The caller holds writing.
 func (s *Store) applyUnsaved(objects []Object) (applied []Object) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,8 +90,8 @@ func withdrawsCertificate(old, w hostNotices) bool {
 	return deleted || w[sourceSelf].Issued > old[sourceSelf].Issued
 }
 
-// applyUnsaved shows those of the changes that refuse certificates, after they could not be saved. It reports whether it has shown all of
-// them. The caller holds writing.
+// applyUnsaved applies the changes that withdraw certificates, after a failed save. It reports whether that covers all changes. The caller
+// holds writing.
 func (r *Roster) applyUnsaved(changes map[string]hostNotices) (all bool) {
 	applied := map[string]hostNotices{}
 	for node, w := range changes {

@@ -10,9 +10,9 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// The newest certificate of a host is the only one. Once the roster has a notice that the host has signed with a newer certificate,
-// older ones are refused: for connections, requests and statuses, and for objects if Seal.Refuse says so. A request that lasts goes on
-// when its host renews its certificate, because a renewal must interrupt nobody. It ends when the host is deleted or is no door any more.
+// Only a host's newest certificate is valid. Once the roster has a notice that the host signed with a newer certificate, older certificates
+// are refused: for connections, requests and statuses, and for objects if Seal.Refuse rejects them. A long-running request survives a
+// renewal of its host's certificate. It is terminated when the host is deleted or is no longer a door.
 
 // Replaced reports whether a host has used a newer certificate than the one whose validity starts at issued.
 func (r *Roster) Replaced(node string, issued time.Time) bool {
@@ -92,8 +92,8 @@ func (s *Store) EndingBefore(end time.Time) []string {
 // maxResigned bounds the objects of one transaction, and with it the memory and the time that the signatures take.
 const maxResigned = 64
 
-// ResignAll is ResignWith for many objects. It leaves out those that a merge has just changed, since their news are not taken yet, and
-// those that only a later release can write.
+// ResignAll is ResignWith for many objects. It skips objects that a merge has changed since the last TakeNews, and objects that only a
+// later release can write.
 func (s *Store) ResignAll(keys []string, body func(Object) []byte) (signed []Object, err error) {
 	for part := range slices.Chunk(keys, maxResigned) {
 		var writes []Write

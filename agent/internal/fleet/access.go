@@ -23,7 +23,7 @@ import (
 const (
 	// ExpiredFor is how long objects stay valid after their signer's certificate has expired: clocks differ.
 	ExpiredFor = 24 * time.Hour
-	// maxClockSkew is how far the clocks of a door and of the machine with the authority may differ unnoticed.
+	// maxClockSkew is the tolerated difference between the clocks of a door and of the machine with the authority.
 	maxClockSkew = time.Hour
 )
 
@@ -46,7 +46,7 @@ func withdrawsAccess(o cluster.Object) bool {
 	return err == nil && ref.Kind == manifest.KindNode
 }
 
-// IsProtected reports whether the fleet refuses what was signed with a withdrawn certificate.
+// IsProtected reports whether the fleet refuses data that was signed with a withdrawn certificate.
 func (f *Connection) IsProtected() bool { return f.Level.Load() >= fleetlevel.Guarded }
 
 // RefuseSigner returns why objects that a host has signed with a certificate are refused, for cluster.Seal. All hosts must agree about
@@ -111,7 +111,7 @@ func (f *Connection) refuseUser(cert, authority *x509.Certificate) error {
 	return nil
 }
 
-// clockSkewHint returns what to add for a user whose certificate was made so shortly before the revocation that it may be the new one.
+// clockSkewHint returns a hint for a user whose certificate was issued so shortly before the revocation that it may be the replacement.
 func clockSkewHint(r pki.Revocation, cert *x509.Certificate) string {
 	made := pki.Made(cert)
 	if r.Serial != "" || r.Time.Sub(made) > maxClockSkew {

@@ -80,7 +80,7 @@ func (c Confirmations) levelOf(node string) (uint, bool) {
 	return report.Level, true
 }
 
-// statusCauses returns what a user has to know of the answers. change is what the hosts were asked to confirm.
+// statusCauses turns the hosts' responses into warnings for the user. change describes the change that they were asked to confirm.
 func (c Confirmations) statusCauses(change string, answers []cluster.Confirmation) (causes []metav1.StatusCause) {
 	var unlisted, unsaved []string
 	saved := false

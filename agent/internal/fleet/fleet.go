@@ -26,7 +26,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// QuietAfter is how long, at least, a host gives no sign of life before it counts as quiet. Updates do not rely on quiet hosts.
+// QuietAfter is the minimum silence after which a host counts as quiet. Updates do not rely on quiet hosts.
 const QuietAfter = 2 * time.Second
 
 const (
@@ -36,9 +36,8 @@ const (
 	announceTimeout = 5 * time.Second
 )
 
-// Connection connects this host to the fleet. It has the data that hosts share (store, roster, statuses) and, after join, the membership
-// and the replication. The loop reads from it which hosts there are, and hands it what other hosts must receive; these calls never
-// wait for the network.
+// Connection connects this host to the fleet. It holds the shared data (store, roster, statuses) and, after Join, the membership and the
+// replication. The calls that the agent's loop makes to read hosts and to send changes never wait for the network.
 type Connection struct {
 	Settings Settings
 	log      *slog.Logger
@@ -50,7 +49,7 @@ type Connection struct {
 	Statuses *cluster.Statuses
 	Level    atomic.Uint32 // the fleet level, for any goroutine
 	Needs    needs
-	Grants   func(node, key string) bool // set by the loop before join
+	Grants   func(node, key string) bool // set by the loop before Join
 
 	// Wire replaces the network in tests. A nil field means the real one.
 	Wire struct {
@@ -58,7 +57,7 @@ type Connection struct {
 		Dial      func(ctx context.Context, network, address string) (net.Conn, error)
 	}
 
-	// Nil until join.
+	// Nil until Join.
 	Membership  *cluster.Membership
 	Peers       *cluster.Peers
 	Replication *cluster.Replication
@@ -67,7 +66,7 @@ type Connection struct {
 // Settings are the parts of the agent's configuration that the owners of its state need.
 type Settings struct {
 	Node, Name     string // of this host and of its fleet
-	NameConfigured bool   // name is the value of cluster.name
+	NameConfigured bool   // Name is the value of cluster.name
 	NameIgnored    error  // why cluster.name is not in effect; nil if it is
 	Version        string // of picketd
 	SeeksOthers    bool   // cluster.join lists other hosts
@@ -78,7 +77,7 @@ type Settings struct {
 	ConfigFile, DataDir, PKIDir, StateKeyFile, CniConf string
 }
 
-// Open reads what this host has stored of the fleet. It does not contact other hosts yet.
+// Open reads the fleet's data from the state file. It does not contact other hosts yet.
 func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Identity, now func() time.Time) (*Connection, error) {
 	f := &Connection{Settings: s, log: log, DB: db, Identity: identity}
 	auth := cluster.Certificates(identity)
@@ -126,7 +125,7 @@ func CheckPermitted(by cluster.Signer, key string) error {
 	return nil
 }
 
-// Join starts gossip and replication. A host that finds no other is a fleet of one.
+// Join starts gossip and replication. A host that finds no other host is a fleet of one.
 func (f *Connection) Join(api string) error {
 	s := f.Settings
 	s.Gossip.Transport = f.Wire.Transport
@@ -143,11 +142,11 @@ func (f *Connection) Join(api string) error {
 	f.Replication = cluster.StartReplication(cluster.ReplicationConfig{
 		Node: f.Settings.Node, Store: f.Store, Statuses: f.Statuses, Membership: f.Membership, Peers: f.Peers, Log: f.log,
 	})
-	f.Replication.FetchContents() // those that cannot be decrypted here
+	f.Replication.FetchContents() // contents that cannot be decrypted here
 	return nil
 }
 
-// Close stops gossip without announcing it; other hosts mark this host failed unless leave was called.
+// Close stops gossip without announcing it; other hosts mark this host failed unless AnnounceLeave was called.
 func (f *Connection) Close() error {
 	if f.Membership == nil {
 		return nil
@@ -156,12 +155,12 @@ func (f *Connection) Close() error {
 	return f.Membership.Close()
 }
 
-// IsAlone reports whether this host knows no other host and looks for none.
+// IsAlone reports whether this host knows no other host and has no seeds.
 func (f *Connection) IsAlone() bool {
 	return !f.Settings.SeeksOthers && len(f.Roster.All()) <= 1
 }
 
-// Changes returns a channel that receives a value when members may have changed; nil before join.
+// Changes returns a channel that receives a value when members may have changed; nil before Join.
 func (f *Connection) Changes() <-chan struct{} {
 	if f.Membership == nil {
 		return nil
@@ -188,8 +187,8 @@ func (f *Connection) RoundTrips() map[string]time.Duration {
 	return times
 }
 
-// Standings returns the states of all hosts, and the version of the roster that they come from. Before join they are those saved
-// earlier; a host that has never joined is a fleet of one.
+// Standings returns the states of all hosts, and the version of the roster that they come from. Before Join it returns the saved states; a
+// host that has never joined is a fleet of one.
 func (f *Connection) Standings() (version uint64, list []cluster.Standing) {
 	version = f.Roster.Version() // first: a change in between must not count as read
 	if list = f.Roster.All(); f.Membership == nil && len(list) == 0 {
@@ -198,7 +197,7 @@ func (f *Connection) Standings() (version uint64, list []cluster.Standing) {
 	return version, list
 }
 
-// QuietHosts returns the hosts that are alive but have given no sign of life for too long, see QuietAfter.
+// QuietHosts returns the hosts that are alive but have been silent for too long, see QuietAfter.
 func (f *Connection) QuietHosts() map[string]bool {
 	if f.Membership == nil {
 		return nil
@@ -250,8 +249,8 @@ func (f *Connection) Send(objects []cluster.Object) {
 	}
 }
 
-// SetStatus sets this host's status of a unit; nil withdraws it. All hosts receive it eventually; those in waiting get it directly. An
-// error has been logged already.
+// SetStatus sets this host's status of a unit; nil withdraws it. All hosts receive it eventually, and the hosts in waiting receive it
+// directly. SetStatus logs the error that it returns.
 func (f *Connection) SetStatus(unit string, body []byte, waiting ...string) error {
 	said, changed, err := f.Statuses.Say(unit, body)
 	switch {
@@ -288,7 +287,7 @@ func (f *Connection) DeleteHost(node string) error {
 	return f.Membership.Delete(node)
 }
 
-// FetchContents asks other hosts for the contents that this one needs and does not have.
+// FetchContents asks other hosts for the contents that this host needs and lacks.
 func (f *Connection) FetchContents() {
 	if f.Replication != nil {
 		f.Replication.FetchContents()
@@ -341,7 +340,7 @@ func (f *Connection) AnnounceLeave(ctx context.Context) error {
 	return f.Membership.Leave(ctx)
 }
 
-// MetricsSnapshot returns nil before join.
+// MetricsSnapshot returns nil before Join.
 func (f *Connection) MetricsSnapshot() *metrics.Fleet {
 	if f.Membership == nil {
 		return nil
@@ -349,9 +348,9 @@ func (f *Connection) MetricsSnapshot() *metrics.Fleet {
 	return &metrics.Fleet{Hosts: f.Membership.Snapshot(), Membership: f.Membership.Stats(), Replication: f.Replication.Stats()}
 }
 
-// IsObsolete reports whether an object is an exclusion, a stage or the images of a DaemonSet and has no effect any more. An exclusion's DaemonSet
-// has a later version, or its host has a higher entry or does not count; the DaemonSet of the others was deleted. None of that is ever undone.
-// Safe for concurrent use.
+// IsObsolete reports whether an object is an exclusion, a stage or an image record that no longer has an effect. An exclusion is obsolete
+// if its DaemonSet has a later version, or its host has a higher entry or is not a member. Stages and image records are obsolete if their
+// DaemonSet was deleted. These conditions are permanent. Safe for concurrent use.
 func (f *Connection) IsObsolete(o cluster.Object) bool {
 	if name, ok := objects.ImagesOf(o.Key); ok {
 		ds, known := f.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
@@ -374,13 +373,13 @@ func (f *Connection) IsObsolete(o cluster.Object) bool {
 }
 
 // The contents of Secrets and ConfigMaps are encrypted in the state file (cluster.Store.Decrypt). The key is outside of DataDir, so that a
-// copy of the state file does not show them, and outside of api.pki, which people delete for new certificates.
+// copy of the state file does not reveal them, and outside of api.pki, which operators delete to get new certificates.
 
-// StateKeys are the keys that were found, each with its file. The first encrypts, all of them decrypt.
+// StateKeys are the keys that were found, each with its file. The first key encrypts, and all keys decrypt.
 type StateKeys struct {
 	Keys     [][]byte
 	Files    []string
-	Made     bool // this start has made the only one
+	Made     bool // this start created the only key
 	Problems []error
 }
 

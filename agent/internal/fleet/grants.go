@@ -19,8 +19,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Grants decides which ConfigMaps, Secrets and images another host may have: those that DaemonSets name which are placed there, in their current
-// template or in the one that the host still runs. Any goroutine may call it.
+// Grants decides which ConfigMaps, Secrets and images another host may have: those referenced by the DaemonSets that are placed on the
+// host, in the current template or in the template that the host still runs. Safe for concurrent use.
 type Grants struct {
 	Cache *api.Cache
 	Fleet *Connection
@@ -60,7 +60,7 @@ func (g Grants) anyPod(node, namespace string, names func(annotations map[string
 	})
 }
 
-// barePods returns the pods of a host that belong to no DaemonSet, as it reports them.
+// barePods returns the bare pods in a host's report.
 func (g Grants) barePods(node string) []*corev1.Pod {
 	var report nodes.Report
 	o, ok := g.Fleet.Store.Get(nodes.Key(node))
@@ -70,7 +70,7 @@ func (g Grants) barePods(node string) []*corev1.Pod {
 	return slices.DeleteFunc(report.Pods, func(p *corev1.Pod) bool { return !pods.IsBare(p) })
 }
 
-// runningTemplate returns the template of the revision that a host says it runs; nil if that is not in the DaemonSet's history.
+// runningTemplate returns the template of the revision that a host reports as running; nil if it is not in the DaemonSet's history.
 func (g Grants) runningTemplate(node string, ds *appsv1.DaemonSet) *corev1.PodTemplateSpec {
 	st, ok := g.Fleet.Statuses.Get(node, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}.String())
 	if !ok {
@@ -106,8 +106,8 @@ func AddImages(to map[string]bool, pod *corev1.PodSpec) {
 	}
 }
 
-// MayPull reports whether a host may have what came from one of the repositories: those that pods on it use, as for Secrets. A registry gives
-// permissions for whole repositories, too.
+// MayPull reports whether a host may fetch content from one of the repositories, which requires that one of its pods uses the repository.
+// Registries also grant permissions per repository.
 func (g Grants) MayPull(node string, repositories []string) bool {
 	return g.anyPod(node, metav1.NamespaceAll, func(annotations map[string]string, spec *corev1.PodSpec) bool {
 		return !manifest.OnlyFromRegistry(annotations) && UsesRepository(spec, repositories)

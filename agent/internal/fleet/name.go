@@ -16,8 +16,8 @@ func CertifiedFleet(id *pki.Identity) string {
 	return ""
 }
 
-// FleetMismatch returns an error if cluster.name contradicts the certificates, and keeps the host from the others. A fleet whose hosts all
-// have that name works, and so does a fleet of one that an older release has created.
+// FleetMismatch returns an error if cluster.name contradicts the certificates and so prevents this host from joining. A fleet whose hosts
+// all have that name works, and so does a fleet of one that an older release has created.
 func (f *Connection) FleetMismatch() error {
 	id, name := f.Identity(), f.Settings.Name
 	certified := CertifiedFleet(id)

@@ -11,11 +11,11 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// From fleetlevel.Guarded on, a host that is no door has the contents of those ConfigMaps and Secrets only that its pods name. Package
-// cluster keeps them apart (cluster.Privacy); this file decides which host needs which.
+// From fleetlevel.Guarded on, a plain host has the contents of only those ConfigMaps and Secrets that its pods reference. Package cluster
+// withholds the contents (cluster.Privacy); this file decides which contents this host needs.
 
-// needs holds the keys of the ConfigMaps and Secrets that this host's pods name. It is nil until the loop has found them: then the host
-// keeps what it has.
+// needs holds the keys of the ConfigMaps and Secrets that this host's pods reference. It is nil until the loop has computed them; until
+// then the host keeps the contents that it has.
 type needs struct {
 	atomic.Pointer[map[string]bool]
 }
@@ -32,7 +32,7 @@ func (f *Connection) privacyRules() cluster.Privacy {
 	}
 }
 
-// IsNeeded reports whether this host's pods name a ConfigMap or Secret.
+// IsNeeded reports whether this host's pods reference a ConfigMap or Secret.
 func (f *Connection) IsNeeded(key string) bool {
 	if found := f.Needs.Load(); found != nil {
 		return (*found)[key]

@@ -13,8 +13,8 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// annotationVoucher is on pods that belong to no DaemonSet and name ConfigMaps or Secrets: the certificate and the signature of the door
-// that sent the pod to its host. Without it, a host could invent such a pod.
+// annotationVoucher is set on bare pods that reference ConfigMaps or Secrets. It holds the certificate and the signature of the door that
+// sent the pod to its host. Without it, a host could invent such a pod.
 const annotationVoucher = "picket.io/voucher"
 
 // Vouch implements api.Options.Vouch.
@@ -35,7 +35,7 @@ func (f *Connection) Vouch(node string, p *corev1.Pod) error {
 	return nil
 }
 
-// voucherMessage returns what a door signs: the pod, its host, and the ConfigMaps and Secrets that it names.
+// voucherMessage returns the message that a door signs: the pod, its host, and the ConfigMaps and Secrets that it references.
 func (f *Connection) voucherMessage(node string, p *corev1.Pod) []byte {
 	parts := []string{"picket pod voucher", f.Settings.Name, node, p.Namespace, p.Name}
 	for _, ref := range manifest.PodRefs(p.Namespace, &p.Spec) {
