@@ -18,13 +18,10 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 )
 
-// The paths here answer with something that is no stored object, so discovery does not list them.
-
-// whyVersion is the apiVersion of a daemonset.Why. That is an answer, not an object: it cannot be listed or watched, so discovery
-// does not name it.
+// whyVersion is the apiVersion of a daemonset.Why. A Why is not a stored object, so discovery does not list it.
 const whyVersion = "picket.io/v1"
 
-// The last parts of paths below a DaemonSet.
+// The last segments of the paths below a DaemonSet.
 const (
 	partWhy     = "why"
 	partPromote = "promote"
@@ -32,8 +29,7 @@ const (
 	pathPromotion = "/apis/" + whyVersion + "/namespaces/*/daemonsets/*/" + partPromote
 )
 
-// parseRolloutPath returns the DaemonSet and the last part of /apis/picket.io/v1/namespaces/NAMESPACE/daemonsets/NAME/PART; part is "" for
-// other paths.
+// parseRolloutPath parses /apis/picket.io/v1/namespaces/NAMESPACE/daemonsets/NAME/PART. part is "" for other paths.
 func parseRolloutPath(path string) (name types.NamespacedName, part string) {
 	rest, ok := strings.CutPrefix(path, "/apis/"+whyVersion+"/namespaces/")
 	parts := strings.Split(rest, "/")
@@ -66,7 +62,7 @@ func (s *Server) serveWhy(w http.ResponseWriter, c *call, name types.NamespacedN
 	return nil
 }
 
-// rolloutWarnings says why the rollout of a watched DaemonSet is paused, held or blocked. `kubectl rollout status` does not know these
+// rolloutWarnings returns why the rollout of a watched DaemonSet is paused, held or blocked. `kubectl rollout status` does not know these
 // states, but prints warnings.
 func (s *Server) rolloutWarnings(sel selection) []string {
 	if sel.resource.Kind != "DaemonSet" || sel.name == "" || sel.namespace == "" {
@@ -91,20 +87,18 @@ func (s *Server) rolloutWarnings(sel selection) []string {
 
 // Levels gives access to the fleet level: the version of formats and features that all hosts support.
 type Levels interface {
-	// FleetLevel returns the level, and what keeps it from rising.
+	// FleetLevel returns the level and the reasons why it cannot be raised.
 	FleetLevel(ctx context.Context) (fleetlevel.Status, error)
-	// RaiseFleetLevel raises the level at once to the highest that all hosts support. It returns a sentence that says what was
-	// done.
+	// RaiseFleetLevel immediately raises the level to the highest that all hosts support. It returns a message for the user.
 	RaiseFleetLevel(ctx context.Context, author string) (string, error)
 }
 
 const (
-	// pathLevel answers with a fleetlevel.Status, which is no API object.
+	// pathLevel serves a fleetlevel.Status, which is not an API object.
 	pathLevel = "/apis/" + whyVersion + "/fleetlevel"
 	pathRaise = "/picket.io/v1/raise"
 )
 
-// serveFleetLevel answers GET /apis/picket.io/v1/fleetlevel.
 func (s *Server) serveFleetLevel(w http.ResponseWriter, c *call) error {
 	if c.Method != http.MethodGet {
 		w.Header().Set("Allow", http.MethodGet)

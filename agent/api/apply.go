@@ -12,8 +12,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// apply handles a server-side apply: it sets the fields in the manifest, keeps those of other managers, and removes those that the
-// manifest no longer has. It creates the object when there is none.
+// apply handles a server-side apply. It creates the object if it does not exist.
 func (o *objectWriter) apply(w http.ResponseWriter, c *call, opts writeOptions, body []byte) error {
 	wanted, warnings, err := decodeManifest(body, opts)
 	if err != nil {
@@ -34,7 +33,7 @@ func (o *objectWriter) apply(w http.ResponseWriter, c *call, opts writeOptions, 
 	return err
 }
 
-// decodeManifest decodes the applied YAML or JSON. It keeps it untyped, since a missing field differs from one with a zero value.
+// decodeManifest decodes the applied YAML or JSON. The result is unstructured, because a missing field differs from a zero value.
 func decodeManifest(body []byte, opts writeOptions) (*unstructured.Unstructured, []string, error) {
 	wanted := &unstructured.Unstructured{}
 	if err := yaml.Unmarshal(body, &wanted.Object); err != nil {
@@ -54,7 +53,7 @@ func decodeManifest(body []byte, opts writeOptions) (*unstructured.Unstructured,
 	}
 }
 
-// yamlProblems splits a YAML error about several lines.
+// yamlProblems splits a multi-line YAML error into one message per line.
 func yamlProblems(err error) []string {
 	_, list, several := strings.Cut(err.Error(), "unmarshal errors:\n")
 	if !several {
@@ -85,12 +84,12 @@ func (c *call) mergeApplied(opts writeOptions, current Object, wanted *unstructu
 		return nil, fmt.Errorf("server-side apply returned a %T, which has no metadata", merged)
 	}
 	if wanted.GetResourceVersion() == "" {
-		after.SetResourceVersion("") // the manifest does not require one
+		after.SetResourceVersion("") // the manifest has no precondition
 	}
 	return toStoredVersion(after), c.checkNames(after)
 }
 
-// createApplied creates the object that is applied.
+// createApplied creates the object of a server-side apply.
 func (o *objectWriter) createApplied(w http.ResponseWriter, c *call, opts writeOptions, wanted *unstructured.Unstructured, warnings []string) error {
 	creation := *c
 	creation.verb = verbCreate

@@ -21,12 +21,12 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// Every request that may change something, takes a backup or shows values of Secrets writes one line, "audit", with the caller, its
-// address, the object and the result. That happens around all handlers, so that none can forget it. An exec, attach or port-forward
-// writes one when it begins and one when it ends. Callers without a certificate are not logged, but every refused attempt to act for
-// another user is. No line has a value of a Secret or an argument of a command.
+// Every request that may change something, downloads a backup or reveals Secret data logs one "audit" line with the caller, source address,
+// object and result. The audit wraps all handlers, so that none can omit it. Exec, attach and port-forward log one line at the start and
+// one at the end. Anonymous callers are not logged, but every refused impersonation is. The log never contains Secret data or command
+// arguments.
 
-// auditEntry collects what the audit line of one request says. It wraps the ResponseWriter to see the status code.
+// auditEntry collects the fields of one request's audit line. It wraps the ResponseWriter to capture the status code.
 type auditEntry struct {
 	http.ResponseWriter
 	log      *slog.Logger
@@ -36,7 +36,7 @@ type auditEntry struct {
 	upgraded time.Time // when the connection became a stream; zero for ordinary requests
 }
 
-// serveAudited answers a request of an identified caller and writes its audit lines if it needs any.
+// serveAudited serves an authenticated request and writes its audit lines, if any.
 func (s *Server) serveAudited(w http.ResponseWriter, c *call) (err error) {
 	c.parsePath()
 	c.setVerb()
@@ -50,14 +50,14 @@ func (s *Server) serveAudited(w http.ResponseWriter, c *call) (err error) {
 	return err
 }
 
-// auditRefusal logs a request that was refused because its caller may not act for the user it names.
+// auditRefusal logs a request that was refused before routing, for example for a forbidden impersonation.
 func (s *Server) auditRefusal(c *call, err error) {
 	c.parsePath()
 	c.setVerb()
 	(&auditEntry{log: s.audit, call: c}).logOnce(err)
 }
 
-// isWrite reports whether the request asks for a change, or for a backup, which has every Secret.
+// isWrite reports whether the request asks for a change, or for a backup, which contains every Secret.
 func (c *call) isWrite() bool {
 	review := c.resource != nil && c.resource.Table == nil
 	return !review && !c.user.anonymous && (!slices.Contains(readVerbs, c.verb) || c.URL.Path == pathBackup)
@@ -65,8 +65,8 @@ func (c *call) isWrite() bool {
 
 func (c *call) isSecret() bool { return c.resource != nil && c.resource.Kind == "Secret" }
 
-// skipsAudit reports whether a request needs no line: a dry run, a read of Secrets that neither shows values nor was forbidden, or what
-// clients write about themselves, every few seconds.
+// skipsAudit reports whether a request needs no audit line: a dry run, a permitted read of Secrets without their data, or a permitted write
+// of a Lease or Event, which clients send every few seconds.
 func (c *call) skipsAudit(err error) bool {
 	switch {
 	case c.isSecret() && c.revealsSecretData():
@@ -82,7 +82,7 @@ func (r *auditEntry) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 func (r *auditEntry) WriteHeader(code int) {
 	r.code = code
 	if r.call.verb == verbWatch {
-		r.logOnce(nil) // it may last for days
+		r.logOnce(nil) // a watch may last for days
 	}
 	r.ResponseWriter.WriteHeader(code)
 }
@@ -97,8 +97,7 @@ func (r *auditEntry) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, rw, err
 }
 
-// logCompletion writes the line of a request that is over, or the second one of a stream, with its length and the exit code if this host
-// knows it.
+// logCompletion logs a finished request. For a stream this is the second line, with the duration and, if known, the exit code.
 func (r *auditEntry) logCompletion(err error) {
 	if r.upgraded.IsZero() {
 		r.logOnce(err)
@@ -112,7 +111,6 @@ func (r *auditEntry) logCompletion(err error) {
 	r.logOnce(err, attrs...)
 }
 
-// logOnce logs the line, at most once.
 func (r *auditEntry) logOnce(err error, more ...any) {
 	c := r.call
 	if r.written || c.skipsAudit(err) {
@@ -135,7 +133,7 @@ func (r *auditEntry) logOnce(err error, more ...any) {
 	r.log.Info("audit", append(append(attrs, "code", r.code), more...)...)
 }
 
-// targetAttrs returns the log attributes that name the object or path of the request.
+// targetAttrs returns the log attributes for the object or path of the request.
 func (c *call) targetAttrs() []any {
 	if c.resource == nil {
 		return []any{"path", c.URL.Path}
@@ -160,7 +158,7 @@ func (c *call) targetAttrs() []any {
 	return attrs
 }
 
-// sourceAttr returns the log attribute that says where the request comes from.
+// sourceAttr returns the log attribute for the origin of the request.
 func (c *call) sourceAttr() slog.Attr {
 	if p, ok := c.Context().Value(socketPeerKey{}).(socketPeer); ok {
 		return slog.Group("from", p.logAttrs()...)
@@ -173,13 +171,13 @@ type socketPeer struct {
 	pid     int32
 	uid     uint32
 	process string
-	// login is the user who logged in, before any sudo; "" when nobody did, or the kernel does not tell.
+	// login is the user who logged in, before any sudo; "" if there is no login session or it is unknown.
 	login string
 }
 
 type socketPeerKey struct{}
 
-// peerOf asks the kernel which process has connected. Fields that it does not tell stay empty.
+// peerOf returns the credentials of the connected process. Unknown fields stay empty.
 func peerOf(conn net.Conn) (p socketPeer) {
 	raw, ok := conn.(syscall.Conn)
 	if !ok {
@@ -199,7 +197,7 @@ func peerOf(conn net.Conn) (p socketPeer) {
 	}
 	p.pid, p.uid = cred.Pid, cred.Uid
 	proc := fmt.Sprintf("/proc/%d/", cred.Pid)
-	name, _ := os.ReadFile(proc + "comm") // empty when the process has ended
+	name, _ := os.ReadFile(proc + "comm") // empty if the process has exited
 	login, _ := os.ReadFile(proc + "loginuid")
 	p.process = strings.TrimSpace(string(name))
 	if uid := strings.TrimSpace(string(login)); uid != strconv.FormatUint(1<<32-1, 10) {

@@ -17,7 +17,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// role is a caller's role. Each includes the rights of the ones before it.
+// role is a caller's role. Each role includes the permissions of the lower roles.
 type role int
 
 const (
@@ -29,7 +29,7 @@ const (
 
 func (r role) String() string { return [...]string{"nobody", "viewer", "operator", "admin"}[r] }
 
-// The organizations of certificates, as `picket pki` writes them. A host is no user, whatever else its certificate says.
+// The certificate organizations that `picket pki` issues. A host certificate never has a user role, whatever its other organizations.
 const (
 	groupHosts     = "picket:hosts"
 	groupViewers   = "picket:viewers"
@@ -45,19 +45,18 @@ type identity struct {
 	name   string
 	groups []string
 	role   role
-	// anonymous callers have shown no certificate of this fleet.
+	// anonymous callers presented no certificate of this fleet.
 	anonymous bool
 	// socket callers came through the unix socket.
 	socket bool
 	// host callers are agents of other hosts.
 	host bool
-	// forwardedBy names the door that forwarded the request; "" when it came from the user directly.
+	// forwardedBy is the door that forwarded the request; "" for a direct request.
 	forwardedBy string
-	// impersonator is the admin who calls as this user (kubectl --as); nil when the user calls.
+	// impersonator is the admin who impersonates this user (kubectl --as), or nil.
 	impersonator *identity
 }
 
-// logAttrs returns the log attributes that name the caller.
 func (u identity) logAttrs() []any {
 	attrs := []any{"user", u.realUser().name}
 	if u.impersonator != nil {
@@ -69,7 +68,7 @@ func (u identity) logAttrs() []any {
 	return attrs
 }
 
-// withSocketPeer is the http.Server's ConnContext. It marks connections through the unix socket: whoever may open that is admin.
+// withSocketPeer is the http.Server's ConnContext. It marks connections through the unix socket, whose clients are admins.
 func withSocketPeer(ctx context.Context, conn net.Conn) context.Context {
 	if conn.LocalAddr().Network() == "unix" {
 		return context.WithValue(ctx, socketPeerKey{}, peerOf(conn))
@@ -77,8 +76,8 @@ func withSocketPeer(ctx context.Context, conn net.Conn) context.Context {
 	return ctx
 }
 
-// authenticate returns the caller: the owner of the connection, the user that a door forwards, or the user that either of them
-// impersonates. With an error it returns the caller that was refused.
+// authenticate returns the caller: the owner of the connection, the user on whose behalf a door forwards the request, or the user that
+// either of them impersonates. On error it returns the refused caller.
 func (s *Server) authenticate(r *http.Request) (identity, error) {
 	caller := connectionUser(r)
 	if isForwarded(r.Header) && !caller.anonymous {
@@ -110,7 +109,7 @@ func connectionUser(r *http.Request) identity {
 	return identity{name: "system:anonymous", groups: []string{"system:unauthenticated"}, anonymous: true}
 }
 
-// clientCertificate returns the caller's verified certificate, or nil. The TLS layer also hands over unverified ones.
+// clientCertificate returns the caller's verified certificate, or nil. TLS.PeerCertificates may also hold unverified certificates.
 func clientCertificate(r *http.Request) *x509.Certificate {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 || len(r.TLS.VerifiedChains[0]) == 0 {
 		return nil
@@ -129,7 +128,7 @@ func identityOf(name string, groups []string) identity {
 	return id
 }
 
-// roleGroups returns the groups that give a role.
+// roleGroups returns the groups that grant a role.
 func roleGroups(groups []string) []string {
 	return slices.DeleteFunc(slices.Clone(groups), func(group string) bool { return roles[group] == noRole })
 }
@@ -139,7 +138,7 @@ func requiredRole(verb string, r *resource, sub *subresource) role {
 	switch {
 	case sub != nil:
 		return sub.Role
-	case r.Table == nil: // self-subject reviews: callers without a role may ask, too
+	case r.Table == nil: // self-subject reviews need no role
 		return noRole
 	case slices.Contains(readVerbs, verb):
 		return viewer
@@ -152,7 +151,7 @@ func requiredRole(verb string, r *resource, sub *subresource) role {
 
 var errNoCertificate = errors.New("a client certificate of this fleet is needed")
 
-// authorize refuses callers whose role is too low, in the words of Kubernetes' RBAC.
+// authorize refuses callers whose role is too low, with the error text of Kubernetes RBAC.
 func (c *call) authorize() error {
 	if c.user.anonymous {
 		return apierrors.NewUnauthorized("Unauthorized: " + errNoCertificate.Error())
@@ -170,7 +169,7 @@ func (c *call) authorize() error {
 	return c.errForbidden(c.user.missingRole(need))
 }
 
-// errForbiddenPath returns the 403 for a path that is no resource's and needs a higher role.
+// errForbiddenPath returns the 403 for a non-resource path that needs a higher role.
 func (c *call) errForbiddenPath(need role) error {
 	return response.Errorf(http.StatusForbidden, "Forbidden", "forbidden: User %q cannot %s path %q: %s", c.user.name, c.verb, c.URL.Path, c.user.missingRole(need))
 }
@@ -184,7 +183,7 @@ func (u identity) missingRole(need role) string {
 	return fmt.Sprintf("it needs the role %s, %s %s", need, giver, u.role)
 }
 
-// errForbidden returns the 403 for a request; because says what is missing.
+// errForbidden returns the 403 for a resource request, with the given reason.
 func (c *call) errForbidden(because string) error {
 	what := c.resource.Name
 	if c.sub != nil {
@@ -198,8 +197,8 @@ func (c *call) errForbidden(because string) error {
 		fmt.Errorf("User %q cannot %s resource %q in API group %q %s: %s", c.user.name, c.verb, what, c.resource.Group, where, because))
 }
 
-// impersonate returns the user that an admin calls as (kubectl --as and --as-group). The role comes from the groups named, since
-// no host knows a user's role without the certificate. Other attributes of the user give no rights and are ignored.
+// impersonate returns the user that an admin impersonates (kubectl --as and --as-group). The role comes from the given groups, because only
+// a certificate records a user's role. Other impersonation headers grant no permissions and are ignored.
 func impersonate(h http.Header, caller identity) (identity, error) {
 	asked := false
 	for name := range h {

@@ -29,7 +29,7 @@ type Write struct {
 	Object Object
 	// Create fails with AlreadyExists when the object exists.
 	Create bool
-	// ResourceVersion, unless empty, must be that of the cached object (else Conflict); so must UID.
+	// ResourceVersion and UID are preconditions: unless empty, they must match the cached object, or the write fails with Conflict.
 	ResourceVersion string
 	UID             types.UID
 	// GracePeriodSeconds of a pod's deletion; nil uses the pod's own.
@@ -42,8 +42,7 @@ type Write struct {
 	DryRun bool
 }
 
-// Backend carries out writes and gives access to containers. It returns an apierrors.StatusError where the client should see the
-// reason.
+// Backend executes writes and gives access to containers. Errors that the client should see are of type apierrors.StatusError.
 type Backend interface {
 	// Write makes the change durable and visible in the cache before it returns. It returns the object as cached (for a deletion
 	// the last state), with the resourceVersion of the change.
@@ -52,14 +51,14 @@ type Backend interface {
 	Logs(ctx context.Context, pod *corev1.Pod, opts *corev1.PodLogOptions, w io.Writer) error
 	// Exec runs a command in a container. It returns the exit code, or an error when the command could not run.
 	Exec(ctx context.Context, pod *corev1.Pod, container string, e Exec) (int, error)
-	// Attach connects streams with a running container until it or ctx ends: its output from now on, and its stdin if it has one.
+	// Attach connects streams to the new output and the stdin, if any, of a running container, until it exits or ctx is done.
 	Attach(ctx context.Context, pod *corev1.Pod, container string, streams Streams) error
 	// Dial connects to a TCP port of a pod, from within the pod's network.
 	Dial(ctx context.Context, pod *corev1.Pod, port uint16) (net.Conn, error)
-	// Why explains how far a DaemonSet's rollout is and what each host waits for; NotFound when there is no such DaemonSet.
+	// Why returns the progress of a DaemonSet's rollout and what each host waits for, or NotFound.
 	Why(ctx context.Context, daemonSet types.NamespacedName) (*daemonset.Why, error)
-	// Usage measures this host: one NodeMetrics, or a PodMetrics for each running pod, as kind says. The caller owns the objects.
-	// It returns ErrNotMeasured when the first measurement has only begun.
+	// Usage measures this host. Depending on kind, it returns one NodeMetrics or a PodMetrics for each running pod. The caller owns the
+	// objects. It returns ErrNotMeasured until the first measurement is complete.
 	Usage(ctx context.Context, kind string) ([]Object, error)
 }
 

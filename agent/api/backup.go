@@ -18,16 +18,15 @@ import (
 	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
-// Backups gives access to what users have stored, with its history.
+// Backups exports and restores the stored objects with their history.
 type Backups interface {
 	// Backup returns all objects.
 	Backup(ctx context.Context) (backup.File, error)
-	// Restore writes objects, in one transaction, and returns what became of each.
+	// Restore writes objects in one transaction and returns the result for each.
 	Restore(ctx context.Context, objects []backup.Object, o backup.Options) ([]backup.Result, error)
 }
 
-// pathBackup sends a backup (GET) and takes objects of one (POST). Both are for admins, because a backup has the values of Secrets, and
-// both are in the audit log.
+// pathBackup downloads a backup (GET) or restores objects (POST). Backups contain Secret data, so both need an admin and are audited.
 const pathBackup = "/picket.io/v1/backup"
 
 func (s *Server) serveBackup(w http.ResponseWriter, c *call) error {
@@ -64,7 +63,7 @@ func sendBackup(w http.ResponseWriter, file backup.File) error {
 	w.Header().Set("Content-Type", response.MediaJSON)
 	w.WriteHeader(http.StatusOK)
 	out := bufio.NewWriterSize(w, listBuffer)
-	const end = "]}" // of the objects, the last field
+	const end = "]}" // closes the objects, which are the last field
 	_, _ = out.Write(bytes.TrimSuffix(empty, []byte(end)))
 	encoder := json.NewEncoder(out)
 	for i, o := range objects {
@@ -72,7 +71,7 @@ func sendBackup(w http.ResponseWriter, file backup.File) error {
 			_ = out.WriteByte(',')
 		}
 		if err := encoder.Encode(o); err != nil {
-			panic(http.ErrAbortHandler) // cuts the connection: half a backup must not look complete
+			panic(http.ErrAbortHandler) // aborts the connection: a partial backup must not look complete
 		}
 	}
 	_, _ = out.WriteString(end + "\n")

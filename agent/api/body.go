@@ -18,8 +18,8 @@ import (
 	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
-// Handlers read a body only with call.readBody, after authorization. It applies the limits of one document (package decodelimit) and those of
-// all requests together (limit.Bodies).
+// Handlers read a body only with call.readBody, after authorization. It enforces the limits per document (package decodelimit) and across
+// requests (limit.Bodies).
 
 const (
 	// maxViewerBody bounds the body of a caller who may not write. Such callers send only reviews.
@@ -73,7 +73,7 @@ func (c *call) readBodyWithLimits(w http.ResponseWriter, limits decodelimit.Limi
 	return body, nil
 }
 
-// unwrapWriter returns net/http's own writer. With another one MaxBytesReader breaks the connection before the client reads the response.
+// unwrapWriter returns net/http's own writer. With a wrapper, MaxBytesReader closes the connection before the client reads the response.
 func unwrapWriter(w http.ResponseWriter) http.ResponseWriter {
 	for {
 		around, ok := w.(interface{ Unwrap() http.ResponseWriter })
@@ -84,7 +84,6 @@ func unwrapWriter(w http.ResponseWriter) http.ResponseWriter {
 	}
 }
 
-// mayHaveCopyOp reports whether a JSON patch may have a copy operation.
 func mayHaveCopyOp(patch []byte) bool {
 	return bytes.Contains(patch, []byte(`"copy"`)) || bytes.Contains(patch, []byte(`\u00`))
 }

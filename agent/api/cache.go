@@ -15,9 +15,9 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// CountBits is how many bits of a resourceVersion count changes. The 16 bits above them are an id of who gives the versions out: a client
-// that turns to another agent is told to start over. The 11 highest are zero, because clients in JavaScript compare versions as numbers,
-// which are exact up to 53 bits.
+// CountBits is the number of low bits of a resourceVersion that count changes. The next 16 bits identify the issuing agent, so that a
+// client that switches agents must list again. The 11 highest bits are zero, because JavaScript clients compare versions as numbers, which
+// are exact only up to 53 bits.
 const CountBits = 37
 
 // Cache holds the objects that the API serves: the newest state of each, and the recent changes for watches. The agent fills it.
@@ -26,13 +26,13 @@ type Cache struct {
 	next func() uint64
 
 	mu sync.RWMutex
-	// last is the newest resourceVersion given out; first is the one at creation, before which nothing is known.
+	// last is the newest resourceVersion issued. first is the version at creation; earlier changes are unknown.
 	last, first uint64
 	stores      map[schema.GroupResource]*resourceStore
 }
 
-// NewCache returns an empty cache. next gives resourceVersions: strictly increasing, with the same id for the life of the cache.
-// It is called with the cache locked.
+// NewCache returns an empty cache. next issues resourceVersions, which must be strictly increasing and keep the same agent ID for the life
+// of the cache. It is called with the cache locked.
 func NewCache(next func() uint64) *Cache {
 	now := next()
 	return &Cache{next: next, last: now, first: now, stores: map[schema.GroupResource]*resourceStore{}}
@@ -43,7 +43,7 @@ type resourceStore struct {
 	entries *btree.BTreeG[entry] // sorted by namespace and name
 	bytes   int                  // size of the objects
 	history history
-	// changed is closed and replaced at the next change; nil while nobody waits.
+	// changed is closed at the next change; nil while there are no waiters.
 	changed chan struct{}
 	supplyState
 }
@@ -85,7 +85,6 @@ func (c *Cache) Set(gr schema.GroupResource, obj Object) Object {
 	return obj
 }
 
-// put stores an entry and records the change.
 func (s *resourceStore) put(e entry) {
 	previous, exists := s.entries.ReplaceOrInsert(e)
 	kind := watch.Added
@@ -145,7 +144,6 @@ func (c *Cache) Len(gr schema.GroupResource) int {
 	return 0
 }
 
-// snapshot returns the current state of a resource.
 func (c *Cache) snapshot(gr schema.GroupResource) snapshot {
 	s := c.lockFilledStore(gr)
 	defer c.mu.Unlock()
@@ -172,14 +170,13 @@ func (c *Cache) snapshotAt(gr schema.GroupResource, version uint64) (snapshot, e
 	return state, nil
 }
 
-// currentVersion returns the newest resourceVersion.
 func (c *Cache) currentVersion() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.last
 }
 
-// nextVersion returns a new resourceVersion that belongs to no object.
+// nextVersion issues a resourceVersion that belongs to no object.
 func (c *Cache) nextVersion() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -187,12 +184,11 @@ func (c *Cache) nextVersion() uint64 {
 	return c.last
 }
 
-// maxChangesPerRead bounds the changes that a reader gets at once: it holds them in memory while it sends them.
+// maxChangesPerRead bounds the changes returned at once, because a watch holds them in memory while it sends them.
 const maxChangesPerRead = 512
 
-// changesSince returns the changes of a resource after a resourceVersion, the version that they lead to, and a channel that is
-// closed at the next change. It fails with 410 Expired when some of the changes were dropped, or when another agent gave out the
-// resourceVersion.
+// changesSince returns the changes of a resource after a resourceVersion, the resulting version, and a channel that is closed at the next
+// change. It fails with 410 Expired if some changes were dropped or another agent issued the resourceVersion.
 func (c *Cache) changesSince(gr schema.GroupResource, version uint64) ([]change, uint64, <-chan struct{}, error) {
 	s := c.lockFilledStore(gr)
 	defer c.mu.Unlock()
@@ -216,19 +212,19 @@ func (s *resourceStore) nextChange() <-chan struct{} {
 	return s.changed
 }
 
-// versionAndNextChange returns the newest resourceVersion, and a channel that is closed at the next change of a resource.
+// versionAndNextChange returns the newest resourceVersion and a channel that is closed at the next change of a resource.
 func (c *Cache) versionAndNextChange(gr schema.GroupResource) (version uint64, more <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.last, c.storeFor(gr).nextChange()
 }
 
-// changesSinceLocked returns the changes after a version. The caller holds the lock, also while it uses the result.
+// changesSinceLocked returns the changes after a version. The result is valid only while the caller holds the lock.
 func (c *Cache) changesSinceLocked(s *resourceStore, version uint64) ([]change, error) {
 	if err := c.checkVersion(version); err != nil {
 		return nil, err
 	}
-	if version > c.last { // from an earlier store with the same id; it might never be reached
+	if version > c.last { // issued by an earlier store with the same ID; it might never be reached
 		return nil, response.ErrForeignVersion(version)
 	}
 	if version < s.history.floor {
@@ -237,7 +233,7 @@ func (c *Cache) changesSinceLocked(s *resourceStore, version uint64) ([]change, 
 	return s.history.changesAfter(version), nil
 }
 
-// checkVersion refuses versions that another agent, or this one before its store was replaced, gave out: their id differs.
+// checkVersion refuses versions with a different agent ID: they come from another agent, or from before the store was replaced.
 func (c *Cache) checkVersion(version uint64) error {
 	if version>>CountBits != c.first>>CountBits {
 		return response.ErrForeignVersion(version)

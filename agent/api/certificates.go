@@ -14,26 +14,26 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// recheckInterval is how often the callers' certificates are checked again while requests last.
+// recheckInterval is how often the certificates of long-running requests are checked again.
 const recheckInterval = time.Second
 
-// certificateChecker asks Options.Refuse about every request. TLS checks a certificate only when a connection is opened, and connections and
+// certificateChecker calls Options.Refuse for every request. TLS checks a certificate only during the handshake, but connections and
 // requests may last for months.
 type certificateChecker struct {
 	refuse func(ctx context.Context, chain []*x509.Certificate, open bool) error // nil accepts all
 
 	mu          sync.Mutex
 	open        map[*openRequest]bool
-	timerActive bool // a timer runs that calls recheck; there is none without open requests
+	timerActive bool // recheck is scheduled; the timer runs only while there are open requests
 }
 
-// openRequest is a request that lasts, such as a watch.
+// openRequest is a long-running request, such as a watch.
 type openRequest struct {
 	chain  []*x509.Certificate
 	cancel func()
 }
 
-// check refuses a request if its caller's certificate is not accepted any more.
+// check refuses a request whose certificate is no longer accepted.
 func (cs *certificateChecker) check(r *http.Request) error {
 	if cs.refuse == nil || clientCertificate(r) == nil {
 		return nil
@@ -43,13 +43,13 @@ func (cs *certificateChecker) check(r *http.Request) error {
 	switch {
 	case err == nil:
 		return nil
-	case slices.Contains(chain[0].Subject.Organization, groupHosts): // it may forward for a user, whose certificate is good
+	case slices.Contains(chain[0].Subject.Organization, groupHosts): // not 401: the host may forward for a user whose certificate is valid
 		return response.Errorf(http.StatusForbidden, metav1.StatusReasonForbidden, "forbidden: %v", err)
 	}
 	return apierrors.NewUnauthorized("Unauthorized: " + err.Error())
 }
 
-// cancelOnRevocation makes a request that lasts end when its caller's certificate is not accepted any more. The caller calls done at its end.
+// cancelOnRevocation cancels a long-running request once its certificate is no longer accepted. Call done when the request ends.
 func (cs *certificateChecker) cancelOnRevocation(c *call) (done func()) {
 	if cs.refuse == nil || clientCertificate(c.Request) == nil {
 		return func() {}
@@ -72,7 +72,7 @@ func (cs *certificateChecker) cancelOnRevocation(c *call) (done func()) {
 	}
 }
 
-// scheduleRecheck has recheck called if there are open requests. The caller holds mu.
+// scheduleRecheck starts the timer if there are open requests. The caller holds mu.
 func (cs *certificateChecker) scheduleRecheck() {
 	if !cs.timerActive && len(cs.open) > 0 {
 		cs.timerActive = true

@@ -9,8 +9,8 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// Confirmations asks the hosts of the fleet whether they refuse certificates that this host has just withdrawn. Its methods wait for some
-// seconds. They return the problems, which clients get as warnings; none if every host has confirmed and saved the change.
+// Confirmations asks the other hosts whether they reject a certificate that this host has just revoked. Its methods block for a few
+// seconds. They return the problems, which clients receive as warnings, or nothing if every host has confirmed and saved the change.
 type Confirmations interface {
 	ConfirmRevocation(ctx context.Context, r Revocation) []metav1.StatusCause
 	ConfirmDeletion(ctx context.Context, node string) []metav1.StatusCause

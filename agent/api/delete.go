@@ -35,8 +35,8 @@ func (o *objectWriter) delete(w http.ResponseWriter, c *call) error {
 	if o.confirmations != nil && len(opts.DryRun) == 0 && c.resource.GroupResource() == corev1.Resource("nodes") {
 		addCauseWarnings(w, o.confirmations.ConfirmDeletion(c.Context(), c.name))
 	}
-	// A pod remains until it has stopped, and a namespace until its pods have: then the client gets the object, else a Status. kubectl
-	// waits for the uid to go.
+	// A pod remains until it has stopped, and a namespace until its pods have stopped. In that case the response is the object instead of a
+	// Status, and kubectl waits until the UID disappears.
 	if terminating {
 		return c.writeObject(w, http.StatusOK, last)
 	}
@@ -44,14 +44,13 @@ func (o *objectWriter) delete(w http.ResponseWriter, c *call) error {
 	return nil
 }
 
-// isUncachedNode reports whether the request names a Node that is not in the cache. A host that left by itself can still be deleted;
-// the backend knows these hosts.
+// isUncachedNode reports whether the request is for a Node that is not in the cache. The backend can still delete a host that has left.
 func (o *objectWriter) isUncachedNode(c *call) bool {
 	_, shown := o.cache.Get(c.resource.GroupResource(), c.namespace, c.name)
 	return !shown && c.resource.GroupVersionKind() == corev1.SchemeGroupVersion.WithKind("Node")
 }
 
-// manifestFileWarnings warns when an object was applied from a manifest file: the file may bring it back.
+// manifestFileWarnings warns if an object was applied from a manifest file, which may recreate it.
 func manifestFileWarnings(obj Object) (warnings []string) {
 	for _, m := range obj.GetManagedFields() {
 		if path, ok := strings.CutPrefix(m.Manager, "file:"); ok {
@@ -96,7 +95,7 @@ func (o *objectWriter) deleteObject(c *call, opts metav1.DeleteOptions) (last Ob
 	return last, false, nil
 }
 
-// refuseOrphan refuses to delete a DaemonSet without its pods: nothing would manage them any more.
+// refuseOrphan refuses to delete a DaemonSet without its pods, which would be left unmanaged.
 func refuseOrphan(c *call, opts metav1.DeleteOptions) error {
 	orphan := opts.PropagationPolicy != nil && *opts.PropagationPolicy == metav1.DeletePropagationOrphan ||
 		opts.OrphanDependents != nil && *opts.OrphanDependents
@@ -130,10 +129,10 @@ func (o *objectWriter) deleteCollection(w http.ResponseWriter, c *call) error {
 	return c.writeList(w, l)
 }
 
-// maxParallelDeletes bounds the parallel deletions of a collection. Those of other hosts' pods wait for the network.
+// maxParallelDeletes bounds the parallel deletions of a collection. Deleting a remote pod waits for the network.
 const maxParallelDeletes = 8
 
-// deleteSelected deletes the selected objects. An error for one of them, such as an unreachable host, does not keep the others.
+// deleteSelected deletes the selected objects. It continues after an error, such as an unreachable host.
 func (o *objectWriter) deleteSelected(c *call, sel selection, opts metav1.DeleteOptions) ([]Object, error) {
 	objects := o.cache.snapshot(sel.resource.GroupResource()).selectEntries(sel)
 	removed := make([]Object, len(objects))
@@ -155,7 +154,7 @@ func (o *objectWriter) deleteSelected(c *call, sel selection, opts metav1.Delete
 	return slices.DeleteFunc(removed, func(obj Object) bool { return obj == nil }), err
 }
 
-// evict deletes a pod for `kubectl drain`. There are no disruption budgets that could refuse it.
+// evict deletes a pod for `kubectl drain`. Disruption budgets are not enforced.
 func (o *objectWriter) evict(w http.ResponseWriter, c *call) error {
 	body, err := c.readBody(w)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// Clients compare this Content-Type as a string: any other spelling makes them fall back to the legacy answers.
+// mediaDiscovery is compared as a string by clients: any other spelling makes them fall back to legacy discovery.
 const mediaDiscovery = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 
 // discoveryHandler returns the handler of a discovery or OpenAPI path, or nil for other paths.
@@ -113,7 +113,7 @@ func (r *resource) aggregatedDiscovery() apidiscoveryv2.APIResourceDiscovery {
 	return d
 }
 
-// subresourceKind is the kind of a subresource's body; its group and version are the parent's unless it names others.
+// subresourceKind returns the kind of a subresource's body. The group and version default to those of the parent.
 func (r *resource) subresourceKind(sub subresource) schema.GroupVersionKind {
 	if sub.GroupVersion.Empty() {
 		return r.WithKind(sub.Kind)
@@ -121,7 +121,7 @@ func (r *resource) subresourceKind(sub subresource) schema.GroupVersionKind {
 	return sub.WithKind(sub.Kind)
 }
 
-// discoverPaths answers /.
+// discoverPaths serves /.
 func discoverPaths(w http.ResponseWriter, _ *http.Request) {
 	paths := []string{"/api", "/apis", "/healthz", "/livez", "/openapi/v3", "/readyz", "/version"}
 	for _, gv := range groupVersions() {
@@ -135,7 +135,7 @@ func discoverPaths(w http.ResponseWriter, _ *http.Request) {
 	writeDiscovery(w, metav1.RootPaths{Paths: paths})
 }
 
-// discoverCore answers /api.
+// discoverCore serves /api.
 func discoverCore(w http.ResponseWriter, r *http.Request) {
 	if wantsAggregated(r) {
 		writeAggregated(w, aggregatedDiscovery(func(gv schema.GroupVersion) bool { return gv.Group == "" }))
@@ -146,7 +146,7 @@ func discoverCore(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// discoverGroups answers /apis.
+// discoverGroups serves /apis.
 func discoverGroups(w http.ResponseWriter, r *http.Request) {
 	if wantsAggregated(r) {
 		writeAggregated(w, aggregatedDiscovery(func(gv schema.GroupVersion) bool { return gv.Group != "" }))
@@ -161,7 +161,7 @@ func discoverGroups(w http.ResponseWriter, r *http.Request) {
 	writeDiscovery(w, list)
 }
 
-// discoverGroup answers /apis/apps.
+// discoverGroup serves /apis/apps.
 func discoverGroup(group string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		for _, gv := range groupVersions() {
@@ -181,8 +181,7 @@ func apiGroup(gv schema.GroupVersion) metav1.APIGroup {
 	return metav1.APIGroup{Name: gv.Group, Versions: []metav1.GroupVersionForDiscovery{version}, PreferredVersion: version}
 }
 
-// discoverResources answers /api/v1 and /apis/apps/v1. `kubectl drain` and `kubectl auth can-i` read these even when aggregated
-// discovery is served.
+// discoverResources serves /api/v1 and /apis/apps/v1. `kubectl drain` and `kubectl auth can-i` read these despite aggregated discovery.
 func discoverResources(gv schema.GroupVersion) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		list := metav1.APIResourceList{TypeMeta: metav1.TypeMeta{Kind: "APIResourceList", APIVersion: "v1"}, GroupVersion: gv.String()}
@@ -212,8 +211,8 @@ func (r *resource) legacyDiscovery() []metav1.APIResource {
 	return list
 }
 
-// wantsAggregated reports whether the first served media type of the Accept header is aggregated discovery v2. Clients before 1.30
-// offer only v2beta1 and get the legacy answer: they would take v2 for an empty API.
+// wantsAggregated reports whether the first supported media type in the Accept header is aggregated discovery v2. Clients before 1.30 offer
+// only v2beta1 and get legacy discovery, because they would read v2 as an empty API.
 func wantsAggregated(r *http.Request) bool {
 	for clause := range strings.SplitSeq(r.Header.Get("Accept"), ",") {
 		media, params, err := mime.ParseMediaType(clause)

@@ -7,28 +7,28 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// Recipe makes an object whenever somebody reads it. A large fleet has a hundred thousand pods, and a recipe takes a fraction of the
-// memory of a pod. Once in the cache it must never change.
+// Recipe builds an object on demand. A large fleet has a hundred thousand pods, and a recipe needs a fraction of a pod's memory. A cached
+// recipe must not be modified.
 type Recipe interface {
 	GetNamespace() string
 	GetName() string
 	// Make returns a new object, with its kind and without a resourceVersion.
 	Make() Object
-	// Same reports whether another recipe of this name makes an equal object.
+	// Same reports whether another recipe with the same name builds an equal object.
 	Same(Recipe) bool
-	// Excluded reports whether the selectors cannot select the object, as far as that is known without making it.
+	// Excluded reports whether the selectors are known not to match, without building the object.
 	Excluded(labels.Selector, fields.Selector) bool
-	// Size is about how many bytes the recipe takes.
+	// Size returns the approximate size of the recipe in bytes.
 	Size() int
 }
 
-// entry is what the cache holds of an object: the object itself, or a Recipe. The zero entry is none.
+// entry is a cached Object or Recipe. The zero value means no entry.
 type entry struct {
 	named
 	version uint64
 }
 
-// named is an Object, a Recipe, or the objectKey of one that is looked for.
+// named is an Object, a Recipe, or an objectKey for lookups.
 type named interface {
 	GetNamespace() string
 	GetName() string
@@ -39,7 +39,7 @@ type objectKey struct{ namespace, name string }
 func (k objectKey) GetNamespace() string { return k.namespace }
 func (k objectKey) GetName() string      { return k.name }
 
-// less is the order of lists: by namespace and name.
+// less orders entries by namespace and name.
 func (e entry) less(other entry) bool { return compareKeys(e.named, other.named) < 0 }
 
 func compareKeys(a, b named) int {
@@ -49,7 +49,7 @@ func compareKeys(a, b named) int {
 	return cmp.Compare(a.GetName(), b.GetName())
 }
 
-// object returns the object. It must not be changed.
+// object returns the cached object, or builds it from the Recipe. The result must not be modified.
 func (e entry) object() Object {
 	if r, ok := e.named.(Recipe); ok {
 		obj := r.Make()
@@ -59,7 +59,6 @@ func (e entry) object() Object {
 	return e.named.(Object)
 }
 
-// withVersion returns the entry with another resourceVersion.
 func (e entry) withVersion(version uint64) entry {
 	if obj, ok := e.named.(Object); ok {
 		obj = obj.DeepCopyObject().(Object)

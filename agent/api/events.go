@@ -16,10 +16,10 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// Every host stores only its own events. A list of events asks all hosts that may have some.
+// Every host stores only its own events, so a list queries all hosts that may have matching events.
 
 const (
-	// maxParallelEvents bounds the hosts that are asked for events in parallel.
+	// maxParallelEvents bounds the hosts that are queried in parallel.
 	maxParallelEvents = 8
 	// maxEvents bounds the events of one list: a fleet of a thousand hosts may have a million.
 	maxEvents = 5000
@@ -31,8 +31,7 @@ type fleetEvents struct {
 	lists eventLists
 }
 
-// hostsFor returns the other hosts that may have some of the selected events: the host of the pod or node that the events are
-// about and the one that keeps the events of clients, else all.
+// hostsFor returns the other hosts that may have selected events: the host of the involved pod or node and the keeper, or else all.
 func (e *fleetEvents) hostsFor(c *call, sel selection) []string {
 	if e.fleet == nil || c.user.forwardedBy != "" || sel.resource.GroupResource() != corev1.Resource("events") {
 		return nil
@@ -71,8 +70,8 @@ func (e *fleetEvents) involvedHost(sel selection, name string) (node string, kno
 	return "", false
 }
 
-// list lists the events of all hosts in one page. Hosts that cannot be reached are named in a warning. The list gets a
-// new resourceVersion, under which lists remembers the other hosts' resourceVersions for a later watch.
+// list lists the events of all hosts in one page, with a warning about unreachable hosts. The list gets a new resourceVersion, under which
+// e.lists records the other hosts' resourceVersions for a later watch.
 func (e *fleetEvents) list(w http.ResponseWriter, c *call, sel selection, nodes []string) error {
 	version := e.cache.nextVersion()
 	own := objectsOf(e.cache.snapshot(sel.resource.GroupResource()).selectEntries(sel))
@@ -128,7 +127,7 @@ func (e *fleetEvents) collectFromHosts(w http.ResponseWriter, c *call, nodes []s
 	return all, positions
 }
 
-// hostNames lists the first few hosts by name and counts the others.
+// hostNames formats the first few host names and the number of remaining hosts.
 func hostNames(hosts []string) string {
 	const few = 3
 	if more := len(hosts) - few; more > 0 {
@@ -137,7 +136,7 @@ func hostNames(hosts []string) string {
 	return strings.Join(hosts, ", ")
 }
 
-// isUnreachable reports whether the fleet has lost contact with a host. Waiting for its answer would delay those of the others.
+// isUnreachable reports whether the fleet has lost contact with a host. Callers skip such a host instead of waiting for a timeout.
 func (h *hostClient) isUnreachable(node string) bool {
 	obj, ok := h.cache.Get(corev1.Resource("nodes"), "", node)
 	if !ok {
@@ -147,7 +146,7 @@ func (h *hostClient) isUnreachable(node string) bool {
 	return ready.Status == corev1.ConditionUnknown && (ready.Reason == "NodeStatusUnknown" || ready.Reason == "NodeDown")
 }
 
-// fetchFromHost returns the selected events of another host and the resourceVersion of its list, or the problem that prevented it.
+// fetchFromHost returns the selected events of another host and the resourceVersion of its list, or an error message.
 func (e *fleetEvents) fetchFromHost(c *call, node string, version uint64) (events []Object, at, problem string) {
 	if e.isUnreachable(node) {
 		return nil, "", "no word comes from there"
@@ -170,7 +169,7 @@ func (e *fleetEvents) fetchFromHost(c *call, node string, version uint64) (event
 	return events, list.ResourceVersion, ""
 }
 
-// Events are also served in the group events.k8s.io: clients such as k9s look for them only there, and new controllers write them there.
+// Events are also served in the group events.k8s.io, which clients such as k9s read and newer controllers write.
 
 // storedAs returns the resource under which the objects are stored in the cache.
 func (r *resource) storedAs() *resource {
@@ -180,7 +179,7 @@ func (r *resource) storedAs() *resource {
 	return r
 }
 
-// storedField renames a field of a selector to what it is called in the objects of the cache.
+// storedField translates a selector's field name to that of the stored resource.
 func (r *resource) storedField(field, value string) (string, string, error) {
 	if r.GroupVersion == eventsv1.SchemeGroupVersion {
 		field = strings.Replace(field, "regarding.", "involvedObject.", 1)
@@ -207,7 +206,7 @@ func (r *resource) toServedVersion(obj Object) Object {
 	return event
 }
 
-// toStoredVersion is the opposite of convert.
+// toStoredVersion is the inverse of toServedVersion.
 func toStoredVersion(obj Object) Object {
 	e, ok := obj.(*eventsv1.Event)
 	if !ok {
@@ -225,7 +224,7 @@ func toStoredVersion(obj Object) Object {
 	return event
 }
 
-// eventsPath is the core group's path of the requested events on another host.
+// eventsPath returns the path of the requested events in the core group.
 func (c *call) eventsPath() string {
 	if c.namespace == "" {
 		return "/api/v1/events"

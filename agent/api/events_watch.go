@@ -19,19 +19,18 @@ import (
 const (
 	// maxWatchedHosts bounds the other hosts that a watch of events includes: each costs a connection.
 	maxWatchedHosts = 64
-	// rewatchDelay is the pause before a broken watch on another host is opened again.
+	// rewatchDelay is the delay before a broken watch of another host is reopened.
 	rewatchDelay = 5 * time.Second
 )
 
-// eventLists remembers, for recent lists of the fleet's events, the resourceVersion that each host gave its part. A watch from
-// such a list continues there on every host.
+// eventLists records each host's resourceVersion for recent fleet-wide event lists, so that a watch can resume there on every host.
 type eventLists struct {
 	mu    sync.Mutex
 	lists map[uint64]map[string]string // by the list's resourceVersion, then by host
 	order []uint64
 }
 
-// maxEventLists bounds the remembered lists. A watch from a forgotten one has expired.
+// maxEventLists bounds the recorded lists. A watch from an evicted list fails as expired.
 const maxEventLists = 256
 
 func (g *eventLists) add(list uint64, positions map[string]string) {
@@ -55,14 +54,14 @@ func (g *eventLists) get(list uint64) (positions map[string]string, ok bool) {
 	return positions, ok
 }
 
-// hostEvent is an event that another host's watch has sent.
+// hostEvent is an event received from another host's watch.
 type hostEvent struct {
 	kind  watch.EventType
 	event *corev1.Event
 }
 
-// watch sends the events of other hosts until ctx ends; nil when no host needs to be watched. It fails as expired when
-// the watch does not start at a remembered list: the other hosts' positions are then not known, and the client has to list again.
+// watch returns a channel with the events of other hosts until ctx is done, or nil if no host needs to be watched. It fails as expired
+// unless the watch starts at a recorded list, because the other hosts' positions are unknown otherwise.
 func (e *fleetEvents) watch(ctx context.Context, w http.ResponseWriter, c *call, sel selection, opts metav1.ListOptions) (<-chan hostEvent, error) {
 	nodes := e.hostsFor(c, sel)
 	if len(nodes) == 0 {
@@ -101,8 +100,8 @@ func (e *fleetEvents) watch(ctx context.Context, w http.ResponseWriter, c *call,
 // hostWatch is a watch of another host's events, with its position.
 type hostWatch struct {
 	node       string
-	version    string // the last resourceVersion seen, of that host; "" starts with its current events
-	forwarding bool   // false until the initial events are over, for a client that wants only new ones
+	version    string // the host's last seen resourceVersion; "" starts with its current events
+	forwarding bool   // false while initial events are skipped for a client that wants only new events
 	events     chan<- hostEvent
 }
 
@@ -144,14 +143,14 @@ func (e *fleetEvents) watchHost(ctx context.Context, c *call, f *hostWatch) {
 	}
 }
 
-// handleEvent passes one event of the host on to the client's watch. It returns false when the host's watch has to start anew.
+// handleEvent forwards one event to the client's watch. It returns false if the host's watch must be restarted.
 func (f *hostWatch) handleEvent(ctx context.Context, kind watch.EventType, event *corev1.Event) bool {
 	version := event.ResourceVersion
 	switch kind {
 	case watch.Error: // the host no longer has the changes after f.version
 		f.version = ""
 		return false
-	case watch.Bookmark: // the first one ends the initial events, which are in no order
+	case watch.Bookmark: // the first bookmark ends the initial events, which are unordered
 		f.version, f.forwarding = version, true
 		return true
 	}
@@ -168,7 +167,7 @@ func (f *hostWatch) handleEvent(ctx context.Context, kind watch.EventType, event
 	return true
 }
 
-// copySelectors copies the request's label and field selectors, which newSelection has read. Other hosts are asked for the stored resource.
+// copySelectors copies the request's selectors, already validated by newSelection, with the field names of the stored resource.
 func (c *call) copySelectors(to url.Values) {
 	from := c.URL.Query()
 	if v := from.Get("labelSelector"); v != "" {

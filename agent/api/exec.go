@@ -15,14 +15,14 @@ import (
 	"github.com/picketd/picket/agent/api/internal/stream"
 )
 
-// containerHandler gives clients the logs and streams of this host's containers.
+// containerHandler serves the logs and streams of this host's containers.
 type containerHandler struct {
 	backend Backend
 	log     *slog.Logger
 	audit   *slog.Logger
 }
 
-// streamFunc runs in a container with the client's streams. It returns when the process has ended or the client is gone.
+// streamFunc connects the client's streams to a process in a container. It returns when the process exits or the client disconnects.
 type streamFunc func(ctx context.Context, container string, streams Streams) error
 
 // exec runs a command in a container.
@@ -78,7 +78,7 @@ func (cs *containerHandler) runInContainer(w http.ResponseWriter, c *call, pod *
 
 func errNoUpgrade() error { return apierrors.NewBadRequest("Upgrade request required") }
 
-// checkRunning refuses exec and attach when the container does not run, in the kubelet's words.
+// checkRunning refuses exec and attach if the container is not running, with the kubelet's error text.
 func checkRunning(pod *corev1.Pod, container, how string) error {
 	if pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
 		return apierrors.NewBadRequest(fmt.Sprintf("cannot %s into a container in a completed pod; current phase is %s", how, pod.Status.Phase))

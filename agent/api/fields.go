@@ -93,7 +93,7 @@ type selection struct {
 	namespace string // "": all
 	labels    labels.Selector
 	fields    fields.Selector
-	// name is the only name that the field selector can match, if there is one: most watches of kubectl are for one object.
+	// name is set if the field selector matches exactly one name, as in most watches of kubectl.
 	name string
 }
 
@@ -128,12 +128,11 @@ func (f selectableFields) supports(field string, namespaced bool) bool {
 	return slices.Contains(f.names, field)
 }
 
-// isEmpty reports whether there is neither a label nor a field selector.
 func (s selection) isEmpty() bool {
 	return (s.labels == nil || s.labels.Empty()) && (s.fields == nil || s.fields.Empty())
 }
 
-// matchesEntry reports whether the object of an entry is selected. It makes the object only if the selectors read more than its name.
+// matchesEntry reports whether an entry is selected. It builds the object of a Recipe only if necessary.
 func (s selection) matchesEntry(e entry) bool {
 	if e.named == nil || s.namespace != "" && e.GetNamespace() != s.namespace || s.name != "" && e.GetName() != s.name {
 		return false
@@ -147,8 +146,7 @@ func (s selection) matchesEntry(e entry) bool {
 	return s.matches(e.object())
 }
 
-// matches reports whether the object is selected. It runs for every object of every list and watch, so the field set is built only
-// when needed.
+// matches reports whether the object is selected. It is on the hot path of lists and watches, so it builds the field set lazily.
 func (s selection) matches(obj Object) bool {
 	if obj == nil || s.namespace != "" && obj.GetNamespace() != s.namespace || s.name != "" && obj.GetName() != s.name {
 		return false

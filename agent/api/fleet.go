@@ -25,38 +25,37 @@ type Fleet interface {
 	// Peer returns the host that a verified client certificate belongs to, and whether it is a door (a host that may write for the
 	// fleet). It returns an error when the host was deleted or the certificate is not a host's.
 	Peer(cert *x509.Certificate) (node string, door bool, err error)
-	// Transport returns the mTLS connection to another host's API. It ignores the scheme and host of requests. It speaks HTTP/1.1,
-	// so that connections can be upgraded. The error says why the host cannot be reached; it is shown after "which cannot be
-	// reached: ".
+	// Transport returns the mTLS transport to another host's API. It ignores the scheme and host of requests, and uses HTTP/1.1 so that
+	// connections can be upgraded. The error text is shown after "which cannot be reached: ".
 	Transport(node string) (http.RoundTripper, error)
-	// Admit takes a deleted host back.
+	// Admit lets a deleted host rejoin the fleet.
 	Admit(ctx context.Context, node string) error
-	// Leave removes this host from the fleet: its pods stop, then the agent ends. That goes on when ctx ends first.
+	// Leave removes this host from the fleet: its pods stop, then the agent exits. The removal continues if ctx is canceled.
 	Leave(ctx context.Context) error
 }
 
-// Headers of a call that a door forwards for a user. They make it that user's, and say that it was forwarded once already.
+// Headers of a request that a door forwards. They identify the user and mark the request as already forwarded.
 const (
 	headerPrefix = "X-Picket-"
 	headerUser   = headerPrefix + "User"  // the name, escaped as in a path
-	headerGroup  = headerPrefix + "Group" // a group that gives a role; may be repeated
-	// headerVersion is the door's resourceVersion of the object, the only one that its clients know.
+	headerGroup  = headerPrefix + "Group" // a group that grants a role; may be repeated
+	// headerVersion is the door's resourceVersion of the object. The door's clients know only this version.
 	headerVersion = headerPrefix + "Version"
 )
 
-// Paths beside Kubernetes' own.
+// Paths that are not part of the Kubernetes API.
 const (
 	pathPeers = "/picket/v1/" // for other hosts' agents
 	pathLeave = "/picket.io/v1/leave"
 	pathAdmit = "/picket.io/v1/admit/" // followed by the name of a node
 )
 
-// isForwarded reports whether a request names the user it was forwarded for.
+// isForwarded reports whether a request has the headers of a forwarded user.
 func isForwarded(h http.Header) bool {
 	return len(h[headerUser]) > 0 || len(h[headerGroup]) > 0
 }
 
-// forwardedUser returns the user that a door forwards a request for. It refuses callers that are no door.
+// forwardedUser returns the user on whose behalf a door forwards a request. It refuses callers that are not doors.
 func (h *hostClient) forwardedUser(r *http.Request, caller identity) (identity, error) {
 	refuse := func(because string) (identity, error) {
 		return caller, response.Errorf(http.StatusForbidden, metav1.StatusReasonForbidden, "forbidden: %q may not call in the name of another user: %s", caller.name, because)
@@ -83,7 +82,7 @@ func (h *hostClient) forwardedUser(r *http.Request, caller identity) (identity, 
 	return id, nil
 }
 
-// setUser names the user in the headers of a request to another host, and removes the client's credentials.
+// setUser sets the user headers of a request to another host and removes the client's credentials.
 func (h *hostClient) setUser(header http.Header, u identity) {
 	for name := range header {
 		if strings.HasPrefix(name, headerPrefix) {
@@ -94,7 +93,7 @@ func (h *hostClient) setUser(header http.Header, u identity) {
 	header.Del("Cookie")
 	header.Del(authenticationv1.ImpersonateUserHeader)
 	header.Del(authenticationv1.ImpersonateGroupHeader)
-	if u.impersonator != nil { // that host checks both again and logs them
+	if u.impersonator != nil { // the target host authorizes and logs both users
 		header.Set(authenticationv1.ImpersonateUserHeader, u.name)
 		header[authenticationv1.ImpersonateGroupHeader] = roleGroups(u.groups)
 		u = *u.impersonator
@@ -112,7 +111,7 @@ func (h *hostClient) setUser(header http.Header, u identity) {
 // isDoor reports whether this host may forward its users' requests and write for the fleet.
 func (h *hostClient) isDoor() bool { return h.door == nil || h.door() }
 
-// checkDoor refuses to change the fleet's objects on a host that is no door. Pods and events belong to their host and may be changed.
+// checkDoor refuses changes to fleet-wide objects unless this host is a door. Pods and events are local, so any host may change them.
 func (h *hostClient) checkDoor(gr schema.GroupResource, name string) error {
 	if gr == corev1.Resource("pods") || gr == corev1.Resource("events") || h.isDoor() {
 		return nil
@@ -120,7 +119,7 @@ func (h *hostClient) checkDoor(gr schema.GroupResource, name string) error {
 	return apierrors.NewForbidden(gr, name, fmt.Errorf("%s is no door: its certificate was made with --door=false; apply through another host", h.node))
 }
 
-// servePeer serves the requests of other hosts' agents and refuses everybody else.
+// servePeer serves the requests of other hosts' agents and refuses all other callers.
 func (s *Server) servePeer(w http.ResponseWriter, r *http.Request) error {
 	cert := clientCertificate(r)
 	if cert == nil {
@@ -136,27 +135,26 @@ func (s *Server) servePeer(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// action is an order to a host or the fleet that changes no API object. do returns a sentence that says what was done.
+// action is an operation on a host or the fleet that changes no API object. run returns a message for the user.
 type action struct {
 	run func(ctx context.Context, author string) (string, error)
-	// dryRunMessage says what do would do, for a dry run; "" when there is none.
+	// dryRunMessage describes what run would do; "" if dry runs are not supported.
 	dryRunMessage string
-	// role is the lowest that may run it; admin if there is none here.
+	// role is the lowest role that may run the action; the zero value means admin.
 	role role
-	// details is called after do has succeeded. It may add headers, and returns the details of the Status; nil for none.
+	// details, if set, is called after run succeeds. It may add headers, and returns the details of the Status or nil.
 	details func(ctx context.Context) *metav1.StatusDetails
 }
 
-// verbPost is the verb of actions, as RBAC counts for paths that are no resource's.
+// verbPost is the verb of actions. For non-resource paths, RBAC uses the HTTP method as the verb.
 const verbPost = "post"
 
-// isAction reports whether a path is an action's.
 func isAction(path string) bool {
 	node, admits := strings.CutPrefix(path, pathAdmit)
 	return path == pathLeave || path == pathRaise || admits && node != "" && !strings.Contains(node, "/")
 }
 
-// actionForPath returns the action of a path; nil when there is none.
+// actionForPath returns the action served at a path, or nil.
 func (s *Server) actionForPath(path string) *action {
 	if s.fleet == nil || !isAction(path) {
 		return nil

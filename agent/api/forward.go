@@ -31,7 +31,7 @@ const (
 	maxRemoteResponse = 8 << 20
 )
 
-// unreachableError says why another host was not asked or did not answer. reason is shown after "which ".
+// unreachableError reports that another host could not be contacted or did not respond. reason is shown after "which ".
 type unreachableError struct {
 	node   string
 	reason string
@@ -49,7 +49,7 @@ func (u *unreachableError) forPod(pod string) error {
 	return response.Errorf(u.code, reason, "pod %s is on %s, which %s", pod, u.node, u.reason)
 }
 
-// hostClient sends requests to the other hosts of the fleet, in the name of the user who made them.
+// hostClient sends requests to the other hosts of the fleet on behalf of the calling user.
 type hostClient struct {
 	fleet Fleet // nil: no other hosts
 	cache *Cache
@@ -72,7 +72,7 @@ func (h *hostClient) remoteHost(obj Object) string {
 	return pod.Spec.NodeName
 }
 
-// serveOrForward calls answer if the pod of the request runs here, and else forwards the request to its host.
+// serveOrForward calls answer if the requested pod runs on this host, and otherwise forwards the request to the pod's host.
 func (s *Server) serveOrForward(w http.ResponseWriter, c *call, answer func(http.ResponseWriter, *call, *corev1.Pod) error) error {
 	pod, err := s.requestedPod(c)
 	if err != nil {
@@ -84,8 +84,7 @@ func (s *Server) serveOrForward(w http.ResponseWriter, c *call, answer func(http
 	return answer(w, c, pod)
 }
 
-// transportTo returns the connection to another host. It refuses requests that were forwarded already, since they could circle for
-// ever.
+// transportTo returns the transport to another host. It refuses requests that were already forwarded, to prevent loops.
 func (h *hostClient) transportTo(c *call, node string) (http.RoundTripper, error) {
 	if c.user.forwardedBy != "" {
 		return nil, response.Errorf(http.StatusServiceUnavailable, metav1.StatusReasonServiceUnavailable,
@@ -104,8 +103,7 @@ func (h *hostClient) transportTo(c *call, node string) (http.RoundTripper, error
 	return transport, nil
 }
 
-// forwardToPodHost passes a request on to the pod's host, with streams and upgraded connections. They end when the client goes. That host
-// checks the user's role again.
+// forwardToPodHost is forward with errors that refer to the requested pod.
 func (h *hostClient) forwardToPodHost(w http.ResponseWriter, c *call, node string) error {
 	err := h.forward(w, c, node)
 	var u *unreachableError
@@ -115,7 +113,8 @@ func (h *hostClient) forwardToPodHost(w http.ResponseWriter, c *call, node strin
 	return err
 }
 
-// forward is forward for requests about anything. It returns an *unreachableError when the host cannot be asked.
+// forward proxies a request, including streams and upgraded connections, until the client disconnects. The target host authorizes the user
+// again. It returns an *unreachableError if the host cannot be contacted.
 func (h *hostClient) forward(w http.ResponseWriter, c *call, node string) error {
 	transport, err := h.transportTo(c, node)
 	if err != nil {
@@ -156,7 +155,7 @@ func (h *hostClient) proxy(w http.ResponseWriter, c *call, node string, transpor
 	return err
 }
 
-// flushingWriter sends every write at once. It gives up when the client reads nothing for streamIdle.
+// flushingWriter flushes every write. A write fails if the client reads nothing for stream.IdleTimeout.
 type flushingWriter struct{ http.ResponseWriter }
 
 func (p flushingWriter) Unwrap() http.ResponseWriter { return p.ResponseWriter }
@@ -168,21 +167,21 @@ func (p flushingWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// hostRequest is a short request to another host.
+// hostRequest is a non-streaming request to another host.
 type hostRequest struct {
 	method      string
 	path        string
 	query       url.Values
 	body        any    // sent as JSON; nil: none
 	contentType string // of a patch; "" is JSON
-	// version is this host's resourceVersion of the object to change: the body may require it.
+	// version is this host's resourceVersion of the target object, which the body may use as a precondition.
 	version    string
 	timeout    time.Duration
 	closeAfter bool // close the connection afterwards
 }
 
-// do sends a request to another host in the caller's name and returns the body of the response. A failure Status comes back as the
-// same error; *unreachableError says that no response came.
+// do sends a request to another host on behalf of the caller and returns the response body. A failure Status is returned as a StatusError,
+// and a missing response as an *unreachableError.
 func (h *hostClient) do(c *call, node string, q hostRequest) ([]byte, error) {
 	transport, err := h.transportTo(c, node)
 	if err != nil {

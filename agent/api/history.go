@@ -10,15 +10,15 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 )
 
-// The bounds of one resource's history. Watches read the history at their own pace. One that falls further behind gets 410 Expired and
-// starts over, so a slow client needs no buffer.
+// Limits of one resource's history. Watches read the history at their own pace. A watch that falls behind it gets 410 Expired and starts
+// over, so a slow client needs no buffer.
 const (
 	// minHistoryAge is how long every change is kept. Up to maxChanges are kept until maxHistoryAge.
 	minHistoryAge = 5 * time.Minute
 	maxHistoryAge = 15 * time.Minute
 	maxChanges    = 512
-	// maxHistoryBytes bounds the encoded size of the replaced states; they take about four times that in memory. When the current
-	// objects are larger, their size is the bound: a host that is lost or returns changes all of its pods at once.
+	// maxHistoryBytes bounds the encoded size of the replaced states, which need about four times as much memory. If the current objects
+	// are larger, their size is the bound, because a host that fails or recovers changes all of its pods at once.
 	maxHistoryBytes = 512 << 10
 )
 
@@ -59,8 +59,7 @@ func (s *resourceStore) recordChange(ch change) {
 	}
 }
 
-// shareUnchanged lets an object use the memory of the one that it replaces, which the history keeps. In an update the statuses of pods and
-// DaemonSets change many times, and the rest of them stays.
+// shareUnchanged makes obj share unchanged parts with old, which the history retains. During a rollout only the status changes often.
 func shareUnchanged(obj, old Object) {
 	switch old := old.(type) {
 	case *corev1.Pod:
@@ -82,8 +81,7 @@ func shareEqual[T any](part, old *T) {
 	}
 }
 
-// Expire drops the changes that are too old for a watch to go on from. Call it regularly: else a host without news keeps the replaced
-// objects of its last update for ever.
+// Expire drops changes that are too old to resume a watch from. Call it periodically, or an idle host retains replaced objects forever.
 func (c *Cache) Expire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -105,7 +103,6 @@ func (h *history) dropOldest() {
 	}
 }
 
-// changesAfter returns the changes after a version.
 func (h *history) changesAfter(version uint64) []change {
 	i := sort.Search(len(h.changes), func(i int) bool { return h.changes[i].version > version })
 	return h.changes[i:]

@@ -18,11 +18,11 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 )
 
-// maxAtRiskQueries is how many hosts are asked whether they have an image at risk: people may ask for the fleet's status every other second.
+// maxAtRiskQueries bounds the hosts queried for images at risk, because users may poll the fleet's status every few seconds.
 const maxAtRiskQueries = 20
 
-// listImages answers with the images that DaemonSets run and those that hosts have ready, or only with those at risk. Statuses say who runs what;
-// for the rest the hosts are asked.
+// listImages lists the images that DaemonSets run and that hosts have prepared, or only the images at risk. Running images are known from
+// the statuses; prepared images are queried from the hosts.
 func (s *Server) listImages(w http.ResponseWriter, c *call) error {
 	release, err := s.acquireSlot(w, c)
 	if err != nil {
@@ -62,10 +62,10 @@ func (s *Server) listAllImages(w http.ResponseWriter, c *call) ([]daemonset.Flee
 	return images, nil
 }
 
-// listImagesAtRisk names an image only if other hosts that need it have answered that they do not have it.
+// listImagesAtRisk reports an image only if other hosts that need it have confirmed that they do not have it.
 func (s *Server) listImagesAtRisk(c *call) ([]daemonset.FleetImage, error) {
 	none := []daemonset.FleetImage{}
-	if !s.hosts.isDoor() { // it may ask no other host
+	if !s.hosts.isDoor() { // only doors may query other hosts
 		return none, nil
 	}
 	images, err := s.images.ImagesAtRisk(c.Context())
@@ -87,7 +87,7 @@ func (s *Server) listImagesAtRisk(c *call) ([]daemonset.FleetImage, error) {
 	return slices.DeleteFunc(daemonset.AddPrepared(images, ready), func(i daemonset.FleetImage) bool { return i.Registry == "" || len(i.Prepared) > 0 }), nil
 }
 
-// sampleHostsNeeding draws hosts that are to run an image and do not. Those that are not heard have a taint, which keeps them out.
+// sampleHostsNeeding returns random hosts that should run an image but do not. Unreachable hosts are excluded by their taint.
 func (s *Server) sampleHostsNeeding(image daemonset.FleetImage, most int) (hosts []string) {
 	nodes := s.cache.List(corev1.Resource("nodes"), "", nil, nil)
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
@@ -96,7 +96,7 @@ func (s *Server) sampleHostsNeeding(image daemonset.FleetImage, most int) (hosts
 		o, _ := s.cache.Get(appsv1.Resource("daemonsets"), namespace, name)
 		ds, ok := o.(*appsv1.DaemonSet)
 		if !ok {
-			continue // it was deleted just now
+			continue // the DaemonSet was just deleted
 		}
 		for _, node := range nodes {
 			if n, ok := node.(*corev1.Node); ok && len(hosts) < most && !slices.Contains(image.Running, n.Name) && daemonset.Place(ds, n).ShouldRun {
@@ -107,7 +107,7 @@ func (s *Server) sampleHostsNeeding(image daemonset.FleetImage, most int) (hosts
 	return hosts
 }
 
-// collectReadyImages asks hosts which images they have that no container runs.
+// collectReadyImages queries hosts for the images that they have and no container uses.
 func (s *Server) collectReadyImages(c *call, hosts []string) (ready []daemonset.FleetImage, failed []failedHost) {
 	ctx, cancel := context.WithTimeout(c.Context(), usageTimeout)
 	defer cancel()
@@ -132,8 +132,8 @@ func (s *Server) collectReadyImages(c *call, hosts []string) (ready []daemonset.
 	return ready, failed
 }
 
-// fetchReadyImages asks one host, with the query parameter received also how much it got of its images from where: such entries are no prepared ones.
-// Hosts of earlier releases do not know the path, or not the parameter.
+// fetchReadyImages queries one host. With the query parameter "received", the result also has entries with download statistics, which do
+// not count as prepared images. Earlier releases lack the path or the parameter.
 func (s *Server) fetchReadyImages(c *call, host string, once bool) (list []daemonset.FleetImage, err error) {
 	query := url.Values{}
 	if c.URL.Query().Has("received") {

@@ -24,41 +24,41 @@ import (
 	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
-// Images gives access to the images of this host, and to what is known of those of others.
+// Images gives access to the images of this host and to the known state of images on other hosts.
 type Images interface {
 	// Images returns the images that the fleet's DaemonSets need, with the hosts that run them.
 	Images(ctx context.Context) ([]daemonset.FleetImage, error)
-	// ImagesReady returns the images that this host has and no container runs, by digest with their names.
+	// ImagesReady returns the names, by digest, of the images on this host that no container uses.
 	ImagesReady(ctx context.Context) (map[string]string, error)
-	// ImagesReceived returns how much of its images this host got from where.
+	// ImagesReceived returns how much of each image this host downloaded from which kind of source.
 	ImagesReceived() []daemonset.FleetImage
-	// ImagesAtRisk returns the images that several hosts are to run, of which one does, and that no registry delivers now.
+	// ImagesAtRisk returns the images that several hosts should run, only one host runs, and no registry currently serves.
 	ImagesAtRisk(ctx context.Context) ([]daemonset.FleetImage, error)
-	// ImportImages imports an archive to this host. size is its length in bytes, 0 if that is not known. It returns a sentence for each image, also
-	// with an error.
+	// ImportImages imports an archive on this host. size is its length in bytes, or 0 if unknown. It returns a message for each imported
+	// image, even on error.
 	ImportImages(ctx context.Context, archive io.Reader, size int64, author string) ([]string, error)
-	// ResolveImage returns the digest that a reference means now.
+	// ResolveImage returns the current digest of a reference.
 	ResolveImage(ctx context.Context, ref string) (digest string, err error)
-	// PullImage makes the image with a digest present on this host. pulled is false if it was there.
+	// PullImage ensures that the image with a digest is present on this host. pulled is false if it already was.
 	PullImage(ctx context.Context, ref, digest string) (pulled bool, err error)
 }
 
 const (
-	// pathImages lists the fleet's images (GET), with the query parameter atRisk only those at risk, with received also how much hosts got from
-	// where. It takes an archive for this host (POST).
+	// pathImages lists the fleet's images (GET) or imports an archive on this host (POST). The query parameter "atRisk" selects the images
+	// at risk, and "received" adds download statistics.
 	pathImages = "/picket.io/v1/images"
-	// pathPull makes an image present on the hosts that a label selector selects (POST).
+	// pathPull pulls an image on the hosts that match a label selector (POST).
 	pathPull = pathImages + "/pull"
-	// pathReady lists the images that this host alone has ready (GET), with received also what it got of its images. Other hosts ask for them.
+	// pathReady lists the images prepared on this host (GET), for other hosts. It also supports "received".
 	pathReady = pathImages + "/ready"
 
-	// maxArchiveBytes is the largest archive in bytes; what the disk has room for is less as a rule.
+	// maxArchiveBytes bounds an archive. The free disk space is usually the tighter limit.
 	maxArchiveBytes = 1 << 40
-	// maxParallelPulls is how many hosts are asked at the same time to pull an image. Those that wait for their turn have more sources.
+	// maxParallelPulls bounds the hosts that pull an image at once. Later hosts have more peers to pull from.
 	maxParallelPulls = 64
 	// pullTimeout bounds the time that a host may take to pull an image.
 	pullTimeout = time.Hour
-	// uploadIdleTimeout is how long a client may send nothing of its archive.
+	// uploadIdleTimeout bounds a pause in the upload of an archive.
 	uploadIdleTimeout = 2 * time.Minute
 )
 
@@ -112,8 +112,8 @@ func writeSuccess(w http.ResponseWriter, done string) {
 	})
 }
 
-// idleTimeoutReader reads a body of any length, as long as the client goes on sending. Between reads there is no deadline: the server looks then
-// whether the client leaves, and would end the request at the deadline, while the images are unpacked.
+// idleTimeoutReader reads a body of any length while the client keeps sending. It clears the deadline between reads: otherwise the server's
+// background read, which detects disconnects, would time out and cancel the request while the images are unpacked.
 type idleTimeoutReader struct {
 	io.Reader
 	deadlines *http.ResponseController
@@ -125,16 +125,15 @@ func (b *idleTimeoutReader) Read(p []byte) (int, error) {
 	return b.Reader.Read(p)
 }
 
-// PulledImage is a line of the answer to a request to pull an image: how it went on one host.
+// PulledImage is one line of the response to an image pull: the result on one host.
 type PulledImage struct {
 	Host   string `json:"host"`
 	Digest string `json:"digest"`
-	Pulled bool   `json:"pulled"` // it was not there before
+	Pulled bool   `json:"pulled"` // false if the image was already present
 	Error  string `json:"error,omitempty"`
 }
 
-// servePull has the selected hosts pull an image, all the same one. It answers with a line for each host as soon as that is done. Another host that
-// forwards such a request means this host alone.
+// servePull makes the selected hosts pull the same digest, and streams one line per host. A forwarded request affects only this host.
 func (s *Server) servePull(w http.ResponseWriter, c *call) error {
 	query := c.URL.Query()
 	ref, digest := query.Get("image"), query.Get("digest")
@@ -178,7 +177,7 @@ func (s *Server) servePull(w http.ResponseWriter, c *call) error {
 	}()
 	w.Header().Set("Content-Type", response.MediaJSON)
 	w.WriteHeader(http.StatusOK)
-	for line := range lines { // to the end, also when the client is gone: then the pulls end soon
+	for line := range lines { // drain even if the client has disconnected, which cancels the pulls
 		if text, err := json.Marshal(line); err == nil {
 			_ = response.Flush(w, append(text, '\n'), stream.IdleTimeout)
 		}
@@ -186,7 +185,6 @@ func (s *Server) servePull(w http.ResponseWriter, c *call) error {
 	return nil
 }
 
-// pullOnHost has one host pull an image.
 func (s *Server) pullOnHost(c *call, node, ref, digest string) PulledImage {
 	done := PulledImage{Host: node, Digest: digest}
 	var err error

@@ -8,14 +8,14 @@ import (
 	"sync"
 )
 
-// loopbackKey marks the requests that this agent sends to itself.
+// loopbackKey marks the requests that this agent sends on its own behalf.
 type loopbackKey struct{}
 
-// loopbackUser is the name of this agent among the callers.
+// loopbackUser is the user name of these requests.
 const loopbackUser = "picketd"
 
-// Inside returns a transport for a part of this agent that calls the API without a connection. With a request of a client, which has come to
-// another server of this agent, the calls are that client's. With nil they are the agent's own, which may do what viewers may.
+// Inside returns a transport that calls the API in-process. If client is a request received by another server of this agent, calls are
+// authenticated as that client. If client is nil, they are the agent's own and have the viewer role.
 func (s *Server) Inside(client *http.Request) http.RoundTripper { return loopbackTransport{s, client} }
 
 type loopbackTransport struct {
@@ -40,7 +40,7 @@ func (i loopbackTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := &loopbackWriter{header: http.Header{}, body: in, response: make(chan *http.Response, 1)}
 	go func() {
 		defer func() {
-			if recover() != nil { // http.ErrAbortHandler: the server has given up in the middle
+			if recover() != nil { // http.ErrAbortHandler: the handler aborted the response
 				_ = in.CloseWithError(io.ErrUnexpectedEOF)
 			}
 			w.WriteHeader(http.StatusOK)
@@ -59,7 +59,7 @@ func (i loopbackTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// loopbackBody ends the request when it is closed.
+// loopbackBody cancels the request when it is closed.
 type loopbackBody struct {
 	*io.PipeReader
 	cancel context.CancelFunc
@@ -70,7 +70,7 @@ func (b *loopbackBody) Close() error {
 	return b.PipeReader.Close()
 }
 
-// loopbackWriter passes on what is written as soon as somebody reads it.
+// loopbackWriter is an unbuffered http.ResponseWriter: writes block until the response body is read.
 type loopbackWriter struct {
 	header   http.Header
 	body     *io.PipeWriter

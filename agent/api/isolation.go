@@ -12,7 +12,7 @@ type writeWarner interface {
 	WriteWarning() string
 }
 
-// addIsolationWarning adds the fleet's warning to the response to a request that changes something.
+// addIsolationWarning adds the fleet's WriteWarning to the response to a write.
 func addIsolationWarning(w http.ResponseWriter, c *call, fleet Fleet) {
 	review := c.resource != nil && c.resource.Table == nil
 	if c.Method == http.MethodGet || c.Method == http.MethodHead || c.isStream() || review || c.user.anonymous {

@@ -16,9 +16,9 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// Clients write Leases, to elect a leader among them, and Events. One host keeps both for the fleet (Options.Keeper), in memory.
+// Clients write Events, and Leases for leader election. One host, the keeper (Options.Keeper), holds both in memory for the fleet.
 
-// isForKeeper reports whether the keeper answers a request: any about Leases, and writes of Events. Every host lists the Events of all.
+// isForKeeper reports whether the keeper serves a request: any request for Leases, and writes of Events. Any host can read Events.
 func (c *call) isForKeeper() bool {
 	switch c.resource.storedAs().GroupResource() {
 	case coordinationv1.Resource("leases"):
@@ -29,8 +29,8 @@ func (c *call) isForKeeper() bool {
 	return false
 }
 
-// forwardToKeeper passes a request on to the keeper. done is false when this host has to answer it: it is the keeper or, for Events, the
-// keeper cannot take them.
+// forwardToKeeper forwards a request to the keeper. done is false if this host must serve the request, because it is the keeper or because
+// the keeper cannot accept an Event.
 func (h *hostClient) forwardToKeeper(w http.ResponseWriter, c *call) (done bool, err error) {
 	if h.fleet == nil || h.keeper == nil {
 		return false, nil
@@ -60,7 +60,7 @@ func (h *hostClient) forwardToKeeper(w http.ResponseWriter, c *call) (done bool,
 	return true, err
 }
 
-// forwardEvent leaves the request as it was when the keeper cannot take the event.
+// forwardEvent forwards an Event write. If the keeper cannot accept it, the body is restored so that this host can serve it.
 func (h *hostClient) forwardEvent(w http.ResponseWriter, c *call, keeper string) (done bool, err error) {
 	body, err := c.readBody(w)
 	if err != nil {
@@ -75,7 +75,7 @@ func (h *hostClient) forwardEvent(w http.ResponseWriter, c *call, keeper string)
 	return true, err
 }
 
-// writeEmptyLeaseList answers a list that the keeper cannot answer. Some clients list all kinds that there are, and give up when one fails.
+// writeEmptyLeaseList serves a list while the keeper is unavailable. Some clients list all kinds, and give up if one fails.
 func (h *hostClient) writeEmptyLeaseList(w http.ResponseWriter, c *call, why error) error {
 	response.Warn(w, []string{"no Leases are shown: " + why.Error()})
 	l := list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String(), items: slices.Values([]Object(nil))}
@@ -83,8 +83,8 @@ func (h *hostClient) writeEmptyLeaseList(w http.ResponseWriter, c *call, why err
 	return c.writeList(w, l)
 }
 
-// isNonKeeperResponse reports whether the keeper's answer is that of an earlier release, which has no Leases and takes no Events, or of a host that is
-// not the keeper.
+// isNonKeeperResponse reports whether a status code shows that the target host is not the keeper, or runs an earlier release that has no
+// Leases and does not accept Events.
 func (c *call) isNonKeeperResponse(code int) bool {
 	if !c.isForKeeper() {
 		return false
@@ -95,7 +95,7 @@ func (c *call) isNonKeeperResponse(code int) bool {
 	return c.verb == verbList && (code == http.StatusNotFound || code == http.StatusServiceUnavailable)
 }
 
-// eventKeeper returns the host that keeps the events of clients; "" when there is none that this host may ask.
+// eventKeeper returns the host that stores the Events of clients, or "" if there is none or this host may not query it.
 func (h *hostClient) eventKeeper() string {
 	if h.keeper == nil || !h.isDoor() {
 		return ""
@@ -104,10 +104,10 @@ func (h *hostClient) eventKeeper() string {
 	return keeper
 }
 
-// generatedEventName matches the names that agents give their events, and client-go too.
+// generatedEventName matches the event names that agents and client-go generate.
 var generatedEventName = regexp.MustCompile(`\.[0-9a-f]{16}$`)
 
-// findEvent returns an event that another host has: the keeper or, when the name is like that of an agent's event, any.
+// findEvent looks for an event on the keeper and then, if an agent may have generated its name, on all other hosts.
 func (s *Server) findEvent(w http.ResponseWriter, c *call) (Object, error) {
 	query := c.URL.Query()
 	query.Set("fieldSelector", fmt.Sprintf("metadata.name=%s", c.name))

@@ -21,7 +21,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/stream"
 )
 
-// annotationDefaultContainer names the container that logs and exec use when the request names none.
+// annotationDefaultContainer selects the container for logs and exec if the request specifies none.
 const annotationDefaultContainer = "kubectl.kubernetes.io/default-container"
 
 func (cs *containerHandler) logs(w http.ResponseWriter, c *call, pod *corev1.Pod) error {
@@ -60,7 +60,6 @@ func (cs *containerHandler) logs(w http.ResponseWriter, c *call, pod *corev1.Pod
 	return nil
 }
 
-// requestedPod returns the pod that the request names.
 func (s *Server) requestedPod(c *call) (*corev1.Pod, error) {
 	obj, err := c.cachedObject(s.cache)
 	if err != nil {
@@ -73,8 +72,8 @@ func (s *Server) requestedPod(c *call) (*corev1.Pod, error) {
 	return pod, nil
 }
 
-// logWriter sends every line at once, to a client that may pause for long: its user reads page by page. The response begins with
-// the first line; until then an error can still be sent as a Status.
+// logWriter flushes every write, to a client that may pause for a long time, such as a pager. The response starts with the first write;
+// until then an error can still be sent as a Status.
 type logWriter struct {
 	w       http.ResponseWriter
 	started bool
@@ -133,7 +132,7 @@ type queryParser struct {
 	errs   field.ErrorList
 }
 
-// parseBool is true for a parameter that is there and neither "0" nor "false", as in Kubernetes.
+// parseBool returns true for a parameter that is present and neither "0" nor "false", as in Kubernetes.
 func (p *queryParser) parseBool(name string) bool {
 	if !p.values.Has(name) {
 		return false
@@ -171,7 +170,7 @@ func (p *queryParser) parseTime(name string) *metav1.Time {
 	return &metav1.Time{Time: t}
 }
 
-// chooseContainer returns the container that the request names, the pod's default one, or the only one.
+// chooseContainer returns the requested container, the pod's default container, or its only container.
 func chooseContainer(pod *corev1.Pod, name string) (string, error) {
 	containers, inits, ephemeral := containerNames(pod)
 	all := slices.Concat(containers, inits, ephemeral)
@@ -222,7 +221,7 @@ func containerStatus(pod *corev1.Pod, name string) *corev1.ContainerStatus {
 	return nil
 }
 
-// checkHasLog refuses to read the log of a container that has not run, in the kubelet's words.
+// checkHasLog refuses to read the log of a container that has not run, with the kubelet's error text.
 func checkHasLog(pod *corev1.Pod, container string, previous bool) error {
 	refuse := func(format string, args ...any) error {
 		return apierrors.NewBadRequest(fmt.Sprintf("container %q in pod %q ", container, pod.Name) + fmt.Sprintf(format, args...))

@@ -23,12 +23,12 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// Manage records in metadata.managedFields of after that manager wrote the fields that differ from before; nil before means that
-// after is created. It uses Kubernetes' code: objects without managed fields get none until somebody uses server-side apply. It
-// defaults after, since defaults belong to the writer too. The agent also calls it for its own writes.
+// Manage records manager in the managedFields of after as the owner of the fields that differ from before, which is nil on create. As in
+// Kubernetes, an existing object without managed fields gets none until the first server-side apply. Manage also defaults after, because
+// the writer owns the defaults too. The agent calls it for its own writes as well.
 func Manage(before, after Object, manager string) {
 	switch after.(type) {
-	case *corev1.Event, *coordinationv1.Lease: // one client writes them all the time
+	case *corev1.Event, *coordinationv1.Lease: // these are written frequently, by a single client
 		return
 	}
 	manifest.Default(after)
@@ -46,7 +46,7 @@ func Manage(before, after Object, manager string) {
 	fields.UpdateNoErrors(before, after, managerName(manager))
 }
 
-// isNoOpUpdate reports whether a write changes nothing but the time of its field manager.
+// isNoOpUpdate reports whether an update changes only the timestamps of the managed fields.
 func isNoOpUpdate(before, after Object) bool {
 	was, now := before.GetManagedFields(), after.GetManagedFields()
 	if !slices.EqualFunc(was, now, func(a, b metav1.ManagedFieldsEntry) bool {
@@ -77,8 +77,8 @@ func fieldManagerFor(gvk schema.GroupVersionKind) (*managedfields.FieldManager, 
 // statusFilter excludes the status from managed fields.
 var statusFilter = fieldpath.NewExcludeSetFilter(fieldpath.NewSet(fieldpath.MakePathOrDie("status")))
 
-// fieldTypes holds the field types of each group version for managedfields. They are read from its OpenAPI document when its first
-// object is written, which takes some 25 ms and keeps at most half a megabyte (BenchmarkFieldTypes).
+// fieldTypes holds the type converter of each group version. It is built from the OpenAPI document on the first write, which takes about 25
+// ms and retains at most 0.5 MB (BenchmarkFieldTypes).
 var fieldTypes = func() map[schema.GroupVersion]func() (managedfields.TypeConverter, error) {
 	types := map[schema.GroupVersion]func() (managedfields.TypeConverter, error){}
 	for _, gv := range groupVersions() {
@@ -125,7 +125,7 @@ func (c *call) fieldManager(opts writeOptions) string {
 	return program
 }
 
-// managerName makes a valid field manager of a name: printable, and no longer than Kubernetes allows.
+// managerName converts a name to a valid field manager: printable, and no longer than Kubernetes allows.
 func managerName(name string) string {
 	var short strings.Builder
 	for _, r := range name {

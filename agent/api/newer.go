@@ -15,17 +15,16 @@ import (
 // Newer describes an object that a newer picketd wrote, with fields that this version does not know. Writing the object here would
 // delete them silently.
 type Newer struct {
-	// Hosts may know the fields, the likeliest first.
+	// Hosts are the hosts that may know the fields, the most likely first.
 	Hosts []string
-	// Refusal is the error to return when none of Hosts answers. It names the fields and the version to install.
+	// Refusal is the error to return if none of Hosts responds. It lists the fields and the version to install.
 	Refusal error
 }
 
-// updateOnNewerHost passes an update or patch to a host that knows all fields of the object. When none can be reached, the change
-// is refused.
+// updateOnNewerHost forwards an update or patch to a host that knows all fields of the object, and refuses it if none is reachable.
 func (o *objectWriter) updateOnNewerHost(w http.ResponseWriter, c *call, newer *Newer) error {
 	if c.user.forwardedBy != "" {
-		return newer.Refusal // the forwarding door asks the next host
+		return newer.Refusal // the forwarding door tries the next host
 	}
 	body, err := c.readBody(w)
 	if err != nil {
@@ -69,7 +68,7 @@ func (o *objectWriter) updateOnNewerHost(w http.ResponseWriter, c *call, newer *
 	return newer.Refusal
 }
 
-// hasSameContent compares an object as two hosts show it, without status, managed fields and resourceVersion.
+// hasSameContent compares two hosts' copies of an object, ignoring status, managed fields and resourceVersion.
 func hasSameContent(a, b Object) bool {
 	a, b = a.DeepCopyObject().(Object), b.DeepCopyObject().(Object)
 	for _, o := range []Object{a, b} {
@@ -80,8 +79,7 @@ func hasSameContent(a, b Object) bool {
 	return apiequality.Semantic.DeepEqual(a, b)
 }
 
-// updateOrPatch handles an update or a patch. Another host's pod is changed by that host, and an object with fields that this
-// version does not know by a host that knows them.
+// updateOrPatch handles an update or a patch. It forwards changes of remote pods, and of objects with fields from a newer release.
 func (o *objectWriter) updateOrPatch(w http.ResponseWriter, c *call) error {
 	known, _ := o.cache.Get(c.resource.GroupResource(), c.namespace, c.name) // server-side apply may create it
 	if node := o.remoteHost(known); node != "" {

@@ -10,8 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Kubelets renew a Lease each in the namespace kube-node-lease, and `kubectl describe node` reads there when a node was last heard from.
-// Here these Leases are made when somebody asks for them.
+// `kubectl describe node` reads a node's last heartbeat from its Lease in kube-node-lease. These Leases are synthesized on request.
 
 func (c *call) isNodeLease() bool {
 	return c.resource.Kind == "Lease" && c.namespace == corev1.NamespaceNodeLease

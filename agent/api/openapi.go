@@ -62,7 +62,7 @@ var openAPIDocuments = sync.OnceValue(func() map[string]openAPIDocument {
 	return documents
 })
 
-// open reads the gzipped document from the binary without copying it to the heap.
+// open opens the embedded gzipped document without copying it to the heap.
 func (d openAPIDocument) open() (io.ReadSeeker, error) {
 	file, err := openAPIFiles.Open(d.file)
 	if err != nil {
@@ -100,7 +100,7 @@ func openAPIIndex(w http.ResponseWriter, _ *http.Request) {
 	response.JSON(w, http.StatusOK, map[string]any{"paths": paths})
 }
 
-// serve answers with the document. A URL with its hash can be cached for ever; one with an old hash redirects to the current one.
+// serve sends the document. A URL with the current hash can be cached forever; a URL with an old hash redirects.
 func (d openAPIDocument) serve(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	if hash := r.URL.Query().Get("hash"); hash != "" {
@@ -130,7 +130,7 @@ func (d openAPIDocument) serve(w http.ResponseWriter, r *http.Request) {
 	d.servePlain(w, r, gz)
 }
 
-// servePlain answers clients that do not accept gzip.
+// servePlain serves clients that do not accept gzip.
 func (d openAPIDocument) servePlain(w http.ResponseWriter, r *http.Request, gz io.Reader) {
 	etag := strconv.Quote(d.hash + "-identity")
 	w.Header().Set("ETag", etag)

@@ -13,13 +13,13 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// mediaOpenAPIV2 is the only media type of an OpenAPI v2 document that kubectl reads. kubectl spells it with an "@" before v1.0,
-// which is no valid Content-Type; Kubernetes answers with this spelling.
+// mediaOpenAPIV2 is the only OpenAPI v2 media type that kubectl reads. kubectl requests it with an "@" before v1.0, which is not a valid
+// Content-Type; Kubernetes responds with this spelling.
 const mediaOpenAPIV2 = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 
-// openAPIV2 answers kubectl with an empty document: {"swagger": "2.0"} as protobuf. kubectl asks for it when a manifest has a kind that
-// the v3 documents lack. It then reports the unknown kind and applies the rest of the file; without an answer it refuses the whole
-// file. Others, such as Terraform, get the types as JSON.
+// openAPIV2 sends kubectl an empty document, {"swagger": "2.0"} as protobuf. kubectl requests it when a manifest has a kind that the v3
+// documents lack. It then reports the unknown kind and applies the rest of the file; without a response it refuses the whole file. Other
+// clients, such as Terraform, get the types as JSON.
 func openAPIV2(w http.ResponseWriter, r *http.Request) {
 	accept := r.Header.Get("Accept")
 	switch {
@@ -46,12 +46,12 @@ func serveOpenAPIV2(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write(gz) // the client is gone when this fails
 		return
 	}
-	if plain, err := gzip.NewReader(bytes.NewReader(gz)); err == nil { // it was made here
+	if plain, err := gzip.NewReader(bytes.NewReader(gz)); err == nil { // cannot fail: openAPIV2JSON compressed it
 		_, _ = io.Copy(w, plain)
 	}
 }
 
-// openAPIV2JSON makes the document from the types of all v3 documents, gzipped. Few clients ask for it, so it is made when one does.
+// openAPIV2JSON builds the gzipped document from the types of all v3 documents. Few clients need it, so it is built on first use.
 var openAPIV2JSON = sync.OnceValues(func() ([]byte, error) {
 	definitions, err := openAPIDefinitions()
 	if err != nil {
@@ -90,8 +90,8 @@ func openAPIDefinitions() (map[string]any, error) {
 	return definitions, nil
 }
 
-// schemaV2 converts a schema. v3 wraps a reference that has a default value in allOf; v2 has the bare reference. What may be of several types
-// in v3, an IntOrString and a Quantity, is a string.
+// schemaV2 converts a v3 schema. v3 wraps a reference with a default value in allOf; v2 has the bare reference. Union types (IntOrString
+// and Quantity) become strings.
 func schemaV2(v any) any {
 	switch v := v.(type) {
 	case []any:

@@ -16,15 +16,15 @@ import (
 // annotationRestartedAt is what `kubectl rollout restart` writes into the pod template.
 const annotationRestartedAt = "kubectl.kubernetes.io/restartedAt"
 
-// operatorRefusal says which part of an operator's update is not allowed; "" when all is. Operators may change labels and
-// annotations, cordon a node, restart a DaemonSet, and return its template to one of its revisions.
+// operatorRefusal returns why an operator may not make an update, or "" if it is allowed. Operators may change labels and annotations,
+// cordon a node, restart a DaemonSet, and roll its template back to one of its revisions.
 func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 	if before.GetAnnotations()[corev1.LastAppliedConfigAnnotation] != after.GetAnnotations()[corev1.LastAppliedConfigAnnotation] {
 		return "operators may not change the manifest that the next apply compares with (" + corev1.LastAppliedConfigAnnotation + ")"
 	}
 	switch before.(type) {
 	case *corev1.Event, *coordinationv1.Lease:
-		return "" // these change nothing of the fleet
+		return "" // these do not affect the fleet
 	}
 	rest := after.DeepCopyObject().(Object)
 	rest.SetLabels(before.GetLabels())
@@ -35,7 +35,7 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 	allowed := "labels and annotations"
 	switch was := before.(type) {
 	case *corev1.Pod:
-		return "" // nobody may change more of a pod (manifest.Validate)
+		return "" // manifest.Validate restricts pod updates for all roles
 	case *corev1.Node:
 		rest.(*corev1.Node).Spec.Unschedulable = was.Spec.Unschedulable
 		allowed += ", and cordon"

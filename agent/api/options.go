@@ -79,7 +79,7 @@ func listOptions(q url.Values) (metav1.ListOptions, error) {
 	if err := metav1.Convert_url_Values_To_v1_ListOptions(&q, &o, nil); err != nil {
 		return o, apierrors.NewBadRequest(err.Error())
 	}
-	// The validation wants the internal type; it looks at these fields only.
+	// The validation needs the internal type, and reads only these fields.
 	errs := internalvalidation.ValidateListOptions(&internalversion.ListOptions{
 		Watch: o.Watch, ResourceVersion: o.ResourceVersion, ResourceVersionMatch: o.ResourceVersionMatch,
 		Continue: o.Continue, SendInitialEvents: o.SendInitialEvents,

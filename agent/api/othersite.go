@@ -15,16 +15,16 @@ import (
 
 var sameOrigin = http.NewCrossOriginProtection()
 
-// checkCrossOrigin refuses requests that a browser sends for a page of another site. Such a page could otherwise act with the certificate that its
-// reader has in the browser. Pages cannot set the two headers that programs and proxies are known by. A proxy lets its own pages in, and has to
-// keep others out; `kubectl proxy` does not, so what comes through a proxy on the reader's machine has to be from a page of that machine.
+// checkCrossOrigin refuses cross-origin browser requests, which could otherwise use the client certificate installed in the browser. Web
+// pages cannot set User-Agent and X-Forwarded-For, which identify other programs and proxies. A proxy is expected to check origins itself.
+// `kubectl proxy` does not, so a request through a local proxy must come from a local origin.
 func checkCrossOrigin(r *http.Request) error {
 	through := r.Header.Get("X-Forwarded-For")
 	if !strings.HasPrefix(r.UserAgent(), "Mozilla/") || through != "" && (!areLoopbackHosts(strings.Split(through, ",")...) || hasLocalOrigin(r)) {
 		return nil
 	}
 	asked := r
-	if stream.IsWebSocket(r) { // it is a GET, but the page may read the answers, and send more
+	if stream.IsWebSocket(r) { // a WebSocket handshake is a GET, but lets the page read and send data
 		asked = r.Clone(r.Context())
 		asked.Method = http.MethodPost
 	}
@@ -39,7 +39,6 @@ func hasLocalOrigin(r *http.Request) bool {
 	return err == nil && areLoopbackHosts(origin.Hostname())
 }
 
-// areLoopbackHosts reports whether all hosts are the machine itself.
 func areLoopbackHosts(hosts ...string) bool {
 	return !slices.ContainsFunc(hosts, func(host string) bool {
 		ip := net.ParseIP(strings.TrimSpace(host))

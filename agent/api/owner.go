@@ -17,10 +17,10 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// Requests about a pod on another host go to that host: it has the pod's full status and stops its containers. Objects in its responses get
-// this host's resourceVersions, since clients watch here.
+// Requests for a remote pod go to the pod's host, which has its full status and controls its containers. Objects in the responses get this
+// host's resourceVersions, because clients watch this host.
 
-// getRemote returns a pod as its host reports it. When that host cannot be reached it returns the cached pod, with a warning.
+// getRemote fetches a pod from its host. If the host is unreachable, it returns the cached pod with a warning.
 func (h *hostClient) getRemote(w http.ResponseWriter, c *call, known Object, node string) (Object, error) {
 	answer, err := h.do(c, node, hostRequest{method: http.MethodGet, path: podPath(c), timeout: remoteReadTimeout})
 	var u *unreachableError
@@ -47,7 +47,7 @@ func decodePod(answer []byte, known Object, node string) (Object, error) {
 	return pod, err
 }
 
-// decodePodOrStatus reads a pod from another host's response; nil when that is a Status.
+// decodePodOrStatus decodes a pod from another host's response. It returns nil if the response is a Status.
 func decodePodOrStatus(answer []byte, known Object, node string) (Object, error) {
 	var of metav1.TypeMeta
 	if err := json.Unmarshal(answer, &of); err != nil {
@@ -74,7 +74,7 @@ func (h *hostClient) deleteRemote(c *call, node string, known Object, opts metav
 		if *p.ResourceVersion != known.GetResourceVersion() {
 			return nil, false, response.ErrModified(c.resource.GroupResource(), c.name)
 		}
-		opts.Preconditions = &metav1.Preconditions{UID: p.UID} // that host has resourceVersions of its own
+		opts.Preconditions = &metav1.Preconditions{UID: p.UID} // the pod's host has its own resourceVersions
 	}
 	opts.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "DeleteOptions"}
 	answer, err := h.do(c, node, hostRequest{method: http.MethodDelete, path: podPath(c), body: opts, timeout: remoteWriteTimeout})
@@ -94,10 +94,7 @@ func (h *hostClient) deleteRemote(c *call, node string, known Object, opts metav
 	return known, false, nil
 }
 
-// Clients write pods with kubectl debug (an ephemeral container, or a pod without a DaemonSet), label and annotate. The pod's host carries
-// out these writes.
-
-// updateRemote passes an update or patch of a pod to the pod's host.
+// updateRemote forwards an update or patch of a pod (kubectl label, annotate or debug) to the pod's host.
 func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, known Object) error {
 	media, err := c.Header.Get("Content-Type"), error(nil)
 	if c.verb == verbUpdate {
@@ -137,7 +134,7 @@ func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, k
 	return c.writeObject(w, http.StatusOK, pod)
 }
 
-// createRemote creates a pod on another host and waits until the cache has it, since the client looks for it next.
+// createRemote creates a bare pod on another host and waits until it is in the cache.
 func (h *hostClient) createRemote(c *call, node string, pod Object) (Object, error) {
 	nodes := corev1.Resource("nodes")
 	if _, known := h.cache.Get(nodes, "", node); !known {
@@ -155,8 +152,8 @@ func (h *hostClient) createRemote(c *call, node string, pod Object) (Object, err
 	return h.waitForCache(c, made, func(Object) bool { return true })
 }
 
-// waitForCache waits until the cache shows an object that another host has written, since the client looks for it next. It returns
-// the object as that host answered, with this host's resourceVersion. After remoteReadTimeout it returns without the cache.
+// waitForCache waits up to remoteReadTimeout until an object that another host has written is in the cache, because the client reads it
+// next. It returns the object from that host's response, with this host's resourceVersion.
 func (h *hostClient) waitForCache(c *call, made Object, same func(shown Object) bool) (Object, error) {
 	ctx, cancel := context.WithTimeout(c.Context(), remoteReadTimeout)
 	defer cancel()

@@ -24,7 +24,7 @@ import (
 // maxPatchOperations is Kubernetes' own limit of a JSON patch.
 const maxPatchOperations = 10000
 
-// maxQuotedPatch bounds the bytes of a patch that an error repeats.
+// maxQuotedPatch bounds the bytes of a patch that an error quotes.
 const maxQuotedPatch = 1000
 
 var acceptedPatches = []string{string(types.JSONPatchType), string(types.MergePatchType), string(types.StrategicMergePatchType), string(types.ApplyYAMLPatchType)}
@@ -70,7 +70,6 @@ type patchBody struct {
 	problems []error
 }
 
-// jsonPatchOperation lists the fields that an operation of a JSON patch can have.
 type jsonPatchOperation struct {
 	Op    string `json:"op"`
 	Path  string `json:"path"`
@@ -94,7 +93,7 @@ func checkPatch(kind types.PatchType, body []byte) (problems []error, err error)
 	return problems, nil
 }
 
-// errPatch refuses a patch whose result is no valid object. It quotes the beginning of the patch.
+// errPatch returns the error for a patch that results in an invalid object. It quotes the beginning of the patch.
 func errPatch(patch []byte, err error) error {
 	if len(patch) > maxQuotedPatch {
 		patch = append(slices.Clone(patch[:maxQuotedPatch]), "..."...)
@@ -114,7 +113,7 @@ func patchObject(c *call, opts writeOptions, current Object, body patchBody, app
 		return nil, nil, err
 	}
 	limits := decodelimit.Object
-	if limits.JSON(before) != nil { // an earlier release has stored it, or its managed fields make it larger
+	if limits.JSON(before) != nil { // stored by an earlier release, or enlarged by its managed fields
 		limits = decodelimit.Collection
 	}
 	if err := limits.JSON(after); err != nil {
@@ -136,7 +135,7 @@ func patchObject(c *call, opts writeOptions, current Object, body patchBody, app
 		return nil, nil, err
 	}
 	if obj.GetResourceVersion() == current.GetResourceVersion() && !strings.Contains(string(body.text), "resourceVersion") {
-		obj.SetResourceVersion("") // the patch does not require one
+		obj.SetResourceVersion("") // the patch has no precondition
 	}
 	return toStoredVersion(obj), warnings, nil
 }

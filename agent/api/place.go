@@ -18,18 +18,17 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// MergeResult is the current version of an object with the changes of another version merged in: the one that lost to it when two
-// parts of the fleet had changed the object separately.
+// MergeResult is the result of merging two concurrent writes of an object, for example from both sides of a network partition.
 type MergeResult struct {
 	Object manifest.Object
-	// Clashes are the fields that both versions changed to different values. They keep the current value.
+	// Clashes are the fields that both versions changed to different values. They keep the winner's value.
 	Clashes []Clash
 }
 
 // Clash is a field that two versions of an object changed to different values.
 type Clash struct {
 	Field string // .spec.template.spec.containers[name="web"].image
-	// Back is a strategic merge patch that sets the field to the lost value; nil when that no longer fits.
+	// Back is a strategic merge patch that restores the losing value; nil if there is no such patch.
 	Back []byte
 
 	path fieldpath.Path
@@ -53,9 +52,9 @@ func (c Clash) Same(a, b manifest.Object) bool {
 	return err == nil && !merge.Overlaps(c.path, different)
 }
 
-// MergeConflict merges the changes from base to lost into winner, which also comes from base. Fields are compared as in server-side apply;
-// a list item counts as one field, unless it is a container. The result depends on the three objects alone. It returns an error
-// when the changes cannot be combined.
+// MergeConflict performs a three-way merge of two concurrent writes: it applies the changes from base to lost to winner. Fields are
+// compared as in server-side apply; a list item counts as one field, unless it is a container. The result is deterministic. It returns an
+// error if the changes cannot be combined.
 func MergeConflict(base, lost, winner manifest.Object) (MergeResult, error) {
 	converter, err := converterFor(winner)
 	if err != nil {
@@ -108,8 +107,7 @@ func converterFor(o manifest.Object) (managedfields.TypeConverter, error) {
 	return types()
 }
 
-// toTyped returns the fields of an object that users write. It returns the last-applied annotation separately, since that is
-// merged on its own.
+// toTyped returns the user-written fields of an object and, separately, the last-applied annotation, which is merged on its own.
 func toTyped(converter managedfields.TypeConverter, o manifest.Object) (_ *typed.TypedValue, applied string, err error) {
 	o = o.DeepCopyObject().(manifest.Object)
 	manifest.Default(o)
@@ -163,7 +161,7 @@ func contentOf(converter managedfields.TypeConverter, value *typed.TypedValue) (
 	return content, err
 }
 
-// deleteFields removes fields from nested maps.
+// deleteFields recursively deletes the map entries for which drop returns true.
 func deleteFields(v any, drop func(name string, value any) bool) {
 	switch v := v.(type) {
 	case map[string]any:
@@ -178,8 +176,7 @@ func deleteFields(v any, drop func(name string, value any) bool) {
 	}
 }
 
-// mergeLastApplied merges the last-applied annotations, so that the next `kubectl apply` finds which fields its manifest no longer
-// has.
+// mergeLastApplied merges the last-applied annotations, so that the next `kubectl apply` can detect removed fields.
 func mergeLastApplied(converter managedfields.TypeConverter, texts [3]string) (string, error) {
 	base, lost, winner := texts[0], texts[1], texts[2]
 	switch {
@@ -198,7 +195,7 @@ func mergeLastApplied(converter managedfields.TypeConverter, texts [3]string) (s
 			three[i], err = converter.ObjectToTyped(&unstructured.Unstructured{Object: content}, typed.AllowDuplicates)
 		}
 		if err != nil {
-			return winner, nil //nolint:nilerr // anybody can write into this annotation
+			return winner, nil //nolint:nilerr // the annotation may hold arbitrary text
 		}
 	}
 	m, err := merge.ThreeWay(three[0], three[1], three[2])
@@ -228,7 +225,7 @@ func patchBetween(from, to *typed.TypedValue, like manifest.Object) []byte {
 	if err != nil || json.Unmarshal(patch, &content) != nil {
 		return nil
 	}
-	// The order of lists is as long as they are.
+	// These directives list every item, which would make the patch too long.
 	deleteFields(content, func(name string, _ any) bool { return strings.HasPrefix(name, "$setElementOrder") })
 	patch, _ = json.Marshal(content)
 	return patch

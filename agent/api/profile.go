@@ -6,8 +6,7 @@ import (
 	"strings"
 )
 
-// pathProfiles has the profiles and goroutines of the agent. They show its memory, and taking one costs time, so that only the unix
-// socket serves them.
+// pathProfiles serves pprof. Profiles expose the agent's memory and cost CPU time, so only the unix socket serves them.
 const pathProfiles = "/debug/pprof/"
 
 var profiles = func() *http.ServeMux {

@@ -12,27 +12,26 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Promoter lets updates in waves go on.
+// Promoter advances rollouts that use waves.
 type Promoter interface {
-	// Promote ends the open wave of a DaemonSet's update. It returns a sentence that says what was done.
+	// Promote completes the current wave of a DaemonSet's rollout. It returns a message for the user.
 	Promote(ctx context.Context, name types.NamespacedName, p Promotion, author string) (string, error)
 }
 
-// Promotion says what a Promoter does.
+// Promotion holds the options of Promote.
 type Promotion struct {
-	All        bool  // end all waves
-	Generation int64 // refuse if the DaemonSet has another one; 0 accepts any
+	All        bool  // complete all waves
+	Generation int64 // precondition on the DaemonSet's generation; 0 accepts any
 }
 
-// NewOtherGeneration returns the error for a Promotion.Generation that the object does not have. Its cause tells it from other conflicts.
+// NewOtherGeneration returns the error for a failed Promotion.Generation precondition. Its cause distinguishes it from other conflicts.
 func NewOtherGeneration(resource schema.GroupResource, name string, is, wanted int64) error {
 	err := apierrors.NewConflict(resource, name, fmt.Errorf("it has generation %d now, not %d: it was changed since", is, wanted))
 	err.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: metav1.CauseTypeFieldValueInvalid, Field: "metadata.generation", Message: strconv.FormatInt(is, 10)}}
 	return err
 }
 
-// promoteAction is the action of /apis/picket.io/v1/namespaces/NAMESPACE/daemonsets/NAME/promote. Its parameters are those of a Promotion:
-// ?all=true&generation=7.
+// promoteAction returns the action of pathPromotion. The query holds the fields of a Promotion: ?all=true&generation=7.
 func (s *Server) promoteAction(c *call, name types.NamespacedName) *action {
 	return &action{role: operator, run: func(ctx context.Context, author string) (string, error) {
 		if err := s.hosts.checkDoor(appsv1.Resource("daemonsets"), name.Name); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// cachedObject returns the cached object that the request names.
+// cachedObject returns the requested object from the cache.
 func (c *call) cachedObject(cache *Cache) (Object, error) {
 	obj, ok := cache.Get(c.resource.storedAs().GroupResource(), c.namespace, c.name)
 	if !ok {
@@ -53,12 +53,12 @@ func parseVersion(s string) (uint64, error) {
 	return v, nil
 }
 
-// continueToken is the content of a continue token: the resourceVersion of the list and the last object sent.
+// continueToken holds the resourceVersion of a paginated list and the last object sent.
 type continueToken struct {
 	APIVersion string `json:"v"`
 	Version    uint64 `json:"rv"`    // 0 is the current state
 	Start      string `json:"start"` // the last object sent, "namespace/name"
-	// Remaining is how many objects follow; 0 if that is not known.
+	// Remaining is the number of objects that follow; 0 if unknown.
 	Remaining int64 `json:"left,omitempty"`
 }
 
@@ -124,8 +124,8 @@ func (s *Server) list(w http.ResponseWriter, c *call) error {
 	return c.writeList(w, l)
 }
 
-// snapshotForList returns the state that a list shows, and where the page begins. All pages of a list show the state of the first one, so a client
-// that watches from there misses nothing.
+// snapshotForList returns the snapshot to list and the start of the page. All pages use the snapshot of the first page, so that a watch
+// from its version misses nothing.
 func (s *Server) snapshotForList(gr schema.GroupResource, opts metav1.ListOptions) (state snapshot, from continueToken, err error) {
 	wanted, err := parseVersion(opts.ResourceVersion)
 	if err != nil {
@@ -152,7 +152,7 @@ func (s *Server) snapshotForList(gr schema.GroupResource, opts metav1.ListOption
 	return s.cache.snapshot(gr), from, nil
 }
 
-// resumeList returns the state and the position of a continue token.
+// resumeList returns the snapshot and the position of a continue token.
 func (s *Server) resumeList(gr schema.GroupResource, token string) (state snapshot, p continueToken, err error) {
 	if p, err = parseContinueToken(token); err != nil {
 		return state, p, err
@@ -166,8 +166,7 @@ func (s *Server) resumeList(gr schema.GroupResource, token string) (state snapsh
 	return state, p, nil
 }
 
-// errTooOldToContinue refuses a page of a list whose state is no longer known. As in Kubernetes it carries a continue token for
-// the rest of the list as it is now.
+// errTooOldToContinue refuses a page whose snapshot has expired. As in Kubernetes, the error has a token to continue inconsistently.
 func errTooOldToContinue(p continueToken) error {
 	err := apierrors.NewResourceExpired("The provided continue parameter is too old to display a consistent list result. " +
 		"You can start a new list without the continue parameter, or go on with the continue token of this answer: " +

@@ -34,9 +34,9 @@ var (
 	readVerbs = []string{verbGet, verbList, verbWatch}
 	// allVerbs are for objects that clients create.
 	allVerbs = []string{verbCreate, verbDelete, verbDeleteCollection, verbGet, verbList, verbPatch, verbUpdate, verbWatch}
-	// eventVerbs leave out deletion: events go by themselves.
+	// eventVerbs omit deletion, because events expire.
 	eventVerbs = []string{verbCreate, verbGet, verbList, verbPatch, verbUpdate, verbWatch}
-	// usageVerbs are those of the metrics API.
+	// usageVerbs are the verbs of the metrics API.
 	usageVerbs = []string{verbGet, verbList}
 )
 
@@ -112,7 +112,7 @@ var resources = []*resource{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "secrets", Singular: "secret", Kind: "Secret",
 		Namespaced: true, Verbs: allVerbs, Fields: secretFields, Table: &table.Secrets,
 	},
-	{ // picket stores this and the others with a plain table, since published manifests have them, but does not use them (manifest.Warnings)
+	{ // resources with a Plain table are stored because published manifests contain them, but have no effect (manifest.Warnings)
 		GroupVersion: corev1.SchemeGroupVersion, Name: "serviceaccounts", Singular: "serviceaccount", Kind: "ServiceAccount", Short: []string{"sa"},
 		Namespaced: true, Verbs: allVerbs, Table: &table.Plain,
 	},
@@ -142,10 +142,10 @@ var resources = []*resource{
 		GroupVersion: authorizationv1.SchemeGroupVersion, Name: "selfsubjectrulesreviews", Singular: "selfsubjectrulesreview", Kind: "SelfSubjectRulesReview",
 		Verbs: []string{verbCreate},
 	},
-	{ // there are none: who creates one is told why (manifest.Validate), instead of that the kind is not known
+	{ // served only so that manifest.Validate can explain why Jobs are refused
 		GroupVersion: batchv1.SchemeGroupVersion, Name: "jobs", Singular: "job", Kind: "Job", Namespaced: true, Verbs: allVerbs, Table: &table.Plain,
 	},
-	{ // of clients that elect a leader among them (leases.go)
+	{ // for leader election among clients (keeper.go)
 		GroupVersion: coordinationv1.SchemeGroupVersion, Name: "leases", Singular: "lease", Kind: "Lease",
 		Namespaced: true, Verbs: allVerbs, Operator: allVerbs, Table: &table.Leases,
 	},
@@ -226,7 +226,7 @@ func (r *resource) ListKind() schema.GroupVersionKind {
 	return r.WithKind(r.Kind + "List")
 }
 
-// findSubresource returns the subresource of that name; nil when there is none.
+// findSubresource returns the named subresource, or nil.
 func (r *resource) findSubresource(name string) *subresource {
 	for i := range r.Subresources {
 		if r.Subresources[i].Name == name {

@@ -20,7 +20,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/table"
 )
 
-// responseFormat is the representation that a client asks for: whole objects, a Table, or metadata only.
+// responseFormat is the representation that a client requests: whole objects, a Table, or metadata only.
 type responseFormat struct {
 	yaml    bool   // whole objects as YAML, everything else is JSON
 	as      string // "", "Table", "PartialObjectMetadata"
@@ -132,7 +132,7 @@ func (c *call) writeList(w http.ResponseWriter, l list) error {
 		}
 		first = false
 		if err := write(obj); err != nil {
-			panic(http.ErrAbortHandler) // cuts the connection: a partial list must not look complete
+			panic(http.ErrAbortHandler) // aborts the connection: a partial list must not look complete
 		}
 	}
 	_, _ = out.WriteString("]}\n")
@@ -161,7 +161,7 @@ func (c *call) itemWriter(out *bufio.Writer) func(Object) error {
 	}
 }
 
-// listBuffer holds about twenty objects, so that the list leaves in parts.
+// listBuffer holds about twenty objects, so that a list is sent in chunks.
 const listBuffer = 64 << 10
 
 // writeObject sends one object in the requested representation.
@@ -185,13 +185,12 @@ func (c *call) successStatus(name string, uid Object) metav1.Status {
 	return s
 }
 
-// revealsSecretData reports whether a response to this caller has the values of Secrets: it is an admin, and asks for whole objects.
+// revealsSecretData reports whether the response includes the data of Secrets: the caller is an admin and requests whole objects.
 func (c *call) revealsSecretData() bool {
 	return c.user.role >= admin && (c.format.as == "" || c.format.as == "Table" && c.format.include == metav1.IncludeObject)
 }
 
-// redact returns the object as this response may show it: a Secret without its values, unless revealsSecretData. The last-applied annotation
-// repeats the values, so it is removed too.
+// redact removes the data of a Secret unless revealsSecretData. It also removes the last-applied annotation, which repeats the data.
 func (c *call) redact(obj Object) Object {
 	secret, ok := obj.(*corev1.Secret)
 	if !ok || c.revealsSecretData() {

@@ -12,7 +12,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// serveReview answers the self-subject reviews of `kubectl auth whoami` and `kubectl auth can-i`.
+// serveReview serves the self-subject reviews of `kubectl auth whoami` and `kubectl auth can-i`.
 func (s *Server) serveReview(w http.ResponseWriter, c *call) error {
 	body, err := c.readBody(w)
 	if err != nil {
@@ -37,7 +37,7 @@ func (s *Server) serveReview(w http.ResponseWriter, c *call) error {
 	return nil
 }
 
-// reviewAccess answers one access review.
+// reviewAccess evaluates a SelfSubjectAccessReview.
 func (u identity) reviewAccess(spec authorizationv1.SelfSubjectAccessReviewSpec) (bool, string) {
 	if path := spec.NonResourceAttributes; path != nil {
 		return u.reviewPathAccess(path.Path, path.Verb)
@@ -62,7 +62,7 @@ func (u identity) reviewAccess(spec authorizationv1.SelfSubjectAccessReviewSpec)
 	return true, ""
 }
 
-// reviewPathAccess answers for paths without a resource: every role may read them, operators may end a wave, and admins may post actions, revoke certificates, and take and restore backups.
+// reviewPathAccess evaluates a non-resource path. Every role may read, and operators may promote. Backups and other writes need an admin.
 func (u identity) reviewPathAccess(path, verb string) (bool, string) {
 	need := viewer
 	if _, part := parseRolloutPath(path); part == partPromote && verb == verbPost {

@@ -15,19 +15,19 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// Revocation withdraws certificates of a user: one, or all that the user has had so far.
+// Revocation revokes one certificate of a user, or all certificates issued to the user so far.
 type Revocation struct {
 	User string `json:"user,omitempty"`
-	// Serial is the serial number of the one certificate, in hexadecimal digits; "" for all.
+	// Serial is the hexadecimal serial number of the certificate; "" for all certificates.
 	Serial string    `json:"serial,omitempty"`
 	Time   time.Time `json:"time"`
 	Author string    `json:"author,omitempty"`
 }
 
-// Revocations withdraws certificates of users.
+// Revocations manages the revocation of user certificates.
 type Revocations interface {
-	// Revoke withdraws certificates on all hosts and returns a sentence that says what was done. When it returns, new certificates of
-	// the same user are accepted. The time of r is not used.
+	// Revoke revokes certificates on all hosts and returns a message for the user. Certificates issued to the same user after it returns
+	// are accepted. r.Time is ignored.
 	Revoke(ctx context.Context, r Revocation) (string, error)
 	// Revocations returns all revocations, sorted by user and serial number.
 	Revocations() ([]Revocation, error)
@@ -39,7 +39,7 @@ type revocationList struct {
 	Items           []Revocation `json:"items"`
 }
 
-// pathRevocations lists the revocations. Below it, user/NAME and serial/HEX are what an admin can revoke; so the audit log shows it.
+// pathRevocations lists the revocations. A POST to user/NAME or serial/HEX below it revokes; the path puts the target in the audit log.
 const pathRevocations = "/picket.io/v1/revocations"
 
 func isRevocationPath(path string) bool {
@@ -88,7 +88,7 @@ var serialNumber = regexp.MustCompile(`^[1-9a-f][0-9a-f]{0,39}$`)
 // maxUserName is the longest name that a certificate can have.
 const maxUserName = 64
 
-// parseRevocation reads what a path names. The parameter user says whose certificate a serial number belongs to.
+// parseRevocation parses the request path. For a serial number, the query parameter "user" gives the certificate's owner.
 func parseRevocation(c *call) (r Revocation, err error) {
 	kind, value, _ := strings.Cut(strings.TrimPrefix(c.URL.Path, pathRevocations+"/"), "/")
 	switch kind {

@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// call is one request, with what its path and connection say.
+// call is one request with its caller and parsed path.
 type call struct {
 	*http.Request
 	user      identity
@@ -23,17 +23,17 @@ type call struct {
 	namespace string
 	name      string
 	format    responseFormat
-	// dryRun is set by handlers that support dry runs: a request may ask for one where there is none.
+	// dryRun is set only by handlers that support dry runs, whatever the request asks for.
 	dryRun bool
-	// container and exitCode are what a stream on this host has found out, for the audit log.
+	// container and exitCode are set by local exec and attach handlers, for the audit log.
 	container string
 	exitCode  *int
-	// memory counts the body. objectSize is the size of the object that the body changes.
+	// memory accounts for the body. objectSize is the size of the object that the body changes.
 	memory     *limit.Body
 	objectSize int
 }
 
-// parsePath reads a path of the API. The resource is nil when the path names none that is served.
+// parsePath parses an API path. c.resource stays nil unless the path refers to a served resource.
 //
 //	/api/v1/nodes/host-01                  /api/v1/namespaces/default/pods/web-x2z4k/log
 //	/apis/apps/v1/daemonsets               /apis/apps/v1/namespaces/default/daemonsets/web
@@ -142,7 +142,7 @@ func (c *call) checkVerb() error {
 	return err
 }
 
-// isLongRunning reports whether the request may last. Such requests have their own limit and no deadline.
+// isLongRunning reports whether the request is a watch or a stream. Such requests have their own limit and no deadline.
 func (c *call) isLongRunning() bool {
 	return c.verb == verbWatch || c.isStream()
 }

@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// rowEncoder encodes the rows of a Table, whose objects are metadata only. `kubectl get pods -A` reads 100,000 of them in a large fleet.
-// Pods of a DaemonSet differ in a few fields: the others are encoded again only when they change.
+// rowEncoder encodes Table rows with metadata-only objects. `kubectl get pods -A` reads 100,000 rows in a large fleet. The pods of a
+// DaemonSet differ in only a few fields, so the encoding of the other fields is reused until they change.
 type rowEncoder struct {
 	shared, next metav1.ObjectMeta
 	encoded      []byte // shared, without its opening brace
@@ -19,7 +19,7 @@ type rowEncoder struct {
 
 // encode returns a row. It is valid until the next call.
 func (e *rowEncoder) encode(cells []any, obj Object) ([]byte, error) {
-	meta := obj.(metav1.ObjectMetaAccessor).GetObjectMeta().(*metav1.ObjectMeta) // that of all types of Kubernetes
+	meta := obj.(metav1.ObjectMetaAccessor).GetObjectMeta().(*metav1.ObjectMeta) // holds for all Kubernetes types
 	e.next = *meta
 	e.next.Name, e.next.UID, e.next.ResourceVersion, e.next.CreationTimestamp = "", "", "", metav1.Time{}
 	if e.encoded == nil || !reflect.DeepEqual(&e.next, &e.shared) {

@@ -10,7 +10,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// SameField is Clash.Same for a clash of which only the Field is known.
+// SameField is like Clash.Same, for a clash of which only Clash.Field is known.
 func SameField(field string, a, b manifest.Object) bool {
 	converter, err := converterFor(a)
 	if err != nil {

@@ -43,7 +43,7 @@ type codec struct {
 	protobuf *protobuf.Serializer
 }
 
-// codecs is the one codec. It never changes.
+// codecs is shared and immutable.
 var codecs = newCodec()
 
 func newCodec() *codec {
@@ -100,7 +100,7 @@ func (c *codec) decoder(contentType string) runtime.Decoder {
 }
 
 // boundedProtobuf applies the limits that call.readBody applies to JSON and YAML. It measures the message as the type that the decoder
-// chooses: the body may name another kind than the route.
+// chooses, because the body may declare a different kind than the route.
 type boundedProtobuf struct{ *codec }
 
 func (b boundedProtobuf) Decode(body []byte, defaults *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
@@ -122,7 +122,7 @@ func (b boundedProtobuf) Decode(body []byte, defaults *schema.GroupVersionKind, 
 	return b.protobuf.Decode(body, defaults, into)
 }
 
-// splitStrict separates unknown and duplicate fields, which fieldValidation judges, from errors that prevent decoding.
+// splitStrict separates unknown and duplicate fields, which are subject to fieldValidation, from errors that prevent decoding.
 func splitStrict(err error) (problems []error, fatal error) {
 	if strict, ok := runtime.AsStrictDecodingError(err); ok {
 		return strict.Errors(), nil

@@ -29,13 +29,13 @@ const (
 	maxConnections = 2000
 )
 
-// Deadlines of requests that do not last.
+// Timeouts of requests that are not long-running.
 const (
 	readTimeout  = time.Minute
 	writeTimeout = 2 * time.Minute
 )
 
-// serveHTTP handles every request: it identifies the caller, finds the handler, checks the role, and turns errors into Statuses.
+// serveHTTP is the entry point of every request. It converts errors to Status responses.
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	s.active.Add(1)
 	defer s.active.Done()
@@ -49,13 +49,13 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if err := s.serveAuthenticated(w, r); err != nil {
 		if apierrors.IsUnauthorized(err) {
-			w.Header().Set("Connection", "close") // unknown clients keep no connection
+			w.Header().Set("Connection", "close") // unauthenticated clients may not keep a connection
 		}
 		response.Error(w, err)
 	}
 }
 
-// serveAuthenticated identifies the caller and answers the request.
+// serveAuthenticated authenticates the caller and serves the request.
 func (s *Server) serveAuthenticated(w http.ResponseWriter, r *http.Request) error {
 	if strings.HasPrefix(r.URL.Path, pathPeers) {
 		return s.servePeer(w, r)
@@ -64,7 +64,7 @@ func (s *Server) serveAuthenticated(w http.ResponseWriter, r *http.Request) erro
 		return err
 	}
 	user, err := s.authenticate(r)
-	if err == nil && user.forwardedBy == "" { // else the host that forwards it has checked
+	if err == nil && user.forwardedBy == "" { // a forwarding host has already checked the origin
 		err = checkCrossOrigin(r)
 	}
 	if err != nil {
@@ -101,7 +101,7 @@ func checkHandler(check func() error) http.HandlerFunc {
 	}
 }
 
-// dispatch routes a request of an identified caller, by its resource or by its path.
+// dispatch authorizes an authenticated request and routes it by resource or by path.
 func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 	addIsolationWarning(w, c, s.fleet)
 	c.memory, c.objectSize = s.bodies.For(c.user.realUser().name), c.targetObjectSize(s.cache)
@@ -168,8 +168,8 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 	return s.serveResource(w, c)
 }
 
-// checkNodeExists returns the error for a client that creates a Node which exists; nil for all other requests. Nobody can create a Node, but some
-// clients change an object by creating it, and update it when they hear that it is there.
+// checkNodeExists returns AlreadyExists if the request creates an existing Node. Nodes cannot be created, but some clients try to create an
+// object first and update it only after this error.
 func (s *Server) checkNodeExists(w http.ResponseWriter, c *call) error {
 	nodes := corev1.Resource("nodes")
 	if c.verb != verbCreate || c.sub != nil || c.resource.GroupResource() != nodes || c.user.role < viewer {
@@ -189,34 +189,34 @@ func (s *Server) checkNodeExists(w http.ResponseWriter, c *call) error {
 	return apierrors.NewAlreadyExists(nodes, node.Name)
 }
 
-// isStream reports whether the response is no API object: any Accept header is fine then.
+// isStream reports whether the response is a stream instead of an API object. Any Accept header is valid then.
 func (c *call) isStream() bool {
 	return c.sub != nil && slices.Contains([]string{"log", "exec", "attach", "portforward"}, c.sub.Name)
 }
 
-// setDeadlines bounds the time a client may take. They stay with an HTTP/1 connection, so every request sets its own.
+// setDeadlines sets the connection's deadlines. They persist on an HTTP/1 connection, so every request sets its own.
 func setDeadlines(w http.ResponseWriter, read, write time.Time) {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(read) // unsupported only by test recorders
 	_ = rc.SetWriteDeadline(write)
 }
 
-// recoverPanic answers 500 when a handler panics, so that other clients are still served.
+// recoverPanic responds with 500 when a handler panics.
 func (s *Server) recoverPanic(w http.ResponseWriter, r *http.Request) {
 	p := recover()
 	if p == nil {
 		return
 	}
 	if p == http.ErrAbortHandler {
-		panic(p) // makes net/http cut the connection
+		panic(p) // makes net/http abort the connection
 	}
 	s.log.Error("panic in a request", "method", r.Method, "path", r.URL.Path, "panic", p, "stack", string(debug.Stack()))
 	response.Error(w, apierrors.NewInternalError(fmt.Errorf("%v", p)))
 }
 
-// routeKlog sends the klog lines of libraries to our logger, all as debug messages: they complain about every client that hangs
-// up. It drops klog's verbose messages, which may contain bodies of requests and so Secrets. klog's logger may only be set while
-// nobody logs, so the first server of a process sets it.
+// routeKlog sends the klog output of libraries to log at debug level, because they report every client that disconnects. It drops verbose
+// messages, which may contain request bodies and therefore Secrets. Setting klog's logger races with logging, so only the first server of a
+// process sets it.
 func routeKlog(log *slog.Logger) {
 	klogOnce.Do(func() { klog.SetSlogLogger(slog.New(debugHandler{log.Handler()})) })
 }

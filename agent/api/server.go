@@ -28,8 +28,7 @@ import (
 const (
 	// shutdownGrace is how long requests may take to end when the server stops.
 	shutdownGrace = 5 * time.Second
-	// responseGrace is how long the last responses may take to leave at shutdown. net/http would keep every HTTP/2 connection for
-	// a second.
+	// responseGrace is how long the last responses may take to be sent at shutdown. net/http would wait a second for HTTP/2.
 	responseGrace = 100 * time.Millisecond
 )
 
@@ -40,7 +39,7 @@ type Options struct {
 	// TLSConfig serves all listeners but unix sockets. It must ask for client certificates and verify those it is given
 	// (tls.VerifyClientCertIfGiven with the fleet's CA); nil serves unix sockets only.
 	TLSConfig *tls.Config
-	// NodeName is this host's; Version is picket's own.
+	// NodeName is the name of this host. Version is the version of picket.
 	NodeName string
 	Version  string
 	// Fleet gives access to the other hosts; nil on a host without a fleet.
@@ -50,43 +49,41 @@ type Options struct {
 	PeerHandler http.Handler
 	// Door reports whether this host is a door: whether it may write for the fleet and forward its users' requests. nil means yes.
 	Door func() bool
-	// Healthz and Readyz return what is wrong; nil functions report success.
+	// Healthz and Readyz return an error if the check fails; nil functions report success.
 	Healthz func() error
 	Readyz  func() error
 	Logger  *slog.Logger
-	// Audit receives who has changed what and who has read Secrets, at level info; nil is Logger.
+	// Audit receives the audit log at level info; nil means Logger.
 	Audit *slog.Logger
-	// Levels gives access to the fleet level; nil leaves its paths out.
+	// Levels gives access to the fleet level; nil disables its paths.
 	Levels Levels
-	// Promoter lets updates in waves go on; nil leaves its paths out.
+	// Promoter advances rollouts that use waves; nil disables its path.
 	Promoter Promoter
-	// Backups gives access to what users have stored; nil leaves its path out.
+	// Backups exports and restores the stored objects; nil disables its path.
 	Backups Backups
-	// Images gives access to the images of the fleet; nil leaves its paths out.
+	// Images gives access to the images of the fleet; nil disables its paths.
 	Images Images
-	// Revocations withdraws certificates of users; nil leaves its paths out.
+	// Revocations revokes user certificates; nil disables its paths.
 	Revocations Revocations
-	// Confirmations asks other hosts whether a revocation or the deletion of a host is in effect there; with nil they are not asked.
+	// Confirmations checks that a revocation or the deletion of a host is in effect on other hosts; nil skips the check.
 	Confirmations Confirmations
-	// Refuse returns why the verified certificate of a caller is not accepted now, or nil. The server calls it for every request, and
-	// then it may wait until this host knows what the fleet does. It also calls it every second for requests that last, with open; then
-	// it must not block. With a nil function only the TLS layer checks certificates.
+	// Refuse returns an error if a caller's verified certificate is not accepted now. It is called for every request, and may then block
+	// until this host has caught up with the fleet. It is also called every second for long-running requests, with open set, and must not
+	// block then. If it is nil, only the TLS layer checks certificates.
 	Refuse func(ctx context.Context, chain []*x509.Certificate, open bool) error
 	// Newer returns details of an object with fields that this version does not know, and nil for all other objects. A nil
 	// function means that there are no such objects.
 	Newer func(ctx context.Context, resource schema.GroupResource, namespace, name string) (*Newer, error)
-	// Vouch marks a pod that belongs to no DaemonSet before this host sends it to another one, which then gets the Secrets that the pod
-	// names. A nil function means that no host needs that.
+	// Vouch marks a bare pod before it is sent to another host, so that the host may read the Secrets that the pod refers to. It may be
+	// nil.
 	Vouch func(node string, pod *corev1.Pod) error
-	// Keeper returns the host that keeps what clients write about themselves, Leases and Events, or why there is none now. A nil function
-	// means this host.
+	// Keeper returns the host that stores the Leases and Events of clients, or an error if there is none. A nil function means this host.
 	Keeper func() (string, error)
-	// Partial returns why this host has only some objects of a resource; "" when it has all. A nil function means that it has.
+	// Partial returns why this host has only some objects of a resource, or "" if it has all. It may be nil.
 	Partial func(resource schema.GroupResource) string
 }
 
-// Server serves the API of one host: it identifies callers, checks their role and limits, and answers reads and watches itself. Its parts
-// do the rest.
+// Server serves the API of one host. It authenticates and authorizes callers, enforces limits, and routes requests to its handlers.
 type Server struct {
 	cache    *Cache
 	backend  Backend
@@ -119,11 +116,11 @@ type Server struct {
 	inFlight, longRunning *limit.Limiter
 	// bodies limits the memory that their bodies take.
 	bodies *limit.Bodies
-	// active counts running requests, hijacked connections included, which http.Server forgets; and Serve until shutdown begins.
+	// active counts the running requests, including hijacked connections, which http.Server does not track, plus Serve until shutdown.
 	active sync.WaitGroup
 }
 
-// New makes a server. The first server of a process also receives the klog lines of libraries, as debug messages.
+// New creates a server. The first server of a process also receives the klog output of libraries, as debug messages.
 func New(o Options) (*Server, error) {
 	if o.Cache == nil || o.Backend == nil {
 		return nil, errors.New("cannot make the API server: it needs a Cache and a Backend")
@@ -156,7 +153,7 @@ func New(o Options) (*Server, error) {
 		}
 		s.http.TLSConfig = o.TLSConfig.Clone()
 		s.http.TLSConfig.MinVersion = max(tls.VersionTLS13, o.TLSConfig.MinVersion)
-		// Without this the listener that comes first decides: a unix socket would leave TLS ones with half an HTTP/2.
+		// Otherwise the first listener configures HTTP/2, and a unix socket would leave it half configured for TLS listeners.
 		s.http.TLSConfig.NextProtos = []string{"h2", "http/1.1"}
 	}
 	routeKlog(o.Logger)
@@ -213,8 +210,7 @@ func (s *Server) serveListener(l net.Listener) error {
 	return fmt.Errorf("cannot serve the API on %s: %w", l.Addr(), err)
 }
 
-// ListenSocket opens the unix socket at path. Root, and the group picket where it exists, may connect, and are admins. It replaces
-// a socket that no agent answers on.
+// ListenSocket opens the unix socket at path. Root and the group picket, if it exists, may connect as admins. It replaces a stale socket.
 func ListenSocket(path string) (net.Listener, error) {
 	if conn, err := net.Dial("unix", path); err == nil {
 		_ = conn.Close()
@@ -228,7 +224,7 @@ func ListenSocket(path string) (net.Listener, error) {
 			return nil, fmt.Errorf("cannot replace the old socket: %w", err)
 		}
 	}
-	// The socket must never be there with a wider mode: it is made under another name in a directory of its own.
+	// The socket must never be accessible with a wider mode, so it is created in a private directory and then renamed.
 	private, err := os.MkdirTemp(filepath.Dir(path), ".sock-")
 	if err != nil {
 		return nil, fmt.Errorf("cannot listen on %s: %w", path, err)

@@ -19,8 +19,8 @@ func (s snapshot) selectEntries(sel selection) []entry {
 	return list
 }
 
-// page returns up to limit of the selected entries after a key, and whether there are more; limit 0 is none. It costs as much as it
-// returns, unless selectors make it search.
+// page returns up to limit selected entries after a key, and whether there are more. A limit of 0 means no limit. Without selectors its
+// cost is proportional to the result.
 func (s snapshot) page(sel selection, after objectKey, limit int) (list []entry, more bool) {
 	s.ascend(sel.namespace, after, func(e entry) bool {
 		if !sel.matchesEntry(e) {
@@ -58,7 +58,7 @@ func (s snapshot) ascend(namespace string, after objectKey, f func(entry) bool) 
 	})
 }
 
-// iterObjects makes the objects of entries, one at a time.
+// iterObjects yields the objects of entries, building them one at a time.
 func iterObjects(entries []entry) iter.Seq[Object] {
 	return func(yield func(Object) bool) {
 		for _, e := range entries {

@@ -8,12 +8,12 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// Supply has the recipes of a resource, which the cache holds only while clients ask for them. Any goroutine may call it. Calls of the
-// cache come without its lock.
+// Supply provides the recipes of a resource, which the cache holds only while clients read them. It must be safe for concurrent use. The
+// cache calls it without holding its lock.
 type Supply interface {
 	// Fill adds all recipes to the cache (Cache.Add). Until Cache.Release succeeds, the Supply keeps them up to date.
 	Fill()
-	// Find adds the recipe of one object, if there is one. It may add others, too.
+	// Find adds the recipe of one object, if it exists. It may add other recipes too.
 	Find(namespace, name string)
 }
 
@@ -22,7 +22,7 @@ type supplyState struct {
 	supply     Supply // nil: everything is in the cache
 	fillMu     sync.Mutex
 	complete   bool         // all recipes are in the cache
-	lastAccess atomic.Int64 // when a client last asked for one, in nanoseconds since 1970
+	lastAccess atomic.Int64 // time of the last read, in Unix nanoseconds
 }
 
 // Supply sets the Supply of a resource. Call it before the cache is used.
@@ -32,7 +32,7 @@ func (c *Cache) Supply(gr schema.GroupResource, s Supply) {
 	c.storeFor(gr).supply = s
 }
 
-// lockFilledStore locks the cache and returns a resource's store, which is complete.
+// lockFilledStore fills a resource's store if necessary, and returns it with the cache locked.
 func (c *Cache) lockFilledStore(gr schema.GroupResource) *resourceStore {
 	for {
 		c.mu.Lock()
@@ -46,7 +46,7 @@ func (c *Cache) lockFilledStore(gr schema.GroupResource) *resourceStore {
 	}
 }
 
-// fillFromSupply completes a store. No watch can begin at an earlier resourceVersion, because what has changed until then is not known.
+// fillFromSupply completes a store. It resets the history, because earlier changes were not recorded.
 func (c *Cache) fillFromSupply(s *resourceStore) {
 	s.fillMu.Lock()
 	defer s.fillMu.Unlock()
@@ -63,7 +63,7 @@ func (c *Cache) fillFromSupply(s *resourceStore) {
 	s.complete, s.history = true, history{floor: c.last}
 }
 
-// findEntry returns an entry. If it is not in the cache, find asks the resource's Supply.
+// findEntry returns an entry. On a cache miss it consults the resource's Supply.
 func (c *Cache) findEntry(gr schema.GroupResource, key objectKey) (entry, bool) {
 	for asked := false; ; asked = true {
 		c.mu.RLock()
@@ -85,8 +85,8 @@ func (c *Cache) findEntry(gr schema.GroupResource, key objectKey) (entry, bool) 
 	}
 }
 
-// Add adds recipes that the cache did not hold because nobody had asked for them. Their objects are not new, so no watch shows them. It
-// leaves out those whose name is taken.
+// Add adds recipes that were not cached because no client had read them. Their objects are not new, so watches get no events. Existing
+// entries are not replaced.
 func (c *Cache) Add(gr schema.GroupResource, recipes []Recipe) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -116,7 +116,7 @@ func (c *Cache) SetRecipe(gr schema.GroupResource, r Recipe) Recipe {
 	return r
 }
 
-// DeleteRecipe removes the object of a cached Recipe, unless another one has taken its name.
+// DeleteRecipe removes a cached Recipe, unless another entry has replaced it.
 func (c *Cache) DeleteRecipe(gr schema.GroupResource, r Recipe) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -126,7 +126,7 @@ func (c *Cache) DeleteRecipe(gr schema.GroupResource, r Recipe) {
 	}
 }
 
-// Release drops a resource's recipes if no client has asked for one for some time. It reports whether it did.
+// Release drops a resource's recipes if no client has read them for the given duration. It reports whether it did.
 func (c *Cache) Release(gr schema.GroupResource, unasked time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,7 +147,7 @@ func (c *Cache) Release(gr schema.GroupResource, unasked time.Duration) bool {
 	return true
 }
 
-// Stored returns the objects of a resource that the cache holds as such, without those that recipes make.
+// Stored returns the cached objects of a resource, excluding recipes.
 func (c *Cache) Stored(gr schema.GroupResource) (list []Object) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

@@ -21,18 +21,17 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 )
 
-// `kubectl top` reads the group metrics.k8s.io. Hosts measure themselves only when asked. Usage needs two measurements, so a host that was
-// not asked lately is asked twice.
+// `kubectl top` reads the group metrics.k8s.io. Hosts measure only on request. Usage needs two samples, so a host that was not queried
+// recently is queried twice.
 
 const (
-	// usageTimeout bounds the time for the whole fleet; hosts that have not answered by then are left out.
+	// usageTimeout bounds a query of the whole fleet; hosts that have not responded by then are omitted.
 	usageTimeout = 20 * time.Second
-	// maxParallelUsage bounds the hosts that are asked in parallel. With more hosts than this, connections are closed afterwards:
-	// an idle one takes some 50 kB.
+	// maxParallelUsage bounds the hosts queried in parallel. With more hosts, connections are not reused: each idle one needs about 50 kB.
 	maxParallelUsage = 64
 )
 
-// ErrNotMeasured says that the first measurement is still running; clients retry after a second.
+// ErrNotMeasured reports that the first measurement is still running; clients retry after a second.
 var ErrNotMeasured = newErrNotMeasured()
 
 func newErrNotMeasured() error {
@@ -47,7 +46,7 @@ type fleetUsage struct {
 	backend Backend
 }
 
-// serve answers with the usage of nodes or pods in the whole fleet. To another host it answers for this host alone.
+// serve responds with the usage of nodes or pods in the whole fleet. A forwarded request covers only this host.
 func (u *fleetUsage) serve(w http.ResponseWriter, c *call) error {
 	sel, err := c.usageSelection()
 	if err != nil {
@@ -67,7 +66,7 @@ func (u *fleetUsage) serve(w http.ResponseWriter, c *call) error {
 		return apierrors.NewServiceUnavailable("no figures of " + failedHostsText(failed))
 	case c.verb == verbGet && len(hosts) == 0:
 		return apierrors.NewNotFound(corev1.Resource(c.resource.Name), c.name)
-	case c.verb == verbGet: // the pod does not run
+	case c.verb == verbGet: // the pod is not running
 		return apierrors.NewNotFound(c.resource.GroupResource(), c.name)
 	case len(failed) > 0:
 		response.Warn(w, []string{"no figures of " + failedHostsText(failed)})
@@ -87,7 +86,7 @@ func (c *call) usageSelection() (selection, error) {
 	return newSelection(c.resource, c.namespace, opts.LabelSelector, opts.FieldSelector)
 }
 
-// hostsFor returns the hosts to ask: the selected nodes, or the hosts of the selected pods.
+// hostsFor returns the hosts to query: the selected nodes, or the hosts of the selected pods.
 func (u *fleetUsage) hostsFor(sel selection) []string {
 	sel.resource = lookupResource(corev1.SchemeGroupVersion, sel.resource.Name)
 	var hosts []string
@@ -102,13 +101,13 @@ func (u *fleetUsage) hostsFor(sel selection) []string {
 	return slices.Compact(hosts)
 }
 
-// failedHost is a host that returned no usage, and why.
+// failedHost is a host whose query failed.
 type failedHost struct {
 	host string
 	err  error
 }
 
-// failedHostsText names the hosts that gave no answer, and the first one's error.
+// failedHostsText formats the names of the failed hosts and the first error.
 func failedHostsText(failed []failedHost) string {
 	var hosts []string
 	for _, f := range failed {
@@ -117,8 +116,8 @@ func failedHostsText(failed []failedHost) string {
 	return fmt.Sprintf("%s: %v", daemonset.Named(hosts), failed[0].err)
 }
 
-// measure asks the hosts, and asks again those that have only begun to measure. When another host asks, it returns ErrNotMeasured
-// instead: that host asks again.
+// measure queries the hosts, and retries while their first measurement is pending. For a forwarded request it returns ErrNotMeasured
+// instead, and the forwarding host retries.
 func (u *fleetUsage) measure(c *call, sel selection, hosts []string) (found []Object, failed []failedHost, err error) {
 	ctx, cancel := context.WithTimeout(c.Context(), usageTimeout)
 	defer cancel()
@@ -151,19 +150,19 @@ func (u *fleetUsage) measure(c *call, sel selection, hosts []string) (found []Ob
 	return found, failed, nil
 }
 
-// hostUsage is one host's answer.
+// hostUsage is one host's response.
 type hostUsage struct {
 	objects []Object
 	err     error
 }
 
-// isPending reports whether the host has only begun to measure.
+// isPending reports whether the host's first measurement is still running.
 func (f hostUsage) isPending() bool {
 	_, delay := apierrors.SuggestsClientDelay(f.err)
 	return delay
 }
 
-// measureOnce asks every host once.
+// measureOnce queries every host once.
 func (u *fleetUsage) measureOnce(c *call, sel selection, hosts []string) []hostUsage {
 	answers := make([]hostUsage, len(hosts))
 	var group errgroup.Group
@@ -182,7 +181,6 @@ func (u *fleetUsage) measureOnce(c *call, sel selection, hosts []string) []hostU
 	return answers
 }
 
-// measureLocal measures this host.
 func (u *fleetUsage) measureLocal(c *call, sel selection) hostUsage {
 	measured, err := u.backend.Usage(c.Context(), c.resource.Kind)
 	var selected []Object
@@ -195,7 +193,7 @@ func (u *fleetUsage) measureLocal(c *call, sel selection) hostUsage {
 	return hostUsage{selected, err}
 }
 
-// measureRemote asks another host, unless the fleet has lost contact with it.
+// measureRemote queries another host, unless the fleet has lost contact with it.
 func (u *fleetUsage) measureRemote(c *call, sel selection, host string, once bool) hostUsage {
 	if node, ok := u.cache.Get(corev1.Resource("nodes"), "", host); ok {
 		if ready := readyCondition(node.(*corev1.Node)); ready.Status == corev1.ConditionUnknown {

@@ -23,8 +23,8 @@ const (
 	slowClientTimeout = 30 * time.Second
 )
 
-// watch streams changes until the client goes, timeoutSeconds have passed or the server stops. Without timeoutSeconds it has no
-// end: kubectl treats the end of a watch as the end of its work. Clients in browsers ask for a WebSocket.
+// watch streams changes until the client disconnects, timeoutSeconds expires or the server stops. There is no default timeout, because
+// kubectl exits when a watch ends. Browsers request a WebSocket.
 func (s *Server) watch(w http.ResponseWriter, c *call) error {
 	opts, err := listOptions(c.URL.Query())
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *Server) watch(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	if c.format.yaml { // its documents have no end that a client could see
+	if c.format.yaml { // a client could not detect the end of a YAML document
 		return response.ErrNotAcceptable()
 	}
 	st := &watchStream{w: w, call: c, sel: sel, bookmarks: opts.AllowWatchBookmarks}
@@ -76,8 +76,8 @@ func wantsInitialEvents(opts metav1.ListOptions) bool {
 	return opts.ResourceVersion == "" || opts.ResourceVersion == "0"
 }
 
-// watchStart returns where a watch starts: at a resourceVersion, or at the current state with all its objects. It refuses as expired a
-// version that this agent did not give out or whose changes it has dropped; the client lists again.
+// watchStart returns where a watch starts: at a resourceVersion, or at the current state with all its objects. It fails as expired if this
+// agent did not issue the version or has dropped its changes; the client then lists again.
 func (s *Server) watchStart(sel selection, opts metav1.ListOptions) (from uint64, initial []entry, err error) {
 	wanted, err := parseVersion(opts.ResourceVersion)
 	if err != nil {
@@ -108,7 +108,7 @@ type watchStream struct {
 	call        *call
 	sel         selection
 	bookmarks   bool
-	columnsSent bool // the column definitions of a Table have been sent
+	columnsSent bool // whether a Table's column definitions have been sent
 	hostEvents  <-chan hostEvent
 	write       func([]byte) error
 	out         bytes.Buffer
@@ -131,8 +131,8 @@ func (st *watchStream) open(ctx context.Context, follow func(ctx context.Context
 	follow(ctx)
 }
 
-// rejectStart answers a watch that cannot start where the client wants it to. As in Kubernetes that is an event of a watch that ends: clients
-// take a status code for a fault that passes, and try the same again for ever.
+// rejectStart reports an unusable start version as an error event, as Kubernetes does. Clients would treat an HTTP error status as
+// transient and retry the same version forever.
 func (st *watchStream) rejectStart(ctx context.Context, err error) error {
 	if !apierrors.IsResourceExpired(err) && !apierrors.IsTimeout(err) {
 		return err
@@ -141,7 +141,7 @@ func (st *watchStream) rejectStart(ctx context.Context, err error) error {
 	return nil
 }
 
-// sendError ends the watch with an error.
+// sendError ends the watch with an error event.
 func (st *watchStream) sendError(err error) {
 	status := response.StatusOf(err)
 	st.encode(watch.Error, &status)
@@ -162,7 +162,7 @@ func (st *watchStream) streamChanges(ctx context.Context, cache *Cache, at uint6
 		for _, ch := range changes {
 			st.sendChange(ch)
 		}
-		// Everything up to now has been sent: this is the moment to say so.
+		// All changes up to now have been sent, so a bookmark is valid here.
 		at = now
 		if due && at != marked {
 			st.sendBookmark(at, nil)
@@ -183,7 +183,7 @@ func (st *watchStream) streamChanges(ctx context.Context, cache *Cache, at uint6
 	}
 }
 
-// sendChange sends one change as the selectors see it: an object that no longer matches is deleted for this client.
+// sendChange sends one change, filtered by the selectors: an object that no longer matches is reported as deleted.
 func (st *watchStream) sendChange(ch change) {
 	before := st.sel.matchesEntry(ch.previous)
 	after := ch.kind != watch.Deleted && st.sel.matchesEntry(ch.current)
@@ -233,7 +233,7 @@ func (st *watchStream) encode(kind watch.EventType, obj runtime.Object) {
 // maxBufferedBytes bounds what a watch buffers before it sends.
 const maxBufferedBytes = 32 << 10
 
-// flush sends the buffer. It fails when the client does not take it in time.
+// flush sends the buffer. It fails if the client does not read it in time.
 func (st *watchStream) flush() {
 	if st.err != nil {
 		return

@@ -27,12 +27,11 @@ import (
 // writeAttempts bounds the retries of an update without a resourceVersion when the object changes meanwhile.
 const writeAttempts = 5
 
-// objectWriter carries out the writes of clients: it decodes, patches, defaults and validates objects, and passes them to the Backend or
-// to the pod's host.
+// objectWriter decodes, patches, defaults and validates the writes of clients, and passes them to the Backend or to the pod's host.
 type objectWriter struct {
 	*hostClient
 	backend Backend
-	levels  Levels                                                                                           // nil if there are none
+	levels  Levels                                                                                           // may be nil
 	newer   func(ctx context.Context, resource schema.GroupResource, namespace, name string) (*Newer, error) // Options.Newer
 }
 
@@ -145,7 +144,7 @@ func (o *objectWriter) update(w http.ResponseWriter, c *call) error {
 	})
 }
 
-// renewLease stores a Lease that its holder has from an earlier keeper. The Backend knows whether that can be.
+// renewLease stores a Lease that its holder acquired from an earlier keeper. The Backend decides whether that is valid.
 func (o *objectWriter) renewLease(w http.ResponseWriter, c *call, lease Object) error {
 	if _, err := defaultAndValidate(c, lease, nil, nil); err != nil {
 		return err
@@ -157,8 +156,8 @@ func (o *objectWriter) renewLease(w http.ResponseWriter, c *call, lease Object) 
 	return c.writeObject(w, http.StatusOK, made)
 }
 
-// updateWithRetry stores the object that change returns for the current one. It retries when the object has changed meanwhile,
-// unless the client requires a resourceVersion. change returns an object of its own.
+// updateWithRetry stores the result of change for the current object. It retries on conflicts, unless the client specified a
+// resourceVersion. change must return a new object.
 func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change func(current Object) (Object, []string, error)) error {
 	for attempt := 1; ; attempt++ {
 		before, err := c.cachedObject(o.cache)
@@ -200,8 +199,8 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change fu
 	}
 }
 
-// preserveServerFields copies the fields that clients cannot change, and checks the resourceVersion. pinned reports that the client
-// requires one.
+// preserveServerFields copies the fields that clients cannot change, and checks the resourceVersion. pinned reports whether the client
+// specified one.
 func (c *call) preserveServerFields(after, before Object) (pinned bool, err error) {
 	version := after.GetResourceVersion()
 	if c.user.forwardedBy != "" && version != "" && version == c.Header.Get(headerVersion) {
@@ -255,7 +254,7 @@ func copyStatus(to, from Object) {
 // defaultAndValidate prepares an object for the Backend and adds warnings about fields that picket does not support.
 func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]string, error) {
 	manifest.Default(obj)
-	specUnchanged := false // then its warnings were given before
+	specUnchanged := false // if true, the warnings about the spec were already sent
 	if ds, ok := obj.(*appsv1.DaemonSet); ok {
 		if was, ok := before.(*appsv1.DaemonSet); ok && apiequality.Semantic.DeepEqual(was.Spec, ds.Spec) {
 			specUnchanged = true
@@ -264,7 +263,7 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 		}
 	}
 	if pod, ok := obj.(*corev1.Pod); ok && before != nil && c.sub == nil {
-		// Only the subresource takes ephemeral containers, and its role.
+		// Ephemeral containers may be added only through the subresource, which needs a higher role.
 		if specUnchanged = apiequality.Semantic.DeepEqual(pod.Spec.EphemeralContainers, before.(*corev1.Pod).Spec.EphemeralContainers); !specUnchanged {
 			return warnings, errInvalid(c, pod.Name, field.ErrorList{field.Forbidden(field.NewPath("spec", "ephemeralContainers"), "pod updates may not change it: kubectl debug does")})
 		}
@@ -325,7 +324,7 @@ func errInvalid(c *call, name string, errs field.ErrorList) error {
 // write passes a change to the Backend.
 func (o *objectWriter) write(c *call, write Write) (Object, error) {
 	write.Resource, write.Namespace, write.Author = c.resource.storedAs().GroupResource(), c.namespace, c.user.realUser().name
-	if !write.DryRun { // any host may answer `kubectl diff`
+	if !write.DryRun { // any host may serve `kubectl diff`
 		if err := o.checkDoor(write.Resource, write.Name); err != nil {
 			return nil, err
 		}
@@ -333,8 +332,7 @@ func (o *objectWriter) write(c *call, write Write) (Object, error) {
 	return o.backend.Write(c.Context(), write)
 }
 
-// decodeObject decodes the object in the body. The request chooses whether unknown and duplicate fields cause an error, warnings
-// or nothing.
+// decodeObject decodes the object in the body. opts.fieldValidation decides how unknown and duplicate fields are treated.
 func (o *objectWriter) decodeObject(w http.ResponseWriter, c *call, opts writeOptions) (Object, []string, error) {
 	body, err := c.readBody(w)
 	if err != nil {
@@ -386,8 +384,7 @@ func (c *call) generateName(obj Object) (generated bool, err error) {
 	return true, nil
 }
 
-// checkNamespace refuses to create objects in a namespace that does not exist or is being deleted. The namespaces of every
-// Kubernetes cluster always exist.
+// checkNamespace refuses to create objects in a namespace that does not exist or is being deleted. Built-in namespaces always exist.
 func (o *objectWriter) checkNamespace(c *call) error {
 	switch c.namespace {
 	case "", metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.NamespacePublic:

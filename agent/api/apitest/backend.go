@@ -25,7 +25,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 )
 
-// The resources by their short names.
+// The group resources that tests use.
 var (
 	DaemonSets          = schema.GroupResource{Group: "apps", Resource: "daemonsets"}
 	ControllerRevisions = schema.GroupResource{Group: "apps", Resource: "controllerrevisions"}
@@ -37,18 +37,18 @@ var (
 	Namespaces          = schema.GroupResource{Resource: "namespaces"}
 )
 
-// Versions gives resourceVersions with an agent's id.
+// Versions returns a generator of resourceVersions with the given agent ID.
 func Versions(agent uint16) func() uint64 {
 	var n atomic.Uint64
 	return func() uint64 { return uint64(agent)<<api.CountBits | n.Add(1) }
 }
 
-// Backend writes straight into the cache. Its functions replace logs, exec, attach, dial, why and usage; without them there are none.
+// Backend implements api.Backend by writing directly to the cache. Tests set the On functions to stub its other methods.
 type Backend struct {
 	Cache *api.Cache
 	// OnWrite, when set, is called before a write and may refuse it.
 	OnWrite  func(api.Write) error
-	Gone     api.Object // one that is not in the cache and can still be deleted
+	Gone     api.Object // an object that is not in the cache but can still be deleted
 	OnLogs   func(ctx context.Context, pod *corev1.Pod, opts *corev1.PodLogOptions, w io.Writer) error
 	OnExec   func(ctx context.Context, pod *corev1.Pod, container string, e api.Exec) (int, error)
 	OnAttach func(ctx context.Context, pod *corev1.Pod, container string, streams api.Streams) error
@@ -60,7 +60,7 @@ type Backend struct {
 	writes []api.Write
 }
 
-// Writes are those made so far, dry runs included.
+// Writes returns the writes so far, including dry runs.
 func (b *Backend) Writes() []api.Write {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -109,7 +109,7 @@ func (b *Backend) Write(_ context.Context, w api.Write) (api.Object, error) {
 	return b.Cache.Set(w.Resource, obj), nil
 }
 
-// updateHistory keeps the DaemonSet's revision history.
+// updateHistory updates the DaemonSet's ControllerRevisions.
 func (b *Backend) updateHistory(ds *appsv1.DaemonSet) {
 	var history []*appsv1.ControllerRevision
 	for _, obj := range b.Cache.List(ControllerRevisions, ds.Namespace, nil, nil) {
@@ -164,14 +164,14 @@ func (b *Backend) Usage(_ context.Context, kind string) ([]api.Object, error) {
 	return b.OnUsage(kind)
 }
 
-// Promoter is an api.Promoter for any user.
+// Promoter adapts a function to api.Promoter. It ignores the author.
 type Promoter func(name types.NamespacedName, p api.Promotion) (string, error)
 
 func (p Promoter) Promote(_ context.Context, name types.NamespacedName, what api.Promotion, _ string) (string, error) {
 	return p(name, what)
 }
 
-// Backups has one backup. Restoring says what became of each object, compared with that, and changes nothing.
+// Backups implements api.Backups with a fixed backup. Restore only compares the objects with that backup.
 type Backups struct{ File backup.File }
 
 func (b Backups) Backup(context.Context) (backup.File, error) { return b.File, nil }

@@ -1,3 +1,2 @@
-// Package apitest runs the API server over a Backend in memory, with certificates made for the occasion: for tests of the API, of
-// kubectl against it, and of the command line.
+// Package apitest runs the API server with an in-memory Backend and generated certificates, for tests of the API, kubectl and the CLI.
 package apitest

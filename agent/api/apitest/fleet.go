@@ -22,12 +22,11 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// Fleet is hosts in one process that reach each other's API over mTLS, with certificates as `picket pki` makes them.
+// Fleet is a set of in-process hosts that reach each other's API over mTLS, with certificates as issued by `picket pki`.
 type Fleet struct {
 	mu      sync.Mutex
 	members map[string]*member
-	// Asked are the calls of Admit ("admit NODE") and Leave ("leave NODE") so far.
-	calls []string
+	calls   []string
 }
 
 type member struct {
@@ -82,7 +81,7 @@ func (f *Fleet) startHost(t testing.TB, host pki.Host, ca *Authority, dir string
 	}}, configure)...)
 }
 
-// readAuthority reads an authority that picket pki made, to issue certificates that it would not.
+// readAuthority loads a CA created by `picket pki`, so that tests can issue certificates that the command would refuse.
 func readAuthority(t testing.TB, dir string) *Authority {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(dir, pki.FileCA))
@@ -103,7 +102,7 @@ func readAuthority(t testing.TB, dir string) *Authority {
 	return &Authority{cert: pair.Leaf, key: pair.PrivateKey.(crypto.Signer), pool: pool, pem: pem.EncodeToMemory(block)}
 }
 
-// Host is the host of a name.
+// Host returns the named host.
 func (f *Fleet) Host(node string) *Host { return f.member(node).Host }
 
 func (f *Fleet) member(node string) *member {
@@ -112,21 +111,21 @@ func (f *Fleet) member(node string) *member {
 	return f.members[node]
 }
 
-// Cut keeps the other hosts from reaching one.
+// Cut makes a host unreachable for the other hosts.
 func (f *Fleet) Cut(node string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.members[node].cut = true
 }
 
-// Delete has every host refuse one.
+// Delete makes every host reject the named host's certificate.
 func (f *Fleet) Delete(node string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.members[node].deleted = true
 }
 
-// Asked are the calls so far: "admit NODE", "leave NODE".
+// Asked returns the calls of Admit and Leave so far, as "admit NODE" and "leave NODE".
 func (f *Fleet) Asked() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -139,7 +138,7 @@ func (f *Fleet) recordCall(what, node string) {
 	f.calls = append(f.calls, what+" "+node)
 }
 
-// Transport reaches to's API with from's certificate, for requests that from's agent would not make.
+// Transport connects to the API of host to with the certificate of host from, for requests that an agent would not send.
 func (f *Fleet) Transport(t testing.TB, from, to string) http.RoundTripper {
 	t.Helper()
 	v := &view{fleet: f, self: from, authorities: f.Host(from).authority.pool}
@@ -150,7 +149,7 @@ func (f *Fleet) Transport(t testing.TB, from, to string) http.RoundTripper {
 	return transport
 }
 
-// view is the fleet as one host sees it.
+// view implements api.Fleet for one host.
 type view struct {
 	fleet       *Fleet
 	self        string

@@ -11,7 +11,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 )
 
-// Images is an api.Images of one host. It has no images at first. Those of the repository "absent" are in no registry.
+// Images implements api.Images for one host. It starts without images. The reference "absent" cannot be resolved.
 type Images struct {
 	mu  sync.Mutex
 	has map[string]bool // by digest
@@ -21,7 +21,7 @@ func (*Images) Images(context.Context) ([]daemonset.FleetImage, error) {
 	return []daemonset.FleetImage{{Reference: "busybox", DaemonSets: []string{"default/web"}}}, nil
 }
 
-// ImagesReady are those that were pulled.
+// ImagesReady returns the pulled images.
 func (i *Images) ImagesReady(context.Context) (map[string]string, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -32,18 +32,18 @@ func (i *Images) ImagesReady(context.Context) (map[string]string, error) {
 	return ready, nil
 }
 
-// ImagesReceived are two, of which one is known to the fleet.
+// ImagesReceived returns two images, of which the fleet uses one.
 func (*Images) ImagesReceived() []daemonset.FleetImage {
 	received := []daemonset.ReceivedImage{{Host: "host-01", FromHosts: 2, FromRegistries: 1}}
 	return []daemonset.FleetImage{{Reference: "busybox:latest", Digest: "sha256:busybox", Received: received}, {Reference: "old", Digest: "sha256:old", Received: received}}
 }
 
-// ImagesAtRisk is the image "app", which others may have ready.
+// ImagesAtRisk returns the image "app".
 func (*Images) ImagesAtRisk(context.Context) ([]daemonset.FleetImage, error) {
 	return []daemonset.FleetImage{{Reference: "app", Digest: "sha256:app", DaemonSets: []string{"default/web"}, Running: []string{"host-01"}, Registry: "it refuses"}}, nil
 }
 
-// ImportImages takes any text but "{}" for an archive.
+// ImportImages accepts any text except "{}" as an archive.
 func (*Images) ImportImages(_ context.Context, archive io.Reader, size int64, author string) ([]string, error) {
 	text, err := io.ReadAll(archive)
 	if err != nil || string(text) == "{}" {

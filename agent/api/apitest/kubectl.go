@@ -35,13 +35,13 @@ func NewKubectl(t testing.TB, kubeconfig string) *Kubectl {
 	return &Kubectl{t: t, config: kubeconfig, cache: t.TempDir()}
 }
 
-// Result is what a command printed and how it ended.
+// Result holds the output and exit code of a command.
 type Result struct {
 	Out, Err string
 	Code     int
 }
 
-// fatal is how kubectl's exit travels up the stack instead of ending the process.
+// fatal is the panic value that replaces kubectl's call of os.Exit.
 type fatal struct {
 	message string
 	code    int

@@ -10,13 +10,13 @@ import (
 	"github.com/picketd/picket/agent/api"
 )
 
-// Revocations implements api.Revocations in memory. Nobody refuses the certificates.
+// Revocations implements api.Revocations in memory. The revocations are not enforced.
 type Revocations struct {
 	mu   sync.Mutex
 	list []api.Revocation
 }
 
-// Revoke adds a revocation, with a time that never changes.
+// Revoke adds a revocation with a fixed time.
 func (r *Revocations) Revoke(_ context.Context, added api.Revocation) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -25,14 +25,14 @@ func (r *Revocations) Revoke(_ context.Context, added api.Revocation) (string, e
 	return "revoked: " + added.User + " " + added.Serial, nil
 }
 
-// Revocations returns the added ones.
+// Revocations returns the revocations added so far.
 func (r *Revocations) Revocations() ([]api.Revocation, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return append([]api.Revocation{}, r.list...), nil
 }
 
-// Confirmations implements api.Confirmations. It has the problems by the name of the revoked user or the deleted host.
+// Confirmations implements api.Confirmations. It maps the name of a revoked user or deleted host to the problems to report.
 type Confirmations map[string][]metav1.StatusCause
 
 // ConfirmRevocation returns the problems of the user.

@@ -37,7 +37,7 @@ const (
 type Host struct {
 	Cache   *api.Cache
 	Backend *Backend
-	// URL is that of the TLS listener, Socket the path of the unix socket.
+	// URL is the address of the TLS listener. Socket is the path of the unix socket.
 	URL    string
 	Socket string
 
@@ -56,7 +56,7 @@ func Start(t testing.TB, configure ...func(*api.Options)) *Host {
 	return StartOn(t, listener, NewAuthority(t), api.NewCache(Versions(1)), configure...)
 }
 
-// StartOn serves a cache on a listener, with the certificates of an earlier host: another agent, or the same one after a restart.
+// StartOn serves a cache on a listener with an existing CA, to simulate a second agent or a restart.
 func StartOn(t testing.TB, listener net.Listener, ca *Authority, cache *api.Cache, configure ...func(*api.Options)) *Host {
 	t.Helper()
 	h := &Host{
@@ -85,7 +85,7 @@ func StartOn(t testing.TB, listener net.Listener, ca *Authority, cache *api.Cach
 	return h
 }
 
-// Stop ends the server and waits for it. It may be called again.
+// Stop stops the server and waits for it. It is idempotent.
 func (h *Host) Stop(t testing.TB) {
 	t.Helper()
 	if h.cancel == nil {
@@ -98,10 +98,10 @@ func (h *Host) Stop(t testing.TB) {
 	}
 }
 
-// Authority is what signed this host's certificates, for StartOn.
+// Authority returns the CA that signed this host's certificates, for StartOn.
 func (h *Host) Authority() *Authority { return h.authority }
 
-// Config is a client's configuration with a certificate for user in organizations; without organizations there is none.
+// Config returns a client configuration with a certificate for user in organizations, or without one if organizations is empty.
 func (h *Host) Config(t testing.TB, user string, organizations ...string) *rest.Config {
 	t.Helper()
 	config := &rest.Config{Host: h.URL, TLSClientConfig: rest.TLSClientConfig{CAData: h.authority.pem}, QPS: -1}
@@ -136,10 +136,10 @@ type Authority struct {
 	pem  []byte
 }
 
-// epoch is before the time that testing/synctest begins with.
+// epoch is earlier than the initial time of testing/synctest.
 var epoch = time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// NewAuthority makes a certificate authority.
+// NewAuthority creates a certificate authority.
 func NewAuthority(t testing.TB) *Authority {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -163,7 +163,7 @@ func NewAuthority(t testing.TB) *Authority {
 	return a
 }
 
-// ServerTLS is the configuration of a server at 127.0.0.1.
+// ServerTLS returns the TLS configuration of a server at 127.0.0.1.
 func (a *Authority) ServerTLS(t testing.TB) *tls.Config {
 	t.Helper()
 	return &tls.Config{
@@ -172,7 +172,7 @@ func (a *Authority) ServerTLS(t testing.TB) *tls.Config {
 	}
 }
 
-// WriteServer writes the certificate of a server at 127.0.0.1 and its key, and returns their paths and that of the authority's certificate.
+// WriteServer writes the CA certificate, and the certificate and key of a server at 127.0.0.1, and returns their paths.
 func (a *Authority) WriteServer(t testing.TB) (authority, cert, key string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -186,7 +186,7 @@ func (a *Authority) WriteServer(t testing.TB) (authority, cert, key string) {
 	return authority, cert, key
 }
 
-// ClientTLS is the configuration of a client.
+// ClientTLS returns the TLS configuration of a client.
 func (a *Authority) ClientTLS(t testing.TB, user string, organizations ...string) *tls.Config {
 	t.Helper()
 	return &tls.Config{RootCAs: a.pool, Certificates: []tls.Certificate{a.issue(t, user, x509.ExtKeyUsageClientAuth, organizations...)}, MinVersion: tls.VersionTLS13}

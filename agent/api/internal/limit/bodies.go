@@ -9,12 +9,12 @@ import (
 const (
 	// maxBuffered bounds the bytes of all request bodies in memory.
 	maxBuffered = 64 << 20
-	// maxDecoded bounds the bytes of the bodies that are processed at once. Decoding, merging and validating can take 500 times the size of a
-	// body. A body that is larger than a client's share takes that whole share: its number of values is limited separately.
+	// maxDecoded bounds the bytes of the bodies that are processed at once. Decoding, merging and validating can need 500 times the size of
+	// a body. A body larger than a client's share counts as that share; its number of values is limited separately.
 	maxDecoded = 512 << 10
 )
 
-// ErrBusy reports that other requests use the memory for bodies.
+// ErrBusy reports that the memory budget for bodies is exhausted.
 var ErrBusy = errors.New("too many large requests at once, please try again later")
 
 // Bodies bounds the memory that the bodies of concurrent requests take, in total and for each client.
@@ -30,7 +30,7 @@ type Body struct {
 	buffered, decoded int
 }
 
-// For starts to count a request of a client. Call Release when the request ends.
+// For starts the accounting for one request of a client. Call Release when the request ends.
 func (b *Bodies) For(client string) *Body { return &Body{all: b, client: client} }
 
 // Reader counts the bytes read from r, and fails with ErrBusy at the limit. It does not wait: over HTTP/2, unread bodies would block the

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// clientShareDivisor is the divisor of each limit for a single client, so that no client can take all of it.
+// clientShareDivisor restricts a single client to a fraction of each limit.
 const clientShareDivisor = 4
 
 // Limiter bounds how many requests or connections are served at once, in total and for each client.
@@ -16,13 +16,13 @@ type Limiter struct {
 	mu       sync.Mutex
 	used     int
 	byClient map[string]int // used slots
-	released chan struct{}  // closed at the next release; nil while nobody waits
+	released chan struct{}  // closed at the next release; nil while there are no waiters
 }
 
-// New returns a limiter with that many slots in all, of which one client gets a part.
+// New returns a limiter with the given total number of slots, of which each client may use a fraction.
 func New(all int) *Limiter { return &Limiter{max: all, byClient: map[string]int{}} }
 
-// Acquire takes a slot without waiting. It returns false when the client, or all together, have too many. Call release once.
+// Acquire takes a slot without blocking. It returns false if the client's limit or the total limit is reached. Call release once.
 func (p *Limiter) Acquire(client string) (release func(), ok bool) {
 	if ok, _ := p.tryAcquire(client, 1); !ok {
 		return nil, false
@@ -64,11 +64,9 @@ func (p *Limiter) release(client string, n int) {
 	}
 }
 
-// Listen returns a listener that closes new connections from clients that have too many.
+// Listen returns a listener that closes new connections over the limit. It identifies clients by IP address, because TLS comes later.
 func (p *Limiter) Listen(l net.Listener) net.Listener { return &limitedListener{l, p} }
 
-// limitedListener closes new connections from clients that have too many. It knows clients by their address, since TLS comes
-// later.
 type limitedListener struct {
 	net.Listener
 	limiter *Limiter

@@ -1,4 +1,4 @@
-// Package merge merges the fields of three versions of an object, as server-side apply tells fields apart.
+// Package merge performs three-way merges of objects, with the field model of server-side apply.
 package merge
 
 import (
@@ -13,7 +13,7 @@ import (
 // Result is the result of a three-way merge.
 type Result struct {
 	Value     *typed.TypedValue
-	Merged    []fieldpath.Path // fields with the value of lost
+	Merged    []fieldpath.Path // fields that took the value of lost
 	Conflicts []fieldpath.Path // fields that both changed
 }
 
@@ -89,7 +89,7 @@ func ChangedFields(a, b *typed.TypedValue) ([]fieldpath.Path, error) {
 // atomicFields are structures whose fields are only merged together.
 var atomicFields = []string{"livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "securityContext", "updateStrategy", "affinity"}
 
-// fieldOf shortens a path to the field that a user would name. oneSided are the paths that only one of the two values has.
+// fieldOf shortens a path to the unit of merging. oneSided are the paths that only one of the two values has.
 func fieldOf(path fieldpath.Path, oneSided *fieldpath.Set) fieldpath.Path {
 	for i, element := range path {
 		switch {
@@ -103,7 +103,7 @@ func fieldOf(path fieldpath.Path, oneSided *fieldpath.Set) fieldpath.Path {
 	return path
 }
 
-// Overlaps reports whether a path contains one of the others or lies in it.
+// Overlaps reports whether path is an ancestor or descendant of, or equal to, any of others.
 func Overlaps(path fieldpath.Path, others []fieldpath.Path) bool {
 	return slices.ContainsFunc(others, func(o fieldpath.Path) bool {
 		n := min(len(path), len(o))
@@ -111,7 +111,7 @@ func Overlaps(path fieldpath.Path, others []fieldpath.Path) bool {
 	})
 }
 
-// fieldsWithin returns the paths of a set that lie in one of the fields.
+// fieldsWithin returns the paths of a set that are at or below one of the fields.
 func fieldsWithin(set *fieldpath.Set, fields []fieldpath.Path) *fieldpath.Set {
 	found := fieldpath.NewSet()
 	for path := range set.All() {
@@ -122,8 +122,7 @@ func fieldsWithin(set *fieldpath.Set, fields []fieldpath.Path) *fieldpath.Set {
 	return found
 }
 
-// TransferManagedFields moves the taken fields in metadata.managedFields from the winner's managers to those of the lost version, with
-// their times.
+// TransferManagedFields moves the ownership of the merged fields from the managers of winner to those of lost, with their timestamps.
 func TransferManagedFields(lost, winner []metav1.ManagedFieldsEntry, merged []fieldpath.Path) []metav1.ManagedFieldsEntry {
 	if len(merged) == 0 {
 		return winner

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// Errors have the reasons, codes and texts of Kubernetes: clients act on the first two, and users know the texts.
+// Errors use the reasons, codes and texts of Kubernetes: clients act on reasons and codes, and users recognize the texts.
 
 // Errorf returns an error with a code and a reason.
 func Errorf(code int, reason metav1.StatusReason, format string, args ...any) *apierrors.StatusError {
@@ -39,18 +39,17 @@ func ErrNotAcceptable() error {
 		"only the following media types are accepted: application/json, application/yaml")
 }
 
-// ErrTooOld tells a watch that it is behind the history; clients list again.
+// ErrTooOld refuses a watch that has fallen behind the history; clients list again.
 func ErrTooOld(version, floor uint64) error {
 	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d (%d)", version, floor))
 }
 
-// ErrForeignVersion refuses a resourceVersion of another agent, or of this one before its store was replaced; clients list again.
+// ErrForeignVersion refuses a resourceVersion from another agent, or from before the store was replaced; clients list again.
 func ErrForeignVersion(version uint64) error {
 	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d was not given out by this host", version))
 }
 
-// ErrUnknownEventList refuses a watch of events that does not start at a remembered list: the other hosts' positions are not
-// known. Clients list again.
+// ErrUnknownEventList refuses a watch of events that does not start at a recorded list; clients list again.
 func ErrUnknownEventList(version uint64) error {
 	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d belongs to no recent list of events", version))
 }
@@ -67,7 +66,7 @@ func ErrModified(gr schema.GroupResource, name string) error {
 	return apierrors.NewConflict(gr, name, errors.New("the object has been modified; please apply your changes to the latest version and try again"))
 }
 
-// StatusOf converts any error to a metav1.Status. An error without a status is an internal one: 500.
+// StatusOf converts any error to a metav1.Status. An error without a status becomes a 500.
 func StatusOf(err error) metav1.Status {
 	var status apierrors.APIStatus
 	if !errors.As(err, &status) {

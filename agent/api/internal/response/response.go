@@ -58,7 +58,7 @@ func controlToSpace(r rune) rune {
 	return r
 }
 
-// Flush writes and flushes within a time. It then removes the deadline: HTTP/2 resets even an idle stream when it passes.
+// Flush writes and flushes with a timeout. It then clears the deadline, because HTTP/2 resets even an idle stream when it expires.
 func Flush(w http.ResponseWriter, p []byte, within time.Duration) error {
 	rc := http.NewResponseController(w)
 	_ = rc.SetWriteDeadline(time.Now().Add(within)) // unsupported only by test recorders

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// pollInterval is how often an upgraded connection is checked for a client that has gone.
+	// pollInterval is how often an upgraded connection is checked for a disconnected client.
 	pollInterval = time.Second
 	// closeGrace is how long the last output may take to reach the client.
 	closeGrace = 5 * time.Second
@@ -24,16 +24,15 @@ const (
 	drainTimeout = time.Second
 )
 
-// Hijacker ties an upgraded connection to its request. net/http stops watching a hijacked connection, and the streaming libraries
-// do not report its end: a command would outlive the client that started it. Hijacker calls onClosed when the client is gone, and
-// closes the connection soon after ctx has ended.
+// Hijacker ties an upgraded connection to its request. net/http stops watching a hijacked connection, and the streaming libraries do not
+// report a disconnect, so a command would outlive its client.
 type Hijacker struct {
 	http.ResponseWriter
 	ctx      context.Context
 	onClosed func()
 }
 
-// NewHijacker returns a ResponseWriter whose connection closes soon after ctx has ended; onClosed is called when the client is gone.
+// NewHijacker returns a Hijacker that calls onClosed when the client disconnects, and closes the connection soon after ctx is done.
 func NewHijacker(ctx context.Context, w http.ResponseWriter, onClosed func()) *Hijacker {
 	return &Hijacker{ResponseWriter: w, ctx: ctx, onClosed: onClosed}
 }
@@ -45,10 +44,10 @@ func (h *Hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := conn.SetDeadline(time.Time{}); err != nil { // the server sets them against slow clients
+	if err := conn.SetDeadline(time.Time{}); err != nil { // clears the server's deadlines for slow clients
 		return nil, nil, errors.Join(err, conn.Close())
 	}
-	// What the server had read ahead stays readable through the buffer; everything after it comes from the watched connection.
+	// Data that the server has read ahead is served from a copy, and the rest from the connection.
 	ahead, err := rw.Reader.Peek(rw.Reader.Buffered())
 	if err != nil {
 		return nil, nil, errors.Join(err, conn.Close())
@@ -62,7 +61,7 @@ func (h *Hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // watchedConn calls onClosed once: when a read or write fails, the client closes the connection, or Close is called.
 type watchedConn struct {
 	net.Conn
-	buffered    []byte // read by net/http before the upgrade; only the one reader uses it
+	buffered    []byte // read by net/http before the upgrade; used only by the single reader
 	once        sync.Once
 	onClosed    func()
 	stopPolling func()
@@ -101,8 +100,7 @@ func (c *watchedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// pollPeer polls for a client that has closed the connection while nobody reads its input: a command that reads none would else run
-// on.
+// pollPeer detects a disconnect while the connection is not being read. Otherwise a command that ignores stdin would keep running.
 func (c *watchedConn) pollPeer(ctx, closed context.Context) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()

@@ -21,7 +21,7 @@ import (
 	"k8s.io/streaming/pkg/httpstream/wsstream"
 )
 
-// maxPortConnections bounds the connections that one port-forward carries at a time; further ones wait.
+// maxPortConnections bounds the concurrent connections of one port-forward; further connections wait.
 const maxPortConnections = 1000
 
 // ServePorts connects a client to ports of a pod: over SPDY, over SPDY in a WebSocket (kubectl since 1.31), or over WebSocket channels
@@ -53,7 +53,7 @@ type portForwarder struct {
 	log  *slog.Logger
 
 	mu     sync.Mutex
-	logged map[uint16]bool // ports that have their line in the log
+	logged map[uint16]bool // ports that have been logged
 }
 
 // serveTunnel serves a client that sends SPDY in the messages of a WebSocket.
@@ -82,7 +82,7 @@ func (f *portForwarder) serveTunnel(w http.ResponseWriter, r *http.Request) {
 // maxChannelPorts bounds the ports of one WebSocket: each takes two channels, numbered by one byte, and 255 is reserved.
 const maxChannelPorts = 127
 
-// serveChannels serves a client that names its ports in the request and has one connection to each.
+// serveChannels serves a client that lists its ports in the request and has one connection to each.
 func (f *portForwarder) serveChannels(upgrade *Hijacker, r *http.Request) error {
 	kubelet := r.Clone(f.ctx) // the library expects the kubelet's parameter for the ports
 	kubelet.URL.RawQuery = url.Values{portforward.PortHeader: r.URL.Query()["ports"]}.Encode()
@@ -106,7 +106,7 @@ func (f *portForwarder) PortForward(_ context.Context, _, _ string, port int32, 
 	return f.connectPort(uint16(port), stream, stream)
 }
 
-// serve accepts the client's connections until it hangs up. Each has two streams with the same id: data and errors.
+// serve accepts connections until the client disconnects. Each has a data stream and an error stream with the same request ID.
 func (f *portForwarder) serve(conn *spdyConn) {
 	var connections errgroup.Group
 	connections.SetLimit(maxPortConnections)
@@ -148,8 +148,8 @@ func (f *portForwarder) serveConnection(data, errs httpstream.Stream) {
 		_, _ = io.WriteString(errs, err.Error())
 	}
 	for _, stream := range []httpstream.Stream{data, errs} {
-		_ = stream.Close() // tells the client
-		_ = stream.Reset() // drops what it still sends
+		_ = stream.Close() // notifies the client
+		_ = stream.Reset() // discards further input
 	}
 }
 
@@ -168,7 +168,7 @@ func (f *portForwarder) connectPort(port uint16, from io.Reader, to io.Writer) e
 			_ = half.CloseWrite()
 		}
 	}()
-	_, _ = io.Copy(to, conn) // the client and the pod see how the connection ends
+	_, _ = io.Copy(to, conn) // the client and the pod see any error as a closed connection
 	return nil
 }
 

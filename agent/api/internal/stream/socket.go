@@ -13,11 +13,11 @@ import (
 	"k8s.io/streaming/pkg/httpstream/wsstream"
 )
 
-// IsWebSocket reports whether a client asks for a WebSocket: that is how pages watch objects and follow logs.
+// IsWebSocket reports whether a client requests a WebSocket, which browsers use to watch objects and follow logs.
 func IsWebSocket(r *http.Request) bool { return wsstream.IsWebSocketRequest(r) }
 
-// ServeLines answers a request for a WebSocket. What serve sends arrives as one message for each line; sending fails when the client does not
-// take a message within the time limit. The context of serve ends when the client is gone.
+// ServeLines upgrades to a WebSocket and calls serve. Each line passed to send becomes one message; send fails if the client does not read
+// it in time. The context of serve is canceled when the client disconnects.
 func ServeLines(ctx context.Context, w http.ResponseWriter, r *http.Request, within time.Duration, serve func(ctx context.Context, send func(lines []byte) error)) {
 	serveWebSocket(ctx, w, r, func(ctx context.Context, ws *websocket.Conn) {
 		serve(ctx, func(lines []byte) error {
@@ -32,11 +32,11 @@ func ServeLines(ctx context.Context, w http.ResponseWriter, r *http.Request, wit
 	})
 }
 
-// ServeOutput answers a request for a WebSocket with what serve writes.
+// ServeOutput upgrades to a WebSocket and sends the output of serve.
 func ServeOutput(ctx context.Context, w http.ResponseWriter, r *http.Request, serve func(ctx context.Context, out io.Writer)) {
 	serveWebSocket(ctx, w, r, func(ctx context.Context, ws *websocket.Conn) {
 		out := &webSocketWriter{ws: ws, useBase64: slices.Contains(ws.Config().Protocol, "base64.binary.k8s.io")}
-		if _, err := out.Write(nil); err == nil { // as Kubernetes begins
+		if _, err := out.Write(nil); err == nil { // Kubernetes also starts with an empty message
 			serve(ctx, out)
 		}
 	})
@@ -44,7 +44,7 @@ func ServeOutput(ctx context.Context, w http.ResponseWriter, r *http.Request, se
 
 type webSocketWriter struct {
 	ws        *websocket.Conn
-	useBase64 bool // the client wants Base64
+	useBase64 bool
 }
 
 func (o *webSocketWriter) Write(p []byte) (int, error) {
@@ -70,7 +70,7 @@ func serveWebSocket(ctx context.Context, w http.ResponseWriter, r *http.Request,
 		Handler: func(ws *websocket.Conn) {
 			go func() {
 				defer cancel()
-				wsstream.IgnoreReceives(ws, 0) // it answers pings
+				wsstream.IgnoreReceives(ws, 0) // responds to pings
 			}()
 			serve(ctx, ws)
 		},

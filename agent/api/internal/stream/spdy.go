@@ -22,15 +22,15 @@ const streamSetupTimeout = 30 * time.Second
 
 var errClientGone = errors.New("the client has hung up")
 
-// spdyConn is a SPDY connection with the streams that its client opens. The servers of k8s.io/cri-streaming leave goroutines
-// behind when a client vanishes while it opens streams.
+// spdyConn is a SPDY connection with the streams that its client opens. It replaces the servers of k8s.io/cri-streaming, which leak
+// goroutines if a client disconnects while opening streams.
 type spdyConn struct {
 	httpstream.Connection
 	ctx    context.Context
 	opened chan httpstream.Stream
 }
 
-// newSPDY accepts streams until ctx ends. It returns nil when open does.
+// newSPDY accepts streams until ctx is done. It returns nil if open returns nil.
 func newSPDY(ctx context.Context, open func(httpstream.NewStreamHandler) httpstream.Connection) *spdyConn {
 	opened := make(chan httpstream.Stream)
 	conn := open(func(stream httpstream.Stream, answered <-chan struct{}) error {
@@ -50,7 +50,7 @@ func newSPDY(ctx context.Context, open func(httpstream.NewStreamHandler) httpstr
 	return &spdyConn{Connection: conn, ctx: ctx, opened: opened}
 }
 
-// accept waits for the client's next stream, until timeout fires; a nil timeout never does.
+// accept waits for the client's next stream or for timeout, which may be nil.
 func (c *spdyConn) accept(timeout <-chan time.Time) (httpstream.Stream, error) {
 	select {
 	case stream := <-c.opened:
@@ -75,7 +75,7 @@ func (c *spdyConn) isClosed() bool {
 	}
 }
 
-// upgradeSPDY upgrades the connection of a request. On an error the client has its response already, or is gone.
+// upgradeSPDY upgrades the connection of a request. On error, a response has been sent or the client has disconnected.
 func upgradeSPDY(ctx context.Context, h *Hijacker, r *http.Request, protocol string) (*spdyConn, error) {
 	w := &statusWriter{Hijacker: h}
 	if _, err := httpstream.Handshake(r, w, []string{protocol}); err != nil {

@@ -19,14 +19,13 @@ import (
 	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
-// IdleTimeout closes a connection on which nothing moves, as the kubelet does: the last resort against vanished clients.
+// IdleTimeout closes an idle connection, as the kubelet does. It is the last resort against clients that have disappeared.
 const IdleTimeout = 4 * time.Hour
 
-// Options are the streams that a client asks for. There is always one more for the exit status, and with a terminal one for
-// its size.
+// Options are the streams that a client requests. There is always a stream for the exit status, and with a TTY one for resizing.
 type Options struct{ Stdin, Stdout, Stderr, Tty bool }
 
-// Streams are the standard streams of a process, as its client has them.
+// Streams are the standard streams of a client. See api.Streams.
 type Streams struct {
 	TTY    bool
 	Stdin  io.Reader // nil: none
@@ -35,10 +34,9 @@ type Streams struct {
 	Resize <-chan terminalSize // nil without a terminal; closed when the client sends no more
 }
 
-// terminalSize is in characters.
 type terminalSize = struct{ Width, Height uint16 }
 
-// clientStreams are the streams of a connected client; those not asked for are nil.
+// clientStreams are the streams of a connected client. Streams that were not requested are nil.
 type clientStreams struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
@@ -69,8 +67,7 @@ func Serve(w http.ResponseWriter, r *http.Request, want Options, run func(contex
 	_, _ = client.status.Write(status)
 }
 
-// openWebSocket speaks the channel protocol: a channel number, one byte, precedes every message. v5 also lets the client close
-// stdin.
+// openWebSocket uses the channel protocol: each message starts with a one-byte channel number. v5 also lets the client close stdin.
 func openWebSocket(_ context.Context, w *Hijacker, r *http.Request, want Options) (*clientStreams, error) {
 	kind := func(open bool, t wsstream.ChannelType) wsstream.ChannelType {
 		if open {
@@ -96,7 +93,7 @@ func openWebSocket(_ context.Context, w *Hijacker, r *http.Request, want Options
 	if err != nil {
 		return nil, err
 	}
-	_, _ = opened[remotecommand.StreamStdOut].Write(nil) // tells the client that the connection is open
+	_, _ = opened[remotecommand.StreamStdOut].Write(nil) // signals that the connection is open
 	client := &clientStreams{status: opened[remotecommand.StreamErr], sizes: opened[remotecommand.StreamResize], close: func() { _ = conn.Close() }}
 	if want.Stdin {
 		client.stdin = opened[remotecommand.StreamStdIn]
@@ -110,8 +107,8 @@ func openWebSocket(_ context.Context, w *Hijacker, r *http.Request, want Options
 	return client, nil
 }
 
-// readSizes reads terminal sizes until the client sends no more. It keeps only the last two, so that a process that reads none
-// blocks nothing. Two are needed: kubectl attach sends a wrong size before the right one, to make the program redraw its screen.
+// readSizes reads terminal sizes until EOF. It keeps only the last two, so that it never blocks on a process that ignores them. Two are
+// needed, because kubectl attach sends a wrong size before the right one to force a redraw.
 func readSizes(ctx context.Context, r io.Reader) <-chan terminalSize {
 	out := make(chan terminalSize, 2)
 	go func() {
@@ -135,7 +132,7 @@ func readSizes(ctx context.Context, r io.Reader) <-chan terminalSize {
 	return out
 }
 
-// exitStatus is the status that the client reads from the error channel when the process has ended.
+// exitStatus returns the status to send on the error channel when the process has exited.
 func exitStatus(err error) metav1.Status {
 	var exit utilexec.ExitError
 	switch {

@@ -24,7 +24,6 @@ type Printer struct {
 	Cells   func(obj manifest.Object, now time.Time) []any
 }
 
-// stringColumn declares a string column.
 func stringColumn(name, description string) metav1.TableColumnDefinition {
 	return metav1.TableColumnDefinition{Name: name, Type: "string", Description: description}
 }
@@ -65,7 +64,6 @@ func age(t metav1.Time, now time.Time) string {
 	return duration.HumanDuration(now.Sub(t.Time))
 }
 
-// orNone replaces an empty cell.
 func orNone(s string) string {
 	if s == "" {
 		return "<none>"
@@ -73,7 +71,7 @@ func orNone(s string) string {
 	return s
 }
 
-// containerCells returns the wide columns Containers and Images.
+// containerCells returns the cells of the wide columns Containers and Images.
 func containerCells(containers []corev1.Container) (names, images string) {
 	var n, i []string
 	for _, c := range containers {
@@ -82,7 +80,7 @@ func containerCells(containers []corev1.Container) (names, images string) {
 	return strings.Join(n, ","), strings.Join(i, ",")
 }
 
-// Plain is for objects that picket stores but does not use.
+// Plain prints objects that picket stores but does not use.
 var Plain = Printer{
 	Columns: []metav1.TableColumnDefinition{nameColumn, ageColumn},
 	Cells: func(obj manifest.Object, now time.Time) []any {
@@ -151,7 +149,6 @@ var Nodes = Printer{
 	},
 }
 
-// kernelVersion returns the kernel's version and architecture.
 func kernelVersion(info corev1.NodeSystemInfo) string {
 	if info.Architecture == "" {
 		return orUnknown(info.KernelVersion)
@@ -270,7 +267,7 @@ func selectorText(s *metav1.LabelSelector) string {
 // nodeSelectorText prints a pod's node selector as kubectl does.
 func nodeSelectorText(set map[string]string) string { return labels.FormatLabels(set) }
 
-// Row prints one object. include selects what the row carries: None, Metadata (the default) or Object.
+// Row prints one object. include selects the embedded object: None, Metadata (the default) or Object.
 func (p *Printer) Row(obj manifest.Object, include metav1.IncludeObjectPolicy, now time.Time) metav1.TableRow {
 	row := metav1.TableRow{Cells: p.Cells(obj, now)}
 	switch include {

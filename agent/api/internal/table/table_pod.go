@@ -75,7 +75,7 @@ func summarizePod(pod *corev1.Pod) podSummary {
 	return s
 }
 
-// addInit counts init containers and reports whether one of them holds the pod up; that one names the status.
+// addInit counts the init containers and reports whether one of them blocks the pod. That container determines the status.
 func (s *podSummary) addInit(pod *corev1.Pod, sidecars map[string]bool) (initializing bool) {
 	for i := range pod.Status.InitContainerStatuses {
 		c := &pod.Status.InitContainerStatuses[i]
@@ -101,8 +101,8 @@ func (s *podSummary) addInit(pod *corev1.Pod, sidecars map[string]bool) (initial
 	return false
 }
 
-// addMain counts the main containers. The first one that waits or has ended names the status; restarts of plain init
-// containers no longer count once these run.
+// addMain counts the main containers. The first waiting or terminated container determines the status. Restarts of init containers other
+// than sidecars no longer count.
 func (s *podSummary) addMain(pod *corev1.Pod, sidecars map[string]bool) {
 	s.restarts, s.lastRestart = 0, time.Time{}
 	for i := range pod.Status.InitContainerStatuses {
@@ -127,7 +127,7 @@ func (s *podSummary) addMain(pod *corev1.Pod, sidecars map[string]bool) {
 			s.ready++
 		}
 	}
-	switch { // "Completed" holds for one container; look at the others
+	switch { // "Completed" applies to one container only; check the others
 	case s.status != "Completed":
 	case running && isConditionTrue(pod, corev1.PodReady):
 		s.status = "Running"
