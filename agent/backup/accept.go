@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// asNewVersion returns a changed object as the version after the one in the backup. Under the old version, hosts that still have the
+// asNewVersion returns a modified object as the successor of the version in the backup. With the old version, hosts that still have the
 // original would never notice the difference.
 func (o Object) asNewVersion() (Object, error) {
 	object, b, err := o.decodeBody()
@@ -52,7 +52,7 @@ func (o Object) asNewVersion() (Object, error) {
 	content := manifest.AppliedHash(object)
 	o.Generation, o.Content, o.Past = o.Generation+1, content[:], append(slices.Clip(o.Past), o.Content)
 	o.Hash = make([]byte, sha256.Size)
-	_, _ = rand.Read(o.Hash) // it never fails. Every host sees this hash, so it must not depend on the values of a Secret
+	_, _ = rand.Read(o.Hash) // never fails; every host sees this hash, so it must not depend on Secret data
 	o.Checksum, err = o.checksum()
 	return o, err
 }

@@ -1,5 +1,5 @@
-// Package backup holds the format of a fleet's backup. picketd sends one, picket backup saves it with the Secrets encrypted, and picket
-// restore sends its objects back.
+// Package backup defines the format of a fleet's backup. picketd exports a backup, `picket backup` saves it with the Secrets encrypted, and
+// `picket restore` sends its objects back.
 package backup
 
 import (
@@ -14,10 +14,10 @@ const Format = 1
 type File struct {
 	Format  int       `json:"format"`
 	Fleet   string    `json:"fleet"`
-	Host    string    `json:"host"`    // that sent it
+	Host    string    `json:"host"`    // the host that exported the backup
 	Picketd string    `json:"picketd"` // the host's release
 	Time    time.Time `json:"time"`
-	// Problems say why objects may be missing.
+	// Problems lists the reasons why objects may be missing.
 	Problems []string `json:"problems,omitempty"`
 	// Index is nil in a file without checksums.
 	Index *Index `json:"index,omitempty"`
@@ -26,17 +26,17 @@ type File struct {
 	Objects []Object `json:"objects"`
 }
 
-// Object is an object as the fleet stores it: what a user wrote, and what the fleet has to remember with it.
+// Object is an object as the fleet stores it: the user's content and the fleet's version metadata.
 type Object struct {
 	Key        string    `json:"key"`        // "DaemonSet/default/web"
-	Generation uint64    `json:"generation"` // of the stored version; every write raises it
+	Generation uint64    `json:"generation"` // of the stored version; every write increments it
 	Birth      uint64    `json:"birth"`      // the generation in which the object was created; the uid depends on it
 	Author     string    `json:"author"`
 	Time       time.Time `json:"time"`
 	// Body has the object itself (object), its creation time (created), and the revisions of a DaemonSet (revisions).
 	Body json.RawMessage `json:"body"`
-	// Hash, Content and Past are SHA-256 sums of the object, of the manifest that was applied last, and of the earlier ones: an old
-	// manifest file that reaches a host late does not bring these back.
+	// Hash, Content and Past are SHA-256 sums of the object, the last applied manifest, and earlier manifests. Past prevents an old
+	// manifest file that reaches a host late from being applied again.
 	Hash    []byte   `json:"hash"`
 	Content []byte   `json:"content"`
 	Past    [][]byte `json:"past,omitempty"`
@@ -44,9 +44,9 @@ type Object struct {
 	Checksum []byte `json:"checksum,omitempty"`
 }
 
-// Options say how objects are restored.
+// Options control how objects are restored.
 type Options struct {
-	// Replace also changes objects that are there and differ.
+	// Replace also overwrites existing objects that differ.
 	Replace bool
 	// DryRun changes nothing.
 	DryRun bool
@@ -55,10 +55,10 @@ type Options struct {
 	Author      string
 }
 
-// Outcome is what a restore has done with one object.
+// Outcome is the effect of a restore on one object.
 type Outcome string
 
-// The outcomes. An object that was there and equal can still have got the history that it lacked.
+// The outcomes. HistoryRestored means that the object was unchanged, but missing revisions were added.
 const (
 	Restored        Outcome = "restored"
 	Replaced        Outcome = "replaced"
@@ -68,7 +68,7 @@ const (
 	Refused         Outcome = "refused"
 )
 
-// Result tells what has become of one object.
+// Result is the result of restoring one object.
 type Result struct {
 	Object  string  `json:"object"` // "daemonset/default/web"
 	Outcome Outcome `json:"outcome"`

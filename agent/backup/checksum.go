@@ -12,7 +12,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// Index lists what a file had when it was written. It reveals objects that were removed from the file.
+// Index lists the original content of a file, so that removed objects can be detected.
 type Index struct {
 	Objects []string `json:"objects"`     // keys
 	Secrets int      `json:"secretCount"` // only their number: their names are encrypted
@@ -55,7 +55,7 @@ func decodeTree(text []byte) (tree map[string]any, err error) {
 	return tree, err
 }
 
-// Verify returns an error if the object was changed after the backup. The error says what to do.
+// Verify returns an error, with advice for the user, if the object was changed after the backup.
 func (o Object) Verify() error {
 	var err error
 	if len(o.Checksum) == 0 {

@@ -19,8 +19,8 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// Backups of earlier releases have no checksums. Their hashes identify versions, and reveal a change only in part: Object.Hash may be keyed
-// with a secret of the lost fleet, or depend on earlier versions. So a mismatch counts only where it cannot have such a cause.
+// Backups of earlier releases have no checksums. Their hashes identify versions and detect only some changes: Object.Hash may be keyed with
+// a secret of the lost fleet, or depend on earlier versions. A mismatch is an error only if it cannot have such a cause.
 
 // body is the part of Object.Body that this package reads.
 type body struct {
@@ -101,16 +101,16 @@ func lastApplied(object manifest.Object) map[string]any {
 	return tree
 }
 
-// hasContentOf reports whether the hashes include that of the object's last applied manifest. Content depends on the defaults of a
-// release. The mark in Past does not: it is manifest.WrittenHash with a prefix in place of its first bytes.
+// hasContentOf reports whether the hashes include the hash of the object's last applied manifest. Content depends on the defaults of a
+// release. The entry in Past does not: it is manifest.WrittenHash with its first bytes replaced by a prefix.
 func (o Object) hasContentOf(object manifest.Object) bool {
 	const prefix = 8
 	applied, written := manifest.AppliedHash(object), manifest.WrittenHash(object)
 	return bytes.Equal(o.Content, applied[:]) || slices.ContainsFunc(o.Past, func(mark []byte) bool { return bytes.HasSuffix(mark, written[prefix:]) })
 }
 
-// verifyAppliedFields compares an object with its last applied manifest. Users can change it in other ways too, but then the field has
-// another manager. So it compares the fields that still belong to the manager that applied the manifest.
+// verifyAppliedFields compares an object with its last applied manifest. It compares only the fields still owned by the manager that
+// applied the manifest, because other managers may have changed the rest.
 func verifyAppliedFields(object manifest.Object, stored, applied map[string]any) error {
 	for _, entry := range object.GetManagedFields() {
 		if entry.FieldsV1 == nil || entry.Manager != "kubectl-client-side-apply" && !strings.HasPrefix(entry.Manager, "file:") {
@@ -149,7 +149,7 @@ func firstDifference(owned, stored, applied map[string]any) string {
 	return ""
 }
 
-// verifyRevisions checks that every revision has the template that its name stands for, and that one of them is the DaemonSet's.
+// verifyRevisions checks that every revision's template matches its hash, and that one of them is the DaemonSet's template.
 func verifyRevisions(ds *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision) error {
 	wanted := ds.Spec.Template.DeepCopy()
 	manifest.DefaultTemplate(wanted)

@@ -9,7 +9,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// Parse reads a backup, also one that an editor has saved with a byte order mark. With an error it returns everything before the damage.
+// Parse decodes a backup, which may have a byte order mark. On a syntax error it also returns the content before the error.
 func Parse(text []byte) (File, error) {
 	text = manifest.PlainText(text)
 	var file File

@@ -15,16 +15,16 @@ import (
 
 const annotationPrefix = "picket.io/"
 
-// AnnotationBackOff, on a pod template or a pod, chooses how long the restarts of its containers wait. "Kubernetes" is the only value.
+// AnnotationBackOff, on a pod template or a pod, selects the restart back-off of its containers. "Kubernetes" is the only value.
 const AnnotationBackOff = annotationPrefix + "back-off"
 
-// HasKubernetesBackOff reports whether a pod with these annotations restarts its containers at Kubernetes' own times.
+// HasKubernetesBackOff reports whether a pod with these annotations uses the restart back-off of Kubernetes.
 func HasKubernetesBackOff(annotations map[string]string) bool {
 	return strings.EqualFold(annotations[AnnotationBackOff], "Kubernetes")
 }
 
-// AnnotationImageSource, on a DaemonSet, its pod template or a pod, chooses where images come from. "Registry" is the only value: none comes
-// from another host.
+// AnnotationImageSource, on a DaemonSet, its pod template or a pod, selects where images come from. "Registry" is the only value; it
+// disables pulls from other hosts.
 const AnnotationImageSource = annotationPrefix + "image-source"
 
 // OnlyFromRegistry reports whether the images of pods with these annotations may not come from other hosts.
@@ -32,7 +32,7 @@ func OnlyFromRegistry(annotations map[string]string) bool {
 	return strings.EqualFold(annotations[AnnotationImageSource], "Registry")
 }
 
-// rolloutAnnotations are the annotations that control a DaemonSet's updates, with their possible values; nil is a number of seconds.
+// rolloutAnnotations maps the annotations that control rollouts to their allowed values; nil means a number of seconds.
 var rolloutAnnotations = map[string][]string{
 	daemonset.AnnotationPaused:          {"true", "false"},
 	daemonset.AnnotationOnFailure:       {"Halt", "Rollback"},
@@ -41,7 +41,7 @@ var rolloutAnnotations = map[string][]string{
 	daemonset.AnnotationRestartOnConfig: {"true", "false"},
 }
 
-// waveAnnotations have values with a form of their own.
+// waveAnnotations maps the annotations with their own syntax to their validators.
 var waveAnnotations = map[string]func(string) error{
 	daemonset.AnnotationWaves:    validateWaves,
 	daemonset.AnnotationWaveSoak: func(text string) error { _, err := daemonset.ParseWaveSoak(text); return err },
@@ -55,13 +55,12 @@ func validateWaves(text string) error {
 	return err
 }
 
-// isRolloutAnnotation reports whether an annotation controls a DaemonSet's updates.
 func isRolloutAnnotation(key string) bool {
 	_, own := rolloutAnnotations[key]
 	return own || waveAnnotations[key] != nil
 }
 
-// validatePodAnnotations refuses other values of a pod's own annotations, which would have no effect.
+// validatePodAnnotations refuses unsupported values of picket's pod annotations, which would have no effect.
 func validatePodAnnotations(annotations map[string]string, path *field.Path) field.ErrorList {
 	errs := validateImageSource(annotations, path)
 	if value, given := annotations[AnnotationBackOff]; given && !HasKubernetesBackOff(annotations) {
@@ -115,8 +114,7 @@ func (d *linter) checkWaves(ds *appsv1.DaemonSet, path *field.Path) {
 	}
 }
 
-// checkAnnotations adds warnings about annotations without effect: unknown ones of picket.io, and those that belong on the DaemonSet but
-// are on its template.
+// checkAnnotations warns about picket.io annotations that have no effect, because they are unknown or in the wrong place.
 func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 	path := field.NewPath("metadata", "annotations")
 	d.checkWaves(ds, path)

@@ -49,8 +49,7 @@ func Apply(current, modified Object) (merged Object, changed bool, err error) {
 	return merged, !apiequality.Semantic.DeepEqual(before, merged), validateMerged(merged, current)
 }
 
-// copyServerFields replaces the fields that only the server writes by the current ones. Manifests made by kubectl get -o yaml have such
-// fields.
+// copyServerFields copies the server-managed fields from current. Manifests exported by `kubectl get -o yaml` contain such fields.
 func copyServerFields(obj, current Object) {
 	obj.SetUID(current.GetUID())
 	obj.SetResourceVersion(current.GetResourceVersion())
@@ -70,7 +69,7 @@ func copyServerFields(obj, current Object) {
 	}
 }
 
-// threeWayMerge is the three-way merge itself, on JSON.
+// threeWayMerge computes a three-way strategic merge patch and applies it to current.
 func threeWayMerge(current, modified Object) (Object, error) {
 	k := kindOf(current)
 	schema, err := strategicpatch.NewPatchMetaFromStruct(k.empty)
@@ -157,9 +156,8 @@ func lastAppliedWithItself(obj Object) ([]byte, error) {
 	return json.Marshal(content)
 }
 
-// setLastApplied saves the document as its author wrote it (raw, with the namespace filled in) in kubectl's last-applied annotation.
-// Like kubectl, it writes the annotations map even if it is empty, and a newline at the end, so that kubectl diff and apply of the
-// same file find no change.
+// setLastApplied saves the original document (raw, with the namespace filled in) in kubectl's last-applied annotation. Like kubectl, it
+// writes the annotations map even if it is empty, and a trailing newline, so that kubectl diff and apply find no change.
 func setLastApplied(obj Object, raw []byte) error {
 	var content map[string]any
 	if err := kjson.UnmarshalCaseSensitivePreserveInts(raw, &content); err != nil {
@@ -197,8 +195,8 @@ func setLastApplied(obj Object, raw []byte) error {
 	return nil
 }
 
-// replaceNullValues replaces null as a map's value (a label "x:" with nothing after it) by the value that it decodes to. In a patch, null
-// deletes: kubectl apply creates such a label and removes it the next time. Here the same file has the same result each time.
+// replaceNullValues replaces null map values (such as the label "x:") by the zero value. In a patch null means deletion, so kubectl apply
+// creates such a label and removes it the next time. Here the same file always has the same result.
 func replaceNullValues(v any, t reflect.Type) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()

@@ -96,8 +96,8 @@ func WrittenHash(obj Object) [32]byte {
 	return sha256.Sum256(canonical)
 }
 
-// AppliedHash returns the hash of the manifest that was applied last with its defaults, whatever others have changed in the object
-// since. For an object that was never applied it is Hash. The first release identifies a content by this hash.
+// AppliedHash returns the hash of the last applied manifest with its defaults, regardless of later changes to the object. For an object
+// that was never applied it equals Hash. The first release identifies content by this hash.
 func AppliedHash(obj Object) [32]byte {
 	text := obj.GetAnnotations()[corev1.LastAppliedConfigAnnotation]
 	applied := kindOf(obj).new()

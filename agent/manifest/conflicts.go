@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// definitions are the objects that a file defined when it had a stamp. A file that is invalid defines nothing.
+// definitions are the objects that a file defined at a given fileStamp. An invalid file defines nothing.
 type definitions struct {
 	stamp   fileStamp
 	objects []definition
@@ -19,7 +19,7 @@ type definition struct {
 // definitionIndex has the definitions of a directory's files, by path.
 type definitionIndex map[string]definitions
 
-// update reads the files that have changed, and forgets those that are not in paths, which are sorted.
+// update rereads changed files and drops the files that are not in paths, which must be sorted.
 func (index definitionIndex) update(paths []string) {
 	for path := range index {
 		if _, present := slices.BinarySearch(paths, path); !present {
@@ -33,7 +33,7 @@ func (index definitionIndex) update(paths []string) {
 		}
 		data, err := readManifest(path, now)
 		if err != nil {
-			continue // Directory reports it; until then its last definitions count
+			continue // Directory reports the error; the previous definitions stay in effect
 		}
 		found := definitions{stamp: now}
 		if file, err := Decode(path, data); err == nil {
@@ -45,8 +45,8 @@ func (index definitionIndex) update(paths []string) {
 	}
 }
 
-// findConflicts returns, by path, the errors of the files that define an object differently from another file. Neither file may be applied:
-// names and modification times do not show which one is meant. Equal copies, as of a Namespace, are no conflict.
+// findConflicts returns, by path, errors for files that define an object differently from another file. Neither file may be applied,
+// because names and modification times do not show which is intended. Identical copies, for example of a Namespace, do not conflict.
 func (index definitionIndex) findConflicts(paths []string) map[string]Errors {
 	type version struct {
 		content [sha256.Size]byte

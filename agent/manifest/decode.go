@@ -16,9 +16,9 @@ import (
 	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
-// Decode reads a manifest: one or more documents in YAML or JSON, of the kinds that picket stores. It is strict (an unknown or
-// duplicate field is an error), fills in the namespace, and checks everything that Validate checks for a new object. The error is an
-// Errors with all faults; the caller must not use a part of a faulty file. source names the file in messages.
+// Decode decodes a manifest: one or more YAML or JSON documents of the kinds that picket stores. It rejects unknown and duplicate fields,
+// fills in the namespace, and validates each object as new. The error is an Errors with all problems; the caller must not use any part of
+// an invalid file. source is the file name for messages.
 func Decode(source string, data []byte) (File, error) {
 	p := parse(source, data)
 	if !p.hasReachedLimit() {
@@ -27,12 +27,12 @@ func Decode(source string, data []byte) (File, error) {
 	return p.file, p.errs.orNil()
 }
 
-// maxErrors limits the errors that are reported for one source: nobody reads more, and each costs a search for its line.
+// maxErrors limits the errors reported for one source, because each costs a search for its line number.
 const maxErrors = 100
 
 func (p *parser) hasReachedLimit() bool { return len(p.errs) > maxErrors || p.tooLarge }
 
-// parser is a manifest while it is being turned into a File.
+// parser holds the state of decoding a manifest into a File.
 type parser struct {
 	source    string
 	file      File
@@ -49,7 +49,7 @@ type location struct {
 	tree func() *tree
 }
 
-// header has the fields that every object has.
+// header holds the fields common to all objects.
 type header struct {
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"`
@@ -90,7 +90,7 @@ func (p *parser) addError(d *document, line int, ref Ref, field, text string) {
 	p.errs = append(p.errs, Error{Source: p.source, Document: d.number, Line: line, Ref: ref, Field: field, Text: text})
 }
 
-// addDuplicateError reports a field or an object that is given twice.
+// addDuplicateError reports a duplicate field or object.
 func (p *parser) addDuplicateError(d *document, line int, ref Ref, field, text string) {
 	if p.addError(d, line, ref, field, text); len(p.errs) <= maxErrors {
 		p.errs[len(p.errs)-1].Twice = true
@@ -138,8 +138,8 @@ func (p *parser) parseDocument(d *document) {
 // documentLimits apply to a document, which may be a List. decodelimit.Object applies to each object in it.
 var documentLimits = decodelimit.Limits{Bytes: maxDocument, Values: decodelimit.Collection.Values, Items: decodelimit.Collection.Items}
 
-// chargeLimits counts a part of the file, and reports whether the file is still within its limits. Documents that are each within theirs can
-// together expand to gigabytes.
+// chargeLimits adds to the file's totals and reports whether the file is still within its limits. Documents that are each within the
+// document limits can together expand to gigabytes.
 func (p *parser) chargeLimits(d *document, bytes, values int) bool {
 	p.bytes, p.values = p.bytes+bytes, p.values+values
 	if !p.tooLarge && (p.bytes > maxExpanded || p.values > decodelimit.Collection.Values) {
@@ -150,7 +150,7 @@ func (p *parser) chargeLimits(d *document, bytes, values int) bool {
 	return !p.tooLarge
 }
 
-// toJSON converts as kubectl does, and reports whether a key was given twice (the last one counts then).
+// toJSON converts as kubectl does, and reports whether there are duplicate keys, of which the last wins.
 func (d *document) toJSON() (raw []byte, duplicates bool, err error) {
 	if err := documentLimits.YAML(d.text); err != nil {
 		return nil, false, err
@@ -366,7 +366,7 @@ func yamlLine(d *document, err error) int {
 	return d.line
 }
 
-// yamlQuotes finds what a YAML parser's error quotes from the document. It may be a password that was to be in quotes: *secret, {{secret}}.
+// yamlQuotes matches document text quoted in a YAML error. The text may be an unquoted password, such as *secret or {{secret}}.
 var yamlQuotes = regexp.MustCompile("(?s) '[^']*' (?:referenced|value contains itself)|: map\\[.*|, key: .*| `.*`")
 
 func yamlText(err error) string {

@@ -137,7 +137,7 @@ func defaultPodSpec(spec *corev1.PodSpec) {
 	setIfZero(&spec.SchedulerName, corev1.DefaultSchedulerName)
 	setIfNil(&spec.SecurityContext, corev1.PodSecurityContext{})
 	setIfNil(&spec.TerminationGracePeriodSeconds, corev1.DefaultTerminationGracePeriodSeconds)
-	// Both names of the service account are always shown; the newer one wins.
+	// As in Kubernetes, both service account fields are set, and the newer field wins.
 	setIfZero(&spec.ServiceAccountName, spec.DeprecatedServiceAccount)
 	spec.DeprecatedServiceAccount = spec.ServiceAccountName
 	for i := range spec.Volumes {

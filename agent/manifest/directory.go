@@ -15,40 +15,38 @@ import (
 )
 
 const (
-	// defaultRescan is how often the directory is read if no event arrives. Events get lost on some file systems, and there are none
-	// for a directory that does not exist.
+	// defaultRescan is the scan interval without events. Some file systems lose events, and a missing directory has none.
 	defaultRescan = 30 * time.Second
-	// defaultSettle is how long the directory must be quiet after an event before it is read. At the latest it is read maxSettle after
-	// the first event. Files are often written in several steps, and many at once.
+	// defaultSettle is how long the directory must be quiet after an event before it is scanned, because files are often written in several
+	// steps. maxSettle bounds the delay after the first event.
 	defaultSettle = 200 * time.Millisecond
 	maxSettle     = 2 * time.Second
 )
 
-// FileChange is a manifest file with a content that was not applied on this host before.
+// FileChange is a manifest file whose content has not been applied on this host before.
 type FileChange struct {
 	Path string
 	Hash [sha256.Size]byte // of the file's bytes
 	File File
 }
 
-// DirectoryConsumer handles what Directory finds. Its methods are called by one goroutine at a time.
+// DirectoryConsumer applies the files of a Directory. Its methods are not called concurrently.
 type DirectoryConsumer interface {
 	// Applied returns the hash of the content that was last applied on this host from the path. It survives restarts.
 	Applied(path string) (hash [sha256.Size]byte, known bool)
-	// Keep forgets the hashes for all other paths: their files are gone, and a file that comes back counts as new. paths are sorted.
+	// Keep drops the hashes of all files not in paths, which is sorted. A removed file that reappears counts as new.
 	Keep(paths []string)
-	// Apply writes the file's objects and saves path and hash to disk. After an error (an Errors names fields) it is called again at
-	// every rescan.
+	// Apply writes the file's objects and persists its path and hash. After an error, which may be an Errors, it is retried at every scan.
 	Apply(ctx context.Context, change FileChange) error
-	// Report is called whenever the errors of the file, or of the directory itself and what it ignores, change; errs is nil if there are none any more.
+	// Report is called whenever the errors of a file, or of the directory and its ignored entries, change. errs is nil once they are fixed.
 	Report(path string, errs Errors)
 }
 
 // ConditionInvalid is the condition of a host's Node while its manifests directory has errors; the message lists them.
 const ConditionInvalid corev1.NodeConditionType = "ManifestsInvalid"
 
-// ConditionOutdated is the condition of a host's Node while the content of one of its manifest files is not in force; the message
-// says which file, and why.
+// ConditionOutdated is the condition of a host's Node while the content of one of its manifest files is not in effect; the message gives
+// the file and the reason.
 const ConditionOutdated corev1.NodeConditionType = "ManifestsOutdated"
 
 // DirectoryConfig configures a Directory. Zero durations take the defaults.
@@ -67,7 +65,7 @@ type Directory struct {
 	DirectoryConfig
 	files       map[string]fileState
 	definitions definitionIndex
-	// subdirectories are those that the last scan found.
+	// subdirectories were found by the last scan.
 	subdirectories []string
 	// dirErrs is the last report about the directory itself. dir identifies the directory that is being watched.
 	dirErrs string
@@ -77,7 +75,7 @@ type Directory struct {
 // fileState is the state of a file when it was last read.
 type fileState struct {
 	stamp fileStamp
-	// retry: it must be read again although its stamp has not changed.
+	// retry forces a reread even if the stamp has not changed.
 	retry bool
 	errs  string // as reported
 }
@@ -121,7 +119,7 @@ func (d *Directory) Run(ctx context.Context) {
 	}
 }
 
-// watch watches the directory, and the new one after it was replaced.
+// watch adds a watch for the directory, also after it was replaced.
 func (d *Directory) watch(watcher *fsnotify.Watcher) {
 	info, err := os.Stat(d.Path)
 	if err != nil {
@@ -142,7 +140,7 @@ func (d *Directory) watch(watcher *fsnotify.Watcher) {
 	d.dir = now
 }
 
-// watchSubdirectories reports whether it began to watch one. A subdirectory that cannot be watched is read at every rescan.
+// watchSubdirectories reports whether it added a watch. A subdirectory that cannot be watched is still read at every rescan.
 func (d *Directory) watchSubdirectories(watcher *fsnotify.Watcher) bool {
 	watched := len(watcher.WatchList())
 	for _, path := range d.subdirectories {
@@ -151,7 +149,7 @@ func (d *Directory) watchSubdirectories(watcher *fsnotify.Watcher) bool {
 	return len(watcher.WatchList()) > watched
 }
 
-// waitForChange returns after atMost, when the directory has been quiet for a while after an event, or when ctx ends.
+// waitForChange returns after atMost, when the directory has settled after an event, or when ctx is done.
 func (d *Directory) waitForChange(ctx context.Context, watcher *fsnotify.Watcher, atMost time.Duration) {
 	rescan := time.NewTimer(atMost)
 	defer rescan.Stop()
@@ -178,7 +176,7 @@ func (d *Directory) waitForChange(ctx context.Context, watcher *fsnotify.Watcher
 	}
 }
 
-// scan reads the files that have changed. It reports whether some file was being written at that moment.
+// scan applies the changed files. It reports whether any file was being written.
 func (d *Directory) scan(ctx context.Context) (changing bool) {
 	found, err := listManifests(d.Path, d.Recursive)
 	switch {
@@ -244,7 +242,7 @@ func (d *Directory) applyFile(ctx context.Context, path string, was fileStamp) e
 		return err
 	}
 	if age := time.Since(was.modTime()); age >= 0 && age < d.Settle {
-		return errChanging // perhaps only its first half is written
+		return errChanging // the file may be partly written
 	}
 	if d.definitions[path].stamp != was {
 		return errChanging // this content was not compared with the other files

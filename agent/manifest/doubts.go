@@ -12,10 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// Doubts returns warnings about fields that are valid and honoured, but probably a mistake, with the text of Kubernetes' own
-// warnings: a variable that is given twice, memory in thousandths of a byte, ports that conflict. Two warnings are picket's own: an
-// image without a valid name (Kubernetes warns only for pods) and memory without a unit. They are needed here because an update keeps
-// the old pods until the new ones can be created, so no pod would show the error.
+// Doubts returns warnings about fields that are valid and honoured but probably a mistake, such as duplicate variables, fractional bytes
+// and conflicting ports. The texts are those of Kubernetes. picket adds two warnings: an invalid image name (Kubernetes warns only for
+// pods) and memory without a unit. A rollout keeps the old pods until new pods can be created, so no pod would show these errors.
 func Doubts(obj Object) []Warning {
 	d := linter{ref: RefOf(obj)}
 	switch o := obj.(type) {
@@ -30,7 +29,6 @@ func Doubts(obj Object) []Warning {
 	return d.warnings
 }
 
-// deprecatedNodeLabels are node labels that have been renamed.
 var deprecatedNodeLabels = map[string]string{
 	"beta.kubernetes.io/arch": `deprecated since v1.14; use "kubernetes.io/arch" instead`,
 	"beta.kubernetes.io/os":   `deprecated since v1.14; use "kubernetes.io/os" instead`,

@@ -63,10 +63,10 @@ func checkRegularFile(info fs.FileInfo) error {
 // errChanging means that the file is being written at this moment.
 var errChanging = errors.New("was changed while it was read")
 
-// maxWriterPause is how long a process that has the file open may pause while it writes.
+// maxWriterPause is the longest pause between writes for which an open file still counts as being written.
 const maxWriterPause = 10 * time.Second
 
-// isBeingWritten reports whether a process has the file open for writing and has written lately: half a manifest may be valid, too.
+// isBeingWritten reports whether a process has the file open for writing and has written recently. A partial manifest may be valid.
 func isBeingWritten(f *os.File, s fileStamp) bool {
 	if age := time.Since(s.modTime()); age < 0 || age > maxWriterPause {
 		return false
@@ -76,7 +76,7 @@ func isBeingWritten(f *os.File, s fileStamp) bool {
 	return errors.Is(err, unix.EAGAIN) // a lease that was granted ends when the file is closed
 }
 
-// readManifest reads a file that statManifest has checked. O_NONBLOCK is for a file that has been replaced by a FIFO since.
+// readManifest reads a file that statManifest has checked. O_NONBLOCK guards against a file that has since been replaced by a FIFO.
 func readManifest(path string, want fileStamp) ([]byte, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -96,7 +96,7 @@ func readManifest(path string, want fileStamp) ([]byte, error) {
 	return data, nil
 }
 
-// withoutPath returns the error without the path, which the message names anyway.
+// withoutPath strips the path from an error, because the caller's message already includes it.
 func withoutPath(err error) error {
 	var pathErr *fs.PathError
 	if errors.As(err, &pathErr) {

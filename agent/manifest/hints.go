@@ -2,7 +2,7 @@ package manifest
 
 import "strings"
 
-// hints has texts for the kinds that need Kubernetes: why they have no effect, and what to use instead.
+// hints explains, for each kind that needs Kubernetes, why it has no effect and what to use instead.
 var hints = buildHints()
 
 func buildHints() map[string]string {
@@ -30,7 +30,7 @@ func buildHints() map[string]string {
 	return byKind
 }
 
-// Hint returns why the document is left out, and what to use instead if there is something.
+// Hint returns why the document was skipped and, if possible, what to use instead.
 func (s Skipped) Hint() string {
 	if hint, ok := hints[s.Kind]; ok {
 		return hint

@@ -16,11 +16,11 @@ func defaultInert(obj Object) {
 	case *corev1.Service:
 		defaultService(&o.Spec)
 		o.Status = corev1.ServiceStatus{}
-		if o.Spec.Type == corev1.ServiceTypeLoadBalancer { // Helm 3 waits for an entry; without an address it promises nothing
+		if o.Spec.Type == corev1.ServiceTypeLoadBalancer { // Helm 3 waits for an entry, which needs no address
 			o.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{}}
 		}
 	case *policyv1.PodDisruptionBudget:
-		o.Status = policyv1.PodDisruptionBudgetStatus{Conditions: []metav1.Condition{{ // Argo CD waits for one
+		o.Status = policyv1.PodDisruptionBudgetStatus{Conditions: []metav1.Condition{{ // Argo CD waits for a condition
 			Type: policyv1.DisruptionAllowedCondition, Status: metav1.ConditionTrue, Reason: "NotEnforced", LastTransitionTime: metav1.Unix(0, 0),
 		}}}
 	case *rbacv1.RoleBinding:
@@ -34,7 +34,7 @@ func defaultInert(obj Object) {
 	}
 }
 
-// defaultService makes a Service headless unless it names an address. Kubernetes would allocate one, but here nothing would answer there.
+// defaultService makes a Service headless unless it specifies an address. An allocated address would not be routed.
 func defaultService(spec *corev1.ServiceSpec) {
 	setIfZero(&spec.Type, corev1.ServiceTypeClusterIP)
 	setIfZero(&spec.SessionAffinity, corev1.ServiceAffinityNone)
@@ -51,7 +51,7 @@ func defaultService(spec *corev1.ServiceSpec) {
 		}
 	}
 	if spec.Type == corev1.ServiceTypeExternalName {
-		if spec.ClusterIP == corev1.ClusterIPNone { // the default of the type that it had before
+		if spec.ClusterIP == corev1.ClusterIPNone { // defaulted under the Service's previous type
 			spec.ClusterIP = ""
 		}
 		return

@@ -10,15 +10,14 @@ import (
 	kjson "sigs.k8s.io/json"
 )
 
-// Strategic merge patches identify the items of a list by one field, the merge key. Two ports 53, one for UDP and one for TCP, have
-// the same key, and so have two variables of the same name: a merge loses one of them. mergeable therefore makes such keys unique
-// before the merge, and original restores them afterwards. Keys that are unique already stay as they are.
+// Strategic merge patches identify list items by one field, the merge key. Port 53 for UDP and for TCP has the same key, as do two
+// variables with the same name, and a merge would lose one item. prepareMerge therefore makes duplicate keys unique, and restoreMergeKeys
+// restores them after the merge.
 
-// keySeparator separates the merge key's own value, in JSON, from what makes it unique. No valid name or path contains it.
+// keySeparator separates the JSON value of a merge key from the suffix that makes it unique. No valid name or path contains it.
 const keySeparator = "\x00"
 
-// secondaryKeys has the fields that identify items together with the merge key, and their defaults. These are the list map keys of
-// Kubernetes' types, which server-side apply uses.
+// secondaryKeys are the fields, with their defaults, that identify items together with the merge key, as in server-side apply.
 var secondaryKeys = map[string]struct{ field, implied string }{
 	"containerPort": {"protocol", "TCP"},
 	"topologyKey":   {"whenUnsatisfiable", "DoNotSchedule"},
@@ -125,8 +124,8 @@ func mapsIn(list []any) []map[string]any {
 	return items
 }
 
-// addEmptyCollections adds empty maps and lists to wanted where it lacks one that was applied last. Otherwise the merge would remove the
-// whole map or list, with the entries that others have added.
+// addEmptyCollections adds an empty map or list to wanted for each that only last has. Otherwise the merge would remove the whole
+// collection, including the entries of other managers.
 func addEmptyCollections(last, wanted map[string]any, schema strategicpatch.LookupPatchMeta) {
 	for name, was := range last {
 		now, named := wanted[name]

@@ -25,8 +25,8 @@ type kind struct {
 	gv         schema.GroupVersion
 	namespaced bool
 	empty      Object
-	// inert kinds have no effect. They are stored for kubectl: published manifests have them beside their DaemonSet, and users apply,
-	// diff and delete such a manifest as a whole. Decode skips them.
+	// inert kinds have no effect. They are stored because published manifests contain them, and kubectl applies, diffs and deletes a
+	// manifest as a whole. Decode skips them.
 	inert bool
 }
 
@@ -45,7 +45,7 @@ var kinds = []kind{
 	{"PodDisruptionBudget", policyv1.SchemeGroupVersion, true, &policyv1.PodDisruptionBudget{}, true},
 	{"NetworkPolicy", networkingv1.SchemeGroupVersion, true, &networkingv1.NetworkPolicy{}, true},
 	{"PriorityClass", schedulingv1.SchemeGroupVersion, false, &schedulingv1.PriorityClass{}, true},
-	{"Job", batchv1.SchemeGroupVersion, true, &batchv1.Job{}, true}, // there are none: validateInert refuses them, and says why
+	{"Job", batchv1.SchemeGroupVersion, true, &batchv1.Job{}, true}, // never stored: validateInert refuses Jobs with an explanation
 }
 
 // Resources returns the API resource of every kind, by the kind's name.
@@ -116,8 +116,7 @@ func isThirdPartyAPI(apiVersion string) bool {
 	return found && strings.Contains(group, ".")
 }
 
-// suggestKind returns the kind that an unknown one was probably meant to be, or "". If such a document were skipped, its pods would be
-// missing on all hosts without any message.
+// suggestKind returns the kind of which name is probably a typo, or "". Skipping such a document would silently omit its pods.
 func suggestKind(apiVersion, name string) string {
 	if isThirdPartyAPI(apiVersion) {
 		return ""

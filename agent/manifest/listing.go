@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// maxFiles is the most manifests that a directory may have, including those of its subdirectories.
+	// maxFiles bounds the manifests of a directory, including its subdirectories.
 	maxFiles = 10000
-	// maxDirectories is the most subdirectories that are searched for manifests.
+	// maxDirectories bounds the subdirectories that are searched.
 	maxDirectories = 1000
 )
 
@@ -23,7 +23,7 @@ type listing struct {
 	directories []string
 	// ignored has one error for each file or subdirectory with manifests that are not in files.
 	ignored Errors
-	// incomplete: a subdirectory that may have manifests to apply could not be searched.
+	// incomplete is set if a subdirectory that may have manifests to apply could not be searched.
 	incomplete bool
 
 	recursive bool

@@ -15,8 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// Manifests have no pods: DaemonSets create them. Clients of the API may create bare pods, and may add ephemeral containers, labels
-// and annotations to any pod; kubectl debug does that. The rules for a DaemonSet's template apply to these pods, too.
+// Manifests contain no pods. API clients such as kubectl debug may create bare pods, and add ephemeral containers, labels and annotations
+// to any pod. The rules for a DaemonSet's template apply to these pods too.
 
 // validatePod checks a new pod, or the changes to an existing one.
 func validatePod(pod, old *corev1.Pod) field.ErrorList {
@@ -123,8 +123,7 @@ func validateEphemeral(spec *corev1.PodSpec, path *field.Path) field.ErrorList {
 	return errs
 }
 
-// checkPodSupport checks a pod against the rules for a DaemonSet's template. If the pod has ephemeral containers, it checks only these,
-// because the rest is not new.
+// checkPodSupport checks a pod against the rules in support.go. If the pod has ephemeral containers, only they are new and are checked.
 func checkPodSupport(pod *corev1.Pod) (field.ErrorList, []Warning) {
 	e := supportChecker{pod: &pod.Spec, ref: RefOf(pod)}
 	path := field.NewPath("spec")
@@ -134,7 +133,7 @@ func checkPodSupport(pod *corev1.Pod) (field.ErrorList, []Warning) {
 	if len(pod.Spec.EphemeralContainers) == 0 {
 		e.checkStruct(reflect.ValueOf(pod.ObjectMeta), templatePath+".metadata", field.NewPath("metadata"))
 		spec := pod.Spec
-		spec.EnableServiceLinks = nil // it is set in every pod, so the user may not have written it
+		spec.EnableServiceLinks = nil // defaulted in every pod, so the user may not have set it
 		e.checkStruct(reflect.ValueOf(spec), podPath, path)
 	}
 	return e.refused, e.warnings

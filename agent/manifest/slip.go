@@ -7,11 +7,11 @@ import (
 	"unicode/utf8"
 )
 
-// notUTF8Message is the error for a file in another encoding. Which one it is cannot be known.
+// notUTF8Message is the error text for a file in an unknown encoding.
 const notUTF8Message = "is not UTF-8 text: save the file as UTF-8"
 
-// Slip finds mistakes that a YAML parser does not explain, in the line that it complains about or next to it: a tab, a space that is
-// not an ASCII space, or the ``` around code in Markdown. line is 0 if the parser names none; what is "" if nothing is found.
+// Slip looks for common mistakes that YAML parsers explain poorly, in or next to the line of the error: a tab, a no-break space, or a
+// Markdown code fence. line is 0 if the parser reported none. what is "" if nothing is found.
 func Slip(text []byte, line int) (at int, what string) {
 	lines := bytes.Split(text, []byte("\n"))
 	if at := slices.IndexFunc(lines, func(l []byte) bool { return !utf8.Valid(l) }); at >= 0 {

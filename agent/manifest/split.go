@@ -16,11 +16,10 @@ import (
 )
 
 const (
-	// maxSource limits the size of a manifest file, maxDocument that of one document in it. Kubernetes' API server accepts at most 3
-	// MiB as well.
+	// maxSource limits the size of a manifest file, and maxDocument the size of one document, as Kubernetes' API server does.
 	maxSource   = 8 << 20
 	maxDocument = 3 << 20
-	// maxExpanded limits the size of a file as JSON, with its aliases written out.
+	// maxExpanded limits the size of a file as JSON, with its aliases expanded.
 	maxExpanded = 4 * maxSource
 	// maxDocuments limits the documents of a file.
 	maxDocuments = 50_000
@@ -34,8 +33,8 @@ type document struct {
 	start  int // line number of text's first line
 	text   []byte
 	isJSON bool
-	root   *tree // see lines
-	// inComment: the content follows a comment that ends with one of otherLineEnds, so kubectl and earlier releases do not see it.
+	root   *tree // see lineTree
+	// inComment is set if the content follows a comment terminated by otherLineEnds, so that kubectl and earlier releases miss it.
 	inComment bool
 }
 
@@ -80,9 +79,8 @@ func PlainText(data []byte) []byte {
 	return data
 }
 
-// splitDocuments cuts a source into its documents. YAML documents are separated by marker lines as YAML defines them ("---" or "..." in the
-// first column, then a blank or the end of the line), which cannot occur inside a document. Documents without content (blank,
-// comments) are dropped. It stops after one more than maxDocuments.
+// splitDocuments splits a source into its documents. YAML documents are separated by marker lines ("---" or "..." in the first column,
+// followed by white space), which cannot occur inside a document. Empty documents are dropped. It stops after maxDocuments+1.
 func splitDocuments(source string, data []byte) ([]*document, error) {
 	if len(data) > maxSource {
 		return nil, tooLarge("the file", len(data), maxSource)

@@ -8,31 +8,29 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// This file is the one place that decides, for every field of a DaemonSet, whether picket honours it. TestEveryFieldHasAVerdict walks the
-// API's types and fails if a field is missing here.
+// This file decides for every field of a DaemonSet whether picket honours it. TestEveryFieldHasAVerdict fails if a field is missing here.
 //
 // To honour a field of a container, change these places. The example is workingDir:
 //
-//	table.addContainerRules                       moves its name from a warned or refused rule to a list of honoured ones
-//	defaultContainer, validateContainer   have Kubernetes' default and validation of it; workingDir has neither
-//	runtime.ContainerConfig               gets a field for it
-//	containerConfig, in package pod       translates it
-//	specProcess, in package runtime       puts it into the OCI spec
-//	TestContainerAsTheRuntimeGetsIt       in package pod, and TestProcess in package runtime, hold it
+//	ruleTable.addContainerRules           move its name from a warned or refused rule to the honoured fields
+//	defaultContainer, validateContainer   add Kubernetes' default and validation; workingDir has neither
+//	runtime.ContainerConfig               add a field
+//	containerConfig, in package pod       translate it
+//	specProcess, in package runtime       set it in the OCI spec
+//	TestContainerAsTheRuntimeGetsIt       test it here, in package pod, and in TestProcess, in package runtime
 //
-// Some fields need other places. Fields about a running container, such as probes, hooks and restarts, concern only package pod:
-// its machine decides, and its Worker carries out the decision. A field that names a ConfigMap or Secret must be added to configRefs too.
-// One that names an image must be added to addImages, in package agent: otherwise the image is removed when the disk is full. Fields that
-// all containers of a pod share go through podConfig, in package pod. If k8s.io/api does not have the field yet, raise its version in
-// go.mod and run make generate.
+// Fields about a running container, such as probes, hooks and restarts, concern only package pod: its state machine decides, and its Worker
+// executes. A field that refers to a ConfigMap or Secret must also be added to podRefs. A field that refers to an image must be covered by
+// tags.Manager.PinnedImages, or the image is removed when the disk is full. Fields shared by all containers of a pod go through podConfig,
+// in package pod. If k8s.io/api lacks the field, update it in go.mod and run make generate.
 
-// verdict says how picket treats a field that is set.
+// verdict is how picket treats a field that is set.
 type verdict string
 
 const (
 	// honoured: the field has the same effect as in Kubernetes. That includes fields that Kubernetes itself sets or ignores.
 	honoured verdict = "honoured"
-	// warned: the pod runs without the field's effect; the rule's text says what happens instead.
+	// warned: the field has no effect; the rule's text describes what happens instead.
 	warned verdict = "warned"
 	// refused: it would be wrong to run the pod without the field's effect.
 	refused verdict = "refused"
@@ -46,13 +44,13 @@ type rule struct {
 	text    string
 	// subtree makes honoured cover all fields below, too.
 	subtree bool
-	// when narrows a warned or refused rule to some values; with others the field is honoured.
+	// when restricts a warned or refused rule to some values; other values are honoured.
 	when func(f fieldValue) bool
 	// key narrows a rule about a map to some of its keys.
 	key func(key string) bool
 }
 
-// fieldValue is a field that is set.
+// fieldValue is the value of a field that is set, with its context.
 type fieldValue struct {
 	value  any // without its pointer
 	parent any // the struct that has the field
@@ -97,7 +95,7 @@ func joinPath(path, name string) string {
 	return path + "." + name
 }
 
-// honour lists leaves: a new field below a struct must not become honoured by itself.
+// honour honours leaf fields only, so that a field added to a struct is not honoured implicitly.
 func (t ruleTable) honour(path string, names ...string) {
 	for _, name := range names {
 		t.add(joinPath(path, name), rule{verdict: honoured})
@@ -276,7 +274,6 @@ func (t ruleTable) addHandlerRules(path string) {
 		"httpGet.httpHeaders[].name", "httpGet.httpHeaders[].value", "httpGet.protocol")
 }
 
-// isUnknownPortName reports whether the field names a port that the pod does not have.
 func isUnknownPortName(f fieldValue) bool {
 	port := f.value.(intstr.IntOrString)
 	return port.Type == intstr.String && !slices.ContainsFunc(slices.Concat(f.pod.InitContainers, f.pod.Containers), func(c corev1.Container) bool {

@@ -60,7 +60,7 @@ func (t *tree) fieldLine(field string) int {
 	return line + t.offset
 }
 
-// followSegment follows one segment of the path.
+// followSegment follows the first segment of a field path.
 func followSegment(node *yaml.Node, path string) (next *yaml.Node, line int, rest string) {
 	if node == nil {
 		return nil, 0, ""
@@ -118,13 +118,13 @@ func resolveAlias(node *yaml.Node) *yaml.Node {
 	return node
 }
 
-// duplicate is a key given twice.
+// duplicate is a duplicate map key.
 type duplicate struct {
 	path        string
 	line, first int
 }
 
-// findDuplicateKeys finds all keys given twice, in order.
+// findDuplicateKeys returns all duplicate keys, in document order.
 func (t *tree) findDuplicateKeys() []duplicate {
 	var found []duplicate
 	var walk func(node *yaml.Node, path string)

@@ -141,8 +141,8 @@ func describeType(t reflect.Type) string {
 	return "a " + t.Name()
 }
 
-// describeValue names the type of a JSON value. It does not quote the value, which may be a password: errors of manifest files are in the log
-// and in the Node's conditions.
+// describeValue returns the type of a JSON value. It never quotes the value, which may be a password: errors in manifest files appear in
+// the log and in the Node's conditions.
 func describeValue(raw []byte) string {
 	if len(raw) == 0 {
 		return "nothing"

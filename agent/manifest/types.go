@@ -10,8 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// These are the kinds that picket acts on; kinds.go also has those that it only stores. Pods, Events and ControllerRevisions are
-// derived.
+// The kinds that picket acts on. kinds.go also lists the kinds that it only stores.
 const (
 	KindDaemonSet = "DaemonSet"
 	KindConfigMap = "ConfigMap"
@@ -63,7 +62,7 @@ func (s Skipped) String() string {
 	return fmt.Sprintf("document %d (line %d): %s %s (%s)", s.Document, s.Line, printable(s.Kind), printable(s.Name), printable(s.APIVersion))
 }
 
-// Warning names a field that picket does not honour, and says what happens instead.
+// Warning describes a field that picket does not honour, and what happens instead.
 type Warning struct {
 	Ref   Ref
 	Field string // "spec.template.spec.containers[0].livenessProbe"
@@ -77,16 +76,16 @@ func (w Warning) String() string { return w.Field + ": " + w.Text }
 // Error is one error in a manifest.
 type Error struct {
 	Source   string // file name or "request body"
-	Document int    // 1-based, 0 when the whole file is meant
+	Document int    // 1-based; 0 for the whole file
 	Line     int    // 0 when unknown
 	Ref      Ref    // as far as known
-	Field    string // "" when the document as a whole is meant
+	Field    string // "" for the whole document
 	Text     string
-	// Twice: a field or an object is given twice. kubectl sends only the last one, so a server cannot notice this.
+	// Twice is set for a duplicate field or object. kubectl sends only the last one, so a server cannot detect it.
 	Twice bool
-	// Dropped: kubectl applies a part of the file and drops the rest without an error.
+	// Dropped is set if kubectl would silently apply only part of the file.
 	Dropped bool
-	// Altered: kubectl sends another value than the file has, without an error.
+	// Altered is set if kubectl would silently send a different value than the file has.
 	Altered bool
 }
 

@@ -200,7 +200,6 @@ func validatePodResources(spec *corev1.PodSpec, path *field.Path) field.ErrorLis
 	return errs
 }
 
-// validateNonOvercommittable checks resources that cannot be divided or over-committed.
 func validateNonOvercommittable(name corev1.ResourceName, q resource.Quantity, r *corev1.ResourceRequirements, at *field.Path) field.ErrorList {
 	var errs field.ErrorList
 	if !isNative(name) && q.MilliValue()%1000 != 0 {

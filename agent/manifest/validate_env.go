@@ -10,7 +10,7 @@ import (
 	"k8s.io/kubectl/pkg/util/fieldpath"
 )
 
-// These are the fields of the pod that fieldRef may name; labels and annotations also by key.
+// The pod fields that fieldRef may select. Labels and annotations may also be selected by key.
 var (
 	envFields = []string{
 		"metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName", "spec.serviceAccountName",
@@ -115,7 +115,7 @@ func validateFieldRef(ref *corev1.ObjectFieldSelector, allowed []string, path *f
 	return field.ErrorList{field.Invalid(at, ref.FieldPath, "does not support subscript")}
 }
 
-// containerResources are the resources that resourceFieldRef may name, besides huge pages of any size.
+// containerResources are the resources that resourceFieldRef may select, besides huge pages of any size.
 var containerResources = []string{
 	"limits.cpu", "limits.ephemeral-storage", "limits.memory", "requests.cpu", "requests.ephemeral-storage", "requests.memory",
 }

@@ -18,8 +18,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// validateInert checks the kinds that have no effect, so that a mistake shows here as it would in Kubernetes. Earlier releases stored
-// anything: an update that changes only metadata is not refused for the rest.
+// validateInert validates the kinds that have no effect, so that mistakes are reported as in Kubernetes. Earlier releases stored them
+// unvalidated, so an update that changes only metadata is always accepted.
 func validateInert(obj, old Object) field.ErrorList {
 	if old != nil && equalIgnoringMetadata(obj, old) {
 		return nil
@@ -151,7 +151,7 @@ func validatePeers(peers []networkingv1.NetworkPolicyPeer, ports []networkingv1.
 }
 
 func validatePriorityClass(class, old *schedulingv1.PriorityClass) field.ErrorList {
-	const highest = 1_000_000_000 // of those that users may create
+	const highest = 1_000_000_000 // the maximum for user-defined classes
 	var errs field.ErrorList
 	if strings.HasPrefix(class.Name, "system-") {
 		errs = append(errs, field.Forbidden(field.NewPath("metadata", "name"), "names that begin with system- are reserved"))

@@ -10,9 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// Events and Leases are kept in the memory of one host, and by no file.
-
-// These bound the bytes of an object: a host keeps a thousand of each, and what they were before.
+// Size limits in bytes. One host keeps up to a thousand Events and Leases each in memory, with their previous states.
 const (
 	maxEvent = 4 << 10
 	maxLease = 2 << 10

@@ -14,7 +14,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// validateVolumes returns the volumes by name and the errors.
 func validateVolumes(volumes []corev1.Volume, path *field.Path) (map[string]*corev1.Volume, field.ErrorList) {
 	var errs field.ErrorList
 	byName := map[string]*corev1.Volume{}
@@ -113,7 +112,6 @@ func validateHostPath(h *corev1.HostPathVolumeSource, at *field.Path) field.Erro
 		corev1.HostPathFileOrCreate, corev1.HostPathSocket, corev1.HostPathCharDev, corev1.HostPathBlockDev)...)
 }
 
-// validateModeAndUser checks the mode and the owner of files.
 func validateModeAndUser(mode *int32, user *int64, modeAt, userAt *field.Path) field.ErrorList {
 	var errs field.ErrorList
 	if mode != nil && (*mode < 0 || *mode > 0o777) {
