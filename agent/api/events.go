@@ -136,16 +136,6 @@ func hostNames(hosts []string) string {
 	return strings.Join(hosts, ", ")
 }
 
-// isUnreachable reports whether the fleet has lost contact with a host. Callers skip such a host instead of waiting for a timeout.
-func (h *hostClient) isUnreachable(node string) bool {
-	obj, ok := h.cache.Get(corev1.Resource("nodes"), "", node)
-	if !ok {
-		return false
-	}
-	ready := readyCondition(obj.(*corev1.Node))
-	return ready.Status == corev1.ConditionUnknown && (ready.Reason == "NodeStatusUnknown" || ready.Reason == "NodeDown")
-}
-
 // fetchFromHost returns the selected events of another host and the resourceVersion of its list, or an error message.
 func (e *fleetEvents) fetchFromHost(c *call, node string, version uint64) (events []Object, at, problem string) {
 	if e.isUnreachable(node) {

@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 // Fleet gives access to the other hosts.
@@ -211,4 +212,50 @@ func (s *Server) runAction(w http.ResponseWriter, c *call, a *action) error {
 	}
 	response.JSON(w, http.StatusOK, status)
 	return nil
+}
+
+// Levels gives access to the fleet level: the version of formats and features that all hosts support.
+type Levels interface {
+	// FleetLevel returns the level and the reasons why it cannot be raised.
+	FleetLevel(ctx context.Context) (fleetlevel.Status, error)
+	// RaiseFleetLevel immediately raises the level to the highest that all hosts support. It returns a message for the user.
+	RaiseFleetLevel(ctx context.Context, author string) (string, error)
+}
+
+const (
+	// pathLevel serves a fleetlevel.Status, which is not an API object.
+	pathLevel = "/apis/" + whyVersion + "/fleetlevel"
+	pathRaise = "/picket.io/v1/raise"
+)
+
+func (s *Server) serveFleetLevel(w http.ResponseWriter, c *call) error {
+	if c.Method != http.MethodGet {
+		w.Header().Set("Allow", http.MethodGet)
+		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
+	}
+	status, err := s.levels.FleetLevel(c.Context())
+	if err != nil {
+		return err
+	}
+	response.JSON(w, http.StatusOK, status)
+	return nil
+}
+
+// writeWarner is an optional extension of Fleet.
+type writeWarner interface {
+	// WriteWarning returns why a write may not reach the other hosts; "" if it will.
+	WriteWarning() string
+}
+
+// addIsolationWarning adds the fleet's WriteWarning to the response to a write.
+func addIsolationWarning(w http.ResponseWriter, c *call, fleet Fleet) {
+	review := c.resource != nil && c.resource.Table == nil
+	if c.Method == http.MethodGet || c.Method == http.MethodHead || c.isStream() || review || c.user.anonymous {
+		return
+	}
+	if f, ok := fleet.(writeWarner); ok {
+		if warning := f.WriteWarning(); warning != "" {
+			response.Warn(w, []string{warning})
+		}
+	}
 }

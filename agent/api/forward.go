@@ -250,3 +250,25 @@ func roundTrip(transport http.RoundTripper, r *http.Request) (code int, answer [
 	answer, err = io.ReadAll(io.LimitReader(res.Body, maxRemoteResponse+1))
 	return res.StatusCode, answer, err
 }
+
+func (s *Server) requestedPod(c *call) (*corev1.Pod, error) {
+	obj, err := c.cachedObject(s.cache)
+	if err != nil {
+		return nil, err
+	}
+	pod, ok := obj.(*corev1.Pod)
+	if !ok {
+		return nil, fmt.Errorf("cannot use a %T as a pod", obj)
+	}
+	return pod, nil
+}
+
+// isUnreachable reports whether the fleet has lost contact with a host. Callers skip such a host instead of waiting for a timeout.
+func (h *hostClient) isUnreachable(node string) bool {
+	obj, ok := h.cache.Get(corev1.Resource("nodes"), "", node)
+	if !ok {
+		return false
+	}
+	ready := readyCondition(obj.(*corev1.Node))
+	return ready.Status == corev1.ConditionUnknown && (ready.Reason == "NodeStatusUnknown" || ready.Reason == "NodeDown")
+}

@@ -60,18 +60,6 @@ func (cs *containerHandler) logs(w http.ResponseWriter, c *call, pod *corev1.Pod
 	return nil
 }
 
-func (s *Server) requestedPod(c *call) (*corev1.Pod, error) {
-	obj, err := c.cachedObject(s.cache)
-	if err != nil {
-		return nil, err
-	}
-	pod, ok := obj.(*corev1.Pod)
-	if !ok {
-		return nil, fmt.Errorf("cannot use a %T as a pod", obj)
-	}
-	return pod, nil
-}
-
 // logWriter flushes every write, to a client that may pause for a long time, such as a pager. The response starts with the first write;
 // until then an error can still be sent as a Status.
 type logWriter struct {

@@ -8,6 +8,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/picketd/picket/agent/daemonset"
 )
 
 // The kinds that picket acts on. kinds.go also lists the kinds that it only stores.
@@ -152,3 +154,6 @@ func printable(s string) string {
 	}
 	return s
 }
+
+// PodUnstable is the condition of a pod that fails repeatedly, see daemonset.PodUnstable.
+const PodUnstable = daemonset.PodUnstable

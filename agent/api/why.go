@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 // whyVersion is the apiVersion of a daemonset.Why. A Why is not a stored object, so discovery does not list it.
@@ -82,32 +80,5 @@ func (s *Server) rolloutWarnings(sel selection) []string {
 			return []string{fmt.Sprintf("the rollout of daemon set %q is blocked: %s", sel.name, c.Message)}
 		}
 	}
-	return nil
-}
-
-// Levels gives access to the fleet level: the version of formats and features that all hosts support.
-type Levels interface {
-	// FleetLevel returns the level and the reasons why it cannot be raised.
-	FleetLevel(ctx context.Context) (fleetlevel.Status, error)
-	// RaiseFleetLevel immediately raises the level to the highest that all hosts support. It returns a message for the user.
-	RaiseFleetLevel(ctx context.Context, author string) (string, error)
-}
-
-const (
-	// pathLevel serves a fleetlevel.Status, which is not an API object.
-	pathLevel = "/apis/" + whyVersion + "/fleetlevel"
-	pathRaise = "/picket.io/v1/raise"
-)
-
-func (s *Server) serveFleetLevel(w http.ResponseWriter, c *call) error {
-	if c.Method != http.MethodGet {
-		w.Header().Set("Allow", http.MethodGet)
-		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
-	}
-	status, err := s.levels.FleetLevel(c.Context())
-	if err != nil {
-		return err
-	}
-	response.JSON(w, http.StatusOK, status)
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -229,4 +230,26 @@ func patchBetween(from, to *typed.TypedValue, like manifest.Object) []byte {
 	deleteFields(content, func(name string, _ any) bool { return strings.HasPrefix(name, "$setElementOrder") })
 	patch, _ = json.Marshal(content)
 	return patch
+}
+
+// SameField is like Clash.Same, for a clash of which only Clash.Field is known.
+func SameField(field string, a, b manifest.Object) bool {
+	converter, err := converterFor(a)
+	if err != nil {
+		return false
+	}
+	one, _, errA := toTyped(converter, a)
+	other, _, errB := toTyped(converter, b)
+	if errA != nil || errB != nil {
+		return false
+	}
+	different, err := merge.ChangedFields(one, other)
+	return err == nil && !slices.ContainsFunc(different, func(path fieldpath.Path) bool {
+		return isWithin(path.String(), field) || isWithin(field, path.String())
+	})
+}
+
+func isWithin(field, parent string) bool {
+	rest, ok := strings.CutPrefix(field, parent)
+	return ok && (rest == "" || rest[0] == '.' || rest[0] == '[')
 }
