@@ -49,7 +49,7 @@
 //
 // SIGTERM, until the pods have ended. It ends them only when the machine shuts down:
 //
-//	supervisor.whole               in cmd/picketd: asks systemd whether the machine shuts down. If not, Set.Abandon ends the
+//	supervisor.agentContext               in cmd/picketd: asks systemd whether the machine shuts down. If not, Set.Abandon ends the
 //	                               workers, and the containers run on
 //	Agent.ShutDown                 reports the shutdown to the other hosts; from now on the loop starts nothing
 //	Set.EndAll                     saves in every pod's record that it is to stop; critical pods follow when the others have ended

@@ -39,7 +39,7 @@ func (h *fleetHost) fleetStatus() *report.Status {
 	h.t.Helper()
 	ds, status := h.daemonSet("web"), report.New()
 	var why *daemonset.Why
-	if !report.Settled(ds) {
+	if !report.IsSettled(ds) {
 		var err error
 		if why, err = (&backend{loop: h.loop}).Why(h.t.Context(), web); err != nil {
 			h.t.Fatal(err)

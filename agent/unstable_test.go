@@ -31,7 +31,7 @@ func (h *testHost) podReport() *report.Status {
 	status.AddHosts(hosts)
 	for _, ds := range core.ListCached[*appsv1.DaemonSet](h.loop.Env, objects.ResourceDaemonSets) {
 		var why *daemonset.Why
-		if !report.Settled(ds) {
+		if !report.IsSettled(ds) {
 			var err error
 			if why, err = (&backend{loop: h.loop}).Why(h.t.Context(), types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}); err != nil {
 				h.t.Fatal(err)

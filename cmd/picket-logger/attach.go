@@ -13,33 +13,33 @@ import (
 )
 
 const (
-	// maxListeners is the greatest number of clients that can be attached at a time.
-	maxListeners = 16
-	// patienceOfTerminals is how long the output of a terminal waits for a client that reads none of it.
-	patienceOfTerminals = 5 * time.Second
+	// maxClients is the greatest number of clients that can be attached at a time.
+	maxClients = 16
+	// terminalWriteTimeout is how long the output of a terminal waits for a client that reads none of it.
+	terminalWriteTimeout = 5 * time.Second
 )
 
-// audience has the clients that are attached to the container. Each gets the output from then on, as it is read.
-type audience struct {
-	door *os.File // the socket; nil: no client can attach
-	fd   int      // its descriptor
-	// patience is how long output waits for a client that reads none of it. Only a terminal's output waits, not a daemon's.
-	patience time.Duration
+// attachServer has the clients that are attached to the container. Each gets the output from then on, as it is read.
+type attachServer struct {
+	socket *os.File // the socket; nil: no client can attach
+	fd     int      // its descriptor
+	// writeTimeout is how long output waits for a client that reads none of it. Only a terminal's output waits, not a daemon's.
+	writeTimeout time.Duration
 
-	mu        sync.Mutex
-	listeners []*listener
-	message   []byte
+	mu      sync.Mutex
+	clients []*attachClient
+	message []byte
 }
 
-// listener is one attached client.
-type listener struct {
-	conn *os.File
-	lost int // bytes that were dropped because the client reads too slowly
+// attachClient is one attached client.
+type attachClient struct {
+	conn    *os.File
+	dropped int // bytes that were dropped because the client reads too slowly
 }
 
-// openAudience listens at a socket. If that fails, the container runs all the same.
-func openAudience(path string, patience time.Duration) *audience {
-	a := &audience{patience: patience}
+// newAttachServer listens at a socket. If that fails, the container runs all the same.
+func newAttachServer(path string, patience time.Duration) *attachServer {
+	a := &attachServer{writeTimeout: patience}
 	if path == "" {
 		return a
 	}
@@ -48,8 +48,8 @@ func openAudience(path string, patience time.Duration) *audience {
 		fmt.Fprintln(os.Stderr, "picket-logger: nobody can attach:", err)
 		return a
 	}
-	a.door, a.fd = os.NewFile(uintptr(fd), path), fd
-	go a.admit()
+	a.socket, a.fd = os.NewFile(uintptr(fd), path), fd
+	go a.acceptLoop()
 	return a
 }
 
@@ -73,15 +73,15 @@ func listen(path string) (fd int, err error) {
 	return fd, nil
 }
 
-// admit accepts clients until the socket is closed.
-func (a *audience) admit() {
-	door, err := a.door.SyscallConn()
+// acceptLoop accepts clients until the socket is closed.
+func (a *attachServer) acceptLoop() {
+	door, err := a.socket.SyscallConn()
 	for err == nil {
 		var failed error
 		err = door.Read(func(uintptr) bool {
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			failed = a.letIn()
+			failed = a.acceptClient()
 			return failed != syscall.EAGAIN
 		})
 		if err == nil && failed != nil {
@@ -90,22 +90,22 @@ func (a *audience) admit() {
 	}
 }
 
-// letIn accepts one client that is waiting. The caller holds the lock.
-func (a *audience) letIn() error {
+// acceptClient accepts one client that is waiting. The caller holds the lock.
+func (a *attachServer) acceptClient() error {
 	fd, _, err := syscall.Accept4(a.fd, syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC)
 	if err != nil {
 		return err
 	}
-	l := &listener{conn: os.NewFile(uintptr(fd), "listener")}
-	if len(a.listeners) == maxListeners {
+	l := &attachClient{conn: os.NewFile(uintptr(fd), "listener")}
+	if len(a.clients) == maxClients {
 		return l.conn.Close()
 	}
-	a.listeners = append(a.listeners, l)
+	a.clients = append(a.clients, l)
 	go func() {
 		_, _ = l.conn.Read(make([]byte, 1)) // clients send nothing, so this returns when the client disconnects
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.listeners = slices.DeleteFunc(a.listeners, func(other *listener) bool { return other == l })
+		a.clients = slices.DeleteFunc(a.clients, func(other *attachClient) bool { return other == l })
 		l.conn.Close()
 	}()
 	return nil
@@ -114,28 +114,28 @@ func (a *audience) letIn() error {
 // pipeSize is the capacity of a pipe, in bytes.
 const pipeSize = 64 << 10
 
-// overheard is a stream of the container whose output also goes to the audience.
-type overheard struct {
+// teeStream is a stream of the container whose output also goes to the audience.
+type teeStream struct {
 	*os.File
-	stream   stream
-	audience *audience
-	late     int // bytes that were read after the deadline
+	stream stream
+	server *attachServer
+	late   int // bytes that were read after the deadline
 }
 
-func (o *overheard) Read(p []byte) (int, error) {
+func (o *teeStream) Read(p []byte) (int, error) {
 	n, err := o.File.Read(p)
 	if errors.Is(err, os.ErrDeadlineExceeded) && o.late < pipeSize {
 		n, err = o.readLate(p)
 		o.late += n
 	}
 	if n > 0 {
-		o.audience.tell(o.stream, p[:n])
+		o.server.broadcast(o.stream, p[:n])
 	}
 	return n, err
 }
 
 // readLate reads what is in the pipe already. os.File does not read any more after its deadline.
-func (o *overheard) readLate(p []byte) (n int, err error) {
+func (o *teeStream) readLate(p []byte) (n int, err error) {
 	conn, err := o.SyscallConn()
 	if err != nil {
 		return 0, err
@@ -151,41 +151,41 @@ func (o *overheard) readLate(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// tell sends output to all clients. It disconnects a client that is gone or that makes a terminal wait for too long.
-func (a *audience) tell(s stream, text []byte) {
+// broadcast sends output to all clients. It disconnects a client that is gone or that makes a terminal wait for too long.
+func (a *attachServer) broadcast(s stream, text []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for a.door != nil && a.letIn() == nil { // clients that connected before this output must get it
+	for a.socket != nil && a.acceptClient() == nil { // clients that connected before this output must get it
 	}
-	if len(a.listeners) == 0 {
+	if len(a.clients) == 0 {
 		return
 	}
 	a.message = append(append(a.message[:0], byte(s)), text...)
-	for _, l := range a.listeners {
-		if !l.tell(a.message, a.patience) {
+	for _, l := range a.clients {
+		if !l.deliver(a.message, a.writeTimeout) {
 			l.conn.Close() // after that, its goroutine removes it from the list
 		}
 	}
 }
 
-// tell reports whether the client is still connected. Output of a daemon that the client has no room for is dropped and counted.
-func (l *listener) tell(message []byte, patience time.Duration) bool {
-	if l.lost > 0 {
-		notice := fmt.Sprintf("%cpicket-logger: %d bytes were left out: they came faster than they were taken\n", streamStderr, l.lost)
+// deliver reports whether the client is still connected. Output of a daemon that the client has no room for is dropped and counted.
+func (l *attachClient) deliver(message []byte, patience time.Duration) bool {
+	if l.dropped > 0 {
+		notice := fmt.Sprintf("%cpicket-logger: %d bytes were left out: they came faster than they were taken\n", streamStderr, l.dropped)
 		if l.send([]byte(notice), 0) == nil {
-			l.lost = 0
+			l.dropped = 0
 		}
 	}
 	err := l.send(message, patience)
 	if errors.Is(err, syscall.EAGAIN) {
-		l.lost += len(message) - 1
+		l.dropped += len(message) - 1
 		return true
 	}
 	return err == nil
 }
 
 // send returns EAGAIN if the socket has no room and patience is 0.
-func (l *listener) send(message []byte, patience time.Duration) error {
+func (l *attachClient) send(message []byte, patience time.Duration) error {
 	raw, err := l.conn.SyscallConn()
 	if err != nil {
 		return err
@@ -206,14 +206,14 @@ func (l *listener) send(message []byte, patience time.Duration) error {
 
 // close disconnects all clients; they can still read what was sent. The agent removes the socket's file, because another logger may
 // use it by now.
-func (a *audience) close() {
-	if a.door == nil {
+func (a *attachServer) close() {
+	if a.socket == nil {
 		return
 	}
-	a.door.Close()
+	a.socket.Close()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, l := range a.listeners {
+	for _, l := range a.clients {
 		l.conn.Close()
 	}
 }

@@ -213,7 +213,7 @@ func TestTerminalEnds(t *testing.T) {
 // A terminal waits for who works at it, and lets go of who takes nothing.
 func TestTerminalWaits(t *testing.T) {
 	socket, want := filepath.Join(t.TempDir(), "a"), strings.Repeat("0123456789abcdef", 1<<16)
-	a := openAudience(socket, time.Minute)
+	a := newAttachServer(socket, time.Minute)
 	defer a.close()
 	conn, err := net.Dial("unixpacket", socket)
 	if err != nil {
@@ -223,12 +223,12 @@ func TestTerminalWaits(t *testing.T) {
 	listeners := func() int {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		return len(a.listeners)
+		return len(a.clients)
 	}
 	eventually(t, "it is let in", func() bool { return listeners() == 1 })
 	say := func() {
 		for text := want; text != ""; text = text[4096:] {
-			a.tell(streamStdout, []byte(text[:4096]))
+			a.broadcast(streamStdout, []byte(text[:4096]))
 		}
 	}
 	go say()
@@ -240,7 +240,7 @@ func TestTerminalWaits(t *testing.T) {
 		t.Error("something else was heard")
 	}
 	a.mu.Lock()
-	a.patience = time.Second / 2
+	a.writeTimeout = time.Second / 2
 	a.mu.Unlock()
 	say()
 	eventually(t, "it is let go", func() bool { return listeners() == 0 })

@@ -20,23 +20,23 @@ const (
 
 // These are the tags of the CRI format.
 const (
-	full    byte = 'F'
-	partial byte = 'P'
+	tagFull    byte = 'F'
+	tagPartial byte = 'P'
 )
 
-// cut copies r's lines to the log until r returns an error.
-func cut(r io.Reader, log *logFile, s stream) {
+// copyLines copies r's lines to the log until r returns an error.
+func copyLines(r io.Reader, log *logFile, s stream) {
 	buf := make([]byte, readSize)
 	held := 0 // bytes of a line whose end has not been read yet
 	for {
 		n, err := r.Read(buf[held:])
 		rest := buf[:held+n]
 		log.Lock()
-		log.now()
-		rest = cutLines(rest, log, s)
+		log.updateTime()
+		rest = writeLines(rest, log, s)
 		if err != nil {
 			if len(rest) > 0 {
-				log.add(s, partial, rest)
+				log.addRecord(s, tagPartial, rest)
 				log.lines++
 			}
 			log.flush()
@@ -49,8 +49,8 @@ func cut(r io.Reader, log *logFile, s stream) {
 	}
 }
 
-// cutLines logs the complete lines in data and returns the rest.
-func cutLines(data []byte, log *logFile, s stream) []byte {
+// writeLines logs the complete lines in data and returns the rest.
+func writeLines(data []byte, log *logFile, s stream) []byte {
 	for {
 		end := bytes.IndexByte(data, '\n')
 		if end < 0 {
@@ -61,18 +61,18 @@ func cutLines(data []byte, log *logFile, s stream) []byte {
 		if len(line) > 0 && line[len(line)-1] == '\r' {
 			line = line[:len(line)-1]
 		}
-		log.add(s, full, cutLong(line, log, s))
+		log.addRecord(s, tagFull, splitLongLine(line, log, s))
 	}
 	if len(data) == maxLine+1 && data[maxLine] == '\r' {
 		return data // it may be the start of "\r\n"
 	}
-	return cutLong(data, log, s)
+	return splitLongLine(data, log, s)
 }
 
-// cutLong logs the beginning of a line that is longer than maxLine, and returns the rest.
-func cutLong(line []byte, log *logFile, s stream) []byte {
+// splitLongLine logs the beginning of a line that is longer than maxLine, and returns the rest.
+func splitLongLine(line []byte, log *logFile, s stream) []byte {
 	for len(line) > maxLine {
-		log.add(s, partial, line[:maxLine])
+		log.addRecord(s, tagPartial, line[:maxLine])
 		line = line[maxLine:]
 	}
 	return line

@@ -20,7 +20,7 @@ func logged(t testing.TB, chunks ...string) []record {
 		}
 		w.Close()
 	}()
-	cut(r, log, streamStdout)
+	copyLines(r, log, streamStdout)
 	log.close()
 	return readRecords(t, path)
 }

@@ -52,7 +52,7 @@ func TestLastWordsAreLogged(t *testing.T) {
 	want := string(numbered("line", 0, 4000)) // nearly what a pipe holds
 	feed(t, w, []byte(want), 1)
 	log := newLogFile(filepath.Join(t.TempDir(), "0.log"), 10<<20, 5)
-	cut(&overheard{File: r, audience: openAudience("", 0)}, log, streamStdout)
+	copyLines(&teeStream{File: r, server: newAttachServer("", 0)}, log, streamStdout)
 	log.close()
 	if got := text(readRecords(t, log.path), "stdout"); got != want {
 		t.Errorf("%d bytes of %d are logged", len(got), len(want))
@@ -81,11 +81,11 @@ func TestArgumentsAreChecked(t *testing.T) {
 		{"path /x max-files -1", "it must be positive"},
 		{"path /x max-size 10Mi", "invalid syntax"},
 	} {
-		if _, err := parse(strings.Fields(c.args)); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := parseArgs(strings.Fields(c.args)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%q: %v, want %s", c.args, err, c.want)
 		}
 	}
-	o, err := parse(strings.Fields("max-files 3 path /x max-size 100"))
+	o, err := parseArgs(strings.Fields("max-files 3 path /x max-size 100"))
 	if want := (options{path: "/x", maxSize: 100, maxFiles: 3}); err != nil || o != want {
 		t.Errorf("%+v %v", o, err)
 	}
@@ -96,7 +96,7 @@ func TestAgentsOfOtherReleases(t *testing.T) {
 	const first = "attach /run/picket/attach/3ef2.out max-files 5 max-size 10485760 path /x/0.log stdin false tty true"
 	want := options{path: "/x/0.log", maxSize: 10 << 20, maxFiles: 5, attach: "/run/picket/attach/3ef2.out", tty: true}
 	for _, words := range []string{first, "compress zstd " + first, first + " colour red"} {
-		if o, err := parse(strings.Fields(words)); err != nil || o != want {
+		if o, err := parseArgs(strings.Fields(words)); err != nil || o != want {
 			t.Errorf("%s: %+v %v", words, o, err)
 		}
 	}

@@ -20,8 +20,8 @@ const (
 	fdReady  = 5
 )
 
-// patience is how long the pipes may stay open after SIGTERM.
-const patience = 2 * time.Second
+// drainTimeout is how long the pipes may stay open after SIGTERM.
+const drainTimeout = 2 * time.Second
 
 // format is the version of the interface between agent and logger: arguments, descriptors and the messages of attach. It grows with
 // each addition.
@@ -48,12 +48,12 @@ func run(args []string) int {
 		fmt.Println(format)
 		return 0
 	case len(args) == 2 && args[0] == "--compress": // see packer
-		if err := compress(args[1]); err != nil {
+		if err := compressFile(args[1]); err != nil {
 			return fail(1, err)
 		}
 		return 0
 	}
-	o, err := parse(args)
+	o, err := parseArgs(args)
 	if err != nil {
 		return fail(2, err)
 	}
@@ -76,9 +76,9 @@ func fail(code int, err error) int {
 
 var errUnknown = errors.New("no such option")
 
-// parse parses keys and values. The shim takes them from a URI's query, in any order. A newer agent may pass options that this logger
+// parseArgs parses keys and values. The shim takes them from a URI's query, in any order. A newer agent may pass options that this logger
 // does not know: they are ignored, so that the container can run.
-func parse(args []string) (options, error) {
+func parseArgs(args []string) (options, error) {
 	o := options{maxSize: 10 << 20, maxFiles: 5}
 	if len(args)%2 != 0 {
 		return o, fmt.Errorf("%q has no value", args[len(args)-1])
@@ -130,24 +130,24 @@ func serve(o options, terminated <-chan os.Signal) error {
 			return fmt.Errorf("descriptor %d is no pipe: picket-logger is started by a containerd shim", fd)
 		}
 	}
-	stdout, stderr := inherit(fdStdout, "stdout"), inherit(fdStderr, "stderr")
+	stdout, stderr := inheritPipe(fdStdout, "stdout"), inheritPipe(fdStderr, "stderr")
 	waits := time.Duration(0)
 	if o.tty && o.stdin {
-		waits = patienceOfTerminals
+		waits = terminalWriteTimeout
 	}
-	file, live := newLogFile(o.path, o.maxSize, o.maxFiles), openAudience(o.attach, waits)
+	file, live := newLogFile(o.path, o.maxSize, o.maxFiles), newAttachServer(o.attach, waits)
 	var streams sync.WaitGroup
-	streams.Go(func() { cut(&overheard{File: stdout, stream: streamStdout, audience: live}, file, streamStdout) })
+	streams.Go(func() { copyLines(&teeStream{File: stdout, stream: streamStdout, server: live}, file, streamStdout) })
 	if !o.tty { // a terminal has only stdout, and the shim closes this pipe at some later garbage collection
-		streams.Go(func() { cut(&overheard{File: stderr, stream: streamStderr, audience: live}, file, streamStderr) })
+		streams.Go(func() { copyLines(&teeStream{File: stderr, stream: streamStderr, server: live}, file, streamStderr) })
 	}
 	go func() {
 		<-terminated
-		giveUp := time.Now().Add(patience)
+		giveUp := time.Now().Add(drainTimeout)
 		_ = stdout.SetReadDeadline(giveUp) // a file without support for deadlines ends by itself
 		_ = stderr.SetReadDeadline(giveUp)
 	}()
-	ready()
+	signalReady()
 	streams.Wait()
 	live.close()
 	file.close()
@@ -161,16 +161,16 @@ func isPipe(fd int) bool {
 	return syscall.Fstat(fd, &stat) == nil && stat.Mode&syscall.S_IFMT == syscall.S_IFIFO
 }
 
-// inherit returns the pipe that the shim passed. It is made non-blocking, so that a read holds no thread, and close-on-exec, so that
+// inheritPipe returns the pipe that the shim passed. It is made non-blocking, so that a read holds no thread, and close-on-exec, so that
 // no compressor inherits it.
-func inherit(fd int, name string) *os.File {
+func inheritPipe(fd int, name string) *os.File {
 	_ = syscall.SetNonblock(fd, true) // if this fails, it is read in blocking mode
 	syscall.CloseOnExec(fd)
 	return os.NewFile(uintptr(fd), name)
 }
 
-// ready tells the shim to start the container. If the shim has given up meanwhile, the pipes end.
-func ready() {
+// signalReady tells the shim to start the container. If the shim has given up meanwhile, the pipes end.
+func signalReady() {
 	_, _ = syscall.Write(fdReady, []byte{0})
 	_ = syscall.Close(fdReady)
 }

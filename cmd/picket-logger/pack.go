@@ -13,9 +13,9 @@ import (
 
 var errStopped = errors.New("the container has ended")
 
-// packer compresses rotated files in the background, except the newest, which readers probably still read. A separate process
+// compressor compresses rotated files in the background, except the newest, which readers probably still read. A separate process
 // compresses each file, because the compressor's megabyte of memory would otherwise stay in every logger that has ever rotated.
-type packer struct {
+type compressor struct {
 	log     *logFile
 	work    chan struct{} // signals that there may be work; holds one value
 	start   sync.Once
@@ -26,13 +26,13 @@ type packer struct {
 	child   *os.Process
 }
 
-func (p *packer) init(l *logFile) {
+func (p *compressor) init(l *logFile) {
 	p.log = l
 	p.work = make(chan struct{}, 1)
 }
 
 // wake makes the packer check for work. Its goroutine starts with the first rotation, because most logs never rotate.
-func (p *packer) wake() {
+func (p *compressor) wake() {
 	p.start.Do(func() { p.running.Go(p.run) })
 	select {
 	case p.work <- struct{}{}:
@@ -41,7 +41,7 @@ func (p *packer) wake() {
 }
 
 // stop ends the packer; a file whose compression is interrupted stays as it was. wake must not be called afterwards.
-func (p *packer) stop() {
+func (p *compressor) stop() {
 	p.mu.Lock()
 	p.stopped = true
 	if p.child != nil {
@@ -52,36 +52,36 @@ func (p *packer) stop() {
 	p.running.Wait()
 }
 
-func (p *packer) run() {
+func (p *compressor) run() {
 	goruntime.LockOSThread() // Pdeathsig kills a compressor when the thread that started it ends: this thread must live as long as the logger
 	for range p.work {
-		p.packAll()
+		p.compressAll()
 	}
 }
 
-// packAll compresses all files but the newest. If that fails, for example because the disk is full, the next rotation tries again.
-func (p *packer) packAll() {
+// compressAll compresses all files but the newest. If that fails, for example because the disk is full, the next rotation tries again.
+func (p *compressor) compressAll() {
 	files := p.log.rotatedFiles()
 	for i, f := range files {
-		if i == len(files)-1 || f.compressed() {
+		if i == len(files)-1 || f.isCompressed() {
 			continue
 		}
-		if files[i+1].when == f.when { // the compressed file has its final name, so it is complete
+		if files[i+1].timestamp == f.timestamp { // the compressed file has its final name, so it is complete
 			_ = os.Remove(f.path)
 			continue
 		}
-		err := p.runCompressor(f.path)
+		err := p.runChild(f.path)
 		if err == nil {
-			err = p.replace(f.path)
+			err = p.replaceOriginal(f.path)
 		}
 		if err != nil {
-			_ = os.Remove(f.path + unfinished)
+			_ = os.Remove(f.path + tempSuffix)
 		}
 	}
 }
 
-// runCompressor starts a child process that writes the compressed form of path under its temporary name.
-func (p *packer) runCompressor(path string) error {
+// runChild starts a child process that writes the compressed form of path under its temporary name.
+func (p *compressor) runChild(path string) error {
 	p.mu.Lock()
 	if p.stopped {
 		p.mu.Unlock()
@@ -106,25 +106,25 @@ func (p *packer) runCompressor(path string) error {
 	return err
 }
 
-// replace renames the compressed file to its final name, unless the original was pruned meanwhile.
-func (p *packer) replace(path string) error {
+// replaceOriginal renames the compressed file to its final name, unless the original was pruned meanwhile.
+func (p *compressor) replaceOriginal(path string) error {
 	p.log.Lock()
 	defer p.log.Unlock()
 	if _, err := os.Lstat(path); err != nil {
 		return err
 	}
-	if err := os.Rename(path+unfinished, path+compressed); err != nil {
+	if err := os.Rename(path+tempSuffix, path+compressedSuffix); err != nil {
 		return err
 	}
 	return os.Remove(path)
 }
 
-// compress runs in the child process. It writes the compressed form of path beside it, and syncs it to disk, because path is removed
+// compressFile runs in the child process. It writes the compressed form of path beside it, and syncs it to disk, because path is removed
 // after that.
-func compress(path string) error {
+func compressFile(path string) error {
 	goruntime.LockOSThread() // the priority belongs to the thread
 	_ = syscall.Setpriority(syscall.PRIO_PROCESS, 0, 19)
-	in, err := openPlain(path, os.O_RDONLY, 0)
+	in, err := openRegular(path, os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -133,8 +133,8 @@ func compress(path string) error {
 	if err != nil {
 		return err
 	}
-	_ = os.Remove(path + unfinished) // left by a logger that was killed
-	out, err := openPlain(path+unfinished, os.O_WRONLY|os.O_CREATE|os.O_EXCL, uint32(info.Mode().Perm()))
+	_ = os.Remove(path + tempSuffix) // left by a logger that was killed
+	out, err := openRegular(path+tempSuffix, os.O_WRONLY|os.O_CREATE|os.O_EXCL, uint32(info.Mode().Perm()))
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ func pause() int {
 	signal.Ignore(syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGABRT, syscall.SIGALRM, syscall.SIGVTALRM, syscall.SIGPIPE,
 		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGTRAP, syscall.SIGSYS, syscall.SIGXCPU, syscall.SIGXFSZ, syscall.SIGSTKFLT)
 	for {
-		reap() // also what ended before the first signal could be caught
+		reapChildren() // also what ended before the first signal could be caught
 		select {
 		case <-ended:
 		case <-terminated:
@@ -25,8 +25,8 @@ func pause() int {
 	}
 }
 
-// reap waits for every child that has ended.
-func reap() {
+// reapChildren waits for every child that has ended.
+func reapChildren() {
 	for {
 		pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
 		if pid <= 0 && err != syscall.EINTR {

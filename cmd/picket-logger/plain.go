@@ -7,12 +7,12 @@ import (
 	"syscall"
 )
 
-var errNotPlain = errors.New("what is at the log's place is no file")
+var errNotRegular = errors.New("what is at the log's place is no file")
 
-// openPlain opens a log's file. Containers that ship logs may be able to write to its directory. So it follows no link below the
+// openRegular opens a log's file. Containers that ship logs may be able to write to its directory. So it follows no link below the
 // pods' logs: otherwise a container's output could be written, as root, into any file of the host. And it opens only regular files,
 // because a pipe would block the logger.
-func openPlain(path string, flags int, mode uint32) (*os.File, error) {
+func openRegular(path string, flags int, mode uint32) (*os.File, error) {
 	container := filepath.Dir(path)
 	pod := filepath.Dir(container)
 	fd, err := syscall.Open(filepath.Dir(pod), syscall.O_DIRECTORY|syscall.O_CLOEXEC, 0)
@@ -37,7 +37,7 @@ func openPlain(path string, flags int, mode uint32) (*os.File, error) {
 	f := os.NewFile(uintptr(fd), path)
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
 		f.Close()
-		return nil, errors.Join(err, errNotPlain)
+		return nil, errors.Join(err, errNotRegular)
 	}
 	return f, nil
 }

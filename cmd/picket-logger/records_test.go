@@ -28,7 +28,7 @@ func readRecords(t testing.TB, path string) []record {
 	}
 	defer f.Close()
 	var r io.Reader = f
-	if strings.HasSuffix(path, compressed) {
+	if strings.HasSuffix(path, compressedSuffix) {
 		if r, err = gzip.NewReader(f); err != nil {
 			t.Fatal(err)
 		}

@@ -12,23 +12,23 @@ import (
 
 // These are the kubelet's names: 0.log.20060102-150405, with .gz when it is compressed and .tmp while it is being compressed.
 const (
-	rotatedLayout = "20060102-150405"
-	compressed    = ".gz"
-	unfinished    = ".tmp"
+	rotatedLayout    = "20060102-150405"
+	compressedSuffix = ".gz"
+	tempSuffix       = ".tmp"
 )
 
-// rotated is one rotated file.
-type rotated struct {
-	when string // in rotatedLayout; files are sorted by it
-	path string
+// rotatedFile is one rotated file.
+type rotatedFile struct {
+	timestamp string // in rotatedLayout; files are sorted by it
+	path      string
 }
 
-func (r rotated) compressed() bool { return strings.HasSuffix(r.path, compressed) }
+func (r rotatedFile) isCompressed() bool { return strings.HasSuffix(r.path, compressedSuffix) }
 
 // rotate renames the full file, removes the oldest and starts a new one. If the file cannot be renamed, it continues to grow: a log
 // that is too long is better than lost lines.
 func (l *logFile) rotate() {
-	if l.file == nil || l.usable() != nil || l.size == 0 {
+	if l.file == nil || l.ensureOpen() != nil || l.size == 0 {
 		return
 	}
 	old := l.rotatedFiles()
@@ -38,19 +38,19 @@ func (l *logFile) rotate() {
 		return
 	}
 	l.spare = 0
-	l.shut()
+	l.closeFile()
 	_ = l.open() // flush tries again, and counts
 	l.prune(l.rotatedFiles())
-	l.packer.wake()
+	l.compressor.wake()
 }
 
 // nextName returns the time in UTC. If the newest file has that time or a later one, it returns the second after the newest.
-func nextName(old []rotated, now time.Time) string {
+func nextName(old []rotatedFile, now time.Time) string {
 	name := now.UTC().Format(rotatedLayout)
-	if len(old) == 0 || old[len(old)-1].when < name {
+	if len(old) == 0 || old[len(old)-1].timestamp < name {
 		return name
 	}
-	newest, err := time.Parse(rotatedLayout, old[len(old)-1].when)
+	newest, err := time.Parse(rotatedLayout, old[len(old)-1].timestamp)
 	if err != nil {
 		return name // cannot happen: rotatedFiles has parsed it
 	}
@@ -59,37 +59,37 @@ func nextName(old []rotated, now time.Time) string {
 
 // rotatedFiles returns the rotated files of this log, oldest first. A file is listed twice if it exists in both forms, because a
 // logger was killed in between.
-func (l *logFile) rotatedFiles() []rotated {
+func (l *logFile) rotatedFiles() []rotatedFile {
 	dir, prefix := filepath.Dir(l.path), filepath.Base(l.path)+"."
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil
 	}
-	var files []rotated
+	var files []rotatedFile
 	for _, e := range entries {
 		when, ok := strings.CutPrefix(e.Name(), prefix)
 		if !ok || !e.Type().IsRegular() {
 			continue
 		}
-		when = strings.TrimSuffix(when, compressed)
+		when = strings.TrimSuffix(when, compressedSuffix)
 		if _, err := time.Parse(rotatedLayout, when); err == nil {
-			files = append(files, rotated{when, filepath.Join(dir, e.Name())})
+			files = append(files, rotatedFile{when, filepath.Join(dir, e.Name())})
 		}
 	}
-	slices.SortStableFunc(files, func(a, b rotated) int { return strings.Compare(a.when, b.when) })
+	slices.SortStableFunc(files, func(a, b rotatedFile) int { return strings.Compare(a.timestamp, b.timestamp) })
 	return files
 }
 
 // prune removes the oldest files, so that maxFiles remain, including the current one.
-func (l *logFile) prune(files []rotated) {
+func (l *logFile) prune(files []rotatedFile) {
 	kept := 1
 	for i := len(files) - 1; i >= 0; i-- {
-		if i == len(files)-1 || files[i].when != files[i+1].when {
+		if i == len(files)-1 || files[i].timestamp != files[i+1].timestamp {
 			kept++
 		}
 		if kept > l.maxFiles {
 			_ = os.Remove(files[i].path) // the next rotation tries again
-			_ = os.Remove(files[i].path + unfinished)
+			_ = os.Remove(files[i].path + tempSuffix)
 		}
 	}
 }

@@ -42,7 +42,7 @@ func TestRotationLosesNothing(t *testing.T) {
 		t.Error("records are not in the order of their times")
 	}
 	for _, f := range (&logFile{path: path}).rotatedFiles() {
-		if !f.compressed() {
+		if !f.isCompressed() {
 			info, err := os.Stat(f.path)
 			if err != nil || info.Size() > maxSize || info.Size() < maxSize*9/10 {
 				t.Errorf("%s: %d bytes, %v", f.path, info.Size(), err)
@@ -54,7 +54,7 @@ func TestRotationLosesNothing(t *testing.T) {
 func TestOldFilesAreCompressedAndRemoved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "0.log")
 	other := filepath.Join(filepath.Dir(path), "10.log.20200101-000000")
-	leftover := path + ".20200101-000000" + unfinished
+	leftover := path + ".20200101-000000" + tempSuffix
 	for _, f := range []string{other, leftover, path + ".20200101-000000"} {
 		if err := os.WriteFile(f, []byte("2020-01-01T00:00:00.000000000Z stdout F old\n"), 0o600); err != nil {
 			t.Fatal(err)
@@ -62,10 +62,10 @@ func TestOldFilesAreCompressedAndRemoved(t *testing.T) {
 	}
 	p := start(t, "path", path, "max-size", "2000", "max-files", "4")
 	feed(t, p.stdout, numbered("line", 0, 400), 1)
-	var files []rotated
+	var files []rotatedFile
 	eventually(t, "three rotated files, two of them compressed", func() bool {
 		files = (&logFile{path: path}).rotatedFiles()
-		return len(files) == 3 && files[0].compressed() && files[1].compressed() && !files[2].compressed()
+		return len(files) == 3 && files[0].isCompressed() && files[1].isCompressed() && !files[2].isCompressed()
 	})
 	if _, err := os.Stat(other); err != nil {
 		t.Error("another log's file:", err)
@@ -93,7 +93,7 @@ func TestLongLineIsNotSpreadOverFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "0.log")
 	log := newLogFile(path, 140_000, 1000)
 	line := strings.Repeat("x", 3*maxLine) + "\n" // three of them are a little longer than a file should be
-	cut(strings.NewReader(strings.Repeat(line, 30)), log, streamStdout)
+	copyLines(strings.NewReader(strings.Repeat(line, 30)), log, streamStdout)
 	log.close()
 	for _, f := range log.rotatedFiles() {
 		records := readRecords(t, f.path)
@@ -109,7 +109,7 @@ func TestLongLineIsNotSpreadOverFiles(t *testing.T) {
 func TestEndlessLineIsRotatedToo(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "0.log")
 	log := newLogFile(path, 100_000, 1000)
-	cut(strings.NewReader(strings.Repeat("x", 1_000_000)), log, streamStdout)
+	copyLines(strings.NewReader(strings.Repeat("x", 1_000_000)), log, streamStdout)
 	log.close()
 	if n := len(log.rotatedFiles()); n < 8 {
 		t.Errorf("%d rotated files", n)
@@ -126,17 +126,17 @@ func TestCompressedFileKeepsItsTime(t *testing.T) {
 	if err := errors.Join(os.WriteFile(path, []byte(content), 0o600), os.Chtimes(path, at, at)); err != nil {
 		t.Fatal(err)
 	}
-	if err := compress(path); err != nil {
+	if err := compressFile(path); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(path+unfinished, path+compressed); err != nil {
+	if err := os.Rename(path+tempSuffix, path+compressedSuffix); err != nil {
 		t.Fatal(err)
 	}
-	info, err := os.Stat(path + compressed)
+	info, err := os.Stat(path + compressedSuffix)
 	if err != nil || !info.ModTime().Equal(at) || info.Mode() != 0o600 {
 		t.Errorf("%v %v", info, err)
 	}
-	if got := text(readRecords(t, path+compressed), "stdout"); got != "old\n" {
+	if got := text(readRecords(t, path+compressedSuffix), "stdout"); got != "old\n" {
 		t.Errorf("it holds %q", got)
 	}
 }
@@ -145,10 +145,10 @@ func TestPrunedFileDoesNotComeBack(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "0.log")
 	log := newLogFile(path, 1000, 5)
 	old := path + ".20200101-000000"
-	if err := os.WriteFile(old+unfinished, nil, 0o600); err != nil {
+	if err := os.WriteFile(old+tempSuffix, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := log.packer.replace(old); err == nil {
+	if err := log.compressor.replaceOriginal(old); err == nil {
 		t.Error("compressed although it is gone")
 	}
 	if files := log.rotatedFiles(); len(files) != 0 {
@@ -164,9 +164,9 @@ func TestNextName(t *testing.T) {
 		{"20260102-140459", "20260102-140500"},
 		{"20301231-235959", "20310101-000000"},
 	} {
-		var old []rotated
+		var old []rotatedFile
 		if c.newest != "" {
-			old = []rotated{{when: "20200101-000000"}, {when: c.newest}}
+			old = []rotatedFile{{timestamp: "20200101-000000"}, {timestamp: c.newest}}
 		}
 		if got := nextName(old, now); got != c.want {
 			t.Errorf("after %q: %s, want %s", c.newest, got, c.want)

@@ -10,8 +10,8 @@ const (
 	stampLen  = len("2006-01-02T15:04:05.000000000Z")
 )
 
-// stamp writes the heads of records. Records of one instant get times that are a nanosecond apart.
-type stamp struct {
+// timestamper writes the heads of records. Records of one instant get times that are a nanosecond apart.
+type timestamper struct {
 	nanos  int64 // of the next record, since 1970
 	second int64 // the one in head
 	head   [len(recordHead)]byte
@@ -19,7 +19,7 @@ type stamp struct {
 
 // set sets the time of the next record. If the clock was set back by a second or more, the time follows; for less, it continues from
 // the last record's.
-func (c *stamp) set(now time.Time) {
+func (c *timestamper) set(now time.Time) {
 	n := now.UnixNano()
 	if behind := c.nanos - n; behind > 0 && behind < int64(time.Second) {
 		return
@@ -28,7 +28,7 @@ func (c *stamp) set(now time.Time) {
 }
 
 // appendRecord appends one line of the file to out.
-func (c *stamp) appendRecord(out []byte, s stream, tag byte, text []byte) []byte {
+func (c *timestamper) appendRecord(out []byte, s stream, tag byte, text []byte) []byte {
 	if second := c.nanos / int64(time.Second); second != c.second || c.head[0] == 0 {
 		c.second = second
 		time.Unix(second, 0).UTC().AppendFormat(c.head[:0], "2006-01-02T15:04:05.000000000Z stdout F ")

@@ -83,9 +83,9 @@ func brokenLog(t *testing.T, maxSize int64) (log *logFile, repair func()) {
 func TestEveryLineIsWrittenOrCounted(t *testing.T) {
 	log, repair := brokenLog(t, 10<<20)
 	long := strings.Repeat("x", 3*maxLine) + "\n"
-	cut(strings.NewReader("a\nb\n"+long+"c\nhalf"), log, streamStdout)
+	copyLines(strings.NewReader("a\nb\n"+long+"c\nhalf"), log, streamStdout)
 	repair()
-	cut(strings.NewReader("d\n"), log, streamStdout)
+	copyLines(strings.NewReader("d\n"), log, streamStdout)
 	log.close()
 	dropped, why, others := droppedIn(t, readRecords(t, log.path))
 	if dropped != 5 || why != "not a directory" {
@@ -99,7 +99,7 @@ func TestEveryLineIsWrittenOrCounted(t *testing.T) {
 func TestDroppedLinesAreToldOfInSilence(t *testing.T) {
 	log, repair := brokenLog(t, 10<<20)
 	synctest.Test(t, func(t *testing.T) {
-		cut(strings.NewReader("a\n"), log, streamStdout)
+		copyLines(strings.NewReader("a\n"), log, streamStdout)
 		time.Sleep(10 * retryAfter)
 		repair()
 		time.Sleep(retryAfter + time.Millisecond)
@@ -113,13 +113,13 @@ func TestDroppedLinesAreToldOfInSilence(t *testing.T) {
 func TestLineThatLostItsRestIsEnded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "0.log")
 	log := newLogFile(path, 10<<20, 5)
-	log.now()
-	log.add(streamStdout, partial, []byte("begin"))
+	log.updateTime()
+	log.addRecord(streamStdout, tagPartial, []byte("begin"))
 	log.flush()
-	log.add(streamStdout, partial, []byte("middle"))
-	log.drop(syscall.EIO)
-	log.out, log.lines = log.out[:0], 0
-	log.add(streamStdout, full, []byte("next"))
+	log.addRecord(streamStdout, tagPartial, []byte("middle"))
+	log.dropQueued(syscall.EIO)
+	log.buffer, log.lines = log.buffer[:0], 0
+	log.addRecord(streamStdout, tagFull, []byte("next"))
 	log.flush()
 	log.close()
 	dropped, _, others := droppedIn(t, readRecords(t, path))
@@ -157,7 +157,7 @@ func TestFileThatCannotBeRenamedGrows(t *testing.T) {
 		}
 	}
 	want := string(numbered("line", 0, 200))
-	cut(strings.NewReader(want), log, streamStdout)
+	copyLines(strings.NewReader(want), log, streamStdout)
 	log.close()
 	if got := text(readAllFiles(t, path), "stdout"); got != want {
 		t.Errorf("logged %d bytes, want %d", len(got), len(want))
@@ -186,7 +186,7 @@ func TestTornLineIsMended(t *testing.T) {
 		if got := text(readRecords(t, path), "stdout"); got != want { // whatever the container says, or if it never does
 			t.Errorf("after %q: log is %q", torn, got)
 		}
-		cut(strings.NewReader("new\n"), log, streamStdout)
+		copyLines(strings.NewReader("new\n"), log, streamStdout)
 		log.close()
 		if got := text(readRecords(t, path), "stdout"); got != want+"new\n" {
 			t.Errorf("after %q: log is %q", torn, got)
@@ -234,9 +234,9 @@ func TestKilledWhileWriting(t *testing.T) {
 func readAllFiles(t *testing.T, path string) []record {
 	t.Helper()
 	var all []record
-	files := append((&logFile{path: path}).rotatedFiles(), rotated{path: path})
+	files := append((&logFile{path: path}).rotatedFiles(), rotatedFile{path: path})
 	for i, f := range files {
-		if i+1 < len(files) && files[i+1].when == f.when {
+		if i+1 < len(files) && files[i+1].timestamp == f.timestamp {
 			continue // killed between giving the compressed form its name and removing this one
 		}
 		if info, err := os.Stat(f.path); err == nil && info.Mode().IsRegular() {

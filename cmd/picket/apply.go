@@ -26,9 +26,9 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// waitInApply makes apply's --wait, which in kubectl waits only for deletions, wait for rollouts as well. In a terminal it prints
+// addApplyWait makes apply's --wait, which in kubectl waits only for deletions, wait for rollouts as well. In a terminal it prints
 // their progress, otherwise nothing.
-func waitInApply(root *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams, g *given) {
+func addApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams, g *manifestInput) {
 	cmd, _, err := root.Find([]string{"apply"})
 	if err != nil {
 		return
@@ -44,14 +44,14 @@ func waitInApply(root *cobra.Command, f cmdutil.Factory, streams genericiooption
 	cmd.Run = func(cmd *cobra.Command, args []string) {
 		o, err := flags.ToOptions(f, cmd, "kubectl", args)
 		cmdutil.CheckErr(err)
-		if g.wellFormed() {
-			withoutOpenAPI(o, cmd)
+		if g.isWellFormed() {
+			disableOpenAPI(o, cmd)
 		}
 		cmdutil.CheckErr(o.Validate())
 		if err = o.Run(); err != nil {
-			text := leftOut(err.Error())
+			text := explainUnservedKinds(err.Error())
 			if text == "" && !o.ServerSideApply { // with server-side apply an object may have only some of its fields
-				text = g.explain(err.Error())
+				text = g.explainError(err.Error())
 			}
 			fmt.Fprint(streams.ErrOut, text)
 		}
@@ -67,10 +67,10 @@ func waitInApply(root *cobra.Command, f cmdutil.Factory, streams genericiooption
 	}
 }
 
-// withoutOpenAPI makes apply leave out the OpenAPI documents, which take more time to read than all the rest. Validation needs them only
+// disableOpenAPI makes apply leave out the OpenAPI documents, which take more time to read than all the rest. Validation needs them only
 // to learn that the agent validates, as every release of it does. For patches this command's own types say the same of the fields that
 // they have.
-func withoutOpenAPI(o *apply.ApplyOptions, cmd *cobra.Command) {
+func disableOpenAPI(o *apply.ApplyOptions, cmd *cobra.Command) {
 	o.Validator = validation.NullSchema{}
 	if !cmd.Flags().Changed("openapi-patch") {
 		o.OpenAPIPatch = false
@@ -83,7 +83,7 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	if applied.Mapping.GroupVersionKind != appsv1.SchemeGroupVersion.WithKind("DaemonSet") {
 		return nil
 	}
-	if onDelete(applied) {
+	if hasOnDeleteStrategy(applied) {
 		fmt.Fprintf(streams.ErrOut, "Warning: daemon set %q is not waited for: its pods are replaced when they are deleted (OnDelete)\n", applied.Name)
 		return nil
 	}
@@ -102,11 +102,11 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	if viewer == nil {
 		return err
 	}
-	fmt.Fprint(streams.ErrOut, viewer.held)
-	if err == nil && !report.NoHosts(&viewer.seen) && report.ConditionOf(&viewer.seen, daemonset.ConditionUnstable).Type == "" {
+	fmt.Fprint(streams.ErrOut, viewer.heldMessage)
+	if err == nil && !report.HasNoHosts(&viewer.lastObserved) && report.ConditionOf(&viewer.lastObserved, daemonset.ConditionUnstable).Type == "" {
 		return nil
 	}
-	why, unknown := askDiagnosedWhy(context.Background(), f, types.NamespacedName{Namespace: applied.Namespace, Name: applied.Name})
+	why, unknown := fetchDiagnosedWhy(context.Background(), f, types.NamespacedName{Namespace: applied.Namespace, Name: applied.Name})
 	if unknown != nil {
 		return cmp.Or(err, unknown)
 	}
@@ -115,7 +115,7 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 		fmt.Fprintf(streams.ErrOut, "Warning: daemon set %q: %s%s\n", why.Name, why.Rollout.Message, rolloutDetails(why))
 		return nil
 	case wait.Interrupted(err): // kubectl gives no reason
-		err = fmt.Errorf("%w; picket why ds/%s%s: %s", err, why.Name, report.InNamespace(why.Namespace), why.Rollout.Message)
+		err = fmt.Errorf("%w; picket why ds/%s%s: %s", err, why.Name, report.NamespaceFlag(why.Namespace), why.Rollout.Message)
 	}
 	return fmt.Errorf("%w%s", err, rolloutDetails(why))
 }
@@ -126,14 +126,14 @@ func rolloutDetails(why *daemonset.Why) (lines string) {
 		return "\n    " + why.Rollout.Command
 	}
 	for _, g := range report.GroupHosts(why.Hosts) {
-		if report.PodFails(g.First) {
+		if report.IsPodFailing(g.First) {
 			lines += "\n" + daemonset.Named(g.Names) + ": " + g.First.Message
 		}
 	}
 	return lines
 }
 
-func onDelete(applied *resource.Info) bool {
+func hasOnDeleteStrategy(applied *resource.Info) bool {
 	object, ok := applied.Object.(*unstructured.Unstructured)
 	if !ok {
 		return false

@@ -30,7 +30,7 @@ const pathBackup = "/picket.io/v1/backup"
 // exitIncomplete is the exit code of a backup or a restore that was done, but not with every object.
 const exitIncomplete = 2
 
-func incomplete(format string, args ...any) error {
+func incompleteError(format string, args ...any) error {
 	return exec.CodeExitError{Err: fmt.Errorf(format, args...), Code: exitIncomplete}
 }
 
@@ -57,13 +57,13 @@ func newBackupCommand(flags *genericclioptions.ConfigFlags, streams genericioopt
 			# Make a key once, and keep it where it is safe; then save everything without a question, for example every night
 			age-keygen -o backup.key
 			picket backup fleet.backup --recipient=age1...`),
-		Args: oneFile,
+		Args: exactlyOneFile,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			keys, err := readRecipients(recipients)
 			if err != nil {
 				return err
 			}
-			file, err := askBackup(cmd.Context(), flags)
+			file, err := fetchBackup(cmd.Context(), flags)
 			if err != nil {
 				return err
 			}
@@ -83,7 +83,7 @@ func newBackupCommand(flags *genericclioptions.ConfigFlags, streams genericioopt
 				return err
 			}
 			if len(saved) > 0 {
-				if file.Secrets, err = encrypt(saved, keys); err != nil {
+				if file.Secrets, err = encryptSecrets(saved, keys); err != nil {
 					return err
 				}
 			}
@@ -96,7 +96,7 @@ func newBackupCommand(flags *genericclioptions.ConfigFlags, streams genericioopt
 			}
 			fmt.Fprintf(streams.ErrOut, "Saved are %d objects. Secrets: %d, %s.\n", len(file.Objects), len(secrets), how)
 			if len(file.Problems) > 0 {
-				return incomplete("objects may be missing in the backup:\n%s", strings.Join(file.Problems, "\n"))
+				return incompleteError("objects may be missing in the backup:\n%s", strings.Join(file.Problems, "\n"))
 			}
 			return nil
 		},
@@ -106,19 +106,19 @@ func newBackupCommand(flags *genericclioptions.ConfigFlags, streams genericioopt
 	return cmd
 }
 
-func askBackup(ctx context.Context, flags *genericclioptions.ConfigFlags) (file backup.File, err error) {
+func fetchBackup(ctx context.Context, flags *genericclioptions.ConfigFlags) (file backup.File, err error) {
 	client, err := cmdutil.NewFactory(flags).RESTClient()
 	if err != nil {
 		return file, err
 	}
-	err = readAnswer(client.Get().AbsPath(pathBackup).Do(ctx), &file)
+	err = decodeResponse(client.Get().AbsPath(pathBackup).Do(ctx), &file)
 	return file, err
 }
 
-// readAnswer decodes an answer that is no API object.
-func readAnswer(r rest.Result, into any) error {
+// decodeResponse decodes an answer that is no API object.
+func decodeResponse(r rest.Result, into any) error {
 	if err := r.Error(); err != nil { // Raw would not say what the host does
-		return olderHost(err)
+		return explainNotFound(err)
 	}
 	answer, err := r.Raw()
 	if err == nil {
@@ -130,8 +130,8 @@ func readAnswer(r rest.Result, into any) error {
 	return nil
 }
 
-// olderHost explains the error of a host that does not know a request yet.
-func olderHost(err error) error {
+// explainNotFound explains the error of a host that does not know a request yet.
+func explainNotFound(err error) error {
 	if apierrors.IsNotFound(err) {
 		return errors.New("this host's picketd does not know this command: ask a host with a newer one")
 	}
@@ -159,7 +159,7 @@ func encodeBackup(b backup.File, to io.Writer) error {
 	return encoder.Encode(b)
 }
 
-func oneFile(cmd *cobra.Command, args []string) error {
+func exactlyOneFile(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
 		return cmdutil.UsageErrorf(cmd, "one file is needed, not %d", len(args))
 	}

@@ -37,10 +37,10 @@ func readRecipients(list []string) ([]age.Recipient, error) {
 	return all, nil
 }
 
-// encrypt encrypts Secrets for public keys, or else with a passphrase from the terminal.
-func encrypt(secrets []backup.Object, recipients []age.Recipient) (string, error) {
+// encryptSecrets encrypts Secrets for public keys, or else with a passphrase from the terminal.
+func encryptSecrets(secrets []backup.Object, recipients []age.Recipient) (string, error) {
 	if len(recipients) == 0 {
-		passphrase, err := askPassphrase("Passphrase for the Secrets: ", "The same again: ")
+		passphrase, err := promptPassphrase("Passphrase for the Secrets: ", "The same again: ")
 		if err != nil {
 			return "", fmt.Errorf("the fleet has Secrets: give --recipient to encrypt them for a key, or --without-secrets: %w", err)
 		}
@@ -68,8 +68,8 @@ func encrypt(secrets []backup.Object, recipients []age.Recipient) (string, error
 	return text.String(), nil
 }
 
-// decrypt decrypts Secrets with keys, or else with a passphrase from the terminal.
-func decrypt(text string, files []string) (secrets []backup.Object, err error) {
+// decryptSecrets decrypts Secrets with keys, or else with a passphrase from the terminal.
+func decryptSecrets(text string, files []string) (secrets []backup.Object, err error) {
 	identities := []age.Identity{passphraseIdentity{}}
 	for _, path := range files {
 		f, err := os.Open(path)
@@ -104,7 +104,7 @@ func (passphraseIdentity) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	if len(stanzas) != 1 || stanzas[0].Type != "scrypt" {
 		return nil, errors.New("they are encrypted for a key that is not given: --identity names its file")
 	}
-	passphrase, err := askPassphrase("Passphrase of the Secrets: ")
+	passphrase, err := promptPassphrase("Passphrase of the Secrets: ")
 	if err != nil {
 		return nil, err
 	}
@@ -115,8 +115,8 @@ func (passphraseIdentity) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	return identity.Unwrap(stanzas)
 }
 
-// askPassphrase asks on the terminal, which can be another than stdin. The answers to all prompts have to be equal.
-func askPassphrase(prompts ...string) (passphrase string, err error) {
+// promptPassphrase asks on the terminal, which can be another than stdin. The answers to all prompts have to be equal.
+func promptPassphrase(prompts ...string) (passphrase string, err error) {
 	terminal, err := os.OpenFile("/dev/tty", os.O_RDWR, 0)
 	if err != nil {
 		return "", errors.New("there is no terminal to ask for a passphrase")

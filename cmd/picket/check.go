@@ -76,14 +76,14 @@ func newCheckCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 }
 
 func (c *checkCommand) run(cmd *cobra.Command) error {
-	files, err := c.read()
+	files, err := c.readFiles()
 	if err != nil {
 		return err
 	}
 	report := newCheckReport(files)
-	if target, unknown := c.target(cmd.Context()); unknown != nil {
+	if target, unknown := c.resolveTarget(cmd.Context()); unknown != nil {
 		fmt.Fprintf(c.streams.ErrOut, "Warning: where it would run is not known: %v\n", unknown)
-	} else if err := report.holdAgainst(cmd.Context(), files, target); err != nil {
+	} else if err := report.checkAgainst(cmd.Context(), files, target); err != nil {
 		return err
 	}
 	if c.output.OutputFlagSpecified() {
@@ -97,8 +97,8 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 	return err
 }
 
-// read finds and checks the files, as kubectl finds them.
-func (c *checkCommand) read() ([]manifest.CheckedFile, error) {
+// readFiles finds and checks the files, as kubectl finds them.
+func (c *checkCommand) readFiles() ([]manifest.CheckedFile, error) {
 	var files []manifest.CheckedFile
 	for _, path := range c.files {
 		switch {

@@ -21,28 +21,28 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// target has the hosts to which the manifests would be applied: those of the fleet, or the one that --node-labels describes.
-type target struct {
+// checkTarget has the hosts to which the manifests would be applied: those of the fleet, or the one that --node-labels describes.
+type checkTarget struct {
 	nodes  []corev1.Node
 	client kubernetes.Interface // nil: there is no fleet to ask
-	// has records which objects exist in the fleet or come with the files, as far as that has been checked.
-	has map[manifest.Ref]bool
+	// existing records which objects exist in the fleet or come with the files, as far as that has been checked.
+	existing map[manifest.Ref]bool
 }
 
-// answerWithin is how long check waits for an agent. It can continue without one.
-const answerWithin = 5 * time.Second
+// agentTimeout is how long check waits for an agent. It can continue without one.
+const agentTimeout = 5 * time.Second
 
-func (c *checkCommand) target(ctx context.Context) (*target, error) {
+func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) {
 	if c.nodeLabels != nil {
 		labels := map[string]string{corev1.LabelOSStable: "linux", corev1.LabelArchStable: goruntime.GOARCH}
 		maps.Copy(labels, c.nodeLabels)
-		return &target{nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "such a host", Labels: labels}}}}, nil
+		return &checkTarget{nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "such a host", Labels: labels}}}}, nil
 	}
 	client, err := c.factory.KubernetesClientSet()
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	var request *url.Error
@@ -52,16 +52,16 @@ func (c *checkCommand) target(ctx context.Context) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &target{nodes: nodes.Items, client: client, has: map[manifest.Ref]bool{}}, nil
+	return &checkTarget{nodes: nodes.Items, client: client, existing: map[manifest.Ref]bool{}}, nil
 }
 
-// holdAgainst adds to the report which hosts would run each daemon set, unless the daemon set would be refused, and which objects the
+// checkAgainst adds to the report which hosts would run each daemon set, unless the daemon set would be refused, and which objects the
 // files need that do not exist.
-func (r *checkReport) holdAgainst(ctx context.Context, files []manifest.CheckedFile, t *target) error {
+func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.CheckedFile, t *checkTarget) error {
 	for _, f := range files {
 		for _, obj := range f.File.Objects {
-			if t.has != nil {
-				t.has[manifest.RefOf(obj)] = true
+			if t.existing != nil {
+				t.existing[manifest.RefOf(obj)] = true
 			}
 		}
 	}
@@ -76,12 +76,12 @@ func (r *checkReport) holdAgainst(ctx context.Context, files []manifest.CheckedF
 				needed = append(needed, manifest.NeededConfigs(ds)...)
 			}
 			for _, ref := range needed {
-				there, err := t.there(ctx, ref)
+				there, err := t.objectExists(ctx, ref)
 				if err != nil {
 					return err
 				}
 				if !there {
-					r.add(i, finding{
+					r.addFinding(i, finding{
 						Severity: severityWarning, Object: manifest.RefOf(obj).String(), Message: fmt.Sprintf("%s is needed, and neither in these files nor in the fleet", ref),
 					})
 				}
@@ -109,7 +109,7 @@ func placementOf(ds *appsv1.DaemonSet, nodes []corev1.Node) placement {
 		if !ok {
 			at = len(p.Others)
 			known[here.Reason] = at
-			p.Others = append(p.Others, otherwise{Reason: here.Reason})
+			p.Others = append(p.Others, excludedHosts{Reason: here.Reason})
 		}
 		p.Others[at].Hosts = append(p.Others[at].Hosts, name)
 	}
@@ -117,7 +117,7 @@ func placementOf(ds *appsv1.DaemonSet, nodes []corev1.Node) placement {
 }
 
 // addWaves adds the waves to the DaemonSet's placement, which is the last one of the file, and warns of those without hosts.
-func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *target) {
+func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *checkTarget) {
 	nodes := make([]*corev1.Node, len(t.nodes))
 	for i := range t.nodes {
 		nodes[i] = &t.nodes[i]
@@ -128,18 +128,18 @@ func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *target) {
 		p.Waves = append(p.Waves, checkedWave{Selector: w.Selector, Hosts: w.Hosts, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold})
 		if w.Doubt != "" && t.client != nil { // a host that --node-labels describes is of one wave only
 			field := field.NewPath("metadata", "annotations").Key(daemonset.AnnotationWaves).String()
-			r.add(file, finding{Severity: severityWarning, Object: p.Object, Field: field, Message: w.Doubt})
+			r.addFinding(file, finding{Severity: severityWarning, Object: p.Object, Field: field, Message: w.Doubt})
 		}
 	}
 }
 
-// there reports whether an object is in the fleet or comes with the files. Without a fleet it returns true, because nothing can be
+// objectExists reports whether an object is in the fleet or comes with the files. Without a fleet it returns true, because nothing can be
 // checked.
-func (t *target) there(ctx context.Context, ref manifest.Ref) (bool, error) {
+func (t *checkTarget) objectExists(ctx context.Context, ref manifest.Ref) (bool, error) {
 	if t.client == nil || ref.Name == "" {
 		return true, nil
 	}
-	if there, known := t.has[ref]; known {
+	if there, known := t.existing[ref]; known {
 		return there, nil
 	}
 	var err error
@@ -154,6 +154,6 @@ func (t *target) there(ctx context.Context, ref manifest.Ref) (bool, error) {
 	if err != nil && !apierrors.IsNotFound(err) {
 		return false, err
 	}
-	t.has[ref] = err == nil
-	return t.has[ref], nil
+	t.existing[ref] = err == nil
+	return t.existing[ref], nil
 }

@@ -16,34 +16,34 @@ import (
 func (r *checkReport) print(out io.Writer) error {
 	for _, f := range r.Files {
 		text := ""
-		for _, object := range f.objects() {
+		for _, object := range f.objectNames() {
 			if object != "" {
 				text += "  " + object + "\n"
 			}
-			text += f.about(object)
+			text += f.formatObject(object)
 		}
-		if text += f.leftOut(); text == "" {
+		if text += f.formatSkipped(); text == "" {
 			continue
 		}
 		if _, err := io.WriteString(out, f.File+"\n"+text+"\n"); err != nil {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(out, "%s, %s in %s\n", count(r.Errors, "error"), count(r.Warnings, "warning"), count(len(r.Files), "file"))
+	_, err := fmt.Fprintf(out, "%s, %s in %s\n", pluralize(r.Errors, "error"), pluralize(r.Warnings, "warning"), pluralize(len(r.Files), "file"))
 	return err
 }
 
-func count(n int, what string) string {
+func pluralize(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
-// objects returns the objects with findings or placements, in the order of the file.
-func (f checkedFile) objects() (names []string) {
+// objectNames returns the objects with findings or placements, in the order of the file.
+func (f checkedFile) objectNames() (names []string) {
 	for _, found := range f.Findings {
-		if found.Severity != severityLeftOut && !slices.Contains(names, found.Object) {
+		if found.Severity != severitySkipped && !slices.Contains(names, found.Object) {
 			names = append(names, found.Object)
 		}
 	}
@@ -55,10 +55,10 @@ func (f checkedFile) objects() (names []string) {
 	return names
 }
 
-// about returns the findings and placements of an object, or of the whole file for "".
-func (f checkedFile) about(object string) (text string) {
+// formatObject returns the findings and placements of an object, or of the whole file for "".
+func (f checkedFile) formatObject(object string) (text string) {
 	for _, found := range f.Findings {
-		if found.Object != object || found.Severity == severityLeftOut {
+		if found.Object != object || found.Severity == severitySkipped {
 			continue
 		}
 		text += "    " + found.Severity
@@ -91,7 +91,7 @@ func (p placement) String() string {
 		text += "    not on " + daemonset.Named(o.Hosts) + ": " + o.Reason + "\n"
 	}
 	if len(p.Waves) > 0 && len(p.Hosts) > 0 {
-		text += "    updates go in " + count(len(p.Waves), "wave") + "\n"
+		text += "    updates go in " + pluralize(len(p.Waves), "wave") + "\n"
 		for i, w := range p.Waves {
 			text += fmt.Sprintf("      %d. %s\n", i+1, w)
 		}
@@ -105,7 +105,7 @@ func (w checkedWave) String() string {
 	if len(w.Hosts) == 0 {
 		return text + "NO HOSTS"
 	}
-	text += count(len(w.Hosts), "host") + " (" + daemonset.Named(w.Hosts) + ")"
+	text += pluralize(len(w.Hosts), "host") + " (" + daemonset.Named(w.Hosts) + ")"
 	switch soak := time.Duration(w.SoakSeconds) * time.Second; {
 	case w.Hold:
 		text += ", until picket rollout promote"
@@ -115,12 +115,12 @@ func (w checkedWave) String() string {
 	return text
 }
 
-// leftOut returns a text about the objects that need Kubernetes. Those with the same hint are listed together.
-func (f checkedFile) leftOut() (text string) {
+// formatSkipped returns a text about the objects that need Kubernetes. Those with the same hint are listed together.
+func (f checkedFile) formatSkipped() (text string) {
 	var hints []string
 	objects := map[string][]string{}
 	for _, found := range f.Findings {
-		if found.Severity != severityLeftOut {
+		if found.Severity != severitySkipped {
 			continue
 		}
 		if objects[found.Message] == nil {

@@ -28,8 +28,8 @@ type checkedFile struct {
 const (
 	severityError   = "error"
 	severityWarning = "warning"
-	// severityLeftOut is for an object that needs Kubernetes.
-	severityLeftOut = "leftOut"
+	// severitySkipped is for an object that needs Kubernetes.
+	severitySkipped = "leftOut"
 )
 
 type finding struct {
@@ -42,9 +42,9 @@ type finding struct {
 
 // placement has the hosts where a daemon set would run.
 type placement struct {
-	Object string      `json:"object"`
-	Hosts  []string    `json:"hosts"`
-	Others []otherwise `json:"others,omitempty"`
+	Object string          `json:"object"`
+	Hosts  []string        `json:"hosts"`
+	Others []excludedHosts `json:"others,omitempty"`
 	// Waves are the groups of hosts that an update reaches one after the other; none without the annotation picket.io/waves.
 	Waves []checkedWave `json:"waves,omitempty"`
 }
@@ -56,8 +56,8 @@ type checkedWave struct {
 	Hold        bool     `json:"hold,omitempty"`
 }
 
-// otherwise has hosts that would not run the daemon set, all for the same reason.
-type otherwise struct {
+// excludedHosts has hosts that would not run the daemon set, all for the same reason.
+type excludedHosts struct {
 	Hosts  []string `json:"hosts"`
 	Reason string   `json:"reason"`
 }
@@ -68,16 +68,16 @@ func newCheckReport(files []manifest.CheckedFile) *checkReport {
 	for i, f := range files {
 		r.Files = append(r.Files, checkedFile{File: f.Path, Findings: []finding{}})
 		for _, e := range f.Errors {
-			r.add(i, finding{severityError, e.Line, objectName(e.Ref), e.Field, e.Text})
+			r.addFinding(i, finding{severityError, e.Line, objectName(e.Ref), e.Field, e.Text})
 		}
 		for _, e := range duplicates[i] { // a warning, because the files may be meant for different fleets, of which only one gets each
-			r.add(i, finding{severityWarning, e.Line, objectName(e.Ref), e.Field, e.Text})
+			r.addFinding(i, finding{severityWarning, e.Line, objectName(e.Ref), e.Field, e.Text})
 		}
 		for _, w := range f.File.Warnings {
-			r.add(i, finding{severityWarning, w.Line, objectName(w.Ref), w.Field, w.Text})
+			r.addFinding(i, finding{severityWarning, w.Line, objectName(w.Ref), w.Field, w.Text})
 		}
 		for _, s := range f.File.Skipped {
-			r.add(i, finding{severityLeftOut, s.Line, s.Kind + " " + s.Name, "", s.Hint()})
+			r.addFinding(i, finding{severitySkipped, s.Line, s.Kind + " " + s.Name, "", s.Hint()})
 		}
 		slices.SortStableFunc(r.Files[i].Findings, func(a, b finding) int { return cmp.Compare(a.Line, b.Line) })
 	}
@@ -91,7 +91,7 @@ func objectName(ref manifest.Ref) string {
 	return ref.String()
 }
 
-func (r *checkReport) add(file int, f finding) {
+func (r *checkReport) addFinding(file int, f finding) {
 	switch f.Severity {
 	case severityError:
 		r.Errors++

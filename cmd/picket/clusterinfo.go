@@ -24,11 +24,11 @@ func newClusterInfoCommand(f cmdutil.Factory, conn *connection, streams generici
 			# Where do my commands go?
 			picket cluster-info`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error { return clusterInfo(cmd, f, conn, streams.Out) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return printClusterInfo(cmd, f, conn, streams.Out) },
 	}
 }
 
-func clusterInfo(cmd *cobra.Command, f cmdutil.Factory, conn *connection, out io.Writer) error {
+func printClusterInfo(cmd *cobra.Command, f cmdutil.Factory, conn *connection, out io.Writer) error {
 	config, err := f.ToRESTConfig()
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func clusterInfo(cmd *cobra.Command, f cmdutil.Factory, conn *connection, out io
 		at = "unix://" + conn.tunnel.socket
 	}
 	_, err = fmt.Fprintf(out, "picketd %s is running at %s\nIt answers for a fleet of %s; whether all is well is in 'picket status'.\n",
-		picketsOwn(agent.GitVersion), at, count(int(hosts), "host"))
+		picketVersion(agent.GitVersion), at, pluralize(int(hosts), "host"))
 	return err
 }
 
@@ -66,8 +66,8 @@ func explainVersion(root *cobra.Command) {
 	}
 }
 
-// picketsOwn returns the version of picket from the API's version: "0.3.0" from "v1.37.2+picket.0.3.0".
-func picketsOwn(gitVersion string) string {
+// picketVersion returns the version of picket from the API's version: "0.3.0" from "v1.37.2+picket.0.3.0".
+func picketVersion(gitVersion string) string {
 	if _, own, ok := strings.Cut(gitVersion, "+picket."); ok {
 		return own
 	}

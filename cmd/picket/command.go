@@ -13,9 +13,9 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 )
 
-// absent are the commands of kubectl that are removed, by their parent command: those for a kubeconfig of many clusters and for
+// removedCommands are the commands of kubectl that are removed, by their parent command: those for a kubeconfig of many clusters and for
 // preferences in ~/.kube (both would apply settings for Kubernetes to picket), for plugins, and for kinds that have no effect here.
-var absent = map[string]string{
+var removedCommands = map[string]string{
 	"":       "config kuberc plugin cluster-info certificate expose scale autoscale run alpha",
 	"auth":   "reconcile",
 	"create": "clusterrole clusterrolebinding cronjob deployment ingress job poddisruptionbudget priorityclass quota role rolebinding service serviceaccount token",
@@ -31,7 +31,7 @@ func newCommand(streams genericiooptions.IOStreams, lookupEnv func(string) (stri
 	conn := &connection{flags: flags, lookupEnv: lookupEnv, defaultCache: *flags.CacheDir}
 	flags.WithWrapConfigFn(func(c *rest.Config) *rest.Config {
 		if conn.tunnel != nil {
-			c.Dial, c.Proxy = conn.tunnel.request, conn.tunnel.proxy
+			c.Dial, c.Proxy = conn.tunnel.dialContext, conn.tunnel.proxyURL
 		}
 		return c
 	})
@@ -47,13 +47,13 @@ func newCommand(streams genericiooptions.IOStreams, lookupEnv func(string) (stri
 
 The commands are kubectl's. They talk to the agent of this host, picketd, through its unix socket, or to any host of the fleet with
 --kubeconfig. Any host answers for the whole fleet.`
-	for parent, names := range absent {
+	for parent, names := range removedCommands {
 		if c, _, err := root.Find(strings.Fields(parent)); err == nil {
-			remove(c, strings.Fields(names))
+			removeSubcommands(c, strings.Fields(names))
 		}
 	}
-	extend(root, conn, streams)
-	group(root)
+	addPicketCommands(root, conn, streams)
+	setHelpGroups(root)
 	root.PersistentFlags().StringVar(&conn.socket, "socket", "", "Unix socket of the agent to talk to (also PICKET_SOCKET; default "+defaultSocket+")")
 	root.PersistentFlags().Lookup("kubeconfig").Usage = "Kubeconfig to reach a host through the network, in place of the socket (also PICKET_KUBECONFIG)"
 	_ = root.PersistentFlags().MarkHidden("kuberc") // fails only for an unknown flag
@@ -62,8 +62,8 @@ The commands are kubectl's. They talk to the agent of this host, picketd, throug
 	return root
 }
 
-// extend adds picket's own commands, and the functions for DaemonSets that kubectl's commands lack.
-func extend(root *cobra.Command, conn *connection, streams genericiooptions.IOStreams) {
+// addPicketCommands adds picket's own commands, and the functions for DaemonSets that kubectl's commands lack.
+func addPicketCommands(root *cobra.Command, conn *connection, streams genericiooptions.IOStreams) {
 	f := cmdutil.NewFactory(conn.flags)
 	root.AddCommand(
 		newStatusCommand(f, streams), newWhyCommand(f, streams), newDashboardCommand(f, streams), newCheckCommand(f, streams), newClusterInfoCommand(f, conn, streams),
@@ -76,14 +76,14 @@ func extend(root *cobra.Command, conn *connection, streams genericiooptions.IOSt
 		c.AddCommand(newPromoteCommand(f, streams))
 	}
 	pauseDaemonSets(root, f)
-	listFast(root, f, streams.Out)
-	showProgress(root, f, streams.ErrOut)
-	waitInApply(root, f, streams, checkGiven(root, streams))
+	addFastList(root, f, streams.Out)
+	addRolloutProgress(root, f, streams.ErrOut)
+	addApplyWait(root, f, streams, addManifestCheck(root, streams))
 	explainVersion(root)
 }
 
-// remove removes subcommands of parent.
-func remove(parent *cobra.Command, names []string) {
+// removeSubcommands removes subcommands of parent.
+func removeSubcommands(parent *cobra.Command, names []string) {
 	for _, c := range parent.Commands() {
 		if slices.Contains(names, c.Name()) {
 			parent.RemoveCommand(c)
@@ -91,18 +91,18 @@ func remove(parent *cobra.Command, names []string) {
 	}
 }
 
-// groups are the sections of `picket help`. All other commands come last, under "Other Commands".
-var groups = []struct{ title, commands string }{
+// helpGroups are the sections of `picket help`. All other commands come last, under "Other Commands".
+var helpGroups = []struct{ title, commands string }{
 	{"Run and change DaemonSets:", "check apply create diff edit replace patch set delete rollout label annotate"},
 	{"See what runs:", "status dashboard get why describe events logs top wait explain cluster-info"},
 	{"Inside containers:", "exec cp attach port-forward debug"},
 	{"Hosts:", "cordon uncordon drain taint image admit leave raise pki backup restore"},
 }
 
-// group replaces kubectl's sections, because one of them would list kubectl's plugins.
-func group(root *cobra.Command) {
+// setHelpGroups replaces kubectl's sections, because one of them would list kubectl's plugins.
+func setHelpGroups(root *cobra.Command) {
 	var sections templates.CommandGroups
-	for _, g := range groups {
+	for _, g := range helpGroups {
 		section := templates.CommandGroup{Message: g.title}
 		for _, name := range strings.Fields(g.commands) {
 			if c, _, err := root.Find([]string{name}); err == nil {
@@ -118,20 +118,20 @@ func group(root *cobra.Command) {
 func prepareConnection(root *cobra.Command, conn *connection) {
 	next := root.PersistentPreRunE
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
-		if completes(cmd) {
+		if isCompletionRequest(cmd) {
 			// The flags of the command line to complete are still unparsed arguments; unknown ones do not matter. kubectl's own
 			// preparation is skipped, because it would offer kubectl's plugins.
 			unknown := root.PersistentFlags().ParseErrorsAllowlist
 			root.PersistentFlags().ParseErrorsAllowlist.UnknownFlags = true
 			_ = root.PersistentFlags().Parse(args)
 			root.PersistentFlags().ParseErrorsAllowlist = unknown
-			conn.choose()
+			conn.selectEndpoint()
 			return nil
 		}
-		conn.choose()
-		if conn.tunnel != nil && talks(cmd) {
+		conn.selectEndpoint()
+		if conn.tunnel != nil && needsAgent(cmd) {
 			// Report one clear error now, instead of one for every request of the command.
-			if err := conn.tunnel.check(cmd.Context()); err != nil {
+			if err := conn.tunnel.ping(cmd.Context()); err != nil {
 				return err
 			}
 		}
@@ -139,16 +139,16 @@ func prepareConnection(root *cobra.Command, conn *connection) {
 	}
 }
 
-func completes(cmd *cobra.Command) bool {
+func isCompletionRequest(cmd *cobra.Command) bool {
 	return cmd.Name() == cobra.ShellCompRequestCmd || cmd.Name() == cobra.ShellCompNoDescRequestCmd
 }
 
-// offline are the commands that need no agent, or are useful without one.
-var offline = []string{"check", "completion", "help", "kustomize", "man", "options", "pki", "version"}
+// offlineCommands are the commands that need no agent, or are useful without one.
+var offlineCommands = []string{"check", "completion", "help", "kustomize", "man", "options", "pki", "version"}
 
-// talks reports whether the command certainly needs the agent. If that is uncertain it returns false, and the command's own request
+// needsAgent reports whether the command certainly needs the agent. If that is uncertain it returns false, and the command's own request
 // fails.
-func talks(cmd *cobra.Command) bool {
+func needsAgent(cmd *cobra.Command) bool {
 	if cmd.HasSubCommands() && cmd.Flags().NFlag() == 0 {
 		return false // it prints its help
 	}
@@ -156,7 +156,7 @@ func talks(cmd *cobra.Command) bool {
 		return true // the only one of picket pki
 	}
 	for c := cmd; c != nil; c = c.Parent() {
-		if slices.Contains(offline, c.Name()) {
+		if slices.Contains(offlineCommands, c.Name()) {
 			return false
 		}
 	}

@@ -23,9 +23,9 @@ type connection struct {
 	tunnel *tunnel
 }
 
-// choose uses the first of these that is set: --kubeconfig (or --server), --socket or PICKET_SOCKET, PICKET_KUBECONFIG, the default
+// selectEndpoint uses the first of these that is set: --kubeconfig (or --server), --socket or PICKET_SOCKET, PICKET_KUBECONFIG, the default
 // socket. It never reads KUBECONFIG and ~/.kube/config: a `picket delete` must not reach a Kubernetes cluster.
-func (c *connection) choose() {
+func (c *connection) selectEndpoint() {
 	if *c.flags.KubeConfig == "" {
 		*c.flags.KubeConfig = os.DevNull // an explicit path prevents the default files; this one is an empty kubeconfig
 		file, _ := c.lookupEnv("PICKET_KUBECONFIG")
@@ -39,17 +39,17 @@ func (c *connection) choose() {
 				*c.flags.KubeConfig = file
 			}
 		case socket != "":
-			c.use(socket)
+			c.useSocket(socket)
 		case file != "":
 			*c.flags.KubeConfig = file
 		default:
-			c.use(defaultSocket)
+			c.useSocket(defaultSocket)
 		}
 	}
 }
 
-// use sets the connection to a unix socket. Each socket has its own discovery cache, because two agents may serve different APIs.
-func (c *connection) use(socket string) {
+// useSocket sets the connection to a unix socket. Each socket has its own discovery cache, because two agents may serve different APIs.
+func (c *connection) useSocket(socket string) {
 	c.tunnel = &tunnel{socket: socket}
 	*c.flags.APIServer = "http://" + socketHost
 	if *c.flags.CacheDir == c.defaultCache {

@@ -32,7 +32,7 @@ func TestChoose(t *testing.T) {
 			value, ok := c.env[name]
 			return value, ok
 		}}
-		conn.choose()
+		conn.selectEndpoint()
 		socket := ""
 		if conn.tunnel != nil {
 			socket = conn.tunnel.socket

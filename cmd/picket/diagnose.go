@@ -12,17 +12,17 @@ import (
 	"syscall"
 )
 
-// diagnosis finds out why a socket does not answer.
-type diagnosis struct {
+// socketDiagnoser finds out why a socket does not answer.
+type socketDiagnoser struct {
 	proc string // /proc, except in tests
 }
 
-// explain returns an error that says why the socket does not answer and what to do.
-func (d diagnosis) explain(socket string, err error) error {
-	pid := d.agent()
+// explainError returns an error that says why the socket does not answer and what to do.
+func (d socketDiagnoser) explainError(socket string, err error) error {
+	pid := d.findAgentPID()
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("cannot talk to picketd: %s may not open %s: %s", whoami(), socket, membership())
+		return fmt.Errorf("cannot talk to picketd: %s may not open %s: %s", currentUser(), socket, socketAccessHint())
 	case errors.Is(err, fs.ErrNotExist) && pid != "":
 		return fmt.Errorf("cannot talk to picketd: there is no socket %s, but picketd runs (process %s): its api.socket may name another one; give that one with --socket or PICKET_SOCKET", socket, pid)
 	case errors.Is(err, fs.ErrNotExist):
@@ -37,8 +37,8 @@ func (d diagnosis) explain(socket string, err error) error {
 	return fmt.Errorf("cannot talk to picketd: %w", err)
 }
 
-// agent returns the process id of a picketd on this host; "" if there is none.
-func (d diagnosis) agent() string {
+// findAgentPID returns the process id of a picketd on this host; "" if there is none.
+func (d socketDiagnoser) findAgentPID() string {
 	files, _ := filepath.Glob(filepath.Join(d.proc, "[0-9]*", "comm")) // fails only for a bad pattern
 	for _, file := range files {
 		if comm, err := os.ReadFile(file); err == nil && strings.TrimSpace(string(comm)) == "picketd" {
@@ -48,15 +48,15 @@ func (d diagnosis) agent() string {
 	return ""
 }
 
-func whoami() string {
+func currentUser() string {
 	if u, err := user.Current(); err == nil {
 		return "user " + u.Username
 	}
 	return fmt.Sprintf("user %d", os.Getuid())
 }
 
-// membership returns how a user gets access to the socket. Members of the group picket have the same power as root.
-func membership() string {
+// socketAccessHint returns how a user gets access to the socket. Members of the group picket have the same power as root.
+func socketAccessHint() string {
 	if _, err := user.LookupGroup("picket"); err != nil {
 		return "only root may, as this host has no group picket: use sudo, or add the group (groupadd picket), join it and restart picketd"
 	}

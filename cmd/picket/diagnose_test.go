@@ -32,7 +32,7 @@ func TestDiagnosis(t *testing.T) {
 		{"frozen for long", running, syscall.EAGAIN, []string{"does not answer", "systemctl restart picketd"}},
 		{"not allowed", running, fs.ErrPermission, []string{"may not open /s", "group picket", "sudo"}},
 	} {
-		message := diagnosis{proc: c.proc}.explain("/s", &net.OpError{Op: "dial", Err: c.err}).Error()
+		message := socketDiagnoser{proc: c.proc}.explainError("/s", &net.OpError{Op: "dial", Err: c.err}).Error()
 		for _, want := range c.want {
 			if !strings.Contains(message, want) {
 				t.Errorf("%s: %q does not say %q", c.name, message, want)
@@ -52,7 +52,7 @@ func TestRenamed(t *testing.T) {
 		"manager kubectl-client-side-apply":     "manager kubectl-client-side-apply",
 		"https://k.io/docs/reference/kubectl/x": "https://k.io/docs/reference/kubectl/x",
 	} {
-		if got := renamed(text); got != want {
+		if got := replaceKubectl(text); got != want {
 			t.Errorf("%q became %q, want %q", text, got, want)
 		}
 	}

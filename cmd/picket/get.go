@@ -18,10 +18,10 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 )
 
-// listFast makes get print long lists fast. kubectl decodes each row four times and writes each cell by itself: with 100,000 pods it is
+// addFastList makes get print long lists fast. kubectl decodes each row four times and writes each cell by itself: with 100,000 pods it is
 // busy for seconds. Lists of one kind are printed here, as kubectl prints them. Everything else is left to kubectl, and so are errors
 // and empty lists.
-func listFast(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
+func addFastList(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
 	cmd, _, err := root.Find([]string{"get"})
 	if err != nil {
 		return
@@ -29,7 +29,7 @@ func listFast(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
 	kubectls := cmd.Run
 	cmd.Run = func(cmd *cobra.Command, args []string) {
 		if isPlainList(cmd, args) {
-			if table, err := askTable(cmd, f, args[0]); err == nil {
+			if table, err := fetchTable(cmd, f, args[0]); err == nil {
 				cmdutil.CheckErr(printList(cmd, table, out))
 				return
 			}
@@ -38,21 +38,21 @@ func listFast(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
 	}
 }
 
-// flagsOfLists are the flags of get that change nothing but which rows and columns there are.
-var flagsOfLists = []string{"all-namespaces", "chunk-size", "field-selector", "no-headers", "output", "selector"}
+// plainListFlags are the flags of get that change nothing but which rows and columns there are.
+var plainListFlags = []string{"all-namespaces", "chunk-size", "field-selector", "no-headers", "output", "selector"}
 
 // isPlainList reports whether get prints a table of all objects of one kind.
 func isPlainList(cmd *cobra.Command, args []string) bool {
 	plain := len(args) == 1
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		plain = plain && (!f.Changed || slices.Contains(flagsOfLists, f.Name) || cmd.InheritedFlags().Lookup(f.Name) != nil)
+		plain = plain && (!f.Changed || slices.Contains(plainListFlags, f.Name) || cmd.InheritedFlags().Lookup(f.Name) != nil)
 	})
 	output := cmdutil.GetFlagString(cmd, "output")
 	return plain && (output == "" || output == "wide")
 }
 
-// list is a table as the API returns it. Only the namespaces are needed of its objects.
-type list struct {
+// tablePage is a table as the API returns it. Only the namespaces are needed of its objects.
+type tablePage struct {
 	Kind              string                         `json:"kind"`
 	Metadata          metav1.ListMeta                `json:"metadata"`
 	ColumnDefinitions []metav1.TableColumnDefinition `json:"columnDefinitions"`
@@ -69,8 +69,8 @@ type list struct {
 // pageSize is the number of rows in a response. The agent needs a few megabytes for them.
 const pageSize = 5000
 
-// askTable returns the rows of all pages. It fails if there are none.
-func askTable(cmd *cobra.Command, f cmdutil.Factory, resource string) (*metav1.Table, error) {
+// fetchTable returns the rows of all pages. It fails if there are none.
+func fetchTable(cmd *cobra.Command, f cmdutil.Factory, resource string) (*metav1.Table, error) {
 	mapping, err := mappingOf(f, resource)
 	if err != nil {
 		return nil, err
@@ -96,14 +96,14 @@ func askTable(cmd *cobra.Command, f cmdutil.Factory, resource string) (*metav1.T
 		if err != nil {
 			return nil, err
 		}
-		var page list
+		var page tablePage
 		if err := json.Unmarshal(answer, &page); err != nil {
 			return nil, err
 		}
 		if page.Kind != "Table" || len(page.Rows) == 0 {
 			return nil, errors.New("there is no table")
 		}
-		add(table, &page, namespaced && all)
+		appendPage(table, &page, namespaced && all)
 		if options.Continue = page.Metadata.Continue; options.Continue == "" {
 			return table, nil
 		}
@@ -122,8 +122,8 @@ func mappingOf(f cmdutil.Factory, resource string) (*meta.RESTMapping, error) {
 	return mapper.RESTMapping(kind.GroupKind(), kind.Version)
 }
 
-// add adds the rows of a page, with their namespaces if withNamespace is set.
-func add(table *metav1.Table, page *list, withNamespace bool) {
+// appendPage adds the rows of a page, with their namespaces if withNamespace is set.
+func appendPage(table *metav1.Table, page *tablePage, withNamespace bool) {
 	table.ColumnDefinitions = page.ColumnDefinitions
 	if withNamespace {
 		table.ColumnDefinitions = slices.Insert(table.ColumnDefinitions, 0, metav1.TableColumnDefinition{Name: "Namespace", Type: "string"})

@@ -14,44 +14,44 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// given has the manifests that a command gets with -f, as `picket check` reads them. kubectl's own commands silently drop fields and
+// manifestInput has the manifests that a command gets with -f, as `picket check` reads them. kubectl's own commands silently drop fields and
 // objects that are given twice, and their errors say little.
-type given struct {
-	streams genericiooptions.IOStreams
-	files   []manifest.CheckedFile
-	unread  bool // there are manifests that are not in files
+type manifestInput struct {
+	streams   genericiooptions.IOStreams
+	files     []manifest.CheckedFile
+	hasUnread bool // there are manifests that are not in files
 }
 
-// checkGiven makes the commands that write manifests check them first.
-func checkGiven(root *cobra.Command, streams genericiooptions.IOStreams) *given {
-	g := &given{streams: streams}
+// addManifestCheck makes the commands that write manifests check them first.
+func addManifestCheck(root *cobra.Command, streams genericiooptions.IOStreams) *manifestInput {
+	g := &manifestInput{streams: streams}
 	for _, name := range []string{"apply", "create", "replace"} {
 		if cmd, _, err := root.Find([]string{name}); err == nil {
-			cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return g.read(cmd) }
+			cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return g.readManifests(cmd) }
 		}
 	}
 	return g
 }
 
-// read reads the manifests and warns about fields and objects that are given twice, and about documents that kubectl drops. Files that cannot be read are left to the
+// readManifests reads the manifests and warns about fields and objects that are given twice, and about documents that kubectl drops. Files that cannot be read are left to the
 // command, and so are pipes and URLs; only stdin is read here too. It returns an error if kubectl would alter a value.
-func (g *given) read(cmd *cobra.Command) error {
+func (g *manifestInput) readManifests(cmd *cobra.Command) error {
 	names, _ := cmd.Flags().GetStringSlice("filename")
 	recursive, _ := cmd.Flags().GetBool("recursive")
-	g.unread = len(names) == 0 // a kustomization
+	g.hasUnread = len(names) == 0 // a kustomization
 	for _, name := range names {
 		switch {
 		case name == "-":
-			g.files = append(g.files, manifest.Check("stdin", readAhead()))
+			g.files = append(g.files, manifest.Check("stdin", peekStdin()))
 		case !strings.Contains(name, "://") && !isPipe(name):
 			check := checkCommand{files: []string{name}, recursive: recursive}
-			files, err := check.read()
-			g.files, g.unread = append(g.files, files...), g.unread || err != nil
+			files, err := check.readFiles()
+			g.files, g.hasUnread = append(g.files, files...), g.hasUnread || err != nil
 		default:
-			g.unread = true
+			g.hasUnread = true
 		}
 	}
-	for _, e := range g.errors() {
+	for _, e := range g.allErrors() {
 		switch {
 		case e.Altered:
 			return e
@@ -64,8 +64,8 @@ func (g *given) read(cmd *cobra.Command) error {
 	return nil
 }
 
-// readAhead returns the content of stdin, and replaces os.Stdin by a pipe with the same content for the command.
-func readAhead() []byte {
+// peekStdin returns the content of stdin, and replaces os.Stdin by a pipe with the same content for the command.
+func peekStdin() []byte {
 	data, _ := io.ReadAll(os.Stdin)
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -79,24 +79,24 @@ func readAhead() []byte {
 	return data
 }
 
-func (g *given) errors() (errs manifest.Errors) {
+func (g *manifestInput) allErrors() (errs manifest.Errors) {
 	for _, f := range g.files {
 		errs = append(errs, f.Errors...)
 	}
 	return errs
 }
 
-// wellFormed reports whether this command knows all objects and all their fields.
-func (g *given) wellFormed() bool {
-	return !g.unread && !slices.ContainsFunc(g.files, func(f manifest.CheckedFile) bool { return len(f.Errors)+len(f.File.Skipped) > 0 })
+// isWellFormed reports whether this command knows all objects and all their fields.
+func (g *manifestInput) isWellFormed() bool {
+	return !g.hasUnread && !slices.ContainsFunc(g.files, func(f manifest.CheckedFile) bool { return len(f.Errors)+len(f.File.Skipped) > 0 })
 }
 
-// explain returns the errors of `picket check` if err is hard to read: a JSON patch followed by the reason, or an error of a parser.
-func (g *given) explain(err string) (text string) {
+// explainError returns the errors of `picket check` if err is hard to read: a JSON patch followed by the reason, or an error of a parser.
+func (g *manifestInput) explainError(err string) (text string) {
 	if !strings.Contains(err, "patch: Invalid value: ") && !strings.Contains(err, "error parsing ") {
 		return ""
 	}
-	for _, e := range g.errors() {
+	for _, e := range g.allErrors() {
 		if !e.Twice && !strings.HasSuffix(err, strings.TrimPrefix(e.Text, "yaml: ")) {
 			text += e.Error() + "\n"
 		}
@@ -106,8 +106,8 @@ func (g *given) explain(err string) (text string) {
 
 var noMatch = regexp.MustCompile(`no matches for kind "([^"]*)" in version "([^"]*)"`)
 
-// leftOut explains what happens to objects whose kind is not served. kubectl's own text suggests installing it.
-func leftOut(err string) (text string) {
+// explainUnservedKinds explains what happens to objects whose kind is not served. kubectl's own text suggests installing it.
+func explainUnservedKinds(err string) (text string) {
 	var hints []string
 	for _, match := range noMatch.FindAllStringSubmatch(err, -1) {
 		kind, version := match[1], match[2]

@@ -15,7 +15,7 @@ func TestWhyApplyLeavesObjectsOut(t *testing.T) {
 		`no matches for kind "Gadget" in version "example.com/v1", no matches for kind "DaemonSet" in version "extensions/v1beta1"`: old + others + gadget + ".\n",
 		`no matches for kind "Gadget" in version "a.com/v1", no matches for kind "CronJob" in version "batch/v1"`:                   others + job + ". " + gadget + ".\n",
 	} {
-		if got := leftOut(err); got != want {
+		if got := explainUnservedKinds(err); got != want {
 			t.Errorf("%s: %q", err, got)
 		}
 	}

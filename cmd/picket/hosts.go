@@ -55,17 +55,17 @@ func newLeaveCommand(conn *connection, streams genericiooptions.IOStreams) *cobr
 			if err != nil {
 				return err
 			}
-			return leave(cmd.Context(), client, conn.agentPID(cmd.Context()), streams.Out)
+			return leaveFleet(cmd.Context(), client, conn.agentPID(cmd.Context()), streams.Out)
 		},
 	}
 }
 
-// leave first prints what will happen, with a dry run, then takes the host out of the fleet and waits for picketd: see awaitExit.
-func leave(ctx context.Context, client *rest.RESTClient, pid int, out io.Writer) error {
-	if err := say(client.Post().AbsPath(pathLeave).Param("dryRun", metav1.DryRunAll).Do(ctx), out); err != nil {
+// leaveFleet first prints what will happen, with a dry run, then takes the host out of the fleet and waits for picketd: see awaitExit.
+func leaveFleet(ctx context.Context, client *rest.RESTClient, pid int, out io.Writer) error {
+	if err := printStatusMessage(client.Post().AbsPath(pathLeave).Param("dryRun", metav1.DryRunAll).Do(ctx), out); err != nil {
 		return err
 	}
-	err := say(client.Post().AbsPath(pathLeave).Do(ctx), out)
+	err := printStatusMessage(client.Post().AbsPath(pathLeave).Do(ctx), out)
 	if err != nil && !strings.Contains(err.Error(), " has left the fleet") { // it also leaves if pods remain
 		return err
 	}
@@ -90,13 +90,13 @@ func newAdmitCommand(flags *genericclioptions.ConfigFlags, streams genericioopti
 		Example: templates.Examples(`
 			# Take host-02 back
 			picket admit host-02`),
-		Args: oneNode, ValidArgsFunction: cobra.NoFileCompletions, // deleted hosts are in no list
+		Args: exactlyOneNode, ValidArgsFunction: cobra.NoFileCompletions, // deleted hosts are in no list
 		RunE: func(cmd *cobra.Command, args []string) error {
 			client, err := cmdutil.NewFactory(flags).RESTClient()
 			if err != nil {
 				return err
 			}
-			return say(client.Post().AbsPath(pathAdmit, args[0]).Do(cmd.Context()), streams.Out)
+			return printStatusMessage(client.Post().AbsPath(pathAdmit, args[0]).Do(cmd.Context()), streams.Out)
 		},
 	}
 }
@@ -124,12 +124,12 @@ func newRaiseCommand(flags *genericclioptions.ConfigFlags, streams genericioopti
 			if err != nil {
 				return err
 			}
-			return say(client.Post().AbsPath(pathRaise).Do(cmd.Context()), streams.Out)
+			return printStatusMessage(client.Post().AbsPath(pathRaise).Do(cmd.Context()), streams.Out)
 		},
 	}
 }
 
-func oneNode(cmd *cobra.Command, args []string) error {
+func exactlyOneNode(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
 		return cmdutil.UsageErrorf(cmd, "one name of a node is needed, not %d", len(args))
 	}
@@ -139,8 +139,8 @@ func oneNode(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// say prints the message of the agent's response.
-func say(r rest.Result, out io.Writer) error {
+// printStatusMessage prints the message of the agent's response.
+func printStatusMessage(r rest.Result, out io.Writer) error {
 	var status metav1.Status
 	if err := r.Into(&status); err != nil {
 		return err

@@ -68,7 +68,7 @@ func newImageImport(flags *genericclioptions.ConfigFlags, streams genericiooptio
 			}
 			for _, path := range args {
 				if err := importImages(cmd.Context(), client, path, streams); err != nil {
-					return fmt.Errorf("%s: %w", path, olderHost(err))
+					return fmt.Errorf("%s: %w", path, explainNotFound(err))
 				}
 			}
 			return nil
@@ -136,7 +136,7 @@ func newImageList(flags *genericclioptions.ConfigFlags, streams genericiooptions
 				request.Param("received", "true")
 			}
 			var answer json.RawMessage
-			if err := readAnswer(request.Do(cmd.Context()), &answer); err != nil {
+			if err := decodeResponse(request.Do(cmd.Context()), &answer); err != nil {
 				return err
 			}
 			if output.OutputFlagSpecified() && !wide {
@@ -228,7 +228,7 @@ func newImagePull(flags *genericclioptions.ConfigFlags, streams genericiooptions
 func pullImage(ctx context.Context, client *rest.RESTClient, image, hosts string, out io.Writer) error {
 	answer, err := client.Post().AbsPath(pathPull).Param("image", image).Param("hosts", hosts).Stream(ctx)
 	if err != nil {
-		return olderHost(err)
+		return explainNotFound(err)
 	}
 	defer answer.Close()
 	failed, all := 0, 0

@@ -61,19 +61,19 @@ Each host: picket why ds/web -n shop -o wide
 
 func TestProgressOfALargeFleet(t *testing.T) {
 	var out strings.Builder
-	p := progress{out: &out, told: map[string]string{}}
+	p := progressPrinter{out: &out, printed: map[string]string{}}
 	why := halfUpdated()
 	for i := range 300 {
 		why.Hosts[i].State, why.Hosts[i].Reason = daemonset.HostAvailable, ""
 	}
-	p.look(why)
+	p.printChanges(why)
 	for i := range 300 {
 		why.Hosts[i].State, why.Hosts[i].Reason = daemonset.HostNotReady, "CrashLoopBackOff"
 	}
 	for i := range 40 {
 		why.Hosts[2800+i].Current = true
 	}
-	p.look(why)
+	p.printChanges(why)
 	const want = `web is up to date on 2500 of 4800 hosts
 host-0000, host-0001, host-0002 and 297 more: pod web-0000 crashes
 host-2800, host-2801, host-2802 and 37 more: 40 new pods available, 2240 of 4800

@@ -23,7 +23,7 @@ func newManCommand(root *cobra.Command) *cobra.Command {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return err
 			}
-			renameAll(root)
+			renameRecursively(root)
 			root.PersistentFlags().Lookup("cache-dir").DefValue = "~/.cache/picket" // not the directory of the user who writes the pages
 			return doc.GenManTreeFromOpts(root, doc.GenManTreeOptions{
 				Header: &doc.GenManHeader{Source: "picket " + version, Manual: "picket"}, Path: args[0], CommandSeparator: "-",
@@ -32,10 +32,10 @@ func newManCommand(root *cobra.Command) *cobra.Command {
 	}
 }
 
-// renameAll replaces kubectl by picket in the texts of all commands; help does that for one command at a time.
-func renameAll(cmd *cobra.Command) {
-	rename(cmd)
+// renameRecursively replaces kubectl by picket in the texts of all commands; help does that for one command at a time.
+func renameRecursively(cmd *cobra.Command) {
+	renameInCommand(cmd)
 	for _, c := range cmd.Commands() {
-		renameAll(c)
+		renameRecursively(c)
 	}
 }

@@ -19,7 +19,7 @@ import (
 // pauseDaemonSets makes kubectl's rollout pause and resume, which support only Deployments, work on DaemonSets. The flags and
 // messages stay kubectl's.
 func pauseDaemonSets(root *cobra.Command, f cmdutil.Factory) {
-	polymorphichelpers.ObjectPauserFn, polymorphichelpers.ObjectResumerFn = paused, resumed
+	polymorphichelpers.ObjectPauserFn, polymorphichelpers.ObjectResumerFn = pauseObject, resumeObject
 	texts := map[string]struct{ short, long, example string }{
 		"pause": {"Mark a daemon set's rollout as paused", `
 			Mark the rollout of a daemon set as paused.
@@ -43,8 +43,8 @@ func pauseDaemonSets(root *cobra.Command, f cmdutil.Factory) {
 	}
 }
 
-// paused returns the object with the annotation. The errors are those of kubectl for a Deployment.
-func paused(obj runtime.Object) ([]byte, error) {
+// pauseObject returns the object with the annotation. The errors are those of kubectl for a Deployment.
+func pauseObject(obj runtime.Object) ([]byte, error) {
 	ds, ok := obj.(*appsv1.DaemonSet)
 	switch {
 	case !ok:
@@ -53,11 +53,11 @@ func paused(obj runtime.Object) ([]byte, error) {
 		return nil, errors.New("is already paused")
 	}
 	metav1.SetMetaDataAnnotation(&ds.ObjectMeta, daemonset.AnnotationPaused, "true")
-	return encode(ds)
+	return encodeDaemonSet(ds)
 }
 
-// resumed returns the object without the annotation.
-func resumed(obj runtime.Object) ([]byte, error) {
+// resumeObject returns the object without the annotation.
+func resumeObject(obj runtime.Object) ([]byte, error) {
 	ds, ok := obj.(*appsv1.DaemonSet)
 	switch {
 	case !ok:
@@ -66,9 +66,9 @@ func resumed(obj runtime.Object) ([]byte, error) {
 		return nil, errors.New("is not paused")
 	}
 	delete(ds.Annotations, daemonset.AnnotationPaused)
-	return encode(ds)
+	return encodeDaemonSet(ds)
 }
 
-func encode(ds *appsv1.DaemonSet) ([]byte, error) {
+func encodeDaemonSet(ds *appsv1.DaemonSet) ([]byte, error) {
 	return runtime.Encode(scheme.Codecs.LegacyCodec(appsv1.SchemeGroupVersion), ds)
 }

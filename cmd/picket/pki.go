@@ -102,6 +102,6 @@ func pkiInit(out io.Writer, dir, cluster string, existing bool, now time.Time) e
   %-12s SECRET: who has it can be any host and any user. It never goes to a host; keep a copy in a safe place
   %-12s SECRET, for every host: encrypts gossip (key %s)
 Its hosts get cluster.name: %s from their certificates. Next, for every one of them: picket pki host NAME --address=ADDRESS --dir=%s --out=DIRECTORY
-`, a.Name(), dir, pki.FileCA, day(a.Expiry()), pki.FileCAKey, pki.FileGossipKeys, pki.Fingerprint(keys.Keys[0]), a.Name(), dir)
+`, a.Name(), dir, pki.FileCA, formatDate(a.Expiry()), pki.FileCAKey, pki.FileGossipKeys, pki.Fingerprint(keys.Keys[0]), a.Name(), dir)
 	return err
 }

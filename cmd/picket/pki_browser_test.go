@@ -104,7 +104,7 @@ func TestRevokeForBrowser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := revocationOf(nil, "", imported); err == nil || !strings.Contains(err.Error(), "--serial") {
+	if _, _, err := parseRevocation(nil, "", imported); err == nil || !strings.Contains(err.Error(), "--serial") {
 		t.Errorf("by its file: %v", err)
 	}
 	issued, err := pki.ReadIssued(fleet)

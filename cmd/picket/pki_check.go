@@ -22,15 +22,15 @@ const socketUser = "unix-socket"
 // userName matches names that are unambiguous in logs and events. A certificate's name has at most 64 characters.
 var userName = regexp.MustCompile(`^[a-z0-9]([a-z0-9._@+-]{0,62}[a-z0-9])?$`)
 
-// numeric matches names that were probably meant as IP addresses.
-var numeric = regexp.MustCompile(`(^|\.)[0-9]+$`)
+// numericName matches names that were probably meant as IP addresses.
+var numericName = regexp.MustCompile(`(^|\.)[0-9]+$`)
 
 func checkUser(name string) error {
 	switch {
 	case name == socketUser:
 		return fmt.Errorf("%q is the author of what comes through a host's unix socket: give the user another name", name)
 	case !userName.MatchString(name):
-		return fmt.Errorf("%s cannot be the name of a user: at most 64 lower case letters, digits and . _ @ + -, with a letter or digit at both ends", shortened(name))
+		return fmt.Errorf("%s cannot be the name of a user: at most 64 lower case letters, digits and . _ @ + -, with a letter or digit at both ends", quoteTruncated(name))
 	}
 	return nil
 }
@@ -39,15 +39,15 @@ func checkUser(name string) error {
 func checkHost(h pki.Host) error {
 	switch errs := validation.IsDNS1123Subdomain(h.Node); {
 	case len(errs) > 0:
-		return fmt.Errorf("%s cannot be the name of a host: %s", shortened(h.Node), strings.Join(errs, "; "))
+		return fmt.Errorf("%s cannot be the name of a host: %s", quoteTruncated(h.Node), strings.Join(errs, "; "))
 	case len(h.Node) > validation.LabelValueMaxLength:
-		return fmt.Errorf("%s cannot be the name of a host: it has more than %d characters", shortened(h.Node), validation.LabelValueMaxLength)
+		return fmt.Errorf("%s cannot be the name of a host: it has more than %d characters", quoteTruncated(h.Node), validation.LabelValueMaxLength)
 	case len(h.Addresses) == 0:
 		return fmt.Errorf("--address: give one address at least under which others reach host %s", h.Node)
 	}
 	for _, address := range h.Addresses {
 		if err := checkAddress(address); err != nil {
-			return fmt.Errorf("--address: %s %w", shortened(address), err)
+			return fmt.Errorf("--address: %s %w", quoteTruncated(address), err)
 		}
 	}
 	return nil
@@ -65,7 +65,7 @@ func checkAddress(address string) error {
 	if _, _, err := net.SplitHostPort(address); err == nil {
 		return fmt.Errorf("has a port: a certificate is for addresses, leave the port away")
 	}
-	if numeric.MatchString(address) || len(validation.IsDNS1123Subdomain(address)) > 0 {
+	if numericName.MatchString(address) || len(validation.IsDNS1123Subdomain(address)) > 0 {
 		return fmt.Errorf("is neither an IP address nor a DNS name in lower case, such as 10.0.0.1 or host-01.lan")
 	}
 	return nil
@@ -78,11 +78,11 @@ func checkServer(server string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("--server: %s is not the HOST:PORT of an API, such as 10.0.0.1:9746", shortened(server))
+	return fmt.Errorf("--server: %s is not the HOST:PORT of an API, such as 10.0.0.1:9746", quoteTruncated(server))
 }
 
-// shortened quotes a user's input for an error and cuts it if it is long.
-func shortened(s string) string {
+// quoteTruncated quotes a user's input for an error and cuts it if it is long.
+func quoteTruncated(s string) string {
 	const most = 80
 	if len(s) <= most {
 		return strconv.Quote(s)
@@ -107,17 +107,17 @@ func noArguments(cmd *cobra.Command, args []string) error {
 // requireDirectory adds a flag that must name a directory.
 func requireDirectory(cmd *cobra.Command, value *string, name, usage string) {
 	cmd.Flags().StringVar(value, name, "", usage)
-	require(cmd, name)
+	requireFlags(cmd, name)
 	_ = cmd.MarkFlagDirname(name) // fails only for a flag that is not there
 }
 
-// require returns a usage error if one of these flags is missing or empty. An unset variable in a script must not count as the
+// requireFlags returns a usage error if one of these flags is missing or empty. An unset variable in a script must not count as the
 // current directory.
-func require(cmd *cobra.Command, names ...string) {
+func requireFlags(cmd *cobra.Command, names ...string) {
 	next := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range names {
-			if f := cmd.Flags().Lookup(name); blank(f) {
+			if f := cmd.Flags().Lookup(name); isEmptyFlag(f) {
 				return cmdutil.UsageErrorf(cmd, "--%s is needed: %s", name, f.Usage)
 			}
 		}
@@ -128,7 +128,7 @@ func require(cmd *cobra.Command, names ...string) {
 	}
 }
 
-func blank(f *pflag.Flag) bool {
+func isEmptyFlag(f *pflag.Flag) bool {
 	text := f.Value.String()
 	return text == "" || text == "[]"
 }

@@ -73,7 +73,7 @@ func newPKIGossipKey(out io.Writer) *cobra.Command {
 			if cmd.Flags().Changed("switch") && step.switchTo == "" {
 				return cmdutil.UsageErrorf(cmd, "--switch: name the key, as this command has printed it when the key was added")
 			}
-			keys, err := step.do(time.Now())
+			keys, err := step.apply(time.Now())
 			if err != nil {
 				return err
 			}
@@ -92,7 +92,7 @@ func newPKIGossipKey(out io.Writer) *cobra.Command {
 	return cmd
 }
 
-func (s gossipKeyStep) do(now time.Time) (*gossipKeys, error) {
+func (s gossipKeyStep) apply(now time.Time) (*gossipKeys, error) {
 	var g pki.GossipKeys
 	var err error
 	changed, what := true, "add a gossip key"

@@ -19,9 +19,9 @@ import (
 // hostDestination has what only `picket pki host` can do: keep files that are good.
 type hostDestination struct {
 	destination
-	renew  bool // replace only what has changed
-	before time.Duration
-	dryRun bool
+	renew       bool // replace only what has changed
+	renewBefore time.Duration
+	dryRun      bool
 }
 
 // hostFiles is the result of `picket pki host`. With -o json and yaml it is printed as it is.
@@ -43,7 +43,7 @@ type hostFiles struct {
 
 // isDoor returns the role of a host for which --door is not given: the role of its last certificate. A new host is a door.
 func (to hostDestination) isDoor(node string) (bool, error) {
-	a, err := to.authority()
+	a, err := to.readAuthority()
 	if err != nil {
 		return false, err
 	}
@@ -69,11 +69,11 @@ func (to hostDestination) isDoor(node string) (bool, error) {
 }
 
 func pkiHost(to hostDestination, host pki.Host, now time.Time) (*hostFiles, error) {
-	a, err := to.authority()
+	a, err := to.readAuthority()
 	if err != nil {
 		return nil, err
 	}
-	if to.renew && to.before >= to.validity {
+	if to.renew && to.renewBefore >= to.validity {
 		return nil, fmt.Errorf("--renew-before: a certificate that is valid for %s would be renewed every time: give less than that", to.validity)
 	}
 	keys, err := pki.ReadGossipKeys(filepath.Join(to.dir, pki.FileGossipKeys))
@@ -84,7 +84,7 @@ func pkiHost(to hostDestination, host pki.Host, now time.Time) (*hostFiles, erro
 	}
 	kit, why, fresh := pki.HostKit{CA: a.TrustedPEM(), Gossip: keys}, "", true
 	if to.renew && !to.force {
-		kit.Pair, why, err = a.RenewHost(to.out, host, to.before, now)
+		kit.Pair, why, err = a.RenewHost(to.out, host, to.renewBefore, now)
 		fresh = why != ""
 	} else {
 		kit.Pair, err = a.IssueHost(host, now)
@@ -99,17 +99,17 @@ func pkiHost(to hostDestination, host pki.Host, now time.Time) (*hostFiles, erro
 	made := &hostFiles{
 		TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "HostFiles"},
 		Host:     host.Node, Fleet: a.Name(), Directory: to.out, Files: kit.Changes(to.out), Reason: why,
-		Door: host.Door, Addresses: pki.NamesIn(leaf), Expires: metav1.NewTime(leaf.NotAfter), expiry: expiry(leaf, a), dryRun: to.dryRun,
+		Door: host.Door, Addresses: pki.NamesIn(leaf), Expires: metav1.NewTime(leaf.NotAfter), expiry: formatExpiry(leaf, a), dryRun: to.dryRun,
 	}
 	made.Changed = len(made.Files) > 0
 	if made.Changed && !to.dryRun {
 		if fresh {
-			if err := to.record(a, leaf, "host", host.Node, "--address="+strings.Join(host.Addresses, ","), fmt.Sprintf("--door=%v", host.Door)); err != nil {
+			if err := to.recordCertificate(a, leaf, "host", host.Node, "--address="+strings.Join(host.Addresses, ","), fmt.Sprintf("--door=%v", host.Door)); err != nil {
 				return nil, fmt.Errorf("cannot make the files of host %s: %w", host.Node, err)
 			}
 		}
 		if err := kit.Write(to.out, to.force || to.renew); err != nil {
-			return nil, refused(fmt.Errorf("cannot make the files of host %s: %w", host.Node, err))
+			return nil, explainExists(fmt.Errorf("cannot make the files of host %s: %w", host.Node, err))
 		}
 	}
 	return made, nil

@@ -35,8 +35,8 @@ func (d *destination) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&d.force, "force", false, "If true, replace what is there.")
 }
 
-// authority reads the authority that signs.
-func (d *destination) authority() (*pki.Authority, error) {
+// readAuthority reads the authority that signs.
+func (d *destination) readAuthority() (*pki.Authority, error) {
 	if d.validity <= 0 {
 		return nil, fmt.Errorf("--validity: %s is over before it begins: give a time such as 8760h", d.validity)
 	}
@@ -49,11 +49,11 @@ func (d *destination) authority() (*pki.Authority, error) {
 	return a, nil
 }
 
-// record notes a new certificate in the directory of the authority, with the command that makes it again. A directory that cannot be written to
+// recordCertificate notes a new certificate in the directory of the authority, with the command that makes it again. A directory that cannot be written to
 // can still make certificates.
-func (d *destination) record(a *pki.Authority, leaf *x509.Certificate, command ...string) error {
+func (d *destination) recordCertificate(a *pki.Authority, leaf *x509.Certificate, command ...string) error {
 	command = append(command, "--validity="+d.validity.String(), "--dir="+d.dir, "--out="+d.out)
-	err := a.Record(d.dir, leaf, shellWords(append([]string{"picket", "pki"}, command...)))
+	err := a.Record(d.dir, leaf, shellJoin(append([]string{"picket", "pki"}, command...)))
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
 		fmt.Fprintf(d.warnings, "Warning: picket pki rotate-ca will not know of this certificate: %v\n", err)
 		return nil
@@ -61,8 +61,8 @@ func (d *destination) record(a *pki.Authority, leaf *x509.Certificate, command .
 	return err
 }
 
-// shellWords quotes words for a shell where they need it.
-func shellWords(words []string) string {
+// shellJoin quotes words for a shell where they need it.
+func shellJoin(words []string) string {
 	quoted := slices.Clone(words)
 	for i, w := range words {
 		if w == "" || strings.ContainsFunc(w, func(r rune) bool {
@@ -74,8 +74,8 @@ func shellWords(words []string) string {
 	return strings.Join(quoted, " ")
 }
 
-// refused adds to the error for files that exist already what the user can do.
-func refused(err error) error {
+// explainExists adds to the error for files that exist already what the user can do.
+func explainExists(err error) error {
 	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("%w, and is not replaced: give another --out, or --force to put a new key and certificate in its place", err)
 	}
@@ -144,13 +144,13 @@ func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
 	}
 	addOutput(cmd, output)
 	to.addFlags(cmd)
-	cmd.Flags().DurationVar(&to.before, "renew-before", 0, "Replace what is there only if it has changed, or if the certificate has less time left than this, such as 720h.")
+	cmd.Flags().DurationVar(&to.renewBefore, "renew-before", 0, "Replace what is there only if it has changed, or if the certificate has less time left than this, such as 720h.")
 	cmd.Flags().BoolVar(&to.dryRun, "dry-run", false, "If true, change no file and only say what would change.")
 	requireDirectory(cmd, &to.out, "out", "Directory for the host's files. It is made when it is not there.")
 	// Not StringSliceVar, which reads CSV and drops everything after a line break.
 	cmd.Flags().StringArrayVar(&addresses, "address", nil, "IP addresses and DNS names under which the host is reached, beside its name.")
 	cmd.Flags().BoolVar(&host.Door, "door", true, "If true, the host may change objects for the fleet and pass on the calls of users. Without this flag, a host that has had a certificate keeps its role.")
-	require(cmd, "address")
+	requireFlags(cmd, "address")
 	return cmd
 }
 
@@ -205,14 +205,14 @@ func newPKIUser(streams genericiooptions.IOStreams) *cobra.Command {
 	cmd.Flags().StringVar(&role, "role", "", "What the user may do: viewer, operator or admin.")
 	cmd.Flags().StringVar(&server, "server", "", "Address and port of the API of a host; with --browser of its dashboard.")
 	cmd.Flags().BoolVar(&browser, "browser", false, "If true, make a certificate that browsers import.")
-	require(cmd, "out", "role", "server")
+	requireFlags(cmd, "out", "role", "server")
 	// Fails only for a flag that is not there.
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"viewer", "operator", "admin"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
 func pkiUser(out io.Writer, to destination, user pki.User, role, server string, now time.Time) error {
-	a, err := to.authority()
+	a, err := to.readAuthority()
 	if err != nil {
 		return err
 	}
@@ -228,11 +228,11 @@ func pkiUser(out io.Writer, to destination, user pki.User, role, server string, 
 	if user.Browser {
 		command = append(command, "--browser")
 	}
-	if err := to.record(a, leaf, command...); err != nil {
+	if err := to.recordCertificate(a, leaf, command...); err != nil {
 		return fmt.Errorf("cannot make the certificate of %s: %w", user.Name, err)
 	}
 	if user.Browser {
-		return writeForBrowser(out, to, pair, leaf, fmt.Sprintf("%s of fleet %q, for https://%s/, expires on %s", role, a.Name(), server, expiry(leaf, a)))
+		return writeForBrowser(out, to, pair, leaf, fmt.Sprintf("%s of fleet %q, for https://%s/, expires on %s", role, a.Name(), server, formatExpiry(leaf, a)))
 	}
 	text := pki.Kubeconfig("https://"+server, a.TrustedPEM(), pair, a.Name(), user.Name)
 	if to.out == "-" { // the next command of a pipe must get the kubeconfig only
@@ -240,11 +240,11 @@ func pkiUser(out io.Writer, to destination, user pki.User, role, server string, 
 		return err
 	}
 	if err := pki.WriteSecret(to.out, text, to.force); err != nil {
-		return refused(fmt.Errorf("cannot make the kubeconfig of %s: %w", user.Name, err))
+		return explainExists(fmt.Errorf("cannot make the kubeconfig of %s: %w", user.Name, err))
 	}
 	_, err = fmt.Fprintf(out, `The kubeconfig of %s, %s of fleet %q, is %s. It talks to %s and expires on %s.
 SECRET: it holds a key, and who has it is %s. Use it with picket --kubeconfig=FILE or kubectl --kubeconfig=FILE.
-`, user.Name, role, a.Name(), to.out, server, expiry(leaf, a), user.Name)
+`, user.Name, role, a.Name(), to.out, server, formatExpiry(leaf, a), user.Name)
 	return err
 }
 
@@ -256,7 +256,7 @@ func writeForBrowser(out io.Writer, to destination, pair pki.Pair, leaf *x509.Ce
 		err = pki.WriteSecret(to.out, file, to.force)
 	}
 	if err != nil {
-		return refused(fmt.Errorf("cannot make the certificate of %s: %w", user, err))
+		return explainExists(fmt.Errorf("cannot make the certificate of %s: %w", user, err))
 	}
 	_, err = fmt.Fprintf(out, `The certificate of %s, %s, is %s.
 Import it into the browser of %[1]s with this password: %[4]s
@@ -265,12 +265,12 @@ SECRET: who has both is %[1]s. To withdraw it: picket pki revoke --serial=%[5]s
 	return err
 }
 
-// expiry returns the last day of a certificate, and says so if the authority expires on the same day.
-func expiry(leaf *x509.Certificate, a *pki.Authority) string {
+// formatExpiry returns the last day of a certificate, and says so if the authority expires on the same day.
+func formatExpiry(leaf *x509.Certificate, a *pki.Authority) string {
 	if leaf.NotAfter.Equal(a.Expiry()) {
-		return day(leaf.NotAfter) + ", with the authority"
+		return formatDate(leaf.NotAfter) + ", with the authority"
 	}
-	return day(leaf.NotAfter)
+	return formatDate(leaf.NotAfter)
 }
 
-func day(t time.Time) string { return t.UTC().Format(time.DateOnly) }
+func formatDate(t time.Time) string { return t.UTC().Format(time.DateOnly) }

@@ -72,6 +72,6 @@ func pkiRenewer(out io.Writer, dir string, validity time.Duration, replace bool,
 	_, err = fmt.Fprintf(out, `Authority %s, which renews the certificates of hosts until %s, %s %s.
   %-12s copy it to %s of every host
   %-12s SECRET: copy it there too, on two or three hosts that shall renew the others' certificates, owner root, mode 0600
-`, r.Fingerprint(), day(r.Expiry()), done, filepath.Join(dir, pki.FileCA), pki.FileCA, hostPKI, pki.FileRenewKey)
+`, r.Fingerprint(), formatDate(r.Expiry()), done, filepath.Join(dir, pki.FileCA), pki.FileCA, hostPKI, pki.FileRenewKey)
 	return err
 }

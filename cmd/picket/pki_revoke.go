@@ -61,7 +61,7 @@ func newPKIRevoke(flags *genericclioptions.ConfigFlags, streams genericiooptions
 			picket pki revoke`),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			path, query, err := revocationOf(args, serial, file)
+			path, query, err := parseRevocation(args, serial, file)
 			if err != nil {
 				return cmdutil.UsageErrorf(cmd, "%s", err)
 			}
@@ -71,7 +71,7 @@ func newPKIRevoke(flags *genericclioptions.ConfigFlags, streams genericiooptions
 				return err
 			case len(path) == 0:
 				var list revocations
-				if err := readAnswer(client.Get().AbsPath(pathRevocations).Do(cmd.Context()), &list); err != nil {
+				if err := decodeResponse(client.Get().AbsPath(pathRevocations).Do(cmd.Context()), &list); err != nil {
 					return err
 				}
 				if output.OutputFlagSpecified() {
@@ -107,15 +107,15 @@ func printRevoked(status metav1.Status, streams genericiooptions.IOStreams) erro
 	}
 	switch {
 	case has(pki.CauseNotConfirmed):
-		return incomplete("not every host has confirmed the revocation: see the warnings")
+		return incompleteError("not every host has confirmed the revocation: see the warnings")
 	case has(pki.CauseNotDurable):
-		return incomplete("no host has saved the revocation: see the warnings")
+		return incompleteError("no host has saved the revocation: see the warnings")
 	}
 	return nil
 }
 
-// revocationOf returns the path of what is to be revoked, below pathRevocations, and whose it is. The path is empty if nothing is.
-func revocationOf(args []string, serial, file string) (path []string, user string, err error) {
+// parseRevocation returns the path of what is to be revoked, below pathRevocations, and whose it is. The path is empty if nothing is.
+func parseRevocation(args []string, serial, file string) (path []string, user string, err error) {
 	given := len(args)
 	for _, flag := range []string{serial, file} {
 		if flag != "" {
@@ -130,7 +130,7 @@ func revocationOf(args []string, serial, file string) (path []string, user strin
 	case len(args) == 1:
 		return []string{"user", args[0]}, "", checkUser(args[0])
 	case file != "":
-		cert, err := certificateIn(file)
+		cert, err := readCertificate(file)
 		if err != nil {
 			return nil, "", fmt.Errorf("--file: %w", err)
 		}
@@ -141,13 +141,13 @@ func revocationOf(args []string, serial, file string) (path []string, user strin
 	}
 	number := strings.TrimLeft(strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(serial, "serial="), ":", "")), "0")
 	if number == "" || strings.Trim(number, "0123456789abcdef") != "" {
-		return nil, "", fmt.Errorf("--serial: %s is no number in hexadecimal digits", shortened(serial))
+		return nil, "", fmt.Errorf("--serial: %s is no number in hexadecimal digits", quoteTruncated(serial))
 	}
 	return []string{"serial", number}, "", nil
 }
 
-// certificateIn reads a certificate, or the one of a kubeconfig's current user.
-func certificateIn(file string) (*x509.Certificate, error) {
+// readCertificate reads a certificate, or the one of a kubeconfig's current user.
+func readCertificate(file string) (*x509.Certificate, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err

@@ -30,8 +30,8 @@ type rotation struct {
 	forget        []string
 	forgetUnknown bool
 	connection    []string // the flags that select the host to ask
-	// ask returns the Nodes of the fleet.
-	ask func(context.Context) ([]corev1.Node, error)
+	// listNodes returns the Nodes of the fleet.
+	listNodes func(context.Context) ([]corev1.Node, error)
 }
 
 // The steps of a change of the authority. A step is over when nothing waits for it.
@@ -61,7 +61,7 @@ type authorityChange struct {
 }
 
 func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
-	r := rotation{ask: func(ctx context.Context) ([]corev1.Node, error) {
+	r := rotation{listNodes: func(ctx context.Context) ([]corev1.Node, error) {
 		client, err := f.KubernetesClientSet()
 		if err != nil {
 			return nil, err
@@ -107,7 +107,7 @@ func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
 				return cmdutil.UsageErrorf(cmd, "--hosts-done: no step %q: %s", r.hostsDone, strings.Join(steps[1:], ", "))
 			}
 			r.connection = connectionFlags(cmd)
-			change, err := r.do(cmd.Context(), time.Now())
+			change, err := r.advance(cmd.Context(), time.Now())
 			if err != nil {
 				return err
 			}
@@ -136,8 +136,8 @@ func connectionFlags(cmd *cobra.Command) (words []string) {
 	return words
 }
 
-// do changes the files for one step at most, for the hosts have to get them before the next.
-func (r rotation) do(ctx context.Context, now time.Time) (*authorityChange, error) {
+// advance changes the files for one step at most, for the hosts have to get them before the next.
+func (r rotation) advance(ctx context.Context, now time.Time) (*authorityChange, error) {
 	s, err := pki.ReadSuccession(r.dir, now)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("cannot replace the authority: %w: --dir is the directory with %s and %s that picket pki init has made", err, pki.FileCA, pki.FileCAKey)
@@ -148,15 +148,15 @@ func (r rotation) do(ctx context.Context, now time.Time) (*authorityChange, erro
 		if s, err = s.Begin(now); err != nil {
 			return nil, fmt.Errorf("cannot replace the authority: %w", err)
 		}
-		return r.look(s, nil, true, now)
+		return r.currentStep(s, nil, true, now)
 	}
 	var nodes []corev1.Node
 	if r.hostsDone == "" {
-		if nodes, err = r.ask(ctx); err != nil {
+		if nodes, err = r.listNodes(ctx); err != nil {
 			return nil, fmt.Errorf("cannot ask the fleet which authorities its hosts use: %w: name a host with --kubeconfig, or see --hosts-done", err)
 		}
 	}
-	change, err := r.look(s, nodes, false, now)
+	change, err := r.currentStep(s, nodes, false, now)
 	waits := len(change.Hosts)+len(change.Users) > 0 || change.UnknownUsers || r.hostsDone != "" && r.hostsDone != change.Step
 	if err != nil || waits {
 		return change, err
@@ -172,11 +172,11 @@ func (r rotation) do(ctx context.Context, now time.Time) (*authorityChange, erro
 	if err != nil {
 		return nil, fmt.Errorf("cannot replace the authority: %w", err)
 	}
-	return r.look(s, nodes, true, now)
+	return r.currentStep(s, nodes, true, now)
 }
 
-// look finds the present step and what it waits for. Without nodes, nobody was asked, and no host is named.
-func (r rotation) look(s pki.Succession, nodes []corev1.Node, changed bool, now time.Time) (*authorityChange, error) {
+// currentStep finds the present step and what it waits for. Without nodes, nobody was asked, and no host is named.
+func (r rotation) currentStep(s pki.Succession, nodes []corev1.Node, changed bool, now time.Time) (*authorityChange, error) {
 	c := &authorityChange{
 		TypeMeta:  metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "AuthorityChange"},
 		Authority: s.New, Old: append([]string{}, s.Old...), Changed: changed, Hosts: []string{}, Silent: []string{}, Users: []string{}, Commands: []string{},
@@ -268,7 +268,7 @@ func (r rotation) hostCommand(n corev1.Node) string {
 		address = n.Status.Addresses[i].Address
 	}
 	door := cmp.Or(n.Annotations[pki.AnnotationDoor], "true|false")
-	return shellWords([]string{"picket", "pki", "host", n.Name, "--address=" + address, "--door=" + door, "--dir=" + r.dir, "--out=" + filepath.Join("hosts", n.Name), "--force"})
+	return shellJoin([]string{"picket", "pki", "host", n.Name, "--address=" + address, "--door=" + door, "--dir=" + r.dir, "--out=" + filepath.Join("hosts", n.Name), "--force"})
 }
 
 // maxCommands is how many commands fit on a screen.
@@ -279,42 +279,42 @@ func (r rotation) print(c *authorityChange, out io.Writer) error {
 	text := ""
 	switch c.Step {
 	case stepNone:
-		text = fmt.Sprintf("Authority %s is the only one. To replace it:\n  %s --begin\n", c.Authority, r.again())
+		text = fmt.Sprintf("Authority %s is the only one. To replace it:\n  %s --begin\n", c.Authority, r.nextCommand())
 	case stepTrust:
-		text = fmt.Sprintf("%s has authority %s beside %s. Copy it to %s of %s.\n", ca, c.Authority, old, filepath.Join(hostPKI, pki.FileCA), r.named(c.Hosts))
+		text = fmt.Sprintf("%s has authority %s beside %s. Copy it to %s of %s.\n", ca, c.Authority, old, filepath.Join(hostPKI, pki.FileCA), r.formatHosts(c.Hosts))
 	case stepUsers:
-		text = fmt.Sprintf("Authority %s makes all certificates from now on. These users need new certificates before the hosts get theirs:\n%s", c.Authority, listed(c.Users))
+		text = fmt.Sprintf("Authority %s makes all certificates from now on. These users need new certificates before the hosts get theirs:\n%s", c.Authority, formatList(c.Users))
 		if c.UnknownUsers {
 			text += fmt.Sprintf("  and users whose kubeconfigs were made before %s: when all of them have new ones, add --forget-unknown\n", filepath.Join(r.dir, pki.FileIssued))
 		}
-		text += "Make and hand out new ones, or name with --forget who shall be locked out:\n" + listed(c.Commands)
+		text += "Make and hand out new ones, or name with --forget who shall be locked out:\n" + formatList(c.Commands)
 	case stepHosts:
-		text = fmt.Sprintf("Make new certificates and copy them to %s of %s:\n%s", hostPKI, r.named(c.Hosts), listed(c.Commands))
+		text = fmt.Sprintf("Make new certificates and copy them to %s of %s:\n%s", hostPKI, r.formatHosts(c.Hosts), formatList(c.Commands))
 		switch {
 		case len(c.Commands) > 0:
 		case len(c.Hosts) > 0:
-			text = fmt.Sprintf("The new certificates are made. Copy them to %s of %s.\n", hostPKI, r.named(c.Hosts))
+			text = fmt.Sprintf("The new certificates are made. Copy them to %s of %s.\n", hostPKI, r.formatHosts(c.Hosts))
 		default:
-			text += fmt.Sprintf("  picket pki host NAME --address=ADDRESS --door=true|false --dir=%s --out=DIRECTORY --force\n", shellWords([]string{r.dir}))
+			text += fmt.Sprintf("  picket pki host NAME --address=ADDRESS --door=true|false --dir=%s --out=DIRECTORY --force\n", shellJoin([]string{r.dir}))
 		}
 	case stepDrop:
-		text = fmt.Sprintf("%s has authority %s, and no old one any more. Copy it to %s of %s.\n", ca, c.Authority, filepath.Join(hostPKI, pki.FileCA), r.named(c.Hosts))
+		text = fmt.Sprintf("%s has authority %s, and no old one any more. Copy it to %s of %s.\n", ca, c.Authority, filepath.Join(hostPKI, pki.FileCA), r.formatHosts(c.Hosts))
 	}
 	if len(c.Silent) > 0 {
-		text += fmt.Sprintf("An older picketd on %s does not tell which authorities it uses: upgrade it, or see --hosts-done.\n", r.named(c.Silent))
+		text += fmt.Sprintf("An older picketd on %s does not tell which authorities it uses: upgrade it, or see --hosts-done.\n", r.formatHosts(c.Silent))
 	}
 	if c.Step != stepNone {
 		if r.hostsDone != "" {
 			r.hostsDone = c.Step
 		}
-		text += fmt.Sprintf("Then go on with:\n  %s\n", r.again())
+		text += fmt.Sprintf("Then go on with:\n  %s\n", r.nextCommand())
 	}
 	_, err := io.WriteString(out, text)
 	return err
 }
 
-// again is the command that goes on.
-func (r rotation) again() string {
+// nextCommand is the command that goes on.
+func (r rotation) nextCommand() string {
 	words := []string{"picket", "pki", "rotate-ca", "--dir=" + r.dir}
 	words = append(words, r.connection...)
 	if len(r.forget) > 0 {
@@ -326,10 +326,10 @@ func (r rotation) again() string {
 	if r.hostsDone != "" {
 		words = append(words, "--hosts-done="+r.hostsDone)
 	}
-	return shellWords(words)
+	return shellJoin(words)
 }
 
-func (r rotation) named(hosts []string) string {
+func (r rotation) formatHosts(hosts []string) string {
 	if len(hosts) == 0 {
 		return "every host"
 	}
@@ -340,7 +340,7 @@ func (r rotation) named(hosts []string) string {
 	return text
 }
 
-func listed(lines []string) string {
+func formatList(lines []string) string {
 	text := ""
 	for _, line := range lines[:min(len(lines), maxCommands)] {
 		text += "  " + line + "\n"

@@ -62,11 +62,11 @@ func TestRotateCA(t *testing.T) {
 	host("host-02")
 	f := &paperFleet{t: t, dir: dir, hosts: map[string]*pki.Identity{}}
 	f.copyTo("host-01", "host-02")
-	r := rotation{dir: fleet, ask: f.nodes}
+	r := rotation{dir: fleet, listNodes: f.nodes}
 	first := ""
 	step := func(want string, changed bool, hosts, users string) *authorityChange {
 		t.Helper()
-		c, err := r.do(t.Context(), time.Now())
+		c, err := r.advance(t.Context(), time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -134,18 +134,18 @@ func TestRotateCA(t *testing.T) {
 func TestRotateCAOffline(t *testing.T) {
 	fleet := filepath.Join(t.TempDir(), "fleet")
 	mustPicket(t, "pki", "init", "--dir="+fleet)
-	r := rotation{dir: fleet, begin: true, ask: func(context.Context) ([]corev1.Node, error) { return nil, errors.New("no route to host") }}
-	if c, err := r.do(t.Context(), time.Now()); err != nil || c.Step != stepTrust {
+	r := rotation{dir: fleet, begin: true, listNodes: func(context.Context) ([]corev1.Node, error) { return nil, errors.New("no route to host") }}
+	if c, err := r.advance(t.Context(), time.Now()); err != nil || c.Step != stepTrust {
 		t.Fatalf("%+v, %v", c, err)
 	}
-	if _, err := r.do(t.Context(), time.Now()); err == nil || !strings.Contains(err.Error(), "--hosts-done") {
+	if _, err := r.advance(t.Context(), time.Now()); err == nil || !strings.Contains(err.Error(), "--hosts-done") {
 		t.Errorf("nobody answers: %v", err)
 	}
 	for _, call := range []struct{ done, now string }{
 		{stepDrop, stepTrust}, {stepHosts, stepTrust}, {stepTrust, stepHosts}, {stepTrust, stepHosts}, {stepUsers, stepHosts}, {stepHosts, stepDrop}, {stepDrop, stepNone},
 	} {
 		r.hostsDone, r.begin = call.done, false
-		if c, err := r.do(t.Context(), time.Now()); err != nil || c.Step != call.now {
+		if c, err := r.advance(t.Context(), time.Now()); err != nil || c.Step != call.now {
 			t.Fatalf("after %s: %+v, %v", call.done, c, err)
 		}
 	}
@@ -175,9 +175,9 @@ func TestRotateCAWithoutTheOldKey(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(next, pki.FileCA), both, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r := rotation{dir: next, ask: f.nodes}
+	r := rotation{dir: next, listNodes: f.nodes}
 	for range 2 {
-		if c, err := r.do(t.Context(), time.Now()); err != nil || c.Step != stepTrust || len(c.Hosts) != 2 || c.Changed {
+		if c, err := r.advance(t.Context(), time.Now()); err != nil || c.Step != stepTrust || len(c.Hosts) != 2 || c.Changed {
 			t.Fatalf("%+v, %v", c, err)
 		}
 	}
@@ -187,11 +187,11 @@ func TestRotateCAWithoutTheOldKey(t *testing.T) {
 		}
 		f.copyTo(name)
 	}
-	if c, err := r.do(t.Context(), time.Now()); err != nil || c.Step != stepUsers || !c.UnknownUsers {
+	if c, err := r.advance(t.Context(), time.Now()); err != nil || c.Step != stepUsers || !c.UnknownUsers {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	r.forgetUnknown = true
-	c, err := r.do(t.Context(), time.Now())
+	c, err := r.advance(t.Context(), time.Now())
 	if err != nil || c.Step != stepHosts || len(c.Hosts) != 2 || len(c.Commands) != 2 {
 		t.Fatalf("%+v, %v", c, err)
 	}
@@ -208,7 +208,7 @@ func TestRotateCAWithoutTheOldKey(t *testing.T) {
 }
 
 func TestShellWords(t *testing.T) {
-	got := shellWords([]string{"a", "--b=c/d", "it's $HOME", ""})
+	got := shellJoin([]string{"a", "--b=c/d", "it's $HOME", ""})
 	if want := `a --b=c/d 'it'\''s $HOME' ''`; fmt.Sprint(got) != want {
 		t.Errorf("%s, not %s", got, want)
 	}

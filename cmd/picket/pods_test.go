@@ -93,7 +93,7 @@ func TestStatusJudgesDaemonSetsBeyondItsLimit(t *testing.T) {
 	host.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
 		return whyOf(setOf(name.Namespace, name.Name, 2, 1, 2, ""), daemonset.RolloutPaused, ""), nil
 	}
-	for i := range maxAsked {
+	for i := range maxWhyRequests {
 		host.Cache.Set(apitest.DaemonSets, setOf("default", fmt.Sprint("paused-", i), 2, 1, 2, "RolloutPaused"))
 	}
 	for name, c := range map[string]struct {

@@ -21,21 +21,21 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// kubectlsViewer returns the texts of kubectl's rollout status.
-var kubectlsViewer = polymorphichelpers.StatusViewerFn
+// kubectlViewer returns the texts of kubectl's rollout status.
+var kubectlViewer = polymorphichelpers.StatusViewerFn
 
-// showProgress makes rollout status end if a rollout cannot continue by itself, as it does for a Deployment. In a terminal it also
+// addRolloutProgress makes rollout status end if a rollout cannot continue by itself, as it does for a Deployment. In a terminal it also
 // prints the progress of each host on stderr. kubectl's own texts stay unchanged, and nothing else is printed on stdout.
-func showProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer) {
+func addRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer) {
 	polymorphichelpers.StatusViewerFn = func(mapping *meta.RESTMapping) (polymorphichelpers.StatusViewer, error) {
-		viewer, err := kubectlsViewer(mapping)
+		viewer, err := kubectlViewer(mapping)
 		if err != nil || mapping.GroupVersionKind.Kind != "DaemonSet" {
 			return viewer, err
 		}
 		v := &progressViewer{StatusViewer: viewer}
-		if follows(root) && printers.IsTerminal(errOut) {
-			v.ask = func(name types.NamespacedName) (*daemonset.Why, error) {
-				return askDiagnosedWhy(context.Background(), f, name)
+		if isWatching(root) && printers.IsTerminal(errOut) {
+			v.fetchWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+				return fetchDiagnosedWhy(context.Background(), f, name)
 			}
 			v.out = errOut
 		}
@@ -43,8 +43,8 @@ func showProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer) {
 	}
 }
 
-// follows reports whether the command watches the rollout.
-func follows(root *cobra.Command) bool {
+// isWatching reports whether the command watches the rollout.
+func isWatching(root *cobra.Command) bool {
 	status, _, err := root.Find([]string{"rollout", "status"})
 	return err == nil && cmdutil.GetFlagBool(status, "watch")
 }
@@ -52,15 +52,15 @@ func follows(root *cobra.Command) bool {
 // progressViewer implements rollout status, which calls it whenever the DaemonSet has changed.
 type progressViewer struct {
 	polymorphichelpers.StatusViewer
-	ask func(types.NamespacedName) (*daemonset.Why, error) // nil: no progress is printed
-	out io.Writer
+	fetchWhy func(types.NamespacedName) (*daemonset.Why, error) // nil: no progress is printed
+	out      io.Writer
 
 	changed chan struct{} // signals that the DaemonSet has changed
-	last    chan struct{} // closed when follow must look a last time
-	ended   chan struct{} // closed when follow has ended
+	final   chan struct{} // closed when follow must look a last time
+	done    chan struct{} // closed when follow has ended
 
-	held string           // the last text, if it says that the rollout waits for a user
-	seen appsv1.DaemonSet // as of the last call
+	heldMessage  string           // the last text, if it says that the rollout waits for a user
+	lastObserved appsv1.DaemonSet // as of the last call
 }
 
 // Status returns kubectl's text. For a rollout that is halted it returns an error, with the text that kubectl has for a Deployment. One that
@@ -69,20 +69,20 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	text, done, err := v.StatusViewer.Status(obj, revision)
 	var ds appsv1.DaemonSet
 	if convert := runtime.DefaultUnstructuredConverter.FromUnstructured(obj.UnstructuredContent(), &ds); err == nil && convert == nil && !done {
-		if v.held, err = held(&ds), halted(&ds); v.held != "" {
-			text, done = v.held, true
+		if v.heldMessage, err = heldMessage(&ds), haltedError(&ds); v.heldMessage != "" {
+			text, done = v.heldMessage, true
 		}
 	}
-	v.seen = ds
-	if v.ask != nil {
-		v.tell(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}, done || err != nil)
+	v.lastObserved = ds
+	if v.fetchWhy != nil {
+		v.triggerRefresh(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}, done || err != nil)
 	}
 	return text, done, err
 }
 
-// held returns a text if the rollout waits for a user to let the next wave begin. A wave that runs a fallback image is not done.
-func held(ds *appsv1.DaemonSet) string {
-	reason, message := obstacle(ds)
+// heldMessage returns a text if the rollout waits for a user to let the next wave begin. A wave that runs a fallback image is not done.
+func heldMessage(ds *appsv1.DaemonSet) string {
+	reason, message := blockedReason(ds)
 	if reason != daemonset.BlockedByWave || report.ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
 		return ""
 	}
@@ -90,8 +90,8 @@ func held(ds *appsv1.DaemonSet) string {
 	return fmt.Sprintf("daemon set %q is held, %d of %d pods are updated: %s\n", ds.Name, s.UpdatedNumberScheduled, s.DesiredNumberScheduled, message)
 }
 
-func halted(ds *appsv1.DaemonSet) error {
-	switch reason, message := obstacle(ds); reason {
+func haltedError(ds *appsv1.DaemonSet) error {
+	switch reason, message := blockedReason(ds); reason {
 	case daemonset.BlockedByStuckHost:
 		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
 	case daemonset.BlockedByStuckWave:
@@ -100,8 +100,8 @@ func halted(ds *appsv1.DaemonSet) error {
 	return nil
 }
 
-// obstacle returns why a rollout does not go on by itself; "" if it does, or if not all hosts have told of the present version.
-func obstacle(ds *appsv1.DaemonSet) (reason, message string) {
+// blockedReason returns why a rollout does not go on by itself; "" if it does, or if not all hosts have told of the present version.
+func blockedReason(ds *appsv1.DaemonSet) (reason, message string) {
 	blocked := report.ConditionOf(ds, daemonset.ConditionBlocked)
 	if ds.Status.ObservedGeneration < ds.Generation || blocked.Status != corev1.ConditionTrue {
 		return "", ""
@@ -109,15 +109,15 @@ func obstacle(ds *appsv1.DaemonSet) (reason, message string) {
 	return blocked.Reason, blocked.Message
 }
 
-// tell makes follow look at the hosts. It does not block kubectl's watch, but waits for the last look.
-func (v *progressViewer) tell(name types.NamespacedName, last bool) {
+// triggerRefresh makes follow look at the hosts. It does not block kubectl's watch, but waits for the last look.
+func (v *progressViewer) triggerRefresh(name types.NamespacedName, last bool) {
 	if v.changed == nil {
-		v.changed, v.last, v.ended = make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
-		go v.follow(name)
+		v.changed, v.final, v.done = make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
+		go v.refreshLoop(name)
 	}
 	if last {
-		close(v.last)
-		<-v.ended
+		close(v.final)
+		<-v.done
 		return
 	}
 	select {
@@ -126,51 +126,51 @@ func (v *progressViewer) tell(name types.NamespacedName, last bool) {
 	}
 }
 
-// follow looks at the hosts after each change. The agent of a large fleet needs some time to answer: follow waits ten times as long
+// refreshLoop looks at the hosts after each change. The agent of a large fleet needs some time to answer: follow waits ten times as long
 // before it asks again.
-func (v *progressViewer) follow(name types.NamespacedName) {
-	defer close(v.ended)
-	p := progress{out: v.out, told: map[string]string{}}
+func (v *progressViewer) refreshLoop(name types.NamespacedName) {
+	defer close(v.done)
+	p := progressPrinter{out: v.out, printed: map[string]string{}}
 	for last := false; !last; {
 		select {
 		case <-v.changed:
-		case <-v.last:
+		case <-v.final:
 			last = true
 		}
 		began := time.Now()
-		if why, err := v.ask(name); err == nil { // otherwise kubectl's own request reports the error
-			p.look(why)
+		if why, err := v.fetchWhy(name); err == nil { // otherwise kubectl's own request reports the error
+			p.printChanges(why)
 		}
 		select {
 		case <-time.After(10 * time.Since(began)):
-		case <-v.last:
+		case <-v.final:
 		}
 	}
 }
 
-// progress remembers what has been printed.
-type progress struct {
+// progressPrinter remembers what has been printed.
+type progressPrinter struct {
 	out     io.Writer
-	told    map[string]string // by host: its state or error
+	printed map[string]string // by host: its state or error
 	blocked string            // why the whole rollout does not continue
 }
 
-// look prints a line for every host that has been updated or has a new error since the last call, or for many hosts one for all that
+// printChanges prints a line for every host that has been updated or has a new error since the last call, or for many hosts one for all that
 // were updated, and one for each error. Hosts that were up to date at the first call are only counted.
-func (p *progress) look(why *daemonset.Why) {
-	first, many := len(p.told) == 0, len(why.Hosts) > report.ManyHosts
+func (p *progressPrinter) printChanges(why *daemonset.Why) {
+	first, many := len(p.printed) == 0, len(why.Hosts) > report.ManyHosts
 	var before, there, failed []daemonset.WhyHost
 	for _, h := range why.Hosts {
-		was, is := p.told[h.Host], standing(h)
-		p.told[h.Host] = is
+		was, is := p.printed[h.Host], progressState(h)
+		p.printed[h.Host] = is
 		switch {
 		case is == upToDate && (first || was == is):
 			before = append(before, h)
 		case is == upToDate:
 			there = append(there, h)
-		case report.Troubled(h) && was != is && many:
+		case report.HasProblem(h) && was != is && many:
 			failed = append(failed, h)
-		case report.Troubled(h) && was != is:
+		case report.HasProblem(h) && was != is:
 			fmt.Fprintf(p.out, "%s: %s\n", h.Host, h.Message)
 		}
 	}
@@ -181,16 +181,16 @@ func (p *progress) look(why *daemonset.Why) {
 		fmt.Fprintf(p.out, "%s is up to date on %d of %d hosts\n", why.Name, len(before), why.Rollout.Desired)
 	}
 	if many && len(there) > 0 {
-		fmt.Fprintf(p.out, "%s: %s available, %d of %d\n", daemonset.Named(hostsOf(there)), count(len(there), "new pod"), len(before)+len(there), why.Rollout.Desired)
+		fmt.Fprintf(p.out, "%s: %s available, %d of %d\n", daemonset.Named(hostNames(there)), pluralize(len(there), "new pod"), len(before)+len(there), why.Rollout.Desired)
 		there = nil
 	}
 	for i, h := range there {
 		fmt.Fprintf(p.out, "%s: pod %s is available, %d of %d\n", h.Host, h.Pod, len(before)+i+1, why.Rollout.Desired)
 	}
-	p.lookAtRollout(why.Rollout, why.Waves)
+	p.printRolloutState(why.Rollout, why.Waves)
 }
 
-func hostsOf(hosts []daemonset.WhyHost) (names []string) {
+func hostNames(hosts []daemonset.WhyHost) (names []string) {
 	for _, h := range hosts {
 		names = append(names, h.Host)
 	}
@@ -199,10 +199,10 @@ func hostsOf(hosts []daemonset.WhyHost) (names []string) {
 
 const upToDate = "up to date"
 
-// standing returns the state of a host that progress remembers.
-func standing(h daemonset.WhyHost) string {
+// progressState returns the state of a host that progress remembers.
+func progressState(h daemonset.WhyHost) string {
 	switch {
-	case report.Troubled(h):
+	case report.HasProblem(h):
 		return report.ReasonOf(h)
 	case h.State == daemonset.HostAvailable && h.Current:
 		return upToDate
@@ -210,8 +210,8 @@ func standing(h daemonset.WhyHost) string {
 	return "on its way"
 }
 
-// lookAtRollout prints a message when the whole rollout stops, or when a wave has to prove itself.
-func (p *progress) lookAtRollout(r daemonset.WhyRollout, waves []daemonset.WhyWave) {
+// printRolloutState prints a message when the whole rollout stops, or when a wave has to prove itself.
+func (p *progressPrinter) printRolloutState(r daemonset.WhyRollout, waves []daemonset.WhyWave) {
 	stopped := ""
 	soaks := slices.ContainsFunc(waves, func(w daemonset.WhyWave) bool { return w.State == daemonset.WaveSoaking })
 	if r.State == daemonset.RolloutBlocked || r.State == daemonset.RolloutPaused || soaks {

@@ -20,7 +20,7 @@ import (
 // Every host is told of once when it gets there, and once for each trouble.
 func TestProgress(t *testing.T) {
 	var out strings.Builder
-	p := progress{out: &out, told: map[string]string{}}
+	p := progressPrinter{out: &out, printed: map[string]string{}}
 	old := func(name string) daemonset.WhyHost {
 		return daemonset.WhyHost{Host: name, Placed: true, Pod: "web-old-" + name, State: daemonset.HostAvailable, Reason: "Before"}
 	}
@@ -46,7 +46,7 @@ func TestProgress(t *testing.T) {
 		why := &daemonset.Why{Rollout: look.rollout, Hosts: look.hosts}
 		why.Name = "web"
 		out.Reset()
-		if p.look(why); out.String() != look.want {
+		if p.printChanges(why); out.String() != look.want {
 			t.Errorf("it says\n%swant\n%s", out.String(), look.want)
 		}
 	}
@@ -55,12 +55,12 @@ func TestProgress(t *testing.T) {
 // While nothing happens in a wave, a terminal says once until when.
 func TestProgressOfAWave(t *testing.T) {
 	var out strings.Builder
-	p := progress{out: &out, told: map[string]string{}}
+	p := progressPrinter{out: &out, printed: map[string]string{}}
 	why := &daemonset.Why{Rollout: daemonset.WhyRollout{State: daemonset.RolloutProgressing, Message: "wave 1 ends at noon"}}
 	for _, look := range []struct{ state, want string }{{daemonset.WaveOpen, ""}, {daemonset.WaveSoaking, "wave 1 ends at noon\n"}, {daemonset.WaveSoaking, ""}} {
 		why.Waves = []daemonset.WhyWave{{State: look.state}}
 		out.Reset()
-		if p.look(why); out.String() != look.want {
+		if p.printChanges(why); out.String() != look.want {
 			t.Errorf("%s: %q", look.state, out.String())
 		}
 	}
@@ -68,14 +68,14 @@ func TestProgressOfAWave(t *testing.T) {
 
 // kubectl prints its own texts; the hosts are told of beside them, the last one before kubectl ends.
 func TestProgressBesideKubectl(t *testing.T) {
-	viewer, err := kubectlsViewer(&meta.RESTMapping{GroupVersionKind: appsv1.SchemeGroupVersion.WithKind("DaemonSet")})
+	viewer, err := kubectlViewer(&meta.RESTMapping{GroupVersionKind: appsv1.SchemeGroupVersion.WithKind("DaemonSet")})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var out strings.Builder
 	var available atomic.Bool
 	looked := make(chan struct{}, 2)
-	v := &progressViewer{StatusViewer: viewer, out: &out, ask: func(name types.NamespacedName) (*daemonset.Why, error) {
+	v := &progressViewer{StatusViewer: viewer, out: &out, fetchWhy: func(name types.NamespacedName) (*daemonset.Why, error) {
 		if name.String() != "default/web" {
 			t.Errorf("asked for %s", name)
 		}

@@ -52,7 +52,7 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			picket rollout promote daemonset/web --all`),
 		ValidArgsFunction: completeDaemonSet(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := daemonSetIn(cmd, args)
+			name, err := parseDaemonSetName(cmd, args)
 			if err != nil {
 				return err
 			}
@@ -68,7 +68,7 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 					generation = cmp.Or(generation, checked) // the answer does not cover a change that was made meanwhile
 				}
 			}
-			done, err := promote(cmd.Context(), f, name, all, generation)
+			done, err := promoteWave(cmd.Context(), f, name, all, generation)
 			if err != nil {
 				return err
 			}
@@ -84,7 +84,7 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 
 // promotionWarning returns why a promotion is risky, or "", and the generation that was checked.
 func promotionWarning(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (warning string, generation int64) {
-	why, err := askWhy(ctx, f, name)
+	why, err := fetchWhy(ctx, f, name)
 	switch {
 	case apierrors.IsNotFound(err):
 		return "", 0 // the promotion reports that
@@ -94,7 +94,7 @@ func promotionWarning(ctx context.Context, f cmdutil.Factory, name types.Namespa
 	if warning = why.PromotionWarning(); warning == "" {
 		return "", 0
 	}
-	return warning + " (details: picket why ds/" + name.Name + report.InNamespace(name.Namespace) + ")", why.Generation
+	return warning + " (details: picket why ds/" + name.Name + report.NamespaceFlag(name.Namespace) + ")", why.Generation
 }
 
 // isInteractive reports whether a user can see a question and answer it.
@@ -110,8 +110,8 @@ func confirmPromotion(streams genericiooptions.IOStreams) bool {
 	return answer == "y" || answer == "yes"
 }
 
-// promote ends the open wave, or all, and returns what was done.
-func promote(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, all bool, generation int64) (string, error) {
+// promoteWave ends the open wave, or all, and returns what was done.
+func promoteWave(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, all bool, generation int64) (string, error) {
 	client, err := f.RESTClient()
 	if err != nil {
 		return "", err
@@ -128,7 +128,7 @@ func promote(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, 
 	if apierrors.IsConflict(err) {
 		_, reason, _ := strings.Cut(err.Error(), fmt.Sprintf("%q: ", name.Name))
 		other := apierrors.HasStatusCause(err, metav1.CauseTypeFieldValueInvalid) // it has another generation
-		if why, no := askWhy(ctx, f, name); !other && no == nil && inLastWave(why.Waves) {
+		if why, no := fetchWhy(ctx, f, name); !other && no == nil && inLastWave(why.Waves) {
 			return "skipped promotion (" + reason + ")", nil
 		}
 		return "", fmt.Errorf("daemonsets.apps %q is not promoted: %s", name.Name, reason)

@@ -68,7 +68,7 @@ func newRestoreCommand(flags *genericclioptions.ConfigFlags, streams genericioop
 
 			# Bring back everything as it was, and decrypt the Secrets with a key
 			picket restore fleet.backup --replace --identity=backup.key`),
-		Args: oneFile,
+		Args: exactlyOneFile,
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0]) },
 	}
 	cmd.Flags().StringSliceVarP(&c.identities, "identity", "i", nil, "File with the key of age that decrypts the Secrets. May be repeated.")
@@ -82,7 +82,7 @@ func newRestoreCommand(flags *genericclioptions.ConfigFlags, streams genericioop
 }
 
 func (c *restoreCommand) run(ctx context.Context, path string) error {
-	file, err := c.read(path)
+	file, err := c.readBackup(path)
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (c *restoreCommand) run(ctx context.Context, path string) error {
 	}
 	var secrets []backup.Object
 	if file.Secrets != "" && !c.withoutSecrets {
-		if secrets, err = decrypt(file.Secrets, c.identities); err != nil {
+		if secrets, err = decryptSecrets(file.Secrets, c.identities); err != nil {
 			return err
 		}
 	}
@@ -103,16 +103,16 @@ func (c *restoreCommand) run(ctx context.Context, path string) error {
 	}
 	report := restoreReport{TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "Restore"}, DryRun: c.dryRun, Objects: append([]backup.Result{}, refused...)}
 	if !c.output.OutputFlagSpecified() {
-		c.print(refused)
+		c.printResults(refused)
 	}
-	for _, part := range parts(objects) {
-		results, err := c.send(ctx, client, part)
+	for _, part := range splitBatches(objects) {
+		results, err := c.sendBatch(ctx, client, part)
 		if err != nil {
 			return err
 		}
 		report.Objects = append(report.Objects, results...)
 		if !c.output.OutputFlagSpecified() {
-			c.print(results)
+			c.printResults(results)
 		}
 	}
 	if c.output.OutputFlagSpecified() {
@@ -120,10 +120,10 @@ func (c *restoreCommand) run(ctx context.Context, path string) error {
 			return err
 		}
 	}
-	return report.verdict()
+	return report.exitError()
 }
 
-func (c *restoreCommand) read(path string) (file backup.File, err error) {
+func (c *restoreCommand) readBackup(path string) (file backup.File, err error) {
 	in := c.streams.In
 	if path != "-" {
 		f, err := os.Open(path)
@@ -154,11 +154,11 @@ func (c *restoreCommand) read(path string) (file backup.File, err error) {
 	return file, nil
 }
 
-// maxPart is how many bytes of objects are sent at once, so that a host takes them in quickly.
-const maxPart = 1 << 20
+// maxBatchBytes is how many bytes of objects are sent at once, so that a host takes them in quickly.
+const maxBatchBytes = 1 << 20
 
-// parts divides the objects into requests. DaemonSets come last: their pods need the other objects.
-func parts(objects []backup.Object) [][]backup.Object {
+// splitBatches divides the objects into requests. DaemonSets come last: their pods need the other objects.
+func splitBatches(objects []backup.Object) [][]backup.Object {
 	isDaemonSet := func(o backup.Object) bool { return strings.HasPrefix(o.Key, manifest.KindDaemonSet+"/") }
 	var last []backup.Object
 	for _, o := range objects {
@@ -167,9 +167,9 @@ func parts(objects []backup.Object) [][]backup.Object {
 		}
 	}
 	var all [][]backup.Object
-	size := maxPart
+	size := maxBatchBytes
 	for _, o := range append(slices.DeleteFunc(slices.Clone(objects), isDaemonSet), last...) {
-		if size += len(o.Body); size > maxPart {
+		if size += len(o.Body); size > maxBatchBytes {
 			all, size = append(all, nil), len(o.Body)
 		}
 		all[len(all)-1] = append(all[len(all)-1], o)
@@ -177,7 +177,7 @@ func parts(objects []backup.Object) [][]backup.Object {
 	return all
 }
 
-func (c *restoreCommand) send(ctx context.Context, client *rest.RESTClient, objects []backup.Object) (results []backup.Result, err error) {
+func (c *restoreCommand) sendBatch(ctx context.Context, client *rest.RESTClient, objects []backup.Object) (results []backup.Result, err error) {
 	body, err := json.Marshal(objects)
 	if err != nil {
 		return nil, err
@@ -192,11 +192,11 @@ func (c *restoreCommand) send(ctx context.Context, client *rest.RESTClient, obje
 	if c.dryRun {
 		request.Param("dryRun", metav1.DryRunAll)
 	}
-	err = readAnswer(request.Do(ctx), &results)
+	err = decodeResponse(request.Do(ctx), &results)
 	return results, err
 }
 
-func (c *restoreCommand) print(results []backup.Result) {
+func (c *restoreCommand) printResults(results []backup.Result) {
 	suffix := ""
 	if c.dryRun {
 		suffix = " (dry run)"
@@ -213,8 +213,8 @@ func (c *restoreCommand) print(results []backup.Result) {
 	}
 }
 
-// verdict returns the error that says what is not as in the backup.
-func (r restoreReport) verdict() error {
+// exitError returns the error that says what is not as in the backup.
+func (r restoreReport) exitError() error {
 	count := map[backup.Outcome]int{}
 	for _, o := range r.Objects {
 		count[o.Outcome]++
@@ -223,7 +223,7 @@ func (r restoreReport) verdict() error {
 	case count[backup.Refused] > 0:
 		return fmt.Errorf("objects were refused (%d)", count[backup.Refused])
 	case count[backup.Kept] > 0:
-		return incomplete("objects that differ from the backup were kept (%d): --replace changes them to what the backup has", count[backup.Kept])
+		return incompleteError("objects that differ from the backup were kept (%d): --replace changes them to what the backup has", count[backup.Kept])
 	}
 	return nil
 }

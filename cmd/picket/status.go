@@ -51,7 +51,7 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 			picket status -o jsonpath='{range .problems[*]}{.reason}{"\t"}{.hosts}{"\n"}{end}'`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			status, err := askStatus(cmd.Context(), f)
+			status, err := fetchStatus(cmd.Context(), f)
 			if err != nil {
 				return err
 			}
@@ -70,25 +70,25 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 	return cmd
 }
 
-// maxAsked is the number of daemon sets whose hosts are examined: for 5,000 hosts a response has a megabyte. The others are
+// maxWhyRequests is the number of daemon sets whose hosts are examined: for 5,000 hosts a response has a megabyte. The others are
 // judged by their conditions.
-const maxAsked = 10
+const maxWhyRequests = 10
 
-// askImages returns the images at risk, if a daemon set may have some; none if the agent cannot tell. The agent may wait some seconds for a
+// fetchImagesAtRisk returns the images at risk, if a daemon set may have some; none if the agent cannot tell. The agent may wait some seconds for a
 // registry and for other hosts.
-func askImages(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet) (list []daemonset.FleetImage) {
+func fetchImagesAtRisk(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet) (list []daemonset.FleetImage) {
 	if !slices.ContainsFunc(sets, func(ds appsv1.DaemonSet) bool { return daemonset.HasOneOfSeveral(ds.Status) }) {
 		return nil
 	}
 	client, err := f.RESTClient()
-	if err != nil || readAnswer(client.Get().AbsPath(pathImages).Param("atRisk", "true").Do(ctx), &list) != nil {
+	if err != nil || decodeResponse(client.Get().AbsPath(pathImages).Param("atRisk", "true").Do(ctx), &list) != nil {
 		return nil
 	}
 	return list
 }
 
-// askStatus makes three requests if there are no problems, and a few more for each daemon set that has one.
-func askStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error) {
+// fetchStatus makes three requests if there are no problems, and a few more for each daemon set that has one.
+func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error) {
 	namespace, given, err := f.ToRawKubeConfigLoader().Namespace()
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func askStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error) {
 		}
 	}
 	status := report.New()
-	if status.Formats, err = askLevel(ctx, f); err != nil {
+	if status.Formats, err = fetchLevel(ctx, f); err != nil {
 		return nil, err
 	}
 	status.AddHosts(nodes.Items)
@@ -124,18 +124,18 @@ func askStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error) {
 	} else {
 		status.AddDoors(nodes.Items)
 	}
-	status.AddImages(askImages(ctx, f, sets.Items), sets.Items, nodes.Items)
-	unsettled, unplaced := maxAsked, maxAsked // notes do not take requests from problems
+	status.AddImages(fetchImagesAtRisk(ctx, f, sets.Items), sets.Items, nodes.Items)
+	unsettled, unplaced := maxWhyRequests, maxWhyRequests // notes do not take requests from problems
 	for i := range sets.Items {
 		ds := &sets.Items[i]
 		var why *daemonset.Why
 		left := &unsettled
-		if report.NoHosts(ds) {
+		if report.HasNoHosts(ds) {
 			left = &unplaced
 		}
-		if (!report.Settled(ds) || report.NoHosts(ds)) && *left > 0 {
+		if (!report.IsSettled(ds) || report.HasNoHosts(ds)) && *left > 0 {
 			*left--
-			why, err = askWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
+			why, err = fetchWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
 			if apierrors.IsNotFound(err) { // it was deleted after the list; its conditions still count
 				why, err = nil, nil
 			}
@@ -149,8 +149,8 @@ func askStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error) {
 	return status, nil
 }
 
-// askLevel returns the fleet level; nil if the agent is of the first release, which has no levels.
-func askLevel(ctx context.Context, f cmdutil.Factory) (*fleetlevel.Status, error) {
+// fetchLevel returns the fleet level; nil if the agent is of the first release, which has no levels.
+func fetchLevel(ctx context.Context, f cmdutil.Factory) (*fleetlevel.Status, error) {
 	client, err := f.RESTClient()
 	if err != nil {
 		return nil, err
@@ -166,8 +166,8 @@ func askLevel(ctx context.Context, f cmdutil.Factory) (*fleetlevel.Status, error
 	return status, err
 }
 
-func askWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
-	answer, err := ask(ctx, f, name)
+func fetchWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
+	answer, err := fetchRawWhy(ctx, f, name)
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ func printStatus(s *report.Status, out io.Writer) error {
 		fmt.Sprintf("%d\t%d\t%d\t%d\t%d\t%d", h.Total, h.Ready, h.NotReady, h.NotHeard, h.Pressure, h.Cordoned), "")
 	if err == nil && len(s.DaemonSets) > 0 {
 		rows := []string{"NAMESPACE\tDAEMONSET\tDESIRED\tUP-TO-DATE\tAVAILABLE\tROLLOUT"}
-		shown := shownDaemonSets(s.DaemonSets)
+		shown := visibleDaemonSets(s.DaemonSets)
 		for _, d := range shown {
 			rows = append(rows, fmt.Sprintf("%s\t%s\t%d\t%d\t%d\t%s", d.Namespace, d.Name, d.Desired, d.Updated, d.Available, d.Rollout))
 		}
@@ -37,15 +37,15 @@ func printStatus(s *report.Status, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	printHeld(s, out)
+	printNotes(s, out)
 	printFormats(s.Formats, out)
 	printDoors(s.Doors, out)
 	printImages(s.Images, out)
 	return printProblems(s, out)
 }
 
-// printHeld prints the notes on daemon sets, such as a rollout that waits for a user's decision.
-func printHeld(s *report.Status, out io.Writer) {
+// printNotes prints the notes on daemon sets, such as a rollout that waits for a user's decision.
+func printNotes(s *report.Status, out io.Writer) {
 	for _, d := range s.DaemonSets {
 		if d.Command != "" {
 			fmt.Fprintf(out, "%s/%s: %s\n    %s\n\n", d.Namespace, d.Name, d.Message, d.Command)
@@ -56,8 +56,8 @@ func printHeld(s *report.Status, out io.Writer) {
 // maxDaemonSets is how many daemon sets fit on a screen beside the problems.
 const maxDaemonSets = 20
 
-// shownDaemonSets returns all daemon sets, or if there are too many the first ones, those whose rollout is not complete before others.
-func shownDaemonSets(all []report.DaemonSetLine) []report.DaemonSetLine {
+// visibleDaemonSets returns all daemon sets, or if there are too many the first ones, those whose rollout is not complete before others.
+func visibleDaemonSets(all []report.DaemonSetLine) []report.DaemonSetLine {
 	if len(all) <= maxDaemonSets {
 		return all
 	}
@@ -109,7 +109,7 @@ func printProblems(s *report.Status, out io.Writer) error {
 		return err
 	}
 	for _, p := range s.Problems[:min(len(s.Problems), maxProblems)] {
-		fmt.Fprintf(out, "%s%s: %s\n", where(p), howLong(p, time.Now()), p.Message)
+		fmt.Fprintf(out, "%s%s: %s\n", formatLocation(p), formatAge(p, time.Now()), p.Message)
 		if p.Command != "" {
 			fmt.Fprintf(out, "    %s\n", p.Command)
 		}
@@ -123,22 +123,22 @@ func printProblems(s *report.Status, out io.Writer) error {
 	return nil
 }
 
-// settlesWithin is the time in which most changes settle by themselves: a new pod starts, a host that was restarted is heard again.
-const settlesWithin = 15 * time.Second
+// settleTime is the time in which most changes settle by themselves: a new pod starts, a host that was restarted is heard again.
+const settleTime = 15 * time.Second
 
-// howLong tells a problem that has just begun from one that stays.
-func howLong(p report.Problem, now time.Time) string {
+// formatAge tells a problem that has just begun from one that stays.
+func formatAge(p report.Problem, now time.Time) string {
 	switch {
 	case p.Since == nil:
 		return ""
-	case now.Sub(p.Since.Time) < settlesWithin:
+	case now.Sub(p.Since.Time) < settleTime:
 		return ", just now"
 	}
 	return ", for " + duration.HumanDuration(now.Sub(p.Since.Time))
 }
 
-// where returns "host-03", "default/web on host-03" or "default/web on host-03, host-04 and 7 more; on host-03".
-func where(p report.Problem) string {
+// formatLocation returns "host-03", "default/web on host-03" or "default/web on host-03, host-04 and 7 more; on host-03".
+func formatLocation(p report.Problem) string {
 	hosts := daemonset.Named(p.Hosts)
 	if len(p.Hosts) > 1 {
 		hosts += "; " + p.Hosts[0]

@@ -179,7 +179,7 @@ func TestStatusTellsHowLong(t *testing.T) {
 		for _, ago := range c.since {
 			s.Add(report.Problem{Reason: "NotReady", Since: &metav1.Time{Time: now.Add(-ago)}})
 		}
-		if got := howLong(s.Problems[len(s.Problems)-1], now); got != c.want {
+		if got := formatAge(s.Problems[len(s.Problems)-1], now); got != c.want {
 			t.Errorf("%v: %q, want %q", c.since, got, c.want)
 		}
 	}

@@ -30,48 +30,48 @@ type tunnel struct {
 	err      error
 }
 
-// request implements rest.Config's Dial: it connects to the socket, whatever the address.
-func (t *tunnel) request(ctx context.Context, _, _ string) (net.Conn, error) {
+// dialContext implements rest.Config's Dial: it connects to the socket, whatever the address.
+func (t *tunnel) dialContext(ctx context.Context, _, _ string) (net.Conn, error) {
 	conn, err := t.dial(ctx)
 	if err != nil {
-		return nil, diagnosis{proc: "/proc"}.explain(t.socket, err)
+		return nil, socketDiagnoser{proc: "/proc"}.explainError(t.socket, err)
 	}
 	return conn, nil
 }
 
-// proxy implements rest.Config's Proxy. It starts the proxy with the first request that needs it.
-func (t *tunnel) proxy(r *http.Request) (*url.URL, error) {
+// proxyURL implements rest.Config's Proxy. It starts the proxy with the first request that needs it.
+func (t *tunnel) proxyURL(r *http.Request) (*url.URL, error) {
 	if r.Header.Get("Upgrade") == "" {
 		return nil, nil
 	}
-	conn, err := t.request(r.Context(), "", "") // only here can a failure be explained
+	conn, err := t.dialContext(r.Context(), "", "") // only here can a failure be explained
 	if err != nil {
 		return nil, err
 	}
 	conn.Close()
-	t.start.Do(t.listen)
+	t.start.Do(t.startProxy)
 	return t.url, t.err
 }
 
-// pingWithin is how long picketd may take to answer a request that costs it nothing.
-const pingWithin = 20 * time.Second
+// pingTimeout is how long picketd may take to answer a request that costs it nothing.
+const pingTimeout = 20 * time.Second
 
-// check returns an explanation if the socket does not answer. The kernel accepts connections also for a frozen process, and commands
+// ping returns an explanation if the socket does not answer. The kernel accepts connections also for a frozen process, and commands
 // such as logs -f have no timeout. So check sends OPTIONS *, which the HTTP server of every release answers by itself.
-func (t *tunnel) check(ctx context.Context) error {
-	conn, err := t.request(ctx, "", "")
+func (t *tunnel) ping(ctx context.Context) error {
+	conn, err := t.dialContext(ctx, "", "")
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, pingWithin)
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	if _, err = io.WriteString(conn, "OPTIONS * HTTP/1.1\r\nHost: "+socketHost+"\r\nConnection: close\r\n\r\n"); err == nil {
 		_, err = conn.Read(make([]byte, 512))
 	}
 	if err != nil {
-		return diagnosis{proc: "/proc"}.explain(t.socket, cmp.Or(ctx.Err(), err))
+		return socketDiagnoser{proc: "/proc"}.explainError(t.socket, cmp.Or(ctx.Err(), err))
 	}
 	return nil
 }
@@ -83,8 +83,8 @@ func (t *tunnel) dial(ctx context.Context) (net.Conn, error) {
 	return dialer.DialContext(context.WithoutCancel(ctx), "unix", t.socket)
 }
 
-// listen starts the proxy, which ends with the process.
-func (t *tunnel) listen() {
+// startProxy starts the proxy, which ends with the process.
+func (t *tunnel) startProxy() {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.err = err
@@ -93,13 +93,13 @@ func (t *tunnel) listen() {
 	t.password = rand.Text()
 	t.url = &url.URL{Scheme: "http", User: url.UserPassword("picket", t.password), Host: listener.Addr().String()}
 	server := &http.Server{
-		Handler: t.authenticated(http.HandlerFunc(t.connect)), ReadHeaderTimeout: 10 * time.Second,
+		Handler: t.requireAuth(http.HandlerFunc(t.serveConnect)), ReadHeaderTimeout: 10 * time.Second,
 		ErrorLog: log.New(io.Discard, "", 0), // the only client is this command; it disconnects when it ends
 	}
 	go func() { _ = server.Serve(listener) }()
 }
 
-func (t *tunnel) authenticated(next http.Handler) http.Handler {
+func (t *tunnel) requireAuth(next http.Handler) http.Handler {
 	want := []byte("Basic " + base64.StdEncoding.EncodeToString([]byte(t.url.User.String())))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Proxy-Authorization")), want) != 1 {
@@ -111,8 +111,8 @@ func (t *tunnel) authenticated(next http.Handler) http.Handler {
 	})
 }
 
-// connect connects the client to the socket and copies data in both directions.
-func (t *tunnel) connect(w http.ResponseWriter, r *http.Request) {
+// serveConnect connects the client to the socket and copies data in both directions.
+func (t *tunnel) serveConnect(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodConnect {
 		http.Error(w, "only CONNECT is served", http.StatusMethodNotAllowed)
 		return
@@ -135,14 +135,14 @@ func (t *tunnel) connect(w http.ResponseWriter, r *http.Request) {
 	up := make(chan struct{})
 	go func() {
 		defer close(up)
-		pass(agent, buffered)
+		copyAndCloseWrite(agent, buffered)
 	}()
-	pass(client, agent)
+	copyAndCloseWrite(client, agent)
 	<-up
 }
 
-// pass copies one direction until it ends, and then closes only that direction: the input of an exec may end long before its output.
-func pass(dst net.Conn, src io.Reader) {
+// copyAndCloseWrite copies one direction until it ends, and then closes only that direction: the input of an exec may end long before its output.
+func copyAndCloseWrite(dst net.Conn, src io.Reader) {
 	if _, err := io.Copy(dst, src); err != nil {
 		_ = dst.Close()
 		return

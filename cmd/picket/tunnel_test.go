@@ -33,7 +33,7 @@ func connect(t *testing.T, socket string, password func(right string) string) ne
 	t.Helper()
 	r := httptest.NewRequest(http.MethodGet, "http://localhost/", nil)
 	r.Header.Set("Upgrade", "websocket")
-	u, err := (&tunnel{socket: socket}).proxy(r)
+	u, err := (&tunnel{socket: socket}).proxyURL(r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +114,7 @@ func TestTunnelHalfClose(t *testing.T) {
 // A frozen picketd has a socket that accepts connections, and never answers.
 func TestTunnelCheckNeedsAnAnswer(t *testing.T) {
 	unexpected := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("the API got %s %s", r.Method, r.URL) })
-	if err := (&tunnel{socket: serveSocket(t, unexpected)}).check(t.Context()); err != nil {
+	if err := (&tunnel{socket: serveSocket(t, unexpected)}).ping(t.Context()); err != nil {
 		t.Errorf("a running picketd: %v", err)
 	}
 
@@ -126,7 +126,7 @@ func TestTunnelCheckNeedsAnAnswer(t *testing.T) {
 	defer listener.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if err := (&tunnel{socket: socket}).check(ctx); err == nil || !strings.Contains(err.Error(), "systemctl restart picketd") {
+	if err := (&tunnel{socket: socket}).ping(ctx); err == nil || !strings.Contains(err.Error(), "systemctl restart picketd") {
 		t.Errorf("a frozen picketd: %v", err)
 	}
 }

@@ -51,7 +51,7 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 			picket why web -o jsonpath='{range .hosts[?(@.current==false)]}{.host}{"\n"}{end}'`),
 		ValidArgsFunction: completeDaemonSet(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := daemonSetIn(cmd, args)
+			name, err := parseDaemonSetName(cmd, args)
 			if err != nil {
 				return err
 			}
@@ -60,13 +60,13 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 			}
 			wide := *output.OutputFormat == "wide"
 			if output.OutputFlagSpecified() && !wide {
-				answer, err := ask(cmd.Context(), f, name)
+				answer, err := fetchRawWhy(cmd.Context(), f, name)
 				if err != nil {
 					return err
 				}
 				return printAs(output, json.RawMessage(answer), streams.Out)
 			}
-			why, err := askDiagnosedWhy(cmd.Context(), f, name)
+			why, err := fetchDiagnosedWhy(cmd.Context(), f, name)
 			if err != nil {
 				return err
 			}
@@ -90,21 +90,21 @@ func addWideOutput(cmd *cobra.Command, output *genericclioptions.PrintFlags) {
 	flag.Usage = strings.Replace(flag.Usage, "(", "(wide, ", 1)
 }
 
-// kindsOfDaemonSet are the ways to write the type of a DaemonSet.
-var kindsOfDaemonSet = []string{"ds", "daemonset", "daemonsets", "daemonset.apps", "daemonsets.apps"}
+// daemonSetAliases are the ways to write the type of a DaemonSet.
+var daemonSetAliases = []string{"ds", "daemonset", "daemonsets", "daemonset.apps", "daemonsets.apps"}
 
-// daemonSetIn parses "web", "ds/web" or "ds web".
-func daemonSetIn(cmd *cobra.Command, args []string) (types.NamespacedName, error) {
+// parseDaemonSetName parses "web", "ds/web" or "ds web".
+func parseDaemonSetName(cmd *cobra.Command, args []string) (types.NamespacedName, error) {
 	parts := args
 	if len(args) == 1 {
 		parts = strings.Split(args[0], "/")
 	}
 	switch {
-	case len(parts) == 1 && parts[0] != "" && !slices.Contains(kindsOfDaemonSet, parts[0]):
+	case len(parts) == 1 && parts[0] != "" && !slices.Contains(daemonSetAliases, parts[0]):
 		return types.NamespacedName{Name: parts[0]}, nil
 	case len(parts) != 2 || parts[1] == "" || strings.Contains(parts[1], "/"):
 		return types.NamespacedName{}, cmdutil.UsageErrorf(cmd, "the name of one daemon set is needed")
-	case !slices.Contains(kindsOfDaemonSet, parts[0]):
+	case !slices.Contains(daemonSetAliases, parts[0]):
 		return types.NamespacedName{}, cmdutil.UsageErrorf(cmd, "only daemon sets are rolled out, there is no %s of %q", cmd.Name(), parts[0])
 	}
 	return types.NamespacedName{Name: parts[1]}, nil
@@ -121,7 +121,7 @@ func completeDaemonSet(f cmdutil.Factory) cobra.CompletionFunc {
 			return completion.CompGetResource(f, "daemonset", toComplete), cobra.ShellCompDirectiveNoFileComp
 		}
 		var names []string
-		if slices.Contains(kindsOfDaemonSet, kind) {
+		if slices.Contains(daemonSetAliases, kind) {
 			for _, n := range completion.CompGetResource(f, "daemonset", name) {
 				names = append(names, kind+"/"+n)
 			}
@@ -130,8 +130,8 @@ func completeDaemonSet(f cmdutil.Factory) cobra.CompletionFunc {
 	}
 }
 
-// ask returns the response unchanged, so that fields that a newer agent adds can be printed too.
-func ask(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) ([]byte, error) {
+// fetchRawWhy returns the response unchanged, so that fields that a newer agent adds can be printed too.
+func fetchRawWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) ([]byte, error) {
 	client, err := f.RESTClient()
 	if err != nil {
 		return nil, err
@@ -143,13 +143,13 @@ func ask(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) ([]b
 	return result.Raw()
 }
 
-// askDiagnosedWhy is askWhy with the full reasons of the pods that fail. Hosts send each other only the first few bytes of a reason.
-func askDiagnosedWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
+// fetchDiagnosedWhy is fetchWhy with the full reasons of the pods that fail. Hosts send each other only the first few bytes of a reason.
+func fetchDiagnosedWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
 	client, err := f.KubernetesClientSet()
 	if err != nil {
 		return nil, err
 	}
-	why, err := askWhy(ctx, f, name)
+	why, err := fetchWhy(ctx, f, name)
 	if err == nil {
 		report.DiagnoseHosts(podReader{client}, why)
 	}

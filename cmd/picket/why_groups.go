@@ -31,6 +31,6 @@ func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
 	if more := len(groups) - maxProblems; more > 0 {
 		fmt.Fprintf(out, "%d more groups are left out.\n", more)
 	}
-	_, err := fmt.Fprintf(out, "\nEach host: picket why ds/%s%s -o wide\n", why.Name, report.InNamespace(why.Namespace))
+	_, err := fmt.Fprintf(out, "\nEach host: picket why ds/%s%s -o wide\n", why.Name, report.NamespaceFlag(why.Namespace))
 	return err
 }

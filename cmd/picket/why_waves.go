@@ -24,16 +24,16 @@ func printWaves(why *daemonset.Why, out io.Writer) error {
 	}
 	rows := []string{"WAVE\tSELECTOR\tHOSTS\tUPDATED\tAVAILABLE\tSTATE\tUNTIL"}
 	for i, w := range waves[first:min(len(waves), first+maxProblems)] {
-		rows = append(rows, fmt.Sprintf("%d\t%s\t%d\t%d\t%d\t%s\t%s", first+i+1, cmp.Or(w.Selector, "<all others>"), w.Hosts, w.Updated, w.Available, w.State, endOf(w)))
+		rows = append(rows, fmt.Sprintf("%d\t%s\t%d\t%d\t%d\t%s\t%s", first+i+1, cmp.Or(w.Selector, "<all others>"), w.Hosts, w.Updated, w.Available, w.State, untilCell(w)))
 	}
 	if more := len(waves) - maxProblems; more > 0 {
-		rows = append(rows, fmt.Sprintf("%d more are in picket why ds/%s%s -o yaml", more, why.Name, report.InNamespace(why.Namespace)))
+		rows = append(rows, fmt.Sprintf("%d more are in picket why ds/%s%s -o yaml", more, why.Name, report.NamespaceFlag(why.Namespace)))
 	}
 	return printTable(out, append(rows, "")...)
 }
 
-// endOf returns what ends a wave, as far as it is known.
-func endOf(w daemonset.WhyWave) string {
+// untilCell returns what ends a wave, as far as it is known.
+func untilCell(w daemonset.WhyWave) string {
 	switch {
 	case w.Until != nil:
 		return w.Until.UTC().Format(time.RFC3339)

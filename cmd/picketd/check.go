@@ -13,14 +13,14 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// check reads the configuration and the manifests as the agent would. It prints one line on stderr for each error and warning or, if
+// runCheck reads the configuration and the manifests as the agent would. It prints one line on stderr for each error and warning or, if
 // there is no error, a summary on stdout. With asJSON it prints all of that as JSON on stdout.
-func check(s *source, asJSON bool, stdout, stderr io.Writer) error {
-	c := checking{out: stderr, Errors: []string{}, Warnings: []string{}}
+func runCheck(s *configSource, asJSON bool, stdout, stderr io.Writer) error {
+	c := checkResult{out: stderr, Errors: []string{}, Warnings: []string{}}
 	if asJSON {
 		c.out = io.Discard
 	}
-	c.configuration(s)
+	c.checkConfig(s)
 	c.OK = len(c.Errors) == 0
 	if asJSON {
 		print := json.NewEncoder(stdout)
@@ -31,15 +31,15 @@ func check(s *source, asJSON bool, stdout, stderr io.Writer) error {
 	}
 	switch {
 	case !c.OK:
-		return errShown
+		return errReported
 	case !asJSON:
-		fmt.Fprintf(stdout, "ok: %s; %s\n", oneLine(strings.Join(c.Summary, "; ")), count(len(c.Warnings), "warning"))
+		fmt.Fprintf(stdout, "ok: %s; %s\n", oneLine(strings.Join(c.Summary, "; ")), pluralize(len(c.Warnings), "warning"))
 	}
 	return nil
 }
 
-// checking is the result of a check.
-type checking struct {
+// checkResult is the result of a check.
+type checkResult struct {
 	out      io.Writer
 	OK       bool     `json:"ok"`
 	Errors   []string `json:"errors"`
@@ -47,134 +47,134 @@ type checking struct {
 	Summary  []string `json:"summary"`
 }
 
-func (c *checking) fail(text string) {
+func (c *checkResult) addError(text string) {
 	c.Errors = append(c.Errors, oneLine(text))
 	fmt.Fprintln(c.out, oneLine(text))
 }
 
-func (c *checking) warn(text string) {
+func (c *checkResult) addWarning(text string) {
 	c.Warnings = append(c.Warnings, oneLine(text))
 	fmt.Fprintln(c.out, oneLine(text))
 }
 
-func (c *checking) sum(format string, args ...any) {
+func (c *checkResult) addSummary(format string, args ...any) {
 	c.Summary = append(c.Summary, fmt.Sprintf(format, args...))
 }
 
-func (c *checking) configuration(s *source) {
+func (c *checkResult) checkConfig(s *configSource) {
 	file, err := s.read()
 	if err != nil {
-		c.fail(err.Error())
+		c.addError(err.Error())
 		return
 	}
 	l := s.resolve(file)
 	manifests := true
 	for _, p := range l.problems {
-		c.fail(p.String())
+		c.addError(p.String())
 		manifests = manifests && p.key != "manifests"
 	}
 	for _, text := range l.warnings {
-		c.warn("warning: " + text)
+		c.addWarning("warning: " + text)
 	}
 	if err := l.config.CheckCertificates(); err != nil {
-		c.fail(err.Error())
+		c.addError(err.Error())
 	}
 	if err := l.config.CheckGossipKeys(); err != nil {
-		c.fail(err.Error())
+		c.addError(err.Error())
 	}
 	if err := l.config.CheckWebConfig(); err != nil {
-		c.fail(err.Error())
+		c.addError(err.Error())
 	}
 	if err := l.config.CheckDashboard(); err != nil {
-		c.fail(err.Error())
+		c.addError(err.Error())
 	}
 	if err := l.config.CheckStateKey(); err != nil {
-		c.fail(err.Error())
+		c.addError(err.Error())
 	}
 	if err := l.config.CheckCNIConf(); err != nil {
-		c.fail(err.Error())
+		c.addError(err.Error())
 	}
 	if file.path != "" && len(bytes.TrimSpace(file.data)) == 0 {
-		c.warn("warning: " + file.path + " is empty: an agent that runs goes on with what the file held before, until picketd is started anew or told to reload")
+		c.addWarning("warning: " + file.path + " is empty: an agent that runs goes on with what the file held before, until picketd is started anew or told to reload")
 	}
 	for _, text := range l.config.MissingAddresses() {
-		c.warn("warning: " + text)
+		c.addWarning("warning: " + text)
 	}
 	if err := l.config.CheckNetwork(); err != nil {
-		c.warn("warning: " + err.Error())
+		c.addWarning("warning: " + err.Error())
 	}
 	if file.path == "" {
-		c.sum("no configuration file, node %s", l.config.Node.Name)
+		c.addSummary("no configuration file, node %s", l.config.Node.Name)
 	} else {
-		c.sum("%s, node %s", file.path, l.config.Node.Name)
+		c.addSummary("%s, node %s", file.path, l.config.Node.Name)
 	}
 	if len(c.Errors) == 0 {
-		c.imageSources(l.config)
-		c.containerd(l.config)
+		c.checkImageSources(l.config)
+		c.checkContainerd(l.config)
 	}
 	if manifests {
-		c.manifests(l.config.Manifests, l.config.ManifestsRecursive)
+		c.checkManifests(l.config.Manifests, l.config.ManifestsRecursive)
 	}
 }
 
-// imageSources adds to the summary which mirrors and logins the agent uses. Their problems are warnings, because the agent reads the files
+// checkImageSources adds to the summary which mirrors and logins the agent uses. Their problems are warnings, because the agent reads the files
 // for each pull.
-func (c *checking) imageSources(config agent.Config) {
+func (c *checkResult) checkImageSources(config agent.Config) {
 	inUse, problems := config.ImageSources()
 	c.Summary = append(c.Summary, inUse...)
 	for _, err := range problems {
-		c.warn("warning: " + err.Error())
+		c.addWarning("warning: " + err.Error())
 	}
 }
 
-// containerd adds to the summary which proxy and which snapshotter the agent uses.
-func (c *checking) containerd(config agent.Config) {
+// checkContainerd adds to the summary which proxy and which snapshotter the agent uses.
+func (c *checkResult) checkContainerd(config agent.Config) {
 	if proxy := config.Proxy(); proxy != "" {
-		c.sum("%s", proxy)
+		c.addSummary("%s", proxy)
 	}
 	snapshotter, err := config.Snapshotter()
 	if err != nil {
-		c.fail(err.Error())
+		c.addError(err.Error())
 	} else if snapshotter != "" {
-		c.sum("containerd's snapshotter %s", snapshotter)
+		c.addSummary("containerd's snapshotter %s", snapshotter)
 	}
 }
 
-// manifests checks the manifests directory. If it does not exist, that is no error: the agent waits for it.
-func (c *checking) manifests(dir string, recursive bool) {
+// checkManifests checks the manifests directory. If it does not exist, that is no error: the agent waits for it.
+func (c *checkResult) checkManifests(dir string, recursive bool) {
 	files, ignored, err := manifest.CheckTree(dir, recursive)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		c.sum("no manifests directory %s", dir)
+		c.addSummary("no manifests directory %s", dir)
 		return
 	case err != nil:
-		c.fail(err.Error())
+		c.addError(err.Error())
 		return
 	}
 	for _, e := range ignored {
-		c.warn(manifest.Error{Source: e.Source, Text: "warning: " + e.Text}.Error())
+		c.addWarning(manifest.Error{Source: e.Source, Text: "warning: " + e.Text}.Error())
 	}
 	objects := 0
 	for _, f := range files {
 		objects += len(f.File.Objects)
-		c.manifest(f)
+		c.checkManifest(f)
 	}
-	c.sum("%s with %s in %s", count(len(files), "manifest"), count(objects, "object"), dir)
+	c.addSummary("%s with %s in %s", pluralize(len(files), "manifest"), pluralize(objects, "object"), dir)
 }
 
-func (c *checking) manifest(f manifest.CheckedFile) {
+func (c *checkResult) checkManifest(f manifest.CheckedFile) {
 	for _, e := range f.Errors {
-		c.fail(e.Error())
+		c.addError(e.Error())
 	}
 	for _, object := range f.File.Objects {
 		if ref := manifest.RefOf(object); ref.Kind == manifest.KindNode {
-			c.fail(manifest.Error{Source: f.Path, Ref: ref, Text: "a Node is configured in its own picketd.yaml, or with picket label and picket taint, not by a manifest"}.Error())
+			c.addError(manifest.Error{Source: f.Path, Ref: ref, Text: "a Node is configured in its own picketd.yaml, or with picket label and picket taint, not by a manifest"}.Error())
 		}
 	}
 	for _, w := range f.File.Warnings {
-		c.warn(manifest.Error{Source: f.Path, Line: w.Line, Ref: w.Ref, Field: w.Field, Text: "warning: " + w.Text}.Error())
+		c.addWarning(manifest.Error{Source: f.Path, Line: w.Line, Ref: w.Ref, Field: w.Field, Text: "warning: " + w.Text}.Error())
 	}
 	for _, s := range f.File.Skipped {
-		c.warn(manifest.Error{Source: f.Path, Line: s.Line, Text: fmt.Sprintf("warning: %s %s is left out: %s", s.Kind, s.Name, s.Hint())}.Error())
+		c.addWarning(manifest.Error{Source: f.Path, Line: s.Line, Text: fmt.Sprintf("warning: %s %s is left out: %s", s.Kind, s.Name, s.Hint())}.Error())
 	}
 }

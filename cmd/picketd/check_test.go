@@ -51,7 +51,7 @@ func checked(t *testing.T, config string, manifests map[string]string, args ...s
 
 func TestCheckAsJSON(t *testing.T) {
 	code, stdout, stderr := checked(t, "manifests: DIR/manifests.d\nlog: {level: loud}\n", map[string]string{"hello.yaml": goodManifest}, "-o", "json")
-	var result checking
+	var result checkResult
 	if err := json.Unmarshal([]byte(stdout), &result); err != nil || code != 1 || stderr != "" {
 		t.Fatalf("exit code %d, %v\n%s\n%s", code, err, stdout, stderr)
 	}

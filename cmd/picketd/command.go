@@ -23,8 +23,8 @@ type process struct {
 	uninstall func(context.Context, agent.Config) error
 }
 
-// errShown is returned for failures that have been printed completely.
-var errShown = errors.New("the errors are shown above")
+// errReported is returned for failures that have been printed completely.
+var errReported = errors.New("the errors are shown above")
 
 // exitLeft is the exit code after picket leave. systemd does not restart picketd after it (RestartPreventExitStatus).
 const exitLeft = 3
@@ -39,7 +39,7 @@ func run(args []string, p process) int {
 		return 0
 	case errors.Is(err, agent.ErrLeft):
 		return exitLeft
-	case !errors.Is(err, errShown):
+	case !errors.Is(err, errReported):
 		fmt.Fprintf(p.stderr, "picketd: %s\n", oneLine(err.Error()))
 	}
 	return 1
@@ -62,7 +62,7 @@ commas. The file is read again on SIGHUP and whenever it changes.`,
 	root.SetErr(p.stderr)
 	source := newSource(root.PersistentFlags())
 	root.Flags().SortFlags = false
-	root.SetGlobalNormalizationFunc(anyCase)
+	root.SetGlobalNormalizationFunc(normalizeFlagName)
 	root.RunE = func(*cobra.Command, []string) error { return serve(source, p) }
 	output := ""
 	checkCommand := &cobra.Command{
@@ -76,14 +76,14 @@ manifests that picket does not honour. With -o json all of it is one JSON object
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			for _, path := range args {
-				if err := source.name(path); err != nil {
+				if err := source.setFile(path); err != nil {
 					return err
 				}
 			}
 			if output != "" && output != "json" {
 				return fmt.Errorf("-o %s: there is only json", output)
 			}
-			return check(source, output == "json", p.stdout, p.stderr)
+			return runCheck(source, output == "json", p.stdout, p.stderr)
 		},
 	}
 	checkCommand.Flags().StringVarP(&output, "output", "o", "", "json, for scripts")

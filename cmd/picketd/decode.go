@@ -45,12 +45,12 @@ func decode(data []byte) document {
 	}
 	switch err := decoder.Decode(&more); {
 	case err == nil:
-		d.fail(more.Line, "", "a second document begins here; a configuration is one")
+		d.addError(more.Line, "", "a second document begins here; a configuration is one")
 	case !errors.Is(err, io.EOF):
 		d.problems = append(d.problems, syntaxError(data, err))
 		return d
 	}
-	d.section(root.Content[0], reflect.TypeFor[agent.Config](), "")
+	d.decodeSection(root.Content[0], reflect.TypeFor[agent.Config](), "")
 	return d
 }
 
@@ -71,7 +71,7 @@ func syntaxError(data []byte, err error) finding {
 // maxProblems limits the problems that are reported for one file: nobody reads more.
 const maxProblems = 100
 
-func (d *document) fail(line int, key, format string, args ...any) {
+func (d *document) addError(line int, key, format string, args ...any) {
 	switch {
 	case len(d.problems) > maxProblems:
 		return
@@ -81,16 +81,16 @@ func (d *document) fail(line int, key, format string, args ...any) {
 	d.problems = append(d.problems, finding{line: line, key: key, text: fmt.Sprintf(format, args...)})
 }
 
-func (d *document) unknown(line int, key, hint string) {
-	if d.fail(line, key, "unknown key%s", hint); len(d.problems) <= maxProblems {
+func (d *document) addUnknownKey(line int, key, hint string) {
+	if d.addError(line, key, "unknown key%s", hint); len(d.problems) <= maxProblems {
 		d.problems[len(d.problems)-1].unknown = true
 	}
 }
 
-// section decodes a mapping whose keys are the fields of t.
-func (d *document) section(n *yaml.Node, t reflect.Type, prefix string) {
+// decodeSection decodes a mapping whose keys are the fields of t.
+func (d *document) decodeSection(n *yaml.Node, t reflect.Type, prefix string) {
 	in := func(name string) string { return prefix + name }
-	entries, ok := d.mapping(n, strings.TrimSuffix(prefix, "."), "keys with values", in)
+	entries, ok := d.decodeMapping(n, strings.TrimSuffix(prefix, "."), "keys with values", in)
 	if !ok {
 		return
 	}
@@ -98,15 +98,15 @@ func (d *document) section(n *yaml.Node, t reflect.Type, prefix string) {
 		name := in(e.name)
 		field, known := fieldNamed(t, e.name)
 		if !known {
-			d.unknown(e.line, name, suggestKey(e.name, t, prefix))
+			d.addUnknownKey(e.line, name, suggestKey(e.name, t, prefix))
 			continue
 		}
 		d.lines[name] = e.line
 		if field.Type.Kind() == reflect.Struct {
-			d.section(e.value, field.Type, name+".")
+			d.decodeSection(e.value, field.Type, name+".")
 			continue
 		}
-		if value := d.value(e.value, field.Type, name); value != nil {
+		if value := d.decodeValue(e.value, field.Type, name); value != nil {
 			d.values[name] = value
 		}
 	}
@@ -118,29 +118,29 @@ type entry struct {
 	value *yaml.Node
 }
 
-// mapping returns the entries of a mapping, without the repeated ones, which it reports as errors. in returns an entry's name for
+// decodeMapping returns the entries of a mapping, without the repeated ones, which it reports as errors. in returns an entry's name for
 // errors. null has no entries.
-func (d *document) mapping(n *yaml.Node, name, want string, in func(name string) string) ([]entry, bool) {
-	n = target(n)
+func (d *document) decodeMapping(n *yaml.Node, name, want string, in func(name string) string) ([]entry, bool) {
+	n = resolveAlias(n)
 	switch {
-	case null(n):
+	case isNull(n):
 		return nil, true
 	case n.Kind != yaml.MappingNode:
-		d.fail(n.Line, name, "is %s, not %s", describe(n), want)
+		d.addError(n.Line, name, "is %s, not %s", describeNode(n), want)
 		return nil, false
 	}
 	var entries []entry
 	first := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		k := target(n.Content[i])
+		k := resolveAlias(n.Content[i])
 		e := entry{name: k.Value, line: n.Content[i].Line, value: n.Content[i+1]}
 		switch line, again := first[e.name]; {
 		case k.Kind != yaml.ScalarNode:
-			d.fail(e.line, name, "has %s for a key", describe(k))
-		case again && target(e.value).Kind == yaml.MappingNode:
-			d.fail(e.line, in(e.name), "was given in line %d already: keep one, and move the keys of the other into it", line)
+			d.addError(e.line, name, "has %s for a key", describeNode(k))
+		case again && resolveAlias(e.value).Kind == yaml.MappingNode:
+			d.addError(e.line, in(e.name), "was given in line %d already: keep one, and move the keys of the other into it", line)
 		case again:
-			d.fail(e.line, in(e.name), "was given in line %d already: keep one", line)
+			d.addError(e.line, in(e.name), "was given in line %d already: keep one", line)
 		default:
 			first[e.name] = e.line
 			entries = append(entries, e)
@@ -149,66 +149,66 @@ func (d *document) mapping(n *yaml.Node, name, want string, in func(name string)
 	return entries, true
 }
 
-// value decodes the value of a key that is not a section; nil if it is null or wrong.
-func (d *document) value(n *yaml.Node, kind reflect.Type, name string) any {
-	switch n = target(n); {
-	case null(n):
+// decodeValue decodes the value of a key that is not a section; nil if it is null or wrong.
+func (d *document) decodeValue(n *yaml.Node, kind reflect.Type, name string) any {
+	switch n = resolveAlias(n); {
+	case isNull(n):
 		return nil
 	case kind.Kind() == reflect.Slice:
-		return d.list(n, name)
+		return d.decodeList(n, name)
 	case kind.Kind() == reflect.Map:
-		return d.pairs(n, name)
+		return d.decodePairs(n, name)
 	}
 	want := "one value"
 	if kind == reflect.TypeFor[time.Duration]() {
 		want = "a duration such as 72h"
 	}
-	text, ok := d.scalar(n, name, want)
+	text, ok := d.decodeScalar(n, name, want)
 	if !ok {
 		return nil
 	}
 	value, err := key{kind: kind}.parse(text)
 	if err != nil {
-		d.fail(n.Line, name, "%v", err)
+		d.addError(n.Line, name, "%v", err)
 		return nil
 	}
 	return value
 }
 
-// scalar returns a value exactly as it was written: in `version: 1.10` the last digit must not be lost.
-func (d *document) scalar(n *yaml.Node, name, want string) (string, bool) {
+// decodeScalar returns a value exactly as it was written: in `version: 1.10` the last digit must not be lost.
+func (d *document) decodeScalar(n *yaml.Node, name, want string) (string, bool) {
 	if n.Kind != yaml.ScalarNode {
-		d.fail(n.Line, name, "is %s, not %s", describe(n), want)
+		d.addError(n.Line, name, "is %s, not %s", describeNode(n), want)
 		return "", false
 	}
 	return n.Value, true
 }
 
-func (d *document) list(n *yaml.Node, name string) any {
+func (d *document) decodeList(n *yaml.Node, name string) any {
 	if n.Kind != yaml.SequenceNode {
 		hint := ""
 		if n.Kind == yaml.ScalarNode {
 			hint = fmt.Sprintf(": write [%q]", n.Value)
 		}
-		d.fail(n.Line, name, "is %s, not a list%s", describe(n), hint)
+		d.addError(n.Line, name, "is %s, not a list%s", describeNode(n), hint)
 		return nil
 	}
 	var values []string
 	for i, item := range n.Content {
 		at := fmt.Sprintf("%s[%d]", name, i)
 		d.lines[at] = item.Line
-		if item = target(item); null(item) {
-			d.fail(item.Line, at, "is empty")
-		} else if text, ok := d.scalar(item, at, "one value"); ok {
+		if item = resolveAlias(item); isNull(item) {
+			d.addError(item.Line, at, "is empty")
+		} else if text, ok := d.decodeScalar(item, at, "one value"); ok {
 			values = append(values, text)
 		}
 	}
 	return values
 }
 
-func (d *document) pairs(n *yaml.Node, name string) any {
+func (d *document) decodePairs(n *yaml.Node, name string) any {
 	in := func(label string) string { return fmt.Sprintf("%s[%s]", name, label) }
-	entries, ok := d.mapping(n, name, "keys with values, such as {disktype: ssd}", in)
+	entries, ok := d.decodeMapping(n, name, "keys with values, such as {disktype: ssd}", in)
 	if !ok {
 		return nil
 	}
@@ -216,9 +216,9 @@ func (d *document) pairs(n *yaml.Node, name string) any {
 	for _, e := range entries {
 		at := in(e.name)
 		d.lines[at] = e.line
-		text, value := "", target(e.value)
-		if !null(value) {
-			if text, ok = d.scalar(value, at, "one value"); !ok {
+		text, value := "", resolveAlias(e.value)
+		if !isNull(value) {
+			if text, ok = d.decodeScalar(value, at, "one value"); !ok {
 				continue
 			}
 		}
@@ -230,18 +230,18 @@ func (d *document) pairs(n *yaml.Node, name string) any {
 	return values
 }
 
-// target follows an alias. An alias can contain itself, but that does no harm, because nothing in a configuration is nested deeper
+// resolveAlias follows an alias. An alias can contain itself, but that does no harm, because nothing in a configuration is nested deeper
 // than a list.
-func target(n *yaml.Node) *yaml.Node {
+func resolveAlias(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		return n.Alias
 	}
 	return n
 }
 
-func null(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
+func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
-func describe(n *yaml.Node) string {
+func describeNode(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
 		return "keys with values"

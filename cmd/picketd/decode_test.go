@@ -28,14 +28,14 @@ func wantDefaults(file string) agent.Config {
 }
 
 // testSource is a source on a host called Host-01 where no other files are.
-func testSource(t *testing.T, args ...string) *source {
+func testSource(t *testing.T, args ...string) *configSource {
 	t.Helper()
 	flags := pflag.NewFlagSet("picketd", pflag.ContinueOnError)
 	s := newSource(flags)
-	flags.SetNormalizeFunc(anyCase)
+	flags.SetNormalizeFunc(normalizeFlagName)
 	s.hostname = func() (string, error) { return "Host-01", nil }
 	s.exists = func(path string) bool { return path == testLogger }
-	s.logger = func() string { return testLogger }
+	s.findLogger = func() string { return testLogger }
 	if err := flags.Parse(args); err != nil {
 		t.Fatal(err)
 	}
@@ -153,7 +153,7 @@ func TestBadFiles(t *testing.T) {
 			t.Errorf("%s: %v", c.name, err)
 			continue
 		}
-		got := strings.ReplaceAll(strings.Join(texts(s.resolve(file).problems), "\n"), path, "FILE")
+		got := strings.ReplaceAll(strings.Join(problemStrings(s.resolve(file).problems), "\n"), path, "FILE")
 		if c.name == "checks with their line" { // Kubernetes' own text is long
 			got = got[strings.Index(got, "\n")+1:]
 		}
@@ -167,7 +167,7 @@ func TestGoodFiles(t *testing.T) {
 	for name, text := range map[string]string{
 		"empty": "", "comments": "# nothing\n", "an empty document": "---\n...\n", "null": "~\n", "empty sections": "node:\napi: {}\n", "a byte order mark": "\ufefflog: {level: info}\n",
 	} {
-		l := testSource(t).resolve(content{path: "/f", data: []byte(text)})
+		l := testSource(t).resolve(fileContent{path: "/f", data: []byte(text)})
 		if len(l.problems) > 0 {
 			t.Errorf("%s: %v", name, l.problems)
 		}
@@ -182,11 +182,11 @@ func TestProblemsAreBounded(t *testing.T) {
 	for i := range 1000 {
 		fmt.Fprintf(&text, "\"k%d%s\u202e\": 1\n", i, strings.Repeat("ü", maxLine*9/10))
 	}
-	l := testSource(t).resolve(content{path: "/f", data: []byte(text.String())})
+	l := testSource(t).resolve(fileContent{path: "/f", data: []byte(text.String())})
 	if len(l.problems) != maxProblems+1 {
 		t.Errorf("%d problems are told", len(l.problems))
 	}
-	for _, text := range texts(l.problems) {
+	for _, text := range problemStrings(l.problems) {
 		if len(text) > maxLine+10 || strings.ContainsRune(text, '\u202e') {
 			t.Fatalf("a line of %d bytes: %.100q", len(text), text)
 		}
@@ -206,14 +206,14 @@ func FuzzConfig(f *testing.F) {
 	f.Add(uncommented(example))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s := testSource(t)
-		l := s.resolve(content{path: "/f", data: data})
+		l := s.resolve(fileContent{path: "/f", data: data})
 		if len(l.problems) == 0 && len(l.config.Check()) > 0 {
 			t.Errorf("taken, though %v", l.config.Check())
 		}
-		if again := s.resolve(content{path: "/f", data: bytes.Clone(data)}); !slices.Equal(texts(l.problems), texts(again.problems)) || !reflect.DeepEqual(l.config, again.config) {
+		if again := s.resolve(fileContent{path: "/f", data: bytes.Clone(data)}); !slices.Equal(problemStrings(l.problems), problemStrings(again.problems)) || !reflect.DeepEqual(l.config, again.config) {
 			t.Errorf("read twice: %v, then %v", l, again)
 		}
-		for _, text := range texts(l.problems) {
+		for _, text := range problemStrings(l.problems) {
 			if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' }) {
 				t.Errorf("control characters in %q", text)
 			}

@@ -40,8 +40,10 @@ func keysOf(t reflect.Type, prefix string, above []int) []key {
 	return list
 }
 
-// env returns the key's environment variable, "PICKET_API_LISTEN" for api.listen.
-func (k key) env() string { return "PICKET_" + strings.ToUpper(strings.ReplaceAll(k.name, ".", "_")) }
+// envName returns the key's environment variable, "PICKET_API_LISTEN" for api.listen.
+func (k key) envName() string {
+	return "PICKET_" + strings.ToUpper(strings.ReplaceAll(k.name, ".", "_"))
+}
 
 func (k key) get(cfg *agent.Config) any {
 	return reflect.ValueOf(cfg).Elem().FieldByIndex(k.field).Interface()
@@ -61,15 +63,15 @@ func (k key) parse(text string) (any, error) {
 	case reflect.TypeFor[bool]():
 		return parseBool(text)
 	case reflect.TypeFor[[]string]():
-		return list(text), nil
+		return splitList(text), nil
 	case reflect.TypeFor[map[string]string]():
-		return pairs(text)
+		return parsePairs(text)
 	}
 	return text, nil
 }
 
-// text is the opposite of parse.
-func (k key) text(value any) string {
+// format is the opposite of parse.
+func (k key) format(value any) string {
 	switch v := value.(type) {
 	case time.Duration:
 		return shortDuration(v)
@@ -123,8 +125,8 @@ func shortDuration(d time.Duration) string {
 	return text
 }
 
-// list splits text at commas; nil if there is nothing.
-func list(text string) []string {
+// splitList splits text at commas; nil if there is nothing.
+func splitList(text string) []string {
 	var out []string
 	for part := range strings.SplitSeq(text, ",") {
 		if part = strings.TrimSpace(part); part != "" {
@@ -134,9 +136,9 @@ func list(text string) []string {
 	return out
 }
 
-func pairs(text string) (map[string]string, error) {
+func parsePairs(text string) (map[string]string, error) {
 	var out map[string]string
-	for _, part := range list(text) {
+	for _, part := range splitList(text) {
 		name, value, ok := strings.Cut(part, "=")
 		if !ok {
 			return nil, fmt.Errorf("%q is not key=value", part)

@@ -32,8 +32,8 @@ func newLogging(w io.Writer, journal bool) *logging {
 	return l
 }
 
-// set applies a configuration that has been checked.
-func (l *logging) set(cfg agent.LogConfig) {
+// configure applies a configuration that has been checked.
+func (l *logging) configure(cfg agent.LogConfig) {
 	var level slog.Level
 	if level.UnmarshalText([]byte(cfg.Level)) == nil {
 		l.level.Set(level)
@@ -47,7 +47,7 @@ var priorities = map[string]string{"DEBUG": "<7>", "INFO": "<6>", "WARN": "<4>",
 
 var (
 	levelOfLine = regexp.MustCompile(`^(?:level=|{"time":"[^"]*","level":")([A-Z]+)`)
-	ofAudit     = regexp.MustCompile(`^(?:level=INFO msg=(?:audit|portforward) |{"time":"[^"]*","level":"INFO","msg":"(?:audit|portforward)",)`)
+	auditLine   = regexp.MustCompile(`^(?:level=INFO msg=(?:audit|portforward) |{"time":"[^"]*","level":"INFO","msg":"(?:audit|portforward)",)`)
 )
 
 // journalWriter writes the priority before each line. slog writes one line at a time.
@@ -58,7 +58,7 @@ func (j journalWriter) Write(line []byte) (int, error) {
 	if m := levelOfLine.FindSubmatch(line); m != nil {
 		priority = priorities[string(m[1])]
 	}
-	if ofAudit.Match(line) {
+	if auditLine.Match(line) {
 		priority = "<5>"
 	}
 	if _, err := j.Writer.Write(append([]byte(priority), line...)); err != nil {

@@ -19,12 +19,12 @@ func TestLogging(t *testing.T) {
 	if got := next(); got != "" {
 		t.Errorf("info shows debug: %s", got)
 	}
-	l.set(agent.LogConfig{Level: "debug", Format: "json"})
+	l.configure(agent.LogConfig{Level: "debug", Format: "json"})
 	node.Debug("shown", "pod", "p")
 	if got := next(); !strings.HasSuffix(got, `"level":"DEBUG","msg":"shown","node":"host-01","g":{"pod":"p"}}`) || !strings.HasPrefix(got, `{"time":`) {
 		t.Errorf("json: %s", got)
 	}
-	l.set(agent.LogConfig{Level: "error", Format: "text"})
+	l.configure(agent.LogConfig{Level: "error", Format: "text"})
 	node.Warn("hidden")
 	node.Error("shown", "pod", "p")
 	if got := next(); !strings.HasPrefix(got, "time=") || !strings.HasSuffix(got, " level=ERROR msg=shown node=host-01 g.pod=p") {
@@ -41,7 +41,7 @@ func TestLoggingInJournal(t *testing.T) {
 		t.Errorf("text: %q", got)
 	}
 	out.buf.Reset()
-	l.set(agent.LogConfig{Level: "info", Format: "json"})
+	l.configure(agent.LogConfig{Level: "info", Format: "json"})
 	l.Warn("x")
 	if got := out.String(); !strings.HasPrefix(got, `<4>{"time":`) {
 		t.Errorf("json: %q", got)
@@ -52,7 +52,7 @@ func TestLoggingInJournal(t *testing.T) {
 		"json": {`<5>{"time":`, `<5>{"time":`, `<4>{"time":`, `<6>{"time":`, `<6>{"time":`},
 	} {
 		out.buf.Reset()
-		l.set(agent.LogConfig{Level: "info", Format: format})
+		l.configure(agent.LogConfig{Level: "info", Format: format})
 		l.Info("audit", "user", "ana")
 		l.Info("portforward", "port", 80)
 		l.Warn("audit")

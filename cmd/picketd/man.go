@@ -54,7 +54,7 @@ section **api** is called **api.listen** here. **picketd check** says what is wr
 	defaults, plain := agent.DefaultConfig(), strings.NewReplacer("*", `\*`, "_", `\_`)
 	for _, k := range keys {
 		fmt.Fprintf(text, "**%s**\n: %s", k.name, plain.Replace(k.help))
-		if value := k.text(k.get(&defaults)); value != "" {
+		if value := k.format(k.get(&defaults)); value != "" {
 			fmt.Fprintf(text, " (default %s)", plain.Replace(value))
 		}
 		text.WriteString("\n\n")

@@ -24,8 +24,8 @@ func oneLine(text string) string {
 	return text
 }
 
-// count returns "1 warning" or "2 warnings".
-func count(n int, noun string) string {
+// pluralize returns "1 warning" or "2 warnings".
+func pluralize(n int, noun string) string {
 	if n != 1 {
 		noun += "s"
 	}

@@ -105,11 +105,11 @@ func TestProcess(t *testing.T) {
 	r.hear(t, "RELOADING=1")
 	r.hear(t, "READY=1")
 
-	if err := orderReload(r.Process.Pid); err != nil {
+	if err := requestReload(r.Process.Pid); err != nil {
 		t.Errorf("a reload of a good configuration: %v", err)
 	}
 	replace("log: {level: loud}\nnode: {name: host-01}\n")
-	if err := orderReload(r.Process.Pid); err == nil || !strings.Contains(err.Error(), path+":1: log.level: ") {
+	if err := requestReload(r.Process.Pid); err == nil || !strings.Contains(err.Error(), path+":1: log.level: ") {
 		t.Errorf("a reload of a bad configuration: %v", err)
 	}
 
@@ -145,7 +145,7 @@ func TestReloadSignalsOnlyPicketd(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		err = orderReload(c.Process.Pid)
+		err = requestReload(c.Process.Pid)
 		_ = in.Close()
 		_ = c.Wait()
 		signalled := c.ProcessState.Sys().(syscall.WaitStatus).Signal() == syscall.SIGHUP
@@ -163,7 +163,7 @@ func TestProcessSecondSignal(t *testing.T) {
 	r.signal(t, syscall.SIGINT)
 	err := r.Wait()
 	var exit *exec.ExitError
-	if !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.HasSuffix(r.stderr.String(), "picketd: "+errImpatient.Error()+"\n") {
+	if !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.HasSuffix(r.stderr.String(), "picketd: "+errSecondSignal.Error()+"\n") {
 		t.Errorf("after a second signal: %v\n%s", err, r.stderr.String())
 	}
 }

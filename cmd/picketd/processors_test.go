@@ -14,7 +14,7 @@ func TestFewProcessors(t *testing.T) {
 	}{{64, "", maxProcessors}, {2, "", 2}, {64, "64", 64}} {
 		t.Setenv("GOMAXPROCS", c.env)
 		goruntime.GOMAXPROCS(c.has)
-		useFewProcessors()
+		limitProcessors()
 		if n := goruntime.GOMAXPROCS(0); n != c.want {
 			t.Errorf("with %d, and GOMAXPROCS=%q: %d, want %d", c.has, c.env, n, c.want)
 		}

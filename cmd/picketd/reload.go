@@ -11,27 +11,27 @@ import (
 )
 
 const (
-	// settleFor is how long the file's directory must be quiet before the file is read, at most settleAtMost after the first
+	// debounceDelay is how long the file's directory must be quiet before the file is read, at most maxDebounceDelay after the first
 	// change: editors and Ansible write in several steps.
-	settleFor    = 200 * time.Millisecond
-	settleAtMost = 2 * time.Second
+	debounceDelay    = 200 * time.Millisecond
+	maxDebounceDelay = 2 * time.Second
 )
 
 // reloader applies new configurations while the agent runs.
 type reloader struct {
-	source *source
+	source *configSource
 	agent  service
 	logs   *logging
 	notify notifier
-	status *status
+	status *statusLine
 
-	last    content // the file as it was last read
+	last    fileContent // the file as it was last read
 	lastErr string
 }
 
 // run reloads the configuration until ctx ends: on every order, and after a change near the file (changed) if its content
 // differs.
-func (r *reloader) run(ctx context.Context, ordered <-chan order, changed <-chan struct{}) {
+func (r *reloader) run(ctx context.Context, ordered <-chan reloadRequest, changed <-chan struct{}) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -41,15 +41,15 @@ func (r *reloader) run(ctx context.Context, ordered <-chan order, changed <-chan
 				o.done <- err
 			}
 		case <-changed:
-			settle(ctx, changed)
+			debounce(ctx, changed)
 			_ = r.reload(ctx, false) // it has reported its error
 		}
 	}
 }
 
-// settle returns when there has been no change for settleFor, or after settleAtMost.
-func settle(ctx context.Context, changed <-chan struct{}) {
-	quiet, enough := time.NewTimer(settleFor), time.NewTimer(settleAtMost)
+// debounce returns when there has been no change for debounceDelay, or after maxDebounceDelay.
+func debounce(ctx context.Context, changed <-chan struct{}) {
+	quiet, enough := time.NewTimer(debounceDelay), time.NewTimer(maxDebounceDelay)
 	defer quiet.Stop()
 	defer enough.Stop()
 	for {
@@ -61,7 +61,7 @@ func settle(ctx context.Context, changed <-chan struct{}) {
 		case <-enough.C:
 			return
 		case <-changed:
-			quiet.Reset(settleFor)
+			quiet.Reset(debounceDelay)
 		}
 	}
 }
@@ -70,17 +70,17 @@ func settle(ctx context.Context, changed <-chan struct{}) {
 func (r *reloader) reload(ctx context.Context, ordered bool) error {
 	now, err := r.source.read()
 	if err == nil {
-		err = r.lost(now, ordered)
+		err = r.checkNotLost(now, ordered)
 	}
-	if !ordered && r.known(now, err) || ctx.Err() != nil {
+	if !ordered && r.isUnchanged(now, err) || ctx.Err() != nil {
 		return nil
 	}
-	r.notify.send(reloading())
-	defer r.ready(ctx)
+	r.notify.send(reloadingState())
+	defer r.notifyReady(ctx)
 	r.lastErr = ""
 	if err != nil {
 		r.lastErr = err.Error()
-		return r.refuse([]string{err.Error()})
+		return r.rejectConfig([]string{err.Error()})
 	}
 	r.last = now
 	l := r.source.resolve(now)
@@ -88,14 +88,14 @@ func (r *reloader) reload(ctx context.Context, ordered bool) error {
 		r.logs.Warn(text)
 	}
 	if len(l.problems) > 0 {
-		return r.refuse(texts(l.problems))
+		return r.rejectConfig(problemStrings(l.problems))
 	}
-	return r.take(l)
+	return r.applyConfig(l)
 }
 
-// lost returns an error if the file is gone, or if it has become empty and no reload was ordered. An empty file is more often half
+// checkNotLost returns an error if the file is gone, or if it has become empty and no reload was ordered. An empty file is more often half
 // written or a mistake than a wish for the defaults.
-func (r *reloader) lost(now content, ordered bool) error {
+func (r *reloader) checkNotLost(now fileContent, ordered bool) error {
 	switch {
 	case now.path == "" && r.last.path != "":
 		return errors.New(r.last.path + ": is gone")
@@ -105,29 +105,29 @@ func (r *reloader) lost(now content, ordered bool) error {
 	return nil
 }
 
-// known reports whether the file and its error are the same as last time.
-func (r *reloader) known(now content, err error) bool {
+// isUnchanged reports whether the file and its error are the same as last time.
+func (r *reloader) isUnchanged(now fileContent, err error) bool {
 	if err != nil {
 		return err.Error() == r.lastErr
 	}
 	return r.lastErr == "" && now.path == r.last.path && bytes.Equal(now.data, r.last.data)
 }
 
-// ready tells systemd that the reload has ended, unless the agent is about to stop: then it is not ready.
-func (r *reloader) ready(ctx context.Context) {
+// notifyReady tells systemd that the reload has ended, unless the agent is about to stop: then it is not ready.
+func (r *reloader) notifyReady(ctx context.Context) {
 	if ctx.Err() == nil {
 		r.notify.send(daemon.SdNotifyReady)
 	}
 }
 
-// take passes a valid configuration to the agent and to the log.
-func (r *reloader) take(l loaded) error {
+// applyConfig passes a valid configuration to the agent and to the log.
+func (r *reloader) applyConfig(l loadedConfig) error {
 	l.config.Logger, l.config.Text = r.logs.Logger, r.last.data
 	restart, err := r.agent.Reload(l.config)
 	if err != nil {
-		return r.refuse([]string{err.Error()})
+		return r.rejectConfig([]string{err.Error()})
 	}
-	r.logs.set(l.config.Log)
+	r.logs.configure(l.config.Log)
 	r.agent.Reloaded(nil)
 	r.logs.Info("configuration reloaded", "file", l.config.File)
 	note := ""
@@ -141,8 +141,8 @@ func (r *reloader) take(l loaded) error {
 	return nil
 }
 
-// refuse keeps the old configuration. It reports the problems in the log, to the agent and to systemd, and returns them.
-func (r *reloader) refuse(problems []string) error {
+// rejectConfig keeps the old configuration. It reports the problems in the log, to the agent and to systemd, and returns them.
+func (r *reloader) rejectConfig(problems []string) error {
 	for _, text := range problems {
 		r.logs.Error("the new configuration is refused; the old one stays", "error", oneLine(text))
 	}
@@ -152,7 +152,7 @@ func (r *reloader) refuse(problems []string) error {
 	return err
 }
 
-func texts(problems []problem) []string {
+func problemStrings(problems []problem) []string {
 	list := make([]string, len(problems))
 	for i, p := range problems {
 		list[i] = p.String()

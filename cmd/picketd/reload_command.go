@@ -16,15 +16,15 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// order asks for a reload. done receives why the configuration was refused, nil if it was taken; done is nil if nobody waits.
-type order struct{ done chan<- error }
+// reloadRequest asks for a reload. done receives why the configuration was refused, nil if it was taken; done is nil if nobody waits.
+type reloadRequest struct{ done chan<- error }
 
-// orderWithin limits how long picketd reload waits for the answer.
-const orderWithin = 30 * time.Second
+// reloadTimeout limits how long picketd reload waits for the answer.
+const reloadTimeout = 30 * time.Second
 
-// orderSocket returns the address at which a picketd takes orders from picketd reload. It is in the kernel's abstract namespace, so that
+// reloadSocket returns the address at which a picketd takes orders from picketd reload. It is in the kernel's abstract namespace, so that
 // it depends on no configuration.
-func orderSocket(pid int) *net.UnixAddr {
+func reloadSocket(pid int) *net.UnixAddr {
 	return &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("@picketd-reload-%d", pid)}
 }
 
@@ -40,14 +40,14 @@ it goes on with the old one, and this command prints the errors and fails.`,
 			if err != nil || pid <= 0 {
 				return fmt.Errorf("%q is no process id: say systemctl reload picketd", args[0])
 			}
-			return orderReload(pid)
+			return requestReload(pid)
 		},
 	}
 }
 
-// orderReload has a picketd reload, and returns its answer.
-func orderReload(pid int) error {
-	conn, err := net.DialUnix("unix", nil, orderSocket(pid))
+// requestReload has a picketd reload, and returns its answer.
+func requestReload(pid int) error {
+	conn, err := net.DialUnix("unix", nil, reloadSocket(pid))
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return signalReload(pid)
 	}
@@ -55,7 +55,7 @@ func orderReload(pid int) error {
 		return fmt.Errorf("cannot reach picketd: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
-	_ = conn.SetDeadline(time.Now().Add(orderWithin)) // an open connection accepts it
+	_ = conn.SetDeadline(time.Now().Add(reloadTimeout)) // an open connection accepts it
 	answer, err := io.ReadAll(conn)
 	switch {
 	case err != nil:
@@ -75,9 +75,9 @@ func signalReload(pid int) error {
 	return syscall.Kill(pid, syscall.SIGHUP)
 }
 
-// takeOrders serves picketd reload until ctx ends.
-func takeOrders(ctx context.Context, orders chan<- order, log *slog.Logger) {
-	listener, err := net.ListenUnix("unix", orderSocket(os.Getpid()))
+// serveReloads serves picketd reload until ctx ends.
+func serveReloads(ctx context.Context, orders chan<- reloadRequest, log *slog.Logger) {
+	listener, err := net.ListenUnix("unix", reloadSocket(os.Getpid()))
 	if err != nil {
 		log.Warn("systemctl reload will not tell whether a configuration is refused", "error", err)
 		return
@@ -88,19 +88,19 @@ func takeOrders(ctx context.Context, orders chan<- order, log *slog.Logger) {
 		if err != nil {
 			return // closed
 		}
-		answerOrder(ctx, conn, orders)
+		handleReload(ctx, conn, orders)
 	}
 }
 
-// answerOrder passes on one order and returns when it is carried out. The answer is empty if the configuration was taken.
-func answerOrder(ctx context.Context, conn *net.UnixConn, orders chan<- order) {
+// handleReload passes on one order and returns when it is carried out. The answer is empty if the configuration was taken.
+func handleReload(ctx context.Context, conn *net.UnixConn, orders chan<- reloadRequest) {
 	defer func() { _ = conn.Close() }()
-	if !sameUser(conn) {
+	if !isSameUser(conn) {
 		return
 	}
 	done := make(chan error, 1)
 	select {
-	case orders <- order{done}:
+	case orders <- reloadRequest{done}:
 	case <-ctx.Done():
 		return
 	}
@@ -113,8 +113,8 @@ func answerOrder(ctx context.Context, conn *net.UnixConn, orders chan<- order) {
 	}
 }
 
-// sameUser reports whether the caller is root or the user that picketd runs as. Anybody can connect to an abstract socket.
-func sameUser(conn *net.UnixConn) bool {
+// isSameUser reports whether the caller is root or the user that picketd runs as. Anybody can connect to an abstract socket.
+func isSameUser(conn *net.UnixConn) bool {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return false

@@ -20,21 +20,21 @@ type reloadTest struct {
 	log     output
 	systemd told
 	logs    *logging
-	ordered chan order
+	ordered chan reloadRequest
 	changed chan struct{}
 }
 
 // runReload starts one on a file, inside of a bubble.
 func runReload(t *testing.T, path string) *reloadTest {
-	r := &reloadTest{T: t, path: path, agent: &fakeAgent{summary: "fine"}, ordered: make(chan order, 1), changed: make(chan struct{}, 1)}
+	r := &reloadTest{T: t, path: path, agent: &fakeAgent{summary: "fine"}, ordered: make(chan reloadRequest, 1), changed: make(chan struct{}, 1)}
 	r.logs = newLogging(&r.log, false)
 	s := testSource(t, "--config", path)
-	first, _, err := s.first()
+	first, _, err := s.loadInitial()
 	if err != nil {
 		t.Fatal(err)
 	}
 	notify := notifier(r.systemd.notify)
-	reloader := &reloader{source: s, agent: r.agent, logs: r.logs, notify: notify, status: &status{summary: r.agent.Summary, notify: notify}, last: first}
+	reloader := &reloader{source: s, agent: r.agent, logs: r.logs, notify: notify, status: &statusLine{summary: r.agent.Summary, notify: notify}, last: first}
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(func() { cancel(); synctest.Wait() })
 	go reloader.run(ctx, r.ordered, r.changed)
@@ -53,12 +53,12 @@ func (r *reloadTest) change(text string) {
 	r.Helper()
 	r.write(text)
 	r.changed <- struct{}{}
-	time.Sleep(settleAtMost)
+	time.Sleep(maxDebounceDelay)
 	synctest.Wait()
 }
 
 func (r *reloadTest) sighup() {
-	r.ordered <- order{}
+	r.ordered <- reloadRequest{}
 	synctest.Wait()
 }
 
@@ -162,14 +162,14 @@ func TestReloadLost(t *testing.T) {
 // The default file may be missing, and come later; but it may not go.
 func TestReloadMissing(t *testing.T) {
 	r := &reloader{}
-	if err := r.lost(content{}, true); err != nil {
+	if err := r.checkNotLost(fileContent{}, true); err != nil {
 		t.Errorf("no file as before: %v", err)
 	}
-	if err := r.lost(content{path: "/f"}, false); err != nil {
+	if err := r.checkNotLost(fileContent{path: "/f"}, false); err != nil {
 		t.Errorf("a first file, still empty: %v", err)
 	}
-	r.last = content{path: "/f", data: []byte("log: {}")}
-	if err := r.lost(content{}, true); err == nil {
+	r.last = fileContent{path: "/f", data: []byte("log: {}")}
+	if err := r.checkNotLost(fileContent{}, true); err == nil {
 		t.Error("a file that is gone counts as defaults")
 	}
 }
@@ -205,10 +205,10 @@ func TestSettle(t *testing.T) {
 		for _, level := range []string{"debug", "warn", "error"} {
 			r.write("log: {level: " + level + "}")
 			r.changed <- struct{}{}
-			time.Sleep(settleFor / 2)
+			time.Sleep(debounceDelay / 2)
 		}
 		r.expect("while it is written", "", 0)
-		time.Sleep(settleFor)
+		time.Sleep(debounceDelay)
 		synctest.Wait()
 		r.expect("when it is quiet", "error", 0)
 
@@ -219,10 +219,10 @@ func TestSettle(t *testing.T) {
 			case r.changed <- struct{}{}:
 			default:
 			}
-			time.Sleep(settleFor / 2)
+			time.Sleep(debounceDelay / 2)
 			synctest.Wait()
 		}
-		if waited := time.Since(begin); waited > settleAtMost+settleFor {
+		if waited := time.Since(begin); waited > maxDebounceDelay+debounceDelay {
 			t.Errorf("endless changes put it off for %s", waited)
 		}
 		r.expect("amid changes", "error debug", 0)
@@ -241,7 +241,7 @@ func TestWatch(t *testing.T) {
 	in := func(name string) string { return filepath.Join(dir, name) }
 	path := in("picketd.yaml")
 	must(os.WriteFile(path, nil, 0o600))
-	changed := watch(t.Context(), path, newLogging(&output{}, false).Logger)
+	changed := watchFile(t.Context(), path, newLogging(&output{}, false).Logger)
 	quiet := func() { // the watch is set, and what has happened so far was told
 		for {
 			select {
@@ -289,7 +289,7 @@ func TestWatch(t *testing.T) {
 		step.do()
 		select {
 		case <-changed:
-		case <-time.After(lookEvery - 5*time.Second):
+		case <-time.After(pollInterval - 5*time.Second):
 			t.Errorf("%s: nothing was noticed", step.name)
 		}
 	}
@@ -297,6 +297,6 @@ func TestWatch(t *testing.T) {
 
 // A directory that does not exist yet is no reason to give up.
 func TestWatchNothing(t *testing.T) {
-	changed := watch(t.Context(), filepath.Join(t.TempDir(), "not/yet/picketd.yaml"), newLogging(&output{}, false).Logger)
+	changed := watchFile(t.Context(), filepath.Join(t.TempDir(), "not/yet/picketd.yaml"), newLogging(&output{}, false).Logger)
 	<-changed // the first look
 }

@@ -6,31 +6,32 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/coreos/go-systemd/v22/journal"
+
 	"github.com/picketd/picket/agent"
 )
 
 // serve reads the configuration, runs the agent and returns when it has ended.
-func serve(s *source, p process) error {
+func serve(s *configSource, p process) error {
 	inJournal, _ := journal.StderrIsJournalStream() // if the variable is invalid, stderr is not the journal
 	logs := newLogging(p.stderr, inJournal)
 	notify := newNotifier(logs.Logger)
-	first, l, err := s.first()
+	first, l, err := s.loadInitial()
 	if err != nil {
 		notify.send("STATUS=" + oneLine(err.Error()))
 		return err
 	}
 	if len(l.problems) > 0 {
-		for _, text := range texts(l.problems) {
+		for _, text := range problemStrings(l.problems) {
 			fmt.Fprintln(p.stderr, text)
 		}
 		notify.send("STATUS=" + l.problems[0].String())
-		return fmt.Errorf("cannot start: %s in the configuration", count(len(l.problems), "problem"))
+		return fmt.Errorf("cannot start: %s in the configuration", pluralize(len(l.problems), "problem"))
 	}
-	logs.set(l.config.Log)
+	logs.configure(l.config.Log)
 	for _, text := range l.warnings {
 		logs.Warn(text)
 	}
-	useFewProcessors()
+	limitProcessors()
 	collectOften()
 	l.config.Logger, l.config.Text = logs.Logger, first.data
 	err = newSupervisor(s, p, logs, notify, first).run(l.config)

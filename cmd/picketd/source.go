@@ -30,33 +30,33 @@ const (
 	maxFile = 1 << 20
 )
 
-// source has the sources of the configuration: the command line, the environment and a file.
-type source struct {
-	flags    *pflag.FlagSet
-	hostname func() (string, error)
-	exists   func(path string) bool
-	logger   func() string // the path of picket-logger, "" for none
-	// passedOver are unknown keys that the agent ignored at its start. They may come from a newer release that was installed here
+// configSource has the sources of the configuration: the command line, the environment and a file.
+type configSource struct {
+	flags      *pflag.FlagSet
+	hostname   func() (string, error)
+	exists     func(path string) bool
+	findLogger func() string // the path of picket-logger, "" for none
+	// ignoredKeys are unknown keys that the agent ignored at its start. They may come from a newer release that was installed here
 	// before.
-	passedOver []string
+	ignoredKeys []string
 }
 
 // newSource adds a flag for every key.
-func newSource(flags *pflag.FlagSet) *source {
+func newSource(flags *pflag.FlagSet) *configSource {
 	flags.SortFlags = false // in the order of the file
 	flags.String(configFlag, "", "configuration file (also "+configEnv+"; default "+defaultFile+", which may be missing)")
 	defaults := agent.DefaultConfig()
 	for _, k := range keys {
-		flags.Var(&flagValue{key: k, text: k.text(k.get(&defaults))}, k.name, k.help)
+		flags.Var(&flagValue{key: k, text: k.format(k.get(&defaults))}, k.name, k.help)
 		if k.kind.Kind() == reflect.Bool {
 			flags.Lookup(k.name).NoOptDefVal = "true"
 		}
 	}
-	return &source{flags: flags, hostname: os.Hostname, exists: exists, logger: logger}
+	return &configSource{flags: flags, hostname: os.Hostname, exists: fileExists, findLogger: findLogger}
 }
 
-// anyCase lets users write --datadir for --dataDir.
-func anyCase(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+// normalizeFlagName lets users write --datadir for --dataDir.
+func normalizeFlagName(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 	for _, k := range keys {
 		if strings.EqualFold(k.name, name) {
 			name = k.name
@@ -65,16 +65,16 @@ func anyCase(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 	return pflag.NormalizedName(name)
 }
 
-// exists reports whether a file exists, even if its directory may not be read.
-func exists(path string) bool {
+// fileExists reports whether a file exists, even if its directory may not be read.
+func fileExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil || errors.Is(err, fs.ErrPermission)
 }
 
-// logger returns the path of the picket-logger beside this program, else of the one in $PATH.
-func logger() string {
+// findLogger returns the path of the picket-logger beside this program, else of the one in $PATH.
+func findLogger() string {
 	const name = "picket-logger"
-	if self, err := os.Executable(); err == nil && exists(filepath.Join(filepath.Dir(self), name)) {
+	if self, err := os.Executable(); err == nil && fileExists(filepath.Join(filepath.Dir(self), name)) {
 		return filepath.Join(filepath.Dir(self), name)
 	}
 	path, err := exec.LookPath(name)
@@ -84,16 +84,16 @@ func logger() string {
 	return path
 }
 
-// name sets the configuration file, as --config does. It returns an error if --config names one already.
-func (s *source) name(path string) error {
+// setFile sets the configuration file, as --config does. It returns an error if --config names one already.
+func (s *configSource) setFile(path string) error {
 	if f := s.flags.Lookup(configFlag); f.Changed {
 		return fmt.Errorf("two configuration files are named, %s and %s: which one is meant?", f.Value, path)
 	}
 	return s.flags.Set(configFlag, path)
 }
 
-// file returns the absolute path of the configuration file. named reports whether the user gave it: then the file must exist.
-func (s *source) file() (path string, named bool, err error) {
+// filePath returns the absolute path of the configuration file. named reports whether the user gave it: then the file must exist.
+func (s *configSource) filePath() (path string, named bool, err error) {
 	path, named = defaultFile, false
 	if p := os.Getenv(configEnv); p != "" {
 		path, named = p, true
@@ -107,26 +107,26 @@ func (s *source) file() (path string, named bool, err error) {
 	return path, named, err
 }
 
-// content is a configuration file as it was at one time.
-type content struct {
+// fileContent is a configuration file as it was at one time.
+type fileContent struct {
 	path string // "" if there is no file
 	data []byte
 }
 
 // read reads the file. A missing file is an error only if the user named it.
-func (s *source) read() (content, error) {
-	path, named, err := s.file()
+func (s *configSource) read() (fileContent, error) {
+	path, named, err := s.filePath()
 	if err != nil {
-		return content{}, err
+		return fileContent{}, err
 	}
 	data, err := readFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && !named:
-		return content{}, nil
+		return fileContent{}, nil
 	case err != nil:
-		return content{path: path}, err
+		return fileContent{path: path}, err
 	}
-	return content{path: path, data: data}, nil
+	return fileContent{path: path, data: data}, nil
 }
 
 // readFile reads regular files of at most maxFile bytes. With O_NONBLOCK a FIFO without a writer does not block it.
@@ -164,22 +164,22 @@ func fileError(path string, err error) error {
 	return fmt.Errorf("%s: cannot be read: %w", path, err)
 }
 
-// loaded is a configuration with its warnings and problems.
-type loaded struct {
+// loadedConfig is a configuration with its warnings and problems.
+type loadedConfig struct {
 	config   agent.Config
 	warnings []string
 	problems []problem // none: the configuration is good
-	wrong    bool      // it has problems other than missing files on the host
+	invalid  bool      // it has problems other than missing files on the host
 }
 
 // resolve combines the file's content with the sources that override it, and checks the result.
-func (s *source) resolve(c content) loaded {
+func (s *configSource) resolve(c fileContent) loadedConfig {
 	r := resolution{source: s, content: c, document: decode(c.data), bad: map[string]bool{}}
 	r.config = agent.DefaultConfig()
 	r.config.File, r.config.Version = c.path, version
 	for _, found := range r.document.problems {
 		p := problem{file: c.path, finding: found}
-		if p.unknown && slices.Contains(s.passedOver, p.key) {
+		if p.unknown && slices.Contains(s.ignoredKeys, p.key) {
 			r.warnings = append(r.warnings, p.String())
 			continue
 		}
@@ -188,38 +188,38 @@ func (s *source) resolve(c content) loaded {
 	}
 	r.config.Ignored = strings.Join(r.warnings, "; ")
 	r.setKeys()
-	r.warnings = slices.Concat(r.warnings, unknownEnvironment(os.Environ()), r.fillIn())
+	r.warnings = slices.Concat(r.warnings, unknownEnvironment(os.Environ()), r.setHostDefaults())
 	for _, p := range r.config.Check() {
-		r.fail(p.Key, p.Text)
+		r.addProblem(p.Key, p.Text)
 	}
-	r.wrong = len(r.problems) > 0
+	r.invalid = len(r.problems) > 0
 	for _, p := range r.config.CheckFiles(s.exists) {
-		r.fail(p.Key, p.Text)
+		r.addProblem(p.Key, p.Text)
 	}
 	r.warnings = append(r.warnings, r.config.CheckNamed()...)
 	slices.SortStableFunc(r.problems, func(a, b problem) int { return cmp.Compare(a.line, b.line) })
-	return r.loaded
+	return r.loadedConfig
 }
 
-// first returns the configuration for the agent's start: the file or, if that is missing, empty or wrong, its last valid content. So
+// loadInitial returns the configuration for the agent's start: the file or, if that is missing, empty or wrong, its last valid content. So
 // a host that boots with a mistake in its file still runs its pods; the reloader reads the file soon after and refuses it. If there
 // is no valid last content and unknown keys are the only problem, the file is used without them: a newer release may have written it.
-func (s *source) first() (content, loaded, error) {
+func (s *configSource) loadInitial() (fileContent, loadedConfig, error) {
 	now, err := s.read()
 	l := s.resolve(now)
-	if err == nil && !l.wrong && len(bytes.TrimSpace(now.data)) > 0 {
+	if err == nil && !l.invalid && len(bytes.TrimSpace(now.data)) > 0 {
 		return now, l, nil
 	}
-	path, _, _ := s.file()
+	path, _, _ := s.filePath()
 	if data, ok := agent.LastConfig(l.config.DataDir, path); ok {
-		last := content{path: path, data: data}
+		last := fileContent{path: path, data: data}
 		if kept := s.resolve(last); len(kept.problems) == 0 {
 			return last, kept, nil
 		}
 	}
 	if err == nil && !slices.ContainsFunc(l.problems, func(p problem) bool { return !p.unknown }) {
 		for _, p := range l.problems {
-			s.passedOver = append(s.passedOver, p.key)
+			s.ignoredKeys = append(s.ignoredKeys, p.key)
 		}
 		l = s.resolve(now)
 	}
@@ -228,27 +228,27 @@ func (s *source) first() (content, loaded, error) {
 
 // resolution is a configuration while it is being resolved.
 type resolution struct {
-	loaded
-	source   *source
-	content  content
+	loadedConfig
+	source   *configSource
+	content  fileContent
 	document document
 	bad      map[string]bool // keys whose value is wrong already: other errors in them would not help the user
 }
 
-// fail adds a problem, with the source of the value.
-func (r *resolution) fail(key, text string) {
+// addProblem adds a problem, with the source of the value.
+func (r *resolution) addProblem(key, text string) {
 	if !r.bad[withoutIndex(key)] {
-		r.problems = append(r.problems, r.source.locate(r.content, r.document, agent.Problem{Key: key, Text: text}))
+		r.problems = append(r.problems, r.source.locateProblem(r.content, r.document, agent.Problem{Key: key, Text: text}))
 	}
 }
 
 // setKeys sets every key to the value of the source with the highest priority.
 func (r *resolution) setKeys() {
-	v := r.source.viper(r.document)
+	v := r.source.newViper(r.document)
 	for _, k := range keys {
-		value, err := typed(k, v.Get(k.name))
+		value, err := convertValue(k, v.Get(k.name))
 		if err != nil {
-			r.fail(k.name, err.Error())
+			r.addProblem(k.name, err.Error())
 			r.bad[k.name] = true
 			continue
 		}
@@ -256,38 +256,38 @@ func (r *resolution) setKeys() {
 	}
 }
 
-// fillIn sets the defaults that depend on the host.
-func (r *resolution) fillIn() (warnings []string) {
+// setHostDefaults sets the defaults that depend on the host.
+func (r *resolution) setHostDefaults() (warnings []string) {
 	hostname, _ := r.source.hostname() // without one, the check asks for a name
 	warnings = r.config.FillIn(hostname, r.source.exists)
 	if r.config.Runtime.LoggerPath == "" {
-		r.config.Runtime.LoggerPath = r.source.logger()
+		r.config.Runtime.LoggerPath = r.source.findLogger()
 	}
 	if r.config.Runtime.LoggerPath == "" {
-		r.fail("runtime.loggerPath", "picket-logger is neither beside picketd nor in $PATH: install it, or name it here")
+		r.addProblem("runtime.loggerPath", "picket-logger is neither beside picketd nor in $PATH: install it, or name it here")
 	}
 	return warnings
 }
 
-// viper returns a viper that resolves every key: flag, environment, file, default, in this order.
-func (s *source) viper(doc document) *viper.Viper {
+// newViper returns a viper that resolves every key: flag, environment, file, default, in this order.
+func (s *configSource) newViper(doc document) *viper.Viper {
 	v := viper.New()
 	defaults := agent.DefaultConfig()
 	file := map[string]any{}
 	for _, k := range keys {
 		v.SetDefault(k.name, k.get(&defaults))
-		_ = v.BindEnv(k.name, k.env())                  // fails only without a name
+		_ = v.BindEnv(k.name, k.envName())              // fails only without a name
 		_ = v.BindPFlag(k.name, s.flags.Lookup(k.name)) // fails only without a flag
 		if value, ok := doc.values[k.name]; ok {
-			put(file, strings.Split(k.name, "."), value)
+			setNested(file, strings.Split(k.name, "."), value)
 		}
 	}
 	_ = v.MergeConfigMap(file) // never fails
 	return v
 }
 
-// put sets a value in nested maps.
-func put(m map[string]any, path []string, value any) {
+// setNested sets a value in nested maps.
+func setNested(m map[string]any, path []string, value any) {
 	if len(path) == 1 {
 		m[path[0]] = value
 		return
@@ -297,11 +297,11 @@ func put(m map[string]any, path []string, value any) {
 		section = map[string]any{}
 		m[path[0]] = section
 	}
-	put(section, path[1:], value)
+	setNested(section, path[1:], value)
 }
 
-// typed returns a value with the key's type: flags and the environment give strings.
-func typed(k key, value any) (any, error) {
+// convertValue returns a value with the key's type: flags and the environment give strings.
+func convertValue(k key, value any) (any, error) {
 	if text, ok := value.(string); ok {
 		return k.parse(text)
 	}
@@ -314,8 +314,8 @@ func withoutIndex(key string) string {
 	return name
 }
 
-// locate returns the problem with the source of its value.
-func (s *source) locate(c content, doc document, p agent.Problem) problem {
+// locateProblem returns the problem with the source of its value.
+func (s *configSource) locateProblem(c fileContent, doc document, p agent.Problem) problem {
 	out := problem{file: c.path, finding: finding{key: p.Key, text: p.Text}}
 	name := withoutIndex(p.Key)
 	for _, k := range keys {
@@ -324,8 +324,8 @@ func (s *source) locate(c content, doc document, p agent.Problem) problem {
 		case s.flags.Changed(name):
 			out.file = "flag --" + name
 			return out
-		case os.Getenv(k.env()) != "":
-			out.file = "environment " + k.env()
+		case os.Getenv(k.envName()) != "":
+			out.file = "environment " + k.envName()
 			return out
 		}
 	}
@@ -360,9 +360,9 @@ func unknownEnvironment(environ []string) (warnings []string) {
 	known := []string{configEnv}
 	var sections []string
 	for _, k := range keys {
-		known = append(known, k.env())
+		known = append(known, k.envName())
 		if section, _, nested := strings.Cut(k.name, "."); nested {
-			sections = append(sections, key{name: section}.env()+"_")
+			sections = append(sections, key{name: section}.envName()+"_")
 		}
 	}
 	for _, e := range environ {

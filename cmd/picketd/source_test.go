@@ -43,7 +43,7 @@ func TestPrecedence(t *testing.T) {
 			continue
 		}
 		t.Run(k.name, func(t *testing.T) {
-			expect := func(from string, l loaded, want any) {
+			expect := func(from string, l loadedConfig, want any) {
 				t.Helper()
 				if got := k.get(&l.config); !reflect.DeepEqual(got, want) {
 					t.Errorf("%s: %#v, want %#v", from, got, want)
@@ -56,10 +56,10 @@ func TestPrecedence(t *testing.T) {
 				}
 				return v
 			}
-			expect("default", testSource(t).resolve(content{}), k.get(&defaults))
-			file := content{path: "/f", data: []byte(yamlOf(k, sample[0]))}
+			expect("default", testSource(t).resolve(fileContent{}), k.get(&defaults))
+			file := fileContent{path: "/f", data: []byte(yamlOf(k, sample[0]))}
 			expect("file", testSource(t).resolve(file), parsed(sample[0]))
-			t.Setenv(k.env(), sample[1])
+			t.Setenv(k.envName(), sample[1])
 			expect("environment", testSource(t).resolve(file), parsed(sample[1]))
 			flag := []string{"--" + k.name, sample[2]}
 			if k.kind.Kind() == reflect.Bool {
@@ -67,7 +67,7 @@ func TestPrecedence(t *testing.T) {
 			}
 			expect("flag", testSource(t, flag...).resolve(file), parsed(sample[2]))
 			expect("flag in lower case", testSource(t, "--"+strings.ToLower(k.name)+"="+sample[2]).resolve(file), parsed(sample[2]))
-			t.Setenv(k.env(), "")
+			t.Setenv(k.envName(), "")
 			expect("an empty variable is none", testSource(t).resolve(file), parsed(sample[0]))
 		})
 	}
@@ -86,7 +86,7 @@ func TestEmptyIsNotUnset(t *testing.T) {
 		"flag":    {[]string{"--cluster.gossipKeys="}, "", ""},
 		"list":    {[]string{"--cluster.join="}, "cluster: {join: [a:1]}", "/etc/picket/pki/gossip.keys"},
 	} {
-		l := testSource(t, c.args...).resolve(content{path: "/f", data: []byte(c.text)})
+		l := testSource(t, c.args...).resolve(fileContent{path: "/f", data: []byte(c.text)})
 		if l.config.Cluster.GossipKeys != c.want || len(l.config.Cluster.Join) > 0 {
 			t.Errorf("%s: %+v", name, l.config.Cluster)
 		}
@@ -96,26 +96,26 @@ func TestEmptyIsNotUnset(t *testing.T) {
 // Without its logger the agent would run containers whose output is lost.
 func TestNoLogger(t *testing.T) {
 	s := testSource(t)
-	s.logger = func() string { return "" }
+	s.findLogger = func() string { return "" }
 	want := []string{"/f: runtime.loggerPath: picket-logger is neither beside picketd nor in $PATH: install it, or name it here"}
-	if got := texts(s.resolve(content{path: "/f"}).problems); !slices.Equal(got, want) {
+	if got := problemStrings(s.resolve(fileContent{path: "/f"}).problems); !slices.Equal(got, want) {
 		t.Errorf("problems are %q", got)
 	}
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
-	if got := logger(); got != "" {
+	if got := findLogger(); got != "" {
 		t.Errorf("found %q where none is", got)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "picket-logger"), nil, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if got := logger(); got != filepath.Join(dir, "picket-logger") {
+	if got := findLogger(); got != filepath.Join(dir, "picket-logger") {
 		t.Errorf("found %q, not the one in $PATH", got)
 	}
 }
 
 func TestRepeatedFlags(t *testing.T) {
-	l := testSource(t, "--cluster.join=a:1", "--cluster.join=b:2,c:3", "--node.labels=a=b", "--node.labels=c=d=e", "--node.name=x", "--node.name=y").resolve(content{})
+	l := testSource(t, "--cluster.join=a:1", "--cluster.join=b:2,c:3", "--node.labels=a=b", "--node.labels=c=d=e", "--node.name=x", "--node.name=y").resolve(fileContent{})
 	if got := l.config.Cluster.Join; !reflect.DeepEqual(got, []string{"a:1", "b:2", "c:3"}) {
 		t.Errorf("join is %q", got)
 	}
@@ -132,7 +132,7 @@ func TestWhere(t *testing.T) {
 	t.Setenv("PICKET_NODE_COLOUR", "x")
 	t.Setenv("PICKET_SOCKET", "of another program")
 	s := testSource(t, "--node.labels=novalue", "--node.taints=x", "--metrics.listen=9747")
-	l := s.resolve(content{path: "/f", data: []byte("log: {level: info}\napi: {advertise: nowhere}\nruntime:\n  cniBin:\n  - /a\n  - b\n")})
+	l := s.resolve(fileContent{path: "/f", data: []byte("log: {level: info}\napi: {advertise: nowhere}\nruntime:\n  cniBin:\n  - /a\n  - b\n")})
 	want := []string{
 		`flag --node.labels: node.labels: "novalue" is not key=value`,
 		`environment PICKET_CLUSTER_REAPAFTER: cluster.reapAfter: "soon" is not a duration: write numbers with units, such as 72h or 1h30m`,
@@ -142,7 +142,7 @@ func TestWhere(t *testing.T) {
 		`/f:2: api.advertise: "nowhere" is not host:port, such as host-01.lan:9746`,
 		`/f:6: runtime.cniBin[1]: "b" is not an absolute path, such as /opt/cni/bin`,
 	}
-	if got := texts(l.problems); !reflect.DeepEqual(got, want) {
+	if got := problemStrings(l.problems); !reflect.DeepEqual(got, want) {
 		t.Errorf("problems are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	warnings := []string{
@@ -156,13 +156,13 @@ func TestWhere(t *testing.T) {
 
 func TestTrust(t *testing.T) {
 	s := testSource(t)
-	l := s.resolve(content{path: "/f", data: []byte("api: {listen: \"127.0.0.1:9746\"}\ncluster:\n  join: [\"10.0.0.1:9745\"]\n")})
+	l := s.resolve(fileContent{path: "/f", data: []byte("api: {listen: \"127.0.0.1:9746\"}\ncluster:\n  join: [\"10.0.0.1:9745\"]\n")})
 	want := []string{
 		"/f: api.pki: cluster.join is set, but this host has no certificate /etc/picket/pki/host.crt: make one with picket pki and copy it there, or remove cluster.join",
 		`/f: cluster.gossipKeys: cluster.join is set, but there is no /etc/picket/pki/gossip.keys: copy the fleet's gossip keys there, or set cluster.gossipKeys to "" to leave gossip unencrypted`,
 		"/f:1: api.listen: cluster.join is set, but other hosts cannot reach 127.0.0.1:9746: remove api.listen or give an address of the network, or remove cluster.join",
 	}
-	if got := texts(l.problems); !reflect.DeepEqual(got, want) {
+	if got := problemStrings(l.problems); !reflect.DeepEqual(got, want) {
 		t.Errorf("problems are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
@@ -190,18 +190,18 @@ func TestRead(t *testing.T) {
 
 func TestWhichFile(t *testing.T) {
 	a, b := write(t, "log: {level: warn}"), write(t, "log: {level: error}")
-	if path, named, err := testSource(t).file(); path != defaultFile || named || err != nil {
+	if path, named, err := testSource(t).filePath(); path != defaultFile || named || err != nil {
 		t.Errorf("by default %q, %v, %v", path, named, err)
 	}
 	t.Setenv(configEnv, a)
-	if path, named, _ := testSource(t).file(); path != a || !named {
+	if path, named, _ := testSource(t).filePath(); path != a || !named {
 		t.Errorf("by environment %q, %v", path, named)
 	}
-	if path, named, _ := testSource(t, "--config", b).file(); path != b || !named {
+	if path, named, _ := testSource(t, "--config", b).filePath(); path != b || !named {
 		t.Errorf("by flag %q, %v", path, named)
 	}
 	t.Chdir(filepath.Dir(b))
-	if path, _, _ := testSource(t, "--config", "picketd.yaml").file(); path != b {
+	if path, _, _ := testSource(t, "--config", "picketd.yaml").filePath(); path != b {
 		t.Errorf("relative: %q, want %q", path, b)
 	}
 }
@@ -219,9 +219,9 @@ func TestExample(t *testing.T) {
 	}
 	want := wantDefaults("/f")
 	for name, data := range map[string][]byte{"as it is": example, "with every key": uncommented(example)} {
-		l := testSource(t).resolve(content{path: "/f", data: data})
+		l := testSource(t).resolve(fileContent{path: "/f", data: data})
 		if len(l.problems) > 0 {
-			t.Errorf("%s: %s", name, strings.Join(texts(l.problems), "\n"))
+			t.Errorf("%s: %s", name, strings.Join(problemStrings(l.problems), "\n"))
 		}
 		if !reflect.DeepEqual(l.config, want) {
 			t.Errorf("%s: %+v, want %+v", name, l.config, want)
@@ -248,7 +248,7 @@ func TestHelp(t *testing.T) {
 			if !strings.HasPrefix(strings.TrimSpace(line), "--"+k.name+" ") {
 				continue
 			}
-			if text := k.text(k.get(&defaults)); !strings.Contains(line, k.help) || !zero(text) && !strings.Contains(strings.ReplaceAll(line, `"`, ""), "(default "+text+")") {
+			if text := k.format(k.get(&defaults)); !strings.Contains(line, k.help) || !zero(text) && !strings.Contains(strings.ReplaceAll(line, `"`, ""), "(default "+text+")") {
 				t.Errorf("%s: %s does not say %q and %q", k.name, line, k.help, text)
 			}
 			k.help = ""
@@ -299,7 +299,7 @@ func TestFirstConfiguration(t *testing.T) {
 				}
 			}
 			s := testSource(t, "--config", path, "--dataDir", dataDir)
-			_, l, err := s.first()
+			_, l, err := s.loadInitial()
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -27,39 +27,39 @@ type service interface {
 // supervisor runs one agent and handles signals, systemd and changes of the configuration file.
 type supervisor struct {
 	process
-	source *source
-	logs   *logging
-	notify notifier
-	first  content // the configuration that the agent starts with
+	source  *configSource
+	logs    *logging
+	notify  notifier
+	initial fileContent // the configuration that the agent starts with
 
-	ordered    chan order    // to reload: by SIGHUP and picketd reload
-	watchdog   time.Duration // 0: systemd's watchdog is off
-	watch      func(ctx context.Context, path string, log *slog.Logger) <-chan struct{}
-	takeOrders func(ctx context.Context, orders chan<- order, log *slog.Logger)
-	goingDown  func() bool // reports whether the host shuts down
-	background sync.WaitGroup
+	reloads        chan reloadRequest // to reload: by SIGHUP and picketd reload
+	watchdog       time.Duration      // 0: systemd's watchdog is off
+	watch          func(ctx context.Context, path string, log *slog.Logger) <-chan struct{}
+	serveReloads   func(ctx context.Context, orders chan<- reloadRequest, log *slog.Logger)
+	isShuttingDown func() bool // reports whether the host shuts down
+	background     sync.WaitGroup
 }
 
-func newSupervisor(s *source, p process, logs *logging, notify notifier, first content) *supervisor {
+func newSupervisor(s *configSource, p process, logs *logging, notify notifier, first fileContent) *supervisor {
 	watchdog, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
 		logs.Warn("systemd's watchdog is not fed", "error", err)
 	}
 	return &supervisor{
-		process: p, source: s, logs: logs, notify: notify, first: first,
-		ordered: make(chan order, 1), watchdog: watchdog, watch: watch, takeOrders: takeOrders, goingDown: func() bool { return hostGoesDown(systemdBooted) },
+		process: p, source: s, logs: logs, notify: notify, initial: first,
+		reloads: make(chan reloadRequest, 1), watchdog: watchdog, watch: watchFile, serveReloads: serveReloads, isShuttingDown: func() bool { return isHostShuttingDown(systemdBooted) },
 	}
 }
 
-// errImpatient is returned after a second signal: the process exits without waiting for anything.
-var errImpatient = errors.New("stopped by a second signal before everything was closed")
+// errSecondSignal is returned after a second signal: the process exits without waiting for anything.
+var errSecondSignal = errors.New("stopped by a second signal before everything was closed")
 
 // run starts the agent and returns when it has ended.
 func (d *supervisor) run(cfg agent.Config) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	done := make(chan error, 1)
-	go func() { done <- d.work(ctx, cfg) }()
+	go func() { done <- d.runAgent(ctx, cfg) }()
 	for {
 		select {
 		case err := <-done:
@@ -67,9 +67,9 @@ func (d *supervisor) run(cfg agent.Config) error {
 		case sig := <-d.signals:
 			switch {
 			case sig == syscall.SIGHUP:
-				d.order()
+				d.queueReload()
 			case ctx.Err() != nil:
-				return errImpatient
+				return errSecondSignal
 			default:
 				d.logs.Info("stopping", "signal", sig.String())
 				d.notify.send(daemon.SdNotifyStopping)
@@ -79,16 +79,16 @@ func (d *supervisor) run(cfg agent.Config) error {
 	}
 }
 
-// order requests a reload. If one is waiting already, that one will read the present file.
-func (d *supervisor) order() {
+// queueReload requests a reload. If one is waiting already, that one will read the present file.
+func (d *supervisor) queueReload() {
 	select {
-	case d.ordered <- order{}:
+	case d.reloads <- reloadRequest{}:
 	default:
 	}
 }
 
-// work starts the agent and runs it until it ends. The goroutines that serve it end with it.
-func (d *supervisor) work(ctx context.Context, cfg agent.Config) error {
+// runAgent starts the agent and runs it until it ends. The goroutines that serve it end with it.
+func (d *supervisor) runAgent(ctx context.Context, cfg agent.Config) error {
 	a, err := d.start(cfg)
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (d *supervisor) work(ctx context.Context, cfg agent.Config) error {
 		case <-life.Done():
 		}
 	})
-	err = a.Run(d.whole(ctx, life, a), func() { d.ready(ctx, life, a) })
+	err = a.Run(d.agentContext(ctx, life, a), func() { d.onReady(ctx, life, a) })
 	switch {
 	case err == nil && ctx.Err() == nil:
 		return errors.New("the agent ended by itself")
@@ -113,9 +113,9 @@ func (d *supervisor) work(ctx context.Context, cfg agent.Config) error {
 	return err
 }
 
-// whole returns the context for the agent's Run. It ends when ctx ends. If ctx ends because the host shuts down, it ends only after
+// agentContext returns the context for the agent's Run. It ends when ctx ends. If ctx ends because the host shuts down, it ends only after
 // the pods have ended too: systemd stops picketd before containerd, on which it depends.
-func (d *supervisor) whole(ctx, life context.Context, a service) context.Context {
+func (d *supervisor) agentContext(ctx, life context.Context, a service) context.Context {
 	whole, end := context.WithCancel(life)
 	d.background.Go(func() {
 		defer end()
@@ -124,30 +124,30 @@ func (d *supervisor) whole(ctx, life context.Context, a service) context.Context
 			return
 		case <-ctx.Done():
 		}
-		if d.goingDown() {
+		if d.isShuttingDown() {
 			a.ShutDown(life)
 		}
 	})
 	return whole
 }
 
-// ready is called once the agent works. It tells systemd, and starts the watchdog, the status line, the reloader and returnMemory.
-func (d *supervisor) ready(ctx, life context.Context, a service) {
+// onReady is called once the agent works. It tells systemd, and starts the watchdog, the status line, the reloader and returnMemory.
+func (d *supervisor) onReady(ctx, life context.Context, a service) {
 	d.notify.send(daemon.SdNotifyReady)
 	d.background.Go(func() { returnMemory(life.Done()) })
-	st := &status{summary: a.Summary, notify: d.notify}
+	st := &statusLine{summary: a.Summary, notify: d.notify}
 	if d.notify != nil {
 		d.background.Go(func() { st.run(life) })
 	}
 	if d.notify != nil && d.watchdog > 0 {
 		d.background.Go(func() { feedWatchdog(life, d.watchdog, a.Alive, d.notify, d.logs.Logger) })
 	}
-	r := &reloader{source: d.source, agent: a, logs: d.logs, notify: d.notify, status: st, last: d.first}
-	path, _, err := d.source.file()
+	r := &reloader{source: d.source, agent: a, logs: d.logs, notify: d.notify, status: st, last: d.initial}
+	path, _, err := d.source.filePath()
 	if err != nil {
 		return // cannot happen: the path was resolved a moment ago
 	}
 	// work does not wait for this goroutine: a reload calls the agent's loop, which no longer answers when the agent ends.
-	go r.run(ctx, d.ordered, d.watch(ctx, path, d.logs.Logger))
-	d.background.Go(func() { d.takeOrders(life, d.ordered, d.logs.Logger) })
+	go r.run(ctx, d.reloads, d.watch(ctx, path, d.logs.Logger))
+	d.background.Go(func() { d.serveReloads(life, d.reloads, d.logs.Logger) })
 }

@@ -37,9 +37,9 @@ func supervise(t *testing.T, path string, f *fakeAgent) *supervised {
 	}
 	d := newSupervisor(from, process{signals: s.signals, start: f.start}, logs, s.systemd.notify, first)
 	d.watch = func(context.Context, string, *slog.Logger) <-chan struct{} { return nil }
-	d.takeOrders = func(context.Context, chan<- order, *slog.Logger) {} // a socket stands still in virtual time
+	d.serveReloads = func(context.Context, chan<- reloadRequest, *slog.Logger) {} // a socket stands still in virtual time
 	d.watchdog = 10 * time.Second
-	d.goingDown = func() bool { return s.goingDown }
+	d.isShuttingDown = func() bool { return s.goingDown }
 	cfg := from.resolve(first).config
 	cfg.Logger = logs.Logger
 	go func() { s.done <- d.run(cfg) }()
@@ -117,7 +117,7 @@ func TestSecondSignal(t *testing.T) {
 			t.Errorf("while it stops the watchdog is fed %d times a minute, want 24", n)
 		}
 		s.signals <- syscall.SIGINT
-		if err := s.ended(t); !errors.Is(err, errImpatient) {
+		if err := s.ended(t); !errors.Is(err, errSecondSignal) {
 			t.Errorf("it ended with %v", err)
 		}
 		close(f.unstopping)
@@ -162,7 +162,7 @@ func TestHostGoesDown(t *testing.T) {
 		s.signals <- syscall.SIGTERM
 		synctest.Wait()
 		s.signals <- syscall.SIGTERM
-		if err := s.ended(t); !errors.Is(err, errImpatient) {
+		if err := s.ended(t); !errors.Is(err, errSecondSignal) {
 			t.Errorf("a second signal ended it with %v", err)
 		}
 		close(f.shutDown)

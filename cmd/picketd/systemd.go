@@ -12,8 +12,8 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// statusEvery is how often the line in systemctl status is updated.
-const statusEvery = 5 * time.Second
+// statusInterval is how often the line in systemctl status is updated.
+const statusInterval = 5 * time.Second
 
 // notifier sends a state to the service manager: lines as in sd_notify(3). It is nil if there is no service manager.
 type notifier func(state string)
@@ -37,14 +37,14 @@ func newNotifier(log *slog.Logger) notifier {
 	}
 }
 
-// hostGoesDown reports whether systemd stops this service because the host shuts down. It needs no D-Bus and recognises every kind of
+// isHostShuttingDown reports whether systemd stops this service because the host shuts down. It needs no D-Bus and recognises every kind of
 // shutdown. (The kubelet delays a shutdown with a lock of logind instead. That is limited by InhibitDelayMaxSec, 5 s unless an
 // administrator raises it for all, and works only for shutdowns that logind was asked for.)
-func hostGoesDown(booted string) bool {
+func isHostShuttingDown(booted string) bool {
 	if _, err := os.Lstat(booted); err != nil {
 		return false // no systemd
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), askSystemdWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), systemctlTimeout)
 	defer cancel()
 	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // the exit code is 0 only for "running"
 	return strings.TrimSpace(string(state)) == "stopping"
@@ -53,11 +53,11 @@ func hostGoesDown(booted string) bool {
 // systemdBooted exists if systemd is the host's init system: sd_booted(3).
 const systemdBooted = "/run/systemd/system"
 
-// askSystemdWithin limits the wait for systemctl, because systemd may be busy with stopping everything.
-const askSystemdWithin = 5 * time.Second
+// systemctlTimeout limits the wait for systemctl, because systemd may be busy with stopping everything.
+const systemctlTimeout = 5 * time.Second
 
-// reloading returns the state that systemd requires at the start of a reload; SdNotifyReady ends the reload.
-func reloading() string { return daemon.SdNotifyReloading + "\n" + daemon.SdNotifyMonotonicUsec() }
+// reloadingState returns the state that systemd requires at the start of a reload; SdNotifyReady ends the reload.
+func reloadingState() string { return daemon.SdNotifyReloading + "\n" + daemon.SdNotifyMonotonicUsec() }
 
 // feedWatchdog signals systemd four times per interval that the agent is alive, until ctx ends. While alive returns an error it sends
 // nothing. After the interval systemd then kills and restarts the agent; the pods continue to run.
@@ -78,44 +78,44 @@ func feedWatchdog(ctx context.Context, interval time.Duration, alive func() erro
 	}
 }
 
-// status keeps the line that systemctl status shows.
-type status struct {
+// statusLine keeps the line that systemctl status shows.
+type statusLine struct {
 	summary func() string
 	notify  notifier
 
 	mu   sync.Mutex
 	note string // an addition for the administrator
-	told string
+	sent string
 }
 
 // setNote sets an addition to the line; "" removes it.
-func (s *status) setNote(text string) {
+func (s *statusLine) setNote(text string) {
 	s.mu.Lock()
 	s.note = text
 	s.mu.Unlock()
-	s.tell()
+	s.publish()
 }
 
-// tell sends the line if it has changed.
-func (s *status) tell() {
+// publish sends the line if it has changed.
+func (s *statusLine) publish() {
 	line := s.summary()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.note != "" {
 		line += "; " + s.note
 	}
-	if line = "STATUS=" + oneLine(line); line != s.told {
-		s.told = line
+	if line = "STATUS=" + oneLine(line); line != s.sent {
+		s.sent = line
 		s.notify.send(line)
 	}
 }
 
 // run updates the line until ctx ends.
-func (s *status) run(ctx context.Context) {
-	ticker := time.NewTicker(statusEvery)
+func (s *statusLine) run(ctx context.Context) {
+	ticker := time.NewTicker(statusInterval)
 	defer ticker.Stop()
 	for {
-		s.tell()
+		s.publish()
 		select {
 		case <-ctx.Done():
 			return

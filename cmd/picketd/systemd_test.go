@@ -55,7 +55,7 @@ func TestStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var systemd told
 		f := &fakeAgent{summary: "0 pods"}
-		st := &status{summary: f.Summary, notify: systemd.notify}
+		st := &statusLine{summary: f.Summary, notify: systemd.notify}
 		go st.run(t.Context())
 		time.Sleep(time.Minute)
 		f.set(func(f *fakeAgent) { f.summary = "1 pod\nREADY=1" })
@@ -100,7 +100,7 @@ func TestNotify(t *testing.T) {
 	path, receive := notifySocket(t)
 	t.Setenv("NOTIFY_SOCKET", path)
 	n := newNotifier(log)
-	n.send(reloading())
+	n.send(reloadingState())
 	if got := receive(); !regexp.MustCompile(`^RELOADING=1\nMONOTONIC_USEC=[1-9]\d*\n$`).MatchString(got) {
 		t.Errorf("systemd heard %q", got)
 	}
@@ -216,10 +216,10 @@ func TestHostGoesDownBySystemd(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\n"+c.script+"\n"), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if got := hostGoesDown(dir); got != c.want {
+		if got := isHostShuttingDown(dir); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
-		if hostGoesDown(dir + "/nowhere") {
+		if isHostShuttingDown(dir + "/nowhere") {
 			t.Errorf("%s: without systemd", name)
 		}
 	}

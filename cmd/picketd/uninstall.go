@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/agent"
 )
 
-func newUninstallCommand(s *source, p process) *cobra.Command {
+func newUninstallCommand(s *configSource, p process) *cobra.Command {
 	yes := false
 	c := &cobra.Command{
 		Use:   "uninstall",
@@ -29,20 +29,20 @@ picket leave before that.`,
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		signal.Reset(syscall.SIGINT, syscall.SIGTERM) // only an agent handles them
-		s.logger = func() string { return "/" }       // picket-logger may be gone already, and nothing is started
-		_, l, err := s.first()
+		s.findLogger = func() string { return "/" }   // picket-logger may be gone already, and nothing is started
+		_, l, err := s.loadInitial()
 		if err != nil {
 			return err
 		}
-		if l.wrong {
-			for _, text := range texts(l.problems) {
+		if l.invalid {
+			for _, text := range problemStrings(l.problems) {
 				fmt.Fprintln(p.stderr, text)
 			}
 			return errors.New("cannot uninstall: the configuration says what to remove, and it has errors")
 		}
 		config := l.config
 		fmt.Fprintf(p.stdout, "This ends all pods of %s and removes their images, network and logs, %s, and %s with all Secrets.\n", config.Node.Name, config.RunDir, config.DataDir)
-		if !yes && !confirmed(c, p) {
+		if !yes && !confirmUninstall(c, p) {
 			return errors.New("nothing is removed: answer yes, or add --yes")
 		}
 		config.Logger = slog.New(slog.NewTextHandler(p.stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -60,8 +60,8 @@ picket leave before that.`,
 	return c
 }
 
-// confirmed asks the user.
-func confirmed(c *cobra.Command, p process) bool {
+// confirmUninstall asks the user.
+func confirmUninstall(c *cobra.Command, p process) bool {
 	fmt.Fprint(p.stdout, "Go on? [yes/no] ")
 	answer, _ := bufio.NewReader(c.InOrStdin()).ReadString('\n') // "" without a terminal
 	return strings.EqualFold(strings.TrimSpace(answer), "yes")

@@ -9,25 +9,25 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// lookEvery is how often the file is read if there are no events. Some file systems send none, the directory may not exist yet, and
+// pollInterval is how often the file is read if there are no events. Some file systems send none, the directory may not exist yet, and
 // in a chain of links only the first and the last directory are watched.
-const lookEvery = 30 * time.Second
+const pollInterval = 30 * time.Second
 
-// watch sends a value after every change near the file; the receiver checks whether the content differs. It watches the file's
+// watchFile sends a value after every change near the file; the receiver checks whether the content differs. It watches the file's
 // directory and not the file, because editors, Ansible and Kubernetes replace the file. If the file is a link, it also watches the
 // directory of its target.
-func watch(ctx context.Context, path string, log *slog.Logger) <-chan struct{} {
+func watchFile(ctx context.Context, path string, log *slog.Logger) <-chan struct{} {
 	changed := make(chan struct{}, 1)
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
-		log.Warn("cannot watch the configuration file; it is looked at from time to time", "file", path, "every", lookEvery, "error", err)
+		log.Warn("cannot watch the configuration file; it is looked at from time to time", "file", path, "every", pollInterval, "error", err)
 		watcher = &fsnotify.Watcher{} // nil channels: no event ever
 	}
 	go func() {
 		if err == nil {
 			defer func() { _ = watcher.Close() }()
 		}
-		ticker := time.NewTicker(lookEvery)
+		ticker := time.NewTicker(pollInterval)
 		defer ticker.Stop()
 		for {
 			if err == nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// order is what a page sends. Without Sure it asks what would happen. Exactly is what the question said: the order holds only for that.
-type order struct {
+// actionRequest is what a page sends. Without Sure it asks what would happen. Exactly is what the question said: the order holds only for that.
+type actionRequest struct {
 	Action    string `json:"action"`
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
@@ -29,8 +29,8 @@ type order struct {
 	Exactly   string `json:"exactly"`
 }
 
-// question is the answer to an order that is not sure: what will happen, the command that does the same, and whether the user may.
-type question struct {
+// confirmation is the answer to an order that is not sure: what will happen, the command that does the same, and whether the user may.
+type confirmation struct {
 	Title   string `json:"title"`
 	Text    string `json:"text"`
 	Exactly string `json:"exactly,omitempty"`
@@ -51,35 +51,35 @@ type action struct {
 var actions = map[string]action{
 	"pause": {
 		title: "Pause the rollout of %s", text: "No host takes a healthy pod down for an update any more, until you resume. An update that has begun on a host finishes there. Pods that fail are replaced all the same.",
-		command: "picket rollout pause ds/%s", group: "apps", resource: "daemonsets", verb: "patch", plan: annotate(daemonset.AnnotationPaused, `"true"`),
+		command: "picket rollout pause ds/%s", group: "apps", resource: "daemonsets", verb: "patch", plan: planAnnotate(daemonset.AnnotationPaused, `"true"`),
 	},
 	"resume": {
 		title: "Resume the rollout of %s", text: "Hosts that are not up to date replace their pods, one after the other or as many at once as the daemon set allows.",
-		command: "picket rollout resume ds/%s", group: "apps", resource: "daemonsets", verb: "patch", plan: annotate(daemonset.AnnotationPaused, "null"),
+		command: "picket rollout resume ds/%s", group: "apps", resource: "daemonsets", verb: "patch", plan: planAnnotate(daemonset.AnnotationPaused, "null"),
 	},
 	"promote": {
 		title: "Let the rollout of %s go on", text: "The open wave ends now, and the next one begins as soon as no host is updating.",
-		command: "picket rollout promote ds/%s", plan: promote,
+		command: "picket rollout promote ds/%s", plan: planPromote,
 	},
 	"restart": {
 		title: "Restart the pods of %s", text: "Every pod is replaced by a new one, host after host as in an update.",
 		command: "picket rollout restart ds/%s", group: "apps", resource: "daemonsets", verb: "patch",
 		plan: func(_ context.Context, _ user, namespace, name string) (request, string, error) {
-			return patch(daemonSetPath(namespace, name), types.MergePatchType,
+			return patchRequest(daemonSetPath(namespace, name), types.MergePatchType,
 				`{"spec":{"template":{"metadata":{"annotations":{"kubectl.kubernetes.io/restartedAt":"`+time.Now().Format(time.RFC3339)+`"}}}}}`), "", nil
 		},
 	},
 	"undo": {
 		title: "Go back to the previous revision of %s", text: "The pods get the template that they had before, host after host as in an update.",
-		command: "picket rollout undo ds/%s", group: "apps", resource: "daemonsets", verb: "patch", plan: undo,
+		command: "picket rollout undo ds/%s", group: "apps", resource: "daemonsets", verb: "patch", plan: planUndo,
 	},
 	"cordon": {
 		title: "Cordon %s", text: "The host gets no new pods but those of daemon sets: these tolerate the cordon, also new ones and updates. All that runs there stays.",
-		command: "picket cordon %s", resource: "nodes", verb: "patch", plan: cordon(true),
+		command: "picket cordon %s", resource: "nodes", verb: "patch", plan: planCordon(true),
 	},
 	"uncordon": {
 		title: "Uncordon %s", text: "The host may get new pods again.",
-		command: "picket uncordon %s", resource: "nodes", verb: "patch", plan: cordon(false),
+		command: "picket uncordon %s", resource: "nodes", verb: "patch", plan: planCordon(false),
 	},
 	"delete": {
 		title: "Delete the pod %s", text: "Its containers are stopped, with their grace period. A daemon set then starts a new pod on the same host.",
@@ -90,25 +90,25 @@ var actions = map[string]action{
 	},
 }
 
-func patch(path string, kind types.PatchType, body string) request {
+func patchRequest(path string, kind types.PatchType, body string) request {
 	return request{method: http.MethodPatch, path: path, query: url.Values{"fieldManager": {"picket-dashboard"}}, contentType: string(kind), body: []byte(body)}
 }
 
-// annotate sets an annotation of a daemon set to a value in JSON.
-func annotate(key, value string) func(context.Context, user, string, string) (request, string, error) {
+// planAnnotate sets an annotation of a daemon set to a value in JSON.
+func planAnnotate(key, value string) func(context.Context, user, string, string) (request, string, error) {
 	return func(_ context.Context, _ user, namespace, name string) (request, string, error) {
-		return patch(daemonSetPath(namespace, name), types.MergePatchType, `{"metadata":{"annotations":{"`+key+`":`+value+`}}}`), "", nil
+		return patchRequest(daemonSetPath(namespace, name), types.MergePatchType, `{"metadata":{"annotations":{"`+key+`":`+value+`}}}`), "", nil
 	}
 }
 
-func cordon(on bool) func(context.Context, user, string, string) (request, string, error) {
+func planCordon(on bool) func(context.Context, user, string, string) (request, string, error) {
 	return func(_ context.Context, _ user, _, name string) (request, string, error) {
-		return patch(pathNodes+"/"+name, types.MergePatchType, fmt.Sprintf(`{"spec":{"unschedulable":%v}}`, on)), "", nil
+		return patchRequest(pathNodes+"/"+name, types.MergePatchType, fmt.Sprintf(`{"spec":{"unschedulable":%v}}`, on)), "", nil
 	}
 }
 
-// promote ends the open wave, and no later one. A warning is part of the question, so a yes does not cover a canary that has failed since.
-func promote(ctx context.Context, u user, namespace, name string) (request, string, error) {
+// planPromote ends the open wave, and no later one. A warning is part of the question, so a yes does not cover a canary that has failed since.
+func planPromote(ctx context.Context, u user, namespace, name string) (request, string, error) {
 	why := &daemonset.Why{}
 	if err := u.api.get(ctx, whyPath(namespace, name), nil, why); err != nil {
 		return request{}, "", err
@@ -128,13 +128,13 @@ func promote(ctx context.Context, u user, namespace, name string) (request, stri
 	}, exactly, nil
 }
 
-// undo applies the revision before the present one, as kubectl does.
-func undo(ctx context.Context, u user, namespace, name string) (request, string, error) {
+// planUndo applies the revision before the present one, as kubectl does.
+func planUndo(ctx context.Context, u user, namespace, name string) (request, string, error) {
 	ds := &appsv1.DaemonSet{}
 	if err := u.api.get(ctx, daemonSetPath(namespace, name), nil, ds); err != nil {
 		return request{}, "", err
 	}
-	revisions, err := u.revisions(ctx, ds)
+	revisions, err := u.listRevisions(ctx, ds)
 	if err != nil {
 		return request{}, "", err
 	}
@@ -142,23 +142,23 @@ func undo(ctx context.Context, u user, namespace, name string) (request, string,
 		return request{}, "", &Refusal{http.StatusConflict, name + " has no earlier revision"}
 	}
 	to := revisions[len(revisions)-2]
-	return patch(daemonSetPath(namespace, name), types.StrategicMergePatchType, string(to.Data.Raw)),
+	return patchRequest(daemonSetPath(namespace, name), types.StrategicMergePatchType, string(to.Data.Raw)),
 		fmt.Sprintf("It is revision %d, with %s.", to.Revision, strings.Join(imagesOf(to), ", ")), nil
 }
 
-// maxOrder is the size of the largest order.
-const maxOrder = 4096
+// maxActionBytes is the size of the largest order.
+const maxActionBytes = 4096
 
-// action asks or does what a page's button says.
-func (u user) action(r *http.Request) (any, error) {
-	var o order
+// handleAction asks or does what a page's button says.
+func (u user) handleAction(r *http.Request) (any, error) {
+	var o actionRequest
 	if r.Header.Get("Content-Type") != mediaJSON { // other types could come from a form on another site
 		return nil, &Refusal{http.StatusUnsupportedMediaType, "an action is sent as JSON"}
 	}
-	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, maxOrder)).Decode(&o); err != nil {
+	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, maxActionBytes)).Decode(&o); err != nil {
 		return nil, &Refusal{http.StatusBadRequest, "cannot read the action: " + err.Error()}
 	}
-	namespace, name, err := named(url.Values{"namespace": {o.Namespace}, "name": {o.Name}})
+	namespace, name, err := parseObjectName(url.Values{"namespace": {o.Namespace}, "name": {o.Name}})
 	a, known := actions[o.Action]
 	switch {
 	case err != nil:
@@ -171,7 +171,7 @@ func (u user) action(r *http.Request) (any, error) {
 	case err != nil:
 		return nil, err
 	case !o.Sure:
-		q, err := u.question(r.Context(), a, ask, namespace, name)
+		q, err := u.buildConfirmation(r.Context(), a, ask, namespace, name)
 		q.Exactly = exactly
 		return q, err
 	case o.Exactly != exactly:
@@ -189,11 +189,11 @@ func (u user) action(r *http.Request) (any, error) {
 	return map[string]string{"done": done.Message}, nil
 }
 
-// question says what an action will do, and asks the API whether the user may.
-func (u user) question(ctx context.Context, a action, ask request, namespace, name string) (question, error) {
-	q := question{Title: fmt.Sprintf(a.title, name), Text: a.text, Command: fmt.Sprintf(a.command, name)}
+// buildConfirmation says what an action will do, and asks the API whether the user may.
+func (u user) buildConfirmation(ctx context.Context, a action, ask request, namespace, name string) (confirmation, error) {
+	q := confirmation{Title: fmt.Sprintf(a.title, name), Text: a.text, Command: fmt.Sprintf(a.command, name)}
 	if a.resource != "nodes" {
-		q.Command += report.InNamespace(namespace)
+		q.Command += report.NamespaceFlag(namespace)
 	}
 	review := authorizationv1.SelfSubjectAccessReview{TypeMeta: metav1.TypeMeta{APIVersion: "authorization.k8s.io/v1", Kind: "SelfSubjectAccessReview"}}
 	if a.resource == "" {

@@ -67,14 +67,14 @@ func (a API) do(ctx context.Context, ask request) (*http.Response, error) {
 		return response, nil
 	}
 	defer response.Body.Close()
-	return nil, refused(response)
+	return nil, responseError(response)
 }
 
-// maxRefusal is the part of an error's body that is read.
-const maxRefusal = 1 << 16
+// maxErrorBytes is the part of an error's body that is read.
+const maxErrorBytes = 1 << 16
 
-func refused(response *http.Response) error {
-	text, _ := io.ReadAll(io.LimitReader(response.Body, maxRefusal)) // the code says enough when the text is cut off
+func responseError(response *http.Response) error {
+	text, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBytes)) // the code says enough when the text is cut off
 	var status metav1.Status
 	if json.Unmarshal(text, &status) != nil || status.Message == "" {
 		status.Message = fmt.Sprintf("picketd answers %s", response.Status)
@@ -99,14 +99,14 @@ func (a API) get(ctx context.Context, path string, query url.Values, answer any)
 	return a.send(ctx, request{path: path, query: query}, answer)
 }
 
-// event is one line of a watch.
-type event struct {
+// watchEvent is one line of a watch.
+type watchEvent struct {
 	Type   string          `json:"type"`
 	Object json.RawMessage `json:"object"`
 }
 
 // watch calls each for every change since a version, until the connection ends. It returns the last version that was seen.
-func (a API) watch(ctx context.Context, path, version string, each func(event)) (string, error) {
+func (a API) watch(ctx context.Context, path, version string, each func(watchEvent)) (string, error) {
 	query := url.Values{"watch": {"true"}, "allowWatchBookmarks": {"true"}, "resourceVersion": {version}}
 	response, err := a.do(ctx, request{path: path, query: query})
 	if err != nil {
@@ -114,7 +114,7 @@ func (a API) watch(ctx context.Context, path, version string, each func(event)) 
 	}
 	defer response.Body.Close()
 	for lines := json.NewDecoder(response.Body); ; {
-		var e event
+		var e watchEvent
 		if err := lines.Decode(&e); err != nil {
 			if errors.Is(err, io.EOF) {
 				err = nil // a watch ends after some minutes

@@ -24,8 +24,8 @@ import (
 // user is one who looks, and does what that user may.
 type user struct{ api API }
 
-// named returns the object that a request is about. Names go into the API's paths, so they have to be names.
-func named(query url.Values) (namespace, name string, err error) {
+// parseObjectName returns the object that a request is about. Names go into the API's paths, so they have to be names.
+func parseObjectName(query url.Values) (namespace, name string, err error) {
 	namespace, name = query.Get("namespace"), query.Get("name")
 	for _, part := range []string{cmp.Or(namespace, metav1.NamespaceDefault), name} {
 		if problems := validation.IsDNS1123Subdomain(part); len(problems) > 0 {
@@ -35,8 +35,8 @@ func named(query url.Values) (namespace, name string, err error) {
 	return namespace, name, nil
 }
 
-// me returns who looks, as the API knows the user.
-func (u user) me(r *http.Request) (any, error) {
+// getUserInfo returns who looks, as the API knows the user.
+func (u user) getUserInfo(r *http.Request) (any, error) {
 	review := &authenticationv1.SelfSubjectReview{}
 	err := u.api.send(r.Context(), request{
 		method: http.MethodPost, path: "/apis/authentication.k8s.io/v1/selfsubjectreviews", contentType: mediaJSON,
@@ -48,8 +48,8 @@ func (u user) me(r *http.Request) (any, error) {
 // mediaTable asks for the columns that kubectl prints.
 const mediaTable = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
-// table returns a list as kubectl prints it, or nil if the API does not answer: a page is of use without it.
-func (u user) table(ctx context.Context, path, fieldSelector string) json.RawMessage {
+// getTable returns a list as kubectl prints it, or nil if the API does not answer: a page is of use without it.
+func (u user) getTable(ctx context.Context, path, fieldSelector string) json.RawMessage {
 	var rows json.RawMessage
 	if u.api.send(ctx, request{path: path, query: url.Values{"fieldSelector": {fieldSelector}}, accept: mediaTable}, &rows) != nil {
 		return nil
@@ -57,9 +57,9 @@ func (u user) table(ctx context.Context, path, fieldSelector string) json.RawMes
 	return rows
 }
 
-// usage returns what a host, or with a namespace a pod, uses now. The API measures it for a second, so pages ask for it by itself.
-func (u user) usage(r *http.Request) (any, error) {
-	namespace, name, err := named(r.URL.Query())
+// getUsage returns what a host, or with a namespace a pod, uses now. The API measures it for a second, so pages ask for it by itself.
+func (u user) getUsage(r *http.Request) (any, error) {
+	namespace, name, err := parseObjectName(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
@@ -78,8 +78,8 @@ type hostPage struct {
 	Events json.RawMessage `json:"events"`
 }
 
-func (u user) host(r *http.Request) (any, error) {
-	_, name, err := named(r.URL.Query())
+func (u user) getHost(r *http.Request) (any, error) {
+	_, name, err := parseObjectName(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
@@ -87,8 +87,8 @@ func (u user) host(r *http.Request) (any, error) {
 	if err := u.api.get(ctx, pathNodes+"/"+name, nil, page.Node); err != nil {
 		return nil, err
 	}
-	page.Pods = u.table(ctx, "/api/v1/pods", "spec.nodeName="+name)
-	page.Events = u.table(ctx, "/api/v1/events", "involvedObject.kind=Node,involvedObject.name="+name)
+	page.Pods = u.getTable(ctx, "/api/v1/pods", "spec.nodeName="+name)
+	page.Events = u.getTable(ctx, "/api/v1/events", "involvedObject.kind=Node,involvedObject.name="+name)
 	return page, nil
 }
 
@@ -98,8 +98,8 @@ type podPage struct {
 	Events json.RawMessage `json:"events"`
 }
 
-func (u user) pod(r *http.Request) (any, error) {
-	namespace, name, err := named(r.URL.Query())
+func (u user) getPod(r *http.Request) (any, error) {
+	namespace, name, err := parseObjectName(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (u user) pod(r *http.Request) (any, error) {
 		return nil, err
 	}
 	page.Why = report.DiagnosePod(podReader(u), page.Pod).Message
-	page.Events = u.table(ctx, "/api/v1/namespaces/"+namespace+"/events", "involvedObject.kind=Pod,involvedObject.name="+name)
+	page.Events = u.getTable(ctx, "/api/v1/namespaces/"+namespace+"/events", "involvedObject.kind=Pod,involvedObject.name="+name)
 	return page, nil
 }
 
@@ -135,8 +135,8 @@ type revision struct {
 	Images  []string    `json:"images"`
 }
 
-func (u user) daemonSet(r *http.Request) (any, error) {
-	namespace, name, err := named(r.URL.Query())
+func (u user) getDaemonSet(r *http.Request) (any, error) {
+	namespace, name, err := parseObjectName(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
@@ -149,26 +149,26 @@ func (u user) daemonSet(r *http.Request) (any, error) {
 	}
 	report.DiagnoseHosts(podReader(u), page.Why)
 	for _, g := range report.GroupHosts(page.Why.Hosts) {
-		page.Groups = append(page.Groups, group{First: g.First, Names: g.Names[:min(len(g.Names), maxNamed)], Count: len(g.Names), Troubled: report.Troubled(g.First)})
+		page.Groups = append(page.Groups, group{First: g.First, Names: g.Names[:min(len(g.Names), maxListedHosts)], Count: len(g.Names), Troubled: report.HasProblem(g.First)})
 	}
 	if len(page.Why.Hosts) > report.ManyHosts {
 		page.Why.Hosts = nil
 	}
 	page.Paused = daemonset.Paused(ds)
-	revisions, err := u.revisions(ctx, ds)
+	revisions, err := u.listRevisions(ctx, ds)
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range slices.Backward(revisions) {
 		page.Revisions = append(page.Revisions, revision{r.Revision, r.CreationTimestamp, r.Annotations["kubernetes.io/change-cause"], imagesOf(r)})
 	}
-	page.Events = u.table(ctx, "/api/v1/namespaces/"+namespace+"/events", "involvedObject.kind=DaemonSet,involvedObject.name="+name)
+	page.Events = u.getTable(ctx, "/api/v1/namespaces/"+namespace+"/events", "involvedObject.kind=DaemonSet,involvedObject.name="+name)
 	return page, nil
 }
 
-// find returns the pod of a daemon set on a host; "" if there is none.
-func (u user) find(r *http.Request) (any, error) {
-	namespace, name, err := named(r.URL.Query())
+// findPod returns the pod of a daemon set on a host; "" if there is none.
+func (u user) findPod(r *http.Request) (any, error) {
+	namespace, name, err := parseObjectName(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
@@ -186,8 +186,8 @@ func daemonSetPath(namespace, name string) string {
 	return "/apis/apps/v1/namespaces/" + namespace + "/daemonsets/" + name
 }
 
-// revisions returns the history of a daemon set, the oldest first.
-func (u user) revisions(ctx context.Context, ds *appsv1.DaemonSet) ([]appsv1.ControllerRevision, error) {
+// listRevisions returns the history of a daemon set, the oldest first.
+func (u user) listRevisions(ctx context.Context, ds *appsv1.DaemonSet) ([]appsv1.ControllerRevision, error) {
 	var all appsv1.ControllerRevisionList
 	if err := u.api.get(ctx, "/apis/apps/v1/namespaces/"+ds.Namespace+"/controllerrevisions", nil, &all); err != nil {
 		return nil, err
@@ -210,45 +210,45 @@ func imagesOf(r appsv1.ControllerRevision) []string {
 	return images
 }
 
-// yaml sends an object as `kubectl get -o yaml` prints it.
-func (u user) yaml(w http.ResponseWriter, r *http.Request) {
-	namespace, name, err := named(r.URL.Query())
+// serveYAML sends an object as `kubectl get -o yaml` prints it.
+func (u user) serveYAML(w http.ResponseWriter, r *http.Request) {
+	namespace, name, err := parseObjectName(r.URL.Query())
 	path := map[string]string{"host": pathNodes + "/" + name, "daemonset": daemonSetPath(namespace, name), "pod": podPath(namespace, name)}[r.URL.Query().Get("kind")]
 	if err == nil && path == "" {
 		err = &Refusal{http.StatusBadRequest, "kind has to be host, daemonset or pod"}
 	}
-	u.pass(w, r, request{path: path, accept: "application/yaml"}, err)
+	u.proxyText(w, r, request{path: path, accept: "application/yaml"}, err)
 }
 
-// logLasts is how long a log is followed at a time: see lasts. Its page then reads it anew.
-const logLasts = time.Hour
+// logStreamTimeout is how long a log is followed at a time: see lasts. Its page then reads it anew.
+const logStreamTimeout = time.Hour
 
-// tail is how many lines of a log come first.
-const tail = "500"
+// tailLines is how many lines of a log come first.
+const tailLines = "500"
 
-// log sends a container's log, and with follow=true what it writes from now on.
-func (u user) log(w http.ResponseWriter, r *http.Request) {
+// serveLog sends a container's log, and with follow=true what it writes from now on.
+func (u user) serveLog(w http.ResponseWriter, r *http.Request) {
 	asked := r.URL.Query()
-	namespace, name, err := named(asked)
-	query := url.Values{"tailLines": {tail}, "timestamps": {"true"}}
+	namespace, name, err := parseObjectName(asked)
+	query := url.Values{"tailLines": {tailLines}, "timestamps": {"true"}}
 	for _, key := range []string{"container", "follow", "previous"} {
 		if value := asked.Get(key); value != "" {
 			query.Set(key, value)
 		}
 	}
-	ctx, end := context.WithTimeout(r.Context(), logLasts)
+	ctx, end := context.WithTimeout(r.Context(), logStreamTimeout)
 	defer end()
-	u.pass(w, r.WithContext(ctx), request{path: podPath(namespace, name) + "/log", query: query, accept: "*/*"}, err)
+	u.proxyText(w, r.WithContext(ctx), request{path: podPath(namespace, name) + "/log", query: query, accept: "*/*"}, err)
 }
 
-// pass sends the API's answer as plain text, as soon as it comes.
-func (u user) pass(w http.ResponseWriter, r *http.Request, ask request, err error) {
+// proxyText sends the API's answer as plain text, as soon as it comes.
+func (u user) proxyText(w http.ResponseWriter, r *http.Request, ask request, err error) {
 	var response *http.Response
 	if err == nil {
 		response, err = u.api.do(r.Context(), ask)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	defer response.Body.Close()

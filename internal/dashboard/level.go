@@ -9,9 +9,9 @@ import (
 
 const pathLevel = "/apis/picket.io/v1/fleetlevel"
 
-// followProtection keeps the warning that Secrets are unprotected up to date. It returns when they are protected: a level never falls.
-func (w *watcher) followProtection(ctx context.Context) {
-	for ; ctx.Err() == nil; sleep(ctx, looksAgain) {
+// pollSecretProtection keeps the warning that Secrets are unprotected up to date. It returns when they are protected: a level never falls.
+func (w *watcher) pollSecretProtection(ctx context.Context) {
+	for ; ctx.Err() == nil; sleep(ctx, resyncInterval) {
 		var level fleetlevel.Status
 		warning := ""
 		switch err := w.api.get(ctx, pathLevel, nil, &level); {

@@ -8,27 +8,27 @@ import (
 )
 
 const (
-	// lingers is how long the fleet is still watched after the last browser has gone: a page that is loaded anew appears at once.
-	lingers = 30 * time.Second
-	// maxBehind is how many messages a browser may be behind. One that is slower has to begin anew.
-	maxBehind = 64
+	// idleTimeout is how long the fleet is still watched after the last browser has gone: a page that is loaded anew appears at once.
+	idleTimeout = 30 * time.Second
+	// maxQueuedMessages is how many messages a browser may be behind. One that is slower has to begin anew.
+	maxQueuedMessages = 64
 )
 
-// live has the browsers that look at the fleet, and the picture that they have. The fleet is watched only while there is one.
-type live struct {
+// broadcaster has the browsers that look at the fleet, and the picture that they have. The fleet is watched only while there is one.
+type broadcaster struct {
 	api API
 
-	mu      sync.Mutex
-	viewers map[chan []byte]bool
-	shown   *picture           // nil until the fleet is known
-	end     context.CancelFunc // ends the watcher; nil while there is none
-	idle    *time.Timer        // runs while nobody looks
-	closed  bool
+	mu            sync.Mutex
+	subscribers   map[chan []byte]bool
+	current       *snapshot          // nil until the fleet is known
+	cancelWatcher context.CancelFunc // ends the watcher; nil while there is none
+	idle          *time.Timer        // runs while nobody looks
+	closed        bool
 }
 
-// join returns the messages for one browser, and a function to call at the end. The first message has the whole picture. The channel is
+// subscribe returns the messages for one browser, and a function to call at the end. The first message has the whole picture. The channel is
 // closed when the browser is too slow.
-func (l *live) join() (<-chan []byte, func()) {
+func (l *broadcaster) subscribe() (<-chan []byte, func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -40,59 +40,59 @@ func (l *live) join() (<-chan []byte, func()) {
 		l.idle.Stop()
 		l.idle = nil
 	}
-	if l.end == nil {
+	if l.cancelWatcher == nil {
 		var ctx context.Context
-		ctx, l.end = context.WithCancel(context.Background())
-		l.viewers = map[chan []byte]bool{}
-		go newWatcher(l.api, func(p *picture) bool { return l.publish(ctx, p) }).run(ctx)
+		ctx, l.cancelWatcher = context.WithCancel(context.Background())
+		l.subscribers = map[chan []byte]bool{}
+		go newWatcher(l.api, func(p *snapshot) bool { return l.publish(ctx, p) }).run(ctx)
 	}
-	messages := make(chan []byte, maxBehind)
-	l.viewers[messages] = true
-	if l.shown != nil {
-		messages <- encode(message{Whole: l.shown})
+	messages := make(chan []byte, maxQueuedMessages)
+	l.subscribers[messages] = true
+	if l.current != nil {
+		messages <- encode(message{Whole: l.current})
 	}
-	return messages, func() { l.leave(messages) }
+	return messages, func() { l.unsubscribe(messages) }
 }
 
-func (l *live) leave(messages chan []byte) {
+func (l *broadcaster) unsubscribe(messages chan []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.viewers, messages)
-	if len(l.viewers) > 0 || l.idle != nil {
+	delete(l.subscribers, messages)
+	if len(l.subscribers) > 0 || l.idle != nil {
 		return
 	}
 	var idle *time.Timer
-	idle = time.AfterFunc(lingers, func() {
+	idle = time.AfterFunc(idleTimeout, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if l.idle == idle { // nobody has come meanwhile
-			l.forget()
+			l.stopWatcher()
 		}
 	})
 	l.idle = idle
 }
 
-// forget ends the watcher. The caller holds mu.
-func (l *live) forget() {
-	if l.end != nil {
-		l.end()
+// stopWatcher ends the watcher. The caller holds mu.
+func (l *broadcaster) stopWatcher() {
+	if l.cancelWatcher != nil {
+		l.cancelWatcher()
 	}
-	l.end, l.idle, l.shown = nil, nil, nil
+	l.cancelWatcher, l.idle, l.current = nil, nil, nil
 }
 
-func (l *live) close() {
+func (l *broadcaster) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
-	l.forget()
+	l.stopWatcher()
 }
 
 // message is what a browser gets: the whole picture, or the parts that have changed.
 type message struct {
-	Whole *picture `json:"whole,omitempty"`
-	Nodes string   `json:"nodes,omitempty"`
-	Sets  []*set   `json:"sets,omitempty"`
-	Sum   *summary `json:"sum,omitempty"`
+	Whole *snapshot       `json:"whole,omitempty"`
+	Nodes string          `json:"nodes,omitempty"`
+	Sets  []*daemonSetRow `json:"sets,omitempty"`
+	Sum   *summary        `json:"sum,omitempty"`
 	// Trouble says why the picture may be old; "" when that is over.
 	Trouble *string `json:"trouble,omitempty"`
 }
@@ -106,23 +106,23 @@ func encode(m message) []byte {
 }
 
 // publish sends what is new in the picture, and reports whether anything is.
-func (l *live) publish(ctx context.Context, p *picture) bool {
+func (l *broadcaster) publish(ctx context.Context, p *snapshot) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if ctx.Err() != nil {
 		return false // another watcher may run already
 	}
-	m, isNew := p.since(l.shown)
-	l.shown = p
+	m, isNew := p.diff(l.current)
+	l.current = p
 	if !isNew {
 		return false
 	}
 	text := encode(m)
-	for messages := range l.viewers {
+	for messages := range l.subscribers {
 		select {
 		case messages <- text:
 		default:
-			delete(l.viewers, messages)
+			delete(l.subscribers, messages)
 			close(messages)
 		}
 	}

@@ -13,14 +13,14 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// picture is what browsers draw the fleet from. Its JSON is short: a host or pod takes one letter of a string.
-type picture struct {
+// snapshot is what browsers draw the fleet from. Its JSON is short: a host or pod takes one letter of a string.
+type snapshot struct {
 	Hosts  []string         `json:"hosts"` // sorted; null with Sum while the fleet is not known
 	Labels map[string]label `json:"labels"`
 	// Nodes has a letter for each host: r(eady), n(ot ready) or s(ilent); in upper case if it is cordoned.
-	Nodes string   `json:"nodes"`
-	Sets  []*set   `json:"sets"` // sorted
-	Sum   *summary `json:"sum"`
+	Nodes string          `json:"nodes"`
+	Sets  []*daemonSetRow `json:"sets"` // sorted
+	Sum   *summary        `json:"sum"`
 	// Trouble says why the picture may be old.
 	Trouble string `json:"trouble,omitempty"`
 }
@@ -40,8 +40,8 @@ type problem struct {
 	Pod   string `json:"pod,omitempty"`
 }
 
-// since returns what a browser lacks that has an earlier picture, and whether there is anything.
-func (p *picture) since(old *picture) (m message, isNew bool) {
+// diff returns what a browser lacks that has an earlier picture, and whether there is anything.
+func (p *snapshot) diff(old *snapshot) (m message, isNew bool) {
 	if old == nil || (p.Sum == nil) != (old.Sum == nil) || !slices.Equal(p.Hosts, old.Hosts) || !reflect.DeepEqual(p.Labels, old.Labels) || !slices.EqualFunc(p.Sets, old.Sets, sameKey) {
 		return message{Whole: p}, true
 	}
@@ -62,7 +62,7 @@ func (p *picture) since(old *picture) (m message, isNew bool) {
 	return m, isNew
 }
 
-func sameKey(a, b *set) bool { return a.Key == b.Key }
+func sameKey(a, b *daemonSetRow) bool { return a.Key == b.Key }
 
 // label has the values of one label, and for each host the index of its own; -1 if it has none.
 type label struct {
@@ -70,8 +70,8 @@ type label struct {
 	Of     []int    `json:"of"`
 }
 
-// set is a daemon set.
-type set struct {
+// daemonSetRow is a daemon set.
+type daemonSetRow struct {
 	Key string `json:"key"` // namespace/name
 	// Cells has one of the cell constants for each host.
 	Cells   string               `json:"cells"`
@@ -92,11 +92,11 @@ const (
 	cellSilent    = 's' // the host is not heard
 )
 
-// settlesWithin is how long a pod may be not ready before it counts as failing, unless it has a reason.
-const settlesWithin = 15 * time.Second
+// settleTime is how long a pod may be not ready before it counts as failing, unless it has a reason.
+const settleTime = 15 * time.Second
 
-// starting are the reasons of pods that have no trouble so far.
-var starting = []string{"", "ContainerCreating", "PodInitializing", "NotReady", "NoPod", "ReadinessProbe"}
+// startingReasons are the reasons of pods that have no trouble so far.
+var startingReasons = []string{"", "ContainerCreating", "PodInitializing", "NotReady", "NoPod", "ReadinessProbe"}
 
 func cellOf(h daemonset.WhyHost, now time.Time) byte {
 	switch {
@@ -104,8 +104,8 @@ func cellOf(h daemonset.WhyHost, now time.Time) byte {
 		return cellSilent
 	case h.Pod == "" && !h.Placed:
 		return cellNone
-	case report.Troubled(h):
-		if h.State != daemonset.HostFailed && slices.Contains(starting, h.Reason) && (h.Since == nil || now.Sub(h.Since.Time) < settlesWithin) {
+	case report.HasProblem(h):
+		if h.State != daemonset.HostFailed && slices.Contains(startingReasons, h.Reason) && (h.Since == nil || now.Sub(h.Since.Time) < settleTime) {
 			return cellChanging
 		}
 		return cellFailing
@@ -127,14 +127,14 @@ func withoutStarts(why *daemonset.Why, now time.Time) *daemonset.Why {
 // maxNext is how many hosts are named whose turn comes next.
 const maxNext = 5
 
-// newSet returns a daemon set as the API explains it. index has the hosts' places in the picture.
-func newSet(why *daemonset.Why, index map[string]int, now time.Time) *set {
+// newRow returns a daemon set as the API explains it. index has the hosts' places in the picture.
+func newRow(why *daemonset.Why, index map[string]int, now time.Time) *daemonSetRow {
 	unnamed := byte(cellNone)
 	if why.Omitted > 0 {
 		unnamed = cellAvailable
 	}
 	cells := slices.Repeat([]byte{unnamed}, len(index))
-	s := &set{Key: why.Namespace + "/" + why.Name, Rollout: why.Rollout, Waves: why.Waves}
+	s := &daemonSetRow{Key: why.Namespace + "/" + why.Name, Rollout: why.Rollout, Waves: why.Waves}
 	open := 1 + slices.IndexFunc(why.Waves, func(w daemonset.WhyWave) bool { return w.State != daemonset.WaveDone })
 	for _, h := range why.Hosts {
 		i, known := index[h.Host]
@@ -168,8 +168,8 @@ func nodeLetter(n *corev1.Node) byte {
 	return letter
 }
 
-// lettersOf returns picture.Nodes.
-func lettersOf(nodes []corev1.Node) string {
+// nodeLetters returns picture.Nodes.
+func nodeLetters(nodes []corev1.Node) string {
 	letters := make([]byte, len(nodes))
 	for i := range nodes {
 		letters[i] = nodeLetter(&nodes[i])
@@ -208,8 +208,8 @@ func labelsOf(nodes []corev1.Node) map[string]label {
 	return labels
 }
 
-// slim drops what the picture does not need of a Node: a fleet has thousands.
-func slim(n *corev1.Node) corev1.Node {
+// trimNode drops what the picture does not need of a Node: a fleet has thousands.
+func trimNode(n *corev1.Node) corev1.Node {
 	return corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: n.Name, Labels: n.Labels, Annotations: n.Annotations},
 		Spec:       corev1.NodeSpec{Unschedulable: n.Spec.Unschedulable},

@@ -38,10 +38,10 @@ func (s *Session) Guard(next http.Handler) http.Handler {
 		}
 		name := cookieName + port // browsers send the cookies of all ports
 		if r.URL.Path == pathEnter {
-			s.enter(w, r, name)
+			s.serveLogin(w, r, name)
 			return
 		}
-		if cookie, err := r.Cookie(name); strings.HasPrefix(r.URL.Path, pathData) && (err != nil || !same(cookie.Value, s.cookie)) {
+		if cookie, err := r.Cookie(name); strings.HasPrefix(r.URL.Path, pathData) && (err != nil || !constantTimeEqual(cookie.Value, s.cookie)) {
 			http.Error(w, "Use the link that picket dashboard has printed: its token lets you in.", http.StatusUnauthorized)
 			return
 		}
@@ -49,8 +49,8 @@ func (s *Session) Guard(next http.Handler) http.Handler {
 	})
 }
 
-func (s *Session) enter(w http.ResponseWriter, r *http.Request, name string) {
-	if !same(r.URL.Query().Get("token"), s.token) {
+func (s *Session) serveLogin(w http.ResponseWriter, r *http.Request, name string) {
+	if !constantTimeEqual(r.URL.Query().Get("token"), s.token) {
 		http.Error(w, "This link is not that of the picket dashboard that runs now: use the one that it has printed.", http.StatusUnauthorized)
 		return
 	}
@@ -58,10 +58,12 @@ func (s *Session) enter(w http.ResponseWriter, r *http.Request, name string) {
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
-func same(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
+func constantTimeEqual(a, b string) bool {
+	return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1
+}
 
-// fromHere reports whether a request comes from the dashboard's own pages, or from no page at all.
-func fromHere(r *http.Request) bool {
+// isSameOrigin reports whether a request comes from the dashboard's own pages, or from no page at all.
+func isSameOrigin(r *http.Request) bool {
 	asked := *r
 	asked.Method = http.MethodPost // other sites may have no answer either, and this protection lets them read
 	return http.NewCrossOriginProtection().Check(&asked) == nil

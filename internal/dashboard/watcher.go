@@ -25,79 +25,79 @@ const (
 )
 
 const (
-	// looksAgain is after what time daemon sets are asked about again that have pods on their way: one that does not start in time
+	// resyncInterval is after what time daemon sets are asked about again that have pods on their way: one that does not start in time
 	// changes nothing that is watched.
-	looksAgain = 5 * time.Second
-	// atOnce is how many daemon sets are asked about at the same time.
-	atOnce = 2
-	// share says for which part of the time a daemon set that changes all the time is asked about: a third.
-	share = 3
-	// gathers is the time between messages to browsers while changes keep coming: those that come meanwhile are sent together.
-	gathers = 50 * time.Millisecond
-	// saved is how much unused time counts for later: so the first changes after a quiet time are shown at once.
-	saved = 500 * time.Millisecond
-	// maxRetry is the longest time between attempts to reach the API.
-	maxRetry = 10 * time.Second
+	resyncInterval = 5 * time.Second
+	// maxWhyRequests is how many daemon sets are asked about at the same time.
+	maxWhyRequests = 2
+	// whyPacingFactor says for which part of the time a daemon set that changes all the time is asked about: a third.
+	whyPacingFactor = 3
+	// batchInterval is the time between messages to browsers while changes keep coming: those that come meanwhile are sent together.
+	batchInterval = 50 * time.Millisecond
+	// burstCredit is how much unused time counts for later: so the first changes after a quiet time are shown at once.
+	burstCredit = 500 * time.Millisecond
+	// maxRetryDelay is the longest time between attempts to reach the API.
+	maxRetryDelay = 10 * time.Second
 )
 
 // watcher follows the Nodes and DaemonSets of the fleet. One goroutine, that of run, owns its state; others use do.
 type watcher struct {
 	api     API
-	show    func(*picture) bool // it reports whether anything was new
+	publish func(*snapshot) bool // it reports whether anything was new
 	changes chan func()
 
-	nodes   map[string]corev1.Node
-	hosts   *hosts // nil if they have changed
-	sets    map[string]*followed
-	trouble string
-	warning string // that Secrets are unprotected
-	asking  int
+	nodes    map[string]corev1.Node
+	hosts    *hostIndex // nil if they have changed
+	sets     map[string]*watchedSet
+	apiError string
+	warning  string // that Secrets are unprotected
+	inFlight int
 
-	diagnosed *hosts // those whose problems details has
+	diagnosed *hostIndex // those whose problems details has
 	details   details
 }
 
-// hosts is what the picture has of the Nodes.
-type hosts struct {
+// hostIndex is what the picture has of the Nodes.
+type hostIndex struct {
 	names   []string // sorted
 	letters string
 	labels  map[string]label
 	sum     *report.Status
 }
 
-// followed is a daemon set, with the last answer why its hosts are as they are.
-type followed struct {
-	ds      *appsv1.DaemonSet
-	due     bool // it has changed since it was asked about
-	asking  bool // an answer is on its way
-	pace    pace // of questions
-	set     *set
-	hosts   []string       // those of the set's cells
-	lines   *report.Status // what the set adds to the status
-	details details
+// watchedSet is a daemon set, with the last answer why its hosts are as they are.
+type watchedSet struct {
+	ds       *appsv1.DaemonSet
+	stale    bool  // it has changed since it was asked about
+	inFlight bool  // an answer is on its way
+	pacer    pacer // of questions
+	row      *daemonSetRow
+	hosts    []string       // those of the set's cells
+	lines    *report.Status // what the set adds to the status
+	details  details
 }
 
 // details has what the pods' own hosts report about their problems, by pod. Hosts send each other only the beginning.
 type details map[string]detail
 
 type detail struct {
-	of report.Problem // it belongs to this reason and message, and to no later ones
+	problem report.Problem // it belongs to this reason and message, and to no later ones
 	report.Diagnosis
 }
 
-// pace limits how often something is done.
-type pace struct{ next time.Time } // it may be done then, or later
+// pacer limits how often something is done.
+type pacer struct{ next time.Time } // it may be done then, or later
 
-// use is called when it was done, with the time that each such thing gets.
-func (p *pace) use(d time.Duration) {
-	if earliest := time.Now().Add(-saved); p.next.Before(earliest) {
+// charge is called when it was done, with the time that each such thing gets.
+func (p *pacer) charge(d time.Duration) {
+	if earliest := time.Now().Add(-burstCredit); p.next.Before(earliest) {
 		p.next = earliest
 	}
 	p.next = p.next.Add(d)
 }
 
-func newWatcher(api API, show func(*picture) bool) *watcher {
-	return &watcher{api: api, show: show, changes: make(chan func())}
+func newWatcher(api API, show func(*snapshot) bool) *watcher {
+	return &watcher{api: api, publish: show, changes: make(chan func())}
 }
 
 // do runs a function in the loop.
@@ -109,13 +109,13 @@ func (w *watcher) do(ctx context.Context, change func()) {
 }
 
 func (w *watcher) run(ctx context.Context) {
-	go follow(ctx, w, pathNodes, w.allNodes, w.nodeChanged)
-	go follow(ctx, w, pathDaemonSets, w.allSets, w.setChanged)
-	go w.followProtection(ctx)
-	shown, again := time.NewTimer(time.Hour), time.NewTicker(looksAgain)
+	go listAndWatch(ctx, w, pathNodes, w.replaceNodes, w.nodeChanged)
+	go listAndWatch(ctx, w, pathDaemonSets, w.replaceSets, w.setChanged)
+	go w.pollSecretProtection(ctx)
+	shown, again := time.NewTimer(time.Hour), time.NewTicker(resyncInterval)
 	defer shown.Stop()
 	defer again.Stop()
-	waits, messages := false, pace{}
+	waits, messages := false, pacer{}
 	for {
 		select {
 		case <-ctx.Done():
@@ -129,33 +129,33 @@ func (w *watcher) run(ctx context.Context) {
 		case <-shown.C:
 			waits = false
 			w.diagnoseHosts(ctx)
-			if (w.nodes != nil && w.sets != nil || w.trouble != "") && w.show(w.picture()) {
-				messages.use(gathers)
+			if (w.nodes != nil && w.sets != nil || w.apiError != "") && w.publish(w.buildSnapshot()) {
+				messages.charge(batchInterval)
 			}
 		case <-again.C:
 			for _, f := range w.sets {
-				f.due = f.due || f.set != nil && strings.ContainsRune(f.set.Cells, cellChanging)
+				f.stale = f.stale || f.row != nil && strings.ContainsRune(f.row.Cells, cellChanging)
 			}
 		}
-		w.ask(ctx)
+		w.refreshStale(ctx)
 	}
 }
 
-// follow lists a resource, and then watches it. It begins anew when the API does not know any more what has changed since.
-func follow[T any](ctx context.Context, w *watcher, path string, all func([]T), one func(*T, bool)) {
-	for retry := time.Duration(0); ctx.Err() == nil; retry = min(2*retry+time.Second, maxRetry) {
+// listAndWatch lists a resource, and then watches it. It begins anew when the API does not know any more what has changed since.
+func listAndWatch[T any](ctx context.Context, w *watcher, path string, all func([]T), one func(*T, bool)) {
+	for retry := time.Duration(0); ctx.Err() == nil; retry = min(2*retry+time.Second, maxRetryDelay) {
 		var list struct {
 			Metadata metav1.ListMeta `json:"metadata"`
 			Items    []T             `json:"items"`
 		}
 		err := w.api.get(ctx, path, nil, &list)
 		if err == nil {
-			w.do(ctx, func() { w.trouble = ""; all(list.Items) })
+			w.do(ctx, func() { w.apiError = ""; all(list.Items) })
 			retry = 0
 		}
 		for version := list.Metadata.ResourceVersion; err == nil && ctx.Err() == nil; {
 			began := time.Now()
-			version, err = w.api.watch(ctx, path, version, func(e event) {
+			version, err = w.api.watch(ctx, path, version, func(e watchEvent) {
 				object := new(T)
 				if json.Unmarshal(e.Object, object) == nil { // an object that cannot be read is left as it was
 					w.do(ctx, func() { one(object, e.Type == "DELETED") })
@@ -164,7 +164,7 @@ func follow[T any](ctx context.Context, w *watcher, path string, all func([]T), 
 			sleep(ctx, time.Second-time.Since(began)) // a watch that does not last is not asked for all the time
 		}
 		if err != nil && !hasCode(err, http.StatusGone) {
-			w.do(ctx, func() { w.trouble = err.Error() })
+			w.do(ctx, func() { w.apiError = err.Error() })
 			sleep(ctx, retry)
 		}
 	}
@@ -177,12 +177,12 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-func (w *watcher) allNodes(nodes []corev1.Node) {
+func (w *watcher) replaceNodes(nodes []corev1.Node) {
 	w.nodes, w.hosts = map[string]corev1.Node{}, nil
 	for i := range nodes {
-		w.nodes[nodes[i].Name] = slim(&nodes[i])
+		w.nodes[nodes[i].Name] = trimNode(&nodes[i])
 	}
-	w.askAll()
+	w.markAllStale()
 }
 
 func (w *watcher) nodeChanged(n *corev1.Node, deleted bool) {
@@ -190,47 +190,47 @@ func (w *watcher) nodeChanged(n *corev1.Node, deleted bool) {
 	if deleted {
 		delete(w.nodes, n.Name)
 	} else {
-		w.nodes[n.Name] = slim(n)
+		w.nodes[n.Name] = trimNode(n)
 	}
 	w.hosts = nil
 	if known == deleted { // there is another host, or one less
-		w.askAll()
+		w.markAllStale()
 	}
 }
 
-func (w *watcher) askAll() {
+func (w *watcher) markAllStale() {
 	for _, f := range w.sets {
-		f.due = true
+		f.stale = true
 	}
 }
 
-// placeOn puts the cells of a daemon set in the order of the present hosts.
-func (f *followed) placeOn(hosts []string) {
-	if f.set == nil || slices.Equal(f.hosts, hosts) {
+// alignCells puts the cells of a daemon set in the order of the present hosts.
+func (f *watchedSet) alignCells(hosts []string) {
+	if f.row == nil || slices.Equal(f.hosts, hosts) {
 		return
 	}
 	cells := make(map[string]byte, len(f.hosts))
 	for i, host := range f.hosts {
-		cells[host] = f.set.Cells[i]
+		cells[host] = f.row.Cells[i]
 	}
 	now := make([]byte, len(hosts))
 	for i, host := range hosts {
 		now[i] = cmp.Or(cells[host], cellUnknown)
 	}
-	moved := *f.set
+	moved := *f.row
 	moved.Cells = string(now)
-	f.set, f.hosts = &moved, hosts
+	f.row, f.hosts = &moved, hosts
 }
 
-func (w *watcher) allSets(sets []appsv1.DaemonSet) {
+func (w *watcher) replaceSets(sets []appsv1.DaemonSet) {
 	old := w.sets
-	w.sets = map[string]*followed{}
+	w.sets = map[string]*watchedSet{}
 	for i := range sets {
 		key := sets[i].Namespace + "/" + sets[i].Name
 		if w.sets[key] = old[key]; w.sets[key] == nil {
-			w.sets[key] = &followed{}
+			w.sets[key] = &watchedSet{}
 		}
-		w.sets[key].ds, w.sets[key].due = &sets[i], true
+		w.sets[key].ds, w.sets[key].stale = &sets[i], true
 	}
 }
 
@@ -240,21 +240,21 @@ func (w *watcher) setChanged(ds *appsv1.DaemonSet, deleted bool) {
 	case deleted:
 		delete(w.sets, key)
 	case f == nil:
-		w.sets[key] = &followed{ds: ds, due: true}
+		w.sets[key] = &watchedSet{ds: ds, stale: true}
 	default:
-		f.ds, f.due = ds, true
+		f.ds, f.stale = ds, true
 	}
 }
 
-// known returns the hosts as the picture has them.
-func (w *watcher) known() *hosts {
+// currentHosts returns the hosts as the picture has them.
+func (w *watcher) currentHosts() *hostIndex {
 	if w.hosts == nil {
 		names := slices.Sorted(maps.Keys(w.nodes))
 		nodes := make([]corev1.Node, len(names))
 		for i, name := range names {
 			nodes[i] = w.nodes[name]
 		}
-		h := &hosts{names: names, letters: lettersOf(nodes), labels: labelsOf(nodes), sum: report.New()}
+		h := &hostIndex{names: names, letters: nodeLetters(nodes), labels: labelsOf(nodes), sum: report.New()}
 		h.sum.AddHosts(nodes)
 		h.sum.AddKeys(nodes)
 		h.sum.AddDoors(nodes)
@@ -263,70 +263,70 @@ func (w *watcher) known() *hosts {
 	return w.hosts
 }
 
-// ask asks about the daemon sets that are due: first about those that are not settled.
-func (w *watcher) ask(ctx context.Context) {
+// refreshStale asks about the daemon sets that are due: first about those that are not settled.
+func (w *watcher) refreshStale(ctx context.Context) {
 	if w.nodes == nil {
 		return
 	}
-	var due []*followed
+	var due []*watchedSet
 	now := time.Now()
 	for _, f := range w.sets {
-		if f.due && w.allWell(f) {
-			f.due = false
+		if f.stale && w.fillFromCounts(f) {
+			f.stale = false
 		}
-		if f.due && !f.asking && !now.Before(f.pace.next) {
+		if f.stale && !f.inFlight && !now.Before(f.pacer.next) {
 			due = append(due, f)
 		}
 	}
-	slices.SortFunc(due, func(a, b *followed) int {
-		if x, y := report.Settled(a.ds), report.Settled(b.ds); x != y {
+	slices.SortFunc(due, func(a, b *watchedSet) int {
+		if x, y := report.IsSettled(a.ds), report.IsSettled(b.ds); x != y {
 			return map[bool]int{true: 1, false: -1}[x]
 		}
 		return cmp.Compare(a.ds.Name, b.ds.Name)
 	})
-	for _, f := range due[:min(len(due), atOnce-w.asking)] {
-		w.asking++
-		f.asking, f.due = true, false
-		go w.askWhy(ctx, f, f.ds.Namespace, f.ds.Name)
+	for _, f := range due[:min(len(due), maxWhyRequests-w.inFlight)] {
+		w.inFlight++
+		f.inFlight, f.stale = true, false
+		go w.fetchWhy(ctx, f, f.ds.Namespace, f.ds.Name)
 	}
 }
 
-// allWell reports whether the counts of a daemon set say that it is available on every host. Then they are the whole answer: that of the API
+// fillFromCounts reports whether the counts of a daemon set say that it is available on every host. Then they are the whole answer: that of the API
 // would take a line for each host.
-func (w *watcher) allWell(f *followed) bool {
+func (w *watcher) fillFromCounts(f *watchedSet) bool {
 	n, all := f.ds.Status, int32(len(w.nodes))
-	if f.asking || !report.Settled(f.ds) || n.DesiredNumberScheduled != all || n.NumberAvailable != all || n.UpdatedNumberScheduled != all {
+	if f.inFlight || !report.IsSettled(f.ds) || n.DesiredNumberScheduled != all || n.NumberAvailable != all || n.UpdatedNumberScheduled != all {
 		return false
 	}
-	hosts := w.known()
+	hosts := w.currentHosts()
 	if hosts.sum.Hosts.NotHeard > 0 {
 		return false
 	}
 	f.hosts, f.details, f.lines = hosts.names, nil, report.New()
-	f.set = &set{
+	f.row = &daemonSetRow{
 		Key: f.ds.Namespace + "/" + f.ds.Name, Cells: strings.Repeat(string(cellAvailable), len(hosts.names)),
 		Rollout: daemonset.WhyRollout{State: daemonset.RolloutComplete, Desired: all, Updated: all, Available: all},
 	}
 	return true
 }
 
-func (w *watcher) askWhy(ctx context.Context, f *followed, namespace, name string) {
+func (w *watcher) fetchWhy(ctx context.Context, f *watchedSet, namespace, name string) {
 	began := time.Now()
 	why := &daemonset.Why{}
 	err := w.api.get(ctx, whyPath(namespace, name), url.Values{"omit": {"well"}}, why)
 	took := time.Since(began)
 	w.do(ctx, func() {
-		w.asking--
-		f.asking = false
-		f.pace.use(share * took)
+		w.inFlight--
+		f.inFlight = false
+		f.pacer.charge(whyPacingFactor * took)
 		switch {
 		case err == nil:
-			w.trouble = ""
-			w.answered(ctx, f, why)
+			w.apiError = ""
+			w.applyWhy(ctx, f, why)
 		case !hasCode(err, http.StatusNotFound): // it was deleted just now
-			w.trouble, f.due, f.pace.next = err.Error(), true, time.Now().Add(looksAgain)
+			w.apiError, f.stale, f.pacer.next = err.Error(), true, time.Now().Add(resyncInterval)
 		}
-		if rest := time.Until(f.pace.next); rest > 0 {
+		if rest := time.Until(f.pacer.next); rest > 0 {
 			time.AfterFunc(rest, func() { w.do(ctx, func() {}) }) // it may be due again by then
 		}
 	})
@@ -340,44 +340,44 @@ func podPath(namespace, name string) string {
 	return "/api/v1/namespaces/" + namespace + "/pods/" + name
 }
 
-// answered takes the answer about a daemon set.
-func (w *watcher) answered(ctx context.Context, f *followed, why *daemonset.Why) {
-	f.hosts = w.known().names
+// applyWhy takes the answer about a daemon set.
+func (w *watcher) applyWhy(ctx context.Context, f *watchedSet, why *daemonset.Why) {
+	f.hosts = w.currentHosts().names
 	index := make(map[string]int, len(f.hosts))
 	for i, host := range f.hosts {
 		index[host] = i
 	}
 	now := time.Now()
-	f.set = newSet(why, index, now)
+	f.row = newRow(why, index, now)
 	f.lines = report.New()
 	f.lines.AddDaemonSet(f.ds, withoutStarts(why, now))
 	f.lines.Problems = slices.DeleteFunc(f.lines.Problems, func(p report.Problem) bool { return p.Reason == daemonset.RolloutProgressing })
-	w.diagnose(ctx, &f.details, f.lines.Problems)
+	w.requestDetails(ctx, &f.details, f.lines.Problems)
 }
 
 // diagnoseHosts requests the details of the pods that the hosts' conditions are about, if the hosts have changed.
 func (w *watcher) diagnoseHosts(ctx context.Context) {
-	if w.nodes != nil && w.known() != w.diagnosed {
-		w.diagnosed = w.known()
-		w.diagnose(ctx, &w.details, w.diagnosed.sum.Problems)
+	if w.nodes != nil && w.currentHosts() != w.diagnosed {
+		w.diagnosed = w.currentHosts()
+		w.requestDetails(ctx, &w.details, w.diagnosed.sum.Problems)
 	}
 }
 
-// diagnose replaces details by those of the problems. It keeps each until the pod's host has answered again.
-func (w *watcher) diagnose(ctx context.Context, into *details, problems []report.Problem) {
+// requestDetails replaces details by those of the problems. It keeps each until the pod's host has answered again.
+func (w *watcher) requestDetails(ctx context.Context, into *details, problems []report.Problem) {
 	before, now := *into, details{}
 	*into = now
 	for _, p := range problems {
 		if p.Pod == "" || len(now) == maxDetails {
 			continue
 		}
-		if now[p.Pod] = before[p.Pod]; !now[p.Pod].isOf(p) {
-			now[p.Pod] = detail{of: p}
+		if now[p.Pod] = before[p.Pod]; !now[p.Pod].belongsTo(p) {
+			now[p.Pod] = detail{problem: p}
 		}
 		go func() {
 			d := detail{p, report.Diagnose(podReader{w.api}, p.Namespace, p.Pod)}
 			w.do(ctx, func() {
-				if d.Message != "" && (*into)[p.Pod].isOf(p) {
+				if d.Message != "" && (*into)[p.Pod].belongsTo(p) {
 					(*into)[p.Pod] = d
 				}
 			})
@@ -385,46 +385,46 @@ func (w *watcher) diagnose(ctx context.Context, into *details, problems []report
 	}
 }
 
-func (d detail) isOf(p report.Problem) bool {
-	return d.of.Reason == p.Reason && d.of.Message == p.Message
+func (d detail) belongsTo(p report.Problem) bool {
+	return d.problem.Reason == p.Reason && d.problem.Message == p.Message
 }
 
 // maxDetails is the number of pods of a daemon set whose own hosts are asked for the full reason.
 const maxDetails = 5
 
-// picture returns the fleet as it is known now.
-func (w *watcher) picture() *picture {
+// buildSnapshot returns the fleet as it is known now.
+func (w *watcher) buildSnapshot() *snapshot {
 	if w.nodes == nil || w.sets == nil {
-		return &picture{Sets: []*set{}, Trouble: w.trouble}
+		return &snapshot{Sets: []*daemonSetRow{}, Trouble: w.apiError}
 	}
-	h := w.known()
-	p := &picture{Hosts: h.names, Labels: h.labels, Nodes: h.letters, Sets: []*set{}, Trouble: w.trouble}
+	h := w.currentHosts()
+	p := &snapshot{Hosts: h.names, Labels: h.labels, Nodes: h.letters, Sets: []*daemonSetRow{}, Trouble: w.apiError}
 	p.Sum = &summary{Hosts: h.sum.Hosts, Doors: h.sum.Doors, Warning: w.warning, Problems: problemsOf(h.sum.Problems, w.details)}
 	for _, key := range slices.Sorted(maps.Keys(w.sets)) {
 		f := w.sets[key]
-		f.placeOn(h.names)
-		if f.set == nil {
-			p.Sets = append(p.Sets, &set{Key: key, Cells: strings.Repeat(string(cellUnknown), len(h.names))})
+		f.alignCells(h.names)
+		if f.row == nil {
+			p.Sets = append(p.Sets, &daemonSetRow{Key: key, Cells: strings.Repeat(string(cellUnknown), len(h.names))})
 			continue
 		}
-		p.Sets = append(p.Sets, f.set)
+		p.Sets = append(p.Sets, f.row)
 		p.Sum.Problems = append(p.Sum.Problems, problemsOf(f.lines.Problems, f.details)...)
 	}
 	p.Sum.OK = len(p.Sum.Problems) == 0
 	return p
 }
 
-// maxNamed is how many hosts of a problem are named.
-const maxNamed = 12
+// maxListedHosts is how many hosts of a problem are named.
+const maxListedHosts = 12
 
 func problemsOf(all []report.Problem, details details) []problem {
 	out := []problem{}
 	for _, p := range all {
 		q := problem{Problem: p, Count: len(p.Hosts), Pod: p.Pod}
-		if d := details[p.Pod]; d.isOf(p) {
-			q.Complete(d.Diagnosis)
+		if d := details[p.Pod]; d.belongsTo(p) {
+			q.ApplyDiagnosis(d.Diagnosis)
 		}
-		q.Hosts = p.Hosts[:min(len(p.Hosts), maxNamed)]
+		q.Hosts = p.Hosts[:min(len(p.Hosts), maxListedHosts)]
 		out = append(out, q)
 	}
 	return out

@@ -37,7 +37,7 @@ type Info struct {
 func Kubernetes(picket string) Info {
 	minor, patch := kubernetesVersion()
 	return Info{
-		Major: "1", Minor: minor, GitVersion: "v1." + minor + "." + patch + "+picket." + metadata(strings.TrimPrefix(picket, "v")),
+		Major: "1", Minor: minor, GitVersion: "v1." + minor + "." + patch + "+picket." + sanitizeMetadata(strings.TrimPrefix(picket, "v")),
 		GoVersion: goruntime.Version(), Compiler: goruntime.Compiler, Platform: goruntime.GOOS + "/" + goruntime.GOARCH,
 	}
 }
@@ -54,8 +54,8 @@ func kubernetesVersion() (minor, patch string) {
 	return "37", "0"
 }
 
-// metadata replaces characters that semantic versions do not allow in build metadata.
-func metadata(s string) string {
+// sanitizeMetadata replaces characters that semantic versions do not allow in build metadata.
+func sanitizeMetadata(s string) string {
 	if s == "" {
 		return "dev"
 	}

@@ -38,7 +38,7 @@ func GroupHosts(hosts []daemonset.WhyHost) []*HostGroup {
 		}
 	}
 	slices.SortStableFunc(groups, func(a, b *HostGroup) int {
-		if x, y := Troubled(a.First), Troubled(b.First); x != y {
+		if x, y := HasProblem(a.First), HasProblem(b.First); x != y {
 			if x {
 				return -1
 			}

@@ -34,28 +34,28 @@ func (s *Status) AddImages(list []daemonset.FleetImage, sets []appsv1.DaemonSet,
 		risk := ImageAtRisk{
 			Image: i.Pinned(), Host: i.Running[0], DaemonSet: sets[of].Namespace + "/" + sets[of].Name,
 			Message: fmt.Sprintf("only %s has it, and no registry delivers it: %s", i.Running[0], i.Registry),
-			Command: "picket image pull " + i.Pinned() + selecting(&sets[of], nodes),
+			Command: "picket image pull " + i.Pinned() + hostsFlag(&sets[of], nodes),
 		}
 		s.Images = append(s.Images, risk)
 	}
 }
 
-// addLookup reports a failed lookup of a tag. It is a problem while the rollout is not complete, which it never is with a fallback. After
+// addTagLookup reports a failed lookup of a tag. It is a problem while the rollout is not complete, which it never is with a fallback. After
 // that, a note says if the pods run images that the registry has not confirmed.
-func (s *Status) addLookup(ds *appsv1.DaemonSet, line *DaemonSetLine) {
+func (s *Status) addTagLookup(ds *appsv1.DaemonSet, line *DaemonSetLine) {
 	c, command := ConditionOf(ds, daemonset.ConditionImages), whyCommand(ds)
 	switch c.Reason {
 	case daemonset.ImagesImported, daemonset.ImagesLocal:
 		line.Message, line.Command = c.Message, command
 	case daemonset.ImagesFallback, daemonset.ImagesRefused, daemonset.ImagesUnreachable:
-		if !complete(ds) {
-			s.Add(Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: c.Reason, Message: c.Message, Since: began(c.LastTransitionTime), Command: command})
+		if !isComplete(ds) {
+			s.Add(Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: c.Reason, Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: command})
 		}
 	}
 }
 
-// selecting returns the flag for the hosts of a daemon set. Affinity and taints cannot be said with it.
-func selecting(ds *appsv1.DaemonSet, nodes []corev1.Node) string {
+// hostsFlag returns the flag for the hosts of a daemon set. Affinity and taints cannot be said with it.
+func hostsFlag(ds *appsv1.DaemonSet, nodes []corev1.Node) string {
 	on := labels.Set(ds.Spec.Template.Spec.NodeSelector)
 	selected := 0
 	for i := range nodes {

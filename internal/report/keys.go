@@ -10,12 +10,12 @@ import (
 
 // AddKeys adds the hosts whose gossip keys or authorities are not those of most hosts: their files are outdated, or a change is under way.
 func (s *Status) AddKeys(nodes []corev1.Node) {
-	s.addOthers(nodes, pki.AnnotationGossipKeys, "OtherGossipKeys", "it has the gossip keys %s, and most hosts have %s")
-	s.addOthers(nodes, pki.AnnotationAuthorities, "OtherAuthorities", "it has the authorities %s in ca.crt, and most hosts have %s")
+	s.addOutliers(nodes, pki.AnnotationGossipKeys, "OtherGossipKeys", "it has the gossip keys %s, and most hosts have %s")
+	s.addOutliers(nodes, pki.AnnotationAuthorities, "OtherAuthorities", "it has the authorities %s in ca.crt, and most hosts have %s")
 }
 
-// addOthers adds the hosts on which an annotation has another value than on most. Hosts without it are not compared.
-func (s *Status) addOthers(nodes []corev1.Node, annotation, reason, message string) {
+// addOutliers adds the hosts on which an annotation has another value than on most. Hosts without it are not compared.
+func (s *Status) addOutliers(nodes []corev1.Node, annotation, reason, message string) {
 	hosts, most := map[string]int{}, ""
 	for _, n := range nodes {
 		value := n.Annotations[annotation]
@@ -25,7 +25,7 @@ func (s *Status) addOthers(nodes []corev1.Node, annotation, reason, message stri
 	}
 	for _, n := range nodes {
 		if value := n.Annotations[annotation]; value != "" && value != most {
-			s.Add(Problem{Hosts: []string{n.Name}, Reason: reason, Message: fmt.Sprintf(message, value, most), Command: "picket describe node " + n.Name, alike: true})
+			s.Add(Problem{Hosts: []string{n.Name}, Reason: reason, Message: fmt.Sprintf(message, value, most), Command: "picket describe node " + n.Name, groupByMessage: true})
 		}
 	}
 }

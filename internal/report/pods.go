@@ -38,13 +38,13 @@ func Diagnose(pods Pods, namespace, name string) Diagnosis {
 func DiagnosePod(pods Pods, pod *corev1.Pod) Diagnosis {
 	d := Diagnosis{Message: daemonset.ExplainPod(pod)}
 	containers := slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
-	i := slices.IndexFunc(containers, func(c corev1.ContainerStatus) bool { return crashes(pod, c) })
+	i := slices.IndexFunc(containers, func(c corev1.ContainerStatus) bool { return isCrashing(pod, c) })
 	if i < 0 || pod.DeletionTimestamp != nil {
 		return d
 	}
 	c := containers[i]
 	log := corev1.PodLogOptions{Container: c.Name, Previous: c.State.Terminated == nil}
-	d.Command = "picket logs " + pod.Name + InNamespace(pod.Namespace)
+	d.Command = "picket logs " + pod.Name + NamespaceFlag(pod.Namespace)
 	if log.Previous {
 		d.Command += " --previous"
 	}
@@ -57,8 +57,8 @@ func DiagnosePod(pods Pods, pod *corev1.Pod) Diagnosis {
 	return d
 }
 
-// crashes reports whether a container's last exit is part of its pod's present problem.
-func crashes(pod *corev1.Pod, c corev1.ContainerStatus) bool {
+// isCrashing reports whether a container's last exit is part of its pod's present problem.
+func isCrashing(pod *corev1.Pod, c corev1.ContainerStatus) bool {
 	last := c.LastTerminationState.Terminated
 	switch {
 	case c.State.Terminated != nil:
@@ -73,7 +73,7 @@ func crashes(pod *corev1.Pod, c corev1.ContainerStatus) bool {
 func exitText(container string, exit *corev1.ContainerStateTerminated) string {
 	text := fmt.Sprintf("container %s exited with code %d", container, exit.ExitCode)
 	if reason := exit.Reason; reason != "" && reason != "Error" && reason != "Completed" {
-		text += " (" + strings.Trim(quote(reason), `"`) + ")"
+		text += " (" + strings.Trim(quoteOutput(reason), `"`) + ")"
 	}
 	return text
 }
@@ -84,16 +84,16 @@ const maxLogBytes = 16 << 10
 // lastOutput returns a text with the last line of the termination message or, if there is none, of the log.
 func lastOutput(pods Pods, pod *corev1.Pod, log corev1.PodLogOptions, exit *corev1.ContainerStateTerminated) string {
 	if line := lastLine(exit.Message); line != "" {
-		return ", termination message: " + quote(line)
+		return ", termination message: " + quoteOutput(line)
 	}
 	for _, lines := range []int64{1, 10} { // one line first, because the limit cuts off the end; more if that line is empty
 		log.TailLines, log.LimitBytes = &lines, new(int64(maxLogBytes))
 		text, err := pods.Log(pod, log)
 		if err != nil {
-			return ", cannot read its log: " + quote(err.Error())
+			return ", cannot read its log: " + quoteOutput(err.Error())
 		}
 		if line := lastLine(string(text)); line != "" && (lines == 1 || len(text) < maxLogBytes) {
-			return ", last log line: " + quote(line)
+			return ", last log line: " + quoteOutput(line)
 		}
 	}
 	return ""
@@ -107,8 +107,8 @@ func lastLine(text string) string {
 // maxQuoted limits the text that a container can put into a report, in characters before they are escaped.
 const maxQuoted = 200
 
-// quote returns a container's text in quotes, shortened, and with escapes for the characters that could control a terminal.
-func quote(text string) string {
+// quoteOutput returns a container's text in quotes, shortened, and with escapes for the characters that could control a terminal.
+func quoteOutput(text string) string {
 	quoted := fmt.Sprintf("%.*q", maxQuoted, text)
 	if len([]rune(text)) > maxQuoted {
 		quoted += "..."
@@ -125,13 +125,13 @@ func (s *Status) DiagnoseProblems(pods Pods) {
 	for i := range s.Problems {
 		if p := &s.Problems[i]; p.Pod != "" && left > 0 {
 			left--
-			p.Complete(Diagnose(pods, p.Namespace, p.Pod))
+			p.ApplyDiagnosis(Diagnose(pods, p.Namespace, p.Pod))
 		}
 	}
 }
 
-// Complete replaces the message and the command by those of a diagnosis, where it has them.
-func (p *Problem) Complete(d Diagnosis) {
+// ApplyDiagnosis replaces the message and the command by those of a diagnosis, where it has them.
+func (p *Problem) ApplyDiagnosis(d Diagnosis) {
 	p.Message, p.Command = cmp.Or(d.Message, p.Message), cmp.Or(d.Command, p.Command)
 }
 
@@ -139,7 +139,7 @@ func (p *Problem) Complete(d Diagnosis) {
 func DiagnoseHosts(pods Pods, why *daemonset.Why) {
 	left, known := MaxDiagnosed, map[string]bool{}
 	for i := range why.Hosts {
-		if h := &why.Hosts[i]; PodFails(*h) && left > 0 && !known[ReasonOf(*h)] {
+		if h := &why.Hosts[i]; IsPodFailing(*h) && left > 0 && !known[ReasonOf(*h)] {
 			left--
 			known[ReasonOf(*h)] = len(why.Hosts) > ManyHosts
 			h.Message = cmp.Or(Diagnose(pods, why.Namespace, h.Pod).Message, h.Message)
@@ -149,9 +149,9 @@ func DiagnoseHosts(pods Pods, why *daemonset.Why) {
 
 // unstablePods returns the problem that a host reports with the condition daemonset.NodePodsUnstable.
 func unstablePods(host string, c corev1.NodeCondition) Problem {
-	p := Problem{Hosts: []string{host}, Reason: string(c.Type), Message: c.Message, Since: began(c.LastTransitionTime), Command: conditionCommand(c.Type, host)}
+	p := Problem{Hosts: []string{host}, Reason: string(c.Type), Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: conditionCommand(c.Type, host)}
 	if pod, ok := daemonset.UnstablePodIn(c.Message); ok {
-		p.Namespace, p.Pod, p.Command = pod.Namespace, pod.Name, "picket describe pod "+pod.Name+InNamespace(pod.Namespace)
+		p.Namespace, p.Pod, p.Command = pod.Namespace, pod.Name, "picket describe pod "+pod.Name+NamespaceFlag(pod.Namespace)
 	}
 	return p
 }

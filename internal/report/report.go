@@ -65,9 +65,9 @@ type Problem struct {
 	Command string `json:"command,omitempty"`
 
 	// Namespace and Pod identify the pod of the first host, if that host may know more than Message: see Diagnose.
-	Namespace string `json:"-"`
-	Pod       string `json:"-"`
-	alike     bool   // only hosts with the same Message have this problem
+	Namespace      string `json:"-"`
+	Pod            string `json:"-"`
+	groupByMessage bool   // only hosts with the same Message have this problem
 }
 
 // New returns the status of a fleet without hosts and daemon sets.
@@ -82,7 +82,7 @@ func New() *Status {
 func (s *Status) Add(p Problem) {
 	s.OK = false
 	same := func(o Problem) bool {
-		return o.DaemonSet == p.DaemonSet && o.Reason == p.Reason && (!p.alike || o.Message == p.Message)
+		return o.DaemonSet == p.DaemonSet && o.Reason == p.Reason && (!p.groupByMessage || o.Message == p.Message)
 	}
 	if i := slices.IndexFunc(s.Problems, same); i >= 0 {
 		o := &s.Problems[i]
@@ -113,7 +113,7 @@ func (s *Status) AddHosts(nodes []corev1.Node) {
 				s.Add(unstablePods(n.Name, c))
 			case c.Status == corev1.ConditionTrue:
 				strained = strained || strings.HasSuffix(string(c.Type), "Pressure")
-				for _, message := range problemsIn(c) {
+				for _, message := range conditionMessages(c) {
 					s.addCondition(n.Name, c, message)
 				}
 			}
@@ -125,16 +125,16 @@ func (s *Status) AddHosts(nodes []corev1.Node) {
 	}
 }
 
-// problemsIn returns the message of a condition, or each of the lost writes that it lists: several hosts may report the same one.
-func problemsIn(c corev1.NodeCondition) []string {
+// conditionMessages returns the message of a condition, or each of the lost writes that it lists: several hosts may report the same one.
+func conditionMessages(c corev1.NodeCondition) []string {
 	if c.Type == "WriteOverwritten" {
 		return strings.Split(c.Message, "\n")
 	}
 	return []string{c.Message}
 }
 
-// began returns when a condition got its status; nil if that is not known.
-func began(at metav1.Time) *metav1.Time {
+// timeOrNil returns when a condition got its status; nil if that is not known.
+func timeOrNil(at metav1.Time) *metav1.Time {
 	if at.IsZero() {
 		return nil
 	}
@@ -142,7 +142,7 @@ func began(at metav1.Time) *metav1.Time {
 }
 
 func (s *Status) addReady(host string, ready corev1.NodeCondition) {
-	p := Problem{Hosts: []string{host}, Reason: ready.Reason, Message: strings.TrimPrefix(ready.Message, host+": "), Since: began(ready.LastTransitionTime)}
+	p := Problem{Hosts: []string{host}, Reason: ready.Reason, Message: strings.TrimPrefix(ready.Message, host+": "), Since: timeOrNil(ready.LastTransitionTime)}
 	switch ready.Status {
 	case corev1.ConditionTrue:
 		s.Hosts.Ready++
@@ -166,19 +166,21 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 	s.Add(p)
 }
 
-// Settled reports whether a rollout is complete and its pods are stable, so that the daemon set's counts are enough.
-func Settled(ds *appsv1.DaemonSet) bool { return complete(ds) && !unstable(ds) }
+// IsSettled reports whether a rollout is complete and its pods are stable, so that the daemon set's counts are enough.
+func IsSettled(ds *appsv1.DaemonSet) bool { return isComplete(ds) && !isUnstable(ds) }
 
-func complete(ds *appsv1.DaemonSet) bool {
+func isComplete(ds *appsv1.DaemonSet) bool {
 	return ds.Status.ObservedGeneration >= ds.Generation && ConditionOf(ds, daemonset.ConditionProgressing).Reason == "RolloutComplete"
 }
 
-func unstable(ds *appsv1.DaemonSet) bool {
+func isUnstable(ds *appsv1.DaemonSet) bool {
 	return ConditionOf(ds, daemonset.ConditionUnstable).Status == corev1.ConditionTrue
 }
 
-// NoHosts reports whether all hosts have seen a daemon set and none of them runs it.
-func NoHosts(ds *appsv1.DaemonSet) bool { return complete(ds) && ds.Status.DesiredNumberScheduled == 0 }
+// HasNoHosts reports whether all hosts have seen a daemon set and none of them runs it.
+func HasNoHosts(ds *appsv1.DaemonSet) bool {
+	return isComplete(ds) && ds.Status.DesiredNumberScheduled == 0
+}
 
 // ConditionOf returns a condition of a daemon set; an empty one if it has none of that type.
 func ConditionOf(ds *appsv1.DaemonSet, kind appsv1.DaemonSetConditionType) appsv1.DaemonSetCondition {
@@ -196,7 +198,7 @@ func (s *Status) AddDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 		Namespace: ds.Namespace, Name: ds.Name, Rollout: daemonset.RolloutComplete,
 		Desired: ds.Status.DesiredNumberScheduled, Updated: ds.Status.UpdatedNumberScheduled, Available: ds.Status.NumberAvailable,
 	}
-	s.addLookup(ds, &line)
+	s.addTagLookup(ds, &line)
 	switch {
 	case why != nil:
 		// The answer is newer than ds: the line must not show the counts of one and the state of the other.
@@ -205,9 +207,9 @@ func (s *Status) AddDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 			line.Message, line.Command = why.Rollout.Message, why.Rollout.Command
 		}
 		s.addWhy(why)
-	case NoHosts(ds):
+	case HasNoHosts(ds):
 		line.Rollout, line.Message, line.Command = daemonset.RolloutNoHosts, "it matches no host", whyCommand(ds)
-	case !Settled(ds):
+	case !IsSettled(ds):
 		line.Rollout = s.addUnexamined(ds)
 	}
 	s.DaemonSets = append(s.DaemonSets, line)
@@ -220,7 +222,7 @@ func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
 	state, waits := daemonset.RolloutProgressing, false
 	switch progress, blocked := ConditionOf(ds, daemonset.ConditionProgressing), ConditionOf(ds, daemonset.ConditionBlocked); {
 	case ds.Status.ObservedGeneration < ds.Generation:
-	case complete(ds):
+	case isComplete(ds):
 		state = daemonset.RolloutComplete
 	case progress.Reason == "RolloutPaused":
 		state, waits = daemonset.RolloutPaused, true
@@ -233,7 +235,7 @@ func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
 	}
 	switch available := ds.Status.NumberAvailable == ds.Status.DesiredNumberScheduled; {
 	case !available || state == daemonset.RolloutBlocked:
-	case unstable(ds):
+	case isUnstable(ds):
 		p.Reason, p.Message = daemonset.ReasonUnstable, ConditionOf(ds, daemonset.ConditionUnstable).Message
 	case waits:
 		return state
@@ -245,7 +247,7 @@ func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
 }
 
 func whyCommand(ds *appsv1.DaemonSet) string {
-	return "picket why ds/" + ds.Name + InNamespace(ds.Namespace)
+	return "picket why ds/" + ds.Name + NamespaceFlag(ds.Namespace)
 }
 
 // addWhy adds the problems of the pods. It adds the rollout itself if it is blocked, or if it continues and no pod has a reason. Pods
@@ -259,10 +261,10 @@ func (s *Status) addWhy(why *daemonset.Why) {
 	explained := false
 	for _, h := range why.Hosts {
 		explained = explained || h.State == daemonset.HostSilent
-		if Troubled(h) {
+		if HasProblem(h) {
 			explained = true
-			p := Problem{DaemonSet: of, Hosts: []string{h.Host}, Reason: ReasonOf(h), Message: h.Message, Since: h.Since, Command: remedy(why, h)}
-			if PodFails(h) {
+			p := Problem{DaemonSet: of, Hosts: []string{h.Host}, Reason: ReasonOf(h), Message: h.Message, Since: h.Since, Command: podCommand(why, h)}
+			if IsPodFailing(h) {
 				p.Namespace, p.Pod = why.Namespace, h.Pod
 			}
 			s.Add(p)
@@ -273,8 +275,8 @@ func (s *Status) addWhy(why *daemonset.Why) {
 	}
 }
 
-// Troubled reports whether a host's pod has a problem that is not just its turn in an update.
-func Troubled(h daemonset.WhyHost) bool {
+// HasProblem reports whether a host's pod has a problem that is not just its turn in an update.
+func HasProblem(h daemonset.WhyHost) bool {
 	switch h.State {
 	case daemonset.HostNotReady, daemonset.HostFailed:
 		return true
@@ -284,8 +286,8 @@ func Troubled(h daemonset.WhyHost) bool {
 	return h.Reason == daemonset.ReasonUnstable || h.Reason == daemonset.CodeAside.String() || h.Reason == daemonset.CodeSurgeFails.String()
 }
 
-// PodFails reports whether the problem of a host is that its pod does not become ready or is unstable.
-func PodFails(h daemonset.WhyHost) bool {
+// IsPodFailing reports whether the problem of a host is that its pod does not become ready or is unstable.
+func IsPodFailing(h daemonset.WhyHost) bool {
 	return h.Pod != "" && (h.State == daemonset.HostNotReady || h.State == daemonset.HostFailed || h.Reason == daemonset.ReasonUnstable)
 }
 
@@ -300,21 +302,21 @@ func ReasonOf(h daemonset.WhyHost) string {
 	return h.Reason
 }
 
-// remedy returns the command that shows the cause of a pod's problem.
-func remedy(why *daemonset.Why, h daemonset.WhyHost) string {
+// podCommand returns the command that shows the cause of a pod's problem.
+func podCommand(why *daemonset.Why, h daemonset.WhyHost) string {
 	switch {
 	case h.Pod == "" || h.Reason == daemonset.CodeAside.String():
-		return "picket describe ds/" + why.Name + InNamespace(why.Namespace)
+		return "picket describe ds/" + why.Name + NamespaceFlag(why.Namespace)
 	case h.Reason == daemonset.CodeSurgeFails.String(): // the name of that pod is known only on its own host
-		return "picket events --types Warning" + InNamespace(why.Namespace)
+		return "picket events --types Warning" + NamespaceFlag(why.Namespace)
 	case h.Reason == daemonset.CodeCrashLoopBackOff.String():
-		return "picket logs " + h.Pod + InNamespace(why.Namespace) + " --previous"
+		return "picket logs " + h.Pod + NamespaceFlag(why.Namespace) + " --previous"
 	}
-	return "picket describe pod " + h.Pod + InNamespace(why.Namespace)
+	return "picket describe pod " + h.Pod + NamespaceFlag(why.Namespace)
 }
 
-// InNamespace returns the flag for a namespace, "" for the default one.
-func InNamespace(namespace string) string {
+// NamespaceFlag returns the flag for a namespace, "" for the default one.
+func NamespaceFlag(namespace string) string {
 	if namespace == metav1.NamespaceDefault {
 		return ""
 	}

@@ -29,8 +29,8 @@ const (
 // staging finds the modules that Kubernetes' go.mod replaces by directories, which its module does not have.
 var staging = regexp.MustCompile(`(?m)^\s*(k8s\.io/\S+) => \./staging`)
 
-// build makes the servers' binaries, and kubectl, unless they are there.
-func build(ctx context.Context, dir string) error {
+// buildBinaries makes the servers' binaries, and kubectl, unless they are there.
+func buildBinaries(ctx context.Context, dir string) error {
 	bin := filepath.Join(dir, "bin")
 	if _, err := os.Stat(filepath.Join(bin, "kubectl")); err == nil {
 		return nil
@@ -38,12 +38,12 @@ func build(ctx context.Context, dir string) error {
 	if err := os.MkdirAll(bin, 0o755); err != nil {
 		return err
 	}
-	api, err := output(ctx, "", "go", "list", "-m", "-f", "{{.Version}}", "k8s.io/api") // v0.37.2 is that of Kubernetes v1.37.2
+	api, err := commandOutput(ctx, "", "go", "list", "-m", "-f", "{{.Version}}", "k8s.io/api") // v0.37.2 is that of Kubernetes v1.37.2
 	if err != nil {
 		return err
 	}
 	kubernetes := "v1" + strings.TrimPrefix(api, "v0")
-	module, err := output(ctx, dir, "go", "mod", "download", "-json", "k8s.io/kubernetes@"+kubernetes)
+	module, err := commandOutput(ctx, dir, "go", "mod", "download", "-json", "k8s.io/kubernetes@"+kubernetes)
 	if err != nil {
 		return err
 	}
@@ -62,20 +62,20 @@ func build(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	if _, err := output(ctx, dir, "go", "mod", "tidy"); err != nil {
+	if _, err := commandOutput(ctx, dir, "go", "mod", "tidy"); err != nil {
 		return err
 	}
 	for _, p := range packages {
 		fmt.Println("building", p)
-		if _, err := output(ctx, dir, "go", "build", "-o", bin+"/", p); err != nil {
+		if _, err := commandOutput(ctx, dir, "go", "build", "-o", bin+"/", p); err != nil {
 			return err
 		}
 	}
-	_, err = output(ctx, "", "go", "build", "-o", bin+"/", "./scripts/kubectl")
+	_, err = commandOutput(ctx, "", "go", "build", "-o", bin+"/", "./scripts/kubectl")
 	return err
 }
 
-func output(ctx context.Context, dir, name string, args ...string) (string, error) {
+func commandOutput(ctx context.Context, dir, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
 	var said bytes.Buffer
@@ -93,10 +93,10 @@ type cluster struct {
 	servers   sync.WaitGroup
 }
 
-// start runs the servers and the stand-in, and returns when the API is ready.
-func start(ctx context.Context, dir string) (*cluster, error) {
+// startCluster runs the servers and the stand-in, and returns when the API is ready.
+func startCluster(ctx context.Context, dir string) (*cluster, error) {
 	c := &cluster{dir: dir, data: filepath.Join(dir, "data")}
-	if err := c.furnish(ctx); err != nil {
+	if err := c.writeConfig(ctx); err != nil {
 		return c, err
 	}
 	key, tokens := filepath.Join(c.data, "key"), filepath.Join(c.data, "tokens")
@@ -111,7 +111,7 @@ func start(ctx context.Context, dir string) (*cluster, error) {
 			"--service-account-issuer=judge", "--service-account-key-file=" + key, "--service-account-signing-key-file=" + key,
 		},
 	} {
-		if err := c.run(ctx, name, flags...); err != nil {
+		if err := c.startServer(ctx, name, flags...); err != nil {
 			return c, err
 		}
 	}
@@ -123,7 +123,7 @@ func start(ctx context.Context, dir string) (*cluster, error) {
 		case <-time.After(200 * time.Millisecond):
 		}
 	}
-	err := c.run(ctx, "kube-controller-manager", "--kubeconfig="+c.kubeconfig(), "--leader-elect=false",
+	err := c.startServer(ctx, "kube-controller-manager", "--kubeconfig="+c.kubeconfig(), "--leader-elect=false",
 		"--controllers=daemonset-controller,namespace-controller,garbage-collector-controller,taint-eviction-controller")
 	if err != nil {
 		return c, err
@@ -133,8 +133,8 @@ func start(ctx context.Context, dir string) (*cluster, error) {
 
 func (c *cluster) kubeconfig() string { return filepath.Join(c.data, "kubeconfig") }
 
-// furnish writes what the servers read, in an empty directory.
-func (c *cluster) furnish(ctx context.Context) error {
+// writeConfig writes what the servers read, in an empty directory.
+func (c *cluster) writeConfig(ctx context.Context) error {
 	if err := os.RemoveAll(c.data); err != nil {
 		return err
 	}
@@ -152,12 +152,12 @@ func (c *cluster) furnish(ctx context.Context) error {
 	if err := clientcmd.WriteToFile(*config, c.kubeconfig()); err != nil {
 		return err
 	}
-	_, err := output(ctx, c.data, "openssl", "genrsa", "-out", "key")
+	_, err := commandOutput(ctx, c.data, "openssl", "genrsa", "-out", "key")
 	return err
 }
 
-// run starts a server; its log is beside its data.
-func (c *cluster) run(ctx context.Context, name string, flags ...string) error {
+// startServer starts a server; its log is beside its data.
+func (c *cluster) startServer(ctx context.Context, name string, flags ...string) error {
 	log, err := os.Create(filepath.Join(c.data, name+".log"))
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func (c *cluster) run(ctx context.Context, name string, flags ...string) error {
 
 func (c *cluster) wait() { c.servers.Wait() }
 
-// shell is the environment of the sessions' commands.
-func (c *cluster) shell() []string {
+// sessionEnv is the environment of the sessions' commands.
+func (c *cluster) sessionEnv() []string {
 	return []string{"HOME=" + c.data, "PATH=" + filepath.Join(c.dir, "bin") + ":" + os.Getenv("PATH"), "KUBECONFIG=" + c.kubeconfig(), "GOGC=off"}
 }

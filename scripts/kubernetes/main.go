@@ -35,11 +35,11 @@ func compare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := build(ctx, dir); err != nil {
+	if err := buildBinaries(ctx, dir); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	c, err := start(ctx, dir)
+	c, err := startCluster(ctx, dir)
 	defer c.wait()
 	defer cancel()
 	if err != nil {
@@ -50,20 +50,20 @@ func compare(ctx context.Context) error {
 		return err
 	}
 	for _, file := range files {
-		if err := c.play(ctx, file); err != nil {
+		if err := c.playSession(ctx, file); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// inside finds sessions that look into containers, or at all that there is.
-var inside = regexp.MustCompile(`(?m)^\$ .*kubectl (exec|logs|attach|cp|debug|port-forward|top|why|api-resources)`)
+// needsContainers finds sessions that look into containers, or at all that there is.
+var needsContainers = regexp.MustCompile(`(?m)^\$ .*kubectl (exec|logs|attach|cp|debug|port-forward|top|why|api-resources)`)
 
-// play prints where Kubernetes answers otherwise.
-func (c *cluster) play(ctx context.Context, file string) error {
+// playSession prints where Kubernetes answers otherwise.
+func (c *cluster) playSession(ctx context.Context, file string) error {
 	want, err := os.ReadFile(file)
-	if err != nil || inside.Match(want) || strings.HasSuffix(file, ".picket.txtar") {
+	if err != nil || needsContainers.Match(want) || strings.HasSuffix(file, ".picket.txtar") {
 		return err
 	}
 	work, err := os.MkdirTemp("", "session")
@@ -71,7 +71,7 @@ func (c *cluster) play(ctx context.Context, file string) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(work) }()
-	got, err := transcript.Play(ctx, want, work, c.shell())
+	got, err := transcript.Play(ctx, want, work, c.sessionEnv())
 	if err != nil {
 		return err
 	}

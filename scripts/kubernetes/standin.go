@@ -36,7 +36,7 @@ func standIn(ctx context.Context, client kubernetes.Interface) error {
 	go func() {
 		for e := range pods.ResultChan() {
 			if pod, ok := e.Object.(*corev1.Pod); ok && e.Type != watch.Deleted {
-				if err := advance(ctx, client, pod); err != nil && ctx.Err() == nil {
+				if err := advancePod(ctx, client, pod); err != nil && ctx.Err() == nil {
 					fmt.Println("the stand-in:", err) // a pod that has changed meanwhile comes again
 				}
 			}
@@ -63,8 +63,8 @@ func nodeStatus(name, address string) corev1.NodeStatus {
 	}
 }
 
-// advance does the next thing to a pod: bind it, run it, or end it.
-func advance(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod) error {
+// advancePod does the next thing to a pod: bind it, run it, or end it.
+func advancePod(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod) error {
 	pods := client.CoreV1().Pods(pod.Namespace)
 	switch {
 	case pod.Spec.NodeName == "":
@@ -77,7 +77,7 @@ func advance(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod) 
 	case pod.Status.Phase != corev1.PodPending:
 		return nil
 	}
-	pod.Status = runs(pod)
+	pod.Status = runningStatus(pod)
 	if _, err := pods.UpdateStatus(ctx, pod, metav1.UpdateOptions{}); err != nil {
 		return err
 	}
@@ -96,8 +96,8 @@ func advance(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod) 
 	return nil
 }
 
-// runs is the status of a pod whose containers run.
-func runs(pod *corev1.Pod) corev1.PodStatus {
+// runningStatus is the status of a pod whose containers run.
+func runningStatus(pod *corev1.Pod) corev1.PodStatus {
 	now, started := metav1.Now(), true
 	status := corev1.PodStatus{Phase: corev1.PodRunning, StartTime: &now, PodIP: "10.88.0.2", PodIPs: []corev1.PodIP{{IP: "10.88.0.2"}}, HostIP: "10.0.0.1", HostIPs: []corev1.HostIP{{IP: "10.0.0.1"}}}
 	for _, kind := range []corev1.PodConditionType{corev1.PodReadyToStartContainers, corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady, corev1.PodScheduled} {

@@ -31,15 +31,15 @@ func (h *Host) Install(from string) error {
 
 func (h *Host) binDir() string { return filepath.Join(h.Dir, "bin") }
 
-// binary is the path of a program of the host's own, or of the lab's where it has none.
-func (h *Host) binary(name string) string {
-	if own := filepath.Join(h.binDir(), name); exists(own) {
+// binaryPath is the path of a program of the host's own, or of the lab's where it has none.
+func (h *Host) binaryPath(name string) string {
+	if own := filepath.Join(h.binDir(), name); fileExists(own) {
 		return own
 	}
 	return filepath.Join(h.lab.options.Binaries, name)
 }
 
-func exists(path string) bool {
+func fileExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// temporary is the pattern of New's directories in the system's temporary one; unlocked is what they are called until they
+	// tempPrefix is the pattern of New's directories in the system's temporary one; unlocked is what they are called until they
 	// are locked.
-	temporary = "picket-lab-"
-	unlocked  = "new-picket-lab-"
-	// endWithin is how long killed processes may take to end, and a cgroup to be empty.
-	endWithin = 10 * time.Second
+	tempPrefix     = "picket-lab-"
+	unlockedPrefix = "new-picket-lab-"
+	// exitTimeout is how long killed processes may take to end, and a cgroup to be empty.
+	exitTimeout = 10 * time.Second
 )
 
 // Clean removes what a lab in dir has left behind whose process was killed. A lab that is in use is an error; no lab is none.
@@ -35,14 +35,14 @@ func Clean(dir string) error {
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		return unlinkHome(dir)
 	}
-	lock, err := take(dir)
+	lock, err := lockDir(dir)
 	if err != nil {
 		return err
 	}
-	if err := raze(dir); err != nil {
+	if err := destroyLab(dir); err != nil {
 		return errors.Join(err, lock.Close())
 	}
-	return release(lock, dir)
+	return removeAndUnlock(lock, dir)
 }
 
 // Owner is the process that a lab in dir belongs to, if there is one.
@@ -59,10 +59,10 @@ func Owner(dir string) (pid int, ok bool) {
 	return pid, err == nil
 }
 
-// hold makes dir, or a new temporary directory, and takes the lock that says that it is in use, as long as this process lives.
-func hold(dir string) (lock *os.File, held string, err error) {
+// createAndLock makes dir, or a new temporary directory, and takes the lock that says that it is in use, as long as this process lives.
+func createAndLock(dir string) (lock *os.File, held string, err error) {
 	if dir == "" {
-		return holdTemporary()
+		return createAndLockTemp()
 	}
 	if dir, err = filepath.Abs(dir); err != nil {
 		return nil, "", err
@@ -70,27 +70,27 @@ func hold(dir string) (lock *os.File, held string, err error) {
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return nil, "", err
 	}
-	lock, err = take(dir)
+	lock, err = lockDir(dir)
 	return lock, dir, err
 }
 
-func holdTemporary() (lock *os.File, dir string, err error) {
-	free, err := os.MkdirTemp("", unlocked)
+func createAndLockTemp() (lock *os.File, dir string, err error) {
+	free, err := os.MkdirTemp("", unlockedPrefix)
 	if err != nil {
 		return nil, "", err
 	}
-	if lock, err = take(free); err != nil {
+	if lock, err = lockDir(free); err != nil {
 		return nil, "", err
 	}
-	dir = filepath.Join(filepath.Dir(free), temporary+filepath.Base(free)[len(unlocked):])
+	dir = filepath.Join(filepath.Dir(free), tempPrefix+filepath.Base(free)[len(unlockedPrefix):])
 	if err := os.Rename(free, dir); err != nil {
 		return nil, "", errors.Join(err, lock.Close())
 	}
 	return lock, dir, nil
 }
 
-// take locks a directory.
-func take(dir string) (*os.File, error) {
+// lockDir locks a directory.
+func lockDir(dir string) (*os.File, error) {
 	path := filepath.Join(dir, "lock")
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -111,15 +111,17 @@ func take(dir string) (*os.File, error) {
 	return f, err
 }
 
-// release removes a lab's directory, in which nothing is mounted, and its lock.
-func release(lock *os.File, dir string) error { return errors.Join(os.RemoveAll(dir), lock.Close()) }
+// removeAndUnlock removes a lab's directory, in which nothing is mounted, and its lock.
+func removeAndUnlock(lock *os.File, dir string) error {
+	return errors.Join(os.RemoveAll(dir), lock.Close())
+}
 
-// sweep takes away what is left in dir, which is ours, and in temporary directories that nobody holds.
-func sweep(dir string) error {
-	if err := raze(dir); err != nil {
+// removeLeftovers takes away what is left in dir, which is ours, and in temporary directories that nobody holds.
+func removeLeftovers(dir string) error {
+	if err := destroyLab(dir); err != nil {
 		return err
 	}
-	others, _ := filepath.Glob(filepath.Join(os.TempDir(), temporary+"*"))
+	others, _ := filepath.Glob(filepath.Join(os.TempDir(), tempPrefix+"*"))
 	for _, other := range others {
 		if other != dir {
 			_ = Clean(other) // in use, or somebody else's to clean
@@ -128,12 +130,12 @@ func sweep(dir string) error {
 	return nil
 }
 
-// raze removes everything in dir but the lock, and what it has elsewhere.
-func raze(dir string) error {
+// destroyLab removes everything in dir but the lock, and what it has elsewhere.
+func destroyLab(dir string) error {
 	hosts, _ := filepath.Glob(filepath.Join(dir, "host-*"))
 	errs := make([]error, 0, len(hosts)+2)
 	for _, host := range hosts {
-		errs = append(errs, killLeft(host), powerOff(host, nil))
+		errs = append(errs, killOrphans(host), powerOff(host, nil))
 	}
 	errs = append(errs, unlinkHome(dir), unmountBelow(dir))
 	if mounts := runtimetest.Mounts(dir); len(mounts) > 0 { // never delete through a mount
@@ -154,10 +156,10 @@ func raze(dir string) error {
 	return errors.Join(errs...)
 }
 
-// killLeft kills a host's agent and containerd that have outlived their lab, as they should not: who runs with that file is ours.
-func killLeft(host string) error {
+// killOrphans kills a host's agent and containerd that have outlived their lab, as they should not: who runs with that file is ours.
+func killOrphans(host string) error {
 	configs := [][]byte{[]byte(filepath.Join(host, "picketd.yaml")), []byte(filepath.Join(host, "c", "config.toml"))}
-	for deadline := time.Now().Add(endWithin); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(exitTimeout); ; time.Sleep(10 * time.Millisecond) {
 		left := processesOf(configs)
 		if len(left) == 0 {
 			return nil
@@ -231,8 +233,8 @@ func removeCgroup(name string) error {
 		slice := string(bytes.ReplaceAll(bytes.ReplaceAll([]byte(name), []byte("-"), []byte("_")), []byte("/"), []byte("-"))) + ".slice"
 		_ = exec.Command("systemctl", "stop", slice).Run() // there is none on cgroup v1
 	}
-	for deadline := time.Now().Add(endWithin); ; time.Sleep(5 * time.Millisecond) {
-		left := cgroups(name)
+	for deadline := time.Now().Add(exitTimeout); ; time.Sleep(5 * time.Millisecond) {
+		left := killCgroups(name)
 		if len(left) == 0 {
 			return nil
 		}
@@ -245,9 +247,9 @@ func removeCgroup(name string) error {
 	}
 }
 
-// cgroups are those of a pod and of its containers, which come first, in all hierarchies. What is in them is killed: the processes
+// killCgroups are those of a pod and of its containers, which come first, in all hierarchies. What is in them is killed: the processes
 // of a container whose shim has died.
-func cgroups(name string) []string {
+func killCgroups(name string) []string {
 	var found []string
 	for _, pattern := range []string{"/*", ""} {
 		for _, root := range []string{"/sys/fs/cgroup/*", "/sys/fs/cgroup"} {

@@ -22,19 +22,19 @@ const (
 
 const (
 	fleetName = "lab"
-	// seeds is how many hosts all others are told of.
-	seeds = 3
+	// seedCount is how many hosts all others are told of.
+	seedCount = 3
 )
 
-// at is one of the host's ports.
-func (h *Host) at(port uint16) string { return netip.AddrPortFrom(h.Address, port).String() }
+// endpoint is one of the host's ports.
+func (h *Host) endpoint(port uint16) string { return netip.AddrPortFrom(h.Address, port).String() }
 
-// furnish gives the host its certificates and its configuration.
-func (h *Host) furnish() error {
+// provision gives the host its certificates and its configuration.
+func (h *Host) provision() error {
 	if err := h.Certify(nil); err != nil {
 		return err
 	}
-	kubeconfig := pki.Kubeconfig("https://"+h.at(portAPI), h.lab.Authority.TrustedPEM(), h.lab.admin, fleetName, "admin")
+	kubeconfig := pki.Kubeconfig("https://"+h.endpoint(portAPI), h.lab.Authority.TrustedPEM(), h.lab.admin, fleetName, "admin")
 	if err := pki.WriteSecret(h.Kubeconfig, kubeconfig, false); err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (h *Host) DataDir() string { return filepath.Join(h.Dir, "data") }
 // Configure writes picketd.yaml: nothing of it leads out of the host's directory. change edits it after Options.Config, with the same
 // keys; nil restores the file that the host was created with.
 func (h *Host) Configure(change func(config map[string]any)) error {
-	config := h.defaults()
+	config := h.defaultConfig()
 	if h.lab.options.Config != nil {
 		h.lab.options.Config(h.index, config)
 	}
@@ -105,14 +105,14 @@ func (h *Host) Configure(change func(config map[string]any)) error {
 	return os.WriteFile(h.ConfigFile(), text, 0o600)
 }
 
-func (h *Host) defaults() map[string]any {
+func (h *Host) defaultConfig() map[string]any {
 	profile := h.lab.options.Profile
 	if profile == "" {
 		profile = "lan"
 	}
 	var join []string
-	for _, other := range h.lab.Hosts[:min(seeds, len(h.lab.Hosts))] {
-		join = append(join, other.at(portGossip))
+	for _, other := range h.lab.Hosts[:min(seedCount, len(h.lab.Hosts))] {
+		join = append(join, other.endpoint(portGossip))
 	}
 	labels := defaultLabels
 	if h.lab.options.Labels != nil {
@@ -120,10 +120,10 @@ func (h *Host) defaults() map[string]any {
 	}
 	return map[string]any{
 		"node.name": h.Name, "node.labels": labels(h.index),
-		"cluster.name": fleetName, "cluster.bind": h.at(portGossip), "cluster.join": join, "cluster.profile": profile,
+		"cluster.name": fleetName, "cluster.bind": h.endpoint(portGossip), "cluster.join": join, "cluster.profile": profile,
 		"cluster.gossipKeys": filepath.Join(h.PKIDir(), pki.FileGossipKeys),
-		"api.listen":         h.at(portAPI), "api.socket": h.Socket, "api.pki": h.PKIDir(),
-		"metrics.listen":        h.at(portMetrics),
+		"api.listen":         h.endpoint(portAPI), "api.socket": h.Socket, "api.pki": h.PKIDir(),
+		"metrics.listen":        h.endpoint(portMetrics),
 		"runtime.address":       filepath.Join(h.containerdDir(), "c.sock"),
 		"runtime.namespace":     h.containerdNamespace(),
 		"runtime.imagesDir":     h.ImagesDir(),

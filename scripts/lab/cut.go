@@ -17,12 +17,12 @@ import (
 
 // Cut loses everything that one host sends to another; what the other sends still arrives.
 func (l *Lab) Cut(from, to *Host) error {
-	return to.filter(func(rules []string) []string { return with(rules, cut(from)) })
+	return to.updateRules(func(rules []string) []string { return withRule(rules, cutRule(from)) })
 }
 
 // Mend is the reverse of Cut.
 func (l *Lab) Mend(from, to *Host) error {
-	return to.filter(func(rules []string) []string { return without(rules, mark("cut", from)) })
+	return to.updateRules(func(rules []string) []string { return withoutRule(rules, ruleMark("cut", from)) })
 }
 
 // CutBoth loses everything between two hosts.
@@ -39,14 +39,14 @@ func (l *Lab) Isolate(h *Host) error {
 
 // Partition loses everything between hosts that are in different groups.
 func (l *Lab) Partition(groups ...[]*Host) error {
-	return each(slices.Concat(groups...), func(to *Host) error {
-		return to.filter(func(rules []string) []string {
+	return forEachHost(slices.Concat(groups...), func(to *Host) error {
+		return to.updateRules(func(rules []string) []string {
 			for _, group := range groups {
 				if slices.Contains(group, to) {
 					continue
 				}
 				for _, from := range group {
-					rules = with(rules, cut(from))
+					rules = withRule(rules, cutRule(from))
 				}
 			}
 			return rules
@@ -57,12 +57,12 @@ func (l *Lab) Partition(groups ...[]*Host) error {
 // Drop loses a part of what a host sends to the others and gets from them, in percent, at random; 0 ends it.
 func (l *Lab) Drop(h *Host, percent float64) error {
 	match := fmt.Sprintf("-m statistic --mode random --probability %g", percent/100)
-	return each(l.Hosts, func(to *Host) error {
-		return to.filter(func(rules []string) []string {
-			rules = without(rules, mark("loss", h))
+	return forEachHost(l.Hosts, func(to *Host) error {
+		return to.updateRules(func(rules []string) []string {
+			rules = withoutRule(rules, ruleMark("loss", h))
 			for _, from := range l.Hosts {
 				if percent > 0 && from != to && (from == h || to == h) {
-					rules = append(rules, rule(from, mark("loss", h), match))
+					rules = append(rules, dropRule(from, ruleMark("loss", h), match))
 				}
 			}
 			return rules
@@ -72,8 +72,8 @@ func (l *Lab) Drop(h *Host, percent float64) error {
 
 // Heal ends all cuts, losses and delays.
 func (l *Lab) Heal() error {
-	return each(l.Hosts, func(h *Host) error {
-		err := h.filter(func([]string) []string { return nil })
+	return forEachHost(l.Hosts, func(h *Host) error {
+		err := h.updateRules(func([]string) []string { return nil })
 		if l.lock == nil {
 			return err // the delays are another process's
 		}
@@ -81,21 +81,21 @@ func (l *Lab) Heal() error {
 	})
 }
 
-func cut(from *Host) string { return rule(from, mark("cut", from), "") }
+func cutRule(from *Host) string { return dropRule(from, ruleMark("cut", from), "") }
 
-func mark(kind string, h *Host) string { return kind + ":" + h.Name }
+func ruleMark(kind string, h *Host) string { return kind + ":" + h.Name }
 
-// rule drops what a host sends, in the words in which iptables lists it.
-func rule(from *Host, mark, match string) string {
+// dropRule drops what a host sends, in the words in which iptables lists it.
+func dropRule(from *Host, mark, match string) string {
 	words := fmt.Sprintf("-A PREROUTING -s %s/32 -m comment --comment %q %s -j DROP", from.Address, mark, match)
 	return strings.Join(strings.Fields(words), " ")
 }
 
-func with(rules []string, rule string) []string {
-	return append(without(rules, markOf(rule)), rule)
+func withRule(rules []string, rule string) []string {
+	return append(withoutRule(rules, markOf(rule)), rule)
 }
 
-func without(rules []string, mark string) []string {
+func withoutRule(rules []string, mark string) []string {
 	return slices.DeleteFunc(rules, func(rule string) bool { return markOf(rule) == mark })
 }
 
@@ -105,11 +105,11 @@ func markOf(rule string) string {
 	return strings.Trim(mark, `"`)
 }
 
-// filter changes what of the others' packets the host never sees.
-func (h *Host) filter(change func(rules []string) []string) error {
+// updateRules changes what of the others' packets the host never sees.
+func (h *Host) updateRules(change func(rules []string) []string) error {
 	h.filtering.Lock()
 	defer h.filtering.Unlock()
-	rules, err := h.rules()
+	rules, err := h.listRules()
 	if err != nil {
 		return err
 	}
@@ -118,18 +118,18 @@ func (h *Host) filter(change func(rules []string) []string) error {
 
 func (h *Host) setRules(rules []string) error {
 	lines := slices.Concat([]string{"*raw", ":PREROUTING ACCEPT"}, rules, []string{"COMMIT", ""})
-	cmd := exec.Command(tool("iptables-restore"), "--wait")
+	cmd := exec.Command(findTool("iptables-restore"), "--wait")
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n"))
-	if err := run(h.Namespace, cmd); err != nil {
+	if err := runInNamespace(h.Namespace, cmd); err != nil {
 		return fmt.Errorf("cannot change what reaches %s: %w", h.Name, err)
 	}
 	return nil
 }
 
-// rules are those of the host, as setRules takes them.
-func (h *Host) rules() ([]string, error) {
+// listRules are those of the host, as setRules takes them.
+func (h *Host) listRules() ([]string, error) {
 	var out, said bytes.Buffer
-	cmd := exec.Command(tool("iptables"), "--wait", "-t", "raw", "-S", "PREROUTING")
+	cmd := exec.Command(findTool("iptables"), "--wait", "-t", "raw", "-S", "PREROUTING")
 	cmd.Stdout, cmd.Stderr = &out, &said
 	if err := runtimetest.InNetwork(h.Namespace, cmd.Run); err != nil {
 		return nil, fmt.Errorf("cannot read what reaches %s: %w: %s", h.Name, err, said.Bytes())

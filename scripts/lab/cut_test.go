@@ -50,8 +50,8 @@ func mailboxes(t *testing.T, n int) (fixture, []*mailbox) {
 	f := newLab(t, n)
 	var m []*mailbox
 	for _, h := range f.Hosts {
-		f.must(h.plug())
-		h.plugged = true
+		f.must(h.connectToBridge())
+		h.connected = true
 		m = append(m, f.mailbox(h))
 	}
 	return f, m
@@ -174,8 +174,8 @@ func TestDelay(t *testing.T) {
 
 	f.must(m[1].conn.Close())
 	f.must(f.Hosts[1].Crash())
-	f.must(f.Hosts[1].plug())
-	f.Hosts[1].plugged = true
+	f.must(f.Hosts[1].connectToBridge())
+	f.Hosts[1].connected = true
 	m[1] = f.mailbox(f.Hosts[1])
 	if took, _ := exchange(); took < wait {
 		t.Errorf("after a power cut, the first arrived after %s", took)

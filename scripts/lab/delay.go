@@ -45,14 +45,14 @@ func (h *Host) applyLag() error {
 	}
 	go h.queue.serve(h.lag)
 	// With nobody at the queue, packets pass.
-	return run(h.Namespace, exec.Command(tool("iptables"), "--wait", "-t", "mangle", "-A", "PREROUTING", "-i", "eth0", "-j", "NFQUEUE", "--queue-num", "0", "--queue-bypass"))
+	return runInNamespace(h.Namespace, exec.Command(findTool("iptables"), "--wait", "-t", "mangle", "-A", "PREROUTING", "-i", "eth0", "-j", "NFQUEUE", "--queue-num", "0", "--queue-bypass"))
 }
 
 func (h *Host) endLag() error {
 	if h.queue == nil {
 		return nil
 	}
-	err := run(h.Namespace, exec.Command(tool("iptables"), "--wait", "-t", "mangle", "-F", "PREROUTING"))
+	err := runInNamespace(h.Namespace, exec.Command(findTool("iptables"), "--wait", "-t", "mangle", "-F", "PREROUTING"))
 	err = errors.Join(err, h.queue.Close()) // what waits is lost
 	h.queue = nil
 	return err
@@ -91,7 +91,7 @@ func openQueue() (*queue, error) {
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 8<<20),
 		q.send(queueConfig, unix.NLM_F_ACK, attrConfigCommand, []byte{commandBind, 0, 0, 0}))
 	if err == nil {
-		err = q.acknowledged()
+		err = q.readAck()
 	}
 	if err == nil {
 		err = errors.Join(
@@ -104,8 +104,8 @@ func openQueue() (*queue, error) {
 	return q, nil
 }
 
-// acknowledged reads the kernel's answer to what was sent with NLM_F_ACK.
-func (q *queue) acknowledged() error {
+// readAck reads the kernel's answer to what was sent with NLM_F_ACK.
+func (q *queue) readAck() error {
 	messages, err := q.read(make([]byte, 1<<12))
 	if err != nil {
 		return err
@@ -163,7 +163,7 @@ func (q *queue) serve(lag lag) {
 			return // closed
 		}
 		for _, m := range messages {
-			id, ok := packetOf(m)
+			id, ok := packetID(m)
 			switch {
 			case !ok:
 			case lag.jitter == 0:
@@ -181,8 +181,8 @@ type packet struct {
 	due time.Time
 }
 
-// packetOf is the number of the packet that a message tells of.
-func packetOf(m syscall.NetlinkMessage) (id uint32, ok bool) {
+// packetID is the number of the packet that a message tells of.
+func packetID(m syscall.NetlinkMessage) (id uint32, ok bool) {
 	const size = unix.SizeofNlAttr + 4
 	if m.Header.Type != queuePacket || len(m.Data) < nfgenmsgSize+size {
 		return 0, false

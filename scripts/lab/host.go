@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// readyWithin is how long a host may take until it is ready; a machine with many is slow.
-	readyWithin = 2 * time.Minute
-	// stopWithin is how long the agent may take to end; systemd's unit says as much.
-	stopWithin = 30 * time.Second
+	// readyTimeout is how long a host may take until it is ready; a machine with many is slow.
+	readyTimeout = 2 * time.Minute
+	// stopTimeout is how long the agent may take to end; systemd's unit says as much.
+	stopTimeout = 30 * time.Second
 )
 
 var errForeign = errors.New("the lab belongs to another process")
@@ -39,7 +39,7 @@ type Host struct {
 	lab   *Lab
 
 	mu         sync.Mutex
-	plugged    bool
+	connected  bool
 	containerd *runtimetest.Containerd // nil until the first start
 	booted     bool                    // containerd runs
 	agent      *process                // the last one; nil until the first start
@@ -51,16 +51,16 @@ type Host struct {
 
 // process is one run of picketd.
 type process struct {
-	cmd   *exec.Cmd
-	ended <-chan struct{}
+	cmd    *exec.Cmd
+	exited <-chan struct{}
 }
 
-func (p *process) runs() bool {
+func (p *process) isRunning() bool {
 	if p == nil {
 		return false
 	}
 	select {
-	case <-p.ended:
+	case <-p.exited:
 		return false
 	default:
 		return true
@@ -93,19 +93,19 @@ func (h *Host) Start(ctx context.Context) error {
 // start is Start. A wrapper is a command that executes the agent's command line, which is appended to it.
 func (h *Host) start(ctx context.Context, wrapper ...string) error {
 	began := time.Now()
-	agent, err := h.launch(ctx, wrapper)
+	agent, err := h.launchAgent(ctx, wrapper)
 	if err != nil {
 		return err
 	}
-	if err := h.ready(ctx, agent); err != nil {
+	if err := h.awaitReady(ctx, agent); err != nil {
 		return err
 	}
 	h.lab.logf("%s is ready after %s", h.Name, time.Since(began).Round(time.Millisecond))
 	return nil
 }
 
-// launch starts containerd and the agent.
-func (h *Host) launch(ctx context.Context, wrapper []string) (*process, error) {
+// launchAgent starts containerd and the agent.
+func (h *Host) launchAgent(ctx context.Context, wrapper []string) (*process, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.lab.lock == nil {
@@ -114,7 +114,7 @@ func (h *Host) launch(ctx context.Context, wrapper []string) (*process, error) {
 	if err := h.boot(ctx); err != nil {
 		return nil, err
 	}
-	if h.agent.runs() {
+	if h.agent.isRunning() {
 		return h.agent, nil
 	}
 	log, err := os.OpenFile(h.LogFile(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -122,9 +122,9 @@ func (h *Host) launch(ctx context.Context, wrapper []string) (*process, error) {
 		return nil, err
 	}
 	defer log.Close()
-	line := slices.Concat(wrapper, []string{h.binary("picketd"), "--config", h.ConfigFile()})
+	line := slices.Concat(wrapper, []string{h.binaryPath("picketd"), "--config", h.ConfigFile()})
 	cmd := exec.Command(line[0], line[1:]...)
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = "/", environment(), log, log
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = "/", childEnv(), log, log
 	ended, err := runtimetest.Launch(cmd, h.Namespace)
 	if err != nil {
 		return nil, fmt.Errorf("cannot start picketd: %w", err)
@@ -135,11 +135,11 @@ func (h *Host) launch(ctx context.Context, wrapper []string) (*process, error) {
 
 // boot brings up what is there before the agent: the network and containerd.
 func (h *Host) boot(ctx context.Context) (err error) {
-	if !h.plugged {
-		if err := h.plug(); err != nil {
+	if !h.connected {
+		if err := h.connectToBridge(); err != nil {
 			return err
 		}
-		h.plugged = true
+		h.connected = true
 	}
 	switch {
 	case h.booted:
@@ -155,8 +155,8 @@ func (h *Host) boot(ctx context.Context) (err error) {
 
 func (h *Host) containerdDir() string { return filepath.Join(h.Dir, "c") }
 
-// environment is ours without what picketd and picket would read from it.
-func environment() []string {
+// childEnv is ours without what picketd and picket would read from it.
+func childEnv() []string {
 	var env []string
 	for _, v := range os.Environ() {
 		if !strings.HasPrefix(v, "PICKET_") && !strings.HasPrefix(v, "NOTIFY_SOCKET=") && !strings.HasPrefix(v, "PATH=") {
@@ -167,9 +167,9 @@ func environment() []string {
 	return append(env, "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin", "DBUS_SYSTEM_BUS_ADDRESS=unix:path=/nonexistent")
 }
 
-// ready waits until the host's /readyz says so.
-func (h *Host) ready(ctx context.Context, agent *process) error {
-	ctx, cancel := context.WithTimeout(ctx, readyWithin)
+// awaitReady waits until the host's /readyz says so.
+func (h *Host) awaitReady(ctx context.Context, agent *process) error {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	for {
 		_, err := h.get(ctx, "/readyz")
@@ -177,10 +177,10 @@ func (h *Host) ready(ctx context.Context, agent *process) error {
 			return nil
 		}
 		select {
-		case <-agent.ended:
-			return fmt.Errorf("picketd ended (%s); its last words:\n%s", agent.cmd.ProcessState, h.lastWords())
+		case <-agent.exited:
+			return fmt.Errorf("picketd ended (%s); its last words:\n%s", agent.cmd.ProcessState, h.logTail())
 		case <-ctx.Done():
-			return fmt.Errorf("it is not ready: %w; picketd's last words:\n%s", err, h.lastWords())
+			return fmt.Errorf("it is not ready: %w; picketd's last words:\n%s", err, h.logTail())
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
@@ -190,7 +190,7 @@ func (h *Host) ready(ctx context.Context, agent *process) error {
 func (h *Host) PID() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.agent.runs() {
+	if !h.agent.isRunning() {
 		return 0
 	}
 	return h.agent.cmd.Process.Pid
@@ -203,7 +203,7 @@ func (h *Host) Ended() <-chan struct{} {
 	if h.agent == nil {
 		return nil
 	}
-	return h.agent.ended
+	return h.agent.exited
 }
 
 // ExitCode is that of the agent that was started last, which has ended; -1 when a signal ended it.
@@ -217,14 +217,14 @@ func (h *Host) ExitCode() int {
 func (h *Host) Stop() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.end(syscall.SIGTERM)
+	return h.stopAgent(syscall.SIGTERM)
 }
 
 // Kill ends the agent at once, and containers run on.
 func (h *Host) Kill() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.end(syscall.SIGKILL)
+	return h.stopAgent(syscall.SIGKILL)
 }
 
 // Restart is Stop and Start, as an upgrade of the agent.
@@ -249,20 +249,20 @@ func (h *Host) StopContainerd() error {
 	return h.containerd.Stop()
 }
 
-func (h *Host) end(signal syscall.Signal) error {
-	if !h.agent.runs() {
+func (h *Host) stopAgent(signal syscall.Signal) error {
+	if !h.agent.isRunning() {
 		return nil
 	}
 	if err := h.agent.cmd.Process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("cannot end picketd: %w", err)
 	}
 	select {
-	case <-h.agent.ended:
+	case <-h.agent.exited:
 		return nil
-	case <-time.After(stopWithin):
+	case <-time.After(stopTimeout):
 		_ = h.agent.cmd.Process.Kill()
-		<-h.agent.ended
-		return fmt.Errorf("picketd did not end within %s", stopWithin)
+		<-h.agent.exited
+		return fmt.Errorf("picketd did not end within %s", stopTimeout)
 	}
 }
 
@@ -275,36 +275,36 @@ func (h *Host) Crash() error {
 	if h.lab.lock == nil {
 		return errForeign
 	}
-	if err := h.off(); err != nil {
+	if err := h.cutPower(); err != nil {
 		return err
 	}
 	h.lab.logf("%s has lost its power", h.Name)
-	return h.renew()
+	return h.recreateNamespace()
 }
 
-// off is Crash, without a network for what comes next.
-func (h *Host) off() error {
-	if err := h.end(syscall.SIGKILL); err != nil {
+// cutPower is Crash, without a network for what comes next.
+func (h *Host) cutPower() error {
+	if err := h.stopAgent(syscall.SIGKILL); err != nil {
 		return err
 	}
 	if err := errors.Join(h.endLag(), powerOff(h.Dir, h.containerd)); err != nil {
 		return err
 	}
 	h.booted = false
-	if !h.plugged {
+	if !h.connected {
 		return nil
 	}
-	if err := ip(h.lab.wire(), "link delete "+h.Name); err != nil {
+	if err := runIP(h.lab.bridgeNamespace(), "link delete "+h.Name); err != nil {
 		return fmt.Errorf("cannot unplug: %w", err)
 	}
-	h.plugged = false
+	h.connected = false
 	return nil
 }
 
 // Picket is a command line for this host, through its socket.
 func (h *Host) Picket(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, h.binary("picket"), args...)
-	cmd.Env = append(environment(), "PICKET_SOCKET="+h.Socket, "XDG_CACHE_HOME="+filepath.Join(h.Dir, "cache")) // it goes with the lab
+	cmd := exec.CommandContext(ctx, h.binaryPath("picket"), args...)
+	cmd.Env = append(childEnv(), "PICKET_SOCKET="+h.Socket, "XDG_CACHE_HOME="+filepath.Join(h.Dir, "cache")) // it goes with the lab
 	return cmd
 }
 
@@ -317,7 +317,7 @@ func (h *Host) Log() string {
 	return string(text)
 }
 
-func (h *Host) lastWords() string {
+func (h *Host) logTail() string {
 	lines := strings.Split(strings.TrimSpace(h.Log()), "\n")
 	return strings.Join(lines[max(0, len(lines)-12):], "\n")
 }

@@ -18,7 +18,7 @@ func (h *Host) Inside(f func() error) error { return runtimetest.InNetwork(h.Nam
 
 // Run runs a program, such as iptables, to its end in the host's network namespace.
 func (h *Host) Run(program string, args ...string) error {
-	return run(h.Namespace, exec.Command(tool(program), args...))
+	return runInNamespace(h.Namespace, exec.Command(findTool(program), args...))
 }
 
 // Dial connects from the host to an IP address and port, of another host or its own.
@@ -35,7 +35,7 @@ func (h *Host) Dial(ctx context.Context, network, address string) (conn net.Conn
 
 // Metrics are what the host answers at /metrics.
 func (h *Host) Metrics(ctx context.Context) (string, error) {
-	text, err := fetch(ctx, h.Dial, "http://"+h.at(portMetrics)+"/metrics")
+	text, err := fetch(ctx, h.Dial, "http://"+h.endpoint(portMetrics)+"/metrics")
 	return string(text), err
 }
 

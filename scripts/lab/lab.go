@@ -73,7 +73,7 @@ func New(dir string, n int, options Options) (l *Lab, err error) {
 	if n < 1 || n > maxHosts {
 		return nil, fmt.Errorf("cannot make a lab of %d hosts: 1 to %d", n, maxHosts)
 	}
-	lock, dir, err := hold(dir)
+	lock, dir, err := createAndLock(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func New(dir string, n int, options Options) (l *Lab, err error) {
 			l, err = nil, errors.Join(err, l.Close())
 		}
 	}()
-	if err := sweep(dir); err != nil {
+	if err := removeLeftovers(dir); err != nil {
 		return l, fmt.Errorf("cannot remove what an earlier lab left: %w", err)
 	}
 	if l.options.Binaries == "" {
@@ -95,12 +95,12 @@ func New(dir string, n int, options Options) (l *Lab, err error) {
 	for i := range n {
 		l.Hosts = append(l.Hosts, newHost(l, i))
 	}
-	return l, l.furnish()
+	return l, l.provision()
 }
 
-// furnish makes all that the hosts need.
-func (l *Lab) furnish() error {
-	if err := l.lay(); err != nil {
+// provision makes all that the hosts need.
+func (l *Lab) provision() error {
+	if err := l.createNetwork(); err != nil {
 		return err
 	}
 	r := record{Network: l.Network, Hosts: len(l.Hosts), Binaries: l.options.Binaries}
@@ -114,11 +114,11 @@ func (l *Lab) furnish() error {
 	if err := l.serveImages(); err != nil {
 		return err
 	}
-	if err := l.found(); err != nil {
+	if err := l.initPKI(); err != nil {
 		return err
 	}
 	for _, h := range l.Hosts {
-		if err := h.furnish(); err != nil {
+		if err := h.provision(); err != nil {
 			return fmt.Errorf("cannot make %s: %w", h.Name, err)
 		}
 	}
@@ -127,7 +127,7 @@ func (l *Lab) furnish() error {
 
 // serveImages starts the registry and tells the hosts of it.
 func (l *Lab) serveImages() (err error) {
-	if l.Registry, err = runtimetest.NewRegistryIn(l.wire(), netip.AddrPortFrom(l.wireAddress(), 5000).String()); err != nil {
+	if l.Registry, err = runtimetest.NewRegistryIn(l.bridgeNamespace(), netip.AddrPortFrom(l.bridgeAddress(), 5000).String()); err != nil {
 		return err
 	}
 	image, err := runtimetest.Image{}.Build()
@@ -139,8 +139,8 @@ func (l *Lab) serveImages() (err error) {
 
 func (l *Lab) imageHosts() string { return filepath.Join(l.Dir, "certs.d") }
 
-// found makes the fleet's authority and its administrator.
-func (l *Lab) found() (err error) {
+// initPKI makes the fleet's authority and its administrator.
+func (l *Lab) initPKI() (err error) {
 	now := time.Now()
 	level := uint(fleetlevel.Known)
 	if l.options.Unraised {
@@ -187,24 +187,24 @@ func (l *Lab) Host(name string) (*Host, error) {
 
 // Start starts the hosts that do not run and returns when all are ready.
 func (l *Lab) Start(ctx context.Context) error {
-	return each(l.Hosts, func(h *Host) error { return h.Start(ctx) })
+	return forEachHost(l.Hosts, func(h *Host) error { return h.Start(ctx) })
 }
 
 // Meet returns when each of the hosts that run shows all of them as Ready.
 func (l *Lab) Meet(ctx context.Context) error {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, readyWithin)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	running := slices.DeleteFunc(slices.Clone(l.Hosts), func(h *Host) bool { return h.PID() == 0 })
-	err := each(running, func(h *Host) error { return h.sees(ctx, running) })
+	err := forEachHost(running, func(h *Host) error { return h.awaitNodesReady(ctx, running) })
 	if err == nil {
 		l.logf("%d hosts see each other after %s", len(running), time.Since(began).Round(time.Millisecond))
 	}
 	return err
 }
 
-// sees waits until the host shows all others as Ready.
-func (h *Host) sees(ctx context.Context, others []*Host) error {
+// awaitNodesReady waits until the host shows all others as Ready.
+func (h *Host) awaitNodesReady(ctx context.Context, others []*Host) error {
 	for {
 		ready, err := h.readyNodes(ctx)
 		missing := slices.DeleteFunc(slices.Clone(others), func(o *Host) bool { return ready[o.Name] })
@@ -242,22 +242,22 @@ func (l *Lab) Close() error {
 	if l.lock == nil {
 		return errForeign
 	}
-	errs := []error{each(l.Hosts, func(h *Host) error {
+	errs := []error{forEachHost(l.Hosts, func(h *Host) error {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		return h.off()
+		return h.cutPower()
 	})}
 	if l.Registry != nil {
 		errs = append(errs, l.Registry.Close())
 	}
-	if err := errors.Join(append(errs, raze(l.Dir))...); err != nil {
+	if err := errors.Join(append(errs, destroyLab(l.Dir))...); err != nil {
 		return errors.Join(err, l.lock.Close())
 	}
-	return release(l.lock, l.Dir)
+	return removeAndUnlock(l.lock, l.Dir)
 }
 
-// each calls f for all hosts at the same time.
-func each(hosts []*Host, f func(*Host) error) error {
+// forEachHost calls f for all hosts at the same time.
+func forEachHost(hosts []*Host, f func(*Host) error) error {
 	errs := make([]error, len(hosts))
 	var wg sync.WaitGroup
 	for i, h := range hosts {

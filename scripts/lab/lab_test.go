@@ -53,7 +53,7 @@ func newLab(t *testing.T, n int) fixture {
 	t.Cleanup(func() {
 		if t.Failed() && l.Hosts[0].agent != nil {
 			for _, h := range l.Hosts {
-				t.Logf("%s:\n%s", h.Name, h.lastWords())
+				t.Logf("%s:\n%s", h.Name, h.logTail())
 			}
 		}
 		if err := l.Close(); err != nil && !errors.Is(err, os.ErrClosed) {
@@ -180,12 +180,12 @@ func (f fixture) networks(t *testing.T) {
 // reaches tells whether a connection can be made.
 func (f fixture) reaches(from, to *Host) bool {
 	patience := 10 * time.Second
-	if rules, err := to.rules(); err != nil || len(rules) > 0 {
+	if rules, err := to.listRules(); err != nil || len(rules) > 0 {
 		patience = 300 * time.Millisecond // nothing is expected; the kernel tries again after a second
 	}
 	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
 	defer cancel()
-	conn, err := from.Dial(ctx, "tcp", to.at(portMetrics))
+	conn, err := from.Dial(ctx, "tcp", to.endpoint(portMetrics))
 	if err != nil {
 		return false
 	}
@@ -309,7 +309,7 @@ func (f fixture) processes(networks []string) (found []string) {
 func (f fixture) untouched() {
 	f.t.Helper()
 	for _, args := range [][]string{{"iptables-save"}, {"ip", "addr"}, {"ip", "route", "show", "table", "all"}, {"ip", "neigh"}} {
-		out, err := exec.Command(tool(args[0]), args[1:]...).CombinedOutput()
+		out, err := exec.Command(findTool(args[0]), args[1:]...).CombinedOutput()
 		if err != nil {
 			f.t.Fatalf("%s: %v: %s", args, err, out)
 		}

@@ -21,17 +21,17 @@ import (
 
 // Addresses in the wire's network, 10.213.x.0/24.
 const (
-	lastByteWire  = 1   // of the bridge, where the registry is
-	lastByteHosts = 11  // of the first host
-	lastByteHome  = 254 // of the namespace that the lab was made in
+	lastByteBridge = 1   // of the bridge, where the registry is
+	lastByteHosts  = 11  // of the first host
+	lastByteHome   = 254 // of the namespace that the lab was made in
 )
 
-// plugWithin is how long the kernel may take to find out that a cable is plugged in.
-const plugWithin = 20 * time.Second
+// linkUpTimeout is how long the kernel may take to find out that a cable is plugged in.
+const linkUpTimeout = 20 * time.Second
 
 func (l *Lab) netDir() string            { return filepath.Join(l.Dir, "net") }
-func (l *Lab) wire() string              { return filepath.Join(l.netDir(), "wire") }
-func (l *Lab) wireAddress() netip.Addr   { return l.address(lastByteWire) }
+func (l *Lab) bridgeNamespace() string   { return filepath.Join(l.netDir(), "wire") }
+func (l *Lab) bridgeAddress() netip.Addr { return l.address(lastByteBridge) }
 func (l *Lab) address(n byte) netip.Addr { return withLastByte(l.Network, n) }
 
 func withLastByte(network netip.Prefix, n byte) netip.Addr {
@@ -40,25 +40,25 @@ func withLastByte(network netip.Prefix, n byte) netip.Addr {
 	return netip.AddrFrom4(a)
 }
 
-// lay makes the network namespaces, and in that of the wire the bridge and the link to the namespace we are in.
-func (l *Lab) lay() error {
+// createNetwork makes the network namespaces, and in that of the wire the bridge and the link to the namespace we are in.
+func (l *Lab) createNetwork() error {
 	if err := mountNamespaces(l.netDir()); err != nil {
 		return err
 	}
-	if err := makeNamespace(l.wire()); err != nil {
+	if err := makeNamespace(l.bridgeNamespace()); err != nil {
 		return err
 	}
 	if err := l.linkHome(); err != nil {
 		return err
 	}
-	err := ip(l.wire(),
+	err := runIP(l.bridgeNamespace(),
 		"link set lo up",
 		"link add wire type bridge stp_state 0 forward_delay 0",
-		fmt.Sprintf("addr add %s/24 dev wire", l.wireAddress()),
+		fmt.Sprintf("addr add %s/24 dev wire", l.bridgeAddress()),
 		"link set wire up",
 		"link set home master wire up")
 	if err == nil {
-		err = l.carries("home")
+		err = l.awaitForwarding("home")
 	}
 	if err != nil {
 		return fmt.Errorf("cannot make the wire: %w", err)
@@ -86,13 +86,13 @@ func (l *Lab) linkHome() error {
 			continue
 		}
 		name := fmt.Sprintf("picket-lab-%d", third)
-		if err := ip("", fmt.Sprintf("link add %s address %s type veth peer name home netns %s", name, homeMAC(l.Dir), l.wire())); err != nil {
+		if err := runIP("", fmt.Sprintf("link add %s address %s type veth peer name home netns %s", name, homeMAC(l.Dir), l.bridgeNamespace())); err != nil {
 			if _, there := net.InterfaceByName(name); there == nil {
 				continue // another lab was faster
 			}
 			return fmt.Errorf("cannot link the lab to this machine: %w", err)
 		}
-		return ip("", fmt.Sprintf("addr add %s/24 dev %s", l.address(lastByteHome), name), fmt.Sprintf("link set %s up", name))
+		return runIP("", fmt.Sprintf("addr add %s/24 dev %s", l.address(lastByteHome), name), fmt.Sprintf("link set %s up", name))
 	}
 	return errors.New("all of 10.213.0.0/16 is in use")
 }
@@ -108,7 +108,7 @@ func inUse(network netip.Prefix) (bool, error) {
 			return true, nil
 		}
 	}
-	out, err := exec.Command(tool("ip"), "-4", "route", "show", "to", "root", network.String()).Output()
+	out, err := exec.Command(findTool("ip"), "-4", "route", "show", "to", "root", network.String()).Output()
 	return len(bytes.TrimSpace(out)) > 0, err
 }
 
@@ -127,35 +127,35 @@ func unlinkHome(dir string) error {
 	var errs []error
 	for _, i := range all {
 		if strings.HasPrefix(i.Name, "picket-lab-") && bytes.Equal(i.HardwareAddr, homeMAC(dir)) {
-			errs = append(errs, ip("", "link delete "+i.Name))
+			errs = append(errs, runIP("", "link delete "+i.Name))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// plug connects a host to the wire, with the same hardware address every time: the others remember it.
-func (h *Host) plug() error {
+// connectToBridge connects a host to the wire, with the same hardware address every time: the others remember it.
+func (h *Host) connectToBridge() error {
 	address := h.Address.As4()
 	mac := net.HardwareAddr(append([]byte{0x02, 0}, address[:]...))
-	err := ip(h.lab.wire(),
+	err := runIP(h.lab.bridgeNamespace(),
 		fmt.Sprintf("link add %s type veth peer name eth0 address %s netns %s", h.Name, mac, h.Namespace),
 		fmt.Sprintf("link set %s master wire up", h.Name))
 	if err != nil {
 		return fmt.Errorf("cannot plug in: %w", err)
 	}
-	if err := ip(h.Namespace, "link set lo up", fmt.Sprintf("addr add %s/24 dev eth0", h.Address), "link set eth0 up"); err != nil {
+	if err := runIP(h.Namespace, "link set lo up", fmt.Sprintf("addr add %s/24 dev eth0", h.Address), "link set eth0 up"); err != nil {
 		return err
 	}
-	return h.lab.carries(h.Name)
+	return h.lab.awaitForwarding(h.Name)
 }
 
-// carries waits until the bridge passes on what comes from a link: the kernel thinks about it for a while after the link is up.
-func (l *Lab) carries(link string) error {
-	for deadline := time.Now().Add(plugWithin); ; time.Sleep(2 * time.Millisecond) {
-		cmd := exec.Command(tool("ip"), "-details", "link", "show", "dev", link)
+// awaitForwarding waits until the bridge passes on what comes from a link: the kernel thinks about it for a while after the link is up.
+func (l *Lab) awaitForwarding(link string) error {
+	for deadline := time.Now().Add(linkUpTimeout); ; time.Sleep(2 * time.Millisecond) {
+		cmd := exec.Command(findTool("ip"), "-details", "link", "show", "dev", link)
 		var out bytes.Buffer
 		cmd.Stdout = &out
-		if err := run(l.wire(), cmd); err != nil || bytes.Contains(out.Bytes(), []byte("state forwarding")) {
+		if err := runInNamespace(l.bridgeNamespace(), cmd); err != nil || bytes.Contains(out.Bytes(), []byte("state forwarding")) {
 			return err
 		}
 		if time.Now().After(deadline) {
@@ -164,12 +164,12 @@ func (l *Lab) carries(link string) error {
 	}
 }
 
-// renew gives a host that is not plugged in a network namespace as it is after a boot. What others do to its packets stays.
+// recreateNamespace gives a host that is not plugged in a network namespace as it is after a boot. What others do to its packets stays.
 // Processes of others that are in the old one keep it.
-func (h *Host) renew() error {
+func (h *Host) recreateNamespace() error {
 	h.filtering.Lock()
 	defer h.filtering.Unlock()
-	rules, err := h.rules()
+	rules, err := h.listRules()
 	if err != nil {
 		return err
 	}
@@ -182,15 +182,15 @@ func (h *Host) renew() error {
 	return errors.Join(h.setRules(rules), h.applyLag())
 }
 
-// ip runs commands of iproute2's in a network namespace.
-func ip(network string, commands ...string) error {
-	cmd := exec.Command(tool("ip"), "-batch", "-")
+// runIP runs commands of iproute2's in a network namespace.
+func runIP(network string, commands ...string) error {
+	cmd := exec.Command(findTool("ip"), "-batch", "-")
 	cmd.Stdin = strings.NewReader(strings.Join(commands, "\n") + "\n")
-	return run(network, cmd)
+	return runInNamespace(network, cmd)
 }
 
-// run runs a command to its end in a network namespace; what it says is in the error.
-func run(network string, cmd *exec.Cmd) error {
+// runInNamespace runs a command to its end in a network namespace; what it says is in the error.
+func runInNamespace(network string, cmd *exec.Cmd) error {
 	var out bytes.Buffer
 	cmd.Stderr = &out
 	if err := runtimetest.InNetwork(network, cmd.Run); err != nil {
@@ -199,8 +199,8 @@ func run(network string, cmd *exec.Cmd) error {
 	return nil
 }
 
-// tool finds a program that a user's $PATH may not have.
-func tool(name string) string {
+// findTool finds a program that a user's $PATH may not have.
+func findTool(name string) string {
 	for _, path := range []string{name, "/usr/sbin/" + name, "/sbin/" + name} {
 		if found, err := exec.LookPath(path); err == nil {
 			return found

@@ -26,7 +26,7 @@ func (h *Host) PowerOff(ctx context.Context) error {
 	if err := h.Stop(); err != nil {
 		return err
 	}
-	if err := h.start(ctx, tool("unshare"), "--mount", "--propagation=slave", "sh", "-c", underSystemd, programs); err != nil {
+	if err := h.start(ctx, findTool("unshare"), "--mount", "--propagation=slave", "sh", "-c", underSystemd, programs); err != nil {
 		return fmt.Errorf("cannot restart picketd for the shutdown: %w", err)
 	}
 	if err := h.lab.Meet(ctx); err != nil {

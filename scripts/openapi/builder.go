@@ -26,10 +26,10 @@ type builder struct {
 	err   error // the first; checked at the end
 }
 
-func (b *builder) document(resources []apidiscoveryv2.APIResourceDiscovery) (*spec3.OpenAPI, error) {
+func (b *builder) buildDocument(resources []apidiscoveryv2.APIResourceDiscovery) (*spec3.OpenAPI, error) {
 	paths := map[string]*spec3.Path{}
 	for i := range resources {
-		b.resource(&resources[i], paths)
+		b.addResource(&resources[i], paths)
 	}
 	if b.err != nil {
 		return nil, b.err
@@ -65,8 +65,8 @@ const (
 	actionExtension = "x-kubernetes-action"
 )
 
-// model is the reference to a kind's schema, which it adds to the document.
-func (b *builder) model(gvk schema.GroupVersionKind) *spec.Schema {
+// modelRef is the reference to a kind's schema, which it adds to the document.
+func (b *builder) modelRef(gvk schema.GroupVersionKind) *spec.Schema {
 	obj, err := scheme.Scheme.New(gvk)
 	if err != nil {
 		b.err = fmt.Errorf("cannot find the type of %s: %w", gvk, err)
@@ -88,27 +88,27 @@ func extensionGVK(gvk schema.GroupVersionKind) map[string]any {
 	return map[string]any{"group": gvk.Group, "version": gvk.Version, "kind": gvk.Kind}
 }
 
-// resource adds a resource's paths.
-func (b *builder) resource(r *apidiscoveryv2.APIResourceDiscovery, paths map[string]*spec3.Path) {
+// addResource adds a resource's paths.
+func (b *builder) addResource(r *apidiscoveryv2.APIResourceDiscovery, paths map[string]*spec3.Path) {
 	gvk := schema.GroupVersionKind(*r.ResponseKind)
 	collection := "/" + api.OpenAPIPath(b.gv) + "/"
 	var where []*spec3.Parameter
 	if r.Scope == apidiscoveryv2.ScopeNamespace {
 		if slices.Contains(r.Verbs, "list") {
-			paths[collection+r.Resource] = b.path(gvk, []string{"list"}, nil)
+			paths[collection+r.Resource] = b.buildPath(gvk, []string{"list"}, nil)
 		}
 		collection += "namespaces/{namespace}/"
 		where = append(where, pathParameter("namespace", "object name and auth scope, such as for teams and projects"))
 	}
 	collection += r.Resource
-	paths[collection] = b.path(gvk, intersect(r.Verbs, "list", "create", "deletecollection"), where)
+	paths[collection] = b.buildPath(gvk, intersect(r.Verbs, "list", "create", "deletecollection"), where)
 	where = append(where, pathParameter("name", "name of the "+gvk.Kind))
 	if verbs := intersect(r.Verbs, "get", "update", "patch", "delete"); len(verbs) > 0 {
-		paths[collection+"/{name}"] = b.path(gvk, verbs, where)
+		paths[collection+"/{name}"] = b.buildPath(gvk, verbs, where)
 	}
 	for _, sub := range r.Subresources {
 		// Verbs of the streaming ones (exec, log) have bodies of their own; the document names their path and kind only.
-		paths[collection+"/{name}/"+sub.Subresource] = b.path(schema.GroupVersionKind(*sub.ResponseKind), sub.Verbs, where)
+		paths[collection+"/{name}/"+sub.Subresource] = b.buildPath(schema.GroupVersionKind(*sub.ResponseKind), sub.Verbs, where)
 	}
 }
 
@@ -116,10 +116,10 @@ func intersect(verbs []string, wanted ...string) []string {
 	return slices.DeleteFunc(wanted, func(v string) bool { return !slices.Contains(verbs, v) })
 }
 
-func (b *builder) path(gvk schema.GroupVersionKind, verbs []string, where []*spec3.Parameter) *spec3.Path {
+func (b *builder) buildPath(gvk schema.GroupVersionKind, verbs []string, where []*spec3.Parameter) *spec3.Path {
 	p := &spec3.Path{PathProps: spec3.PathProps{Parameters: where}}
 	for _, verb := range verbs {
-		switch op := b.operation(gvk, verb); verb {
+		switch op := b.buildOperation(gvk, verb); verb {
 		case "get", "list":
 			p.Get = op
 		case "create":
@@ -137,7 +137,7 @@ func (b *builder) path(gvk schema.GroupVersionKind, verbs []string, where []*spe
 
 var actions = map[string]string{"get": "get", "list": "list", "create": "post", "update": "put", "patch": "patch", "delete": "delete", "deletecollection": "deletecollection"}
 
-func (b *builder) operation(gvk schema.GroupVersionKind, verb string) *spec3.Operation {
+func (b *builder) buildOperation(gvk schema.GroupVersionKind, verb string) *spec3.Operation {
 	op := &spec3.Operation{
 		VendorExtensible: spec.VendorExtensible{Extensions: spec.Extensions{actionExtension: actions[verb], gvkExtension: extensionGVK(gvk)}},
 		OperationProps:   spec3.OperationProps{Parameters: queryParameters(verb)},
@@ -148,27 +148,27 @@ func (b *builder) operation(gvk schema.GroupVersionKind, verb string) *spec3.Ope
 		answer.Kind += "List"
 	case "delete", "deletecollection":
 		answer = schema.GroupVersionKind{Version: "v1", Kind: "Status"}
-		op.RequestBody = body(b.model(schema.GroupVersionKind{Version: "v1", Kind: "DeleteOptions"}), "application/json")
+		op.RequestBody = requestBody(b.modelRef(schema.GroupVersionKind{Version: "v1", Kind: "DeleteOptions"}), "application/json")
 	case "create", "update":
-		op.RequestBody = body(b.model(gvk), "application/json", "application/yaml", "application/vnd.kubernetes.protobuf")
+		op.RequestBody = requestBody(b.modelRef(gvk), "application/json", "application/yaml", "application/vnd.kubernetes.protobuf")
 	case "patch":
-		op.RequestBody = body(spec.RefProperty("#/components/schemas/"+metav1.Patch{}.OpenAPIModelName()),
+		op.RequestBody = requestBody(spec.RefProperty("#/components/schemas/"+metav1.Patch{}.OpenAPIModelName()),
 			"application/apply-patch+yaml", "application/json-patch+json", "application/merge-patch+json", "application/strategic-merge-patch+json")
 		if _, known := b.kinds[metav1.Patch{}.OpenAPIModelName()]; !known {
 			b.kinds[metav1.Patch{}.OpenAPIModelName()] = nil
 		}
 	}
 	op.Responses = &spec3.Responses{ResponsesProps: spec3.ResponsesProps{StatusCodeResponses: map[int]*spec3.Response{
-		200: {ResponseProps: spec3.ResponseProps{Description: "OK", Content: content(b.model(answer), "application/json")}},
+		200: {ResponseProps: spec3.ResponseProps{Description: "OK", Content: mediaTypes(b.modelRef(answer), "application/json")}},
 	}}}
 	return op
 }
 
-func body(model *spec.Schema, media ...string) *spec3.RequestBody {
-	return &spec3.RequestBody{RequestBodyProps: spec3.RequestBodyProps{Content: content(model, media...)}}
+func requestBody(model *spec.Schema, media ...string) *spec3.RequestBody {
+	return &spec3.RequestBody{RequestBodyProps: spec3.RequestBodyProps{Content: mediaTypes(model, media...)}}
 }
 
-func content(model *spec.Schema, media ...string) map[string]*spec3.MediaType {
+func mediaTypes(model *spec.Schema, media ...string) map[string]*spec3.MediaType {
 	c := map[string]*spec3.MediaType{}
 	for _, m := range media {
 		c[m] = &spec3.MediaType{MediaTypeProps: spec3.MediaTypeProps{Schema: model}}

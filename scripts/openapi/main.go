@@ -35,7 +35,7 @@ func run() error {
 	}
 	for _, group := range api.Discovery().Items {
 		for _, version := range group.Versions {
-			if err := write(os.Args[1], schema.GroupVersion{Group: group.Name, Version: version.Version}, version.Resources); err != nil {
+			if err := writeDocument(os.Args[1], schema.GroupVersion{Group: group.Name, Version: version.Version}, version.Resources); err != nil {
 				return err
 			}
 		}
@@ -43,10 +43,10 @@ func run() error {
 	return nil
 }
 
-// write makes the document of one group version. encoding/json sorts the keys: the same input gives the same bytes.
-func write(dir string, gv schema.GroupVersion, resources []apidiscoveryv2.APIResourceDiscovery) error {
+// writeDocument makes the document of one group version. encoding/json sorts the keys: the same input gives the same bytes.
+func writeDocument(dir string, gv schema.GroupVersion, resources []apidiscoveryv2.APIResourceDiscovery) error {
 	b := &builder{gv: gv, kinds: map[string][]any{}}
-	doc, err := b.document(resources)
+	doc, err := b.buildDocument(resources)
 	if err != nil {
 		return fmt.Errorf("cannot build the document of %s: %w", gv, err)
 	}

@@ -25,19 +25,19 @@ import (
 	"github.com/picketd/picket/scripts/lab"
 )
 
-// hosts is how many `make run` starts.
-const hosts = 3
+// defaultHosts is how many `make run` starts.
+const defaultHosts = 3
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := command(ctx, os.Args[1:]); err != nil {
+	if err := runCommand(ctx, os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "cannot do that:", err)
 		os.Exit(1)
 	}
 }
 
-func command(ctx context.Context, args []string) error {
+func runCommand(ctx context.Context, args []string) error {
 	root, err := os.Getwd()
 	if err != nil {
 		return err
@@ -45,7 +45,7 @@ func command(ctx context.Context, args []string) error {
 	if os.Geteuid() != 0 {
 		return errors.New("containers need root: run as root")
 	}
-	p := place{root: root, dir: filepath.Join(root, ".scratch", "fleet")}
+	p := workspace{root: root, dir: filepath.Join(root, ".scratch", "fleet")}
 	verb, object := "", ""
 	if len(args) > 0 {
 		verb = args[0]
@@ -55,7 +55,7 @@ func command(ctx context.Context, args []string) error {
 	}
 	switch verb {
 	case "":
-		return try(ctx, p)
+		return runDemo(ctx, p)
 	case "fleet", "serve":
 		n, err := strconv.Atoi(object)
 		if err != nil {
@@ -64,33 +64,33 @@ func command(ctx context.Context, args []string) error {
 		if verb == "serve" {
 			return serve(ctx, p, n)
 		}
-		return fleet(ctx, p, n)
+		return startFleet(ctx, p, n)
 	case "fleet-down":
-		return down(ctx, p)
+		return stopFleet(ctx, p)
 	case "cut", "heal":
-		return wire(p, verb, object)
+		return changeNetwork(p, verb, object)
 	case "kill", "crash", "boot":
-		return p.tell(ctx, verb, object)
+		return p.sendHostAction(ctx, verb, object)
 	}
 	return fmt.Errorf("%q is none of fleet, fleet-down, cut, heal, kill, crash and boot", strings.Join(args, " "))
 }
 
-// try is `make run`.
-func try(ctx context.Context, p place) error {
+// runDemo is `make run`.
+func runDemo(ctx context.Context, p workspace) error {
 	if pid, runs := lab.Owner(p.dir); runs {
 		fmt.Printf("The fleet of an earlier `make run` or `make fleet` is still there (pid %d); this shows it again.\n\n", pid)
-	} else if err := p.launch(ctx, hosts); err != nil {
+	} else if err := p.startSupervisor(ctx, defaultHosts); err != nil {
 		return err
 	}
-	return show(ctx, p)
+	return showExamples(ctx, p)
 }
 
-// fleet is `make fleet`.
-func fleet(ctx context.Context, p place, n int) error {
+// startFleet is `make fleet`.
+func startFleet(ctx context.Context, p workspace, n int) error {
 	if pid, runs := lab.Owner(p.dir); runs {
 		return fmt.Errorf("a fleet runs (pid %d): make fleet-down first", pid)
 	}
-	if err := p.launch(ctx, n); err != nil {
+	if err := p.startSupervisor(ctx, n); err != nil {
 		return err
 	}
 	l, err := lab.Open(p.dir)
@@ -98,12 +98,12 @@ func fleet(ctx context.Context, p place, n int) error {
 		return err
 	}
 	fmt.Printf("%d hosts are ready: %s (%s) to %s (%s).\n\n", n, l.Hosts[0].Name, l.Hosts[0].Address, l.Hosts[n-1].Name, l.Hosts[n-1].Address)
-	p.goOn(l, "")
+	p.printNextSteps(l, "")
 	return nil
 }
 
-// wire cuts a host off, or ends all cuts.
-func wire(p place, verb, name string) error {
+// changeNetwork cuts a host off, or ends all cuts.
+func changeNetwork(p workspace, verb, name string) error {
 	l, err := lab.Open(p.dir)
 	if err != nil {
 		return err

@@ -19,17 +19,17 @@ import (
 	"github.com/picketd/picket/scripts/lab"
 )
 
-// place is where everything is: the source in root, the lab in dir.
-type place struct{ root, dir string }
+// workspace is where everything is: the source in root, the lab in dir.
+type workspace struct{ root, dir string }
 
-func (p place) binaries() string { return filepath.Join(p.root, "bin") }
-func (p place) control() string  { return filepath.Join(p.dir, "control.sock") }
+func (p workspace) binDir() string        { return filepath.Join(p.root, "bin") }
+func (p workspace) controlSocket() string { return filepath.Join(p.dir, "control.sock") }
 
-// log is the supervisor's; New removes what is in dir.
-func (p place) log() string { return p.dir + ".log" }
+// logFile is the supervisor's; New removes what is in dir.
+func (p workspace) logFile() string { return p.dir + ".log" }
 
-// launch starts this program again as the fleet's supervisor and returns when all hosts are ready.
-func (p place) launch(ctx context.Context, n int) error {
+// startSupervisor starts this program again as the fleet's supervisor and returns when all hosts are ready.
+func (p workspace) startSupervisor(ctx context.Context, n int) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func (p place) launch(ctx context.Context, n int) error {
 	if err := os.MkdirAll(filepath.Dir(p.dir), 0o755); err != nil {
 		return err
 	}
-	log, err := os.OpenFile(p.log(), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+	log, err := os.OpenFile(p.logFile(), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (p place) launch(ctx context.Context, n int) error {
 	for {
 		select {
 		case err := <-ended:
-			return fmt.Errorf("the fleet ended: %w; its last words (all are in %s):\n%s", err, p.log(), p.lastWords())
+			return fmt.Errorf("the fleet ended: %w; its last words (all are in %s):\n%s", err, p.logFile(), p.logTail())
 		case <-ctx.Done():
 			_ = cmd.Process.Signal(syscall.SIGTERM)
 			return errors.Join(ctx.Err(), <-ended)
@@ -65,9 +65,9 @@ func (p place) launch(ctx context.Context, n int) error {
 	}
 }
 
-// lastWords are the last lines of the supervisor's log.
-func (p place) lastWords() string {
-	text, err := os.ReadFile(p.log())
+// logTail are the last lines of the supervisor's log.
+func (p workspace) logTail() string {
+	text, err := os.ReadFile(p.logFile())
 	if err != nil {
 		return err.Error()
 	}
@@ -75,8 +75,8 @@ func (p place) lastWords() string {
 	return strings.Join(lines[max(0, len(lines)-20):], "\n")
 }
 
-// down ends the supervisor, which takes everything along, waits for it, and removes what a killed one has left.
-func down(ctx context.Context, p place) error {
+// stopFleet ends the supervisor, which takes everything along, waits for it, and removes what a killed one has left.
+func stopFleet(ctx context.Context, p workspace) error {
 	pid, runs := lab.Owner(p.dir)
 	_, err := os.Stat(p.dir)
 	if !runs && errors.Is(err, os.ErrNotExist) {
@@ -98,15 +98,15 @@ func down(ctx context.Context, p place) error {
 	if err := lab.Clean(p.dir); err != nil {
 		return fmt.Errorf("the fleet has ended, but not all of it is gone: %w", err)
 	}
-	if err := os.Remove(p.log()); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Remove(p.logFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	fmt.Println("The fleet and everything that ran on it are gone.")
 	return nil
 }
 
-// tell has the supervisor do something with a host.
-func (p place) tell(ctx context.Context, verb, host string) error {
+// sendHostAction has the supervisor do something with a host.
+func (p workspace) sendHostAction(ctx context.Context, verb, host string) error {
 	said, err := p.request(ctx, http.MethodPost, "/"+verb+"/"+host)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
 		return errors.New("no fleet runs: make fleet")
@@ -116,9 +116,9 @@ func (p place) tell(ctx context.Context, verb, host string) error {
 }
 
 // request asks the supervisor.
-func (p place) request(ctx context.Context, method, path string) (string, error) {
+func (p workspace) request(ctx context.Context, method, path string) (string, error) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", p.control())
+		return new(net.Dialer).DialContext(ctx, "unix", p.controlSocket())
 	}}}
 	request, err := http.NewRequestWithContext(ctx, method, "http://fleet"+path, nil)
 	if err != nil {

@@ -21,8 +21,8 @@ const restartAfter = 2 * time.Second
 const exitLeft = 3
 
 // serve is the fleet: it runs the hosts until it is told to end. Then it removes everything that they made.
-func serve(ctx context.Context, p place, n int) (err error) {
-	l, err := lab.New(p.dir, n, lab.Options{Binaries: p.binaries(), Log: os.Stderr})
+func serve(ctx context.Context, p workspace, n int) (err error) {
+	l, err := lab.New(p.dir, n, lab.Options{Binaries: p.binDir(), Log: os.Stderr})
 	if err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func serve(ctx context.Context, p place, n int) (err error) {
 	if err := l.Meet(ctx); err != nil {
 		return err
 	}
-	listener, err := net.Listen("unix", p.control())
+	listener, err := net.Listen("unix", p.controlSocket())
 	if err != nil {
 		return err
 	}
@@ -42,9 +42,9 @@ func serve(ctx context.Context, p place, n int) (err error) {
 	server := &http.Server{Handler: mux}
 	var wg sync.WaitGroup
 	for _, h := range l.Hosts {
-		k := &keeper{host: h, orders: make(chan order)}
+		k := &hostSupervisor{host: h, actions: make(chan hostAction)}
 		mux.Handle("POST /{verb}/"+h.Name, k)
-		wg.Go(func() { k.keep(ctx) })
+		wg.Go(func() { k.run(ctx) })
 	}
 	mux.HandleFunc("POST /", func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf("there is no host for %s: %s to %s", r.URL.Path, l.Hosts[0].Name, l.Hosts[n-1].Name), http.StatusNotFound)
@@ -54,20 +54,20 @@ func serve(ctx context.Context, p place, n int) (err error) {
 	return server.Close()
 }
 
-// keeper is systemd and the power switch of one host.
-type keeper struct {
-	host   *lab.Host
-	orders chan order
+// hostSupervisor is systemd and the power switch of one host.
+type hostSupervisor struct {
+	host    *lab.Host
+	actions chan hostAction
 }
 
-// order is what a user wants with a host.
-type order struct {
+// hostAction is what a user wants with a host.
+type hostAction struct {
 	verb string
 	done chan<- error
 }
 
-// keep starts an agent again that has ended, as systemd would, until ctx ends. One that has left the fleet ends with exitLeft and stays away.
-func (k *keeper) keep(ctx context.Context) {
+// run starts an agent again that has ended, as systemd would, until ctx ends. One that has left the fleet ends with exitLeft and stays away.
+func (k *hostSupervisor) run(ctx context.Context) {
 	ended, again := k.host.Ended(), (<-chan time.Time)(nil)
 	for {
 		select {
@@ -87,13 +87,13 @@ func (k *keeper) keep(ctx context.Context) {
 				log.Printf("%s: %v", k.host.Name, err)
 			}
 			ended = k.host.Ended()
-		case o := <-k.orders:
-			ended, again = k.obey(ctx, o, ended, again)
+		case o := <-k.actions:
+			ended, again = k.handleAction(ctx, o, ended, again)
 		}
 	}
 }
 
-func (k *keeper) obey(ctx context.Context, o order, ended <-chan struct{}, again <-chan time.Time) (<-chan struct{}, <-chan time.Time) {
+func (k *hostSupervisor) handleAction(ctx context.Context, o hostAction, ended <-chan struct{}, again <-chan time.Time) (<-chan struct{}, <-chan time.Time) {
 	switch o.verb {
 	case "kill":
 		o.done <- k.host.Kill()
@@ -111,10 +111,10 @@ func (k *keeper) obey(ctx context.Context, o order, ended <-chan struct{}, again
 }
 
 // ServeHTTP takes an order and answers when it was obeyed.
-func (k *keeper) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (k *hostSupervisor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	done := make(chan error, 1)
 	select {
-	case k.orders <- order{r.PathValue("verb"), done}:
+	case k.actions <- hostAction{r.PathValue("verb"), done}:
 	case <-r.Context().Done():
 		return
 	}

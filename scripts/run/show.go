@@ -10,8 +10,8 @@ import (
 	"github.com/picketd/picket/scripts/lab"
 )
 
-// show applies the examples through one host and prints what another one makes of them.
-func show(ctx context.Context, p place) error {
+// showExamples applies the examples through one host and prints what another one makes of them.
+func showExamples(ctx context.Context, p workspace) error {
 	l, err := lab.Open(p.dir)
 	if err != nil {
 		return err
@@ -19,14 +19,14 @@ func show(ctx context.Context, p place) error {
 	one, other := l.Hosts[0], l.Hosts[min(1, len(l.Hosts)-1)]
 	fmt.Println("The hosts have no way out of this machine: busybox is built from its static busybox and served beside them as docker.io's.")
 	fmt.Println()
-	if err := steps(ctx, one, [][]string{
+	if err := runSteps(ctx, one, [][]string{
 		{"apply", "-f", filepath.Join("configs", "examples")},
 		{"rollout", "status", "daemonset/hello", "--timeout=90s"},
 		{"rollout", "status", "daemonset/disk-report", "--timeout=90s"},
 	}); err != nil {
 		return err
 	}
-	if err := steps(ctx, other, [][]string{
+	if err := runSteps(ctx, other, [][]string{
 		{"get", "nodes", "-o", "wide"},
 		{"get", "daemonsets"},
 		{"get", "pods", "-o", "wide"},
@@ -40,17 +40,17 @@ func show(ctx context.Context, p place) error {
 			return err
 		}
 		if pod != "" {
-			err := steps(ctx, other, [][]string{{"logs", pod, "--tail=3"}})
-			p.goOn(l, pod)
+			err := runSteps(ctx, other, [][]string{{"logs", pod, "--tail=3"}})
+			p.printNextSteps(l, pod)
 			return err
 		}
 	}
-	p.goOn(l, "")
+	p.printNextSteps(l, "")
 	return nil
 }
 
-// steps runs commands of one host in the open.
-func steps(ctx context.Context, h *lab.Host, list [][]string) error {
+// runSteps runs commands of one host in the open.
+func runSteps(ctx context.Context, h *lab.Host, list [][]string) error {
 	for _, args := range list {
 		fmt.Printf("%s$ picket %s\n", h.Name, strings.Join(args, " "))
 		cmd := h.Picket(ctx, args...)
@@ -73,10 +73,10 @@ func podOn(ctx context.Context, asked, h *lab.Host) (string, error) {
 	return pod, nil
 }
 
-// goOn prints what a user may do next. pod is one of hello's, "" when there is none.
-func (p place) goOn(l *lab.Lab, pod string) {
+// printNextSteps prints what a user may do next. pod is one of hello's, "" when there is none.
+func (p workspace) printNextSteps(l *lab.Lab, pod string) {
 	one, last := l.Hosts[0], l.Hosts[len(l.Hosts)-1]
-	fmt.Printf("Go on (the commands are kubectl's, and any host answers for all):\n  export PICKET_SOCKET=%s PATH=%s:$PATH\n", one.Socket, p.binaries())
+	fmt.Printf("Go on (the commands are kubectl's, and any host answers for all):\n  export PICKET_SOCKET=%s PATH=%s:$PATH\n", one.Socket, p.binDir())
 	if pod == "" {
 		fmt.Println("  picket apply -f configs/examples && picket get nodes,daemonsets,pods -o wide")
 	} else {

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// variable is what is never twice the same. The order counts: what an earlier one has replaced is not looked at again.
-var variable = []struct {
+// replacements is what is never twice the same. The order counts: what an earlier one has replaced is not looked at again.
+var replacements = []struct {
 	pattern *regexp.Regexp
 	name    string
 }{
@@ -36,7 +36,7 @@ var variable = []struct {
 var age = regexp.MustCompile(`(?m)(^|  |\(|\t)((\d+[dhms]){1,2}|<invalid>)( ago| \(x\d+ over|  |$|\t)`)
 
 func normalize(said string) string {
-	for _, v := range variable {
+	for _, v := range replacements {
 		said = v.pattern.ReplaceAllString(said, v.name)
 	}
 	return strings.ReplaceAll(said, "\t", "  ")

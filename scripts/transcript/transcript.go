@@ -23,7 +23,7 @@ import (
 const prompt = "$ "
 
 // Within is how long one command may take.
-const within = 90 * time.Second
+const commandTimeout = 90 * time.Second
 
 // Play runs a session's commands in a directory, with an environment of their own, and returns the session as it went.
 func Play(ctx context.Context, session []byte, dir string, env []string) ([]byte, error) {
@@ -53,7 +53,7 @@ func Play(ctx context.Context, session []byte, dir string, env []string) ([]byte
 
 // run returns what a command prints.
 func run(ctx context.Context, command, dir string, env []string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", command)
 	cmd.Dir, cmd.Env = dir, append(env, "PWD="+dir)

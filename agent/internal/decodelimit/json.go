@@ -16,7 +16,7 @@ func (l Limits) JSON(text []byte) error {
 // CountJSON is JSON for a caller that also limits the values of several documents together.
 func (l Limits) CountJSON(text []byte) (values int, err error) {
 	m := meter{Limits: l, open: make([]container, 0, 16)}
-	m.json(text)
+	m.scanJSON(text)
 	return m.values, m.err
 }
 
@@ -28,7 +28,7 @@ func (l Limits) Unmarshal(text []byte, into any) error {
 	return json.Unmarshal(text, into)
 }
 
-func (m *meter) json(text []byte) {
+func (m *meter) scanJSON(text []byte) {
 	base, isKey := len(m.open), false
 	inMap := func() bool { return len(m.open) > base && !m.open[len(m.open)-1].isList }
 	for len(text) > 0 && m.err == nil {
@@ -36,20 +36,20 @@ func (m *meter) json(text []byte) {
 		switch text[0] {
 		case ' ', '\t', '\r', '\n', ':':
 		case '{', '[':
-			m.begin(text[0] == '[')
+			m.beginContainer(text[0] == '[')
 			isKey = inMap()
 		case '}', ']':
 			if isKey = false; len(m.open) > base {
-				m.end()
+				m.endContainer()
 			}
 		case ',':
 			isKey = inMap()
 		default:
 			size = scalarSize(text)
 			if token := text[:size]; isKey {
-				m.key(unquote(token))
+				m.setKey(unquote(token))
 			} else {
-				m.scalar(size, func() []byte { return unquote(token) })
+				m.countScalar(size, func() []byte { return unquote(token) })
 			}
 			isKey = false
 		}

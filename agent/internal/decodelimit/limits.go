@@ -106,7 +106,7 @@ func (m *meter) keyAt(up int) []byte {
 	return nil
 }
 
-func (m *meter) repeat(size, times int) {
+func (m *meter) countRepetition(size, times int) {
 	if times > 0 && size > (maxRepetition*m.Bytes-m.repeated)/times {
 		m.fail(errRepetition)
 		return
@@ -114,7 +114,7 @@ func (m *meter) repeat(size, times int) {
 	m.repeated += size * times
 }
 
-func (m *meter) value() {
+func (m *meter) countValue() {
 	if m.values++; m.values > m.Values {
 		m.fail(fmt.Errorf("it has more than %d values: split it into several objects", m.Values))
 	}
@@ -127,14 +127,14 @@ func (m *meter) value() {
 	}
 }
 
-func (m *meter) begin(isList bool) {
-	if m.value(); len(m.open) == MaxDepth {
+func (m *meter) beginContainer(isList bool) {
+	if m.countValue(); len(m.open) == MaxDepth {
 		m.fail(errDepth)
 	}
 	m.open = append(m.open, container{isList: isList, first: m.values})
 }
 
-func (m *meter) end() {
+func (m *meter) endContainer() {
 	if len(m.open) == 0 {
 		return
 	}
@@ -144,34 +144,34 @@ func (m *meter) end() {
 	if len(m.open) > 0 && m.open[len(m.open)-1].isList {
 		name = ended.names
 	}
-	m.repeat(name, m.values-ended.first)
+	m.countRepetition(name, m.values-ended.first)
 }
 
-// key sets the key of the next value. Call it only inside a map.
-func (m *meter) key(key []byte) {
+// setKey sets the key of the next value. Call it only inside a map.
+func (m *meter) setKey(key []byte) {
 	if len(key) > maxKey {
 		m.fail(errKey)
 	}
-	m.repeat(len(key), len(m.open))
+	m.countRepetition(len(key), len(m.open))
 	if size, ok := bytes.CutPrefix(key, []byte(corev1.ResourceHugePagesPrefix)); ok && isAny(m.keyAt(1), resourceLists) {
-		m.quantity(size)
+		m.checkQuantity(size)
 	}
 	m.open[len(m.open)-1].key = key
 }
 
-// scalar counts a value of size bytes. text returns the value without quotes and escapes.
-func (m *meter) scalar(size int, text func() []byte) {
-	m.value()
-	m.repeat(size, len(m.open))
+// countScalar counts a value of size bytes. text returns the value without quotes and escapes.
+func (m *meter) countScalar(size int, text func() []byte) {
+	m.countValue()
+	m.countRepetition(size, len(m.open))
 	if len(m.open) == 0 || m.err != nil {
 		return
 	}
 	m.open[len(m.open)-1].names += size
 	switch key := m.keyAt(0); {
 	case isAny(key, quantityFields) || isAny(m.keyAt(1), resourceLists):
-		m.quantity(text())
+		m.checkQuantity(text())
 	case bytes.EqualFold(key, []byte("medium")):
-		m.quantity(bytes.TrimPrefix(text(), []byte(corev1.StorageMediumHugePagesPrefix)))
+		m.checkQuantity(bytes.TrimPrefix(text(), []byte(corev1.StorageMediumHugePagesPrefix)))
 	case string(key) == corev1.LastAppliedConfigAnnotation: // picketd decodes it as an object
 		if err := m.JSON(text()); err != nil {
 			m.fail(fmt.Errorf("annotation %s: %w", key, err))
@@ -200,7 +200,7 @@ var (
 	largeExponent  = regexp.MustCompile(`^[+-]?[0-9.]*[eE][+-]?0*[1-9][0-9]{2,}$`)
 )
 
-func (m *meter) quantity(text []byte) {
+func (m *meter) checkQuantity(text []byte) {
 	text = bytes.TrimSpace(text)
 	if len(text) > maxQuantity && quantitySyntax.Match(text) || bytes.ContainsAny(text, "eE") && largeExponent.Match(text) {
 		m.fail(fmt.Errorf("the quantity in %.63q is out of range: use at most %d digits, and an exponent from -99 to 99", m.keyAt(0), maxQuantity))

@@ -17,35 +17,35 @@ var errProtobuf = errors.New("the protobuf message is malformed")
 // Protobuf checks a message that is to be decoded into a Kubernetes type. The encoding alone does not distinguish messages from strings.
 func (l Limits) Protobuf(message []byte, into any) error {
 	m := meter{Limits: l}
-	m.protobuf(message, reflect.TypeOf(into))
+	m.scanProtobuf(message, reflect.TypeOf(into))
 	return m.err
 }
 
-// protobuf measures the encoding of one value of type t.
-func (m *meter) protobuf(data []byte, t reflect.Type) {
+// scanProtobuf measures the encoding of one value of type t.
+func (m *meter) scanProtobuf(data []byte, t reflect.Type) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
 	switch {
 	case t == reflect.TypeFor[resource.Quantity]():
-		m.eachField(data, func(_ protowire.Number, text []byte) { m.value(); m.quantity(text) })
+		m.eachField(data, func(_ protowire.Number, text []byte) { m.countValue(); m.checkQuantity(text) })
 	case t == reflect.TypeFor[metav1.FieldsV1]():
-		m.eachField(data, func(_ protowire.Number, text []byte) { m.json(text) })
+		m.eachField(data, func(_ protowire.Number, text []byte) { m.scanJSON(text) })
 	case t.Kind() == reflect.Struct:
-		m.message(data, fieldsOf(t))
+		m.scanMessage(data, fieldsOf(t))
 	case t.Kind() == reflect.Map: // one entry
-		m.begin(false)
+		m.beginContainer(false)
 		m.values-- // only its value counts, as in JSON
-		m.entry(data, t.Elem())
-		m.end()
+		m.scanMapEntry(data, t.Elem())
+		m.endContainer()
 	case t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.String: // wrapped in a message, as the value of a map
-		m.eachField(data, func(protowire.Number, []byte) { m.value() })
+		m.eachField(data, func(protowire.Number, []byte) { m.countValue() })
 	default:
-		m.scalar(len(data), func() []byte { return data })
+		m.countScalar(len(data), func() []byte { return data })
 	}
 }
 
-func (m *meter) entry(data []byte, value reflect.Type) {
+func (m *meter) scanMapEntry(data []byte, value reflect.Type) {
 	before := m.values
 	var values [][]byte // the key can follow its value
 	m.eachField(data, func(number protowire.Number, data []byte) {
@@ -53,39 +53,39 @@ func (m *meter) entry(data []byte, value reflect.Type) {
 		case data == nil || number != 1 && len(values) > 0: // the decoder would read a number as a length
 			m.fail(errProtobuf)
 		case number == 1:
-			m.key(data)
+			m.setKey(data)
 		default:
 			values = append(values, data)
 		}
 	})
 	for _, data := range values {
-		m.protobuf(data, value)
+		m.scanProtobuf(data, value)
 	}
 	if m.values == before {
-		m.value()
+		m.countValue()
 	}
 }
 
-func (m *meter) message(data []byte, fields map[protowire.Number]messageField) {
-	m.begin(false)
-	defer m.end()
+func (m *meter) scanMessage(data []byte, fields map[protowire.Number]messageField) {
+	m.beginContainer(false)
+	defer m.endContainer()
 	items := map[protowire.Number]int{}
 	m.eachField(data, func(number protowire.Number, data []byte) {
 		f, known := fields[number]
 		if !known || data == nil && !f.isList { // Go clients also send numbers that are zero
 			return
 		}
-		m.key(f.name)
+		m.setKey(f.name)
 		if !f.isList {
-			m.protobuf(data, f.of)
+			m.scanProtobuf(data, f.valueType)
 			return
 		}
 		count := 1
-		if kind := f.of.Kind(); kind == reflect.Int32 || kind == reflect.Int64 {
+		if kind := f.valueType.Kind(); kind == reflect.Int32 || kind == reflect.Int64 {
 			count = max(1, len(data)) // packed
 		}
 		m.open = append(m.open, container{isList: true, items: items[number] + count - 1})
-		m.protobuf(data, f.of)
+		m.scanProtobuf(data, f.valueType)
 		m.open = m.open[:len(m.open)-1]
 		items[number] += count
 	})
@@ -115,9 +115,9 @@ func (m *meter) eachField(message []byte, f func(number protowire.Number, data [
 
 // messageField is a field of a message.
 type messageField struct {
-	name   []byte       // in JSON
-	of     reflect.Type // of an item, for a list
-	isList bool
+	name      []byte       // in JSON
+	valueType reflect.Type // of an item, for a list
+	isList    bool
 }
 
 var fieldsByType sync.Map
@@ -135,9 +135,9 @@ func fieldsOf(t reflect.Type) map[protowire.Number]messageField {
 			continue
 		}
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		found := messageField{name: []byte(name), of: f.Type}
+		found := messageField{name: []byte(name), valueType: f.Type}
 		if f.Type.Kind() == reflect.Slice && f.Type.Elem().Kind() != reflect.Uint8 {
-			found.of, found.isList = f.Type.Elem(), true
+			found.valueType, found.isList = f.Type.Elem(), true
 		}
 		fields[protowire.Number(number)] = found
 	}

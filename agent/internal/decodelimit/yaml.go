@@ -20,7 +20,7 @@ const separatorsPerValue = 2
 // YAML checks a YAML document before it is converted to JSON. Check the result with JSON, too: only there are merge keys and tags resolved.
 func (l Limits) YAML(text []byte) error {
 	// The parser cannot be interrupted, and needs 200 bytes for a node. A separator adds at most a key and a value.
-	if limit := separatorsPerValue * l.Values; separators(text) > limit {
+	if limit := separatorsPerValue * l.Values; countSeparators(text) > limit {
 		return fmt.Errorf("it has more than %d commas, colons, brackets and list items, which is too many for YAML: use JSON", limit)
 	}
 	var root yaml.Node
@@ -29,7 +29,7 @@ func (l Limits) YAML(text []byte) error {
 	}
 	e := expansion{Limits: l, open: map[*yaml.Node]bool{}}
 	for _, document := range root.Content {
-		if err := e.add(document, 0); err != nil {
+		if err := e.addNode(document, 0); err != nil {
 			return err
 		}
 	}
@@ -39,7 +39,7 @@ func (l Limits) YAML(text []byte) error {
 // quotedAnchor may be a password that lacks its quotes.
 var quotedAnchor = regexp.MustCompile(`(?s) '.*' referenced`)
 
-func separators(text []byte) (n int) {
+func countSeparators(text []byte) (n int) {
 	for i, c := range text {
 		switch c {
 		case ',', ':', '?', '[', '{':
@@ -61,7 +61,7 @@ type expansion struct {
 	open         map[*yaml.Node]bool // anchors that are being expanded
 }
 
-func (e *expansion) add(node *yaml.Node, depth int) error {
+func (e *expansion) addNode(node *yaml.Node, depth int) error {
 	if node.Kind == yaml.AliasNode {
 		if node, e.aliased = node.Alias, true; e.open[node] {
 			return errors.New("yaml: an anchor contains itself")
@@ -73,9 +73,9 @@ func (e *expansion) add(node *yaml.Node, depth int) error {
 	case depth > MaxDepth:
 		return errDepth
 	case e.bytes > e.Bytes:
-		return e.exceeds(fmt.Sprintf("is larger than %d MiB", e.Bytes>>20))
+		return e.limitError(fmt.Sprintf("is larger than %d MiB", e.Bytes>>20))
 	case e.nodes > 2*e.Values: // keys are nodes, too
-		return e.exceeds(fmt.Sprintf("has more than %d values", e.Values))
+		return e.limitError(fmt.Sprintf("has more than %d values", e.Values))
 	case node.Tag == "!!binary":
 		if value, err := base64.StdEncoding.DecodeString(node.Value); err == nil && !utf8.Valid(value) {
 			return fmt.Errorf("line %d: %w", node.Line, ErrBinary)
@@ -86,14 +86,14 @@ func (e *expansion) add(node *yaml.Node, depth int) error {
 		defer delete(e.open, node)
 	}
 	for _, child := range node.Content {
-		if err := e.add(child, depth+1); err != nil {
+		if err := e.addNode(child, depth+1); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (e *expansion) exceeds(limit string) error {
+func (e *expansion) limitError(limit string) error {
 	if e.aliased {
 		return errors.New("with its aliases written out the document " + limit)
 	}

@@ -9,14 +9,14 @@ import (
 	"strconv"
 )
 
-// usualSpeed is assumed for a network interface whose speed is unknown, such as a virtual machine's or a tunnel's: 1 Gbit/s.
-const usualSpeed = 1000
+// defaultSpeed is assumed for a network interface whose speed is unknown, such as a virtual machine's or a tunnel's: 1 Gbit/s.
+const defaultSpeed = 1000
 
 // LinkSpeed returns how many bytes per second the network interface with an address can send.
 func LinkSpeed(address string) int64 { return linkSpeed("/sys/class/net", interfaceOf(address)) }
 
 func linkSpeed(dir, name string) int64 {
-	return cmp.Or(physicalSpeed(filepath.Join(dir, name)), usualSpeed) * 1_000_000 / 8
+	return cmp.Or(physicalSpeed(filepath.Join(dir, name)), defaultSpeed) * 1_000_000 / 8
 }
 
 // physicalSpeed returns the speed of an interface in Mbit/s, or 0 if no physical device is behind it. The speed that a tun, tap or veth

@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// windowLeast is the shortest time that a rate is taken over. Clients that ask again sooner get the last answer.
-	windowLeast = 500 * time.Millisecond
-	// windowMost is the longest time that a rate is taken over. The average of a longer time says little about the current usage.
-	windowMost = time.Minute
+	// minWindow is the shortest time that a rate is taken over. Clients that ask again sooner get the last answer.
+	minWindow = 500 * time.Millisecond
+	// maxWindow is the longest time that a rate is taken over. The average of a longer time says little about the current usage.
+	maxWindow = time.Minute
 )
 
 // Used is the CPU time that a container or the host has used so far, and the memory that it uses now.
@@ -43,22 +43,22 @@ func NewMeter(read func(context.Context) (map[string]Used, error)) *Meter { retu
 func (m *Meter) Measure(ctx context.Context, now time.Time) (map[string]corev1.ResourceList, time.Duration, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if since := now.Sub(m.at); since >= windowLeast {
+	if since := now.Sub(m.at); since >= minWindow {
 		seen, err := m.read(ctx)
 		if err != nil {
 			return nil, 0, err
 		}
 		m.window, m.rates = 0, nil
-		if since <= windowMost {
-			m.window, m.rates = since, m.compare(seen)
+		if since <= maxWindow {
+			m.window, m.rates = since, m.computeRates(seen)
 		}
 		m.at, m.last = now, seen
 	}
 	return m.rates, m.window, nil
 }
 
-// compare computes the rates. What is missing in the last measurement has started since.
-func (m *Meter) compare(seen map[string]Used) map[string]corev1.ResourceList {
+// computeRates computes the rates. What is missing in the last measurement has started since.
+func (m *Meter) computeRates(seen map[string]Used) map[string]corev1.ResourceList {
 	rates := make(map[string]corev1.ResourceList, len(seen))
 	for name, is := range seen {
 		was, known := m.last[name]

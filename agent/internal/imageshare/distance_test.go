@@ -21,7 +21,7 @@ func (f *testFleet) bringing() *testHost {
 		time.Sleep(100 * time.Millisecond)
 		t.tracker.mu.Lock()
 		for _, h := range t.tracker.images[image[0].Digest].hosts {
-			for digest, from := range h.taking {
+			for digest, from := range h.fetching {
 				if to := f.host(h.name); from != "" && digest > "sha256:layer" && f.host(from).site != to.site && to != t {
 					t.tracker.mu.Unlock()
 					return to
@@ -139,15 +139,15 @@ func TestSites(t *testing.T) {
 func TestWaitForNeighbour(t *testing.T) {
 	s, now := newSwarm(), time.Now()
 	ask := func(name string, at time.Duration, near ...string) string {
-		to := make(chan answer, 1)
-		s.hear(name, &report{Session: 1, Number: 1, Near: near, Want: []blob{{Digest: "layer", Size: 1 << 20}}}, to, now.Add(at))
+		to := make(chan trackerResponse, 1)
+		s.handleReport(name, &report{Session: 1, Number: 1, Near: near, Want: []blob{{Digest: "layer", Size: 1 << 20}}}, to, now.Add(at))
 		if len(to) == 0 {
 			return "none"
 		}
 		return (<-to).Sources[0].Host
 	}
 	for _, name := range []string{"a", "b"} {
-		s.hear(name, &report{Session: 1, Number: 1, Near: []string{"a", "a", "a"}, Have: []string{"layer"}}, nil, now)
+		s.handleReport(name, &report{Session: 1, Number: 1, Near: []string{"a", "a", "a"}, Have: []string{"layer"}}, nil, now)
 	}
 	for _, c := range []struct {
 		name string
@@ -164,15 +164,15 @@ func TestWaitForNeighbour(t *testing.T) {
 			t.Errorf("%s gets it from %s, not %s", c.name, got, c.from)
 		}
 	}
-	if from := s.hosts["far-2"].taking["layer"]; from == "" {
+	if from := s.hosts["far-2"].fetching["layer"]; from == "" {
 		t.Error("a host waits for ever for another one")
 	}
-	s.match(now.Add(90 * time.Second))
-	if from := s.hosts["far-3"].taking["layer"]; from != "" {
+	s.matchWaiting(now.Add(90 * time.Second))
+	if from := s.hosts["far-3"].fetching["layer"]; from != "" {
 		t.Error("the more hosts fetch it over a slow line, the sooner the next one does")
 	}
-	s.match(now.Add(2 * time.Minute))
-	if from := s.hosts["far-3"].taking["layer"]; from == "" {
+	s.matchWaiting(now.Add(2 * time.Minute))
+	if from := s.hosts["far-3"].fetching["layer"]; from == "" {
 		t.Error("a host waits for ever for two others")
 	}
 }
@@ -182,9 +182,9 @@ func TestBusyForLong(t *testing.T) {
 	s, now := newSwarm(), time.Now()
 	near := []string{"near", "near", "near"}
 	for i, c := range []struct{ name, from string }{{"a", "near"}, {"b", "near"}, {"c", "far"}} {
-		to := make(chan answer, 1)
+		to := make(chan trackerResponse, 1)
 		r := report{Session: 1, Number: 1, Near: near, Known: []string{"near", "far"}, Beside: 1, Want: []blob{{Digest: "layer"}}}
-		s.hear(c.name, &r, to, now.Add(time.Duration(i)*time.Minute))
+		s.handleReport(c.name, &r, to, now.Add(time.Duration(i)*time.Minute))
 		if len(to) == 0 {
 			t.Errorf("%s waits", c.name)
 		} else if got := (<-to).Sources[0].Host; got != c.from {
@@ -196,8 +196,8 @@ func TestBusyForLong(t *testing.T) {
 // A host's own report says where it is, not that of a host that has named it before.
 func TestPlaceOfKnownHost(t *testing.T) {
 	s, have, near := newSwarm(), []string{"layer"}, []string{"x", "x", "x"}
-	s.hear("a", &report{Session: 1, Number: 1, Near: []string{"a", "a", "a"}, Known: []string{"x"}, Beside: 1, Have: have}, nil, time.Now())
-	s.hear("x", &report{Session: 1, Number: 1, Near: near, Have: have}, nil, time.Now())
+	s.handleReport("a", &report{Session: 1, Number: 1, Near: []string{"a", "a", "a"}, Known: []string{"x"}, Beside: 1, Have: have}, nil, time.Now())
+	s.handleReport("x", &report{Session: 1, Number: 1, Near: near, Have: have}, nil, time.Now())
 	for _, name := range []string{"b", "c"} {
 		if got := s.ask(name, report{Session: 1, Number: 1, Near: near, Want: []blob{{Digest: "layer"}}}); len(got) != 1 || got[0].Host != "x" {
 			t.Errorf("%s does not get it from its neighbour: %+v", name, got)
@@ -209,7 +209,7 @@ func TestPlaceOfKnownHost(t *testing.T) {
 func TestBusyNeighbour(t *testing.T) {
 	s := newSwarm()
 	near := []string{"near", "near", "near"}
-	s.hear("near", &report{Session: 1, Number: 1, Near: near, Have: []string{"layer"}}, nil, time.Now())
+	s.handleReport("near", &report{Session: 1, Number: 1, Near: near, Have: []string{"layer"}}, nil, time.Now())
 	ask := func(number uint64, from string) {
 		t.Helper()
 		got := s.ask("a", report{Session: 1, Number: number, Near: near, Want: []blob{{Digest: "layer"}}})
@@ -219,7 +219,7 @@ func TestBusyNeighbour(t *testing.T) {
 	}
 	ask(1, "near")
 	ask(2, "near") // nobody else has it
-	s.hear("far", &report{Session: 1, Number: 1, Near: []string{"far", "far", "far"}, Have: []string{"layer"}}, nil, time.Now())
+	s.handleReport("far", &report{Session: 1, Number: 1, Near: []string{"far", "far", "far"}, Have: []string{"layer"}}, nil, time.Now())
 	ask(3, "far")
 	ask(4, "near")
 }
@@ -228,7 +228,7 @@ func TestDistance(t *testing.T) {
 	const ms = time.Millisecond
 	list := []string{"paris", "lyon", "berlin", "tokyo", "here", "next"}
 	times := map[string]time.Duration{"next": ms / 2, "lyon": 5 * ms, "paris": 20 * ms, "tokyo": 250 * ms} // berlin is not measured
-	if got := neighbours("here", list, times); !slices.Equal(got, []string{"here", "lyon", "paris"}) {
+	if got := findNeighbours("here", list, times); !slices.Equal(got, []string{"here", "lyon", "paris"}) {
 		t.Errorf("%q", got)
 	}
 }

@@ -25,7 +25,7 @@ func TestFiveHundredHosts(t *testing.T) {
 			if pulls > 1.01 {
 				t.Errorf("%.2f pulls have left the registry", pulls)
 			}
-			layer := time.Duration(33 << 20 * float64(time.Second) / hostSpeed * uploadsOfImage)
+			layer := time.Duration(33 << 20 * float64(time.Second) / hostSpeed * maxUploadsPerImage)
 			if limit := one + time.Duration(3+2*math.Log2(float64(n)))*layer; took > limit {
 				t.Errorf("%d hosts have the image after %s, not within %s", n, took, limit)
 			}
@@ -46,7 +46,7 @@ func (f *testFleet) tracker() *testHost {
 	for _, h := range f.hosts {
 		names = append(names, h.name)
 	}
-	return f.host(inOrder(image[0].Digest, names)[0])
+	return f.host(rendezvousOrder(image[0].Digest, names)[0])
 }
 
 // fetching returns a host other than the tracker that fetches a layer from the registry, as soon as there is one.
@@ -66,7 +66,7 @@ func (f *testFleet) fetchingNow() *testHost {
 	t.tracker.mu.Lock()
 	defer t.tracker.mu.Unlock()
 	for digest, c := range t.tracker.images[image[0].Digest].blobs {
-		for h := range c.outside {
+		for h := range c.registryPulls {
 			if h.name != t.name && digest != image[0].Digest {
 				return f.host(h.name)
 			}

@@ -61,14 +61,14 @@ type Hosts struct {
 type Exchange struct {
 	config  Config
 	tracker tracker
-	speed   *rate.Limiter
+	limiter *rate.Limiter
 	served  atomic.Int64
 	uploads atomic.Int64 // that last
 }
 
 // New returns an exchange. It does nothing until somebody needs an image.
 func New(c Config) *Exchange {
-	return &Exchange{config: c, speed: rate.NewLimiter(rate.Limit(c.UploadSpeed), uploadBurst)}
+	return &Exchange{config: c, limiter: rate.NewLimiter(rate.Limit(c.UploadSpeed), uploadBurst)}
 }
 
 // Close forgets what other hosts have reported.
@@ -93,10 +93,10 @@ func (x *Exchange) Begin(ctx context.Context, repository, digest string) runtime
 	if len(hosts.Others) == 0 {
 		return nil
 	}
-	list := inOrder(digest, append(hosts.Others, x.config.Node))
+	list := rendezvousOrder(digest, append(hosts.Others, x.config.Node))
 	r := report{Image: digest, Session: rand.Uint64(), Zone: hosts.Zone, Arch: hosts.Arch, Known: hosts.Running}
-	x.measure(hosts.RoundTrips, list)
-	r.Near = neighbours(x.config.Node, list, hosts.RoundTrips)
+	x.measureRoundTrips(hosts.RoundTrips, list)
+	r.Near = findNeighbours(x.config.Node, list, hosts.RoundTrips)
 	slices.SortStableFunc(r.Known, func(a, b string) int {
 		return cmp.Compare(Distance(hosts.RoundTrips[a]), Distance(hosts.RoundTrips[b]))
 	})
@@ -104,12 +104,12 @@ func (x *Exchange) Begin(ctx context.Context, repository, digest string) runtime
 	if i := slices.IndexFunc(r.Known, func(o string) bool { return Distance(hosts.RoundTrips[o]) > 0 }); i >= 0 {
 		r.Beside = i
 	}
-	return x.begin(ctx, list[:min(len(list), maxTrackers)], r)
+	return x.startTransfer(ctx, list[:min(len(list), maxTrackers)], r)
 }
 
-// inOrder sorts hosts for an image: the first one is its tracker, and the next ones are in its place. Every host gets the same order, and when a
+// rendezvousOrder sorts hosts for an image: the first one is its tracker, and the next ones are in its place. Every host gets the same order, and when a
 // host comes or goes, few images get another tracker.
-func inOrder(digest string, hosts []string) []string {
+func rendezvousOrder(digest string, hosts []string) []string {
 	weights := make(map[string][sha256.Size]byte, len(hosts))
 	for _, host := range hosts {
 		weights[host] = sha256.Sum256([]byte(digest + "\x00" + host))

@@ -22,7 +22,7 @@ func limitUntil(server string, end, now time.Time) rateLimit {
 	return rateLimit{server, (end.Sub(now) + time.Millisecond - 1).Milliseconds()}
 }
 
-func (l rateLimit) end(now time.Time) time.Time {
+func (l rateLimit) endTime(now time.Time) time.Time {
 	return now.Add(time.Duration(min(max(l.Milliseconds, 0), runtime.MaxImageRateLimit.Milliseconds())) * time.Millisecond)
 }
 
@@ -55,7 +55,7 @@ func (t *transfer) ShareRateLimit(l runtime.ImageRateLimit) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.received.extend(l.Server, l.Until) {
-		t.hasChanged()
+		t.markChanged()
 	}
 }
 
@@ -76,9 +76,9 @@ type reportedLimit struct {
 	since  time.Time // when that host began to report it
 }
 
-// learn stores the limits of a host's report. One host may be wrong, so it cannot stop the others for longer than the longest limit. After
+// addReport stores the limits of a host's report. One host may be wrong, so it cannot stop the others for longer than the longest limit. After
 // that, another host has to receive a limit from the server too.
-func (r reportedLimits) learn(host string, limits []rateLimit, now time.Time) {
+func (r reportedLimits) addReport(host string, limits []rateLimit, now time.Time) {
 	for _, l := range limits {
 		known := r[l.Server]
 		if known == nil {
@@ -91,7 +91,7 @@ func (r reportedLimits) learn(host string, limits []rateLimit, now time.Time) {
 		if known.host != host {
 			known.host, known.since = host, now
 		}
-		end := l.end(now)
+		end := l.endTime(now)
 		if latest := known.since.Add(runtime.MaxImageRateLimit); end.After(latest) {
 			end = latest
 		}

@@ -77,17 +77,17 @@ func TestFleetObeysRetryAfter(t *testing.T) {
 func TestRateLimitOfOneHostIsBounded(t *testing.T) {
 	limits, start := reportedLimits{}, time.Now()
 	long := []rateLimit{{limitedServer, 1 << 62}}
-	limits.learn("a", long, start)
-	limits.learn("a", long, start.Add(runtime.MaxImageRateLimit/2))
+	limits.addReport("a", long, start)
+	limits.addReport("a", long, start.Add(runtime.MaxImageRateLimit/2))
 	if got := limits.remaining(start.Add(runtime.MaxImageRateLimit - time.Second)); len(got) != 1 || got[0].Milliseconds != 1000 {
 		t.Errorf("a second before the bound: %v", got)
 	}
 	end := start.Add(runtime.MaxImageRateLimit)
-	limits.learn("a", long, end)
+	limits.addReport("a", long, end)
 	if got := limits.remaining(end); len(got) != 0 {
 		t.Errorf("after the bound: %v", got)
 	}
-	limits.learn("b", long, end)
+	limits.addReport("b", long, end)
 	if got := limits.remaining(end); len(got) != 1 {
 		t.Errorf("after another host confirmed it: %v", got)
 	}
@@ -95,7 +95,7 @@ func TestRateLimitOfOneHostIsBounded(t *testing.T) {
 
 func TestRateLimitFormat(t *testing.T) {
 	limits := []rateLimit{{limitedServer, 1500}}
-	got, err := json.Marshal([]any{report{Limits: limits}, answer{Limits: limits}})
+	got, err := json.Marshal([]any{report{Limits: limits}, trackerResponse{Limits: limits}})
 	const field = `"limits":[{"server":"registry.example","ms":1500}]`
 	if want := `[{"image":"","session":0,"number":0,` + field + `},{` + field + `}]`; err != nil || string(got) != want {
 		t.Errorf("got %s (%v), want %s", got, err, want)

@@ -26,7 +26,7 @@ type report struct {
 	// Limits are the rate limits that this host received from servers itself; older releases leave them out.
 	Limits []rateLimit `json:"limits,omitempty"`
 
-	// Wait asks for sources: the answer comes when there is one for a blob, or after answerWithin.
+	// Wait asks for sources: the answer comes when there is one for a blob, or after longPollTimeout.
 	Wait bool `json:"wait,omitempty"`
 	// Ended: the pull is over, with or without success.
 	Ended bool `json:"ended,omitempty"`
@@ -43,8 +43,8 @@ type failure struct {
 	Host string `json:"host,omitempty"` // "" is the registry
 }
 
-// answer tells a host where to get blobs.
-type answer struct {
+// trackerResponse tells a host where to get blobs.
+type trackerResponse struct {
 	Sources []source `json:"sources,omitempty"`
 	// Limits are the rate limits that hosts reported for this image. They come with the sources; older releases leave them out.
 	Limits []rateLimit `json:"limits,omitempty"`
@@ -65,8 +65,8 @@ const (
 	// maxReport bounds a report in bytes, maxEntries each of its lists. Images have up to 127 layers.
 	maxReport  = 256 << 10
 	maxEntries = 1024
-	// maxWhy bounds the reason of a failure in bytes.
-	maxWhy = 500
+	// maxReasonBytes bounds the reason of a failure in bytes.
+	maxReasonBytes = 500
 	// maxSize bounds a blob in bytes.
 	maxSize = 1 << 40
 	// maxHosts and maxBlobs bound what a tracker keeps of one image, whatever it is told.
@@ -74,7 +74,7 @@ const (
 	maxBlobs = 4096
 )
 
-func (r *report) check() error {
+func (r *report) validate() error {
 	if r.Image == "" {
 		return errors.New("the report names no image")
 	}
@@ -84,8 +84,8 @@ func (r *report) check() error {
 	if i := slices.IndexFunc(r.Want, func(b blob) bool { return b.Size < 0 || b.Size > maxSize }); i >= 0 {
 		return fmt.Errorf("the report says that %s has %d bytes", r.Want[i].Digest, r.Want[i].Size)
 	}
-	if len(r.Why) > maxWhy {
-		return fmt.Errorf("the report's reason has %d bytes, more than %d", len(r.Why), maxWhy)
+	if len(r.Why) > maxReasonBytes {
+		return fmt.Errorf("the report's reason has %d bytes, more than %d", len(r.Why), maxReasonBytes)
 	}
 	return nil
 }

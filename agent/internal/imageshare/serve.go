@@ -20,18 +20,18 @@ const (
 	uploadBurst = 1 << 20
 	// uploadBuffer is read from containerd at once.
 	uploadBuffer = 512 << 10
-	// stalledAfter is how long another host may read nothing, slowest the speed, in bytes per second, at which it has to read all.
-	stalledAfter = 30 * time.Second
-	slowest      = 64 << 10
+	// stallTimeout is how long another host may read nothing, slowest the speed, in bytes per second, at which it has to read all.
+	stallTimeout   = 30 * time.Second
+	minUploadSpeed = 64 << 10
 )
 
 // Handle adds the routes for other hosts' agents.
 func (x *Exchange) Handle(mux *http.ServeMux) {
-	mux.HandleFunc("POST "+pathAsk, x.serveAsk)
+	mux.HandleFunc("POST "+pathReport, x.serveReport)
 	mux.HandleFunc("GET "+pathBlob+"{digest}", x.serveBlob)
 }
 
-func (x *Exchange) serveAsk(w http.ResponseWriter, r *http.Request) {
+func (x *Exchange) serveReport(w http.ResponseWriter, r *http.Request) {
 	from, err := x.config.Caller(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusForbidden)
@@ -40,21 +40,21 @@ func (x *Exchange) serveAsk(w http.ResponseWriter, r *http.Request) {
 	var said report
 	err = json.NewDecoder(http.MaxBytesReader(w, r.Body, maxReport)).Decode(&said)
 	if err == nil {
-		err = said.check()
+		err = said.validate()
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 	within := http.NewResponseController(w)
-	_ = within.SetWriteDeadline(time.Now().Add(answerWithin + stalledAfter)) // fails with a test's recorder
-	var a answer
+	_ = within.SetWriteDeadline(time.Now().Add(longPollTimeout + stallTimeout)) // fails with a test's recorder
+	var a trackerResponse
 	if said.Wait {
 		w.WriteHeader(http.StatusOK)
 		_ = within.Flush() // the other host sees that this one is alive
-		a = x.tracker.ask(r.Context(), from, &said)
-	} else if !x.tracker.tell(from, &said) {
-		a.Later = askLater
+		a = x.tracker.awaitSources(r.Context(), from, &said)
+	} else if !x.tracker.handleReport(from, &said) {
+		a.Later = retryAfterSeconds
 	}
 	_ = json.NewEncoder(w).Encode(a) // a host that does not get it asks again
 }
@@ -89,19 +89,19 @@ func (x *Exchange) serveBlob(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	section := io.NewSectionReader(b, 0, b.Size)
 	http.ServeContent(w, r, "", time.Time{}, &upload{
-		ctx: r.Context(), x: x, within: http.NewResponseController(w), section: section, buffer: bufio.NewReaderSize(section, uploadBuffer),
-		end: time.Now().Add(stalledAfter + time.Duration(b.Size/slowest)*time.Second),
+		ctx: r.Context(), x: x, controller: http.NewResponseController(w), section: section, buffer: bufio.NewReaderSize(section, uploadBuffer),
+		deadline: time.Now().Add(stallTimeout + time.Duration(b.Size/minUploadSpeed)*time.Second),
 	})
 }
 
 // upload reads a blob no faster than this host may send.
 type upload struct {
-	ctx     context.Context
-	x       *Exchange
-	within  *http.ResponseController
-	section *io.SectionReader
-	buffer  *bufio.Reader
-	end     time.Time // when all has to be sent
+	ctx        context.Context
+	x          *Exchange
+	controller *http.ResponseController
+	section    *io.SectionReader
+	buffer     *bufio.Reader
+	deadline   time.Time // when all has to be sent
 }
 
 func (u *upload) Seek(offset int64, whence int) (int64, error) {
@@ -113,14 +113,14 @@ func (u *upload) Seek(offset int64, whence int) (int64, error) {
 func (u *upload) Read(p []byte) (int, error) {
 	n, err := u.buffer.Read(p[:min(len(p), uploadBurst)])
 	if n > 0 {
-		if err := u.x.speed.WaitN(u.ctx, n); err != nil {
+		if err := u.x.limiter.WaitN(u.ctx, n); err != nil {
 			return 0, err
 		}
-		deadline := time.Now().Add(stalledAfter)
-		if deadline.After(u.end) {
-			deadline = u.end
+		deadline := time.Now().Add(stallTimeout)
+		if deadline.After(u.deadline) {
+			deadline = u.deadline
 		}
-		_ = u.within.SetWriteDeadline(deadline) // fails with a test's recorder
+		_ = u.controller.SetWriteDeadline(deadline) // fails with a test's recorder
 		u.x.served.Add(int64(n))
 	}
 	return n, err

@@ -67,7 +67,7 @@ func TestBlobs(t *testing.T) {
 		}
 	}
 	for _, body := range []string{"{", `{"number": 1}`, `{"image": "a", "want": [{"digest": "b", "size": -1}]}`, `{"image": "a", "have": [` + strings.Repeat(`"b",`, maxEntries) + `"c"]}`} {
-		res, err := http.Post(server.URL+pathAsk, "application/json", strings.NewReader(body))
+		res, err := http.Post(server.URL+pathReport, "application/json", strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -88,7 +88,7 @@ func TestBusy(t *testing.T) {
 		f := newTestFleet(t, 2)
 		defer f.close()
 		x := f.hosts[0].Exchange
-		x.speed.SetLimit(1 << 20)
+		x.limiter.SetLimit(1 << 20)
 		x.config.Blob = func(context.Context, string) (*runtime.ImageBlob, error) {
 			return &runtime.ImageBlob{ReaderAt: strings.NewReader("content"), Closer: io.NopCloser(nil), Size: 7, Repositories: []string{"docker.io/library/app"}}, nil
 		}
@@ -141,7 +141,7 @@ func TestBusySource(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, pause := range []time.Duration{0, answerWithin + time.Second} { // the next question waits, or another one is sent meanwhile
+		for _, pause := range []time.Duration{0, longPollTimeout + time.Second} { // the next question waits, or another one is sent meanwhile
 			time.Sleep(time.Second)
 			x.Done("layer", first, errBusy)
 			time.Sleep(pause)

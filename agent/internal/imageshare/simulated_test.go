@@ -53,7 +53,7 @@ const (
 )
 
 func newTestFleet(t testing.TB, n int) *testFleet {
-	f := &testFleet{t: t, lineSpeed: hostSpeed / uploadsOfImage}
+	f := &testFleet{t: t, lineSpeed: hostSpeed / maxUploadsPerImage}
 	names := make([]string, n)
 	for i := range n {
 		names[i] = fmt.Sprintf("host-%03d", i)
@@ -217,7 +217,7 @@ func (f *testFleet) download(h *testHost, b blob) error {
 		if f.registryGone.Load() || h.offline {
 			return errGone
 		}
-		time.Sleep(time.Duration(float64(b.Size) / 10 / registrySpeed * pullsOutside * float64(time.Second)))
+		time.Sleep(time.Duration(float64(b.Size) / 10 / registrySpeed * maxRegistryPulls * float64(time.Second)))
 		f.fromRegistry.Add(b.Size / 10)
 	}
 	return nil
@@ -228,7 +228,7 @@ func (f *testFleet) send(from, to *testHost, b blob) error {
 	if _, has := from.have.Load(b.Digest); !has {
 		return errors.New("it has no such blob")
 	}
-	speed := float64(hostSpeed / uploadsOfImage)
+	speed := float64(hostSpeed / maxUploadsPerImage)
 	if from.site != to.site {
 		speed = f.lineSpeed
 	}

@@ -7,8 +7,8 @@ import (
 
 // ask returns what a swarm answers at once; nothing if the host has to wait.
 func (s *swarm) ask(from string, r report) []source {
-	to := make(chan answer, 1)
-	s.hear(from, &r, to, time.Now())
+	to := make(chan trackerResponse, 1)
+	s.handleReport(from, &r, to, time.Now())
 	select {
 	case a := <-to:
 		return a.Sources
@@ -20,11 +20,11 @@ func (s *swarm) ask(from string, r report) []source {
 // A host that wants a blob twice does not count as two of those that fetch it.
 func TestBlobWantedTwice(t *testing.T) {
 	s := newSwarm()
-	s.hear("a", &report{Session: 1, Number: 1, Have: []string{"layer"}}, nil, time.Now())
+	s.handleReport("a", &report{Session: 1, Number: 1, Have: []string{"layer"}}, nil, time.Now())
 	if got := s.ask("b", report{Session: 1, Number: 1, Want: []blob{{Digest: "layer"}, {Digest: "layer"}}}); len(got) != 1 || got[0].Host != "a" {
 		t.Errorf("%+v", got)
 	}
-	s.hear("b", &report{Session: 1, Number: 2, Have: []string{"layer"}}, nil, time.Now())
+	s.handleReport("b", &report{Session: 1, Number: 2, Have: []string{"layer"}}, nil, time.Now())
 	if n := s.hosts["a"].uploads; n != 0 {
 		t.Errorf("%d uploads last", n)
 	}
@@ -35,7 +35,7 @@ func TestLateEnd(t *testing.T) {
 	s := newSwarm()
 	s.ask("a", report{Session: 1, Number: 1, Want: []blob{{Digest: "layer"}}})
 	s.ask("a", report{Session: 2, Number: 1, Want: []blob{{Digest: "layer"}}})
-	s.hear("a", &report{Session: 1, Number: 2, Ended: true}, nil, time.Now())
+	s.handleReport("a", &report{Session: 1, Number: 2, Ended: true}, nil, time.Now())
 	if got := s.ask("b", report{Session: 1, Number: 1, Want: []blob{{Digest: "layer"}}}); len(got) != 0 {
 		t.Errorf("two hosts fetch a part from the registry: %+v", got)
 	}
@@ -44,10 +44,10 @@ func TestLateEnd(t *testing.T) {
 // When many hosts could not get a blob from the only one that has it, others still try, after the registry has failed them.
 func TestLastSource(t *testing.T) {
 	s := newSwarm()
-	s.hear("a", &report{Session: 1, Number: 1, Have: []string{"layer"}}, nil, time.Now())
+	s.handleReport("a", &report{Session: 1, Number: 1, Have: []string{"layer"}}, nil, time.Now())
 	want := []blob{{Digest: "layer"}}
 	for _, name := range []string{"b", "c", "d"} {
-		s.hear(name, &report{Session: 1, Number: 1, Failed: []failure{{"layer", "a"}}, Ended: true}, nil, time.Now())
+		s.handleReport(name, &report{Session: 1, Number: 1, Failed: []failure{{"layer", "a"}}, Ended: true}, nil, time.Now())
 	}
 	if got := s.ask("e", report{Session: 1, Number: 1, Want: want}); len(got) != 1 || got[0].Host != "" {
 		t.Errorf("at first: %+v, not the registry", got)
@@ -61,7 +61,7 @@ func TestLastSource(t *testing.T) {
 func TestNextSource(t *testing.T) {
 	s := newSwarm()
 	for _, name := range []string{"a", "b"} {
-		s.hear(name, &report{Session: 1, Number: 1, Have: []string{"layer"}}, nil, time.Now())
+		s.handleReport(name, &report{Session: 1, Number: 1, Have: []string{"layer"}}, nil, time.Now())
 	}
 	r := report{Session: 1, Number: 1, Want: []blob{{Digest: "layer"}}}
 	first := s.ask("c", r)
@@ -77,12 +77,12 @@ func TestRegistryIsBack(t *testing.T) {
 	want := []blob{{Digest: "layer"}}
 	hosts := []string{"a", "b", "c", "d", "e", "f"}
 	for _, name := range hosts {
-		s.hear(name, &report{Session: 1, Number: 1, Want: want}, make(chan answer, 1), now)
-		s.hear(name, &report{Session: 1, Number: 2, Failed: []failure{{Blob: "layer"}}, Ended: true}, nil, now)
+		s.handleReport(name, &report{Session: 1, Number: 1, Want: want}, make(chan trackerResponse, 1), now)
+		s.handleReport(name, &report{Session: 1, Number: 2, Failed: []failure{{Blob: "layer"}}, Ended: true}, nil, now)
 	}
 	for i, name := range hosts {
-		to := make(chan answer, 1)
-		s.hear(name, &report{Session: 2, Number: 1, Want: want}, to, now.Add(10*time.Second+time.Duration(i)*time.Millisecond))
+		to := make(chan trackerResponse, 1)
+		s.handleReport(name, &report{Session: 2, Number: 1, Want: want}, to, now.Add(10*time.Second+time.Duration(i)*time.Millisecond))
 		asked += len(to)
 	}
 	if asked != 1 {

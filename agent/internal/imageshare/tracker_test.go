@@ -5,10 +5,10 @@ import "testing"
 // A timer may go off, and a report may come, while the tracker closes.
 func TestClosedTracker(t *testing.T) {
 	var all tracker
-	all.tell("a", &report{Image: "app"})
+	all.handleReport("a", &report{Image: "app"})
 	all.close()
-	all.forget("app")
-	if all.tell("a", &report{Image: "app"}) || len(all.images) != 0 {
+	all.expireImage("app")
+	if all.handleReport("a", &report{Image: "app"}) || len(all.images) != 0 {
 		t.Error("it takes reports")
 	}
 }

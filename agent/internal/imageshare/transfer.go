@@ -19,15 +19,15 @@ import (
 )
 
 const (
-	pathAsk  = cluster.PeerPath + "images/ask"
-	pathBlob = cluster.PeerPath + "images/blobs/"
+	pathReport = cluster.PeerPath + "images/ask"
+	pathBlob   = cluster.PeerPath + "images/blobs/"
 
-	// callWithin is how long another host may take until it begins to answer.
-	callWithin = 5 * time.Second
-	// askAgain is the pause after which a host asks once more for a blob that nobody has, or whose source is busy.
-	askAgain = time.Second
-	// stayAfter is how long a host waits for a tracker that brings it nothing, besides patience for what it wants.
-	stayAfter = 5 * time.Minute
+	// responseHeaderTimeout is how long another host may take until it begins to answer.
+	responseHeaderTimeout = 5 * time.Second
+	// retryDelay is the pause after which a host asks once more for a blob that nobody has, or whose source is busy.
+	retryDelay = time.Second
+	// sourceTimeout is how long a host waits for a tracker that brings it nothing, besides patience for what it wants.
+	sourceTimeout = 5 * time.Minute
 )
 
 // errBusy means that another host sends as much as it can.
@@ -35,12 +35,12 @@ var errBusy = errors.New("the host is busy")
 
 // transfer is one pull of an image by this host.
 type transfer struct {
-	x        *Exchange
-	ctx      context.Context // of the whole pull
-	end      context.CancelFunc
-	trackers []string
-	changed  chan struct{} // the report has changed
-	alone    chan struct{} // closed when no tracker answers
+	x         *Exchange
+	ctx       context.Context // of the whole pull
+	cancel    context.CancelFunc
+	trackers  []string
+	changed   chan struct{} // the report has changed
+	noTracker chan struct{} // closed when no tracker answers
 
 	mu      sync.Mutex
 	report  report
@@ -49,35 +49,35 @@ type transfer struct {
 	received, reported limitEnds
 }
 
-func (x *Exchange) begin(ctx context.Context, trackers []string, r report) *transfer {
+func (x *Exchange) startTransfer(ctx context.Context, trackers []string, r report) *transfer {
 	ctx, end := context.WithCancel(ctx)
-	t := &transfer{x: x, ctx: ctx, end: end, trackers: trackers, report: r, changed: make(chan struct{}, 1), alone: make(chan struct{}), waiting: map[string]chan source{}}
+	t := &transfer{x: x, ctx: ctx, cancel: end, trackers: trackers, report: r, changed: make(chan struct{}, 1), noTracker: make(chan struct{}), waiting: map[string]chan source{}}
 	t.received, t.reported = limitEnds{}, limitEnds{}
 	go t.run()
 	return t
 }
 
 // Close ends the transfer. What this host has got stays available to others.
-func (t *transfer) Close() { t.end() }
+func (t *transfer) Close() { t.cancel() }
 
 // Source returns the host that has a blob, or "" if this host is to fetch it from the registry. It waits until one of them is free. size is 0
 // if it is not known. It returns runtime.ErrNotFound if the registry has failed this host and nobody else has the blob.
 func (t *transfer) Source(ctx context.Context, digest string, size int64) (string, error) {
-	host, err := t.source(ctx, digest, size)
+	host, err := t.awaitSource(ctx, digest, size)
 	if !errors.Is(err, runtime.ErrNotFound) {
 		return host, err
 	}
 	select { // others may be about to ask the registry
-	case <-time.After(askAgain):
-		return t.source(ctx, digest, size)
+	case <-time.After(retryDelay):
+		return t.awaitSource(ctx, digest, size)
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
 }
 
-func (t *transfer) source(ctx context.Context, digest string, size int64) (string, error) {
+func (t *transfer) awaitSource(ctx context.Context, digest string, size int64) (string, error) {
 	to := make(chan source, 1)
-	patience := time.NewTimer(t.want(blob{digest, size}, to))
+	patience := time.NewTimer(t.addWanted(blob{digest, size}, to))
 	defer patience.Stop()
 	select {
 	case s := <-to:
@@ -85,7 +85,7 @@ func (t *transfer) source(ctx context.Context, digest string, size int64) (strin
 			return "", fmt.Errorf("%s: %w on other hosts; the registry has failed %s", digest, runtime.ErrNotFound, s.Why)
 		}
 		return s.Host, nil
-	case <-t.alone:
+	case <-t.noTracker:
 	case <-patience.C:
 		t.x.config.Log.Warn("other hosts do not bring a part of an image; the registry is asked", "digest", digest)
 	case <-ctx.Done():
@@ -95,36 +95,36 @@ func (t *transfer) source(ctx context.Context, digest string, size int64) (strin
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.forget(digest)
+	t.removeWanted(digest)
 	if slices.Contains(t.report.Failed, failure{Blob: digest}) {
 		return "", fmt.Errorf("no other host brings %s: %w", digest, runtime.ErrNotFound)
 	}
 	return "", nil
 }
 
-// want adds a blob to the report. It returns how long to wait for it.
-func (t *transfer) want(b blob, to chan source) time.Duration {
+// addWanted adds a blob to the report. It returns how long to wait for it.
+func (t *transfer) addWanted(b blob, to chan source) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.waiting[b.Digest] = to
 	t.report.Want = append(t.report.Want, b)
-	t.hasChanged()
-	wait := stayAfter
+	t.markChanged()
+	wait := sourceTimeout
 	for _, b := range t.report.Want {
-		wait += patience(b.Size)
+		wait += fetchTimeout(b.Size)
 	}
 	return wait
 }
 
-// forget takes a blob out of the report. The next question says so to the tracker, and a report that was sent before is older than that.
-func (t *transfer) forget(digest string) {
+// removeWanted takes a blob out of the report. The next question says so to the tracker, and a report that was sent before is older than that.
+func (t *transfer) removeWanted(digest string) {
 	t.report.Number++
 	delete(t.waiting, digest)
 	t.report.Want = slices.DeleteFunc(slices.Clone(t.report.Want), func(b blob) bool { return b.Digest == digest })
 }
 
-// hasChanged must be called with mu locked.
-func (t *transfer) hasChanged() {
+// markChanged must be called with mu locked.
+func (t *transfer) markChanged() {
 	t.report.Number++
 	select {
 	case t.changed <- struct{}{}:
@@ -146,16 +146,16 @@ func (t *transfer) Done(digest, host string, err error) {
 		t.report.Failed = append(t.report.Failed, failure{digest, host})
 		if host == "" {
 			why := err.Error()
-			t.report.Why = strings.ToValidUTF8(why[:min(len(why), maxWhy)], "")
+			t.report.Why = strings.ToValidUTF8(why[:min(len(why), maxReasonBytes)], "")
 		}
 	} else {
 		t.report.Have = append(t.report.Have, digest)
 	}
-	t.hasChanged()
+	t.markChanged()
 }
 
-// current returns the report as it is to be sent.
-func (t *transfer) current(wait bool) *report {
+// currentReport returns the report as it is to be sent.
+func (t *transfer) currentReport(wait bool) *report {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.report
@@ -168,29 +168,29 @@ func (t *transfer) current(wait bool) *report {
 // run asks one tracker after the other for sources, until the transfer ends or none answers.
 func (t *transfer) run() {
 	for _, tracker := range t.trackers {
-		err := t.follow(tracker)
+		err := t.pollTracker(tracker)
 		if t.ctx.Err() != nil {
 			return
 		}
 		t.x.config.Log.Debug("a host does not tell where to get an image", "host", tracker, "error", err)
 	}
-	close(t.alone)
+	close(t.noTracker)
 }
 
-// follow asks one tracker until it does not answer. Beside the question that waits, it reports each change at once, so that others can fetch
+// pollTracker asks one tracker until it does not answer. Beside the question that waits, it reports each change at once, so that others can fetch
 // what this host has.
-func (t *transfer) follow(tracker string) error {
+func (t *transfer) pollTracker(tracker string) error {
 	ctx, stop := context.WithCancel(t.ctx)
 	var telling sync.WaitGroup
-	telling.Go(func() { t.tell(ctx, tracker) })
+	telling.Go(func() { t.reportChanges(ctx, tracker) })
 	defer telling.Wait()
 	defer stop()
 	for {
-		a, err := t.x.ask(ctx, tracker, t.current(true))
+		a, err := t.x.sendReport(ctx, tracker, t.currentReport(true))
 		if err != nil {
 			return err
 		}
-		t.take(a)
+		t.handleResponse(a)
 		if a.Later > 0 {
 			select {
 			case <-time.After(time.Duration(a.Later) * time.Second):
@@ -201,62 +201,62 @@ func (t *transfer) follow(tracker string) error {
 	}
 }
 
-func (t *transfer) take(a answer) {
+func (t *transfer) handleResponse(a trackerResponse) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, l := range a.Limits {
-		t.reported.extend(l.Server, l.end(time.Now()))
+		t.reported.extend(l.Server, l.endTime(time.Now()))
 	}
 	for _, s := range a.Sources {
 		if to := t.waiting[s.Blob]; to != nil {
 			to <- s // it has room for one
-			t.forget(s.Blob)
+			t.removeWanted(s.Blob)
 		}
 	}
 }
 
-// tell reports changes until the context ends, and then the last one.
-func (t *transfer) tell(ctx context.Context, tracker string) {
+// reportChanges reports changes until the context ends, and then the last one.
+func (t *transfer) reportChanges(ctx context.Context, tracker string) {
 	for {
 		select {
 		case <-t.changed:
-			_, _ = t.x.ask(ctx, tracker, t.current(false)) // the next question says the same
+			_, _ = t.x.sendReport(ctx, tracker, t.currentReport(false)) // the next question says the same
 			continue
 		case <-ctx.Done():
 		}
 		if t.ctx.Err() != nil { // the pull is over
-			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), callWithin)
+			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), responseHeaderTimeout)
 			defer cancel()
 			t.mu.Lock()
 			t.report.Ended = true
 			t.report.Number++
 			t.mu.Unlock()
-			_, _ = t.x.ask(last, tracker, t.current(false))
+			_, _ = t.x.sendReport(last, tracker, t.currentReport(false))
 		}
 		return
 	}
 }
 
-// ask sends a report to a host, which may be this one.
-func (x *Exchange) ask(ctx context.Context, host string, r *report) (a answer, err error) {
+// sendReport sends a report to a host, which may be this one.
+func (x *Exchange) sendReport(ctx context.Context, host string, r *report) (a trackerResponse, err error) {
 	switch {
 	case host != x.config.Node:
 	case r.Wait:
-		return x.tracker.ask(ctx, host, r), ctx.Err()
+		return x.tracker.awaitSources(ctx, host, r), ctx.Err()
 	default:
-		x.tracker.tell(host, r)
-		return answer{}, nil
+		x.tracker.handleReport(host, r)
+		return trackerResponse{}, nil
 	}
 	body, err := json.Marshal(r)
 	if err != nil {
 		return a, err
 	}
-	response, err := x.call(ctx, host, http.MethodPost, pathAsk, body, nil)
+	response, err := x.callPeer(ctx, host, http.MethodPost, pathReport, body, nil)
 	if err != nil {
 		return a, err
 	}
 	defer response.Body.Close()
-	ctx, cancel := context.WithTimeout(ctx, answerWithin+callWithin)
+	ctx, cancel := context.WithTimeout(ctx, longPollTimeout+responseHeaderTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { response.Body.Close() })()
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxReport)) // to the end, so that the connection can be used again
@@ -269,8 +269,8 @@ func (x *Exchange) ask(ctx context.Context, host string, r *report) (a answer, e
 	return a, nil
 }
 
-// call sends a request to another host, which has to begin its answer within callWithin.
-func (x *Exchange) call(ctx context.Context, host, method, path string, body []byte, header http.Header) (*http.Response, error) {
+// callPeer sends a request to another host, which has to begin its answer within responseHeaderTimeout.
+func (x *Exchange) callPeer(ctx context.Context, host, method, path string, body []byte, header http.Header) (*http.Response, error) {
 	transport, err := x.config.Transport(host)
 	if err != nil {
 		return nil, err
@@ -285,7 +285,7 @@ func (x *Exchange) call(ctx context.Context, host, method, path string, body []b
 		r.Header = header
 	}
 	r.Close = body == nil // few blobs come from the same host
-	timer := time.AfterFunc(callWithin, cancel)
+	timer := time.AfterFunc(responseHeaderTimeout, cancel)
 	response, err := transport.RoundTrip(r)
 	if !timer.Stop() && err == nil {
 		err = context.DeadlineExceeded
@@ -295,7 +295,7 @@ func (x *Exchange) call(ctx context.Context, host, method, path string, body []b
 		cancel()
 		return nil, fmt.Errorf("cannot call %s: %w", host, err)
 	}
-	response.Body = &endingBody{response.Body, cancel}
+	response.Body = &cancelOnClose{response.Body, cancel}
 	if response.StatusCode/100 != 2 {
 		defer response.Body.Close()
 		text, _ := io.ReadAll(io.LimitReader(response.Body, 200))
@@ -307,14 +307,14 @@ func (x *Exchange) call(ctx context.Context, host, method, path string, body []b
 	return response, nil
 }
 
-// endingBody ends its request when it is closed.
-type endingBody struct {
+// cancelOnClose ends its request when it is closed.
+type cancelOnClose struct {
 	io.ReadCloser
-	end context.CancelFunc
+	cancel context.CancelFunc
 }
 
-func (b *endingBody) Close() error {
-	defer b.end()
+func (b *cancelOnClose) Close() error {
+	defer b.cancel()
 	return b.ReadCloser.Close()
 }
 
@@ -324,10 +324,10 @@ func (t *transfer) Open(ctx context.Context, host, digest string, offset int64) 
 	if offset > 0 {
 		header.Set("Range", "bytes="+strconv.FormatInt(offset, 10)+"-")
 	}
-	response, err := t.x.call(ctx, host, http.MethodGet, pathBlob+digest, nil, header)
+	response, err := t.x.callPeer(ctx, host, http.MethodGet, pathBlob+digest, nil, header)
 	if errors.Is(err, errBusy) {
 		select {
-		case <-time.After(askAgain):
+		case <-time.After(retryDelay):
 		case <-ctx.Done():
 		}
 	}

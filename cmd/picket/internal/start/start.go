@@ -13,19 +13,19 @@ import (
 )
 
 func init() {
-	collectLater()
-	if lang := cmp.Or(os.Getenv("LC_ALL"), os.Getenv("LC_MESSAGES"), os.Getenv("LANG")); english(lang) {
+	delayFirstGC()
+	if lang := cmp.Or(os.Getenv("LC_ALL"), os.Getenv("LC_MESSAGES"), os.Getenv("LANG")); isEnglish(lang) {
 		_ = i18n.SetLoadTranslationsFunc(func() error { return nil }) // fails only after the first translation
 	}
 }
 
-// english reports whether kubectl's translations for a locale repeat the original texts. To load them takes half of the start.
-func english(locale string) bool {
+// isEnglish reports whether kubectl's translations for a locale repeat the original texts. To load them takes half of the start.
+func isEnglish(locale string) bool {
 	return !strings.Contains(locale, ".") || strings.HasPrefix(locale, "C.") || strings.HasPrefix(locale, "en_")
 }
 
-// collectLater delays the first garbage collection until the heap has 32 MB. Most commands end before. Afterwards the usual rule holds.
-func collectLater() {
+// delayFirstGC delays the first garbage collection until the heap has 32 MB. Most commands end before. Afterwards the usual rule holds.
+func delayFirstGC() {
 	percent := debug.SetGCPercent(800)
 	goruntime.SetFinalizer(new([16]byte), func(*[16]byte) { debug.SetGCPercent(percent) }) // runs after the first collection
 }
