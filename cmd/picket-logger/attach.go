@@ -19,11 +19,11 @@ const (
 	terminalWriteTimeout = 5 * time.Second
 )
 
-// attachServer has the clients that are attached to the container. Each gets the output from then on, as it is read.
+// attachServer serves the clients that are attached to the container. Each client receives the output from the time it connects.
 type attachServer struct {
 	socket *os.File // the socket; nil: no client can attach
 	fd     int      // its descriptor
-	// writeTimeout is how long output waits for a client that reads none of it. Only a terminal's output waits, not a daemon's.
+	// writeTimeout is how long output waits for a client that does not read. It is 0 except for a terminal.
 	writeTimeout time.Duration
 
 	mu      sync.Mutex
@@ -31,15 +31,14 @@ type attachServer struct {
 	message []byte
 }
 
-// attachClient is one attached client.
 type attachClient struct {
 	conn    *os.File
 	dropped int // bytes that were dropped because the client reads too slowly
 }
 
-// newAttachServer listens at a socket. If that fails, the container runs all the same.
-func newAttachServer(path string, patience time.Duration) *attachServer {
-	a := &attachServer{writeTimeout: patience}
+// newAttachServer listens on a socket. If that fails, the container still runs.
+func newAttachServer(path string, timeout time.Duration) *attachServer {
+	a := &attachServer{writeTimeout: timeout}
 	if path == "" {
 		return a
 	}
@@ -75,10 +74,10 @@ func listen(path string) (fd int, err error) {
 
 // acceptLoop accepts clients until the socket is closed.
 func (a *attachServer) acceptLoop() {
-	door, err := a.socket.SyscallConn()
+	socket, err := a.socket.SyscallConn()
 	for err == nil {
 		var failed error
-		err = door.Read(func(uintptr) bool {
+		err = socket.Read(func(uintptr) bool {
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			failed = a.acceptClient()
@@ -114,7 +113,7 @@ func (a *attachServer) acceptClient() error {
 // pipeSize is the capacity of a pipe, in bytes.
 const pipeSize = 64 << 10
 
-// teeStream is a stream of the container whose output also goes to the audience.
+// teeStream is an output stream of the container that is also copied to the attached clients.
 type teeStream struct {
 	*os.File
 	stream stream
@@ -168,15 +167,16 @@ func (a *attachServer) broadcast(s stream, text []byte) {
 	}
 }
 
-// deliver reports whether the client is still connected. Output of a daemon that the client has no room for is dropped and counted.
-func (l *attachClient) deliver(message []byte, patience time.Duration) bool {
+// deliver sends a message, and reports whether the client is still connected. Without a timeout, output that does not fit into the socket
+// is dropped and counted.
+func (l *attachClient) deliver(message []byte, timeout time.Duration) bool {
 	if l.dropped > 0 {
 		notice := fmt.Sprintf("%cpicket-logger: %d bytes were left out: they came faster than they were taken\n", streamStderr, l.dropped)
 		if l.send([]byte(notice), 0) == nil {
 			l.dropped = 0
 		}
 	}
-	err := l.send(message, patience)
+	err := l.send(message, timeout)
 	if errors.Is(err, syscall.EAGAIN) {
 		l.dropped += len(message) - 1
 		return true
@@ -184,19 +184,19 @@ func (l *attachClient) deliver(message []byte, patience time.Duration) bool {
 	return err == nil
 }
 
-// send returns EAGAIN if the socket has no room and patience is 0.
-func (l *attachClient) send(message []byte, patience time.Duration) error {
+// send returns EAGAIN if the socket is full and timeout is 0.
+func (l *attachClient) send(message []byte, timeout time.Duration) error {
 	raw, err := l.conn.SyscallConn()
 	if err != nil {
 		return err
 	}
-	if patience > 0 {
-		_ = l.conn.SetWriteDeadline(time.Now().Add(patience))
+	if timeout > 0 {
+		_ = l.conn.SetWriteDeadline(time.Now().Add(timeout))
 	}
 	var failed error
 	err = raw.Write(func(fd uintptr) bool {
 		_, failed = syscall.SendmsgN(int(fd), message, nil, nil, syscall.MSG_DONTWAIT|syscall.MSG_NOSIGNAL)
-		return failed != syscall.EAGAIN || patience == 0
+		return failed != syscall.EAGAIN || timeout == 0
 	})
 	if err == nil {
 		err = failed

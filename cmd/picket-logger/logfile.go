@@ -18,8 +18,8 @@ const bufferSize = 32 << 10
 // retryAfter is the time until the number of dropped lines is written again, if the container has no output meanwhile.
 const retryAfter = time.Second
 
-// logFile is the current file and its rotated predecessors. Callers hold the lock. For each read they call now, add the records, and
-// call flush.
+// logFile is the current file and its rotated predecessors. Callers hold the lock. For each read they call updateTime, addRecord for each
+// record, and flush.
 type logFile struct {
 	sync.Mutex
 	path     string
@@ -34,11 +34,10 @@ type logFile struct {
 	buffer []byte
 	lines  int
 	clock  timestamper
-	// midLine is true for a stream whose last record was partial: its line is not complete. midLineWritten is the same for the records in the
-	// file.
+	// midLine is true for a stream whose last record was partial. midLineWritten is the same for the records in the file.
 	midLine, midLineWritten [2]bool
 
-	// dropErr is set while there are dropped lines that the log does not mention yet: the error of the first failed write.
+	// dropErr is the error of the first failed write. It is set until the log reports the dropped lines.
 	dropErr error
 	dropped int
 	// torn: the file ends in half a record that could not be cut off.
@@ -46,7 +45,7 @@ type logFile struct {
 
 	compressor    compressor
 	stat          syscall.Stat_t
-	lastPathCheck int64 // the log's time, in seconds, when usable last checked that the file is still at path
+	lastPathCheck int64 // the log's time, in seconds, of the last check that the file is still at path
 }
 
 // newLogFile opens the file if possible. The container starts even if it is not.

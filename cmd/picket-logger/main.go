@@ -47,7 +47,7 @@ func run(args []string) int {
 	case len(args) == 1 && args[0] == "--format":
 		fmt.Println(format)
 		return 0
-	case len(args) == 2 && args[0] == "--compress": // see packer
+	case len(args) == 2 && args[0] == "--compress": // see compressor
 		if err := compressFile(args[1]); err != nil {
 			return fail(1, err)
 		}
@@ -169,7 +169,7 @@ func inheritPipe(fd int, name string) *os.File {
 	return os.NewFile(uintptr(fd), name)
 }
 
-// signalReady tells the shim to start the container. If the shim has given up meanwhile, the pipes end.
+// signalReady signals the shim to start the container. If the shim has given up in the meantime, the pipes are closed.
 func signalReady() {
 	_, _ = syscall.Write(fdReady, []byte{0})
 	_ = syscall.Close(fdReady)

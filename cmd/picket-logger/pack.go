@@ -31,7 +31,7 @@ func (p *compressor) init(l *logFile) {
 	p.work = make(chan struct{}, 1)
 }
 
-// wake makes the packer check for work. Its goroutine starts with the first rotation, because most logs never rotate.
+// wake makes the compressor check for work. Its goroutine starts with the first rotation, because most logs never rotate.
 func (p *compressor) wake() {
 	p.start.Do(func() { p.running.Go(p.run) })
 	select {
@@ -40,7 +40,7 @@ func (p *compressor) wake() {
 	}
 }
 
-// stop ends the packer; a file whose compression is interrupted stays as it was. wake must not be called afterwards.
+// stop stops the compressor; a file whose compression is interrupted stays as it was. wake must not be called afterwards.
 func (p *compressor) stop() {
 	p.mu.Lock()
 	p.stopped = true
@@ -53,7 +53,7 @@ func (p *compressor) stop() {
 }
 
 func (p *compressor) run() {
-	goruntime.LockOSThread() // Pdeathsig kills a compressor when the thread that started it ends: this thread must live as long as the logger
+	goruntime.LockOSThread() // Pdeathsig kills the child when the thread that started it exits: this thread must live as long as the logger
 	for range p.work {
 		p.compressAll()
 	}

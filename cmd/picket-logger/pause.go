@@ -16,7 +16,7 @@ func pause() int {
 	signal.Ignore(syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGABRT, syscall.SIGALRM, syscall.SIGVTALRM, syscall.SIGPIPE,
 		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGTRAP, syscall.SIGSYS, syscall.SIGXCPU, syscall.SIGXFSZ, syscall.SIGSTKFLT)
 	for {
-		reapChildren() // also what ended before the first signal could be caught
+		reapChildren() // including children that exited before the handler was installed
 		select {
 		case <-ended:
 		case <-terminated:
@@ -25,7 +25,7 @@ func pause() int {
 	}
 }
 
-// reapChildren waits for every child that has ended.
+// reapChildren waits for every child that has exited.
 func reapChildren() {
 	for {
 		pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)

@@ -17,7 +17,6 @@ const (
 	tempSuffix       = ".tmp"
 )
 
-// rotatedFile is one rotated file.
 type rotatedFile struct {
 	timestamp string // in rotatedLayout; files are sorted by it
 	path      string

@@ -26,8 +26,8 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// addApplyWait makes apply's --wait, which in kubectl waits only for deletions, wait for rollouts as well. In a terminal it prints
-// their progress, otherwise nothing.
+// addApplyWait makes apply's --wait, which in kubectl waits only for deletions, wait for rollouts as well. Progress is printed only in a
+// terminal.
 func addApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams, g *manifestInput) {
 	cmd, _, err := root.Find([]string{"apply"})
 	if err != nil {
@@ -67,9 +67,9 @@ func addApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptio
 	}
 }
 
-// disableOpenAPI makes apply leave out the OpenAPI documents, which take more time to read than all the rest. Validation needs them only
-// to learn that the agent validates, as every release of it does. For patches this command's own types say the same of the fields that
-// they have.
+// disableOpenAPI makes apply skip the OpenAPI documents, which take longer to load than the rest of the command. Validation needs them only
+// to detect server-side validation, which every agent release has. Patches use the compiled-in types, which are equivalent for known
+// fields.
 func disableOpenAPI(o *apply.ApplyOptions, cmd *cobra.Command) {
 	o.Validator = validation.NullSchema{}
 	if !cmd.Flags().Changed("openapi-patch") {
@@ -77,8 +77,8 @@ func disableOpenAPI(o *apply.ApplyOptions, cmd *cobra.Command) {
 	}
 }
 
-// awaitRollout does the same as rollout status, and prints nothing of its texts but that a user has to let the next wave begin. It adds
-// why pods fail, and warns if no host runs the daemon set.
+// awaitRollout runs rollout status without its output, except for the message that the next wave needs a promotion. It adds why pods fail,
+// and warns if no host runs the daemon set.
 func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied *resource.Info, timeout time.Duration) error {
 	if applied.Mapping.GroupVersionKind != appsv1.SchemeGroupVersion.WithKind("DaemonSet") {
 		return nil

@@ -27,14 +27,13 @@ import (
 
 const pathBackup = "/picket.io/v1/backup"
 
-// exitIncomplete is the exit code of a backup or a restore that was done, but not with every object.
+// exitIncomplete is the exit code of a command that succeeded only in part.
 const exitIncomplete = 2
 
 func incompleteError(format string, args ...any) error {
 	return exec.CodeExitError{Err: fmt.Errorf(format, args...), Code: exitIncomplete}
 }
 
-// newBackupCommand returns the command that saves what the fleet has stored.
 func newBackupCommand(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
 	var recipients []string
 	var withoutSecrets bool
@@ -115,9 +114,9 @@ func fetchBackup(ctx context.Context, flags *genericclioptions.ConfigFlags) (fil
 	return file, err
 }
 
-// decodeResponse decodes an answer that is no API object.
+// decodeResponse decodes a response that is not an API object.
 func decodeResponse(r rest.Result, into any) error {
-	if err := r.Error(); err != nil { // Raw would not say what the host does
+	if err := r.Error(); err != nil { // Raw would drop the server's message
 		return explainNotFound(err)
 	}
 	answer, err := r.Raw()
@@ -130,7 +129,7 @@ func decodeResponse(r rest.Result, into any) error {
 	return nil
 }
 
-// explainNotFound explains the error of a host that does not know a request yet.
+// explainNotFound explains the 404 of an agent that is too old to serve the request.
 func explainNotFound(err error) error {
 	if apierrors.IsNotFound(err) {
 		return errors.New("this host's picketd does not know this command: ask a host with a newer one")
@@ -138,7 +137,7 @@ func explainNotFound(err error) error {
 	return err
 }
 
-// saveBackup writes a file that only its owner can read. One that is there is replaced when all is written.
+// saveBackup writes a file that only its owner can read. An existing file is replaced atomically.
 func saveBackup(path string, b backup.File, out io.Writer) error {
 	if path == "-" {
 		return encodeBackup(b, out)

@@ -115,7 +115,7 @@ func (passphraseIdentity) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	return identity.Unwrap(stanzas)
 }
 
-// promptPassphrase asks on the terminal, which can be another than stdin. The answers to all prompts have to be equal.
+// promptPassphrase reads a passphrase from the controlling terminal, which may differ from stdin. The answers to all prompts must match.
 func promptPassphrase(prompts ...string) (passphrase string, err error) {
 	terminal, err := os.OpenFile("/dev/tty", os.O_RDWR, 0)
 	if err != nil {

@@ -28,7 +28,6 @@ type checkCommand struct {
 	output     *genericclioptions.PrintFlags
 }
 
-// newCheckCommand returns the command that checks manifests and shows where their pods would run.
 func newCheckCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	c := &checkCommand{factory: f, streams: streams, output: genericclioptions.NewPrintFlags("")}
 	cmd := &cobra.Command{
@@ -97,7 +96,7 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 	return err
 }
 
-// readFiles finds and checks the files, as kubectl finds them.
+// readFiles finds the manifests as kubectl does, and checks each of them.
 func (c *checkCommand) readFiles() ([]manifest.CheckedFile, error) {
 	var files []manifest.CheckedFile
 	for _, path := range c.files {

@@ -21,11 +21,11 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// checkTarget has the hosts to which the manifests would be applied: those of the fleet, or the one that --node-labels describes.
+// checkTarget holds the hosts to which the manifests would be applied: the fleet, or a single host that --node-labels describes.
 type checkTarget struct {
 	nodes  []corev1.Node
 	client kubernetes.Interface // nil: there is no fleet to ask
-	// existing records which objects exist in the fleet or come with the files, as far as that has been checked.
+	// existing caches which objects exist in the fleet or in the files.
 	existing map[manifest.Ref]bool
 }
 
@@ -55,8 +55,7 @@ func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) 
 	return &checkTarget{nodes: nodes.Items, client: client, existing: map[manifest.Ref]bool{}}, nil
 }
 
-// checkAgainst adds to the report which hosts would run each daemon set, unless the daemon set would be refused, and which objects the
-// files need that do not exist.
+// checkAgainst adds the placement of each valid daemon set to the report, and a warning for each referenced object that does not exist.
 func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.CheckedFile, t *checkTarget) error {
 	for _, f := range files {
 		for _, obj := range f.File.Objects {
@@ -116,7 +115,7 @@ func placementOf(ds *appsv1.DaemonSet, nodes []corev1.Node) placement {
 	return p
 }
 
-// addWaves adds the waves to the DaemonSet's placement, which is the last one of the file, and warns of those without hosts.
+// addWaves adds the waves to the DaemonSet's placement, which is the file's last placement, and warns about empty waves.
 func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *checkTarget) {
 	nodes := make([]*corev1.Node, len(t.nodes))
 	for i := range t.nodes {
@@ -126,7 +125,7 @@ func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *checkTarget) {
 	p := &placements[len(placements)-1]
 	for _, w := range daemonset.HostsByWave(ds, nodes) {
 		p.Waves = append(p.Waves, checkedWave{Selector: w.Selector, Hosts: w.Hosts, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold})
-		if w.Doubt != "" && t.client != nil { // a host that --node-labels describes is of one wave only
+		if w.Doubt != "" && t.client != nil { // the single host of --node-labels leaves all other waves empty
 			field := field.NewPath("metadata", "annotations").Key(daemonset.AnnotationWaves).String()
 			r.addFinding(file, finding{Severity: severityWarning, Object: p.Object, Field: field, Message: w.Doubt})
 		}

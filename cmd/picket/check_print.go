@@ -115,7 +115,7 @@ func (w checkedWave) String() string {
 	return text
 }
 
-// formatSkipped returns a text about the objects that need Kubernetes. Those with the same hint are listed together.
+// formatSkipped lists the objects that need Kubernetes, grouped by hint.
 func (f checkedFile) formatSkipped() (text string) {
 	var hints []string
 	objects := map[string][]string{}

@@ -9,7 +9,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// checkReport is the result of `picket check`. With -o json and yaml it is printed as it is.
+// checkReport is the result of `picket check`, and the schema of its -o json and yaml.
 type checkReport struct {
 	metav1.TypeMeta `json:",inline"`
 	Errors          int           `json:"errors"`
@@ -24,7 +24,7 @@ type checkedFile struct {
 	Placements []placement `json:"placements,omitempty"`
 }
 
-// These are the severities of a finding.
+// Severities of a finding.
 const (
 	severityError   = "error"
 	severityWarning = "warning"
@@ -45,7 +45,7 @@ type placement struct {
 	Object string          `json:"object"`
 	Hosts  []string        `json:"hosts"`
 	Others []excludedHosts `json:"others,omitempty"`
-	// Waves are the groups of hosts that an update reaches one after the other; none without the annotation picket.io/waves.
+	// Waves are the groups of hosts in update order; empty without the annotation picket.io/waves.
 	Waves []checkedWave `json:"waves,omitempty"`
 }
 
@@ -56,7 +56,7 @@ type checkedWave struct {
 	Hold        bool     `json:"hold,omitempty"`
 }
 
-// excludedHosts has hosts that would not run the daemon set, all for the same reason.
+// excludedHosts lists hosts that would not run the daemon set, all for the same reason.
 type excludedHosts struct {
 	Hosts  []string `json:"hosts"`
 	Reason string   `json:"reason"`
@@ -70,7 +70,7 @@ func newCheckReport(files []manifest.CheckedFile) *checkReport {
 		for _, e := range f.Errors {
 			r.addFinding(i, finding{severityError, e.Line, objectName(e.Ref), e.Field, e.Text})
 		}
-		for _, e := range duplicates[i] { // a warning, because the files may be meant for different fleets, of which only one gets each
+		for _, e := range duplicates[i] { // only a warning, because the files may be meant for different fleets
 			r.addFinding(i, finding{severityWarning, e.Line, objectName(e.Ref), e.Field, e.Text})
 		}
 		for _, w := range f.File.Warnings {

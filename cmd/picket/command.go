@@ -13,8 +13,8 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 )
 
-// removedCommands are the commands of kubectl that are removed, by their parent command: those for a kubeconfig of many clusters and for
-// preferences in ~/.kube (both would apply settings for Kubernetes to picket), for plugins, and for kinds that have no effect here.
+// removedCommands lists the kubectl commands that picket removes, by parent command: the commands for kubeconfig contexts and preferences
+// in ~/.kube (both would apply Kubernetes settings to picket), for plugins, and for kinds that have no effect here.
 var removedCommands = map[string]string{
 	"":       "config kuberc plugin cluster-info certificate expose scale autoscale run alpha",
 	"auth":   "reconcile",
@@ -82,7 +82,6 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 	explainVersion(root)
 }
 
-// removeSubcommands removes subcommands of parent.
 func removeSubcommands(parent *cobra.Command, names []string) {
 	for _, c := range parent.Commands() {
 		if slices.Contains(names, c.Name()) {
@@ -153,7 +152,7 @@ func needsAgent(cmd *cobra.Command) bool {
 		return false // it prints its help
 	}
 	if cmd.Name() == "revoke" {
-		return true // the only one of picket pki
+		return true // the only subcommand of picket pki that needs the agent
 	}
 	for c := cmd; c != nil; c = c.Parent() {
 		if slices.Contains(offlineCommands, c.Name()) {

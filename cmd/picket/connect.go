@@ -8,18 +8,18 @@ import (
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 )
 
-// defaultSocket is the socket on which picketd listens unless its api.socket names another.
+// defaultSocket is the default of picketd's api.socket.
 const defaultSocket = "/run/picket/picket.sock"
 
-// connection says which agent the command talks to.
+// connection selects the agent that the command talks to.
 type connection struct {
 	flags     *genericclioptions.ConfigFlags
 	lookupEnv func(string) (string, bool)
 	// socket is the flag's value.
 	socket string
-	// defaultCache is the cache directory unless --cache-dir names another.
+	// defaultCache is the default of --cache-dir.
 	defaultCache string
-	// tunnel leads to the socket; nil when a kubeconfig is used.
+	// tunnel connects to the socket; nil when a kubeconfig is used.
 	tunnel *tunnel
 }
 

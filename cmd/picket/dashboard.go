@@ -21,10 +21,9 @@ import (
 	"github.com/picketd/picket/internal/dashboard"
 )
 
-// dashboardPort is the port of the dashboard if it is free. Addresses that are sent to a colleague work there when it is the same.
+// dashboardPort is the preferred port. With a fixed port, dashboard URLs also work on a colleague's machine.
 const dashboardPort = 9748
 
-// newDashboardCommand returns the command that serves the fleet as web pages.
 func newDashboardCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	port := 0
 	cmd := &cobra.Command{
@@ -59,7 +58,7 @@ func newDashboardCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) 
 	return cmd
 }
 
-// listenLocally listens on a port of this machine; on the usual one or any if it is 0.
+// listenLocally listens on the loopback interface. If port is 0, it tries dashboardPort and then any free port.
 func listenLocally(port int) (net.Listener, error) {
 	listen := func(port int) (net.Listener, error) {
 		return net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))

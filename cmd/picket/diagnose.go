@@ -12,12 +12,12 @@ import (
 	"syscall"
 )
 
-// socketDiagnoser finds out why a socket does not answer.
+// socketDiagnoser determines why the agent's socket does not respond.
 type socketDiagnoser struct {
 	proc string // /proc, except in tests
 }
 
-// explainError returns an error that says why the socket does not answer and what to do.
+// explainError returns an error with the probable cause of err, and the fix.
 func (d socketDiagnoser) explainError(socket string, err error) error {
 	pid := d.findAgentPID()
 	switch {

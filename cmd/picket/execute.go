@@ -31,10 +31,10 @@ func execute(root *cobra.Command) error {
 	return root.Execute()
 }
 
-// withoutPlugins calls build while PATH is empty: kubectl would search all of its directories for plugins, to name them in its help.
+// withoutPlugins calls build while PATH is empty: kubectl would search every directory in PATH for plugins to list in its help.
 func withoutPlugins(build func() *cobra.Command) *cobra.Command {
 	if path, ok := os.LookupEnv("PATH"); ok {
-		defer func() { _ = os.Setenv("PATH", path) }() // fails only for a name or value that cannot be one
+		defer func() { _ = os.Setenv("PATH", path) }() // fails only for an invalid name or value
 		_ = os.Unsetenv("PATH")
 	}
 	return build()

@@ -18,9 +18,9 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 )
 
-// addFastList makes get print long lists fast. kubectl decodes each row four times and writes each cell by itself: with 100,000 pods it is
-// busy for seconds. Lists of one kind are printed here, as kubectl prints them. Everything else is left to kubectl, and so are errors
-// and empty lists.
+// addFastList speeds up get for long lists. kubectl decodes each row four times and writes each cell separately, which takes seconds for
+// 100,000 pods. Lists of one kind are printed here, in kubectl's format. Everything else, including errors and empty lists, is left to
+// kubectl.
 func addFastList(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
 	cmd, _, err := root.Find([]string{"get"})
 	if err != nil {
@@ -38,7 +38,7 @@ func addFastList(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
 	}
 }
 
-// plainListFlags are the flags of get that change nothing but which rows and columns there are.
+// plainListFlags are the flags of get that only select rows and columns.
 var plainListFlags = []string{"all-namespaces", "chunk-size", "field-selector", "no-headers", "output", "selector"}
 
 // isPlainList reports whether get prints a table of all objects of one kind.
@@ -51,7 +51,7 @@ func isPlainList(cmd *cobra.Command, args []string) bool {
 	return plain && (output == "" || output == "wide")
 }
 
-// tablePage is a table as the API returns it. Only the namespaces are needed of its objects.
+// tablePage is one page of a metav1.Table. Of each row's object, only the namespace is decoded.
 type tablePage struct {
 	Kind              string                         `json:"kind"`
 	Metadata          metav1.ListMeta                `json:"metadata"`

@@ -14,12 +14,12 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// manifestInput has the manifests that a command gets with -f, as `picket check` reads them. kubectl's own commands silently drop fields and
-// objects that are given twice, and their errors say little.
+// manifestInput holds the manifests passed with -f, as `picket check` reads them. kubectl's own commands silently drop duplicate fields and
+// objects, and their errors lack detail.
 type manifestInput struct {
 	streams   genericiooptions.IOStreams
 	files     []manifest.CheckedFile
-	hasUnread bool // there are manifests that are not in files
+	hasUnread bool // some manifests are not in files
 }
 
 // addManifestCheck makes the commands that write manifests check them first.
@@ -33,8 +33,8 @@ func addManifestCheck(root *cobra.Command, streams genericiooptions.IOStreams) *
 	return g
 }
 
-// readManifests reads the manifests and warns about fields and objects that are given twice, and about documents that kubectl drops. Files that cannot be read are left to the
-// command, and so are pipes and URLs; only stdin is read here too. It returns an error if kubectl would alter a value.
+// readManifests reads the manifests, and warns about duplicate fields and objects and about documents that kubectl drops. Unreadable files,
+// pipes and URLs are left to the command; stdin is read here too. It returns an error if kubectl would alter a value.
 func (g *manifestInput) readManifests(cmd *cobra.Command) error {
 	names, _ := cmd.Flags().GetStringSlice("filename")
 	recursive, _ := cmd.Flags().GetBool("recursive")

@@ -17,14 +17,13 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 )
 
-// These are picket's own requests about hosts, which Kubernetes' API does not have.
+// Paths of the host operations that picket adds to the Kubernetes API.
 const (
 	pathLeave = "/picket.io/v1/leave"
 	pathAdmit = "/picket.io/v1/admit"
 	pathRaise = "/picket.io/v1/raise"
 )
 
-// newLeaveCommand returns the command that takes the host it talks to out of its fleet.
 func newLeaveCommand(conn *connection, streams genericiooptions.IOStreams) *cobra.Command {
 	return &cobra.Command{
 		Use:                   "leave",
@@ -60,7 +59,7 @@ func newLeaveCommand(conn *connection, streams genericiooptions.IOStreams) *cobr
 	}
 }
 
-// leaveFleet first prints what will happen, with a dry run, then takes the host out of the fleet and waits for picketd: see awaitExit.
+// leaveFleet prints the result of a dry run, then removes the host from the fleet and waits for picketd to exit.
 func leaveFleet(ctx context.Context, client *rest.RESTClient, pid int, out io.Writer) error {
 	if err := printStatusMessage(client.Post().AbsPath(pathLeave).Param("dryRun", metav1.DryRunAll).Do(ctx), out); err != nil {
 		return err
@@ -75,7 +74,6 @@ func leaveFleet(ctx context.Context, client *rest.RESTClient, pid int, out io.Wr
 	return err
 }
 
-// newAdmitCommand returns the command that takes a deleted host back into the fleet.
 func newAdmitCommand(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
 	return &cobra.Command{
 		Use:                   "admit NAME",
@@ -101,7 +99,6 @@ func newAdmitCommand(flags *genericclioptions.ConfigFlags, streams genericioopti
 	}
 }
 
-// newRaiseCommand returns the command that raises the fleet level, so that the fleet uses the formats of its newest release.
 func newRaiseCommand(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
 	return &cobra.Command{
 		Use:                   "raise",

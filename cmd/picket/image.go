@@ -82,7 +82,7 @@ func importImages(ctx context.Context, client *rest.RESTClient, path string, str
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
-			return errors.Unwrap(err) // the caller names the file
+			return errors.Unwrap(err) // the caller adds the path
 		}
 		defer f.Close()
 		switch info, err := f.Stat(); {
@@ -181,7 +181,7 @@ func receivedCells(received []daemonset.ReceivedImage) []string {
 	return []string{fmt.Sprintf("%.1f MB", float64(hosts)/1e6), fmt.Sprintf("%.1f MB", float64(registries)/1e6)}
 }
 
-// hostsCell counts hosts and names the first of them.
+// hostsCell returns the number of hosts and the first few names.
 func hostsCell(hosts []string) string {
 	if len(hosts) == 0 {
 		return orNone("")

@@ -20,13 +20,12 @@ const (
 	// exitTimeout is the unit's TimeoutStopSec.
 	exitTimeout = time.Minute
 	exitPoll    = 20 * time.Millisecond
-	// reapTimeout limits the wait for a process that has exited, because not every parent collects its children.
+	// reapTimeout limits the wait for a zombie, because not every parent reaps its children.
 	reapTimeout = 2 * time.Second
 )
 
-// awaitExit waits until picketd has ended. If its process is known (pid is not 0), it waits until the process is gone: systemd collects
-// it only after it has updated the unit. Otherwise it waits until the API no longer answers; picketd has then told systemd that it stops,
-// so that a start is queued.
+// awaitExit waits until picketd has exited. If pid is not 0, it waits until the process is gone: systemd reaps it only after updating the
+// unit. Otherwise it waits until the API stops responding; by then picketd has notified systemd that it is stopping, so a start is queued.
 func awaitExit(ctx context.Context, client *rest.RESTClient, pid int) error {
 	var exited time.Time
 	err := wait.PollUntilContextTimeout(ctx, exitPoll, exitTimeout, true, func(ctx context.Context) (bool, error) {

@@ -8,7 +8,7 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 )
 
-// newManCommand returns the command that writes the manual pages, for packages and installers.
+// newManCommand returns a hidden command for packages and installers.
 func newManCommand(root *cobra.Command) *cobra.Command {
 	return &cobra.Command{
 		Use:                   "man DIRECTORY",

@@ -18,11 +18,11 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// hostPKI is the directory of a host's certificates and keys unless its api.pki names another.
+// hostPKI is the default of api.pki, the directory of a host's certificates and keys.
 const hostPKI = "/etc/picket/pki"
 
-// newPKICommand returns the command that creates the certificates and keys of a fleet. It reads and writes only files; rotate-ca and
-// picket pki revoke, which extend adds, also ask a host.
+// newPKICommand returns the commands that manage the certificates and keys of a fleet. They work on files; only rotate-ca and revoke also
+// contact an agent.
 func newPKICommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pki",
@@ -81,7 +81,7 @@ func newPKIInit(out io.Writer) *cobra.Command {
 	return cmd
 }
 
-// initAuthority creates the authority of a new fleet, which starts at the newest level, or that of an existing one, which keeps its level.
+// initAuthority creates an authority. A new fleet starts at the newest fleet level; an existing fleet keeps its level.
 func initAuthority(dir, cluster string, existing bool, now time.Time) (*pki.Authority, pki.GossipKeys, error) {
 	if existing {
 		return pki.Init(dir, cluster, now)

@@ -108,11 +108,11 @@ func noArguments(cmd *cobra.Command, args []string) error {
 func requireDirectory(cmd *cobra.Command, value *string, name, usage string) {
 	cmd.Flags().StringVar(value, name, "", usage)
 	requireFlags(cmd, name)
-	_ = cmd.MarkFlagDirname(name) // fails only for a flag that is not there
+	_ = cmd.MarkFlagDirname(name) // fails only for an unknown flag
 }
 
-// requireFlags returns a usage error if one of these flags is missing or empty. An unset variable in a script must not count as the
-// current directory.
+// requireFlags makes the command fail with a usage error if one of the flags is missing or empty. An unset variable in a script must not
+// select the current directory.
 func requireFlags(cmd *cobra.Command, names ...string) {
 	next := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {

@@ -18,14 +18,14 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// gossipKeyStep is the step of a rotation that `picket pki gossip-key` does; without any it adds a key.
+// gossipKeyStep selects the rotation step that `picket pki gossip-key` performs. The default step adds a key.
 type gossipKeyStep struct {
 	dir         string
 	first, drop bool
 	switchTo    string
 }
 
-// gossipKeys is the result of `picket pki gossip-key`. With -o json and yaml it is printed as it is.
+// gossipKeys is the result of `picket pki gossip-key`, and the schema of its -o json and yaml.
 type gossipKeys struct {
 	metav1.TypeMeta `json:",inline"`
 	File            string   `json:"file"`

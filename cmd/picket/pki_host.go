@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// hostDestination has what only `picket pki host` can do: keep files that are good.
+// hostDestination adds the options of `picket pki host`, which can keep files that are still valid.
 type hostDestination struct {
 	destination
 	renew       bool // replace only what has changed
@@ -24,7 +24,7 @@ type hostDestination struct {
 	dryRun      bool
 }
 
-// hostFiles is the result of `picket pki host`. With -o json and yaml it is printed as it is.
+// hostFiles is the result of `picket pki host`, and the schema of its -o json and yaml.
 type hostFiles struct {
 	metav1.TypeMeta `json:",inline"`
 	Host            string      `json:"host"`
@@ -41,7 +41,7 @@ type hostFiles struct {
 	dryRun bool
 }
 
-// isDoor returns the role of a host for which --door is not given: the role of its last certificate. A new host is a door.
+// isDoor returns the default of --door: the role in the host's last certificate, or true for a new host.
 func (to hostDestination) isDoor(node string) (bool, error) {
 	a, err := to.readAuthority()
 	if err != nil {
@@ -141,7 +141,7 @@ Copy all four to %s on %s and nowhere else: owner root, the secret ones with mod
 	return err
 }
 
-// hasManyDoors reports whether there are the files of more than report.MaxDoors doors in the directories of dir, where hosts' files are often made.
+// hasManyDoors reports whether the subdirectories of dir hold the certificates of more than report.MaxDoors doors.
 func hasManyDoors(dir string) bool {
 	hosts, _ := os.ReadDir(dir) // without it there is no hint
 	doors := 0

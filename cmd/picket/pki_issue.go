@@ -49,8 +49,8 @@ func (d *destination) readAuthority() (*pki.Authority, error) {
 	return a, nil
 }
 
-// recordCertificate notes a new certificate in the directory of the authority, with the command that makes it again. A directory that cannot be written to
-// can still make certificates.
+// recordCertificate records a new certificate in the authority's directory, with the command that reissues it. A read-only directory causes
+// only a warning.
 func (d *destination) recordCertificate(a *pki.Authority, leaf *x509.Certificate, command ...string) error {
 	command = append(command, "--validity="+d.validity.String(), "--dir="+d.dir, "--out="+d.out)
 	err := a.Record(d.dir, leaf, shellJoin(append([]string{"picket", "pki"}, command...)))
@@ -74,7 +74,7 @@ func shellJoin(words []string) string {
 	return strings.Join(quoted, " ")
 }
 
-// explainExists adds to the error for files that exist already what the user can do.
+// explainExists adds the fix to an error about existing files.
 func explainExists(err error) error {
 	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("%w, and is not replaced: give another --out, or --force to put a new key and certificate in its place", err)
@@ -206,7 +206,7 @@ func newPKIUser(streams genericiooptions.IOStreams) *cobra.Command {
 	cmd.Flags().StringVar(&server, "server", "", "Address and port of the API of a host; with --browser of its dashboard.")
 	cmd.Flags().BoolVar(&browser, "browser", false, "If true, make a certificate that browsers import.")
 	requireFlags(cmd, "out", "role", "server")
-	// Fails only for a flag that is not there.
+	// Fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"viewer", "operator", "admin"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
@@ -265,7 +265,7 @@ SECRET: who has both is %[1]s. To withdraw it: picket pki revoke --serial=%[5]s
 	return err
 }
 
-// formatExpiry returns the last day of a certificate, and says so if the authority expires on the same day.
+// formatExpiry returns the expiry date of a certificate, with a note if the authority expires at the same time.
 func formatExpiry(leaf *x509.Certificate, a *pki.Authority) string {
 	if leaf.NotAfter.Equal(a.Expiry()) {
 		return formatDate(leaf.NotAfter) + ", with the authority"

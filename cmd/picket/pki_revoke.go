@@ -25,7 +25,6 @@ import (
 
 const pathRevocations = "/picket.io/v1/revocations"
 
-// newPKIRevoke returns the command that withdraws certificates of users. Unlike the rest of picket pki it talks to an agent.
 func newPKIRevoke(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
 	var serial, file string
 	output := genericclioptions.NewPrintFlags("")
@@ -114,7 +113,8 @@ func printRevoked(status metav1.Status, streams genericiooptions.IOStreams) erro
 	return nil
 }
 
-// parseRevocation returns the path of what is to be revoked, below pathRevocations, and whose it is. The path is empty if nothing is.
+// parseRevocation returns the request path below pathRevocations, and the certificate's user if a file names one. The path is empty if
+// there is nothing to revoke.
 func parseRevocation(args []string, serial, file string) (path []string, user string, err error) {
 	given := len(args)
 	for _, flag := range []string{serial, file} {

@@ -22,41 +22,40 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// rotation is a call of `picket pki rotate-ca`.
+// rotation holds the options of `picket pki rotate-ca`.
 type rotation struct {
 	dir           string
 	begin         bool
-	hostsDone     string // the step that is over on all hosts; with it none is asked
+	hostsDone     string // the step that all hosts have completed; if set, no agent is contacted
 	forget        []string
 	forgetUnknown bool
-	connection    []string // the flags that select the host to ask
-	// listNodes returns the Nodes of the fleet.
-	listNodes func(context.Context) ([]corev1.Node, error)
+	connection    []string // the flags that select the agent
+	listNodes     func(context.Context) ([]corev1.Node, error)
 }
 
-// The steps of a change of the authority. A step is over when nothing waits for it.
+// The steps of a CA rotation. A step is complete when no host or user is pending.
 const (
 	stepTrust = "trust" // every host trusts both authorities
-	stepUsers = "users" // users have certificates of the new one
-	stepHosts = "hosts" // hosts have
-	stepDrop  = "drop"  // every host trusts the new one alone
+	stepUsers = "users" // users have certificates from the new authority
+	stepHosts = "hosts" // hosts have certificates from the new authority
+	stepDrop  = "drop"  // every host trusts only the new authority
 	stepNone  = "none"
 )
 
-// authorityChange is the result of `picket pki rotate-ca`. With -o json and yaml it is printed as it is.
+// authorityChange is the result of `picket pki rotate-ca`, and the schema of its -o json and yaml.
 type authorityChange struct {
 	metav1.TypeMeta `json:",inline"`
-	Authority       string   `json:"authority"` // the new one, or the only one
+	Authority       string   `json:"authority"` // the new authority, or the only one
 	Old             []string `json:"old"`
-	Changed         bool     `json:"changed"` // files, by this call
+	Changed         bool     `json:"changed"` // this call has changed files
 	Step            string   `json:"step"`
-	// Hosts and Users are what the step waits for, UnknownUsers that there may be more.
+	// Hosts and Users are pending in this step. UnknownUsers means that unrecorded users may be pending too.
 	Hosts        []string `json:"hosts"`
 	Users        []string `json:"users"`
 	UnknownUsers bool     `json:"unknownUsers"`
-	// Silent hosts, of those, run a picketd that does not tell which authorities it uses.
+	// Silent lists the pending hosts whose picketd is too old to report its authorities.
 	Silent []string `json:"silent"`
-	// Commands make the certificates that are missing.
+	// Commands issue the missing certificates.
 	Commands []string `json:"commands"`
 }
 
@@ -136,7 +135,7 @@ func connectionFlags(cmd *cobra.Command) (words []string) {
 	return words
 }
 
-// advance changes the files for one step at most, for the hosts have to get them before the next.
+// advance performs at most one step, because the changed files must reach all hosts before the next step.
 func (r rotation) advance(ctx context.Context, now time.Time) (*authorityChange, error) {
 	s, err := pki.ReadSuccession(r.dir, now)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -175,7 +174,7 @@ func (r rotation) advance(ctx context.Context, now time.Time) (*authorityChange,
 	return r.currentStep(s, nodes, true, now)
 }
 
-// currentStep finds the present step and what it waits for. Without nodes, nobody was asked, and no host is named.
+// currentStep returns the current step and its pending hosts and users. nodes is nil if no agent was contacted; then no host is listed.
 func (r rotation) currentStep(s pki.Succession, nodes []corev1.Node, changed bool, now time.Time) (*authorityChange, error) {
 	c := &authorityChange{
 		TypeMeta:  metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "AuthorityChange"},
@@ -204,7 +203,7 @@ func (r rotation) currentStep(s pki.Succession, nodes []corev1.Node, changed boo
 		return c, nil
 	}
 	waits(func(trusts []string, _ string) bool { return slices.Contains(trusts, s.New) })
-	if !s.Signs || len(c.Hosts) > 0 { // the new one signs already if it was made because the old key is lost
+	if !s.Signs || len(c.Hosts) > 0 { // the new authority signs already if it replaces a lost key
 		c.Step = stepTrust
 		return c, nil
 	}
@@ -217,7 +216,7 @@ func (r rotation) currentStep(s pki.Succession, nodes []corev1.Node, changed boo
 			continue
 		}
 		c.Commands = append(c.Commands, u.Command+" --force")
-		if !slices.Contains(c.Users, u.Name) { // the kubeconfig and the browser of a user need one each
+		if !slices.Contains(c.Users, u.Name) { // a user may have both a kubeconfig and a browser certificate
 			c.Users = append(c.Users, u.Name)
 		}
 	}
@@ -237,8 +236,8 @@ func (r rotation) currentStep(s pki.Succession, nodes []corev1.Node, changed boo
 	return c, err
 }
 
-// addHostCommands adds a command for each host that the step waits for, unless its new certificate is made already. A host that is not in the
-// record keeps the address and the role that it has in the fleet.
+// addHostCommands adds a command for each pending host whose new certificate has not been issued yet. An unrecorded host keeps its current
+// address and role.
 func (r rotation) addHostCommands(c *authorityChange, nodes []corev1.Node) error {
 	records, err := pki.ReadIssued(r.dir)
 	if err != nil {
@@ -313,7 +312,7 @@ func (r rotation) print(c *authorityChange, out io.Writer) error {
 	return err
 }
 
-// nextCommand is the command that goes on.
+// nextCommand returns the command line that continues the rotation.
 func (r rotation) nextCommand() string {
 	words := []string{"picket", "pki", "rotate-ca", "--dir=" + r.dir}
 	words = append(words, r.connection...)

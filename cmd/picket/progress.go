@@ -21,11 +21,11 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// kubectlViewer returns the texts of kubectl's rollout status.
+// kubectlViewer is kubectl's original StatusViewerFn.
 var kubectlViewer = polymorphichelpers.StatusViewerFn
 
-// addRolloutProgress makes rollout status end if a rollout cannot continue by itself, as it does for a Deployment. In a terminal it also
-// prints the progress of each host on stderr. kubectl's own texts stay unchanged, and nothing else is printed on stdout.
+// addRolloutProgress makes rollout status exit if a rollout is stalled, as it does for a Deployment. In a terminal it also prints the
+// progress of each host on stderr. kubectl's own output on stdout is unchanged.
 func addRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer) {
 	polymorphichelpers.StatusViewerFn = func(mapping *meta.RESTMapping) (polymorphichelpers.StatusViewer, error) {
 		viewer, err := kubectlViewer(mapping)
@@ -56,15 +56,15 @@ type progressViewer struct {
 	out      io.Writer
 
 	changed chan struct{} // signals that the DaemonSet has changed
-	final   chan struct{} // closed when follow must look a last time
-	done    chan struct{} // closed when follow has ended
+	final   chan struct{} // closed to request the last refresh
+	done    chan struct{} // closed when refreshLoop has returned
 
-	heldMessage  string           // the last text, if it says that the rollout waits for a user
-	lastObserved appsv1.DaemonSet // as of the last call
+	heldMessage  string // the last status, if the rollout waits for a promotion
+	lastObserved appsv1.DaemonSet
 }
 
-// Status returns kubectl's text. For a rollout that is halted it returns an error, with the text that kubectl has for a Deployment. One that
-// a user has to promote is done for now.
+// Status returns kubectl's text. For a stalled rollout it returns an error, worded like kubectl's for a Deployment. A rollout that waits
+// for a promotion counts as done.
 func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (string, bool, error) {
 	text, done, err := v.StatusViewer.Status(obj, revision)
 	var ds appsv1.DaemonSet
@@ -80,7 +80,7 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	return text, done, err
 }
 
-// heldMessage returns a text if the rollout waits for a user to let the next wave begin. A wave that runs a fallback image is not done.
+// heldMessage returns a message if the rollout waits for a promotion, and "" otherwise. A wave that runs a fallback image is not done.
 func heldMessage(ds *appsv1.DaemonSet) string {
 	reason, message := blockedReason(ds)
 	if reason != daemonset.BlockedByWave || report.ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
@@ -100,7 +100,7 @@ func haltedError(ds *appsv1.DaemonSet) error {
 	return nil
 }
 
-// blockedReason returns why a rollout does not go on by itself; "" if it does, or if not all hosts have told of the present version.
+// blockedReason returns why a rollout is blocked; "" if it is not, or if some hosts have not observed the current generation.
 func blockedReason(ds *appsv1.DaemonSet) (reason, message string) {
 	blocked := report.ConditionOf(ds, daemonset.ConditionBlocked)
 	if ds.Status.ObservedGeneration < ds.Generation || blocked.Status != corev1.ConditionTrue {
@@ -109,7 +109,7 @@ func blockedReason(ds *appsv1.DaemonSet) (reason, message string) {
 	return blocked.Reason, blocked.Message
 }
 
-// triggerRefresh makes follow look at the hosts. It does not block kubectl's watch, but waits for the last look.
+// triggerRefresh wakes refreshLoop, and starts it on the first call. It blocks kubectl's watch only for the last refresh.
 func (v *progressViewer) triggerRefresh(name types.NamespacedName, last bool) {
 	if v.changed == nil {
 		v.changed, v.final, v.done = make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
@@ -122,12 +122,12 @@ func (v *progressViewer) triggerRefresh(name types.NamespacedName, last bool) {
 	}
 	select {
 	case v.changed <- struct{}{}:
-	default: // a look is due already
+	default: // a refresh is already pending
 	}
 }
 
-// refreshLoop looks at the hosts after each change. The agent of a large fleet needs some time to answer: follow waits ten times as long
-// before it asks again.
+// refreshLoop prints the progress of the hosts after each change. The request is expensive in a large fleet, so the loop pauses for ten
+// times its duration.
 func (v *progressViewer) refreshLoop(name types.NamespacedName) {
 	defer close(v.done)
 	p := progressPrinter{out: v.out, printed: map[string]string{}}
@@ -148,15 +148,15 @@ func (v *progressViewer) refreshLoop(name types.NamespacedName) {
 	}
 }
 
-// progressPrinter remembers what has been printed.
+// progressPrinter prints the changes between successive states of a rollout.
 type progressPrinter struct {
 	out     io.Writer
 	printed map[string]string // by host: its state or error
 	blocked string            // why the whole rollout does not continue
 }
 
-// printChanges prints a line for every host that has been updated or has a new error since the last call, or for many hosts one for all that
-// were updated, and one for each error. Hosts that were up to date at the first call are only counted.
+// printChanges prints a line for each host that was updated or has a new error since the last call. In a large fleet it prints one line for
+// all updated hosts, and one for each error. Hosts that are up to date at the first call are only counted.
 func (p *progressPrinter) printChanges(why *daemonset.Why) {
 	first, many := len(p.printed) == 0, len(why.Hosts) > report.ManyHosts
 	var before, there, failed []daemonset.WhyHost
@@ -199,7 +199,7 @@ func hostNames(hosts []daemonset.WhyHost) (names []string) {
 
 const upToDate = "up to date"
 
-// progressState returns the state of a host that progress remembers.
+// progressState returns the state of a host by which progressPrinter detects changes.
 func progressState(h daemonset.WhyHost) string {
 	switch {
 	case report.HasProblem(h):
@@ -210,7 +210,7 @@ func progressState(h daemonset.WhyHost) string {
 	return "on its way"
 }
 
-// printRolloutState prints a message when the whole rollout stops, or when a wave has to prove itself.
+// printRolloutState prints a message when the rollout is blocked or paused, or when a wave is soaking.
 func (p *progressPrinter) printRolloutState(r daemonset.WhyRollout, waves []daemonset.WhyWave) {
 	stopped := ""
 	soaks := slices.ContainsFunc(waves, func(w daemonset.WhyWave) bool { return w.State == daemonset.WaveSoaking })

@@ -22,7 +22,6 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// newPromoteCommand returns the command that ends the open wave of an update.
 func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	all, yes, generation := false, false, int64(0)
 	cmd := &cobra.Command{
@@ -102,7 +101,7 @@ func isInteractive(streams genericiooptions.IOStreams) bool {
 	return printers.IsTerminal(streams.In) && printers.IsTerminal(streams.ErrOut)
 }
 
-// confirmPromotion asks the user. Anything but yes is a no.
+// confirmPromotion prompts the user. The default is no.
 func confirmPromotion(streams genericiooptions.IOStreams) bool {
 	fmt.Fprint(streams.ErrOut, "Promote anyway? [y/N] ")
 	answer, _ := bufio.NewReader(streams.In).ReadString('\n')
@@ -110,7 +109,7 @@ func confirmPromotion(streams genericiooptions.IOStreams) bool {
 	return answer == "y" || answer == "yes"
 }
 
-// promoteWave ends the open wave, or all, and returns what was done.
+// promoteWave ends the open wave, or all waves but the last, and returns a description of the result.
 func promoteWave(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, all bool, generation int64) (string, error) {
 	client, err := f.RESTClient()
 	if err != nil {

@@ -35,14 +35,13 @@ type restoreCommand struct {
 	output         *genericclioptions.PrintFlags
 }
 
-// restoreReport is the result of `picket restore`. With -o json and yaml it is printed as it is.
+// restoreReport is the result of `picket restore`, and the schema of its -o json and yaml.
 type restoreReport struct {
 	metav1.TypeMeta `json:",inline"`
 	DryRun          bool            `json:"dryRun"`
 	Objects         []backup.Result `json:"objects"`
 }
 
-// newRestoreCommand returns the command that brings the objects of a backup back.
 func newRestoreCommand(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
 	c := &restoreCommand{flags: flags, streams: streams, output: genericclioptions.NewPrintFlags("")}
 	cmd := &cobra.Command{
@@ -154,7 +153,7 @@ func (c *restoreCommand) readBackup(path string) (file backup.File, err error) {
 	return file, nil
 }
 
-// maxBatchBytes is how many bytes of objects are sent at once, so that a host takes them in quickly.
+// maxBatchBytes limits the objects in one request, so that the agent processes each request quickly.
 const maxBatchBytes = 1 << 20
 
 // splitBatches divides the objects into requests. DaemonSets come last: their pods need the other objects.
@@ -213,7 +212,7 @@ func (c *restoreCommand) printResults(results []backup.Result) {
 	}
 }
 
-// exitError returns the error that says what is not as in the backup.
+// exitError returns an error if objects were refused, or were kept although they differ from the backup.
 func (r restoreReport) exitError() error {
 	count := map[backup.Outcome]int{}
 	for _, o := range r.Objects {

@@ -21,7 +21,6 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// newStatusCommand returns the command that shows on one screen whether the fleet has problems.
 func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	output := genericclioptions.NewPrintFlags("")
 	cmd := &cobra.Command{
@@ -70,12 +69,12 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 	return cmd
 }
 
-// maxWhyRequests is the number of daemon sets whose hosts are examined: for 5,000 hosts a response has a megabyte. The others are
+// maxWhyRequests limits the daemon sets whose hosts are examined: with 5,000 hosts a response has a megabyte. The remaining daemon sets are
 // judged by their conditions.
 const maxWhyRequests = 10
 
-// fetchImagesAtRisk returns the images at risk, if a daemon set may have some; none if the agent cannot tell. The agent may wait some seconds for a
-// registry and for other hosts.
+// fetchImagesAtRisk returns the images at risk, or nil after an error. It skips the request unless a daemon set may have such images,
+// because the agent may wait several seconds for a registry and for other hosts.
 func fetchImagesAtRisk(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet) (list []daemonset.FleetImage) {
 	if !slices.ContainsFunc(sets, func(ds appsv1.DaemonSet) bool { return daemonset.HasOneOfSeveral(ds.Status) }) {
 		return nil

@@ -56,7 +56,7 @@ func printNotes(s *report.Status, out io.Writer) {
 // maxDaemonSets is how many daemon sets fit on a screen beside the problems.
 const maxDaemonSets = 20
 
-// visibleDaemonSets returns all daemon sets, or if there are too many the first ones, those whose rollout is not complete before others.
+// visibleDaemonSets returns at most maxDaemonSets daemon sets. If some must be omitted, incomplete rollouts come first.
 func visibleDaemonSets(all []report.DaemonSetLine) []report.DaemonSetLine {
 	if len(all) <= maxDaemonSets {
 		return all
@@ -123,10 +123,10 @@ func printProblems(s *report.Status, out io.Writer) error {
 	return nil
 }
 
-// settleTime is the time in which most changes settle by themselves: a new pod starts, a host that was restarted is heard again.
+// settleTime is how long most transient problems last, such as a starting pod or a restarting agent.
 const settleTime = 15 * time.Second
 
-// formatAge tells a problem that has just begun from one that stays.
+// formatAge distinguishes a problem that has just begun from a persistent one.
 func formatAge(p report.Problem, now time.Time) string {
 	switch {
 	case p.Since == nil:

@@ -18,9 +18,9 @@ import (
 // socketHost is the host in URLs that stands for the socket.
 const socketHost = "localhost"
 
-// tunnel leads to a unix socket. client-go connects to it for plain requests, but not for exec, attach and port-forward. For these it uses
-// a proxy on the loopback interface, which connects it to that socket alone. The proxy requires a random password: the socket's mode
-// limits which users may connect, but every user of this host can reach the proxy's port.
+// tunnel connects client-go to a unix socket. Plain requests dial the socket directly. exec, attach and port-forward cannot, so they use a
+// proxy on the loopback interface that connects only to that socket. The proxy requires a random password: the socket's mode limits which
+// users may connect, but every user of this host can reach the proxy's port.
 type tunnel struct {
 	socket string
 
@@ -53,11 +53,11 @@ func (t *tunnel) proxyURL(r *http.Request) (*url.URL, error) {
 	return t.url, t.err
 }
 
-// pingTimeout is how long picketd may take to answer a request that costs it nothing.
+// pingTimeout is how long picketd may take to respond to a trivial request.
 const pingTimeout = 20 * time.Second
 
-// ping returns an explanation if the socket does not answer. The kernel accepts connections also for a frozen process, and commands
-// such as logs -f have no timeout. So check sends OPTIONS *, which the HTTP server of every release answers by itself.
+// ping returns an explanatory error if the agent does not respond. The kernel accepts connections even for a frozen process, and commands
+// such as logs -f have no timeout. So ping sends OPTIONS *, which the HTTP server of every release handles itself.
 func (t *tunnel) ping(ctx context.Context) error {
 	conn, err := t.dialContext(ctx, "", "")
 	if err != nil {

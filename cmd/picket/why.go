@@ -27,7 +27,6 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// newWhyCommand returns the command that shows the progress of a rollout, and the reason.
 func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	output := genericclioptions.NewPrintFlags("")
 	cmd := &cobra.Command{
@@ -143,7 +142,7 @@ func fetchRawWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedNa
 	return result.Raw()
 }
 
-// fetchDiagnosedWhy is fetchWhy with the full reasons of the pods that fail. Hosts send each other only the first few bytes of a reason.
+// fetchDiagnosedWhy is fetchWhy with the full reasons of failing pods. Hosts send each other only the first few bytes of a reason.
 func fetchDiagnosedWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
 	client, err := f.KubernetesClientSet()
 	if err != nil {
@@ -156,7 +155,7 @@ func fetchDiagnosedWhy(ctx context.Context, f cmdutil.Factory, name types.Namesp
 	return why, err
 }
 
-// printAs prints a result in the format that -o names.
+// printAs prints a result in the format that -o selects.
 func printAs(flags *genericclioptions.PrintFlags, answer any, out io.Writer) error {
 	printer, err := flags.ToPrinter()
 	if err != nil {

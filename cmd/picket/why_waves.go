@@ -11,7 +11,7 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// printWaves prints a line for each wave of an update that is under way. Of many waves it leaves out those that are done, and the last ones.
+// printWaves prints a line for each wave of an update in progress. If there are too many waves, it omits the completed and the last waves.
 func printWaves(why *daemonset.Why, out io.Writer) error {
 	waves := why.Waves
 	if len(waves) == 0 || why.Rollout.State == daemonset.RolloutComplete || why.Rollout.State == daemonset.RolloutNoHosts {

@@ -38,7 +38,6 @@ func runCheck(s *configSource, asJSON bool, stdout, stderr io.Writer) error {
 	return nil
 }
 
-// checkResult is the result of a check.
 type checkResult struct {
 	out      io.Writer
 	OK       bool     `json:"ok"`

@@ -12,11 +12,11 @@ import (
 	"github.com/picketd/picket/agent"
 )
 
-// process has picketd's connections to the outside.
+// process holds the dependencies of picketd that tests replace.
 type process struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
-	// signals: SIGTERM and SIGINT end the agent, the second of them at once; SIGHUP reloads the configuration.
+	// signals: SIGTERM and SIGINT stop the agent, a second signal immediately; SIGHUP reloads the configuration.
 	signals <-chan os.Signal
 	start   func(agent.Config) (service, error)
 	// uninstall is agent.Uninstall.

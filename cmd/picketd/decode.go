@@ -25,7 +25,7 @@ type document struct {
 	problems []finding
 }
 
-// finding is an error in a file. Line 0 means the whole file; key "" means that the line is not even YAML.
+// finding is an error in a file. Line 0 means the whole file; key "" means that the line is not valid YAML.
 type finding struct {
 	line      int
 	key, text string
@@ -68,7 +68,7 @@ func syntaxError(data []byte, err error) finding {
 	return f
 }
 
-// maxProblems limits the problems that are reported for one file: nobody reads more.
+// maxProblems limits the problems that are reported for one file.
 const maxProblems = 100
 
 func (d *document) addError(line int, key, format string, args ...any) {

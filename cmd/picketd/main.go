@@ -1,5 +1,5 @@
-// Command picketd is the agent of a picket fleet: it runs on every host, as a systemd service, and keeps that host's share of the
-// fleet's DaemonSets running. `picketd check` reports errors in its configuration and manifests.
+// Command picketd is the agent of a picket fleet: it runs on every host, as a systemd service, and keeps that host's pods of the fleet's
+// DaemonSets running. `picketd check` reports errors in its configuration and manifests.
 package main
 
 import (

@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/agent"
 )
 
-// newManCommand returns the command that writes the manual pages, for packages and installers.
+// newManCommand returns a hidden command for packages and installers.
 func newManCommand(root *cobra.Command) *cobra.Command {
 	return &cobra.Command{
 		Use:    "man DIRECTORY",
@@ -43,7 +43,7 @@ func writeManual(root *cobra.Command, dir string) error {
 	return errors.Join(doc.GenMan(configurationPage(), &header, f), f.Close())
 }
 
-// configurationPage describes every key with its help tag, in the form of which doc makes pages.
+// configurationPage documents every key with its help tag. It returns a command, because cobra generates pages only from commands.
 func configurationPage() *cobra.Command {
 	text := &strings.Builder{}
 	fmt.Fprintf(text, `picketd reads its configuration from %s, a file in YAML. Without it, all keys have their defaults. The key **listen** in the
@@ -61,7 +61,7 @@ section **api** is called **api.listen** here. **picketd check** says what is wr
 	}
 	text.WriteString("# SEE ALSO\n**picketd(8)**, **picket(1)**")
 	page := &cobra.Command{Use: "picketd.yaml", Short: "configuration of picketd", Long: text.String(), DisableFlagsInUseLine: true, DisableAutoGenTag: true}
-	page.Flags().Bool("help", false, "") // in place of the one that every command has: a file has no flags
+	page.Flags().Bool("help", false, "") // replaces cobra's default flag: a file has no flags
 	_ = page.Flags().MarkHidden("help")  // fails only for an unknown flag
 	return page
 }

@@ -5,11 +5,11 @@ import (
 	goruntime "runtime"
 )
 
-// maxProcessors is enough for all that an agent does at once, also in a fleet of 5,000 hosts.
+// maxProcessors is enough for an agent, even in a fleet of 5,000 hosts.
 const maxProcessors = 4
 
-// limitProcessors bounds how many processors the agent uses at once: they are for the host's daemons. Go would look for work on all of them each
-// time something happens: with GOMAXPROCS=64, an idle agent takes two thirds more processor time. GOMAXPROCS overrides it.
+// limitProcessors leaves the remaining processors to the host's daemons. The Go scheduler searches all processors for work at each wakeup:
+// with GOMAXPROCS=64, an idle agent uses two thirds more CPU time. GOMAXPROCS overrides the limit.
 func limitProcessors() {
 	if os.Getenv("GOMAXPROCS") == "" && goruntime.GOMAXPROCS(0) > maxProcessors {
 		goruntime.GOMAXPROCS(maxProcessors)

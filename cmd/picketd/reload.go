@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// debounceDelay is how long the file's directory must be quiet before the file is read, at most maxDebounceDelay after the first
-	// change: editors and Ansible write in several steps.
+	// debounceDelay is how long the file's directory must be quiet before the file is read, and maxDebounceDelay limits the total wait.
+	// Editors and Ansible write in several steps.
 	debounceDelay    = 200 * time.Millisecond
 	maxDebounceDelay = 2 * time.Second
 )
@@ -29,8 +29,7 @@ type reloader struct {
 	lastErr string
 }
 
-// run reloads the configuration until ctx ends: on every order, and after a change near the file (changed) if its content
-// differs.
+// run reloads the configuration until ctx is done: on every request, and after a change in the file's directory if the content differs.
 func (r *reloader) run(ctx context.Context, ordered <-chan reloadRequest, changed <-chan struct{}) {
 	for {
 		select {
@@ -93,8 +92,8 @@ func (r *reloader) reload(ctx context.Context, ordered bool) error {
 	return r.applyConfig(l)
 }
 
-// checkNotLost returns an error if the file is gone, or if it has become empty and no reload was ordered. An empty file is more often half
-// written or a mistake than a wish for the defaults.
+// checkNotLost returns an error if the file is gone, or if it has become empty and the reload was not requested. An empty file is more
+// often half written or a mistake than a request for the defaults.
 func (r *reloader) checkNotLost(now fileContent, ordered bool) error {
 	switch {
 	case now.path == "" && r.last.path != "":
@@ -113,7 +112,7 @@ func (r *reloader) isUnchanged(now fileContent, err error) bool {
 	return r.lastErr == "" && now.path == r.last.path && bytes.Equal(now.data, r.last.data)
 }
 
-// notifyReady tells systemd that the reload has ended, unless the agent is about to stop: then it is not ready.
+// notifyReady notifies systemd that the reload is complete, unless the agent is stopping.
 func (r *reloader) notifyReady(ctx context.Context) {
 	if ctx.Err() == nil {
 		r.notify.send(daemon.SdNotifyReady)

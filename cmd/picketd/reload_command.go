@@ -16,14 +16,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// reloadRequest asks for a reload. done receives why the configuration was refused, nil if it was taken; done is nil if nobody waits.
+// reloadRequest requests a reload. done, unless nil, receives the reason why the configuration was rejected, or nil if it was applied.
 type reloadRequest struct{ done chan<- error }
 
 // reloadTimeout limits how long picketd reload waits for the answer.
 const reloadTimeout = 30 * time.Second
 
-// reloadSocket returns the address at which a picketd takes orders from picketd reload. It is in the kernel's abstract namespace, so that
-// it depends on no configuration.
+// reloadSocket returns the address at which an agent serves picketd reload. It is in the abstract namespace, so that it does not depend on
+// the configuration.
 func reloadSocket(pid int) *net.UnixAddr {
 	return &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("@picketd-reload-%d", pid)}
 }
@@ -45,7 +45,7 @@ it goes on with the old one, and this command prints the errors and fails.`,
 	}
 }
 
-// requestReload has a picketd reload, and returns its answer.
+// requestReload requests a reload from an agent, and returns the result.
 func requestReload(pid int) error {
 	conn, err := net.DialUnix("unix", nil, reloadSocket(pid))
 	if errors.Is(err, syscall.ECONNREFUSED) {
@@ -55,7 +55,7 @@ func requestReload(pid int) error {
 		return fmt.Errorf("cannot reach picketd: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
-	_ = conn.SetDeadline(time.Now().Add(reloadTimeout)) // an open connection accepts it
+	_ = conn.SetDeadline(time.Now().Add(reloadTimeout)) // cannot fail on an open connection
 	answer, err := io.ReadAll(conn)
 	switch {
 	case err != nil:
@@ -66,7 +66,8 @@ func requestReload(pid int) error {
 	return nil
 }
 
-// signalReload has a picketd of an older release reload, which knows only the signal. The signal ends most other programs.
+// signalReload sends SIGHUP to an agent of an older release, which has no reload socket. It checks the process name first, because SIGHUP
+// terminates most other programs.
 func signalReload(pid int) error {
 	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 	if err != nil || strings.TrimSpace(string(name)) != "picketd" {
@@ -92,7 +93,7 @@ func serveReloads(ctx context.Context, orders chan<- reloadRequest, log *slog.Lo
 	}
 }
 
-// handleReload passes on one order and returns when it is carried out. The answer is empty if the configuration was taken.
+// handleReload forwards one request and waits for the result. The response is empty if the configuration was applied.
 func handleReload(ctx context.Context, conn *net.UnixConn, orders chan<- reloadRequest) {
 	defer func() { _ = conn.Close() }()
 	if !isSameUser(conn) {

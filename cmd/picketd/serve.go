@@ -10,7 +10,7 @@ import (
 	"github.com/picketd/picket/agent"
 )
 
-// serve reads the configuration, runs the agent and returns when it has ended.
+// serve reads the configuration, and runs the agent until it stops.
 func serve(s *configSource, p process) error {
 	inJournal, _ := journal.StderrIsJournalStream() // if the variable is invalid, stderr is not the journal
 	logs := newLogging(p.stderr, inJournal)

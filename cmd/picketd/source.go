@@ -30,7 +30,7 @@ const (
 	maxFile = 1 << 20
 )
 
-// configSource has the sources of the configuration: the command line, the environment and a file.
+// configSource reads the configuration from the command line, the environment and a file.
 type configSource struct {
 	flags      *pflag.FlagSet
 	hostname   func() (string, error)
@@ -84,7 +84,7 @@ func findLogger() string {
 	return path
 }
 
-// setFile sets the configuration file, as --config does. It returns an error if --config names one already.
+// setFile sets the configuration file, as --config does. It returns an error if --config is already set.
 func (s *configSource) setFile(path string) error {
 	if f := s.flags.Lookup(configFlag); f.Changed {
 		return fmt.Errorf("two configuration files are named, %s and %s: which one is meant?", f.Value, path)
@@ -107,7 +107,7 @@ func (s *configSource) filePath() (path string, named bool, err error) {
 	return path, named, err
 }
 
-// fileContent is a configuration file as it was at one time.
+// fileContent is the content of the configuration file at one point in time.
 type fileContent struct {
 	path string // "" if there is no file
 	data []byte
@@ -201,9 +201,9 @@ func (s *configSource) resolve(c fileContent) loadedConfig {
 	return r.loadedConfig
 }
 
-// loadInitial returns the configuration for the agent's start: the file or, if that is missing, empty or wrong, its last valid content. So
-// a host that boots with a mistake in its file still runs its pods; the reloader reads the file soon after and refuses it. If there
-// is no valid last content and unknown keys are the only problem, the file is used without them: a newer release may have written it.
+// loadInitial returns the configuration for the agent's start: the file or, if that is missing, empty or invalid, its last valid content.
+// So a host that boots with a mistake in its file still runs its pods; the reloader reads the file soon after and rejects it. If there is
+// no valid last content and unknown keys are the only problem, the file is used without them: a newer release may have written it.
 func (s *configSource) loadInitial() (fileContent, loadedConfig, error) {
 	now, err := s.read()
 	l := s.resolve(now)
@@ -335,7 +335,7 @@ func (s *configSource) locateProblem(c fileContent, doc document, p agent.Proble
 	return out
 }
 
-// problem is one error in the configuration, and its place.
+// problem is an error in the configuration, with its location.
 type problem struct {
 	file string // or "flag --api.listen", or "environment PICKET_API_LISTEN"; "" for a default
 	finding

@@ -32,11 +32,11 @@ type supervisor struct {
 	notify  notifier
 	initial fileContent // the configuration that the agent starts with
 
-	reloads        chan reloadRequest // to reload: by SIGHUP and picketd reload
+	reloads        chan reloadRequest // from SIGHUP and picketd reload
 	watchdog       time.Duration      // 0: systemd's watchdog is off
 	watch          func(ctx context.Context, path string, log *slog.Logger) <-chan struct{}
 	serveReloads   func(ctx context.Context, orders chan<- reloadRequest, log *slog.Logger)
-	isShuttingDown func() bool // reports whether the host shuts down
+	isShuttingDown func() bool
 	background     sync.WaitGroup
 }
 
@@ -54,7 +54,7 @@ func newSupervisor(s *configSource, p process, logs *logging, notify notifier, f
 // errSecondSignal is returned after a second signal: the process exits without waiting for anything.
 var errSecondSignal = errors.New("stopped by a second signal before everything was closed")
 
-// run starts the agent and returns when it has ended.
+// run starts the agent, and handles signals until the agent stops.
 func (d *supervisor) run(cfg agent.Config) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -79,7 +79,7 @@ func (d *supervisor) run(cfg agent.Config) error {
 	}
 }
 
-// queueReload requests a reload. If one is waiting already, that one will read the present file.
+// queueReload requests a reload. If a request is already queued, that request will read the current file.
 func (d *supervisor) queueReload() {
 	select {
 	case d.reloads <- reloadRequest{}:
@@ -87,7 +87,7 @@ func (d *supervisor) queueReload() {
 	}
 }
 
-// runAgent starts the agent and runs it until it ends. The goroutines that serve it end with it.
+// runAgent starts the agent and runs it until it stops. The background goroutines stop with it.
 func (d *supervisor) runAgent(ctx context.Context, cfg agent.Config) error {
 	a, err := d.start(cfg)
 	if err != nil {
@@ -113,8 +113,8 @@ func (d *supervisor) runAgent(ctx context.Context, cfg agent.Config) error {
 	return err
 }
 
-// agentContext returns the context for the agent's Run. It ends when ctx ends. If ctx ends because the host shuts down, it ends only after
-// the pods have ended too: systemd stops picketd before containerd, on which it depends.
+// agentContext returns the context for the agent's Run. It is cancelled after ctx and, if the host is shutting down, only after the pods
+// have stopped. containerd is still running then: systemd stops picketd first, because picketd depends on containerd.
 func (d *supervisor) agentContext(ctx, life context.Context, a service) context.Context {
 	whole, end := context.WithCancel(life)
 	d.background.Go(func() {
@@ -131,7 +131,7 @@ func (d *supervisor) agentContext(ctx, life context.Context, a service) context.
 	return whole
 }
 
-// onReady is called once the agent works. It tells systemd, and starts the watchdog, the status line, the reloader and returnMemory.
+// onReady notifies systemd that the agent is ready, and starts the background goroutines.
 func (d *supervisor) onReady(ctx, life context.Context, a service) {
 	d.notify.send(daemon.SdNotifyReady)
 	d.background.Go(func() { returnMemory(life.Done()) })
@@ -147,7 +147,7 @@ func (d *supervisor) onReady(ctx, life context.Context, a service) {
 	if err != nil {
 		return // cannot happen: the path was resolved a moment ago
 	}
-	// work does not wait for this goroutine: a reload calls the agent's loop, which no longer answers when the agent ends.
+	// runAgent does not wait for this goroutine: a reload calls the agent's loop, which no longer responds once the agent stops.
 	go r.run(ctx, d.reloads, d.watch(ctx, path, d.logs.Logger))
 	d.background.Go(func() { d.serveReloads(life, d.reloads, d.logs.Logger) })
 }

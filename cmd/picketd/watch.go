@@ -9,8 +9,8 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// pollInterval is how often the file is read if there are no events. Some file systems send none, the directory may not exist yet, and
-// in a chain of links only the first and the last directory are watched.
+// pollInterval is how often the file is read if there are no events. Some file systems send none, the directory may not exist yet, and in a
+// chain of links only the first and the last directory are watched.
 const pollInterval = 30 * time.Second
 
 // watchFile sends a value after every change near the file; the receiver checks whether the content differs. It watches the file's

@@ -20,7 +20,8 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// actionRequest is what a page sends. Without Sure it asks what would happen. Exactly is what the question said: the order holds only for that.
+// actionRequest is the body that a page posts. Without Sure it requests a confirmation. Exactly repeats that field of the confirmation: the
+// action runs only if the text is still the same.
 type actionRequest struct {
 	Action    string `json:"action"`
 	Namespace string `json:"namespace"`
@@ -29,22 +30,22 @@ type actionRequest struct {
 	Exactly   string `json:"exactly"`
 }
 
-// confirmation is the answer to an order that is not sure: what will happen, the command that does the same, and whether the user may.
+// confirmation describes an action before it runs: its effect, the equivalent command, and whether the user is authorized.
 type confirmation struct {
 	Title   string `json:"title"`
 	Text    string `json:"text"`
 	Exactly string `json:"exactly,omitempty"`
 	Command string `json:"command"`
 	Allowed bool   `json:"allowed"`
-	Reason  string `json:"reason,omitempty"` // who may, if the user may not
+	Reason  string `json:"reason,omitempty"` // why the user is not authorized
 }
 
-// action is one thing that users can do. %s stands for the object's name.
+// action is an operation that the dashboard offers. %s stands for the object's name.
 type action struct {
 	title, text, command string
-	// plan returns what the API is asked. exactly says what that is about just now, if it is more than the object.
+	// plan returns the API request. exactly describes the state that the request depends on, if that is more than the object's name.
 	plan func(ctx context.Context, u user, namespace, name string) (ask request, exactly string, err error)
-	// group, resource and verb are those of the right that it takes; without a resource it is that to post to the request's path.
+	// group, resource and verb are the required permission. Without a resource, it is the permission to post to the request's path.
 	group, resource, verb string
 }
 
@@ -94,7 +95,7 @@ func patchRequest(path string, kind types.PatchType, body string) request {
 	return request{method: http.MethodPatch, path: path, query: url.Values{"fieldManager": {"picket-dashboard"}}, contentType: string(kind), body: []byte(body)}
 }
 
-// planAnnotate sets an annotation of a daemon set to a value in JSON.
+// planAnnotate sets an annotation of a daemon set. value is JSON.
 func planAnnotate(key, value string) func(context.Context, user, string, string) (request, string, error) {
 	return func(_ context.Context, _ user, namespace, name string) (request, string, error) {
 		return patchRequest(daemonSetPath(namespace, name), types.MergePatchType, `{"metadata":{"annotations":{"`+key+`":`+value+`}}}`), "", nil
@@ -107,7 +108,8 @@ func planCordon(on bool) func(context.Context, user, string, string) (request, s
 	}
 }
 
-// planPromote ends the open wave, and no later one. A warning is part of the question, so a yes does not cover a canary that has failed since.
+// planPromote ends the currently open wave only. Warnings are part of the confirmation, so it does not cover a canary that fails
+// afterwards.
 func planPromote(ctx context.Context, u user, namespace, name string) (request, string, error) {
 	why := &daemonset.Why{}
 	if err := u.api.get(ctx, whyPath(namespace, name), nil, why); err != nil {
@@ -128,7 +130,7 @@ func planPromote(ctx context.Context, u user, namespace, name string) (request, 
 	}, exactly, nil
 }
 
-// planUndo applies the revision before the present one, as kubectl does.
+// planUndo applies the previous revision, as kubectl does.
 func planUndo(ctx context.Context, u user, namespace, name string) (request, string, error) {
 	ds := &appsv1.DaemonSet{}
 	if err := u.api.get(ctx, daemonSetPath(namespace, name), nil, ds); err != nil {
@@ -146,10 +148,9 @@ func planUndo(ctx context.Context, u user, namespace, name string) (request, str
 		fmt.Sprintf("It is revision %d, with %s.", to.Revision, strings.Join(imagesOf(to), ", ")), nil
 }
 
-// maxActionBytes is the size of the largest order.
 const maxActionBytes = 4096
 
-// handleAction asks or does what a page's button says.
+// handleAction returns the confirmation for an action, or runs the action if it is confirmed.
 func (u user) handleAction(r *http.Request) (any, error) {
 	var o actionRequest
 	if r.Header.Get("Content-Type") != mediaJSON { // other types could come from a form on another site
@@ -183,13 +184,13 @@ func (u user) handleAction(r *http.Request) (any, error) {
 	if err := u.api.send(r.Context(), ask, &done); err != nil {
 		return nil, err
 	}
-	if done.Kind != "Status" { // the answer is the object, and may have a message of its own
+	if done.Kind != "Status" { // the response is the object, which may have a message field of its own
 		done.Message = ""
 	}
 	return map[string]string{"done": done.Message}, nil
 }
 
-// buildConfirmation says what an action will do, and asks the API whether the user may.
+// buildConfirmation describes an action, and checks with the API whether the user is authorized.
 func (u user) buildConfirmation(ctx context.Context, a action, ask request, namespace, name string) (confirmation, error) {
 	q := confirmation{Title: fmt.Sprintf(a.title, name), Text: a.text, Command: fmt.Sprintf(a.command, name)}
 	if a.resource != "nodes" {

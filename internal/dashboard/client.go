@@ -17,9 +17,9 @@ import (
 
 const mediaJSON = "application/json"
 
-// API is the way to an agent's API, with the rights of one user.
+// API is a client of an agent's API, with the permissions of one user.
 type API struct {
-	// Base is the address that requests name; its path comes before theirs.
+	// Base is the URL of the API. Its path is the prefix of all request paths.
 	Base *url.URL
 	http.RoundTripper
 }
@@ -38,7 +38,7 @@ func hasCode(err error, code int) bool {
 	return errors.As(err, &r) && r.Code == code
 }
 
-// request is what one asks of the API. Without a method it reads.
+// request is an API request. The default method is GET.
 type request struct {
 	method, path string
 	query        url.Values
@@ -70,11 +70,10 @@ func (a API) do(ctx context.Context, ask request) (*http.Response, error) {
 	return nil, responseError(response)
 }
 
-// maxErrorBytes is the part of an error's body that is read.
 const maxErrorBytes = 1 << 16
 
 func responseError(response *http.Response) error {
-	text, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBytes)) // the code says enough when the text is cut off
+	text, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBytes)) // the status code is enough if the body is truncated
 	var status metav1.Status
 	if json.Unmarshal(text, &status) != nil || status.Message == "" {
 		status.Message = fmt.Sprintf("picketd answers %s", response.Status)
@@ -82,7 +81,7 @@ func responseError(response *http.Response) error {
 	return &Refusal{response.StatusCode, status.Message}
 }
 
-// send sends a request and decodes the answer.
+// send sends a request and decodes the response.
 func (a API) send(ctx context.Context, ask request, answer any) error {
 	response, err := a.do(ctx, ask)
 	if err != nil {
@@ -99,13 +98,13 @@ func (a API) get(ctx context.Context, path string, query url.Values, answer any)
 	return a.send(ctx, request{path: path, query: query}, answer)
 }
 
-// watchEvent is one line of a watch.
+// watchEvent is one line of a watch response.
 type watchEvent struct {
 	Type   string          `json:"type"`
 	Object json.RawMessage `json:"object"`
 }
 
-// watch calls each for every change since a version, until the connection ends. It returns the last version that was seen.
+// watch calls each for every change after version, until the connection closes. It returns the last version that it received.
 func (a API) watch(ctx context.Context, path, version string, each func(watchEvent)) (string, error) {
 	query := url.Values{"watch": {"true"}, "allowWatchBookmarks": {"true"}, "resourceVersion": {version}}
 	response, err := a.do(ctx, request{path: path, query: query})
@@ -117,13 +116,13 @@ func (a API) watch(ctx context.Context, path, version string, each func(watchEve
 		var e watchEvent
 		if err := lines.Decode(&e); err != nil {
 			if errors.Is(err, io.EOF) {
-				err = nil // a watch ends after some minutes
+				err = nil // the server closes a watch after some minutes
 			}
 			return version, err
 		}
 		if e.Type == "ERROR" {
 			var status metav1.Status
-			_ = json.Unmarshal(e.Object, &status) // without a code it is an error like others
+			_ = json.Unmarshal(e.Object, &status) // a status without a code is still an error
 			return version, &Refusal{int(status.Code), status.Message}
 		}
 		var object struct{ Metadata metav1.ObjectMeta }

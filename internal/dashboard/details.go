@@ -21,10 +21,10 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// user is one who looks, and does what that user may.
+// user handles the requests of one dashboard user, with that user's permissions.
 type user struct{ api API }
 
-// parseObjectName returns the object that a request is about. Names go into the API's paths, so they have to be names.
+// parseObjectName returns the namespace and name in a query. It validates them, because they become part of API paths.
 func parseObjectName(query url.Values) (namespace, name string, err error) {
 	namespace, name = query.Get("namespace"), query.Get("name")
 	for _, part := range []string{cmp.Or(namespace, metav1.NamespaceDefault), name} {
@@ -35,7 +35,7 @@ func parseObjectName(query url.Values) (namespace, name string, err error) {
 	return namespace, name, nil
 }
 
-// getUserInfo returns who looks, as the API knows the user.
+// getUserInfo returns the user's identity according to the API.
 func (u user) getUserInfo(r *http.Request) (any, error) {
 	review := &authenticationv1.SelfSubjectReview{}
 	err := u.api.send(r.Context(), request{
@@ -48,7 +48,7 @@ func (u user) getUserInfo(r *http.Request) (any, error) {
 // mediaTable asks for the columns that kubectl prints.
 const mediaTable = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
-// getTable returns a list as kubectl prints it, or nil if the API does not answer: a page is of use without it.
+// getTable returns a list as kubectl prints it, or nil after an error: the page is useful without the list.
 func (u user) getTable(ctx context.Context, path, fieldSelector string) json.RawMessage {
 	var rows json.RawMessage
 	if u.api.send(ctx, request{path: path, query: url.Values{"fieldSelector": {fieldSelector}}, accept: mediaTable}, &rows) != nil {
@@ -57,7 +57,7 @@ func (u user) getTable(ctx context.Context, path, fieldSelector string) json.Raw
 	return rows
 }
 
-// getUsage returns what a host, or with a namespace a pod, uses now. The API measures it for a second, so pages ask for it by itself.
+// getUsage returns the resource usage of a host or, with a namespace, of a pod. Measuring takes a second, so pages request it separately.
 func (u user) getUsage(r *http.Request) (any, error) {
 	namespace, name, err := parseObjectName(r.URL.Query())
 	if err != nil {
@@ -94,7 +94,7 @@ func (u user) getHost(r *http.Request) (any, error) {
 
 type podPage struct {
 	Pod    *corev1.Pod     `json:"pod"`
-	Why    string          `json:"why"` // it does not run or is unstable; "" otherwise
+	Why    string          `json:"why"` // why the pod does not run or is unstable; "" if it is healthy
 	Events json.RawMessage `json:"events"`
 }
 
@@ -113,17 +113,17 @@ func (u user) getPod(r *http.Request) (any, error) {
 }
 
 type daemonSetPage struct {
-	Why       *daemonset.Why  `json:"why"` // with Hosts only if they are few
+	Why       *daemonset.Why  `json:"why"` // Hosts is omitted in a large fleet
 	Groups    []group         `json:"groups"`
 	Paused    bool            `json:"paused"`
 	Revisions []revision      `json:"revisions"` // the newest first
 	Events    json.RawMessage `json:"events"`
 }
 
-// group has hosts that do the same for the same reason.
+// group holds hosts with the same state and reason.
 type group struct {
 	First    daemonset.WhyHost `json:"first"`
-	Names    []string          `json:"names"` // of the first ones
+	Names    []string          `json:"names"` // at most maxListedHosts
 	Count    int               `json:"count"`
 	Troubled bool              `json:"troubled"`
 }
@@ -220,13 +220,13 @@ func (u user) serveYAML(w http.ResponseWriter, r *http.Request) {
 	u.proxyText(w, r, request{path: path, accept: "application/yaml"}, err)
 }
 
-// logStreamTimeout is how long a log is followed at a time: see lasts. Its page then reads it anew.
+// logStreamTimeout limits how long one request follows a log, for the same reason as liveStreamTimeout. The page then reconnects.
 const logStreamTimeout = time.Hour
 
-// tailLines is how many lines of a log come first.
+// tailLines is the number of existing lines that a log starts with.
 const tailLines = "500"
 
-// serveLog sends a container's log, and with follow=true what it writes from now on.
+// serveLog sends a container's log. With follow=true it streams new output too.
 func (u user) serveLog(w http.ResponseWriter, r *http.Request) {
 	asked := r.URL.Query()
 	namespace, name, err := parseObjectName(asked)
@@ -241,7 +241,7 @@ func (u user) serveLog(w http.ResponseWriter, r *http.Request) {
 	u.proxyText(w, r.WithContext(ctx), request{path: podPath(namespace, name) + "/log", query: query, accept: "*/*"}, err)
 }
 
-// proxyText sends the API's answer as plain text, as soon as it comes.
+// proxyText streams the API's response as plain text. If err is not nil, it sends that error instead.
 func (u user) proxyText(w http.ResponseWriter, r *http.Request, ask request, err error) {
 	var response *http.Response
 	if err == nil {
@@ -255,6 +255,6 @@ func (u user) proxyText(w http.ResponseWriter, r *http.Request, ask request, err
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	out := newStream(w, r)
 	defer out.close()
-	_ = out.send("")                   // the browser learns at once that there is a log
+	_ = out.send("")                   // flush the headers, so that the browser knows that the log exists
 	_, _ = io.Copy(out, response.Body) // either side is gone when this fails
 }

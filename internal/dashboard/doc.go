@@ -1,10 +1,10 @@
-// Package dashboard serves the fleet as web pages: a picture that changes live, each host, daemon set and pod, and what users do about them.
+// Package dashboard serves a web UI for the fleet: a live overview, pages for hosts, daemon sets and pods, and actions on them.
 //
-// Everything comes from the API that kubectl uses, with the rights of whoever looks. The pages are files in web/, embedded as they are.
+// All data comes from the API that kubectl uses, with the permissions of the user. The pages are static files, embedded from web/.
 //
-//	Server     checks who asks (session.go) and serves the files and the paths below /data/
-//	live       while somebody looks, lists and watches the Nodes and DaemonSets, and asks why hosts are as they are
-//	picture    keeps a letter for each host and daemon set; browsers get it whole once, then what changes
-//	details    collects what a page about one object shows
-//	action     is what a user can do, with the question that comes first
+//	Server       serves the files and the endpoints below /data/; a Session authenticates the user
+//	watcher      lists and watches the Nodes and DaemonSets while a browser is connected, and builds snapshots
+//	snapshot     has one letter for each host and pod, and the health report
+//	broadcaster  sends each browser one full snapshot, then the differences
+//	user         serves the pages about single objects (details.go), and actions with their confirmations (actions.go)
 package dashboard

@@ -9,7 +9,7 @@ import (
 
 const pathLevel = "/apis/picket.io/v1/fleetlevel"
 
-// pollSecretProtection keeps the warning that Secrets are unprotected up to date. It returns when they are protected: a level never falls.
+// pollSecretProtection updates the warning that Secrets are unprotected. It returns once they are protected, because the level never falls.
 func (w *watcher) pollSecretProtection(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep(ctx, resyncInterval) {
 		var level fleetlevel.Status
@@ -17,7 +17,7 @@ func (w *watcher) pollSecretProtection(ctx context.Context) {
 		switch err := w.api.get(ctx, pathLevel, nil, &level); {
 		case hasCode(err, http.StatusNotFound): // the first release has no levels
 		case err != nil:
-			continue // the watches report an API that does not answer
+			continue // the watches report an unreachable API
 		default:
 			warning = level.Unprotected()
 		}

@@ -8,26 +8,26 @@ import (
 )
 
 const (
-	// idleTimeout is how long the fleet is still watched after the last browser has gone: a page that is loaded anew appears at once.
+	// idleTimeout is how long the watcher keeps running after the last browser has disconnected, so that a page reload is fast.
 	idleTimeout = 30 * time.Second
-	// maxQueuedMessages is how many messages a browser may be behind. One that is slower has to begin anew.
+	// maxQueuedMessages limits the messages queued for one browser. A slower browser is disconnected, and reconnects.
 	maxQueuedMessages = 64
 )
 
-// broadcaster has the browsers that look at the fleet, and the picture that they have. The fleet is watched only while there is one.
+// broadcaster sends snapshots to the connected browsers. It runs a watcher only while there are subscribers.
 type broadcaster struct {
 	api API
 
 	mu            sync.Mutex
 	subscribers   map[chan []byte]bool
-	current       *snapshot          // nil until the fleet is known
-	cancelWatcher context.CancelFunc // ends the watcher; nil while there is none
-	idle          *time.Timer        // runs while nobody looks
+	current       *snapshot          // the last published snapshot; nil before the first
+	cancelWatcher context.CancelFunc // nil while no watcher runs
+	idle          *time.Timer        // runs while there are no subscribers
 	closed        bool
 }
 
-// subscribe returns the messages for one browser, and a function to call at the end. The first message has the whole picture. The channel is
-// closed when the browser is too slow.
+// subscribe returns the messages for one browser, and a function that unsubscribes. The first message has the full snapshot. The channel is
+// closed if the browser is too slow.
 func (l *broadcaster) subscribe() (<-chan []byte, func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,14 +65,14 @@ func (l *broadcaster) unsubscribe(messages chan []byte) {
 	idle = time.AfterFunc(idleTimeout, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.idle == idle { // nobody has come meanwhile
+		if l.idle == idle { // no browser has subscribed in the meantime
 			l.stopWatcher()
 		}
 	})
 	l.idle = idle
 }
 
-// stopWatcher ends the watcher. The caller holds mu.
+// stopWatcher must be called with mu held.
 func (l *broadcaster) stopWatcher() {
 	if l.cancelWatcher != nil {
 		l.cancelWatcher()
@@ -87,25 +87,25 @@ func (l *broadcaster) close() {
 	l.stopWatcher()
 }
 
-// message is what a browser gets: the whole picture, or the parts that have changed.
+// message is an event for browsers: a full snapshot, or the parts that have changed.
 type message struct {
 	Whole *snapshot       `json:"whole,omitempty"`
 	Nodes string          `json:"nodes,omitempty"`
 	Sets  []*daemonSetRow `json:"sets,omitempty"`
 	Sum   *summary        `json:"sum,omitempty"`
-	// Trouble says why the picture may be old; "" when that is over.
+	// Trouble is the reason why the snapshot may be stale; "" clears it.
 	Trouble *string `json:"trouble,omitempty"`
 }
 
 func encode(m message) []byte {
 	text, err := json.Marshal(m)
 	if err != nil {
-		panic(err) // all of it can be encoded
+		panic(err) // all fields can be encoded
 	}
 	return text
 }
 
-// publish sends what is new in the picture, and reports whether anything is.
+// publish sends the differences from the last snapshot, and reports whether there were any.
 func (l *broadcaster) publish(ctx context.Context, p *snapshot) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -13,24 +13,24 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// snapshot is what browsers draw the fleet from. Its JSON is short: a host or pod takes one letter of a string.
+// snapshot is the state of the fleet that browsers render. Its JSON is compact: each host or pod is one letter of a string.
 type snapshot struct {
-	Hosts  []string         `json:"hosts"` // sorted; null with Sum while the fleet is not known
+	Hosts  []string         `json:"hosts"` // sorted; null, like Sum, until the first lists have arrived
 	Labels map[string]label `json:"labels"`
 	// Nodes has a letter for each host: r(eady), n(ot ready) or s(ilent); in upper case if it is cordoned.
 	Nodes string          `json:"nodes"`
 	Sets  []*daemonSetRow `json:"sets"` // sorted
 	Sum   *summary        `json:"sum"`
-	// Trouble says why the picture may be old.
+	// Trouble is the reason why the snapshot may be stale.
 	Trouble string `json:"trouble,omitempty"`
 }
 
-// summary is what `picket status` says. Of many hosts with one problem it names the first ones.
+// summary is the health report, as in `picket status`. Each problem lists at most maxListedHosts hosts.
 type summary struct {
 	OK       bool               `json:"ok"`
 	Hosts    report.HostCounts  `json:"hosts"`
 	Doors    *report.DoorStatus `json:"doors,omitempty"`
-	Warning  string             `json:"warning,omitempty"` // that Secrets are unprotected
+	Warning  string             `json:"warning,omitempty"` // set if Secrets are unprotected
 	Problems []problem          `json:"problems"`
 }
 
@@ -40,7 +40,7 @@ type problem struct {
 	Pod   string `json:"pod,omitempty"`
 }
 
-// diff returns what a browser lacks that has an earlier picture, and whether there is anything.
+// diff returns the message that updates a browser from old to p, and whether anything has changed.
 func (p *snapshot) diff(old *snapshot) (m message, isNew bool) {
 	if old == nil || (p.Sum == nil) != (old.Sum == nil) || !slices.Equal(p.Hosts, old.Hosts) || !reflect.DeepEqual(p.Labels, old.Labels) || !slices.EqualFunc(p.Sets, old.Sets, sameKey) {
 		return message{Whole: p}, true
@@ -64,38 +64,38 @@ func (p *snapshot) diff(old *snapshot) (m message, isNew bool) {
 
 func sameKey(a, b *daemonSetRow) bool { return a.Key == b.Key }
 
-// label has the values of one label, and for each host the index of its own; -1 if it has none.
+// label has the values of one label key, and for each host the index of its value; -1 if the host lacks the label.
 type label struct {
 	Values []string `json:"values"`
 	Of     []int    `json:"of"`
 }
 
-// daemonSetRow is a daemon set.
+// daemonSetRow is the state of a daemon set on all hosts.
 type daemonSetRow struct {
 	Key string `json:"key"` // namespace/name
 	// Cells has one of the cell constants for each host.
 	Cells   string               `json:"cells"`
 	Rollout daemonset.WhyRollout `json:"rollout"`
 	Waves   []daemonset.WhyWave  `json:"waves,omitempty"`
-	// Next are the first hosts whose turn is still to come.
+	// Next lists the first hosts that wait for their update.
 	Next []string `json:"next,omitempty"`
 }
 
-// These are the states of a daemon set's pod on a host.
+// States of a daemon set's pod on a host.
 const (
-	cellUnknown   = ' ' // nobody has asked yet
-	cellNone      = '-' // it is not placed there
+	cellUnknown   = ' ' // not fetched yet
+	cellNone      = '-' // the daemon set is not placed on the host
 	cellAvailable = 'a'
 	cellOld       = 'o' // available, and waits for its update
-	cellChanging  = 'u' // it starts, stops or is updated
+	cellChanging  = 'u' // starting, stopping or updating
 	cellFailing   = 'f'
-	cellSilent    = 's' // the host is not heard
+	cellSilent    = 's' // the host is unreachable
 )
 
-// settleTime is how long a pod may be not ready before it counts as failing, unless it has a reason.
+// settleTime is how long a starting pod may be unready before it counts as failing.
 const settleTime = 15 * time.Second
 
-// startingReasons are the reasons of pods that have no trouble so far.
+// startingReasons are the reasons that are normal for a starting pod.
 var startingReasons = []string{"", "ContainerCreating", "PodInitializing", "NotReady", "NoPod", "ReadinessProbe"}
 
 func cellOf(h daemonset.WhyHost, now time.Time) byte {
@@ -124,10 +124,10 @@ func withoutStarts(why *daemonset.Why, now time.Time) *daemonset.Why {
 	return &settled
 }
 
-// maxNext is how many hosts are named whose turn comes next.
+// maxNext limits daemonSetRow.Next.
 const maxNext = 5
 
-// newRow returns a daemon set as the API explains it. index has the hosts' places in the picture.
+// newRow converts the API's response to a row. index maps host names to positions in snapshot.Hosts.
 func newRow(why *daemonset.Why, index map[string]int, now time.Time) *daemonSetRow {
 	unnamed := byte(cellNone)
 	if why.Omitted > 0 {
@@ -150,7 +150,7 @@ func newRow(why *daemonset.Why, index map[string]int, now time.Time) *daemonSetR
 	return s
 }
 
-// nodeLetter returns the letter of a host in picture.Nodes.
+// nodeLetter returns the letter of a host in snapshot.Nodes.
 func nodeLetter(n *corev1.Node) byte {
 	letter := byte('s')
 	for _, c := range n.Status.Conditions {
@@ -168,7 +168,6 @@ func nodeLetter(n *corev1.Node) byte {
 	return letter
 }
 
-// nodeLetters returns picture.Nodes.
 func nodeLetters(nodes []corev1.Node) string {
 	letters := make([]byte, len(nodes))
 	for i := range nodes {
@@ -177,7 +176,7 @@ func nodeLetters(nodes []corev1.Node) string {
 	return string(letters)
 }
 
-// labelsOf returns the labels by which hosts can be grouped and chosen. Pages know the label of the host's name without it.
+// labelsOf returns the labels by which pages group and filter hosts. It omits the hostname label, which pages derive from the name.
 func labelsOf(nodes []corev1.Node) map[string]label {
 	values := map[string]map[string]int{}
 	for _, n := range nodes {
@@ -208,7 +207,7 @@ func labelsOf(nodes []corev1.Node) map[string]label {
 	return labels
 }
 
-// trimNode drops what the picture does not need of a Node: a fleet has thousands.
+// trimNode drops the fields that snapshots do not need, because a fleet may have thousands of Nodes.
 func trimNode(n *corev1.Node) corev1.Node {
 	return corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: n.Name, Labels: n.Labels, Annotations: n.Annotations},

@@ -21,7 +21,7 @@ import (
 //go:embed web
 var web embed.FS
 
-// Server serves the dashboard to everybody who gets through to it; the caller sees to that, for example with a Session.
+// Server serves the dashboard. It does not authenticate users: the caller must, for example with a Session.
 type Server struct {
 	apiFor      func(*http.Request) (API, error)
 	broadcaster *broadcaster
@@ -29,14 +29,14 @@ type Server struct {
 	files       map[string]staticFile
 }
 
-// staticFile is one of the pages' files, in the forms in which browsers take it.
+// staticFile is an embedded file, both plain and compressed.
 type staticFile struct {
 	plain, zipped     []byte
 	contentType, etag string
 }
 
-// New returns the dashboard of the fleet that an API serves. as returns the API with the rights of the user who sends a request; nil: all
-// are the user of own. One picture is made for all users, by own. Whoever may list the Nodes gets it.
+// New returns a dashboard server. as returns the API client for the user of a request; if as is nil, all requests use own. The live
+// snapshot is built once with own, and sent to every user who may list Nodes.
 func New(own API, as func(*http.Request) (API, error)) *Server {
 	if as == nil {
 		as = func(*http.Request) (API, error) { return own, nil }
@@ -57,10 +57,10 @@ func New(own API, as func(*http.Request) (API, error)) *Server {
 	return s
 }
 
-// Close stops watching the fleet. Call it when no more requests come.
+// Close stops watching the fleet. Call it after the last request.
 func (s *Server) Close() { s.broadcaster.close() }
 
-// contentSecurityPolicy lets the pages load and do only what the dashboard itself serves.
+// contentSecurityPolicy restricts the pages to resources from the dashboard itself.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -99,7 +99,7 @@ func readFiles() map[string]staticFile {
 func gzipBytes(plain []byte) []byte {
 	var out strings.Builder
 	z := gzip.NewWriter(&out)
-	_, _ = z.Write(plain) // a Builder takes everything
+	_, _ = z.Write(plain) // writes to a Builder do not fail
 	_ = z.Close()
 	return []byte(out.String())
 }
@@ -134,14 +134,15 @@ func acceptsGzip(r *http.Request) bool {
 	return strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")
 }
 
-// liveStreamTimeout is how long a browser gets the live picture at a time. It then connects again by itself, past the proxy that knows whether the user is
-// still one.
+// liveStreamTimeout limits the duration of one event stream. The browser then reconnects, so that an authenticating proxy checks the user
+// again.
 const liveStreamTimeout = 5 * time.Minute
 
-// heartbeatInterval is how often a browser gets a comment when nothing happens: so the server notices that it is gone, and proxies that it is not.
+// heartbeatInterval is the interval of comments on an idle stream. They detect a disconnected browser, and keep proxies from closing the
+// stream.
 const heartbeatInterval = 20 * time.Second
 
-// serveLive sends the picture, and then what changes, as server-sent events.
+// serveLive sends the snapshot, and then its changes, as server-sent events.
 func (s *Server) serveLive(u user, w http.ResponseWriter, r *http.Request) {
 	if err := u.authorizeList(r.Context()); err != nil {
 		writeError(w, err)
@@ -163,12 +164,12 @@ func (s *Server) serveLive(u user, w http.ResponseWriter, r *http.Request) {
 			}
 			err = out.send("data: ", string(message), "\n\n")
 		case <-ticks.C:
-			if hasCode(u.authorizeList(r.Context()), http.StatusUnauthorized) { // the certificate was withdrawn
+			if hasCode(u.authorizeList(r.Context()), http.StatusUnauthorized) { // the certificate was revoked
 				return
 			}
 			err = out.send(":\n\n")
 		case <-over:
-			_ = out.send("retry: 100\n\n") // nobody is to notice
+			_ = out.send("retry: 100\n\n") // reconnect before the user notices
 			return
 		case <-r.Context().Done():
 			return
@@ -176,7 +177,7 @@ func (s *Server) serveLive(u user, w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// checkAccess answers as the live picture would: a browser does not tell pages why that was refused.
+// checkAccess returns the authorization error of the live stream, which a browser's EventSource hides from the page.
 func (u user) checkAccess(r *http.Request) (any, error) {
 	return struct{}{}, u.authorizeList(r.Context())
 }
@@ -187,7 +188,7 @@ func (u user) authorizeList(ctx context.Context) error {
 	return u.api.get(ctx, pathNodes, url.Values{"limit": {"1"}}, &nodes)
 }
 
-// stream sends text at once, compressed if the browser takes that.
+// stream flushes every write, and compresses it if the browser accepts gzip.
 type stream struct {
 	w   http.ResponseWriter
 	zip *gzip.Writer
@@ -202,12 +203,12 @@ func newStream(w http.ResponseWriter, r *http.Request) *stream {
 	return s
 }
 
-// writeTimeout is how long a browser may take for what it is sent. One whose machine sleeps takes nothing, and does not say so.
+// writeTimeout limits each write. A browser on a suspended machine stops reading without closing the connection.
 const writeTimeout = 30 * time.Second
 
 func (s *stream) Write(text []byte) (int, error) {
 	within := http.NewResponseController(s.w)
-	_ = within.SetWriteDeadline(time.Now().Add(writeTimeout)) // every server of these pages can
+	_ = within.SetWriteDeadline(time.Now().Add(writeTimeout)) // all servers of the dashboard support deadlines
 	var out io.Writer = s.w
 	if s.zip != nil {
 		out = s.zip
@@ -233,7 +234,7 @@ func (s *stream) close() {
 	}
 }
 
-// withUser returns a handler that calls another one with the user who asks.
+// withUser returns a handler that calls serve with the user of the request.
 func (s *Server) withUser(serve func(user, http.ResponseWriter, *http.Request)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		api, err := s.apiFor(r)
@@ -245,7 +246,7 @@ func (s *Server) withUser(serve func(user, http.ResponseWriter, *http.Request)) 
 	}
 }
 
-// jsonHandler returns a handler that sends what a function returns as JSON.
+// jsonHandler returns a handler that sends the result of get as JSON.
 func (s *Server) jsonHandler(get func(user, *http.Request) (any, error)) http.HandlerFunc {
 	return s.withUser(func(u user, w http.ResponseWriter, r *http.Request) {
 		result, err := get(u, r)
@@ -260,7 +261,7 @@ func (s *Server) jsonHandler(get func(user, *http.Request) (any, error)) http.Ha
 	})
 }
 
-// writeError sends an error with the API's own code, or says that the API was not reached.
+// writeError sends an error with the API's status code, or with 502 if the API was unreachable.
 func writeError(w http.ResponseWriter, err error) {
 	code := http.StatusBadGateway
 	var r *Refusal

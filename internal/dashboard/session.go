@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Session lets one user in, on a server of that user's own: the person with the link, which has a token. A browser gets a cookie for it.
+// Session authenticates the single user of a local dashboard. The link contains a token, which the browser exchanges for a cookie.
 type Session struct{ token, cookie string }
 
 // NewSession returns a session with a random token.
@@ -16,16 +16,16 @@ func NewSession() *Session { return &Session{token: rand.Text(), cookie: rand.Te
 
 const (
 	pathEnter  = "/enter"
-	pathData   = "/data/" // all that is not the same everywhere is below it
+	pathData   = "/data/" // the prefix of all paths with fleet data
 	cookieName = "picket-dashboard-"
 )
 
-// Path returns what the link has after the host and port.
+// Path returns the path and query of the link.
 func (s *Session) Path() string { return pathEnter + "?token=" + s.token }
 
-// Guard returns a handler that serves the fleet's data to browsers with the cookie, and gives the cookie to those with the token. The pages
-// themselves are in every picket: whoever comes by a link in a mail gets them, and only their own requests have the cookie. Requests have to
-// name this machine: a page from elsewhere whose name was made to lead here names another one.
+// Guard returns a handler that requires the cookie for fleet data, and sets the cookie for requests with the token. The static pages are
+// public, because a browser omits the cookie when it follows a link from another site. To prevent DNS rebinding, the Host header must be a
+// loopback name or address.
 func (s *Session) Guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, port, err := net.SplitHostPort(r.Host)
@@ -62,9 +62,9 @@ func constantTimeEqual(a, b string) bool {
 	return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1
 }
 
-// isSameOrigin reports whether a request comes from the dashboard's own pages, or from no page at all.
+// isSameOrigin reports whether a request comes from the dashboard's own pages, or from a client that is not a browser.
 func isSameOrigin(r *http.Request) bool {
 	asked := *r
-	asked.Method = http.MethodPost // other sites may have no answer either, and this protection lets them read
+	asked.Method = http.MethodPost // CrossOriginProtection allows every GET, but other sites must not read either
 	return http.NewCrossOriginProtection().Check(&asked) == nil
 }

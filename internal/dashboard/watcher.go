@@ -25,39 +25,39 @@ const (
 )
 
 const (
-	// resyncInterval is after what time daemon sets are asked about again that have pods on their way: one that does not start in time
-	// changes nothing that is watched.
+	// resyncInterval is how often daemon sets with changing pods are fetched again: a pod that fails to start in time causes no watch
+	// event.
 	resyncInterval = 5 * time.Second
-	// maxWhyRequests is how many daemon sets are asked about at the same time.
+	// maxWhyRequests limits concurrent requests for the state of a daemon set's hosts.
 	maxWhyRequests = 2
-	// whyPacingFactor says for which part of the time a daemon set that changes all the time is asked about: a third.
+	// whyPacingFactor limits the requests for a constantly changing daemon set to a third of the time.
 	whyPacingFactor = 3
-	// batchInterval is the time between messages to browsers while changes keep coming: those that come meanwhile are sent together.
+	// batchInterval is the time between messages to browsers during continuous changes.
 	batchInterval = 50 * time.Millisecond
-	// burstCredit is how much unused time counts for later: so the first changes after a quiet time are shown at once.
+	// burstCredit is how much idle time a pacer accumulates, so that the first changes after a quiet period are not delayed.
 	burstCredit = 500 * time.Millisecond
 	// maxRetryDelay is the longest time between attempts to reach the API.
 	maxRetryDelay = 10 * time.Second
 )
 
-// watcher follows the Nodes and DaemonSets of the fleet. One goroutine, that of run, owns its state; others use do.
+// watcher watches the Nodes and DaemonSets of the fleet. The goroutine of run owns its state; other goroutines call do.
 type watcher struct {
 	api     API
-	publish func(*snapshot) bool // it reports whether anything was new
+	publish func(*snapshot) bool // reports whether anything has changed
 	changes chan func()
 
 	nodes    map[string]corev1.Node
-	hosts    *hostIndex // nil if they have changed
+	hosts    *hostIndex // nil after the Nodes have changed
 	sets     map[string]*watchedSet
 	apiError string
-	warning  string // that Secrets are unprotected
+	warning  string // set if Secrets are unprotected
 	inFlight int
 
 	diagnosed *hostIndex // those whose problems details has
 	details   details
 }
 
-// hostIndex is what the picture has of the Nodes.
+// hostIndex holds the parts of a snapshot that are derived from the Nodes.
 type hostIndex struct {
 	names   []string // sorted
 	letters string
@@ -65,30 +65,30 @@ type hostIndex struct {
 	sum     *report.Status
 }
 
-// watchedSet is a daemon set, with the last answer why its hosts are as they are.
+// watchedSet is a daemon set with the last known state of its hosts.
 type watchedSet struct {
 	ds       *appsv1.DaemonSet
-	stale    bool  // it has changed since it was asked about
-	inFlight bool  // an answer is on its way
-	pacer    pacer // of questions
+	stale    bool // the daemon set has changed since the last request
+	inFlight bool // a request is in progress
+	pacer    pacer
 	row      *daemonSetRow
-	hosts    []string       // those of the set's cells
+	hosts    []string       // the hosts of the row's cells
 	lines    *report.Status // what the set adds to the status
 	details  details
 }
 
-// details has what the pods' own hosts report about their problems, by pod. Hosts send each other only the beginning.
+// details holds the full diagnoses from the pods' own hosts, by pod name. Hosts send each other only a truncated reason.
 type details map[string]detail
 
 type detail struct {
-	problem report.Problem // it belongs to this reason and message, and to no later ones
+	problem report.Problem // the diagnosis applies only while the reason and message are unchanged
 	report.Diagnosis
 }
 
-// pacer limits how often something is done.
-type pacer struct{ next time.Time } // it may be done then, or later
+// pacer limits the rate of an operation, which may run at next or later.
+type pacer struct{ next time.Time }
 
-// charge is called when it was done, with the time that each such thing gets.
+// charge records one run of the operation, which uses d of the budget.
 func (p *pacer) charge(d time.Duration) {
 	if earliest := time.Now().Add(-burstCredit); p.next.Before(earliest) {
 		p.next = earliest
@@ -100,7 +100,7 @@ func newWatcher(api API, show func(*snapshot) bool) *watcher {
 	return &watcher{api: api, publish: show, changes: make(chan func())}
 }
 
-// do runs a function in the loop.
+// do runs change on the watcher's goroutine.
 func (w *watcher) do(ctx context.Context, change func()) {
 	select {
 	case w.changes <- change:
@@ -141,7 +141,7 @@ func (w *watcher) run(ctx context.Context) {
 	}
 }
 
-// listAndWatch lists a resource, and then watches it. It begins anew when the API does not know any more what has changed since.
+// listAndWatch lists a resource and then watches it. It lists again after an error, such as an expired resource version.
 func listAndWatch[T any](ctx context.Context, w *watcher, path string, all func([]T), one func(*T, bool)) {
 	for retry := time.Duration(0); ctx.Err() == nil; retry = min(2*retry+time.Second, maxRetryDelay) {
 		var list struct {
@@ -157,11 +157,11 @@ func listAndWatch[T any](ctx context.Context, w *watcher, path string, all func(
 			began := time.Now()
 			version, err = w.api.watch(ctx, path, version, func(e watchEvent) {
 				object := new(T)
-				if json.Unmarshal(e.Object, object) == nil { // an object that cannot be read is left as it was
+				if json.Unmarshal(e.Object, object) == nil { // an undecodable object keeps its previous state
 					w.do(ctx, func() { one(object, e.Type == "DELETED") })
 				}
 			})
-			sleep(ctx, time.Second-time.Since(began)) // a watch that does not last is not asked for all the time
+			sleep(ctx, time.Second-time.Since(began)) // rate-limit watches that close immediately
 		}
 		if err != nil && !hasCode(err, http.StatusGone) {
 			w.do(ctx, func() { w.apiError = err.Error() })
@@ -193,7 +193,7 @@ func (w *watcher) nodeChanged(n *corev1.Node, deleted bool) {
 		w.nodes[n.Name] = trimNode(n)
 	}
 	w.hosts = nil
-	if known == deleted { // there is another host, or one less
+	if known == deleted { // a host was added or removed
 		w.markAllStale()
 	}
 }
@@ -204,7 +204,7 @@ func (w *watcher) markAllStale() {
 	}
 }
 
-// alignCells puts the cells of a daemon set in the order of the present hosts.
+// alignCells reorders the cells of a daemon set to match the current hosts.
 func (f *watchedSet) alignCells(hosts []string) {
 	if f.row == nil || slices.Equal(f.hosts, hosts) {
 		return
@@ -246,7 +246,7 @@ func (w *watcher) setChanged(ds *appsv1.DaemonSet, deleted bool) {
 	}
 }
 
-// currentHosts returns the hosts as the picture has them.
+// currentHosts returns the host index, and rebuilds it if the Nodes have changed.
 func (w *watcher) currentHosts() *hostIndex {
 	if w.hosts == nil {
 		names := slices.Sorted(maps.Keys(w.nodes))
@@ -263,7 +263,7 @@ func (w *watcher) currentHosts() *hostIndex {
 	return w.hosts
 }
 
-// refreshStale asks about the daemon sets that are due: first about those that are not settled.
+// refreshStale starts requests for the stale daemon sets, unsettled daemon sets first.
 func (w *watcher) refreshStale(ctx context.Context) {
 	if w.nodes == nil {
 		return
@@ -291,8 +291,8 @@ func (w *watcher) refreshStale(ctx context.Context) {
 	}
 }
 
-// fillFromCounts reports whether the counts of a daemon set say that it is available on every host. Then they are the whole answer: that of the API
-// would take a line for each host.
+// fillFromCounts builds the row without a request if the daemon set's counts show that it is available on every host, and reports whether
+// it did. The request would return an entry for each host.
 func (w *watcher) fillFromCounts(f *watchedSet) bool {
 	n, all := f.ds.Status, int32(len(w.nodes))
 	if f.inFlight || !report.IsSettled(f.ds) || n.DesiredNumberScheduled != all || n.NumberAvailable != all || n.UpdatedNumberScheduled != all {
@@ -323,11 +323,11 @@ func (w *watcher) fetchWhy(ctx context.Context, f *watchedSet, namespace, name s
 		case err == nil:
 			w.apiError = ""
 			w.applyWhy(ctx, f, why)
-		case !hasCode(err, http.StatusNotFound): // it was deleted just now
+		case !hasCode(err, http.StatusNotFound): // 404: the daemon set was just deleted
 			w.apiError, f.stale, f.pacer.next = err.Error(), true, time.Now().Add(resyncInterval)
 		}
 		if rest := time.Until(f.pacer.next); rest > 0 {
-			time.AfterFunc(rest, func() { w.do(ctx, func() {}) }) // it may be due again by then
+			time.AfterFunc(rest, func() { w.do(ctx, func() {}) }) // wake the loop, because the daemon set may be stale again by then
 		}
 	})
 }
@@ -340,7 +340,7 @@ func podPath(namespace, name string) string {
 	return "/api/v1/namespaces/" + namespace + "/pods/" + name
 }
 
-// applyWhy takes the answer about a daemon set.
+// applyWhy stores the state of a daemon set's hosts.
 func (w *watcher) applyWhy(ctx context.Context, f *watchedSet, why *daemonset.Why) {
 	f.hosts = w.currentHosts().names
 	index := make(map[string]int, len(f.hosts))
@@ -363,7 +363,7 @@ func (w *watcher) diagnoseHosts(ctx context.Context) {
 	}
 }
 
-// requestDetails replaces details by those of the problems. It keeps each until the pod's host has answered again.
+// requestDetails replaces into with the details of the problems. An existing detail is kept until the pod's host responds again.
 func (w *watcher) requestDetails(ctx context.Context, into *details, problems []report.Problem) {
 	before, now := *into, details{}
 	*into = now
@@ -389,10 +389,9 @@ func (d detail) belongsTo(p report.Problem) bool {
 	return d.problem.Reason == p.Reason && d.problem.Message == p.Message
 }
 
-// maxDetails is the number of pods of a daemon set whose own hosts are asked for the full reason.
+// maxDetails limits the pods of a daemon set whose full diagnosis is requested.
 const maxDetails = 5
 
-// buildSnapshot returns the fleet as it is known now.
 func (w *watcher) buildSnapshot() *snapshot {
 	if w.nodes == nil || w.sets == nil {
 		return &snapshot{Sets: []*daemonSetRow{}, Trouble: w.apiError}
@@ -414,7 +413,7 @@ func (w *watcher) buildSnapshot() *snapshot {
 	return p
 }
 
-// maxListedHosts is how many hosts of a problem are named.
+// maxListedHosts limits the host names of a problem or group.
 const maxListedHosts = 12
 
 func problemsOf(all []report.Problem, details details) []problem {

@@ -1,4 +1,4 @@
-// Package release reports the release of picket that a program was built from, and the Kubernetes version whose API it speaks.
+// Package release reports the release of picket that a program was built from, and the version of the Kubernetes API that it serves.
 package release
 
 import (
@@ -7,8 +7,7 @@ import (
 	"strings"
 )
 
-// Version returns the version of picket. That is stamped, if the linker has set it, as the Makefile does. After `go install` it is the
-// version of the module.
+// Version returns the version of picket: stamped if the linker has set it, as the Makefile does, or else the module's version.
 func Version(stamped string) string {
 	if info, ok := debug.ReadBuildInfo(); stamped == "" && ok {
 		stamped = info.Main.Version

@@ -8,15 +8,14 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// A fleet needs a second door when the first one is down. Each further one is a host that gives a thief the whole fleet.
+// A fleet needs a second door in case the first is down. Each further door is another host whose theft compromises the whole fleet.
 const (
 	// MaxDoors is the number of doors that is enough for every fleet.
 	MaxDoors   = 5
-	smallFleet = 7 // hosts, all of which may be doors
+	smallFleet = 7 // in a fleet of up to this size, all hosts may be doors
 )
 
-// DoorStatus has the hosts that can write for the fleet and have all of its Secrets. Too many or too few are no problem of Status.OK: a fleet
-// works with any number.
+// DoorStatus lists the hosts that can write for the fleet and have all of its Secrets. Their number does not affect Status.OK.
 type DoorStatus struct {
 	Hosts  []string `json:"hosts"`
 	Advice string   `json:"advice,omitempty"`
@@ -37,7 +36,7 @@ func (s *Status) AddDoors(nodes []corev1.Node) {
 	}
 }
 
-// adviseDoors returns what to change about the number of doors; "" if it is all right.
+// adviseDoors returns advice on the number of doors; "" if the number is reasonable.
 func adviseDoors(doors []string, hosts int) string {
 	switch {
 	case len(doors) > MaxDoors && hosts > smallFleet:

@@ -6,16 +6,16 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 )
 
-// ManyHosts is the number of hosts that no longer fit on a screen, one a line.
+// ManyHosts is the number of hosts above which a line for each host no longer fits on a screen.
 const ManyHosts = 40
 
-// HostGroup has the hosts that do the same about a daemon set, for the same reason.
+// HostGroup holds the hosts that have the same state and reason for a daemon set.
 type HostGroup struct {
-	First daemonset.WhyHost // its message stands for all
+	First daemonset.WhyHost // represents the group
 	Names []string
 }
 
-// GroupHosts groups hosts. Those with a problem come first, then the largest groups.
+// GroupHosts groups hosts by state and reason. Groups with a problem come first, then the largest groups.
 func GroupHosts(hosts []daemonset.WhyHost) []*HostGroup {
 	type key struct {
 		placed, current bool

@@ -11,24 +11,24 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 )
 
-// ImageAtRisk is an image that only one host has, although others are to run it, and that no registry delivers. This is no problem of Status.OK:
-// nothing fails while that host is well.
+// ImageAtRisk is an image that several hosts need, that only one host has, and that no registry serves. It does not affect Status.OK,
+// because nothing fails while that host is up.
 type ImageAtRisk struct {
 	Image     string `json:"image"` // with its digest
 	Host      string `json:"host"`
 	DaemonSet string `json:"daemonSet"` // "namespace/name"
 	Message   string `json:"message"`
-	// Command brings it to the other hosts. SELECTOR stands in it where the user has to select them.
+	// Command copies the image to the other hosts. It contains SELECTOR if the user must select the hosts.
 	Command string `json:"command"`
 }
 
-// AddImages adds the images at risk that an agent has named, if they are of one of the daemon sets.
+// AddImages adds the images at risk that belong to one of the daemon sets.
 func (s *Status) AddImages(list []daemonset.FleetImage, sets []appsv1.DaemonSet, nodes []corev1.Node) {
 	for _, i := range list {
 		of := slices.IndexFunc(sets, func(ds appsv1.DaemonSet) bool {
 			return daemonset.HasOneOfSeveral(ds.Status) && slices.Contains(i.DaemonSets, ds.Namespace+"/"+ds.Name)
 		})
-		if of < 0 || i.Registry == "" || len(i.Running) != 1 { // an agent of an earlier release names all images
+		if of < 0 || i.Registry == "" || len(i.Running) != 1 { // an agent of an earlier release lists all images
 			continue
 		}
 		risk := ImageAtRisk{
@@ -40,8 +40,8 @@ func (s *Status) AddImages(list []daemonset.FleetImage, sets []appsv1.DaemonSet,
 	}
 }
 
-// addTagLookup reports a failed lookup of a tag. It is a problem while the rollout is not complete, which it never is with a fallback. After
-// that, a note says if the pods run images that the registry has not confirmed.
+// addTagLookup reports a failed tag lookup. The failure is a problem while the rollout is incomplete, which it always is with a fallback
+// image. Pods that run images that the registry has not confirmed get only a note.
 func (s *Status) addTagLookup(ds *appsv1.DaemonSet, line *DaemonSetLine) {
 	c, command := ConditionOf(ds, daemonset.ConditionImages), whyCommand(ds)
 	switch c.Reason {
@@ -54,7 +54,7 @@ func (s *Status) addTagLookup(ds *appsv1.DaemonSet, line *DaemonSetLine) {
 	}
 }
 
-// hostsFlag returns the flag for the hosts of a daemon set. Affinity and taints cannot be said with it.
+// hostsFlag returns the --hosts flag that selects the hosts of a daemon set. The flag cannot express affinity or taints.
 func hostsFlag(ds *appsv1.DaemonSet, nodes []corev1.Node) string {
 	on := labels.Set(ds.Spec.Template.Spec.NodeSelector)
 	selected := 0

@@ -8,13 +8,14 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// AddKeys adds the hosts whose gossip keys or authorities are not those of most hosts: their files are outdated, or a change is under way.
+// AddKeys reports the hosts whose gossip keys or authorities differ from the majority: their files are outdated, or a rotation is in
+// progress.
 func (s *Status) AddKeys(nodes []corev1.Node) {
 	s.addOutliers(nodes, pki.AnnotationGossipKeys, "OtherGossipKeys", "it has the gossip keys %s, and most hosts have %s")
 	s.addOutliers(nodes, pki.AnnotationAuthorities, "OtherAuthorities", "it has the authorities %s in ca.crt, and most hosts have %s")
 }
 
-// addOutliers adds the hosts on which an annotation has another value than on most. Hosts without it are not compared.
+// addOutliers reports the hosts whose annotation differs from the most common value. Hosts without the annotation are ignored.
 func (s *Status) addOutliers(nodes []corev1.Node, annotation, reason, message string) {
 	hosts, most := map[string]int{}, ""
 	for _, n := range nodes {

@@ -9,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// addCondition adds a problem that a condition of a host reports. The messages of the conditions Peer... begin with the name of the host that probably has
-// the fault. The problem is listed under that host, and only once: all its neighbours may report it.
+// addCondition adds the problem of a Node condition. The message of a Peer... condition begins with the name of the suspected host. The
+// problem is listed once under that host, although all its neighbours may report it.
 func (s *Status) addCondition(host string, c corev1.NodeCondition, message string) {
 	message = cmp.Or(plainMessages[message], message)
 	suspect, rest, found := strings.Cut(message, ": ")
@@ -28,7 +28,7 @@ func (s *Status) addCondition(host string, c corev1.NodeCondition, message strin
 	})
 }
 
-// HasNotJoined reports whether the status comes from a host that should be in a fleet and has not met any other host. Call AddHosts first.
+// HasNotJoined reports whether the status comes from a host that should be in a fleet and has not reached any other host.
 func (s *Status) HasNotJoined() bool {
 	return s.Hosts.Total == 1 && slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Reason == "NotJoined" })
 }

@@ -21,15 +21,15 @@ type Pods interface {
 
 // Diagnosis is what a pod's own host knows about its problem.
 type Diagnosis struct {
-	Message string // "" if the pod has no problem, or its host does not answer
-	Command string // shows the log of the container that crashes; "" if none does
+	Message string // "" if the pod has no problem, or its host is unreachable
+	Command string // shows the log of the crashing container; "" if there is none
 }
 
 // Diagnose requests a pod and explains its problem.
 func Diagnose(pods Pods, namespace, name string) Diagnosis {
 	pod, err := pods.Pod(namespace, name)
 	if err != nil {
-		return Diagnosis{} // the caller has the reason that the host has sent to all hosts
+		return Diagnosis{} // the caller keeps the truncated reason
 	}
 	return DiagnosePod(pods, pod)
 }
@@ -57,7 +57,7 @@ func DiagnosePod(pods Pods, pod *corev1.Pod) Diagnosis {
 	return d
 }
 
-// isCrashing reports whether a container's last exit is part of its pod's present problem.
+// isCrashing reports whether a container's last exit is part of its pod's current problem.
 func isCrashing(pod *corev1.Pod, c corev1.ContainerStatus) bool {
 	last := c.LastTerminationState.Terminated
 	switch {
@@ -119,7 +119,7 @@ func quoteOutput(text string) string {
 // MaxDiagnosed limits how many pods are requested for one report. The other problems keep the short reason that their hosts have sent.
 const MaxDiagnosed = 10
 
-// DiagnoseProblems completes the problems that are about a pod.
+// DiagnoseProblems replaces the truncated reasons of pod problems with diagnoses.
 func (s *Status) DiagnoseProblems(pods Pods) {
 	left := MaxDiagnosed
 	for i := range s.Problems {
@@ -130,12 +130,12 @@ func (s *Status) DiagnoseProblems(pods Pods) {
 	}
 }
 
-// ApplyDiagnosis replaces the message and the command by those of a diagnosis, where it has them.
+// ApplyDiagnosis replaces the message and the command with the non-empty fields of d.
 func (p *Problem) ApplyDiagnosis(d Diagnosis) {
 	p.Message, p.Command = cmp.Or(d.Message, p.Message), cmp.Or(d.Command, p.Command)
 }
 
-// DiagnoseHosts completes the messages of the hosts whose pod fails. In a large fleet it requests one pod for each reason.
+// DiagnoseHosts replaces the messages of hosts whose pod fails with diagnoses. In a large fleet it requests one pod for each reason.
 func DiagnoseHosts(pods Pods, why *daemonset.Why) {
 	left, known := MaxDiagnosed, map[string]bool{}
 	for i := range why.Hosts {

@@ -1,5 +1,5 @@
-// Package report says whether the fleet is all right, what is wrong where, and which command helps. `picket status`, `picket why` and the
-// dashboard show it.
+// Package report builds the health report of a fleet: its problems, the affected hosts, and a command for each problem. `picket status`,
+// `picket why` and the dashboard show it.
 package report
 
 import (
@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 )
 
-// Status is the result of `picket status`. With -o json and yaml it is printed as it is.
+// Status is the health report, and the schema of `picket status -o json` and yaml.
 type Status struct {
 	metav1.TypeMeta `json:",inline"`
 	OK              bool            `json:"ok"` // there are no problems
@@ -23,13 +23,13 @@ type Status struct {
 	Problems        []Problem       `json:"problems"`
 	// Formats are the releases of picketd in the fleet and the level of formats that they share.
 	Formats *fleetlevel.Status `json:"formats,omitempty"`
-	// Doors is nil if the agent is of an earlier release, which does not tell.
+	// Doors is nil if the agent is of an earlier release, which does not report doors.
 	Doors *DoorStatus `json:"doors,omitempty"`
-	// Images are those that the fleet would lose with one host.
+	// Images lists the images that the fleet would lose with a single host.
 	Images []ImageAtRisk `json:"imagesAtRisk,omitempty"`
 }
 
-// HostCounts has the numbers of hosts. Each is ready, not ready or not heard; it may also be cordoned and under pressure.
+// HostCounts counts hosts. Each host is ready, not ready or unreachable (NotHeard); it may also be cordoned or under pressure.
 type HostCounts struct {
 	Total    int `json:"total"`
 	Ready    int `json:"ready"`
@@ -47,8 +47,8 @@ type DaemonSetLine struct {
 	Updated   int32  `json:"updated"`
 	Available int32  `json:"available"`
 	Rollout   string `json:"rollout"` // one of daemonset's Rollout constants
-	// Message and Command say what a user has to decide if the rollout is held, why no host runs the daemon set, or which images run
-	// without a registry. That is no problem.
+	// Message and Command are a note, not a problem: the rollout waits for a promotion, no host runs the daemon set, or images run without
+	// a registry.
 	Message string `json:"message,omitempty"`
 	Command string `json:"command,omitempty"`
 }
@@ -59,7 +59,7 @@ type Problem struct {
 	Hosts     []string `json:"hosts,omitempty"`     // none for a problem of the whole daemon set
 	Reason    string   `json:"reason"`              // one word
 	Message   string   `json:"message"`             // of the first host
-	// Since is when the problem began, on the host that has had it longest; nil if that is not known.
+	// Since is the earliest start of the problem on any host; nil if unknown.
 	Since *metav1.Time `json:"since,omitempty"`
 	// Command solves the problem or shows details. A comment in it names conditions that only the user can judge.
 	Command string `json:"command,omitempty"`
@@ -95,7 +95,7 @@ func (s *Status) Add(p Problem) {
 	s.Problems = append(s.Problems, p)
 }
 
-// AddHosts counts the hosts, and adds the problems that their Nodes tell.
+// AddHosts counts the hosts, and adds the problems in their Node conditions.
 func (s *Status) AddHosts(nodes []corev1.Node) {
 	s.Hosts.Total = len(nodes)
 	for i := range nodes {
@@ -133,7 +133,6 @@ func conditionMessages(c corev1.NodeCondition) []string {
 	return []string{c.Message}
 }
 
-// timeOrNil returns when a condition got its status; nil if that is not known.
 func timeOrNil(at metav1.Time) *metav1.Time {
 	if at.IsZero() {
 		return nil
@@ -177,7 +176,7 @@ func isUnstable(ds *appsv1.DaemonSet) bool {
 	return ConditionOf(ds, daemonset.ConditionUnstable).Status == corev1.ConditionTrue
 }
 
-// HasNoHosts reports whether all hosts have seen a daemon set and none of them runs it.
+// HasNoHosts reports whether all hosts have observed a daemon set and none of them runs it.
 func HasNoHosts(ds *appsv1.DaemonSet) bool {
 	return isComplete(ds) && ds.Status.DesiredNumberScheduled == 0
 }
@@ -250,8 +249,8 @@ func whyCommand(ds *appsv1.DaemonSet) string {
 	return "picket why ds/" + ds.Name + NamespaceFlag(ds.Namespace)
 }
 
-// addWhy adds the problems of the pods. It adds the rollout itself if it is blocked, or if it continues and no pod has a reason. Pods
-// of silent hosts are omitted, because the hosts are reported.
+// addWhy adds the problems of the pods. It adds the rollout itself if it is blocked, or if it is progressing and no pod explains that. Pods
+// of unreachable hosts are omitted, because the hosts are reported.
 func (s *Status) addWhy(why *daemonset.Why) {
 	of := why.Namespace + "/" + why.Name
 	rollout := Problem{DaemonSet: of, Reason: why.Rollout.State, Message: why.Rollout.Message, Command: why.Rollout.Command}

@@ -18,7 +18,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 )
 
-// Where the servers listen: nobody else's ports, on loopback.
+// The servers listen on loopback, on non-default ports.
 const (
 	etcdURL = "http://127.0.0.1:23790"
 	peerURL = "http://127.0.0.1:23800"
@@ -29,7 +29,7 @@ const (
 // staging finds the modules that Kubernetes' go.mod replaces by directories, which its module does not have.
 var staging = regexp.MustCompile(`(?m)^\s*(k8s\.io/\S+) => \./staging`)
 
-// buildBinaries makes the servers' binaries, and kubectl, unless they are there.
+// buildBinaries builds the servers and kubectl, unless they exist.
 func buildBinaries(ctx context.Context, dir string) error {
 	bin := filepath.Join(dir, "bin")
 	if _, err := os.Stat(filepath.Join(bin, "kubectl")); err == nil {
@@ -101,7 +101,7 @@ func startCluster(ctx context.Context, dir string) (*cluster, error) {
 	}
 	key, tokens := filepath.Join(c.data, "key"), filepath.Join(c.data, "tokens")
 	for name, flags := range map[string][]string{
-		"server": { // etcd's module calls its program so
+		"server": { // the program name that etcd's module builds
 			"--data-dir=" + filepath.Join(c.data, "etcd"), "--listen-client-urls=" + etcdURL, "--advertise-client-urls=" + etcdURL,
 			"--listen-peer-urls=" + peerURL, "--initial-advertise-peer-urls=" + peerURL, "--initial-cluster=default=" + peerURL,
 		},
@@ -133,7 +133,7 @@ func startCluster(ctx context.Context, dir string) (*cluster, error) {
 
 func (c *cluster) kubeconfig() string { return filepath.Join(c.data, "kubeconfig") }
 
-// writeConfig writes what the servers read, in an empty directory.
+// writeConfig creates an empty data directory with the servers' configuration.
 func (c *cluster) writeConfig(ctx context.Context) error {
 	if err := os.RemoveAll(c.data); err != nil {
 		return err
@@ -168,13 +168,13 @@ func (c *cluster) startServer(ctx context.Context, name string, flags ...string)
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	c.servers.Go(func() { _ = cmd.Wait() }) // it is killed in the end
+	c.servers.Go(func() { _ = cmd.Wait() }) // it is killed when ctx is done
 	return nil
 }
 
 func (c *cluster) wait() { c.servers.Wait() }
 
-// sessionEnv is the environment of the sessions' commands.
+// sessionEnv returns the environment for the commands of a session.
 func (c *cluster) sessionEnv() []string {
 	return []string{"HOME=" + c.data, "PATH=" + filepath.Join(c.dir, "bin") + ":" + os.Getenv("PATH"), "KUBECONFIG=" + c.kubeconfig(), "GOGC=off"}
 }

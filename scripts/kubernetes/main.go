@@ -1,9 +1,8 @@
-// Command kubernetes has Kubernetes itself play the sessions of scripts/e2e/testdata/kubectl, and prints where it says something else than
-// the files do. Run it from the top directory: go run ./scripts/kubernetes.
+// Command kubernetes plays the sessions of scripts/e2e/testdata/kubectl against Kubernetes, and prints the differences from the files. Run
+// it from the top directory: go run ./scripts/kubernetes.
 //
-// It is Kubernetes of the version whose types we use: etcd, the API server and the controllers, built from their modules in
-// .scratch/kubernetes. The first time, that takes a quarter of an hour. A stand-in has pods run; sessions that look into containers
-// are left out.
+// It builds etcd, the API server and the controllers in .scratch/kubernetes, in the version of picket's API types. The first build takes a
+// quarter of an hour. Pods are simulated, so sessions that need real containers are skipped.
 package main
 
 import (
@@ -57,10 +56,10 @@ func compare(ctx context.Context) error {
 	return nil
 }
 
-// needsContainers finds sessions that look into containers, or at all that there is.
+// needsContainers matches the sessions that need real containers or picket's own set of resources.
 var needsContainers = regexp.MustCompile(`(?m)^\$ .*kubectl (exec|logs|attach|cp|debug|port-forward|top|why|api-resources)`)
 
-// playSession prints where Kubernetes answers otherwise.
+// playSession plays a session, and prints how Kubernetes' output differs.
 func (c *cluster) playSession(ctx context.Context, file string) error {
 	want, err := os.ReadFile(file)
 	if err != nil || needsContainers.Match(want) || strings.HasSuffix(file, ".picket.txtar") {

@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-// standIn makes three nodes like those of scripts/lab, and is scheduler and kubelet to the pods of DaemonSets: they run at once.
+// standIn creates three nodes like those of scripts/lab, and simulates the scheduler and kubelet for DaemonSet pods, which run immediately.
 func standIn(ctx context.Context, client kubernetes.Interface) error {
 	for i := range 3 {
 		name := fmt.Sprintf("host-%02d", i+1)
@@ -37,7 +37,7 @@ func standIn(ctx context.Context, client kubernetes.Interface) error {
 		for e := range pods.ResultChan() {
 			if pod, ok := e.Object.(*corev1.Pod); ok && e.Type != watch.Deleted {
 				if err := advancePod(ctx, client, pod); err != nil && ctx.Err() == nil {
-					fmt.Println("the stand-in:", err) // a pod that has changed meanwhile comes again
+					fmt.Println("the stand-in:", err) // a pod that has changed in the meantime causes another event
 				}
 			}
 		}
@@ -63,7 +63,7 @@ func nodeStatus(name, address string) corev1.NodeStatus {
 	}
 }
 
-// advancePod does the next thing to a pod: bind it, run it, or end it.
+// advancePod performs the next step for a pod: it binds, starts or deletes the pod.
 func advancePod(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod) error {
 	pods := client.CoreV1().Pods(pod.Namespace)
 	switch {
@@ -71,7 +71,7 @@ func advancePod(ctx context.Context, client kubernetes.Interface, pod *corev1.Po
 		node := pod.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms[0].MatchFields[0].Values[0]
 		return pods.Bind(ctx, &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: pod.Name}, Target: corev1.ObjectReference{Kind: "Node", Name: node}}, metav1.CreateOptions{})
 	case pod.DeletionTimestamp != nil:
-		time.Sleep(50 * time.Millisecond) // it is seen to end
+		time.Sleep(50 * time.Millisecond) // let clients observe the termination
 		now := int64(0)
 		return pods.Delete(ctx, pod.Name, metav1.DeleteOptions{GracePeriodSeconds: &now})
 	case pod.Status.Phase != corev1.PodPending:
@@ -96,7 +96,7 @@ func advancePod(ctx context.Context, client kubernetes.Interface, pod *corev1.Po
 	return nil
 }
 
-// runningStatus is the status of a pod whose containers run.
+// runningStatus returns the status of a pod whose containers are running.
 func runningStatus(pod *corev1.Pod) corev1.PodStatus {
 	now, started := metav1.Now(), true
 	status := corev1.PodStatus{Phase: corev1.PodRunning, StartTime: &now, PodIP: "10.88.0.2", PodIPs: []corev1.PodIP{{IP: "10.88.0.2"}}, HostIP: "10.0.0.1", HostIPs: []corev1.HostIP{{IP: "10.0.0.1"}}}

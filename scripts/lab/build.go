@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 )
 
-// Build builds picketd, picket and picket-logger into a directory, from the source that the caller is in.
+// Build builds picketd, picket and picket-logger into a directory, from the module of the working directory.
 func Build(dir string) error {
 	cmd := exec.Command("go", "build", "-o", dir+string(os.PathSeparator), "github.com/picketd/picket/cmd/...")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
@@ -18,8 +18,8 @@ func Build(dir string) error {
 	return nil
 }
 
-// Install gives the host its own picketd, picket and picket-logger, copied from a directory, or replaces them, as a package's upgrade does.
-// Whatever runs keeps running as it is: Restart starts the new agent.
+// Install copies picketd, picket and picket-logger from a directory to the host, as a package upgrade does. Running processes are not
+// affected: Restart starts the new agent.
 func (h *Host) Install(from string) error {
 	cmd := exec.Command("install", "-D", "-m", "755", "-t", h.binDir(),
 		filepath.Join(from, "picketd"), filepath.Join(from, "picket"), filepath.Join(from, "picket-logger"))
@@ -31,7 +31,7 @@ func (h *Host) Install(from string) error {
 
 func (h *Host) binDir() string { return filepath.Join(h.Dir, "bin") }
 
-// binaryPath is the path of a program of the host's own, or of the lab's where it has none.
+// binaryPath returns the path of a program that is installed on the host, or else of the lab's default.
 func (h *Host) binaryPath(name string) string {
 	if own := filepath.Join(h.binDir(), name); fileExists(own) {
 		return own

@@ -18,15 +18,14 @@ import (
 )
 
 const (
-	// tempPrefix is the pattern of New's directories in the system's temporary one; unlocked is what they are called until they
-	// are locked.
+	// tempPrefix is the name prefix of the temporary directories of New. They have unlockedPrefix until they are locked.
 	tempPrefix     = "picket-lab-"
 	unlockedPrefix = "new-picket-lab-"
-	// exitTimeout is how long killed processes may take to end, and a cgroup to be empty.
+	// exitTimeout is how long killed processes may take to exit, and a cgroup to become empty.
 	exitTimeout = 10 * time.Second
 )
 
-// Clean removes what a lab in dir has left behind whose process was killed. A lab that is in use is an error; no lab is none.
+// Clean removes the leftovers of a lab in dir whose process was killed. It fails if the lab is in use, but not if there is no lab.
 func Clean(dir string) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -45,7 +44,7 @@ func Clean(dir string) error {
 	return removeAndUnlock(lock, dir)
 }
 
-// Owner is the process that a lab in dir belongs to, if there is one.
+// Owner returns the process that owns the lab in dir, if there is one.
 func Owner(dir string) (pid int, ok bool) {
 	f, err := os.Open(filepath.Join(dir, "lock"))
 	if err != nil {
@@ -59,7 +58,7 @@ func Owner(dir string) (pid int, ok bool) {
 	return pid, err == nil
 }
 
-// createAndLock makes dir, or a new temporary directory, and takes the lock that says that it is in use, as long as this process lives.
+// createAndLock creates dir, or a temporary directory if dir is empty, and locks it for the lifetime of this process.
 func createAndLock(dir string) (lock *os.File, held string, err error) {
 	if dir == "" {
 		return createAndLockTemp()
@@ -89,7 +88,6 @@ func createAndLockTemp() (lock *os.File, dir string, err error) {
 	return lock, dir, nil
 }
 
-// lockDir locks a directory.
 func lockDir(dir string) (*os.File, error) {
 	path := filepath.Join(dir, "lock")
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
@@ -111,12 +109,12 @@ func lockDir(dir string) (*os.File, error) {
 	return f, err
 }
 
-// removeAndUnlock removes a lab's directory, in which nothing is mounted, and its lock.
+// removeAndUnlock removes a lab's directory, which must contain no mounts, and releases its lock.
 func removeAndUnlock(lock *os.File, dir string) error {
 	return errors.Join(os.RemoveAll(dir), lock.Close())
 }
 
-// removeLeftovers takes away what is left in dir, which is ours, and in temporary directories that nobody holds.
+// removeLeftovers cleans dir, which the caller has locked, and all unlocked temporary labs.
 func removeLeftovers(dir string) error {
 	if err := destroyLab(dir); err != nil {
 		return err
@@ -124,13 +122,13 @@ func removeLeftovers(dir string) error {
 	others, _ := filepath.Glob(filepath.Join(os.TempDir(), tempPrefix+"*"))
 	for _, other := range others {
 		if other != dir {
-			_ = Clean(other) // in use, or somebody else's to clean
+			_ = Clean(other) // in use, or owned by another user
 		}
 	}
 	return nil
 }
 
-// destroyLab removes everything in dir but the lock, and what it has elsewhere.
+// destroyLab removes everything in dir except the lock, and the lab's processes, mounts and network link.
 func destroyLab(dir string) error {
 	hosts, _ := filepath.Glob(filepath.Join(dir, "host-*"))
 	errs := make([]error, 0, len(hosts)+2)
@@ -156,7 +154,7 @@ func destroyLab(dir string) error {
 	return errors.Join(errs...)
 }
 
-// killOrphans kills a host's agent and containerd that have outlived their lab, as they should not: who runs with that file is ours.
+// killOrphans kills a host's agent and containerd if they have outlived their lab. They are identified by their configuration files.
 func killOrphans(host string) error {
 	configs := [][]byte{[]byte(filepath.Join(host, "picketd.yaml")), []byte(filepath.Join(host, "c", "config.toml"))}
 	for deadline := time.Now().Add(exitTimeout); ; time.Sleep(10 * time.Millisecond) {
@@ -173,7 +171,7 @@ func killOrphans(host string) error {
 	}
 }
 
-// processesOf are the agents and containerds that were started with one of the configuration files.
+// processesOf returns the agents and containerds that were started with one of the configuration files.
 func processesOf(configs [][]byte) []int {
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	var pids []int
@@ -192,8 +190,8 @@ func processesOf(configs [][]byte) []int {
 	return pids
 }
 
-// powerOff ends what runs on a host without its agent, and leaves what is on its disk. A nil containerd is one that a process
-// started that has died.
+// powerOff kills everything on a host whose agent has stopped, and keeps its disk. containerd is nil if the process that started it has
+// died.
 func powerOff(host string, containerd *runtimetest.Containerd) error {
 	if containerd == nil {
 		containerd = runtimetest.Leftover(filepath.Join(host, "c"))
@@ -227,7 +225,7 @@ func unmountBelow(dir string) error {
 	return errors.Join(errs...)
 }
 
-// removeCgroup removes a pod's cgroup, with those of its containers and what is in them, from every hierarchy.
+// removeCgroup removes the cgroups of a pod and its containers from every hierarchy, and kills their processes.
 func removeCgroup(name string) error {
 	if _, err := os.Stat("/run/systemd/system"); err == nil { // systemd's driver: runtime.sliceOf
 		slice := string(bytes.ReplaceAll(bytes.ReplaceAll([]byte(name), []byte("-"), []byte("_")), []byte("/"), []byte("-"))) + ".slice"
@@ -247,8 +245,8 @@ func removeCgroup(name string) error {
 	}
 }
 
-// killCgroups are those of a pod and of its containers, which come first, in all hierarchies. What is in them is killed: the processes
-// of a container whose shim has died.
+// killCgroups kills the processes in the cgroups of a pod and its containers, which remain if a shim has died. It returns the cgroups in
+// all hierarchies, containers first.
 func killCgroups(name string) []string {
 	var found []string
 	for _, pattern := range []string{"/*", ""} {

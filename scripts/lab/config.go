@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// The ports of every host, those that picketd has by default.
+// The default ports of picketd, which every host uses.
 const (
 	portGossip  = 9745
 	portAPI     = 9746
@@ -22,14 +22,14 @@ const (
 
 const (
 	fleetName = "lab"
-	// seedCount is how many hosts all others are told of.
+	// seedCount is the number of hosts in cluster.join.
 	seedCount = 3
 )
 
-// endpoint is one of the host's ports.
+// endpoint returns the host's address with a port.
 func (h *Host) endpoint(port uint16) string { return netip.AddrPortFrom(h.Address, port).String() }
 
-// provision gives the host its certificates and its configuration.
+// provision writes the host's certificates and configuration.
 func (h *Host) provision() error {
 	if err := h.Certify(nil); err != nil {
 		return err
@@ -62,19 +62,19 @@ func (h *Host) Certify(change func(*pki.Host)) error {
 	return pki.HostKit{CA: h.lab.Authority.TrustedPEM(), Pair: pair, Gossip: h.lab.gossip}.Write(h.PKIDir(), true)
 }
 
-// PKIDir has its certificates and gossip keys.
+// PKIDir returns the directory of the host's certificates and gossip keys.
 func (h *Host) PKIDir() string { return filepath.Join(h.Dir, "pki") }
 
-// ManifestsDir is where its agent reads manifests.
+// ManifestsDir returns the directory from which the agent reads manifests.
 func (h *Host) ManifestsDir() string { return filepath.Join(h.Dir, "manifests.d") }
 
-// ImagesDir is where its agent imports image archives from.
+// ImagesDir returns the directory from which the agent imports image archives.
 func (h *Host) ImagesDir() string { return filepath.Join(h.Dir, "images") }
 
-// DataDir is its agent's state.
+// DataDir returns the directory of the agent's state.
 func (h *Host) DataDir() string { return filepath.Join(h.Dir, "data") }
 
-// Configure writes picketd.yaml: nothing of it leads out of the host's directory. change edits it after Options.Config, with the same
+// Configure writes picketd.yaml, with all of the agent's state in the host's directory. change edits it after Options.Config, with the same
 // keys; nil restores the file that the host was created with.
 func (h *Host) Configure(change func(config map[string]any)) error {
 	config := h.defaultConfig()
@@ -137,7 +137,7 @@ func (h *Host) defaultConfig() map[string]any {
 	}
 }
 
-// containerdNamespace is one of the host's own: runc keeps its state outside of our directory, by this name.
+// containerdNamespace is unique to the host, because runc stores its state under this name outside the lab's directory.
 func (h *Host) containerdNamespace() string {
 	return fmt.Sprintf("picket-lab-%d-%d", h.Address.As4()[2], h.index+1)
 }

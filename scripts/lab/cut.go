@@ -11,11 +11,10 @@ import (
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
-// What is lost on the way to a host is dropped where it arrives, by iptables' raw table in the host's own namespace, which nothing
-// else uses there: before connections are tracked, and also what would go on to a pod. A pod's packets to other hosts carry its
-// host's address. Every rule is known by its comment.
+// Packets are dropped at the receiver, by the otherwise unused iptables raw table of its namespace. That is before connection tracking, and
+// includes packets for pods. A pod's packets to other hosts carry its host's address. Each rule is identified by its comment.
 
-// Cut loses everything that one host sends to another; what the other sends still arrives.
+// Cut drops all packets from one host to another. The opposite direction is not affected.
 func (l *Lab) Cut(from, to *Host) error {
 	return to.updateRules(func(rules []string) []string { return withRule(rules, cutRule(from)) })
 }
@@ -25,19 +24,19 @@ func (l *Lab) Mend(from, to *Host) error {
 	return to.updateRules(func(rules []string) []string { return withoutRule(rules, ruleMark("cut", from)) })
 }
 
-// CutBoth loses everything between two hosts.
+// CutBoth drops all packets between two hosts.
 func (l *Lab) CutBoth(a, b *Host) error { return errors.Join(l.Cut(a, b), l.Cut(b, a)) }
 
 // MendBoth is the reverse of CutBoth.
 func (l *Lab) MendBoth(a, b *Host) error { return errors.Join(l.Mend(a, b), l.Mend(b, a)) }
 
-// Isolate loses everything between a host and all others.
+// Isolate drops all packets between a host and all other hosts.
 func (l *Lab) Isolate(h *Host) error {
 	others := slices.DeleteFunc(slices.Clone(l.Hosts), func(o *Host) bool { return o == h })
 	return l.Partition([]*Host{h}, others)
 }
 
-// Partition loses everything between hosts that are in different groups.
+// Partition drops all packets between hosts in different groups.
 func (l *Lab) Partition(groups ...[]*Host) error {
 	return forEachHost(slices.Concat(groups...), func(to *Host) error {
 		return to.updateRules(func(rules []string) []string {
@@ -54,7 +53,7 @@ func (l *Lab) Partition(groups ...[]*Host) error {
 	})
 }
 
-// Drop loses a part of what a host sends to the others and gets from them, in percent, at random; 0 ends it.
+// Drop drops a random percentage of the packets to and from a host; 0 ends the loss.
 func (l *Lab) Drop(h *Host, percent float64) error {
 	match := fmt.Sprintf("-m statistic --mode random --probability %g", percent/100)
 	return forEachHost(l.Hosts, func(to *Host) error {
@@ -75,7 +74,7 @@ func (l *Lab) Heal() error {
 	return forEachHost(l.Hosts, func(h *Host) error {
 		err := h.updateRules(func([]string) []string { return nil })
 		if l.lock == nil {
-			return err // the delays are another process's
+			return err // another process owns the delays
 		}
 		return errors.Join(err, l.Delay(h, 0, 0))
 	})
@@ -85,7 +84,7 @@ func cutRule(from *Host) string { return dropRule(from, ruleMark("cut", from), "
 
 func ruleMark(kind string, h *Host) string { return kind + ":" + h.Name }
 
-// dropRule drops what a host sends, in the words in which iptables lists it.
+// dropRule returns a rule that drops a host's packets, in the form in which iptables lists it.
 func dropRule(from *Host, mark, match string) string {
 	words := fmt.Sprintf("-A PREROUTING -s %s/32 -m comment --comment %q %s -j DROP", from.Address, mark, match)
 	return strings.Join(strings.Fields(words), " ")
@@ -105,7 +104,7 @@ func markOf(rule string) string {
 	return strings.Trim(mark, `"`)
 }
 
-// updateRules changes what of the others' packets the host never sees.
+// updateRules changes the host's rules for incoming packets.
 func (h *Host) updateRules(change func(rules []string) []string) error {
 	h.filtering.Lock()
 	defer h.filtering.Unlock()
@@ -126,7 +125,7 @@ func (h *Host) setRules(rules []string) error {
 	return nil
 }
 
-// listRules are those of the host, as setRules takes them.
+// listRules returns the host's rules in the form that setRules accepts.
 func (h *Host) listRules() ([]string, error) {
 	var out, said bytes.Buffer
 	cmd := exec.Command(findTool("iptables"), "--wait", "-t", "raw", "-S", "PREROUTING")

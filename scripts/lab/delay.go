@@ -13,14 +13,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What is delayed waits in the kernel, in a queue of netfilter's (nfnetlink_queue) of the host's namespace, until we let it go: not
-// every kernel has netem, and this needs no driver and no library.
+// Delayed packets wait in a netfilter queue (nfnetlink_queue) of the host's namespace until this process accepts them. Not every kernel has
+// netem, and a queue needs no driver or library.
 
-// lag is for how long packets wait: wait, and up to jitter more.
+// lag is the delay of packets: wait, plus up to jitter.
 type lag struct{ wait, jitter time.Duration }
 
-// Delay holds back what arrives at a host from others, each packet for a time and at random up to jitter longer, which lets packets
-// overtake each other. 0 and 0 end it.
+// Delay delays each packet that a host receives from other hosts by wait plus a random time up to jitter, which can reorder packets. Zero
+// for both ends the delay.
 func (l *Lab) Delay(to *Host, wait, jitter time.Duration) error {
 	if l.lock == nil {
 		return errForeign // with this process the delay would end
@@ -31,7 +31,7 @@ func (l *Lab) Delay(to *Host, wait, jitter time.Duration) error {
 	return to.applyLag()
 }
 
-// applyLag makes the host's queue what its lag says.
+// applyLag configures the host's queue according to h.lag.
 func (h *Host) applyLag() error {
 	if err := h.endLag(); err != nil || h.lag == (lag{}) {
 		return err
@@ -44,7 +44,7 @@ func (h *Host) applyLag() error {
 		return fmt.Errorf("cannot delay what reaches %s: %w", h.Name, err)
 	}
 	go h.queue.serve(h.lag)
-	// With nobody at the queue, packets pass.
+	// With --queue-bypass, packets pass if no process reads the queue.
 	return runInNamespace(h.Namespace, exec.Command(findTool("iptables"), "--wait", "-t", "mangle", "-A", "PREROUTING", "-i", "eth0", "-j", "NFQUEUE", "--queue-num", "0", "--queue-bypass"))
 }
 
@@ -53,25 +53,25 @@ func (h *Host) endLag() error {
 		return nil
 	}
 	err := runInNamespace(h.Namespace, exec.Command(findTool("iptables"), "--wait", "-t", "mangle", "-F", "PREROUTING"))
-	err = errors.Join(err, h.queue.Close()) // what waits is lost
+	err = errors.Join(err, h.queue.Close()) // queued packets are lost
 	h.queue = nil
 	return err
 }
 
-// Of linux/netfilter/nfnetlink_queue.h.
+// Constants from linux/netfilter/nfnetlink_queue.h.
 const (
 	queuePacket  = unix.NFNL_SUBSYS_QUEUE << 8
 	queueVerdict = unix.NFNL_SUBSYS_QUEUE<<8 | 1
 	queueConfig  = unix.NFNL_SUBSYS_QUEUE<<8 | 2
 
-	attrPacketHeader  = 1 // its number first
+	attrPacketHeader  = 1 // starts with the packet ID
 	attrVerdictHeader = 2
 	attrConfigCommand = 1
 	attrConfigParams  = 2
 	attrConfigMaxLen  = 3
 
 	commandBind  = 1
-	copyMeta     = 1 // nothing of the packet itself
+	copyMeta     = 1 // do not copy the payload
 	accept       = 1
 	queueLength  = 1 << 16
 	nfgenmsgSize = 4 // between a message's header and its attributes
@@ -80,7 +80,7 @@ const (
 // queue is netfilter's queue 0 of a network namespace.
 type queue struct{ *os.File }
 
-// openQueue takes the queue of the namespace that the thread is in.
+// openQueue binds the queue of the current thread's namespace.
 func openQueue() (*queue, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_NETFILTER)
 	if err != nil {
@@ -104,7 +104,7 @@ func openQueue() (*queue, error) {
 	return q, nil
 }
 
-// readAck reads the kernel's answer to what was sent with NLM_F_ACK.
+// readAck reads the kernel's response to a message with NLM_F_ACK.
 func (q *queue) readAck() error {
 	messages, err := q.read(make([]byte, 1<<12))
 	if err != nil {
@@ -144,7 +144,7 @@ func (q *queue) send(kind uint16, flags uint16, attribute uint16, value []byte) 
 	return err
 }
 
-// serve lets every packet go when its time has come, until the queue is closed.
+// serve accepts each packet after its delay, until the queue is closed.
 func (q *queue) serve(lag lag) {
 	inOrder := make(chan packet, queueLength)
 	defer close(inOrder)
@@ -157,7 +157,7 @@ func (q *queue) serve(lag lag) {
 	for b := make([]byte, 1<<16); ; {
 		messages, err := q.read(b)
 		if errors.Is(err, unix.ENOBUFS) {
-			continue // some did not fit: lost
+			continue // the socket overflowed, and packets were lost
 		}
 		if err != nil {
 			return // closed
@@ -175,19 +175,19 @@ func (q *queue) serve(lag lag) {
 	}
 }
 
-// packet is one that waits.
+// packet is a queued packet.
 type packet struct {
 	id  uint32
 	due time.Time
 }
 
-// packetID is the number of the packet that a message tells of.
+// packetID returns the ID of the packet that a message announces.
 func packetID(m syscall.NetlinkMessage) (id uint32, ok bool) {
 	const size = unix.SizeofNlAttr + 4
 	if m.Header.Type != queuePacket || len(m.Data) < nfgenmsgSize+size {
 		return 0, false
 	}
-	b := m.Data[nfgenmsgSize:] // the number comes first
+	b := m.Data[nfgenmsgSize:] // the packet header is the first attribute
 	if binary.NativeEndian.Uint16(b[2:]) != attrPacketHeader {
 		return 0, false
 	}
@@ -196,5 +196,5 @@ func packetID(m syscall.NetlinkMessage) (id uint32, ok bool) {
 
 func (q *queue) release(p packet) {
 	verdict := binary.BigEndian.AppendUint32(nil, accept)
-	_ = q.send(queueVerdict, 0, attrVerdictHeader, binary.BigEndian.AppendUint32(verdict, p.id)) // closed: all are lost
+	_ = q.send(queueVerdict, 0, attrVerdictHeader, binary.BigEndian.AppendUint32(verdict, p.id)) // if the queue is closed, its packets are lost anyway
 }

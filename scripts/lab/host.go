@@ -18,22 +18,22 @@ import (
 )
 
 const (
-	// readyTimeout is how long a host may take until it is ready; a machine with many is slow.
+	// readyTimeout is how long a host may take to become ready; a machine with many hosts is slow.
 	readyTimeout = 2 * time.Minute
-	// stopTimeout is how long the agent may take to end; systemd's unit says as much.
+	// stopTimeout is how long the agent may take to exit.
 	stopTimeout = 30 * time.Second
 )
 
 var errForeign = errors.New("the lab belongs to another process")
 
-// Host is one host of a lab. Its methods may be called from several goroutines; those that start and stop it wait for each other.
+// Host is one host of a lab. It is safe for concurrent use; the methods that start and stop it are serialized.
 type Host struct {
 	Name       string // host-01 and so on
 	Address    netip.Addr
-	Dir        string // of all that it has
+	Dir        string // contains all files of the host
 	Namespace  string // where its network namespace is mounted
-	Socket     string // of its API; whoever opens it is admin
-	Kubeconfig string // an administrator's, with its address
+	Socket     string // of the API, with admin rights
+	Kubeconfig string // for an administrator, with this host as the server
 
 	index int
 	lab   *Lab
@@ -42,11 +42,11 @@ type Host struct {
 	connected  bool
 	containerd *runtimetest.Containerd // nil until the first start
 	booted     bool                    // containerd runs
-	agent      *process                // the last one; nil until the first start
+	agent      *process                // the latest run; nil until the first start
 	lag        lag
-	queue      *queue // of what is delayed; nil without a lag
+	queue      *queue // of delayed packets; nil without a lag
 
-	filtering sync.Mutex // its rules are being changed
+	filtering sync.Mutex // held while the iptables rules change
 }
 
 // process is one run of picketd.
@@ -79,13 +79,13 @@ func newHost(l *Lab, i int) *Host {
 
 func (h *Host) runDir() string { return filepath.Join(h.Dir, "run") }
 
-// LogFile is where its agent's log is.
+// LogFile returns the path of the agent's log.
 func (h *Host) LogFile() string { return filepath.Join(h.Dir, "picketd.log") }
 
-// ConfigFile is where its agent's configuration is.
+// ConfigFile returns the path of the agent's configuration.
 func (h *Host) ConfigFile() string { return filepath.Join(h.Dir, "picketd.yaml") }
 
-// Start boots the host, or starts what of it does not run, and returns when it is ready.
+// Start starts all parts of the host that are not running, and returns when the host is ready.
 func (h *Host) Start(ctx context.Context) error {
 	return h.start(ctx)
 }
@@ -133,7 +133,7 @@ func (h *Host) launchAgent(ctx context.Context, wrapper []string) (*process, err
 	return h.agent, nil
 }
 
-// boot brings up what is there before the agent: the network and containerd.
+// boot starts the agent's prerequisites: the network and containerd.
 func (h *Host) boot(ctx context.Context) (err error) {
 	if !h.connected {
 		if err := h.connectToBridge(); err != nil {
@@ -155,7 +155,7 @@ func (h *Host) boot(ctx context.Context) (err error) {
 
 func (h *Host) containerdDir() string { return filepath.Join(h.Dir, "c") }
 
-// childEnv is ours without what picketd and picket would read from it.
+// childEnv returns this process's environment without the variables that picketd and picket read.
 func childEnv() []string {
 	var env []string
 	for _, v := range os.Environ() {
@@ -167,7 +167,7 @@ func childEnv() []string {
 	return append(env, "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin", "DBUS_SYSTEM_BUS_ADDRESS=unix:path=/nonexistent")
 }
 
-// awaitReady waits until the host's /readyz says so.
+// awaitReady waits until the host's /readyz succeeds.
 func (h *Host) awaitReady(ctx context.Context, agent *process) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
@@ -186,7 +186,7 @@ func (h *Host) awaitReady(ctx context.Context, agent *process) error {
 	}
 }
 
-// PID is the agent's; 0 when it does not run.
+// PID returns the agent's process ID, or 0 if it is not running.
 func (h *Host) PID() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -196,7 +196,7 @@ func (h *Host) PID() int {
 	return h.agent.cmd.Process.Pid
 }
 
-// Ended is closed when the agent that was started last has ended. It blocks forever before the first start.
+// Ended returns a channel that is closed when the latest agent has exited. It is nil before the first start.
 func (h *Host) Ended() <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -206,28 +206,28 @@ func (h *Host) Ended() <-chan struct{} {
 	return h.agent.exited
 }
 
-// ExitCode is that of the agent that was started last, which has ended; -1 when a signal ended it.
+// ExitCode returns the exit code of the latest agent, which must have exited; -1 if a signal killed it.
 func (h *Host) ExitCode() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.agent.cmd.ProcessState.ExitCode()
 }
 
-// Stop ends the agent in order, and containers run on. It does nothing when the agent does not run.
+// Stop stops the agent gracefully, if it is running. Containers keep running.
 func (h *Host) Stop() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.stopAgent(syscall.SIGTERM)
 }
 
-// Kill ends the agent at once, and containers run on.
+// Kill kills the agent. Containers keep running.
 func (h *Host) Kill() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.stopAgent(syscall.SIGKILL)
 }
 
-// Restart is Stop and Start, as an upgrade of the agent.
+// Restart calls Stop and Start, as an upgrade of the agent does.
 func (h *Host) Restart(ctx context.Context) error {
 	if err := h.Stop(); err != nil {
 		return err
@@ -235,14 +235,14 @@ func (h *Host) Restart(ctx context.Context) error {
 	return h.Start(ctx)
 }
 
-// RestartContainerd ends containerd as an upgrade of it does, and starts it again. Containers and the agent run on.
+// RestartContainerd restarts containerd, as an upgrade does. Containers and the agent keep running.
 func (h *Host) RestartContainerd(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.containerd.Restart(ctx)
 }
 
-// StopContainerd ends containerd until RestartContainerd. Containers and the agent run on.
+// StopContainerd stops containerd until RestartContainerd. Containers and the agent keep running.
 func (h *Host) StopContainerd() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -266,9 +266,9 @@ func (h *Host) stopAgent(signal syscall.Signal) error {
 	}
 }
 
-// Crash is a power cut: the agent, containerd and every container end at once, the network goes, and what was in memory is gone.
-// Start boots the host again, with what is on its disk. Its cuts stay: they are not the host's, but the wire's.
-// (What the kernel had not yet written to the disk is not lost, as it would be.)
+// Crash simulates a power failure: the agent, containerd and all containers are killed, and the network and all state in memory are lost.
+// Start boots the host again from its disk. Cuts remain, because they model the network. Unlike in a real power failure, writes that have
+// not been synced are not lost.
 func (h *Host) Crash() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -282,7 +282,7 @@ func (h *Host) Crash() error {
 	return h.recreateNamespace()
 }
 
-// cutPower is Crash, without a network for what comes next.
+// cutPower is Crash without recreating the network namespace.
 func (h *Host) cutPower() error {
 	if err := h.stopAgent(syscall.SIGKILL); err != nil {
 		return err
@@ -301,14 +301,14 @@ func (h *Host) cutPower() error {
 	return nil
 }
 
-// Picket is a command line for this host, through its socket.
+// Picket returns a picket command that uses this host's socket.
 func (h *Host) Picket(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, h.binaryPath("picket"), args...)
-	cmd.Env = append(childEnv(), "PICKET_SOCKET="+h.Socket, "XDG_CACHE_HOME="+filepath.Join(h.Dir, "cache")) // it goes with the lab
+	cmd.Env = append(childEnv(), "PICKET_SOCKET="+h.Socket, "XDG_CACHE_HOME="+filepath.Join(h.Dir, "cache")) // the cache is removed with the lab
 	return cmd
 }
 
-// Log is the agent's log, of all its runs.
+// Log returns the agent's log of all runs.
 func (h *Host) Log() string {
 	text, err := os.ReadFile(h.LogFile())
 	if err != nil {

@@ -12,11 +12,10 @@ import (
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
-// Inside runs f on a thread in the host's network namespace: what f listens on or dials, without goroutines of its own, is the
-// host's.
+// Inside runs f on a thread in the host's network namespace. Sockets that f opens, except in other goroutines, belong to the host.
 func (h *Host) Inside(f func() error) error { return runtimetest.InNetwork(h.Namespace, f) }
 
-// Run runs a program, such as iptables, to its end in the host's network namespace.
+// Run runs a program, such as iptables, in the host's network namespace and waits for it.
 func (h *Host) Run(program string, args ...string) error {
 	return runInNamespace(h.Namespace, exec.Command(findTool(program), args...))
 }
@@ -24,7 +23,7 @@ func (h *Host) Run(program string, args ...string) error {
 // Dial connects from the host to an IP address and port, of another host or its own.
 func (h *Host) Dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	if _, err := netip.ParseAddrPort(address); err != nil {
-		return nil, err // a name would be asked for elsewhere, on another thread
+		return nil, err // a name would be resolved on another thread, outside the namespace
 	}
 	err = h.Inside(func() error {
 		conn, err = new(net.Dialer).DialContext(ctx, network, address)
@@ -33,13 +32,13 @@ func (h *Host) Dial(ctx context.Context, network, address string) (conn net.Conn
 	return conn, err
 }
 
-// Metrics are what the host answers at /metrics.
+// Metrics returns the host's /metrics.
 func (h *Host) Metrics(ctx context.Context) (string, error) {
 	text, err := fetch(ctx, h.Dial, "http://"+h.endpoint(portMetrics)+"/metrics")
 	return string(text), err
 }
 
-// get asks the API through its socket.
+// get sends a request to the API through the host's socket.
 func (h *Host) get(ctx context.Context, path string) ([]byte, error) {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", h.Socket)
@@ -47,7 +46,7 @@ func (h *Host) get(ctx context.Context, path string) ([]byte, error) {
 	return fetch(ctx, dial, "http://"+h.Name+path)
 }
 
-// fetch wants to hear OK, and returns the rest of the answer.
+// fetch returns the response body, and an error unless the status is 200.
 func fetch(ctx context.Context, dial func(ctx context.Context, network, address string) (net.Conn, error), url string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

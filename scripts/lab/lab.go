@@ -20,26 +20,26 @@ import (
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
-// maxHosts is what fits into the wire's addresses.
+// maxHosts is limited by the addresses of the lab's /24 network.
 const maxHosts = 200
 
-// Options say what is special about a lab. The zero value is good.
+// Options configure a lab. The zero value is valid.
 type Options struct {
-	// Binaries is the directory of picketd, picket and picket-logger. Empty: they are built from the source that the caller is in.
-	// Host.Install gives a host others.
+	// Binaries is the directory of picketd, picket and picket-logger. If empty, Build builds them. Host.Install overrides them for one
+	// host.
 	Binaries string
-	// Labels are those of host i, counted from 0. nil: disktype=ssd on every other host from the first on, and zones a, b, c in turn.
+	// Labels returns the labels of host i, counted from 0. If nil, even hosts get disktype=ssd, and the zones are a, b, c in turn.
 	Labels func(i int) map[string]string
 	// Config may change host i's configuration before it is written: keys are those of picketd.yaml with a dot between section
 	// and key, such as "cluster.reapAfter" and "node.taints"; values are what the file would hold.
 	Config func(i int, config map[string]any)
-	// NoDoor says that host i gets no door's certificate. nil: all are doors.
+	// NoDoor reports whether host i is a plain host. If nil, all hosts are doors.
 	NoDoor func(i int) bool
 	// Unraised starts the fleet at level 0, like a fleet that was created with an earlier release.
 	Unraised bool
 	// Profile is cluster.profile; empty is lan.
 	Profile string
-	// Log takes what happens in the lab, a line each. nil: nobody wants it.
+	// Log, if not nil, receives a line for each event in the lab.
 	Log io.Writer
 }
 
@@ -47,28 +47,28 @@ type Options struct {
 type Lab struct {
 	Dir     string
 	Hosts   []*Host
-	Network netip.Prefix // of the wire
-	// Registry holds busybox, and what is pushed to it. nil in a lab that was opened.
+	Network netip.Prefix // of the bridge
+	// Registry serves busybox and pushed images. It is nil after Open.
 	Registry *runtimetest.Registry
-	// Authority makes further certificates of the fleet. nil in a lab that was opened.
+	// Authority issues further certificates of the fleet. It is nil after Open.
 	Authority *pki.Authority
 
 	options Options
-	lock    *os.File // nil in a lab that was opened
+	lock    *os.File // nil after Open
 	gossip  pki.GossipKeys
 	admin   pki.Pair
 	logging sync.Mutex
 }
 
-// record is what lab.json holds.
+// record is the content of lab.json.
 type record struct {
 	Network  netip.Prefix `json:"network"`
 	Hosts    int          `json:"hosts"`
 	Binaries string       `json:"binaries"`
 }
 
-// New makes a lab of n hosts in dir and starts none of them. An empty dir is a new temporary one. What an earlier lab left in dir, or
-// in temporary ones, is removed; one that is in use is an error. dir must be short: there are unix sockets in it.
+// New creates a lab of n hosts in dir, or in a temporary directory if dir is empty, without starting them. It removes the leftovers of
+// earlier labs in dir and in temporary directories, and fails if dir is in use. dir must be short, because it contains unix sockets.
 func New(dir string, n int, options Options) (l *Lab, err error) {
 	if n < 1 || n > maxHosts {
 		return nil, fmt.Errorf("cannot make a lab of %d hosts: 1 to %d", n, maxHosts)
@@ -98,7 +98,7 @@ func New(dir string, n int, options Options) (l *Lab, err error) {
 	return l, l.provision()
 }
 
-// provision makes all that the hosts need.
+// provision creates the network, the registry, the PKI and the files of the hosts.
 func (l *Lab) provision() error {
 	if err := l.createNetwork(); err != nil {
 		return err
@@ -125,7 +125,7 @@ func (l *Lab) provision() error {
 	return nil
 }
 
-// serveImages starts the registry and tells the hosts of it.
+// serveImages starts the registry and writes the hosts.toml that points to it.
 func (l *Lab) serveImages() (err error) {
 	if l.Registry, err = runtimetest.NewRegistryIn(l.bridgeNamespace(), netip.AddrPortFrom(l.bridgeAddress(), 5000).String()); err != nil {
 		return err
@@ -139,7 +139,7 @@ func (l *Lab) serveImages() (err error) {
 
 func (l *Lab) imageHosts() string { return filepath.Join(l.Dir, "certs.d") }
 
-// initPKI makes the fleet's authority and its administrator.
+// initPKI creates the fleet's authority and the administrator's certificate.
 func (l *Lab) initPKI() (err error) {
 	now := time.Now()
 	level := uint(fleetlevel.Known)
@@ -153,8 +153,7 @@ func (l *Lab) initPKI() (err error) {
 	return err
 }
 
-// Open gives access to a lab that another process runs: to cut and mend its links, and to what its hosts answer. Its hosts cannot
-// be started or stopped.
+// Open opens a lab that another process owns. The caller can cut and mend links and send requests to hosts, but cannot start or stop hosts.
 func Open(dir string) (*Lab, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -237,7 +236,7 @@ func (h *Host) readyNodes(ctx context.Context) (map[string]bool, error) {
 	return ready, nil
 }
 
-// Close takes everything away at once. What could not be removed is in the error, and Clean may try again.
+// Close removes the lab immediately. If something could not be removed, it returns an error, and Clean can retry.
 func (l *Lab) Close() error {
 	if l.lock == nil {
 		return errForeign
@@ -256,7 +255,7 @@ func (l *Lab) Close() error {
 	return removeAndUnlock(l.lock, l.Dir)
 }
 
-// forEachHost calls f for all hosts at the same time.
+// forEachHost calls f for all hosts concurrently.
 func forEachHost(hosts []*Host, f func(*Host) error) error {
 	errs := make([]error, len(hosts))
 	var wg sync.WaitGroup

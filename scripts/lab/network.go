@@ -19,14 +19,14 @@ import (
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
-// Addresses in the wire's network, 10.213.x.0/24.
+// Addresses in the lab's network, 10.213.x.0/24.
 const (
 	lastByteBridge = 1   // of the bridge, where the registry is
 	lastByteHosts  = 11  // of the first host
-	lastByteHome   = 254 // of the namespace that the lab was made in
+	lastByteHome   = 254 // of the namespace in which the lab was created
 )
 
-// linkUpTimeout is how long the kernel may take to find out that a cable is plugged in.
+// linkUpTimeout is how long the bridge may take to start forwarding on a new link.
 const linkUpTimeout = 20 * time.Second
 
 func (l *Lab) netDir() string            { return filepath.Join(l.Dir, "net") }
@@ -40,7 +40,7 @@ func withLastByte(network netip.Prefix, n byte) netip.Addr {
 	return netip.AddrFrom4(a)
 }
 
-// createNetwork makes the network namespaces, and in that of the wire the bridge and the link to the namespace we are in.
+// createNetwork creates the network namespaces, the bridge, and the bridge's link to the current namespace.
 func (l *Lab) createNetwork() error {
 	if err := mountNamespaces(l.netDir()); err != nil {
 		return err
@@ -72,8 +72,8 @@ func (l *Lab) createNetwork() error {
 	return nil
 }
 
-// linkHome takes the first network that is free, seen from a number that is the directory's. The link's name belongs to the
-// network, so that two labs that are made at the same moment do not take the same.
+// linkHome links the current namespace to the bridge. It takes the first free network, starting at a hash of the directory. The link is
+// named after the network, so that two labs that are created concurrently cannot take the same network.
 func (l *Lab) linkHome() error {
 	sum := fnv.New32a()
 	sum.Write([]byte(l.Dir))
@@ -97,7 +97,7 @@ func (l *Lab) linkHome() error {
 	return errors.New("all of 10.213.0.0/16 is in use")
 }
 
-// inUse tells whether this machine has a route into a network, other than the default one.
+// inUse reports whether this machine has a route into a network, other than the default route.
 func inUse(network netip.Prefix) (bool, error) {
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
@@ -112,13 +112,13 @@ func inUse(network netip.Prefix) (bool, error) {
 	return len(bytes.TrimSpace(out)) > 0, err
 }
 
-// homeMAC is the address by which a lab's link is known for its own.
+// homeMAC returns the hardware address that identifies a lab's link.
 func homeMAC(dir string) net.HardwareAddr {
 	sum := sha256.Sum256([]byte(dir))
 	return net.HardwareAddr(append([]byte{0x02}, sum[:5]...)) // 02: administered locally
 }
 
-// unlinkHome removes the link of the lab in dir from the namespace we are in, if it is there.
+// unlinkHome removes the link of the lab in dir from the current namespace, if it exists.
 func unlinkHome(dir string) error {
 	all, err := net.Interfaces()
 	if err != nil {
@@ -133,7 +133,7 @@ func unlinkHome(dir string) error {
 	return errors.Join(errs...)
 }
 
-// connectToBridge connects a host to the wire, with the same hardware address every time: the others remember it.
+// connectToBridge connects a host to the bridge. The hardware address is always the same, because other hosts cache it.
 func (h *Host) connectToBridge() error {
 	address := h.Address.As4()
 	mac := net.HardwareAddr(append([]byte{0x02, 0}, address[:]...))
@@ -149,7 +149,7 @@ func (h *Host) connectToBridge() error {
 	return h.lab.awaitForwarding(h.Name)
 }
 
-// awaitForwarding waits until the bridge passes on what comes from a link: the kernel thinks about it for a while after the link is up.
+// awaitForwarding waits until the bridge forwards packets from a link, which starts some time after the link is up.
 func (l *Lab) awaitForwarding(link string) error {
 	for deadline := time.Now().Add(linkUpTimeout); ; time.Sleep(2 * time.Millisecond) {
 		cmd := exec.Command(findTool("ip"), "-details", "link", "show", "dev", link)
@@ -164,8 +164,8 @@ func (l *Lab) awaitForwarding(link string) error {
 	}
 }
 
-// recreateNamespace gives a host that is not plugged in a network namespace as it is after a boot. What others do to its packets stays.
-// Processes of others that are in the old one keep it.
+// recreateNamespace gives a disconnected host a new network namespace, as after a boot. Cuts, losses and delays are preserved. Other
+// processes in the old namespace stay there.
 func (h *Host) recreateNamespace() error {
 	h.filtering.Lock()
 	defer h.filtering.Unlock()
@@ -182,14 +182,14 @@ func (h *Host) recreateNamespace() error {
 	return errors.Join(h.setRules(rules), h.applyLag())
 }
 
-// runIP runs commands of iproute2's in a network namespace.
+// runIP runs iproute2 commands in a network namespace.
 func runIP(network string, commands ...string) error {
 	cmd := exec.Command(findTool("ip"), "-batch", "-")
 	cmd.Stdin = strings.NewReader(strings.Join(commands, "\n") + "\n")
 	return runInNamespace(network, cmd)
 }
 
-// runInNamespace runs a command to its end in a network namespace; what it says is in the error.
+// runInNamespace runs a command in a network namespace and waits for it. The error includes its stderr.
 func runInNamespace(network string, cmd *exec.Cmd) error {
 	var out bytes.Buffer
 	cmd.Stderr = &out
@@ -206,11 +206,11 @@ func findTool(name string) string {
 			return found
 		}
 	}
-	return name // and the error says so
+	return name // running it reports the error
 }
 
-// mountNamespaces makes the directory that network namespaces are mounted in. It is a file system of its own that cannot be bound
-// elsewhere: a container with hostPath / would hold the namespaces of every host.
+// mountNamespaces creates the directory in which network namespaces are mounted. It is an unbindable mount, because otherwise a container
+// with hostPath / would keep the namespaces of every host alive.
 func mountNamespaces(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -231,7 +231,7 @@ func makeNamespace(path string) error {
 		return err
 	}
 	f.Close()
-	err = runtimetest.InNetwork("", func() error { // on a thread that ends
+	err = runtimetest.InNetwork("", func() error { // on a thread that exits afterwards
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return err
 		}

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 )
 
-// underSystemd runs a command that takes systemd for the init system, with the programs of the directory $0 first in its $PATH. It
-// must run in a mount namespace of its own.
+// underSystemd runs a command that sees systemd as the init system, with the directory $0 first in its $PATH. It must run in its own mount
+// namespace.
 const underSystemd = `[ -d /run/systemd/system ] || { mount -t tmpfs lab /run/systemd && mkdir /run/systemd/system; } && PATH=$0:$PATH exec "$@"`
 
 // PowerOff shuts the host down cleanly: the agent stops its pods and notifies the other hosts, and then the power goes off as in

@@ -65,7 +65,7 @@ const (
 	actionExtension = "x-kubernetes-action"
 )
 
-// modelRef is the reference to a kind's schema, which it adds to the document.
+// modelRef adds a kind's schema to the document, and returns a reference to it.
 func (b *builder) modelRef(gvk schema.GroupVersionKind) *spec.Schema {
 	obj, err := scheme.Scheme.New(gvk)
 	if err != nil {
@@ -107,7 +107,7 @@ func (b *builder) addResource(r *apidiscoveryv2.APIResourceDiscovery, paths map[
 		paths[collection+"/{name}"] = b.buildPath(gvk, verbs, where)
 	}
 	for _, sub := range r.Subresources {
-		// Verbs of the streaming ones (exec, log) have bodies of their own; the document names their path and kind only.
+		// Streaming subresources (exec, log) have their own bodies; the document has only their path and kind.
 		paths[collection+"/{name}/"+sub.Subresource] = b.buildPath(schema.GroupVersionKind(*sub.ResponseKind), sub.Verbs, where)
 	}
 }
@@ -182,8 +182,7 @@ func pathParameter(name, description string) *spec3.Parameter {
 	}}
 }
 
-// queryParameters are those of a verb. kubectl asks a patch's whether fieldValidation is among them before it trusts the server to
-// validate.
+// queryParameters returns the parameters of a verb. kubectl relies on server-side validation only if patch has fieldValidation.
 func queryParameters(verb string) []*spec3.Parameter {
 	var names string
 	switch verb {

@@ -1,5 +1,5 @@
-// Command openapi writes the OpenAPI v3 documents that agent/api embeds: one a group version, with the paths and types served and
-// no others. Run it with `go generate ./agent/api`.
+// Command openapi writes the OpenAPI v3 documents that agent/api embeds: one for each group version, with only the served paths and types.
+// Run it with `go generate ./agent/api`.
 package main
 
 import (

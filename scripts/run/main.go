@@ -1,14 +1,14 @@
-// Command run starts a fleet on this machine, in .scratch/fleet: hosts with network namespaces and containerds of their own (see
-// scripts/lab). It touches no containerd and no network that is already there.
+// Command run starts a fleet on this machine, in .scratch/fleet. The hosts have their own network namespaces and containerds (see
+// scripts/lab), so existing containerds and networks are not affected.
 //
-//	run               a fleet of three, unless one runs; applies configs/examples and shows what became of it
-//	run fleet N       a fleet of N
-//	run fleet-down    takes all of it away again
-//	run cut HOST      loses everything between a host and the others
-//	run heal          ends that
-//	run kill HOST     kills its agent; it is started again after two seconds, as systemd would
-//	run crash HOST    cuts its power
-//	run boot HOST     gives it back
+//	run               starts three hosts unless a fleet is running, applies configs/examples and shows the result
+//	run fleet N       starts N hosts
+//	run fleet-down    removes the fleet
+//	run cut HOST      partitions a host from all other hosts
+//	run heal          ends all partitions
+//	run kill HOST     kills the host's agent, which restarts after two seconds, as under systemd
+//	run crash HOST    simulates a power failure
+//	run boot HOST     boots a crashed host
 package main
 
 import (
@@ -102,7 +102,7 @@ func startFleet(ctx context.Context, p workspace, n int) error {
 	return nil
 }
 
-// changeNetwork cuts a host off, or ends all cuts.
+// changeNetwork isolates a host, or ends all partitions.
 func changeNetwork(p workspace, verb, name string) error {
 	l, err := lab.Open(p.dir)
 	if err != nil {

@@ -19,13 +19,13 @@ import (
 	"github.com/picketd/picket/scripts/lab"
 )
 
-// workspace is where everything is: the source in root, the lab in dir.
+// workspace holds the directories of the source (root) and of the lab (dir).
 type workspace struct{ root, dir string }
 
 func (p workspace) binDir() string        { return filepath.Join(p.root, "bin") }
 func (p workspace) controlSocket() string { return filepath.Join(p.dir, "control.sock") }
 
-// logFile is the supervisor's; New removes what is in dir.
+// logFile returns the supervisor's log. It is outside dir, which lab.New empties.
 func (p workspace) logFile() string { return p.dir + ".log" }
 
 // startSupervisor starts this program again as the fleet's supervisor and returns when all hosts are ready.
@@ -65,7 +65,7 @@ func (p workspace) startSupervisor(ctx context.Context, n int) error {
 	}
 }
 
-// logTail are the last lines of the supervisor's log.
+// logTail returns the last lines of the supervisor's log.
 func (p workspace) logTail() string {
 	text, err := os.ReadFile(p.logFile())
 	if err != nil {
@@ -75,7 +75,7 @@ func (p workspace) logTail() string {
 	return strings.Join(lines[max(0, len(lines)-20):], "\n")
 }
 
-// stopFleet ends the supervisor, which takes everything along, waits for it, and removes what a killed one has left.
+// stopFleet stops the supervisor, which removes the lab, and waits for it. It also removes the leftovers of a killed supervisor.
 func stopFleet(ctx context.Context, p workspace) error {
 	pid, runs := lab.Owner(p.dir)
 	_, err := os.Stat(p.dir)
@@ -105,7 +105,7 @@ func stopFleet(ctx context.Context, p workspace) error {
 	return nil
 }
 
-// sendHostAction has the supervisor do something with a host.
+// sendHostAction asks the supervisor to kill, crash or boot a host.
 func (p workspace) sendHostAction(ctx context.Context, verb, host string) error {
 	said, err := p.request(ctx, http.MethodPost, "/"+verb+"/"+host)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
@@ -115,7 +115,7 @@ func (p workspace) sendHostAction(ctx context.Context, verb, host string) error 
 	return err
 }
 
-// request asks the supervisor.
+// request sends a request to the supervisor.
 func (p workspace) request(ctx context.Context, method, path string) (string, error) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", p.controlSocket())

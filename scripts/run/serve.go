@@ -20,7 +20,7 @@ const restartAfter = 2 * time.Second
 // exitLeft is its RestartPreventExitStatus.
 const exitLeft = 3
 
-// serve is the fleet: it runs the hosts until it is told to end. Then it removes everything that they made.
+// serve is the fleet's supervisor: it runs the hosts until ctx is done, and then removes the lab.
 func serve(ctx context.Context, p workspace, n int) (err error) {
 	l, err := lab.New(p.dir, n, lab.Options{Binaries: p.binDir(), Log: os.Stderr})
 	if err != nil {
@@ -54,19 +54,19 @@ func serve(ctx context.Context, p workspace, n int) (err error) {
 	return server.Close()
 }
 
-// hostSupervisor is systemd and the power switch of one host.
+// hostSupervisor simulates systemd and the power switch of one host.
 type hostSupervisor struct {
 	host    *lab.Host
 	actions chan hostAction
 }
 
-// hostAction is what a user wants with a host.
+// hostAction is a user's request to kill, crash or boot a host.
 type hostAction struct {
 	verb string
 	done chan<- error
 }
 
-// run starts an agent again that has ended, as systemd would, until ctx ends. One that has left the fleet ends with exitLeft and stays away.
+// run restarts the agent when it exits, as systemd would, until ctx is done. An agent that exits with exitLeft is not restarted.
 func (k *hostSupervisor) run(ctx context.Context) {
 	ended, again := k.host.Ended(), (<-chan time.Time)(nil)
 	for {
@@ -110,7 +110,7 @@ func (k *hostSupervisor) handleAction(ctx context.Context, o hostAction, ended <
 	return ended, again
 }
 
-// ServeHTTP takes an order and answers when it was obeyed.
+// ServeHTTP executes an action, and responds when it is complete.
 func (k *hostSupervisor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	done := make(chan error, 1)
 	select {
@@ -127,5 +127,5 @@ func (k *hostSupervisor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		"crash": "%s has no power until: go run ./scripts/run boot %[1]s\n",
 		"boot":  "%s is ready.\n",
 	}
-	_, _ = fmt.Fprintf(w, said[r.PathValue("verb")], k.host.Name) // who asked may be gone
+	_, _ = fmt.Fprintf(w, said[r.PathValue("verb")], k.host.Name) // the client may be gone
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/picketd/picket/scripts/lab"
 )
 
-// showExamples applies the examples through one host and prints what another one makes of them.
+// showExamples applies the examples through one host, and prints the result through another.
 func showExamples(ctx context.Context, p workspace) error {
 	l, err := lab.Open(p.dir)
 	if err != nil {
@@ -49,7 +49,7 @@ func showExamples(ctx context.Context, p workspace) error {
 	return nil
 }
 
-// runSteps runs commands of one host in the open.
+// runSteps prints and runs picket commands on one host.
 func runSteps(ctx context.Context, h *lab.Host, list [][]string) error {
 	for _, args := range list {
 		fmt.Printf("%s$ picket %s\n", h.Name, strings.Join(args, " "))
@@ -63,7 +63,7 @@ func runSteps(ctx context.Context, h *lab.Host, list [][]string) error {
 	return nil
 }
 
-// podOn is the name of the pod of hello on a host, asked of another; "" when there is none.
+// podOn asks one host for the name of the hello pod on another host; "" if there is none.
 func podOn(ctx context.Context, asked, h *lab.Host) (string, error) {
 	out, err := asked.Picket(ctx, "get", "pods", "-l", "app=hello", "--field-selector=spec.nodeName="+h.Name, "-o", "jsonpath={.items[*].metadata.name}").Output()
 	if err != nil {
@@ -73,7 +73,7 @@ func podOn(ctx context.Context, asked, h *lab.Host) (string, error) {
 	return pod, nil
 }
 
-// printNextSteps prints what a user may do next. pod is one of hello's, "" when there is none.
+// printNextSteps suggests commands to the user. pod is a hello pod, or "".
 func (p workspace) printNextSteps(l *lab.Lab, pod string) {
 	one, last := l.Hosts[0], l.Hosts[len(l.Hosts)-1]
 	fmt.Printf("Go on (the commands are kubectl's, and any host answers for all):\n  export PICKET_SOCKET=%s PATH=%s:$PATH\n", one.Socket, p.binDir())

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// replacements is what is never twice the same. The order counts: what an earlier one has replaced is not looked at again.
+// replacements mask the output that differs between runs. They are applied in order.
 var replacements = []struct {
 	pattern *regexp.Regexp
 	name    string
@@ -19,16 +19,16 @@ var replacements = []struct {
 	{regexp.MustCompile(`([gG]eneration: )\d+`), "${1}GENERATION"},
 	{regexp.MustCompile(`((?:gossip-keys|authorities|certified-by): )[0-9a-f]{8}\b`), "${1}KEYS"},
 	{regexp.MustCompile(`\b10\.\d+\.\d+\.\d+\b`), "IP"},
-	// The random ends of names have no vowels (apimachinery's util/rand): five letters for a pod, up to ten for a revision.
+	// Random name suffixes have no vowels (apimachinery's util/rand): five letters for a pod, up to ten for a revision.
 	{regexp.MustCompile(`-[bcdfghjklmnpqrstvwxz2456789]{5}\b`), "-POD"},
 	{regexp.MustCompile(`-POD\.[0-9a-f]{16}\b`), "-POD.EVENT"},
 	{regexp.MustCompile(`(-|=|revision |hash: )[bcdfghjklmnpqrstvwxz2456789]{6,10}\b`), "${1}HASH"},
-	// Ages, as cells of tables; twice, as two that are neighbours share a separator.
+	// Ages in table cells; applied twice, because adjacent cells share a separator.
 	{age, "${1}AGE${4}"},
 	{age, "${1}AGE${4}"},
-	// kubectl's own, when what it waits for is true while it reads on.
+	// kubectl logs this if its wait condition is met while it is still reading.
 	{regexp.MustCompile(`(?m)^I\d{4} .*reflector\.go.*context canceled.*\n?`), ""},
-	// Columns are as wide as what is in them.
+	// Column widths depend on the content.
 	{regexp.MustCompile(`(\S) {2,}`), "$1  "},
 	{regexp.MustCompile(`(?m)[ \t]+$`), ""},
 }

@@ -1,8 +1,8 @@
-// Package transcript plays sessions at a shell and writes down what came of them: tests compare that with the session in the file.
+// Package transcript plays shell sessions and records their output, which tests compare with the session file.
 //
-// A session is a txtar archive. Its comment is what a terminal shows: "$ " and a command, then what the command printed, standard
-// error included, and "exit status 1" when it failed. The archive's files are there when the commands run. What differs between two
-// runs that did the same, such as ages and addresses, is written in capitals.
+// A session is a txtar archive. Its comment is the terminal's content: "$ " and a command, then the command's stdout and stderr, and "exit
+// status 1" if it failed. The archive's files exist while the commands run. Values that vary between runs, such as ages and addresses, are
+// replaced by placeholders in capitals.
 package transcript
 
 import (
@@ -22,10 +22,10 @@ import (
 // prompt begins a command's line.
 const prompt = "$ "
 
-// Within is how long one command may take.
+// commandTimeout is how long one command may take.
 const commandTimeout = 90 * time.Second
 
-// Play runs a session's commands in a directory, with an environment of their own, and returns the session as it went.
+// Play runs a session's commands in a directory with the given environment, and returns the session with the actual output.
 func Play(ctx context.Context, session []byte, dir string, env []string) ([]byte, error) {
 	archive := txtar.Parse(session)
 	if err := txtar.Write(archive, dir); err != nil {
@@ -57,7 +57,7 @@ func run(ctx context.Context, command, dir string, env []string) (string, error)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", command)
 	cmd.Dir, cmd.Env = dir, append(env, "PWD="+dir)
-	cmd.WaitDelay = time.Second // what it left behind may hold on to its output
+	cmd.WaitDelay = time.Second // background processes may keep the output open
 	out, err := cmd.CombinedOutput()
 	said := normalize(string(out))
 	if said != "" && !strings.HasSuffix(said, "\n") {
@@ -73,7 +73,7 @@ func run(ctx context.Context, command, dir string, env []string) (string, error)
 	return said, err
 }
 
-// Sessions are the files of a directory that hold sessions, in the order of their names.
+// Sessions returns the session files of a directory, sorted by name.
 func Sessions(dir string) ([]string, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.txtar"))
 	if err == nil && len(files) == 0 {

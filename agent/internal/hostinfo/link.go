@@ -20,7 +20,7 @@ func linkSpeed(dir, name string) int64 {
 }
 
 // physicalSpeed returns the speed of an interface in Mbit/s, or 0 if no physical device is behind it. The speed that a tun, tap or veth
-// device reports is made up. A bond, a bridge or a VLAN has the speed of the fastest device below it.
+// device reports is fictitious. A bond, a bridge or a VLAN has the speed of the fastest device below it.
 func physicalSpeed(link string) (speed int64) {
 	if _, err := os.Stat(filepath.Join(link, "device")); err == nil {
 		speed, _ = strconv.ParseInt(firstLine(filepath.Join(link, "speed")), 10, 64) // unreadable or -1 if the driver does not know it

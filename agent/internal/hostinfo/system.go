@@ -1,4 +1,4 @@
-// Package hostinfo reads what the machine is, what it has and what it uses: from the kernel and from /etc. It knows nothing of pods.
+// Package hostinfo reads the machine's identity, capacity and resource usage from the kernel and /etc. It does not depend on pods.
 package hostinfo
 
 import (
@@ -14,8 +14,8 @@ import (
 // podCapacity is the kubelet's default. It does not limit DaemonSets.
 const podCapacity = 110
 
-// System returns the facts about the machine for a Node's status, without the versions of containerd and picketd. They do not change
-// while the agent runs. A fact that cannot be read stays empty; only users would miss it.
+// System returns the machine's NodeSystemInfo, without the versions of containerd and picketd. The values do not change while the agent
+// runs. A value that cannot be read stays empty, because it is only informational.
 func System() corev1.NodeSystemInfo {
 	s := corev1.NodeSystemInfo{
 		OperatingSystem: goruntime.GOOS, Architecture: goruntime.GOARCH, OSImage: osReleaseName("/etc/os-release"),

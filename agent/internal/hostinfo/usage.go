@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// minWindow is the shortest time that a rate is taken over. Clients that ask again sooner get the last answer.
+	// minWindow is the shortest window of a rate. Clients that ask again sooner get the previous result.
 	minWindow = 500 * time.Millisecond
-	// maxWindow is the longest time that a rate is taken over. The average of a longer time says little about the current usage.
+	// maxWindow is the longest window of a rate. A longer average does not reflect the current usage.
 	maxWindow = time.Minute
 )
 
@@ -36,10 +36,11 @@ type Meter struct {
 	rates  map[string]corev1.ResourceList
 }
 
-// NewMeter returns a meter of what read returns by name.
+// NewMeter returns a meter for the usage that read returns by name.
 func NewMeter(read func(context.Context) (map[string]Used, error)) *Meter { return &Meter{read: read} }
 
-// Measure returns what each part has used since the last measurement, and how long ago that was: 0 if there was none within a minute.
+// Measure returns the usage rates since the last measurement, by name, and the length of that window: 0 if there was no measurement within
+// a minute.
 func (m *Meter) Measure(ctx context.Context, now time.Time) (map[string]corev1.ResourceList, time.Duration, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -57,7 +58,7 @@ func (m *Meter) Measure(ctx context.Context, now time.Time) (map[string]corev1.R
 	return m.rates, m.window, nil
 }
 
-// computeRates computes the rates. What is missing in the last measurement has started since.
+// computeRates compares with the last measurement. A container that is missing there has started since.
 func (m *Meter) computeRates(seen map[string]Used) map[string]corev1.ResourceList {
 	rates := make(map[string]corev1.ResourceList, len(seen))
 	for name, is := range seen {

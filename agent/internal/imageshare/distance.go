@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// distanceThresholds are the round trips up to which hosts count as equally far, so that they share the load: in a site, a region and a continent.
+// distanceThresholds are the round-trip times of a site, a region and a continent. Hosts below the same threshold count as equally far, so
+// that they share the load.
 var distanceThresholds = [...]time.Duration{4 * time.Millisecond, 16 * time.Millisecond, 64 * time.Millisecond}
 
-// Distance returns how far a host with this round trip is: 0 is near. If the time is 0, it is not known, and the host counts as far away.
+// Distance returns the distance class of a round-trip time; 0 is the nearest. An unknown time (0) counts as the farthest.
 func Distance(roundTrip time.Duration) int {
 	if roundTrip == 0 {
 		return len(distanceThresholds)
@@ -18,15 +19,15 @@ func Distance(roundTrip time.Duration) int {
 }
 
 const (
-	// pingConcurrency is how many hosts are measured at the same time, and maxPings how many for one image.
+	// pingConcurrency limits concurrent pings, and maxPings the pings for one image.
 	pingConcurrency = 32
 	maxPings        = 512
-	// pingTimeout is how long they are waited for. Those that take longer are far away.
+	// pingTimeout is how long a batch of pings may take. Slower hosts count as far away.
 	pingTimeout = 100 * time.Millisecond
 )
 
-// measureRoundTrips adds the round trips that neighbours needs and gossip has not measured yet: those to the hosts of the list before the first near
-// one.
+// measureRoundTrips adds the round-trip times that findNeighbours needs and gossip has not measured yet. It pings the hosts in the list up
+// to the first near host.
 func (x *Exchange) measureRoundTrips(roundTrips map[string]time.Duration, list []string) {
 	isNear := func(host string) bool { return host == x.config.Node || Distance(roundTrips[host]) == 0 }
 	list = list[:min(slices.IndexFunc(list, isNear), maxPings)]
@@ -37,7 +38,7 @@ func (x *Exchange) measureRoundTrips(roundTrips map[string]time.Duration, list [
 	}
 }
 
-// pingHosts adds the round trips to hosts for which they are not known.
+// pingHosts measures the missing round-trip times to hosts.
 func (x *Exchange) pingHosts(roundTrips map[string]time.Duration, hosts []string) {
 	type ping struct {
 		host string
@@ -64,8 +65,8 @@ func (x *Exchange) pingHosts(roundTrips map[string]time.Duration, hosts []string
 	}
 }
 
-// findNeighbours says where a host is: for each of the distances it names the first host of a list that is no further away, which may be the host
-// itself. Hosts that are near each other name the same one, because they have the same list.
+// findNeighbours returns, for each distance class, the first host in the list that is within that distance; it may be the host itself. All
+// hosts use the same list, so hosts that are near each other get the same neighbours, which identify their localities.
 func findNeighbours(host string, list []string, roundTrips map[string]time.Duration) (names []string) {
 	for i := range distanceThresholds {
 		names = append(names, list[slices.IndexFunc(list, func(o string) bool { return o == host || Distance(roundTrips[o]) <= i })])

@@ -1,13 +1,13 @@
-// Package imageshare brings images from one host of the fleet to the next, so that few hosts ask the registry for them.
+// Package imageshare distributes images between the hosts of a fleet, so that few hosts pull from the registry.
 //
-// For each image one host is the tracker: the one that a hash of the image's digest and the hosts' names selects, so nobody elects it. A host
-// that needs the image reports to it what it has and what it wants (transfer), and gets the name of a host that has a blob, or is told to fetch
-// it from the registry (swarm). Whoever has a blob is a source for it at once, first of all for hosts that are near (places). The tracker's
-// knowledge may be lost at any time: hosts then report to the next one. If none answers, a host asks the registry as it would without others.
+// Each image has a tracker, a host selected by rendezvous hashing of the image's digest, so there is no election. A host that needs the
+// image reports to the tracker which blobs it has and needs (transfer). The tracker assigns each blob a source, either another host or the
+// registry (swarm). A host that has a blob becomes a source immediately, preferably for nearby hosts (locality). The tracker's state may be
+// lost at any time: hosts then report to the next tracker. If no tracker responds, a host pulls from the registry.
 //
-// The tracker also passes on a registry's Retry-After (ratelimit.go), so that the other hosts send no requests during that time.
+// The tracker also forwards a registry's Retry-After (ratelimit.go), so that the other hosts send no requests during that time.
 //
-// Nobody needs to be trusted: containerd checks each blob by its digest.
+// Sources need not be trusted: containerd verifies the digest of each blob.
 package imageshare
 
 import (
@@ -30,7 +30,7 @@ import (
 // Config connects an Exchange with the fleet and with containerd.
 type Config struct {
 	Node string
-	// Hosts returns the hosts that may bring an image of a repository.
+	// Hosts returns the hosts that may provide an image of a repository.
 	Hosts func(ctx context.Context, repository string) Hosts
 	// Ping measures the round trip to another host.
 	Ping func(node string) (time.Duration, error)
@@ -38,7 +38,7 @@ type Config struct {
 	Transport func(node string) (http.RoundTripper, error)
 	// Caller returns the host that sent a request.
 	Caller func(*http.Request) (string, error)
-	// May reports whether a host may have what came from one of these repositories.
+	// May reports whether a host is authorized for content from one of the repositories.
 	May func(node string, repositories []string) bool
 	// Blob opens a blob of any image on this host.
 	Blob func(ctx context.Context, digest string) (*runtime.ImageBlob, error)
@@ -47,44 +47,44 @@ type Config struct {
 	UploadSpeed int64
 }
 
-// Hosts are what a host knows of the fleet when it needs an image.
+// Hosts is this host's view of the fleet at the start of a pull.
 type Hosts struct {
-	Others  []string // that are alive and know this exchange
-	Running []string // some of them that seem to have the image as this host needs it
+	Others  []string // alive hosts that support image sharing
+	Running []string // some of Others that appear to have the image for this host's platform
 	Zone    string   // of this host
 	Arch    string   // of this host
-	// RoundTrips are the times to other hosts, as far as they were measured.
+	// RoundTrips are the known round-trip times to other hosts.
 	RoundTrips map[string]time.Duration
 }
 
-// Exchange fetches images from other hosts, serves them to others, and is the tracker of some. It is safe for concurrent use.
+// Exchange fetches images from other hosts, serves images to them, and acts as a tracker. It is safe for concurrent use.
 type Exchange struct {
 	config  Config
 	tracker tracker
 	limiter *rate.Limiter
 	served  atomic.Int64
-	uploads atomic.Int64 // that last
+	uploads atomic.Int64 // in progress
 }
 
-// New returns an exchange. It does nothing until somebody needs an image.
+// New returns an exchange. It starts no goroutines.
 func New(c Config) *Exchange {
 	return &Exchange{config: c, limiter: rate.NewLimiter(rate.Limit(c.UploadSpeed), uploadBurst)}
 }
 
-// Close forgets what other hosts have reported.
+// Close discards the tracker's state.
 func (x *Exchange) Close() error {
 	x.tracker.close()
 	return nil
 }
 
-// Served returns how many bytes of images other hosts got from this one.
+// Served returns the number of image bytes sent to other hosts.
 func (x *Exchange) Served() int64 { return x.served.Load() }
 
-// maxTrackers is how many hosts are asked about an image until the registry is.
+// maxTrackers is how many trackers are tried before falling back to the registry.
 const maxTrackers = 3
 
-// Begin implements runtime.ImagePeers. Other hosts would refuse what this one may not have, such as an image that somebody pulls for a DaemonSet to
-// come: all of that is from the registry.
+// Begin implements runtime.ImagePeers. It returns nil, so that the registry is used, if other hosts would deny this host the image, for
+// example when a user pulls it before any DaemonSet needs it.
 func (x *Exchange) Begin(ctx context.Context, repository, digest string) runtime.ImageExchange {
 	if !x.config.May(x.config.Node, []string{repository}) {
 		return nil
@@ -107,8 +107,8 @@ func (x *Exchange) Begin(ctx context.Context, repository, digest string) runtime
 	return x.startTransfer(ctx, list[:min(len(list), maxTrackers)], r)
 }
 
-// rendezvousOrder sorts hosts for an image: the first one is its tracker, and the next ones are in its place. Every host gets the same order, and when a
-// host comes or goes, few images get another tracker.
+// rendezvousOrder sorts hosts for an image: the first host is its tracker, and the next hosts are the fallbacks. Every host computes the
+// same order, and few images change their tracker when a host joins or leaves.
 func rendezvousOrder(digest string, hosts []string) []string {
 	weights := make(map[string][sha256.Size]byte, len(hosts))
 	for _, host := range hosts {

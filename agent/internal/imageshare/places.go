@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// locality has the hosts that name the same neighbour for one of the distances.
+// locality is the set of hosts that report the same neighbour for one distance class.
 type locality struct {
-	distance  int // its index
+	distance  int // index into distanceThresholds
 	neighbour string
 }
 
-// wholeFleet is the last place of every host.
+// wholeFleet is the largest locality of every host.
 var wholeFleet = locality{distance: len(distanceThresholds)}
 
-// localitiesOf returns the places of a host, the smallest first. Older releases name no neighbours.
+// localitiesOf returns the localities of a host, the smallest first. Older releases report no neighbours.
 func localitiesOf(neighbours []string) (list []locality) {
 	for i, name := range neighbours[:min(len(neighbours), len(distanceThresholds))] {
 		list = append(list, locality{i, name})
@@ -22,14 +22,14 @@ func localitiesOf(neighbours []string) (list []locality) {
 	return append(list, wholeFleet)
 }
 
-// blobPresence is how far a blob is in one place.
+// blobPresence is the state of a blob in one locality.
 type blobPresence struct {
 	holders  []*host
-	fetching int       // hosts that get it from others
-	last     time.Time // when a host began to get it, or had it
+	fetching int       // hosts that are fetching it from other hosts
+	last     time.Time // when a host last started or finished fetching it
 }
 
-// addSeeder notes that a host in these places seems to have all blobs for an architecture.
+// addSeeder records that a host in these localities appears to have all blobs for an architecture.
 func (s *swarm) addSeeder(h *host, arch string, places []locality) {
 	for _, p := range places {
 		if at := (archAt{arch, p}); !h.seederAt[at] {
@@ -39,9 +39,9 @@ func (s *swarm) addSeeder(h *host, arch string, places []locality) {
 	}
 }
 
-// pickHolder returns the best host to fetch a blob from, of those that are reliable or of the others: one in the smallest place possible. While the blob
-// spreads in a place, hosts there wait for it, so that few fetch it from far away. If nothing happens there for long, another one does. holder
-// returns nil if all are busy; some reports whether there are any.
+// pickHolder returns the best source for a blob in the smallest possible locality. It considers either the reliable or the unreliable
+// hosts. While the blob is spreading in a locality, the hosts there wait, so that few fetch it from far away; if it stalls, one more host
+// does. best is nil if all candidates are busy; some reports whether there are any candidates.
 func (s *swarm) pickHolder(h *host, digest string, c *blobState, reliable bool, m *matchRound) (best *host, some bool) {
 	var busy *host
 	consider := func(o *host) {
@@ -75,7 +75,7 @@ func (s *swarm) pickHolder(h *host, digest string, c *blobState, reliable bool, 
 			return nil, true
 		}
 	}
-	if !some && busy != nil { // it is the only one
+	if !some && busy != nil { // the busy host is the only candidate
 		if busy.uploads < m.maxUploads {
 			return busy, true
 		}
@@ -87,7 +87,7 @@ func (s *swarm) pickHolder(h *host, digest string, c *blobState, reliable bool, 
 	return nil, some
 }
 
-// isBetterThan reports whether a host is a better source than another one in the same place.
+// isBetterThan compares two sources in the same locality.
 func (h *host) isBetterThan(than *host, zone string) bool {
 	if here, there := h.zone == zone, than.zone == zone; here != there {
 		return here
@@ -95,7 +95,7 @@ func (h *host) isBetterThan(than *host, zone string) bool {
 	return cmp.Or(cmp.Compare(h.uploads, than.uploads), cmp.Compare(h.assignments, than.assignments)) < 0
 }
 
-// startFetch notes that a host begins to fetch a blob; from is "" for the registry.
+// startFetch records that a host starts to fetch a blob; from is "" for the registry.
 func (c *blobState) startFetch(h *host, digest, from string, now time.Time) {
 	h.fetching[digest] = from
 	if from == "" {
@@ -105,7 +105,7 @@ func (c *blobState) startFetch(h *host, digest, from string, now time.Time) {
 	}
 }
 
-// updatePresence changes what is known of a blob where a host is.
+// updatePresence applies change in each locality of a host.
 func (c *blobState) updatePresence(h *host, change func(*blobPresence)) {
 	for _, p := range h.localities {
 		there := c.presence[p]
@@ -114,7 +114,7 @@ func (c *blobState) updatePresence(h *host, change func(*blobPresence)) {
 	}
 }
 
-// isNewToLocality reports whether others have a blob, and nobody in a host's place has it or gets it from them.
+// isNewToLocality reports whether some host has a blob, but no host in h's smallest locality has it or is fetching it from another host.
 func (s *swarm) isNewToLocality(h *host, c *blobState) bool {
 	isAt := func(p locality) bool { return len(c.presence[p].holders)+len(s.seeders[archAt{h.arch, p}]) > 0 }
 	return c.presence[h.localities[0]].fetching == 0 && !isAt(h.localities[0]) && isAt(wholeFleet)

@@ -12,7 +12,7 @@ const (
 	maxServer = 300
 )
 
-// rateLimit is a server's Retry-After in a report or an answer. It is a duration, because the hosts' clocks may differ.
+// rateLimit is a server's Retry-After in a report or a response. It is a duration, because the hosts' clocks may differ.
 type rateLimit struct {
 	Server       string `json:"server"`
 	Milliseconds int64  `json:"ms"` // that remain

@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// report says how far a host is with an image. Each report has all of it, so any other host can take over as the tracker.
+// report is a host's progress with an image. Each report has the full state, so any other host can take over as the tracker.
 type report struct {
 	Image   string `json:"image"`   // digest of its manifest or index
-	Session uint64 `json:"session"` // another one for each pull
-	Number  uint64 `json:"number"`  // of the report in its session: an earlier one that arrives late is ignored
+	Session uint64 `json:"session"` // random for each pull
+	Number  uint64 `json:"number"`  // sequence number in the session; outdated reports are ignored
 	Zone    string `json:"zone,omitempty"`
 	Arch    string `json:"arch,omitempty"` // hosts of another architecture need other blobs
 	// Near has the host's neighbours; older releases leave it out.
@@ -19,14 +19,14 @@ type report struct {
 	Have   []string  `json:"have,omitempty"`   // blobs of the image that the host has
 	Want   []blob    `json:"want,omitempty"`   // blobs for which it has no source
 	Failed []failure `json:"failed,omitempty"` // in this session
-	Busy   []string  `json:"busy,omitempty"`   // blobs whose sources had no time, since the report before
-	Why    string    `json:"why,omitempty"`    // the registry failed this host the last time
-	Known  []string  `json:"known,omitempty"`  // hosts that seem to have the image as this host needs it, the nearest first
-	Beside int       `json:"beside,omitempty"` // how many of the known are in the same places as this host
+	Busy   []string  `json:"busy,omitempty"`   // blobs whose sources were busy since the previous report
+	Why    string    `json:"why,omitempty"`    // the last error from the registry
+	Known  []string  `json:"known,omitempty"`  // hosts that appear to have the image for this host's platform, the nearest first
+	Beside int       `json:"beside,omitempty"` // how many of Known are in the same localities as this host
 	// Limits are the rate limits that this host received from servers itself; older releases leave them out.
 	Limits []rateLimit `json:"limits,omitempty"`
 
-	// Wait asks for sources: the answer comes when there is one for a blob, or after longPollTimeout.
+	// Wait makes the request a long poll, which returns when a blob has a source, or after longPollTimeout.
 	Wait bool `json:"wait,omitempty"`
 	// Ended: the pull is over, with or without success.
 	Ended bool `json:"ended,omitempty"`
@@ -43,21 +43,21 @@ type failure struct {
 	Host string `json:"host,omitempty"` // "" is the registry
 }
 
-// trackerResponse tells a host where to get blobs.
+// trackerResponse assigns sources to a host.
 type trackerResponse struct {
 	Sources []source `json:"sources,omitempty"`
 	// Limits are the rate limits that hosts reported for this image. They come with the sources; older releases leave them out.
 	Limits []rateLimit `json:"limits,omitempty"`
-	// Later is set when too many hosts wait here: the host asks again after so many seconds.
+	// Later is set if the tracker is overloaded: the host retries after this many seconds.
 	Later int `json:"later,omitempty"`
 }
 
 type source struct {
 	Blob string `json:"blob"`
 	Host string `json:"host,omitempty"` // "" is the registry
-	// Nowhere: no other host has the blob, and the registry has failed this host or, for long, others.
+	// Nowhere: no other host has the blob, and the registry has failed for this host, or persistently for other hosts.
 	Nowhere bool `json:"nowhere,omitempty"`
-	// Why names a host that the registry has failed, and the reason. It comes with Nowhere.
+	// Why is set with Nowhere. It has the name of a host whose registry pull failed, and the error.
 	Why string `json:"why,omitempty"`
 }
 
@@ -69,7 +69,7 @@ const (
 	maxReasonBytes = 500
 	// maxSize bounds a blob in bytes.
 	maxSize = 1 << 40
-	// maxHosts and maxBlobs bound what a tracker keeps of one image, whatever it is told.
+	// maxHosts and maxBlobs bound a tracker's state for one image, whatever the reports contain.
 	maxHosts = 10_000
 	maxBlobs = 4096
 )

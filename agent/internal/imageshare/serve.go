@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// maxUploads is how many blobs this host sends at the same time, for all images together. They share its speed.
+	// maxUploads limits concurrent uploads for all images together. They share Config.UploadSpeed.
 	maxUploads  = 8
 	uploadBurst = 1 << 20
-	// uploadBuffer is read from containerd at once.
+	// uploadBuffer is the size of one read from containerd.
 	uploadBuffer = 512 << 10
-	// stallTimeout is how long another host may read nothing, slowest the speed, in bytes per second, at which it has to read all.
+	// stallTimeout is how long a client may read nothing; minUploadSpeed is the lowest average speed, in bytes per second.
 	stallTimeout   = 30 * time.Second
 	minUploadSpeed = 64 << 10
 )
@@ -56,7 +56,7 @@ func (x *Exchange) serveReport(w http.ResponseWriter, r *http.Request) {
 	} else if !x.tracker.handleReport(from, &said) {
 		a.Later = retryAfterSeconds
 	}
-	_ = json.NewEncoder(w).Encode(a) // a host that does not get it asks again
+	_ = json.NewEncoder(w).Encode(a) // the client retries if the response is lost
 }
 
 func (x *Exchange) serveBlob(w http.ResponseWriter, r *http.Request) {
@@ -94,14 +94,14 @@ func (x *Exchange) serveBlob(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// upload reads a blob no faster than this host may send.
+// upload reads a blob, throttled by the exchange's rate limiter.
 type upload struct {
 	ctx        context.Context
 	x          *Exchange
 	controller *http.ResponseController
 	section    *io.SectionReader
 	buffer     *bufio.Reader
-	deadline   time.Time // when all has to be sent
+	deadline   time.Time // for the whole blob
 }
 
 func (u *upload) Seek(offset int64, whence int) (int64, error) {

@@ -7,30 +7,30 @@ import (
 )
 
 const (
-	// maxRegistryPulls is how many blobs of an image the fleet fetches from the registry at the same time.
+	// maxRegistryPulls is how many blobs of an image the fleet fetches from the registry concurrently.
 	maxRegistryPulls = 3
-	// maxUploadsPerImage is how many hosts fetch blobs of an image from one host at the same time. With few, the first of them is done soon and
-	// becomes a source itself.
+	// maxUploadsPerImage limits a host's concurrent uploads of one image. With few uploads, the first client finishes early and becomes a
+	// source itself.
 	maxUploadsPerImage = 2
-	// maxFetchesPerHost is how many blobs a host fetches at the same time.
+	// maxFetchesPerHost is how many blobs a host fetches concurrently.
 	maxFetchesPerHost = 3
-	// silenceTimeout is how long a host may say nothing before others get the blobs that it was to fetch. Hosts report every longPollTimeout.
+	// silenceTimeout is how long a host may send no report before its blobs are reassigned. Hosts report every longPollTimeout.
 	silenceTimeout = 2 * longPollTimeout
-	// failureTTL is how long failures of the registry count after the last one. Hosts try again later: if the registry is back then, one of them
-	// is enough.
+	// failureTTL is how long registry failures count after the last one. If the registry has recovered when hosts retry, one pull is
+	// enough.
 	failureTTL = 5 * time.Second
-	// maxComplaints is how many hosts must have failed to get a blob from a host before others are sent there only if the registry has failed
-	// them, too. One alone may lie.
+	// maxComplaints is how many hosts must report failures of a source before it counts as unreliable; a single host may lie. An unreliable
+	// source is assigned only to hosts whose registry pull has failed too.
 	maxComplaints = 2
 )
 
-// swarm are the hosts that have or fetch one image, as its tracker knows them. It decides who gets which blob from where. It has no clock and
-// does no I/O.
+// swarm is a tracker's state for one image: the hosts that have or fetch it. It assigns sources to blobs. It reads no clock and does no
+// I/O.
 type swarm struct {
 	hosts   map[string]*host
 	blobs   map[string]*blobState
-	seeders map[archAt][]*host // those that seem to have all blobs
-	queue   []*host            // those that wait for a source, the longest first
+	seeders map[archAt][]*host // hosts that appear to have all blobs
+	queue   []*host            // hosts that wait for a source, the longest waiting first
 
 	limits reportedLimits
 }
@@ -40,14 +40,14 @@ type archAt struct {
 	locality locality
 }
 
-// blobState is what is known of one blob.
+// blobState is the state of one blob in a swarm.
 type blobState struct {
 	size          int64
 	presence      map[locality]blobPresence
-	registryPulls map[*host]time.Time // who fetches it from the registry, since when
-	failures      int                 // how often the registry did not deliver it lately
-	lastFailure   time.Time           // the last time
-	lastError     string              // that time, after the host's name
+	registryPulls map[*host]time.Time // start times of the registry pulls in progress
+	failures      int                 // recent failures of the registry
+	lastFailure   time.Time
+	lastError     string // prefixed with the host's name
 }
 
 type host struct {
@@ -58,16 +58,16 @@ type host struct {
 	lastReport      time.Time
 
 	want     []blob
-	fetching map[string]string // the blobs that it fetches, and from where
+	fetching map[string]string // the source of each blob in progress; "" is the registry
 	failed   map[failure]bool
-	busy     map[string]string // sources that had no time for it lately, by blob
+	busy     map[string]string // sources that were recently busy, by blob
 
-	seederAt    map[archAt]bool // see swarm
+	seederAt    map[archAt]bool // its entries in swarm.seeders
 	uploads     int
-	assignments int             // how often it was named as a source
-	complaints  map[string]bool // by hosts that got nothing from it
+	assignments int             // how often it was assigned as a source
+	complaints  map[string]bool // hosts that failed to fetch from it
 
-	response chan<- trackerResponse // nil while it does not wait
+	response chan<- trackerResponse // nil unless the host is waiting
 }
 
 func newSwarm() *swarm {
@@ -94,7 +94,7 @@ func (s *swarm) ensureBlob(digest string) *blobState {
 	return c
 }
 
-// handleReport takes a host's report. answer, if not nil, receives the sources for the blobs that the host wants.
+// handleReport applies a host's report. to, if not nil, receives the sources for the blobs that the host needs.
 func (s *swarm) handleReport(from string, r *report, to chan<- trackerResponse, now time.Time) {
 	h := s.ensureHost(from)
 	h.lastReport = now
@@ -104,7 +104,7 @@ func (s *swarm) handleReport(from string, r *report, to chan<- trackerResponse, 
 		}
 		s.releaseAll(h)
 		h.session, h.number = r.Session, 0
-		if len(h.localities) == 1 { // others stay, because what it has is noted there
+		if len(h.localities) == 1 { // known localities are kept, because the host's blobs are recorded in them
 			h.localities = localitiesOf(r.Near)
 		}
 		clear(h.failed)
@@ -122,7 +122,7 @@ func (s *swarm) handleReport(from string, r *report, to chan<- trackerResponse, 
 	}
 	if to != nil {
 		for _, b := range h.want {
-			s.markSourceBusy(h, b.Digest) // its source was busy, or the answer that named it was lost
+			s.markSourceBusy(h, b.Digest) // the source was busy, or the response that assigned it was lost
 		}
 		s.stopWaiting(h)
 		h.response = to
@@ -131,7 +131,7 @@ func (s *swarm) handleReport(from string, r *report, to chan<- trackerResponse, 
 	s.matchWaiting(now)
 }
 
-// expireFailures forgets failures of the registry that are over.
+// expireFailures resets registry failures that are older than failureTTL.
 func (s *swarm) expireFailures(now time.Time) {
 	for _, c := range s.blobs {
 		if len(c.registryPulls) == 0 && now.Sub(c.lastFailure) > failureTTL {
@@ -183,7 +183,7 @@ func (s *swarm) applyReport(h *host, r *report, now time.Time) {
 	}
 }
 
-// markSourceBusy notes that the source of a blob had no time for a host.
+// markSourceBusy records that the source of a blob was too busy for a host, and releases the fetch.
 func (s *swarm) markSourceBusy(h *host, digest string) {
 	if from := h.fetching[digest]; from != "" {
 		h.busy[digest] = from
@@ -191,7 +191,7 @@ func (s *swarm) markSourceBusy(h *host, digest string) {
 	s.releaseFetch(h, digest)
 }
 
-// releaseFetch ends what a host fetches, for the accounts.
+// releaseFetch removes a host's fetch of a blob from the accounting.
 func (s *swarm) releaseFetch(h *host, digest string) {
 	from, takes := h.fetching[digest]
 	if !takes {
@@ -207,7 +207,7 @@ func (s *swarm) releaseFetch(h *host, digest string) {
 	s.hosts[from].uploads--
 }
 
-// releaseAll gives the blobs that a host fetches to others. What it has it keeps.
+// releaseAll releases a host's fetches, so that they can be reassigned. The host remains a source for the blobs that it has.
 func (s *swarm) releaseAll(h *host) {
 	for digest := range h.fetching {
 		s.releaseFetch(h, digest)
@@ -222,7 +222,7 @@ func (s *swarm) stopWaiting(h *host) {
 	}
 }
 
-// releaseSilentHosts drops hosts that have been silent for too long.
+// releaseSilentHosts releases the fetches of hosts that have not reported within silenceTimeout.
 func (s *swarm) releaseSilentHosts(now time.Time) {
 	for _, h := range s.hosts {
 		if h.response == nil && now.Sub(h.lastReport) > silenceTimeout {
@@ -231,8 +231,8 @@ func (s *swarm) releaseSilentHosts(now time.Time) {
 	}
 }
 
-// matchWaiting answers the waiting hosts for which there is a source now, those first that bring a blob to a place where it is new. The way there
-// may be slow. So a host sends it there only while it sends nothing else, and has room for a neighbour beside it.
+// matchWaiting responds to the waiting hosts for which a source is available. Transfers into a locality that lacks the blob come first.
+// They may be slow, so only an idle source starts one, which leaves it an upload slot for a neighbour.
 func (s *swarm) matchWaiting(now time.Time) {
 	if s.limits.expire(now) {
 		for _, c := range s.blobs {
@@ -247,19 +247,19 @@ func (s *swarm) matchWaiting(now time.Time) {
 			if len(sources) == 0 {
 				return false
 			}
-			h.response <- trackerResponse{Sources: sources, Limits: s.limits.remaining(now)} // it has room for one
+			h.response <- trackerResponse{Sources: sources, Limits: s.limits.remaining(now)} // buffered, never blocks
 			h.response = nil
 			return true
 		})
 	}
 }
 
-// matchRound is what is found out once for all hosts that wait: there may be hundreds.
+// matchRound caches results for one pass over the waiting hosts, of which there may be hundreds.
 type matchRound struct {
-	busy       map[blobAt]bool // no source is free for hosts there
-	untried    map[string]bool // see hasUntriedHost
+	busy       map[blobAt]bool // no source is free for hosts in the locality
+	untried    map[string]bool // results of hasUntriedHost
 	now        time.Time
-	maxUploads int // of one host, at most
+	maxUploads int // for each source
 }
 
 type blobAt struct {
@@ -267,7 +267,7 @@ type blobAt struct {
 	locality locality
 }
 
-// hasUntriedHost reports whether some host has still to ask the registry for a blob.
+// hasUntriedHost reports whether some host needs a blob and has not failed to get it from the registry yet.
 func (s *swarm) hasUntriedHost(digest string, m *matchRound) bool {
 	hopeful, known := m.untried[digest]
 	if !known {
@@ -315,13 +315,13 @@ func (s *swarm) assignSources(h *host, m *matchRound) (list []source) {
 			from.assignments++
 			c.startFetch(h, b.Digest, from.name, m.now)
 			list = append(list, source{Blob: b.Digest, Host: from.name})
-		case some: // they are busy
+		case some: // all sources are busy
 		case !h.failed[failure{Blob: b.Digest}] && s.mayAskRegistry(c, m.now):
 			c.startFetch(h, b.Digest, "", m.now)
 			list = append(list, source{Blob: b.Digest})
 		case c.isStuck(m.now) || h.failed[failure{Blob: b.Digest}] && len(c.registryPulls) == 0 && !s.hasUntriedHost(b.Digest, m):
 			list = append(list, source{Blob: b.Digest, Nowhere: true, Why: c.lastError})
-		case h.failed[failure{Blob: b.Digest}]: // others may still ask the registry for it
+		case h.failed[failure{Blob: b.Digest}]: // other hosts may still try the registry
 		default:
 			m.busy[blobAt{b.Digest, wholeFleet}] = true
 		}
@@ -332,9 +332,9 @@ func (s *swarm) assignSources(h *host, m *matchRound) (list []source) {
 	return list
 }
 
-// mayAskRegistry reports whether one more host may fetch a blob from the registry. Usually one does, and not too many for all blobs together.
-// When the registry fails hosts, ever more try, because some may have a login or a way to it that others lack. When hosts take very long,
-// another one tries too.
+// mayAskRegistry reports whether one more host may fetch a blob from the registry. Normally one host does, within maxRegistryPulls. After
+// failures more and more hosts try, because some may have credentials or a route that others lack. If all pulls are overdue, one more host
+// tries.
 func (s *swarm) mayAskRegistry(c *blobState, now time.Time) bool {
 	if len(c.registryPulls) > 0 || c.failures > 0 {
 		late := 0
@@ -354,8 +354,8 @@ func (s *swarm) mayAskRegistry(c *blobState, now time.Time) bool {
 	return all < maxRegistryPulls
 }
 
-// isStuck reports whether the registry has failed a host and keeps another one waiting. All others should say so soon: when it is silent, each
-// try takes a minute.
+// isStuck reports whether the registry has failed for one host and another host's pull is overdue. The remaining hosts should then fail
+// quickly, because each attempt at an unresponsive registry takes a minute.
 func (c *blobState) isStuck(now time.Time) bool {
 	for _, since := range c.registryPulls {
 		if c.failures > 0 && now.Sub(since) > fetchTimeout(c.size) {
@@ -365,12 +365,13 @@ func (c *blobState) isStuck(now time.Time) bool {
 	return false
 }
 
-// escalationDelay is how long the hosts that fetch a blob may take until one more does. It grows with their number: the way may just be slow.
+// escalationDelay is how long the hosts that fetch a blob may take before one more host starts. It grows with their number, because the
+// link may just be slow.
 func (c *blobState) escalationDelay(fetching int) time.Duration {
 	return fetchTimeout(c.size) << min(max(fetching-1, 0), 6)
 }
 
-// fetchTimeout is how long a blob may take: longer only if less than a megabyte arrives in a second.
+// fetchTimeout is how long a blob takes at a megabyte per second, plus a margin.
 func fetchTimeout(size int64) time.Duration {
 	return 20*time.Second + time.Duration(size>>20)*time.Second
 }

@@ -7,20 +7,20 @@ import (
 )
 
 const (
-	// longPollTimeout is how long a host waits for an answer before it asks again.
+	// longPollTimeout is how long the tracker holds a request for which it has no source.
 	longPollTimeout = 20 * time.Second
-	// reconnectTimeout is how long a host whose connection broke may take to ask again. Then others fetch what it was to fetch.
+	// reconnectTimeout is how long a disconnected host may take to reconnect before its blobs are reassigned.
 	reconnectTimeout = 3 * time.Second
-	// imageTTL is how long a tracker knows of an image after the last report. Statuses say later which hosts run it.
+	// imageTTL is how long a tracker keeps an image after the last report. By then, statuses show which hosts run the image.
 	imageTTL = 10 * time.Minute
-	// maxImages and maxWaiting bound the memory of a tracker: the images that it knows, and the hosts that wait for it.
+	// maxImages and maxWaiting bound the memory of a tracker: the tracked images and the waiting hosts.
 	maxImages  = 64
 	maxWaiting = 512
-	// retryAfterSeconds is the shortest time, in seconds, after which a host asks again when too many wait.
+	// retryAfterSeconds is the delay that an overloaded tracker requests.
 	retryAfterSeconds = 5
 )
 
-// tracker knows for some images which hosts have or fetch them. All is in memory, and may be lost: hosts report everything each time.
+// tracker holds the swarms of the images that this host tracks. The state is in memory and may be lost, because every report is complete.
 type tracker struct {
 	mu      sync.Mutex
 	images  map[string]*trackedImage
@@ -34,7 +34,7 @@ type trackedImage struct {
 	expiry     *time.Timer
 }
 
-// ensureImage returns the swarm of an image, nil if the tracker is closed or knows too many others. The caller holds the lock.
+// ensureImage returns the swarm of an image, or nil if the tracker is closed or full. The caller holds the lock.
 func (t *tracker) ensureImage(image string, now time.Time) *trackedImage {
 	s := t.images[image]
 	if s == nil {
@@ -66,7 +66,7 @@ func (t *tracker) expireImage(image string) {
 	delete(t.images, image)
 }
 
-// close stops the timers. The tracker takes no reports any more.
+// close stops the timers. Later reports are rejected.
 func (t *tracker) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,7 +77,7 @@ func (t *tracker) close() {
 	clear(t.images)
 }
 
-// handleReport takes a report. It reports whether this tracker has room for the image.
+// handleReport applies a report. It returns false if the tracker has no room for the image.
 func (t *tracker) handleReport(from string, r *report) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -90,7 +90,7 @@ func (t *tracker) handleReport(from string, r *report) bool {
 	return true
 }
 
-// awaitSources takes a report and waits for sources, at most longPollTimeout.
+// awaitSources applies a report and waits for sources, at most for longPollTimeout.
 func (t *tracker) awaitSources(ctx context.Context, from string, r *report) trackerResponse {
 	to := make(chan trackerResponse, 1)
 	s, later := t.addWaiter(from, r, to)
@@ -109,7 +109,7 @@ func (t *tracker) awaitSources(ctx context.Context, from string, r *report) trac
 		t.removeWaiter(s, from, to, true)
 	}
 	select {
-	case a := <-to: // at the last moment
+	case a := <-to: // sent just before the waiter was removed
 		return a
 	default:
 		return trackerResponse{}
@@ -130,7 +130,7 @@ func (t *tracker) addWaiter(from string, r *report, to chan<- trackerResponse) (
 	return s, trackerResponse{}
 }
 
-// removeWaiter notes that a host does not wait any more. If its connection is gone, and the host does not ask again soon, its blobs go to others.
+// removeWaiter ends a host's long poll. If the connection is gone and the host does not reconnect in time, its blobs are reassigned.
 func (t *tracker) removeWaiter(s *trackedImage, from string, to chan<- trackerResponse, gone bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -22,15 +22,15 @@ const (
 	pathReport = cluster.PeerPath + "images/ask"
 	pathBlob   = cluster.PeerPath + "images/blobs/"
 
-	// responseHeaderTimeout is how long another host may take until it begins to answer.
+	// responseHeaderTimeout is how long another host may take to start its response.
 	responseHeaderTimeout = 5 * time.Second
-	// retryDelay is the pause after which a host asks once more for a blob that nobody has, or whose source is busy.
+	// retryDelay is the pause before retrying a blob that no host has, or whose source is busy.
 	retryDelay = time.Second
-	// sourceTimeout is how long a host waits for a tracker that brings it nothing, besides patience for what it wants.
+	// sourceTimeout is how long a host waits for the tracker to assign a source, in addition to the fetchTimeout of each needed blob.
 	sourceTimeout = 5 * time.Minute
 )
 
-// errBusy means that another host sends as much as it can.
+// errBusy means that another host has reached its upload limit.
 var errBusy = errors.New("the host is busy")
 
 // transfer is one pull of an image by this host.
@@ -39,13 +39,13 @@ type transfer struct {
 	ctx       context.Context // of the whole pull
 	cancel    context.CancelFunc
 	trackers  []string
-	changed   chan struct{} // the report has changed
-	noTracker chan struct{} // closed when no tracker answers
+	changed   chan struct{} // signals a change of the report
+	noTracker chan struct{} // closed when all trackers have failed
 
 	mu      sync.Mutex
 	report  report
 	waiting map[string]chan source // by blob
-	// received are the rate limits that this host received from servers, reported those from the tracker.
+	// received holds the rate limits that this host got from servers; reported holds the limits from the tracker.
 	received, reported limitEnds
 }
 
@@ -57,17 +57,17 @@ func (x *Exchange) startTransfer(ctx context.Context, trackers []string, r repor
 	return t
 }
 
-// Close ends the transfer. What this host has got stays available to others.
+// Close ends the transfer. The fetched blobs stay available to other hosts.
 func (t *transfer) Close() { t.cancel() }
 
-// Source returns the host that has a blob, or "" if this host is to fetch it from the registry. It waits until one of them is free. size is 0
-// if it is not known. It returns runtime.ErrNotFound if the registry has failed this host and nobody else has the blob.
+// Source waits for a free source of a blob, and returns its host name, or "" for the registry. size is 0 if unknown. Source returns
+// runtime.ErrNotFound if this host's registry pull has failed and no other host has the blob.
 func (t *transfer) Source(ctx context.Context, digest string, size int64) (string, error) {
 	host, err := t.awaitSource(ctx, digest, size)
 	if !errors.Is(err, runtime.ErrNotFound) {
 		return host, err
 	}
-	select { // others may be about to ask the registry
+	select { // other hosts may be about to try the registry
 	case <-time.After(retryDelay):
 		return t.awaitSource(ctx, digest, size)
 	case <-ctx.Done():
@@ -116,7 +116,7 @@ func (t *transfer) addWanted(b blob, to chan source) time.Duration {
 	return wait
 }
 
-// removeWanted takes a blob out of the report. The next question says so to the tracker, and a report that was sent before is older than that.
+// removeWanted removes a blob from the report. The next long poll sends the change; its higher number supersedes earlier reports.
 func (t *transfer) removeWanted(digest string) {
 	t.report.Number++
 	delete(t.waiting, digest)
@@ -132,14 +132,14 @@ func (t *transfer) markChanged() {
 	}
 }
 
-// Done notes that this host has a blob now, or why it did not get it from a source. A busy one has not failed: the tracker is asked again, and
-// knows then who else has the blob.
+// Done records that this host has fetched a blob, or why the source failed. A busy source is not a failure: the tracker is asked again, and
+// may know other sources by then.
 func (t *transfer) Done(digest, host string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if errors.Is(err, errBusy) {
 		t.report.Number++
-		t.report.Busy = append(t.report.Busy, digest) // it is sent at the latest when the blob is wanted again
+		t.report.Busy = append(t.report.Busy, digest) // sent at the latest when the blob is requested again
 		return
 	}
 	if err != nil {
@@ -154,7 +154,7 @@ func (t *transfer) Done(digest, host string, err error) {
 	t.markChanged()
 }
 
-// currentReport returns the report as it is to be sent.
+// currentReport returns a copy of the report for sending, and clears Busy.
 func (t *transfer) currentReport(wait bool) *report {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -165,7 +165,7 @@ func (t *transfer) currentReport(wait bool) *report {
 	return &r
 }
 
-// run asks one tracker after the other for sources, until the transfer ends or none answers.
+// run polls the trackers in order, until the transfer ends or all have failed.
 func (t *transfer) run() {
 	for _, tracker := range t.trackers {
 		err := t.pollTracker(tracker)
@@ -177,8 +177,8 @@ func (t *transfer) run() {
 	close(t.noTracker)
 }
 
-// pollTracker asks one tracker until it does not answer. Beside the question that waits, it reports each change at once, so that others can fetch
-// what this host has.
+// pollTracker long-polls one tracker until a request fails. In parallel it reports each change immediately, so that other hosts can fetch
+// this host's blobs.
 func (t *transfer) pollTracker(tracker string) error {
 	ctx, stop := context.WithCancel(t.ctx)
 	var telling sync.WaitGroup
@@ -209,18 +209,18 @@ func (t *transfer) handleResponse(a trackerResponse) {
 	}
 	for _, s := range a.Sources {
 		if to := t.waiting[s.Blob]; to != nil {
-			to <- s // it has room for one
+			to <- s // buffered, never blocks
 			t.removeWanted(s.Blob)
 		}
 	}
 }
 
-// reportChanges reports changes until the context ends, and then the last one.
+// reportChanges sends each change until ctx is done, and a final report if the pull is over.
 func (t *transfer) reportChanges(ctx context.Context, tracker string) {
 	for {
 		select {
 		case <-t.changed:
-			_, _ = t.x.sendReport(ctx, tracker, t.currentReport(false)) // the next question says the same
+			_, _ = t.x.sendReport(ctx, tracker, t.currentReport(false)) // the next long poll repeats the report
 			continue
 		case <-ctx.Done():
 		}
@@ -269,7 +269,7 @@ func (x *Exchange) sendReport(ctx context.Context, host string, r *report) (a tr
 	return a, nil
 }
 
-// callPeer sends a request to another host, which has to begin its answer within responseHeaderTimeout.
+// callPeer sends a request to another host, which must start its response within responseHeaderTimeout.
 func (x *Exchange) callPeer(ctx context.Context, host, method, path string, body []byte, header http.Header) (*http.Response, error) {
 	transport, err := x.config.Transport(host)
 	if err != nil {
@@ -307,7 +307,7 @@ func (x *Exchange) callPeer(ctx context.Context, host, method, path string, body
 	return response, nil
 }
 
-// cancelOnClose ends its request when it is closed.
+// cancelOnClose cancels the request's context when the body is closed.
 type cancelOnClose struct {
 	io.ReadCloser
 	cancel context.CancelFunc
@@ -318,7 +318,8 @@ func (b *cancelOnClose) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// Open reads a blob of another host from an offset on. size is that of the whole blob. If the host is busy, Open returns after a pause.
+// Open reads a blob from another host, starting at offset. size is the size of the whole blob. If the host is busy, Open fails after a
+// pause.
 func (t *transfer) Open(ctx context.Context, host, digest string, offset int64) (content io.ReadCloser, size int64, err error) {
 	header := http.Header{}
 	if offset > 0 {

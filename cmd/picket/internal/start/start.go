@@ -19,7 +19,7 @@ func init() {
 	}
 }
 
-// isEnglish reports whether kubectl's translations for a locale repeat the original texts. To load them takes half of the start.
+// isEnglish reports whether kubectl's translations for a locale equal the original texts. Loading them takes half of the startup time.
 func isEnglish(locale string) bool {
 	return !strings.Contains(locale, ".") || strings.HasPrefix(locale, "C.") || strings.HasPrefix(locale, "en_")
 }
