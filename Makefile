@@ -83,6 +83,7 @@ package-lint:
 lint:
 	scripts/tool golangci-lint run ./...
 	scripts/compatible.sh
+	scripts/lint-scripts
 
 fmt:
 	scripts/tool golangci-lint fmt ./...

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Runs Debian's systemd in a container: container.sh NAME FILES. Its root is this machine's own, under an overlay in memory; FILES is /files
 # there. `unshare` has given this script namespaces of its own: the container sees neither the machine's /run nor its network, and nothing
 # stays when the script ends.
@@ -35,4 +36,4 @@ for top in $cgroups; do
 	echo $$ >"$top/cgroup.procs"
 	find "$top/$1" -depth -type d -exec rmdir {} \;
 done
-exit ${status:-0}
+exit "${status:-0}"

@@ -55,7 +55,7 @@ truncate -s 20G "$vm/disk"
 mkfs.ext4 -q -d "$vm/root" "$vm/disk"
 
 # What is compiled is compiled here: the "go" of the machine hands it out.
-rm -rf "$vm/bin"
+rm -rf "${vm:?}/bin"
 mkdir "$vm/bin"
 export CGO_ENABLED=0
 go build -o "$vm/bin/" ./cmd/... ./runtime/runtimetest/probe ./runtime/runtimetest/standin ./scripts/kubectl
