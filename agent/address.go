@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// address is the IP under which other hosts reach this one, according to the kernel's routing table.
+// address is the IP at which other hosts reach this host, according to the kernel's routing table.
 type address struct {
 	ip   string
 	from origin
@@ -30,15 +30,14 @@ const (
 	fromSeed                   // the source address towards a host of cluster.join
 )
 
-// loopbackIP is the address of a host that has no other.
+// loopbackIP is the address of a host without any other address.
 const loopbackIP = "127.0.0.1"
 
 // lookUpWithin bounds the DNS lookups while the agent starts.
 const lookUpWithin = 2 * time.Second
 
-// findAddress returns the address from which this host would send to the first host of cluster.join that it has a route to, or else
-// to the internet. A host without a network must start its pods too: it gets the address of an interface, or loopback, until
-// addressJob finds a better one.
+// findAddress returns the source address towards the first routable host of cluster.join, or else towards the internet. A host without a
+// network must start its pods too: it gets the address of an interface, or loopback, until addressTask finds a better address.
 func findAddress(c ClusterConfig) address {
 	ctx, cancel := context.WithTimeout(context.Background(), lookUpWithin)
 	defer cancel()
@@ -62,7 +61,7 @@ func findAddress(c ClusterConfig) address {
 // seeksOthers reports whether cluster.join names any host but this one. The first host of a fleet may name only itself there, as every
 // later one does.
 func (c Config) seeksOthers() bool {
-	if c.address.from != fromSeed { // this spares a second look-up where there is no name server
+	if c.address.from != fromSeed { // avoids a second lookup on a host without a name server
 		return len(c.Cluster.Join) > 0
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lookUpWithin)
@@ -97,14 +96,14 @@ func ownIPs() (list []netip.Addr) {
 	return list
 }
 
-// apiAddress returns this host's address or name, as users and its Node see it.
+// apiAddress returns this host's address or name, as shown to users and in its Node.
 func (c Config) apiAddress() string {
 	host, _, _ := net.SplitHostPort(c.API.Advertise)
 	return cmp.Or(host, c.address.ip)
 }
 
-// hostIP returns this host's address for its pods: that of the API, if it is one of the host's own. Without a network that is not
-// known yet, and assumed.
+// hostIP returns the host IP for pods: the API's address if an interface has it. Without a network that cannot be checked yet, and is
+// assumed.
 func (c Config) hostIP() string {
 	ip, err := netip.ParseAddr(c.apiAddress())
 	if err != nil || c.address.from > fromAnywhere && !slices.Contains(ownIPs(), ip) {
@@ -113,7 +112,7 @@ func (c Config) hostIP() string {
 	return ip.String()
 }
 
-// gossipAddress returns the address that gossip advertises; "" means the one it listens on.
+// gossipAddress returns the address that gossip advertises; "" means the listen address.
 func (c Config) gossipAddress() string {
 	if host, _, _ := net.SplitHostPort(c.Cluster.Bind); c.Cluster.Advertise == "" && everyAddress(host) {
 		return c.address.ip
@@ -121,8 +120,7 @@ func (c Config) gossipAddress() string {
 	return c.Cluster.Advertise
 }
 
-// advertisedAPI returns the address under which other hosts reach the API: the configured one, or the listener's port at the host's
-// address.
+// advertisedAPI returns the address at which other hosts reach the API: api.advertise, or the host's address with the listener's port.
 func advertisedAPI(cfg Config, listener net.Addr) string {
 	if cfg.API.Advertise != "" {
 		return cfg.API.Advertise
@@ -138,7 +136,6 @@ func advertisedAPI(cfg Config, listener net.Addr) string {
 	return net.JoinHostPort(host, fmt.Sprint(at.Port()))
 }
 
-// lookAtAddress is how often the agent checks whether its host's address has changed.
 const lookAtAddress = 10 * time.Second
 
 // addressJob ends the agent if the host has another address than the one it advertises: there was no network when it started, or DHCP
@@ -153,7 +150,7 @@ func (a *Agent) addressJob() job {
 		}
 		var c ClusterConfig
 		if a.loop.Do(ctx, func() error { c = a.cfg.Cluster; return nil }) != nil {
-			return nil //nolint:nilerr // the agent ends
+			return nil //nolint:nilerr // the agent is stopping
 		}
 		now := findAddress(c)
 		if was.replacedBy(now, gone) {
@@ -166,8 +163,8 @@ func (a *Agent) addressJob() job {
 	}}
 }
 
-// replacedBy reports whether now replaces the address. Without these rules, a host with several addresses would restart its agent after
-// every other answer of a name server.
+// replacedBy reports whether now replaces the address. These rules keep a host with several addresses from restarting its agent whenever a
+// DNS answer changes.
 func (a address) replacedBy(now address, gone bool) bool {
 	switch {
 	case now.ip == a.ip:
@@ -177,7 +174,7 @@ func (a address) replacedBy(now address, gone bool) bool {
 	case now.from > fromAnywhere:
 		return gone
 	}
-	// There is no route. A host of a fleet waits for one; a single host may never have one, and follows its interfaces.
+	// There is no route. A host in a fleet waits for a route; a standalone host may never get one, and follows its interfaces.
 	return (a.from == fromAnywhere || a.from == fromOutside && gone) && a.ip != loopbackIP && now.ip != loopbackIP
 }
 
@@ -209,7 +206,7 @@ func (c Config) MissingAddresses() (messages []string) {
 	return messages
 }
 
-// listenAddress is a key of the configuration with an address to listen on, which may be empty.
+// listenAddress is a configuration key with its listen address, which may be empty.
 type listenAddress struct{ key, address string }
 
 func (c Config) listenAddresses() []listenAddress {
@@ -218,8 +215,8 @@ func (c Config) listenAddresses() []listenAddress {
 	}
 }
 
-// metricsPort returns the port at which others reach the metrics listener of this host. It is 0 if the kernel chooses the port, or if
-// only this host can reach it.
+// metricsPort returns the port at which other hosts reach the metrics listener. It is 0 if the kernel chooses the port, or if the listener
+// is only reachable locally.
 func (c Config) metricsPort() int32 {
 	if loopback(c.Metrics.Listen) && !loopback(net.JoinHostPort(c.apiAddress(), "0")) {
 		return 0

@@ -37,8 +37,8 @@ import (
 // freshState is how long after its creation the state of a single host counts as that of a new installation.
 const freshState = time.Minute
 
-// stuckAfter is how long one turn of the loop may take before health checks report the agent as not alive. The loop waits for its
-// disk and, for a bounded time, for containerd, but never for the network.
+// stuckAfter is how long one round of the loop may take before the liveness check fails. The loop waits for the disk and, with a timeout,
+// for containerd, but never for the network.
 const stuckAfter = time.Minute
 
 // Agent is one host's agent, from New to the end of Run.
@@ -206,7 +206,8 @@ type fleetAPI struct {
 	*Agent
 }
 
-// listenTCP accepts an address that the host does not have yet: its pods must start all the same. listenAddressJob reports such an address.
+// listenTCP accepts an address that the host does not have yet, because its pods must start anyway. listenAddressTask reports such an
+// address.
 func listenTCP(address string) func() (net.Listener, error) {
 	return func() (net.Listener, error) { return freebind.Config().Listen(context.Background(), "tcp", address) }
 }
@@ -219,21 +220,21 @@ func closeListener(l net.Listener) error {
 	return nil
 }
 
-// Run runs the agent until ctx ends; containers keep running. It calls ready once the API answers. It returns ErrLeft if Leave has
-// taken the host out of the fleet.
+// Run runs the agent until ctx is done; containers keep running. It calls ready once the API is served. It returns ErrLeft if Leave has
+// removed the host from the fleet.
 func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer a.cleanUps.run(a.log)
 	group, ctx := errgroup.WithContext(ctx)
 	directory := manifest.NewDirectory(manifest.DirectoryConfig{Path: a.cfg.Manifests, Recursive: a.cfg.ManifestsRecursive, Consumer: a.files, Logger: a.log})
 	group.Go(func() error { a.loop.run(ctx); return nil })
 	group.Go(func() error {
-		// A manifest file that is new on this host must not bring back what the fleet has replaced since.
+		// A manifest file that is new on this host must not restore content that the fleet has replaced since.
 		if !a.fleet.WaitSynced(ctx) {
 			a.log.Warn("no other host has answered yet; this one goes on with what it knows")
 		}
 		_ = a.loop.Do(ctx, func() error { // before the files, which are merged into the existing objects
 			if err := a.loop.levels.Founding.Ensure(); err != nil {
-				a.loop.Warn("FleetNotInitialized", err) // the next write tries again
+				a.loop.Warn("FleetNotInitialized", err) // the next write retries
 			}
 			a.loop.archive.RecoverArchived()
 			return nil
@@ -342,7 +343,7 @@ func podReady(p *corev1.Pod) bool {
 	return false
 }
 
-// cleanUps close what was opened, the last first, also after a start that failed half-way.
+// cleanUps release resources in reverse order, also after a partially failed start.
 type cleanUps []struct {
 	name string
 	run  func() error

@@ -40,7 +40,7 @@ type backend struct {
 	podLogs string
 }
 
-// Write passes a write to the loop. If the client disconnects first, the loop may still finish the write, and nobody gets the result.
+// Write passes a write to the loop. If the client disconnects first, the loop may still finish the write, and the result is discarded.
 func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 	if inStore := w.Resource != pods.Resource && w.Resource != events.Resource && w.Resource != leases.ResourceLeases; inStore {
 		b.loop.WaitForSync(ctx)
@@ -64,7 +64,7 @@ func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 	return written, nil
 }
 
-// Logs copies the log of the container's current attempt or, with Previous, of the one before it.
+// Logs copies the log of the container's current attempt or, with Previous, of the previous attempt.
 func (b *backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOptions, w io.Writer) error {
 	status := containerStatusOf(p, opts.Container)
 	if status == nil {
@@ -119,7 +119,7 @@ func previousOf(s *corev1.ContainerStatus) string {
 	if t := s.LastTerminationState.Terminated; t != nil && t.ContainerID != s.ContainerID {
 		return t.ContainerID
 	}
-	// While the container waits for its next attempt, the last one is both the current and the previous one.
+	// While the container waits for a restart, its last attempt is both the current and the previous attempt.
 	return s.ContainerID
 }
 
@@ -188,7 +188,7 @@ func containerStatusOf(p *corev1.Pod, name string) *corev1.ContainerStatus {
 	return nil
 }
 
-// Why reports how far a DaemonSet's rollout has come, and what every host does about it, as far as this host knows.
+// Why reports the progress of a DaemonSet's rollout and the state of each host, as far as this host knows.
 func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonset.Why, error) {
 	var (
 		d        specs.Entry
@@ -201,13 +201,13 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 			return apierrors.NewNotFound(objects.ResourceDaemonSets, name.Name)
 		}
 		d, statuses, course = *known, b.loop.progress.StatusesOf(known), b.loop.progress.CourseOf(known)
-		d.Object = d.Object.DeepCopy() // its status changes
+		d.Object = d.Object.DeepCopy() // the loop modifies its status
 		return nil
 	}); err != nil {
 		return nil, err
 	}
 	hosts := make(map[string]*corev1.Node, len(statuses))
-	for _, s := range statuses { // not in the loop: a large fleet has many
+	for _, s := range statuses { // outside the loop, because a large fleet has many hosts
 		hosts[s.Node] = &corev1.Node{}
 		if n := b.loop.NodeObject(s.Node); n != nil {
 			hosts[s.Node] = nodes.ForPlacement(n)

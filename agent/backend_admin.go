@@ -21,14 +21,14 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// Backup returns every object that users have stored, for the API (api.Backups). Any door has them all.
+// Backup implements api.Backups. It returns all user objects; every door has all of them.
 func (b *backend) Backup(ctx context.Context) (file backup.File, err error) {
 	b.loop.WaitForSync(ctx)
 	err = b.loop.Do(ctx, func() error { file = b.loop.registry.CreateBackup(); return nil })
 	return file, err
 }
 
-// Restore writes objects of a backup in one transaction, for the API (api.Backups).
+// Restore implements api.Backups. It writes the objects of a backup in one transaction.
 func (b *backend) Restore(ctx context.Context, list []backup.Object, o backup.Options) (results []backup.Result, err error) {
 	b.loop.WaitForSync(ctx)
 	err = b.loop.Do(ctx, func() error {
@@ -41,13 +41,13 @@ func (b *backend) Restore(ctx context.Context, list []backup.Object, o backup.Op
 	return results, err
 }
 
-// FleetLevel returns what this host knows about the fleet level, for the API (api.Levels).
+// FleetLevel implements api.Levels.
 func (b *backend) FleetLevel(ctx context.Context) (s fleetlevel.Status, err error) {
 	err = b.loop.Do(ctx, func() error { s = b.loop.levels.LevelStatus(); return nil })
 	return s, err
 }
 
-// RaiseFleetLevel raises the fleet level at once to the highest one that all hosts know.
+// RaiseFleetLevel implements api.Levels. It raises the fleet level immediately to the highest level that all hosts support.
 func (b *backend) RaiseFleetLevel(ctx context.Context, author string) (done string, err error) {
 	b.loop.WaitForSync(ctx)
 	err = b.loop.Do(ctx, func() error {
@@ -69,7 +69,7 @@ func (b *backend) RaiseFleetLevel(ctx context.Context, author string) (done stri
 	return done, err
 }
 
-// Revoke withdraws certificates of a user, for the API (api.Revocations).
+// Revoke implements api.Revocations. It revokes certificates of a user.
 func (b *backend) Revoke(ctx context.Context, asked api.Revocation) (done string, err error) {
 	r := pki.Revocation(asked)
 	b.loop.WaitForSync(ctx)
@@ -84,8 +84,8 @@ func (b *backend) Revoke(ctx context.Context, asked api.Revocation) (done string
 	if r.Serial != "" {
 		return fmt.Sprintf("the certificate %s is revoked", r.Serial), nil
 	}
-	if wait := time.Until(r.Time.Add(time.Second)); wait <= time.Second { // not if the clock of an earlier revocation's door was ahead
-		select { // a certificate that is issued from now on has a later time, in seconds
+	if wait := time.Until(r.Time.Add(time.Second)); wait <= time.Second { // longer if an earlier revocation came from a door whose clock was ahead
+		select { // so that certificates issued from now on have a later time, in whole seconds
 		case <-time.After(wait):
 		case <-ctx.Done():
 		}
@@ -94,7 +94,7 @@ func (b *backend) Revoke(ctx context.Context, asked api.Revocation) (done string
 		r.User, r.Time.Format(time.RFC3339)), nil
 }
 
-// Revocations returns all revocations, for the API (api.Revocations).
+// Revocations implements api.Revocations.
 func (b *backend) Revocations() ([]api.Revocation, error) {
 	list := []api.Revocation{}
 	for _, o := range b.loop.Store.All() {
@@ -113,7 +113,7 @@ func (b *backend) Revocations() ([]api.Revocation, error) {
 	return list, nil
 }
 
-// Promote ends the open wave of an update, or all waves, for a user (api.Promoter).
+// Promote implements api.Promoter. It completes the open wave of an update, or all waves.
 func (b *backend) Promote(ctx context.Context, name types.NamespacedName, p api.Promotion, author string) (done string, err error) {
 	b.loop.WaitForSync(ctx)
 	l := b.loop
@@ -139,7 +139,7 @@ func (b *backend) Promote(ctx context.Context, name types.NamespacedName, p api.
 			return core.AsStatus(err)
 		}
 		l.progress.RefreshView(name, d)
-		l.progress.AggregateStatus(d) // whoever asks next is told of the new stage
+		l.progress.AggregateStatus(d) // so that the next request sees the new stage
 		return nil
 	})
 	return done, err

@@ -25,7 +25,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// This file does what `picket image` asks for (api.Images).
+// This file implements api.Images, the backend of `picket image`.
 
 // Images returns the images of all DaemonSets with the hosts that run them.
 func (b *backend) Images(ctx context.Context) (list []daemonset.FleetImage, err error) {
@@ -38,7 +38,7 @@ func (b *backend) Images(ctx context.Context) (list []daemonset.FleetImage, err 
 	return daemonset.MergeImages(list), err
 }
 
-// ImagesReady returns the images that this host has and no container runs, by digest with their names.
+// ImagesReady returns the names of the local images that no container runs, by digest.
 func (b *backend) ImagesReady(ctx context.Context) (map[string]string, error) {
 	ready, err := b.runtime.PresentImages(ctx)
 	for _, p := range core.OwnPods(b.loop.Env) {
@@ -50,7 +50,7 @@ func (b *backend) ImagesReady(ctx context.Context) (map[string]string, error) {
 	return ready, err
 }
 
-// ImagesReceived returns how much of its images this host got from where.
+// ImagesReceived returns how many bytes of each image came from other hosts and from registries.
 func (b *backend) ImagesReceived() (list []daemonset.FleetImage) {
 	for _, i := range b.runtime.ImagesReceived() {
 		received := daemonset.ReceivedImage{Host: b.loop.Node.Name, FromHosts: i.FromHosts, FromRegistries: i.FromRegistries}
@@ -60,13 +60,13 @@ func (b *backend) ImagesReceived() (list []daemonset.FleetImage) {
 }
 
 const (
-	// maxAtRisk bounds the images for which ImagesAtRisk asks registries.
+	// maxAtRisk limits the number of images that ImagesAtRisk looks up in registries.
 	maxAtRisk = 10
-	// atRiskWithin is how long `picket status` waits for them.
+	// atRiskTimeout is how long `picket status` waits for these lookups.
 	atRiskWithin = 5 * time.Second
 )
 
-// ImagesAtRisk returns the images that several hosts are to run, of which one does, and that no registry delivers now.
+// ImagesAtRisk returns the images that should run on several hosts, run on only one, and are not available from a registry.
 func (b *backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage, err error) {
 	if err := b.loop.Do(ctx, func() error { list = b.loop.tags.SingleHostImages(); return nil }); err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (b *backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage
 	return slices.DeleteFunc(list, func(i daemonset.FleetImage) bool { return i.Registry == "" }), nil
 }
 
-// ImportImages imports an archive to this host, and tells the fleet what its images are called. It returns a sentence for each image.
+// ImportImages imports an archive on this host, and publishes the names of its images to the fleet. It returns a message for each image.
 func (b *backend) ImportImages(ctx context.Context, archive io.Reader, size int64, author string) (done []string, err error) {
 	list, err := b.runtime.ImportImage(ctx, archive, size)
 	if len(list) == 0 {
@@ -101,8 +101,8 @@ func (b *backend) ImportImages(ctx context.Context, archive io.Reader, size int6
 	return done, errors.Join(err, failed)
 }
 
-// ResolveImage returns the digest that a reference means now, as this host finds out. If the registry is unreachable, only an imported image
-// counts: another local copy may be outdated.
+// ResolveImage returns the current digest of a reference. If the registry is unreachable, only an imported image counts: any other local
+// copy may be outdated.
 func (b *backend) ResolveImage(ctx context.Context, ref string) (string, error) {
 	i, err := b.runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: ref, Policy: runtime.PullAlways, Credentials: b.allCredentials()})
 	if i.Warning != "" && b.loop.tags.Digests.Get(objects.Imports).Latest(runtime.NormalImage(ref)) != i.Digest {
@@ -111,13 +111,13 @@ func (b *backend) ResolveImage(ctx context.Context, ref string) (string, error) 
 	return i.Digest, err
 }
 
-// PullImage makes an image present on this host. pulled is false if it was there.
+// PullImage ensures that an image is present on this host. pulled is false if it already was.
 func (b *backend) PullImage(ctx context.Context, ref, digest string) (pulled bool, err error) {
 	i, err := b.runtime.EnsureImage(ctx, runtime.ImageRequest{Ref: ref, Policy: runtime.PullAlways, Digest: digest, Credentials: b.allCredentials()})
 	return i.Pulled, err
 }
 
-// allCredentials returns the logins of all DaemonSets, as far as this host has them. The runtime takes those for an image's registry.
+// allCredentials returns the registry credentials of all DaemonSets that are available on this host. The runtime selects them by registry.
 func (b *backend) allCredentials() (all []runtime.Credential) {
 	seen := map[types.NamespacedName]bool{}
 	for _, ds := range core.ListCached[*appsv1.DaemonSet](b.loop.Env, objects.ResourceDaemonSets) {
@@ -131,18 +131,18 @@ func (b *backend) allCredentials() (all []runtime.Credential) {
 	return all
 }
 
-// newImageShare returns the exchange of images with other hosts. The loop, the fleet and the runtime may be created after it.
+// newImageShare returns the image exchange with other hosts. The loop, the fleet and the runtime may be created later.
 func (a *Agent) newImageShare() *imageshare.Exchange {
 	return imageshare.New(imageshare.Config{
 		Node: a.cfg.Node.Name, Log: a.log, UploadSpeed: a.cfg.imageUploadRate(),
 		Hosts: func(ctx context.Context, repository string) (h imageshare.Hosts) {
 			a.loop.WaitForSync(ctx)
-			// After an error there are no other hosts: the registry is asked.
-			roundTrips := a.fleet.RoundTrips() // of thousands of hosts: not in the loop
+			// After an error the list of hosts is empty, and the image comes from the registry.
+			roundTrips := a.fleet.RoundTrips() // outside the loop, because there may be thousands of hosts
 			_ = a.loop.Do(ctx, func() error { h = a.loop.tags.ImageHosts(repository, roundTrips); return nil })
 			return h
 		},
-		Ping:      func(node string) (time.Duration, error) { return a.fleet.Membership.Ping(node) }, // there are others, so it has joined
+		Ping:      func(node string) (time.Duration, error) { return a.fleet.Membership.Ping(node) }, // only called after Join
 		Transport: func(node string) (http.RoundTripper, error) { return a.fleet.Transport(node) },
 		Caller:    func(r *http.Request) (string, error) { return a.fleet.CallerOf(r) },
 		May: func(node string, repositories []string) bool {

@@ -19,16 +19,15 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// keysEvery is how often the file of gossip keys is checked for changes.
 const keysEvery = 10 * time.Second
 
-// The fleet renews the certificates of its hosts if some of them have the key of a renewing authority (pki.Renewer). A host asks one of
-// those when its certificate is due, and keeps the administrator's files as they are: see pki.ReadRenewedIdentity.
+// The fleet renews the certificates of its hosts if some hosts have the key of a renewing authority (pki.Renewer). A host requests a
+// renewal from such a host when its certificate is due, and leaves the administrator's files unchanged: see pki.ReadRenewedIdentity.
 
 const (
-	// askEvery is how often a host checks whether its certificate is due, and asks again after a failure.
+	// renewalInterval is how often a host checks whether its certificate is due, and retries after a failure.
 	askEvery = 10 * time.Minute
-	// renewWithin bounds one request.
+	// renewalTimeout limits one request.
 	renewWithin = 10 * time.Second
 )
 
@@ -47,7 +46,7 @@ func (c Config) certificates(id *pki.Identity) nodes.Certificates {
 	return report
 }
 
-// reportCertificates tells all hosts which certificates this one uses.
+// reportCertificates publishes which certificates this host uses.
 func (a *Agent) reportCertificates(ctx context.Context) {
 	now := a.cfg.certificates(a.trust.identity())
 	_ = a.loop.Do(ctx, func() error { // fails when the agent ends
@@ -129,7 +128,7 @@ func (a *Agent) renew(ctx context.Context, cert *x509.Certificate) (*x509.Certif
 	return r.Renew(cert, a.trust.now())
 }
 
-// peerHandler answers the agents of other hosts.
+// peerHandler serves requests from the agents of other hosts.
 func (a *Agent) peerHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(cluster.PeerPath, a.fleet.Replication)
@@ -145,7 +144,7 @@ func (a *Agent) serveRenewal(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	cert := r.TLS.VerifiedChains[0][0]
-	by, err := a.fleet.Peers.Caller(cert) // refuses hosts that were deleted
+	by, err := a.fleet.Peers.Caller(cert) // refuses deleted hosts
 	if err == nil {
 		cert, err = a.renew(r.Context(), cert)
 	}
@@ -155,10 +154,10 @@ func (a *Agent) serveRenewal(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	a.log.Info("renewed the certificate of a host", "host", by.Node, "until", cert.NotAfter)
-	_, _ = w.Write(cert.Raw) // a host that does not get it asks again
+	_, _ = w.Write(cert.Raw) // the caller retries if this fails
 }
 
-// gossipKeys returns the fingerprints of the keys in the file; none if it cannot be used or gossip is not encrypted.
+// gossipKeys returns the fingerprints of the gossip keys; nil if their file is unusable or gossip is not encrypted.
 func (c Config) gossipKeys() []string {
 	keys, err := pki.ReadGossipKeys(c.Cluster.GossipKeys)
 	if err != nil {
@@ -167,8 +166,8 @@ func (c Config) gossipKeys() []string {
 	return keys.Fingerprints()
 }
 
-// reportGossipKeys tells all hosts which gossip keys this one uses, so that any of them can answer whether a new key has reached everybody. err
-// is why the file could not be used; then the keys of before stay.
+// reportGossipKeys publishes which gossip keys this host uses, so that any host can check whether a new key has reached all hosts. err is
+// why the file is unusable; the previous keys then stay in effect.
 func (a *Agent) reportGossipKeys(ctx context.Context, err error) {
 	if err != nil {
 		a.loop.Warn("InvalidGossipKeys", err)

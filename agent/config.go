@@ -25,7 +25,7 @@ import (
 )
 
 // Config is the agent's whole configuration, in the structure of /etc/picket/picketd.yaml. The yaml tags are its keys; the help tags
-// describe them on the command line. DefaultConfig and FillIn set the defaults, Check and CheckFiles return what is wrong.
+// describe them on the command line. DefaultConfig and FillIn set the defaults; Check and CheckFiles validate it.
 type Config struct {
 	Node      NodeConfig      `yaml:"node"`
 	Cluster   ClusterConfig   `yaml:"cluster"`
@@ -46,15 +46,15 @@ type Config struct {
 	File string `yaml:"-"`
 	// Text is the content of the file. The agent saves it for a start without the file, see LastConfig.
 	Text []byte `yaml:"-"`
-	// Ignored names the keys of the file that this release does not know; "" if it knows all.
+	// Ignored lists the keys of the file that this release does not know; "" if there are none.
 	Ignored string `yaml:"-"`
 	// Version is the build's version, shown by kubectl get nodes and in metrics.
 	Version string `yaml:"-"`
 	// Logger receives the agent's log; never nil.
 	Logger *slog.Logger `yaml:"-"`
 
-	address address `yaml:"-"` // under which other hosts reach this one; newAgent finds it
-	// otherRelease makes the agent behave like a release that knows formats up to another level; nil except in tests.
+	address address `yaml:"-"` // at which other hosts reach this host; set by newAgent
+	// otherRelease makes the agent behave like a release that supports another fleet level; nil except in tests.
 	otherRelease *uint `yaml:"-"`
 	// configuredFleet is cluster.name as it was configured. openStateFile sets it, and puts the name that is in effect into Cluster.Name.
 	configuredFleet string `yaml:"-"`
@@ -140,13 +140,13 @@ type LogConfig struct {
 	Format string `yaml:"format" help:"text or json"`
 }
 
-// AuditConfig is the audit log: who has changed what, and who has read Secrets.
+// AuditConfig configures the audit log, which records changes and reads of Secrets.
 type AuditConfig struct {
 	File   string `yaml:"file" help:"file for the audit log; empty: it is part of the agent's own log, whatever log.level is"`
 	Format string `yaml:"format" help:"format of audit.file: text or json"`
 }
 
-// DefaultConfig returns the defaults that depend on nothing. A key that is empty here is empty by default, or FillIn sets it.
+// DefaultConfig returns the static defaults. A key that is empty here is empty by default, or FillIn sets it.
 func DefaultConfig() Config {
 	return Config{
 		Cluster: ClusterConfig{Profile: "lan", GossipKeys: "/etc/picket/pki/gossip.keys", ReapAfter: 72 * time.Hour},
@@ -180,7 +180,7 @@ func (c *Config) FillIn(hostname string, exists func(path string) bool) (warning
 	fill(&c.Node.Name, c.ownName(strings.ToLower(hostname), exists))
 	fill(&c.API.Socket, filepath.Join(c.RunDir, "picket.sock"))
 	fill(&c.Runtime.ImagesDir, filepath.Join(c.DataDir, "images"))
-	// A host by itself listens on loopback only. (CheckFiles refuses cluster.join without a certificate.)
+	// A standalone host listens on loopback only. (CheckFiles refuses cluster.join without a certificate.)
 	gossip, api := "127.0.0.1:9745", "127.0.0.1:9746"
 	if c.inFleet(exists) {
 		gossip, api = "0.0.0.0:9745", "0.0.0.0:9746"
@@ -253,12 +253,12 @@ func (c Config) runtimeConfig(log *slog.Logger) runtime.Config {
 // expiringLogsFile returns the file that lists the logs that are kept only for log shippers.
 func (c Config) expiringLogsFile() string { return filepath.Join(c.DataDir, "expiring-logs.json") }
 
-// imageUploadRate returns the bytes per second at which this host sends images. By default half of the link is left to its daemons.
+// imageUploadRate returns the bytes per second at which this host sends images. The default leaves half of the link to the pods.
 func (c Config) imageUploadRate() int64 {
 	return cmp.Or(bytesOf(c.Runtime.ImageUploadRate), hostinfo.LinkSpeed(c.hostIP())/2)
 }
 
-// knownLevel returns the highest fleet level that this agent knows.
+// knownLevel returns the highest fleet level that this agent supports.
 func (c Config) knownLevel() uint {
 	if c.otherRelease != nil {
 		return *c.otherRelease
@@ -266,7 +266,7 @@ func (c Config) knownLevel() uint {
 	return fleetlevel.Known
 }
 
-// hostReport returns what this host reports about itself when the agent starts. created is when its state file was created.
+// hostReport returns this host's initial Report. created is when its state file was created.
 func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, error) {
 	taints, err := nodes.ParseTaints(c.Node.Taints)
 	if err != nil {
@@ -282,7 +282,7 @@ func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, e
 	}, nil
 }
 
-// podConfig returns what the workers of this host's pods share.
+// podConfig returns the configuration that all pod workers share.
 func (c Config) podConfig(env *core.Env) *pod.Config {
 	host := pod.Host{NodeName: env.Node.Name, Hostname: hostinfo.Hostname(), IPs: []string{c.hostIP()}, Allocatable: env.Node.Report.Capacity}
 	return &pod.Config{

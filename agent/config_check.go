@@ -27,7 +27,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Problem is one thing wrong with a configuration.
+// Problem is one error in a configuration.
 type Problem struct {
 	Key  string // "node.taints[0]", "api.listen"
 	Text string // what is wrong, and what would be right
@@ -35,7 +35,7 @@ type Problem struct {
 
 func (p Problem) String() string { return p.Key + ": " + p.Text }
 
-// Check lists everything wrong with a configuration that FillIn has completed. It does not look at the host; see CheckFiles.
+// Check validates a configuration that FillIn has completed. It does not inspect the host; see CheckFiles.
 func (c Config) Check() []Problem {
 	var f findings
 	f.node(c.Node)
@@ -79,7 +79,7 @@ func (c Config) CheckFiles(exists func(path string) bool) []Problem {
 	return f
 }
 
-// CheckNetwork returns what on this host prevents the pods' network from working. Pods with hostNetwork are not affected.
+// CheckNetwork returns an error if the pod network cannot work on this host. Pods with hostNetwork are not affected.
 func (c Config) CheckNetwork() error {
 	r := c.runtimeConfig(nil)
 	if err := r.CheckPodCIDR(); err != nil {
@@ -342,7 +342,6 @@ func (f *findings) dashboard(c DashboardConfig) {
 	f.optionalPath("dashboard.key", c.Key)
 }
 
-// dnsName reports whether a resolver may know the name.
 func dnsName(host string) bool { return len(validation.IsDNS1123Subdomain(strings.ToLower(host))) == 0 }
 
 // advertised checks an address that other hosts receive; it may be empty. name reports which names are allowed besides IP addresses.
@@ -412,8 +411,8 @@ func (f *findings) reachable(c Config) {
 	}
 }
 
-// CheckNamed reads the files that the configuration names and that may appear or change while the agent runs. It returns what the
-// agent will not understand in them.
+// CheckNamed reads the files that the configuration refers to and that may change while the agent runs. It returns a warning for each entry
+// that the agent cannot use.
 func (c Config) CheckNamed() (warnings []string) {
 	for i, place := range c.Cluster.Join {
 		if path, ok := strings.CutPrefix(place, "file:"); ok {
@@ -428,7 +427,7 @@ func (c Config) CheckNamed() (warnings []string) {
 	return warnings
 }
 
-// CheckCNIConf returns why runtime.CniConf cannot be used.
+// CheckCNIConf returns why runtime.cniConf cannot be used.
 func (c Config) CheckCNIConf() error { return c.runtimeConfig(nil).CheckCNIConf() }
 
 const (

@@ -16,10 +16,9 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 )
 
-// healthEvery is the interval of the checks that a host must pass to count as healthy.
 const healthEvery = 10 * time.Second
 
-// checkResult is the result of one check, with the condition that shows it. err is nil if the check has passed.
+// checkResult is the result of one check, with the condition that reports it. err is nil if the check has passed.
 type checkResult struct {
 	condition corev1.NodeConditionType
 	reason    string
@@ -73,7 +72,7 @@ func (a *Agent) reportResult(ctx context.Context, r checkResult) {
 	_ = a.loop.Do(ctx, func() error { a.loop.hosts.SetProblem(r.condition, r.reason, nodes.MessageOf(r.err)); return nil }) // fails when the agent ends
 }
 
-// unreadableObjects returns an error if objects are stored here that are not in effect, because they cannot be read.
+// unreadableObjects returns an error if stored objects are not in effect because they cannot be read.
 func unreadableObjects(l *loop) error {
 	errs := l.Store.DamagedRecords()
 	for _, key := range slices.Sorted(maps.Keys(l.unreadable)) {
@@ -97,7 +96,7 @@ func (a *Agent) fleetNameJob() job {
 	}}
 }
 
-// reportFleetKept reports that the host is not in the fleet of its cluster.name. Call it before the loop runs, or in the loop.
+// reportFleetKept reports that the host ignores its cluster.name. Call it before the loop runs, or in the loop.
 func (a *Agent) reportFleetKept() {
 	a.loop.hosts.SetProblem(conditionFleetKept, "HostRunsPods", nodes.MessageOf(a.fleet.Settings.NameIgnored))
 }

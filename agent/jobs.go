@@ -31,8 +31,8 @@ const pressureEvery = 10 * time.Second
 // job is work that the agent repeats beside its loop, because it waits for a disk, for containerd or for name servers.
 type job struct {
 	every time.Duration
-	first bool               // it also runs when the agent starts
-	wake  [2]<-chan struct{} // a signal on one of these runs it at once; nil for none
+	first bool               // also run at startup
+	wake  [2]<-chan struct{} // a signal runs the task immediately; nil for none
 	run   func(ctx context.Context) error
 }
 
@@ -52,7 +52,7 @@ func (a *Agent) expiryJob() job {
 	}}
 }
 
-// repeat runs the job until ctx ends.
+// repeat runs the task until ctx is done.
 func (j job) repeat(ctx context.Context) error {
 	if j.first {
 		if err := j.run(ctx); err != nil {
@@ -78,8 +78,8 @@ func (j job) repeat(ctx context.Context) error {
 }
 
 const (
-	// storageEvery is how often pods with such a limit are measured. A pod that takes long to measure is measured less often, so that
-	// this takes one part in storagePart of the time, but at least once in storageSeldom.
+	// storageInterval is how often pods with a storage limit are measured. A pod that is slow to measure is measured less often, so that
+	// measuring takes at most 1/storageTimeShare of the time, but at least once in maxStorageInterval.
 	storageEvery  = 10 * time.Second
 	storagePart   = 50
 	storageSeldom = time.Minute
@@ -109,14 +109,14 @@ func (a *Agent) storageJob() job {
 	}}
 }
 
-// measureStorage measures one pod, and evicts it if it exceeds its limit. If it cannot be measured now, the next measurement follows.
+// measureStorage measures one pod, and evicts it if it exceeds its limit. A failed measurement is repeated in the next period.
 func (a *Agent) measureStorage(ctx context.Context, p *corev1.Pod) {
 	used, err := a.loop.localPods.Pods.Config.Storage(ctx, p, a.runtime.LayerUsage)
 	if err != nil {
 		a.log.Debug("cannot measure what a pod takes of the disk", "pod", p.Namespace+"/"+p.Name, "error", err)
 	}
 	if message := used.Exceeds(p); message != "" {
-		_ = a.loop.Do(ctx, func() error { return a.loop.localPods.EvictUnlessCritical(p.UID, message) }) // evict reports its errors
+		_ = a.loop.Do(ctx, func() error { return a.loop.localPods.EvictUnlessCritical(p.UID, message) }) // EvictPod reports its errors
 	}
 }
 
@@ -155,8 +155,7 @@ func gcPostponed(err error) bool {
 	return errors.Is(err, tags.ErrNotAdopted) || errors.Is(err, runtime.ErrUnavailable) || errors.Is(err, context.Canceled)
 }
 
-// recordCollection reports the result of a collection with the kubelet's messages. A failure is an event only if the collection before
-// failed too.
+// recordCollection reports the result of a collection with the kubelet's messages. Only the second failure in a row is an event.
 func (a *Agent) recordCollection(c runtime.ImageCollection, err error, failedBefore bool) {
 	l := a.loop
 	if len(c.Removed) > 0 {
@@ -185,15 +184,15 @@ func binarySize(bytes int64) string {
 	return fmt.Sprintf("%.1f %s", size, units[unit])
 }
 
-// volumeWatch evicts pods whose volumes were deleted on the host, as happens when DataDir is emptied. Their DaemonSets then create
-// new pods, with new volumes and another run of the init containers.
+// volumeWatch evicts pods whose volumes were deleted on the host, as happens when dataDir is emptied. Their DaemonSets then create new
+// pods, with new volumes and another run of the init containers.
 type volumeWatch struct {
 	agent *Agent
 	// checked has the directories that each pod had when its volumes were last found intact.
 	checked map[types.UID]pod.Directories
 }
 
-// check reads the mounts of the pods that are new to it, or whose directories have changed. What fails is repeated by the next call.
+// check inspects the mounts of new pods, and of pods whose directories have changed. The next call retries failed checks.
 func (w *volumeWatch) check(ctx context.Context) {
 	l := w.agent.loop
 	containers := sync.OnceValues(func() ([]runtime.ContainerStatus, error) { return w.agent.runtime.Containers(ctx) })
@@ -259,7 +258,6 @@ func mountsDeletedVolume(p *corev1.Pod, containers func() ([]runtime.ContainerSt
 	return false, nil
 }
 
-// expireLogsEvery is how often logs are removed whose pod.LogRetention is over.
 const expireLogsEvery = 10 * time.Second
 
 // logsJob removes the logs of old attempts and removed pods.
@@ -270,10 +268,10 @@ func (a *Agent) logsJob() job {
 	}}
 }
 
-// beginAudit opens the audit log and says in it that it begins, and at the end of the agent that it ends.
+// beginAudit opens the audit log. It logs one line now, and one when the agent stops.
 func (a *Agent) beginAudit() *slog.Logger {
 	if file := a.cfg.Audit.File; file != "" {
-		_ = os.MkdirAll(filepath.Dir(file), 0o755) // the first line tells if that failed
+		_ = os.MkdirAll(filepath.Dir(file), 0o755) // writing the first line reports a failure
 	}
 	log := audit.NewLogger(a.cfg.Logger, a.cfg.Audit.File, a.cfg.Audit.Format, a.metrics.AuditMissing, a.loop.Warn)
 	own := log.With("node", a.cfg.Node.Name)
@@ -287,7 +285,7 @@ func (a *Agent) beginAudit() *slog.Logger {
 func (a *Agent) pressureJob() job {
 	imagefs := ""
 	return job{every: pressureEvery, first: true, run: func(ctx context.Context) error {
-		if dir, err := a.imageStore(ctx); err == nil { // while containerd does not answer, the last directory is used
+		if dir, err := a.imageStore(ctx); err == nil { // while containerd is unreachable, the last directory is used
 			imagefs = dir
 		}
 		r := hostinfo.Measure(a.cfg.DataDir, imagefs)

@@ -29,7 +29,7 @@ var ErrLeft = errors.New("this host has left the fleet")
 // removeWithin is how long a leaving host waits for the removal of its pods after the longest grace period.
 const removeWithin = time.Minute
 
-// Leave takes this host out of the fleet: its pods stop, it announces that it leaves, and Run ends. If ctx ends first, Leave returns
+// Leave removes this host from the fleet: its pods stop, it announces that it leaves, and Run returns. If ctx is done first, Leave returns
 // but the host still leaves. It also leaves if pods are not removed in time; the error then lists them.
 func (a *Agent) Leave(ctx context.Context) error {
 	a.leaving.Do(func() { go a.leave() })
@@ -41,7 +41,7 @@ func (a *Agent) Leave(ctx context.Context) error {
 	}
 }
 
-// Left returns a channel that is closed when this host has left the fleet. Run then ends.
+// Left returns a channel that is closed when this host has left the fleet. Run then returns.
 func (a *Agent) Left() <-chan struct{} { return a.left }
 
 func (a *Agent) leave() {
@@ -67,7 +67,7 @@ func (a *Agent) leave() {
 		}
 	}
 	if err != nil {
-		return // the agent ends anyway
+		return // the agent is stopping anyway
 	}
 	if len(problems) > 0 {
 		problems = append(problems, "To remove the pods, correct the cause, start picketd and run picket leave again, or purge picket.")
@@ -87,7 +87,7 @@ func (a *Agent) leave() {
 func longestGrace(set *pods.Set) (longest time.Duration) {
 	for _, h := range set.ByUID {
 		longest = max(longest, pod.Grace(ptr.Deref(h.Pod.Spec.TerminationGracePeriodSeconds, corev1.DefaultTerminationGracePeriodSeconds)))
-		if h.Stop != nil { // a deletion can have a longer one
+		if h.Stop != nil { // a deletion can have a longer grace period
 			longest = max(longest, time.Until(h.Stop.Deadline))
 		}
 	}
@@ -120,25 +120,22 @@ func remainingPods(l *loop) (list []string) {
 	return list
 }
 
-// When the host shuts down, its pods end as if they were deleted, critical pods after the others, and nothing replaces them. Their
-// records say that they were told to stop. So the next agent removes what is left of them and creates new pods, whose restart counts
-// begin at 0.
+// When the host shuts down, its pods stop as if they were deleted, critical pods last, and are not replaced. Their records mark them as
+// stopping. So the next agent removes their remains and creates new pods, whose restart counts begin at 0.
 
 const (
-	// shutdownGrace is the longest time that a pod has to end before the host goes down: Kubernetes' default grace period. Critical
-	// pods get shutdownGraceCritical after that. Both numbers are those of the kubelet's own example (shutdownGracePeriod,
+	// shutdownGrace is the longest time that a pod has to stop before the host shuts down: Kubernetes' default grace period. Critical pods
+	// get shutdownGraceCritical after that. Both values are from the kubelet's example (shutdownGracePeriod,
 	// shutdownGracePeriodCriticalPods).
 	shutdownGrace         = 30 * time.Second
 	shutdownGraceCritical = 10 * time.Second
-	// killedWithin is how long the agent waits for a pod after SIGKILL. All these times together are shorter than the unit's
-	// TimeoutStopSec.
+	// killTimeout is how long the agent waits for a pod after SIGKILL. The sum of all these times is below the unit's TimeoutStopSec.
 	killedWithin = 2 * time.Second
-	// endedEvery is how often the agent checks whether pods have ended.
-	endedEvery = 50 * time.Millisecond
+	endedEvery   = 50 * time.Millisecond
 )
 
-// ShutDown ends the pods because the host goes down. It returns when they have ended or their time is over. From then on the agent
-// starts nothing, and the caller must end it.
+// ShutDown stops the pods because the host shuts down. It returns when they have exited or their time is over. Afterwards the agent starts
+// no pods, and the caller must stop it.
 func (a *Agent) ShutDown(ctx context.Context) {
 	if a.loop.Do(ctx, func() error { a.loop.hosts.BeginShutdown(); return nil }) != nil {
 		return
@@ -153,7 +150,7 @@ func (a *Agent) ShutDown(ctx context.Context) {
 	}
 }
 
-// stopPods ends the critical pods, or the others, and waits for them.
+// stopPods stops either the critical or the non-critical pods, and waits for them.
 func (a *Agent) stopPods(ctx context.Context, isCritical bool, grace time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, grace+killedWithin)
 	defer cancel()

@@ -39,8 +39,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// loop is the goroutine that owns the agent's state. Each subject has a Manager in a package of its own, which uses only those above it in
-// this list. The loop waits for events, calls the managers in the order of a round, and routes objects and changes of hosts to them.
+// loop is the goroutine that owns the agent's state. Each subject has a Manager in its own package, which uses only the managers above it
+// in this list. The loop waits for events, calls the managers in the order of a round, and routes objects and host changes to them.
 type loop struct {
 	*core.Env
 	specs       *specs.Manager
@@ -59,7 +59,7 @@ type loop struct {
 	fileSync    *filesync.Manager
 	revocations *revocations.Manager
 
-	imports    chan struct{}    // signals that containerd is back, so that imagesDir is imported again
+	imports    chan struct{}    // signals that containerd has connected, so that imagesDir is imported again
 	lastRound  atomic.Int64     // nanoseconds from StartedAt to the last round: clock jumps must not make the loop look stuck
 	unreadable map[string]error // stored objects that are not in effect, by key
 }
@@ -139,7 +139,7 @@ func (l *loop) createManagers(cfg Config) error {
 	return nil
 }
 
-// run is the loop. It handles one event at a time and runs a round after each, until ctx ends.
+// run is the loop. It handles one event at a time and runs a round after each, until ctx is done.
 func (l *loop) run(ctx context.Context) {
 	defer close(l.Stopped)
 	news := l.Runtime.Subscribe(ctx)
@@ -153,7 +153,7 @@ func (l *loop) run(ctx context.Context) {
 			return
 		case call := <-l.Requests:
 			call()
-			goruntime.Gosched() // who asked answers its client before the loop acts
+			goruntime.Gosched() // let the caller respond to its client before the next round
 		case e, ok := <-news:
 			if !ok {
 				news = nil
@@ -178,8 +178,7 @@ func (l *loop) run(ctx context.Context) {
 	}
 }
 
-// handleRuntimeEvent handles an event from containerd. The loop and all workers learn whether containerd is connected. An event about a container
-// goes to its pod's worker.
+// handleRuntimeEvent handles an event from containerd. Connection events go to all workers, container events to the worker of the pod.
 func (l *loop) handleRuntimeEvent(ctx context.Context, e runtime.Event) {
 	switch e.Kind {
 	case runtime.EventConnected:
@@ -210,8 +209,7 @@ func (l *loop) setConnected(ctx context.Context, up bool) {
 	l.hosts.ReportContainerd(up)
 }
 
-// runRound plans every DaemonSet that has changed or whose wake-up time has come, and carries the decisions out. It returns how long the
-// loop may sleep.
+// runRound plans every DaemonSet that has changed or is due, and executes the decisions. It returns how long the loop may sleep.
 func (l *loop) runRound(ctx context.Context) time.Duration {
 	l.leases.BeginRound()
 	now := l.Now()
@@ -225,7 +223,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	l.localPods.Pods.SaveAgain(now)
 	l.secrets.SyncSecrets()
 	l.signer.WatchIdentity(now)
-	for _, t := range []core.Task{ // a task that one of these schedules runs in the next round
+	for _, t := range []core.Task{ // a task that another task schedules runs in the next round
 		l.hosts.ReportTask(), l.signer.ResignOwnTask(), l.signer.OrphansTask(), l.hosts.MembersTask(),
 		l.archive.ArchiveTask(), l.levels.LevelTask(), l.conflicts.PruneTask(), l.secrets.DropTask(),
 	} {
@@ -236,7 +234,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	if due := l.hosts.MembersTask().Due; !due.IsZero() {
 		sleep = min(sleep, max(due.Sub(now), 0))
 	}
-	l.localPods.AssignFreedPorts() // a plan has to know that a port is taken which a prepared pod needs
+	l.localPods.AssignFreedPorts() // the planner must know if a port that a warm pod needs is in use
 	sleep = min(sleep, l.conflicts.MergeDue(now), l.rollout.PlanDue(ctx, now), l.progress.AggregateStale(now))
 	if l.localPods.AssignFreedPorts() || l.hosts.HasUnpublished() {
 		return 0

@@ -29,11 +29,10 @@ import (
 // emptiesWithin is how much later than a namespace's deletion those of its contents may arrive.
 const emptiesWithin = time.Minute
 
-// loadObjects fills the loop's state and the cache from the store. An object that cannot be read is reported and left alone; it never counts
-// as empty.
+// loadObjects fills the loop's state and the cache from the store. An unreadable object is reported and skipped; it never counts as empty.
 func (l *loop) loadObjects() {
 	l.ApplyAll(l.Store.All())
-	clear(l.registry.DeletedNamespaces) // what is in them was written after their deletion
+	clear(l.registry.DeletedNamespaces) // their objects were written after the deletion
 	for name, d := range l.specs.Entries {
 		if d.Object != nil {
 			now, _ := l.progress.CommonOf(name, d)
@@ -50,12 +49,12 @@ func (l *loop) loadObjects() {
 // Refresh applies the objects that other hosts wrote.
 func (l *loop) Refresh() {
 	changed, _ := l.Store.TakeNews()
-	l.conflicts.FindLost() // first, because pods wait until lost writes are placed
+	l.conflicts.FindLost() // first, because pods wait until lost writes are merged
 	l.ApplyAll(changed)
 }
 
-// ApplyAll applies stored objects, deleted ones first: an object that still exists brings back its deleted namespace. An
-// object that cannot be read is reported and left alone.
+// ApplyAll applies stored objects, tombstones first: an existing object restores its deleted namespace. An unreadable object is reported
+// and skipped.
 func (l *loop) ApplyAll(list []cluster.Object) {
 	for _, deleted := range []bool{true, false} {
 		for _, o := range list {
@@ -145,7 +144,7 @@ func (l *loop) BeforeCommit(writes []cluster.Write) []cluster.Write {
 	return l.tags.AddImageWrites(writes)
 }
 
-// applyConfigChange notifies the pods and DaemonSets that may use a changed ConfigMap or Secret: all of its namespace.
+// applyConfigChange notifies all pods and DaemonSets of a namespace in which a ConfigMap or Secret has changed.
 func (l *loop) applyConfigChange(namespace string) {
 	l.secrets.ContentsChanged()
 	l.localPods.Pods.ObjectsChanged(namespace)
@@ -200,7 +199,7 @@ func (l *loop) applyDeletion(ref manifest.Ref) {
 		l.secrets.InvalidateNeeds()
 		l.progress.WavesAt.Set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, daemonset.Position{})
 		l.tags.Digests.Set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, objects.Images{})
-		d.Object, d.Revisions, d.Known, d.Dirty, d.ClassesStale = nil, nil, true, true, true // progress.Manager.OtherPods keeps it: other hosts may still have pods
+		d.Object, d.Revisions, d.Known, d.Dirty, d.ClassesStale = nil, nil, true, true, true // progress.Manager.OtherPods keeps its copy: other hosts may still have pods
 	case manifest.KindNode:
 		n := l.hosts.NodeEntry(ref.Name)
 		n.Written = nil
@@ -212,7 +211,7 @@ func (l *loop) applyDeletion(ref manifest.Ref) {
 	}
 }
 
-// deleteEmptiedNamespaces ends deleted namespaces if the deletions of their contents have arrived later than their own.
+// deleteEmptiedNamespaces removes deleted namespaces whose objects' tombstones have arrived after their own.
 func (l *loop) deleteEmptiedNamespaces() {
 	for name, since := range l.registry.DeletedNamespaces {
 		if l.Now().Sub(since) > emptiesWithin {
@@ -223,14 +222,14 @@ func (l *loop) deleteEmptiedNamespaces() {
 	}
 }
 
-// applyLevel applies the stored fleet level. An agent that does not know the level decides nothing from then on.
+// applyLevel applies the stored fleet level. An agent that does not support the level stops planning.
 func (l *loop) applyLevel(o cluster.Object) {
 	l.Level = max(l.Level, objects.LevelOf(o))
 	was := uint(l.Fleet.Level.Swap(uint32(l.Level)))
 	if was < fleetlevel.Guarded && l.Fleet.IsProtected() {
 		l.enableProtection()
 	}
-	if was < l.Level { // Nodes show more from some levels on
+	if was < l.Level { // Nodes depend on the level
 		for _, n := range l.hosts.Nodes {
 			l.hosts.PublishNode(n)
 		}
@@ -249,7 +248,7 @@ func (l *loop) applyLevel(o cluster.Object) {
 	l.hosts.ChangeStatus(func(w *nodes.Status) { w.Outdated = true })
 }
 
-// enableProtection applies what begins with fleetlevel.Guarded. Doors write ConfigMaps and Secrets anew, so that they can be withheld.
+// enableProtection starts to withhold and encrypt ConfigMaps and Secrets. Doors re-sign them, so that they can be withheld.
 func (l *loop) enableProtection() {
 	l.signer.ResignAfter(rand.N(signer.ResignWithin))
 	l.secrets.BeginProtection()
@@ -258,7 +257,7 @@ func (l *loop) enableProtection() {
 	}
 }
 
-// applyWithheld removes an object whose content this host does not have from the cache. If pods need it, they keep what they had.
+// applyWithheld removes an object whose content this host lacks from the cache. If pods need the object, they keep its previous content.
 func (l *loop) applyWithheld(ref manifest.Ref) {
 	if !l.Fleet.IsNeeded(objects.Key(ref)) {
 		l.Cache.Delete(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
@@ -266,7 +265,7 @@ func (l *loop) applyWithheld(ref manifest.Ref) {
 	l.applyConfigChange(ref.Namespace)
 }
 
-// routeWrite carries out one change from the API: it checks the preconditions, saves the change, publishes it and returns the object.
+// routeWrite executes one write from the API: it checks the preconditions, saves the change, publishes it and returns the object.
 func (l *loop) routeWrite(w api.Write) (written api.Object, err error) {
 	err = l.RetryOnConflict(func() error {
 		written, err = l.tryWrite(w)

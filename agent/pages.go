@@ -23,7 +23,7 @@ import (
 // maxPageConnections bounds the connections of browsers.
 const maxPageConnections = 500
 
-// A reverse proxy names the user in these headers, as in front of Kubernetes.
+// A reverse proxy identifies the user in these headers, as for the Kubernetes API server.
 const (
 	headerRemoteUser  = "X-Remote-User"
 	headerRemoteGroup = "X-Remote-Group"
@@ -38,7 +38,7 @@ func (a *Agent) servePages(ctx context.Context) error {
 		MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(a.log.Handler(), slog.LevelDebug),
 	}
 	stop := context.AfterFunc(ctx, func() {
-		_ = server.Close() // browsers connect again
+		_ = server.Close() // browsers reconnect
 		handler.Close()
 	})
 	defer stop()
@@ -48,9 +48,10 @@ func (a *Agent) servePages(ctx context.Context) error {
 	return nil
 }
 
-// CheckDashboard returns why dashboard.certificate cannot be used, or that it has expired. An agent only warns of it: the file may be renewed just now.
+// CheckDashboard returns an error if dashboard.certificate is unusable or has expired. An agent only warns about it, because the file may
+// be in the middle of a renewal.
 func (c Config) CheckDashboard() error {
-	if c.Dashboard.Certificate == "" || c.Dashboard.Key == "" { // the configuration's own check names one that is missing
+	if c.Dashboard.Certificate == "" || c.Dashboard.Key == "" { // Check reports a missing key
 		return nil
 	}
 	certificate, err := c.Dashboard.forBrowsers()
@@ -159,7 +160,7 @@ func (c Config) CheckWebConfig() error {
 	return nil
 }
 
-// serveMetrics serves the metrics listener until ctx ends, with TLS and passwords if metrics.webConfig asks for them.
+// serveMetrics serves the metrics listener until ctx is done, with TLS and passwords if metrics.webConfig configures them.
 func (a *Agent) serveMetrics(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() {
 		grace, cancel := context.WithTimeout(context.Background(), time.Second)

@@ -15,9 +15,8 @@ import (
 	"github.com/picketd/picket/internal/file"
 )
 
-// Reload applies the settings that may change while the agent runs: the host's labels and taints, and the addresses where other hosts
-// may be. It also reads the gossip keys again; their file is watched too, as the certificates are. It returns the keys of all other
-// changed settings, which keep their old values until a restart.
+// Reload applies the settings that may change while the agent runs: the host's labels and taints, and cluster.join. It also reloads the
+// gossip keys, whose file is watched too. It returns the keys of all other changed settings, which keep their old values until a restart.
 func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	taints, err := nodes.ParseTaints(cfg.Node.Taints)
 	if err != nil {
@@ -29,7 +28,7 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 		pending = fmt.Sprintf("systemctl restart picketd takes up what has changed in %s: %s", cfg.File, strings.Join(restart, ", "))
 	}
 	if cfg.Cluster.Name != a.cfg.Cluster.Name {
-		cfg.Cluster.Join = a.cfg.Cluster.Join // the new ones are hosts of another fleet
+		cfg.Cluster.Join = a.cfg.Cluster.Join // the new entries are hosts of another fleet
 	}
 	a.fleet.Membership.SetJoin(cfg.Cluster.Join)
 	ctx, cancel := context.WithTimeout(context.Background(), stuckAfter)
@@ -51,8 +50,7 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	})
 }
 
-// LastConfig returns the content that a configuration file had when the agent accepted it last. ok is false if this DataDir has no
-// copy.
+// LastConfig returns the last content of a configuration file that the agent accepted. ok is false if dataDir has no copy.
 func LastConfig(dataDir, file string) (text []byte, ok bool) {
 	text, _ = os.ReadFile(lastConfig(dataDir))
 	return bytes.CutSuffix(text, lastLine(file))

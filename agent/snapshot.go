@@ -22,8 +22,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// This file collects what the agent reports in metrics and health checks. They read the cache and a few atomics, never the loop's own
-// state.
+// Metrics and health checks read the cache and a few atomics, never the loop's own state.
 
 // snapshot collects the data for one scrape.
 func (a *Agent) snapshot() metrics.Snapshot {
@@ -45,7 +44,7 @@ func (a *Agent) snapshot() metrics.Snapshot {
 	return s
 }
 
-// isUsedBy reports whether containers of the pods have an image. The disk may hold many others, and each would be two more series.
+// isUsedBy reports whether a container of the pods uses an image. The disk may hold many unused images, and each would add two series.
 func isUsedBy(list []*corev1.Pod, digest string) bool {
 	return slices.ContainsFunc(list, func(p *corev1.Pod) bool {
 		return slices.ContainsFunc(pods.ContainerStatuses(p), func(c corev1.ContainerStatus) bool {
@@ -81,7 +80,7 @@ func (a *Agent) liveChecks() []metrics.Check {
 	return []metrics.Check{metrics.TurnedWithin(stuckAfter, last, a.loop.Now)}
 }
 
-// readyChecks returns the checks that fail while this host does not do its work.
+// readyChecks returns the checks that fail while this host cannot run pods or save changes.
 func (a *Agent) readyChecks() []metrics.Check {
 	containerd := metrics.Check{Name: "containerd", Check: func(context.Context) error {
 		if !a.loop.ContainerdUp.Load() {

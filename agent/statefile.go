@@ -22,14 +22,14 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// defaultFleet is the name of a single host's fleet. Older releases use it for every fleet without a cluster.name, whatever the name in
-// its certificates.
+// defaultFleet is the fleet name of a standalone host. Older releases use it for every fleet without a cluster.name, regardless of the name
+// in its certificates.
 const defaultFleet = "picket"
 
 const (
-	// conditionFleetKept: cluster.name is not the fleet that the host is in.
+	// conditionFleetKept means that the host stays in a fleet other than cluster.name.
 	conditionFleetKept corev1.NodeConditionType = "FleetNameChanged"
-	// conditionFleetMismatch: cluster.name is not the name in the certificates, and no other host was found under it.
+	// conditionFleetMismatch means that cluster.name differs from the name in the certificates, and no other host uses it.
 	conditionFleetMismatch corev1.NodeConditionType = "FleetNameMismatch"
 )
 
@@ -37,7 +37,8 @@ const (
 type fleetNamer struct {
 	cfg   *Config
 	trust *trust
-	// current is the fleet of the state file, if that has the host's present authority. isolated means that it knows no other host.
+	// current is the fleet of the state file, if the file belongs to the host's present authority. isolated means that it lists no other
+	// host.
 	current  string
 	isolated bool
 }
@@ -87,7 +88,7 @@ func (n fleetNamer) answers(fleet string) bool {
 
 func (c Config) statePath() string { return filepath.Join(c.DataDir, "state.db") }
 
-// isIsolated reports whether a state is that of a host which has never met another one, and has not left its fleet.
+// isIsolated reports whether a state belongs to a host that has never contacted another host, and has not left its fleet.
 func isIsolated(db *bbolt.DB, of archive.Owner, self string, identity func() *pki.Identity) bool {
 	roster, err := cluster.OpenRoster(db, of.Fleet, cluster.Certificates(identity))
 	return err == nil && len(roster.Damaged()) == 0 &&
@@ -121,8 +122,8 @@ func openFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.
 // ownStateKey returns the path of the key that the agent makes if there is no other.
 func (c Config) ownStateKey() string { return filepath.Join(filepath.Dir(c.API.PKI), pki.FileStateKey) }
 
-// findStateKeys reads the keys in the order in which they are preferred: systemd's credential, the configured file, the agent's own. It
-// reads all of them, because the state may still be encrypted with one that was replaced.
+// findStateKeys reads the keys in order of preference: systemd's credential, the configured file, the generated key. It reads all of them,
+// because the state may still be encrypted with a replaced key.
 func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
 	own := c.ownStateKey()
 	paths := []string{c.StateKey, own}
@@ -150,7 +151,7 @@ func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
 	}
 	if found.Made = err == nil; found.Made {
 		found.Files = []string{own}
-	} else if !errors.Is(err, fs.ErrExist) { // one that is there, and cannot be used, was reported
+	} else if !errors.Is(err, fs.ErrExist) { // an existing but unusable key was reported above
 		found.Problems = append(found.Problems, fmt.Errorf("no key can be made, so Secrets in dataDir are not encrypted. Make one in another directory, and name it in stateKey: %w", err))
 	}
 	return found
@@ -167,8 +168,8 @@ func (c Config) CheckStateKey() error {
 	return nil
 }
 
-// openStateFile opens the state of the fleet that this host is in. It sets cfg.Cluster.Name to the name of that fleet, also if the configuration
-// has no name, or another one by mistake.
+// openStateFile opens the state of this host's fleet. It sets cfg.Cluster.Name to the name of that fleet, also if the configuration has no
+// name or a wrong name.
 func openStateFile(cfg *Config, t *trust) (*bbolt.DB, error) {
 	cfg.configuredFleet = cfg.Cluster.Name
 	return openState(cfg, t)

@@ -23,8 +23,8 @@ import (
 // renewEvery is how often a host with an authority of its own checks whether its certificates must be renewed.
 const renewEvery = 24 * time.Hour
 
-// trust manages the certificates that this host serves its API with. They are those that the administrator put into api.pki. A host
-// that has none uses an authority of its own, in <DataDir>/pki.
+// trust manages the certificates of this host's API: the administrator's certificates in api.pki or, without those, certificates of a
+// self-generated authority in <dataDir>/pki.
 type trust struct {
 	cfg     Config
 	host    pki.Host
@@ -38,10 +38,10 @@ type trust struct {
 	mu      sync.Mutex
 	report  func(reason string, err error) // reports a problem; nil until there is a loop
 	pending []trouble
-	refused string // why the files that are there are not used; "" when they are
+	refused string // why the present files are not used; "" if they are
 	renewal struct {
 		active bool   // hosts of this fleet renew certificates
-		failed string // why this host's is not renewed
+		failed string // why this host's certificate is not renewed
 	}
 }
 
@@ -50,8 +50,8 @@ type trouble struct {
 	err    error
 }
 
-// newTrust reads the certificates, or makes them at the first start of a host that has none, together with an administrator's
-// kubeconfig in <DataDir>/kubeconfig.
+// newTrust reads the certificates. A host without certificates generates them at its first start, together with an administrator's
+// kubeconfig in <dataDir>/kubeconfig.
 func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 	t := &trust{cfg: cfg, now: time.Now, reloaded: make(chan struct{}, 1), host: pki.Host{Node: cfg.Node.Name, Door: true, Addresses: []string{cfg.apiAddress()}}}
 	dir := cfg.API.PKI
@@ -168,7 +168,7 @@ func (t *trust) trouble(reason string, err error) {
 	}
 }
 
-// reportTo sets the function that reports problems, and reports those that were kept.
+// reportTo sets the function that reports problems, and reports the queued problems.
 func (t *trust) reportTo(tell func(reason string, err error)) {
 	t.mu.Lock()
 	untold := t.pending
@@ -223,10 +223,11 @@ func (t *trust) server() string {
 // warnBefore is how long before an administrator's certificate expires the agent begins to warn, every day.
 const warnBefore = 14 * 24 * time.Hour
 
-// warnRenewerBefore is the same for a renewing authority. A new one has to reach every host before it renews anything.
+// warnRenewerBefore is the same for a renewing authority, whose successor must reach every host before it can be used.
 const warnRenewerBefore = 90 * 24 * time.Hour
 
-// checkCertificates returns what is wrong with the administrator's certificates; message is "" if nothing is. Then it copies them.
+// checkCertificates returns the problem of the administrator's certificates; message is "" if there is none. It also copies usable
+// certificates.
 func (t *trust) checkCertificates() (reason, message string) {
 	t.mu.Lock()
 	refused := t.refused
@@ -238,7 +239,7 @@ func (t *trust) checkCertificates() (reason, message string) {
 	return "CertificateExpires", t.expiryWarning()
 }
 
-// setRenewal records whether hosts of the fleet renew certificates, and why this host's is not renewed.
+// setRenewal records whether the fleet renews certificates, and why this host's certificate is not renewed.
 func (t *trust) setRenewal(active bool, err error) {
 	failed := ""
 	if err != nil {
@@ -263,8 +264,8 @@ func (t *trust) expiryWarning() string {
 	return err.Error()
 }
 
-// hostExpires returns an error if this host's certificate ends soon and the fleet has not renewed it. A certificate that is always renewed may be
-// valid for less than the usual warning: it has a problem when the last time to renew it is over.
+// hostExpires returns an error if this host's certificate expires soon and the fleet has not renewed it. A certificate that the fleet
+// renews may have a lifetime below warnBefore; it is only reported in the last eighth of its lifetime.
 func (t *trust) hostExpires() error {
 	t.mu.Lock()
 	renewal := t.renewal
@@ -298,7 +299,7 @@ func (t *trust) endsWithin(soon time.Duration, file string, end time.Time) error
 		filepath.Join(t.cfg.API.PKI, file), end.UTC().Format(time.RFC3339))
 }
 
-// renewerExpires returns an error if this host has the key that renews the fleet's certificates, and soon cannot use it any more.
+// renewerExpires returns an error if this host has the fleet's renewing key, and that key is unreadable or expires soon.
 func (t *trust) renewerExpires() error {
 	switch r, err := pki.ReadRenewer(t.cfg.API.PKI); {
 	case errors.Is(err, fs.ErrNotExist):

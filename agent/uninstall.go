@@ -25,10 +25,9 @@ import (
 // ErrInUse is returned by Uninstall while an agent runs with the same DataDir.
 var ErrInUse = errors.New("picketd is running")
 
-// Uninstall ends the pods of this host and removes everything that picket has made here: containers, images, the pods' network, their logs,
-// runDir, and DataDir with all Secrets and the key that it made for them. It leaves what others put there: the configuration, certificates,
-// manifests, and files in those directories that the agent does not know. Pods get their stop signal and at most shutdownGrace to end;
-// preStop hooks do not run.
+// Uninstall stops the pods of this host and removes everything that picket has created: containers, images, the pod network, logs, runDir,
+// and dataDir with all Secrets and the generated state key. It keeps the configuration, certificates, manifests, and unknown files in those
+// directories. Pods get their stop signal and at most shutdownGrace to exit; preStop hooks do not run.
 //
 // If it fails, it can be called again.
 func Uninstall(ctx context.Context, cfg Config) error {
@@ -54,7 +53,7 @@ func Uninstall(ctx context.Context, cfg Config) error {
 		if err != nil {
 			return err
 		}
-	case missing != nil: // it was removed before picket: apt purges several packages in this order
+	case missing != nil: // containerd was removed first: apt purges several packages in this order
 		if err := rt.UninstallOrphans(ctx); err != nil {
 			return err
 		}
@@ -64,7 +63,7 @@ func Uninstall(ctx context.Context, cfg Config) error {
 	return cfg.removeFiles()
 }
 
-// lockState takes the lock that a running agent has, so that none starts before the caller closes the file.
+// lockState acquires the lock of a running agent, so that no agent starts before the caller closes the file.
 func (c Config) lockState() (*os.File, error) {
 	f, err := os.Open(filepath.Join(c.DataDir, "state.db"))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -93,7 +92,7 @@ func answers(ctx context.Context, rt *runtime.Runtime) error {
 	return nil
 }
 
-// removePods ends and removes all containers, and what else the runtime has of their pods.
+// removePods stops and removes all containers, and tears down their pods.
 func (c Config) removePods(ctx context.Context, rt *runtime.Runtime) error {
 	list, err := rt.Containers(ctx)
 	if err != nil {
@@ -160,7 +159,7 @@ func (c Config) graceOf(uid string) time.Duration {
 	return min(pod.Grace(*r.Pod.Spec.TerminationGracePeriodSeconds), shutdownGrace)
 }
 
-// removeFiles removes the pods' logs, what the agent and the runtime keep in DataDir and runDir, and the directories that are empty then.
+// removeFiles removes the pods' logs, picket's files in dataDir and runDir, and the directories that are empty afterwards.
 func (c Config) removeFiles() error {
 	entries, err := os.ReadDir(c.podsDir())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -181,14 +180,14 @@ func (c Config) removeFiles() error {
 	for _, name := range []string{"cni", "images", "kubeconfig", "picketd.yaml", "pki", "pki.last", "pods", "seccomp", "volumes"} {
 		own = append(own, filepath.Join(c.DataDir, name))
 	}
-	states, _ := filepath.Glob(filepath.Join(c.DataDir, "state.db*")) // also those that were set aside
+	states, _ := filepath.Glob(filepath.Join(c.DataDir, "state.db*")) // including archived states
 	for _, path := range append(own, states...) {
 		if err := pod.RemoveTree(path); err != nil {
 			return err
 		}
 	}
 	for _, dir := range []string{c.RunDir, c.DataDir, c.Runtime.PodLogs, "/var/log/picket", c.Runtime.ContainerLogs} {
-		_ = os.Remove(dir) // others have files there
+		_ = os.Remove(dir) // fails if the directory has other files
 	}
 	return nil
 }

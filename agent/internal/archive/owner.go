@@ -17,36 +17,34 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// The state file belongs to one fleet: to its name and its authorities, of which at least one must stay when they change. If the file
-// belongs to another fleet:
+// The state file belongs to one fleet, identified by its name and its authorities. When the authorities change, at least one must remain.
+// If the file belongs to another fleet:
 //
-//   - A host that has never met another one follows its cluster.name or its certificates, and takes its objects along.
-//   - Otherwise a different name alone counts as a mistake while the host has pods: the host stays in its fleet. picket leave stops the pods
-//     and lets the host move.
-//   - Otherwise the state is archived, so that none of it is ever offered to the new fleet. It is used again when the host returns
-//     (recover.go).
-//   - Objects that were applied to a host by itself go with it into a fleet.
+//   - A host that has never contacted another host follows its cluster.name or its certificates, and keeps its objects.
+//   - Otherwise a different name alone counts as a mistake while the host has pods: the host stays in its fleet until picket leave.
+//   - Otherwise the state is archived, so that the new fleet never receives it. It is reused when the host returns (recover.go).
+//   - Objects that were applied to a standalone host move with it into a fleet.
 //
-// This stops no pod: a pod whose DaemonSet is not known keeps running.
+// This stops no pod: a pod whose DaemonSet is unknown keeps running.
 
 // The bucket and the keys that record the owner.
 var (
-	BucketBinding = []byte("binding") // cluster -> name; authorities -> their SHA-256, one after the other, none for a host by itself; format
+	BucketBinding = []byte("binding") // keys: the fleet's name; the authorities' SHA-256, concatenated, empty for a standalone host; format
 	keyCluster    = []byte("cluster")
 	keyAuthority  = []byte("authorities")
 	KeyFormat     = []byte("format")
 )
 
-// StateFormat is the format of everything in the state file that has no format number of its own. The first release wrote none.
+// StateFormat is the format of all data in the state file without its own format number. The first release wrote no number.
 const StateFormat = 1
 
-// Owner is the fleet that a state belongs to. A new state has none, and fleet is empty.
+// Owner is the fleet that a state belongs to. Fleet is empty for a new state.
 type Owner struct {
 	Fleet       string
 	Authorities []byte
 }
 
-// AuthoritySums returns the SHA-256 of each authority that a host trusts, one after the other.
+// AuthoritySums returns the concatenated SHA-256 sums of the authorities that a host trusts.
 func AuthoritySums(id *pki.Identity) (sums []byte) {
 	for _, ca := range id.AuthorityCertificates() {
 		sum := sha256.Sum256(ca)
@@ -70,7 +68,7 @@ func (o Owner) Shares(other Owner) bool {
 // aloneSuffix marks the state of a host before it joined a fleet.
 const aloneSuffix = ".of-this-host"
 
-// RenamedSuffix marks the state that a host had under another name of its fleet, before it met another host.
+// RenamedSuffix marks the state that a host had under another fleet name, before it contacted another host.
 const RenamedSuffix = ".named."
 
 // ArchivePath returns the path for an owner's state that is archived: <path>.of.<fleet>.<authority>.<authority>.<time>.
@@ -85,7 +83,7 @@ func (o Owner) ArchivePath(path string) string {
 	return path + time.Now().UTC().Format(".20060102T150405.000")
 }
 
-// FindArchived returns the state that was archived for an owner, or for one that shares an authority with it; "" if there is none.
+// FindArchived returns the path of an archived state that shares an authority with the owner; "" if there is none.
 func (o Owner) FindArchived(path string) string {
 	if alone := path + aloneSuffix; len(o.Authorities) == 0 && state.FileExists(alone) {
 		return alone
@@ -123,8 +121,7 @@ func CheckFormat(db *bbolt.DB) error {
 	})
 }
 
-// SaveBinding saves which fleet the state belongs to. It writes nothing if that is saved already, because an agent must start on a full
-// disk.
+// SaveBinding saves which fleet the state belongs to. It writes only changes, because an agent must be able to start on a full disk.
 func SaveBinding(db *bbolt.DB, was, is Owner) error {
 	if was.Fleet == is.Fleet && bytes.Equal(was.Authorities, is.Authorities) {
 		return nil
@@ -134,7 +131,7 @@ func SaveBinding(db *bbolt.DB, was, is Owner) error {
 		if err != nil {
 			return err
 		}
-		if b.Get(KeyFormat) == nil { // that of a newer picketd stays
+		if b.Get(KeyFormat) == nil { // keep the format of a newer picketd
 			err = b.Put(KeyFormat, strconv.AppendInt(nil, StateFormat, 10))
 		}
 		return errors.Join(err, b.Put(keyCluster, []byte(is.Fleet)), b.Put(keyAuthority, is.Authorities))
@@ -155,8 +152,8 @@ func FollowedAuthority(db *bbolt.DB, self string, of Owner, identity func() *pki
 	return err == nil && roster.Followed(self)
 }
 
-// SaveOwner saves the authorities that this host trusts when they change. Otherwise the next start would take the state for another
-// fleet's. If saving fails, the next turn tries again.
+// SaveOwner saves the trusted authorities when they change. Otherwise the next start would attribute the state to another fleet. If saving
+// fails, the next round retries.
 func (m *Manager) SaveOwner() {
 	id := m.Fleet.Identity()
 	if id == m.ownerIdentity || len(m.Owner.Authorities) == 0 {
@@ -165,7 +162,7 @@ func (m *Manager) SaveOwner() {
 	is, lost := Owner{m.Owner.Fleet, AuthoritySums(id)}, ""
 	if m.Owner.Shares(is) || m.Fleet.Roster.Followed(m.Node.Name) {
 		err := SaveBinding(m.Fleet.DB, m.savedOwner, is)
-		m.Owner = is // even if not saved: the next change is compared with this one
+		m.Owner = is // even if not saved: the next change is compared with it
 		if err != nil {
 			m.Log.Error("operation failed", "reason", "AuthorityNotNoted", "error", err)
 			return

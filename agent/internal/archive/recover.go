@@ -30,20 +30,20 @@ const (
 	ConditionAuthority corev1.NodeConditionType = "AuthorityReplaced"
 )
 
-// archivedState is a state file that was archived, see agent.openStateFile.
+// archivedState is an archived state file, see agent.openStateFile.
 type archivedState struct {
 	path  string
 	owner Owner
 	ours  bool // it belongs to this fleet, or to this host before it joined one
-	// renamed means that the host had it under another name of the fleet, before it met another host.
+	// renamed means that the host had it under another fleet name, before it contacted another host.
 	renamed bool
-	keys    []string // of the objects that users stored in it; none if the host left that fleet with picket leave
-	err     error    // why it was not taken back
+	keys    []string // of its user objects; empty if the host left that fleet with picket leave
+	err     error    // why it could not be imported
 }
 
-// RecoverArchived copies objects that exist only in a state that was archived into the current one, if that state belongs to this fleet: an
-// authority is trusted again, or the host was by itself. It reports the other states in a condition, which all hosts see. It first
-// waits for the fleet's objects, which usually include these.
+// RecoverArchived imports the objects that exist only in an archived state, if that state belongs to this fleet: its authority is trusted
+// again, or the host was standalone. It reports the other archived states in a condition. It first waits for the fleet's objects, which
+// usually include the archived objects.
 func (m *Manager) RecoverArchived() {
 	m.nextArchiveCheck = m.Now().Add(signer.ResignEvery)
 	if !m.Fleet.IsSynced() && m.Now().Sub(m.StartedAt) < fleet.SyncTimeout {
@@ -77,7 +77,7 @@ func (m *Manager) recoveryHint(a *archivedState) string {
 	return fmt.Sprintf("to have them back, put the authority that the fleet had then into %s, beside the present one%s", filepath.Join(m.Fleet.Settings.PKIDir, pki.FileCA), moved)
 }
 
-// readOldStates reads the states that were archived. One that cannot be read is reported once and left alone.
+// readOldStates reads the archived states. An unreadable state is reported once and skipped.
 func (m *Manager) readOldStates() []*archivedState {
 	paths, _ := filepath.Glob(m.Fleet.DB.Path() + ".of.*")
 	renamed, _ := filepath.Glob(m.Fleet.DB.Path() + RenamedSuffix + "*")
@@ -146,10 +146,9 @@ func withState(path string, f func(*bbolt.DB) error) error {
 	return errors.Join(f(db), db.Close())
 }
 
-// importState writes the objects of another state into the current one, and renames that state's file. If the fleet has an object of the
-// same name, the fleet's wins. From another state of the fleet, take only uses objects that have never existed here. Objects that
-// were applied to a host by itself get lower hashes than all but one in 65536 others, so that they lose even if the fleet's object
-// arrives later.
+// importState writes the objects of an archived state into the current state, and renames the archived file. It imports only objects that
+// have never existed here. Objects of a standalone host get hashes that are lower than all but one in 65536, so that they lose even if the
+// fleet's object of the same name arrives later.
 func (m *Manager) importState(a *archivedState) (taken bool) {
 	var writes []cluster.Write
 	var locked, with []string
@@ -208,7 +207,7 @@ func (m *Manager) importState(a *archivedState) (taken bool) {
 	return true
 }
 
-// writesForUnknown returns writes for those objects of another state that have never existed in this one.
+// writesForUnknown returns writes for the objects of an archived state that have never existed in the current state.
 func (m *Manager) writesForUnknown(list []cluster.Object) ([]cluster.Write, error) {
 	var writes []cluster.Write
 	for _, o := range list {
@@ -219,7 +218,7 @@ func (m *Manager) writesForUnknown(list []cluster.Object) ([]cluster.Write, erro
 		if err := json.Unmarshal(o.Body, &all); err != nil {
 			return nil, fmt.Errorf("cannot read %s: %w", o.Key, err)
 		}
-		delete(all, "since") // generations start again
+		delete(all, "since") // generations restart at 1
 		b, err := json.Marshal(all)
 		if err != nil {
 			return nil, fmt.Errorf("cannot store %s: %w", o.Key, err)
@@ -229,7 +228,7 @@ func (m *Manager) writesForUnknown(list []cluster.Object) ([]cluster.Write, erro
 	return writes, nil
 }
 
-// newerRevocations returns writes for the revocations of an old state that the current one lacks.
+// newerRevocations returns writes for the revocations of an archived state that the current state lacks.
 func newerRevocations(old, current *cluster.Store) (writes []cluster.Write) {
 	for _, o := range old.All() {
 		if known, _ := current.Get(o.Key); objects.IsRevocation(o.Key) && o.Version.Compare(known.Version) > 0 {

@@ -14,24 +14,24 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Handler is the handler of the audit log. Its lines go to audit.file or, without one, to the agent's log whatever log.level is. It
-// numbers them from the start of the agent, lost ones included, so that a gap shows.
+// Handler is the handler of the audit log. It writes to audit.file or else to the agent's log, regardless of log.level. It numbers the
+// lines since the agent started, including lost lines, so that gaps are visible.
 type Handler struct {
 	*auditCount
 	to  slog.Handler
-	log slog.Handler // takes what cannot be written to the file; nil without a file
+	log slog.Handler // receives the lines that cannot be written to the file; nil without a file
 }
 
-// auditCount is what the handlers of one audit log share.
+// auditCount is the state that the handlers of one audit log share.
 type auditCount struct {
 	mu      sync.Mutex
 	lines   uint64
-	missing uint64 // lines since the last one that was written
+	missing uint64 // lines lost since the last successful write
 	total   prometheus.Counter
 	trouble func(reason string, err error)
 }
 
-// NewLogger returns the agent's audit log. missing counts the lines that could not be written; trouble is told of the first.
+// NewLogger returns the agent's audit log. missing counts the lines that could not be written; trouble is called for the first of a series.
 func NewLogger(log *slog.Logger, path, format string, missing prometheus.Counter, trouble func(reason string, err error)) *slog.Logger {
 	h := Handler{auditCount: &auditCount{total: missing, trouble: trouble}, to: log.Handler()}
 	if file := auditFile(path); file != "" {
@@ -43,10 +43,10 @@ func NewLogger(log *slog.Logger, path, format string, missing prometheus.Counter
 	return slog.New(h)
 }
 
-// Enabled reports true: log.level is not for the audit log.
+// Enabled returns true: log.level does not apply to the audit log.
 func (h Handler) Enabled(context.Context, slog.Level) bool { return true }
 
-// Handle writes one line. It does not ask the handler behind it whether it is enabled, so that handler's level does not count.
+// Handle writes one line, regardless of the level of the underlying handler.
 func (h Handler) Handle(ctx context.Context, r slog.Record) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -106,12 +106,12 @@ func (h Handler) with(change func(slog.Handler) slog.Handler) slog.Handler {
 	return h
 }
 
-// auditFile appends lines to the file of this path, for root alone. It opens the file for each: logrotate may have moved it, and a
-// directory that was gone may be back.
+// auditFile appends lines to a file that only root can read. It reopens the file for each line: logrotate may have moved the file, and a
+// missing directory may have been restored.
 type auditFile string
 
 func (path auditFile) Write(line []byte) (n int, err error) {
-	// O_NONBLOCK: a pipe that nobody reads must not stop requests.
+	// O_NONBLOCK: a pipe without a reader must not block requests.
 	f, err := os.OpenFile(string(path), os.O_APPEND|os.O_CREATE|os.O_WRONLY|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
 		return 0, err
@@ -125,7 +125,7 @@ func (path auditFile) Write(line []byte) (n int, err error) {
 		return 0, fmt.Errorf("%s is not a regular file", path)
 	}
 	if n, err = f.Write(line); err != nil {
-		err = errors.Join(err, f.Truncate(info.Size())) // the disk is full: half a line would spoil the next one
+		err = errors.Join(err, f.Truncate(info.Size())) // the disk is full: a partial line would corrupt the next line
 	}
 	return n, err
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// Manager owns the writes that have lost against another one. Its methods run in the agent's loop.
+// Manager owns the writes that have lost against a concurrent write. Its methods run in the agent's loop.
 type Manager struct {
 	*core.Env
 	specs    *specs.Manager
@@ -30,7 +30,7 @@ type Manager struct {
 
 	lost            lostWrites
 	nextPrune       time.Time // when to delete replaced versions of objects that are no longer needed
-	lastUnreachable time.Time // when a host of the fleet was last found not alive
+	lastUnreachable time.Time // when a host of the fleet was last found unreachable
 	// Overwrites are the reports of lost writes that could not be merged.
 	Overwrites *overwritten.Reports
 }
@@ -42,22 +42,21 @@ func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, registry *re
 	return m
 }
 
-// Two hosts can accept writes of one object without knowledge of each other, for example on the two sides of a partition. This makes
-// two versions, and one of them loses. A door that has both versions places the lost write: it merges the changes of the losing
-// version into the current one. The result is a new version that descends from both. Doors that do this at the same time write the
-// same version.
+// Two hosts can accept concurrent writes of one object, for example during a network partition. One of the two versions loses. A door that
+// has both versions merges the changes of the losing version into the current version. The result is a new version that descends from both.
+// Doors that merge at the same time write the same version.
 
 const (
 	// mergeAfter is how long other doors leave a lost write to the host that accepted it.
 	mergeAfter = 2 * time.Second
-	// giveUpAfter is how long a host that cannot place a lost write leaves it to the others, counted from when all of them are alive.
-	// giveUpAlone is the limit when some are not.
+	// giveUpAfter is how long a host that cannot merge a lost write leaves it to other hosts, counted from when all hosts are reachable.
+	// giveUpAlone is the limit while some are unreachable.
 	giveUpAfter = 15 * time.Second
 	giveUpAlone = 10 * time.Minute
-	// holdFor is how long pods wait for a lost write to be placed.
+	// mergeWait is how long pods wait for a lost write to be merged.
 	holdFor = 4 * time.Second
-	// PruneAfter is how long all hosts must have been alive before replaced versions are deleted. keepFor is how long they are kept
-	// while some hosts are not alive.
+	// PruneAfter is how long all hosts must have been reachable before replaced versions are deleted. keepFor is how long the versions are
+	// kept while some hosts are unreachable.
 	PruneAfter = 5 * time.Minute
 	keepFor    = 14 * 24 * time.Hour
 )
@@ -65,7 +64,7 @@ const (
 // ConditionOverwritten lists the writes that were lost, one on each line; see package overwritten.
 const ConditionOverwritten corev1.NodeConditionType = "WriteOverwritten"
 
-// lostWrites holds the objects with a lost write that must be placed, by their keys in the store.
+// lostWrites holds the objects with a lost write that must be merged, by store key.
 type lostWrites map[string]*lostWrite
 
 // reportedClash is a field of a lost version that an event has reported.
@@ -96,7 +95,7 @@ func (m *Manager) FindLost() {
 	}
 }
 
-// clearConflict forgets an object whose lost writes were placed or given up, and plans the DaemonSets that may have waited for that.
+// clearConflict forgets an object whose lost writes were merged or given up, and plans the DaemonSets that may have waited for it.
 func (m *Manager) clearConflict(key string) {
 	delete(m.lost, key)
 	ref, _ := objects.RefOf(key)
@@ -107,7 +106,7 @@ func (m *Manager) clearConflict(key string) {
 	}
 }
 
-// MergeDue places the lost writes that are due, publishes the reports of the others, and returns how long the loop may sleep.
+// MergeDue merges the lost writes that are due, publishes the reports of unmergeable writes, and returns how long the loop may sleep.
 func (m *Manager) MergeDue(now time.Time) time.Duration {
 	sleep := core.Tick
 	for _, key := range slices.Sorted(maps.Keys(m.lost)) {
@@ -128,7 +127,7 @@ func (m *Manager) MergeDue(now time.Time) time.Duration {
 	return sleep
 }
 
-// mergeLost places all lost versions of an object, the lowest first.
+// mergeLost merges all lost versions of an object, the lowest first.
 func (m *Manager) mergeLost(key string, lost *lostWrite, now time.Time) error {
 	if !m.hosts.AllReachable() {
 		lost.allAliveSince = now
@@ -137,7 +136,7 @@ func (m *Manager) mergeLost(key string, lost *lostWrite, now time.Time) error {
 	for _, loser := range m.Store.LostOf(key) {
 		winner, _ := m.Store.Get(key)
 		known, sure := winner.DescendsFrom(loser)
-		// Without certainty only the host that accepted the write reports it. Others may just have missed the changes since.
+		// If the loss is uncertain, only the host that accepted the write reports it. Other hosts may just have missed later changes.
 		leftToOrigin := !sure && winner.Outgrew(loser.Version) && loser.Origin != m.Node.Name
 		if known || leftToOrigin && m.hosts.Members[loser.Origin].Alive {
 			if err := m.Store.Settle(loser); err != nil {
@@ -149,7 +148,7 @@ func (m *Manager) mergeLost(key string, lost *lostWrite, now time.Time) error {
 		switch {
 		case err != nil && (elsewhere || leftToOrigin) && !late:
 			continue // another host may have the versions that are missing here
-		case err != nil, late && m.CheckWritable(core.AnyKey) != nil: // no door has placed it in time
+		case err != nil, late && m.CheckWritable(core.AnyKey) != nil: // no door has merged it in time
 			if err := m.reportLost(winner, loser); err != nil {
 				return err
 			}
@@ -200,7 +199,7 @@ func (m *Manager) writeMerged(winner, loser cluster.Object, merged manifest.Obje
 	return nil
 }
 
-// reportLost reports a version as lost, once for each author and host whose changes are lost with it, and stops trying to place it.
+// reportLost reports a version as lost, once for each author and host whose changes are lost with it, and stops trying to merge it.
 func (m *Manager) reportLost(winner, loser cluster.Object) error {
 	if _, sure := winner.DescendsFrom(loser); !sure && winner.Outgrew(loser.Version) {
 		m.Overwrites.Add(overwritten.Possible(winner, loser), m.Now())
@@ -232,7 +231,7 @@ func (m *Manager) reportOverwritten(key, text string) {
 	m.Events.Record(about, corev1.EventTypeWarning, "Overwritten", text)
 }
 
-// WaitForMergeUntil returns until when a DaemonSet's pods wait for a lost write to be placed: a write of the DaemonSet, or of a ConfigMap or Secret
+// WaitForMergeUntil returns until when a DaemonSet's pods wait for the merge of a lost write of the DaemonSet, or of a ConfigMap or Secret
 // that restarts its pods. Without this wait, the end of a partition could replace the pods twice.
 func (m *Manager) WaitForMergeUntil(d *specs.Entry) (until time.Time) {
 	if d.Object == nil || len(m.lost) == 0 {
@@ -259,7 +258,7 @@ func (m *Manager) pruneReplaced() {
 		before = now.Add(-PruneAfter)
 	}
 	if at, open := m.Overwrites.Oldest(); open && at.Add(-giveUpAlone).Before(before) {
-		before = at.Add(-giveUpAlone) // after a restart a report needs the lost version to notice that it is back
+		before = at.Add(-giveUpAlone) // after a restart, a report needs the lost version to detect that it was restored
 	}
 	if err := errors.Join(m.Overwrites.Save(), m.Store.ForgetReplaced(before)); err != nil {
 		m.ReportFailure("NotForgotten", err)

@@ -14,8 +14,7 @@ import (
 
 var errNoCommonBase = errors.New("the versions have no fields in common to tell apart")
 
-// mergeVersions returns the winner with the changes of the loser. After an error, elsewhere reports that another host may be able to merge
-// them.
+// mergeVersions returns the winner with the changes of the loser. After an error, elsewhere reports that another host may be able to merge.
 func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult, elsewhere bool, err error) {
 	if winner.Deleted || loser.Deleted {
 		return p, false, errNoCommonBase

@@ -35,7 +35,7 @@ func (c ConfigReader) Secret(namespace, name string) (*corev1.Secret, bool) {
 	return s, ok
 }
 
-// NodeObject returns a host's Node as users see it; nil if there is none. The caller must not change it.
+// NodeObject returns a host's Node from the cache; nil if there is none. The caller must not change it.
 func (e *Env) NodeObject(name string) *corev1.Node {
 	o, _ := e.Cache.Get(nodes.Resource, "", name)
 	n, _ := o.(*corev1.Node)

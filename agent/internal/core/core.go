@@ -1,4 +1,4 @@
-// Package core has what all owners of the agent's state share: the store, the API's cache, this host's Node, and the ways into the loop.
+// Package core has what all managers share: the store, the API's cache, this host's Node, and access to the loop.
 package core
 
 import (
@@ -24,7 +24,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Env is shared by all owners. Level, OutdatedReason, RemovedReason, Objects and Node (except its name) belong to the loop's goroutine, as do
+// Env is shared by all managers. OutdatedReason, RemovedReason, Objects and Node (except its name) belong to the loop's goroutine, as do
 // Commit, CheckWritable and RetryOnConflict. Any goroutine may use the rest; Do runs a function in the loop.
 type Env struct {
 	Log          *slog.Logger
@@ -35,17 +35,17 @@ type Env struct {
 	Events       *events.Recorder
 	Runtime      ContainerRuntime
 	Now          func() time.Time
-	LeastWork    time.Duration // the least duration of paced work: for tests, whose virtual time does not pass meanwhile
+	LeastWork    time.Duration // minimum duration of paced work; for tests, whose virtual time stands still during work
 	Objects      Router
 	Requests     chan func()
-	Stopped      chan struct{} // closed when the loop has ended; from then on nothing reads Requests
+	Stopped      chan struct{} // closed when the loop has returned and no longer reads Requests
 	StartedAt    time.Time
-	ContainerdUp atomic.Bool // containerd answers
+	ContainerdUp atomic.Bool // containerd is reachable
 
 	Node           *nodes.Node // this host's; it is also in hosts.Manager.Nodes
-	KnownLevel     uint        // the highest fleet level that this agent knows
+	KnownLevel     uint        // the highest fleet level that this agent supports
 	Level          uint        // the fleet level
-	OutdatedReason string      // why this agent plans nothing; "" when it knows the fleet level
+	OutdatedReason string      // why this agent plans nothing; "" if it supports the fleet level
 	RemovedReason  string      // why this host is not in the fleet, "" when it is
 }
 
@@ -92,11 +92,11 @@ type ContainerRuntime interface {
 	Close() error
 }
 
-// Router passes stored objects to the owners that they concern. The loop implements it. All calls are synchronous.
+// Router passes stored objects to the managers that they concern. The loop implements it. All calls are synchronous.
 type Router interface {
-	// BeforePut is called before objects of users are written. After an error none is written.
+	// BeforePut is called before user objects are written. An error cancels the write.
 	BeforePut() error
-	// BeforeCommit returns the writes with those that belong in the same transaction.
+	// BeforeCommit returns the writes, plus further writes that belong in the same transaction.
 	BeforeCommit([]cluster.Write) []cluster.Write
 	// Apply applies one stored object.
 	Apply(cluster.Object) error
@@ -155,13 +155,13 @@ func Signal(bell chan struct{}) {
 	}
 }
 
-// Task is work that an owner has scheduled for a later round.
+// Task is work that a manager has scheduled for a later round.
 type Task struct {
 	Due time.Time // zero is never
 	Run func()
 }
 
-// Inform reports something about this host, which is no problem, in the log and as an event of its Node.
+// Inform reports a normal event of this host in the log and as an event of its Node.
 func (e *Env) Inform(reason, message string) {
 	e.Log.Info(message, "reason", reason)
 	e.Events.Record(e.Node.Reference(), corev1.EventTypeNormal, reason, message)

@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// AnyKey is the key of no object. It stands for all those that any door may write.
+// AnyKey stands for the key of any object that only doors may write.
 const AnyKey = ""
 
 // CheckWritable returns an error if this host may not write an object now.
@@ -39,7 +39,7 @@ func (e *Env) RetryOnConflict(write func() error) error {
 	return apierrors.NewServiceUnavailable("other hosts change the object all the time; try again")
 }
 
-// CheckPreconditions returns the API's error if a write does not fit the current object.
+// CheckPreconditions returns an API error if a write does not match the current object.
 func CheckPreconditions(w api.Write, current api.Object, exists bool) error {
 	switch {
 	case w.Create && exists:
@@ -58,7 +58,7 @@ func CheckPreconditions(w api.Write, current api.Object, exists bool) error {
 	return nil
 }
 
-// AsStatus converts errors, for example of a full or read-only disk, to answers that a kubectl user understands.
+// AsStatus converts errors, for example of a full or read-only disk, to API errors for kubectl users.
 func AsStatus(err error) error {
 	var status apierrors.APIStatus
 	var tooLarge *cluster.TooLargeError

@@ -23,26 +23,25 @@ import (
 
 const (
 	TTL         = time.Hour // as in Kubernetes
-	EventsLimit = 1000      // per host, and as many of clients; the oldest go first
-	reporter    = "picketd" // of the agent's own
+	EventsLimit = 1000      // for the agent's events, and again for clients' events; the oldest are dropped first
+	reporter    = "picketd" // source component of the agent's events
 )
 
 // Resource is the name of events in the API.
 var Resource = schema.GroupResource{Resource: "events"}
 
-// Recorder keeps core/v1 Events in the API's cache, the agent's own and those of clients: old ones are forgotten. Safe for concurrent
-// use.
+// Recorder keeps the agent's and clients' core/v1 Events in the API's cache until they expire. It is safe for concurrent use.
 type Recorder struct {
 	cache *api.Cache
 	node  string
 	Now   func() time.Time
 
 	mu      sync.Mutex
-	recent  batch             // the agent's own, by a hash of the object, type, reason and message
-	foreign batch             // those of clients, by namespace and name: they never push out the agent's
+	recent  batch             // the agent's events, by a hash of the object, type, reason and message
+	foreign batch             // clients' events, by namespace and name; they never displace the agent's events
 	total   map[string]uint64 // by reason, for metrics
-	last    int64             // the number at the end of the newest name; no two are equal
-	expired time.Time         // when Expire last looked
+	last    int64             // suffix of the newest event name; strictly increasing
+	expired time.Time         // when Expire last ran
 }
 
 // batch is a number of events that is bounded.
@@ -59,9 +58,8 @@ func NewRecorder(cache *api.Cache, node string, now func() time.Time) *Recorder 
 	return &Recorder{cache: cache, node: node, Now: now, recent: batch{}, foreign: batch{}, total: map[string]uint64{}}
 }
 
-// Record stores an event about an object. If there is an equal one, it only raises its count. The event's name ends in the time of
-// its first occurrence, as in Kubernetes: events are listed by name, and kubectl shows events of the same second in the order in
-// which it receives them.
+// Record stores an event about an object, or increments the count of an equal event. The event's name ends in the time of its first
+// occurrence, as in Kubernetes: events are listed by name, and kubectl shows events of the same second in the order of the list.
 func (r *Recorder) Record(about corev1.ObjectReference, eventType, reason, message string) {
 	namespace := about.Namespace
 	if namespace == "" {
@@ -114,7 +112,7 @@ func (r *Recorder) Keep(event *corev1.Event) (api.Object, error) {
 	return r.cache.Set(Resource, event), nil
 }
 
-// Expire deletes events that are too old, also while no new ones come. It looks once a minute, however often it is called.
+// Expire deletes old events, also while no new events arrive. It runs at most once a minute.
 func (r *Recorder) Expire() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -26,8 +26,8 @@ type Consumer struct {
 	mu     sync.Mutex
 	errors map[string]manifest.Errors // by path; empty for a file without errors
 
-	// applied are the files that were applied, by path. told is the last message that all hosts received about files that are not in
-	// force. Only the directory's calls use these two.
+	// applied are the applied files, by path. lastMessage is the last published message about outdated files. Only calls from
+	// manifest.Directory use these two fields.
 	applied     map[string]*appliedFile
 	lastMessage string
 }
@@ -43,8 +43,8 @@ func (f *Consumer) Applied(path string) (hash [sha256.Size]byte, known bool) {
 	return file.Hash, known
 }
 
-// Keep forgets the files that no longer exist, and reports which of their objects still do. If the disk is full, a later call forgets
-// them. Keep compares the other files with the objects in effect.
+// Keep forgets the files that no longer exist, and reports which of their objects remain. If the disk is full, a later call retries. Keep
+// compares the other files with the objects in effect.
 func (f *Consumer) Keep(paths []string) {
 	defer f.compareAll(paths)
 	gone, err := f.manager.State.KeepApplied(paths)
@@ -67,8 +67,8 @@ func (f *Consumer) Keep(paths []string) {
 	}
 }
 
-// Apply writes all of the file's objects or none. The loop does not wait until it is saved that the file was applied. If that is
-// lost, the file is applied again, which changes nothing.
+// Apply writes all of the file's objects or none. The record that the file was applied is saved outside the loop. If that record is lost,
+// the file is applied again, which changes nothing.
 func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
 	before, _ := f.manager.State.Applied(c.Path)
 	var older state.Contents
@@ -127,8 +127,8 @@ func (f *Consumer) SetErrors(path string, errs manifest.Errors) {
 
 const maxErrorsShown = 3 // of a host's manifests
 
-// ErrorSummary returns the message for other hosts: one error of every file, then the other errors, or "" if there are none. It names the
-// files whose errors do not fit in.
+// ErrorSummary returns the message of the condition: the first error of each file, then the other errors; "" if there are none. It lists
+// the files whose errors are omitted.
 func (f *Consumer) ErrorSummary() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -40,10 +40,10 @@ func New(
 	return &Manager{Env: env, hosts: hosts, secrets: secrets, registry: registry, conflicts: conflicts, tags: tags, levels: levels}
 }
 
-// WriteFile applies one manifest file: all of its objects or none. All hosts get the same file, some of them late. A late file must
-// not bring back a content that the fleet has had since this host last applied a file from the path, and has replaced. A content that
-// the fleet had before that is written: somebody has returned to it. So is a content that was only applied by hand: no file can be
-// late with it. last is the last file; it is empty for a path that is new here.
+// WriteFile applies one manifest file: all of its objects or none. All hosts get the same file, some of them late. A late file must not
+// restore content that the fleet has had and replaced since this host last applied a file from the path. Older content is written, because
+// that is a deliberate revert. So is content that was only applied by hand, because no late file can contain it. last is the record of the
+// previous file; it is empty for a new path.
 func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manifest.Object) (state.Contents, error) {
 	author := objects.FileAuthor + path
 	var changed []manifest.Object

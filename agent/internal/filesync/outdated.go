@@ -19,10 +19,9 @@ import (
 )
 
 const (
-	// OutdatedAfter is how long after a change by others a file may count as not in effect. Until then, a file that replaces it may be on
-	// its way to all hosts.
+	// OutdatedAfter is how long after another change of its objects a file counts as outdated. Until then, a newer file may be on its way.
 	OutdatedAfter = 10 * time.Minute
-	// maxOutdatedMessage bounds the message about a host's files that are not in effect, in bytes. All hosts store it.
+	// maxOutdatedMessage limits the message about outdated files, in bytes. All hosts store it.
 	maxOutdatedMessage = 4096
 )
 
@@ -31,7 +30,7 @@ type appliedFile struct {
 	hash     [sha256.Size]byte
 	objects  []manifest.Object
 	compared []cluster.Version // of the objects at the last comparison
-	outdated string            // how the file's objects were changed since, "" if they are in force
+	outdated string            // how the file's objects were changed since; "" if they are in effect
 }
 
 // compareAll finds the files that are not in effect, and publishes them. paths are all existing files, sorted.
@@ -81,13 +80,13 @@ func (f *Consumer) reportOutdated() {
 		f.manager.hosts.SetProblem(manifest.ConditionOutdated, "ManifestOutdated", message)
 		return nil
 	})
-	if err == nil { // else the agent ends
+	if err == nil { // otherwise the agent is stopping
 		f.lastMessage = message
 	}
 }
 
-// compareFile compares a file with the objects in effect, unless they have not changed since it last did, or others have changed one
-// within patience.
+// compareFile compares a file with the objects in effect, unless they are unchanged since the last comparison, or an object has changed
+// more recently than patience.
 func (f *Consumer) compareFile(file *appliedFile, patience time.Duration) {
 	var versions []cluster.Version
 	var outdated []string

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// persistentAfter is how long an error must recur. A restart of containerd or of another host takes less.
+	// persistentAfter is how long an error must recur to be reported. A restart of containerd or of another host takes less.
 	persistentAfter = 10 * time.Second
 	// maxInterval is the longest pause between two attempts of one operation. After a longer pause the error counts as new.
 	maxInterval = 90 * time.Second
@@ -23,8 +23,8 @@ const (
 	maxFailures = 64
 )
 
-// Failures watches the agent's log for errors that recur, so that an operation that is retried in vain is never only in the log. An
-// operation has recovered when its next attempt was due and logged no error. It is safe for concurrent use.
+// Failures watches the agent's log for recurring errors, so that they also become a condition. An operation has recovered when its next
+// attempt was due and logged no error. It is safe for concurrent use.
 type Failures struct {
 	mu   sync.Mutex
 	seen map[string]*failure
@@ -92,8 +92,7 @@ func (s *Failures) Err() error {
 	return fmt.Errorf("picketd retries without success: %s", strings.Join(texts, "; "))
 }
 
-// Watch returns a logger that writes to log. Its errors count as failed attempts if they have the attribute "error",
-// whatever the level of log is.
+// Watch returns a logger that writes to log. Its errors count as failed attempts if they have the attribute "error", at any log level.
 func (s *Failures) Watch(log *slog.Logger) *slog.Logger { return slog.New(watcher{log.Handler(), s}) }
 
 type watcher struct {

@@ -8,14 +8,14 @@ type Retry struct {
 	failed func() error
 }
 
-// Do runs op, which replaces the operation that was remembered.
+// Do runs op, and remembers it if it fails. It replaces the previous operation.
 func (r *Retry) Do(op func() error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.run(op)
 }
 
-// Again runs the last operation again if it has failed.
+// Again retries the last operation if it has failed.
 func (r *Retry) Again() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 const (
 	// probeEvery is the interval of test writes while they succeed.
 	probeEvery = 30 * time.Second
-	// probeWait is how long Storage.Err waits for a test write. It gets the result of a slower one at its next call.
+	// probeWait is how long Storage.Err waits for a test write. The next call collects the result of a slower write.
 	probeWait = time.Second
 	// stalledAfter is how long a test write may take.
 	stalledAfter = 20 * time.Second
@@ -27,8 +27,8 @@ type Directory struct {
 	Sync bool // its files must survive a power cut
 }
 
-// Storage shows with test writes that the host can save. An idle agent writes nothing else, and would not notice a disk that is full,
-// read-only or hung until the next change arrives. It is not safe for concurrent use.
+// Storage verifies with test writes that the host can save. An idle agent writes nothing else, and would not notice a full, read-only or
+// hung disk until the next change arrives. It is not safe for concurrent use.
 type Storage struct {
 	dirs  []Directory
 	write func(Directory) error

@@ -8,11 +8,11 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 )
 
-// pendingChange is what is new about another host and not published yet. After a start, and when a network fails, many hosts have news at
-// once: the loop handles requests in between.
+// pendingChange is a change of another host that is not published yet. After a start or a network failure, many hosts change at once, and
+// the loop must handle requests in between.
 type pendingChange struct {
-	Moved, Reported bool   // its standing has changed, its Report
-	Was             Member // its standing as last published, if it has changed
+	Moved, Reported bool   // its membership has changed; its Report has changed
+	Was             Member // its membership as last published, if Moved
 }
 
 // PendingChangeOf returns the unpublished change of a host, and creates it if there is none.
@@ -25,7 +25,7 @@ func (m *Manager) PendingChangeOf(host string) *pendingChange {
 	return news
 }
 
-// PublishChanges publishes other hosts' news, for half of a round at most: the DaemonSets get the other half.
+// PublishChanges publishes the pending changes, for at most half of a round: the DaemonSets get the other half.
 func (m *Manager) PublishChanges() {
 	if len(m.PendingChanges) == 0 {
 		return
@@ -40,7 +40,7 @@ func (m *Manager) PublishChanges() {
 		if news.Moved {
 			m.memberChanged(n, news.Was, m.Members[name])
 		} else {
-			m.listener.HostChanged(n, false) // its pods contain its IP and what it reports about them
+			m.listener.HostChanged(n, false) // its pods depend on its IP and its Report
 		}
 		if len(m.PendingChanges) > 0 && m.Now().Sub(began) > core.MaxRound/2 {
 			return
@@ -49,7 +49,7 @@ func (m *Manager) PublishChanges() {
 	m.listener.HostsPublished()
 }
 
-// ReadReport reads a host's stored Report. If it cannot be read, the last one stays.
+// ReadReport reads a host's stored Report. If that is unreadable, the previous Report stays.
 func (m *Manager) ReadReport(n *nodes.Node) {
 	var report nodes.Report
 	if o, ok := m.Store.Get(nodes.Key(n.Name)); ok && !o.Deleted {

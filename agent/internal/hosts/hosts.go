@@ -21,9 +21,9 @@ type Manager struct {
 	// extraPods returns the pods that this host publishes in its Report.
 	extraPods         func() []*corev1.Pod
 	DiskPressureBegan chan struct{}          // signals that unused images should be removed
-	Nodes             map[string]*nodes.Node // all hosts that this one has ever known
+	Nodes             map[string]*nodes.Node // all hosts ever known here
 	Status            nodes.Status           // the status that this host reports about itself
-	shortages         nodes.Shortages        // when memory, disk and PIDs last ran short here
+	shortages         nodes.Shortages        // when memory, disk and PIDs were last low
 	Members           map[string]Member
 	PendingChanges    map[string]*pendingChange       // of other hosts, see PublishChanges
 	EverAlive         map[string]bool                 // hosts that were seen alive since the agent started

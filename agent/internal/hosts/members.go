@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// Member is what the loop keeps of a cluster.Member.
+// Member is the part of a cluster.Member that the loop needs.
 type Member struct {
 	State         cluster.RosterState
 	Listed, Alive bool
@@ -27,13 +27,13 @@ func (m *Manager) InFleet(name string) bool {
 	return name == m.Node.Name || ok && member.Listed && member.State <= cluster.RosterReaped
 }
 
-// HasLeft reports whether a host left the fleet by itself. It is not shown, and comes back when it is started.
+// HasLeft reports whether a host has run picket leave. Such a host is not shown, and rejoins when it is started.
 func (m *Manager) HasLeft(name string) bool {
 	s, ok := m.Fleet.Roster.Standing(name)
 	return ok && s.State == cluster.RosterLeft
 }
 
-// refreshMembersBy has RefreshMembers called at t at the latest.
+// refreshMembersBy schedules RefreshMembers for t at the latest.
 func (m *Manager) refreshMembersBy(t time.Time) {
 	if m.nextMemberRefresh.IsZero() || t.Before(m.nextMemberRefresh) {
 		m.nextMemberRefresh = t
@@ -78,8 +78,7 @@ func (m *Manager) RefreshMembers() {
 	m.listener.MembersChanged()
 }
 
-// PublishNameConflicts adds a condition to Nodes whose name two hosts use. Nothing reports the end of a conflict, so RefreshMembers runs again
-// later.
+// PublishNameConflicts adds a condition to Nodes whose name two hosts use. No event marks the end of a conflict, so it schedules a refresh.
 func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 	before := m.nameConflicts
 	m.nameConflicts = map[string]corev1.NodeCondition{}
@@ -115,13 +114,13 @@ func (m *Manager) memberChanged(n *nodes.Node, was, is Member) {
 			m.Events.Record(n.Reference(), corev1.EventTypeNormal, "NodeReady", fmt.Sprintf("%s can reach %s again", m.Node.Name, n.Name))
 		}
 	}
-	if now, _ := m.Fleet.Roster.Standing(n.Name); now.State >= cluster.RosterLeft && n != m.Node { // it may have come back since
+	if now, _ := m.Fleet.Roster.Standing(n.Name); now.State >= cluster.RosterLeft && n != m.Node { // it may have rejoined since
 		m.Fleet.Statuses.Forget(n.Name)
 	}
 	m.listener.HostChanged(n, true)
 }
 
-// MemberNames returns the sorted names of the hosts that count, including this one.
+// MemberNames returns the sorted names of the current members, including this host.
 func (m *Manager) MemberNames() []string {
 	names := []string{m.Node.Name}
 	for name, member := range m.Members {
@@ -183,7 +182,7 @@ func (m *Manager) OtherDoorSince() (since time.Time) {
 	return since
 }
 
-// LiveDoors returns how many doors may do the same work now, this host included.
+// LiveDoors returns the number of reachable doors. This host always counts as a door.
 func (m *Manager) LiveDoors() int {
 	count := 1
 	for name, n := range m.Nodes {

@@ -46,13 +46,13 @@ func (m *Manager) PublishNode(n *nodes.Node) {
 	}
 }
 
-// nodeRecipe returns what another host's Node is made of.
+// nodeRecipe returns the recipe of another host's Node.
 func (m *Manager) nodeRecipe(n *nodes.Node) *nodes.Recipe {
 	o, _ := m.Store.Get(nodes.Key(n.Name))
 	return n.Recipe(o.Body)
 }
 
-// FullNode returns a host's entry with all of its Report.
+// FullNode returns a host's entry with its complete Report.
 func (m *Manager) FullNode(name string) *nodes.Node {
 	if name == m.Node.Name {
 		return m.Node
@@ -81,7 +81,7 @@ func (m *Manager) healthOf(name string) nodes.Health {
 	return unknown
 }
 
-// UnreachableSince returns a message that says since when a host has been unreachable.
+// UnreachableSince returns the message for an unreachable host.
 func UnreachableSince(m Member) string {
 	return "unreachable since " + m.Since.UTC().Format(time.RFC3339)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// FindRenewers returns the hosts that can renew certificates now; none and no error if the fleet has none.
+// FindRenewers returns the hosts that can renew certificates now. A fleet without such hosts is not an error.
 func (m *Manager) FindRenewers() (doors []string, err error) {
 	trusted := map[string]error{}
 	for name, n := range m.Nodes {
@@ -32,7 +32,7 @@ func (m *Manager) FindRenewers() (doors []string, err error) {
 	return doors, err
 }
 
-// TrustedByAll returns an error while hosts of the fleet do not trust an authority: they would refuse what it signs. Hosts that are down count.
+// TrustedByAll returns an error while any host, even an unreachable host, does not trust an authority and would refuse its certificates.
 func (m *Manager) TrustedByAll(authority string) error {
 	if m.Level < fleetlevel.Guarded {
 		return fmt.Errorf("certificates are renewed when the fleet is at level %d of formats, see picket status", fleetlevel.Guarded)

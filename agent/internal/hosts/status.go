@@ -14,10 +14,10 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// reportAfter is a pause: two hosts with the same name would otherwise overwrite each other's Report all the time.
+// reportAfter delays the correction of this host's Report: two hosts with the same name would otherwise overwrite it constantly.
 const reportAfter = 2 * time.Second
 
-// ReportContainerd publishes whether containerd answers.
+// ReportContainerd publishes whether containerd is reachable.
 func (m *Manager) ReportContainerd(up bool) {
 	m.ChangeStatus(func(w *nodes.Status) { w.ContainerdUp = up })
 }
@@ -38,7 +38,7 @@ func (m *Manager) ChangeStatus(change func(*nodes.Status)) {
 	m.PublishNode(m.Node)
 }
 
-// UpdatePressure processes a measurement of this host's resources. When disk pressure begins, it first has unused images removed.
+// UpdatePressure processes a measurement of this host's resources. When disk pressure begins, it triggers the image garbage collection.
 func (m *Manager) UpdatePressure(s hostinfo.Supplies) {
 	short, why := m.shortages.Thresholds.Short(s)
 	changed := m.Status
@@ -67,7 +67,7 @@ func (m *Manager) recordPressure(p nodes.Pressure, on bool, why string) {
 	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, event, fmt.Sprintf("Node %s status is now: %s%s", m.Node.Name, event, because))
 }
 
-// ApplyReport notes a host's new Report. If it is this host's own, it may date from before a restart; SaveReport then corrects it.
+// ApplyReport records that a host's Report has changed. This host's own Report may date from before a restart; SaveReport then corrects it.
 func (m *Manager) ApplyReport(name string) {
 	if name == m.Node.Name {
 		m.nextReport = m.Now().Add(reportAfter)
@@ -77,7 +77,7 @@ func (m *Manager) ApplyReport(name string) {
 	m.PendingChangeOf(name).Reported = true
 }
 
-// SetProblem publishes a condition about this host's files to all hosts. An empty message removes the condition.
+// SetProblem publishes a condition of this host to all hosts. An empty message removes the condition.
 func (m *Manager) SetProblem(kind corev1.NodeConditionType, reason, message string) {
 	all := m.Node.Report.Problems
 	c := all[kind]
@@ -113,7 +113,7 @@ func (m *Manager) SaveReport() {
 	}
 }
 
-// UpdateRemoved updates whether this host is still in the fleet. If it was deleted, its pods stop; if it is admitted again, they come back.
+// UpdateRemoved updates whether this host is still in the fleet. Its pods stop when it is deleted, and are recreated when it is readmitted.
 func (m *Manager) UpdateRemoved() {
 	why := ""
 	switch {

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// AnswersLast is how long the answers of the doors count.
+	// QuorumTTL is how long a successful check of the doors is valid.
 	AnswersLast = 2 * time.Second
-	// MaxAsked bounds the doors that are asked in a fleet of many. It is odd, so that no half is as good as the other.
+	// MaxAsked limits the number of doors that are pinged. It is odd, so that there is no tie.
 	MaxAsked = 15
-	// stalledAfter is the time between two turns of the loop after which others may have chosen another keeper.
+	// stalledAfter is the time between two rounds of the loop after which other hosts may have elected another keeper.
 	stalledAfter = 2 * core.Tick
 )
 
@@ -25,16 +25,15 @@ type Keeper struct {
 	err      error
 	Doors    []string // of the fleet
 	check    singleflight.Group
-	answered time.Time // when enough doors answered last; only check touches it
+	answered time.Time // when a majority of doors last responded; only used inside check
 }
 
-// isMajority reports whether some of the doors are more than half of all. Of two halves the one with the first door counts: in a fleet of two
-// doors that is one host.
+// isMajority reports whether some is more than half of all. In a tie, the half with the first door wins; with two doors that is one host.
 func isMajority(some, all []string) bool {
 	return 2*len(some) > len(all) || 2*len(some) == len(all) && len(all) > 0 && slices.Contains(some, all[0])
 }
 
-// keeperView shows the keeper to the API. Any goroutine may use it.
+// keeperView exposes the keeper to the API. It is safe for concurrent use.
 type keeperView struct {
 	now     func() time.Time
 	current atomic.Pointer[Keeper]

@@ -35,18 +35,18 @@ func New(env *core.Env, hosts *hosts.Manager) *Manager {
 	return m
 }
 
-// Clients elect a leader among them with a Lease: who writes its name there first leads, and the others wait until the Lease was not
-// renewed for as long as it says. So there has to be one host that knows who was first, the keeper. It is the first door by name of those
-// that are reachable, as long as these are more than half of all; the other hosts pass on what they are asked (api.Options.Keeper). Hosts
-// that are cut off from that half have no keeper, so the leader there gives up before the other side elects another one. A keeper that was
-// cut off may not have noticed it: it pings doors before it writes. One whose process stood still forgets the Leases.
+// Clients elect a leader with a Lease: the first client to write its name leads, and the others wait until the Lease expires. So one host,
+// the keeper, must order the writes. It is the first reachable door by name, provided that a majority of doors is reachable; the other
+// hosts forward requests to it (api.Options.Keeper). The minority side of a partition has no keeper, so its leader resigns before the
+// majority elects a new leader. A keeper may not have noticed a partition yet, so it pings doors before it writes. A keeper whose process
+// was stalled drops its Leases.
 //
-// Leases are in the keeper's memory only. After a restart, or when another host becomes the keeper, it knows none. Then it creates none for
-// as long as an unknown one may last, but takes those that are renewed: only their holders do that.
+// Leases exist only in the keeper's memory. A restarted or new keeper has none. It refuses to create Leases for as long as an unknown Lease
+// may be valid, but accepts renewals, which only holders send.
 
 const (
 	maxLeases = 1000
-	// DefaultLease is how long a Lease lasts that does not say it; longestLease bounds how long the creation of one is refused.
+	// DefaultLease is the duration of a Lease that specifies none; longestLease limits how long the creation of a Lease is refused.
 	DefaultLease = 15 * time.Second
 	longestLease = 5 * time.Minute
 	// DetectionSkew is by how much hosts may differ in when they notice that a host has become unreachable.
@@ -56,14 +56,14 @@ const (
 // ResourceLeases is the name of Leases in the API.
 var ResourceLeases = coordinationv1.Resource("leases")
 
-// leaseDoors is what the loop knows of the keeper.
+// leaseDoors is the input of the last election.
 type leaseDoors struct {
 	doors []string  // of the fleet
-	alive []string  // those of them that are alive
-	since time.Time // when the keeper changed last, or forgot the Leases
+	alive []string  // the reachable doors
+	since time.Time // when the keeper last changed or dropped the Leases
 }
 
-// Confirm returns an error unless enough doors answer. Requests that come at the same time share one check.
+// Confirm returns an error unless a majority of doors responds. Concurrent calls share one check.
 func (k *Keeper) Confirm(self string, ping func(node string) bool) error {
 	_, err, _ := k.check.Do("", func() (any, error) { return nil, k.askDoors(self, ping) })
 	return err
@@ -102,7 +102,7 @@ func (k *Keeper) askDoors(self string, ping func(node string) bool) error {
 	return fmt.Errorf("%d of %d doors answer %s, and more than half are needed", len(heard), len(asked), self)
 }
 
-// Confirm returns an error unless enough doors answer the keeper.
+// Confirm calls Keeper.Confirm, if there has been an election.
 func (v *keeperView) Confirm(self string, ping func(node string) bool) error {
 	if k := v.current.Load(); k != nil {
 		return k.Confirm(self, ping)
@@ -110,7 +110,7 @@ func (v *keeperView) Confirm(self string, ping func(node string) bool) error {
 	return nil
 }
 
-// Host returns the host that keeps the fleet's Leases, or an error that says why there is none.
+// Host returns the host that keeps the fleet's Leases, or why there is none.
 func (v *keeperView) Host() (string, error) {
 	k := v.current.Load()
 	switch {
@@ -122,12 +122,12 @@ func (v *keeperView) Host() (string, error) {
 	return k.host, k.err
 }
 
-// isStalled reports whether the last turn of the loop began long ago. It reads the wall clock: the other one stops while a machine sleeps.
+// isStalled reports whether the loop's last round began long ago. It uses the wall clock, because the monotonic clock stops during suspend.
 func (v *keeperView) isStalled() bool {
 	return time.Duration(v.now().UnixNano()-v.turned.Load()) > stalledAfter
 }
 
-// BeginRound forgets the Leases when this host stood still. Until then keeperView.host fails, so nobody is shown the old ones.
+// BeginRound drops the Leases if this host was stalled. Until then keeperView.Host fails, so that no client sees stale Leases.
 func (m *Manager) BeginRound() {
 	if m.Keeper.isStalled() {
 		m.doors.since = m.Now()
@@ -142,7 +142,7 @@ func (m *Manager) forgetLeases() {
 	}
 }
 
-// ElectKeeper finds the keeper again. The loop calls it when hosts come and go.
+// ElectKeeper determines the keeper. The loop calls it when the members have changed.
 func (m *Manager) ElectKeeper() {
 	all := slices.DeleteFunc(m.hosts.MemberNames(), func(name string) bool { return !m.Fleet.IsDoor(name) })
 	heard := slices.DeleteFunc(slices.Clone(all), func(name string) bool {
@@ -164,7 +164,7 @@ func (m *Manager) ElectKeeper() {
 	}
 }
 
-// WriteLease carries out a write of a Lease. The API asks only the keeper for it.
+// WriteLease executes a write of a Lease. The API sends such writes only to the keeper.
 func (m *Manager) WriteLease(w api.Write) (api.Object, error) {
 	m.BeginRound()
 	if host, _ := m.Keeper.Host(); host != m.Node.Name {
@@ -196,18 +196,18 @@ func (m *Manager) WriteLease(w api.Write) (api.Object, error) {
 	return m.Cache.Set(ResourceLeases, lease), nil
 }
 
-// mayBeHeld returns for how long somebody may still hold a Lease that this host does not know.
+// mayBeHeld returns how much longer a client may hold a Lease that this host does not know.
 func (m *Manager) mayBeHeld(lease *coordinationv1.Lease) time.Duration {
 	return durationOf(lease) + DetectionSkew - m.Now().Sub(m.doors.since)
 }
 
-// isRecent reports whether a Lease was renewed just now. A renewal may have waited in the network while its sender was cut off and others
-// elected another leader.
+// isRecent reports whether a Lease was renewed within its duration. A partition may have delayed the renewal while another leader was
+// elected.
 func (m *Manager) isRecent(lease *coordinationv1.Lease) bool {
 	return lease.Spec.RenewTime != nil && m.Now().Sub(lease.Spec.RenewTime.Time).Abs() < durationOf(lease)
 }
 
-// durationOf returns how long a Lease lasts; nil is one that does not say it.
+// durationOf returns the duration of a Lease, which may be nil.
 func durationOf(lease *coordinationv1.Lease) time.Duration {
 	if lease == nil || lease.Spec.LeaseDurationSeconds == nil {
 		return DefaultLease

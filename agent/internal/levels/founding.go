@@ -12,11 +12,11 @@ import (
 )
 
 // founding starts a new fleet at the newest level, so that its first Secret is already protected. A fleet is new if its authority was
-// created for a new fleet, and it has neither a level nor an object of a user. Any other fleet has the day in which it can be
-// downgraded, see Manager.checkLevel. Its methods run in the loop.
+// created for a new fleet, and it has neither a level nor a user object. Other fleets get a day in which they can be downgraded, see
+// Manager.checkLevel. Its methods run in the loop.
 type founding struct {
 	manager *Manager
-	// Single: this is a new installation without a fleet's certificates.
+	// Single is true for a new installation without a fleet's certificates.
 	Single bool
 	over   bool // the fleet is not new any more
 }

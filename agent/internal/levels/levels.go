@@ -22,7 +22,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// Manager owns the time since which all hosts know a higher level. Its methods run in the agent's loop.
+// Manager tracks since when all hosts support a higher level. Its methods run in the agent's loop.
 type Manager struct {
 	*core.Env
 	hosts    *hosts.Manager
@@ -30,7 +30,7 @@ type Manager struct {
 	signer   *signer.Manager
 
 	Founding       founding
-	levelReached   state.LevelReached // the level that all hosts know, while the fleet is still below it
+	levelReached   state.LevelReached // the level that all hosts support, while the fleet is still below it
 	nextLevelCheck time.Time          // when to check whether the fleet level can rise
 }
 
@@ -72,14 +72,14 @@ func (m *Manager) LevelStatus() fleetlevel.Status {
 	return s
 }
 
-// checkLevel raises the fleet level when all hosts have known a higher one for long enough.
+// checkLevel raises the fleet level when all hosts have supported a higher level for fleetlevel.Wait.
 func (m *Manager) checkLevel() {
 	now := m.Now()
 	m.nextLevelCheck = now.Add(levelEvery)
 	switch s := m.LevelStatus(); {
 	case s.Next <= s.Level:
 		m.saveLevelReached(state.LevelReached{})
-	case m.levelReached.Level != s.Next, now.Before(m.levelReached.Since): // the clock was put back
+	case m.levelReached.Level != s.Next, now.Before(m.levelReached.Since): // the clock was set back
 		m.saveLevelReached(state.LevelReached{Level: s.Next, Since: now})
 	case now.Sub(m.levelReached.Since) >= fleetlevel.Wait && m.CheckWritable(core.AnyKey) == nil && m.Fleet.IsSynced():
 		if err := m.UpgradeFormatLevel(s.Next, secrets.LevelAuthor); err != nil {
@@ -127,8 +127,8 @@ func (m *Manager) UpgradeFormatLevel(level uint, author string) error {
 // LevelTask is the next check whether the fleet level can rise.
 func (m *Manager) LevelTask() core.Task { return core.Task{Due: m.nextLevelCheck, Run: m.checkLevel} }
 
-// adoptLabels returns the writes that keep the restricted labels of hosts when the fleet is raised: from then on those in a host's
-// configuration do not count.
+// adoptLabels returns the writes that preserve the restricted labels of hosts when the fleet is raised. Afterwards, restricted labels in a
+// host's configuration are ignored.
 func (m *Manager) adoptLabels(level uint, author string) (writes []cluster.Write, err error) {
 	if m.Fleet.IsProtected() || level < fleetlevel.Guarded {
 		return nil, nil
@@ -157,8 +157,8 @@ func (m *Manager) adoptLabels(level uint, author string) (writes []cluster.Write
 	return writes, nil
 }
 
-// WarnIfUnprotected records a warning if Secrets were written while the fleet does not protect them. It is for writes that have no client
-// who could get the warning. source is where the objects come from.
+// WarnIfUnprotected records a warning if Secrets were written while the fleet does not protect them. It is for writes without a client that
+// could receive the warning. source is where the objects come from.
 func (m *Manager) WarnIfUnprotected(source string, written []manifest.Ref) {
 	if m.Fleet.IsProtected() {
 		return

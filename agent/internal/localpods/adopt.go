@@ -21,9 +21,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// adoptContainers takes over what runs when containerd first answers after the agent's start. Pods with a record get workers, which adopt the
-// existing containers. Containers without a record are judged by their labels. It returns false if containerd did not list its
-// containers.
+// adoptContainers adopts the existing containers when containerd first connects. Pods with a record get workers, which adopt their
+// containers. Containers without a record are identified by their labels. It returns false if containerd did not list its containers.
 func (m *Manager) adoptContainers(ctx context.Context) bool {
 	list, err := m.Runtime.Containers(ctx)
 	if err != nil {
@@ -64,8 +63,8 @@ func (m *Manager) adoptContainers(ctx context.Context) bool {
 	return true
 }
 
-// stopIfRenamed stops a pod that was created when the host had another name: its spec, environment and files name the old node. The
-// DaemonSet creates a new pod if it is placed on the host under the new name.
+// stopIfRenamed stops a pod that was created when the host had another name: its spec, environment and files refer to the old node. The
+// DaemonSet creates a new pod if it is scheduled on the host under the new name.
 func (m *Manager) stopIfRenamed(h *pods.Pod) {
 	was := h.Pod.Spec.NodeName
 	if was == m.Node.Name || h.Stop != nil {
@@ -78,9 +77,8 @@ func (m *Manager) stopIfRenamed(h *pods.Pod) {
 	}
 }
 
-// adoptUnrecorded judges the containers of a pod without a record by their labels. If any of them runs, they are kept for their
-// DaemonSet to claim, even if it is not known yet. Otherwise they are removed, as are those of bare pods, which no DaemonSet can
-// claim. It reports whether any container is left.
+// adoptUnrecorded handles the containers of a pod without a record. If any container runs, all are kept for their DaemonSet to claim, even
+// if that is not known yet. Otherwise they are removed, as are the containers of bare pods. It reports whether any container is left.
 func (m *Manager) adoptUnrecorded(ctx context.Context, uid types.UID, containers []runtime.ContainerStatus) (left bool) {
 	running := slices.ContainsFunc(containers, func(c runtime.ContainerStatus) bool { return c.State.MayRun() })
 	if name, podName := StrayIdentity(containers); running && name.Name != "" {
@@ -101,7 +99,7 @@ func (m *Manager) adoptUnrecorded(ctx context.Context, uid types.UID, containers
 	return left
 }
 
-// StrayIdentity returns the DaemonSet and the name of a pod without a record, as its containers' labels give them.
+// StrayIdentity returns the DaemonSet and the name of a pod without a record, from the labels of its containers.
 func StrayIdentity(containers []runtime.ContainerStatus) (daemonSet types.NamespacedName, podName string) {
 	labels := containers[0].Labels
 	return types.NamespacedName{Namespace: labels[pod.LabelPodNamespace], Name: labels[pod.LabelDaemonSet]}, labels[pod.LabelPodName]
@@ -124,8 +122,8 @@ func (m *Manager) ClaimStrays(name types.NamespacedName, d *specs.Entry, now tim
 	return nil
 }
 
-// rebuildRecord makes a pod's record from its containers' labels and the DaemonSet's history. If the history lacks the pod's revision, its
-// template is unknown, and the pod is stopped as in an update.
+// rebuildRecord rebuilds a pod's record from its containers' labels and the DaemonSet's history. If the history lacks the pod's revision,
+// its template is unknown, and the pod is stopped as in an update.
 func (m *Manager) rebuildRecord(d *specs.Entry, uid types.UID, containers []runtime.ContainerStatus, now time.Time) (*pods.Pod, error) {
 	hash, marked := containers[0].Labels[pod.LabelRevision]
 	if !marked { // an older release created the container without this label
@@ -159,8 +157,7 @@ func (m *Manager) rebuildRecord(d *specs.Entry, uid types.UID, containers []runt
 	return h, nil
 }
 
-// containersNamed returns containers that have only their names, for a pod of which nothing else is known. That is enough to stop
-// them.
+// containersNamed returns container specs with only a name, which is enough to stop a pod whose template is unknown.
 func containersNamed(list []runtime.ContainerStatus) []corev1.Container {
 	var named []corev1.Container
 	for _, c := range list {
@@ -216,11 +213,11 @@ func UnknownPods(m *Manager) error {
 		strings.Join(slices.Compact(names), ", "))
 }
 
-// AdoptNow ends the pause between two attempts to adopt the running containers.
+// AdoptNow cancels the pause before the next attempt to adopt the running containers.
 func (m *Manager) AdoptNow() { m.nextAdoption = time.Time{} }
 
 // EnsureAdopted adopts the running containers. It retries until it has succeeded once, with a pause of one tick between attempts:
-// containerd may accept the call and never answer, and the loop has other work to do.
+// containerd may accept the call and never respond, and the loop has other work to do.
 func (m *Manager) EnsureAdopted(ctx context.Context) {
 	if !m.ContainerdUp.Load() || m.Adopted || m.Now().Before(m.nextAdoption) {
 		return

@@ -19,11 +19,10 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// This file serves kubectl debug: it manages bare pods, which belong to no DaemonSet, and ephemeral containers in pods that do.
+// This file serves kubectl debug: it manages bare pods, which belong to no DaemonSet, and ephemeral containers.
 //
-// The loop keeps bare pods like all others. Their entry in specs.Manager.Entries has no name and never becomes known, so nothing is planned
-// for it: bare pods run until they end or are deleted, and are not replaced. Other hosts cannot derive them from a template, so this
-// host publishes them in its Report.
+// The entry of bare pods in specs.Manager.Entries has no name and never becomes Known, so it is never planned: bare pods run until they
+// exit or are deleted, and are not replaced. Other hosts cannot derive them from a template, so this host publishes them in its Report.
 
 // WritePod executes a client's write of a pod on this host.
 func (m *Manager) WritePod(w api.Write, current api.Object) (api.Object, error) {
@@ -53,7 +52,7 @@ func (m *Manager) createBare(w api.Write) error {
 		return apierrors.NewServiceUnavailable(m.Node.Name + " starts no pods: it leaves the fleet or shuts down")
 	}
 	of := &appsv1.DaemonSet{Spec: appsv1.DaemonSetSpec{Template: corev1.PodTemplateSpec{Spec: p.Spec}}}
-	if place := daemonset.Place(of, m.Node.Current); !place.ShouldContinue { // a pod that names its host runs there even if it is cordoned
+	if place := daemonset.Place(of, m.Node.Current); !place.ShouldContinue { // a pod with a nodeName runs even on a cordoned host
 		return apierrors.NewInvalid(p.GroupVersionKind().GroupKind(), p.Name, field.ErrorList{field.Invalid(field.NewPath("spec", "nodeName"), p.Spec.NodeName, place.Reason)})
 	}
 	p.UID = types.UID(uuid.NewString())
@@ -91,7 +90,7 @@ func (m *Manager) StopBarePods(namespace string) {
 	}
 }
 
-// ReportPods publishes the pods of Untold when they have changed, and the unstable pods that no DaemonSet's status reports.
+// ReportPods publishes changes of pods.Set.ExtraPods, and the unstable pods that no DaemonSet's status reports.
 func (m *Manager) ReportPods() {
 	m.hosts.SetProblem(daemonset.NodePodsUnstable, "RepeatedFailures", daemonset.UnstablePodsMessage(m.Pods.UnstableOnNode()))
 	if !equality.Semantic.DeepEqual(m.Pods.Untold(), m.Node.Report.Pods) {

@@ -53,19 +53,19 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 	}
 	m.Pods.Publish(h)
 	if h.Worker == nil {
-		return nil // the worker starts with what is recorded
+		return nil // the worker will start from the record
 	}
 	if labelled {
 		h.Worker.Label(h.Pod.Labels, h.Pod.Annotations)
 	}
 	for _, c := range h.Pod.Spec.EphemeralContainers {
-		h.Worker.Join(*c.DeepCopy()) // Join ignores those that it knows
+		h.Worker.Join(*c.DeepCopy()) // Join ignores known containers
 	}
 	return nil
 }
 
-// checkOwnerLabels refuses labels with which a pod no longer belongs to its DaemonSet. Kubernetes leaves such a pod alone and creates
-// another. Here nothing would manage it, and a host runs only one.
+// checkOwnerLabels refuses labels that would detach a pod from its DaemonSet. Kubernetes orphans such a pod and creates another. Here the
+// pod would be unmanaged, and a host runs only one pod of a DaemonSet.
 func (m *Manager) checkOwnerLabels(p, wanted *corev1.Pod) error {
 	d, ok := m.specs.Entries[pods.Owner(p)]
 	if pods.IsBare(p) || !ok || d.Object == nil {
@@ -86,7 +86,7 @@ func (m *Manager) checkOwnerLabels(p, wanted *corev1.Pod) error {
 	return nil
 }
 
-// deletePod serves `kubectl delete pod`: it stops the pod. If the pod belongs to a DaemonSet, that creates another one.
+// deletePod serves `kubectl delete pod`: it stops the pod. A DaemonSet then replaces it.
 func (m *Manager) deletePod(w api.Write, current api.Object) (api.Object, error) {
 	if on := current.(*corev1.Pod).Spec.NodeName; on != m.Node.Name {
 		return nil, apierrors.NewServiceUnavailable(fmt.Sprintf("pod %s is on %s: only that host can end it", w.Name, on))

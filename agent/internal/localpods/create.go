@@ -14,8 +14,8 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// CreatePod starts a pod of a revision: the warm one, if there is one, or else a new one. It does not wait for the disk: if a power
-// cut loses the pod's record, the planner creates another pod, under another name.
+// CreatePod starts a pod of a revision: the warm pod if it exists, or else a new pod. It does not wait for the disk: if a power failure
+// loses the pod's record, the planner creates another pod with another name.
 func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Time) (name string, err error) {
 	of := types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}
 	if h := m.Pods.WarmOf(of, action.Revision, d.RestartConfig()); h != nil {
@@ -36,7 +36,7 @@ func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Ti
 	return p.Name, m.startPod(p, now)
 }
 
-// PreparePod creates the warm pod of a revision, or only pulls its images. It keeps what is there already.
+// PreparePod creates the warm pod of a revision, or only pulls its images. It reuses an existing warm pod.
 func (m *Manager) PreparePod(name types.NamespacedName, d *specs.Entry, revision string, imagesOnly bool, now time.Time) error {
 	if h := m.Pods.WarmOf(name, revision, d.RestartConfig()); h != nil {
 		if !imagesOnly && h.ImagesOnly {
@@ -94,5 +94,5 @@ func (m *Manager) adoptWarm(h *pods.Pod) {
 	case h.Pod.Spec.NodeName != m.Node.Name:
 		m.Pods.Discard(h.Pod.UID, "the host was renamed")
 	}
-	h.Since = m.Now() // the time while no agent ran does not count
+	h.Since = m.Now() // the agent's downtime does not count
 }

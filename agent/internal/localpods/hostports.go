@@ -15,9 +15,9 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Only one pod at a time has a port of the host, whether it publishes the port (hostPort) or listens on the host itself
-// (hostNetwork). As in Kubernetes, a pod that asks for a taken port is Pending, and starts when the port is free. A DaemonSet keeps
-// its ports between two of its pods, also over a reboot, so that the next pod finds them free.
+// A host port belongs to one pod at a time, whether the pod publishes the port (hostPort) or listens on it directly (hostNetwork). As in
+// Kubernetes, a pod whose port is in use is Pending until the port is free. A DaemonSet reserves its ports between two of its pods, also
+// across a reboot.
 
 // Kubernetes' reasons and message for a pod whose port is taken.
 const (
@@ -26,8 +26,8 @@ const (
 	noFreePorts            = "0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports: "
 )
 
-// takenPort names a host port that a pod asks for and that is taken, with the pod or DaemonSet that has it. It returns "" if all are
-// free. Pods of one DaemonSet do not conflict: the planner starts one only when the other has ended.
+// takenPort describes a host port that the pod needs and that another pod or DaemonSet holds. It returns "" if all ports are free. Pods of
+// one DaemonSet do not conflict: the planner starts the next pod only after the previous pod has exited.
 func (m *Manager) takenPort(p *corev1.Pod) string {
 	wanted, owner := pod.HostPorts(p), pods.Owner(p)
 	if len(wanted) == 0 {
@@ -56,7 +56,7 @@ func (m *Manager) takenPort(p *corev1.Pod) string {
 	return slices.Min(taken)
 }
 
-// PortsOf returns the host ports that a DaemonSet has here: those of its pod or, until there is a next pod, those of the last one.
+// PortsOf returns the host ports that a DaemonSet holds here: the ports of its pod or, until the next pod exists, of its last pod.
 func (m *Manager) PortsOf(name types.NamespacedName, placed bool) []corev1.ContainerPort {
 	for _, h := range m.Pods.Of(name) {
 		switch {
@@ -99,8 +99,8 @@ func (m *Manager) markUnschedulable(h *pods.Pod, taken string) {
 	m.specs.EntryOf(pods.Owner(h.Pod)).Dirty = true
 }
 
-// AssignFreedPorts starts the pods whose host ports have become free, the oldest first, and updates what the others wait for. It reports
-// whether there is something new to plan.
+// AssignFreedPorts starts the pods whose host ports have become free, the oldest first, and updates the status of the other waiting pods.
+// It reports whether anything has changed.
 func (m *Manager) AssignFreedPorts() (changed bool) {
 	if !m.Adopted || m.hosts.Status.GoingDown {
 		return false
@@ -113,7 +113,7 @@ func (m *Manager) AssignFreedPorts() (changed bool) {
 		}
 		changed = true
 		switch {
-		case prepared(h): // tells the planner, which keeps the old pod while the port is taken
+		case prepared(h): // the planner keeps the old pod while the port is in use
 			h.Waits.Become(taken, m.Now())
 			m.specs.EntryOf(pods.Owner(h.Pod)).Dirty = true
 		case taken == "":
@@ -126,8 +126,8 @@ func (m *Manager) AssignFreedPorts() (changed bool) {
 	return changed
 }
 
-// assignPortsAtStart decides which pods have the host ports when the agent starts: first those that run, then those of DaemonSets that had
-// the ports before, then the older ones.
+// assignPortsAtStart assigns the host ports when the agent starts: first to running pods, then to pods of DaemonSets that held the ports
+// before, then by age.
 func (m *Manager) assignPortsAtStart(byPod map[types.UID][]runtime.ContainerStatus) {
 	rank := func(h *pods.Pod) int {
 		mayRun := func(c runtime.ContainerStatus) bool { return c.State.MayRun() }

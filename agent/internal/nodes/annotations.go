@@ -8,15 +8,15 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// Certificates tells which certificates a host uses. Authorities are named by their fingerprints.
+// Certificates describes the certificates that a host uses. Authorities are identified by their fingerprints.
 type Certificates struct {
 	Authorities []string `json:"authorities"`      // in its ca.crt
-	By          string   `json:"by,omitempty"`     // the one that made its certificate
-	Renews      string   `json:"renews,omitempty"` // the renewing one whose key the host has
+	By          string   `json:"by,omitempty"`     // the issuer of its certificate
+	Renews      string   `json:"renews,omitempty"` // the renewing authority whose key the host has
 }
 
-// ownAnnotations are those that users cannot write: what the host reports, and whether it is a door. That is no label, so that a new
-// certificate moves no pods.
+// ownAnnotations returns the annotations that users cannot write. The role of a door is not a label, so that a new certificate moves no
+// pods.
 func (n *Node) ownAnnotations() map[string]string {
 	return map[string]string{
 		pki.AnnotationGossipKeys:  strings.Join(n.Report.GossipKeys, ","),

@@ -5,7 +5,7 @@ import "strings"
 // maxMessage is the longest message of a condition, in bytes.
 const maxMessage = 1024
 
-// Shorten cuts a text to the length that a message of a condition may have.
+// Shorten truncates a text to the maximum length of a condition's message.
 func Shorten(text string) string {
 	if len(text) > maxMessage {
 		return strings.ToValidUTF8(text[:maxMessage], "") + "…"

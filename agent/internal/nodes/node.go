@@ -1,5 +1,5 @@
-// Package nodes composes the Node objects that users see: of what each host reports about itself, what users wrote through the API, and
-// the conditions. It also encodes the status that a host sends to the others.
+// Package nodes composes Node objects from each host's Report, its status, and the fields that users wrote through the API. It also encodes
+// the status that a host sends to other hosts.
 package nodes
 
 import (
@@ -25,33 +25,32 @@ import (
 // Resource is the name of nodes in the API.
 var Resource = schema.GroupResource{Resource: "nodes"}
 
-// Node holds the parts of a host's Node object: what the host reports about itself, what users wrote through the API, and how it stands.
-// Of another host the loop keeps only the Brief of its Report; Recipe.Node returns all. Labels and taints in the host's config file can
-// be changed only there; users can change all others through the API.
+// Node holds the parts of a host's Node object. For other hosts the loop keeps only Report.Brief; Recipe.Node returns the full Report.
+// Labels and taints from the host's config file can be changed only there; users can change all others through the API.
 type Node struct {
 	Name     string
 	Report   Report
 	Written  *corev1.Node                  // written through the API: labels, annotations, taints, unschedulable; nil if nothing was
 	Health   Health                        // nil until it is published
 	Conflict *corev1.NodeCondition         // nil unless two hosts have this name
-	ReadyAt  time.Time                     // when this host saw Ready change last
+	ReadyAt  time.Time                     // when this host last saw Ready change
 	Bare     map[types.NamespacedName]bool // the bare pods of another host that are published here
-	Current  *corev1.Node                  // this host's
-	// Guarded: labels below RestrictedPrefix come from the API only, so that no host places itself where it does not belong.
+	Current  *corev1.Node                  // the composed Node; only for this host
+	// Guarded means that labels below RestrictedPrefix come only from the API, so that a host cannot attract pods by labelling itself.
 	Guarded bool
-	// Door: the host's certificate lets it write for the fleet.
+	// Door means that the host's certificate lets it write for the fleet.
 	Door bool
 	// DoorSince is when this agent last saw Door change.
 	DoorSince time.Time
 }
 
-// Health is how a host stands: its Status, or why that is Unknown. Equal values give equal conditions.
+// Health is a host's Status, or Unknown. Equal values give equal conditions.
 type Health interface {
 	Conditions() []corev1.NodeCondition
 	Ready() corev1.NodeCondition
 }
 
-// RestrictedPrefix begins the labels that Kubernetes does not let a kubelet set on its own Node.
+// RestrictedPrefix is the prefix of the labels that Kubernetes does not let a kubelet set on its own Node.
 const RestrictedPrefix = corev1.LabelNamespaceNodeRestriction + "/"
 
 // RestrictedLabels returns the labels below RestrictedPrefix in the host's configuration.
@@ -74,21 +73,20 @@ type Report struct {
 	Addresses  []corev1.NodeAddress  `json:"addresses"`
 	Capacity   corev1.ResourceList   `json:"capacity"`
 	Info       corev1.NodeSystemInfo `json:"info"`
-	Pods       []*corev1.Pod         `json:"pods,omitempty"` // see pods.Set.Untold
-	// Problems are those that the host reports, by the condition that shows them.
+	Pods       []*corev1.Pod         `json:"pods,omitempty"` // see pods.Set.ExtraPods
+	// Problems are the host's current problems, by condition.
 	Problems map[corev1.NodeConditionType]Problem `json:"complaints,omitempty"`
 	// MetricsPort serves /metrics. The Node shows it as the kubelet's port, where Prometheus looks for it.
 	MetricsPort int32 `json:"metricsPort,omitempty"`
-	// Level is the highest fleet level that the host's picketd knows (package fleetlevel); 0 is the first release, which does not
-	// report one.
+	// Level is the highest fleet level that the host's picketd supports (package fleetlevel). The first release omits it.
 	Level uint `json:"level,omitempty"`
 	// GossipKeys are the fingerprints of the gossip keys that the host uses. The first encrypts.
 	GossipKeys []string `json:"gossipKeys,omitempty"`
-	// Certificates are unknown for hosts of earlier releases, and for those that made their own.
+	// Certificates is empty for hosts of earlier releases, and for hosts with self-generated certificates.
 	Certificates Certificates `json:"certificates,omitzero"`
 }
 
-// Brief returns the fields that the loop reads of other hosts' Reports.
+// Brief returns the fields that the loop needs from the Reports of other hosts.
 func (s Report) Brief() Report {
 	info := corev1.NodeSystemInfo{KubeletVersion: s.Info.KubeletVersion, Architecture: s.Info.Architecture}
 	return Report{Addresses: s.Addresses, Info: info, Pods: s.Pods, Level: s.Level, Certificates: s.Certificates}
@@ -158,7 +156,7 @@ func Key(name string) string { return kindHost + "//" + name }
 // kindHost is not a kind of the API: users see Nodes.
 const kindHost = "Host"
 
-// OfKey returns the host's name from such a key.
+// OfKey is the inverse of Key.
 func OfKey(key string) (name string, ok bool) { return strings.CutPrefix(key, kindHost+"//") }
 
 func (s Report) Write(name string) (cluster.Write, error) {
@@ -183,7 +181,7 @@ const (
 // StandardKeys are the labels that every host sets itself.
 var StandardKeys = []string{corev1.LabelHostname, corev1.LabelOSStable, corev1.LabelArchStable, labelOldOS, labelOldArch}
 
-// standardLabels returns the labels that the host sets itself, whatever the config file says.
+// standardLabels returns the labels that the host sets itself, regardless of the config file.
 func (n *Node) standardLabels() map[string]string {
 	labels := map[string]string{corev1.LabelHostname: n.Name}
 	if n.Report.Info.OperatingSystem != "" { // unknown until the host has reported it

@@ -6,7 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Pressure is one of the Node conditions that report that a resource of the host runs short.
+// Pressure is a Node condition that reports that a resource of the host is low.
 type Pressure int
 
 const (
@@ -16,7 +16,7 @@ const (
 	pressureKinds
 )
 
-// PressureNames are the names that the kubelet uses, so that people find what they know from Kubernetes.
+// PressureNames are the kubelet's names for each Pressure.
 var PressureNames = [pressureKinds]struct {
 	Condition               corev1.NodeConditionType
 	taint                   string // NoSchedule, while the condition is true
@@ -45,16 +45,15 @@ var PressureNames = [pressureKinds]struct {
 
 type reasonText struct{ reason, message string }
 
-// How long a shortage must be over before its condition becomes false. A repair shows soon, and a host that keeps running short does not
-// flap.
+// A condition becomes false when the shortage has been over for one of these times. A repair is visible soon, and recurring shortages do
+// not flap.
 const (
 	firstTransition = 30 * time.Second
-	// PressureTransition applies to a shortage that began less than PressureTransition after the one before.
+	// PressureTransition applies to a shortage that began less than PressureTransition after the previous shortage.
 	PressureTransition = 5 * time.Minute
 )
 
-// Shortages records when each resource last ran short. A condition becomes true at once, and false when the shortage has been over for
-// the transition time.
+// Shortages records when each resource was last low. A condition becomes true immediately, and false after the transition time.
 type Shortages struct {
 	Thresholds Thresholds
 	of         [pressureKinds]shortage

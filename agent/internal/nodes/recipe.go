@@ -12,7 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
-// Recipe makes the Node of another host: of its Report as it is stored, and of what this host knows about it. It never changes.
+// Recipe builds the Node of another host on demand, from its stored Report and the state that this host has observed. It is immutable.
 type Recipe struct {
 	name     string
 	report   []byte
@@ -49,7 +49,7 @@ func (r *Recipe) Size() int { return len(r.report) }
 // Make implements api.Recipe.
 func (r *Recipe) Make() api.Object { return r.Node().Compose() }
 
-// Same implements api.Recipe. A Report has more than its Node shows, so it compares the Nodes if only the Report has changed.
+// Same implements api.Recipe. A Report has fields that its Node does not show, so different Reports may give the same Node.
 func (r *Recipe) Same(other api.Recipe) bool {
 	o, ok := other.(*Recipe)
 	if !ok || r.guarded != o.guarded || r.door != o.door || r.health != o.health ||

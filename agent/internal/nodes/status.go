@@ -18,8 +18,8 @@ const StatusUnit = ""
 type Status struct {
 	ContainerdUp bool
 	GoingDown    bool      // the machine shuts down or the host leaves: pods stop
-	Outdated     bool      // its picketd is older than the fleet's level: it decides nothing
-	Deleted      bool      // from the fleet; not sent, so only clients of this host see it
+	Outdated     bool      // its picketd does not support the fleet level, and plans nothing
+	Deleted      bool      // deleted from the fleet; not encoded, so only clients of this host see it
 	Since        time.Time // when one of these last changed
 	Pressures    [pressureKinds]pressureState
 	// StorageError is why the host cannot save, and StorageSince since when. Such a host cannot publish a new Report either.
@@ -51,10 +51,9 @@ type pressureState struct {
 	Since time.Time
 }
 
-// A Status is encoded as: format 2 | flags: 1 containerd answers, 2 going down, 4 << n pressure n, 32 outdated, 64 storage
-// error | since, then the time of each pressure, in Unix seconds | with flag 64: its time, the length of its text, the text. Later
-// releases add flags, and fields at the end; a release ignores those it does not know. The first release refuses both, so they are only
-// used at fleet level 1 or higher.
+// A Status is encoded as: format 2 | flags: 1 containerd is up, 2 going down, 4 << n pressure n, 32 outdated, 64 storage error | since,
+// then the time of each pressure, in Unix seconds | with flag 64: its time, the length of its text, the text. Later releases add flags, and
+// fields at the end; a release ignores unknown additions. The first release refuses additions, so they are not used at fleet level 0.
 const (
 	hostWordFormat = 2
 	flagContainerd = 1
@@ -162,12 +161,12 @@ func (w Status) Ready() corev1.NodeCondition {
 	return condition(corev1.NodeReady, corev1.ConditionTrue, reasonText{"PicketReady", "picketd runs and containerd answers"}, w.Since)
 }
 
-// Unknown says why a host's status is not known: all conditions are Unknown, for the same reason.
+// Unknown is the Health of a host whose status is not known: all conditions are Unknown, for the same reason.
 type Unknown struct {
 	Reason, Message string
 	Since           time.Time
-	// Tainted: the Node has the taint unreachable. A door that does not know it takes it for a user's and stores it, for example when
-	// kubectl taint adds another: only a fleet at fleetlevel.Waves has no such door.
+	// Tainted adds the taint unreachable. A door of the first release would store that as a user's taint, for example on kubectl taint, so
+	// it depends on the fleet level.
 	Tainted bool
 }
 
@@ -226,12 +225,12 @@ func (n *Node) unreachable() []corev1.Taint {
 	return []corev1.Taint{{Key: corev1.TaintNodeUnreachable, Effect: corev1.TaintEffectNoSchedule, TimeAdded: new(metav1.NewTime(u.Since))}}
 }
 
-// isUnreachable reports whether a taint comes from unreachable. The taints that users write have no TimeAdded.
+// isUnreachable reports whether a taint comes from unreachableTaints. The taints that users write have no TimeAdded.
 func isUnreachable(t corev1.Taint) bool {
 	return t.Key == corev1.TaintNodeUnreachable && t.Effect == corev1.TaintEffectNoSchedule && t.TimeAdded != nil
 }
 
-// ForPlacement returns the Node as its host sees it when it places pods: without the taint that says that the host is not heard.
+// ForPlacement returns the Node as its own host sees it for scheduling: without the taint unreachable.
 func ForPlacement(n *corev1.Node) *corev1.Node {
 	if !slices.ContainsFunc(n.Spec.Taints, isUnreachable) {
 		return n

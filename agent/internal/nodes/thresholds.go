@@ -11,7 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/hostinfo"
 )
 
-// threshold is the least amount of a resource that must be free: a quantity, or a percentage of the total.
+// threshold is the minimum amount of a resource that must be free: a quantity, or a percentage of the total.
 type threshold struct {
 	quantity int64
 	percent  float64

@@ -11,10 +11,9 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// Exclusion applies to one version of a DaemonSet, and to a host up to an entry in the roster. It is an object whose version contains
-// everything: hosts that exclude the same host write the same object, and an exclusion for a later version of the DaemonSet, or a
-// higher entry, wins. A door that learns that the host is back lifts the exclusion with the next attempt, which is then odd: the host
-// counts again.
+// Exclusion applies to one version of a DaemonSet, and to a host up to a roster entry. All its data is encoded in the object's version:
+// doors that exclude the same host write the same object, and an exclusion for a later DaemonSet version or a higher entry wins. When the
+// host returns, a door lifts the exclusion by writing the next attempt; odd attempts mean that the host counts again.
 //
 //	generation: the DaemonSet's; hash: the first 16 bytes of the DaemonSet's | daemonset.Common.Changes 4 | entry 8 | attempt 4
 //

@@ -9,10 +9,10 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// Objects remember their earlier contents (cluster.Object.Past), so that a manifest file that reaches a host late does not bring back
-// what the fleet has replaced. The first release identifies a content by manifest.AppliedHash, which differs in a release that has
-// one more default. So every write also stores a mark, which is made of manifest.WrittenHash. The mark also tells contents of files
-// from those that were only applied by hand. A content without a mark counts as one of a file.
+// Objects record their earlier contents (cluster.Object.Past), so that a manifest file that reaches a host late does not restore replaced
+// content. The first release identifies a content by manifest.AppliedHash, which changes when a release adds a default. So every write also
+// stores a mark, derived from manifest.WrittenHash. The mark also distinguishes contents of files from contents that were only applied by
+// hand. A content without a mark counts as a file's.
 const (
 	markFile = "\xffpckt\x02f"
 	markHand = "\xffpckt\x02h"
@@ -26,14 +26,13 @@ func mark(kind string, written Content) Content {
 	return written
 }
 
-// IsMark reports whether a content in a history is the mark of the next one.
+// IsMark reports whether an element of a history is the mark of the next content.
 func IsMark(c Content) bool { return strings.HasPrefix(string(c[:]), markFile[:len(markFile)-1]) }
 
 // history lists the contents of an object and their marks, ordered by when the object had them last. Each mark is before its content.
 type history []Content
 
-// HistoryOf returns an object's history. It computes the mark of the current content again: a release without marks may have written
-// it.
+// HistoryOf returns an object's history. It recomputes the mark of the current content, which a release without marks may have written.
 func HistoryOf(o cluster.Object) history {
 	if o.Key == "" || o.Withheld {
 		return nil // there is no object, or its content is not here
@@ -55,7 +54,7 @@ func HistoryOf(o cluster.Object) history {
 	return append(past, last, present)
 }
 
-// Before returns what an object must remember when it changes to a new content: the history and the mark of the new content.
+// Before returns the history to store with a new content: h, followed by the mark of the new content.
 func (h history) Before(object manifest.Object, author string) history {
 	written := manifest.WrittenHash(object)
 	file, hand := mark(markFile, written), mark(markHand, written)
@@ -78,7 +77,7 @@ func (h history) Index(object manifest.Object) int {
 // ByHand reports whether the object had this content, but never from a file.
 func (h history) ByHand(object manifest.Object) bool {
 	hand := false
-	for _, written := range []Content{manifest.WrittenHash(object), manifest.AppliedHash(object)} { // the second if created, not applied
+	for _, written := range []Content{manifest.WrittenHash(object), manifest.AppliedHash(object)} { // the second hash if it was created, not applied
 		if slices.Contains(h, mark(markFile, written)) {
 			return false
 		}
@@ -101,9 +100,9 @@ func (h history) Since(older []Content, marked bool) history {
 	return h
 }
 
-// MayBeLate reports whether a file's object may be a content that the history has dropped, and would undo a change that was made by hand.
-// older are the contents before this host's last file from that path. While the history has one of them, it has all that followed that
-// file. A change that came from a file needs no such check: the hosts with that file report it as outdated.
+// MayBeLate reports whether a file's object may be a content that the history has dropped, and would undo a manual change. older are the
+// contents before this host's last file from that path; while the history has one of them, it has all contents since that file. A change
+// from a file needs no such check: the hosts with that file report it as outdated.
 func MayBeLate(current cluster.Object, object manifest.Object, older []Content) bool {
 	if !current.HistoryFull() || strings.HasPrefix(current.Author, FileAuthor) {
 		return false

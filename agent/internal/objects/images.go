@@ -13,45 +13,45 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// Images says which images the tags in a DaemonSet's template mean: a tag can move, and all hosts are to run the same image of a revision.
-// Doors write it, and all hosts receive it. Doors that find out the same at the same time write the same object.
+// Images pins the tags in a DaemonSet's template to digests: a tag can move, and all hosts must run the same image of a revision. Doors
+// write it, and all hosts receive it. Doors that get the same result at the same time write the same object.
 //
-// The upper bits of its generation are the DaemonSet's, the lower ones count the writes for that version. So it belongs to a DaemonSet that
-// was deleted, or to the one of the same name that came after it.
+// The upper bits of its generation are the DaemonSet's generation; the lower bits count the writes for that generation. This distinguishes
+// the images of a deleted DaemonSet from those of a recreated DaemonSet.
 type Images struct {
-	Revisions []RevisionImages `json:"revisions"` // the latest that was resolved is the last
+	Revisions []RevisionImages `json:"revisions"` // in the order in which they were resolved
 }
 
 // RevisionImages are the images of one revision.
 type RevisionImages struct {
 	Revision string `json:"revision"` // its hash
-	// Digests has the digest of the manifest or index for each reference without one, as it stands in the template; or one of the two below.
+	// Digests maps each tag, as written in the template, to the digest of its manifest or index, or to DigestUnknown or DigestPending.
 	Digests map[string]string `json:"digests"`
-	// Failures has the references whose lookup has failed. Their digest is a fallback, or NobodyKnows.
+	// Failures has the references whose lookup has failed. Their digest is a fallback, or DigestUnknown.
 	Failures map[string]LookupFailure `json:"failures,omitempty"`
-	// Host is where somebody has imported the image; only in Imports.
+	// Host is where the image was imported; only in Imports.
 	Host string `json:"host,omitempty"`
 }
 
 const (
-	// NobodyKnows stands for the digest of a tag of which no door could find out what it means: each host does as its pull policy says.
+	// DigestUnknown marks a tag that no door could resolve: each host follows the pull policy.
 	NobodyKnows = ""
-	// ToBeAsked stands for the digest of a tag of which a registry has to be asked again, because hosts could not pull or start the image.
+	// DigestPending marks a tag that must be looked up again, because hosts could not pull or start the image.
 	ToBeAsked = "?"
 )
 
 const (
 	ImagesKind  = "Images"
 	imagesShift = 8
-	// maxRevisionImages bounds the revisions of which the images are known: as many as Kubernetes keeps of a DaemonSet by default, and the current.
+	// maxRevisionImages limits the stored revisions: Kubernetes' default revisionHistoryLimit, plus the current revision.
 	maxRevisionImages = 11
-	// maxImports bounds the images that are known because somebody has imported them.
+	// maxImports limits the stored imports.
 	maxImports = 100
-	// nextRevision stands for the revision of a DaemonSet that will come.
+	// nextRevision is the placeholder for a DaemonSet's next revision.
 	nextRevision = "next"
 )
 
-// Imports is the name under which Images has what was imported for all DaemonSets, by full references.
+// Imports is the name of the Images object that lists the imported images of the whole fleet, by full reference.
 var Imports types.NamespacedName
 
 // IsDigest reports whether a value of RevisionImages.Digests is a digest.
@@ -78,7 +78,7 @@ func ReadImages(o cluster.Object) (Images, error) {
 	return i, nil
 }
 
-// Of returns the digests of a revision by reference; nil if nobody has looked for them yet.
+// Of returns the digests of a revision by reference; nil if it has not been resolved yet.
 func (i Images) Of(revision string) map[string]string {
 	for _, r := range i.Revisions {
 		if r.Revision == revision {
@@ -88,7 +88,7 @@ func (i Images) Of(revision string) map[string]string {
 	return nil
 }
 
-// Latest returns the digest that a reference had in the revision that was resolved last; "" if it had none in any.
+// Latest returns the most recently resolved digest of a reference; "" if no revision has a digest for it.
 func (i Images) Latest(ref string) string {
 	for _, r := range slices.Backward(i.Revisions) {
 		if digest := r.Digests[ref]; IsDigest(digest) {
@@ -103,13 +103,13 @@ func (i Images) With(revision string, digests map[string]string) Images {
 	return i.with(revision, digests, maxRevisionImages)
 }
 
-// WithNext returns the images with what tags mean for the next revision, whatever they meant before.
+// WithNext returns the images with digests that the next revision must use.
 func (i Images) WithNext(digests map[string]string) Images { return i.With(nextRevision, digests) }
 
-// Next returns what a reference means for the next revision, if somebody has said so; else "".
+// Next returns the digest that WithNext has set for a reference; "" if there is none.
 func (i Images) Next(ref string) string { return i.Of(nextRevision)[ref] }
 
-// WithoutNext returns the images when the next revision has come.
+// WithoutNext returns the images without the digests of WithNext.
 func (i Images) WithoutNext() Images {
 	return Images{Revisions: slices.DeleteFunc(slices.Clone(i.Revisions), func(r RevisionImages) bool { return r.Revision == nextRevision })}
 }
@@ -144,7 +144,7 @@ func (i Images) known() (n byte) {
 	return n
 }
 
-// Write returns the write that takes the place of the stored version. generation is the DaemonSet's. There is at least one revision.
+// Write returns the write that replaces the stored version. generation is the DaemonSet's. i must have at least one revision.
 func (i Images) Write(ds types.NamespacedName, generation uint64, stored cluster.Version, author string) (cluster.Write, error) {
 	body, err := json.Marshal(i)
 	if err != nil {

@@ -21,7 +21,7 @@ var (
 	ResourceSecrets    = Resources[manifest.KindSecret]
 )
 
-// ConfigKinds are the kinds whose version hash depends on nothing but their content, because it decides whether pods restart.
+// ConfigKinds are the kinds whose version hash depends only on their content, because it decides whether pods restart.
 var ConfigKinds = map[string]bool{manifest.KindConfigMap: true, manifest.KindSecret: true}
 
 // ListKeys lists the first keys, and counts the others.

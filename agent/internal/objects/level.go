@@ -9,9 +9,8 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// The fleet level (package fleetlevel) is stored as an object of its own, which only doors write. The upper bits of the object's
-// generation are the level, so that a lower level never replaces a higher one. The lower bits leave room for hosts that sign the
-// object anew without a change.
+// The fleet level (package fleetlevel) is a stored object that only doors write. The upper bits of its generation are the level, so that a
+// lower level never replaces a higher level. The lower bits leave room for re-signing.
 const (
 	LevelKey   = "FleetLevel//fleet"
 	levelShift = 20
@@ -20,12 +19,12 @@ const (
 // levelObject is the content of the object that stores the fleet level.
 type levelObject struct {
 	metav1.TypeMeta `json:",inline"`
-	Release         string `json:"release"` // that raised the fleet level, and so knows it
+	Release         string `json:"release"` // the release that raised the fleet level, and therefore supports it
 }
 
-// NewLevel returns the write that raises the fleet level. release is the picketd that does. Doors that do this at the same time write
-// the same version. The first release does not know such objects. It logs "cannot read FleetLevel//fleet: ... kind ... of ... is not
-// known"; the apiVersion is a text that makes this message say what to do.
+// NewLevel returns the write that raises the fleet level; release is this picketd's. Doors that raise at the same time write the same
+// version. The first release does not know this kind, and logs "cannot read FleetLevel//fleet: ... kind ... of ... is not known"; the
+// apiVersion turns that message into an instruction.
 func NewLevel(level uint, release, author string) (cluster.Write, error) {
 	object, err := json.Marshal(levelObject{
 		TypeMeta: metav1.TypeMeta{Kind: "FleetLevel", APIVersion: fmt.Sprintf("picketd %s or later, which is to be installed on this host,", release)}, Release: release,
@@ -47,5 +46,5 @@ func RaisedBy(o cluster.Object) string {
 	return raised.Release
 }
 
-// LevelOf returns the fleet level that an object with keyLevel stores.
+// LevelOf returns the fleet level in the object with LevelKey.
 func LevelOf(o cluster.Object) uint { return uint(o.Version.Generation >> levelShift) }

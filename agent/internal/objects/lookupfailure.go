@@ -8,7 +8,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// LookupFailure says why a door could not get the digest of a tag from the registry. The doors retry while it is stored. Releases below
+// LookupFailure records why a door could not get the digest of a tag from the registry. The doors retry while it is stored. Releases below
 // level 7 ignore it, and drop it when they write Images.
 type LookupFailure struct {
 	Host    string    `json:"host"` // the door
@@ -16,7 +16,7 @@ type LookupFailure struct {
 	Message string    `json:"message"`
 	// Unreachable is true for an outage and false for a refusal.
 	Unreachable bool `json:"unreachable,omitempty"`
-	// RetryAfterSeconds is how long after At the registry wants no request.
+	// RetryAfterSeconds is the registry's Retry-After, counted from At.
 	RetryAfterSeconds int64 `json:"retryAfterSeconds,omitempty"`
 	// Fallback means that pods run an image that the registry has not confirmed: the revision's digest or, without one, their hosts' local
 	// copies. They are replaced if the registry returns another digest.
@@ -46,7 +46,7 @@ func (i Images) Failures(revision string) map[string]LookupFailure {
 	return nil
 }
 
-// WithFailure returns the images with a failed lookup of a revision, which becomes the last. digest is the fallback, or NobodyKnows.
+// WithFailure returns the images with a failed lookup of a revision, which becomes the last. digest is the fallback, or DigestUnknown.
 func (i Images) WithFailure(revision, ref, digest string, failure LookupFailure) Images {
 	all := i.With(revision, map[string]string{ref: digest})
 	last := &all.Revisions[len(all.Revisions)-1]
@@ -57,8 +57,8 @@ func (i Images) WithFailure(revision, ref, digest string, failure LookupFailure)
 	return all
 }
 
-// ReplacedBy returns the images after a revision has replaced the current one. If that revision has run before, its fallbacks become final: an
-// undo returns to the images that it ran. The unusable digests become ToBeAsked in all revisions.
+// ReplacedBy returns the images after a revision has become current. If that revision has run before, its fallbacks become final: an undo
+// returns to the same images. The unusable digests become DigestPending in all revisions.
 func (i Images) ReplacedBy(revision string, unusable []string) Images {
 	list := slices.Clone(i.Revisions)
 	for n := range list {
@@ -81,8 +81,8 @@ func (i Images) IsLast(revision string) bool {
 	return len(list) > 0 && list[len(list)-1].Revision == revision
 }
 
-// ImagesWrittenOften reports whether half of the writes are used that the version of Images can count for one generation of the DaemonSet.
-// The other half is reserved for digests.
+// ImagesWrittenOften reports whether half of the writes available for one generation of the DaemonSet are used. The other half is reserved
+// for digests.
 func ImagesWrittenOften(images cluster.Version, generation uint64) bool {
 	return images.Generation >= generation<<imagesShift+1<<(imagesShift-1)
 }

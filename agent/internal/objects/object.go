@@ -20,8 +20,8 @@ import (
 // Body is an object's content in the replicated store. Package cluster does not interpret it.
 type Body struct {
 	Created metav1.Time `json:"created"`
-	// Since is the generation in which a DaemonSet's spec last changed; 0 means this version's. Users see it as metadata.generation.
-	// Every write makes a new version, but in Kubernetes a change of labels or annotations does not raise the generation.
+	// Since is the generation in which a DaemonSet's spec last changed; 0 means this version's. Users see it as metadata.generation. Every
+	// write creates a version, but in Kubernetes a change of labels or annotations does not increment the generation.
 	Since     uint64                       `json:"since,omitempty"`
 	Object    json.RawMessage              `json:"object"`
 	Revisions []*appsv1.ControllerRevision `json:"revisions,omitempty"`
@@ -30,7 +30,7 @@ type Body struct {
 // Key returns the store's key of an object.
 func Key(r manifest.Ref) string { return r.Kind + "/" + r.Namespace + "/" + r.Name }
 
-// RefOf returns the object that a key of Key stands for.
+// RefOf is the inverse of Key.
 func RefOf(key string) (manifest.Ref, error) {
 	parts := strings.SplitN(key, "/", 3)
 	if len(parts) != 3 {
@@ -65,8 +65,8 @@ func Read(o cluster.Object) (manifest.Object, Body, error) {
 	return object, b, nil
 }
 
-// SameGeneration returns an object's body for a new version that changes nothing: users still see the generation of this one. It
-// keeps the fields of a newer picketd.
+// SameGeneration returns an object's body for a new version without changes, so that users still see the same generation. It preserves
+// unknown fields.
 func SameGeneration(o cluster.Object) []byte {
 	var all map[string]json.RawMessage
 	if !strings.HasPrefix(o.Key, manifest.KindDaemonSet+"/") || json.Unmarshal(o.Body, &all) != nil || all["since"] != nil {
@@ -79,7 +79,7 @@ func SameGeneration(o cluster.Object) []byte {
 	return o.Body
 }
 
-// UnknownFields names the fields of a stored object that this picketd does not know.
+// UnknownFields lists the fields of a stored object that this picketd does not know.
 func UnknownFields(o cluster.Object) []string {
 	var b Body
 	if o.Deleted || json.Unmarshal(o.Body, &b) != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// Revocations are objects of their own, which only doors write and nobody deletes. The generation is the time of the revocation in
-// seconds, and the hash begins with it: of several for one user the last wins, whichever door wrote it.
+// Revocations are stored objects that only doors write and that are never deleted. Both the generation and the start of the hash are the
+// time of the revocation in seconds, so the latest revocation of a user wins, whichever door wrote it.
 const revocationPrefix = "Revocation//"
 
 // RevocationOfUser returns the store's key of the revocation of all certificates that a user has had.

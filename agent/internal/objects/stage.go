@@ -11,14 +11,13 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// Stage says how far an update in waves has gone (daemonset.Stage). Like an Exclusion it is an object whose version contains everything:
-// doors that write the same stage write the same object, and the highest wins. It belongs to a revision with its waves, and so lasts
-// when a later version of the DaemonSet changes neither.
+// Stage is the progress of an update in waves (daemonset.Stage). As for an Exclusion, all its data is encoded in the object's version:
+// doors that write the same stage write the same object, and the highest stage wins. It belongs to a revision and its waves, so it survives
+// DaemonSet versions that change neither.
 //
 //	generation: the DaemonSet's; hash: the first 16 bytes of the DaemonSet's | daemonset.Common.Changes 4 | epoch 2 | number 2 | plan 8
 //
-// The epoch grows when a stage has to take the place of a higher one: that of contents which lost against others that were written at the
-// same time, or one whose signature is refused.
+// The epoch is incremented when a stage must replace a higher stage that belongs to a lost write, or whose signature is refused.
 type Stage cluster.Version
 
 const (
@@ -27,7 +26,7 @@ const (
 	stagePlan  = stageEpoch + 4
 )
 
-// Plan identifies what an update in waves brings, and to whom in which order.
+// Plan identifies the revision, the config and the waves of an update.
 type Plan [8]byte
 
 // NewPlan returns the plan of a revision. waves is the value of daemonset.AnnotationWaves, config is daemonset.View.Config.
@@ -48,7 +47,7 @@ func StagedBy(key string) (ds types.NamespacedName, ok bool) {
 	return types.NamespacedName{Namespace: parts[1], Name: parts[2]}, true
 }
 
-// NewStage returns a stage of the version in a view. stored is the present one; ok is false if that belongs to a later version.
+// NewStage returns a stage for the version in a view. ok is false if the stored stage belongs to a later version.
 func NewStage(c daemonset.Common, plan Plan, number uint, stored Stage) (s Stage, ok bool) {
 	s = Stage(NewExclusion(c, 0, 0))
 	binary.BigEndian.PutUint16(s.Hash[stageEpoch+2:], uint16(number))
@@ -59,7 +58,7 @@ func NewStage(c daemonset.Common, plan Plan, number uint, stored Stage) (s Stage
 	return s, cluster.Version(s).Compare(cluster.Version(stored)) > 0
 }
 
-// Renewed returns the same stage, to take the place of this one.
+// Renewed returns the same stage with the next epoch, which replaces s.
 func (s Stage) Renewed() Stage {
 	binary.BigEndian.PutUint16(s.Hash[stageEpoch:], binary.BigEndian.Uint16(s.Hash[stageEpoch:])+1)
 	return s
@@ -69,7 +68,7 @@ func (s Stage) Write(ds types.NamespacedName) cluster.Write {
 	return cluster.Write{Key: StageKey(ds), Version: (*cluster.Version)(&s), Author: "picketd"}
 }
 
-// Number returns the number of the stage if it belongs to the plan, else 0: then its update has not begun.
+// Number returns the number of the stage, or 0 if the stage belongs to another plan: the update has then not begun.
 func (s Stage) Number(plan Plan) uint {
 	if Plan(s.Hash[stagePlan:]) != plan {
 		return 0

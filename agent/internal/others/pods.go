@@ -1,5 +1,4 @@
-// Package others shows the pods of other hosts to the users of the API. It makes them from the statuses that the hosts report, and only
-// while somebody asks for them.
+// Package others publishes the pods of other hosts in the API. It builds them from the statuses that the hosts report, and only on demand.
 package others
 
 import (
@@ -24,18 +23,18 @@ import (
 // unasked is how long the pods stay in the cache after the last request for one. A watch asks all the time.
 const unasked = 5 * time.Minute
 
-// Pods are the pods of other hosts. The agent's loop reports what has changed, which costs little: the pods of a host are in the cache only
-// after a request for one of them, or for a list. Any goroutine may call the methods.
+// Pods are the pods of other hosts. Reporting changes is cheap for the loop, because the pods of a host are only in the cache after a
+// request for one of them, or for a list. It is safe for concurrent use.
 type Pods struct {
 	cache    *api.Cache
 	statuses Statuses
 	log      *slog.Logger
 
-	mu         sync.Mutex // taken before the cache's lock
+	mu         sync.Mutex // acquired before the cache's lock
 	daemonSets map[types.NamespacedName]*daemonSet
 	hosts      map[string]*host
 	all        bool        // the pods of all hosts are in the cache, or are being added to it
-	rest       *time.Timer // runs release; nil while no pods are in the cache
+	rest       *time.Timer // runs evictIdle; nil while no pods are in the cache
 }
 
 // Statuses has the last status of each host for each unit, see cluster.Statuses.
@@ -43,21 +42,21 @@ type Statuses interface {
 	Get(node, unit string) (cluster.Status, bool)
 }
 
-// Host is what this host knows of another one and shows in its pods. It never changes.
+// Host is the state of another host that appears in its pods. It is immutable.
 type Host struct {
 	Name    string
 	Address string
-	// Silent is why the host's statuses do not count, and Since is when that began; "" if it is alive.
+	// Silent is why the host's statuses are stale, and Since is when that began; "" if the host is reachable.
 	Silent string
 	Since  time.Time
-	// Reported are the pods of the host's nodes.Report: those that users have changed.
+	// Reported are the pods in the host's nodes.Report.
 	Reported []*corev1.Pod
 }
 
 type host struct {
 	*Host
 	kept bool      // its pods are in the cache
-	pods []*recipe // these
+	pods []*recipe // its cached pods
 }
 
 type daemonSet struct {
@@ -65,7 +64,7 @@ type daemonSet struct {
 	unit       string // its name in statuses
 	object     *appsv1.DaemonSet
 	revisions  []*appsv1.ControllerRevision
-	blueprints map[string]*daemonset.Blueprint // by revision, for the pods in the cache; nil for one that cannot be read
+	blueprints map[string]*daemonset.Blueprint // by revision, for the cached pods; nil for an unreadable revision
 	former     map[string]*daemonset.Blueprint // the blueprints before the last change of object
 }
 
@@ -76,7 +75,7 @@ func New(cache *api.Cache, statuses Statuses, log *slog.Logger) *Pods {
 	return p
 }
 
-// SetHost reports what is known of a host now.
+// SetHost adds or updates a host.
 func (p *Pods) SetHost(now *Host) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,7 +104,7 @@ func (p *Pods) RemoveHost(name string) {
 	}
 }
 
-// SetDaemonSet reports a DaemonSet that is new or has changed. The pods of a deleted one are shown until their hosts withdraw them.
+// SetDaemonSet adds or updates a DaemonSet. The pods of a deleted DaemonSet are shown until their hosts withdraw them.
 func (p *Pods) SetDaemonSet(object *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -132,7 +131,7 @@ func (p *Pods) Forget(name types.NamespacedName) {
 	delete(p.daemonSets, name)
 }
 
-// StatusChanged reports that a host's status of a DaemonSet is another one, or was withdrawn.
+// StatusChanged records that a host's status of a DaemonSet has changed or was withdrawn.
 func (p *Pods) StatusChanged(name types.NamespacedName, on string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -213,7 +212,7 @@ func (p *Pods) blueprint(d *daemonSet, revision string) *daemonset.Blueprint {
 	return b
 }
 
-// Fill implements api.Supply. It pauses after each host, so that the loop waits for no longer than that.
+// Fill implements api.Supply. It releases the lock after each host, so that it does not block the loop for long.
 func (p *Pods) Fill() {
 	p.mu.Lock()
 	p.all = true
@@ -229,7 +228,7 @@ func (p *Pods) Fill() {
 	}
 }
 
-// Find implements api.Supply. It adds all pods of the host that has the one.
+// Find implements api.Supply. It caches all pods of the host that runs the named pod.
 func (p *Pods) Find(namespace, name string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,12 +12,12 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 )
 
-// recipe makes a pod of another host. A large fleet has many: it shares what it can.
+// recipe builds a pod of another host on demand. A large fleet has many pods, so recipes share their data.
 type recipe struct {
 	host      *Host
 	daemonSet *daemonSet
 	blueprint *daemonset.Blueprint
-	reported  *corev1.Pod // what the host reports of the pod beside its status; nil if nothing
+	reported  *corev1.Pod // the pod in the host's Report; nil if there is none
 	name      string
 	status    []byte // as the host sent it
 }
@@ -25,7 +25,7 @@ type recipe struct {
 func (r *recipe) GetNamespace() string { return r.daemonSet.Namespace }
 func (r *recipe) GetName() string      { return r.name }
 
-// Size implements api.Recipe: with its name, the status and its place in the cache.
+// Size implements api.Recipe. The constant is the overhead of a cache entry.
 func (r *recipe) Size() int { return 128 + len(r.name) + len(r.status) }
 
 // Make implements api.Recipe.
@@ -52,11 +52,11 @@ func (r *recipe) Same(other api.Recipe) bool {
 
 // ofPod returns the part of the status that concerns the pod.
 func (r *recipe) ofPod() daemonset.Status {
-	status, _ := daemonset.DecodeStatus(r.status) // Pods.status has read it
+	status, _ := daemonset.DecodeStatus(r.status) // Pods.podStatus has decoded it before
 	return status.OfPod()
 }
 
-// samePod reports whether the pods of both show the same of their host.
+// samePod reports whether both hosts give the same pods.
 func (h *Host) samePod(o *Host) bool {
 	return h == o || h.Name == o.Name && h.Address == o.Address && h.Silent == o.Silent && h.Since.Equal(o.Since)
 }

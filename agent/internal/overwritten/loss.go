@@ -14,7 +14,7 @@ import (
 // maxPatch is the longest patch, in bytes, that a report shows as a command.
 const maxPatch = 2000
 
-// Field is the loss of a field that two users changed without knowledge of each other. writer is the version that gave it the lost value.
+// Field is the loss of a field that two users changed concurrently. writer is the version that set the lost value.
 func Field(winner, lost, writer cluster.Object, clash api.Clash) Loss {
 	ref, _ := objects.RefOf(lost.Key)
 	back := "write it again"

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// maxReports bounds the reports that are kept. Further ones are counted.
+	// maxReports limits the stored reports. Further reports are only counted.
 	maxReports = 256
 	// maxMessage bounds the reports in the message, in bytes. All hosts store it.
 	maxMessage = 4096
@@ -31,7 +31,7 @@ var bucket, key = []byte("overwritten"), []byte("reports")
 
 // Loss is a write that was lost.
 type Loss struct {
-	// Lost is the version that has to come back, Winner the one that replaced it.
+	// Lost is the lost version, Winner the version that replaced it.
 	Lost, Winner cluster.Object
 	// Field is the api.Clash.Field that was lost; "" if the whole version was.
 	Field string
@@ -46,7 +46,7 @@ type report struct {
 	Text  string          `json:"text"`
 	At    time.Time       `json:"at"`
 	Lost  cluster.Version `json:"lost"`
-	// Applied: the lost version was made from another manifest than the winner.
+	// Applied means that the lost version came from another manifest than the winner.
 	Applied          bool   `json:"applied,omitempty"`
 	WinnerGeneration uint64 `json:"winnerGeneration"`
 	WinnerDeleted    bool   `json:"winnerDeleted,omitempty"`
@@ -57,7 +57,7 @@ type report struct {
 
 type saved struct {
 	Reports []*report `json:"reports"`
-	// Omitted counts the reports that found no room, the last one at OmittedAt.
+	// Omitted counts the reports beyond maxReports; OmittedAt is the time of the last.
 	Omitted   int       `json:"omitted,omitempty"`
 	OmittedAt time.Time `json:"omittedAt,omitzero"`
 }
@@ -73,8 +73,8 @@ type Reports struct {
 	message string
 }
 
-// Open reads the saved reports. announce records an event about an object; it is called for each open report, and for each new one. After
-// an error Reports is empty and can be used.
+// Open reads the saved reports. announce records an event about an object; it is called for each saved and each new report. After an error
+// the result is empty but usable.
 func Open(db *bbolt.DB, store *cluster.Store, announce func(key, text string), now time.Time) (*Reports, error) {
 	r := &Reports{db: db, store: store, announce: announce}
 	var s saved

@@ -45,7 +45,7 @@ func (s *Set) Untold() []*corev1.Pod {
 	return list
 }
 
-// omitLogs removes the termination messages that may be the end of a log, because all hosts store what Untold returns.
+// omitLogs removes the termination messages that may be the tail of a log, because all hosts store the result of ExtraPods.
 func omitLogs(containers []corev1.Container, statuses []corev1.ContainerStatus) {
 	for _, s := range statuses {
 		fromLog := slices.ContainsFunc(containers, func(c corev1.Container) bool {

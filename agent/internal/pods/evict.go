@@ -12,18 +12,17 @@ import (
 )
 
 // A pod that uses more disk than its limit is evicted, as by a kubelet: its containers are killed, it becomes Failed, and the planner
-// removes it and creates another, with the back-off of failed pods. Pressure on the host evicts no pod: the pods here are daemons,
-// which would come back at once.
+// replaces it, with the back-off of failed pods. Node pressure evicts no pod, because a DaemonSet would recreate it immediately.
 
 // EvictionGrace is the time from a container's stop signal to SIGKILL, as when a kubelet evicts for this reason.
 const EvictionGrace = 2 * time.Second
 
 // Eviction is why a pod was evicted or terminated here. It is part of the pod's record.
 type Eviction struct {
-	Reason  string        `json:"reason,omitempty"` // "" means reasonEvicted, from earlier releases
+	Reason  string        `json:"reason,omitempty"` // "" means ReasonEvicted, from earlier releases
 	Message string        `json:"message"`
 	At      time.Time     `json:"at"`
-	Grace   time.Duration `json:"grace,omitempty"` // 0 means evictionGrace
+	Grace   time.Duration `json:"grace,omitempty"` // 0 means EvictionGrace
 }
 
 // Reasons that the kubelet writes into the status of an evicted pod.
@@ -67,7 +66,7 @@ func (h *Pod) Shown() *corev1.Pod {
 // replaceable reports whether a new pod may take this one's place. For an evicted pod, the planner must have removed it first.
 func (h *Pod) replaceable() bool { return h.ended && (h.Evicted == nil || h.Stop != nil) }
 
-// Evict stops a pod for good. It saves that before it tells the worker, unless the disk is full.
+// Evict stops a pod permanently. It saves the record before it notifies the worker, unless the disk is full.
 func (s *Set) Evict(h *Pod, why Eviction) error {
 	record := h.Record
 	record.Evicted = &why

@@ -1,5 +1,4 @@
-// Package pods keeps the pods of this host: what a restarted agent must know of them, their workers, and what these report. It decides
-// nothing; the agent's loop, its only user, does.
+// Package pods manages the pods of this host: their records on disk, their workers, and the workers' reports. It makes no decisions.
 package pods
 
 import (
@@ -28,9 +27,7 @@ import (
 // Resource is the name of pods in the API.
 var Resource = schema.GroupResource{Resource: "pods"}
 
-// Set holds the pods on this host: their records on disk, their workers and the workers' reports. Only the loop uses it.
-//
-// Each record is a file of its own. If the state file is lost, the records still say which pods run here and why.
+// Set creates, stops and publishes the pods of this host. Only the loop uses it.
 type Set struct {
 	// Records is a directory: <uid>.json in it is a pod's record, <uid>/ belongs to the pod's worker.
 	Records string
@@ -38,15 +35,14 @@ type Set struct {
 	cache   *api.Cache
 	log     *slog.Logger
 	ByUID   map[types.UID]*Pod
-	// UnstableInStatus: all hosts can read a DaemonSet's status that reports an unstable pod. The first release cannot.
+	// UnstableInStatus means that all hosts can read a DaemonSet's status that reports an unstable pod. The first release cannot.
 	UnstableInStatus bool
 
-	saveAt  time.Time // when to save the records again that the disk did not take; zero if there are none
+	saveAt  time.Time // when to retry the records that could not be saved; zero if there are none
 	reports reports
 }
 
-// New returns an empty set; load reads the records of the pods that are there. config is for the pods' workers. The set receives
-// their reports.
+// New returns an empty set; Load reads the existing records. config is for the pods' workers, and New sets its callbacks.
 func New(config *pod.Config, cache *api.Cache) *Set {
 	s := &Set{Records: config.Dir, Config: config, cache: cache, log: config.Log, ByUID: map[types.UID]*Pod{}, reports: reports{ready: make(chan struct{}, 1)}}
 	config.Prefetch = make(chan struct{}, prefetchesAtOnce)
@@ -59,17 +55,17 @@ type Pod struct {
 	Record
 	Worker *pod.Worker // nil until containerd has listed the running containers
 	Waits  PortWait
-	ended  bool // its last process is gone and its host ports are free, but its clean-up may still run
+	ended  bool // its last process has exited and its host ports are free, but its clean-up may still run
 	gone   bool // the clean-up of an evicted pod is done; its record is kept
-	// unsaved: the pod was told to end, and the disk did not take its record.
+	// unsaved means that the pod is stopping, but its record could not be saved.
 	unsaved bool
 
 	// For warm pods only:
 	Since      time.Time // when its preparation began
 	ImagesOnly bool      // only its images are pulled; it has no record
 	prepared   bool
-	trouble    string    // why it cannot be prepared; "" while nothing is wrong
-	troubled   time.Time // when the current trouble began; zero is none
+	trouble    string    // why it cannot be prepared; "" if there is no problem
+	troubled   time.Time // when that problem began; zero if there is none
 	Dropped    bool      // it is being removed
 }
 
@@ -110,14 +106,14 @@ func (s *Set) Start(h *Pod, adopted []runtime.ContainerStatus) {
 // minimumStop is the shortest grace period in seconds, as in the kubelet. It leaves time for preStop hooks.
 const minimumStop = 1
 
-// Stop ends a pod. It saves that decision before it tells the worker, unless the disk is full. grace, in seconds, overrides the pod's own
+// Stop stops a pod. It saves the record before it notifies the worker, unless the disk is full. grace, in seconds, overrides the pod's
 // grace period. A second call can only make the deadline earlier.
 func (s *Set) Stop(uid types.UID, grace *int64, reason string, now time.Time) error {
 	return s.stop(uid, grace, reason, now, s.saveEnd)
 }
 
-// StopForUpdate ends an available pod in its host's turn. It is an error if that cannot be saved: after a restart, the agent would take
-// the pod for one that stays, and end the turn.
+// StopForUpdate stops an available pod in its host's turn. It fails if the record cannot be saved: a restarted agent would assume that the
+// pod stays, and end the turn.
 func (s *Set) StopForUpdate(uid types.UID, reason string, now time.Time) error {
 	return s.stop(uid, nil, reason, now, func(_ *Pod, r Record, _ time.Time) error { return s.Save(r, true) })
 }
@@ -156,7 +152,7 @@ func (s *Set) stop(uid types.UID, grace *int64, reason string, now time.Time, sa
 		h.Worker.Stop(stop)
 	}
 	if h.gone {
-		s.Config.OnGone(string(uid)) // report it again, so that remove deletes the record now
+		s.Config.OnGone(string(uid)) // report it again, so that removePod deletes the record now
 	}
 	return nil
 }
@@ -193,7 +189,7 @@ func (s *Set) Of(name types.NamespacedName) []*Pod {
 	return list
 }
 
-// Observed returns what the planner must know about a DaemonSet's pods on this host.
+// Observed returns the planner's input for a DaemonSet's pods on this host.
 func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 	var list []daemonset.Pod
 	for _, h := range s.Of(name) {
@@ -255,7 +251,7 @@ func (s *Set) RevisionsOf(name types.NamespacedName) []string {
 	return list
 }
 
-// Broadcast passes an event to every worker, deliver to the worker whose container it is about.
+// Broadcast passes an event to every worker.
 func (s *Set) Broadcast(e runtime.Event) {
 	for _, h := range s.ByUID {
 		if h.Worker != nil {
@@ -279,7 +275,7 @@ func (s *Set) ObjectsChanged(namespace string) {
 	}
 }
 
-// ImagesChanged makes the pods of a DaemonSet try at once to get the images that they lack.
+// ImagesChanged makes the pods of a DaemonSet retry their image pulls immediately.
 func (s *Set) ImagesChanged(name types.NamespacedName) {
 	for _, h := range s.ByUID {
 		if h.Worker != nil && Owner(h.Pod) == name {
@@ -291,7 +287,7 @@ func (s *Set) ImagesChanged(name types.NamespacedName) {
 // abandonWithin bounds how long the workers may take to finish what they are doing when the agent ends.
 const abandonWithin = 5 * time.Second
 
-// Abandon ends the workers and leaves the containers running.
+// Abandon stops the workers and leaves the containers running.
 func (s *Set) Abandon() {
 	for _, h := range s.ByUID {
 		if h.Worker != nil {

@@ -12,9 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// PortWait describes the taken host port that a pod waits for.
+// PortWait describes the host port that a pod waits for.
 type PortWait struct {
-	Taken string // which port, and which pod or DaemonSet has it; "" when the pod waits for nothing
+	Taken string // the port, and the pod or DaemonSet that holds it; "" if the pod does not wait
 	Since time.Time
 }
 
@@ -26,7 +26,7 @@ func (w *PortWait) Become(taken string, now time.Time) {
 	w.Taken = taken
 }
 
-// HasPorts reports whether the pod has the host ports that it asks for.
+// HasPorts reports whether the pod holds its host ports.
 func (h *Pod) HasPorts() bool {
 	over := IsBare(h.Pod) && (h.phase() == corev1.PodSucceeded || h.phase() == corev1.PodFailed)
 	return !h.Warm && h.Waits.Taken == "" && !h.replaceable() && !over
@@ -37,7 +37,7 @@ func (s *Set) Between(name types.NamespacedName) bool {
 	return !slices.ContainsFunc(s.Of(name), func(h *Pod) bool { return !h.replaceable() })
 }
 
-// CommonPort names a host port that is in both lists. It returns "" if there is none.
+// CommonPort describes a host port that is in both lists; "" if there is none.
 func CommonPort(ours, theirs []corev1.ContainerPort) string {
 	for _, o := range ours {
 		protocol := cmp.Or(o.Protocol, corev1.ProtocolTCP)
@@ -58,7 +58,7 @@ func sameAddress(a, b string) bool {
 	return every(one) || every(other) || one.Unmap() == other.Unmap()
 }
 
-// OldestFirst returns the pods that match.
+// OldestFirst returns the matching pods, sorted by creation time.
 func (s *Set) OldestFirst(match func(*Pod) bool) []*Pod {
 	var list []*Pod
 	for _, h := range s.ByUID {

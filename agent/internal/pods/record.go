@@ -22,17 +22,17 @@ import (
 )
 
 // RecordFormat is the format of the pod records that this agent writes. The first release wrote no number. A higher number comes from a
-// newer picketd that ran here before a rollback. The agent then uses the fields that it understands, and the pod runs on.
+// newer picketd that ran here before a downgrade. The agent then uses the fields that it understands, and the pod keeps running.
 const RecordFormat = 1
 
-// Record is what a restarted agent must know about a pod. If the pod is older than a field, its record lacks the field; the agent
-// then assumes that the value has not changed since.
+// Record is the state of a pod that survives a restart of the agent. If an older release wrote the record and a field is missing, the agent
+// assumes that its value has not changed.
 type Record struct {
 	Format int `json:"format,omitempty"`
 
 	Pod  *corev1.Pod `json:"pod"`
 	Stop *pod.Stop   `json:"stop,omitempty"`
-	// Evicted is set when the agent itself ended the pod. The pod is Failed until the planner removes it.
+	// Evicted is set when the agent itself stopped the pod. The pod is Failed until the planner removes it.
 	Evicted *Eviction `json:"evicted,omitempty"`
 	// Labelled is set when a user gave the pod labels or annotations that its template does not have.
 	Labelled bool `json:"labelled,omitempty"`
@@ -46,13 +46,13 @@ type Record struct {
 func readRecord(path, uid string) (r Record, err error) {
 	b, err := os.ReadFile(path)
 	if err == nil {
-		err = json.Unmarshal(b, &r) // reads on after a field of the wrong type
+		err = json.Unmarshal(b, &r) // continues after a field of the wrong type
 	}
 	known := r.Pod != nil && string(r.Pod.UID) == uid
 	switch {
 	case r.Format > RecordFormat:
 		if err != nil {
-			r.Stop, r.Evicted = nil, nil // they could end the pod, and may be incomplete
+			r.Stop, r.Evicted = nil, nil // they could stop the pod, and may be incomplete
 		}
 		if !known {
 			r.Pod = nil
@@ -64,9 +64,8 @@ func readRecord(path, uid string) (r Record, err error) {
 	return r, err
 }
 
-// Load reads the records. It renames and reports an unreadable one; the labels of its containers then decide what happens to them.
-//
-// A pod that was told to stop gets at most its grace period from now on, even if the clock was ahead when its deadline was set.
+// Load reads the records. It renames and reports unreadable records; the labels of their containers then decide what happens to the pods. A
+// stopping pod gets at most its grace period from now on, even if the clock was ahead when its deadline was set.
 func (s *Set) Load(now time.Time) []error {
 	entries, err := os.ReadDir(s.Records)
 	if err != nil {
@@ -105,7 +104,7 @@ func (s *Set) Load(now time.Time) []error {
 func (s *Set) Leftovers(byPod map[types.UID][]runtime.ContainerStatus) []string {
 	entries, err := os.ReadDir(s.Records)
 	if err != nil {
-		return nil // load has reported it
+		return nil // Load has reported it
 	}
 	var uids []string
 	for _, e := range entries {

@@ -10,22 +10,22 @@ import (
 	"github.com/picketd/picket/agent/pod"
 )
 
-// report is what a pod's worker has reported since the loop last took its reports.
+// report has the updates from a pod's worker since the loop last drained them.
 type report struct {
 	status   *corev1.PodStatus
 	prepared *preparedness // of a warm pod
-	ended    bool          // its last process is gone
+	ended    bool          // its last process has exited
 	gone     bool          // its clean-up is done
 }
 
-// preparedness reports whether a warm pod is prepared, and what prevents it.
+// preparedness reports whether a warm pod is prepared, or why not.
 type preparedness struct {
 	prepared bool
 	trouble  string
 }
 
-// reports merges the reports about each pod until the loop takes them. So their size is bounded by the number of pods, and workers never
-// wait for the loop.
+// reports merges the updates of each pod until the loop drains them. So their size is bounded by the number of pods, and workers never
+// block.
 type reports struct {
 	mu    sync.Mutex
 	byUID map[types.UID]report
@@ -43,7 +43,7 @@ func (r *reports) add(uid string, change func(*report)) {
 	r.mu.Unlock()
 	select {
 	case r.ready <- struct{}{}:
-	default: // the loop has not taken the last ones yet
+	default: // a signal is already pending
 	}
 }
 
@@ -65,7 +65,7 @@ func (s *Set) reportTo(c *pod.Config) {
 	c.OnGone = func(uid string) { s.reports.add(uid, func(r *report) { r.gone = true }) }
 }
 
-// Reported returns a channel that signals that there are reports for takeReports.
+// Reported returns a channel that signals that ApplyReports has work.
 func (s *Set) Reported() <-chan struct{} { return s.reports.ready }
 
 // TakeReports applies what the workers have reported, and returns the DaemonSets of these pods.

@@ -35,7 +35,7 @@ func (s *Set) endWithHost(h *Pod, seconds int64, now time.Time) error {
 	case !IsBare(h.Pod) || h.Stop != nil:
 		return s.Stop(h.Pod.UID, &seconds, "the host is shutting down", now)
 	case h.Evicted != nil:
-		return nil // it is ending already
+		return nil // it is already stopping
 	}
 	return s.Evict(h, Eviction{
 		Reason: "Terminated", Message: "Pod was terminated in response to imminent node shutdown.", At: now, Grace: pod.Grace(seconds),

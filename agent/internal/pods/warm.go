@@ -15,15 +15,14 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// A warm pod is created while the pod before it still runs, and started as soon as that one has ended. Until then it is not an API
-// Pod: users do not see it, and the planner does not count it. Its record is not synced to disk. If a power cut loses the record, the
-// next agent finds containers without a record and removes them.
+// A warm pod is created while its predecessor still runs, and started as soon as that has exited. Until then it is not an API Pod: users do
+// not see it, and the planner does not count it. Its record is not synced to disk. If a power failure loses the record, the next agent
+// finds containers without a record and removes them.
 
 const (
-	// prefetchesAtOnce limits how many images are pulled at once for turns that are far away.
+	// prefetchesAtOnce limits concurrent image pulls for turns that are not due yet.
 	prefetchesAtOnce = 1
-	// HandOverPause delays the clean-up of a pod that a warm one replaces. The clean-up needs the CPU and the disk, and would slow
-	// down the start of the new pod.
+	// HandOverPause delays the clean-up of a pod that a warm pod replaces. The clean-up would compete with the new pod for CPU and disk.
 	HandOverPause = time.Second
 )
 
@@ -40,7 +39,7 @@ func (h *Pod) stage() pod.Stage {
 	return pod.StageRun
 }
 
-// oldPodWrites returns the host paths that the pods which a warm pod will replace can write to.
+// oldPodWrites returns the host paths that the predecessors of a warm pod can write to.
 func (s *Set) oldPodWrites(h *Pod) (paths []string) {
 	if !h.Warm {
 		return nil
@@ -78,7 +77,7 @@ func (s *Set) Complete(h *Pod, network string, now time.Time) {
 	h.Worker.Prepare()
 }
 
-// Release lets a warm pod run, which makes it an API Pod. It starts the pod first, so that the daemon does not wait for anything else.
+// Release starts a warm pod, and then turns it into an API Pod. This order minimizes the downtime.
 func (s *Set) Release(h *Pod, now time.Time) {
 	h.Worker.Release()
 	s.appear(h, now)
@@ -93,8 +92,8 @@ func (s *Set) appear(h *Pod, now time.Time) {
 	s.Publish(h)
 }
 
-// saveWarm writes the record of a pod that is, or just was, a warm one. It only logs an error: an agent that finds containers without
-// a record removes them, or claims them if they run.
+// saveWarm writes the record of a pod that is, or just was, warm. It only logs an error: an agent that finds containers without a record
+// removes them, or claims them if they run.
 func (s *Set) saveWarm(h *Pod) {
 	if err := s.Save(h.Record, false); err != nil {
 		s.log.Warn("a restarted agent will not know this pod", "pod", h.Pod.Name, "error", err)

@@ -19,7 +19,7 @@ func (m *Manager) numberOf(node string) int {
 	return n
 }
 
-// ReportedStatus returns the last status of another host for a DaemonSet, or false if there is none that this release can read.
+// ReportedStatus returns the last status of another host for a DaemonSet, or false if there is no readable status.
 func (m *Manager) ReportedStatus(d *specs.Entry, node string) (daemonset.Status, bool) {
 	st, ok := m.Fleet.Statuses.Get(node, d.StatusUnit)
 	if !ok {
@@ -30,8 +30,8 @@ func (m *Manager) ReportedStatus(d *specs.Entry, node string) (daemonset.Status,
 	return s, err == nil
 }
 
-// classOf returns the class of another host's status, and since when that holds. s and told are those of ReportedStatus. Of a deleted DaemonSet
-// only the hosts that still tell of it have one: those that are alive are troubled, the others away.
+// classOf returns the class of another host's status, and since when it holds. s and reported are the results of ReportedStatus. For a
+// deleted DaemonSet, only hosts that still report it have a class: ClassTroubled if they are reachable, otherwise ClassAway.
 func (m *Manager) classOf(d *specs.Entry, node string, s daemonset.Status, told bool) (class daemonset.Class, since time.Time) {
 	member := m.hosts.Members[node]
 	switch {
@@ -57,8 +57,8 @@ func (m *Manager) classifyHost(d *specs.Entry, node string) {
 	}
 }
 
-// classifyAs updates the class of another host. s and told are those of ReportedStatus. If the change can matter, the DaemonSet is summed or
-// planned again.
+// classifyAs updates the class of another host. s and reported are the results of ReportedStatus. A relevant change schedules an update of
+// the DaemonSet's status, or a plan.
 func (m *Manager) classifyAs(d *specs.Entry, node string, s daemonset.Status, told bool) {
 	if d.ClassesStale || node == m.Node.Name {
 		return
@@ -73,7 +73,7 @@ func (m *Manager) classifyAs(d *specs.Entry, node string, s daemonset.Status, to
 	}
 }
 
-// RefreshClasses computes all classes again if the DaemonSet itself has changed.
+// RefreshClasses recomputes all classes if the DaemonSet itself has changed.
 func (m *Manager) RefreshClasses(d *specs.Entry) {
 	if !d.ClassesStale {
 		return
@@ -88,7 +88,7 @@ func (m *Manager) RefreshClasses(d *specs.Entry) {
 	}
 }
 
-// RunsElsewhere reports whether another host that is alive has a pod of the DaemonSet. It reads the statuses of all hosts if none has.
+// RunsElsewhere reports whether another reachable host has a pod of the DaemonSet. In the worst case it reads the statuses of all hosts.
 func (m *Manager) RunsElsewhere(d *specs.Entry) bool {
 	return slices.ContainsFunc(m.hosts.RosterNames, func(node string) bool {
 		s, _ := m.ReportedStatus(d, node)
@@ -96,14 +96,14 @@ func (m *Manager) RunsElsewhere(d *specs.Entry) bool {
 	})
 }
 
-// ReportedElsewhere reports whether another host still tells of a deleted DaemonSet.
+// ReportedElsewhere reports whether another host still reports a deleted DaemonSet.
 func (m *Manager) ReportedElsewhere(d *specs.Entry) bool {
 	m.RefreshClasses(d)
 	return d.Classes.Count[daemonset.ClassTroubled]+d.Classes.Count[daemonset.ClassAway] > 0
 }
 
-// ReclassifyHost updates what follows for the DaemonSets when another host is lost or returns. An update may now go on
-// without it, or has to wait for it again.
+// ReclassifyHost updates all DaemonSets when another host becomes unreachable or returns. An update may now continue without the host, or
+// must wait for it again.
 func (m *Manager) ReclassifyHost(node string) {
 	for _, d := range m.specs.Entries {
 		if m.classifyHost(d, node); d.IsPending() {

@@ -15,8 +15,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// PublishHost publishes a host's Node and pods again when its standing has changed: whether it is alive, whether it is in the fleet, or
-// what it reports about itself.
+// PublishHost republishes a host's Node and pods after its reachability, its membership or its Report has changed.
 func (m *Manager) PublishHost(n *nodes.Node) {
 	m.hosts.PublishNode(n)
 	if n == m.Node {
@@ -52,7 +51,7 @@ func (m *Manager) publishBarePods(n *nodes.Node) {
 			markNotReady(p, hosts.UnreachableSince(member), member.Since)
 		}
 		if o, ok := m.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindNamespace, Name: name.Namespace})); !ok || !o.Deleted {
-			m.specs.EnsureNamespace(name.Namespace) // a deleted namespace ends with its pods and must not come back
+			m.specs.EnsureNamespace(name.Namespace) // a deleted namespace disappears with its pods and must not be recreated
 		}
 		m.Cache.Set(pods.Resource, p)
 		n.Bare[name] = true

@@ -8,8 +8,8 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// PeersOf returns the words of the other hosts that are members of the fleet, and what the rule of updates reads of them. With
-// waves, it includes reaped hosts.
+// PeersOf returns the statuses of the other members of the fleet, and the part of them that the update rule reads. With waves, it includes
+// reaped hosts.
 func (m *Manager) PeersOf(d *specs.Entry) (map[string]daemonset.PeerStatus, map[string]daemonset.Peer) {
 	quiet := m.Fleet.QuietHosts()
 	for _, changed := range []map[string]bool{d.Peers.Quiet, quiet} {
@@ -26,7 +26,7 @@ func (m *Manager) PeersOf(d *specs.Entry) (map[string]daemonset.PeerStatus, map[
 	return all, peers
 }
 
-// refreshPeers makes the words again that are out of date.
+// refreshPeers recomputes the stale entries of the peer cache.
 func (m *Manager) refreshPeers(d *specs.Entry) {
 	w := &d.Peers
 	if w.ByHost == nil {
@@ -60,8 +60,8 @@ func (m *Manager) refreshPeer(d *specs.Entry, node string) {
 	d.Peers.ByHost[node], d.Peers.Peers[node] = word, word.Peer(specs.CurrentRevision(d.Revisions))
 }
 
-// isLongNotReady reports whether a host has not been ready for a while, usually because its containerd does not answer. Until such a host
-// knows what runs there, it decides nothing.
+// isLongNotReady reports whether a host has not been ready for LateAfter, usually because its containerd is unreachable. Such a host plans
+// nothing until it has listed its containers.
 func (m *Manager) isLongNotReady(node string, d *specs.Entry) bool {
 	n, ok := m.hosts.Nodes[node]
 	if !ok || n.Ready().Status != corev1.ConditionFalse {

@@ -40,6 +40,6 @@ func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, localPods *l
 	return m
 }
 
-// LateAfter is how long this host waits for another one that it has not heard yet, that is not ready or that has not acted yet,
-// before it considers that host lost or late.
+// LateAfter is how long this host waits for a host that has not been seen yet, is not ready or has not acted yet, before it considers that
+// host lost or late.
 const LateAfter = 10 * time.Second

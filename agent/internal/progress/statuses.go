@@ -18,9 +18,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// This file handles the statuses that other hosts report for DaemonSets. The DaemonSets' own status is made from them.
-
-// StatusesChanged handles the statuses that have arrived, or a part of them if there are many.
+// StatusesChanged applies the statuses that have arrived from other hosts; if there are many, only a batch.
 func (m *Manager) StatusesChanged() {
 	for _, st := range m.Fleet.Statuses.TakeNews() {
 		if st.Unit == nodes.StatusUnit {
@@ -33,7 +31,7 @@ func (m *Manager) StatusesChanged() {
 	}
 }
 
-// applyHostStatus handles what a host reports about itself.
+// applyHostStatus applies a host's status about itself.
 func (m *Manager) applyHostStatus(n *nodes.Node) {
 	before := n.Ready().Status
 	m.hosts.PublishNode(n)
@@ -103,7 +101,7 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	}
 }
 
-// appendNotable appends the statuses that need attention, after this host's own.
+// appendNotable appends this host's status, and the statuses of troubled and pending hosts.
 func (m *Manager) appendNotable(d *specs.Entry, to []daemonset.Status) []daemonset.Status {
 	own := m.statusOf(d, m.Node.Name)
 	own.Node = m.Node.Name // it is empty until this host has planned
@@ -116,8 +114,7 @@ func (m *Manager) appendNotable(d *specs.Entry, to []daemonset.Status) []daemons
 	return to
 }
 
-// DecisiveStatuses returns the statuses that show how an update has gone. Of the hosts that need no attention it returns only enough to
-// outnumber all others.
+// DecisiveStatuses returns the statuses that decide whether an update has succeeded: all notable statuses, and at most as many others.
 func (m *Manager) DecisiveStatuses(d *specs.Entry) []daemonset.Status {
 	m.RefreshClasses(d)
 	telling := m.appendNotable(d, nil)
@@ -162,14 +159,14 @@ func (m *Manager) statusOf(d *specs.Entry, name string) daemonset.Status {
 	return kept.Status
 }
 
-// peerStatus returns the last status of another host for a DaemonSet, with what is known about that host. told is false if there is none that this
-// release can read.
+// peerStatus returns the last status of another host for a DaemonSet, with that host's reachability. reported is false if there is no
+// readable status.
 func (m *Manager) peerStatus(d *specs.Entry, name string) (status daemonset.Status, told bool) {
 	status, told = m.ReportedStatus(d, name)
 	status = m.withLiveness(status, name)
 	status.Unheard = status.Generation < d.Object.Generation
 	if n, ok := m.hosts.Nodes[name]; ok && status.Unheard && status.Silent == "" && n.Ready().Status == corev1.ConditionFalse {
-		status.Silent, status.SilentSince = n.Ready().Message, n.Ready().LastTransitionTime.Time // until it knows what runs there, it decides nothing
+		status.Silent, status.SilentSince = n.Ready().Message, n.Ready().LastTransitionTime.Time // it plans nothing until it has listed its containers
 	}
 	return status, told
 }
@@ -188,7 +185,7 @@ func (m *Manager) isLate(d *specs.Entry, word daemonset.Status) bool {
 	return true
 }
 
-// withLiveness returns a host's status. If the host is not alive, withLiveness adds since when.
+// withLiveness adds to a status since when its host has been unreachable, if it is.
 func (m *Manager) withLiveness(word daemonset.Status, name string) daemonset.Status {
 	word.Node = name
 	if member := m.hosts.Members[name]; !member.Alive {
@@ -203,7 +200,7 @@ func (m *Manager) RevisionsOf(unit types.NamespacedName) []string {
 	if d, ok := m.specs.Entries[unit]; ok {
 		for _, node := range m.hosts.RosterNames {
 			if node == m.Node.Name {
-				continue // its own are those of its pods
+				continue // added above, from its pods
 			}
 			if word, told := m.ReportedStatus(d, node); told && !slices.Contains(running, word.Revision) {
 				running = append(running, word.Revision)
@@ -213,8 +210,8 @@ func (m *Manager) RevisionsOf(unit types.NamespacedName) []string {
 	return running
 }
 
-// AggregateStale computes the status of the DaemonSets whose status is stale, for half of a round at most, and takes a part of the time: see
-// pace. It returns when it is to go on.
+// AggregateStale recomputes stale DaemonSet statuses, for at most half of a round and limited by core.Pace. It returns how long the loop
+// may sleep.
 func (m *Manager) AggregateStale(now time.Time) (sleep time.Duration) {
 	if soon := m.aggregatePace.NextRun(now); now.Before(soon) {
 		for _, d := range m.specs.Entries {

@@ -15,8 +15,6 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// An exclusion lets an update go on without a host that was lost. All hosts receive it.
-
 // ExclusionOf returns a host's exclusion from the DaemonSet's current version, or false if there is none.
 func (m *Manager) ExclusionOf(name types.NamespacedName, node string, c daemonset.Common) (objects.Exclusion, bool) {
 	o, ok := m.Store.Get(objects.ExclusionKey(name, node))
@@ -34,7 +32,7 @@ func (m *Manager) ApplyExclusion(name types.NamespacedName, node string) {
 	}
 }
 
-// RefreshView computes what all hosts agree on again, if it is out of date.
+// RefreshView recomputes the view that all hosts must agree on, if it is stale.
 func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 	if !d.ViewStale {
 		return
@@ -47,14 +45,14 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 	d.Common.Stage = m.stageOf(name, d)
 	plan := d.PlanOf()
 	if len(d.Waves) != waves || waves > 0 && plan != d.Stage.Plan {
-		d.Peers = specs.PeerCache{} // they have the wave of each host
+		d.Peers = specs.PeerCache{} // the cache has the wave of each host
 	}
 	d.Stage.Record(plan, d.Common.Stage, m.Now())
 	d.Digest, d.ViewStale = d.Common.Digest(), false
 }
 
-// CommonOf returns the part of a DaemonSet's view that is equal on all hosts that have heard the same, and a hash of the ConfigMaps
-// and Secrets that its template names.
+// CommonOf returns the part of a DaemonSet's view that is equal on all hosts with the same objects, and a hash of the ConfigMaps and
+// Secrets that its template refers to.
 func (m *Manager) CommonOf(name types.NamespacedName, d *specs.Entry) (c daemonset.Common, config string) {
 	o, _ := m.Store.Get(objects.Key(manifest.RefOf(d.Object)))
 	c = daemonset.Common{Generation: o.Version.Generation, Hash: o.Version.Hash, Roster: m.hosts.Roster, Names: m.hosts.RosterNames, Exclusions: map[string]daemonset.Exclusion{}, Level: m.Level}
@@ -70,8 +68,8 @@ func (m *Manager) CommonOf(name types.NamespacedName, d *specs.Entry) (c daemons
 	return c, config
 }
 
-// configsOf returns the versions of the ConfigMaps and Secrets that a template names, how often they were written, and a short hash of
-// their contents. The versions include deleted objects, so that no host takes a later state for an earlier one.
+// configsOf returns the versions of the ConfigMaps and Secrets that a template refers to, how often they were written, and a short hash of
+// their contents. The versions include deleted objects, so that no host mistakes a later state for an earlier state.
 func (m *Manager) configsOf(ds *appsv1.DaemonSet) (versions []byte, changes uint64, contents string) {
 	sum := sha256.New()
 	for _, ref := range manifest.ConfigRefs(ds) {

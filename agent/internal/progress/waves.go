@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/specs"
 )
 
-// stageOf returns how far the current revision has gone through its waves.
+// stageOf returns the stage of the current revision's update in waves.
 func (m *Manager) stageOf(name types.NamespacedName, d *specs.Entry) daemonset.Stage {
 	s := daemonset.Stage{Waves: uint(len(d.Waves))}
 	if o, ok := m.Store.Get(objects.StageKey(name)); s.Waves > 0 && ok {
@@ -32,13 +32,13 @@ func (m *Manager) WaveOf(d *specs.Entry, node string) uint {
 	return daemonset.WaveOf(d.Waves, n.GetLabels())
 }
 
-// CourseOf returns the waves of a DaemonSet's update, and how far it has come.
+// CourseOf returns the waves of a DaemonSet's update, and its stage.
 func (m *Manager) CourseOf(d *specs.Entry) daemonset.WaveProgress {
 	return daemonset.WaveProgress{Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried}
 }
 
-// HostsWithoutWaves returns the hosts whose picketd knows no waves, as a text; "" if there are none. No update in waves begins beside them: they never
-// agree with the others about its view.
+// HostsWithoutWaves lists the reachable hosts whose release does not support waves; "" if there are none. They block updates in waves,
+// because they never agree on the view.
 func (m *Manager) HostsWithoutWaves(d *specs.Entry) string {
 	if len(d.Waves) == 0 || m.Level >= fleetlevel.Waves {
 		return ""

@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// The limits of a fleet. docs/kubectl.md has the memory that they stand for.
+// The limits of a fleet. docs/kubectl.md lists the resulting memory usage.
 const (
 	MaxObjects = 5000
 	MaxBytes   = 64 << 20 // as stored: with the last applied manifest, managed fields and revisions

@@ -24,10 +24,10 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// maxGeneration bounds the generation of an object in a backup. Other hosts accept no higher one for an object that is new to them.
+// maxGeneration limits the generation of an object in a backup. Other hosts refuse a higher generation for an object that is new to them.
 const maxGeneration = 1 << 32
 
-// CreateBackup returns all objects of users that this host has, and why any are missing.
+// CreateBackup returns all user objects on this host, and the reasons why any are missing.
 func (m *Manager) CreateBackup() backup.File {
 	file := backup.File{Format: backup.Format, Fleet: m.Fleet.Settings.Name, Host: m.Node.Name, Picketd: m.Fleet.Settings.Version, Time: m.Now().UTC()}
 	if why := cmp.Or(m.RemovedReason, m.OutdatedReason); why != "" {
@@ -65,7 +65,8 @@ func (m *Manager) CreateBackup() backup.File {
 	return file
 }
 
-// RestoreObjects writes what it can. An object that cannot be restored is refused by name, and keeps no other from coming back.
+// RestoreObjects restores the objects of a backup. An object that cannot be restored is reported in its result, and does not block the
+// others.
 func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options) ([]backup.Result, error) {
 	if err := cmp.Or(m.CheckWritable(core.AnyKey), m.Objects.BeforePut()); err != nil {
 		return nil, core.AsStatus(err)
@@ -103,7 +104,7 @@ func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options) (
 	return results, nil
 }
 
-// restoreOne returns the write that brings an object back; the write is empty if there is nothing to do.
+// restoreOne returns the write that restores an object; the write is empty if there is nothing to do.
 func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster.Write, _ backup.Outcome, err error) {
 	ref, _ := objects.RefOf(o.Key)
 	if _, kept := objects.Resources[ref.Kind]; !kept {
@@ -126,14 +127,14 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster
 		return w, "", err
 	}
 	previous, known := m.Store.Get(o.Key)
-	if previous.Withheld { // its version is known, but no host has given this door its content
+	if previous.Withheld { // its version is known, but this door has not received its content
 		if previous.Version.Generation >= o.Generation && previous.Version.Hash != objects.Content(o.Hash) && !options.Replace {
 			return w, "", fmt.Errorf("%s changed it after the backup, at %s, and no reachable host has that content: start a host that has it, or restore with --replace",
 				previous.Author, previous.Time.UTC().Format(time.RFC3339))
 		}
 		o.Generation = max(o.Generation, previous.Version.Generation)
 	}
-	if birth := m.Store.Birth(o.Key); known || birth > 1 { // there is one, or was
+	if birth := m.Store.Birth(o.Key); known || birth > 1 { // the object exists, or existed
 		o.Birth, o.Generation = birth, max(birth, o.Generation+1)
 	}
 	for _, r := range b.Revisions {
@@ -148,8 +149,8 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster
 	return w, backup.Restored, err
 }
 
-// restoreMissing returns the write of an object that is missing. The object comes back as it was stored, with fields that this release does
-// not know, and as the same version: a host that was away with the old state does not undo later changes.
+// restoreMissing returns the write of a missing object. It keeps unknown fields and the stored version, so that a host that returns with
+// the old state does not undo later changes.
 func restoreMissing(previous cluster.Object, o backup.Object, b objects.Body) (cluster.Write, error) {
 	var all map[string]json.RawMessage
 	err := json.Unmarshal(o.Body, &all)
@@ -173,8 +174,8 @@ func restoreMissing(previous cluster.Object, o backup.Object, b objects.Body) (c
 	}, nil
 }
 
-// restoreOver compares an object of a backup with the present one. If they are equal, the present one only gets the history that it
-// lacks: a manifest file may have recreated it.
+// restoreOver compares an object of a backup with the current object. If they are equal, only the missing history is restored: a manifest
+// file may have recreated the object.
 func (m *Manager) restoreOver(previous cluster.Object, o backup.Object, object manifest.Object, b objects.Body, options backup.Options) (w cluster.Write, _ backup.Outcome, err error) {
 	current, old, err := objects.Read(previous)
 	if err != nil {
@@ -214,7 +215,7 @@ func SameJSON(a, b []byte) bool {
 	return json.Unmarshal(a, &x) == nil && json.Unmarshal(b, &y) == nil && reflect.DeepEqual(x, y)
 }
 
-// lacksPast reports whether the newest earlier content in a backup is not among the known ones.
+// lacksPast reports whether the newest past content of a backup is missing from known.
 func lacksPast(known, past []objects.Content) bool {
 	for _, c := range slices.Backward(past) {
 		if !objects.IsMark(c) {
@@ -230,7 +231,7 @@ func lacksRevisions(now []*appsv1.ControllerRevision, body []byte) bool {
 	return json.Unmarshal(body, &next) == nil && slices.ContainsFunc(next.Revisions, func(r *appsv1.ControllerRevision) bool { return !specs.HasRevision(now, r.Name) })
 }
 
-// withEarlier adds the revisions that a DaemonSet lacks as its oldest ones. Its own get higher numbers where that is necessary.
+// withEarlier prepends the revisions that a DaemonSet lacks, and renumbers its own revisions where necessary.
 func withEarlier(own, earlier []*appsv1.ControllerRevision) []*appsv1.ControllerRevision {
 	all := slices.DeleteFunc(slices.Clone(earlier), func(r *appsv1.ControllerRevision) bool { return specs.HasRevision(own, r.Name) })
 	for _, r := range own {

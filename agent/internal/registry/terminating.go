@@ -11,8 +11,8 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// As in Kubernetes, a deleted object is still shown while its pods are ending: a namespace on every host, and a DaemonSet that was
-// deleted in the foreground on the host that received the request. This only affects what clients see.
+// As in Kubernetes, a deleted object stays visible while its pods terminate: a namespace on every host, and a DaemonSet that was deleted in
+// the foreground on the host that received the request. This only affects what clients see.
 
 // PublishTerminating removes a deleted object from the cache, or shows it as terminating.
 func (m *Manager) PublishTerminating(ref manifest.Ref) {
@@ -37,7 +37,7 @@ func (m *Manager) PublishTerminating(ref manifest.Ref) {
 	m.Cache.Set(resource, object)
 }
 
-// RefreshTerminating checks all terminating objects again. One that was created again in the meantime is not terminating any more.
+// RefreshTerminating rechecks all terminating objects. A recreated object is no longer terminating.
 func (m *Manager) RefreshTerminating() {
 	for ref := range m.terminating {
 		if shown, ok := m.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name); ok && shown.GetDeletionTimestamp() == nil {
@@ -48,8 +48,9 @@ func (m *Manager) RefreshTerminating() {
 	}
 }
 
-// KeepUsedNamespace keeps a deleted namespace that has objects, and reports whether it has. Usually they were written after its deletion. Then the
-// namespace exists again, but its tombstone stays in the store: it is read at every start, and arrives again when a door signs it again.
+// KeepUsedNamespace keeps a deleted namespace that still has objects, and reports whether it does. Usually they were written after the
+// deletion. The namespace then exists again, but its tombstone stays in the store, and is applied at every start and whenever a door
+// re-signs it.
 func (m *Manager) KeepUsedNamespace(namespace string) bool {
 	if len(m.ContentsOf(namespace)) == 0 {
 		delete(m.DeletedNamespaces, namespace)
@@ -60,8 +61,7 @@ func (m *Manager) KeepUsedNamespace(namespace string) bool {
 	return true
 }
 
-// hasPods reports whether a DaemonSet or a namespace still has pods. Pods of hosts that are not alive do not count: such a host may
-// never return.
+// hasPods reports whether a DaemonSet or a namespace still has pods. Pods of unreachable hosts do not count: such a host may never return.
 func (m *Manager) hasPods(ref manifest.Ref) bool {
 	in := func(name types.NamespacedName) bool {
 		return ref.Kind == manifest.KindNamespace && name.Namespace == ref.Name || name == types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}

@@ -22,7 +22,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// WriteEvent carries out a write of an event, which stays on this host.
+// WriteEvent executes a client's write of an event, which is not replicated.
 func (m *Manager) WriteEvent(w api.Write) (api.Object, error) {
 	event, ok := w.Object.(*corev1.Event)
 	switch {
@@ -43,7 +43,7 @@ func (m *Manager) WriteObject(w api.Write) error {
 	if w.DryRun {
 		write, err := m.PrepareWrite(w.Author, object)
 		if err != nil {
-			return nil // only the quota is tried: any host answers a dry run, also one that could not write the object
+			return nil // only the quota is checked: any host serves a dry run, even if it could not write the object
 		}
 		return quota.Of(m.Store).Add(write)
 	}
@@ -80,7 +80,7 @@ func (m *Manager) DeleteObject(w api.Write, current api.Object) error {
 	return m.Commit(writes)
 }
 
-// ContentsOf names every object kept in a namespace.
+// ContentsOf lists the stored objects of a namespace.
 func (m *Manager) ContentsOf(namespace string) []manifest.Ref {
 	var refs []manifest.Ref
 	for _, o := range m.Store.All() {
@@ -145,8 +145,8 @@ func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ..
 	}, nil
 }
 
-// addHistory updates the revisions in the body of a DaemonSet. The DaemonSet is stored with the template of its current revision, byte
-// for byte, so that a host that can compare only the bytes does not take it for a new revision.
+// addHistory updates the revisions in the body of a DaemonSet. The DaemonSet is stored with the exact bytes of its current revision's
+// template, so that a host that can only compare bytes does not see a new revision.
 func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet) (err error) {
 	ref := manifest.RefOf(ds)
 	ds.UID = daemonset.UID(ref.Kind, ref.Namespace, ref.Name, m.Store.Birth(objects.Key(ref)))
@@ -161,7 +161,7 @@ func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet) (err error) 
 	return err
 }
 
-// judgeRevisions returns a DaemonSet's revisions, and notes on the current one how its rollout has gone so far.
+// judgeRevisions returns a DaemonSet's revisions, with the result of the rollout so far recorded on the current revision.
 func (m *Manager) judgeRevisions(name types.NamespacedName, revisions []*appsv1.ControllerRevision) []*appsv1.ControllerRevision {
 	d, ok := m.specs.Entries[name]
 	if !ok || d.Object == nil {
@@ -171,13 +171,13 @@ func (m *Manager) judgeRevisions(name types.NamespacedName, revisions []*appsv1.
 	return daemonset.JudgeInWaves(revisions, d.Object, m.progress.DecisiveStatuses(d), d.Common.Stage)
 }
 
-// versionHash returns the hash for the version that a write makes. Usually it is the hash of the content. If the object had the same
-// content before, the hash also depends on the parent version: two users who each revert their own change in the same generation come
-// to one content, but do not know of each other. Below fleet level 1 it is always the hash of the content. Hosts of the first release
-// would see a conflict when a manifest file reverts an object on all hosts at once.
+// versionHash returns the hash of the version that a write creates. Usually it is the hash of the content. If the object had the same
+// content before, the hash also depends on the parent version: two users who concurrently revert their own changes arrive at the same
+// content, but are in conflict. This does not apply at fleet level 0, where hosts of the first release would see a conflict when a manifest
+// file reverts an object on all hosts at once.
 //
-// That of a ConfigMap or Secret is keyed, see objects.HashKey, unless its content is the one that it had before there was a key: its pods
-// must not restart.
+// The hash of a ConfigMap or Secret is keyed (objects.HashKey), unless its content is unchanged since before the key existed: its pods must
+// not restart.
 func (m *Manager) versionHash(ref manifest.Ref, previous cluster.Object, content [sha256.Size]byte) [sha256.Size]byte {
 	if objects.ConfigKinds[ref.Kind] && previous.Version.Hash != content {
 		key, _ := m.Store.Get(objects.HashKey)
@@ -189,8 +189,7 @@ func (m *Manager) versionHash(ref manifest.Ref, previous cluster.Object, content
 	return content
 }
 
-// DescentHash returns a hash of a content and its parent versions, for a version that others may reach in the same generation from other
-// parents.
+// DescentHash returns a hash of a content and its parent versions, for a content that other hosts may reach from other parents.
 func DescentHash(hash [sha256.Size]byte, from ...cluster.Object) [sha256.Size]byte {
 	b := hash[:]
 	for _, o := range from {

@@ -28,7 +28,8 @@ func New(env *core.Env, levels *levels.Manager) *Manager {
 	return &Manager{Env: env, levels: levels}
 }
 
-// RevokeUser applies a revocation, even if it cannot be saved, and returns the one that is in effect: an earlier one may have a later time.
+// RevokeUser applies a revocation, even if it cannot be saved. It returns the revocation in effect, which may be an existing, later
+// revocation.
 func (m *Manager) RevokeUser(r pki.Revocation) (pki.Revocation, error) {
 	if err := m.checkRevocable(r); err != nil {
 		return r, err
@@ -39,7 +40,7 @@ func (m *Manager) RevokeUser(r pki.Revocation) (pki.Revocation, error) {
 		return r, err
 	}
 	if old, ok := m.Store.Get(w.Key); ok && old.Version.Compare(*w.Version) >= 0 {
-		return objects.ReadRevocation(old) // of this second, or the clock of the door that wrote it was ahead: it withdraws as much
+		return objects.ReadRevocation(old) // from the same second, or from a door whose clock was ahead; it covers r
 	}
 	if err := m.Commit([]cluster.Write{w}); err != nil {
 		return r, core.AsStatus(err)
@@ -71,7 +72,7 @@ func (m *Manager) checkRevocable(r pki.Revocation) error {
 		"nothing is revoked: hosts with an earlier picketd would accept the certificate, and %s: install a newer picketd there, or take the hosts out with picket delete node; then use picket raise", DescribeHeldBack(s)))
 }
 
-// DescribeHeldBack names the hosts that do not know the newest level.
+// DescribeHeldBack lists the hosts that do not support the newest level.
 func DescribeHeldBack(s fleetlevel.Status) string {
 	return fmt.Sprintf("level %d is not known on %s", s.Newest, daemonset.Named(s.HeldBackBy))
 }

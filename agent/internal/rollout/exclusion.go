@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// excludeHosts lets a DaemonSet's current version go on without the given hosts, if this host is a door and has what the others have.
+// excludeHosts lets a DaemonSet's update continue without the given hosts, if this host is a door and has caught up.
 func (m *Manager) excludeHosts(name types.NamespacedName, d *specs.Entry, hosts map[string]uint64) {
 	if len(hosts) == 0 || m.CheckWritable(core.AnyKey) != nil {
 		return
@@ -25,7 +25,7 @@ func (m *Manager) excludeHosts(name types.NamespacedName, d *specs.Entry, hosts 
 	var writes []cluster.Write
 	for node, entry := range hosts {
 		if _, told := m.progress.ReportedStatus(d, node); !told && d.Common.Version() == d.LoadedVersion {
-			continue // its last status may be lost, and with it that the host was in its turn
+			continue // its last status may be lost, and the host may have been in its turn
 		}
 		if member := m.hosts.Members[node]; !m.hosts.EverAlive[node] && m.Now().Before(member.Since.Add(progress.LateAfter)) {
 			d.WakeUpBy(member.Since.Add(progress.LateAfter))
@@ -44,12 +44,12 @@ func (m *Manager) excludeHosts(name types.NamespacedName, d *specs.Entry, hosts 
 	}
 }
 
-// liftAfter is how long an excluded host that returns has to raise its entry. The update waits for that, but no longer: then a door
-// lifts the exclusion, and the host counts with its old entry.
+// liftAfter is how long the update waits for a returning excluded host to bump its roster entry. Then a door lifts the exclusion, and the
+// host counts with its old entry.
 const liftAfter = 5 * time.Second
 
-// liftExclusions makes excluded hosts count again for a DaemonSet's current version, if this host is a door. These hosts are alive, or had
-// acknowledged the version. They may be unable to raise their entries; once they count, the update keeps within its budget.
+// liftExclusions makes excluded hosts count again for a DaemonSet's current version, if this host is a door. These hosts are reachable, or
+// had acknowledged the version. They may be unable to bump their entries; once they count, the update stays within its budget.
 func (m *Manager) liftExclusions(name types.NamespacedName, d *specs.Entry, hosts []string, now time.Time) {
 	if len(hosts) == 0 {
 		d.ReturnedSince = time.Time{}

@@ -21,7 +21,7 @@ import (
 // bumpEvery is the shortest time between two raises of this host's roster entry.
 const bumpEvery = time.Second
 
-// plannerView returns what this host knows of a DaemonSet, for the planner, without the other hosts.
+// plannerView returns the planner's view of a DaemonSet, without the statuses of other hosts.
 func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemonset.View {
 	v := daemonset.View{DaemonSet: d.Object}
 	if d.Object == nil {
@@ -38,8 +38,8 @@ func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemons
 	return v
 }
 
-// bumpRosterEntry gives this host a higher entry in the roster, so that all hosts acknowledge it again. Gossip announces the entry to them, and
-// to this host's loop.
+// bumpRosterEntry increments this host's roster entry, so that all hosts acknowledge the host again. Gossip announces the entry to them,
+// and to this host's loop.
 func (m *Manager) bumpRosterEntry(d *specs.Entry, now time.Time) {
 	if soon := m.LastBump.Add(bumpEvery); now.Before(soon) {
 		d.WakeUpBy(soon)
@@ -52,7 +52,7 @@ func (m *Manager) bumpRosterEntry(d *specs.Entry, now time.Time) {
 	d.WakeUpBy(now.Add(bumpEvery))
 }
 
-// pingBlockers pings the blockers that have been quiet, and plans the DaemonSet again when they answer.
+// pingBlockers pings the quiet blockers, and plans the DaemonSet again when they respond.
 func (m *Manager) pingBlockers(ctx context.Context, d *specs.Entry, blockers []daemonset.Blocker) {
 	for _, b := range blockers {
 		if b.Why == daemonset.CodeQuiet {
@@ -96,7 +96,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RolledBack", text)
 }
 
-// recordRollout records an event when something begins to keep an update on this host from continuing by itself.
+// recordRollout records an event when an update becomes stuck or blocked on this host.
 func (m *Manager) recordRollout(d *specs.Entry, before, now daemonset.Status) {
 	reason := ""
 	switch {
@@ -113,7 +113,7 @@ func (m *Manager) recordRollout(d *specs.Entry, before, now daemonset.Status) {
 	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reason, now.Reason)
 }
 
-// retryDisk ends what a failed start has left when the disk takes what a start has to write.
+// retryDisk clears a failed start as soon as the planner's memory and the pod records can be saved again.
 func (m *Manager) retryDisk(name types.NamespacedName, d *specs.Entry, now time.Time) {
 	if d.Failed.Reason == "" {
 		return

@@ -17,7 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/state"
 )
 
-// PlanDue plans the DaemonSets that are due, until core.MaxRound has passed. It returns when the next one is.
+// PlanDue plans the DaemonSets that are due, for at most core.MaxRound. It returns how long the loop may sleep.
 func (m *Manager) PlanDue(ctx context.Context, now time.Time) (sleep time.Duration) {
 	sleep = core.Tick
 	for name, d := range m.specs.Entries {
@@ -49,7 +49,7 @@ func (m *Manager) planSafely(ctx context.Context, name types.NamespacedName, d *
 	m.planDaemonSet(ctx, name, d, now)
 }
 
-// planDaemonSet asks the planner (daemonset.Plan) what to do for one DaemonSet, and carries out its decision.
+// planDaemonSet runs the planner (daemonset.Plan) for one DaemonSet, and executes its decision.
 func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
 	d.Dirty, d.WakeUp = false, time.Time{}
 	if !m.localPods.Adopted {
@@ -94,14 +94,14 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 		view.Others, view.Peers = m.progress.PeersOf(d)
 	}
 	decision := daemonset.Plan(view, daemonset.Self{Node: m.Node.Current}, observed, now)
-	d.PlanPace = m.PaceSince(began) // without the disk, which executeDecision waits for
+	d.PlanPace = m.PaceSince(began) // excludes the disk writes of executeDecision
 	if m.hosts.Status.GoingDown {
 		decision = statusOnly(decision, d.Memory)
 	}
 	m.executeDecision(ctx, name, d, decision, now)
 }
 
-// executeDecision carries out a decision in this order: save what the planner must remember, act, tell the other hosts.
+// executeDecision executes a decision in this order: save the planner's memory, act, send the status to other hosts.
 func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName, d *specs.Entry, decision daemonset.Decision, now time.Time) {
 	if !decision.WakeUp.IsZero() {
 		d.WakeUpBy(decision.WakeUp)
@@ -149,8 +149,8 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	}
 }
 
-// maxDirect is the size of a fleet up to which hosts acknowledge a new view directly. All of them do so at the same time, and each needs a
-// connection to each of the few that wait. In a larger fleet the neighbours are faster.
+// maxDirect is the largest fleet in which hosts acknowledge a new view directly. All hosts do so at the same time, and each needs a
+// connection to each waiting host. In a larger fleet, relaying through neighbours is faster.
 const maxDirect = 100
 
 // DirectRecipients returns the hosts that get this host's status directly: the hosts whose turn comes next and, when this host acknowledges a
@@ -158,7 +158,7 @@ const maxDirect = 100
 func (m *Manager) DirectRecipients(d *specs.Entry, decision daemonset.Decision) []string {
 	switch s := decision.Status; {
 	case s.View == d.OwnStatus.View && s.Stuck == d.OwnStatus.Stuck && (s.Updating || s.WaitsForTurn() && d.OwnStatus.Available):
-		return nil // they go on waiting for it
+		return nil // they keep waiting for this host
 	case s.View == d.OwnStatus.View || len(decision.Next) == 0 && (len(d.Waves) == 0 || !d.IsPending()):
 		return decision.Next
 	case len(m.hosts.Roster) > maxDirect:
@@ -184,7 +184,7 @@ func (m *Manager) forgetWhenGone(name types.NamespacedName, d *specs.Entry) {
 	}
 }
 
-// stopAll ends the pods of a DaemonSet on a host that is not in the fleet any more.
+// stopAll stops the pods of a DaemonSet on a host that is no longer in the fleet.
 func (m *Manager) stopAll(name types.NamespacedName, d *specs.Entry, now time.Time) {
 	m.localPods.Pods.DiscardAll(name, m.RemovedReason)
 	for _, h := range m.localPods.Pods.Of(name) {

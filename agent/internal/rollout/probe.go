@@ -64,7 +64,7 @@ func (m *Manager) startProbe(ctx context.Context, name types.NamespacedName, d *
 	}()
 }
 
-// probeRuntime reports whether containerd answers a call. It calls slow, and continues to wait, if that takes longer than probeEvery.
+// probeRuntime reports whether containerd responds to a call. If that takes longer than probeInterval, it calls slow and keeps waiting.
 func probeRuntime(ctx context.Context, runtime core.ContainerRuntime, slow func()) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

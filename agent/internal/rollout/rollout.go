@@ -29,7 +29,7 @@ type Manager struct {
 
 	ObservePlan  func(took time.Duration) // called after each plan of a DaemonSet, for metrics
 	initialEntry uint64                   // this host's entry in the roster when the agent started; 0 is none
-	LastBump     time.Time                // when a rolling update last raised that entry
+	LastBump     time.Time                // when a rolling update last bumped that entry
 }
 
 // New returns a Manager.

@@ -18,13 +18,11 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// This file keeps how far an update in waves has gone. All hosts receive that; any door may write it.
-
-// stageAfter is how long the other doors wait for the one where the DaemonSet was written to write the next stage.
+// stageAfter is how long other doors leave the next stage to the door where the DaemonSet was written.
 const stageAfter = 300 * time.Millisecond
 
-// advanceStage writes the next stage of an update in waves, if this host is a door. The one where the DaemonSet was written does so at once: the
-// others tell it first.
+// advanceStage writes the next stage of an update in waves, if this host is a door. The door where the DaemonSet was written does not wait,
+// because it receives the statuses first.
 func (m *Manager) advanceStage(name types.NamespacedName, d *specs.Entry, stage uint, now time.Time) {
 	if stage == 0 {
 		d.StageDoneSince = time.Time{}
@@ -54,12 +52,12 @@ func (m *Manager) advanceStage(name types.NamespacedName, d *specs.Entry, stage 
 	}
 }
 
-// WriteStage stores the stage of an update in waves, unless a later one is stored.
+// WriteStage stores the stage of an update in waves, unless a later stage is stored.
 func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number uint, author string) error {
 	before, exists := m.Store.Get(objects.StageKey(name))
 	plan, stored := d.PlanOf(), objects.Stage(before.Version)
 	if exists && stored.Number(plan) >= number {
-		return nil // another door was faster, and the loop is about to hear of it
+		return nil // another door was faster, and the loop is about to apply its write
 	}
 	stage, ok := objects.NewStage(d.Common, plan, number, stored)
 	if !ok {
@@ -141,7 +139,7 @@ func (m *Manager) skipsGate(d *specs.Entry) bool {
 	return false
 }
 
-// restoreStage replaces the stored stage by the one before the jump.
+// restoreStage replaces the stored stage with the stage before the jump.
 func (m *Manager) restoreStage(name types.NamespacedName, d *specs.Entry, stored cluster.Object) {
 	c := &d.Stage
 	stage, ok := objects.NewStage(d.Common, c.Plan, c.Before, objects.Stage(stored.Version))

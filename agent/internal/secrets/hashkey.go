@@ -15,7 +15,7 @@ const LevelAuthor = "picketd"
 // lostAfter is how long a manifest file waits for the content of an object that it would change.
 const lostAfter = 30 * time.Second
 
-// EnsureHashKey writes the key of versions if the fleet has none. It returns false if it must be tried again soon.
+// EnsureHashKey writes objects.HashKey if the fleet has none. It returns false if it must be retried soon.
 func (m *Manager) EnsureHashKey() bool {
 	o, exists := m.Store.Get(objects.HashKey)
 	if exists && (!o.Withheld || !m.IsContentLost(o.Key)) || !m.Fleet.IsProtected() || m.CheckWritable(core.AnyKey) != nil {
@@ -30,8 +30,8 @@ func (m *Manager) EnsureHashKey() bool {
 	return true
 }
 
-// IsContentLost reports whether no host gives this door the content of an object: the disks that had it are lost, or the key to them. Then a
-// manifest file writes it again.
+// IsContentLost reports whether no host provides the content of an object, because its disks or its keys are lost. A manifest file may then
+// rewrite the object.
 func (m *Manager) IsContentLost(key string) bool {
 	maps.DeleteFunc(m.missingSince, func(key string, _ time.Time) bool { o, _ := m.Store.Get(key); return !o.Withheld })
 	if _, known := m.missingSince[key]; !known {

@@ -16,7 +16,7 @@ import (
 // ConditionLocked exists while contents in the state file are encrypted with a key that is not here.
 const ConditionLocked corev1.NodeConditionType = "SecretsLocked"
 
-// ReportStateKeys reports what is wrong with the keys, and which one to keep. It is called once, at the start.
+// ReportStateKeys reports problems with the state keys, and a newly generated key. It is called once, at startup.
 func (m *Manager) ReportStateKeys() {
 	for _, err := range m.Fleet.Settings.StateKeys.Problems {
 		m.Warn("InvalidStateKey", err)
@@ -31,10 +31,10 @@ func (m *Manager) ReportStateKeys() {
 	}
 }
 
-// checkLocked publishes which Secrets and ConfigMaps cannot be decrypted. Another host may have given them back since.
+// checkLocked publishes which Secrets and ConfigMaps cannot be decrypted. Another host may have restored them since the last call.
 func (m *Manager) checkLocked() {
 	locked, with := m.Store.Locked()
-	locked = slices.DeleteFunc(locked, func(key string) bool { return key == objects.HashKey }) // doors make another one
+	locked = slices.DeleteFunc(locked, func(key string) bool { return key == objects.HashKey }) // doors generate a new hash key
 	m.LockedMessage, m.lockedStale = "", false
 	if len(locked) > 0 {
 		m.LockedMessage = m.MissingKeyError(locked, with, m.Fleet.DB.Path()).Error()
@@ -48,7 +48,8 @@ func (m *Manager) MissingKeyError(keys, fingerprints []string, in string) error 
 		objects.ListKeys(keys), in, strings.Join(fingerprints, ", "), m.Fleet.Settings.StateKeyFile)
 }
 
-// encryptContents encrypts the contents that are still readable on the disk, or encrypted with a former key. After that the former keys can go.
+// encryptContents encrypts the contents that are unencrypted on disk, or encrypted with a former key. Afterwards the former keys can be
+// deleted.
 func (m *Manager) encryptContents() {
 	if !m.needsEncryption {
 		return

@@ -16,8 +16,8 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// UpdateNeeds updates which ConfigMaps and Secrets this host needs: those of DaemonSets that are placed here, and of pods that are still
-// here.
+// UpdateNeeds recomputes which ConfigMaps and Secrets this host needs for the DaemonSets that are scheduled here, and for its existing
+// pods.
 func (m *Manager) UpdateNeeds() {
 	m.needsStale = false
 	found := map[string]bool{}
@@ -43,20 +43,19 @@ func (m *Manager) UpdateNeeds() {
 }
 
 const (
-	// dropAfter is how long contents stay that no pod needs any more.
+	// dropAfter is how long contents are kept after no pod needs them any more.
 	dropAfter = time.Minute
 	dropEvery = 10 * time.Minute
-	// doorTrustedAfter is how long another door must have been one, and alive, until this host relies on it to have all contents. A new one
-	// has fetched them by then.
+	// doorTrustedAfter is how long another host must have been a reachable door before this host assumes that it has fetched all contents.
 	doorTrustedAfter = 3 * time.Minute
-	// scrubAgain is a pause in which the loop does its other work.
+	// scrubPause lets the loop do other work between two steps of scrubbing.
 	scrubAgain = 100 * time.Millisecond
-	// contentsWithin is how long pods wait for contents that doors do not give. After that they fail as if there were none.
+	// contentsTimeout is how long pods wait for contents from the doors. Afterwards they fail as if the objects did not exist.
 	contentsWithin = 3 * time.Second
 )
 
-// dropUnneeded deletes the contents of ConfigMaps and Secrets that this host no longer needs, and what is left of them in the state file. Without
-// another door this host may be the last that has them: then it keeps them.
+// dropUnneeded deletes the contents of ConfigMaps and Secrets that this host no longer needs, and scrubs them from the state file. Without
+// another door it keeps them, because this host may have the last copy.
 func (m *Manager) dropUnneeded() {
 	now := m.Now()
 	m.nextDrop = now.Add(dropEvery)
@@ -85,7 +84,7 @@ func (m *Manager) dropUnneeded() {
 	}
 }
 
-// AwaitContents returns until when a DaemonSet's pods wait for the contents of their ConfigMaps and Secrets, which are on their way.
+// AwaitContents returns until when a DaemonSet's pods wait for the contents of their ConfigMaps and Secrets to arrive.
 func (m *Manager) AwaitContents(d *specs.Entry, now time.Time) (until time.Time) {
 	if d.Object == nil {
 		return until
@@ -117,7 +116,7 @@ func (m *Manager) InvalidateNeeds() { m.needsStale = true }
 // ContentsChanged records that a ConfigMap or Secret has changed. It may be one that could not be decrypted.
 func (m *Manager) ContentsChanged() { m.lockedStale = m.LockedMessage != "" }
 
-// SyncSecrets updates what this host needs and what it cannot decrypt, if that may have changed.
+// SyncSecrets recomputes the needed and the locked contents, if they are stale.
 func (m *Manager) SyncSecrets() {
 	if m.needsStale && !m.Fleet.SelfIsDoor() {
 		m.UpdateNeeds()

@@ -23,7 +23,7 @@ type Manager struct {
 	secrets *secrets.Manager
 
 	signedAs        *pki.Identity // the identity that this host's objects were last signed with
-	nextOwnResign   time.Time     // when to re-sign those that it signed with an earlier identity; zero is never
+	nextOwnResign   time.Time     // when to re-sign the objects signed with an earlier identity; zero is never
 	nextOrphanCheck time.Time     // when to check for orphans, which a door re-signs
 }
 
@@ -32,17 +32,18 @@ func New(env *core.Env, hosts *hosts.Manager, secrets *secrets.Manager) *Manager
 	return &Manager{Env: env, hosts: hosts, secrets: secrets}
 }
 
-// resignWithin spreads over time when doors sign the objects of a deleted door again. They also check for such objects if no host came
-// or went, because an authority may have been removed: after resignEvery and that delay.
+// Doors re-sign the objects of a deleted door after a random delay of up to ResignWithin. They also check every ResignEvery plus that
+// delay, because an authority may have been removed without a change of members.
 const (
 	ResignWithin = 30 * time.Second
 	ResignEvery  = time.Minute
 )
 
-// ResignBefore is how long before that certificate ends doors begin to sign its objects again.
+// ResignBefore is how long before a certificate expires doors begin to re-sign its objects.
 const ResignBefore = 7 * 24 * time.Hour
 
-// WatchIdentity lets this host sign its objects again when its certificate has changed, before others refuse the old signatures.
+// WatchIdentity schedules the re-signing of this host's objects when its certificate has changed, before other hosts refuse the old
+// signatures.
 func (m *Manager) WatchIdentity(now time.Time) {
 	if id := m.Fleet.Identity(); id != m.signedAs && m.Fleet.IsProtected() {
 		m.signedAs, m.nextOwnResign = id, now
@@ -63,8 +64,8 @@ func (m *Manager) resignOwn() {
 	}
 }
 
-// resignObjects signs objects again with this host's certificate. It returns false if it must be tried again soon: a host that was away must
-// not write old versions.
+// resignObjects re-signs objects with this host's certificate. It returns false if it must be retried soon: a host that has not caught up
+// must not write old versions.
 func (m *Manager) resignObjects(keys []string) bool {
 	stages := m.resignStages(keys)
 	keys = slices.DeleteFunc(keys, func(key string) bool {
@@ -94,8 +95,8 @@ func (m *Manager) resignObjects(keys []string) bool {
 	return true
 }
 
-// keysToResign returns the keys of the objects that a door must sign again: others refuse them, or soon will because their signer's
-// certificate ends. For the latter there is time: it is enough if one door does so within some minutes.
+// keysToResign returns the keys of the objects whose signature is refused, or whose signer's certificate expires soon. The latter are not
+// urgent, so on average only one door includes them in each check.
 func (m *Manager) keysToResign() []string {
 	by, err := cluster.Certificates(m.Fleet.Identity).Self()
 	if err != nil || m.Fleet.RefuseSigner(by) != nil {
@@ -109,7 +110,7 @@ func (m *Manager) keysToResign() []string {
 	return slices.Compact(keys)
 }
 
-// resignDelay returns how long a door waits before it signs others' objects again. It is random, and longer in a large fleet, so that
+// resignDelay returns how long a door waits before it re-signs objects of other hosts. It is random, and longer in a large fleet, so that
 // few doors do the same work.
 func (m *Manager) resignDelay() time.Duration {
 	return time.Second + rand.N(max(ResignWithin, time.Duration(len(m.hosts.Members))*ResignWithin/100))
@@ -145,7 +146,7 @@ func (m *Manager) resignOrphans() {
 	}
 }
 
-// resignStages re-signs stages whose signer is no longer accepted. A stage has no room for a new generation: its epoch grows.
+// resignStages re-signs stages whose signer is no longer accepted. A stage cannot get a new generation, so its epoch is incremented.
 func (m *Manager) resignStages(keys []string) (writes []cluster.Write) {
 	for _, key := range keys {
 		if name, ok := objects.StagedBy(key); ok && m.CheckWritable(key) == nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/state"
 )
 
-// RetryStartAfter is how long a host abstains, at least, after its turn could not begin. Afterwards all hosts must acknowledge it again.
+// RetryStartAfter is the minimum time that a host abstains after its turn could not begin. Afterwards all hosts must acknowledge it again.
 const RetryStartAfter = time.Minute
 
 // sendReasonEvery is how often, at most, a host tells others that it waits for different hosts than before.
@@ -29,35 +29,35 @@ type Entry struct {
 	Memory                  state.Memory
 	ContentsMissingSince    time.Time // since when contents of its ConfigMaps and Secrets are missing here, see secrets.Manager.AwaitContents; zero if none are
 	ContentsMissingReported bool      // that was reported
-	MemoryUnsaved           bool      // memory has changes that the disk does not have
+	MemoryUnsaved           bool      // Memory has unsaved changes
 	Failed                  FailedStart
 	Probe                   runtimeProbe
 	Stage                   stageCheck
 	Acknowledged            daemonset.AckedViews
 	LoadedVersion           daemonset.Version // the version when the agent started
 	ReturnedSince           time.Time         // since when excluded hosts are back, see rollout.Manager.liftExclusions; zero if there are none
-	StageDoneSince          time.Time         // since when the stage of an update in waves is through, see rollout.Manager.advanceStage; zero if it is not
+	StageDoneSince          time.Time         // since when the current stage is complete, see rollout.Manager.advanceStage; zero if it is not
 	// NoRollback is the last message that explained why there is no rollback; it is not repeated.
 	NoRollback string
-	Dirty      bool // the next turn plans it
+	Dirty      bool // the next round plans it
 	WakeUp     time.Time
 	PlanPace   core.Pace // see PlanSoon
 
 	Resolving Resolving // of the current revision's images
 
-	ViewStale bool // Common, digest and config must be computed again
+	ViewStale bool // Common, Waves, Digest and Config must be recomputed
 	Common    daemonset.Common
 	Waves     []daemonset.Wave // see daemonset.WavesOf
 	Digest    daemonset.Digest
 	Config    string // identifies the contents of the ConfigMaps and Secrets that the template names
 
 	OwnStatus    daemonset.Status // this host's status, as last decided
-	sentStatus   daemonset.Status // the same as other hosts know it, see StatusToSend
-	reasonSentAt time.Time        // when they were last told another reason
+	sentStatus   daemonset.Status // the status as last sent, see StatusToSend
+	reasonSentAt time.Time        // when a new reason was last sent
 	Classes      Classes          // of the other hosts' statuses
-	ClassesStale bool             // all of them must be computed again
+	ClassesStale bool             // all Classes must be recomputed
 	Peers        PeerCache
-	StatusStale  bool // a host's status has changed since object.Status was computed
+	StatusStale  bool // a host's status has changed since Object.Status was computed
 }
 
 // IsSettled reports whether no update concerns this host: see daemonset.Concerns.
@@ -66,7 +66,7 @@ func (d *Entry) IsSettled() bool {
 		(len(d.Waves) == 0 || d.Classes.Count[daemonset.ClassPending] == 0) // any door may have to begin the next wave
 }
 
-// IsPending reports whether an update concerns any host, as far as this one knows.
+// IsPending reports whether an update concerns any host, as far as this host knows.
 func (d *Entry) IsPending() bool {
 	return !d.IsSettled() || d.Classes.Count[daemonset.ClassPending] > 0
 }
@@ -88,8 +88,8 @@ func (d *Entry) RestartConfig() string {
 	return ""
 }
 
-// StatusToSend returns the status for other hosts. Those that wait for their turn wait for different hosts after each news. Each status goes to all
-// hosts, so in a large fleet most of them would tell only that.
+// StatusToSend returns the status for other hosts. It rate-limits changes of the blocking hosts: these change with every status that a
+// waiting host receives, and would make up most of the traffic in a large fleet.
 func (d *Entry) StatusToSend(s daemonset.Status, now time.Time) daemonset.Status {
 	if next := d.reasonSentAt.Add(sendReasonEvery); s.WaitsForTurn() && s.Code == d.sentStatus.Code && s.Detail != d.sentStatus.Detail && now.Before(next) {
 		s.Detail = d.sentStatus.Detail
@@ -102,7 +102,7 @@ func (d *Entry) StatusToSend(s daemonset.Status, now time.Time) daemonset.Status
 	return s
 }
 
-// StartFailed notes that the host's turn could not begin, and plans again at once: the other hosts wait for its status.
+// StartFailed records that the host's turn could not begin, and schedules a plan immediately: the other hosts wait for its status.
 func (d *Entry) StartFailed(err error, now time.Time) {
 	d.Failed = FailedStart{Reason: "NotStarted: " + err.Error(), since: now, Retry: now.Add(RetryStartAfter)}
 	d.WakeUpBy(now)

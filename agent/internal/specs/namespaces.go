@@ -9,7 +9,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// EnsureNamespace publishes a namespace that nobody wrote: those that every cluster has, and those that other objects use.
+// EnsureNamespace publishes a namespace if it does not exist: a built-in namespace, or a namespace that other objects use.
 func (m *Manager) EnsureNamespace(name string) {
 	if ns, ok := m.Cache.Get(objects.Resources[manifest.KindNamespace], "", name); ok && ns.GetDeletionTimestamp() == nil {
 		return
@@ -17,7 +17,7 @@ func (m *Manager) EnsureNamespace(name string) {
 	m.PublishImplicitNamespace(name)
 }
 
-// PublishImplicitNamespace publishes a namespace as it is without a Namespace object.
+// PublishImplicitNamespace publishes a namespace that has no stored Namespace object.
 func (m *Manager) PublishImplicitNamespace(name string) {
 	ns := &corev1.Namespace{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Namespace"},

@@ -14,7 +14,7 @@ type Classes struct {
 	Latest   time.Time // the latest Status.Since
 }
 
-// Set notes a host's class, and since when its status holds.
+// Set records a host's class, and since when its status holds.
 func (c *Classes) Set(number int, now daemonset.Class, since time.Time) (before daemonset.Class) {
 	if since.After(c.Latest) {
 		c.Latest = since
@@ -29,16 +29,16 @@ func (c *Classes) Set(number int, now daemonset.Class, since time.Time) (before 
 	return before
 }
 
-// PeerCache is what this host knows of the others for one DaemonSet. While that is updated, each plan and each sum reads it all: then it is kept,
-// and only what has changed is made again. In a large fleet it takes megabytes.
+// PeerCache has the decoded statuses of other hosts for one DaemonSet. It exists only during an update, when every plan and every status
+// computation reads all of it, because it takes megabytes in a large fleet.
 type PeerCache struct {
-	ByHost map[string]daemonset.PeerStatus // by host; nil if it is not kept
-	Peers  map[string]daemonset.Peer       // what the rule of updates reads of them
-	Stale  map[string]bool                 // the hosts whose word has to be made again
+	ByHost map[string]daemonset.PeerStatus // nil if the cache is not in use
+	Peers  map[string]daemonset.Peer       // the input of the update rule
+	Stale  map[string]bool                 // the hosts whose entries must be recomputed
 	Quiet  map[string]bool
 }
 
-// Invalidate notes that something about a host has changed.
+// Invalidate marks the entries of a host as stale.
 func (w *PeerCache) Invalidate(node string) {
 	if w.ByHost != nil {
 		w.Stale[node] = true

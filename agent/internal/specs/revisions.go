@@ -23,8 +23,8 @@ func RevisionNamed(list []*appsv1.ControllerRevision, hash string) (*appsv1.Cont
 	return nil, fmt.Errorf("revision %q is not in the history", hash)
 }
 
-// PublishRevisions publishes a DaemonSet's history. A ConfigMap or Secret that restarted the pods makes no revision; the current
-// revision names it as a change cause.
+// PublishRevisions publishes a DaemonSet's history. A ConfigMap or Secret that restarted the pods creates no revision; the current revision
+// shows it as a change cause.
 func (m *Manager) PublishRevisions(d *Entry) {
 	for i, r := range d.Revisions {
 		if i == len(d.Revisions)-1 && daemonset.RestartsOnConfig(d.Object) {

@@ -14,7 +14,7 @@ import (
 type Manager struct {
 	*core.Env
 
-	// completeStatus adds to the status of a DaemonSet what other owners know about its current revision.
+	// completeStatus lets other managers add to the status of a DaemonSet.
 	completeStatus func(ds *appsv1.DaemonSet, revision string)
 	Entries        map[types.NamespacedName]*Entry
 }
@@ -26,8 +26,8 @@ func New(env *core.Env, completeStatus func(ds *appsv1.DaemonSet, revision strin
 	return m
 }
 
-// PublishDaemonSet puts the DaemonSet with its status into the cache. It shows generations of the spec: a version that only changed a
-// label has the same generation as the one before.
+// PublishDaemonSet puts the DaemonSet with its status into the cache. It shows the generation of the spec, which a change of labels does
+// not increment.
 func (m *Manager) PublishDaemonSet(d *Entry) {
 	shown := d.Object.DeepCopy()
 	shown.Generation, shown.Status.ObservedGeneration = d.ShownGeneration, min(d.ShownGeneration, d.Object.Status.ObservedGeneration)
@@ -46,7 +46,7 @@ func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
 		d = &Entry{StatusUnit: name.String(), Memory: memory, ClassesStale: true}
 		ref := manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}
 		if o, ok := m.Store.Get(objects.Key(ref)); ok && o.Deleted {
-			d.Known, d.Dirty = true, true // a host's status arrived late: the entry goes when the host withdraws it
+			d.Known, d.Dirty = true, true // a host's status arrived late: the entry is removed when the host withdraws it
 		}
 		d.Acknowledged = d.Memory.Said
 		if !d.Memory.Rollout.Since.IsZero() && !d.Memory.Rollout.Stuck {
@@ -57,8 +57,8 @@ func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
 	return d
 }
 
-// InvalidateViews makes every DaemonSet's view out of date, because the roster or the fleet level has changed. While no update is pending,
-// hosts repeat the view that they acknowledged last: then only a change of this host's own entry needs a plan.
+// InvalidateViews marks every DaemonSet's view as stale, because the roster or the fleet level has changed. While no update is pending,
+// hosts repeat their last acknowledged view, so only a change of this host's own entry needs a plan.
 func (m *Manager) InvalidateViews(own bool) {
 	for _, d := range m.Entries {
 		d.ViewStale = true

@@ -17,14 +17,14 @@ type Resolving struct {
 	Done     bool // all digests are final, and have worked on a host
 }
 
-// FailedStart is why this host's turn could not begin although its next pod was prepared: its disk did not take that.
+// FailedStart records that this host's turn could not begin although its next pod was prepared, because a write to the disk failed.
 type FailedStart struct {
 	Reason string // "" if nothing is wrong
 	since  time.Time
 	Retry  time.Time
 }
 
-// MarkWarm gives the warm pods trouble after a failed start, so that the host abstains and the others go on.
+// MarkWarm marks the warm pods as not prepared after a failed start, so that the host abstains and the update continues on other hosts.
 func (f FailedStart) MarkWarm(warm []daemonset.Warm) {
 	if f.Reason == "" {
 		return
@@ -37,9 +37,9 @@ func (f FailedStart) MarkWarm(warm []daemonset.Warm) {
 	}
 }
 
-// runtimeProbe detects a containerd that accepts calls and does not answer them, while this host waits for its turn in an update. It
-// affects only the planner, which treats the host like one whose containerd is stopped: the host does not begin its turn, and abstains
-// after a few seconds. Pods and their workers are not told, so a slow answer restarts nothing.
+// runtimeProbe detects a containerd that accepts calls but does not respond, while this host waits for its turn in an update. It affects
+// only the planner, which treats containerd as stopped: the host does not begin its turn, and abstains after a few seconds. Pod workers are
+// not notified, so a slow response restarts nothing.
 type runtimeProbe struct {
 	Running     bool      // a goroutine sends probes
 	SilentSince time.Time // since when containerd has not answered; zero if it does
@@ -65,7 +65,7 @@ type stageCheck struct {
 
 	Plan   objects.Plan // of the last view; zero before the first one
 	number uint         // the stage in the last view
-	// JumpedAt is when the stage changed to the last one from an earlier one than the last but one; zero if that needs no check any more.
+	// JumpedAt is when the update skipped stages and reached the last stage; zero if that needs no check any more.
 	JumpedAt time.Time
 	Before   uint // the stage before the jump
 }

@@ -1,4 +1,4 @@
-// Package state keeps what a host must know after a restart, besides the fleet's objects and the records of its pods.
+// Package state stores the host's state that must survive a restart, except the fleet's objects and the pod records.
 package state
 
 import (
@@ -20,8 +20,8 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 )
 
-// State is the agent's own small durable state, in the same bbolt file as the replicated store. It holds number sequences that never
-// go back, records of the manifest files that were applied here, and the planner's memory.
+// State is the agent's own durable state, in the same bbolt file as the replicated store. It holds monotonic sequences, records of the
+// applied manifest files, and the planner's memory.
 type State struct {
 	DB *bbolt.DB
 
@@ -53,12 +53,12 @@ func Open(db *bbolt.DB, now time.Time) (*State, error) {
 	if err := s.Versions.open(db, "resourceVersion", first, 1<<14); err != nil {
 		return nil, err
 	}
-	// Earlier releases gave out larger versions. A store that has counted half of the way also gets a new id in time.
+	// Earlier releases issued larger versions. A store that has used half of its counter also gets a new id.
 	if counted := s.Versions.next % (1 << api.CountBits); s.Versions.next>>api.CountBits > math.MaxUint16 || counted > 1<<(api.CountBits-1) {
 		s.Versions.next, s.Versions.limit = first, first
 	}
-	// The pods' numbers begin with the seconds since the epoch. So names are not used again after the state file was lost, or after
-	// numbers were given out while the disk was full. The random part separates agents that start in the same second on one machine.
+	// Pod numbers begin with the seconds since the epoch. So names are not reused after the state file was lost, or after numbers were
+	// issued while the disk was full. The random part separates agents that start in the same second on one machine.
 	seconds := uint64(now.Unix())<<16 | uint64(binary.BigEndian.Uint16(id[:])>>1)
 	if err := s.Pods.open(db, "pod", seconds, 1<<10); err != nil {
 		return nil, err
@@ -143,8 +143,8 @@ func (s *sequence) reserve() error {
 	return nil
 }
 
-// Next returns a number never returned before. When no further block can be reserved (disk full) it goes on in memory: a
-// repeated resourceVersion after a crash is a smaller harm than an agent that stops.
+// Next returns a new number. If no further block can be reserved (disk full), it continues in memory: a repeated resourceVersion after a
+// crash does less harm than an agent that stops.
 func (s *sequence) Next() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -264,28 +264,28 @@ func (s *State) Recall(key string) (m Memory, err error) {
 	return m, err
 }
 
-// Memory is what daemonset.Plan needs again at its next call. It is saved.
+// Memory is the saved state that daemonset.Plan needs at its next call.
 type Memory struct {
 	Failures  daemonset.Failures
 	Evictions map[string]daemonset.Eviction
 	Rollout   daemonset.Memory
-	Said      daemonset.AckedViews // as last saved; daemonSet.said may be newer
-	// Ports are the host ports that this host keeps for the DaemonSet, see portsOf.
+	Said      daemonset.AckedViews // as last saved; specs.Entry.Acknowledged may be newer
+	// Ports are the host ports that this host reserves for the DaemonSet, see localpods.Manager.PortsOf.
 	Ports []corev1.ContainerPort `json:",omitempty"`
 }
 
-// BeginsTurn reports whether the host begins its turn in an update with the change from m to now. That has to be on disk before it is
-// announced. Anything else goes on while the disk is full: to announce that the host will not start the next pod, to end its turn, to end pods,
-// and to replace a broken one. The running agent goes by the unsaved memory. After a restart the agent assumes that it may have announced
-// something (daemonset.StartupState), and that the host is in its turn until it has checked; back-offs and the timers of evictions may begin anew.
+// BeginsTurn reports whether the change from m to now begins the host's turn in an update. That must be on disk before it is announced.
+// Everything else continues on a full disk, with the unsaved memory: abstaining, ending the turn, stopping pods, and replacing a broken
+// pod. A restarted agent assumes that it may have announced something (daemonset.StartupState), and that the host is in its turn until it has
+// checked; back-offs and eviction timers may restart.
 func (m Memory) BeginsTurn(now Memory) bool { return now.Rollout.Updating && !m.Rollout.Updating }
 
-// LevelReached is a level that all hosts know while the fleet is still below it, and since when they do, by this host's clock.
+// LevelReached is a level that all hosts support while the fleet is still below it, and since when, by this host's clock.
 type LevelReached struct {
 	Level uint
 	Since time.Time
 }
 
-// Contents are the contents that the objects of a manifest file had before the file's content, by store key, when the file was
-// applied here. All contents that the fleet has had since are newer than the file.
+// Contents maps the store key of each object in a manifest file to the contents that the object had before the file's content, when the
+// file was applied here. All contents that the fleet has had since are newer than the file.
 type Contents map[string][]objects.Content

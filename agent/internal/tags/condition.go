@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 )
 
-// This file shows users which images the tags of a revision mean. Nothing of it is stored.
+// ConditionImages shows users the digests of a revision's tags. It is not stored.
 
 const ConditionImages = daemonset.ConditionImages
 

@@ -22,13 +22,13 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// This file lets all hosts run the same image of a revision, whatever its tag names later. A door finds out which one when the revision is
-// written (resolve.go), and tells the others (objects.Images).
+// All hosts run the same image of a revision, even if its tag moves later. A door resolves the tags when the revision is written
+// (resolve.go), and stores the digests for all hosts (objects.Images).
 
-// localLookupTimeout is the time limit for asking this host's containerd before a DaemonSet is written, and how long its answer counts.
+// localLookupTimeout limits the lookup in this host's containerd before a DaemonSet is written. The result is valid for the same time.
 const localLookupTimeout = 2 * time.Second
 
-// digestCache has what the tags of the fleet's revisions mean, for the loop and the pods' workers.
+// digestCache has the digests of all revisions, for the loop and the pod workers.
 type digestCache struct {
 	manager *Manager
 
@@ -37,10 +37,10 @@ type digestCache struct {
 	changed     chan struct{} // closed at the next change
 	local       map[string]localImage
 
-	allSupport atomic.Bool // no host is heard whose release does not know fleetlevel.Tags
+	allSupport atomic.Bool // all reachable hosts support pinning, see CheckPinningSupport
 }
 
-// localImage is the image that a reference named on this host a moment ago.
+// localImage is the recent result of a lookup in this host's containerd.
 type localImage struct {
 	runtime.ResolvedImage
 	at time.Time
@@ -68,7 +68,7 @@ func (i *digestCache) Set(name types.NamespacedName, images objects.Images) {
 	i.changed = make(chan struct{})
 }
 
-// IsEnabled reports whether the fleet stores what tags mean. It does so as soon as all hosts know that.
+// IsEnabled reports whether the fleet pins tags. It does so as soon as all hosts support that.
 func (i *digestCache) IsEnabled() bool { return i.isRequired() || i.allSupport.Load() }
 
 func (i *digestCache) isRequired() bool { return i.manager.Fleet.Level.Load() >= fleetlevel.Images }
@@ -89,7 +89,7 @@ func (i *digestCache) digest(p *corev1.Pod, ref string) (digest string, known bo
 	defer i.mu.Unlock()
 	digests := i.byDaemonSet[pods.Owner(p)].Of(revision)
 	if digests == nil && !i.isRequired() {
-		return "", true, nil // it was written beside hosts that do not know this
+		return "", true, nil // the revision was written while some hosts did not support pinning
 	}
 	if digest, known = digests[ref]; digest == objects.ToBeAsked {
 		digest, known = "", false
@@ -112,7 +112,7 @@ func (i *digestCache) Await(ctx context.Context, p *corev1.Pod, ref string) stri
 	}
 }
 
-// Found implements pod.Tags. If no door could tell what the tag means, the first one that has an image for its own pod decides.
+// Found implements pod.Tags. If no door could resolve the tag, the first door that has an image for its own pod stores that digest.
 func (i *digestCache) Found(p *corev1.Pod, ref, digest string) {
 	if before, known, changed := i.digest(p, ref); changed == nil || !known || before != objects.NobodyKnows || !i.manager.Fleet.SelfIsDoor() {
 		return
@@ -141,7 +141,8 @@ func (i *digestCache) AllowsLocalCopy(p *corev1.Pod, ref string) bool {
 	return metav1.GetControllerOf(p) == nil || f.Fallback || images.Latest(ref) == "" && (!failed || f.Unreachable)
 }
 
-// PrefetchLocal asks containerd what the tags of a DaemonSet name on this host, so that the loop need not wait for that when it writes the DaemonSet.
+// PrefetchLocal resolves the tags of a DaemonSet in this host's containerd, so that the loop need not wait for that when it writes the
+// DaemonSet.
 func (i *digestCache) PrefetchLocal(ctx context.Context, ds *appsv1.DaemonSet) {
 	if !i.IsEnabled() || !i.manager.Fleet.SelfIsDoor() || !i.manager.ContainerdUp.Load() {
 		return
@@ -161,7 +162,7 @@ func (i *digestCache) PrefetchLocal(ctx context.Context, ds *appsv1.DaemonSet) {
 	maps.Copy(i.local, found)
 }
 
-// localImage returns what look found for a reference.
+// localImage returns the result of PrefetchLocal for a reference.
 func (i *digestCache) localImage(ref string) runtime.ResolvedImage {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -173,8 +174,7 @@ func (i *digestCache) localImage(ref string) runtime.ResolvedImage {
 
 func hasDigest(ref string) bool { return strings.Contains(ref, "@") }
 
-// InTemplate returns the references of a template that may mean other images at another time, with their pull policies. With policy Never a host
-// uses what somebody has put there.
+// InTemplate returns the tags of a template with their pull policies. It omits policy Never, with which a host uses its local image.
 func InTemplate(template *corev1.PodTemplateSpec) map[string]corev1.PullPolicy {
 	template = template.DeepCopy()
 	manifest.DefaultTemplate(template)

@@ -13,10 +13,10 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// imageHistory answers which images the revisions of a DaemonSet run, from their digests and the statuses of all hosts.
+// imageHistory derives which images the revisions of a DaemonSet run, from their digests and the statuses of all hosts.
 type imageHistory struct {
 	images     objects.Images
-	imports    objects.Images               // only those whose host is in the fleet
+	imports    objects.Images               // only imports on hosts that are in the fleet
 	revisions  []*appsv1.ControllerRevision // the current one is the last
 	generation int64
 	statuses   []daemonset.Status
@@ -48,12 +48,12 @@ func (h imageHistory) runs(revision string) bool {
 	})
 }
 
-// previousImage is what a tag meant before a revision.
+// previousImage is the image of a tag before a revision.
 type previousImage struct {
 	digest string // "" if there is none
 	// dropped is true if a newer digest than this one was unusable.
 	dropped bool
-	// unknown is true if pods run an image of the tag whose digest the fleet does not know. Any other image may be older than theirs.
+	// unknown is true if pods run an image of the tag whose digest the fleet does not know. Any other image may be older than that.
 	unknown bool
 }
 

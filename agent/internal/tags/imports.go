@@ -11,8 +11,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// RecordImports tells the other hosts which images somebody has imported here. DaemonSets whose pods wait for one of them take it at once, others when
-// they are updated.
+// RecordImports publishes which images a user has imported here. DaemonSets whose pods wait for such an image use it immediately, other
+// DaemonSets at their next update.
 func (m *Manager) RecordImports(list []runtime.ImportedImage, author string) (done []string) {
 	m.Objects.Refresh()
 	for _, image := range list {
@@ -28,7 +28,7 @@ func (m *Manager) RecordImports(list []runtime.ImportedImage, author string) (do
 		done = append(done, text)
 	}
 	for name := range m.specs.Entries {
-		m.localPods.Pods.ImagesChanged(name) // with policy Never, or below the level, these pods look for themselves
+		m.localPods.Pods.ImagesChanged(name) // with policy Never, or without pinning, pods find the image locally
 	}
 	return done
 }

@@ -27,8 +27,8 @@ func (m *Manager) ImagesOf(name types.NamespacedName, d *specs.Entry, revisions 
 	return daemonset.ImagesOf(d.Object, revisions, digests, m.progress.StatusesOf(d))
 }
 
-// SingleHostImages returns the images that only one host runs, although their DaemonSet is to run them on several. In a fleet whose DaemonSets are up to
-// date it looks at no host.
+// SingleHostImages returns the images that only one host runs, although their DaemonSet should run them on several. It reads no statuses if
+// all DaemonSets are up to date.
 func (m *Manager) SingleHostImages() (sole []daemonset.FleetImage) {
 	for name, d := range m.specs.Entries {
 		if d.Object == nil || !daemonset.HasOneOfSeveral(d.Object.Status) {

@@ -13,8 +13,6 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// This file looks up the digest of one tag, and decides what the fleet does with the result.
-
 const (
 	// lookupWithin limits the lookups of one revision. Each request may take 30 s, and a login with a token takes three requests.
 	lookupWithin = 2 * time.Minute
@@ -27,10 +25,10 @@ type imageResolver interface {
 	ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtime.ResolvedImage, error)
 }
 
-// tagLookup is one lookup of a tag: the question and, after run, the result.
+// tagLookup is one lookup of a tag: the request and, after run, the result.
 type tagLookup struct {
 	request runtime.ImageRequest
-	// running is the digest that the revision's pod runs on this host, if that settles the question.
+	// running is the digest that the revision's pod runs on this host, if that makes a request unnecessary.
 	running string
 
 	digest   string // confirmed, or with err the local copy; may be ""
@@ -74,7 +72,7 @@ func (q *tagLookup) failure(host string, now time.Time) objects.LookupFailure {
 	return f
 }
 
-// tagState is what the fleet has stored of one tag of the current revision.
+// tagState is the stored state of one tag of the current revision.
 type tagState struct {
 	ref, revision string
 	policy        corev1.PullPolicy
@@ -82,7 +80,7 @@ type tagState struct {
 	stored        bool   // false until the first lookup has ended
 	failure       objects.LookupFailure
 	failed        bool // failure is set
-	// doubted is true if a door below level 7 has stored the digest. Such a door stores a fallback like an answer.
+	// doubted is true if a door below level 7 has stored the digest. Such a door stores a fallback like a confirmed digest.
 	doubted bool
 }
 
@@ -107,7 +105,7 @@ func (t tagState) lookup(h imageHistory, running string) tagLookup {
 	return q
 }
 
-// needsRestart reports whether pods may have another image than the confirmed one, so that only a new revision brings it to all hosts.
+// needsRestart reports whether pods may run another image than the confirmed digest, so that only a new revision brings it to all hosts.
 func (t tagState) needsRestart(h imageHistory, confirmed string) bool {
 	if objects.IsDigest(t.digest) {
 		return confirmed != t.digest
@@ -128,7 +126,7 @@ func (t tagState) fallback(h imageHistory, q *tagLookup, f *objects.LookupFailur
 		digest = t.digest
 	case t.policy != corev1.PullAlways:
 		return objects.NobodyKnows
-	case h.runs(t.revision): // its hosts have chosen
+	case h.runs(t.revision): // its hosts have already chosen an image
 	case f.Unreachable && previous.digest == "" && !previous.unknown && !previous.dropped:
 		digest = q.digest
 	case f.Unreachable || h.imported(t.ref, previous.digest):

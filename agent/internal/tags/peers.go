@@ -20,11 +20,10 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// maxImageHolders is how many hosts are named to an image's tracker because they have it or somebody has
-// imported it there. They are sources only until others have it.
+// maxImageHolders limits the hosts that an image's tracker gets as initial sources. They serve only until other hosts have the image.
 const maxImageHolders = 8
 
-// ImageHosts returns the hosts that may bring an image of a repository.
+// ImageHosts returns the hosts that may provide an image of a repository.
 func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Duration) imageshare.Hosts {
 	h := imageshare.Hosts{Zone: m.Node.Current.Labels[corev1.LabelTopologyZone], Arch: m.Node.Report.Info.Architecture, RoundTrips: roundTrips}
 	for name, member := range m.hosts.Members {
@@ -47,14 +46,14 @@ func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Durat
 	})
 	for _, i := range slices.Backward(m.Digests.Get(objects.Imports).Revisions) {
 		if len(h.Running) < maxImageHolders && runtime.ImageRepository(i.Revision) == repository && slices.Contains(alike, i.Host) && !slices.Contains(h.Running, i.Host) {
-			h.Running = append(h.Running, i.Host) // it may be the only one that has the image
+			h.Running = append(h.Running, i.Host) // no other host may have the image
 		}
 	}
 	for _, d := range m.specs.Entries {
 		if d.Object == nil || !fleet.UsesRepository(&d.Object.Spec.Template.Spec, []string{repository}) {
 			continue
 		}
-		for _, name := range alike { // the near ones in the random order of the map
+		for _, name := range alike { // nearest first; equally near hosts in random order
 			if len(h.Running) >= maxImageHolders {
 				return h
 			}
@@ -66,7 +65,7 @@ func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Durat
 	return h
 }
 
-// hasNewest reports whether a host says that it runs the newest revision of a DaemonSet, or has a pod of it ready.
+// hasNewest reports whether a host runs the newest revision of a DaemonSet, or has prepared its pod.
 func (m *Manager) hasNewest(name, unit string) bool {
 	st, ok := m.Fleet.Statuses.Get(name, unit)
 	if !ok {
@@ -76,8 +75,8 @@ func (m *Manager) hasNewest(name, unit string) bool {
 	return err == nil && (s.HasPod && s.Updated && s.Phase == corev1.PodRunning || s.WaitsForTurn())
 }
 
-// OnlyFromRegistry reports whether the pod's own annotations or those of its DaemonSet keep its images from coming from other hosts. Any
-// goroutine may call it.
+// OnlyFromRegistry reports whether an annotation of the pod or its DaemonSet forbids images from other hosts. It is safe for concurrent
+// use.
 func OnlyFromRegistry(cache *api.Cache, p *corev1.Pod) bool {
 	if manifest.OnlyFromRegistry(p.Annotations) {
 		return true

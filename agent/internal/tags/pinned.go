@@ -13,9 +13,9 @@ import (
 // ErrNotAdopted prevents a collection before the agent knows which containers run.
 var ErrNotAdopted = errors.New("what runs here is not known yet")
 
-// PinnedImages returns the images that must stay even if no container uses them now: those of all pods here, and of the current and
-// the previous revision of every DaemonSet that is placed here. Otherwise an update or a rollback would have to wait for a registry
-// because the disk was full. What somebody has imported here stays too: no other host may have it.
+// PinnedImages returns the images that must stay even if no container uses them now: the images of all local pods, and of the current and
+// the previous revision of every DaemonSet that is scheduled here. Otherwise an update or a rollback would depend on a registry because the
+// disk was full. Images imported here stay too: no other host may have them.
 func (m *Manager) PinnedImages() ([]string, error) {
 	if !m.localPods.Adopted {
 		return nil, ErrNotAdopted

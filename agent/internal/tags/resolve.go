@@ -31,9 +31,9 @@ import (
 // confirmed a digest and a host has run it.
 
 const (
-	// resolveAfter is how long a door waits for each one that is to ask the registry before it.
+	// resolveAfter is how long a door waits for each door that precedes it, see doorsBefore.
 	resolveAfter = 5 * time.Second
-	// The pause before a retry doubles from resolveAgain to resolveAgainMax, like that of a kubelet's pull. The second door pauses twice as
+	// The pause before a retry doubles from minRetryPause to maxRetryPause, like a kubelet's pull back-off. The second door pauses twice as
 	// long, the third three times as long and so on, so that 500 doors cost the registry no more than seven.
 	resolveAgain    = 10 * time.Second
 	resolveAgainMax = 5 * time.Minute
@@ -50,7 +50,7 @@ func recordAttempt(r *specs.Resolving, now time.Time, retry bool) {
 	}
 }
 
-// doubtDigests records the digests that a door below levelLookupFailures has stored while a lookup was failing or in progress here.
+// doubtDigests records the digests that a door below level 7 has stored while a lookup was failing or in progress here.
 func doubtDigests(r *specs.Resolving, before, after revisionImages) {
 	for ref, digest := range after.digests {
 		_, failed := before.failures[ref]
@@ -189,8 +189,8 @@ func (r tagResolver) running() map[string]string {
 	return digests
 }
 
-// doorsBefore returns how many doors are to look up the tags before this one: first the one where the DaemonSet was written. A door without a
-// pod of the revision leaves it to those that have one.
+// doorsBefore returns how many doors look up the tags before this door, starting with the door where the DaemonSet was written. A door
+// without a pod of the revision yields to doors that have such a pod.
 func (r tagResolver) doorsBefore() (count int) {
 	m := r.manager
 	if len(r.running()) == 0 && slices.ContainsFunc(m.progress.StatusesOf(r.d), func(s daemonset.Status) bool {
@@ -220,7 +220,7 @@ func (r tagResolver) start(ctx context.Context, tags []tagState) {
 	}
 	state.Asking = true
 	go func() {
-		logins := pod.Credentials(core.ConfigReader{Cache: m.Cache}, r.name.Namespace, secrets, func(string, string) {}) // the pods report those that are missing
+		logins := pod.Credentials(core.ConfigReader{Cache: m.Cache}, r.name.Namespace, secrets, func(string, string) {}) // the pods report missing Secrets
 		for n := range lookups {
 			lookups[n].request.Credentials = logins
 		}
@@ -234,14 +234,14 @@ func (r tagResolver) start(ctx context.Context, tags []tagState) {
 			if ctx.Err() == nil {
 				m.storeLookups(r.name, revision, lookups)
 			}
-			recordAttempt(state, m.Now().Add(core.Tick), retry) // if containerd or the disk refused it, it is tried again then
+			recordAttempt(state, m.Now().Add(core.Tick), retry) // retried then, if containerd or the disk has failed
 			r.d.WakeUpBy(state.Since)
 			return nil
 		})
 	}()
 }
 
-// confirmedLookups returns lookups that have returned these digests, by reference.
+// confirmedLookups returns successful lookups with the given digests, by reference.
 func confirmedLookups(digests map[string]string) (lookups []tagLookup) {
 	for ref, digest := range digests {
 		lookups = append(lookups, tagLookup{request: runtime.ImageRequest{Ref: ref}, digest: digest})
@@ -289,7 +289,7 @@ func (r tagResolver) store(lookups []tagLookup) {
 	}
 }
 
-// withFailure returns the images with a failed lookup, or unchanged if that says nothing new.
+// withFailure returns the images with a failed lookup, or unchanged if the failure is already stored.
 func (r tagResolver) withFailure(images objects.Images, h imageHistory, t tagState, q *tagLookup) objects.Images {
 	if t.isFinal() {
 		return images // the hosts report why they cannot pull it
@@ -304,7 +304,7 @@ func (r tagResolver) withFailure(images objects.Images, h imageHistory, t tagSta
 	return images.WithFailure(t.revision, t.ref, digest, f)
 }
 
-// nextDigests returns the digests for a revision that replaces this one because tags have moved. The other tags keep theirs.
+// nextDigests returns the digests for the revision that follows because tags have moved. The other tags keep their digests.
 func nextDigests(images objects.Images, revision string, moved map[string]string) map[string]string {
 	next := maps.Clone(images.Of(revision))
 	maps.DeleteFunc(next, func(ref, digest string) bool {

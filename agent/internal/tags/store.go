@@ -17,8 +17,8 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// CheckPinningSupport notes whether all hosts that are reachable use what is stored. A host that has not said what it is does not count. When all do, the
-// doors find out what the tags of the present revisions mean.
+// CheckPinningSupport records whether all reachable hosts support pinned tags. A host without a Report does not count. Once all hosts do,
+// the doors resolve the tags of the current revisions.
 func (m *Manager) CheckPinningSupport() {
 	if m.Digests.isRequired() {
 		return
@@ -35,7 +35,7 @@ func (m *Manager) CheckPinningSupport() {
 	}
 }
 
-// ApplyImages applies what the tags of a DaemonSet mean. What is stored of an earlier DaemonSet of the name does not count.
+// ApplyImages applies the stored digests of a DaemonSet. It ignores the digests of an earlier DaemonSet with the same name.
 func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	o, there := m.Store.Get(objects.ImagesKey(name))
 	ds, _ := m.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
@@ -59,7 +59,7 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 		doubtDigests(&d.Resolving, was, now)
 	}
 	if d.Resolving.Done = false; now.digests == nil || len(now.failures)+len(d.Resolving.Doubted) > 0 {
-		d.Dirty = true // two doors wrote at the same time and the other one's revision lost, or a lookup is to be retried
+		d.Dirty = true // the revision lost against a concurrent write, or a lookup must be retried
 	}
 	m.specs.PublishDaemonSet(d)
 	c := now.Condition()
@@ -68,7 +68,7 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	} else if c.Reason == was.Condition().Reason {
 		return nil
 	}
-	if was.digests != nil && c.Reason != "" && o.Origin == m.Node.Name && !m.StartedAt.IsZero() && o.Time.After(m.StartedAt) { // what was known at once is no news
+	if was.digests != nil && c.Reason != "" && o.Origin == m.Node.Name && !m.StartedAt.IsZero() && o.Time.After(m.StartedAt) { // digests that needed no lookup get no event
 		kind, reason := corev1.EventTypeNormal, string(ConditionImages)
 		if len(now.failures) > 0 {
 			kind, reason = corev1.EventTypeWarning, c.Reason
@@ -78,8 +78,8 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	return nil
 }
 
-// AddImageWrites adds to writes of DaemonSets what their tags mean, as far as that is known without asking a registry. Then no host has to wait for
-// it. For the others it says that the revision has such tags.
+// AddImageWrites adds to writes of DaemonSets the digests that are known without a registry, so that no host has to wait for them. If a
+// lookup is needed, the added write announces that.
 func (m *Manager) AddImageWrites(writes []cluster.Write) []cluster.Write {
 	for _, w := range writes {
 		ref, err := objects.RefOf(w.Key)
@@ -91,7 +91,7 @@ func (m *Manager) AddImageWrites(writes []cluster.Write) []cluster.Write {
 		}
 		object, b, err := objects.Read(cluster.Object{Key: w.Key, Body: w.Body})
 		if err != nil {
-			continue // the write was made of an object
+			continue // not possible for a write that this host has prepared
 		}
 		if ds, ok := object.(*appsv1.DaemonSet); ok {
 			writes = append(writes, m.imageWritesFor(w, ds, specs.CurrentRevision(b.Revisions))...)
@@ -130,7 +130,7 @@ func (m *Manager) imagesWrite(name types.NamespacedName, generation uint64, imag
 	return images.Write(name, generation, stored.Version, author)
 }
 
-// WriteImages stores what tags mean.
+// WriteImages stores the digests of a DaemonSet.
 func (m *Manager) WriteImages(name types.NamespacedName, generation uint64, images objects.Images, author string) {
 	w, err := m.imagesWrite(name, generation, images, author)
 	if err == nil {

@@ -1,4 +1,4 @@
-// Package usage measures what this host and its pods use, for kubectl top and for metrics. It runs outside the agent's loop.
+// Package usage measures the resource usage of this host and its pods, for kubectl top and for metrics. It runs outside the agent's loop.
 package usage
 
 import (
@@ -45,7 +45,7 @@ func (u *Meter) HostUsage() (hostinfo.Used, error) {
 	return hostinfo.UsedByHost("/proc", u.env.Now())
 }
 
-// Usage returns what the host uses, or what each of its pods uses.
+// Usage returns the resource usage of the host, or of each of its pods.
 func (u *Meter) Usage(ctx context.Context, kind string) ([]api.Object, error) {
 	meter, objects := u.pods, u.podMetrics
 	if kind == "NodeMetrics" {
@@ -101,7 +101,7 @@ func (u *Meter) readContainers(ctx context.Context) (map[string]hostinfo.Used, e
 	return seen, err
 }
 
-// Containers returns every container that runs in this host's pods, with what it uses; after an error those that were measured before.
+// Containers returns the running containers of this host's pods with their usage. With an error, it returns the containers measured so far.
 func (u *Meter) Containers(ctx context.Context) (list []metrics.Container, err error) {
 	var ids []string
 	for _, p := range core.OwnPods(u.env) {
