@@ -18,28 +18,28 @@ import (
 // address is the IP at which other hosts reach this host, according to the kernel's routing table.
 type address struct {
 	ip   string
-	from origin
+	from addressSource
 }
 
-// origin is how an address was found; later values are more reliable.
-type origin int
+// addressSource is how an address was found; later values are more reliable.
+type addressSource int
 
 const (
-	fromAnywhere origin = iota // there was no route to any host
-	fromOutside                // the source address towards the internet
-	fromSeed                   // the source address towards a host of cluster.join
+	fromInterface    addressSource = iota // there was no route to any host
+	fromDefaultRoute                      // the source address towards the internet
+	fromSeed                              // the source address towards a host of cluster.join
 )
 
 // loopbackIP is the address of a host without any other address.
 const loopbackIP = "127.0.0.1"
 
-// lookUpWithin bounds the DNS lookups while the agent starts.
-const lookUpWithin = 2 * time.Second
+// dnsTimeout bounds the DNS lookups while the agent starts.
+const dnsTimeout = 2 * time.Second
 
 // findAddress returns the source address towards the first routable host of cluster.join, or else towards the internet. A host without a
 // network must start its pods too: it gets the address of an interface, or loopback, until addressTask finds a better address.
 func findAddress(c ClusterConfig) address {
-	ctx, cancel := context.WithTimeout(context.Background(), lookUpWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), dnsTimeout)
 	defer cancel()
 	for _, seed := range cluster.SeedAddresses(ctx, c.Join) {
 		// A name that resolves to loopback is this host's own, from /etc/hosts.
@@ -48,26 +48,26 @@ func findAddress(c ClusterConfig) address {
 		}
 	}
 	if ip := sourceTowards("192.0.2.1:9"); ip.IsValid() {
-		return address{ip.String(), fromOutside}
+		return address{ip.String(), fromDefaultRoute}
 	}
-	for _, ip := range ownIPs() {
+	for _, ip := range localIPs() {
 		if ip.IsGlobalUnicast() {
-			return address{ip.String(), fromAnywhere}
+			return address{ip.String(), fromInterface}
 		}
 	}
-	return address{loopbackIP, fromAnywhere}
+	return address{loopbackIP, fromInterface}
 }
 
-// seeksOthers reports whether cluster.join names any host but this one. The first host of a fleet may name only itself there, as every
+// joinsOtherHosts reports whether cluster.join names any host but this one. The first host of a fleet may name only itself there, as every
 // later one does.
-func (c Config) seeksOthers() bool {
+func (c Config) joinsOtherHosts() bool {
 	if c.address.from != fromSeed { // avoids a second lookup on a host without a name server
 		return len(c.Cluster.Join) > 0
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookUpWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), dnsTimeout)
 	defer cancel()
 	_, port, _ := net.SplitHostPort(c.Cluster.Bind)
-	own := ownIPs()
+	own := localIPs()
 	isOther := func(at netip.AddrPort) bool { return !slices.Contains(own, at.Addr()) || fmt.Sprint(at.Port()) != port }
 	return slices.ContainsFunc(c.Cluster.Join, func(place string) bool {
 		found := cluster.SeedAddresses(ctx, []string{place})
@@ -86,7 +86,7 @@ func sourceTowards(addrPort string) netip.Addr {
 	return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 }
 
-func ownIPs() (list []netip.Addr) {
+func localIPs() (list []netip.Addr) {
 	addresses, _ := net.InterfaceAddrs()
 	for _, a := range addresses {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
@@ -106,7 +106,7 @@ func (c Config) apiAddress() string {
 // assumed.
 func (c Config) hostIP() string {
 	ip, err := netip.ParseAddr(c.apiAddress())
-	if err != nil || c.address.from > fromAnywhere && !slices.Contains(ownIPs(), ip) {
+	if err != nil || c.address.from > fromInterface && !slices.Contains(localIPs(), ip) {
 		return c.address.ip
 	}
 	return ip.String()
@@ -114,7 +114,7 @@ func (c Config) hostIP() string {
 
 // gossipAddress returns the address that gossip advertises; "" means the listen address.
 func (c Config) gossipAddress() string {
-	if host, _, _ := net.SplitHostPort(c.Cluster.Bind); c.Cluster.Advertise == "" && everyAddress(host) {
+	if host, _, _ := net.SplitHostPort(c.Cluster.Bind); c.Cluster.Advertise == "" && isWildcardHost(host) {
 		return c.address.ip
 	}
 	return c.Cluster.Advertise
@@ -136,15 +136,15 @@ func advertisedAPI(cfg Config, listener net.Addr) string {
 	return net.JoinHostPort(host, fmt.Sprint(at.Port()))
 }
 
-const lookAtAddress = 10 * time.Second
+const addressCheckInterval = 10 * time.Second
 
-// addressJob ends the agent if the host has another address than the one it advertises: there was no network when it started, or DHCP
+// addressTask ends the agent if the host has another address than the one it advertises: there was no network when it started, or DHCP
 // assigned a new address. Gossip, the API and the pods' status keep the address from the start, so the agent must restart, which stops
 // no container.
-func (a *Agent) addressJob() job {
+func (a *Agent) addressTask() periodicTask {
 	was := a.cfg.address
-	return job{every: lookAtAddress, run: func(ctx context.Context) error {
-		gone := !slices.ContainsFunc(ownIPs(), func(ip netip.Addr) bool { return ip.String() == was.ip })
+	return periodicTask{interval: addressCheckInterval, run: func(ctx context.Context) error {
+		gone := !slices.ContainsFunc(localIPs(), func(ip netip.Addr) bool { return ip.String() == was.ip })
 		if !gone && was.from == fromSeed {
 			return nil
 		}
@@ -171,17 +171,17 @@ func (a address) replacedBy(now address, gone bool) bool {
 		return false
 	case now.from > a.from:
 		return true
-	case now.from > fromAnywhere:
+	case now.from > fromInterface:
 		return gone
 	}
 	// There is no route. A host in a fleet waits for a route; a standalone host may never get one, and follows its interfaces.
-	return (a.from == fromAnywhere || a.from == fromOutside && gone) && a.ip != loopbackIP && now.ip != loopbackIP
+	return (a.from == fromInterface || a.from == fromDefaultRoute && gone) && a.ip != loopbackIP && now.ip != loopbackIP
 }
 
-// listenAddressJob reports the configured listen addresses that no interface has, as a condition of the Node.
-func (a *Agent) listenAddressJob() job {
+// listenAddressTask reports the configured listen addresses that no interface has, as a condition of the Node.
+func (a *Agent) listenAddressTask() periodicTask {
 	cfg, reported := a.cfg, ""
-	return job{every: lookAtAddress, first: true, run: func(ctx context.Context) error {
+	return periodicTask{interval: addressCheckInterval, atStart: true, run: func(ctx context.Context) error {
 		if missing := strings.Join(cfg.MissingAddresses(), "; "); missing != reported {
 			reported = missing
 			_ = a.loop.Do(ctx, func() error { // fails when the agent ends
@@ -198,7 +198,7 @@ func (c Config) MissingAddresses() (messages []string) {
 	for _, l := range c.listenAddresses() {
 		host, _, _ := net.SplitHostPort(l.address)
 		ip, err := netip.ParseAddr(host)
-		if err == nil && !ip.IsUnspecified() && !ip.IsLoopback() && !slices.Contains(ownIPs(), ip.Unmap().WithZone("")) {
+		if err == nil && !ip.IsUnspecified() && !ip.IsLoopback() && !slices.Contains(localIPs(), ip.Unmap().WithZone("")) {
 			messages = append(messages, fmt.Sprintf("%s is %s, but no interface of this host has that address, so it is unreachable: "+
 				"bring the interface up, or correct the key and restart picketd", l.key, l.address))
 		}
@@ -218,7 +218,7 @@ func (c Config) listenAddresses() []listenAddress {
 // metricsPort returns the port at which other hosts reach the metrics listener. It is 0 if the kernel chooses the port, or if the listener
 // is only reachable locally.
 func (c Config) metricsPort() int32 {
-	if loopback(c.Metrics.Listen) && !loopback(net.JoinHostPort(c.apiAddress(), "0")) {
+	if isLoopback(c.Metrics.Listen) && !isLoopback(net.JoinHostPort(c.apiAddress(), "0")) {
 		return 0
 	}
 	_, port, _ := net.SplitHostPort(c.Metrics.Listen) // the configuration was checked

@@ -72,7 +72,7 @@ func TestAHostBootsWithoutNetwork(t *testing.T) {
 		cfg := fleetConfig(t, "host-01")
 		cfg.Cluster.Join = []string{join}
 		withoutNetwork(t, func() {
-			if a := boots(t, cfg, "host-01"); a.cfg.address != (address{"127.0.0.1", fromAnywhere}) {
+			if a := boots(t, cfg, "host-01"); a.cfg.address != (address{"127.0.0.1", fromInterface}) {
 				t.Errorf("%s: its address is %v", join, a.cfg.address)
 			}
 		})
@@ -111,7 +111,7 @@ func TestAFirstHostSeeksNoOther(t *testing.T) {
 	} {
 		c := Config{Cluster: ClusterConfig{Join: strings.Fields(join), Profile: "local", Bind: "0.0.0.0:9745"}}
 		c.address = findAddress(c.Cluster)
-		if got := c.seeksOthers(); got != want {
+		if got := c.joinsOtherHosts(); got != want {
 			t.Errorf("%q: %t", join, got)
 		}
 	}
@@ -124,17 +124,17 @@ func TestWhenAHostHasMoved(t *testing.T) {
 		want     bool
 		why      string
 	}{
-		{address{"127.0.0.1", fromAnywhere}, address{"10.0.0.5", fromSeed}, false, true, "the network came after the agent"},
-		{address{"127.0.0.1", fromAnywhere}, address{"172.17.0.1", fromAnywhere}, false, false, "a bridge is no way to anybody"},
-		{address{"192.168.0.5", fromOutside}, address{"10.0.0.5", fromSeed}, false, true, "the name server came after the agent"},
-		{address{"10.0.0.5", fromOutside}, address{"10.0.0.5", fromSeed}, false, false, "it was right"},
+		{address{"127.0.0.1", fromInterface}, address{"10.0.0.5", fromSeed}, false, true, "the network came after the agent"},
+		{address{"127.0.0.1", fromInterface}, address{"172.17.0.1", fromInterface}, false, false, "a bridge is no way to anybody"},
+		{address{"192.168.0.5", fromDefaultRoute}, address{"10.0.0.5", fromSeed}, false, true, "the name server came after the agent"},
+		{address{"10.0.0.5", fromDefaultRoute}, address{"10.0.0.5", fromSeed}, false, false, "it was right"},
 		{address{"10.0.0.5", fromSeed}, address{"10.0.0.9", fromSeed}, true, true, "DHCP gave it another address"},
 		{address{"10.0.0.5", fromSeed}, address{"192.168.0.5", fromSeed}, false, false, "it has two, and names have their answers in any order"},
-		{address{"10.0.0.5", fromAnywhere}, address{"10.0.0.9", fromAnywhere}, true, true, "a single host without a default route got another address"},
-		{address{"10.0.0.5", fromOutside}, address{"10.0.0.9", fromAnywhere}, true, true, "a single host got another address and no route"},
-		{address{"10.0.0.5", fromOutside}, address{"172.17.0.1", fromAnywhere}, false, false, "only the default route is gone"},
-		{address{"10.0.0.5", fromSeed}, address{"172.17.0.1", fromAnywhere}, true, false, "a bridge does not lead to the fleet"},
-		{address{"10.0.0.5", fromSeed}, address{"127.0.0.1", fromAnywhere}, true, false, "the network is gone, and may come back as it was"},
+		{address{"10.0.0.5", fromInterface}, address{"10.0.0.9", fromInterface}, true, true, "a single host without a default route got another address"},
+		{address{"10.0.0.5", fromDefaultRoute}, address{"10.0.0.9", fromInterface}, true, true, "a single host got another address and no route"},
+		{address{"10.0.0.5", fromDefaultRoute}, address{"172.17.0.1", fromInterface}, false, false, "only the default route is gone"},
+		{address{"10.0.0.5", fromSeed}, address{"172.17.0.1", fromInterface}, true, false, "a bridge does not lead to the fleet"},
+		{address{"10.0.0.5", fromSeed}, address{"127.0.0.1", fromInterface}, true, false, "the network is gone, and may come back as it was"},
 	} {
 		if got := c.was.replacedBy(c.now, c.gone); got != c.want {
 			t.Errorf("%v, then %v: moved is %v, but %s", c.was, c.now, got, c.why)
@@ -149,11 +149,11 @@ func TestTheAgentStartsAnewWhereItsHostHasMoved(t *testing.T) {
 		a.cfg.address = address{"127.0.0.1", fromSeed}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := a.addressJob().repeat(ctx); err != nil {
+		if err := a.addressTask().repeat(ctx); err != nil {
 			t.Errorf("it is where it was: %v", err)
 		}
 		a.cfg.address.ip = "192.0.2.7" // which no interface has
-		if err := a.addressJob().repeat(t.Context()); err == nil || !strings.Contains(err.Error(), "127.0.0.1") {
+		if err := a.addressTask().repeat(t.Context()); err == nil || !strings.Contains(err.Error(), "127.0.0.1") {
 			t.Errorf("%v", err)
 		}
 	})

@@ -34,8 +34,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// freshState is how long after its creation the state of a single host counts as that of a new installation.
-const freshState = time.Minute
+// freshStateAge is how long after its creation the state of a single host counts as that of a new installation.
+const freshStateAge = time.Minute
 
 // stuckAfter is how long one round of the loop may take before the liveness check fails. The loop waits for the disk and, with a timeout,
 // for containerd, but never for the network.
@@ -53,19 +53,19 @@ type Agent struct {
 	metrics *metrics.Metrics
 
 	failures   health.Failures
-	keepConfig health.Retry // saves the copy of the last valid configuration
+	configCopy health.Retry // saves the copy of the last valid configuration
 	audit      audit.Handler
 
-	trust     *trust
-	server    *api.Server
-	listeners []net.Listener
-	http      *http.Server // metrics and health
-	httpOn    net.Listener
-	pagesOn   net.Listener // of the dashboard; nil if it is not served
+	trust             *trust
+	server            *api.Server
+	listeners         []net.Listener
+	metricsServer     *http.Server // metrics and health
+	metricsListener   net.Listener
+	dashboardListener net.Listener // of the dashboard; nil if it is not served
 
 	leaving  sync.Once
 	left     chan struct{} // closed when this host has left the fleet
-	leftWith error         // what Leave returns; set before left is closed
+	leaveErr error         // what Leave returns; set before left is closed
 
 	cleanUps cleanUps
 }
@@ -115,7 +115,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	if a.loop, err = newLoop(cfg, a.log, db, a.runtime, a.fleet); err != nil {
 		return nil, err
 	}
-	a.loop.levels.Founding.Single = a.trust.own != "" && time.Since(a.loop.State.Born).Abs() < freshState
+	a.loop.levels.Founding.Single = a.trust.own != "" && time.Since(a.loop.State.Created).Abs() < freshStateAge
 	a.trust.reportTo(a.loop.Warn)
 	a.reportIgnoredKeys()
 	a.reportFleetKept()
@@ -124,17 +124,17 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	a.metrics = metrics.New(registry, cfg.Version, a.snapshot)
 	a.loop.rollout.ObservePlan = a.metrics.Planned
-	if err := a.listen(); err != nil {
+	if err := a.openListeners(); err != nil {
 		return nil, err
 	}
 	if err := a.joinFleet(); err != nil {
 		return nil, err
 	}
-	if err := a.keepConfig.Do(cfg.saveCopy); err != nil {
+	if err := a.configCopy.Do(cfg.saveCopy); err != nil {
 		a.loop.Warn("ConfigurationNotKept", err)
 	}
-	a.http = metrics.NewServer(metrics.Content{
-		Metrics: registry, Kubernetes: a.kubernetes(), Members: a.fleet.Members, Node: a.loop.NodeObject, Live: a.liveChecks(), Ready: a.readyChecks(),
+	a.metricsServer = metrics.NewServer(metrics.Content{
+		Metrics: registry, Kubernetes: a.kubernetesMetrics(), Members: a.fleet.Members, Node: a.loop.NodeObject, Live: a.liveChecks(), Ready: a.readyChecks(),
 	}, a.log)
 	return a, nil
 }
@@ -158,8 +158,8 @@ func (a *Agent) makeDirectories() error {
 	return nil
 }
 
-// listen opens the listeners of the API and the metrics. New calls it, so that picketd fails at its start if a port is taken.
-func (a *Agent) listen() error {
+// openListeners opens the listeners of the API and the metrics. New calls it, so that picketd fails at its start if a port is taken.
+func (a *Agent) openListeners() error {
 	for _, l := range []struct {
 		key  string
 		open func() (net.Listener, error)
@@ -167,8 +167,8 @@ func (a *Agent) listen() error {
 	}{
 		{"api.socket", func() (net.Listener, error) { return api.ListenSocket(a.cfg.API.Socket) }, func(l net.Listener) { a.listeners = append(a.listeners, l) }},
 		{"api.listen", listenTCP(a.cfg.API.Listen), func(l net.Listener) { a.listeners = append(a.listeners, l) }},
-		{"metrics.listen", listenTCP(a.cfg.Metrics.Listen), func(l net.Listener) { a.httpOn = l }},
-		{"dashboard.listen", listenTCP(a.cfg.Dashboard.Listen), func(l net.Listener) { a.pagesOn = l }},
+		{"metrics.listen", listenTCP(a.cfg.Metrics.Listen), func(l net.Listener) { a.metricsListener = l }},
+		{"dashboard.listen", listenTCP(a.cfg.Dashboard.Listen), func(l net.Listener) { a.dashboardListener = l }},
 	} {
 		if l.key == "dashboard.listen" && a.cfg.Dashboard.Listen == "" {
 			continue
@@ -194,7 +194,7 @@ func (a *Agent) joinFleet() (err error) {
 		Cache: a.loop.Cache, Backend: b, TLSConfig: a.trust.tlsConfig(),
 		NodeName: a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
 		Fleet: fleetAPI{Connection: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.SelfIsDoor,
-		Healthz: firstFailure(a.liveChecks()), Readyz: firstFailure(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newer, Partial: a.fleet.PartialWarning, Vouch: a.fleet.Vouch,
+		Healthz: combineChecks(a.liveChecks()), Readyz: combineChecks(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newerHosts, Partial: a.fleet.PartialWarning, Vouch: a.fleet.Vouch,
 		Revocations: b, Confirmations: fleet.Confirmations{Fleet: a.fleet}, Refuse: a.fleet.RefuseCaller, Keeper: a.loop.leases.Keeper.Host,
 	})
 	return err
@@ -242,7 +242,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 		directory.Run(ctx)
 		return nil
 	})
-	for _, j := range a.jobs() {
+	for _, j := range a.periodicTasks() {
 		group.Go(func() error { return j.repeat(ctx) })
 	}
 	group.Go(func() error {
@@ -255,8 +255,8 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	})
 	group.Go(func() error { return a.server.Serve(ctx, a.listeners...) })
 	group.Go(func() error { return a.serveMetrics(ctx) })
-	if a.pagesOn != nil {
-		group.Go(func() error { return a.servePages(ctx) })
+	if a.dashboardListener != nil {
+		group.Go(func() error { return a.serveDashboard(ctx) })
 	}
 	a.log.Info("picketd runs", "version", a.cfg.Version, "api", a.cfg.API.Listen, "socket", a.cfg.API.Socket, "metrics", a.cfg.Metrics.Listen, "manifests", a.cfg.Manifests)
 	ready()
@@ -273,10 +273,10 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	return err
 }
 
-// importJob imports the archives in imagesDir whenever containerd connects, and checks regularly for new ones.
-func (a *Agent) importJob() job {
+// importTask imports the archives in imagesDir whenever containerd connects, and checks regularly for new ones.
+func (a *Agent) importTask() periodicTask {
 	reported := ""
-	return job{every: 30 * time.Second, wake: [2]<-chan struct{}{a.loop.imports}, run: func(ctx context.Context) error {
+	return periodicTask{interval: 30 * time.Second, wake: [2]<-chan struct{}{a.loop.imports}, run: func(ctx context.Context) error {
 		if !a.loop.ContainerdUp.Load() {
 			return nil
 		}
@@ -307,7 +307,7 @@ func (a *Agent) Summary() string {
 	s := a.snapshot()
 	ready, all := 0, 0
 	for _, p := range s.Pods {
-		if pods.IsBare(p) && pods.IsOver(p) {
+		if pods.IsBare(p) && pods.IsFinished(p) {
 			continue
 		}
 		all++

@@ -72,7 +72,7 @@ func (b *backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 	}
 	id := status.ContainerID
 	if opts.Previous {
-		id = previousOf(status)
+		id = previousContainerID(status)
 	}
 	attempt, ok := pod.Attempt(p, status, id)
 	if !ok || b.podLogs == "" {
@@ -100,7 +100,7 @@ func (b *backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 		}
 	})
 	o.Running = func() bool {
-		runs := b.runs(p, opts.Container, id)
+		runs := b.isRunning(p, opts.Container, id)
 		if !runs {
 			flush()
 		}
@@ -114,8 +114,8 @@ func (b *backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 	return err
 }
 
-// previousOf returns the ID of the attempt before the one whose log is shown by default.
-func previousOf(s *corev1.ContainerStatus) string {
+// previousContainerID returns the ID of the attempt before the one whose log is shown by default.
+func previousContainerID(s *corev1.ContainerStatus) string {
 	if t := s.LastTerminationState.Terminated; t != nil && t.ContainerID != s.ContainerID {
 		return t.ContainerID
 	}
@@ -123,8 +123,8 @@ func previousOf(s *corev1.ContainerStatus) string {
 	return s.ContainerID
 }
 
-// runs reports whether the attempt is still running, according to the pod's status.
-func (b *backend) runs(p *corev1.Pod, container, id string) bool {
+// isRunning reports whether the attempt is still running, according to the pod's status.
+func (b *backend) isRunning(p *corev1.Pod, container, id string) bool {
 	now, ok := b.loop.Cache.Get(pods.Resource, p.Namespace, p.Name)
 	if !ok || now.GetUID() != p.UID {
 		return false
@@ -219,9 +219,9 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 	return why, nil
 }
 
-// newer implements api.Options.Newer. It returns nil if this host knows all fields of an object. Otherwise this host must not write
+// newerHosts implements api.Options.Newer. It returns nil if this host knows all fields of an object. Otherwise this host must not write
 // the object, and newer returns the hosts that can.
-func (b *backend) newer(ctx context.Context, resource schema.GroupResource, namespace, name string) (newer *api.Newer, err error) {
+func (b *backend) newerHosts(ctx context.Context, resource schema.GroupResource, namespace, name string) (newer *api.Newer, err error) {
 	l := b.loop
 	for kind, r := range objects.Resources {
 		if r != resource {

@@ -63,7 +63,7 @@ const (
 	// maxAtRisk limits the number of images that ImagesAtRisk looks up in registries.
 	maxAtRisk = 10
 	// atRiskTimeout is how long `picket status` waits for these lookups.
-	atRiskWithin = 5 * time.Second
+	atRiskTimeout = 5 * time.Second
 )
 
 // ImagesAtRisk returns the images that should run on several hosts, run on only one, and are not available from a registry.
@@ -73,7 +73,7 @@ func (b *backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage
 	}
 	list = list[:min(len(list), maxAtRisk)]
 	logins := b.allCredentials()
-	ctx, cancel := context.WithTimeout(ctx, atRiskWithin)
+	ctx, cancel := context.WithTimeout(ctx, atRiskTimeout)
 	defer cancel()
 	var asked sync.WaitGroup
 	for n := range list {
@@ -81,7 +81,7 @@ func (b *backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage
 			i := &list[n]
 			found, err := b.runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: i.Pinned(), Digest: i.Digest, Credentials: logins})
 			if i.Registry = found.Warning; errors.Is(err, context.DeadlineExceeded) {
-				i.Registry = fmt.Sprint("no answer within ", atRiskWithin)
+				i.Registry = fmt.Sprint("no answer within ", atRiskTimeout)
 			} else if err != nil {
 				i.Registry = err.Error()
 			}

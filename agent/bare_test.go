@@ -102,7 +102,7 @@ func TestBarePodOfAHostThatGoesDown(t *testing.T) {
 		if ended(done) || len(h.running()) != 2 {
 			t.Errorf("%d have their grace period", len(h.running()))
 		}
-		if h.after(time.Second + 2*endedEvery); !ended(done) || len(h.running()) != 0 {
+		if h.after(time.Second + 2*exitPollInterval); !ended(done) || len(h.running()) != 0 {
 			t.Errorf("it goes on, %d run", len(h.running()))
 		}
 		h.stop()

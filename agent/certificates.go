@@ -19,23 +19,23 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-const keysEvery = 10 * time.Second
+const gossipKeysInterval = 10 * time.Second
 
 // The fleet renews the certificates of its hosts if some hosts have the key of a renewing authority (pki.Renewer). A host requests a
 // renewal from such a host when its certificate is due, and leaves the administrator's files unchanged: see pki.ReadRenewedIdentity.
 
 const (
 	// renewalInterval is how often a host checks whether its certificate is due, and retries after a failure.
-	askEvery = 10 * time.Minute
+	renewalInterval = 10 * time.Minute
 	// renewalTimeout limits one request.
-	renewWithin = 10 * time.Second
+	renewalTimeout = 10 * time.Second
 )
 
 // renewedCert returns the path of this host's renewed certificate.
 func (c Config) renewedCert() string { return filepath.Join(c.DataDir, "renewed.crt") }
 
-// certificates returns what this host reports of its certificates; nothing if it made them itself.
-func (c Config) certificates(id *pki.Identity) nodes.Certificates {
+// certificateReport returns what this host reports of its certificates; nothing if it made them itself.
+func (c Config) certificateReport(id *pki.Identity) nodes.Certificates {
 	if !state.FileExists(c.hostCert()) {
 		return nodes.Certificates{}
 	}
@@ -48,7 +48,7 @@ func (c Config) certificates(id *pki.Identity) nodes.Certificates {
 
 // reportCertificates publishes which certificates this host uses.
 func (a *Agent) reportCertificates(ctx context.Context) {
-	now := a.cfg.certificates(a.trust.identity())
+	now := a.cfg.certificateReport(a.trust.identity())
 	_ = a.loop.Do(ctx, func() error { // fails when the agent ends
 		if report := &a.loop.Node.Report; !reflect.DeepEqual(report.Certificates, now) {
 			report.Certificates = now
@@ -59,17 +59,17 @@ func (a *Agent) reportCertificates(ctx context.Context) {
 	})
 }
 
-// renewalJob has this host's certificate renewed when it is due.
-func (a *Agent) renewalJob() job {
-	return job{every: askEvery, first: true, run: func(ctx context.Context) error {
+// renewalTask has this host's certificate renewed when it is due.
+func (a *Agent) renewalTask() periodicTask {
+	return periodicTask{interval: renewalInterval, atStart: true, run: func(ctx context.Context) error {
 		if a.trust.own != "" {
 			return nil
 		}
 		a.reportCertificates(ctx)
-		doors, err := a.renewers(ctx)
+		doors, err := a.findRenewers(ctx)
 		id, now := a.trust.identity(), a.trust.now()
 		if leaf := id.Certificate.Leaf; len(doors) > 0 && !now.Before(pki.RenewalDue(leaf)) && now.Before(leaf.NotAfter) {
-			err = a.askRenewal(ctx, id, doors[rand.N(len(doors))])
+			err = a.requestRenewal(ctx, id, doors[rand.N(len(doors))])
 		}
 		if ctx.Err() == nil {
 			a.trust.setRenewal(len(doors) > 0, err)
@@ -78,14 +78,14 @@ func (a *Agent) renewalJob() job {
 	}}
 }
 
-// askRenewal has one of the hosts that can do it renew this host's certificate, and keeps the answer.
-func (a *Agent) askRenewal(ctx context.Context, id *pki.Identity, door string) error {
-	ctx, cancel := context.WithTimeout(ctx, renewWithin)
+// requestRenewal has one of the hosts that can do it renew this host's certificate, and keeps the answer.
+func (a *Agent) requestRenewal(ctx context.Context, id *pki.Identity, door string) error {
+	ctx, cancel := context.WithTimeout(ctx, renewalTimeout)
 	defer cancel()
 	var cert *x509.Certificate
 	var err error
 	if door == a.cfg.Node.Name {
-		cert, err = a.renew(ctx, id.Certificate.Leaf)
+		cert, err = a.renewCertificate(ctx, id.Certificate.Leaf)
 	} else {
 		var answer []byte
 		if answer, err = a.fleet.Peers.AskRenewal(ctx, door); err == nil {
@@ -106,8 +106,8 @@ func (a *Agent) askRenewal(ctx context.Context, id *pki.Identity, door string) e
 	return nil
 }
 
-// renewers returns the hosts that can renew certificates now; none and no error if the fleet has none.
-func (a *Agent) renewers(ctx context.Context) (doors []string, err error) {
+// findRenewers returns the hosts that can renew certificates now; none and no error if the fleet has none.
+func (a *Agent) findRenewers(ctx context.Context) (doors []string, err error) {
 	failed := a.loop.Do(ctx, func() error {
 		doors, err = a.loop.hosts.FindRenewers()
 		return nil
@@ -115,8 +115,8 @@ func (a *Agent) renewers(ctx context.Context) (doors []string, err error) {
 	return doors, cmp.Or(failed, err)
 }
 
-// renew renews a certificate if this host has the key for that, and all hosts would accept the result.
-func (a *Agent) renew(ctx context.Context, cert *x509.Certificate) (*x509.Certificate, error) {
+// renewCertificate renews a certificate if this host has the key for that, and all hosts would accept the result.
+func (a *Agent) renewCertificate(ctx context.Context, cert *x509.Certificate) (*x509.Certificate, error) {
 	r, err := pki.ReadRenewer(a.cfg.API.PKI)
 	if err != nil {
 		return nil, err
@@ -146,7 +146,7 @@ func (a *Agent) serveRenewal(w http.ResponseWriter, r *http.Request) {
 	cert := r.TLS.VerifiedChains[0][0]
 	by, err := a.fleet.Peers.Caller(cert) // refuses deleted hosts
 	if err == nil {
-		cert, err = a.renew(r.Context(), cert)
+		cert, err = a.renewCertificate(r.Context(), cert)
 	}
 	if err != nil {
 		a.log.Info("a certificate is not renewed", "host", by.Node, "error", err)
@@ -184,11 +184,11 @@ func (a *Agent) reportGossipKeys(ctx context.Context, err error) {
 	})
 }
 
-// gossipKeysJob loads the file of gossip keys at the start and after every change. It reports files that it cannot use.
-func (a *Agent) gossipKeysJob() job {
+// gossipKeysTask loads the file of gossip keys at the start and after every change. It reports files that it cannot use.
+func (a *Agent) gossipKeysTask() periodicTask {
 	var seen os.FileInfo
 	started := false
-	return job{every: keysEvery, first: true, run: func(ctx context.Context) error {
+	return periodicTask{interval: gossipKeysInterval, atStart: true, run: func(ctx context.Context) error {
 		now, _ := os.Stat(a.cfg.Cluster.GossipKeys) // ReloadKeys reports a missing file
 		same := now == nil && seen == nil || now != nil && seen != nil && os.SameFile(seen, now) && seen.ModTime().Equal(now.ModTime()) && seen.Size() == now.Size() && seen.Mode() == now.Mode()
 		if started && same {
@@ -200,12 +200,12 @@ func (a *Agent) gossipKeysJob() job {
 	}}
 }
 
-// certificateJob renews the host's own certificates. About the administrator's it reports when they expire soon or are refused.
-func (a *Agent) certificateJob() job {
-	return job{every: renewEvery, first: true, wake: [2]<-chan struct{}{a.trust.reloaded}, run: func(ctx context.Context) error {
+// certificateTask renews the host's own certificates. About the administrator's it reports when they expire soon or are refused.
+func (a *Agent) certificateTask() periodicTask {
+	return periodicTask{interval: selfRenewalInterval, atStart: true, wake: [2]<-chan struct{}{a.trust.reloaded}, run: func(ctx context.Context) error {
 		if a.trust.own != "" {
-			if err := a.trust.renew(); err != nil {
-				a.trust.trouble("CertificateNotRenewed", err)
+			if err := a.trust.renewOwn(); err != nil {
+				a.trust.warn("CertificateNotRenewed", err)
 			}
 			return nil
 		}

@@ -177,7 +177,7 @@ func (c *Config) FillIn(hostname string, exists func(path string) bool) (warning
 			*key = value
 		}
 	}
-	fill(&c.Node.Name, c.ownName(strings.ToLower(hostname), exists))
+	fill(&c.Node.Name, c.defaultNodeName(strings.ToLower(hostname), exists))
 	fill(&c.API.Socket, filepath.Join(c.RunDir, "picket.sock"))
 	fill(&c.Runtime.ImagesDir, filepath.Join(c.DataDir, "images"))
 	// A standalone host listens on loopback only. (CheckFiles refuses cluster.join without a certificate.)
@@ -195,10 +195,10 @@ func (c *Config) FillIn(hostname string, exists func(path string) bool) (warning
 	return warnings
 }
 
-// ownName returns this host's name if node.name is empty. In a fleet, the host keeps its name until both its hostname and its
+// defaultNodeName returns this host's name if node.name is empty. In a fleet, the host keeps its name until both its hostname and its
 // certificate have changed. So neither a certificate that was copied here by mistake nor a hostname that DHCP has not set yet makes
 // it another host.
-func (c *Config) ownName(hostname string, exists func(path string) bool) string {
+func (c *Config) defaultNodeName(hostname string, exists func(path string) bool) string {
 	certified, last := pki.CertifiedNode(c.hostCert()), pki.CertifiedNode(filepath.Join(c.lastPKI(), pki.FileHost))
 	short, _, _ := strings.Cut(hostname, ".")
 	switch {
@@ -219,8 +219,8 @@ func (c *Config) inFleet(exists func(path string) bool) bool {
 // hostCert returns the path of the certificate that identifies this host in the fleet.
 func (c *Config) hostCert() string { return filepath.Join(c.API.PKI, "host.crt") }
 
-// loopback reports whether other hosts cannot reach an address because it is a loopback one.
-func loopback(address string) bool {
+// isLoopback reports whether other hosts cannot reach an address because it is a loopback one.
+func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
@@ -278,7 +278,7 @@ func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, e
 		Created: metav1.NewTime(created), ConfigFile: c.File, Labels: c.Node.Labels, Taints: taints,
 		Addresses: nodes.Addresses(c.apiAddress(), c.Node.Name), Capacity: hostinfo.Capacity(c.DataDir), Info: info,
 		Problems: map[corev1.NodeConditionType]nodes.Problem{}, MetricsPort: c.metricsPort(), Level: c.knownLevel(),
-		GossipKeys: c.gossipKeys(), Certificates: c.certificates(id),
+		GossipKeys: c.gossipKeys(), Certificates: c.certificateReport(id),
 	}, nil
 }
 

@@ -37,26 +37,26 @@ func (p Problem) String() string { return p.Key + ": " + p.Text }
 
 // Check validates a configuration that FillIn has completed. It does not inspect the host; see CheckFiles.
 func (c Config) Check() []Problem {
-	var f findings
-	f.node(c.Node)
-	f.cluster(c.Cluster)
-	f.listen("api.listen", c.API.Listen, "127.0.0.1:9746")
-	f.advertised("api.advertise", c.API.Advertise, dnsName)
-	f.listen("metrics.listen", c.Metrics.Listen, "0.0.0.0:9747")
-	f.dashboard(c.Dashboard)
-	f.runtime(c.Runtime)
-	f.paths(c)
-	f.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
-	f.oneOf("log.format", c.Log.Format, "text", "json")
-	f.oneOf("audit.format", c.Audit.Format, "text", "json")
-	f.apart(c)
-	f.reachable(c)
+	var f validator
+	f.checkNode(c.Node)
+	f.checkCluster(c.Cluster)
+	f.checkListen("api.listen", c.API.Listen, "127.0.0.1:9746")
+	f.checkAdvertised("api.advertise", c.API.Advertise, isDNSName)
+	f.checkListen("metrics.listen", c.Metrics.Listen, "0.0.0.0:9747")
+	f.checkDashboard(c.Dashboard)
+	f.checkRuntime(c.Runtime)
+	f.checkPaths(c)
+	f.checkOneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
+	f.checkOneOf("log.format", c.Log.Format, "text", "json")
+	f.checkOneOf("audit.format", c.Audit.Format, "text", "json")
+	f.checkPortConflicts(c)
+	f.checkReachable(c)
 	return f
 }
 
 // CheckFiles lists the files that this configuration needs and that the host lacks. exists reports whether there is such a file.
 func (c Config) CheckFiles(exists func(path string) bool) []Problem {
-	var f findings
+	var f validator
 	if len(c.Cluster.Join) > 0 && !exists(c.hostCert()) {
 		f.add("api.pki", "cluster.join is set, but this host has no certificate %s: make one with picket pki and copy it there, or remove cluster.join", c.hostCert())
 	}
@@ -114,44 +114,44 @@ func (c Config) Snapshotter() (string, error) {
 	return name, err
 }
 
-// findings collects problems.
-type findings []Problem
+// validator collects problems.
+type validator []Problem
 
-func (f *findings) add(key, format string, args ...any) {
+func (f *validator) add(key, format string, args ...any) {
 	*f = append(*f, Problem{Key: key, Text: fmt.Sprintf(format, args...)})
 }
 
-// all adds the errors of one of Kubernetes' validations.
-func (f *findings) all(key, value string, texts []string) {
+// addAll adds the errors of one of Kubernetes' validations.
+func (f *validator) addAll(key, value string, texts []string) {
 	for _, text := range texts {
 		f.add(key, "%q: %s", value, text)
 	}
 }
 
-func (f *findings) oneOf(key, value string, allowed ...string) {
+func (f *validator) checkOneOf(key, value string, allowed ...string) {
 	if !slices.Contains(allowed, value) {
 		f.add(key, "%q is not one of %s", value, strings.Join(allowed, ", "))
 	}
 }
 
-func (f *findings) node(n NodeConfig) {
+func (f *validator) checkNode(n NodeConfig) {
 	if n.Name == "" {
 		f.add("node.name", "this host has no hostname: give it a name here")
 	} else {
-		f.all("node.name", n.Name, validation.IsDNS1123Subdomain(n.Name))
+		f.addAll("node.name", n.Name, validation.IsDNS1123Subdomain(n.Name))
 		if len(n.Name) > validation.LabelValueMaxLength {
 			f.add("node.name", "%q: must be no more than %d characters, since it is the value of label %s too", n.Name, validation.LabelValueMaxLength, corev1.LabelHostname)
 		}
 	}
 	for _, k := range slices.Sorted(maps.Keys(n.Labels)) {
 		key := "node.labels[" + k + "]"
-		f.all(key, k, validation.IsQualifiedName(k))
-		f.all(key, n.Labels[k], validation.IsValidLabelValue(n.Labels[k]))
+		f.addAll(key, k, validation.IsQualifiedName(k))
+		f.addAll(key, n.Labels[k], validation.IsValidLabelValue(n.Labels[k]))
 		if slices.Contains(nodes.StandardKeys, k) {
 			f.add(key, "is set by the host itself: remove it")
 		}
 	}
-	f.taints(n.Taints)
+	f.checkTaints(n.Taints)
 	for _, signal := range slices.Sorted(maps.Keys(n.PressureThresholds)) {
 		if _, err := nodes.ParseThresholds(map[string]string{signal: n.PressureThresholds[signal]}); err != nil {
 			f.add("node.pressureThresholds["+signal+"]", "%v", err)
@@ -159,7 +159,7 @@ func (f *findings) node(n NodeConfig) {
 	}
 }
 
-func (f *findings) taints(list []string) {
+func (f *validator) checkTaints(list []string) {
 	var seen []corev1.Taint
 	for i, text := range list {
 		key := fmt.Sprintf("node.taints[%d]", i)
@@ -168,8 +168,8 @@ func (f *findings) taints(list []string) {
 			f.add(key, "%v", err)
 			continue
 		}
-		f.all(key, t.Key, validation.IsQualifiedName(t.Key))
-		f.all(key, t.Value, validation.IsValidLabelValue(t.Value))
+		f.addAll(key, t.Key, validation.IsQualifiedName(t.Key))
+		f.addAll(key, t.Value, validation.IsValidLabelValue(t.Value))
 		if t.Key == corev1.TaintNodeUnschedulable {
 			f.add(key, "%s is what picket cordon sets: use that", t.Key)
 		}
@@ -180,29 +180,29 @@ func (f *findings) taints(list []string) {
 	}
 }
 
-func (f *findings) cluster(c ClusterConfig) {
+func (f *validator) checkCluster(c ClusterConfig) {
 	if c.Name != "" {
-		f.all("cluster.name", c.Name, validation.IsDNS1123Label(c.Name))
+		f.addAll("cluster.name", c.Name, validation.IsDNS1123Label(c.Name))
 	}
-	f.listen("cluster.bind", c.Bind, "0.0.0.0:9745")
-	f.advertised("cluster.advertise", c.Advertise, nil)
+	f.checkListen("cluster.bind", c.Bind, "0.0.0.0:9745")
+	f.checkAdvertised("cluster.advertise", c.Advertise, nil)
 	for i, seed := range c.Join {
 		key := fmt.Sprintf("cluster.join[%d]", i)
 		if path, ok := strings.CutPrefix(seed, "file:"); ok {
-			f.path(key, path, "file:/etc/picket/hosts")
+			f.checkPath(key, path, "file:/etc/picket/hosts")
 		} else if name, ok := strings.CutPrefix(seed, "dns+"); ok {
-			f.peer(key, name, dnsName, "dns+name:port, such as dns+picket.lan:9745")
+			f.checkPeer(key, name, isDNSName, "dns+name:port, such as dns+picket.lan:9745")
 		} else {
-			f.peer(key, seed, dnsName, "host:port, such as 10.0.0.1:9745")
+			f.checkPeer(key, seed, isDNSName, "host:port, such as 10.0.0.1:9745")
 		}
 	}
-	f.oneOf("cluster.profile", c.Profile, "lan", "wan", "local")
+	f.checkOneOf("cluster.profile", c.Profile, "lan", "wan", "local")
 	if c.ReapAfter <= 0 {
 		f.add("cluster.reapAfter", "%s is not a time to wait: write one such as 72h", c.ReapAfter)
 	}
 }
 
-func (f *findings) runtime(r RuntimeConfig) {
+func (f *validator) checkRuntime(r RuntimeConfig) {
 	if err := identifiers.Validate(r.Namespace); err != nil {
 		f.add("runtime.namespace", "%q is no name of a containerd namespace: %d letters and digits at most, with single . _ - between them", r.Namespace, 76)
 	}
@@ -213,20 +213,20 @@ func (f *findings) runtime(r RuntimeConfig) {
 		f.add("runtime.cniBin", "is empty: name the directories of the CNI plugins, such as /opt/cni/bin")
 	}
 	for i, dir := range r.CNIBin {
-		f.path(fmt.Sprintf("runtime.cniBin[%d]", i), dir, "/opt/cni/bin")
+		f.checkPath(fmt.Sprintf("runtime.cniBin[%d]", i), dir, "/opt/cni/bin")
 	}
-	f.podCIDR(r.PodCIDR)
-	f.limits(r)
-	f.optionalPath("runtime.dockerConfig", r.DockerConfig)
-	f.optionalPath("runtime.imageCredentialProviderConfig", r.ImageCredentialProviderConfig)
-	f.optionalPath("runtime.imageCredentialProviderBinDir", r.ImageCredentialProviderBinDir)
+	f.checkPodCIDR(r.PodCIDR)
+	f.checkLimits(r)
+	f.checkOptionalPath("runtime.dockerConfig", r.DockerConfig)
+	f.checkOptionalPath("runtime.imageCredentialProviderConfig", r.ImageCredentialProviderConfig)
+	f.checkOptionalPath("runtime.imageCredentialProviderBinDir", r.ImageCredentialProviderBinDir)
 	if r.ImageCredentialProviderConfig != "" && r.ImageCredentialProviderBinDir == "" {
 		f.add("runtime.imageCredentialProviderBinDir", "runtime.imageCredentialProviderConfig is set: name the directory of its programs")
 	}
 }
 
-// podCIDR accepts one network, or one of IPv4 and one of IPv6 with a comma between them.
-func (f *findings) podCIDR(value string) {
+// checkPodCIDR accepts one network, or one of IPv4 and one of IPv6 with a comma between them.
+func (f *validator) checkPodCIDR(value string) {
 	families := map[bool]bool{}
 	for _, part := range strings.Split(value, ",") {
 		cidr, err := netip.ParsePrefix(part)
@@ -244,31 +244,31 @@ func (f *findings) podCIDR(value string) {
 	}
 }
 
-// paths refuses relative paths, because they would depend on where the agent was started.
-func (f *findings) paths(c Config) {
-	f.path("api.socket", c.API.Socket, "/run/picket/picket.sock")
+// checkPaths refuses relative paths, because they would depend on where the agent was started.
+func (f *validator) checkPaths(c Config) {
+	f.checkPath("api.socket", c.API.Socket, "/run/picket/picket.sock")
 	if len(c.API.Socket) > maxSocketPath {
 		f.add("api.socket", "%q is %d bytes long; the kernel takes no more than %d", c.API.Socket, len(c.API.Socket), maxSocketPath)
 	}
-	f.path("api.pki", c.API.PKI, "/etc/picket/pki")
+	f.checkPath("api.pki", c.API.PKI, "/etc/picket/pki")
 	if path, ok := strings.CutPrefix(c.Runtime.Address, "unix://"); ok {
 		f.add("runtime.address", "is a path: write %s", path)
 	} else {
-		f.path("runtime.address", c.Runtime.Address, "/run/containerd/containerd.sock")
+		f.checkPath("runtime.address", c.Runtime.Address, "/run/containerd/containerd.sock")
 	}
-	f.path("runtime.imagesDir", c.Runtime.ImagesDir, "/var/lib/picket/images")
-	f.path("runtime.hostsDir", c.Runtime.HostsDir, "/etc/containerd/certs.d")
-	f.path("runtime.podLogs", c.Runtime.PodLogs, "/var/log/pods")
-	f.path("runtime.containerLogs", c.Runtime.ContainerLogs, "/var/log/containers")
-	f.path("manifests", c.Manifests, "/etc/picket/manifests.d")
-	f.optionalPath("audit.file", c.Audit.File)
-	f.optionalPath("metrics.webConfig", c.Metrics.WebConfig)
-	f.optionalPath("cluster.gossipKeys", c.Cluster.GossipKeys)
-	f.optionalPath("stateKey", c.StateKey)
-	f.optionalPath("runtime.cniConf", c.Runtime.CNIConf)
-	f.optionalPath("runtime.loggerPath", c.Runtime.LoggerPath)
-	f.ownDirectory("dataDir", c.DataDir, "/var/lib/picket")
-	f.ownDirectory("runDir", c.RunDir, "/run/picket")
+	f.checkPath("runtime.imagesDir", c.Runtime.ImagesDir, "/var/lib/picket/images")
+	f.checkPath("runtime.hostsDir", c.Runtime.HostsDir, "/etc/containerd/certs.d")
+	f.checkPath("runtime.podLogs", c.Runtime.PodLogs, "/var/log/pods")
+	f.checkPath("runtime.containerLogs", c.Runtime.ContainerLogs, "/var/log/containers")
+	f.checkPath("manifests", c.Manifests, "/etc/picket/manifests.d")
+	f.checkOptionalPath("audit.file", c.Audit.File)
+	f.checkOptionalPath("metrics.webConfig", c.Metrics.WebConfig)
+	f.checkOptionalPath("cluster.gossipKeys", c.Cluster.GossipKeys)
+	f.checkOptionalPath("stateKey", c.StateKey)
+	f.checkOptionalPath("runtime.cniConf", c.Runtime.CNIConf)
+	f.checkOptionalPath("runtime.loggerPath", c.Runtime.LoggerPath)
+	f.checkOwnDirectory("dataDir", c.DataDir, "/var/lib/picket")
+	f.checkOwnDirectory("runDir", c.RunDir, "/run/picket")
 	if filepath.Clean(c.DataDir) == filepath.Clean(c.RunDir) {
 		f.add("runDir", "is dataDir too; what is in the one ends with a reboot, what is in the other must not")
 	}
@@ -277,7 +277,7 @@ func (f *findings) paths(c Config) {
 // maxSocketPath is the length of the longest path that fits into the kernel's sockaddr_un, in bytes.
 const maxSocketPath = 107
 
-func (f *findings) path(key, value, example string) {
+func (f *validator) checkPath(key, value, example string) {
 	switch {
 	case !filepath.IsAbs(value):
 		f.add(key, "%q is not an absolute path, such as %s", value, example)
@@ -286,9 +286,9 @@ func (f *findings) path(key, value, example string) {
 	}
 }
 
-func (f *findings) optionalPath(key, value string) {
+func (f *validator) checkOptionalPath(key, value string) {
 	if value != "" {
-		f.path(key, value, "/etc/picket/...; leave it empty for none")
+		f.checkPath(key, value, "/etc/picket/...; leave it empty for none")
 	}
 }
 
@@ -298,8 +298,8 @@ var systemDirectories = []string{
 	"/sys", "/tmp", "/usr", "/usr/bin", "/usr/lib", "/usr/local", "/var", "/var/cache", "/var/lib", "/var/log", "/var/run", "/var/tmp",
 }
 
-func (f *findings) ownDirectory(key, value, example string) {
-	f.path(key, value, example)
+func (f *validator) checkOwnDirectory(key, value, example string) {
+	f.checkPath(key, value, example)
 	if slices.Contains(systemDirectories, filepath.Clean(value)) {
 		f.add(key, "%s is a directory of the system: give picket one of its own, such as %s", value, example)
 	}
@@ -315,18 +315,18 @@ func splitAddress(address string) (host string, port int, ok bool) {
 	return host, int(n), err == nil
 }
 
-// listen checks an address to listen on. An empty host means every address.
-func (f *findings) listen(key, value, example string) {
+// checkListen checks an address to listen on. An empty host means every address.
+func (f *validator) checkListen(key, value, example string) {
 	host, _, ok := splitAddress(value)
 	if _, err := netip.ParseAddr(host); !ok || err != nil && host != "" && host != "localhost" {
 		f.add(key, "%q is not IP:port, such as %s", value, example)
 	}
 }
 
-func (f *findings) dashboard(c DashboardConfig) {
+func (f *validator) checkDashboard(c DashboardConfig) {
 	switch {
 	case c.Listen != "":
-		f.listen("dashboard.listen", c.Listen, "0.0.0.0:9748")
+		f.checkListen("dashboard.listen", c.Listen, "0.0.0.0:9748")
 		if c.Proxy == "" && c.Certificate == "" {
 			f.add("dashboard.proxy", "dashboard.listen is for a reverse proxy: write the name in its certificate; or write dashboard.certificate for browsers")
 		}
@@ -338,25 +338,27 @@ func (f *findings) dashboard(c DashboardConfig) {
 	if (c.Certificate == "") != (c.Key == "") {
 		f.add("dashboard.key", "dashboard.certificate and dashboard.key go together: write both, or none")
 	}
-	f.optionalPath("dashboard.certificate", c.Certificate)
-	f.optionalPath("dashboard.key", c.Key)
+	f.checkOptionalPath("dashboard.certificate", c.Certificate)
+	f.checkOptionalPath("dashboard.key", c.Key)
 }
 
-func dnsName(host string) bool { return len(validation.IsDNS1123Subdomain(strings.ToLower(host))) == 0 }
+func isDNSName(host string) bool {
+	return len(validation.IsDNS1123Subdomain(strings.ToLower(host))) == 0
+}
 
-// advertised checks an address that other hosts receive; it may be empty. name reports which names are allowed besides IP addresses.
-func (f *findings) advertised(key, value string, name func(host string) bool) {
+// checkAdvertised checks an address that other hosts receive; it may be empty. name reports which names are allowed besides IP addresses.
+func (f *validator) checkAdvertised(key, value string, name func(host string) bool) {
 	switch {
 	case value == "":
 	case name == nil:
-		f.peer(key, value, func(string) bool { return false }, "IP:port, such as 10.0.0.1:9745")
+		f.checkPeer(key, value, func(string) bool { return false }, "IP:port, such as 10.0.0.1:9745")
 	default:
-		f.peer(key, value, name, "host:port, such as host-01.lan:9746")
+		f.checkPeer(key, value, name, "host:port, such as host-01.lan:9746")
 	}
 }
 
-// peer checks an address to connect to, which needs a host and a port.
-func (f *findings) peer(key, value string, name func(host string) bool, form string) {
+// checkPeer checks an address to connect to, which needs a host and a port.
+func (f *validator) checkPeer(key, value string, name func(host string) bool, form string) {
 	host, port, ok := splitAddress(value)
 	ip, err := netip.ParseAddr(host)
 	switch {
@@ -367,35 +369,35 @@ func (f *findings) peer(key, value string, name func(host string) bool, form str
 	}
 }
 
-// apart reports addresses that cannot be listened on at the same time.
-func (f *findings) apart(c Config) {
+// checkPortConflicts reports addresses that cannot be listened on at the same time.
+func (f *validator) checkPortConflicts(c Config) {
 	keys := c.listenAddresses()
 	for i, a := range keys {
 		for _, b := range keys[:i] {
-			if overlap(a.address, b.address) {
+			if addressesOverlap(a.address, b.address) {
 				f.add(a.key, "%s cannot be listened on beside %s %s: give one of them another port", a.address, b.key, b.address)
 			}
 		}
 	}
 }
 
-func overlap(a, b string) bool {
+func addressesOverlap(a, b string) bool {
 	hostA, portA, okA := splitAddress(a)
 	hostB, portB, okB := splitAddress(b)
 	if !okA || !okB || portA != portB || portA == 0 {
 		return false
 	}
-	return hostA == hostB || everyAddress(hostA) || everyAddress(hostB)
+	return hostA == hostB || isWildcardHost(hostA) || isWildcardHost(hostB)
 }
 
-func everyAddress(host string) bool {
+func isWildcardHost(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "" || err == nil && ip.IsUnspecified()
 }
 
-// reachable reports addresses that the hosts of cluster.join cannot reach. With profile local, agents on one machine may use
+// checkReachable reports addresses that the hosts of cluster.join cannot reach. With profile local, agents on one machine may use
 // loopback.
-func (f *findings) reachable(c Config) {
+func (f *validator) checkReachable(c Config) {
 	if len(c.Cluster.Join) == 0 || c.Cluster.Profile == "local" {
 		return
 	}
@@ -405,7 +407,7 @@ func (f *findings) reachable(c Config) {
 		{"api.listen", c.API.Listen},
 		{"api.advertise", c.API.Advertise},
 	} {
-		if loopback(a.address) {
+		if isLoopback(a.address) {
 			f.add(a.key, "cluster.join is set, but other hosts cannot reach %s: remove %s or give an address of the network, or remove cluster.join", a.address, a.key)
 		}
 	}
@@ -440,8 +442,8 @@ const (
 	minUploadRate = 64 << 10
 )
 
-// limits checks the sizes, counts and thresholds of the runtime. A zero value selects the default.
-func (f *findings) limits(r RuntimeConfig) {
+// checkLimits checks the sizes, counts and thresholds of the runtime. A zero value selects the default.
+func (f *validator) checkLimits(r RuntimeConfig) {
 	switch {
 	case r.PodMTU == 0:
 	case r.CNIConf != "":
@@ -451,8 +453,8 @@ func (f *findings) limits(r RuntimeConfig) {
 	case r.PodMTU < minIPv6MTU && strings.Contains(r.PodCIDR, ":"):
 		f.add("runtime.podMTU", "%d is too small for the IPv6 network in runtime.podCIDR: write at least %d", r.PodMTU, minIPv6MTU)
 	}
-	f.byteSize("runtime.containerLogMaxSize", r.ContainerLogMaxSize, minLogSize)
-	f.byteSize("runtime.imageUploadRate", r.ImageUploadRate, minUploadRate)
+	f.checkByteSize("runtime.containerLogMaxSize", r.ContainerLogMaxSize, minLogSize)
+	f.checkByteSize("runtime.imageUploadRate", r.ImageUploadRate, minUploadRate)
 	if r.ContainerLogMaxFiles != 0 && r.ContainerLogMaxFiles < 2 {
 		f.add("runtime.containerLogMaxFiles", "%d is too few: rotation needs at least 2 files", r.ContainerLogMaxFiles)
 	}
@@ -470,8 +472,8 @@ func (f *findings) limits(r RuntimeConfig) {
 	}
 }
 
-// byteSize checks a quantity of bytes, which may be empty.
-func (f *findings) byteSize(key, value string, least int64) {
+// checkByteSize checks a quantity of bytes, which may be empty.
+func (f *validator) checkByteSize(key, value string, least int64) {
 	if value != "" && bytesOf(value) < least {
 		f.add(key, "%q is not a number of bytes of at least %s: write a quantity such as 50Mi", value, resource.NewQuantity(least, resource.BinarySI))
 	}

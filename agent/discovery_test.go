@@ -77,7 +77,7 @@ func TestPrometheusFindsAHostByItself(t *testing.T) {
 	}
 	cfg.API.PKI, cfg.Metrics.Listen = t.TempDir(), "0.0.0.0:"+port
 	answer := httptest.NewRecorder()
-	boots(t, cfg, "host-01").http.Handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/sd", nil))
+	boots(t, cfg, "host-01").metricsServer.Handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/sd", nil))
 	if want := ":" + port + `"],"labels":{"instance":"host-01"}}]` + "\n"; !strings.HasSuffix(answer.Body.String(), want) {
 		t.Errorf("got %s, want ...%s", answer.Body, want)
 	}

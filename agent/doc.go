@@ -52,7 +52,7 @@
 //	supervisor.agentContext               in cmd/picketd: asks systemd whether the machine shuts down. If not, Set.Abandon ends the
 //	                               workers, and the containers run on
 //	Agent.ShutDown                 reports the shutdown to the other hosts; from now on the loop starts nothing
-//	Set.EndAll                     saves in every pod's record that it is to stop; critical pods follow when the others have ended
+//	Set.StopForShutdown            saves in every pod's record that it is to stop; critical pods follow when the others have ended
 //	pod.Worker.Stop                runs preStop hooks and sends the stop signal, and SIGKILL when the grace period is over
 //	loop.run                       returns when all pods have ended or their time is over; then picketd exits
 package agent

@@ -22,7 +22,7 @@ import (
 func TestPodsSayNothingOfSecrets(t *testing.T) {
 	annotations := map[string]string{daemonset.AnnotationConfig: "e3b0c44298", "note": "kept"}
 	h := &pods.Pod{Record: pods.Record{Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}}}}
-	if shown := h.Shown().Annotations; len(shown) != 1 || shown["note"] != "kept" || len(annotations) != 2 {
+	if shown := h.APIPod().Annotations; len(shown) != 1 || shown["note"] != "kept" || len(annotations) != 2 {
 		t.Errorf("shown are %v of %v", shown, annotations)
 	}
 }
@@ -32,7 +32,7 @@ func (h *testHost) measuring() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	a := &Agent{loop: h.loop, runtime: h.fake, log: slog.New(slog.DiscardHandler)}
 	done := make(chan struct{})
-	go func() { defer close(done); _ = a.storageJob().repeat(ctx) }()
+	go func() { defer close(done); _ = a.storageTask().repeat(ctx) }()
 	return func() { cancel(); <-done }
 }
 
@@ -59,7 +59,7 @@ func TestEvictedForItsEmptyDir(t *testing.T) {
 		}
 		h.fake.SetDeaf("web-0") // it does not hear its stop signal
 		h.fill(first)
-		h.after(storageEvery)
+		h.after(storageInterval)
 		const message = `Usage of EmptyDir volume "scratch" exceeds the limit "1Mi". `
 		p := h.onlyPod()
 		if p.UID != first.UID || p.Status.Reason != "Evicted" || p.Status.Message != message || p.Status.Phase != corev1.PodRunning || p.DeletionTimestamp != nil {
@@ -145,7 +145,7 @@ func TestEvictedForItsContainers(t *testing.T) {
 		h.apply(limited)
 		first := h.onlyPod()
 		h.fake.SetLayer("web-0", 1<<20-64<<10) // small files and directories count
-		h.after(storageSeldom)
+		h.after(maxStorageInterval)
 		if p := h.onlyPod(); p.UID != first.UID {
 			t.Fatalf("at its limit: %+v", p.Status)
 		}
@@ -156,7 +156,7 @@ func TestEvictedForItsContainers(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(logs, "0.log"), make([]byte, 64<<10), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		h.after(storageSeldom)
+		h.after(maxStorageInterval)
 		if got := h.eventsOf("Evicted"); len(got) == 0 || got[0] != "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi. " {
 			t.Errorf("%q", got)
 		}
@@ -180,7 +180,7 @@ func TestUnlimitedPodsAreNotMeasured(t *testing.T) {
 		a := &Agent{loop: h.loop, runtime: asks{h.fake, t}, log: slog.New(slog.DiscardHandler)}
 		ctx, cancel := context.WithCancel(context.Background())
 		done := make(chan struct{})
-		go func() { defer close(done); _ = a.storageJob().repeat(ctx) }()
+		go func() { defer close(done); _ = a.storageTask().repeat(ctx) }()
 		h.after(time.Hour)
 		cancel()
 		<-done

@@ -33,7 +33,7 @@ func TestLogOfAReplacedPodExpires(t *testing.T) {
 		h.boot()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		job := (&Agent{loop: h.loop}).logsJob()
+		job := (&Agent{loop: h.loop}).logsTask()
 		go func() { _ = job.repeat(ctx) }()
 		h.after(20 * time.Second)
 		expectLogs("after the update", 1)

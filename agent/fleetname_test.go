@@ -53,7 +53,7 @@ func (h *fleetHost) restartNamed(fleet string) {
 
 // nameCondition returns the message of a condition about the fleet's name.
 func (h *fleetHost) nameCondition(kind corev1.NodeConditionType) (message string) {
-	_ = h.agent().fleetNameJob().run(h.t.Context())
+	_ = h.agent().fleetNameTask().run(h.t.Context())
 	_ = h.do(func() error { message = h.loop.Node.Report.Problems[kind].Message; return nil })
 	return message
 }
@@ -85,7 +85,7 @@ func TestFirstHostUsesTheCertifiedName(t *testing.T) {
 		h := f.addNamed("host-01", "")
 		h.kill()
 		h.cfg.Cluster.Join = []string{h.machine.Addr().String() + ":9745"}
-		if (fleetNamer{cfg: &h.cfg, trust: h.trust}).answers(defaultFleet) {
+		if (fleetNamer{cfg: &h.cfg, trust: h.trust}).hasSeedIn(defaultFleet) {
 			t.Error("it takes its own answer for that of a fleet")
 		}
 		h.boot()

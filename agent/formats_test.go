@@ -30,7 +30,7 @@ func TestFormatsBetweenHosts(t *testing.T) {
 		hex.EncodeToString(w.Version.Hash[:]) != "01020000000000000000000000000000"+"00000005"+"000000000000012c"+"00000002" {
 		t.Errorf("an exclusion is %+v", w)
 	}
-	images, err := objects.Images{}.With("5d9c", map[string]string{"app:1": "sha256:12", "web:1": objects.NobodyKnows}).Write(web, 7, cluster.Version{Generation: 6}, "picketd")
+	images, err := objects.Images{}.With("5d9c", map[string]string{"app:1": "sha256:12", "web:1": objects.DigestUnknown}).Write(web, 7, cluster.Version{Generation: 6}, "picketd")
 	if err != nil || images.Key != "Images/default/web" || images.Version.Generation != 7<<8 || images.Version.Hash[0] != 1 ||
 		string(images.Body) != `{"revisions":[{"revision":"5d9c","digests":{"app:1":"sha256:12","web:1":""}}]}` {
 		t.Errorf("images are %+v with %s, %v", images, images.Body, err)

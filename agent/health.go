@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 )
 
-const healthEvery = 10 * time.Second
+const healthInterval = 10 * time.Second
 
 // checkResult is the result of one check, with the condition that reports it. err is nil if the check has passed.
 type checkResult struct {
@@ -25,18 +25,18 @@ type checkResult struct {
 	err       error
 }
 
-// healthJob runs the checks and publishes their results as conditions. Those that may wait for a disk run outside the loop.
-func (a *Agent) healthJob() job {
+// healthTask runs the checks and publishes their results as conditions. Those that may wait for a disk run outside the loop.
+func (a *Agent) healthTask() periodicTask {
 	storage := health.NewStorage(
 		health.Directory{Key: "dataDir", Path: a.cfg.DataDir, Sync: true},
 		health.Directory{Key: "runDir", Path: a.cfg.RunDir},
 		health.Directory{Key: "runtime.podLogs", Path: a.cfg.Runtime.PodLogs},
 	)
-	return job{every: healthEvery, run: func(ctx context.Context) error {
+	return periodicTask{interval: healthInterval, run: func(ctx context.Context) error {
 		unsaved := storage.Err()
 		var results []checkResult
 		if unsaved == nil { // these would block on a disk that hangs
-			unsaved = errors.Join(a.keepConfig.Again(), a.trust.keepIdentity.Again())
+			unsaved = errors.Join(a.configCopy.RetryFailed(), a.trust.identityCopy.RetryFailed())
 			results = []checkResult{
 				{nodes.ConditionAudit, "CannotWrite", a.audit.Resume()},
 				{nodes.ConditionDashboard, "InvalidCertificate", a.cfg.Dashboard.certificateError()},
@@ -84,10 +84,10 @@ func unreadableObjects(l *loop) error {
 	return fmt.Errorf("stored objects cannot be read; apply them again or run picket restore: %w", errors.Join(errs...))
 }
 
-// fleetNameJob reports a contradiction between cluster.name and the certificates. It first gives the host time to find the others.
-func (a *Agent) fleetNameJob() job {
+// fleetNameTask reports a contradiction between cluster.name and the certificates. It first gives the host time to find the others.
+func (a *Agent) fleetNameTask() periodicTask {
 	reported := false
-	return job{every: 10 * time.Second, run: func(ctx context.Context) error {
+	return periodicTask{interval: 10 * time.Second, run: func(ctx context.Context) error {
 		if err := a.fleet.FleetMismatch(); err != nil || reported {
 			a.reportResult(ctx, checkResult{conditionFleetMismatch, "CertificatesOfAnotherFleet", err})
 			reported = err != nil

@@ -27,7 +27,7 @@ func (h *testHost) checkHealth() (a *Agent, stop func()) {
 	a.beginAudit()
 	ctx, cancel := context.WithCancel(h.t.Context())
 	done := make(chan struct{})
-	go func() { defer close(done); _ = a.healthJob().repeat(ctx) }()
+	go func() { defer close(done); _ = a.healthTask().repeat(ctx) }()
 	return a, func() { cancel(); <-done }
 }
 
@@ -158,7 +158,7 @@ func TestInvalidGossipKeysAreACondition(t *testing.T) {
 		h.boot()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go func() { _ = h.agent().gossipKeysJob().repeat(ctx) }()
+		go func() { _ = h.agent().gossipKeysTask().repeat(ctx) }()
 		h.quiet()
 		valid := mustRead(t, path)
 		for _, damage := range []func(){func() { mustWrite(t, path, []byte("half"), 0o600) }, func() { mustSucceed(t, os.Remove(path)) }} {
@@ -175,7 +175,7 @@ func TestArchiveThatCannotBeImportedIsACondition(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		h.fake.SetFail("import", errors.New("web.tar: unexpected EOF"))
-		go func() { _ = (&Agent{loop: h.loop, runtime: h.fake}).importJob().repeat(ctx) }()
+		go func() { _ = (&Agent{loop: h.loop, runtime: h.fake}).importTask().repeat(ctx) }()
 		h.expectCondition(nodes.ConditionImageImport, "web.tar")
 		h.fake.SetFail("import", nil)
 		h.expectCondition(nodes.ConditionImageImport, "")

@@ -189,7 +189,7 @@ func TestPodsThatShareAPortRunOn(t *testing.T) {
 		h.apply(onPort("second", true, listens))
 		_ = h.do(func() error { // what an older release did
 			p := h.loop.localPods.Pods.ByUID[h.podOf("second").UID]
-			p.Waits = pods.PortWait{}
+			p.PortWait = pods.PortWait{}
 			p.Worker.Release()
 			return nil
 		})

@@ -22,7 +22,7 @@ func (h *testHost) collecting() (m *metrics.Metrics, stop func()) {
 	m = metrics.New(prometheus.NewRegistry(), "test", func() metrics.Snapshot { return metrics.Snapshot{} })
 	a := &Agent{loop: h.loop, runtime: h.fake, metrics: m}
 	done := make(chan struct{})
-	go func() { defer close(done); _ = a.imageGCJob().repeat(ctx) }()
+	go func() { defer close(done); _ = a.imageGCTask().repeat(ctx) }()
 	return m, func() { cancel(); <-done }
 }
 
@@ -48,7 +48,7 @@ func TestImagesPinned(t *testing.T) {
 		h.apply(strings.ReplaceAll(webOf("away:1", "nodeSelector: {disktype: hdd}"), "web", "away"))
 		h.fake.Take()
 		h.fake.SetCollection(runtime.ImageCollection{Wanted: 10, Freed: 12, Removed: []string{"old:1", "old:2"}})
-		h.after(imageGCEvery)
+		h.after(imageGCInterval)
 		if got := collections(h.fake.Take()); !slices.Equal(got, []string{"web:2 web:2@sha256:1 web:3 web:3@sha256:1"}) {
 			t.Errorf("%q", got)
 		}
@@ -59,12 +59,12 @@ func TestImagesPinned(t *testing.T) {
 		for _, image := range []string{"web:4", "web:5"} {
 			h.apply(strings.Replace(webOf(image, ""), "  selector:", "  updateStrategy: {type: OnDelete}\n  selector:", 1))
 		}
-		h.after(imageGCEvery)
+		h.after(imageGCInterval)
 		if got := collections(h.fake.Take()); !slices.Equal(got, []string{"web:3 web:4 web:4@sha256:1 web:5 web:5@sha256:1"}) {
 			t.Errorf("with OnDelete: %q", got)
 		}
 		h.fake.SetDown(true)
-		h.after(imageGCEvery)
+		h.after(imageGCInterval)
 		if got := collections(h.fake.Take()); got != nil {
 			t.Errorf("without containerd: %q", got)
 		}
@@ -87,18 +87,18 @@ func TestImageGCEvents(t *testing.T) {
 		_, stop := h.collecting()
 		defer stop()
 		h.fake.SetFail("collect", errors.New("cannot remove image old:1: read-only file system"))
-		h.after(imageGCEvery)
+		h.after(imageGCInterval)
 		if got := h.eventsOf("ImageGCFailed"); got != nil {
 			t.Errorf("after the first failure: %q", got)
 		}
-		h.after(imageGCEvery)
+		h.after(imageGCInterval)
 		if got := h.eventsOf("ImageGCFailed"); len(got) != 1 || !strings.Contains(got[0], "read-only") {
 			t.Errorf("after the second failure: %q", got)
 		}
 		h.expectCondition(nodes.ConditionImageGC, "read-only")
 		h.fake.SetFail("collect", nil)
 		h.fake.SetCollection(runtime.ImageCollection{Wanted: 100, Freed: 7, UsedPercent: 91, Capacity: 27 << 30})
-		h.after(imageGCEvery)
+		h.after(imageGCInterval)
 		h.expectCondition(nodes.ConditionImageGC, "")
 		want := "Insufficient free disk space on the node's image filesystem (91% of 27.0 GiB used). Failed to free sufficient space by deleting unused images (freed 7 bytes)."
 		if got := h.eventsOf("FreeDiskSpaceFailed"); len(got) != 1 || !strings.HasPrefix(got[0], want) {

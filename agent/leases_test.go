@@ -223,7 +223,7 @@ func TestLeases(t *testing.T) {
 		f.hosts[2].boot()
 		f.within(time.Minute, "host-03 is back", f.allReady)
 		f.net.Partition([]string{"host-01"}, []string{"host-02", "host-03"})
-		time.Sleep(leases.AnswersLast) // too short to notice it
+		time.Sleep(leases.QuorumTTL) // too short to notice it
 		one := f.client(f.hosts[0], pki.Operator).CoordinationV1().Leases("default")
 		_, err = one.Create(ctx, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "l"}}, metav1.CreateOptions{})
 		if !apierrors.IsServiceUnavailable(err) || !strings.Contains(err.Error(), "1 of 3 doors answer host-01") {
@@ -301,10 +301,10 @@ func TestConfirmAsksFewDoors(t *testing.T) {
 			})
 		}
 		requests.Wait()
-		if n := asked.Load(); n > leases.MaxAsked {
+		if n := asked.Load(); n > leases.MaxPinged {
 			t.Errorf("%d pings", n)
 		}
-		time.Sleep(leases.AnswersLast)
+		time.Sleep(leases.QuorumTTL)
 		if err := confirm(false); err == nil {
 			t.Error("confirmed while no door answers")
 		}

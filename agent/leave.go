@@ -26,8 +26,8 @@ import (
 // ErrLeft is returned by Run after Leave.
 var ErrLeft = errors.New("this host has left the fleet")
 
-// removeWithin is how long a leaving host waits for the removal of its pods after the longest grace period.
-const removeWithin = time.Minute
+// podRemovalTimeout is how long a leaving host waits for the removal of its pods after the longest grace period.
+const podRemovalTimeout = time.Minute
 
 // Leave removes this host from the fleet: its pods stop, it announces that it leaves, and Run returns. If ctx is done first, Leave returns
 // but the host still leaves. It also leaves if pods are not removed in time; the error then lists them.
@@ -35,7 +35,7 @@ func (a *Agent) Leave(ctx context.Context) error {
 	a.leaving.Do(func() { go a.leave() })
 	select {
 	case <-a.left:
-		return a.leftWith
+		return a.leaveErr
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -51,7 +51,7 @@ func (a *Agent) leave() {
 		a.loop.hosts.Leaving = true
 		a.loop.hosts.UpdateRemoved()
 		a.loop.hosts.ChangeStatus(func(w *nodes.Status) { w.GoingDown = true }) // so that other hosts know why its pods stop
-		deadline = time.Now().Add(longestGrace(a.loop.localPods.Pods)).Add(removeWithin)
+		deadline = time.Now().Add(longestGrace(a.loop.localPods.Pods)).Add(podRemovalTimeout)
 		return nil
 	})
 	var problems []string
@@ -77,7 +77,7 @@ func (a *Agent) leave() {
 	}
 	if len(problems) > 0 {
 		a.log.Error("this host leaves the fleet with problems", "problems", problems)
-		a.leftWith = &apierrors.StatusError{ErrStatus: metav1.Status{
+		a.leaveErr = &apierrors.StatusError{ErrStatus: metav1.Status{
 			Code: http.StatusInternalServerError, Message: a.cfg.Node.Name + " has left the fleet, with problems:\n" + strings.Join(problems, "\n"),
 		}}
 	}
@@ -130,8 +130,8 @@ const (
 	shutdownGrace         = 30 * time.Second
 	shutdownGraceCritical = 10 * time.Second
 	// killTimeout is how long the agent waits for a pod after SIGKILL. The sum of all these times is below the unit's TimeoutStopSec.
-	killedWithin = 2 * time.Second
-	endedEvery   = 50 * time.Millisecond
+	killTimeout      = 2 * time.Second
+	exitPollInterval = 50 * time.Millisecond
 )
 
 // ShutDown stops the pods because the host shuts down. It returns when they have exited or their time is over. Afterwards the agent starts
@@ -152,21 +152,21 @@ func (a *Agent) ShutDown(ctx context.Context) {
 
 // stopPods stops either the critical or the non-critical pods, and waits for them.
 func (a *Agent) stopPods(ctx context.Context, isCritical bool, grace time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, grace+killedWithin)
+	ctx, cancel := context.WithTimeout(ctx, grace+killTimeout)
 	defer cancel()
 	var ending []types.UID
 	if err := a.loop.Do(ctx, func() error {
-		ending = a.loop.localPods.Pods.EndAll(isCritical, grace, a.loop.Now())
+		ending = a.loop.localPods.Pods.StopForShutdown(isCritical, grace, a.loop.Now())
 		a.loop.specs.PlanAll() // so that other hosts get the new status
 		return nil
 	}); err != nil {
 		return err
 	}
-	ticker := time.NewTicker(endedEvery)
+	ticker := time.NewTicker(exitPollInterval)
 	defer ticker.Stop()
 	for {
 		left := 0
-		if err := a.loop.Do(ctx, func() error { left = a.loop.localPods.Pods.Running(ending); return nil }); err != nil || left == 0 {
+		if err := a.loop.Do(ctx, func() error { left = a.loop.localPods.Pods.CountRunning(ending); return nil }); err != nil || left == 0 {
 			return err
 		}
 		select {

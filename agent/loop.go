@@ -99,7 +99,7 @@ func newEnv(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntime
 	if err != nil {
 		return nil, err
 	}
-	report, err := cfg.hostReport(f.Identity(), stored.Born)
+	report, err := cfg.hostReport(f.Identity(), stored.Created)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (l *loop) createManagers(cfg Config) error {
 	}
 	env, set := l.Env, pods.New(cfg.podConfig(l.Env), l.Cache)
 	l.specs = specs.New(env, func(ds *appsv1.DaemonSet, revision string) { l.tags.AddCondition(ds, revision) })
-	l.hosts = hosts.New(env, l.specs, l, set.Untold, thresholds)
+	l.hosts = hosts.New(env, l.specs, l, set.ExtraPods, thresholds)
 	l.localPods = localpods.New(env, l.specs, l.hosts, set)
 	l.progress = progress.New(env, l.specs, l.hosts, l.localPods)
 	l.secrets = secrets.New(env, l.specs, l.hosts, l.localPods)
@@ -161,7 +161,7 @@ func (l *loop) run(ctx context.Context) {
 			}
 			l.handleRuntimeEvent(ctx, e)
 		case <-l.localPods.Pods.Reported():
-			for _, name := range l.localPods.Pods.TakeReports(l.Now()) {
+			for _, name := range l.localPods.Pods.ApplyReports(l.Now()) {
 				l.specs.EntryOf(name).Dirty = true
 			}
 			l.secrets.InvalidateNeeds()
@@ -220,7 +220,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	l.registry.RefreshTerminating()
 	l.archive.SaveOwner()
 	l.Events.Expire()
-	l.localPods.Pods.SaveAgain(now)
+	l.localPods.Pods.RetrySaves(now)
 	l.secrets.SyncSecrets()
 	l.signer.WatchIdentity(now)
 	for _, t := range []core.Task{ // a task that another task schedules runs in the next round

@@ -108,10 +108,10 @@ func TestRulesThatRefusePodsAreShown(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan struct{})
 		a := &Agent{cfg: h.cfg, loop: h.loop, runtime: h.fake}
-		go func() { defer close(ended); _ = a.pressureJob().repeat(ctx) }()
+		go func() { defer close(ended); _ = a.pressureTask().repeat(ctx) }()
 		for _, refused := range []string{"", "nftables: say this", ""} {
 			h.fake.SetNetworkRefused(refused)
-			h.after(pressureEvery)
+			h.after(pressureInterval)
 			if shown := h.complaintOf(nodes.ConditionNetwork); shown != refused {
 				t.Errorf("shown is %q, want %q", shown, refused)
 			}

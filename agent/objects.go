@@ -26,8 +26,8 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// emptiesWithin is how much later than a namespace's deletion those of its contents may arrive.
-const emptiesWithin = time.Minute
+// namespaceDeletionWindow is how much later than a namespace's deletion those of its contents may arrive.
+const namespaceDeletionWindow = time.Minute
 
 // loadObjects fills the loop's state and the cache from the store. An unreadable object is reported and skipped; it never counts as empty.
 func (l *loop) loadObjects() {
@@ -79,15 +79,15 @@ func (l *loop) Apply(o cluster.Object) error {
 		l.hosts.ApplyReport(name)
 		return nil
 	}
-	if name, node, ok := objects.Excludes(o.Key); ok {
+	if name, node, ok := objects.ParseExclusionKey(o.Key); ok {
 		l.progress.ApplyExclusion(name, node)
 		return nil
 	}
-	if name, ok := objects.StagedBy(o.Key); ok {
+	if name, ok := objects.ParseStageKey(o.Key); ok {
 		l.progress.ApplyStage(name)
 		return nil
 	}
-	if name, ok := objects.ImagesOf(o.Key); ok {
+	if name, ok := objects.ParseImagesKey(o.Key); ok {
 		return l.tags.ApplyImages(name)
 	}
 	if objects.IsRevocation(o.Key) {
@@ -174,7 +174,7 @@ func (l *loop) applyDaemonSet(object *appsv1.DaemonSet, b objects.Body) {
 		l.Warn("UnreadableObject", err)
 	}
 	l.specs.PublishRevisions(d)
-	l.localPods.Pods.Own(object)
+	l.localPods.Pods.UpdateOwner(object)
 	l.specs.PublishDaemonSet(d)
 	l.progress.OtherPods.SetDaemonSet(object, b.Revisions)
 	for _, w := range manifest.Warnings(object) {
@@ -197,7 +197,7 @@ func (l *loop) applyDeletion(ref manifest.Ref) {
 			l.Cache.Delete(objects.ResourceRevisions, r.Namespace, r.Name)
 		}
 		l.secrets.InvalidateNeeds()
-		l.progress.WavesAt.Set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, daemonset.Position{})
+		l.progress.WavePositions.Set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, daemonset.Position{})
 		l.tags.Digests.Set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, objects.Images{})
 		d.Object, d.Revisions, d.Known, d.Dirty, d.ClassesStale = nil, nil, true, true, true // progress.Manager.OtherPods keeps its copy: other hosts may still have pods
 	case manifest.KindNode:
@@ -214,7 +214,7 @@ func (l *loop) applyDeletion(ref manifest.Ref) {
 // deleteEmptiedNamespaces removes deleted namespaces whose objects' tombstones have arrived after their own.
 func (l *loop) deleteEmptiedNamespaces() {
 	for name, since := range l.registry.DeletedNamespaces {
-		if l.Now().Sub(since) > emptiesWithin {
+		if l.Now().Sub(since) > namespaceDeletionWindow {
 			delete(l.registry.DeletedNamespaces, name)
 		} else if len(l.registry.ContentsOf(name)) == 0 {
 			l.applyDeletion(manifest.Ref{Kind: manifest.KindNamespace, Name: name})

@@ -57,7 +57,7 @@ func TestStatesOfAnAuthorityThatWasNotNoted(t *testing.T) {
 				}
 				f.within(2*time.Minute, "web is there", func() bool {
 					return f.everywhere(func(h *fleetHost) bool {
-						return h.webReady(2, 2) && conditionOf(h.nodeOf(one), archive.ConditionAside).Message == ""
+						return h.webReady(2, 2) && conditionOf(h.nodeOf(one), archive.ConditionArchived).Message == ""
 					})
 				})
 				if now := one.running(); len(now) != 1 || now[0].ID != ran {
@@ -99,13 +99,13 @@ func TestAStateThatWasSetAsideComesBack(t *testing.T) {
 		h.boot()
 		h.after(time.Minute)
 		for _, want := range []string{"DaemonSet/default/web", "Node//host-01", "state.db.of.prod.", filepath.Join(h.cfg.API.PKI, pki.FileCA)} {
-			if told := h.complaintOf(archive.ConditionAside); !strings.Contains(told, want) {
+			if told := h.complaintOf(archive.ConditionArchived); !strings.Contains(told, want) {
 				t.Errorf("%s is not in %q", want, told)
 			}
 		}
 		certify(t, h.cfg, two, one)
 		h.after(10 * time.Second)
-		if told := h.complaintOf(archive.ConditionAside); told != "" {
+		if told := h.complaintOf(archive.ConditionArchived); told != "" {
 			t.Error(told)
 		}
 		h.daemonSet("web")
@@ -130,7 +130,7 @@ func TestAStateThatIsNotMissed(t *testing.T) {
 		sleeper.boot()
 		f.within(time.Minute, "web is there", func() bool { return f.everywhere(func(h *fleetHost) bool { return h.webReady(2, 2) }) })
 		time.Sleep(2 * time.Minute)
-		if told := conditionOf(sleeper.nodeOf(sleeper), archive.ConditionAside).Message; told != "" || len(sleeper.running()) != 1 {
+		if told := conditionOf(sleeper.nodeOf(sleeper), archive.ConditionArchived).Message; told != "" || len(sleeper.running()) != 1 {
 			t.Errorf("%d containers run, told is %q", len(sleeper.running()), told)
 		}
 
@@ -139,7 +139,7 @@ func TestAStateThatIsNotMissed(t *testing.T) {
 		certify(t, leaver.cfg, newAuthority(t))
 		leaver.testHost.boot()
 		leaver.after(time.Minute)
-		if told := conditionOf(leaver.nodeOf(leaver), archive.ConditionAside).Message; told != "" || len(leaver.loop.archive.OldStates) == 0 {
+		if told := conditionOf(leaver.nodeOf(leaver), archive.ConditionArchived).Message; told != "" || len(leaver.loop.archive.OldStates) == 0 {
 			t.Errorf("after picket leave: %q", told)
 		}
 		leaver.stop()
@@ -224,7 +224,7 @@ func TestAHostWithoutItsCertificates(t *testing.T) {
 				h.apply(webOf("busybox", ""))
 			}
 			h.after(time.Minute)
-			if told := h.complaintOf(archive.ConditionAside); strings.Contains(told, "returns with that cluster.name and its certificates") == certified || len(h.running()) != 1 {
+			if told := h.complaintOf(archive.ConditionArchived); strings.Contains(told, "returns with that cluster.name and its certificates") == certified || len(h.running()) != 1 {
 				t.Errorf("certified %t: %d containers run, told is %q", certified, len(h.running()), told)
 			}
 		}

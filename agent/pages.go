@@ -20,8 +20,8 @@ import (
 	pages "github.com/picketd/picket/internal/dashboard"
 )
 
-// maxPageConnections bounds the connections of browsers.
-const maxPageConnections = 500
+// maxDashboardConnections bounds the connections of browsers.
+const maxDashboardConnections = 500
 
 // A reverse proxy identifies the user in these headers, as for the Kubernetes API server.
 const (
@@ -29,10 +29,10 @@ const (
 	headerRemoteGroup = "X-Remote-Group"
 )
 
-// servePages serves the dashboard until ctx ends.
-func (a *Agent) servePages(ctx context.Context) error {
-	config := a.forBrowsers(a.trust.tlsConfig())
-	handler := pages.New(a.insideAPI(a.server.Inside(nil)), a.userOf)
+// serveDashboard serves the dashboard until ctx ends.
+func (a *Agent) serveDashboard(ctx context.Context) error {
+	config := a.withBrowserCertificate(a.trust.tlsConfig())
+	handler := pages.New(a.localAPI(a.server.Inside(nil)), a.apiForUser)
 	server := &http.Server{
 		Handler: handler, TLSConfig: config, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 3 * time.Minute,
 		MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(a.log.Handler(), slog.LevelDebug),
@@ -42,7 +42,7 @@ func (a *Agent) servePages(ctx context.Context) error {
 		handler.Close()
 	})
 	defer stop()
-	if err := server.ServeTLS(netutil.LimitListener(a.pagesOn, maxPageConnections), "", ""); !errors.Is(err, http.ErrServerClosed) {
+	if err := server.ServeTLS(netutil.LimitListener(a.dashboardListener, maxDashboardConnections), "", ""); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("cannot serve the dashboard: %w", err)
 	}
 	return nil
@@ -54,22 +54,22 @@ func (c Config) CheckDashboard() error {
 	if c.Dashboard.Certificate == "" || c.Dashboard.Key == "" { // Check reports a missing key
 		return nil
 	}
-	certificate, err := c.Dashboard.forBrowsers()
+	certificate, err := c.Dashboard.loadCertificate()
 	if err != nil {
 		return err
 	}
-	return c.Dashboard.expired(certificate)
+	return c.Dashboard.checkExpiry(certificate)
 }
 
-// expired returns an error for a certificate that browsers warn of. It is shown to them all the same.
-func (c DashboardConfig) expired(certificate tls.Certificate) error {
+// checkExpiry returns an error for a certificate that browsers warn of. It is shown to them all the same.
+func (c DashboardConfig) checkExpiry(certificate tls.Certificate) error {
 	if end := certificate.Leaf.NotAfter; time.Now().After(end) {
 		return fmt.Errorf("dashboard.certificate: %s has expired on %s: renew it", c.Certificate, end.Format(time.DateOnly))
 	}
 	return nil
 }
 
-func (c DashboardConfig) forBrowsers() (tls.Certificate, error) {
+func (c DashboardConfig) loadCertificate() (tls.Certificate, error) {
 	certificate, err := tls.LoadX509KeyPair(c.Certificate, c.Key)
 	if err != nil {
 		err = fmt.Errorf("%w: put a certificate and the key that belongs to it there, as PEM", err)
@@ -87,15 +87,15 @@ func (c DashboardConfig) certificateError() error {
 	if c.Certificate == "" || c.Listen == "" {
 		return nil
 	}
-	certificate, err := c.forBrowsers()
+	certificate, err := c.loadCertificate()
 	if err != nil {
 		return err
 	}
-	return c.expired(certificate)
+	return c.checkExpiry(certificate)
 }
 
-// forBrowsers shows dashboard.certificate to browsers: they do not take the host's own, whose key is ed25519. New files need no restart.
-func (a *Agent) forBrowsers(own *tls.Config) *tls.Config {
+// withBrowserCertificate shows dashboard.certificate to browsers: they do not take the host's own, whose key is ed25519. New files need no restart.
+func (a *Agent) withBrowserCertificate(own *tls.Config) *tls.Config {
 	if a.cfg.Dashboard.Certificate == "" {
 		return own
 	}
@@ -105,7 +105,7 @@ func (a *Agent) forBrowsers(own *tls.Config) *tls.Config {
 		if err != nil || slices.Contains(hello.SignatureSchemes, tls.Ed25519) {
 			return present, err
 		}
-		certificate, err := a.cfg.Dashboard.forBrowsers()
+		certificate, err := a.cfg.Dashboard.loadCertificate()
 		if err != nil {
 			return nil, err
 		}
@@ -116,32 +116,32 @@ func (a *Agent) forBrowsers(own *tls.Config) *tls.Config {
 	return config
 }
 
-func (a *Agent) insideAPI(transport http.RoundTripper) pages.API {
+func (a *Agent) localAPI(transport http.RoundTripper) pages.API {
 	return pages.API{Base: &url.URL{Scheme: "https", Host: a.cfg.Node.Name}, RoundTripper: transport}
 }
 
-// userOf returns the API as the user whom the client's certificate names, or whom the reverse proxy names. The API lets only admins speak for
+// apiForUser returns the API as the user whom the client's certificate names, or whom the reverse proxy names. The API lets only admins speak for
 // others, so the proxy's certificate has to be one's.
-func (a *Agent) userOf(r *http.Request) (pages.API, error) {
+func (a *Agent) apiForUser(r *http.Request) (pages.API, error) {
 	own := a.server.Inside(r)
 	if a.cfg.Dashboard.Proxy == "" || len(r.TLS.VerifiedChains) == 0 || r.TLS.VerifiedChains[0][0].Subject.CommonName != a.cfg.Dashboard.Proxy {
-		return a.insideAPI(own), nil
+		return a.localAPI(own), nil
 	}
 	user := r.Header.Get(headerRemoteUser)
 	if user == "" {
 		return pages.API{}, &pages.Refusal{Code: http.StatusUnauthorized, Message: "the reverse proxy names no user in " + headerRemoteUser}
 	}
-	return a.insideAPI(speaksFor{own, user, r.Header.Values(headerRemoteGroup)}), nil
+	return a.localAPI(impersonator{own, user, r.Header.Values(headerRemoteGroup)}), nil
 }
 
-// speaksFor sends requests as kubectl --as does.
-type speaksFor struct {
+// impersonator sends requests as kubectl --as does.
+type impersonator struct {
 	http.RoundTripper
 	user   string
 	groups []string
 }
 
-func (s speaksFor) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s impersonator) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header.Set(authenticationv1.ImpersonateUserHeader, s.user)
 	for _, groups := range s.groups {
@@ -165,13 +165,13 @@ func (a *Agent) serveMetrics(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() {
 		grace, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		if a.http.Shutdown(grace) != nil {
-			_ = a.http.Close()
+		if a.metricsServer.Shutdown(grace) != nil {
+			_ = a.metricsServer.Close()
 		}
 	})
 	defer stop()
 	file := &toolkit.FlagConfig{WebConfigFile: &a.cfg.Metrics.WebConfig}
-	if err := toolkit.Serve(a.httpOn, a.http, file, a.log.With("key", "metrics.listen")); !errors.Is(err, http.ErrServerClosed) {
+	if err := toolkit.Serve(a.metricsListener, a.metricsServer, file, a.log.With("key", "metrics.listen")); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("cannot serve metrics: %w", err)
 	}
 	return nil

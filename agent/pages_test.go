@@ -70,7 +70,7 @@ func TestPages(t *testing.T) {
 			}
 			config.Certificates = []tls.Certificate{certificate}
 		}
-		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+a.pagesOn.Addr().String()+path, nil)
+		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+a.dashboardListener.Addr().String()+path, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,7 +126,7 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 
 	a := &Agent{cfg: cfg}
 	own := &tls.Config{}
-	config := a.forBrowsers(&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own, nil }})
+	config := a.withBrowserCertificate(&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own, nil }})
 	browser := &tls.ClientHelloInfo{SignatureSchemes: []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256}}
 	refuses := func(want string) {
 		t.Helper()

@@ -205,7 +205,7 @@ func copyOf(t *testing.T, path string) string {
 // get asks the metrics listener.
 func get(t *testing.T, a *Agent, path string) string {
 	t.Helper()
-	answer, err := http.Get("http://" + a.httpOn.Addr().String() + path)
+	answer, err := http.Get("http://" + a.metricsListener.Addr().String() + path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -89,7 +89,7 @@ func records(t *testing.T, dir string) []record {
 	s, err := state.Open(db, storedAt)
 	m, of := storedMemory(), archive.Owner{Fleet: "prod", Authorities: []byte(strings.Repeat("a", 32))}
 	if err == nil {
-		err = s.Remember("default/web", &m)
+		err = s.SaveMemory("default/web", &m)
 	}
 	if err == nil {
 		err = archive.SaveBinding(db, archive.Owner{}, of)
@@ -128,7 +128,7 @@ func records(t *testing.T, dir string) []record {
 			if err := db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("memory")).Put([]byte(k), []byte(v)) }); err != nil {
 				return nil, err
 			}
-			return s.Recall("default/web")
+			return s.LoadMemory("default/web")
 		}, m},
 		{"owner", archive.StateFormat, bound, func(text string) (any, error) {
 			err := put(archive.BucketBinding, text, func(v string) []byte { b, _ := hex.DecodeString(v); return b })

@@ -24,7 +24,7 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	}
 	cfg.Cluster.Name = cmp.Or(cfg.Cluster.Name, a.cfg.Cluster.Name)
 	pending := ""
-	if restart = a.cfg.needRestart(cfg); len(restart) > 0 {
+	if restart = a.cfg.keysNeedingRestart(cfg); len(restart) > 0 {
 		pending = fmt.Sprintf("systemctl restart picketd takes up what has changed in %s: %s", cfg.File, strings.Join(restart, ", "))
 	}
 	if cfg.Cluster.Name != a.cfg.Cluster.Name {
@@ -34,7 +34,7 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), stuckAfter)
 	defer cancel()
 	a.reportGossipKeys(ctx, a.fleet.Membership.ReloadKeys())
-	if err := a.keepConfig.Do(cfg.saveCopy); err != nil {
+	if err := a.configCopy.Do(cfg.saveCopy); err != nil {
 		a.loop.Warn("ConfigurationNotKept", err)
 	}
 	return restart, a.loop.Do(ctx, func() error {
@@ -52,21 +52,21 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 
 // LastConfig returns the last content of a configuration file that the agent accepted. ok is false if dataDir has no copy.
 func LastConfig(dataDir, file string) (text []byte, ok bool) {
-	text, _ = os.ReadFile(lastConfig(dataDir))
-	return bytes.CutSuffix(text, lastLine(file))
+	text, _ = os.ReadFile(configCopyPath(dataDir))
+	return bytes.CutSuffix(text, copyTrailer(file))
 }
 
-func lastConfig(dataDir string) string { return filepath.Join(dataDir, "picketd.yaml") }
+func configCopyPath(dataDir string) string { return filepath.Join(dataDir, "picketd.yaml") }
 
-// lastLine returns the line that ends the copy of a configuration file. It names the file, so that the copy is not used for another
+// copyTrailer returns the line that ends the copy of a configuration file. It names the file, so that the copy is not used for another
 // one.
-func lastLine(file string) []byte { return []byte("\n# " + file + ", as picketd took it last\n") }
+func copyTrailer(file string) []byte { return []byte("\n# " + file + ", as picketd took it last\n") }
 
 func (c Config) saveCopy() error {
 	if last, ok := LastConfig(c.DataDir, c.File); c.File == "" || ok && bytes.Equal(last, c.Text) {
 		return nil
 	}
-	if err := file.ReplaceState(lastConfig(c.DataDir), slices.Concat(c.Text, lastLine(c.File)), true); err != nil {
+	if err := file.ReplaceState(configCopyPath(c.DataDir), slices.Concat(c.Text, copyTrailer(c.File)), true); err != nil {
 		return fmt.Errorf("a start without %s would have the configuration of before: %w", c.File, err)
 	}
 	return nil
@@ -101,11 +101,11 @@ func (a *Agent) reportIgnoredKeys() {
 // reloadable lists the keys that may change while the agent runs. cmd/picketd handles log itself.
 var reloadable = []string{"node.labels", "node.taints", "cluster.join", "log."}
 
-// needRestart names the keys that differ in other and are not reloadable. The hosts to join belong to the fleet's name: both change
+// keysNeedingRestart names the keys that differ in other and are not reloadable. The hosts to join belong to the fleet's name: both change
 // together.
-func (c Config) needRestart(other Config) []string {
+func (c Config) keysNeedingRestart(other Config) []string {
 	var keys []string
-	differing("", reflect.ValueOf(c), reflect.ValueOf(other), func(key string) {
+	forEachDifference("", reflect.ValueOf(c), reflect.ValueOf(other), func(key string) {
 		if key == "cluster.join" && c.Cluster.Name != other.Cluster.Name {
 			keys = append(keys, key)
 			return
@@ -120,14 +120,14 @@ func (c Config) needRestart(other Config) []string {
 	return keys
 }
 
-// differing calls found with the yaml key of every leaf in which two configurations differ.
-func differing(prefix string, a, b reflect.Value, found func(key string)) {
+// forEachDifference calls found with the yaml key of every leaf in which two configurations differ.
+func forEachDifference(prefix string, a, b reflect.Value, found func(key string)) {
 	for i := range a.NumField() {
 		key := a.Type().Field(i).Tag.Get("yaml")
 		switch {
 		case key == "-" || key == "":
 		case a.Field(i).Kind() == reflect.Struct:
-			differing(prefix+key+".", a.Field(i), b.Field(i), found)
+			forEachDifference(prefix+key+".", a.Field(i), b.Field(i), found)
 		case !reflect.DeepEqual(a.Field(i).Interface(), b.Field(i).Interface()):
 			found(prefix + key)
 		}

@@ -66,7 +66,7 @@ func (h *fleetHost) renews() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	a := h.agent()
 	ended := make(chan struct{}, 2)
-	for _, j := range []job{a.certificateJob(), a.renewalJob()} {
+	for _, j := range []periodicTask{a.certificateTask(), a.renewalTask()} {
 		go func() { _ = j.repeat(ctx); ended <- struct{}{} }()
 	}
 	return func() { cancel(); <-ended; <-ended }
@@ -129,7 +129,7 @@ func TestTheFleetRenewsCertificates(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := three.leaf()
-		if err := three.agent().askRenewal(t.Context(), three.trust.identity(), "host-01"); err == nil || !strings.Contains(err.Error(), "was deleted") {
+		if err := three.agent().requestRenewal(t.Context(), three.trust.identity(), "host-01"); err == nil || !strings.Contains(err.Error(), "was deleted") {
 			t.Errorf("a deleted host asks: %v", err)
 		}
 		time.Sleep(time.Minute)

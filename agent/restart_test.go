@@ -179,7 +179,7 @@ func TestAFullDiskKeepsNoPod(t *testing.T) {
 		},
 		"its DaemonSet is deleted": func(h *testHost, _ *corev1.Pod) error { return h.delete(objects.ResourceDaemonSets, "default", "web") },
 		"the host shuts down": func(h *testHost, _ *corev1.Pod) error {
-			return h.do(func() error { h.loop.localPods.Pods.EndAll(false, time.Minute, h.loop.Now()); return nil })
+			return h.do(func() error { h.loop.localPods.Pods.StopForShutdown(false, time.Minute, h.loop.Now()); return nil })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -191,13 +191,13 @@ func TestAFullDiskKeepsNoPod(t *testing.T) {
 				if err := end(h, p); err != nil {
 					t.Fatal(err)
 				}
-				if h.loop.localPods.Pods.ByUID[p.UID].Order() == nil {
+				if h.loop.localPods.Pods.ByUID[p.UID].StopRequest() == nil {
 					t.Fatal("it runs on")
 				}
 				h.after(2 * core.Tick)
 				h.stop()
 				h.boot()
-				if left := h.loop.localPods.Pods.ByUID[p.UID]; left != nil && left.Order() == nil {
+				if left := h.loop.localPods.Pods.ByUID[p.UID]; left != nil && left.StopRequest() == nil {
 					t.Error("a restarted agent lets it run on")
 				}
 			})

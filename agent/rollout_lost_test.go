@@ -66,7 +66,7 @@ func TestAConfigChangeGoesOnWithoutALostHost(t *testing.T) {
 // exclusions are those in a host's store.
 func (h *fleetHost) exclusions() (list []string) {
 	for _, o := range h.loop.Store.All() {
-		if _, _, ok := objects.Excludes(o.Key); ok {
+		if _, _, ok := objects.ParseExclusionKey(o.Key); ok {
 			list = append(list, o.Key)
 		}
 	}

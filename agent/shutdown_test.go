@@ -116,7 +116,7 @@ func TestShutdownIsShort(t *testing.T) {
 		h.apply(named("web", ""))
 		h.apply(named("critical", "priorityClassName: system-node-critical"))
 		done := h.shutDown()
-		h.after(2 * endedEvery)
+		h.after(2 * exitPollInterval)
 		if !ended(done) || len(h.running()) != 0 {
 			t.Errorf("it goes on, %d run", len(h.running()))
 		}
@@ -125,7 +125,7 @@ func TestShutdownIsShort(t *testing.T) {
 		h.apply(named("web", ""))
 		h.fake.SetHang("signal", true)
 		done := h.shutDown()
-		h.after(shutdownGrace + killedWithin + endedEvery)
+		h.after(shutdownGrace + killTimeout + exitPollInterval)
 		if !ended(done) {
 			t.Error("it goes on for ever")
 		}

@@ -53,8 +53,8 @@ func isUsedBy(list []*corev1.Pod, digest string) bool {
 	})
 }
 
-// kubernetes is the source of what a Kubernetes cluster's exporters tell.
-func (a *Agent) kubernetes() metrics.Kubernetes {
+// kubernetesMetrics is the source of what a Kubernetes cluster's exporters tell.
+func (a *Agent) kubernetesMetrics() metrics.Kubernetes {
 	l, u := a.loop, usage.NewMeter(a.loop.Env, a.runtime)
 	return metrics.Kubernetes{
 		Node: a.cfg.Node.Name, Host: u.HostUsage, Containers: u.Containers, Interfaces: u.Interfaces, Pods: func() []*corev1.Pod { return core.OwnPods(l.Env) },
@@ -66,7 +66,7 @@ func (a *Agent) kubernetes() metrics.Kubernetes {
 		DaemonSets: func() []*appsv1.DaemonSet {
 			return core.ListCached[*appsv1.DaemonSet](l.Env, objects.ResourceDaemonSets)
 		},
-		Waves: l.progress.WavesAt.List,
+		Waves: l.progress.WavePositions.List,
 		Nodes: func() []*corev1.Node { return core.ListCached[*corev1.Node](l.Env, nodes.Resource) },
 		Namespaces: func() []*corev1.Namespace {
 			return core.ListCached[*corev1.Namespace](l.Env, corev1.Resource("namespaces"))
@@ -88,15 +88,15 @@ func (a *Agent) readyChecks() []metrics.Check {
 		}
 		return nil
 	}}
-	state := metrics.Check{Name: "state", Check: func(context.Context) error { return writable(a.cfg.DataDir) }}
+	state := metrics.Check{Name: "state", Check: func(context.Context) error { return checkWritableDir(a.cfg.DataDir) }}
 	return append(a.liveChecks(), containerd, state)
 }
 
 // minFree is the free space, in bytes, that a write to the state file may need.
 const minFree = 1 << 20
 
-// writable returns an error if a directory's file system accepts no writes. It does not write to find out.
-func writable(dir string) error {
+// checkWritableDir returns an error if a directory's file system accepts no writes. It does not write to find out.
+func checkWritableDir(dir string) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
 		return fmt.Errorf("cannot look at dataDir %s: %w", dir, err)
@@ -110,8 +110,8 @@ func writable(dir string) error {
 	return nil
 }
 
-// firstFailure joins the errors of all checks, for the API's own /healthz and /readyz.
-func firstFailure(checks []metrics.Check) func() error {
+// combineChecks joins the errors of all checks, for the API's own /healthz and /readyz.
+func combineChecks(checks []metrics.Check) func() error {
 	return func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), metrics.CheckLimit)
 		defer cancel()

@@ -43,9 +43,9 @@ type fleetNamer struct {
 	isolated bool
 }
 
-// choose returns the name in the certificates, except for a fleet that already runs under another name: the name is part of every
+// chooseName returns the name in the certificates, except for a fleet that already runs under another name: the name is part of every
 // signature, so it cannot change.
-func (n fleetNamer) choose() string {
+func (n fleetNamer) chooseName() string {
 	id := n.trust.identity()
 	certified := fleet.CertifiedFleet(id)
 	switch {
@@ -53,11 +53,11 @@ func (n fleetNamer) choose() string {
 		return cmp.Or(n.current, defaultFleet)
 	case id.InitialLevel() > 0: // no fleet of an older release has this authority
 		return certified
-	case n.current != "" && !n.cfg.seeksOthers():
+	case n.current != "" && !n.cfg.joinsOtherHosts():
 		return n.current
 	case certified == defaultFleet || n.hasOldState(certified):
 		return certified
-	case n.hasOldState(defaultFleet) || !n.answers(certified) && n.answers(defaultFleet):
+	case n.hasOldState(defaultFleet) || !n.hasSeedIn(certified) && n.hasSeedIn(defaultFleet):
 		return defaultFleet
 	}
 	return certified
@@ -67,8 +67,8 @@ func (n fleetNamer) hasOldState(fleet string) bool {
 	return archive.Owner{Fleet: fleet, Authorities: archive.AuthoritySums(n.trust.identity())}.FindArchived(n.cfg.statePath()) != ""
 }
 
-// answers reports whether a host of cluster.join is in a fleet.
-func (n fleetNamer) answers(fleet string) bool {
+// hasSeedIn reports whether a host of cluster.join is in a fleet.
+func (n fleetNamer) hasSeedIn(fleet string) bool {
 	c := n.cfg.Cluster
 	if len(c.Join) == 0 {
 		return false
@@ -81,7 +81,7 @@ func (n fleetNamer) answers(fleet string) bool {
 	}
 	answers, err := cluster.FleetAnswers(config)
 	if err != nil {
-		n.trust.trouble("FleetNameUnknown", err)
+		n.trust.warn("FleetNameUnknown", err)
 	}
 	return answers
 }
@@ -95,8 +95,8 @@ func isIsolated(db *bbolt.DB, of archive.Owner, self string, identity func() *pk
 		!slices.ContainsFunc(roster.All(), func(s cluster.Standing) bool { return s.Node != self || s.State != cluster.RosterMember })
 }
 
-// fleetKept returns why the host is not in the fleet of its cluster.name; nil if it is. c is the configuration that openStateFile has completed.
-func (c Config) fleetKept() error {
+// ignoredNameError returns why the host is not in the fleet of its cluster.name; nil if it is. c is the configuration that openStateFile has completed.
+func (c Config) ignoredNameError() error {
 	if c.configuredFleet == "" || c.configuredFleet == c.Cluster.Name {
 		return nil
 	}
@@ -112,20 +112,22 @@ func openFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.
 		keys = "" // CheckFiles refuses a missing file if the host is to join others
 	}
 	return fleet.Open(fleet.Settings{
-		Node: cfg.Node.Name, Name: c.Name, NameConfigured: cfg.configuredFleet == c.Name, NameIgnored: cfg.fleetKept(),
-		Version: cfg.Version, SeeksOthers: cfg.seeksOthers(), ReapAfter: c.ReapAfter, StateKeys: cfg.findStateKeys(now()),
+		Node: cfg.Node.Name, Name: c.Name, NameConfigured: cfg.configuredFleet == c.Name, NameIgnored: cfg.ignoredNameError(),
+		Version: cfg.Version, SeeksOthers: cfg.joinsOtherHosts(), ReapAfter: c.ReapAfter, StateKeys: cfg.findStateKeys(now()),
 		Gossip:     cluster.GossipConfig{Bind: c.Bind, Advertise: cfg.gossipAddress(), Profile: c.Profile, Join: c.Join, KeyFile: keys},
-		ConfigFile: cfg.File, DataDir: cfg.DataDir, PKIDir: cfg.API.PKI, StateKeyFile: cfg.ownStateKey(), CniConf: cfg.Runtime.CNIConf,
+		ConfigFile: cfg.File, DataDir: cfg.DataDir, PKIDir: cfg.API.PKI, StateKeyFile: cfg.generatedStateKey(), CniConf: cfg.Runtime.CNIConf,
 	}, log, db, identity, now)
 }
 
-// ownStateKey returns the path of the key that the agent makes if there is no other.
-func (c Config) ownStateKey() string { return filepath.Join(filepath.Dir(c.API.PKI), pki.FileStateKey) }
+// generatedStateKey returns the path of the key that the agent makes if there is no other.
+func (c Config) generatedStateKey() string {
+	return filepath.Join(filepath.Dir(c.API.PKI), pki.FileStateKey)
+}
 
 // findStateKeys reads the keys in order of preference: systemd's credential, the configured file, the generated key. It reads all of them,
 // because the state may still be encrypted with a replaced key.
 func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
-	own := c.ownStateKey()
+	own := c.generatedStateKey()
 	paths := []string{c.StateKey, own}
 	if dir := os.Getenv("CREDENTIALS_DIRECTORY"); dir != "" {
 		paths = slices.Insert(paths, 0, filepath.Join(dir, pki.FileStateKey))
@@ -182,11 +184,11 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 		return nil, err
 	}
 	if damaged != "" {
-		t.trouble("StateSetAside", fmt.Errorf("the state file was damaged; it is kept as %s. What runs goes on; DaemonSets that are missing now come back from other hosts, from the manifests directory or by kubectl apply", damaged))
+		t.warn("StateSetAside", fmt.Errorf("the state file was damaged; it is kept as %s. What runs goes on; DaemonSets that are missing now come back from other hosts, from the manifests directory or by kubectl apply", damaged))
 	}
 	was, err := archive.ReadOwner(db)
 	if err != nil {
-		return nil, closeAfter(db, err)
+		return nil, closeOnError(db, err)
 	}
 	is, alone := archive.Owner{Fleet: cfg.Cluster.Name, Authorities: archive.AuthoritySums(t.identity())}, t.own != ""
 	same := was.Shares(is) || (was.Fleet == is.Fleet || is.Fleet == "") && archive.FollowedAuthority(db, cfg.Node.Name, was, t.identity) // of the same authority or its successor
@@ -199,7 +201,7 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 		if same {
 			namer.current = was.Fleet
 		}
-		is.Fleet = namer.choose()
+		is.Fleet = namer.chooseName()
 		cfg.Cluster.Name = is.Fleet
 	}
 	from := path
@@ -207,22 +209,22 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 	switch {
 	case was.Fleet == "":
 		if from, to = is.FindArchived(path), path; from == "" {
-			return db, closeAfter(db, archive.SaveBinding(db, was, is))
+			return db, closeOnError(db, archive.SaveBinding(db, was, is))
 		}
 	case same && (alone || was.Fleet == is.Fleet):
-		return db, closeAfter(db, archive.SaveBinding(db, was, is))
-	case isolated && (is.Fleet == fleet.CertifiedFleet(t.identity()) || cfg.hasPods() && cfg.seeksOthers()):
+		return db, closeOnError(db, archive.SaveBinding(db, was, is))
+	case isolated && (is.Fleet == fleet.CertifiedFleet(t.identity()) || cfg.hasPods() && cfg.joinsOtherHosts()):
 		to = path + archive.RenamedSuffix + was.Fleet + time.Now().UTC().Format(".20060102T150405.000") // see archive.Manager.RecoverArchived
 	case same && cfg.hasPods():
 		cfg.Cluster.Name, is.Fleet = was.Fleet, was.Fleet
-		t.trouble("FleetNameChanged", cfg.fleetKept())
-		return db, closeAfter(db, archive.SaveBinding(db, was, is))
+		t.warn("FleetNameChanged", cfg.ignoredNameError())
+		return db, closeOnError(db, archive.SaveBinding(db, was, is))
 	default:
 		to = was.ArchivePath(path)
 		if len(was.Authorities) == 0 {
 			break // see archive.Manager.RecoverArchived
 		}
-		t.trouble("StateSetAside", fmt.Errorf("this host has another cluster.name than %s, or certificates of another authority: the state of that fleet is kept as %s until it returns. All pods run on; picket delete pod ends those that are not wanted", was.Fleet, to))
+		t.warn("StateSetAside", fmt.Errorf("this host has another cluster.name than %s, or certificates of another authority: the state of that fleet is kept as %s until it returns. All pods run on; picket delete pod ends those that are not wanted", was.Fleet, to))
 	}
 	if err := errors.Join(db.Close(), os.Rename(from, to)); err != nil {
 		return nil, fmt.Errorf("cannot change the state of one fleet for that of another: %w", err)
@@ -236,8 +238,8 @@ func (c Config) hasPods() bool {
 	return err != nil || slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasSuffix(e.Name(), ".json") })
 }
 
-// closeAfter closes the file when there is an error.
-func closeAfter(db *bbolt.DB, err error) error {
+// closeOnError closes the file when there is an error.
+func closeOnError(db *bbolt.DB, err error) error {
 	if err != nil {
 		_ = db.Close()
 	}

@@ -51,7 +51,7 @@ func (h *testHost) restart(change func(key string)) {
 	h.t.Helper()
 	ran := h.running()
 	h.stop()
-	change(h.cfg.ownStateKey())
+	change(h.cfg.generatedStateKey())
 	h.boot()
 	h.after(time.Minute)
 	if now := h.running(); len(ran) != 1 || len(now) != 1 || now[0].ID != ran[0].ID {
@@ -93,7 +93,7 @@ func TestSecretsAreEncryptedInTheState(t *testing.T) {
 		if h.showsLogin() {
 			t.Error("the Secret is readable in a file")
 		}
-		if told := h.eventsOf("StateKeyMade"); len(told) != 1 || !strings.Contains(told[0], h.cfg.ownStateKey()) {
+		if told := h.eventsOf("StateKeyMade"); len(told) != 1 || !strings.Contains(told[0], h.cfg.generatedStateKey()) {
 			t.Errorf("about the key is told: %q", told)
 		}
 		h.restart(func(string) {})
@@ -114,7 +114,7 @@ func TestALostStateKey(t *testing.T) {
 			}
 		})
 		said := h.complaintOf(secrets.ConditionLocked)
-		for _, want := range []string{"Secret/default/login", h.cfg.ownStateKey(), strings.Fields(strings.Split(string(old), "# ")[2])[0]} {
+		for _, want := range []string{"Secret/default/login", h.cfg.generatedStateKey(), strings.Fields(strings.Split(string(old), "# ")[2])[0]} {
 			if !strings.Contains(said, strings.TrimSuffix(want, ",")) {
 				t.Errorf("%q does not name %s", said, want)
 			}
@@ -162,10 +162,10 @@ func TestAStateKeyIsReplaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withLogin(t, func(t *testing.T, h *testHost) {
-				former := mustRead(t, h.cfg.ownStateKey())
+				former := mustRead(t, h.cfg.generatedStateKey())
 				h.restart(func(key string) { replace(t, h, key) })
 				h.after(time.Minute)
-				if told := h.eventsOf("StateKeyReplaced"); !h.hasLogin() || len(told) != 1 || !strings.Contains(told[0], " in "+h.cfg.ownStateKey()) {
+				if told := h.eventsOf("StateKeyReplaced"); !h.hasLogin() || len(told) != 1 || !strings.Contains(told[0], " in "+h.cfg.generatedStateKey()) {
 					t.Errorf("told is %q", told)
 				}
 				h.restart(func(key string) {
@@ -175,7 +175,7 @@ func TestAStateKeyIsReplaced(t *testing.T) {
 						t.Fatal(err)
 					}
 				})
-				if !h.hasLogin() || state.FileExists(h.cfg.ownStateKey()) != (name == "in its file") {
+				if !h.hasLogin() || state.FileExists(h.cfg.generatedStateKey()) != (name == "in its file") {
 					t.Error("without the former key the Secret is gone, or another key was made")
 				}
 			})
@@ -207,7 +207,7 @@ func TestAStateKeyIsLostInAFleet(t *testing.T) {
 		one.apply(loginOf)
 		f.within(time.Minute, "both have it", func() bool { return f.hosts[1].hasLogin() })
 		one.kill()
-		if err := os.Remove(one.cfg.ownStateKey()); err != nil {
+		if err := os.Remove(one.cfg.generatedStateKey()); err != nil {
 			t.Fatal(err)
 		}
 		one.boot()
@@ -227,16 +227,16 @@ func TestEncryptedSecretsGoIntoAFleet(t *testing.T) {
 		}
 		h.apply(loginOf)
 		h.stop()
-		key := mustRead(t, h.cfg.ownStateKey())
+		key := mustRead(t, h.cfg.generatedStateKey())
 		h.certify(true)
 		f.hosts = append(f.hosts, h)
-		mustWrite(t, h.cfg.ownStateKey(), newStateKey(t), 0o600)
+		mustWrite(t, h.cfg.generatedStateKey(), newStateKey(t), 0o600)
 		h.boot()
 		f.within(5*time.Minute, "it names what is locked", func() bool {
 			return slices.ContainsFunc(h.eventsOf("NotTakenAlong"), func(text string) bool { return strings.Contains(text, "Secret/default/login") })
 		})
 		h.kill()
-		mustWrite(t, h.cfg.ownStateKey(), append(newStateKey(t), key...), 0o600)
+		mustWrite(t, h.cfg.generatedStateKey(), append(newStateKey(t), key...), 0o600)
 		h.boot()
 		f.within(5*time.Minute, "the fleet has it", func() bool { return f.hosts[0].hasLogin() })
 	})

@@ -20,8 +20,8 @@ import (
 	"github.com/picketd/picket/internal/file"
 )
 
-// renewEvery is how often a host with an authority of its own checks whether its certificates must be renewed.
-const renewEvery = 24 * time.Hour
+// selfRenewalInterval is how often a host with an authority of its own checks whether its certificates must be renewed.
+const selfRenewalInterval = 24 * time.Hour
 
 // trust manages the certificates of this host's API: the administrator's certificates in api.pki or, without those, certificates of a
 // self-generated authority in <dataDir>/pki.
@@ -33,11 +33,11 @@ type trust struct {
 	now     func() time.Time
 
 	reloaded     chan struct{} // signals that other certificate files were read
-	keepIdentity health.Retry  // see saveCopy
+	identityCopy health.Retry  // see saveCopy
 
 	mu      sync.Mutex
 	report  func(reason string, err error) // reports a problem; nil until there is a loop
-	pending []trouble
+	pending []warning
 	refused string // why the present files are not used; "" if they are
 	renewal struct {
 		active bool   // hosts of this fleet renew certificates
@@ -45,7 +45,7 @@ type trust struct {
 	}
 }
 
-type trouble struct {
+type warning struct {
 	reason string
 	err    error
 }
@@ -60,7 +60,7 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 		t.own = filepath.Join(cfg.DataDir, "pki")
 		_ = os.RemoveAll(cfg.lastPKI()) // copies of certificates that were removed must not be used again
 		dir = t.own
-		if err := t.renew(); err != nil {
+		if err := t.renewOwn(); err != nil {
 			return nil, err
 		}
 	case err != nil:
@@ -68,7 +68,7 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 	default:
 		_ = os.Remove(cfg.ownKubeconfig()) // it belongs to the host's own authority, which users of a fleet do not need
 	}
-	if err := t.serve(dir, func(err error) {
+	if err := t.loadCertificates(dir, func(err error) {
 		if t.setRefused(err); err == nil {
 			log.Info("new certificates are in use", "directory", dir)
 		}
@@ -79,18 +79,18 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 	return t, nil
 }
 
-// serve uses the certificates in dir. If those of the administrator cannot be used, it uses the copies of the last ones that could: a
+// loadCertificates uses the certificates in dir. If those of the administrator cannot be used, it uses the copies of the last ones that could: a
 // host that boots in the middle of a renewal must still run its pods.
-func (t *trust) serve(dir string, report func(error)) error {
+func (t *trust) loadCertificates(dir string, report func(error)) error {
 	var err error
 	if t.serving, err = pki.NewRenewedServing(dir, t.cfg.renewedCert(), t.now, report); err == nil {
-		err = t.cfg.certifiedBy(t.serving.Identity())
+		err = t.cfg.checkIdentity(t.serving.Identity())
 	}
 	if err == nil {
 		return nil
 	}
 	last, lost := pki.NewRenewedServing(t.cfg.lastPKI(), t.cfg.renewedCert(), t.now, report)
-	if lost != nil || t.cfg.certifiedBy(last.Identity()) != nil {
+	if lost != nil || t.cfg.checkIdentity(last.Identity()) != nil {
 		return err
 	}
 	t.serving = last
@@ -103,7 +103,7 @@ func (t *trust) serve(dir string, report func(error)) error {
 func (t *trust) setRefused(err error) {
 	text := ""
 	if err != nil {
-		t.trouble("InvalidCertificate", err)
+		t.warn("InvalidCertificate", err)
 		text = err.Error()
 	}
 	t.mu.Lock()
@@ -117,14 +117,14 @@ func (t *trust) saveCopy() {
 	if t.own != "" {
 		return
 	}
-	err := t.keepIdentity.Do(func() error {
+	err := t.identityCopy.Do(func() error {
 		if err := t.identity().Write(t.cfg.lastPKI()); err != nil {
 			return fmt.Errorf("a start after half a renewal, or under another hostname, would fail: %w", err)
 		}
 		return nil
 	})
 	if err != nil {
-		t.trouble("CertificateNotKept", err)
+		t.warn("CertificateNotKept", err)
 	}
 }
 
@@ -134,7 +134,7 @@ func (c Config) ownKubeconfig() string { return filepath.Join(c.DataDir, "kubeco
 // lastPKI returns the directory with copies of the administrator's certificates that were used last.
 func (c Config) lastPKI() string { return filepath.Join(c.DataDir, "pki.last") }
 
-func (c Config) certifiedBy(id *pki.Identity) error {
+func (c Config) checkIdentity(id *pki.Identity) error {
 	if id.Node() == c.Node.Name {
 		last, _ := pki.ReadIdentity(c.lastPKI(), time.Now())
 		return id.Supersedes(last, c.API.PKI)
@@ -152,15 +152,15 @@ func (c Config) CheckCertificates() error {
 	if err != nil {
 		return fmt.Errorf("api.pki: %w", err)
 	}
-	return c.certifiedBy(id)
+	return c.checkIdentity(id)
 }
 
-// trouble reports a problem through the loop. Before there is a loop, it keeps the problem for reportTo. It is safe for concurrent use.
-func (t *trust) trouble(reason string, err error) {
+// warn reports a problem through the loop. Before there is a loop, it keeps the problem for reportTo. It is safe for concurrent use.
+func (t *trust) warn(reason string, err error) {
 	t.mu.Lock()
 	tell := t.report
 	if tell == nil {
-		t.pending = append(t.pending, trouble{reason, err})
+		t.pending = append(t.pending, warning{reason, err})
 	}
 	t.mu.Unlock()
 	if tell != nil {
@@ -183,21 +183,21 @@ func (t *trust) identity() *pki.Identity { return t.serving.Identity() }
 
 func (t *trust) tlsConfig() *tls.Config { return t.serving.TLSConfig() }
 
-// renew makes the host's own certificates if they are missing, renews those that expire soon, and writes the kubeconfig that goes with
+// renewOwn makes the host's own certificates if they are missing, renews those that expire soon, and writes the kubeconfig that goes with
 // them.
-func (t *trust) renew() error {
+func (t *trust) renewOwn() error {
 	fleet := cmp.Or(t.cfg.Cluster.Name, defaultFleet)
 	start, err := pki.FirstStart(t.own, fleet, t.host, t.now())
 	if err != nil {
 		return err
 	}
 	if start.Stale != "" {
-		t.trouble("CertificateNotRenewed", errors.New(start.Stale))
+		t.warn("CertificateNotRenewed", errors.New(start.Stale))
 	}
 	if len(start.Admin.Cert) == 0 {
 		return nil
 	}
-	text := pki.Kubeconfig("https://"+t.server(), start.CA, start.Admin, fleet, pki.AdminName)
+	text := pki.Kubeconfig("https://"+t.serverAddress(), start.CA, start.Admin, fleet, pki.AdminName)
 	path := t.cfg.ownKubeconfig()
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, text) {
 		return nil
@@ -208,8 +208,8 @@ func (t *trust) renew() error {
 	return nil
 }
 
-// server returns the address where users on this host or another reach the API.
-func (t *trust) server() string {
+// serverAddress returns the address where users on this host or another reach the API.
+func (t *trust) serverAddress() string {
 	if t.cfg.API.Advertise != "" {
 		return t.cfg.API.Advertise
 	}
@@ -260,7 +260,7 @@ func (t *trust) expiryWarning() string {
 	if err == nil {
 		return ""
 	}
-	t.trouble("CertificateExpires", err)
+	t.warn("CertificateExpires", err)
 	return err.Error()
 }
 

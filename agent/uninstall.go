@@ -44,7 +44,7 @@ func Uninstall(ctx context.Context, cfg Config) error {
 	}
 	defer func() { _ = rt.Close() }()
 	_, missing := exec.LookPath("containerd")
-	switch err := answers(ctx, rt); {
+	switch err := waitForContainerd(ctx, rt); {
 	case err == nil:
 		err = cfg.removePods(ctx, rt)
 		if err == nil {
@@ -82,8 +82,8 @@ func (c Config) lockState() (*os.File, error) {
 	return f, nil
 }
 
-// answers waits until the runtime has listed what containerd runs.
-func answers(ctx context.Context, rt *runtime.Runtime) error {
+// waitForContainerd waits until the runtime has listed what containerd runs.
+func waitForContainerd(ctx context.Context, rt *runtime.Runtime) error {
 	ctx, cancel := context.WithTimeout(ctx, core.RuntimeTimeout)
 	defer cancel()
 	if _, connected := <-rt.Subscribe(ctx); !connected {
@@ -103,7 +103,7 @@ func (c Config) removePods(ctx context.Context, rt *runtime.Runtime) error {
 			_ = rt.SignalContainer(ctx, container.ID, "") // SIGKILL follows
 		}
 	}
-	if err := c.awaitEnd(ctx, rt); err != nil {
+	if err := c.waitForExit(ctx, rt); err != nil {
 		return err
 	}
 	uids, err := rt.PodUIDs(ctx)
@@ -125,8 +125,8 @@ func (c Config) removePods(ctx context.Context, rt *runtime.Runtime) error {
 	return nil
 }
 
-// awaitEnd waits until every container has ended or its pod's grace period is over.
-func (c Config) awaitEnd(ctx context.Context, rt *runtime.Runtime) error {
+// waitForExit waits until every container has ended or its pod's grace period is over.
+func (c Config) waitForExit(ctx context.Context, rt *runtime.Runtime) error {
 	began := time.Now()
 	for {
 		list, err := rt.Containers(ctx)
@@ -134,20 +134,20 @@ func (c Config) awaitEnd(ctx context.Context, rt *runtime.Runtime) error {
 			return err
 		}
 		if !slices.ContainsFunc(list, func(s runtime.ContainerStatus) bool {
-			return s.State == runtime.ContainerRunning && time.Since(began) < c.graceOf(s.PodUID)
+			return s.State == runtime.ContainerRunning && time.Since(began) < c.gracePeriod(s.PodUID)
 		}) {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(endedEvery):
+		case <-time.After(exitPollInterval):
 		}
 	}
 }
 
-// graceOf returns the time that a pod has to end: its own grace period, but at most shutdownGrace.
-func (c Config) graceOf(uid string) time.Duration {
+// gracePeriod returns the time that a pod has to end: its own grace period, but at most shutdownGrace.
+func (c Config) gracePeriod(uid string) time.Duration {
 	data, err := os.ReadFile(filepath.Join(c.podsDir(), uid+".json"))
 	var r pods.Record
 	if err == nil {
@@ -173,7 +173,7 @@ func (c Config) removeFiles() error {
 		}
 	}
 	pod.OpenExpiringLogs(&files, c.expiringLogsFile(), time.Time{}).Expire(time.Now())
-	own := []string{c.API.Socket, c.ownStateKey(), c.expiringLogsFile()}
+	own := []string{c.API.Socket, c.generatedStateKey(), c.expiringLogsFile()}
 	for _, name := range []string{"attach", "exec", "exits", "pods"} {
 		own = append(own, filepath.Join(c.RunDir, name))
 	}

@@ -58,7 +58,7 @@ func TestWavesSoakAndHold(t *testing.T) {
 			t.Fatal("the soak time was not kept")
 		}
 		for _, h := range f.hosts {
-			waves := h.loop.progress.WavesAt.List()
+			waves := h.loop.progress.WavePositions.List()
 			if len(waves) != 1 || waves[0].Wave != 1 || waves[0].State != daemonset.WaveSoaking || time.Until(waves[0].Until) > time.Minute {
 				t.Errorf("%s has metrics of %+v", h.loop.Node.Name, waves)
 			}
@@ -86,7 +86,7 @@ func TestWavesSoakAndHold(t *testing.T) {
 		if _, err := f.hosts[4].promote(false); err == nil || !strings.Contains(err.Error(), "all hosts have the current revision") {
 			t.Error(err)
 		}
-		if waves := f.hosts[4].loop.progress.WavesAt.List(); len(waves) > 0 {
+		if waves := f.hosts[4].loop.progress.WavePositions.List(); len(waves) > 0 {
 			t.Errorf("after the update there are metrics of %+v", waves)
 		}
 	})

@@ -52,7 +52,7 @@ basic_auth_users: {prometheus: %s}
 			Pods: func() []*corev1.Pod { return nil }, DaemonSets: func() []*appsv1.DaemonSet { return nil }, Waves: func() []metrics.Wave { return nil },
 		},
 	}
-	a := &Agent{cfg: cfg, log: log, httpOn: listener, http: metrics.NewServer(empty, log)}
+	a := &Agent{cfg: cfg, log: log, metricsListener: listener, metricsServer: metrics.NewServer(empty, log)}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- a.serveMetrics(ctx) }()

@@ -89,7 +89,7 @@ func TestFieldsOfANewerRelease(t *testing.T) {
 
 		f.within(10*time.Second, "the other host says what it is", func() bool { return h.loop.hosts.Nodes["host-02"].Report.Level > 0 })
 		newer := func() *api.Newer {
-			n, err := (&backend{loop: h.loop}).newer(t.Context(), objects.ResourceDaemonSets, "default", "web")
+			n, err := (&backend{loop: h.loop}).newerHosts(t.Context(), objects.ResourceDaemonSets, "default", "web")
 			if err != nil || n == nil {
 				t.Fatalf("%v, %v", n, err)
 			}

@@ -65,8 +65,8 @@ func (o Owner) Shares(other Owner) bool {
 	return false
 }
 
-// aloneSuffix marks the state of a host before it joined a fleet.
-const aloneSuffix = ".of-this-host"
+// standaloneSuffix marks the state of a host before it joined a fleet.
+const standaloneSuffix = ".of-this-host"
 
 // RenamedSuffix marks the state that a host had under another fleet name, before it contacted another host.
 const RenamedSuffix = ".named."
@@ -74,7 +74,7 @@ const RenamedSuffix = ".named."
 // ArchivePath returns the path for an owner's state that is archived: <path>.of.<fleet>.<authority>.<authority>.<time>.
 func (o Owner) ArchivePath(path string) string {
 	if len(o.Authorities) == 0 {
-		return path + aloneSuffix
+		return path + standaloneSuffix
 	}
 	path += ".of." + o.Fleet
 	for sum := range slices.Chunk(o.Authorities, sha256.Size) {
@@ -85,7 +85,7 @@ func (o Owner) ArchivePath(path string) string {
 
 // FindArchived returns the path of an archived state that shares an authority with the owner; "" if there is none.
 func (o Owner) FindArchived(path string) string {
-	if alone := path + aloneSuffix; len(o.Authorities) == 0 && state.FileExists(alone) {
+	if alone := path + standaloneSuffix; len(o.Authorities) == 0 && state.FileExists(alone) {
 		return alone
 	}
 	for sum := range slices.Chunk(o.Authorities, sha256.Size) {

@@ -26,7 +26,7 @@ import (
 
 // Conditions of a host that has archived a state, or will do so at its next start, because it belongs to another fleet.
 const (
-	ConditionAside     corev1.NodeConditionType = "StateSetAside"
+	ConditionArchived  corev1.NodeConditionType = "StateSetAside"
 	ConditionAuthority corev1.NodeConditionType = "AuthorityReplaced"
 )
 
@@ -62,7 +62,7 @@ func (m *Manager) RecoverArchived() {
 			lost = append(lost, fmt.Sprintf("%s, only in %s: %s", objects.ListKeys(missing), a.path, m.recoveryHint(a)))
 		}
 	}
-	m.hosts.SetProblem(ConditionAside, "StateSetAside", nodes.Shorten(strings.Join(lost, "; ")))
+	m.hosts.SetProblem(ConditionArchived, "StateSetAside", nodes.Shorten(strings.Join(lost, "; ")))
 }
 
 // recoveryHint returns what a user can do to get the objects of a state back.
@@ -82,7 +82,7 @@ func (m *Manager) readOldStates() []*archivedState {
 	paths, _ := filepath.Glob(m.Fleet.DB.Path() + ".of.*")
 	renamed, _ := filepath.Glob(m.Fleet.DB.Path() + RenamedSuffix + "*")
 	paths = slices.DeleteFunc(append(paths, renamed...), func(path string) bool { return strings.Contains(path, ".corrupt-") }) // see cluster.OpenDB
-	if alone := m.Fleet.DB.Path() + aloneSuffix; state.FileExists(alone) {
+	if alone := m.Fleet.DB.Path() + standaloneSuffix; state.FileExists(alone) {
 		paths = append(paths, alone)
 	}
 	var all []*archivedState
@@ -110,7 +110,7 @@ func (m *Manager) readOldState(a *archivedState, db *bbolt.DB) (err error) {
 	if s, _ := roster.Standing(m.Node.Name); s.State == cluster.RosterLeft {
 		return nil
 	}
-	store, err := m.openOld(db)
+	store, err := m.openArchivedStore(db)
 	if err != nil {
 		return err
 	}
@@ -125,8 +125,8 @@ func (m *Manager) readOldState(a *archivedState, db *bbolt.DB) (err error) {
 	return nil
 }
 
-// openOld opens the objects of a state that was archived.
-func (m *Manager) openOld(db *bbolt.DB) (*cluster.Store, error) {
+// openArchivedStore opens the objects of a state that was archived.
+func (m *Manager) openArchivedStore(db *bbolt.DB) (*cluster.Store, error) {
 	store, err := cluster.OpenStore(db, m.Node.Name, m.Now)
 	if err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func (m *Manager) importState(a *archivedState) (taken bool) {
 		if err := m.Objects.BeforePut(); err != nil { // a fleet with objects no longer counts as new
 			return err
 		}
-		store, err := m.openOld(db)
+		store, err := m.openArchivedStore(db)
 		if err == nil {
 			writes, err = m.writesForUnknown(store.All())
 			locked, with = store.Locked()

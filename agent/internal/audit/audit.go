@@ -18,8 +18,8 @@ import (
 // lines since the agent started, including lost lines, so that gaps are visible.
 type Handler struct {
 	*auditCount
-	to  slog.Handler
-	log slog.Handler // receives the lines that cannot be written to the file; nil without a file
+	next     slog.Handler
+	fallback slog.Handler // receives the lines that cannot be written to the file; nil without a file
 }
 
 // auditCount is the state that the handlers of one audit log share.
@@ -28,16 +28,16 @@ type auditCount struct {
 	lines   uint64
 	missing uint64 // lines lost since the last successful write
 	total   prometheus.Counter
-	trouble func(reason string, err error)
+	warn    func(reason string, err error)
 }
 
 // NewLogger returns the agent's audit log. missing counts the lines that could not be written; trouble is called for the first of a series.
 func NewLogger(log *slog.Logger, path, format string, missing prometheus.Counter, trouble func(reason string, err error)) *slog.Logger {
-	h := Handler{auditCount: &auditCount{total: missing, trouble: trouble}, to: log.Handler()}
+	h := Handler{auditCount: &auditCount{total: missing, warn: trouble}, next: log.Handler()}
 	if file := auditFile(path); file != "" {
-		h.log, h.to = h.to, slog.NewTextHandler(file, nil)
+		h.fallback, h.next = h.next, slog.NewTextHandler(file, nil)
 		if format == "json" {
-			h.to = slog.NewJSONHandler(file, nil)
+			h.next = slog.NewJSONHandler(file, nil)
 		}
 	}
 	return slog.New(h)
@@ -56,7 +56,7 @@ func (h Handler) Handle(ctx context.Context, r slog.Record) error {
 	if h.missing > 0 {
 		line.AddAttrs(slog.Uint64("missing", h.missing))
 	}
-	err := h.to.Handle(ctx, line)
+	err := h.next.Handle(ctx, line)
 	if err == nil {
 		h.missing = 0
 		return nil
@@ -64,10 +64,10 @@ func (h Handler) Handle(ctx context.Context, r slog.Record) error {
 	h.missing++
 	h.total.Inc()
 	if h.missing == 1 {
-		h.trouble("AuditLogFailed", fmt.Errorf("cannot write the audit log: %w", err))
+		h.warn("AuditLogFailed", fmt.Errorf("cannot write the audit log: %w", err))
 	}
-	if h.log != nil {
-		return h.log.Handle(ctx, r)
+	if h.fallback != nil {
+		return h.fallback.Handle(ctx, r)
 	}
 	return err
 }
@@ -81,7 +81,7 @@ func (h Handler) Resume() error {
 	}
 	r := slog.NewRecord(time.Now(), slog.LevelInfo, "audit", 0)
 	r.Add("auditing", "resumes", "seq", h.lines+1, "missing", h.missing)
-	if err := h.to.Handle(context.Background(), r); err != nil {
+	if err := h.next.Handle(context.Background(), r); err != nil {
 		return fmt.Errorf("cannot write the audit log (audit.file): %w", err)
 	}
 	h.lines, h.missing = h.lines+1, 0
@@ -90,18 +90,18 @@ func (h Handler) Resume() error {
 
 // WithAttrs implements slog.Handler.
 func (h Handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return h.with(func(to slog.Handler) slog.Handler { return to.WithAttrs(attrs) })
+	return h.mapHandlers(func(to slog.Handler) slog.Handler { return to.WithAttrs(attrs) })
 }
 
 // WithGroup implements slog.Handler.
 func (h Handler) WithGroup(name string) slog.Handler {
-	return h.with(func(to slog.Handler) slog.Handler { return to.WithGroup(name) })
+	return h.mapHandlers(func(to slog.Handler) slog.Handler { return to.WithGroup(name) })
 }
 
-func (h Handler) with(change func(slog.Handler) slog.Handler) slog.Handler {
-	h.to = change(h.to)
-	if h.log != nil {
-		h.log = change(h.log)
+func (h Handler) mapHandlers(change func(slog.Handler) slog.Handler) slog.Handler {
+	h.next = change(h.next)
+	if h.fallback != nil {
+		h.fallback = change(h.fallback)
 	}
 	return h
 }

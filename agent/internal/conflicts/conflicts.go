@@ -54,7 +54,7 @@ const (
 	giveUpAfter = 15 * time.Second
 	giveUpAlone = 10 * time.Minute
 	// mergeWait is how long pods wait for a lost write to be merged.
-	holdFor = 4 * time.Second
+	mergeWait = 4 * time.Second
 	// PruneAfter is how long all hosts must have been reachable before replaced versions are deleted. keepFor is how long the versions are
 	// kept while some hosts are unreachable.
 	PruneAfter = 5 * time.Minute
@@ -120,7 +120,7 @@ func (m *Manager) MergeDue(now time.Time) time.Duration {
 			sleep = min(sleep, max(lost.due.Sub(now), 0))
 		}
 	}
-	if m.Overwrites.Review(now) {
+	if m.Overwrites.RemoveResolved(now) {
 		_ = m.Overwrites.Save() // pruneReplaced tries again, and reports the error
 	}
 	m.hosts.SetProblem(ConditionOverwritten, "Overwritten", m.Overwrites.Message())
@@ -157,7 +157,7 @@ func (m *Manager) mergeLost(key string, lost *lostWrite, now time.Time) error {
 		for _, clash := range p.Clashes { // the next attempt may have another winner
 			if told := (reportedClash{loser.Version, clash.Field}); !lost.reported[told] {
 				lost.reported[told] = true
-				m.Overwrites.Add(overwritten.Field(winner, loser, m.writerOf(clash, loser, winner), clash), now)
+				m.Overwrites.Add(overwritten.FieldLoss(winner, loser, m.writerOf(clash, loser, winner), clash), now)
 			}
 		}
 		if err := m.Overwrites.Save(); err != nil {
@@ -202,16 +202,16 @@ func (m *Manager) writeMerged(winner, loser cluster.Object, merged manifest.Obje
 // reportLost reports a version as lost, once for each author and host whose changes are lost with it, and stops trying to merge it.
 func (m *Manager) reportLost(winner, loser cluster.Object) error {
 	if _, sure := winner.DescendsFrom(loser); !sure && winner.Outgrew(loser.Version) {
-		m.Overwrites.Add(overwritten.Possible(winner, loser), m.Now())
+		m.Overwrites.Add(overwritten.PossibleLoss(winner, loser), m.Now())
 	} else {
-		m.Overwrites.Add(overwritten.Whole(winner, loser, loser), m.Now())
+		m.Overwrites.Add(overwritten.WholeVersion(winner, loser, loser), m.Now())
 	}
 	reported := map[[2]string]bool{{loser.Author, loser.Origin}: true}
 	for _, earlier := range slices.Backward(m.Store.Ancestors(loser)) {
 		by := [2]string{earlier.Author, earlier.Origin}
 		if known, sure := winner.DescendsFrom(earlier); sure && !known && !reported[by] {
 			reported[by] = true
-			m.Overwrites.Add(overwritten.Whole(winner, loser, earlier), m.Now())
+			m.Overwrites.Add(overwritten.WholeVersion(winner, loser, earlier), m.Now())
 		}
 	}
 	if err := m.Overwrites.Save(); err != nil {
@@ -242,8 +242,8 @@ func (m *Manager) WaitForMergeUntil(d *specs.Entry) (until time.Time) {
 		refs = append(refs, manifest.ConfigRefs(d.Object)...)
 	}
 	for _, ref := range refs {
-		if lost := m.lost[objects.Key(ref)]; lost != nil && lost.since.Add(holdFor).After(until) {
-			until = lost.since.Add(holdFor)
+		if lost := m.lost[objects.Key(ref)]; lost != nil && lost.since.Add(mergeWait).After(until) {
+			until = lost.since.Add(mergeWait)
 		}
 	}
 	return until

@@ -29,7 +29,7 @@ func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult
 		}
 		return p, elsewhere || winner.Withheld || loser.Withheld, err
 	}
-	into, err := readWhole(winner)
+	into, err := readStrict(winner)
 	if err != nil {
 		return p, true, err
 	}
@@ -45,16 +45,16 @@ func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult
 // sameContent returns the object if two versions have the same content, and nil otherwise. The versions of a ConfigMap or Secret then differ
 // because the doors of a new fleet have not agreed on objects.HashKey yet.
 func sameContent(a, b cluster.Object) manifest.Object {
-	x, errA := readWhole(a)
-	y, errB := readWhole(b)
+	x, errA := readStrict(a)
+	y, errB := readStrict(b)
 	if errA != nil || errB != nil || manifest.Hash(x) != manifest.Hash(y) {
 		return nil
 	}
 	return x
 }
 
-// readWhole decodes an object. It refuses one with fields that this agent does not know, because a merge would lose them.
-func readWhole(o cluster.Object) (manifest.Object, error) {
+// readStrict decodes an object. It refuses one with fields that this agent does not know, because a merge would lose them.
+func readStrict(o cluster.Object) (manifest.Object, error) {
 	if fields := objects.UnknownFields(o); len(fields) > 0 {
 		return nil, fmt.Errorf("a newer picketd wrote %s", strings.Join(fields, ", "))
 	}
@@ -63,7 +63,7 @@ func readWhole(o cluster.Object) (manifest.Object, error) {
 }
 
 func mergeInto(into, base manifest.Object, o cluster.Object) (api.MergeResult, error) {
-	lost, err := readWhole(o)
+	lost, err := readStrict(o)
 	if err != nil {
 		return api.MergeResult{}, err
 	}
@@ -76,7 +76,7 @@ func (m *Manager) baseOf(o cluster.Object, others ...cluster.Object) (base manif
 	if !ok {
 		return nil, elsewhere, errNoCommonBase
 	}
-	if base, err = readWhole(common[0]); err != nil {
+	if base, err = readStrict(common[0]); err != nil {
 		return nil, true, err
 	}
 	for i, next := range common[1:] {

@@ -36,26 +36,26 @@ type Recorder struct {
 	node  string
 	Now   func() time.Time
 
-	mu      sync.Mutex
-	recent  batch             // the agent's events, by a hash of the object, type, reason and message
-	foreign batch             // clients' events, by namespace and name; they never displace the agent's events
-	total   map[string]uint64 // by reason, for metrics
-	last    int64             // suffix of the newest event name; strictly increasing
-	expired time.Time         // when Expire last ran
+	mu          sync.Mutex
+	own         eventSet          // the agent's events, by a hash of the object, type, reason and message
+	fromClients eventSet          // clients' events, by namespace and name; they never displace the agent's events
+	total       map[string]uint64 // by reason, for metrics
+	last        int64             // suffix of the newest event name; strictly increasing
+	expired     time.Time         // when Expire last ran
 }
 
-// batch is a number of events that is bounded.
-type batch map[string]kept
+// eventSet is a number of events that is bounded.
+type eventSet map[string]storedEvent
 
-// kept is an event, and when this host got it. Clients may have other clocks.
-type kept struct {
+// storedEvent is an event, and when this host got it. Clients may have other clocks.
+type storedEvent struct {
 	*corev1.Event
 	at time.Time
 }
 
 // NewRecorder returns a recorder for a host. now is the clock.
 func NewRecorder(cache *api.Cache, node string, now func() time.Time) *Recorder {
-	return &Recorder{cache: cache, node: node, Now: now, recent: batch{}, foreign: batch{}, total: map[string]uint64{}}
+	return &Recorder{cache: cache, node: node, Now: now, own: eventSet{}, fromClients: eventSet{}, total: map[string]uint64{}}
 }
 
 // Record stores an event about an object, or increments the count of an equal event. The event's name ends in the time of its first
@@ -71,7 +71,7 @@ func (r *Recorder) Record(about corev1.ObjectReference, eventType, reason, messa
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.total[reason]++
-	event := r.recent[said].DeepCopy()
+	event := r.own[said].DeepCopy()
 	if event == nil {
 		r.last = max(r.last+1, now.UnixNano())
 		event = &corev1.Event{
@@ -85,17 +85,17 @@ func (r *Recorder) Record(about corev1.ObjectReference, eventType, reason, messa
 	event.ReportingController, event.ReportingInstance = reporter, r.node
 	event.LastTimestamp = now
 	event.Count++
-	r.recent[said] = kept{event, now.Time}
+	r.own[said] = storedEvent{event, now.Time}
 	r.cache.Set(Resource, event)
-	r.expire(now.Time)
+	r.expireLocked(now.Time)
 }
 
-// Keep stores an event that a client has written, and returns it as cached. Clients do not change the agent's own events.
-func (r *Recorder) Keep(event *corev1.Event) (api.Object, error) {
+// RecordFromClient stores an event that a client has written, and returns it as cached. Clients do not change the agent's own events.
+func (r *Recorder) RecordFromClient(event *corev1.Event) (api.Object, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now, key := r.Now(), event.Namespace+"/"+event.Name
-	if _, known := r.foreign[key]; !known {
+	if _, known := r.fromClients[key]; !known {
 		if _, own := r.cache.Get(Resource, event.Namespace, event.Name); own {
 			return nil, apierrors.NewForbidden(Resource, event.Name, errors.New("picketd reported it, and nobody else changes it"))
 		}
@@ -107,8 +107,8 @@ func (r *Recorder) Keep(event *corev1.Event) (api.Object, error) {
 	if event.UID == "" {
 		event.UID, event.CreationTimestamp = types.UID(uuid.NewString()), metav1.NewTime(now)
 	}
-	r.foreign[key] = kept{event, now}
-	r.expire(now)
+	r.fromClients[key] = storedEvent{event, now}
+	r.expireLocked(now)
 	return r.cache.Set(Resource, event), nil
 }
 
@@ -118,22 +118,22 @@ func (r *Recorder) Expire() {
 	defer r.mu.Unlock()
 	if now := r.Now(); now.Sub(r.expired).Abs() >= time.Minute {
 		r.expired = now
-		r.expire(now)
+		r.expireLocked(now)
 	}
 }
 
-// expire deletes events that are too old or too many. The caller holds r.mu.
-func (r *Recorder) expire(now time.Time) {
-	for _, events := range []batch{r.recent, r.foreign} {
-		for _, key := range events.surplus(now) {
+// expireLocked deletes events that are too old or too many. The caller holds r.mu.
+func (r *Recorder) expireLocked(now time.Time) {
+	for _, events := range []eventSet{r.own, r.fromClients} {
+		for _, key := range events.keysToExpire(now) {
 			r.cache.Delete(Resource, events[key].Namespace, events[key].Name)
 			delete(events, key)
 		}
 	}
 }
 
-// surplus returns the keys of the events that are too old or, when there are too many, of the oldest.
-func (b batch) surplus(now time.Time) (keys []string) {
+// keysToExpire returns the keys of the events that are too old or, when there are too many, of the oldest.
+func (b eventSet) keysToExpire(now time.Time) (keys []string) {
 	if len(b) > EventsLimit {
 		keys = slices.SortedFunc(maps.Keys(b), func(x, y string) int { return b[x].at.Compare(b[y].at) })
 		return keys[:len(keys)-EventsLimit*9/10]

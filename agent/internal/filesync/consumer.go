@@ -47,7 +47,7 @@ func (f *Consumer) Applied(path string) (hash [sha256.Size]byte, known bool) {
 // compares the other files with the objects in effect.
 func (f *Consumer) Keep(paths []string) {
 	defer f.compareAll(paths)
-	gone, err := f.manager.State.KeepApplied(paths)
+	gone, err := f.manager.State.PruneApplied(paths)
 	if err != nil {
 		f.manager.Log.Error("manifest files that are gone cannot be forgotten yet", "error", err)
 		return

@@ -83,7 +83,7 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 	}
 	for _, previous := range doubtful {
 		now, _ := m.Store.Get(previous.Key)
-		m.conflicts.Overwrites.Add(overwritten.ToFile(now, previous), m.Now())
+		m.conflicts.Overwrites.Add(overwritten.LossToFile(now, previous), m.Now())
 	}
 	var written []manifest.Ref
 	for _, object := range changed {

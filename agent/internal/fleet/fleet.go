@@ -352,14 +352,14 @@ func (f *Connection) MetricsSnapshot() *metrics.Fleet {
 // if its DaemonSet has a later version, or its host has a higher entry or is not a member. Stages and image records are obsolete if their
 // DaemonSet was deleted. These conditions are permanent. Safe for concurrent use.
 func (f *Connection) IsObsolete(o cluster.Object) bool {
-	if name, ok := objects.ImagesOf(o.Key); ok {
+	if name, ok := objects.ParseImagesKey(o.Key); ok {
 		ds, known := f.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
 		return known && ds.Deleted && objects.ImagesAreOlder(o.Version, ds.Version.Generation)
 	}
 	e := objects.Exclusion(o.Version) // a stage begins in the same way
-	name, staged := objects.StagedBy(o.Key)
+	name, staged := objects.ParseStageKey(o.Key)
 	if !staged {
-		of, node, ok := objects.Excludes(o.Key)
+		of, node, ok := objects.ParseExclusionKey(o.Key)
 		if !ok || len(o.Body) > 0 {
 			return false
 		}

@@ -36,11 +36,11 @@ type failure struct {
 	interval    time.Duration // the longest pause between two attempts
 }
 
-func (f *failure) persistent() bool { return f.last.Sub(f.first) >= persistentAfter }
+func (f *failure) isPersistent() bool { return f.last.Sub(f.first) >= persistentAfter }
 
-func (f *failure) recovered(now time.Time) bool {
+func (f *failure) hasRecovered(now time.Time) bool {
 	wait := maxInterval
-	if f.persistent() {
+	if f.isPersistent() {
 		wait = f.interval + persistentAfter
 	}
 	return now.Sub(f.last) > wait
@@ -75,9 +75,9 @@ func (s *Failures) Err() error {
 	var persistent []*failure
 	now := time.Now()
 	for key, f := range s.seen {
-		if f.recovered(now) {
+		if f.hasRecovered(now) {
 			delete(s.seen, key)
-		} else if f.persistent() {
+		} else if f.isPersistent() {
 			persistent = append(persistent, f)
 		}
 	}
@@ -106,7 +106,7 @@ func (w watcher) Enabled(ctx context.Context, level slog.Level) bool {
 
 func (w watcher) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelError {
-		if text, ok := describe(r); ok {
+		if text, ok := formatRecord(r); ok {
 			w.failures.observe(text, time.Now())
 		}
 	}
@@ -124,8 +124,8 @@ func (w watcher) WithGroup(name string) slog.Handler {
 	return watcher{w.next.WithGroup(name), w.failures}
 }
 
-// describe returns a record as one sentence. ok is false if it has no error.
-func describe(r slog.Record) (text string, ok bool) {
+// formatRecord returns a record as one sentence. ok is false if it has no error.
+func formatRecord(r slog.Record) (text string, ok bool) {
 	var cause string
 	var subjects []string
 	for a := range r.Attrs {

@@ -80,12 +80,12 @@ func TestStorageReportsFailedAndStalledWrites(t *testing.T) {
 		expect("<nil>")
 		results <- &os.PathError{Op: "write", Path: "/data/tmp1", Err: unix.ENOSPC}
 		expect("<nil>") // no test is due
-		time.Sleep(probeEvery)
+		time.Sleep(probeInterval)
 		expect("no space left on device: cannot write to dataDir (/data)")
 		results <- nil
 		expect("<nil>")
 
-		time.Sleep(probeEvery)
+		time.Sleep(probeInterval)
 		expect("<nil>") // slow, so far
 		time.Sleep(stalledAfter)
 		expect("cannot write to the disk")
@@ -116,7 +116,7 @@ func TestRetryEndsWithSuccess(t *testing.T) {
 		}
 		return nil
 	}
-	if got := fmt.Sprint(r.Again(), r.Do(op) != nil, r.Again() != nil, r.Again(), r.Again(), attempts); got != "<nil> true true <nil> <nil> 3" {
+	if got := fmt.Sprint(r.RetryFailed(), r.Do(op) != nil, r.RetryFailed() != nil, r.RetryFailed(), r.RetryFailed(), attempts); got != "<nil> true true <nil> <nil> 3" {
 		t.Error(got)
 	}
 }

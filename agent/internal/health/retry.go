@@ -15,8 +15,8 @@ func (r *Retry) Do(op func() error) error {
 	return r.run(op)
 }
 
-// Again retries the last operation if it has failed.
-func (r *Retry) Again() error {
+// RetryFailed retries the last operation if it has failed.
+func (r *Retry) RetryFailed() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failed == nil {

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// probeEvery is the interval of test writes while they succeed.
-	probeEvery = 30 * time.Second
+	// probeInterval is the interval of test writes while they succeed.
+	probeInterval = 30 * time.Second
 	// probeWait is how long Storage.Err waits for a test write. The next call collects the result of a slower write.
 	probeWait = time.Second
 	// stalledAfter is how long a test write may take.
@@ -43,10 +43,10 @@ func NewStorage(dirs ...Directory) *Storage { return &Storage{dirs: dirs, write:
 
 // Err returns why the host cannot save, or nil. It starts a test if one is due, and never blocks on a disk that hangs.
 func (s *Storage) Err() error {
-	if s.running == nil && (s.err != nil || time.Since(s.started) >= probeEvery) {
+	if s.running == nil && (s.err != nil || time.Since(s.started) >= probeInterval) {
 		result := make(chan error, 1)
 		s.running, s.started = result, time.Now()
-		go func() { result <- s.test() }()
+		go func() { result <- s.testDirectories() }()
 	}
 	if s.running == nil {
 		return s.err
@@ -62,7 +62,7 @@ func (s *Storage) Err() error {
 	return s.err
 }
 
-func (s *Storage) test() error {
+func (s *Storage) testDirectories() error {
 	for _, dir := range s.dirs {
 		if err := s.write(dir); err != nil {
 			if errno, ok := errors.AsType[unix.Errno](err); ok {

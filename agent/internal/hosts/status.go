@@ -40,7 +40,7 @@ func (m *Manager) ChangeStatus(change func(*nodes.Status)) {
 
 // UpdatePressure processes a measurement of this host's resources. When disk pressure begins, it triggers the image garbage collection.
 func (m *Manager) UpdatePressure(s hostinfo.Supplies) {
-	short, why := m.shortages.Thresholds.Short(s)
+	short, why := m.shortages.Thresholds.Check(s)
 	changed := m.Status
 	for i, on := range m.shortages.Update(short, m.Now()) {
 		if p := &changed.Pressures[i]; p.On != on {

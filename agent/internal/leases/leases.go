@@ -65,20 +65,20 @@ type leaseDoors struct {
 
 // Confirm returns an error unless a majority of doors responds. Concurrent calls share one check.
 func (k *Keeper) Confirm(self string, ping func(node string) bool) error {
-	_, err, _ := k.check.Do("", func() (any, error) { return nil, k.askDoors(self, ping) })
+	_, err, _ := k.check.Do("", func() (any, error) { return nil, k.pingDoors(self, ping) })
 	return err
 }
 
-func (k *Keeper) askDoors(self string, ping func(node string) bool) error {
+func (k *Keeper) pingDoors(self string, ping func(node string) bool) error {
 	began := time.Now()
-	if began.Sub(k.answered) < AnswersLast {
+	if began.Sub(k.confirmedAt) < QuorumTTL {
 		return nil
 	}
 	asked := k.Doors
-	if len(asked) > MaxAsked {
+	if len(asked) > MaxPinged {
 		asked = slices.Clone(asked)
 		rand.Shuffle(len(asked), func(i, j int) { asked[i], asked[j] = asked[j], asked[i] })
-		asked = asked[:MaxAsked]
+		asked = asked[:MaxPinged]
 	}
 	answers := make(chan string, len(asked))
 	for _, door := range asked {
@@ -95,7 +95,7 @@ func (k *Keeper) askDoors(self string, ping func(node string) bool) error {
 			heard = append(heard, door)
 		}
 		if isMajority(heard, asked) {
-			k.answered = began
+			k.confirmedAt = began
 			return nil
 		}
 	}
@@ -124,7 +124,7 @@ func (v *keeperView) Host() (string, error) {
 
 // isStalled reports whether the loop's last round began long ago. It uses the wall clock, because the monotonic clock stops during suspend.
 func (v *keeperView) isStalled() bool {
-	return time.Duration(v.now().UnixNano()-v.turned.Load()) > stalledAfter
+	return time.Duration(v.now().UnixNano()-v.lastRound.Load()) > stalledAfter
 }
 
 // BeginRound drops the Leases if this host was stalled. Until then keeperView.Host fails, so that no client sees stale Leases.
@@ -133,7 +133,7 @@ func (m *Manager) BeginRound() {
 		m.doors.since = m.Now()
 		m.forgetLeases()
 	}
-	m.Keeper.turned.Store(m.Now().UnixNano())
+	m.Keeper.lastRound.Store(m.Now().UnixNano())
 }
 
 func (m *Manager) forgetLeases() {

@@ -18,21 +18,21 @@ type founding struct {
 	manager *Manager
 	// Single is true for a new installation without a fleet's certificates.
 	Single bool
-	over   bool // the fleet is not new any more
+	done   bool // the fleet is not new any more
 }
 
 // Ensure sets the level of a new fleet. The caller has waited for the other hosts (core.Env.WaitForSync), and writes no object after an error.
 func (f *founding) Ensure() error {
 	m := f.manager
-	if f.over || f.level() == 0 || m.CheckWritable(core.AnyKey) != nil {
+	if f.done || f.initialLevel() == 0 || m.CheckWritable(core.AnyKey) != nil {
 		return nil
 	}
 	m.Objects.Refresh() // another door may have been faster
 	m.hosts.RefreshMembers()
-	if f.over = m.Level > 0 || slices.ContainsFunc(m.Store.All(), objects.IsUserObject); f.over {
+	if f.done = m.Level > 0 || slices.ContainsFunc(m.Store.All(), objects.IsUserObject); f.done {
 		return nil
 	}
-	level := f.level()
+	level := f.initialLevel()
 	for _, h := range levelHosts(m) {
 		// A host that has not reported yet would otherwise delay the protection by a day.
 		if m.hosts.NodeEntry(h.Name).Report.Info.Architecture != "" {
@@ -55,8 +55,8 @@ func (f *founding) Ensure() error {
 	return nil
 }
 
-// level returns the highest level at which the fleet may start; 0 if it is not known to be new.
-func (f *founding) level() uint {
+// initialLevel returns the highest level at which the fleet may start; 0 if it is not known to be new.
+func (f *founding) initialLevel() uint {
 	if f.Single {
 		return f.manager.KnownLevel
 	}

@@ -37,11 +37,11 @@ type Manager struct {
 // New returns a Manager.
 func New(env *core.Env, hosts *hosts.Manager, registry *registry.Manager, signer *signer.Manager) *Manager {
 	m := &Manager{Env: env, hosts: hosts, registry: registry, signer: signer}
-	m.Founding.manager, m.levelReached, m.nextLevelCheck = m, m.State.Reached(), m.Now().Add(levelEvery)
+	m.Founding.manager, m.levelReached, m.nextLevelCheck = m, m.State.LevelReached(), m.Now().Add(checkInterval)
 	return m
 }
 
-const levelEvery = time.Minute // how often a host checks whether the fleet level can rise
+const checkInterval = time.Minute // how often a host checks whether the fleet level can rise
 
 // levelHosts returns the hosts of a fleet with their releases.
 func levelHosts(m *Manager) []fleetlevel.Host {
@@ -75,7 +75,7 @@ func (m *Manager) LevelStatus() fleetlevel.Status {
 // checkLevel raises the fleet level when all hosts have supported a higher level for fleetlevel.Wait.
 func (m *Manager) checkLevel() {
 	now := m.Now()
-	m.nextLevelCheck = now.Add(levelEvery)
+	m.nextLevelCheck = now.Add(checkInterval)
 	switch s := m.LevelStatus(); {
 	case s.Next <= s.Level:
 		m.saveLevelReached(state.LevelReached{})
@@ -93,7 +93,7 @@ func (m *Manager) saveLevelReached(r state.LevelReached) {
 		return
 	}
 	m.levelReached = r
-	if err := m.State.SetReached(r); err != nil {
+	if err := m.State.SetLevelReached(r); err != nil {
 		m.Log.Warn("since when the fleet can be raised is not kept", "error", err)
 	}
 }

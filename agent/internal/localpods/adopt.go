@@ -39,7 +39,7 @@ func (m *Manager) adoptContainers(ctx context.Context) bool {
 		}
 	}
 	for uid, h := range m.Pods.ByUID {
-		m.Pods.Recognise(h, byPod[uid])
+		m.Pods.ActivateIfRunning(h, byPod[uid])
 	}
 	m.assignPortsAtStart(byPod)
 	for uid, h := range m.Pods.ByUID {

@@ -57,10 +57,10 @@ func (m *Manager) createBare(w api.Write) error {
 	}
 	p.UID = types.UID(uuid.NewString())
 	manifest.DefaultPod(p)
-	if m.Pods.Taken(p) {
+	if m.Pods.IsNameOrUIDInUse(p) {
 		return apierrors.NewAlreadyExists(pods.Resource, p.Name)
 	}
-	if err := m.checkReportSize(append(m.Pods.Untold(), p)); err != nil || w.DryRun {
+	if err := m.checkReportSize(append(m.Pods.ExtraPods(), p)); err != nil || w.DryRun {
 		return err
 	}
 	if err := m.startPod(p, m.Now()); err != nil {
@@ -93,7 +93,7 @@ func (m *Manager) StopBarePods(namespace string) {
 // ReportPods publishes changes of pods.Set.ExtraPods, and the unstable pods that no DaemonSet's status reports.
 func (m *Manager) ReportPods() {
 	m.hosts.SetProblem(daemonset.NodePodsUnstable, "RepeatedFailures", daemonset.UnstablePodsMessage(m.Pods.UnstableOnNode()))
-	if !equality.Semantic.DeepEqual(m.Pods.Untold(), m.Node.Report.Pods) {
+	if !equality.Semantic.DeepEqual(m.Pods.ExtraPods(), m.Node.Report.Pods) {
 		m.hosts.SaveReport()
 	}
 }

@@ -25,7 +25,7 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 	}
 	wanted := w.Object.DeepCopyObject().(*corev1.Pod)
 	joins := len(wanted.Spec.EphemeralContainers) > len(h.Pod.Spec.EphemeralContainers)
-	if joins && (h.Worker == nil || h.Order() != nil || pods.IsOver(h.Pod)) {
+	if joins && (h.Worker == nil || h.StopRequest() != nil || pods.IsFinished(h.Pod)) {
 		return apierrors.NewBadRequest(fmt.Sprintf("pod %s does not run: nothing can join it", w.Name))
 	}
 	if err := m.checkOwnerLabels(h.Pod, wanted); err != nil {
@@ -41,7 +41,7 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 	h.Pod = h.Pod.DeepCopy()
 	h.Pod.Labels, h.Pod.Annotations, h.Pod.ManagedFields = wanted.Labels, wanted.Annotations, wanted.ManagedFields
 	h.Pod.Spec.EphemeralContainers = wanted.Spec.EphemeralContainers
-	err := m.checkReportSize(m.Pods.Untold())
+	err := m.checkReportSize(m.Pods.ExtraPods())
 	if err == nil && !w.DryRun {
 		if err = m.Pods.Save(h.Record, true); err != nil {
 			err = core.AsStatus(err)

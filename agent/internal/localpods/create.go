@@ -40,7 +40,7 @@ func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Ti
 func (m *Manager) PreparePod(name types.NamespacedName, d *specs.Entry, revision string, imagesOnly bool, now time.Time) error {
 	if h := m.Pods.WarmOf(name, revision, d.RestartConfig()); h != nil {
 		if !imagesOnly && h.ImagesOnly {
-			m.Pods.Complete(h, m.networkInputs(h.Pod), now)
+			m.Pods.CompleteWarm(h, m.networkInputs(h.Pod), now)
 		}
 		return nil
 	}
@@ -77,7 +77,7 @@ func (m *Manager) NewPod(d *specs.Entry, hash string) (*corev1.Pod, error) {
 			return nil, err
 		}
 		// If the state file was lost while the clock was behind, its new numbers may have been used before.
-		if _, stray := m.Strays[p.UID]; !stray && !m.Pods.Taken(p) {
+		if _, stray := m.Strays[p.UID]; !stray && !m.Pods.IsNameOrUIDInUse(p) {
 			manifest.DefaultPod(p)
 			metav1.SetMetaDataAnnotation(&p.ObjectMeta, daemonset.AnnotationConfig, d.Config)
 			return p, nil

@@ -22,7 +22,7 @@ func (m *Manager) EvictPod(uid types.UID, message string, critical bool) error {
 		return nil
 	}
 	about := events.ReferenceTo("v1", "Pod", h.Pod)
-	if pods.Critical(h.Pod) && !critical {
+	if pods.IsCritical(h.Pod) && !critical {
 		m.Events.Record(about, corev1.EventTypeWarning, "NotEvicted", message+"A critical pod is not evicted.")
 		return nil
 	}

@@ -43,7 +43,7 @@ func (m *Manager) takenPort(p *corev1.Pod) string {
 		}
 	}
 	for name, d := range m.specs.Entries {
-		if name == owner || d.Object == nil || !m.Pods.Between(name) {
+		if name == owner || d.Object == nil || !m.Pods.IsBetweenPods(name) {
 			continue
 		}
 		if port := pods.CommonPort(wanted, d.Memory.Ports); port != "" {
@@ -61,7 +61,7 @@ func (m *Manager) PortsOf(name types.NamespacedName, placed bool) []corev1.Conta
 	for _, h := range m.Pods.Of(name) {
 		switch {
 		case h.Stop != nil:
-		case h.Waits.Taken != "":
+		case h.PortWait.Taken != "":
 			return nil
 		default:
 			return pod.HostPorts(h.Pod)
@@ -85,11 +85,11 @@ func (m *Manager) startPod(p *corev1.Pod, now time.Time) error {
 
 // markUnschedulable publishes a pod as Pending because of a taken port, as Kubernetes shows a pod that cannot be scheduled.
 func (m *Manager) markUnschedulable(h *pods.Pod, taken string) {
-	h.Waits.Become(taken, m.Now())
+	h.PortWait.Set(taken, m.Now())
 	h.Pod = h.Pod.DeepCopy()
 	scheduled := corev1.PodCondition{
 		Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable, Message: noFreePorts + taken,
-		LastTransitionTime: metav1.NewTime(h.Waits.Since),
+		LastTransitionTime: metav1.NewTime(h.PortWait.Since),
 	}
 	ready := scheduled
 	ready.Type = corev1.PodReady // metrics and alerts read it
@@ -106,18 +106,18 @@ func (m *Manager) AssignFreedPorts() (changed bool) {
 		return false
 	}
 	prepared := func(h *pods.Pod) bool { return h.Warm && !h.ImagesOnly && !h.Dropped }
-	for _, h := range m.Pods.OldestFirst(func(h *pods.Pod) bool { return h.Order() == nil && (h.Waits.Taken != "" || prepared(h)) }) {
+	for _, h := range m.Pods.OldestFirst(func(h *pods.Pod) bool { return h.StopRequest() == nil && (h.PortWait.Taken != "" || prepared(h)) }) {
 		taken := m.takenPort(h.Pod)
-		if taken == h.Waits.Taken {
+		if taken == h.PortWait.Taken {
 			continue
 		}
 		changed = true
 		switch {
 		case prepared(h): // the planner keeps the old pod while the port is in use
-			h.Waits.Become(taken, m.Now())
+			h.PortWait.Set(taken, m.Now())
 			m.specs.EntryOf(pods.Owner(h.Pod)).Dirty = true
 		case taken == "":
-			h.Waits = pods.PortWait{}
+			h.PortWait = pods.PortWait{}
 			h.Worker.Release()
 		default:
 			m.markUnschedulable(h, taken)
@@ -132,7 +132,7 @@ func (m *Manager) assignPortsAtStart(byPod map[types.UID][]runtime.ContainerStat
 	rank := func(h *pods.Pod) int {
 		mayRun := func(c runtime.ContainerStatus) bool { return c.State.MayRun() }
 		switch {
-		case h.Order() != nil || slices.ContainsFunc(byPod[h.Pod.UID], mayRun):
+		case h.StopRequest() != nil || slices.ContainsFunc(byPod[h.Pod.UID], mayRun):
 			return 0
 		case pods.CommonPort(pod.HostPorts(h.Pod), m.specs.EntryOf(pods.Owner(h.Pod)).Memory.Ports) != "":
 			return 1
@@ -142,12 +142,12 @@ func (m *Manager) assignPortsAtStart(byPod map[types.UID][]runtime.ContainerStat
 	list := m.Pods.OldestFirst(func(h *pods.Pod) bool { return !h.Warm && h.Worker == nil })
 	slices.SortStableFunc(list, func(a, b *pods.Pod) int { return cmp.Compare(rank(a), rank(b)) })
 	for _, h := range list {
-		h.Waits.Taken = "not decided yet"
+		h.PortWait.Taken = "not decided yet"
 	}
 	for _, h := range list {
-		h.Waits = pods.PortWait{}
+		h.PortWait = pods.PortWait{}
 		switch taken := m.takenPort(h.Pod); {
-		case taken == "" || h.Order() != nil:
+		case taken == "" || h.StopRequest() != nil:
 		case rank(h) > 0:
 			m.markUnschedulable(h, taken)
 		default: // an older release let both run

@@ -26,16 +26,16 @@ func (n *Node) ownAnnotations() map[string]string {
 	}
 }
 
-// annotations are what users wrote, and the node's own that have a value.
-func (n *Node) annotations() map[string]string {
+// allAnnotations are what users wrote, and the node's own that have a value.
+func (n *Node) allAnnotations() map[string]string {
 	all := n.ownAnnotations()
 	maps.DeleteFunc(all, func(_, value string) bool { return value == "" })
-	maps.Copy(all, n.usersOf(n.written().Annotations))
+	maps.Copy(all, n.userAnnotations(n.userFields().Annotations))
 	return all
 }
 
-// usersOf returns annotations without the node's own.
-func (n *Node) usersOf(annotations map[string]string) map[string]string {
+// userAnnotations returns annotations without the node's own.
+func (n *Node) userAnnotations(annotations map[string]string) map[string]string {
 	own, users := n.ownAnnotations(), maps.Clone(annotations)
 	maps.DeleteFunc(users, func(name, _ string) bool { _, found := own[name]; return found })
 	return users

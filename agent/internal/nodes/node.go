@@ -127,8 +127,8 @@ type Problem struct {
 	Since   metav1.Time `json:"since"`
 }
 
-// ProblemConditions returns the host's problems as conditions.
-func (s Report) ProblemConditions() []corev1.NodeCondition {
+// problemConditions returns the host's problems as conditions.
+func (s Report) problemConditions() []corev1.NodeCondition {
 	var list []corev1.NodeCondition
 	for _, kind := range slices.Sorted(maps.Keys(s.Problems)) {
 		c := s.Problems[kind]
@@ -139,7 +139,7 @@ func (s Report) ProblemConditions() []corev1.NodeCondition {
 
 // ProblemCondition returns a condition that exists only while something is wrong.
 func ProblemCondition(kind corev1.NodeConditionType, reason, message string, since time.Time) corev1.NodeCondition {
-	return condition(kind, corev1.ConditionTrue, reasonText{reason, message}, since)
+	return newCondition(kind, corev1.ConditionTrue, reasonText{reason, message}, since)
 }
 
 // Ready returns the condition Ready.
@@ -191,8 +191,8 @@ func (n *Node) standardLabels() map[string]string {
 	return labels
 }
 
-// owned returns the labels that nobody may change through the API.
-func (n *Node) owned() map[string]string {
+// hostLabels returns the labels that nobody may change through the API.
+func (n *Node) hostLabels() map[string]string {
 	labels := map[string]string{}
 	for k, v := range n.Report.Labels {
 		if !n.Guarded || !strings.HasPrefix(k, RestrictedPrefix) {
@@ -222,13 +222,13 @@ func (n *Node) ignoredLabels() string {
 	return strings.Join(ignored, " ")
 }
 
-// conditions returns all conditions. If the host is not heard, its problems may have been solved since.
-func (n *Node) conditions() (list []corev1.NodeCondition) {
+// allConditions returns all conditions. If the host is not heard, its problems may have been solved since.
+func (n *Node) allConditions() (list []corev1.NodeCondition) {
 	if n.Conflict != nil {
 		list = append(list, *n.Conflict)
 	}
 	if n.Ready().Status != corev1.ConditionUnknown {
-		list = append(list, n.Report.ProblemConditions()...)
+		list = append(list, n.Report.problemConditions()...)
 	}
 	if s, ok := n.Health.(Status); ok && s.StorageError != "" && n.Report.Problems[ConditionStorage].Message == "" {
 		list = append(list, ProblemCondition(ConditionStorage, ReasonStorage, s.StorageError, s.StorageSince))
@@ -244,8 +244,8 @@ func (n *Node) conditions() (list []corev1.NodeCondition) {
 	return list
 }
 
-// written returns what users wrote through the API.
-func (n *Node) written() *corev1.Node {
+// userFields returns what users wrote through the API.
+func (n *Node) userFields() *corev1.Node {
 	if n.Written == nil {
 		return &corev1.Node{}
 	}
@@ -254,12 +254,12 @@ func (n *Node) written() *corev1.Node {
 
 // Compose builds the Node as users see it.
 func (n *Node) Compose() *corev1.Node {
-	conditions, written := n.conditions(), n.written()
+	conditions, written := n.allConditions(), n.userFields()
 	labels := map[string]string{}
 	maps.Copy(labels, written.Labels)
-	maps.Copy(labels, n.owned())
+	maps.Copy(labels, n.hostLabels())
 	taints := slices.Clone(n.Report.Taints)
-	for _, t := range slices.Concat(pressureTaints(conditions), written.Spec.Taints, n.unreachable()) {
+	for _, t := range slices.Concat(pressureTaints(conditions), written.Spec.Taints, n.unreachableTaints()) {
 		if !slices.ContainsFunc(taints, func(o corev1.Taint) bool { return o.MatchTaint(&t) }) {
 			taints = append(taints, t)
 		}
@@ -270,7 +270,7 @@ func (n *Node) Compose() *corev1.Node {
 	return &corev1.Node{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Node"},
 		ObjectMeta: metav1.ObjectMeta{
-			Name: n.Name, UID: daemonset.UID(manifest.KindNode, "", n.Name, 0), CreationTimestamp: n.Report.Created, Labels: labels, Annotations: n.annotations(),
+			Name: n.Name, UID: daemonset.UID(manifest.KindNode, "", n.Name, 0), CreationTimestamp: n.Report.Created, Labels: labels, Annotations: n.allAnnotations(),
 			ManagedFields: written.ManagedFields,
 		},
 		Spec: corev1.NodeSpec{Taints: taints, Unschedulable: written.Spec.Unschedulable},
@@ -286,17 +286,17 @@ func (n *Node) Compose() *corev1.Node {
 	}
 }
 
-// Split returns the part of a Node that clients may write. It refuses a Node with changes to what the host or its config file owns.
-func (n *Node) Split(written *corev1.Node) (corev1.Node, error) {
+// UserSection returns the part of a Node that clients may write. It refuses a Node with changes to what the host or its config file owns.
+func (n *Node) UserSection(written *corev1.Node) (corev1.Node, error) {
 	out := corev1.Node{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Node"},
-		ObjectMeta: metav1.ObjectMeta{Name: n.Name, Annotations: n.usersOf(written.Annotations), ManagedFields: written.ManagedFields},
+		ObjectMeta: metav1.ObjectMeta{Name: n.Name, Annotations: n.userAnnotations(written.Annotations), ManagedFields: written.ManagedFields},
 		Spec:       corev1.NodeSpec{Unschedulable: written.Spec.Unschedulable},
 	}
-	owned := n.owned()
+	owned := n.hostLabels()
 	for k, v := range owned {
 		if got, ok := written.Labels[k]; !ok || got != v {
-			return out, n.refuse("label", k)
+			return out, n.ownedFieldError("label", k)
 		}
 	}
 	for k, v := range written.Labels {
@@ -309,12 +309,12 @@ func (n *Node) Split(written *corev1.Node) (corev1.Node, error) {
 	}
 	for _, t := range n.Report.Taints {
 		if !slices.ContainsFunc(written.Spec.Taints, func(o corev1.Taint) bool { return o.MatchTaint(&t) && o.Value == t.Value }) {
-			return out, n.refuse("taint", t.ToString())
+			return out, n.ownedFieldError("taint", t.ToString())
 		}
 	}
 	for _, t := range written.Spec.Taints {
 		fromConfig := slices.ContainsFunc(n.Report.Taints, func(o corev1.Taint) bool { return o.MatchTaint(&t) })
-		if !fromConfig && !madeByCondition(t) && !isUnreachable(t) {
+		if !fromConfig && !isDerivedTaint(t) && !isUnreachable(t) {
 			t.TimeAdded = nil // the host keeps its own eviction timers
 			out.Spec.Taints = append(out.Spec.Taints, t)
 		}
@@ -322,7 +322,7 @@ func (n *Node) Split(written *corev1.Node) (corev1.Node, error) {
 	return out, nil
 }
 
-func (n *Node) refuse(what, key string) error {
+func (n *Node) ownedFieldError(what, key string) error {
 	if _, standard := n.standardLabels()[key]; standard && what == "label" {
 		return apierrors.NewForbidden(Resource, n.Name, fmt.Errorf("label %s is set by the host itself and cannot be changed", key))
 	}

@@ -55,7 +55,7 @@ type pressureState struct {
 // then the time of each pressure, in Unix seconds | with flag 64: its time, the length of its text, the text. Later releases add flags, and
 // fields at the end; a release ignores unknown additions. The first release refuses additions, so they are not used at fleet level 0.
 const (
-	hostWordFormat = 2
+	statusFormat   = 2
 	flagContainerd = 1
 	flagGoingDown  = 2
 	flagPressure   = 4
@@ -95,12 +95,12 @@ func (w Status) Encode() []byte {
 		times = append(binary.AppendVarint(times, w.StorageSince.Unix()), byte(len(w.StorageError)))
 		times = append(times, w.StorageError...)
 	}
-	return append([]byte{hostWordFormat, flags}, times...)
+	return append([]byte{statusFormat, flags}, times...)
 }
 
 // DecodeStatus reads what Encode has written, here or in another release.
 func DecodeStatus(b []byte) (Status, error) {
-	if len(b) < 2 || b[0] != hostWordFormat {
+	if len(b) < 2 || b[0] != statusFormat {
 		return Status{}, errors.New("it is of another version of picketd")
 	}
 	flags, rest := b[1], b[2:]
@@ -135,9 +135,9 @@ func (w Status) Conditions() []corev1.NodeCondition {
 	for i, p := range w.Pressures {
 		names := PressureNames[i]
 		if p.On {
-			list = append(list, condition(names.Condition, corev1.ConditionTrue, names.shortText, p.Since))
+			list = append(list, newCondition(names.Condition, corev1.ConditionTrue, names.shortText, p.Since))
 		} else {
-			list = append(list, condition(names.Condition, corev1.ConditionFalse, names.enoughText, p.Since))
+			list = append(list, newCondition(names.Condition, corev1.ConditionFalse, names.enoughText, p.Since))
 		}
 	}
 	return append(list, w.Ready())
@@ -147,18 +147,18 @@ func (w Status) Conditions() []corev1.NodeCondition {
 func (w Status) Ready() corev1.NodeCondition {
 	switch {
 	case w.Deleted:
-		return condition(corev1.NodeReady, corev1.ConditionFalse,
+		return newCondition(corev1.NodeReady, corev1.ConditionFalse,
 			reasonText{"NodeDeleted", "this host was deleted from the fleet: it runs no pods"}, w.Since)
 	case w.GoingDown:
-		return condition(corev1.NodeReady, corev1.ConditionFalse, reasonText{"NodeShutdown", "node is shutting down"}, w.Since)
+		return newCondition(corev1.NodeReady, corev1.ConditionFalse, reasonText{"NodeShutdown", "node is shutting down"}, w.Since)
 	case w.Outdated:
-		return condition(corev1.NodeReady, corev1.ConditionFalse,
+		return newCondition(corev1.NodeReady, corev1.ConditionFalse,
 			reasonText{"PicketdOutdated", "its picketd is older than the fleet and decides nothing until a newer one is installed; what runs goes on running"}, w.Since)
 	case !w.ContainerdUp:
-		return condition(corev1.NodeReady, corev1.ConditionFalse,
+		return newCondition(corev1.NodeReady, corev1.ConditionFalse,
 			reasonText{"ContainerdUnreachable", "containerd does not answer; what runs goes on running"}, w.Since)
 	}
-	return condition(corev1.NodeReady, corev1.ConditionTrue, reasonText{"PicketReady", "picketd runs and containerd answers"}, w.Since)
+	return newCondition(corev1.NodeReady, corev1.ConditionTrue, reasonText{"PicketReady", "picketd runs and containerd answers"}, w.Since)
 }
 
 // Unknown is the Health of a host whose status is not known: all conditions are Unknown, for the same reason.
@@ -174,19 +174,19 @@ type Unknown struct {
 func (u Unknown) Conditions() []corev1.NodeCondition {
 	var list []corev1.NodeCondition
 	for _, names := range PressureNames {
-		list = append(list, u.condition(names.Condition))
+		list = append(list, u.conditionOf(names.Condition))
 	}
 	return append(list, u.Ready())
 }
 
 // Ready returns the condition Ready.
-func (u Unknown) Ready() corev1.NodeCondition { return u.condition(corev1.NodeReady) }
+func (u Unknown) Ready() corev1.NodeCondition { return u.conditionOf(corev1.NodeReady) }
 
-func (u Unknown) condition(kind corev1.NodeConditionType) corev1.NodeCondition {
-	return condition(kind, corev1.ConditionUnknown, reasonText{u.Reason, u.Message}, u.Since)
+func (u Unknown) conditionOf(kind corev1.NodeConditionType) corev1.NodeCondition {
+	return newCondition(kind, corev1.ConditionUnknown, reasonText{u.Reason, u.Message}, u.Since)
 }
 
-func condition(kind corev1.NodeConditionType, status corev1.ConditionStatus, text reasonText, since time.Time) corev1.NodeCondition {
+func newCondition(kind corev1.NodeConditionType, status corev1.ConditionStatus, text reasonText, since time.Time) corev1.NodeCondition {
 	return corev1.NodeCondition{
 		Type: kind, Status: status, Reason: text.reason, Message: text.message,
 		LastHeartbeatTime: metav1.NewTime(since), LastTransitionTime: metav1.NewTime(since),
@@ -206,8 +206,8 @@ func pressureTaints(conditions []corev1.NodeCondition) []corev1.Taint {
 	return taints
 }
 
-// madeByCondition reports whether a taint is derived from a condition or from spec.unschedulable. Users cannot write such taints.
-func madeByCondition(t corev1.Taint) bool {
+// isDerivedTaint reports whether a taint is derived from a condition or from spec.unschedulable. Users cannot write such taints.
+func isDerivedTaint(t corev1.Taint) bool {
 	for _, names := range PressureNames {
 		if t.Key == names.taint {
 			return true
@@ -216,8 +216,8 @@ func madeByCondition(t corev1.Taint) bool {
 	return t.Key == corev1.TaintNodeUnschedulable
 }
 
-// unreachable returns the taint that Kubernetes shows on the Node of a host that is not heard. Here it only informs: no host evaluates it.
-func (n *Node) unreachable() []corev1.Taint {
+// unreachableTaints returns the taint that Kubernetes shows on the Node of a host that is not heard. Here it only informs: no host evaluates it.
+func (n *Node) unreachableTaints() []corev1.Taint {
 	u, ok := n.Health.(Unknown)
 	if !ok || !u.Tainted {
 		return nil

@@ -38,7 +38,7 @@ func TestPressureThresholds(t *testing.T) {
 	} {
 		r := plenty
 		c.change(&r)
-		pressed, why := Thresholds{}.Short(r)
+		pressed, why := Thresholds{}.Check(r)
 		var got []string
 		for p, on := range pressed {
 			if on {

@@ -76,8 +76,8 @@ func parseThreshold(value string) (threshold, bool) {
 	return threshold{quantity: q.Value()}, err == nil && q.Sign() >= 0 && !strings.HasSuffix(value, "m")
 }
 
-// Short returns which resources are below their thresholds, and the reasons as text.
-func (t Thresholds) Short(supplies hostinfo.Supplies) (now [pressureKinds]bool, why string) {
+// Check returns which resources are below their thresholds, and the reasons as text.
+func (t Thresholds) Check(supplies hostinfo.Supplies) (now [pressureKinds]bool, why string) {
 	for _, s := range signals {
 		least, configured := t[s.name]
 		if !configured {

@@ -15,7 +15,7 @@ func TestConfiguredThresholds(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", value, err)
 		}
-		if short, why := thresholds.Short(host); short[DiskPressure] != want || !short[memoryPressure] {
+		if short, why := thresholds.Check(host); short[DiskPressure] != want || !short[memoryPressure] {
 			t.Errorf("%s: pressures %v (%s); want disk pressure %t, and memory pressure by the default threshold", value, short, why, want)
 		}
 	}

@@ -64,8 +64,8 @@ func (e Exclusion) IsOlder(ds cluster.Version) bool {
 	return bytes.Compare(e.Hash[:excludedHash], ds.Hash[:excludedHash]) < 0
 }
 
-// Excludes returns the DaemonSet and the host of an exclusion, given its key. ok is false for other objects.
-func Excludes(key string) (ds types.NamespacedName, node string, ok bool) {
+// ParseExclusionKey returns the DaemonSet and the host of an exclusion, given its key. ok is false for other objects.
+func ParseExclusionKey(key string) (ds types.NamespacedName, node string, ok bool) {
 	parts := strings.SplitN(key, "/", 4)
 	if len(parts) != 4 || parts[0] != ExclusionKind {
 		return ds, "", false

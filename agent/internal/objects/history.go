@@ -21,7 +21,7 @@ const (
 // Content is the hash that identifies one content of an object in the store.
 type Content = [sha256.Size]byte
 
-func mark(kind string, written Content) Content {
+func newMark(kind string, written Content) Content {
 	copy(written[:], kind)
 	return written
 }
@@ -46,8 +46,8 @@ func HistoryOf(o cluster.Object) history {
 		return contents
 	}
 	past, present := contents[:len(contents)-1], contents[len(contents)-1]
-	last := mark(markFile, manifest.WrittenHash(object))
-	if hand := mark(markHand, manifest.WrittenHash(object)); slices.Contains(past, hand) && !slices.Contains(past, last) {
+	last := newMark(markFile, manifest.WrittenHash(object))
+	if hand := newMark(markHand, manifest.WrittenHash(object)); slices.Contains(past, hand) && !slices.Contains(past, last) {
 		last = hand
 	}
 	past = slices.DeleteFunc(slices.Clone(past), func(c Content) bool { return c == last })
@@ -57,7 +57,7 @@ func HistoryOf(o cluster.Object) history {
 // Before returns the history to store with a new content: h, followed by the mark of the new content.
 func (h history) Before(object manifest.Object, author string) history {
 	written := manifest.WrittenHash(object)
-	file, hand := mark(markFile, written), mark(markHand, written)
+	file, hand := newMark(markFile, written), newMark(markHand, written)
 	if !strings.HasPrefix(author, FileAuthor) && (h.ByHand(object) || !h.Has(object)) {
 		return append(slices.Clone(h), hand)
 	}
@@ -70,7 +70,7 @@ func (h history) Has(object manifest.Object) bool { return h.Index(object) >= 0 
 // Index returns the position of an object's content in the history, or -1.
 func (h history) Index(object manifest.Object) int {
 	written := manifest.WrittenHash(object)
-	known := []Content{manifest.AppliedHash(object), mark(markFile, written), mark(markHand, written)}
+	known := []Content{manifest.AppliedHash(object), newMark(markFile, written), newMark(markHand, written)}
 	return slices.IndexFunc(h, func(c Content) bool { return slices.Contains(known, c) })
 }
 
@@ -78,10 +78,10 @@ func (h history) Index(object manifest.Object) int {
 func (h history) ByHand(object manifest.Object) bool {
 	hand := false
 	for _, written := range []Content{manifest.WrittenHash(object), manifest.AppliedHash(object)} { // the second hash if it was created, not applied
-		if slices.Contains(h, mark(markFile, written)) {
+		if slices.Contains(h, newMark(markFile, written)) {
 			return false
 		}
-		hand = hand || slices.Contains(h, mark(markHand, written))
+		hand = hand || slices.Contains(h, newMark(markHand, written))
 	}
 	return hand
 }

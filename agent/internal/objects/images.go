@@ -35,9 +35,9 @@ type RevisionImages struct {
 
 const (
 	// DigestUnknown marks a tag that no door could resolve: each host follows the pull policy.
-	NobodyKnows = ""
+	DigestUnknown = ""
 	// DigestPending marks a tag that must be looked up again, because hosts could not pull or start the image.
-	ToBeAsked = "?"
+	DigestPending = "?"
 )
 
 const (
@@ -55,13 +55,13 @@ const (
 var Imports types.NamespacedName
 
 // IsDigest reports whether a value of RevisionImages.Digests is a digest.
-func IsDigest(value string) bool { return value != NobodyKnows && value != ToBeAsked }
+func IsDigest(value string) bool { return value != DigestUnknown && value != DigestPending }
 
 // ImagesKey returns the store's key of the images of a DaemonSet.
 func ImagesKey(ds types.NamespacedName) string { return ImagesKind + "/" + ds.String() }
 
-// ImagesOf returns the DaemonSet of an object with ImagesKey. ok is false for other objects.
-func ImagesOf(key string) (ds types.NamespacedName, ok bool) {
+// ParseImagesKey returns the DaemonSet of an object with ImagesKey. ok is false for other objects.
+func ParseImagesKey(key string) (ds types.NamespacedName, ok bool) {
 	parts := strings.Split(key, "/")
 	if len(parts) != 3 || parts[0] != ImagesKind {
 		return ds, false
@@ -100,7 +100,7 @@ func (i Images) Latest(ref string) string {
 
 // With returns the images with further digests of a revision, which becomes the last. Failed lookups of these references are dropped.
 func (i Images) With(revision string, digests map[string]string) Images {
-	return i.with(revision, digests, maxRevisionImages)
+	return i.withDigests(revision, digests, maxRevisionImages)
 }
 
 // WithNext returns the images with digests that the next revision must use.
@@ -116,12 +116,12 @@ func (i Images) WithoutNext() Images {
 
 // WithImport returns Imports with a further image.
 func (i Images) WithImport(name, digest, host string) Images {
-	all := i.with(name, map[string]string{name: digest}, maxImports)
+	all := i.withDigests(name, map[string]string{name: digest}, maxImports)
 	all.Revisions[len(all.Revisions)-1].Host = host
 	return all
 }
 
-func (i Images) with(revision string, digests map[string]string, limit int) Images {
+func (i Images) withDigests(revision string, digests map[string]string, limit int) Images {
 	all := maps.Clone(i.Of(revision))
 	if all == nil {
 		all = map[string]string{}
@@ -134,8 +134,8 @@ func (i Images) with(revision string, digests map[string]string, limit int) Imag
 	return Images{Revisions: append(rest, RevisionImages{Revision: revision, Digests: all, Failures: failures})}
 }
 
-// known returns how many tags of the last revision have a digest. Of two objects that were written at the same time, the one with more wins.
-func (i Images) known() (n byte) {
+// countDigests returns how many tags of the last revision have a digest. Of two objects that were written at the same time, the one with more wins.
+func (i Images) countDigests() (n byte) {
 	for _, digest := range i.Revisions[len(i.Revisions)-1].Digests {
 		if IsDigest(digest) && n < 255 {
 			n++
@@ -151,7 +151,7 @@ func (i Images) Write(ds types.NamespacedName, generation uint64, stored cluster
 		return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ImagesKey(ds), err)
 	}
 	v := cluster.Version{Generation: max(generation<<imagesShift, stored.Generation+1), Hash: sha256.Sum256(body)}
-	v.Hash[0] = i.known()
+	v.Hash[0] = i.countDigests()
 	return cluster.Write{Key: ImagesKey(ds), Body: body, Version: &v, Author: author}, nil
 }
 

@@ -67,7 +67,7 @@ func (i Images) ReplacedBy(revision string, unusable []string) Images {
 		maps.DeleteFunc(r.Failures, func(_ string, f LookupFailure) bool { return r.Revision == revision && f.Fallback })
 		for ref, digest := range r.Digests {
 			if slices.Contains(unusable, digest) {
-				r.Digests[ref] = ToBeAsked
+				r.Digests[ref] = DigestPending
 				delete(r.Failures, ref)
 			}
 		}

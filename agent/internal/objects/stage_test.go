@@ -39,11 +39,11 @@ func TestStage(t *testing.T) {
 		t.Error("a door that does not know the later version writes its stage")
 	}
 	web := types.NamespacedName{Namespace: "default", Name: "web"}
-	if ds, ok := StagedBy(one.Write(web).Key); !ok || ds != web {
+	if ds, ok := ParseStageKey(one.Write(web).Key); !ok || ds != web {
 		t.Errorf("%v, %t", ds, ok)
 	}
 	for _, key := range []string{"DaemonSet/default/web", ExclusionKey(web, "host-01")} {
-		if _, ok := StagedBy(key); ok {
+		if _, ok := ParseStageKey(key); ok {
 			t.Errorf("%s is a stage", key)
 		}
 	}

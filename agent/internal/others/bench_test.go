@@ -75,7 +75,7 @@ func BenchmarkFleet(b *testing.B) {
 			f.report(fmt.Sprintf("host-%04d", i), f.daemonSets[4], func(s *daemonset.Status) { s.Restarts++ })
 		})
 		cost("lost-host-ms", some, func(i int) {
-			f.SetHost(&Host{Name: fmt.Sprintf("host-%04d", i), Address: "10.1.2.3", Silent: "no word from it", Since: began})
+			f.SetHost(&Host{Name: fmt.Sprintf("host-%04d", i), Address: "10.1.2.3", Unreachable: "no word from it", Since: began})
 		})
 		cost("apply-ms", 3, func(int) {
 			changed := f.daemonSets[0].DeepCopy()

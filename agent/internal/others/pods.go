@@ -20,8 +20,8 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// unasked is how long the pods stay in the cache after the last request for one. A watch asks all the time.
-const unasked = 5 * time.Minute
+// idleTimeout is how long the pods stay in the cache after the last request for one. A watch asks all the time.
+const idleTimeout = 5 * time.Minute
 
 // Pods are the pods of other hosts. Reporting changes is cheap for the loop, because the pods of a host are only in the cache after a
 // request for one of them, or for a list. It is safe for concurrent use.
@@ -33,8 +33,8 @@ type Pods struct {
 	mu         sync.Mutex // acquired before the cache's lock
 	daemonSets map[types.NamespacedName]*daemonSet
 	hosts      map[string]*host
-	all        bool        // the pods of all hosts are in the cache, or are being added to it
-	rest       *time.Timer // runs evictIdle; nil while no pods are in the cache
+	allCached  bool        // the pods of all hosts are in the cache, or are being added to it
+	idleTimer  *time.Timer // runs evictIdle; nil while no pods are in the cache
 }
 
 // Statuses has the last status of each host for each unit, see cluster.Statuses.
@@ -46,17 +46,17 @@ type Statuses interface {
 type Host struct {
 	Name    string
 	Address string
-	// Silent is why the host's statuses are stale, and Since is when that began; "" if the host is reachable.
-	Silent string
-	Since  time.Time
+	// Unreachable is why the host's statuses are stale, and Since is when that began; "" if the host is reachable.
+	Unreachable string
+	Since       time.Time
 	// Reported are the pods in the host's nodes.Report.
 	Reported []*corev1.Pod
 }
 
 type host struct {
 	*Host
-	kept bool      // its pods are in the cache
-	pods []*recipe // its cached pods
+	cached bool      // its pods are in the cache
+	pods   []*recipe // its cached pods
 }
 
 type daemonSet struct {
@@ -81,13 +81,13 @@ func (p *Pods) SetHost(now *Host) {
 	defer p.mu.Unlock()
 	h, known := p.hosts[now.Name]
 	if !known {
-		h = &host{kept: p.all}
+		h = &host{cached: p.allCached}
 		p.hosts[now.Name] = h
 	}
 	h.Host = now
-	if h.kept {
+	if h.cached {
 		for _, d := range p.daemonSets {
-			p.show(h, d)
+			p.updatePod(h, d)
 		}
 	}
 }
@@ -117,8 +117,8 @@ func (p *Pods) SetDaemonSet(object *appsv1.DaemonSet, revisions []*appsv1.Contro
 	d.object = &appsv1.DaemonSet{ObjectMeta: object.ObjectMeta, Spec: object.Spec} // the loop changes the status
 	d.revisions, d.former, d.blueprints = revisions, d.blueprints, nil
 	for _, h := range p.hosts {
-		if h.kept {
-			p.show(h, d)
+		if h.cached {
+			p.updatePod(h, d)
 		}
 	}
 	d.former = nil
@@ -135,17 +135,17 @@ func (p *Pods) Forget(name types.NamespacedName) {
 func (p *Pods) StatusChanged(name types.NamespacedName, on string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if h, known := p.hosts[on]; known && h.kept {
+	if h, known := p.hosts[on]; known && h.cached {
 		if d, known := p.daemonSets[name]; known {
-			p.show(h, d)
+			p.updatePod(h, d)
 		}
 	}
 }
 
-// show updates the pod of a DaemonSet on a host whose pods are in the cache.
-func (p *Pods) show(h *host, d *daemonSet) {
+// updatePod updates the pod of a DaemonSet on a host whose pods are in the cache.
+func (p *Pods) updatePod(h *host, d *daemonSet) {
 	before := slices.IndexFunc(h.pods, func(r *recipe) bool { return r.daemonSet == d })
-	now := p.recipe(h.Host, d)
+	now := p.recipeFor(h.Host, d)
 	if before >= 0 && (now == nil || now.name != h.pods[before].name) {
 		p.cache.DeleteRecipe(pods.Resource, h.pods[before])
 		h.pods = slices.Delete(h.pods, before, before+1)
@@ -160,13 +160,13 @@ func (p *Pods) show(h *host, d *daemonSet) {
 	}
 }
 
-// recipe returns the recipe of the pod that a host reports for a DaemonSet; nil if it has none, or one of an unknown revision.
-func (p *Pods) recipe(h *Host, d *daemonSet) *recipe {
-	status, sent, ok := p.status(h.Name, d)
+// recipeFor returns the recipe of the pod that a host reports for a DaemonSet; nil if it has none, or one of an unknown revision.
+func (p *Pods) recipeFor(h *Host, d *daemonSet) *recipe {
+	status, sent, ok := p.podStatus(h.Name, d)
 	if !ok {
 		return nil
 	}
-	blueprint := p.blueprint(d, status.Revision)
+	blueprint := p.blueprintFor(d, status.Revision)
 	if blueprint == nil {
 		return nil
 	}
@@ -179,8 +179,8 @@ func (p *Pods) recipe(h *Host, d *daemonSet) *recipe {
 	return r
 }
 
-// status returns a host's status of a DaemonSet, also as the host sent it, if the host has a pod of it.
-func (p *Pods) status(host string, d *daemonSet) (status daemonset.Status, sent []byte, ok bool) {
+// podStatus returns a host's status of a DaemonSet, also as the host sent it, if the host has a pod of it.
+func (p *Pods) podStatus(host string, d *daemonSet) (status daemonset.Status, sent []byte, ok bool) {
 	st, ok := p.statuses.Get(host, d.unit)
 	if !ok {
 		return status, nil, false
@@ -189,8 +189,8 @@ func (p *Pods) status(host string, d *daemonSet) (status daemonset.Status, sent 
 	return status, st.Body, err == nil && status.HasPod
 }
 
-// blueprint returns what the pods of a revision have in common; nil when this host does not know the revision.
-func (p *Pods) blueprint(d *daemonSet, revision string) *daemonset.Blueprint {
+// blueprintFor returns what the pods of a revision have in common; nil when this host does not know the revision.
+func (p *Pods) blueprintFor(d *daemonSet, revision string) *daemonset.Blueprint {
 	if b, known := d.blueprints[revision]; known {
 		return b
 	}
@@ -215,14 +215,14 @@ func (p *Pods) blueprint(d *daemonSet, revision string) *daemonset.Blueprint {
 // Fill implements api.Supply. It releases the lock after each host, so that it does not block the loop for long.
 func (p *Pods) Fill() {
 	p.mu.Lock()
-	p.all = true
-	p.wake()
+	p.allCached = true
+	p.startIdleTimer()
 	hosts := slices.Collect(maps.Values(p.hosts))
 	p.mu.Unlock()
 	for _, h := range hosts {
 		p.mu.Lock()
 		if p.hosts[h.Name] == h {
-			p.keep(h)
+			p.cacheHost(h)
 		}
 		p.mu.Unlock()
 	}
@@ -237,23 +237,23 @@ func (p *Pods) Find(namespace, name string) {
 			continue
 		}
 		for _, h := range p.hosts {
-			if status, _, ok := p.status(h.Name, d); ok && daemonset.PodName(d.Name, status.PodUID) == name {
-				p.keep(h)
+			if status, _, ok := p.podStatus(h.Name, d); ok && daemonset.PodName(d.Name, status.PodUID) == name {
+				p.cacheHost(h)
 				return
 			}
 		}
 	}
 }
 
-// keep adds the pods of a host to the cache, and keeps them up to date there until release.
-func (p *Pods) keep(h *host) {
-	if h.kept {
+// cacheHost adds the pods of a host to the cache, and keeps them up to date there until release.
+func (p *Pods) cacheHost(h *host) {
+	if h.cached {
 		return
 	}
-	h.kept = true
+	h.cached = true
 	recipes := make([]api.Recipe, 0, len(p.daemonSets))
 	for _, d := range p.daemonSets {
-		if r := p.recipe(h.Host, d); r != nil {
+		if r := p.recipeFor(h.Host, d); r != nil {
 			recipes = append(recipes, r)
 		}
 	}
@@ -262,29 +262,29 @@ func (p *Pods) keep(h *host) {
 		h.pods[i] = r.(*recipe)
 	}
 	p.cache.Add(pods.Resource, recipes)
-	p.wake()
+	p.startIdleTimer()
 }
 
-// wake has release called when nobody asks any more. The caller holds mu.
-func (p *Pods) wake() {
-	if p.rest == nil {
-		p.rest = time.AfterFunc(unasked, p.release)
+// startIdleTimer has release called when nobody asks any more. The caller holds mu.
+func (p *Pods) startIdleTimer() {
+	if p.idleTimer == nil {
+		p.idleTimer = time.AfterFunc(idleTimeout, p.evictIdle)
 	}
 }
 
-// release removes the pods from the cache when nobody has asked for them lately.
-func (p *Pods) release() {
+// evictIdle removes the pods from the cache when nobody has asked for them lately.
+func (p *Pods) evictIdle() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.cache.Release(pods.Resource, unasked) {
-		p.rest.Reset(unasked)
+	if !p.cache.Release(pods.Resource, idleTimeout) {
+		p.idleTimer.Reset(idleTimeout)
 		return
 	}
 	for _, h := range p.hosts {
-		h.kept, h.pods = false, nil
+		h.cached, h.pods = false, nil
 	}
 	for _, d := range p.daemonSets {
 		d.blueprints = nil
 	}
-	p.all, p.rest = false, nil
+	p.allCached, p.idleTimer = false, nil
 }

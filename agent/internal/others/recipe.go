@@ -31,7 +31,7 @@ func (r *recipe) Size() int { return 128 + len(r.name) + len(r.status) }
 // Make implements api.Recipe.
 func (r *recipe) Make() api.Object {
 	status := r.ofPod()
-	status.Silent, status.SilentSince = r.host.Silent, r.host.Since
+	status.Silent, status.SilentSince = r.host.Unreachable, r.host.Since
 	p := r.blueprint.Pod(r.host.Name, r.host.Address, status)
 	p.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Pod"))
 	if told := r.reported; told != nil {
@@ -58,7 +58,7 @@ func (r *recipe) ofPod() daemonset.Status {
 
 // samePod reports whether both hosts give the same pods.
 func (h *Host) samePod(o *Host) bool {
-	return h == o || h.Name == o.Name && h.Address == o.Address && h.Silent == o.Silent && h.Since.Equal(o.Since)
+	return h == o || h.Name == o.Name && h.Address == o.Address && h.Unreachable == o.Unreachable && h.Since.Equal(o.Since)
 }
 
 // Excluded implements api.Recipe.

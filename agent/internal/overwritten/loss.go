@@ -14,51 +14,51 @@ import (
 // maxPatch is the longest patch, in bytes, that a report shows as a command.
 const maxPatch = 2000
 
-// Field is the loss of a field that two users changed concurrently. writer is the version that set the lost value.
-func Field(winner, lost, writer cluster.Object, clash api.Clash) Loss {
+// FieldLoss is the loss of a field that two users changed concurrently. writer is the version that set the lost value.
+func FieldLoss(winner, lost, writer cluster.Object, clash api.Clash) Loss {
 	ref, _ := objects.RefOf(lost.Key)
 	back := "write it again"
 	if patch := strings.ReplaceAll(string(clash.Back), "'", `'\''`); ref.Kind != manifest.KindSecret && patch != "" && len(patch) <= maxPatch {
-		back = fmt.Sprintf("%s -p '%s'", command("patch", ref), patch)
+		back = fmt.Sprintf("%s -p '%s'", picketCommand("patch", ref), patch)
 	}
 	return Loss{Lost: lost, Winner: winner, Field: clash.Field, Text: fmt.Sprintf(
 		"%s: %s was %s; the version %s without knowledge of that has another value, which stays; to bring the first one back: %s",
 		ref, clash.Field, writtenBy(writer), writtenBy(winner), back)}
 }
 
-// Whole is the loss of a version that cannot be merged. writer is that version, or an ancestor that the winner does not know either.
-func Whole(winner, lost, writer cluster.Object) Loss {
+// WholeVersion is the loss of a version that cannot be merged. writer is that version, or an ancestor that the winner does not know either.
+func WholeVersion(winner, lost, writer cluster.Object) Loss {
 	ref, _ := objects.RefOf(lost.Key)
 	fix := "apply it again if it is to stay"
 	if lost.Deleted {
-		fix = "to delete it again: " + command("delete", ref)
+		fix = "to delete it again: " + picketCommand("delete", ref)
 	}
 	return Loss{Lost: lost, Winner: winner, Text: fmt.Sprintf(
 		"%s was %s and, without knowledge of that, %s: the second stays, the first is lost with the changes that led to it; %s",
 		ref, writtenBy(writer), writtenBy(winner), fix)}
 }
 
-// Possible is the loss of a version that may also be an ancestor of the winner.
-func Possible(winner, lost cluster.Object) Loss {
+// PossibleLoss is the loss of a version that may also be an ancestor of the winner.
+func PossibleLoss(winner, lost cluster.Object) Loss {
 	ref, _ := objects.RefOf(lost.Key)
 	return Loss{Lost: lost, Winner: winner, Text: fmt.Sprintf(
 		"%s was %s, and the version %s stays: there were too many changes in between to tell whether the first is lost; apply it again if it is missing",
 		ref, writtenBy(lost), writtenBy(winner))}
 }
 
-// ToFile is the loss of a version to a manifest file that may be older than the object's history.
-func ToFile(winner, lost cluster.Object) Loss {
+// LossToFile is the loss of a version to a manifest file that may be older than the object's history.
+func LossToFile(winner, lost cluster.Object) Loss {
 	ref, _ := objects.RefOf(lost.Key)
 	fix := "apply the first version again"
 	if lost.Deleted {
-		fix = "run: " + command("delete", ref)
+		fix = "run: " + picketCommand("delete", ref)
 	}
 	return Loss{Lost: lost, Winner: winner, Text: fmt.Sprintf(
 		"%s was %s and then %s: the object has had too many contents to tell whether that file is outdated; if it is, remove the file and %s",
 		ref, writtenBy(lost), writtenBy(winner), fix)}
 }
 
-func command(verb string, ref manifest.Ref) string {
+func picketCommand(verb string, ref manifest.Ref) string {
 	text := fmt.Sprintf("picket %s %s %s", verb, strings.ToLower(ref.Kind), ref.Name)
 	if ref.Namespace != "" {
 		text += " -n " + ref.Namespace

@@ -93,11 +93,11 @@ func Open(db *bbolt.DB, store *cluster.Store, announce func(key, text string), n
 	for _, one := range r.Reports {
 		one.lost, _ = store.Replaced(one.Key, one.Lost)
 	}
-	r.Review(now)
+	r.RemoveResolved(now)
 	for _, one := range r.Reports {
 		announce(one.Key, one.Text)
 	}
-	r.message = r.compose()
+	r.message = r.buildMessage()
 	return r, nil
 }
 
@@ -115,11 +115,11 @@ func (r *Reports) Add(l Loss, now time.Time) {
 	} else {
 		r.Omitted, r.OmittedAt = r.Omitted+1, now
 	}
-	r.unsaved, r.message = true, r.compose()
+	r.unsaved, r.message = true, r.buildMessage()
 }
 
-// Review removes the reports that have ended, and reports whether there were any.
-func (r *Reports) Review(now time.Time) (ended bool) {
+// RemoveResolved removes the reports that have ended, and reports whether there were any.
+func (r *Reports) RemoveResolved(now time.Time) (ended bool) {
 	expired := func(at time.Time) bool { return now.Sub(at).Abs() >= events.TTL }
 	before := len(r.Reports) + r.Omitted
 	r.Reports = slices.DeleteFunc(r.Reports, func(one *report) bool {
@@ -134,7 +134,7 @@ func (r *Reports) Review(now time.Time) (ended bool) {
 		r.Omitted, r.OmittedAt = 0, time.Time{}
 	}
 	if ended = len(r.Reports)+r.Omitted != before; ended {
-		r.unsaved, r.message = true, r.compose()
+		r.unsaved, r.message = true, r.buildMessage()
 	}
 	return ended
 }
@@ -191,8 +191,8 @@ func (r *Reports) Oldest() (at time.Time, ok bool) {
 // Message returns one line for each report that fits, and a last line that counts the others; "" if there is no report.
 func (r *Reports) Message() string { return r.message }
 
-// compose cuts no report, because it may end in a command. The first report of each object comes before all others.
-func (r *Reports) compose() string {
+// buildMessage cuts no report, because it may end in a command. The first report of each object comes before all others.
+func (r *Reports) buildMessage() string {
 	var first, further, lines []string
 	seen := map[string]bool{}
 	for _, one := range r.Reports {

@@ -38,7 +38,7 @@ func TestReportsAreBounded(t *testing.T) {
 			name = "quiet"
 		}
 		lost := cluster.Object{Key: "ConfigMap/default/" + name, Origin: "host-01", Author: fmt.Sprint("user-", i)}
-		r.Add(Whole(cluster.Object{Origin: "host-02"}, lost, lost), now)
+		r.Add(WholeVersion(cluster.Object{Origin: "host-02"}, lost, lost), now)
 	}
 	if err := r.Save(); err != nil || announced != all {
 		t.Fatalf("%d events: %v", announced, err)

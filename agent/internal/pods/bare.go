@@ -10,22 +10,22 @@ import (
 // IsBare reports whether a pod belongs to no DaemonSet.
 func IsBare(p *corev1.Pod) bool { return Owner(p).Name == "" }
 
-// IsOver reports whether a pod has ended for good.
-func IsOver(p *corev1.Pod) bool {
+// IsFinished reports whether a pod has ended for good.
+func IsFinished(p *corev1.Pod) bool {
 	return p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed
 }
 
-// Untold returns the pods that other hosts cannot derive from a template: bare pods and, for the others, only what was added to them.
-func (s *Set) Untold() []*corev1.Pod {
+// ExtraPods returns the pods that other hosts cannot derive from a template: bare pods and, for the others, only what was added to them.
+func (s *Set) ExtraPods() []*corev1.Pod {
 	var list []*corev1.Pod
 	for _, h := range s.ByUID {
 		if h.Warm || !IsBare(h.Pod) && !h.Labelled && len(h.Pod.Spec.EphemeralContainers) == 0 {
 			continue
 		}
-		switch p := h.Shown(); {
+		switch p := h.APIPod(); {
 		case IsBare(p):
 			p.ManagedFields = nil
-			if !IsOver(p) {
+			if !IsFinished(p) {
 				p.Status.Message = "" // it may change with every probe; a request for this pod alone still returns it
 			}
 			omitLogs(p.Spec.InitContainers, p.Status.InitContainerStatuses)

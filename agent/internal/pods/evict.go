@@ -31,31 +31,31 @@ const (
 	reasonTerminated = "TerminationByKubelet"
 )
 
-// Order returns the order to stop for the pod's worker, or nil if the pod may run.
-func (h *Pod) Order() *pod.Stop {
+// StopRequest returns the order to stop for the pod's worker, or nil if the pod may run.
+func (h *Pod) StopRequest() *pod.Stop {
 	if h.Stop == nil && h.Evicted != nil {
 		return &pod.Stop{Deadline: h.Evicted.At.Add(cmp.Or(h.Evicted.Grace, EvictionGrace)), Reason: "evicted: " + h.Evicted.Message}
 	}
 	return h.Stop
 }
 
-// phase returns the phase that the worker reports, but Failed for an evicted pod whose last process has ended.
-func (h *Pod) phase() corev1.PodPhase {
-	if h.Evicted != nil && h.ended {
+// effectivePhase returns the phase that the worker reports, but Failed for an evicted pod whose last process has ended.
+func (h *Pod) effectivePhase() corev1.PodPhase {
+	if h.Evicted != nil && h.exited {
 		return corev1.PodFailed
 	}
 	return h.Pod.Status.Phase
 }
 
-// Shown returns the pod as users see it.
-func (h *Pod) Shown() *corev1.Pod {
+// APIPod returns the pod as users see it.
+func (h *Pod) APIPod() *corev1.Pod {
 	p := h.Pod.DeepCopy()
 	delete(p.Annotations, daemonset.AnnotationConfig) // it has a hash of Secrets, against which viewers could try passwords
 	if h.Evicted == nil {
 		return p
 	}
 	s := &p.Status
-	s.Phase, s.Reason, s.Message = h.phase(), cmp.Or(h.Evicted.Reason, ReasonEvicted), h.Evicted.Message
+	s.Phase, s.Reason, s.Message = h.effectivePhase(), cmp.Or(h.Evicted.Reason, ReasonEvicted), h.Evicted.Message
 	s.Conditions = append(s.Conditions, corev1.PodCondition{
 		Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: reasonTerminated, Message: h.Evicted.Message,
 		LastTransitionTime: metav1.NewTime(h.Evicted.At),
@@ -63,25 +63,25 @@ func (h *Pod) Shown() *corev1.Pod {
 	return p
 }
 
-// replaceable reports whether a new pod may take this one's place. For an evicted pod, the planner must have removed it first.
-func (h *Pod) replaceable() bool { return h.ended && (h.Evicted == nil || h.Stop != nil) }
+// isReplaceable reports whether a new pod may take this one's place. For an evicted pod, the planner must have removed it first.
+func (h *Pod) isReplaceable() bool { return h.exited && (h.Evicted == nil || h.Stop != nil) }
 
 // Evict stops a pod permanently. It saves the record before it notifies the worker, unless the disk is full.
 func (s *Set) Evict(h *Pod, why Eviction) error {
 	record := h.Record
 	record.Evicted = &why
-	if err := s.saveEnd(h, record, why.At); err != nil {
+	if err := s.saveStopping(h, record, why.At); err != nil {
 		return err
 	}
 	h.Record = record
 	s.Publish(h)
 	if h.Worker != nil {
-		h.Worker.Stop(*h.Order())
+		h.Worker.Stop(*h.StopRequest())
 	}
 	return nil
 }
 
-// Critical reports whether a pod has one of Kubernetes' two highest priorities.
-func Critical(p *corev1.Pod) bool {
+// IsCritical reports whether a pod has one of Kubernetes' two highest priorities.
+func IsCritical(p *corev1.Pod) bool {
 	return p.Spec.PriorityClassName == "system-node-critical" || p.Spec.PriorityClassName == "system-cluster-critical"
 }

@@ -53,24 +53,24 @@ func New(config *pod.Config, cache *api.Cache) *Set {
 // Pod is one pod on this host.
 type Pod struct {
 	Record
-	Worker *pod.Worker // nil until containerd has listed the running containers
-	Waits  PortWait
-	ended  bool // its last process has exited and its host ports are free, but its clean-up may still run
-	gone   bool // the clean-up of an evicted pod is done; its record is kept
+	Worker    *pod.Worker // nil until containerd has listed the running containers
+	PortWait  PortWait
+	exited    bool // its last process has exited and its host ports are free, but its clean-up may still run
+	cleanedUp bool // the clean-up of an evicted pod is done; its record is kept
 	// unsaved means that the pod is stopping, but its record could not be saved.
 	unsaved bool
 
 	// For warm pods only:
-	Since      time.Time // when its preparation began
-	ImagesOnly bool      // only its images are pulled; it has no record
-	prepared   bool
-	trouble    string    // why it cannot be prepared; "" if there is no problem
-	troubled   time.Time // when that problem began; zero if there is none
-	Dropped    bool      // it is being removed
+	Since        time.Time // when its preparation began
+	ImagesOnly   bool      // only its images are pulled; it has no record
+	prepared     bool
+	problem      string    // why it cannot be prepared; "" if there is no problem
+	problemSince time.Time // when that problem began; zero if there is none
+	Dropped      bool      // it is being removed
 }
 
-// Taken reports whether another pod on this host has the uid or the name of a new one.
-func (s *Set) Taken(p *corev1.Pod) bool {
+// IsNameOrUIDInUse reports whether another pod on this host has the uid or the name of a new one.
+func (s *Set) IsNameOrUIDInUse(p *corev1.Pod) bool {
 	_, known := s.ByUID[p.UID]
 	for _, h := range s.ByUID {
 		known = known || h.Pod.Name == p.Name && h.Pod.Namespace == p.Namespace // warm pods are not in the cache
@@ -85,7 +85,7 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, now time.Time) error {
 	if p.Status.Phase == "" {
 		p.Status.Phase = corev1.PodPending
 	}
-	h := &Pod{Record: Record{Pod: p}, Waits: waits}
+	h := &Pod{Record: Record{Pod: p}, PortWait: waits}
 	if err := s.Save(h.Record, false); err != nil {
 		return err
 	}
@@ -96,8 +96,8 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, now time.Time) error {
 }
 
 func (s *Set) Start(h *Pod, adopted []runtime.ContainerStatus) {
-	h.Worker = pod.Start(s.Config, h.Pod.DeepCopy(), pod.Begin{Adopted: adopted, Stop: h.Order(), Stage: h.stage(), OldPodWrites: s.oldPodWrites(h)})
-	if len(adopted) > 0 && h.stage() == pod.StageRun {
+	h.Worker = pod.Start(s.Config, h.Pod.DeepCopy(), pod.Begin{Adopted: adopted, Stop: h.StopRequest(), Stage: h.targetStage(), OldPodWrites: s.oldPodWrites(h)})
+	if len(adopted) > 0 && h.targetStage() == pod.StageRun {
 		h.Pod.Status = h.Worker.Status() // before the next plan, which would replace a pod that does not seem to run
 		s.Publish(h)
 	}
@@ -109,16 +109,16 @@ const minimumStop = 1
 // Stop stops a pod. It saves the record before it notifies the worker, unless the disk is full. grace, in seconds, overrides the pod's
 // grace period. A second call can only make the deadline earlier.
 func (s *Set) Stop(uid types.UID, grace *int64, reason string, now time.Time) error {
-	return s.stop(uid, grace, reason, now, s.saveEnd)
+	return s.stopPod(uid, grace, reason, now, s.saveStopping)
 }
 
 // StopForUpdate stops an available pod in its host's turn. It fails if the record cannot be saved: a restarted agent would assume that the
 // pod stays, and end the turn.
 func (s *Set) StopForUpdate(uid types.UID, reason string, now time.Time) error {
-	return s.stop(uid, nil, reason, now, func(_ *Pod, r Record, _ time.Time) error { return s.Save(r, true) })
+	return s.stopPod(uid, nil, reason, now, func(_ *Pod, r Record, _ time.Time) error { return s.Save(r, true) })
 }
 
-func (s *Set) stop(uid types.UID, grace *int64, reason string, now time.Time, save func(*Pod, Record, time.Time) error) error {
+func (s *Set) stopPod(uid types.UID, grace *int64, reason string, now time.Time, save func(*Pod, Record, time.Time) error) error {
 	h, ok := s.ByUID[uid]
 	if !ok {
 		return nil
@@ -132,7 +132,7 @@ func (s *Set) stop(uid types.UID, grace *int64, reason string, now time.Time, sa
 	}
 	seconds = max(seconds, minimumStop)
 	stop := pod.Stop{Deadline: now.Add(pod.Grace(seconds)), Reason: reason}
-	if s.awaitsTurn(Owner(h.Pod)) {
+	if s.hasPreparedWarm(Owner(h.Pod)) {
 		stop.Linger = HandOverPause
 	}
 	if h.Stop != nil && !stop.Deadline.Before(h.Stop.Deadline) {
@@ -151,16 +151,16 @@ func (s *Set) stop(uid types.UID, grace *int64, reason string, now time.Time, sa
 	if h.Worker != nil {
 		h.Worker.Stop(stop)
 	}
-	if h.gone {
+	if h.cleanedUp {
 		s.Config.OnGone(string(uid)) // report it again, so that removePod deletes the record now
 	}
 	return nil
 }
 
-// remove forgets a pod after its clean-up.
-func (s *Set) remove(h *Pod) {
+// removePod forgets a pod after its clean-up.
+func (s *Set) removePod(h *Pod) {
 	if h.Evicted != nil && h.Stop == nil {
-		h.Worker, h.ended, h.gone = nil, true, true
+		h.Worker, h.exited, h.cleanedUp = nil, true, true
 		s.Publish(h)
 		return
 	}
@@ -173,7 +173,7 @@ func (s *Set) remove(h *Pod) {
 
 func (s *Set) Publish(h *Pod) {
 	if !h.Warm {
-		s.cache.Set(Resource, h.Shown())
+		s.cache.Set(Resource, h.APIPod())
 	}
 }
 
@@ -196,7 +196,7 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 		o := daemonset.Pod{
 			UID: string(h.Pod.UID), Name: h.Pod.Name, Revision: h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey],
 			Config: h.Pod.Annotations[daemonset.AnnotationConfig],
-			Phase:  h.phase(), Created: h.Pod.CreationTimestamp.Time, Terminating: h.Stop != nil, Ended: h.replaceable(),
+			Phase:  h.effectivePhase(), Created: h.Pod.CreationTimestamp.Time, Terminating: h.Stop != nil, Ended: h.isReplaceable(),
 			Unstable: s.UnstableInStatus && h.isUnstable(),
 		}
 		for _, c := range h.Pod.Status.Conditions {
@@ -234,7 +234,7 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 		}
 		list = append(list, o)
 	}
-	return daemonset.Observed{Pods: list, Warm: s.warm(name)}
+	return daemonset.Observed{Pods: list, Warm: s.observedWarm(name)}
 }
 
 // ContainerStatuses returns the statuses of a pod's containers in the order in which they start, without ephemeral ones.
@@ -284,8 +284,8 @@ func (s *Set) ImagesChanged(name types.NamespacedName) {
 	}
 }
 
-// abandonWithin bounds how long the workers may take to finish what they are doing when the agent ends.
-const abandonWithin = 5 * time.Second
+// abandonTimeout bounds how long the workers may take to finish what they are doing when the agent ends.
+const abandonTimeout = 5 * time.Second
 
 // Abandon stops the workers and leaves the containers running.
 func (s *Set) Abandon() {
@@ -294,7 +294,7 @@ func (s *Set) Abandon() {
 			h.Worker.Abandon()
 		}
 	}
-	late := time.After(abandonWithin)
+	late := time.After(abandonTimeout)
 	for _, h := range s.ByUID {
 		if h.Worker == nil {
 			continue
@@ -308,9 +308,9 @@ func (s *Set) Abandon() {
 	}
 }
 
-// Own makes a DaemonSet the owner of the pods that run under its name with another uid. The uids differ when the DaemonSet was deleted
+// UpdateOwner makes a DaemonSet the owner of the pods that run under its name with another uid. The uids differ when the DaemonSet was deleted
 // and created again, or when the state file was lost, while the pods ran.
-func (s *Set) Own(ds *appsv1.DaemonSet) {
+func (s *Set) UpdateOwner(ds *appsv1.DaemonSet) {
 	for _, h := range s.Of(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}) {
 		if h.Stop != nil || metav1.GetControllerOf(h.Pod).UID == ds.UID {
 			continue
@@ -335,9 +335,9 @@ func Owner(p *corev1.Pod) types.NamespacedName {
 	return types.NamespacedName{Namespace: p.Namespace}
 }
 
-// Mark adds the config annotation to pods that lack it, because an older release created them or their record was lost. It takes the
+// BackfillConfig adds the config annotation to pods that lack it, because an older release created them or their record was lost. It takes the
 // current config, because nothing has changed for them since.
-func (s *Set) Mark(name types.NamespacedName, config string) {
+func (s *Set) BackfillConfig(name types.NamespacedName, config string) {
 	for _, h := range s.ByUID {
 		if _, marked := h.Pod.Annotations[daemonset.AnnotationConfig]; marked || Owner(h.Pod) != name {
 			continue

@@ -18,8 +18,8 @@ type PortWait struct {
 	Since time.Time
 }
 
-// Become updates what the pod waits for. since changes only when the wait begins or ends.
-func (w *PortWait) Become(taken string, now time.Time) {
+// Set updates what the pod waits for. since changes only when the wait begins or ends.
+func (w *PortWait) Set(taken string, now time.Time) {
 	if w.Taken == "" || taken == "" {
 		w.Since = now
 	}
@@ -28,13 +28,13 @@ func (w *PortWait) Become(taken string, now time.Time) {
 
 // HasPorts reports whether the pod holds its host ports.
 func (h *Pod) HasPorts() bool {
-	over := IsBare(h.Pod) && (h.phase() == corev1.PodSucceeded || h.phase() == corev1.PodFailed)
-	return !h.Warm && h.Waits.Taken == "" && !h.replaceable() && !over
+	over := IsBare(h.Pod) && (h.effectivePhase() == corev1.PodSucceeded || h.effectivePhase() == corev1.PodFailed)
+	return !h.Warm && h.PortWait.Taken == "" && !h.isReplaceable() && !over
 }
 
-// Between reports whether a DaemonSet has no pod here except ones that have ended.
-func (s *Set) Between(name types.NamespacedName) bool {
-	return !slices.ContainsFunc(s.Of(name), func(h *Pod) bool { return !h.replaceable() })
+// IsBetweenPods reports whether a DaemonSet has no pod here except ones that have ended.
+func (s *Set) IsBetweenPods(name types.NamespacedName) bool {
+	return !slices.ContainsFunc(s.Of(name), func(h *Pod) bool { return !h.isReplaceable() })
 }
 
 // CommonPort describes a host port that is in both lists; "" if there is none.

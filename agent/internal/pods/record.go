@@ -133,36 +133,36 @@ func (s *Set) Save(r Record, durable bool) error {
 	return nil
 }
 
-// saveAgainAfter is the pause before a record is saved again that the disk did not take.
-const saveAgainAfter = 5 * time.Second
+// saveRetryInterval is the pause before a record is saved again that the disk did not take.
+const saveRetryInterval = 5 * time.Second
 
-// saveEnd saves the record of a pod that has to end. If the pod may end without it, the record is saved later.
-func (s *Set) saveEnd(h *Pod, r Record, now time.Time) error {
+// saveStopping saves the record of a pod that has to end. If the pod may end without it, the record is saved later.
+func (s *Set) saveStopping(h *Pod, r Record, now time.Time) error {
 	err := s.Save(r, true)
-	if h.unsaved = endsUnsaved(err, Owner(h.Pod).Name == ""); h.unsaved {
+	if h.unsaved = mayStopUnsaved(err, Owner(h.Pod).Name == ""); h.unsaved {
 		s.log.Warn("a pod ends before that is on disk", "pod", h.Pod.Name, "error", err)
-		s.saveAt = now.Add(saveAgainAfter)
+		s.saveAt = now.Add(saveRetryInterval)
 		return nil
 	}
 	return err
 }
 
-// endsUnsaved reports whether a pod ends although this error kept its record from being saved. Its end may be what frees a full disk. If the
+// mayStopUnsaved reports whether a pod ends although this error kept its record from being saved. Its end may be what frees a full disk. If the
 // agent restarts before the record is saved, the pod may run again until it is told once more to end. Nobody tells that to a lone pod, one
 // without a DaemonSet, whose record cannot be removed from a read-only disk either.
-func endsUnsaved(err error, lone bool) bool {
+func mayStopUnsaved(err error, lone bool) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) && !lone
 }
 
-// SaveAgain saves the records that the disk did not take.
-func (s *Set) SaveAgain(now time.Time) {
+// RetrySaves saves the records that the disk did not take.
+func (s *Set) RetrySaves(now time.Time) {
 	if s.saveAt.IsZero() || now.Before(s.saveAt) {
 		return
 	}
 	s.saveAt = time.Time{}
 	for _, h := range s.ByUID {
 		if h.unsaved = h.unsaved && s.Save(h.Record, true) != nil; h.unsaved {
-			s.saveAt = now.Add(saveAgainAfter)
+			s.saveAt = now.Add(saveRetryInterval)
 		}
 	}
 }

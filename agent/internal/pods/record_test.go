@@ -22,7 +22,7 @@ func TestWhichPodsEndUnsaved(t *testing.T) {
 		if err != nil {
 			err = &fs.PathError{Op: "write", Path: "record", Err: err}
 		}
-		if got := endsUnsaved(err, c.lone); got != c.ends {
+		if got := mayStopUnsaved(err, c.lone); got != c.ends {
 			t.Errorf("%v, lone %t: ends %t", c.err, c.lone, got)
 		}
 	}

@@ -12,16 +12,16 @@ import (
 
 // report has the updates from a pod's worker since the loop last drained them.
 type report struct {
-	status   *corev1.PodStatus
-	prepared *preparedness // of a warm pod
-	ended    bool          // its last process has exited
-	gone     bool          // its clean-up is done
+	status    *corev1.PodStatus
+	prepared  *preparedness // of a warm pod
+	exited    bool          // its last process has exited
+	cleanedUp bool          // its clean-up is done
 }
 
 // preparedness reports whether a warm pod is prepared, or why not.
 type preparedness struct {
 	prepared bool
-	trouble  string
+	problem  string
 }
 
 // reports merges the updates of each pod until the loop drains them. So their size is bounded by the number of pods, and workers never
@@ -47,7 +47,7 @@ func (r *reports) add(uid string, change func(*report)) {
 	}
 }
 
-func (r *reports) take() map[types.UID]report {
+func (r *reports) drain() map[types.UID]report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	taken := r.byUID
@@ -61,40 +61,40 @@ func (s *Set) reportTo(c *pod.Config) {
 	c.OnPrepared = func(uid string, prepared bool, trouble string) {
 		s.reports.add(uid, func(r *report) { r.prepared = &preparedness{prepared, trouble} })
 	}
-	c.OnEnded = func(uid string) { s.reports.add(uid, func(r *report) { r.ended = true }) }
-	c.OnGone = func(uid string) { s.reports.add(uid, func(r *report) { r.gone = true }) }
+	c.OnEnded = func(uid string) { s.reports.add(uid, func(r *report) { r.exited = true }) }
+	c.OnGone = func(uid string) { s.reports.add(uid, func(r *report) { r.cleanedUp = true }) }
 }
 
 // Reported returns a channel that signals that ApplyReports has work.
 func (s *Set) Reported() <-chan struct{} { return s.reports.ready }
 
-// TakeReports applies what the workers have reported, and returns the DaemonSets of these pods.
-func (s *Set) TakeReports(now time.Time) (owners []types.NamespacedName) {
-	for uid, r := range s.reports.take() {
+// ApplyReports applies what the workers have reported, and returns the DaemonSets of these pods.
+func (s *Set) ApplyReports(now time.Time) (owners []types.NamespacedName) {
+	for uid, r := range s.reports.drain() {
 		if h, ok := s.ByUID[uid]; ok {
-			s.apply(h, r, now)
+			s.applyReport(h, r, now)
 			owners = append(owners, Owner(h.Pod))
 		}
 	}
 	return owners
 }
 
-func (s *Set) apply(h *Pod, r report, now time.Time) {
-	h.ended = h.ended || r.ended
+func (s *Set) applyReport(h *Pod, r report, now time.Time) {
+	h.exited = h.exited || r.exited
 	if r.prepared != nil && h.Warm && !h.Dropped {
 		switch {
-		case r.prepared.trouble == "":
-			h.troubled = time.Time{}
-		case h.trouble == "":
-			h.troubled = now
+		case r.prepared.problem == "":
+			h.problemSince = time.Time{}
+		case h.problem == "":
+			h.problemSince = now
 		}
-		h.prepared, h.trouble = r.prepared.prepared, r.prepared.trouble
+		h.prepared, h.problem = r.prepared.prepared, r.prepared.problem
 	}
 	if r.status != nil {
 		h.Pod.Status = *r.status
 		s.Publish(h)
 	}
-	if r.gone {
-		s.remove(h)
+	if r.cleanedUp {
+		s.removePod(h)
 	}
 }

@@ -8,18 +8,18 @@ import (
 	"github.com/picketd/picket/agent/pod"
 )
 
-// EndAll tells the critical pods, or the others, to end within their own grace period or grace, whichever is shorter. It returns all
+// StopForShutdown tells the critical pods, or the others, to end within their own grace period or grace, whichever is shorter. It returns all
 // these pods that have not ended, including those that were told before.
-func (s *Set) EndAll(isCritical bool, grace time.Duration, now time.Time) (ending []types.UID) {
+func (s *Set) StopForShutdown(isCritical bool, grace time.Duration, now time.Time) (ending []types.UID) {
 	for uid, h := range s.ByUID {
-		if h.Warm || Critical(h.Pod) != isCritical || IsOver(h.Pod) {
+		if h.Warm || IsCritical(h.Pod) != isCritical || IsFinished(h.Pod) {
 			continue
 		}
 		seconds := int64(grace / time.Second)
 		if own := h.Pod.Spec.TerminationGracePeriodSeconds; own != nil {
 			seconds = min(seconds, *own)
 		}
-		if err := s.endWithHost(h, seconds, now); err != nil {
+		if err := s.stopWithHost(h, seconds, now); err != nil {
 			s.log.Error("cannot end a pod before the host goes down", "pod", h.Pod.Name, "error", err)
 			continue
 		}
@@ -28,9 +28,9 @@ func (s *Set) EndAll(isCritical bool, grace time.Duration, now time.Time) (endin
 	return ending
 }
 
-// endWithHost tells a pod to end. Nothing replaces a bare pod. It stays as a Failed one, as after a kubelet's shutdown, so that its
+// stopWithHost tells a pod to end. Nothing replaces a bare pod. It stays as a Failed one, as after a kubelet's shutdown, so that its
 // user can see what happened to it.
-func (s *Set) endWithHost(h *Pod, seconds int64, now time.Time) error {
+func (s *Set) stopWithHost(h *Pod, seconds int64, now time.Time) error {
 	switch {
 	case !IsBare(h.Pod) || h.Stop != nil:
 		return s.Stop(h.Pod.UID, &seconds, "the host is shutting down", now)
@@ -42,19 +42,19 @@ func (s *Set) endWithHost(h *Pod, seconds int64, now time.Time) error {
 	})
 }
 
-// Running counts the pods that have not ended. Pods without a worker do not count: containerd has not answered, so it is not known
+// CountRunning counts the pods that have not ended. Pods without a worker do not count: containerd has not answered, so it is not known
 // whether they run.
-func (s *Set) Running(uids []types.UID) (n int) {
+func (s *Set) CountRunning(uids []types.UID) (n int) {
 	for _, uid := range uids {
-		if h, ok := s.ByUID[uid]; ok && h.Worker != nil && !h.ended {
+		if h, ok := s.ByUID[uid]; ok && h.Worker != nil && !h.exited {
 			n++
 		}
 	}
 	return n
 }
 
-// Live reports whether a DaemonSet has a pod here that was not told to stop.
-func (s *Set) Live(name types.NamespacedName) bool {
+// HasActive reports whether a DaemonSet has a pod here that was not told to stop.
+func (s *Set) HasActive(name types.NamespacedName) bool {
 	for _, h := range s.Of(name) {
 		if h.Stop == nil {
 			return true

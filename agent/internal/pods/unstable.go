@@ -21,5 +21,5 @@ func (s *Set) UnstableOnNode() (list []types.NamespacedName) {
 }
 
 func (h *Pod) isUnstable() bool {
-	return h.Stop == nil && !IsOver(h.Pod) && daemonset.Instability(h.Pod) != nil
+	return h.Stop == nil && !IsFinished(h.Pod) && daemonset.Instability(h.Pod) != nil
 }

@@ -28,10 +28,10 @@ const (
 
 func revisionOf(p *corev1.Pod) string { return p.Labels[appsv1.ControllerRevisionHashLabelKey] }
 
-// stage returns how far the worker may take the pod.
-func (h *Pod) stage() pod.Stage {
+// targetStage returns how far the worker may take the pod.
+func (h *Pod) targetStage() pod.Stage {
 	switch {
-	case h.ImagesOnly, h.Waits.Taken != "" && !h.Warm:
+	case h.ImagesOnly, h.PortWait.Taken != "" && !h.Warm:
 		return pod.StageImages
 	case h.Warm:
 		return pod.StagePrepared
@@ -52,11 +52,11 @@ func (s *Set) oldPodWrites(h *Pod) (paths []string) {
 	return paths
 }
 
-// Recognise turns a warm pod into an API Pod if its containers run: it was released, but the disk was too full to record that.
-func (s *Set) Recognise(h *Pod, containers []runtime.ContainerStatus) {
+// ActivateIfRunning turns a warm pod into an API Pod if its containers run: it was released, but the disk was too full to record that.
+func (s *Set) ActivateIfRunning(h *Pod, containers []runtime.ContainerStatus) {
 	running := slices.ContainsFunc(containers, func(c runtime.ContainerStatus) bool { return c.State == runtime.ContainerRunning })
 	if h.Warm && running {
-		s.appear(h, containers[0].CreatedAt)
+		s.activateWarm(h, containers[0].CreatedAt)
 	}
 }
 
@@ -70,8 +70,8 @@ func (s *Set) Prepare(p *corev1.Pod, imagesOnly bool, network string, now time.T
 	s.Start(h, nil)
 }
 
-// Complete turns a pod of which only the images were pulled into a warm pod.
-func (s *Set) Complete(h *Pod, network string, now time.Time) {
+// CompleteWarm turns a pod of which only the images were pulled into a warm pod.
+func (s *Set) CompleteWarm(h *Pod, network string, now time.Time) {
 	h.ImagesOnly, h.prepared, h.Network, h.Since = false, false, network, now
 	s.saveWarm(h)
 	h.Worker.Prepare()
@@ -80,12 +80,12 @@ func (s *Set) Complete(h *Pod, network string, now time.Time) {
 // Release starts a warm pod, and then turns it into an API Pod. This order minimizes the downtime.
 func (s *Set) Release(h *Pod, now time.Time) {
 	h.Worker.Release()
-	s.appear(h, now)
+	s.activateWarm(h, now)
 }
 
-// appear turns a warm pod into an API Pod.
-func (s *Set) appear(h *Pod, now time.Time) {
-	h.Warm, h.ImagesOnly, h.Network, h.trouble = false, false, "", ""
+// activateWarm turns a warm pod into an API Pod.
+func (s *Set) activateWarm(h *Pod, now time.Time) {
+	h.Warm, h.ImagesOnly, h.Network, h.problem = false, false, "", ""
 	h.Pod.CreationTimestamp = metav1.NewTime(now)
 	h.Pod.Status.Phase = corev1.PodPending
 	s.saveWarm(h)
@@ -142,29 +142,29 @@ func (s *Set) WarmOf(name types.NamespacedName, revision, config string) *Pod {
 	return nil
 }
 
-// warm returns the warm pods of a DaemonSet, for the planner.
-func (s *Set) warm(name types.NamespacedName) []daemonset.Warm {
+// observedWarm returns the warm pods of a DaemonSet, for the planner.
+func (s *Set) observedWarm(name types.NamespacedName) []daemonset.Warm {
 	var list []daemonset.Warm
 	for _, h := range s.allWarm(name) {
 		w := daemonset.Warm{
 			UID: string(h.Pod.UID), Since: h.Since, Revision: revisionOf(h.Pod), Config: h.Pod.Annotations[daemonset.AnnotationConfig],
-			ImagesOnly: h.ImagesOnly, Prepared: h.prepared, Trouble: h.trouble, TroubleSince: h.troubled,
+			ImagesOnly: h.ImagesOnly, Prepared: h.prepared, Trouble: h.problem, TroubleSince: h.problemSince,
 		}
-		if h.Waits.Taken != "" && w.Trouble == "" {
-			w.Prepared, w.Trouble, w.TroubleSince = false, corev1.PodReasonUnschedulable+": "+h.Waits.Taken, h.Waits.Since
+		if h.PortWait.Taken != "" && w.Trouble == "" {
+			w.Prepared, w.Trouble, w.TroubleSince = false, corev1.PodReasonUnschedulable+": "+h.PortWait.Taken, h.PortWait.Since
 		}
 		list = append(list, w)
 	}
 	return list
 }
 
-// awaitsTurn reports whether a warm pod of a DaemonSet is ready to replace another pod.
-func (s *Set) awaitsTurn(name types.NamespacedName) bool {
+// hasPreparedWarm reports whether a warm pod of a DaemonSet is ready to replace another pod.
+func (s *Set) hasPreparedWarm(name types.NamespacedName) bool {
 	return slices.ContainsFunc(s.allWarm(name), func(h *Pod) bool { return h.prepared && !h.ImagesOnly })
 }
 
-// Any reports whether a DaemonSet has any pod here, including warm pods that are being dropped.
-func (s *Set) Any(name types.NamespacedName) bool {
+// HasAny reports whether a DaemonSet has any pod here, including warm pods that are being dropped.
+func (s *Set) HasAny(name types.NamespacedName) bool {
 	for _, h := range s.ByUID {
 		if Owner(h.Pod) == name {
 			return true

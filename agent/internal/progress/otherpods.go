@@ -28,7 +28,7 @@ func (m *Manager) PublishHost(n *nodes.Node) {
 	}
 	host := &others.Host{Name: n.Name, Address: n.Address(), Reported: n.Report.Pods}
 	if member := m.hosts.Members[n.Name]; !member.Alive {
-		host.Silent, host.Since = hosts.UnreachableSince(member), member.Since
+		host.Unreachable, host.Since = hosts.UnreachableSince(member), member.Since
 	}
 	m.OtherPods.SetHost(host)
 }

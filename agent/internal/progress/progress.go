@@ -24,7 +24,7 @@ type Manager struct {
 
 	// OtherPods publishes the pods of other hosts.
 	OtherPods       *others.Pods
-	WavesAt         wavesAt                                  // for metrics
+	WavePositions   wavePositions                            // for metrics
 	hostNumbers     map[string]int                           // of the hosts, see numberOf
 	hostNames       []string                                 // of the hosts, by number
 	aggregatePace   core.Pace                                // limits how often a DaemonSet's status is computed

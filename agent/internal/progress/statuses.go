@@ -94,7 +94,7 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 		Revision: specs.CurrentRevision(d.Revisions), Latest: d.Classes.Latest, Course: m.CourseOf(d),
 	}
 	status, at := daemonset.SumWith(d.Object, words, rest)
-	m.WavesAt.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at)
+	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at)
 	if !reflect.DeepEqual(status, d.Object.Status) {
 		d.Object.Status = status
 		m.specs.PublishDaemonSet(d)

@@ -62,13 +62,13 @@ func (m *Manager) ApplyStage(name types.NamespacedName) {
 	}
 }
 
-// wavesAt has the updates that are in waves now. Scrapes read it, which do not wait for the loop.
-type wavesAt struct {
+// wavePositions has the updates that are in waves now. Scrapes read it, which do not wait for the loop.
+type wavePositions struct {
 	mu  sync.Mutex
 	all map[types.NamespacedName]daemonset.Position
 }
 
-func (w *wavesAt) Set(name types.NamespacedName, at daemonset.Position) {
+func (w *wavePositions) Set(name types.NamespacedName, at daemonset.Position) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if at.Wave == 0 {
@@ -81,7 +81,7 @@ func (w *wavesAt) Set(name types.NamespacedName, at daemonset.Position) {
 	w.all[name] = at
 }
 
-func (w *wavesAt) List() (waves []metrics.Wave) {
+func (w *wavePositions) List() (waves []metrics.Wave) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for name, at := range w.all {

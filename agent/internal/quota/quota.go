@@ -40,8 +40,8 @@ func Of(store Store) *Usage { return &Usage{store: store} }
 
 var kinds = manifest.Resources()
 
-// counts reports whether the limits apply to a key. Nodes are exempt: a cordon must always work.
-func counts(key string) bool {
+// isLimited reports whether the limits apply to a key. Nodes are exempt: a cordon must always work.
+func isLimited(key string) bool {
 	ref, err := objects.RefOf(key)
 	_, stored := kinds[ref.Kind]
 	return err == nil && stored && ref.Kind != manifest.KindNode
@@ -51,16 +51,16 @@ func counts(key string) bool {
 func (u *Usage) Add(w cluster.Write) error {
 	previous, exists := u.store.Get(w.Key)
 	isNew, growth := !exists || previous.Deleted, len(w.Body)-len(previous.Body)
-	if w.Deleted || !counts(w.Key) || previous.Withheld || growth <= 0 {
+	if w.Deleted || !isLimited(w.Key) || previous.Withheld || growth <= 0 {
 		return nil
 	}
-	u.count()
+	u.countStored()
 	ref, _ := objects.RefOf(w.Key)
 	switch {
 	case isNew && u.objects >= MaxObjects:
-		return exceeded("%s: exceeded quota: the fleet has %d objects, and the limit is %d: delete objects that are no longer needed", ref, u.objects, MaxObjects)
+		return quotaError("%s: exceeded quota: the fleet has %d objects, and the limit is %d: delete objects that are no longer needed", ref, u.objects, MaxObjects)
 	case u.bytes+growth > MaxBytes && (isNew || u.bytes <= MaxBytes):
-		return exceeded("%s: exceeded quota: the fleet's objects would have %.1f MiB, and the limit is %d MiB: delete or shrink large ConfigMaps and Secrets",
+		return quotaError("%s: exceeded quota: the fleet's objects would have %.1f MiB, and the limit is %d MiB: delete or shrink large ConfigMaps and Secrets",
 			ref, float64(u.bytes+growth)/(1<<20), MaxBytes>>20)
 	case isNew:
 		u.objects++
@@ -69,20 +69,20 @@ func (u *Usage) Add(w cluster.Write) error {
 	return nil
 }
 
-func (u *Usage) count() {
+func (u *Usage) countStored() {
 	if u.counted {
 		return
 	}
 	u.counted = true
 	for _, o := range u.store.All() {
-		if !o.Deleted && counts(o.Key) {
+		if !o.Deleted && isLimited(o.Key) {
 			u.objects, u.bytes = u.objects+1, u.bytes+len(o.Body)
 		}
 	}
 }
 
-// exceeded returns 403 Forbidden, as Kubernetes does for a ResourceQuota.
-func exceeded(format string, args ...any) error {
+// quotaError returns 403 Forbidden, as Kubernetes does for a ResourceQuota.
+func quotaError(format string, args ...any) error {
 	return &apierrors.StatusError{ErrStatus: metav1.Status{
 		Status: metav1.StatusFailure, Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: fmt.Sprintf(format, args...),
 	}}

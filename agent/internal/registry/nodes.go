@@ -26,7 +26,7 @@ func (m *Manager) WriteNode(w api.Write) error {
 	if !ok {
 		return apierrors.NewMethodNotSupported(nodes.Resource, "write")
 	}
-	section, err := m.hosts.FullNode(w.Name).Split(written)
+	section, err := m.hosts.FullNode(w.Name).UserSection(written)
 	if err != nil || w.DryRun {
 		return err
 	}

@@ -31,7 +31,7 @@ func (m *Manager) WriteEvent(w api.Write) (api.Object, error) {
 	case w.DryRun:
 		return w.Object, nil
 	}
-	return m.Events.Keep(event)
+	return m.Events.RecordFromClient(event)
 }
 
 // WriteObject executes a client's write of a stored object.

@@ -18,8 +18,8 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// bumpEvery is the shortest time between two raises of this host's roster entry.
-const bumpEvery = time.Second
+// bumpInterval is the shortest time between two raises of this host's roster entry.
+const bumpInterval = time.Second
 
 // plannerView returns the planner's view of a DaemonSet, without the statuses of other hosts.
 func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemonset.View {
@@ -41,7 +41,7 @@ func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemons
 // bumpRosterEntry increments this host's roster entry, so that all hosts acknowledge the host again. Gossip announces the entry to them,
 // and to this host's loop.
 func (m *Manager) bumpRosterEntry(d *specs.Entry, now time.Time) {
-	if soon := m.LastBump.Add(bumpEvery); now.Before(soon) {
+	if soon := m.LastBump.Add(bumpInterval); now.Before(soon) {
 		d.WakeUpBy(soon)
 		return
 	}
@@ -49,7 +49,7 @@ func (m *Manager) bumpRosterEntry(d *specs.Entry, now time.Time) {
 	if err := m.Fleet.BumpEntry(); err != nil {
 		m.ReportFailure("EntryNotRaised", err)
 	}
-	d.WakeUpBy(now.Add(bumpEvery))
+	d.WakeUpBy(now.Add(bumpInterval))
 }
 
 // pingBlockers pings the quiet blockers, and plans the DaemonSet again when they respond.

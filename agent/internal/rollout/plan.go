@@ -62,7 +62,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if m.OutdatedReason != "" {
 		return // this agent cannot read the fleet's objects: decide nothing
 	}
-	if !d.Known || m.hosts.Status.GoingDown && m.localPods.Pods.Live(name) {
+	if !d.Known || m.hosts.Status.GoingDown && m.localPods.Pods.HasActive(name) {
 		return // nothing is known of the DaemonSet, or its pods are about to be stopped
 	}
 	for _, until := range []time.Time{m.conflicts.WaitForMergeUntil(d), m.secrets.AwaitContents(d, now), m.reviewStage(name, d, now)} {
@@ -82,7 +82,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	began := m.Now()
 	view := m.plannerView(name, d)
 	if d.Object != nil {
-		m.localPods.Pods.Mark(name, d.Config)
+		m.localPods.Pods.BackfillConfig(name, d.Config)
 	}
 	observed := m.localPods.Pods.Observed(name)
 	observed.Failures, observed.Evictions, observed.Memory, observed.Said = d.Memory.Failures, d.Memory.Evictions, d.Memory.Rollout, d.Acknowledged
@@ -169,7 +169,7 @@ func (m *Manager) DirectRecipients(d *specs.Entry, decision daemonset.Decision) 
 
 // forgetWhenGone drops a deleted DaemonSet once its last pod has gone, here and elsewhere.
 func (m *Manager) forgetWhenGone(name types.NamespacedName, d *specs.Entry) {
-	if m.localPods.Pods.Any(name) {
+	if m.localPods.Pods.HasAny(name) {
 		_ = m.Fleet.SetStatus(name.String(), d.OwnStatus.Encode())
 		return
 	}
@@ -207,7 +207,7 @@ func (m *Manager) saveMemory(name types.NamespacedName, d *specs.Entry, memory s
 	if reflect.DeepEqual(memory, state.Memory{}) {
 		kept = nil
 	}
-	if err := m.State.Remember(name.String(), kept); err != nil {
+	if err := m.State.SaveMemory(name.String(), kept); err != nil {
 		return fmt.Errorf("cannot keep the planner's memory: %w", err)
 	}
 	d.Memory, d.MemoryUnsaved = memory, false

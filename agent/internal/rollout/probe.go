@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// probeEvery is the pause between two probes of containerd. A probe that takes longer than that delays the host's turn.
-	probeEvery = 500 * time.Millisecond
+	// probeInterval is the pause between two probes of containerd. A probe that takes longer than that delays the host's turn.
+	probeInterval = 500 * time.Millisecond
 	// probeTimeout limits one probe.
 	probeTimeout = 10 * time.Second
 )
@@ -56,7 +56,7 @@ func (m *Manager) startProbe(ctx context.Context, name types.NamespacedName, d *
 				return
 			}
 			select {
-			case <-time.After(probeEvery):
+			case <-time.After(probeInterval):
 			case <-ctx.Done():
 				return
 			}
@@ -76,7 +76,7 @@ func probeRuntime(ctx context.Context, runtime core.ContainerRuntime, slow func(
 	select {
 	case err := <-result:
 		return err == nil
-	case <-time.After(probeEvery):
+	case <-time.After(probeInterval):
 		slow()
 		return <-result == nil
 	}

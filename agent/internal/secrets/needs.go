@@ -44,21 +44,21 @@ func (m *Manager) UpdateNeeds() {
 
 const (
 	// dropAfter is how long contents are kept after no pod needs them any more.
-	dropAfter = time.Minute
-	dropEvery = 10 * time.Minute
+	dropAfter    = time.Minute
+	dropInterval = 10 * time.Minute
 	// doorTrustedAfter is how long another host must have been a reachable door before this host assumes that it has fetched all contents.
 	doorTrustedAfter = 3 * time.Minute
 	// scrubPause lets the loop do other work between two steps of scrubbing.
-	scrubAgain = 100 * time.Millisecond
+	scrubPause = 100 * time.Millisecond
 	// contentsTimeout is how long pods wait for contents from the doors. Afterwards they fail as if the objects did not exist.
-	contentsWithin = 3 * time.Second
+	contentsTimeout = 3 * time.Second
 )
 
 // dropUnneeded deletes the contents of ConfigMaps and Secrets that this host no longer needs, and scrubs them from the state file. Without
 // another door it keeps them, because this host may have the last copy.
 func (m *Manager) dropUnneeded() {
 	now := m.Now()
-	m.nextDrop = now.Add(dropEvery)
+	m.nextDrop = now.Add(dropInterval)
 	since := m.hosts.OtherDoorSince()
 	switch held := since.Add(doorTrustedAfter); {
 	case since.IsZero():
@@ -77,7 +77,7 @@ func (m *Manager) dropUnneeded() {
 		m.ReportFailure("NotForgotten", err)
 	}
 	if more {
-		m.nextDrop = now.Add(scrubAgain)
+		m.nextDrop = now.Add(scrubPause)
 	} else if spare := m.Store.Spare(); since.IsZero() && len(spare) > 0 {
 		m.Warn("NotForgotten", fmt.Errorf(
 			"%d ConfigMaps and Secrets that no pod needs here stay on the disk: no other door is alive, and this host may be the last that has them", len(spare)))
@@ -99,12 +99,12 @@ func (m *Manager) AwaitContents(d *specs.Entry, now time.Time) (until time.Time)
 		return until
 	case d.ContentsMissingSince.IsZero():
 		d.ContentsMissingSince = now
-	case !now.Before(d.ContentsMissingSince.Add(contentsWithin)) && !d.ContentsMissingReported && m.LockedMessage == "":
+	case !now.Before(d.ContentsMissingSince.Add(contentsTimeout)) && !d.ContentsMissingReported && m.LockedMessage == "":
 		d.ContentsMissingReported = true
 		m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "ContentNotReceived", fmt.Sprintf(
 			"%s has not received %s: no door can be reached, or the doors do not place this DaemonSet there", m.Node.Name, missing[0]))
 	}
-	return d.ContentsMissingSince.Add(contentsWithin)
+	return d.ContentsMissingSince.Add(contentsTimeout)
 }
 
 // BeginProtection schedules the removal of the contents that this host does not need, and the encryption of the others.

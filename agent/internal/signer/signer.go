@@ -69,8 +69,8 @@ func (m *Manager) resignOwn() {
 func (m *Manager) resignObjects(keys []string) bool {
 	stages := m.resignStages(keys)
 	keys = slices.DeleteFunc(keys, func(key string) bool {
-		_, _, excluded := objects.Excludes(key) // a new version would change its content; doors exclude the host again if needed
-		_, staged := objects.StagedBy(key)      // see resignStages
+		_, _, excluded := objects.ParseExclusionKey(key) // a new version would change its content; doors exclude the host again if needed
+		_, staged := objects.ParseStageKey(key)          // see resignStages
 		o, _ := m.Store.Get(key)
 		return excluded || staged || o.Withheld || m.CheckWritable(key) != nil
 	})
@@ -149,7 +149,7 @@ func (m *Manager) resignOrphans() {
 // resignStages re-signs stages whose signer is no longer accepted. A stage cannot get a new generation, so its epoch is incremented.
 func (m *Manager) resignStages(keys []string) (writes []cluster.Write) {
 	for _, key := range keys {
-		if name, ok := objects.StagedBy(key); ok && m.CheckWritable(key) == nil {
+		if name, ok := objects.ParseStageKey(key); ok && m.CheckWritable(key) == nil {
 			o, _ := m.Store.Get(key)
 			writes = append(writes, objects.Stage(o.Version).Renewed().Write(name))
 		}

@@ -14,8 +14,8 @@ import (
 // RetryStartAfter is the minimum time that a host abstains after its turn could not begin. Afterwards all hosts must acknowledge it again.
 const RetryStartAfter = time.Minute
 
-// sendReasonEvery is how often, at most, a host tells others that it waits for different hosts than before.
-const sendReasonEvery = time.Second
+// sendReasonInterval is how often, at most, a host tells others that it waits for different hosts than before.
+const sendReasonInterval = time.Second
 
 // Entry is this host's state of one DaemonSet. Object is nil after a deletion. Known is false for bare pods, and if this host has
 // pods of a DaemonSet but not the object, for example after it lost its state file. Such pods are left alone.
@@ -91,7 +91,7 @@ func (d *Entry) RestartConfig() string {
 // StatusToSend returns the status for other hosts. It rate-limits changes of the blocking hosts: these change with every status that a
 // waiting host receives, and would make up most of the traffic in a large fleet.
 func (d *Entry) StatusToSend(s daemonset.Status, now time.Time) daemonset.Status {
-	if next := d.reasonSentAt.Add(sendReasonEvery); s.WaitsForTurn() && s.Code == d.sentStatus.Code && s.Detail != d.sentStatus.Detail && now.Before(next) {
+	if next := d.reasonSentAt.Add(sendReasonInterval); s.WaitsForTurn() && s.Code == d.sentStatus.Code && s.Detail != d.sentStatus.Detail && now.Before(next) {
 		s.Detail = d.sentStatus.Detail
 		d.WakeUpBy(next)
 	}

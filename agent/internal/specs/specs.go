@@ -39,7 +39,7 @@ func (m *Manager) PublishDaemonSet(d *Entry) {
 func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
 	d, ok := m.Entries[name]
 	if !ok {
-		memory, err := m.State.Recall(name.String())
+		memory, err := m.State.LoadMemory(name.String())
 		if err != nil {
 			m.Log.Warn("the memory of past failures and of the rollout is damaged; what is missing begins anew", "daemonset", name, "error", err)
 		}

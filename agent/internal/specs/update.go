@@ -9,12 +9,12 @@ import (
 
 // Resolving is a door's progress with the tags of the current revision.
 type Resolving struct {
-	Revision string
-	Since    time.Time       // when the revision was first seen, or the last attempt ended
-	Pause    time.Duration   // before the next retry
-	Doubted  map[string]bool // by reference, see tags.tagState
-	Asking   bool
-	Done     bool // all digests are final, and have worked on a host
+	Revision   string
+	Since      time.Time       // when the revision was first seen, or the last attempt ended
+	Pause      time.Duration   // before the next retry
+	Doubted    map[string]bool // by reference, see tags.tagState
+	InProgress bool
+	Done       bool // all digests are final, and have worked on a host
 }
 
 // FailedStart records that this host's turn could not begin although its next pod was prepared, because a write to the disk failed.

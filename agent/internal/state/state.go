@@ -28,7 +28,7 @@ type State struct {
 	Versions sequence // resourceVersions; their id (api.CountBits) is this store's
 	Pods     sequence // makes pod uids and names unique on this host
 
-	Born time.Time // when this state was created: the Node's creation time
+	Created time.Time // when this state was created: the Node's creation time
 }
 
 var (
@@ -66,7 +66,7 @@ func Open(db *bbolt.DB, now time.Time) (*State, error) {
 	if s.Pods.next < seconds {
 		s.Pods.next, s.Pods.limit = seconds, seconds
 	}
-	return s, s.readBirth(now)
+	return s, s.readCreated(now)
 }
 
 func (s *State) makeBuckets() error {
@@ -91,21 +91,21 @@ func (s *State) makeBuckets() error {
 	})
 }
 
-// readBirth reads when this state was created. If it is new, readBirth saves the current time.
-func (s *State) readBirth(now time.Time) error {
+// readCreated reads when this state was created. If it is new, readCreated saves the current time.
+func (s *State) readCreated(now time.Time) error {
 	key := []byte("born")
 	err := s.DB.View(func(tx *bbolt.Tx) error {
 		if v := tx.Bucket(bucketSequences).Get(key); len(v) == 8 {
-			s.Born = time.Unix(int64(binary.BigEndian.Uint64(v)), 0)
+			s.Created = time.Unix(int64(binary.BigEndian.Uint64(v)), 0)
 		}
 		return nil
 	})
-	if err != nil || !s.Born.IsZero() {
+	if err != nil || !s.Created.IsZero() {
 		return err
 	}
-	s.Born = time.Unix(now.Unix(), 0)
+	s.Created = time.Unix(now.Unix(), 0)
 	return s.DB.Update(func(tx *bbolt.Tx) error {
-		return tx.Bucket(bucketSequences).Put(key, binary.BigEndian.AppendUint64(nil, uint64(s.Born.Unix())))
+		return tx.Bucket(bucketSequences).Put(key, binary.BigEndian.AppendUint64(nil, uint64(s.Created.Unix())))
 	})
 }
 
@@ -187,9 +187,9 @@ func (s *State) SetApplied(path string, file AppliedFile) error {
 	return s.DB.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketApplied).Put([]byte(path), v) })
 }
 
-// KeepApplied deletes the records of all paths but these, which must be sorted, and returns the deleted records. It writes only when
+// PruneApplied deletes the records of all paths but these, which must be sorted, and returns the deleted records. It writes only when
 // there is one to delete.
-func (s *State) KeepApplied(paths []string) (gone map[string]AppliedFile, err error) {
+func (s *State) PruneApplied(paths []string) (gone map[string]AppliedFile, err error) {
 	gone = map[string]AppliedFile{}
 	err = s.DB.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucketApplied).ForEach(func(path, v []byte) error {
@@ -216,13 +216,13 @@ func (s *State) KeepApplied(paths []string) (gone map[string]AppliedFile, err er
 
 var keyReached = []byte("levelReached")
 
-// Reached returns the saved levelReached.
-func (s *State) Reached() (r LevelReached) {
+// LevelReached returns the saved levelReached.
+func (s *State) LevelReached() (r LevelReached) {
 	_ = s.DB.View(func(tx *bbolt.Tx) error { return json.Unmarshal(tx.Bucket(bucketSequences).Get(keyReached), &r) }) // zero if none
 	return r
 }
 
-func (s *State) SetReached(r LevelReached) error {
+func (s *State) SetLevelReached(r LevelReached) error {
 	v, err := json.Marshal(r)
 	if err != nil {
 		return err
@@ -234,18 +234,18 @@ func (s *State) SetReached(r LevelReached) error {
 // fields that it understands.
 const memoryFormat = 1
 
-type keptMemory struct {
+type storedMemory struct {
 	Format int `json:"format"`
 	Memory
 }
 
-// Remember saves the planner's memory for a DaemonSet; nil deletes it.
-func (s *State) Remember(key string, m *Memory) error {
+// SaveMemory saves the planner's memory for a DaemonSet; nil deletes it.
+func (s *State) SaveMemory(key string, m *Memory) error {
 	return s.DB.Update(func(tx *bbolt.Tx) error {
 		if m == nil {
 			return tx.Bucket(bucketMemory).Delete([]byte(key))
 		}
-		v, err := json.Marshal(keptMemory{memoryFormat, *m})
+		v, err := json.Marshal(storedMemory{memoryFormat, *m})
 		if err != nil {
 			return err
 		}
@@ -253,8 +253,8 @@ func (s *State) Remember(key string, m *Memory) error {
 	})
 }
 
-// Recall returns the planner's memory for a DaemonSet, with an error as far as it can be read.
-func (s *State) Recall(key string) (m Memory, err error) {
+// LoadMemory returns the planner's memory for a DaemonSet, with an error as far as it can be read.
+func (s *State) LoadMemory(key string) (m Memory, err error) {
 	err = s.DB.View(func(tx *bbolt.Tx) error {
 		if v := tx.Bucket(bucketMemory).Get([]byte(key)); v != nil {
 			return json.Unmarshal(v, &m)

@@ -36,21 +36,21 @@ func ImagesOfRevision(images objects.Images, revision string) revisionImages {
 	return revisionImages{images.Of(revision), images.Failures(revision)}
 }
 
-// describe returns the reason and the message of the condition for one reference.
-func (s revisionImages) describe(ref string) (reason, message string) {
+// describeTag returns the reason and the message of the condition for one reference.
+func (s revisionImages) describeTag(ref string) (reason, message string) {
 	digest := s.digests[ref]
 	f, failed := s.failures[ref]
 	cause := " (" + f.Host + ": " + f.Message + "); the lookup is retried"
 	switch {
-	case digest == objects.ToBeAsked:
+	case digest == objects.DigestPending:
 		return daemonset.ImagesNotKnown, ref + " is being looked up"
-	case !failed && digest == objects.NobodyKnows:
+	case !failed && digest == objects.DigestUnknown:
 		return daemonset.ImagesNotKnown, ref + " has no digest yet, so each host follows its pull policy"
 	case !failed:
 		return daemonset.ImagesResolved, ref + " is " + digest
 	case f.Imported:
 		return daemonset.ImagesImported, ref + " is the imported image " + digest + ", because its lookup failed" + cause
-	case digest != objects.NobodyKnows:
+	case digest != objects.DigestUnknown:
 		return daemonset.ImagesFallback, ref + " falls back to " + digest + ", which may be outdated, because its lookup failed" + cause
 	case f.Fallback:
 		return daemonset.ImagesLocal, "hosts may run outdated local copies of " + ref + ", because its lookup failed" + cause
@@ -65,7 +65,7 @@ func (s revisionImages) Condition() appsv1.DaemonSetCondition {
 	c := appsv1.DaemonSetCondition{Type: ConditionImages, Status: corev1.ConditionFalse}
 	var messages []string
 	for _, ref := range slices.Sorted(maps.Keys(s.digests)) {
-		reason, message := s.describe(ref)
+		reason, message := s.describeTag(ref)
 		if messages = append(messages, message); slices.Index(imageReasons, reason) > slices.Index(imageReasons, c.Reason) {
 			c.Reason = reason
 		}
@@ -105,7 +105,7 @@ func (s revisionImages) Explain(why *daemonset.Why) {
 			image.Digest = s.digests[ref]
 		}
 		if _, failed := s.failures[ref]; failed {
-			image.Reason, image.Message = s.describe(ref)
+			image.Reason, image.Message = s.describeTag(ref)
 		}
 		why.Images = append(why.Images, image)
 	}

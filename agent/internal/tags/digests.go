@@ -75,12 +75,12 @@ func (i *digestCache) isRequired() bool { return i.manager.Fleet.Level.Load() >=
 
 // Digest implements pod.Tags.
 func (i *digestCache) Digest(p *corev1.Pod, ref string) (digest string, known bool) {
-	digest, known, _ = i.digest(p, ref)
+	digest, known, _ = i.lookUp(p, ref)
 	return digest, known
 }
 
-// digest returns what a reference of a pod means, as Digest does, and a channel that is closed when that may change.
-func (i *digestCache) digest(p *corev1.Pod, ref string) (digest string, known bool, changed <-chan struct{}) {
+// lookUp returns what a reference of a pod means, as Digest does, and a channel that is closed when that may change.
+func (i *digestCache) lookUp(p *corev1.Pod, ref string) (digest string, known bool, changed <-chan struct{}) {
 	revision := p.Labels[appsv1.ControllerRevisionHashLabelKey]
 	if metav1.GetControllerOf(p) == nil || revision == "" || hasDigest(ref) {
 		return "", true, nil
@@ -91,7 +91,7 @@ func (i *digestCache) digest(p *corev1.Pod, ref string) (digest string, known bo
 	if digests == nil && !i.isRequired() {
 		return "", true, nil // the revision was written while some hosts did not support pinning
 	}
-	if digest, known = digests[ref]; digest == objects.ToBeAsked {
+	if digest, known = digests[ref]; digest == objects.DigestPending {
 		digest, known = "", false
 	}
 	return digest, known, i.changed
@@ -100,7 +100,7 @@ func (i *digestCache) digest(p *corev1.Pod, ref string) (digest string, known bo
 // Await implements pod.Tags.
 func (i *digestCache) Await(ctx context.Context, p *corev1.Pod, ref string) string {
 	for {
-		digest, known, changed := i.digest(p, ref)
+		digest, known, changed := i.lookUp(p, ref)
 		if known {
 			return digest
 		}
@@ -114,7 +114,7 @@ func (i *digestCache) Await(ctx context.Context, p *corev1.Pod, ref string) stri
 
 // Found implements pod.Tags. If no door could resolve the tag, the first door that has an image for its own pod stores that digest.
 func (i *digestCache) Found(p *corev1.Pod, ref, digest string) {
-	if before, known, changed := i.digest(p, ref); changed == nil || !known || before != objects.NobodyKnows || !i.manager.Fleet.SelfIsDoor() {
+	if before, known, changed := i.lookUp(p, ref); changed == nil || !known || before != objects.DigestUnknown || !i.manager.Fleet.SelfIsDoor() {
 		return
 	}
 	go func() {
@@ -200,16 +200,16 @@ func (i *digestCache) knownAtOnce(h imageHistory, revision string, template *cor
 	digests = map[string]string{}
 	for ref, policy := range InTemplate(template) {
 		digest, stored := h.images.Of(revision)[ref]
-		if stored && digest != objects.ToBeAsked {
+		if stored && digest != objects.DigestPending {
 			continue
 		}
 		unresolved = true
-		switch before := h.previous(ref, revision); {
+		switch before := h.previousImage(ref, revision); {
 		case h.images.Next(ref) != "":
 			digests[ref] = h.images.Next(ref) // it was imported, or a door restarts the DaemonSet for it
 		case policy == corev1.PullAlways || stored:
-		case before.dropped, before.digest != "" && h.CannotPull() && !h.imported(ref, before.digest):
-			digests[ref] = objects.ToBeAsked
+		case before.dropped, before.digest != "" && h.CannotPull() && !h.isImported(ref, before.digest):
+			digests[ref] = objects.DigestPending
 		case before.digest != "":
 			digests[ref] = before.digest
 		case i.localImage(ref).Digest != "":

@@ -36,13 +36,13 @@ func NewImageHistory(m *Manager, images objects.Images, d *specs.Entry) imageHis
 	return h
 }
 
-// imported reports whether a user has imported the image to a host of the fleet, so that no registry needs to have it.
-func (h imageHistory) imported(ref, digest string) bool {
+// isImported reports whether a user has imported the image to a host of the fleet, so that no registry needs to have it.
+func (h imageHistory) isImported(ref, digest string) bool {
 	return objects.IsDigest(digest) && h.imports.Latest(runtime.NormalImage(ref)) == digest
 }
 
-// runs reports whether a pod of a revision has started on any host.
-func (h imageHistory) runs(revision string) bool {
+// hasRunningPod reports whether a pod of a revision has started on any host.
+func (h imageHistory) hasRunningPod(revision string) bool {
 	return slices.ContainsFunc(h.statuses, func(s daemonset.Status) bool {
 		return s.HasPod && s.Revision == revision && s.Phase == corev1.PodRunning
 	})
@@ -57,9 +57,9 @@ type previousImage struct {
 	unknown bool
 }
 
-// previous returns what a tag meant in the newest revision other than this one. It follows the order of the DaemonSet's history, so an image
+// previousImage returns what a tag meant in the newest revision other than this one. It follows the order of the DaemonSet's history, so an image
 // that was undone does not count.
-func (h imageHistory) previous(ref, revision string) (p previousImage) {
+func (h imageHistory) previousImage(ref, revision string) (p previousImage) {
 	for _, r := range slices.Backward(h.revisions) {
 		hash := daemonset.RevisionHash(r)
 		digest := h.images.Of(hash)[ref]
@@ -69,9 +69,9 @@ func (h imageHistory) previous(ref, revision string) (p previousImage) {
 		case objects.IsDigest(digest):
 			p.digest = digest
 			return p
-		case digest == objects.ToBeAsked:
+		case digest == objects.DigestPending:
 			p.dropped = true
-		case h.runs(hash) && hasTag(r, ref):
+		case h.hasRunningPod(hash) && hasTag(r, ref):
 			p.unknown = true
 			return p
 		}
@@ -101,8 +101,8 @@ func failsUpdate(s daemonset.Status) bool {
 	return s.HasPod && s.Updated && !s.Ready && !s.OnlyConfig && (s.Stuck || s.Updating && (s.Restarts > 0 || s.Code == daemonset.CodeRunContainerError || s.Code == daemonset.CodeStartError))
 }
 
-// untried returns the digests of the current revision that have worked on no host, by reference. Imported images are left out.
-func (h imageHistory) untried() map[string]string {
+// untriedDigests returns the digests of the current revision that have worked on no host, by reference. Imported images are left out.
+func (h imageHistory) untriedDigests() map[string]string {
 	worked := map[string]bool{} // by revision
 	for _, s := range h.statuses {
 		worked[s.Revision] = worked[s.Revision] || s.HasPod && s.Phase == corev1.PodRunning && !failsUpdate(s)
@@ -115,17 +115,17 @@ func (h imageHistory) untried() map[string]string {
 	untried := map[string]string{}
 	for ref, digest := range h.images.Of(specs.CurrentRevision(h.revisions)) {
 		tried := slices.ContainsFunc(h.images.Revisions, func(r objects.RevisionImages) bool { return worked[r.Revision] && r.Digests[ref] == digest })
-		if objects.IsDigest(digest) && !tried && !h.imported(ref, digest) {
+		if objects.IsDigest(digest) && !tried && !h.isImported(ref, digest) {
 			untried[ref] = digest
 		}
 	}
 	return untried
 }
 
-// unusable returns the digests of the current revision that hosts have failed to pull or to start, and that have worked on none.
-func (h imageHistory) unusable() (digests []string) {
+// unusableDigests returns the digests of the current revision that hosts have failed to pull or to start, and that have worked on none.
+func (h imageHistory) unusableDigests() (digests []string) {
 	if h.CannotPull() || slices.ContainsFunc(h.statuses, failsUpdate) {
-		for _, digest := range h.untried() {
+		for _, digest := range h.untriedDigests() {
 			digests = append(digests, digest)
 		}
 	}

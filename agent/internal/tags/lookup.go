@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// lookupWithin limits the lookups of one revision. Each request may take 30 s, and a login with a token takes three requests.
-	lookupWithin = 2 * time.Minute
+	// lookupTimeout limits the lookups of one revision. Each request may take 30 s, and a login with a token takes three requests.
+	lookupTimeout = 2 * time.Minute
 	// maxFailureMessage limits the registry's error in objects.LookupFailure, in bytes.
 	maxFailureMessage = 600
 )
@@ -38,7 +38,7 @@ type tagLookup struct {
 
 // runLookups runs lookups at the same time.
 func runLookups(ctx context.Context, resolver imageResolver, lookups []tagLookup) {
-	ctx, cancel := context.WithTimeout(ctx, lookupWithin)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var running sync.WaitGroup
 	for n := range lookups {
@@ -62,8 +62,8 @@ func (q *tagLookup) run(ctx context.Context, resolver imageResolver) {
 	}
 }
 
-// failure returns the record of a lookup that has failed.
-func (q *tagLookup) failure(host string, now time.Time) objects.LookupFailure {
+// newFailure returns the record of a lookup that has failed.
+func (q *tagLookup) newFailure(host string, now time.Time) objects.LookupFailure {
 	text := q.err.Error()
 	f := objects.LookupFailure{Host: host, At: now.UTC(), Message: strings.ToValidUTF8(text[:min(len(text), maxFailureMessage)], "")}
 	if failed := (*runtime.LookupError)(nil); errors.As(q.err, &failed) {
@@ -76,7 +76,7 @@ func (q *tagLookup) failure(host string, now time.Time) objects.LookupFailure {
 type tagState struct {
 	ref, revision string
 	policy        corev1.PullPolicy
-	digest        string // or objects.NobodyKnows, objects.ToBeAsked
+	digest        string // or objects.DigestUnknown, objects.DigestPending
 	stored        bool   // false until the first lookup has ended
 	failure       objects.LookupFailure
 	failed        bool // failure is set
@@ -85,20 +85,20 @@ type tagState struct {
 }
 
 // isNew reports whether pods wait for the first lookup.
-func (t tagState) isNew() bool { return !t.stored || t.digest == objects.ToBeAsked }
+func (t tagState) isNew() bool { return !t.stored || t.digest == objects.DigestPending }
 
 // isFinal reports whether the digest needs no further lookup, as long as hosts can pull it.
 func (t tagState) isFinal() bool { return objects.IsDigest(t.digest) && !t.failed && !t.doubted }
 
-// lookup returns the question for a tag. running is the digest that the revision's pod runs on this host, if any.
-func (t tagState) lookup(h imageHistory, running string) tagLookup {
+// newLookup returns the question for a tag. running is the digest that the revision's pod runs on this host, if any.
+func (t tagState) newLookup(h imageHistory, running string) tagLookup {
 	q := tagLookup{request: runtime.ImageRequest{Ref: t.ref, Policy: runtime.PullPolicy(t.policy)}}
 	switch {
 	case objects.IsDigest(t.digest):
 		q.request.Policy = runtime.PullAlways
 	case t.policy == corev1.PullAlways && t.failed: // the pod may run a local copy
-	case t.policy != corev1.PullAlways && t.digest == objects.ToBeAsked:
-		q.request.Policy, q.request.Digest, q.running = runtime.PullAlways, h.previous(t.ref, t.revision).digest, running
+	case t.policy != corev1.PullAlways && t.digest == objects.DigestPending:
+		q.request.Policy, q.request.Digest, q.running = runtime.PullAlways, h.previousImage(t.ref, t.revision).digest, running
 	default:
 		q.running = running
 	}
@@ -110,35 +110,35 @@ func (t tagState) needsRestart(h imageHistory, confirmed string) bool {
 	if objects.IsDigest(t.digest) {
 		return confirmed != t.digest
 	}
-	return t.failure.Fallback && h.runs(t.revision)
+	return t.failure.Fallback && h.hasRunningPod(t.revision)
 }
 
-// fallback returns the digest to store after a failed lookup, and completes the failure. local is this host's copy of the tag, if any.
+// fallbackDigest returns the digest to store after a failed lookup, and completes the failure. local is this host's copy of the tag, if any.
 //
 // A refusal has no fallback: the hosts ask for themselves, because they may have other logins or mirrors, and keep their old pods if they
 // are refused too. In an outage the revision gets the image of the previous one. A local copy may be older than that, and counts only if
 // no pod has run the tag.
-func (t tagState) fallback(h imageHistory, q *tagLookup, f *objects.LookupFailure) string {
-	previous := h.previous(t.ref, t.revision)
-	digest := objects.NobodyKnows
+func (t tagState) fallbackDigest(h imageHistory, q *tagLookup, f *objects.LookupFailure) string {
+	previous := h.previousImage(t.ref, t.revision)
+	digest := objects.DigestUnknown
 	switch {
 	case objects.IsDigest(t.digest):
 		digest = t.digest
 	case t.policy != corev1.PullAlways:
-		return objects.NobodyKnows
-	case h.runs(t.revision): // its hosts have already chosen an image
+		return objects.DigestUnknown
+	case h.hasRunningPod(t.revision): // its hosts have already chosen an image
 	case f.Unreachable && previous.digest == "" && !previous.unknown && !previous.dropped:
 		digest = q.digest
-	case f.Unreachable || h.imported(t.ref, previous.digest):
+	case f.Unreachable || h.isImported(t.ref, previous.digest):
 		digest = previous.digest
 	}
-	f.Imported = h.imported(t.ref, digest)
-	f.Fallback = objects.IsDigest(digest) || t.failure.Fallback || t.failed && f.Unreachable && !q.archived && h.runs(t.revision)
+	f.Imported = h.isImported(t.ref, digest)
+	f.Fallback = objects.IsDigest(digest) || t.failure.Fallback || t.failed && f.Unreachable && !q.archived && h.hasRunningPod(t.revision)
 	return digest
 }
 
-// differs reports whether a failure is worth a write because it says more than the stored one.
-func (t tagState) differs(f objects.LookupFailure) bool {
+// isNewFailure reports whether a failure is worth a write because it says more than the stored one.
+func (t tagState) isNewFailure(f objects.LookupFailure) bool {
 	was := t.failure
 	return f.Fallback != was.Fallback || f.Imported != was.Imported || f.RetryAfterSeconds > 0 ||
 		f.Unreachable != was.Unreachable || f.Host == was.Host && f.Message != was.Message

@@ -35,8 +35,8 @@ const (
 	resolveAfter = 5 * time.Second
 	// The pause before a retry doubles from minRetryPause to maxRetryPause, like a kubelet's pull back-off. The second door pauses twice as
 	// long, the third three times as long and so on, so that 500 doors cost the registry no more than seven.
-	resolveAgain    = 10 * time.Second
-	resolveAgainMax = 5 * time.Minute
+	minRetryPause = 10 * time.Second
+	maxRetryPause = 5 * time.Minute
 	// levelLookupFailures is the level of the doors that store objects.LookupFailure.
 	levelLookupFailures = 7
 	// annotationRestartedAt is what `kubectl rollout restart` writes into the pod template.
@@ -46,7 +46,7 @@ const (
 // recordAttempt starts the pause before the next retry.
 func recordAttempt(r *specs.Resolving, now time.Time, retry bool) {
 	if r.Since = now; retry {
-		r.Pause = min(2*r.Pause, resolveAgainMax)
+		r.Pause = min(2*r.Pause, maxRetryPause)
 	}
 }
 
@@ -54,7 +54,7 @@ func recordAttempt(r *specs.Resolving, now time.Time, retry bool) {
 func doubtDigests(r *specs.Resolving, before, after revisionImages) {
 	for ref, digest := range after.digests {
 		_, failed := before.failures[ref]
-		if r.Doubted != nil && objects.IsDigest(digest) && (failed || r.Asking && !objects.IsDigest(before.digests[ref])) {
+		if r.Doubted != nil && objects.IsDigest(digest) && (failed || r.InProgress && !objects.IsDigest(before.digests[ref])) {
 			r.Doubted[ref] = true
 		}
 	}
@@ -74,17 +74,17 @@ func (m *Manager) ResolveImages(ctx context.Context, name types.NamespacedName, 
 		return
 	}
 	if d.Resolving.Revision != revision {
-		d.Resolving = specs.Resolving{Revision: revision, Since: now, Pause: resolveAgain, Doubted: map[string]bool{}}
+		d.Resolving = specs.Resolving{Revision: revision, Since: now, Pause: minRetryPause, Doubted: map[string]bool{}}
 	}
-	if r := (tagResolver{m, name, d}); !d.Resolving.Asking && !d.Resolving.Done {
-		if tags := r.due(now); len(tags) > 0 {
-			r.start(ctx, tags)
+	if r := (tagResolver{m, name, d}); !d.Resolving.InProgress && !d.Resolving.Done {
+		if tags := r.dueTags(now); len(tags) > 0 {
+			r.startLookups(ctx, tags)
 		}
 	}
 }
 
-// tags returns the state of all tags.
-func (r tagResolver) tags() (list []tagState) {
+// tagStates returns the state of all tags.
+func (r tagResolver) tagStates() (list []tagState) {
 	revision, images := specs.CurrentRevision(r.d.Revisions), r.manager.Digests.Get(r.name)
 	for ref, policy := range InTemplate(&r.d.Object.Spec.Template) {
 		t := tagState{ref: ref, revision: revision, policy: policy}
@@ -96,14 +96,14 @@ func (r tagResolver) tags() (list []tagState) {
 	return list
 }
 
-func (r tagResolver) history() imageHistory {
+func (r tagResolver) readHistory() imageHistory {
 	return NewImageHistory(r.manager, r.manager.Digests.Get(r.name), r.d)
 }
 
-// due returns the tags to look up now. Otherwise it has the DaemonSet planned again when a lookup may be due. The door where the DaemonSet was
+// dueTags returns the tags to look up now. Otherwise it has the DaemonSet planned again when a lookup may be due. The door where the DaemonSet was
 // written asks first, the others one after the other.
-func (r tagResolver) due(now time.Time) []tagState {
-	state, tags := &r.d.Resolving, r.tags()
+func (r tagResolver) dueTags(now time.Time) []tagState {
+	state, tags := &r.d.Resolving, r.tagStates()
 	var pause time.Duration
 	switch {
 	case len(tags) == 0:
@@ -111,7 +111,7 @@ func (r tagResolver) due(now time.Time) []tagState {
 		return nil
 	case slices.ContainsFunc(tags, tagState.isNew):
 		tags = slices.DeleteFunc(tags, func(t tagState) bool { return !t.isNew() })
-	case r.waits(now, state.Since.Add(state.Pause)):
+	case r.mustWait(now, state.Since.Add(state.Pause)):
 		return nil
 	default:
 		if pause, tags = state.Pause, r.toRetry(tags, now); len(tags) == 0 {
@@ -125,14 +125,14 @@ func (r tagResolver) due(now time.Time) []tagState {
 			at = now.Add(wait)
 		}
 	}
-	if r.waits(now, at) || !r.mayAsk(now) && r.waits(now, now.Add(time.Second)) {
+	if r.mustWait(now, at) || !r.mayAsk(now) && r.mustWait(now, now.Add(time.Second)) {
 		return nil
 	}
 	return tags
 }
 
-// waits reports whether a time is still to come, and has the DaemonSet planned again then.
-func (r tagResolver) waits(now, until time.Time) bool {
+// mustWait reports whether a time is still to come, and has the DaemonSet planned again then.
+func (r tagResolver) mustWait(now, until time.Time) bool {
 	if now.Before(until) {
 		r.d.WakeUpBy(until)
 	}
@@ -141,11 +141,11 @@ func (r tagResolver) waits(now, until time.Time) bool {
 
 // toRetry returns the tags whose digest is not final, or cannot be pulled.
 func (r tagResolver) toRetry(tags []tagState, now time.Time) []tagState {
-	h := r.history()
-	unpullable := r.unpullable(h)
+	h := r.readHistory()
+	unpullable := r.unpullableDigests(h)
 	if tags = slices.DeleteFunc(tags, func(t tagState) bool { return t.isFinal() && unpullable[t.ref] == "" }); len(tags) == 0 {
 		state := &r.d.Resolving
-		if state.Done = len(h.untried()) == 0; !state.Done {
+		if state.Done = len(h.untriedDigests()) == 0; !state.Done {
 			recordAttempt(state, now, true)
 			r.d.WakeUpBy(now.Add(state.Pause))
 		}
@@ -153,13 +153,13 @@ func (r tagResolver) toRetry(tags []tagState, now time.Time) []tagState {
 	return tags
 }
 
-// unpullable returns the digests that no host runs while a host cannot pull, by reference: the tag may have been pushed again. It returns none
+// unpullableDigests returns the digests that no host runs while a host cannot pull, by reference: the tag may have been pushed again. It returns none
 // after an undo, because the tag may still name the image that was undone.
-func (r tagResolver) unpullable(h imageHistory) map[string]string {
+func (r tagResolver) unpullableDigests(h imageHistory) map[string]string {
 	if !h.CannotPull() || !h.images.IsLast(specs.CurrentRevision(h.revisions)) {
 		return nil
 	}
-	return h.untried()
+	return h.untriedDigests()
 }
 
 // mayAsk reports whether this door need not wait for another host, which may know the digests. The first host of a fleet has none to wait for.
@@ -172,9 +172,9 @@ func (r tagResolver) isCurrent() bool {
 	return r.manager.Fleet.IsSynced() || len(r.manager.hosts.MemberNames()) == 1
 }
 
-// running returns the digests of the images that the revision's pod runs on this host, by reference. A revision has such a pod before its
+// runningDigests returns the digests of the images that the revision's pod runs on this host, by reference. A revision has such a pod before its
 // digests are known when the fleet has just been upgraded, or when a lookup has failed. A terminating pod may be of a deleted DaemonSet.
-func (r tagResolver) running() map[string]string {
+func (r tagResolver) runningDigests() map[string]string {
 	digests := map[string]string{}
 	for _, h := range r.manager.localPods.Pods.Of(r.name) {
 		if h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey] != r.d.Resolving.Revision || h.Stop != nil {
@@ -193,7 +193,7 @@ func (r tagResolver) running() map[string]string {
 // without a pod of the revision yields to doors that have such a pod.
 func (r tagResolver) doorsBefore() (count int) {
 	m := r.manager
-	if len(r.running()) == 0 && slices.ContainsFunc(m.progress.StatusesOf(r.d), func(s daemonset.Status) bool {
+	if len(r.runningDigests()) == 0 && slices.ContainsFunc(m.progress.StatusesOf(r.d), func(s daemonset.Status) bool {
 		return s.HasPod && s.Ready && s.Revision == r.d.Resolving.Revision
 	}) {
 		count = 2
@@ -210,15 +210,15 @@ func (r tagResolver) doorsBefore() (count int) {
 	return count
 }
 
-// start runs the lookups outside the loop, and stores their results.
-func (r tagResolver) start(ctx context.Context, tags []tagState) {
-	m, state, h, running := r.manager, &r.d.Resolving, r.history(), r.running()
+// startLookups runs the lookups outside the loop, and stores their results.
+func (r tagResolver) startLookups(ctx context.Context, tags []tagState) {
+	m, state, h, running := r.manager, &r.d.Resolving, r.readHistory(), r.runningDigests()
 	revision, retry, secrets := state.Revision, !tags[0].isNew(), r.d.Object.Spec.Template.Spec.ImagePullSecrets
 	lookups := make([]tagLookup, len(tags))
 	for n, t := range tags {
-		lookups[n] = t.lookup(h, running[t.ref])
+		lookups[n] = t.newLookup(h, running[t.ref])
 	}
-	state.Asking = true
+	state.InProgress = true
 	go func() {
 		logins := pod.Credentials(core.ConfigReader{Cache: m.Cache}, r.name.Namespace, secrets, func(string, string) {}) // the pods report missing Secrets
 		for n := range lookups {
@@ -230,7 +230,7 @@ func (r tagResolver) start(ctx context.Context, tags []tagState) {
 				return nil // it was deleted, or updated again
 			}
 			m.Objects.Refresh() // another door may have been faster
-			state.Asking = false
+			state.InProgress = false
 			if ctx.Err() == nil {
 				m.storeLookups(r.name, revision, lookups)
 			}
@@ -253,13 +253,13 @@ func confirmedLookups(digests map[string]string) (lookups []tagLookup) {
 func (m *Manager) storeLookups(name types.NamespacedName, revision string, lookups []tagLookup) {
 	m.Objects.Refresh() // another door may have been faster
 	if d, ok := m.specs.Entries[name]; ok && d.Object != nil && specs.CurrentRevision(d.Revisions) == revision && m.CheckWritable(core.AnyKey) == nil {
-		tagResolver{m, name, d}.store(lookups)
+		tagResolver{m, name, d}.storeResults(lookups)
 	}
 }
 
-func (r tagResolver) store(lookups []tagLookup) {
-	h, tags := r.history(), r.tags()
-	images, unpullable := h.images, r.unpullable(h)
+func (r tagResolver) storeResults(lookups []tagLookup) {
+	h, tags := r.readHistory(), r.tagStates()
+	images, unpullable := h.images, r.unpullableDigests(h)
 	moved, at := map[string]string{}, time.Time{}
 	for _, t := range tags {
 		n := slices.IndexFunc(lookups, func(q tagLookup) bool { return q.request.Ref == t.ref })
@@ -285,7 +285,7 @@ func (r tagResolver) store(lookups []tagLookup) {
 		r.manager.WriteImages(r.name, uint64(r.d.Object.Generation), images, "picketd")
 	}
 	if !at.IsZero() {
-		r.restart(moved, at)
+		r.restartRollout(moved, at)
 	}
 }
 
@@ -294,10 +294,10 @@ func (r tagResolver) withFailure(images objects.Images, h imageHistory, t tagSta
 	if t.isFinal() {
 		return images // the hosts report why they cannot pull it
 	}
-	f := q.failure(r.manager.Node.Name, r.manager.Now())
-	digest := t.fallback(h, q, &f)
+	f := q.newFailure(r.manager.Node.Name, r.manager.Now())
+	digest := t.fallbackDigest(h, q, &f)
 	stored, _ := r.manager.Store.Get(objects.ImagesKey(r.name))
-	if t.failed && digest == t.digest && (!t.differs(f) || objects.ImagesWrittenOften(stored.Version, uint64(r.d.Object.Generation))) {
+	if t.failed && digest == t.digest && (!t.isNewFailure(f) || objects.ImagesWrittenOften(stored.Version, uint64(r.d.Object.Generation))) {
 		return images
 	}
 	r.manager.Log.Warn("cannot look up the digest of a tag", "daemonset", r.name, "image", t.ref, "error", q.err)
@@ -315,9 +315,9 @@ func nextDigests(images objects.Images, revision string, moved map[string]string
 	return next
 }
 
-// restart writes a new revision as `kubectl rollout restart` does, so that the hosts get the images in an ordinary update. at is when the
+// restartRollout writes a new revision as `kubectl rollout restart` does, so that the hosts get the images in an ordinary update. at is when the
 // replaced digests were stored: doors that do this at the same time write the same version.
-func (r tagResolver) restart(moved map[string]string, at time.Time) {
+func (r tagResolver) restartRollout(moved map[string]string, at time.Time) {
 	const author = "picketd (image lookup)"
 	next := r.d.Object.DeepCopy()
 	metav1.SetMetaDataAnnotation(&next.Spec.Template.ObjectMeta, annotationRestartedAt, at.UTC().Format(time.RFC3339Nano))

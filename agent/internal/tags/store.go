@@ -104,7 +104,7 @@ func (m *Manager) imageWritesFor(w cluster.Write, ds *appsv1.DaemonSet, revision
 	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
 	h := NewImageHistory(m, m.Digests.Get(name), m.specs.Entries[name])
 	if current := specs.CurrentRevision(h.revisions); current != "" && current != revision {
-		h.images = h.images.ReplacedBy(revision, h.unusable())
+		h.images = h.images.ReplacedBy(revision, h.unusableDigests())
 	}
 	next := h.images
 	if digests, unresolved := m.Digests.knownAtOnce(h, revision, &ds.Spec.Template); unresolved {

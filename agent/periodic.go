@@ -25,41 +25,41 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// pressureEvery is the kubelet's eviction monitoring period.
-const pressureEvery = 10 * time.Second
+// pressureInterval is the kubelet's eviction monitoring period.
+const pressureInterval = 10 * time.Second
 
-// job is work that the agent repeats beside its loop, because it waits for a disk, for containerd or for name servers.
-type job struct {
-	every time.Duration
-	first bool               // also run at startup
-	wake  [2]<-chan struct{} // a signal runs the task immediately; nil for none
-	run   func(ctx context.Context) error
+// periodicTask is work that the agent repeats beside its loop, because it waits for a disk, for containerd or for name servers.
+type periodicTask struct {
+	interval time.Duration
+	atStart  bool               // also run at startup
+	wake     [2]<-chan struct{} // a signal runs the task immediately; nil for none
+	run      func(ctx context.Context) error
 }
 
-// jobs lists all of them. An error of one ends the agent.
-func (a *Agent) jobs() []job {
-	return []job{
-		a.addressJob(), a.listenAddressJob(), a.gossipKeysJob(), a.certificateJob(), a.renewalJob(), a.importJob(), a.pressureJob(), a.imageGCJob(),
-		a.storageJob(), a.logsJob(), a.expiryJob(), a.fleetNameJob(), a.healthJob(),
+// periodicTasks lists all of them. An error of one ends the agent.
+func (a *Agent) periodicTasks() []periodicTask {
+	return []periodicTask{
+		a.addressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.certificateTask(), a.renewalTask(), a.importTask(), a.pressureTask(), a.imageGCTask(),
+		a.storageTask(), a.logsTask(), a.expiryTask(), a.fleetNameTask(), a.healthTask(),
 	}
 }
 
-// expiryJob frees the memory of old changes.
-func (a *Agent) expiryJob() job {
-	return job{every: time.Minute, run: func(context.Context) error {
+// expiryTask frees the memory of old changes.
+func (a *Agent) expiryTask() periodicTask {
+	return periodicTask{interval: time.Minute, run: func(context.Context) error {
 		a.loop.Cache.Expire()
 		return nil
 	}}
 }
 
 // repeat runs the task until ctx is done.
-func (j job) repeat(ctx context.Context) error {
-	if j.first {
+func (j periodicTask) repeat(ctx context.Context) error {
+	if j.atStart {
 		if err := j.run(ctx); err != nil {
 			return err
 		}
 	}
-	ticker := time.NewTicker(j.every)
+	ticker := time.NewTicker(j.interval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -67,9 +67,9 @@ func (j job) repeat(ctx context.Context) error {
 			return nil
 		case <-ticker.C:
 		case <-j.wake[0]:
-			ticker.Reset(j.every)
+			ticker.Reset(j.interval)
 		case <-j.wake[1]:
-			ticker.Reset(j.every)
+			ticker.Reset(j.interval)
 		}
 		if err := j.run(ctx); err != nil {
 			return err
@@ -80,17 +80,17 @@ func (j job) repeat(ctx context.Context) error {
 const (
 	// storageInterval is how often pods with a storage limit are measured. A pod that is slow to measure is measured less often, so that
 	// measuring takes at most 1/storageTimeShare of the time, but at least once in maxStorageInterval.
-	storageEvery  = 10 * time.Second
-	storagePart   = 50
-	storageSeldom = time.Minute
+	storageInterval    = 10 * time.Second
+	storageTimeShare   = 50
+	maxStorageInterval = time.Minute
 )
 
-// storageJob measures the disk usage of pods that have a limit, and evicts those that exceed it. It also evicts pods whose volumes
+// storageTask measures the disk usage of pods that have a limit, and evicts those that exceed it. It also evicts pods whose volumes
 // were deleted.
-func (a *Agent) storageJob() job {
+func (a *Agent) storageTask() periodicTask {
 	due := map[types.UID]time.Time{}
 	volumes := &volumeWatch{agent: a}
-	return job{every: storageEvery, run: func(ctx context.Context) error {
+	return periodicTask{interval: storageInterval, run: func(ctx context.Context) error {
 		volumes.check(ctx)
 		next := map[types.UID]time.Time{}
 		for _, p := range core.OwnPods(a.loop.Env) {
@@ -102,7 +102,7 @@ func (a *Agent) storageJob() job {
 			}
 			began := time.Now()
 			a.measureStorage(ctx, p)
-			next[p.UID] = began.Add(min(storagePart*time.Since(began), storageSeldom))
+			next[p.UID] = began.Add(min(storageTimeShare*time.Since(began), maxStorageInterval))
 		}
 		due = next
 		return nil
@@ -120,21 +120,21 @@ func (a *Agent) measureStorage(ctx context.Context, p *corev1.Pod) {
 	}
 }
 
-// imageGCEvery is the kubelet's period.
-const imageGCEvery = 5 * time.Minute
+// imageGCInterval is the kubelet's period.
+const imageGCInterval = 5 * time.Minute
 
-// imageGCJob removes unused images when the disk is nearly full. It checks every few minutes, when disk pressure begins, and when a pull
+// imageGCTask removes unused images when the disk is nearly full. It checks every few minutes, when disk pressure begins, and when a pull
 // was refused because there was no room.
-func (a *Agent) imageGCJob() job {
+func (a *Agent) imageGCTask() periodicTask {
 	failed := false
-	return job{every: imageGCEvery, wake: [2]<-chan struct{}{a.loop.hosts.DiskPressureBegan, a.runtime.ImageRoomWanted()}, run: func(ctx context.Context) error {
+	return periodicTask{interval: imageGCInterval, wake: [2]<-chan struct{}{a.loop.hosts.DiskPressureBegan, a.runtime.ImageRoomWanted()}, run: func(ctx context.Context) error {
 		if !a.loop.ContainerdUp.Load() {
 			return nil
 		}
 		c, err := a.collectImages(ctx)
 		a.metrics.Collected(c)
 		a.recordCollection(c, err, failed)
-		if failed && !gcPostponed(err) {
+		if failed && !isGCPostponed(err) {
 			a.reportResult(ctx, checkResult{nodes.ConditionImageGC, "ImageGCFailed", err})
 		}
 		failed = err != nil
@@ -150,8 +150,8 @@ func (a *Agent) collectImages(ctx context.Context) (runtime.ImageCollection, err
 	return a.runtime.CollectImages(ctx, pinned)
 }
 
-// gcPostponed reports whether a collection did not take place, which is not a failure of its own.
-func gcPostponed(err error) bool {
+// isGCPostponed reports whether a collection did not take place, which is not a failure of its own.
+func isGCPostponed(err error) bool {
 	return errors.Is(err, tags.ErrNotAdopted) || errors.Is(err, runtime.ErrUnavailable) || errors.Is(err, context.Canceled)
 }
 
@@ -162,7 +162,7 @@ func (a *Agent) recordCollection(c runtime.ImageCollection, err error, failedBef
 		l.Log.Info("images that nothing uses were removed", "images", c.Removed, "freed", c.Freed, "wanted", c.Wanted)
 	}
 	switch {
-	case gcPostponed(err):
+	case isGCPostponed(err):
 	case err != nil && failedBefore:
 		l.Warn("ImageGCFailed", err)
 	case err != nil:
@@ -258,11 +258,11 @@ func mountsDeletedVolume(p *corev1.Pod, containers func() ([]runtime.ContainerSt
 	return false, nil
 }
 
-const expireLogsEvery = 10 * time.Second
+const logExpiryInterval = 10 * time.Second
 
-// logsJob removes the logs of old attempts and removed pods.
-func (a *Agent) logsJob() job {
-	return job{every: expireLogsEvery, run: func(context.Context) error {
+// logsTask removes the logs of old attempts and removed pods.
+func (a *Agent) logsTask() periodicTask {
+	return periodicTask{interval: logExpiryInterval, run: func(context.Context) error {
 		a.loop.localPods.Pods.Config.ExpiringLogs.Expire(time.Now())
 		return nil
 	}}
@@ -281,10 +281,10 @@ func (a *Agent) beginAudit() *slog.Logger {
 	return log
 }
 
-// pressureJob measures the host. It does not run in the loop, which must not wait for a disk.
-func (a *Agent) pressureJob() job {
+// pressureTask measures the host. It does not run in the loop, which must not wait for a disk.
+func (a *Agent) pressureTask() periodicTask {
 	imagefs := ""
-	return job{every: pressureEvery, first: true, run: func(ctx context.Context) error {
+	return periodicTask{interval: pressureInterval, atStart: true, run: func(ctx context.Context) error {
 		if dir, err := a.imageStore(ctx); err == nil { // while containerd is unreachable, the last directory is used
 			imagefs = dir
 		}
