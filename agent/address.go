@@ -58,8 +58,7 @@ func findAddress(c ClusterConfig) address {
 	return address{loopbackIP, fromInterface}
 }
 
-// joinsOtherHosts reports whether cluster.join names any host but this one. The first host of a fleet may name only itself there, as every
-// later one does.
+// joinsOtherHosts reports whether cluster.join lists any other host. The first host of a fleet may list only itself, like all later hosts.
 func (c Config) joinsOtherHosts() bool {
 	if c.address.from != fromSeed { // avoids a second lookup on a host without a name server
 		return len(c.Cluster.Join) > 0
@@ -138,9 +137,8 @@ func advertisedAPI(cfg Config, listener net.Addr) string {
 
 const addressCheckInterval = 10 * time.Second
 
-// addressTask ends the agent if the host has another address than the one it advertises: there was no network when it started, or DHCP
-// assigned a new address. Gossip, the API and the pods' status keep the address from the start, so the agent must restart, which stops
-// no container.
+// addressTask stops the agent if the host's address differs from the advertised address: there was no network at startup, or DHCP assigned
+// a new address. Gossip, the API and pod statuses keep the initial address, so the agent must restart. That stops no container.
 func (a *Agent) addressTask() periodicTask {
 	was := a.cfg.address
 	return periodicTask{interval: addressCheckInterval, run: func(ctx context.Context) error {

@@ -34,7 +34,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// freshStateAge is how long after its creation the state of a single host counts as that of a new installation.
+// freshStateAge is the age up to which the state of a standalone host counts as a new installation.
 const freshStateAge = time.Minute
 
 // stuckAfter is how long one round of the loop may take before the liveness check fails. The loop waits for the disk and, with a timeout,
@@ -158,7 +158,7 @@ func (a *Agent) makeDirectories() error {
 	return nil
 }
 
-// openListeners opens the listeners of the API and the metrics. New calls it, so that picketd fails at its start if a port is taken.
+// openListeners opens all listeners. New calls it, so that picketd fails at startup if a port is in use.
 func (a *Agent) openListeners() error {
 	for _, l := range []struct {
 		key  string
@@ -273,7 +273,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	return err
 }
 
-// importTask imports the archives in imagesDir whenever containerd connects, and checks regularly for new ones.
+// importTask imports the archives in imagesDir whenever containerd connects, and checks regularly for new archives.
 func (a *Agent) importTask() periodicTask {
 	reported := ""
 	return periodicTask{interval: 30 * time.Second, wake: [2]<-chan struct{}{a.loop.imports}, run: func(ctx context.Context) error {

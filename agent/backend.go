@@ -123,7 +123,7 @@ func previousContainerID(s *corev1.ContainerStatus) string {
 	return s.ContainerID
 }
 
-// isRunning reports whether the attempt is still running, according to the pod's status.
+// isRunning reports whether the pod's status shows the attempt as running.
 func (b *backend) isRunning(p *corev1.Pod, container, id string) bool {
 	now, ok := b.loop.Cache.Get(pods.Resource, p.Namespace, p.Name)
 	if !ok || now.GetUID() != p.UID {

@@ -34,7 +34,7 @@ const (
 // renewedCert returns the path of this host's renewed certificate.
 func (c Config) renewedCert() string { return filepath.Join(c.DataDir, "renewed.crt") }
 
-// certificateReport returns what this host reports of its certificates; nothing if it made them itself.
+// certificateReport returns the certificates for this host's Report; it is empty if the host generated its own.
 func (c Config) certificateReport(id *pki.Identity) nodes.Certificates {
 	if !state.FileExists(c.hostCert()) {
 		return nodes.Certificates{}
@@ -59,7 +59,7 @@ func (a *Agent) reportCertificates(ctx context.Context) {
 	})
 }
 
-// renewalTask has this host's certificate renewed when it is due.
+// renewalTask requests the renewal of this host's certificate when it is due.
 func (a *Agent) renewalTask() periodicTask {
 	return periodicTask{interval: renewalInterval, atStart: true, run: func(ctx context.Context) error {
 		if a.trust.own != "" {
@@ -78,7 +78,7 @@ func (a *Agent) renewalTask() periodicTask {
 	}}
 }
 
-// requestRenewal has one of the hosts that can do it renew this host's certificate, and keeps the answer.
+// requestRenewal asks a door to renew this host's certificate, and saves the result.
 func (a *Agent) requestRenewal(ctx context.Context, id *pki.Identity, door string) error {
 	ctx, cancel := context.WithTimeout(ctx, renewalTimeout)
 	defer cancel()
@@ -106,7 +106,6 @@ func (a *Agent) requestRenewal(ctx context.Context, id *pki.Identity, door strin
 	return nil
 }
 
-// findRenewers returns the hosts that can renew certificates now; none and no error if the fleet has none.
 func (a *Agent) findRenewers(ctx context.Context) (doors []string, err error) {
 	failed := a.loop.Do(ctx, func() error {
 		doors, err = a.loop.hosts.FindRenewers()
@@ -115,7 +114,7 @@ func (a *Agent) findRenewers(ctx context.Context) (doors []string, err error) {
 	return doors, cmp.Or(failed, err)
 }
 
-// renewCertificate renews a certificate if this host has the key for that, and all hosts would accept the result.
+// renewCertificate renews a certificate if this host has a renewing key, and all hosts would accept the result.
 func (a *Agent) renewCertificate(ctx context.Context, cert *x509.Certificate) (*x509.Certificate, error) {
 	r, err := pki.ReadRenewer(a.cfg.API.PKI)
 	if err != nil {
@@ -184,7 +183,7 @@ func (a *Agent) reportGossipKeys(ctx context.Context, err error) {
 	})
 }
 
-// gossipKeysTask loads the file of gossip keys at the start and after every change. It reports files that it cannot use.
+// gossipKeysTask loads the gossip keys at startup and whenever their file changes. It reports unusable files.
 func (a *Agent) gossipKeysTask() periodicTask {
 	var seen os.FileInfo
 	started := false
@@ -200,7 +199,7 @@ func (a *Agent) gossipKeysTask() periodicTask {
 	}}
 }
 
-// certificateTask renews the host's own certificates. About the administrator's it reports when they expire soon or are refused.
+// certificateTask renews self-generated certificates. It reports if the administrator's certificates expire soon or are refused.
 func (a *Agent) certificateTask() periodicTask {
 	return periodicTask{interval: selfRenewalInterval, atStart: true, wake: [2]<-chan struct{}{a.trust.reloaded}, run: func(ctx context.Context) error {
 		if a.trust.own != "" {

@@ -196,8 +196,7 @@ func (c *Config) FillIn(hostname string, exists func(path string) bool) (warning
 }
 
 // defaultNodeName returns this host's name if node.name is empty. In a fleet, the host keeps its name until both its hostname and its
-// certificate have changed. So neither a certificate that was copied here by mistake nor a hostname that DHCP has not set yet makes
-// it another host.
+// certificate have changed. So neither a certificate copied here by mistake nor a hostname that DHCP has not set yet renames the host.
 func (c *Config) defaultNodeName(hostname string, exists func(path string) bool) string {
 	certified, last := pki.CertifiedNode(c.hostCert()), pki.CertifiedNode(filepath.Join(c.lastPKI(), pki.FileHost))
 	short, _, _ := strings.Cut(hostname, ".")
@@ -219,7 +218,7 @@ func (c *Config) inFleet(exists func(path string) bool) bool {
 // hostCert returns the path of the certificate that identifies this host in the fleet.
 func (c *Config) hostCert() string { return filepath.Join(c.API.PKI, "host.crt") }
 
-// isLoopback reports whether other hosts cannot reach an address because it is a loopback one.
+// isLoopback reports whether a host:port is a loopback address.
 func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	ip := net.ParseIP(host)

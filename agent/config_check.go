@@ -121,7 +121,7 @@ func (f *validator) add(key, format string, args ...any) {
 	*f = append(*f, Problem{Key: key, Text: fmt.Sprintf(format, args...)})
 }
 
-// addAll adds the errors of one of Kubernetes' validations.
+// addAll adds the errors of a Kubernetes validation function.
 func (f *validator) addAll(key, value string, texts []string) {
 	for _, text := range texts {
 		f.add(key, "%q: %s", value, text)
@@ -225,7 +225,7 @@ func (f *validator) checkRuntime(r RuntimeConfig) {
 	}
 }
 
-// checkPodCIDR accepts one network, or one of IPv4 and one of IPv6 with a comma between them.
+// checkPodCIDR accepts one network, or an IPv4 and an IPv6 network separated by a comma.
 func (f *validator) checkPodCIDR(value string) {
 	families := map[bool]bool{}
 	for _, part := range strings.Split(value, ",") {
@@ -346,7 +346,7 @@ func isDNSName(host string) bool {
 	return len(validation.IsDNS1123Subdomain(strings.ToLower(host))) == 0
 }
 
-// checkAdvertised checks an address that other hosts receive; it may be empty. name reports which names are allowed besides IP addresses.
+// checkAdvertised checks an optional address that other hosts receive. name reports which host names are allowed besides IP addresses.
 func (f *validator) checkAdvertised(key, value string, name func(host string) bool) {
 	switch {
 	case value == "":
@@ -369,7 +369,7 @@ func (f *validator) checkPeer(key, value string, name func(host string) bool, fo
 	}
 }
 
-// checkPortConflicts reports addresses that cannot be listened on at the same time.
+// checkPortConflicts reports listen addresses that conflict with each other.
 func (f *validator) checkPortConflicts(c Config) {
 	keys := c.listenAddresses()
 	for i, a := range keys {

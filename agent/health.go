@@ -25,7 +25,7 @@ type checkResult struct {
 	err       error
 }
 
-// healthTask runs the checks and publishes their results as conditions. Those that may wait for a disk run outside the loop.
+// healthTask runs the health checks and publishes their results as conditions. Checks that may block on a disk run outside the loop.
 func (a *Agent) healthTask() periodicTask {
 	storage := health.NewStorage(
 		health.Directory{Key: "dataDir", Path: a.cfg.DataDir, Sync: true},
@@ -84,7 +84,8 @@ func unreadableObjects(l *loop) error {
 	return fmt.Errorf("stored objects cannot be read; apply them again or run picket restore: %w", errors.Join(errs...))
 }
 
-// fleetNameTask reports a contradiction between cluster.name and the certificates. It first gives the host time to find the others.
+// fleetNameTask reports a mismatch between cluster.name and the certificates. Its first run is delayed, so that the host can find other
+// hosts.
 func (a *Agent) fleetNameTask() periodicTask {
 	reported := false
 	return periodicTask{interval: 10 * time.Second, run: func(ctx context.Context) error {

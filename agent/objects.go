@@ -26,7 +26,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// namespaceDeletionWindow is how much later than a namespace's deletion those of its contents may arrive.
+// namespaceDeletionWindow is how much later than the deletion of a namespace the deletions of its objects may arrive.
 const namespaceDeletionWindow = time.Minute
 
 // loadObjects fills the loop's state and the cache from the store. An unreadable object is reported and skipped; it never counts as empty.

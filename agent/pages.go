@@ -29,7 +29,7 @@ const (
 	headerRemoteGroup = "X-Remote-Group"
 )
 
-// serveDashboard serves the dashboard until ctx ends.
+// serveDashboard serves the dashboard until ctx is done.
 func (a *Agent) serveDashboard(ctx context.Context) error {
 	config := a.withBrowserCertificate(a.trust.tlsConfig())
 	handler := pages.New(a.localAPI(a.server.Inside(nil)), a.apiForUser)
@@ -61,7 +61,7 @@ func (c Config) CheckDashboard() error {
 	return c.Dashboard.checkExpiry(certificate)
 }
 
-// checkExpiry returns an error for a certificate that browsers warn of. It is shown to them all the same.
+// checkExpiry returns an error if the certificate has expired. Browsers warn about it, but it is still served.
 func (c DashboardConfig) checkExpiry(certificate tls.Certificate) error {
 	if end := certificate.Leaf.NotAfter; time.Now().After(end) {
 		return fmt.Errorf("dashboard.certificate: %s has expired on %s: renew it", c.Certificate, end.Format(time.DateOnly))
@@ -94,7 +94,7 @@ func (c DashboardConfig) certificateError() error {
 	return c.checkExpiry(certificate)
 }
 
-// withBrowserCertificate shows dashboard.certificate to browsers: they do not take the host's own, whose key is ed25519. New files need no restart.
+// withBrowserCertificate serves dashboard.certificate to browsers, which do not accept the host's Ed25519 key. New files need no restart.
 func (a *Agent) withBrowserCertificate(own *tls.Config) *tls.Config {
 	if a.cfg.Dashboard.Certificate == "" {
 		return own
@@ -120,8 +120,8 @@ func (a *Agent) localAPI(transport http.RoundTripper) pages.API {
 	return pages.API{Base: &url.URL{Scheme: "https", Host: a.cfg.Node.Name}, RoundTripper: transport}
 }
 
-// apiForUser returns the API as the user whom the client's certificate names, or whom the reverse proxy names. The API lets only admins speak for
-// others, so the proxy's certificate has to be one's.
+// apiForUser returns the API as the user of the client certificate, or as the user that the reverse proxy identifies. Only admins may
+// impersonate users, so the proxy needs an admin's certificate.
 func (a *Agent) apiForUser(r *http.Request) (pages.API, error) {
 	own := a.server.Inside(r)
 	if a.cfg.Dashboard.Proxy == "" || len(r.TLS.VerifiedChains) == 0 || r.TLS.VerifiedChains[0][0].Subject.CommonName != a.cfg.Dashboard.Proxy {

@@ -28,7 +28,7 @@ import (
 // pressureInterval is the kubelet's eviction monitoring period.
 const pressureInterval = 10 * time.Second
 
-// periodicTask is work that the agent repeats beside its loop, because it waits for a disk, for containerd or for name servers.
+// periodicTask is work that the agent repeats outside its loop, because it may block on a disk, containerd or DNS.
 type periodicTask struct {
 	interval time.Duration
 	atStart  bool               // also run at startup
@@ -36,7 +36,7 @@ type periodicTask struct {
 	run      func(ctx context.Context) error
 }
 
-// periodicTasks lists all of them. An error of one ends the agent.
+// periodicTasks lists all tasks. An error from a task stops the agent.
 func (a *Agent) periodicTasks() []periodicTask {
 	return []periodicTask{
 		a.addressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.certificateTask(), a.renewalTask(), a.importTask(), a.pressureTask(), a.imageGCTask(),
@@ -44,7 +44,7 @@ func (a *Agent) periodicTasks() []periodicTask {
 	}
 }
 
-// expiryTask frees the memory of old changes.
+// expiryTask removes old changes from the cache.
 func (a *Agent) expiryTask() periodicTask {
 	return periodicTask{interval: time.Minute, run: func(context.Context) error {
 		a.loop.Cache.Expire()
@@ -123,8 +123,8 @@ func (a *Agent) measureStorage(ctx context.Context, p *corev1.Pod) {
 // imageGCInterval is the kubelet's period.
 const imageGCInterval = 5 * time.Minute
 
-// imageGCTask removes unused images when the disk is nearly full. It checks every few minutes, when disk pressure begins, and when a pull
-// was refused because there was no room.
+// imageGCTask removes unused images when the disk is nearly full. It runs periodically, when disk pressure begins, and when a pull was
+// refused for lack of space.
 func (a *Agent) imageGCTask() periodicTask {
 	failed := false
 	return periodicTask{interval: imageGCInterval, wake: [2]<-chan struct{}{a.loop.hosts.DiskPressureBegan, a.runtime.ImageRoomWanted()}, run: func(ctx context.Context) error {
@@ -150,7 +150,7 @@ func (a *Agent) collectImages(ctx context.Context) (runtime.ImageCollection, err
 	return a.runtime.CollectImages(ctx, pinned)
 }
 
-// isGCPostponed reports whether a collection did not take place, which is not a failure of its own.
+// isGCPostponed reports whether a collection was skipped, which does not count as a failure.
 func isGCPostponed(err error) bool {
 	return errors.Is(err, tags.ErrNotAdopted) || errors.Is(err, runtime.ErrUnavailable) || errors.Is(err, context.Canceled)
 }
@@ -260,7 +260,7 @@ func mountsDeletedVolume(p *corev1.Pod, containers func() ([]runtime.ContainerSt
 
 const logExpiryInterval = 10 * time.Second
 
-// logsTask removes the logs of old attempts and removed pods.
+// logsTask removes the logs of old attempts and removed pods when their pod.LogRetention is over.
 func (a *Agent) logsTask() periodicTask {
 	return periodicTask{interval: logExpiryInterval, run: func(context.Context) error {
 		a.loop.localPods.Pods.Config.ExpiringLogs.Expire(time.Now())
@@ -281,7 +281,7 @@ func (a *Agent) beginAudit() *slog.Logger {
 	return log
 }
 
-// pressureTask measures the host. It does not run in the loop, which must not wait for a disk.
+// pressureTask measures the host's free resources.
 func (a *Agent) pressureTask() periodicTask {
 	imagefs := ""
 	return periodicTask{interval: pressureInterval, atStart: true, run: func(ctx context.Context) error {

@@ -58,8 +58,8 @@ func LastConfig(dataDir, file string) (text []byte, ok bool) {
 
 func configCopyPath(dataDir string) string { return filepath.Join(dataDir, "picketd.yaml") }
 
-// copyTrailer returns the line that ends the copy of a configuration file. It names the file, so that the copy is not used for another
-// one.
+// copyTrailer returns the last line of the copy of a configuration file. It has the file's path, so that the copy is not used for another
+// file.
 func copyTrailer(file string) []byte { return []byte("\n# " + file + ", as picketd took it last\n") }
 
 func (c Config) saveCopy() error {
@@ -101,8 +101,7 @@ func (a *Agent) reportIgnoredKeys() {
 // reloadable lists the keys that may change while the agent runs. cmd/picketd handles log itself.
 var reloadable = []string{"node.labels", "node.taints", "cluster.join", "log."}
 
-// keysNeedingRestart names the keys that differ in other and are not reloadable. The hosts to join belong to the fleet's name: both change
-// together.
+// keysNeedingRestart returns the keys that differ in other and are not reloadable. If cluster.name changes, cluster.join is not reloadable.
 func (c Config) keysNeedingRestart(other Config) []string {
 	var keys []string
 	forEachDifference("", reflect.ValueOf(c), reflect.ValueOf(other), func(key string) {

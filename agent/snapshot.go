@@ -53,7 +53,7 @@ func isUsedBy(list []*corev1.Pod, digest string) bool {
 	})
 }
 
-// kubernetesMetrics is the source of what a Kubernetes cluster's exporters tell.
+// kubernetesMetrics returns the sources of the metrics that a Kubernetes cluster's exporters provide.
 func (a *Agent) kubernetesMetrics() metrics.Kubernetes {
 	l, u := a.loop, usage.NewMeter(a.loop.Env, a.runtime)
 	return metrics.Kubernetes{
@@ -95,7 +95,7 @@ func (a *Agent) readyChecks() []metrics.Check {
 // minFree is the free space, in bytes, that a write to the state file may need.
 const minFree = 1 << 20
 
-// checkWritableDir returns an error if a directory's file system accepts no writes. It does not write to find out.
+// checkWritableDir returns an error if a directory's file system is read-only or full. It does not write.
 func checkWritableDir(dir string) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {

@@ -95,7 +95,7 @@ func isIsolated(db *bbolt.DB, of archive.Owner, self string, identity func() *pk
 		!slices.ContainsFunc(roster.All(), func(s cluster.Standing) bool { return s.Node != self || s.State != cluster.RosterMember })
 }
 
-// ignoredNameError returns why the host is not in the fleet of its cluster.name; nil if it is. c is the configuration that openStateFile has completed.
+// ignoredNameError returns why the host ignores its cluster.name; nil if it does not. openStateFile must have completed c.
 func (c Config) ignoredNameError() error {
 	if c.configuredFleet == "" || c.configuredFleet == c.Cluster.Name {
 		return nil
@@ -119,7 +119,7 @@ func openFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.
 	}, log, db, identity, now)
 }
 
-// generatedStateKey returns the path of the key that the agent makes if there is no other.
+// generatedStateKey returns the path of the key that the agent generates if no other key exists.
 func (c Config) generatedStateKey() string {
 	return filepath.Join(filepath.Dir(c.API.PKI), pki.FileStateKey)
 }

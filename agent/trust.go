@@ -79,8 +79,8 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 	return t, nil
 }
 
-// loadCertificates uses the certificates in dir. If those of the administrator cannot be used, it uses the copies of the last ones that could: a
-// host that boots in the middle of a renewal must still run its pods.
+// loadCertificates starts to use the certificates in dir. If they are unusable, it uses the copies of the last valid certificates: a host
+// that boots in the middle of a renewal must still run its pods.
 func (t *trust) loadCertificates(dir string, report func(error)) error {
 	var err error
 	if t.serving, err = pki.NewRenewedServing(dir, t.cfg.renewedCert(), t.now, report); err == nil {
@@ -155,7 +155,7 @@ func (c Config) CheckCertificates() error {
 	return c.checkIdentity(id)
 }
 
-// warn reports a problem through the loop. Before there is a loop, it keeps the problem for reportTo. It is safe for concurrent use.
+// warn reports a problem through the loop. Until the loop exists, it queues the problem for reportTo. It is safe for concurrent use.
 func (t *trust) warn(reason string, err error) {
 	t.mu.Lock()
 	tell := t.report
@@ -183,8 +183,7 @@ func (t *trust) identity() *pki.Identity { return t.serving.Identity() }
 
 func (t *trust) tlsConfig() *tls.Config { return t.serving.TLSConfig() }
 
-// renewOwn makes the host's own certificates if they are missing, renews those that expire soon, and writes the kubeconfig that goes with
-// them.
+// renewOwn generates the host's own certificates if they are missing or expire soon, and writes the matching kubeconfig.
 func (t *trust) renewOwn() error {
 	fleet := cmp.Or(t.cfg.Cluster.Name, defaultFleet)
 	start, err := pki.FirstStart(t.own, fleet, t.host, t.now())
@@ -208,7 +207,7 @@ func (t *trust) renewOwn() error {
 	return nil
 }
 
-// serverAddress returns the address where users on this host or another reach the API.
+// serverAddress returns the API's address for the kubeconfig.
 func (t *trust) serverAddress() string {
 	if t.cfg.API.Advertise != "" {
 		return t.cfg.API.Advertise

@@ -125,7 +125,7 @@ func (c Config) removePods(ctx context.Context, rt *runtime.Runtime) error {
 	return nil
 }
 
-// waitForExit waits until every container has ended or its pod's grace period is over.
+// waitForExit waits until every container has exited or its pod's grace period is over.
 func (c Config) waitForExit(ctx context.Context, rt *runtime.Runtime) error {
 	began := time.Now()
 	for {
@@ -146,7 +146,7 @@ func (c Config) waitForExit(ctx context.Context, rt *runtime.Runtime) error {
 	}
 }
 
-// gracePeriod returns the time that a pod has to end: its own grace period, but at most shutdownGrace.
+// gracePeriod returns a pod's grace period, but at most shutdownGrace.
 func (c Config) gracePeriod(uid string) time.Duration {
 	data, err := os.ReadFile(filepath.Join(c.podsDir(), uid+".json"))
 	var r pods.Record

@@ -125,7 +125,7 @@ func (m *Manager) readOldState(a *archivedState, db *bbolt.DB) (err error) {
 	return nil
 }
 
-// openArchivedStore opens the objects of a state that was archived.
+// openArchivedStore opens and decrypts the objects of an archived state.
 func (m *Manager) openArchivedStore(db *bbolt.DB) (*cluster.Store, error) {
 	store, err := cluster.OpenStore(db, m.Node.Name, m.Now)
 	if err != nil {

@@ -53,7 +53,7 @@ func sameContent(a, b cluster.Object) manifest.Object {
 	return x
 }
 
-// readStrict decodes an object. It refuses one with fields that this agent does not know, because a merge would lose them.
+// readStrict decodes an object. It refuses objects with unknown fields, because a merge would drop them.
 func readStrict(o cluster.Object) (manifest.Object, error) {
 	if fields := objects.UnknownFields(o); len(fields) > 0 {
 		return nil, fmt.Errorf("a newer picketd wrote %s", strings.Join(fields, ", "))

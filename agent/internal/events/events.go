@@ -44,10 +44,10 @@ type Recorder struct {
 	expired     time.Time         // when Expire last ran
 }
 
-// eventSet is a number of events that is bounded.
+// eventSet is a bounded set of events.
 type eventSet map[string]storedEvent
 
-// storedEvent is an event, and when this host got it. Clients may have other clocks.
+// storedEvent is an event with the time of its arrival, because the clocks of clients may differ.
 type storedEvent struct {
 	*corev1.Event
 	at time.Time

@@ -127,7 +127,6 @@ type Problem struct {
 	Since   metav1.Time `json:"since"`
 }
 
-// problemConditions returns the host's problems as conditions.
 func (s Report) problemConditions() []corev1.NodeCondition {
 	var list []corev1.NodeCondition
 	for _, kind := range slices.Sorted(maps.Keys(s.Problems)) {
@@ -191,7 +190,7 @@ func (n *Node) standardLabels() map[string]string {
 	return labels
 }
 
-// hostLabels returns the labels that nobody may change through the API.
+// hostLabels returns the labels that cannot be changed through the API.
 func (n *Node) hostLabels() map[string]string {
 	labels := map[string]string{}
 	for k, v := range n.Report.Labels {
@@ -222,7 +221,7 @@ func (n *Node) ignoredLabels() string {
 	return strings.Join(ignored, " ")
 }
 
-// allConditions returns all conditions. If the host is not heard, its problems may have been solved since.
+// allConditions returns all conditions. It omits the problems of an unreachable host, which may have been solved since.
 func (n *Node) allConditions() (list []corev1.NodeCondition) {
 	if n.Conflict != nil {
 		list = append(list, *n.Conflict)
@@ -244,7 +243,7 @@ func (n *Node) allConditions() (list []corev1.NodeCondition) {
 	return list
 }
 
-// userFields returns what users wrote through the API.
+// userFields returns the fields that users wrote through the API; never nil.
 func (n *Node) userFields() *corev1.Node {
 	if n.Written == nil {
 		return &corev1.Node{}

@@ -216,7 +216,7 @@ func isDerivedTaint(t corev1.Taint) bool {
 	return t.Key == corev1.TaintNodeUnschedulable
 }
 
-// unreachableTaints returns the taint that Kubernetes shows on the Node of a host that is not heard. Here it only informs: no host evaluates it.
+// unreachableTaints returns the taint that Kubernetes shows on an unreachable Node. Here it is only informational: no host evaluates it.
 func (n *Node) unreachableTaints() []corev1.Taint {
 	u, ok := n.Health.(Unknown)
 	if !ok || !u.Tainted {

@@ -64,7 +64,7 @@ func (e Exclusion) IsOlder(ds cluster.Version) bool {
 	return bytes.Compare(e.Hash[:excludedHash], ds.Hash[:excludedHash]) < 0
 }
 
-// ParseExclusionKey returns the DaemonSet and the host of an exclusion, given its key. ok is false for other objects.
+// ParseExclusionKey is the inverse of ExclusionKey. ok is false for other keys.
 func ParseExclusionKey(key string) (ds types.NamespacedName, node string, ok bool) {
 	parts := strings.SplitN(key, "/", 4)
 	if len(parts) != 4 || parts[0] != ExclusionKind {

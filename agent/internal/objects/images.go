@@ -60,7 +60,7 @@ func IsDigest(value string) bool { return value != DigestUnknown && value != Dig
 // ImagesKey returns the store's key of the images of a DaemonSet.
 func ImagesKey(ds types.NamespacedName) string { return ImagesKind + "/" + ds.String() }
 
-// ParseImagesKey returns the DaemonSet of an object with ImagesKey. ok is false for other objects.
+// ParseImagesKey is the inverse of ImagesKey. ok is false for other keys.
 func ParseImagesKey(key string) (ds types.NamespacedName, ok bool) {
 	parts := strings.Split(key, "/")
 	if len(parts) != 3 || parts[0] != ImagesKind {
@@ -134,7 +134,7 @@ func (i Images) withDigests(revision string, digests map[string]string, limit in
 	return Images{Revisions: append(rest, RevisionImages{Revision: revision, Digests: all, Failures: failures})}
 }
 
-// countDigests returns how many tags of the last revision have a digest. Of two objects that were written at the same time, the one with more wins.
+// countDigests returns how many tags of the last revision have a digest. Of two concurrent writes, the write with more digests wins.
 func (i Images) countDigests() (n byte) {
 	for _, digest := range i.Revisions[len(i.Revisions)-1].Digests {
 		if IsDigest(digest) && n < 255 {

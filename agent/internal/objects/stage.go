@@ -38,7 +38,7 @@ func NewPlan(ds types.UID, revision, config, waves string) Plan {
 // StageKey returns the store's key of the stage of a DaemonSet's updates.
 func StageKey(ds types.NamespacedName) string { return StageKind + "/" + ds.String() }
 
-// ParseStageKey returns the DaemonSet of a stage, given its key. ok is false for other objects.
+// ParseStageKey is the inverse of StageKey. ok is false for other keys.
 func ParseStageKey(key string) (ds types.NamespacedName, ok bool) {
 	parts := strings.Split(key, "/")
 	if len(parts) != 3 || parts[0] != StageKind {

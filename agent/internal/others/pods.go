@@ -20,7 +20,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// idleTimeout is how long the pods stay in the cache after the last request for one. A watch asks all the time.
+// idleTimeout is how long the pods stay in the cache after the last request. An open watch counts as a request.
 const idleTimeout = 5 * time.Minute
 
 // Pods are the pods of other hosts. Reporting changes is cheap for the loop, because the pods of a host are only in the cache after a
@@ -160,7 +160,7 @@ func (p *Pods) updatePod(h *host, d *daemonSet) {
 	}
 }
 
-// recipeFor returns the recipe of the pod that a host reports for a DaemonSet; nil if it has none, or one of an unknown revision.
+// recipeFor returns the recipe of the pod that a host reports for a DaemonSet; nil if there is no pod, or its revision is unknown.
 func (p *Pods) recipeFor(h *Host, d *daemonSet) *recipe {
 	status, sent, ok := p.podStatus(h.Name, d)
 	if !ok {
@@ -179,7 +179,7 @@ func (p *Pods) recipeFor(h *Host, d *daemonSet) *recipe {
 	return r
 }
 
-// podStatus returns a host's status of a DaemonSet, also as the host sent it, if the host has a pod of it.
+// podStatus returns a host's status of a DaemonSet, decoded and encoded. ok is false if the host has no pod.
 func (p *Pods) podStatus(host string, d *daemonSet) (status daemonset.Status, sent []byte, ok bool) {
 	st, ok := p.statuses.Get(host, d.unit)
 	if !ok {
@@ -189,7 +189,7 @@ func (p *Pods) podStatus(host string, d *daemonSet) (status daemonset.Status, se
 	return status, st.Body, err == nil && status.HasPod
 }
 
-// blueprintFor returns what the pods of a revision have in common; nil when this host does not know the revision.
+// blueprintFor returns the fields that all pods of a revision share; nil if the revision is unknown.
 func (p *Pods) blueprintFor(d *daemonSet, revision string) *daemonset.Blueprint {
 	if b, known := d.blueprints[revision]; known {
 		return b
@@ -245,7 +245,7 @@ func (p *Pods) Find(namespace, name string) {
 	}
 }
 
-// cacheHost adds the pods of a host to the cache, and keeps them up to date there until release.
+// cacheHost adds the pods of a host to the cache, where they are updated until evictIdle.
 func (p *Pods) cacheHost(h *host) {
 	if h.cached {
 		return
@@ -265,14 +265,14 @@ func (p *Pods) cacheHost(h *host) {
 	p.startIdleTimer()
 }
 
-// startIdleTimer has release called when nobody asks any more. The caller holds mu.
+// startIdleTimer schedules evictIdle. The caller holds mu.
 func (p *Pods) startIdleTimer() {
 	if p.idleTimer == nil {
 		p.idleTimer = time.AfterFunc(idleTimeout, p.evictIdle)
 	}
 }
 
-// evictIdle removes the pods from the cache when nobody has asked for them lately.
+// evictIdle removes the pods from the cache if there was no request within idleTimeout.
 func (p *Pods) evictIdle() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

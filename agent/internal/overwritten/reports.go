@@ -191,7 +191,7 @@ func (r *Reports) Oldest() (at time.Time, ok bool) {
 // Message returns one line for each report that fits, and a last line that counts the others; "" if there is no report.
 func (r *Reports) Message() string { return r.message }
 
-// buildMessage cuts no report, because it may end in a command. The first report of each object comes before all others.
+// buildMessage never truncates a report, because it may end in a command. The first report of each object has priority.
 func (r *Reports) buildMessage() string {
 	var first, further, lines []string
 	seen := map[string]bool{}

@@ -10,12 +10,12 @@ import (
 // IsBare reports whether a pod belongs to no DaemonSet.
 func IsBare(p *corev1.Pod) bool { return Owner(p).Name == "" }
 
-// IsFinished reports whether a pod has ended for good.
+// IsFinished reports whether a pod is in a terminal phase.
 func IsFinished(p *corev1.Pod) bool {
 	return p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed
 }
 
-// ExtraPods returns the pods that other hosts cannot derive from a template: bare pods and, for the others, only what was added to them.
+// ExtraPods returns what other hosts cannot derive from a template: bare pods, and the additions to other pods.
 func (s *Set) ExtraPods() []*corev1.Pod {
 	var list []*corev1.Pod
 	for _, h := range s.ByUID {

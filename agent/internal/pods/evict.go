@@ -31,7 +31,7 @@ const (
 	reasonTerminated = "TerminationByKubelet"
 )
 
-// StopRequest returns the order to stop for the pod's worker, or nil if the pod may run.
+// StopRequest returns the stop request for the pod's worker, or nil if the pod may run.
 func (h *Pod) StopRequest() *pod.Stop {
 	if h.Stop == nil && h.Evicted != nil {
 		return &pod.Stop{Deadline: h.Evicted.At.Add(cmp.Or(h.Evicted.Grace, EvictionGrace)), Reason: "evicted: " + h.Evicted.Message}
@@ -63,7 +63,7 @@ func (h *Pod) APIPod() *corev1.Pod {
 	return p
 }
 
-// isReplaceable reports whether a new pod may take this one's place. For an evicted pod, the planner must have removed it first.
+// isReplaceable reports whether a new pod may replace this pod. The planner must delete an evicted pod first.
 func (h *Pod) isReplaceable() bool { return h.exited && (h.Evicted == nil || h.Stop != nil) }
 
 // Evict stops a pod permanently. It saves the record before it notifies the worker, unless the disk is full.

@@ -284,7 +284,7 @@ func (s *Set) ImagesChanged(name types.NamespacedName) {
 	}
 }
 
-// abandonTimeout bounds how long the workers may take to finish what they are doing when the agent ends.
+// abandonTimeout limits how long the agent waits for the workers when it stops.
 const abandonTimeout = 5 * time.Second
 
 // Abandon stops the workers and leaves the containers running.
@@ -308,8 +308,8 @@ func (s *Set) Abandon() {
 	}
 }
 
-// UpdateOwner makes a DaemonSet the owner of the pods that run under its name with another uid. The uids differ when the DaemonSet was deleted
-// and created again, or when the state file was lost, while the pods ran.
+// UpdateOwner makes a DaemonSet the owner of the pods that refer to its name with another UID. The UIDs differ if the DaemonSet was
+// recreated, or the state file was lost, while the pods ran.
 func (s *Set) UpdateOwner(ds *appsv1.DaemonSet) {
 	for _, h := range s.Of(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}) {
 		if h.Stop != nil || metav1.GetControllerOf(h.Pod).UID == ds.UID {
@@ -335,8 +335,8 @@ func Owner(p *corev1.Pod) types.NamespacedName {
 	return types.NamespacedName{Namespace: p.Namespace}
 }
 
-// BackfillConfig adds the config annotation to pods that lack it, because an older release created them or their record was lost. It takes the
-// current config, because nothing has changed for them since.
+// BackfillConfig adds the config annotation to pods that lack it, because an older release created them or their record was lost. It
+// assumes that they have the current config.
 func (s *Set) BackfillConfig(name types.NamespacedName, config string) {
 	for _, h := range s.ByUID {
 		if _, marked := h.Pod.Annotations[daemonset.AnnotationConfig]; marked || Owner(h.Pod) != name {

@@ -18,7 +18,7 @@ type PortWait struct {
 	Since time.Time
 }
 
-// Set updates what the pod waits for. since changes only when the wait begins or ends.
+// Set updates the port that the pod waits for. Since changes only when the wait begins or ends.
 func (w *PortWait) Set(taken string, now time.Time) {
 	if w.Taken == "" || taken == "" {
 		w.Since = now
@@ -32,7 +32,7 @@ func (h *Pod) HasPorts() bool {
 	return !h.Warm && h.PortWait.Taken == "" && !h.isReplaceable() && !over
 }
 
-// IsBetweenPods reports whether a DaemonSet has no pod here except ones that have ended.
+// IsBetweenPods reports whether all pods of a DaemonSet have exited, or it has none.
 func (s *Set) IsBetweenPods(name types.NamespacedName) bool {
 	return !slices.ContainsFunc(s.Of(name), func(h *Pod) bool { return !h.isReplaceable() })
 }

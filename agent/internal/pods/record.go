@@ -133,10 +133,10 @@ func (s *Set) Save(r Record, durable bool) error {
 	return nil
 }
 
-// saveRetryInterval is the pause before a record is saved again that the disk did not take.
+// saveRetryInterval is the pause before a failed save of a record is retried.
 const saveRetryInterval = 5 * time.Second
 
-// saveStopping saves the record of a pod that has to end. If the pod may end without it, the record is saved later.
+// saveStopping saves the record of a pod that must stop. If the pod may stop without its record, the record is saved later.
 func (s *Set) saveStopping(h *Pod, r Record, now time.Time) error {
 	err := s.Save(r, true)
 	if h.unsaved = mayStopUnsaved(err, Owner(h.Pod).Name == ""); h.unsaved {
@@ -147,14 +147,14 @@ func (s *Set) saveStopping(h *Pod, r Record, now time.Time) error {
 	return err
 }
 
-// mayStopUnsaved reports whether a pod ends although this error kept its record from being saved. Its end may be what frees a full disk. If the
-// agent restarts before the record is saved, the pod may run again until it is told once more to end. Nobody tells that to a lone pod, one
-// without a DaemonSet, whose record cannot be removed from a read-only disk either.
+// mayStopUnsaved reports whether a pod stops although saving its record failed with err. Stopping the pod may be what frees a full disk. If
+// the agent restarts before the record is saved, the pod may run again until the planner stops it again. No planner does that for a bare
+// pod, whose record cannot be removed from a read-only disk either.
 func mayStopUnsaved(err error, lone bool) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) && !lone
 }
 
-// RetrySaves saves the records that the disk did not take.
+// RetrySaves saves the records that could not be saved before.
 func (s *Set) RetrySaves(now time.Time) {
 	if s.saveAt.IsZero() || now.Before(s.saveAt) {
 		return

@@ -8,8 +8,8 @@ import (
 	"github.com/picketd/picket/agent/pod"
 )
 
-// StopForShutdown tells the critical pods, or the others, to end within their own grace period or grace, whichever is shorter. It returns all
-// these pods that have not ended, including those that were told before.
+// StopForShutdown stops either the critical or the non-critical pods, within the shorter of their own grace period and grace. It returns
+// all such pods that are not finished, including pods that were already stopping.
 func (s *Set) StopForShutdown(isCritical bool, grace time.Duration, now time.Time) (ending []types.UID) {
 	for uid, h := range s.ByUID {
 		if h.Warm || IsCritical(h.Pod) != isCritical || IsFinished(h.Pod) {
@@ -28,8 +28,7 @@ func (s *Set) StopForShutdown(isCritical bool, grace time.Duration, now time.Tim
 	return ending
 }
 
-// stopWithHost tells a pod to end. Nothing replaces a bare pod. It stays as a Failed one, as after a kubelet's shutdown, so that its
-// user can see what happened to it.
+// stopWithHost stops a pod for a shutdown. A bare pod is not replaced, so it remains as Failed, as after a kubelet's shutdown.
 func (s *Set) stopWithHost(h *Pod, seconds int64, now time.Time) error {
 	switch {
 	case !IsBare(h.Pod) || h.Stop != nil:
@@ -42,8 +41,8 @@ func (s *Set) stopWithHost(h *Pod, seconds int64, now time.Time) error {
 	})
 }
 
-// CountRunning counts the pods that have not ended. Pods without a worker do not count: containerd has not answered, so it is not known
-// whether they run.
+// CountRunning counts the pods that have not exited. Pods without a worker do not count: containerd has not connected, so their state is
+// unknown.
 func (s *Set) CountRunning(uids []types.UID) (n int) {
 	for _, uid := range uids {
 		if h, ok := s.ByUID[uid]; ok && h.Worker != nil && !h.exited {
@@ -53,7 +52,7 @@ func (s *Set) CountRunning(uids []types.UID) (n int) {
 	return n
 }
 
-// HasActive reports whether a DaemonSet has a pod here that was not told to stop.
+// HasActive reports whether a DaemonSet has a pod here that is not stopping.
 func (s *Set) HasActive(name types.NamespacedName) bool {
 	for _, h := range s.Of(name) {
 		if h.Stop == nil {

@@ -28,7 +28,7 @@ const (
 
 func revisionOf(p *corev1.Pod) string { return p.Labels[appsv1.ControllerRevisionHashLabelKey] }
 
-// targetStage returns how far the worker may take the pod.
+// targetStage returns the stage up to which the worker may advance the pod.
 func (h *Pod) targetStage() pod.Stage {
 	switch {
 	case h.ImagesOnly, h.PortWait.Taken != "" && !h.Warm:

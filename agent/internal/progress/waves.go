@@ -62,7 +62,7 @@ func (m *Manager) ApplyStage(name types.NamespacedName) {
 	}
 }
 
-// wavePositions has the updates that are in waves now. Scrapes read it, which do not wait for the loop.
+// wavePositions has the positions of the current updates in waves. Scrapes read it without waiting for the loop.
 type wavePositions struct {
 	mu  sync.Mutex
 	all map[types.NamespacedName]daemonset.Position

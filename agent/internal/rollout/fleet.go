@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// bumpInterval is the shortest time between two raises of this host's roster entry.
+// bumpInterval is the minimum time between two bumps of this host's roster entry.
 const bumpInterval = time.Second
 
 // plannerView returns the planner's view of a DaemonSet, without the statuses of other hosts.

@@ -153,8 +153,8 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 // connection to each waiting host. In a larger fleet, relaying through neighbours is faster.
 const maxDirect = 100
 
-// DirectRecipients returns the hosts that get this host's status directly: the hosts whose turn comes next and, when this host acknowledges a
-// new view, the host where the DaemonSet was written. People follow the update there.
+// DirectRecipients returns the hosts that get this host's status directly: the hosts whose turn is next and, when this host acknowledges a
+// new view, the host where the DaemonSet was written, because users watch the update there.
 func (m *Manager) DirectRecipients(d *specs.Entry, decision daemonset.Decision) []string {
 	switch s := decision.Status; {
 	case s.View == d.OwnStatus.View && s.Stuck == d.OwnStatus.Stuck && (s.Updating || s.WaitsForTurn() && d.OwnStatus.Available):
@@ -225,8 +225,8 @@ func (m *Manager) saveAcknowledged(name types.NamespacedName, d *specs.Entry, pl
 	}
 }
 
-// ExecuteAction carries out one action. It records the reason in the log and as an event of the DaemonSet, or of the Node if the DaemonSet was
-// deleted. begins: the action begins the host's turn in an update.
+// ExecuteAction executes one action. It logs the reason, and records it as an event of the DaemonSet, or of the Node if the DaemonSet was
+// deleted. begins is true if the action begins the host's turn in an update.
 func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, d *specs.Entry, action daemonset.Action, begins bool, now time.Time) error {
 	about := m.Node.Reference()
 	if d.Object != nil {

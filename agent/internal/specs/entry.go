@@ -14,7 +14,7 @@ import (
 // RetryStartAfter is the minimum time that a host abstains after its turn could not begin. Afterwards all hosts must acknowledge it again.
 const RetryStartAfter = time.Minute
 
-// sendReasonInterval is how often, at most, a host tells others that it waits for different hosts than before.
+// sendReasonInterval limits how often a host sends a status in which only the list of blocking hosts has changed.
 const sendReasonInterval = time.Second
 
 // Entry is this host's state of one DaemonSet. Object is nil after a deletion. Known is false for bare pods, and if this host has

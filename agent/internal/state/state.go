@@ -187,8 +187,7 @@ func (s *State) SetApplied(path string, file AppliedFile) error {
 	return s.DB.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketApplied).Put([]byte(path), v) })
 }
 
-// PruneApplied deletes the records of all paths but these, which must be sorted, and returns the deleted records. It writes only when
-// there is one to delete.
+// PruneApplied deletes and returns the records of all paths that are not in paths, which must be sorted. It writes only if there are any.
 func (s *State) PruneApplied(paths []string) (gone map[string]AppliedFile, err error) {
 	gone = map[string]AppliedFile{}
 	err = s.DB.View(func(tx *bbolt.Tx) error {
@@ -216,7 +215,7 @@ func (s *State) PruneApplied(paths []string) (gone map[string]AppliedFile, err e
 
 var keyReached = []byte("levelReached")
 
-// LevelReached returns the saved levelReached.
+// LevelReached returns the value of SetLevelReached.
 func (s *State) LevelReached() (r LevelReached) {
 	_ = s.DB.View(func(tx *bbolt.Tx) error { return json.Unmarshal(tx.Bucket(bucketSequences).Get(keyReached), &r) }) // zero if none
 	return r
@@ -253,7 +252,7 @@ func (s *State) SaveMemory(key string, m *Memory) error {
 	})
 }
 
-// LoadMemory returns the planner's memory for a DaemonSet, with an error as far as it can be read.
+// LoadMemory returns the planner's memory for a DaemonSet. With an error, it returns the readable part.
 func (s *State) LoadMemory(key string) (m Memory, err error) {
 	err = s.DB.View(func(tx *bbolt.Tx) error {
 		if v := tx.Bucket(bucketMemory).Get([]byte(key)); v != nil {

@@ -79,7 +79,7 @@ func (i *digestCache) Digest(p *corev1.Pod, ref string) (digest string, known bo
 	return digest, known
 }
 
-// lookUp returns what a reference of a pod means, as Digest does, and a channel that is closed when that may change.
+// lookUp returns the results of Digest, and a channel that is closed when they may have changed.
 func (i *digestCache) lookUp(p *corev1.Pod, ref string) (digest string, known bool, changed <-chan struct{}) {
 	revision := p.Labels[appsv1.ControllerRevisionHashLabelKey]
 	if metav1.GetControllerOf(p) == nil || revision == "" || hasDigest(ref) {

@@ -57,7 +57,7 @@ type previousImage struct {
 	unknown bool
 }
 
-// previousImage returns what a tag meant in the newest revision other than this one. It follows the order of the DaemonSet's history, so an image
+// previousImage returns the image of a tag in the newest other revision. It follows the order of the DaemonSet's history, so an image
 // that was undone does not count.
 func (h imageHistory) previousImage(ref, revision string) (p previousImage) {
 	for _, r := range slices.Backward(h.revisions) {

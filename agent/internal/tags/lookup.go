@@ -90,7 +90,7 @@ func (t tagState) isNew() bool { return !t.stored || t.digest == objects.DigestP
 // isFinal reports whether the digest needs no further lookup, as long as hosts can pull it.
 func (t tagState) isFinal() bool { return objects.IsDigest(t.digest) && !t.failed && !t.doubted }
 
-// newLookup returns the question for a tag. running is the digest that the revision's pod runs on this host, if any.
+// newLookup returns the lookup of a tag. running is the digest that the revision's pod runs on this host, if any.
 func (t tagState) newLookup(h imageHistory, running string) tagLookup {
 	q := tagLookup{request: runtime.ImageRequest{Ref: t.ref, Policy: runtime.PullPolicy(t.policy)}}
 	switch {
@@ -113,11 +113,11 @@ func (t tagState) needsRestart(h imageHistory, confirmed string) bool {
 	return t.failure.Fallback && h.hasRunningPod(t.revision)
 }
 
-// fallbackDigest returns the digest to store after a failed lookup, and completes the failure. local is this host's copy of the tag, if any.
+// fallbackDigest returns the digest to store after a failed lookup, and completes the failure.
 //
-// A refusal has no fallback: the hosts ask for themselves, because they may have other logins or mirrors, and keep their old pods if they
-// are refused too. In an outage the revision gets the image of the previous one. A local copy may be older than that, and counts only if
-// no pod has run the tag.
+// A refusal has no fallback: each host asks the registry itself, because it may have other credentials or mirrors, and keeps its old pod if
+// it is refused too. In an outage the revision gets the previous revision's image. A local copy may be older, and counts only if no pod has
+// run the tag.
 func (t tagState) fallbackDigest(h imageHistory, q *tagLookup, f *objects.LookupFailure) string {
 	previous := h.previousImage(t.ref, t.revision)
 	digest := objects.DigestUnknown
@@ -137,7 +137,7 @@ func (t tagState) fallbackDigest(h imageHistory, q *tagLookup, f *objects.Lookup
 	return digest
 }
 
-// isNewFailure reports whether a failure is worth a write because it says more than the stored one.
+// isNewFailure reports whether a failure differs enough from the stored failure to justify a write.
 func (t tagState) isNewFailure(f objects.LookupFailure) bool {
 	was := t.failure
 	return f.Fallback != was.Fallback || f.Imported != was.Imported || f.RetryAfterSeconds > 0 ||

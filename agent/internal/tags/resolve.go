@@ -100,8 +100,8 @@ func (r tagResolver) readHistory() imageHistory {
 	return NewImageHistory(r.manager, r.manager.Digests.Get(r.name), r.d)
 }
 
-// dueTags returns the tags to look up now. Otherwise it has the DaemonSet planned again when a lookup may be due. The door where the DaemonSet was
-// written asks first, the others one after the other.
+// dueTags returns the tags to look up now, or schedules a plan for when a lookup may be due. The door where the DaemonSet was written is
+// first; the other doors follow one by one.
 func (r tagResolver) dueTags(now time.Time) []tagState {
 	state, tags := &r.d.Resolving, r.tagStates()
 	var pause time.Duration
@@ -131,7 +131,7 @@ func (r tagResolver) dueTags(now time.Time) []tagState {
 	return tags
 }
 
-// mustWait reports whether a time is still to come, and has the DaemonSet planned again then.
+// mustWait reports whether until is in the future, and then schedules a plan for that time.
 func (r tagResolver) mustWait(now, until time.Time) bool {
 	if now.Before(until) {
 		r.d.WakeUpBy(until)
@@ -153,8 +153,8 @@ func (r tagResolver) toRetry(tags []tagState, now time.Time) []tagState {
 	return tags
 }
 
-// unpullableDigests returns the digests that no host runs while a host cannot pull, by reference: the tag may have been pushed again. It returns none
-// after an undo, because the tag may still name the image that was undone.
+// unpullableDigests returns the digests that no host runs while a host cannot pull, by reference: the tag may have been pushed again. It
+// returns nil after an undo, because the tag may still point to the image that was undone.
 func (r tagResolver) unpullableDigests(h imageHistory) map[string]string {
 	if !h.CannotPull() || !h.images.IsLast(specs.CurrentRevision(h.revisions)) {
 		return nil
