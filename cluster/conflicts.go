@@ -18,14 +18,14 @@ import (
 // Conflict reports that two hosts use the same name, or that a host has moved.
 type Conflict struct {
 	Node      string
-	Addresses [2]netip.AddrPort // the accepted one, and the other
+	Addresses [2]netip.AddrPort // the accepted address, and the conflicting one
 	Since     time.Time
 	Last      time.Time
 
 	lastReported time.Time
 }
 
-// Lasts reports whether the conflict is too old to be a host that has moved.
+// Lasts reports whether the conflict has lasted too long to be caused by a host that has moved.
 func (c Conflict) Lasts() bool { return c.Last.Sub(c.Since) >= conflictGrace }
 
 type conflict struct {
@@ -34,7 +34,7 @@ type conflict struct {
 }
 
 const (
-	// conflictReportInterval is how often a conflict is logged and sent, conflictExpiry how long after its last sign it ends.
+	// conflictReportInterval is how often a conflict is logged and sent, conflictExpiry how long it is kept after it was last observed.
 	conflictReportInterval = 10 * time.Second
 	conflictExpiry         = 45 * time.Second
 	// conflictGrace is how long it may take to mark a host failed at its old address.
@@ -51,7 +51,7 @@ type conflictTracker struct {
 	byNode map[string]Conflict
 }
 
-// record records a sign of a conflict. due reports whether to log and send it again.
+// record records an observation of a conflict. due reports whether to log and send the conflict again.
 func (c *conflictTracker) record(sign conflict, now time.Time) (known Conflict, due bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,7 +88,7 @@ func (c *conflictTracker) hasOwnConflict() bool {
 	return slices.ContainsFunc(c.list(), func(known Conflict) bool { return known.Node == c.node })
 }
 
-// NotifyConflict is called when a host that is alive, or was a moment ago, is heard from another address.
+// NotifyConflict is called when an alive message has another address than that of a host that is alive, or was a moment ago.
 func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	d.m.stats.conflicts.Add(1)
 	c := conflict{node: existing.Name, addresses: [2]netip.AddrPort{addrPort(existing.Addr, existing.Port), addrPort(other.Addr, other.Port)}}
@@ -114,7 +114,7 @@ func (m *Membership) noteConflict(c conflict) bool {
 	return true
 }
 
-// reportConflict records a conflict and tells both hosts: they may not have heard each other.
+// reportConflict records a conflict and notifies both hosts, which may not have received each other's gossip.
 func (m *Membership) reportConflict(c conflict) {
 	if !m.noteConflict(c) || c.node == m.config.Node {
 		return

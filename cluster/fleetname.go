@@ -84,8 +84,8 @@ func (refuseAllMembers) NotifyAlive(*memberlist.Node) error {
 	return errors.New("this host is not in a fleet yet")
 }
 
-// pingOnlyTransport drops the answers to pings, which are addressed to a host by name. Otherwise two hosts that ask at the same time would take each
-// other for the fleet.
+// pingOnlyTransport drops acks, which are addressed to a host by name. Otherwise two hosts that call FleetAnswers at the same time would
+// mistake each other for the fleet.
 type pingOnlyTransport struct{ memberlist.NodeAwareTransport }
 
 func (t pingOnlyTransport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {

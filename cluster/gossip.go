@@ -55,7 +55,7 @@ func (d delegate) NotifyMsg(b []byte) {
 	}
 }
 
-// trySend sends without blocking, and counts the value if there is no room.
+// trySend sends without blocking, and counts the value as dropped if the channel is full.
 func trySend[T any](to chan<- T, v T, dropped *atomic.Uint64) {
 	select {
 	case to <- v:
@@ -68,7 +68,7 @@ func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	return d.m.queues.GetBroadcasts(overhead, limit)
 }
 
-// LocalState returns this host's part of a push/pull: no state, only digests that show whether anything is missing.
+// LocalState returns this host's part of a push/pull. It contains only digests, which show whether anything is missing.
 func (d delegate) LocalState(bool) []byte {
 	m := d.m
 	state := localState{node: m.config.Node, addr: m.members.ownAddress(), rosterDigest: m.roster.Digest(), keys: m.keys.Fingerprints()}
@@ -136,7 +136,7 @@ func (m *Membership) handleEvent(event any) {
 	}
 }
 
-// maxRelayed bounds the notices that are gossiped on at once. Push/pulls find the others.
+// maxRelayed bounds the notices that are relayed by gossip at once. Push/pulls spread larger batches.
 const maxRelayed = 64
 
 // mergeNotices merges notices and gossips the new ones.
@@ -149,7 +149,7 @@ func (m *Membership) mergeNotices(b []byte) error {
 	changed, refused, err := m.roster.Merge(notices)
 	m.stats.addRefusals(refused)
 	if err != nil {
-		m.log.Error("cannot save changes of the roster", "error", err) // those in changed are saved
+		m.log.Error("cannot save changes of the roster", "error", err) // the notices in changed are in effect nevertheless
 	}
 	for _, n := range changed {
 		if n.source() == sourceSelf {
@@ -171,7 +171,7 @@ func (m *Membership) mergeNotices(b []byte) error {
 	return nil
 }
 
-// gossipNotice gossips a notice. One that is too large is counted; push/pulls find it.
+// gossipNotice gossips a notice. An oversized notice is counted, and left to push/pulls.
 func (m *Membership) gossipNotice(n Notice) {
 	name := fmt.Sprintf("%d/%d/%s", n.source(), n.Issued, n.Node) // notices with an older certificate do not replace newer ones
 	if err := m.queues.Add(&m.queues.Roster, name, kindNotices, encodeNotice(n)); err != nil {
@@ -228,7 +228,7 @@ func decodeLocalState(b []byte) (localState, error) {
 	return h, nil
 }
 
-// handleRemoteState finds out what this host lacks.
+// handleRemoteState compares a peer's digests with the local ones and requests the missing data.
 func (m *Membership) handleRemoteState(h localState) {
 	if h.node == m.config.Node {
 		return // a push/pull with itself, or with a host of the same name
@@ -244,7 +244,7 @@ func (m *Membership) handleRemoteState(h localState) {
 	}
 }
 
-// requestNotices asks a host for the notices that this one lacks.
+// requestNotices asks a host for the notices that this host lacks.
 func (m *Membership) requestNotices(node string, addr netip.AddrPort) {
 	b := encodeSummary(m.config.Node, m.members.ownAddress(), m.roster.encodeSummary())
 	m.sendAsync(node, addr, append([]byte{kindSummary}, b...))
@@ -257,7 +257,7 @@ func (m *Membership) compareKeys(h localState) {
 	p := m.members.hosts[h.node]
 	known := p == nil || slices.Equal(p.keys, h.keys)
 	if p != nil {
-		p.keys = h.keys // not a sign of life: anyone with the gossip key can send it
+		p.keys = h.keys // does not count as contact: anyone with the gossip key can send it
 	}
 	m.members.mu.Unlock()
 	if !known && !slices.Equal(mine, h.keys) {
@@ -280,8 +280,7 @@ func decodeSummary(b []byte) (node string, addr netip.AddrPort, ids map[noticeID
 	return node, addr, ids, err
 }
 
-// answerSummary sends the notices that the other host lacks. It does not ask for any: the other host does so after the same
-// push/pull.
+// answerSummary sends the notices that the peer lacks. It requests none: each side sends its own summary after a push/pull.
 func (m *Membership) answerSummary(b []byte) error {
 	node, addr, ids, err := decodeSummary(b)
 	if err != nil {

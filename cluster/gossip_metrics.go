@@ -15,14 +15,14 @@ import (
 
 // GossipStats holds memberlist's own metrics of one Membership since its start. memberlist does not count relayed packets.
 type GossipStats struct {
-	PacketsSent, PacketsReceived   Distribution // bytes each; received ones may be missing with a custom transport
+	PacketsSent, PacketsReceived   Distribution // bytes per packet; received packets may be missing with a custom transport
 	StreamBytesSent                uint64
-	StreamsOpened, StreamsAccepted uint64 // for push/pulls; accepted ones also for messages
-	Queued                         int    // of memberlist's own broadcasts, when last reported
+	StreamsOpened, StreamsAccepted uint64 // opened for push/pulls; accepted also for messages
+	Queued                         int    // memberlist's own queued broadcasts, when last reported
 
 	Probes    Distribution // seconds from a ping to its answer or time-out
 	Rounds    Distribution // seconds to send a round of gossip
-	PushPulls Distribution // seconds of those started here
+	PushPulls Distribution // seconds per push/pull started by this host
 
 	SaidAlive, SaidSuspect, SaidDead uint64 // messages that changed a host's state
 	DegradedProbes                   uint64 // delayed because of the HealthScore
@@ -61,10 +61,9 @@ func (d Distribution) clone() Distribution {
 	return d
 }
 
-// gossipMetrics maps memberlist's metrics to GossipStats. Those with nil are ignored:
-//
-//   - health.score is in Stats already, and node.instances in Snapshot, where it is newer;
-//   - size.local is wrong (memberlist reads four bytes of the message as its size), size.remote exists with encryption only.
+// gossipMetrics maps memberlist's metrics to GossipStats. Nil entries are ignored: health.score is already in Stats, node.instances is
+// newer in Snapshot, size.local is wrong (memberlist reads four bytes of the message as its size), and size.remote exists only with
+// encryption.
 var gossipMetrics = map[string]func(s *GossipStats, v float64){
 	"memberlist.udp.sent":         func(s *GossipStats, v float64) { s.PacketsSent.observe(v) },
 	"memberlist.udp.received":     func(s *GossipStats, v float64) { s.PacketsReceived.observe(v) },
@@ -94,7 +93,7 @@ type gossipMeter struct {
 	stats GossipStats
 }
 
-// meterLabel is the label that tells whose metric it is.
+// meterLabel is the label that identifies the gossipMeter of a metric.
 const meterLabel = "membership"
 
 // gossipSink passes every metric to the gossipMeter of its Membership. memberlist reports to the process's only global sink, and
@@ -103,7 +102,7 @@ var gossipSink = sync.OnceValue(func() *meterSink {
 	s := &meterSink{}
 	config := metrics.Config{FilterDefault: true, TimerGranularity: time.Second}
 	if _, err := metrics.NewGlobal(&config, s); err != nil {
-		panic(err) // it has no error to return
+		panic(err) // NewGlobal never fails
 	}
 	return s
 })

@@ -22,28 +22,28 @@ import (
 const (
 	// pathJoinFailure receives the reason why a host with a valid certificate cannot join, as text.
 	pathJoinFailure = PeerPath + "join-failure"
-	// headerUnknown in an answer says that the caller is not alive for the host that answers.
+	// headerUnknown in a response means that the responding host does not know the caller as alive.
 	headerUnknown = "Picket-Unknown-Caller"
 
-	// notifyInterval is how often a host that cannot join reports that to others, and notificationTTL how long they remember it.
+	// notifyInterval is how often a host that cannot join reports that to its seeds, and notificationTTL how long they remember it.
 	notifyInterval  = 5 * time.Second
 	notificationTTL = 4 * notifyInterval
 	// unlistedGracePeriod is how long a host may gossip without a valid notice. Notices are late when a large fleet starts.
 	unlistedGracePeriod = 30 * time.Second
 )
 
-// joinChecker reports hosts that fail to join: this one, and others that have proved that they are meant for this fleet, by a certificate
-// or by the gossip key. Nobody else can cause a report.
+// joinChecker reports hosts that fail to join: this host, and hosts that have proved by a certificate or the gossip key that they belong to
+// this fleet. No other party can cause a report.
 type joinChecker struct {
 	r        *Replication
-	notified streak.Table // by host: what other hosts have reported of their attempts to join
+	notified streak.Table // the join failures that other hosts have reported, by host
 
 	// Used by the monitor only.
 	notifyAt     time.Time
-	peerAnswered bool // a host has received the last report, so its agent runs
+	peerAnswered bool // a peer has received the last report, so its agent is running
 }
 
-// otherMembers returns the number of other hosts that should be alive, and whether this host has ever met another one.
+// otherMembers returns the number of other hosts that should be alive, and whether the roster has any other host.
 func (m *Membership) otherMembers() (members int, known bool) {
 	for _, s := range m.roster.All() {
 		if s.Node != m.config.Node {
@@ -53,7 +53,7 @@ func (m *Membership) otherMembers() (members int, known bool) {
 	return members, known
 }
 
-// reviewOwn describes why this host finds no other host. It also reports that to the hosts that it calls, over their other port.
+// reviewOwn describes why this host finds no other host. It also sends the causes to the API port of the hosts that it dials.
 func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool) {
 	m := c.r.config.Membership
 	joined := len(c.r.neighbours()) > 0
@@ -85,7 +85,7 @@ func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool)
 
 func byFirst(a, b streak.Streak) int { return a.First.Compare(b.First) }
 
-// notifyPeers sends failures to the hosts that they are about, and reports whether any has answered.
+// notifyPeers sends each failure to the host that it concerns, and reports whether any host has answered.
 func (c *joinChecker) notifyPeers(ctx context.Context, failures []streak.Streak) bool {
 	var answered atomic.Bool
 	ctx, cancel := context.WithTimeout(ctx, linkCheckTimeout)
@@ -107,7 +107,7 @@ func (c *joinChecker) notifyPeers(ctx context.Context, failures []streak.Streak)
 	return answered.Load()
 }
 
-// apiAt returns the API of the host at a gossip address. That of an unknown host is assumed to have the port of this host's.
+// apiAt returns the API address of the host at a gossip address. An unknown host is assumed to use the same API port as this host.
 func (m *Membership) apiAt(addr netip.AddrPort) string {
 	if node := m.deaths.failedHostAt(addr); node != "" {
 		return m.roster.noticesOf(node)[sourceSelf].API
@@ -130,7 +130,7 @@ func (c *joinChecker) reviewOthers() (message string, open bool) {
 	if lasting := streak.Lasting(notified, confirmAfter); len(lasting) > 0 {
 		return fmt.Sprintf("%s: %[1]s%s cannot join the fleet: %s", lasting[0].Key, andMore(lasting, "hosts"), lasting[0].Cause), true
 	}
-	// All hosts see an unlisted one, so only the first reports it. Without a gossip key anybody could be that host.
+	// All hosts see an unlisted host, so only the one with the lowest name reports it. Without a gossip key anybody could pose as it.
 	var unlisted []hostState
 	if c.r.hasLowestName() && (m.keys != nil || m.hasOthers() && len(c.r.neighbours()) == 0) {
 		unlisted = m.members.aliveUnlisted()
@@ -162,7 +162,7 @@ func (t *memberTable) aliveUnlisted() (all []hostState) {
 	return all
 }
 
-// recordJoin records the result of an exchange of states with an address.
+// recordJoin records the result of a push/pull with an address.
 func (j *rejoiner) recordJoin(addr netip.AddrPort, began time.Time, err error) {
 	if err == nil || j.m.members.aliveCount() > 1 || j.m.isOwnAddress(addr) {
 		j.failures.End(addr.String())
@@ -198,21 +198,21 @@ func (j *rejoiner) pruneFailures(targets []netip.AddrPort) {
 	})
 }
 
-// isOwnAddress reports whether an address is this host's, although it does not listen there: its name may resolve to a loopback address, or to one
-// of the other IP version.
+// isOwnAddress reports whether an address belongs to this host, even if it does not listen there: its name may resolve to a loopback
+// address, or to an address of the other IP version.
 func (m *Membership) isOwnAddress(addr netip.AddrPort) bool {
 	self := m.members.ownAddress()
 	if addr.Port() != self.Port() || self.Addr().IsLoopback() {
 		return false
 	}
-	own, _ := net.InterfaceAddrs() // without them the address counts as another host's
+	own, _ := net.InterfaceAddrs() // after an error the address counts as another host's
 	return addr.Addr().IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
 		prefix, err := netip.ParsePrefix(a.String())
 		return err == nil && prefix.Addr() == addr.Addr()
 	})
 }
 
-// explainJoinFailure returns cause and fix of a failed exchange. memberlist keeps only the text of its error.
+// explainJoinFailure returns the cause and fix of a failed push/pull. memberlist keeps only the text of its error.
 func (m *Membership) explainJoinFailure(addr netip.AddrPort, err error) string {
 	text := strings.TrimSpace(err.Error())
 	cause := sanitizeLine(text[strings.LastIndex(text, ": ")+1:])
@@ -232,7 +232,7 @@ func (m *Membership) explainJoinFailure(addr netip.AddrPort, err error) string {
 	return fmt.Sprintf("%s closes the connection: it is not a gossip port of the fleet %q; check cluster.name and cluster.join", addr, m.config.Fleet)
 }
 
-// postToAddress sends a message to whichever host of the fleet's authorities is at an address.
+// postToAddress posts a message to any host at an address whose certificate the fleet's authorities have signed.
 func (p *Peers) postToAddress(ctx context.Context, address, path string, body []byte) error {
 	id := p.config.Identity()
 	// net/http lets a dial and a handshake continue when their request is cancelled.

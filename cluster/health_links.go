@@ -20,18 +20,17 @@ import (
 )
 
 const (
-	// linkCheckInterval is how often a host checks the next one on the ring. So every host checks and is checked, at the same cost in a fleet of
-	// any size. With confirmAfter it stays below a minute.
+	// linkCheckInterval is how often a host checks its successor on the ring, so the cost per host is independent of the fleet's size.
+	// Together with confirmAfter it stays below a minute.
 	linkCheckInterval = 40 * time.Second
-	// linkCheckTimeout bounds a check.
-	linkCheckTimeout = 4 * time.Second
-	// linkRecheckInterval is the pause between the checks of hosts that were reported.
+	linkCheckTimeout  = 4 * time.Second
+	// linkRecheckInterval is the delay between checks of hosts that were reported as failing.
 	linkRecheckInterval = 15 * time.Second
-	// maxCheckedHosts bounds the hosts that are checked at once, witnesses those among them that show whether the fault is on this host.
+	// maxCheckedHosts bounds the hosts checked at once. controlHosts of them are neighbours that show whether the fault is local.
 	maxCheckedHosts = 8
 	controlHosts    = 2
 
-	// headerPadding in a request asks for the same header in the answer, with which that fills a TCP segment at an MTU of 1500.
+	// headerPadding in a request asks for the same header in the response, padded to fill a TCP segment at an MTU of 1500.
 	headerPadding = "Picket-Padding"
 	paddingLength = 1340
 )
@@ -40,8 +39,8 @@ const (
 const (
 	linkPackets = iota // UDP on the gossip port
 	linkStreams        // TCP on the gossip port
-	linkConnect        // a new connection to the API: a firewall may let only established ones pass
-	linkCall           // a request over TLS, with a large answer
+	linkConnect        // a new connection to the API: a firewall may allow only established connections
+	linkCall           // a request over TLS, with a large response
 	linkCount
 )
 
@@ -51,13 +50,13 @@ type linkChecker struct {
 	r         *Replication
 	failures  [linkCount]streak.Table // by host
 	suspects  streak.Table            // hosts to which a call has failed since their last check
-	next      atomic.Pointer[string]  // on the ring; this host if there is no other
-	allFailed atomic.Bool             // no call of the last round of checks succeeded, and witnesses were among them
-	compared  atomic.Bool             // a regular check has done the work of the next regular comparison
+	next      atomic.Pointer[string]  // the successor on the ring; this host if there is no other
+	allFailed atomic.Bool             // no call of the last round of checks succeeded, not even to the control hosts
+	compared  atomic.Bool             // a regular check has made the next regular comparison unnecessary
 
 	// Used by the monitor only.
-	nextCheck, nextRecheck time.Time      // of the next regular check, and of the next check of failing hosts
-	passed                 [linkCount]int // hosts in the last round
+	nextCheck, nextRecheck time.Time      // times of the next regular check, and of the next check of failing hosts
+	passed                 [linkCount]int // number of hosts that passed in the last round
 }
 
 // reviewLinks checks the hosts that are due, and describes the paths that keep failing.
@@ -102,8 +101,8 @@ func appendUnique(nodes []string, node string) []string {
 	return append(nodes, node)
 }
 
-// failingHosts returns the hosts with a path that failed in its last check, and the most failures in a row. It forgets hosts that are no longer
-// alive: gossip reports those.
+// failingHosts returns the hosts with a path that failed its last check, and the highest number of consecutive failures. It drops hosts
+// that are no longer alive, because gossip reports them.
 func (c *linkChecker) failingHosts() (nodes []string, failures int) {
 	for link := range c.failures {
 		for _, s := range c.failures[link].Prune(func(s streak.Streak) bool { return !c.r.isLive(s.Key) }) {
@@ -117,7 +116,7 @@ func (c *linkChecker) isFailing(node string) bool {
 	return slices.ContainsFunc(c.failures[linkCall].All(), func(s streak.Streak) bool { return s.Key == node })
 }
 
-// checkAll checks hosts at the same time. representative tells that they stand for the whole fleet.
+// checkAll checks hosts concurrently. representative is true if their result applies to the whole fleet.
 func (c *linkChecker) checkAll(ctx context.Context, nodes []string, representative bool) {
 	ctx, cancel := context.WithTimeout(ctx, linkCheckTimeout)
 	defer cancel()
@@ -259,7 +258,7 @@ func (r *Replication) isLive(node string) bool {
 	return node != r.config.Node && r.config.Membership.members.isAlive(node) && r.roster.inFleet(node)
 }
 
-// addressOf returns the gossip address of a host; an invalid one if it is not known.
+// addressOf returns the gossip address of a host, or the zero value if it is unknown.
 func (t *memberTable) addressOf(node string) netip.AddrPort {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -269,7 +268,7 @@ func (t *memberTable) addressOf(node string) netip.AddrPort {
 	return netip.AddrPort{}
 }
 
-// addHealthHeaders adds to the answer to another host what its checks need.
+// addHealthHeaders adds the response headers that the caller's link and join checks need.
 func (r *Replication) addHealthHeaders(answer http.Header, req *http.Request, from string) {
 	if req.Header.Get(headerPadding) != "" {
 		answer.Set(headerPadding, strings.Repeat("0", paddingLength))

@@ -24,18 +24,17 @@ type Resolver interface {
 }
 
 const (
-	// joinsPerRound is how many missing hosts are called in a round. Each call is a push/pull of the whole fleet's state.
+	// joinsPerRound is how many missing hosts are dialed per round. Each join is a push/pull of the whole fleet's state.
 	joinsPerRound = 3
-	// dialersPerMissingHost is how many hosts of a large fleet call a missing one in a round, on average.
+	// dialersPerMissingHost is how many hosts of a large fleet dial one missing host per round, on average.
 	dialersPerMissingHost = 8
 	// resolveTimeout bounds the look-ups of a round.
 	resolveTimeout = 2 * time.Second
-	// seedRetryInterval is how long a seed is not called again after it answered. It may not be the address of any member, for
-	// example behind NAT.
+	// seedRetryInterval is how long a seed is skipped after it answered. Behind NAT, for example, it is not any member's address.
 	seedRetryInterval = 30 * time.Second
 )
 
-// SeedAddresses returns the addresses of cluster.join, without those that cannot be resolved now.
+// SeedAddresses resolves the seeds of cluster.join. It omits seeds that cannot be resolved now.
 func SeedAddresses(ctx context.Context, join []string) []netip.AddrPort {
 	var all []netip.AddrPort
 	for _, seed := range join {
@@ -45,18 +44,18 @@ func SeedAddresses(ctx context.Context, join []string) []netip.AddrPort {
 	return all
 }
 
-// CheckSeedFile returns what is wrong with the lines of a file that cluster.join names, or that the file cannot be read.
+// CheckSeedFile returns an error for each invalid line of a seed file in cluster.join, or one error if the file is unreadable.
 func CheckSeedFile(path string) []error { return seeds.CheckFile(path) }
 
-// rejoiner calls missing hosts: failed members, and the seeds of cluster.join.
+// rejoiner dials missing hosts: failed members, and the seeds of cluster.join.
 type rejoiner struct {
 	m            *Membership
 	addresses    *addressBook                 // used by the loop only
-	lastTried    map[netip.AddrPort]time.Time // when missing hosts were last called; used by the loop only
-	savedChanges uint64                       // the changes up to which saveAddresses has run; used by the loop only
+	lastTried    map[netip.AddrPort]time.Time // when missing hosts were last dialed; used by the loop only
+	savedChanges uint64                       // the change count at the last saveAddresses; used by the loop only
 	hostFailed   chan struct{}                // signals that a host has just failed
-	failures     streak.Table                 // of calls and look-ups while this host is alone, by address or line
-	unaware      atomic.Pointer[string]       // a host that is alive and has answered that this one is not
+	failures     streak.Table                 // of joins and lookups while this host is alone, by address or seed
+	unaware      atomic.Pointer[string]       // a live host that has reported that it does not know this host as alive
 
 	mu       sync.Mutex
 	seeds    []string
@@ -64,8 +63,8 @@ type rejoiner struct {
 	answered map[netip.AddrPort]time.Time // when an address last answered
 }
 
-// resolveSeeds returns the addresses of cluster.join, without those that have answered recently. It logs errors and goes on: a name
-// or file may appear after the agent's start, and the next round tries again.
+// resolveSeeds returns the addresses of cluster.join, except those that have answered recently. Errors are only logged: a name or file may
+// appear after the agent's start, and the next round tries again.
 func (j *rejoiner) resolveSeeds() []netip.AddrPort {
 	j.mu.Lock()
 	join := j.seeds
@@ -91,8 +90,8 @@ func (j *rejoiner) resolveSeeds() []netip.AddrPort {
 	})
 }
 
-// runRejoinLoop regularly calls missing hosts. Without it a partition would never heal: after half a minute each side has forgotten the
-// other. At first only a host that is alone calls, and more often: when a whole fleet starts, a seed hangs up on many.
+// runRejoinLoop periodically dials missing hosts. Without it a partition would never heal: after half a minute each side has forgotten the
+// other. At first only a host that is alone dials, and more often, because a seed drops many connections when a whole fleet starts.
 func (j *rejoiner) runRejoinLoop() {
 	usual := j.m.profile.rejoinInterval
 	for wait := usual / 8; j.sleepJittered(wait); wait = min(2*wait, usual) {
@@ -100,12 +99,12 @@ func (j *rejoiner) runRejoinLoop() {
 			j.rejoinRound()
 		}
 		if !j.m.hasJoined() {
-			j.syncWithRandomPeer() // among those that pingBusySeed has found
+			j.syncWithRandomPeer() // one of the hosts that pingBusySeed has discovered
 		}
 	}
 }
 
-// sleepJittered waits for half of d to d. It returns false when the Membership closes.
+// sleepJittered sleeps between d/2 and d. It returns false when the Membership closes.
 func (j *rejoiner) sleepJittered(d time.Duration) bool {
 	select {
 	case <-j.m.ctx.Done():
@@ -115,7 +114,7 @@ func (j *rejoiner) sleepJittered(d time.Duration) bool {
 	}
 }
 
-// rejoinRound runs every few seconds, so it makes no list of all hosts unless something has changed.
+// rejoinRound runs every few seconds, so it avoids listing all hosts unless something has changed.
 func (j *rejoiner) rejoinRound() {
 	j.saveAddresses()
 	absent := j.m.members.findHosts(func(p *member) bool { return !p.alive || p.checkingDeath })
@@ -138,7 +137,7 @@ func (j *rejoiner) rejoinRound() {
 	}
 }
 
-// dialMissing calls this host's share of the missing ones, the least recently tried first.
+// dialMissing dials this host's quota of the missing hosts, the least recently tried first.
 func (j *rejoiner) dialMissing(targets []netip.AddrPort) {
 	if len(targets) == 0 {
 		j.lastTried = nil
@@ -157,16 +156,16 @@ func (j *rejoiner) dialMissing(targets []netip.AddrPort) {
 	j.lastTried = called
 }
 
-// syncWithUnawarePeer exchanges states with a host that does not know this one. A host that lost its state and is back within seconds has never
-// failed for the others. If all its seeds did the same, nobody else calls it, and they would form a second fleet.
+// syncWithUnawarePeer does a push/pull with a peer that does not know this host. A host that loses its state and restarts within seconds is
+// never marked failed, so no peer dials it. If all its seeds did the same, they would form a second fleet.
 func (j *rejoiner) syncWithUnawarePeer() {
 	if node := j.unaware.Swap(nil); node != nil && j.m.members.isAlive(*node) {
 		j.pushPull(j.m.members.addressOf(*node))
 	}
 }
 
-// syncWithRandomPeer exchanges states with a host that is alive. Hosts that join at the same time may miss each other's gossip. Only a
-// push/pull repeats alive messages, which show that a conflict is over, or bring back hosts that were refused as unlisted.
+// syncWithRandomPeer does a push/pull with a live host. Hosts that join at the same time may miss each other's gossip. Only a push/pull
+// repeats alive messages, which show that a conflict is over, or bring back hosts that were refused as unlisted.
 func (j *rejoiner) syncWithRandomPeer() {
 	for _, addr := range j.m.members.aliveHosts() {
 		j.pushPull(addr)
@@ -174,9 +173,9 @@ func (j *rejoiner) syncWithRandomPeer() {
 	}
 }
 
-// dialQuota returns how many of the missing hosts this one calls in a round. The hosts that are alive share the work.
+// dialQuota returns how many of the missing hosts this host dials per round. The live hosts share the work.
 func dialQuota(missing, alive int) int {
-	alive = max(alive, 1) // a host that leaves counts no more
+	alive = max(alive, 1) // a leaving host no longer counts itself
 	return min(missing, joinsPerRound, (dialersPerMissingHost*missing+rand.N(alive))/alive)
 }
 
@@ -231,7 +230,7 @@ func (j *rejoiner) missingAddresses(absent []hostState) []netip.AddrPort {
 	return j.m.members.unusedAddresses(slices.Compact(missing))
 }
 
-// saveAddresses saves the members' addresses for the next start. For a member that was never seen, the time until it is reaped begins.
+// saveAddresses saves the members' addresses for the next start. It also starts the reap timer of members that were never seen.
 func (j *rejoiner) saveAddresses() {
 	changes := j.m.epoch.Load() + j.m.roster.Version()
 	if changes == j.savedChanges {
@@ -253,7 +252,7 @@ func (j *rejoiner) saveAddresses() {
 	j.savedChanges = changes
 }
 
-// reapFailed marks members reaped that have been failed for long. They return by themselves.
+// reapFailed marks members as reaped that have been failed for ReapAfter. A reaped host rejoins by itself.
 func (j *rejoiner) reapFailed(absent []hostState) {
 	if j.m.config.ReapAfter <= 0 {
 		return

@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// stableRounds is how many exchanges in a row must bring nothing new until a host that has just joined knows the fleet.
+	// stableRounds is the number of consecutive push/pulls without new hosts or notices that end the initial sync.
 	stableRounds = 4
-	// initialSyncTimeout bounds that where hosts come and go all the time: an exchange has the state of the whole fleet.
+	// initialSyncTimeout ends the initial sync under constant churn, because each push/pull carries the state of the whole fleet.
 	initialSyncTimeout = time.Minute
 )
 
-// runInitialSync exchanges states with hosts that are alive after this one has found the first of them. When a large fleet starts at once, gossip alone
-// would take minutes to tell all of all.
+// runInitialSync does push/pulls with live hosts after the first join. When a large fleet starts at once, gossip alone would take minutes
+// to converge.
 func (j *rejoiner) runInitialSync() {
 	select {
 	case <-j.m.ctx.Done():
@@ -29,7 +29,7 @@ func (j *rejoiner) runInitialSync() {
 		if answers > answered {
 			quiet, answered = quiet+1, answers
 		}
-		if version != roster || count > alive+alive/64 { // gossip suffices for a few that return
+		if version != roster || count > alive+alive/64 { // gossip suffices for a few returning hosts
 			roster, alive = version, max(alive, count)
 			quiet, wait = 0, soon
 		}
@@ -40,17 +40,17 @@ func (j *rejoiner) runInitialSync() {
 	}
 }
 
-// pingBusySeed pings a seed that was too busy for an exchange. memberlist fills both packets with gossip: the seed learns of this host, and this
-// host of others at which it can join. Else the seed would have to send the state of the whole fleet to each host of it.
+// pingBusySeed pings a seed that was too busy for a push/pull. memberlist piggybacks gossip on ping and ack: the seed learns of this host,
+// and this host of other hosts to join. Otherwise the seed would have to send the whole fleet's state to every host.
 //
-// A door waits for its seed: the others may all be new, and it must know the fleet's objects before it changes any.
+// A door waits for its seed: the other hosts may all be new, and a door must know the fleet's objects before it changes any.
 func (j *rejoiner) pingBusySeed(seed netip.AddrPort) {
 	if m := j.m; !m.hasJoined() && !m.roster.IsDoor(m.config.Node) {
-		_, _ = m.list.Ping("", udpAddr(seed)) // a late answer does as well
+		_, _ = m.list.Ping("", udpAddr(seed)) // a late ack works too
 	}
 }
 
-// failedAfterConnect reports whether an exchange has failed after the connection was made. memberlist keeps only the text of the cause.
+// failedAfterConnect reports whether a push/pull failed after the dial. memberlist keeps only the text of the cause.
 func failedAfterConnect(err error) bool {
 	return err != nil && !strings.Contains(err.Error(), "dial tcp")
 }

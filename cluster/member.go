@@ -20,11 +20,11 @@ import (
 
 // MembershipConfig configures StartMembership.
 type MembershipConfig struct {
-	Node      string // its name, which must never change
+	Node      string // this host's name, which must never change
 	Fleet     string // the cluster's name: gossip of other fleets is ignored
 	API       string // host:port of this host's API, for other hosts
 	Gossip    GossipConfig
-	ReapAfter time.Duration // how long a host is failed before it is reaped; 0 is never
+	ReapAfter time.Duration // how long a host must be failed before it is reaped; 0 means never
 	DB        *bbolt.DB
 	Roster    *Roster
 	Log       *slog.Logger
@@ -35,8 +35,7 @@ type GossipConfig struct {
 	Bind      string // host:port; 0.0.0.0 requires Advertise
 	Advertise string // host or host:port; default: the bound address
 	Profile   string // lan, wan or local
-	// Join lists where to find other hosts: host:port, dns+name:port (all addresses of the name) or file:PATH (a file with such
-	// lines).
+	// Join lists the seeds: host:port, dns+name:port (all addresses of the name) or file:PATH (a file with one seed per line).
 	Join    []string
 	KeyFile string // gossip keys; "" disables encryption
 	// For tests; nil is the default.
@@ -49,8 +48,7 @@ const (
 	incarnationMargin = 16
 	incarnationName   = "incarnation"
 
-	// inboxSize and largeInboxSize bound the small and large messages that wait for the loop. A large one has up to maxLargeMessage
-	// bytes.
+	// inboxSize and largeInboxSize bound the small and large (up to maxLargeMessage bytes) messages queued for the loop.
 	inboxSize       = 1024
 	largeInboxSize  = 4
 	maxLargeMessage = 4 << 20
@@ -103,7 +101,7 @@ type Membership struct {
 	ownNotice ownNotice
 }
 
-// StartMembership starts gossip and returns at once. Joined tells when another host has been found.
+// StartMembership starts gossip and returns without waiting for other hosts. See Joined.
 func StartMembership(config MembershipConfig) (_ *Membership, err error) {
 	m := &Membership{
 		config: config, roster: config.Roster, log: config.Log,
@@ -138,7 +136,7 @@ func StartMembership(config MembershipConfig) (_ *Membership, err error) {
 	return m, nil
 }
 
-// loadState does everything that can fail before other hosts hear of this one.
+// loadState validates the configuration and loads keys and stored state, before other hosts learn of this one.
 func (m *Membership) loadState() (err error) {
 	c := m.config
 	if c.Node == "" || len(c.Node) > maxNameLength {
@@ -218,7 +216,7 @@ type replicaSync struct {
 	changed func()            // called when a Snapshot may differ; must not block or call the Membership
 }
 
-// API returns the address of a host's API, or false if the host has not been heard.
+// API returns the address of a host's API, or false if no gossip from the host has arrived.
 func (m *Membership) API(node string) (string, bool) {
 	m.members.mu.Lock()
 	defer m.members.mu.Unlock()
@@ -270,7 +268,7 @@ func (m *Membership) Broadcast(name string, message []byte) error {
 	return m.queues.Add(&m.queues.User, name, kindUser, message)
 }
 
-// Heard records a sign of life that did not come by gossip: an answer over mTLS, or a signed status.
+// Heard records a contact with a host outside of gossip: a response over mTLS, or a signed status.
 func (m *Membership) Heard(node string, at time.Time) {
 	m.contact.recordContact(at)
 	m.members.mu.Lock()
@@ -280,8 +278,8 @@ func (m *Membership) Heard(node string, at time.Time) {
 	}
 }
 
-// Ping pings one host and waits for the answer, at most the profile's probe time-out. memberlist itself pings one host per probe
-// interval, so each host's turn comes rarely in a large fleet.
+// Ping pings one host and waits for the ack, at most the profile's probe timeout. memberlist itself pings one host per probe interval, so
+// it rarely probes a given host in a large fleet.
 func (m *Membership) Ping(node string) (time.Duration, error) {
 	m.members.mu.Lock()
 	p := m.members.hosts[node]

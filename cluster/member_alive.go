@@ -19,8 +19,8 @@ const (
 	maxUnlisted = 32
 	// unlistedTTL is how long an unlisted host counts after it is gone; memberlist remembers it about as long.
 	unlistedTTL = 2 * time.Minute
-	// noticeGracePeriod is how long gossip has to bring the notice of a host that is heard. After a large fleet has started, its packets have no room for
-	// minutes. Other hosts are then asked for it, until noticeTimeout: the host may have no valid certificate.
+	// noticeGracePeriod is how long gossip may take to deliver the notice of a live host: after a large fleet has started, packets are full
+	// for minutes. Then the notice is requested from peers, until noticeTimeout: the host may have no valid certificate.
 	noticeGracePeriod = 2 * time.Second
 	noticeTimeout     = time.Minute
 )
@@ -50,7 +50,7 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 
 var errTooManyUnlisted = errors.New("too many hosts gossip that are not in the roster")
 
-// checkNode refuses alive messages that no host of ours sends.
+// checkNode rejects alive messages that no picket agent would send.
 func checkNode(n *memberlist.Node) (meta, error) {
 	info, err := decodeMeta(n.Meta)
 	switch {
@@ -70,7 +70,7 @@ func checkNode(n *memberlist.Node) (meta, error) {
 }
 
 func hasSameProtocol(n *memberlist.Node) bool {
-	const protocol, ours = memberlist.ProtocolVersion2Compatible, 0 // of the delegate
+	const protocol, ours = memberlist.ProtocolVersion2Compatible, 0 // ours is the delegate protocol version
 	return n.PMin <= protocol && n.PCur == protocol && n.PMax >= protocol && n.DMin <= ours && n.DCur == ours
 }
 
@@ -101,7 +101,7 @@ func (m *Membership) checkAlive(node string, c claim) error {
 	return errUnverified
 }
 
-// recordRefusedClaim keeps a refused claim: the notice that confirms it may still come. The caller holds mu.
+// recordRefusedClaim keeps a refused claim, because the notice that confirms it may still arrive. The caller holds members.mu.
 func (m *Membership) recordRefusedClaim(node string, c claim) {
 	p := m.members.hosts[node]
 	if p == nil {
@@ -115,12 +115,12 @@ func (m *Membership) recordRefusedClaim(node string, c claim) {
 	}
 }
 
-// Anyone with the gossip key can send an alive message in any host's name, with any address. So the claim of a host in the roster
-// is accepted only if it matches the host's own signed notice. Alive messages are not signed themselves, because they are most of a
-// fleet's traffic.
+// Anyone with the gossip key can send an alive message in any host's name, with any address. So the claim of a host in the roster is
+// accepted only if it matches the host's own signed notice. Alive messages are not signed themselves, because they are most of a fleet's
+// traffic.
 //
-// The notice may arrive before or after the alive message. A verified host stays alive at its address meanwhile. A refused one is
-// called when its notice arrives.
+// The notice may arrive before or after the alive message. A verified host stays alive at its address meanwhile. A refused host gets a
+// push/pull when its notice arrives.
 
 // claim is the content of an alive message.
 type claim struct {
@@ -132,8 +132,7 @@ func claimOf(n *memberlist.Node, info meta) claim {
 	return claim{meta: info, addr: addrPort(n.Addr, n.Port)}
 }
 
-// matchesClaim reports whether the host has signed the address and API of a claim. The incarnation is not signed; it is only
-// displayed.
+// matchesClaim reports whether the host has signed the address and API of a claim. The incarnation is unsigned and only displayed.
 func (n Notice) matchesClaim(c claim) bool {
 	return n.Entry > 0 && n.At == c.addr && n.API == c.meta.api
 }
@@ -180,7 +179,7 @@ func (d delegate) NotifyJoin(n *memberlist.Node) { d.m.updateMember(n, true) }
 // NotifyUpdate is called when a host's meta has changed.
 func (d delegate) NotifyUpdate(n *memberlist.Node) { d.m.updateMember(n, true) }
 
-// NotifyLeave is called when a host has failed or left: the roster tells which.
+// NotifyLeave is called when a host has failed or left. Only the roster distinguishes the two.
 func (d delegate) NotifyLeave(n *memberlist.Node) { d.m.updateMember(n, false) }
 
 func (m *Membership) updateMember(n *memberlist.Node, alive bool) {
@@ -235,7 +234,6 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, _ []
 	}
 }
 
-// AckPayload returns nothing.
 func (delegate) AckPayload() []byte { return nil }
 
 const metaFormat = 1
@@ -258,7 +256,7 @@ func encodeMeta(m meta) ([]byte, error) {
 	return b, nil
 }
 
-// decodeMeta ignores what follows the known fields: later releases may add some.
+// decodeMeta ignores trailing data, so that later releases can add fields.
 func decodeMeta(b []byte) (meta, error) {
 	if len(b) == 0 || b[0] != metaFormat {
 		return meta{}, errors.New("the host's metadata has an unknown format")

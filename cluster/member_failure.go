@@ -17,17 +17,17 @@ import (
 // alive, and regular push/pulls with it make memberlist accept it again.
 
 const (
-	// deathPings are sent before a host is marked failed, deathPingInterval apart: rarely all of them are lost.
+	// deathPings is the number of pings, deathPingInterval apart, that must all be lost before a host is marked failed.
 	deathPings        = 3
 	deathPingInterval = 50 * time.Millisecond
-	// maxStall is how long an agent may be silent that has no processor time, while its machine still accepts connections.
+	// maxStall is how long a CPU-starved agent may leave pings unanswered while its machine still accepts connections.
 	maxStall = 3 * time.Second
-	// localStallMargin is how much longer than planned the pings may take. After more than that, the answers may wait to be read here.
+	// localStallMargin is how much longer than planned the pings may take. Beyond it, this agent was stalled and may have unread acks.
 	localStallMargin = 100 * time.Millisecond
-	// probesPerPushPull is the number of probe intervals between two push/pulls with a host that answers and is dead for memberlist.
+	// probesPerPushPull is the number of probe intervals between push/pulls with a host that answers but is dead in memberlist.
 	probesPerPushPull = 10
-	// missedFailuresDelay is how long after several hosts have failed this one compares with another one. memberlist sends each dead message a few
-	// times only, some of them along with the pings above, to hosts that are gone. So in a large fleet, some hosts miss a few.
+	// missedFailuresDelay is the delay of the push/pulls that follow the failure of several hosts. memberlist retransmits a dead message
+	// only a few times, partly piggybacked on pings to the failed hosts, so in a large fleet some hosts miss a few.
 	missedFailuresDelay = 3 * time.Second
 )
 
@@ -40,12 +40,12 @@ type deadReport struct {
 // deathChecker pings hosts that memberlist considers dead.
 type deathChecker struct {
 	m              *Membership
-	running        sync.WaitGroup // checks, which the loop starts
-	recentFailures int            // hosts since the last comparison; the lock of the members guards it
+	running        sync.WaitGroup // the checks that the loop has started
+	recentFailures int            // hosts marked failed since the last syncMissedFailures; guarded by members.mu
 }
 
-// enqueue starts a check of a host before it is marked failed. It returns false if the host is not in the fleet, or the event queue is
-// full. The caller holds the lock of the members.
+// enqueue schedules a check of a host before it is marked failed. It returns false if the host is not in the fleet, or the event queue is
+// full. The caller holds members.mu.
 func (d *deathChecker) enqueue(node string, p *member, inFleet bool) bool {
 	if !inFleet || !p.addr.IsValid() || d.m.leaving.Load() || d.m.ctx.Err() != nil {
 		return false
@@ -82,7 +82,7 @@ func (d *deathChecker) confirmDeath(dead deadReport) {
 	}
 }
 
-// refuteDeath makes memberlist accept a host again that has answered, unless the host does so itself after the first answer.
+// refuteDeath makes memberlist accept a host that answers pings. After the first answer it waits for the host to refute by itself.
 func (d *deathChecker) refuteDeath(dead deadReport, answers int) {
 	switch answers {
 	case 1:
@@ -90,13 +90,13 @@ func (d *deathChecker) refuteDeath(dead deadReport, answers int) {
 	case 2:
 		d.m.log.Warn("memberlist considers a host dead that answers: its link is bad, or somebody sends false messages", "node", dead.node, "at", dead.addr)
 	}
-	// Repeat it: the call may be lost, or somebody may send another dead message.
+	// Repeat the push/pull: it may be lost, or another dead message may arrive.
 	if answers%probesPerPushPull == 2 && dialQuota(1, d.m.members.aliveCount()) > 0 {
 		d.m.joins.pushPull(dead.addr)
 	}
 }
 
-// pingRepeatedly pings a host several times. If it does not answer, stalled reports whether its agent or this one may have had no processor time.
+// pingRepeatedly pings a host deathPings times. Without an answer, stalled reports whether either agent may have been CPU-starved.
 func (d *deathChecker) pingRepeatedly(dead deadReport) (answered, stalled bool) {
 	begun := time.Now()
 	answer := make(chan bool, deathPings)
@@ -124,14 +124,14 @@ func (d *deathChecker) pingRepeatedly(dead deadReport) (answered, stalled bool) 
 	return false, accepted.Load() || time.Since(begun) > planned+localStallMargin
 }
 
-// acceptsConnection reports whether a host's machine accepts a message. Any will do: the agent need not read it.
+// acceptsConnection reports whether a host's machine accepts a TCP message. The content is irrelevant: its agent need not read it.
 func (d *deathChecker) acceptsConnection(dead deadReport) bool {
 	to := &memberlist.Node{Name: dead.node, Addr: dead.addr.Addr().AsSlice(), Port: dead.addr.Port()}
 	own := encodeNotice(d.m.roster.noticesOf(d.m.config.Node)[sourceSelf])
 	return d.m.list.SendReliable(to, append([]byte{kindNotices}, own...)) == nil
 }
 
-// markFailed marks a host failed unless it is back.
+// markFailed marks a host failed unless it has become alive again.
 func (d *deathChecker) markFailed(dead deadReport) {
 	d.m.members.mu.Lock()
 	defer d.m.members.mu.Unlock()
@@ -148,8 +148,8 @@ func (d *deathChecker) markFailed(dead deadReport) {
 	}
 }
 
-// syncMissedFailures exchanges states with any two hosts that are alive, to find failures that only one side knows. One of the two may be gone as well.
-// The hosts of a fleet do so at different times.
+// syncMissedFailures does a push/pull with two random live hosts (one may have failed too), to exchange failures that only one side knows.
+// The delay is jittered so that the hosts of a fleet do not sync at once.
 func (d *deathChecker) syncMissedFailures() {
 	select {
 	case <-time.After(missedFailuresDelay + rand.N(missedFailuresDelay/2)):
@@ -165,7 +165,7 @@ func (d *deathChecker) syncMissedFailures() {
 	}
 }
 
-// failedHostAt returns the host that is not alive and has signed that it is at an address, or "".
+// failedHostAt returns the host that is not alive and whose own notice has the given address, or "".
 func (d *deathChecker) failedHostAt(addr netip.AddrPort) string {
 	d.m.members.mu.Lock()
 	defer d.m.members.mu.Unlock()
@@ -177,8 +177,8 @@ func (d *deathChecker) failedHostAt(addr netip.AddrPort) string {
 	return ""
 }
 
-// markAlive marks a host alive that answers although memberlist does not accept it. memberlist ignores a host that somebody
-// declared dead with the highest possible incarnation, until it forgets the host.
+// markAlive marks a host alive that answers although memberlist does not accept it. memberlist ignores a host that was declared dead with
+// the highest possible incarnation, until it forgets the host.
 func (d *deathChecker) markAlive(node string, addr netip.AddrPort) {
 	select {
 	case <-time.After(d.m.profile.newConfig().ProbeInterval): // normally memberlist has accepted it by then

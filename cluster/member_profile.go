@@ -12,7 +12,7 @@ import (
 	"github.com/picketd/picket/cluster/internal/gossip"
 )
 
-// maxFleetName keeps the label small, which is in every packet.
+// maxFleetName bounds memberlist's label, which is sent in every packet.
 const maxFleetName = 64
 
 // profile holds the time-outs for a kind of network.
@@ -36,9 +36,9 @@ func lanConfig() *memberlist.Config {
 	// Suspicions need no confirmation by other hosts.
 	c.SuspicionMult = 1
 	c.TCPTimeout = 5 * time.Second
-	// Most of an idle agent's processor time is waking up. So it gossips with more hosts at once instead of more often.
+	// Wake-ups dominate an idle agent's CPU time, so gossip with more hosts at once instead of more often.
 	c.GossipInterval, c.GossipNodes = 500*time.Millisecond, 7
-	// A push/pull has the state of all hosts, and only repairs what gossip has missed.
+	// A push/pull carries the state of all hosts, and only repairs what gossip has missed.
 	c.PushPullInterval = 2 * time.Minute
 	return c
 }
@@ -63,7 +63,7 @@ func (m *Membership) memberlistConfig() (*memberlist.Config, error) {
 	c.UDPBufferSize = gossip.PacketSize
 	c.MetricLabels = m.meter.labels()
 	c.DeadNodeReclaimTime = reclaimAfter
-	// Packets are small, and compressing one takes longer than all else that is done with it. memberlist reads both forms.
+	// Packets are small, and compression would dominate their processing time. memberlist reads both forms.
 	c.EnableCompression = false
 	c.LogOutput, c.Logger = nil, gossip.Logger(m.log, func() { m.stats.refusedTraffic.Add(1) })
 	if m.keys != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// ownNotice is this host's last notice about itself. It limits how often the host raises its entry: two hosts of one name would
-// otherwise outbid each other for ever.
+// ownNotice is this host's last notice about itself. It rate-limits bumps of the roster entry: two hosts with the same name would otherwise
+// outbid each other forever.
 type ownNotice struct {
 	notice      Notice
 	fingerprint [32]byte // of the certificate used in the last attempt
@@ -19,8 +19,7 @@ type ownNotice struct {
 	last        time.Time
 }
 
-// bumpsBeforeBackoff is how many times in a row the entry is raised at once; then the delay doubles from firstBumpBackoff to
-// maxBumpBackoff.
+// The first bumpsBeforeBackoff consecutive bumps are immediate; then the delay doubles from firstBumpBackoff to maxBumpBackoff.
 const (
 	bumpsBeforeBackoff = 3
 	firstBumpBackoff   = 10 * time.Second
@@ -35,7 +34,6 @@ func (d ownNotice) canBump(self Signer, now time.Time) bool {
 	return now.Sub(d.last) >= pause
 }
 
-// recordBump records that the entry was raised.
 func (d *ownNotice) recordBump(self Signer, now time.Time) {
 	if now.Sub(d.last) > 2*maxBumpBackoff || d.fingerprint != self.Fingerprint {
 		d.count = 0
@@ -43,8 +41,8 @@ func (d *ownNotice) recordBump(self Signer, now time.Time) {
 	d.count, d.last, d.fingerprint = d.count+1, now, self.Fingerprint
 }
 
-// updateOwnNotice raises this host's roster entry if the roster is wrong about it: the host is new or back, was reaped or admitted,
-// has a new certificate or address, or lost its disk. A deleted host does nothing.
+// updateOwnNotice bumps this host's roster entry if the roster is outdated: the host is new or has returned, was reaped or admitted, has a
+// new certificate or address, or lost its disk. A deleted host does nothing.
 func (m *Membership) updateOwnNotice() error {
 	m.bumpMu.Lock()
 	defer m.bumpMu.Unlock()
@@ -62,7 +60,7 @@ func (m *Membership) updateOwnNotice() error {
 	return m.bumpEntryLocked()
 }
 
-// needsBump compares the roster with this host's last notice and with the one it would make now.
+// needsBump compares the roster with this host's last notice and with the notice that it would sign now.
 func needsBump(w hostNotices, last, now Notice) bool {
 	own, d := w[sourceSelf], w[sourceDoors]
 	if d.State == RosterDeleted && d.Entry > 0 && now.Issued <= d.Issued {
@@ -83,7 +81,7 @@ func (m *Membership) BumpRosterEntry() error {
 	return m.roster.saveUnsaved() // the first entry with a new certificate takes effect without the disk
 }
 
-// bumpEntryLocked returns errOlderCertificate if this host's certificate is outdated. The caller holds raising.
+// bumpEntryLocked returns errOlderCertificate if this host's certificate is outdated. The caller holds bumpMu.
 func (m *Membership) bumpEntryLocked() error {
 	self, err := m.roster.auth.Self()
 	if err != nil {
@@ -155,7 +153,7 @@ func (m *Membership) sendToSomePeers(ctx context.Context, n Notice) {
 	}
 }
 
-// incarnation is this host's incarnation, memberlist's metadata with it, and what is known of earlier ones.
+// incarnation holds this host's incarnation number and the memberlist metadata that contains it.
 type incarnation struct {
 	node, api string
 	counter   *Counter
@@ -164,7 +162,7 @@ type incarnation struct {
 	mu          sync.Mutex
 	current     uint64
 	freshDisk   bool // the agent started with an empty disk and has not received its old incarnation yet
-	entryBumped bool // the roster entry was raised because others remember an old incarnation
+	entryBumped bool // the roster entry was bumped because peers remember an old incarnation
 }
 
 // advanceAbove starts an incarnation above floor. It is saved before other hosts see it.
@@ -184,18 +182,18 @@ func (i *incarnation) advanceAbove(floor uint64) error {
 	return nil
 }
 
-// isSuperseded reports whether an incarnation that others remember requires a new one. here tells that it has this host's address.
+// isSuperseded reports whether an incarnation that peers remember requires a new one. here is true if it has this host's address.
 func (i *incarnation) isSuperseded(remembered uint64, here bool) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return here && remembered > i.current || i.freshDisk && remembered != i.current
 }
 
-// otherIncarnation is the event that others remember an incarnation of this host that is higher, or any if the disk was empty.
+// otherIncarnation is the event that peers remember a higher incarnation of this host, or any other one if the disk was empty.
 type otherIncarnation struct{ incarnation uint64 }
 
-// supersedeIncarnation starts an incarnation above one that others remember: the disk was lost, or is an old copy. It also raises
-// the roster entry, but only once, because anyone with the gossip key can send an incarnation.
+// supersedeIncarnation starts an incarnation above the one that peers remember: the disk was lost, or is an old copy. It also bumps the
+// roster entry, but only once, because anyone with the gossip key can send an incarnation.
 func (m *Membership) supersedeIncarnation(o otherIncarnation) error {
 	i := &m.incarnation
 	i.mu.Lock()

@@ -22,7 +22,7 @@ type Member struct {
 	// Alive follows memberlist, after a check; this host is always alive. A host that is not alive has failed or left: see State.
 	Alive bool
 	Since time.Time // last change of Alive, or this agent's start
-	// Heard is the time of the last sign of life, direct or reported by Membership.Heard.
+	// Heard is the time of the last contact, by gossip or reported through Membership.Heard.
 	Heard       time.Time
 	RTT         time.Duration // of the last ping; 0 means none
 	Gossip      netip.AddrPort
@@ -31,11 +31,10 @@ type Member struct {
 	Keys        []string // fingerprints of its gossip keys at the last push/pull
 }
 
-// Quiet reports whether the host has given no sign of life for d. memberlist may suspect it, but does not tell.
+// Quiet reports whether there was no contact with the host for d. memberlist does not expose whether it suspects a host.
 func (m Member) Quiet(now time.Time, d time.Duration) bool { return now.Sub(m.Heard) >= d }
 
-// Quiet returns the hosts that are alive but have given no sign of life for a while: at least for least, and for two rounds of
-// probes.
+// Quiet returns the live hosts with which there was no contact for the longer of least and two rounds of probes.
 func (m *Membership) Quiet(least time.Duration) map[string]bool {
 	now := time.Now()
 	m.members.mu.Lock()
@@ -91,23 +90,23 @@ func (m *Membership) Snapshot() Snapshot {
 	return s
 }
 
-// Stats holds counters since the start and a few current values. The agent makes metrics of them.
+// Stats holds counters since the start and a few gauges. The agent exports them as metrics.
 type Stats struct {
 	Alive, Listed, Missing int // hosts; alert on Missing
 	HealthScore            int // memberlist's health score of this host; 0 is healthy
-	Queued                 int // broadcasts that wait for a packet
+	Queued                 int // broadcasts queued for a packet
 	Incarnation            uint64
 	KeyFingerprints        []string // the first one encrypts
 
 	RefusedOversize, DroppedQueued uint64 // broadcasts
-	Received, DroppedReceived      uint64 // other hosts' messages; those dropped because the queue was full
+	Received, DroppedReceived      uint64 // messages from other hosts, and how many were dropped because the queue was full
 	Malformed                      uint64 // messages that cannot be read
-	RefusedTraffic                 uint64 // packets and streams with another label or key, cut off, or harmful
+	RefusedTraffic                 uint64 // packets and streams with another label or key, truncated, or harmful
 	RefusedAlive                   uint64 // alive messages that were invalid, of deleted hosts, or not confirmed by the host's own notice
 	TurnedAway                     uint64 // hosts refused for a while because too many are not in the roster
-	Conflicts                      uint64 // signs that two hosts use one name
+	Conflicts                      uint64 // observations of two hosts with the same name
 	JoinsTried, JoinsAnswered      uint64
-	FailedPlaces                   uint64 // failed look-ups of cluster.join
+	FailedPlaces                   uint64 // failed resolutions of seeds in cluster.join
 	FailedCalls                    uint64
 	FalseDeaths                    uint64 // hosts that memberlist considered dead and that answered
 	Exchanges                      uint64 // push/pulls that found a different roster

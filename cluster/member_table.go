@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// member is what this host knows of a host, itself included. It stays when the host fails.
+// member is the locally known state of a host, this one included. It is kept when the host fails.
 type member struct {
-	// addr and meta are accepted values: for a host in the roster, those that it has signed.
+	// addr and meta are the accepted values. For a host in the roster, they are the signed values.
 	addr netip.AddrPort
 	meta meta
-	// claim is memberlist's current information, refused what was rejected last.
+	// claim is the alive message that memberlist currently holds; refused is the last rejected alive message.
 	claim, refused claim
 	verified       bool // the host has signed this address
 	alive          bool
@@ -34,7 +34,7 @@ type memberTable struct {
 	mu       sync.Mutex
 	hosts    map[string]*member
 	self     netip.AddrPort       // this host's gossip address
-	unlisted map[string]time.Time // hosts that gossip but are not in the roster: when last heard
+	unlisted map[string]time.Time // hosts that gossip but are not in the roster, with the time of their last alive message
 }
 
 // aliveCount returns the number of hosts that are alive, this one included.
@@ -101,7 +101,7 @@ func (t *memberTable) failedWithin(d time.Duration) []hostState {
 	return t.findHosts(func(p *member) bool { return !p.alive && p.addr.IsValid() && time.Since(p.since) < d })
 }
 
-// unusedAddresses returns those of the sorted addresses at which neither this host is nor one that is alive.
+// unusedAddresses removes the addresses of this host and of live hosts from a sorted list.
 func (t *memberTable) unusedAddresses(addresses []netip.AddrPort) []netip.AddrPort {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -136,7 +136,7 @@ func (t *memberTable) hasBeenFailedFor(node string, d time.Duration) bool {
 	return p != nil && !p.alive && time.Since(p.since) >= d
 }
 
-// addUnseenMembers adds the members that were never seen: they count as failed from now on.
+// addUnseenMembers adds the roster members that were never seen. They count as failed from now on.
 func (t *memberTable) addUnseenMembers(roster []Standing) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -182,7 +182,7 @@ func (t *memberTable) hasOverdueNotice() bool {
 	return false
 }
 
-// addKnownHosts adds the hosts known before the restart, so that they count as failed until they are heard.
+// addKnownHosts adds the hosts known before the restart, so that they count as failed until their gossip arrives.
 func (t *memberTable) addKnownHosts(known map[string]netip.AddrPort, roster *Roster) {
 	now := time.Now()
 	for node, addr := range known {

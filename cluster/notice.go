@@ -67,7 +67,7 @@ const (
 	sourceCount
 )
 
-// source returns sourceSelf for all notices of the host itself: hostNotices finds the former ones.
+// source returns sourceSelf for all notices of the host itself; hostNotices.mergeSelf assigns sourceFormer.
 func (n Notice) source() int {
 	switch {
 	case n.State == RosterReaped:
@@ -86,7 +86,7 @@ func (n Notice) higherThan(o Notice) bool {
 	return bytes.Compare(encodeNotice(n), encodeNotice(o)) > 0
 }
 
-// supersedesOwn orders a host's own notices: the newer certificate comes first, so that whoever has an old one cannot override it.
+// supersedesOwn orders a host's own notices by certificate first, so that the holder of an old certificate cannot override a newer one.
 func (n Notice) supersedesOwn(o Notice) bool {
 	if n.Issued != o.Issued && n.Entry > 0 && o.Entry > 0 {
 		return n.Issued > o.Issued
@@ -112,8 +112,7 @@ func (w hostNotices) merge(n Notice) (hostNotices, bool) {
 	return w, true
 }
 
-// mergeSelf keeps two of the host's own notices: the last with its newest certificate, and the highest with an older one if it is
-// higher.
+// mergeSelf keeps two of the host's own notices: the last with its newest certificate, and any higher one with an older certificate.
 func (w hostNotices) mergeSelf(n Notice) (hostNotices, bool) {
 	self, former := w[sourceSelf], w[sourceFormer]
 	switch {
@@ -161,18 +160,17 @@ type Standing struct {
 	Fingerprint [32]byte
 }
 
-// Compare orders the standings of one host. A merge never lowers one, with two exceptions:
+// Compare orders the standings of one host. A merge never lowers a standing, with two exceptions:
 //
-//   - a host is admitted by a door that had not received all notices: the state at the same entry may change, and the host raises its
+//   - a host is admitted by a door that had not received all notices: the state at the same entry may change, and the host bumps its
 //     entry;
-//   - a deleted host comes back with a newer certificate: notices signed with the old one after the deletion no longer count. The entry
-//     may fall to that of the host's own notice, which is above the deletion's. Only somebody with the old certificate causes this, once.
+//   - a deleted host returns with a newer certificate: notices signed with the old one after the deletion no longer count. The entry
+//     may fall to that of the host's own notice, which is above the deletion's. Only a holder of the old certificate causes this, once.
 func (s Standing) Compare(o Standing) int {
 	return cmp.Or(cmp.Compare(s.Entry, o.Entry), cmp.Compare(s.State, o.State))
 }
 
-// standing returns the state by the highest notice. A deletion holds until a door admits the host, or it returns with a newer
-// certificate.
+// standing returns the state of the highest notice. A deletion holds until a door admits the host, or it has a newer certificate.
 func (w hostNotices) standing(node string) Standing {
 	s := Standing{Node: node, Fingerprint: w[sourceSelf].Fingerprint}
 	for v, n := range w {
@@ -194,8 +192,7 @@ func (w hostNotices) isDeletionInEffect() bool {
 	return self.Entry <= d.Entry || self.Issued <= d.Issued
 }
 
-// isFormerRefused reports whether the former notice was signed with a certificate that was refused by a deletion, and the host has
-// returned with a newer one.
+// isFormerRefused reports whether a deletion refused the certificate of the former notice, and the host has returned with a newer one.
 func (w hostNotices) isFormerRefused() bool {
 	d := w[sourceDoors]
 	return d.State == RosterDeleted && !w.isDeletionInEffect() && w[sourceFormer].Issued <= d.Issued
@@ -209,7 +206,7 @@ const (
 	maxSignatureLength  = 128
 )
 
-// validate refuses notices that no host can have made, whoever signed them. known is the highest known entry.
+// validate rejects notices that are invalid regardless of their signer. known is the highest known entry.
 func (n Notice) validate(known uint64) error {
 	switch {
 	case n.Node == "" || len(n.Node) > maxNameLength || n.By == "" || len(n.By) > maxNameLength:
@@ -230,7 +227,7 @@ func (n Notice) validate(known uint64) error {
 
 var errNotDoor = errors.New("it is not a door")
 
-// checkSigner returns an error if the signer may not make this notice.
+// checkSigner returns an error if the signer is not authorized to sign this notice.
 func (n Notice) checkSigner(s Signer) error {
 	switch {
 	case s.Node != n.By:
@@ -259,8 +256,7 @@ const (
 
 const noticeContext = "picket roster notice\x00"
 
-// signedMessage returns the bytes that the signature covers. They include the fleet's name, so that no other fleet with the same
-// authority accepts the notice.
+// signedMessage returns the signed bytes. They include the fleet's name, so that another fleet with the same CA rejects the notice.
 func (n Notice) signedMessage(fleet string) []byte {
 	b := wire.AppendBytes([]byte(noticeContext), fleet)
 	return n.appendSigned(b)
@@ -301,8 +297,7 @@ func appendNotice(b []byte, n Notice) []byte {
 	return wire.AppendBytes(b[:fields], slices.Clone(b[fields:]))
 }
 
-// readNotice reads one notice and leaves the rest. The notice shares no memory with its source. It returns a newerError if only
-// this notice cannot be read.
+// readNotice reads one notice, which shares no memory with r. It returns a newerError if it has skipped a notice of a later format.
 func readNotice(r *wire.Reader) (Notice, error) {
 	format := r.Take(1)
 	if r.Failed {

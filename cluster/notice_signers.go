@@ -5,15 +5,15 @@ import (
 	"math/rand/v2"
 )
 
-// Doors make notices about other hosts. One whose certificate was withdrawn must make no new ones, but what it said before is still true,
-// and a new host must learn it. Nobody can tell old notices from new ones. So a host keeps those that it has and takes no others from
-// such a signer, and another door says again what the signer has said. The repeated notice replaces the first one everywhere.
+// Doors sign notices about other hosts. A door whose certificate was withdrawn must not sign new notices, but its earlier notices are still
+// true, and a new host must learn them. Old and new notices cannot be distinguished. So a host keeps the notices that it has and accepts no
+// more from that signer, and another door re-signs them. The re-signed notice replaces the original everywhere.
 
-// RefuseSigners sets the function that returns why notices about other hosts are refused from a signer, or nil. All hosts must agree about
-// that. Call it before the first merge.
+// RefuseSigners sets the function that returns an error if a signer's notices about other hosts must be refused. It must give the same
+// result on all hosts. Call RefuseSigners before the first merge.
 func (r *Roster) RefuseSigners(refuse func(Signer) error) { r.checkDoor = refuse }
 
-// isSignerRefused reports whether a notice is a door's, and the door's certificate is refused.
+// isSignerRefused reports whether a notice was signed by a door whose certificate is refused.
 func (r *Roster) isSignerRefused(n Notice) bool {
 	if r.checkDoor == nil || n.source() == sourceSelf {
 		return false
@@ -22,7 +22,7 @@ func (r *Roster) isSignerRefused(n Notice) bool {
 	return err != nil || r.checkDoor(by) != nil
 }
 
-// mergeResigned replaces a notice whose signer is refused by one that says the same.
+// mergeResigned replaces a notice whose signer is refused with a re-signed notice of the same content.
 func (r *Roster) mergeResigned(w hostNotices, n Notice) (hostNotices, bool) {
 	v := n.source()
 	if v == sourceSelf || !w[v].hasSameContent(n) || !r.isSignerRefused(w[v]) {
@@ -36,8 +36,8 @@ func (n Notice) hasSameContent(o Notice) bool {
 	return n.Entry == o.Entry && n.State == o.State && n.Fingerprint == o.Fingerprint && n.Issued == o.Issued
 }
 
-// resignNotices signs the notices whose signers are refused with this host's certificate, at most maxRelayed of them. It returns them, saved.
-// If there are any, it first asks whether it is this host's turn.
+// resignNotices re-signs up to maxRelayed notices of refused signers with this host's certificate, saves them and returns them. If there
+// are any, it first calls isElected, and does nothing unless that returns true.
 func (r *Roster) resignNotices(isElected func() bool) ([]Notice, error) {
 	self, err := r.auth.Self()
 	if err != nil || r.checkDoor == nil || !self.Door || r.checkDoor(self) != nil {
@@ -46,7 +46,7 @@ func (r *Roster) resignNotices(isElected func() bool) ([]Notice, error) {
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	var resigned []Notice
-	for node, notices := range r.byDoors { // show changes it, with writing held
+	for node, notices := range r.byDoors { // applyChanges modifies it only with writing held
 		for _, n := range notices {
 			if node != self.Node && len(resigned) < maxRelayed && r.isSignerRefused(n) {
 				resigned = append(resigned, n)
@@ -76,8 +76,8 @@ func (r *Roster) resignNotices(isElected func() bool) ([]Notice, error) {
 	return resigned, r.commit(changes)
 }
 
-// resignNotices has one door of the fleet do so now and then. The doors draw lots: plain hosts do not count, or a new host of a large fleet would
-// learn of a deletion hours late.
+// resignNotices re-signs and gossips the notices of refused signers. On average one door per round does so, chosen at random. Plain hosts
+// are not counted, or a new host of a large fleet would learn of a deletion hours late.
 func (m *Membership) resignNotices() {
 	resigned, err := m.roster.resignNotices(func() bool {
 		doors := 1

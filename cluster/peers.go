@@ -23,8 +23,7 @@ const (
 	// peerDialTimeout bounds connecting to another host, peerIdleTimeout how long an unused connection stays open.
 	peerDialTimeout = 3 * time.Second
 	peerIdleTimeout = 5 * time.Minute
-	// idlePerHost is the number of open connections per host: pushes, comparisons and forwarded requests do not wait for each
-	// other.
+	// idlePerHost is the number of open connections per host, so that pushes, comparisons and forwarded requests run in parallel.
 	idlePerHost = 3
 )
 
@@ -42,8 +41,7 @@ type PeersConfig struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Peers holds the connections to other hosts' APIs. They use mutual TLS, check the node's name, and are refused when a host was
-// deleted.
+// Peers holds the connections to other hosts' APIs. They use mutual TLS, verify the node's name, and refuse deleted hosts.
 type Peers struct {
 	config PeersConfig
 	http   *http.Transport
@@ -67,8 +65,8 @@ func NewPeers(config PeersConfig) *Peers {
 	return p
 }
 
-// After a power failure a host sends nothing. A followed log or a command must end soon then, not after TCP's quarter of an hour.
-// Keep-alive probes detect it on idle connections, TCP_USER_TIMEOUT while data is unconfirmed.
+// After a power failure a host sends nothing. A followed log or an exec must then end soon, not after TCP's 15 minutes. Keep-alive probes
+// detect this on idle connections, TCP_USER_TIMEOUT while data is unacknowledged.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 5 * time.Second, Count: 3}
 
 const userTimeout = 15 * time.Second
@@ -137,8 +135,7 @@ func (t peerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// currentIdentity returns the number of this host's identity, from 1. If the identity has changed, it closes unused connections
-// with the old one.
+// currentIdentity returns the number of this host's identity, from 1. After a change it closes the idle connections.
 func (p *Peers) currentIdentity() int {
 	id := p.config.Identity()
 	p.mu.Lock()
@@ -214,7 +211,7 @@ func (p *Peers) tlsConfig(node string) *tls.Config {
 	}
 }
 
-// refusedError is another host's answer that is no success.
+// refusedError is a response from another host with a status other than 2xx.
 type refusedError struct {
 	text string
 	code int
@@ -222,7 +219,7 @@ type refusedError struct {
 
 func (e *refusedError) Error() string { return e.text }
 
-// post sends a message to a host and returns its answer, of at most limit bytes.
+// post sends a message to a host and returns the response body, of at most limit bytes.
 func (p *Peers) post(ctx context.Context, node, path string, body []byte, limit int64) ([]byte, error) {
 	answer, _, err := p.doRequest(ctx, node, peerRequest{path: path, body: body, limit: limit})
 	return answer, err
@@ -233,7 +230,7 @@ type peerRequest struct {
 	path   string
 	header http.Header // may be nil
 	body   []byte
-	limit  int64 // of the answer, in bytes
+	limit  int64 // of the response body, in bytes
 }
 
 // doRequest is post with headers.

@@ -17,7 +17,7 @@ import (
 
 var bucketRoster = []byte("roster") // source 1, node -> notice, checksum 4
 
-// errOlderCertificate tells the administrator that an older certificate replaced a newer one.
+// errOlderCertificate reports that an older certificate has replaced a newer one.
 var errOlderCertificate = errors.New("this host's certificate is older than one that the fleet knows of it: " +
 	"put the newer one in place, or make a new one with picket pki host")
 
@@ -28,19 +28,19 @@ type Roster struct {
 	db    *bbolt.DB
 	fleet string
 	auth  Authenticator
-	// checkDoor returns why a door's notices are refused; see RefuseSigners.
+	// checkDoor returns an error if a door's notices must be refused; see RefuseSigners.
 	checkDoor func(Signer) error
 
 	writing    sync.Mutex // held during a whole change; taken before mu
 	gossipAddr netip.AddrPort
-	api        string // at and api are this host's addresses; guarded by writing
-	// onDisk has the saved notices of the hosts whose current ones are only in memory; guarded by writing.
+	api        string // gossipAddr and api are this host's addresses; guarded by writing
+	// onDisk holds the saved notices of the hosts whose current notices are only in memory; guarded by writing.
 	onDisk map[string]hostNotices
 
 	mu      sync.RWMutex
 	hosts   map[string]*rosterHost
 	sorted  []*rosterHost       // by name
-	byDoors map[string][]Notice // the notices that doors have made, by the host that they are about; few hosts have any
+	byDoors map[string][]Notice // the notices signed by doors, by the host that they concern; few hosts have any
 	version uint64              // number of changes
 	digest  rosterDigest
 	watches []*changedHosts
@@ -51,7 +51,7 @@ type Roster struct {
 type Refusals struct {
 	Stale     uint64 // known already, or older than the known one
 	Malformed uint64
-	Unsigned  uint64 // not signed by a host that may make them
+	Unsigned  uint64 // not signed by an authorized host
 }
 
 // OpenRoster reads the roster. It skips damaged notices, which other hosts will send again. See Damaged.
@@ -100,7 +100,7 @@ func decodeStored(key, b []byte) (Notice, error) {
 	return n, err
 }
 
-// mergeBatchSize is how many notices, or statuses, are merged before others can use the roster, or change the statuses.
+// mergeBatchSize is how many notices or statuses are merged before the lock is released.
 const mergeBatchSize = 128
 
 // Merge merges notices of other hosts. changed lists the new ones, which are in effect and should be passed on; refused counts the
@@ -136,7 +136,7 @@ func (r *Roster) mergeBatch(notices []Notice, refused *Refusals) (changed []Noti
 	return changed, err
 }
 
-// mergeVerified merges a notice if its signature is valid. It checks new ones only.
+// mergeVerified merges a notice if its signature is valid. It verifies new notices only.
 func (r *Roster) mergeVerified(w hostNotices, n Notice, refused *Refusals) (hostNotices, bool) {
 	if err := n.validate(w.highestEntry()); err != nil {
 		refused.Malformed++
@@ -161,8 +161,8 @@ func (r *Roster) mergeVerified(w hostNotices, n Notice, refused *Refusals) (host
 	return merged, true
 }
 
-// commit saves notices, then shows them to readers. If it cannot save them, it shows those that refuse certificates, and fails if there
-// are others.
+// commit saves notices, then makes them visible to readers. If it cannot save them, it applies only the notices that refuse certificates,
+// and fails if there are others.
 func (r *Roster) commit(changes map[string]hostNotices) error {
 	if len(changes) == 0 {
 		return nil
@@ -253,7 +253,7 @@ func (r *Roster) Say(node string, state RosterState) (Notice, error) {
 	return n, r.commit(map[string]hostNotices{node: merged})
 }
 
-// setAddress sets the addresses in this host's own notices from now on.
+// setAddress sets the addresses for this host's future notices.
 func (r *Roster) setAddress(at netip.AddrPort, api string) {
 	r.writing.Lock()
 	defer r.writing.Unlock()
@@ -269,7 +269,7 @@ func (r *Roster) Refused(node string, issued time.Time) bool {
 // Damaged lists the notices that could not be read when the roster was opened.
 func (r *Roster) Damaged() []error { return r.damaged }
 
-// encodeSummary returns the IDs of all notices. Another host uses them to find out what this one lacks.
+// encodeSummary returns the IDs of all notices. A peer uses them to find the notices that this host lacks.
 func (r *Roster) encodeSummary() []byte {
 	var b []byte
 	for n := range r.allNotices() {

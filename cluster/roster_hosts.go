@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// rosterHost is what the roster has of one host. It never changes: the next one replaces it.
+// rosterHost is the roster's record of one host. It is immutable: a change replaces the record.
 type rosterHost struct {
 	standing Standing
 	notices  []storedNotice // by source
@@ -28,7 +28,7 @@ func (r *Roster) newHost(node string, w hostNotices) *rosterHost {
 		}
 		id := n.id()
 		if n.Node = node; n.By == node {
-			n.By = node // most notices name one host, whose name is kept once
+			n.By = node // share the string: most notices are signed by the host that they concern
 		}
 		n.Credential = shareCredential(r.auth, n.Credential)
 		h.notices = append(h.notices, storedNotice{Notice: n, id: id, source: source})
@@ -49,7 +49,7 @@ func (h *rosterHost) noticeFrom(source int) *Notice {
 	return nil
 }
 
-// applyChanges shows changed hosts to readers.
+// applyChanges makes changed hosts visible to readers.
 func (r *Roster) applyChanges(changes map[string]hostNotices) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -104,8 +104,7 @@ func (r *Roster) Standing(node string) (Standing, bool) {
 	return Standing{}, false
 }
 
-// inFleet reports whether a host is a member, or reaped. Hosts that only gossip do not count: anyone with the gossip key can invent
-// names.
+// inFleet reports whether a host is a member or reaped. Hosts that only gossip do not count: their names may be invented.
 func (r *Roster) inFleet(node string) bool {
 	h := r.hostByName(node)
 	return h != nil && h.standing.State < RosterLeft

@@ -9,23 +9,23 @@ import (
 )
 
 const (
-	// fastRejoinWindow is how long a failed host is searched for: most that come back at all do so soon. After that the rejoin loop finds it.
+	// fastRejoinWindow is how long a failed host is pinged: most hosts that return do so soon. Then the rejoin loop takes over.
 	fastRejoinWindow = time.Minute
 	// fastRejoinInterval is the maximum time between two rounds of pings; the minimum is half of it.
 	fastRejoinInterval = 200 * time.Millisecond
-	// maxIndividualRejoins is how many failed hosts are called one by one. Each call exchanges the states of the whole fleet.
+	// maxIndividualRejoins is how many failed hosts are rejoined one by one. Each rejoin exchanges the state of the whole fleet.
 	maxIndividualRejoins = 8
 )
 
-// hostState is that a host failed at some time.
+// hostState is a host with its address and the time at which it last became alive or failed.
 type hostState struct {
 	node  string
 	addr  netip.AddrPort
 	since time.Time
 }
 
-// runFastRejoin pings hosts that have just failed. The rejoin loop would find them too, but seconds later: its rounds are rare, and a call that
-// began during a cut is repeated only after a second or more.
+// runFastRejoin pings hosts that have just failed. The rejoin loop would find them seconds later: its rounds are rare, and a dial that
+// began during a partition is retried only after a second or more.
 func (j *rejoiner) runFastRejoin() {
 	for {
 		select {
@@ -33,7 +33,7 @@ func (j *rejoiner) runFastRejoin() {
 			return
 		case <-j.hostFailed:
 		}
-		called := map[hostState]bool{} // if they stay failed although they answer, they are left to the rejoin loop
+		called := map[hostState]bool{} // hosts that answer but stay failed are left to the rejoin loop
 		for j.sleepJittered(fastRejoinInterval) {
 			lost := slices.DeleteFunc(j.m.members.failedWithin(fastRejoinWindow), func(f hostState) bool {
 				return called[f] || !j.m.roster.inFleet(f.node)
@@ -46,13 +46,13 @@ func (j *rejoiner) runFastRejoin() {
 				called[f] = true
 			}
 			if len(answered) > 0 && len(lost) > maxIndividualRejoins {
-				break // a cut has ended: the one that was called tells of the others
+				break // a partition has healed: the push/pull has reported the other hosts
 			}
 		}
 	}
 }
 
-// pingFailed pings this host's share of the failed hosts. It returns those that have answered and were called.
+// pingFailed pings this host's quota of the failed hosts. It returns the hosts that were rejoined.
 func (j *rejoiner) pingFailed(lost []hostState) (called []hostState) {
 	rand.Shuffle(len(lost), func(i, j int) { lost[i], lost[j] = lost[j], lost[i] })
 	lost = lost[:dialQuota(len(lost), j.m.members.aliveCount())]
@@ -70,8 +70,8 @@ func (j *rejoiner) pingFailed(lost []hostState) (called []hostState) {
 	return called
 }
 
-// rejoinIfReachable exchanges states with a failed host if it answers a ping. Each may consider the other dead. The first exchange tells them so,
-// and the second that they are alive.
+// rejoinIfReachable does two push/pulls with a failed host if it answers a ping. Each side may consider the other dead: the first push/pull
+// makes both refute that, and the second delivers the refutations.
 func (j *rejoiner) rejoinIfReachable(f hostState) (answered bool) {
 	if _, err := j.m.Ping(f.node); err != nil {
 		return false

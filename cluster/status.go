@@ -69,7 +69,7 @@ func decodeStatus(b []byte) (Status, error) {
 	return s, s.validate()
 }
 
-// validate refuses statuses that no host can have made.
+// validate rejects statuses that no host can have created.
 func (s Status) validate() error {
 	switch {
 	case s.Node == "" || len(s.Node) > maxNameLength:
@@ -107,7 +107,7 @@ func (s Status) isNewerThan(o Status) bool {
 
 func (s Status) isWithdrawn() bool { return len(s.Body) == 0 }
 
-// outranks orders statuses that may have been signed with a former certificate.
+// outranks is isNewerThan, except that a status signed with the current certificate (now) outranks any signed with a former one.
 func (k signedStatus) outranks(o signedStatus, now [32]byte) bool {
 	if (k.certificate == now) != (o.certificate == now) {
 		return k.certificate == now

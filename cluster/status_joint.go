@@ -11,23 +11,23 @@ import (
 	"github.com/picketd/picket/cluster/internal/merkle"
 )
 
-// A host that starts receives the statuses of all others at once, 100,000 in a large fleet. Checking so many signatures takes seconds.
-// So each host also signs all its statuses together, when they have not changed for a while. This joint signature is the extension of
-// a withdrawn status of jointUnit: a hash over the digests of the host's other statuses. Digests cover the single signatures.
+// A starting host receives the statuses of all other hosts at once, 100,000 in a large fleet. Verifying so many signatures takes seconds.
+// So each host also signs all its statuses together, when they have not changed for a while. This joint signature is the extension of a
+// withdrawn status of jointUnit: a hash over the digests of the host's other statuses. Digests cover the single signatures.
 //
-// Whoever gets several statuses of a host, and then has exactly those that the joint signature covers, checks that one only. It passes
-// single ones on after it has checked their own signatures: the receiver could not use the joint one, and the host that signed may have
-// made the single ones wrong on purpose.
+// If a batch leaves a receiver with exactly the statuses that the joint signature covers, it verifies only that signature. Before it
+// forwards a single status, it verifies that status' own signature: the next receiver could not use the joint signature, and the signer may
+// have made the single signatures invalid on purpose.
 const (
-	// jointUnit is no DaemonSet's. Releases that do not know it ignore a withdrawn status.
+	// jointUnit is not a valid DaemonSet name. Releases that do not know it ignore a withdrawn status.
 	jointUnit = "/"
 	// jointSignDelay is how long a host's statuses must not have changed before it signs them together.
 	jointSignDelay = time.Minute
-	// minJointStatuses is the number of statuses from which on a joint signature saves work.
+	// minJointStatuses is the smallest number of statuses for which a joint signature saves work.
 	minJointStatuses = 3
 )
 
-// jointSignature is the state of this host's own one. Statuses.writing guards it.
+// jointSignature is the state of this host's own joint signature. Statuses.writing guards it.
 type jointSignature struct {
 	allowed func() bool
 	hash    [32]byte // of the statuses as last seen
@@ -38,7 +38,7 @@ type jointSignature struct {
 // it before StartReplication.
 func (s *Statuses) SignTogether(allowed func() bool) { s.joint.allowed = allowed }
 
-// jointHash returns the hash over a host's statuses when the given ones are added. ok is false if a unit occurs twice among those.
+// jointHash returns the hash over a host's statuses as if added were stored. ok is false if a unit occurs twice in added.
 func (s *Statuses) jointHash(node string, added []signedStatus) (hash [32]byte, count int, ok bool) {
 	digests := make(map[string]merkle.Digest, len(added))
 	for _, k := range added {
@@ -80,7 +80,7 @@ func (s *Statuses) SignDue(now time.Time) (signed Status, changed bool, err erro
 	return signed, err == nil, err
 }
 
-// verifyJoint returns who signed all these statuses of a host, if its joint signature covers them. Otherwise it returns nobody.
+// verifyJoint returns the signer of a host's statuses if its joint signature covers them all, and otherwise the zero Signer.
 func (s *Statuses) verifyJoint(list []signedStatus, credential []byte) (by Signer) {
 	node := list[0].Node
 	joint, known := s.get(statusID{node, jointUnit})
@@ -135,7 +135,7 @@ func (s *Statuses) isCoveredByJoint(node string) bool {
 	return string(joint.extension) == string(hash[:])
 }
 
-// verifySingle checks the own signature of a status that came with a joint one. If it is wrong, the status is deleted.
+// verifySingle verifies the own signature of a status that was accepted by a joint signature. It deletes an invalid status.
 func (s *Statuses) verifySingle(k *storedStatus, st Status) bool {
 	credential, _ := s.roster.credentialOf(st.Node)
 	by, err := s.auth.Verify(credential, st.signedMessage(s.fleet), st.Signature)

@@ -12,18 +12,18 @@ import (
 	"github.com/picketd/picket/cluster/internal/merkle"
 )
 
-// storedStatus is a status in memory. A large fleet has 100,000 of them: they share the names, and the rest is in one piece.
+// storedStatus is the compact in-memory form of a status. A large fleet has 100,000, so names are shared and the rest is one string.
 type storedStatus struct {
 	by       *statusSigner
 	unit     unique.Handle[string]
 	sequence uint64
 	digest   merkle.Digest
-	data     string // body, extension and signature; as a slice it would make the whole a quarter larger
+	data     string // body, extension and signature; a slice would make the struct a quarter larger
 
 	body, extension uint8 // their lengths; maxReceivedStatus bounds them
 	extended        bool
 	unchecked       bool
-	inTree          bool // it is in the hash tree
+	inTree          bool
 }
 
 // statusSigner is a host with one of its certificates.
@@ -53,7 +53,7 @@ func (k *storedStatus) id() statusID { return statusID{k.by.node, k.unit.Value()
 
 func (k *storedStatus) isWithdrawn() bool { return k.body == 0 }
 
-// toStatus returns the status. It shares its bytes, which nobody may change.
+// toStatus returns the status. It shares the stored bytes, which callers must not modify.
 func (k *storedStatus) toStatus() Status {
 	data := unsafe.Slice(unsafe.StringData(k.data), len(k.data))
 	body, signature := int(k.body), int(k.body)+int(k.extension)
@@ -68,8 +68,8 @@ func (k *storedStatus) toSigned() signedStatus {
 	return signedStatus{Status: k.toStatus(), certificate: k.by.certificate, digest: k.digest, unchecked: k.unchecked}
 }
 
-// statusTable holds the statuses of all hosts. Its lock is held for no longer than a map takes: whoever reads thousands one by one, as the
-// agent's loop does, would otherwise wait for a merge each time. Writers also hold Statuses.mu.
+// statusTable holds the statuses of all hosts. Its lock is held only for a map access, so that a reader of thousands of single statuses,
+// such as the agent's loop, does not wait for a merge each time. Writers also hold Statuses.mu.
 type statusTable struct {
 	mu     sync.Mutex
 	byNode map[string]hostStatuses
@@ -101,7 +101,7 @@ func (s *statusTable) sortedNodes() []string {
 	return nodes
 }
 
-// hostStatuses holds a host's statuses, sorted by unit. What a reader can see does not change: put and without return another list.
+// hostStatuses holds a host's statuses, sorted by unit. It is copy-on-write: put and withoutIndex never modify what readers see.
 type hostStatuses []*storedStatus
 
 func (w hostStatuses) indexOf(unit string) (at int, found bool) {
@@ -147,8 +147,8 @@ func (w hostStatuses) sharedSigner(st signedStatus) *statusSigner {
 	return &statusSigner{node: strings.Clone(st.Node), certificate: st.certificate}
 }
 
-// evictionCandidate returns the status to delete if there are too many of its kind; full is false if there is room. Statuses signed with a
-// former certificate are lower than all others.
+// evictionCandidate returns the lowest of the withdrawn, or of the current, statuses. full is false if their limit is not reached. Statuses
+// signed with a former certificate are lower than all others.
 func (w hostStatuses) evictionCandidate(withdrawn bool, now [32]byte) (lowest signedStatus, full bool) {
 	most, count := maxUnits, 0
 	if withdrawn {
@@ -176,7 +176,7 @@ func (w hostStatuses) toStatuses() []Status {
 	return list
 }
 
-// storeLocked stores a status and deletes the lowest one if there are too many. It returns the stored one. The caller holds mu.
+// storeLocked stores a status, evicts the lowest one if there are too many, and returns the stored status. The caller holds mu.
 func (s *Statuses) storeLocked(st signedStatus) Status {
 	w := s.table.get(st.Node)
 	if old, known := w.get(st.Unit); !known || old.isWithdrawn() != st.isWithdrawn() {
@@ -214,8 +214,8 @@ func (s *Statuses) currentFingerprint(node string) (fingerprint [32]byte) {
 	return fingerprint
 }
 
-// refreshTree removes statuses that no host accepts from the hash tree: they would be offered, and refused, for ever. hosts are those
-// whose notices in the roster have changed.
+// refreshTree updates the hash tree for hosts whose roster notices have changed. Statuses that no host accepts are removed from the tree,
+// because they would be offered and refused forever.
 func (s *Statuses) refreshTree(hosts iter.Seq[string]) {
 	for node := range hosts {
 		s.mu.Lock()

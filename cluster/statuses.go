@@ -19,8 +19,8 @@ const (
 	maxReceivedStatus = 2 * MaxStatus
 	// maxUnit is the maximum length of a unit's name: namespace and name of a DaemonSet.
 	maxUnit = 320
-	// maxUnits and maxWithdrawn bound the statuses kept of one host, current and withdrawn ones. If there are more, those with the
-	// highest sequences stay, whatever the order in which they came, so that all hosts keep the same.
+	// maxUnits and maxWithdrawn bound the current and the withdrawn statuses kept per host. Beyond that, the statuses with the highest
+	// sequences are kept regardless of their order of arrival, so that all hosts keep the same set.
 	maxUnits     = 4096
 	maxWithdrawn = 256
 	// sequenceMargin is how many statuses share one write to disk.
@@ -49,7 +49,7 @@ type StatusRefusals struct {
 	Malformed uint64
 	Unsigned  uint64 // not signed by the host, or the host is not in the roster
 
-	forged int // of the unsigned, those whose signature was checked
+	forged int // how many of the Unsigned failed a signature check
 }
 
 type statusID struct{ node, unit string }
@@ -134,7 +134,7 @@ func (s *Statuses) Merge(statuses []Status) (changed []Status, refused StatusRef
 	return s.mergeLimited(statuses, len(statuses))
 }
 
-// mergeLimited refuses the rest unchecked after the allowed number of wrong signatures.
+// mergeLimited is Merge, but after allowed invalid signatures it refuses the remaining statuses without verifying them.
 func (s *Statuses) mergeLimited(statuses []Status, allowed int) (changed []Status, refused StatusRefusals, err error) {
 	signed := s.verifyNew(statuses, allowed, &refused)
 	var earlier []Status
@@ -153,7 +153,7 @@ func (s *Statuses) mergeLimited(statuses []Status, allowed int) (changed []Statu
 	return changed, refused, err
 }
 
-// storeNew stores verified statuses of other hosts. It returns them, and those of this host from before a restart.
+// storeNew stores and returns the verified statuses of other hosts. earlier lists this host's own statuses from before a restart.
 func (s *Statuses) storeNew(signed []signedStatus) (changed, earlier []Status) {
 	changed = make([]Status, 0, len(signed))
 	s.mu.Lock()
@@ -170,7 +170,7 @@ func (s *Statuses) storeNew(signed []signedStatus) (changed, earlier []Status) {
 	return changed, earlier
 }
 
-// verifyNew returns the statuses that are new and signed by their hosts. It checks the signatures of new ones only.
+// verifyNew returns the statuses that are new and signed by their hosts. It verifies the signatures of new statuses only.
 func (s *Statuses) verifyNew(statuses []Status, allowed int, refused *StatusRefusals) (signed []signedStatus) {
 	for i, st := range statuses {
 		if s.isNew(st, refused) {
@@ -211,7 +211,7 @@ func (s *Statuses) isNew(st Status, refused *StatusRefusals) bool {
 	return false
 }
 
-// verifyHost returns those of a host's statuses that it has signed. They share the list's memory.
+// verifyHost filters a host's statuses in place, and keeps those with a valid signature.
 func (s *Statuses) verifyHost(list []signedStatus, allowed int, refused *StatusRefusals) []signedStatus {
 	credential, known := s.roster.credentialOf(list[0].Node)
 	if !known || !s.roster.inFleet(list[0].Node) {
@@ -241,7 +241,7 @@ func (s *Statuses) verifyHost(list []signedStatus, allowed int, refused *StatusR
 	return valid
 }
 
-// resignAbove signs this host's current status of a unit again, above one from before a restart.
+// resignAbove re-signs this host's current status of a unit with a sequence above that of a status from before a restart.
 func (s *Statuses) resignAbove(old Status) (Status, error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -313,10 +313,10 @@ func (s *Statuses) Forget(node string) {
 	s.table.remove(node)
 }
 
-// statusUpdates collects other hosts' changed statuses until the agent takes them.
+// statusUpdates collects the IDs of other hosts' changed statuses until the agent calls TakeNews.
 type statusUpdates struct {
 	mu     sync.Mutex
-	units  map[string]map[string]bool // by node: whoever takes the news of one host after the other reads its memory once
+	units  map[string]map[string]bool // grouped by node, so that the reader accesses each host's memory only once
 	signal chan struct{}
 }
 
@@ -368,14 +368,14 @@ func (n *statusUpdates) drain() []statusID {
 		}
 		delete(n.units, node)
 	}
-	n.units = map[string]map[string]bool{} // a map keeps the memory of what it once had
+	n.units = map[string]map[string]bool{} // a map never releases its buckets
 	return ids
 }
 
 // News receives a value when another host's status has changed. One reader calls TakeNews then.
 func (s *Statuses) News() <-chan struct{} { return s.updates.signal }
 
-// maxUpdatesPerTake bounds what TakeNews returns at once: after a start that is all statuses of the fleet.
+// maxUpdatesPerTake bounds the result of TakeNews: after a start, all statuses of the fleet are new.
 const maxUpdatesPerTake = 256
 
 // TakeNews returns the current version of other hosts' statuses that have changed since the last call. If there are many, it returns a

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Listen is net.Listen on a port of the machine, for servers that are not memberlist.
+// Listen is net.Listen on a port of the host, for servers other than memberlist.
 func (h *Host) Listen(port uint16) (net.Listener, error) {
 	t, err := h.Transport(port)
 	if err != nil {
@@ -39,10 +39,10 @@ func (l *listener) Close() (err error) {
 	return err
 }
 
-// defaultDialTimeout is the time-out of a dial whose context has none.
+// defaultDialTimeout applies to a dial whose context has no deadline.
 const defaultDialTimeout = 2 * time.Minute
 
-// Dial opens a stream to a port of another machine, from any free port of this one.
+// Dial opens a stream to a port of another host, from an ephemeral port.
 func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	limit := defaultDialTimeout
 	if deadline, ok := ctx.Deadline(); ok {
@@ -76,7 +76,7 @@ func (h *Host) openEphemeralPort() (*Transport, error) {
 
 const firstEphemeral = 32768
 
-// dialedConn gives its port back when it is closed.
+// dialedConn releases its ephemeral port when it is closed.
 type dialedConn struct {
 	net.Conn
 	transport *Transport

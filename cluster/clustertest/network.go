@@ -1,9 +1,9 @@
-// Package clustertest is a network in memory that loses, delays, reorders and doubles packets, for tests of many agents in a
-// testing/synctest bubble. Network.Host makes a machine, Host.Transport what memberlist needs of it.
+// Package clustertest is an in-memory network that loses, delays, reorders and duplicates packets, for tests of many agents in a
+// testing/synctest bubble. Network.Host creates a machine, and Host.Transport its memberlist transport.
 //
-// Nothing in it blocks for ever and it has no goroutine of its own: packets wait in timers or in bounded channels, and what does
-// not fit is dropped and counted. Whatever is random comes from the seed, but the order in which goroutines ask for it does not.
-// Make the network inside of the bubble that uses it.
+// Nothing blocks forever, and the package starts no goroutines: packets wait in timers or bounded channels, and overflow is dropped and
+// counted. Randomness comes from the seed, but the order in which goroutines draw from it is not deterministic. Create the network inside
+// the bubble that uses it.
 package clustertest
 
 import (
@@ -16,17 +16,17 @@ import (
 	"time"
 )
 
-// Faults are what happens to packets. Streams are only delayed: they repair the rest, as TCP does.
+// Faults configures the faults injected into packets. Streams are only delayed, because TCP repairs the other faults.
 type Faults struct {
-	Loss      float64 // the part of the packets that is lost
-	Duplicate float64 // the part that arrives twice
-	Reorder   float64 // the part that waits, up to ReorderBy, and is overtaken
+	Loss      float64 // fraction of the packets that is lost
+	Duplicate float64 // fraction that arrives twice
+	Reorder   float64 // fraction that is delayed by up to ReorderBy, and overtaken
 	ReorderBy time.Duration
 	Delay     time.Duration // one way
-	Jitter    time.Duration // at most that much on top of Delay
+	Jitter    time.Duration // maximum random addition to Delay
 }
 
-// Counts are of packets. Delivered counts what a host took; the others never arrived.
+// Counts holds packet counters. Delivered counts packets that a host accepted; Lost, Cut and Overflow count the dropped packets.
 type Counts struct {
 	Sent, Bytes, Delivered, Lost, Cut, Overflow int
 }
@@ -47,7 +47,7 @@ type Network struct {
 // link is one direction between two hosts.
 type link struct{ from, to string }
 
-// NewNetwork makes a network without faults.
+// NewNetwork returns a network without faults.
 func NewNetwork(seed uint64) *Network {
 	return &Network{
 		random: rand.New(rand.NewPCG(seed, seed)), last: netip.AddrFrom4([4]byte{10, 0, 0, 0}),
@@ -55,22 +55,22 @@ func NewNetwork(seed uint64) *Network {
 	}
 }
 
-// SetFaults is for packets sent from now on.
+// SetFaults sets the faults for packets sent from now on.
 func (n *Network) SetFaults(f Faults) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.faults = f
 }
 
-// Counts are those since the network was made.
+// Counts returns the counters since the network was created.
 func (n *Network) Counts() Counts {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.counts
 }
 
-// Host makes a machine with an address that no other has or had. The machine's name is for Cut and Partition; a machine that
-// comes back with another address is another Host of the same name.
+// Host creates a machine with an address that was never used before. Cut and Partition refer to it by name. To simulate a machine that
+// returns with another address, create another Host of the same name.
 func (n *Network) Host(name string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -80,12 +80,12 @@ func (n *Network) Host(name string) *Host {
 	return h
 }
 
-// Cut stops everything from one machine to another; the other direction goes on.
+// Cut blocks all traffic from one machine to another. The opposite direction stays open.
 func (n *Network) Cut(from, to string) {
 	n.updateLinks(func() { n.cut[link{from, to}] = true })
 }
 
-// Mend ends a Cut.
+// Mend reverts a Cut.
 func (n *Network) Mend(from, to string) {
 	n.updateLinks(func() { delete(n.cut, link{from, to}) })
 }
@@ -103,7 +103,7 @@ func (n *Network) Partition(groups ...[]string) {
 	})
 }
 
-// Traffic is what a firewall sees of a packet, or of a part of a stream.
+// Traffic describes a packet, or a chunk of a stream, as a firewall sees it.
 type Traffic struct {
 	From, To string // machines
 	Server   string // the machine that receives the packet, or has accepted the stream
@@ -116,7 +116,6 @@ type Traffic struct {
 // Drop stops the traffic for which rule returns true. It replaces the previous rule. rule must not call the Network.
 func (n *Network) Drop(rule func(Traffic) bool) { n.updateLinks(func() { n.drop = rule }) }
 
-// dropRule returns the rule of Drop.
 func (n *Network) dropRule() func(Traffic) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -142,7 +141,7 @@ func (n *Network) updateLinks(f func()) {
 	n.changed = make(chan struct{})
 }
 
-// isLinkOpen says whether the link is open, and what is closed when that may have changed.
+// isLinkOpen reports whether a link is open, and returns a channel that is closed when that may have changed.
 func (n *Network) isLinkOpen(from, to *Host) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -153,7 +152,7 @@ func (n *Network) isLinkOpenLocked(from, to *Host) bool {
 	return !from.unplugged && !to.unplugged && !n.cut[link{from.name, to.name}]
 }
 
-// hostAt finds the machine with an address; nil when there is none.
+// hostAt returns the host (nil if there is none) and the port of an address. The caller holds mu.
 func (n *Network) hostAt(address string) (*Host, uint16, error) {
 	parsed, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -162,7 +161,7 @@ func (n *Network) hostAt(address string) (*Host, uint16, error) {
 	return n.hosts[parsed.Addr()], parsed.Port(), nil
 }
 
-// sendPacket decides what becomes of one packet.
+// sendPacket applies the faults to a packet and schedules its delivery.
 func (n *Network) sendPacket(from *Transport, b []byte, address string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -209,7 +208,7 @@ func (n *Network) streamDelay() time.Duration {
 	return n.delayLocked(false)
 }
 
-// deliverPacket hands a packet over, unless the link was cut while it was on its way.
+// deliverPacket delivers a packet, unless the link was cut while it was in flight.
 func (n *Network) deliverPacket(from *Transport, to *Host, port uint16, b []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -234,13 +233,13 @@ type Host struct {
 	unplugged bool
 	ports     map[uint16]*Transport
 	ephemeral uint16
-	rate      float64   // bytes a second; 0 is no limit
-	busyUntil time.Time // when the line has sent all that it was given
+	rate      float64   // bytes per second; 0 means no limit
+	busyUntil time.Time // when all reserved bytes have been sent
 	streamed  int
 }
 
-// SetRate limits the bytes a second that all streams of the machine send together. A Write then takes time: call it without a mutex that others
-// wait for, or the bubble's clock stops.
+// SetRate limits the bytes per second that all streams of the machine send together. Write then blocks: do not call it while holding a
+// mutex that other goroutines wait for, or the bubble's clock stops.
 func (h *Host) SetRate(bytes float64) {
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
@@ -254,7 +253,7 @@ func (h *Host) Streamed() int {
 	return h.streamed
 }
 
-// reserveBandwidth gives the line bytes to send. It returns how many it takes before it is another stream's turn, and when they have left.
+// reserveBandwidth reserves the uplink for up to one sendQuantum. It returns how many bytes fit, and when they will have been sent.
 func (h *Host) reserveBandwidth(bytes int) (taken int, left time.Time) {
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
@@ -266,11 +265,11 @@ func (h *Host) reserveBandwidth(bytes int) (taken int, left time.Time) {
 	return bytes, h.busyUntil
 }
 
-// Addr is the machine's only address.
+// Addr returns the machine's only address.
 func (h *Host) Addr() netip.Addr { return h.addr }
 
-// Unplug takes the machine off the network without a word to anybody, as a power cut does; what runs on it may still be closed.
-// It is for ever: make another Host of the same name.
+// Unplug silently and permanently disconnects the machine, as a power failure does. Its transports can still be closed. To simulate a
+// reboot, create another Host of the same name.
 func (h *Host) Unplug() { h.network.updateLinks(func() { h.unplugged = true }) }
 
 // Transport listens on a port, until it is shut down.

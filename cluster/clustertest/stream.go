@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// windowSize is how many bytes of a stream may be on their way before a Write waits.
+// windowSize is how many bytes of a stream may be in flight before Write blocks.
 const windowSize = 1 << 20
 
-// sendQuantum is how long one stream sends over a line with a rate, until the next one may.
+// sendQuantum is how long one stream may use a rate-limited uplink before the next stream does.
 const sendQuantum = 10 * time.Millisecond
 
-// conn is one end of a stream. What is written while the link is cut arrives when it is mended.
+// conn is one end of a stream. Data written while the link is cut arrives when the link is restored.
 type conn struct {
 	local, remote *Transport
 	in, out       *flow
@@ -34,7 +34,7 @@ func newPipe(a, b *Transport) (*conn, *conn) {
 	return near, far
 }
 
-// Read waits for bytes until the other end or this one is closed, or the deadline.
+// Read blocks until data arrives, either end is closed, or the deadline passes.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.in.read(b, c.readDeadline)
 	if err != nil && err != io.EOF {
@@ -43,7 +43,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Write waits for room.
+// Write blocks while the window is full.
 func (c *conn) Write(b []byte) (int, error) {
 	n, err := c.out.write(b, c.writeDeadline)
 	if err != nil {
@@ -52,7 +52,7 @@ func (c *conn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Close ends both directions. What was written still arrives.
+// Close closes both directions. Data already written still arrives.
 func (c *conn) Close() error {
 	c.once.Do(func() {
 		c.local.untrackConn(c)
@@ -62,7 +62,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// reset is Close of a host that is gone: what was not read is lost.
+// reset closes the stream like a TCP reset: unread data is lost.
 func (c *conn) reset() {
 	c.once.Do(func() {
 		c.out.abort(syscall.ECONNRESET)
@@ -91,7 +91,7 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// deadline is a time that may be changed while somebody waits for it.
+// deadline is a time that may be changed while a goroutine waits for it.
 type deadline struct {
 	mu      sync.Mutex
 	at      time.Time
@@ -114,8 +114,7 @@ func (d *deadline) get() (time.Time, <-chan struct{}) {
 	return d.at, d.changed
 }
 
-// wait returns when one of the channels is closed, the moment has come (zero: never) or the deadline was changed; it fails when
-// the deadline has passed.
+// wait blocks until a or b is closed, moment is reached (zero means never) or the deadline changes. It fails if the deadline has passed.
 func (d *deadline) wait(moment time.Time, a, b <-chan struct{}) error {
 	at, changed := d.get()
 	if !at.IsZero() && !time.Now().Before(at) {
@@ -147,8 +146,8 @@ type flow struct {
 	mu       sync.Mutex
 	chunks   []chunk
 	length   int
-	readErr  error // what a reader gets after the last chunk
-	writeErr error // what a writer gets
+	readErr  error // returned to the reader after the last chunk
+	writeErr error // set when the flow is aborted; writes then fail
 	changed  chan struct{}
 }
 
@@ -179,13 +178,13 @@ func (f *flow) read(b []byte, by *deadline) (int, error) {
 	}
 }
 
-// tryRead reads what has arrived; when nothing has, it says when to look again.
+// tryRead reads the data that has arrived. If there is none, retry at moment or when changed is closed.
 func (f *flow) tryRead(b []byte, open bool, drop func(Traffic) bool) (n int, moment time.Time, changed <-chan struct{}, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
 	case len(f.chunks) == 0:
-		// A host off the network cannot even say that it is gone.
+		// The peer's close does not arrive over a cut link.
 		if f.readErr != nil && (open || f.readErr == net.ErrClosed) {
 			return 0, moment, nil, f.readErr
 		}
@@ -196,7 +195,7 @@ func (f *flow) tryRead(b []byte, open bool, drop func(Traffic) bool) (n int, mom
 		n = copy(b, f.chunks[0].data)
 		f.length -= n
 		if f.chunks[0].data = f.chunks[0].data[n:]; len(f.chunks[0].data) == 0 {
-			f.chunks[0] = chunk{} // or its bytes stay in memory
+			f.chunks[0] = chunk{} // release its memory
 			f.chunks = f.chunks[1:]
 		}
 		f.notifyLocked()
@@ -204,7 +203,7 @@ func (f *flow) tryRead(b []byte, open bool, drop func(Traffic) bool) (n int, mom
 	return n, moment, f.changed, nil
 }
 
-// write waits for the sender's line.
+// write blocks until the sender's uplink has sent the data.
 func (f *flow) write(b []byte, by *deadline) (written int, _ error) {
 	for {
 		n, left := f.from.reserveBandwidth(len(b) - written)
@@ -220,7 +219,7 @@ func (f *flow) write(b []byte, by *deadline) (written int, _ error) {
 	}
 }
 
-// writeAll waits for room in the window.
+// writeAll blocks until all data fits into the window.
 func (f *flow) writeAll(b []byte, by *deadline) (int, error) {
 	written := 0
 	for {
@@ -253,7 +252,7 @@ func (f *flow) tryWrite(b []byte) (n int, changed <-chan struct{}, err error) {
 	return n, f.changed, nil
 }
 
-// closeWrite is the writer's end.
+// closeWrite ends the flow after the data that was already written.
 func (f *flow) closeWrite(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -263,7 +262,7 @@ func (f *flow) closeWrite(err error) {
 	f.notifyLocked()
 }
 
-// abort ends the flow at once, for both.
+// abort ends the flow immediately for both reader and writer.
 func (f *flow) abort(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

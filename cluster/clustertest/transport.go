@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// What a host buffers. Packets beyond are dropped, as a kernel does; streams beyond are refused.
+// Buffer sizes of a port. Excess packets are dropped, as a kernel does, and excess streams are refused.
 const (
 	packetBuffer = 1024
 	streamBuffer = 128
@@ -26,32 +26,32 @@ type Transport struct {
 	closed  chan struct{}
 
 	mu    sync.Mutex
-	conns map[*conn]struct{} // open ones of this end
+	conns map[*conn]struct{} // the open streams of this end
 }
 
 var _ memberlist.NodeAwareTransport = (*Transport)(nil)
 
 func newTransport(h *Host, port uint16) *Transport {
 	t := &Transport{host: h, port: port, closed: make(chan struct{}), conns: map[*conn]struct{}{}}
-	if port < firstEphemeral { // nobody listens on the others
+	if port < firstEphemeral { // ephemeral ports do not listen
 		t.packets, t.streams = make(chan *memberlist.Packet, packetBuffer), make(chan net.Conn, streamBuffer)
 	}
 	return t
 }
 
-// Address is host:port.
+// Address returns host:port.
 func (t *Transport) Address() string { return netip.AddrPortFrom(t.host.addr, t.port).String() }
 
 func (t *Transport) udpAddr() *net.UDPAddr {
 	return net.UDPAddrFromAddrPort(netip.AddrPortFrom(t.host.addr, t.port))
 }
 
-// FinalAdvertiseAddr is where others reach it, whatever was configured.
+// FinalAdvertiseAddr returns the transport's real address and ignores the configured one.
 func (t *Transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return t.host.addr.AsSlice(), int(t.port), nil
 }
 
-// WriteTo sends a packet. That it was lost is no error.
+// WriteTo sends a packet. Packet loss is not an error.
 func (t *Transport) WriteTo(b []byte, address string) (time.Time, error) {
 	if t.isClosed() {
 		return time.Time{}, &net.OpError{Op: "write", Net: "udp", Err: net.ErrClosed}
@@ -64,10 +64,10 @@ func (t *Transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	return t.WriteTo(b, a.Addr)
 }
 
-// PacketCh has the packets that arrived.
+// PacketCh returns the received packets.
 func (t *Transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
-// enqueuePacket is called with the network's lock held and never blocks.
+// enqueuePacket never blocks. The caller holds the network's lock.
 func (t *Transport) enqueuePacket(b []byte, from net.Addr) bool {
 	select {
 	case t.packets <- &memberlist.Packet{Buf: b, From: from, Timestamp: time.Now()}:
@@ -82,8 +82,8 @@ func (t *Transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return t.DialTimeout(a.Addr, timeout)
 }
 
-// DialTimeout opens a stream. Where nobody listens it is refused at once; where nobody answers it takes the whole time-out. When the
-// link is mended meanwhile, the next repetition of the first packet opens it.
+// DialTimeout opens a stream. A closed port refuses it at once; an unreachable host takes the whole timeout. If the link is restored
+// meanwhile, the next SYN retransmission opens the stream.
 func (t *Transport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
 	n := t.host.network
 	n.mu.Lock()
@@ -149,7 +149,7 @@ func (t *Transport) awaitHandshake(to *Host, port uint16, expired <-chan time.Ti
 
 func dialError(err error) error { return &net.OpError{Op: "dial", Net: "tcp", Err: err} }
 
-// StreamCh has the streams that others opened.
+// StreamCh returns the streams that other hosts have opened.
 func (t *Transport) StreamCh() <-chan net.Conn { return t.streams }
 
 // Shutdown frees the port, and resets the streams of this end.

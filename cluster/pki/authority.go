@@ -16,10 +16,10 @@ import (
 
 const (
 	authorityValidity = 20 * 365 * 24 * time.Hour
-	// clockSkew is how far the clock of a host that checks a new certificate may be behind.
+	// clockSkew is how far the clock of a host that verifies a new certificate may be behind.
 	clockSkew = time.Hour
-	// authoritySkew is as much for the authority itself: a first start may be one with a clock that is set back afterwards, and
-	// host certificates can be made anew, the authority cannot.
+	// authoritySkew is clockSkew for the authority. It is larger because the clock may be set back after a first start, and the authority,
+	// unlike a host certificate, cannot be reissued.
 	authoritySkew = 365 * 24 * time.Hour
 )
 
@@ -27,11 +27,11 @@ const (
 type Authority struct {
 	cert *x509.Certificate
 	key  ed25519.PrivateKey
-	// trusted are all authorities of the ca.crt it was read from, itself among them.
+	// trusted lists all authorities of the ca.crt that this one was read from, including itself.
 	trusted []*x509.Certificate
 }
 
-// NewAuthority makes an authority that is valid for 20 years. Its name is the fleet's.
+// NewAuthority creates an authority that is valid for 20 years and named after the fleet.
 func NewAuthority(cluster string, now time.Time) (*Authority, error) {
 	return generateAuthority(pkix.Name{CommonName: cluster}, now)
 }
@@ -61,8 +61,7 @@ func authorityOf(key ed25519.PrivateKey, subject pkix.Name, now time.Time) (*Aut
 	return &Authority{cert: cert, key: key, trusted: []*x509.Certificate{cert}}, nil
 }
 
-// ReadAuthority reads ca.crt and ca.key. Of several authorities in ca.crt it is the one the key belongs to. The error is
-// fs.ErrNotExist when one of the files is not there.
+// ReadAuthority reads ca.key and the matching authority in ca.crt. The error is fs.ErrNotExist if either file is missing.
 func ReadAuthority(dir string) (*Authority, error) {
 	key, err := readKey(filepath.Join(dir, FileCAKey))
 	if err != nil {
@@ -80,7 +79,7 @@ func ReadAuthority(dir string) (*Authority, error) {
 	return nil, fmt.Errorf("%s is not the key of an authority in %s: put back the two files that were made together", filepath.Join(dir, FileCAKey), filepath.Join(dir, FileCA))
 }
 
-// Write writes ca.key and then ca.crt, so that a half-finished Write leaves a key that can be finished and nothing that is trusted.
+// Write writes ca.key and then ca.crt, so that an interrupted Write can be completed and leaves nothing trusted.
 func (a *Authority) Write(dir string) error {
 	if err := writeKey(filepath.Join(dir, FileCAKey), a.key); err != nil {
 		return err
@@ -88,10 +87,10 @@ func (a *Authority) Write(dir string) error {
 	return file.Replace(filepath.Join(dir, FileCA), certificatePEM(a.cert.Raw), 0o644)
 }
 
-// CertificatePEM is the authority's own certificate.
+// CertificatePEM returns the authority's own certificate.
 func (a *Authority) CertificatePEM() []byte { return certificatePEM(a.cert.Raw) }
 
-// TrustedPEM is the content of ca.crt for others: while authorities change, they trust the others in it too.
+// TrustedPEM returns the content of ca.crt for hosts and users. During a rotation it contains several authorities.
 func (a *Authority) TrustedPEM() []byte {
 	var text []byte
 	for _, cert := range a.trusted {
@@ -100,13 +99,13 @@ func (a *Authority) TrustedPEM() []byte {
 	return text
 }
 
-// Expiry is when the authority ends, and everything it has signed with it.
+// Expiry returns when the authority, and with it every certificate that it has signed, expires.
 func (a *Authority) Expiry() time.Time { return a.cert.NotAfter }
 
-// Name is the fleet's.
+// Name returns the name of the fleet.
 func (a *Authority) Name() string { return a.cert.Subject.CommonName }
 
-// signCertificate makes a certificate of a template and reads it back: what is returned is what others will see.
+// signCertificate signs a template and parses the result, so that the caller sees the same certificate as its verifiers.
 func signCertificate(template, parent *x509.Certificate, public crypto.PublicKey, key ed25519.PrivateKey) (*x509.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, public, key)
 	if err != nil {

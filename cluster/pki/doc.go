@@ -1,20 +1,21 @@
-// Package pki makes, reads and serves a fleet's certificates: one authority for the fleet, a certificate for every host and one
-// for every user. Everything is ed25519, except for the keys of users' browsers. A role is an organization in the certificate, so
-// whoever holds the authority's key decides who may do what; no host is asked.
+// Package pki issues, reads and serves a fleet's certificates: one authority for the fleet, and a certificate for every host and user. All
+// keys are ed25519, except those for browsers. A role is an organization in the certificate, so the holder of the authority's key grants
+// permissions without contacting any host.
 //
-// A directory of certificates holds
+// A certificate directory holds
 //
-//	ca.crt      the authorities that are trusted, more than one while they change
-//	ca.key      the authority's key; only where certificates are made
+//	ca.crt      the trusted authorities; more than one during a rotation
+//	ca.key      the authority's key; only where certificates are issued
 //	host.crt    this host's certificate, for its server and for calls to other hosts
 //	host.key
-//	admin.crt   a user's certificate, made by FirstStart only
+//	admin.crt   a user's certificate, created only by FirstStart
 //	admin.key
 //	gossip.keys the keys that encrypt gossip, the same on all hosts
-//	renew.key   makes hosts' certificates valid for longer; on the few hosts that renew those of the others
+//	renew.key   renews host certificates; only on the few hosts that do so
 //
-// Init makes the directory of a fleet's administrator (ca.crt, ca.key, gossip.keys, and issued.jsonl, the record of what was made), HostKit.Write that of a host (ca.crt, host.crt,
-// host.key, gossip.keys), FirstStart that of a host which is a fleet of its own. Files are replaced atomically; keys have mode 0600.
+// Init creates the administrator's directory (ca.crt, ca.key, gossip.keys, and issued.jsonl, the record of issued certificates),
+// HostKit.Write a host's directory (ca.crt, host.crt, host.key, gossip.keys), and FirstStart the directory of a single-host fleet. Files
+// are replaced atomically; keys have mode 0600.
 package pki
 
 import "fmt"
@@ -38,7 +39,7 @@ const (
 // AnnotationDoor is on every Node: "true" for a door, "false" for a plain host. The fleet derives it from the host's certificate.
 const AnnotationDoor = "picket.io/door"
 
-// Role is the organization of a user's certificate; each may do what those before it may.
+// Role is the organization of a user's certificate. Each role includes the permissions of the roles listed before it.
 type Role string
 
 // The roles of users.

@@ -19,13 +19,13 @@ const (
 	blockCertificate = "CERTIFICATE"
 	blockKey         = "PRIVATE KEY"
 
-	// maxFileSize bounds what is read of one file; a certificate has about 700 bytes.
+	// maxFileSize bounds the size of a file that is read; a certificate has about 700 bytes.
 	maxFileSize = 1 << 20
 	// forbiddenMode are the bits a key file may not have. A group of the administrator's choice may read it.
 	forbiddenMode = 0o027
 )
 
-// certificatePEM is a file of certificates, each as it is signed (DER).
+// certificatePEM encodes DER certificates as PEM.
 func certificatePEM(certs ...[]byte) []byte {
 	var text []byte
 	for _, der := range certs {
@@ -65,7 +65,7 @@ func readCertificates(path string) ([]*x509.Certificate, error) {
 	return certs, nil
 }
 
-// readKey reads a key that nobody else can.
+// readKey reads a private key. It refuses a file that other users can read.
 func readKey(path string) (ed25519.PrivateKey, error) {
 	data, err := readFile(path)
 	if err != nil {
@@ -123,7 +123,7 @@ func readFile(path string) ([]byte, error) {
 	if decoded, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), text); err == nil { // editors on Windows write such files
 		text = decoded
 	}
-	return indentation.ReplaceAll(text, nil), nil // of what was copied out of a manifest
+	return indentation.ReplaceAll(text, nil), nil // left over when the text was copied from a manifest
 }
 
 var indentation = regexp.MustCompile(`(?m)^[ \t]+`)

@@ -15,24 +15,23 @@ import (
 	"github.com/picketd/picket/internal/file"
 )
 
-// AdminName is the user of the certificate that FirstStart makes.
+// AdminName is the user of the certificate that FirstStart issues.
 const AdminName = "admin"
 
-// Start is how FirstStart left the directory.
+// Start is the result of FirstStart.
 type Start struct {
 	CA    []byte // PEM
-	Admin Pair   // empty when it is not there and cannot be made
-	// Made names the files that were made or renewed this time.
+	Admin Pair   // empty if it is missing and cannot be issued
+	// Made lists the files that this call created or renewed.
 	Made []string
-	// Stale says why host.crt should be renewed though it cannot, because ca.key is not there.
+	// Stale is the reason why host.crt needs a renewal that is impossible without ca.key.
 	Stale string
 }
 
-// FirstStart makes dir a working directory of certificates for a host that has nobody else's: an authority of its own, a host
-// certificate and an administrator's. It may be called at any time, and should be every day: it does only what is missing,
-// finishes what a crash interrupted, and renews what has less than a third of its time left, and host.crt also when the node's
-// name or addresses are no longer in it. Without ca.key it changes nothing. An existing authority is never replaced, whatever
-// its name; files that do not go together are an error when they could only be repaired by replacing it.
+// FirstStart sets up dir for a host that was given no certificates: its own authority, a host certificate and an administrator's. It is
+// idempotent and should be called daily: it creates missing files, completes a run that crashed, and renews certificates with less than a
+// third of their lifetime left, and host.crt also if it lacks the node's name or addresses. Without ca.key it changes nothing. An existing
+// authority is never replaced, whatever its name; it is an error if only that could repair mismatched files.
 func FirstStart(dir, cluster string, host Host, now time.Time) (Start, error) {
 	var s Start
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -56,8 +55,8 @@ func FirstStart(dir, cluster string, host Host, now time.Time) (Start, error) {
 	return s, nil
 }
 
-// loadOrCreateAuthority reads the authority or makes it; nil when it is there but its key is not. A key without a certificate is a start
-// that was interrupted: nothing was signed with it.
+// loadOrCreateAuthority reads or creates the authority. It returns nil if ca.crt exists without ca.key. A key without a certificate is left
+// from an interrupted start, and has signed nothing.
 func loadOrCreateAuthority(dir string, subject pkix.Name, now time.Time, s *Start) (*Authority, error) {
 	hasCert, err := pathExists(filepath.Join(dir, FileCA))
 	if err != nil {
@@ -96,7 +95,7 @@ func loadOrCreateAuthority(dir string, subject pkix.Name, now time.Time, s *Star
 	return authority, authority.Write(dir)
 }
 
-// inspectOnly only looks: the authority's key is elsewhere.
+// inspectOnly checks the existing certificates without changing them, because the authority's key is elsewhere.
 func (s *Start) inspectOnly(dir string, host Host, now time.Time) error {
 	id, err := ReadIdentity(dir, now)
 	if err != nil && !errors.Is(err, ErrNotNow) {
@@ -110,7 +109,7 @@ func (s *Start) inspectOnly(dir string, host Host, now time.Time) error {
 	return nil
 }
 
-// ensureCertificates makes the host's and the administrator's certificates what they should be.
+// ensureCertificates issues or renews the host's and the administrator's certificates as needed.
 func (s *Start) ensureCertificates(dir string, a *Authority, host Host, now time.Time) error {
 	pool := x509.NewCertPool()
 	pool.AddCert(a.cert)
@@ -140,8 +139,8 @@ func (s *Start) readAdmin(certPath, keyPath string) (err error) {
 	return err
 }
 
-// ensurePair keeps a pair that is good, renews the certificate of a key that is good, or makes both. The key comes first: a crash
-// in between leaves a pair that does not match, and that is made anew.
+// ensurePair keeps a valid pair, renews the certificate of a valid key, or creates both. The key is written first: a crash in between
+// leaves a mismatched pair, which the next call repairs.
 func (s *Start) ensurePair(dir, certFile, keyFile string, good func(*x509.Certificate) bool, certificate func(crypto.PublicKey) (*x509.Certificate, error)) error {
 	certPath, keyPath := filepath.Join(dir, certFile), filepath.Join(dir, keyFile)
 	var pair tls.Certificate
@@ -165,7 +164,7 @@ func (s *Start) ensurePair(dir, certFile, keyFile string, good func(*x509.Certif
 	return WritePair(certPath, keyPath, fresh)
 }
 
-// renewalReason says what is wrong with a host's certificate, "" when nothing is.
+// renewalReason returns why a host's certificate must be renewed, or "".
 func renewalReason(cert *x509.Certificate, pool *x509.CertPool, host Host, now time.Time) string {
 	if err := verifyCertificate(cert, pool, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth); err != nil {
 		return FileHost + " " + err.Error()

@@ -16,24 +16,24 @@ import (
 	"github.com/picketd/picket/internal/file"
 )
 
-// FileGossipKeys holds the keys that encrypt gossip, one a line in base64. Lines that begin with # are comments.
+// FileGossipKeys holds the keys that encrypt gossip, one per line in base64. Lines that begin with # are comments.
 const FileGossipKeys = "gossip.keys"
 
 const (
 	gossipKeySize = 32 // bytes: AES-256
-	// maxGossipKeys bounds the keys that every message from a stranger is tried with. A rotation needs two.
+	// maxGossipKeys bounds the keys that are tried on every unauthenticated message. A rotation needs two.
 	maxGossipKeys = 8
 )
 
 // GossipKeys is a file of gossip keys.
 type GossipKeys struct {
-	// Keys are different, 32 bytes each, at least one. The first encrypts what this host sends; all of them decrypt.
+	// Keys holds at least one key; they are distinct and 32 bytes each. The first encrypts, and all of them decrypt.
 	Keys [][]byte
 
 	text []byte
 }
 
-// ParseGossipKeys reads the content of a file. Its errors name the line and never show a part of a key.
+// ParseGossipKeys parses the content of a key file. Its errors contain the line number, but never key material.
 func ParseGossipKeys(text []byte) (GossipKeys, error) {
 	g := GossipKeys{text: slices.Clone(text)}
 	lines := make(map[string]int)
@@ -63,7 +63,7 @@ func ParseGossipKeys(text []byte) (GossipKeys, error) {
 	return g, nil
 }
 
-// ReadGossipKeys reads a file that nobody else can. The error is fs.ErrNotExist when it is not there.
+// ReadGossipKeys reads a key file, and refuses it if other users can read it. The error is fs.ErrNotExist if it is missing.
 func ReadGossipKeys(path string) (GossipKeys, error) {
 	text, err := readFile(path)
 	if err != nil {
@@ -79,10 +79,10 @@ func ReadGossipKeys(path string) (GossipKeys, error) {
 	return g, nil
 }
 
-// Text is the content of the file, comments included.
+// Text returns the content of the file, comments included.
 func (g GossipKeys) Text() []byte { return slices.Clone(g.text) }
 
-// withNewKey adds a new key behind the others. Without any it is the first.
+// withNewKey returns g with a new random key appended.
 func (g GossipKeys) withNewKey(now time.Time) (GossipKeys, error) {
 	key := make([]byte, gossipKeySize)
 	if _, err := rand.Read(key); err != nil {
@@ -96,13 +96,13 @@ func (g GossipKeys) withNewKey(now time.Time) (GossipKeys, error) {
 	return ParseGossipKeys(text)
 }
 
-// Fingerprint names a gossip key without telling it: 8 hexadecimal digits.
+// Fingerprint identifies a gossip key without revealing it, in 8 hexadecimal digits.
 func Fingerprint(key []byte) string {
 	sum := sha256.Sum256(append([]byte("picket gossip key\x00"), key...))
 	return hex.EncodeToString(sum[:4])
 }
 
-// FirstGossipKey makes gossip.keys, with one key; fs.ErrExist when it is there.
+// FirstGossipKey creates gossip.keys with one key. The error is fs.ErrExist if the file exists.
 func FirstGossipKey(dir string, now time.Time) (g GossipKeys, err error) {
 	err = withDirLock(dir, func() error {
 		g, err = firstGossipKey(dir, now)
@@ -123,8 +123,8 @@ func firstGossipKey(dir string, now time.Time) (GossipKeys, error) {
 	return g, file.Replace(path, g.text, 0o600)
 }
 
-// AddGossipKey adds a key to gossip.keys, behind the others: hosts that have it understand those that will encrypt with it. The
-// error is fs.ErrNotExist when the file is not there: whose hosts have keys must not begin anew.
+// AddGossipKey appends a key to gossip.keys, so that hosts can decrypt with it before any host encrypts with it. The error is
+// fs.ErrNotExist if the file is missing: a fleet whose hosts have keys must not start with a new file.
 func AddGossipKey(dir string, now time.Time) (g GossipKeys, err error) {
 	err = withDirLock(dir, func() error {
 		path := filepath.Join(dir, FileGossipKeys)

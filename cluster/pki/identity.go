@@ -14,20 +14,20 @@ import (
 	"github.com/picketd/picket/internal/file"
 )
 
-// Identity is what a host shows and whom it trusts.
+// Identity is a host's certificate and the authorities that it trusts.
 type Identity struct {
 	Certificate tls.Certificate // with its Leaf
 	Authorities *x509.CertPool
 
 	authorities []*x509.Certificate
-	original    *tls.Certificate // the administrator's, when Certificate renews it
+	original    *tls.Certificate // the certificate that the administrator issued, if Certificate is a renewal of it
 }
 
-// ErrNotNow is a certificate that is fine but for the time: expired, or not valid yet.
+// ErrNotNow reports an otherwise valid certificate that has expired or is not valid yet.
 var ErrNotNow = errors.New("the certificate is not valid at this time")
 
-// ReadIdentity reads ca.crt, host.crt and host.key and checks that they go together and are valid now. An error says which
-// file is wrong, why, and what helps; it is fs.ErrNotExist when a file is not there. With ErrNotNow there is an identity too.
+// ReadIdentity reads ca.crt, host.crt and host.key, and checks that they match and are valid now. An error contains the file, the cause and
+// the fix; it is fs.ErrNotExist if a file is missing. With ErrNotNow the identity is returned too.
 func ReadIdentity(dir string, now time.Time) (*Identity, error) {
 	authorities, pool, err := readAuthorities(dir)
 	if err != nil {
@@ -45,7 +45,7 @@ func ReadIdentity(dir string, now time.Time) (*Identity, error) {
 	return id, err
 }
 
-// Write puts ca.crt, host.key and host.crt into dir, for ReadIdentity. What is there already is left alone.
+// Write writes ca.crt, host.key and host.crt to dir, for ReadIdentity. It skips files that are up to date.
 func (id *Identity) Write(dir string) error {
 	key, err := keyPEM(id.Certificate.PrivateKey)
 	if err = errors.Join(err, os.MkdirAll(dir, 0o700)); err != nil {
@@ -66,11 +66,11 @@ func (id *Identity) Write(dir string) error {
 	return nil
 }
 
-// Node is the host's name in its certificate.
+// Node returns the host's name in its certificate.
 func (id *Identity) Node() string { return id.Certificate.Leaf.Subject.CommonName }
 
-// Supersedes says why a host may not go from another identity, if it had one, to this one, read from dir: a fleet believes no host with a
-// certificate that is older than one that it has seen.
+// Supersedes returns an error if this identity, read from dir, must not replace before, which may be nil. A fleet rejects a host whose
+// certificate is older than one that it has already seen.
 func (id *Identity) Supersedes(before *Identity, dir string) error {
 	if before == nil || before.Node() != id.Node() {
 		return nil
@@ -83,7 +83,7 @@ func (id *Identity) Supersedes(before *Identity, dir string) error {
 		filepath.Join(dir, FileHost))
 }
 
-// CertifiedNode is the name in a host's certificate; "" when it cannot be read.
+// CertifiedNode returns the name in a host's certificate, or "" if the file cannot be read.
 func CertifiedNode(path string) string {
 	certs, err := readCertificates(path)
 	if err != nil {
@@ -92,12 +92,12 @@ func CertifiedNode(path string) string {
 	return certs[0].Subject.CommonName
 }
 
-// Door says whether the host may write objects and forward users' calls.
+// Door reports whether the host may write objects and forward users' calls.
 func (id *Identity) Door() bool {
 	return slices.Contains(id.Certificate.Leaf.Subject.Organization, GroupDoors)
 }
 
-// AuthorityCertificates are the authorities, each as it is signed (DER).
+// AuthorityCertificates returns the trusted authorities in DER form.
 func (id *Identity) AuthorityCertificates() [][]byte {
 	var list [][]byte
 	for _, ca := range id.authorities {
@@ -106,7 +106,7 @@ func (id *Identity) AuthorityCertificates() [][]byte {
 	return list
 }
 
-// Expiry tells when the host's certificate and the last of the authorities end. Those that only renew do not count.
+// Expiry returns when the host's certificate and the last authority expire. Renewing authorities do not count.
 func (id *Identity) Expiry() (host, authority time.Time) {
 	for _, ca := range id.authorities {
 		if ca.NotAfter.After(authority) && !isRenewer(ca) {
@@ -164,7 +164,7 @@ func (id *Identity) validate(dir string, now time.Time) error {
 	return nil
 }
 
-// verifyCertificate checks one certificate; the error goes on from the name of its file. What is wrong with the time comes last.
+// verifyCertificate verifies one certificate. The caller prefixes the error with the file name. Validity times are checked last.
 func verifyCertificate(cert *x509.Certificate, pool *x509.CertPool, now time.Time, usages ...x509.ExtKeyUsage) error {
 	within := now
 	if now.After(cert.NotAfter) {
@@ -194,7 +194,7 @@ func verifyCertificate(cert *x509.Certificate, pool *x509.CertPool, now time.Tim
 	return nil
 }
 
-// validityError is an ErrNotNow in words of its own.
+// validityError is an ErrNotNow with a specific message.
 type validityError string
 
 func newValidityError(format string, args ...any) error {
@@ -204,7 +204,7 @@ func newValidityError(format string, args ...any) error {
 func (e validityError) Error() string        { return string(e) }
 func (e validityError) Is(target error) bool { return target == ErrNotNow }
 
-// pathExists tells a missing file from one that cannot be looked at.
+// pathExists distinguishes a missing file from an inaccessible one.
 func pathExists(path string) (bool, error) {
 	_, err := os.Lstat(path)
 	if errors.Is(err, os.ErrNotExist) {

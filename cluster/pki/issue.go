@@ -19,25 +19,25 @@ import (
 	"software.sslmate.com/src/go-pkcs12"
 )
 
-// DefaultValidity is how long a certificate of a host or a user is good for when nothing else is said.
+// DefaultValidity is the default lifetime of host and user certificates.
 const DefaultValidity = 365 * 24 * time.Hour
 
-// Host says what a host's certificate is for.
+// Host describes the subject of a host's certificate.
 type Host struct {
 	Node string // its name in the fleet
-	// Addresses are IPs and DNS names under which others reach it, beside its name and the loopback's, which are always there.
+	// Addresses are the IPs and DNS names under which it is reached. The node's name and the loopback names are always added.
 	Addresses []string
 	// Door hosts may write objects and forward users' calls.
 	Door     bool
 	Validity time.Duration // 0: DefaultValidity
 }
 
-// User says what a user's certificate is for.
+// User describes the subject of a user's certificate.
 type User struct {
-	Name     string // the author of what the user writes
+	Name     string // recorded as the author of the user's writes
 	Role     Role
 	Validity time.Duration // 0: DefaultValidity
-	Browser  bool          // the key is one that browsers take: ECDSA P-256
+	Browser  bool          // use a key type that browsers accept: ECDSA P-256
 }
 
 // Pair is a certificate and its key, both PEM.
@@ -46,7 +46,7 @@ type Pair struct {
 	Key  []byte
 }
 
-// Leaf is the certificate, to tell what is in it.
+// Leaf parses the certificate.
 func (p Pair) Leaf() (*x509.Certificate, error) {
 	block, _ := pem.Decode(p.Cert)
 	if block == nil || block.Type != blockCertificate {
@@ -64,12 +64,12 @@ func (p Pair) PKCS12(password string) ([]byte, error) {
 	return pkcs12.LegacyDES.Encode(pair.PrivateKey, pair.Leaf, nil, password) // every system reads this form
 }
 
-// IssueHost makes a host's key and certificate.
+// IssueHost creates a host's key and certificate.
 func (a *Authority) IssueHost(h Host, now time.Time) (Pair, error) {
 	return issuePair(false, func(public crypto.PublicKey) (*x509.Certificate, error) { return a.hostCertificate(h, public, now) })
 }
 
-// IssueUser makes a user's key and certificate.
+// IssueUser creates a user's key and certificate.
 func (a *Authority) IssueUser(u User, now time.Time) (Pair, error) {
 	return issuePair(u.Browser, func(public crypto.PublicKey) (*x509.Certificate, error) { return a.userCertificate(u, public, now) })
 }
@@ -148,7 +148,7 @@ func (a *Authority) signLeaf(template *x509.Certificate, public crypto.PublicKey
 	return cert, nil
 }
 
-// subjectAltNames are all names and addresses of the certificate, in canonical form, once each. Wildcard addresses name nothing.
+// subjectAltNames returns the distinct names and addresses for the certificate in canonical form, without wildcard addresses.
 func (h Host) subjectAltNames() []string {
 	var names []string
 	for _, address := range slices.Concat([]string{h.Node, "localhost", "127.0.0.1", "::1"}, h.Addresses) {

@@ -15,11 +15,10 @@ import (
 	"time"
 )
 
-// FileIssued records the authorities and certificates that were made in an administrator's directory, one JSON object a line. It holds no
-// secret.
+// FileIssued records the authorities and certificates issued in an administrator's directory, as JSON lines. It holds no secret.
 const FileIssued = "issued.jsonl"
 
-// Kinds of what is recorded.
+// The kinds of an IssuedRecord.
 const (
 	IssuedAuthority = "authority"
 	IssuedHost      = "host"
@@ -33,13 +32,13 @@ type IssuedRecord struct {
 	Serial    string    `json:"serial"` // hexadecimal
 	NotBefore time.Time `json:"notBefore"`
 	NotAfter  time.Time `json:"notAfter"`
-	Authority string    `json:"authority"` // the fingerprint of the one that signed it
-	// Command makes the same certificate again.
+	Authority string    `json:"authority"` // the fingerprint of the issuing authority
+	// Command issues the same certificate again.
 	Command string `json:"command,omitempty"`
 }
 
-// Record adds a certificate of this authority to the record in dir. Call it before anybody gets the certificate: what is not in the record is
-// not known of when the authority is replaced.
+// Record adds a certificate of this authority to the record in dir. Call it before the certificate is handed out: a rotation of the
+// authority overlooks unrecorded certificates.
 func (a *Authority) Record(dir string, cert *x509.Certificate, command string) error {
 	line := IssuedRecord{
 		Kind: IssuedUser, Name: cert.Subject.CommonName, Serial: fmt.Sprintf("%x", cert.SerialNumber), NotBefore: cert.NotBefore.UTC(), NotAfter: cert.NotAfter.UTC(),
@@ -55,7 +54,7 @@ func (a *Authority) Record(dir string, cert *x509.Certificate, command string) e
 	if err != nil {
 		return err
 	}
-	// One write, at the end: several commands may run at once. The line break before it ends a line that was cut off.
+	// Append with a single write, because several commands may run at once. The leading newline terminates a truncated line.
 	f, err := os.OpenFile(filepath.Join(dir, FileIssued), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -64,7 +63,7 @@ func (a *Authority) Record(dir string, cert *x509.Certificate, command string) e
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// ReadIssued reads the record; it is empty when there is none. A line that was cut off is left out: nobody got that certificate.
+// ReadIssued reads the record, which is empty if the file is missing. It skips truncated lines, whose certificates were never handed out.
 func ReadIssued(dir string) ([]IssuedRecord, error) {
 	text, err := os.ReadFile(filepath.Join(dir, FileIssued))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -76,7 +75,7 @@ func ReadIssued(dir string) ([]IssuedRecord, error) {
 	for lines := bufio.NewReader(bytes.NewReader(text)); ; {
 		line, err := lines.ReadBytes('\n')
 		if err != nil {
-			return all, nil // what comes after the last line break was cut off
+			return all, nil // the text after the last newline is truncated
 		}
 		var issued IssuedRecord
 		if json.Unmarshal(line, &issued) == nil {
@@ -85,8 +84,8 @@ func ReadIssued(dir string) ([]IssuedRecord, error) {
 	}
 }
 
-// WasDoor reports whether the newest known certificate of a host is a door's. It knows the record in dir, and the certificate in hostDir,
-// which may be older than the record, or of another authority. known is false if neither has a certificate of that host.
+// WasDoor reports whether the newest known certificate of a host is a door's. It consults the record in dir and the certificate in hostDir,
+// which may predate the record or be from another authority. known is false if neither has a certificate of that host.
 func WasDoor(dir, hostDir, node string) (door, known bool, err error) {
 	records, err := ReadIssued(dir)
 	if err != nil {
@@ -104,8 +103,8 @@ func WasDoor(dir, hostDir, node string) (door, known bool, err error) {
 	return door, known, nil
 }
 
-// Unrecorded reports whether the record in dir may lack certificates of this authority (own), and of others in its ca.crt: these were made
-// before there was a record, or in a directory that is lost.
+// Unrecorded reports whether the record in dir may lack certificates of this authority (own), or of other authorities in its ca.crt
+// (others), because the authority was created before there was a record, or in a directory that is lost.
 func (a *Authority) Unrecorded(dir string) (own, others bool, err error) {
 	records, err := ReadIssued(dir)
 	for _, cert := range a.trusted {
@@ -123,5 +122,5 @@ func (a *Authority) Unrecorded(dir string) (own, others bool, err error) {
 	return own, others, err
 }
 
-// Fingerprint names the authority, see AuthorityFingerprint.
+// Fingerprint returns the AuthorityFingerprint of the authority.
 func (a *Authority) Fingerprint() string { return AuthorityFingerprint(a.cert) }

@@ -6,8 +6,8 @@ import (
 	"fmt"
 )
 
-// Kubeconfig makes a configuration for kubectl that holds everything it needs. server is a URL; the rest of the arguments are
-// PEM, and the names the cluster and its user get. The result holds a key: it belongs in a file of mode 0600.
+// Kubeconfig returns a self-contained configuration for kubectl. server is a URL, ca is PEM, and cluster and user name the entries. The
+// result contains a private key, so store it with mode 0600.
 func Kubeconfig(server string, ca []byte, pair Pair, cluster, user string) []byte {
 	context := user + "@" + cluster
 	return fmt.Appendf(nil, `apiVersion: v1
@@ -32,7 +32,7 @@ current-context: %[7]s
 		base64.StdEncoding.EncodeToString(pair.Cert), base64.StdEncoding.EncodeToString(pair.Key), quoteYAML(context))
 }
 
-// quoteYAML makes a string of YAML: JSON's are.
+// quoteYAML quotes a string as JSON, which is valid YAML.
 func quoteYAML(s string) string {
 	b, err := json.Marshal(s)
 	if err != nil {

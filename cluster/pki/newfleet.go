@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// newFleetMark begins an organizational unit in the certificate of an authority that was created for a new fleet. The newest fleet level
-// at that time follows. A host cannot tell by itself that its fleet is new: after a reinstallation it has an empty disk too. Releases that
-// do not know the mark ignore it.
+// newFleetMark is the prefix of an organizational unit in the authority of a new fleet; the newest fleet level at the time follows. A host
+// cannot detect by itself that its fleet is new: its disk is also empty after a reinstallation. Releases that do not know the mark ignore
+// it.
 const newFleetMark = "picket:new-fleet-"
 
 // InitFleet is Init for a fleet that does not exist yet. Its hosts start at the given fleet level, and do not wait for hosts of older

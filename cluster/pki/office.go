@@ -13,9 +13,8 @@ import (
 	"github.com/picketd/picket/internal/file"
 )
 
-// Init makes dir, on an administrator's machine, the place where a fleet's certificates come from: an authority and a first gossip
-// key. Nothing that is there is replaced: it is fs.ErrExist when there is an authority. What a crash has interrupted is finished.
-// See InitFleet for a fleet that is new.
+// Init creates a fleet's authority and first gossip key in dir, on an administrator's machine. It replaces nothing, and returns fs.ErrExist
+// if there is an authority. It completes a run that crashed. For a new fleet, see InitFleet.
 func Init(dir, cluster string, now time.Time) (a *Authority, g GossipKeys, err error) {
 	return initDirectory(dir, cluster, nil, now)
 }
@@ -31,7 +30,7 @@ func initDirectory(dir, cluster string, units []string, now time.Time) (a *Autho
 				return err
 			}
 		}
-		// The authority comes last: with it, this is done.
+		// The authority is written last, because it marks the directory as complete.
 		path := filepath.Join(dir, FileGossipKeys)
 		if g, err = ReadGossipKeys(path); errors.Is(err, fs.ErrNotExist) {
 			g, err = firstGossipKey(dir, now)
@@ -47,16 +46,15 @@ func initDirectory(dir, cluster string, units []string, now time.Time) (a *Autho
 	return a, g, err
 }
 
-// HostKit is what a host gets from its administrator: the content of its directory of certificates.
+// HostKit is the content of a host's certificate directory, as the administrator issues it.
 type HostKit struct {
 	CA     []byte // PEM
 	Pair   Pair
 	Gossip GossipKeys
 }
 
-// Write writes ca.crt, gossip.keys, host.key and host.crt, in this order: a host.crt that is new is one that can be used. Without
-// replace it is fs.ErrExist when one of them is there. Where an authority's key is, it writes nothing: what is copied to a host
-// from there would take the key along.
+// Write writes ca.crt, gossip.keys, host.key and host.crt in this order, so that a new host.crt is always usable. Without replace it
+// returns fs.ErrExist if one of them exists. It refuses a directory with ca.key, which would be copied to the host with the rest.
 func (k HostKit) Write(dir string, replace bool) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("cannot make the directory of the host's certificate: %w", err)
@@ -80,7 +78,7 @@ func (k HostKit) Write(dir string, replace bool) error {
 	return WritePair(filepath.Join(dir, FileHost), filepath.Join(dir, FileHostKey), k.Pair)
 }
 
-// WriteSecret writes a file of mode 0600 and makes the directories it is in. Without replace it is fs.ErrExist when it is there.
+// WriteSecret writes a file of mode 0600 and creates its directories. Without replace it returns fs.ErrExist if the file exists.
 func WriteSecret(path string, data []byte, replace bool) error {
 	if err := checkNotExist(path); err != nil && !(replace && errors.Is(err, fs.ErrExist)) {
 		return err
@@ -91,7 +89,7 @@ func WriteSecret(path string, data []byte, replace bool) error {
 	return file.Replace(path, data, 0o600)
 }
 
-// checkNotExist is fs.ErrExist when there is something.
+// checkNotExist returns fs.ErrExist if the path exists.
 func checkNotExist(path string) error {
 	found, err := pathExists(path)
 	if found {
@@ -100,7 +98,7 @@ func checkNotExist(path string) error {
 	return err
 }
 
-// withDirLock runs f unless another process is at it in the same directory: two would each make an authority, or lose a key of the other.
+// withDirLock runs f with dir locked, or fails if it is locked already: two processes could each create an authority, or lose a key.
 func withDirLock(dir string, f func() error) error {
 	d, err := os.Open(dir)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// RenewHost returns the pair in dir if it is the one that IssueHost would make now, and valid for longer than before. Otherwise it makes
-// a new one and returns the reason.
+// RenewHost returns the pair in dir if it matches what IssueHost would issue now and stays valid for at least before. Otherwise it issues a
+// new pair and returns the reason.
 func (a *Authority) RenewHost(dir string, h Host, before time.Duration, now time.Time) (p Pair, why string, err error) {
 	if why = a.replacementReason(dir, h, before, now); why != "" {
 		p, err = a.IssueHost(h, now)
@@ -27,7 +27,7 @@ func (a *Authority) RenewHost(dir string, h Host, before time.Duration, now time
 	return p, "", err
 }
 
-// replacementReason is stricter than renewalReason: a certificate must not say more than it should either, and must come from this very authority.
+// replacementReason is stricter than renewalReason: the certificate must have no extra names or rights, and be from this authority.
 func (a *Authority) replacementReason(dir string, h Host, before time.Duration, now time.Time) string {
 	pair, err := readPair(filepath.Join(dir, FileHost), filepath.Join(dir, FileHostKey))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -50,7 +50,7 @@ func (a *Authority) replacementReason(dir string, h Host, before time.Duration, 
 		return fmt.Sprintf("%s is for a host with --door=%v", FileHost, !h.Door)
 	case !slices.Equal(is, should):
 		return fmt.Sprintf("%s is for %s", FileHost, strings.Join(is, ", "))
-	case cert.NotAfter.Sub(now) < before && cert.NotAfter.Before(a.cert.NotAfter): // a new one would not be valid for longer than the authority
+	case cert.NotAfter.Sub(now) < before && cert.NotAfter.Before(a.cert.NotAfter): // a new certificate would not outlive the authority
 		return fmt.Sprintf("%s expires on %s", FileHost, formatDate(cert.NotAfter))
 	}
 	return ""
@@ -65,7 +65,7 @@ func NamesIn(cert *x509.Certificate) []string {
 	return all
 }
 
-// Changes names the files that Write would change in dir.
+// Changes lists the files that Write would change in dir.
 func (k HostKit) Changes(dir string) []string {
 	names := []string{}
 	for _, f := range []struct {

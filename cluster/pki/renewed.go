@@ -22,13 +22,12 @@ import (
 	"github.com/picketd/picket/internal/file"
 )
 
-// A renewed certificate is the administrator's one with another serial number, issuer and time. What these were, and the
-// administrator's signature, are in its comment. Who checks a renewed certificate puts them back and checks that signature: so the key
-// of a renewing authority makes certificates valid for longer, and can change neither the key nor the names nor the rights in them. It
-// never counts for users.
+// A renewed certificate is a copy of the original, which the administrator issued, with another serial number, issuer and validity. Its
+// comment extension holds the original values and signature. A verifier restores them and checks that signature. So the key of a renewing
+// authority can extend a certificate, but cannot change its key, names or rights. It is never accepted for users.
 //
-// For everything that goes by the age of a certificate (the newest counts, a deletion refuses those that are not newer), a renewed one is
-// as old as the administrator's. So it takes no deleted host back.
+// Wherever the age of a certificate matters (the newest wins; a deletion refuses all that are not newer), a renewed certificate is as old
+// as its original. So a renewal cannot readmit a deleted host.
 
 const commentPrefix = "renewed by picket:"
 
@@ -51,7 +50,7 @@ type toBeSigned struct {
 
 type validity struct{ NotBefore, NotAfter time.Time }
 
-// origin is what a renewed certificate keeps of the administrator's.
+// origin holds the fields of the original certificate that a renewed certificate preserves.
 type origin struct {
 	serial    *big.Int
 	validity  validity
@@ -89,7 +88,7 @@ func originOf(cert *x509.Certificate) (o origin, ok bool) {
 	return o, errors.Join(errs[:]...) == nil
 }
 
-// Issued is when the administrator made a host's certificate: the start of its validity, or of the one that it renews.
+// Issued returns when the administrator issued a host's certificate: the start of its validity, or of its original's if it is renewed.
 func Issued(cert *x509.Certificate) time.Time {
 	if o, ok := originOf(cert); ok {
 		return o.validity.NotBefore
@@ -97,7 +96,7 @@ func Issued(cert *x509.Certificate) time.Time {
 	return cert.NotBefore
 }
 
-// restoreOriginal returns the administrator's certificate that a renewed one stands for.
+// restoreOriginal reconstructs and verifies the original of a renewed certificate.
 func restoreOriginal(cert *x509.Certificate, authorities []*x509.Certificate) (*x509.Certificate, error) {
 	o, ok := originOf(cert)
 	if !ok {
@@ -122,7 +121,7 @@ func restoreOriginal(cert *x509.Certificate, authorities []*x509.Certificate) (*
 	return nil, fmt.Errorf("the certificate of %q is renewed, and the one that the administrator made is of no authority in %s", cert.Subject.CommonName, FileCA)
 }
 
-// reissueCertificate makes a certificate that differs from another in its serial number, issuer, time and comment only.
+// reissueCertificate returns a copy of a certificate with another serial number, issuer, validity and comment.
 func reissueCertificate(cert, by *x509.Certificate, serial *big.Int, v validity, comment []pkix.Extension, signature func(signed []byte) []byte) (*x509.Certificate, error) {
 	var t toBeSigned
 	if _, err := asn1.Unmarshal(cert.RawTBSCertificate, &t); err != nil {
@@ -157,7 +156,7 @@ func reissueCertificate(cert, by *x509.Certificate, serial *big.Int, v validity,
 	return x509.ParseCertificate(der)
 }
 
-// Renew makes the certificate of a host valid for as long as the administrator made it, from now on. It may be renewed already.
+// Renew extends a host's certificate by its original lifetime, starting now. cert may itself be a renewed certificate.
 func (r *Renewer) Renew(cert *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	given := cert
 	if _, renewed := originOf(cert); renewed {
@@ -196,8 +195,8 @@ func (r *Renewer) Renew(cert *x509.Certificate, now time.Time) (*x509.Certificat
 
 func lifetimeOf(cert *x509.Certificate) time.Duration { return cert.NotAfter.Sub(cert.NotBefore) }
 
-// RenewalDue returns when a host asks for the renewal of its certificate: when two thirds of its life are over, or up to a sixth later, so that
-// the hosts of a fleet that was made on one day do not ask on one day.
+// RenewalDue returns when a host requests the renewal of its certificate: after two thirds of its lifetime, plus a jitter of up to a sixth,
+// so that hosts with certificates of the same day do not all ask on the same day.
 func RenewalDue(cert *x509.Certificate) time.Time {
 	sum := sha256.Sum256(cert.Raw)
 	part := float64(binary.BigEndian.Uint32(sum[:])) / (1 << 32)
@@ -205,8 +204,8 @@ func RenewalDue(cert *x509.Certificate) time.Time {
 	return cert.NotBefore.Add(life*2/3 + time.Duration(part*float64(life/6)))
 }
 
-// Vouches returns an error if no authority of the administrator stands behind a certificate, which was verified with Authorities: a
-// renewing authority alone is not enough.
+// Vouches returns an error unless one of the administrator's authorities signed the certificate or its original: a renewing authority alone
+// is not enough. chains is the result of verifying the certificate with Authorities.
 func (id *Identity) Vouches(cert *x509.Certificate, chains [][]*x509.Certificate) error {
 	for _, chain := range chains {
 		if !isRenewer(chain[len(chain)-1]) {
@@ -217,7 +216,7 @@ func (id *Identity) Vouches(cert *x509.Certificate, chains [][]*x509.Certificate
 	return err
 }
 
-// Given is the certificate that the administrator made for this host. The present one may renew it.
+// Given returns the certificate that the administrator issued for this host. The current certificate may be a renewal of it.
 func (id *Identity) Given() *x509.Certificate {
 	if given, err := restoreOriginal(id.Certificate.Leaf, id.authorities); err == nil {
 		return given
@@ -225,14 +224,14 @@ func (id *Identity) Given() *x509.Certificate {
 	return id.Certificate.Leaf
 }
 
-// ReadRenewedIdentity is ReadIdentity for a host whose certificate the fleet renews: it uses the renewed one in a file as long as that renews
-// the very host.crt in dir. A file that is missing, or not good for it, changes nothing.
+// ReadRenewedIdentity is ReadIdentity for a host whose certificate the fleet renews. It uses the certificate in the file renewed if that is
+// a valid renewal of host.crt in dir, and ignores the file otherwise.
 func ReadRenewedIdentity(dir, renewed string, now time.Time) (*Identity, error) {
 	id, _, err := readRenewed(dir, renewed, now)
 	return id, err
 }
 
-// readRenewed is ReadRenewedIdentity. early reports whether only the time keeps it from using the renewed certificate.
+// readRenewed is ReadRenewedIdentity. early reports whether the renewed certificate is unused only because of its validity period.
 func readRenewed(dir, renewed string, now time.Time) (id *Identity, early bool, err error) {
 	id, err = ReadIdentity(dir, now)
 	if id == nil {
@@ -251,7 +250,7 @@ func readRenewed(dir, renewed string, now time.Time) (id *Identity, early bool, 
 	return &next, false, nil
 }
 
-// CanRenew returns an error unless a certificate renews this host's, and is valid now, and for longer.
+// CanRenew returns an error unless a certificate is a renewal of this host's certificate, is valid now, and expires later.
 func (id *Identity) CanRenew(renewed *x509.Certificate, now time.Time) error {
 	given, err := restoreOriginal(renewed, id.authorities)
 	switch {
@@ -274,8 +273,7 @@ func KeepRenewed(path string, cert *x509.Certificate) error {
 	return file.Replace(path, text, 0o600)
 }
 
-// servingCertificate is the certificate for the clients of this host: the administrator's until it ends, because a user's kubeconfig may be older than the
-// renewing authority.
+// servingCertificate returns the original certificate until it expires, because a user's kubeconfig may predate the renewing authority.
 func (id *Identity) servingCertificate(now time.Time) *tls.Certificate {
 	if id.original != nil && now.Before(id.original.Leaf.NotAfter) {
 		return id.original

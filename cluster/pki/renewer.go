@@ -23,22 +23,19 @@ const FileRenewKey = "renew.key"
 // GroupRenewers is the organization of renewing authorities. No host and no user is in it.
 const GroupRenewers = "picket:renewers"
 
-// RenewerValidity is how long a renewing authority is valid when nothing else is said.
+// RenewerValidity is the default lifetime of a renewing authority.
 const RenewerValidity = 5 * 365 * 24 * time.Hour
 
-// Every Node has these annotations, with fingerprints of authorities: those in its ca.crt, with commas between them, and the one that made its
-// certificate.
+// Annotations of every Node: the comma-separated fingerprints of the authorities in its ca.crt, and that of its certificate's issuer.
 const (
 	AnnotationAuthorities = "picket.io/authorities"
 	AnnotationCertifiedBy = "picket.io/certified-by"
 )
 
-// Renewer is a renewing authority: it makes certificates of hosts valid for longer, and can do nothing else in a fleet. So its key may be
-// on hosts.
+// Renewer is a renewing authority. It can only extend host certificates, so its key may be stored on hosts.
 //
-// It is an authority of its own in ca.crt, beside the one that made the certificates. Below that one it would be invalid, for fleets'
-// authorities allow none below them, and programs that use OpenSSL verify up to a certificate that signed itself. X.509's name constraints
-// would add nothing: the names are those that the administrator signed.
+// It is a root in ca.crt, beside the issuing authority. As an intermediate it would be invalid: a fleet's authority has path length 0, and
+// OpenSSL verifies up to a self-signed certificate. X.509 name constraints would add nothing, because the administrator signed the names.
 type Renewer struct {
 	cert    *x509.Certificate
 	key     ed25519.PrivateKey
@@ -72,9 +69,9 @@ func ReadRenewer(dir string) (*Renewer, error) {
 	return r, nil
 }
 
-// MakeRenewer makes a renewing authority in the directory of the fleet's authority: renew.key, and its certificate in ca.crt. What is there
-// stays, and a certificate with less than a third of its time left is replaced by one for the same key. With replace there is a new key, and
-// the renewing authorities of before are removed from ca.crt.
+// MakeRenewer creates a renewing authority in the directory of the fleet's authority: renew.key, and its certificate in ca.crt. It keeps an
+// existing key, and reissues the certificate if less than a third of its lifetime is left. With replace it creates a new key, and removes
+// the previous renewing authorities from ca.crt.
 func MakeRenewer(dir string, validity time.Duration, replace bool, now time.Time) (r *Renewer, changed bool, err error) {
 	err = withDirLock(dir, func() error {
 		authority, err := ReadAuthority(dir)
@@ -88,7 +85,7 @@ func MakeRenewer(dir string, validity time.Duration, replace bool, now time.Time
 		path := filepath.Join(dir, FileRenewKey)
 		key, err := readKey(path)
 		if replace || errors.Is(err, fs.ErrNotExist) {
-			// The key comes first: without a certificate it is worth nothing, and the next call goes on from there.
+			// Write the key first: it is useless without a certificate, and the next call continues from there.
 			if _, key, err = ed25519.GenerateKey(rand.Reader); err == nil {
 				err = writeKey(path, key)
 			}
@@ -126,14 +123,13 @@ func writeAuthorities(dir string, certs []*x509.Certificate) error {
 	return file.Replace(filepath.Join(dir, FileCA), certificatePEM(list...), 0o644)
 }
 
-// Expiry is when the renewing authority ends, and everything it has signed with it.
+// Expiry returns when the renewing authority, and with it every certificate that it has signed, expires.
 func (r *Renewer) Expiry() time.Time { return r.cert.NotAfter }
 
-// Fingerprint names it, see AuthorityFingerprint.
+// Fingerprint returns the AuthorityFingerprint of the renewing authority.
 func (r *Renewer) Fingerprint() string { return AuthorityFingerprint(r.cert) }
 
-// AuthorityFingerprint names an authority: the first 8 digits of its certificate's SHA-256 fingerprint, as openssl x509 -fingerprint -sha256 shows
-// it.
+// AuthorityFingerprint identifies an authority by the first 8 digits of what openssl x509 -fingerprint -sha256 prints.
 func AuthorityFingerprint(cert *x509.Certificate) string {
 	sum := sha256.Sum256(cert.Raw)
 	return hex.EncodeToString(sum[:4])
@@ -148,7 +144,7 @@ func (id *Identity) Trusted() []string {
 	return all
 }
 
-// CertifiedBy returns the fingerprint of the authority that made the administrator's certificate for this host.
+// CertifiedBy returns the fingerprint of the authority that issued this host's original certificate.
 func (id *Identity) CertifiedBy() string {
 	given := id.Given()
 	for _, by := range id.authorities {

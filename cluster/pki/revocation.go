@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// Revocation withdraws certificates of users before they expire: one, or all that a user has had so far.
+// Revocation revokes user certificates before they expire: a single certificate, or all that a user was issued so far.
 type Revocation struct {
-	// User is the name in the certificates. Beside a serial number it is there for people only.
+	// User is the name in the certificates. If Serial is set, it is only informational.
 	User string `json:"user,omitempty"`
-	// Serial is the serial number of the one certificate, in hexadecimal digits; "" for all of the user's.
+	// Serial is the hexadecimal serial number of a single certificate, or "" for all certificates of the user.
 	Serial string    `json:"serial,omitempty"`
 	Time   time.Time `json:"time"` // with the precision of a second
 	Author string    `json:"author,omitempty"`
@@ -25,8 +25,8 @@ const (
 	CauseNotDurable = "NotDurable"
 )
 
-// Covers reports whether the revocation withdraws a certificate. One that was issued after it is good, although certificates are valid
-// from an hour before they are issued.
+// Covers reports whether the revocation applies to a certificate. A certificate issued after the revocation is not covered, although its
+// validity starts an hour before it was issued.
 func (r Revocation) Covers(cert *x509.Certificate) bool {
 	if r.Serial != "" {
 		return r.Serial == Serial(cert)
@@ -37,5 +37,5 @@ func (r Revocation) Covers(cert *x509.Certificate) bool {
 // Made returns when a user's certificate was issued, by the clock of the machine that has the authority.
 func Made(cert *x509.Certificate) time.Time { return cert.NotBefore.Add(clockSkew) }
 
-// Serial returns the serial number of a certificate as revocations have it.
+// Serial returns the serial number of a certificate in the format of Revocation.Serial.
 func Serial(cert *x509.Certificate) string { return cert.SerialNumber.Text(16) }

@@ -10,11 +10,10 @@ import (
 	"github.com/picketd/picket/internal/file"
 )
 
-// AnnotationGossipKeys is on every Node: the fingerprints of the gossip keys that the host uses, with commas between them. The first
-// encrypts.
+// AnnotationGossipKeys is on every Node: the comma-separated fingerprints of the host's gossip keys. The first key encrypts.
 const AnnotationGossipKeys = "picket.io/gossip-keys"
 
-// SwitchGossipKey makes the key with this fingerprint the first of gossip.keys, the one that encrypts. The others stay behind it.
+// SwitchGossipKey moves the key with this fingerprint to the top of gossip.keys, so that it encrypts. The other keys are kept.
 func SwitchGossipKey(dir, fingerprint string) (g GossipKeys, changed bool, err error) {
 	return changeGossipKeys(dir, func(g GossipKeys, lines [][]byte) ([][]byte, error) {
 		i := slices.IndexFunc(g.Keys, func(key []byte) bool { return Fingerprint(key) == fingerprint })
@@ -67,7 +66,7 @@ func changeGossipKeys(dir string, change func(GossipKeys, [][]byte) ([][]byte, e
 	return g, changed, err
 }
 
-// keyLineRange returns the lines of a key: its own, and the comment above it if that names the key.
+// keyLineRange returns the range of a key's line, including the comment above it if that contains the key's fingerprint.
 func keyLineRange(lines [][]byte, key []byte) (from, to int) {
 	text := []byte(base64.StdEncoding.EncodeToString(key))
 	i := slices.IndexFunc(lines, func(line []byte) bool { return bytes.Equal(bytes.TrimSpace(line), text) })
@@ -77,7 +76,7 @@ func keyLineRange(lines [][]byte, key []byte) (from, to int) {
 	return i, i + 1
 }
 
-// Fingerprints returns those of the keys, in their order.
+// Fingerprints returns the fingerprints of the keys, in order.
 func (g GossipKeys) Fingerprints() []string {
 	var all []string
 	for _, key := range g.Keys {

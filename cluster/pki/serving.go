@@ -10,11 +10,10 @@ import (
 	"time"
 )
 
-// reloadCheckInterval is how long new files may wait to be seen by who asks for the identity: every signature that is checked does.
+// reloadCheckInterval limits how often Identity checks the files for changes: it is called for every verified signature.
 const reloadCheckInterval = time.Second
 
-// Serving is a host's identity on its listeners. It takes up new files without a restart: every handshake looks whether they
-// have changed, which costs four stats.
+// Serving is a host's identity on its listeners. It reloads changed files: every handshake checks them, with four stat calls.
 type Serving struct {
 	dir     string
 	renewed string // see ReadRenewedIdentity
@@ -23,17 +22,16 @@ type Serving struct {
 
 	mu        sync.Mutex
 	id        *Identity
-	config    *tls.Config // made from id
+	config    *tls.Config // built from id
 	fileInfos []os.FileInfo
 	lastCheck time.Time
-	// The clock may be set yet: the administrator's certificate is not valid now, which was reported, or the renewed one is not.
+	// The original (already reported) or the renewed certificate is outside its validity period. The clock may still be corrected.
 	invalidTime, renewedInvalidTime bool
 }
 
-// NewServing reads the identity in dir. One that is not valid now is served all the same, and reported: clients refuse it, but
-// the host's unix socket and its pods do not depend on it. Later files that cannot be used, or are another host's, leave the present
-// identity in place; report, which may be called from any goroutine, hears why, once for each change, and hears nil when new files were
-// taken up.
+// NewServing reads the identity in dir. An identity that is not valid now is reported and served anyway: clients refuse it, but the host's
+// unix socket and its pods do not depend on it. If the files later become unusable or belong to another host, the current identity stays in
+// use. report is called once per change, from any goroutine, with the error or with nil after a successful reload.
 func NewServing(dir string, now func() time.Time, report func(error)) (*Serving, error) {
 	return NewRenewedServing(dir, "", now, report)
 }
@@ -55,7 +53,7 @@ func NewRenewedServing(dir, renewed string, now func() time.Time, report func(er
 	return s, nil
 }
 
-// Watch takes later files from another directory. What is there now is known already.
+// Watch switches to another directory for later reloads. The files that are there now count as already loaded.
 func (s *Serving) Watch(dir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +61,7 @@ func (s *Serving) Watch(dir string) {
 	s.fileInfos, s.invalidTime, s.renewedInvalidTime = s.statFiles(), false, false
 }
 
-// Identity is the present one, or that of a second ago; it is not changed any more.
+// Identity returns the current identity, which may be up to a second old. The result is immutable.
 func (s *Serving) Identity() *Identity {
 	s.mu.Lock()
 	due := time.Since(s.lastCheck) >= reloadCheckInterval
@@ -76,7 +74,7 @@ func (s *Serving) Identity() *Identity {
 	return s.id
 }
 
-// TLSConfig is for a server: TLS 1.3, and client certificates, when there are any, verified with the fleet's authorities.
+// TLSConfig returns a server configuration with TLS 1.3. Client certificates are optional, and verified with the fleet's authorities.
 func (s *Serving) TLSConfig() *tls.Config {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,7 +104,7 @@ func (s *Serving) configOf(id *Identity) *tls.Config {
 		Time:       s.now,
 		// A resumed session would outlive the authority its certificate was checked with.
 		SessionTicketsDisabled: true,
-		// Other hosts ask for a padded answer to check the MTU. It must leave in one segment, also if it is the first.
+		// Other hosts request a padded response to check the MTU. It must be sent in one segment, even as the first response.
 		DynamicRecordSizingDisabled: true,
 	}
 }
@@ -152,7 +150,7 @@ func (s *Serving) reloadIfChanged() (changed bool, err error) {
 	return true, nil
 }
 
-// statFiles describes the files; nil stands for one that cannot be looked at.
+// statFiles returns the metadata of the identity's files, with nil for an inaccessible file.
 func (s *Serving) statFiles() []os.FileInfo {
 	var infos []os.FileInfo
 	for _, path := range []string{filepath.Join(s.dir, FileCA), filepath.Join(s.dir, FileHost), filepath.Join(s.dir, FileHostKey), s.renewed} {

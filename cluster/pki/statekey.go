@@ -10,13 +10,13 @@ import (
 // FileStateKey holds the keys that encrypt Secrets in a host's state, in the form of FileGossipKeys: the first encrypts, all of them decrypt.
 const FileStateKey = "state.key"
 
-// ReadStateKeys reads a file that nobody else can. There is at least one key. The error is fs.ErrNotExist when the file is not there.
+// ReadStateKeys reads at least one key from a file that other users cannot read. The error is fs.ErrNotExist if it is missing.
 func ReadStateKeys(path string) ([][]byte, error) {
 	g, err := ReadGossipKeys(path)
 	return g.Keys, err
 }
 
-// FirstStateKey makes a file with one key; fs.ErrExist when it is there.
+// FirstStateKey creates a file with one key. The error is fs.ErrExist if the file exists.
 func FirstStateKey(path string, now time.Time) (keys [][]byte, err error) {
 	err = withDirLock(filepath.Dir(path), func() error {
 		if err := checkNotExist(path); err != nil {

@@ -13,23 +13,23 @@ import (
 	"time"
 )
 
-// dirNext is where the key and the certificate of a fleet's next authority are, until it is the only one.
+// dirNext holds the key and certificate of a fleet's next authority until the rotation is complete.
 const dirNext = "next"
 
-// Succession is how far a fleet's authority has been replaced by another, according to the files of the administrator's directory. Every
-// step changes one file at a time, and can be done again.
+// Succession is the state of a rotation of the fleet's authority, according to the files in the administrator's directory. Every step
+// changes one file at a time and can be repeated.
 type Succession struct {
-	// New is the next authority; without a change under way the only one.
+	// New is the fingerprint of the next authority, or of the only authority if no rotation is in progress.
 	New string
-	// Old are the others that are still trusted; none when no change is under way.
+	// Old lists the other authorities that are still trusted. It is empty if no rotation is in progress.
 	Old []string
-	// Signs tells that certificates are made by the new one.
+	// Signs reports whether the new authority issues the certificates.
 	Signs bool
 
 	dir string
 }
 
-// ReadSuccession finishes what was interrupted, and tells where the change is.
+// ReadSuccession completes an interrupted step and returns the state of the rotation.
 func ReadSuccession(dir string, now time.Time) (s Succession, err error) {
 	err = withDirLock(dir, func() error {
 		begun, err := pathExists(filepath.Join(dir, dirNext))
@@ -75,7 +75,7 @@ func readSuccession(dir string) (Succession, error) {
 	return s, nil
 }
 
-// Begin makes the next authority, and adds it to ca.crt.
+// Begin creates the next authority and adds it to ca.crt.
 func (s Succession) Begin(now time.Time) (Succession, error) {
 	err := withDirLock(s.dir, func() error {
 		if len(s.Old) > 0 {
@@ -94,7 +94,7 @@ func (s Succession) Begin(now time.Time) (Succession, error) {
 	return s, err
 }
 
-// ensureNextAuthority completes the next authority, the record of it, and ca.crt.
+// ensureNextAuthority creates the next authority if needed, records it, and adds it to ca.crt.
 func ensureNextAuthority(dir string, now time.Time) error {
 	a, err := ReadAuthority(dir)
 	if err != nil {
@@ -120,7 +120,7 @@ func ensureNextAuthority(dir string, now time.Time) error {
 	return writeAuthorities(dir, append(slices.Clone(a.trusted), next.cert))
 }
 
-// removeNextDir removes the directory as a whole: half of it would look like the beginning of another change.
+// removeNextDir removes dirNext atomically: a partly removed directory would look like the start of another rotation.
 func removeNextDir(dir string) error {
 	next, over := filepath.Join(dir, dirNext), filepath.Join(dir, "."+dirNext+".over")
 	if err := os.RemoveAll(over); err != nil {
@@ -132,7 +132,7 @@ func removeNextDir(dir string) error {
 	return os.RemoveAll(over)
 }
 
-// Sign has the next authority make all certificates from now on. Every host must trust it.
+// Sign makes the next authority issue all certificates from now on. Every host must already trust it.
 func (s Succession) Sign() (Succession, error) {
 	err := withDirLock(s.dir, func() error {
 		key, err := readKey(filepath.Join(s.dir, dirNext, FileCAKey))
@@ -147,7 +147,7 @@ func (s Succession) Sign() (Succession, error) {
 	return s, err
 }
 
-// Drop removes the old authorities from ca.crt. Those that renew certificates stay. No host and no user may need the old ones any more.
+// Drop removes the old authorities from ca.crt, and keeps renewing authorities. No host or user may still depend on the old ones.
 func (s Succession) Drop() (Succession, error) {
 	err := withDirLock(s.dir, func() error {
 		a, err := ReadAuthority(s.dir)
@@ -170,7 +170,7 @@ func (s Succession) Drop() (Succession, error) {
 	return s, err
 }
 
-// Trusted returns the fingerprints of what ca.crt in the directory has: what every host should trust.
+// Trusted returns the fingerprints of the authorities in the directory's ca.crt, which every host should trust.
 func (s Succession) Trusted() ([]string, error) {
 	certs, err := readCertificates(filepath.Join(s.dir, FileCA))
 	if err != nil {
@@ -186,13 +186,13 @@ func (s Succession) Trusted() ([]string, error) {
 // Behind is a host or user that has only certificates of an old authority.
 type Behind struct {
 	Name     string
-	NotAfter time.Time // of the last of them
-	Command  string    // that made it
+	NotAfter time.Time // of the last recorded certificate
+	Command  string    // the command that issued it
 }
 
-// Behind returns the hosts or users (IssuedHost, IssuedUser) that have a valid certificate of an old authority and none of the new one, by the
-// record. A user's kubeconfig and browser count apart: each needs its own. unknown tells that an old authority is older than the record: there
-// may be others.
+// Behind returns the recorded hosts or users (IssuedHost, IssuedUser) that have a valid certificate of an old authority and none of the new
+// one. A user's kubeconfig and browser certificates count separately. unknown reports that an old authority predates the record, so the
+// list may be incomplete.
 func (s Succession) Behind(kind string, now time.Time) (all []Behind, unknown bool, err error) {
 	issued, err := ReadIssued(s.dir)
 	if err != nil {
@@ -217,5 +217,5 @@ func (s Succession) Behind(kind string, now time.Time) (all []Behind, unknown bo
 	return all, len(unrecorded) > 0, nil
 }
 
-// isForBrowser reports whether a command of the record makes a certificate for a browser.
+// isForBrowser reports whether a recorded command issues a certificate for a browser.
 func isForBrowser(command string) bool { return slices.Contains(strings.Fields(command), "--browser") }

@@ -1,4 +1,4 @@
-// Package boltfile opens bbolt files that may be damaged: it checks every page before bbolt, which trusts them, gets the file.
+// Package boltfile opens bbolt files that may be damaged. bbolt trusts its pages, so every page is checked first.
 package boltfile
 
 import (
@@ -25,8 +25,8 @@ const (
 	growBy = 128 << 10
 )
 
-// Open opens or creates a file as cluster.OpenDB describes it. Before bbolt gets the file, visit is called for every key and value, and
-// then complete, whose error means that some are missing.
+// Open opens or creates a file as cluster.OpenDB describes. Before bbolt opens it, Open calls visit for every key and value, and then
+// complete, which returns an error if records are missing. archived is the path to which a damaged file was moved or copied.
 func Open(path string, visit visitor, complete func() error) (db *bbolt.DB, archived string, err error) {
 	defer func() {
 		if err != nil {
@@ -71,8 +71,8 @@ func Open(path string, visit visitor, complete func() error) (db *bbolt.DB, arch
 	return db, archived, nil
 }
 
-// openLocked opens the file and locks it as bbolt does. It stays locked until the database is closed, so nobody writes to the file
-// during the check, or moves it aside twice.
+// openLocked opens the file and locks it as bbolt does. It stays locked until the database is closed, so that no other process writes to
+// the file during the check, or archives it a second time.
 func openLocked(path string) (*os.File, error) {
 	deadline := time.Now().Add(lockTimeout)
 	for {
@@ -99,7 +99,7 @@ func openLocked(path string) (*os.File, error) {
 
 var errMoved = errors.New("the file was moved")
 
-// checkSameFile returns errMoved if the path leads to another file: the previous holder of the lock may have moved this one aside.
+// checkSameFile returns errMoved if the path now refers to another file: the previous holder of the lock may have archived f.
 func checkSameFile(f *os.File, path string) error {
 	opened, err := f.Stat()
 	if err != nil {

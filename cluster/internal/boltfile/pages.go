@@ -33,7 +33,7 @@ const (
 	maxDepth = 32
 )
 
-// ErrCorrupt wraps every damage found by a pageWalk. Other errors are read errors.
+// ErrCorrupt wraps all damage that Walk finds. Other errors are read errors.
 var ErrCorrupt = errors.New("the file is damaged")
 
 func corruptionError(format string, args ...any) error {
@@ -68,8 +68,7 @@ func readMeta(r io.ReaderAt, offset int64) (m boltMeta, ok bool, err error) {
 	return m, m.pageSize >= minPageSize, nil
 }
 
-// newestMeta finds the state that bbolt would open. whole is false if only one meta page is readable: it may be the state before
-// the last transaction.
+// newestMeta finds the state that bbolt would open. intact is false if only one meta page is readable, which may be the older one.
 func newestMeta(r io.ReaderAt) (newest boltMeta, intact bool, err error) {
 	first, ok0, err := readMeta(r, 0)
 	if err != nil {
@@ -98,7 +97,7 @@ func newestMeta(r io.ReaderAt) (newest boltMeta, intact bool, err error) {
 	return newest, false, corruptionError("both meta pages are damaged")
 }
 
-// visitor is called for a key and its value. bucket is the name of the top-level one. The slices are valid during the call only.
+// visitor is called for a key and its value. bucket names the top-level bucket. The slices are valid only during the call.
 type visitor func(bucket, key, value []byte)
 
 // pageWalk visits every key and value of a bbolt file.
@@ -109,8 +108,8 @@ type pageWalk struct {
 	visit visitor
 }
 
-// Walk checks all pages of the newest state and calls visit for every key and value. It returns ErrCorrupt if a page is damaged, and
-// other errors if the file cannot be read. whole is false if the last transaction may be lost.
+// Walk checks all pages of the newest state and calls visit for every key and value. It returns ErrCorrupt if a page is damaged, and other
+// errors if the file cannot be read. intact is false if the last transaction may be lost.
 func Walk(file io.ReaderAt, visit visitor) (intact bool, err error) {
 	meta, intact, err := newestMeta(file)
 	if err != nil {
@@ -175,7 +174,7 @@ func (w *pageWalk) readAt(id, n uint64) ([]byte, error) {
 		return nil, corruptionError("page %d, with length %d, is beyond the last of %d pages", id, n, w.meta.pages)
 	}
 	size := int64(w.meta.pageSize)
-	// Find out that the file is too short before allocating the size that a damaged page claims.
+	// Detect a truncated file before allocating the size that a damaged page claims.
 	var last [1]byte
 	if _, err := w.file.ReadAt(last[:], int64(id+n)*size-1); err != nil {
 		return nil, readError(id, err)
@@ -210,7 +209,7 @@ func (w *pageWalk) walkLeaf(b []byte, keys keyRange, bucket []byte, depth int) e
 	})
 }
 
-// walkBucket checks a nested bucket. A small one has its only page inside the value.
+// walkBucket checks a nested bucket. A small bucket stores its only page inline in the value.
 func (w *pageWalk) walkBucket(key, value, top []byte, depth int) error {
 	if len(value) < bucketHeader {
 		return corruptionError("bucket %q has no root", key)
@@ -251,8 +250,8 @@ func (w *pageWalk) walkBranch(b []byte, keys keyRange, bucket []byte, depth int)
 	return err
 }
 
-// forEachElement calls each for every element of a page, in order. It first checks that they lie as bbolt writes them: the headers, then
-// each key and value directly after the one before, sorted by key.
+// forEachElement calls each for every element of a page, in order. It checks that the layout is bbolt's: the headers, then the keys and
+// values without gaps, sorted by key.
 func forEachElement(b []byte, keys keyRange, each func(header, key, value []byte) error) error {
 	ne := binary.NativeEndian
 	flags, count := ne.Uint16(b[8:]), int(ne.Uint16(b[10:]))

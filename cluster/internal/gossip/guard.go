@@ -34,8 +34,8 @@ type Guard struct {
 	open    atomic.Int64 // streams opened by other hosts
 	pumps   sync.WaitGroup
 	once    sync.Once
-	closing chan struct{} // nothing is passed on any more
-	closed  chan struct{} // nothing arrives any more
+	closing chan struct{} // closed when forwarding to memberlist stops
+	closed  chan struct{} // closed when the wrapped transport has shut down
 
 	expected  sync.Map     // netip.AddrPort -> chan struct{}, see Expect
 	expecting atomic.Int32 // callers of Expect that have not stopped
@@ -52,13 +52,13 @@ func NewGuard(inner memberlist.NodeAwareTransport, keys *Keyring, label string, 
 	return g
 }
 
-// PacketCh passes on harmless packets.
+// PacketCh returns the packets that have passed the checks.
 func (g *Guard) PacketCh() <-chan *memberlist.Packet { return g.packets }
 
-// StreamCh passes on streams. Each is checked when memberlist reads it.
+// StreamCh returns the incoming streams. Each is checked when memberlist first reads it.
 func (g *Guard) StreamCh() <-chan net.Conn { return g.streams }
 
-// Shutdown reads what still arrives, because the wrapped transport may wait for that.
+// Shutdown keeps draining the wrapped transport until that has shut down, because it may block on a send.
 func (g *Guard) Shutdown() (err error) {
 	g.once.Do(func() {
 		close(g.closing)
@@ -160,8 +160,8 @@ func (g *Guard) guardDialed(c net.Conn, err error) (net.Conn, error) {
 type guardedConn struct {
 	net.Conn
 	guard   *Guard
-	in      io.Reader // what memberlist reads
-	err     error     // why it cannot read
+	in      io.Reader // the source for Read, once the first message is checked
+	err     error     // the reason why the stream was refused
 	once    sync.Once
 	onClose func() // may be nil
 }
@@ -181,8 +181,8 @@ func (c *guardedConn) Read(b []byte) (int, error) {
 	return c.in.Read(b)
 }
 
-// checkFirstMessage checks the first message of a stream; memberlist sends one each way. Messages that are cut off, unencrypted or encrypted
-// with another key are passed on, because memberlist refuses them itself.
+// checkFirstMessage checks the first message of a stream; memberlist sends one each way. Messages that are truncated, unencrypted or
+// encrypted with another key are passed on, because memberlist refuses them itself.
 func (c *guardedConn) checkFirstMessage() (io.Reader, error) {
 	if c.guard.keys == nil {
 		return c.Conn, nil

@@ -92,7 +92,7 @@ func decompress(b []byte) ([]byte, error) {
 	return message.Bytes(), nil
 }
 
-// msgpackReader reads msgpack as memberlist writes it, and sets bad for anything else.
+// msgpackReader reads msgpack as memberlist writes it, and sets failed for anything else.
 type msgpackReader struct {
 	rest   []byte
 	failed bool
@@ -108,7 +108,7 @@ func (p *msgpackReader) readN(n int) []byte {
 	return b
 }
 
-// readMapHeader reads the head of a map with n fields.
+// readMapHeader reads the header of a map with n fields.
 func (p *msgpackReader) readMapHeader(n int) {
 	if p.readN(1)[0] != 0x80|byte(n) {
 		p.failed = true

@@ -28,8 +28,8 @@ func Fingerprints(keys [][]byte) []string {
 	return all
 }
 
-// Keyring is memberlist's keyring, which may change while in use. It is nil without encryption. Only the administrator's file
-// stores keys: a copy could override it.
+// Keyring is memberlist's keyring, which may change while in use. It is nil without encryption. Keys are stored only in the administrator's
+// file, because a stored copy could override that file.
 type Keyring struct {
 	mu   sync.Mutex // one change at a time
 	Ring *memberlist.Keyring
@@ -44,15 +44,14 @@ func NewKeyring(keys [][]byte) (*Keyring, error) {
 	return &Keyring{Ring: ring}, nil
 }
 
-// RandomKey returns a random key. With it a host without usable keys is isolated, but its gossip stays encrypted, until
-// ReloadKeys.
+// RandomKey returns a key that isolates a host without usable keys, and keeps its gossip encrypted, until the keys are reloaded.
 func RandomKey() []byte {
 	key := make([]byte, 32)
 	_, _ = rand.Read(key) // never fails
 	return key
 }
 
-// Fingerprints returns those of the ring's keys. The first encrypts.
+// Fingerprints returns the fingerprints of the ring's keys. The first key encrypts.
 func (k *Keyring) Fingerprints() []string {
 	if k == nil {
 		return nil

@@ -15,8 +15,7 @@ var memberlistLevels = map[string]slog.Level{
 	"[DEBUG]": slog.LevelDebug, "[INFO]": slog.LevelInfo, "[WARN]": slog.LevelWarn, "[ERR]": slog.LevelError, "[ERROR]": slog.LevelError,
 }
 
-// refusalPrefixes are the beginnings of log lines about refused traffic, which memberlist reports in no other way. Tests produce all of
-// them.
+// refusalPrefixes identify log lines about refused traffic, which memberlist reports in no other way. Tests produce all of them.
 var refusalPrefixes = []string{
 	"Decrypt packet failed", "discarding packet with unacceptable label", "discarding stream with unacceptable label",
 	"failed to receive", "Failed to decode", "Failed to decompress", "Failed to read remote state", "Failed to receive user message",
@@ -25,7 +24,7 @@ var refusalPrefixes = []string{
 }
 
 const (
-	// maxLinesPerKind bounds the lines of one kind in logLimitWindow, because anyone who can send packets causes them.
+	// maxLinesPerKind bounds the lines of one kind per logLimitWindow, because anyone who can send packets can cause them.
 	maxLinesPerKind = 10
 	logLimitWindow  = time.Minute
 	// maxLineKinds bounds the kinds that are counted.
@@ -45,7 +44,7 @@ type logWriter struct {
 	kinds map[string]*lineKind
 }
 
-// lineKind counts lines with the same beginning.
+// lineKind counts lines with the same prefix.
 type lineKind struct {
 	since            time.Time
 	seen, suppressed int
@@ -73,13 +72,13 @@ func (l *logWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// isRefusal ignores what Guard refused and counted itself.
+// isRefusal reports whether a line is about refused traffic that Guard has not already counted.
 func isRefusal(line string) bool {
 	return !strings.Contains(line, errRefusedStream.Error()) &&
 		slices.ContainsFunc(refusalPrefixes, func(start string) bool { return strings.HasPrefix(line, start) })
 }
 
-// shouldLog reports whether to log a line, and how many like it were hidden before.
+// shouldLog reports whether to log a line, and how many lines of its kind were suppressed in the previous window.
 func (l *logWriter) shouldLog(line string, now time.Time) (hidden int, shown bool) {
 	kind := line[:min(len(line), 24)]
 	l.mu.Lock()

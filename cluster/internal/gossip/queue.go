@@ -30,7 +30,7 @@ const maxQueued = 4096
 // ErrTooLarge reports a broadcast that does not fit into a packet. memberlist would keep it for ever without sending it.
 var ErrTooLarge = errors.New("it does not fit into one packet")
 
-// Queues holds the messages that wait for room in memberlist's packets. The roster's go first; both kinds share the rest.
+// Queues holds the messages that wait for room in memberlist's packets. Roster messages have priority over user messages.
 type Queues struct {
 	Limit   int
 	Roster  memberlist.TransmitLimitedQueue
@@ -49,7 +49,7 @@ func NewQueues(limit, retransmitMult int, nodes func() int) *Queues {
 	return q
 }
 
-// Add queues a message. It replaces a waiting one of the same name.
+// Add queues a message. It replaces a queued message of the same name.
 func (q *Queues) Add(queue *memberlist.TransmitLimitedQueue, name string, kind byte, payload []byte) error {
 	if len(payload) > q.Limit {
 		q.Refused.Add(1)
@@ -63,7 +63,7 @@ func (q *Queues) Add(queue *memberlist.TransmitLimitedQueue, name string, kind b
 	return nil
 }
 
-// GetBroadcasts returns messages for the free part of a packet. Each takes overhead bytes more, and all together at most limit.
+// GetBroadcasts returns messages that fit into limit bytes, counting overhead bytes extra for each.
 func (q *Queues) GetBroadcasts(overhead, limit int) [][]byte {
 	messages := q.Roster.GetBroadcasts(overhead, limit)
 	for _, m := range messages {

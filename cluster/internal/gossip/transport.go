@@ -18,14 +18,13 @@ import (
 const (
 	// largestPacket is more than any host sends.
 	largestPacket = 64 << 10
-	// receiveBuffer is how much may wait in the kernel, in bytes.
+	// receiveBuffer is the size of the kernel's receive buffer, in bytes.
 	receiveBuffer = 2 << 20
 	// acceptRetry is the delay after a connection could not be accepted, for example because too many files are open.
 	acceptRetry = 100 * time.Millisecond
 )
 
-// Transport is the network for memberlist. memberlist's own one allocates 64 kB for each packet, which was a large part of the idle
-// agent's processor time.
+// Transport replaces memberlist's NetTransport, whose 64 kB allocation per packet is a large part of an idle agent's CPU time.
 type Transport struct {
 	ctx      context.Context // ends dials and streams, because memberlist passes none
 	log      *log.Logger
@@ -75,7 +74,7 @@ func (t *Transport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error)
 	return addr.Unmap().AsSlice(), port, err
 }
 
-// PacketCh returns no channel: Guard calls Receive, because each further goroutine would have to wake up for each packet.
+// PacketCh returns nil. Guard calls Receive instead, which saves a goroutine wake-up per packet.
 func (t *Transport) PacketCh() <-chan *memberlist.Packet { return nil }
 
 func (t *Transport) StreamCh() <-chan net.Conn { return t.streams }
@@ -140,7 +139,7 @@ func (t *Transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return t.DialTimeout(a.Addr, timeout)
 }
 
-// Shutdown returns when nothing arrives any more. Somebody must read the streams until then.
+// Shutdown closes the sockets and waits for the accept loop. The caller must keep reading StreamCh until it returns.
 func (t *Transport) Shutdown() error {
 	err := errors.Join(t.tcp.Close(), t.udp.Close())
 	t.loops.Wait()

@@ -46,7 +46,7 @@ type Element interface {
 	Item() Item
 }
 
-// Tree needs a lock also for reads: they update the digests. The owner has the lock.
+// Tree is a hash tree over a set. Its owner must lock it for reads too, because they update the digests.
 type Tree struct {
 	buckets [BucketCount][]slot
 	Count   int
@@ -54,10 +54,10 @@ type Tree struct {
 	bucketDigests [BucketCount]Digest // zero for an empty one
 	groupDigests  [GroupCount]Digest
 	root          Digest
-	dirty         map[uint16]bool // buckets whose digests are outdated; true for those with new elements, which are not in order yet
+	dirty         map[uint16]bool // buckets with outdated digests; true if the bucket has new elements and must be sorted
 }
 
-// slot is an element in its bucket. In a large set, to read an element takes longer than to compare a hundred hashes.
+// slot is an element in its bucket. The hash speeds up searches: in a large set, reading an element costs as much as 100 comparisons.
 type slot struct {
 	hash uint32 // of the key
 	Element
@@ -117,7 +117,6 @@ func (t *Tree) Remove(key string) {
 	}
 }
 
-// sortBucket sorts a bucket by key.
 func (t *Tree) sortBucket(bucket uint16) {
 	b := t.buckets[bucket]
 	for i, p := range b {
@@ -154,7 +153,7 @@ func (t *Tree) updateDigests() {
 	clear(t.dirty)
 }
 
-// hashDigests hashes joined digests. Nothing, or only zeros, gives zero.
+// hashDigests hashes concatenated digests. Empty or all-zero input gives the zero digest.
 func hashDigests(b []byte) Digest {
 	if !slices.ContainsFunc(b, func(x byte) bool { return x != 0 }) {
 		return Digest{}
@@ -204,8 +203,8 @@ func CompareKeys(a, b string) int {
 	return cmp.Or(cmp.Compare(BucketOf(a), BucketOf(b)), strings.Compare(a, b))
 }
 
-// List returns the elements of some buckets, which are sorted, in the order of CompareKeys. It starts after one key and ends at
-// last; "" is no bound. It returns at most room bytes on the wire and wire.MaxElements; all reports that there are no more.
+// List returns the elements of some buckets, which are sorted, in the order of CompareKeys. It starts after the key after and ends at last;
+// "" is no bound. It returns at most room bytes on the wire and wire.MaxElements; all reports that there are no more.
 func (t *Tree) List(buckets []uint16, after, last string, room int) (list []Item, all bool) {
 	t.updateDigests()
 	first, end := BucketOf(after), BucketOf(last)

@@ -11,9 +11,9 @@ import (
 // fanOut is the number of children of a host in the tree.
 const fanOut = 8
 
-// Neighbours returns the hosts to which this one sends changes: its parent and children in a tree over the sorted names, and both
-// neighbours on a ring in another order. So a failed host that is not detected yet cuts nobody off. A fleet of up to nine hosts is
-// two hops across, one of 5,000 ten. names lists the hosts that are alive, with or without self.
+// Neighbours returns the hosts to which self sends changes: its parent and children in a tree over the sorted names, and both neighbours on
+// a ring in another order, so that an undetected failure isolates no host. The diameter is two hops for up to nine hosts, and ten for
+// 5,000. names lists the live hosts, with or without self.
 func Neighbours(self string, names []string) []string {
 	all := slices.Clone(names)
 	if !slices.Contains(all, self) {
@@ -58,7 +58,6 @@ func Ring(self string, names []string) (next, previous string) {
 	return next, previous
 }
 
-// ringPosition returns the place of a host on the ring.
 func ringPosition(name string) uint64 {
 	sum := sha256.Sum256([]byte(name))
 	return binary.BigEndian.Uint64(sum[:])

@@ -1,4 +1,4 @@
-// Package seeds finds the addresses behind the lines of cluster.join.
+// Package seeds resolves the entries of cluster.join to addresses.
 package seeds
 
 import (
@@ -48,7 +48,7 @@ func Resolve(ctx context.Context, resolver hostResolver, seed string) ([]netip.A
 	return all, errs
 }
 
-// CheckFile returns what is wrong with the lines of a file that cluster.join names, or that the file cannot be read.
+// CheckFile returns an error for each invalid line of a seed file, or one error if the file is unreadable.
 func CheckFile(path string) (errs []error) {
 	lines, err := readSeedFile(path)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package streak tells lasting failures from passing ones.
+// Package streak distinguishes lasting failures from transient ones.
 package streak
 
 import (
@@ -12,11 +12,11 @@ import (
 const (
 	// minFailures is how many attempts in a row must fail. One attempt can take any time on a machine that is suspended.
 	minFailures = 3
-	// maxStreaks bounds a Table. Further keys are not recorded: a full table already reports that much is wrong.
+	// maxStreaks bounds a Table. Further keys are not recorded: a full table already shows a widespread problem.
 	maxStreaks = 1024
 )
 
-// Streak is the failures of one thing since it last worked.
+// Streak describes the consecutive failures of one operation since it last succeeded.
 type Streak struct {
 	Key         string
 	Cause       string    // of the last failure
@@ -35,7 +35,7 @@ type Table struct {
 	streaks map[string]Streak
 }
 
-// Fail records an attempt that began at some time and has just failed.
+// Fail records a failed attempt that started at began and has just ended.
 func (t *Table) Fail(key, cause string, began time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

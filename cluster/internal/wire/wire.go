@@ -30,7 +30,7 @@ func AppendBytes[T string | []byte](b []byte, v T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }
 
-// Reader reads the fields of a record one by one. Failed is set at the first missing one.
+// Reader reads the fields of a record in order. Failed is set at the first missing field.
 type Reader struct {
 	Rest   []byte
 	Failed bool
@@ -92,7 +92,7 @@ func AppendRecord(b []byte, r Record) []byte {
 	return AppendBytes(b, r.Data)
 }
 
-// DecodeRecords reads records of the first sets. It skips those of sets that only later releases have.
+// DecodeRecords reads the records whose set index is below sets. It skips the others, which belong to later releases.
 func DecodeRecords(b []byte, sets int) ([]Record, error) {
 	var list []Record
 	count := 0
