@@ -21,8 +21,8 @@ import (
 const (
 	// maxMessage is larger than any message of picket-logger, in bytes.
 	maxMessage = 64 << 10
-	// attachedEnd bounds the wait for the container's exit after its output has ended.
-	attachedEnd = 10 * time.Second
+	// attachExitTimeout bounds the wait for the container's exit after its output has ended.
+	attachExitTimeout = 10 * time.Second
 )
 
 // AttachConfig connects a caller's streams with a container's.
@@ -42,9 +42,9 @@ func (r *Runtime) attachPaths(key string) (output, input string) {
 	return base + ".out", base + ".in"
 }
 
-// makeInput creates the pipe for the input of a container with a terminal and returns its path; "" for any other container. The shim
+// createInputPipe creates the pipe for the input of a container with a terminal and returns its path; "" for any other container. The shim
 // opens the other end.
-func (r *Runtime) makeInput(key string, c ContainerConfig) (string, error) {
+func (r *Runtime) createInputPipe(key string, c ContainerConfig) (string, error) {
 	if !c.TTY || !c.Stdin {
 		return "", nil
 	}
@@ -90,7 +90,7 @@ func (r *Runtime) Attach(ctx context.Context, id string, a AttachConfig) error {
 	}
 	done := make(chan struct{})
 	defer close(done)
-	go r.followSizes(a.Resize, done, func(width, height uint32) error {
+	go r.forwardResizes(a.Resize, done, func(width, height uint32) error {
 		_, err := r.client.TaskService().ResizePty(ctx, &tasks.ResizePtyRequest{ContainerID: key, Width: width, Height: height})
 		return err
 	})
@@ -101,7 +101,7 @@ func (r *Runtime) Attach(ctx context.Context, id string, a AttachConfig) error {
 	case err != nil:
 		return err
 	}
-	return r.endedAfter(ctx, key)
+	return r.waitForExit(ctx, key)
 }
 
 // attachError distinguishes a container that does not run from one whose output is not available.
@@ -144,13 +144,13 @@ func copyMessages(conn net.Conn, a AttachConfig) error {
 	}
 }
 
-// endedAfter waits for the exit of a container whose output has ended. If the container still runs, it returns an error: the logger has
+// waitForExit waits for the exit of a container whose output has ended. If the container still runs, it returns an error: the logger has
 // disconnected a caller that was too slow, or has died.
-func (r *Runtime) endedAfter(ctx context.Context, key string) error {
-	ctx, cancel := context.WithTimeout(ctx, attachedEnd)
+func (r *Runtime) waitForExit(ctx context.Context, key string) error {
+	ctx, cancel := context.WithTimeout(ctx, attachExitTimeout)
 	defer cancel()
 	_, err := r.client.TaskService().Wait(ctx, &tasks.WaitRequest{ContainerID: key})
-	if err == nil || errors.Is(r.client.Native(err), ErrNotFound) {
+	if err == nil || errors.Is(r.client.MapError(err), ErrNotFound) {
 		return nil
 	}
 	return fmt.Errorf("the container runs on, but its output is lost: %w", err)

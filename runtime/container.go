@@ -64,23 +64,23 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 	if err := r.checkReaper(ctx, c.Pod); err != nil {
 		return err
 	}
-	record, err := r.record(ctx, key, c, img)
+	record, err := r.containerRecord(ctx, key, c, img)
 	if err != nil {
 		return err
 	}
-	r.known.add(key, knownContainer{id: c.ID, podUID: c.Pod.UID, logged: r.logURI(key, c) != ""})
-	r.countKills(key)
+	r.cache.add(key, cachedContainer{id: c.ID, podUID: c.Pod.UID, hasLogWriter: r.logURI(key, c) != ""})
+	r.resetOOMBaseline(key)
 	// The record is created first: it keeps containerd's garbage collector from removing the snapshot.
 	_, err = r.client.ContainerService().Create(ctx, record)
 	if errdefs.IsAlreadyExists(err) {
 		var there bool
-		if there, err = r.alreadyThere(ctx, key); there || err != nil {
+		if there, err = r.keepIfComplete(ctx, key); there || err != nil {
 			return err
 		}
 		_, err = r.client.ContainerService().Create(ctx, record)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot create container: %w", r.client.Native(err))
+		return fmt.Errorf("cannot create container: %w", r.client.MapError(err))
 	}
 	if err = r.exits().Forget(key); err == nil { // an older release leaves it when it removes a container
 		err = r.createTask(ctx, record, c, img)
@@ -91,7 +91,7 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 		_, err = r.targetPid(ctx, c)
 	}
 	if err != nil {
-		r.cleanUp(ctx, c.ID, err)
+		r.undoCreate(ctx, c.ID, err)
 		if gone := r.checkReaper(ctx, c.Pod); errors.Is(gone, ErrNotFound) {
 			return gone // no process can join that namespace any more
 		}
@@ -100,20 +100,20 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 	return nil
 }
 
-// alreadyThere reports whether an earlier call created the container completely. If it created only a part, that part is removed.
-func (r *Runtime) alreadyThere(ctx context.Context, key string) (bool, error) {
+// keepIfComplete reports whether an earlier call created the container completely. If it created only a part, that part is removed.
+func (r *Runtime) keepIfComplete(ctx context.Context, key string) (bool, error) {
 	_, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: key})
 	if _, exited := r.exits().Get(key); err == nil || exited {
 		return true, nil
 	}
-	if err = r.client.Native(err); !errors.Is(err, ErrNotFound) {
+	if err = r.client.MapError(err); !errors.Is(err, ErrNotFound) {
 		return false, fmt.Errorf("cannot look at container: %w", err)
 	}
-	return false, r.remove(ctx, key)
+	return false, r.deleteContainer(ctx, key)
 }
 
-// cleanUp cleans up after a failed create, even if the caller's context has ended.
-func (r *Runtime) cleanUp(ctx context.Context, id string, cause error) {
+// undoCreate cleans up after a failed create, even if the caller's context has ended.
+func (r *Runtime) undoCreate(ctx context.Context, id string, cause error) {
 	if errors.Is(cause, ErrUnavailable) {
 		return // the next create or remove with the same id cleans up
 	}
@@ -124,9 +124,9 @@ func (r *Runtime) cleanUp(ctx context.Context, id string, cause error) {
 	}
 }
 
-// record returns the container's record for containerd.
-func (r *Runtime) record(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (containers.Container, error) {
-	spec, err := r.spec(ctx, key, c, img)
+// containerRecord returns the container's record for containerd.
+func (r *Runtime) containerRecord(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (containers.Container, error) {
+	spec, err := r.containerSpec(ctx, key, c, img)
 	if err != nil {
 		return containers.Container{}, err
 	}
@@ -149,12 +149,12 @@ func (r *Runtime) record(ctx context.Context, key string, c ContainerConfig, img
 	}
 	return containers.Container{
 		ID: key, Labels: labels, Image: c.Image, Spec: encoded, Snapshotter: snapshotter, SnapshotKey: key,
-		Runtime: runc(r.cgroups),
+		Runtime: runcRuntime(r.cgroups),
 	}, nil
 }
 
-// runc returns the containerd runtime of all containers, with its options.
-func runc(c cgroup.Host) containers.RuntimeInfo {
+// runcRuntime returns the containerd runtime of all containers, with its options.
+func runcRuntime(c cgroup.Host) containers.RuntimeInfo {
 	encoded, err := typeurl.MarshalAny(&options.Options{SystemdCgroup: c.Systemd})
 	if err != nil {
 		panic(fmt.Sprintf("cannot encode runc's options: %v", err)) // no input can cause this
@@ -164,23 +164,23 @@ func runc(c cgroup.Host) containers.RuntimeInfo {
 
 // createTask makes the container's file system and its process, which waits to be started.
 func (r *Runtime) createTask(ctx context.Context, record containers.Container, c ContainerConfig, img *image.Unpacked) error {
-	mounts, err := r.prepare(ctx, record, img)
+	mounts, err := r.prepareSnapshot(ctx, record, img)
 	if err == nil {
 		err = fillVolumes(ctx, r.declaredVolumes(record.ID, c, img), mounts)
 	}
 	if err != nil {
 		return err
 	}
-	input, err := r.makeInput(record.ID, c)
+	input, err := r.createInputPipe(record.ID, c)
 	if err != nil {
 		return err
 	}
-	_, label, err := r.selinux.labels(ctx, c)
+	_, label, err := r.selinux.containerLabels(ctx, c)
 	if err != nil {
 		return err
 	}
 	request := &tasks.CreateTaskRequest{
-		ContainerID: record.ID, Terminal: c.TTY, Rootfs: rootfs(mounts, label), Stdin: input, Stdout: r.logURI(record.ID, c),
+		ContainerID: record.ID, Terminal: c.TTY, Rootfs: rootfsMounts(mounts, label), Stdin: input, Stdout: r.logURI(record.ID, c),
 	}
 	if !c.TTY { // a terminal has one output
 		request.Stderr = request.Stdout
@@ -188,8 +188,8 @@ func (r *Runtime) createTask(ctx context.Context, record containers.Container, c
 	return r.tasks.Create(ctx, c.Pod.UID, request)
 }
 
-// prepare creates the container's writable layer on top of the image's layers.
-func (r *Runtime) prepare(ctx context.Context, record containers.Container, img *image.Unpacked) ([]mount.Mount, error) {
+// prepareSnapshot creates the container's writable layer on top of the image's layers.
+func (r *Runtime) prepareSnapshot(ctx context.Context, record containers.Container, img *image.Unpacked) ([]mount.Mount, error) {
 	snapshots, key := r.client.SnapshotService(record.Snapshotter), record.SnapshotKey
 	mounts, err := snapshots.Prepare(ctx, key, img.ChainID)
 	if errdefs.IsAlreadyExists(err) { // left by a create that was interrupted
@@ -201,13 +201,13 @@ func (r *Runtime) prepare(ctx context.Context, record containers.Container, img 
 		if errdefs.IsNotFound(err) {
 			r.images.Forget(img.Ref)
 		}
-		return nil, fmt.Errorf("cannot prepare the container's file system with snapshotter %s: %w", record.Snapshotter, r.client.Native(err))
+		return nil, fmt.Errorf("cannot prepare the container's file system with snapshotter %s: %w", record.Snapshotter, r.client.MapError(err))
 	}
 	return mounts, nil
 }
 
-// rootfs returns the mounts that the shim makes for the container's file system. All files in it get the SELinux label, if there is one.
-func rootfs(mounts []mount.Mount, label string) []*types.Mount {
+// rootfsMounts returns the mounts that the shim makes for the container's file system. All files in it get the SELinux label, if there is one.
+func rootfsMounts(mounts []mount.Mount, label string) []*types.Mount {
 	var list []*types.Mount
 	for _, m := range mounts {
 		options := m.Options
@@ -239,7 +239,7 @@ func (r *Runtime) SignalContainer(ctx context.Context, id, name string) error {
 	if name == "" {
 		record, err := r.client.ContainerService().Get(ctx, key)
 		if err != nil {
-			return fmt.Errorf("cannot look up the stop signal: %w", r.client.Native(err))
+			return fmt.Errorf("cannot look up the stop signal: %w", r.client.MapError(err))
 		}
 		name = record.Labels[client.StopSignalLabel]
 	}
@@ -250,7 +250,7 @@ func (r *Runtime) SignalContainer(ctx context.Context, id, name string) error {
 		}
 		number = syscall.SIGTERM
 	}
-	return r.tasks.Signal(ctx, r.known.get(key).podUID, key, number)
+	return r.tasks.Signal(ctx, r.cache.get(key).podUID, key, number)
 }
 
 // StartContainer starts the created task's process. Its exit arrives as an Event.
@@ -260,7 +260,7 @@ func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 	released := r.tasks.Release(ctx, key)
 	pid, err := r.tasks.Start(ctx, key)
 	if err == nil {
-		r.known.started(key, began)
+		r.cache.setStartedAt(key, began)
 		r.watchLogWriter(key, int(pid))
 		return nil
 	}
@@ -274,7 +274,7 @@ func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 	case status.State == ContainerRunning:
 		return nil
 	case status.State == ContainerExited && released: // it ended before `runc start` reached it
-		r.known.started(key, began)
+		r.cache.setStartedAt(key, began)
 		return nil
 	case status.State == ContainerUnknown:
 		return fmt.Errorf("cannot start container: its task is gone: %w", ErrNotFound)
@@ -284,12 +284,12 @@ func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 
 // watchLogWriter watches the picket-logger of a container whose first process is pid.
 func (r *Runtime) watchLogWriter(key string, pid int) {
-	if !r.known.get(key).logged {
+	if !r.cache.get(key).hasLogWriter {
 		return
 	}
 	r.writers.Watch(key, pid, func() {
-		r.known.update(key, func(c *knownContainer) { c.writerLost = true }) // before the event: later subscribers read the container's status
-		c := r.known.get(key)
+		r.cache.update(key, func(c *cachedContainer) { c.writerLost = true }) // before the event: later subscribers read the container's status
+		c := r.cache.get(key)
 		r.log.Warn("the container's log writer died", "container", c.id)
 		r.hub.publish(Event{Kind: EventLogWriterLost, ContainerID: c.id, PodUID: c.podUID, At: time.Now()})
 	})
@@ -300,16 +300,16 @@ func (r *Runtime) watchLogWriter(key string, pid int) {
 func (r *Runtime) RemoveContainer(ctx context.Context, id string) error {
 	key := containerKey(id)
 	r.writers.Forget(key) // the log writer ends with the task, as it should
-	if err := r.remove(ctx, key); err != nil {
+	if err := r.deleteContainer(ctx, key); err != nil {
 		return err
 	}
-	r.known.remove(key)
+	r.cache.remove(key)
 	return r.removeAttach(key)
 }
 
-// remove deletes the record last, so that a removal that was interrupted can be repeated.
-func (r *Runtime) remove(ctx context.Context, key string) error {
-	podUID := r.known.get(key).podUID
+// deleteContainer deletes the record last, so that a removal that was interrupted can be repeated.
+func (r *Runtime) deleteContainer(ctx context.Context, key string) error {
+	podUID := r.cache.get(key).podUID
 	if err := r.tasks.Delete(ctx, podUID, key); err != nil && !errors.Is(err, ErrNotFound) {
 		return err
 	}
@@ -317,13 +317,13 @@ func (r *Runtime) remove(ctx context.Context, key string) error {
 		return fmt.Errorf("cannot remove the volumes of the container's image: %w", err)
 	}
 	if err := r.removeLayer(ctx, key); err != nil && !errdefs.IsNotFound(err) {
-		return fmt.Errorf("cannot remove the container's file system: %w", r.client.Native(err))
+		return fmt.Errorf("cannot remove the container's file system: %w", r.client.MapError(err))
 	}
 	if err := r.exits().Forget(key); err != nil {
 		return err
 	}
 	if err := r.client.ContainerService().Delete(ctx, key); err != nil && !errdefs.IsNotFound(err) {
-		return fmt.Errorf("cannot remove container: %w", r.client.Native(err))
+		return fmt.Errorf("cannot remove container: %w", r.client.MapError(err))
 	}
 	return nil
 }

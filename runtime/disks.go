@@ -14,10 +14,10 @@ func disksOf(figures any) (list []DiskUsage) {
 	switch f := figures.(type) {
 	case *stats.Metrics:
 		for _, e := range f.GetBlkio().GetIoServiceBytesRecursive() {
-			count(&list, e, func(d *DiskUsage) (read, written *uint64) { return &d.ReadBytes, &d.WrittenBytes })
+			addBlkioEntry(&list, e, func(d *DiskUsage) (read, written *uint64) { return &d.ReadBytes, &d.WrittenBytes })
 		}
 		for _, e := range f.GetBlkio().GetIoServicedRecursive() {
-			count(&list, e, func(d *DiskUsage) (read, written *uint64) { return &d.Reads, &d.Writes })
+			addBlkioEntry(&list, e, func(d *DiskUsage) (read, written *uint64) { return &d.Reads, &d.Writes })
 		}
 	case *stats2.Metrics:
 		for _, e := range f.GetIo().GetUsage() {
@@ -27,8 +27,8 @@ func disksOf(figures any) (list []DiskUsage) {
 	return list
 }
 
-// count adds an entry of cgroup v1, which has one number for each device and operation.
-func count(list *[]DiskUsage, e *stats.BlkIOEntry, of func(*DiskUsage) (read, written *uint64)) {
+// addBlkioEntry adds an entry of cgroup v1, which has one number for each device and operation.
+func addBlkioEntry(list *[]DiskUsage, e *stats.BlkIOEntry, of func(*DiskUsage) (read, written *uint64)) {
 	device := e.Device
 	if device == "" {
 		device = deviceName(e.Major, e.Minor)

@@ -22,12 +22,12 @@ import (
 )
 
 const (
-	// execDrain bounds the wait for output after the command has ended: processes that it left in the background may keep its pipes
-	// open. The time in which the caller is still busy with earlier output does not count. This is checked every execGlance.
-	execDrain  = 2 * time.Second
-	execGlance = 50 * time.Millisecond
-	// execCleanup bounds the time to kill and remove a command whose caller is gone.
-	execCleanup = 10 * time.Second
+	// execDrainTimeout bounds the wait for output after the command has ended: processes that it left in the background may keep its pipes
+	// open. The time in which the caller is still busy with earlier output does not count. This is checked every execDrainInterval.
+	execDrainTimeout  = 2 * time.Second
+	execDrainInterval = 50 * time.Millisecond
+	// execCleanupTimeout bounds the time to kill and remove a command whose caller is gone.
+	execCleanupTimeout = 10 * time.Second
 )
 
 // Exec runs a command in the container, as the container's user and with its environment, and returns its exit code. When ctx
@@ -40,22 +40,22 @@ func (r *Runtime) Exec(ctx context.Context, id string, e ExecConfig) (int, error
 		return 0, fmt.Errorf("cannot run in container: %w: %w", ErrUnavailable, err)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("cannot run in container: %w", r.client.Native(err))
+		return 0, fmt.Errorf("cannot run in container: %w", r.client.MapError(err))
 	}
 	task, err := ctr.Task(ctx, nil)
 	if err != nil {
-		return 0, fmt.Errorf("cannot run in container: it does not run: %w", r.client.Native(err))
+		return 0, fmt.Errorf("cannot run in container: it does not run: %w", r.client.MapError(err))
 	}
 	spec, err := ctr.Spec(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("cannot read the container's spec: %w", r.client.Native(err))
+		return 0, fmt.Errorf("cannot read the container's spec: %w", r.client.MapError(err))
 	}
-	x := &execution{runtime: r, id: id, config: e, stdin: newStdin(e.Stdin), out: &output{to: e.Stdout}, errs: &output{to: e.Stderr}}
+	x := &execSession{runtime: r, id: id, config: e, stdin: newExecInput(e.Stdin), stdout: &execOutput{writer: e.Stdout}, stderr: &execOutput{writer: e.Stderr}}
 	dir := filepath.Join(r.cfg.RunDir, "exec")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return 0, fmt.Errorf("cannot make the directory of exec's pipes: %w", err)
 	}
-	x.process, err = task.Exec(ctx, "exec-"+rand.Text(), execProcess(spec.Process, e), x.streams(dir))
+	x.process, err = task.Exec(ctx, "exec-"+rand.Text(), execProcess(spec.Process, e), x.ioCreator(dir))
 	if err != nil {
 		return 0, r.execError(ctx, id, err)
 	}
@@ -64,7 +64,7 @@ func (r *Runtime) Exec(ctx context.Context, id string, e ExecConfig) (int, error
 
 // execError distinguishes a container that does not run from a command that cannot be run.
 func (r *Runtime) execError(ctx context.Context, id string, err error) error {
-	if err = r.client.Native(err); errors.Is(err, ErrUnavailable) || errors.Is(err, ErrNotFound) {
+	if err = r.client.MapError(err); errors.Is(err, ErrUnavailable) || errors.Is(err, ErrNotFound) {
 		return fmt.Errorf("cannot run in container: %w", err)
 	}
 	if s, statusErr := r.ContainerStatus(ctx, id); statusErr == nil && s.State != ContainerRunning {
@@ -83,31 +83,31 @@ func execProcess(p *specs.Process, e ExecConfig) *specs.Process {
 	return p
 }
 
-// execution is one command that is being run.
-type execution struct {
+// execSession is one command that is being run.
+type execSession struct {
 	runtime *Runtime
 	id      string // of the container
 	config  ExecConfig
 	process client.Process
-	stdin   *stdin
-	out     *output
-	errs    *output
+	stdin   *execInput
+	stdout  *execOutput
+	stderr  *execOutput
 }
 
-func (x *execution) streams(dir string) cio.Creator {
+func (x *execSession) ioCreator(dir string) cio.Creator {
 	var in io.Reader
 	if x.stdin != nil {
 		in = x.stdin
 	}
 	opts := []cio.Opt{cio.WithFIFODir(dir)}
 	if x.config.TTY {
-		return cio.NewCreator(append(opts, cio.WithTerminal, cio.WithStreams(in, x.out, nil))...)
+		return cio.NewCreator(append(opts, cio.WithTerminal, cio.WithStreams(in, x.stdout, nil))...)
 	}
-	return cio.NewCreator(append(opts, cio.WithStreams(in, x.out, x.errs))...)
+	return cio.NewCreator(append(opts, cio.WithStreams(in, x.stdout, x.stderr))...)
 }
 
 // run starts the command and waits for its end.
-func (x *execution) run(ctx context.Context) (code int, err error) {
+func (x *execSession) run(ctx context.Context) (code int, err error) {
 	clean := true
 	defer func() {
 		if clean {
@@ -115,15 +115,15 @@ func (x *execution) run(ctx context.Context) (code int, err error) {
 		} else {
 			go x.delete(ctx) // the shim also waits until no process holds the output open
 		}
-		x.out.end()
-		x.errs.end()
+		x.stdout.close()
+		x.stderr.close()
 	}()
 	// Wait is called before the start, or it misses the exit of a short command.
 	waiting, stopWaiting := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopWaiting()
 	exit, err := x.process.Wait(waiting)
 	if err != nil {
-		return 0, fmt.Errorf("cannot wait for command: %w", x.runtime.client.Native(err))
+		return 0, fmt.Errorf("cannot wait for command: %w", x.runtime.client.MapError(err))
 	}
 	whole, cancel := shim.Uninterrupted(ctx)
 	defer cancel()
@@ -132,23 +132,23 @@ func (x *execution) run(ctx context.Context) (code int, err error) {
 	}
 	done := make(chan struct{})
 	defer close(done)
-	go x.runtime.followSizes(x.config.Resize, done, func(width, height uint32) error { return x.process.Resize(ctx, width, height) })
+	go x.runtime.forwardResizes(x.config.Resize, done, func(width, height uint32) error { return x.process.Resize(ctx, width, height) })
 	go x.closeStdin(ctx, done)
 	select {
 	case status := <-exit:
 		code, _, err := status.Result()
 		if err != nil {
-			return 0, fmt.Errorf("lost sight of the command: %w", x.runtime.client.Native(err))
+			return 0, fmt.Errorf("lost sight of the command: %w", x.runtime.client.MapError(err))
 		}
-		clean = x.drain(ctx)
+		clean = x.drainOutput(ctx)
 		return int(code), nil
 	case <-ctx.Done():
 		return 0, fmt.Errorf("command killed: %w", context.Cause(ctx))
 	}
 }
 
-// followSizes passes terminal sizes to resize until sizes or done is closed.
-func (r *Runtime) followSizes(sizes <-chan TerminalSize, done <-chan struct{}, resize func(width, height uint32) error) {
+// forwardResizes passes terminal sizes to resize until sizes or done is closed.
+func (r *Runtime) forwardResizes(sizes <-chan TerminalSize, done <-chan struct{}, resize func(width, height uint32) error) {
 	for {
 		select {
 		case size, ok := <-sizes:
@@ -165,12 +165,12 @@ func (r *Runtime) followSizes(sizes <-chan TerminalSize, done <-chan struct{}, r
 }
 
 // closeStdin closes the command's input when the caller's has ended: without this call the shim keeps the pipe open.
-func (x *execution) closeStdin(ctx context.Context, done <-chan struct{}) {
+func (x *execSession) closeStdin(ctx context.Context, done <-chan struct{}) {
 	if x.stdin == nil {
 		return
 	}
 	select {
-	case <-x.stdin.ended:
+	case <-x.stdin.eof:
 		if err := x.process.CloseIO(ctx, client.WithStdinCloser); err != nil && !errdefs.IsNotFound(err) {
 			x.runtime.log.Debug("cannot close a command's input", "error", err)
 		}
@@ -178,8 +178,8 @@ func (x *execution) closeStdin(ctx context.Context, done <-chan struct{}) {
 	}
 }
 
-// drain waits until all output is copied. It reports false when a background process keeps the output open, or the caller is gone.
-func (x *execution) drain(ctx context.Context) (complete bool) {
+// drainOutput waits until all output is copied. It reports false when a background process keeps the output open, or the caller is gone.
+func (x *execSession) drainOutput(ctx context.Context) (complete bool) {
 	defer x.closeStreams()
 	streams := x.process.IO()
 	copied := make(chan struct{})
@@ -187,17 +187,17 @@ func (x *execution) drain(ctx context.Context) (complete bool) {
 		streams.Wait()
 		close(copied)
 	}()
-	glance := time.NewTicker(execGlance)
+	glance := time.NewTicker(execDrainInterval)
 	defer glance.Stop()
-	for quiet := time.Duration(0); quiet < execDrain; {
+	for quiet := time.Duration(0); quiet < execDrainTimeout; {
 		select {
 		case <-copied:
 			return true
 		case <-ctx.Done():
 			return false
 		case <-glance.C:
-			if !x.out.busy() && !x.errs.busy() {
-				quiet += execGlance
+			if !x.stdout.isWriting() && !x.stderr.isWriting() {
+				quiet += execDrainInterval
 			}
 		}
 	}
@@ -205,13 +205,13 @@ func (x *execution) drain(ctx context.Context) (complete bool) {
 }
 
 // delete kills the command if it still runs and removes every trace of it.
-func (x *execution) delete(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), execCleanup)
+func (x *execSession) delete(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), execCleanupTimeout)
 	defer cancel()
 	x.process.IO().Cancel()
 	err := x.process.Kill(ctx, syscall.SIGKILL)
 	if err == nil {
-		err = x.ended(ctx)
+		err = x.waitForExit(ctx)
 	}
 	if err != nil && !errdefs.IsNotFound(err) && !errdefs.IsFailedPrecondition(err) {
 		x.runtime.log.Debug("cannot kill a command", "error", err)
@@ -223,14 +223,14 @@ func (x *execution) delete(ctx context.Context) {
 }
 
 // closeStreams removes the pipes.
-func (x *execution) closeStreams() {
+func (x *execSession) closeStreams() {
 	x.process.IO().Cancel()
 	if err := x.process.IO().Close(); err != nil {
 		x.runtime.log.Debug("cannot close a command's pipes", "error", err)
 	}
 }
 
-func (x *execution) ended(ctx context.Context) error {
+func (x *execSession) waitForExit(ctx context.Context) error {
 	exit, err := x.process.Wait(ctx)
 	if err != nil {
 		return err
@@ -242,49 +242,49 @@ func (x *execution) ended(ctx context.Context) error {
 	return nil
 }
 
-// stdin is a command's input. It closes ended at the end of the input.
-type stdin struct {
+// execInput is a command's input. It closes ended at the end of the input.
+type execInput struct {
 	io.Reader
-	once  sync.Once
-	ended chan struct{}
+	once sync.Once
+	eof  chan struct{}
 }
 
-func newStdin(in io.Reader) *stdin {
+func newExecInput(in io.Reader) *execInput {
 	if in == nil {
 		return nil
 	}
-	return &stdin{Reader: in, ended: make(chan struct{})}
+	return &execInput{Reader: in, eof: make(chan struct{})}
 }
 
-func (s *stdin) Read(p []byte) (int, error) {
+func (s *execInput) Read(p []byte) (int, error) {
 	n, err := s.Reader.Read(p)
 	if err != nil {
-		s.once.Do(func() { close(s.ended) })
+		s.once.Do(func() { close(s.eof) })
 	}
 	return n, err
 }
 
-// output writes to the caller's writer, which may be nil, until Exec has returned. After that, writes of background processes fail.
-type output struct {
-	mu    sync.Mutex
-	to    io.Writer
-	ended bool
+// execOutput writes to the caller's writer, which may be nil, until Exec has returned. After that, writes of background processes fail.
+type execOutput struct {
+	mu     sync.Mutex
+	writer io.Writer
+	closed bool
 }
 
-func (o *output) Write(p []byte) (int, error) {
+func (o *execOutput) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
-	case o.ended:
+	case o.closed:
 		return 0, os.ErrClosed
-	case o.to == nil:
+	case o.writer == nil:
 		return len(p), nil
 	}
-	return o.to.Write(p)
+	return o.writer.Write(p)
 }
 
-// busy reports whether a write to the caller is in progress.
-func (o *output) busy() bool {
+// isWriting reports whether a write to the caller is in progress.
+func (o *execOutput) isWriting() bool {
 	if o.mu.TryLock() {
 		o.mu.Unlock()
 		return false
@@ -292,29 +292,29 @@ func (o *output) busy() bool {
 	return true
 }
 
-func (o *output) end() {
+func (o *execOutput) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.ended = true
+	o.closed = true
 }
 
-// abandonedCommand is a command of Exec that ran when an earlier agent was killed.
-type abandonedCommand struct {
+// abandonedExec is a command of Exec that ran when an earlier agent was killed.
+type abandonedExec struct {
 	id    string
 	dir   string     // of its pipes
 	pipes []*os.File // for reading
 }
 
-// abandonedCommands finds these commands by their output pipes, which are in a directory for each command. It has to be called before
+// findAbandonedExecs finds these commands by their output pipes, which are in a directory for each command. It has to be called before
 // this agent runs any command.
 //
 // It opens the pipes, because a shim that was just starting a command waits for their reader. Until then the shim answers no request
 // about the pod's containers and does not notice their exits.
-func abandonedCommands(runDir string) (commands []abandonedCommand) {
+func findAbandonedExecs(runDir string) (commands []abandonedExec) {
 	outputs, _ := filepath.Glob(filepath.Join(runDir, "exec", "*", "*-stdout")) // the pattern is well-formed
 	for _, stdout := range outputs {
 		id := strings.TrimSuffix(filepath.Base(stdout), "-stdout")
-		c := abandonedCommand{id: id, dir: filepath.Dir(stdout)}
+		c := abandonedExec{id: id, dir: filepath.Dir(stdout)}
 		for _, path := range []string{stdout, filepath.Join(c.dir, id+"-stderr")} {
 			if pipe, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0); err == nil { // a terminal has only one
 				c.pipes = append(c.pipes, pipe)
@@ -332,11 +332,11 @@ func (r *Runtime) killAbandoned(ctx context.Context) {
 		if _, err := os.Stat(c.dir); err != nil {
 			continue // an earlier session has done this
 		}
-		for !r.killEverywhere(ctx, c.id) {
+		for !r.killInAllContainers(ctx, c.id) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(followPauseMax):
+			case <-time.After(reconnectDelayMax):
 			}
 		}
 		if err := os.RemoveAll(c.dir); err != nil {
@@ -348,12 +348,12 @@ func (r *Runtime) killAbandoned(ctx context.Context) {
 	}
 }
 
-// killEverywhere kills a command in every container, because the agent does not know in which one it runs. It reports whether all
+// killInAllContainers kills a command in every container, because the agent does not know in which one it runs. It reports whether all
 // containers answered.
-func (r *Runtime) killEverywhere(ctx context.Context, id string) (all bool) {
+func (r *Runtime) killInAllContainers(ctx context.Context, id string) (all bool) {
 	all = true
-	for _, key := range r.known.keys() {
-		if err := r.tasks.EndCommand(ctx, key, id); err != nil && !errors.Is(err, ErrNotFound) {
+	for _, key := range r.cache.keys() {
+		if err := r.tasks.KillExec(ctx, key, id); err != nil && !errors.Is(err, ErrNotFound) {
 			r.log.Debug("cannot end a command that an earlier agent left", "container", key, "error", err)
 			all = false
 		}

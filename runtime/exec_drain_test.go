@@ -55,26 +55,26 @@ func TestOutputAfterTheEnd(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				caller := &slowCaller{takes: c.takes}
 				process := ended{copied: make(copied)}
-				x := &execution{process: process, out: &output{to: caller}, errs: &output{}}
+				x := &execSession{process: process, stdout: &execOutput{writer: caller}, stderr: &execOutput{}}
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				go func() {
 					defer close(process.copied)
 					for i := range c.words {
-						if _, err := fmt.Fprintln(x.out, i); err != nil {
+						if _, err := fmt.Fprintln(x.stdout, i); err != nil {
 							return
 						}
 						time.Sleep(c.pause)
 					}
 				}()
 				began := time.Now()
-				if got := x.drain(ctx); got != c.complete {
+				if got := x.drainOutput(ctx); got != c.complete {
 					t.Errorf("complete: %t", got)
 				}
-				if took := time.Since(began) - c.takes*time.Duration(c.words); !c.complete && took > 2*execDrain {
+				if took := time.Since(began) - c.takes*time.Duration(c.words); !c.complete && took > 2*execDrainTimeout {
 					t.Errorf("the caller is kept for %s", took)
 				}
-				x.out.end()
+				x.stdout.close()
 				<-process.copied
 				if n := strings.Count(caller.String(), "\n"); n == 0 || c.complete && n != c.words {
 					t.Errorf("%d words came", n)

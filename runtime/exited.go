@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// collectDelay is the time from a container's exit to the deletion of its task. The next attempt, or the container after an init
+	// taskDeletionDelay is the time from a container's exit to the deletion of its task. The next attempt, or the container after an init
 	// container, is created meanwhile: it does not wait for the deletion, and finds the pod's shim still running.
-	collectDelay = 250 * time.Millisecond
-	// collectDelayMax bounds the time between two tries to delete a task.
-	collectDelayMax = time.Minute
+	taskDeletionDelay = 250 * time.Millisecond
+	// taskDeletionDelayMax bounds the time between two tries to delete a task.
+	taskDeletionDelayMax = time.Minute
 	// flushTimeout bounds FlushLog. A logger takes two seconds at most, unless its disk or its shim hangs.
 	flushTimeout = 10 * time.Second
 )
@@ -25,12 +25,12 @@ func (r *Runtime) exits() shim.Exits {
 // FlushLog waits until the log of a container that has exited is complete, including a last line without a newline. Without this call
 // the log is complete shortly after the exit. It does nothing for a container that has not exited or does not exist.
 func (r *Runtime) FlushLog(ctx context.Context, id string) error {
-	return r.collect(ctx, containerKey(id))
+	return r.deleteExitedTask(ctx, containerKey(id))
 }
 
-// collect deletes the task of a container if it has exited.
-func (r *Runtime) collect(ctx context.Context, key string) error {
-	c := r.known.get(key)
+// deleteExitedTask deletes the task of a container if it has exited.
+func (r *Runtime) deleteExitedTask(ctx context.Context, key string) error {
+	c := r.cache.get(key)
 	if c.podUID == "" {
 		return nil // it was removed
 	}
@@ -39,17 +39,17 @@ func (r *Runtime) collect(ctx context.Context, key string) error {
 	return r.exits().Collect(ctx, c.podUID, key)
 }
 
-// collectSoon deletes the task of a container that has exited, in the background. It retries until ctx, that of the session with
+// scheduleTaskDeletion deletes the task of a container that has exited, in the background. It retries until ctx, that of the session with
 // containerd, ends: the next session finds the task again.
-func (r *Runtime) collectSoon(ctx context.Context, key string) {
+func (r *Runtime) scheduleTaskDeletion(ctx context.Context, key string) {
 	r.done.Go(func() {
-		for delay := collectDelay; ; delay = min(4*delay, collectDelayMax) {
+		for delay := taskDeletionDelay; ; delay = min(4*delay, taskDeletionDelayMax) {
 			select {
 			case <-ctx.Done():
 				return
 			case <-time.After(delay):
 			}
-			err := r.collect(ctx, key)
+			err := r.deleteExitedTask(ctx, key)
 			if err == nil || ctx.Err() != nil {
 				return
 			}

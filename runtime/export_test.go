@@ -17,7 +17,7 @@ func (r *Runtime) CollectImagesAt(ctx context.Context, pinned []string, now time
 }
 
 // Native translates an error of containerd's.
-func (r *Runtime) Native(err error) error { return r.client.Native(err) }
+func (r *Runtime) Native(err error) error { return r.client.MapError(err) }
 
 // Release is what StartContainer does before it calls containerd.
 func (r *Runtime) Release(ctx context.Context, id string) bool {
@@ -27,9 +27,9 @@ func (r *Runtime) Release(ctx context.Context, id string) bool {
 // WatchLogWriter is what StartContainer does once the container runs as process pid.
 func (r *Runtime) WatchLogWriter(c ContainerConfig, pid int) {
 	key := containerKey(c.ID)
-	r.known.add(key, knownContainer{id: c.ID, podUID: c.Pod.UID, logged: true})
+	r.cache.add(key, cachedContainer{id: c.ID, podUID: c.Pod.UID, hasLogWriter: true})
 	r.watchLogWriter(key, pid)
 }
 
 // ConfinesAll says whether containerd is configured to give SELinux labels to all containers.
-func (r *Runtime) ConfinesAll(ctx context.Context) (bool, error) { return r.client.ConfinesAll(ctx) }
+func (r *Runtime) ConfinesAll(ctx context.Context) (bool, error) { return r.client.SELinuxEnabled(ctx) }

@@ -11,26 +11,26 @@ import (
 // queueLimit bounds the events that wait for one reader. If there are more, one EventConnected replaces them all.
 const queueLimit = 1024
 
-// hub delivers events to all subscribers. It remembers whether containerd is connected, for later subscribers.
-type hub struct {
-	mu        sync.Mutex // protects the readers too
-	readers   []*reader
-	connected bool
-	closed    bool
+// eventHub delivers events to all subscribers. It remembers whether containerd is connected, for later subscribers.
+type eventHub struct {
+	mu            sync.Mutex // protects the readers too
+	subscriptions []*subscription
+	connected     bool
+	closed        bool
 
 	overflows atomic.Uint64
 }
 
-// reader is one subscription. Events wait in its queue until they are taken.
-type reader struct {
-	queue []Event
-	bell  chan struct{} // there is something in the queue, or the hub is closed
-	end   bool
+// subscription is one subscription. Events wait in its queue until they are taken.
+type subscription struct {
+	queue  []Event
+	wake   chan struct{} // there is something in the queue, or the hub is closed
+	closed bool
 }
 
-// put queues an event. It reports false when the queue was full: one EventConnected then replaces the queue, and the reader lists the
+// enqueue queues an event. It reports false when the queue was full: one EventConnected then replaces the queue, and the reader lists the
 // containers anew.
-func (q *reader) put(e Event) bool {
+func (q *subscription) enqueue(e Event) bool {
 	fits := len(q.queue) < queueLimit
 	if fits {
 		q.queue = append(q.queue, e)
@@ -40,26 +40,26 @@ func (q *reader) put(e Event) bool {
 			q.queue = append(q.queue, e)
 		}
 	}
-	q.ring()
+	q.notify()
 	return fits
 }
 
-func (q *reader) ring() {
+func (q *subscription) notify() {
 	select {
-	case q.bell <- struct{}{}:
+	case q.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (h *hub) take(q *reader) (queue []Event, end bool) {
+func (h *eventHub) dequeueAll(q *subscription) (queue []Event, end bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	queue, q.queue = q.queue, nil
-	return queue, q.end
+	return queue, q.closed
 }
 
 // publish queues an event for every reader; it never waits.
-func (h *hub) publish(e Event) {
+func (h *eventHub) publish(e Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch e.Kind {
@@ -68,58 +68,58 @@ func (h *hub) publish(e Event) {
 	case EventDisconnected:
 		h.connected = false
 	}
-	for _, q := range h.readers {
-		if !q.put(e) {
+	for _, q := range h.subscriptions {
+		if !q.enqueue(e) {
 			h.overflows.Add(1)
 		}
 	}
 }
 
-func (h *hub) join() *reader {
-	q := &reader{bell: make(chan struct{}, 1)}
+func (h *eventHub) subscribe() *subscription {
+	q := &subscription{wake: make(chan struct{}, 1)}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.connected {
-		q.put(Event{Kind: EventConnected, At: time.Now()})
+		q.enqueue(Event{Kind: EventConnected, At: time.Now()})
 	}
-	q.end = h.closed
-	h.readers = append(h.readers, q)
+	q.closed = h.closed
+	h.subscriptions = append(h.subscriptions, q)
 	return q
 }
 
-func (h *hub) leave(q *reader) {
+func (h *eventHub) unsubscribe(q *subscription) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.readers = slices.DeleteFunc(h.readers, func(x *reader) bool { return x == q })
+	h.subscriptions = slices.DeleteFunc(h.subscriptions, func(x *subscription) bool { return x == q })
 }
 
 // close ends every subscription.
-func (h *hub) close() {
+func (h *eventHub) close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = true
-	for _, q := range h.readers {
-		q.end = true
-		q.ring()
+	for _, q := range h.subscriptions {
+		q.closed = true
+		q.notify()
 	}
 }
 
 // Subscribe returns a channel of events. The first one is EventConnected, as soon as containerd answers. A slow reader gets
 // EventConnected in place of the events that it missed. The channel is closed when ctx ends or with Close.
 func (r *Runtime) Subscribe(ctx context.Context) <-chan Event {
-	q := r.hub.join()
-	q.ring()
+	q := r.hub.subscribe()
+	q.notify()
 	events := make(chan Event)
 	go func() {
 		defer close(events)
-		defer r.hub.leave(q)
+		defer r.hub.unsubscribe(q)
 		for {
 			select {
-			case <-q.bell:
+			case <-q.wake:
 			case <-ctx.Done():
 				return
 			}
-			queue, end := r.hub.take(q)
+			queue, end := r.hub.dequeueAll(q)
 			for _, e := range queue {
 				select {
 				case events <- e:

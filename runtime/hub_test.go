@@ -46,8 +46,8 @@ func TestSubscriptions(t *testing.T) {
 		synctest.Wait()
 		r.hub.publish(Event{Kind: EventDisconnected})
 		expect(t, collect(late), "closed")
-		if len(r.hub.readers) != 1 {
-			t.Errorf("%d readers are left", len(r.hub.readers))
+		if len(r.hub.subscriptions) != 1 {
+			t.Errorf("%d readers are left", len(r.hub.subscriptions))
 		}
 		none := r.Subscribe(t.Context())
 		expect(t, collect(none))

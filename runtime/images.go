@@ -57,7 +57,7 @@ func (r *Runtime) EnsureImage(ctx context.Context, request ImageRequest) (Image,
 	if request.RegistryOnly {
 		ctx = image.OnlyRegistry(ctx)
 	}
-	logins := request.logins()
+	logins := request.imageCredentials()
 	if request.Digest != "" {
 		i, err := r.images.EnsurePinned(ctx, request.Ref, request.Digest, string(request.Policy), logins)
 		return Image(i), err
@@ -70,11 +70,11 @@ func (r *Runtime) EnsureImage(ctx context.Context, request ImageRequest) (Image,
 // counts with policy Never. It pulls nothing, and with policy Never it asks no registry. It returns the same errors. With a Digest, Warning says
 // why no registry delivers that; it is empty if only the login was refused.
 func (r *Runtime) ResolveImage(ctx context.Context, request ImageRequest) (ResolvedImage, error) {
-	i, err := r.images.Resolve(ctx, request.Ref, request.Digest, string(request.Policy), request.logins())
+	i, err := r.images.Resolve(ctx, request.Ref, request.Digest, string(request.Policy), request.imageCredentials())
 	return ResolvedImage(i), err
 }
 
-func (r ImageRequest) logins() (list []image.Credential) {
+func (r ImageRequest) imageCredentials() (list []image.Credential) {
 	for _, c := range r.Credentials {
 		list = append(list, image.Credential(c))
 	}
@@ -100,7 +100,7 @@ func (r *Runtime) ImportImage(ctx context.Context, archive io.Reader, size int64
 }
 
 // NormalImage returns a reference in full, "docker.io/library/busybox:latest" for "busybox"; "" if it is invalid.
-func NormalImage(ref string) string { return image.Normal(ref) }
+func NormalImage(ref string) string { return image.Normalize(ref) }
 
 // CollectImages removes unused images of picket when a file system on which containerd keeps images is over the high mark, until it is below
 // the low one. pinned are references, as in manifests, that are kept even if no container uses them. Call it every few minutes, because
@@ -112,7 +112,7 @@ func (r *Runtime) CollectImages(ctx context.Context, pinned []string) (ImageColl
 
 // ImageRoomWanted returns a channel that signals that a pull was refused because it would fill the disk. CollectImages then removes
 // unused images to make room for it. The caller of EnsureImage has to try the pull again.
-func (r *Runtime) ImageRoomWanted() <-chan struct{} { return r.images.RoomWanted() }
+func (r *Runtime) ImageRoomWanted() <-chan struct{} { return r.images.SpaceRequested() }
 
 // ImageUsage returns the number of images and the size of their content as it came from the registry, in bytes. It does not call
 // containerd: the figures are those of the last pull or ImportImages.

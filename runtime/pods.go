@@ -34,7 +34,7 @@ func (r *Runtime) SetUpPod(ctx context.Context, p PodConfig) (PodStatus, error) 
 			return PodStatus{}, err
 		}
 	}
-	if err := r.namespaces.Make(namespace.Pod{UID: p.UID, HostNetwork: p.HostNetwork, HostIPC: p.HostIPC, Hostname: p.Hostname}); err != nil {
+	if err := r.namespaces.Create(namespace.Pod{UID: p.UID, HostNetwork: p.HostNetwork, HostIPC: p.HostIPC, Hostname: p.Hostname}); err != nil {
 		return PodStatus{}, err
 	}
 	if p.Resources != nil {
@@ -43,7 +43,7 @@ func (r *Runtime) SetUpPod(ctx context.Context, p PodConfig) (PodStatus, error) 
 		}
 	}
 	if p.hasReaper() {
-		if err := r.keepReaper(ctx, p); err != nil {
+		if err := r.ensureReaper(ctx, p); err != nil {
 			return PodStatus{}, err
 		}
 	}
@@ -86,12 +86,12 @@ func (r *Runtime) TearDownPod(ctx context.Context, p PodConfig) error {
 		return err
 	}
 	defer r.network.Lock(p.UID)()
-	if p.hasReaper() || slices.Contains(r.known.reapers(), p.UID) {
+	if p.hasReaper() || slices.Contains(r.cache.reaperPodUIDs(), p.UID) {
 		if err := r.removeReaper(ctx, p.UID); err != nil {
 			return err
 		}
 	}
-	if err := r.tasks.EndShim(ctx, p.UID); err != nil {
+	if err := r.tasks.StopShim(ctx, p.UID); err != nil {
 		return err
 	}
 	if err := r.network.Detach(ctx, p.UID); err != nil {
@@ -111,7 +111,7 @@ func (r *Runtime) TearDownPod(ctx context.Context, p PodConfig) error {
 
 // PodUIDs lists the pods that have anything else than containers on this host, such as namespaces or volumes.
 func (r *Runtime) PodUIDs(context.Context) ([]string, error) {
-	uids := slices.Concat(r.known.reapers(), r.images.MountedFor())
+	uids := slices.Concat(r.cache.reaperPodUIDs(), r.images.MountedFor())
 	for _, dir := range []string{r.namespaces.Path, r.volumesDir("")} {
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -134,10 +134,10 @@ func (r *Runtime) Traffic(podUIDs []string) map[string][]Interface { return r.ne
 // the command that lets them through; "" when there are none. The text may be some seconds old.
 func (r *Runtime) NetworkRefused() string { return r.network.Refused() }
 
-func (c Config) network() network.Config {
+func (c Config) networkConfig() network.Config {
 	return network.Config{
 		Bridge: c.BridgeName(), PodCIDR: c.PodCIDR, MTU: c.PodMTU, CNIConf: c.CNIConf, CNIBin: c.CNIBin,
-		Dir: filepath.Join(c.DataDir, "cni"), Pulse: c.Pulse, NoTestPackets: c.SkipFirewallCheck, Log: c.Log,
+		Dir: filepath.Join(c.DataDir, "cni"), SyncInterval: c.Pulse, NoTestPackets: c.SkipFirewallCheck, Log: c.Log,
 	}
 }
 
@@ -153,17 +153,19 @@ func (c Config) BridgeName() string {
 }
 
 // CheckCNIConf returns an error if CNIConf cannot be used.
-func (c Config) CheckCNIConf() error { return c.network().CheckCNIConf() }
+func (c Config) CheckCNIConf() error { return c.networkConfig().CheckCNIConf() }
 
 // CheckPodCIDR returns an error if another interface, older than the bridge, has an address of the built-in network.
-func (c Config) CheckPodCIDR() error { return c.network().CheckPodCIDR() }
+func (c Config) CheckPodCIDR() error { return c.networkConfig().CheckPodCIDR() }
 
 // CheckForwarding returns an error if the host does not forward test packets of the built-in network, or if that cannot be checked. The
 // packets do not leave the host. While no pod is on the bridge it returns nil.
-func (c Config) CheckForwarding(ctx context.Context) error { return c.network().CheckForwarding(ctx) }
+func (c Config) CheckForwarding(ctx context.Context) error {
+	return c.networkConfig().CheckForwarding(ctx)
+}
 
-// dialWithin bounds the time to connect within the pod. The answer comes at once, unless a firewall rule in the pod prevents it.
-const dialWithin = 5 * time.Second
+// dialTimeout bounds the time to connect within the pod. The answer comes at once, unless a firewall rule in the pod prevents it.
+const dialTimeout = 5 * time.Second
 
 // Dial connects to a TCP port of a pod as its own containers do, on 127.0.0.1 or else ::1. ErrNotFound: the pod's network is gone.
 func (r *Runtime) Dial(ctx context.Context, p PodConfig, port uint16) (conn net.Conn, err error) {
@@ -185,7 +187,7 @@ func (r *Runtime) Dial(ctx context.Context, p PodConfig, port uint16) (conn net.
 }
 
 func dialLoopback(ctx context.Context, port uint16) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: dialWithin}
+	dialer := net.Dialer{Timeout: dialTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp4", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(port))))
 	if err == nil {
 		return conn, nil

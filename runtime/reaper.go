@@ -49,8 +49,8 @@ func reaperKey(podUID string) string { return containerKey("pause." + podUID) }
 // hasReaper reports whether the pod's containers share a process namespace of their own.
 func (p PodConfig) hasReaper() bool { return p.ShareProcessNamespace && !p.HostPID }
 
-// keepReaper ensures that the pod's reaper runs and that its namespace is mounted.
-func (r *Runtime) keepReaper(ctx context.Context, p PodConfig) error {
+// ensureReaper ensures that the pod's reaper runs and that its namespace is mounted.
+func (r *Runtime) ensureReaper(ctx context.Context, p PodConfig) error {
 	pid, err := r.tasks.Pid(ctx, reaperKey(p.UID))
 	if errors.Is(err, ErrNotFound) {
 		pid, err = r.startReaper(ctx, p)
@@ -94,10 +94,10 @@ func (r *Runtime) startReaper(ctx context.Context, p PodConfig) (pid uint32, err
 	if err != nil {
 		return 0, err
 	}
-	r.known.addReaper(key, p.UID)
-	record := containers.Container{ID: key, Labels: map[string]string{labelReaper: p.UID}, Spec: spec, Runtime: runc(r.cgroups)}
+	r.cache.addReaper(key, p.UID)
+	record := containers.Container{ID: key, Labels: map[string]string{labelReaper: p.UID}, Spec: spec, Runtime: runcRuntime(r.cgroups)}
 	if _, err := r.client.ContainerService().Create(ctx, record); err != nil {
-		return 0, fmt.Errorf("cannot create the reaper: %w", r.client.Native(err))
+		return 0, fmt.Errorf("cannot create the reaper: %w", r.client.MapError(err))
 	}
 	// If a later step fails, the next call or the pod's removal cleans up.
 	if err := r.tasks.Create(ctx, p.UID, &tasks.CreateTaskRequest{ContainerID: key, Rootfs: []*types.Mount{reaperRoot}}); err != nil {
@@ -138,25 +138,25 @@ func (r *Runtime) reaperSpec(ctx context.Context, key string, p PodConfig) (type
 func (r *Runtime) removeReaper(ctx context.Context, podUID string) error {
 	key := reaperKey(podUID)
 	if _, err := r.client.ContainerService().Get(ctx, key); errdefs.IsNotFound(err) {
-		r.known.remove(key)
+		r.cache.remove(key)
 		return nil
 	}
-	r.known.addReaper(key, podUID) // remove needs to know its pod
-	if err := r.remove(ctx, key); err != nil {
+	r.cache.addReaper(key, podUID) // remove needs to know its pod
+	if err := r.deleteContainer(ctx, key); err != nil {
 		return fmt.Errorf("cannot remove the reaper of the pod's process namespace: %w", err)
 	}
-	r.known.remove(key)
+	r.cache.remove(key)
 	return nil
 }
 
-// findReapers finds the reapers that an earlier agent started.
-func (r *Runtime) findReapers(ctx context.Context) error {
+// syncReapers finds the reapers that an earlier agent started.
+func (r *Runtime) syncReapers(ctx context.Context) error {
 	records, err := r.client.ContainerService().List(ctx, `labels."`+labelReaper+`"`)
 	if err != nil {
-		return fmt.Errorf("cannot list the pods' reapers: %w", r.client.Native(err))
+		return fmt.Errorf("cannot list the pods' reapers: %w", r.client.MapError(err))
 	}
 	for _, record := range records {
-		r.known.addReaper(record.ID, record.Labels[labelReaper])
+		r.cache.addReaper(record.ID, record.Labels[labelReaper])
 	}
 	return nil
 }

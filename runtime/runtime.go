@@ -66,13 +66,13 @@ type Config struct {
 // ImageGCPolicy sets when unused images are removed. A zero field selects the kubelet's default.
 type ImageGCPolicy = image.GCPolicy
 
-func (c Config) containerd() containerd.Config {
+func (c Config) containerdConfig() containerd.Config {
 	return containerd.Config{Address: c.Address, Namespace: c.Namespace, Snapshotter: c.Snapshotter, Log: c.Log}
 }
 
 // UsedSnapshotter returns the snapshotter that a runtime with this configuration uses. ErrUnavailable: containerd does not answer.
 func (c Config) UsedSnapshotter(ctx context.Context) (string, error) {
-	return c.containerd().UsedSnapshotter(ctx)
+	return c.containerdConfig().UsedSnapshotter(ctx)
 }
 
 // Runtime drives one containerd. It is safe for concurrent use.
@@ -92,9 +92,9 @@ type Runtime struct {
 	tasks      *shim.Tasks
 	writers    shim.LogWriters
 
-	known     known
-	hub       hub
-	abandoned []abandonedCommand
+	cache     containerCache
+	hub       eventHub
+	abandoned []abandonedExec
 
 	stop context.CancelFunc
 	done sync.WaitGroup
@@ -115,7 +115,7 @@ func New(cfg Config) (*Runtime, error) {
 	if cfg.Pulse == 0 {
 		cfg.Pulse = 10 * time.Second
 	}
-	client, err := containerd.New(cfg.containerd())
+	client, err := containerd.New(cfg.containerdConfig())
 	if err != nil {
 		return nil, err
 	}
@@ -123,16 +123,16 @@ func New(cfg Config) (*Runtime, error) {
 	namespaces := namespace.NewDir(cfg.RunDir)
 	r := &Runtime{
 		cfg: cfg, log: cfg.Log, client: client, images: image.NewStore(client, cfg.ImagesDir, cfg.imageSources(), cfg.Peers),
-		namespaces: namespaces, network: network.New(cfg.network(), namespaces),
-		cgroups: cgroup.Detect(), selinux: selinuxHost{selinuxRoot, client.ConfinesAll},
+		namespaces: namespaces, network: network.New(cfg.networkConfig(), namespaces),
+		cgroups: cgroup.Detect(), selinux: selinuxHost{selinuxRoot, client.SELinuxEnabled},
 		tasks: shim.NewTasks(client), writers: shim.LogWriters{Log: cfg.Log},
-		known: known{list: map[string]knownContainer{}}, abandoned: abandonedCommands(cfg.RunDir), stop: cancel,
+		cache: containerCache{byKey: map[string]cachedContainer{}}, abandoned: findAbandonedExecs(cfg.RunDir), stop: cancel,
 	}
 	if len(r.cgroups.Missing) > 0 {
 		r.log.Info("cgroup controllers are missing: their limits are left out", "controllers", r.cgroups.Missing)
 	}
-	r.done.Go(func() { r.follow(ctx) })
-	r.done.Go(func() { r.network.KeepRules(ctx) })
+	r.done.Go(func() { r.run(ctx) })
+	r.done.Go(func() { r.network.Run(ctx) })
 	return r, nil
 }
 
@@ -153,7 +153,7 @@ func (r *Runtime) Close() error {
 func (r *Runtime) Version(ctx context.Context) (string, error) {
 	v, err := r.client.Version(ctx)
 	if err != nil {
-		return "", fmt.Errorf("cannot ask containerd for its version: %w", r.client.Native(err))
+		return "", fmt.Errorf("cannot ask containerd for its version: %w", r.client.MapError(err))
 	}
 	return v.Version, nil
 }

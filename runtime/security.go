@@ -126,18 +126,18 @@ const selinuxRoot = "/sys/fs/selinux"
 // selinuxHost tells which containers get labels on this host.
 type selinuxHost struct {
 	root string // selinuxRoot
-	// confinesAll reports whether containerd is configured to set labels for containers that request none.
-	confinesAll func(context.Context) (bool, error)
+	// enabledInCRI reports whether containerd is configured to set labels for containers that request none.
+	enabledInCRI func(context.Context) (bool, error)
 }
 
-// labels returns the labels of a container's process and of its files, as containerd's CRI plugin sets them for a kubelet; "" for
+// containerLabels returns the labels of a container's process and of its files, as containerd's CRI plugin sets them for a kubelet; "" for
 // none. A container that requests no label gets one if the plugin is configured to set it (enable_selinux).
-func (h selinuxHost) labels(ctx context.Context, c ContainerConfig) (process, files string, err error) {
+func (h selinuxHost) containerLabels(ctx context.Context, c ContainerConfig) (process, files string, err error) {
 	if _, err := os.Stat(h.root + "/enforce"); err != nil {
 		return "", "", nil
 	}
 	if c.Security.SELinux == nil {
-		if all, err := h.confinesAll(ctx); !all || err != nil {
+		if all, err := h.enabledInCRI(ctx); !all || err != nil {
 			return "", "", err
 		}
 	}
@@ -170,9 +170,9 @@ func podLevel(podUID string) string {
 	return fmt.Sprintf("s0:c%d,c%d", min(one, other), max(one, other))
 }
 
-// relabel sets the label of path and all files below it, so that containers with the label can use them. Some file systems have no
+// setSELinuxLabel sets the label of path and all files below it, so that containers with the label can use them. Some file systems have no
 // labels: this is no error.
-func relabel(path, label string) error {
+func setSELinuxLabel(path, label string) error {
 	if err := selinux.Chcon(path, label, true); err != nil && !errors.Is(err, unix.ENOTSUP) {
 		return fmt.Errorf("cannot give %s the SELinux label %s: %w", path, label, err)
 	}
@@ -190,13 +190,13 @@ func effectiveUser(s Security, img *image.Unpacked) (specs.User, error) {
 	if err := checkNonRoot(s, img.Config.User); err != nil {
 		return specs.User{}, err
 	}
-	found, err := user.GetExecUser(name, nil, source(img.Passwd), source(img.Group))
+	found, err := user.GetExecUser(name, nil, readerOrNil(img.Passwd), readerOrNil(img.Group))
 	if err != nil {
 		return specs.User{}, fmt.Errorf("%w: user %q of image %s: %w", ErrConfig, name, img.Ref, err)
 	}
 	// If the image names a group, the library leaves out the user's other groups.
 	alone, _, _ := strings.Cut(name, ":")
-	member, err := user.GetExecUser(alone, nil, source(img.Passwd), source(img.Group))
+	member, err := user.GetExecUser(alone, nil, readerOrNil(img.Passwd), readerOrNil(img.Group))
 	if err != nil {
 		return specs.User{}, fmt.Errorf("%w: user %q of image %s: %w", ErrConfig, alone, img.Ref, err)
 	}
@@ -253,8 +253,8 @@ func checkNonRoot(s Security, imageUser string) error {
 	return nil
 }
 
-// source returns a reader of data; a nil io.Reader if there is no file, as the library expects.
-func source(data []byte) io.Reader {
+// readerOrNil returns a reader of data; a nil io.Reader if there is no file, as the library expects.
+func readerOrNil(data []byte) io.Reader {
 	if data == nil {
 		return nil
 	}

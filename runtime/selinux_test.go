@@ -77,10 +77,10 @@ func TestSELinuxInTheSpec(t *testing.T) {
 		c := ContainerConfig{Pod: PodConfig{UID: "1", HostNetwork: true}, Command: []string{"true"}, Security: test.Security, Mounts: []Mount{
 			{Source: filepath.Dir(own), Destination: "/own", Relabel: true}, {Source: host, Destination: "/host"},
 		}}
-		if err := r.namespaces.Make(namespace.Pod{UID: "1", HostNetwork: true}); err != nil {
+		if err := r.namespaces.Create(namespace.Pod{UID: "1", HostNetwork: true}); err != nil {
 			t.Fatal(err)
 		}
-		s, err := r.spec(t.Context(), "1-web-0", c, &image.Unpacked{})
+		s, err := r.containerSpec(t.Context(), "1-web-0", c, &image.Unpacked{})
 		if err != nil {
 			t.Fatal(err)
 		}

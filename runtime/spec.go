@@ -29,9 +29,9 @@ const annotationGroup = "io.containerd.runc.v2.group"
 // specVersion is the oldest version of the OCI runtime spec that has all that is used here: crun before 1.14.3 refuses 1.2 and later.
 const specVersion = "1.1.0"
 
-// spec returns the container's spec for runc, based on containerd's default. It calls containerd only for a container with a target and,
+// containerSpec returns the container's spec for runc, based on containerd's default. It calls containerd only for a container with a target and,
 // on hosts with SELinux, once per connection.
-func (r *Runtime) spec(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (*oci.Spec, error) {
+func (r *Runtime) containerSpec(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (*oci.Spec, error) {
 	s, err := oci.GenerateSpec(r.client.Context(ctx), nil, &containers.Container{ID: key}, oci.WithoutRunMount)
 	if err != nil {
 		return nil, fmt.Errorf("cannot make the default spec: %w", err)
@@ -44,7 +44,7 @@ func (r *Runtime) spec(ctx context.Context, key string, c ContainerConfig, img *
 	if err := specSecurity(ctx, s, c.Security); err != nil {
 		return nil, err
 	}
-	if s.Process.SelinuxLabel, s.Linux.MountLabel, err = r.selinux.labels(ctx, c); err != nil {
+	if s.Process.SelinuxLabel, s.Linux.MountLabel, err = r.selinux.containerLabels(ctx, c); err != nil {
 		return nil, err
 	}
 	if err := r.specNamespaces(s, c); err != nil {
@@ -157,14 +157,14 @@ func (r *Runtime) specMounts(s *oci.Spec, c ContainerConfig, declared []Mount) e
 	shm := r.namespaces.Paths(c.Pod.UID).Shm
 	if c.Pod.HostIPC {
 		shm = "/dev/shm"
-	} else if err := relabel(shm, s.Linux.MountLabel); err != nil {
+	} else if err := setSELinuxLabel(shm, s.Linux.MountLabel); err != nil {
 		return err
 	}
 	s.Mounts = slices.DeleteFunc(s.Mounts, func(m specs.Mount) bool { return m.Destination == "/dev/shm" })
 	s.Mounts = append(s.Mounts, r.cgroups.Mount(c.Security.Privileged),
 		specs.Mount{Destination: "/dev/shm", Type: "bind", Source: shm, Options: []string{"rbind", "rw"}})
 	mounts := slices.Concat(declared, c.Mounts)
-	slices.SortStableFunc(mounts, func(a, b Mount) int { return depth(a.Destination) - depth(b.Destination) })
+	slices.SortStableFunc(mounts, func(a, b Mount) int { return pathDepth(a.Destination) - pathDepth(b.Destination) })
 	taken := map[string]bool{}
 	for _, m := range mounts {
 		taken[filepath.Clean(m.Destination)] = true
@@ -182,7 +182,7 @@ func (r *Runtime) specMounts(s *oci.Spec, c ContainerConfig, declared []Mount) e
 	return nil
 }
 
-func depth(path string) int { return strings.Count(filepath.Clean(path), "/") }
+func pathDepth(path string) int { return strings.Count(filepath.Clean(path), "/") }
 
 func specMount(s *oci.Spec, m Mount) (specs.Mount, error) {
 	access := "rw"
@@ -202,11 +202,11 @@ func specMount(s *oci.Spec, m Mount) (specs.Mount, error) {
 		}
 	}
 	if m.Relabel {
-		if err := relabel(m.Source, s.Linux.MountLabel); err != nil {
+		if err := setSELinuxLabel(m.Source, s.Linux.MountLabel); err != nil {
 			return specs.Mount{}, err
 		}
 	}
-	propagation, err := propagate(s, m)
+	propagation, err := applyPropagation(s, m)
 	if err != nil {
 		return specs.Mount{}, err
 	}
@@ -214,9 +214,9 @@ func specMount(s *oci.Spec, m Mount) (specs.Mount, error) {
 	return specs.Mount{Destination: m.Destination, Type: "bind", Source: m.Source, Options: options}, nil
 }
 
-// propagate returns the mount option for the mount's propagation. It also sets the propagation of the container's root, which must allow
+// applyPropagation returns the mount option for the mount's propagation. It also sets the propagation of the container's root, which must allow
 // it.
-func propagate(s *oci.Spec, m Mount) (string, error) {
+func applyPropagation(s *oci.Spec, m Mount) (string, error) {
 	switch m.Propagation {
 	case "", "private":
 		return "rprivate", nil

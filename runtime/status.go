@@ -29,11 +29,11 @@ func (r *Runtime) ContainerStatus(ctx context.Context, id string) (ContainerStat
 	key := containerKey(id)
 	record, err := r.client.ContainerService().Get(ctx, key)
 	if err != nil {
-		return ContainerStatus{}, fmt.Errorf("cannot look up container %s: %w", id, r.client.Native(err))
+		return ContainerStatus{}, fmt.Errorf("cannot look up container %s: %w", id, r.client.MapError(err))
 	}
 	response, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: key})
-	s := r.status(record, response.GetProcess())
-	switch err = r.client.Native(err); {
+	s := r.buildStatus(record, response.GetProcess())
+	switch err = r.client.MapError(err); {
 	case errors.Is(err, ErrNotFound), err != nil && s.State == ContainerExited: // the call may fail while the task is being deleted
 		return s, nil
 	case err != nil:
@@ -41,8 +41,8 @@ func (r *Runtime) ContainerStatus(ctx context.Context, id string) (ContainerStat
 	case s.State == ContainerSilent:
 		return ContainerStatus{}, fmt.Errorf("the shim of container %s does not answer: %w", id, ErrUnavailable)
 	}
-	if r.known.get(key).silent { // it was silent when the agent found it
-		r.addFound(record, response.Process)
+	if r.cache.get(key).shimUnresponsive { // it was silent when the agent found it
+		r.cacheContainer(record, response.Process)
 		r.watchLogWriter(key, int(s.Pid))
 	}
 	return s, nil
@@ -50,26 +50,26 @@ func (r *Runtime) ContainerStatus(ctx context.Context, id string) (ContainerStat
 
 // Containers lists all of picket's containers. It takes two seconds for each container whose shim does not answer.
 func (r *Runtime) Containers(ctx context.Context) ([]ContainerStatus, error) {
-	records, processes, err := r.list(ctx)
+	records, processes, err := r.listContainers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var all []ContainerStatus
 	for _, record := range records {
-		all = append(all, r.status(record, processes[record.ID]))
+		all = append(all, r.buildStatus(record, processes[record.ID]))
 	}
 	return all, nil
 }
 
-// list returns all containers that have picket's labels and, by id, the processes of those that have a task.
-func (r *Runtime) list(ctx context.Context) ([]containers.Container, map[string]*task.Process, error) {
+// listContainers returns all containers that have picket's labels and, by id, the processes of those that have a task.
+func (r *Runtime) listContainers(ctx context.Context) ([]containers.Container, map[string]*task.Process, error) {
 	records, err := r.client.ContainerService().List(ctx, "labels."+strconv.Quote(labelID))
 	if err != nil {
-		return nil, nil, fmt.Errorf("cannot list containers: %w", r.client.Native(err))
+		return nil, nil, fmt.Errorf("cannot list containers: %w", r.client.MapError(err))
 	}
 	response, err := r.client.TaskService().List(ctx, &tasks.ListTasksRequest{})
 	if err != nil {
-		return nil, nil, fmt.Errorf("cannot list tasks: %w", r.client.Native(err))
+		return nil, nil, fmt.Errorf("cannot list tasks: %w", r.client.MapError(err))
 	}
 	processes := map[string]*task.Process{}
 	for _, p := range response.Tasks {
@@ -78,11 +78,11 @@ func (r *Runtime) list(ctx context.Context) ([]containers.Container, map[string]
 	return records, processes, nil
 }
 
-// status combines containerd's data with the agent's own (known); process is nil without a task.
-func (r *Runtime) status(record containers.Container, process *task.Process) ContainerStatus {
+// buildStatus combines containerd's data with the agent's own (known); process is nil without a task.
+func (r *Runtime) buildStatus(record containers.Container, process *task.Process) ContainerStatus {
 	labels := maps.Clone(record.Labels)
 	attempt, _ := strconv.Atoi(labels[labelAttempt]) // record wrote it
-	c := r.known.get(record.ID)
+	c := r.cache.get(record.ID)
 	s := ContainerStatus{
 		ID: labels[labelID], PodUID: labels[labelPodUID], Name: labels[labelName], Attempt: attempt, Labels: labels,
 		ImageRef: record.Image, State: ContainerUnknown, CreatedAt: record.CreatedAt, StartedAt: c.startedAt,
@@ -114,54 +114,54 @@ func (r *Runtime) status(record containers.Container, process *task.Process) Con
 	return s
 }
 
-// findContainers adds all containers to known, because an earlier agent may have created them, or this agent may have missed events. It
+// syncContainers adds all containers to known, because an earlier agent may have created them, or this agent may have missed events. It
 // has the tasks of exited ones deleted, and returns the pids of the running ones, by the container's key.
-func (r *Runtime) findContainers(ctx context.Context) (running map[string]int, err error) {
-	records, processes, err := r.list(ctx)
+func (r *Runtime) syncContainers(ctx context.Context) (running map[string]int, err error) {
+	records, processes, err := r.listContainers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	running = map[string]int{}
 	for _, record := range records {
 		p := processes[record.ID]
-		r.addFound(record, p)
-		r.countKills(record.ID)
-		switch state := r.status(record, p).State; {
+		r.cacheContainer(record, p)
+		r.resetOOMBaseline(record.ID)
+		switch state := r.buildStatus(record, p).State; {
 		case p.GetStatus() == task.Status_RUNNING:
 			running[record.ID] = int(p.GetPid())
 		case state == ContainerExited, state == ContainerSilent: // a silent one may have exited
-			r.collectSoon(ctx, record.ID)
+			r.scheduleTaskDeletion(ctx, record.ID)
 		}
 	}
-	return running, errors.Join(r.findReapers(ctx), r.images.FindMounted(ctx))
+	return running, errors.Join(r.syncReapers(ctx), r.images.FindMounted(ctx))
 }
 
-// addFound adds a container that containerd listed to known; process is nil without a task.
-func (r *Runtime) addFound(record containers.Container, process *task.Process) {
-	r.known.add(record.ID, knownContainer{
-		id: record.Labels[labelID], podUID: record.Labels[labelPodUID], logged: strings.HasPrefix(process.GetStdout(), "binary:"),
-		silent: process != nil && process.Status == task.Status_UNKNOWN,
+// cacheContainer adds a container that containerd listed to known; process is nil without a task.
+func (r *Runtime) cacheContainer(record containers.Container, process *task.Process) {
+	r.cache.add(record.ID, cachedContainer{
+		id: record.Labels[labelID], podUID: record.Labels[labelPodUID], hasLogWriter: strings.HasPrefix(process.GetStdout(), "binary:"),
+		shimUnresponsive: process != nil && process.Status == task.Status_UNKNOWN,
 	})
 }
 
-// statsPatience bounds the wait for a shim's answer, so that a shim that hangs does not hold up the figures of other containers.
-const statsPatience = 2 * time.Second
+// statsTimeout bounds the wait for a shim's answer, so that a shim that hangs does not hold up the figures of other containers.
+const statsTimeout = 2 * time.Second
 
 // Stats returns a running container's resource usage, from its cgroup. ErrNotFound: it does not run, or its shim does not answer.
 func (r *Runtime) Stats(ctx context.Context, id string) (Stats, error) {
-	u, err := r.usage(ctx, id)
+	u, err := r.containerUsage(ctx, id)
 	return u.Stats, err
 }
 
-func (r *Runtime) usage(ctx context.Context, id string) (Usage, error) {
-	patient, cancel := context.WithTimeout(ctx, statsPatience)
+func (r *Runtime) containerUsage(ctx context.Context, id string) (Usage, error) {
+	patient, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
 	response, err := r.client.TaskService().Metrics(patient, &tasks.MetricsRequest{Filters: []string{"id==" + containerKey(id)}})
 	switch {
-	case shim.Unanswered(ctx, err):
+	case shim.IsTimeout(ctx, err):
 		return Usage{}, fmt.Errorf("the shim of container %s does not answer: %w", id, ErrNotFound)
 	case err != nil:
-		return Usage{}, fmt.Errorf("cannot read the container's figures: %w", r.client.Native(err))
+		return Usage{}, fmt.Errorf("cannot read the container's figures: %w", r.client.MapError(err))
 	}
 	if len(response.Metrics) == 0 {
 		return Usage{}, fmt.Errorf("container %s does not run: %w", id, ErrNotFound)
@@ -186,7 +186,7 @@ func (r *Runtime) AllUsage(ctx context.Context, ids []string) (map[string]Usage,
 	for _, id := range ids {
 		known[containerKey(id)] = id
 	}
-	patient, cancel := context.WithTimeout(ctx, statsPatience)
+	patient, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
 	response, err := r.client.TaskService().Metrics(patient, &tasks.MetricsRequest{})
 	complete := err == nil && patient.Err() == nil
@@ -205,10 +205,10 @@ func (r *Runtime) AllUsage(ctx context.Context, ids []string) (map[string]Usage,
 	missing := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { _, ok := all[id]; return ok })
 	var mu sync.Mutex
 	var each errgroup.Group
-	each.SetLimit(statsInParallel) // each shim that does not answer takes statsPatience
+	each.SetLimit(statsInParallel) // each shim that does not answer takes statsTimeout
 	for _, id := range missing {
 		each.Go(func() error {
-			u, err := r.usage(ctx, id)
+			u, err := r.containerUsage(ctx, id)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
@@ -268,11 +268,11 @@ func statsOf(figures any) (s Stats, err error) {
 func (r *Runtime) LayerUsage(ctx context.Context, id string) (int64, error) {
 	record, err := r.client.ContainerService().Get(ctx, containerKey(id))
 	if err != nil {
-		return 0, fmt.Errorf("cannot look up container %s: %w", id, r.client.Native(err))
+		return 0, fmt.Errorf("cannot look up container %s: %w", id, r.client.MapError(err))
 	}
 	usage, err := r.client.SnapshotService(record.Snapshotter).Usage(ctx, record.SnapshotKey)
 	if err != nil {
-		return 0, fmt.Errorf("cannot measure what container %s has written: %w", id, r.client.Native(err))
+		return 0, fmt.Errorf("cannot measure what container %s has written: %w", id, r.client.MapError(err))
 	}
 	return usage.Size, nil
 }

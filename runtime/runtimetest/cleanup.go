@@ -23,8 +23,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// temporary is the pattern of StartTemporary's directories.
-const temporary = "pkt-"
+// tempDirPrefix is the pattern of StartTemporary's directories.
+const tempDirPrefix = "pkt-"
 
 // Close ends everything that containerd ran, containerd itself, and removes Dir with what is mounted in it. It goes on after
 // an error: what could not be done in order is done by force.
@@ -96,7 +96,7 @@ func (c *Containerd) Shims() []int { return shimsOf(c.Address) }
 
 func shimsOf(address string) []int {
 	var pids []int
-	for _, pid := range processes() {
+	for _, pid := range allPIDs() {
 		cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // gone: empty
 		args := strings.Split(string(cmdline), "\x00")
 		if strings.HasPrefix(filepath.Base(args[0]), "containerd-shim") && slices.Contains(args, address) {
@@ -106,7 +106,7 @@ func shimsOf(address string) []int {
 	return pids
 }
 
-func processes() []int {
+func allPIDs() []int {
 	entries, _ := os.ReadDir("/proc")
 	var pids []int
 	for _, e := range entries {
@@ -120,7 +120,7 @@ func processes() []int {
 // Children lists the processes whose parent is pid: of a shim, its containers' first processes and the log writers.
 func Children(pid int) []int {
 	var found []int
-	for _, p := range processes() {
+	for _, p := range allPIDs() {
 		if parentOf(p) == pid {
 			found = append(found, p)
 		}
@@ -250,11 +250,11 @@ func unmountUnder(dir string) error {
 	return errors.Join(errs...)
 }
 
-// sweep ends what a caller of StartTemporary that was killed left behind. Its containerd died with it; containers do not.
-func sweep(ctx context.Context) {
-	dirs, _ := filepath.Glob(filepath.Join(os.TempDir(), temporary+"*"))
+// cleanUpAbandoned ends what a caller of StartTemporary that was killed left behind. Its containerd died with it; containers do not.
+func cleanUpAbandoned(ctx context.Context) {
+	dirs, _ := filepath.Glob(filepath.Join(os.TempDir(), tempDirPrefix+"*"))
 	for _, dir := range dirs {
-		lock, err := own(dir, 0)
+		lock, err := lockDir(dir, 0)
 		if err != nil {
 			continue // being made, in use, or not ours
 		}
@@ -272,11 +272,11 @@ func sweep(ctx context.Context) {
 
 // newDir makes a temporary directory and takes its lock. It has no name that sweep looks for until it is locked.
 func newDir() (dir string, lock *os.File, err error) {
-	unlocked, err := os.MkdirTemp("", "new-"+temporary)
+	unlocked, err := os.MkdirTemp("", "new-"+tempDirPrefix)
 	if err != nil {
 		return "", nil, fmt.Errorf("cannot make containerd's directory: %w", err)
 	}
-	if lock, err = own(unlocked, os.O_CREATE); err != nil {
+	if lock, err = lockDir(unlocked, os.O_CREATE); err != nil {
 		return "", nil, err
 	}
 	dir = filepath.Join(filepath.Dir(unlocked), strings.TrimPrefix(filepath.Base(unlocked), "new-"))
@@ -286,8 +286,8 @@ func newDir() (dir string, lock *os.File, err error) {
 	return dir, lock, nil
 }
 
-// own takes the lock that says that dir is in use, as long as this process lives. flag is os.O_CREATE for a new dir.
-func own(dir string, flag int) (*os.File, error) {
+// lockDir takes the lock that says that dir is in use, as long as this process lives. flag is os.O_CREATE for a new dir.
+func lockDir(dir string, flag int) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "owner"), os.O_RDWR|flag, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("cannot open lock: %w", err)

@@ -68,7 +68,7 @@ func StartContainerd(t testing.TB) *Containerd {
 // StartTemporary starts a containerd in a new temporary directory, which Close removes. It first ends what an earlier
 // caller that was killed left behind.
 func StartTemporary(ctx context.Context) (*Containerd, error) {
-	sweep(ctx)
+	cleanUpAbandoned(ctx)
 	dir, lock, err := newDir()
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func StartIn(ctx context.Context, dir, network string) (*Containerd, error) {
 	if longest := c.Address + ".ttrpc"; len(longest) > maxSocketPath {
 		return nil, fmt.Errorf("containerd's directory %s is too long for a unix socket: %d bytes are left for it", dir, maxSocketPath-len("/"+socketName+".ttrpc"))
 	}
-	if err := c.configure(); err != nil {
+	if err := c.writeConfig(); err != nil {
 		return nil, err
 	}
 	if err := c.Restart(ctx); err != nil {
@@ -120,8 +120,8 @@ func findContainerd() (string, error) {
 	return filepath.Abs(path)
 }
 
-// unwanted plugins listen, write elsewhere or need what is not there. Names that a version does not know are ignored by it.
-var unwanted = []string{
+// disabledPlugins plugins listen, write elsewhere or need what is not there. Names that a version does not know are ignored by it.
+var disabledPlugins = []string{
 	"io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "io.containerd.podsandbox.controller.v1.podsandbox",
 	"io.containerd.nri.v1.nri", "io.containerd.internal.v1.opt", "io.containerd.internal.v1.restart", "io.containerd.internal.v1.cri",
 	"io.containerd.snapshotter.v1.aufs", "io.containerd.snapshotter.v1.btrfs", "io.containerd.snapshotter.v1.zfs",
@@ -129,7 +129,7 @@ var unwanted = []string{
 	"io.containerd.tracing.processor.v1.otlp", "io.containerd.internal.v1.tracing",
 }
 
-func (c *Containerd) configure() error {
+func (c *Containerd) writeConfig() error {
 	config := fmt.Sprintf(`version = 2
 root = %q
 state = %q
@@ -138,7 +138,7 @@ disabled_plugins = ["%s"]
   address = %q
 [ttrpc]
   address = %q
-`, filepath.Join(c.Dir, "root"), filepath.Join(c.Dir, "state"), strings.Join(unwanted, `", "`), c.Address, c.Address+".ttrpc")
+`, filepath.Join(c.Dir, "root"), filepath.Join(c.Dir, "state"), strings.Join(disabledPlugins, `", "`), c.Address, c.Address+".ttrpc")
 	if err := os.MkdirAll(c.Dir, 0o711); err != nil {
 		return fmt.Errorf("cannot make containerd's directory: %w", err)
 	}
@@ -169,11 +169,11 @@ func (c *Containerd) Restart(ctx context.Context) error {
 		return fmt.Errorf("cannot start containerd: %w", err)
 	}
 	c.cmd = cmd
-	return c.answers(ctx)
+	return c.waitUntilReady(ctx)
 }
 
-// answers waits until containerd serves.
-func (c *Containerd) answers(ctx context.Context) error {
+// waitUntilReady waits until containerd serves.
+func (c *Containerd) waitUntilReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	cl, err := c.Client("default")
@@ -195,14 +195,14 @@ func (c *Containerd) answers(ctx context.Context) error {
 	}
 }
 
-// connect tries often while containerd starts, and waits for one that is slow to answer.
-var connect = grpc.ConnectParams{
+// connectParams tries often while containerd starts, and waits for one that is slow to answer.
+var connectParams = grpc.ConnectParams{
 	Backoff: backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.6, MaxDelay: 100 * time.Millisecond}, MinConnectTimeout: startTimeout,
 }
 
 // Client connects to it; the caller closes it.
 func (c *Containerd) Client(namespace string) (*client.Client, error) {
-	cl, err := client.New(c.Address, client.WithDefaultNamespace(namespace), client.WithExtraDialOpts([]grpc.DialOption{grpc.WithConnectParams(connect)}))
+	cl, err := client.New(c.Address, client.WithDefaultNamespace(namespace), client.WithExtraDialOpts([]grpc.DialOption{grpc.WithConnectParams(connectParams)}))
 	if err != nil {
 		return nil, fmt.Errorf("cannot make a containerd client: %w", err)
 	}
@@ -210,10 +210,10 @@ func (c *Containerd) Client(namespace string) (*client.Client, error) {
 }
 
 // Stop ends containerd in order; its containers live on. It does nothing when containerd does not run.
-func (c *Containerd) Stop() error { return c.end(syscall.SIGTERM) }
+func (c *Containerd) Stop() error { return c.stopWithSignal(syscall.SIGTERM) }
 
 // Kill ends containerd at once, as a crash would; its containers live on.
-func (c *Containerd) Kill() error { return c.end(syscall.SIGKILL) }
+func (c *Containerd) Kill() error { return c.stopWithSignal(syscall.SIGKILL) }
 
 // Signal sends a signal to containerd, which runs.
 func (c *Containerd) Signal(signal syscall.Signal) error {
@@ -223,7 +223,7 @@ func (c *Containerd) Signal(signal syscall.Signal) error {
 	return nil
 }
 
-func (c *Containerd) end(signal syscall.Signal) error {
+func (c *Containerd) stopWithSignal(signal syscall.Signal) error {
 	if c.cmd == nil {
 		return nil
 	}

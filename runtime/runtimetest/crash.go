@@ -69,7 +69,7 @@ func (c *Containerd) killAtOnce() error {
 			return nil
 		}
 		signalAll(shims, syscall.SIGSTOP)
-		below := slices.DeleteFunc(descendants(shims), func(pid int) bool { return killed[pid] })
+		below := slices.DeleteFunc(liveDescendants(shims), func(pid int) bool { return killed[pid] })
 		if len(below) == 0 {
 			signalAll(shims, syscall.SIGKILL)
 		}
@@ -87,10 +87,10 @@ func signalAll(pids []int, signal syscall.Signal) {
 	}
 }
 
-// descendants are the processes below, the dead left out.
-func descendants(pids []int) []int {
+// liveDescendants are the processes below, the dead left out.
+func liveDescendants(pids []int) []int {
 	children := make(map[int][]int)
-	for _, pid := range processes() {
+	for _, pid := range allPIDs() {
 		parent := parentOf(pid)
 		children[parent] = append(children[parent], pid)
 	}

@@ -26,7 +26,7 @@ type Fake struct {
 	images      []runtime.ImageRequest
 	fail        map[string]error
 	hang        map[string]bool
-	deaf        map[string]bool
+	ignoresStop map[string]bool
 	silent      map[string]bool
 	exec        func(id string, e runtime.ExecConfig) (int, error)
 	send        func(runtime.Event)
@@ -48,7 +48,7 @@ type Fake struct {
 func NewFake() *Fake {
 	return &Fake{
 		containers: map[string]*runtime.ContainerStatus{}, configs: map[string]runtime.ContainerConfig{}, pods: map[string]runtime.PodConfig{},
-		fail: map[string]error{}, hang: map[string]bool{}, deaf: map[string]bool{}, silent: map[string]bool{}, subscribers: map[*subscriber]bool{},
+		fail: map[string]error{}, hang: map[string]bool{}, ignoresStop: map[string]bool{}, silent: map[string]bool{}, subscribers: map[*subscriber]bool{},
 		send: func(runtime.Event) {}, layers: map[string]int64{}, blobs: map[string]runtime.ImageBlob{},
 	}
 }
@@ -62,17 +62,17 @@ func ShortID(id string) string {
 	return id
 }
 
-// call writes a call down and answers for it as it was told to.
-func (f *Fake) call(ctx context.Context, format string, args ...any) error {
+// recordCall writes a call down and answers for it as it was told to.
+func (f *Fake) recordCall(ctx context.Context, format string, args ...any) error {
 	text := fmt.Sprintf(format, args...)
 	f.mu.Lock()
 	f.calls = append(f.calls, text)
 	f.at = append(f.at, time.Now())
 	f.mu.Unlock()
-	return f.answer(ctx, text)
+	return f.injectFault(ctx, text)
 }
 
-func (f *Fake) answer(ctx context.Context, text string) error {
+func (f *Fake) injectFault(ctx context.Context, text string) error {
 	f.mu.Lock()
 	var err error
 	hang := false
@@ -99,7 +99,7 @@ func (f *Fake) EnsureImage(ctx context.Context, r runtime.ImageRequest) (runtime
 	f.mu.Lock()
 	f.images = append(f.images, r)
 	f.mu.Unlock()
-	if err := f.call(ctx, "image %s", r.Ref); err != nil {
+	if err := f.recordCall(ctx, "image %s", r.Ref); err != nil {
 		return runtime.Image{}, err
 	}
 	if f.tags != nil {
@@ -109,7 +109,7 @@ func (f *Fake) EnsureImage(ctx context.Context, r runtime.ImageRequest) (runtime
 }
 
 func (f *Fake) MountImage(ctx context.Context, _, ref, _ string) error {
-	return f.call(ctx, "mount image %s", ref)
+	return f.recordCall(ctx, "mount image %s", ref)
 }
 
 func (f *Fake) SetUpPod(ctx context.Context, p runtime.PodConfig) (runtime.PodStatus, error) {
@@ -117,7 +117,7 @@ func (f *Fake) SetUpPod(ctx context.Context, p runtime.PodConfig) (runtime.PodSt
 	if len(p.Ports) > 0 {
 		text = "setup with ports"
 	}
-	if err := f.call(ctx, "%s", text); err != nil {
+	if err := f.recordCall(ctx, "%s", text); err != nil {
 		return runtime.PodStatus{}, err
 	}
 	f.mu.Lock()
@@ -138,7 +138,7 @@ func (f *Fake) SetUpPod(ctx context.Context, p runtime.PodConfig) (runtime.PodSt
 
 // UnpublishPorts makes a pod's host ports free.
 func (f *Fake) UnpublishPorts(ctx context.Context, p runtime.PodConfig) error {
-	if err := f.call(ctx, "unpublish"); err != nil {
+	if err := f.recordCall(ctx, "unpublish"); err != nil {
 		return err
 	}
 	f.mu.Lock()
@@ -151,7 +151,7 @@ func (f *Fake) UnpublishPorts(ctx context.Context, p runtime.PodConfig) error {
 }
 
 func (f *Fake) TearDownPod(ctx context.Context, p runtime.PodConfig) error {
-	if err := f.call(ctx, "teardown"); err != nil {
+	if err := f.recordCall(ctx, "teardown"); err != nil {
 		return err
 	}
 	f.mu.Lock()
@@ -161,7 +161,7 @@ func (f *Fake) TearDownPod(ctx context.Context, p runtime.PodConfig) error {
 }
 
 func (f *Fake) CreateContainer(ctx context.Context, c runtime.ContainerConfig) error {
-	if err := f.call(ctx, "create %s", ShortID(c.ID)); err != nil {
+	if err := f.recordCall(ctx, "create %s", ShortID(c.ID)); err != nil {
 		return err
 	}
 	f.mu.Lock()
@@ -175,7 +175,7 @@ func (f *Fake) CreateContainer(ctx context.Context, c runtime.ContainerConfig) e
 }
 
 func (f *Fake) StartContainer(ctx context.Context, id string) error {
-	if err := f.call(ctx, "start %s", ShortID(id)); err != nil {
+	if err := f.recordCall(ctx, "start %s", ShortID(id)); err != nil {
 		return err
 	}
 	f.mu.Lock()
@@ -190,13 +190,13 @@ func (f *Fake) StartContainer(ctx context.Context, id string) error {
 
 // SignalContainer ends the container: 143, or 137 for SIGKILL, which alone ends a deaf one.
 func (f *Fake) SignalContainer(ctx context.Context, id, signal string) error {
-	if err := f.call(ctx, "signal %s %s", ShortID(id), signal); err != nil {
+	if err := f.recordCall(ctx, "signal %s %s", ShortID(id), signal); err != nil {
 		return err
 	}
 	f.mu.Lock()
 	c, ok := f.containers[id]
 	runs := ok && c.State == runtime.ContainerRunning
-	deaf := f.deaf[ShortID(id)]
+	deaf := f.ignoresStop[ShortID(id)]
 	f.mu.Unlock()
 	switch {
 	case !runs:
@@ -210,7 +210,7 @@ func (f *Fake) SignalContainer(ctx context.Context, id, signal string) error {
 }
 
 func (f *Fake) RemoveContainer(ctx context.Context, id string) error {
-	if err := f.call(ctx, "remove %s", ShortID(id)); err != nil {
+	if err := f.recordCall(ctx, "remove %s", ShortID(id)); err != nil {
 		return err
 	}
 	f.Forget(id)
@@ -218,7 +218,7 @@ func (f *Fake) RemoveContainer(ctx context.Context, id string) error {
 }
 
 func (f *Fake) ContainerStatus(ctx context.Context, id string) (runtime.ContainerStatus, error) {
-	if err := f.call(ctx, "status %s", ShortID(id)); err != nil {
+	if err := f.recordCall(ctx, "status %s", ShortID(id)); err != nil {
 		return runtime.ContainerStatus{}, err
 	}
 	f.mu.Lock()
@@ -234,7 +234,7 @@ func (f *Fake) ContainerStatus(ctx context.Context, id string) (runtime.Containe
 }
 
 func (f *Fake) Exec(ctx context.Context, id string, e runtime.ExecConfig) (int, error) {
-	if err := f.answer(ctx, "exec "+ShortID(id)); err != nil {
+	if err := f.injectFault(ctx, "exec "+ShortID(id)); err != nil {
 		return 0, err
 	}
 	f.mu.Lock()
@@ -248,7 +248,7 @@ func (f *Fake) Exec(ctx context.Context, id string, e runtime.ExecConfig) (int, 
 
 // Attach finds containers that say nothing, until ctx ends.
 func (f *Fake) Attach(ctx context.Context, id string, _ runtime.AttachConfig) error {
-	if err := f.answer(ctx, "attach "+ShortID(id)); err != nil {
+	if err := f.injectFault(ctx, "attach "+ShortID(id)); err != nil {
 		return err
 	}
 	<-ctx.Done()
@@ -257,7 +257,7 @@ func (f *Fake) Attach(ctx context.Context, id string, _ runtime.AttachConfig) er
 
 // Dial finds nothing that listens.
 func (f *Fake) Dial(ctx context.Context, _ runtime.PodConfig, port uint16) (net.Conn, error) {
-	if err := f.answer(ctx, "dial"); err != nil {
+	if err := f.injectFault(ctx, "dial"); err != nil {
 		return nil, err
 	}
 	return nil, fmt.Errorf("nothing listens on port %d", port)
@@ -289,7 +289,7 @@ func (f *Fake) Traffic(podUIDs []string) map[string][]runtime.Interface {
 
 // Stats of a container that runs are those of one that keeps half a core busy from its start and holds a mebibyte.
 func (f *Fake) Stats(ctx context.Context, id string) (runtime.Stats, error) {
-	if err := f.answer(ctx, "stats "+ShortID(id)); err != nil {
+	if err := f.injectFault(ctx, "stats "+ShortID(id)); err != nil {
 		return runtime.Stats{}, err
 	}
 	f.mu.Lock()
@@ -303,14 +303,14 @@ func (f *Fake) Stats(ctx context.Context, id string) (runtime.Stats, error) {
 }
 
 func (f *Fake) Containers(ctx context.Context) ([]runtime.ContainerStatus, error) {
-	if err := f.answer(ctx, "containers"); err != nil {
+	if err := f.injectFault(ctx, "containers"); err != nil {
 		return nil, err
 	}
 	return f.List(), nil
 }
 
 func (f *Fake) PodUIDs(ctx context.Context) ([]string, error) {
-	if err := f.answer(ctx, "pods"); err != nil {
+	if err := f.injectFault(ctx, "pods"); err != nil {
 		return nil, err
 	}
 	f.mu.Lock()
@@ -324,10 +324,10 @@ func (f *Fake) PodUIDs(ctx context.Context) ([]string, error) {
 }
 
 func (f *Fake) Version(ctx context.Context) (string, error) {
-	return "1.6.20", f.answer(ctx, "version")
+	return "1.6.20", f.injectFault(ctx, "version")
 }
 
-func (f *Fake) ImportImages(ctx context.Context) error { return f.answer(ctx, "import") }
+func (f *Fake) ImportImages(ctx context.Context) error { return f.injectFault(ctx, "import") }
 
 // ImageTraffic is none.
 func (f *Fake) ImageTraffic() (peers, registries int64) { return 0, 0 }
@@ -362,7 +362,7 @@ func (f *Fake) ImageUsage() (count int, bytes int64) { return 1, 1 << 20 }
 
 // LayerUsage is what SetLayer says, else nothing.
 func (f *Fake) LayerUsage(ctx context.Context, id string) (int64, error) {
-	if err := f.answer(ctx, "usage "+ShortID(id)); err != nil {
+	if err := f.injectFault(ctx, "usage "+ShortID(id)); err != nil {
 		return 0, err
 	}
 	f.mu.Lock()
@@ -371,7 +371,9 @@ func (f *Fake) LayerUsage(ctx context.Context, id string) (int64, error) {
 }
 
 // ImageStore is nowhere.
-func (f *Fake) ImageStore(ctx context.Context) (string, error) { return "", f.answer(ctx, "store") }
+func (f *Fake) ImageStore(ctx context.Context) (string, error) {
+	return "", f.injectFault(ctx, "store")
+}
 
 // ImageRoomWanted never rings.
 func (f *Fake) ImageRoomWanted() <-chan struct{} { return nil }
@@ -385,7 +387,7 @@ func (f *Fake) NetworkRefused() string {
 
 // CollectImages removes what SetCollection says.
 func (f *Fake) CollectImages(ctx context.Context, pinned []string) (runtime.ImageCollection, error) {
-	if err := f.call(ctx, "collect images but %s", strings.Join(pinned, " ")); err != nil {
+	if err := f.recordCall(ctx, "collect images but %s", strings.Join(pinned, " ")); err != nil {
 		return runtime.ImageCollection{}, err
 	}
 	f.mu.Lock()

@@ -39,7 +39,7 @@ func (f *Fake) SetHang(prefix string, on bool) {
 func (f *Fake) SetDeaf(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.deaf[name] = true
+	f.ignoresStop[name] = true
 }
 
 // SetSilent has the shim of a container ("web-0") answer no more, or again.
@@ -106,7 +106,7 @@ func (f *Fake) emit(e runtime.Event) {
 	f.mu.Lock()
 	send := f.send
 	for s := range f.subscribers {
-		s.put(e)
+		s.enqueue(e)
 	}
 	f.mu.Unlock()
 	send(e)
@@ -210,20 +210,20 @@ func (f *Fake) When(t testing.TB, text string) time.Time {
 type subscriber struct {
 	mu    sync.Mutex
 	queue []runtime.Event
-	bell  chan struct{}
+	wake  chan struct{}
 }
 
-func (s *subscriber) put(e runtime.Event) {
+func (s *subscriber) enqueue(e runtime.Event) {
 	s.mu.Lock()
 	s.queue = append(s.queue, e)
 	s.mu.Unlock()
 	select {
-	case s.bell <- struct{}{}:
+	case s.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (s *subscriber) take() []runtime.Event {
+func (s *subscriber) dequeueAll() []runtime.Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	queue := s.queue
@@ -233,11 +233,11 @@ func (s *subscriber) take() []runtime.Event {
 
 // Subscribe sends EventConnected first, or when SetDown brings containerd back.
 func (f *Fake) Subscribe(ctx context.Context) <-chan runtime.Event {
-	s := &subscriber{bell: make(chan struct{}, 1)}
+	s := &subscriber{wake: make(chan struct{}, 1)}
 	f.mu.Lock()
 	f.subscribers[s] = true
 	if !f.down {
-		s.put(runtime.Event{Kind: runtime.EventConnected, At: time.Now()})
+		s.enqueue(runtime.Event{Kind: runtime.EventConnected, At: time.Now()})
 	}
 	f.mu.Unlock()
 	events := make(chan runtime.Event)
@@ -249,7 +249,7 @@ func (f *Fake) Subscribe(ctx context.Context) <-chan runtime.Event {
 			delete(f.subscribers, s)
 		}()
 		for {
-			for _, e := range s.take() {
+			for _, e := range s.dequeueAll() {
 				select {
 				case events <- e:
 				case <-ctx.Done():
@@ -257,7 +257,7 @@ func (f *Fake) Subscribe(ctx context.Context) <-chan runtime.Event {
 				}
 			}
 			select {
-			case <-s.bell:
+			case <-s.wake:
 			case <-ctx.Done():
 				return
 			}

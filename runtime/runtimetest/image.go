@@ -72,7 +72,7 @@ var accounts = map[string]File{
 
 // Build makes the image; equal images are equal to the bit.
 func (i Image) Build() (v1.Image, error) {
-	layers, err := i.layers()
+	layers, err := i.buildLayers()
 	if err != nil {
 		return nil, err
 	}
@@ -85,26 +85,26 @@ func (i Image) Build() (v1.Image, error) {
 		return nil, fmt.Errorf("cannot make the image: %w", err)
 	}
 	file = file.DeepCopy()
-	file.OS, file.Architecture, file.Config = "linux", goruntime.GOARCH, i.config()
+	file.OS, file.Architecture, file.Config = "linux", goruntime.GOARCH, i.configWithDefaults()
 	return mutate.ConfigFile(image, file)
 }
 
-func (i Image) layers() ([]v1.Layer, error) {
+func (i Image) buildLayers() ([]v1.Layer, error) {
 	if i.Base == nil {
 		files := maps.Clone(accounts)
 		maps.Copy(files, i.Files)
-		busybox, err := layer(withBusybox(files))
+		busybox, err := newLayer(withBusybox(files))
 		return []v1.Layer{busybox}, err
 	}
-	base, err := layer(rootfs(i.Base, nil))
+	base, err := newLayer(rootfsTar(i.Base, nil))
 	if err != nil {
 		return nil, err
 	}
-	files, err := layer(rootfs(i.Files, nil))
+	files, err := newLayer(rootfsTar(i.Files, nil))
 	return []v1.Layer{base, files}, err
 }
 
-func layer(content []byte, err error) (v1.Layer, error) {
+func newLayer(content []byte, err error) (v1.Layer, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func layer(content []byte, err error) (v1.Layer, error) {
 	return l, nil
 }
 
-func (i Image) config() v1.Config {
+func (i Image) configWithDefaults() v1.Config {
 	c := i.Config
 	if len(c.Cmd)+len(c.Entrypoint) == 0 {
 		c.Cmd = []string{"sh"}
@@ -136,31 +136,31 @@ func withBusybox(files map[string]File) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return rootfs(files, func(l *layerWriter) {
-		l.file("/bin/busybox", File{Content: program, Mode: 0o755})
+	return rootfsTar(files, func(l *layerWriter) {
+		l.addFile("/bin/busybox", File{Content: program, Mode: 0o755})
 		for _, applet := range names {
 			if applet != "busybox" {
-				l.add(&tar.Header{Typeflag: tar.TypeLink, Name: "bin/" + applet, Linkname: "bin/busybox", Mode: 0o755}, nil)
+				l.addEntry(&tar.Header{Typeflag: tar.TypeLink, Name: "bin/" + applet, Linkname: "bin/busybox", Mode: 0o755}, nil)
 			}
 		}
-		l.add(&tar.Header{Typeflag: tar.TypeLink, Name: "usr/bin/env", Linkname: "bin/busybox", Mode: 0o755}, nil)
+		l.addEntry(&tar.Header{Typeflag: tar.TypeLink, Name: "usr/bin/env", Linkname: "bin/busybox", Mode: 0o755}, nil)
 	})
 }
 
-// rootfs is a layer's tar: the directories of a file system, what before adds, and files.
-func rootfs(files map[string]File, before func(*layerWriter)) ([]byte, error) {
+// rootfsTar is a layer's tar: the directories of a file system, what before adds, and files.
+func rootfsTar(files map[string]File, before func(*layerWriter)) ([]byte, error) {
 	var out bytes.Buffer
 	l := &layerWriter{tar: tar.NewWriter(&out), made: map[string]bool{"/": true}}
 	for _, dir := range []string{"/bin", "/dev", "/etc", "/home/app", "/proc", "/root", "/sys", "/usr/bin", "/var"} {
-		l.dir(dir, 0o755)
+		l.addDir(dir, 0o755)
 	}
-	l.dir("/tmp", 0o1777)
+	l.addDir("/tmp", 0o1777)
 	if before != nil {
 		before(l)
 	}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		l.dir(path.Dir(name), 0o755)
-		l.file(name, files[name])
+		l.addDir(path.Dir(name), 0o755)
+		l.addFile(name, files[name])
 	}
 	if err := l.tar.Close(); l.err == nil {
 		l.err = err
@@ -175,7 +175,7 @@ type layerWriter struct {
 	err  error
 }
 
-func (l *layerWriter) add(h *tar.Header, content []byte) {
+func (l *layerWriter) addEntry(h *tar.Header, content []byte) {
 	h.Size = int64(len(content))
 	if l.err == nil {
 		l.err = l.tar.WriteHeader(h)
@@ -185,24 +185,24 @@ func (l *layerWriter) add(h *tar.Header, content []byte) {
 	}
 }
 
-func (l *layerWriter) dir(name string, mode int64) {
+func (l *layerWriter) addDir(name string, mode int64) {
 	if l.made[name] {
 		return
 	}
 	l.made[name] = true
-	l.dir(path.Dir(name), 0o755)
-	l.add(&tar.Header{Typeflag: tar.TypeDir, Name: name[1:] + "/", Mode: mode}, nil)
+	l.addDir(path.Dir(name), 0o755)
+	l.addEntry(&tar.Header{Typeflag: tar.TypeDir, Name: name[1:] + "/", Mode: mode}, nil)
 }
 
-func (l *layerWriter) file(name string, f File) {
+func (l *layerWriter) addFile(name string, f File) {
 	if f.Link != "" {
-		l.add(&tar.Header{Typeflag: tar.TypeSymlink, Name: name[1:], Linkname: f.Link, Mode: 0o777}, nil)
+		l.addEntry(&tar.Header{Typeflag: tar.TypeSymlink, Name: name[1:], Linkname: f.Link, Mode: 0o777}, nil)
 		return
 	}
 	if f.Mode == 0 {
 		f.Mode = 0o644
 	}
-	l.add(&tar.Header{Typeflag: tar.TypeReg, Name: name[1:], Mode: f.Mode}, f.Content)
+	l.addEntry(&tar.Header{Typeflag: tar.TypeReg, Name: name[1:], Mode: f.Mode}, f.Content)
 }
 
 // WriteArchive writes an image under a name ("docker.io/library/busybox:latest") as an archive that docker load, ctr import and

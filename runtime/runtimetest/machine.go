@@ -104,7 +104,7 @@ func machineDisk(dir string) (disk string, err error) {
 	if err != nil {
 		return "", err
 	}
-	return at("disk"), bind(at("temp"), filepath.Join(at("disk"), machineTemp), 0)
+	return at("disk"), bindMount(at("temp"), filepath.Join(at("disk"), machineTemp), 0)
 }
 
 // machineMounts mounts what every machine has, and other disks of this one, which cannot be written to.
@@ -112,13 +112,13 @@ func machineMounts(disk, dir string) error {
 	at := func(name string) string { return filepath.Join(disk, name) }
 	err := errors.Join(
 		mountAt(at("proc"), "proc", ""), mountAt(at("sys"), "sysfs", ""), mountAt(at("run"), "tmpfs", "mode=755"),
-		bind("/sys/fs/cgroup", at("sys/fs/cgroup"), unix.MS_REC), bind("/dev", at("dev"), unix.MS_REC), mountAt(at("dev/shm"), "tmpfs", "mode=1777"),
+		bindMount("/sys/fs/cgroup", at("sys/fs/cgroup"), unix.MS_REC), bindMount("/dev", at("dev"), unix.MS_REC), mountAt(at("dev/shm"), "tmpfs", "mode=1777"),
 	)
 	if err != nil {
 		return err
 	}
 	if cache := goCache(); cache != "" {
-		if err := bind(cache, at(cache), 0); err != nil {
+		if err := bindMount(cache, at(cache), 0); err != nil {
 			return err
 		}
 	}
@@ -127,7 +127,7 @@ func machineMounts(disk, dir string) error {
 		return err
 	}
 	for _, path := range others {
-		if err := bind(path, at(path), 0); err != nil {
+		if err := bindMount(path, at(path), 0); err != nil {
 			return err
 		}
 		if err := unix.Mount("", at(path), "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY, ""); err != nil {
@@ -179,7 +179,7 @@ func mountAt(path, kind, options string) error {
 	return nil
 }
 
-func bind(from, to string, flags uintptr) error {
+func bindMount(from, to string, flags uintptr) error {
 	info, err := os.Stat(from)
 	if err != nil {
 		return fmt.Errorf("cannot bind: %w", err)

@@ -32,19 +32,19 @@ import (
 type Registry struct {
 	Host string // 127.0.0.1:port
 
-	network string // the network namespace it listens in, "" for ours
-	place   int    // a socket that keeps the port while it refuses
-	images  http.Handler
+	network        string // the network namespace it listens in, "" for ours
+	reservedSocket int    // a socket that keeps the port while it refuses
+	images         http.Handler
 
-	mu        sync.Mutex
-	server    *http.Server
-	user, key string
-	status    int           // answered to everything unless 0
-	hang      chan struct{} // closed when requests that hang may go
-	delay     time.Duration // before each answer
-	limits    []limit
-	counts    Requests
-	speed     *rate.Limiter // of all answers together, in bytes per second
+	mu             sync.Mutex
+	server         *http.Server
+	user, password string
+	status         int           // answered to everything unless 0
+	hang           chan struct{} // closed when requests that hang may go
+	delay          time.Duration // before each answer
+	limits         []limit
+	counts         Requests
+	speed          *rate.Limiter // of all answers together, in bytes per second
 }
 
 // limit answers the requests whose path contains a text with 429.
@@ -80,28 +80,28 @@ func NewRegistry() (*Registry, error) { return NewRegistryIn("", "127.0.0.1:0") 
 // NewRegistryIn starts an empty registry at an address of the network namespace mounted at a path.
 func NewRegistryIn(network, address string) (*Registry, error) {
 	r := &Registry{network: network, speed: rate.NewLimiter(rate.Inf, 0), images: registry.New(registry.Logger(log.New(io.Discard, "", 0)))}
-	if err := InNetwork(network, func() error { return r.take(address) }); err != nil {
+	if err := InNetwork(network, func() error { return r.reservePort(address) }); err != nil {
 		return r, fmt.Errorf("cannot take an address for the registry: %w", err)
 	}
 	return r, r.listen()
 }
 
-// take binds a socket that never listens: nobody else gets its port then, and who connects is refused unless there is a listener, too.
-func (r *Registry) take(address string) error {
+// reservePort binds a socket that never listens: nobody else gets its port then, and who connects is refused unless there is a listener, too.
+func (r *Registry) reservePort(address string) error {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return err
 	}
-	if r.place, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0); err != nil {
+	if r.reservedSocket, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0); err != nil {
 		return err
 	}
-	if err := unix.SetsockoptInt(r.place, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
+	if err := unix.SetsockoptInt(r.reservedSocket, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
 		return err
 	}
-	if err := unix.Bind(r.place, &unix.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())}); err != nil {
+	if err := unix.Bind(r.reservedSocket, &unix.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())}); err != nil {
 		return err
 	}
-	bound, err := unix.Getsockname(r.place)
+	bound, err := unix.Getsockname(r.reservedSocket)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (r *Registry) listen() error {
 // Close ends the registry and every request.
 func (r *Registry) Close() error {
 	r.Heal()
-	return errors.Join(r.server.Close(), unix.Close(r.place))
+	return errors.Join(r.server.Close(), unix.Close(r.reservedSocket))
 }
 
 // Push stores an image under a name; the registry's host in it may be any.
@@ -141,16 +141,16 @@ func (r *Registry) Push(imageName string, image v1.Image) error {
 		return fmt.Errorf("cannot parse the registry's own address: %w", err)
 	}
 	tag := host.Repo(ref.Context().RepositoryStr()).Tag(ref.Identifier())
-	if err := remote.Write(tag, image, remote.WithTransport(direct{r.images})); err != nil {
+	if err := remote.Write(tag, image, remote.WithTransport(handlerTransport{r.images})); err != nil {
 		return fmt.Errorf("cannot push %s: %w", imageName, err)
 	}
 	return nil
 }
 
-// direct hands requests to a handler without a network in between.
-type direct struct{ handler http.Handler }
+// handlerTransport hands requests to a handler without a network in between.
+type handlerTransport struct{ handler http.Handler }
 
-func (d direct) RoundTrip(request *http.Request) (*http.Response, error) {
+func (d handlerTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	if request.Body == nil {
 		request.Body = http.NoBody
@@ -179,7 +179,7 @@ func (r *Registry) WriteHosts(dir string, hosts ...string) error {
 func (r *Registry) RequireLogin(user, password string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.user, r.key = user, password
+	r.user, r.password = user, password
 }
 
 // Slow makes all answers together no faster than so many bytes per second.
@@ -247,7 +247,7 @@ func (r *Registry) Requests() Requests {
 
 // ServeHTTP is for the server only.
 func (r *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
-	status, hang, delay := r.admit(request, w.Header())
+	status, hang, delay := r.admitRequest(request, w.Header())
 	if hang != nil {
 		select {
 		case <-hang:
@@ -317,8 +317,8 @@ func (w slowWriter) Write(p []byte) (sent int, err error) {
 	return sent, nil
 }
 
-// admit counts a request and decides how it fails; 0 is not at all. It adds Retry-After to the answer's header.
-func (r *Registry) admit(request *http.Request, answer http.Header) (status int, hang chan struct{}, delay time.Duration) {
+// admitRequest counts a request and decides how it fails; 0 is not at all. It adds Retry-After to the answer's header.
+func (r *Registry) admitRequest(request *http.Request, answer http.Header) (status int, hang chan struct{}, delay time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
@@ -330,7 +330,7 @@ func (r *Registry) admit(request *http.Request, answer http.Header) (status int,
 		r.counts.Other++
 	}
 	user, password, _ := request.BasicAuth()
-	if r.status == 0 && r.user != "" && (user != r.user || password != r.key) {
+	if r.status == 0 && r.user != "" && (user != r.user || password != r.password) {
 		return http.StatusUnauthorized, r.hang, r.delay
 	}
 	for _, l := range r.limits {

@@ -18,9 +18,9 @@ func TestSweepLeavesWhatIsBeingMade(t *testing.T) {
 				return
 			default:
 			}
-			dirs, _ := filepath.Glob(filepath.Join(os.TempDir(), temporary+"*"))
+			dirs, _ := filepath.Glob(filepath.Join(os.TempDir(), tempDirPrefix+"*"))
 			for _, dir := range dirs {
-				if lock, err := own(dir, 0); err == nil {
+				if lock, err := lockDir(dir, 0); err == nil {
 					t.Errorf("%s is taken for what a dead process has left", dir)
 					lock.Close()
 				}

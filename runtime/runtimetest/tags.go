@@ -15,13 +15,13 @@ import (
 
 // Tags is a registry in memory for Fakes: it has every image, and says which digest a tag names. Safe for concurrent use.
 type Tags struct {
-	mu    sync.Mutex
-	moved map[string]string // by reference
-	asked map[string]int
-	gone  map[string]bool // by digest
-	bad   map[string]bool // by digest
-	away  bool
-	slow  time.Duration
+	mu          sync.Mutex
+	moved       map[string]string // by reference
+	lookups     map[string]int
+	gone        map[string]bool // by digest
+	broken      map[string]bool // by digest
+	unreachable bool
+	slow        time.Duration
 
 	refusal    int // an HTTP status
 	retryAfter time.Duration
@@ -58,16 +58,16 @@ func (t *Tags) Remove(digest string) {
 func (t *Tags) Break(digest string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.bad == nil {
-		t.bad = map[string]bool{}
+	if t.broken == nil {
+		t.broken = map[string]bool{}
 	}
-	t.bad[digest] = true
+	t.broken[digest] = true
 }
 
-func (t *Tags) download(ref, digest string) error {
+func (t *Tags) checkPullable(ref, digest string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.bad[digest] {
+	if t.broken[digest] {
 		return fmt.Errorf("cannot pull %s@%s: no match for platform in manifest", ref, digest)
 	}
 	return nil
@@ -77,7 +77,7 @@ func (t *Tags) download(ref, digest string) error {
 func (t *Tags) SetAway(away bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.away = away
+	t.unreachable = away
 }
 
 // SetRefusal makes the registry answer all requests with an HTTP status such as 401 or 429; 0 ends that.
@@ -103,7 +103,7 @@ func (t *Tags) SetSlow(slow time.Duration) {
 	t.slow = slow
 }
 
-func (t *Tags) delay() time.Duration {
+func (t *Tags) lookupDelay() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.slow
@@ -113,27 +113,27 @@ func (t *Tags) delay() time.Duration {
 func (t *Tags) Asked(ref string) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	n := t.asked[ref]
-	delete(t.asked, ref)
+	n := t.lookups[ref]
+	delete(t.lookups, ref)
 	return n
 }
 
-// pull returns the digest that the registry has for a reference, or for the digest itself if one is given.
-func (t *Tags) pull(ref, digest string) (string, error) {
+// lookUpDigest returns the digest that the registry has for a reference, or for the digest itself if one is given.
+func (t *Tags) lookUpDigest(ref, digest string) (string, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.requests++
-	if t.away {
+	if t.unreachable {
 		return "", &runtime.LookupError{Err: fmt.Errorf("cannot pull %s: connection refused", ref), Unreachable: true}
 	}
 	if t.refusal != 0 {
 		return "", &runtime.LookupError{Err: fmt.Errorf("cannot pull %s: the registry answered %d", ref, t.refusal), RetryAfter: t.retryAfter}
 	}
 	if digest == "" {
-		if t.asked == nil {
-			t.asked = map[string]int{}
+		if t.lookups == nil {
+			t.lookups = map[string]int{}
 		}
-		t.asked[ref]++
+		t.lookups[ref]++
 		if digest = t.moved[ref]; digest == "" {
 			digest = Digest(ref, "")
 		}
@@ -144,8 +144,8 @@ func (t *Tags) pull(ref, digest string) (string, error) {
 	return digest, nil
 }
 
-// unreachable reports whether an error of pull lets a host use its local copy.
-func unreachable(err error) bool {
+// isUnreachable reports whether an error of pull lets a host use its local copy.
+func isUnreachable(err error) bool {
 	var failed *runtime.LookupError
 	return errors.As(err, &failed) && failed.Unreachable
 }
@@ -167,7 +167,7 @@ func (f *Fake) Present(ref string) string {
 
 // PresentImages are all.
 func (f *Fake) PresentImages(ctx context.Context) (map[string]string, error) {
-	if err := f.answer(ctx, "images"); err != nil {
+	if err := f.injectFault(ctx, "images"); err != nil {
 		return nil, err
 	}
 	f.mu.Lock()
@@ -214,14 +214,14 @@ func (f *Fake) ensureTagged(r runtime.ImageRequest) (runtime.Image, error) {
 	case r.Policy == runtime.PullNever:
 		return runtime.Image{}, runtime.ErrImageNeverPull
 	}
-	digest, err := f.tags.pull(r.Ref, r.Digest)
-	if unreachable(err) && here != "" {
+	digest, err := f.tags.lookUpDigest(r.Ref, r.Digest)
+	if isUnreachable(err) && here != "" {
 		local := image(here, false)
 		local.Warning = err.Error() + "; the image that is present is used"
 		return local, nil
 	}
 	if err == nil {
-		err = f.tags.download(r.Ref, digest)
+		err = f.tags.checkPullable(r.Ref, digest)
 	}
 	if err != nil {
 		return runtime.Image{}, err
@@ -233,7 +233,7 @@ func (f *Fake) ensureTagged(r runtime.ImageRequest) (runtime.Image, error) {
 
 // ResolveImage answers like EnsureImage and pulls nothing.
 func (f *Fake) ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtime.ResolvedImage, error) {
-	if err := f.answer(ctx, "resolve "+r.Ref); err != nil {
+	if err := f.injectFault(ctx, "resolve "+r.Ref); err != nil {
 		return runtime.ResolvedImage{}, err
 	}
 	f.mu.Lock()
@@ -241,7 +241,7 @@ func (f *Fake) ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtim
 	if f.tags != nil && r.Policy != runtime.PullNever {
 		f.mu.Unlock()
 		select {
-		case <-time.After(f.tags.delay()):
+		case <-time.After(f.tags.lookupDelay()):
 		case <-ctx.Done():
 		}
 		f.mu.Lock()
@@ -263,15 +263,15 @@ func (f *Fake) ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtim
 	}
 	if r.Digest != "" {
 		resolved, found := runtime.ResolvedImage{Digest: r.Digest}, error(nil)
-		if _, found = f.tags.pull(r.Ref, r.Digest); found != nil {
+		if _, found = f.tags.lookUpDigest(r.Ref, r.Digest); found != nil {
 			resolved.Warning = found.Error()
 		}
 		if !errors.Is(found, runtime.ErrImageGone) || strings.Contains(r.Ref, "@") {
 			return resolved, nil
 		}
 	}
-	digest, err := f.tags.pull(r.Ref, "")
-	if unreachable(err) && here != "" {
+	digest, err := f.tags.lookUpDigest(r.Ref, "")
+	if isUnreachable(err) && here != "" {
 		return runtime.ResolvedImage{Digest: here, Warning: err.Error()}, nil
 	}
 	return runtime.ResolvedImage{Digest: digest}, err
@@ -279,7 +279,7 @@ func (f *Fake) ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtim
 
 // ImportImage takes an archive whose text is "REFERENCE VERSION", and gives the host the image that Digest returns for these.
 func (f *Fake) ImportImage(ctx context.Context, archive io.Reader, _ int64) ([]runtime.ImportedImage, error) {
-	if err := f.answer(ctx, "import"); err != nil {
+	if err := f.injectFault(ctx, "import"); err != nil {
 		return nil, err
 	}
 	text, err := io.ReadAll(archive)

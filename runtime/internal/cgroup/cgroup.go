@@ -58,7 +58,7 @@ func Detect() Host {
 		c.hugepages = hugepageSizes()
 	}
 	if !c.Unified {
-		c.swap = exists(cgroupRoot + "/memory/memory.memsw.limit_in_bytes")
+		c.swap = pathExists(cgroupRoot + "/memory/memory.memsw.limit_in_bytes")
 		return c
 	}
 	mounts, _ := os.ReadFile("/proc/self/mountinfo") // unreadable: no options
@@ -66,7 +66,7 @@ func Detect() Host {
 	// The root cgroup never has this file. picketd's own cgroup has it if the kernel accounts for swap.
 	if own, err := os.ReadFile("/proc/self/cgroup"); err == nil {
 		_, path, _ := strings.Cut(strings.TrimSpace(string(own)), "::")
-		c.swap = exists(filepath.Join(cgroupRoot, path, "memory.swap.max"))
+		c.swap = pathExists(filepath.Join(cgroupRoot, path, "memory.swap.max"))
 	}
 	return c
 }
@@ -76,7 +76,7 @@ func Detect() Host {
 // the root cgroup.
 func (c Host) canUse(controller string) bool {
 	if !c.Unified {
-		return exists(filepath.Join(cgroupRoot, controller))
+		return pathExists(filepath.Join(cgroupRoot, controller))
 	}
 	file := "cgroup.controllers"
 	if !c.Systemd { // systemd enables them for child cgroups by itself
@@ -87,8 +87,8 @@ func (c Host) canUse(controller string) bool {
 	return slices.Contains(strings.Fields(string(controllers)), controller)
 }
 
-// possible leaves out the limits that this host cannot set.
-func (c Host) possible(l Limits) Limits {
+// supportedLimits leaves out the limits that this host cannot set.
+func (c Host) supportedLimits(l Limits) Limits {
 	if slices.Contains(c.Missing, "cpu") {
 		l.CPUShares, l.CPUQuota = 0, 0
 	}
@@ -126,7 +126,7 @@ func (c Host) Mount(privileged bool) specs.Mount {
 	return specs.Mount{Destination: cgroupRoot, Type: "cgroup", Source: "cgroup", Options: options}
 }
 
-func exists(path string) bool {
+func pathExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }
@@ -150,7 +150,7 @@ func sliceOf(parent string) string {
 
 // Apply puts a container's limits into its spec.
 func (c Host) Apply(l *specs.Linux, limits Limits) {
-	limits = c.possible(limits)
+	limits = c.supportedLimits(limits)
 	l.Resources.CPU = &specs.LinuxCPU{}
 	if limits.CPUShares > 0 {
 		l.Resources.CPU.Shares = &limits.CPUShares

@@ -16,7 +16,7 @@ const systemdControl = "/run/systemd/system.control"
 
 // LimitPod creates a pod's cgroup and sets its limits, which apply to all its containers together. Another call changes nothing.
 func (c Host) LimitPod(ctx context.Context, parent string, limits Limits) error {
-	limits = c.possible(limits)
+	limits = c.supportedLimits(limits)
 	if c.Systemd {
 		slice, properties := sliceOf(parent), sliceProperties(limits)
 		if len(properties) == 0 {
@@ -29,7 +29,7 @@ func (c Host) LimitPod(ctx context.Context, parent string, limits Limits) error 
 		return nil
 	}
 	for _, f := range c.podFiles(parent, limits) {
-		if err := c.write(f); err != nil {
+		if err := c.writeFile(f); err != nil {
 			return fmt.Errorf("cannot set the pod's limits: %w", err)
 		}
 	}
@@ -57,38 +57,38 @@ func (c Host) podFiles(parent string, l Limits) []cgroupFile {
 		}
 	}
 	if l.CPUShares > 0 {
-		add("cpu", "cpu.shares", "cpu.weight", decimal(l.CPUShares), decimal(cpuWeight(l.CPUShares)))
+		add("cpu", "cpu.shares", "cpu.weight", formatInt(l.CPUShares), formatInt(cpuWeight(l.CPUShares)))
 	}
 	if l.CPUQuota > 0 {
-		add("cpu", "cpu.cfs_period_us", "", decimal(l.CPUPeriod), "")
-		add("cpu", "cpu.cfs_quota_us", "cpu.max", decimal(l.CPUQuota), decimal(l.CPUQuota)+" "+decimal(l.CPUPeriod))
+		add("cpu", "cpu.cfs_period_us", "", formatInt(l.CPUPeriod), "")
+		add("cpu", "cpu.cfs_quota_us", "cpu.max", formatInt(l.CPUQuota), formatInt(l.CPUQuota)+" "+formatInt(l.CPUPeriod))
 	}
 	if l.MemoryLimit > 0 {
-		add("memory", "memory.limit_in_bytes", "memory.max", decimal(l.MemoryLimit), decimal(l.MemoryLimit))
+		add("memory", "memory.limit_in_bytes", "memory.max", formatInt(l.MemoryLimit), formatInt(l.MemoryLimit))
 	}
 	for _, size := range c.hugepages { // sizes that the pod does not request are limited to 0, as with a kubelet
-		limit := decimal(l.HugepageLimits[size])
+		limit := formatInt(l.HugepageLimits[size])
 		add("hugetlb", "hugetlb."+size+".limit_in_bytes", "hugetlb."+size+".max", limit, limit)
 	}
 	return files
 }
 
-func decimal[T int64 | uint64](n T) string { return fmt.Sprint(n) }
+func formatInt[T int64 | uint64](n T) string { return fmt.Sprint(n) }
 
 // sliceProperties returns a pod's limits as systemd properties. systemd has none for huge pages: for these, only the containers' own
 // limits apply.
 func sliceProperties(l Limits) []string {
 	var properties []string
 	if l.CPUShares > 0 {
-		properties = append(properties, "CPUWeight="+decimal(cpuWeight(l.CPUShares)))
+		properties = append(properties, "CPUWeight="+formatInt(cpuWeight(l.CPUShares)))
 	}
 	if l.CPUQuota > 0 {
 		// systemd 239 accepts whole percentages only. Rounded up, the pod's limit is never below its containers' own, which stay exact.
 		period := int64(l.CPUPeriod)
-		properties = append(properties, "CPUQuota="+decimal((100*l.CPUQuota+period-1)/period)+"%")
+		properties = append(properties, "CPUQuota="+formatInt((100*l.CPUQuota+period-1)/period)+"%")
 	}
 	if l.MemoryLimit > 0 {
-		properties = append(properties, "MemoryMax="+decimal(l.MemoryLimit))
+		properties = append(properties, "MemoryMax="+formatInt(l.MemoryLimit))
 	}
 	return properties
 }
@@ -100,8 +100,8 @@ func cpuWeight(shares uint64) uint64 {
 	return uint64(math.Ceil(math.Pow(10, (l*l+125*l)/612-7.0/34)))
 }
 
-// write makes a cgroup and sets one of its values.
-func (c Host) write(f cgroupFile) error {
+// writeFile makes a cgroup and sets one of its values.
+func (c Host) writeFile(f cgroupFile) error {
 	root := cgroupRoot
 	if !c.Unified {
 		root = filepath.Join(cgroupRoot, f.controller)
@@ -110,7 +110,7 @@ func (c Host) write(f cgroupFile) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("cannot make cgroup: %w", err)
 	}
-	if c.Unified && !exists(filepath.Join(dir, f.name)) {
+	if c.Unified && !pathExists(filepath.Join(dir, f.name)) {
 		if err := enableController(root, f.cgroup, f.controller); err != nil {
 			return err
 		}

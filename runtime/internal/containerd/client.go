@@ -51,16 +51,16 @@ type Client struct {
 	log    *logrus.Entry // for containerd's libraries
 
 	// Settings read from containerd. They are nil until first needed, and reset when containerd is connected again.
-	snapshotter atomic.Pointer[string]
-	imageDir    atomic.Pointer[string]
-	confinesAll atomic.Pointer[bool]
+	snapshotter    atomic.Pointer[string]
+	imageDir       atomic.Pointer[string]
+	selinuxEnabled atomic.Pointer[bool]
 }
 
 // New returns a client that connects in the background, and reconnects whenever the connection is lost.
 func New(cfg Config) (*Client, error) {
-	content := &documents{}
+	content := &limitedStore{}
 	c, err := client.New(cfg.Address, client.WithDefaultNamespace(cfg.Namespace), client.WithServices(client.WithContentStore(content)),
-		client.WithExtraDialOpts([]grpc.DialOption{grpc.WithConnectParams(reconnect)}))
+		client.WithExtraDialOpts([]grpc.DialOption{grpc.WithConnectParams(reconnectParams)}))
 	if err != nil {
 		return nil, fmt.Errorf("cannot make a containerd client: %w", err)
 	}
@@ -68,8 +68,8 @@ func New(cfg Config) (*Client, error) {
 	return &Client{Client: c, Config: cfg, log: libraryLog(cfg.Log)}, nil
 }
 
-// reconnect uses short delays, because containerd is on this host.
-var reconnect = grpc.ConnectParams{
+// reconnectParams uses short delays, because containerd is on this host.
+var reconnectParams = grpc.ConnectParams{
 	Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 	MinConnectTimeout: 2 * time.Second,
 }
@@ -78,7 +78,7 @@ var reconnect = grpc.ConnectParams{
 func (c *Client) Reset() {
 	c.snapshotter.Store(nil)
 	c.imageDir.Store(nil)
-	c.confinesAll.Store(nil)
+	c.selinuxEnabled.Store(nil)
 }
 
 // Context returns a context with the containerd namespace, which some functions of the containerd client need.
@@ -86,9 +86,9 @@ func (c *Client) Context(ctx context.Context) context.Context {
 	return namespaces.WithNamespace(ctx, c.Config.Namespace)
 }
 
-// Native wraps an error from containerd in the sentinel that callers act on. The gRPC code Unavailable becomes ErrUnavailable only
+// MapError wraps an error from containerd in the sentinel that callers act on. The gRPC code Unavailable becomes ErrUnavailable only
 // if the connection to containerd is down, because containerd returns that code also for a shim that died.
-func (c *Client) Native(err error) error {
+func (c *Client) MapError(err error) error {
 	if err == nil || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrNotFound) {
 		return err
 	}
@@ -98,26 +98,26 @@ func (c *Client) Native(err error) error {
 	switch {
 	case errdefs.IsNotFound(err):
 		return fmt.Errorf("%w: %w", ErrNotFound, err)
-	case errdefs.IsUnavailable(err) && (c.unreached(err) || !c.connected()):
+	case errdefs.IsUnavailable(err) && (c.isConnectionError(err) || !c.isConnected()):
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return err
 }
 
-// Lost returns ErrUnavailable if a long operation failed because the connection to containerd was lost, else nil. It also looks at the
+// ConnectionLost returns ErrUnavailable if a long operation failed because the connection to containerd was lost, else nil. It also looks at the
 // connection's state, because the errors of broken streams have many different texts.
-func (c *Client) Lost(err error) error {
-	if native := c.Native(err); errors.Is(native, ErrUnavailable) {
+func (c *Client) ConnectionLost(err error) error {
+	if native := c.MapError(err); errors.Is(native, ErrUnavailable) {
 		return native
 	}
-	if !c.connected() {
+	if !c.isConnected() {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return nil
 }
 
-// unreached reports whether the error is that of the connection to containerd. The connection's state may not show this yet, or no longer.
-func (c *Client) unreached(err error) bool {
+// isConnectionError reports whether the error is that of the connection to containerd. The connection's state may not show this yet, or no longer.
+func (c *Client) isConnectionError(err error) bool {
 	text := err.Error()
 	if strings.Contains(text, "Error while dialing") { // containerd passes on the same text about the sockets of its plugins
 		return strings.Contains(text, strings.TrimPrefix(c.Config.Address, "unix://")+": ")
@@ -125,7 +125,7 @@ func (c *Client) unreached(err error) bool {
 	return strings.Contains(text, "error reading from server") || strings.Contains(text, "connection error: ")
 }
 
-func (c *Client) connected() bool {
+func (c *Client) isConnected() bool {
 	conn, ok := c.Conn().(*grpc.ClientConn)
 	return ok && conn.GetState() == connectivity.Ready
 }
@@ -137,12 +137,12 @@ const (
 	configLimit   = 4 << 20
 )
 
-// documents is containerd's content store with a limit for the size of documents, because the containerd client reads them whole into
+// limitedStore is containerd's content store with a limit for the size of documents, because the containerd client reads them whole into
 // the agent's memory. Only layers are larger, and containerd reads those itself. The limit applies to the size in the store, not to the
 // size that an image claims.
-type documents struct{ content.Store }
+type limitedStore struct{ content.Store }
 
-func (d documents) ReaderAt(ctx context.Context, desc ocispec.Descriptor) (content.ReaderAt, error) {
+func (d limitedStore) ReaderAt(ctx context.Context, desc ocispec.Descriptor) (content.ReaderAt, error) {
 	reader, err := d.Store.ReaderAt(ctx, desc)
 	if err != nil {
 		return nil, err
@@ -166,9 +166,9 @@ func CheckDocument(desc ocispec.Descriptor, size int64) error {
 	return nil
 }
 
-// Quiet returns a context for containerd's libraries: it has the namespace, and they write to the runtime's log instead of standard error.
+// WithLogger returns a context for containerd's libraries: it has the namespace, and they write to the runtime's log instead of standard error.
 // Some errors, such as a hosts.toml that cannot be read, are only logged.
-func (c *Client) Quiet(ctx context.Context) context.Context {
+func (c *Client) WithLogger(ctx context.Context) context.Context {
 	return log.WithLogger(c.Context(ctx), c.log)
 }
 
@@ -176,17 +176,17 @@ func libraryLog(to *slog.Logger) *logrus.Entry {
 	logger := logrus.New()
 	logger.SetOutput(io.Discard)
 	logger.SetLevel(logrus.InfoLevel)
-	logger.AddHook(forward{to})
+	logger.AddHook(slogHook{to})
 	return logrus.NewEntry(logger)
 }
 
-// forward is a logrus hook that passes messages on. Info messages of these libraries get level debug, more severe ones get level
+// slogHook is a logrus hook that passes messages on. Info messages of these libraries get level debug, more severe ones get level
 // warning.
-type forward struct{ to *slog.Logger }
+type slogHook struct{ to *slog.Logger }
 
-func (forward) Levels() []logrus.Level { return logrus.AllLevels }
+func (slogHook) Levels() []logrus.Level { return logrus.AllLevels }
 
-func (f forward) Fire(e *logrus.Entry) error {
+func (f slogHook) Fire(e *logrus.Entry) error {
 	level := slog.LevelDebug
 	if e.Level <= logrus.WarnLevel {
 		level = slog.LevelWarn
@@ -199,14 +199,14 @@ func (f forward) Fire(e *logrus.Entry) error {
 	return nil
 }
 
-// longest bounds the part of such a message that is shown, in bytes.
-const longest = 500
+// maxMessageLength bounds the part of such a message that is shown, in bytes.
+const maxMessageLength = 500
 
 // OneLine returns a message of containerd or a registry without line breaks and control characters, shortened to longest.
 func OneLine(s string) string {
 	s = strings.Join(strings.FieldsFunc(s, func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }), " ")
-	if len(s) > longest {
-		s = strings.ToValidUTF8(s[:longest], "") + "..."
+	if len(s) > maxMessageLength {
+		s = strings.ToValidUTF8(s[:maxMessageLength], "") + "..."
 	}
 	return s
 }

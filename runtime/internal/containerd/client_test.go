@@ -39,10 +39,10 @@ func TestErrorsOfAConnectionThatIsBack(t *testing.T) {
 	if _, err := version.NewVersionClient(c.Conn().(*grpc.ClientConn)).Version(t.Context(), &emptypb.Empty{}, grpc.WaitForReady(true)); err != nil {
 		t.Fatal(err)
 	}
-	if !errors.Is(c.Native(refused), containerd.ErrUnavailable) || c.Lost(refused) == nil {
+	if !errors.Is(c.MapError(refused), containerd.ErrUnavailable) || c.ConnectionLost(refused) == nil {
 		t.Errorf("it is taken for an answer of containerd: %v", refused)
 	}
-	if foreign == nil || errors.Is(c.Native(foreign), containerd.ErrUnavailable) || c.Lost(foreign) != nil {
+	if foreign == nil || errors.Is(c.MapError(foreign), containerd.ErrUnavailable) || c.ConnectionLost(foreign) != nil {
 		t.Errorf("it is taken for the loss of containerd: %v", foreign)
 	}
 }

@@ -15,15 +15,15 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-// criPause is the time between two calls of containerd's CRI plugin while the plugin starts.
-const criPause = 20 * time.Millisecond
+// criRetryInterval is the time between two calls of containerd's CRI plugin while the plugin starts.
+const criRetryInterval = 20 * time.Millisecond
 
-// askCRI calls containerd's CRI plugin, which knows how a kubelet's containers are created. It waits while the plugin starts. The answer
+// callCRI calls containerd's CRI plugin, which knows how a kubelet's containers are created. It waits while the plugin starts. The answer
 // is nil if there is no such plugin.
 //
 // Requests and answers are encoded protobuf messages. k8s.io/cri-api has types for them, but these would take 400 KiB of memory on every
 // host, for the two values that are needed.
-func askCRI(ctx context.Context, containerd *client.Client, method string, request []byte) ([]byte, error) {
+func callCRI(ctx context.Context, containerd *client.Client, method string, request []byte) ([]byte, error) {
 	question, answer := &emptypb.Empty{}, &emptypb.Empty{}
 	question.ProtoReflect().SetUnknown(request)
 	for {
@@ -40,20 +40,20 @@ func askCRI(ctx context.Context, containerd *client.Client, method string, reque
 		select {
 		case <-ctx.Done():
 			return nil, fmt.Errorf("containerd's CRI plugin has not started: %w", ctx.Err())
-		case <-time.After(criPause):
+		case <-time.After(criRetryInterval):
 		}
 	}
 }
 
-// ConfinesAll reports whether containerd sets an SELinux label for each of a kubelet's containers.
-func (c *Client) ConfinesAll(ctx context.Context) (bool, error) {
-	if all := c.confinesAll.Load(); all != nil {
+// SELinuxEnabled reports whether containerd sets an SELinux label for each of a kubelet's containers.
+func (c *Client) SELinuxEnabled(ctx context.Context) (bool, error) {
+	if all := c.selinuxEnabled.Load(); all != nil {
 		return *all, nil
 	}
 	verbose := protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 1)
-	response, err := askCRI(ctx, c.Client, "RuntimeService/Status", verbose)
+	response, err := callCRI(ctx, c.Client, "RuntimeService/Status", verbose)
 	if err != nil {
-		return false, c.Native(err)
+		return false, c.MapError(err)
 	}
 	var config struct {
 		EnableSelinux bool `json:"enableSelinux"`
@@ -66,7 +66,7 @@ func (c *Client) ConfinesAll(ctx context.Context) (bool, error) {
 			return false, fmt.Errorf("cannot read the configuration of containerd's CRI plugin: %w", err)
 		}
 	}
-	c.confinesAll.Store(&config.EnableSelinux)
+	c.selinuxEnabled.Store(&config.EnableSelinux)
 	return config.EnableSelinux, nil
 }
 

@@ -13,40 +13,40 @@ import (
 	"github.com/containerd/typeurl/v2"
 )
 
-// listenPause is the time between two test events (listening).
-const listenPause = 50 * time.Millisecond
+// testEventInterval is the time between two test events (listening).
+const testEventInterval = 50 * time.Millisecond
 
 // topicListening is the topic of a test event that the agent publishes for itself: when it arrives, the subscription is in place.
 const topicListening = "/picket/listening"
 
-// errSilent means that containerd accepts calls but does not answer them.
-var errSilent = errors.New("containerd does not answer")
+// errUnresponsive means that containerd accepts calls but does not answer them.
+var errUnresponsive = errors.New("containerd does not answer")
 
 // Events is a subscription to containerd's events.
 type Events struct {
-	client    *Client
-	pulse     time.Duration
-	early     []*events.Envelope // those that arrived before the subscription was in place
-	envelopes <-chan *events.Envelope
-	errs      <-chan error
+	client         *Client
+	healthInterval time.Duration
+	early          []*events.Envelope // those that arrived before the subscription was in place
+	envelopes      <-chan *events.Envelope
+	errs           <-chan error
 }
 
-// Listen subscribes to the events with these topics until ctx ends. It returns when the subscription is in place: an exit between the
+// SubscribeEvents subscribes to the events with these topics until ctx ends. It returns when the subscription is in place: an exit between the
 // caller's list and the subscription would be lost for ever. pulse is the interval at which containerd must answer.
-func (c *Client) Listen(ctx context.Context, pulse time.Duration, topics ...string) (*Events, error) {
+func (c *Client) SubscribeEvents(ctx context.Context, pulse time.Duration, topics ...string) (*Events, error) {
 	var filters []string
 	for _, topic := range append(topics, topicListening) {
 		filters = append(filters, `namespace==`+strconv.Quote(c.Config.Namespace)+`,topic=="`+topic+`"`)
 	}
-	e := &Events{client: c, pulse: pulse}
+	e := &Events{client: c, healthInterval: pulse}
 	e.envelopes, e.errs = c.EventService().Subscribe(ctx, filters...)
-	return e, e.listening(ctx)
+	return e, e.waitUntilSubscribed(ctx)
 }
 
-// listening waits until the subscription is in place, and keeps the events that arrive meanwhile.
-func (e *Events) listening(ctx context.Context) error {
+// waitUntilSubscribed waits until the subscription is in place, and keeps the events that arrive meanwhile.
+func (e *Events) waitUntilSubscribed(ctx context.Context) error {
 	token := strconv.FormatInt(time.Now().UnixNano(), 36)
-	timeout := time.NewTimer(e.pulse)
+	timeout := time.NewTimer(e.healthInterval)
 	defer timeout.Stop()
 	again := time.NewTimer(0)
 	defer again.Stop()
@@ -56,7 +56,7 @@ func (e *Events) listening(ctx context.Context) error {
 			if err := e.client.EventService().Publish(e.client.Context(ctx), topicListening, &apievents.NamespaceUpdate{Name: token}); err != nil {
 				return fmt.Errorf("cannot publish to containerd: %w", err)
 			}
-			again.Reset(listenPause)
+			again.Reset(testEventInterval)
 		case envelope := <-e.envelopes:
 			if envelope.Topic != topicListening {
 				e.early = append(e.early, envelope)
@@ -68,13 +68,13 @@ func (e *Events) listening(ctx context.Context) error {
 		case err := <-e.errs:
 			return fmt.Errorf("cannot subscribe to containerd's events: %w", err)
 		case <-timeout.C:
-			return errSilent
+			return errUnresponsive
 		}
 	}
 }
 
-// Follow calls handle with each event until the stream breaks or containerd stops answering.
-func (e *Events) Follow(ctx context.Context, handle func(*events.Envelope)) error {
+// Run calls handle with each event until the stream breaks or containerd stops answering.
+func (e *Events) Run(ctx context.Context, handle func(*events.Envelope)) error {
 	for _, envelope := range e.early {
 		handle(envelope)
 	}
@@ -83,7 +83,7 @@ func (e *Events) Follow(ctx context.Context, handle func(*events.Envelope)) erro
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	silent := make(chan error, 1)
-	checks.Go(func() { silent <- e.awaitSilence(ctx) })
+	checks.Go(func() { silent <- e.checkHealth(ctx) })
 	for {
 		select {
 		case envelope := <-e.envelopes:
@@ -96,10 +96,10 @@ func (e *Events) Follow(ctx context.Context, handle func(*events.Envelope)) erro
 	}
 }
 
-// awaitSilence asks containerd at every pulse, and returns when it does not answer or ctx ends. One goroutine asks each time: the stack of
+// checkHealth asks containerd at every pulse, and returns when it does not answer or ctx ends. One goroutine asks each time: the stack of
 // a new one would have to grow, for which Go reads megabytes of the program's tables.
-func (e *Events) awaitSilence(ctx context.Context) error {
-	ticker := time.NewTicker(e.pulse)
+func (e *Events) checkHealth(ctx context.Context) error {
+	ticker := time.NewTicker(e.healthInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -107,11 +107,11 @@ func (e *Events) awaitSilence(ctx context.Context) error {
 			return ctx.Err()
 		case <-ticker.C:
 		}
-		call, cancel := context.WithTimeout(ctx, e.pulse)
+		call, cancel := context.WithTimeout(ctx, e.healthInterval)
 		_, err := e.client.Version(call)
 		cancel()
 		if err != nil {
-			return fmt.Errorf("%w: %w", errSilent, err)
+			return fmt.Errorf("%w: %w", errUnresponsive, err)
 		}
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// usualSnapshotters need no configuration. The best come first; native is last, because it copies every layer.
-var usualSnapshotters = []string{defaults.DefaultSnapshotter, "btrfs", "zfs", "native"}
+// preferredSnapshotters need no configuration. The best come first; native is last, because it copies every layer.
+var preferredSnapshotters = []string{defaults.DefaultSnapshotter, "btrfs", "zfs", "native"}
 
 // Snapshotter returns the containerd snapshotter for new images and containers. Existing ones keep the snapshotter that created them.
 // The choice is made again when containerd is connected again, because its configuration may have changed.
@@ -26,11 +26,11 @@ func (c *Client) Snapshotter(ctx context.Context) (string, error) {
 	if name := c.snapshotter.Load(); name != nil {
 		return *name, nil
 	}
-	found, err := askSnapshotters(ctx, c.Client)
+	found, err := listSnapshotters(ctx, c.Client)
 	if err != nil {
-		return "", c.Native(err)
+		return "", c.MapError(err)
 	}
-	name, err := found.choose(c.Config.Snapshotter)
+	name, err := found.selectSnapshotter(c.Config.Snapshotter)
 	if err == nil && c.snapshotter.CompareAndSwap(nil, &name) {
 		c.Config.Log.Info("containerd's snapshotter is chosen", "snapshotter", name)
 	}
@@ -56,7 +56,7 @@ func (c *Client) ImageDir(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	dir, err := c.rootOf(ctx, "type==io.containerd.snapshotter.v1,id=="+snapshotter)
+	dir, err := c.pluginRoot(ctx, "type==io.containerd.snapshotter.v1,id=="+snapshotter)
 	if errors.Is(err, ErrNotFound) { // not every snapshotter reports it; it is beside the other one
 		dir, err = c.ContentDir(ctx)
 	}
@@ -68,14 +68,14 @@ func (c *Client) ImageDir(ctx context.Context) (string, error) {
 
 // ContentDir returns the directory in which containerd keeps the layers of images as they were fetched. It may be on another disk.
 func (c *Client) ContentDir(ctx context.Context) (string, error) {
-	return c.rootOf(ctx, "type==io.containerd.content.v1")
+	return c.pluginRoot(ctx, "type==io.containerd.content.v1")
 }
 
-// rootOf returns the directory of a containerd plugin.
-func (c *Client) rootOf(ctx context.Context, filter string) (string, error) {
+// pluginRoot returns the directory of a containerd plugin.
+func (c *Client) pluginRoot(ctx context.Context, filter string) (string, error) {
 	plugins, err := c.IntrospectionService().Plugins(ctx, filter)
 	if err != nil {
-		return "", fmt.Errorf("cannot ask where images are kept: %w", c.Native(err))
+		return "", fmt.Errorf("cannot ask where images are kept: %w", c.MapError(err))
 	}
 	for _, p := range plugins.Plugins {
 		if root := p.Exports["root"]; root != "" {
@@ -96,11 +96,11 @@ func (c Config) UsedSnapshotter(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("cannot make a containerd client: %w", err)
 	}
 	defer func() { _ = containerd.Close() }()
-	found, err := askSnapshotters(ctx, containerd)
+	found, err := listSnapshotters(ctx, containerd)
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
-	return found.choose(c.Snapshotter)
+	return found.selectSnapshotter(c.Snapshotter)
 }
 
 // snapshotters are the names of containerd's snapshotters.
@@ -110,7 +110,7 @@ type snapshotters struct {
 	cri    string   // the one that its CRI plugin uses for a kubelet; "" without the plugin
 }
 
-func askSnapshotters(ctx context.Context, containerd *client.Client) (snapshotters, error) {
+func listSnapshotters(ctx context.Context, containerd *client.Client) (snapshotters, error) {
 	var found snapshotters
 	response, err := containerd.IntrospectionService().Plugins(ctx, "type=="+string(plugins.SnapshotPlugin))
 	if err != nil {
@@ -127,9 +127,9 @@ func askSnapshotters(ctx context.Context, containerd *client.Client) (snapshotte
 	return found, err
 }
 
-// choose returns the wanted snapshotter. If none is wanted, it returns the CRI plugin's, else the first that works.
-func (s snapshotters) choose(wanted string) (string, error) {
-	candidates := slices.Concat([]string{s.cri}, usualSnapshotters, s.usable)
+// selectSnapshotter returns the wanted snapshotter. If none is wanted, it returns the CRI plugin's, else the first that works.
+func (s snapshotters) selectSnapshotter(wanted string) (string, error) {
+	candidates := slices.Concat([]string{s.cri}, preferredSnapshotters, s.usable)
 	if wanted != "" {
 		candidates = []string{wanted}
 	}
@@ -150,7 +150,7 @@ func (s snapshotters) choose(wanted string) (string, error) {
 
 // criSnapshotter returns the snapshotter of containerd's CRI plugin, which reports only the snapshotter's directory.
 func criSnapshotter(ctx context.Context, containerd *client.Client, all []*introspection.Plugin) (string, error) {
-	response, err := askCRI(ctx, containerd, "ImageService/ImageFsInfo", nil)
+	response, err := callCRI(ctx, containerd, "ImageService/ImageFsInfo", nil)
 	for _, fs := range protoFields(response, 1) { // the default one's comes first
 		dir := string(protoField(protoField(fs, 2), 1)) // the mount point in the file system's id
 		for _, p := range all {

@@ -40,37 +40,37 @@ func (s *Store) importArchive(ctx context.Context, name, stamp string) (names []
 // importFrom imports an archive and returns its images. All are unpacked before the first one gets its name, so that a broken archive does not
 // replace an older image of the same name.
 func (s *Store) importFrom(ctx context.Context, archive io.Reader, labels map[string]string) (records []images.Image, err error) {
-	ctx, unlease, err := s.lease(s.client.Quiet(ctx))
+	ctx, unlease, err := s.withLease(s.client.WithLogger(ctx))
 	if err != nil {
-		return nil, s.client.Native(err)
+		return nil, s.client.MapError(err)
 	}
 	defer func() { unlease(err) }()
 	index, err := s.readArchive(ctx, archive)
 	if err != nil {
 		return nil, err
 	}
-	if records, err = s.imagesOf(ctx, index); err != nil {
+	if records, err = s.imagesInIndex(ctx, index); err != nil {
 		return nil, err
 	}
 	for _, record := range records {
 		if err := s.unpack(ctx, record); err != nil {
 			return nil, fmt.Errorf("image %s: %w", record.Name, err)
 		}
-		if err := s.noteOrigin(ctx, record); err != nil {
+		if err := s.labelSource(ctx, record); err != nil {
 			s.log.Debug("other hosts cannot get an image from here", "image", record.Name, "error", err)
 		}
 	}
 	for i := range records {
 		records[i].Labels = labels
-		if err := s.name(ctx, records[i]); err != nil {
+		if err := s.putRecord(ctx, records[i]); err != nil {
 			return records[:i], err
 		}
 	}
 	return records, nil
 }
 
-// noteOrigin labels an image's content with its repository as a pull does. Other hosts get it here if their pods use that repository.
-func (s *Store) noteOrigin(ctx context.Context, record images.Image) error {
+// labelSource labels an image's content with its repository as a pull does. Other hosts get it here if their pods use that repository.
+func (s *Store) labelSource(ctx context.Context, record images.Image) error {
 	store := s.client.ContentStore()
 	label, err := docker.AppendDistributionSourceLabel(store, record.Name)
 	if err != nil {
@@ -89,10 +89,10 @@ func (s *Store) readArchive(ctx context.Context, packed io.Reader) (ocispec.Desc
 	limited, done := limitArchive(stream)
 	defer done()
 	index, err := archive.ImportIndex(ctx, proxy.NewContentStore(s.client.Conn()), limited) // the client's store refuses to read large layers
-	if err != nil && ctx.Err() == nil && s.client.Lost(err) == nil && !noSpace(err) {
+	if err != nil && ctx.Err() == nil && s.client.ConnectionLost(err) == nil && !isNoSpace(err) {
 		err = fmt.Errorf("it is no archive of images, as docker save and ctr images export write them, or only a part of one: %w", err)
 	}
-	return index, s.client.Native(err)
+	return index, s.client.MapError(err)
 }
 
 // Imported is an image that came from an archive.
@@ -101,23 +101,23 @@ type Imported struct {
 	Digest string // of the manifest or index
 }
 
-// lookEvery is after how many bytes of an archive the disk is looked at.
-const lookEvery = 4 << 20
+// spaceCheckInterval is after how many bytes of an archive the disk is looked at.
+const spaceCheckInterval = 4 << 20
 
-// roomyReader reads an archive of unknown size, and stops when its images could not be unpacked any more.
-type roomyReader struct {
+// spaceCheckingReader reads an archive of unknown size, and stops when its images could not be unpacked any more.
+type spaceCheckingReader struct {
 	io.Reader
-	room       func() *room
+	newCheck   func() *spaceCheck
 	read, next int64
 }
 
-func (r *roomyReader) Read(p []byte) (int, error) {
+func (r *spaceCheckingReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	if r.read += int64(n); r.read < r.next {
 		return n, err
 	}
-	r.next = r.read + lookEvery
-	if full := r.room().refuse(0, r.read); full != nil { // what was read is on the disk already
+	r.next = r.read + spaceCheckInterval
+	if full := r.newCheck().checkFits(0, r.read); full != nil { // what was read is on the disk already
 		return n, full
 	}
 	return n, err
@@ -125,32 +125,32 @@ func (r *roomyReader) Read(p []byte) (int, error) {
 
 // ImportFrom imports an archive of size bytes, or of any size if it is 0. It refuses one that would fill containerd's disk.
 func (s *Store) ImportFrom(ctx context.Context, archive io.Reader, size int64) (list []Imported, err error) {
-	if err := s.roomNow(ctx).refuse(size, size); err != nil {
+	if err := s.newSpaceCheck(ctx).checkFits(size, size); err != nil {
 		return nil, fmt.Errorf("containerd's disk is full: %w", err)
 	}
 	if size == 0 {
-		archive = &roomyReader{Reader: archive, room: func() *room { return s.roomNow(ctx) }, next: lookEvery}
+		archive = &spaceCheckingReader{Reader: archive, newCheck: func() *spaceCheck { return s.newSpaceCheck(ctx) }, next: spaceCheckInterval}
 	}
 	records, err := s.importFrom(ctx, archive, nil)
 	for _, record := range records {
 		list = append(list, Imported{record.Name, record.Target.Digest.String()})
 	}
 	if len(list) > 0 {
-		s.imagesChanged(ctx)
+		s.refresh(ctx)
 	}
-	switch broken := s.client.Lost(err); {
+	switch broken := s.client.ConnectionLost(err); {
 	case err == nil:
 		return list, nil
 	case broken != nil:
 		return list, broken
-	case noSpace(err):
+	case isNoSpace(err):
 		err = fmt.Errorf("containerd's disk is full: %w", err)
 	}
 	return list, err
 }
 
-// Normal returns a reference in full, "docker.io/library/busybox:latest" for "busybox"; "" if it is invalid.
-func Normal(ref string) string {
+// Normalize returns a reference in full, "docker.io/library/busybox:latest" for "busybox"; "" if it is invalid.
+func Normalize(ref string) string {
 	name, err := parseImageName(ref)
 	if err != nil {
 		return ""
@@ -158,20 +158,20 @@ func Normal(ref string) string {
 	return name.record
 }
 
-// imagesOf returns the images in an archive's index that this host can run. It also labels their content, so that containerd's garbage
+// imagesInIndex returns the images in an archive's index that this host can run. It also labels their content, so that containerd's garbage
 // collector keeps all parts of an image.
-func (s *Store) imagesOf(ctx context.Context, index ocispec.Descriptor) ([]images.Image, error) {
+func (s *Store) imagesInIndex(ctx context.Context, index ocispec.Descriptor) ([]images.Image, error) {
 	store := s.client.ContentStore()
 	bind := images.SetChildrenLabels(store, images.FilterPlatforms(images.ChildrenHandler(store), platforms.Default()))
 	if err := images.WalkNotEmpty(ctx, bind, index); err != nil {
 		if errors.Is(err, images.ErrEmptyWalk) {
 			return nil, fmt.Errorf("it has no image for %s", platforms.DefaultString())
 		}
-		return nil, s.client.Native(err)
+		return nil, s.client.MapError(err)
 	}
 	data, err := content.ReadBlob(ctx, store, index)
 	if err != nil {
-		return nil, s.client.Native(err)
+		return nil, s.client.MapError(err)
 	}
 	var list ocispec.Index
 	if err := json.Unmarshal(data, &list); err != nil {
@@ -210,10 +210,10 @@ func archivedName(manifest ocispec.Descriptor) (string, error) {
 	return named.String(), nil
 }
 
-// name creates or updates containerd's image record, so that the record's name refers to this image.
-func (s *Store) name(ctx context.Context, record images.Image) error {
+// putRecord creates or updates containerd's image record, so that the record's name refers to this image.
+func (s *Store) putRecord(ctx context.Context, record images.Image) error {
 	service := s.client.ImageService()
-	err := s.keepNamed(ctx, record.Name, record.Target.Digest)
+	err := s.preserveTagTarget(ctx, record.Name, record.Target.Digest)
 	if err == nil {
 		_, err = service.Update(ctx, record, "target", "labels")
 	}
@@ -221,22 +221,22 @@ func (s *Store) name(ctx context.Context, record images.Image) error {
 		_, err = service.Create(ctx, record)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot name image %s: %w", record.Name, s.client.Native(err))
+		return fmt.Errorf("cannot name image %s: %w", record.Name, s.client.MapError(err))
 	}
 	s.cache.Delete(record.Name)
 	return nil
 }
 
-// keepNamed gives the image that a tag names its digest as a second name, before the tag moves to another one. So it stays until it is unused and
+// preserveTagTarget gives the image that a tag names its digest as a second name, before the tag moves to another one. So it stays until it is unused and
 // the disk nearly full: pods of other revisions may need it, and no registry may have it. The error is errdefs.ErrNotFound if there is none.
-func (s *Store) keepNamed(ctx context.Context, tag string, next digest.Digest) error {
+func (s *Store) preserveTagTarget(ctx context.Context, tag string, next digest.Digest) error {
 	service := s.client.ImageService()
 	before, err := service.Get(ctx, tag)
 	name, wrong := parseImageName(tag)
 	if err != nil || wrong != nil || name.digest != "" || before.Target.Digest == next {
 		return err
 	}
-	if _, err = service.Create(ctx, images.Image{Name: name.id(before.Target.Digest), Target: before.Target}); errdefs.IsAlreadyExists(err) {
+	if _, err = service.Create(ctx, images.Image{Name: name.imageID(before.Target.Digest), Target: before.Target}); errdefs.IsAlreadyExists(err) {
 		return nil
 	}
 	return err

@@ -54,21 +54,21 @@ func (s *Store) Open(ctx context.Context, name string) (*Blob, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %q is no digest: %w", containerd.ErrNotFound, name, err)
 	}
-	ctx, info, err := s.locate(ctx, d)
+	ctx, info, err := s.locateBlob(ctx, d)
 	if err != nil {
 		return nil, err
 	}
 	// The client's own store refuses to read layers.
 	reader, err := proxy.NewContentStore(s.client.Conn()).ReaderAt(ctx, ocispec.Descriptor{Digest: d, Size: info.Size})
 	if err != nil {
-		return nil, fmt.Errorf("cannot read %s: %w", d, s.client.Native(err))
+		return nil, fmt.Errorf("cannot read %s: %w", d, s.client.MapError(err))
 	}
 	return &Blob{ReaderAt: reader, Closer: reader, Size: info.Size, Repositories: repositoriesOf(info)}, nil
 }
 
-// find looks for a blob. own reports whether it is in this store's namespace.
-func (s *Store) find(ctx context.Context, d digest.Digest) (own bool, info content.Info, err error) {
-	at, info, err := s.locate(ctx, d)
+// findBlob looks for a blob. own reports whether it is in this store's namespace.
+func (s *Store) findBlob(ctx context.Context, d digest.Digest) (own bool, info content.Info, err error) {
+	at, info, err := s.locateBlob(ctx, d)
 	if err != nil {
 		return false, info, err
 	}
@@ -76,17 +76,17 @@ func (s *Store) find(ctx context.Context, d digest.Digest) (own bool, info conte
 	return namespace == s.client.Config.Namespace, info, nil
 }
 
-// locate returns a context for the namespace that has a blob: this store's if possible.
-func (s *Store) locate(ctx context.Context, d digest.Digest) (context.Context, content.Info, error) {
+// locateBlob returns a context for the namespace that has a blob: this store's if possible.
+func (s *Store) locateBlob(ctx context.Context, d digest.Digest) (context.Context, content.Info, error) {
 	store := s.client.ContentStore()
 	own := s.client.Context(ctx)
 	info, err := store.Info(own, d)
-	if err = s.client.Native(err); err == nil || !errors.Is(err, containerd.ErrNotFound) {
+	if err = s.client.MapError(err); err == nil || !errors.Is(err, containerd.ErrNotFound) {
 		return own, info, err
 	}
 	all, lost := s.client.NamespaceService().List(ctx)
 	if lost != nil {
-		return own, info, fmt.Errorf("cannot list containerd's namespaces: %w", s.client.Native(lost))
+		return own, info, fmt.Errorf("cannot list containerd's namespaces: %w", s.client.MapError(lost))
 	}
 	for _, other := range all {
 		if other == s.client.Config.Namespace {

@@ -44,42 +44,42 @@ func (s *Store) Collect(ctx context.Context, policy GCPolicy, pinned []string, b
 	if err != nil {
 		return Collection{}, err
 	}
-	disks, err := s.disks(ctx)
+	disks, err := s.measureDisks(ctx)
 	if err != nil {
 		return Collection{}, err
 	}
-	pull := s.wanted.take()
-	c, err := collected(policy, disks, pull)
+	pull := s.wanted.consume()
+	c, err := measureCollection(policy, disks, pull)
 	if err == nil {
 		err = pullLeases{s.client}.collect(ctx, c.Short(), pull > 0, began)
 	}
 	if err == nil && c.Short() {
-		c, err = collected(policy, disks, pull)
+		c, err = measureCollection(policy, disks, pull)
 	}
 	if err != nil || !c.Short() {
 		return c, err
 	}
 	var removed []string
 	err = s.removeImages(ctx, unusedImages(stored, parseImageNames(pinned), began.Add(-policy.MinAge)), began, func() (enough bool, err error) {
-		c, err = collected(policy, disks, pull)
+		c, err = measureCollection(policy, disks, pull)
 		return !c.Short(), err
 	}, func(i storedImage) { removed = append(removed, i.names...) })
 	c.Removed = removed
 	if len(c.Removed) > 0 {
-		s.imagesChanged(ctx)
+		s.refresh(ctx)
 	}
 	return c, err
 }
 
-// collected compares the disks with what they were before. A refused pull of layers of this size needs room on each.
-func collected(policy GCPolicy, before []disk, pull int64) (worst Collection, err error) {
+// measureCollection compares the disks with what they were before. A refused pull of layers of this size needs room on each.
+func measureCollection(policy GCPolicy, before []disk, pull int64) (worst Collection, err error) {
 	for i, d := range before {
 		now, err := spaceOf(d.dir)
 		if err != nil {
 			return worst, err
 		}
 		c := Collection{
-			Wanted: d.toFree(policy, d.need(pull, pull)+d.spare()), Freed: max(now.available-d.available, 0), UsedPercent: d.used(), Capacity: d.capacity,
+			Wanted: d.toFree(policy, d.neededBytes(pull, pull)+d.reservedBytes()), Freed: max(now.available-d.available, 0), UsedPercent: d.usedPercent(), Capacity: d.capacity,
 		}
 		if i == 0 || c.Wanted-c.Freed > worst.Wanted-worst.Freed {
 			worst = c
@@ -104,7 +104,7 @@ func parseImageNames(refs []string) []imageName {
 func (s *Store) removeImages(ctx context.Context, unused []storedImage, began time.Time, enough func() (bool, error), removed func(storedImage)) error {
 	var errs []error
 	for _, image := range unused {
-		if s.uses.at(image.digest).After(began) {
+		if s.uses.lastUsed(image.digest).After(began) {
 			continue
 		}
 		if err := s.removeImage(ctx, image); err != nil {
@@ -131,7 +131,7 @@ func (s *Store) removeImage(ctx context.Context, image storedImage) error {
 			options = append(options, images.SynchronousDelete())
 		}
 		if err := s.client.ImageService().Delete(ctx, name, options...); err != nil {
-			if err = s.client.Native(err); !errors.Is(err, containerd.ErrNotFound) {
+			if err = s.client.MapError(err); !errors.Is(err, containerd.ErrNotFound) {
 				return fmt.Errorf("cannot remove image %s: %w", name, err)
 			}
 		}
@@ -143,11 +143,11 @@ func (s *Store) removeImage(ctx context.Context, image storedImage) error {
 func (s *Store) storedImages(ctx context.Context, now time.Time) ([]storedImage, error) {
 	records, err := s.client.ImageService().List(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("cannot list images: %w", s.client.Native(err))
+		return nil, fmt.Errorf("cannot list images: %w", s.client.MapError(err))
 	}
 	containers, err := s.client.ContainerService().List(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("cannot list containers: %w", s.client.Native(err))
+		return nil, fmt.Errorf("cannot list containers: %w", s.client.MapError(err))
 	}
 	used := map[string]bool{}
 	for _, c := range containers {
@@ -167,7 +167,7 @@ func (s *Store) storedImages(ctx context.Context, now time.Time) ([]storedImage,
 			image.pulled = record.UpdatedAt
 		}
 	}
-	return s.uses.note(byDigest, now), nil
+	return s.uses.updateLastUsed(byDigest, now), nil
 }
 
 // Present returns the images that are here, by digest with their names as users write them. It leaves out those that are only here from before: a
@@ -178,7 +178,7 @@ func (s *Store) Present(ctx context.Context) (map[string]string, error) {
 		return nil, err
 	}
 	names := withoutOutdated(stored)
-	maps.DeleteFunc(names, func(d, _ string) bool { return s.foreign(ctx, d) })
+	maps.DeleteFunc(names, func(d, _ string) bool { return s.isForeign(ctx, d) })
 	return names, nil
 }
 
@@ -194,13 +194,13 @@ func withoutOutdated(stored []storedImage) map[string]string {
 		if i.pulled.Before(used[Repository(name)]) {
 			continue
 		}
-		names[i.digest.String()] = familiar(name)
+		names[i.digest.String()] = familiarName(name)
 	}
 	return names
 }
 
-// familiar returns the name of a record as users write it, without a digest.
-func familiar(name string) string {
+// familiarName returns the name of a record as users write it, without a digest.
+func familiarName(name string) string {
 	named, err := reference.ParseNormalizedNamed(name)
 	if err != nil {
 		return name
@@ -225,7 +225,7 @@ type imageUses struct {
 	last map[digest.Digest]time.Time
 }
 
-func (u *imageUses) now(d digest.Digest) {
+func (u *imageUses) markUsed(d digest.Digest) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.last == nil {
@@ -234,14 +234,14 @@ func (u *imageUses) now(d digest.Digest) {
 	u.last[d] = time.Now()
 }
 
-func (u *imageUses) at(d digest.Digest) time.Time {
+func (u *imageUses) lastUsed(d digest.Digest) time.Time {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.last[d]
 }
 
-// note sets lastUsed of the images, and removes the records of images that are gone.
-func (u *imageUses) note(images map[digest.Digest]*storedImage, now time.Time) []storedImage {
+// updateLastUsed sets lastUsed of the images, and removes the records of images that are gone.
+func (u *imageUses) updateLastUsed(images map[digest.Digest]*storedImage, now time.Time) []storedImage {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	seen := map[digest.Digest]time.Time{}
@@ -262,24 +262,24 @@ func (u *imageUses) note(images map[digest.Digest]*storedImage, now time.Time) [
 	return list
 }
 
-// wantedRoom is the size of the layers of a pull that was refused because a disk is too full: the largest since the last take.
-type wantedRoom struct {
-	mu    sync.Mutex
-	bytes int64
-	bell  chan struct{}
+// spaceRequest is the size of the layers of a pull that was refused because a disk is too full: the largest since the last take.
+type spaceRequest struct {
+	mu     sync.Mutex
+	bytes  int64
+	signal chan struct{}
 }
 
-func (w *wantedRoom) ask(bytes int64) {
+func (w *spaceRequest) raise(bytes int64) {
 	w.mu.Lock()
 	w.bytes = max(w.bytes, bytes)
 	w.mu.Unlock()
 	select {
-	case w.bell <- struct{}{}:
+	case w.signal <- struct{}{}:
 	default:
 	}
 }
 
-func (w *wantedRoom) take() int64 {
+func (w *spaceRequest) consume() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	bytes := w.bytes
@@ -287,8 +287,8 @@ func (w *wantedRoom) take() int64 {
 	return bytes
 }
 
-// RoomWanted returns a channel that signals that a pull was refused because it would fill the disk. Collect then makes room for it.
-func (s *Store) RoomWanted() <-chan struct{} { return s.wanted.bell }
+// SpaceRequested returns a channel that signals that a pull was refused because it would fill the disk. Collect then makes room for it.
+func (s *Store) SpaceRequested() <-chan struct{} { return s.wanted.signal }
 
 // GCPolicy has the kubelet's imageGCHighThresholdPercent, imageGCLowThresholdPercent and imageMinimumGCAge. A zero field selects the
 // kubelet's default.
@@ -314,17 +314,17 @@ type storedImage struct {
 // diskSpace is the space of a file system in bytes. Space that only root may use counts as used.
 type diskSpace struct{ capacity, available int64 }
 
-// used returns the used space in percent, rounded up as the kubelet does.
-func (d diskSpace) used() int64 { return 100 - d.available*100/max(d.capacity, 1) }
+// usedPercent returns the used space in percent, rounded up as the kubelet does.
+func (d diskSpace) usedPercent() int64 { return 100 - d.available*100/max(d.capacity, 1) }
 
-// spare returns how many bytes a pull must leave free.
-func (d diskSpace) spare() int64 { return min(spareRoom, d.capacity/sparePart) }
+// reservedBytes returns how many bytes a pull must leave free.
+func (d diskSpace) reservedBytes() int64 { return min(maxReservedBytes, d.capacity/reservedDivisor) }
 
 // toFree returns how many bytes must be freed: none below the high mark; above it, enough to reach the low mark. At least wanted bytes
 // must be available afterwards, for a pull that was refused.
 func (d diskSpace) toFree(policy GCPolicy, wanted int64) int64 {
 	free := max(wanted-d.available, 0)
-	if policy.HighPercent < 100 && d.used() >= policy.HighPercent {
+	if policy.HighPercent < 100 && d.usedPercent() >= policy.HighPercent {
 		free = max(free, d.capacity*(100-policy.LowPercent)/100-d.available)
 	}
 	return free

@@ -81,10 +81,10 @@ func TestUnusedImages(t *testing.T) {
 // What is seen with a container, or asked for, is used last then; the rest when it was pulled. What is gone is forgotten.
 func TestImageUses(t *testing.T) {
 	var u imageUses
-	u.now("asked")
-	u.now("gone")
+	u.markUsed("asked")
+	u.markUsed("gone")
 	now := time.Now().Add(time.Hour)
-	list := u.note(map[digest.Digest]*storedImage{
+	list := u.updateLastUsed(map[digest.Digest]*storedImage{
 		"asked": {digest: "asked"}, "used": {digest: "used", inUse: true}, "pulled": {digest: "pulled", pulled: now.Add(-24 * time.Hour)},
 	}, now)
 	for _, i := range list {
@@ -93,11 +93,11 @@ func TestImageUses(t *testing.T) {
 			t.Errorf("%s: %s", i.digest, i.lastUsed)
 		}
 	}
-	if len(list) != 3 || !u.at("gone").IsZero() || u.at("used").IsZero() {
+	if len(list) != 3 || !u.lastUsed("gone").IsZero() || u.lastUsed("used").IsZero() {
 		t.Errorf("%v, %v", list, u.last)
 	}
 	// It ended since: what was seen then still counts.
-	if again := u.note(map[digest.Digest]*storedImage{"used": {digest: "used"}}, now.Add(time.Hour)); !again[0].lastUsed.Equal(now) {
+	if again := u.updateLastUsed(map[digest.Digest]*storedImage{"used": {digest: "used"}}, now.Add(time.Hour)); !again[0].lastUsed.Equal(now) {
 		t.Errorf("%+v", again)
 	}
 }

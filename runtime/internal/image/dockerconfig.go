@@ -104,8 +104,8 @@ func parseDockerConfig(path string, data []byte) (_ dockerConfig, problems []err
 	return config, problems
 }
 
-// askHelper returns the login that the registry's credential helper has, if there is a helper and it has one.
-func (c dockerConfig) askHelper(ctx context.Context, registry string) ([]Credential, error) {
+// queryHelper returns the login that the registry's credential helper has, if there is a helper and it has one.
+func (c dockerConfig) queryHelper(ctx context.Context, registry string) ([]Credential, error) {
 	helper, own := c.helpers[registry]
 	if !own {
 		helper = c.store

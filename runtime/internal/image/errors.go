@@ -15,12 +15,12 @@ import (
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
-// unreachable reports whether an error means that no registry could answer: no connection, no DNS record, no response, or a response
+// isUnreachable reports whether an error means that no registry could answer: no connection, no DNS record, no response, or a response
 // such as "503 Service Unavailable". A certificate that is not trusted does not count: there is a server, but it may not be the
 // registry.
-func unreachable(err error) bool {
+func isUnreachable(err error) bool {
 	if status := (remoteerrors.ErrUnexpectedStatus{}); errors.As(err, &status) {
-		return unable(status.StatusCode)
+		return isUnavailableStatus(status.StatusCode)
 	}
 	if op := (*net.OpError)(nil); errors.As(err, &op) {
 		return op.Op != "remote error" && op.Op != "local error" // TLS alerts: there is a server
@@ -29,24 +29,24 @@ func unreachable(err error) bool {
 		return true
 	}
 	// A plain EOF may come from containerd. One from the registry is wrapped in a url.Error.
-	request, silent := (*url.Error)(nil), (*silentError)(nil)
+	request, silent := (*url.Error)(nil), (*idleTimeoutError)(nil)
 	return errors.As(err, &silent) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &request) && errors.Is(request, io.EOF)
 }
 
-// unable reports whether an HTTP status is about the registry's state and not about the image or the login.
-func unable(status int) bool {
+// isUnavailableStatus reports whether an HTTP status is about the registry's state and not about the image or the login.
+func isUnavailableStatus(status int) bool {
 	return status >= 500 || status == http.StatusTooManyRequests || status == http.StatusRequestTimeout
 }
 
 // hasStatus reports whether an error is a registry's response with an unexpected status.
 func hasStatus(err error) bool { return errors.As(err, &remoteerrors.ErrUnexpectedStatus{}) }
 
-// refused reports whether another login may succeed. "Not found" counts too: a registry may return it for an image that this login may
+// isRefused reports whether another login may succeed. "Not found" counts too: a registry may return it for an image that this login may
 // not see.
-func refused(err error) bool { return denied(err) || errdefs.IsNotFound(err) }
+func isRefused(err error) bool { return isAuthError(err) || errdefs.IsNotFound(err) }
 
-// denied reports whether a registry wants another login.
-func denied(err error) bool {
+// isAuthError reports whether a registry wants another login.
+func isAuthError(err error) bool {
 	if status := (remoteerrors.ErrUnexpectedStatus{}); errors.As(err, &status) {
 		return status.StatusCode == http.StatusUnauthorized || status.StatusCode == http.StatusForbidden
 	}
@@ -62,9 +62,9 @@ type pullError struct {
 func (e *pullError) Error() string { return e.text }
 func (e *pullError) Unwrap() error { return e.cause }
 
-// pullFailure returns an error that explains to users why an image could not be pulled.
-func pullFailure(image imageName, err error) error {
-	return &pullError{"cannot pull " + image.record + ": " + explain(err), err}
+// newPullError returns an error that explains to users why an image could not be pulled.
+func newPullError(image imageName, err error) error {
+	return &pullError{"cannot pull " + image.record + ": " + describePullError(err), err}
 }
 
 // withNote returns an error with a text appended to its own, or nil for nil.
@@ -75,37 +75,37 @@ func withNote(err error, note string) error {
 	return &pullError{err.Error() + note, err}
 }
 
-func explain(err error) string {
+func describePullError(err error) string {
 	status := remoteerrors.ErrUnexpectedStatus{}
 	switch {
 	case errors.As(err, &status):
-		text := address(status.RequestURL) + " answered " + status.Status
+		text := hostAndPath(status.RequestURL) + " answered " + status.Status
 		if said := (docker.Errors{}); errors.As(err, &said) {
 			text += ": " + containerd.OneLine(said.Error())
 		}
 		return text
 	case errors.Is(err, docker.ErrInvalidAuthorization):
-		return "the registry wants a login (imagePullSecrets), or refuses the one it got: " + text(err)
-	case noSpace(err):
-		return "containerd's disk is full: " + text(err)
+		return "the registry wants a login (imagePullSecrets), or refuses the one it got: " + redactedText(err)
+	case isNoSpace(err):
+		return "containerd's disk is full: " + redactedText(err)
 	}
-	return text(err)
+	return redactedText(err)
 }
 
-// noSpace reports whether containerd's disk is full. Only the error's text shows this.
-func noSpace(err error) bool { return strings.Contains(err.Error(), "no space left on device") }
+// isNoSpace reports whether containerd's disk is full. Only the error's text shows this.
+func isNoSpace(err error) bool { return strings.Contains(err.Error(), "no space left on device") }
 
-// text returns the error's text without the queries of URLs, which often contain keys to storage.
-func text(err error) string {
+// redactedText returns the error's text without the queries of URLs, which often contain keys to storage.
+func redactedText(err error) string {
 	s := err.Error()
 	if u := (*url.Error)(nil); errors.As(err, &u) {
-		s = strings.ReplaceAll(s, u.URL, address(u.URL))
+		s = strings.ReplaceAll(s, u.URL, hostAndPath(u.URL))
 	}
 	return containerd.OneLine(s)
 }
 
-// address returns a URL's host and path.
-func address(raw string) string {
+// hostAndPath returns a URL's host and path.
+func hostAndPath(raw string) string {
 	u, err := url.Parse(raw)
 	if err != nil {
 		return "the registry"

@@ -50,7 +50,7 @@ func TestUnreachable(t *testing.T) {
 		"unknown certificate": {inURL(&tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}), false},
 		"digest":              {fmt.Errorf("unexpected commit digest: %w", errdefs.ErrFailedPrecondition), false},
 	} {
-		if got := unreachable(c.err); got != c.want {
+		if got := isUnreachable(c.err); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
@@ -69,7 +69,7 @@ func TestPullFailuresInWords(t *testing.T) {
 		"cannot pull quay.io/team/app:v1: failed: Get \"storage.example.com/blob\": EOF":                fmt.Errorf("failed: %w", &url.Error{Op: "Get", URL: storage, Err: io.EOF}),
 		"cannot pull quay.io/team/app:v1: containerd's disk is full: write /x: no space left on device": errors.New("write /x: no space left on device"),
 	} {
-		got := pullFailure(image, cause)
+		got := newPullError(image, cause)
 		if got.Error() != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
@@ -77,7 +77,7 @@ func TestPullFailuresInWords(t *testing.T) {
 			t.Errorf("%v lost its cause", got)
 		}
 	}
-	long := pullFailure(image, errors.Join(answered(403, "Forbidden"), docker.Errors{docker.ErrorCodeDenied.WithMessage(strings.Repeat("ä", 10000))}))
+	long := newPullError(image, errors.Join(answered(403, "Forbidden"), docker.Errors{docker.ErrorCodeDenied.WithMessage(strings.Repeat("ä", 10000))}))
 	if n := len(long.Error()); n > 1000 {
 		t.Errorf("%d bytes", n)
 	}

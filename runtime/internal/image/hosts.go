@@ -31,7 +31,7 @@ func CheckHosts(hostsDir string) (errs []error) {
 			errs = append(errs, err)
 			continue
 		}
-		var said complaints
+		var said errorHook
 		logger := logrus.New()
 		logger.SetOutput(io.Discard)
 		logger.AddHook(&said)
@@ -47,12 +47,12 @@ func CheckHosts(hostsDir string) (errs []error) {
 	return errs
 }
 
-// complaints is a logrus hook that collects errors, because containerd's library only logs what it cannot read.
-type complaints []error
+// errorHook is a logrus hook that collects errors, because containerd's library only logs what it cannot read.
+type errorHook []error
 
-func (*complaints) Levels() []logrus.Level { return []logrus.Level{logrus.ErrorLevel} }
+func (*errorHook) Levels() []logrus.Level { return []logrus.Level{logrus.ErrorLevel} }
 
-func (c *complaints) Fire(e *logrus.Entry) error {
+func (c *errorHook) Fire(e *logrus.Entry) error {
 	if err, ok := e.Data[logrus.ErrorKey].(error); ok {
 		*c = append(*c, err)
 	}
@@ -63,7 +63,7 @@ func (c *complaints) Fire(e *logrus.Entry) error {
 // containerd's. Hosts that need a proxy usually set it there, because without picket containerd pulls the images.
 type proxies struct {
 	httpproxy.Config
-	of string // whose environment it is from
+	owner string // whose environment it is from
 }
 
 func proxiesOf(address string) proxies {
@@ -71,7 +71,7 @@ func proxiesOf(address string) proxies {
 	if own.HTTPProxy+own.HTTPSProxy != "" {
 		return own
 	}
-	env := environmentBehind(address)
+	env := socketProcessEnv(address)
 	of := func(name string) string {
 		if value := env[name]; value != "" {
 			return value
@@ -86,7 +86,7 @@ func Proxy(address string) string {
 	p := proxiesOf(address)
 	for _, proxy := range []string{p.HTTPSProxy, p.HTTPProxy} {
 		if proxy != "" {
-			return fmt.Sprintf("images are pulled through the proxy %s of %s's environment", withoutPassword(proxy), p.of)
+			return fmt.Sprintf("images are pulled through the proxy %s of %s's environment", withoutPassword(proxy), p.owner)
 		}
 	}
 	return ""
@@ -105,8 +105,8 @@ func (p proxies) forRequest() func(*http.Request) (*url.URL, error) {
 	return func(r *http.Request) (*url.URL, error) { return choose(r.URL) }
 }
 
-// processBehind returns the directory in /proc of the process that listens on a unix socket; "" if it cannot be found.
-func processBehind(socket string) string {
+// socketProcessDir returns the directory in /proc of the process that listens on a unix socket; "" if it cannot be found.
+func socketProcessDir(socket string) string {
 	conn, err := net.Dial("unix", socket)
 	if err != nil {
 		return ""
@@ -123,9 +123,9 @@ func processBehind(socket string) string {
 	return fmt.Sprintf("/proc/%d", peer.Pid)
 }
 
-// environmentBehind returns the environment of the process that listens on a unix socket; nil if it cannot be read.
-func environmentBehind(socket string) map[string]string {
-	process := processBehind(socket)
+// socketProcessEnv returns the environment of the process that listens on a unix socket; nil if it cannot be read.
+func socketProcessEnv(socket string) map[string]string {
+	process := socketProcessDir(socket)
 	if process == "" {
 		return nil
 	}

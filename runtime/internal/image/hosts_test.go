@@ -75,7 +75,7 @@ func TestProxyOfContainerd(t *testing.T) {
 	g := s.openRegistry(t.Context(), imageName{record: "registry.example/web:1", registry: "registry.example"}, Credential{}, nil)
 	defer g.close()
 	client := &http.Client{Transport: &http.Transport{}}
-	if err := g.watch(client); err != nil {
+	if err := g.configureClient(client); err != nil {
 		t.Fatal(err)
 	}
 	response, err := client.Get("http://registry.example/v2/")
@@ -87,7 +87,7 @@ func TestProxyOfContainerd(t *testing.T) {
 		t.Errorf("the proxy was asked for %s", got)
 	}
 	proxy.Close()
-	if _, err := client.Get("http://registry.example/v2/"); err == nil || !strings.Contains(err.Error(), "through the proxy http://ana:xxxxx@127.0.0.1") || !unreachable(err) {
+	if _, err := client.Get("http://registry.example/v2/"); err == nil || !strings.Contains(err.Error(), "through the proxy http://ana:xxxxx@127.0.0.1") || !isUnreachable(err) {
 		t.Errorf("without the proxy: %v", err)
 	}
 	t.Setenv("HTTPS_PROXY", "http://own.example:3128")

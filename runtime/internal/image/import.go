@@ -27,9 +27,9 @@ const (
 	labelArchiveStamp = "picket.io/archive-stamp"
 )
 
-// retryAfter is the time after which a failed import is tried again even if the archive has not changed: a full disk may have space
+// importRetryInterval is the time after which a failed import is tried again even if the archive has not changed: a full disk may have space
 // again.
-const retryAfter = 10 * time.Minute
+const importRetryInterval = 10 * time.Minute
 
 // archives holds the errors of archives in imagesDir that could not be imported, as long as the archives do not change.
 type archives struct {
@@ -54,7 +54,7 @@ func (s *Store) Import(ctx context.Context) error {
 	defer a.lock.Release(1)
 	stamps, unread := findArchives(s.imagesDir)
 	err := s.importChanged(ctx, stamps, unread)
-	if s.usage.stale() && !errors.Is(err, containerd.ErrUnavailable) {
+	if s.usage.isStale() && !errors.Is(err, containerd.ErrUnavailable) {
 		err = errors.Join(err, s.countImages(ctx))
 	}
 	return err
@@ -102,7 +102,7 @@ func isArchive(name string) bool {
 func (s *Store) importChanged(ctx context.Context, stamps map[string]string, unread error) error {
 	imported, err := s.client.ImageService().List(ctx, "labels."+strconv.Quote(labelArchive))
 	if err != nil {
-		return fmt.Errorf("cannot list imported images: %w", s.client.Native(err))
+		return fmt.Errorf("cannot list imported images: %w", s.client.MapError(err))
 	}
 	if len(imported) == 0 && errors.Is(unread, fs.ErrNotExist) {
 		unread = nil
@@ -137,20 +137,20 @@ func (s *Store) importChanged(ctx context.Context, stamps map[string]string, unr
 // importOnce imports an archive. If this failed a short time ago and the archive has not changed, it only returns the same error.
 func (s *Store) importOnce(ctx context.Context, name, stamp string) error {
 	a := &s.archives
-	if known, ok := a.failed[name]; ok && known.stamp == stamp && time.Since(known.at) < retryAfter {
+	if known, ok := a.failed[name]; ok && known.stamp == stamp && time.Since(known.at) < importRetryInterval {
 		return known.err
 	}
 	names, err := s.importArchive(ctx, name, stamp)
 	if err == nil {
 		delete(a.failed, name)
 		s.log.Info("images imported", "archive", name, "images", names)
-		s.imagesChanged(ctx)
+		s.refresh(ctx)
 		return nil
 	}
-	if broken := s.client.Lost(err); broken != nil {
+	if broken := s.client.ConnectionLost(err); broken != nil {
 		return broken
 	}
-	if noSpace(err) {
+	if isNoSpace(err) {
 		err = fmt.Errorf("containerd's disk is full: %w", err)
 	}
 	err = fmt.Errorf("cannot import %s: %w", filepath.Join(s.imagesDir, name), err)
@@ -165,7 +165,7 @@ func (s *Store) removeArchiveLabels(ctx context.Context, record images.Image) er
 	delete(record.Labels, labelArchive)
 	delete(record.Labels, labelArchiveStamp)
 	if _, err := s.client.ImageService().Update(ctx, record, "labels"); err != nil {
-		if err = s.client.Native(err); !errors.Is(err, containerd.ErrNotFound) {
+		if err = s.client.MapError(err); !errors.Is(err, containerd.ErrNotFound) {
 			return fmt.Errorf("cannot update image %s: %w", record.Name, err)
 		}
 	}

@@ -22,29 +22,29 @@ const (
 
 	// leaseLifetime bounds the lease of an operation whose agent was killed.
 	leaseLifetime = 24 * time.Hour
-	// keepFailed is how long the layers of a failed pull are kept for the next attempt.
-	keepFailed = time.Hour
+	// failedPullRetention is how long the layers of a failed pull are kept for the next attempt.
+	failedPullRetention = time.Hour
 	// retriedWithin is the time within which a failed pull is retried if a pod still needs the image: twice the longest back-off.
 	retriedWithin = 10 * time.Minute
-	// unleaseTimeout bounds the deletion of a lease. A lease that is not deleted expires.
-	unleaseTimeout = 20 * time.Second
+	// cleanupTimeout bounds the deletion of a lease. A lease that is not deleted expires.
+	cleanupTimeout = 20 * time.Second
 )
 
-// lease returns a context with a lease: containerd's garbage collector keeps what is created with this context. The returned function
+// withLease returns a context with a lease: containerd's garbage collector keeps what is created with this context. The returned function
 // deletes the lease. If its argument is an error because the disk is full, it also waits until the leased content is removed.
-func (s *Store) lease(ctx context.Context) (context.Context, func(error), error) {
+func (s *Store) withLease(ctx context.Context) (context.Context, func(error), error) {
 	lease, err := s.client.LeasesService().Create(ctx, leases.WithRandomID(), leases.WithExpiration(leaseLifetime))
 	if err != nil {
 		return ctx, nil, fmt.Errorf("cannot get a lease: %w", err)
 	}
-	return leases.WithLease(ctx, lease.ID), func(result error) { unlease(ctx, s.client, lease, result) }, nil
+	return leases.WithLease(ctx, lease.ID), func(result error) { deleteLease(ctx, s.client, lease, result) }, nil
 }
 
-func unlease(ctx context.Context, client *containerd.Client, lease leases.Lease, result error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unleaseTimeout)
+func deleteLease(ctx context.Context, client *containerd.Client, lease leases.Lease, result error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	var options []leases.DeleteOpt
-	if result != nil && noSpace(result) {
+	if result != nil && isNoSpace(result) {
 		options = append(options, leases.SynchronousDelete)
 	}
 	if err := client.LeasesService().Delete(ctx, lease, options...); err != nil && !errdefs.IsNotFound(err) {
@@ -56,30 +56,30 @@ func unlease(ctx context.Context, client *containerd.Client, lease leases.Lease,
 // survives a restart of the agent. An image has one lease. Because the expiry of a lease cannot be changed, each step replaces the lease.
 type pullLeases struct{ client *containerd.Client }
 
-// begin returns a context with a lease that holds what earlier attempts have fetched. The caller passes the pull's result to the returned
+// withLease returns a context with a lease that holds what earlier attempts have fetched. The caller passes the pull's result to the returned
 // function, and runs one attempt per image at a time.
-func (p pullLeases) begin(ctx context.Context, image digest.Digest) (context.Context, func(error), error) {
-	lease, err := p.replace(ctx, image, leases.WithExpiration(leaseLifetime))
+func (p pullLeases) withLease(ctx context.Context, image digest.Digest) (context.Context, func(error), error) {
+	lease, err := p.replaceLeases(ctx, image, leases.WithExpiration(leaseLifetime))
 	if err != nil {
 		return ctx, nil, fmt.Errorf("cannot get a lease: %w", err)
 	}
 	return leases.WithLease(ctx, lease.ID), func(result error) {
-		if result == nil || noSpace(result) || errors.Is(result, errForeign) {
-			unlease(ctx, p.client, lease, result)
+		if result == nil || isNoSpace(result) || errors.Is(result, errForeign) {
+			deleteLease(ctx, p.client, lease, result)
 			return
 		}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unleaseTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
-		if _, err := p.replace(ctx, image, leases.WithExpiration(keepFailed), leases.WithLabel(labelFailed, "true")); err != nil {
+		if _, err := p.replaceLeases(ctx, image, leases.WithExpiration(failedPullRetention), leases.WithLabel(labelFailed, "true")); err != nil {
 			p.client.Config.Log.Debug("a lease stays until it expires", "lease", lease.ID, "error", err)
 		}
 	}, nil
 }
 
-// replace creates a lease for an image, and moves the resources of the image's other leases to it.
-func (p pullLeases) replace(ctx context.Context, image digest.Digest, options ...leases.Opt) (leases.Lease, error) {
+// replaceLeases creates a lease for an image, and moves the resources of the image's other leases to it.
+func (p pullLeases) replaceLeases(ctx context.Context, image digest.Digest, options ...leases.Opt) (leases.Lease, error) {
 	service := p.client.LeasesService()
-	earlier, err := service.List(ctx, pullOf(image))
+	earlier, err := service.List(ctx, pullLeaseFilter(image))
 	if err != nil {
 		return leases.Lease{}, err
 	}
@@ -97,38 +97,40 @@ func (p pullLeases) replace(ctx context.Context, image digest.Digest, options ..
 				return leases.Lease{}, err
 			}
 		}
-		unlease(ctx, p.client, old, nil)
+		deleteLease(ctx, p.client, old, nil)
 	}
 	return lease, nil
 }
 
-// pullOf returns the filter for the leases of an image.
-func pullOf(image digest.Digest) string { return fmt.Sprintf("labels.%q==%q", labelPull, image) }
+// pullLeaseFilter returns the filter for the leases of an image.
+func pullLeaseFilter(image digest.Digest) string {
+	return fmt.Sprintf("labels.%q==%q", labelPull, image)
+}
 
-// unfinished reports whether an image's content belongs to a pull that runs or has failed, and to no image. Such content must not count as
+// isUnfinished reports whether an image's content belongs to a pull that runs or has failed, and to no image. Such content must not count as
 // present, because it disappears with the lease.
-func (p pullLeases) unfinished(ctx context.Context, image digest.Digest) (bool, error) {
-	pulls, err := p.client.LeasesService().List(ctx, pullOf(image))
+func (p pullLeases) isUnfinished(ctx context.Context, image digest.Digest) (bool, error) {
+	pulls, err := p.client.LeasesService().List(ctx, pullLeaseFilter(image))
 	if err != nil {
-		return false, fmt.Errorf("cannot list the leases of pulls: %w", p.client.Native(err))
+		return false, fmt.Errorf("cannot list the leases of pulls: %w", p.client.MapError(err))
 	}
 	if len(pulls) == 0 {
 		return false, nil
 	}
 	records, err := p.client.ImageService().List(ctx, fmt.Sprintf("target.digest==%q", image))
 	if err != nil {
-		return false, fmt.Errorf("cannot list images: %w", p.client.Native(err))
+		return false, fmt.Errorf("cannot list images: %w", p.client.MapError(err))
 	}
 	return len(records) == 0, nil
 }
 
-// release deletes the leases of pulls that have expired, and of those that failed before a time. It waits until their content is removed.
+// deleteStale deletes the leases of pulls that have expired, and of those that failed before a time. It waits until their content is removed.
 // containerd removes expired leases too, but its garbage collector does not run on an idle host.
-func (p pullLeases) release(ctx context.Context, failedBefore, now time.Time) error {
+func (p pullLeases) deleteStale(ctx context.Context, failedBefore, now time.Time) error {
 	service := p.client.LeasesService()
 	all, err := service.List(ctx, fmt.Sprintf("labels.%q", labelPull))
 	if err != nil {
-		return fmt.Errorf("cannot list the leases of pulls: %w", p.client.Native(err))
+		return fmt.Errorf("cannot list the leases of pulls: %w", p.client.MapError(err))
 	}
 	for _, lease := range all {
 		end, _ := time.Parse(time.RFC3339, lease.Labels[labelExpire]) // a lease without a valid expiry counts as expired
@@ -137,7 +139,7 @@ func (p pullLeases) release(ctx context.Context, failedBefore, now time.Time) er
 			continue
 		}
 		if err := service.Delete(ctx, lease, leases.SynchronousDelete); err != nil && !errdefs.IsNotFound(err) {
-			return fmt.Errorf("cannot remove the layers of a failed pull: %w", p.client.Native(err))
+			return fmt.Errorf("cannot remove the layers of a failed pull: %w", p.client.MapError(err))
 		}
 	}
 	return nil
@@ -153,5 +155,5 @@ func (p pullLeases) collect(ctx context.Context, short, pullRefused bool, now ti
 	case short:
 		failedBefore = now.Add(-retriedWithin)
 	}
-	return p.release(ctx, failedBefore, now)
+	return p.deleteStale(ctx, failedBefore, now)
 }

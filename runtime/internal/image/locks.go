@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// locks keep two goroutines from working on the same thing, which a key names. containerd's client takes one for each part of an image and for each
+// keyedMutex keep two goroutines from working on the same thing, which a key names. containerd's client takes one for each part of an image and for each
 // snapshot that it unpacks.
-type locks struct {
+type keyedMutex struct {
 	mu    sync.Mutex
 	byKey map[string]*keyLock
 }
@@ -18,7 +18,7 @@ type keyLock struct {
 }
 
 // Lock waits until nobody else has the key, or returns ctx's error.
-func (l *locks) Lock(ctx context.Context, key string) error {
+func (l *keyedMutex) Lock(ctx context.Context, key string) error {
 	l.mu.Lock()
 	k := l.byKey[key]
 	if k == nil {
@@ -35,15 +35,15 @@ func (l *locks) Lock(ctx context.Context, key string) error {
 	case <-k.free:
 		return nil
 	case <-ctx.Done():
-		l.leave(key)
+		l.dropUser(key)
 		return ctx.Err()
 	}
 }
 
 // Unlock lets the next one have the key.
-func (l *locks) Unlock(key string) { l.leave(key).free <- struct{}{} }
+func (l *keyedMutex) Unlock(key string) { l.dropUser(key).free <- struct{}{} }
 
-func (l *locks) leave(key string) *keyLock {
+func (l *keyedMutex) dropUser(key string) *keyLock {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	k := l.byKey[key]

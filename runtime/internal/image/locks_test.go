@@ -9,7 +9,7 @@ import (
 
 func TestLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l locks
+		var l keyedMutex
 		ctx, cancel := context.WithCancel(t.Context())
 		has, gaveUp := make(chan bool, 1), make(chan error, 1)
 		if err := errors.Join(l.Lock(ctx, "a"), l.Lock(ctx, "b")); err != nil {

@@ -29,15 +29,15 @@ type hostLogins struct {
 	cache   providerCache
 }
 
-// attempt asks a registry with one login. all are the logins from which a mirror takes its own.
-type attempt func(login Credential, all []Credential) error
+// loginAttempt asks a registry with one login. all are the logins from which a mirror takes its own.
+type loginAttempt func(login Credential, all []Credential) error
 
-// try calls ask with one login after the other, until the registry does not refuse it: first the pod's secrets for the image, then the
+// tryLogins calls ask with one login after the other, until the registry does not refuse it: first the pod's secrets for the image, then the
 // host's logins. If the pod has none, the last attempt has no login, so that an outdated login on the host does not block public images.
-func (h *hostLogins) try(ctx context.Context, log *slog.Logger, image imageName, secrets []Credential, ask attempt) error {
+func (h *hostLogins) tryLogins(ctx context.Context, log *slog.Logger, image imageName, secrets []Credential, ask loginAttempt) error {
 	var refusal error // of the pod's secrets, else of the host's logins
 	for _, login := range loginsFor(secrets, image) {
-		if refusal = ask(login, secrets); !refused(refusal) {
+		if refusal = ask(login, secrets); !isRefused(refusal) {
 			return refusal
 		}
 	}
@@ -54,12 +54,12 @@ func (h *hostLogins) try(ctx context.Context, log *slog.Logger, image imageName,
 	all, own := slices.Concat(secrets, found), loginsFor(found, image)
 	for _, login := range own {
 		err := ask(login, all)
-		if !refused(err) && (!hasStatus(err) || unreachable(err)) { // a token server answers 400 to an expired identity token
+		if !isRefused(err) && (!hasStatus(err) || isUnreachable(err)) { // a token server answers 400 to an expired identity token
 			return withNote(err, note)
 		}
 		if !errdefs.IsNotFound(err) {
 			log.Warn("the registry refuses a login of this host", "image", image.record, "registry", login.Registry)
-			h.cache.forget(login)
+			h.cache.evictLogin(login)
 		}
 		if !hasSecret {
 			refusal = err
@@ -70,12 +70,12 @@ func (h *hostLogins) try(ctx context.Context, log *slog.Logger, image imageName,
 	}
 	if !hasSecret {
 		err := ask(Credential{}, all)
-		if !refused(err) {
+		if !isRefused(err) {
 			return withNote(err, note)
 		}
 		refusal = cmp.Or(refusal, err)
 	}
-	if len(problems) > 0 && len(own) == 0 && !hasSecret && gone(refusal) {
+	if len(problems) > 0 && len(own) == 0 && !hasSecret && isGone(refusal) {
 		// Without the login, "not found" does not prove that the image is gone.
 		return &pullError{refusal.Error() + note, docker.ErrInvalidAuthorization}
 	}
@@ -84,14 +84,14 @@ func (h *hostLogins) try(ctx context.Context, log *slog.Logger, image imageName,
 
 // loginsFor returns the logins that match an image, in their order.
 func loginsFor(all []Credential, image imageName) []Credential {
-	return slices.DeleteFunc(matching(all, image), func(c Credential) bool { return c == Credential{} })
+	return slices.DeleteFunc(matchingCredentials(all, image), func(c Credential) bool { return c == Credential{} })
 }
 
 // lookup returns the host's logins: those that programs return for an image, and all in Docker's configuration. A source that fails does not
 // hide the others.
 func (h *hostLogins) lookup(ctx context.Context, image imageName) (found []Credential, problems []error) {
 	config, problems := h.sources.readDockerConfig()
-	fromHelper, err := config.askHelper(ctx, image.registry)
+	fromHelper, err := config.queryHelper(ctx, image.registry)
 	if err != nil {
 		problems = append(problems, err)
 	}
@@ -99,10 +99,10 @@ func (h *hostLogins) lookup(ctx context.Context, image imageName) (found []Crede
 	providers, errs := h.sources.readProviders()
 	problems = append(problems, errs...)
 	for _, p := range providers {
-		if !p.matches(image) {
+		if !p.matchesImage(image) {
 			continue
 		}
-		provided, err := h.cache.logins(ctx, p, image)
+		provided, err := h.cache.getOrFetch(ctx, p, image)
 		if err != nil {
 			problems = append(problems, err)
 		}

@@ -64,8 +64,8 @@ func (h *loginHost) attempts(ref string, answer error, secrets ...Credential) (t
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	err = h.try(h.t.Context(), slog.New(slog.NewTextHandler(&h.log, nil)), image, secrets, func(login Credential, _ []Credential) error {
-		user, secret := login.login()
+	err = h.tryLogins(h.t.Context(), slog.New(slog.NewTextHandler(&h.log, nil)), image, secrets, func(login Credential, _ []Credential) error {
+		user, secret := login.userAndSecret()
 		tried = append(tried, user+":"+secret)
 		return answer
 	})
@@ -221,7 +221,7 @@ func TestBrokenLoginSources(t *testing.T) {
 			h := newLoginHost(t)
 			breakIt(h)
 			tried, err := h.attempts("a.example/app", errdefs.ErrNotFound)
-			if len(tried) != 1 || gone(err) {
+			if len(tried) != 1 || isGone(err) {
 				t.Errorf("tried %q with the result %v", tried, err)
 			}
 			for _, text := range []string{fmt.Sprint(err), strings.ReplaceAll(h.log.String(), `\"`, `"`)} {

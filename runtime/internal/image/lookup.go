@@ -22,18 +22,18 @@ type LookupError struct {
 func (e *LookupError) Error() string { return e.Err.Error() }
 func (e *LookupError) Unwrap() error { return e.Err }
 
-// lookupFailed converts an error of pullFailed into a LookupError.
-func lookupFailed(err error) error {
-	failed := &LookupError{Err: err, Unreachable: outage(err) || errors.Is(err, context.DeadlineExceeded)}
+// newLookupError converts an error of classifyError into a LookupError.
+func newLookupError(err error) error {
+	failed := &LookupError{Err: err, Unreachable: isOutage(err) || errors.Is(err, context.DeadlineExceeded)}
 	if limited := (*limitedError)(nil); errors.As(err, &limited) {
 		failed.RetryAfter = max(time.Until(limited.limit.Until), 0)
 	}
 	return failed
 }
 
-// outage reports whether an error of pullFailed means that no registry answered. Only then may an image that is present be used instead.
+// isOutage reports whether an error of classifyError means that no registry answered. Only then may an image that is present be used instead.
 // A rate limit is an answer.
-func outage(err error) bool {
+func isOutage(err error) bool {
 	status := remoteerrors.ErrUnexpectedStatus{}
 	return errors.Is(err, errUnreachable) && (!errors.As(err, &status) || status.StatusCode != http.StatusTooManyRequests)
 }

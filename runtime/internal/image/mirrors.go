@@ -34,9 +34,9 @@ type hostDirs struct {
 	last []string // the roots when containerd's configuration was last readable
 }
 
-// roots returns the directories to search, in order, and the problems of containerd's configuration. That is read from its files, because
+// searchRoots returns the directories to search, in order, and the problems of containerd's configuration. That is read from its files, because
 // containerd 2 does not report config_path, and neither does a containerd without the CRI plugin.
-func (h *hostDirs) roots() (roots []string, problems []error) {
+func (h *hostDirs) searchRoots() (roots []string, problems []error) {
 	switch h.dir {
 	case "":
 		return nil, nil
@@ -79,7 +79,7 @@ func findIn(roots []string) func(registry string) (string, error) {
 // containerdConfigFile returns the configuration file of the containerd that listens on a socket. running is false if that process cannot be
 // found.
 func containerdConfigFile(socket string) (file string, running bool) {
-	process := processBehind(socket)
+	process := socketProcessDir(socket)
 	if process == "" {
 		return "", false
 	}

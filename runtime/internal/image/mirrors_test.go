@@ -37,13 +37,13 @@ func TestContainerdConfigPath(t *testing.T) {
 		{"[plugins.cri.registry.mirrors.'a.example']\nendpoint = ['b.example']", defaultHostsDir + ":" + dockerHostsDir, "registry.mirrors"},
 	} {
 		writeFile(t, file, c.config)
-		roots, problems := h.roots()
+		roots, problems := h.searchRoots()
 		text := fmt.Sprint(problems)
 		if strings.Join(roots, ":") != c.want || (len(problems) > 0) != (c.problem != "") || !strings.Contains(text, c.problem) || strings.Contains(text, "hunter2") {
 			t.Errorf("%s:\ngot %v and %s, want %s and %q", c.config, roots, text, c.want, c.problem)
 		}
 	}
-	if roots, _ := (&hostDirs{dir: "/own", address: h.address}).roots(); !slices.Equal(roots, []string{"/own"}) {
+	if roots, _ := (&hostDirs{dir: "/own", address: h.address}).searchRoots(); !slices.Equal(roots, []string{"/own"}) {
 		t.Errorf("with another hostsDir: %v", roots)
 	}
 }

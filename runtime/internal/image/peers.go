@@ -40,10 +40,10 @@ type Exchange interface {
 }
 
 const (
-	// peerPatience is how long another host may send nothing. Then the blob comes from the next one, from where this one stopped.
-	peerPatience = 10 * time.Second
-	// slowest is the speed, in bytes per second, below which the rest of a blob comes from another host.
-	slowest = 64 << 10
+	// peerIdleTimeout is how long another host may send nothing. Then the blob comes from the next one, from where this one stopped.
+	peerIdleTimeout = 10 * time.Second
+	// minPeerSpeed is the speed, in bytes per second, below which the rest of a blob comes from another host.
+	minPeerSpeed = 64 << 10
 )
 
 type onlyRegistryKey struct{}
@@ -58,34 +58,34 @@ func onlyRegistry(ctx context.Context) bool { return ctx.Value(onlyRegistryKey{}
 // traffic is how much of the images this store got from where, in bytes.
 type traffic struct{ peers, registries atomic.Int64 }
 
-// meter counts the bytes of one pull, and adds them to those of all.
-type meter struct {
+// byteCounter counts the bytes of one pull, and adds them to those of all.
+type byteCounter struct {
 	atomic.Int64
-	all *atomic.Int64
+	total *atomic.Int64
 }
 
-func (m *meter) count(n int) {
+func (m *byteCounter) countBytes(n int) {
 	m.Add(int64(n))
-	m.all.Add(int64(n))
+	m.total.Add(int64(n))
 }
 
 // peerPull is one pull of an image whose parts may come from other hosts.
 type peerPull struct {
 	store    *Store
 	image    digest.Digest
-	room     *room
+	space    *spaceCheck
 	exchange Exchange // nil: all comes from the registry
-	turn     *turn
-	read     meter
+	slot     *pullSlot
+	read     byteCounter
 	// root is the image's manifest if this host is the one to fetch it from the registry, which it has asked for its size.
 	root atomic.Pointer[digest.Digest]
 	// fetching is read-locked while a part is fetched.
 	fetching sync.RWMutex
 }
 
-// withPeers prepares the pull of an image. The caller closes it.
-func (s *Store) withPeers(ctx context.Context, image imageName, d digest.Digest, turn *turn) *peerPull {
-	p := &peerPull{store: s, image: d, room: s.roomNow(ctx), turn: turn, read: meter{all: &s.traffic.peers}}
+// newPeerPull prepares the pull of an image. The caller closes it.
+func (s *Store) newPeerPull(ctx context.Context, image imageName, d digest.Digest, turn *pullSlot) *peerPull {
+	p := &peerPull{store: s, image: d, space: s.newSpaceCheck(ctx), slot: turn, read: byteCounter{total: &s.traffic.peers}}
 	if s.peers != nil && !onlyRegistry(ctx) {
 		p.exchange = s.peers.Begin(ctx, withoutPort(image.repository), d.String())
 	}
@@ -98,24 +98,24 @@ func (p *peerPull) close() {
 	}
 }
 
-// source waits for the host from which to get a blob. Meanwhile another pull may have this one's turn.
-func (p *peerPull) source(ctx context.Context, blob digest.Digest, size int64) (host string, err error) {
-	p.turn.count(0, 1)
-	defer p.turn.count(0, -1)
+// waitForSource waits for the host from which to get a blob. Meanwhile another pull may have this one's turn.
+func (p *peerPull) waitForSource(ctx context.Context, blob digest.Digest, size int64) (host string, err error) {
+	p.slot.updateCounts(0, 1)
+	defer p.slot.updateCounts(0, -1)
 	return p.exchange.Source(ctx, blob.String(), size)
 }
 
-// wrap returns a handler for all parts of an image. next fetches a part from the registry unless containerd has it.
-func (p *peerPull) wrap(next images.Handler) images.Handler {
+// wrapHandler returns a handler for all parts of an image. next fetches a part from the registry unless containerd has it.
+func (p *peerPull) wrapHandler(next images.Handler) images.Handler {
 	return images.HandlerFunc(func(ctx context.Context, desc ocispec.Descriptor) (children []ocispec.Descriptor, err error) {
-		if err := p.room.check(ctx, desc); err != nil {
+		if err := p.space.checkBlob(ctx, desc); err != nil {
 			return nil, err
 		}
 		p.fetching.RLock()
-		err = p.obtain(ctx, desc, func() (err error) {
+		err = p.fetchBlob(ctx, desc, func() (err error) {
 			children, err = next.Handle(ctx, desc)
 			if errdefs.IsFailedPrecondition(err) { // the digest is wrong: the next attempt must not resume this download
-				p.discard(ctx, remotes.MakeRefKey(ctx, desc))
+				p.abortIngest(ctx, remotes.MakeRefKey(ctx, desc))
 			}
 			return err
 		})
@@ -125,30 +125,30 @@ func (p *peerPull) wrap(next images.Handler) images.Handler {
 			p.fetching.Lock()
 			defer p.fetching.Unlock()
 		}
-		if err == nil && images.IsConfigType(desc.MediaType) && isOnlyOwnPlatform(ctx) && p.store.foreign(ctx, p.image.String()) {
+		if err == nil && images.IsConfigType(desc.MediaType) && isOnlyOwnPlatform(ctx) && p.store.isForeign(ctx, p.image.String()) {
 			return nil, errForeign // containerd's client fetches the layers after the configuration
 		}
 		return children, err
 	})
 }
 
-// discard removes a partial download.
-func (p *peerPull) discard(ctx context.Context, ingest string) {
+// abortIngest removes a partial download.
+func (p *peerPull) abortIngest(ctx context.Context, ingest string) {
 	if err := p.store.client.ContentStore().Abort(ctx, ingest); err != nil && !errdefs.IsNotFound(err) {
 		p.store.log.Debug("a part of an image stays until containerd removes it", "ingest", ingest, "error", err)
 	}
 }
 
-// obtain brings a blob into containerd, from other hosts if possible, and calls then. then gets the blob from the registry if it is not there.
-func (p *peerPull) obtain(ctx context.Context, desc ocispec.Descriptor, then func() error) error {
+// fetchBlob brings a blob into containerd, from other hosts if possible, and calls then. then gets the blob from the registry if it is not there.
+func (p *peerPull) fetchBlob(ctx context.Context, desc ocispec.Descriptor, then func() error) error {
 	if p.exchange == nil {
 		return then()
 	}
-	p.turn.count(1, 0)
-	defer p.turn.count(-1, 0)
+	p.slot.updateCounts(1, 0)
+	defer p.slot.updateCounts(-1, 0)
 	var failed error // of the registry
 	for {
-		here, err := p.bring(ctx, desc)
+		here, err := p.fetchFromPeers(ctx, desc)
 		if err != nil {
 			if failed != nil && ctx.Err() == nil {
 				return failed
@@ -160,20 +160,22 @@ func (p *peerPull) obtain(ctx context.Context, desc ocispec.Descriptor, then fun
 		case err == nil:
 			p.exchange.Done(desc.Digest.String(), "", nil)
 			return nil
-		case here || ctx.Err() != nil || p.store.ownFault(err):
+		case here || ctx.Err() != nil || p.store.isLocalFailure(err):
 			return err
 		}
 		failed = err
-		p.exchange.Done(desc.Digest.String(), "", errors.New(explain(err))) // other hosts show this
+		p.exchange.Done(desc.Digest.String(), "", errors.New(describePullError(err))) // other hosts show this
 	}
 }
 
-// ownFault reports whether an error is about this host's disk or containerd, so that another source does not help.
-func (s *Store) ownFault(err error) bool { return noSpace(err) || s.client.Lost(err) != nil }
+// isLocalFailure reports whether an error is about this host's disk or containerd, so that another source does not help.
+func (s *Store) isLocalFailure(err error) bool {
+	return isNoSpace(err) || s.client.ConnectionLost(err) != nil
+}
 
-// bring fetches a blob from other hosts unless it is here. It reports false if the registry is to be asked.
-func (p *peerPull) bring(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
-	if here, err := p.store.adopt(ctx, desc); here || err != nil {
+// fetchFromPeers fetches a blob from other hosts unless it is here. It reports false if the registry is to be asked.
+func (p *peerPull) fetchFromPeers(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
+	if here, err := p.store.adoptBlob(ctx, desc); here || err != nil {
 		return here, err
 	}
 	if root := p.root.Swap(nil); root != nil && *root == desc.Digest {
@@ -181,19 +183,19 @@ func (p *peerPull) bring(ctx context.Context, desc ocispec.Descriptor) (here boo
 	}
 	name := desc.Digest.String()
 	for {
-		host, err := p.source(ctx, desc.Digest, desc.Size)
+		host, err := p.waitForSource(ctx, desc.Digest, desc.Size)
 		if host == "" {
 			// The rest must not come from the registry: the begin may be wrong, and then containerd would refuse the whole again and again.
-			p.discard(ctx, ingestOf(desc))
+			p.abortIngest(ctx, peerIngestRef(desc))
 			return false, err
 		}
-		err = p.copy(ctx, host, desc)
+		err = p.copyFromPeer(ctx, host, desc)
 		switch {
 		case err == nil:
 			return true, nil
 		case ctx.Err() != nil:
 			return false, ctx.Err()
-		case p.store.ownFault(err):
+		case p.store.isLocalFailure(err):
 			return false, err
 		}
 		p.store.log.Info("another host did not deliver a part of an image", "host", host, "digest", name, "error", err)
@@ -201,16 +203,16 @@ func (p *peerPull) bring(ctx context.Context, desc ocispec.Descriptor) (here boo
 	}
 }
 
-// adopt makes a blob available that containerd has for another namespace, such as Docker's or a kubelet's.
-func (s *Store) adopt(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
-	own, info, err := s.find(ctx, desc.Digest)
+// adoptBlob makes a blob available that containerd has for another namespace, such as Docker's or a kubelet's.
+func (s *Store) adoptBlob(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
+	own, info, err := s.findBlob(ctx, desc.Digest)
 	if errors.Is(err, containerd.ErrNotFound) {
 		return false, nil
 	}
 	if own || err != nil {
 		return own, err
 	}
-	w, err := content.OpenWriter(ctx, s.client.ContentStore(), content.WithRef(ingestOf(desc)),
+	w, err := content.OpenWriter(ctx, s.client.ContentStore(), content.WithRef(peerIngestRef(desc)),
 		content.WithDescriptor(ocispec.Descriptor{MediaType: desc.MediaType, Digest: desc.Digest, Size: info.Size}))
 	if err != nil {
 		return errdefs.IsAlreadyExists(err), nil
@@ -223,12 +225,12 @@ func (s *Store) adopt(ctx context.Context, desc ocispec.Descriptor) (here bool, 
 	return err == nil || errdefs.IsAlreadyExists(err), nil
 }
 
-// ingestOf returns containerd's name for a blob that comes from other hosts. The registry's has another one.
-func ingestOf(desc ocispec.Descriptor) string { return "picket-peers-" + desc.Digest.String() }
+// peerIngestRef returns containerd's name for a blob that comes from other hosts. The registry's has another one.
+func peerIngestRef(desc ocispec.Descriptor) string { return "picket-peers-" + desc.Digest.String() }
 
-// copy fetches a blob from a host, or what is missing of it. containerd checks the digest.
-func (p *peerPull) copy(ctx context.Context, host string, desc ocispec.Descriptor) error {
-	store, ref := p.store.client.ContentStore(), ingestOf(desc)
+// copyFromPeer fetches a blob from a host, or what is missing of it. containerd checks the digest.
+func (p *peerPull) copyFromPeer(ctx context.Context, host string, desc ocispec.Descriptor) error {
+	store, ref := p.store.client.ContentStore(), peerIngestRef(desc)
 	for {
 		w, err := content.OpenWriter(ctx, store, content.WithRef(ref), content.WithDescriptor(desc))
 		if errdefs.IsAlreadyExists(err) {
@@ -239,7 +241,7 @@ func (p *peerPull) copy(ctx context.Context, host string, desc ocispec.Descripto
 		}
 		began, err := w.Status()
 		if err == nil {
-			err = p.fill(ctx, w, host, desc)
+			err = p.writeFromPeer(ctx, w, host, desc)
 		}
 		_ = w.Close() // what was written stays
 		if !errdefs.IsFailedPrecondition(err) {
@@ -255,8 +257,8 @@ func (p *peerPull) copy(ctx context.Context, host string, desc ocispec.Descripto
 	}
 }
 
-func (p *peerPull) fill(ctx context.Context, w content.Writer, host string, desc ocispec.Descriptor) error {
-	ctx, cancel := context.WithTimeout(ctx, 3*peerPatience+time.Duration(desc.Size/slowest)*time.Second)
+func (p *peerPull) writeFromPeer(ctx context.Context, w content.Writer, host string, desc ocispec.Descriptor) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*peerIdleTimeout+time.Duration(desc.Size/minPeerSpeed)*time.Second)
 	defer cancel()
 	r := &peerBlob{ctx: ctx, cancel: cancel, pull: p, host: host, desc: desc}
 	defer r.Close()
@@ -289,7 +291,7 @@ func (b *peerBlob) Read(p []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		b.body = &patientBody{body, &silence{limit: peerPatience, cancel: b.cancel}, &b.pull.read}
+		b.body = &idleTimeoutBody{body, &idleTimer{limit: peerIdleTimeout, cancel: b.cancel}, &b.pull.read}
 		if size != b.desc.Size {
 			return 0, fmt.Errorf("%s has %d bytes of it, not %d", b.host, size, b.desc.Size)
 		}
@@ -304,22 +306,22 @@ func (b *peerBlob) Close() {
 	}
 }
 
-// manifest returns the descriptor of an image whose digest is known. Only if no other host has its manifest, resolve asks the registry.
-func (p *peerPull) manifest(ctx context.Context, d digest.Digest, resolve func() (ocispec.Descriptor, error)) (desc ocispec.Descriptor, err error) {
+// resolveManifest returns the descriptor of an image whose digest is known. Only if no other host has its manifest, resolve asks the registry.
+func (p *peerPull) resolveManifest(ctx context.Context, d digest.Digest, resolve func() (ocispec.Descriptor, error)) (desc ocispec.Descriptor, err error) {
 	if p.exchange == nil {
 		return resolve()
 	}
-	p.turn.count(1, 0)
-	defer p.turn.count(-1, 0)
+	p.slot.updateCounts(1, 0)
+	defer p.slot.updateCounts(-1, 0)
 	var failed error
 	for {
-		if here, err := p.store.adopt(ctx, ocispec.Descriptor{Digest: d}); here || err != nil {
+		if here, err := p.store.adoptBlob(ctx, ocispec.Descriptor{Digest: d}); here || err != nil {
 			if err != nil {
 				return desc, err
 			}
-			return p.store.descriptor(ctx, d)
+			return p.store.manifestDescriptor(ctx, d)
 		}
-		host, err := p.source(ctx, d, 0)
+		host, err := p.waitForSource(ctx, d, 0)
 		switch {
 		case err != nil && failed != nil && ctx.Err() == nil:
 			return desc, failed
@@ -330,9 +332,9 @@ func (p *peerPull) manifest(ctx context.Context, d digest.Digest, resolve func()
 				p.root.Store(&d)
 				return desc, failed
 			}
-			err = errors.New(explain(failed)) // other hosts show this
+			err = errors.New(describePullError(failed)) // other hosts show this
 		default:
-			err = p.document(ctx, host, d)
+			err = p.fetchManifest(ctx, host, d)
 		}
 		if err != nil {
 			p.exchange.Done(d.String(), host, err)
@@ -340,9 +342,9 @@ func (p *peerPull) manifest(ctx context.Context, d digest.Digest, resolve func()
 	}
 }
 
-// document fetches a manifest from a host.
-func (p *peerPull) document(ctx context.Context, host string, d digest.Digest) error {
-	ctx, cancel := context.WithTimeout(ctx, peerPatience)
+// fetchManifest fetches a manifest from a host.
+func (p *peerPull) fetchManifest(ctx context.Context, host string, d digest.Digest) error {
+	ctx, cancel := context.WithTimeout(ctx, peerIdleTimeout)
 	defer cancel()
 	body, size, err := p.exchange.Open(ctx, host, d.String(), 0)
 	if err != nil {
@@ -353,7 +355,7 @@ func (p *peerPull) document(ctx context.Context, host string, d digest.Digest) e
 		return fmt.Errorf("%s is too large for a manifest: %d bytes", d, size)
 	}
 	data, err := io.ReadAll(io.LimitReader(body, size+1))
-	p.read.count(len(data))
+	p.read.countBytes(len(data))
 	if err != nil {
 		return err
 	}
@@ -361,7 +363,7 @@ func (p *peerPull) document(ctx context.Context, host string, d digest.Digest) e
 		return fmt.Errorf("%s sends other content than %s", host, d)
 	}
 	desc := ocispec.Descriptor{Digest: d, Size: int64(len(data))}
-	if err := content.WriteBlob(ctx, p.store.client.ContentStore(), ingestOf(desc), bytes.NewReader(data), desc); err != nil {
+	if err := content.WriteBlob(ctx, p.store.client.ContentStore(), peerIngestRef(desc), bytes.NewReader(data), desc); err != nil {
 		return fmt.Errorf("cannot write to containerd: %w", err)
 	}
 	return nil

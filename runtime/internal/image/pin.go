@@ -39,19 +39,19 @@ func (s *Store) Resolve(ctx context.Context, ref, before, policy string, logins 
 	if before != "" {
 		kept, err := parseImageName(name.repository + "@" + before)
 		if err == nil {
-			_, err = s.ask(ctx, kept, logins)
+			_, err = s.lookUpDigest(ctx, kept, logins)
 		}
-		if err != nil && !denied(err) {
+		if err != nil && !isAuthError(err) {
 			warning = err.Error()
 		}
-		if ctx.Err() != nil || !gone(err) {
+		if ctx.Err() != nil || !isGone(err) {
 			return Resolved{Digest: before, Warning: warning}, ctx.Err()
 		}
 	}
 	if name.digest != "" {
 		return Resolved{Digest: name.digest.String(), Warning: warning}, nil
 	}
-	here, err := s.named(ctx, name, false)
+	here, err := s.resolveLocal(ctx, name, false)
 	if here.Imported && policy != PullNever {
 		here = Resolved{}
 	}
@@ -63,26 +63,26 @@ func (s *Store) Resolve(ctx context.Context, ref, before, policy string, logins 
 	case policy == PullNever:
 		return Resolved{}, fmt.Errorf("%s: %w", name.record, ErrNeverPull)
 	}
-	asked, err := s.ask(ctx, name, logins)
+	asked, err := s.lookUpDigest(ctx, name, logins)
 	switch {
 	case err == nil:
 		return Resolved{Digest: asked.String()}, nil
-	case outage(err) && here.Digest != "":
+	case isOutage(err) && here.Digest != "":
 		return Resolved{Digest: here.Digest, Warning: err.Error()}, nil
 	}
-	return Resolved{}, lookupFailed(err)
+	return Resolved{}, newLookupError(err)
 }
 
-// named returns the image that has a name here, zero if none has. Then it can import the archives in imagesDir and look again.
-func (s *Store) named(ctx context.Context, name imageName, importing bool) (Resolved, error) {
+// resolveLocal returns the image that has a name here, zero if none has. Then it can import the archives in imagesDir and look again.
+func (s *Store) resolveLocal(ctx context.Context, name imageName, importing bool) (Resolved, error) {
 	record, err := s.client.ImageService().Get(ctx, name.record)
-	switch err = s.client.Native(err); {
+	switch err = s.client.MapError(err); {
 	case errors.Is(err, containerd.ErrNotFound) && importing && s.imagesDir != "":
 		// Errors about broken archives are left out, as in presentOrImported.
 		if err := s.Import(ctx); ctx.Err() != nil || errors.Is(err, containerd.ErrUnavailable) {
 			return Resolved{}, err
 		}
-		return s.named(ctx, name, false)
+		return s.resolveLocal(ctx, name, false)
 	case errors.Is(err, containerd.ErrNotFound):
 		return Resolved{}, nil
 	case err != nil:
@@ -91,16 +91,16 @@ func (s *Store) named(ctx context.Context, name imageName, importing bool) (Reso
 	return Resolved{Digest: record.Target.Digest.String(), Imported: record.Labels[labelArchive] != ""}, nil
 }
 
-// ask asks the registry which image a tag names now, with each login until one is accepted.
-func (s *Store) ask(ctx context.Context, name imageName, secrets []Credential) (d digest.Digest, err error) {
-	ctx = s.client.Quiet(ctx)
-	err = s.logins.try(ctx, s.log, name, secrets, func(login Credential, all []Credential) error {
+// lookUpDigest asks the registry which image a tag names now, with each login until one is accepted.
+func (s *Store) lookUpDigest(ctx context.Context, name imageName, secrets []Credential) (d digest.Digest, err error) {
+	ctx = s.client.WithLogger(ctx)
+	err = s.logins.tryLogins(ctx, s.log, name, secrets, func(login Credential, all []Credential) error {
 		g := s.openRegistry(ctx, name, login, all)
 		defer g.close()
-		g.wait(askPatience)
+		g.setIdleTimeout(resolveIdleTimeout)
 		desc, err := g.resolve(ctx)
 		if err != nil {
-			return s.pullFailed(ctx, g, err)
+			return s.classifyError(ctx, g, err)
 		}
 		d = desc.Digest
 		return nil
@@ -115,7 +115,7 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 	if err != nil || name.digest != "" {
 		return s.Ensure(ctx, ref, policy, logins)
 	}
-	here, err := s.named(ctx, name, true)
+	here, err := s.resolveLocal(ctx, name, true)
 	if err != nil {
 		return Image{}, err
 	}
@@ -124,13 +124,13 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 			return image, err
 		}
 	}
-	pinned, image, foreign := name.repository+"@"+pin, Image{}, s.foreign(ctx, pin)
+	pinned, image, foreign := name.repository+"@"+pin, Image{}, s.isForeign(ctx, pin)
 	if !foreign {
 		image, err = s.Ensure(onlyOwnPlatform(ctx), pinned, "", logins) // a digest means the same at all times: policy Always asks for nothing
 		foreign = errors.Is(err, errForeign)
 	}
 	if foreign {
-		if here.Digest == "" || !s.foreign(ctx, here.Digest) {
+		if here.Digest == "" || !s.isForeign(ctx, here.Digest) {
 			if own, err := s.Ensure(ctx, ref, "", logins); err == nil || ctx.Err() != nil {
 				return own, err
 			}
@@ -139,10 +139,10 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 	}
 	switch {
 	case err == nil && image.Pulled && !foreign:
-		s.tag(ctx, name, digest.Digest(pin))
-	case err != nil && here.Digest != "" && otherPlatform(err):
+		s.addTag(ctx, name, digest.Digest(pin))
+	case err != nil && here.Digest != "" && isPlatformMismatch(err):
 		return s.Ensure(ctx, ref, PullNever, nil) // hosts of another architecture have an image of their own under this name
-	case gone(err) && !otherPlatform(err):
+	case isGone(err) && !isPlatformMismatch(err):
 		err = fmt.Errorf("%w: %w", ErrGone, err)
 	}
 	return image, err
@@ -151,11 +151,13 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 // ErrGone means that a registry answered, and does not have the digest that a tag meant.
 var ErrGone = errors.New("the image that the tag meant is gone")
 
-// gone reports whether a registry answered that it does not have an image.
-func gone(err error) bool { return errdefs.IsNotFound(err) && !errors.Is(err, errUnreachable) }
+// isGone reports whether a registry answered that it does not have an image.
+func isGone(err error) bool { return errdefs.IsNotFound(err) && !errors.Is(err, errUnreachable) }
 
-// otherPlatform reports whether a pull failed because the image has nothing for this host. Only the error's text shows this.
-func otherPlatform(err error) bool { return strings.Contains(err.Error(), "no match for platform") }
+// isPlatformMismatch reports whether a pull failed because the image has nothing for this host. Only the error's text shows this.
+func isPlatformMismatch(err error) bool {
+	return strings.Contains(err.Error(), "no match for platform")
+}
 
 // errForeign means that an image is for one platform, as those from archives are, and that is not this host's.
 var errForeign = errors.New("the image is for another platform")
@@ -169,9 +171,9 @@ func onlyOwnPlatform(ctx context.Context) context.Context {
 
 func isOnlyOwnPlatform(ctx context.Context) bool { return ctx.Value(onlyOwnPlatformKey{}) != nil }
 
-// foreign reports whether an image is such a one, as far as its manifest and configuration are here.
-func (s *Store) foreign(ctx context.Context, d string) bool {
-	target, err := s.descriptor(ctx, digest.Digest(d))
+// isForeign reports whether an image is such a one, as far as its manifest and configuration are here.
+func (s *Store) isForeign(ctx context.Context, d string) bool {
+	target, err := s.manifestDescriptor(ctx, digest.Digest(d))
 	if err != nil || !images.IsManifestType(target.MediaType) {
 		return false
 	}
@@ -179,12 +181,12 @@ func (s *Store) foreign(ctx context.Context, d string) bool {
 	return err == nil && len(list) > 0 && !slices.ContainsFunc(list, platforms.Default().Match)
 }
 
-// tag gives an image that was pulled by its digest the name under which it was wanted, as if it had been pulled by that. Other programs
+// addTag gives an image that was pulled by its digest the name under which it was wanted, as if it had been pulled by that. Other programs
 // and pods look for it there.
-func (s *Store) tag(ctx context.Context, name imageName, d digest.Digest) {
-	target, err := s.descriptor(ctx, d)
+func (s *Store) addTag(ctx context.Context, name imageName, d digest.Digest) {
+	target, err := s.manifestDescriptor(ctx, d)
 	if err == nil {
-		err = s.name(ctx, images.Image{Name: name.record, Target: target})
+		err = s.putRecord(ctx, images.Image{Name: name.record, Target: target})
 	}
 	if err != nil {
 		s.log.Debug("an image has only its digest as a name", "image", name.record, "digest", d, "error", err)

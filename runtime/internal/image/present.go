@@ -17,9 +17,9 @@ import (
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
-// present looks for an image that can be run. If the image is in the cache, this takes two calls to containerd. An image that is not
+// findUsable looks for an image that can be run. If the image is in the cache, this takes two calls to containerd. An image that is not
 // unpacked is unpacked, if all its layers are there.
-func (s *Store) present(ctx context.Context, name imageName) (presentImage, error) {
+func (s *Store) findUsable(ctx context.Context, name imageName) (presentImage, error) {
 	record, err := s.imageRecord(ctx, name)
 	if errors.Is(err, containerd.ErrNotFound) {
 		return presentImage{}, nil
@@ -28,12 +28,12 @@ func (s *Store) present(ctx context.Context, name imageName) (presentImage, erro
 		return presentImage{}, fmt.Errorf("cannot look up image %s: %w", name.record, err)
 	}
 	if _, cached := s.cache.Load(name.record); record.CreatedAt.IsZero() && !cached { // only its content was found
-		if unfinished, err := (pullLeases{s.client}).unfinished(ctx, name.digest); unfinished || err != nil {
+		if unfinished, err := (pullLeases{s.client}).isUnfinished(ctx, name.digest); unfinished || err != nil {
 			return presentImage{}, err
 		}
 	}
 	found := presentImage{digest: record.Target.Digest, imported: record.Labels[labelArchive] != ""}
-	unpacked, err := s.isUnpacked(ctx, name.at(record.Target.Digest), record.Target)
+	unpacked, err := s.isUnpacked(ctx, name.pinnedRef(record.Target.Digest), record.Target)
 	if err == nil && !unpacked {
 		err = s.unpack(ctx, record)
 	}
@@ -44,7 +44,7 @@ func (s *Store) present(ctx context.Context, name imageName) (presentImage, erro
 		s.log.Info("image is not complete; it has to be pulled", "image", name.record, "error", err)
 		return presentImage{broken: err}, nil
 	}
-	s.preload(ctx, name.at(found.digest))
+	s.preloadConfig(ctx, name.pinnedRef(found.digest))
 	return found, nil
 }
 
@@ -52,19 +52,19 @@ func (s *Store) present(ctx context.Context, name imageName) (presentImage, erro
 // the content.
 func (s *Store) imageRecord(ctx context.Context, name imageName) (images.Image, error) {
 	record, err := s.client.ImageService().Get(ctx, name.record)
-	if err = s.client.Native(err); err == nil || name.digest == "" || !errors.Is(err, containerd.ErrNotFound) {
+	if err = s.client.MapError(err); err == nil || name.digest == "" || !errors.Is(err, containerd.ErrNotFound) {
 		return record, err
 	}
-	target, err := s.descriptor(ctx, name.digest)
+	target, err := s.manifestDescriptor(ctx, name.digest)
 	return images.Image{Name: name.record, Target: target}, err
 }
 
-// descriptor describes a manifest or index that is in containerd's store.
-func (s *Store) descriptor(ctx context.Context, d digest.Digest) (ocispec.Descriptor, error) {
+// manifestDescriptor describes a manifest or index that is in containerd's store.
+func (s *Store) manifestDescriptor(ctx context.Context, d digest.Digest) (ocispec.Descriptor, error) {
 	store := s.client.ContentStore()
 	info, err := store.Info(ctx, d)
 	if err != nil {
-		return ocispec.Descriptor{}, s.client.Native(err)
+		return ocispec.Descriptor{}, s.client.MapError(err)
 	}
 	if info.Size > containerd.ManifestLimit {
 		return ocispec.Descriptor{}, fmt.Errorf("%s is too large for a manifest: %w", d, containerd.ErrNotFound)
@@ -72,7 +72,7 @@ func (s *Store) descriptor(ctx context.Context, d digest.Digest) (ocispec.Descri
 	desc := ocispec.Descriptor{Digest: d, Size: info.Size}
 	data, err := content.ReadBlob(ctx, store, desc)
 	if err != nil {
-		return ocispec.Descriptor{}, s.client.Native(err)
+		return ocispec.Descriptor{}, s.client.MapError(err)
 	}
 	var document struct {
 		MediaType string            `json:"mediaType"` // optional in OCI manifests
@@ -111,7 +111,7 @@ func (s *Store) isUnpacked(ctx context.Context, ref string, target ocispec.Descr
 		return false, err
 	}
 	_, err = snapshots.Stat(ctx, chainID)
-	if err = s.client.Native(err); errors.Is(err, containerd.ErrNotFound) {
+	if err = s.client.MapError(err); errors.Is(err, containerd.ErrNotFound) {
 		s.Forget(ref)
 		return false, nil
 	}
@@ -123,11 +123,11 @@ func (s *Store) imageConfig(ctx context.Context, target ocispec.Descriptor) (oci
 	store := s.client.ContentStore()
 	desc, err := images.Config(ctx, store, target, platforms.Default())
 	if err != nil {
-		return ocispec.Image{}, s.client.Native(err)
+		return ocispec.Image{}, s.client.MapError(err)
 	}
 	data, err := content.ReadBlob(ctx, store, desc)
 	if err != nil {
-		return ocispec.Image{}, s.client.Native(err)
+		return ocispec.Image{}, s.client.MapError(err)
 	}
 	var config ocispec.Image
 	if err := json.Unmarshal(data, &struct {
@@ -145,9 +145,9 @@ func (s *Store) unpack(ctx context.Context, record images.Image) error {
 	if err != nil {
 		return err
 	}
-	ctx = s.client.Quiet(ctx)
+	ctx = s.client.WithLogger(ctx)
 	if err := client.NewImageWithPlatform(s.client.Client, record, platforms.Default()).Unpack(ctx, snapshotter); err != nil {
-		return fmt.Errorf("cannot unpack with snapshotter %s: %w", snapshotter, s.client.Native(err))
+		return fmt.Errorf("cannot unpack with snapshotter %s: %w", snapshotter, s.client.MapError(err))
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func (s Sources) readProviders() (providers []provider, problems []error) {
 		}
 		for i, entry := range listed {
 			p := provider{entry, filepath.Join(s.ProviderBinDir, entry.Name)}
-			if err := p.check(); err != nil {
+			if err := p.validate(); err != nil {
 				fail(fmt.Errorf("%s: providers[%d].%w", file, i, err))
 			} else {
 				providers = append(providers, p)
@@ -108,8 +108,8 @@ func readProviderFile(file string) ([]kubeletconfig.CredentialProvider, error) {
 	return config.Providers, nil
 }
 
-// check returns an error that begins with the name of an invalid field.
-func (p provider) check() error {
+// validate returns an error that begins with the name of an invalid field.
+func (p provider) validate() error {
 	badPattern := func(pattern string) bool {
 		_, err := path.Match(pattern, "")
 		return pattern == "" || err != nil
@@ -134,7 +134,7 @@ func (p provider) check() error {
 	return nil
 }
 
-func (p provider) matches(image imageName) bool {
+func (p provider) matchesImage(image imageName) bool {
 	return slices.ContainsFunc(p.MatchImages, func(pattern string) bool { return registryMatches(pattern, image.repository) })
 }
 
@@ -175,7 +175,7 @@ func cacheScopes(image imageName) map[credentialprovider.PluginCacheKeyType]stri
 
 // providerCache keeps the responses of providers in memory for as long as they allow. It is safe for concurrent use.
 type providerCache struct {
-	running locks // by provider, so that concurrent pulls wait for one response
+	running keyedMutex // by provider, so that concurrent pulls wait for one response
 
 	mu      sync.Mutex
 	entries map[providerCacheKey]providedLogins
@@ -191,8 +191,8 @@ type providedLogins struct {
 	expires time.Time
 }
 
-// logins returns a provider's logins for an image, from the cache if possible.
-func (c *providerCache) logins(ctx context.Context, p provider, image imageName) ([]Credential, error) {
+// getOrFetch returns a provider's logins for an image, from the cache if possible.
+func (c *providerCache) getOrFetch(ctx context.Context, p provider, image imageName) ([]Credential, error) {
 	config, _ := json.Marshal(p.CredentialProvider) // it was decoded from JSON
 	id, scopes := string(config), cacheScopes(image)
 	if err := c.running.Lock(ctx, id); err != nil {
@@ -243,8 +243,8 @@ func (c *providerCache) put(key providerCacheKey, entry providedLogins) {
 	c.entries[key] = entry
 }
 
-// forget removes the responses with a login that a registry refused, so that the next attempt gets a new login.
-func (c *providerCache) forget(login Credential) {
+// evictLogin removes the responses with a login that a registry refused, so that the next attempt gets a new login.
+func (c *providerCache) evictLogin(login Credential) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.entries, func(_ providerCacheKey, e providedLogins) bool { return slices.Contains(e.logins, login) })

@@ -14,63 +14,63 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// pullsAtOnce bounds the images that are fetched at the same time, for all pods together. A kubelet's default is one, so that a small image
+// maxParallelPulls bounds the images that are fetched at the same time, for all pods together. A kubelet's default is one, so that a small image
 // waits for a large one. More than a few are not faster: most of the time is spent on unpacking, which takes disk and CPU time from the
 // running containers.
-const pullsAtOnce = 3
+const maxParallelPulls = 3
 
 // errUnreachable: no registry answered. An image that is present may be used instead.
 var errUnreachable = errors.New("registry cannot be reached")
 
-// fetch asks the registry which image the name refers to now, and pulls it unless it is present. It tries the logins for the image until
+// resolveAndPull asks the registry which image the name refers to now, and pulls it unless it is present. It tries the logins for the image until
 // one is accepted. Its error is ErrUnavailable, errUnreachable or a pullError.
-func (s *Store) fetch(ctx context.Context, image imageName, present presentImage, secrets []Credential) (result fetched, err error) {
-	err = s.logins.try(ctx, s.log, image, secrets, func(login Credential, all []Credential) (err error) {
-		result, err = s.fetchAs(ctx, image, present, login, all)
+func (s *Store) resolveAndPull(ctx context.Context, image imageName, present presentImage, secrets []Credential) (result pullResult, err error) {
+	err = s.logins.tryLogins(ctx, s.log, image, secrets, func(login Credential, all []Credential) (err error) {
+		result, err = s.pullWithLogin(ctx, image, present, login, all)
 		return err
 	})
 	return result, err
 }
 
-func (s *Store) fetchAs(ctx context.Context, image imageName, present presentImage, login Credential, all []Credential) (fetched, error) {
-	ctx = s.client.Quiet(ctx)
+func (s *Store) pullWithLogin(ctx context.Context, image imageName, present presentImage, login Credential, all []Credential) (pullResult, error) {
+	ctx = s.client.WithLogger(ctx)
 	g := s.openRegistry(ctx, image, login, all)
 	defer g.close()
 	if present.digest != "" {
-		g.wait(askPatience)
+		g.setIdleTimeout(resolveIdleTimeout)
 	}
 	desc := ocispec.Descriptor{Digest: image.digest}
 	if image.digest == "" || present.digest != "" {
 		var err error
 		if desc, err = g.resolve(ctx); err != nil {
-			return fetched{}, s.pullFailed(ctx, g, err)
+			return pullResult{}, s.classifyError(ctx, g, err)
 		}
 		if desc.Digest == present.digest {
-			return fetched{digest: desc.Digest}, nil
+			return pullResult{digest: desc.Digest}, nil
 		}
 	}
-	g.wait(pullPatience)
-	if err := s.pull(ctx, g, desc); err != nil {
-		return fetched{}, s.pullFailed(ctx, g, err)
+	g.setIdleTimeout(pullIdleTimeout)
+	if err := s.pullImage(ctx, g, desc); err != nil {
+		return pullResult{}, s.classifyError(ctx, g, err)
 	}
-	return fetched{digest: desc.Digest, pulled: true}, nil
+	return pullResult{digest: desc.Digest, pulled: true}, nil
 }
 
-// pull fetches and unpacks an image. The image's record is created last, so that an interrupted pull never counts as present. A lease
+// pullImage fetches and unpacks an image. The image's record is created last, so that an interrupted pull never counts as present. A lease
 // keeps the fetched content, after a failure also for the next attempt. If only the digest is known of desc, other hosts or the registry
 // tell the rest. Pulls of one image with different logins take turns, so that the later ones find all of it here.
-func (s *Store) pull(ctx context.Context, g *registry, desc ocispec.Descriptor) (err error) {
+func (s *Store) pullImage(ctx context.Context, g *registryClient, desc ocispec.Descriptor) (err error) {
 	key := "image://" + desc.Digest.String()
 	if err := s.locks.Lock(ctx, key); err != nil {
 		return err
 	}
 	defer s.locks.Unlock(key)
-	turn := &turn{slots: s.slots}
-	if err := turn.begin(ctx); err != nil {
+	turn := &pullSlot{slots: s.slots}
+	if err := turn.acquire(ctx); err != nil {
 		return err
 	}
-	defer turn.end()
-	ctx, unlease, err := pullLeases{s.client}.begin(ctx, desc.Digest)
+	defer turn.release()
+	ctx, unlease, err := pullLeases{s.client}.withLease(ctx, desc.Digest)
 	if err != nil {
 		return err
 	}
@@ -79,54 +79,54 @@ func (s *Store) pull(ctx context.Context, g *registry, desc ocispec.Descriptor) 
 	if err != nil {
 		return err
 	}
-	parts, root := s.withPeers(ctx, g.image, desc.Digest, turn), desc.Digest
+	parts, root := s.newPeerPull(ctx, g.image, desc.Digest, turn), desc.Digest
 	defer parts.close()
 	g.limits.shareWith(parts.exchange)
-	defer func() { s.noteReceived(ctx, root, parts.read.Load(), g.read.Load()) }()
+	defer func() { s.recordReceived(ctx, root, parts.read.Load(), g.read.Load()) }()
 	if desc.Size == 0 {
-		if desc, err = parts.manifest(ctx, desc.Digest, func() (ocispec.Descriptor, error) { return g.resolve(ctx) }); err != nil {
+		if desc, err = parts.resolveManifest(ctx, desc.Digest, func() (ocispec.Descriptor, error) { return g.resolve(ctx) }); err != nil {
 			return err
 		}
 	}
-	if err := s.keepNamed(ctx, g.image.record, desc.Digest); err != nil && !errdefs.IsNotFound(err) {
+	if err := s.preserveTagTarget(ctx, g.image.record, desc.Digest); err != nil && !errdefs.IsNotFound(err) {
 		return err
 	}
 	_, err = s.client.Pull(ctx, g.image.record, client.WithPullUnpack, client.WithPullSnapshotter(snapshotter),
 		client.WithUnpackOpts([]client.UnpackOpt{client.WithUnpackDuplicationSuppressor(&s.locks)}),
-		client.WithResolver(resolved{g.resolver, desc}), client.WithImageHandlerWrapper(parts.wrap))
+		client.WithResolver(staticResolver{g.resolver, desc}), client.WithImageHandlerWrapper(parts.wrapHandler))
 	if errors.Is(err, errForeign) {
 		// Without the layers it takes no room, and this host need not ask again.
-		return errors.Join(err, s.name(ctx, images.Image{Name: g.image.record, Target: desc}))
+		return errors.Join(err, s.putRecord(ctx, images.Image{Name: g.image.record, Target: desc}))
 	}
 	return err
 }
 
-// resolved returns a descriptor that is already known, instead of asking the registry again.
-type resolved struct {
+// staticResolver returns a descriptor that is already known, instead of asking the registry again.
+type staticResolver struct {
 	remotes.Resolver
 	desc ocispec.Descriptor
 }
 
-func (r resolved) Resolve(_ context.Context, ref string) (string, ocispec.Descriptor, error) {
+func (r staticResolver) Resolve(_ context.Context, ref string) (string, ocispec.Descriptor, error) {
 	return ref, r.desc, nil
 }
 
-// pullFailed converts an error of resolver, registry or containerd into one that fetch may return.
-func (s *Store) pullFailed(ctx context.Context, g *registry, err error) error {
-	switch broken := s.client.Lost(err); {
+// classifyError converts an error of resolver, registry or containerd into one that fetch may return.
+func (s *Store) classifyError(ctx context.Context, g *registryClient, err error) error {
+	switch broken := s.client.ConnectionLost(err); {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case broken != nil:
 		return broken
-	case unreachable(err) || errdefs.IsNotFound(err) && g.lastFailed.Load():
+	case isUnreachable(err) || errdefs.IsNotFound(err) && g.lastFailed.Load():
 		// That a mirror does not have the image says nothing about the registry behind the mirror.
 		err = fmt.Errorf("%w: %w", errUnreachable, err)
 	}
-	return g.limits.explain(pullFailure(g.image, err))
+	return g.limits.annotateError(newPullError(g.image, err))
 }
 
-// fetched is the result of fetch.
-type fetched struct {
+// pullResult is the result of fetch.
+type pullResult struct {
 	digest digest.Digest
 	pulled bool // it was not present before
 }
@@ -142,23 +142,23 @@ type sharedPull struct {
 	waiting int
 	cancel  context.CancelFunc
 	done    chan struct{} // closed when the two below are set
-	result  fetched
+	result  pullResult
 	err     error
 }
 
 // do returns the result of pull, or ctx's error. pull's context has ctx's values, but does not end with ctx while other requests wait.
-func (s *sharedPulls) do(ctx context.Context, key string, pull func(context.Context) (fetched, error)) (fetched, error) {
-	p := s.join(ctx, key, pull)
+func (s *sharedPulls) do(ctx context.Context, key string, pull func(context.Context) (pullResult, error)) (pullResult, error) {
+	p := s.joinOrStart(ctx, key, pull)
 	select {
 	case <-p.done:
 		return p.result, p.err
 	case <-ctx.Done():
-		s.leave(key, p)
-		return fetched{}, ctx.Err()
+		s.dropWaiter(key, p)
+		return pullResult{}, ctx.Err()
 	}
 }
 
-func (s *sharedPulls) join(ctx context.Context, key string, pull func(context.Context) (fetched, error)) *sharedPull {
+func (s *sharedPulls) joinOrStart(ctx context.Context, key string, pull func(context.Context) (pullResult, error)) *sharedPull {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.byKey[key]; p != nil {
@@ -176,24 +176,24 @@ func (s *sharedPulls) join(ctx context.Context, key string, pull func(context.Co
 		p.result, p.err = pull(ctx)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.forget(key, p)
+		s.removeLocked(key, p)
 		close(p.done)
 	}()
 	return p
 }
 
-// leave cancels a pull if no other request waits for it. Later requests start a new one.
-func (s *sharedPulls) leave(key string, p *sharedPull) {
+// dropWaiter cancels a pull if no other request waits for it. Later requests start a new one.
+func (s *sharedPulls) dropWaiter(key string, p *sharedPull) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p.waiting--; p.waiting == 0 {
-		s.forget(key, p)
+		s.removeLocked(key, p)
 		p.cancel()
 	}
 }
 
-// forget must be called with mu locked.
-func (s *sharedPulls) forget(key string, p *sharedPull) {
+// removeLocked must be called with mu locked.
+func (s *sharedPulls) removeLocked(key string, p *sharedPull) {
 	if s.byKey[key] == p {
 		delete(s.byKey, key)
 	}

@@ -11,18 +11,18 @@ func TestSharedPulls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s sharedPulls
 		calls := 0
-		answer := make(chan fetched)
-		pull := func(ctx context.Context) (fetched, error) {
+		answer := make(chan pullResult)
+		pull := func(ctx context.Context) (pullResult, error) {
 			calls++
 			select {
 			case f := <-answer:
 				return f, nil
 			case <-ctx.Done():
-				return fetched{}, ctx.Err()
+				return pullResult{}, ctx.Err()
 			}
 		}
 		type result struct {
-			fetched
+			pullResult
 			err error
 		}
 		results := make(chan result)
@@ -45,8 +45,8 @@ func TestSharedPulls(t *testing.T) {
 		if r := <-results; !errors.Is(r.err, context.Canceled) {
 			t.Fatal(r.err)
 		}
-		answer <- fetched{digest: "one"}
-		answer <- fetched{digest: "two"}
+		answer <- pullResult{digest: "one"}
+		answer <- pullResult{digest: "two"}
 		for range 2 {
 			if r := <-results; r.err != nil || r.digest == "" {
 				t.Fatal(r)
@@ -58,7 +58,7 @@ func TestSharedPulls(t *testing.T) {
 		leave()
 		<-results
 		ask(t.Context(), "a")
-		answer <- fetched{digest: "three"}
+		answer <- pullResult{digest: "three"}
 		if r := <-results; r.err != nil || r.digest != "three" || calls != 4 {
 			t.Fatal(r, calls)
 		}

@@ -45,7 +45,7 @@ type limit struct {
 	shared bool // another host received it
 }
 
-func (l limit) response(request *http.Request) *http.Response {
+func (l limit) replayResponse(request *http.Request) *http.Response {
 	return &http.Response{
 		StatusCode: l.status, Status: fmt.Sprintf("%d %s", l.status, http.StatusText(l.status)), Header: http.Header{},
 		Body: io.NopCloser(bytes.NewReader(l.body)), ContentLength: int64(len(l.body)), Request: request,
@@ -82,8 +82,8 @@ func (r *rateLimits) add(l limit) {
 	r.byServer[l.Server] = l
 }
 
-// active returns a server's limit, if it has one now.
-func (r *rateLimits) active(server string) (limit, bool) {
+// activeLimit returns a server's limit, if it has one now.
+func (r *rateLimits) activeLimit(server string) (limit, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l := r.byServer[server]
@@ -107,17 +107,17 @@ func (g *limitGate) shareWith(exchange Exchange) {
 	g.sharer, _ = exchange.(RateLimitSharer)
 }
 
-// active returns the limit of a server, after exchanging it with the other hosts. A limit from another host is not passed on, so that it
+// activeLimit returns the limit of a server, after exchanging it with the other hosts. A limit from another host is not passed on, so that it
 // cannot circulate.
-func (g *limitGate) active(server string) (limit, bool) {
+func (g *limitGate) activeLimit(server string) (limit, bool) {
 	g.mu.Lock()
 	sharer := g.sharer
 	g.mu.Unlock()
 	if sharer == nil {
-		return g.limits.active(server)
+		return g.limits.activeLimit(server)
 	}
 	g.limits.add(limit{RateLimit: RateLimit{server, sharer.RateLimitedUntil(server)}, status: http.StatusTooManyRequests, shared: true})
-	l, ok := g.limits.active(server)
+	l, ok := g.limits.activeLimit(server)
 	if ok && !l.shared {
 		sharer.ShareRateLimit(l.RateLimit)
 	}
@@ -146,8 +146,8 @@ func (g *limitGate) waitFor(ctx context.Context, l limit) (over bool, err error)
 	}
 }
 
-// explain adds to the error of a pull or tag lookup the limit that failed one of its requests, if there is one.
-func (g *limitGate) explain(err error) error {
+// annotateError adds to the error of a pull or tag lookup the limit that failed one of its requests, if there is one.
+func (g *limitGate) annotateError(err error) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.last.Until.After(time.Now()) {
@@ -165,9 +165,9 @@ type limitedError struct {
 func (e *limitedError) Error() string { return e.limit.String() + ": " + e.cause.Error() }
 func (e *limitedError) Unwrap() error { return e.cause }
 
-// transport returns a transport that sends no request to a server during its limit, and repeats the server's response instead. containerd's
+// wrapTransport returns a transport that sends no request to a server during its limit, and repeats the server's response instead. containerd's
 // resolver then does the same as for the real response: it continues with the next mirror, or fails.
-func (g *limitGate) transport(base http.RoundTripper) http.RoundTripper {
+func (g *limitGate) wrapTransport(base http.RoundTripper) http.RoundTripper {
 	if g.limits == nil {
 		return base
 	}
@@ -187,13 +187,13 @@ func (t *limitedTransport) RoundTrip(request *http.Request) (*http.Response, err
 	}
 	server := first.URL.Host
 	for {
-		if l, ok := t.gate.active(server); ok {
+		if l, ok := t.gate.activeLimit(server); ok {
 			over, err := t.gate.waitFor(request.Context(), l)
 			if err != nil {
 				return nil, err
 			}
 			if !over {
-				return l.response(request), nil
+				return l.replayResponse(request), nil
 			}
 			continue
 		}

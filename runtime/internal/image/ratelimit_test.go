@@ -54,7 +54,7 @@ func (s *limitingServer) RoundTrip(*http.Request) (*http.Response, error) {
 // expect sends a request through a gate, and checks the status and how many requests the server has received in total.
 func (s *limitingServer) expect(t *testing.T, g *limitGate, status, requests int) {
 	t.Helper()
-	response, err := (&http.Client{Transport: g.transport(s)}).Get("https://registry.example/v2/")
+	response, err := (&http.Client{Transport: g.wrapTransport(s)}).Get("https://registry.example/v2/")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestRateLimitOfAnotherHost(t *testing.T) {
 		second.shareWith(fleet)
 		(&limitingServer{retryAfter: "60", limited: 1}).expect(t, first, 429, 1)
 		(&limitingServer{}).expect(t, second, 429, 0)
-		if note := second.explain(io.EOF).Error(); !strings.Contains(note, "Retry-After from registry.example to another host") {
+		if note := second.annotateError(io.EOF).Error(); !strings.Contains(note, "Retry-After from registry.example to another host") {
 			t.Errorf("the note is %q", note)
 		}
 		(&limitingServer{}).expect(t, &limitGate{limits: second.limits}, 429, 0) // a tag lookup on the second host

@@ -26,18 +26,18 @@ import (
 )
 
 const (
-	// askPatience is how long a registry may be silent when it is asked for the digest of a tag. It is containerd's limit for response
+	// resolveIdleTimeout is how long a registry may be silent when it is asked for the digest of a tag. It is containerd's limit for response
 	// headers: a proxy cache answers only after its upstream has.
-	askPatience = 30 * time.Second
-	// pullPatience is how long it may be silent while an image is fetched. The whole pull has no time limit.
-	pullPatience = time.Minute
-	// layersAtOnce bounds the parallel downloads of one pull.
-	layersAtOnce = 3
+	resolveIdleTimeout = 30 * time.Second
+	// pullIdleTimeout is how long it may be silent while an image is fetched. The whole pull has no time limit.
+	pullIdleTimeout = time.Minute
+	// maxParallelLayers bounds the parallel downloads of one pull.
+	maxParallelLayers = 3
 )
 
-// registry requests one image with one login: first from the hosts in hosts.toml, in their order, then from the image's own registry.
+// registryClient requests one image with one login: first from the hosts in hosts.toml, in their order, then from the image's own registry.
 // Close it after use.
-type registry struct {
+type registryClient struct {
 	resolver remotes.Resolver
 	image    imageName
 	login    Credential
@@ -46,8 +46,8 @@ type registry struct {
 
 	limits limitGate
 
-	read     meter
-	patience atomic.Int64 // time.Duration
+	read        byteCounter
+	idleTimeout atomic.Int64 // time.Duration
 	// lastFailed: the last request reached no registry, or one that could not answer it. When all mirrors have failed, the last request
 	// is the one to the image's own registry.
 	lastFailed atomic.Bool
@@ -59,11 +59,11 @@ type registry struct {
 
 // openRegistry prepares a registry without connecting to it. all are the available logins: if one of them is for a mirror, it is used
 // there.
-func (s *Store) openRegistry(ctx context.Context, image imageName, login Credential, all []Credential) *registry {
-	g := &registry{read: meter{all: &s.traffic.registries}, image: image, login: login, all: all, proxy: proxiesOf(s.client.Config.Address).forRequest(), hosts: map[string]bool{}}
-	g.wait(pullPatience)
+func (s *Store) openRegistry(ctx context.Context, image imageName, login Credential, all []Credential) *registryClient {
+	g := &registryClient{read: byteCounter{total: &s.traffic.registries}, image: image, login: login, all: all, proxy: proxiesOf(s.client.Config.Address).forRequest(), hosts: map[string]bool{}}
+	g.setIdleTimeout(pullIdleTimeout)
 	g.limits.limits = &s.limits
-	options := config.HostOptions{Credentials: g.credentials, UpdateClient: g.watch, HostDir: s.hostDirs.finder(s.log)}
+	options := config.HostOptions{Credentials: g.credentialsFor, UpdateClient: g.configureClient, HostDir: s.hostDirs.hostDirFunc(s.log)}
 	configured := config.ConfigureHosts(ctx, options)
 	g.resolver = docker.NewResolver(docker.ResolverOptions{Hosts: func(name string) ([]docker.RegistryHost, error) {
 		hosts, err := configured(name)
@@ -75,22 +75,22 @@ func (s *Store) openRegistry(ctx context.Context, image imageName, login Credent
 		return hosts, err
 	}})
 	if o, ok := g.resolver.(remotes.ResolverWithOptions); ok {
-		o.SetOptions(transfer.WithDownloadLimiter(semaphore.NewWeighted(layersAtOnce)))
+		o.SetOptions(transfer.WithDownloadLimiter(semaphore.NewWeighted(maxParallelLayers)))
 	}
 	return g
 }
 
-// wait sets how long the registry may be silent from now on.
-func (g *registry) wait(d time.Duration) { g.patience.Store(int64(d)) }
+// setIdleTimeout sets how long the registry may be silent from now on.
+func (g *registryClient) setIdleTimeout(d time.Duration) { g.idleTimeout.Store(int64(d)) }
 
 // resolve asks which image the name refers to now.
-func (g *registry) resolve(ctx context.Context) (ocispec.Descriptor, error) {
+func (g *registryClient) resolve(ctx context.Context) (ocispec.Descriptor, error) {
 	_, desc, err := g.resolver.Resolve(ctx, g.image.record)
 	return desc, err
 }
 
 // close closes the idle connections, which no other registry shares.
-func (g *registry) close() {
+func (g *registryClient) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, c := range g.idle {
@@ -98,9 +98,9 @@ func (g *registry) close() {
 	}
 }
 
-// credentials returns the login for a host. As with a kubelet, mirrors get the login for the registry that they mirror, unless they have
+// credentialsFor returns the login for a host. As with a kubelet, mirrors get the login for the registry that they mirror, unless they have
 // one of their own. Other hosts, to which a registry redirects or refers for a token, get no login.
-func (g *registry) credentials(host string) (user, secret string, err error) {
+func (g *registryClient) credentialsFor(host string) (user, secret string, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.hosts[host] {
@@ -110,13 +110,13 @@ func (g *registry) credentials(host string) (user, secret string, err error) {
 	if own := slices.IndexFunc(g.all, func(c Credential) bool { return registryMatches(c.Registry, host) }); own >= 0 && host != g.image.registry {
 		login = g.all[own]
 	}
-	user, secret = login.login()
+	user, secret = login.userAndSecret()
 	return user, secret, nil
 }
 
-// watch makes an HTTP client use the proxy, and cancel requests to a registry that is silent for too long.
-func (g *registry) watch(c *http.Client) error {
-	if _, done := c.Transport.(*patientTransport); done { // it is a copy of a client that is watched already
+// configureClient makes an HTTP client use the proxy, and cancel requests to a registry that is silent for too long.
+func (g *registryClient) configureClient(c *http.Client) error {
+	if _, done := c.Transport.(*idleTimeoutTransport); done { // it is a copy of a client that is watched already
 		return nil
 	}
 	if t, ok := c.Transport.(*http.Transport); ok && g.proxy != nil {
@@ -127,30 +127,30 @@ func (g *registry) watch(c *http.Client) error {
 		g.idle = append(g.idle, idle)
 		g.mu.Unlock()
 	}
-	c.Transport = &patientTransport{registry: g, base: g.limits.transport(c.Transport)}
+	c.Transport = &idleTimeoutTransport{registry: g, base: g.limits.wrapTransport(c.Transport)}
 	return nil
 }
 
-// patientTransport cancels a request when no data arrives for too long, but never while data arrives.
-type patientTransport struct {
-	registry *registry
+// idleTimeoutTransport cancels a request when no data arrives for too long, but never while data arrives.
+type idleTimeoutTransport struct {
+	registry *registryClient
 	base     http.RoundTripper
 }
 
-func (t *patientTransport) RoundTrip(request *http.Request) (*http.Response, error) {
+func (t *idleTimeoutTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(request.Context())
-	s := &silence{limit: time.Duration(t.registry.patience.Load()), cancel: cancel}
-	stop := s.watch()
+	s := &idleTimer{limit: time.Duration(t.registry.idleTimeout.Load()), cancel: cancel}
+	stop := s.start()
 	response, err := t.base.RoundTrip(request.WithContext(ctx))
 	stop()
 	if err != nil {
 		cancel()
-		err = t.registry.throughProxy(request, s.cause(err))
-		t.registry.lastFailed.Store(unreachable(err))
+		err = t.registry.annotateProxy(request, s.mapError(err))
+		t.registry.lastFailed.Store(isUnreachable(err))
 		return nil, err
 	}
-	t.registry.lastFailed.Store(unable(response.StatusCode))
-	body := &patientBody{response.Body, s, nil}
+	t.registry.lastFailed.Store(isUnavailableStatus(response.StatusCode))
+	body := &idleTimeoutBody{response.Body, s, nil}
 	if response.StatusCode/100 == 2 && isForImage(request) {
 		body.read = &t.registry.read
 	}
@@ -166,8 +166,8 @@ func isForImage(r *http.Request) bool {
 	return strings.Contains(r.URL.Path, "/manifests/") || strings.Contains(r.URL.Path, "/blobs/")
 }
 
-// throughProxy adds the request's proxy to an error. Otherwise a user would look for the fault at the registry.
-func (g *registry) throughProxy(request *http.Request, err error) error {
+// annotateProxy adds the request's proxy to an error. Otherwise a user would look for the fault at the registry.
+func (g *registryClient) annotateProxy(request *http.Request, err error) error {
 	if g.proxy == nil {
 		return err
 	}
@@ -177,67 +177,67 @@ func (g *registry) throughProxy(request *http.Request, err error) error {
 	return err
 }
 
-// patientBody limits the time of each read, but not the time between reads: a slow disk does not mean that the registry is silent.
-type patientBody struct {
+// idleTimeoutBody limits the time of each read, but not the time between reads: a slow disk does not mean that the registry is silent.
+type idleTimeoutBody struct {
 	io.ReadCloser
-	silence *silence
-	read    *meter // nil: not counted
+	timer *idleTimer
+	read  *byteCounter // nil: not counted
 }
 
-func (b *patientBody) Read(p []byte) (int, error) {
-	stop := b.silence.watch()
+func (b *idleTimeoutBody) Read(p []byte) (int, error) {
+	stop := b.timer.start()
 	n, err := b.ReadCloser.Read(p)
 	stop()
 	if b.read != nil {
-		b.read.count(n)
+		b.read.countBytes(n)
 	}
 	if err != nil {
-		err = b.silence.cause(err)
+		err = b.timer.mapError(err)
 	}
 	return n, err
 }
 
-func (b *patientBody) Close() error {
-	defer b.silence.cancel()
+func (b *idleTimeoutBody) Close() error {
+	defer b.timer.cancel()
 	return b.ReadCloser.Close()
 }
 
-// silence cancels a request when its limit is reached.
-type silence struct {
+// idleTimer cancels a request when its limit is reached.
+type idleTimer struct {
 	limit   time.Duration
 	cancel  context.CancelFunc
 	reached atomic.Bool
 }
 
-// watch starts the timer. The returned function stops it.
-func (s *silence) watch() (stop func() bool) {
+// start starts the timer. The returned function stops it.
+func (s *idleTimer) start() (stop func() bool) {
 	return time.AfterFunc(s.limit, func() {
 		s.reached.Store(true)
 		s.cancel()
 	}).Stop
 }
 
-// cause returns a silentError if the request failed because the limit was reached, else err.
-func (s *silence) cause(err error) error {
+// mapError returns a idleTimeoutError if the request failed because the limit was reached, else err.
+func (s *idleTimer) mapError(err error) error {
 	if err != io.EOF && s.reached.Load() { // io.EOF is the normal end of a body
-		return &silentError{s.limit}
+		return &idleTimeoutError{s.limit}
 	}
 	return err
 }
 
-// silentError is not a net.Error with Timeout, because the resolver would repeat such a request again and again.
-type silentError struct{ after time.Duration }
+// idleTimeoutError is not a net.Error with Timeout, because the resolver would repeat such a request again and again.
+type idleTimeoutError struct{ after time.Duration }
 
-func (e *silentError) Error() string { return fmt.Sprintf("no answer within %s", e.after) }
+func (e *idleTimeoutError) Error() string { return fmt.Sprintf("no answer within %s", e.after) }
 
 // Credential is a login for one registry (host, or host/path prefix as in dockerconfigjson).
 type Credential struct {
 	Registry, Username, Password, IdentityToken string
 }
 
-// matching returns the credentials for an image, in the order in which they are tried: as with the kubelet, all whose registry matches
+// matchingCredentials returns the credentials for an image, in the order in which they are tried: as with the kubelet, all whose registry matches
 // the image's name. If there are none, it returns an empty one, for a try without a login.
-func matching(all []Credential, image imageName) []Credential {
+func matchingCredentials(all []Credential, image imageName) []Credential {
 	var found []Credential
 	for _, c := range all {
 		if registryMatches(c.Registry, image.repository) {
@@ -303,16 +303,16 @@ func splitPort(host string) (name, port string) {
 	return name, port
 }
 
-// login returns a credential as containerd expects it: an identity token is a secret without a user.
-func (c Credential) login() (user, secret string) {
+// userAndSecret returns a credential as containerd expects it: an identity token is a secret without a user.
+func (c Credential) userAndSecret() (user, secret string) {
 	if c.IdentityToken != "" {
 		return "", c.IdentityToken
 	}
 	return c.Username, c.Password
 }
 
-// fingerprint returns a hash that distinguishes sets of credentials without storing them.
-func fingerprint(list []Credential) string {
+// hashCredentials returns a hash that distinguishes sets of credentials without storing them.
+func hashCredentials(list []Credential) string {
 	encoded, _ := json.Marshal(list) // strings only
 	sum := sha256.Sum256(encoded)
 	return hex.EncodeToString(sum[:])

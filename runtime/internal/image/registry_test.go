@@ -62,11 +62,11 @@ func TestPatience(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				g := &registry{read: meter{all: new(atomic.Int64)}}
-				g.wait(c.patience)
+				g := &registryClient{read: byteCounter{total: new(atomic.Int64)}}
+				g.setIdleTimeout(c.patience)
 				want := c.sent
 				client := &http.Client{Transport: &c.slowly}
-				if err := g.watch(client); err != nil {
+				if err := g.configureClient(client); err != nil {
 					t.Fatal(err)
 				}
 				request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://registry.lan/v2/", strings.NewReader(""))
@@ -86,11 +86,11 @@ func TestPatience(t *testing.T) {
 						time.Sleep(time.Hour) // a reader that is slow, too
 					}
 				}
-				silent := (*silentError)(nil)
+				silent := (*idleTimeoutError)(nil)
 				if got := errors.As(err, &silent); got != c.silent {
 					t.Fatalf("%v", err)
 				}
-				if c.silent && !unreachable(err) {
+				if c.silent && !isUnreachable(err) {
 					t.Errorf("%v is not taken for a registry that cannot be reached", err)
 				}
 				if !c.silent && (n != want || err != io.EOF) {
@@ -142,13 +142,13 @@ func TestMatchingCredentials(t *testing.T) {
 		t.Fatal(err)
 	}
 	team, all, other := Credential{Registry: "quay.io/team", Username: "team"}, Credential{Registry: "quay.io", Username: "all"}, Credential{Registry: "docker.io", Username: "other"}
-	if got := matching([]Credential{other, team, all}, image); len(got) != 2 || got[0] != team || got[1] != all {
+	if got := matchingCredentials([]Credential{other, team, all}, image); len(got) != 2 || got[0] != team || got[1] != all {
 		t.Errorf("%v", got)
 	}
-	if got := matching([]Credential{other}, image); len(got) != 1 || got[0] != (Credential{}) {
+	if got := matchingCredentials([]Credential{other}, image); len(got) != 1 || got[0] != (Credential{}) {
 		t.Errorf("%v", got)
 	}
-	if fingerprint([]Credential{team, all}) == fingerprint([]Credential{all, team}) || fingerprint(nil) == fingerprint([]Credential{team}) {
+	if hashCredentials([]Credential{team, all}) == hashCredentials([]Credential{all, team}) || hashCredentials(nil) == hashCredentials([]Credential{team}) {
 		t.Error("different logins look alike")
 	}
 }
@@ -161,14 +161,14 @@ func TestCredentialsGoToTheRegistryOnly(t *testing.T) {
 	}
 	mirror := Credential{Registry: "mirror.lan:5000", Username: "mirror", Password: "m"}
 	mine, other := Credential{Registry: "quay.io", Username: "me", Password: "p"}, Credential{Registry: "docker.io", Username: "other", Password: "o"}
-	g := &registry{image: image, login: mine, all: []Credential{mine, mirror, other}, hosts: map[string]bool{"quay.io": true, "proxy.lan": true, "mirror.lan:5000": true}}
+	g := &registryClient{image: image, login: mine, all: []Credential{mine, mirror, other}, hosts: map[string]bool{"quay.io": true, "proxy.lan": true, "mirror.lan:5000": true}}
 	for host, want := range map[string]string{"quay.io": "me", "proxy.lan": "me", "mirror.lan:5000": "mirror", "cdn.example.com": "", "docker.io": ""} {
-		if user, _, err := g.credentials(host); user != want || err != nil {
+		if user, _, err := g.credentialsFor(host); user != want || err != nil {
 			t.Errorf("%s: %q, %v", host, user, err)
 		}
 	}
 	g.login = Credential{Registry: "quay.io", Username: "ignored", IdentityToken: "token"}
-	if user, secret, _ := g.credentials("quay.io"); user != "" || secret != "token" {
+	if user, secret, _ := g.credentialsFor("quay.io"); user != "" || secret != "token" {
 		t.Errorf("identity token: %q, %q", user, secret)
 	}
 }
@@ -185,10 +185,10 @@ func TestBytesOfImage(t *testing.T) {
 	mux.Handle("/v2/app/blobs/a", http.RedirectHandler("/storage", http.StatusTemporaryRedirect))
 	server := httptest.NewServer(mux)
 	defer server.Close()
-	g := &registry{read: meter{all: new(atomic.Int64)}}
-	g.wait(time.Minute)
+	g := &registryClient{read: byteCounter{total: new(atomic.Int64)}}
+	g.setIdleTimeout(time.Minute)
 	client := &http.Client{Transport: &http.Transport{}}
-	if err := g.watch(client); err != nil {
+	if err := g.configureClient(client); err != nil {
 		t.Fatal(err)
 	}
 	defer g.close()

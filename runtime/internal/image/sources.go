@@ -21,7 +21,7 @@ type Sources struct {
 // Describe returns a text for each source of mirrors and logins that is in use, and the problems of their files, except for those that
 // CheckHosts returns for HostsDir. It runs no program. address is containerd's socket.
 func (s Sources) Describe(address string) (inUse []string, problems []error) {
-	roots, problems := (&hostDirs{dir: s.HostsDir, address: address}).roots()
+	roots, problems := (&hostDirs{dir: s.HostsDir, address: address}).searchRoots()
 	for _, root := range roots {
 		entries, _ := os.ReadDir(root) // it need not exist
 		var registries []string
@@ -44,9 +44,9 @@ func (s Sources) Describe(address string) (inUse []string, problems []error) {
 	return inUse, append(problems, errs...)
 }
 
-// finder returns the function with which one pull or tag lookup finds the directory of a registry.
-func (h *hostDirs) finder(log *slog.Logger) func(registry string) (string, error) {
-	roots, problems := h.roots()
+// hostDirFunc returns the function with which one pull or tag lookup finds the directory of a registry.
+func (h *hostDirs) hostDirFunc(log *slog.Logger) func(registry string) (string, error) {
+	roots, problems := h.searchRoots()
 	for _, err := range problems {
 		log.Warn("some of containerd's settings for registries are not used", "error", err)
 	}

@@ -49,11 +49,11 @@ type Store struct {
 	cache    sync.Map // *Unpacked by reference, so that the start of a container needs no call to containerd for it
 	pulls    sharedPulls
 	slots    *semaphore.Weighted // limit the pulls that run at the same time
-	locks    locks
+	locks    keyedMutex
 	archives archives
 	usage    usage
 	uses     imageUses
-	wanted   wantedRoom
+	wanted   spaceRequest
 	peers    Peers // nil: there are none
 	traffic  traffic
 	limits   rateLimits
@@ -66,7 +66,7 @@ func NewStore(client *containerd.Client, imagesDir string, sources Sources, peer
 		client: client, log: client.Config.Log, imagesDir: imagesDir, peers: peers,
 		hostDirs: hostDirs{dir: sources.HostsDir, address: client.Config.Address}, logins: hostLogins{sources: sources},
 		archives: archives{lock: semaphore.NewWeighted(1), failed: map[string]failedArchive{}},
-		slots:    semaphore.NewWeighted(pullsAtOnce), wanted: wantedRoom{bell: make(chan struct{}, 1)},
+		slots:    semaphore.NewWeighted(maxParallelPulls), wanted: spaceRequest{signal: make(chan struct{}, 1)},
 	}
 }
 
@@ -78,14 +78,14 @@ func (s *Store) Traffic() (peers, registries int64) {
 // Ensure makes the image present and unpacked, following the pull policy. Equal calls share one pull. Its error is ErrInvalidName,
 // ErrNeverPull, containerd.ErrUnavailable, or one with the registry's answer in plain text.
 func (s *Store) Ensure(ctx context.Context, ref, policy string, logins []Credential) (Image, error) {
-	image, err := s.ensure(ctx, ref, policy, logins)
+	image, err := s.ensureImage(ctx, ref, policy, logins)
 	if err == nil {
-		s.uses.now(digest.Digest(image.Digest))
+		s.uses.markUsed(digest.Digest(image.Digest))
 	}
 	return image, err
 }
 
-func (s *Store) ensure(ctx context.Context, ref, policy string, logins []Credential) (Image, error) {
+func (s *Store) ensureImage(ctx context.Context, ref, policy string, logins []Credential) (Image, error) {
 	name, err := parseImageName(ref)
 	if err != nil {
 		return Image{}, err
@@ -98,35 +98,35 @@ func (s *Store) ensure(ctx context.Context, ref, policy string, logins []Credent
 	case err != nil:
 		return Image{}, err
 	case present.digest != "" && (policy != PullAlways || present.imported):
-		image := name.image(fetched{digest: present.digest})
+		image := name.toImage(pullResult{digest: present.digest})
 		image.Imported = present.imported
 		return image, nil
 	case policy == PullNever:
-		return Image{}, present.explain(fmt.Errorf("%s: %w", name.record, ErrNeverPull))
+		return Image{}, present.annotateError(fmt.Errorf("%s: %w", name.record, ErrNeverPull))
 	}
-	result, err := s.pulls.do(ctx, fmt.Sprint(name.record, " ", fingerprint(logins), onlyRegistry(ctx), isOnlyOwnPlatform(ctx)), func(ctx context.Context) (fetched, error) {
-		result, err := s.fetch(ctx, name, present, logins)
+	result, err := s.pulls.do(ctx, fmt.Sprint(name.record, " ", hashCredentials(logins), onlyRegistry(ctx), isOnlyOwnPlatform(ctx)), func(ctx context.Context) (pullResult, error) {
+		result, err := s.resolveAndPull(ctx, name, present, logins)
 		if result.pulled {
 			s.cache.Delete(name.record) // the name refers to another image now
-			s.imagesChanged(ctx)
+			s.refresh(ctx)
 		}
 		return result, err
 	})
 	switch {
 	case err == nil:
-		s.preload(ctx, name.at(result.digest))
-		return name.image(result), nil
-	case present.digest != "" && (outage(err) || name.digest != "" && errors.Is(err, errUnreachable)): // a digest cannot be outdated
-		image := name.image(fetched{digest: present.digest})
+		s.preloadConfig(ctx, name.pinnedRef(result.digest))
+		return name.toImage(result), nil
+	case present.digest != "" && (isOutage(err) || name.digest != "" && errors.Is(err, errUnreachable)): // a digest cannot be outdated
+		image := name.toImage(pullResult{digest: present.digest})
 		image.Warning = err.Error() + "; the image that is present is used"
 		return image, nil
 	}
-	return Image{}, present.explain(err)
+	return Image{}, present.annotateError(err)
 }
 
 // presentOrImported looks for the image in containerd. If it is not there, it imports the archives in imagesDir and looks again.
 func (s *Store) presentOrImported(ctx context.Context, name imageName) (presentImage, error) {
-	present, err := s.present(ctx, name)
+	present, err := s.findUsable(ctx, name)
 	if present.digest != "" || err != nil || s.imagesDir == "" {
 		return present, err
 	}
@@ -134,18 +134,18 @@ func (s *Store) presentOrImported(ctx context.Context, name imageName) (presentI
 	if err := s.Import(ctx); ctx.Err() != nil || errors.Is(err, containerd.ErrUnavailable) {
 		return presentImage{}, err
 	}
-	return s.present(ctx, name)
+	return s.findUsable(ctx, name)
 }
 
-// preload puts the image's configuration into the cache, for the container that is about to be created.
-func (s *Store) preload(ctx context.Context, ref string) {
+// preloadConfig puts the image's configuration into the cache, for the container that is about to be created.
+func (s *Store) preloadConfig(ctx context.Context, ref string) {
 	if _, err := s.Unpacked(ctx, ref); err != nil {
 		s.log.Debug("cannot read an image ahead", "image", ref, "error", err) // the next call of Unpacked returns the error
 	}
 }
 
-func (n imageName) image(f fetched) Image {
-	return Image{Ref: n.at(f.digest), Digest: f.digest.String(), ID: n.id(f.digest), Pulled: f.pulled}
+func (n imageName) toImage(f pullResult) Image {
+	return Image{Ref: n.pinnedRef(f.digest), Digest: f.digest.String(), ID: n.imageID(f.digest), Pulled: f.pulled}
 }
 
 // presentImage describes the image that this host has under a name.
@@ -155,12 +155,12 @@ type presentImage struct {
 	broken   error         // why the image that is here cannot be used
 }
 
-// explain adds to an error why the image on this host cannot be used. It adds nothing if parts of the image are just missing.
-func (p presentImage) explain(err error) error {
+// annotateError adds to an error why the image on this host cannot be used. It adds nothing if parts of the image are just missing.
+func (p presentImage) annotateError(err error) error {
 	if p.broken == nil || errors.Is(p.broken, containerd.ErrNotFound) {
 		return err
 	}
-	return fmt.Errorf("%w; the one on this host cannot be used: %s", err, text(p.broken))
+	return fmt.Errorf("%w; the one on this host cannot be used: %s", err, redactedText(p.broken))
 }
 
 // ErrInvalidName means that an image reference cannot be parsed.
@@ -193,14 +193,14 @@ func parseImageName(ref string) (imageName, error) {
 	return n, nil
 }
 
-// at returns a reference that names the same image even after the tag has moved to another one:
+// pinnedRef returns a reference that names the same image even after the tag has moved to another one:
 // "docker.io/library/busybox:latest@sha256:...".
-func (n imageName) at(d digest.Digest) string {
+func (n imageName) pinnedRef(d digest.Digest) string {
 	if n.digest != "" {
 		return n.record
 	}
 	return n.record + "@" + d.String()
 }
 
-// id returns the imageID that Kubernetes shows.
-func (n imageName) id(d digest.Digest) string { return n.repository + "@" + d.String() }
+// imageID returns the imageID that Kubernetes shows.
+func (n imageName) imageID(d digest.Digest) string { return n.repository + "@" + d.String() }

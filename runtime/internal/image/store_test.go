@@ -28,7 +28,7 @@ func TestImageNames(t *testing.T) {
 		if n.record != c.record || n.registry != c.registry {
 			t.Errorf("%s: %+v", c.ref, n)
 		}
-		fixed := n.at(someDigest)
+		fixed := n.pinnedRef(someDigest)
 		again, err := parseImageName(fixed)
 		if err != nil || string(again.digest) != someDigest || again.repository != n.repository {
 			t.Errorf("%s: %s is read as %+v, %v", c.ref, fixed, again, err)

@@ -79,13 +79,13 @@ func (s *Store) readAccounts(ctx context.Context, i *Unpacked) error {
 	}
 	ctx, done, err := s.client.WithLease(s.client.Context(ctx)) // the lease protects the view from garbage collection, but not for ever if the agent dies
 	if err != nil {
-		return fmt.Errorf("cannot get a lease: %w", s.client.Native(err))
+		return fmt.Errorf("cannot get a lease: %w", s.client.MapError(err))
 	}
 	defer func() { _ = done(ctx) }() // it expires by itself
 	key := fmt.Sprintf("accounts-%d-%s", time.Now().UnixNano(), i.ChainID)
 	mounts, err := snapshots.View(ctx, key, i.ChainID)
 	if err != nil {
-		return fmt.Errorf("cannot look into image %s: %w", i.Ref, s.client.Native(err))
+		return fmt.Errorf("cannot look into image %s: %w", i.Ref, s.client.MapError(err))
 	}
 	defer func() { _ = snapshots.Remove(context.WithoutCancel(ctx), key) }() // the lease's end does it too
 	err = mount.WithReadonlyTempMount(ctx, mounts, func(root string) error {
@@ -163,14 +163,14 @@ func (s *Store) Mount(ctx context.Context, podUID, ref, dir string) error {
 	lease := volumesLease + podUID
 	s.mounted.Store(podUID, true)
 	if _, err := s.client.LeasesService().Create(ctx, leases.WithID(lease)); err != nil && !errdefs.IsAlreadyExists(err) {
-		return fmt.Errorf("cannot get a lease: %w", s.client.Native(err))
+		return fmt.Errorf("cannot get a lease: %w", s.client.MapError(err))
 	}
 	key := lease + dir
 	mounts, err := snapshots.View(leases.WithLease(s.client.Context(ctx), lease), key, img.ChainID)
 	if errdefs.IsAlreadyExists(err) { // it was created before a reboot
 		mounts, err = snapshots.Mounts(ctx, key)
 	}
-	if err = s.client.Native(err); err != nil {
+	if err = s.client.MapError(err); err != nil {
 		if errors.Is(err, containerd.ErrNotFound) {
 			s.Forget(ref)
 		}
@@ -188,7 +188,7 @@ func (s *Store) Release(ctx context.Context, podUID string) error {
 		return nil
 	}
 	err := s.client.LeasesService().Delete(ctx, leases.Lease{ID: volumesLease + podUID})
-	if err = s.client.Native(err); err != nil && !errors.Is(err, containerd.ErrNotFound) {
+	if err = s.client.MapError(err); err != nil && !errors.Is(err, containerd.ErrNotFound) {
 		return fmt.Errorf("cannot give back the images of the pod's volumes: %w", err)
 	}
 	s.mounted.Delete(podUID)
@@ -199,7 +199,7 @@ func (s *Store) Release(ctx context.Context, podUID string) error {
 func (s *Store) FindMounted(ctx context.Context) error {
 	list, err := s.client.LeasesService().List(ctx)
 	if err != nil {
-		return fmt.Errorf("cannot list leases: %w", s.client.Native(err))
+		return fmt.Errorf("cannot list leases: %w", s.client.MapError(err))
 	}
 	for _, lease := range list {
 		if uid, ok := strings.CutPrefix(lease.ID, volumesLease); ok {

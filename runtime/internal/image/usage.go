@@ -56,9 +56,9 @@ func (s *Store) Received() []Received {
 	return slices.Clone(u.from)
 }
 
-// noteReceived adds the bytes of a pull to those of earlier ones.
-func (s *Store) noteReceived(ctx context.Context, d digest.Digest, hosts, registries int64) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unleaseTimeout)
+// recordReceived adds the bytes of a pull to those of earlier ones.
+func (s *Store) recordReceived(ctx context.Context, d digest.Digest, hosts, registries int64) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	store := s.client.ContentStore()
 	info, err := store.Info(ctx, d)
@@ -81,15 +81,15 @@ func receivedOf(info content.Info) (o Received, known bool) {
 	return Received{Digest: info.Digest.String(), FromHosts: hosts, FromRegistries: registries}, err == nil && err2 == nil
 }
 
-// imagesChanged counts the images again.
-func (s *Store) imagesChanged(ctx context.Context) {
+// refresh counts the images again.
+func (s *Store) refresh(ctx context.Context) {
 	s.usage.set(0, 0, nil, time.Time{})
 	if err := s.countImages(ctx); err != nil {
 		s.log.Debug("cannot count the images", "error", err) // the next Import does
 	}
 }
 
-func (u *usage) stale() bool {
+func (u *usage) isStale() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return time.Since(u.at) > usageAge
@@ -107,7 +107,7 @@ func (u *usage) set(count int, bytes int64, from []Received, at time.Time) {
 func (s *Store) countImages(ctx context.Context) error {
 	records, err := s.client.ImageService().List(ctx)
 	if err != nil {
-		return fmt.Errorf("cannot list images: %w", s.client.Native(err))
+		return fmt.Errorf("cannot list images: %w", s.client.MapError(err))
 	}
 	names := map[digest.Digest]string{}
 	for _, record := range records {
@@ -120,12 +120,12 @@ func (s *Store) countImages(ctx context.Context) error {
 	if err := s.client.ContentStore().Walk(ctx, func(i content.Info) error {
 		bytes += i.Size
 		if o, known := receivedOf(i); known && names[i.Digest] != "" {
-			o.Name = familiar(names[i.Digest])
+			o.Name = familiarName(names[i.Digest])
 			from = append(from, o)
 		}
 		return nil
 	}); err != nil {
-		return fmt.Errorf("cannot list the images' content: %w", s.client.Native(err))
+		return fmt.Errorf("cannot list the images' content: %w", s.client.MapError(err))
 	}
 	slices.SortFunc(from, func(a, b Received) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Digest, b.Digest)) })
 	s.usage.set(len(names), bytes, from, time.Now())

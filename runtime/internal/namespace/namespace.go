@@ -37,8 +37,8 @@ type Pod struct {
 	Hostname    string
 }
 
-// own returns the namespaces that the pod does not share with the host.
-func (p Pod) own(at Paths) []namespace {
+// privateNamespaces returns the namespaces that the pod does not share with the host.
+func (p Pod) privateNamespaces(at Paths) []namespace {
 	var list []namespace
 	if !p.HostNetwork { // a pod on the host's network has the host's name
 		list = append(list, namespace{"net", unix.CLONE_NEWNET, at.Net}, namespace{"uts", unix.CLONE_NEWUTS, at.UTS})
@@ -49,21 +49,21 @@ func (p Pod) own(at Paths) []namespace {
 	return list
 }
 
-// Make creates the pod's missing namespaces: all of them for a new pod, and after a reboot, when only the plain files are left
+// Create creates the pod's missing namespaces: all of them for a new pod, and after a reboot, when only the plain files are left
 // on which they were mounted. No process is needed to keep the namespaces: the mounts do.
-func (d *Dir) Make(p Pod) error {
+func (d *Dir) Create(p Pod) error {
 	at := d.Paths(p.UID)
-	if err := d.mount(at); err != nil {
+	if err := d.prepareDirs(at); err != nil {
 		return err
 	}
 	var missing []namespace
-	for _, n := range p.own(at) {
+	for _, n := range p.privateNamespaces(at) {
 		if Check(n.path) != nil {
 			missing = append(missing, n)
 		}
 	}
 	if len(missing) > 0 {
-		if err := OnOwnThread(func() error { return unshare(missing, p.Hostname) }); err != nil {
+		if err := OnOwnThread(func() error { return unshareAndMount(missing, p.Hostname) }); err != nil {
 			return fmt.Errorf("cannot make the pod's namespaces: %w", err)
 		}
 	}
@@ -90,8 +90,8 @@ func OnOwnThread(f func() error) error {
 	return <-result
 }
 
-// unshare moves the thread into new namespaces and mounts these.
-func unshare(list []namespace, hostname string) error {
+// unshareAndMount moves the thread into new namespaces and mounts these.
+func unshareAndMount(list []namespace, hostname string) error {
 	flags := 0
 	for _, n := range list {
 		flags |= n.flag
@@ -231,11 +231,11 @@ func IsUID(uid string) bool {
 	return uid != "" && uid != "." && uid != ".." && filepath.Base(uid) == uid
 }
 
-// mount prepares the directory, once per boot, and a pod's subdirectory. The directory is a file system of its own that cannot be
+// prepareDirs prepares the directory, once per boot, and a pod's subdirectory. The directory is a file system of its own that cannot be
 // bind-mounted. So containers that have a hostPath of / or /run (node-exporter, log shippers) do not see the mounts in it, and do not keep
 // other pods' networks and /dev/shm until they end themselves. Services to which systemd gives a copy of the host's mount tree do see them.
 // There the kernel (since 3.18) removes a pod's mounts when the files under them are removed here.
-func (d *Dir) mount(pod Paths) error {
+func (d *Dir) prepareDirs(pod Paths) error {
 	d.mounting.Lock()
 	defer d.mounting.Unlock()
 	if mounted, _ := mountinfo.Mounted(d.Path); !mounted {

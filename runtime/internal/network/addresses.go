@@ -23,8 +23,8 @@ type addressFiles struct {
 	pods podLinks
 }
 
-// with calls f with the open list.
-func (a addressFiles) with(f func(*disk.Store) error) error {
+// withStore calls f with the open list.
+func (a addressFiles) withStore(f func(*disk.Store) error) error {
 	store, err := disk.New(a.Name, a.DataDir)
 	if err != nil {
 		return fmt.Errorf("cannot open the list of addresses: %w", err)
@@ -35,8 +35,8 @@ func (a addressFiles) with(f func(*disk.Store) error) error {
 
 // reserve returns a free address of each range, and reserves it for a pod.
 func (a addressFiles) reserve(podUID string) (list []*cni.IPConfig, err error) {
-	err = a.with(func(store *disk.Store) error {
-		if err := a.repair(store); err != nil {
+	err = a.withStore(func(store *disk.Store) error {
+		if err := a.reconcileStore(store); err != nil {
 			return err
 		}
 		for i, ranges := range a.Ranges {
@@ -51,9 +51,9 @@ func (a addressFiles) reserve(podUID string) (list []*cni.IPConfig, err error) {
 	return list, err
 }
 
-// reserved returns the addresses that are reserved for a pod.
-func (a addressFiles) reserved(podUID string) (list []net.IP, err error) {
-	err = a.with(func(store *disk.Store) error {
+// reservedFor returns the addresses that are reserved for a pod.
+func (a addressFiles) reservedFor(podUID string) (list []net.IP, err error) {
+	err = a.withStore(func(store *disk.Store) error {
 		list = store.GetByID(podUID, podInterface)
 		return nil
 	})
@@ -61,7 +61,7 @@ func (a addressFiles) reserved(podUID string) (list []net.IP, err error) {
 }
 
 func (a addressFiles) release(podUID string) error {
-	return a.with(func(store *disk.Store) error {
+	return a.withStore(func(store *disk.Store) error {
 		return allocator.NewIPAllocator(nil, store, 0).Release(podUID, podInterface)
 	})
 }
@@ -79,9 +79,9 @@ func (a addressFiles) inUse(link podLink) (list []*cni.IPConfig) {
 	return list
 }
 
-// repair makes the list agree with the pods' interfaces. A power loss leaves empty files and files of pods that are gone. If the directory
+// reconcileStore makes the list agree with the pods' interfaces. A power loss leaves empty files and files of pods that are gone. If the directory
 // was emptied, or restored from a backup, addresses of running pods are missing or belong to other pods.
-func (a addressFiles) repair(store *disk.Store) error {
+func (a addressFiles) reconcileStore(store *disk.Store) error {
 	if err := store.Lock(); err != nil {
 		return fmt.Errorf("cannot lock the list of addresses: %w", err)
 	}
@@ -91,7 +91,7 @@ func (a addressFiles) repair(store *disk.Store) error {
 	if err != nil {
 		return fmt.Errorf("cannot list addresses: %w", err)
 	}
-	links, err := a.pods.all()
+	links, err := a.pods.listAll()
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (a addressFiles) repair(store *disk.Store) error {
 		switch user, used := users[address]; {
 		case used && user == holder:
 			delete(users, address)
-		case used || !a.pods.exists(holder) || a.inUse(links[holder]) != nil: // otherwise the holder is being set up or removed
+		case used || !a.pods.hasNetNS(holder) || a.inUse(links[holder]) != nil: // otherwise the holder is being set up or removed
 			errs = append(errs, os.RemoveAll(path))
 		}
 	}

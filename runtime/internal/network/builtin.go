@@ -21,8 +21,8 @@ import (
 	"github.com/picketd/picket/runtime/internal/namespace"
 )
 
-// portPause is the time between two checks whether the bridge forwards a new pod's packets.
-const portPause = time.Millisecond
+// portPollInterval is the time between two checks whether the bridge forwards a new pod's packets.
+const portPollInterval = time.Millisecond
 
 // plugins runs CNI plugins. For the built-in network it does the work of the plugins bridge, host-local and portmap itself: not every
 // distribution has them, their dozens of processes take six times as much processor time, and portmap reads all tracked connections into
@@ -42,7 +42,7 @@ func (p plugins) FindInPath(plugin string, dirs []string) (string, error) {
 
 // ExecPlugin is called by libcni.
 func (p plugins) ExecPlugin(ctx context.Context, plugin string, stdin []byte, environ []string) ([]byte, error) {
-	if _, err := p.held(); err != nil {
+	if _, err := p.lockFile(); err != nil {
 		return nil, err
 	}
 	env := map[string]string{}
@@ -79,9 +79,9 @@ func (n *Network) execBuiltin(ctx context.Context, stdin []byte, env map[string]
 	case json.Unmarshal(stdin, &conf) != nil || command != "ADD" && command != "DEL":
 		return nil, errNeedsPlugin
 	case conf.Type == pluginPortmap && conf.Name == n.cfg.Bridge+portsSuffix && command == "ADD" && n.cfg.CNIConf == "":
-		return n.nat.publish(ctx, podUID, stdin)
+		return n.nat.publishPorts(ctx, podUID, stdin)
 	case conf.Type == pluginPortmap && conf.Name == n.cfg.Bridge+portsSuffix && command == "DEL":
-		return nil, n.nat.unpublish(ctx, podUID)
+		return nil, n.nat.unpublishPorts(ctx, podUID)
 	case conf.Bridge == "" || conf.IPAM.DataDir != n.cfg.Dir:
 		return nil, errNeedsPlugin
 	}
@@ -108,19 +108,19 @@ type bridgeCall struct {
 
 // add gives the pod addresses and an interface, and returns the plugin's output. A pod that has them keeps them.
 func (c *bridgeCall) add(ctx context.Context) ([]byte, error) {
-	links, err := c.links.of(c.podUID)
+	links, err := c.links.listFor(c.podUID)
 	if err != nil {
 		return nil, err
 	}
 	link := links[c.podUID]
 	result := &cni.Result{CNIVersion: cni.ImplementedSpecVersion, Routes: c.addresses.Routes, IPs: c.addresses.inUse(link)}
 	if result.IPs != nil {
-		err = c.adopt(link, result)
+		err = c.adoptInterface(link, result)
 	} else {
-		err = c.create(result)
+		err = c.createInterface(result)
 	}
 	if err == nil {
-		err = errors.Join(ip.EnableForward(result.IPs), c.nat.masquerade(ctx, c.podUID, result.IPs), awaitPort(ctx, result.Interfaces[1].Name))
+		err = errors.Join(ip.EnableForward(result.IPs), c.nat.addMasquerade(ctx, c.podUID, result.IPs), awaitPort(ctx, result.Interfaces[1].Name))
 	}
 	if err != nil {
 		return nil, err
@@ -132,8 +132,8 @@ func (c *bridgeCall) add(ctx context.Context) ([]byte, error) {
 	return json.Marshal(inVersion)
 }
 
-// create reserves addresses, and gives the pod a new interface with them.
-func (c *bridgeCall) create(result *cni.Result) (err error) {
+// createInterface reserves addresses, and gives the pod a new interface with them.
+func (c *bridgeCall) createInterface(result *cni.Result) (err error) {
 	if result.IPs, err = c.addresses.reserve(c.podUID); err != nil {
 		return err
 	}
@@ -142,21 +142,21 @@ func (c *bridgeCall) create(result *cni.Result) (err error) {
 		return err
 	}
 	var port string
-	if err := c.mtu.sync(func(mtu int) (err error) { port, err = c.connect(bridge, mtu); return err }); err != nil {
+	if err := c.mtu.sync(func(mtu int) (err error) { port, err = c.createVeth(bridge, mtu); return err }); err != nil {
 		return fmt.Errorf("cannot connect the pod to bridge %s: %w", c.bridge, err)
 	}
-	c.describe(result, port)
+	c.setInterfaces(result, port)
 	return c.inPod(func() error {
-		set("ipv6", podInterface, "accept_dad", "0") // the pod can use its addresses at once: nobody else has them
-		set("ipv4", podInterface, "arp_notify", "1")
+		setLinkSysctl("ipv6", podInterface, "accept_dad", "0") // the pod can use its addresses at once: nobody else has them
+		setLinkSysctl("ipv4", podInterface, "arp_notify", "1")
 		return ipam.ConfigureIface(podInterface, result)
 	})
 }
 
-// adopt keeps the interface of a pod whose record is lost. It completes the interface, in case an agent was killed while it created it.
-func (c *bridgeCall) adopt(link podLink, result *cni.Result) error {
-	c.describe(result, link.port.Attrs().Name)
-	if err := c.addresses.with(c.addresses.repair); err != nil {
+// adoptInterface keeps the interface of a pod whose record is lost. It completes the interface, in case an agent was killed while it created it.
+func (c *bridgeCall) adoptInterface(link podLink, result *cni.Result) error {
+	c.setInterfaces(result, link.port.Attrs().Name)
+	if err := c.addresses.withStore(c.addresses.reconcileStore); err != nil {
 		return err
 	}
 	return c.inPod(func() error {
@@ -174,16 +174,16 @@ func (c *bridgeCall) adopt(link podLink, result *cni.Result) error {
 	})
 }
 
-// describe adds the interfaces to a result.
-func (c *bridgeCall) describe(result *cni.Result, port string) {
+// setInterfaces adds the interfaces to a result.
+func (c *bridgeCall) setInterfaces(result *cni.Result, port string) {
 	result.Interfaces = []*cni.Interface{{Name: c.bridge}, {Name: port}, {Name: podInterface, Sandbox: c.netns}}
 	for _, address := range result.IPs {
 		address.Interface = cni.Int(2)
 	}
 }
 
-// connect creates a pair of interfaces, one in the pod and one on the bridge, and returns the name of the latter.
-func (c *bridgeCall) connect(bridge netlink.Link, mtu int) (string, error) {
+// createVeth creates a pair of interfaces, one in the pod and one on the bridge, and returns the name of the latter.
+func (c *bridgeCall) createVeth(bridge netlink.Link, mtu int) (string, error) {
 	netns, err := os.Open(c.netns)
 	if err != nil {
 		return "", err
@@ -197,7 +197,7 @@ func (c *bridgeCall) connect(bridge netlink.Link, mtu int) (string, error) {
 	if err := netlink.LinkAdd(port); err != nil {
 		return "", err
 	}
-	set("ipv6", port.Name, "accept_ra", "0")             // the host takes no routes from a pod
+	setLinkSysctl("ipv6", port.Name, "accept_ra", "0")   // the host takes no routes from a pod
 	return port.Name, netlink.LinkSetHairpin(port, true) // a pod may use its own published ports
 }
 
@@ -211,8 +211,8 @@ func (c *bridgeCall) inPod(f func() error) error {
 	})
 }
 
-// set changes a setting of an interface in the thread's network namespace. Pods do without it if the kernel or a container refuses.
-func set(family, link, name, value string) {
+// setLinkSysctl changes a setting of an interface in the thread's network namespace. Pods do without it if the kernel or a container refuses.
+func setLinkSysctl(family, link, name, value string) {
 	_ = os.WriteFile("/proc/sys/net/"+family+"/conf/"+link+"/"+name, []byte(value), 0)
 }
 
@@ -226,19 +226,19 @@ func awaitPort(ctx context.Context, name string) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("bridge port %s stays %s: %w", name, port.Attrs().OperState, ctx.Err())
-		case <-time.After(portPause):
+		case <-time.After(portPollInterval):
 		}
 	}
 }
 
 // del undoes add, or what a plugin or an interrupted call did of it. It needs neither the namespace nor a file for that.
 func (c *bridgeCall) del(ctx context.Context) error {
-	reserved, err := c.addresses.reserved(c.podUID)
+	reserved, err := c.addresses.reservedFor(c.podUID)
 	if err != nil {
 		return err
 	}
 	if _, err := net.InterfaceByName(c.bridge); err == nil { // else the host was booted since
-		if err := c.nat.unmasquerade(ctx, c.podUID, reserved); err != nil {
+		if err := c.nat.removeMasquerade(ctx, c.podUID, reserved); err != nil {
 			return err
 		}
 	}

@@ -71,8 +71,8 @@ func (n *Network) cniLists(ctx context.Context) (cniLists, error) {
 // commonVersion returns the best CNI version that all of these plugins support, and asks them only once. An earlier release runs them
 // with the stored configuration to remove a pod. An error of a plugin, or a missing one, is not reported here but when the plugin is used.
 func (n *Network) commonVersion(ctx context.Context, plugins ...string) string {
-	n.asking.Lock()
-	defer n.asking.Unlock()
+	n.versionMu.Lock()
+	defer n.versionMu.Unlock()
 	if n.version != "" {
 		return n.version
 	}

@@ -80,7 +80,7 @@ func deleteFlows(family uint8, filter tuple, stale func(original, reply tuple) b
 		flags |= filterDestinationPort
 	}
 	dump := conntrackRequest(nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP, family,
-		filter.attribute(nl.CTA_TUPLE_ORIG), nested(ctaFilter, nl.NewRtAttr(ctaFilterOriginal, nl.Uint32Attr(flags))))
+		filter.toAttr(nl.CTA_TUPLE_ORIG), nestedAttr(ctaFilter, nl.NewRtAttr(ctaFilterOriginal, nl.Uint32Attr(flags))))
 	var failed error
 	err := dump.ExecuteIter(unix.NETLINK_NETFILTER, 0, func(message []byte) bool {
 		flow := attributes(message[nl.SizeofNfgenmsg:])
@@ -110,13 +110,13 @@ func trackFlow(flow tuple, source netip.Addr) (untrack func(), err error) {
 	}
 	const seconds = 5
 	if _, err := conntrackRequest(nl.IPCTNL_MSG_CT_NEW, unix.NLM_F_CREATE|unix.NLM_F_EXCL|unix.NLM_F_ACK, family,
-		flow.attribute(nl.CTA_TUPLE_ORIG), tuple{flow.to, flow.from}.attribute(nl.CTA_TUPLE_REPLY), number(nl.CTA_TIMEOUT, seconds),
-		nested(ctaNATSource, nl.NewRtAttr(minIP, source.AsSlice())),
+		flow.toAttr(nl.CTA_TUPLE_ORIG), tuple{flow.to, flow.from}.toAttr(nl.CTA_TUPLE_REPLY), int32Attr(nl.CTA_TIMEOUT, seconds),
+		nestedAttr(ctaNATSource, nl.NewRtAttr(minIP, source.AsSlice())),
 	).Execute(unix.NETLINK_NETFILTER, 0); err != nil {
 		return nil, fmt.Errorf("cannot create a tracked connection: %w", err)
 	}
 	return func() { // if this fails, the flow expires
-		_, _ = conntrackRequest(nl.IPCTNL_MSG_CT_DELETE, unix.NLM_F_ACK, family, flow.attribute(nl.CTA_TUPLE_ORIG)).Execute(unix.NETLINK_NETFILTER, 0)
+		_, _ = conntrackRequest(nl.IPCTNL_MSG_CT_DELETE, unix.NLM_F_ACK, family, flow.toAttr(nl.CTA_TUPLE_ORIG)).Execute(unix.NETLINK_NETFILTER, 0)
 	}, nil
 }
 
@@ -124,15 +124,15 @@ func conntrackRequest(command, flags int, family uint8, list ...*nl.RtAttr) *nl.
 	return netfilterRequest(unix.NFNL_SUBSYS_CTNETLINK<<8|command, flags, family, list...)
 }
 
-func (t tuple) attribute(kind int) *nl.RtAttr {
-	a := nested(kind, nested(nl.CTA_TUPLE_PROTO, nl.NewRtAttr(nl.CTA_PROTO_NUM, []byte{unix.IPPROTO_UDP}),
+func (t tuple) toAttr(kind int) *nl.RtAttr {
+	a := nestedAttr(kind, nestedAttr(nl.CTA_TUPLE_PROTO, nl.NewRtAttr(nl.CTA_PROTO_NUM, []byte{unix.IPPROTO_UDP}),
 		nl.NewRtAttr(nl.CTA_PROTO_SRC_PORT, nl.BEUint16Attr(t.from.Port())), nl.NewRtAttr(nl.CTA_PROTO_DST_PORT, nl.BEUint16Attr(t.to.Port()))))
 	from, to := nl.CTA_IP_V4_SRC, nl.CTA_IP_V4_DST
 	if t.from.Addr().Is6() {
 		from, to = nl.CTA_IP_V6_SRC, nl.CTA_IP_V6_DST
 	}
 	if t.from.IsValid() {
-		a.AddChild(nested(nl.CTA_TUPLE_IP, nl.NewRtAttr(from, t.from.Addr().AsSlice()), nl.NewRtAttr(to, t.to.Addr().AsSlice())))
+		a.AddChild(nestedAttr(nl.CTA_TUPLE_IP, nl.NewRtAttr(from, t.from.Addr().AsSlice()), nl.NewRtAttr(to, t.to.Addr().AsSlice())))
 	}
 	return a
 }

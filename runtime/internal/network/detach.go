@@ -17,19 +17,19 @@ import (
 	"github.com/picketd/picket/runtime/internal/namespace"
 )
 
-// detach removes a pod's network. It uses the configuration with which the pod was attached, which libcni has stored. If libcni has
+// detachPod removes a pod's network. It uses the configuration with which the pod was attached, which libcni has stored. If libcni has
 // stored nothing, because the agent was killed in the middle, it uses the current configuration.
-func (n *Network) detach(ctx context.Context, podUID string) error {
+func (n *Network) detachPod(ctx context.Context, podUID string) error {
 	path := n.namespaces.Paths(podUID).Net
 	_, gone := os.Stat(path)
 	attachments, err := n.cni.GetCachedAttachments(podUID)
 	if err != nil || len(attachments) == 0 && gone != nil {
 		return err
 	}
-	if err := n.exec.take(ctx); err != nil {
+	if err := n.exec.acquireLock(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(n.records.remove(podUID, damaged), n.spare.restore(podUID)); err != nil {
+	if err := errors.Join(n.records.remove(podUID, isDamaged), n.backup.restore(podUID)); err != nil {
 		return err
 	}
 	// Read them again: until the lock was taken, plugins of an earlier agent may still have run.
@@ -66,12 +66,12 @@ func (n *Network) detach(ctx context.Context, podUID string) error {
 		n.log.Warn("cannot look for what is left of a pod's network", "pod", podUID, "error", err)
 		return nil
 	}
-	return n.del(ctx, lists.attach, &libcni.RuntimeConf{ContainerID: podUID, NetNS: path, IfName: podInterface})
+	return n.delNetwork(ctx, lists.attach, &libcni.RuntimeConf{ContainerID: podUID, NetNS: path, IfName: podInterface})
 }
 
 // unpublishPorts releases the pod's host ports.
 func (n *Network) unpublishPorts(ctx context.Context, podUID, path string) error {
-	a, err := n.attachment(podUID, true)
+	a, err := n.cachedAttachment(podUID, true)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (n *Network) unpublishReserved(ctx context.Context, podUID, path string) er
 	if err != nil || lists.ports == nil {
 		return err
 	}
-	return n.del(ctx, lists.ports, &libcni.RuntimeConf{
+	return n.delNetwork(ctx, lists.ports, &libcni.RuntimeConf{
 		ContainerID: podUID, NetNS: path, IfName: podInterface, CapabilityArgs: map[string]any{portMappingsArg: ports},
 	})
 }
@@ -111,7 +111,7 @@ func (n *Network) delAttachment(ctx context.Context, a *libcni.NetworkAttachment
 	if err != nil {
 		return fmt.Errorf("cannot read what is remembered of network %s: %w", a.Network, err)
 	}
-	return n.del(ctx, list, confOf(a, path))
+	return n.delNetwork(ctx, list, confOf(a, path))
 }
 
 // confOf returns the arguments that the plugins got for a pod. path is the pod's network namespace, "" when that is gone.

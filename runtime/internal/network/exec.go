@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cniLockPause is the time between two checks whether an earlier agent's plugins have ended.
-const cniLockPause = 5 * time.Millisecond
+// cniLockPollInterval is the time between two checks whether an earlier agent's plugins have ended.
+const cniLockPollInterval = 5 * time.Millisecond
 
 // cniExec runs CNI plugins. Each plugin inherits an open lock, and passes it on to the processes that it starts. So when an agent is
 // killed, the next agent waits for plugins that still run. Otherwise such a plugin could add something after the next agent has deleted
@@ -35,8 +35,8 @@ type cniExec struct {
 	lock *os.File // nil: not taken yet
 }
 
-// take takes the lock, once.
-func (e *cniExec) take(ctx context.Context) error {
+// acquireLock takes the lock, once.
+func (e *cniExec) acquireLock(ctx context.Context) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.lock != nil {
@@ -60,13 +60,13 @@ func (e *cniExec) take(ctx context.Context) error {
 		case <-ctx.Done():
 			f.Close()
 			return fmt.Errorf("another agent, or CNI plugins that one left behind, hold %s: %w", e.path, err)
-		case <-time.After(cniLockPause):
+		case <-time.After(cniLockPollInterval):
 		}
 	}
 }
 
-// close releases the lock.
-func (e *cniExec) close() {
+// releaseLock releases the lock.
+func (e *cniExec) releaseLock() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.lock != nil {
@@ -75,8 +75,8 @@ func (e *cniExec) close() {
 	}
 }
 
-// held returns the lock, or an error when another agent may have it.
-func (e *cniExec) held() (*os.File, error) {
+// lockFile returns the lock, or an error when another agent may have it.
+func (e *cniExec) lockFile() (*os.File, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.lock == nil {
@@ -92,7 +92,7 @@ func (e *cniExec) ExecPlugin(ctx context.Context, plugin string, stdin []byte, e
 
 // run runs a command, which inherits the lock, and returns its output.
 func (e *cniExec) run(ctx context.Context, stdin []byte, environ []string, command string, args ...string) ([]byte, error) {
-	lock, err := e.held()
+	lock, err := e.lockFile()
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ func (n *Network) allowForwarding(ctx context.Context) error {
 	for _, rule := range n.cfg.forwardRules() {
 		checks = append(checks, "--check "+strings.Join(rule, " "))
 	}
-	for _, iptables := range n.cfg.iptables() {
+	for _, iptables := range n.cfg.iptablesCommands() {
 		if n.exec.applyRules(ctx, iptables, "filter", checks...) == nil {
 			continue // both are there, as for every pod but the first
 		}
@@ -50,8 +50,8 @@ func (n *Network) allowForwarding(ctx context.Context) error {
 	return nil
 }
 
-// iptables returns the commands for the address families (IPv4, IPv6) that pods have.
-func (c Config) iptables() (commands []string) {
+// iptablesCommands returns the commands for the address families (IPv4, IPv6) that pods have.
+func (c Config) iptablesCommands() (commands []string) {
 	for _, cidr := range strings.Split(c.PodCIDR, ",") {
 		if strings.Contains(cidr, ":") {
 			commands = append(commands, "ip6tables")

@@ -11,8 +11,8 @@ import (
 	"slices"
 )
 
-// used reports whether pods may have left rules: the bridge or the network's directory exists.
-func (n *Network) used() bool {
+// mayHaveRules reports whether pods may have left rules: the bridge or the network's directory exists.
+func (n *Network) mayHaveRules() bool {
 	_, noBridge := net.InterfaceByName(n.cfg.Bridge)
 	_, noDir := os.Stat(filepath.Join(n.cfg.Dir, n.cfg.Bridge))
 	return noBridge == nil || noDir == nil
@@ -24,12 +24,12 @@ func (n *Network) bridgeLink(podUID string) (*podLink, error) {
 	if err != nil || n.cfg.CNIConf != "" {
 		return nil, nil
 	}
-	links, err := n.links.of(podUID)
+	links, err := n.links.listFor(podUID)
 	link, ok := links[podUID]
 	if err != nil || !ok || link.port.Attrs().MasterIndex != bridge.Index {
 		return nil, err
 	}
-	for _, subnet := range n.cfg.subnets() {
+	for _, subnet := range n.cfg.podSubnets() {
 		if !slices.ContainsFunc(link.addresses, subnet.Contains) {
 			return nil, nil
 		}
@@ -48,12 +48,12 @@ func (n *Network) detachLeftover(ctx context.Context, podUID string) error {
 	if link != nil {
 		return n.removeWrongRecords(podUID, link)
 	}
-	a, err := n.attachment(podUID, false)
-	if err == nil && a != nil && n.links.exists(podUID) {
+	a, err := n.cachedAttachment(podUID, false)
+	if err == nil && a != nil && n.links.hasNetNS(podUID) {
 		return nil
 	}
 	if err == nil {
-		err = n.detach(ctx, podUID)
+		err = n.detachPod(ctx, podUID)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot remove what is left of the pod's network: %w", n.cniError(err))
@@ -63,14 +63,14 @@ func (n *Network) detachLeftover(ctx context.Context, podUID string) error {
 
 // removeWrongRecords removes a pod's records unless they have the addresses of its interface.
 func (n *Network) removeWrongRecords(podUID string, link *podLink) error {
-	if result, err := n.attached(podUID); result != nil && err == nil && !slices.ContainsFunc(addressesIn(result), func(text string) bool {
+	if result, err := n.cachedResult(podUID); result != nil && err == nil && !slices.ContainsFunc(addressesIn(result), func(text string) bool {
 		address, _ := netip.ParseAddr(text)
 		return !slices.Contains(link.addresses, address)
 	}) {
 		return nil
 	}
 	n.log.Warn("the record of a pod's network is lost or wrong; the pod keeps its interface", "pod", podUID, "addresses", link.addresses)
-	return n.records.remove(podUID, always)
+	return n.records.remove(podUID, anyRecord)
 }
 
 // restoreRecords writes the lost records of pods on the bridge, so that their rules are kept although nobody sets them up again.
@@ -78,7 +78,7 @@ func (n *Network) restoreRecords(ctx context.Context) error {
 	entries, _ := os.ReadDir(n.namespaces.Path) // missing before the first pod
 	var errs []error
 	for _, e := range entries {
-		if a, err := n.attachment(e.Name(), false); a == nil && err == nil && n.links.exists(e.Name()) {
+		if a, err := n.cachedAttachment(e.Name(), false); a == nil && err == nil && n.links.hasNetNS(e.Name()) {
 			errs = append(errs, n.restoreRecord(ctx, e.Name()))
 		}
 	}
@@ -104,24 +104,24 @@ func (n *Network) restoreRecord(ctx context.Context, podUID string) error {
 // releaseLostPods releases the addresses and rules of pods whose network namespaces were lost in a reboot, because these pods may never be
 // set up again. An agent does this once, with the first pod; if something fails, it tries again with the next pod.
 func (n *Network) releaseLostPods(ctx context.Context, except string) {
-	n.tidying.Lock()
-	defer n.tidying.Unlock()
-	if n.tidy {
+	n.cleanupMu.Lock()
+	defer n.cleanupMu.Unlock()
+	if n.lostPodsReleased {
 		return
 	}
-	errs := []error{n.records.remove("", damaged)}
+	errs := []error{n.records.remove("", isDamaged)}
 	for _, uid := range n.lostPods() {
 		if uid != except {
-			errs = append(errs, n.detach(ctx, uid))
+			errs = append(errs, n.detachPod(ctx, uid))
 		}
 	}
 	if n.cfg.CNIConf == "" {
-		v4, v6, _ := natRules(ctx) // without a listing there are no rules; KeepRules reports it
+		v4, v6, _ := natRules(ctx) // without a listing there are no rules; Run reports it
 		// Other pods that are being set up hold their locks, and wait here before they get a namespace.
 		errs = append(errs, n.removeStaleRules(ctx, v4+v6, func(string) func() { return func() {} }))
 	}
 	err := errors.Join(errs...)
-	if n.tidy = err == nil; err != nil {
+	if n.lostPodsReleased = err == nil; err != nil {
 		n.log.Warn("cannot remove the networks of pods that are gone", "error", err)
 	}
 }
@@ -130,7 +130,7 @@ func (n *Network) releaseLostPods(ctx context.Context, except string) {
 func (n *Network) lostPods() (lost []string) {
 	attachments, _ := n.cni.GetCachedAttachments("") // unreadable: detach returns the error
 	for _, a := range attachments {
-		if !slices.Contains(lost, a.ContainerID) && !n.links.exists(a.ContainerID) {
+		if !slices.Contains(lost, a.ContainerID) && !n.links.hasNetNS(a.ContainerID) {
 			lost = append(lost, a.ContainerID)
 		}
 	}
@@ -142,11 +142,11 @@ func (n *Network) lostPods() (lost []string) {
 func (n *Network) removeStaleRules(ctx context.Context, rules string, lock func(podUID string) (unlock func())) error {
 	var errs []error
 	for _, uid := range n.nat.podsIn(rules) {
-		if n.links.exists(uid) {
+		if n.links.hasNetNS(uid) {
 			continue
 		}
 		unlock := lock(uid)
-		if !n.links.exists(uid) {
+		if !n.links.hasNetNS(uid) {
 			n.log.Info("removing the NAT rules of a pod that is gone", "pod", uid)
 			errs = append(errs, n.nat.removePod(ctx, uid))
 		}

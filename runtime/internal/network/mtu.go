@@ -15,9 +15,9 @@ const (
 	maxMTU  = 65535 // of a bridge and a veth pair
 )
 
-// mtuKeeper keeps the bridge and all pods of the built-in network at one MTU: a bridge drops what is too large for a port, and does not
+// mtuSyncer keeps the bridge and all pods of the built-in network at one MTU: a bridge drops what is too large for a port, and does not
 // notify the sender.
-type mtuKeeper struct {
+type mtuSyncer struct {
 	cfg  Config
 	pods podLinks
 
@@ -25,13 +25,13 @@ type mtuKeeper struct {
 	applied int // 0 until this agent has set the MTU of all pods
 }
 
-// wanted returns Config.MTU or the MTU of the default route. Without that route it returns the smallest MTU of the host's networks, and
+// desiredMTU returns Config.MTU or the MTU of the default route. Without that route it returns the smallest MTU of the host's networks, and
 // 0 if there is none.
-func (k *mtuKeeper) wanted() (int, error) {
+func (k *mtuSyncer) desiredMTU() (int, error) {
 	if k.cfg.MTU != 0 {
 		return k.cfg.MTU, nil
 	}
-	subnets := k.cfg.subnets()
+	subnets := k.cfg.podSubnets()
 	var uplinks []uplink
 	for _, subnet := range subnets {
 		if u, ok := defaultUplink(subnet); ok {
@@ -62,7 +62,7 @@ func (k *mtuKeeper) wanted() (int, error) {
 
 // sync gives the wanted MTU to the bridge, if it exists, and to its pods. While the host has no network, they keep their MTU. connect,
 // unless it is nil, is called with the MTU for a new pod; the MTU does not change until it returns.
-func (k *mtuKeeper) sync(connect func(mtu int) error) error {
+func (k *mtuSyncer) sync(connect func(mtu int) error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	bridge, err := netlink.LinkByName(k.cfg.Bridge)
@@ -72,14 +72,14 @@ func (k *mtuKeeper) sync(connect func(mtu int) error) error {
 	if err != nil {
 		return err
 	}
-	mtu, err := k.wanted()
+	mtu, err := k.desiredMTU()
 	if err != nil {
 		return err
 	}
 	if mtu == 0 {
 		mtu = bridge.Attrs().MTU
 	} else if mtu != k.applied || mtu != bridge.Attrs().MTU {
-		if err := k.apply(bridge, mtu); err != nil {
+		if err := k.applyMTU(bridge, mtu); err != nil {
 			k.cfg.Log.Error("cannot change the MTU of the pod network; it is tried again", "mtu", mtu, "error", err)
 		}
 	}
@@ -89,8 +89,8 @@ func (k *mtuKeeper) sync(connect func(mtu int) error) error {
 	return connect(mtu)
 }
 
-func (k *mtuKeeper) apply(bridge netlink.Link, mtu int) error {
-	pods, err := k.pods.all()
+func (k *mtuSyncer) applyMTU(bridge netlink.Link, mtu int) error {
+	pods, err := k.pods.listAll()
 	errs := []error{err}
 	for uid, link := range pods {
 		if link.mtu != mtu && link.port.Attrs().MasterIndex == bridge.Attrs().Index {

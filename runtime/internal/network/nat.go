@@ -26,9 +26,9 @@ type natTable struct {
 	publishing sync.Mutex
 }
 
-// masquerade creates the rules that masquerade a pod. Where that fails, as without iptables, the plugin's own function does it or says
+// addMasquerade creates the rules that masquerade a pod. Where that fails, as without iptables, the plugin's own function does it or says
 // why not.
-func (t *natTable) masquerade(ctx context.Context, podUID string, addresses []*cni.IPConfig) error {
+func (t *natTable) addMasquerade(ctx context.Context, podUID string, addresses []*cni.IPConfig) error {
 	chain, comment := t.masqueradeChain(podUID)
 	var subnets []*net.IPNet
 	done := true
@@ -38,7 +38,7 @@ func (t *natTable) masquerade(ctx context.Context, podUID string, addresses []*c
 		if a.Address.IP.To4() == nil {
 			multicast = "ff00::/8"
 		}
-		done = done && t.apply(ctx, iptablesFor(a.Address.IP), ":"+chain+" - [0:0]",
+		done = done && t.applyRules(ctx, iptablesFor(a.Address.IP), ":"+chain+" - [0:0]",
 			"-A "+chain+" -d "+a.Address.String()+comment+" -j ACCEPT",
 			"-A "+chain+" ! -d "+multicast+comment+" -j MASQUERADE",
 			"-A POSTROUTING -s "+a.Address.IP.String()+comment+" -j "+chain) == nil
@@ -49,12 +49,12 @@ func (t *natTable) masquerade(ctx context.Context, podUID string, addresses []*c
 	return ip.SetupIPMasqForNetworks(nil, subnets, t.cfg.Bridge, podInterface, podUID)
 }
 
-// unmasquerade removes the rules that masquerade a pod. If the pod's addresses are known and right, it need not list the table.
-func (t *natTable) unmasquerade(ctx context.Context, podUID string, addresses []net.IP) error {
+// removeMasquerade removes the rules that masquerade a pod. If the pod's addresses are known and right, it need not list the table.
+func (t *natTable) removeMasquerade(ctx context.Context, podUID string, addresses []net.IP) error {
 	chain, comment := t.masqueradeChain(podUID)
-	done := len(addresses) >= len(t.cfg.subnets())
+	done := len(addresses) >= len(t.cfg.podSubnets())
 	for _, a := range addresses {
-		done = done && t.apply(ctx, iptablesFor(a), "-D POSTROUTING -s "+a.String()+comment+" -j "+chain, "-F "+chain, "-X "+chain) == nil
+		done = done && t.applyRules(ctx, iptablesFor(a), "-D POSTROUTING -s "+a.String()+comment+" -j "+chain, "-F "+chain, "-X "+chain) == nil
 	}
 	if done {
 		return nil
@@ -81,8 +81,8 @@ var errNoIptables = errors.New("iptables is not usable")
 func (t *natTable) removeChains(ctx context.Context, chains ...string) error {
 	result := errNoIptables
 	for _, iptables := range []string{"iptables", "ip6tables"} { // podCIDR may have changed since the chains were created
-		rules, err := t.list(ctx, iptables)
-		if errors.Is(err, errNoIptables) || err != nil && !slices.Contains(t.cfg.iptables(), iptables) {
+		rules, err := t.listRules(ctx, iptables)
+		if errors.Is(err, errNoIptables) || err != nil && !slices.Contains(t.cfg.iptablesCommands(), iptables) {
 			continue
 		}
 		if err != nil {
@@ -94,7 +94,7 @@ func (t *natTable) removeChains(ctx context.Context, chains ...string) error {
 				lines = append(append(lines, deleteJumps(rules, chain)...), "-F "+chain, "-X "+chain)
 			}
 		}
-		if err := t.apply(ctx, iptables, lines...); err != nil {
+		if err := t.applyRules(ctx, iptables, lines...); err != nil {
 			return err
 		}
 		result = nil
@@ -128,10 +128,10 @@ func (t *natTable) removePod(ctx context.Context, podUID string) error {
 	return t.removeChains(ctx, chain, t.portsChain(podUID))
 }
 
-// list returns the table's chains and rules, one in each line.
-func (t *natTable) list(ctx context.Context, iptables string) ([]string, error) {
+// listRules returns the table's chains and rules, one in each line.
+func (t *natTable) listRules(ctx context.Context, iptables string) ([]string, error) {
 	output, err := t.exec.run(ctx, nil, os.Environ(), iptables, "--wait", "--table", "nat", "--list-rules")
-	if unusable(err) {
+	if isIptablesUnusable(err) {
 		return nil, fmt.Errorf("%w: %w", errNoIptables, err)
 	}
 	if err != nil {
@@ -140,7 +140,7 @@ func (t *natTable) list(ctx context.Context, iptables string) ([]string, error) 
 	return strings.Split(string(output), "\n"), nil
 }
 
-func (t *natTable) apply(ctx context.Context, iptables string, lines ...string) error {
+func (t *natTable) applyRules(ctx context.Context, iptables string, lines ...string) error {
 	if len(lines) == 0 {
 		return nil
 	}
@@ -165,7 +165,7 @@ func (e *cniExec) applyRules(ctx context.Context, iptables, table string, lines 
 	return err
 }
 
-// unusable reports whether an error of iptables means that it is not installed, or is not made for this kernel.
-func unusable(err error) bool {
+// isIptablesUnusable reports whether an error of iptables means that it is not installed, or is not made for this kernel.
+func isIptablesUnusable(err error) bool {
 	return errors.Is(err, exec.ErrNotFound) || err != nil && strings.Contains(err.Error(), noLegacyTables)
 }

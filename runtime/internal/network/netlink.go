@@ -18,7 +18,7 @@ func netfilterRequest(kind, flags int, family uint8, list ...*nl.RtAttr) *nl.Net
 	return request
 }
 
-func nested(kind int, children ...*nl.RtAttr) *nl.RtAttr {
+func nestedAttr(kind int, children ...*nl.RtAttr) *nl.RtAttr {
 	a := nl.NewRtAttr(kind|unix.NLA_F_NESTED, nil)
 	for _, child := range children {
 		a.AddChild(child)
@@ -26,11 +26,13 @@ func nested(kind int, children ...*nl.RtAttr) *nl.RtAttr {
 	return a
 }
 
-func number(kind int, value int32) *nl.RtAttr {
+func int32Attr(kind int, value int32) *nl.RtAttr {
 	return nl.NewRtAttr(kind, nl.BEUint32Attr(uint32(value)))
 }
 
-func text(kind int, value string) *nl.RtAttr { return nl.NewRtAttr(kind, nl.ZeroTerminated(value)) }
+func stringAttr(kind int, value string) *nl.RtAttr {
+	return nl.NewRtAttr(kind, nl.ZeroTerminated(value))
+}
 
 // attributes is an encoded list of netlink attributes, or the value of an attribute.
 type attributes []byte
@@ -50,7 +52,9 @@ func (a attributes) get(kind uint16) attributes {
 	return nil
 }
 
-func (a attributes) text() string { return strings.TrimSuffix(string(a), "\x00") }
+func (a attributes) asString() string { return strings.TrimSuffix(string(a), "\x00") }
 
-// is reports whether a value is the given number.
-func (a attributes) is(value uint32) bool { return len(a) == 4 && binary.BigEndian.Uint32(a) == value }
+// equalsUint32 reports whether a value is the given number.
+func (a attributes) equalsUint32(value uint32) bool {
+	return len(a) == 4 && binary.BigEndian.Uint32(a) == value
+}

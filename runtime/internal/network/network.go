@@ -37,14 +37,14 @@ const (
 
 // Config describes the pod network.
 type Config struct {
-	Bridge  string // the name of the built-in network's bridge, and of the network
-	PodCIDR string // one subnet, or two separated by a comma: then each pod gets an address from both
-	MTU     int    // of the built-in network; 0: that of the host's uplink
-	CNIConf string // a CNI configuration file or a directory of them; "": the built-in network
-	CNIBin  []string
-	Dir     string        // for files that are kept over a reboot: libcni's cache and the addresses that are taken
-	Pulse   time.Duration // the interval at which the firewall rules are checked
-	Log     *slog.Logger
+	Bridge       string // the name of the built-in network's bridge, and of the network
+	PodCIDR      string // one subnet, or two separated by a comma: then each pod gets an address from both
+	MTU          int    // of the built-in network; 0: that of the host's uplink
+	CNIConf      string // a CNI configuration file or a directory of them; "": the built-in network
+	CNIBin       []string
+	Dir          string        // for files that are kept over a reboot: libcni's cache and the addresses that are taken
+	SyncInterval time.Duration // the interval at which the firewall rules are checked
+	Log          *slog.Logger
 
 	NoTestPackets bool // CheckForwarding reads sysctls only
 }
@@ -74,20 +74,20 @@ type Network struct {
 	pods       *locker.Locker
 	links      podLinks
 	records    records
-	spare      spareRecords
+	backup     recordBackup
 	nat        *natTable
-	mtu        *mtuKeeper
-	// publishing is held while host ports are checked and taken.
-	publishing sync.Mutex
+	mtu        *mtuSyncer
+	// portsMu is held while host ports are checked and taken.
+	portsMu sync.Mutex
 	// forwarding is held while the host's forwarding rules are checked and added.
 	forwarding sync.Mutex
-	refused    atomic.Value // the string that Refused returns
+	refusal    atomic.Value // the string that Refused returns
 
-	asking  sync.Mutex
-	version string // the CNI version that all plugins of the built-in network support; "" until they were asked
+	versionMu sync.Mutex
+	version   string // the CNI version that all plugins of the built-in network support; "" until they were asked
 
-	tidying sync.Mutex
-	tidy    bool // what pods that are gone have left has been removed
+	cleanupMu        sync.Mutex
+	lostPodsReleased bool // what pods that are gone have left has been removed
 }
 
 // New returns the network of the pods whose namespaces are in a directory.
@@ -96,14 +96,14 @@ func New(cfg Config, namespaces *namespace.Dir) *Network {
 	n := &Network{cfg: cfg, log: cfg.Log, namespaces: namespaces, pods: locker.New(), exec: run}
 	n.links, n.nat = podLinks{namespaces}, &natTable{cfg: cfg, exec: run}
 	n.records = records(filepath.Join(cfg.Dir, "cache", "results"))
-	n.spare = spareRecords{of: n.records, copies: records(filepath.Join(filepath.Dir(namespaces.Path), "cni")), pods: n.links}
-	n.mtu = &mtuKeeper{cfg: cfg, pods: n.links}
+	n.backup = recordBackup{originals: n.records, copies: records(filepath.Join(filepath.Dir(namespaces.Path), "cni")), pods: n.links}
+	n.mtu = &mtuSyncer{cfg: cfg, pods: n.links}
 	n.cni = libcni.NewCNIConfigWithCacheDir(cfg.CNIBin, filepath.Join(cfg.Dir, "cache"), plugins{run, n})
 	return n
 }
 
 // Close lets another agent change the network.
-func (n *Network) Close() { n.exec.close() }
+func (n *Network) Close() { n.exec.releaseLock() }
 
 // Lock waits until no other call sets up, changes or removes the pod, and returns the function that lets others do so.
 func (n *Network) Lock(podUID string) (unlock func()) {
@@ -114,11 +114,11 @@ func (n *Network) Lock(podUID string) (unlock func()) {
 // Prepare removes what is left of networks that were lost in a reboot, or made by an agent that was killed. Call it, with the pod locked,
 // before the pod's namespaces are made.
 func (n *Network) Prepare(ctx context.Context, podUID string) error {
-	if err := n.exec.take(ctx); err != nil {
+	if err := n.exec.acquireLock(ctx); err != nil {
 		return err
 	}
 	n.releaseLostPods(ctx, podUID)
-	if err := n.spare.restore(podUID); err != nil {
+	if err := n.backup.restore(podUID); err != nil {
 		return err
 	}
 	return n.detachLeftover(ctx, podUID)
@@ -131,7 +131,7 @@ func (n *Network) Attach(ctx context.Context, p Pod) (addresses []string, err er
 			p.Ports[i].HostIP = "" // all addresses of the host
 		}
 	}
-	result, err := n.attach(ctx, p)
+	result, err := n.ensureAttached(ctx, p)
 	if err == nil && n.cfg.CNIConf == "" {
 		err = n.mtu.sync(nil) // the pod may have been attached long before it starts
 	}
@@ -142,7 +142,7 @@ func (n *Network) Attach(ctx context.Context, p Pod) (addresses []string, err er
 		err = n.publishPorts(ctx, p, result)
 	}
 	if err == nil && n.cfg.CNIConf != "" {
-		err = n.spare.save(p.UID)
+		err = n.backup.save(p.UID)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot set up the pod's network: %w", n.cniError(err))
@@ -152,10 +152,10 @@ func (n *Network) Attach(ctx context.Context, p Pod) (addresses []string, err er
 
 // UnpublishPorts releases the host ports that were published for a pod.
 func (n *Network) UnpublishPorts(ctx context.Context, podUID string) error {
-	if err := n.exec.take(ctx); err != nil {
+	if err := n.exec.acquireLock(ctx); err != nil {
 		return err
 	}
-	if err := n.spare.restore(podUID); err != nil {
+	if err := n.backup.restore(podUID); err != nil {
 		return err
 	}
 	path := n.namespaces.Paths(podUID).Net
@@ -170,15 +170,15 @@ func (n *Network) UnpublishPorts(ctx context.Context, podUID string) error {
 
 // Detach removes a pod's network.
 func (n *Network) Detach(ctx context.Context, podUID string) error {
-	if err := n.detach(ctx, podUID); err != nil {
+	if err := n.detachPod(ctx, podUID); err != nil {
 		return fmt.Errorf("cannot remove the pod's network: %w", n.cniError(err))
 	}
 	return nil
 }
 
-// attach gives the pod its network interface, unless it already has one.
-func (n *Network) attach(ctx context.Context, p Pod) (types.Result, error) {
-	if result, err := n.attached(p.UID); result != nil || err != nil {
+// ensureAttached gives the pod its network interface, unless it already has one.
+func (n *Network) ensureAttached(ctx context.Context, p Pod) (types.Result, error) {
+	if result, err := n.cachedResult(p.UID); result != nil || err != nil {
 		return result, err
 	}
 	lists, err := n.cniLists(ctx)
@@ -200,12 +200,12 @@ func (n *Network) attach(ctx context.Context, p Pod) (types.Result, error) {
 		defer cancel()
 		return n.cni.AddNetworkList(ctx, lists.attach, n.runtimeConf(p))
 	}
-	return n.add(ctx, lists.attach, n.runtimeConf(p))
+	return n.addNetwork(ctx, lists.attach, n.runtimeConf(p))
 }
 
-// attached returns the CNI result of the pod's attachment, nil if the pod is not attached.
-func (n *Network) attached(podUID string) (types.Result, error) {
-	a, err := n.attachment(podUID, false)
+// cachedResult returns the CNI result of the pod's attachment, nil if the pod is not attached.
+func (n *Network) cachedResult(podUID string) (types.Result, error) {
+	a, err := n.cachedAttachment(podUID, false)
 	if a == nil || err != nil {
 		return nil, err
 	}
@@ -220,8 +220,8 @@ func (n *Network) resultOf(a *libcni.NetworkAttachment) (types.Result, error) {
 	return n.cni.GetNetworkListCachedResult(list, &libcni.RuntimeConf{ContainerID: a.ContainerID, IfName: a.IfName})
 }
 
-// attachment returns libcni's record of a pod's interface or, with ports, of its published ports; nil if there is none.
-func (n *Network) attachment(podUID string, ports bool) (*libcni.NetworkAttachment, error) {
+// cachedAttachment returns libcni's record of a pod's interface or, with ports, of its published ports; nil if there is none.
+func (n *Network) cachedAttachment(podUID string, ports bool) (*libcni.NetworkAttachment, error) {
 	list, err := n.cni.GetCachedAttachments(podUID)
 	if err != nil {
 		return nil, err
@@ -237,7 +237,7 @@ func (n *Network) attachment(podUID string, ports bool) (*libcni.NetworkAttachme
 // podName returns namespace/name for a pod that was attached to a network, and the uid for any other pod.
 func (n *Network) podName(podUID string) string {
 	args := map[string]string{}
-	if a, err := n.attachment(podUID, false); err == nil && a != nil {
+	if a, err := n.cachedAttachment(podUID, false); err == nil && a != nil {
 		for _, arg := range a.CniArgs {
 			args[arg[0]] = arg[1]
 		}
@@ -254,7 +254,7 @@ func (n *Network) publishPorts(ctx context.Context, p Pod, attached types.Result
 	if len(p.Ports) == 0 {
 		return nil
 	}
-	if a, err := n.attachment(p.UID, true); a != nil || err != nil {
+	if a, err := n.cachedAttachment(p.UID, true); a != nil || err != nil {
 		return err
 	}
 	lists, err := n.cniLists(ctx)
@@ -268,7 +268,7 @@ func (n *Network) publishPorts(ctx context.Context, p Pod, attached types.Result
 	if err := n.reservePorts(p); err != nil {
 		return err
 	}
-	if _, err = n.add(ctx, list, n.runtimeConf(p)); err != nil {
+	if _, err = n.addNetwork(ctx, list, n.runtimeConf(p)); err != nil {
 		return err
 	}
 	n.deleteClientFlows(p.Ports, addressesIn(attached))
@@ -278,8 +278,8 @@ func (n *Network) publishPorts(ctx context.Context, p Pod, attached types.Result
 // reservePorts writes down that the pod's ports may be published from now on: libcni records only what succeeded, and the agent may be
 // killed in between. It refuses a port that another pod has published: the kernel would send everything to that pod, without an error.
 func (n *Network) reservePorts(p Pod) error {
-	n.publishing.Lock()
-	defer n.publishing.Unlock()
+	n.portsMu.Lock()
+	defer n.portsMu.Unlock()
 	pods, err := os.ReadDir(n.namespaces.Path)
 	if err != nil {
 		return fmt.Errorf("cannot list pods: %w", err)
@@ -289,7 +289,7 @@ func (n *Network) reservePorts(p Pod) error {
 		if err != nil || pod.Name() == p.UID {
 			continue // unreadable notes are reported when they are used
 		}
-		if port, taken := conflict(p.Ports, theirs); taken {
+		if port, taken := findPortConflict(p.Ports, theirs); taken {
 			return fmt.Errorf("host port %d/%s is taken by pod %s", port.HostPort, port.Protocol, n.podName(pod.Name()))
 		}
 	}
@@ -303,8 +303,8 @@ func (n *Network) reservePorts(p Pod) error {
 	return nil
 }
 
-// conflict returns the first port in ours that is also in theirs.
-func conflict(ours, theirs []Port) (Port, bool) {
+// findPortConflict returns the first port in ours that is also in theirs.
+func findPortConflict(ours, theirs []Port) (Port, bool) {
 	for _, o := range ours {
 		for _, t := range theirs {
 			sameAddress := o.HostIP == t.HostIP || o.HostIP == "" || t.HostIP == ""
@@ -332,8 +332,8 @@ func (n *Network) reservedPorts(podUID string) (ports []Port, err error) {
 	return ports, nil
 }
 
-// add runs the plugins of a list to set up a pod. If one of them fails, everything that the list did is undone.
-func (n *Network) add(ctx context.Context, list *libcni.NetworkConfigList, conf *libcni.RuntimeConf) (types.Result, error) {
+// addNetwork runs the plugins of a list to set up a pod. If one of them fails, everything that the list did is undone.
+func (n *Network) addNetwork(ctx context.Context, list *libcni.NetworkConfigList, conf *libcni.RuntimeConf) (types.Result, error) {
 	if err := n.checkPlugins(list); err != nil {
 		return nil, err
 	}
@@ -343,14 +343,14 @@ func (n *Network) add(ctx context.Context, list *libcni.NetworkConfigList, conf 
 	if err == nil {
 		return result, nil
 	}
-	if undoErr := n.del(ctx, list, conf); undoErr != nil {
+	if undoErr := n.delNetwork(ctx, list, conf); undoErr != nil {
 		n.log.Warn("cannot undo what is left of a pod's network", "pod", conf.ContainerID, "error", undoErr)
 	}
 	return nil, err
 }
 
-// del runs the plugins of a list to undo their work. It goes on when ctx is cancelled: half a network is worse than none.
-func (n *Network) del(ctx context.Context, list *libcni.NetworkConfigList, conf *libcni.RuntimeConf) error {
+// delNetwork runs the plugins of a list to undo their work. It goes on when ctx is cancelled: half a network is worse than none.
+func (n *Network) delNetwork(ctx context.Context, list *libcni.NetworkConfigList, conf *libcni.RuntimeConf) error {
 	if err := n.checkPlugins(list); err != nil {
 		return err
 	}
@@ -359,7 +359,7 @@ func (n *Network) del(ctx context.Context, list *libcni.NetworkConfigList, conf 
 	if err := n.cni.DelNetworkList(ctx, list, conf); err != nil {
 		return err
 	}
-	return n.spare.remove(list.Name, conf.ContainerID)
+	return n.backup.remove(list.Name, conf.ContainerID)
 }
 
 // runtimeConf returns the plugins' arguments for a pod, including those that plugins made for Kubernetes expect.

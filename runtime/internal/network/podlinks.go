@@ -23,13 +23,13 @@ type podLink struct {
 	port      netlink.Link // the other end, on the host
 }
 
-// exists reports whether a pod has a network namespace.
-func (p podLinks) exists(podUID string) bool {
+// hasNetNS reports whether a pod has a network namespace.
+func (p podLinks) hasNetNS(podUID string) bool {
 	return namespace.IsUID(podUID) && namespace.Check(p.namespaces.Paths(podUID).Net) == nil
 }
 
-// all returns the interfaces by the pod's uid. Pods without a veth pair to the host are missing.
-func (p podLinks) all() (map[string]podLink, error) {
+// listAll returns the interfaces by the pod's uid. Pods without a veth pair to the host are missing.
+func (p podLinks) listAll() (map[string]podLink, error) {
 	entries, err := os.ReadDir(p.namespaces.Path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("cannot list pods: %w", err)
@@ -38,19 +38,19 @@ func (p podLinks) all() (map[string]podLink, error) {
 	for _, e := range entries {
 		uids = append(uids, e.Name())
 	}
-	return p.of(uids...)
+	return p.listFor(uids...)
 }
 
-// of is like all, for the given pods.
-func (p podLinks) of(podUIDs ...string) (map[string]podLink, error) {
+// listFor is like all, for the given pods.
+func (p podLinks) listFor(podUIDs ...string) (map[string]podLink, error) {
 	links, ports := map[string]podLink{}, map[string]int{}
 	err := namespace.OnOwnThread(func() error { // one thread visits all pods
 		for _, uid := range podUIDs {
-			if !p.exists(uid) {
+			if !p.hasNetNS(uid) {
 				continue
 			}
 			link, port, err := readLink(p.namespaces.Paths(uid).Net)
-			if err != nil && p.exists(uid) {
+			if err != nil && p.hasNetNS(uid) {
 				return fmt.Errorf("cannot read the interface of pod %s: %w", uid, err)
 			}
 			links[uid], ports[uid] = link, port

@@ -24,9 +24,9 @@ const (
 	masqueradeMark  = "0x2000/0x2000"
 )
 
-// publish forwards host ports to a pod, in place of the rules that the pod had. It takes the input of the plugin portmap and returns its
+// publishPorts forwards host ports to a pod, in place of the rules that the pod had. It takes the input of the plugin portmap and returns its
 // output. Without iptables it returns errNeedsPlugin: newer plugins can use nftables.
-func (t *natTable) publish(ctx context.Context, podUID string, stdin []byte) ([]byte, error) {
+func (t *natTable) publishPorts(ctx context.Context, podUID string, stdin []byte) ([]byte, error) {
 	var conf struct {
 		PrevResult    json.RawMessage
 		RuntimeConfig struct{ PortMappings []Port }
@@ -57,7 +57,7 @@ func (t *natTable) publish(ctx context.Context, podUID string, stdin []byte) ([]
 // publishTo forwards host ports to one address of a pod.
 func (t *natTable) publishTo(ctx context.Context, podUID string, pod netip.Prefix, ports []Port) error {
 	iptables := iptablesFor(pod.Addr().AsSlice())
-	rules, err := t.list(ctx, iptables)
+	rules, err := t.listRules(ctx, iptables)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (t *natTable) publishTo(ctx context.Context, podUID string, pod netip.Prefi
 		lines = append(lines, fmt.Sprintf("-A %s -p %s%s -m multiport --dports %d -j %s", chainPorts, p.Protocol, comment, p.HostPort, chain))
 		lines = append(lines, portRules(chain, pod, p)...)
 	}
-	if err := t.apply(ctx, iptables, lines...); err != nil || pod.Addr().Is6() {
+	if err := t.applyRules(ctx, iptables, lines...); err != nil || pod.Addr().Is6() {
 		return err
 	}
 	// The host's own clients may connect to 127.0.0.1.
@@ -122,8 +122,8 @@ func missingSharedRules(rules []string) (lines []string) {
 	return lines
 }
 
-// unpublish removes the rules of a pod's host ports. Without iptables it returns errNeedsPlugin, if that plugin is installed.
-func (t *natTable) unpublish(ctx context.Context, podUID string) error {
+// unpublishPorts removes the rules of a pod's host ports. Without iptables it returns errNeedsPlugin, if that plugin is installed.
+func (t *natTable) unpublishPorts(ctx context.Context, podUID string) error {
 	err := t.removeChains(ctx, t.portsChain(podUID))
 	if !errors.Is(err, errNoIptables) {
 		return err

@@ -18,11 +18,11 @@ import (
 
 const (
 	// The kernel usually handles a test packet before the write returns. A packet without a verdict is sent again, with tracing, and
-	// counts as dropped after verdictWithin.
-	firstVerdictWithin = 20 * time.Millisecond
-	verdictWithin      = 500 * time.Millisecond
-	// probeTurnWithin bounds the wait for the check of another process.
-	probeTurnWithin = 15 * time.Second
+	// counts as dropped after verdictTimeout.
+	firstVerdictTimeout = 20 * time.Millisecond
+	verdictTimeout      = 500 * time.Millisecond
+	// probeLockTimeout bounds the wait for the check of another process.
+	probeLockTimeout = 15 * time.Second
 	// probedUplinks bounds the routes that are tried for an address family.
 	probedUplinks = 4
 
@@ -63,7 +63,7 @@ func (p *probe) run(ctx context.Context) error {
 			p.tap.close()
 		}
 	}()
-	for _, subnet := range p.cfg.subnets() {
+	for _, subnet := range p.cfg.podSubnets() {
 		err := p.checkSubnet(ctx, subnet)
 		if errors.As(err, &refusal{}) {
 			return err
@@ -80,13 +80,13 @@ func (p *probe) checkSubnet(ctx context.Context, pods netip.Prefix) error {
 	if err := p.cfg.checkSysctls(pods); err != nil || p.cfg.NoTestPackets {
 		return err
 	}
-	uplinks, err := p.uplinks(pods)
+	uplinks, err := p.candidateUplinks(pods)
 	if err != nil || len(uplinks) == 0 || !hasGateway(p.bridge, pods) {
 		p.skipped = true
 		return err
 	}
 	if p.tap == nil {
-		ctx, cancel := context.WithTimeout(ctx, probeTurnWithin)
+		ctx, cancel := context.WithTimeout(ctx, probeLockTimeout)
 		defer cancel()
 		if p.tap, err = openTap(ctx); err != nil {
 			return err
@@ -101,7 +101,7 @@ func (p *probe) checkSubnet(ctx context.Context, pods netip.Prefix) error {
 		if !errors.As(err, &refusal{}) {
 			return err
 		}
-		if connected(p.bridge) && connected(u.index) { // else the kernel has dropped the packet before any rule
+		if isLinkUp(p.bridge) && isLinkUp(u.index) { // else the kernel has dropped the packet before any rule
 			first = cmp.Or(first, err)
 		}
 	}
@@ -109,9 +109,9 @@ func (p *probe) checkSubnet(ctx context.Context, pods netip.Prefix) error {
 	return first
 }
 
-// uplinks returns the default route and the subnet of its interface, because blocklists often contain the addresses that are reserved for
+// candidateUplinks returns the default route and the subnet of its interface, because blocklists often contain the addresses that are reserved for
 // documentation. Without a default route it returns the host's subnets.
-func (p *probe) uplinks(pods netip.Prefix) ([]uplink, error) {
+func (p *probe) candidateUplinks(pods netip.Prefix) ([]uplink, error) {
 	list, err := p.cfg.localUplinks(pods)
 	list = slices.DeleteFunc(list, func(u uplink) bool { return !u.remote.IsValid() })
 	if first, ok := defaultUplink(pods); ok {
@@ -138,17 +138,17 @@ func (p *probe) checkUplink(pods netip.Prefix, u uplink) error {
 		t.close()
 		p.commits += t.commits
 	}()
-	v, err := p.send(t, p.bridge, flow.packet(unix.IPPROTO_UDP))
+	v, err := p.sendPacket(t, p.bridge, flow.buildPacket(unix.IPPROTO_UDP))
 	if err != nil {
 		return err
 	}
 	if !v.passed {
-		if v, err = p.send(t, p.bridge, tuple{pod, netip.AddrPortFrom(u.remote, portHTTPS)}.packet(unix.IPPROTO_TCP)); err != nil || v.passed {
+		if v, err = p.sendPacket(t, p.bridge, tuple{pod, netip.AddrPortFrom(u.remote, portHTTPS)}.buildPacket(unix.IPPROTO_TCP)); err != nil || v.passed {
 			return err
 		}
-		return p.cfg.explain(v, "what pods send through "+u.name, pods)
+		return p.cfg.refusalFor(v, "what pods send through "+u.name, pods)
 	}
-	if !v.interfaceOut.is(uint32(u.index)) {
+	if !v.interfaceOut.equalsUint32(uint32(u.index)) {
 		return nil // NAT or a routing rule has redirected the packet, so the reply's way is unknown
 	}
 	untrack, err := trackFlow(flow, u.source)
@@ -156,27 +156,27 @@ func (p *probe) checkUplink(pods netip.Prefix, u uplink) error {
 		return err
 	}
 	defer untrack()
-	if v, err = p.send(t, u.index, tuple{flow.to, netip.AddrPortFrom(u.source, pod.Port())}.packet(unix.IPPROTO_UDP)); err != nil || v.passed {
+	if v, err = p.sendPacket(t, u.index, tuple{flow.to, netip.AddrPortFrom(u.source, pod.Port())}.buildPacket(unix.IPPROTO_UDP)); err != nil || v.passed {
 		return err
 	}
-	return p.cfg.explain(v, "the replies that pods get through "+u.name, pods)
+	return p.cfg.refusalFor(v, "the replies that pods get through "+u.name, pods)
 }
 
-// send makes an interface receive a packet, and returns what happens to the packet.
-func (p *probe) send(t *trap, index int, packet []byte) (verdict, error) {
-	if err := p.tap.receive(index, packet); err != nil {
+// sendPacket makes an interface receive a packet, and returns what happens to the packet.
+func (p *probe) sendPacket(t *trap, index int, packet []byte) (verdict, error) {
+	if err := p.tap.injectPacket(index, packet); err != nil {
 		return verdict{}, err
 	}
 	if t.tracing {
-		return t.await(verdictWithin)
+		return t.waitForVerdict(verdictTimeout)
 	}
-	if v, err := t.await(firstVerdictWithin); err != nil || v.passed {
+	if v, err := t.waitForVerdict(firstVerdictTimeout); err != nil || v.passed {
 		return v, err
 	}
 	if err := t.traceAll(); err != nil {
 		return verdict{}, fmt.Errorf("cannot trace a test packet: %w", err)
 	}
-	return p.send(t, index, packet)
+	return p.sendPacket(t, index, packet)
 }
 
 // checkSysctls returns a refusal if forwarding is off for the address family of a subnet.
@@ -197,8 +197,8 @@ func (c Config) checkSysctls(pods netip.Prefix) error {
 	return nil
 }
 
-// explain returns the refusal for a verdict, with the command that lets pods through.
-func (c Config) explain(v verdict, packets string, pods netip.Prefix) error {
+// refusalFor returns the refusal for a verdict, with the command that lets pods through.
+func (c Config) refusalFor(v verdict, packets string, pods netip.Prefix) error {
 	switch v.table {
 	case "":
 		legacy := iptablesFor(pods.Addr().AsSlice()) + "-legacy"

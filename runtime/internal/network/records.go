@@ -43,10 +43,10 @@ func (r records) remove(podUID string, selected func(data []byte) bool) error {
 	return err
 }
 
-func always([]byte) bool { return true }
+func anyRecord([]byte) bool { return true }
 
-// damaged reports whether a record cannot be used. libcni does not sync its files, so a power loss leaves them empty.
-func damaged(data []byte) bool {
+// isDamaged reports whether a record cannot be used. libcni does not sync its files, so a power loss leaves them empty.
+func isDamaged(data []byte) bool {
 	var record struct{ Config []byte }
 	if json.Unmarshal(data, &record) != nil {
 		return true
@@ -60,7 +60,7 @@ func (r records) copyTo(other records, podUID string, replace bool) error {
 	files, err := r.read(podUID)
 	for name, data := range files {
 		path := filepath.Join(string(other), name)
-		if there, _ := os.ReadFile(path); !damaged(data) && (replace || damaged(there)) {
+		if there, _ := os.ReadFile(path); !isDamaged(data) && (replace || isDamaged(there)) {
 			err = errors.Join(err, os.MkdirAll(string(other), 0o700), os.WriteFile(path, data, 0o600))
 		}
 	}
@@ -70,24 +70,24 @@ func (r records) copyTo(other records, podUID string, replace bool) error {
 	return nil
 }
 
-// spareRecords keeps copies of the records of Config.CNIConf beside the pods' namespaces, so that running pods keep their network when
+// recordBackup keeps copies of the records of Config.CNIConf beside the pods' namespaces, so that running pods keep their network when
 // Config.Dir is emptied. Unlike the built-in network, the work of other plugins cannot be read from the kernel.
-type spareRecords struct {
-	of, copies records
-	pods       podLinks
+type recordBackup struct {
+	originals, copies records
+	pods              podLinks
 }
 
-func (s spareRecords) save(podUID string) error { return s.of.copyTo(s.copies, podUID, true) }
+func (s recordBackup) save(podUID string) error { return s.originals.copyTo(s.copies, podUID, true) }
 
 // restore brings back the lost records of a pod. If the pod's network namespace is gone, it removes the copies instead.
-func (s spareRecords) restore(podUID string) error {
-	if !s.pods.exists(podUID) {
-		return s.copies.remove(podUID, always)
+func (s recordBackup) restore(podUID string) error {
+	if !s.pods.hasNetNS(podUID) {
+		return s.copies.remove(podUID, anyRecord)
 	}
-	return s.copies.copyTo(s.of, podUID, false)
+	return s.copies.copyTo(s.originals, podUID, false)
 }
 
 // remove removes the copy of one record.
-func (s spareRecords) remove(network, podUID string) error {
+func (s recordBackup) remove(network, podUID string) error {
 	return os.RemoveAll(filepath.Join(string(s.copies), network+"-"+podUID+"-"+podInterface))
 }

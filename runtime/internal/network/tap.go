@@ -54,7 +54,7 @@ func (t *tap) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	set("ipv6", probeName, "disable_ipv6", "1") // no address, and no route
+	setLinkSysctl("ipv6", probeName, "disable_ipv6", "1") // no address, and no route
 	if t.link, err = netlink.LinkByName(probeName); err != nil {
 		return err
 	}
@@ -69,8 +69,8 @@ var tapMAC = net.HardwareAddr{0x02, 'p', 'i', 'c', 'k', 't'}
 
 func (t *tap) close() { _ = unix.Close(t.fd) }
 
-// receive makes the kernel receive an IP packet on the interface with the given index.
-func (t *tap) receive(index int, packet []byte) error {
+// injectPacket makes the kernel receive an IP packet on the interface with the given index.
+func (t *tap) injectPacket(index int, packet []byte) error {
 	if t.target != nil {
 		if err := netlink.FilterDel(t.target); err != nil {
 			return fmt.Errorf("cannot remove a traffic filter: %w", err)
@@ -94,8 +94,8 @@ func (t *tap) receive(index int, packet []byte) error {
 	return nil
 }
 
-// packet returns an empty UDP datagram, or a TCP SYN. Its time to live suffices for this host only.
-func (t tuple) packet(protocol byte) []byte {
+// buildPacket returns an empty UDP datagram, or a TCP SYN. Its time to live suffices for this host only.
+func (t tuple) buildPacket(protocol byte) []byte {
 	const ttl = 2
 	be := binary.BigEndian
 	segment, sumAt := be.AppendUint16(be.AppendUint16(nil, t.from.Port()), t.to.Port()), 6
@@ -106,17 +106,17 @@ func (t tuple) packet(protocol byte) []byte {
 		segment = append(segment, 0, 8, 0, 0)
 	}
 	addresses, length := slices.Concat(t.from.Addr().AsSlice(), t.to.Addr().AsSlice()), byte(len(segment))
-	be.PutUint16(segment[sumAt:], checksum(slices.Concat(addresses, []byte{0, protocol, 0, length}, segment)))
+	be.PutUint16(segment[sumAt:], internetChecksum(slices.Concat(addresses, []byte{0, protocol, 0, length}, segment)))
 	if t.from.Addr().Is6() {
 		return slices.Concat([]byte{6 << 4, 0, 0, 0, 0, length, protocol, ttl}, addresses, segment)
 	}
 	header := append([]byte{4<<4 | 5, 0, 0, 20 + length, 0, 0, 0, 0, ttl, protocol, 0, 0}, addresses...)
-	be.PutUint16(header[10:], checksum(header))
+	be.PutUint16(header[10:], internetChecksum(header))
 	return append(header, segment...)
 }
 
-// checksum returns the Internet checksum (RFC 1071) of an even number of bytes. It is never 0, which in UDP means none.
-func checksum(data []byte) uint16 {
+// internetChecksum returns the Internet checksum (RFC 1071) of an even number of bytes. It is never 0, which in UDP means none.
+func internetChecksum(data []byte) uint16 {
 	var sum uint32
 	for word := range slices.Chunk(data, 2) {
 		sum += uint32(binary.BigEndian.Uint16(word))

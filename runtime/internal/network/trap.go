@@ -47,8 +47,8 @@ func openTrap(flow tuple) (_ *trap, err error) {
 		t.control.Close()
 		return nil, fmt.Errorf("cannot subscribe to nftables' trace events: %w", err)
 	}
-	if err = t.create(tableOwned); err != nil {
-		err = t.create(0)
+	if err = t.createTable(tableOwned); err != nil {
+		err = t.createTable(0)
 	}
 	if err != nil {
 		t.close()
@@ -57,27 +57,27 @@ func openTrap(flow tuple) (_ *trap, err error) {
 	return t, nil
 }
 
-func (t *trap) create(flags int32) error {
+func (t *trap) createTable(flags int32) error {
 	batch := []*nl.NetlinkRequest{
-		t.request(unix.NFT_MSG_NEWTABLE), t.request(unix.NFT_MSG_DELTABLE), // in case a killed process has left it
-		t.request(unix.NFT_MSG_NEWTABLE, number(unix.NFTA_TABLE_FLAGS, flags)),
-		t.chain("prerouting", unix.NF_INET_PRE_ROUTING, priorityFirst),
-		t.chain("input", unix.NF_INET_LOCAL_IN, priorityFirst), // for a packet that is redirected to a proxy
-		t.chain("output", unix.NF_INET_LOCAL_OUT, priorityFirst),
-		t.chain("postrouting", unix.NF_INET_POST_ROUTING, priorityBeforeSNAT),
-		t.rule("output", matchAddress(t.flow.to.Addr(), true), drop()), // the ICMP error for a rejected reply
+		t.tableRequest(unix.NFT_MSG_NEWTABLE), t.tableRequest(unix.NFT_MSG_DELTABLE), // in case a killed process has left it
+		t.tableRequest(unix.NFT_MSG_NEWTABLE, int32Attr(unix.NFTA_TABLE_FLAGS, flags)),
+		t.chainRequest("prerouting", unix.NF_INET_PRE_ROUTING, priorityFirst),
+		t.chainRequest("input", unix.NF_INET_LOCAL_IN, priorityFirst), // for a packet that is redirected to a proxy
+		t.chainRequest("output", unix.NF_INET_LOCAL_OUT, priorityFirst),
+		t.chainRequest("postrouting", unix.NF_INET_POST_ROUTING, priorityBeforeSNAT),
+		t.ruleRequest("output", matchAddress(t.flow.to.Addr(), true), dropAction()), // the ICMP error for a rejected reply
 	}
 	for _, chain := range []string{"input", "postrouting"} {
-		for _, match := range t.matches() {
-			batch = append(batch, t.rule(chain, match, trace()), t.rule(chain, match, drop()))
+		for _, match := range t.flowMatches() {
+			batch = append(batch, t.ruleRequest(chain, match, traceAction()), t.ruleRequest(chain, match, dropAction()))
 		}
 	}
-	return t.commit(batch...)
+	return t.commitBatch(batch...)
 }
 
 // close removes the table.
 func (t *trap) close() {
-	_ = t.commit(t.request(unix.NFT_MSG_DELTABLE)) // it is gone already, or ends with the socket, or with the next check
+	_ = t.commitBatch(t.tableRequest(unix.NFT_MSG_DELTABLE)) // it is gone already, or ends with the socket, or with the next check
 	t.control.Close()
 	t.events.Close()
 }
@@ -86,33 +86,33 @@ func (t *trap) close() {
 // the kernel's log.
 func (t *trap) traceAll() error {
 	var batch []*nl.NetlinkRequest
-	for _, match := range t.matches() {
-		batch = append(batch, t.rule("prerouting", match, trace()))
+	for _, match := range t.flowMatches() {
+		batch = append(batch, t.ruleRequest("prerouting", match, traceAction()))
 	}
 	t.tracing = true
-	return t.commit(batch...)
+	return t.commitBatch(batch...)
 }
 
-// matches returns the expressions that select the pod's packets, whatever NAT makes of their destination, and the replies.
-func (t *trap) matches() [][]*nl.RtAttr {
+// flowMatches returns the expressions that select the pod's packets, whatever NAT makes of their destination, and the replies.
+func (t *trap) flowMatches() [][]*nl.RtAttr {
 	sourcePort := matchPayload(unix.NFT_PAYLOAD_TRANSPORT_HEADER, 0, nl.BEUint16Attr(t.flow.from.Port()))
 	return [][]*nl.RtAttr{append(matchAddress(t.flow.from.Addr(), false), sourcePort...), matchAddress(t.flow.to.Addr(), false)}
 }
 
-// await returns the verdict on the packet that was sent last.
-func (t *trap) await(within time.Duration) (verdict, error) {
+// waitForVerdict returns the verdict on the packet that was sent last.
+func (t *trap) waitForVerdict(within time.Duration) (verdict, error) {
 	var (
 		v  verdict
 		id attributes // of the packet; an administrator may trace others
 	)
 	for deadline := time.Now().Add(within); ; {
-		messages, err := receive(t.events, time.Until(deadline))
+		messages, err := receiveMessages(t.events, time.Until(deadline))
 		if err != nil || len(messages) == 0 {
 			return verdict{}, err
 		}
 		for _, m := range messages {
 			event := attributes(m.Data[nl.SizeofNfgenmsg:])
-			table := event.get(unix.NFTA_TRACE_TABLE).text()
+			table := event.get(unix.NFTA_TRACE_TABLE).asString()
 			if table == probeName {
 				id = event.get(unix.NFTA_TRACE_ID)
 			}
@@ -122,8 +122,8 @@ func (t *trap) await(within time.Duration) (verdict, error) {
 			if index := event.get(unix.NFTA_TRACE_OIF); index != nil {
 				v.interfaceOut = index
 			}
-			if event.get(unix.NFTA_TRACE_VERDICT).get(unix.NFTA_VERDICT_CODE).is(verdictDrop) || event.get(unix.NFTA_TRACE_POLICY).is(verdictDrop) {
-				v.passed, v.table, v.chain = table == probeName, tableFamilies[m.Data[0]]+" "+table, event.get(unix.NFTA_TRACE_CHAIN).text()
+			if event.get(unix.NFTA_TRACE_VERDICT).get(unix.NFTA_VERDICT_CODE).equalsUint32(verdictDrop) || event.get(unix.NFTA_TRACE_POLICY).equalsUint32(verdictDrop) {
+				v.passed, v.table, v.chain = table == probeName, tableFamilies[m.Data[0]]+" "+table, event.get(unix.NFTA_TRACE_CHAIN).asString()
 				return v, nil
 			}
 		}
@@ -135,8 +135,8 @@ func (t *trap) await(within time.Duration) (verdict, error) {
 
 var tableFamilies = map[byte]string{unix.NFPROTO_INET: "inet", unix.NFPROTO_IPV4: "ip", unix.NFPROTO_IPV6: "ip6"}
 
-// commit carries out all requests or none. The kernel has queued its errors when the write returns.
-func (t *trap) commit(requests ...*nl.NetlinkRequest) error {
+// commitBatch carries out all requests or none. The kernel has queued its errors when the write returns.
+func (t *trap) commitBatch(requests ...*nl.NetlinkRequest) error {
 	marker := func(kind int) []byte {
 		request := nl.NewNetlinkRequest(kind, 0)
 		request.AddData(&nl.Nfgenmsg{ResId: nl.Swap16(unix.NFNL_SUBSYS_NFTABLES)})
@@ -152,7 +152,7 @@ func (t *trap) commit(requests ...*nl.NetlinkRequest) error {
 	}
 	var first error
 	for {
-		messages, err := receive(t.control, 0)
+		messages, err := receiveMessages(t.control, 0)
 		if err != nil {
 			return err
 		}
@@ -169,8 +169,8 @@ func (t *trap) commit(requests ...*nl.NetlinkRequest) error {
 	return first
 }
 
-// receive returns the next messages of a socket, or none if nothing arrives in time.
-func receive(s *nl.NetlinkSocket, within time.Duration) ([]syscall.NetlinkMessage, error) {
+// receiveMessages returns the next messages of a socket, or none if nothing arrives in time.
+func receiveMessages(s *nl.NetlinkSocket, within time.Duration) ([]syscall.NetlinkMessage, error) {
 	for deadline := time.Now().Add(within); ; {
 		ready, err := unix.Poll([]unix.PollFd{{Fd: int32(s.GetFd()), Events: unix.POLLIN}}, int(max(time.Until(deadline), 0).Milliseconds()))
 		if errors.Is(err, unix.EINTR) {
@@ -184,26 +184,26 @@ func receive(s *nl.NetlinkSocket, within time.Duration) ([]syscall.NetlinkMessag
 	}
 }
 
-// request returns a message about the table. Tables, chains and rules all have the table's name as attribute 1.
-func (t *trap) request(command int, list ...*nl.RtAttr) *nl.NetlinkRequest {
+// tableRequest returns a message about the table. Tables, chains and rules all have the table's name as attribute 1.
+func (t *trap) tableRequest(command int, list ...*nl.RtAttr) *nl.NetlinkRequest {
 	flags := unix.NLM_F_CREATE | unix.NLM_F_APPEND
 	if command == unix.NFT_MSG_DELTABLE {
 		flags = 0
 	}
-	return netfilterRequest(unix.NFNL_SUBSYS_NFTABLES<<8|command, flags, familyOf(t.flow.from.Addr()), append(list, text(unix.NFTA_TABLE_NAME, probeName))...)
+	return netfilterRequest(unix.NFNL_SUBSYS_NFTABLES<<8|command, flags, familyOf(t.flow.from.Addr()), append(list, stringAttr(unix.NFTA_TABLE_NAME, probeName))...)
 }
 
-func (t *trap) chain(name string, hook, priority int32) *nl.NetlinkRequest {
-	return t.request(unix.NFT_MSG_NEWCHAIN, text(unix.NFTA_CHAIN_NAME, name), text(unix.NFTA_CHAIN_TYPE, "filter"),
-		nested(unix.NFTA_CHAIN_HOOK, number(unix.NFTA_HOOK_HOOKNUM, hook), number(unix.NFTA_HOOK_PRIORITY, priority)))
+func (t *trap) chainRequest(name string, hook, priority int32) *nl.NetlinkRequest {
+	return t.tableRequest(unix.NFT_MSG_NEWCHAIN, stringAttr(unix.NFTA_CHAIN_NAME, name), stringAttr(unix.NFTA_CHAIN_TYPE, "filter"),
+		nestedAttr(unix.NFTA_CHAIN_HOOK, int32Attr(unix.NFTA_HOOK_HOOKNUM, hook), int32Attr(unix.NFTA_HOOK_PRIORITY, priority)))
 }
 
-func (t *trap) rule(chain string, match, action []*nl.RtAttr) *nl.NetlinkRequest {
-	return t.request(unix.NFT_MSG_NEWRULE, text(unix.NFTA_RULE_CHAIN, chain), nested(unix.NFTA_RULE_EXPRESSIONS, slices.Concat(match, action)...))
+func (t *trap) ruleRequest(chain string, match, action []*nl.RtAttr) *nl.NetlinkRequest {
+	return t.tableRequest(unix.NFT_MSG_NEWRULE, stringAttr(unix.NFTA_RULE_CHAIN, chain), nestedAttr(unix.NFTA_RULE_EXPRESSIONS, slices.Concat(match, action)...))
 }
 
-func expression(name string, data ...*nl.RtAttr) *nl.RtAttr {
-	return nested(unix.NFTA_LIST_ELEM, text(unix.NFTA_EXPR_NAME, name), nested(unix.NFTA_EXPR_DATA, data...))
+func nftExpr(name string, data ...*nl.RtAttr) *nl.RtAttr {
+	return nestedAttr(unix.NFTA_LIST_ELEM, stringAttr(unix.NFTA_EXPR_NAME, name), nestedAttr(unix.NFTA_EXPR_DATA, data...))
 }
 
 // matchAddress matches the source or the destination of a packet.
@@ -220,22 +220,22 @@ func matchAddress(address netip.Addr, destination bool) []*nl.RtAttr {
 
 func matchPayload(header, offset int32, value []byte) []*nl.RtAttr {
 	return []*nl.RtAttr{
-		expression("payload", number(unix.NFTA_PAYLOAD_DREG, unix.NFT_REG_1), number(unix.NFTA_PAYLOAD_BASE, header),
-			number(unix.NFTA_PAYLOAD_OFFSET, offset), number(unix.NFTA_PAYLOAD_LEN, int32(len(value)))),
-		expression("cmp", number(unix.NFTA_CMP_SREG, unix.NFT_REG_1), number(unix.NFTA_CMP_OP, unix.NFT_CMP_EQ),
-			nested(unix.NFTA_CMP_DATA, nl.NewRtAttr(unix.NFTA_DATA_VALUE, value))),
+		nftExpr("payload", int32Attr(unix.NFTA_PAYLOAD_DREG, unix.NFT_REG_1), int32Attr(unix.NFTA_PAYLOAD_BASE, header),
+			int32Attr(unix.NFTA_PAYLOAD_OFFSET, offset), int32Attr(unix.NFTA_PAYLOAD_LEN, int32(len(value)))),
+		nftExpr("cmp", int32Attr(unix.NFTA_CMP_SREG, unix.NFT_REG_1), int32Attr(unix.NFTA_CMP_OP, unix.NFT_CMP_EQ),
+			nestedAttr(unix.NFTA_CMP_DATA, nl.NewRtAttr(unix.NFTA_DATA_VALUE, value))),
 	}
 }
 
-// trace is "meta nftrace set 1".
-func trace() []*nl.RtAttr {
+// traceAction is "meta nftrace set 1".
+func traceAction() []*nl.RtAttr {
 	return []*nl.RtAttr{
-		expression("immediate", number(unix.NFTA_IMMEDIATE_DREG, unix.NFT_REG_1), nested(unix.NFTA_IMMEDIATE_DATA, nl.NewRtAttr(unix.NFTA_DATA_VALUE, []byte{1}))),
-		expression("meta", number(unix.NFTA_META_KEY, unix.NFT_META_NFTRACE), number(unix.NFTA_META_SREG, unix.NFT_REG_1)),
+		nftExpr("immediate", int32Attr(unix.NFTA_IMMEDIATE_DREG, unix.NFT_REG_1), nestedAttr(unix.NFTA_IMMEDIATE_DATA, nl.NewRtAttr(unix.NFTA_DATA_VALUE, []byte{1}))),
+		nftExpr("meta", int32Attr(unix.NFTA_META_KEY, unix.NFT_META_NFTRACE), int32Attr(unix.NFTA_META_SREG, unix.NFT_REG_1)),
 	}
 }
 
-func drop() []*nl.RtAttr {
-	return []*nl.RtAttr{expression("immediate", number(unix.NFTA_IMMEDIATE_DREG, unix.NFT_REG_VERDICT),
-		nested(unix.NFTA_IMMEDIATE_DATA, nested(unix.NFTA_DATA_VERDICT, number(unix.NFTA_VERDICT_CODE, verdictDrop))))}
+func dropAction() []*nl.RtAttr {
+	return []*nl.RtAttr{nftExpr("immediate", int32Attr(unix.NFTA_IMMEDIATE_DREG, unix.NFT_REG_VERDICT),
+		nestedAttr(unix.NFTA_IMMEDIATE_DATA, nestedAttr(unix.NFTA_DATA_VERDICT, int32Attr(unix.NFTA_VERDICT_CODE, verdictDrop))))}
 }

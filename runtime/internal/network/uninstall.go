@@ -13,10 +13,10 @@ import (
 
 // Uninstall removes the copies of records, the built-in network's bridge, and the rules that allowForwarding has added.
 func (n *Network) Uninstall(ctx context.Context) error {
-	if err := os.RemoveAll(string(n.spare.copies)); err != nil || n.cfg.CNIConf != "" {
+	if err := os.RemoveAll(string(n.backup.copies)); err != nil || n.cfg.CNIConf != "" {
 		return err
 	}
-	for _, iptables := range n.cfg.iptables() {
+	for _, iptables := range n.cfg.iptablesCommands() {
 		for _, rule := range n.cfg.forwardRules() {
 			// It fails when there is no such rule any more.
 			for exec.CommandContext(ctx, iptables, append([]string{"--wait", "--delete"}, rule...)...).Run() == nil {

@@ -14,8 +14,8 @@ import (
 
 // Addresses that are reserved for documentation (RFC 5737, RFC 3849). No host has them, and the default route leads to them.
 var (
-	elsewhere4 = netip.MustParseAddr("198.51.100.254")
-	elsewhere6 = netip.MustParseAddr("2001:db8:ffff:ffff::fffe")
+	documentationAddr4 = netip.MustParseAddr("198.51.100.254")
+	documentationAddr6 = netip.MustParseAddr("2001:db8:ffff:ffff::fffe")
 )
 
 // uplink is a route on which packets leave the host.
@@ -27,8 +27,8 @@ type uplink struct {
 	remote netip.Addr // an address on this route that no host has
 }
 
-// subnets returns the subnets of PodCIDR. cniLists reports those that are invalid.
-func (c Config) subnets() (list []netip.Prefix) {
+// podSubnets returns the subnets of PodCIDR. cniLists reports those that are invalid.
+func (c Config) podSubnets() (list []netip.Prefix) {
 	for cidr := range strings.SplitSeq(c.PodCIDR, ",") {
 		if subnet, err := netip.ParsePrefix(cidr); err == nil {
 			list = append(list, subnet.Masked())
@@ -40,9 +40,9 @@ func (c Config) subnets() (list []netip.Prefix) {
 // defaultUplink returns the default route for the address family of a subnet, and false if there is none.
 func defaultUplink(pods netip.Prefix) (uplink, bool) {
 	if pods.Addr().Is6() {
-		return routeTo(elsewhere6)
+		return routeTo(documentationAddr6)
 	}
-	return routeTo(elsewhere4)
+	return routeTo(documentationAddr4)
 }
 
 // routeTo asks the kernel for a route, so that metrics and routing rules count, as those of a VPN.
@@ -90,8 +90,8 @@ func (c Config) localUplinks(pods netip.Prefix) ([]uplink, error) {
 
 func hasCarrier(link netlink.Link) bool { return link.Attrs().RawFlags&unix.IFF_LOWER_UP != 0 }
 
-// connected reports whether an interface exists and has a carrier.
-func connected(index int) bool {
+// isLinkUp reports whether an interface exists and has a carrier.
+func isLinkUp(index int) bool {
 	link, err := netlink.LinkByIndex(index)
 	return err == nil && hasCarrier(link)
 }

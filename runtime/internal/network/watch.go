@@ -15,14 +15,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// slowPulses is the interval, in pulses, of the checks for changes that leave no trace in rulesVersion.
-const slowPulses = 30
+// fullCheckPeriods is the interval, in pulses, of the checks for changes that leave no trace in rulesVersion.
+const fullCheckPeriods = 30
 
-// KeepRules keeps the built-in network in step with the host until ctx ends. It restores the pods' firewall rules when another program has
+// Run keeps the built-in network in step with the host until ctx ends. It restores the pods' firewall rules when another program has
 // flushed them, as firewalld, nftables.service and netfilter-persistent do when they are reloaded, follows the uplink's MTU, and checks
 // that the host forwards the pods' packets. While nothing changes, a pulse costs a few system calls.
-func (n *Network) KeepRules(ctx context.Context) {
-	tick := time.NewTicker(n.cfg.Pulse)
+func (n *Network) Run(ctx context.Context) {
+	tick := time.NewTicker(n.cfg.SyncInterval)
 	defer tick.Stop()
 	w := watcher{Network: n}
 	for {
@@ -30,28 +30,28 @@ func (n *Network) KeepRules(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			w.pulse(ctx)
+			w.reconcile(ctx)
 		}
 	}
 }
 
-// Refused returns why the host does not forward the pods' packets, as KeepRules has found last; "" if it does, or if that is unknown.
+// Refused returns why the host does not forward the pods' packets, as Run has found last; "" if it does, or if that is unknown.
 func (n *Network) Refused() string {
-	text, _ := n.refused.Load().(string)
+	text, _ := n.refusal.Load().(string)
 	return text
 }
 
-// watcher is the state of KeepRules.
+// watcher is the state of Run.
 type watcher struct {
 	*Network
-	rules           rulesVersion // at the last check
-	routing         string       // at the last check
-	looked, flushed time.Time
-	unsettled       bool   // the last probe did not find that all is well
-	failure         string // of the last probe
+	rules                rulesVersion // at the last check
+	routing              string       // at the last check
+	lastCheck, lastFlush time.Time
+	needsReprobe         bool   // the last probe did not find that all is well
+	failure              string // of the last probe
 }
 
-func (w *watcher) pulse(ctx context.Context) {
+func (w *watcher) reconcile(ctx context.Context) {
 	if w.cfg.CNIConf != "" {
 		return
 	}
@@ -59,8 +59,8 @@ func (w *watcher) pulse(ctx context.Context) {
 		w.log.Error("cannot find the MTU of the host's uplink", "error", err)
 	}
 	rules, routing := readRulesVersion(), w.readRouting()
-	changed, slow := rules != w.rules || routing != w.routing, time.Since(w.looked) >= slowPulses*w.cfg.Pulse
-	underWay := time.Since(w.flushed) < 3*w.cfg.Pulse // a firewall that restarts flushes the rules twice
+	changed, slow := rules != w.rules || routing != w.routing, time.Since(w.lastCheck) >= fullCheckPeriods*w.cfg.SyncInterval
+	underWay := time.Since(w.lastFlush) < 3*w.cfg.SyncInterval // a firewall that restarts flushes the rules twice
 	if !changed && !slow && !underWay {
 		return
 	}
@@ -69,16 +69,16 @@ func (w *watcher) pulse(ctx context.Context) {
 		w.log.Error("pods may be without a network: cannot restore the host's rules for them", "error", err)
 	}
 	if missing || err != nil { // the next pulse tries again
-		w.flushed = time.Now()
+		w.lastFlush = time.Now()
 	}
-	if changed || slow && (w.unsettled || rules.legacy != "") { // a probe shows in the logs of udev and NetworkManager
-		rules.generation += w.probe(ctx)
+	if changed || slow && (w.needsReprobe || rules.legacy != "") { // a probe shows in the logs of udev and NetworkManager
+		rules.generation += w.probeForwarding(ctx)
 	}
-	w.rules, w.routing, w.looked = rules, routing, time.Now()
+	w.rules, w.routing, w.lastCheck = rules, routing, time.Now()
 }
 
-// probe updates the result of Refused, and returns by how much it has raised the generation of the rules.
-func (w *watcher) probe(ctx context.Context) uint32 {
+// probeForwarding updates the result of Refused, and returns by how much it has raised the generation of the rules.
+func (w *watcher) probeForwarding(ctx context.Context) uint32 {
 	p := &probe{cfg: w.cfg}
 	err := p.run(ctx)
 	refused, failure := "", ""
@@ -89,8 +89,8 @@ func (w *watcher) probe(ctx context.Context) uint32 {
 			w.log.Warn("the condition PodNetworkRefused may miss a firewall rule", "error", err)
 		}
 	}
-	w.refused.Store(refused)
-	w.unsettled, w.failure = err != nil || p.skipped, failure
+	w.refusal.Store(refused)
+	w.needsReprobe, w.failure = err != nil || p.skipped, failure
 	return p.commits
 }
 
@@ -101,7 +101,7 @@ func (w *watcher) readRouting() string {
 		return ""
 	}
 	state := fmt.Sprint(bridge.Attrs().Index, hasCarrier(bridge))
-	for _, subnet := range w.cfg.subnets() {
+	for _, subnet := range w.cfg.podSubnets() {
 		u, _ := defaultUplink(subnet)
 		state += fmt.Sprintln(u, w.cfg.checkSysctls(subnet))
 	}

@@ -16,7 +16,7 @@ import (
 
 // A probe changes the rules itself. That does not cause the next probe, but a change by another program does.
 func TestProbeRunsOnlyAfterAChange(t *testing.T) {
-	cfg := Config{Bridge: "picket0", PodCIDR: "10.91.7.0/24", Dir: t.TempDir(), Pulse: time.Hour, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
+	cfg := Config{Bridge: "picket0", PodCIDR: "10.91.7.0/24", Dir: t.TempDir(), SyncInterval: time.Hour, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
 	w := watcher{Network: New(cfg, namespace.NewDir(t.TempDir()))}
 	defer w.Close()
 	shell := func(script string) error {
@@ -36,7 +36,7 @@ func TestProbeRunsOnlyAfterAChange(t *testing.T) {
 		}
 		probes := func() bool {
 			before := rulesGeneration()
-			w.pulse(t.Context())
+			w.reconcile(t.Context())
 			return rulesGeneration() != before
 		}
 		for _, step := range []struct{ change, refused string }{{"true", ""}, {"iptables -P FORWARD DROP", "chain FORWARD"}, {"iptables -P FORWARD ACCEPT", ""}} {

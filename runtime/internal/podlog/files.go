@@ -21,11 +21,11 @@ var errLogRotates = errors.New("it is rotated faster than its files can be opene
 
 // rotatedLog names a file of a log that picket-logger or a kubelet has rotated; when is empty for the one that is being written.
 type rotatedLog struct {
-	when string // "20060102-150405": they sort by it
-	path string
+	timestamp string // "20060102-150405": they sort by it
+	path      string
 }
 
-func (l rotatedLog) compressed() bool { return strings.HasSuffix(l.path, ".gz") }
+func (l rotatedLog) isCompressed() bool { return strings.HasSuffix(l.path, ".gz") }
 
 // rotatedLogs returns the rotated files that are newer than after, oldest first. If a file is there both compressed and not, it returns
 // the compressed one, which is complete.
@@ -41,27 +41,27 @@ func rotatedLogs(path, after string) ([]rotatedLog, error) {
 			continue
 		}
 		l := rotatedLog{strings.TrimSuffix(when, ".gz"), filepath.Join(filepath.Dir(path), e.Name())}
-		if _, err := time.Parse("20060102-150405", l.when); err != nil || l.when <= after {
+		if _, err := time.Parse("20060102-150405", l.timestamp); err != nil || l.timestamp <= after {
 			continue
 		}
-		if _, ok := found[l.when]; !ok || l.compressed() {
-			found[l.when] = l
+		if _, ok := found[l.timestamp]; !ok || l.isCompressed() {
+			found[l.timestamp] = l
 		}
 	}
 	logs := make([]rotatedLog, 0, len(found))
 	for _, l := range found {
 		logs = append(logs, l)
 	}
-	slices.SortFunc(logs, func(a, b rotatedLog) int { return strings.Compare(a.when, b.when) })
+	slices.SortFunc(logs, func(a, b rotatedLog) int { return strings.Compare(a.timestamp, b.timestamp) })
 	return logs, nil
 }
 
 // file is an open file of a log. It stays readable when it is renamed, compressed or deleted.
 type file struct {
 	*os.File
-	when   string // "" while it is not known to be rotated
-	gz     *gzip.Reader
-	offset int64 // of the next byte, uncompressed
+	timestamp string // "" while it is not known to be rotated
+	gz        *gzip.Reader
+	offset    int64 // of the next byte, uncompressed
 }
 
 // openLogFile opens a file of a log. It must be a regular file: a read from a pipe could wait for ever.
@@ -78,8 +78,8 @@ func openLogFile(l rotatedLog) (*file, error) {
 		f.Close()
 		return nil, fmt.Errorf("cannot open the log %s: %w", l.path, err)
 	}
-	opened := &file{File: f, when: l.when}
-	if l.compressed() {
+	opened := &file{File: f, timestamp: l.timestamp}
+	if l.isCompressed() {
 		opened.gz = new(gzip.Reader) // Read reads its header, because that may be damaged
 	}
 	return opened, nil
@@ -143,8 +143,8 @@ func (f *file) endsBefore(since time.Time) bool {
 	return err == nil && info.ModTime().Add(time.Second).Before(since)
 }
 
-// named reports whether path is still the name of this file.
-func (f *file) named(path string) bool {
+// hasPath reports whether path is still the name of this file.
+func (f *file) hasPath(path string) bool {
 	mine, err := f.Stat()
 	if err != nil {
 		return false
@@ -153,9 +153,9 @@ func (f *file) named(path string) bool {
 	return err == nil && os.SameFile(mine, theirs)
 }
 
-// became reports whether the file was rotated to l. The compressed form is another file with the same modification time.
-func (f *file) became(l rotatedLog) bool {
-	if f.named(l.path) {
+// wasRotatedTo reports whether the file was rotated to l. The compressed form is another file with the same modification time.
+func (f *file) wasRotatedTo(l rotatedLog) bool {
+	if f.hasPath(l.path) {
 		return true
 	}
 	mine, err := f.Stat()
@@ -166,8 +166,8 @@ func (f *file) became(l rotatedLog) bool {
 	return err == nil && mine.ModTime().Equal(theirs.ModTime())
 }
 
-// open opens all files as they are at one moment. With Follow there may be none yet.
-func (r *reader) open() error {
+// openFiles opens all files as they are at one moment. With Follow there may be none yet.
+func (r *reader) openFiles() error {
 	for range logAttempts {
 		whole, err := r.openOnce()
 		if whole || err != nil {
@@ -191,10 +191,10 @@ func (r *reader) openOnce() (whole bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if current == nil && len(rotated) == 0 && !r.mayCome() {
+	if current == nil && len(rotated) == 0 && !r.shouldWaitForLog() {
 		return false, fmt.Errorf("log %s: %w", r.path, ErrNotFound)
 	}
-	r.done = ""
+	r.lastRotated = ""
 	for _, l := range rotated {
 		f, err := openLogFile(l)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -203,10 +203,10 @@ func (r *reader) openOnce() (whole bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		r.files, r.done = append(r.files, f), l.when
+		r.files, r.lastRotated = append(r.files, f), l.timestamp
 	}
-	return current == nil || current.named(r.path), nil
+	return current == nil || current.hasPath(r.path), nil
 }
 
-// mayCome reports whether to wait for a log that does not exist.
-func (r *reader) mayCome() bool { return r.o.Follow && (r.o.Running == nil || r.o.Running()) }
+// shouldWaitForLog reports whether to wait for a log that does not exist.
+func (r *reader) shouldWaitForLog() bool { return r.o.Follow && (r.o.Running == nil || r.o.Running()) }

@@ -47,14 +47,14 @@ var errLimit = errors.New("limit reached")
 // and waits for a log that does not exist yet. Without Follow it ends at the end of the log, and returns ErrNotFound when there is no
 // log. Lines are lost only if the reader is so slow that files are deleted before it has read them.
 func Read(ctx context.Context, path string, o Options, w io.Writer) error {
-	r := &reader{ctx: ctx, path: path, o: o, buf: make([]byte, bufferSize), printer: printer{w: w, o: o, left: o.LimitBytes}}
+	r := &reader{ctx: ctx, path: path, o: o, buf: make([]byte, bufferSize), printer: printer{w: w, o: o, remaining: o.LimitBytes}}
 	defer r.close()
 	err := r.read()
 	switch {
 	case errors.Is(err, errLimit), o.Follow && ctx.Err() != nil:
 		return nil
 	case err == nil:
-		return r.damage
+		return r.readErr
 	}
 	return err
 }
@@ -69,10 +69,10 @@ type reader struct {
 
 	// files are the open files that are not read to their end, oldest first. Only the last one can still grow.
 	files []*file
-	// done is the time in the name of the newest rotated file that was opened; "" if there was none.
-	done string
-	// damage is the error of a file that could not be read. The newer files are read all the same.
-	damage error
+	// lastRotated is the time in the name of the newest rotated file that was opened; "" if there was none.
+	lastRotated string
+	// readErr is the error of a file that could not be read. The newer files are read all the same.
+	readErr error
 }
 
 func (r *reader) close() {
@@ -83,20 +83,20 @@ func (r *reader) close() {
 }
 
 func (r *reader) read() error {
-	if err := r.open(); err != nil {
+	if err := r.openFiles(); err != nil {
 		return err
 	}
 	if r.o.TailLines == 0 && !r.o.Follow {
 		return nil
 	}
-	if err := r.skip(); err != nil {
+	if err := r.seekToStart(); err != nil {
 		return err
 	}
 	for len(r.files) > 1 || len(r.files) == 1 && !r.o.Follow {
 		if err := r.readFile(r.files[0]); err != nil {
 			return err
 		}
-		r.replace(r.files[1:]...)
+		r.advanceTo(r.files[1:]...)
 	}
 	if !r.o.Follow {
 		return nil
@@ -104,18 +104,18 @@ func (r *reader) read() error {
 	return r.follow()
 }
 
-// replace closes the first file and puts others in the place of all.
-func (r *reader) replace(files ...*file) {
+// advanceTo closes the first file and puts others in the place of all.
+func (r *reader) advanceTo(files ...*file) {
 	if len(r.files) > 0 {
 		r.files[0].Close()
 	}
 	r.files = files
 }
 
-// skip leaves out what is older than Since or before the last TailLines.
-func (r *reader) skip() error {
+// seekToStart leaves out what is older than Since or before the last TailLines.
+func (r *reader) seekToStart() error {
 	for len(r.files) > 1 && r.files[0].endsBefore(r.o.Since) {
-		r.replace(r.files[1:]...)
+		r.advanceTo(r.files[1:]...)
 	}
 	if r.o.TailLines < 0 || len(r.files) == 0 {
 		return nil
@@ -124,18 +124,18 @@ func (r *reader) skip() error {
 	if first == len(r.files) {
 		return err
 	}
-	r.damage = err
+	r.readErr = err
 	for range first {
-		r.replace(r.files[1:]...)
+		r.advanceTo(r.files[1:]...)
 	}
 	return r.files[0].seek(offset)
 }
 
 // readFile prints a file to its end. An incomplete record at the end is printed too, because nothing will complete it.
 func (r *reader) readFile(f *file) error {
-	rest, err := r.readOn(f)
+	rest, err := r.readAvailable(f)
 	if err == nil {
-		_, err = r.printer.print(rest, true)
+		_, err = r.printer.printRecords(rest, true)
 	}
 	if err == nil {
 		err = r.printer.flush()
@@ -144,18 +144,18 @@ func (r *reader) readFile(f *file) error {
 	return err
 }
 
-// readOn prints the records that f has now. It returns the incomplete record that follows them, and reads it again the next time: the
+// readAvailable prints the records that f has now. It returns the incomplete record that follows them, and reads it again the next time: the
 // logger removes an incomplete record when the disk is full.
-func (r *reader) readOn(f *file) (rest []byte, err error) {
+func (r *reader) readAvailable(f *file) (rest []byte, err error) {
 	held := 0
 	for r.ctx.Err() == nil {
 		n, failed := f.Read(r.buf[held:])
-		if rest, err = r.printer.print(r.buf[:held+n], false); err != nil {
+		if rest, err = r.printer.printRecords(r.buf[:held+n], false); err != nil {
 			return nil, err
 		}
 		if failed != nil {
-			if !errors.Is(failed, io.EOF) && r.damage == nil {
-				r.damage = fmt.Errorf("cannot read %s: %w", f.Name(), failed)
+			if !errors.Is(failed, io.EOF) && r.readErr == nil {
+				r.readErr = fmt.Errorf("cannot read %s: %w", f.Name(), failed)
 			}
 			f.unread(len(rest))
 			return rest, r.printer.flush()
@@ -169,7 +169,7 @@ func (r *reader) readOn(f *file) (rest []byte, err error) {
 func (r *reader) follow() error {
 	for still := 0; ; {
 		ended := r.o.Running != nil && !r.o.Running() // called before the read, so that the read gets all that was written until then
-		moved, err := r.followOn()
+		moved, err := r.followOnce()
 		switch {
 		case err != nil:
 			return err
@@ -180,7 +180,7 @@ func (r *reader) follow() error {
 			still++
 		}
 		if still == quietPolls {
-			return r.finish()
+			return r.flushLastFile()
 		}
 		if err := r.wait(); err != nil {
 			return err
@@ -188,8 +188,8 @@ func (r *reader) follow() error {
 	}
 }
 
-// finish prints an incomplete record that nothing will complete.
-func (r *reader) finish() error {
+// flushLastFile prints an incomplete record that nothing will complete.
+func (r *reader) flushLastFile() error {
 	if len(r.files) == 0 {
 		return nil
 	}
@@ -207,40 +207,40 @@ func (r *reader) wait() error {
 	}
 }
 
-// followOn prints what is new in the current file, or goes on to the next one. It reports whether there was anything.
-func (r *reader) followOn() (moved bool, err error) {
+// followOnce prints what is new in the current file, or goes on to the next one. It reports whether there was anything.
+func (r *reader) followOnce() (moved bool, err error) {
 	var f *file
 	if len(r.files) > 0 {
 		f = r.files[0]
 		from := f.offset
-		if _, err := r.readOn(f); err != nil || f.offset != from || f.named(r.path) {
+		if _, err := r.readAvailable(f); err != nil || f.offset != from || f.hasPath(r.path) {
 			return f.offset != from, err
 		}
 	}
-	next, err := r.next(f)
+	next, err := r.openNext(f)
 	if err != nil || next == nil {
 		return false, err
 	}
 	if f != nil {
 		err = r.readFile(f) // the rest, which was written before the file was renamed
 	}
-	r.replace(next)
+	r.advanceTo(next)
 	return true, err
 }
 
-// next opens the file that follows f, which is rotated or removed, or the first after done when f is nil. It returns nil when
+// openNext opens the file that follows f, which is rotated or removed, or the first after done when f is nil. It returns nil when
 // there is none yet.
-func (r *reader) next(f *file) (*file, error) {
+func (r *reader) openNext(f *file) (*file, error) {
 	for range logAttempts {
-		if f != nil && f.when != "" {
-			r.done = f.when
+		if f != nil && f.timestamp != "" {
+			r.lastRotated = f.timestamp
 		}
-		rotated, err := rotatedLogs(r.path, r.done)
+		rotated, err := rotatedLogs(r.path, r.lastRotated)
 		if err != nil {
 			return nil, err
 		}
-		if f != nil && f.when == "" && len(rotated) > 0 && f.became(rotated[0]) {
-			f.when = rotated[0].when
+		if f != nil && f.timestamp == "" && len(rotated) > 0 && f.wasRotatedTo(rotated[0]) {
+			f.timestamp = rotated[0].timestamp
 			continue
 		}
 		if len(rotated) > 0 {
@@ -264,9 +264,9 @@ func (r *reader) next(f *file) (*file, error) {
 
 // isNewest reports whether no rotation has happened between done and f.
 func (r *reader) isNewest(f *file) bool {
-	if !f.named(r.path) {
+	if !f.hasPath(r.path) {
 		return false
 	}
-	later, err := rotatedLogs(r.path, r.done)
+	later, err := rotatedLogs(r.path, r.lastRotated)
 	return err == nil && len(later) == 0
 }

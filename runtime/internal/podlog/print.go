@@ -18,11 +18,11 @@ const (
 
 // printer turns records of CRI format into a container's output.
 type printer struct {
-	w    io.Writer
-	o    Options
-	left int64 // bytes of LimitBytes, if that is set
-	out  []byte
-	time [maxHead]byte // buffer for the text of a time
+	w         io.Writer
+	o         Options
+	remaining int64 // bytes of LimitBytes, if that is set
+	out       []byte
+	time      [maxHead]byte // buffer for the text of a time
 
 	// midLine: the last line that was printed has not ended.
 	midLine bool
@@ -33,9 +33,9 @@ type printer struct {
 	full bool
 }
 
-// print prints the records in data. It returns an incomplete record at the end instead, unless that is long. final means that nothing
+// printRecords prints the records in data. It returns an incomplete record at the end instead, unless that is long. final means that nothing
 // follows.
-func (p *printer) print(data []byte, final bool) (rest []byte, err error) {
+func (p *printer) printRecords(data []byte, final bool) (rest []byte, err error) {
 	for len(data) > 0 {
 		end := bytes.IndexByte(data, '\n')
 		if end < 0 && !p.inText && !p.skipping && !final && len(data) < longRecord {
@@ -57,11 +57,11 @@ func (p *printer) print(data []byte, final bool) (rest []byte, err error) {
 func (p *printer) printPiece(piece []byte, ended bool) error {
 	if !p.inText && !p.skipping {
 		head, text, ok := parseRecord(piece)
-		p.inText = ok && p.wants(head)
+		p.inText = ok && p.isSelected(head)
 		p.skipping = !p.inText
 		p.full = head.full
 		if p.inText && p.o.Timestamps && !p.midLine {
-			if err := p.emit(head.at.AppendFormat(p.time[:0], logTimes+" ")); err != nil {
+			if err := p.bufferText(head.at.AppendFormat(p.time[:0], logTimes+" ")); err != nil {
 				return err
 			}
 		}
@@ -69,12 +69,12 @@ func (p *printer) printPiece(piece []byte, ended bool) error {
 	}
 	if p.inText {
 		p.midLine = true
-		if err := p.emit(piece); err != nil {
+		if err := p.bufferText(piece); err != nil {
 			return err
 		}
 		if ended && p.full {
 			p.midLine = false
-			if err := p.emit([]byte{'\n'}); err != nil {
+			if err := p.bufferText([]byte{'\n'}); err != nil {
 				return err
 			}
 		}
@@ -85,19 +85,19 @@ func (p *printer) printPiece(piece []byte, ended bool) error {
 	return nil
 }
 
-func (p *printer) wants(head recordHead) bool {
-	return head.selects(p.o.Stream) && !head.at.Before(p.o.Since)
+func (p *printer) isSelected(head recordHead) bool {
+	return head.matchesStream(p.o.Stream) && !head.at.Before(p.o.Since)
 }
 
-// emit queues text, cut to LimitBytes.
-func (p *printer) emit(text []byte) error {
+// bufferText queues text, cut to LimitBytes.
+func (p *printer) bufferText(text []byte) error {
 	limited := p.o.LimitBytes > 0
-	if limited && int64(len(text)) > p.left {
-		text = text[:p.left]
+	if limited && int64(len(text)) > p.remaining {
+		text = text[:p.remaining]
 	}
-	p.left -= int64(len(text))
+	p.remaining -= int64(len(text))
 	p.out = append(p.out, text...)
-	if limited && p.left == 0 {
+	if limited && p.remaining == 0 {
 		if err := p.flush(); err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ type recordHead struct {
 	full   bool
 }
 
-func (h recordHead) selects(stream string) bool {
+func (h recordHead) matchesStream(stream string) bool {
 	return stream == "" || (stream == "stdout") == h.stdout
 }
 

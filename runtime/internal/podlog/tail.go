@@ -31,14 +31,14 @@ func tailStart(files []*file, n int64, stream string) (first int, offset int64, 
 
 // tail counts the lines of a log from its end; it is given the newest file first.
 type tail struct {
-	want   int64
-	stream string
-	seen   int64
-	some   bool // records of the stream were seen
+	want      int64
+	stream    string
+	seen      int64
+	sawRecord bool // records of the stream were seen
 }
 
 // lineEnds reports whether a record of the stream ends a line: it is full, or the very last.
-func (t *tail) lineEnds(h recordHead) bool { return h.full || !t.some }
+func (t *tail) lineEnds(h recordHead) bool { return h.full || !t.sawRecord }
 
 // findBackward reads a file from its end.
 func (t *tail) findBackward(f *file) (offset int64, found bool, err error) {
@@ -48,7 +48,7 @@ func (t *tail) findBackward(f *file) (offset int64, found bool, err error) {
 	}
 	err = eachRecordBackward(f.File, info.Size(), func(head []byte, end int64) bool {
 		h, _, ok := parseRecord(head)
-		if !ok || !h.selects(t.stream) {
+		if !ok || !h.matchesStream(t.stream) {
 			return true
 		}
 		if t.lineEnds(h) {
@@ -58,7 +58,7 @@ func (t *tail) findBackward(f *file) (offset int64, found bool, err error) {
 			}
 			t.seen++
 		}
-		t.some = true
+		t.sawRecord = true
 		return true
 	})
 	return offset, found, err
@@ -75,10 +75,10 @@ func (t *tail) findForward(f *file) (offset int64, found bool, err error) {
 	}); err != nil {
 		return 0, false, err
 	}
-	if !last.full && !t.some {
+	if !last.full && !t.sawRecord {
 		lines++
 	}
-	t.some = t.some || lines > 0
+	t.sawRecord = t.sawRecord || lines > 0
 	skip := t.seen + lines - t.want
 	if skip <= 0 {
 		t.seen += lines
@@ -100,7 +100,7 @@ func (t *tail) eachForward(f *file, each func(h recordHead, end int64) bool) err
 	}
 	return eachRecord(f.gz, func(head []byte, end int64) bool {
 		h, _, ok := parseRecord(head)
-		return !ok || !h.selects(t.stream) || each(h, end)
+		return !ok || !h.matchesStream(t.stream) || each(h, end)
 	})
 }
 

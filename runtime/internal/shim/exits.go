@@ -42,11 +42,11 @@ var bootID = sync.OnceValue(func() string {
 	return strings.TrimSpace(string(id))
 })
 
-func (e Exits) path(key string) string { return filepath.Join(e.Dir, key) }
+func (e Exits) statusPath(key string) string { return filepath.Join(e.Dir, key) }
 
 // Get returns the exit status of a container whose task Collect has deleted, or is deleting.
 func (e Exits) Get(key string) (exit Exit, ok bool) {
-	data, err := os.ReadFile(e.path(key))
+	data, err := os.ReadFile(e.statusPath(key))
 	if err == nil {
 		err = json.Unmarshal(data, &exit)
 	}
@@ -58,7 +58,7 @@ func (e Exits) Get(key string) (exit Exit, ok bool) {
 
 // Forget removes the exit status of a container whose task is gone.
 func (e Exits) Forget(key string) error {
-	if err := os.Remove(e.path(key)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(e.statusPath(key)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("cannot remove the container's exit status: %w", err)
 	}
 	return nil
@@ -68,7 +68,7 @@ func (e Exits) Forget(key string) error {
 // task is left as it is. If ctx ends first, the deletion continues in the background.
 func (e Exits) Collect(ctx context.Context, podUID, key string) error {
 	done := make(chan error, 1)
-	go func() { done <- e.collect(ctx, podUID, key) }()
+	go func() { done <- e.saveAndDelete(ctx, podUID, key) }()
 	select {
 	case err := <-done:
 		return err
@@ -77,11 +77,11 @@ func (e Exits) Collect(ctx context.Context, podUID, key string) error {
 	}
 }
 
-func (e Exits) collect(ctx context.Context, podUID, key string) error {
-	defer e.Tasks.lock(podUID)() // from the check on: a container that was never started may be created again with the same key
+func (e Exits) saveAndDelete(ctx context.Context, podUID, key string) error {
+	defer e.Tasks.lockPod(podUID)() // from the check on: a container that was never started may be created again with the same key
 	if _, saved := e.Get(key); !saved {
 		response, err := e.Tasks.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: key})
-		switch err = e.Tasks.client.Native(err); {
+		switch err = e.Tasks.client.MapError(err); {
 		case errors.Is(err, containerd.ErrNotFound):
 			return nil
 		case err != nil:
@@ -113,5 +113,5 @@ func (e Exits) save(key string, p *task.Process) error {
 	if err := os.MkdirAll(e.Dir, 0o700); err != nil {
 		return err
 	}
-	return file.ReplaceState(e.path(key), data, false)
+	return file.ReplaceState(e.statusPath(key), data, false)
 }

@@ -51,8 +51,8 @@ func (w *LogWriters) Close() {
 	w.running.Wait()
 }
 
-// add reports false when the container is watched already.
-func (w *LogWriters) add(key string, f *os.File) bool {
+// addWatch reports false when the container is watched already.
+func (w *LogWriters) addWatch(key string, f *os.File) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if _, ok := w.watched[key]; ok || w.closed {
@@ -90,10 +90,10 @@ func (w *LogWriters) Watch(key string, pid int, lost func()) {
 			case err != nil:
 				w.Log.Warn("the container's log writer is not watched; it takes Linux 5.3", "container", key, "error", err)
 				return
-			case !w.add(key, f):
+			case !w.addWatch(key, f):
 				f.Close()
 				return
-			case !waitForEnd(f):
+			case !waitForExit(f):
 				return
 			}
 			w.Forget(key)
@@ -141,8 +141,8 @@ func isLogWriter(pid, shim int, key string) bool {
 	return of(pid) == of(shim) && of(pid) != ""
 }
 
-// waitForEnd waits until the process ends. It returns false if the watch ends first.
-func waitForEnd(pidfd *os.File) bool {
+// waitForExit waits until the process ends. It returns false if the watch ends first.
+func waitForExit(pidfd *os.File) bool {
 	conn, err := pidfd.SyscallConn()
 	if err != nil {
 		return false
@@ -160,8 +160,8 @@ type proc struct {
 	parent int
 }
 
-// exiting is the kernel's PF_EXITING. A process has it before its files are closed, which is when its children may notice the exit.
-const exiting = 0x4
+// pfExiting is the kernel's PF_EXITING. A process has it before its files are closed, which is when its children may notice the exit.
+const pfExiting = 0x4
 
 func procStat(pid int) proc {
 	p, err := procfs.NewProc(pid)
@@ -172,7 +172,7 @@ func procStat(pid int) proc {
 	if err != nil {
 		return proc{}
 	}
-	return proc{alive: stat.State != "Z" && stat.State != "X" && stat.Flags&exiting == 0, parent: stat.PPID}
+	return proc{alive: stat.State != "Z" && stat.State != "X" && stat.Flags&pfExiting == 0, parent: stat.PPID}
 }
 
 // childrenOf lists the children of all threads of a process.

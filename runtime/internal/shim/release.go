@@ -17,8 +17,8 @@ import (
 // runcRoot is the directory in which runc keeps the state of the shims' containers, with one subdirectory for each containerd namespace.
 const runcRoot = "/run/containerd/runc"
 
-// releaseWithin is the time within which a created process usually begins to wait for its start.
-const releaseWithin = 50 * time.Millisecond
+// releaseTimeout is the time within which a created process usually begins to wait for its start.
+const releaseTimeout = 50 * time.Millisecond
 
 // Release lets a created process run before containerd is asked to start it, and reports whether it did.
 //
@@ -49,9 +49,9 @@ func (t *Tasks) readFifo(ctx context.Context, key, path string) bool {
 		return false
 	}
 	defer func() { _ = unix.Close(fifo) }()
-	for !readable(fifo) {
+	for !waitReadable(fifo) {
 		// This is the fifo's only reader. To close it before the process has written would end the process, however slow the host is.
-		if waits, err := t.waits(ctx, key, path); err != nil || ctx.Err() != nil {
+		if waits, err := t.isWaitingForStart(ctx, key, path); err != nil || ctx.Err() != nil {
 			return false
 		} else if !waits { // an earlier agent died right after the read: runc would wait for ever
 			return true
@@ -72,9 +72,9 @@ func writeFifo(path string) bool {
 	return n == 1 && err == nil
 }
 
-// readable waits up to releaseWithin and reports whether there is something to read.
-func readable(fd int) bool {
-	for deadline := time.Now().Add(releaseWithin); ; {
+// waitReadable waits up to releaseTimeout and reports whether there is something to read.
+func waitReadable(fd int) bool {
+	for deadline := time.Now().Add(releaseTimeout); ; {
 		left := time.Until(deadline)
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int(max(left, 0).Milliseconds()))
 		if !errors.Is(err, unix.EINTR) || left < 0 {
@@ -83,8 +83,8 @@ func readable(fd int) bool {
 	}
 }
 
-// waits reports whether a created process still waits for its start: it closes its fifo when it runs. It fails if there is no process.
-func (t *Tasks) waits(ctx context.Context, key, fifo string) (bool, error) {
+// isWaitingForStart reports whether a created process still waits for its start: it closes its fifo when it runs. It fails if there is no process.
+func (t *Tasks) isWaitingForStart(ctx context.Context, key, fifo string) (bool, error) {
 	response, err := t.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: key})
 	if err != nil {
 		return false, err

@@ -21,22 +21,22 @@ import (
 )
 
 const (
-	// shimPatience bounds the wait for a shim that is just exiting, and for connections.
-	shimPatience = time.Second
-	shimPause    = 10 * time.Millisecond
+	// shimExitTimeout bounds the wait for a shim that is just exiting, and for connections.
+	shimExitTimeout  = time.Second
+	shimPollInterval = 10 * time.Millisecond
 	// hungAfter is how long it may take to create or kill a task before the agent checks whether the task's shim answers at all.
-	// hungPatience bounds that check: on a busy host a shim is slow to start.
-	hungAfter    = 2 * time.Second
-	hungPatience = 5 * time.Second
-	// signalPatience bounds the delivery of a container's stop signal. If it fails, SIGKILL follows.
-	signalPatience = 5 * time.Second
+	// pingTimeout bounds that check: on a busy host a shim is slow to start.
+	hungAfter   = 2 * time.Second
+	pingTimeout = 5 * time.Second
+	// signalTimeout bounds the delivery of a container's stop signal. If it fails, SIGKILL follows.
+	signalTimeout = 5 * time.Second
 )
 
-// EndShim ends the shim of a pod whose containers are gone. A shim exits by itself with its last container, but not if an agent was
+// StopShim ends the shim of a pod whose containers are gone. A shim exits by itself with its last container, but not if an agent was
 // killed while it created a task: containerd 1.6 then undoes the task and forgets the shim, but the shim still counts the task.
-func (t *Tasks) EndShim(ctx context.Context, podUID string) error {
-	for deadline := time.Now().Add(shimPatience); ; {
-		conn, err := net.DialTimeout("unix", t.shimSocket(podUID), shimPatience)
+func (t *Tasks) StopShim(ctx context.Context, podUID string) error {
+	for deadline := time.Now().Add(shimExitTimeout); ; {
+		conn, err := net.DialTimeout("unix", t.shimSocket(podUID), shimExitTimeout)
 		if err != nil {
 			return nil // no shim listens
 		}
@@ -48,13 +48,13 @@ func (t *Tasks) EndShim(ctx context.Context, podUID string) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(shimPause):
+		case <-time.After(shimPollInterval):
 		}
 	}
 }
 
-// Unanswered reports whether a call to a shim timed out before ctx, the caller's context, ended.
-func Unanswered(ctx context.Context, err error) bool {
+// IsTimeout reports whether a call to a shim timed out before ctx, the caller's context, ended.
+func IsTimeout(ctx context.Context, err error) bool {
 	// The error may have the code alone, or only the text.
 	return err != nil && ctx.Err() == nil && strings.Contains(errgrpc.ToNative(err).Error(), context.DeadlineExceeded.Error())
 }
@@ -65,13 +65,13 @@ func Unanswered(ctx context.Context, err error) bool {
 // shim's helper and stops reading the pipe of the shim's log, but the shim waits for a reader before it serves. Its socket still accepts
 // connections, so containerd sends it every further task of the pod, and waits for ever.
 func (t *Tasks) killHung(podUID string, withContainers bool) {
-	conn, err := net.DialTimeout("unix", t.shimSocket(podUID), hungPatience)
+	conn, err := net.DialTimeout("unix", t.shimSocket(podUID), pingTimeout)
 	if err != nil {
 		return
 	}
 	client := ttrpc.NewClient(conn)
 	defer func() { _ = client.Close() }()
-	ctx, cancel := context.WithTimeout(context.Background(), hungPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), pingTimeout)
 	defer cancel()
 	_ = client.Call(ctx, "picket", "Ping", &emptypb.Empty{}, &emptypb.Empty{}) // the error that there is no such call is an answer too
 	if ctx.Err() == nil {
@@ -95,7 +95,7 @@ func (t *Tasks) shimSocket(podUID string) string {
 // boundAddress returns the path that containerd itself uses for its socket and passes to the shims. The configured path may lead there
 // through a symbolic link, such as /var/run.
 func (t *Tasks) boundAddress() string {
-	conn, err := net.DialTimeout("unix", t.client.Config.Address, shimPatience)
+	conn, err := net.DialTimeout("unix", t.client.Config.Address, shimExitTimeout)
 	if err != nil {
 		return t.client.Config.Address
 	}

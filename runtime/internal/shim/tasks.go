@@ -34,8 +34,8 @@ const (
 	// createTries bounds the tries to create a task while the pod's shim may be exiting, createPause is the time between them.
 	createTries = 3
 	createPause = 20 * time.Millisecond
-	// undoneWithin is how long containerd may take to undo the creation of a task whose agent was killed meanwhile.
-	undoneWithin = 10 * time.Second
+	// rollbackTimeout is how long containerd may take to undo the creation of a task whose agent was killed meanwhile.
+	rollbackTimeout = 10 * time.Second
 )
 
 // Tasks are the tasks of a containerd, by their containers' keys. It is safe for concurrent use.
@@ -50,29 +50,29 @@ func NewTasks(client *containerd.Client) *Tasks {
 	return &Tasks{client: client, log: client.Config.Log, pods: locker.New()}
 }
 
-func (t *Tasks) lock(podUID string) (unlock func()) {
+func (t *Tasks) lockPod(podUID string) (unlock func()) {
 	t.pods.Lock(podUID)
 	return func() { _ = t.pods.Unlock(podUID) } // it is locked
 }
 
 // Create has containerd create a task in the pod's shim. ErrStart: runc could not create the process.
 func (t *Tasks) Create(ctx context.Context, podUID string, request *tasks.CreateTaskRequest) error {
-	defer t.lock(podUID)()
+	defer t.lockPod(podUID)()
 	began := time.Now()
 	for try := 1; ; try++ {
 		err := t.createOnce(ctx, podUID, request)
 		if err == nil {
 			return nil
 		}
-		if err = t.client.Native(err); errors.Is(err, containerd.ErrUnavailable) || ctx.Err() != nil {
+		if err = t.client.MapError(err); errors.Is(err, containerd.ErrUnavailable) || ctx.Err() != nil {
 			return fmt.Errorf("cannot create the container's task: %w", err)
 		}
-		switch undoing := beingUndone(err); {
-		case undoing && time.Since(began) > undoneWithin:
+		switch undoing := isRollingBack(err); {
+		case undoing && time.Since(began) > rollbackTimeout:
 			return fmt.Errorf("cannot create the container's task: %w", err)
 		case undoing:
 			removeLeftover(err, request.ContainerID, time.Since(began))
-		case try >= createTries || !shimEnded(err):
+		case try >= createTries || !isShimExitError(err):
 			return fmt.Errorf("%w: %w", ErrStart, err)
 		}
 		t.log.Debug("the pod's shim was just ending, trying again", "container", request.ContainerID, "error", err)
@@ -109,25 +109,25 @@ func (t *Tasks) Start(ctx context.Context, key string) (pid uint32, err error) {
 	ctx, cancel := Uninterrupted(ctx)
 	defer cancel()
 	response, err := t.client.TaskService().Start(ctx, &tasks.StartRequest{ContainerID: key})
-	return response.GetPid(), t.client.Native(err)
+	return response.GetPid(), t.client.MapError(err)
 }
 
 // Signal sends a signal to a task's first process. A shim that does not answer would block its pod for ever, because containerd waits for
-// it. So a stop signal fails after signalPatience, and SIGKILL also kills a shim that does not answer, together with its containers.
+// it. So a stop signal fails after signalTimeout, and SIGKILL also kills a shim that does not answer, together with its containers.
 func (t *Tasks) Signal(ctx context.Context, podUID, key string, number syscall.Signal) error {
 	patient, cancel := ctx, func() {}
 	if number == syscall.SIGKILL {
 		defer time.AfterFunc(hungAfter, func() { t.killHung(podUID, true) }).Stop()
 	} else {
-		patient, cancel = context.WithTimeout(ctx, signalPatience)
+		patient, cancel = context.WithTimeout(ctx, signalTimeout)
 	}
 	defer cancel()
 	_, err := t.client.TaskService().Kill(patient, &tasks.KillRequest{ContainerID: key, Signal: uint32(number)})
 	switch {
-	case Unanswered(ctx, err):
+	case IsTimeout(ctx, err):
 		return errors.New("cannot signal container: its shim does not answer")
 	case err != nil:
-		return fmt.Errorf("cannot signal container: %w", t.client.Native(err))
+		return fmt.Errorf("cannot signal container: %w", t.client.MapError(err))
 	}
 	return nil
 }
@@ -136,18 +136,18 @@ func (t *Tasks) Signal(ctx context.Context, podUID, key string, number syscall.S
 func (t *Tasks) Delete(ctx context.Context, podUID, key string) error {
 	service := t.client.TaskService()
 	_, err := service.Kill(ctx, &tasks.KillRequest{ContainerID: key, Signal: uint32(syscall.SIGKILL), All: true})
-	if err = t.client.Native(err); errors.Is(err, containerd.ErrUnavailable) {
+	if err = t.client.MapError(err); errors.Is(err, containerd.ErrUnavailable) {
 		return fmt.Errorf("cannot kill container: %w", err)
 	}
 	// The kill may have found no process, because it ended before or its shim died. Wait and Delete find out. If containerd was killed
 	// while it created the task, it knows the shim, but the shim does not know the task: Delete then ends the shim, and returns that
 	// there is no task.
 	if _, waitErr := service.Wait(ctx, &tasks.WaitRequest{ContainerID: key}); waitErr != nil {
-		if waitErr = t.client.Native(waitErr); ctx.Err() != nil || errors.Is(waitErr, containerd.ErrUnavailable) {
+		if waitErr = t.client.MapError(waitErr); ctx.Err() != nil || errors.Is(waitErr, containerd.ErrUnavailable) {
 			return fmt.Errorf("cannot wait for the container's end: %w", waitErr)
 		}
 	}
-	defer t.lock(podUID)()
+	defer t.lockPod(podUID)()
 	return t.deleteExited(ctx, key)
 }
 
@@ -156,7 +156,7 @@ func (t *Tasks) deleteExited(ctx context.Context, key string) error {
 	ctx, cancel := Uninterrupted(ctx)
 	defer cancel()
 	if _, err := t.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: key}); err != nil {
-		return fmt.Errorf("cannot delete the container's task: %w", t.client.Native(err))
+		return fmt.Errorf("cannot delete the container's task: %w", t.client.MapError(err))
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ func (t *Tasks) deleteExited(ctx context.Context, key string) error {
 func (t *Tasks) Pid(ctx context.Context, key string) (uint32, error) {
 	response, err := t.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: key})
 	if err != nil {
-		return 0, fmt.Errorf("cannot look for its process: %w", t.client.Native(err))
+		return 0, fmt.Errorf("cannot look for its process: %w", t.client.MapError(err))
 	}
 	switch response.Process.Status {
 	case task.Status_RUNNING:
@@ -176,18 +176,18 @@ func (t *Tasks) Pid(ctx context.Context, key string) (uint32, error) {
 	return 0, fmt.Errorf("it does not run: %w", containerd.ErrNotFound)
 }
 
-// EndCommand kills a command that was executed in a task, whatever its state, and deletes it from its shim.
-func (t *Tasks) EndCommand(ctx context.Context, key, id string) error {
+// KillExec kills a command that was executed in a task, whatever its state, and deletes it from its shim.
+func (t *Tasks) KillExec(ctx context.Context, key, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	service := t.client.TaskService()
 	if _, err := service.Kill(ctx, &tasks.KillRequest{ContainerID: key, ExecID: id, Signal: uint32(syscall.SIGKILL)}); err == nil {
 		if _, err := service.Wait(ctx, &tasks.WaitRequest{ContainerID: key, ExecID: id}); err != nil {
-			return t.client.Native(err)
+			return t.client.MapError(err)
 		}
 	}
 	_, err := service.DeleteProcess(ctx, &tasks.DeleteProcessRequest{ContainerID: key, ExecID: id})
-	return t.client.Native(err)
+	return t.client.MapError(err)
 }
 
 const (
@@ -196,10 +196,10 @@ const (
 	abandonedAfter = 7 * time.Second
 )
 
-// beingUndone reports whether containerd is still undoing an earlier creation of the same task, whose agent was killed in the middle of
+// isRollingBack reports whether containerd is still undoing an earlier creation of the same task, whose agent was killed in the middle of
 // it. Either the task's directory still exists ("mkdir .../<container>: file exists"), or it is removed while the new shim is started in
 // it: then the next step, whichever it is, fails with "no such file or directory".
-func beingUndone(err error) bool {
+func isRollingBack(err error) bool {
 	why, failed := startFailure(err)
 	return failed && (strings.Contains(why, "file exists") || strings.Contains(why, "no such file or directory") && !strings.Contains(why, "connect: "))
 }
@@ -236,9 +236,9 @@ func removeLeftover(err error, key string, age time.Duration) {
 	_ = os.Remove(dir)
 }
 
-// shimEnded reports whether containerd's error comes from a shim that was just exiting. When a create coincides with the deletion of the
+// isShimExitError reports whether containerd's error comes from a shim that was just exiting. When a create coincides with the deletion of the
 // pod's last task, the error is "ttrpc: closed" or "failed to start shim: ... connect: no such file or directory".
-func shimEnded(err error) bool {
+func isShimExitError(err error) bool {
 	return slices.ContainsFunc([]string{"ttrpc: closed", "failed to start shim", "connect: "}, func(sign string) bool {
 		return strings.Contains(err.Error(), sign)
 	})

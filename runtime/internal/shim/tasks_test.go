@@ -22,8 +22,8 @@ func TestWordsOfContainerd(t *testing.T) {
 		{"ttrpc: closed", false, true},
 		{"runc create failed: exec: \"nothing\": executable file not found in $PATH", false, false},
 	} {
-		if err := errors.New(test.words); beingUndone(err) != test.undoing || shimEnded(err) != test.ended {
-			t.Errorf("%s: being undone %t, shim ended %t", test.words, beingUndone(err), shimEnded(err))
+		if err := errors.New(test.words); isRollingBack(err) != test.undoing || isShimExitError(err) != test.ended {
+			t.Errorf("%s: being undone %t, shim ended %t", test.words, isRollingBack(err), isShimExitError(err))
 		}
 	}
 }

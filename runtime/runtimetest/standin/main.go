@@ -28,14 +28,14 @@ import (
 	"time"
 )
 
-// orders are /standin.json.
-type orders struct {
+// config are /standin.json.
+type config struct {
 	Exec   [][]string       `json:"exec"`   // command lines of probes and hooks
 	Listen map[int32]string `json:"listen"` // port -> http, https or udp
 }
 
 func main() {
-	var o orders
+	var o config
 	data, err := os.ReadFile("/standin.json")
 	if err == nil {
 		err = json.Unmarshal(data, &o)
@@ -49,7 +49,7 @@ func main() {
 	}
 }
 
-func run(o orders) error {
+func run(o config) error {
 	end := make(chan os.Signal, 1)
 	signal.Notify(end, syscall.SIGTERM, syscall.SIGUSR1)
 	for port, kind := range o.Listen {

@@ -11,22 +11,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The pause before the next try to connect to containerd grows from followPauseMin to followPauseMax.
+// The pause before the next try to connect to containerd grows from reconnectDelayMin to reconnectDelayMax.
 const (
-	followPauseMin = 50 * time.Millisecond
-	followPauseMax = 2 * time.Second
+	reconnectDelayMin = 50 * time.Millisecond
+	reconnectDelayMax = 2 * time.Second
 )
 
-// follow keeps a session with containerd until ctx ends.
-func (r *Runtime) follow(ctx context.Context) {
-	pause := followPauseMin
+// run keeps a session with containerd until ctx ends.
+func (r *Runtime) run(ctx context.Context) {
+	pause := reconnectDelayMin
 	for ctx.Err() == nil {
-		connected, err := r.session(ctx)
+		connected, err := r.runSession(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		if connected {
-			pause = followPauseMin
+			pause = reconnectDelayMin
 			r.hub.publish(Event{Kind: EventDisconnected, At: time.Now()})
 		}
 		r.log.Debug("no session with containerd", "error", err, "again", pause)
@@ -34,19 +34,19 @@ func (r *Runtime) follow(ctx context.Context) {
 		case <-ctx.Done():
 		case <-time.After(pause):
 		}
-		pause = min(2*pause, followPauseMax)
+		pause = min(2*pause, reconnectDelayMax)
 	}
 }
 
-// session follows containerd's events until the stream breaks. It reports whether it has published EventConnected.
-func (r *Runtime) session(ctx context.Context) (connected bool, err error) {
+// runSession follows containerd's events until the stream breaks. It reports whether it has published EventConnected.
+func (r *Runtime) runSession(ctx context.Context) (connected bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := r.client.Listen(ctx, r.cfg.Pulse, "/tasks/exit", "/tasks/oom")
+	stream, err := r.client.SubscribeEvents(ctx, r.cfg.Pulse, "/tasks/exit", "/tasks/oom")
 	if err != nil {
 		return false, err
 	}
-	running, err := r.findContainers(ctx)
+	running, err := r.syncContainers(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -56,7 +56,7 @@ func (r *Runtime) session(ctx context.Context) (connected bool, err error) {
 		r.watchLogWriter(key, pid)
 	}
 	r.done.Go(func() { r.killAbandoned(ctx) })
-	return true, stream.Follow(ctx, func(e *events.Envelope) { r.handleEvent(ctx, e) })
+	return true, stream.Run(ctx, func(e *events.Envelope) { r.handleEvent(ctx, e) })
 }
 
 // handleEvent publishes an event from containerd as an Event.
@@ -75,16 +75,16 @@ func (r *Runtime) handleEvent(ctx context.Context, envelope *events.Envelope) {
 		if e.ExitedAt != nil {
 			at = e.ExitedAt.AsTime()
 		}
-		c := r.known.get(e.ContainerID)
-		if c.reaper {
+		c := r.cache.get(e.ContainerID)
+		if c.isReaper {
 			r.log.Debug("the reaper of a shared process namespace ended", "pod", c.podUID, "code", e.ExitStatus)
 			return // the exits of the pod's containers are reported
 		}
-		if e.ExitStatus == exitKilled && !c.oomKilled && r.cgroups.OOMKills(c.podUID, e.ContainerID) > c.oomKills {
+		if e.ExitStatus == exitKilled && !c.oomKilled && r.cgroups.OOMKills(c.podUID, e.ContainerID) > c.oomBaseline {
 			r.reportOOM(ctx, e.ContainerID, at)
 		}
 		r.hub.publish(Event{Kind: EventExit, ContainerID: c.id, PodUID: c.podUID, ExitCode: int32(e.ExitStatus), At: at})
-		r.collectSoon(ctx, e.ContainerID)
+		r.scheduleTaskDeletion(ctx, e.ContainerID)
 	case *apievents.TaskOOM:
 		r.reportOOM(ctx, e.ContainerID, envelope.Timestamp)
 	}
@@ -97,19 +97,19 @@ func (r *Runtime) handleEvent(ctx context.Context, envelope *events.Envelope) {
 // exitKilled is the exit code of a process that SIGKILL ended.
 const exitKilled = 128 + uint32(unix.SIGKILL)
 
-// countKills stores the number of kills so far: they are not reported for this container.
-func (r *Runtime) countKills(key string) {
-	r.known.countKills(key, r.cgroups.OOMKills(r.known.get(key).podUID, key), false)
+// resetOOMBaseline stores the number of kills so far: they are not reported for this container.
+func (r *Runtime) resetOOMBaseline(key string) {
+	r.cache.setOOMBaseline(key, r.cgroups.OOMKills(r.cache.get(key).podUID, key), false)
 }
 
 // reportOOM reports that the kernel killed a process of a container because memory ran out.
 func (r *Runtime) reportOOM(ctx context.Context, key string, at time.Time) {
-	c := r.known.get(key)
-	if c.reaper {
+	c := r.cache.get(key)
+	if c.isReaper {
 		return
 	}
-	r.known.countKills(key, r.cgroups.OOMKills(c.podUID, key), r.cgroups.Unified)
-	r.known.update(key, func(c *knownContainer) { c.oomKilled = true }) // before the event: its readers look at the container's status
+	r.cache.setOOMBaseline(key, r.cgroups.OOMKills(c.podUID, key), r.cgroups.Unified)
+	r.cache.update(key, func(c *cachedContainer) { c.oomKilled = true }) // before the event: its readers look at the container's status
 	r.hub.publish(Event{Kind: EventOOM, ContainerID: c.id, PodUID: c.podUID, At: at})
 	if c.oomKilled {
 		return // it is recorded already

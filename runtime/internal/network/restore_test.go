@@ -14,7 +14,7 @@ func TestRulesOfNftables(t *testing.T) {
 	}
 	for network := range rules {
 		for of, rule := range rules {
-			if got := complete(rule, network, uid); got != (of == network) {
+			if got := containsPodRules(rule, network, uid); got != (of == network) {
 				t.Errorf("the rule of %s is taken for that of %s: %t", of, network, got)
 			}
 		}

@@ -19,15 +19,15 @@ import (
 // restoreRules restores the rules and records that pods of the built-in network need, and removes the rules of pods that are gone. It
 // reports whether any rules were missing.
 func (n *Network) restoreRules(ctx context.Context) (missing bool, err error) {
-	if !n.used() {
+	if !n.mayHaveRules() {
 		return false, nil
 	}
-	if err := n.exec.take(ctx); err != nil {
+	if err := n.exec.acquireLock(ctx); err != nil {
 		return false, err
 	}
 	errs := []error{n.restoreRecords(ctx)}
 	attachments, err := n.cni.GetCachedAttachments("")
-	attachments = slices.DeleteFunc(attachments, func(a *libcni.NetworkAttachment) bool { return !n.links.exists(a.ContainerID) })
+	attachments = slices.DeleteFunc(attachments, func(a *libcni.NetworkAttachment) bool { return !n.links.hasNetNS(a.ContainerID) })
 	if err == nil && len(attachments) > 0 {
 		err = n.allowForwarding(ctx)
 	}
@@ -67,16 +67,16 @@ func (n *Network) hasRules(a *libcni.NetworkAttachment, v4, v6 string) (bool, er
 		if strings.Contains(address, ":") {
 			rules = v6
 		}
-		if !complete(rules, a.Network, a.ContainerID) {
+		if !containsPodRules(rules, a.Network, a.ContainerID) {
 			return false, nil
 		}
 	}
 	return true, nil
 }
 
-// complete reports whether a list of rules has those of an attachment. With iptables these are the jumps to the pod's chain, which the
+// containsPodRules reports whether a list of rules has those of an attachment. With iptables these are the jumps to the pod's chain, which the
 // plugins create last, and to those that the published ports of all pods share; with nftables there are comments.
-func complete(rules, network, podUID string) bool {
+func containsPodRules(rules, network, podUID string) bool {
 	if !strings.HasSuffix(network, portsSuffix) {
 		return strings.Contains(rules, "-j "+utils.FormatChainName(network, podUID)) || strings.Contains(rules, ", id: "+podUID+`"`)
 	}
@@ -107,7 +107,7 @@ func natRules(ctx context.Context) (v4, v6 string, err error) {
 // it.
 func (n *Network) restoreAttachment(ctx context.Context, podUID string, ports bool) error {
 	defer n.Lock(podUID)()
-	attached, err := n.attachment(podUID, false)
+	attached, err := n.cachedAttachment(podUID, false)
 	if attached == nil || err != nil {
 		return err
 	}
@@ -116,9 +116,9 @@ func (n *Network) restoreAttachment(ctx context.Context, podUID string, ports bo
 		return err
 	}
 	if !ports {
-		return n.masquerade(attached, result)
+		return n.restoreMasquerade(attached, result)
 	}
-	published, err := n.attachment(podUID, true)
+	published, err := n.cachedAttachment(podUID, true)
 	if published == nil || err != nil {
 		return err
 	}
@@ -137,8 +137,8 @@ func (n *Network) restoreAttachment(ctx context.Context, podUID string, ports bo
 	return err
 }
 
-// masquerade creates the same rules for a pod as the bridge plugin, which will also remove them.
-func (n *Network) masquerade(a *libcni.NetworkAttachment, result types.Result) error {
+// restoreMasquerade creates the same rules for a pod as the bridge plugin, which will also remove them.
+func (n *Network) restoreMasquerade(a *libcni.NetworkAttachment, result types.Result) error {
 	converted, err := cni.NewResultFromResult(result)
 	if err != nil {
 		return err

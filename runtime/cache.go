@@ -1,0 +1,104 @@
+package runtime
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+// containerCache holds what the agent knows of containers besides containerd's records, by containerd's id for them.
+type containerCache struct {
+	mu    sync.Mutex
+	byKey map[string]cachedContainer
+}
+
+type cachedContainer struct {
+	id, podUID       string
+	startedAt        time.Time // zero: not yet, or by an earlier agent
+	oomKilled        bool
+	oomBaseline      int  // the value of cgroup.Host.OOMKills up to which kills are not reported any more
+	hasLogWriter     bool // a picket-logger writes its output
+	writerLost       bool // its picket-logger died
+	isReaper         bool // it keeps a shared process namespace and is not one of the pod's containers
+	shimUnresponsive bool // its shim did not answer when the agent found it: whether it is logged is not known
+}
+
+// get returns what is known of a container; only the id if it was never added.
+func (k *containerCache) get(key string) cachedContainer {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if c, ok := k.byKey[key]; ok {
+		return c
+	}
+	return cachedContainer{id: key}
+}
+
+// add adds a container. If it is there already, what else is known of it is kept.
+func (k *containerCache) add(key string, met cachedContainer) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	c := k.byKey[key]
+	c.id, c.podUID, c.hasLogWriter, c.shimUnresponsive = met.id, met.podUID, c.hasLogWriter || met.hasLogWriter, met.shimUnresponsive
+	k.byKey[key] = c
+}
+
+func (k *containerCache) addReaper(key, podUID string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.byKey[key] = cachedContainer{id: key, podUID: podUID, isReaper: true}
+}
+
+// reaperPodUIDs lists the pods that have one.
+func (k *containerCache) reaperPodUIDs() (podUIDs []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, c := range k.byKey {
+		if c.isReaper {
+			podUIDs = append(podUIDs, c.podUID)
+		}
+	}
+	return podUIDs
+}
+
+// update changes what is known of a container, unless it was removed.
+func (k *containerCache) update(key string, change func(*cachedContainer)) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if c, ok := k.byKey[key]; ok {
+		change(&c)
+		k.byKey[key] = c
+	}
+}
+
+func (k *containerCache) setStartedAt(key string, at time.Time) {
+	k.update(key, func(c *cachedContainer) {
+		if c.startedAt.IsZero() {
+			c.startedAt = at
+		}
+	})
+}
+
+// setOOMBaseline stores how many kills are not reported any more, for a container or, with pod, for all containers of its pod.
+func (k *containerCache) setOOMBaseline(key string, kills int, pod bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for other, c := range k.byKey {
+		if other == key || pod && c.podUID == k.byKey[key].podUID {
+			c.oomBaseline = kills
+			k.byKey[other] = c
+		}
+	}
+}
+
+func (k *containerCache) keys() []string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.Collect(maps.Keys(k.byKey))
+}
+
+func (k *containerCache) remove(key string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	delete(k.byKey, key)
+}
