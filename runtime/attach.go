@@ -27,9 +27,9 @@ const (
 
 // AttachConfig connects a caller's streams with a container's.
 type AttachConfig struct {
-	Stdin  io.Reader // nil: none; a container without a terminal takes none
+	Stdin  io.Reader // nil for no input; ignored for a container without a terminal
 	Stdout io.Writer
-	Stderr io.Writer // a container with a terminal writes nothing there
+	Stderr io.Writer // unused for a container with a terminal
 	// Resize delivers terminal sizes until it is closed; may be nil.
 	Resize <-chan TerminalSize
 }
@@ -42,8 +42,8 @@ func (r *Runtime) attachPaths(key string) (output, input string) {
 	return base + ".out", base + ".in"
 }
 
-// createInputPipe creates the pipe for the input of a container with a terminal and returns its path; "" for any other container. The shim
-// opens the other end.
+// createInputPipe creates the stdin FIFO of a container with a terminal and returns its path, or "" for any other container. The shim opens
+// the other end.
 func (r *Runtime) createInputPipe(key string, c ContainerConfig) (string, error) {
 	if !c.TTY || !c.Stdin {
 		return "", nil
@@ -59,15 +59,13 @@ func (r *Runtime) createInputPipe(key string, c ContainerConfig) (string, error)
 	return path, nil
 }
 
-// removeAttach removes the socket and the pipe.
 func (r *Runtime) removeAttach(key string) error {
 	output, input := r.attachPaths(key)
 	return errors.Join(os.RemoveAll(output), os.RemoveAll(input))
 }
 
-// Attach copies the output of a running container, from now on, until the container or ctx ends. If the container has a terminal, Attach
-// also copies Stdin to it. A read from Stdin that is then still waiting ends when the caller's reader does. ErrNotFound: the container
-// does not run.
+// Attach streams the new output of a running container until the container exits or ctx is done. If the container has a terminal, Attach
+// also copies Stdin to it. A pending read from Stdin is not interrupted. It returns ErrNotFound if the container is not running.
 func (r *Runtime) Attach(ctx context.Context, id string, a AttachConfig) error {
 	key := containerKey(id)
 	output, terminal := r.attachPaths(key)
@@ -80,7 +78,7 @@ func (r *Runtime) Attach(ctx context.Context, id string, a AttachConfig) error {
 	if a.Stdin != nil {
 		input, err := os.OpenFile(terminal, os.O_WRONLY|unix.O_NONBLOCK, 0)
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // its pod does not set both stdin and tty: as with a kubelet, its output is copied all the same
+		case errors.Is(err, fs.ErrNotExist): // the pod does not set both stdin and tty; like the kubelet, stream the output anyway
 		case err != nil:
 			return fmt.Errorf("cannot type to the container: %w", err)
 		default:

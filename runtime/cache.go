@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// containerCache holds what the agent knows of containers besides containerd's records, by containerd's id for them.
+// containerCache holds the container state that containerd does not store, by container key.
 type containerCache struct {
 	mu    sync.Mutex
 	byKey map[string]cachedContainer
@@ -15,16 +15,16 @@ type containerCache struct {
 
 type cachedContainer struct {
 	id, podUID       string
-	startedAt        time.Time // zero: not yet, or by an earlier agent
+	startedAt        time.Time // zero if not started yet, or started by a previous agent
 	oomKilled        bool
-	oomBaseline      int  // the value of cgroup.Host.OOMKills up to which kills are not reported any more
+	oomBaseline      int  // the value of cgroup.Host.OOMKills up to which kills are not reported
 	hasLogWriter     bool // a picket-logger writes its output
 	writerLost       bool // its picket-logger died
-	isReaper         bool // it keeps a shared process namespace and is not one of the pod's containers
-	shimUnresponsive bool // its shim did not answer when the agent found it: whether it is logged is not known
+	isReaper         bool // it holds a shared process namespace and is not one of the pod's containers
+	shimUnresponsive bool // its shim did not respond when the agent listed it, so hasLogWriter is unknown
 }
 
-// get returns what is known of a container; only the id if it was never added.
+// get returns the entry of a container. For an unknown container only the ID is set.
 func (k *containerCache) get(key string) cachedContainer {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -34,7 +34,7 @@ func (k *containerCache) get(key string) cachedContainer {
 	return cachedContainer{id: key}
 }
 
-// add adds a container. If it is there already, what else is known of it is kept.
+// add adds a container, or updates the identity and shim state of an existing entry.
 func (k *containerCache) add(key string, met cachedContainer) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -49,7 +49,6 @@ func (k *containerCache) addReaper(key, podUID string) {
 	k.byKey[key] = cachedContainer{id: key, podUID: podUID, isReaper: true}
 }
 
-// reaperPodUIDs lists the pods that have one.
 func (k *containerCache) reaperPodUIDs() (podUIDs []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -61,7 +60,7 @@ func (k *containerCache) reaperPodUIDs() (podUIDs []string) {
 	return podUIDs
 }
 
-// update changes what is known of a container, unless it was removed.
+// update modifies the entry of a container, unless it was removed.
 func (k *containerCache) update(key string, change func(*cachedContainer)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -79,7 +78,7 @@ func (k *containerCache) setStartedAt(key string, at time.Time) {
 	})
 }
 
-// setOOMBaseline stores how many kills are not reported any more, for a container or, with pod, for all containers of its pod.
+// setOOMBaseline sets oomBaseline for a container or, if pod is true, for all containers of its pod.
 func (k *containerCache) setOOMBaseline(key string, kills int, pod bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

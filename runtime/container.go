@@ -42,8 +42,8 @@ const (
 // undoTimeout bounds the clean-up after a failed create.
 const undoTimeout = 20 * time.Second
 
-// containerKey returns containerd's id for a container. containerd refuses ids that are longer than 76 characters or contain "--"; these
-// are replaced by a hash.
+// containerKey returns containerd's ID for a container. containerd rejects IDs that are longer than 76 characters or contain "--", so those
+// are hashed.
 func containerKey(id string) string {
 	if identifiers.Validate(id) == nil {
 		return id
@@ -52,9 +52,8 @@ func containerKey(id string) string {
 	return "c" + hex.EncodeToString(sum[:])
 }
 
-// CreateContainer creates the snapshot, the container and its task, but does not start the process. A container that already has its
-// task, or has exited, is left as it is. ErrNotFound: the image or the pod's namespaces are gone. ErrStart: runc could not create the
-// process.
+// CreateContainer creates the snapshot, the container and its task, but does not start the process. It does nothing if the container
+// already has a task or has exited. It returns ErrNotFound if the image or the pod's namespaces are gone, and ErrStart if runc fails.
 func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error {
 	key := containerKey(c.ID)
 	img, err := r.images.Unpacked(ctx, c.Image)
@@ -82,12 +81,12 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 	if err != nil {
 		return fmt.Errorf("cannot create container: %w", r.client.MapError(err))
 	}
-	if err = r.exits().Forget(key); err == nil { // an older release leaves it when it removes a container
+	if err = r.exits().Forget(key); err == nil { // an older release leaves the exit status behind when it removes a container
 		err = r.createTask(ctx, record, c, img)
 	}
 	if err == nil {
-		// The container has joined another namespace than the target's if the target's pid was reused. This is ruled out if the target still
-		// runs: a task's id is never used twice.
+		// Had the target's PID been reused, the container would have joined the wrong namespace. A target that still runs rules this out,
+		// because task IDs are never reused.
 		_, err = r.targetPid(ctx, c)
 	}
 	if err != nil {
@@ -100,7 +99,7 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 	return nil
 }
 
-// keepIfComplete reports whether an earlier call created the container completely. If it created only a part, that part is removed.
+// keepIfComplete reports whether an earlier call created the container completely. It removes a partially created container.
 func (r *Runtime) keepIfComplete(ctx context.Context, key string) (bool, error) {
 	_, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: key})
 	if _, exited := r.exits().Get(key); err == nil || exited {
@@ -112,7 +111,7 @@ func (r *Runtime) keepIfComplete(ctx context.Context, key string) (bool, error) 
 	return false, r.deleteContainer(ctx, key)
 }
 
-// undoCreate cleans up after a failed create, even if the caller's context has ended.
+// undoCreate cleans up after a failed create, even if ctx is done.
 func (r *Runtime) undoCreate(ctx context.Context, id string, cause error) {
 	if errors.Is(cause, ErrUnavailable) {
 		return // the next create or remove with the same id cleans up
@@ -124,7 +123,6 @@ func (r *Runtime) undoCreate(ctx context.Context, id string, cause error) {
 	}
 }
 
-// containerRecord returns the container's record for containerd.
 func (r *Runtime) containerRecord(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (containers.Container, error) {
 	spec, err := r.containerSpec(ctx, key, c, img)
 	if err != nil {
@@ -162,7 +160,7 @@ func runcRuntime(c cgroup.Host) containers.RuntimeInfo {
 	return containers.RuntimeInfo{Name: plugins.RuntimeRuncV2, Options: encoded}
 }
 
-// createTask makes the container's file system and its process, which waits to be started.
+// createTask creates the container's root file system and its process, which waits to be started.
 func (r *Runtime) createTask(ctx context.Context, record containers.Container, c ContainerConfig, img *image.Unpacked) error {
 	mounts, err := r.prepareSnapshot(ctx, record, img)
 	if err == nil {
@@ -206,7 +204,7 @@ func (r *Runtime) prepareSnapshot(ctx context.Context, record containers.Contain
 	return mounts, nil
 }
 
-// rootfsMounts returns the mounts that the shim makes for the container's file system. All files in it get the SELinux label, if there is one.
+// rootfsMounts returns the mounts of the container's root file system for the shim. A non-empty SELinux label applies to all files.
 func rootfsMounts(mounts []mount.Mount, label string) []*types.Mount {
 	var list []*types.Mount
 	for _, m := range mounts {
@@ -273,7 +271,7 @@ func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 		return fmt.Errorf("cannot start container: %w", lookErr)
 	case status.State == ContainerRunning:
 		return nil
-	case status.State == ContainerExited && released: // it ended before `runc start` reached it
+	case status.State == ContainerExited && released: // the process exited before `runc start` reached it
 		r.cache.setStartedAt(key, began)
 		return nil
 	case status.State == ContainerUnknown:
@@ -299,7 +297,7 @@ func (r *Runtime) watchLogWriter(key string, pid int) {
 // are no error. There may be no EventExit for a process that is killed here, because the shim ends too soon.
 func (r *Runtime) RemoveContainer(ctx context.Context, id string) error {
 	key := containerKey(id)
-	r.writers.Forget(key) // the log writer ends with the task, as it should
+	r.writers.Forget(key) // the log writer is expected to exit with the task
 	if err := r.deleteContainer(ctx, key); err != nil {
 		return err
 	}
@@ -307,7 +305,7 @@ func (r *Runtime) RemoveContainer(ctx context.Context, id string) error {
 	return r.removeAttach(key)
 }
 
-// deleteContainer deletes the record last, so that a removal that was interrupted can be repeated.
+// deleteContainer deletes the container record last, so that an interrupted removal can be retried.
 func (r *Runtime) deleteContainer(ctx context.Context, key string) error {
 	podUID := r.cache.get(key).podUID
 	if err := r.tasks.Delete(ctx, podUID, key); err != nil && !errors.Is(err, ErrNotFound) {

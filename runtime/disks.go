@@ -9,7 +9,7 @@ import (
 	stats2 "github.com/containerd/cgroups/v3/cgroup2/stats"
 )
 
-// disksOf converts a shim's figures of disks, of cgroup v1 or v2.
+// disksOf converts the disk metrics of cgroup v1 or v2.
 func disksOf(figures any) (list []DiskUsage) {
 	switch f := figures.(type) {
 	case *stats.Metrics:

@@ -22,21 +22,21 @@ import (
 )
 
 const (
-	// execDrainTimeout bounds the wait for output after the command has ended: processes that it left in the background may keep its pipes
-	// open. The time in which the caller is still busy with earlier output does not count. This is checked every execDrainInterval.
+	// execDrainTimeout bounds the wait for output after the command has exited, because its background processes may keep the pipes open.
+	// Time spent writing to the caller, sampled every execDrainInterval, does not count.
 	execDrainTimeout  = 2 * time.Second
 	execDrainInterval = 50 * time.Millisecond
 	// execCleanupTimeout bounds the time to kill and remove a command whose caller is gone.
 	execCleanupTimeout = 10 * time.Second
 )
 
-// Exec runs a command in the container, as the container's user and with its environment, and returns its exit code. When ctx
-// ends the command is killed. Exec returns when the command has ended and its output is written; a read from Stdin that is
-// then still waiting ends when the caller's reader does. ErrNotFound: the container does not run. ErrStart: no such command.
+// Exec runs a command in the container, with the container's user and environment, and returns the exit code once all output is written.
+// The command is killed when ctx is done. A pending read from Stdin is not interrupted. Exec returns ErrNotFound if the container is not
+// running, and ErrStart if the command cannot be started.
 func (r *Runtime) Exec(ctx context.Context, id string, e ExecConfig) (int, error) {
 	ctx = r.client.Context(ctx)
 	ctr, err := r.client.LoadContainer(ctx, containerKey(id))
-	if errdefs.IsDeadlineExceeded(err) { // this call involves only containerd, so the timeout says nothing about the container
+	if errdefs.IsDeadlineExceeded(err) { // this call involves only containerd, so the timeout is not the container's fault
 		return 0, fmt.Errorf("cannot run in container: %w: %w", ErrUnavailable, err)
 	}
 	if err != nil {
@@ -83,7 +83,7 @@ func execProcess(p *specs.Process, e ExecConfig) *specs.Process {
 	return p
 }
 
-// execSession is one command that is being run.
+// execSession is one running command of Exec.
 type execSession struct {
 	runtime *Runtime
 	id      string // of the container
@@ -106,7 +106,7 @@ func (x *execSession) ioCreator(dir string) cio.Creator {
 	return cio.NewCreator(append(opts, cio.WithStreams(in, x.stdout, x.stderr))...)
 }
 
-// run starts the command and waits for its end.
+// run starts the command and waits for it to exit.
 func (x *execSession) run(ctx context.Context) (code int, err error) {
 	clean := true
 	defer func() {
@@ -204,7 +204,7 @@ func (x *execSession) drainOutput(ctx context.Context) (complete bool) {
 	return false
 }
 
-// delete kills the command if it still runs and removes every trace of it.
+// delete kills the command if it still runs, and removes its process and pipes.
 func (x *execSession) delete(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), execCleanupTimeout)
 	defer cancel()
@@ -216,13 +216,12 @@ func (x *execSession) delete(ctx context.Context) {
 	if err != nil && !errdefs.IsNotFound(err) && !errdefs.IsFailedPrecondition(err) {
 		x.runtime.log.Debug("cannot kill a command", "error", err)
 	}
-	x.closeStreams() // Delete waits until nothing is copied any more
+	x.closeStreams() // Delete blocks until the streams are closed
 	if _, err := x.process.Delete(ctx); err != nil && !errdefs.IsNotFound(err) {
 		x.runtime.log.Debug("cannot remove a command's process", "error", err)
 	}
 }
 
-// closeStreams removes the pipes.
 func (x *execSession) closeStreams() {
 	x.process.IO().Cancel()
 	if err := x.process.IO().Close(); err != nil {
@@ -242,7 +241,7 @@ func (x *execSession) waitForExit(ctx context.Context) error {
 	return nil
 }
 
-// execInput is a command's input. It closes ended at the end of the input.
+// execInput is a command's stdin. It closes eof at the end of the input.
 type execInput struct {
 	io.Reader
 	once sync.Once
@@ -298,17 +297,17 @@ func (o *execOutput) close() {
 	o.closed = true
 }
 
-// abandonedExec is a command of Exec that ran when an earlier agent was killed.
+// abandonedExec is an Exec command that was running when a previous agent was killed.
 type abandonedExec struct {
 	id    string
 	dir   string     // of its pipes
 	pipes []*os.File // for reading
 }
 
-// findAbandonedExecs finds these commands by their output pipes, which are in a directory for each command. It has to be called before
-// this agent runs any command.
+// findAbandonedExecs finds abandoned commands by their output pipes, which are in one directory per command. It must be called before this
+// agent runs any command.
 //
-// It opens the pipes, because a shim that was just starting a command waits for their reader. Until then the shim answers no request
+// It opens the pipes, because a shim that was starting a command blocks until they have a reader. Until then the shim answers no request
 // about the pod's containers and does not notice their exits.
 func findAbandonedExecs(runDir string) (commands []abandonedExec) {
 	outputs, _ := filepath.Glob(filepath.Join(runDir, "exec", "*", "*-stdout")) // the pattern is well-formed
@@ -325,8 +324,8 @@ func findAbandonedExecs(runDir string) (commands []abandonedExec) {
 	return commands
 }
 
-// killAbandoned kills these commands and removes their pipes. Nothing reads their output any more, so they would stay until their
-// container ends. If the connection to containerd is lost meanwhile, the next session does the rest.
+// killAbandoned kills the abandoned commands and removes their pipes. Their output has no reader, so they would otherwise stay until their
+// container exits. If the connection to containerd is lost, the next session finishes the work.
 func (r *Runtime) killAbandoned(ctx context.Context) {
 	for _, c := range r.abandoned {
 		if _, err := os.Stat(c.dir); err != nil {
@@ -348,8 +347,7 @@ func (r *Runtime) killAbandoned(ctx context.Context) {
 	}
 }
 
-// killInAllContainers kills a command in every container, because the agent does not know in which one it runs. It reports whether all
-// containers answered.
+// killInAllContainers kills a command in every container, because its container is unknown. It reports whether all shims responded.
 func (r *Runtime) killInAllContainers(ctx context.Context, id string) (all bool) {
 	all = true
 	for _, key := range r.cache.keys() {

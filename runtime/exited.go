@@ -10,7 +10,7 @@ import (
 
 const (
 	// taskDeletionDelay is the time from a container's exit to the deletion of its task. The next attempt, or the container after an init
-	// container, is created meanwhile: it does not wait for the deletion, and finds the pod's shim still running.
+	// container, is created meanwhile, so it does not wait for the deletion and reuses the pod's shim.
 	taskDeletionDelay = 250 * time.Millisecond
 	// taskDeletionDelayMax bounds the time between two tries to delete a task.
 	taskDeletionDelayMax = time.Minute
@@ -39,8 +39,8 @@ func (r *Runtime) deleteExitedTask(ctx context.Context, key string) error {
 	return r.exits().Collect(ctx, c.podUID, key)
 }
 
-// scheduleTaskDeletion deletes the task of a container that has exited, in the background. It retries until ctx, that of the session with
-// containerd, ends: the next session finds the task again.
+// scheduleTaskDeletion deletes the task of an exited container in the background. It retries until ctx, the context of the containerd
+// session, is done. The next session finds the task again.
 func (r *Runtime) scheduleTaskDeletion(ctx context.Context, key string) {
 	r.done.Go(func() {
 		for delay := taskDeletionDelay; ; delay = min(4*delay, taskDeletionDelayMax) {

@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// queueLimit bounds the events that wait for one reader. If there are more, one EventConnected replaces them all.
+// queueLimit bounds the events that are queued for one subscriber.
 const queueLimit = 1024
 
 // eventHub delivers events to all subscribers. It remembers whether containerd is connected, for later subscribers.
 type eventHub struct {
-	mu            sync.Mutex // protects the readers too
+	mu            sync.Mutex // also protects the fields of the subscriptions
 	subscriptions []*subscription
 	connected     bool
 	closed        bool
@@ -21,15 +21,14 @@ type eventHub struct {
 	overflows atomic.Uint64
 }
 
-// subscription is one subscription. Events wait in its queue until they are taken.
+// subscription holds the undelivered events of one subscriber.
 type subscription struct {
 	queue  []Event
-	wake   chan struct{} // there is something in the queue, or the hub is closed
+	wake   chan struct{} // signaled when an event is queued or the hub is closed
 	closed bool
 }
 
-// enqueue queues an event. It reports false when the queue was full: one EventConnected then replaces the queue, and the reader lists the
-// containers anew.
+// enqueue queues an event. If the queue is full, it reports false and replaces the queue by an EventConnected, which triggers a relist.
 func (q *subscription) enqueue(e Event) bool {
 	fits := len(q.queue) < queueLimit
 	if fits {
@@ -58,7 +57,7 @@ func (h *eventHub) dequeueAll(q *subscription) (queue []Event, end bool) {
 	return queue, q.closed
 }
 
-// publish queues an event for every reader; it never waits.
+// publish queues an event for every subscriber. It never blocks.
 func (h *eventHub) publish(e Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -93,7 +92,6 @@ func (h *eventHub) unsubscribe(q *subscription) {
 	h.subscriptions = slices.DeleteFunc(h.subscriptions, func(x *subscription) bool { return x == q })
 }
 
-// close ends every subscription.
 func (h *eventHub) close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -135,5 +133,5 @@ func (r *Runtime) Subscribe(ctx context.Context) <-chan Event {
 	return events
 }
 
-// Overflows counts how often a reader of Subscribe was so slow that it had to list anew.
+// Overflows returns how often a subscriber was so slow that it had to relist the containers.
 func (r *Runtime) Overflows() uint64 { return r.hub.overflows.Load() }

@@ -17,12 +17,12 @@ const (
 	PullNever        PullPolicy = image.PullNever
 )
 
-// ImageRequest asks for an image.
+// ImageRequest specifies an image to pull or resolve.
 type ImageRequest struct {
 	Ref    string // as in the manifest, normalised by EnsureImage ("busybox" = docker.io/library/busybox:latest)
 	Policy PullPolicy
-	// Digest is what the tag in Ref means for this request ("sha256:..."), whatever the registry says now; "" leaves that to the policy.
-	// ResolveImage returns it unless a registry answers that it does not have that image any more.
+	// Digest pins the tag in Ref ("sha256:..."), regardless of what the registry serves now. If it is empty, the pull policy decides.
+	// ResolveImage returns it unless a registry responds that the image no longer exists.
 	Digest string
 	// Credentials by registry host, tried in order; from imagePullSecrets.
 	Credentials []Credential
@@ -45,14 +45,13 @@ type ImageCollection image.Collection
 // Short reports whether too little was freed: the images that fill the disk are in use, or other files fill it.
 func (c ImageCollection) Short() bool { return image.Collection(c).Short() }
 
-// EnsureImage makes the image present and unpacked, following the pull policy. With policy Always, an image that is present is used when
-// the registry cannot be reached (Image.Warning is set then), and an image that was imported from ImagesDir is used without asking the
-// registry. Equal requests share one pull. A pull may take any time, but fails when the registry stops answering.
+// EnsureImage makes the image present and unpacked, following the pull policy. With policy Always, a local image is used if the registry is
+// unreachable (Image.Warning is then set), and an image from ImagesDir is used without contacting the registry. Equal requests share one
+// pull. A pull has no deadline, but fails when the registry stops responding. The error is ErrInvalidImageName, ErrImageNeverPull,
+// ErrUnavailable, or contains the registry's response in plain text.
 //
-// It returns ErrInvalidImageName, ErrImageNeverPull, ErrUnavailable, or an error with the registry's answer in plain text.
-//
-// With a Digest, an image with that digest is made present, and the tag is given to it if it was pulled. Only an archive in ImagesDir may say
-// something else. It returns ErrImageGone if a registry answers and does not have the digest.
+// If Digest is set, that image is made present, and is tagged if it was pulled. Only an archive in ImagesDir overrides the digest. The
+// error is ErrImageGone if a registry responds that it does not have the digest.
 func (r *Runtime) EnsureImage(ctx context.Context, request ImageRequest) (Image, error) {
 	if request.RegistryOnly {
 		ctx = image.OnlyRegistry(ctx)
@@ -66,9 +65,9 @@ func (r *Runtime) EnsureImage(ctx context.Context, request ImageRequest) (Image,
 	return Image(i), err
 }
 
-// ResolveImage returns the digest that a reference means here, following the pull policy like EnsureImage, but an archive in ImagesDir only
-// counts with policy Never. It pulls nothing, and with policy Never it asks no registry. It returns the same errors. With a Digest, Warning says
-// why no registry delivers that; it is empty if only the login was refused.
+// ResolveImage resolves a reference to a digest without pulling. It follows the pull policy and returns the same errors as EnsureImage, but
+// an archive in ImagesDir counts only with policy Never, which contacts no registry. If Digest is set, Warning explains why no registry
+// serves it; Warning is empty if only the login was rejected.
 func (r *Runtime) ResolveImage(ctx context.Context, request ImageRequest) (ResolvedImage, error) {
 	i, err := r.images.Resolve(ctx, request.Ref, request.Digest, string(request.Policy), request.imageCredentials())
 	return ResolvedImage(i), err
@@ -81,9 +80,9 @@ func (r ImageRequest) imageCredentials() (list []image.Credential) {
 	return list
 }
 
-// ImportImages imports the archives (docker save, OCI layout; *.tar, *.tar.gz, *.tgz, *.tar.zst) in ImagesDir that are new or have
-// changed. If nothing has changed, it only reads the directory and calls containerd once. If an archive cannot be imported, every call
-// returns an error that names it; the other archives are imported all the same.
+// ImportImages imports the new and changed archives (docker save, OCI layout; *.tar, *.tar.gz, *.tgz, *.tar.zst) in ImagesDir. If nothing
+// has changed, it only reads the directory and calls containerd once. Every call returns an error for each archive that cannot be imported;
+// the other archives are still imported.
 func (r *Runtime) ImportImages(ctx context.Context) error { return r.images.Import(ctx) }
 
 // ImportedImage is an image that came from an archive.
@@ -110,16 +109,16 @@ func (r *Runtime) CollectImages(ctx context.Context, pinned []string) (ImageColl
 	return ImageCollection(c), err
 }
 
-// ImageRoomWanted returns a channel that signals that a pull was refused because it would fill the disk. CollectImages then removes
-// unused images to make room for it. The caller of EnsureImage has to try the pull again.
+// ImageRoomWanted returns a channel that signals that a pull was refused because it would fill the disk. CollectImages then removes unused
+// images to free the space. The caller of EnsureImage must retry the pull.
 func (r *Runtime) ImageRoomWanted() <-chan struct{} { return r.images.SpaceRequested() }
 
 // ImageUsage returns the number of images and the size of their content as it came from the registry, in bytes. It does not call
 // containerd: the figures are those of the last pull or ImportImages.
 func (r *Runtime) ImageUsage() (count int, bytes int64) { return r.images.Usage() }
 
-// PresentImages returns the images on this host, by digest with their names. It leaves out those from before: a container has a later image of
-// their repository. It also leaves out those for another platform.
+// PresentImages returns the names of the images on this host, by digest. It omits images for another platform, and outdated images: those
+// whose repository has a later image that a container uses.
 func (r *Runtime) PresentImages(ctx context.Context) (map[string]string, error) {
 	return r.images.Present(ctx)
 }
@@ -127,8 +126,8 @@ func (r *Runtime) PresentImages(ctx context.Context) (map[string]string, error) 
 // ImageStore returns the directory in which containerd keeps the file systems of images and containers: the kubelet's imagefs.
 func (r *Runtime) ImageStore(ctx context.Context) (string, error) { return r.client.ImageDir(ctx) }
 
-// MountImage mounts the file system of an image that EnsureImage returned at dir, read-only. If something is mounted there, it stays.
-// The caller unmounts dir. containerd keeps the image until TearDownPod. ErrNotFound: the image is gone.
+// MountImage mounts the file system of an image that EnsureImage returned at dir, read-only, unless dir is already a mount point. The
+// caller unmounts dir. containerd keeps the image until TearDownPod. It returns ErrNotFound if the image is gone.
 func (r *Runtime) MountImage(ctx context.Context, podUID, ref, dir string) error {
 	return r.images.Mount(ctx, podUID, ref, dir)
 }
@@ -137,11 +136,11 @@ func (r *Runtime) MountImage(ctx context.Context, podUID, ref, dir string) error
 // itself, not to the mirror.
 func (c Config) CheckHosts() (errs []error) { return image.CheckHosts(c.HostsDir) }
 
-// Proxy returns a text that names the proxy through which images are pulled, "" for none.
+// Proxy describes the proxy through which images are pulled, or returns "" if there is none.
 func (c Config) Proxy() string { return image.Proxy(c.Address) }
 
-// ImageSources returns a text for each source of registry mirrors and logins that is in use, and the problems of their files, except for
-// those that CheckHosts returns. It runs no credential helper or provider.
+// ImageSources describes each source of registry mirrors and logins that is in use, and returns the errors in their files, except for those
+// that CheckHosts returns. It runs no credential helper or provider.
 func (c Config) ImageSources() (inUse []string, problems []error) {
 	return c.imageSources().Describe(c.Address)
 }

@@ -11,13 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The pause before the next try to connect to containerd grows from reconnectDelayMin to reconnectDelayMax.
+// Bounds of the exponential backoff between attempts to connect to containerd.
 const (
 	reconnectDelayMin = 50 * time.Millisecond
 	reconnectDelayMax = 2 * time.Second
 )
 
-// run keeps a session with containerd until ctx ends.
+// run maintains a session with containerd until ctx is done.
 func (r *Runtime) run(ctx context.Context) {
 	pause := reconnectDelayMin
 	for ctx.Err() == nil {
@@ -38,7 +38,7 @@ func (r *Runtime) run(ctx context.Context) {
 	}
 }
 
-// runSession follows containerd's events until the stream breaks. It reports whether it has published EventConnected.
+// runSession handles containerd's events until the stream breaks. It reports whether it has published EventConnected.
 func (r *Runtime) runSession(ctx context.Context) (connected bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -90,26 +90,26 @@ func (r *Runtime) handleEvent(ctx context.Context, envelope *events.Envelope) {
 	}
 }
 
-// containerd reports out-of-memory kills, but not all of them. It watches for them only once it has started a process, which is some ten
-// milliseconds after release has let the process run. On cgroup v2 it also misses them once systemd has removed the container's cgroup,
-// which happens when the last process has ended. The kernel's counter shows the missing ones.
+// containerd misses some out-of-memory kills. It watches for them only once it has started a process, which is some ten milliseconds after
+// shim.Tasks.Release has let the process run. On cgroup v2 it also misses them once systemd has removed the container's cgroup, which
+// happens when the last process exits. The kernel's counter reveals the missed kills.
 
 // exitKilled is the exit code of a process that SIGKILL ended.
 const exitKilled = 128 + uint32(unix.SIGKILL)
 
-// resetOOMBaseline stores the number of kills so far: they are not reported for this container.
+// resetOOMBaseline records the current number of OOM kills, so that earlier kills are not reported for this container.
 func (r *Runtime) resetOOMBaseline(key string) {
 	r.cache.setOOMBaseline(key, r.cgroups.OOMKills(r.cache.get(key).podUID, key), false)
 }
 
-// reportOOM reports that the kernel killed a process of a container because memory ran out.
+// reportOOM publishes and records an out-of-memory kill in a container.
 func (r *Runtime) reportOOM(ctx context.Context, key string, at time.Time) {
 	c := r.cache.get(key)
 	if c.isReaper {
 		return
 	}
 	r.cache.setOOMBaseline(key, r.cgroups.OOMKills(c.podUID, key), r.cgroups.Unified)
-	r.cache.update(key, func(c *cachedContainer) { c.oomKilled = true }) // before the event: its readers look at the container's status
+	r.cache.update(key, func(c *cachedContainer) { c.oomKilled = true }) // before the event: subscribers read the container's status
 	r.hub.publish(Event{Kind: EventOOM, ContainerID: c.id, PodUID: c.podUID, At: at})
 	if c.oomKilled {
 		return // it is recorded already

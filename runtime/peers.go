@@ -9,7 +9,7 @@ import (
 // ImagePeers are the other hosts of the fleet, which may have images that this one needs.
 type ImagePeers = image.Peers
 
-// ImageExchange tells where to get the parts of one image.
+// ImageExchange selects the sources of the blobs of one image.
 type ImageExchange = image.Exchange
 
 // ImageRateLimit is the time until which a registry or mirror asked, with Retry-After, to receive no requests.
@@ -21,22 +21,22 @@ type ImageRateLimitSharer = image.RateLimitSharer
 // MaxImageRateLimit bounds the duration of an ImageRateLimit.
 const MaxImageRateLimit = image.MaxRetryAfter
 
-// ImageBlob is a part of an image, packed as it came from the registry.
+// ImageBlob is a manifest, configuration or layer of an image, as the registry served it.
 type ImageBlob = image.Blob
 
 // ImageRepository returns the repository of an image as in ImageBlob, such as "docker.io/library/busybox"; "" if the reference is invalid.
 func ImageRepository(ref string) string { return image.Repository(ref) }
 
-// OpenImageBlob opens a part of any image in containerd, also of other programs' images. Its error is ErrNotFound if there is none.
+// OpenImageBlob opens a blob of any image in containerd, including other programs' images. It returns ErrNotFound if there is none.
 func (r *Runtime) OpenImageBlob(ctx context.Context, digest string) (*ImageBlob, error) {
 	return r.images.Open(ctx, digest)
 }
 
-// ReceivedImage says how much of an image on this host came from where.
+// ReceivedImage reports how many bytes of an image came from peers and from registries.
 type ReceivedImage = image.Received
 
-// ImagesReceived returns how much of the images on this host came from where, sorted by name. It leaves out those that were not pulled, and those
-// that an earlier release has pulled. It does not call containerd: the figures are those of the last pull or ImportImages.
+// ImagesReceived returns the origin of the images on this host, sorted by name. It omits images that were not pulled, or were pulled by an
+// earlier release. It does not call containerd: the values date from the last pull or ImportImages.
 func (r *Runtime) ImagesReceived() []ReceivedImage { return r.images.Received() }
 
 // ImageTraffic returns how many bytes of images came from other hosts and from registries.

@@ -21,9 +21,9 @@ import (
 	"github.com/picketd/picket/runtime/internal/network"
 )
 
-// SetUpPod creates the pod's namespaces and its cgroup, and attaches the pod to the network. With ShareProcessNamespace it also starts
-// the reaper, the process that keeps the shared process namespace. What an earlier call created is left as it is. After a reboot all is
-// created anew, and the pod's address may change.
+// SetUpPod creates the pod's namespaces and cgroup, and attaches the pod to the network. With ShareProcessNamespace it also starts the
+// reaper, the process that holds the shared process namespace. Existing parts are left unchanged. After a reboot everything is recreated,
+// and the pod's address may change.
 func (r *Runtime) SetUpPod(ctx context.Context, p PodConfig) (PodStatus, error) {
 	if err := checkUID(p.UID); err != nil {
 		return PodStatus{}, err
@@ -109,7 +109,7 @@ func (r *Runtime) TearDownPod(ctx context.Context, p PodConfig) error {
 	return r.cgroups.RemovePod(ctx, p.cgroupParent())
 }
 
-// PodUIDs lists the pods that have anything else than containers on this host, such as namespaces or volumes.
+// PodUIDs lists the pods that have resources other than containers on this host, such as namespaces or volumes.
 func (r *Runtime) PodUIDs(context.Context) ([]string, error) {
 	uids := slices.Concat(r.cache.reaperPodUIDs(), r.images.MountedFor())
 	for _, dir := range []string{r.namespaces.Path, r.volumesDir("")} {
@@ -130,8 +130,8 @@ func (r *Runtime) PodUIDs(context.Context) ([]string, error) {
 // Traffic returns the counters of the pods' network interfaces by the pod's uid. Pods that have no network of their own are missing.
 func (r *Runtime) Traffic(podUIDs []string) map[string][]Interface { return r.network.Traffic(podUIDs) }
 
-// NetworkRefused returns a text that names the host's firewall rules that refuse packets from or to pods of the built-in network, and
-// the command that lets them through; "" when there are none. The text may be some seconds old.
+// NetworkRefused describes the host's firewall rules that reject packets from or to pods of the built-in network, and the command that
+// allows them. It returns "" if there are none. The result may be some seconds old.
 func (r *Runtime) NetworkRefused() string { return r.network.Refused() }
 
 func (c Config) networkConfig() network.Config {
@@ -164,7 +164,7 @@ func (c Config) CheckForwarding(ctx context.Context) error {
 	return c.networkConfig().CheckForwarding(ctx)
 }
 
-// dialTimeout bounds the time to connect within the pod. The answer comes at once, unless a firewall rule in the pod prevents it.
+// dialTimeout bounds a connection attempt within the pod, which is immediate unless a firewall rule in the pod drops it.
 const dialTimeout = 5 * time.Second
 
 // Dial connects to a TCP port of a pod as its own containers do, on 127.0.0.1 or else ::1. ErrNotFound: the pod's network is gone.

@@ -43,7 +43,7 @@ const (
 // could then not remove.
 var reaperRoot = &types.Mount{Type: "tmpfs", Source: "tmpfs", Options: []string{"nosuid", "nodev", "mode=755", "size=64k"}}
 
-// reaperKey returns containerd's id for a pod's reaper. No container has the same id, because theirs begin with the pod's uid.
+// reaperKey returns containerd's ID for a pod's reaper. It cannot collide with a container's ID, which begins with the pod's UID.
 func reaperKey(podUID string) string { return containerKey("pause." + podUID) }
 
 // hasReaper reports whether the pod's containers share a process namespace of their own.
@@ -81,7 +81,7 @@ func (r *Runtime) checkReaper(ctx context.Context, p PodConfig) error {
 	return nil
 }
 
-// startReaper removes what is left of an earlier reaper and starts a new one.
+// startReaper removes the remains of a previous reaper and starts a new one.
 func (r *Runtime) startReaper(ctx context.Context, p PodConfig) (pid uint32, err error) {
 	if r.cfg.LoggerPath == "" {
 		return 0, fmt.Errorf("%w: picket-logger is the reaper, and runtime.loggerPath does not name it", ErrConfig)
@@ -134,14 +134,14 @@ func (r *Runtime) reaperSpec(ctx context.Context, key string, p PodConfig) (type
 	return typeurl.MarshalAny(s)
 }
 
-// removeReaper kills a pod's reaper, and with it all processes in its namespace. It is no error if there is none.
+// removeReaper kills a pod's reaper, if it has one, and with it all processes in its namespace.
 func (r *Runtime) removeReaper(ctx context.Context, podUID string) error {
 	key := reaperKey(podUID)
 	if _, err := r.client.ContainerService().Get(ctx, key); errdefs.IsNotFound(err) {
 		r.cache.remove(key)
 		return nil
 	}
-	r.cache.addReaper(key, podUID) // remove needs to know its pod
+	r.cache.addReaper(key, podUID) // deleteContainer reads the pod's UID from the cache
 	if err := r.deleteContainer(ctx, key); err != nil {
 		return fmt.Errorf("cannot remove the reaper of the pod's process namespace: %w", err)
 	}
@@ -149,7 +149,7 @@ func (r *Runtime) removeReaper(ctx context.Context, podUID string) error {
 	return nil
 }
 
-// syncReapers finds the reapers that an earlier agent started.
+// syncReapers adds the reapers that a previous agent started to the cache.
 func (r *Runtime) syncReapers(ctx context.Context) error {
 	records, err := r.client.ContainerService().List(ctx, `labels."`+labelReaper+`"`)
 	if err != nil {
@@ -161,10 +161,8 @@ func (r *Runtime) syncReapers(ctx context.Context) error {
 	return nil
 }
 
-// A container with a target joins the target's process namespace, so that a user can debug the target.
-
-// specTarget replaces the container's own process namespace with the target's. If the pod's containers share one, or use the host's, the
-// container sees the target anyway.
+// specTarget makes a debug container join the process namespace of its target. If the pod's containers share a process namespace, or use
+// the host's, the container sees the target anyway.
 func (r *Runtime) specTarget(ctx context.Context, s *oci.Spec, c ContainerConfig) error {
 	own := slices.IndexFunc(s.Linux.Namespaces, func(n specs.LinuxNamespace) bool { return n.Type == specs.PIDNamespace && n.Path == "" })
 	if c.Target == "" || own < 0 {
@@ -175,8 +173,8 @@ func (r *Runtime) specTarget(ctx context.Context, s *oci.Spec, c ContainerConfig
 	return err
 }
 
-// targetPid returns the pid of the target, if the container has one. If the target does not run, the error is not ErrNotFound, which would
-// mean that parts of the pod must be created anew.
+// targetPid returns the PID of the container's target, if it has one. If the target is not running, the error is not ErrNotFound, which
+// would make the caller recreate parts of the pod.
 func (r *Runtime) targetPid(ctx context.Context, c ContainerConfig) (uint32, error) {
 	if c.Target == "" {
 		return 0, nil

@@ -1,8 +1,8 @@
-// Package runtime pulls images, creates the namespaces and networks of pods, and creates, starts, signals and removes containers
-// through containerd. It reports what happens to them. It makes no decisions: its caller, agent/pod, does.
+// Package runtime pulls images, creates the namespaces and networks of pods, and creates, starts, signals and removes containers through
+// containerd. It reports container events. It makes no decisions: its caller, agent/pod, does.
 //
-// Every call is idempotent: creating something that exists, starting something that runs and removing something that is gone all
-// succeed. The errors that a caller acts on are the sentinels in types.go.
+// Every call is idempotent: creating something that exists, starting something that runs and removing something that is gone all succeed.
+// The errors that a caller acts on are the sentinels in types.go.
 package runtime
 
 import (
@@ -30,7 +30,7 @@ type Config struct {
 
 	ImagesDir string // archives to import
 	HostsDir  string // hosts.toml directories, one per registry
-	// Peers are asked for the parts of images before registries are; nil if there are none.
+	// Peers are tried before registries for the blobs of images; nil if there are none.
 	Peers ImagePeers
 	// ImageGC sets when unused images are removed.
 	ImageGC ImageGCPolicy
@@ -76,9 +76,6 @@ func (c Config) UsedSnapshotter(ctx context.Context) (string, error) {
 }
 
 // Runtime drives one containerd. It is safe for concurrent use.
-//
-// It is one type because each step in the life of a pod or a container needs the connection, what is known of the containers, and several
-// of the packages in internal/, which do the work on images, networks, namespaces, cgroups and tasks.
 type Runtime struct {
 	cfg        Config
 	log        *slog.Logger
@@ -100,8 +97,7 @@ type Runtime struct {
 	done sync.WaitGroup
 }
 
-// New returns a runtime that connects to containerd in the background, and reconnects whenever the connection is lost. New itself
-// does not call containerd.
+// New returns a runtime that connects to containerd in the background, and reconnects as needed. New itself does not call containerd.
 func New(cfg Config) (*Runtime, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)

@@ -41,7 +41,7 @@ func specSecurity(ctx context.Context, s *oci.Spec, sec Security) error {
 	if sec.Privileged {
 		return specPrivileged(ctx, s, sec)
 	}
-	own, err := cap.Current() // the agent can give no others
+	own, err := cap.Current() // the agent can grant only its own capabilities
 	if err != nil {
 		return fmt.Errorf("cannot read this process's capabilities: %w", err)
 	}
@@ -123,7 +123,7 @@ func specAppArmor(ctx context.Context, s *oci.Spec, profile string) error {
 // selinuxRoot is the kernel's directory for SELinux. It exists whether SELinux enforces or only warns.
 const selinuxRoot = "/sys/fs/selinux"
 
-// selinuxHost tells which containers get labels on this host.
+// selinuxHost decides which containers get SELinux labels on this host.
 type selinuxHost struct {
 	root string // selinuxRoot
 	// enabledInCRI reports whether containerd is configured to set labels for containers that request none.

@@ -214,8 +214,7 @@ func specMount(s *oci.Spec, m Mount) (specs.Mount, error) {
 	return specs.Mount{Destination: m.Destination, Type: "bind", Source: m.Source, Options: options}, nil
 }
 
-// applyPropagation returns the mount option for the mount's propagation. It also sets the propagation of the container's root, which must allow
-// it.
+// applyPropagation returns the propagation option of a mount, and sets the propagation of the container's root to allow it.
 func applyPropagation(s *oci.Spec, m Mount) (string, error) {
 	switch m.Propagation {
 	case "", "private":
@@ -256,7 +255,7 @@ func checkPropagation(m Mount, kinds ...string) error {
 // directories of its own there, which start with the image's files and are removed with the container. They are writable even if the
 // container's root file system is read-only, and they are not on an overlay.
 
-// volumesDir returns the directory that holds these directories of one pod.
+// volumesDir returns the directory that holds the image-declared volumes of a pod.
 func (r *Runtime) volumesDir(podUID string) string {
 	return filepath.Join(r.cfg.DataDir, "volumes", podUID)
 }

@@ -41,7 +41,7 @@ func (r *Runtime) ContainerStatus(ctx context.Context, id string) (ContainerStat
 	case s.State == ContainerSilent:
 		return ContainerStatus{}, fmt.Errorf("the shim of container %s does not answer: %w", id, ErrUnavailable)
 	}
-	if r.cache.get(key).shimUnresponsive { // it was silent when the agent found it
+	if r.cache.get(key).shimUnresponsive { // its shim was unresponsive when the agent listed it
 		r.cacheContainer(record, response.Process)
 		r.watchLogWriter(key, int(s.Pid))
 	}
@@ -78,10 +78,10 @@ func (r *Runtime) listContainers(ctx context.Context) ([]containers.Container, m
 	return records, processes, nil
 }
 
-// buildStatus combines containerd's data with the agent's own (known); process is nil without a task.
+// buildStatus combines containerd's data with the cache. process is nil if the container has no task.
 func (r *Runtime) buildStatus(record containers.Container, process *task.Process) ContainerStatus {
 	labels := maps.Clone(record.Labels)
-	attempt, _ := strconv.Atoi(labels[labelAttempt]) // record wrote it
+	attempt, _ := strconv.Atoi(labels[labelAttempt]) // written by containerRecord
 	c := r.cache.get(record.ID)
 	s := ContainerStatus{
 		ID: labels[labelID], PodUID: labels[labelPodUID], Name: labels[labelName], Attempt: attempt, Labels: labels,
@@ -114,8 +114,8 @@ func (r *Runtime) buildStatus(record containers.Container, process *task.Process
 	return s
 }
 
-// syncContainers adds all containers to known, because an earlier agent may have created them, or this agent may have missed events. It
-// has the tasks of exited ones deleted, and returns the pids of the running ones, by the container's key.
+// syncContainers adds all containers to the cache, because a previous agent may have created them or this agent may have missed events. It
+// schedules the deletion of exited tasks, and returns the PIDs of the running containers by key.
 func (r *Runtime) syncContainers(ctx context.Context) (running map[string]int, err error) {
 	records, processes, err := r.listContainers(ctx)
 	if err != nil {
@@ -129,14 +129,14 @@ func (r *Runtime) syncContainers(ctx context.Context) (running map[string]int, e
 		switch state := r.buildStatus(record, p).State; {
 		case p.GetStatus() == task.Status_RUNNING:
 			running[record.ID] = int(p.GetPid())
-		case state == ContainerExited, state == ContainerSilent: // a silent one may have exited
+		case state == ContainerExited, state == ContainerSilent: // a container with an unresponsive shim may have exited
 			r.scheduleTaskDeletion(ctx, record.ID)
 		}
 	}
 	return running, errors.Join(r.syncReapers(ctx), r.images.FindMounted(ctx))
 }
 
-// cacheContainer adds a container that containerd listed to known; process is nil without a task.
+// cacheContainer adds a container that containerd listed to the cache. process is nil if the container has no task.
 func (r *Runtime) cacheContainer(record containers.Container, process *task.Process) {
 	r.cache.add(record.ID, cachedContainer{
 		id: record.Labels[labelID], podUID: record.Labels[labelPodUID], hasLogWriter: strings.HasPrefix(process.GetStdout(), "binary:"),
@@ -144,7 +144,7 @@ func (r *Runtime) cacheContainer(record containers.Container, process *task.Proc
 	})
 }
 
-// statsTimeout bounds the wait for a shim's answer, so that a shim that hangs does not hold up the figures of other containers.
+// statsTimeout bounds the wait for a shim, so that a hung shim does not delay the metrics of other containers.
 const statsTimeout = 2 * time.Second
 
 // Stats returns a running container's resource usage, from its cgroup. ErrNotFound: it does not run, or its shim does not answer.
@@ -179,8 +179,8 @@ func (r *Runtime) AllStats(ctx context.Context, ids []string) (map[string]Stats,
 	return all, err
 }
 
-// AllUsage returns the resource usage of those containers that run, by id. It asks containerd once, or once for each container if a shim
-// does not answer. After an error the result has what was read before.
+// AllUsage returns the resource usage of the running containers among ids. It calls containerd once, or once per container if a shim does
+// not respond. On error it returns a partial result.
 func (r *Runtime) AllUsage(ctx context.Context, ids []string) (map[string]Usage, error) {
 	all, known := map[string]Usage{}, map[string]string{}
 	for _, id := range ids {

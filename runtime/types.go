@@ -164,7 +164,7 @@ type ContainerStatus struct {
 	FinishedAt time.Time
 	ExitCode   int32
 	OOMKilled  bool
-	// LogWriterLost: the container's picket-logger died while the container ran, so nothing reads its output any more.
+	// LogWriterLost is set if the container's picket-logger died while the container ran, so that its output has no reader.
 	LogWriterLost bool
 }
 
@@ -180,7 +180,7 @@ const (
 	EventLogWriterLost EventKind = "log-writer-lost"
 	// EventDisconnected: the connection to containerd is lost. This does not mean that containers exited.
 	EventDisconnected EventKind = "disconnected"
-	// EventConnected: containerd is connected, or connected again. List the containers anew, because exits may have been missed.
+	// EventConnected: containerd is connected or reconnected. Relist the containers, because exits may have been missed.
 	EventConnected EventKind = "connected"
 )
 
@@ -216,7 +216,8 @@ type Stats struct {
 	Pids          uint64
 
 	MemoryAnonymous, MemoryCache, MemorySwap uint64 // bytes
-	// CPUPeriods are those in which a container with a CPU limit wanted to run; it was stopped in CPUThrottledPeriods, for CPUThrottled.
+	// CPUPeriods counts the CFS periods in which a container with a CPU limit was runnable. It was throttled in CPUThrottledPeriods of
+	// them, for a total of CPUThrottled.
 	CPUPeriods, CPUThrottledPeriods uint64
 	CPUThrottled                    time.Duration
 }
@@ -224,10 +225,10 @@ type Stats struct {
 // Usage is a container's current resource usage, with that of its disks.
 type Usage struct {
 	Stats
-	Disks []DiskUsage // those that it has used
+	Disks []DiskUsage // only the disks that the container has used
 }
 
-// DiskUsage is what a container has read and written since its start.
+// DiskUsage counts a container's reads and writes on one disk since its start.
 type DiskUsage struct {
 	Device                  string // such as /dev/sda
 	ReadBytes, WrittenBytes uint64

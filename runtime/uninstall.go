@@ -13,7 +13,7 @@ func (r *Runtime) Uninstall(ctx context.Context) error {
 	for _, pattern := range []string{"/sys/fs/cgroup/picket", "/sys/fs/cgroup/*/picket"} { // the pods' parent in cgroup v2, and in v1
 		parents, _ := filepath.Glob(pattern)
 		for _, parent := range parents {
-			_ = os.Remove(parent) // it has pods of another agent, if this fails
+			_ = os.Remove(parent) // fails if it contains pods of another agent
 		}
 	}
 	return errors.Join(r.images.Uninstall(ctx), r.network.Uninstall(ctx))

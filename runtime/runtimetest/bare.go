@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// ProbePath is the probe in an image of ProbeImage's; its argument is the file that it appends its start time to.
+	// ProbePath is the path of the probe in ProbeImage. Its argument is the file to which it appends its start time.
 	ProbePath = "/probe"
-	// probePause is how long is waited between two looks at a probe's file.
+	// probePause is the interval at which a probe's file is polled.
 	probePause = 200 * time.Microsecond
 )
 
-// ProbeImage is busybox with the probe, which it is made of this package's source; the command is ProbePath without argument.
+// ProbeImage returns a busybox image that runs the probe, built from source, without arguments.
 func ProbeImage() (Image, error) {
 	program, err := buildProgram("probe")
 	if err != nil {
@@ -34,13 +34,13 @@ func ProbeImage() (Image, error) {
 	return Image{Config: v1.Config{Cmd: []string{ProbePath}}, Files: map[string]File{ProbePath: {Content: program, Mode: 0o755}}}, nil
 }
 
-// ProbeTimes are the start times in a probe's file, the oldest first; none while there is no file.
+// ProbeTimes returns the start times in a probe's file, oldest first. A missing file has none.
 func ProbeTimes(file string) ([]time.Time, error) {
 	starts, _, err := probeTimes(file)
 	return starts, err
 }
 
-// ProbeEnds are the times at which a probe was told to end.
+// ProbeEnds returns the times at which a probe received SIGTERM.
 func ProbeEnds(file string) ([]time.Time, error) {
 	_, ends, err := probeTimes(file)
 	return ends, err
@@ -65,8 +65,7 @@ func probeTimes(file string) (starts, ends []time.Time, err error) {
 	return starts, ends, nil
 }
 
-// Without is how long a probe's file says that no probe ran, last: from when one was told to end to the first instruction of the one
-// that took its place, which is the start of number n.
+// Without returns the downtime between the last SIGTERM in a probe's file and the first instruction of the nth probe.
 func Without(ctx context.Context, file string, n int) (time.Duration, error) {
 	start, err := AwaitProbe(ctx, file, n)
 	if err != nil {
@@ -100,16 +99,16 @@ func AwaitProbe(ctx context.Context, file string, n int) (time.Time, error) {
 	}
 }
 
-// Bare is a containerd client that does nothing but start a container: what the agent's speed is measured against.
+// Bare is a minimal containerd client that starts a container. It is the baseline for benchmarks of the agent.
 type Bare struct {
 	Client *client.Client
-	// Image is one of ProbeImage's, present and unpacked.
+	// Image is a ProbeImage that is present and unpacked.
 	Image client.Image
 	// Logger is the picket-logger that the container's log goes through.
 	Logger string
-	// Dir takes the probe's file and the log.
+	// Dir holds the probe's file and the log.
 	Dir string
-	// Name tells apart those that start containers at the same time.
+	// Name distinguishes clients that start containers concurrently.
 	Name string
 
 	container client.Container
@@ -117,7 +116,7 @@ type Bare struct {
 	starts    int
 }
 
-// probeFile is where the probe's times are, on the host; the container sees Dir under the same path.
+// probeFile returns the path of the probe's file, which is the same on the host and in the container.
 func (b *Bare) probeFile() string { return filepath.Join(b.Dir, "bare") }
 
 // BareStart starts a container in the host's network and returns the time from the call to the container's first instruction.
@@ -147,8 +146,8 @@ func (b *Bare) Launch(ctx context.Context) error {
 	return b.start(ctx)
 }
 
-// BareExchange creates the next container, ends the one that runs, starts the next as soon as the old one's exit is known, and deletes
-// the old one. It returns how long no probe ran.
+// BareExchange creates the next container, stops the running container, starts the next as soon as the exit is reported, and deletes the
+// old container. It returns the downtime.
 func (b *Bare) BareExchange(ctx context.Context) (time.Duration, error) {
 	old := *b
 	if err := b.create(ctx); err != nil {
@@ -170,7 +169,7 @@ func (b *Bare) BareExchange(ctx context.Context) (time.Duration, error) {
 	return without, errors.Join(err, old.Delete(ctx))
 }
 
-// BareSurge starts the next container beside the one that runs, and deletes that one after the new one's first instruction.
+// BareSurge starts the next container, and deletes the old container after the new container's first instruction.
 func (b *Bare) BareSurge(ctx context.Context) error {
 	old := *b
 	_, err := b.BareStart(ctx)
@@ -196,8 +195,7 @@ func (b *Bare) create(ctx context.Context) error {
 	return nil
 }
 
-// BareRestart kills the container's process, and returns the time from when that is known, through the deletion of what was and
-// the start of the same again, to the new container's first instruction.
+// BareRestart kills, deletes and restarts the container. It returns the time from the reported exit to the new first instruction.
 func (b *Bare) BareRestart(ctx context.Context) (time.Duration, error) {
 	exit, err := b.task.Wait(ctx)
 	if err != nil {
@@ -219,7 +217,7 @@ func (b *Bare) BareRestart(ctx context.Context) (time.Duration, error) {
 	return first.Sub(began), err
 }
 
-// Delete removes the container, killing what runs.
+// Delete kills and removes the container.
 func (b *Bare) Delete(ctx context.Context) error {
 	if _, err := b.task.Delete(ctx, client.WithProcessKill); err != nil {
 		return fmt.Errorf("cannot delete bare task: %w", err)

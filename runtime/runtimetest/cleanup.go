@@ -26,8 +26,7 @@ import (
 // tempDirPrefix is the pattern of StartTemporary's directories.
 const tempDirPrefix = "pkt-"
 
-// Close ends everything that containerd ran, containerd itself, and removes Dir with what is mounted in it. It goes on after
-// an error: what could not be done in order is done by force.
+// Close stops all containers and containerd, and removes Dir with its mounts. After an error it continues, and cleans up by force.
 func (c *Containerd) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -67,7 +66,7 @@ func (c *Containerd) removeContainers(ctx context.Context) error {
 		for _, ctr := range list {
 			errs = append(errs, c.removeContainer(ctx, ctr))
 		}
-		_ = os.Remove(filepath.Join("/run/containerd/runc", ns)) // runc's, outside of Dir; one that is used stays
+		_ = os.Remove(filepath.Join("/run/containerd/runc", ns)) // runc's state is outside Dir; this fails if it is in use
 	}
 	return errors.Join(errs...)
 }
@@ -91,7 +90,7 @@ func (c *Containerd) removeContainer(ctx context.Context, ctr client.Container) 
 	return nil
 }
 
-// Shims lists the processes that keep this containerd's containers.
+// Shims lists the PIDs of this containerd's shims.
 func (c *Containerd) Shims() []int { return shimsOf(c.Address) }
 
 func shimsOf(address string) []int {
@@ -117,7 +116,7 @@ func allPIDs() []int {
 	return pids
 }
 
-// Children lists the processes whose parent is pid: of a shim, its containers' first processes and the log writers.
+// Children lists the child processes of pid. For a shim, these are its containers' init processes and log writers.
 func Children(pid int) []int {
 	var found []int
 	for _, p := range allPIDs() {
@@ -128,13 +127,13 @@ func Children(pid int) []int {
 	return found
 }
 
-// Alive says whether a process is there and no zombie.
+// Alive reports whether a process exists and is not a zombie.
 func Alive(pid int) bool {
 	state := statOf(pid)[0]
 	return state != "" && state != "Z" && state != "X"
 }
 
-// StopShim has the shim of a container's process answer nothing, until the test calls what it returns or is over.
+// StopShim suspends the shim of a container's process until the returned function is called or the test ends.
 func StopShim(t testing.TB, process int) (answers func()) {
 	t.Helper()
 	shim := parentOf(process)
@@ -142,7 +141,7 @@ func StopShim(t testing.TB, process int) (answers func()) {
 		t.Fatal(err)
 	}
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", shim))
-	for _, thread := range threads { // the signal reaches one after the other
+	for _, thread := range threads { // the signal stops the threads one by one
 		for id, _ := strconv.Atoi(filepath.Base(thread)); Alive(id) && statOf(id)[0] != "T"; {
 			goruntime.Gosched()
 		}
@@ -157,7 +156,7 @@ func parentOf(pid int) int {
 	return parent
 }
 
-// statOf is a process's state and parent, both empty when it is gone.
+// statOf returns a process's state and parent PID, both empty if the process is gone.
 func statOf(pid int) [2]string {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	_, rest, _ := strings.Cut(string(stat), ") ") // the name before may contain anything
@@ -167,7 +166,7 @@ func statOf(pid int) [2]string {
 	return [2]string{}
 }
 
-// killShims kills the shims that are left, and before them what they keep; orphans of what was killed come to the shim.
+// killShims kills the remaining shims, each after its children, because orphaned processes are reparented to the shim.
 func (c *Containerd) killShims() error {
 	deadline := time.Now().Add(stopTimeout)
 	for {
@@ -214,13 +213,13 @@ func removeCgroups(parents map[string]bool) {
 		for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/*"} {
 			dirs, _ := filepath.Glob(filepath.Join(root, parent))
 			for _, dir := range dirs {
-				_ = os.Remove(dir) // one that is used stays
+				_ = os.Remove(dir) // fails if it is in use
 			}
 		}
 	}
 }
 
-// Mounts lists what is mounted at and below dir, the latest first.
+// Mounts lists the mount points at and below dir, newest first.
 func Mounts(dir string) []string { return mountsUnder(dir) }
 
 func mountsUnder(dir string) []string {
@@ -250,7 +249,7 @@ func unmountUnder(dir string) error {
 	return errors.Join(errs...)
 }
 
-// cleanUpAbandoned ends what a caller of StartTemporary that was killed left behind. Its containerd died with it; containers do not.
+// cleanUpAbandoned cleans up after killed callers of StartTemporary. Their containerd died with them, but their containers did not.
 func cleanUpAbandoned(ctx context.Context) {
 	dirs, _ := filepath.Glob(filepath.Join(os.TempDir(), tempDirPrefix+"*"))
 	for _, dir := range dirs {
@@ -270,7 +269,7 @@ func cleanUpAbandoned(ctx context.Context) {
 	}
 }
 
-// newDir makes a temporary directory and takes its lock. It has no name that sweep looks for until it is locked.
+// newDir creates and locks a temporary directory. The directory gets the name that cleanUpAbandoned looks for only once it is locked.
 func newDir() (dir string, lock *os.File, err error) {
 	unlocked, err := os.MkdirTemp("", "new-"+tempDirPrefix)
 	if err != nil {
@@ -286,7 +285,7 @@ func newDir() (dir string, lock *os.File, err error) {
 	return dir, lock, nil
 }
 
-// lockDir takes the lock that says that dir is in use, as long as this process lives. flag is os.O_CREATE for a new dir.
+// lockDir marks dir as in use for as long as this process lives. flag is os.O_CREATE for a new directory.
 func lockDir(dir string, flag int) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "owner"), os.O_RDWR|flag, 0o600)
 	if err != nil {

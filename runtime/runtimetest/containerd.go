@@ -19,22 +19,21 @@ import (
 	"google.golang.org/grpc/backoff"
 )
 
-// EnvContainerd names another containerd binary than the one in $PATH, such as the one of scripts/containerd; a shim beside it is preferred.
+// EnvContainerd names a containerd binary to use instead of the one in $PATH. A shim in the same directory is preferred.
 const EnvContainerd = "PICKET_CONTAINERD"
 
-// How long containerd may take; a machine under load is slow, one that works is not.
+// The timeouts are generous, because a machine under load is slow.
 const (
 	startTimeout = 60 * time.Second
 	stopTimeout  = 20 * time.Second
 )
 
-// maxSocketPath is what a unix socket's address holds.
+// maxSocketPath is the maximum length of a unix socket's path.
 const maxSocketPath = 107
 
 const socketName = "c.sock"
 
-// Containerd is a containerd of one's own: root, state, socket and configuration are in Dir, the CRI plugin is off.
-// Its methods may not be called from several goroutines at once.
+// Containerd is a private containerd without the CRI plugin. All its files are in Dir. It is not safe for concurrent use.
 type Containerd struct {
 	Dir     string
 	Address string // of its socket
@@ -46,8 +45,7 @@ type Containerd struct {
 	lock    *os.File        // of a temporary directory
 }
 
-// StartContainerd starts a containerd in a short directory of its own; everything that it ran ends with the test.
-// A machine that cannot do it (not root, no containerd) fails the test and says why.
+// StartContainerd starts a temporary containerd, which is closed when the test ends. The test fails without root or containerd.
 func StartContainerd(t testing.TB) *Containerd {
 	t.Helper()
 	c, err := StartTemporary(t.Context())
@@ -65,8 +63,7 @@ func StartContainerd(t testing.TB) *Containerd {
 	return c
 }
 
-// StartTemporary starts a containerd in a new temporary directory, which Close removes. It first ends what an earlier
-// caller that was killed left behind.
+// StartTemporary starts a containerd in a new temporary directory, which Close removes. It first cleans up after killed callers.
 func StartTemporary(ctx context.Context) (*Containerd, error) {
 	cleanUpAbandoned(ctx)
 	dir, lock, err := newDir()
@@ -81,11 +78,11 @@ func StartTemporary(ctx context.Context) (*Containerd, error) {
 	return c, nil
 }
 
-// Start starts a containerd whose files are in dir; what an earlier one with the same dir ran is found again. It returns when
-// containerd answers. dir must be short: a unix socket's path is.
+// Start starts a containerd whose files are in dir, and waits until it serves. It recovers the containers of an earlier containerd in dir.
+// dir must be short enough for a unix socket's path.
 func Start(ctx context.Context, dir string) (*Containerd, error) { return StartIn(ctx, dir, "") }
 
-// StartIn is Start in the network namespace mounted at a path: containers that use the host's network use that one.
+// StartIn is like Start in the network namespace mounted at a path, which becomes the containers' host network.
 func StartIn(ctx context.Context, dir, network string) (*Containerd, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("containerd needs root: run as root")
@@ -120,7 +117,7 @@ func findContainerd() (string, error) {
 	return filepath.Abs(path)
 }
 
-// disabledPlugins plugins listen, write elsewhere or need what is not there. Names that a version does not know are ignored by it.
+// disabledPlugins open ports, write outside Dir or have unmet requirements. containerd ignores unknown names.
 var disabledPlugins = []string{
 	"io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "io.containerd.podsandbox.controller.v1.podsandbox",
 	"io.containerd.nri.v1.nri", "io.containerd.internal.v1.opt", "io.containerd.internal.v1.restart", "io.containerd.internal.v1.cri",
@@ -148,7 +145,7 @@ disabled_plugins = ["%s"]
 	return nil
 }
 
-// Restart stops containerd if it runs and starts the one that EnvContainerd names now: same files, and the containers live on.
+// Restart stops containerd if it runs, and starts the binary that EnvContainerd names now. Files and containers are kept.
 func (c *Containerd) Restart(ctx context.Context) error {
 	binary, err := findContainerd()
 	if err != nil {
@@ -172,7 +169,6 @@ func (c *Containerd) Restart(ctx context.Context) error {
 	return c.waitUntilReady(ctx)
 }
 
-// waitUntilReady waits until containerd serves.
 func (c *Containerd) waitUntilReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -195,12 +191,12 @@ func (c *Containerd) waitUntilReady(ctx context.Context) error {
 	}
 }
 
-// connectParams tries often while containerd starts, and waits for one that is slow to answer.
+// connectParams retries quickly while containerd starts, and tolerates a slow containerd.
 var connectParams = grpc.ConnectParams{
 	Backoff: backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.6, MaxDelay: 100 * time.Millisecond}, MinConnectTimeout: startTimeout,
 }
 
-// Client connects to it; the caller closes it.
+// Client returns a new client, which the caller must close.
 func (c *Containerd) Client(namespace string) (*client.Client, error) {
 	cl, err := client.New(c.Address, client.WithDefaultNamespace(namespace), client.WithExtraDialOpts([]grpc.DialOption{grpc.WithConnectParams(connectParams)}))
 	if err != nil {
@@ -209,10 +205,10 @@ func (c *Containerd) Client(namespace string) (*client.Client, error) {
 	return cl, nil
 }
 
-// Stop ends containerd in order; its containers live on. It does nothing when containerd does not run.
+// Stop stops containerd gracefully, if it runs. Its containers keep running.
 func (c *Containerd) Stop() error { return c.stopWithSignal(syscall.SIGTERM) }
 
-// Kill ends containerd at once, as a crash would; its containers live on.
+// Kill kills containerd, as a crash would. Its containers keep running.
 func (c *Containerd) Kill() error { return c.stopWithSignal(syscall.SIGKILL) }
 
 // Signal sends a signal to containerd, which runs.
@@ -240,7 +236,7 @@ func (c *Containerd) stopWithSignal(signal syscall.Signal) error {
 	return nil
 }
 
-// LastWords is the end of containerd's log.
+// LastWords returns the last lines of containerd's log.
 func (c *Containerd) LastWords() string {
 	data, err := os.ReadFile(filepath.Join(c.Dir, "containerd.log"))
 	if err != nil {

@@ -14,13 +14,12 @@ import (
 // runcRoot is where containerd's shims have runc keep its state, by containerd's namespaces.
 const runcRoot = "/run/containerd/runc"
 
-// Leftover is the containerd that Start made in dir in a process that has died since. It is for Crash.
+// Leftover returns a handle, for Crash, to the containerd that a process that has since died started in dir.
 func Leftover(dir string) *Containerd {
 	return &Containerd{Dir: dir, Address: filepath.Join(dir, socketName), cgroups: map[string]bool{}}
 }
 
-// Crash is a power cut: containerd and everything it ran end at once, and what would be in memory is gone. The disk is as it was,
-// and Restart boots again.
+// Crash simulates a power loss: it kills containerd and all containers, and removes their volatile state. Restart boots again.
 func (c *Containerd) Crash() error {
 	if err := errors.Join(c.Kill(), c.killAtOnce(), c.removeSockets()); err != nil {
 		return err
@@ -40,7 +39,7 @@ func (c *Containerd) Crash() error {
 	return nil
 }
 
-// forgetRunc removes what runc remembers of the containers, outside of Dir.
+// forgetRunc removes runc's state of the containers, which is outside Dir.
 func (c *Containerd) forgetRunc() error {
 	for _, part := range []string{"state", "root"} { // root's has a namespace's name even when nothing runs in it
 		tasks := filepath.Join(c.Dir, part, "io.containerd.runtime.v2.task")
@@ -53,14 +52,14 @@ func (c *Containerd) forgetRunc() error {
 		}
 		all, _ := filepath.Glob(filepath.Join(tasks, "*"))
 		for _, ns := range all {
-			_ = os.Remove(filepath.Join(runcRoot, filepath.Base(ns))) // one that is used stays
+			_ = os.Remove(filepath.Join(runcRoot, filepath.Base(ns))) // fails if it is in use
 		}
 	}
 	return nil
 }
 
-// killAtOnce kills the shims and all below them. A shim that stands still sees nobody die. The first process of a shared process namespace
-// ends when the shim has gone that would have to reap the others in it.
+// killAtOnce kills the shims and their descendants. It suspends the shims first, so that they record no exits. The init process of a shared
+// process namespace exits only after the shim, which would have to reap the other processes in the namespace.
 func (c *Containerd) killAtOnce() error {
 	killed := map[int]bool{}
 	for deadline := time.Now().Add(stopTimeout); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
@@ -87,7 +86,6 @@ func signalAll(pids []int, signal syscall.Signal) {
 	}
 }
 
-// liveDescendants are the processes below, the dead left out.
 func liveDescendants(pids []int) []int {
 	children := make(map[int][]int)
 	for _, pid := range allPIDs() {

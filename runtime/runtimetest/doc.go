@@ -1,4 +1,3 @@
-// Package runtimetest runs package runtime's surroundings for tests, benchmarks and `make run`: a private containerd, a registry,
-// images made from the host's static busybox, and a fake of the runtime itself. Nothing here touches a containerd, a registry or
-// a network that was there before.
+// Package runtimetest provides the environment of package runtime for tests, benchmarks and `make run`: a private containerd, a registry,
+// images built from the host's static busybox, and a fake runtime. It touches no existing containerd, registry or network.
 package runtimetest

@@ -14,8 +14,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Fake is a runtime that keeps its containers in memory, for the tests of what drives one. Every call that changes something
-// is written down as text without the pods' uids ("create web-0"); SetFail and SetHang answer for it. Safe for concurrent use.
+// Fake is an in-memory runtime for tests of its callers. It records each mutating call as text without the pod's UID ("create web-0").
+// SetFail and SetHang inject faults by that text. It is safe for concurrent use.
 type Fake struct {
 	mu          sync.Mutex
 	calls       []string
@@ -40,11 +40,11 @@ type Fake struct {
 	present     map[string]string // digests by reference, and by themselves
 	archived    map[string]bool   // of the references in present, those from imagesDir
 
-	// MissingControllers is what SetUpPod tells of the host; it is set before the first call.
+	// MissingControllers is returned by SetUpPod. Set it before the first call.
 	MissingControllers []string
 }
 
-// NewFake returns a fake without containers, whose containerd answers.
+// NewFake returns a connected fake without containers.
 func NewFake() *Fake {
 	return &Fake{
 		containers: map[string]*runtime.ContainerStatus{}, configs: map[string]runtime.ContainerConfig{}, pods: map[string]runtime.PodConfig{},
@@ -62,7 +62,7 @@ func ShortID(id string) string {
 	return id
 }
 
-// recordCall writes a call down and answers for it as it was told to.
+// recordCall records a call and returns the fault that is configured for it.
 func (f *Fake) recordCall(ctx context.Context, format string, args ...any) error {
 	text := fmt.Sprintf(format, args...)
 	f.mu.Lock()
@@ -136,7 +136,7 @@ func (f *Fake) SetUpPod(ctx context.Context, p runtime.PodConfig) (runtime.PodSt
 	return runtime.PodStatus{UID: p.UID, IPs: []string{"10.88.0.2"}, MissingControllers: f.MissingControllers}, nil
 }
 
-// UnpublishPorts makes a pod's host ports free.
+// UnpublishPorts releases a pod's host ports.
 func (f *Fake) UnpublishPorts(ctx context.Context, p runtime.PodConfig) error {
 	if err := f.recordCall(ctx, "unpublish"); err != nil {
 		return err
@@ -188,7 +188,7 @@ func (f *Fake) StartContainer(ctx context.Context, id string) error {
 	return nil
 }
 
-// SignalContainer ends the container: 143, or 137 for SIGKILL, which alone ends a deaf one.
+// SignalContainer makes the container exit with 143, or 137 for SIGKILL. After SetDeaf only SIGKILL has an effect.
 func (f *Fake) SignalContainer(ctx context.Context, id, signal string) error {
 	if err := f.recordCall(ctx, "signal %s %s", ShortID(id), signal); err != nil {
 		return err
@@ -246,7 +246,7 @@ func (f *Fake) Exec(ctx context.Context, id string, e runtime.ExecConfig) (int, 
 	return exec(id, e)
 }
 
-// Attach finds containers that say nothing, until ctx ends.
+// Attach blocks without output until ctx is done.
 func (f *Fake) Attach(ctx context.Context, id string, _ runtime.AttachConfig) error {
 	if err := f.injectFault(ctx, "attach "+ShortID(id)); err != nil {
 		return err
@@ -255,7 +255,7 @@ func (f *Fake) Attach(ctx context.Context, id string, _ runtime.AttachConfig) er
 	return ctx.Err()
 }
 
-// Dial finds nothing that listens.
+// Dial always fails.
 func (f *Fake) Dial(ctx context.Context, _ runtime.PodConfig, port uint16) (net.Conn, error) {
 	if err := f.injectFault(ctx, "dial"); err != nil {
 		return nil, err
@@ -278,7 +278,7 @@ func (f *Fake) AllUsage(ctx context.Context, ids []string) (map[string]runtime.U
 	return all, nil
 }
 
-// Traffic is a mebibyte in and out for each pod.
+// Traffic reports 1 MiB in each direction for each pod.
 func (f *Fake) Traffic(podUIDs []string) map[string][]runtime.Interface {
 	all := map[string][]runtime.Interface{}
 	for _, uid := range podUIDs {
@@ -287,7 +287,7 @@ func (f *Fake) Traffic(podUIDs []string) map[string][]runtime.Interface {
 	return all
 }
 
-// Stats of a container that runs are those of one that keeps half a core busy from its start and holds a mebibyte.
+// Stats reports half a core and 1 MiB of memory for a running container.
 func (f *Fake) Stats(ctx context.Context, id string) (runtime.Stats, error) {
 	if err := f.injectFault(ctx, "stats "+ShortID(id)); err != nil {
 		return runtime.Stats{}, err
@@ -329,17 +329,17 @@ func (f *Fake) Version(ctx context.Context) (string, error) {
 
 func (f *Fake) ImportImages(ctx context.Context) error { return f.injectFault(ctx, "import") }
 
-// ImageTraffic is none.
+// ImageTraffic reports no traffic.
 func (f *Fake) ImageTraffic() (peers, registries int64) { return 0, 0 }
 
-// SetImageBlob adds a part of an image.
+// SetImageBlob adds a blob for OpenImageBlob.
 func (f *Fake) SetImageBlob(digest, content, repository string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.blobs[digest] = runtime.ImageBlob{ReaderAt: strings.NewReader(content), Closer: io.NopCloser(nil), Size: int64(len(content)), Repositories: []string{repository}}
 }
 
-// OpenImageBlob finds those of SetImageBlob.
+// OpenImageBlob opens a blob that SetImageBlob added.
 func (f *Fake) OpenImageBlob(_ context.Context, digest string) (*runtime.ImageBlob, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -350,17 +350,17 @@ func (f *Fake) OpenImageBlob(_ context.Context, digest string) (*runtime.ImageBl
 	return &b, nil
 }
 
-// ImagesReceived are two images from a registry: that of all containers, and another one.
+// ImagesReceived reports two images from a registry: the image of all containers, and an unused image.
 func (f *Fake) ImagesReceived() []runtime.ReceivedImage {
 	return []runtime.ReceivedImage{
 		{Name: "busybox", Digest: "sha256:1", FromRegistries: 1 << 20}, {Name: "old", Digest: "sha256:old", FromRegistries: 1 << 20},
 	}
 }
 
-// ImageUsage is one image of 1 MiB.
+// ImageUsage reports one image of 1 MiB.
 func (f *Fake) ImageUsage() (count int, bytes int64) { return 1, 1 << 20 }
 
-// LayerUsage is what SetLayer says, else nothing.
+// LayerUsage returns the value set by SetLayer, or 0.
 func (f *Fake) LayerUsage(ctx context.Context, id string) (int64, error) {
 	if err := f.injectFault(ctx, "usage "+ShortID(id)); err != nil {
 		return 0, err
@@ -370,22 +370,22 @@ func (f *Fake) LayerUsage(ctx context.Context, id string) (int64, error) {
 	return f.layers[ShortID(id)], nil
 }
 
-// ImageStore is nowhere.
+// ImageStore returns an empty path.
 func (f *Fake) ImageStore(ctx context.Context) (string, error) {
 	return "", f.injectFault(ctx, "store")
 }
 
-// ImageRoomWanted never rings.
+// ImageRoomWanted returns a channel that never signals.
 func (f *Fake) ImageRoomWanted() <-chan struct{} { return nil }
 
-// NetworkRefused is what SetNetworkRefused says.
+// NetworkRefused returns the value set by SetNetworkRefused.
 func (f *Fake) NetworkRefused() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.refused
 }
 
-// CollectImages removes what SetCollection says.
+// CollectImages returns the value set by SetCollection.
 func (f *Fake) CollectImages(ctx context.Context, pinned []string) (runtime.ImageCollection, error) {
 	if err := f.recordCall(ctx, "collect images but %s", strings.Join(pinned, " ")); err != nil {
 		return runtime.ImageCollection{}, err

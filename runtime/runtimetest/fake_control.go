@@ -11,9 +11,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// The methods in this file are for the test: what happens to containers, and what was asked.
-
-// SetFail has every call that begins with prefix ("create web-0", "image"; "" is all) fail with err; nil ends it.
+// SetFail makes every call that begins with prefix ("create web-0", "image"; "" for all) fail with err. A nil err clears the fault.
 func (f *Fake) SetFail(prefix string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -24,7 +22,7 @@ func (f *Fake) SetFail(prefix string, err error) {
 	f.fail[prefix] = err
 }
 
-// SetHang keeps calls that begin with prefix until their context ends.
+// SetHang makes calls that begin with prefix block until their context is done.
 func (f *Fake) SetHang(prefix string, on bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -42,49 +40,49 @@ func (f *Fake) SetDeaf(name string) {
 	f.ignoresStop[name] = true
 }
 
-// SetSilent has the shim of a container ("web-0") answer no more, or again.
+// SetSilent sets whether the shim of a container ("web-0") is unresponsive.
 func (f *Fake) SetSilent(name string, on bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.silent[name] = on
 }
 
-// SetExec is what Exec does; without it every command succeeds silently.
+// SetExec sets the implementation of Exec. By default every command succeeds without output.
 func (f *Fake) SetExec(exec func(id string, e runtime.ExecConfig) (int, error)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.exec = exec
 }
 
-// SetCollection is what CollectImages does.
+// SetCollection sets the result of CollectImages.
 func (f *Fake) SetCollection(c runtime.ImageCollection) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.collection = c
 }
 
-// SetNetworkRefused has the host refuse what pods send.
+// SetNetworkRefused sets the result of NetworkRefused.
 func (f *Fake) SetNetworkRefused(text string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.refused = text
 }
 
-// SetLayer is how many bytes a container ("web-0") has written to its own file system.
+// SetLayer sets the result of LayerUsage for a container ("web-0").
 func (f *Fake) SetLayer(name string, bytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.layers[name] = bytes
 }
 
-// SetSend has events handed to a function, besides those who subscribed.
+// SetSend sets a function that receives all events, in addition to the subscribers.
 func (f *Fake) SetSend(send func(runtime.Event)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.send = send
 }
 
-// SetDown takes containerd away, or back: calls fail with ErrUnavailable, subscribers hear of it.
+// SetDown disconnects or reconnects containerd, and notifies subscribers. While it is down, calls fail with ErrUnavailable.
 func (f *Fake) SetDown(down bool) {
 	f.mu.Lock()
 	changed := f.down != down
@@ -112,7 +110,7 @@ func (f *Fake) emit(e runtime.Event) {
 	send(e)
 }
 
-// QuietExit ends a container without telling anybody; it returns what would have been told.
+// QuietExit makes a container exit, and returns the event instead of publishing it.
 func (f *Fake) QuietExit(id string, code int32) runtime.Event {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -121,14 +119,14 @@ func (f *Fake) QuietExit(id string, code int32) runtime.Event {
 	return runtime.Event{Kind: runtime.EventExit, ContainerID: id, PodUID: c.PodUID, ExitCode: code, At: c.FinishedAt}
 }
 
-// LoseLogWriter ends a container's log writer without telling anybody.
+// LoseLogWriter marks a container's log writer as lost without publishing an event.
 func (f *Fake) LoseLogWriter(id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.containers[id].LogWriterLost = true
 }
 
-// Exit ends a container.
+// Exit makes a container exit.
 func (f *Fake) Exit(id string, code int32) { f.emit(f.QuietExit(id, code)) }
 
 // Reboot leaves containers without tasks.
@@ -140,14 +138,14 @@ func (f *Fake) Reboot() {
 	}
 }
 
-// Add puts a container in, as an earlier agent may have left it.
+// Add adds a container, as if a previous agent had created it.
 func (f *Fake) Add(c runtime.ContainerStatus) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.containers[c.ID] = &c
 }
 
-// Forget loses a container.
+// Forget removes a container without recording a call.
 func (f *Fake) Forget(id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -155,7 +153,7 @@ func (f *Fake) Forget(id string) {
 	delete(f.configs, id)
 }
 
-// List is what there is, in the order of the ids.
+// List returns all containers, sorted by ID.
 func (f *Fake) List() []runtime.ContainerStatus {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -171,21 +169,21 @@ func (f *Fake) List() []runtime.ContainerStatus {
 	return all
 }
 
-// Config is what a container was created with.
+// Config returns the configuration with which a container was created.
 func (f *Fake) Config(id string) runtime.ContainerConfig {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.configs[id]
 }
 
-// Asked are the images that were asked for.
+// Asked returns the requests that EnsureImage has received.
 func (f *Fake) Asked() []runtime.ImageRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.images)
 }
 
-// Take returns the calls since the last time, without the ones that only look.
+// Take returns and clears the recorded calls.
 func (f *Fake) Take() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -206,7 +204,7 @@ func (f *Fake) When(t testing.TB, text string) time.Time {
 	return f.at[i]
 }
 
-// subscriber is one reader of events; what it has not read yet waits in queue.
+// subscriber holds the undelivered events of one subscription.
 type subscriber struct {
 	mu    sync.Mutex
 	queue []runtime.Event

@@ -2,7 +2,7 @@ package runtimetest
 
 import "context"
 
-// FlushLog has nothing to write. SetFail and SetHang answer for it ("flush web-0").
+// FlushLog only returns the fault that is configured for it ("flush web-0").
 func (f *Fake) FlushLog(ctx context.Context, id string) error {
 	return f.injectFault(ctx, "flush "+ShortID(id))
 }

@@ -29,17 +29,17 @@ type File struct {
 	Link    string // a symbolic link to this path, if not empty
 }
 
-// Image is the image busybox, as small as an image gets, with what a test wants different.
+// Image describes a minimal busybox image and a test's changes to it.
 type Image struct {
 	// Config is the image's configuration; without Cmd and Entrypoint it is "sh".
 	Config v1.Config
-	// Base, if there is one, takes the place of busybox; it is a layer of its own, which images share.
+	// Base, if set, replaces busybox. It is a separate layer, which images can share.
 	Base map[string]File
-	// Files are added to those, by absolute path.
+	// Files are additional files, by absolute path.
 	Files map[string]File
 }
 
-// applet names of a busybox are made links to it.
+// busybox returns the host's static busybox binary.
 var busybox = sync.OnceValues(func() (content []byte, err error) {
 	file, err := exec.LookPath("busybox")
 	if err != nil {
@@ -70,7 +70,7 @@ var accounts = map[string]File{
 	"/etc/group":  {Content: []byte("root:x:0:\ndaemon:x:1:\nwww-data:x:33:\napp:x:2000:\naudio:x:29:app\nvideo:x:44:app,root\nnobody:x:65534:\n")},
 }
 
-// Build makes the image; equal images are equal to the bit.
+// Build builds the image reproducibly.
 func (i Image) Build() (v1.Image, error) {
 	layers, err := i.buildLayers()
 	if err != nil {
@@ -126,7 +126,7 @@ func (i Image) configWithDefaults() v1.Config {
 	return c
 }
 
-// withBusybox is a layer's tar: busybox, links for its applets, the directories of a file system and files.
+// withBusybox returns a layer's tar archive with busybox, links for its applets, the standard directories and files.
 func withBusybox(files map[string]File) ([]byte, error) {
 	program, err := busybox()
 	if err != nil {
@@ -147,7 +147,7 @@ func withBusybox(files map[string]File) ([]byte, error) {
 	})
 }
 
-// rootfsTar is a layer's tar: the directories of a file system, what before adds, and files.
+// rootfsTar returns a layer's tar archive with the standard directories, the entries that before adds, and files.
 func rootfsTar(files map[string]File, before func(*layerWriter)) ([]byte, error) {
 	var out bytes.Buffer
 	l := &layerWriter{tar: tar.NewWriter(&out), made: map[string]bool{"/": true}}
@@ -205,8 +205,7 @@ func (l *layerWriter) addFile(name string, f File) {
 	l.addEntry(&tar.Header{Typeflag: tar.TypeReg, Name: name[1:], Mode: f.Mode}, f.Content)
 }
 
-// WriteArchive writes an image under a name ("docker.io/library/busybox:latest") as an archive that docker load, ctr import and
-// imagesDir take.
+// WriteArchive writes an image under a full name as an archive for docker load, ctr import and imagesDir.
 func WriteArchive(file, imageName string, image v1.Image) error {
 	tag, err := name.NewTag(imageName)
 	if err != nil {

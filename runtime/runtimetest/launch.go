@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// InNetwork runs f on a thread that is in the network namespace mounted at path; "" is the caller's. What f starts, listens on
-// or dials without goroutines of its own is in that namespace, and stays there when f has returned.
+// InNetwork runs f on a thread in the network namespace mounted at path ("" for the caller's). Processes and sockets that f creates on that
+// thread stay in the namespace after f returns.
 func InNetwork(path string, f func() error) error {
 	result := make(chan error, 1)
 	go func() {
@@ -47,20 +47,20 @@ func enterNetwork(path string) error {
 	return nil
 }
 
-// Launch starts a process in a network namespace, "" for the caller's, which the caller's death takes along; keyboard signals are
-// not for it. ended is closed when it has ended; how is in cmd.ProcessState then.
+// Launch starts a process in a network namespace ("" for the caller's). The process dies with the caller and receives no terminal signals.
+// ended is closed when it has exited; cmd.ProcessState is then set.
 func Launch(cmd *exec.Cmd, network string) (ended <-chan struct{}, err error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	done, started := make(chan struct{}), make(chan error, 1)
 	go func() {
 		defer close(done)
-		// The thread lives as long as the process: the kernel means threads by the "parent" of Pdeathsig.
+		// The thread must live as long as the process, because Pdeathsig fires when the parent thread exits.
 		err := InNetwork(network, func() error {
 			if err := cmd.Start(); err != nil {
 				return err
 			}
 			started <- nil
-			_ = cmd.Wait() // its state says how it ended
+			_ = cmd.Wait() // the result is in cmd.ProcessState
 			return nil
 		})
 		if err != nil {

@@ -19,24 +19,22 @@ import (
 )
 
 const (
-	// envMachine tells a test that it is inside of the machine; it is an empty directory, in which the machine's disk is made.
+	// envMachine is set for a test inside the machine. It names an empty directory for the machine's disk.
 	envMachine = "PICKET_TEST_MACHINE"
 	// MachineName is the machine's host name.
 	MachineName = "machine-01"
 	// MachineAddress is the address of the machine's only interface, which leads nowhere.
 	MachineAddress = "198.51.100.10"
-	// machineTemp is $TMPDIR in there: no overlay, as containerd needs it, and short, as sockets do.
+	// machineTemp is $TMPDIR in the machine. containerd needs it not to be an overlay, and sockets need it to be short.
 	machineTemp = "/m"
 )
 
-// InMachine says whether this test was run by Machine, which it has to call before it does anything.
+// InMachine reports whether Machine started this test process. The test must still call Machine first.
 func InMachine() bool { return os.Getenv(envMachine) != "" }
 
-// Machine runs the calling test again in a throw-away machine, and returns true there. Here it returns false when that is over, and
-// has failed the test if it failed there: the caller has nothing left to do. The machine has this one's disk, but writes to memory, its
-// own /proc, /run, network, host name and process ids, and the root of its mounts is shared, as systemd has it. Only the kernel, /dev,
-// what /sys shows of the hardware, and Go's build cache are the real ones. All of it ends with the test. flags are further ones for the
-// test in there.
+// Machine reruns the calling test, with additional flags, in a disposable machine, where it returns true. In the outer process it waits,
+// propagates a failure and returns false. The machine has an in-memory overlay of the host's disk, its own /proc, /run, network, host name
+// and PIDs, and a shared root mount, as under systemd. Only the kernel, /dev, the hardware in /sys and Go's build cache are real.
 func Machine(t *testing.T, flags ...string) (inside bool) {
 	t.Helper()
 	if dir := os.Getenv(envMachine); dir != "" {
@@ -56,7 +54,7 @@ func Machine(t *testing.T, flags ...string) (inside bool) {
 		Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC,
 		Pdeathsig:  syscall.SIGKILL,
 	}
-	goruntime.LockOSThread() // the kernel means this thread by the "parent" of Pdeathsig
+	goruntime.LockOSThread() // Pdeathsig fires when the parent thread exits
 	defer goruntime.UnlockOSThread()
 	if err := cmd.Run(); err != nil {
 		t.Errorf("in the machine: %v", err)
@@ -64,7 +62,7 @@ func Machine(t *testing.T, flags ...string) (inside bool) {
 	return false
 }
 
-// enterMachine makes this process, which has new namespaces, the first one of the machine.
+// enterMachine sets up the machine in this process, which has new namespaces.
 func enterMachine(dir string) error {
 	cwd, err := os.Getwd()
 	if err != nil {
@@ -86,7 +84,7 @@ func enterMachine(dir string) error {
 	return errors.Join(os.Unsetenv(envMachine), os.Setenv("TMPDIR", machineTemp), unix.Sethostname([]byte(MachineName)), os.Chdir(cwd))
 }
 
-// machineDisk makes a file system that shows what is on the real disk and keeps what is written in memory.
+// machineDisk mounts an overlay of the real disk that keeps writes in memory.
 func machineDisk(dir string) (disk string, err error) {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return "", fmt.Errorf("cannot keep the mounts apart: %w", err)
@@ -107,7 +105,7 @@ func machineDisk(dir string) (disk string, err error) {
 	return at("disk"), bindMount(at("temp"), filepath.Join(at("disk"), machineTemp), 0)
 }
 
-// machineMounts mounts what every machine has, and other disks of this one, which cannot be written to.
+// machineMounts mounts the standard file systems and, read-only, the host's other disks.
 func machineMounts(disk, dir string) error {
 	at := func(name string) string { return filepath.Join(disk, name) }
 	err := errors.Join(
@@ -137,8 +135,7 @@ func machineMounts(disk, dir string) error {
 	return nil
 }
 
-// goCache is the directory of Go's build cache, "" if there is none. It is the real one: go sets the times of what it finds there, and in
-// an overlay that copies it.
+// goCache returns the directory of Go's build cache, or "". It is not overlaid, because go touches the files, which would copy them.
 func goCache() string {
 	dir := os.Getenv("GOCACHE")
 	if user, err := os.UserCacheDir(); dir == "" && err == nil {
@@ -150,7 +147,7 @@ func goCache() string {
 	return dir
 }
 
-// otherDisks lists where something is mounted that is neither the root nor what machineMounts makes anew, parents first.
+// otherDisks lists the mount points other than the root and those that machineMounts recreates, parents first.
 func otherDisks(dir string) (paths []string, err error) {
 	f, err := os.Open("/proc/self/mountinfo")
 	if err != nil {
@@ -195,7 +192,7 @@ func bindMount(from, to string, flags uintptr) error {
 	return nil
 }
 
-// changeRoot moves every thread of the process to a new root, and lets go of the old one.
+// changeRoot moves every thread of the process to a new root, and detaches the old root.
 func changeRoot(root string) error {
 	if err := os.Chdir(root); err != nil {
 		return fmt.Errorf("cannot go to the new root: %w", err)
@@ -212,7 +209,7 @@ func changeRoot(root string) error {
 	return nil
 }
 
-// machineNetwork gives the machine an address; the other end of its cable hangs beside it.
+// machineNetwork gives the machine an address on a veth pair whose other end is unconnected.
 func machineNetwork() error {
 	for _, command := range []string{
 		"link set lo up", "link add eth0 type veth peer name nowhere", "addr add " + MachineAddress + "/24 dev eth0", "link set eth0 up",

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// DebianDir is where scripts/test-packages.sh unpacks Debian packages.
+// DebianDir returns the directory in which scripts/test-packages.sh unpacks Debian packages.
 func DebianDir() (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -22,11 +22,11 @@ func DebianDir() (string, error) {
 	return dir, nil
 }
 
-// library finds what a program or library loads in ldd's answer: "libc.so.6 => /lib/libc.so.6 (0x...)", or "/lib64/ld.so (0x...)".
+// library matches a path in ldd's output: "libc.so.6 => /lib/libc.so.6 (0x...)", or "/lib64/ld.so (0x...)".
 var library = regexp.MustCompile(`(?m)^\s+(?:\S+ => )?(/\S+) \(0x`)
 
-// Programs are an image's files: programs and libraries of this machine, by absolute path or pattern, with the libraries that they
-// load. What is in dir, laid out as a root, is preferred; its paths in the image are those without dir.
+// Programs returns image files for the host's programs that match absolute patterns, with their shared libraries. Files below dir, which is
+// laid out as a root, are preferred; dir is stripped from their paths.
 func Programs(dir string, patterns ...string) (map[string]File, error) {
 	files := map[string]File{}
 	for _, pattern := range patterns {

@@ -27,20 +27,19 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Registry is an image registry in this process, on loopback unless it was told otherwise. Through WriteHosts it is docker.io, or
-// any other.
+// Registry is an in-process image registry, on loopback by default. WriteHosts makes it stand in for docker.io or any other registry.
 type Registry struct {
 	Host string // 127.0.0.1:port
 
 	network        string // the network namespace it listens in, "" for ours
-	reservedSocket int    // a socket that keeps the port while it refuses
+	reservedSocket int    // keeps the port reserved after Refuse
 	images         http.Handler
 
 	mu             sync.Mutex
 	server         *http.Server
 	user, password string
-	status         int           // answered to everything unless 0
-	hang           chan struct{} // closed when requests that hang may go
+	status         int           // the status of every response, unless 0
+	hang           chan struct{} // closed to release the hanging requests
 	delay          time.Duration // before each answer
 	limits         []limit
 	counts         Requests
@@ -53,14 +52,14 @@ type limit struct {
 	retryAfter time.Duration
 }
 
-// Requests counts what a registry was asked, refused requests included. Nothing is counted by Push.
+// Requests counts the requests to a registry, including rejected requests. Push is not counted.
 type Requests struct {
 	Manifests, Blobs, Other int
 	Limited                 int   // how many of these Limit answered with 429
 	Bytes                   int64 // of the answers
 }
 
-// Total is all of them.
+// Total returns the number of requests.
 func (r Requests) Total() int { return r.Manifests + r.Blobs + r.Other }
 
 // StartRegistry is NewRegistry for a test.
@@ -86,7 +85,7 @@ func NewRegistryIn(network, address string) (*Registry, error) {
 	return r, r.listen()
 }
 
-// reservePort binds a socket that never listens: nobody else gets its port then, and who connects is refused unless there is a listener, too.
+// reservePort binds a socket that never listens. It keeps the port reserved, and connections are refused while there is no listener.
 func (r *Registry) reservePort(address string) error {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -175,14 +174,14 @@ func (r *Registry) WriteHosts(dir string, hosts ...string) error {
 	return errors.Join(errs...)
 }
 
-// RequireLogin lets only one user in (HTTP Basic); "" lets in everybody.
+// RequireLogin requires HTTP Basic authentication. An empty user allows anonymous access.
 func (r *Registry) RequireLogin(user, password string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.user, r.password = user, password
 }
 
-// Slow makes all answers together no faster than so many bytes per second.
+// Slow limits the total bandwidth of all responses.
 func (r *Registry) Slow(bytesPerSecond int) {
 	r.speed.SetBurst(64 << 10)
 	r.speed.SetLimit(rate.Limit(bytesPerSecond))
@@ -203,14 +202,14 @@ func (r *Registry) Limit(path string, retryAfter time.Duration) {
 	r.limits = append(r.limits, limit{path, retryAfter})
 }
 
-// Delay holds back each answer, as a proxy cache does that waits for its upstream, until Heal.
+// Delay delays each response until Heal, like a proxy cache that waits for its upstream.
 func (r *Registry) Delay(d time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.delay = d
 }
 
-// Hang takes requests and does not answer them, until Heal.
+// Hang accepts requests but does not respond until Heal.
 func (r *Registry) Hang() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -236,7 +235,7 @@ func (r *Registry) Heal() {
 	}
 }
 
-// Requests is what was asked since the last call.
+// Requests returns and resets the counters.
 func (r *Registry) Requests() Requests {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -245,7 +244,7 @@ func (r *Registry) Requests() Requests {
 	return counts
 }
 
-// ServeHTTP is for the server only.
+// ServeHTTP implements http.Handler.
 func (r *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	status, hang, delay := r.admitRequest(request, w.Header())
 	if hang != nil {
@@ -272,7 +271,7 @@ func (r *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	r.images.ServeHTTP(slowWriter{w, request.Context(), r}, r.closeRange(request))
 }
 
-// closeRange adds the end to a range without one, with which a download is continued: the library only understands both.
+// closeRange adds the end to an open byte range, which resumes a download. The registry library supports only closed ranges.
 func (r *Registry) closeRange(request *http.Request) *http.Request {
 	from, open := strings.CutSuffix(request.Header.Get("Range"), "-")
 	if !open || request.Method != http.MethodGet {
@@ -292,7 +291,7 @@ func (r *Registry) closeRange(request *http.Request) *http.Request {
 	return closed
 }
 
-// slowWriter counts an answer's bytes, and sends them no faster than the registry may.
+// slowWriter counts the bytes of a response, and applies the registry's bandwidth limit.
 type slowWriter struct {
 	http.ResponseWriter
 	ctx      context.Context
@@ -317,7 +316,7 @@ func (w slowWriter) Write(p []byte) (sent int, err error) {
 	return sent, nil
 }
 
-// admitRequest counts a request and decides how it fails; 0 is not at all. It adds Retry-After to the answer's header.
+// admitRequest counts a request and returns its faults; status 0 means success. It adds Retry-After to the response header.
 func (r *Registry) admitRequest(request *http.Request, answer http.Header) (status int, hang chan struct{}, delay time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

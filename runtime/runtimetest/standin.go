@@ -15,12 +15,12 @@ import (
 // StandInPath is the entry point of StandIn's images.
 const StandInPath = "/standin"
 
-// StandIn is an image that can take the place of any other: every program in it is the same one (package standin), which runs, listens,
-// and ends when it is told to, whatever its command line says.
+// StandIn is an image that can replace any other. All its programs are links to the standin program, which ignores its command line, serves
+// the given ports and exits on SIGTERM.
 type StandIn struct {
 	// Programs are the names or absolute paths that containers start; a name is found in $PATH.
 	Programs []string
-	// Exec are command lines that end at once with 0, those of probes and hooks; their programs need not be listed.
+	// Exec lists the command lines of probes and hooks, which exit with 0 at once. Their programs need not be in Programs.
 	Exec [][]string
 	// Listen are the ports that are served, if no other container of the pod does: "http", "https" or "udp".
 	Listen map[int32]string
@@ -49,7 +49,7 @@ func buildProgram(name string) ([]byte, error) {
 	return program, nil
 }
 
-// Image makes the image. program is StandInProgram's.
+// Image builds the image. program is the result of StandInProgram.
 func (s StandIn) Image(program []byte) (v1.Image, error) {
 	orders, err := json.Marshal(map[string]any{"exec": s.Exec, "listen": s.Listen})
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Tags is a registry in memory for Fakes: it has every image, and says which digest a tag names. Safe for concurrent use.
+// Tags is an in-memory registry for Fakes. It has every image, and maps tags to digests. It is safe for concurrent use.
 type Tags struct {
 	mu          sync.Mutex
 	moved       map[string]string // by reference
@@ -28,12 +28,12 @@ type Tags struct {
 	requests   int
 }
 
-// Digest returns the digest of the image that a reference named when it had been moved to a version; "" is the first one.
+// Digest returns the digest of a version of a reference (see Move). The initial version is "".
 func Digest(ref, version string) string {
 	return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(ref+version)))
 }
 
-// Move lets a tag name another image from now on, and returns its digest.
+// Move points a tag at another image, and returns the image's digest.
 func (t *Tags) Move(ref, version string) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -54,7 +54,7 @@ func (t *Tags) Remove(digest string) {
 	t.gone[digest] = true
 }
 
-// Break makes the image with a digest one that the registry has, but that no host can pull.
+// Break makes pulls of a digest fail, although the registry has the image.
 func (t *Tags) Break(digest string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -96,7 +96,7 @@ func (t *Tags) Requests() int {
 	return n
 }
 
-// SetSlow sets how long it takes the registry to say what a tag names.
+// SetSlow sets the latency of tag lookups.
 func (t *Tags) SetSlow(slow time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -109,7 +109,7 @@ func (t *Tags) lookupDelay() time.Duration {
 	return t.slow
 }
 
-// Asked returns how often the registry was asked what a tag names since the last call.
+// Asked returns the number of lookups of a tag since the last call.
 func (t *Tags) Asked(ref string) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -144,14 +144,14 @@ func (t *Tags) lookUpDigest(ref, digest string) (string, error) {
 	return digest, nil
 }
 
-// isUnreachable reports whether an error of pull lets a host use its local copy.
+// isUnreachable reports whether a lookup error lets a host use its local image.
 func isUnreachable(err error) bool {
 	var failed *runtime.LookupError
 	return errors.As(err, &failed) && failed.Unreachable
 }
 
-// UseTags makes the fake pull its images from a registry, and keep them by name and digest as containerd does. Without one, every image is
-// there and all have the same digest.
+// UseTags makes the fake pull from a registry, and store images by name and digest as containerd does. By default every image is present,
+// and all have the same digest.
 func (f *Fake) UseTags(t *Tags) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -165,7 +165,7 @@ func (f *Fake) Present(ref string) string {
 	return f.present[ref]
 }
 
-// PresentImages are all.
+// PresentImages returns the names of all local images, by digest.
 func (f *Fake) PresentImages(ctx context.Context) (map[string]string, error) {
 	if err := f.injectFault(ctx, "images"); err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func (f *Fake) SetArchive(ref, digest string) {
 	f.archived[ref] = true
 }
 
-// ensureTagged does what the runtime does with a request, as far as policies and digests go.
+// ensureTagged applies the real runtime's rules for pull policies and digests.
 func (f *Fake) ensureTagged(r runtime.ImageRequest) (runtime.Image, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -231,7 +231,7 @@ func (f *Fake) ensureTagged(r runtime.ImageRequest) (runtime.Image, error) {
 	return image(digest, pulled), nil
 }
 
-// ResolveImage answers like EnsureImage and pulls nothing.
+// ResolveImage resolves like EnsureImage, but pulls nothing.
 func (f *Fake) ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtime.ResolvedImage, error) {
 	if err := f.injectFault(ctx, "resolve "+r.Ref); err != nil {
 		return runtime.ResolvedImage{}, err
@@ -277,7 +277,7 @@ func (f *Fake) ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtim
 	return runtime.ResolvedImage{Digest: digest}, err
 }
 
-// ImportImage takes an archive whose text is "REFERENCE VERSION", and gives the host the image that Digest returns for these.
+// ImportImage imports an archive with the content "REFERENCE VERSION" as the image Digest(REFERENCE, VERSION).
 func (f *Fake) ImportImage(ctx context.Context, archive io.Reader, _ int64) ([]runtime.ImportedImage, error) {
 	if err := f.injectFault(ctx, "import"); err != nil {
 		return nil, err

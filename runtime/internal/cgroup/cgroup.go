@@ -44,7 +44,7 @@ type Limits struct {
 	HugepageLimits map[string]uint64 // "2MB" -> bytes
 }
 
-// Detect finds out what the host's cgroups can do.
+// Detect returns the cgroup features of this host.
 func Detect() Host {
 	c := Host{Unified: cgroupsv3.Mode() == cgroupsv3.Unified}
 	_, err := os.Stat("/run/systemd/system")
@@ -131,7 +131,7 @@ func pathExists(path string) bool {
 	return err == nil
 }
 
-// Parent returns a pod's cgroup, unless the pod names another one.
+// Parent returns the default cgroup of a pod.
 func Parent(podUID string) string { return "/picket/pod" + podUID }
 
 // Path returns a container's cgroup, inside the pod's, in the notation of the cgroup driver. Monitoring tools recognise containerd's

@@ -34,8 +34,7 @@ func (f *OOMFloor) Clamp(score int, log *slog.Logger) int {
 	return f.lowest
 }
 
-// lowestOOMScore returns the lowest score that this process may set. It is taken for containerd's, because both are services of this
-// host.
+// lowestOOMScore returns the lowest score that this process may set. containerd, also a service of this host, is assumed to be alike.
 func lowestOOMScore() int {
 	if have, err := cap.Current(); err == nil && slices.Contains(have, "CAP_SYS_RESOURCE") {
 		return oomScoreMin

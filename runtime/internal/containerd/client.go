@@ -1,5 +1,5 @@
-// Package containerd holds the connection to containerd: whether it lasts, in which namespace calls are made, and how containerd itself
-// is configured. It does not know pods, containers or images.
+// Package containerd wraps the connection to containerd: its health, the namespace of all calls, and containerd's own configuration. It has
+// no knowledge of pods, containers or images.
 package containerd
 
 import (
@@ -36,7 +36,7 @@ var (
 	ErrUnavailable = errors.New("no answer from containerd")
 )
 
-// Config says where containerd is and what to use of it.
+// Config holds containerd's address and the client's settings.
 type Config struct {
 	Address     string // its socket
 	Namespace   string // for all calls
@@ -74,7 +74,7 @@ var reconnectParams = grpc.ConnectParams{
 	MinConnectTimeout: 2 * time.Second,
 }
 
-// Reset forgets what containerd was asked, because its configuration may have changed. Call it when containerd is connected again.
+// Reset clears the cached settings. Call it after a reconnect, because containerd's configuration may have changed.
 func (c *Client) Reset() {
 	c.snapshotter.Store(nil)
 	c.imageDir.Store(nil)
@@ -104,8 +104,8 @@ func (c *Client) MapError(err error) error {
 	return err
 }
 
-// ConnectionLost returns ErrUnavailable if a long operation failed because the connection to containerd was lost, else nil. It also looks at the
-// connection's state, because the errors of broken streams have many different texts.
+// ConnectionLost returns ErrUnavailable if a long operation failed because the connection to containerd was lost, and otherwise nil. It
+// also checks the connection state, because broken streams fail with many different messages.
 func (c *Client) ConnectionLost(err error) error {
 	if native := c.MapError(err); errors.Is(native, ErrUnavailable) {
 		return native
@@ -130,8 +130,8 @@ func (c *Client) isConnected() bool {
 	return ok && conn.GetState() == connectivity.Ready
 }
 
-// Manifests, indexes and configurations may come from anybody, so their size is limited. Large images have manifests of some 32 KiB. A
-// manifest that consists of empty descriptors takes some 200 times its size in memory.
+// Manifests, indexes and configurations are untrusted, so their size is limited. Large images have manifests of some 32 KiB. A manifest
+// that consists of empty descriptors takes some 200 times its size in memory.
 const (
 	ManifestLimit = 512 << 10 // bytes
 	configLimit   = 4 << 20
@@ -180,8 +180,7 @@ func libraryLog(to *slog.Logger) *logrus.Entry {
 	return logrus.NewEntry(logger)
 }
 
-// slogHook is a logrus hook that passes messages on. Info messages of these libraries get level debug, more severe ones get level
-// warning.
+// slogHook forwards logrus messages to slog: info messages at debug level, more severe messages at warning level.
 type slogHook struct{ to *slog.Logger }
 
 func (slogHook) Levels() []logrus.Level { return logrus.AllLevels }
@@ -199,10 +198,10 @@ func (f slogHook) Fire(e *logrus.Entry) error {
 	return nil
 }
 
-// maxMessageLength bounds the part of such a message that is shown, in bytes.
+// maxMessageLength bounds the result of OneLine, in bytes.
 const maxMessageLength = 500
 
-// OneLine returns a message of containerd or a registry without line breaks and control characters, shortened to longest.
+// OneLine removes line breaks and control characters from a message of containerd or a registry, and truncates it.
 func OneLine(s string) string {
 	s = strings.Join(strings.FieldsFunc(s, func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }), " ")
 	if len(s) > maxMessageLength {

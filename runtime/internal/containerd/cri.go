@@ -70,7 +70,7 @@ func (c *Client) SELinuxEnabled(ctx context.Context) (bool, error) {
 	return config.EnableSelinux, nil
 }
 
-// protoFields returns the values of a field with texts or messages in an encoded protobuf message, up to where it cannot be read.
+// protoFields returns the values of a string or message field in an encoded protobuf message. It stops at malformed data.
 func protoFields(message []byte, field protowire.Number) (values [][]byte) {
 	for len(message) > 0 {
 		number, kind, n := protowire.ConsumeTag(message)
@@ -90,7 +90,7 @@ func protoFields(message []byte, field protowire.Number) (values [][]byte) {
 	return values
 }
 
-// protoField returns the last value of such a field, nil if it is not set.
+// protoField returns the last value of a string or message field, or nil if the field is not set.
 func protoField(message []byte, field protowire.Number) []byte {
 	if values := protoFields(message, field); len(values) > 0 {
 		return values[len(values)-1]

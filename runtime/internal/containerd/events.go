@@ -13,7 +13,7 @@ import (
 	"github.com/containerd/typeurl/v2"
 )
 
-// testEventInterval is the time between two test events (listening).
+// testEventInterval is the time between two test events in waitUntilSubscribed.
 const testEventInterval = 50 * time.Millisecond
 
 // topicListening is the topic of a test event that the agent publishes for itself: when it arrives, the subscription is in place.
@@ -26,7 +26,7 @@ var errUnresponsive = errors.New("containerd does not answer")
 type Events struct {
 	client         *Client
 	healthInterval time.Duration
-	early          []*events.Envelope // those that arrived before the subscription was in place
+	early          []*events.Envelope // events that arrived before the subscription was confirmed
 	envelopes      <-chan *events.Envelope
 	errs           <-chan error
 }
@@ -96,8 +96,8 @@ func (e *Events) Run(ctx context.Context, handle func(*events.Envelope)) error {
 	}
 }
 
-// checkHealth asks containerd at every pulse, and returns when it does not answer or ctx ends. One goroutine asks each time: the stack of
-// a new one would have to grow, for which Go reads megabytes of the program's tables.
+// checkHealth pings containerd every healthInterval, and returns when it does not respond or ctx is done. All pings use one goroutine: the
+// stack of a new goroutine would have to grow, for which Go reads megabytes of the program's tables.
 func (e *Events) checkHealth(ctx context.Context) error {
 	ticker := time.NewTicker(e.healthInterval)
 	defer ticker.Stop()

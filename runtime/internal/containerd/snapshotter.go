@@ -46,8 +46,7 @@ func (c *Client) Snapshots(ctx context.Context) (snapshots.Snapshotter, error) {
 	return c.SnapshotService(name), nil
 }
 
-// ImageDir returns the directory in which containerd keeps the file systems of images and containers. It is asked again when containerd is
-// connected again.
+// ImageDir returns the directory in which containerd keeps the file systems of images and containers. It is cached until Reset.
 func (c *Client) ImageDir(ctx context.Context) (string, error) {
 	if dir := c.imageDir.Load(); dir != nil {
 		return *dir, nil
@@ -57,7 +56,7 @@ func (c *Client) ImageDir(ctx context.Context) (string, error) {
 		return "", err
 	}
 	dir, err := c.pluginRoot(ctx, "type==io.containerd.snapshotter.v1,id=="+snapshotter)
-	if errors.Is(err, ErrNotFound) { // not every snapshotter reports it; it is beside the other one
+	if errors.Is(err, ErrNotFound) { // not every snapshotter reports its root, which is next to the content store's
 		dir, err = c.ContentDir(ctx)
 	}
 	if err == nil {
@@ -106,7 +105,7 @@ func (c Config) UsedSnapshotter(ctx context.Context) (string, error) {
 // snapshotters are the names of containerd's snapshotters.
 type snapshotters struct {
 	usable []string
-	broken []string // with the reason for which containerd left it out
+	broken []string // with the reason why containerd skipped each
 	cri    string   // the one that its CRI plugin uses for a kubelet; "" without the plugin
 }
 

@@ -37,8 +37,8 @@ func (s *Store) importArchive(ctx context.Context, name, stamp string) (names []
 	return names, err
 }
 
-// importFrom imports an archive and returns its images. All are unpacked before the first one gets its name, so that a broken archive does not
-// replace an older image of the same name.
+// importFrom imports an archive and returns its images. All images are unpacked before the first record is written, so that a broken
+// archive does not replace an older image of the same name.
 func (s *Store) importFrom(ctx context.Context, archive io.Reader, labels map[string]string) (records []images.Image, err error) {
 	ctx, unlease, err := s.withLease(s.client.WithLogger(ctx))
 	if err != nil {
@@ -69,7 +69,7 @@ func (s *Store) importFrom(ctx context.Context, archive io.Reader, labels map[st
 	return records, nil
 }
 
-// labelSource labels an image's content with its repository as a pull does. Other hosts get it here if their pods use that repository.
+// labelSource labels an image's content with its repository, as a pull does, so that peers whose pods use that repository may fetch it.
 func (s *Store) labelSource(ctx context.Context, record images.Image) error {
 	store := s.client.ContentStore()
 	label, err := docker.AppendDistributionSourceLabel(store, record.Name)
@@ -97,14 +97,14 @@ func (s *Store) readArchive(ctx context.Context, packed io.Reader) (ocispec.Desc
 
 // Imported is an image that came from an archive.
 type Imported struct {
-	Name   string // as Normal returns it
+	Name   string // as Normalize returns it
 	Digest string // of the manifest or index
 }
 
-// spaceCheckInterval is after how many bytes of an archive the disk is looked at.
+// spaceCheckInterval is the number of archive bytes between two checks of the free disk space.
 const spaceCheckInterval = 4 << 20
 
-// spaceCheckingReader reads an archive of unknown size, and stops when its images could not be unpacked any more.
+// spaceCheckingReader reads an archive of unknown size, and fails once the disk has no space left to unpack its images.
 type spaceCheckingReader struct {
 	io.Reader
 	newCheck   func() *spaceCheck
@@ -117,13 +117,13 @@ func (r *spaceCheckingReader) Read(p []byte) (int, error) {
 		return n, err
 	}
 	r.next = r.read + spaceCheckInterval
-	if full := r.newCheck().checkFits(0, r.read); full != nil { // what was read is on the disk already
+	if full := r.newCheck().checkFits(0, r.read); full != nil { // the bytes read so far are already on the disk
 		return n, full
 	}
 	return n, err
 }
 
-// ImportFrom imports an archive of size bytes, or of any size if it is 0. It refuses one that would fill containerd's disk.
+// ImportFrom imports an archive of size bytes (0 if unknown). It rejects an archive that would fill containerd's disk.
 func (s *Store) ImportFrom(ctx context.Context, archive io.Reader, size int64) (list []Imported, err error) {
 	if err := s.newSpaceCheck(ctx).checkFits(size, size); err != nil {
 		return nil, fmt.Errorf("containerd's disk is full: %w", err)
@@ -194,7 +194,7 @@ func (s *Store) imagesInIndex(ctx context.Context, index ocispec.Descriptor) ([]
 	return records, nil
 }
 
-// archivedName returns the image's name as Ensure looks for it. OCI layouts may have only a tag, which does not name an image.
+// archivedName returns the normalized name of an image in an archive. OCI layouts may have only a tag, which is not a valid name.
 func archivedName(manifest ocispec.Descriptor) (string, error) {
 	name := manifest.Annotations[images.AnnotationImageName]
 	if name == "" {
@@ -210,7 +210,7 @@ func archivedName(manifest ocispec.Descriptor) (string, error) {
 	return named.String(), nil
 }
 
-// putRecord creates or updates containerd's image record, so that the record's name refers to this image.
+// putRecord creates or updates containerd's image record.
 func (s *Store) putRecord(ctx context.Context, record images.Image) error {
 	service := s.client.ImageService()
 	err := s.preserveTagTarget(ctx, record.Name, record.Target.Digest)
@@ -227,8 +227,9 @@ func (s *Store) putRecord(ctx context.Context, record images.Image) error {
 	return nil
 }
 
-// preserveTagTarget gives the image that a tag names its digest as a second name, before the tag moves to another one. So it stays until it is unused and
-// the disk nearly full: pods of other revisions may need it, and no registry may have it. The error is errdefs.ErrNotFound if there is none.
+// preserveTagTarget names the image that a tag refers to by its digest, before the tag moves to another image. The old image then stays
+// until it is garbage collected: pods of other revisions may need it, and the registry may no longer have it. It returns
+// errdefs.ErrNotFound if the tag does not exist.
 func (s *Store) preserveTagTarget(ctx context.Context, tag string, next digest.Digest) error {
 	service := s.client.ImageService()
 	before, err := service.Get(ctx, tag)

@@ -19,12 +19,12 @@ import (
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
-// Blob is a part of an image, packed as it came from the registry.
+// Blob is a manifest, configuration or layer of an image, as the registry served it.
 type Blob struct {
 	io.ReaderAt
 	io.Closer
 	Size int64
-	// Repositories are those that it came from, as Repository returns them.
+	// Repositories lists where the blob came from, in the format of Repository.
 	Repositories []string
 }
 
@@ -38,7 +38,7 @@ func Repository(ref string) string {
 	return withoutPort(name.repository)
 }
 
-// withoutPort does as containerd with the registry's name in a blob's labels.
+// withoutPort strips the registry's port, as containerd does in a blob's labels.
 func withoutPort(repository string) string {
 	host, path, _ := strings.Cut(repository, "/")
 	u, err := url.Parse("registry://" + host)
@@ -48,7 +48,7 @@ func withoutPort(repository string) string {
 	return u.Hostname() + "/" + path
 }
 
-// Open opens a blob, also one that containerd has for another namespace. Its error is containerd.ErrNotFound if there is none.
+// Open opens a blob from any containerd namespace. It returns containerd.ErrNotFound if there is none.
 func (s *Store) Open(ctx context.Context, name string) (*Blob, error) {
 	d, err := digest.Parse(name)
 	if err != nil {
@@ -76,7 +76,7 @@ func (s *Store) findBlob(ctx context.Context, d digest.Digest) (own bool, info c
 	return namespace == s.client.Config.Namespace, info, nil
 }
 
-// locateBlob returns a context for the namespace that has a blob: this store's if possible.
+// locateBlob returns a context for the containerd namespace that has a blob, preferring picket's own namespace.
 func (s *Store) locateBlob(ctx context.Context, d digest.Digest) (context.Context, content.Info, error) {
 	store := s.client.ContentStore()
 	own := s.client.Context(ctx)
@@ -100,7 +100,7 @@ func (s *Store) locateBlob(ctx context.Context, d digest.Digest) (context.Contex
 	return own, info, err
 }
 
-// repositoriesOf reads the labels in which containerd notes where a blob came from.
+// repositoriesOf returns the repositories in a blob's distribution source labels.
 func repositoriesOf(info content.Info) (list []string) {
 	for key, value := range info.Labels {
 		if registry, ok := strings.CutPrefix(key, labels.LabelDistributionSource+"."); ok {

@@ -25,11 +25,11 @@ const ContentLabel = "containerd.io/gc.ref.content.image"
 
 // Collection is the result of Collect. If containerd keeps images on two file systems, it is about the one that lacks more space.
 type Collection struct {
-	Wanted  int64    // bytes that were to be freed; 0: there was room enough
+	Wanted  int64    // bytes that were to be freed; 0 if there was enough space
 	Freed   int64    // bytes by which the file system's free space has grown
 	Removed []string // names of the images that are gone
 
-	UsedPercent, Capacity int64 // of the file system, before
+	UsedPercent, Capacity int64 // of the file system, before the collection
 }
 
 // Short reports whether too little was freed: the images that fill the disk are in use, or other files fill it.
@@ -71,7 +71,7 @@ func (s *Store) Collect(ctx context.Context, policy GCPolicy, pinned []string, b
 	return c, err
 }
 
-// measureCollection compares the disks with what they were before. A refused pull of layers of this size needs room on each.
+// measureCollection compares the disks with their earlier state. pull is the layer size of a refused pull, which needs space on each disk.
 func measureCollection(policy GCPolicy, before []disk, pull int64) (worst Collection, err error) {
 	for i, d := range before {
 		now, err := spaceOf(d.dir)
@@ -170,8 +170,8 @@ func (s *Store) storedImages(ctx context.Context, now time.Time) ([]storedImage,
 	return s.uses.updateLastUsed(byDigest, now), nil
 }
 
-// Present returns the images that are here, by digest with their names as users write them. It leaves out those that are only here from before: a
-// container has a later image of their repository. It also leaves out those for another platform, of which only the name is kept.
+// Present returns the familiar names of the local images, by digest. It omits images for another platform, of which only the record is
+// kept, and outdated images: those whose repository has a later image that a container uses.
 func (s *Store) Present(ctx context.Context) (map[string]string, error) {
 	stored, err := s.storedImages(ctx, time.Now())
 	if err != nil {
@@ -262,7 +262,7 @@ func (u *imageUses) updateLastUsed(images map[digest.Digest]*storedImage, now ti
 	return list
 }
 
-// spaceRequest is the size of the layers of a pull that was refused because a disk is too full: the largest since the last take.
+// spaceRequest holds the largest layer size of the pulls that were refused for lack of space since the last call of consume.
 type spaceRequest struct {
 	mu     sync.Mutex
 	bytes  int64
@@ -287,7 +287,7 @@ func (w *spaceRequest) consume() int64 {
 	return bytes
 }
 
-// SpaceRequested returns a channel that signals that a pull was refused because it would fill the disk. Collect then makes room for it.
+// SpaceRequested returns a channel that signals that a pull was refused because it would fill the disk. Collect then frees the space.
 func (s *Store) SpaceRequested() <-chan struct{} { return s.wanted.signal }
 
 // GCPolicy has the kubelet's imageGCHighThresholdPercent, imageGCLowThresholdPercent and imageMinimumGCAge. A zero field selects the
@@ -305,10 +305,10 @@ func (p GCPolicy) withDefaults() GCPolicy {
 type storedImage struct {
 	digest   digest.Digest
 	names    []string // of containerd's records
-	imported bool     // one of them comes from an archive that is still in imagesDir
+	imported bool     // one of the records comes from an archive that is still in imagesDir
 	inUse    bool     // a container uses it, whatever the container's state
 	pulled   time.Time
-	lastUsed time.Time // by a container or for a pod that was to start; when it was pulled, if neither was seen
+	lastUsed time.Time // by a container or a starting pod; defaults to the time of the pull
 }
 
 // diskSpace is the space of a file system in bytes. Space that only root may use counts as used.

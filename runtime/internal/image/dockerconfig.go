@@ -104,7 +104,7 @@ func parseDockerConfig(path string, data []byte) (_ dockerConfig, problems []err
 	return config, problems
 }
 
-// queryHelper returns the login that the registry's credential helper has, if there is a helper and it has one.
+// queryHelper returns the login from the registry's credential helper, if any.
 func (c dockerConfig) queryHelper(ctx context.Context, registry string) ([]Credential, error) {
 	helper, own := c.helpers[registry]
 	if !own {
@@ -143,7 +143,7 @@ type helperRun struct {
 	err   error
 }
 
-func (r *helperRun) Input(in io.Reader) { r.input, _ = io.ReadAll(in) } // it is a string
+func (r *helperRun) Input(in io.Reader) { r.input, _ = io.ReadAll(in) } // the library passes a string reader, which cannot fail
 
 func (r *helperRun) Output() (output []byte, err error) {
 	output, r.err = r.start(r.input)

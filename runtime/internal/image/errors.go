@@ -45,7 +45,7 @@ func hasStatus(err error) bool { return errors.As(err, &remoteerrors.ErrUnexpect
 // not see.
 func isRefused(err error) bool { return isAuthError(err) || errdefs.IsNotFound(err) }
 
-// isAuthError reports whether a registry wants another login.
+// isAuthError reports whether a registry rejected the login.
 func isAuthError(err error) bool {
 	if status := (remoteerrors.ErrUnexpectedStatus{}); errors.As(err, &status) {
 		return status.StatusCode == http.StatusUnauthorized || status.StatusCode == http.StatusForbidden
@@ -67,7 +67,7 @@ func newPullError(image imageName, err error) error {
 	return &pullError{"cannot pull " + image.record + ": " + describePullError(err), err}
 }
 
-// withNote returns an error with a text appended to its own, or nil for nil.
+// withNote appends a note to the message of an error. It returns nil if err is nil.
 func withNote(err error, note string) error {
 	if err == nil || note == "" {
 		return err
@@ -104,7 +104,6 @@ func redactedText(err error) string {
 	return containerd.OneLine(s)
 }
 
-// hostAndPath returns a URL's host and path.
 func hostAndPath(raw string) string {
 	u, err := url.Parse(raw)
 	if err != nil {

@@ -23,7 +23,7 @@ import (
 
 // CheckHosts returns an error for each directory of hostsDir that cannot be read, because pulls ignore such a directory.
 func CheckHosts(hostsDir string) (errs []error) {
-	dirs, _ := os.ReadDir(hostsDir) // none is fine
+	dirs, _ := os.ReadDir(hostsDir) // the directory need not exist
 	for _, d := range dirs {
 		dir := filepath.Join(hostsDir, d.Name())
 		file := filepath.Join(dir, "hosts.toml")
@@ -63,7 +63,7 @@ func (c *errorHook) Fire(e *logrus.Entry) error {
 // containerd's. Hosts that need a proxy usually set it there, because without picket containerd pulls the images.
 type proxies struct {
 	httpproxy.Config
-	owner string // whose environment it is from
+	owner string // the program whose environment has the settings
 }
 
 func proxiesOf(address string) proxies {
@@ -81,7 +81,7 @@ func proxiesOf(address string) proxies {
 	return proxies{httpproxy.Config{HTTPProxy: of("HTTP_PROXY"), HTTPSProxy: of("HTTPS_PROXY"), NoProxy: of("NO_PROXY")}, "containerd"}
 }
 
-// Proxy returns a text that names the proxy through which images are pulled, "" for none. address is containerd's socket.
+// Proxy describes the proxy through which images are pulled, or returns "" if there is none. address is containerd's socket.
 func Proxy(address string) string {
 	p := proxiesOf(address)
 	for _, proxy := range []string{p.HTTPSProxy, p.HTTPProxy} {

@@ -27,8 +27,7 @@ const (
 	labelArchiveStamp = "picket.io/archive-stamp"
 )
 
-// importRetryInterval is the time after which a failed import is tried again even if the archive has not changed: a full disk may have space
-// again.
+// importRetryInterval is how soon a failed import of an unchanged archive is retried: a full disk may have space again.
 const importRetryInterval = 10 * time.Minute
 
 // archives holds the errors of archives in imagesDir that could not be imported, as long as the archives do not change.
@@ -43,9 +42,8 @@ type failedArchive struct {
 	at    time.Time
 }
 
-// Import imports the archives (docker save, OCI layout; *.tar, *.tar.gz, *.tgz, *.tar.zst) in imagesDir that are new or have
-// changed, and counts the images if the last count is old. If nothing has changed, it only reads the directory and calls containerd
-// once. If an archive cannot be imported, every call returns an error that names it; the other archives are imported all the same.
+// Import imports the new and changed archives in imagesDir, and refreshes stale usage statistics. Every call returns an error for each
+// archive that cannot be imported; the other archives are still imported.
 func (s *Store) Import(ctx context.Context) error {
 	a := &s.archives
 	if err := a.lock.Acquire(ctx, 1); err != nil {
@@ -60,8 +58,7 @@ func (s *Store) Import(ctx context.Context) error {
 	return err
 }
 
-// findArchives returns the archives in a directory by name, with a stamp that changes when they do. With an error the list may be
-// incomplete.
+// findArchives returns a stamp (size and modification time) for each archive in a directory. On error the result may be incomplete.
 func findArchives(dir string) (map[string]string, error) {
 	if dir == "" {
 		return nil, nil

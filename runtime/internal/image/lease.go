@@ -102,7 +102,6 @@ func (p pullLeases) replaceLeases(ctx context.Context, image digest.Digest, opti
 	return lease, nil
 }
 
-// pullLeaseFilter returns the filter for the leases of an image.
 func pullLeaseFilter(image digest.Digest) string {
 	return fmt.Sprintf("labels.%q==%q", labelPull, image)
 }

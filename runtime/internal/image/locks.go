@@ -5,19 +5,18 @@ import (
 	"sync"
 )
 
-// keyedMutex keep two goroutines from working on the same thing, which a key names. containerd's client takes one for each part of an image and for each
-// snapshot that it unpacks.
+// keyedMutex is a set of cancellable locks, by key. containerd's client locks a key for each blob and snapshot that it unpacks.
 type keyedMutex struct {
 	mu    sync.Mutex
 	byKey map[string]*keyLock
 }
 
 type keyLock struct {
-	users int           // that have it or wait for it
-	free  chan struct{} // holds a value while nobody has it
+	users int           // goroutines that hold the lock or wait for it
+	free  chan struct{} // holds a value while the key is unlocked
 }
 
-// Lock waits until nobody else has the key, or returns ctx's error.
+// Lock locks a key, or returns ctx's error.
 func (l *keyedMutex) Lock(ctx context.Context, key string) error {
 	l.mu.Lock()
 	k := l.byKey[key]
@@ -40,7 +39,7 @@ func (l *keyedMutex) Lock(ctx context.Context, key string) error {
 	}
 }
 
-// Unlock lets the next one have the key.
+// Unlock unlocks a key.
 func (l *keyedMutex) Unlock(key string) { l.dropUser(key).free <- struct{}{} }
 
 func (l *keyedMutex) dropUser(key string) *keyLock {

@@ -29,11 +29,11 @@ type hostLogins struct {
 	cache   providerCache
 }
 
-// loginAttempt asks a registry with one login. all are the logins from which a mirror takes its own.
+// loginAttempt calls a registry with one login. all lists the available logins, from which the login for a mirror is selected.
 type loginAttempt func(login Credential, all []Credential) error
 
-// tryLogins calls ask with one login after the other, until the registry does not refuse it: first the pod's secrets for the image, then the
-// host's logins. If the pod has none, the last attempt has no login, so that an outdated login on the host does not block public images.
+// tryLogins calls ask with each login until the registry accepts one: first the pod's secrets for the image, then the host's logins. If the
+// pod has no secret, the last attempt is anonymous, so that an outdated host login does not block public images.
 func (h *hostLogins) tryLogins(ctx context.Context, log *slog.Logger, image imageName, secrets []Credential, ask loginAttempt) error {
 	var refusal error // of the pod's secrets, else of the host's logins
 	for _, login := range loginsFor(secrets, image) {
@@ -136,11 +136,11 @@ func runProgram(ctx context.Context, program string, args, env []string, input [
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = slices.Concat(os.Environ(), []string{"HOME=" + homeDir()}, env)
 	cmd.Stdin, cmd.Stdout = bytes.NewReader(input), &output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // many are scripts: their children end with them
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // many are scripts, so kill the whole process group
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second
 	switch err := cmd.Run(); {
-	case err == nil || errors.Is(err, exec.ErrWaitDelay): // an agent that it started may keep the output open
+	case err == nil || errors.Is(err, exec.ErrWaitDelay): // a daemon that the program started may keep the output open
 		return output.data, nil
 	case ctx.Err() != nil:
 		return nil, errors.New("it did not finish in time")

@@ -76,8 +76,7 @@ func findIn(roots []string) func(registry string) (string, error) {
 	}
 }
 
-// containerdConfigFile returns the configuration file of the containerd that listens on a socket. running is false if that process cannot be
-// found.
+// containerdConfigFile returns the configuration file of the containerd on a socket. running is false if the process cannot be found.
 func containerdConfigFile(socket string) (file string, running bool) {
 	process := socketProcessDir(socket)
 	if process == "" {

@@ -22,25 +22,24 @@ import (
 
 // Peers are the other hosts of the fleet, which may have images that this one needs.
 type Peers interface {
-	// Begin begins to fetch the image with a digest, which is from a repository as Repository returns it. It returns nil if there is no
-	// other host.
+	// Begin starts the exchange for an image digest. repository is in the format of Repository. It returns nil if there are no peers.
 	Begin(ctx context.Context, repository, digest string) Exchange
 }
 
-// Exchange tells where to get the parts of one image. Its methods may be called from several goroutines.
+// Exchange selects the sources of the blobs of one image. It is safe for concurrent use.
 type Exchange interface {
-	// Source waits for the host from which to get a blob; "" is the registry. size is 0 if it is not known. It returns an error when
-	// there is none, after the registry has failed. Done has to follow before the same blob is asked for again.
+	// Source waits for a host from which to fetch a blob; "" means the registry. size is 0 if unknown. It returns an error if no host has
+	// the blob and the registry has failed. Done must be called before the same blob is requested again.
 	Source(ctx context.Context, blob string, size int64) (host string, err error)
-	// Open reads a blob of a host from an offset on. size is that of the whole blob.
+	// Open reads a blob from a host, starting at offset. size is the size of the whole blob.
 	Open(ctx context.Context, host, blob string, offset int64) (content io.ReadCloser, size int64, err error)
-	// Done tells that this host has a blob now, or why it did not get it from a source.
+	// Done reports that this host now has a blob, or why it could not fetch the blob from a source.
 	Done(blob, host string, err error)
 	Close()
 }
 
 const (
-	// peerIdleTimeout is how long another host may send nothing. Then the blob comes from the next one, from where this one stopped.
+	// peerIdleTimeout is how long a peer may send nothing before the download resumes from the next peer.
 	peerIdleTimeout = 10 * time.Second
 	// minPeerSpeed is the speed, in bytes per second, below which the rest of a blob comes from another host.
 	minPeerSpeed = 64 << 10
@@ -55,10 +54,10 @@ func OnlyRegistry(ctx context.Context) context.Context {
 
 func onlyRegistry(ctx context.Context) bool { return ctx.Value(onlyRegistryKey{}) != nil }
 
-// traffic is how much of the images this store got from where, in bytes.
+// traffic counts the image bytes received, by source.
 type traffic struct{ peers, registries atomic.Int64 }
 
-// byteCounter counts the bytes of one pull, and adds them to those of all.
+// byteCounter counts the bytes of one pull, and adds them to a total.
 type byteCounter struct {
 	atomic.Int64
 	total *atomic.Int64
@@ -74,10 +73,10 @@ type peerPull struct {
 	store    *Store
 	image    digest.Digest
 	space    *spaceCheck
-	exchange Exchange // nil: all comes from the registry
+	exchange Exchange // nil if everything comes from the registry
 	slot     *pullSlot
 	read     byteCounter
-	// root is the image's manifest if this host is the one to fetch it from the registry, which it has asked for its size.
+	// root is the manifest's digest if this host was chosen to fetch the manifest from the registry, and has already resolved it there.
 	root atomic.Pointer[digest.Digest]
 	// fetching is read-locked while a part is fetched.
 	fetching sync.RWMutex
@@ -98,7 +97,7 @@ func (p *peerPull) close() {
 	}
 }
 
-// waitForSource waits for the host from which to get a blob. Meanwhile another pull may have this one's turn.
+// waitForSource waits for the host from which to fetch a blob. Meanwhile another pull may use this pull's slot.
 func (p *peerPull) waitForSource(ctx context.Context, blob digest.Digest, size int64) (host string, err error) {
 	p.slot.updateCounts(0, 1)
 	defer p.slot.updateCounts(0, -1)
@@ -121,7 +120,7 @@ func (p *peerPull) wrapHandler(next images.Handler) images.Handler {
 		})
 		p.fetching.RUnlock()
 		if hasStatus(err) {
-			// The error cancels the other layers, and loses the bytes that are on their way. The registry is reachable, so let them finish.
+			// The error would cancel the other layers and lose the bytes in flight. The registry is reachable, so let them finish.
 			p.fetching.Lock()
 			defer p.fetching.Unlock()
 		}
@@ -139,7 +138,7 @@ func (p *peerPull) abortIngest(ctx context.Context, ingest string) {
 	}
 }
 
-// fetchBlob brings a blob into containerd, from other hosts if possible, and calls then. then gets the blob from the registry if it is not there.
+// fetchBlob fetches a blob from peers if possible, and calls then, which fetches the blob from the registry if it is still missing.
 func (p *peerPull) fetchBlob(ctx context.Context, desc ocispec.Descriptor, then func() error) error {
 	if p.exchange == nil {
 		return then()
@@ -173,7 +172,7 @@ func (s *Store) isLocalFailure(err error) bool {
 	return isNoSpace(err) || s.client.ConnectionLost(err) != nil
 }
 
-// fetchFromPeers fetches a blob from other hosts unless it is here. It reports false if the registry is to be asked.
+// fetchFromPeers fetches a blob from peers unless containerd has it. It reports false if the blob must come from the registry.
 func (p *peerPull) fetchFromPeers(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
 	if here, err := p.store.adoptBlob(ctx, desc); here || err != nil {
 		return here, err
@@ -185,7 +184,7 @@ func (p *peerPull) fetchFromPeers(ctx context.Context, desc ocispec.Descriptor) 
 	for {
 		host, err := p.waitForSource(ctx, desc.Digest, desc.Size)
 		if host == "" {
-			// The rest must not come from the registry: the begin may be wrong, and then containerd would refuse the whole again and again.
+			// Do not resume from the registry: if the first bytes are corrupt, containerd would reject the blob on every attempt.
 			p.abortIngest(ctx, peerIngestRef(desc))
 			return false, err
 		}
@@ -225,10 +224,10 @@ func (s *Store) adoptBlob(ctx context.Context, desc ocispec.Descriptor) (here bo
 	return err == nil || errdefs.IsAlreadyExists(err), nil
 }
 
-// peerIngestRef returns containerd's name for a blob that comes from other hosts. The registry's has another one.
+// peerIngestRef returns the ingest reference for a blob from peers. Downloads from a registry use a different reference.
 func peerIngestRef(desc ocispec.Descriptor) string { return "picket-peers-" + desc.Digest.String() }
 
-// copyFromPeer fetches a blob from a host, or what is missing of it. containerd checks the digest.
+// copyFromPeer fetches a blob from a host, resuming a partial download. containerd verifies the digest.
 func (p *peerPull) copyFromPeer(ctx context.Context, host string, desc ocispec.Descriptor) error {
 	store, ref := p.store.client.ContentStore(), peerIngestRef(desc)
 	for {
@@ -243,7 +242,7 @@ func (p *peerPull) copyFromPeer(ctx context.Context, host string, desc ocispec.D
 		if err == nil {
 			err = p.writeFromPeer(ctx, w, host, desc)
 		}
-		_ = w.Close() // what was written stays
+		_ = w.Close() // the partial download is kept
 		if !errdefs.IsFailedPrecondition(err) {
 			return err
 		}
@@ -253,7 +252,7 @@ func (p *peerPull) copyFromPeer(ctx context.Context, host string, desc ocispec.D
 		if began.Offset == 0 {
 			return fmt.Errorf("%s sends other content: %w", host, err)
 		}
-		// The wrong bytes may be those of another host, so this one sends all.
+		// The corrupt bytes may have come from another peer, so fetch the whole blob from this peer.
 	}
 }
 
@@ -284,7 +283,7 @@ func (b *peerBlob) Seek(offset int64, _ int) (int64, error) {
 
 func (b *peerBlob) Read(p []byte) (int, error) {
 	if b.offset == b.desc.Size && b.body == nil {
-		return 0, io.EOF // only the end was missing
+		return 0, io.EOF // the download was complete, but not committed
 	}
 	if b.body == nil {
 		body, size, err := b.pull.exchange.Open(b.ctx, b.host, b.desc.Digest.String(), b.offset)

@@ -15,21 +15,21 @@ import (
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
-// Resolved is what a tag means.
+// Resolved is the digest that a tag resolves to.
 type Resolved struct {
 	Digest   string // of the manifest or index that the tag names
-	Imported bool   // by an archive that is in imagesDir of this host; only with policy Never
-	// Warning says why no registry has confirmed Digest: it is that of the local copy because the registry is unreachable, or it is the digest
-	// that was asked for. For the latter a refused login does not count: other hosts may have another one.
+	Imported bool   // from an archive in this host's imagesDir; only with policy Never
+	// Warning explains why no registry has confirmed Digest. Digest is then that of the local image, because the registry is unreachable,
+	// or the requested digest. In the latter case a rejected login causes no warning, because other hosts may have a different login.
 	Warning string
 }
 
-// Resolve returns which image a reference names, and fetches none of its content. It follows the pull policy as Ensure does: an image of this
-// name that is here decides, unless the policy is Always and the registry answers or refuses. One from an archive in imagesDir does not: it is for this host
-// alone. With policy Never, Resolve only calls containerd and says what is here.
+// Resolve resolves a reference to a digest without fetching content. It follows the pull policy like Ensure: a local image of that name
+// wins, unless the policy is Always and the registry responds. An image from an archive in imagesDir applies only to this host, and is
+// ignored. With policy Never, Resolve only reports the local image.
 //
-// before is the digest that a tag is to keep unless a registry answers that it does not have that any more; "" if there is none. A reference
-// with a digest keeps that anyway; before only has the registry asked.
+// before is the previous digest of a tag, or "". It is kept unless a registry responds that the digest no longer exists. A reference with a
+// digest always keeps that digest; before then only causes a check of the registry.
 func (s *Store) Resolve(ctx context.Context, ref, before, policy string, logins []Credential) (Resolved, error) {
 	name, err := parseImageName(ref)
 	if err != nil {
@@ -73,7 +73,7 @@ func (s *Store) Resolve(ctx context.Context, ref, before, policy string, logins 
 	return Resolved{}, newLookupError(err)
 }
 
-// resolveLocal returns the image that has a name here, zero if none has. Then it can import the archives in imagesDir and look again.
+// resolveLocal returns the local image with a name, or the zero value. If importing is set, it imports imagesDir before it gives up.
 func (s *Store) resolveLocal(ctx context.Context, name imageName, importing bool) (Resolved, error) {
 	record, err := s.client.ImageService().Get(ctx, name.record)
 	switch err = s.client.MapError(err); {
@@ -91,7 +91,7 @@ func (s *Store) resolveLocal(ctx context.Context, name imageName, importing bool
 	return Resolved{Digest: record.Target.Digest.String(), Imported: record.Labels[labelArchive] != ""}, nil
 }
 
-// lookUpDigest asks the registry which image a tag names now, with each login until one is accepted.
+// lookUpDigest resolves a reference at the registry, trying each login until one is accepted.
 func (s *Store) lookUpDigest(ctx context.Context, name imageName, secrets []Credential) (d digest.Digest, err error) {
 	ctx = s.client.WithLogger(ctx)
 	err = s.logins.tryLogins(ctx, s.log, name, secrets, func(login Credential, all []Credential) error {
@@ -108,8 +108,8 @@ func (s *Store) lookUpDigest(ctx context.Context, name imageName, secrets []Cred
 	return d, err
 }
 
-// EnsurePinned is Ensure for a tag that means one digest, whatever it names here or in the registry. An archive in imagesDir of this host
-// that has an image of the name still decides for this host.
+// EnsurePinned is like Ensure for a tag that is pinned to a digest, regardless of what the tag refers to locally or in the registry. An
+// image of that name from an archive in imagesDir still takes precedence.
 func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, logins []Credential) (Image, error) {
 	name, err := parseImageName(ref)
 	if err != nil || name.digest != "" {
@@ -126,7 +126,7 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 	}
 	pinned, image, foreign := name.repository+"@"+pin, Image{}, s.isForeign(ctx, pin)
 	if !foreign {
-		image, err = s.Ensure(onlyOwnPlatform(ctx), pinned, "", logins) // a digest means the same at all times: policy Always asks for nothing
+		image, err = s.Ensure(onlyOwnPlatform(ctx), pinned, "", logins) // a digest is immutable, so policy Always needs no request
 		foreign = errors.Is(err, errForeign)
 	}
 	if foreign {
@@ -135,7 +135,7 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 				return own, err
 			}
 		}
-		image, err = s.Ensure(ctx, pinned, "", logins) // this host has and gets none of its own: the label may be wrong
+		image, err = s.Ensure(ctx, pinned, "", logins) // no image for this host's platform is available, and the image's platform field may be wrong
 	}
 	switch {
 	case err == nil && image.Pulled && !foreign:
@@ -148,30 +148,30 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 	return image, err
 }
 
-// ErrGone means that a registry answered, and does not have the digest that a tag meant.
+// ErrGone means that a registry responded that it does not have the pinned digest.
 var ErrGone = errors.New("the image that the tag meant is gone")
 
 // isGone reports whether a registry answered that it does not have an image.
 func isGone(err error) bool { return errdefs.IsNotFound(err) && !errors.Is(err, errUnreachable) }
 
-// isPlatformMismatch reports whether a pull failed because the image has nothing for this host. Only the error's text shows this.
+// isPlatformMismatch reports whether a pull failed because the image lacks this host's platform. Only the error's text shows this.
 func isPlatformMismatch(err error) bool {
 	return strings.Contains(err.Error(), "no match for platform")
 }
 
-// errForeign means that an image is for one platform, as those from archives are, and that is not this host's.
+// errForeign means that a single-platform image, such as an image from an archive, is for another platform than this host's.
 var errForeign = errors.New("the image is for another platform")
 
 type onlyOwnPlatformKey struct{}
 
-// onlyOwnPlatform returns a context for Ensure with which the layers of such an image are not fetched: the error is errForeign.
+// onlyOwnPlatform returns a context with which Ensure returns errForeign instead of fetching the layers of a foreign image.
 func onlyOwnPlatform(ctx context.Context) context.Context {
 	return context.WithValue(ctx, onlyOwnPlatformKey{}, true)
 }
 
 func isOnlyOwnPlatform(ctx context.Context) bool { return ctx.Value(onlyOwnPlatformKey{}) != nil }
 
-// isForeign reports whether an image is such a one, as far as its manifest and configuration are here.
+// isForeign reports whether the locally stored manifest and configuration of an image show that it is for another platform.
 func (s *Store) isForeign(ctx context.Context, d string) bool {
 	target, err := s.manifestDescriptor(ctx, digest.Digest(d))
 	if err != nil || !images.IsManifestType(target.MediaType) {
@@ -181,8 +181,7 @@ func (s *Store) isForeign(ctx context.Context, d string) bool {
 	return err == nil && len(list) > 0 && !slices.ContainsFunc(list, platforms.Default().Match)
 }
 
-// addTag gives an image that was pulled by its digest the name under which it was wanted, as if it had been pulled by that. Other programs
-// and pods look for it there.
+// addTag tags an image that was pulled by digest, as if it had been pulled by tag. Other programs and pods look it up by the tag.
 func (s *Store) addTag(ctx context.Context, name imageName, d digest.Digest) {
 	target, err := s.manifestDescriptor(ctx, d)
 	if err == nil {

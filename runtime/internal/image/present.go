@@ -17,8 +17,7 @@ import (
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
-// findUsable looks for an image that can be run. If the image is in the cache, this takes two calls to containerd. An image that is not
-// unpacked is unpacked, if all its layers are there.
+// findUsable looks for a local image that can be run, and unpacks it if necessary. For a cached image it calls containerd twice.
 func (s *Store) findUsable(ctx context.Context, name imageName) (presentImage, error) {
 	record, err := s.imageRecord(ctx, name)
 	if errors.Is(err, containerd.ErrNotFound) {
@@ -48,8 +47,7 @@ func (s *Store) findUsable(ctx context.Context, name imageName) (presentImage, e
 	return found, nil
 }
 
-// imageRecord returns the image that a name refers to. A name with a digest needs no record of its own: it is enough that containerd has
-// the content.
+// imageRecord returns the image that a name refers to. A name with a digest needs no record if containerd has the content.
 func (s *Store) imageRecord(ctx context.Context, name imageName) (images.Image, error) {
 	record, err := s.client.ImageService().Get(ctx, name.record)
 	if err = s.client.MapError(err); err == nil || name.digest == "" || !errors.Is(err, containerd.ErrNotFound) {
@@ -91,7 +89,7 @@ func (s *Store) manifestDescriptor(ctx context.Context, d digest.Digest) (ocispe
 	return desc, nil
 }
 
-// isUnpacked reports whether the image's file system is there. ref is the reference under which the image is cached.
+// isUnpacked reports whether the image's snapshot exists. ref is the image's cache key.
 func (s *Store) isUnpacked(ctx context.Context, ref string, target ocispec.Descriptor) (bool, error) {
 	chainID := ""
 	if known, ok := s.cache.Load(ref); ok {
@@ -139,7 +137,7 @@ func (s *Store) imageConfig(ctx context.Context, target ocispec.Descriptor) (oci
 	return config, nil
 }
 
-// unpack makes the image's file system from its layers, which must be there.
+// unpack creates the image's snapshots from its layers, which must be present.
 func (s *Store) unpack(ctx context.Context, record images.Image) error {
 	snapshotter, err := s.client.Snapshotter(ctx)
 	if err != nil {

@@ -164,7 +164,7 @@ func (p provider) run(ctx context.Context, image imageName) (response credential
 	return response, nil
 }
 
-// cacheScopes returns, for each type of cache key, what the images that share a response with this image have in common.
+// cacheScopes returns, for each cache key type, the scope in which other images share a provider's response with this image.
 func cacheScopes(image imageName) map[credentialprovider.PluginCacheKeyType]string {
 	return map[credentialprovider.PluginCacheKeyType]string{
 		credentialprovider.ImagePluginCacheKeyType:    image.repository,

@@ -22,8 +22,8 @@ const maxParallelPulls = 3
 // errUnreachable: no registry answered. An image that is present may be used instead.
 var errUnreachable = errors.New("registry cannot be reached")
 
-// resolveAndPull asks the registry which image the name refers to now, and pulls it unless it is present. It tries the logins for the image until
-// one is accepted. Its error is ErrUnavailable, errUnreachable or a pullError.
+// resolveAndPull resolves a name at the registry, and pulls the image unless it is present. It tries each login until one is accepted. The
+// error is ErrUnavailable, errUnreachable or a pullError.
 func (s *Store) resolveAndPull(ctx context.Context, image imageName, present presentImage, secrets []Credential) (result pullResult, err error) {
 	err = s.logins.tryLogins(ctx, s.log, image, secrets, func(login Credential, all []Credential) (err error) {
 		result, err = s.pullWithLogin(ctx, image, present, login, all)
@@ -56,9 +56,9 @@ func (s *Store) pullWithLogin(ctx context.Context, image imageName, present pres
 	return pullResult{digest: desc.Digest, pulled: true}, nil
 }
 
-// pullImage fetches and unpacks an image. The image's record is created last, so that an interrupted pull never counts as present. A lease
-// keeps the fetched content, after a failure also for the next attempt. If only the digest is known of desc, other hosts or the registry
-// tell the rest. Pulls of one image with different logins take turns, so that the later ones find all of it here.
+// pullImage fetches and unpacks an image. The image record is created last, so that an interrupted pull never counts as present. A lease
+// keeps the fetched content, after a failure also for the next attempt. If desc has only a digest, it is completed from peers or the
+// registry. Pulls of one image with different logins are serialized, so that later pulls find the content present.
 func (s *Store) pullImage(ctx context.Context, g *registryClient, desc ocispec.Descriptor) (err error) {
 	key := "image://" + desc.Digest.String()
 	if err := s.locks.Lock(ctx, key); err != nil {
@@ -95,7 +95,7 @@ func (s *Store) pullImage(ctx context.Context, g *registryClient, desc ocispec.D
 		client.WithUnpackOpts([]client.UnpackOpt{client.WithUnpackDuplicationSuppressor(&s.locks)}),
 		client.WithResolver(staticResolver{g.resolver, desc}), client.WithImageHandlerWrapper(parts.wrapHandler))
 	if errors.Is(err, errForeign) {
-		// Without the layers it takes no room, and this host need not ask again.
+		// A record without layers takes no space, and saves this host from repeating the request.
 		return errors.Join(err, s.putRecord(ctx, images.Image{Name: g.image.record, Target: desc}))
 	}
 	return err
@@ -119,20 +119,18 @@ func (s *Store) classifyError(ctx context.Context, g *registryClient, err error)
 	case broken != nil:
 		return broken
 	case isUnreachable(err) || errdefs.IsNotFound(err) && g.lastFailed.Load():
-		// That a mirror does not have the image says nothing about the registry behind the mirror.
+		// A mirror's "not found" does not mean that the upstream registry lacks the image.
 		err = fmt.Errorf("%w: %w", errUnreachable, err)
 	}
 	return g.limits.annotateError(newPullError(g.image, err))
 }
 
-// pullResult is the result of fetch.
 type pullResult struct {
 	digest digest.Digest
 	pulled bool // it was not present before
 }
 
-// sharedPulls lets all requests for the same image with the same logins wait for one pull. The pull is cancelled when no request waits
-// any more.
+// sharedPulls merges concurrent requests for the same image and logins into one pull, which is cancelled when its last waiter leaves.
 type sharedPulls struct {
 	mu    sync.Mutex
 	byKey map[string]*sharedPull
@@ -141,7 +139,7 @@ type sharedPulls struct {
 type sharedPull struct {
 	waiting int
 	cancel  context.CancelFunc
-	done    chan struct{} // closed when the two below are set
+	done    chan struct{} // closed when result and err are set
 	result  pullResult
 	err     error
 }
@@ -192,7 +190,6 @@ func (s *sharedPulls) dropWaiter(key string, p *sharedPull) {
 	}
 }
 
-// removeLocked must be called with mu locked.
 func (s *sharedPulls) removeLocked(key string, p *sharedPull) {
 	if s.byKey[key] == p {
 		delete(s.byKey, key)

@@ -97,7 +97,7 @@ type limitGate struct {
 	mu     sync.Mutex
 	sharer RateLimitSharer // nil: there are no other hosts
 	waited time.Time       // when a request first met a limit
-	last   limit           // that failed a request
+	last   limit           // the last limit that failed a request
 }
 
 // shareWith makes the gate exchange limits with other hosts, if the exchange supports that.

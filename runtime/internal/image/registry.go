@@ -26,10 +26,10 @@ import (
 )
 
 const (
-	// resolveIdleTimeout is how long a registry may be silent when it is asked for the digest of a tag. It is containerd's limit for response
-	// headers: a proxy cache answers only after its upstream has.
+	// resolveIdleTimeout bounds the wait for data while a tag is resolved. It is containerd's timeout for response headers: a proxy cache
+	// responds only after its upstream has.
 	resolveIdleTimeout = 30 * time.Second
-	// pullIdleTimeout is how long it may be silent while an image is fetched. The whole pull has no time limit.
+	// pullIdleTimeout bounds the wait for data while an image is fetched. The pull as a whole has no deadline.
 	pullIdleTimeout = time.Minute
 	// maxParallelLayers bounds the parallel downloads of one pull.
 	maxParallelLayers = 3
@@ -53,12 +53,11 @@ type registryClient struct {
 	lastFailed atomic.Bool
 
 	mu    sync.Mutex
-	hosts map[string]bool // the hosts that are asked; only they may see the login
+	hosts map[string]bool // the configured hosts; only they may receive the login
 	idle  []interface{ CloseIdleConnections() }
 }
 
-// openRegistry prepares a registry without connecting to it. all are the available logins: if one of them is for a mirror, it is used
-// there.
+// openRegistry returns a client without connecting. all lists the available logins, from which the login for a mirror is selected.
 func (s *Store) openRegistry(ctx context.Context, image imageName, login Credential, all []Credential) *registryClient {
 	g := &registryClient{read: byteCounter{total: &s.traffic.registries}, image: image, login: login, all: all, proxy: proxiesOf(s.client.Config.Address).forRequest(), hosts: map[string]bool{}}
 	g.setIdleTimeout(pullIdleTimeout)
@@ -80,16 +79,15 @@ func (s *Store) openRegistry(ctx context.Context, image imageName, login Credent
 	return g
 }
 
-// setIdleTimeout sets how long the registry may be silent from now on.
 func (g *registryClient) setIdleTimeout(d time.Duration) { g.idleTimeout.Store(int64(d)) }
 
-// resolve asks which image the name refers to now.
+// resolve returns the descriptor that the image's name currently refers to.
 func (g *registryClient) resolve(ctx context.Context) (ocispec.Descriptor, error) {
 	_, desc, err := g.resolver.Resolve(ctx, g.image.record)
 	return desc, err
 }
 
-// close closes the idle connections, which no other registry shares.
+// close closes the idle connections, which no other client shares.
 func (g *registryClient) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -114,9 +112,9 @@ func (g *registryClient) credentialsFor(host string) (user, secret string, err e
 	return user, secret, nil
 }
 
-// configureClient makes an HTTP client use the proxy, and cancel requests to a registry that is silent for too long.
+// configureClient sets the proxy, the rate limits and the idle timeout on an HTTP client.
 func (g *registryClient) configureClient(c *http.Client) error {
-	if _, done := c.Transport.(*idleTimeoutTransport); done { // it is a copy of a client that is watched already
+	if _, done := c.Transport.(*idleTimeoutTransport); done { // a copy of a client that is already configured
 		return nil
 	}
 	if t, ok := c.Transport.(*http.Transport); ok && g.proxy != nil {
@@ -177,7 +175,7 @@ func (g *registryClient) annotateProxy(request *http.Request, err error) error {
 	return err
 }
 
-// idleTimeoutBody limits the time of each read, but not the time between reads: a slow disk does not mean that the registry is silent.
+// idleTimeoutBody limits the time of each read, but not the time between reads, so that a slow disk causes no timeout.
 type idleTimeoutBody struct {
 	io.ReadCloser
 	timer *idleTimer
@@ -225,7 +223,7 @@ func (s *idleTimer) mapError(err error) error {
 	return err
 }
 
-// idleTimeoutError is not a net.Error with Timeout, because the resolver would repeat such a request again and again.
+// idleTimeoutError is not a net.Error with Timeout, because the resolver would keep retrying the request.
 type idleTimeoutError struct{ after time.Duration }
 
 func (e *idleTimeoutError) Error() string { return fmt.Sprintf("no answer within %s", e.after) }

@@ -7,17 +7,16 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// pullSlot is a pull's share of Store.slots. A pull that does nothing but wait for other hosts has none, so that images which the registry could
-// serve at once do not wait for it. When it goes on and all are taken, it goes on without.
+// pullSlot is one pull's share of the limit on parallel pulls. A pull that only waits for peers releases its slot, so that it does not
+// delay images that the registry could serve at once. If no slot is free when the pull resumes, it continues without a slot.
 type pullSlot struct {
 	slots *semaphore.Weighted
 
 	mu             sync.Mutex
 	acquired       bool
-	parts, waiting int // parts of the image that are being fetched, and those of them without a source
+	parts, waiting int // blobs being fetched, and how many of them wait for a source
 }
 
-// acquire waits for a slot.
 func (t *pullSlot) acquire(ctx context.Context) error {
 	err := t.slots.Acquire(ctx, 1)
 	t.acquired = err == nil
@@ -32,7 +31,7 @@ func (t *pullSlot) release() {
 	}
 }
 
-// updateCounts notes that parts are being fetched, or wait for a source, or do so no more.
+// updateCounts adds to the counters, and releases or reacquires the slot accordingly.
 func (t *pullSlot) updateCounts(parts, waiting int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

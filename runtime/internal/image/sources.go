@@ -9,7 +9,7 @@ import (
 	"syscall"
 )
 
-// Sources says where the host's mirrors and logins are. All files are read for each pull and tag lookup, so changes need no restart.
+// Sources locates the host's mirrors and logins. All files are read for each pull and tag lookup, so changes need no restart.
 type Sources struct {
 	HostsDir string // hosts.toml directories, one per registry
 	// DockerConfig is Docker's config.json. "" selects a kubelet's search path, which begins in DataDir.

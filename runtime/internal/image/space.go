@@ -29,7 +29,7 @@ type disk struct {
 	packed, unpacked bool
 }
 
-// measureDisks measures the disk of containerd's snapshots and, if it is another one and visible here, that of its content.
+// measureDisks measures the disk of containerd's snapshots and, if it is separate and visible to the agent, the disk of its content.
 func (s *Store) measureDisks(ctx context.Context) ([]disk, error) {
 	dir, err := s.client.ImageDir(ctx)
 	if err != nil {
@@ -56,7 +56,7 @@ func sameDisk(a, b string) bool {
 	return unix.Stat(a, &inA) == nil && unix.Stat(b, &inB) == nil && inA.Dev == inB.Dev
 }
 
-// neededBytes returns the space that layers take on the disk, from their sizes in the registry: of those to fetch, and of those to unpack.
+// neededBytes returns the disk space needed for the layers to fetch and to unpack, given their compressed sizes.
 func (d disk) neededBytes(fetch, unpack int64) (bytes int64) {
 	if d.packed {
 		bytes += fetch
@@ -87,7 +87,7 @@ func (s *Store) newSpaceCheck(ctx context.Context) *spaceCheck {
 func (r *spaceCheck) checkFits(fetch, unpack int64) error {
 	for _, d := range r.disks {
 		if need, free := d.neededBytes(fetch, unpack), d.available-d.reservedBytes(); need > free {
-			r.store.wanted.raise(unpack) // at least: layers that follow are not counted yet
+			r.store.wanted.raise(unpack) // a lower bound: later layers are not counted yet
 			return fmt.Errorf("it needs about %d MiB more, and %d MiB are free in %s: %w", need>>20, max(free, 0)>>20, d.dir, unix.ENOSPC)
 		}
 	}

@@ -1,5 +1,5 @@
-// Package image pulls and imports images, unpacks them, and removes those that nobody uses. It does not know which pods and containers
-// there are: it asks containerd which images have a container.
+// Package image pulls, imports and unpacks images, and removes unused images. It has no knowledge of pods: it asks containerd which images
+// have a container.
 package image
 
 import (
@@ -19,7 +19,7 @@ import (
 // ErrNeverPull means that the image is absent and the pull policy is Never.
 var ErrNeverPull = errors.New("image is not present and the pull policy is Never")
 
-// Kubernetes' pull policies, but for IfNotPresent.
+// Kubernetes' pull policies. Any other value means IfNotPresent.
 const (
 	PullAlways = "Always"
 	PullNever  = "Never"
@@ -34,7 +34,7 @@ type Image struct {
 	// Warning is set when the registry could not be reached and the image that was already present is used.
 	Warning string
 	Pulled  bool
-	// Imported: it is from an archive that is in imagesDir of this host. Records of pods do not have it.
+	// Imported is set for an image from an archive in this host's imagesDir. It is not stored in pod records.
 	Imported bool `json:"-"`
 }
 
@@ -152,7 +152,7 @@ func (n imageName) toImage(f pullResult) Image {
 type presentImage struct {
 	digest   digest.Digest // of the manifest or index, "" if there is no usable image
 	imported bool          // from an archive that is still in imagesDir
-	broken   error         // why the image that is here cannot be used
+	broken   error         // why the local image cannot be used
 }
 
 // annotateError adds to an error why the image on this host cannot be used. It adds nothing if parts of the image are just missing.
@@ -166,7 +166,7 @@ func (p presentImage) annotateError(err error) error {
 // ErrInvalidName means that an image reference cannot be parsed.
 var ErrInvalidName = errors.New("invalid image name")
 
-// imageName is an image reference, taken apart and normalised as docker does it.
+// imageName is a parsed image reference, normalized as Docker does.
 type imageName struct {
 	// record is the name of containerd's image record: "docker.io/library/busybox:latest", or "...busybox@sha256:..." when the reference
 	// has a digest; a tag beside a digest is ignored.
@@ -177,7 +177,7 @@ type imageName struct {
 	digest digest.Digest
 }
 
-// parseImageName reads a reference as it stands in a manifest, or as Ensure returned it. Its error is ErrInvalidName.
+// parseImageName parses a reference from a manifest or from Ensure. Its error is ErrInvalidName.
 func parseImageName(ref string) (imageName, error) {
 	named, err := reference.ParseDockerRef(ref)
 	if err != nil {

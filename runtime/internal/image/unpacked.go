@@ -77,7 +77,7 @@ func (s *Store) readAccounts(ctx context.Context, i *Unpacked) error {
 	if err != nil {
 		return err
 	}
-	ctx, done, err := s.client.WithLease(s.client.Context(ctx)) // the lease protects the view from garbage collection, but not for ever if the agent dies
+	ctx, done, err := s.client.WithLease(s.client.Context(ctx)) // protects the view from garbage collection, and expires if the agent dies
 	if err != nil {
 		return fmt.Errorf("cannot get a lease: %w", s.client.MapError(err))
 	}
@@ -101,7 +101,7 @@ func (s *Store) readAccounts(ctx context.Context, i *Unpacked) error {
 	return nil
 }
 
-// accountsLimit bounds a file that may come from anybody.
+// accountsLimit bounds /etc/passwd and /etc/group, which are untrusted.
 const accountsLimit = 1 << 20
 
 // readInside reads a file of an image. It follows symbolic links, but only inside root. It returns nil when there is no such file.
@@ -112,7 +112,7 @@ func readInside(root, name string) ([]byte, error) {
 	}
 	info, err := os.Stat(path)
 	if err != nil || !info.Mode().IsRegular() {
-		return nil, nil // none that could be read
+		return nil, nil // no readable file
 	}
 	f, err := os.Open(path)
 	if err != nil {

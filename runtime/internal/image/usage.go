@@ -13,17 +13,17 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Labels of an image's manifest or index say how many bytes of the image came from where, also after a restart. They go with the image.
+// These labels on an image's manifest or index record its bytes by source. They survive a restart and are deleted with the image.
 const (
 	labelFromHosts      = "picket.io/bytes-from-hosts"
 	labelFromRegistries = "picket.io/bytes-from-registries"
 )
 
-// Received says how much of an image on this host came from where.
+// Received reports how many bytes of an image came from peers and from registries.
 type Received struct {
 	Name                      string // as users write it, without a digest
 	Digest                    string
-	FromHosts, FromRegistries int64 // bytes of all its pulls; parts that were here already are not in them
+	FromHosts, FromRegistries int64 // summed over all pulls, without blobs that were already present
 }
 
 // usageAge is the age at which the count of images is renewed even if the agent changed nothing: containerd removes unused content.
@@ -35,11 +35,10 @@ type usage struct {
 	count int
 	bytes int64
 	from  []Received
-	at    time.Time // zero: they have changed since
+	at    time.Time // zero if the images have changed since
 }
 
-// Usage returns the number of images and the size of their content as it came from the registry, in bytes. It does not call containerd:
-// the figures are those of the last pull or Import.
+// Usage returns the number of images and their compressed size in bytes, as of the last count.
 func (s *Store) Usage() (count int, bytes int64) {
 	u := &s.usage
 	u.mu.Lock()
@@ -47,8 +46,7 @@ func (s *Store) Usage() (count int, bytes int64) {
 	return u.count, u.bytes
 }
 
-// Received returns how much of the images on this host came from where, sorted by name. It leaves out those that were not pulled, and those that
-// an earlier release has pulled. Like Usage it does not call containerd.
+// Received returns the origin of the images as of the last count, sorted by name. It omits images without the labels.
 func (s *Store) Received() []Received {
 	u := &s.usage
 	u.mu.Lock()
@@ -81,7 +79,7 @@ func receivedOf(info content.Info) (o Received, known bool) {
 	return Received{Digest: info.Digest.String(), FromHosts: hosts, FromRegistries: registries}, err == nil && err2 == nil
 }
 
-// refresh counts the images again.
+// refresh recounts the images after a change.
 func (s *Store) refresh(ctx context.Context) {
 	s.usage.set(0, 0, nil, time.Time{})
 	if err := s.countImages(ctx); err != nil {

@@ -1,5 +1,4 @@
-// Package namespace creates, mounts and removes the Linux namespaces that a pod's containers share. It does not know which processes use
-// them.
+// Package namespace creates, mounts and removes the Linux namespaces that a pod's containers share.
 package namespace
 
 import (
@@ -29,7 +28,7 @@ type namespace struct {
 	path string // where it is mounted
 }
 
-// Pod says which namespaces a pod has.
+// Pod specifies the namespaces of a pod.
 type Pod struct {
 	UID         string
 	HostNetwork bool
@@ -90,7 +89,7 @@ func OnOwnThread(f func() error) error {
 	return <-result
 }
 
-// unshareAndMount moves the thread into new namespaces and mounts these.
+// unshareAndMount moves the thread into new namespaces and mounts them.
 func unshareAndMount(list []namespace, hostname string) error {
 	flags := 0
 	for _, n := range list {
@@ -226,7 +225,7 @@ func (d *Dir) Paths(podUID string) Paths {
 	return Paths{Net: of("net"), IPC: of("ipc"), UTS: of("uts"), Shm: of("shm"), PID: of("pid"), Ports: of("ports")}
 }
 
-// IsUID reports whether a pod's uid can name a directory. Others could lead out of it.
+// IsUID reports whether a pod's UID is safe to use as a directory name.
 func IsUID(uid string) bool {
 	return uid != "" && uid != "." && uid != ".." && filepath.Base(uid) == uid
 }

@@ -23,7 +23,6 @@ type addressFiles struct {
 	pods podLinks
 }
 
-// withStore calls f with the open list.
 func (a addressFiles) withStore(f func(*disk.Store) error) error {
 	store, err := disk.New(a.Name, a.DataDir)
 	if err != nil {
@@ -33,7 +32,7 @@ func (a addressFiles) withStore(f func(*disk.Store) error) error {
 	return f(store)
 }
 
-// reserve returns a free address of each range, and reserves it for a pod.
+// reserve reserves a free address of each range for a pod.
 func (a addressFiles) reserve(podUID string) (list []*cni.IPConfig, err error) {
 	err = a.withStore(func(store *disk.Store) error {
 		if err := a.reconcileStore(store); err != nil {
@@ -51,7 +50,6 @@ func (a addressFiles) reserve(podUID string) (list []*cni.IPConfig, err error) {
 	return list, err
 }
 
-// reservedFor returns the addresses that are reserved for a pod.
 func (a addressFiles) reservedFor(podUID string) (list []net.IP, err error) {
 	err = a.withStore(func(store *disk.Store) error {
 		list = store.GetByID(podUID, podInterface)

@@ -28,8 +28,8 @@ func ensureBridge(name string, addresses []*cni.IPConfig) (netlink.Link, error) 
 		return nil, fmt.Errorf("interface %s is not a bridge: rename or delete it", name)
 	}
 	if bridge.Attrs().Flags&net.FlagUp == 0 {
-		setLinkSysctl("ipv6", name, "accept_ra", "0") // the host takes no routes from a pod
-		// A bridge whose MAC address was never set takes that of a port, and loses it with that pod.
+		setLinkSysctl("ipv6", name, "accept_ra", "0") // the host must not accept routes from a pod
+		// A bridge without an explicit MAC address inherits the address of a port, and loses it when that pod is removed.
 		if err := errors.Join(netlink.LinkSetHardwareAddr(bridge, bridge.Attrs().HardwareAddr), netlink.LinkSetUp(bridge)); err != nil {
 			return nil, fmt.Errorf("cannot set bridge %s up: %w", name, err)
 		}

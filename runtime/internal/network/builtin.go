@@ -65,10 +65,10 @@ func (p plugins) ExecPlugin(ctx context.Context, plugin string, stdin []byte, en
 	return output, err
 }
 
-// errNeedsPlugin is the result of a call that only the plugin's program can carry out.
+// errNeedsPlugin means that a call requires the plugin's executable.
 var errNeedsPlugin = errors.New("not built in")
 
-// execBuiltin carries out the call of a plugin for the built-in network. Only that network keeps its addresses in Config.Dir.
+// execBuiltin handles a plugin call for the built-in network, the only network that keeps its addresses in Config.Dir.
 func (n *Network) execBuiltin(ctx context.Context, stdin []byte, env map[string]string) ([]byte, error) {
 	var conf struct {
 		Name, Type, Bridge string
@@ -147,7 +147,7 @@ func (c *bridgeCall) createInterface(result *cni.Result) (err error) {
 	}
 	c.setInterfaces(result, port)
 	return c.inPod(func() error {
-		setLinkSysctl("ipv6", podInterface, "accept_dad", "0") // the pod can use its addresses at once: nobody else has them
+		setLinkSysctl("ipv6", podInterface, "accept_dad", "0") // the addresses are unique, so the pod can use them at once
 		setLinkSysctl("ipv4", podInterface, "arp_notify", "1")
 		return ipam.ConfigureIface(podInterface, result)
 	})
@@ -174,7 +174,6 @@ func (c *bridgeCall) adoptInterface(link podLink, result *cni.Result) error {
 	})
 }
 
-// setInterfaces adds the interfaces to a result.
 func (c *bridgeCall) setInterfaces(result *cni.Result, port string) {
 	result.Interfaces = []*cni.Interface{{Name: c.bridge}, {Name: port}, {Name: podInterface, Sandbox: c.netns}}
 	for _, address := range result.IPs {
@@ -197,7 +196,7 @@ func (c *bridgeCall) createVeth(bridge netlink.Link, mtu int) (string, error) {
 	if err := netlink.LinkAdd(port); err != nil {
 		return "", err
 	}
-	setLinkSysctl("ipv6", port.Name, "accept_ra", "0")   // the host takes no routes from a pod
+	setLinkSysctl("ipv6", port.Name, "accept_ra", "0")   // the host must not accept routes from a pod
 	return port.Name, netlink.LinkSetHairpin(port, true) // a pod may use its own published ports
 }
 
@@ -211,12 +210,12 @@ func (c *bridgeCall) inPod(f func() error) error {
 	})
 }
 
-// setLinkSysctl changes a setting of an interface in the thread's network namespace. Pods do without it if the kernel or a container refuses.
+// setLinkSysctl sets a sysctl of an interface in the thread's network namespace. The settings are optional, so errors are ignored.
 func setLinkSysctl(family, link, name, value string) {
 	_ = os.WriteFile("/proc/sys/net/"+family+"/conf/"+link+"/"+name, []byte(value), 0)
 }
 
-// awaitPort waits until the bridge forwards what the pod sends.
+// awaitPort waits until the pod's bridge port is up.
 func awaitPort(ctx context.Context, name string) error {
 	for {
 		port, err := netlink.LinkByName(name)
@@ -231,7 +230,7 @@ func awaitPort(ctx context.Context, name string) error {
 	}
 }
 
-// del undoes add, or what a plugin or an interrupted call did of it. It needs neither the namespace nor a file for that.
+// del undoes a complete or partial add, including one by the plugin. It needs neither the network namespace nor a record.
 func (c *bridgeCall) del(ctx context.Context) error {
 	reserved, err := c.addresses.reservedFor(c.podUID)
 	if err != nil {
@@ -242,7 +241,7 @@ func (c *bridgeCall) del(ctx context.Context) error {
 			return err
 		}
 	}
-	if c.netns != "" { // the bridge's port goes with the pod's interface
+	if c.netns != "" { // deleting the pod's interface also deletes the bridge port
 		if err := c.inPod(func() error { return ip.DelLinkByName(podInterface) }); err != nil && !errors.Is(err, ip.ErrLinkNotFound) {
 			return err
 		}

@@ -27,9 +27,8 @@ const (
 // tuple is one direction of a UDP flow in the kernel's connection tracking. In a filter, parts may be missing.
 type tuple struct{ from, to netip.AddrPort }
 
-// deleteClientFlows makes the kernel choose again where it sends the datagrams of clients of host ports. The kernel chooses once for each
-// client: the datagrams of a client that does not pause would go to a pod that is gone, or to the host, for ever. Clients that already
-// reach one of the addresses in keep are left alone.
+// deleteClientFlows deletes the conntrack entries of UDP clients of host ports. The kernel applies DNAT once per flow, so a client that
+// never pauses would keep sending to a removed pod, or to the host. Flows to an address in keep are preserved.
 func (n *Network) deleteClientFlows(ports []Port, keep []string) {
 	ports = slices.DeleteFunc(slices.Clone(ports), func(p Port) bool { return p.Protocol != "udp" })
 	if len(ports) == 0 {
@@ -58,8 +57,8 @@ func (n *Network) deleteClientFlows(ports []Port, keep []string) {
 	}
 }
 
-// deleteSenderFlows makes the kernel masquerade a pod that sent datagrams while its rule was missing. Otherwise no answer would reach a pod
-// that does not pause.
+// deleteSenderFlows deletes the UDP flows that a pod started while its masquerade rule was missing. Otherwise a pod that never pauses would
+// get no replies.
 func (n *Network) deleteSenderFlows(addresses []string) {
 	for _, text := range addresses {
 		pod, err := netip.ParseAddr(text)
@@ -101,8 +100,7 @@ func deleteFlows(family uint8, filter tuple, stale func(original, reply tuple) b
 	return nil
 }
 
-// trackFlow makes the kernel track a flow as if it had masqueraded its first datagram as source, and returns the function that deletes the
-// flow.
+// trackFlow creates a conntrack entry for a flow that is masqueraded as source, and returns a function that deletes the entry.
 func trackFlow(flow tuple, source netip.Addr) (untrack func(), err error) {
 	family, minIP := familyOf(source), ctaNATv4MinIP
 	if source.Is6() {

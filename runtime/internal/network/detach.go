@@ -69,7 +69,6 @@ func (n *Network) detachPod(ctx context.Context, podUID string) error {
 	return n.delNetwork(ctx, lists.attach, &libcni.RuntimeConf{ContainerID: podUID, NetNS: path, IfName: podInterface})
 }
 
-// unpublishPorts releases the pod's host ports.
 func (n *Network) unpublishPorts(ctx context.Context, podUID, path string) error {
 	a, err := n.cachedAttachment(podUID, true)
 	if err != nil {

@@ -32,10 +32,10 @@ type cniExec struct {
 
 	path string // of the lock
 	mu   sync.Mutex
-	lock *os.File // nil: not taken yet
+	lock *os.File // nil until acquired
 }
 
-// acquireLock takes the lock, once.
+// acquireLock acquires the file lock, unless this agent already holds it.
 func (e *cniExec) acquireLock(ctx context.Context) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -65,7 +65,6 @@ func (e *cniExec) acquireLock(ctx context.Context) error {
 	}
 }
 
-// releaseLock releases the lock.
 func (e *cniExec) releaseLock() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -75,7 +74,7 @@ func (e *cniExec) releaseLock() {
 	}
 }
 
-// lockFile returns the lock, or an error when another agent may have it.
+// lockFile returns the locked file, or an error if this agent does not hold the lock.
 func (e *cniExec) lockFile() (*os.File, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -85,7 +84,7 @@ func (e *cniExec) lockFile() (*os.File, error) {
 	return e.lock, nil
 }
 
-// ExecPlugin does what libcni's does, and passes the lock on to the plugin.
+// ExecPlugin runs a plugin like libcni does, and passes the lock to it.
 func (e *cniExec) ExecPlugin(ctx context.Context, plugin string, stdin []byte, environ []string) ([]byte, error) {
 	return e.run(ctx, stdin, environ, plugin)
 }

@@ -17,9 +17,9 @@ import (
 // noLegacyTables is part of the error of iptables-legacy on a kernel that has only nftables. Newer plugins do not need iptables.
 const noLegacyTables = "can't initialize ip"
 
-// allowForwarding adds rules that let the host forward what the built-in network's pods send, the answers to it, and what clients send to
-// published ports: Docker and ufw make the host forward nothing by default. The rules come last, so that the host's own rules still
-// count, and stay as long as the bridge.
+// allowForwarding adds rules that accept the packets of the built-in network's pods, their replies, and traffic to published ports: Docker
+// and ufw drop forwarded packets by default. The rules are appended, so that the host's own rules take precedence, and stay as long as the
+// bridge.
 func (n *Network) allowForwarding(ctx context.Context) error {
 	if n.cfg.CNIConf != "" {
 		return nil
@@ -35,11 +35,11 @@ func (n *Network) allowForwarding(ctx context.Context) error {
 	}
 	for _, iptables := range n.cfg.iptablesCommands() {
 		if n.exec.applyRules(ctx, iptables, "filter", checks...) == nil {
-			continue // both are there, as for every pod but the first
+			continue // both rules exist, as for every pod but the first
 		}
 		for _, rule := range n.cfg.forwardRules() {
 			err := exec.CommandContext(ctx, iptables, append([]string{"--wait", "--check"}, rule...)...).Run()
-			if err == nil || errors.Is(err, exec.ErrNotFound) { // without iptables nobody has set that default, and newer plugins do not need it
+			if err == nil || errors.Is(err, exec.ErrNotFound) { // without iptables there is no drop policy, and newer plugins do not need iptables
 				continue
 			}
 			if output, err := exec.CommandContext(ctx, iptables, append([]string{"--wait", "--append"}, rule...)...).CombinedOutput(); err != nil && !strings.Contains(string(output), noLegacyTables) {
@@ -101,7 +101,7 @@ func (c Config) CheckPodCIDR() error {
 		if bridge != nil && i.Index >= bridge.Index {
 			continue
 		}
-		addresses, _ := i.Addrs() // none of one that has just gone
+		addresses, _ := i.Addrs() // empty if the interface was just removed
 		for _, a := range addresses {
 			ip, _, _ := net.ParseCIDR(a.String())
 			for _, cidr := range strings.Split(c.PodCIDR, ",") {

@@ -37,9 +37,8 @@ func (n *Network) bridgeLink(podUID string) (*podLink, error) {
 	return &link, nil
 }
 
-// detachLeftover removes what is left of the network of a pod that is not attached. This is left from before a reboot, which removed the
-// pod's network namespace, or by an agent that was killed while it attached the pod. A pod on the bridge keeps its interface; if its
-// records are lost or wrong, Attach writes them again.
+// detachLeftover removes the remains of the network of a pod that is not attached. They date from before a reboot, or from an agent that
+// was killed while it attached the pod. A pod on the bridge keeps its interface; Attach rewrites its records if they are lost or wrong.
 func (n *Network) detachLeftover(ctx context.Context, podUID string) error {
 	link, err := n.bridgeLink(podUID)
 	if err != nil {
@@ -73,7 +72,7 @@ func (n *Network) removeWrongRecords(podUID string, link *podLink) error {
 	return n.records.remove(podUID, anyRecord)
 }
 
-// restoreRecords writes the lost records of pods on the bridge, so that their rules are kept although nobody sets them up again.
+// restoreRecords rewrites the lost records of pods on the bridge, so that their rules are maintained without another SetUpPod.
 func (n *Network) restoreRecords(ctx context.Context) error {
 	entries, _ := os.ReadDir(n.namespaces.Path) // missing before the first pod
 	var errs []error

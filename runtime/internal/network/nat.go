@@ -26,8 +26,7 @@ type natTable struct {
 	publishing sync.Mutex
 }
 
-// addMasquerade creates the rules that masquerade a pod. Where that fails, as without iptables, the plugin's own function does it or says
-// why not.
+// addMasquerade creates the masquerade rules of a pod. If that fails, as without iptables, it falls back to the plugin's library.
 func (t *natTable) addMasquerade(ctx context.Context, podUID string, addresses []*cni.IPConfig) error {
 	chain, comment := t.masqueradeChain(podUID)
 	var subnets []*net.IPNet
@@ -158,7 +157,7 @@ func iptablesFor(address net.IP) string {
 	return "iptables"
 }
 
-// applyRules has iptables carry out all lines for a table at once. If one of them fails, it carries out none.
+// applyRules applies all lines to an iptables table atomically.
 func (e *cniExec) applyRules(ctx context.Context, iptables, table string, lines ...string) error {
 	input := "*" + table + "\n" + strings.Join(lines, "\n") + "\nCOMMIT\n"
 	_, err := e.run(ctx, []byte(input), os.Environ(), iptables+"-restore", "--noflush", "--wait")

@@ -54,7 +54,6 @@ func (a attributes) get(kind uint16) attributes {
 
 func (a attributes) asString() string { return strings.TrimSuffix(string(a), "\x00") }
 
-// equalsUint32 reports whether a value is the given number.
 func (a attributes) equalsUint32(value uint32) bool {
 	return len(a) == 4 && binary.BigEndian.Uint32(a) == value
 }

@@ -1,5 +1,5 @@
-// Package network attaches pods to their network, by CNI plugins or as these do, publishes their ports, and keeps the host's firewall from
-// refusing their packets. It does not know containers, or containerd.
+// Package network attaches pods to their network, with CNI plugins or a built-in equivalent, publishes their ports, and keeps the host's
+// firewall from rejecting their packets. It has no knowledge of containers or containerd.
 package network
 
 import (
@@ -87,7 +87,7 @@ type Network struct {
 	version   string // the CNI version that all plugins of the built-in network support; "" until they were asked
 
 	cleanupMu        sync.Mutex
-	lostPodsReleased bool // what pods that are gone have left has been removed
+	lostPodsReleased bool // releaseLostPods has succeeded
 }
 
 // New returns the network of the pods whose namespaces are in a directory.
@@ -102,17 +102,17 @@ func New(cfg Config, namespaces *namespace.Dir) *Network {
 	return n
 }
 
-// Close lets another agent change the network.
+// Close releases the network's file lock for another agent.
 func (n *Network) Close() { n.exec.releaseLock() }
 
-// Lock waits until no other call sets up, changes or removes the pod, and returns the function that lets others do so.
+// Lock serializes the setup, change and removal of a pod. It returns the unlock function.
 func (n *Network) Lock(podUID string) (unlock func()) {
 	n.pods.Lock(podUID)
 	return func() { _ = n.pods.Unlock(podUID) } // it is locked
 }
 
-// Prepare removes what is left of networks that were lost in a reboot, or made by an agent that was killed. Call it, with the pod locked,
-// before the pod's namespaces are made.
+// Prepare removes the remains of networks that were lost in a reboot or left by a killed agent. Call it with the pod locked, before the
+// pod's namespaces are created.
 func (n *Network) Prepare(ctx context.Context, podUID string) error {
 	if err := n.exec.acquireLock(ctx); err != nil {
 		return err
@@ -124,7 +124,7 @@ func (n *Network) Prepare(ctx context.Context, podUID string) error {
 	return n.detachLeftover(ctx, podUID)
 }
 
-// Attach gives a pod its interface, publishes its ports and returns its addresses. What an earlier call did is left as it is.
+// Attach gives a pod its interface, publishes its ports and returns its addresses. It is idempotent.
 func (n *Network) Attach(ctx context.Context, p Pod) (addresses []string, err error) {
 	for i, port := range p.Ports {
 		if ip := net.ParseIP(port.HostIP); ip != nil && ip.IsUnspecified() {
@@ -248,8 +248,7 @@ func (n *Network) podName(podUID string) string {
 	return args[argPodNamespace] + "/" + args[argPodName]
 }
 
-// publishPorts forwards the host ports to the pod. It fails while another pod has one of them. Ports that are already published stay as
-// they are.
+// publishPorts forwards the host ports to the pod, unless they are already published. It fails if another pod has one of the ports.
 func (n *Network) publishPorts(ctx context.Context, p Pod, attached types.Result) error {
 	if len(p.Ports) == 0 {
 		return nil
@@ -275,8 +274,8 @@ func (n *Network) publishPorts(ctx context.Context, p Pod, attached types.Result
 	return nil
 }
 
-// reservePorts writes down that the pod's ports may be published from now on: libcni records only what succeeded, and the agent may be
-// killed in between. It refuses a port that another pod has published: the kernel would send everything to that pod, without an error.
+// reservePorts records the pod's ports before they are published, because libcni records only completed calls and the agent may be killed
+// in between. It rejects a port that another pod has published: the kernel would silently send all traffic to that pod.
 func (n *Network) reservePorts(p Pod) error {
 	n.portsMu.Lock()
 	defer n.portsMu.Unlock()
@@ -287,7 +286,7 @@ func (n *Network) reservePorts(p Pod) error {
 	for _, pod := range pods {
 		theirs, err := n.reservedPorts(pod.Name())
 		if err != nil || pod.Name() == p.UID {
-			continue // unreadable notes are reported when they are used
+			continue // an unreadable file is reported when its pod uses it
 		}
 		if port, taken := findPortConflict(p.Ports, theirs); taken {
 			return fmt.Errorf("host port %d/%s is taken by pod %s", port.HostPort, port.Protocol, n.podName(pod.Name()))
@@ -316,8 +315,7 @@ func findPortConflict(ours, theirs []Port) (Port, bool) {
 	return Port{}, false
 }
 
-// reservedPorts returns the ports that a pod may have published, as reservePorts wrote them down. The file exists only while there may be
-// any.
+// reservedPorts returns the ports that reservePorts recorded for a pod. The file exists only while ports may be published.
 func (n *Network) reservedPorts(podUID string) (ports []Port, err error) {
 	data, err := os.ReadFile(n.namespaces.Paths(podUID).Ports)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -349,7 +347,7 @@ func (n *Network) addNetwork(ctx context.Context, list *libcni.NetworkConfigList
 	return nil, err
 }
 
-// delNetwork runs the plugins of a list to undo their work. It goes on when ctx is cancelled: half a network is worse than none.
+// delNetwork runs the DEL command of a plugin list. It ignores the cancellation of ctx, so that no half-removed network remains.
 func (n *Network) delNetwork(ctx context.Context, list *libcni.NetworkConfigList, conf *libcni.RuntimeConf) error {
 	if err := n.checkPlugins(list); err != nil {
 		return err

@@ -41,7 +41,7 @@ func (p podLinks) listAll() (map[string]podLink, error) {
 	return p.listFor(uids...)
 }
 
-// listFor is like all, for the given pods.
+// listFor is like listAll for the given pods.
 func (p podLinks) listFor(podUIDs ...string) (map[string]podLink, error) {
 	links, ports := map[string]podLink{}, map[string]int{}
 	err := namespace.OnOwnThread(func() error { // one thread visits all pods

@@ -30,8 +30,7 @@ const (
 	portHTTPS = 443
 )
 
-// refusal is the error of a check that has found that the host does not forward the pods' packets. Any other error means that the check
-// has failed.
+// refusal is the error of a check that found that the host does not forward pod traffic. Any other error means that the check failed.
 type refusal struct{ error }
 
 // CheckForwarding returns an error if the host does not forward packets of the built-in network, or if that cannot be checked. While
@@ -162,7 +161,7 @@ func (p *probe) checkUplink(pods netip.Prefix, u uplink) error {
 	return p.cfg.refusalFor(v, "the replies that pods get through "+u.name, pods)
 }
 
-// sendPacket makes an interface receive a packet, and returns what happens to the packet.
+// sendPacket injects a packet on an interface and returns its verdict.
 func (p *probe) sendPacket(t *trap, index int, packet []byte) (verdict, error) {
 	if err := p.tap.injectPacket(index, packet); err != nil {
 		return verdict{}, err

@@ -31,7 +31,7 @@ type trap struct {
 	tracing         bool   // events also report the verdicts of other tables
 }
 
-// verdict is what happened to a test packet. The zero value means that it vanished outside of nftables.
+// verdict is the fate of a test packet. The zero value means that it was dropped outside of nftables.
 type verdict struct {
 	passed       bool
 	interfaceOut attributes // index of the interface through which it would have left
@@ -135,7 +135,7 @@ func (t *trap) waitForVerdict(within time.Duration) (verdict, error) {
 
 var tableFamilies = map[byte]string{unix.NFPROTO_INET: "inet", unix.NFPROTO_IPV4: "ip", unix.NFPROTO_IPV6: "ip6"}
 
-// commitBatch carries out all requests or none. The kernel has queued its errors when the write returns.
+// commitBatch applies all requests atomically. The kernel has queued its errors when the write returns.
 func (t *trap) commitBatch(requests ...*nl.NetlinkRequest) error {
 	marker := func(kind int) []byte {
 		request := nl.NewNetlinkRequest(kind, 0)

@@ -15,12 +15,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fullCheckPeriods is the interval, in pulses, of the checks for changes that leave no trace in rulesVersion.
+// fullCheckPeriods is the interval, in units of SyncInterval, of the checks for changes that rulesVersion does not detect.
 const fullCheckPeriods = 30
 
-// Run keeps the built-in network in step with the host until ctx ends. It restores the pods' firewall rules when another program has
-// flushed them, as firewalld, nftables.service and netfilter-persistent do when they are reloaded, follows the uplink's MTU, and checks
-// that the host forwards the pods' packets. While nothing changes, a pulse costs a few system calls.
+// Run reconciles the built-in network with the host until ctx is done. It restores the pods' firewall rules after another program has
+// flushed them, as firewalld, nftables.service and netfilter-persistent do on reload, tracks the uplink's MTU, and checks that the host
+// forwards pod traffic. While nothing changes, a pass costs a few system calls.
 func (n *Network) Run(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.SyncInterval)
 	defer tick.Stop()
@@ -35,7 +35,7 @@ func (n *Network) Run(ctx context.Context) {
 	}
 }
 
-// Refused returns why the host does not forward the pods' packets, as Run has found last; "" if it does, or if that is unknown.
+// Refused returns why the host does not forward pod traffic, as of Run's last probe, or "" if it does or the state is unknown.
 func (n *Network) Refused() string {
 	text, _ := n.refusal.Load().(string)
 	return text
@@ -47,7 +47,7 @@ type watcher struct {
 	rules                rulesVersion // at the last check
 	routing              string       // at the last check
 	lastCheck, lastFlush time.Time
-	needsReprobe         bool   // the last probe did not find that all is well
+	needsReprobe         bool   // the last probe failed, found a refusal or skipped an address family
 	failure              string // of the last probe
 }
 
@@ -68,7 +68,7 @@ func (w *watcher) reconcile(ctx context.Context) {
 	if err != nil && ctx.Err() == nil {
 		w.log.Error("pods may be without a network: cannot restore the host's rules for them", "error", err)
 	}
-	if missing || err != nil { // the next pulse tries again
+	if missing || err != nil { // the next pass retries
 		w.lastFlush = time.Now()
 	}
 	if changed || slow && (w.needsReprobe || rules.legacy != "") { // a probe shows in the logs of udev and NetworkManager

@@ -14,14 +14,14 @@ import (
 	"time"
 )
 
-// logAttempts bounds how often a log's files are opened anew because they were rotated meanwhile.
+// logAttempts bounds how often a log's files are reopened because of a concurrent rotation.
 const logAttempts = 1000
 
 var errLogRotates = errors.New("it is rotated faster than its files can be opened")
 
-// rotatedLog names a file of a log that picket-logger or a kubelet has rotated; when is empty for the one that is being written.
+// rotatedLog is a log file that picket-logger or a kubelet has rotated. The timestamp is empty for the current file.
 type rotatedLog struct {
-	timestamp string // "20060102-150405": they sort by it
+	timestamp string // "20060102-150405", the sort key
 	path      string
 }
 
@@ -85,7 +85,7 @@ func openLogFile(l rotatedLog) (*file, error) {
 	return opened, nil
 }
 
-// Read reads on from offset. The file may have grown since the last read.
+// Read continues at offset. The file may have grown since the last read.
 func (f *file) Read(p []byte) (n int, err error) {
 	if f.gz != nil {
 		if f.offset == 0 {
@@ -110,7 +110,7 @@ func (f *file) rewind() error {
 	return f.gz.Reset(f.File)
 }
 
-// followTruncation moves offset back when the file has become shorter: somebody emptied it, or the logger removed an incomplete record.
+// followTruncation moves offset back if the file has shrunk, because it was emptied or the logger removed an incomplete record.
 func (f *file) followTruncation() {
 	if info, err := f.Stat(); err == nil {
 		f.offset = min(f.offset, info.Size())

@@ -1,5 +1,5 @@
-// Package podlog reads a container's log, as picket-logger writes it. It follows rotations, selects lines by stream and time or the last
-// ones, and can go on while the container runs.
+// Package podlog reads the container logs that picket-logger writes. It handles rotation, filters lines by stream, time or count, and can
+// follow a running container.
 package podlog
 
 import (
@@ -15,8 +15,7 @@ import (
 // would have to handle a directory that is removed and a host that has no watches left.
 const pollInterval = 100 * time.Millisecond
 
-// quietPolls is the number of checks in a row without new lines after which the log of an ended container is complete: the logger may be
-// late.
+// quietPolls is the number of consecutive empty polls after which the log of an exited container is complete. The logger may lag.
 const quietPolls = 3
 
 // bufferSize is the size of one read, in bytes.
@@ -40,12 +39,12 @@ type Options struct {
 // errLimit ends reading: LimitBytes are written.
 var errLimit = errors.New("limit reached")
 
-// Read copies a container's log to w: first the rotated files, then path. One write to w may have many lines. Lines that are not records
-// of the CRI log format are left out.
+// Read copies a container's log to w: first the rotated files, then path. One write to w may contain many lines. Lines that are not in the
+// CRI log format are skipped.
 //
-// With Follow it goes on until Running reports that the container has ended, or until ctx ends, which is no error. It follows rotations,
-// and waits for a log that does not exist yet. Without Follow it ends at the end of the log, and returns ErrNotFound when there is no
-// log. Lines are lost only if the reader is so slow that files are deleted before it has read them.
+// With Follow, it continues until Running reports false or ctx is done, which is not an error. It follows rotations, and waits for a log
+// that does not exist yet. Without Follow, it returns ErrNotFound if there is no log. Lines are lost only if the reader is so slow that
+// files are deleted before it has read them.
 func Read(ctx context.Context, path string, o Options, w io.Writer) error {
 	r := &reader{ctx: ctx, path: path, o: o, buf: make([]byte, bufferSize), printer: printer{w: w, o: o, remaining: o.LimitBytes}}
 	defer r.close()
@@ -71,7 +70,7 @@ type reader struct {
 	files []*file
 	// lastRotated is the time in the name of the newest rotated file that was opened; "" if there was none.
 	lastRotated string
-	// readErr is the error of a file that could not be read. The newer files are read all the same.
+	// readErr is the error of an unreadable file. Newer files are still read.
 	readErr error
 }
 
@@ -104,7 +103,7 @@ func (r *reader) read() error {
 	return r.follow()
 }
 
-// advanceTo closes the first file and puts others in the place of all.
+// advanceTo closes the first file and replaces the list of open files.
 func (r *reader) advanceTo(files ...*file) {
 	if len(r.files) > 0 {
 		r.files[0].Close()
@@ -112,7 +111,7 @@ func (r *reader) advanceTo(files ...*file) {
 	r.files = files
 }
 
-// seekToStart leaves out what is older than Since or before the last TailLines.
+// seekToStart skips the records that are older than Since or precede the last TailLines.
 func (r *reader) seekToStart() error {
 	for len(r.files) > 1 && r.files[0].endsBefore(r.o.Since) {
 		r.advanceTo(r.files[1:]...)
@@ -207,7 +206,7 @@ func (r *reader) wait() error {
 	}
 }
 
-// followOnce prints what is new in the current file, or goes on to the next one. It reports whether there was anything.
+// followOnce prints the new records of the current file, or advances to the next file. It reports whether it made progress.
 func (r *reader) followOnce() (moved bool, err error) {
 	var f *file
 	if len(r.files) > 0 {
@@ -228,8 +227,7 @@ func (r *reader) followOnce() (moved bool, err error) {
 	return true, err
 }
 
-// openNext opens the file that follows f, which is rotated or removed, or the first after done when f is nil. It returns nil when
-// there is none yet.
+// openNext opens the successor of the rotated or removed file f, or of lastRotated if f is nil. It returns nil if there is none yet.
 func (r *reader) openNext(f *file) (*file, error) {
 	for range logAttempts {
 		if f != nil && f.timestamp != "" {
@@ -262,7 +260,7 @@ func (r *reader) openNext(f *file) (*file, error) {
 	return nil, fmt.Errorf("cannot follow %s: %w", r.path, errLogRotates)
 }
 
-// isNewest reports whether no rotation has happened between done and f.
+// isNewest reports whether no rotation has happened between lastRotated and f.
 func (r *reader) isNewest(f *file) bool {
 	if !f.hasPath(r.path) {
 		return false

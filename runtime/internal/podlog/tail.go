@@ -120,7 +120,7 @@ func eachRecord(r io.Reader, each func(head []byte, end int64) bool) error {
 			n = 0
 		case errors.Is(err, io.EOF):
 			return nil
-		case !errors.Is(err, bufio.ErrBufferFull): // else the record goes on
+		case !errors.Is(err, bufio.ErrBufferFull): // otherwise the record continues
 			return err
 		}
 	}

@@ -39,7 +39,7 @@ func (w *LogWriters) Forget(key string) {
 	}
 }
 
-// Close ends every watch, also those that are just beginning.
+// Close stops all watches, including those that are starting.
 func (w *LogWriters) Close() {
 	w.mu.Lock()
 	w.closed = true

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// KillOrphans kills all shims and what they run, without containerd.
+// KillOrphans kills all of picket's shims and their children, without containerd.
 func (t *Tasks) KillOrphans() error {
 	processes, err := procfs.AllProcs()
 	if err != nil {
@@ -18,7 +18,7 @@ func (t *Tasks) KillOrphans() error {
 	}
 	shims := map[int]bool{}
 	for _, p := range processes {
-		args, _ := p.CmdLine() // of a process that has just ended: none
+		args, _ := p.CmdLine() // empty if the process has just exited
 		ours := hasFlag(args, "-namespace", t.client.Config.Namespace) && hasFlag(args, "-address", t.client.Config.Address)
 		if ours && strings.HasPrefix(filepath.Base(args[0]), "containerd-shim") {
 			shims[p.PID] = true
@@ -26,7 +26,7 @@ func (t *Tasks) KillOrphans() error {
 	}
 	for _, p := range processes {
 		if stat, err := p.Stat(); err == nil && shims[stat.PPID] {
-			_ = unix.Kill(p.PID, unix.SIGKILL) // has ended, if it fails
+			_ = unix.Kill(p.PID, unix.SIGKILL) // fails only if the process has exited
 		}
 	}
 	for pid := range shims {

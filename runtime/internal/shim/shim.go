@@ -32,8 +32,8 @@ const (
 	signalTimeout = 5 * time.Second
 )
 
-// StopShim ends the shim of a pod whose containers are gone. A shim exits by itself with its last container, but not if an agent was
-// killed while it created a task: containerd 1.6 then undoes the task and forgets the shim, but the shim still counts the task.
+// StopShim stops the shim of a pod whose containers are gone. A shim exits by itself with its last container, but not if an agent was
+// killed while it created a task: containerd 1.6 then rolls the task back and forgets the shim, but the shim still counts the task.
 func (t *Tasks) StopShim(ctx context.Context, podUID string) error {
 	for deadline := time.Now().Add(shimExitTimeout); ; {
 		conn, err := net.DialTimeout("unix", t.shimSocket(podUID), shimExitTimeout)
@@ -73,7 +73,7 @@ func (t *Tasks) killHung(podUID string, withContainers bool) {
 	defer func() { _ = client.Close() }()
 	ctx, cancel := context.WithTimeout(context.Background(), pingTimeout)
 	defer cancel()
-	_ = client.Call(ctx, "picket", "Ping", &emptypb.Empty{}, &emptypb.Empty{}) // the error that there is no such call is an answer too
+	_ = client.Call(ctx, "picket", "Ping", &emptypb.Empty{}, &emptypb.Empty{}) // an "unimplemented" error also proves that the shim responds
 	if ctx.Err() == nil {
 		return
 	}
@@ -145,7 +145,7 @@ func shimProcesses(socket string) []int {
 	all, _ := proc.AllProcs()
 	var pids []int
 	for _, p := range all {
-		held, _ := p.FileDescriptorTargets() // none of a process that ended
+		held, _ := p.FileDescriptorTargets() // empty if the process has exited
 		if slices.ContainsFunc(held, func(t string) bool { return slices.Contains(targets, t) }) {
 			pids = append(pids, p.PID)
 		}

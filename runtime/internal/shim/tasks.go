@@ -1,5 +1,5 @@
-// Package shim creates, starts, signals and deletes the tasks in the pods' shims. It ends shims that hang, and works around what containerd
-// and shims leave behind when they are killed. It does not know how containers are made or what runs in them.
+// Package shim creates, starts, signals and deletes the tasks in the pods' shims. It kills hung shims, and cleans up after a killed
+// containerd or shim. It has no knowledge of container specs.
 package shim
 
 import (
@@ -55,7 +55,7 @@ func (t *Tasks) lockPod(podUID string) (unlock func()) {
 	return func() { _ = t.pods.Unlock(podUID) } // it is locked
 }
 
-// Create has containerd create a task in the pod's shim. ErrStart: runc could not create the process.
+// Create creates a task in the pod's shim. It returns ErrStart if runc could not create the process.
 func (t *Tasks) Create(ctx context.Context, podUID string, request *tasks.CreateTaskRequest) error {
 	defer t.lockPod(podUID)()
 	began := time.Now()

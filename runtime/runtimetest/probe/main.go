@@ -1,6 +1,5 @@
-// Probe is the process of benchmarks' containers: the first thing it does is to write down when that was. "probe FILE" appends the
-// time in nanoseconds since 1970 as a line to FILE, then sleeps until it is told to end, and appends when that was, as a negative number.
-// "probe FILE ADDRESS" also takes connections there, and ends them.
+// Probe is the process of benchmark containers. "probe FILE" first appends its start time, in Unix nanoseconds, as a line to FILE. On
+// SIGTERM it appends the negated time and exits. "probe FILE ADDRESS" also accepts and closes connections on ADDRESS.
 package main
 
 import (

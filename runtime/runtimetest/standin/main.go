@@ -1,8 +1,7 @@
-// Standin takes the place of any program in an image of runtimetest.StandIn's. What it is told to do is in /standin.json, for all
-// containers of the image: run with one of the listed command lines it ends at once, as a probe's or a hook's command; else it takes
-// connections and runs until it is told to end, with SIGTERM or, where it stands in for an init container, SIGUSR1: then with 0. It
-// interprets no script, and does nothing else but for "cp FROM TO": it copies a file that is there, and else itself, for hooks that run
-// what was copied out of the real image.
+// Standin replaces every program in a runtimetest.StandIn image. /standin.json configures it for all containers of the image. With a listed
+// command line, that of a probe or hook, it exits at once. Otherwise it serves the listed ports and exits with 0 on SIGTERM, or on SIGUSR1
+// for an init container. It interprets no script. As "cp FROM TO" it copies FROM or, if FROM is missing, itself, for hooks that run a
+// program copied from the real image.
 package main
 
 import (
@@ -28,7 +27,7 @@ import (
 	"time"
 )
 
-// config are /standin.json.
+// config is the content of /standin.json.
 type config struct {
 	Exec   [][]string       `json:"exec"`   // command lines of probes and hooks
 	Listen map[int32]string `json:"listen"` // port -> http, https or udp
@@ -78,8 +77,8 @@ func copyFile(from, to string) error {
 	return os.WriteFile(to, content, 0o755)
 }
 
-// serve answers every HTTP request with 200, and every packet with itself. A port that another of the pod's containers has is left to
-// that one: the orders are for all of the image's containers.
+// serve answers every HTTP request with 200, and echoes every packet. It skips a port that another container of the pod has bound, because
+// all containers of the image share the configuration.
 func serve(port int32, kind string) error {
 	address := ":" + strconv.Itoa(int(port))
 	if kind == "udp" {
