@@ -167,7 +167,7 @@ func (r *Replication) exchangeElements(ctx context.Context, node string, set int
 	if len(fetch) > manyElements {
 		defer func() {
 			if merged > 0 {
-				r.compareWithNeighbours(node)
+				r.scheduler.compareWithNeighbours(node)
 			}
 		}()
 		select {
@@ -185,7 +185,7 @@ func (r *Replication) exchangeElements(ctx context.Context, node string, set int
 		give = nil
 		r.broadcastDigests() // then the other host compares, and fetches them
 	}
-	r.enqueue(node, set, give)
+	r.pusher.enqueue(node, set, give)
 	r.config.Store.sortUrgentFirst(fetch)
 	for keys := range slices.Chunk(fetch, fetchedAtOnce) {
 		n, err := r.fetchElements(ctx, node, set, keys)

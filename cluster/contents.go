@@ -13,6 +13,11 @@ import (
 // first asks the neighbour that sent the object, because a door cannot serve a whole fleet at once, then the door that wrote the object,
 // then other doors.
 type contentFetcher struct {
+	*replicationEnv
+	scheduler     *scheduler
+	pusher        *pusher
+	fetchElements func(ctx context.Context, node string, set int, keys []string) (gained int, err error)
+
 	mu      sync.Mutex
 	wanted  map[string]*wantedContent // by key
 	running bool
@@ -37,7 +42,7 @@ const (
 )
 
 // FetchContents fetches the contents that this host needs and lacks, in the background. Call it when the host needs additional contents.
-func (r *Replication) FetchContents() { r.fetchContents("", r.config.Store.Lacking()) }
+func (r *Replication) FetchContents() { r.contents.fetchContents("", r.config.Store.Lacking()) }
 
 // Complete waits until this host has all contents that it needs. It returns false if ctx ends first.
 func (r *Replication) Complete(ctx context.Context) bool {
@@ -56,13 +61,10 @@ func (r *Replication) Complete(ctx context.Context) bool {
 	}
 }
 
-func (r *Replication) fetchContents(from string, lacking []Object) {
+func (c *contentFetcher) fetchContents(from string, lacking []Object) {
 	if len(lacking) == 0 {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	c := &r.contents
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range lacking {
@@ -70,31 +72,27 @@ func (r *Replication) fetchContents(from string, lacking []Object) {
 			c.wanted[o.Key] = &wantedContent{object: o, from: from}
 		}
 	}
-	select {
-	case c.added <- struct{}{}:
-	default:
-	}
-	if !c.running && !r.closed {
-		c.running = true
-		r.calls.Go(func() error { r.runContents(); return nil })
+	wake(c.added)
+	if !c.running {
+		c.running = c.start(c.runContents)
 	}
 }
 
-func (r *Replication) runContents() {
-	for r.ctx.Err() == nil {
-		due, next := r.contents.dueContents(time.Now())
+func (c *contentFetcher) runContents() {
+	for c.ctx.Err() == nil {
+		due, next := c.dueContents(time.Now())
 		if next.IsZero() {
 			return
 		}
 		if len(due) > 0 {
-			r.requestContents(due)
+			c.requestContents(due)
 			continue
 		}
 		timer := time.NewTimer(time.Until(next))
 		select {
 		case <-timer.C:
-		case <-r.contents.added:
-		case <-r.ctx.Done():
+		case <-c.added:
+		case <-c.ctx.Done():
 		}
 		timer.Stop()
 	}
@@ -118,9 +116,9 @@ func (c *contentFetcher) dueContents(now time.Time) (due []*wantedContent, next 
 }
 
 // requestContents asks one host for each of the objects.
-func (r *Replication) requestContents(due []*wantedContent) {
-	doors, others := r.contentHosts()
-	near := r.neighbours()
+func (c *contentFetcher) requestContents(due []*wantedContent) {
+	doors, others := c.contentHosts()
+	near := c.scheduler.neighbours()
 	asked := map[string][]*wantedContent{}
 	for _, w := range due {
 		node := ""
@@ -146,23 +144,23 @@ func (r *Replication) requestContents(due []*wantedContent) {
 		}
 		answered := false
 		if node != "" {
-			ctx, cancel := context.WithTimeout(r.ctx, callTimeout)
-			_, err := r.fetchElements(ctx, node, setObjects, keys)
+			ctx, cancel := context.WithTimeout(c.ctx, callTimeout)
+			_, err := c.fetchElements(ctx, node, setObjects, keys)
 			cancel()
-			if answered = err == nil || errors.Is(err, errElementsMissing); !answered && r.ctx.Err() == nil {
-				r.recordFailedCall(node, "cannot fetch contents from another host", err)
+			if answered = err == nil || errors.Is(err, errElementsMissing); !answered && c.ctx.Err() == nil {
+				c.scheduler.recordFailedCall(node, "cannot fetch contents from another host", err)
 			}
 		}
 		for _, w := range list {
-			r.settleContent(w, answered)
+			c.settleContent(w, answered)
 		}
 	}
 }
 
 // settleContent removes an object from wanted if its content is no longer missing. Otherwise it schedules a retry, without limit: the host
 // uses the old content until the new one arrives. answered reports whether the last request got a response.
-func (r *Replication) settleContent(w *wantedContent, answered bool) {
-	store, newest := r.config.Store, w.object
+func (c *contentFetcher) settleContent(w *wantedContent, answered bool) {
+	store, newest := c.config.Store, w.object
 	current, exists := store.Get(newest.Key)
 	behind := !exists || winsOver(newest, current)
 	if !behind {
@@ -171,10 +169,9 @@ func (r *Replication) settleContent(w *wantedContent, answered bool) {
 	lacks := store.needsContent(newest)
 	if behind && !lacks { // it is not needed any more
 		if stored, _, err := store.MergeAll([]Object{newest}); err == nil && len(stored) > 0 {
-			r.publish(setObjects, []string{newest.Key}, "")
+			c.pusher.publish(setObjects, []string{newest.Key}, "")
 		}
 	}
-	c := &r.contents
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !lacks {
@@ -196,9 +193,9 @@ func (r *Replication) settleContent(w *wantedContent, answered bool) {
 }
 
 // contentHosts returns the other live hosts, as doors and plain hosts.
-func (r *Replication) contentHosts() (doors, others []string) {
-	for _, node := range r.liveMembers() {
-		if r.roster.IsDoor(node) {
+func (c *contentFetcher) contentHosts() (doors, others []string) {
+	for _, node := range c.liveMembers() {
+		if c.roster.IsDoor(node) {
 			doors = append(doors, node)
 		} else {
 			others = append(others, node)

@@ -125,13 +125,14 @@ func (r *Replication) current(awaited bool) (current bool, caughtUp <-chan struc
 }
 
 // start runs f in the background. It returns false if the replication is closed.
-func (r *Replication) start(f func()) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.closed {
-		r.calls.Go(func() error { f(); return nil })
+func (e *replicationEnv) start(f func()) bool {
+	e.startMu.Lock()
+	defer e.startMu.Unlock()
+	if e.ctx.Err() != nil {
+		return false
 	}
-	return !r.closed
+	e.goroutines.Go(f)
+	return true
 }
 
 // hasOthers reports whether the fleet has other hosts, or this one looks for some.

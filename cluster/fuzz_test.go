@@ -161,7 +161,7 @@ func FuzzAnswers(f *testing.F) {
 		canned.calls = 0
 		canned.bodies = map[string][]byte{pathCompare: compare, pathBuckets: buckets, pathItems: items, pathFetch: fetch, pathPush: push}
 		_, _, _ = a.r.compareWith(t.Context(), "host-99")
-		_ = a.r.pushBatch("host-99", []element{{setObjects, web.Key}, {setStatuses, "host-00\x00" + web.Key}})
+		_ = a.r.pusher.pushBatch("host-99", []element{{setObjects, web.Key}, {setStatuses, "host-00\x00" + web.Key}})
 		if canned.calls > 40 {
 			t.Errorf("%d calls", canned.calls)
 		}

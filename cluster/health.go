@@ -50,7 +50,7 @@ func (r *Replication) Health() Health {
 // Isolated reports whether the fleet has other hosts, or this host looks for some, and none of them would receive a write now.
 func (r *Replication) Isolated() bool {
 	m := r.config.Membership
-	if len(r.neighbours()) > 0 {
+	if len(r.scheduler.neighbours()) > 0 {
 		return r.monitor.links.allFailed.Load()
 	}
 	members, known := m.otherMembers()
@@ -82,10 +82,7 @@ func (o *monitor) run(ctx context.Context, m *Membership) {
 			o.health.Store(&h)
 			wake(m.changes)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(reviewEvery):
-		}
+		sleep(ctx, reviewEvery)
 		if timer.Reset(time.Until(o.links.nextCheck)); open {
 			timer.Reset(0)
 		}
@@ -104,6 +101,14 @@ func (o *monitor) checkHealth(ctx context.Context, m *Membership) (h Health, ope
 	h.JoinFailing, opened[2] = o.joins.reviewOthers()
 	h.Outdated, opened[3] = o.objects.describeFailures(o.links.isFailing)
 	return h, slices.Contains(opened[:], true)
+}
+
+// sleep waits for d, or until ctx is cancelled.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
 }
 
 // wake signals a channel with a buffer of one, without blocking.

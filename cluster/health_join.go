@@ -56,7 +56,7 @@ func (m *Membership) otherMembers() (members int, known bool) {
 // reviewOwn describes why this host finds no other host. It also sends the causes to the API port of the hosts that it dials.
 func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool) {
 	m := c.r.config.Membership
-	joined := len(c.r.neighbours()) > 0
+	joined := len(c.r.scheduler.neighbours()) > 0
 	failures := m.joins.failures.Prune(func(streak.Streak) bool { return joined })
 	if len(failures) == 0 {
 		return "", false
@@ -132,7 +132,7 @@ func (c *joinChecker) reviewOthers() (message string, open bool) {
 	}
 	// All hosts see an unlisted host, so only the one with the lowest name reports it. Without a gossip key anybody could pose as it.
 	var unlisted []hostState
-	if c.r.hasLowestName() && (m.keys != nil || m.hasOthers() && len(c.r.neighbours()) == 0) {
+	if c.r.hasLowestName() && (m.keys != nil || m.hasOthers() && len(c.r.scheduler.neighbours()) == 0) {
 		unlisted = m.members.aliveUnlisted()
 	}
 	for _, f := range unlisted {
@@ -146,7 +146,7 @@ func (c *joinChecker) reviewOthers() (message string, open bool) {
 
 // hasLowestName reports whether no host that is alive has a lower name. Any such host would be this host's parent in the overlay.
 func (r *Replication) hasLowestName() bool {
-	return !slices.ContainsFunc(r.neighbours(), func(node string) bool { return node < r.config.Node })
+	return !slices.ContainsFunc(r.scheduler.neighbours(), func(node string) bool { return node < r.config.Node })
 }
 
 // aliveUnlisted returns the hosts that gossip and are not in the roster, sorted by name.

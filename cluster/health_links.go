@@ -80,13 +80,13 @@ func (c *linkChecker) reviewLinks(ctx context.Context) (message string, open boo
 	}
 	if failures > 1 { // one failure may be a lost packet
 		limit := len(nodes) + controlHosts
-		for _, node := range c.r.neighbours() {
+		for _, node := range c.r.scheduler.neighbours() {
 			if len(nodes) < limit && c.r.isLive(node) {
 				nodes = appendUnique(nodes, node)
 			}
 		}
 	}
-	c.checkAll(ctx, nodes, failures > 1 || len(c.r.neighbours()) == 1)
+	c.checkAll(ctx, nodes, failures > 1 || len(c.r.scheduler.neighbours()) == 1)
 	nodes, _ = c.failingHosts()
 	if message = c.describeFailures(); message != "" {
 		c.nextRecheck = time.Now().Add(linkRecheckInterval)
@@ -162,7 +162,7 @@ func (c *linkChecker) checkLink(ctx context.Context, node string, link int) erro
 		path: pathCompare, header: http.Header{headerPadding: {"1"}}, body: digest[:], limit: int64(setCount * (1 + merkle.GroupCount*merkle.DigestLength)),
 	})
 	if len(answer) > 0 {
-		c.r.compareSoon(node)
+		c.r.scheduler.compareSoon(node)
 	}
 	if isBusy(err) {
 		return nil

@@ -179,9 +179,9 @@ func TestHostileMembersWithoutCertificates(t *testing.T) {
 			}
 		}
 		is := f.list[1].r.Stats()
-		t.Logf("of %d that are heard, %d are neighbours; %d comparisons and %d failed calls in a minute", heard, len(f.list[1].r.neighbours()), is.Rounds-was.Rounds, is.FailedCalls-was.FailedCalls)
-		if is.Rounds-was.Rounds > 20 || len(f.list[1].r.peerStates) > 4 {
-			t.Errorf("%d comparisons in a minute with %d hosts", is.Rounds-was.Rounds, len(f.list[1].r.peerStates))
+		t.Logf("of %d that are heard, %d are neighbours; %d comparisons and %d failed calls in a minute", heard, len(f.list[1].r.scheduler.neighbours()), is.Rounds-was.Rounds, is.FailedCalls-was.FailedCalls)
+		if is.Rounds-was.Rounds > 20 || len(f.list[1].r.scheduler.peerStates) > 4 {
+			t.Errorf("%d comparisons in a minute with %d hosts", is.Rounds-was.Rounds, len(f.list[1].r.scheduler.peerStates))
 		}
 		f.unchanged(before)
 		key := f.list[0].mustPut("ConfigMap/default/soon", "x").Key

@@ -210,7 +210,7 @@ func TestHostileSignaturesAreNotLookedAtForEver(t *testing.T) {
 			t.Errorf("%d of 5,000 wrong signatures were looked at", looked)
 		}
 		time.Sleep(time.Minute)
-		if f.works(); honest.r.spendForgeries("evil", 0) != maxForged {
+		if f.works(); honest.r.scheduler.spendForgeries("evil", 0) != maxForged {
 			t.Error("patience does not come back")
 		}
 	})

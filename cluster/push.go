@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/merkle"
@@ -31,6 +32,15 @@ const (
 	maxBatchDelay     = 20 * time.Millisecond
 )
 
+// pusher sends changed elements to other hosts, with one outbox and one goroutine for each host that has pending elements.
+type pusher struct {
+	*replicationEnv
+	scheduler *scheduler
+
+	mu       sync.Mutex
+	outboxes map[string]*outbox
+}
+
 // outbox lists the elements to send to a neighbour. Their state is read when they are sent, so that many changes of one element
 // need one message.
 type outbox struct {
@@ -44,55 +54,65 @@ type element struct {
 }
 
 // publish sends changed elements to all neighbours except one, or compares with them, and gossips the new digests.
-func (r *Replication) publish(set int, keys []string, except string) {
+func (p *pusher) publish(set int, keys []string, except string) {
 	if len(keys) == 0 {
 		return
 	}
-	for _, node := range r.neighbours() {
+	for _, node := range p.scheduler.neighbours() {
 		switch {
 		case node == except:
 		case len(keys) > maxForwarded:
-			r.compareSoon(node)
+			p.scheduler.compareSoon(node)
 		default:
-			r.enqueue(node, set, keys)
+			p.enqueue(node, set, keys)
 		}
 	}
-	r.broadcastDigests()
+	p.broadcastDigests()
 }
 
 // enqueue adds elements to a neighbour's outbox and starts sending if necessary.
-func (r *Replication) enqueue(node string, set int, keys []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed {
+func (p *pusher) enqueue(node string, set int, keys []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.ctx.Err() != nil {
 		return
 	}
-	o := r.outboxes[node]
+	o := p.outboxes[node]
 	if o == nil {
 		o = &outbox{pending: map[element]bool{}}
-		r.outboxes[node] = o
+		p.outboxes[node] = o
 	}
 	for _, key := range keys {
 		o.pending[element{set, key}] = true
 	}
 	if !o.draining && len(o.pending) > 0 {
 		o.draining = true
-		r.calls.Go(func() error { r.drainOutbox(node, o); return nil })
+		p.start(func() { p.drainOutbox(node, o) })
 	}
 }
 
-// drainOutbox sends until the outbox is empty. If the neighbour does not answer, drain drops the elements: a comparison sends them once
+// queued returns the number of elements in all outboxes.
+func (p *pusher) queued() (count int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, o := range p.outboxes {
+		count += len(o.pending)
+	}
+	return count
+}
+
+// drainOutbox sends until the outbox is empty. If the neighbour does not answer, it drops the elements: a comparison sends them once
 // it answers again.
-func (r *Replication) drainOutbox(node string, o *outbox) {
+func (p *pusher) drainOutbox(node string, o *outbox) {
 	for {
-		r.mu.Lock()
-		if d := r.peerStates[node]; d != nil && d.failures > 0 {
+		p.mu.Lock()
+		if p.scheduler.isFailing(node) {
 			clear(o.pending)
 		}
-		if len(o.pending) == 0 || r.ctx.Err() != nil {
+		if len(o.pending) == 0 || p.ctx.Err() != nil {
 			o.draining = false
-			delete(r.outboxes, node)
-			r.mu.Unlock()
+			delete(p.outboxes, node)
+			p.mu.Unlock()
 			return
 		}
 		batch := make([]element, 0, len(o.pending))
@@ -100,34 +120,22 @@ func (r *Replication) drainOutbox(node string, o *outbox) {
 			batch = append(batch, e)
 		}
 		clear(o.pending)
-		r.mu.Unlock()
-		if err := r.pushBatch(node, batch); err != nil && r.ctx.Err() == nil {
-			r.recordFailedCall(node, "cannot push to a neighbour", err)
+		p.mu.Unlock()
+		if err := p.pushBatch(node, batch); err != nil && p.ctx.Err() == nil {
+			p.scheduler.recordFailedCall(node, "cannot push to a neighbour", err)
 		}
-		r.waitForBatch()
-	}
-}
-
-// waitForBatch delays the next push to a neighbour, except in a small fleet.
-func (r *Replication) waitForBatch() {
-	r.mu.Lock()
-	pause := min(time.Duration(r.otherHosts)*batchDelayPerHost, maxBatchDelay)
-	r.mu.Unlock()
-	if pause < time.Millisecond {
-		return
-	}
-	select {
-	case <-time.After(pause):
-	case <-r.ctx.Done():
+		if pause := p.scheduler.batchDelay(); pause >= time.Millisecond { // not worth it in a small fleet
+			sleep(p.ctx, pause)
+		}
 	}
 }
 
 // pushBatch sends elements in as few messages as possible, then the large records that the neighbour asks for.
-func (r *Replication) pushBatch(node string, batch []element) error {
+func (p *pusher) pushBatch(node string, batch []element) error {
 	slices.SortFunc(batch, func(a, b element) int { // objects first: statuses refer to them; then the statuses of one host together
 		return cmp.Or(a.set-b.set, strings.Compare(a.key, b.key))
 	})
-	wanted, err := r.pushAll(node, batch, maxInline)
+	wanted, err := p.pushAll(node, batch, maxInline)
 	if err != nil || len(wanted) == 0 {
 		return err
 	}
@@ -144,7 +152,7 @@ func (r *Replication) pushBatch(node string, batch []element) error {
 		delete(offered, e)
 		large = append(large, e)
 	}
-	_, err = r.pushAll(node, large, maxMessage)
+	_, err = p.pushAll(node, large, maxMessage)
 	return err
 }
 
@@ -154,41 +162,41 @@ type pushMessage struct {
 	count          int
 }
 
-func (r *Replication) pushAll(node string, batch []element, inline int) (wanted []string, err error) {
-	var p pushMessage
+func (p *pusher) pushAll(node string, batch []element, inline int) (wanted []string, err error) {
+	var m pushMessage
 	flush := func() error {
-		if p.count == 0 {
+		if m.count == 0 {
 			return nil
 		}
-		r.stats.pushes.Add(1)
-		answer, err := r.call(r.ctx, node, pathPush, append(wire.AppendBytes(nil, p.records), p.items...), maxPush)
+		p.stats.pushes.Add(1)
+		answer, err := p.call(p.ctx, node, pathPush, append(wire.AppendBytes(nil, m.records), m.items...), maxPush)
 		if err != nil {
 			return err
 		}
 		more, err := wire.DecodeKeys(answer)
 		wanted = append(wanted, more...)
-		p = pushMessage{}
+		m = pushMessage{}
 		return err
 	}
-	to := r.roster.signerFor(node)
-	for e, data := range r.sets.encodeRecords(batch, to) {
+	to := p.roster.signerFor(node)
+	for e, data := range p.sets.encodeRecords(batch, to) {
 		along, size := len(data) <= inline || e.set != setObjects, len(e.key)+merkle.ItemOverhead
 		if along {
 			size += len(data)
 		}
-		if p.count == wire.MaxElements || len(p.records)+len(p.items)+size > maxPush {
+		if m.count == wire.MaxElements || len(m.records)+len(m.items)+size > maxPush {
 			if err := flush(); err != nil {
 				return nil, err
 			}
 		}
-		p.count++
+		m.count++
 		if along {
-			p.records = wire.AppendRecord(p.records, wire.Record{Set: byte(e.set), Key: e.key, Data: data})
+			m.records = wire.AppendRecord(m.records, wire.Record{Set: byte(e.set), Key: e.key, Data: data})
 			continue
 		}
-		r.sets[e.set].withTree(func(s *merkle.Tree) {
+		p.sets[e.set].withTree(func(s *merkle.Tree) {
 			if i, ok := s.Get(e.key); ok {
-				p.items = merkle.AppendItem(p.items, i)
+				m.items = merkle.AppendItem(m.items, i)
 			}
 		})
 	}
@@ -213,7 +221,7 @@ func (r *Replication) receivePush(from string, body []byte) ([]byte, error) {
 	if _, err := r.mergeRecords(from, records, true); err != nil {
 		return nil, err
 	}
-	r.dropKnown(from, records)
+	r.pusher.dropKnown(from, records)
 	var wanted []byte
 	for _, i := range offered {
 		if r.mayBeNewer(i) {
@@ -225,14 +233,14 @@ func (r *Replication) receivePush(from string, body []byte) ([]byte, error) {
 }
 
 // dropKnown removes the statuses that a neighbour has just sent from that neighbour's outbox.
-func (r *Replication) dropKnown(from string, records []wire.Record) {
-	r.mu.Lock() // held throughout, so that a newer status is enqueued after the removal
-	defer r.mu.Unlock()
-	o := r.outboxes[from]
+func (p *pusher) dropKnown(from string, records []wire.Record) {
+	p.mu.Lock() // held throughout, so that a newer status is enqueued after the removal
+	defer p.mu.Unlock()
+	o := p.outboxes[from]
 	if o == nil || len(o.pending) == 0 {
 		return
 	}
-	r.sets[setStatuses].withTree(func(s *merkle.Tree) {
+	p.sets[setStatuses].withTree(func(s *merkle.Tree) {
 		for _, rec := range records {
 			e := element{setStatuses, rec.Key}
 			if int(rec.Set) != e.set || !o.pending[e] {

@@ -18,9 +18,9 @@ func TestChangesAreGatheredInALargeFleet(t *testing.T) {
 			f.within(settles, "they meet", f.met)
 			time.Sleep(time.Minute)
 			r := list[0].r
-			r.mu.Lock()
-			r.otherHosts = hosts - 1
-			r.mu.Unlock()
+			r.scheduler.mu.Lock()
+			r.scheduler.otherHosts = hosts - 1
+			r.scheduler.mu.Unlock()
 			before := r.Stats().Pushes
 			for i := range changes {
 				list[0].say("default/web", fmt.Sprint(i))
@@ -45,17 +45,17 @@ func TestNeighboursStatusesAreNotSentBack(t *testing.T) {
 		first, _ := list[1].statuses.Get("host-00", "default/web")
 		r, e := list[1].r, element{setStatuses, first.id().key()}
 		sentBack := func() bool {
-			r.mu.Lock()
-			r.outboxes["host-00"] = &outbox{pending: map[element]bool{e: true}, draining: true}
-			r.mu.Unlock()
+			r.pusher.mu.Lock()
+			r.pusher.outboxes["host-00"] = &outbox{pending: map[element]bool{e: true}, draining: true}
+			r.pusher.mu.Unlock()
 			push := wire.AppendBytes(nil, wire.AppendRecord(nil, wire.Record{Set: setStatuses, Key: e.key, Data: first.encode()}))
 			if _, err := r.receivePush("host-00", push); err != nil {
 				t.Fatal(err)
 			}
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			defer delete(r.outboxes, "host-00")
-			return r.outboxes["host-00"].pending[e]
+			r.pusher.mu.Lock()
+			defer r.pusher.mu.Unlock()
+			defer delete(r.pusher.outboxes, "host-00")
+			return r.pusher.outboxes["host-00"].pending[e]
 		}
 		if sentBack() {
 			t.Error("it is sent back")

@@ -12,9 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/picketd/picket/cluster/internal/merkle"
+	"github.com/picketd/picket/cluster/internal/streak"
 	"github.com/picketd/picket/cluster/internal/wire"
 )
 
@@ -52,41 +51,35 @@ type ReplicationConfig struct {
 // Lost changes are found by comparing hash trees: regularly with neighbours, and with hosts whose gossip shows another digest. Any
 // goroutine may call its methods.
 type Replication struct {
-	config ReplicationConfig
-	log    *slog.Logger
-	roster *Roster
-	sets   replicas
-	stats  replicationCounters
-
-	ctx   context.Context // cancelled by Close
-	stop  context.CancelFunc
-	loops sync.WaitGroup
-	calls errgroup.Group
-
-	signal    chan struct{} // wakes the loop
-	bulkFetch chan struct{} // holds a value while a comparison fetches many elements
-	synced    chan struct{}
-	syncOnce  sync.Once
-	limiter   requestLimiter // limits the requests of other hosts
-	ahead     aheadObjects
-	contents  contentFetcher
-	catching  catchingUp
+	replicationEnv
+	scheduler *scheduler
+	pusher    *pusher
+	contents  *contentFetcher
 	monitor   monitor
 
+	bulkFetch     chan struct{} // holds a value while a comparison fetches many elements
+	synced        chan struct{}
+	syncOnce      sync.Once
+	catching      catchingUp
 	rosterCheck   rosterCheck
+	limiter       requestLimiter // limits the requests of other hosts
+	ahead         aheadObjects
 	rosterChanges *changedHosts // in the roster, since refreshSets
+}
 
-	mu              sync.Mutex
-	closed          bool
-	outboxes        map[string]*outbox
-	peerStates      map[string]*peerState
-	neighbourNames  []string  // as last computed
-	otherHosts      int       // the hosts that they were computed from
-	neighboursEpoch uint64    // the Membership's epoch at that time
-	neighboursTime  time.Time // that time
-	rosterVersion   uint64    // the roster's version at that time
-	ownEntry        uint64    // this host's entry in the roster at that time
-	nextNeighbour   int       // index of the next one to compare with; used by the loop only
+// replicationEnv is what all parts of the Replication use: the sets, calls to other hosts, and goroutines that Close waits for.
+type replicationEnv struct {
+	config   ReplicationConfig
+	log      *slog.Logger
+	roster   *Roster
+	sets     replicas
+	stats    replicationCounters
+	suspects *streak.Table // hosts to which a call has failed, for the linkChecker
+
+	ctx        context.Context // cancelled by Close
+	stop       context.CancelFunc
+	startMu    sync.Mutex // no goroutine starts after ctx is cancelled
+	goroutines sync.WaitGroup
 }
 
 const rootsLength = setCount * merkle.DigestLength
@@ -94,9 +87,20 @@ const rootsLength = setCount * merkle.DigestLength
 // StartReplication starts replication. Close it before the Membership.
 func StartReplication(config ReplicationConfig) *Replication {
 	r := &Replication{
-		config: config, log: config.Log, roster: config.Membership.roster, signal: make(chan struct{}, 1), bulkFetch: make(chan struct{}, 1), synced: make(chan struct{}), limiter: requestLimiter{hosts: map[string]requestLoad{}},
-		outboxes: map[string]*outbox{}, peerStates: map[string]*peerState{}, ahead: aheadObjects{versions: map[string]aheadVersion{}},
-		rosterChanges: config.Membership.roster.watch(), contents: contentFetcher{wanted: map[string]*wantedContent{}, added: make(chan struct{}, 1), arrived: make(chan struct{})},
+		replicationEnv: replicationEnv{config: config, log: config.Log, roster: config.Membership.roster},
+		bulkFetch:      make(chan struct{}, 1), rosterChanges: config.Membership.roster.watch(),
+		synced: make(chan struct{}),
+	}
+	r.limiter.hosts, r.ahead.versions, r.suspects = map[string]requestLoad{}, map[string]aheadVersion{}, &r.monitor.links.suspects
+	env := &r.replicationEnv
+	r.scheduler = &scheduler{
+		replicationEnv: env, refreshSets: r.refreshSets, compare: r.compareOnce, ringNext: &r.monitor.links.next,
+		signal: make(chan struct{}, 1), peerStates: map[string]*peerState{},
+	}
+	r.pusher = &pusher{replicationEnv: env, scheduler: r.scheduler, outboxes: map[string]*outbox{}}
+	r.contents = &contentFetcher{
+		replicationEnv: env, scheduler: r.scheduler, pusher: r.pusher, fetchElements: r.fetchElements,
+		wanted: map[string]*wantedContent{}, added: make(chan struct{}, 1), arrived: make(chan struct{}),
 	}
 	r.monitor.links.r, r.monitor.joins.r, r.monitor.objects.r = r, r, r
 	r.monitor.links.nextCheck = time.Now().Add(linkCheckInterval/4 + rand.N(linkCheckInterval/2))
@@ -104,20 +108,18 @@ func StartReplication(config ReplicationConfig) *Replication {
 	config.Statuses.refreshTree(slices.Values([]string{config.Node})) // it may have set statuses before it was in the roster
 	r.refreshSets(true)
 	r.ctx, r.stop = context.WithCancel(context.Background())
-	config.Membership.replicaSync.Store(&replicaSync{digest: r.sets.digest, differs: r.compareSoon, changed: r.wake})
-	r.loops.Go(r.run)
-	r.loops.Go(func() { r.monitor.run(r.ctx, config.Membership) })
+	config.Membership.replicaSync.Store(&replicaSync{digest: r.sets.digest, differs: r.scheduler.compareSoon, changed: r.scheduler.wake})
+	r.start(r.run)
+	r.start(func() { r.monitor.run(r.ctx, config.Membership) })
 	return r
 }
 
 // Close stops replication and returns when all its goroutines have ended.
 func (r *Replication) Close() {
-	r.mu.Lock()
-	r.closed = true
-	r.mu.Unlock()
+	r.startMu.Lock()
 	r.stop()
-	r.loops.Wait()
-	_ = r.calls.Wait()
+	r.startMu.Unlock()
+	r.goroutines.Wait()
 	r.config.Peers.Close()
 }
 
@@ -130,19 +132,19 @@ func (r *Replication) Tell(objects []Object) {
 	for _, o := range objects {
 		keys = append(keys, o.Key)
 	}
-	r.publish(setObjects, keys, "")
+	r.pusher.publish(setObjects, keys, "")
 }
 
 // TellStatus sends a status of this host. The hosts in waiting get it directly, not through neighbours.
 func (r *Replication) TellStatus(st Status, waiting ...string) {
 	key := st.id().key()
-	near := r.neighbours()
+	near := r.scheduler.neighbours()
 	for _, node := range waiting {
 		if node != r.config.Node && r.roster.inFleet(node) && !slices.Contains(near, node) {
-			r.enqueue(node, setStatuses, []string{key})
+			r.pusher.enqueue(node, setStatuses, []string{key})
 		}
 	}
-	r.publish(setStatuses, []string{key}, "")
+	r.pusher.publish(setStatuses, []string{key}, "")
 }
 
 // digest returns the root digests of all sets.
@@ -166,12 +168,12 @@ func (r *Replication) run() {
 		case <-r.ctx.Done():
 			return
 		case message := <-r.config.Membership.Messages():
-			r.receiveBroadcast(message)
-		case <-r.signal:
+			r.scheduler.receiveBroadcast(message)
+		case <-r.scheduler.signal:
 		case <-timer.C:
 		}
 		now := time.Now()
-		r.neighbours()
+		r.scheduler.neighbours()
 		if !now.Before(regular) {
 			r.renewStatuses()
 			all := !now.Before(checkAll)
@@ -179,11 +181,13 @@ func (r *Replication) run() {
 				checkAll = now.Add(time.Duration(r.Stats().Objects) * checkPerObject)
 			}
 			r.FetchContents()
-			r.scheduleRegular(now)
+			if !r.monitor.links.compared.Swap(false) {
+				r.scheduler.scheduleRegular(now)
+			}
 			regular = now.Add(compareEvery*3/4 + rand.N(compareEvery/2))
 		}
-		next := r.startDue(now, regular)
-		if !r.neighboursCurrent(r.config.Membership.epoch.Load()) {
+		next := r.scheduler.startDue(now, regular)
+		if !r.scheduler.neighboursCurrent(r.config.Membership.epoch.Load()) {
 			next = minTime(next, now.Add(refreshEvery))
 		}
 		timer.Reset(max(time.Until(next), time.Millisecond))
@@ -223,66 +227,66 @@ func (r *Replication) refreshSets(all bool) {
 }
 
 // recordFailedCall records a failed call and schedules a comparison.
-func (r *Replication) recordFailedCall(node, what string, err error) {
-	r.stats.failedCalls.Add(1)
-	r.log.Debug(what, "node", node, "error", err)
-	if !r.roster.inFleet(node) {
+func (s *scheduler) recordFailedCall(node, what string, err error) {
+	s.stats.failedCalls.Add(1)
+	s.log.Debug(what, "node", node, "error", err)
+	if !s.roster.inFleet(node) {
 		return
 	}
-	r.mu.Lock()
-	d := r.stateOf(node)
+	s.mu.Lock()
+	d := s.stateOf(node)
 	d.scheduleAt(time.Now().Add(max(d.backoff(), retryAfter)))
-	r.mu.Unlock()
-	r.wake()
+	s.mu.Unlock()
+	s.wake()
 }
 
 // kindDigest marks a broadcast of digests: kind 1 | digests 32 | node.
 const kindDigest = 1
 
 // broadcastDigests gossips the digests of this host's sets. Hosts with other digests will compare.
-func (r *Replication) broadcastDigests() {
-	d := r.sets.digest()
-	message := append(append([]byte{kindDigest}, d[:]...), r.config.Node...)
-	if err := r.config.Membership.Broadcast("digest", message); err != nil {
-		r.log.Warn("cannot gossip this host's digests", "error", err)
+func (e *replicationEnv) broadcastDigests() {
+	d := e.sets.digest()
+	message := append(append([]byte{kindDigest}, d[:]...), e.config.Node...)
+	if err := e.config.Membership.Broadcast("digest", message); err != nil {
+		e.log.Warn("cannot gossip this host's digests", "error", err)
 	}
 }
 
 // receiveBroadcast handles a broadcast of digests. It is only a hint: anyone with the gossip key may have sent it.
-func (r *Replication) receiveBroadcast(message []byte) {
+func (s *scheduler) receiveBroadcast(message []byte) {
 	if len(message) <= 1+rootsLength || message[0] != kindDigest {
-		r.stats.malformed.Add(1)
+		s.stats.malformed.Add(1)
 		return
 	}
 	digest, node := [rootsLength]byte(message[1:]), string(message[1+rootsLength:])
-	if node == r.config.Node || !r.config.Membership.members.isAlive(node) || !r.roster.inFleet(node) || digest == r.sets.digest() {
+	if node == s.config.Node || !s.config.Membership.members.isAlive(node) || !s.roster.inFleet(node) || digest == s.sets.digest() {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.stateOf(node).recordMismatch(digest, time.Now())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stateOf(node).recordMismatch(digest, time.Now())
 }
 
 // call posts a message to another host's replication. If that fails, the paths to the host are checked.
-func (r *Replication) call(ctx context.Context, node, path string, body []byte, limit int64) ([]byte, error) {
-	answer, err := r.callWith(ctx, node, peerRequest{path: path, body: body, limit: limit})
+func (e *replicationEnv) call(ctx context.Context, node, path string, body []byte, limit int64) ([]byte, error) {
+	answer, err := e.callWith(ctx, node, peerRequest{path: path, body: body, limit: limit})
 	if err != nil && !isBusy(err) && !errors.Is(err, context.Canceled) {
-		r.monitor.links.suspects.Fail(node, "", time.Now())
-		wake(r.config.Membership.reviewHealth)
+		e.suspects.Fail(node, "", time.Now())
+		wake(e.config.Membership.reviewHealth)
 	}
 	return answer, err
 }
 
 // callWith posts a request and counts the bytes.
-func (r *Replication) callWith(ctx context.Context, node string, req peerRequest) ([]byte, error) {
+func (e *replicationEnv) callWith(ctx context.Context, node string, req peerRequest) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	r.stats.sent.Add(uint64(len(req.body)))
-	answer, header, err := r.config.Peers.doRequest(ctx, node, req)
+	e.stats.sent.Add(uint64(len(req.body)))
+	answer, header, err := e.config.Peers.doRequest(ctx, node, req)
 	if header.Get(headerUnknown) != "" {
-		r.config.Membership.joins.unaware.Store(new(node))
+		e.config.Membership.joins.unaware.Store(new(node))
 	}
-	r.stats.taken.Add(uint64(len(answer)))
+	e.stats.taken.Add(uint64(len(answer)))
 	return answer, err
 }
 
@@ -293,8 +297,8 @@ func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bo
 		if len(mine) == 0 {
 			continue
 		}
-		m := r.sets[set].merge(from, mine, r.spendForgeries(from, 0))
-		r.spendForgeries(from, m.forged)
+		m := r.sets[set].merge(from, mine, r.scheduler.spendForgeries(from, 0))
+		r.scheduler.spendForgeries(from, m.forged)
 		r.stats.merged.Add(uint64(len(m.changed)))
 		r.stats.refused.Add(uint64(m.refused))
 		if set == setObjects {
@@ -302,49 +306,49 @@ func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bo
 			r.monitor.objects.recordMerge(m)
 		}
 		if m.reasons != nil { // nil if the roster does not have the statuses' hosts yet
-			r.logRefused(from, m)
+			r.scheduler.logRefused(from, m)
 		}
 		if len(m.changed) > 0 {
-			r.recordProgress(from)
+			r.scheduler.recordProgress(from)
 		}
-		r.fetchContents(from, m.lacking)
+		r.contents.fetchContents(from, m.lacking)
 		gained += len(m.changed)
 		err = errors.Join(err, m.err)
 		if passOn {
-			r.publish(set, m.changed, from)
+			r.pusher.publish(set, m.changed, from)
 		}
 	}
 	return gained, err
 }
 
 // recordProgress records that a host has sent a new element.
-func (r *Replication) recordProgress(node string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if d := r.peerStates[node]; d != nil {
+func (s *scheduler) recordProgress(node string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if d := s.peerStates[node]; d != nil {
 		d.idleRounds = 0
 	}
 }
 
 // logRefused logs that a host sends invalid elements, as a warning at most once in warnEvery.
-func (r *Replication) logRefused(from string, m mergeResult) {
+func (s *scheduler) logRefused(from string, m mergeResult) {
 	level, now := slog.LevelDebug, time.Now()
-	r.mu.Lock()
-	if d := r.peerStates[from]; d != nil && now.Sub(d.lastWarning) > warnEvery {
+	s.mu.Lock()
+	if d := s.peerStates[from]; d != nil && now.Sub(d.lastWarning) > warnEvery {
 		d.lastWarning, level = now, slog.LevelWarn
 	}
-	r.mu.Unlock()
-	r.log.Log(r.ctx, level, "another host sends invalid elements", "node", from, "elements", m.refused, "error", m.reasons)
+	s.mu.Unlock()
+	s.log.Log(s.ctx, level, "another host sends invalid elements", "node", from, "elements", m.refused, "error", m.reasons)
 }
 
 // spendForgeries records wrong signatures from a host and returns how many more this host will check.
-func (r *Replication) spendForgeries(node string, forged int) int {
-	if !r.roster.inFleet(node) {
+func (s *scheduler) spendForgeries(node string, forged int) int {
+	if !s.roster.inFleet(node) {
 		return 0
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.stateOf(node).spendForgeries(time.Now(), forged)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stateOf(node).spendForgeries(time.Now(), forged)
 }
 
 var _ http.Handler = (*Replication)(nil)
@@ -379,11 +383,7 @@ func (r *Replication) Stats() ReplicationStats {
 	r.sets[setObjects].withTree(func(k *merkle.Tree) { s.Objects = k.Count })
 	r.sets[setStatuses].withTree(func(k *merkle.Tree) { s.Statuses = k.Count })
 	s.Behind = r.ahead.countBehind(r.config.Store)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, o := range r.outboxes {
-		s.Queued += len(o.pending)
-	}
+	s.Queued = r.pusher.queued()
 	return s
 }
 

@@ -88,7 +88,7 @@ func TestComparisonsInVainKeepTheirBackoff(t *testing.T) {
 // The list of neighbours can be a moment older than the loss of the last one.
 func TestComparisonAfterTheLastNeighbourIsLost(t *testing.T) {
 	withAgents(t, 5, lossless, func(_ *testing.T, f *agents) {
-		r := f.addMany(1)[0].r
+		r := f.addMany(1)[0].r.scheduler
 		r.mu.Lock()
 		r.neighbourNames, r.neighboursEpoch, r.neighboursTime = []string{"host-01"}, 0, time.Now()
 		r.nextNeighbour = randomEvery - 1

@@ -4,68 +4,89 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/overlay"
 )
 
+// scheduler chooses this host's neighbours, and decides when to compare with which host.
+type scheduler struct {
+	*replicationEnv
+	refreshSets func(all bool)          // called when the roster has changed
+	compare     func(node string)       // runs a comparison, and calls finishComparison
+	ringNext    *atomic.Pointer[string] // receives the next host on the ring, for the linkChecker
+	signal      chan struct{}           // wakes the Replication's loop
+
+	mu              sync.Mutex
+	peerStates      map[string]*peerState
+	neighbourNames  []string  // as last computed
+	otherHosts      int       // number of live hosts at that time
+	neighboursEpoch uint64    // the Membership's epoch at that time
+	neighboursTime  time.Time // that time
+	rosterVersion   uint64    // the roster's version at that time
+	ownEntry        uint64    // this host's entry in the roster at that time
+	nextNeighbour   int       // index of the next neighbour to compare with; used by the loop only
+}
+
 // neighbours returns this host's current neighbours, and schedules a comparison with new ones.
-func (r *Replication) neighbours() []string {
-	epoch := r.config.Membership.epoch.Load()
-	r.mu.Lock()
-	near, at, looked, known := r.neighbourNames, r.neighboursEpoch, r.neighboursTime, r.rosterVersion
-	r.mu.Unlock()
+func (s *scheduler) neighbours() []string {
+	epoch := s.config.Membership.epoch.Load()
+	s.mu.Lock()
+	near, at, looked, known := s.neighbourNames, s.neighboursEpoch, s.neighboursTime, s.rosterVersion
+	s.mu.Unlock()
 	if at == epoch+1 || time.Since(looked) < refreshEvery {
 		return near
 	}
-	roster := r.roster.Version()
+	roster := s.roster.Version()
 	if roster != known {
-		r.refreshSets(false)
+		s.refreshSets(false)
 	}
-	members := r.liveMembers()
-	now := overlay.Neighbours(r.config.Node, members)
-	next, _ := overlay.Ring(r.config.Node, now)
-	r.monitor.links.next.Store(&next)
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	members := s.liveMembers()
+	now := overlay.Neighbours(s.config.Node, members)
+	next, _ := overlay.Ring(s.config.Node, now)
+	s.ringNext.Store(&next)
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, node := range now {
-		if !slices.Contains(r.neighbourNames, node) {
-			r.stateOf(node).reset(time.Now())
+		if !slices.Contains(s.neighbourNames, node) {
+			s.stateOf(node).reset(time.Now())
 		}
 	}
-	r.resetFailures()
-	r.otherHosts = len(members)
-	r.neighbourNames, r.neighboursEpoch, r.neighboursTime, r.rosterVersion = now, epoch+1, time.Now(), roster // 0 means never computed
+	s.resetFailures()
+	s.otherHosts = len(members)
+	s.neighbourNames, s.neighboursEpoch, s.neighboursTime, s.rosterVersion = now, epoch+1, time.Now(), roster // 0 means never computed
 	return now
 }
 
 // resetFailures resets the backoff of hosts with a new roster entry, and of all hosts if this host has a new entry: the host may have been
 // admitted, or have a new certificate. The caller holds mu.
-func (r *Replication) resetFailures() {
-	roster := r.roster
-	own, _ := roster.Standing(r.config.Node)
-	for node, d := range r.peerStates {
+func (s *scheduler) resetFailures() {
+	roster := s.roster
+	own, _ := roster.Standing(s.config.Node)
+	for node, d := range s.peerStates {
 		is, _ := roster.Standing(node)
-		if d.failures > 0 && (is.Entry != d.entry || own.Entry != r.ownEntry) {
+		if d.failures > 0 && (is.Entry != d.entry || own.Entry != s.ownEntry) {
 			d.reset(time.Now())
 		}
 		d.entry = is.Entry
 	}
-	r.ownEntry = own.Entry
+	s.ownEntry = own.Entry
 }
 
 // neighboursCurrent reports whether the neighbours were computed in this epoch of the Membership.
-func (r *Replication) neighboursCurrent(epoch uint64) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.neighboursEpoch == epoch+1
+func (s *scheduler) neighboursCurrent(epoch uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.neighboursEpoch == epoch+1
 }
 
 // liveMembers returns the other hosts of the fleet that are alive, sorted.
-func (r *Replication) liveMembers() []string {
+func (e *replicationEnv) liveMembers() []string {
 	var names []string
-	for node := range r.config.Membership.members.aliveHosts() {
-		if r.roster.inFleet(node) {
+	for node := range e.config.Membership.members.aliveHosts() {
+		if e.roster.inFleet(node) {
 			names = append(names, node)
 		}
 	}
@@ -74,65 +95,62 @@ func (r *Replication) liveMembers() []string {
 }
 
 // scheduleRegular schedules the regular comparison.
-func (r *Replication) scheduleRegular(now time.Time) {
-	if r.monitor.links.compared.Swap(false) {
-		return
-	}
-	near := r.neighbours()
-	r.nextNeighbour++
-	at := r.nextNeighbour
+func (s *scheduler) scheduleRegular(now time.Time) {
+	near := s.neighbours()
+	s.nextNeighbour++
+	at := s.nextNeighbour
 	if at%randomEvery == 0 {
-		near, at = r.liveMembers(), rand.Int()
+		near, at = s.liveMembers(), rand.Int()
 	}
 	if len(near) > 0 {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.stateOf(near[at%len(near)]).scheduleAt(now)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.stateOf(near[at%len(near)]).scheduleAt(now)
 	}
 }
 
 // compareWithNeighbours schedules a comparison with each neighbour except one.
-func (r *Replication) compareWithNeighbours(except string) {
-	for _, node := range r.neighbours() {
+func (s *scheduler) compareWithNeighbours(except string) {
+	for _, node := range s.neighbours() {
 		if node != except {
-			r.compareSoon(node)
+			s.compareSoon(node)
 		}
 	}
 }
 
 // compareSoon schedules a comparison after a hint that a host's sets differ. It does not block.
-func (r *Replication) compareSoon(node string) {
-	if node == r.config.Node || !r.roster.inFleet(node) {
+func (s *scheduler) compareSoon(node string) {
+	if node == s.config.Node || !s.roster.inFleet(node) {
 		return
 	}
-	r.mu.Lock()
-	d := r.stateOf(node)
+	s.mu.Lock()
+	d := s.stateOf(node)
 	d.scheduleAt(maxTime(time.Now(), d.last.Add(d.backoff())))
-	r.mu.Unlock()
-	r.wake()
+	s.mu.Unlock()
+	s.wake()
 }
 
 // stateOf returns the state of a host, which must be in the fleet: that bounds their number. The caller holds mu.
-func (r *Replication) stateOf(node string) *peerState {
-	d := r.peerStates[node]
+func (s *scheduler) stateOf(node string) *peerState {
+	d := s.peerStates[node]
 	if d == nil {
 		d = &peerState{forgedLeft: maxForged}
-		r.peerStates[node] = d
+		s.peerStates[node] = d
 	}
 	return d
 }
 
-func (r *Replication) wake() { wake(r.signal) }
+func (s *scheduler) wake() { wake(s.signal) }
 
 // startDue starts the comparisons that are due, the oldest first. It returns when to call it again, which is no later than regular.
-func (r *Replication) startDue(now, regular time.Time) time.Time {
-	digest := r.sets.digest()
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (s *scheduler) startDue(now, regular time.Time) time.Time {
+	digest := s.sets.digest()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	var due []string
-	for node, d := range r.peerStates {
+	for node, d := range s.peerStates {
 		switch {
-		case !r.config.Membership.members.isAlive(node) || !r.roster.inFleet(node):
+		case !s.config.Membership.members.isAlive(node) || !s.roster.inFleet(node):
 			d.due, d.mismatch = time.Time{}, mismatch{} // if it returns as a neighbour, or with a differing push/pull, a comparison is scheduled again
 		case d.mismatch.digest == digest:
 			d.mismatch = mismatch{}
@@ -146,29 +164,50 @@ func (r *Replication) startDue(now, regular time.Time) time.Time {
 			due = append(due, node)
 		}
 	}
-	slices.SortFunc(due, func(a, b string) int { return r.peerStates[a].due.Compare(r.peerStates[b].due) })
+	slices.SortFunc(due, func(a, b string) int { return s.peerStates[a].due.Compare(s.peerStates[b].due) })
 	for _, node := range due {
-		d := r.peerStates[node]
+		d := s.peerStates[node]
 		if now.Before(d.due) {
 			return minTime(regular, d.due)
 		}
-		r.startComparison(node, d) // if too many are running, the end of one wakes the loop
+		s.startComparison(node, d) // if too many are running, the end of one wakes the loop
 	}
 	return regular
 }
 
 // startComparison starts a comparison unless too many are running. Hosts whose last comparison failed have a separate, smaller limit.
-func (r *Replication) startComparison(node string, d *peerState) {
+func (s *scheduler) startComparison(node string, d *peerState) {
 	running := 0
-	for _, o := range r.peerStates {
+	for _, o := range s.peerStates {
 		if o.comparing && (o.failures > 0) == (d.failures > 0) {
 			running++
 		}
 	}
 	if running < maxRetrying || running < maxComparing && d.failures == 0 {
 		d.due, d.comparing = time.Time{}, true
-		r.calls.Go(func() error { r.compareOnce(node, d); return nil })
+		s.start(func() { s.compare(node) })
 	}
+}
+
+func (s *scheduler) finishComparison(node string, result comparisonResult) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stateOf(node).recordResult(time.Now(), result)
+}
+
+// isFailing reports whether the last comparison with a host failed.
+func (s *scheduler) isFailing(node string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := s.peerStates[node]
+	return d != nil && d.failures > 0
+}
+
+// batchDelay returns the pause after each push to a neighbour.
+func (s *scheduler) batchDelay() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return min(time.Duration(s.otherHosts)*batchDelayPerHost, maxBatchDelay)
 }
 
 func minTime(a, b time.Time) time.Time {
@@ -178,17 +217,14 @@ func minTime(a, b time.Time) time.Time {
 	return a
 }
 
-func (r *Replication) compareOnce(node string, d *peerState) {
+func (r *Replication) compareOnce(node string) {
 	ctx, cancel := context.WithTimeout(r.ctx, 2*callTimeout)
 	defer cancel()
 	r.awaitRoster(ctx)
 	began := time.Now()
 	differed, gained, err := r.compareWith(ctx, node)
 	r.monitor.objects.recordComparison(node, began, gained, err)
-	r.mu.Lock()
-	d.comparing = false
-	d.recordResult(time.Now(), comparisonResult{took: time.Since(began), differed: differed, gained: gained, err: err})
-	r.mu.Unlock()
+	r.scheduler.finishComparison(node, comparisonResult{took: time.Since(began), differed: differed, gained: gained, err: err})
 	switch {
 	case err == nil:
 		r.syncOnce.Do(func() { close(r.synced) })
@@ -196,7 +232,7 @@ func (r *Replication) compareOnce(node string, d *peerState) {
 		r.stats.failedCalls.Add(1)
 		r.log.Debug("cannot compare with another host", "node", node, "error", err)
 	}
-	r.wake()
+	r.scheduler.wake()
 }
 
 const (
@@ -291,7 +327,7 @@ type comparisonResult struct {
 }
 
 func (d *peerState) recordResult(now time.Time, o comparisonResult) {
-	d.last = now
+	d.comparing, d.last = false, now
 	if o.gained > 0 {
 		d.idleRounds = 0
 	} else if o.differed {
