@@ -371,3 +371,21 @@ func (sets *replicas) answerFetch(from Signer, body []byte) ([]byte, error) {
 	}
 	return answer, nil
 }
+
+func (r *Replication) compareOnce(node string) {
+	ctx, cancel := context.WithTimeout(r.ctx, 2*callTimeout)
+	defer cancel()
+	r.awaitRoster(ctx)
+	began := time.Now()
+	differed, gained, err := r.compareWith(ctx, node)
+	r.monitor.objects.recordComparison(node, began, gained, err)
+	r.scheduler.finishComparison(node, comparisonResult{took: time.Since(began), differed: differed, gained: gained, err: err})
+	switch {
+	case err == nil:
+		r.syncOnce.Do(func() { close(r.synced) })
+	case r.ctx.Err() == nil:
+		r.stats.failedCalls.Add(1)
+		r.log.Debug("cannot compare with another host", "node", node, "error", err)
+	}
+	r.scheduler.wake()
+}

@@ -242,3 +242,14 @@ func (s statusReplica) merge(from string, records []wire.Record, allowed int) (m
 	m.forged, m.err = refused.forged, err
 	return m
 }
+
+// digest returns the root digests of all sets.
+func (sets *replicas) digest() (d [rootsLength]byte) {
+	for i, set := range sets {
+		set.withTree(func(s *merkle.Tree) {
+			sum := s.RootDigest()
+			copy(d[i*merkle.DigestLength:], sum[:])
+		})
+	}
+	return d
+}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/merkle"
-	"github.com/picketd/picket/cluster/internal/streak"
 	"github.com/picketd/picket/cluster/internal/wire"
 )
 
@@ -65,21 +64,6 @@ type Replication struct {
 	limiter       requestLimiter // limits the requests of other hosts
 	ahead         aheadObjects
 	rosterChanges *changedHosts // in the roster, since refreshSets
-}
-
-// replicationEnv is what all parts of the Replication use: the sets, calls to other hosts, and goroutines that Close waits for.
-type replicationEnv struct {
-	config   ReplicationConfig
-	log      *slog.Logger
-	roster   *Roster
-	sets     replicas
-	stats    replicationCounters
-	suspects *streak.Table // hosts to which a call has failed, for the linkChecker
-
-	ctx        context.Context // cancelled by Close
-	stop       context.CancelFunc
-	startMu    sync.Mutex // no goroutine starts after ctx is cancelled
-	goroutines sync.WaitGroup
 }
 
 const rootsLength = setCount * merkle.DigestLength
@@ -145,17 +129,6 @@ func (r *Replication) TellStatus(st Status, waiting ...string) {
 		}
 	}
 	r.pusher.publish(setStatuses, []string{key}, "")
-}
-
-// digest returns the root digests of all sets.
-func (sets *replicas) digest() (d [rootsLength]byte) {
-	for i, set := range sets {
-		set.withTree(func(s *merkle.Tree) {
-			sum := s.RootDigest()
-			copy(d[i*merkle.DigestLength:], sum[:])
-		})
-	}
-	return d
 }
 
 // run starts comparisons when they are due, and receives other hosts' digests.
@@ -226,70 +199,6 @@ func (r *Replication) refreshSets(all bool) {
 	}
 }
 
-// recordFailedCall records a failed call and schedules a comparison.
-func (s *scheduler) recordFailedCall(node, what string, err error) {
-	s.stats.failedCalls.Add(1)
-	s.log.Debug(what, "node", node, "error", err)
-	if !s.roster.inFleet(node) {
-		return
-	}
-	s.mu.Lock()
-	d := s.stateOf(node)
-	d.scheduleAt(time.Now().Add(max(d.backoff(), retryAfter)))
-	s.mu.Unlock()
-	s.wake()
-}
-
-// kindDigest marks a broadcast of digests: kind 1 | digests 32 | node.
-const kindDigest = 1
-
-// broadcastDigests gossips the digests of this host's sets. Hosts with other digests will compare.
-func (e *replicationEnv) broadcastDigests() {
-	d := e.sets.digest()
-	message := append(append([]byte{kindDigest}, d[:]...), e.config.Node...)
-	if err := e.config.Membership.Broadcast("digest", message); err != nil {
-		e.log.Warn("cannot gossip this host's digests", "error", err)
-	}
-}
-
-// receiveBroadcast handles a broadcast of digests. It is only a hint: anyone with the gossip key may have sent it.
-func (s *scheduler) receiveBroadcast(message []byte) {
-	if len(message) <= 1+rootsLength || message[0] != kindDigest {
-		s.stats.malformed.Add(1)
-		return
-	}
-	digest, node := [rootsLength]byte(message[1:]), string(message[1+rootsLength:])
-	if node == s.config.Node || !s.config.Membership.members.isAlive(node) || !s.roster.inFleet(node) || digest == s.sets.digest() {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.stateOf(node).recordMismatch(digest, time.Now())
-}
-
-// call posts a message to another host's replication. If that fails, the paths to the host are checked.
-func (e *replicationEnv) call(ctx context.Context, node, path string, body []byte, limit int64) ([]byte, error) {
-	answer, err := e.callWith(ctx, node, peerRequest{path: path, body: body, limit: limit})
-	if err != nil && !isBusy(err) && !errors.Is(err, context.Canceled) {
-		e.suspects.Fail(node, "", time.Now())
-		wake(e.config.Membership.reviewHealth)
-	}
-	return answer, err
-}
-
-// callWith posts a request and counts the bytes.
-func (e *replicationEnv) callWith(ctx context.Context, node string, req peerRequest) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	e.stats.sent.Add(uint64(len(req.body)))
-	answer, header, err := e.config.Peers.doRequest(ctx, node, req)
-	if header.Get(headerUnknown) != "" {
-		e.config.Membership.joins.unaware.Store(new(node))
-	}
-	e.stats.taken.Add(uint64(len(answer)))
-	return answer, err
-}
-
 // mergeRecords merges another host's records, and forwards the new ones if passOn is set. gained is the number of new records.
 func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bool) (gained int, err error) {
 	for set := range r.sets {
@@ -319,36 +228,6 @@ func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bo
 		}
 	}
 	return gained, err
-}
-
-// recordProgress records that a host has sent a new element.
-func (s *scheduler) recordProgress(node string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if d := s.peerStates[node]; d != nil {
-		d.idleRounds = 0
-	}
-}
-
-// logRefused logs that a host sends invalid elements, as a warning at most once in warnEvery.
-func (s *scheduler) logRefused(from string, m mergeResult) {
-	level, now := slog.LevelDebug, time.Now()
-	s.mu.Lock()
-	if d := s.peerStates[from]; d != nil && now.Sub(d.lastWarning) > warnEvery {
-		d.lastWarning, level = now, slog.LevelWarn
-	}
-	s.mu.Unlock()
-	s.log.Log(s.ctx, level, "another host sends invalid elements", "node", from, "elements", m.refused, "error", m.reasons)
-}
-
-// spendForgeries records wrong signatures from a host and returns how many more this host will check.
-func (s *scheduler) spendForgeries(node string, forged int) int {
-	if !s.roster.inFleet(node) {
-		return 0
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.stateOf(node).spendForgeries(time.Now(), forged)
 }
 
 var _ http.Handler = (*Replication)(nil)

@@ -1,7 +1,7 @@
 package cluster
 
 import (
-	"context"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -80,18 +80,6 @@ func (s *scheduler) neighboursCurrent(epoch uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.neighboursEpoch == epoch+1
-}
-
-// liveMembers returns the other hosts of the fleet that are alive, sorted.
-func (e *replicationEnv) liveMembers() []string {
-	var names []string
-	for node := range e.config.Membership.members.aliveHosts() {
-		if e.roster.inFleet(node) {
-			names = append(names, node)
-		}
-	}
-	slices.Sort(names)
-	return names
 }
 
 // scheduleRegular schedules the regular comparison.
@@ -210,149 +198,61 @@ func (s *scheduler) batchDelay() time.Duration {
 	return min(time.Duration(s.otherHosts)*batchDelayPerHost, maxBatchDelay)
 }
 
-func minTime(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
-	}
-	return a
-}
-
-func (r *Replication) compareOnce(node string) {
-	ctx, cancel := context.WithTimeout(r.ctx, 2*callTimeout)
-	defer cancel()
-	r.awaitRoster(ctx)
-	began := time.Now()
-	differed, gained, err := r.compareWith(ctx, node)
-	r.monitor.objects.recordComparison(node, began, gained, err)
-	r.scheduler.finishComparison(node, comparisonResult{took: time.Since(began), differed: differed, gained: gained, err: err})
-	switch {
-	case err == nil:
-		r.syncOnce.Do(func() { close(r.synced) })
-	case r.ctx.Err() == nil:
-		r.stats.failedCalls.Add(1)
-		r.log.Debug("cannot compare with another host", "node", node, "error", err)
-	}
-	r.scheduler.wake()
-}
-
-const (
-	// mismatchDelay is how long to wait before comparing with a host whose gossiped digests differ, because the changes may be in transit.
-	// It doubles while such comparisons fetch nothing.
-	mismatchDelay = time.Second
-	// retryAfter is the delay before a failed comparison is repeated; it doubles up to compareEvery.
-	retryAfter = 2 * time.Second
-	// maxComparing bounds the concurrent comparisons, and maxRetrying the comparisons with hosts whose last comparison failed.
-	maxComparing = 4
-	maxRetrying  = 2
-	// maxIdle is how many comparisons in a row may fetch nothing before backoff starts: they may still send elements.
-	maxIdle = 3
-	// slowComparison is how long a comparison that fetches nothing may take before it counts as failed.
-	slowComparison = 3 * time.Second
-	// maxForged is how many wrong signatures of one host are checked; one more is allowed every forgedInterval. Each costs as much
-	// as a valid one. Honest hosts relay some after a change of certificates.
-	maxForged      = 512
-	forgedInterval = time.Second / 16
-	warnEvery      = time.Minute
-)
-
-// peerState is the state of replication with another host. It bounds the work caused by a host that responds slowly, wrongly or endlessly,
-// or whose name is used in forged gossip.
-type peerState struct {
-	due        time.Time // when to compare; zero: not scheduled
-	mismatch   mismatch
-	comparing  bool
-	last       time.Time // end of the last comparison
-	entry      uint64    // in the roster, as last read
-	failures   int       // failed comparisons in a row
-	idleRounds int       // comparisons in a row that found a difference and fetched nothing
-
-	forgedLeft  int // wrong signatures that may still be checked
-	forgedTime  time.Time
-	lastWarning time.Time
-}
-
-// mismatch records that a host's gossiped digests differ from this host's.
-type mismatch struct {
-	digest  [rootsLength]byte
-	checkAt time.Time // when to compare; zero: no mismatch
-}
-
-func (d *peerState) hasMismatch() bool { return !d.mismatch.checkAt.IsZero() }
-
-func (d *peerState) scheduleAt(at time.Time) {
-	if d.due.IsZero() || at.Before(d.due) {
-		d.due = at
-	}
-}
-
-// reset forgets failures and schedules a comparison: the host has become a neighbour or has come back.
-func (d *peerState) reset(now time.Time) {
-	d.failures, d.idleRounds = 0, 0
-	d.scheduleAt(maxTime(now, d.last.Add(mismatchDelay)))
-}
-
-// recordMismatch records a host's differing digests. Repeated ones do not delay the comparison.
-func (d *peerState) recordMismatch(digest [rootsLength]byte, now time.Time) {
-	if d.hasMismatch() {
-		d.mismatch.digest = digest
+// recordFailedCall records a failed call and schedules a comparison.
+func (s *scheduler) recordFailedCall(node, what string, err error) {
+	s.stats.failedCalls.Add(1)
+	s.log.Debug(what, "node", node, "error", err)
+	if !s.roster.inFleet(node) {
 		return
 	}
-	d.mismatch = mismatch{digest: digest, checkAt: maxTime(now.Add(mismatchDelay), d.last.Add(d.backoff()))}
+	s.mu.Lock()
+	d := s.stateOf(node)
+	d.scheduleAt(time.Now().Add(max(d.backoff(), retryAfter)))
+	s.mu.Unlock()
+	s.wake()
 }
 
-// backoff returns the minimum time between two comparisons, except regular ones.
-func (d *peerState) backoff() time.Duration {
-	if d.failures > 0 {
-		return min(retryAfter<<min(d.failures-1, 8), compareEvery)
+// receiveBroadcast handles a broadcast of digests. It is only a hint: anyone with the gossip key may have sent it.
+func (s *scheduler) receiveBroadcast(message []byte) {
+	if len(message) <= 1+rootsLength || message[0] != kindDigest {
+		s.stats.malformed.Add(1)
+		return
 	}
-	if d.idleRounds > maxIdle {
-		return min(mismatchDelay<<min(d.idleRounds-maxIdle-1, 8), compareEvery)
+	digest, node := [rootsLength]byte(message[1:]), string(message[1+rootsLength:])
+	if node == s.config.Node || !s.config.Membership.members.isAlive(node) || !s.roster.inFleet(node) || digest == s.sets.digest() {
+		return
 	}
-	return 0
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stateOf(node).recordMismatch(digest, time.Now())
 }
 
-func maxTime(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
-}
-
-// comparisonResult describes a finished comparison.
-type comparisonResult struct {
-	took     time.Duration
-	differed bool
-	gained   int
-	err      error
-}
-
-func (d *peerState) recordResult(now time.Time, o comparisonResult) {
-	d.comparing, d.last = false, now
-	if o.gained > 0 {
+// recordProgress records that a host has sent a new element.
+func (s *scheduler) recordProgress(node string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if d := s.peerStates[node]; d != nil {
 		d.idleRounds = 0
-	} else if o.differed {
-		d.idleRounds++
-	}
-	switch {
-	case o.gained > 0 && o.err != nil: // it takes long, or the sets change meanwhile
-		d.failures = 0
-		d.scheduleAt(now.Add(mismatchDelay))
-	case o.err != nil || o.gained == 0 && o.took > slowComparison:
-		d.failures++
-		d.scheduleAt(now.Add(d.backoff()))
-	default:
-		d.failures = 0
-		if !o.differed {
-			d.idleRounds = 0
-		}
 	}
 }
 
-// spendForgeries subtracts wrong signatures and returns how many more may be checked now.
-func (d *peerState) spendForgeries(now time.Time, forged int) int {
-	if regained := int(now.Sub(d.forgedTime) / forgedInterval); regained > 0 {
-		d.forgedLeft, d.forgedTime = min(d.forgedLeft+regained, maxForged), now
+// logRefused logs that a host sends invalid elements, as a warning at most once in warnEvery.
+func (s *scheduler) logRefused(from string, m mergeResult) {
+	level, now := slog.LevelDebug, time.Now()
+	s.mu.Lock()
+	if d := s.peerStates[from]; d != nil && now.Sub(d.lastWarning) > warnEvery {
+		d.lastWarning, level = now, slog.LevelWarn
 	}
-	d.forgedLeft -= forged
-	return max(d.forgedLeft, 0)
+	s.mu.Unlock()
+	s.log.Log(s.ctx, level, "another host sends invalid elements", "node", from, "elements", m.refused, "error", m.reasons)
+}
+
+// spendForgeries records wrong signatures from a host and returns how many more this host will check.
+func (s *scheduler) spendForgeries(node string, forged int) int {
+	if !s.roster.inFleet(node) {
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stateOf(node).spendForgeries(time.Now(), forged)
 }

@@ -162,3 +162,20 @@ func (g *requestLimiter) release(node string, bytes int64) {
 		delete(g.hosts, node)
 	}
 }
+
+// answerRoster returns the notices that are not in another host's summary, as many as fit into one answer.
+func (r *Roster) answerRoster(summary []byte) ([]byte, error) {
+	ids, err := decodeNoticeIDs(summary)
+	if err != nil {
+		return nil, err
+	}
+	var answer []byte
+	for _, n := range r.missingFrom(ids) {
+		b := encodeNotice(n)
+		if len(answer)+len(b) > maxMessage {
+			break
+		}
+		answer = append(answer, b...)
+	}
+	return answer, nil
+}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 )
@@ -20,63 +19,6 @@ const (
 	// catchUpFanout is how many hosts it asks at the same time: some may be down, and the first answer counts.
 	catchUpFanout = 3
 )
-
-// contactTracker tracks whether this host has heard others without a gap since it last caught up with one of them.
-type contactTracker struct {
-	mu       sync.Mutex
-	limit    time.Duration // a longer silence is a gap
-	last     time.Time     // when another host was last heard
-	gaps     int
-	upToDate bool // there was no gap since this host caught up
-	isolated bool // somebody has waited for an attempt to catch up that failed, and there was no gap since
-}
-
-// isGap reports whether a silence is a gap. It compares the wall clock too: the monotonic one stands still while the machine sleeps.
-func (c *contactTracker) isGap(now time.Time) bool {
-	return max(now.Sub(c.last), now.Round(0).Sub(c.last.Round(0))) > c.limit
-}
-
-// recordContact records a sign of life of another host.
-func (c *contactTracker) recordContact(now time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.isGap(now) {
-		c.gaps++
-		c.upToDate, c.isolated = false, false
-	}
-	c.last = now
-}
-
-func (c *contactTracker) state(now time.Time) (complete, alone bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.upToDate && !c.isGap(now), c.isolated
-}
-
-// lastContact returns when another host was last heard.
-func (c *contactTracker) lastContact() time.Time {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.last
-}
-
-// gapCount returns the number of gaps that there will be when another host answers now.
-func (c *contactTracker) gapCount(now time.Time) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.isGap(now) {
-		return c.gaps + 1
-	}
-	return c.gaps
-}
-
-// recordAttempt records the result of an attempt to catch up, and whether somebody has waited for it. It does not count if there was another gap
-// meanwhile.
-func (c *contactTracker) recordAttempt(now time.Time, gaps int, caughtUp, awaited bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.upToDate, c.isolated = caughtUp && c.gaps <= gaps && !c.isGap(now), !caughtUp && (awaited || c.isolated)
-}
 
 // catchingUp is the attempt that runs, and when the last one has ended.
 type catchingUp struct {
@@ -122,25 +64,6 @@ func (r *Replication) current(awaited bool) (current bool, caughtUp <-chan struc
 		return false, nil
 	}
 	return false, c.done
-}
-
-// start runs f in the background. It returns false if the replication is closed.
-func (e *replicationEnv) start(f func()) bool {
-	e.startMu.Lock()
-	defer e.startMu.Unlock()
-	if e.ctx.Err() != nil {
-		return false
-	}
-	e.goroutines.Go(f)
-	return true
-}
-
-// hasOthers reports whether the fleet has other hosts, or this one looks for some.
-func (m *Membership) hasOthers() bool {
-	m.joins.mu.Lock()
-	seeds := len(m.joins.seeds)
-	m.joins.mu.Unlock()
-	return seeds > 0 || slices.ContainsFunc(m.roster.All(), func(s Standing) bool { return s.Node != m.config.Node && s.State < RosterLeft })
 }
 
 // catchUp tries for catchUpTimeout, because a host that has just started finds others soon. It tries once if nobody was reached before.
@@ -196,17 +119,6 @@ func (r *Replication) someHosts(n int) []string {
 	return nodes[:min(len(nodes), n)]
 }
 
-// addressableHosts returns the other hosts of the fleet whose address is known, alive or not.
-func (m *Membership) addressableHosts() []string {
-	var nodes []string
-	for _, s := range m.roster.All() {
-		if _, known := m.API(s.Node); known && s.Node != m.config.Node && s.State < RosterLeft {
-			nodes = append(nodes, s.Node)
-		}
-	}
-	return nodes
-}
-
 // learnFrom fetches the notices and the elements that this host lacks and another one has.
 func (r *Replication) learnFrom(ctx context.Context, node string) error {
 	soon, cancel := context.WithTimeout(ctx, catchUpTimeout)
@@ -216,21 +128,4 @@ func (r *Replication) learnFrom(ctx context.Context, node string) error {
 	}
 	_, _, err := r.compareWith(ctx, node)
 	return err
-}
-
-// answerRoster returns the notices that are not in another host's summary, as many as fit into one answer.
-func (r *Roster) answerRoster(summary []byte) ([]byte, error) {
-	ids, err := decodeNoticeIDs(summary)
-	if err != nil {
-		return nil, err
-	}
-	var answer []byte
-	for _, n := range r.missingFrom(ids) {
-		b := encodeNotice(n)
-		if len(answer)+len(b) > maxMessage {
-			break
-		}
-		answer = append(answer, b...)
-	}
-	return answer, nil
 }

@@ -1,0 +1,85 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/picketd/picket/cluster/internal/streak"
+)
+
+// replicationEnv is what all parts of the Replication use: the sets, calls to other hosts, and goroutines that Close waits for.
+type replicationEnv struct {
+	config   ReplicationConfig
+	log      *slog.Logger
+	roster   *Roster
+	sets     replicas
+	stats    replicationCounters
+	suspects *streak.Table // hosts to which a call has failed, for the linkChecker
+
+	ctx        context.Context // cancelled by Close
+	stop       context.CancelFunc
+	startMu    sync.Mutex // no goroutine starts after ctx is cancelled
+	goroutines sync.WaitGroup
+}
+
+// kindDigest marks a broadcast of digests: kind 1 | digests 32 | node.
+const kindDigest = 1
+
+// broadcastDigests gossips the digests of this host's sets. Hosts with other digests will compare.
+func (e *replicationEnv) broadcastDigests() {
+	d := e.sets.digest()
+	message := append(append([]byte{kindDigest}, d[:]...), e.config.Node...)
+	if err := e.config.Membership.Broadcast("digest", message); err != nil {
+		e.log.Warn("cannot gossip this host's digests", "error", err)
+	}
+}
+
+// call posts a message to another host's replication. If that fails, the paths to the host are checked.
+func (e *replicationEnv) call(ctx context.Context, node, path string, body []byte, limit int64) ([]byte, error) {
+	answer, err := e.callWith(ctx, node, peerRequest{path: path, body: body, limit: limit})
+	if err != nil && !isBusy(err) && !errors.Is(err, context.Canceled) {
+		e.suspects.Fail(node, "", time.Now())
+		wake(e.config.Membership.reviewHealth)
+	}
+	return answer, err
+}
+
+// callWith posts a request and counts the bytes.
+func (e *replicationEnv) callWith(ctx context.Context, node string, req peerRequest) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	e.stats.sent.Add(uint64(len(req.body)))
+	answer, header, err := e.config.Peers.doRequest(ctx, node, req)
+	if header.Get(headerUnknown) != "" {
+		e.config.Membership.joins.unaware.Store(new(node))
+	}
+	e.stats.taken.Add(uint64(len(answer)))
+	return answer, err
+}
+
+// start runs f in the background. It returns false if the replication is closed.
+func (e *replicationEnv) start(f func()) bool {
+	e.startMu.Lock()
+	defer e.startMu.Unlock()
+	if e.ctx.Err() != nil {
+		return false
+	}
+	e.goroutines.Go(f)
+	return true
+}
+
+// liveMembers returns the other hosts of the fleet that are alive, sorted.
+func (e *replicationEnv) liveMembers() []string {
+	var names []string
+	for node := range e.config.Membership.members.aliveHosts() {
+		if e.roster.inFleet(node) {
+			names = append(names, node)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
