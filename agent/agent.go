@@ -30,6 +30,7 @@ import (
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/usage"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/freebind"
 	"github.com/picketd/picket/runtime"
 )
@@ -229,7 +230,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	group.Go(func() error { a.loop.run(ctx); return nil })
 	group.Go(func() error {
 		// A manifest file that is new on this host must not restore content that the fleet has replaced since.
-		if !a.fleet.WaitSynced(ctx) {
+		if !a.fleet.CatchUp.Wait(ctx, cluster.ContentsPresent) {
 			a.log.Warn("no other host has answered yet; this one goes on with what it knows")
 		}
 		_ = a.loop.Do(ctx, func() error { // before the files, which are merged into the existing objects

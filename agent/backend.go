@@ -29,6 +29,7 @@ import (
 	"github.com/picketd/picket/agent/internal/usage"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -43,7 +44,7 @@ type backend struct {
 // Write passes a write to the loop. If the client disconnects first, the loop may still finish the write, and the result is discarded.
 func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 	if inStore := w.Resource != pods.Resource && w.Resource != events.Resource && w.Resource != leases.ResourceLeases; inStore {
-		b.loop.WaitForSync(ctx)
+		b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
 	}
 	if w.Resource == leases.ResourceLeases {
 		if err := b.loop.leases.Keeper.Confirm(b.loop.Node.Name, b.loop.Fleet.Ping); err != nil {

@@ -18,19 +18,20 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/revocations"
+	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
 
 // Backup implements api.Backups. It returns all user objects; every door has all of them.
 func (b *backend) Backup(ctx context.Context) (file backup.File, err error) {
-	b.loop.WaitForSync(ctx)
+	b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
 	err = b.loop.Do(ctx, func() error { file = b.loop.registry.CreateBackup(); return nil })
 	return file, err
 }
 
 // Restore implements api.Backups. It writes the objects of a backup in one transaction.
 func (b *backend) Restore(ctx context.Context, list []backup.Object, o backup.Options) (results []backup.Result, err error) {
-	b.loop.WaitForSync(ctx)
+	b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
 	err = b.loop.Do(ctx, func() error {
 		b.loop.Refresh()
 		return b.loop.RetryOnConflict(func() (err error) {
@@ -49,7 +50,7 @@ func (b *backend) FleetLevel(ctx context.Context) (s fleetlevel.Status, err erro
 
 // RaiseFleetLevel implements api.Levels. It raises the fleet level immediately to the highest level that all hosts support.
 func (b *backend) RaiseFleetLevel(ctx context.Context, author string) (done string, err error) {
-	b.loop.WaitForSync(ctx)
+	b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
 	err = b.loop.Do(ctx, func() error {
 		b.loop.hosts.RefreshMembers()
 		s := b.loop.levels.LevelStatus()
@@ -72,7 +73,7 @@ func (b *backend) RaiseFleetLevel(ctx context.Context, author string) (done stri
 // Revoke implements api.Revocations. It revokes certificates of a user.
 func (b *backend) Revoke(ctx context.Context, asked api.Revocation) (done string, err error) {
 	r := pki.Revocation(asked)
-	b.loop.WaitForSync(ctx)
+	b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
 	err = b.loop.Do(ctx, func() (err error) {
 		b.loop.Refresh()
 		r, err = b.loop.revocations.RevokeUser(r)
@@ -115,7 +116,7 @@ func (b *backend) Revocations() ([]api.Revocation, error) {
 
 // Promote implements api.Promoter. It completes the open wave of an update, or all waves.
 func (b *backend) Promote(ctx context.Context, name types.NamespacedName, p api.Promotion, author string) (done string, err error) {
-	b.loop.WaitForSync(ctx)
+	b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
 	l := b.loop
 	err = l.Do(ctx, func() error {
 		d, ok := l.specs.Entries[name]

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/usage"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -136,7 +137,7 @@ func (a *Agent) newImageShare() *imageshare.Exchange {
 	return imageshare.New(imageshare.Config{
 		Node: a.cfg.Node.Name, Log: a.log, UploadSpeed: a.cfg.imageUploadRate(),
 		Hosts: func(ctx context.Context, repository string) (h imageshare.Hosts) {
-			a.loop.WaitForSync(ctx)
+			a.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
 			// After an error the list of hosts is empty, and the image comes from the registry.
 			roundTrips := a.fleet.RoundTrips() // outside the loop, because there may be thousands of hosts
 			_ = a.loop.Do(ctx, func() error { h = a.loop.tags.ImageHosts(repository, roundTrips); return nil })

@@ -2,130 +2,295 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
+	"net/http"
+	"slices"
 	"sync"
 	"time"
 )
 
-// A host that was down, frozen, asleep or cut off may have missed revocations and deletions. It asks others for them before it answers
-// anybody with a certificate. Nothing is sent while nobody asks: gossip shows whether this host has been away.
+// Guarantee is a sense in which a host has caught up with the fleet. CatchUp lists which operation needs which guarantee.
+type Guarantee int
+
+// The guarantees. InitialSync is reached once after the start. RosterKnown and UpToDate are lost with every gap in the contact with other
+// hosts (contactTracker), for example while this host is down, suspended or partitioned.
+const (
+	// RosterKnown means that this host has fetched another host's roster since the last gap, or has tried and reached no host.
+	RosterKnown Guarantee = iota
+	// InitialSync means that this host has completed a comparison with another host since it started.
+	InitialSync
+	// ContentsPresent means InitialSync, and that this host has the contents of all private objects that it needs.
+	ContentsPresent
+	// UpToDate means that this host has fetched another host's roster, objects and statuses since the last gap.
+	UpToDate
+)
 
 const (
-	// missedProbes is how many probe intervals may pass without an answer before this host counts as having been away.
-	missedProbes = 4
-	// catchUpTimeout is how long a host that was away looks for another one, and isolatedRetryDelay the pause after it has found none.
-	catchUpTimeout     = 2500 * time.Millisecond
+	// SyncTimeout bounds the wait for InitialSync and ContentsPresent. After it a host proceeds with the data that it has.
+	SyncTimeout = 10 * time.Second
+	// catchUpTimeout is how long a host looks for another host after a gap, and catchUpRetryDelay the pause between two tries.
+	catchUpTimeout    = 2500 * time.Millisecond
+	catchUpRetryDelay = catchUpTimeout / 50
+	// isolatedRetryDelay is the pause after an attempt that reached no host.
 	isolatedRetryDelay = 2 * time.Second
-	// catchUpFanout is how many hosts it asks at the same time: some may be down, and the first answer counts.
+	// catchUpFanout is how many hosts are asked at once: some may be down, and the first response counts.
 	catchUpFanout = 3
 )
 
-// catchingUp is the attempt that runs, and when the last one has ended.
-type catchingUp struct {
-	mu      sync.Mutex
-	done    chan struct{} // closed when the attempt has ended; nil if none runs
-	awaited bool          // somebody waits for it
-	ended   time.Time
-}
+// CatchUp decides whether this host has caught up with the fleet. Callers name the Guarantee that they need:
+//
+//   - Serving or comparing with another host waits for RosterKnown. Otherwise a deleted host, or the holder of a replaced certificate, could
+//     read and write.
+//   - A request to the API with a certificate waits for UpToDate, because this host may have missed a revocation.
+//   - Users' writes, backups, manifest files and image pulls wait for ContentsPresent after a start. Otherwise a write could lose to a newer
+//     version or bring back a replaced one, a backup could be incomplete, and the registry would be asked for an image that other hosts have.
+//   - The agent's own writes (exclusions, stages, rollbacks, digests of tags, the fleet level), the recovery of archived objects and the
+//     pruning of replaced versions check InitialSync and retry later, because they are derived from objects that may be stale.
+//   - Re-signing objects and creating the hash key check UpToDate as well. They write a new generation, which could overwrite a version that
+//     this host has missed.
+//
+// No guarantee is a consensus: one other host is enough, and every wait is bounded, so that an isolated host keeps working. A host without
+// seeds that has never met another host has all guarantees, and so does a nil CatchUp, which stands for a host that has not joined yet.
+type CatchUp struct {
+	*replicationEnv
+	contact  *contactTracker
+	contents *contentFetcher
+	compare  func(ctx context.Context, node string) (differed bool, gained int, err error)
 
-// Current reports whether this host knows what the others know. Otherwise it asks them in the background, and caughtUp is closed when
-// they have answered or cannot be reached. caughtUp is nil if there is no use in waiting: the last attempt has reached nobody.
-func (r *Replication) Current() (current bool, caughtUp <-chan struct{}) { return r.current(true) }
+	synced   chan struct{} // closed by the first successful scheduled comparison
+	syncOnce sync.Once
 
-// IsCurrent is Current for work that is tried again later. It asks nobody while no other host is heard.
-func (r *Replication) IsCurrent() bool {
-	touch, now := &r.config.Membership.contact, time.Now()
-	if now.Sub(touch.lastContact()) > touch.limit {
-		return !r.config.Membership.hasOthers()
+	// attempt is the state of the attempts to get UpToDate.
+	attempt struct {
+		sync.Mutex
+		done    chan struct{} // closed when the running attempt ends; nil if none is running
+		awaited bool          // a caller waits for the running attempt
+		ended   time.Time     // of the last attempt
 	}
-	current, _ := r.current(false)
-	return current
+	// rosterCheck is the state of the attempts to get RosterKnown.
+	rosterCheck struct {
+		sync.Mutex
+		done     chan struct{} // closed when the running check ends; nil if none is running
+		gaps     int           // the gapCount at the last successful check, plus 1; 0 before the first
+		failedAt time.Time     // the lastContact at the end of the last check, if that reached no host
+	}
 }
 
-func (r *Replication) current(awaited bool) (current bool, caughtUp <-chan struct{}) {
+// CatchUp returns the CatchUp of this host.
+func (r *Replication) CatchUp() *CatchUp { return r.catchUp }
+
+// Has reports whether all the guarantees hold, without blocking. It is for work that is retried later. If UpToDate does not hold and other
+// hosts are reachable, Has starts to catch up in the background.
+func (c *CatchUp) Has(needs ...Guarantee) bool {
+	return c == nil || !slices.ContainsFunc(needs, func(need Guarantee) bool { return !c.holds(need) })
+}
+
+func (c *CatchUp) holds(need Guarantee) bool {
+	switch need {
+	case RosterKnown:
+		c.rosterCheck.Lock()
+		defer c.rosterCheck.Unlock()
+		return c.isRosterKnown()
+	case UpToDate:
+		return c.isUpToDate()
+	}
+	select {
+	case <-c.synced:
+		return need == InitialSync || c.isStandalone() || c.contents.missing() == nil
+	default:
+		return c.isStandalone()
+	}
+}
+
+// Wait waits for a guarantee, and returns false if it has timed out or ctx is cancelled. The wait for RosterKnown and UpToDate also ends,
+// with true, when no other host can be reached.
+func (c *CatchUp) Wait(ctx context.Context, need Guarantee) bool {
+	switch {
+	case c == nil:
+		return true
+	case need == RosterKnown:
+		return waitClosed(ctx, c.startRosterCheck())
+	case need == UpToDate:
+		_, done := c.startAttempt(true)
+		return waitClosed(ctx, done)
+	case c.isStandalone():
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, SyncTimeout)
+	defer cancel()
+	return waitClosed(ctx, c.synced) && (need == InitialSync || c.contents.waitForAll(ctx))
+}
+
+// Trigger starts to get UpToDate as Wait does, but returns at once.
+func (c *CatchUp) Trigger() {
+	if c != nil {
+		c.startAttempt(true)
+	}
+}
+
+// waitClosed waits until done is closed, and returns false if ctx is cancelled first. A nil channel counts as closed.
+func waitClosed(ctx context.Context, done <-chan struct{}) bool {
+	if done == nil {
+		return true
+	}
+	select {
+	case <-done:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (c *CatchUp) markSynced() { c.syncOnce.Do(func() { close(c.synced) }) }
+
+// isStandalone reports whether there is no host to sync with.
+func (c *CatchUp) isStandalone() bool { return c.config.NoSeeds && len(c.roster.All()) <= 1 }
+
+func (c *CatchUp) isUpToDate() bool {
+	if time.Since(c.contact.lastContact()) > c.contact.limit {
+		return !c.config.Membership.hasOthers()
+	}
+	upToDate, _ := c.startAttempt(false)
+	return upToDate
+}
+
+// startAttempt starts to catch up in the background unless this host is up to date. done is closed when the attempt ends. It is nil if waiting
+// is useless, because the last attempt that a caller waited for reached no host.
+func (c *CatchUp) startAttempt(awaited bool) (upToDate bool, done <-chan struct{}) {
 	now := time.Now()
-	complete, alone := r.config.Membership.contact.state(now)
-	if complete {
+	upToDate, isolated := c.contact.state(now)
+	if upToDate {
 		return true, nil
 	}
-	c := &r.catching
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.done == nil && (!alone || now.Sub(c.ended) >= isolatedRetryDelay) {
-		if !r.config.Membership.hasOthers() {
+	a := &c.attempt
+	a.Lock()
+	defer a.Unlock()
+	if a.done == nil && (!isolated || now.Sub(a.ended) >= isolatedRetryDelay) {
+		if !c.config.Membership.hasOthers() {
 			return true, nil
 		}
-		if r.start(func() { r.catchUp(c, alone) }) {
-			c.done, c.awaited = make(chan struct{}), false
+		if c.start(func() { c.runAttempt(isolated) }) {
+			a.done, a.awaited = make(chan struct{}), false
 		}
 	}
-	c.awaited = c.awaited || awaited
-	if alone {
+	a.awaited = a.awaited || awaited
+	if isolated {
 		return false, nil
 	}
-	return false, c.done
+	return false, a.done
 }
 
-// catchUp tries for catchUpTimeout, because a host that has just started finds others soon. It tries once if nobody was reached before.
-func (r *Replication) catchUp(c *catchingUp, once bool) {
-	touch, began := &r.config.Membership.contact, time.Now()
-	gaps := touch.gapCount(began)
-	caughtUp := r.learn()
-	for !caughtUp && !once && r.ctx.Err() == nil && time.Since(began) < catchUpTimeout {
-		select {
-		case <-time.After(catchUpTimeout / 50):
-		case <-r.ctx.Done():
-		}
-		gaps = touch.gapCount(time.Now())
-		caughtUp = r.learn()
+// runAttempt retries for catchUpTimeout, because a host that has just started finds other hosts soon. An isolated host tries only once.
+func (c *CatchUp) runAttempt(isolated bool) {
+	began := time.Now()
+	gaps, caughtUp := c.contact.gapCount(began), c.syncWithAny()
+	for !caughtUp && !isolated && c.ctx.Err() == nil && time.Since(began) < catchUpTimeout {
+		sleep(c.ctx, catchUpRetryDelay)
+		gaps, caughtUp = c.contact.gapCount(time.Now()), c.syncWithAny()
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	touch.recordAttempt(time.Now(), gaps, caughtUp, c.awaited)
-	close(c.done)
-	c.done, c.ended = nil, time.Now()
+	a := &c.attempt
+	a.Lock()
+	defer a.Unlock()
+	c.contact.recordAttempt(time.Now(), gaps, caughtUp, a.awaited)
+	close(a.done)
+	a.done, a.ended = nil, time.Now()
 }
 
-// learn asks some hosts at the same time, and returns when the first one has sent what this host lacks or all have failed.
-func (r *Replication) learn() bool {
-	nodes := r.someHosts(catchUpFanout)
-	ctx, cancel := context.WithTimeout(r.ctx, 2*callTimeout)
+// syncWithAny syncs with several hosts at once, and returns when the first has succeeded or all have failed.
+func (c *CatchUp) syncWithAny() bool {
+	nodes := c.randomHosts(catchUpFanout)
+	ctx, cancel := context.WithTimeout(c.ctx, 2*callTimeout)
 	defer cancel()
-	learnt := make(chan error, len(nodes))
+	results := make(chan error, len(nodes))
 	for _, node := range nodes {
-		r.start(func() { learnt <- r.learnFrom(ctx, node) })
+		c.start(func() { results <- c.syncWith(ctx, node) })
 	}
 	for range nodes {
 		select {
-		case err := <-learnt:
+		case err := <-results:
 			if err == nil {
 				return true
 			}
-			r.log.Debug("cannot catch up with another host", "error", err)
-		case <-r.ctx.Done():
+			c.log.Debug("cannot catch up with another host", "error", err)
+		case <-c.ctx.Done():
 			return false
 		}
 	}
 	return false
 }
 
-// someHosts returns at most n other hosts, at random. After a long cut all count as failed: then it chooses among those too.
-func (r *Replication) someHosts(n int) []string {
-	nodes := r.liveMembers()
+// syncWith fetches the notices and the elements that this host lacks from another host.
+func (c *CatchUp) syncWith(ctx context.Context, node string) error {
+	rosterCtx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	if err := c.fetchRoster(rosterCtx, node); err != nil {
+		return err
+	}
+	_, _, err := c.compare(ctx, node)
+	return err
+}
+
+// randomHosts returns at most n other live hosts. After a long partition all hosts count as failed; then it chooses among the failed hosts.
+func (c *CatchUp) randomHosts(n int) []string {
+	nodes := c.liveMembers()
 	if len(nodes) == 0 {
-		nodes = r.config.Membership.addressableHosts()
+		nodes = c.config.Membership.addressableHosts()
 	}
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	return nodes[:min(len(nodes), n)]
 }
 
-// learnFrom fetches the notices and the elements that this host lacks and another one has.
-func (r *Replication) learnFrom(ctx context.Context, node string) error {
-	soon, cancel := context.WithTimeout(ctx, catchUpTimeout)
+// isRosterKnown implements RosterKnown. A failed check counts until the next contact. The caller holds rosterCheck's lock.
+func (c *CatchUp) isRosterKnown() bool {
+	r := &c.rosterCheck
+	return r.gaps == c.contact.gapCount(time.Now())+1 || !r.failedAt.IsZero() && r.failedAt.Equal(c.contact.lastContact())
+}
+
+// startRosterCheck returns a channel that is closed when the running check ends; nil if the roster is known or the Replication is closed.
+func (c *CatchUp) startRosterCheck() <-chan struct{} {
+	r := &c.rosterCheck
+	r.Lock()
+	defer r.Unlock()
+	if c.isRosterKnown() {
+		return nil
+	}
+	if r.done == nil && c.start(c.runRosterCheck) {
+		r.done = make(chan struct{})
+	}
+	return r.done
+}
+
+func (c *CatchUp) runRosterCheck() {
+	ctx, cancel := context.WithTimeout(c.ctx, catchUpTimeout)
 	defer cancel()
-	if err := r.learnRoster(soon, node); err != nil {
+	gaps, known := c.contact.gapCount(time.Now()), !c.config.Membership.hasOthers()
+	for !known && ctx.Err() == nil {
+		gaps = c.contact.gapCount(time.Now())
+		nodes := c.randomHosts(1)
+		if known = len(nodes) > 0 && c.fetchRoster(ctx, nodes[0]) == nil; !known {
+			sleep(ctx, catchUpRetryDelay)
+		}
+	}
+	r := &c.rosterCheck
+	r.Lock()
+	defer r.Unlock()
+	if r.failedAt = c.contact.lastContact(); known {
+		r.gaps, r.failedAt = gaps+1, time.Time{}
+	}
+	close(r.done)
+	r.done = nil
+}
+
+// fetchRoster fetches the notices that this host lacks from another host.
+func (c *CatchUp) fetchRoster(ctx context.Context, node string) error {
+	notices, err := c.call(ctx, node, pathRoster, c.roster.encodeSummary(), maxMessage)
+	var refused *refusedError
+	switch {
+	case errors.As(err, &refused) && refused.code == http.StatusBadRequest: // an earlier release, whose notices arrive by gossip
+		return nil
+	case err != nil:
 		return err
 	}
-	_, _, err := r.compareWith(ctx, node)
-	return err
+	return c.config.Membership.mergeNotices(notices)
 }

@@ -375,14 +375,14 @@ func (sets *replicas) answerFetch(from Signer, body []byte) ([]byte, error) {
 func (r *Replication) compareOnce(node string) {
 	ctx, cancel := context.WithTimeout(r.ctx, 2*callTimeout)
 	defer cancel()
-	r.awaitRoster(ctx)
+	r.catchUp.Wait(ctx, RosterKnown)
 	began := time.Now()
 	differed, gained, err := r.compareWith(ctx, node)
 	r.monitor.objects.recordComparison(node, began, gained, err)
 	r.scheduler.finishComparison(node, comparisonResult{took: time.Since(began), differed: differed, gained: gained, err: err})
 	switch {
 	case err == nil:
-		r.syncOnce.Do(func() { close(r.synced) })
+		r.catchUp.markSynced()
 	case r.ctx.Err() == nil:
 		r.stats.failedCalls.Add(1)
 		r.log.Debug("cannot compare with another host", "node", node, "error", err)

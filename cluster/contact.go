@@ -6,22 +6,24 @@ import (
 	"time"
 )
 
-// contactTracker tracks whether this host has heard others without a gap since it last caught up with one of them.
+// missedProbes is how many probe intervals without contact make a gap.
+const missedProbes = 4
+
+// contactTracker detects gaps in this host's contact with other hosts, during which it may have missed changes. Gossip and calls feed it.
 type contactTracker struct {
 	mu       sync.Mutex
 	limit    time.Duration // a longer silence is a gap
-	last     time.Time     // when another host was last heard
+	last     time.Time     // of the last contact
 	gaps     int
 	upToDate bool // there was no gap since this host caught up
-	isolated bool // somebody has waited for an attempt to catch up that failed, and there was no gap since
+	isolated bool // an attempt to catch up that a caller waited for has failed, and there was no gap since
 }
 
-// isGap reports whether a silence is a gap. It compares the wall clock too: the monotonic one stands still while the machine sleeps.
+// isGap reports whether the current silence is a gap. It also compares the wall clock, because the monotonic clock stops during suspend.
 func (c *contactTracker) isGap(now time.Time) bool {
 	return max(now.Sub(c.last), now.Round(0).Sub(c.last.Round(0))) > c.limit
 }
 
-// recordContact records a sign of life of another host.
 func (c *contactTracker) recordContact(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -32,20 +34,19 @@ func (c *contactTracker) recordContact(now time.Time) {
 	c.last = now
 }
 
-func (c *contactTracker) state(now time.Time) (complete, alone bool) {
+func (c *contactTracker) state(now time.Time) (upToDate, isolated bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.upToDate && !c.isGap(now), c.isolated
 }
 
-// lastContact returns when another host was last heard.
 func (c *contactTracker) lastContact() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.last
 }
 
-// gapCount returns the number of gaps that there will be when another host answers now.
+// gapCount returns the number of gaps, including the current silence if it is a gap.
 func (c *contactTracker) gapCount(now time.Time) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -55,15 +56,14 @@ func (c *contactTracker) gapCount(now time.Time) int {
 	return c.gaps
 }
 
-// recordAttempt records the result of an attempt to catch up, and whether somebody has waited for it. It does not count if there was another gap
-// meanwhile.
+// recordAttempt records the result of an attempt to catch up that began at a gapCount of gaps. A success does not count after another gap.
 func (c *contactTracker) recordAttempt(now time.Time, gaps int, caughtUp, awaited bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.upToDate, c.isolated = caughtUp && c.gaps <= gaps && !c.isGap(now), !caughtUp && (awaited || c.isolated)
 }
 
-// hasOthers reports whether the fleet has other hosts, or this one looks for some.
+// hasOthers reports whether the fleet has other hosts, or this host has seeds.
 func (m *Membership) hasOthers() bool {
 	m.joins.mu.Lock()
 	seeds := len(m.joins.seeds)

@@ -44,21 +44,24 @@ const (
 // FetchContents fetches the contents that this host needs and lacks, in the background. Call it when the host needs additional contents.
 func (r *Replication) FetchContents() { r.contents.fetchContents("", r.config.Store.Lacking()) }
 
-// Complete waits until this host has all contents that it needs. It returns false if ctx ends first.
-func (r *Replication) Complete(ctx context.Context) bool {
-	for {
-		r.contents.mu.Lock()
-		left, fewer := len(r.contents.wanted), r.contents.arrived
-		r.contents.mu.Unlock()
-		if left == 0 {
-			return true
-		}
-		select {
-		case <-fewer:
-		case <-ctx.Done():
+// missing returns nil if no content is missing, and otherwise a channel that is closed when the next content has arrived.
+func (c *contentFetcher) missing() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.wanted) == 0 {
+		return nil
+	}
+	return c.arrived
+}
+
+// waitForAll waits until no content is missing. It returns false if ctx is cancelled first.
+func (c *contentFetcher) waitForAll(ctx context.Context) bool {
+	for arrived := c.missing(); arrived != nil; arrived = c.missing() {
+		if !waitClosed(ctx, arrived) {
 			return false
 		}
 	}
+	return true
 }
 
 func (c *contentFetcher) fetchContents(from string, lacking []Object) {

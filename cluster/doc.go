@@ -33,7 +33,8 @@
 //
 //	OpenDB, OpenRoster, OpenStore, SealWith, KeepPrivate, Trace, Decrypt, OpenStatuses    the file must stay open longer than the rest
 //	StartMembership, NewPeers, StartReplication
-//	Joined, Synced                         closed when another host has answered, and when its data is here. Never in a fleet of one
+//	Joined                                 closed when another host has answered; never in a fleet of one
+//	CatchUp                                whether this host has the fleet's data (catchup.go)
 //	Changes, then Snapshot                 for one reader
 //	News, then TakeNews                    of the Store and of the Statuses; for one reader
 //	Tell, TellStatus                       with what PutAll and Say have returned

@@ -73,7 +73,7 @@ func TestHostileDeletedHost(t *testing.T) {
 
 		// A late host gets all but that, and is quiet; when a door has signed it anew it gets that too.
 		late, began := f.add("late", true, f.list[1]), time.Now()
-		<-late.r.Synced()
+		<-late.r.catchUp.synced
 		if took := time.Since(began); took > compareEvery/2 { // not by the next comparison
 			t.Errorf("a late host is in step after %s", took)
 		}
@@ -249,7 +249,7 @@ func TestAuthorityRotation(t *testing.T) {
 			hosts[0].r.Tell(signed)
 		}
 		late := f.add("late", true, hosts[2])
-		<-late.r.Synced()
+		<-late.r.catchUp.synced
 		f.within(settles, "a late host has all there is", func() bool { // the last new certificate was a moment ago
 			return f.met() && alike(f.list) && len(late.store.All()) == 6 && len(late.statuses.All()) == 5
 		})

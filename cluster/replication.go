@@ -44,6 +44,7 @@ type ReplicationConfig struct {
 	Membership *Membership
 	Peers      *Peers
 	Log        *slog.Logger
+	NoSeeds    bool // no other host is configured, so InitialSync holds while the roster has no other host
 }
 
 // Replication sends objects and statuses to other hosts. A host sends each change at once to a few neighbours, which pass it on.
@@ -54,13 +55,10 @@ type Replication struct {
 	scheduler *scheduler
 	pusher    *pusher
 	contents  *contentFetcher
+	catchUp   *CatchUp
 	monitor   monitor
 
-	bulkFetch     chan struct{} // holds a value while a comparison fetches many elements
-	synced        chan struct{}
-	syncOnce      sync.Once
-	catching      catchingUp
-	rosterCheck   rosterCheck
+	bulkFetch     chan struct{}  // holds a value while a comparison fetches many elements
 	limiter       requestLimiter // limits the requests of other hosts
 	ahead         aheadObjects
 	rosterChanges *changedHosts // in the roster, since refreshSets
@@ -73,7 +71,6 @@ func StartReplication(config ReplicationConfig) *Replication {
 	r := &Replication{
 		replicationEnv: replicationEnv{config: config, log: config.Log, roster: config.Membership.roster},
 		bulkFetch:      make(chan struct{}, 1), rosterChanges: config.Membership.roster.watch(),
-		synced: make(chan struct{}),
 	}
 	r.limiter.hosts, r.ahead.versions, r.suspects = map[string]requestLoad{}, map[string]aheadVersion{}, &r.monitor.links.suspects
 	env := &r.replicationEnv
@@ -86,6 +83,7 @@ func StartReplication(config ReplicationConfig) *Replication {
 		replicationEnv: env, scheduler: r.scheduler, pusher: r.pusher, fetchElements: r.fetchElements,
 		wanted: map[string]*wantedContent{}, added: make(chan struct{}, 1), arrived: make(chan struct{}),
 	}
+	r.catchUp = &CatchUp{replicationEnv: env, contact: &config.Membership.contact, contents: r.contents, compare: r.compareWith, synced: make(chan struct{})}
 	r.monitor.links.r, r.monitor.joins.r, r.monitor.objects.r = r, r, r
 	r.monitor.links.nextCheck = time.Now().Add(linkCheckInterval/4 + rand.N(linkCheckInterval/2))
 	r.sets[setObjects], r.sets[setStatuses] = objectReplica{config.Store}, statusReplica{config.Statuses}
@@ -106,9 +104,6 @@ func (r *Replication) Close() {
 	r.goroutines.Wait()
 	r.config.Peers.Close()
 }
-
-// Synced is closed when this host has compared its sets with another host's and fetched what it lacked.
-func (r *Replication) Synced() <-chan struct{} { return r.synced }
 
 // Tell sends objects that were written on this host.
 func (r *Replication) Tell(objects []Object) {

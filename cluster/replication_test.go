@@ -51,7 +51,7 @@ func TestALateHostGetsAll(t *testing.T) {
 		hosts[0].say("default/web", "running")
 		late := f.add("late", true, hosts[1])
 		began := time.Now()
-		<-late.r.Synced()
+		<-late.r.catchUp.synced
 		t.Logf("synced after %s", time.Since(began))
 		if len(late.store.All()) != 500 {
 			t.Errorf("it has %d objects when it says that it is in step", len(late.store.All()))

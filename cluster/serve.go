@@ -38,7 +38,8 @@ func (r *Replication) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	r.stats.served.Add(1)
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(callTimeout)) // fails with a test's recorder
 	from, err := r.authenticateCaller(req)
-	if err == nil && req.URL.Path != pathRoster && r.awaitRoster(req.Context()) {
+	if err == nil && req.URL.Path != pathRoster && !r.catchUp.Has(RosterKnown) {
+		r.catchUp.Wait(req.Context(), RosterKnown)
 		from, err = r.authenticateCaller(req)
 	}
 	if err != nil {

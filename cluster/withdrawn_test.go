@@ -109,9 +109,7 @@ func TestCatchUp(t *testing.T) {
 		last := hosts[3]
 		wait := func() time.Duration {
 			began := time.Now()
-			if _, caughtUp := last.r.Current(); caughtUp != nil {
-				<-caughtUp
-			}
+			last.r.CatchUp().Wait(t.Context(), UpToDate)
 			return time.Since(began)
 		}
 		if took := wait(); took > 100*time.Millisecond {

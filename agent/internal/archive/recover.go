@@ -14,7 +14,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/signer"
@@ -46,7 +45,7 @@ type archivedState struct {
 // usually include the archived objects.
 func (m *Manager) RecoverArchived() {
 	m.nextArchiveCheck = m.Now().Add(signer.ResignEvery)
-	if !m.Fleet.IsSynced() && m.Now().Sub(m.StartedAt) < fleet.SyncTimeout {
+	if !m.Fleet.CatchUp.Has(cluster.InitialSync) && m.Now().Sub(m.StartedAt) < cluster.SyncTimeout {
 		m.nextArchiveCheck = m.Now().Add(time.Second)
 		return
 	}

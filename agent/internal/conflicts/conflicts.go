@@ -270,7 +270,7 @@ func (m *Manager) allCaughtUp(now time.Time) bool {
 	if !m.hosts.AllReachable() {
 		m.lastUnreachable = now
 	}
-	return now.Sub(m.lastUnreachable) >= PruneAfter && m.Fleet.IsSynced()
+	return now.Sub(m.lastUnreachable) >= PruneAfter && m.Fleet.CatchUp.Has(cluster.InitialSync)
 }
 
 // PruneTask is the next deletion of replaced versions.

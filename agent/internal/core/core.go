@@ -56,12 +56,11 @@ const (
 	RuntimeTimeout = 10 * time.Second
 )
 
-// WaitForSync waits until a host that has just started has received what it missed, but no longer than fleet.SyncTimeout after its start.
-// Otherwise its write could lose to newer ones, and it would fetch images from a registry that other hosts have.
-func (e *Env) WaitForSync(ctx context.Context) {
-	ctx, cancel := context.WithDeadline(ctx, e.StartedAt.Add(fleet.SyncTimeout))
+// WaitAfterStart waits for a guarantee (see cluster.CatchUp), but only until cluster.SyncTimeout after the agent's start.
+func (e *Env) WaitAfterStart(ctx context.Context, need cluster.Guarantee) {
+	ctx, cancel := context.WithDeadline(ctx, e.StartedAt.Add(cluster.SyncTimeout))
 	defer cancel()
-	e.Fleet.WaitSynced(ctx)
+	e.Fleet.CatchUp.Wait(ctx, need)
 }
 
 // ContainerRuntime is the part of package runtime that the agent uses. The pods' workers use only pod.Runtime.

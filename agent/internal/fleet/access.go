@@ -73,11 +73,10 @@ func (f *Connection) refuseNotices(by cluster.Signer) error {
 
 // RefuseCaller returns why the certificate of a caller is not accepted, for api.Options.Refuse.
 func (f *Connection) RefuseCaller(ctx context.Context, chain []*x509.Certificate, open bool) error {
-	if _, caughtUp := f.Replication.Current(); caughtUp != nil && !open {
-		select {
-		case <-caughtUp:
-		case <-ctx.Done():
-		}
+	if open {
+		f.CatchUp.Trigger()
+	} else {
+		f.CatchUp.Wait(ctx, cluster.UpToDate)
 	}
 	cert := chain[0]
 	switch host := slices.Contains(cert.Subject.Organization, pki.GroupHosts); {

@@ -29,12 +29,8 @@ import (
 // QuietAfter is the minimum silence after which a host counts as quiet. Updates do not rely on quiet hosts.
 const QuietAfter = 2 * time.Second
 
-const (
-	// SyncTimeout is how long a starting host waits for data of other hosts before it reads its manifests directory.
-	SyncTimeout = 10 * time.Second
-	// announceTimeout is how long a leaving host may take to announce it.
-	announceTimeout = 5 * time.Second
-)
+// announceTimeout is how long a leaving host may take to announce it.
+const announceTimeout = 5 * time.Second
 
 // Connection connects this host to the fleet. It holds the shared data (store, roster, statuses) and, after Join, the membership and the
 // replication. The calls that the agent's loop makes to read hosts and to send changes never wait for the network.
@@ -61,6 +57,7 @@ type Connection struct {
 	Membership  *cluster.Membership
 	Peers       *cluster.Peers
 	Replication *cluster.Replication
+	CatchUp     *cluster.CatchUp // has all guarantees while it is nil
 }
 
 // Settings are the parts of the agent's configuration that the owners of its state need.
@@ -140,8 +137,9 @@ func (f *Connection) Join(api string) error {
 		Identity: f.Identity, Roster: f.Roster, Address: f.Membership.API, Heard: f.Membership.Heard, Dial: f.Wire.Dial,
 	})
 	f.Replication = cluster.StartReplication(cluster.ReplicationConfig{
-		Node: f.Settings.Node, Store: f.Store, Statuses: f.Statuses, Membership: f.Membership, Peers: f.Peers, Log: f.log,
+		Node: f.Settings.Node, Store: f.Store, Statuses: f.Statuses, Membership: f.Membership, Peers: f.Peers, Log: f.log, NoSeeds: !s.SeeksOthers,
 	})
+	f.CatchUp = f.Replication.CatchUp()
 	f.Replication.FetchContents() // contents that cannot be decrypted here
 	return nil
 }
@@ -229,19 +227,6 @@ func (f *Connection) BumpEntry() error {
 	return f.Membership.BumpRosterEntry()
 }
 
-// IsSynced reports whether this host has fetched what it lacked from another one. It is true if there is no other host.
-func (f *Connection) IsSynced() bool {
-	if f.Replication == nil || f.IsAlone() {
-		return true
-	}
-	select {
-	case <-f.Replication.Synced():
-		return true
-	default:
-		return false
-	}
-}
-
 // Send sends stored objects to the other hosts.
 func (f *Connection) Send(objects []cluster.Object) {
 	if f.Replication != nil {
@@ -291,21 +276,6 @@ func (f *Connection) DeleteHost(node string) error {
 func (f *Connection) FetchContents() {
 	if f.Replication != nil {
 		f.Replication.FetchContents()
-	}
-}
-
-// WaitSynced waits until this host has fetched what it lacked from another one, at most for SyncTimeout. It reports whether it has.
-func (f *Connection) WaitSynced(ctx context.Context) (complete bool) {
-	if f.Replication == nil || f.IsAlone() {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, SyncTimeout)
-	defer cancel()
-	select {
-	case <-f.Replication.Synced():
-		return f.Replication.Complete(ctx)
-	case <-ctx.Done():
-		return false
 	}
 }
 
@@ -381,12 +351,4 @@ type StateKeys struct {
 	Files    []string
 	Made     bool // this start created the only key
 	Problems []error
-}
-
-// IsCurrent reports whether this host has what the others have. It does not wait.
-func (f *Connection) IsCurrent() bool {
-	if f.Replication == nil {
-		return true
-	}
-	return f.Replication.IsCurrent() && f.IsSynced()
 }

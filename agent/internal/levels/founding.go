@@ -21,7 +21,7 @@ type founding struct {
 	done   bool // the fleet is not new any more
 }
 
-// Ensure sets the level of a new fleet. The caller has waited for the other hosts (core.Env.WaitForSync), and writes no object after an error.
+// Ensure sets the level of a new fleet. The caller has waited for the other hosts (core.Env.WaitAfterStart), and writes no object after an error.
 func (f *founding) Ensure() error {
 	m := f.manager
 	if f.done || f.initialLevel() == 0 || m.CheckWritable(core.AnyKey) != nil {

@@ -81,7 +81,7 @@ func (m *Manager) checkLevel() {
 		m.saveLevelReached(state.LevelReached{})
 	case m.levelReached.Level != s.Next, now.Before(m.levelReached.Since): // the clock was set back
 		m.saveLevelReached(state.LevelReached{Level: s.Next, Since: now})
-	case now.Sub(m.levelReached.Since) >= fleetlevel.Wait && m.CheckWritable(core.AnyKey) == nil && m.Fleet.IsSynced():
+	case now.Sub(m.levelReached.Since) >= fleetlevel.Wait && m.CheckWritable(core.AnyKey) == nil && m.Fleet.CatchUp.Has(cluster.InitialSync):
 		if err := m.UpgradeFormatLevel(s.Next, secrets.LevelAuthor); err != nil {
 			m.ReportFailure("LevelNotRaised", err)
 		}

@@ -18,7 +18,7 @@ func (m *Manager) excludeHosts(name types.NamespacedName, d *specs.Entry, hosts 
 	if len(hosts) == 0 || m.CheckWritable(core.AnyKey) != nil {
 		return
 	}
-	if !m.Fleet.IsSynced() {
+	if !m.Fleet.CatchUp.Has(cluster.InitialSync) {
 		d.WakeUpBy(m.Now().Add(core.Tick))
 		return
 	}

@@ -68,7 +68,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 	if m.CheckWritable(core.AnyKey) != nil {
 		return
 	}
-	if !m.Fleet.IsSynced() {
+	if !m.Fleet.CatchUp.Has(cluster.InitialSync) {
 		d.WakeUpBy(m.Now().Add(core.Tick))
 		return
 	}

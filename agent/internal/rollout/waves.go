@@ -42,7 +42,7 @@ func (m *Manager) advanceStage(name types.NamespacedName, d *specs.Entry, stage 
 	case now.Before(at):
 		d.WakeUpBy(at)
 		return
-	case !m.Fleet.IsSynced():
+	case !m.Fleet.CatchUp.Has(cluster.InitialSync):
 		d.WakeUpBy(now.Add(core.Tick))
 		return
 	}

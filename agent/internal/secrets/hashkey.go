@@ -21,7 +21,7 @@ func (m *Manager) EnsureHashKey() bool {
 	if exists && (!o.Withheld || !m.IsContentLost(o.Key)) || !m.Fleet.IsProtected() || m.CheckWritable(core.AnyKey) != nil {
 		return true
 	}
-	if !m.Fleet.IsCurrent() {
+	if !m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {
 		return false
 	}
 	if err := m.Commit([]cluster.Write{objects.NewHashKey(LevelAuthor)}); err != nil {

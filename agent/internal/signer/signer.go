@@ -77,7 +77,7 @@ func (m *Manager) resignObjects(keys []string) bool {
 	if len(keys)+len(stages) == 0 || m.RemovedReason != "" {
 		return true
 	}
-	if !m.Fleet.IsCurrent() {
+	if !m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {
 		return false
 	}
 	if err := m.Commit(stages); err != nil {

@@ -19,11 +19,11 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
-	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -164,12 +164,12 @@ func (r tagResolver) unpullableDigests(h imageHistory) map[string]string {
 
 // mayAsk reports whether this door need not wait for another host, which may know the digests. The first host of a fleet has none to wait for.
 func (r tagResolver) mayAsk(now time.Time) bool {
-	return r.isCurrent() || now.Sub(r.manager.StartedAt) >= fleet.SyncTimeout
+	return r.isSyncedOrOnlyMember() || now.Sub(r.manager.StartedAt) >= cluster.SyncTimeout
 }
 
-// isCurrent reports whether this door has the fleet's objects: it has compared them with another host, or has never met one.
-func (r tagResolver) isCurrent() bool {
-	return r.manager.Fleet.IsSynced() || len(r.manager.hosts.MemberNames()) == 1
+// isSyncedOrOnlyMember reports whether this door has the fleet's objects: it has compared them with another host, or has never met one.
+func (r tagResolver) isSyncedOrOnlyMember() bool {
+	return r.manager.Fleet.CatchUp.Has(cluster.InitialSync) || len(r.manager.hosts.MemberNames()) == 1
 }
 
 // runningDigests returns the digests of the images that the revision's pod runs on this host, by reference. A revision has such a pod before its
@@ -277,7 +277,7 @@ func (r tagResolver) storeResults(lookups []tagLookup) {
 			}
 		}
 	}
-	if len(moved) > 0 && r.isCurrent() {
+	if len(moved) > 0 && r.isSyncedOrOnlyMember() {
 		stored, _ := r.manager.Store.Get(objects.ImagesKey(r.name))
 		images, at = images.WithNext(nextDigests(images, specs.CurrentRevision(h.revisions), moved)), stored.Time
 	}
