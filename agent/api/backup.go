@@ -37,7 +37,7 @@ func (s *Server) serveBackup(w http.ResponseWriter, c *call) error {
 	if c.user.role < admin {
 		return c.errForbiddenPath(admin)
 	}
-	release, err := s.acquireSlot(w, c)
+	release, err := s.slots.acquire(w, c)
 	if err != nil {
 		return err
 	}

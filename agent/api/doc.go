@@ -1,17 +1,16 @@
-// Package api serves one host's Kubernetes-shaped HTTP API, and with it the whole fleet's: discovery, OpenAPI, get, list, watch, tables,
-// create, update, patch, server-side apply, delete, events, usage (metrics.k8s.io), logs, exec, attach and port-forward. Paths below
-// /picket.io/v1/ and /apis/picket.io/v1/ are picket's own: leave, admit, the fleet's level, and why a rollout waits.
+// Package api serves a Kubernetes-compatible HTTP API for one host and, through it, for the whole fleet: discovery, OpenAPI, get, list,
+// watch, tables, create, update, patch, server-side apply, delete, events, usage (metrics.k8s.io), logs, exec, attach and port-forward.
+// Paths below /picket.io/v1/ and /apis/picket.io/v1/ are specific to picket, such as leave, admit, images, backups and the fleet level.
 //
-// Objects are read from the Cache, which the agent fills, and written through the agent (Backend). For the Nodes and pods of other hosts the
-// Cache has recipes, which make the object for each reader; those of pods are there only while somebody asks for pods (Supply). A request
-// about a pod of another host is forwarded there, and so is a change of an object that has fields which only a newer release knows.
+// Objects are read from the Cache, which the agent fills, and written through the agent (Backend). Nodes and pods of other hosts are cached
+// as recipes, which build the object for each reader; pod recipes are cached only while clients read pods (Supply). Requests for a remote
+// pod are forwarded to its host, and changes of an object with fields from a newer release to a host that knows these fields.
 //
-// Callers show a client certificate, whose organization gives their role, or come through the unix socket and are admins. Other hosts'
-// agents are served below /picket/v1/, by the Options' PeerHandler. docs/design/trust.md says who may do what.
+// Callers present a client certificate, whose organization determines their role, or connect through the unix socket as admins.
+// Options.PeerHandler serves other hosts' agents below /picket/v1/. docs/design/trust.md describes the permissions.
 //
-// Server identifies the caller, checks the role and answers reads and watches. objectWriter carries out writes, hosts forwards requests to
-// other hosts, fleetEvents and fleetUsage ask all of them, and containers connects clients with containers.
+// Server authenticates, authorizes and routes requests. objectReader serves reads and watches, objectWriter writes, and containerHandler
+// logs and streams. hostClient forwards requests to other hosts; fleetEvents, fleetUsage and fleetImages use it to query all hosts.
 //
-// The table named resources lists what is served: start there for a new resource. Routes, roles, selectors and printed columns read that one
-// table, which is why the package has more than 30 files; what does not need it is in internal/.
+// The table resources lists what is served, and defines routes, roles, selectors and printed columns: start there to add a resource.
 package api

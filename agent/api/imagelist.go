@@ -23,8 +23,8 @@ const maxAtRiskQueries = 20
 
 // listImages lists the images that DaemonSets run and that hosts have prepared, or only the images at risk. Running images are known from
 // the statuses; prepared images are queried from the hosts.
-func (s *Server) listImages(w http.ResponseWriter, c *call) error {
-	release, err := s.acquireSlot(w, c)
+func (f *fleetImages) listImages(w http.ResponseWriter, c *call) error {
+	release, err := f.slots.acquire(w, c)
 	if err != nil {
 		return err
 	}
@@ -32,11 +32,11 @@ func (s *Server) listImages(w http.ResponseWriter, c *call) error {
 	var images []daemonset.FleetImage
 	switch {
 	case c.URL.Path == pathReady:
-		images, err = s.fetchReadyImages(c, s.node, false)
+		images, err = f.fetchReadyImages(c, f.node, false)
 	case c.URL.Query().Has("atRisk"):
-		images, err = s.listImagesAtRisk(c)
+		images, err = f.listImagesAtRisk(c)
 	default:
-		images, err = s.listAllImages(w, c)
+		images, err = f.listAllImages(w, c)
 	}
 	if err == nil {
 		response.JSON(w, http.StatusOK, images)
@@ -44,16 +44,16 @@ func (s *Server) listImages(w http.ResponseWriter, c *call) error {
 	return err
 }
 
-func (s *Server) listAllImages(w http.ResponseWriter, c *call) ([]daemonset.FleetImage, error) {
-	images, err := s.images.Images(c.Context())
+func (f *fleetImages) listAllImages(w http.ResponseWriter, c *call) ([]daemonset.FleetImage, error) {
+	images, err := f.local.Images(c.Context())
 	if err != nil {
 		return nil, err
 	}
 	var hosts []string
-	for _, node := range s.cache.List(corev1.Resource("nodes"), "", nil, nil) {
+	for _, node := range f.cache.List(corev1.Resource("nodes"), "", nil, nil) {
 		hosts = append(hosts, node.GetName())
 	}
-	ready, failed := s.collectReadyImages(c, hosts)
+	ready, failed := f.collectReadyImages(c, hosts)
 	if len(failed) > 0 {
 		response.Warn(w, []string{"which images are prepared there is not known: " + failedHostsText(failed)})
 	}
@@ -63,24 +63,24 @@ func (s *Server) listAllImages(w http.ResponseWriter, c *call) ([]daemonset.Flee
 }
 
 // listImagesAtRisk reports an image only if other hosts that need it have confirmed that they do not have it.
-func (s *Server) listImagesAtRisk(c *call) ([]daemonset.FleetImage, error) {
+func (f *fleetImages) listImagesAtRisk(c *call) ([]daemonset.FleetImage, error) {
 	none := []daemonset.FleetImage{}
-	if !s.hosts.isDoor() { // only doors may query other hosts
+	if !f.isDoor() { // only doors may query other hosts
 		return none, nil
 	}
-	images, err := s.images.ImagesAtRisk(c.Context())
+	images, err := f.local.ImagesAtRisk(c.Context())
 	if err != nil {
 		return nil, err
 	}
 	var hosts []string
 	most := maxAtRiskQueries / max(len(images), 1)
 	images = slices.DeleteFunc(images, func(i daemonset.FleetImage) bool {
-		needing := s.sampleHostsNeeding(i, most)
+		needing := f.sampleHostsNeeding(i, most)
 		hosts = append(hosts, needing...)
 		return len(needing) == 0
 	})
 	slices.Sort(hosts)
-	ready, failed := s.collectReadyImages(c, slices.Compact(hosts))
+	ready, failed := f.collectReadyImages(c, slices.Compact(hosts))
 	if len(failed) > 0 {
 		return none, nil
 	}
@@ -88,12 +88,12 @@ func (s *Server) listImagesAtRisk(c *call) ([]daemonset.FleetImage, error) {
 }
 
 // sampleHostsNeeding returns random hosts that should run an image but do not. Unreachable hosts are excluded by their taint.
-func (s *Server) sampleHostsNeeding(image daemonset.FleetImage, most int) (hosts []string) {
-	nodes := s.cache.List(corev1.Resource("nodes"), "", nil, nil)
+func (f *fleetImages) sampleHostsNeeding(image daemonset.FleetImage, most int) (hosts []string) {
+	nodes := f.cache.List(corev1.Resource("nodes"), "", nil, nil)
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	for _, name := range image.DaemonSets {
 		namespace, name, _ := strings.Cut(name, "/")
-		o, _ := s.cache.Get(appsv1.Resource("daemonsets"), namespace, name)
+		o, _ := f.cache.Get(appsv1.Resource("daemonsets"), namespace, name)
 		ds, ok := o.(*appsv1.DaemonSet)
 		if !ok {
 			continue // the DaemonSet was just deleted
@@ -108,7 +108,7 @@ func (s *Server) sampleHostsNeeding(image daemonset.FleetImage, most int) (hosts
 }
 
 // collectReadyImages queries hosts for the images that they have and no container uses.
-func (s *Server) collectReadyImages(c *call, hosts []string) (ready []daemonset.FleetImage, failed []failedHost) {
+func (f *fleetImages) collectReadyImages(c *call, hosts []string) (ready []daemonset.FleetImage, failed []failedHost) {
 	ctx, cancel := context.WithTimeout(c.Context(), usageTimeout)
 	defer cancel()
 	asking := *c
@@ -118,7 +118,7 @@ func (s *Server) collectReadyImages(c *call, hosts []string) (ready []daemonset.
 	group.SetLimit(maxParallelUsage)
 	for _, host := range hosts {
 		group.Go(func() error {
-			images, err := s.fetchReadyImages(&asking, host, len(hosts) > maxParallelUsage)
+			images, err := f.fetchReadyImages(&asking, host, len(hosts) > maxParallelUsage)
 			mu.Lock()
 			defer mu.Unlock()
 			if ready = append(ready, images...); err != nil {
@@ -134,24 +134,24 @@ func (s *Server) collectReadyImages(c *call, hosts []string) (ready []daemonset.
 
 // fetchReadyImages queries one host. With the query parameter "received", the result also has entries with download statistics, which do
 // not count as prepared images. Earlier releases lack the path or the parameter.
-func (s *Server) fetchReadyImages(c *call, host string, once bool) (list []daemonset.FleetImage, err error) {
+func (f *fleetImages) fetchReadyImages(c *call, host string, once bool) (list []daemonset.FleetImage, err error) {
 	query := url.Values{}
 	if c.URL.Query().Has("received") {
 		query.Set("received", "true")
 	}
-	if host != s.node {
-		answer, err := s.hosts.do(c, host, hostRequest{method: http.MethodGet, path: pathReady, query: query, timeout: remoteReadTimeout, closeAfter: once})
+	if host != f.node {
+		answer, err := f.do(c, host, hostRequest{method: http.MethodGet, path: pathReady, query: query, timeout: remoteReadTimeout, closeAfter: once})
 		if err == nil {
 			err = json.Unmarshal(answer, &list)
 		}
 		return list, err
 	}
-	ready, err := s.images.ImagesReady(c.Context())
+	ready, err := f.local.ImagesReady(c.Context())
 	for digest, name := range ready {
 		list = append(list, daemonset.FleetImage{Reference: name, Digest: digest, DaemonSets: []string{}, Prepared: []string{host}})
 	}
 	if len(query) > 0 {
-		list = append(list, s.images.ImagesReceived()...)
+		list = append(list, f.local.ImagesReceived()...)
 	}
 	return list, err
 }

@@ -62,12 +62,19 @@ const (
 	uploadIdleTimeout = 2 * time.Minute
 )
 
+// fleetImages lists, imports and pulls images, on this host and on other hosts.
+type fleetImages struct {
+	*hostClient
+	local Images
+	slots requestSlots
+}
+
 func isImagesPath(path string) bool { return path == pathImages || path == pathPull }
 
-func (s *Server) serveImages(w http.ResponseWriter, c *call) error {
+func (f *fleetImages) serve(w http.ResponseWriter, c *call) error {
 	switch {
 	case c.Method == http.MethodGet && c.URL.Path != pathPull:
-		return s.listImages(w, c)
+		return f.listImages(w, c)
 	case c.Method != http.MethodPost || c.URL.Path == pathReady:
 		w.Header().Set("Allow", map[string]string{pathImages: "GET, POST", pathPull: http.MethodPost, pathReady: http.MethodGet}[c.URL.Path])
 		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
@@ -80,14 +87,14 @@ func (s *Server) serveImages(w http.ResponseWriter, c *call) error {
 	if c.dryRun {
 		return apierrors.NewBadRequest("dryRun is not served here")
 	}
-	release, ok := s.longRunning.Acquire(c.user.realUser().name)
-	if !ok {
-		return apierrors.NewTooManyRequests("Too many requests, please try again later.", 1)
+	release, err := acquireSlot(f.slots.longRunning, c)
+	if err != nil {
+		return err
 	}
 	defer release()
 	setDeadlines(w, time.Time{}, time.Time{})
 	if c.URL.Path == pathPull {
-		return s.servePull(w, c)
+		return f.servePull(w, c)
 	}
 	size := max(c.ContentLength, 0)
 	if text := c.URL.Query().Get("size"); text != "" { // client-go sends a file without its length
@@ -98,7 +105,7 @@ func (s *Server) serveImages(w http.ResponseWriter, c *call) error {
 		size = n
 	}
 	body := &idleTimeoutReader{http.MaxBytesReader(w, c.Body, maxArchiveBytes), http.NewResponseController(w)}
-	done, err := s.images.ImportImages(c.Context(), body, size, c.user.realUser().name)
+	done, err := f.local.ImportImages(c.Context(), body, size, c.user.realUser().name)
 	if err != nil {
 		return apierrors.NewBadRequest(strings.Join(append(done, "cannot import the archive: "+err.Error()), "; "))
 	}
@@ -134,18 +141,18 @@ type PulledImage struct {
 }
 
 // servePull makes the selected hosts pull the same digest, and streams one line per host. A forwarded request affects only this host.
-func (s *Server) servePull(w http.ResponseWriter, c *call) error {
+func (f *fleetImages) servePull(w http.ResponseWriter, c *call) error {
 	query := c.URL.Query()
 	ref, digest := query.Get("image"), query.Get("digest")
 	if ref == "" {
 		return apierrors.NewBadRequest("the query parameter image is needed")
 	}
 	if c.user.forwardedBy != "" {
-		pulled, err := s.images.PullImage(c.Context(), ref, digest)
+		pulled, err := f.local.PullImage(c.Context(), ref, digest)
 		if err != nil {
 			return apierrors.NewInternalError(err)
 		}
-		response.JSON(w, http.StatusOK, PulledImage{Host: s.node, Digest: digest, Pulled: pulled})
+		response.JSON(w, http.StatusOK, PulledImage{Host: f.node, Digest: digest, Pulled: pulled})
 		return nil
 	}
 	if err := decodelimit.Selector(query.Get("hosts")); err != nil {
@@ -155,12 +162,12 @@ func (s *Server) servePull(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return apierrors.NewBadRequest("the query parameter hosts is no label selector: " + err.Error())
 	}
-	nodes := s.cache.List(corev1.Resource("nodes"), "", selector, nil)
+	nodes := f.cache.List(corev1.Resource("nodes"), "", selector, nil)
 	if len(nodes) == 0 {
 		return apierrors.NewBadRequest(fmt.Sprintf("no host has the labels %s", selector))
 	}
-	if digest, err = s.images.ResolveImage(c.Context(), ref); err != nil {
-		return apierrors.NewBadRequest(fmt.Sprintf("%s cannot find out what %s means: %v", s.node, ref, err))
+	if digest, err = f.local.ResolveImage(c.Context(), ref); err != nil {
+		return apierrors.NewBadRequest(fmt.Sprintf("%s cannot find out what %s means: %v", f.node, ref, err))
 	}
 	lines := make(chan PulledImage)
 	go func() {
@@ -169,7 +176,7 @@ func (s *Server) servePull(w http.ResponseWriter, c *call) error {
 		group.SetLimit(maxParallelPulls)
 		for _, node := range nodes {
 			group.Go(func() error {
-				lines <- s.pullOnHost(c, node.GetName(), ref, digest)
+				lines <- f.pullOnHost(c, node.GetName(), ref, digest)
 				return nil
 			})
 		}
@@ -185,14 +192,14 @@ func (s *Server) servePull(w http.ResponseWriter, c *call) error {
 	return nil
 }
 
-func (s *Server) pullOnHost(c *call, node, ref, digest string) PulledImage {
+func (f *fleetImages) pullOnHost(c *call, node, ref, digest string) PulledImage {
 	done := PulledImage{Host: node, Digest: digest}
 	var err error
-	if node == s.node {
-		done.Pulled, err = s.images.PullImage(c.Context(), ref, digest)
+	if node == f.node {
+		done.Pulled, err = f.local.PullImage(c.Context(), ref, digest)
 	} else {
 		var answer []byte
-		answer, err = s.hosts.do(c, node, hostRequest{
+		answer, err = f.do(c, node, hostRequest{
 			method: http.MethodPost, path: pathPull, query: url.Values{"image": {ref}, "digest": {digest}}, timeout: pullTimeout,
 		})
 		if err == nil {

@@ -108,7 +108,7 @@ func (h *hostClient) eventKeeper() string {
 var generatedEventName = regexp.MustCompile(`\.[0-9a-f]{16}$`)
 
 // findEvent looks for an event on the keeper and then, if an agent may have generated its name, on all other hosts.
-func (s *Server) findEvent(w http.ResponseWriter, c *call) (Object, error) {
+func (o *objectReader) findEvent(w http.ResponseWriter, c *call) (Object, error) {
 	query := c.URL.Query()
 	query.Set("fieldSelector", fmt.Sprintf("metadata.name=%s", c.name))
 	sel, err := newSelection(c.resource, c.namespace, "", query.Get("fieldSelector"))
@@ -118,17 +118,17 @@ func (s *Server) findEvent(w http.ResponseWriter, c *call) (Object, error) {
 	one := *c
 	one.Request = c.Clone(c.Context())
 	one.URL.RawQuery = query.Encode()
-	others, keeper := s.events.hostsFor(&one, sel), s.hosts.eventKeeper()
+	others, keeper := o.events.hostsFor(&one, sel), o.eventKeeper()
 	var found []Object
 	if i := slices.Index(others, keeper); i >= 0 {
 		others = slices.Delete(others, i, i+1)
-		found, _ = s.events.collectFromHosts(w, &one, []string{keeper}, nil, s.cache.currentVersion())
+		found, _ = o.events.collectFromHosts(w, &one, []string{keeper}, nil, o.cache.currentVersion())
 	}
 	if len(found) == 0 && generatedEventName.MatchString(c.name) {
-		found, _ = s.events.collectFromHosts(w, &one, others, nil, s.cache.currentVersion())
+		found, _ = o.events.collectFromHosts(w, &one, others, nil, o.cache.currentVersion())
 	}
 	if len(found) == 0 {
-		return c.cachedObject(s.cache) // not found
+		return c.cachedObject(o.cache) // not found
 	}
 	return found[0], nil
 }

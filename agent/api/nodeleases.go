@@ -16,15 +16,15 @@ func (c *call) isNodeLease() bool {
 	return c.resource.Kind == "Lease" && c.namespace == corev1.NamespaceNodeLease
 }
 
-func (s *Server) serveNodeLeases(w http.ResponseWriter, c *call) error {
+func (o *objectReader) serveNodeLeases(w http.ResponseWriter, c *call) error {
 	nodes := corev1.Resource("nodes")
 	switch c.verb {
 	case verbGet:
-		node, ok := s.cache.Get(nodes, "", c.name)
+		node, ok := o.cache.Get(nodes, "", c.name)
 		if !ok {
 			return apierrors.NewNotFound(c.resource.GroupResource(), c.name)
 		}
-		return c.writeObject(w, http.StatusOK, s.nodeLease(node.(*corev1.Node)))
+		return c.writeObject(w, http.StatusOK, o.nodeLease(node.(*corev1.Node)))
 	case verbList:
 		opts, err := listOptions(c.URL.Query())
 		if err != nil {
@@ -35,22 +35,22 @@ func (s *Server) serveNodeLeases(w http.ResponseWriter, c *call) error {
 			return err
 		}
 		var leases []Object
-		for _, node := range s.cache.List(nodes, "", nil, nil) {
-			if lease := s.nodeLease(node.(*corev1.Node)); sel.matches(lease) {
+		for _, node := range o.cache.List(nodes, "", nil, nil) {
+			if lease := o.nodeLease(node.(*corev1.Node)); sel.matches(lease) {
 				leases = append(leases, lease)
 			}
 		}
 		l := list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String(), items: slices.Values(leases)}
-		l.ResourceVersion = formatVersion(s.cache.currentVersion())
+		l.ResourceVersion = formatVersion(o.cache.currentVersion())
 		return c.writeList(w, l)
 	}
 	return apierrors.NewMethodNotSupported(c.resource.GroupResource(), c.verb)
 }
 
 // nodeLease returns a Lease whose renewTime is now, or the time when the fleet lost contact with the host.
-func (s *Server) nodeLease(node *corev1.Node) Object {
+func (o *objectReader) nodeLease(node *corev1.Node) Object {
 	heard := metav1.NowMicro()
-	if s.hosts.isUnreachable(node.Name) {
+	if o.isUnreachable(node.Name) {
 		heard = metav1.NewMicroTime(readyCondition(node).LastTransitionTime.Time)
 	}
 	return &coordinationv1.Lease{

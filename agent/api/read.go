@@ -16,6 +16,12 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
+// objectReader serves gets, lists and watches from the Cache, and from other hosts for their pods and events.
+type objectReader struct {
+	*hostClient
+	events fleetEvents
+}
+
 // cachedObject returns the requested object from the cache.
 func (c *call) cachedObject(cache *Cache) (Object, error) {
 	obj, ok := cache.Get(c.resource.storedAs().GroupResource(), c.namespace, c.name)
@@ -25,16 +31,16 @@ func (c *call) cachedObject(cache *Cache) (Object, error) {
 	return obj, nil
 }
 
-func (s *Server) get(w http.ResponseWriter, c *call) error {
-	obj, err := c.cachedObject(s.cache)
+func (o *objectReader) get(w http.ResponseWriter, c *call) error {
+	obj, err := c.cachedObject(o.cache)
 	if apierrors.IsNotFound(err) && c.resource.Kind == "Event" {
-		obj, err = s.findEvent(w, c)
+		obj, err = o.findEvent(w, c)
 	}
 	if err != nil {
 		return err
 	}
-	if node := s.hosts.remoteHost(obj); node != "" {
-		if obj, err = s.hosts.getRemote(w, c, obj, node); err != nil {
+	if node := o.remoteHost(obj); node != "" {
+		if obj, err = o.getRemote(w, c, obj, node); err != nil {
 			return err
 		}
 	}
@@ -90,7 +96,7 @@ func parseContinueToken(token string) (continueToken, error) {
 	return p, nil
 }
 
-func (s *Server) list(w http.ResponseWriter, c *call) error {
+func (o *objectReader) list(w http.ResponseWriter, c *call) error {
 	opts, err := listOptions(c.URL.Query())
 	if err != nil {
 		return err
@@ -99,10 +105,10 @@ func (s *Server) list(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	if others := s.events.hostsFor(c, sel); len(others) > 0 && opts.Continue == "" {
-		return s.events.list(w, c, sel, others)
+	if others := o.events.hostsFor(c, sel); len(others) > 0 && opts.Continue == "" {
+		return o.events.list(w, c, sel, others)
 	}
-	state, from, err := s.snapshotForList(sel.resource.GroupResource(), opts)
+	state, from, err := o.snapshotForList(sel.resource.GroupResource(), opts)
 	if err != nil {
 		return err
 	}
@@ -126,7 +132,7 @@ func (s *Server) list(w http.ResponseWriter, c *call) error {
 
 // snapshotForList returns the snapshot to list and the start of the page. All pages use the snapshot of the first page, so that a watch
 // from its version misses nothing.
-func (s *Server) snapshotForList(gr schema.GroupResource, opts metav1.ListOptions) (state snapshot, from continueToken, err error) {
+func (o *objectReader) snapshotForList(gr schema.GroupResource, opts metav1.ListOptions) (state snapshot, from continueToken, err error) {
 	wanted, err := parseVersion(opts.ResourceVersion)
 	if err != nil {
 		return state, from, err
@@ -135,32 +141,32 @@ func (s *Server) snapshotForList(gr schema.GroupResource, opts metav1.ListOption
 		if wanted != 0 {
 			return state, from, apierrors.NewBadRequest("specifying resource version is not allowed when using continue")
 		}
-		return s.resumeList(gr, opts.Continue)
+		return o.resumeList(gr, opts.Continue)
 	}
 	if wanted != 0 {
-		if err := s.cache.checkVersion(wanted); err != nil {
+		if err := o.cache.checkVersion(wanted); err != nil {
 			return state, from, err
 		}
-		if current := s.cache.currentVersion(); wanted > current {
+		if current := o.cache.currentVersion(); wanted > current {
 			return state, from, response.ErrTooNew(wanted, current)
 		}
 		if opts.ResourceVersionMatch == metav1.ResourceVersionMatchExact {
-			state, err = s.cache.snapshotAt(gr, wanted)
+			state, err = o.cache.snapshotAt(gr, wanted)
 			return state, from, err
 		}
 	}
-	return s.cache.snapshot(gr), from, nil
+	return o.cache.snapshot(gr), from, nil
 }
 
 // resumeList returns the snapshot and the position of a continue token.
-func (s *Server) resumeList(gr schema.GroupResource, token string) (state snapshot, p continueToken, err error) {
+func (o *objectReader) resumeList(gr schema.GroupResource, token string) (state snapshot, p continueToken, err error) {
 	if p, err = parseContinueToken(token); err != nil {
 		return state, p, err
 	}
 	if p.Version == 0 {
-		return s.cache.snapshot(gr), p, nil
+		return o.cache.snapshot(gr), p, nil
 	}
-	if state, err = s.cache.snapshotAt(gr, p.Version); err != nil {
+	if state, err = o.cache.snapshotAt(gr, p.Version); err != nil {
 		return state, p, errTooOldToContinue(p)
 	}
 	return state, p, nil

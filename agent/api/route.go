@@ -164,7 +164,7 @@ func (s *Server) serveResource(w http.ResponseWriter, c *call) error {
 		}
 	}
 	if c.isNodeLease() {
-		return s.serveNodeLeases(w, c)
+		return s.reader.serveNodeLeases(w, c)
 	}
 	if c.isForKeeper() {
 		if done, err := s.hosts.forwardToKeeper(w, c); done {
@@ -173,11 +173,11 @@ func (s *Server) serveResource(w http.ResponseWriter, c *call) error {
 	}
 	switch c.verb {
 	case verbGet:
-		return s.get(w, c)
+		return s.reader.get(w, c)
 	case verbList:
-		return s.list(w, c)
+		return s.reader.list(w, c)
 	case verbWatch:
-		return s.watch(w, c)
+		return s.reader.watch(w, c)
 	case verbCreate:
 		return s.writer.create(w, c)
 	case verbUpdate, verbPatch:
@@ -193,12 +193,12 @@ func (s *Server) serveResource(w http.ResponseWriter, c *call) error {
 func (s *Server) serveSubresource(w http.ResponseWriter, c *call) error {
 	switch c.sub.Name {
 	case "status":
-		return s.get(w, c)
+		return s.reader.get(w, c)
 	case "log":
 		return s.serveOrForward(w, c, s.containers.logs)
 	case "ephemeralcontainers":
 		if c.verb == verbGet {
-			return s.get(w, c)
+			return s.reader.get(w, c)
 		}
 		return s.writer.updateOrPatch(w, c)
 	case "exec":

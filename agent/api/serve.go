@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
@@ -128,8 +129,8 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 		if c.URL.Path == pathBackup && s.backups != nil {
 			return s.serveBackup(w, c)
 		}
-		if (isImagesPath(c.URL.Path) || c.URL.Path == pathReady) && s.images != nil {
-			return s.serveImages(w, c)
+		if (isImagesPath(c.URL.Path) || c.URL.Path == pathReady) && s.images.local != nil {
+			return s.images.serve(w, c)
 		}
 		if c.isProfileRequest() {
 			profiles.ServeHTTP(w, c.Request)
@@ -157,7 +158,7 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 	if c.format, err = negotiateFormat(c.Header.Get("Accept"), c.URL.Query()); err != nil && !c.isStream() {
 		return err
 	}
-	release, err := s.acquireSlot(w, c)
+	release, err := s.slots.acquire(w, c)
 	if err != nil {
 		return err
 	}
@@ -245,13 +246,19 @@ func (h debugHandler) WithGroup(name string) slog.Handler {
 	return debugHandler{h.Handler.WithGroup(name)}
 }
 
-// acquireSlot takes a slot for a request, or refuses it with 429.
-func (s *Server) acquireSlot(w http.ResponseWriter, c *call) (release func(), err error) {
-	slots := s.inFlight
-	if c.isLongRunning() {
-		slots = s.longRunning
-		setDeadlines(w, time.Time{}, time.Time{})
+// requestSlots limits the requests that are served at once.
+type requestSlots struct{ inFlight, longRunning *limit.Limiter }
+
+// acquire takes a slot for a request, or refuses it with 429. It clears the deadlines of a long-running request.
+func (s requestSlots) acquire(w http.ResponseWriter, c *call) (release func(), err error) {
+	if !c.isLongRunning() {
+		return acquireSlot(s.inFlight, c)
 	}
+	setDeadlines(w, time.Time{}, time.Time{})
+	return acquireSlot(s.longRunning, c)
+}
+
+func acquireSlot(slots *limit.Limiter, c *call) (release func(), err error) {
 	release, ok := slots.Acquire(c.user.realUser().name)
 	if !ok {
 		return nil, apierrors.NewTooManyRequests("Too many requests, please try again later.", 1)

@@ -92,7 +92,6 @@ type Server struct {
 	levels   Levels
 	promoter Promoter
 	backups  Backups
-	images   Images
 	node     string
 
 	revocations  Revocations
@@ -107,14 +106,13 @@ type Server struct {
 	partial func(resource schema.GroupResource) string // Options.Partial
 
 	hosts      *hostClient
-	events     fleetEvents
+	reader     objectReader
+	images     fleetImages
 	usage      fleetUsage
 	writer     objectWriter
 	containers containerHandler
 
-	// inFlight and isLongRunning limit the requests served at once.
-	inFlight, longRunning *limit.Limiter
-	// bodies limits the memory that their bodies take.
+	slots  requestSlots
 	bodies *limit.Bodies
 	// active counts the running requests, including hijacked connections, which http.Server does not track, plus Serve until shutdown.
 	active sync.WaitGroup
@@ -131,13 +129,15 @@ func New(o Options) (*Server, error) {
 	o.Audit = cmp.Or(o.Audit, o.Logger).With("node", o.NodeName)
 	o.Logger = o.Logger.With("node", o.NodeName)
 	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, vouch: o.Vouch, keeper: o.Keeper, confirmations: o.Confirmations, node: o.NodeName, log: o.Logger}
+	slots := requestSlots{inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning)}
 	s := &Server{
-		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, promoter: o.Promoter, backups: o.Backups, images: o.Images, node: o.NodeName, log: o.Logger, audit: o.Audit,
-		healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
-		hosts: h, events: fleetEvents{hostClient: h}, usage: fleetUsage{hostClient: h, backend: o.Backend},
+		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, promoter: o.Promoter, backups: o.Backups, node: o.NodeName,
+		log: o.Logger, audit: o.Audit, healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
+		hosts: h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},
+		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images, slots: slots},
 		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
-		inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning), bodies: limit.NewBodies(),
+		slots: slots, bodies: limit.NewBodies(),
 	}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.serveHTTP),

@@ -25,7 +25,7 @@ const (
 
 // watch streams changes until the client disconnects, timeoutSeconds expires or the server stops. There is no default timeout, because
 // kubectl exits when a watch ends. Browsers request a WebSocket.
-func (s *Server) watch(w http.ResponseWriter, c *call) error {
+func (o *objectReader) watch(w http.ResponseWriter, c *call) error {
 	opts, err := listOptions(c.URL.Query())
 	if err != nil {
 		return err
@@ -44,12 +44,12 @@ func (s *Server) watch(w http.ResponseWriter, c *call) error {
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(min(*opts.TimeoutSeconds, int64(maxTimeout/time.Second)))*time.Second)
 		defer cancel()
 	}
-	from, initial, err := s.watchStart(sel, opts)
+	from, initial, err := o.watchStart(sel, opts)
 	if err != nil {
 		return st.rejectStart(ctx, err)
 	}
-	response.Warn(w, s.rolloutWarnings(sel))
-	if st.hostEvents, err = s.events.watch(ctx, w, c, sel, opts); err != nil {
+	response.Warn(w, o.rolloutWarnings(sel))
+	if st.hostEvents, err = o.events.watch(ctx, w, c, sel, opts); err != nil {
 		return st.rejectStart(ctx, err)
 	}
 	st.open(ctx, func(ctx context.Context) {
@@ -60,7 +60,7 @@ func (s *Server) watch(w http.ResponseWriter, c *call) error {
 			st.sendBookmark(from, map[string]string{metav1.InitialEventsAnnotationKey: "true"})
 		}
 		st.flush()
-		st.streamChanges(ctx, s.cache, from)
+		st.streamChanges(ctx, o.cache, from)
 	})
 	return nil
 }
@@ -78,27 +78,27 @@ func wantsInitialEvents(opts metav1.ListOptions) bool {
 
 // watchStart returns where a watch starts: at a resourceVersion, or at the current state with all its objects. It fails as expired if this
 // agent did not issue the version or has dropped its changes; the client then lists again.
-func (s *Server) watchStart(sel selection, opts metav1.ListOptions) (from uint64, initial []entry, err error) {
+func (o *objectReader) watchStart(sel selection, opts metav1.ListOptions) (from uint64, initial []entry, err error) {
 	wanted, err := parseVersion(opts.ResourceVersion)
 	if err != nil {
 		return 0, nil, err
 	}
 	if wanted != 0 {
-		if err := s.cache.checkVersion(wanted); err != nil {
+		if err := o.cache.checkVersion(wanted); err != nil {
 			return 0, nil, err
 		}
 	}
 	if wantsInitialEvents(opts) {
-		if current := s.cache.currentVersion(); wanted > current {
+		if current := o.cache.currentVersion(); wanted > current {
 			return 0, nil, response.ErrTooNew(wanted, current)
 		}
-		state := s.cache.snapshot(sel.resource.GroupResource())
+		state := o.cache.snapshot(sel.resource.GroupResource())
 		return state.version, state.selectEntries(sel), nil
 	}
 	if wanted == 0 {
-		return s.cache.snapshot(sel.resource.GroupResource()).version, nil, nil
+		return o.cache.snapshot(sel.resource.GroupResource()).version, nil, nil
 	}
-	_, _, _, err = s.cache.changesSince(sel.resource.GroupResource(), wanted)
+	_, _, _, err = o.cache.changesSince(sel.resource.GroupResource(), wanted)
 	return wanted, nil, err
 }
 

@@ -43,7 +43,7 @@ func (s *Server) serveWhy(w http.ResponseWriter, c *call, name types.NamespacedN
 		w.Header().Set("Allow", http.MethodGet)
 		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
 	}
-	release, err := s.acquireSlot(w, c)
+	release, err := s.slots.acquire(w, c)
 	if err != nil {
 		return err
 	}
@@ -62,11 +62,11 @@ func (s *Server) serveWhy(w http.ResponseWriter, c *call, name types.NamespacedN
 
 // rolloutWarnings returns why the rollout of a watched DaemonSet is paused, held or blocked. `kubectl rollout status` does not know these
 // states, but prints warnings.
-func (s *Server) rolloutWarnings(sel selection) []string {
+func (o *objectReader) rolloutWarnings(sel selection) []string {
 	if sel.resource.Kind != "DaemonSet" || sel.name == "" || sel.namespace == "" {
 		return nil
 	}
-	obj, ok := s.cache.Get(sel.resource.GroupResource(), sel.namespace, sel.name)
+	obj, ok := o.cache.Get(sel.resource.GroupResource(), sel.namespace, sel.name)
 	if !ok {
 		return nil
 	}
