@@ -59,10 +59,10 @@ func (s *Server) auditRefusal(c *call, err error) {
 
 // isWrite reports whether the request asks for a change, or for a backup, which contains every Secret.
 func (c *call) isWrite() bool {
-	review := c.resource != nil && c.resource.Table == nil
-	return !review && !c.user.anonymous && (!slices.Contains(readVerbs, c.verb) || c.URL.Path == pathBackup)
+	return !c.isReview() && !c.user.anonymous && (!slices.Contains(readVerbs, c.verb) || c.URL.Path == pathBackup)
 }
 
+func (c *call) isReview() bool { return c.resource != nil && c.resource.Table == nil }
 func (c *call) isSecret() bool { return c.resource != nil && c.resource.Kind == "Secret" }
 
 // skipsAudit reports whether a request needs no audit line: a dry run, a permitted read of Secrets without their data, or a permitted write
@@ -138,11 +138,7 @@ func (c *call) targetAttrs() []any {
 	if c.resource == nil {
 		return []any{"path", c.URL.Path}
 	}
-	what := c.resource.Name
-	if c.sub != nil {
-		what += "/" + c.sub.Name
-	}
-	attrs := []any{"resource", what, "namespace", c.namespace, "name", c.name}
+	attrs := []any{"resource", c.resourceName(), "namespace", c.namespace, "name", c.name}
 	query := c.URL.Query()
 	command, _, _ := strings.Cut(query.Get("command"), " ") // only the first word: the arguments may be secrets
 	for _, a := range [][2]string{

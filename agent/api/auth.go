@@ -185,16 +185,12 @@ func (u identity) missingRole(need role) string {
 
 // errForbidden returns the 403 for a resource request, with the given reason.
 func (c *call) errForbidden(because string) error {
-	what := c.resource.Name
-	if c.sub != nil {
-		what += "/" + c.sub.Name
-	}
 	where := "at the cluster scope"
 	if c.namespace != "" {
 		where = fmt.Sprintf("in the namespace %q", c.namespace)
 	}
 	return apierrors.NewForbidden(c.resource.GroupResource(), c.name,
-		fmt.Errorf("User %q cannot %s resource %q in API group %q %s: %s", c.user.name, c.verb, what, c.resource.Group, where, because))
+		fmt.Errorf("User %q cannot %s resource %q in API group %q %s: %s", c.user.name, c.verb, c.resourceName(), c.resource.Group, where, because))
 }
 
 // impersonate returns the user that an admin impersonates (kubectl --as and --as-group). The role comes from the given groups, because only

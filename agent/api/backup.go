@@ -11,7 +11,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/backup"
@@ -31,8 +30,7 @@ const pathBackup = "/picket.io/v1/backup"
 
 func (s *Server) serveBackup(w http.ResponseWriter, c *call) error {
 	if c.Method != http.MethodGet && c.Method != http.MethodPost {
-		w.Header().Set("Allow", http.MethodGet+", "+http.MethodPost)
-		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
+		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet+", "+http.MethodPost)
 	}
 	if c.user.role < admin {
 		return c.errForbiddenPath(admin)

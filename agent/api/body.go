@@ -102,8 +102,5 @@ func (c *call) targetObjectSize(cache *Cache) int {
 		return 0
 	}
 	obj, _ := cache.Get(c.resource.storedAs().GroupResource(), c.namespace, c.name)
-	if sized, ok := obj.(interface{ Size() int }); ok {
-		return sized.Size()
-	}
-	return 0
+	return entry{named: obj}.size()
 }

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api/internal/response"
 )
@@ -40,7 +41,8 @@ func (o *objectWriter) delete(w http.ResponseWriter, c *call) error {
 	if terminating {
 		return c.writeObject(w, http.StatusOK, last)
 	}
-	response.JSON(w, http.StatusOK, c.successStatus(c.name, last))
+	details := &metav1.StatusDetails{Name: c.name, Group: c.resource.Group, Kind: c.resource.Name, UID: last.GetUID()}
+	response.JSON(w, http.StatusOK, successStatus(0, "", details))
 	return nil
 }
 
@@ -70,14 +72,9 @@ func (o *objectWriter) deleteObject(c *call, opts metav1.DeleteOptions) (last Ob
 		return o.deleteRemote(c, node, before, opts)
 	}
 	write := Write{Name: c.name, GracePeriodSeconds: opts.GracePeriodSeconds, DryRun: len(opts.DryRun) > 0}
-	write.Foreground = opts.PropagationPolicy != nil && *opts.PropagationPolicy == metav1.DeletePropagationForeground
+	write.Foreground = ptr.Deref(opts.PropagationPolicy, "") == metav1.DeletePropagationForeground
 	if p := opts.Preconditions; p != nil {
-		if p.UID != nil {
-			write.UID = *p.UID
-		}
-		if p.ResourceVersion != nil {
-			write.ResourceVersion = *p.ResourceVersion
-		}
+		write.UID, write.ResourceVersion = ptr.Deref(p.UID, ""), ptr.Deref(p.ResourceVersion, "")
 	}
 	if err := refuseOrphan(c, opts); err != nil {
 		return nil, false, err
@@ -97,8 +94,7 @@ func (o *objectWriter) deleteObject(c *call, opts metav1.DeleteOptions) (last Ob
 
 // refuseOrphan refuses to delete a DaemonSet without its pods, which would be left unmanaged.
 func refuseOrphan(c *call, opts metav1.DeleteOptions) error {
-	orphan := opts.PropagationPolicy != nil && *opts.PropagationPolicy == metav1.DeletePropagationOrphan ||
-		opts.OrphanDependents != nil && *opts.OrphanDependents
+	orphan := ptr.Deref(opts.PropagationPolicy, "") == metav1.DeletePropagationOrphan || ptr.Deref(opts.OrphanDependents, false)
 	if !orphan || c.resource.GroupVersionKind() != appsv1.SchemeGroupVersion.WithKind("DaemonSet") {
 		return nil
 	}
@@ -111,22 +107,15 @@ func (o *objectWriter) deleteCollection(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	which, err := listOptions(c.URL.Query())
+	_, sel, err := c.listOptions()
 	if err != nil {
 		return err
 	}
-	sel, err := newSelection(c.resource, c.namespace, which.LabelSelector, which.FieldSelector)
-	if err != nil {
-		return err
-	}
-	l := list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String()}
 	removed, err := o.deleteSelected(c, sel, opts)
 	if err != nil {
 		return err
 	}
-	l.items = slices.Values(removed)
-	l.ResourceVersion = formatVersion(o.cache.currentVersion())
-	return c.writeList(w, l)
+	return c.writeList(w, listMeta(o.cache.currentVersion()), slices.Values(removed))
 }
 
 // maxParallelDeletes bounds the parallel deletions of a collection. Deleting a remote pod waits for the network.
@@ -167,10 +156,7 @@ func (o *objectWriter) evict(w http.ResponseWriter, c *call) error {
 	if eviction.Name != "" && eviction.Name != c.name {
 		return apierrors.NewBadRequest("name in URL does not match name in Eviction object: " + c.name + " != " + eviction.Name)
 	}
-	var opts metav1.DeleteOptions
-	if eviction.DeleteOptions != nil {
-		opts = *eviction.DeleteOptions
-	}
+	opts := ptr.Deref(eviction.DeleteOptions, metav1.DeleteOptions{})
 	opts.DryRun = append(opts.DryRun, c.URL.Query()["dryRun"]...)
 	if err := invalidOptions("DeleteOptions", metavalidation.ValidateDeleteOptions(&opts)); err != nil {
 		return err
@@ -179,6 +165,6 @@ func (o *objectWriter) evict(w http.ResponseWriter, c *call) error {
 	if _, _, err := o.deleteObject(c, opts); err != nil {
 		return err
 	}
-	response.JSON(w, http.StatusCreated, metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusSuccess})
+	response.JSON(w, http.StatusCreated, successStatus(0, "", nil))
 	return nil
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	apidiscoveryv2 "k8s.io/api/apidiscovery/v2"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
@@ -49,8 +48,7 @@ func discoveryHandler(path string) http.HandlerFunc {
 func readOnly(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
-			w.Header().Set("Allow", "GET, HEAD")
-			response.Error(w, apierrors.NewMethodNotSupported(schema.GroupResource{Resource: r.URL.Path}, strings.ToLower(r.Method)))
+			response.Error(w, response.ErrMethodNotAllowed(w, r, "GET, HEAD"))
 			return
 		}
 		next(w, r)
@@ -125,11 +123,10 @@ func (r *resource) subresourceKind(sub subresource) schema.GroupVersionKind {
 func discoverPaths(w http.ResponseWriter, _ *http.Request) {
 	paths := []string{"/api", "/apis", "/healthz", "/livez", "/openapi/v3", "/readyz", "/version"}
 	for _, gv := range groupVersions() {
-		if gv.Group == "" {
-			paths = append(paths, "/api/"+gv.Version)
-			continue
+		paths = append(paths, "/"+OpenAPIPath(gv))
+		if gv.Group != "" {
+			paths = append(paths, "/apis/"+gv.Group)
 		}
-		paths = append(paths, "/apis/"+gv.Group, "/apis/"+gv.String())
 	}
 	slices.Sort(paths)
 	writeDiscovery(w, metav1.RootPaths{Paths: paths})

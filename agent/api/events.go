@@ -79,9 +79,7 @@ func (e *fleetEvents) list(w http.ResponseWriter, c *call, sel selection, nodes 
 	if len(nodes) <= maxWatchedHosts {
 		e.lists.add(version, positions)
 	}
-	l := list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String(), items: slices.Values(all)}
-	l.ResourceVersion = formatVersion(version)
-	return c.writeList(w, l)
+	return c.writeList(w, listMeta(version), slices.Values(all))
 }
 
 // collectFromHosts adds the selected events of other hosts to own. It also returns the resourceVersion of each host's list.

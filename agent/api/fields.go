@@ -26,7 +26,7 @@ var podFields = selectableFields{
 	},
 	valuesOf: func(obj Object) fields.Set {
 		pod := obj.(*corev1.Pod)
-		set := fields.Set{
+		return fields.Set{
 			"spec.nodeName":            pod.Spec.NodeName,
 			"spec.restartPolicy":       string(pod.Spec.RestartPolicy),
 			"spec.schedulerName":       pod.Spec.SchedulerName,
@@ -37,7 +37,6 @@ var podFields = selectableFields{
 			"status.podIPs":            pod.Status.PodIP,
 			"status.nominatedNodeName": pod.Status.NominatedNodeName,
 		}
-		return set
 	},
 }
 
@@ -67,10 +66,6 @@ var eventFields = selectableFields{
 	},
 	valuesOf: func(obj Object) fields.Set {
 		event := obj.(*corev1.Event)
-		source := event.Source.Component
-		if source == "" {
-			source = event.ReportingController
-		}
 		return fields.Set{
 			"involvedObject.kind":            event.InvolvedObject.Kind,
 			"involvedObject.namespace":       event.InvolvedObject.Namespace,
@@ -81,7 +76,7 @@ var eventFields = selectableFields{
 			"involvedObject.fieldPath":       event.InvolvedObject.FieldPath,
 			"reason":                         event.Reason,
 			"reportingComponent":             event.ReportingController,
-			"source":                         source,
+			"source":                         cmp.Or(event.Source.Component, event.ReportingController),
 			"type":                           event.Type,
 		}
 	},

@@ -185,8 +185,7 @@ func (s *Server) actionForPath(path string) *action {
 // runAction runs an action. It has no deadline, since stopping a host's pods may take long.
 func (s *Server) runAction(w http.ResponseWriter, c *call, a *action) error {
 	if c.Method != http.MethodPost {
-		w.Header().Set("Allow", http.MethodPost)
-		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
+		return response.ErrMethodNotAllowed(w, c.Request, http.MethodPost)
 	}
 	if need := cmp.Or(a.role, admin); c.user.role < need {
 		return c.errForbiddenPath(need)
@@ -206,7 +205,7 @@ func (s *Server) runAction(w http.ResponseWriter, c *call, a *action) error {
 	if err != nil {
 		return err
 	}
-	status := metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusSuccess, Message: done, Code: http.StatusOK}
+	status := successStatus(http.StatusOK, done, nil)
 	if a.details != nil && !c.dryRun {
 		status.Details = a.details(c.Context())
 	}
@@ -230,8 +229,7 @@ const (
 
 func (s *Server) serveFleetLevel(w http.ResponseWriter, c *call) error {
 	if c.Method != http.MethodGet {
-		w.Header().Set("Allow", http.MethodGet)
-		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
+		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
 	}
 	status, err := s.levels.FleetLevel(c.Context())
 	if err != nil {
@@ -249,8 +247,7 @@ type writeWarner interface {
 
 // addIsolationWarning adds the fleet's WriteWarning to the response to a write.
 func addIsolationWarning(w http.ResponseWriter, c *call, fleet Fleet) {
-	review := c.resource != nil && c.resource.Table == nil
-	if c.Method == http.MethodGet || c.Method == http.MethodHead || c.isStream() || review || c.user.anonymous {
+	if c.Method == http.MethodGet || c.Method == http.MethodHead || c.isStream() || c.isReview() || c.user.anonymous {
 		return
 	}
 	if f, ok := fleet.(writeWarner); ok {

@@ -106,8 +106,7 @@ func (h *hostClient) transportTo(c *call, node string) (http.RoundTripper, error
 // forwardToPodHost is forward with errors that refer to the requested pod.
 func (h *hostClient) forwardToPodHost(w http.ResponseWriter, c *call, node string) error {
 	err := h.forward(w, c, node)
-	var u *unreachableError
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*unreachableError](err); ok {
 		return u.forPod(c.name)
 	}
 	return err
@@ -141,7 +140,7 @@ func (h *hostClient) proxy(w http.ResponseWriter, c *call, node string, transpor
 			return nil
 		},
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, failed error) {
-			if u := (*unreachableError)(nil); errors.As(failed, &u) {
+			if u, ok := errors.AsType[*unreachableError](failed); ok {
 				err = u
 			} else if c.Context().Err() == nil {
 				err = &unreachableError{node, "cannot be reached: " + failed.Error(), http.StatusServiceUnavailable}

@@ -14,9 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/stream"
@@ -76,8 +74,7 @@ func (f *fleetImages) serve(w http.ResponseWriter, c *call) error {
 	case c.Method == http.MethodGet && c.URL.Path != pathPull:
 		return f.listImages(w, c)
 	case c.Method != http.MethodPost || c.URL.Path == pathReady:
-		w.Header().Set("Allow", map[string]string{pathImages: "GET, POST", pathPull: http.MethodPost, pathReady: http.MethodGet}[c.URL.Path])
-		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
+		return response.ErrMethodNotAllowed(w, c.Request, map[string]string{pathImages: "GET, POST", pathPull: http.MethodPost, pathReady: http.MethodGet}[c.URL.Path])
 	case c.user.role < admin:
 		return c.errForbiddenPath(admin)
 	}
@@ -109,14 +106,8 @@ func (f *fleetImages) serve(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return apierrors.NewBadRequest(strings.Join(append(done, "cannot import the archive: "+err.Error()), "; "))
 	}
-	writeSuccess(w, strings.Join(done, "\n"))
+	response.JSON(w, http.StatusOK, successStatus(http.StatusOK, strings.Join(done, "\n"), nil))
 	return nil
-}
-
-func writeSuccess(w http.ResponseWriter, done string) {
-	response.JSON(w, http.StatusOK, metav1.Status{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusSuccess, Message: done, Code: http.StatusOK,
-	})
 }
 
 // idleTimeoutReader reads a body of any length while the client keeps sending. It clears the deadline between reads: otherwise the server's

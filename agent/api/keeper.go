@@ -3,7 +3,6 @@ package api
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"regexp"
@@ -50,8 +49,7 @@ func (h *hostClient) forwardToKeeper(w http.ResponseWriter, c *call) (done bool,
 	} else {
 		err = h.forward(w, c, keeper)
 	}
-	var u *unreachableError
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*unreachableError](err); ok {
 		err = response.Errorf(u.code, metav1.StatusReasonServiceUnavailable, "the fleet's Leases are kept by %s, which %s", u.node, u.reason)
 	}
 	if err != nil && c.verb == verbList {
@@ -68,7 +66,7 @@ func (h *hostClient) forwardEvent(w http.ResponseWriter, c *call, keeper string)
 	}
 	c.Body = io.NopCloser(bytes.NewReader(body))
 	err = h.forward(w, c, keeper)
-	if u := (*unreachableError)(nil); errors.As(err, &u) {
+	if _, ok := errors.AsType[*unreachableError](err); ok {
 		c.Body = io.NopCloser(bytes.NewReader(body))
 		return false, nil
 	}
@@ -78,9 +76,7 @@ func (h *hostClient) forwardEvent(w http.ResponseWriter, c *call, keeper string)
 // writeEmptyLeaseList serves a list while the keeper is unavailable. Some clients list all kinds, and give up if one fails.
 func (h *hostClient) writeEmptyLeaseList(w http.ResponseWriter, c *call, why error) error {
 	response.Warn(w, []string{"no Leases are shown: " + why.Error()})
-	l := list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String(), items: slices.Values([]Object(nil))}
-	l.ResourceVersion = formatVersion(h.cache.currentVersion())
-	return c.writeList(w, l)
+	return c.writeList(w, listMeta(h.cache.currentVersion()), slices.Values([]Object(nil)))
 }
 
 // isNonKeeperResponse reports whether a status code shows that the target host is not the keeper, or runs an earlier release that has no
@@ -110,7 +106,7 @@ var generatedEventName = regexp.MustCompile(`\.[0-9a-f]{16}$`)
 // findEvent looks for an event on the keeper and then, if an agent may have generated its name, on all other hosts.
 func (o *objectReader) findEvent(w http.ResponseWriter, c *call) (Object, error) {
 	query := c.URL.Query()
-	query.Set("fieldSelector", fmt.Sprintf("metadata.name=%s", c.name))
+	query.Set("fieldSelector", "metadata.name="+c.name)
 	sel, err := newSelection(c.resource, c.namespace, "", query.Get("fieldSelector"))
 	if err != nil {
 		return nil, err

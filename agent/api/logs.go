@@ -17,7 +17,6 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/stream"
 )
 
@@ -77,10 +76,7 @@ func (l *logWriter) Write(p []byte) (int, error) {
 	if !l.started {
 		l.start()
 	}
-	if err := response.Flush(l.w, p, stream.IdleTimeout); err != nil {
-		return 0, err
-	}
-	return len(p), nil
+	return flushingWriter{l.w}.Write(p)
 }
 
 // logOptions reads PodLogOptions from the query and checks them as Kubernetes does.
@@ -199,11 +195,9 @@ func containerNames(pod *corev1.Pod) (containers, inits, ephemeral []string) {
 
 // containerStatus returns the status of a container; nil when there is none yet.
 func containerStatus(pod *corev1.Pod, name string) *corev1.ContainerStatus {
-	for _, list := range [][]corev1.ContainerStatus{pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses, pod.Status.EphemeralContainerStatuses} {
-		for i := range list {
-			if list[i].Name == name {
-				return &list[i]
-			}
+	for _, status := range slices.Concat(pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses, pod.Status.EphemeralContainerStatuses) {
+		if status.Name == name {
+			return &status
 		}
 	}
 	return nil

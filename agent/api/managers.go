@@ -1,8 +1,7 @@
 package api
 
 import (
-	"compress/gzip"
-	"encoding/json"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -88,23 +87,11 @@ var fieldTypes = func() map[schema.GroupVersion]func() (managedfields.TypeConver
 }()
 
 func readFieldTypes(gv schema.GroupVersion) (managedfields.TypeConverter, error) {
-	file, err := openAPIFiles.Open("openapi/" + OpenAPIFile(OpenAPIPath(gv)))
+	schemas, err := readOpenAPISchemas[*spec.Schema](OpenAPIPath(gv))
 	if err != nil {
 		return nil, err
 	}
-	plain, err := gzip.NewReader(file)
-	if err != nil {
-		return nil, err
-	}
-	var document struct {
-		Components struct {
-			Schemas map[string]*spec.Schema `json:"schemas"`
-		} `json:"components"`
-	}
-	if err := json.NewDecoder(plain).Decode(&document); err != nil {
-		return nil, err
-	}
-	return managedfields.NewTypeConverter(document.Components.Schemas, false)
+	return managedfields.NewTypeConverter(schemas, false)
 }
 
 // defaulter sets defaults after a server-side apply.
@@ -118,11 +105,8 @@ func (defaulter) Default(obj runtime.Object) {
 
 // fieldManager returns the field manager of a request: the parameter fieldManager, or the program in the User-Agent.
 func (c *call) fieldManager(opts writeOptions) string {
-	if opts.manager != "" {
-		return opts.manager
-	}
 	program, _, _ := strings.Cut(c.UserAgent(), "/")
-	return program
+	return cmp.Or(opts.manager, program)
 }
 
 // managerName converts a name to a valid field manager: printable, and no longer than Kubernetes allows.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -37,20 +38,21 @@ type Clash struct {
 
 // Same reports whether the field is equal in two versions of the object.
 func (c Clash) Same(a, b manifest.Object) bool {
+	different, err := changedFields(a, b)
+	return err == nil && !merge.Overlaps(c.path, different)
+}
+
+func changedFields(a, b manifest.Object) ([]fieldpath.Path, error) {
 	converter, err := converterFor(a)
 	if err != nil {
-		return false
+		return nil, err
 	}
-	one, _, err := toTyped(converter, a)
-	if err != nil {
-		return false
+	one, _, errA := toTyped(converter, a)
+	other, _, errB := toTyped(converter, b)
+	if err := errors.Join(errA, errB); err != nil {
+		return nil, err
 	}
-	other, _, err := toTyped(converter, b)
-	if err != nil {
-		return false
-	}
-	different, err := merge.ChangedFields(one, other)
-	return err == nil && !merge.Overlaps(c.path, different)
+	return merge.ChangedFields(one, other)
 }
 
 // MergeConflict performs a three-way merge of two concurrent writes: it applies the changes from base to lost to winner. Fields are
@@ -121,9 +123,8 @@ func toTyped(converter managedfields.TypeConverter, o manifest.Object) (_ *typed
 		return nil, "", err
 	}
 	metadata, _ := content["metadata"].(map[string]any)
-	for _, name := range []string{"creationTimestamp", "managedFields"} {
-		delete(metadata, name)
-	}
+	delete(metadata, "creationTimestamp")
+	delete(metadata, "managedFields")
 	if annotations, ok := metadata["annotations"].(map[string]any); ok {
 		delete(annotations, corev1.LastAppliedConfigAnnotation)
 	}
@@ -234,16 +235,7 @@ func patchBetween(from, to *typed.TypedValue, like manifest.Object) []byte {
 
 // SameField is like Clash.Same, for a clash of which only Clash.Field is known.
 func SameField(field string, a, b manifest.Object) bool {
-	converter, err := converterFor(a)
-	if err != nil {
-		return false
-	}
-	one, _, errA := toTyped(converter, a)
-	other, _, errB := toTyped(converter, b)
-	if errA != nil || errB != nil {
-		return false
-	}
-	different, err := merge.ChangedFields(one, other)
+	different, err := changedFields(a, b)
 	return err == nil && !slices.ContainsFunc(different, func(path fieldpath.Path) bool {
 		return isWithin(path.String(), field) || isWithin(field, path.String())
 	})

@@ -42,8 +42,7 @@ func (o *objectWriter) updateOnNewerHost(w http.ResponseWriter, c *call, newer *
 			method: c.Method, path: c.URL.Path, query: c.URL.Query(), body: json.RawMessage(body), contentType: c.Header.Get("Content-Type"),
 			version: known.GetResourceVersion(), timeout: remoteWriteTimeout,
 		})
-		var u *unreachableError
-		if errors.As(err, &u) || apierrors.IsServiceUnavailable(err) {
+		if _, unreachable := errors.AsType[*unreachableError](err); unreachable || apierrors.IsServiceUnavailable(err) {
 			continue
 		}
 		if err != nil {

@@ -26,11 +26,7 @@ func (o *objectReader) serveNodeLeases(w http.ResponseWriter, c *call) error {
 		}
 		return c.writeObject(w, http.StatusOK, o.nodeLease(node.(*corev1.Node)))
 	case verbList:
-		opts, err := listOptions(c.URL.Query())
-		if err != nil {
-			return err
-		}
-		sel, err := newSelection(c.resource, c.namespace, opts.LabelSelector, opts.FieldSelector)
+		_, sel, err := c.listOptions()
 		if err != nil {
 			return err
 		}
@@ -40,9 +36,7 @@ func (o *objectReader) serveNodeLeases(w http.ResponseWriter, c *call) error {
 				leases = append(leases, lease)
 			}
 		}
-		l := list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String(), items: slices.Values(leases)}
-		l.ResourceVersion = formatVersion(o.cache.currentVersion())
-		return c.writeList(w, l)
+		return c.writeList(w, listMeta(o.cache.currentVersion()), slices.Values(leases))
 	}
 	return apierrors.NewMethodNotSupported(c.resource.GroupResource(), c.verb)
 }

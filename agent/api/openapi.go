@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"embed"
 	"encoding/hex"
+	"encoding/json"
 	"io"
 	"mime"
 	"net/http"
@@ -171,4 +172,21 @@ func acceptsGzip(encodings string) bool {
 		return err != nil || q > 0
 	}
 	return false
+}
+
+// readOpenAPISchemas decodes the schemas of a group version's embedded document.
+func readOpenAPISchemas[T any](path string) (map[string]T, error) {
+	file, err := openAPIFiles.Open("openapi/" + OpenAPIFile(path))
+	if err != nil {
+		return nil, err
+	}
+	plain, err := gzip.NewReader(file)
+	if err != nil {
+		return nil, err
+	}
+	var document struct {
+		Components struct{ Schemas map[string]T }
+	}
+	err = json.NewDecoder(plain).Decode(&document)
+	return document.Components.Schemas, err
 }

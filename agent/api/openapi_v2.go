@@ -68,22 +68,12 @@ var openAPIV2JSON = sync.OnceValues(func() ([]byte, error) {
 
 func openAPIDefinitions() (map[string]any, error) {
 	definitions := map[string]any{}
-	for _, doc := range openAPIDocuments() {
-		gz, err := doc.open()
+	for path := range openAPIDocuments() {
+		schemas, err := readOpenAPISchemas[any](path)
 		if err != nil {
 			return nil, err
 		}
-		text, err := gzip.NewReader(gz)
-		if err != nil {
-			return nil, err
-		}
-		var v3 struct {
-			Components struct{ Schemas map[string]any }
-		}
-		if err := json.NewDecoder(text).Decode(&v3); err != nil {
-			return nil, err
-		}
-		for name, schema := range v3.Components.Schemas {
+		for name, schema := range schemas {
 			definitions[name] = schemaV2(schema)
 		}
 	}

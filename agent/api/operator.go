@@ -66,8 +66,7 @@ func withoutRestart(ds *appsv1.DaemonSet) *corev1.PodTemplateSpec {
 
 // isRevision reports whether the new template is one of the DaemonSet's own revisions.
 func (o *objectWriter) isRevision(was, now *appsv1.DaemonSet) bool {
-	revisions := lookupResource(appsv1.SchemeGroupVersion, "controllerrevisions").GroupResource()
-	for _, obj := range o.cache.List(revisions, was.Namespace, nil, nil) {
+	for _, obj := range o.cache.List(appsv1.Resource("controllerrevisions"), was.Namespace, nil, nil) {
 		rev, ok := obj.(*appsv1.ControllerRevision)
 		if !ok || !metav1.IsControlledBy(rev, was) {
 			continue

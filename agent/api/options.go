@@ -1,9 +1,9 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
-	"net/url"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
@@ -29,11 +29,8 @@ type writeOptions struct {
 
 // newWriteOptions also sets the call's dryRun; only handlers that support dry runs may call it.
 func (c *call) newWriteOptions(dryRun []string, fieldValidation, manager string) writeOptions {
-	if fieldValidation == "" {
-		fieldValidation = metav1.FieldValidationWarn
-	}
 	c.dryRun = len(dryRun) > 0
-	return writeOptions{fieldValidation: fieldValidation, manager: manager}
+	return writeOptions{fieldValidation: cmp.Or(fieldValidation, metav1.FieldValidationWarn), manager: manager}
 }
 
 // invalidOptions returns the 422 for invalid query parameters, as Kubernetes does: kind "CreateOptions" and so on.
@@ -73,18 +70,22 @@ func (c *call) patchOptions(patch types.PatchType) (writeOptions, error) {
 	return opts, invalidOptions("PatchOptions", metavalidation.ValidatePatchOptions(&o, patch))
 }
 
-// listOptions parses the parameters of list and watch.
-func listOptions(q url.Values) (metav1.ListOptions, error) {
-	var o metav1.ListOptions
+// listOptions parses the parameters and selectors of a list, watch or deletecollection.
+func (c *call) listOptions() (o metav1.ListOptions, sel selection, err error) {
+	q := c.URL.Query()
 	if err := metav1.Convert_url_Values_To_v1_ListOptions(&q, &o, nil); err != nil {
-		return o, apierrors.NewBadRequest(err.Error())
+		return o, sel, apierrors.NewBadRequest(err.Error())
 	}
 	// The validation needs the internal type, and reads only these fields.
 	errs := internalvalidation.ValidateListOptions(&internalversion.ListOptions{
 		Watch: o.Watch, ResourceVersion: o.ResourceVersion, ResourceVersionMatch: o.ResourceVersionMatch,
 		Continue: o.Continue, SendInitialEvents: o.SendInitialEvents,
 	}, true)
-	return o, invalidOptions("ListOptions", errs)
+	if len(errs) > 0 {
+		return o, sel, invalidOptions("ListOptions", errs)
+	}
+	sel, err = newSelection(c.resource, c.namespace, o.LabelSelector, o.FieldSelector)
+	return o, sel, err
 }
 
 // deleteOptions parses the options of a deletion from the body, or from the query when the body is empty, as Kubernetes does.

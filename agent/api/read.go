@@ -74,10 +74,7 @@ func (p continueToken) lastKey() objectKey {
 }
 
 func (p continueToken) encode() string {
-	b, err := json.Marshal(p)
-	if err != nil {
-		panic(err) // strings and numbers always marshal
-	}
+	b, _ := json.Marshal(p) // strings and numbers always marshal
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
@@ -97,11 +94,7 @@ func parseContinueToken(token string) (continueToken, error) {
 }
 
 func (o *objectReader) list(w http.ResponseWriter, c *call) error {
-	opts, err := listOptions(c.URL.Query())
-	if err != nil {
-		return err
-	}
-	sel, err := newSelection(c.resource, c.namespace, opts.LabelSelector, opts.FieldSelector)
+	opts, sel, err := c.listOptions()
 	if err != nil {
 		return err
 	}
@@ -113,8 +106,7 @@ func (o *objectReader) list(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	entries, more := state.page(sel, from.lastKey(), int(opts.Limit))
-	l := list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String(), items: iterObjects(entries)}
-	l.ResourceVersion = formatVersion(state.version)
+	meta := listMeta(state.version)
 	if more {
 		last := entries[len(entries)-1]
 		next := continueToken{APIVersion: "meta.k8s.io/v1", Version: state.version, Start: last.GetNamespace() + "/" + last.GetName()}
@@ -123,11 +115,11 @@ func (o *objectReader) list(w http.ResponseWriter, c *call) error {
 				from.Remaining = state.count(sel.namespace, from.lastKey())
 			}
 			next.Remaining = from.Remaining - int64(len(entries))
-			l.RemainingItemCount = &next.Remaining
+			meta.RemainingItemCount = &next.Remaining
 		}
-		l.Continue = next.encode()
+		meta.Continue = next.encode()
 	}
-	return c.writeList(w, l)
+	return c.writeList(w, meta, iterObjects(entries))
 }
 
 // snapshotForList returns the snapshot to list and the start of the page. All pages use the snapshot of the first page, so that a watch

@@ -23,8 +23,7 @@ import (
 // getRemote fetches a pod from its host. If the host is unreachable, it returns the cached pod with a warning.
 func (h *hostClient) getRemote(w http.ResponseWriter, c *call, known Object, node string) (Object, error) {
 	answer, err := h.do(c, node, hostRequest{method: http.MethodGet, path: podPath(c), timeout: remoteReadTimeout})
-	var u *unreachableError
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*unreachableError](err); ok {
 		response.Warn(w, []string{fmt.Sprintf("%v; it is shown as %s last heard of it", u.forPod(c.name), h.node)})
 		return known, nil
 	}
@@ -78,8 +77,7 @@ func (h *hostClient) deleteRemote(c *call, node string, known Object, opts metav
 	}
 	opts.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "DeleteOptions"}
 	answer, err := h.do(c, node, hostRequest{method: http.MethodDelete, path: podPath(c), body: opts, timeout: remoteWriteTimeout})
-	var u *unreachableError
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*unreachableError](err); ok {
 		return nil, false, u.forPod(c.name)
 	}
 	if err != nil {
@@ -176,8 +174,7 @@ func (h *hostClient) waitForCache(c *call, made Object, same func(shown Object) 
 func (h *hostClient) writeRemote(c *call, node string, known Object, q hostRequest) (Object, error) {
 	q.query, q.timeout = c.URL.Query(), remoteWriteTimeout
 	answer, err := h.do(c, node, q)
-	var u *unreachableError
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*unreachableError](err); ok {
 		return nil, u.forPod(known.GetName())
 	}
 	if err != nil {

@@ -221,11 +221,6 @@ func (r *resource) GroupKind() schema.GroupKind {
 	return schema.GroupKind{Group: r.Group, Kind: r.Kind}
 }
 
-// ListKind is the kind of a list of these objects.
-func (r *resource) ListKind() schema.GroupVersionKind {
-	return r.WithKind(r.Kind + "List")
-}
-
 // findSubresource returns the named subresource, or nil.
 func (r *resource) findSubresource(name string) *subresource {
 	for i := range r.Subresources {

@@ -91,23 +91,16 @@ func (f responseFormat) render(c *call, obj Object, columns bool) runtime.Object
 	}
 }
 
-// list is a list response. Its items are encoded one by one, so that a long list is never in memory twice.
-type list struct {
-	kind, apiVersion string
-	metav1.ListMeta
-	items iter.Seq[Object]
-}
-
-// writeList sends a list in the requested representation.
-func (c *call) writeList(w http.ResponseWriter, l list) error {
+// writeList sends a list in the requested representation. It encodes the items one by one, so that a long list is never in memory twice.
+func (c *call) writeList(w http.ResponseWriter, meta metav1.ListMeta, objects iter.Seq[Object]) error {
 	head := struct {
 		Kind       string                         `json:"kind"`
 		APIVersion string                         `json:"apiVersion"`
 		Metadata   metav1.ListMeta                `json:"metadata"`
 		Columns    []metav1.TableColumnDefinition `json:"columnDefinitions,omitempty"`
-	}{l.kind, l.apiVersion, l.ListMeta, nil}
+	}{c.resource.Kind + "List", c.resource.GroupVersion.String(), meta, nil}
 	if c.format.yaml {
-		return c.writeYAMLList(w, head, l.items)
+		return c.writeYAMLList(w, head, objects)
 	}
 	items := "items"
 	out := bufio.NewWriterSize(w, listBuffer)
@@ -122,12 +115,10 @@ func (c *call) writeList(w http.ResponseWriter, l list) error {
 	if err != nil {
 		return err
 	}
-	w.Header().Set("Content-Type", response.MediaJSON)
-	w.Header().Set("Cache-Control", "no-cache, private")
-	w.WriteHeader(http.StatusOK)
+	response.Start(w, http.StatusOK, response.MediaJSON)
 	_, _ = fmt.Fprintf(out, `%s,"%s":[`, encoded[:len(encoded)-1], items)
 	first := true
-	for obj := range l.items {
+	for obj := range objects {
 		if !first {
 			_ = out.WriteByte(',')
 		}
@@ -139,6 +130,10 @@ func (c *call) writeList(w http.ResponseWriter, l list) error {
 	_, _ = out.WriteString("]}\n")
 	_ = out.Flush() // the client is gone when this fails
 	return nil
+}
+
+func listMeta(version uint64) metav1.ListMeta {
+	return metav1.ListMeta{ResourceVersion: formatVersion(version)}
 }
 
 // itemWriter returns a function that writes one item of a list.
@@ -174,16 +169,11 @@ func (c *call) writeObject(w http.ResponseWriter, code int, obj Object) error {
 	return nil
 }
 
-// successStatus is the response to a change that leaves no object to show.
-func (c *call) successStatus(name string, uid Object) metav1.Status {
-	s := metav1.Status{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusSuccess,
-		Details: &metav1.StatusDetails{Name: name, Group: c.resource.Group, Kind: c.resource.Name},
+// successStatus returns the response to a change that leaves no object to send.
+func successStatus(code int32, message string, details *metav1.StatusDetails) metav1.Status {
+	return metav1.Status{
+		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusSuccess, Code: code, Message: message, Details: details,
 	}
-	if uid != nil {
-		s.Details.UID = uid.GetUID()
-	}
-	return s
 }
 
 // revealsSecretData reports whether the response includes the data of Secrets: the caller is an admin and requests whole objects.
@@ -211,15 +201,9 @@ func writeYAML(w http.ResponseWriter, code int, v any) error {
 	if err != nil {
 		return err
 	}
-	startYAML(w, code)
+	response.Start(w, code, mediaYAML)
 	_, _ = w.Write(text) // the client is gone when this fails
 	return nil
-}
-
-func startYAML(w http.ResponseWriter, code int) {
-	w.Header().Set("Content-Type", mediaYAML)
-	w.Header().Set("Cache-Control", "no-cache, private")
-	w.WriteHeader(code)
 }
 
 // writeYAMLList encodes the items one by one, as writeList does.
@@ -228,7 +212,7 @@ func (c *call) writeYAMLList(w http.ResponseWriter, head any, items iter.Seq[Obj
 	if err != nil {
 		return err
 	}
-	startYAML(w, http.StatusOK)
+	response.Start(w, http.StatusOK, mediaYAML)
 	out := bufio.NewWriterSize(w, listBuffer)
 	_, _ = out.Write(text)
 	separator := "items:\n"

@@ -10,7 +10,6 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/picketd/picket/agent/api/internal/response"
 )
@@ -54,8 +53,7 @@ func (s *Server) serveRevocations(w http.ResponseWriter, c *call) error {
 	}
 	switch {
 	case c.Method != method:
-		w.Header().Set("Allow", method)
-		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
+		return response.ErrMethodNotAllowed(w, c.Request, method)
 	case method == http.MethodGet:
 		items, err := s.revocations.Revocations()
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
@@ -49,7 +50,7 @@ func (c *call) parsePath() {
 		return
 	}
 	namespaced := false
-	if len(parts) > 2 && parts[0] == "namespaces" && lookupNamespaces().findSubresource(parts[2]) == nil {
+	if len(parts) > 2 && parts[0] == "namespaces" && lookupResource(corev1.SchemeGroupVersion, "namespaces").findSubresource(parts[2]) == nil {
 		namespaced = true
 		c.namespace, parts = parts[1], parts[2:]
 	}
@@ -70,8 +71,12 @@ func (c *call) parsePath() {
 	c.resource = r
 }
 
-func lookupNamespaces() *resource {
-	return lookupResource(schema.GroupVersion{Version: "v1"}, "namespaces")
+// resourceName returns the requested resource as RBAC spells it: "pods" or "pods/log".
+func (c *call) resourceName() string {
+	if c.sub != nil {
+		return c.resource.Name + "/" + c.sub.Name
+	}
+	return c.resource.Name
 }
 
 // setVerb sets the RBAC verb of the request. For paths without a resource it is the HTTP method.
@@ -131,11 +136,7 @@ func (c *call) checkVerb() error {
 	if known {
 		return nil
 	}
-	what := c.resource.GroupResource()
-	if c.sub != nil {
-		what.Resource += "/" + c.sub.Name
-	}
-	err := apierrors.NewMethodNotSupported(what, c.verb)
+	err := apierrors.NewMethodNotSupported(schema.GroupResource{Group: c.resource.Group, Resource: c.resourceName()}, c.verb)
 	if c.sub != nil && c.sub.Name == "status" {
 		err.ErrStatus.Message += ": a status is what the hosts report"
 	}
@@ -152,7 +153,7 @@ func (s *Server) serveResource(w http.ResponseWriter, c *call) error {
 	if c.sub != nil {
 		return s.serveSubresource(w, c)
 	}
-	if c.resource.Table == nil {
+	if c.isReview() {
 		return s.serveReview(w, c)
 	}
 	if c.resource.Group == metricsv1beta1.GroupName {

@@ -71,7 +71,7 @@ func (u *fleetUsage) serve(w http.ResponseWriter, c *call) error {
 	case len(failed) > 0:
 		response.Warn(w, []string{"no figures of " + failedHostsText(failed)})
 	}
-	return c.writeList(w, list{kind: c.resource.Kind + "List", apiVersion: c.resource.GroupVersion.String(), items: slices.Values(found)})
+	return c.writeList(w, metav1.ListMeta{}, slices.Values(found))
 }
 
 // usageSelection returns the selected nodes or pods of the request.
@@ -79,11 +79,8 @@ func (c *call) usageSelection() (selection, error) {
 	if c.verb == verbGet {
 		return newSelection(c.resource, c.namespace, "", "metadata.name="+fields.EscapeValue(c.name))
 	}
-	opts, err := listOptions(c.URL.Query())
-	if err != nil {
-		return selection{}, err
-	}
-	return newSelection(c.resource, c.namespace, opts.LabelSelector, opts.FieldSelector)
+	_, sel, err := c.listOptions()
+	return sel, err
 }
 
 // hostsFor returns the hosts to query: the selected nodes, or the hosts of the selected pods.

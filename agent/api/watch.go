@@ -26,11 +26,7 @@ const (
 // watch streams changes until the client disconnects, timeoutSeconds expires or the server stops. There is no default timeout, because
 // kubectl exits when a watch ends. Browsers request a WebSocket.
 func (o *objectReader) watch(w http.ResponseWriter, c *call) error {
-	opts, err := listOptions(c.URL.Query())
-	if err != nil {
-		return err
-	}
-	sel, err := newSelection(c.resource, c.namespace, opts.LabelSelector, opts.FieldSelector)
+	opts, sel, err := c.listOptions()
 	if err != nil {
 		return err
 	}
@@ -124,9 +120,7 @@ func (st *watchStream) open(ctx context.Context, follow func(ctx context.Context
 		})
 		return
 	}
-	st.w.Header().Set("Content-Type", response.MediaJSON)
-	st.w.Header().Set("Cache-Control", "no-cache, private")
-	st.w.WriteHeader(http.StatusOK)
+	response.Start(st.w, http.StatusOK, response.MediaJSON)
 	st.write = func(p []byte) error { return response.Flush(st.w, p, slowClientTimeout) }
 	follow(ctx)
 }

@@ -7,9 +7,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/internal/response"
@@ -40,8 +38,7 @@ func parseRolloutPath(path string) (name types.NamespacedName, part string) {
 // serveWhy explains the state of a DaemonSet's rollout.
 func (s *Server) serveWhy(w http.ResponseWriter, c *call, name types.NamespacedName) error {
 	if c.Method != http.MethodGet {
-		w.Header().Set("Allow", http.MethodGet)
-		return apierrors.NewMethodNotSupported(schema.GroupResource{Resource: c.URL.Path}, strings.ToLower(c.Method))
+		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
 	}
 	release, err := s.slots.acquire(w, c)
 	if err != nil {

@@ -268,11 +268,7 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 			return warnings, errInvalid(c, pod.Name, field.ErrorList{field.Forbidden(field.NewPath("spec", "ephemeralContainers"), "pod updates may not change it: kubectl debug does")})
 		}
 	}
-	var old manifest.Object
-	if before != nil {
-		old = before
-	}
-	errs := manifest.Validate(obj, old)
+	errs := manifest.Validate(obj, before)
 	if before != nil {
 		errs = append(errs, apivalidation.ValidateObjectMetaAccessorUpdate(obj, before, field.NewPath("metadata"))...)
 	}
@@ -390,7 +386,7 @@ func (o *objectWriter) checkNamespace(c *call) error {
 	case "", metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.NamespacePublic:
 		return nil
 	}
-	namespaces := lookupNamespaces().GroupResource()
+	namespaces := corev1.Resource("namespaces")
 	switch ns, ok := o.cache.Get(namespaces, "", c.namespace); {
 	case !ok:
 		return apierrors.NewNotFound(namespaces, c.namespace)

@@ -98,8 +98,7 @@ func readAuthority(t testing.TB, dir string) *Authority {
 	}
 	pool := x509.NewCertPool()
 	pool.AddCert(pair.Leaf)
-	block, _ := pem.Decode(text)
-	return &Authority{cert: pair.Leaf, key: pair.PrivateKey.(crypto.Signer), pool: pool, pem: pem.EncodeToMemory(block)}
+	return &Authority{cert: pair.Leaf, key: pair.PrivateKey.(crypto.Signer), pool: pool, pem: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: pair.Leaf.Raw})}
 }
 
 // Host returns the named host.

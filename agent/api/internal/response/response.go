@@ -14,11 +14,16 @@ import (
 // MediaJSON is the Content-Type of JSON.
 const MediaJSON = "application/json"
 
-// JSON sends v.
-func JSON(w http.ResponseWriter, code int, v any) {
-	w.Header().Set("Content-Type", MediaJSON)
+// Start sends the header of a response that must not be cached.
+func Start(w http.ResponseWriter, code int, contentType string) {
+	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Cache-Control", "no-cache, private")
 	w.WriteHeader(code)
+}
+
+// JSON sends v.
+func JSON(w http.ResponseWriter, code int, v any) {
+	Start(w, code, MediaJSON)
 	_ = json.NewEncoder(w).Encode(v) // the client is gone when this fails
 }
 

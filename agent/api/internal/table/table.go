@@ -2,16 +2,14 @@
 package table
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
-	"sort"
 	"strings"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/duration"
 	"k8s.io/utils/ptr"
 
@@ -64,12 +62,8 @@ func age(t metav1.Time, now time.Time) string {
 	return duration.HumanDuration(now.Sub(t.Time))
 }
 
-func orNone(s string) string {
-	if s == "" {
-		return "<none>"
-	}
-	return s
-}
+func orNone(s string) string    { return cmp.Or(s, "<none>") }
+func orUnknown(s string) string { return cmp.Or(s, "<unknown>") }
 
 // containerCells returns the cells of the wide columns Containers and Images.
 func containerCells(containers []corev1.Container) (names, images string) {
@@ -156,13 +150,6 @@ func kernelVersion(info corev1.NodeSystemInfo) string {
 	return orUnknown(info.KernelVersion) + " (" + info.Architecture + ")"
 }
 
-func orUnknown(s string) string {
-	if s == "" {
-		return "<unknown>"
-	}
-	return s
-}
-
 func nodeStatus(n *corev1.Node) string {
 	status := "Unknown"
 	for _, c := range n.Status.Conditions {
@@ -189,7 +176,7 @@ func nodeRoles(n *corev1.Node) string {
 			roles = append(roles, value)
 		}
 	}
-	sort.Strings(roles)
+	slices.Sort(roles)
 	return orNone(strings.Join(slices.Compact(roles), ","))
 }
 
@@ -250,7 +237,7 @@ func eventSource(e *corev1.Event) string {
 		component, host = e.ReportingController, e.ReportingInstance
 	}
 	if host != "" {
-		return fmt.Sprintf("%s, %s", component, host)
+		return component + ", " + host
 	}
 	return component
 }
@@ -263,9 +250,6 @@ func selectorText(s *metav1.LabelSelector) string {
 	}
 	return orNone(selector.String())
 }
-
-// nodeSelectorText prints a pod's node selector as kubectl does.
-func nodeSelectorText(set map[string]string) string { return labels.FormatLabels(set) }
 
 // Row prints one object. include selects the embedded object: None, Metadata (the default) or Object.
 func (p *Printer) Row(obj manifest.Object, include metav1.IncludeObjectPolicy, now time.Time) metav1.TableRow {

@@ -6,6 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/picketd/picket/agent/manifest"
 )
@@ -32,7 +33,7 @@ var DaemonSets = Printer{
 			ds.Name,
 			int64(ds.Status.DesiredNumberScheduled), int64(ds.Status.CurrentNumberScheduled), int64(ds.Status.NumberReady),
 			int64(ds.Status.UpdatedNumberScheduled), int64(ds.Status.NumberAvailable),
-			nodeSelectorText(ds.Spec.Template.Spec.NodeSelector), age(ds.CreationTimestamp, now),
+			labels.FormatLabels(ds.Spec.Template.Spec.NodeSelector), age(ds.CreationTimestamp, now),
 			names, images, selectorText(ds.Spec.Selector),
 		}
 	},
