@@ -1,7 +1,6 @@
 package manifest
 
 import (
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -79,7 +78,7 @@ func validateImageSource(annotations map[string]string, path *field.Path) field.
 // validateAnnotations refuses invalid values, which would otherwise be treated like the default.
 func validateAnnotations(ds *appsv1.DaemonSet, path *field.Path) field.ErrorList {
 	errs := validateImageSource(ds.Annotations, path)
-	for _, key := range slices.Sorted(maps.Keys(rolloutAnnotations)) {
+	for _, key := range sortedKeys(rolloutAnnotations) {
 		value, given := ds.Annotations[key]
 		values := rolloutAnnotations[key]
 		switch {
@@ -92,7 +91,7 @@ func validateAnnotations(ds *appsv1.DaemonSet, path *field.Path) field.ErrorList
 			}
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(waveAnnotations)) {
+	for _, key := range sortedKeys(waveAnnotations) {
 		if value, given := ds.Annotations[key]; given {
 			if err := waveAnnotations[key](value); err != nil {
 				errs = append(errs, field.Invalid(path.Key(key), value, err.Error()))
@@ -118,7 +117,7 @@ func (d *linter) checkWaves(ds *appsv1.DaemonSet, path *field.Path) {
 func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 	path := field.NewPath("metadata", "annotations")
 	d.checkWaves(ds, path)
-	for _, key := range slices.Sorted(maps.Keys(ds.Annotations)) {
+	for _, key := range sortedKeys(ds.Annotations) {
 		known := isRolloutAnnotation(key)
 		switch {
 		case key == AnnotationBackOff:
@@ -128,7 +127,7 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 			d.warn(path.Key(key), "picket knows no such annotation")
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(ds.Spec.Template.Annotations)) {
+	for _, key := range sortedKeys(ds.Spec.Template.Annotations) {
 		if isRolloutAnnotation(key) {
 			d.warn(field.NewPath("spec", "template", "metadata", "annotations").Key(key), "is read from the DaemonSet's own annotations, not from its template's")
 		}

@@ -147,12 +147,7 @@ func lastAppliedWithItself(obj Object) ([]byte, error) {
 	if metadata == nil {
 		return nil, fmt.Errorf("annotation %s holds no object", corev1.LastAppliedConfigAnnotation)
 	}
-	annotations, _ := metadata["annotations"].(map[string]any)
-	if annotations == nil {
-		annotations = map[string]any{}
-		metadata["annotations"] = annotations
-	}
-	annotations[corev1.LastAppliedConfigAnnotation] = text
+	ensureMap(metadata, "annotations")[corev1.LastAppliedConfigAnnotation] = text
 	return json.Marshal(content)
 }
 
@@ -163,24 +158,14 @@ func setLastApplied(obj Object, raw []byte) error {
 	if err := kjson.UnmarshalCaseSensitivePreserveInts(raw, &content); err != nil {
 		return err
 	}
-	metadata, _ := content["metadata"].(map[string]any)
-	if metadata == nil {
-		metadata = map[string]any{}
-		content["metadata"] = metadata
-	}
+	metadata := ensureMap(content, "metadata")
 	if namespace := obj.GetNamespace(); namespace != "" {
 		metadata["namespace"] = namespace
 	}
 	replaceNullValues(content, reflect.TypeOf(obj).Elem())
-	annotations, _ := metadata["annotations"].(map[string]any)
-	if annotations == nil {
-		annotations = map[string]any{}
-		metadata["annotations"] = annotations
-	}
-	delete(annotations, corev1.LastAppliedConfigAnnotation)
+	delete(ensureMap(metadata, "annotations"), corev1.LastAppliedConfigAnnotation)
 	var text bytes.Buffer
-	enc := json.NewEncoder(&text)
-	if err := enc.Encode(content); err != nil {
+	if err := json.NewEncoder(&text).Encode(content); err != nil {
 		return err
 	}
 	all := obj.GetAnnotations()

@@ -47,8 +47,7 @@ func UnknownFields(body []byte) []string {
 	problems, _ := kjson.UnmarshalStrict(body, kindOf(obj).new())
 	var fields []string
 	for _, problem := range problems {
-		var field kjson.FieldError
-		if errors.As(problem, &field) && len(fields) < 5 {
+		if field, ok := errors.AsType[kjson.FieldError](problem); ok && len(fields) < 5 {
 			fields = append(fields, field.FieldPath())
 		}
 	}
@@ -65,9 +64,8 @@ func Hash(obj Object) [32]byte {
 		panic(fmt.Sprintf("manifest: cannot encode %s: %v", RefOf(obj), err)) // typed API objects always encode
 	}
 	metadata := content["metadata"].(map[string]any)
-	for _, name := range []string{"creationTimestamp", "managedFields"} {
-		delete(metadata, name)
-	}
+	delete(metadata, "creationTimestamp")
+	delete(metadata, "managedFields")
 	if annotations, ok := metadata["annotations"].(map[string]any); ok {
 		if delete(annotations, corev1.LastAppliedConfigAnnotation); len(annotations) == 0 {
 			delete(metadata, "annotations")
@@ -116,11 +114,7 @@ func toBodyMap(obj Object) (map[string]any, error) {
 	}
 	content["apiVersion"], content["kind"] = k.gv.String(), k.name
 	delete(content, "status")
-	metadata, ok := content["metadata"].(map[string]any)
-	if !ok {
-		metadata = map[string]any{}
-		content["metadata"] = metadata
-	}
+	metadata := ensureMap(content, "metadata")
 	for _, name := range []string{"uid", "resourceVersion", "generation", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds"} {
 		delete(metadata, name)
 	}
@@ -128,4 +122,14 @@ func toBodyMap(obj Object) (map[string]any, error) {
 		delete(metadata, "creationTimestamp")
 	}
 	return content, nil
+}
+
+// ensureMap returns the map under a key, and creates it if necessary.
+func ensureMap(parent map[string]any, key string) map[string]any {
+	m, _ := parent[key].(map[string]any)
+	if m == nil {
+		m = map[string]any{}
+		parent[key] = m
+	}
+	return m
 }

@@ -185,15 +185,15 @@ func walkSet(v reflect.Value, pattern string, path *field.Path, visit func(strin
 			walkSet(value, pattern, path, visit)
 			continue
 		}
-		if !value.IsValid() || value.IsZero() || !visit(joinPath(pattern, name), below(path, name)) {
+		if !value.IsValid() || value.IsZero() || !visit(joinPath(pattern, name), path.Child(name)) {
 			continue
 		}
 		switch {
 		case value.Kind() == reflect.Struct && !isLeaf(value.Type()):
-			walkSet(value, joinPath(pattern, name), below(path, name), visit)
+			walkSet(value, joinPath(pattern, name), path.Child(name), visit)
 		case value.Kind() == reflect.Slice && value.Type().Elem().Kind() == reflect.Struct:
 			for j := range value.Len() {
-				walkSet(value.Index(j), joinPath(pattern, name)+"[]", below(path, name).Index(j), visit)
+				walkSet(value.Index(j), joinPath(pattern, name)+"[]", path.Child(name).Index(j), visit)
 			}
 		}
 	}

@@ -172,9 +172,7 @@ func (p *parser) parseObject(at location, raw []byte, duplicates bool, defaultKi
 		p.addError(at.doc, at.tree().startLine(), Ref{}, "", headerText(raw, err))
 		return
 	}
-	if h.Kind == "" {
-		h.Kind = defaultKind
-	}
+	setIfZero(&h.Kind, defaultKind)
 	ref := Ref{Kind: h.Kind, Namespace: h.Metadata.Namespace, Name: h.Metadata.Name}
 	for field, value := range map[string]string{"kind": h.Kind, "apiVersion": h.APIVersion} {
 		if value == "" {
@@ -298,8 +296,7 @@ func (p *parser) decodeTyped(at location, raw []byte, k kind, ref Ref, duplicate
 func (p *parser) addStrictErrors(at location, ref Ref, errs []error) {
 	for _, err := range errs {
 		path, text := "", err.Error()
-		var fieldErr kjson.FieldError
-		if errors.As(err, &fieldErr) {
+		if fieldErr, ok := errors.AsType[kjson.FieldError](err); ok {
 			path = fieldErr.FieldPath()
 			text = strings.TrimSuffix(text, " "+strconv.Quote(path))
 		}

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"maps"
 	"strings"
 
 	"github.com/distribution/reference"
@@ -125,9 +126,7 @@ func defaultPodRequests(pod *corev1.Pod) {
 			requests[name] = sum.DeepCopy()
 		}
 	}
-	for name, request := range r.Requests {
-		requests[name] = request
-	}
+	maps.Copy(requests, r.Requests)
 	r.Requests = requests
 }
 

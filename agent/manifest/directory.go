@@ -82,12 +82,8 @@ type fileState struct {
 
 // NewDirectory returns a Directory; Run starts it.
 func NewDirectory(cfg DirectoryConfig) *Directory {
-	if cfg.Rescan == 0 {
-		cfg.Rescan = defaultRescan
-	}
-	if cfg.Settle == 0 {
-		cfg.Settle = defaultSettle
-	}
+	setIfZero(&cfg.Rescan, defaultRescan)
+	setIfZero(&cfg.Settle, defaultSettle)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}

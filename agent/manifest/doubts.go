@@ -2,7 +2,6 @@ package manifest
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -60,7 +59,7 @@ func (d *linter) checkAppArmor(annotations map[string]string, pod *corev1.PodSpe
 }
 
 func (d *linter) checkPod(pod *corev1.PodSpec, path *field.Path) {
-	for _, key := range slices.Sorted(maps.Keys(pod.NodeSelector)) {
+	for _, key := range sortedKeys(pod.NodeSelector) {
 		if text := deprecatedNodeLabels[key]; text != "" {
 			d.warn(path.Child("nodeSelector").Key(key), "%s", text)
 		}

@@ -52,16 +52,9 @@ func (e *supportChecker) checkStruct(v reflect.Value, pattern string, path *fiel
 		case inline:
 			e.checkStruct(v.Field(i), pattern, path)
 		case name != "" && !v.Field(i).IsZero():
-			e.checkField(v, v.Field(i), joinPath(pattern, name), below(path, name))
+			e.checkField(v, v.Field(i), joinPath(pattern, name), path.Child(name))
 		}
 	}
-}
-
-func below(path *field.Path, name string) *field.Path {
-	if path == nil {
-		return field.NewPath(name)
-	}
-	return path.Child(name)
 }
 
 // jsonName returns a field's name in a manifest. inline is true for embedded structs.

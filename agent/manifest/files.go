@@ -42,10 +42,7 @@ func statManifest(path string) (fileStamp, error) {
 	if err != nil {
 		return fileStamp{}, withoutPath(err)
 	}
-	if err := checkRegularFile(info); err != nil {
-		return stampOf(info), err
-	}
-	return stampOf(info), nil
+	return stampOf(info), checkRegularFile(info)
 }
 
 func checkRegularFile(info fs.FileInfo) error {
@@ -98,8 +95,7 @@ func readManifest(path string, want fileStamp) ([]byte, error) {
 
 // withoutPath strips the path from an error, because the caller's message already includes it.
 func withoutPath(err error) error {
-	var pathErr *fs.PathError
-	if errors.As(err, &pathErr) {
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		return fmt.Errorf("cannot be read: %w", pathErr.Err)
 	}
 	return err

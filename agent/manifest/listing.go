@@ -117,9 +117,5 @@ func identityOf(info fs.FileInfo) fileStamp {
 }
 
 func isManifestName(name string) bool {
-	switch filepath.Ext(name) {
-	case ".yaml", ".yml", ".json":
-		return true
-	}
-	return false
+	return slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name))
 }

@@ -11,12 +11,12 @@ import (
 // ConfigRefs returns the ConfigMaps and Secrets that the containers and volumes of a DaemonSet's template refer to, sorted, each
 // once.
 func ConfigRefs(ds *appsv1.DaemonSet) []Ref {
-	return configRefs(ds, func(*bool) bool { return true })
+	return podRefs(ds.Namespace, &ds.Spec.Template.Spec, func(*bool) bool { return true })
 }
 
 // NeededConfigs returns the ConfigMaps and Secrets without which a DaemonSet's pods do not start.
 func NeededConfigs(ds *appsv1.DaemonSet) []Ref {
-	return configRefs(ds, func(optional *bool) bool { return !isTrue(optional) })
+	return podRefs(ds.Namespace, &ds.Spec.Template.Spec, func(optional *bool) bool { return !isTrue(optional) })
 }
 
 // PodRefs returns the ConfigMaps and Secrets that a pod of a namespace refers to, those for pulling its images included.
@@ -26,10 +26,6 @@ func PodRefs(namespace string, spec *corev1.PodSpec) []Ref {
 		refs = append(refs, Ref{Kind: KindSecret, Namespace: namespace, Name: s.Name})
 	}
 	return refs
-}
-
-func configRefs(ds *appsv1.DaemonSet, counts func(optional *bool) bool) []Ref {
-	return podRefs(ds.Namespace, &ds.Spec.Template.Spec, counts)
 }
 
 func podRefs(namespace string, spec *corev1.PodSpec, counts func(optional *bool) bool) []Ref {

@@ -27,7 +27,6 @@ const (
 
 // document is one document of a source.
 type document struct {
-	source string
 	number int // 1-based, counting only documents with content
 	line   int // of its first line with content
 	start  int // line number of text's first line
@@ -102,7 +101,7 @@ func splitDocuments(source string, data []byte) ([]*document, error) {
 		docs = splitYAML(data)
 	}
 	for i, d := range docs {
-		d.source, d.number = source, i+1
+		d.number = i + 1
 	}
 	return docs, nil
 }
@@ -122,8 +121,7 @@ func splitJSON(data []byte) ([]*document, error) {
 			return docs, nil
 		} else if err != nil {
 			offset := dec.InputOffset()
-			var syntax *json.SyntaxError
-			if errors.As(err, &syntax) {
+			if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 				offset = syntax.Offset
 			}
 			return nil, fmt.Errorf("line %d: %w", lineAt(data, offset), err)

@@ -6,6 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/utils/ptr"
 )
 
 // This file decides for every field of a DaemonSet whether picket honours it. TestEveryFieldHasAVerdict fails if a field is missing here.
@@ -200,10 +201,7 @@ func (t ruleTable) addServiceAccountRules() {
 	t.add(podPath+".enableServiceLinks", rule{verdict: warned, when: valueIs(true), text: "there are no Services: no variables are set for them"})
 }
 
-func mountsToken(pod *corev1.PodSpec) bool {
-	mount := pod.AutomountServiceAccountToken
-	return mount == nil || *mount
-}
+func mountsToken(pod *corev1.PodSpec) bool { return ptr.Deref(pod.AutomountServiceAccountToken, true) }
 
 func valueIs(value any) func(fieldValue) bool {
 	return func(f fieldValue) bool { return f.value == value }

@@ -137,10 +137,8 @@ func (t *tree) findDuplicateKeys() []duplicate {
 		case yaml.MappingNode:
 			seen := map[string]int{}
 			for i := 0; i+1 < len(node.Content); i += 2 {
-				key, below := node.Content[i], node.Content[i].Value
-				if path != "" {
-					below = path + "." + key.Value
-				}
+				key := node.Content[i]
+				below := joinPath(path, key.Value)
 				if first, ok := seen[key.Value]; ok && key.Tag != "!!merge" {
 					found = append(found, duplicate{path: below, line: key.Line + t.offset, first: first + t.offset})
 				} else {

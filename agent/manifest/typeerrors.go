@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"slices"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -34,7 +33,7 @@ func walkType(raw []byte, t reflect.Type, path *field.Path, found *[]typeError) 
 	switch {
 	case t.Kind() == reflect.Pointer:
 		walkType(raw, t.Elem(), path, found)
-	case reflect.PointerTo(t).Implements(unmarshaler) || t == reflect.TypeFor[[]byte]():
+	case isLeaf(t) || t == reflect.TypeFor[[]byte]():
 		tryValue(raw, t, path, found)
 	case t.Kind() == reflect.Struct:
 		walkStruct(raw, t, path, found)
@@ -48,8 +47,9 @@ func walkType(raw []byte, t reflect.Type, path *field.Path, found *[]typeError) 
 			walkType(item, t.Elem(), path.Index(i), found)
 		}
 	case t.Kind() == reflect.Map:
-		for _, f := range rawFields(raw, path, found) {
-			walkType(f.value, t.Elem(), path.Key(f.name), found)
+		fields := rawFields(raw, path, found)
+		for _, name := range sortedKeys(fields) {
+			walkType(fields[name], t.Elem(), path.Key(name), found)
 		}
 	default:
 		tryValue(raw, t, path, found)
@@ -57,19 +57,15 @@ func walkType(raw []byte, t reflect.Type, path *field.Path, found *[]typeError) 
 }
 
 func walkStruct(raw []byte, t reflect.Type, path *field.Path, found *[]typeError) {
-	for _, f := range rawFields(raw, path, found) {
-		if ft, ok := fieldByJSON(t, f.name); ok {
-			walkType(f.value, ft, path.Child(f.name), found)
+	fields := rawFields(raw, path, found)
+	for _, name := range sortedKeys(fields) {
+		if ft, ok := fieldByJSON(t, name); ok {
+			walkType(fields[name], ft, path.Child(name), found)
 		}
 	}
 }
 
-type rawField struct {
-	name  string
-	value json.RawMessage
-}
-
-func rawFields(raw []byte, path *field.Path, found *[]typeError) []rawField {
+func rawFields(raw []byte, path *field.Path, found *[]typeError) map[string]json.RawMessage {
 	var m map[string]json.RawMessage
 	if json.Unmarshal(raw, &m) != nil {
 		name := path.String()
@@ -79,12 +75,7 @@ func rawFields(raw []byte, path *field.Path, found *[]typeError) []rawField {
 		*found = append(*found, typeError{name, "must be an object, not " + describeValue(raw)})
 		return nil
 	}
-	fields := make([]rawField, 0, len(m))
-	for name, value := range m {
-		fields = append(fields, rawField{name, value})
-	}
-	slices.SortFunc(fields, func(a, b rawField) int { return strings.Compare(a.name, b.name) })
-	return fields
+	return m
 }
 
 func fieldByJSON(t reflect.Type, name string) (reflect.Type, bool) {
@@ -108,8 +99,7 @@ func tryValue(raw []byte, t reflect.Type, path *field.Path, found *[]typeError) 
 		return
 	}
 	text := err.Error()
-	var wrong *json.UnmarshalTypeError
-	if errors.As(err, &wrong) {
+	if _, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		text = fmt.Sprintf("must be %s, not %s", describeType(t), describeValue(raw))
 		if t.Kind() == reflect.String {
 			text += quotingHint(raw)

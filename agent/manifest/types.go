@@ -144,13 +144,8 @@ func oneLine(s string) string {
 // printable quotes file names and other texts that contain control characters, with which an attacker could forge log lines or
 // control a terminal.
 func printable(s string) string {
-	if !utf8.ValidString(s) {
+	if !utf8.ValidString(s) || strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) }) {
 		return strconv.Quote(s)
-	}
-	for _, r := range s {
-		if !strconv.IsPrint(r) {
-			return strconv.Quote(s)
-		}
 	}
 	return s
 }

@@ -160,9 +160,7 @@ func validateIntOrPercent(v *intstr.IntOrString, path *field.Path) field.ErrorLi
 	case v.Type == intstr.Int:
 		errs = apivalidation.ValidateNonnegativeField(int64(v.IntVal), path)
 	default:
-		for _, msg := range validation.IsValidPercent(v.StrVal) {
-			errs = append(errs, field.Invalid(path, v, msg))
-		}
+		errs = invalidErrors(path, v, validation.IsValidPercent(v.StrVal))
 		if n, err := intstr.GetScaledValueFromIntOrPercent(v, 100, true); err == nil && n > 100 {
 			errs = append(errs, field.Invalid(path, v, "must not be greater than 100%"))
 		}

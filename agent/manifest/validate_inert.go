@@ -195,15 +195,11 @@ func validateBinding(role rbacv1.RoleRef, subjects []rbacv1.Subject, kinds ...st
 	path := field.NewPath("roleRef")
 	errs := oneOf(role.APIGroup, path.Child("apiGroup"), rbacv1.GroupName)
 	errs = append(errs, oneOf(role.Kind, path.Child("kind"), kinds...)...)
-	if role.Name == "" {
-		errs = append(errs, field.Required(path.Child("name"), ""))
-	}
+	errs = append(errs, validateRequired(role.Name, path.Child("name"))...)
 	for i, subject := range subjects {
 		at := field.NewPath("subjects").Index(i)
 		errs = append(errs, oneOf(subject.Kind, at.Child("kind"), rbacv1.GroupKind, rbacv1.ServiceAccountKind, rbacv1.UserKind)...)
-		if subject.Name == "" {
-			errs = append(errs, field.Required(at.Child("name"), ""))
-		}
+		errs = append(errs, validateRequired(subject.Name, at.Child("name"))...)
 		if subject.Kind == rbacv1.ServiceAccountKind && subject.Namespace == "" && !slices.Contains(kinds, "Role") {
 			errs = append(errs, field.Required(at.Child("namespace"), ""))
 		}

@@ -3,8 +3,6 @@ package manifest
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
-	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
@@ -17,14 +15,14 @@ import (
 func validateConfigMap(cm *corev1.ConfigMap) field.ErrorList {
 	var errs field.ErrorList
 	size := 0
-	for _, key := range slices.Sorted(maps.Keys(cm.Data)) {
+	for _, key := range sortedKeys(cm.Data) {
 		errs = append(errs, validateKey(field.NewPath("data"), key)...)
 		if _, ok := cm.BinaryData[key]; ok {
 			errs = append(errs, field.Invalid(field.NewPath("data").Key(key), key, "duplicate of key present in binaryData"))
 		}
 		size += len(cm.Data[key])
 	}
-	for _, key := range slices.Sorted(maps.Keys(cm.BinaryData)) {
+	for _, key := range sortedKeys(cm.BinaryData) {
 		errs = append(errs, validateKey(field.NewPath("binaryData"), key)...)
 		size += len(cm.BinaryData[key])
 	}
@@ -35,11 +33,7 @@ func validateConfigMap(cm *corev1.ConfigMap) field.ErrorList {
 }
 
 func validateKey(path *field.Path, key string) field.ErrorList {
-	var errs field.ErrorList
-	for _, msg := range validation.IsConfigMapKey(key) {
-		errs = append(errs, field.Invalid(path.Key(key), key, msg))
-	}
-	return errs
+	return invalidErrors(path.Key(key), key, validation.IsConfigMapKey(key))
 }
 
 const immutableMessage = "field is immutable when `immutable` is set"
@@ -74,7 +68,7 @@ var requiredKeys = map[corev1.SecretType][]string{
 func validateSecret(s *corev1.Secret) field.ErrorList {
 	var errs field.ErrorList
 	data, size := field.NewPath("data"), 0
-	for _, key := range slices.Sorted(maps.Keys(s.Data)) {
+	for _, key := range sortedKeys(s.Data) {
 		errs = append(errs, validateKey(data, key)...)
 		size += len(s.Data[key])
 	}
@@ -127,10 +121,8 @@ func validateNode(node *corev1.Node) field.ErrorList {
 	for i, taint := range node.Spec.Taints {
 		at := field.NewPath("spec", "taints").Index(i)
 		errs = append(errs, metavalidation.ValidateLabelName(taint.Key, at.Child("key"))...)
-		for _, msg := range validation.IsValidLabelValue(taint.Value) {
-			errs = append(errs, field.Invalid(at.Child("value"), taint.Value, msg))
-		}
-		errs = append(errs, validateTaintEffect(taint.Effect, false, at.Child("effect"))...)
+		errs = append(errs, invalidErrors(at.Child("value"), taint.Value, validation.IsValidLabelValue(taint.Value))...)
+		errs = append(errs, oneOf(taint.Effect, at.Child("effect"), taintEffects...)...)
 		id := [2]string{taint.Key, string(taint.Effect)}
 		if seen[id] {
 			duplicate := field.Duplicate(at, fmt.Sprintf("%s=%s:%s", taint.Key, taint.Value, taint.Effect))
@@ -143,16 +135,6 @@ func validateNode(node *corev1.Node) field.ErrorList {
 }
 
 var taintEffects = []corev1.TaintEffect{corev1.TaintEffectNoSchedule, corev1.TaintEffectPreferNoSchedule, corev1.TaintEffectNoExecute}
-
-func validateTaintEffect(effect corev1.TaintEffect, allowEmpty bool, path *field.Path) field.ErrorList {
-	if effect == "" && allowEmpty || slices.Contains(taintEffects, effect) {
-		return nil
-	}
-	if effect == "" {
-		return field.ErrorList{field.Required(path, "")}
-	}
-	return field.ErrorList{field.NotSupported(path, effect, taintEffects)}
-}
 
 // errTooLarge returns Kubernetes' error for an object that is too large, with its size.
 func errTooLarge(path *field.Path, size int) *field.Error {

@@ -61,7 +61,7 @@ func validateTemplate(t *corev1.PodTemplateSpec, path *field.Path) field.ErrorLi
 // them.
 func validateAppArmor(annotations map[string]string, spec *corev1.PodSpec, path *field.Path) field.ErrorList {
 	var errs field.ErrorList
-	for _, key := range slices.Sorted(maps.Keys(annotations)) {
+	for _, key := range sortedKeys(annotations) {
 		container, ok := strings.CutPrefix(key, corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix)
 		if !ok {
 			continue
@@ -156,9 +156,7 @@ func validateNames(spec *corev1.PodSpec, path *field.Path) field.ErrorList {
 		}
 	}
 	for i, secret := range spec.ImagePullSecrets {
-		if secret.Name == "" {
-			errs = append(errs, field.Required(path.Child("imagePullSecrets").Index(i).Child("name"), ""))
-		}
+		errs = append(errs, validateRequired(secret.Name, path.Child("imagePullSecrets").Index(i).Child("name"))...)
 	}
 	return errs
 }
@@ -293,7 +291,9 @@ func validateTolerations(tolerations []corev1.Toleration, path *field.Path) fiel
 			errs = append(errs, field.NotSupported(at.Child("operator"), t.Operator,
 				[]corev1.TolerationOperator{corev1.TolerationOpEqual, corev1.TolerationOpExists}))
 		}
-		errs = append(errs, validateTaintEffect(t.Effect, true, at.Child("effect"))...)
+		if t.Effect != "" {
+			errs = append(errs, oneOf(t.Effect, at.Child("effect"), taintEffects...)...)
+		}
 	}
 	return errs
 }

@@ -35,16 +35,10 @@ func validateVolumes(volumes []corev1.Volume, path *field.Path) (map[string]*cor
 
 func validateVolumeSource(s *corev1.VolumeSource, path *field.Path) field.ErrorList {
 	var errs field.ErrorList
-	first := ""
-	for t, v, i := reflect.TypeFor[corev1.VolumeSource](), reflect.ValueOf(*s), 0; i < t.NumField(); i++ {
-		if v.Field(i).IsNil() {
-			continue
-		}
-		name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ",")
-		if first != "" {
+	for i, name := range nonNilFields(*s) {
+		if i > 0 {
 			errs = append(errs, field.Forbidden(path.Child(name), "may not specify more than 1 volume type"))
 		}
-		first = name
 	}
 	switch {
 	case s.EmptyDir != nil:
@@ -95,11 +89,8 @@ func isWindowsPath(path string) bool {
 
 func validateHostPath(h *corev1.HostPathVolumeSource, at *field.Path) field.ErrorList {
 	errs := validateRequired(h.Path, at.Child("path"))
-	for _, part := range strings.Split(h.Path, "/") {
-		if part == ".." {
-			errs = append(errs, field.Invalid(at.Child("path"), h.Path, "must not contain '..'"))
-			break
-		}
+	if slices.Contains(strings.Split(h.Path, "/"), "..") {
+		errs = append(errs, field.Invalid(at.Child("path"), h.Path, "must not contain '..'"))
 	}
 	if h.Path != "" && !strings.HasPrefix(h.Path, "/") && !isWindowsPath(h.Path) {
 		// Picket's own rule: Kubernetes passes a relative path to the runtime, where every container fails.
@@ -148,10 +139,8 @@ func validateLocalPath(name string, at *field.Path) field.ErrorList {
 	if path.IsAbs(name) {
 		return field.ErrorList{field.Invalid(at, name, "must be a relative path")}
 	}
-	for _, part := range strings.Split(name, "/") {
-		if part == ".." {
-			return field.ErrorList{field.Invalid(at, name, "must not contain '..'")}
-		}
+	if slices.Contains(strings.Split(name, "/"), "..") {
+		return field.ErrorList{field.Invalid(at, name, "must not contain '..'")}
 	}
 	return nil
 }
@@ -187,7 +176,7 @@ func validateProjected(p *corev1.ProjectedVolumeSource, path *field.Path) field.
 	}
 	for i, source := range p.Sources {
 		at := path.Child("sources").Index(i)
-		if n := countSet(source); n != 1 {
+		if n := len(nonNilFields(source)); n != 1 {
 			errs = append(errs, field.Forbidden(at, fmt.Sprintf("must specify exactly 1 volume type, not %d", n)))
 		}
 		if s := source.Secret; s != nil {
@@ -217,14 +206,14 @@ func validateProjected(p *corev1.ProjectedVolumeSource, path *field.Path) field.
 	return errs
 }
 
-func countSet(source corev1.VolumeProjection) int {
-	n := 0
-	for v, i := reflect.ValueOf(source), 0; i < v.NumField(); i++ {
-		if !v.Field(i).IsNil() {
-			n++
+// nonNilFields returns the JSON names of the fields that are set in a struct of pointers.
+func nonNilFields(union any) (names []string) {
+	for f, value := range reflect.ValueOf(union).Fields() {
+		if name, _ := jsonName(f); !value.IsNil() {
+			names = append(names, name)
 		}
 	}
-	return n
+	return names
 }
 
 func validateMounts(c *corev1.Container, volumes map[string]*corev1.Volume, path *field.Path) field.ErrorList {
