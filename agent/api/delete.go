@@ -48,8 +48,8 @@ func (o *objectWriter) delete(w http.ResponseWriter, c *call) error {
 
 // isUncachedNode reports whether the request is for a Node that is not in the cache. The backend can still delete a host that has left.
 func (o *objectWriter) isUncachedNode(c *call) bool {
-	_, shown := o.cache.Get(c.resource.GroupResource(), c.namespace, c.name)
-	return !shown && c.resource.GroupVersionKind() == corev1.SchemeGroupVersion.WithKind("Node")
+	_, cached := o.cache.Get(c.resource.GroupResource(), c.namespace, c.name)
+	return !cached && c.resource.GroupVersionKind() == corev1.SchemeGroupVersion.WithKind("Node")
 }
 
 // manifestFileWarnings warns if an object was applied from a manifest file, which may recreate it.

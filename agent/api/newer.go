@@ -48,21 +48,21 @@ func (o *objectWriter) updateOnNewerHost(w http.ResponseWriter, c *call, newer *
 		if err != nil {
 			return err
 		}
-		made, err := codecs.newObject(c.resource)
+		written, err := codecs.newObject(c.resource)
 		if err != nil {
 			return err
 		}
-		if err := json.Unmarshal(answer, made); err != nil {
+		if err := json.Unmarshal(answer, written); err != nil {
 			return err
 		}
-		made.SetResourceVersion(known.GetResourceVersion())
-		if manifest.Default(made); !c.dryRun {
-			if made, err = o.waitForCache(c, made, func(shown Object) bool { return hasSameContent(shown, made) }); err != nil {
+		written.SetResourceVersion(known.GetResourceVersion())
+		if manifest.Default(written); !c.dryRun {
+			if written, err = o.waitForCache(c, written, func(cached Object) bool { return hasSameContent(cached, written) }); err != nil {
 				return err
 			}
 		}
 		o.log.With(c.user.logAttrs()...).Info("another host has written an object with fields that this one does not know", "host", node, "resource", c.resource.Name, "namespace", c.namespace, "name", c.name)
-		return c.writeObject(w, http.StatusOK, made)
+		return c.writeObject(w, http.StatusOK, written)
 	}
 	return newer.Refusal
 }

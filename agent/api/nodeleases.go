@@ -43,13 +43,13 @@ func (o *objectReader) serveNodeLeases(w http.ResponseWriter, c *call) error {
 
 // nodeLease returns a Lease whose renewTime is now, or the time when the fleet lost contact with the host.
 func (o *objectReader) nodeLease(node *corev1.Node) Object {
-	heard := metav1.NowMicro()
+	renewTime := metav1.NowMicro()
 	if o.isUnreachable(node.Name) {
-		heard = metav1.NewMicroTime(readyCondition(node).LastTransitionTime.Time)
+		renewTime = metav1.NewMicroTime(readyCondition(node).LastTransitionTime.Time)
 	}
 	return &coordinationv1.Lease{
 		TypeMeta:   metav1.TypeMeta{APIVersion: coordinationv1.SchemeGroupVersion.String(), Kind: "Lease"},
 		ObjectMeta: metav1.ObjectMeta{Namespace: corev1.NamespaceNodeLease, Name: node.Name, CreationTimestamp: node.CreationTimestamp, ResourceVersion: node.ResourceVersion},
-		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &node.Name, RenewTime: &heard},
+		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &node.Name, RenewTime: &renewTime},
 	}
 }

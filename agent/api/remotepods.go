@@ -115,8 +115,8 @@ func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, k
 		return err
 	}
 	if !c.dryRun {
-		pod, err = h.waitForCache(c, pod, func(shown Object) bool {
-			return maps.Equal(shown.GetLabels(), pod.GetLabels()) && maps.Equal(shown.GetAnnotations(), pod.GetAnnotations())
+		pod, err = h.waitForCache(c, pod, func(cached Object) bool {
+			return maps.Equal(cached.GetLabels(), pod.GetLabels()) && maps.Equal(cached.GetAnnotations(), pod.GetAnnotations())
 		})
 	}
 	if err != nil {
@@ -143,29 +143,29 @@ func (h *hostClient) createRemote(c *call, node string, pod Object) (Object, err
 			return nil, err
 		}
 	}
-	made, err := h.writeRemote(c, node, pod, hostRequest{method: http.MethodPost, path: c.URL.Path, body: pod})
+	written, err := h.writeRemote(c, node, pod, hostRequest{method: http.MethodPost, path: c.URL.Path, body: pod})
 	if err != nil || c.dryRun {
-		return made, err
+		return written, err
 	}
-	return h.waitForCache(c, made, func(Object) bool { return true })
+	return h.waitForCache(c, written, func(Object) bool { return true })
 }
 
 // waitForCache waits up to remoteReadTimeout until an object that another host has written is in the cache, because the client reads it
 // next. It returns the object from that host's response, with this host's resourceVersion.
-func (h *hostClient) waitForCache(c *call, made Object, same func(shown Object) bool) (Object, error) {
+func (h *hostClient) waitForCache(c *call, written Object, same func(cached Object) bool) (Object, error) {
 	ctx, cancel := context.WithTimeout(c.Context(), remoteReadTimeout)
 	defer cancel()
 	for {
 		version, more := h.cache.versionAndNextChange(c.resource.GroupResource())
-		if shown, ok := h.cache.Get(c.resource.GroupResource(), c.namespace, made.GetName()); ok && shown.GetUID() == made.GetUID() && same(shown) {
-			made.SetResourceVersion(shown.GetResourceVersion())
-			return made, nil
+		if cached, ok := h.cache.Get(c.resource.GroupResource(), c.namespace, written.GetName()); ok && cached.GetUID() == written.GetUID() && same(cached) {
+			written.SetResourceVersion(cached.GetResourceVersion())
+			return written, nil
 		}
 		select {
 		case <-more:
 		case <-ctx.Done():
-			made.SetResourceVersion(formatVersion(version))
-			return made, nil
+			written.SetResourceVersion(formatVersion(version))
+			return written, nil
 		}
 	}
 }

@@ -136,8 +136,8 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 			profiles.ServeHTTP(w, c.Request)
 			return nil
 		}
-		if describes := discoveryHandler(c.URL.Path); describes != nil {
-			describes(w, c.Request)
+		if handler := discoveryHandler(c.URL.Path); handler != nil {
+			handler(w, c.Request)
 			return nil
 		}
 		return response.ErrNoSuchPath()
@@ -146,8 +146,8 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 		return c.authorize()
 	}
 	if err := c.checkVerb(); err != nil {
-		if there := s.checkNodeExists(w, c); there != nil {
-			return there
+		if exists := s.checkNodeExists(w, c); exists != nil {
+			return exists
 		}
 		return err
 	}

@@ -75,7 +75,7 @@ func (c *Cache) findEntry(gr schema.GroupResource, key objectKey) (entry, bool) 
 		e, found := s.entries.Get(entry{named: key})
 		complete := s.supply == nil || s.complete
 		c.mu.RUnlock()
-		if _, made := e.named.(Recipe); made || !found && !complete {
+		if _, isRecipe := e.named.(Recipe); isRecipe || !found && !complete {
 			s.lastAccess.Store(time.Now().UnixNano())
 		}
 		if found || complete || asked {
@@ -137,7 +137,7 @@ func (c *Cache) Release(gr schema.GroupResource, unasked time.Duration) bool {
 	kept := newEntries()
 	s.bytes = 0
 	s.entries.Ascend(func(e entry) bool {
-		if _, made := e.named.(Recipe); !made {
+		if _, isRecipe := e.named.(Recipe); !isRecipe {
 			kept.ReplaceOrInsert(e)
 			s.bytes += e.size()
 		}

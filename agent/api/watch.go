@@ -166,9 +166,9 @@ func (st *watchStream) streamChanges(ctx context.Context, cache *Cache, at uint6
 		st.flush()
 		select {
 		case <-more:
-		case news := <-st.hostEvents:
-			news.event.ResourceVersion = formatVersion(at)
-			st.send(news.kind, news.event)
+		case remote := <-st.hostEvents:
+			remote.event.ResourceVersion = formatVersion(at)
+			st.send(remote.kind, remote.event)
 		case <-ticker.C:
 			due = st.bookmarks
 		case <-ctx.Done():

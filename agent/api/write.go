@@ -90,32 +90,32 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, obj Object, 
 		return err
 	}
 	warnings = append(warnings, o.emptyWaveWarnings(obj)...)
-	var made Object
+	var written Object
 	if node := o.remoteHost(obj); node != "" {
-		made, err = o.createRemote(c, node, obj)
+		written, err = o.createRemote(c, node, obj)
 	} else {
-		made, err = o.write(c, Write{Name: obj.GetName(), Object: obj, Create: true, DryRun: c.dryRun})
+		written, err = o.write(c, Write{Name: obj.GetName(), Object: obj, Create: true, DryRun: c.dryRun})
 	}
 	if err != nil {
 		return err
 	}
 	if c.dryRun {
-		made = fillDryRun(made)
+		written = fillDryRun(written)
 	}
-	response.Warn(w, append(warnings, o.unprotectedSecretWarnings(c, made)...))
-	return c.writeObject(w, http.StatusCreated, made)
+	response.Warn(w, append(warnings, o.unprotectedSecretWarnings(c, written)...))
+	return c.writeObject(w, http.StatusCreated, written)
 }
 
 // fillDryRun adds the uid and creation time that a dry run does not assign.
 func fillDryRun(obj Object) Object {
-	made := obj.DeepCopyObject().(Object)
-	if made.GetUID() == "" {
-		made.SetUID(types.UID(uuid.NewString()))
+	written := obj.DeepCopyObject().(Object)
+	if written.GetUID() == "" {
+		written.SetUID(types.UID(uuid.NewString()))
 	}
-	if made.GetCreationTimestamp().Time.IsZero() {
-		made.SetCreationTimestamp(metav1.Now())
+	if written.GetCreationTimestamp().Time.IsZero() {
+		written.SetCreationTimestamp(metav1.Now())
 	}
-	return made
+	return written
 }
 
 func (o *objectWriter) update(w http.ResponseWriter, c *call) error {
@@ -149,11 +149,11 @@ func (o *objectWriter) renewLease(w http.ResponseWriter, c *call, lease Object) 
 	if _, err := defaultAndValidate(c, lease, nil, nil); err != nil {
 		return err
 	}
-	made, err := o.write(c, Write{Name: c.name, Object: lease, DryRun: c.dryRun})
+	written, err := o.write(c, Write{Name: c.name, Object: lease, DryRun: c.dryRun})
 	if err != nil {
 		return err
 	}
-	return c.writeObject(w, http.StatusOK, made)
+	return c.writeObject(w, http.StatusOK, written)
 }
 
 // updateWithRetry stores the result of change for the current object. It retries on conflicts, unless the client specified a
@@ -187,15 +187,15 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change fu
 			response.Warn(w, warnings)
 			return c.writeObject(w, http.StatusOK, before)
 		}
-		made, err := o.write(c, Write{Name: c.name, Object: after, ResourceVersion: before.GetResourceVersion(), UID: before.GetUID(), DryRun: c.dryRun})
+		written, err := o.write(c, Write{Name: c.name, Object: after, ResourceVersion: before.GetResourceVersion(), UID: before.GetUID(), DryRun: c.dryRun})
 		if apierrors.IsConflict(err) && !pinned && attempt < writeAttempts {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		response.Warn(w, append(warnings, o.unprotectedSecretWarnings(c, made)...))
-		return c.writeObject(w, http.StatusOK, made)
+		response.Warn(w, append(warnings, o.unprotectedSecretWarnings(c, written)...))
+		return c.writeObject(w, http.StatusOK, written)
 	}
 }
 
