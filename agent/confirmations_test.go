@@ -17,6 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -245,7 +246,7 @@ func TestOlderDoorsConfirm(t *testing.T) {
 		one, older := f.hosts[0], f.hosts[1]
 		one.kill()
 		one.boot()
-		older.becomes(fleet.LevelConfirms - 1)
+		older.becomes(uint(fleetlevel.Level6))
 		f.within(time.Minute, "all are ready", f.allReady)
 		time.Sleep(10 * time.Second)
 		f.guard()

@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/health"
 	"github.com/picketd/picket/agent/internal/localpods"
 	"github.com/picketd/picket/agent/internal/nodes"
@@ -46,7 +47,7 @@ func (a *Agent) healthTask() periodicTask {
 		_ = l.Do(ctx, func() error { // fails when the agent ends
 			unsaved = cmp.Or(unsaved, l.hosts.ReportErr)
 			// The Report, which has all conditions, reaches other hosts only after it was saved. The status does not need the disk.
-			if status := l.hosts.Status.WithStorageError(nodes.MessageOf(unsaved), l.Now()); l.Level > 0 && status != l.hosts.Status {
+			if status := l.hosts.Status.WithStorageError(nodes.MessageOf(unsaved), l.Now()); fleetlevel.Level6.EnabledAt(l.Fleet.Level()) && status != l.hosts.Status {
 				l.hosts.ChangeStatus(func(s *nodes.Status) { *s = status })
 			}
 			for _, r := range append(results,

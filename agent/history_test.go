@@ -167,7 +167,8 @@ func (s *story) open(h *storyHost) {
 	s.must(err)
 	h.loop, err = newLoop(h.cfg, log, db, runtimetest.NewFake(), f)
 	s.must(err)
-	h.loop.Now, h.loop.Events.Now, h.loop.Level = clock, clock, fleetlevel.Known
+	h.loop.Now, h.loop.Events.Now = clock, clock
+	h.loop.Fleet.RaiseLevel(fleetlevel.Known)
 	s.serve(h)
 	h.end = func() { // its events go with it; somebody has read them
 		h.api.end()

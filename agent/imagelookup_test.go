@@ -406,7 +406,7 @@ func TestFirstHostAsksAtOnce(t *testing.T) {
 func TestFallbackOfAnOlderDoor(t *testing.T) {
 	withTags(t, 2, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
 		old := f.hosts[1]
-		old.becomes(fleetlevel.Tags)
+		old.becomes(uint(fleetlevel.Level6))
 		f.within(time.Minute, "all are ready", f.allReady)
 		first, second := f.start(latest), tags.Move(latest, "2")
 		tags.SetRefusal(http.StatusUnauthorized, 0)

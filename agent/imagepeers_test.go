@@ -114,7 +114,7 @@ func TestImageHosts(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		f.hosts[1].becomes(fleetlevel.Images - 1)
+		f.hosts[1].becomes(0)
 		f.hosts[2].kill()
 		f.within(time.Minute, "nobody is left", func() bool { return len(of("busybox").Others) == 0 })
 	})

@@ -351,7 +351,7 @@ func TestTagsBesideAnOldPicketd(t *testing.T) {
 			h.fake.UseTags(tags)
 		}
 		old := f.hosts[2]
-		old.becomes(fleetlevel.Tags - 1)
+		old.becomes(0)
 		old.fake.UseTags(tags)
 		f.within(time.Minute, "it is known", func() bool {
 			return !f.hosts[0].loop.tags.Digests.IsEnabled() && !f.hosts[1].loop.tags.Digests.IsEnabled()

@@ -224,26 +224,28 @@ func (l *loop) deleteEmptiedNamespaces() {
 
 // applyLevel applies the stored fleet level. An agent that does not support the level stops planning.
 func (l *loop) applyLevel(o cluster.Object) {
-	l.Level = max(l.Level, objects.LevelOf(o))
-	was := uint(l.Fleet.Level.Swap(uint32(l.Level)))
-	if was < fleetlevel.Guarded && l.Fleet.IsProtected() {
+	was := l.Fleet.Level()
+	l.Fleet.RaiseLevel(objects.LevelOf(o))
+	level := l.Fleet.Level()
+	level6 := fleetlevel.Level6.EnabledAt(level)
+	if level6 && !fleetlevel.Level6.EnabledAt(was) {
 		l.enableProtection()
 	}
-	if was < l.Level { // Nodes depend on the level
+	if was < level { // Nodes depend on the level
 		for _, n := range l.hosts.Nodes {
 			l.hosts.PublishNode(n)
 		}
 	}
-	l.localPods.Pods.Config.LongIDs.Store(l.Level > 0)
-	if l.Level > 0 && !l.localPods.Pods.UnstableInStatus {
+	l.localPods.Pods.Config.LongIDs.Store(level6)
+	if level6 && !l.localPods.Pods.UnstableInStatus {
 		l.localPods.Pods.UnstableInStatus = true
 		l.specs.PlanAll()
 	}
-	if l.Level <= l.KnownLevel || l.OutdatedReason != "" {
+	if level <= l.KnownLevel || l.OutdatedReason != "" {
 		l.specs.InvalidateViews(true)
 		return
 	}
-	l.OutdatedReason = fmt.Sprintf("this is picketd %s, which knows formats up to level %d, and the fleet is at level %d", l.Node.Report.Info.KubeletVersion, l.KnownLevel, l.Level)
+	l.OutdatedReason = fmt.Sprintf("this is picketd %s, which knows formats up to level %d, and the fleet is at level %d", l.Node.Report.Info.KubeletVersion, l.KnownLevel, level)
 	l.Warn("PicketdOutdated", fmt.Errorf("%s: install picketd %s or later; until then nothing is decided here, and the containers run on", l.OutdatedReason, objects.RaisedBy(o)))
 	l.hosts.ChangeStatus(func(w *nodes.Status) { w.Outdated = true })
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/pods"
 )
@@ -141,7 +140,7 @@ func TestWavesBesideAnOldPicketd(t *testing.T) {
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		f.runWeb(3)
 		old := f.hosts[2]
-		level := uint(fleetlevel.Waves - 1)
+		level := uint(0)
 		old.kill()
 		old.cfg.otherRelease = &level
 		old.boot()

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/signer"
@@ -261,7 +260,7 @@ func TestRevokeBeforeAllHostsKnowIt(t *testing.T) {
 		if err := revoke(); err == nil || !strings.Contains(err.Error(), "use picket raise first") {
 			t.Errorf("%v", err)
 		}
-		f.hosts[1].becomes(fleetlevel.Guarded - 1)
+		f.hosts[1].becomes(0)
 		f.within(time.Minute, "it is back", f.allReady)
 		if err := revoke(); err == nil || !strings.Contains(err.Error(), "host-02") || !strings.Contains(err.Error(), "picket raise") {
 			t.Errorf("%v", err)

@@ -1,8 +1,9 @@
-// Package fleetlevel says which formats and features the hosts of a fleet may use. Every release knows those up to one level, Known, and
-// reads all of them; hosts of several releases write only what the fleet's level has. The fleet is raised to a level when all its
-// hosts know it: by itself after a day, in which the last host that was upgraded can go back, or at once by an admin.
+// Package fleetlevel decides which formats and features the hosts of a fleet may use. A release reads all formats up to its level, Known,
+// but writes only the formats of the fleet level. The fleet is raised to a level when all hosts support it: automatically after a day,
+// during which hosts can still be downgraded, or immediately by an admin.
 //
-// A release that stores or sends something new gets a level of its own, and a line in docs/upgrades.md.
+// There is one rule for a new feature or format: it belongs to the Features of the next release, and is used only if Features.EnabledAt
+// is true for the fleet level. It never depends on the level of a single host. It also gets a row in docs/upgrades.md.
 package fleetlevel
 
 import (
@@ -14,44 +15,50 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Known is the newest level that this release knows. The first release has 0.
+// Known is the highest level that this release supports. The first release has level 0.
 const Known = 7
 
-// Guarded is the level from which on hosts get only the Secrets and ConfigMaps that they need, and refuse what was signed with a
-// certificate that is replaced, revoked or expired.
-const Guarded = 2
+// Features identifies the formats and features that one release has introduced. Its value is the level of that release.
+type Features uint
 
-// Joint is the level from which on a host also signs all its statuses together, so that a host that starts need not check each.
-const Joint = 3
+const (
+	// Level6 has all that f29c854 added to the first release, such as protected Secrets, revocations, waves and pinned tags.
+	Level6 Features = 6
+	// Level7 has the additions of the release after f29c854.
+	Level7 Features = 7
+)
 
-// Waves is the level of the hosts that know updates in waves. These need no raise, but no host beside them that does not know them.
-const Waves = 4
+// EnabledAt reports whether a fleet at the given level may use the features.
+func (f Features) EnabledAt(fleetLevel uint) bool { return fleetLevel >= uint(f) }
 
-// Images is the level of the hosts that give images to each other, and from which on all hosts of a fleet run the same image of a revision.
-const Images = 5
+// The levels at which the parts of Level6 were developed. No release has a level from 1 to 5, so none of these switches a feature on.
+const (
+	Guarded = 2 // withheld Secrets and ConfigMaps; replaced, revoked and expired certificates are refused
+	Joint   = 3 // one signature for all statuses of a host
+	Waves   = 4 // updates in waves
+	Images  = 5 // images from other hosts; tags pinned to digests
+	Tags    = 6 // pinned tags without a raise
+)
 
-// Tags is the level of the hosts that do the latter without a raise, as soon as all know it.
-const Tags = 6
-
-// Wait is how long all hosts know a level before the fleet is raised to it by itself.
+// Wait is how long all hosts must have supported a level before the fleet is raised automatically.
 const Wait = 24 * time.Hour
 
-// Host is one host as it says itself.
+// Host is the release that a host reports.
 type Host struct {
 	Name    string
-	Release string // of its picketd; "" when the host was never heard
-	Level   uint   // the newest that it knows
+	Release string // of its picketd; "" if the host has not reported it
+	Level   uint   // the highest level that it supports
 }
 
-// Status is what a host knows of the fleet's level.
+// Status is the fleet level as one host sees it.
 type Status struct {
 	metav1.TypeMeta `json:",inline"`
-	Level           uint `json:"level"` // in force
-	// Next is what all hosts know; above Level when the fleet can be raised.
+	Level           uint `json:"level"` // in effect
+	// Next is the level that all hosts support; it is above Level if the fleet can be raised.
 	Next uint `json:"next"`
-	// RaisedAt is when the fleet is raised to Next by itself.
+	// RaisedAt is when the fleet is raised to Next automatically.
 	RaisedAt *metav1.Time `json:"raisedAt,omitempty"`
-	// Newest is what some host knows, HeldBackBy the hosts that know less.
+	// Newest is the highest level that any host supports. HeldBackBy lists the hosts that do not support it.
 	Newest     uint     `json:"newest"`
 	HeldBackBy []string `json:"heldBackBy,omitempty"`
 	// Releases are the releases of picketd in the fleet, the most frequent first.
@@ -62,9 +69,9 @@ type Status struct {
 func (s Status) Unprotected() string {
 	const risk = "every host has every Secret, unencrypted on its disk, and certificates cannot be revoked"
 	switch {
-	case s.Level >= Guarded:
+	case Level6.EnabledAt(s.Level):
 		return ""
-	case s.Next >= Guarded:
+	case Level6.EnabledAt(s.Next):
 		return risk + ": run picket raise to end this now; hosts cannot be downgraded afterwards"
 	}
 	return risk + ": upgrade picketd on all hosts, then run picket raise"
@@ -76,7 +83,7 @@ type Release struct {
 	Hosts   []string `json:"hosts"`
 }
 
-// Sum makes the status of a fleet. hosts are all that are in the roster, heard or not.
+// Sum returns the status of a fleet. hosts are all hosts in the roster, reachable or not.
 func Sum(level uint, hosts []Host) Status {
 	s := Status{TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "FleetLevel"}, Level: level, Newest: level, Releases: []Release{}}
 	releases := map[string][]string{}
@@ -87,7 +94,7 @@ func Sum(level uint, hosts []Host) Status {
 		}
 		releases[h.Release] = append(releases[h.Release], h.Name)
 	}
-	s.Next = max(s.Next, level) // a host that came back with an older release takes nothing back
+	s.Next = max(s.Next, level) // a host that returns with an older release does not lower the level
 	for _, h := range hosts {
 		if h.Level < s.Newest {
 			s.HeldBackBy = append(s.HeldBackBy, h.Name)

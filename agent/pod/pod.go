@@ -81,7 +81,7 @@ type Config struct {
 	ExpiringLogs *ExpiringLogs
 	// FlushLog waits until the log of a container that has exited is complete. nil: the log is read as it is.
 	FlushLog func(ctx context.Context, id string) error
-	// LongIDs: the containers of pods that start from now on get ids of 64 hexadecimal digits. Only releases that know fleet level 1
+	// LongIDs: the containers of pods that start from now on get ids of 64 hexadecimal digits. Only releases that know fleet level 6
 	// can adopt them.
 	LongIDs atomic.Bool
 	Log     *slog.Logger

@@ -22,7 +22,7 @@ var nextChanges = []struct{ file, before, after string }{
 	{"agent/internal/rollout/plan.go", "d.StatusToSend(decision.Status, now).Encode()", "m.withLater(d.StatusToSend(decision.Status, now).Encode())"},
 	{"agent/internal/rollout/plan.go", "d.OwnStatus.Encode()", "m.withLater(d.OwnStatus.Encode())"},
 	{"agent/internal/rollout/rollout.go", "func New(", `func (m *Manager) withLater(status []byte) []byte {
-	if m.Level > 0 {
+	if m.Fleet.Level() > 0 {
 		return append(status, 0, 1) // 0: the pod is stable
 	}
 	return status

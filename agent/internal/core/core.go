@@ -44,7 +44,6 @@ type Env struct {
 
 	Node           *nodes.Node // this host's; it is also in hosts.Manager.Nodes
 	KnownLevel     uint        // the highest fleet level that this agent supports
-	Level          uint        // the fleet level
 	OutdatedReason string      // why this agent plans nothing; "" if it supports the fleet level
 	RemovedReason  string      // why this host is not in the fleet, "" when it is
 }

@@ -47,7 +47,13 @@ func withdrawsAccess(o cluster.Object) bool {
 }
 
 // IsProtected reports whether the fleet refuses data that was signed with a withdrawn certificate.
-func (f *Connection) IsProtected() bool { return f.Level.Load() >= fleetlevel.Guarded }
+func (f *Connection) IsProtected() bool { return fleetlevel.Level6.EnabledAt(f.Level()) }
+
+// Level returns the fleet level, the argument of fleetlevel.Features.EnabledAt. It is safe for concurrent use.
+func (f *Connection) Level() uint { return uint(f.level.Load()) }
+
+// RaiseLevel applies a stored fleet level, unless a higher level is in effect. Only the loop calls it after Open.
+func (f *Connection) RaiseLevel(level uint) { f.level.Store(uint32(max(f.Level(), level))) }
 
 // RefuseSigner returns why objects that a host has signed with a certificate are refused, for cluster.Seal. All hosts must agree about
 // that, so it depends on the fleet level.

@@ -11,18 +11,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
 
-const (
-	// LevelConfirms is the first level whose releases apply withdrawn certificates from memory, and confirm them.
-	LevelConfirms = 7
-	// maxUnconfirmedListed is how many hosts that have not confirmed get a message of their own. Doors come first.
-	maxUnconfirmedListed = 20
-)
+// maxUnconfirmedListed is how many hosts that have not confirmed get a message of their own. Doors come first.
+const maxUnconfirmedListed = 20
 
 // Confirmations implements api.Confirmations. It does not use the loop, so any goroutine may call it.
 type Confirmations struct{ Fleet *Connection }
@@ -41,7 +38,7 @@ func (c Confirmations) ConfirmDeletion(ctx context.Context, node string) []metav
 	hosts := c.listConfirmers(c.Fleet.IsDoor(node))
 	var first []cluster.Confirmation // the first release has no request that shows its roster
 	hosts = slices.DeleteFunc(hosts, func(h cluster.Confirmer) bool {
-		if level, known := c.levelOf(h.Node); !known || level > 0 {
+		if level, known := c.levelOf(h.Node); !known || !fleetlevel.HostBelow6(level) {
 			return false
 		}
 		first = append(first, cluster.Confirmation{Node: h.Node, Err: errCannotConfirm})
@@ -61,7 +58,7 @@ func (c Confirmations) listConfirmers(plain bool) []cluster.Confirmer {
 			continue
 		}
 		level, known := c.levelOf(s.Node)
-		if h := (cluster.Confirmer{Node: s.Node, Older: known && level < LevelConfirms}); door {
+		if h := (cluster.Confirmer{Node: s.Node, Older: known && fleetlevel.HostBelow7(level)}); door {
 			doors = append(doors, h)
 		} else {
 			others = append(others, h)

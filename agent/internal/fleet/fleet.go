@@ -43,7 +43,7 @@ type Connection struct {
 	Store    *cluster.Store
 	Roster   *cluster.Roster
 	Statuses *cluster.Statuses
-	Level    atomic.Uint32 // the fleet level, for any goroutine
+	level    atomic.Uint32 // see Level
 	Needs    needs
 	Grants   func(node, key string) bool // set by the loop before Join
 
@@ -88,7 +88,7 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 		return nil, err
 	}
 	if o, ok := f.Store.Get(objects.LevelKey); ok {
-		f.Level.Store(uint32(objects.LevelOf(o)))
+		f.RaiseLevel(objects.LevelOf(o))
 	}
 	f.Store.SealWith(&cluster.Seal{Fleet: s.Name, Auth: auth, Permit: CheckPermitted, Revoked: func(node string, issued int64) bool {
 		return f.Roster.Refused(node, time.Unix(issued, 0))
@@ -105,7 +105,7 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	if f.Statuses, err = cluster.OpenStatuses(db, s.Name, s.Node, auth, f.Roster); err != nil {
 		return nil, err
 	}
-	f.Statuses.SignTogether(func() bool { return f.Level.Load() >= fleetlevel.Joint })
+	f.Statuses.SignTogether(func() bool { return fleetlevel.Level6.EnabledAt(f.Level()) })
 	return f, nil
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// From fleetlevel.Guarded on, a plain host has the contents of only those ConfigMaps and Secrets that its pods reference. Package cluster
+// From fleetlevel.Level6 on, a plain host has the contents of only those ConfigMaps and Secrets that its pods reference. Package cluster
 // withholds the contents (cluster.Privacy); this file decides which contents this host needs.
 
 // needs holds the keys of the ConfigMaps and Secrets that this host's pods reference. It is nil until the loop has computed them; until

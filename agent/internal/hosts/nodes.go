@@ -66,7 +66,7 @@ func (m *Manager) healthOf(name string) nodes.Health {
 		return m.Status
 	}
 	member := m.Members[name]
-	unknown := nodes.Unknown{Since: member.Since, Tainted: m.Fleet.Level.Load() >= fleetlevel.Waves}
+	unknown := nodes.Unknown{Since: member.Since, Tainted: fleetlevel.Level6.EnabledAt(m.Fleet.Level())}
 	if !member.Alive {
 		reason, message := whyUnreachable(m.Fleet.Statuses, name, member)
 		unknown.Reason, unknown.Message = reason, name+": "+message

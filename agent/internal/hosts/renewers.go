@@ -34,7 +34,7 @@ func (m *Manager) FindRenewers() (doors []string, err error) {
 
 // TrustedByAll returns an error while any host, even an unreachable host, does not trust an authority and would refuse its certificates.
 func (m *Manager) TrustedByAll(authority string) error {
-	if m.Level < fleetlevel.Guarded {
+	if !m.Fleet.IsProtected() {
 		return fmt.Errorf("certificates are renewed when the fleet is at level %d of formats, see picket status", fleetlevel.Guarded)
 	}
 	var missing []string

@@ -29,7 +29,7 @@ func (f *founding) Ensure() error {
 	}
 	m.Objects.Refresh() // another door may have been faster
 	m.hosts.RefreshMembers()
-	if f.done = m.Level > 0 || slices.ContainsFunc(m.Store.All(), objects.IsUserObject); f.done {
+	if f.done = m.Fleet.Level() > 0 || slices.ContainsFunc(m.Store.All(), objects.IsUserObject); f.done {
 		return nil
 	}
 	level := f.initialLevel()
@@ -39,7 +39,7 @@ func (f *founding) Ensure() error {
 			level = min(level, h.Level)
 		}
 	}
-	if level < fleetlevel.Guarded {
+	if !fleetlevel.Level6.EnabledAt(level) {
 		return nil
 	}
 	writes, err := levelWrites(m, level, secrets.LevelAuthor)

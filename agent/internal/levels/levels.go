@@ -60,7 +60,7 @@ func levelHosts(m *Manager) []fleetlevel.Host {
 
 // LevelStatus returns what this host knows about the fleet level.
 func (m *Manager) LevelStatus() fleetlevel.Status {
-	s := fleetlevel.Sum(m.Level, levelHosts(m))
+	s := fleetlevel.Sum(m.Fleet.Level(), levelHosts(m))
 	if s.Next > s.Level {
 		since := m.levelReached.Since
 		if m.levelReached.Level != s.Next {
@@ -130,7 +130,7 @@ func (m *Manager) LevelTask() core.Task { return core.Task{Due: m.nextLevelCheck
 // adoptLabels returns the writes that preserve the restricted labels of hosts when the fleet is raised. Afterwards, restricted labels in a
 // host's configuration are ignored.
 func (m *Manager) adoptLabels(level uint, author string) (writes []cluster.Write, err error) {
-	if m.Fleet.IsProtected() || level < fleetlevel.Guarded {
+	if m.Fleet.IsProtected() || !fleetlevel.Level6.EnabledAt(level) {
 		return nil, nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.hosts.Nodes)) {

@@ -39,7 +39,7 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 	}
 	d.Common, d.Config = m.CommonOf(name, d)
 	waves := len(d.Waves)
-	if m.KnownLevel >= fleetlevel.Waves {
+	if !fleetlevel.HostBelow6(m.KnownLevel) {
 		d.Waves = daemonset.WavesOf(d.Object)
 	}
 	d.Common.Stage = m.stageOf(name, d)
@@ -55,7 +55,7 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 // Secrets that its template refers to.
 func (m *Manager) CommonOf(name types.NamespacedName, d *specs.Entry) (c daemonset.Common, config string) {
 	o, _ := m.Store.Get(objects.Key(manifest.RefOf(d.Object)))
-	c = daemonset.Common{Generation: o.Version.Generation, Hash: o.Version.Hash, Roster: m.hosts.Roster, Names: m.hosts.RosterNames, Exclusions: map[string]daemonset.Exclusion{}, Level: m.Level}
+	c = daemonset.Common{Generation: o.Version.Generation, Hash: o.Version.Hash, Roster: m.hosts.Roster, Names: m.hosts.RosterNames, Exclusions: map[string]daemonset.Exclusion{}, Level: m.Fleet.Level()}
 	versions, changes, config := m.configsOf(d.Object)
 	if daemonset.RestartsOnConfig(d.Object) {
 		c.Configs, c.Changes = versions, changes

@@ -40,12 +40,12 @@ func (m *Manager) CourseOf(d *specs.Entry) daemonset.WaveProgress {
 // HostsWithoutWaves lists the reachable hosts whose release does not support waves; "" if there are none. They block updates in waves,
 // because they never agree on the view.
 func (m *Manager) HostsWithoutWaves(d *specs.Entry) string {
-	if len(d.Waves) == 0 || m.Level >= fleetlevel.Waves {
+	if len(d.Waves) == 0 || fleetlevel.Level6.EnabledAt(m.Fleet.Level()) {
 		return ""
 	}
 	var old []string
 	for _, name := range m.hosts.RosterNames {
-		if n, ok := m.hosts.Nodes[name]; name != m.Node.Name && m.hosts.Members[name].Alive && (!ok || n.Report.Level < fleetlevel.Waves) {
+		if n, ok := m.hosts.Nodes[name]; name != m.Node.Name && m.hosts.Members[name].Alive && (!ok || fleetlevel.HostBelow6(n.Report.Level)) {
 			old = append(old, name)
 		}
 	}

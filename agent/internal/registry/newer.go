@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster"
 )
@@ -24,7 +25,7 @@ func (m *Manager) NewerHosts(o cluster.Object, fields []string) *api.Newer {
 	own, install := m.Node.Report.Info.KubeletVersion, "the release that wrote them"
 	var hosts []string
 	for name, n := range m.hosts.Nodes {
-		if name != m.Node.Name && n.Report.Level > 0 && n.Report.Info.KubeletVersion != own && m.hosts.Members[name].Alive {
+		if name != m.Node.Name && !fleetlevel.HostBelow6(n.Report.Level) && n.Report.Info.KubeletVersion != own && m.hosts.Members[name].Alive {
 			hosts = append(hosts, name)
 		}
 	}

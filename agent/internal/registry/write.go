@@ -16,6 +16,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/quota"
 	"github.com/picketd/picket/agent/manifest"
@@ -183,7 +184,7 @@ func (m *Manager) versionHash(ref manifest.Ref, previous cluster.Object, content
 		key, _ := m.Store.Get(objects.HashKey)
 		return objects.KeyedHash(key, content)
 	}
-	if had, _ := previous.Knows(cluster.Version{Hash: content}); had && m.Level > 0 && !objects.ConfigKinds[ref.Kind] {
+	if had, _ := previous.Knows(cluster.Version{Hash: content}); had && fleetlevel.Level6.EnabledAt(m.Fleet.Level()) && !objects.ConfigKinds[ref.Kind] {
 		return DescentHash(content, previous)
 	}
 	return content

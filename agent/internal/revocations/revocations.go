@@ -62,9 +62,9 @@ func (m *Manager) checkRevocable(r pki.Revocation) error {
 	}
 	s := m.levels.LevelStatus()
 	switch {
-	case s.Level >= fleetlevel.Guarded:
+	case fleetlevel.Level6.EnabledAt(s.Level):
 		return nil
-	case s.Next >= fleetlevel.Guarded:
+	case fleetlevel.Level6.EnabledAt(s.Next):
 		return apierrors.NewConflict(nodes.Resource, m.Node.Name, fmt.Errorf(
 			"nothing is revoked: the fleet is at level %d of formats, and revocations need level %d, which all hosts know: use picket raise first", s.Level, fleetlevel.Guarded))
 	}

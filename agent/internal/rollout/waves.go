@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/objects"
@@ -77,12 +78,8 @@ func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number u
 // A door of a release below fleet level 7 writes the last stage when the only hosts that are left to update are unreachable. That ends a
 // hold without a promotion. A newer host that receives such a stage does not act on it, and a newer door restores the stage before it.
 
-const (
-	// trustedStages is the level of the releases whose last stage needs no check.
-	trustedStages = 7
-	// restoreAfter is how long a door waits for statuses that show that the waves have ended regularly.
-	restoreAfter = 2 * time.Second
-)
+// restoreAfter is how long a door waits for statuses that show that the waves have ended regularly.
+const restoreAfter = 2 * time.Second
 
 // reviewStage returns until when the DaemonSet is not planned because its stage is in doubt. A door restores the earlier stage then. A plain
 // host waits for a door to do that, and otherwise has to accept the stage.
@@ -97,7 +94,7 @@ func (m *Manager) reviewStage(name types.NamespacedName, d *specs.Entry, now tim
 	}
 	stored, _ := m.Store.Get(objects.StageKey(name))
 	writer, known := m.hosts.Nodes[stored.Origin]
-	if known && writer.Report.Level >= trustedStages || !m.skipsGate(d) || !now.Before(c.JumpedAt.Add(progress.LateAfter)) && m.CheckWritable(core.AnyKey) != nil {
+	if known && !fleetlevel.HostBelow7(writer.Report.Level) || !m.skipsGate(d) || !now.Before(c.JumpedAt.Add(progress.LateAfter)) && m.CheckWritable(core.AnyKey) != nil {
 		c.JumpedAt = time.Time{}
 		return until
 	}

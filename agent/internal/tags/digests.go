@@ -48,7 +48,7 @@ type localImage struct {
 
 func newDigestCache(m *Manager) *digestCache {
 	i := &digestCache{manager: m, byDaemonSet: map[types.NamespacedName]objects.Images{}, changed: make(chan struct{}), local: map[string]localImage{}}
-	i.allSupport.Store(m.KnownLevel >= fleetlevel.Tags)
+	i.allSupport.Store(!fleetlevel.HostBelow6(m.KnownLevel))
 	return i
 }
 
@@ -71,7 +71,7 @@ func (i *digestCache) Set(name types.NamespacedName, images objects.Images) {
 // IsEnabled reports whether the fleet pins tags. It does so as soon as all hosts support that.
 func (i *digestCache) IsEnabled() bool { return i.isRequired() || i.allSupport.Load() }
 
-func (i *digestCache) isRequired() bool { return i.manager.Fleet.Level.Load() >= fleetlevel.Images }
+func (i *digestCache) isRequired() bool { return fleetlevel.Level6.EnabledAt(i.manager.Fleet.Level()) }
 
 // Digest implements pod.Tags.
 func (i *digestCache) Digest(p *corev1.Pod, ref string) (digest string, known bool) {

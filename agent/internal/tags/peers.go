@@ -34,7 +34,7 @@ func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Durat
 		if news := m.hosts.PendingChanges[name]; news != nil && news.Reported {
 			m.hosts.ReadReport(n) // it is not published yet
 		}
-		if n.Report.Level >= fleetlevel.Images {
+		if !fleetlevel.HostBelow6(n.Report.Level) {
 			h.Others = append(h.Others, name)
 		}
 	}

@@ -37,8 +37,6 @@ const (
 	// long, the third three times as long and so on, so that 500 doors cost the registry no more than seven.
 	minRetryPause = 10 * time.Second
 	maxRetryPause = 5 * time.Minute
-	// levelLookupFailures is the level of the doors that store objects.LookupFailure.
-	levelLookupFailures = 7
 	// annotationRestartedAt is what `kubectl rollout restart` writes into the pod template.
 	annotationRestartedAt = "kubectl.kubernetes.io/restartedAt"
 )

@@ -23,9 +23,9 @@ func (m *Manager) CheckPinningSupport() {
 	if m.Digests.isRequired() {
 		return
 	}
-	all := m.KnownLevel >= fleetlevel.Tags
+	all := !fleetlevel.HostBelow6(m.KnownLevel)
 	for name, member := range m.hosts.Members {
-		if n := m.hosts.NodeEntry(name); member.Alive && n != m.Node && m.hosts.InFleet(name) && n.Report.Info.Architecture != "" && n.Report.Level < fleetlevel.Tags {
+		if n := m.hosts.NodeEntry(name); member.Alive && n != m.Node && m.hosts.InFleet(name) && n.Report.Info.Architecture != "" && fleetlevel.HostBelow6(n.Report.Level) {
 			all = false
 			break
 		}
@@ -55,7 +55,7 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	}
 	revision := specs.CurrentRevision(d.Revisions)
 	now, was := ImagesOfRevision(images, revision), ImagesOfRevision(before, revision)
-	if n, ok := m.hosts.Nodes[o.Origin]; ok && n != m.Node && n.Report.Level < levelLookupFailures && d.Resolving.Revision == revision && len(now.failures) == 0 {
+	if n, ok := m.hosts.Nodes[o.Origin]; ok && n != m.Node && fleetlevel.HostBelow7(n.Report.Level) && d.Resolving.Revision == revision && len(now.failures) == 0 {
 		doubtDigests(&d.Resolving, was, now)
 	}
 	if d.Resolving.Done = false; now.digests == nil || len(now.failures)+len(d.Resolving.Doubted) > 0 {
