@@ -2,11 +2,13 @@ package cluster
 
 import (
 	"errors"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -43,49 +45,52 @@ const (
 	maxConflicts = 64
 )
 
-// conflictTracker holds the current name conflicts.
+// conflictTracker records, logs and reports name conflicts.
 type conflictTracker struct {
-	node string // this host
+	node     string // this host
+	log      *slog.Logger
+	observed *atomic.Uint64 // Stats.Conflicts
+	changed  func()         // called when a conflict is logged
 
 	mu     sync.Mutex
 	byNode map[string]Conflict
 }
 
 // record records an observation of a conflict. due reports whether to log and send the conflict again.
-func (c *conflictTracker) record(sign conflict, now time.Time) (known Conflict, due bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.dropExpired(now)
-	known, found := c.byNode[sign.node]
+func (t *conflictTracker) record(c conflict, now time.Time) (known Conflict, due bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.dropExpired(now)
+	known, found := t.byNode[c.node]
 	if !found {
-		if len(c.byNode) >= maxConflicts {
+		if len(t.byNode) >= maxConflicts {
 			return known, false
 		}
-		known = Conflict{Node: sign.node, Since: now}
+		known = Conflict{Node: c.node, Since: now}
 	}
 	if due = now.Sub(known.lastReported) >= conflictReportInterval; due {
 		known.lastReported = now
 	}
-	known.Addresses, known.Last = sign.addresses, now
-	c.byNode[sign.node] = known
+	known.Addresses, known.Last = c.addresses, now
+	t.byNode[c.node] = known
 	return known, due
 }
 
-func (c *conflictTracker) dropExpired(now time.Time) {
-	maps.DeleteFunc(c.byNode, func(_ string, known Conflict) bool { return now.Sub(known.Last) > conflictExpiry })
+func (t *conflictTracker) dropExpired(now time.Time) {
+	maps.DeleteFunc(t.byNode, func(_ string, known Conflict) bool { return now.Sub(known.Last) > conflictExpiry })
 }
 
 // list returns the current conflicts, sorted by name.
-func (c *conflictTracker) list() []Conflict {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.dropExpired(time.Now())
-	return slices.SortedFunc(maps.Values(c.byNode), func(a, b Conflict) int { return strings.Compare(a.Node, b.Node) })
+func (t *conflictTracker) list() []Conflict {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.dropExpired(time.Now())
+	return slices.SortedFunc(maps.Values(t.byNode), func(a, b Conflict) int { return strings.Compare(a.Node, b.Node) })
 }
 
 // hasOwnConflict reports whether another host uses this host's name.
-func (c *conflictTracker) hasOwnConflict() bool {
-	return slices.ContainsFunc(c.list(), func(known Conflict) bool { return known.Node == c.node })
+func (t *conflictTracker) hasOwnConflict() bool {
+	return slices.ContainsFunc(t.list(), func(known Conflict) bool { return known.Node == t.node })
 }
 
 // NotifyConflict is called when an alive message has another address than that of a host that is alive, or was a moment ago.
@@ -95,44 +100,44 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	trySend(d.m.events, any(c), &d.m.stats.dropped)
 }
 
-// noteConflict records a conflict. It logs it and returns true if conflictReportInterval has passed.
-func (m *Membership) noteConflict(c conflict) bool {
-	known, due := m.conflicts.record(c, time.Now())
+// recordAndLog records a conflict. It logs it and returns true if conflictReportInterval has passed.
+func (t *conflictTracker) recordAndLog(c conflict) bool {
+	known, due := t.record(c, time.Now())
 	if !due {
 		return false
 	}
-	m.notifyChanged()
+	t.changed()
 	args := []any{"node", known.Node, "at", known.Addresses[0], "and", known.Addresses[1], "since", known.Since}
 	switch {
 	case !known.Lasts():
-		m.log.Warn("a host uses two addresses: it has moved, or two hosts have the same name", args...)
-	case known.Node == m.config.Node:
-		m.log.Error("another host has this host's name: give one of them another node.name", args...)
+		t.log.Warn("a host uses two addresses: it has moved, or two hosts have the same name", args...)
+	case known.Node == t.node:
+		t.log.Error("another host has this host's name: give one of them another node.name", args...)
 	default:
-		m.log.Error("two hosts have one name: give one of them another node.name", args...)
+		t.log.Error("two hosts have one name: give one of them another node.name", args...)
 	}
 	return true
 }
 
 // reportConflict records a conflict and notifies both hosts, which may not have received each other's gossip.
-func (m *Membership) reportConflict(c conflict) {
-	if !m.noteConflict(c) || c.node == m.config.Node {
+func (t *conflictTracker) reportConflict(c conflict, send func(memberlist.Address, []byte) error) {
+	if !t.recordAndLog(c) || c.node == t.node {
 		return
 	}
 	b := append([]byte{kindConflict}, encodeConflict(c)...)
 	for _, a := range c.addresses {
-		if err := m.list.SendToAddress(memberlist.Address{Addr: a.String(), Name: c.node}, b); err != nil {
-			m.log.Debug("cannot tell a host that its name is used twice", "node", c.node, "error", err)
+		if err := send(memberlist.Address{Addr: a.String(), Name: c.node}, b); err != nil {
+			t.log.Debug("cannot tell a host that its name is used twice", "node", c.node, "error", err)
 		}
 	}
 }
 
 // receiveConflict handles another host's message that this host's name is used twice.
-func (m *Membership) receiveConflict(b []byte) error {
+func (t *conflictTracker) receiveConflict(b []byte) error {
 	c, err := decodeConflict(b)
-	if err == nil && c.node == m.config.Node {
-		m.stats.conflicts.Add(1)
-		m.noteConflict(c)
+	if err == nil && c.node == t.node {
+		t.observed.Add(1)
+		t.recordAndLog(c)
 	}
 	return err
 }

@@ -109,7 +109,7 @@ func (m *Membership) handleMessage(b []byte) {
 	case kindNotices:
 		err = m.mergeNotices(b[1:])
 	case kindConflict:
-		err = m.receiveConflict(b[1:])
+		err = m.conflicts.receiveConflict(b[1:])
 	case kindSummary:
 		err = m.answerSummary(b[1:])
 	default:
@@ -126,7 +126,7 @@ func (m *Membership) handleEvent(event any) {
 	case localState:
 		m.handleRemoteState(e)
 	case conflict:
-		m.reportConflict(e)
+		m.conflicts.reportConflict(e, m.list.SendToAddress)
 	case deadReport:
 		m.deaths.running.Go(func() { m.deaths.confirmDeath(e) })
 	case otherIncarnation:
@@ -164,7 +164,7 @@ func (m *Membership) mergeNotices(b []byte) error {
 			m.gossipNotice(n)
 		}
 	}
-	if err := m.updateOwnNotice(); err != nil {
+	if err := m.announcer.updateOwnNotice(); err != nil {
 		m.log.Error("cannot update this host's roster entry", "error", err)
 	}
 	m.notifyChanged()

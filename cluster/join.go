@@ -119,8 +119,8 @@ func (j *rejoiner) rejoinRound() {
 	j.saveAddresses()
 	absent := j.m.members.findHosts(func(p *member) bool { return !p.alive || p.checkingDeath })
 	j.reapFailed(absent)
-	j.m.resignNotices()
-	if err := j.m.updateOwnNotice(); err != nil {
+	j.resignNotices()
+	if err := j.m.announcer.updateOwnNotice(); err != nil {
 		j.m.log.Error("cannot update this host's roster entry", "error", err)
 	}
 	missing := j.missingAddresses(absent)

@@ -72,6 +72,7 @@ type Membership struct {
 	meter   *gossipMeter
 
 	members     memberTable
+	announcer   announcer
 	incarnation incarnation
 	conflicts   conflictTracker
 	joins       rejoiner
@@ -93,12 +94,8 @@ type Membership struct {
 	joined       chan struct{}
 	joinedOnce   sync.Once
 
-	leaving         atomic.Bool
 	refusedUnlisted atomic.Bool   // a host was refused because too many others are not in the roster
 	epoch           atomic.Uint64 // counts changes
-
-	bumpMu    sync.Mutex // held while this host's own notice changes; taken before the others
-	ownNotice ownNotice
 }
 
 // StartMembership starts gossip and returns without waiting for other hosts. See Joined.
@@ -109,9 +106,10 @@ func StartMembership(config MembershipConfig) (_ *Membership, err error) {
 		userMessages: make(chan []byte, userInboxSize), changes: make(chan struct{}, 1), reviewHealth: make(chan struct{}, 1), joined: make(chan struct{}),
 		members:     memberTable{node: config.Node, hosts: map[string]*member{}, unlisted: map[string]time.Time{}},
 		incarnation: incarnation{node: config.Node, api: config.API},
-		conflicts:   conflictTracker{node: config.Node, byNode: map[string]Conflict{}},
 		meter:       newGossipMeter(),
 	}
+	m.announcer = announcer{node: config.Node, api: config.API, roster: m.roster, address: m.members.ownAddress, publish: m.publishNotice}
+	m.conflicts = conflictTracker{node: config.Node, log: m.log, observed: &m.stats.conflicts, changed: m.notifyChanged, byNode: map[string]Conflict{}}
 	m.deaths.m = m
 	m.joins = rejoiner{m: m, hostFailed: make(chan struct{}, 1), seeds: config.Gossip.Join, dialing: map[netip.AddrPort]bool{}, answered: map[netip.AddrPort]time.Time{}}
 	m.ctx, m.stop = context.WithCancel(context.Background())
@@ -177,11 +175,11 @@ func (m *Membership) loadState() (err error) {
 // that its pods keep running, and logs the error regularly.
 func (m *Membership) publishSelf() error {
 	own := m.roster.noticesOf(m.config.Node)[sourceSelf]
-	m.ownNotice.notice, m.incarnation.freshDisk = own, own.Entry == 0
+	m.announcer.notice, m.incarnation.freshDisk = own, own.Entry == 0
 	if own.Entry > 0 {
 		m.gossipNotice(own)
 	}
-	err := m.updateOwnNotice()
+	err := m.announcer.updateOwnNotice()
 	if errors.Is(err, errOlderCertificate) {
 		m.log.Error("cannot update this host's roster entry", "error", err)
 		return nil
@@ -325,7 +323,7 @@ func (m *Membership) ReloadKeys() error {
 // Leave announces that this host leaves, so that it does not count as failed. It waits until some hosts have the notice, at most
 // until the context ends. Call Close afterwards; a later start returns the host to the fleet.
 func (m *Membership) Leave(ctx context.Context) error {
-	m.leaving.Store(true)
+	m.announcer.leaving.Store(true)
 	n, err := m.roster.Say(m.config.Node, RosterLeft)
 	if err != nil {
 		return fmt.Errorf("cannot leave the cluster: %w", err)

@@ -36,7 +36,7 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 			trySend(m.events, any(otherIncarnation{info.incarnation}), &m.stats.dropped)
 		}
 	default:
-		err = m.checkAlive(n.Name, claimOf(n, info))
+		err = d.checkAlive(n.Name, claimOf(n, info))
 	}
 	switch {
 	case errors.Is(err, errTooManyUnlisted):
@@ -78,7 +78,8 @@ var errUnverified = errors.New("the host of this name has not signed this addres
 
 // checkAlive refuses an alive message of another host if the host was deleted, still answers at another address, or has not signed
 // the claim. It also refuses unlisted hosts beyond maxUnlisted. A host that is alive may repeat its claim.
-func (m *Membership) checkAlive(node string, c claim) error {
+func (d delegate) checkAlive(node string, c claim) error {
+	m := d.m
 	s, listed := m.roster.Standing(node)
 	if listed && s.State == RosterDeleted {
 		return errors.New("it was deleted")
@@ -97,21 +98,21 @@ func (m *Membership) checkAlive(node string, c claim) error {
 		delete(m.members.unlisted, node)
 		return nil
 	}
-	m.recordRefusedClaim(node, c)
+	d.recordRefusedClaim(node, c)
 	return errUnverified
 }
 
 // recordRefusedClaim keeps a refused claim, because the notice that confirms it may still arrive. The caller holds members.mu.
-func (m *Membership) recordRefusedClaim(node string, c claim) {
-	p := m.members.hosts[node]
+func (d delegate) recordRefusedClaim(node string, c claim) {
+	p := d.m.members.hosts[node]
 	if p == nil {
 		p = &member{since: time.Now()}
-		m.members.hosts[node] = p
+		d.m.members.hosts[node] = p
 	}
 	p.refused = c
 	if p.alive && p.addr != c.addr {
-		m.stats.conflicts.Add(1)
-		trySend(m.events, any(conflict{node: node, addresses: [2]netip.AddrPort{p.addr, c.addr}}), &m.stats.dropped)
+		d.m.stats.conflicts.Add(1)
+		trySend(d.m.events, any(conflict{node: node, addresses: [2]netip.AddrPort{p.addr, c.addr}}), &d.m.stats.dropped)
 	}
 }
 
@@ -174,15 +175,16 @@ func (m *Membership) recheckClaim(node string) {
 }
 
 // NotifyJoin is called when a host is alive, this one included.
-func (d delegate) NotifyJoin(n *memberlist.Node) { d.m.updateMember(n, true) }
+func (d delegate) NotifyJoin(n *memberlist.Node) { d.updateMember(n, true) }
 
 // NotifyUpdate is called when a host's meta has changed.
-func (d delegate) NotifyUpdate(n *memberlist.Node) { d.m.updateMember(n, true) }
+func (d delegate) NotifyUpdate(n *memberlist.Node) { d.updateMember(n, true) }
 
 // NotifyLeave is called when a host has failed or left. Only the roster distinguishes the two.
-func (d delegate) NotifyLeave(n *memberlist.Node) { d.m.updateMember(n, false) }
+func (d delegate) NotifyLeave(n *memberlist.Node) { d.updateMember(n, false) }
 
-func (m *Membership) updateMember(n *memberlist.Node, alive bool) {
+func (d delegate) updateMember(n *memberlist.Node, alive bool) {
+	m := d.m
 	info, err := decodeMeta(n.Meta)
 	if err != nil {
 		return // NotifyAlive has refused and counted it

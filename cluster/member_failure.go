@@ -47,7 +47,7 @@ type deathChecker struct {
 // enqueue schedules a check of a host before it is marked failed. It returns false if the host is not in the fleet, or the event queue is
 // full. The caller holds members.mu.
 func (d *deathChecker) enqueue(node string, p *member, inFleet bool) bool {
-	if !inFleet || !p.addr.IsValid() || d.m.leaving.Load() || d.m.ctx.Err() != nil {
+	if !inFleet || !p.addr.IsValid() || d.m.announcer.leaving.Load() || d.m.ctx.Err() != nil {
 		return false
 	}
 	select {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,13 +11,20 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// ownNotice is this host's last notice about itself. It rate-limits bumps of the roster entry: two hosts with the same name would otherwise
-// outbid each other forever.
-type ownNotice struct {
-	notice      Notice
-	fingerprint [32]byte // of the certificate used in the last attempt
-	count       int
-	last        time.Time
+// announcer keeps this host's own notice in the roster up to date. It rate-limits bumps of the roster entry: two hosts with the same name
+// would otherwise outbid each other forever.
+type announcer struct {
+	node, api string
+	roster    *Roster
+	address   func() netip.AddrPort // returns this host's gossip address
+	publish   func(Notice)          // gossips a new notice
+	leaving   atomic.Bool           // set by Leave
+
+	mu          sync.Mutex // held while the notice changes; taken before all other locks
+	notice      Notice     // the last notice that this host signed about itself
+	fingerprint [32]byte   // of the certificate used in the last bump
+	bumps       int
+	lastBump    time.Time
 }
 
 // The first bumpsBeforeBackoff consecutive bumps are immediate; then the delay doubles from firstBumpBackoff to maxBumpBackoff.
@@ -26,38 +34,38 @@ const (
 	maxBumpBackoff     = 10 * time.Minute
 )
 
-func (d ownNotice) canBump(self Signer, now time.Time) bool {
-	if d.count < bumpsBeforeBackoff || d.fingerprint != self.Fingerprint {
+func (a *announcer) canBump(self Signer, now time.Time) bool {
+	if a.bumps < bumpsBeforeBackoff || a.fingerprint != self.Fingerprint {
 		return true
 	}
-	pause := min(firstBumpBackoff<<min(d.count-bumpsBeforeBackoff, 10), maxBumpBackoff)
-	return now.Sub(d.last) >= pause
+	pause := min(firstBumpBackoff<<min(a.bumps-bumpsBeforeBackoff, 10), maxBumpBackoff)
+	return now.Sub(a.lastBump) >= pause
 }
 
-func (d *ownNotice) recordBump(self Signer, now time.Time) {
-	if now.Sub(d.last) > 2*maxBumpBackoff || d.fingerprint != self.Fingerprint {
-		d.count = 0
+func (a *announcer) recordBump(self Signer, now time.Time) {
+	if now.Sub(a.lastBump) > 2*maxBumpBackoff || a.fingerprint != self.Fingerprint {
+		a.bumps = 0
 	}
-	d.count, d.last, d.fingerprint = d.count+1, now, self.Fingerprint
+	a.bumps, a.lastBump, a.fingerprint = a.bumps+1, now, self.Fingerprint
 }
 
 // updateOwnNotice bumps this host's roster entry if the roster is outdated: the host is new or has returned, was reaped or admitted, has a
 // new certificate or address, or lost its disk. A deleted host does nothing.
-func (m *Membership) updateOwnNotice() error {
-	m.bumpMu.Lock()
-	defer m.bumpMu.Unlock()
-	if m.leaving.Load() {
+func (a *announcer) updateOwnNotice() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.leaving.Load() {
 		return nil
 	}
-	self, err := m.roster.auth.Self()
+	self, err := a.roster.auth.Self()
 	if err != nil {
 		return err
 	}
-	now := Notice{Fingerprint: self.Fingerprint, Issued: self.Issued, At: m.members.ownAddress(), API: m.config.API}
-	if !needsBump(m.roster.noticesOf(m.config.Node), m.ownNotice.notice, now) || !m.ownNotice.canBump(self, time.Now()) {
+	now := Notice{Fingerprint: self.Fingerprint, Issued: self.Issued, At: a.address(), API: a.api}
+	if !needsBump(a.roster.noticesOf(a.node), a.notice, now) || !a.canBump(self, time.Now()) {
 		return nil // the rejoin loop tries again
 	}
-	return m.bumpEntryLocked()
+	return a.bumpEntryLocked()
 }
 
 // needsBump compares the roster with this host's last notice and with the notice that it would sign now.
@@ -72,32 +80,33 @@ func needsBump(w hostNotices, last, now Notice) bool {
 }
 
 // BumpRosterEntry gives this host a new roster entry, above all known ones, and gossips it. It returns when the entry is saved.
-func (m *Membership) BumpRosterEntry() error {
-	m.bumpMu.Lock()
-	defer m.bumpMu.Unlock()
-	if err := m.bumpEntryLocked(); err != nil {
+func (m *Membership) BumpRosterEntry() error { return m.announcer.bumpEntry() }
+
+func (a *announcer) bumpEntry() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err := a.bumpEntryLocked(); err != nil {
 		return err
 	}
-	return m.roster.saveUnsaved() // the first entry with a new certificate takes effect without the disk
+	return a.roster.saveUnsaved() // the first entry with a new certificate takes effect without the disk
 }
 
-// bumpEntryLocked returns errOlderCertificate if this host's certificate is outdated. The caller holds bumpMu.
-func (m *Membership) bumpEntryLocked() error {
-	self, err := m.roster.auth.Self()
+// bumpEntryLocked returns errOlderCertificate if this host's certificate is outdated. The caller holds mu.
+func (a *announcer) bumpEntryLocked() error {
+	self, err := a.roster.auth.Self()
 	if err != nil {
 		return err
 	}
-	n, err := m.roster.Say(m.config.Node, RosterMember)
+	n, err := a.roster.Say(a.node, RosterMember)
 	if err != nil && !errors.Is(err, errOlderCertificate) {
 		return err
 	}
-	m.ownNotice.recordBump(self, time.Now())
+	a.recordBump(self, time.Now())
 	if err != nil {
 		return err
 	}
-	m.ownNotice.notice = n
-	m.gossipNotice(n)
-	m.notifyChanged()
+	a.notice = n
+	a.publish(n)
 	return nil
 }
 
@@ -115,12 +124,15 @@ func (m *Membership) Admit(node string) error {
 
 func (m *Membership) publishState(node string, state RosterState) error {
 	n, err := m.roster.Say(node, state)
-	if err != nil {
-		return err
+	if err == nil {
+		m.publishNotice(n)
 	}
+	return err
+}
+
+func (m *Membership) publishNotice(n Notice) {
 	m.gossipNotice(n)
 	m.notifyChanged()
-	return nil
 }
 
 // sendToSomePeers sends a notice directly to some hosts, because this host may stop before gossip has spread it.
