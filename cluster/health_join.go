@@ -94,7 +94,7 @@ func (c *joinChecker) notifyPeers(ctx context.Context, failures []streak.Streak)
 	for _, s := range failures {
 		if addr, err := netip.ParseAddrPort(s.Key); err == nil {
 			calls.Go(func() {
-				api := c.r.config.Membership.apiAt(addr)
+				api := c.apiAt(addr)
 				if err := c.r.config.Peers.postToAddress(ctx, api, pathJoinFailure, []byte(s.Cause)); err != nil {
 					c.r.log.Debug("cannot report to another host that this one cannot join", "address", api, "error", err)
 					return
@@ -108,7 +108,8 @@ func (c *joinChecker) notifyPeers(ctx context.Context, failures []streak.Streak)
 }
 
 // apiAt returns the API address of the host at a gossip address. An unknown host is assumed to use the same API port as this host.
-func (m *Membership) apiAt(addr netip.AddrPort) string {
+func (c *joinChecker) apiAt(addr netip.AddrPort) string {
+	m := c.r.config.Membership
 	if node := m.deaths.failedHostAt(addr); node != "" {
 		return m.roster.noticesOf(node)[sourceSelf].API
 	}
@@ -164,11 +165,11 @@ func (t *memberTable) aliveUnlisted() (all []hostState) {
 
 // recordJoin records the result of a push/pull with an address.
 func (j *rejoiner) recordJoin(addr netip.AddrPort, began time.Time, err error) {
-	if err == nil || j.m.members.aliveCount() > 1 || j.m.isOwnAddress(addr) {
+	if err == nil || j.m.members.aliveCount() > 1 || j.isOwnAddress(addr) {
 		j.failures.End(addr.String())
 		return
 	}
-	j.failures.Fail(addr.String(), j.m.explainJoinFailure(addr, err), began)
+	j.failures.Fail(addr.String(), j.explainJoinFailure(addr, err), began)
 	wake(j.m.reviewHealth)
 }
 
@@ -200,8 +201,8 @@ func (j *rejoiner) pruneFailures(targets []netip.AddrPort) {
 
 // isOwnAddress reports whether an address belongs to this host, even if it does not listen there: its name may resolve to a loopback
 // address, or to an address of the other IP version.
-func (m *Membership) isOwnAddress(addr netip.AddrPort) bool {
-	self := m.members.ownAddress()
+func (j *rejoiner) isOwnAddress(addr netip.AddrPort) bool {
+	self := j.m.members.ownAddress()
 	if addr.Port() != self.Port() || self.Addr().IsLoopback() {
 		return false
 	}
@@ -213,7 +214,7 @@ func (m *Membership) isOwnAddress(addr netip.AddrPort) bool {
 }
 
 // explainJoinFailure returns the cause and fix of a failed push/pull. memberlist keeps only the text of its error.
-func (m *Membership) explainJoinFailure(addr netip.AddrPort, err error) string {
+func (j *rejoiner) explainJoinFailure(addr netip.AddrPort, err error) string {
 	text := strings.TrimSpace(err.Error())
 	cause := sanitizeLine(text[strings.LastIndex(text, ": ")+1:])
 	if strings.HasSuffix(cause, causeTimeout) {
@@ -221,15 +222,15 @@ func (m *Membership) explainJoinFailure(addr netip.AddrPort, err error) string {
 	}
 	switch {
 	case !failedAfterConnect(err) && cause == causeRefused:
-		return fmt.Sprintf("cannot reach %s: %s; start picketd there, correct cluster.join, or open %d and %s", addr, cause, addr.Port(), portOf(m.config.API))
+		return fmt.Sprintf("cannot reach %s: %s; start picketd there, correct cluster.join, or open %d and %s", addr, cause, addr.Port(), portOf(j.m.config.API))
 	case !failedAfterConnect(err):
-		return fmt.Sprintf("cannot reach %s: %s; open %d and %s", addr, cause, addr.Port(), portOf(m.config.API))
+		return fmt.Sprintf("cannot reach %s: %s; open %d and %s", addr, cause, addr.Port(), portOf(j.m.config.API))
 	case cause == causeTimeout:
 		return fmt.Sprintf("%s accepts connections, but does not answer; check the port in cluster.join, and the MTU", addr)
 	case strings.Contains(strings.ToLower(text), "crypt"):
 		return fmt.Sprintf("%s has another gossip key; copy the fleet's key to the file that cluster.gossipKeys names", addr)
 	}
-	return fmt.Sprintf("%s closes the connection: it is not a gossip port of the fleet %q; check cluster.name and cluster.join", addr, m.config.Fleet)
+	return fmt.Sprintf("%s closes the connection: it is not a gossip port of the fleet %q; check cluster.name and cluster.join", addr, j.m.config.Fleet)
 }
 
 // postToAddress posts a message to any host at an address whose certificate the fleet's authorities have signed.

@@ -146,9 +146,9 @@ func (c *linkChecker) checkLink(ctx context.Context, node string, link int) erro
 	m := c.r.config.Membership
 	switch link {
 	case linkPackets:
-		return m.checkPackets(ctx, node)
+		return checkPackets(ctx, m, node)
 	case linkStreams:
-		return m.checkStreams(node)
+		return checkStreams(m, node)
 	case linkConnect:
 		api, _ := m.API(node)
 		conn, err := c.r.config.Peers.config.Dial(ctx, "tcp", api)
@@ -178,7 +178,7 @@ func isBusy(err error) bool {
 
 // checkPackets pings a host. Any packet from it counts as an answer, because Ping does not wait for slow links and busy hosts. A host that
 // only sends packets finds out in its own checks that it receives none.
-func (m *Membership) checkPackets(ctx context.Context, node string) error {
+func checkPackets(ctx context.Context, m *Membership, node string) error {
 	arrived, stop := m.guard.Expect(m.members.addressOf(node))
 	defer stop()
 	for ctx.Err() == nil {
@@ -196,7 +196,7 @@ func (m *Membership) checkPackets(ctx context.Context, node string) error {
 }
 
 // checkStreams connects to a host's gossip port. memberlist ignores a stream that ends after the label.
-func (m *Membership) checkStreams(node string) error {
+func checkStreams(m *Membership, node string) error {
 	conn, err := m.guard.DialTimeout(m.members.addressOf(node).String(), linkCheckTimeout)
 	if err != nil {
 		return err
