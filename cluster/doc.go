@@ -12,7 +12,7 @@
 //   - Roster (roster.go) holds the state of every host that ever was in the fleet. Hosts sign Notices (notice.go); the roster keeps the
 //     highest one of each source: the host itself, and doors. An outdated certificate cannot change what a host said with a newer one.
 //     Everyone who serves or calls other hosts asks Roster.Refused about their certificates.
-//   - Membership (member.go) finds the other hosts (join.go, and meet.go after the start) and detects failed ones, with memberlist, and
+//   - Membership (member.go) finds the other hosts (join.go, and join_fast.go after the start) and detects failed ones, with memberlist, and
 //     replicates the roster. Replication (replication.go) replicates objects and statuses over Peers, which are mutual TLS connections bound
 //     to the node's name.
 //
@@ -47,7 +47,7 @@
 //
 // Anyone with the gossip key can send any message to memberlist, so its messages are not trusted. A host in the roster has signed its
 // addresses, and alive messages with others are refused (member_alive.go). A host that memberlist considers dead is pinged before it counts
-// as failed (member_failure.go), and often in the minute after that, so that it is soon back (search.go). Package gossip refuses traffic
+// as failed (member_failure.go), and often in the minute after that, so that it is soon back (join_fast.go). Package gossip refuses traffic
 // that would crash memberlist, and few hosts that are not in the roster are accepted. Two attacks remain. Whoever answers pings in a host's
 // place, which needs its address or the pings' numbers, makes a failed host look alive. And a host with an empty disk trusts every name
 // until it has the roster; then the host whose name was taken counts as failed while the impostor answers. Neither attack allows a status,

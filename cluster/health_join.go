@@ -1,14 +1,9 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -150,19 +145,6 @@ func (r *Replication) hasLowestName() bool {
 	return !slices.ContainsFunc(r.scheduler.neighbours(), func(node string) bool { return node < r.config.Node })
 }
 
-// aliveUnlisted returns the hosts that gossip and are not in the roster, sorted by name.
-func (t *memberTable) aliveUnlisted() (all []hostState) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for node := range t.unlisted {
-		if p := t.hosts[node]; p != nil && p.alive {
-			all = append(all, hostState{node, p.addr, p.since})
-		}
-	}
-	slices.SortFunc(all, func(a, b hostState) int { return strings.Compare(a.node, b.node) })
-	return all
-}
-
 // recordJoin records the result of a push/pull with an address.
 func (j *rejoiner) recordJoin(addr netip.AddrPort, began time.Time, err error) {
 	if err == nil || j.m.members.aliveCount() > 1 || j.isOwnAddress(addr) {
@@ -231,35 +213,4 @@ func (j *rejoiner) explainJoinFailure(addr netip.AddrPort, err error) string {
 		return fmt.Sprintf("%s has another gossip key; copy the fleet's key to the file that cluster.gossipKeys names", addr)
 	}
 	return fmt.Sprintf("%s closes the connection: it is not a gossip port of the fleet %q; check cluster.name and cluster.join", addr, j.m.config.Fleet)
-}
-
-// postToAddress posts a message to any host at an address whose certificate the fleet's authorities have signed.
-func (p *Peers) postToAddress(ctx context.Context, address, path string, body []byte) error {
-	id := p.config.Identity()
-	// net/http lets a dial and a handshake continue when their request is cancelled.
-	dial := func(_ context.Context, network, address string) (net.Conn, error) {
-		return p.config.Dial(ctx, network, address)
-	}
-	transport := &http.Transport{DialContext: dial, TLSHandshakeTimeout: peerDialTimeout, DisableKeepAlives: true, TLSClientConfig: &tls.Config{
-		Certificates: []tls.Certificate{id.Certificate}, MinVersion: tls.VersionTLS13,
-		InsecureSkipVerify: true, // the host's name is not known: VerifyConnection checks the rest
-		VerifyConnection: func(state tls.ConnectionState) error {
-			cert := state.PeerCertificates[0]
-			chains, err := cert.Verify(x509.VerifyOptions{Roots: id.Authorities})
-			if err != nil {
-				return err
-			}
-			_, err = signerOf(cert)
-			return errors.Join(err, id.Vouches(cert, chains))
-		},
-	}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+address+path, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	res, err := transport.RoundTrip(req)
-	if err != nil {
-		return err
-	}
-	return res.Body.Close()
 }

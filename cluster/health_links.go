@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -256,16 +255,6 @@ func portOf(address string) string {
 // isLive reports whether another host is in the fleet and alive.
 func (r *Replication) isLive(node string) bool {
 	return node != r.config.Node && r.config.Membership.members.isAlive(node) && r.roster.inFleet(node)
-}
-
-// addressOf returns the gossip address of a host, or the zero value if it is unknown.
-func (t *memberTable) addressOf(node string) netip.AddrPort {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if p := t.hosts[node]; p != nil {
-		return p.addr
-	}
-	return netip.AddrPort{}
 }
 
 // addHealthHeaders adds the response headers that the caller's link and join checks need.

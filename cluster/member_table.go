@@ -3,6 +3,7 @@ package cluster
 import (
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -201,4 +202,34 @@ func (p *member) applyClaim(c claim, listed, verified bool) {
 	case !p.alive || !p.verified: // it was accepted before its notice arrived
 		p.alive, p.unverified, p.meta = false, true, meta{}
 	}
+}
+
+// aliveUnlisted returns the hosts that gossip and are not in the roster, sorted by name.
+func (t *memberTable) aliveUnlisted() (all []hostState) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for node := range t.unlisted {
+		if p := t.hosts[node]; p != nil && p.alive {
+			all = append(all, hostState{node, p.addr, p.since})
+		}
+	}
+	slices.SortFunc(all, func(a, b hostState) int { return strings.Compare(a.node, b.node) })
+	return all
+}
+
+// addressOf returns the gossip address of a host, or the zero value if it is unknown.
+func (t *memberTable) addressOf(node string) netip.AddrPort {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.hosts[node]; p != nil {
+		return p.addr
+	}
+	return netip.AddrPort{}
+}
+
+// hostState is a host with its address and the time at which it last became alive or failed.
+type hostState struct {
+	node  string
+	addr  netip.AddrPort
+	since time.Time
 }

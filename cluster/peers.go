@@ -261,3 +261,42 @@ func (p *Peers) doRequest(ctx context.Context, node string, req peerRequest) ([]
 	}
 	return answer, res.Header, nil
 }
+
+// PathRenew is where a host requests the renewal of the connection's client certificate. The agent serves it, not the Replication.
+const PathRenew = PeerPath + "renew"
+
+// AskRenewal asks a host to renew this host's certificate, and returns the renewed certificate (DER).
+func (p *Peers) AskRenewal(ctx context.Context, node string) ([]byte, error) {
+	return p.post(ctx, node, PathRenew, nil, maxCredentialLength)
+}
+
+// postToAddress posts a message to any host at an address whose certificate the fleet's authorities have signed.
+func (p *Peers) postToAddress(ctx context.Context, address, path string, body []byte) error {
+	id := p.config.Identity()
+	// net/http lets a dial and a handshake continue when their request is cancelled.
+	dial := func(_ context.Context, network, address string) (net.Conn, error) {
+		return p.config.Dial(ctx, network, address)
+	}
+	transport := &http.Transport{DialContext: dial, TLSHandshakeTimeout: peerDialTimeout, DisableKeepAlives: true, TLSClientConfig: &tls.Config{
+		Certificates: []tls.Certificate{id.Certificate}, MinVersion: tls.VersionTLS13,
+		InsecureSkipVerify: true, // the host's name is not known: VerifyConnection checks the rest
+		VerifyConnection: func(state tls.ConnectionState) error {
+			cert := state.PeerCertificates[0]
+			chains, err := cert.Verify(x509.VerifyOptions{Roots: id.Authorities})
+			if err != nil {
+				return err
+			}
+			_, err = signerOf(cert)
+			return errors.Join(err, id.Vouches(cert, chains))
+		},
+	}}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+address+path, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	res, err := transport.RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	return res.Body.Close()
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
 	"github.com/picketd/picket/cluster/internal/gossip"
 )
 
