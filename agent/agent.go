@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -25,7 +26,6 @@ import (
 	"github.com/picketd/picket/agent/internal/health"
 	"github.com/picketd/picket/agent/internal/imageshare"
 	"github.com/picketd/picket/agent/internal/metrics"
-	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/usage"
@@ -274,25 +274,6 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	return err
 }
 
-// importTask imports the archives in imagesDir whenever containerd connects, and checks regularly for new archives.
-func (a *Agent) importTask() periodicTask {
-	reported := ""
-	return periodicTask{interval: 30 * time.Second, wake: [2]<-chan struct{}{a.loop.imports}, run: func(ctx context.Context) error {
-		if !a.loop.ContainerdUp.Load() {
-			return nil
-		}
-		err := a.runtime.ImportImages(ctx)
-		if ctx.Err() != nil || errors.Is(err, runtime.ErrUnavailable) || nodes.MessageOf(err) == reported {
-			return nil
-		}
-		if reported = nodes.MessageOf(err); err != nil {
-			a.loop.Warn("ImageImportFailed", err)
-		}
-		a.reportResult(ctx, checkResult{nodes.ConditionImageImport, "InvalidArchive", err})
-		return nil
-	}}
-}
-
 // Alive returns an error if the agent's loop is stuck.
 func (a *Agent) Alive() error {
 	for _, c := range a.liveChecks() {
@@ -369,3 +350,16 @@ func (c *cleanUps) run(log *slog.Logger) {
 
 // containerdName formats a containerd version as Kubernetes does in a Node's status.
 func containerdName(version string) string { return "containerd://" + strings.TrimPrefix(version, "v") }
+
+// beginAudit opens the audit log. It logs one line now, and one when the agent stops.
+func (a *Agent) beginAudit() *slog.Logger {
+	if file := a.cfg.Audit.File; file != "" {
+		_ = os.MkdirAll(filepath.Dir(file), 0o755) // writing the first line reports a failure
+	}
+	log := audit.NewLogger(a.cfg.Logger, a.cfg.Audit.File, a.cfg.Audit.Format, a.metrics.AuditMissing, a.loop.Warn)
+	own := log.With("node", a.cfg.Node.Name)
+	a.audit = own.Handler().(audit.Handler)
+	own.Info("audit", "auditing", "begins", "version", a.cfg.Version)
+	a.cleanUps.add("audit log", func() error { own.Info("audit", "auditing", "ends"); return nil })
+	return log
+}

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"time"
@@ -30,9 +29,6 @@ const (
 	// renewalTimeout limits one request.
 	renewalTimeout = 10 * time.Second
 )
-
-// renewedCert returns the path of this host's renewed certificate.
-func (c Config) renewedCert() string { return filepath.Join(c.DataDir, "renewed.crt") }
 
 // certificateReport returns the certificates for this host's Report; it is empty if the host generated its own.
 func (c Config) certificateReport(id *pki.Identity) nodes.Certificates {

@@ -230,12 +230,6 @@ func (c Config) ImageSources() (inUse []string, problems []error) {
 	return c.runtimeConfig(nil).ImageSources()
 }
 
-// podsDir holds the pods' records and their workers' directories.
-func (c Config) podsDir() string { return filepath.Join(c.DataDir, "pods") }
-
-// seccompDir holds the host's seccomp profiles. Its administrator puts them there.
-func (c Config) seccompDir() string { return filepath.Join(c.DataDir, "seccomp") }
-
 func (c Config) runtimeConfig(log *slog.Logger) runtime.Config {
 	r := c.Runtime
 	return runtime.Config{
@@ -248,9 +242,6 @@ func (c Config) runtimeConfig(log *slog.Logger) runtime.Config {
 		DockerConfig: r.DockerConfig, CredentialProviderConfig: r.ImageCredentialProviderConfig, CredentialProviderBinDir: r.ImageCredentialProviderBinDir,
 	}
 }
-
-// expiringLogsFile returns the file that lists the logs that are kept only for log shippers.
-func (c Config) expiringLogsFile() string { return filepath.Join(c.DataDir, "expiring-logs.json") }
 
 // imageUploadRate returns the bytes per second at which this host sends images. The default leaves half of the link to the pods.
 func (c Config) imageUploadRate() int64 {

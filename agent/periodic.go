@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"maps"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -15,7 +13,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/internal/audit"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/hostinfo"
 	"github.com/picketd/picket/agent/internal/nodes"
@@ -268,19 +265,6 @@ func (a *Agent) logsTask() periodicTask {
 	}}
 }
 
-// beginAudit opens the audit log. It logs one line now, and one when the agent stops.
-func (a *Agent) beginAudit() *slog.Logger {
-	if file := a.cfg.Audit.File; file != "" {
-		_ = os.MkdirAll(filepath.Dir(file), 0o755) // writing the first line reports a failure
-	}
-	log := audit.NewLogger(a.cfg.Logger, a.cfg.Audit.File, a.cfg.Audit.Format, a.metrics.AuditMissing, a.loop.Warn)
-	own := log.With("node", a.cfg.Node.Name)
-	a.audit = own.Handler().(audit.Handler)
-	own.Info("audit", "auditing", "begins", "version", a.cfg.Version)
-	a.cleanUps.add("audit log", func() error { own.Info("audit", "auditing", "ends"); return nil })
-	return log
-}
-
 // pressureTask measures the host's free resources.
 func (a *Agent) pressureTask() periodicTask {
 	imagefs := ""
@@ -303,4 +287,23 @@ func (a *Agent) imageStore(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, core.RuntimeTimeout)
 	defer cancel()
 	return a.runtime.ImageStore(ctx)
+}
+
+// importTask imports the archives in imagesDir whenever containerd connects, and checks regularly for new archives.
+func (a *Agent) importTask() periodicTask {
+	reported := ""
+	return periodicTask{interval: 30 * time.Second, wake: [2]<-chan struct{}{a.loop.imports}, run: func(ctx context.Context) error {
+		if !a.loop.ContainerdUp.Load() {
+			return nil
+		}
+		err := a.runtime.ImportImages(ctx)
+		if ctx.Err() != nil || errors.Is(err, runtime.ErrUnavailable) || nodes.MessageOf(err) == reported {
+			return nil
+		}
+		if reported = nodes.MessageOf(err); err != nil {
+			a.loop.Warn("ImageImportFailed", err)
+		}
+		a.reportResult(ctx, checkResult{nodes.ConditionImageImport, "InvalidArchive", err})
+		return nil
+	}}
 }

@@ -245,3 +245,21 @@ func closeOnError(db *bbolt.DB, err error) error {
 	}
 	return err
 }
+
+// podsDir holds the pods' records and their workers' directories.
+func (c Config) podsDir() string { return filepath.Join(c.DataDir, "pods") }
+
+// seccompDir holds the host's seccomp profiles. Its administrator puts them there.
+func (c Config) seccompDir() string { return filepath.Join(c.DataDir, "seccomp") }
+
+// expiringLogsFile returns the file that lists the logs that are kept only for log shippers.
+func (c Config) expiringLogsFile() string { return filepath.Join(c.DataDir, "expiring-logs.json") }
+
+// renewedCert returns the path of this host's renewed certificate.
+func (c Config) renewedCert() string { return filepath.Join(c.DataDir, "renewed.crt") }
+
+// ownKubeconfig returns the path of the administrator's kubeconfig on a host that is not in a fleet.
+func (c Config) ownKubeconfig() string { return filepath.Join(c.DataDir, "kubeconfig") }
+
+// lastPKI returns the directory with copies of the administrator's certificates that were used last.
+func (c Config) lastPKI() string { return filepath.Join(c.DataDir, "pki.last") }

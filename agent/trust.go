@@ -128,12 +128,6 @@ func (t *trust) saveCopy() {
 	}
 }
 
-// ownKubeconfig returns the path of the administrator's kubeconfig on a host that is not in a fleet.
-func (c Config) ownKubeconfig() string { return filepath.Join(c.DataDir, "kubeconfig") }
-
-// lastPKI returns the directory with copies of the administrator's certificates that were used last.
-func (c Config) lastPKI() string { return filepath.Join(c.DataDir, "pki.last") }
-
 func (c Config) checkIdentity(id *pki.Identity) error {
 	if id.Node() == c.Node.Name {
 		last, _ := pki.ReadIdentity(c.lastPKI(), time.Now())
