@@ -24,7 +24,7 @@ func (h *testHost) loseEverything() {
 	h.t.Helper()
 	h.after(time.Hour) // as it is between two installations: the numbers that make pods' uids begin elsewhere
 	h.stop()
-	if err := errors.Join(os.Remove(filepath.Join(h.dir, "state.db")), os.RemoveAll(h.cfg.podsDir())); err != nil {
+	if err := errors.Join(os.Remove(filepath.Join(h.dir, "state.db")), os.RemoveAll(h.cfg.data().podsDir())); err != nil {
 		h.t.Fatal(err)
 	}
 	h.boot()
@@ -126,9 +126,9 @@ func TestLostRecordAndContainers(t *testing.T) {
 		logs := filepath.Join(h.cfg.Runtime.PodLogs, "default_"+before.Name+"_"+string(before.UID))
 		link := filepath.Join(h.cfg.Runtime.ContainerLogs, "link.log")
 		if err := errors.Join(
-			os.Truncate(filepath.Join(h.cfg.podsDir(), string(before.UID)+".json"), 0),
+			os.Truncate(filepath.Join(h.cfg.data().podsDir(), string(before.UID)+".json"), 0),
 			os.MkdirAll(filepath.Join(logs, "web"), 0o755), os.MkdirAll(filepath.Dir(link), 0o755), os.Symlink(filepath.Join(logs, "web", "0.log"), link),
-			os.Mkdir(filepath.Join(h.cfg.podsDir(), "lost+found"), 0o700),
+			os.Mkdir(filepath.Join(h.cfg.data().podsDir(), "lost+found"), 0o700),
 		); err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +136,7 @@ func TestLostRecordAndContainers(t *testing.T) {
 		h.boot()
 		h.after(time.Minute)
 		after := h.onlyPod()
-		for _, path := range []string{filepath.Join(h.cfg.podsDir(), string(before.UID)), logs, link} {
+		for _, path := range []string{filepath.Join(h.cfg.data().podsDir(), string(before.UID)), logs, link} {
 			if _, err := os.Lstat(path); !errors.Is(err, os.ErrNotExist) {
 				t.Errorf("left behind: %s", path)
 			}
@@ -145,7 +145,7 @@ func TestLostRecordAndContainers(t *testing.T) {
 			t.Errorf("pod %s %+v", after.Name, after.Status)
 		}
 		for _, path := range []string{string(after.UID), string(after.UID) + ".json", string(before.UID) + ".json.corrupt", "lost+found"} {
-			if _, err := os.Stat(filepath.Join(h.cfg.podsDir(), path)); err != nil {
+			if _, err := os.Stat(filepath.Join(h.cfg.data().podsDir(), path)); err != nil {
 				t.Error(err)
 			}
 		}
@@ -236,7 +236,7 @@ func TestPodsOlderThanTheMarkOfTheirConfig(t *testing.T) {
 				h.after(time.Minute)
 				ran := h.running()[0].ID
 				h.stop()
-				if err := age(h, filepath.Join(h.cfg.podsDir(), string(h.onlyPod().UID)+".json")); err != nil {
+				if err := age(h, filepath.Join(h.cfg.data().podsDir(), string(h.onlyPod().UID)+".json")); err != nil {
 					t.Fatal(err)
 				}
 				h.boot()

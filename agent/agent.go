@@ -58,6 +58,7 @@ type Agent struct {
 	audit      audit.Handler
 
 	trust             *trust
+	certs             *certManager
 	server            *api.Server
 	listeners         []net.Listener
 	metricsServer     *http.Server // metrics and health
@@ -117,6 +118,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 		return nil, err
 	}
 	a.loop.levels.Founding.Single = a.trust.own != "" && time.Since(a.loop.State.Created).Abs() < freshStateAge
+	a.certs = &certManager{cfg: cfg, log: a.log, loop: a.loop, fleet: a.fleet, trust: a.trust}
 	a.trust.reportTo(a.loop.Warn)
 	a.reportIgnoredKeys()
 	a.reportFleetKept()
@@ -145,7 +147,7 @@ func (a *Agent) makeDirectories() error {
 	for _, dir := range []struct {
 		key, path string
 		mode      os.FileMode
-	}{{"dataDir", a.cfg.DataDir, 0o700}, {"dataDir", a.cfg.podsDir(), 0o700}, {"runDir", a.cfg.RunDir, 0o755}} {
+	}{{"dataDir", a.cfg.DataDir, 0o700}, {"dataDir", a.cfg.data().podsDir(), 0o700}, {"runDir", a.cfg.RunDir, 0o755}} {
 		if err := os.MkdirAll(dir.path, dir.mode); err != nil {
 			return fmt.Errorf("cannot make %s: %w", dir.key, err)
 		}
@@ -257,7 +259,8 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	group.Go(func() error { return a.server.Serve(ctx, a.listeners...) })
 	group.Go(func() error { return a.serveMetrics(ctx) })
 	if a.dashboardListener != nil {
-		group.Go(func() error { return a.serveDashboard(ctx) })
+		d := dashboardServer{config: a.cfg.Dashboard, node: a.cfg.Node.Name, api: a.server, log: a.log}
+		group.Go(func() error { return d.serve(ctx, a.dashboardListener, a.trust.tlsConfig()) })
 	}
 	a.log.Info("picketd runs", "version", a.cfg.Version, "api", a.cfg.API.Listen, "socket", a.cfg.API.Socket, "metrics", a.cfg.Metrics.Listen, "manifests", a.cfg.Manifests)
 	ready()

@@ -53,7 +53,7 @@ func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {
 func TestPodWhoseVolumeIsDeletedIsReplaced(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox:1", "priorityClassName: system-node-critical\n      volumes: [{name: cache, emptyDir: {}}]"))
-		watch := &volumeWatch{agent: &Agent{loop: h.loop, runtime: h.fake, log: h.loop.Log}}
+		watch := &volumeWatch{housekeeper: &housekeeper{loop: h.loop, runtime: h.fake, log: h.loop.Log}}
 		check := func() {
 			watch.check(t.Context())
 			h.after(time.Minute)
@@ -64,7 +64,7 @@ func TestPodWhoseVolumeIsDeletedIsReplaced(t *testing.T) {
 		if h.onlyPod().UID != old.UID {
 			t.Fatal("an intact pod was replaced")
 		}
-		if err := os.Remove(filepath.Join(h.cfg.podsDir(), string(old.UID), "volumes/cache")); err != nil {
+		if err := os.Remove(filepath.Join(h.cfg.data().podsDir(), string(old.UID), "volumes/cache")); err != nil {
 			t.Fatal(err)
 		}
 		check()

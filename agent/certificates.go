@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/cluster"
@@ -30,6 +32,15 @@ const (
 	renewalTimeout = 10 * time.Second
 )
 
+// certManager reports and renews this host's certificates, and renews the certificates of other hosts. It runs outside the loop.
+type certManager struct {
+	cfg   Config
+	log   *slog.Logger
+	loop  *loop
+	fleet *fleet.Connection
+	trust *trust
+}
+
 // certificateReport returns the certificates for this host's Report; it is empty if the host generated its own.
 func (c Config) certificateReport(id *pki.Identity) nodes.Certificates {
 	if !state.FileExists(c.hostCert()) {
@@ -43,112 +54,112 @@ func (c Config) certificateReport(id *pki.Identity) nodes.Certificates {
 }
 
 // reportCertificates publishes which certificates this host uses.
-func (a *Agent) reportCertificates(ctx context.Context) {
-	now := a.cfg.certificateReport(a.trust.identity())
-	_ = a.loop.Do(ctx, func() error { // fails when the agent ends
-		if report := &a.loop.Node.Report; !reflect.DeepEqual(report.Certificates, now) {
+func (m *certManager) reportCertificates(ctx context.Context) {
+	now := m.cfg.certificateReport(m.trust.identity())
+	_ = m.loop.Do(ctx, func() error { // fails when the agent ends
+		if report := &m.loop.Node.Report; !reflect.DeepEqual(report.Certificates, now) {
 			report.Certificates = now
-			a.loop.hosts.PublishNode(a.loop.Node)
-			a.loop.hosts.SaveReport()
+			m.loop.hosts.PublishNode(m.loop.Node)
+			m.loop.hosts.SaveReport()
 		}
 		return nil
 	})
 }
 
 // renewalTask requests the renewal of this host's certificate when it is due.
-func (a *Agent) renewalTask() periodicTask {
+func (m *certManager) renewalTask() periodicTask {
 	return periodicTask{interval: renewalInterval, atStart: true, run: func(ctx context.Context) error {
-		if a.trust.own != "" {
+		if m.trust.own != "" {
 			return nil
 		}
-		a.reportCertificates(ctx)
-		doors, err := a.findRenewers(ctx)
-		id, now := a.trust.identity(), a.trust.now()
+		m.reportCertificates(ctx)
+		doors, err := m.findRenewers(ctx)
+		id, now := m.trust.identity(), m.trust.now()
 		if leaf := id.Certificate.Leaf; len(doors) > 0 && !now.Before(pki.RenewalDue(leaf)) && now.Before(leaf.NotAfter) {
-			err = a.requestRenewal(ctx, id, doors[rand.N(len(doors))])
+			err = m.requestRenewal(ctx, id, doors[rand.N(len(doors))])
 		}
 		if ctx.Err() == nil {
-			a.trust.setRenewal(len(doors) > 0, err)
+			m.trust.setRenewal(len(doors) > 0, err)
 		}
 		return nil
 	}}
 }
 
 // requestRenewal asks a door to renew this host's certificate, and saves the result.
-func (a *Agent) requestRenewal(ctx context.Context, id *pki.Identity, door string) error {
+func (m *certManager) requestRenewal(ctx context.Context, id *pki.Identity, door string) error {
 	ctx, cancel := context.WithTimeout(ctx, renewalTimeout)
 	defer cancel()
 	var cert *x509.Certificate
 	var err error
-	if door == a.cfg.Node.Name {
-		cert, err = a.renewCertificate(ctx, id.Certificate.Leaf)
+	if door == m.cfg.Node.Name {
+		cert, err = m.renewCertificate(ctx, id.Certificate.Leaf)
 	} else {
 		var answer []byte
-		if answer, err = a.fleet.Peers.AskRenewal(ctx, door); err == nil {
+		if answer, err = m.fleet.Peers.AskRenewal(ctx, door); err == nil {
 			cert, err = x509.ParseCertificate(answer)
 		}
 	}
 	if err == nil {
-		err = id.CanRenew(cert, a.trust.now())
+		err = id.CanRenew(cert, m.trust.now())
 	}
 	if err == nil {
-		err = pki.KeepRenewed(a.cfg.renewedCert(), cert)
+		err = pki.KeepRenewed(m.cfg.data().renewedCert(), cert)
 	}
 	if err != nil {
-		a.log.Warn("this host's certificate is not renewed yet", "by", door, "error", err)
+		m.log.Warn("this host's certificate is not renewed yet", "by", door, "error", err)
 		return fmt.Errorf("%s does not renew it: %w", door, err)
 	}
-	a.log.Info("this host's certificate was renewed", "by", door, "until", cert.NotAfter)
+	m.log.Info("this host's certificate was renewed", "by", door, "until", cert.NotAfter)
 	return nil
 }
 
-func (a *Agent) findRenewers(ctx context.Context) (doors []string, err error) {
-	failed := a.loop.Do(ctx, func() error {
-		doors, err = a.loop.hosts.FindRenewers()
+func (m *certManager) findRenewers(ctx context.Context) (doors []string, err error) {
+	failed := m.loop.Do(ctx, func() error {
+		doors, err = m.loop.hosts.FindRenewers()
 		return nil
 	})
 	return doors, cmp.Or(failed, err)
 }
 
 // renewCertificate renews a certificate if this host has a renewing key, and all hosts would accept the result.
-func (a *Agent) renewCertificate(ctx context.Context, cert *x509.Certificate) (*x509.Certificate, error) {
-	r, err := pki.ReadRenewer(a.cfg.API.PKI)
+func (m *certManager) renewCertificate(ctx context.Context, cert *x509.Certificate) (*x509.Certificate, error) {
+	r, err := pki.ReadRenewer(m.cfg.API.PKI)
 	if err != nil {
 		return nil, err
 	}
-	err = a.loop.Do(ctx, func() error { return a.loop.hosts.TrustedByAll(r.Fingerprint()) })
+	err = m.loop.Do(ctx, func() error { return m.loop.hosts.TrustedByAll(r.Fingerprint()) })
 	if err != nil {
 		return nil, err
 	}
-	return r.Renew(cert, a.trust.now())
+	return r.Renew(cert, m.trust.now())
 }
 
 // peerHandler serves requests from the agents of other hosts.
 func (a *Agent) peerHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(cluster.PeerPath, a.fleet.Replication)
-	mux.HandleFunc("POST "+cluster.PathRenew, a.serveRenewal)
+	mux.HandleFunc("POST "+cluster.PathRenew, a.certs.serveRenewal)
 	a.images.Handle(mux)
 	return mux
 }
 
 // serveRenewal renews the certificate of the connection.
-func (a *Agent) serveRenewal(w http.ResponseWriter, r *http.Request) {
+func (m *certManager) serveRenewal(w http.ResponseWriter, r *http.Request) {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
 		http.Error(w, "this is for other hosts' agents", http.StatusForbidden)
 		return
 	}
 	cert := r.TLS.VerifiedChains[0][0]
-	by, err := a.fleet.Peers.Caller(cert) // refuses deleted hosts
+	by, err := m.fleet.Peers.Caller(cert) // refuses deleted hosts
 	if err == nil {
-		cert, err = a.renewCertificate(r.Context(), cert)
+		cert, err = m.renewCertificate(r.Context(), cert)
 	}
 	if err != nil {
-		a.log.Info("a certificate is not renewed", "host", by.Node, "error", err)
+		m.log.Info("a certificate is not renewed", "host", by.Node, "error", err)
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
-	a.log.Info("renewed the certificate of a host", "host", by.Node, "until", cert.NotAfter)
+	m.log.Info("renewed the certificate of a host", "host", by.Node, "until", cert.NotAfter)
 	_, _ = w.Write(cert.Raw) // the caller retries if this fails
 }
 
@@ -196,18 +207,18 @@ func (a *Agent) gossipKeysTask() periodicTask {
 }
 
 // certificateTask renews self-generated certificates. It reports if the administrator's certificates expire soon or are refused.
-func (a *Agent) certificateTask() periodicTask {
-	return periodicTask{interval: selfRenewalInterval, atStart: true, wake: [2]<-chan struct{}{a.trust.reloaded}, run: func(ctx context.Context) error {
-		if a.trust.own != "" {
-			if err := a.trust.renewOwn(); err != nil {
-				a.trust.warn("CertificateNotRenewed", err)
+func (m *certManager) certificateTask() periodicTask {
+	return periodicTask{interval: selfRenewalInterval, atStart: true, wake: [2]<-chan struct{}{m.trust.reloaded}, run: func(ctx context.Context) error {
+		if m.trust.own != "" {
+			if err := m.trust.renewOwn(); err != nil {
+				m.trust.warn("CertificateNotRenewed", err)
 			}
 			return nil
 		}
-		a.reportCertificates(ctx)
-		reason, message := a.trust.checkCertificates()
-		_ = a.loop.Do(ctx, func() error {
-			a.loop.hosts.SetProblem(nodes.ConditionCertificate, reason, nodes.Shorten(message))
+		m.reportCertificates(ctx)
+		reason, message := m.trust.checkCertificates()
+		_ = m.loop.Do(ctx, func() error {
+			m.loop.hosts.SetProblem(nodes.ConditionCertificate, reason, nodes.Shorten(message))
 			return nil
 		}) // fails when the agent ends
 		return nil

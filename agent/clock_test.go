@@ -62,7 +62,7 @@ func TestBackOffByAClockThatWasAhead(t *testing.T) {
 			h.quiet()
 		}
 		h.stop()
-		path := filepath.Join(h.cfg.podsDir(), string(h.onlyPod().UID), "status.json")
+		path := filepath.Join(h.cfg.data().podsDir(), string(h.onlyPod().UID), "status.json")
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)

@@ -198,7 +198,7 @@ func (c *Config) FillIn(hostname string, exists func(path string) bool) (warning
 // defaultNodeName returns this host's name if node.name is empty. In a fleet, the host keeps its name until both its hostname and its
 // certificate have changed. So neither a certificate copied here by mistake nor a hostname that DHCP has not set yet renames the host.
 func (c *Config) defaultNodeName(hostname string, exists func(path string) bool) string {
-	certified, last := pki.CertifiedNode(c.hostCert()), pki.CertifiedNode(filepath.Join(c.lastPKI(), pki.FileHost))
+	certified, last := pki.CertifiedNode(c.hostCert()), pki.CertifiedNode(filepath.Join(c.data().lastPKI(), pki.FileHost))
 	short, _, _ := strings.Cut(hostname, ".")
 	switch {
 	case !exists(c.hostCert()) || certified == hostname:
@@ -276,7 +276,7 @@ func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, e
 func (c Config) podConfig(env *core.Env) *pod.Config {
 	host := pod.Host{NodeName: env.Node.Name, Hostname: hostinfo.Hostname(), IPs: []string{c.hostIP()}, Allocatable: env.Node.Report.Capacity}
 	return &pod.Config{
-		Runtime: env.Runtime, Objects: core.ConfigReader{Cache: env.Cache}, Host: func() pod.Host { return host }, Dir: c.podsDir(), SeccompDir: c.seccompDir(),
+		Runtime: env.Runtime, Objects: core.ConfigReader{Cache: env.Cache}, Host: func() pod.Host { return host }, Dir: c.data().podsDir(), SeccompDir: c.data().seccompDir(),
 		PodLogs: c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: env.Log, Checks: pod.NewChecks(),
 		FlushLog:         env.Runtime.FlushLog,
 		OnlyFromRegistry: func(p *corev1.Pod) bool { return tags.OnlyFromRegistry(env.Cache, p) },

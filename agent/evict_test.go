@@ -30,7 +30,7 @@ func TestPodsSayNothingOfSecrets(t *testing.T) {
 // measuring runs the measuring of pods on a host until the test ends it.
 func (h *testHost) measuring() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	a := &Agent{loop: h.loop, runtime: h.fake, log: slog.New(slog.DiscardHandler)}
+	a := &housekeeper{loop: h.loop, runtime: h.fake, log: slog.New(slog.DiscardHandler)}
 	done := make(chan struct{})
 	go func() { defer close(done); _ = a.storageTask().repeat(ctx) }()
 	return func() { cancel(); <-done }
@@ -41,7 +41,7 @@ const scratch = `volumes: [{name: scratch, emptyDir: {sizeLimit: 1Mi}}]`
 // fill puts 2 MiB into the pod's emptyDir.
 func (h *testHost) fill(p *corev1.Pod) {
 	h.t.Helper()
-	if err := os.WriteFile(filepath.Join(h.cfg.podsDir(), string(p.UID), "volumes", "scratch", "file"), make([]byte, 2<<20), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(h.cfg.data().podsDir(), string(p.UID), "volumes", "scratch", "file"), make([]byte, 2<<20), 0o600); err != nil {
 		h.t.Fatal(err)
 	}
 }
@@ -76,7 +76,7 @@ func TestEvictedForItsEmptyDir(t *testing.T) {
 		if got := h.eventsOf("FailedDaemonPod"); len(got) != 1 || !strings.Contains(got[0], "Found failed daemon pod default/"+first.Name) {
 			t.Errorf("%q", got)
 		}
-		if _, err := os.Stat(filepath.Join(h.cfg.podsDir(), string(first.UID))); !os.IsNotExist(err) {
+		if _, err := os.Stat(filepath.Join(h.cfg.data().podsDir(), string(first.UID))); !os.IsNotExist(err) {
 			t.Errorf("its files are left: %v", err)
 		}
 		uids, failedFor := map[string]bool{}, time.Duration(0)
@@ -177,7 +177,7 @@ func TestEvictedForItsContainers(t *testing.T) {
 func TestUnlimitedPodsAreNotMeasured(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox:1", "volumes: [{name: scratch, emptyDir: {}}]"))
-		a := &Agent{loop: h.loop, runtime: asks{h.fake, t}, log: slog.New(slog.DiscardHandler)}
+		a := &housekeeper{loop: h.loop, runtime: asks{h.fake, t}, log: slog.New(slog.DiscardHandler)}
 		ctx, cancel := context.WithCancel(context.Background())
 		done := make(chan struct{})
 		go func() { defer close(done); _ = a.storageTask().repeat(ctx) }()

@@ -33,7 +33,7 @@ func TestLogOfAReplacedPodExpires(t *testing.T) {
 		h.boot()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		job := (&Agent{loop: h.loop}).logsTask()
+		job := (&housekeeper{loop: h.loop}).logsTask()
 		go func() { _ = job.repeat(ctx) }()
 		h.after(20 * time.Second)
 		expectLogs("after the update", 1)
@@ -43,7 +43,7 @@ func TestLogOfAReplacedPodExpires(t *testing.T) {
 		replace("busybox:3")
 		expectLogs("after the next update", 1)
 		h.stop()
-		if err := h.cfg.removeFiles(); err != nil {
+		if err := removeFiles(h.cfg); err != nil {
 			t.Fatal(err)
 		}
 		expectLogs("after Uninstall", 0)

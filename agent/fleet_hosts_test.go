@@ -149,6 +149,7 @@ func (h *fleetHost) boot() {
 // agent returns the agent around this host's loop, for what it does beside that.
 func (h *fleetHost) agent() *Agent {
 	a := &Agent{cfg: h.cfg, log: slog.New(slog.NewTextHandler(h.t.Output(), nil)), loop: h.loop, fleet: h.loop.Fleet, trust: h.trust, runtime: h.fake}
+	a.certs = &certManager{cfg: a.cfg, log: a.log, loop: a.loop, fleet: a.fleet, trust: a.trust}
 	a.images = a.newImageShare()
 	return a
 }

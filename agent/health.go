@@ -69,8 +69,8 @@ func (a *Agent) healthTask() periodicTask {
 }
 
 // reportResult publishes the result of a check from outside the loop.
-func (a *Agent) reportResult(ctx context.Context, r checkResult) {
-	_ = a.loop.Do(ctx, func() error { a.loop.hosts.SetProblem(r.condition, r.reason, nodes.MessageOf(r.err)); return nil }) // fails when the agent ends
+func reportResult(ctx context.Context, l *loop, r checkResult) {
+	_ = l.Do(ctx, func() error { l.hosts.SetProblem(r.condition, r.reason, nodes.MessageOf(r.err)); return nil }) // fails when the agent ends
 }
 
 // unreadableObjects returns an error if stored objects are not in effect because they cannot be read.
@@ -91,7 +91,7 @@ func (a *Agent) fleetNameTask() periodicTask {
 	reported := false
 	return periodicTask{interval: 10 * time.Second, run: func(ctx context.Context) error {
 		if err := a.fleet.FleetMismatch(); err != nil || reported {
-			a.reportResult(ctx, checkResult{conditionFleetMismatch, "CertificatesOfAnotherFleet", err})
+			reportResult(ctx, a.loop, checkResult{conditionFleetMismatch, "CertificatesOfAnotherFleet", err})
 			reported = err != nil
 		}
 		return nil

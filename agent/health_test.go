@@ -68,7 +68,7 @@ func TestOtherHostsSeeThatAHostCannotSave(t *testing.T) {
 		a, stop := affected.checkHealth()
 		defer stop()
 		mustSucceed(t, affected.loop.Fleet.DB.Close())
-		a.reportResult(t.Context(), checkResult{nodes.ConditionRestart, "ConfigurationChanged", errors.New("a change to save")})
+		reportResult(t.Context(), a.loop, checkResult{nodes.ConditionRestart, "ConfigurationChanged", errors.New("a change to save")})
 		affected.expectCondition(nodes.ConditionStorage, "database not open")
 		other.expectCondition(nodes.ConditionStorage, "cannot save this host's Node")
 	})
@@ -82,7 +82,7 @@ func TestPersistentErrorIsACondition(t *testing.T) {
 		h.loop.localPods.Pods.Records = os.DevNull
 		h.apply(webOf("busybox:1", ""))
 		h.expectCondition(nodes.ConditionOperation, "default/web")
-		mustSucceed(t, h.do(func() error { h.loop.localPods.Pods.Records = h.cfg.podsDir(); return nil }))
+		mustSucceed(t, h.do(func() error { h.loop.localPods.Pods.Records = h.cfg.data().podsDir(); return nil }))
 		h.expectCondition(nodes.ConditionOperation, "")
 	})
 }
@@ -124,7 +124,7 @@ func TestContainersOfAnUnknownDaemonSetAreACondition(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox:1", ""))
 		h.stop()
-		mustSucceed(t, errors.Join(os.RemoveAll(h.cfg.podsDir()), os.Remove(filepath.Join(h.dir, "state.db"))))
+		mustSucceed(t, errors.Join(os.RemoveAll(h.cfg.data().podsDir()), os.Remove(filepath.Join(h.dir, "state.db"))))
 		h.boot()
 		_, stop := h.checkHealth()
 		defer stop()
@@ -175,7 +175,7 @@ func TestArchiveThatCannotBeImportedIsACondition(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		h.fake.SetFail("import", errors.New("web.tar: unexpected EOF"))
-		go func() { _ = (&Agent{loop: h.loop, runtime: h.fake}).importTask().repeat(ctx) }()
+		go func() { _ = (&housekeeper{loop: h.loop, runtime: h.fake}).importTask().repeat(ctx) }()
 		h.expectCondition(nodes.ConditionImageImport, "web.tar")
 		h.fake.SetFail("import", nil)
 		h.expectCondition(nodes.ConditionImageImport, "")

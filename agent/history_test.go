@@ -135,7 +135,7 @@ func (s *story) start(name string) *storyHost {
 	cfg.Node.Name, cfg.DataDir, cfg.RunDir, cfg.File = name, dir, filepath.Join(dir, "run"), "/etc/picket/picketd.yaml"
 	cfg.Runtime.PodLogs, cfg.Runtime.ContainerLogs, cfg.API.PKI, cfg.address.ip = dir, dir, s.certificate(name), "10.0.0.1"
 	cfg.FillIn(name, func(string) bool { return false })
-	s.must(os.MkdirAll(cfg.podsDir(), 0o700))
+	s.must(os.MkdirAll(cfg.data().podsDir(), 0o700))
 	h := &storyHost{cfg: cfg}
 	s.open(h)
 	return h

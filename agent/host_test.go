@@ -72,7 +72,7 @@ func newTestHost(t *testing.T) *testHost {
 // boot starts the agent; the one before must have been stopped, or killed.
 func (h *testHost) boot() {
 	h.t.Helper()
-	if err := os.MkdirAll(h.cfg.podsDir(), 0o700); err != nil {
+	if err := os.MkdirAll(h.cfg.data().podsDir(), 0o700); err != nil {
 		h.t.Fatal(err)
 	}
 	log := slog.New(slog.NewTextHandler(io.MultiWriter(h.t.Output(), &h.log), &slog.HandlerOptions{Level: h.level}))

@@ -20,7 +20,7 @@ import (
 func (h *testHost) collecting() (m *metrics.Metrics, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	m = metrics.New(prometheus.NewRegistry(), "test", func() metrics.Snapshot { return metrics.Snapshot{} })
-	a := &Agent{loop: h.loop, runtime: h.fake, metrics: m}
+	a := &housekeeper{loop: h.loop, runtime: h.fake, metrics: m}
 	done := make(chan struct{})
 	go func() { defer close(done); _ = a.imageGCTask().repeat(ctx) }()
 	return m, func() { cancel(); <-done }

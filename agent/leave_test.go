@@ -35,7 +35,7 @@ func TestLeaveReportsWhatIsLeft(t *testing.T) {
 		"containerd is down": {func(h *fleetHost) { h.fake.SetDown(true) }, "containerd does not answer"},
 		"the record is lost": {func(h *fleetHost) {
 			h.kill()
-			if err := errors.Join(os.Remove(filepath.Join(h.dir, "state.db")), os.RemoveAll(h.cfg.podsDir())); err != nil {
+			if err := errors.Join(os.Remove(filepath.Join(h.dir, "state.db")), os.RemoveAll(h.cfg.data().podsDir())); err != nil {
 				h.t.Fatal(err)
 			}
 			h.boot()

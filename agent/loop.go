@@ -135,7 +135,7 @@ func (l *loop) createManagers(cfg Config) error {
 	l.fileSync = filesync.New(env, l.hosts, l.secrets, l.registry, l.conflicts, l.tags, l.levels)
 	l.revocations = revocations.New(env, l.levels)
 	set.Config.Tags = l.tags.Digests
-	set.Config.ExpiringLogs = pod.OpenExpiringLogs(set.Config, cfg.expiringLogsFile(), l.Now())
+	set.Config.ExpiringLogs = pod.OpenExpiringLogs(set.Config, cfg.data().expiringLogsFile(), l.Now())
 	return nil
 }
 

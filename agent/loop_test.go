@@ -38,7 +38,7 @@ func TestManifestBecomesAPod(t *testing.T) {
 		if pods, containers := h.pods(), h.fake.List(); len(pods) != 0 || len(containers) != 0 {
 			t.Errorf("left behind: pods %s, containers %v", names(pods), containers)
 		}
-		if entries, _ := os.ReadDir(h.cfg.podsDir()); len(entries) != 0 {
+		if entries, _ := os.ReadDir(h.cfg.data().podsDir()); len(entries) != 0 {
 			t.Errorf("left behind in the pods' directory: %v", entries)
 		}
 		if len(h.loop.specs.Entries) != 0 {
@@ -283,7 +283,7 @@ func TestNothingGrows(t *testing.T) {
 		if n := len(h.fake.List()); n != 1 {
 			t.Errorf("%d containers", n)
 		}
-		if entries, _ := os.ReadDir(h.cfg.podsDir()); len(entries) != 2 {
+		if entries, _ := os.ReadDir(h.cfg.data().podsDir()); len(entries) != 2 {
 			t.Errorf("%d entries in the pods' directory", len(entries))
 		}
 		if n := len(core.ListCached[api.Object](h.loop.Env, events.Resource)); n > events.EventsLimit {
@@ -319,12 +319,12 @@ func TestStrangeEvents(t *testing.T) {
 func TestFailedActionsAreTriedAgain(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		inTheWay := func() {
-			if err := errors.Join(os.Rename(h.cfg.podsDir(), h.cfg.podsDir()+".away"), os.WriteFile(h.cfg.podsDir(), nil, 0o600)); err != nil {
+			if err := errors.Join(os.Rename(h.cfg.data().podsDir(), h.cfg.data().podsDir()+".away"), os.WriteFile(h.cfg.data().podsDir(), nil, 0o600)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		outOfTheWay := func() {
-			if err := errors.Join(os.Remove(h.cfg.podsDir()), os.Rename(h.cfg.podsDir()+".away", h.cfg.podsDir())); err != nil {
+			if err := errors.Join(os.Remove(h.cfg.data().podsDir()), os.Rename(h.cfg.data().podsDir()+".away", h.cfg.data().podsDir())); err != nil {
 				t.Fatal(err)
 			}
 		}

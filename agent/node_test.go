@@ -107,7 +107,7 @@ func TestRulesThatRefusePodsAreShown(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan struct{})
-		a := &Agent{cfg: h.cfg, loop: h.loop, runtime: h.fake}
+		a := &housekeeper{dataDir: h.cfg.DataDir, loop: h.loop, runtime: h.fake}
 		go func() { defer close(ended); _ = a.pressureTask().repeat(ctx) }()
 		for _, refused := range []string{"", "nftables: say this", ""} {
 			h.fake.SetNetworkRefused(refused)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"golang.org/x/net/netutil"
 	authenticationv1 "k8s.io/api/authentication/v1"
 
+	"github.com/picketd/picket/agent/api"
 	pages "github.com/picketd/picket/internal/dashboard"
 )
 
@@ -29,20 +31,28 @@ const (
 	headerRemoteGroup = "X-Remote-Group"
 )
 
-// serveDashboard serves the dashboard until ctx is done.
-func (a *Agent) serveDashboard(ctx context.Context) error {
-	config := a.withBrowserCertificate(a.trust.tlsConfig())
-	handler := pages.New(a.localAPI(a.server.Inside(nil)), a.apiForUser)
+// dashboardServer serves the dashboard, which calls the API in process on behalf of each user.
+type dashboardServer struct {
+	config DashboardConfig
+	node   string
+	api    *api.Server
+	log    *slog.Logger
+}
+
+// serve serves the dashboard until ctx is done. own is the TLS configuration with the host's certificate.
+func (d dashboardServer) serve(ctx context.Context, listener net.Listener, own *tls.Config) error {
+	config := d.config.withBrowserCertificate(own)
+	handler := pages.New(d.localAPI(d.api.Inside(nil)), d.apiForUser)
 	server := &http.Server{
 		Handler: handler, TLSConfig: config, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 3 * time.Minute,
-		MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(a.log.Handler(), slog.LevelDebug),
+		MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(d.log.Handler(), slog.LevelDebug),
 	}
 	stop := context.AfterFunc(ctx, func() {
 		_ = server.Close() // browsers reconnect
 		handler.Close()
 	})
 	defer stop()
-	if err := server.ServeTLS(netutil.LimitListener(a.dashboardListener, maxDashboardConnections), "", ""); !errors.Is(err, http.ErrServerClosed) {
+	if err := server.ServeTLS(netutil.LimitListener(listener, maxDashboardConnections), "", ""); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("cannot serve the dashboard: %w", err)
 	}
 	return nil
@@ -95,8 +105,8 @@ func (c DashboardConfig) certificateError() error {
 }
 
 // withBrowserCertificate serves dashboard.certificate to browsers, which do not accept the host's Ed25519 key. New files need no restart.
-func (a *Agent) withBrowserCertificate(own *tls.Config) *tls.Config {
-	if a.cfg.Dashboard.Certificate == "" {
+func (c DashboardConfig) withBrowserCertificate(own *tls.Config) *tls.Config {
+	if c.Certificate == "" {
 		return own
 	}
 	config := own.Clone()
@@ -105,7 +115,7 @@ func (a *Agent) withBrowserCertificate(own *tls.Config) *tls.Config {
 		if err != nil || slices.Contains(hello.SignatureSchemes, tls.Ed25519) {
 			return present, err
 		}
-		certificate, err := a.cfg.Dashboard.loadCertificate()
+		certificate, err := c.loadCertificate()
 		if err != nil {
 			return nil, err
 		}
@@ -116,22 +126,22 @@ func (a *Agent) withBrowserCertificate(own *tls.Config) *tls.Config {
 	return config
 }
 
-func (a *Agent) localAPI(transport http.RoundTripper) pages.API {
-	return pages.API{Base: &url.URL{Scheme: "https", Host: a.cfg.Node.Name}, RoundTripper: transport}
+func (d dashboardServer) localAPI(transport http.RoundTripper) pages.API {
+	return pages.API{Base: &url.URL{Scheme: "https", Host: d.node}, RoundTripper: transport}
 }
 
 // apiForUser returns the API as the user of the client certificate, or as the user that the reverse proxy identifies. Only admins may
 // impersonate users, so the proxy needs an admin's certificate.
-func (a *Agent) apiForUser(r *http.Request) (pages.API, error) {
-	own := a.server.Inside(r)
-	if a.cfg.Dashboard.Proxy == "" || len(r.TLS.VerifiedChains) == 0 || r.TLS.VerifiedChains[0][0].Subject.CommonName != a.cfg.Dashboard.Proxy {
-		return a.localAPI(own), nil
+func (d dashboardServer) apiForUser(r *http.Request) (pages.API, error) {
+	own := d.api.Inside(r)
+	if d.config.Proxy == "" || len(r.TLS.VerifiedChains) == 0 || r.TLS.VerifiedChains[0][0].Subject.CommonName != d.config.Proxy {
+		return d.localAPI(own), nil
 	}
 	user := r.Header.Get(headerRemoteUser)
 	if user == "" {
 		return pages.API{}, &pages.Refusal{Code: http.StatusUnauthorized, Message: "the reverse proxy names no user in " + headerRemoteUser}
 	}
-	return a.localAPI(impersonator{own, user, r.Header.Values(headerRemoteGroup)}), nil
+	return d.localAPI(impersonator{own, user, r.Header.Values(headerRemoteGroup)}), nil
 }
 
 // impersonator sends requests as kubectl --as does.

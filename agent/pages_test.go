@@ -124,9 +124,8 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 	cfg.Dashboard = DashboardConfig{Listen: "127.0.0.1:0", Certificate: filepath.Join(dir, "dashboard.crt"), Key: filepath.Join(dir, "dashboard.key")}
 	boots(t, cfg, "host-01")
 
-	a := &Agent{cfg: cfg}
 	own := &tls.Config{}
-	config := a.withBrowserCertificate(&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own, nil }})
+	config := cfg.Dashboard.withBrowserCertificate(&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own, nil }})
 	browser := &tls.ClientHelloInfo{SignatureSchemes: []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256}}
 	refuses := func(want string) {
 		t.Helper()

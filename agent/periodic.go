@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"path/filepath"
 	"sync"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/hostinfo"
+	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/tags"
@@ -35,18 +37,11 @@ type periodicTask struct {
 
 // periodicTasks lists all tasks. An error from a task stops the agent.
 func (a *Agent) periodicTasks() []periodicTask {
+	k := &housekeeper{loop: a.loop, runtime: a.runtime, metrics: a.metrics, log: a.log, dataDir: a.cfg.DataDir}
 	return []periodicTask{
-		a.addressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.certificateTask(), a.renewalTask(), a.importTask(), a.pressureTask(), a.imageGCTask(),
-		a.storageTask(), a.logsTask(), a.expiryTask(), a.fleetNameTask(), a.healthTask(),
+		a.addressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.certs.certificateTask(), a.certs.renewalTask(), k.importTask(),
+		k.pressureTask(), k.imageGCTask(), k.storageTask(), k.logsTask(), k.expiryTask(), a.fleetNameTask(), a.healthTask(),
 	}
-}
-
-// expiryTask removes old changes from the cache.
-func (a *Agent) expiryTask() periodicTask {
-	return periodicTask{interval: time.Minute, run: func(context.Context) error {
-		a.loop.Cache.Expire()
-		return nil
-	}}
 }
 
 // repeat runs the task until ctx is done.
@@ -74,6 +69,23 @@ func (j periodicTask) repeat(ctx context.Context) error {
 	}
 }
 
+// housekeeper has the periodic tasks that manage the host's resources: images, disk usage, logs and pressure.
+type housekeeper struct {
+	loop    *loop
+	runtime core.ContainerRuntime
+	metrics *metrics.Metrics
+	log     *slog.Logger
+	dataDir string
+}
+
+// expiryTask removes old changes from the cache.
+func (k *housekeeper) expiryTask() periodicTask {
+	return periodicTask{interval: time.Minute, run: func(context.Context) error {
+		k.loop.Cache.Expire()
+		return nil
+	}}
+}
+
 const (
 	// storageInterval is how often pods with a storage limit are measured. A pod that is slow to measure is measured less often, so that
 	// measuring takes at most 1/storageTimeShare of the time, but at least once in maxStorageInterval.
@@ -84,13 +96,13 @@ const (
 
 // storageTask measures the disk usage of pods that have a limit, and evicts those that exceed it. It also evicts pods whose volumes
 // were deleted.
-func (a *Agent) storageTask() periodicTask {
+func (k *housekeeper) storageTask() periodicTask {
 	due := map[types.UID]time.Time{}
-	volumes := &volumeWatch{agent: a}
+	volumes := &volumeWatch{housekeeper: k}
 	return periodicTask{interval: storageInterval, run: func(ctx context.Context) error {
 		volumes.check(ctx)
 		next := map[types.UID]time.Time{}
-		for _, p := range core.OwnPods(a.loop.Env) {
+		for _, p := range core.OwnPods(k.loop.Env) {
 			if p.DeletionTimestamp != nil || p.Status.Reason == pods.ReasonEvicted || !pod.LimitsStorage(p) {
 				continue
 			}
@@ -98,7 +110,7 @@ func (a *Agent) storageTask() periodicTask {
 				continue
 			}
 			began := time.Now()
-			a.measureStorage(ctx, p)
+			k.measureStorage(ctx, p)
 			next[p.UID] = began.Add(min(storageTimeShare*time.Since(began), maxStorageInterval))
 		}
 		due = next
@@ -107,13 +119,13 @@ func (a *Agent) storageTask() periodicTask {
 }
 
 // measureStorage measures one pod, and evicts it if it exceeds its limit. A failed measurement is repeated in the next period.
-func (a *Agent) measureStorage(ctx context.Context, p *corev1.Pod) {
-	used, err := a.loop.localPods.Pods.Config.Storage(ctx, p, a.runtime.LayerUsage)
+func (k *housekeeper) measureStorage(ctx context.Context, p *corev1.Pod) {
+	used, err := k.loop.localPods.Pods.Config.Storage(ctx, p, k.runtime.LayerUsage)
 	if err != nil {
-		a.log.Debug("cannot measure what a pod takes of the disk", "pod", p.Namespace+"/"+p.Name, "error", err)
+		k.log.Debug("cannot measure what a pod takes of the disk", "pod", p.Namespace+"/"+p.Name, "error", err)
 	}
 	if message := used.Exceeds(p); message != "" {
-		_ = a.loop.Do(ctx, func() error { return a.loop.localPods.EvictUnlessCritical(p.UID, message) }) // EvictPod reports its errors
+		_ = k.loop.Do(ctx, func() error { return k.loop.localPods.EvictUnlessCritical(p.UID, message) }) // EvictPod reports its errors
 	}
 }
 
@@ -122,29 +134,29 @@ const imageGCInterval = 5 * time.Minute
 
 // imageGCTask removes unused images when the disk is nearly full. It runs periodically, when disk pressure begins, and when a pull was
 // refused for lack of space.
-func (a *Agent) imageGCTask() periodicTask {
+func (k *housekeeper) imageGCTask() periodicTask {
 	failed := false
-	return periodicTask{interval: imageGCInterval, wake: [2]<-chan struct{}{a.loop.hosts.DiskPressureBegan, a.runtime.ImageRoomWanted()}, run: func(ctx context.Context) error {
-		if !a.loop.ContainerdUp.Load() {
+	return periodicTask{interval: imageGCInterval, wake: [2]<-chan struct{}{k.loop.hosts.DiskPressureBegan, k.runtime.ImageRoomWanted()}, run: func(ctx context.Context) error {
+		if !k.loop.ContainerdUp.Load() {
 			return nil
 		}
-		c, err := a.collectImages(ctx)
-		a.metrics.Collected(c)
-		a.recordCollection(c, err, failed)
+		c, err := k.collectImages(ctx)
+		k.metrics.Collected(c)
+		k.recordCollection(c, err, failed)
 		if failed && !isGCPostponed(err) {
-			a.reportResult(ctx, checkResult{nodes.ConditionImageGC, "ImageGCFailed", err})
+			reportResult(ctx, k.loop, checkResult{nodes.ConditionImageGC, "ImageGCFailed", err})
 		}
 		failed = err != nil
 		return nil
 	}}
 }
 
-func (a *Agent) collectImages(ctx context.Context) (runtime.ImageCollection, error) {
+func (k *housekeeper) collectImages(ctx context.Context) (runtime.ImageCollection, error) {
 	var pinned []string
-	if err := a.loop.Do(ctx, func() (err error) { pinned, err = a.loop.tags.PinnedImages(); return err }); err != nil {
+	if err := k.loop.Do(ctx, func() (err error) { pinned, err = k.loop.tags.PinnedImages(); return err }); err != nil {
 		return runtime.ImageCollection{}, err
 	}
-	return a.runtime.CollectImages(ctx, pinned)
+	return k.runtime.CollectImages(ctx, pinned)
 }
 
 // isGCPostponed reports whether a collection was skipped, which does not count as a failure.
@@ -153,8 +165,8 @@ func isGCPostponed(err error) bool {
 }
 
 // recordCollection reports the result of a collection with the kubelet's messages. Only the second failure in a row is an event.
-func (a *Agent) recordCollection(c runtime.ImageCollection, err error, failedBefore bool) {
-	l := a.loop
+func (k *housekeeper) recordCollection(c runtime.ImageCollection, err error, failedBefore bool) {
+	l := k.loop
 	if len(c.Removed) > 0 {
 		l.Log.Info("images that nothing uses were removed", "images", c.Removed, "freed", c.Freed, "wanted", c.Wanted)
 	}
@@ -184,15 +196,15 @@ func binarySize(bytes int64) string {
 // volumeWatch evicts pods whose volumes were deleted on the host, as happens when dataDir is emptied. Their DaemonSets then create new
 // pods, with new volumes and another run of the init containers.
 type volumeWatch struct {
-	agent *Agent
+	*housekeeper
 	// checked has the directories that each pod had when its volumes were last found intact.
 	checked map[types.UID]pod.Directories
 }
 
 // check inspects the mounts of new pods, and of pods whose directories have changed. The next call retries failed checks.
 func (w *volumeWatch) check(ctx context.Context) {
-	l := w.agent.loop
-	containers := sync.OnceValues(func() ([]runtime.ContainerStatus, error) { return w.agent.runtime.Containers(ctx) })
+	l := w.loop
+	containers := sync.OnceValues(func() ([]runtime.ContainerStatus, error) { return w.runtime.Containers(ctx) })
 	checked := map[types.UID]pod.Directories{}
 	for _, p := range core.OwnPods(l.Env) {
 		if p.DeletionTimestamp != nil || p.Status.Reason == pods.ReasonEvicted || p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
@@ -219,7 +231,7 @@ func (w *volumeWatch) check(ctx context.Context) {
 			checked[p.UID] = before
 		}
 		if err != nil {
-			w.agent.log.Debug("cannot check a pod's volumes", "pod", p.Namespace+"/"+p.Name, "error", err)
+			w.log.Debug("cannot check a pod's volumes", "pod", p.Namespace+"/"+p.Name, "error", err)
 		}
 	}
 	w.checked = checked
@@ -258,52 +270,52 @@ func mountsDeletedVolume(p *corev1.Pod, containers func() ([]runtime.ContainerSt
 const logExpiryInterval = 10 * time.Second
 
 // logsTask removes the logs of old attempts and removed pods when their pod.LogRetention is over.
-func (a *Agent) logsTask() periodicTask {
+func (k *housekeeper) logsTask() periodicTask {
 	return periodicTask{interval: logExpiryInterval, run: func(context.Context) error {
-		a.loop.localPods.Pods.Config.ExpiringLogs.Expire(time.Now())
+		k.loop.localPods.Pods.Config.ExpiringLogs.Expire(time.Now())
 		return nil
 	}}
 }
 
 // pressureTask measures the host's free resources.
-func (a *Agent) pressureTask() periodicTask {
+func (k *housekeeper) pressureTask() periodicTask {
 	imagefs := ""
 	return periodicTask{interval: pressureInterval, atStart: true, run: func(ctx context.Context) error {
-		if dir, err := a.imageStore(ctx); err == nil { // while containerd is unreachable, the last directory is used
+		if dir, err := k.imageStore(ctx); err == nil { // while containerd is unreachable, the last directory is used
 			imagefs = dir
 		}
-		r := hostinfo.Measure(a.cfg.DataDir, imagefs)
-		refused := nodes.Shorten(a.runtime.NetworkRefused())
-		_ = a.loop.Do(ctx, func() error { // after an error the loop has ended, or the next measurement reports it
-			a.loop.hosts.UpdatePressure(r)
-			a.loop.hosts.SetProblem(nodes.ConditionNetwork, "ForwardingRefused", refused)
+		r := hostinfo.Measure(k.dataDir, imagefs)
+		refused := nodes.Shorten(k.runtime.NetworkRefused())
+		_ = k.loop.Do(ctx, func() error { // after an error the loop has ended, or the next measurement reports it
+			k.loop.hosts.UpdatePressure(r)
+			k.loop.hosts.SetProblem(nodes.ConditionNetwork, "ForwardingRefused", refused)
 			return nil
 		})
 		return nil
 	}}
 }
 
-func (a *Agent) imageStore(ctx context.Context) (string, error) {
+func (k *housekeeper) imageStore(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, core.RuntimeTimeout)
 	defer cancel()
-	return a.runtime.ImageStore(ctx)
+	return k.runtime.ImageStore(ctx)
 }
 
 // importTask imports the archives in imagesDir whenever containerd connects, and checks regularly for new archives.
-func (a *Agent) importTask() periodicTask {
+func (k *housekeeper) importTask() periodicTask {
 	reported := ""
-	return periodicTask{interval: 30 * time.Second, wake: [2]<-chan struct{}{a.loop.imports}, run: func(ctx context.Context) error {
-		if !a.loop.ContainerdUp.Load() {
+	return periodicTask{interval: 30 * time.Second, wake: [2]<-chan struct{}{k.loop.imports}, run: func(ctx context.Context) error {
+		if !k.loop.ContainerdUp.Load() {
 			return nil
 		}
-		err := a.runtime.ImportImages(ctx)
+		err := k.runtime.ImportImages(ctx)
 		if ctx.Err() != nil || errors.Is(err, runtime.ErrUnavailable) || nodes.MessageOf(err) == reported {
 			return nil
 		}
 		if reported = nodes.MessageOf(err); err != nil {
-			a.loop.Warn("ImageImportFailed", err)
+			k.loop.Warn("ImageImportFailed", err)
 		}
-		a.reportResult(ctx, checkResult{nodes.ConditionImageImport, "InvalidArchive", err})
+		reportResult(ctx, k.loop, checkResult{nodes.ConditionImageImport, "InvalidArchive", err})
 		return nil
 	}}
 }

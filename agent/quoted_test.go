@@ -64,7 +64,7 @@ spec:
 			runs("file", "volumes: [{name: made, emptyDir: {}}]\n      initContainers: [{name: maker, image: busybox}]",
 				"env: [{name: PASSWORD, valueFrom: {fileKeyRef: {volumeName: made, path: env, key: P}}}]"))
 		h.after(time.Second)
-		made, err := filepath.Glob(filepath.Join(h.cfg.podsDir(), "*", "volumes", "made"))
+		made, err := filepath.Glob(filepath.Join(h.cfg.data().podsDir(), "*", "volumes", "made"))
 		if err != nil || len(made) != 1 {
 			t.Fatalf("%v %v", made, err)
 		}

@@ -185,7 +185,7 @@ func (h *observerHost) changes() []hostChange {
 		{"a seccomp profile is changed", func(s *corev1.PodSpec) {
 			s.SecurityContext = &corev1.PodSecurityContext{SeccompProfile: &corev1.SeccompProfile{Type: "Localhost", LocalhostProfile: ptr.To("p.json")}}
 		}, func(n int) {
-			h.replace(filepath.Join(h.cfg.seccompDir(), "p.json"), fmt.Sprintf(
+			h.replace(filepath.Join(h.cfg.data().seccompDir(), "p.json"), fmt.Sprintf(
 				`{"defaultAction":"SCMP_ACT_ALLOW","syscalls":[{"names":["mkdir","mkdirat"],"action":"SCMP_ACT_ERRNO","errnoRet":%d}]}`, 1+n%120))
 		}},
 		{"/dev/shm is mounted again", func(s *corev1.PodSpec) { s.HostIPC = true }, func(n int) {

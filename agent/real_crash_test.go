@@ -159,7 +159,7 @@ func (c *crashes) left() map[string]int {
 		"shims": len(c.ownContainerd.Shims()), "log writers": len(runtimetest.ProcessesOf(c.t, "picket-logger", c.dir)), "mounts": len(runtimetest.Mounts(c.dir)),
 	}
 	for what, pattern := range map[string]string{
-		"links": filepath.Join("/sys/class/net", c.cfg.runtimeConfig(c.cfg.Logger).BridgeName(), "brif/*"), "records": filepath.Join(c.cfg.podsDir(), "*"),
+		"links": filepath.Join("/sys/class/net", c.cfg.runtimeConfig(c.cfg.Logger).BridgeName(), "brif/*"), "records": filepath.Join(c.cfg.data().podsDir(), "*"),
 		"addresses": filepath.Join(c.cfg.DataDir, "cni/*/[0-9]*"), "cached results": filepath.Join(c.cfg.DataDir, "cni/cache/results/*"), "namespaces": filepath.Join(c.cfg.RunDir, "pods/*"),
 		"logs": filepath.Join(c.cfg.Runtime.PodLogs, "*"), "links to logs": filepath.Join(c.cfg.Runtime.ContainerLogs, "*"),
 	} {
@@ -185,7 +185,7 @@ func (c *crashes) expires(path string) bool {
 	if target, err := os.Readlink(path); err == nil {
 		path = filepath.Dir(filepath.Dir(target))
 	}
-	list, _ := os.ReadFile(c.cfg.expiringLogsFile()) // missing: nothing expires
+	list, _ := os.ReadFile(c.cfg.data().expiringLogsFile()) // missing: nothing expires
 	return bytes.Contains(list, []byte(`{"pod":"`+filepath.Base(path)+`"}`))
 }
 

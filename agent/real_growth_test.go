@@ -82,7 +82,7 @@ func (h *realHost) footprint(uids []string) map[string]int {
 	}
 	return map[string]int{
 		"goroutines": goruntime.NumGoroutine(), "descriptors": count("/proc/self/fd", ""), "shims": len(shared.containerd.Shims()),
-		"mounts": len(runtimetest.Mounts(h.dir)), "links": count("/sys/class/net/"+h.cfg.runtimeConfig(h.cfg.Logger).BridgeName()+"/brif", ""), "records": count(h.cfg.podsDir(), ""),
+		"mounts": len(runtimetest.Mounts(h.dir)), "links": count("/sys/class/net/"+h.cfg.runtimeConfig(h.cfg.Logger).BridgeName()+"/brif", ""), "records": count(h.cfg.data().podsDir(), ""),
 		"leases": count(h.cfg.DataDir+"/cni", ""), "cgroups": cgroupsOf(uids),
 	}
 }

@@ -70,7 +70,7 @@ func TestRealVolumesOfAnEmptiedDataDir(t *testing.T) {
 		h.must(h.client.AppsV1().DaemonSets("default").Delete(t.Context(), name, metav1.DeleteOptions{}))
 	}
 	h.eventually("nothing is left of the pods", func() bool {
-		left, err := filepath.Glob(filepath.Join(h.cfg.podsDir(), "*"))
+		left, err := filepath.Glob(filepath.Join(h.cfg.data().podsDir(), "*"))
 		return err == nil && len(left)+len(h.containerIDs())+len(runtimetest.Mounts(h.cfg.DataDir)) == 0
 	})
 }

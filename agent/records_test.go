@@ -212,7 +212,7 @@ func TestRecordsOfANewerPicketd(t *testing.T) {
 			withHost(t, func(t *testing.T, h *testHost) {
 				h.apply(webOf("busybox", ""))
 				h.after(time.Minute)
-				ran, path := h.running(), filepath.Join(h.cfg.podsDir(), string(h.onlyPod().UID)+".json")
+				ran, path := h.running(), filepath.Join(h.cfg.data().podsDir(), string(h.onlyPod().UID)+".json")
 				h.stop()
 				b, err := os.ReadFile(path)
 				if err != nil {
@@ -238,7 +238,7 @@ func TestRecordsOfANewerPicketd(t *testing.T) {
 				if told := h.eventsOf("NewerFormat"); len(told) != 1 || !strings.Contains(told[0], path) {
 					t.Errorf("told is %q", told)
 				}
-				if aside, _ := filepath.Glob(filepath.Join(h.cfg.podsDir(), "*.corrupt")); len(aside) > 0 {
+				if aside, _ := filepath.Glob(filepath.Join(h.cfg.data().podsDir(), "*.corrupt")); len(aside) > 0 {
 					t.Errorf("set aside is %q", aside)
 				}
 			})

@@ -64,7 +64,7 @@ func (h *fleetHost) certifyFor(validity time.Duration) {
 // renews runs the jobs for certificates until the test ends or stop is called.
 func (h *fleetHost) renews() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	a := h.agent()
+	a := h.agent().certs
 	ended := make(chan struct{}, 2)
 	for _, j := range []periodicTask{a.certificateTask(), a.renewalTask()} {
 		go func() { _ = j.repeat(ctx); ended <- struct{}{} }()
@@ -129,7 +129,7 @@ func TestTheFleetRenewsCertificates(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := three.leaf()
-		if err := three.agent().requestRenewal(t.Context(), three.trust.identity(), "host-01"); err == nil || !strings.Contains(err.Error(), "was deleted") {
+		if err := three.agent().certs.requestRenewal(t.Context(), three.trust.identity(), "host-01"); err == nil || !strings.Contains(err.Error(), "was deleted") {
 			t.Errorf("a deleted host asks: %v", err)
 		}
 		time.Sleep(time.Minute)

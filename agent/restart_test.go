@@ -112,7 +112,7 @@ func TestDamagedRecord(t *testing.T) {
 		h.apply(webOf("busybox:1", ""))
 		before := h.onlyPod()
 		h.stop()
-		record := filepath.Join(h.cfg.podsDir(), string(before.UID)+".json")
+		record := filepath.Join(h.cfg.data().podsDir(), string(before.UID)+".json")
 		if err := os.WriteFile(record, []byte(`{"pod":`), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -165,7 +165,7 @@ func TestStopSurvivesTheAgent(t *testing.T) {
 // noSpaceFor keeps the next record of a pod from being written: there is no space left.
 func (h *testHost) noSpaceFor(p *corev1.Pod) {
 	h.t.Helper()
-	if err := os.Symlink("/dev/full", filepath.Join(h.cfg.podsDir(), string(p.UID)+".json.new")); err != nil {
+	if err := os.Symlink("/dev/full", filepath.Join(h.cfg.data().podsDir(), string(p.UID)+".json.new")); err != nil {
 		h.t.Fatal(err)
 	}
 }

@@ -252,7 +252,7 @@ func TestAHostThatIsHeardAndDecidesNothing(t *testing.T) {
 			})
 		})
 		_ = last.do(func() error {
-			last.loop.localPods.Pods.Records = last.cfg.podsDir()
+			last.loop.localPods.Pods.Records = last.cfg.data().podsDir()
 			delete(last.loop.localPods.Strays, "stray")
 			return nil
 		})
@@ -275,7 +275,7 @@ func TestAHostThatReturnsAndCannotSaySo(t *testing.T) {
 				h.loop.localPods.Strays["stray"], h.loop.localPods.Pods.Records = h.fake.List(), "/dev/null"
 			},
 			func(h *fleetHost) {
-				h.loop.localPods.Pods.Records = h.cfg.podsDir()
+				h.loop.localPods.Pods.Records = h.cfg.data().podsDir()
 				delete(h.loop.localPods.Strays, "stray")
 			}, false,
 		},
@@ -367,7 +367,7 @@ func TestADiskThatFailsBeforeATurn(t *testing.T) {
 			return func() { _ = h.do(func() error { h.loop.State.DB = db; return nil }) }
 		},
 		"record": func(h *fleetHost) func() {
-			inTheWay := filepath.Join(h.cfg.podsDir(), string(h.ownPod().UID)+".json.new")
+			inTheWay := filepath.Join(h.cfg.data().podsDir(), string(h.ownPod().UID)+".json.new")
 			if err := os.Mkdir(inTheWay, 0o700); err != nil {
 				h.t.Fatal(err)
 			}

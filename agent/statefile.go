@@ -64,7 +64,7 @@ func (n fleetNamer) chooseName() string {
 }
 
 func (n fleetNamer) hasOldState(fleet string) bool {
-	return archive.Owner{Fleet: fleet, Authorities: archive.AuthoritySums(n.trust.identity())}.FindArchived(n.cfg.statePath()) != ""
+	return archive.Owner{Fleet: fleet, Authorities: archive.AuthoritySums(n.trust.identity())}.FindArchived(n.cfg.data().statePath()) != ""
 }
 
 // hasSeedIn reports whether a host of cluster.join is in a fleet.
@@ -85,8 +85,6 @@ func (n fleetNamer) hasSeedIn(fleet string) bool {
 	}
 	return answers
 }
-
-func (c Config) statePath() string { return filepath.Join(c.DataDir, "state.db") }
 
 // isIsolated reports whether a state belongs to a host that has never contacted another host, and has not left its fleet.
 func isIsolated(db *bbolt.DB, of archive.Owner, self string, identity func() *pki.Identity) bool {
@@ -178,7 +176,7 @@ func openStateFile(cfg *Config, t *trust) (*bbolt.DB, error) {
 }
 
 func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
-	path := cfg.statePath()
+	path := cfg.data().statePath()
 	db, damaged, err := cluster.OpenDB(path)
 	if err != nil {
 		return nil, err
@@ -213,9 +211,9 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 		}
 	case same && (alone || was.Fleet == is.Fleet):
 		return db, closeOnError(db, archive.SaveBinding(db, was, is))
-	case isolated && (is.Fleet == fleet.CertifiedFleet(t.identity()) || cfg.hasPods() && cfg.joinsOtherHosts()):
+	case isolated && (is.Fleet == fleet.CertifiedFleet(t.identity()) || cfg.data().hasPods() && cfg.joinsOtherHosts()):
 		to = path + archive.RenamedSuffix + was.Fleet + time.Now().UTC().Format(".20060102T150405.000") // see archive.Manager.RecoverArchived
-	case same && cfg.hasPods():
+	case same && cfg.data().hasPods():
 		cfg.Cluster.Name, is.Fleet = was.Fleet, was.Fleet
 		t.warn("FleetNameChanged", cfg.ignoredNameError())
 		return db, closeOnError(db, archive.SaveBinding(db, was, is))
@@ -232,12 +230,6 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 	return openState(cfg, t) // now there is no state, or this fleet's
 }
 
-// hasPods reports whether there are records of pods.
-func (c Config) hasPods() bool {
-	entries, err := os.ReadDir(c.podsDir())
-	return err != nil || slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasSuffix(e.Name(), ".json") })
-}
-
 // closeOnError closes the file when there is an error.
 func closeOnError(db *bbolt.DB, err error) error {
 	if err != nil {
@@ -246,20 +238,22 @@ func closeOnError(db *bbolt.DB, err error) error {
 	return err
 }
 
-// podsDir holds the pods' records and their workers' directories.
-func (c Config) podsDir() string { return filepath.Join(c.DataDir, "pods") }
+// dataDir is the layout of Config.DataDir.
+type dataDir string
 
-// seccompDir holds the host's seccomp profiles. Its administrator puts them there.
-func (c Config) seccompDir() string { return filepath.Join(c.DataDir, "seccomp") }
+func (c Config) data() dataDir { return dataDir(c.DataDir) }
 
-// expiringLogsFile returns the file that lists the logs that are kept only for log shippers.
-func (c Config) expiringLogsFile() string { return filepath.Join(c.DataDir, "expiring-logs.json") }
+func (d dataDir) join(name string) string  { return filepath.Join(string(d), name) }
+func (d dataDir) statePath() string        { return d.join("state.db") }
+func (d dataDir) podsDir() string          { return d.join("pods") }               // pod records, and the workers' directories
+func (d dataDir) seccompDir() string       { return d.join("seccomp") }            // the administrator's seccomp profiles
+func (d dataDir) expiringLogsFile() string { return d.join("expiring-logs.json") } // lists the logs that are kept only for log shippers
+func (d dataDir) renewedCert() string      { return d.join("renewed.crt") }
+func (d dataDir) ownKubeconfig() string    { return d.join("kubeconfig") } // the administrator's, on a standalone host
+func (d dataDir) lastPKI() string          { return d.join("pki.last") }   // copies of the last valid certificates in api.pki
 
-// renewedCert returns the path of this host's renewed certificate.
-func (c Config) renewedCert() string { return filepath.Join(c.DataDir, "renewed.crt") }
-
-// ownKubeconfig returns the path of the administrator's kubeconfig on a host that is not in a fleet.
-func (c Config) ownKubeconfig() string { return filepath.Join(c.DataDir, "kubeconfig") }
-
-// lastPKI returns the directory with copies of the administrator's certificates that were used last.
-func (c Config) lastPKI() string { return filepath.Join(c.DataDir, "pki.last") }
+// hasPods reports whether there are pod records.
+func (d dataDir) hasPods() bool {
+	entries, err := os.ReadDir(d.podsDir())
+	return err != nil || slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasSuffix(e.Name(), ".json") })
+}

@@ -50,7 +50,7 @@ func newAuthority(t *testing.T) *pki.Authority {
 
 func TestStateBelongsToOneFleet(t *testing.T) {
 	cfg := newTestHost(t).cfg
-	if err := os.MkdirAll(cfg.podsDir(), 0o700); err != nil {
+	if err := os.MkdirAll(cfg.data().podsDir(), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	one, two, three := newAuthority(t), newAuthority(t), newAuthority(t)

@@ -58,7 +58,7 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 	switch _, err := os.Stat(cfg.hostCert()); {
 	case errors.Is(err, fs.ErrNotExist):
 		t.own = filepath.Join(cfg.DataDir, "pki")
-		_ = os.RemoveAll(cfg.lastPKI()) // copies of certificates that were removed must not be used again
+		_ = os.RemoveAll(cfg.data().lastPKI()) // copies of certificates that were removed must not be used again
 		dir = t.own
 		if err := t.renewOwn(); err != nil {
 			return nil, err
@@ -66,7 +66,7 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 	case err != nil:
 		return nil, fmt.Errorf("api.pki: cannot look for this host's certificate: %w", err)
 	default:
-		_ = os.Remove(cfg.ownKubeconfig()) // it belongs to the host's own authority, which users of a fleet do not need
+		_ = os.Remove(cfg.data().ownKubeconfig()) // it belongs to the host's own authority, which users of a fleet do not need
 	}
 	if err := t.loadCertificates(dir, func(err error) {
 		if t.setRefused(err); err == nil {
@@ -83,13 +83,13 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 // that boots in the middle of a renewal must still run its pods.
 func (t *trust) loadCertificates(dir string, report func(error)) error {
 	var err error
-	if t.serving, err = pki.NewRenewedServing(dir, t.cfg.renewedCert(), t.now, report); err == nil {
+	if t.serving, err = pki.NewRenewedServing(dir, t.cfg.data().renewedCert(), t.now, report); err == nil {
 		err = t.cfg.checkIdentity(t.serving.Identity())
 	}
 	if err == nil {
 		return nil
 	}
-	last, lost := pki.NewRenewedServing(t.cfg.lastPKI(), t.cfg.renewedCert(), t.now, report)
+	last, lost := pki.NewRenewedServing(t.cfg.data().lastPKI(), t.cfg.data().renewedCert(), t.now, report)
 	if lost != nil || t.cfg.checkIdentity(last.Identity()) != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (t *trust) saveCopy() {
 		return
 	}
 	err := t.identityCopy.Do(func() error {
-		if err := t.identity().Write(t.cfg.lastPKI()); err != nil {
+		if err := t.identity().Write(t.cfg.data().lastPKI()); err != nil {
 			return fmt.Errorf("a start after half a renewal, or under another hostname, would fail: %w", err)
 		}
 		return nil
@@ -130,7 +130,7 @@ func (t *trust) saveCopy() {
 
 func (c Config) checkIdentity(id *pki.Identity) error {
 	if id.Node() == c.Node.Name {
-		last, _ := pki.ReadIdentity(c.lastPKI(), time.Now())
+		last, _ := pki.ReadIdentity(c.data().lastPKI(), time.Now())
 		return id.Supersedes(last, c.API.PKI)
 	}
 	return fmt.Errorf("api.pki: %s is the certificate of %s, but node.name is %s: copy this host's own certificate there, or make one with picket pki host %[3]s",
@@ -142,7 +142,7 @@ func (c Config) CheckCertificates() error {
 	if _, err := os.Stat(c.hostCert()); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	id, err := pki.ReadRenewedIdentity(c.API.PKI, c.renewedCert(), time.Now())
+	id, err := pki.ReadRenewedIdentity(c.API.PKI, c.data().renewedCert(), time.Now())
 	if err != nil {
 		return fmt.Errorf("api.pki: %w", err)
 	}
@@ -191,7 +191,7 @@ func (t *trust) renewOwn() error {
 		return nil
 	}
 	text := pki.Kubeconfig("https://"+t.serverAddress(), start.CA, start.Admin, fleet, pki.AdminName)
-	path := t.cfg.ownKubeconfig()
+	path := t.cfg.data().ownKubeconfig()
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, text) {
 		return nil
 	}

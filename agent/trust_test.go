@@ -18,7 +18,7 @@ import (
 func TestAStartWithSpoiltCertificates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := newTestHost(t).cfg
-		if err := os.MkdirAll(cfg.podsDir(), 0o700); err != nil {
+		if err := os.MkdirAll(cfg.data().podsDir(), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		fleet := newAuthority(t)
@@ -116,7 +116,7 @@ func TestKubeconfigOfAHostByItself(t *testing.T) {
 		if _, err := newTrust(cfg, slog.New(slog.DiscardHandler)); err != nil {
 			t.Fatal(err)
 		}
-		if there := state.FileExists(cfg.ownKubeconfig()); there == inFleet {
+		if there := state.FileExists(cfg.data().ownKubeconfig()); there == inFleet {
 			t.Errorf("in a fleet: %v, a kubeconfig: %v", inFleet, there)
 		}
 	}

@@ -31,7 +31,7 @@ var ErrInUse = errors.New("picketd is running")
 //
 // If it fails, it can be called again.
 func Uninstall(ctx context.Context, cfg Config) error {
-	state, err := cfg.lockState()
+	state, err := cfg.data().lockState()
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func Uninstall(ctx context.Context, cfg Config) error {
 	_, missing := exec.LookPath("containerd")
 	switch err := waitForContainerd(ctx, rt); {
 	case err == nil:
-		err = cfg.removePods(ctx, rt)
+		err = podRemover{cfg.data(), rt}.removePods(ctx)
 		if err == nil {
 			err = rt.Uninstall(ctx)
 		}
@@ -60,12 +60,12 @@ func Uninstall(ctx context.Context, cfg Config) error {
 	default:
 		return fmt.Errorf("%w on %s: start it first, it has the pods' containers", err, cfg.Runtime.Address)
 	}
-	return cfg.removeFiles()
+	return removeFiles(cfg)
 }
 
 // lockState acquires the lock of a running agent, so that no agent starts before the caller closes the file.
-func (c Config) lockState() (*os.File, error) {
-	f, err := os.Open(filepath.Join(c.DataDir, "state.db"))
+func (d dataDir) lockState() (*os.File, error) {
+	f, err := os.Open(d.statePath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil // no agent was ever started; Close does nothing with nil
 	}
@@ -92,33 +92,39 @@ func waitForContainerd(ctx context.Context, rt *runtime.Runtime) error {
 	return nil
 }
 
+// podRemover removes pods without an agent.
+type podRemover struct {
+	data dataDir
+	rt   *runtime.Runtime
+}
+
 // removePods stops and removes all containers, and tears down their pods.
-func (c Config) removePods(ctx context.Context, rt *runtime.Runtime) error {
-	list, err := rt.Containers(ctx)
+func (p podRemover) removePods(ctx context.Context) error {
+	list, err := p.rt.Containers(ctx)
 	if err != nil {
 		return err
 	}
 	for _, container := range list {
 		if container.State == runtime.ContainerRunning {
-			_ = rt.SignalContainer(ctx, container.ID, "") // SIGKILL follows
+			_ = p.rt.SignalContainer(ctx, container.ID, "") // SIGKILL follows
 		}
 	}
-	if err := c.waitForExit(ctx, rt); err != nil {
+	if err := p.waitForExit(ctx); err != nil {
 		return err
 	}
-	uids, err := rt.PodUIDs(ctx)
+	uids, err := p.rt.PodUIDs(ctx)
 	if err != nil {
 		return err
 	}
 	for _, container := range list {
-		if err := rt.RemoveContainer(ctx, container.ID); err != nil {
+		if err := p.rt.RemoveContainer(ctx, container.ID); err != nil {
 			return err
 		}
 		uids = append(uids, container.PodUID)
 	}
 	slices.Sort(uids)
 	for _, uid := range slices.Compact(uids) {
-		if err := rt.TearDownPod(ctx, runtime.PodConfig{UID: uid}); err != nil {
+		if err := p.rt.TearDownPod(ctx, runtime.PodConfig{UID: uid}); err != nil {
 			return fmt.Errorf("pod %s: %w", uid, err)
 		}
 	}
@@ -126,15 +132,15 @@ func (c Config) removePods(ctx context.Context, rt *runtime.Runtime) error {
 }
 
 // waitForExit waits until every container has exited or its pod's grace period is over.
-func (c Config) waitForExit(ctx context.Context, rt *runtime.Runtime) error {
+func (p podRemover) waitForExit(ctx context.Context) error {
 	began := time.Now()
 	for {
-		list, err := rt.Containers(ctx)
+		list, err := p.rt.Containers(ctx)
 		if err != nil {
 			return err
 		}
 		if !slices.ContainsFunc(list, func(s runtime.ContainerStatus) bool {
-			return s.State == runtime.ContainerRunning && time.Since(began) < c.gracePeriod(s.PodUID)
+			return s.State == runtime.ContainerRunning && time.Since(began) < p.gracePeriod(s.PodUID)
 		}) {
 			return nil
 		}
@@ -147,8 +153,8 @@ func (c Config) waitForExit(ctx context.Context, rt *runtime.Runtime) error {
 }
 
 // gracePeriod returns a pod's grace period, but at most shutdownGrace.
-func (c Config) gracePeriod(uid string) time.Duration {
-	data, err := os.ReadFile(filepath.Join(c.podsDir(), uid+".json"))
+func (p podRemover) gracePeriod(uid string) time.Duration {
+	data, err := os.ReadFile(filepath.Join(p.data.podsDir(), uid+".json"))
 	var r pods.Record
 	if err == nil {
 		err = json.Unmarshal(data, &r)
@@ -160,20 +166,20 @@ func (c Config) gracePeriod(uid string) time.Duration {
 }
 
 // removeFiles removes the pods' logs, picket's files in dataDir and runDir, and the directories that are empty afterwards.
-func (c Config) removeFiles() error {
-	entries, err := os.ReadDir(c.podsDir())
+func removeFiles(c Config) error {
+	entries, err := os.ReadDir(c.data().podsDir())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	files := pod.Config{Dir: c.podsDir(), PodLogs: c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: slog.Default()}
+	files := pod.Config{Dir: c.data().podsDir(), PodLogs: c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: slog.Default()}
 	for _, e := range entries {
 		uid, _, _ := strings.Cut(e.Name(), ".") // of the record, or of the worker's directory
 		if err := files.RemoveLeftovers(uid); err != nil {
 			return err
 		}
 	}
-	pod.OpenExpiringLogs(&files, c.expiringLogsFile(), time.Time{}).Expire(time.Now())
-	own := []string{c.API.Socket, c.generatedStateKey(), c.expiringLogsFile()}
+	pod.OpenExpiringLogs(&files, c.data().expiringLogsFile(), time.Time{}).Expire(time.Now())
+	own := []string{c.API.Socket, c.generatedStateKey(), c.data().expiringLogsFile()}
 	for _, name := range []string{"attach", "exec", "exits", "pods"} {
 		own = append(own, filepath.Join(c.RunDir, name))
 	}

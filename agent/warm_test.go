@@ -122,7 +122,7 @@ func TestWarmPodIsDiscarded(t *testing.T) {
 		if len(h.fake.List()) != pods || len(h.loop.localPods.Pods.ByUID) != pods || len(h.observed().Warm) != 0 {
 			t.Errorf("left: containers %+v, warm %+v, %d pods", h.fake.List(), h.observed().Warm, len(h.loop.localPods.Pods.ByUID))
 		}
-		if records, _ := filepath.Glob(filepath.Join(h.cfg.podsDir(), "*.json")); len(records) != pods {
+		if records, _ := filepath.Glob(filepath.Join(h.cfg.data().podsDir(), "*.json")); len(records) != pods {
 			t.Errorf("records %q", records)
 		}
 	}
@@ -155,7 +155,7 @@ func TestWarmPodIsDiscarded(t *testing.T) {
 		withWarm(t, func(t *testing.T, h *testHost, revision string) {
 			uid := h.onlyWarm().UID
 			h.stop()
-			if err := os.Remove(filepath.Join(h.cfg.podsDir(), uid+".json")); err != nil {
+			if err := os.Remove(filepath.Join(h.cfg.data().podsDir(), uid+".json")); err != nil {
 				t.Fatal(err)
 			}
 			h.boot()
@@ -205,7 +205,7 @@ func TestWarmPodOutlivesTheAgent(t *testing.T) {
 // A record that could not be written says that the pod was never started; what runs says otherwise.
 func TestReleasedPodWhoseRecordIsOld(t *testing.T) {
 	withWarm(t, func(t *testing.T, h *testHost, revision string) {
-		record := filepath.Join(h.cfg.podsDir(), h.onlyWarm().UID+".json")
+		record := filepath.Join(h.cfg.data().podsDir(), h.onlyWarm().UID+".json")
 		warm, err := os.ReadFile(record)
 		if err != nil {
 			t.Fatal(err)
