@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -177,18 +176,6 @@ func (s *Set) Publish(h *Pod) {
 	}
 }
 
-// Of returns the pods of one DaemonSet on this host, without warm pods.
-func (s *Set) Of(name types.NamespacedName) []*Pod {
-	var list []*Pod
-	for _, h := range s.ByUID {
-		if Owner(h.Pod) == name && !h.Warm {
-			list = append(list, h)
-		}
-	}
-	slices.SortFunc(list, func(a, b *Pod) int { return strings.Compare(string(a.Pod.UID), string(b.Pod.UID)) })
-	return list
-}
-
 // Observed returns the planner's input for a DaemonSet's pods on this host.
 func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 	var list []daemonset.Pod
@@ -240,48 +227,6 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 // ContainerStatuses returns the statuses of a pod's containers in the order in which they start, without ephemeral ones.
 func ContainerStatuses(p *corev1.Pod) []corev1.ContainerStatus {
 	return slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses)
-}
-
-// RevisionsOf returns the revisions of a DaemonSet's pods on this host. The history must keep them.
-func (s *Set) RevisionsOf(name types.NamespacedName) []string {
-	var list []string
-	for _, h := range s.Of(name) {
-		list = append(list, h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey])
-	}
-	return list
-}
-
-// Broadcast passes an event to every worker.
-func (s *Set) Broadcast(e runtime.Event) {
-	for _, h := range s.ByUID {
-		if h.Worker != nil {
-			h.Worker.Event(e)
-		}
-	}
-}
-
-func (s *Set) Deliver(e runtime.Event) {
-	if h, ok := s.ByUID[types.UID(e.PodUID)]; ok && h.Worker != nil {
-		h.Worker.Event(e)
-	}
-}
-
-// ObjectsChanged makes the pods of a namespace read their ConfigMaps and Secrets again.
-func (s *Set) ObjectsChanged(namespace string) {
-	for _, h := range s.ByUID {
-		if h.Worker != nil && h.Pod.Namespace == namespace {
-			h.Worker.ObjectsChanged()
-		}
-	}
-}
-
-// ImagesChanged makes the pods of a DaemonSet retry their image pulls immediately.
-func (s *Set) ImagesChanged(name types.NamespacedName) {
-	for _, h := range s.ByUID {
-		if h.Worker != nil && Owner(h.Pod) == name {
-			h.Worker.ImagesChanged()
-		}
-	}
 }
 
 // abandonTimeout limits how long the agent waits for the workers when it stops.

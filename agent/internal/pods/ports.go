@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
-	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 )
 
 // PortWait describes the host port that a pod waits for.
@@ -32,11 +29,6 @@ func (h *Pod) HasPorts() bool {
 	return !h.Warm && h.PortWait.Taken == "" && !h.isReplaceable() && !over
 }
 
-// IsBetweenPods reports whether all pods of a DaemonSet have exited, or it has none.
-func (s *Set) IsBetweenPods(name types.NamespacedName) bool {
-	return !slices.ContainsFunc(s.Of(name), func(h *Pod) bool { return !h.isReplaceable() })
-}
-
 // CommonPort describes a host port that is in both lists; "" if there is none.
 func CommonPort(ours, theirs []corev1.ContainerPort) string {
 	for _, o := range ours {
@@ -56,18 +48,4 @@ func sameAddress(a, b string) bool {
 	other, _ := netip.ParseAddr(b)
 	every := func(ip netip.Addr) bool { return !ip.IsValid() || ip.IsUnspecified() }
 	return every(one) || every(other) || one.Unmap() == other.Unmap()
-}
-
-// OldestFirst returns the matching pods, sorted by creation time.
-func (s *Set) OldestFirst(match func(*Pod) bool) []*Pod {
-	var list []*Pod
-	for _, h := range s.ByUID {
-		if match(h) {
-			list = append(list, h)
-		}
-	}
-	slices.SortFunc(list, func(a, b *Pod) int {
-		return cmp.Or(a.Pod.CreationTimestamp.Compare(b.Pod.CreationTimestamp.Time), strings.Compare(string(a.Pod.UID), string(b.Pod.UID)))
-	})
-	return list
 }

@@ -40,24 +40,3 @@ func (s *Set) stopWithHost(h *Pod, seconds int64, now time.Time) error {
 		Reason: "Terminated", Message: "Pod was terminated in response to imminent node shutdown.", At: now, Grace: pod.Grace(seconds),
 	})
 }
-
-// CountRunning counts the pods that have not exited. Pods without a worker do not count: containerd has not connected, so their state is
-// unknown.
-func (s *Set) CountRunning(uids []types.UID) (n int) {
-	for _, uid := range uids {
-		if h, ok := s.ByUID[uid]; ok && h.Worker != nil && !h.exited {
-			n++
-		}
-	}
-	return n
-}
-
-// HasActive reports whether a DaemonSet has a pod here that is not stopping.
-func (s *Set) HasActive(name types.NamespacedName) bool {
-	for _, h := range s.Of(name) {
-		if h.Stop == nil {
-			return true
-		}
-	}
-	return false
-}

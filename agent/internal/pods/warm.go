@@ -2,7 +2,6 @@ package pods
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -37,19 +36,6 @@ func (h *Pod) targetStage() pod.Stage {
 		return pod.StagePrepared
 	}
 	return pod.StageRun
-}
-
-// oldPodWrites returns the host paths that the predecessors of a warm pod can write to.
-func (s *Set) oldPodWrites(h *Pod) (paths []string) {
-	if !h.Warm {
-		return nil
-	}
-	for _, old := range s.ByUID {
-		if !old.Warm && Owner(old.Pod) == Owner(h.Pod) {
-			paths = append(paths, pod.WritableHostPaths(old.Pod)...)
-		}
-	}
-	return paths
 }
 
 // ActivateIfRunning turns a warm pod into an API Pod if its containers run: it was released, but the disk was too full to record that.
@@ -120,28 +106,6 @@ func (s *Set) DiscardAll(name types.NamespacedName, reason string) {
 	}
 }
 
-// allWarm returns the warm pods of a DaemonSet that are not being dropped.
-func (s *Set) allWarm(name types.NamespacedName) []*Pod {
-	var list []*Pod
-	for _, h := range s.ByUID {
-		if h.Warm && !h.Dropped && Owner(h.Pod) == name {
-			list = append(list, h)
-		}
-	}
-	slices.SortFunc(list, func(a, b *Pod) int { return strings.Compare(string(a.Pod.UID), string(b.Pod.UID)) })
-	return list
-}
-
-// WarmOf returns the warm pod of a revision and a config (see daemonset.View); nil when there is none. A config of "" matches all.
-func (s *Set) WarmOf(name types.NamespacedName, revision, config string) *Pod {
-	for _, h := range s.allWarm(name) {
-		if revisionOf(h.Pod) == revision && (config == "" || h.Pod.Annotations[daemonset.AnnotationConfig] == config) {
-			return h
-		}
-	}
-	return nil
-}
-
 // observedWarm returns the warm pods of a DaemonSet, for the planner.
 func (s *Set) observedWarm(name types.NamespacedName) []daemonset.Warm {
 	var list []daemonset.Warm
@@ -156,19 +120,4 @@ func (s *Set) observedWarm(name types.NamespacedName) []daemonset.Warm {
 		list = append(list, w)
 	}
 	return list
-}
-
-// hasPreparedWarm reports whether a warm pod of a DaemonSet is ready to replace another pod.
-func (s *Set) hasPreparedWarm(name types.NamespacedName) bool {
-	return slices.ContainsFunc(s.allWarm(name), func(h *Pod) bool { return h.prepared && !h.ImagesOnly })
-}
-
-// HasAny reports whether a DaemonSet has any pod here, including warm pods that are being dropped.
-func (s *Set) HasAny(name types.NamespacedName) bool {
-	for _, h := range s.ByUID {
-		if Owner(h.Pod) == name {
-			return true
-		}
-	}
-	return false
 }

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -288,3 +289,16 @@ type LevelReached struct {
 // Contents maps the store key of each object in a manifest file to the contents that the object had before the file's content, when the
 // file was applied here. All contents that the fleet has had since are newer than the file.
 type Contents map[string][]objects.Content
+
+// NewerError reports a record that a newer picketd wrote.
+type NewerError struct{ What string }
+
+func (e *NewerError) Error() string {
+	return e.What + " was written by a newer picketd: this one goes by what it understands of it, and stops nothing"
+}
+
+// FileExists reports whether a path can be accessed.
+func FileExists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
