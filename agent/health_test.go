@@ -79,10 +79,10 @@ func TestPersistentErrorIsACondition(t *testing.T) {
 		a, stop := h.checkHealth()
 		defer stop()
 		mustSucceed(t, h.do(func() error { h.loop.Log = a.log; return nil }))
-		h.loop.localPods.Pods.Records = os.DevNull
+		h.loop.localPods.Pods.Records.Dir = os.DevNull
 		h.apply(webOf("busybox:1", ""))
 		h.expectCondition(nodes.ConditionOperation, "default/web")
-		mustSucceed(t, h.do(func() error { h.loop.localPods.Pods.Records = h.cfg.data().podsDir(); return nil }))
+		mustSucceed(t, h.do(func() error { h.loop.localPods.Pods.Records.Dir = h.cfg.data().podsDir(); return nil }))
 		h.expectCondition(nodes.ConditionOperation, "")
 	})
 }

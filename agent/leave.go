@@ -166,7 +166,7 @@ func (a *Agent) stopPods(ctx context.Context, isCritical bool, grace time.Durati
 	defer ticker.Stop()
 	for {
 		left := 0
-		if err := a.loop.Do(ctx, func() error { left = a.loop.localPods.Pods.CountRunning(ending); return nil }); err != nil || left == 0 {
+		if err := a.loop.Do(ctx, func() error { left = a.loop.localPods.Pods.ByUID.CountRunning(ending); return nil }); err != nil || left == 0 {
 			return err
 		}
 		select {

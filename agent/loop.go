@@ -162,7 +162,7 @@ func (l *loop) run(ctx context.Context) {
 			l.handleRuntimeEvent(ctx, e)
 		case <-l.localPods.Pods.Reported():
 			for _, name := range l.localPods.Pods.ApplyReports(l.Now()) {
-				l.specs.EntryOf(name).Dirty = true
+				l.specs.EntryOf(name).MarkDirty()
 			}
 			l.secrets.InvalidateNeeds()
 		case <-l.Store.News():
@@ -184,12 +184,12 @@ func (l *loop) handleRuntimeEvent(ctx context.Context, e runtime.Event) {
 	case runtime.EventConnected:
 		l.localPods.AdoptNow()
 		l.setConnected(ctx, true) // the next round adopts the running containers, unless that has been done
-		l.localPods.Pods.Broadcast(e)
+		l.localPods.Pods.ByUID.Broadcast(e)
 	case runtime.EventDisconnected:
 		l.setConnected(ctx, false)
-		l.localPods.Pods.Broadcast(e)
+		l.localPods.Pods.ByUID.Broadcast(e)
 	default:
-		l.localPods.Pods.Deliver(e)
+		l.localPods.Pods.ByUID.Deliver(e)
 	}
 }
 

@@ -426,7 +426,8 @@ func TestPlannerPanics(t *testing.T) {
 		h.apply(webOf("busybox:1", ""))
 		if err := h.do(func() error {
 			d := h.loop.specs.EntryOf(types.NamespacedName{Namespace: "default", Name: "web"})
-			d.Revisions, d.Dirty = append(d.Revisions, nil), true
+			d.Revisions = append(d.Revisions, nil)
+			d.MarkDirty()
 			return nil
 		}); err != nil {
 			t.Fatal(err)

@@ -33,12 +33,7 @@ const namespaceDeletionWindow = time.Minute
 func (l *loop) loadObjects() {
 	l.ApplyAll(l.Store.All())
 	clear(l.registry.DeletedNamespaces) // their objects were written after the deletion
-	for name, d := range l.specs.Entries {
-		if d.Object != nil {
-			now, _ := l.progress.CommonOf(name, d)
-			d.LoadedVersion = now.Version()
-		}
-	}
+	l.rollout.RecordLoadedVersions()
 	for _, name := range []string{metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.NamespacePublic} {
 		l.specs.EnsureNamespace(name)
 	}
@@ -147,10 +142,10 @@ func (l *loop) BeforeCommit(writes []cluster.Write) []cluster.Write {
 // applyConfigChange notifies all pods and DaemonSets of a namespace in which a ConfigMap or Secret has changed.
 func (l *loop) applyConfigChange(namespace string) {
 	l.secrets.ContentsChanged()
-	l.localPods.Pods.ObjectsChanged(namespace)
+	l.localPods.Pods.ByUID.ObjectsChanged(namespace)
 	for name, d := range l.specs.Entries {
 		if name.Namespace == namespace {
-			d.ViewStale, d.Dirty = true, true
+			d.InvalidateView()
 			l.specs.PublishRevisions(d)
 		}
 	}
@@ -163,12 +158,7 @@ func (l *loop) applyDaemonSet(object *appsv1.DaemonSet, b objects.Body) {
 			l.Cache.Delete(objects.ResourceRevisions, old.Namespace, old.Name)
 		}
 	}
-	if d.Object != nil {
-		object.Status = d.Object.Status
-	}
-	d.Object, d.Revisions, d.ShownGeneration, d.Known = object, b.Revisions, int64(b.Since), true
-	d.Dirty, d.ViewStale, d.ClassesStale, d.ChangedAt = true, true, true, l.Now()
-	d.ContentsMissingReported = false
+	d.SetObject(object, b.Revisions, int64(b.Since), l.Now())
 	l.secrets.InvalidateNeeds()
 	if err := l.tags.ApplyImages(types.NamespacedName{Namespace: object.Namespace, Name: object.Name}); err != nil {
 		l.Warn("UnreadableObject", err)
@@ -199,7 +189,7 @@ func (l *loop) applyDeletion(ref manifest.Ref) {
 		l.secrets.InvalidateNeeds()
 		l.progress.WavePositions.Set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, daemonset.Position{})
 		l.tags.Digests.Set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, objects.Images{})
-		d.Object, d.Revisions, d.Known, d.Dirty, d.ClassesStale = nil, nil, true, true, true // progress.Manager.OtherPods keeps its copy: other hosts may still have pods
+		d.SetDeleted() // progress.Manager.OtherPods keeps its copy: other hosts may still have pods
 	case manifest.KindNode:
 		n := l.hosts.NodeEntry(ref.Name)
 		n.Written = nil

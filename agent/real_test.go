@@ -222,7 +222,8 @@ func (h *realHost) remove() {
 				_ = a.loop.localPods.Pods.Stop(uid, &zero, "the test is over", time.Now())
 			}
 			for _, d := range a.loop.specs.Entries {
-				d.Object, d.Known, d.Dirty = nil, true, true
+				d.Object, d.Known = nil, true
+				d.MarkDirty()
 			}
 			return nil
 		})

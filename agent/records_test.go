@@ -74,7 +74,7 @@ type record struct {
 func records(t *testing.T, dir string) []record {
 	t.Helper()
 	set, r := pods.New(&pod.Config{Dir: dir}, nil), storedPod()
-	if err := set.Save(r, false); err != nil {
+	if err := set.Records.Save(r, false); err != nil {
 		t.Fatal(err)
 	}
 	written, err := os.ReadFile(filepath.Join(dir, string(r.Pod.UID)+".json"))

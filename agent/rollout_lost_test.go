@@ -242,7 +242,7 @@ func TestAHostThatIsHeardAndDecidesNothing(t *testing.T) {
 		f.runWeb(3)
 		last := f.hosts[2]
 		_ = last.do(func() error {
-			last.loop.localPods.Strays["stray"], last.loop.localPods.Pods.Records = last.fake.List(), "/dev/null"
+			last.loop.localPods.Strays["stray"], last.loop.localPods.Pods.Records.Dir = last.fake.List(), "/dev/null"
 			return nil
 		})
 		f.hosts[0].apply(webOf("busybox:2", ""))
@@ -252,7 +252,7 @@ func TestAHostThatIsHeardAndDecidesNothing(t *testing.T) {
 			})
 		})
 		_ = last.do(func() error {
-			last.loop.localPods.Pods.Records = last.cfg.data().podsDir()
+			last.loop.localPods.Pods.Records.Dir = last.cfg.data().podsDir()
 			delete(last.loop.localPods.Strays, "stray")
 			return nil
 		})
@@ -272,10 +272,10 @@ func TestAHostThatReturnsAndCannotSaySo(t *testing.T) {
 		},
 		"it decides nothing": { // a pod that it cannot keep a record of
 			func(h *fleetHost) {
-				h.loop.localPods.Strays["stray"], h.loop.localPods.Pods.Records = h.fake.List(), "/dev/null"
+				h.loop.localPods.Strays["stray"], h.loop.localPods.Pods.Records.Dir = h.fake.List(), "/dev/null"
 			},
 			func(h *fleetHost) {
-				h.loop.localPods.Pods.Records = h.cfg.data().podsDir()
+				h.loop.localPods.Pods.Records.Dir = h.cfg.data().podsDir()
 				delete(h.loop.localPods.Strays, "stray")
 			}, false,
 		},

@@ -101,7 +101,7 @@ func (m *Manager) clearConflict(key string) {
 	ref, _ := objects.RefOf(key)
 	for name, d := range m.specs.Entries {
 		if name.Namespace == ref.Namespace {
-			d.Dirty = true
+			d.MarkDirty()
 		}
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -57,7 +56,7 @@ func (m *Manager) RefreshMembers() {
 		m.NodeEntry(member.Node)
 	}
 	for _, d := range m.specs.Entries {
-		d.Peers = specs.PeerCache{}
+		d.Peers.Clear()
 	}
 	for name, n := range m.Nodes {
 		was, is := before[name], m.Members[name]

@@ -58,7 +58,7 @@ func (m *Manager) adoptContainers(ctx context.Context) bool {
 		}
 	}
 	m.removeOrphanedNetworks(ctx, byPod)
-	go removeLeftovers(m.Pods.Config, m.Pods.Leftovers(byPod)) // in the background: there may be many files
+	go removeLeftovers(m.Pods.Config, m.Pods.Records.Leftovers(m.Pods.ByUID, byPod)) // in the background: there may be many files
 	m.specs.PlanAll()
 	return true
 }
@@ -146,7 +146,7 @@ func (m *Manager) rebuildRecord(d *specs.Entry, uid types.UID, containers []runt
 	}
 	manifest.DefaultPod(p)
 	h := &pods.Pod{Record: pods.Record{Pod: p}}
-	if err := m.Pods.Save(h.Record, false); err != nil {
+	if err := m.Pods.Records.Save(h.Record, false); err != nil {
 		return nil, err
 	}
 	m.Pods.ByUID[uid] = h

@@ -67,7 +67,7 @@ func (m *Manager) createBare(w api.Write) error {
 		return core.AsStatus(err)
 	}
 	m.Log.Info("Created pod", "pod", p.Namespace+"/"+p.Name, "by", w.Author)
-	m.specs.EntryOf(pods.Owner(p)).Dirty = true
+	m.specs.EntryOf(pods.Owner(p)).MarkDirty()
 	return nil
 }
 
@@ -83,7 +83,7 @@ func (m *Manager) checkReportSize(pods []*corev1.Pod) error {
 
 // StopBarePods stops the bare pods of a deleted namespace. Pods of DaemonSets stop when their DaemonSet is deleted.
 func (m *Manager) StopBarePods(namespace string) {
-	for _, h := range m.Pods.Of(types.NamespacedName{Namespace: namespace}) {
+	for _, h := range m.Pods.ByUID.Of(types.NamespacedName{Namespace: namespace}) {
 		if err := m.Pods.Stop(h.Pod.UID, nil, "its namespace was deleted", m.Now()); err != nil {
 			m.Warn("FailedDelete", err)
 		}

@@ -45,7 +45,7 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 	h.Pod.Spec.EphemeralContainers = wanted.Spec.EphemeralContainers
 	err := m.checkReportSize(m.Pods.ExtraPods())
 	if err == nil && !w.DryRun {
-		if err = m.Pods.Save(h.Record, true); err != nil {
+		if err = m.Pods.Records.Save(h.Record, true); err != nil {
 			err = core.AsStatus(err)
 		}
 	}
@@ -97,7 +97,7 @@ func (m *Manager) deletePod(w api.Write, current api.Object) (api.Object, error)
 		if err := m.Pods.Stop(current.GetUID(), w.GracePeriodSeconds, "deleted by "+w.Author, m.Now()); err != nil {
 			return nil, core.AsStatus(err)
 		}
-		m.specs.EntryOf(pods.Owner(current.(*corev1.Pod))).Dirty = true
+		m.specs.EntryOf(pods.Owner(current.(*corev1.Pod))).MarkDirty()
 	}
 	if now, ok := m.Cache.Get(pods.Resource, w.Namespace, w.Name); ok {
 		return now, nil
@@ -127,6 +127,6 @@ func (m *Manager) EvictPod(uid types.UID, message string, critical bool) error {
 	}
 	m.Log.Warn("pod is evicted", "pod", h.Pod.Namespace+"/"+h.Pod.Name, "reason", message)
 	m.Events.Record(about, corev1.EventTypeWarning, pods.ReasonEvicted, message)
-	m.specs.EntryOf(pods.Owner(h.Pod)).Dirty = true
+	m.specs.EntryOf(pods.Owner(h.Pod)).MarkDirty()
 	return nil
 }

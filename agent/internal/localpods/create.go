@@ -18,7 +18,7 @@ import (
 // loses the pod's record, the planner creates another pod with another name.
 func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Time) (name string, err error) {
 	of := types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}
-	if h := m.Pods.WarmOf(of, action.Revision, d.RestartConfig()); h != nil {
+	if h := m.Pods.ByUID.WarmOf(of, action.Revision, d.RestartConfig()); h != nil {
 		unusable := m.takenPort(h.Pod)
 		if unusable == "" && !h.ImagesOnly && h.Network != "" && h.Network != m.networkInputs(h.Pod) {
 			unusable = "the host's network settings have changed since its network was created"
@@ -38,7 +38,7 @@ func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Ti
 
 // PreparePod creates the warm pod of a revision, or only pulls its images. It reuses an existing warm pod.
 func (m *Manager) PreparePod(name types.NamespacedName, d *specs.Entry, revision string, imagesOnly bool, now time.Time) error {
-	if h := m.Pods.WarmOf(name, revision, d.RestartConfig()); h != nil {
+	if h := m.Pods.ByUID.WarmOf(name, revision, d.RestartConfig()); h != nil {
 		if !imagesOnly && h.ImagesOnly {
 			m.Pods.CompleteWarm(h, m.networkInputs(h.Pod), now)
 		}

@@ -43,7 +43,7 @@ func (m *Manager) takenPort(p *corev1.Pod) string {
 		}
 	}
 	for name, d := range m.specs.Entries {
-		if name == owner || d.Object == nil || !m.Pods.IsBetweenPods(name) {
+		if name == owner || d.Object == nil || !m.Pods.ByUID.IsBetweenPods(name) {
 			continue
 		}
 		if port := pods.CommonPort(wanted, d.Memory.Ports); port != "" {
@@ -58,7 +58,7 @@ func (m *Manager) takenPort(p *corev1.Pod) string {
 
 // PortsOf returns the host ports that a DaemonSet holds here: the ports of its pod or, until the next pod exists, of its last pod.
 func (m *Manager) PortsOf(name types.NamespacedName, placed bool) []corev1.ContainerPort {
-	for _, h := range m.Pods.Of(name) {
+	for _, h := range m.Pods.ByUID.Of(name) {
 		switch {
 		case h.Stop != nil:
 		case h.PortWait.Taken != "":
@@ -96,7 +96,7 @@ func (m *Manager) markUnschedulable(h *pods.Pod, taken string) {
 	h.Pod.Status = corev1.PodStatus{Phase: corev1.PodPending, Message: taken, Conditions: []corev1.PodCondition{ready, scheduled}}
 	m.Pods.Publish(h)
 	m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasonFailedScheduling, noFreePorts+taken)
-	m.specs.EntryOf(pods.Owner(h.Pod)).Dirty = true
+	m.specs.EntryOf(pods.Owner(h.Pod)).MarkDirty()
 }
 
 // AssignFreedPorts starts the pods whose host ports have become free, the oldest first, and updates the status of the other waiting pods.
@@ -106,7 +106,7 @@ func (m *Manager) AssignFreedPorts() (changed bool) {
 		return false
 	}
 	prepared := func(h *pods.Pod) bool { return h.Warm && !h.ImagesOnly && !h.Dropped }
-	for _, h := range m.Pods.OldestFirst(func(h *pods.Pod) bool { return h.StopRequest() == nil && (h.PortWait.Taken != "" || prepared(h)) }) {
+	for _, h := range m.Pods.ByUID.OldestFirst(func(h *pods.Pod) bool { return h.StopRequest() == nil && (h.PortWait.Taken != "" || prepared(h)) }) {
 		taken := m.takenPort(h.Pod)
 		if taken == h.PortWait.Taken {
 			continue
@@ -115,7 +115,7 @@ func (m *Manager) AssignFreedPorts() (changed bool) {
 		switch {
 		case prepared(h): // the planner keeps the old pod while the port is in use
 			h.PortWait.Set(taken, m.Now())
-			m.specs.EntryOf(pods.Owner(h.Pod)).Dirty = true
+			m.specs.EntryOf(pods.Owner(h.Pod)).MarkDirty()
 		case taken == "":
 			h.PortWait = pods.PortWait{}
 			h.Worker.Release()
@@ -139,7 +139,7 @@ func (m *Manager) assignPortsAtStart(byPod map[types.UID][]runtime.ContainerStat
 		}
 		return 2
 	}
-	list := m.Pods.OldestFirst(func(h *pods.Pod) bool { return !h.Warm && h.Worker == nil })
+	list := m.Pods.ByUID.OldestFirst(func(h *pods.Pod) bool { return !h.Warm && h.Worker == nil })
 	slices.SortStableFunc(list, func(a, b *pods.Pod) int { return cmp.Compare(rank(a), rank(b)) })
 	for _, h := range list {
 		h.PortWait.Taken = "not decided yet"

@@ -3,9 +3,7 @@ package pods
 import (
 	"cmp"
 	"slices"
-	"strings"
 
-	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -13,45 +11,53 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Of returns the pods of one DaemonSet on this host, without warm pods.
-func (s *Set) Of(name types.NamespacedName) []*Pod {
-	var list []*Pod
-	for _, h := range s.ByUID {
-		if Owner(h.Pod) == name && !h.Warm {
+// Index has the pods of this host by UID. Its methods find pods and notify their workers.
+type Index map[types.UID]*Pod
+
+// filter returns the matching pods, sorted by UID.
+func (x Index) filter(match func(*Pod) bool) (list []*Pod) {
+	for _, h := range x {
+		if match(h) {
 			list = append(list, h)
 		}
 	}
-	slices.SortFunc(list, func(a, b *Pod) int { return strings.Compare(string(a.Pod.UID), string(b.Pod.UID)) })
+	slices.SortFunc(list, func(a, b *Pod) int { return cmp.Compare(a.Pod.UID, b.Pod.UID) })
 	return list
 }
 
+// Of returns the pods of one DaemonSet on this host, without warm pods.
+func (x Index) Of(name types.NamespacedName) []*Pod {
+	return x.filter(func(h *Pod) bool { return !h.Warm && Owner(h.Pod) == name })
+}
+
 // RevisionsOf returns the revisions of a DaemonSet's pods on this host. The history must keep them.
-func (s *Set) RevisionsOf(name types.NamespacedName) []string {
+func (x Index) RevisionsOf(name types.NamespacedName) []string {
 	var list []string
-	for _, h := range s.Of(name) {
-		list = append(list, h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey])
+	for _, h := range x.Of(name) {
+		list = append(list, revisionOf(h.Pod))
 	}
 	return list
 }
 
 // Broadcast passes an event to every worker.
-func (s *Set) Broadcast(e runtime.Event) {
-	for _, h := range s.ByUID {
+func (x Index) Broadcast(e runtime.Event) {
+	for _, h := range x {
 		if h.Worker != nil {
 			h.Worker.Event(e)
 		}
 	}
 }
 
-func (s *Set) Deliver(e runtime.Event) {
-	if h, ok := s.ByUID[types.UID(e.PodUID)]; ok && h.Worker != nil {
+// Deliver passes a container's event to the worker of its pod.
+func (x Index) Deliver(e runtime.Event) {
+	if h, ok := x[types.UID(e.PodUID)]; ok && h.Worker != nil {
 		h.Worker.Event(e)
 	}
 }
 
 // ObjectsChanged makes the pods of a namespace read their ConfigMaps and Secrets again.
-func (s *Set) ObjectsChanged(namespace string) {
-	for _, h := range s.ByUID {
+func (x Index) ObjectsChanged(namespace string) {
+	for _, h := range x {
 		if h.Worker != nil && h.Pod.Namespace == namespace {
 			h.Worker.ObjectsChanged()
 		}
@@ -59,8 +65,8 @@ func (s *Set) ObjectsChanged(namespace string) {
 }
 
 // ImagesChanged makes the pods of a DaemonSet retry their image pulls immediately.
-func (s *Set) ImagesChanged(name types.NamespacedName) {
-	for _, h := range s.ByUID {
+func (x Index) ImagesChanged(name types.NamespacedName) {
+	for _, h := range x {
 		if h.Worker != nil && Owner(h.Pod) == name {
 			h.Worker.ImagesChanged()
 		}
@@ -68,29 +74,22 @@ func (s *Set) ImagesChanged(name types.NamespacedName) {
 }
 
 // IsBetweenPods reports whether all pods of a DaemonSet have exited, or it has none.
-func (s *Set) IsBetweenPods(name types.NamespacedName) bool {
-	return !slices.ContainsFunc(s.Of(name), func(h *Pod) bool { return !h.isReplaceable() })
+func (x Index) IsBetweenPods(name types.NamespacedName) bool {
+	return !slices.ContainsFunc(x.Of(name), func(h *Pod) bool { return !h.isReplaceable() })
 }
 
 // OldestFirst returns the matching pods, sorted by creation time.
-func (s *Set) OldestFirst(match func(*Pod) bool) []*Pod {
-	var list []*Pod
-	for _, h := range s.ByUID {
-		if match(h) {
-			list = append(list, h)
-		}
-	}
-	slices.SortFunc(list, func(a, b *Pod) int {
-		return cmp.Or(a.Pod.CreationTimestamp.Compare(b.Pod.CreationTimestamp.Time), strings.Compare(string(a.Pod.UID), string(b.Pod.UID)))
-	})
+func (x Index) OldestFirst(match func(*Pod) bool) []*Pod {
+	list := x.filter(match)
+	slices.SortStableFunc(list, func(a, b *Pod) int { return a.Pod.CreationTimestamp.Compare(b.Pod.CreationTimestamp.Time) })
 	return list
 }
 
 // CountRunning counts the pods that have not exited. Pods without a worker do not count: containerd has not connected, so their state is
 // unknown.
-func (s *Set) CountRunning(uids []types.UID) (n int) {
+func (x Index) CountRunning(uids []types.UID) (n int) {
 	for _, uid := range uids {
-		if h, ok := s.ByUID[uid]; ok && h.Worker != nil && !h.exited {
+		if h, ok := x[uid]; ok && h.Worker != nil && !h.exited {
 			n++
 		}
 	}
@@ -98,21 +97,16 @@ func (s *Set) CountRunning(uids []types.UID) (n int) {
 }
 
 // HasActive reports whether a DaemonSet has a pod here that is not stopping.
-func (s *Set) HasActive(name types.NamespacedName) bool {
-	for _, h := range s.Of(name) {
-		if h.Stop == nil {
-			return true
-		}
-	}
-	return false
+func (x Index) HasActive(name types.NamespacedName) bool {
+	return slices.ContainsFunc(x.Of(name), func(h *Pod) bool { return h.Stop == nil })
 }
 
 // oldPodWrites returns the host paths that the predecessors of a warm pod can write to.
-func (s *Set) oldPodWrites(h *Pod) (paths []string) {
+func (x Index) oldPodWrites(h *Pod) (paths []string) {
 	if !h.Warm {
 		return nil
 	}
-	for _, old := range s.ByUID {
+	for _, old := range x {
 		if !old.Warm && Owner(old.Pod) == Owner(h.Pod) {
 			paths = append(paths, pod.WritableHostPaths(old.Pod)...)
 		}
@@ -121,20 +115,13 @@ func (s *Set) oldPodWrites(h *Pod) (paths []string) {
 }
 
 // allWarm returns the warm pods of a DaemonSet that are not being dropped.
-func (s *Set) allWarm(name types.NamespacedName) []*Pod {
-	var list []*Pod
-	for _, h := range s.ByUID {
-		if h.Warm && !h.Dropped && Owner(h.Pod) == name {
-			list = append(list, h)
-		}
-	}
-	slices.SortFunc(list, func(a, b *Pod) int { return strings.Compare(string(a.Pod.UID), string(b.Pod.UID)) })
-	return list
+func (x Index) allWarm(name types.NamespacedName) []*Pod {
+	return x.filter(func(h *Pod) bool { return h.Warm && !h.Dropped && Owner(h.Pod) == name })
 }
 
 // WarmOf returns the warm pod of a revision and a config (see daemonset.View); nil when there is none. A config of "" matches all.
-func (s *Set) WarmOf(name types.NamespacedName, revision, config string) *Pod {
-	for _, h := range s.allWarm(name) {
+func (x Index) WarmOf(name types.NamespacedName, revision, config string) *Pod {
+	for _, h := range x.allWarm(name) {
 		if revisionOf(h.Pod) == revision && (config == "" || h.Pod.Annotations[daemonset.AnnotationConfig] == config) {
 			return h
 		}
@@ -143,16 +130,11 @@ func (s *Set) WarmOf(name types.NamespacedName, revision, config string) *Pod {
 }
 
 // hasPreparedWarm reports whether a warm pod of a DaemonSet is ready to replace another pod.
-func (s *Set) hasPreparedWarm(name types.NamespacedName) bool {
-	return slices.ContainsFunc(s.allWarm(name), func(h *Pod) bool { return h.prepared && !h.ImagesOnly })
+func (x Index) hasPreparedWarm(name types.NamespacedName) bool {
+	return slices.ContainsFunc(x.allWarm(name), func(h *Pod) bool { return h.prepared && !h.ImagesOnly })
 }
 
 // HasAny reports whether a DaemonSet has any pod here, including warm pods that are being dropped.
-func (s *Set) HasAny(name types.NamespacedName) bool {
-	for _, h := range s.ByUID {
-		if Owner(h.Pod) == name {
-			return true
-		}
-	}
-	return false
+func (x Index) HasAny(name types.NamespacedName) bool {
+	return len(x.filter(func(h *Pod) bool { return Owner(h.Pod) == name })) > 0
 }

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -28,12 +27,11 @@ var Resource = schema.GroupResource{Resource: "pods"}
 
 // Set creates, stops and publishes the pods of this host. Only the loop uses it.
 type Set struct {
-	// Records is a directory: <uid>.json in it is a pod's record, <uid>/ belongs to the pod's worker.
-	Records string
+	Records RecordStore
 	Config  *pod.Config
 	cache   *api.Cache
 	log     *slog.Logger
-	ByUID   map[types.UID]*Pod
+	ByUID   Index
 	// UnstableInStatus means that all hosts can read a DaemonSet's status that reports an unstable pod. The first release cannot.
 	UnstableInStatus bool
 
@@ -43,7 +41,7 @@ type Set struct {
 
 // New returns an empty set; Load reads the existing records. config is for the pods' workers, and New sets its callbacks.
 func New(config *pod.Config, cache *api.Cache) *Set {
-	s := &Set{Records: config.Dir, Config: config, cache: cache, log: config.Log, ByUID: map[types.UID]*Pod{}, reports: reports{ready: make(chan struct{}, 1)}}
+	s := &Set{Records: RecordStore{config.Dir}, Config: config, cache: cache, log: config.Log, ByUID: Index{}, reports: reports{ready: make(chan struct{}, 1)}}
 	config.Prefetch = make(chan struct{}, prefetchesAtOnce)
 	s.reportTo(config)
 	return s
@@ -85,7 +83,7 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, now time.Time) error {
 		p.Status.Phase = corev1.PodPending
 	}
 	h := &Pod{Record: Record{Pod: p}, PortWait: waits}
-	if err := s.Save(h.Record, false); err != nil {
+	if err := s.Records.Save(h.Record, false); err != nil {
 		return err
 	}
 	s.ByUID[p.UID] = h
@@ -94,8 +92,9 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, now time.Time) error {
 	return nil
 }
 
+// Start starts the worker of a pod. adopted are its existing containers.
 func (s *Set) Start(h *Pod, adopted []runtime.ContainerStatus) {
-	h.Worker = pod.Start(s.Config, h.Pod.DeepCopy(), pod.Begin{Adopted: adopted, Stop: h.StopRequest(), Stage: h.targetStage(), OldPodWrites: s.oldPodWrites(h)})
+	h.Worker = pod.Start(s.Config, h.Pod.DeepCopy(), pod.Begin{Adopted: adopted, Stop: h.StopRequest(), Stage: h.targetStage(), OldPodWrites: s.ByUID.oldPodWrites(h)})
 	if len(adopted) > 0 && h.targetStage() == pod.StageRun {
 		h.Pod.Status = h.Worker.Status() // before the next plan, which would replace a pod that does not seem to run
 		s.Publish(h)
@@ -114,7 +113,7 @@ func (s *Set) Stop(uid types.UID, grace *int64, reason string, now time.Time) er
 // StopForUpdate stops an available pod in its host's turn. It fails if the record cannot be saved: a restarted agent would assume that the
 // pod stays, and end the turn.
 func (s *Set) StopForUpdate(uid types.UID, reason string, now time.Time) error {
-	return s.stopPod(uid, nil, reason, now, func(_ *Pod, r Record, _ time.Time) error { return s.Save(r, true) })
+	return s.stopPod(uid, nil, reason, now, func(_ *Pod, r Record, _ time.Time) error { return s.Records.Save(r, true) })
 }
 
 func (s *Set) stopPod(uid types.UID, grace *int64, reason string, now time.Time, save func(*Pod, Record, time.Time) error) error {
@@ -131,7 +130,7 @@ func (s *Set) stopPod(uid types.UID, grace *int64, reason string, now time.Time,
 	}
 	seconds = max(seconds, minimumStop)
 	stop := pod.Stop{Deadline: now.Add(pod.Grace(seconds)), Reason: reason}
-	if s.hasPreparedWarm(Owner(h.Pod)) {
+	if s.ByUID.hasPreparedWarm(Owner(h.Pod)) {
 		stop.Linger = HandOverPause
 	}
 	if h.Stop != nil && !stop.Deadline.Before(h.Stop.Deadline) {
@@ -163,13 +162,14 @@ func (s *Set) removePod(h *Pod) {
 		s.Publish(h)
 		return
 	}
-	if err := os.Remove(filepath.Join(s.Records, string(h.Pod.UID)+".json")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(s.Records.pathOf(h.Pod.UID)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("cannot remove the pod's record", "pod", h.Pod.Name, "error", err)
 	}
 	delete(s.ByUID, h.Pod.UID)
 	s.cache.Delete(Resource, h.Pod.Namespace, h.Pod.Name)
 }
 
+// Publish puts a pod into the cache, unless it is warm.
 func (s *Set) Publish(h *Pod) {
 	if !h.Warm {
 		s.cache.Set(Resource, h.APIPod())
@@ -179,7 +179,7 @@ func (s *Set) Publish(h *Pod) {
 // Observed returns the planner's input for a DaemonSet's pods on this host.
 func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 	var list []daemonset.Pod
-	for _, h := range s.Of(name) {
+	for _, h := range s.ByUID.Of(name) {
 		o := daemonset.Pod{
 			UID: string(h.Pod.UID), Name: h.Pod.Name, Revision: h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey],
 			Config: h.Pod.Annotations[daemonset.AnnotationConfig],
@@ -256,7 +256,7 @@ func (s *Set) Abandon() {
 // UpdateOwner makes a DaemonSet the owner of the pods that refer to its name with another UID. The UIDs differ if the DaemonSet was
 // recreated, or the state file was lost, while the pods ran.
 func (s *Set) UpdateOwner(ds *appsv1.DaemonSet) {
-	for _, h := range s.Of(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}) {
+	for _, h := range s.ByUID.Of(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}) {
 		if h.Stop != nil || metav1.GetControllerOf(h.Pod).UID == ds.UID {
 			continue
 		}
@@ -264,7 +264,7 @@ func (s *Set) UpdateOwner(ds *appsv1.DaemonSet) {
 		for i := range h.Pod.OwnerReferences {
 			h.Pod.OwnerReferences[i].UID = ds.UID
 		}
-		if err := s.Save(h.Record, false); err != nil {
+		if err := s.Records.Save(h.Record, false); err != nil {
 			s.log.Warn("pod's record does not name its present owner", "pod", h.Pod.Name, "error", err)
 		}
 		s.Publish(h)
@@ -289,7 +289,7 @@ func (s *Set) BackfillConfig(name types.NamespacedName, config string) {
 		}
 		h.Pod = h.Pod.DeepCopy()
 		metav1.SetMetaDataAnnotation(&h.Pod.ObjectMeta, daemonset.AnnotationConfig, config)
-		if err := s.Save(h.Record, false); err != nil {
+		if err := s.Records.Save(h.Record, false); err != nil {
 			s.log.Warn("a restarted agent will not know of which config this pod is", "pod", h.Pod.Name, "error", err)
 		}
 	}

@@ -42,6 +42,13 @@ type Record struct {
 	Network string `json:"network,omitempty"`
 }
 
+// RecordStore has one file for each pod's Record. If the state file is lost, the records still show which pods run here and why.
+type RecordStore struct {
+	Dir string // <uid>.json is a pod's record; <uid>/ belongs to the pod's worker
+}
+
+func (s RecordStore) pathOf(uid types.UID) string { return filepath.Join(s.Dir, string(uid)+".json") }
+
 // readRecord reads a record. With a NewerError, the record holds what this agent understands; its Pod may be nil.
 func readRecord(path, uid string) (r Record, err error) {
 	b, err := os.ReadFile(path)
@@ -64,20 +71,19 @@ func readRecord(path, uid string) (r Record, err error) {
 	return r, err
 }
 
-// Load reads the records. It renames and reports unreadable records; the labels of their containers then decide what happens to the pods. A
+// readAll reads all records. It renames and reports unreadable records; the labels of their containers then decide what happens to the pods. A
 // stopping pod gets at most its grace period from now on, even if the clock was ahead when its deadline was set.
-func (s *Set) Load(now time.Time) []error {
-	entries, err := os.ReadDir(s.Records)
+func (s RecordStore) readAll(now time.Time) (records []Record, errs []error) {
+	entries, err := os.ReadDir(s.Dir)
 	if err != nil {
-		return []error{fmt.Errorf("cannot read the pods of this host: %w", err)}
+		return nil, []error{fmt.Errorf("cannot read the pods of this host: %w", err)}
 	}
-	var errs []error
 	for _, e := range entries {
 		uid, isRecord := strings.CutSuffix(e.Name(), ".json")
 		if !isRecord {
 			continue
 		}
-		path := filepath.Join(s.Records, e.Name())
+		path := filepath.Join(s.Dir, e.Name())
 		r, err := readRecord(path, uid)
 		if newer := (*state.NewerError)(nil); errors.As(err, &newer) {
 			if errs = append(errs, err); r.Pod == nil {
@@ -93,22 +99,30 @@ func (s *Set) Load(now time.Time) []error {
 				r.Stop.Deadline = latest
 			}
 		}
-		p := &Pod{Record: r}
-		s.ByUID[r.Pod.UID] = p
-		s.Publish(p)
+		records = append(records, r)
+	}
+	return records, errs
+}
+
+// Load fills the set from the records, and returns the errors of unreadable records.
+func (s *Set) Load(now time.Time) []error {
+	records, errs := s.Records.readAll(now)
+	for _, r := range records {
+		s.ByUID[r.Pod.UID] = &Pod{Record: r}
+		s.Publish(s.ByUID[r.Pod.UID])
 	}
 	return errs
 }
 
 // Leftovers returns the uids of pods that have a directory, but neither a record nor containers.
-func (s *Set) Leftovers(byPod map[types.UID][]runtime.ContainerStatus) []string {
-	entries, err := os.ReadDir(s.Records)
+func (s RecordStore) Leftovers(known Index, byPod map[types.UID][]runtime.ContainerStatus) []string {
+	entries, err := os.ReadDir(s.Dir)
 	if err != nil {
-		return nil // Load has reported it
+		return nil // Set.Load has reported it
 	}
 	var uids []string
 	for _, e := range entries {
-		_, recorded := s.ByUID[types.UID(e.Name())]
+		_, recorded := known[types.UID(e.Name())]
 		_, used := byPod[types.UID(e.Name())]
 		if e.IsDir() && !recorded && !used && uuid.Validate(e.Name()) == nil {
 			uids = append(uids, e.Name())
@@ -118,17 +132,17 @@ func (s *Set) Leftovers(byPod map[types.UID][]runtime.ContainerStatus) []string 
 }
 
 // Save writes a record. With durable, the record survives a power cut too.
-func (s *Set) Save(r Record, durable bool) error {
+func (s RecordStore) Save(r Record, durable bool) error {
 	r.Format = RecordFormat
 	b, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	if err := file.ReplaceState(filepath.Join(s.Records, string(r.Pod.UID)+".json"), b, durable); err != nil {
+	if err := file.ReplaceState(s.pathOf(r.Pod.UID), b, durable); err != nil {
 		if in := (*fs.PathError)(nil); errors.As(err, &in) {
 			err = in.Err // without the path, which has the pod's uid: the next attempt has another uid, but the same problem
 		}
-		return fmt.Errorf("cannot write the pod's record in %s: %w", s.Records, err)
+		return fmt.Errorf("cannot write the pod's record in %s: %w", s.Dir, err)
 	}
 	return nil
 }
@@ -138,8 +152,8 @@ const saveRetryInterval = 5 * time.Second
 
 // saveStopping saves the record of a pod that must stop. If the pod may stop without its record, the record is saved later.
 func (s *Set) saveStopping(h *Pod, r Record, now time.Time) error {
-	err := s.Save(r, true)
-	if h.unsaved = mayStopUnsaved(err, Owner(h.Pod).Name == ""); h.unsaved {
+	err := s.Records.Save(r, true)
+	if h.unsaved = mayStopUnsaved(err, IsBare(h.Pod)); h.unsaved {
 		s.log.Warn("a pod ends before that is on disk", "pod", h.Pod.Name, "error", err)
 		s.saveAt = now.Add(saveRetryInterval)
 		return nil
@@ -150,8 +164,8 @@ func (s *Set) saveStopping(h *Pod, r Record, now time.Time) error {
 // mayStopUnsaved reports whether a pod stops although saving its record failed with err. Stopping the pod may be what frees a full disk. If
 // the agent restarts before the record is saved, the pod may run again until the planner stops it again. No planner does that for a bare
 // pod, whose record cannot be removed from a read-only disk either.
-func mayStopUnsaved(err error, lone bool) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) && !lone
+func mayStopUnsaved(err error, bare bool) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) && !bare
 }
 
 // RetrySaves saves the records that could not be saved before.
@@ -161,7 +175,7 @@ func (s *Set) RetrySaves(now time.Time) {
 	}
 	s.saveAt = time.Time{}
 	for _, h := range s.ByUID {
-		if h.unsaved = h.unsaved && s.Save(h.Record, true) != nil; h.unsaved {
+		if h.unsaved = h.unsaved && s.Records.Save(h.Record, true) != nil; h.unsaved {
 			s.saveAt = now.Add(saveRetryInterval)
 		}
 	}

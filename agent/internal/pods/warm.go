@@ -81,7 +81,7 @@ func (s *Set) activateWarm(h *Pod, now time.Time) {
 // saveWarm writes the record of a pod that is, or just was, warm. It only logs an error: an agent that finds containers without a record
 // removes them, or claims them if they run.
 func (s *Set) saveWarm(h *Pod) {
-	if err := s.Save(h.Record, false); err != nil {
+	if err := s.Records.Save(h.Record, false); err != nil {
 		s.log.Warn("a restarted agent will not know this pod", "pod", h.Pod.Name, "error", err)
 	}
 }
@@ -101,7 +101,7 @@ func (s *Set) Discard(uid types.UID, reason string) {
 
 // DiscardAll drops all warm pods of a DaemonSet.
 func (s *Set) DiscardAll(name types.NamespacedName, reason string) {
-	for _, h := range s.allWarm(name) {
+	for _, h := range s.ByUID.allWarm(name) {
 		s.Discard(h.Pod.UID, reason)
 	}
 }
@@ -109,7 +109,7 @@ func (s *Set) DiscardAll(name types.NamespacedName, reason string) {
 // observedWarm returns the warm pods of a DaemonSet, for the planner.
 func (s *Set) observedWarm(name types.NamespacedName) []daemonset.Warm {
 	var list []daemonset.Warm
-	for _, h := range s.allWarm(name) {
+	for _, h := range s.ByUID.allWarm(name) {
 		w := daemonset.Warm{
 			UID: string(h.Pod.UID), Since: h.Since, Revision: revisionOf(h.Pod), Config: h.Pod.Annotations[daemonset.AnnotationConfig],
 			ImagesOnly: h.ImagesOnly, Prepared: h.prepared, Trouble: h.problem, TroubleSince: h.problemSince,

@@ -21,7 +21,7 @@ func (m *Manager) PeersOf(d *specs.Entry) (map[string]daemonset.PeerStatus, map[
 	m.refreshPeers(d)
 	all, peers := d.Peers.ByHost, d.Peers.Peers
 	if d.Classes.Count[daemonset.ClassPending] == 0 {
-		d.Peers = specs.PeerCache{}
+		d.Peers.Clear()
 	}
 	return all, peers
 }

@@ -83,7 +83,7 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	if d.Classes.Count[daemonset.ClassPending] > 0 {
 		m.refreshPeers(d)
 	} else {
-		d.Peers = specs.PeerCache{}
+		d.Peers.Clear()
 	}
 	words := m.appendNotable(d, m.aggregateBuffer[:0])
 	if m.aggregateBuffer = words; d.Peers.ByHost == nil {
@@ -196,7 +196,7 @@ func (m *Manager) withLiveness(word daemonset.Status, name string) daemonset.Sta
 
 // RevisionsOf returns the revisions of a DaemonSet's pods on all hosts, as far as this host knows. The history must keep them.
 func (m *Manager) RevisionsOf(unit types.NamespacedName) []string {
-	running := m.localPods.Pods.RevisionsOf(unit)
+	running := m.localPods.Pods.ByUID.RevisionsOf(unit)
 	if d, ok := m.specs.Entries[unit]; ok {
 		for _, node := range m.hosts.RosterNames {
 			if node == m.Node.Name {

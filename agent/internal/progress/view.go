@@ -28,7 +28,7 @@ func (m *Manager) ApplyExclusion(name types.NamespacedName, node string) {
 	}
 	m.Excluded[name][node] = true
 	if d, ok := m.specs.Entries[name]; ok {
-		d.ViewStale, d.Dirty = true, true
+		d.InvalidateView()
 	}
 }
 
@@ -45,7 +45,7 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 	d.Common.Stage = m.stageOf(name, d)
 	plan := d.PlanOf()
 	if len(d.Waves) != waves || waves > 0 && plan != d.Stage.Plan {
-		d.Peers = specs.PeerCache{} // the cache has the wave of each host
+		d.Peers.Clear() // the cache has the wave of each host
 	}
 	d.Stage.Record(plan, d.Common.Stage, m.Now())
 	d.Digest, d.ViewStale = d.Common.Digest(), false

@@ -58,7 +58,8 @@ func (m *Manager) HostsWithoutWaves(d *specs.Entry) string {
 // ApplyStage records that the stored stage of an update has changed.
 func (m *Manager) ApplyStage(name types.NamespacedName) {
 	if d, ok := m.specs.Entries[name]; ok {
-		d.ViewStale, d.Dirty, d.StatusStale = true, true, true
+		d.InvalidateView()
+		d.StatusStale = true
 	}
 }
 

@@ -57,7 +57,7 @@ func (m *Manager) pingBlockers(ctx context.Context, d *specs.Entry, blockers []d
 	for _, b := range blockers {
 		if b.Why == daemonset.CodeQuiet {
 			d.WakeUpBy(m.Now().Add(fleet.QuietAfter)) // the ping or its answer may be lost
-			m.Fleet.PingThen(b.Node, func() { _ = m.Do(ctx, func() error { d.Dirty = true; return nil }) })
+			m.Fleet.PingThen(b.Node, func() { _ = m.Do(ctx, func() error { d.MarkDirty(); return nil }) })
 		}
 	}
 }
@@ -84,7 +84,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 	const author = "picketd (automatic rollback)"
 	api.Manage(d.Object, back, author)
 	if err := m.registry.PutObjects(author, back); errors.Is(err, cluster.ErrUnseen) {
-		d.Dirty = true // the loop is about to read another host's change of it
+		d.MarkDirty() // the loop is about to read another host's change of it
 		return
 	} else if err != nil {
 		m.ReportFailure("RollbackFailed", fmt.Errorf("DaemonSet %s cannot be rolled back: %w", name, err))
@@ -121,8 +121,8 @@ func (m *Manager) retryDisk(name types.NamespacedName, d *specs.Entry, now time.
 	if !now.Before(d.Failed.Retry) {
 		d.MemoryUnsaved = true // write it although it has not changed
 		err := m.saveMemory(name, d, d.Memory)
-		for _, h := range m.localPods.Pods.Of(name) {
-			err = errors.Join(err, m.localPods.Pods.Save(h.Record, true))
+		for _, h := range m.localPods.Pods.ByUID.Of(name) {
+			err = errors.Join(err, m.localPods.Pods.Records.Save(h.Record, true))
 		}
 		if err == nil {
 			d.Failed = specs.FailedStart{}

@@ -25,13 +25,13 @@ func (m *Manager) PlanDue(ctx context.Context, now time.Time) (sleep time.Durati
 			return 0 // events and requests come first
 		}
 		m.progress.RefreshClasses(d)
-		if d.Dirty || (!d.WakeUp.IsZero() && !now.Before(d.WakeUp)) {
+		if d.IsDue(now) {
 			began := m.Now()
 			m.planSafely(ctx, name, d, now)
 			m.ObservePlan(m.Now().Sub(began))
 		}
-		if !d.WakeUp.IsZero() {
-			sleep = min(sleep, max(d.WakeUp.Sub(now), 0))
+		if at := d.WakeUp(); !at.IsZero() {
+			sleep = min(sleep, max(at.Sub(now), 0))
 		}
 	}
 	return sleep
@@ -51,7 +51,7 @@ func (m *Manager) planSafely(ctx context.Context, name types.NamespacedName, d *
 
 // planDaemonSet runs the planner (daemonset.Plan) for one DaemonSet, and executes its decision.
 func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
-	d.Dirty, d.WakeUp = false, time.Time{}
+	d.BeginPlan()
 	if !m.localPods.Adopted {
 		return // the running containers are not known yet
 	}
@@ -62,7 +62,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if m.OutdatedReason != "" {
 		return // this agent cannot read the fleet's objects: decide nothing
 	}
-	if !d.Known || m.hosts.Status.GoingDown && m.localPods.Pods.HasActive(name) {
+	if !d.Known || m.hosts.Status.GoingDown && m.localPods.Pods.ByUID.HasActive(name) {
 		return // nothing is known of the DaemonSet, or its pods are about to be stopped
 	}
 	for _, until := range []time.Time{m.conflicts.WaitForMergeUntil(d), m.secrets.AwaitContents(d, now), m.reviewStage(name, d, now)} {
@@ -130,7 +130,8 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	}
 	m.recordRollout(d, d.OwnStatus, decision.Status)
 	waiting := m.DirectRecipients(d, decision)
-	d.OwnStatus, d.Stage.Untried, d.StatusStale = decision.Status, decision.Untried, true
+	d.SetOwnStatus(decision.Status)
+	d.Stage.Untried = decision.Untried
 	m.startProbe(ctx, name, d)
 	if err := m.Fleet.SetStatus(name.String(), d.StatusToSend(decision.Status, now).Encode(), waiting...); err != nil {
 		d.WakeUpBy(now.Add(core.Tick))
@@ -169,7 +170,7 @@ func (m *Manager) DirectRecipients(d *specs.Entry, decision daemonset.Decision) 
 
 // forgetWhenGone drops a deleted DaemonSet once its last pod has gone, here and elsewhere.
 func (m *Manager) forgetWhenGone(name types.NamespacedName, d *specs.Entry) {
-	if m.localPods.Pods.HasAny(name) {
+	if m.localPods.Pods.ByUID.HasAny(name) {
 		_ = m.Fleet.SetStatus(name.String(), d.OwnStatus.Encode())
 		return
 	}
@@ -187,13 +188,13 @@ func (m *Manager) forgetWhenGone(name types.NamespacedName, d *specs.Entry) {
 // stopAll stops the pods of a DaemonSet on a host that is no longer in the fleet.
 func (m *Manager) stopAll(name types.NamespacedName, d *specs.Entry, now time.Time) {
 	m.localPods.Pods.DiscardAll(name, m.RemovedReason)
-	for _, h := range m.localPods.Pods.Of(name) {
+	for _, h := range m.localPods.Pods.ByUID.Of(name) {
 		if err := m.localPods.Pods.Stop(h.Pod.UID, nil, m.RemovedReason, now); err != nil {
 			m.Log.Error("cannot carry out", "daemonset", name, "reason", daemonset.ReasonDelete, "error", err)
 			d.WakeUpBy(now.Add(core.Tick))
 		}
 	}
-	d.OwnStatus, d.StatusStale = daemonset.Status{Node: m.Node.Name}, true
+	d.SetOwnStatus(daemonset.Status{Node: m.Node.Name})
 	d.Memory.Rollout = daemonset.Memory{Away: d.Memory.Rollout.Away}
 	_ = m.Fleet.SetStatus(name.String(), nil)
 }

@@ -39,7 +39,8 @@ func (m *Manager) startProbe(ctx context.Context, name types.NamespacedName, d *
 				p.Running, silent = false, time.Time{}
 			}
 			if silent.IsZero() != p.SilentSince.IsZero() {
-				p.SilentSince, d.Dirty = silent, true
+				p.SilentSince = silent
+				d.MarkDirty()
 			}
 			again <- p.Running
 			return nil

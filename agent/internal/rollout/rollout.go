@@ -47,3 +47,13 @@ func New(
 	}
 	return m
 }
+
+// RecordLoadedVersions records the version of each DaemonSet that the agent has found in the store at startup.
+func (m *Manager) RecordLoadedVersions() {
+	for name, d := range m.specs.Entries {
+		if d.Object != nil {
+			common, _ := m.progress.CommonOf(name, d)
+			d.LoadedVersion = common.Version()
+		}
+	}
+}

@@ -19,46 +19,86 @@ const sendReasonInterval = time.Second
 
 // Entry is this host's state of one DaemonSet. Object is nil after a deletion. Known is false for bare pods, and if this host has
 // pods of a DaemonSet but not the object, for example after it lost its state file. Such pods are left alone.
+//
+// Each group of fields has one writer. Other packages use the methods.
 type Entry struct {
-	StatusUnit              string            // the name of its statuses
-	Object                  *appsv1.DaemonSet // metadata.generation is the stored version's, see objects.Body
-	Revisions               []*appsv1.ControllerRevision
-	ShownGeneration         int64     // the generation that users see
-	ChangedAt               time.Time // when this host received the current version
-	Known                   bool
-	Memory                  state.Memory
-	ContentsMissingSince    time.Time // since when contents of its ConfigMaps and Secrets are missing here, see secrets.Manager.AwaitContents; zero if none are
-	ContentsMissingReported bool      // that was reported
-	MemoryUnsaved           bool      // Memory has unsaved changes
-	Failed                  FailedStart
-	Probe                   runtimeProbe
-	Stage                   stageCheck
-	Acknowledged            daemonset.AckedViews
-	LoadedVersion           daemonset.Version // the version when the agent started
-	ReturnedSince           time.Time         // since when excluded hosts are back, see rollout.Manager.liftExclusions; zero if there are none
-	StageDoneSince          time.Time         // since when the current stage is complete, see rollout.Manager.advanceStage; zero if it is not
-	// NoRollback is the last message that explained why there is no rollback; it is not repeated.
-	NoRollback string
-	Dirty      bool // the next round plans it
-	WakeUp     time.Time
-	PlanPace   core.Pace // see PlanSoon
+	// Written by this package:
+	StatusUnit      string            // the name of its statuses
+	Object          *appsv1.DaemonSet // metadata.generation is the stored version's, see objects.Body; package progress sets its status
+	Revisions       []*appsv1.ControllerRevision
+	ShownGeneration int64     // the generation that users see
+	ChangedAt       time.Time // when this host received the current version
+	Known           bool
+	dirty           bool             // the next round plans it
+	wakeUp          time.Time        // when it is planned at the latest; zero is never
+	sentStatus      daemonset.Status // the status as last sent, see StatusToSend
+	reasonSentAt    time.Time        // when a new reason was last sent
 
-	Resolving Resolving // of the current revision's images
+	// Written by package rollout:
+	Memory         state.Memory
+	MemoryUnsaved  bool // Memory has unsaved changes
+	Acknowledged   daemonset.AckedViews
+	OwnStatus      daemonset.Status // this host's status, as last decided
+	Failed         FailedStart
+	Probe          runtimeProbe
+	Stage          stageCheck        // package progress calls Record
+	LoadedVersion  daemonset.Version // the version when the agent started
+	ReturnedSince  time.Time         // since when excluded hosts are back; zero if there are none
+	StageDoneSince time.Time         // since when the current stage is complete; zero if it is not
+	NoRollback     string            // the last reported reason against a rollback
+	PlanPace       core.Pace         // see PlanSoon
 
-	ViewStale bool // Common, Waves, Digest and Config must be recomputed
-	Common    daemonset.Common
-	Waves     []daemonset.Wave // see daemonset.WavesOf
-	Digest    daemonset.Digest
-	Config    string // identifies the contents of the ConfigMaps and Secrets that the template names
-
-	OwnStatus    daemonset.Status // this host's status, as last decided
-	sentStatus   daemonset.Status // the status as last sent, see StatusToSend
-	reasonSentAt time.Time        // when a new reason was last sent
-	Classes      Classes          // of the other hosts' statuses
-	ClassesStale bool             // all Classes must be recomputed
+	// Written by package progress:
+	ViewStale    bool // Common, Waves, Digest and Config must be recomputed
+	Common       daemonset.Common
+	Waves        []daemonset.Wave // see daemonset.WavesOf
+	Digest       daemonset.Digest
+	Config       string  // identifies the contents of the ConfigMaps and Secrets that the template refers to
+	ClassesStale bool    // all Classes must be recomputed
+	Classes      Classes // of the other hosts' statuses
 	Peers        PeerCache
 	StatusStale  bool // a host's status has changed since Object.Status was computed
+
+	// Written by package secrets:
+	ContentsMissingSince    time.Time // since when contents of its ConfigMaps and Secrets are missing here; zero if none are
+	ContentsMissingReported bool
+
+	Resolving Resolving // written by package tags
 }
+
+// SetObject records a new version of the DaemonSet. generation is the generation that users see.
+func (d *Entry) SetObject(object *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision, generation int64, now time.Time) {
+	if d.Object != nil {
+		object.Status = d.Object.Status
+	}
+	d.Object, d.Revisions, d.ShownGeneration, d.ChangedAt, d.Known = object, revisions, generation, now, true
+	d.dirty, d.ViewStale, d.ClassesStale, d.ContentsMissingReported = true, true, true, false
+}
+
+// SetDeleted records that the DaemonSet was deleted.
+func (d *Entry) SetDeleted() {
+	d.Object, d.Revisions, d.Known, d.dirty, d.ClassesStale = nil, nil, true, true, true
+}
+
+// SetOwnStatus records this host's new status.
+func (d *Entry) SetOwnStatus(s daemonset.Status) { d.OwnStatus, d.StatusStale = s, true }
+
+// MarkDirty schedules a plan of the DaemonSet for the next round.
+func (d *Entry) MarkDirty() { d.dirty = true }
+
+// InvalidateView marks the view as stale, and schedules a plan for the next round.
+func (d *Entry) InvalidateView() { d.ViewStale, d.dirty = true, true }
+
+// IsDue reports whether the DaemonSet must be planned now.
+func (d *Entry) IsDue(now time.Time) bool {
+	return d.dirty || !d.wakeUp.IsZero() && !now.Before(d.wakeUp)
+}
+
+// WakeUp returns the earliest time given to WakeUpBy since BeginPlan; zero if there is none.
+func (d *Entry) WakeUp() time.Time { return d.wakeUp }
+
+// BeginPlan clears the schedule.
+func (d *Entry) BeginPlan() { d.dirty, d.wakeUp = false, time.Time{} }
 
 // IsSettled reports whether no update concerns this host: see daemonset.Concerns.
 func (d *Entry) IsSettled() bool {
@@ -77,7 +117,7 @@ func (d *Entry) PlanSoon(now time.Time) {
 		d.WakeUpBy(soon)
 		return
 	}
-	d.Dirty = true
+	d.dirty = true
 }
 
 // RestartConfig returns the current value of daemonset.View.Config.
@@ -110,8 +150,8 @@ func (d *Entry) StartFailed(err error, now time.Time) {
 
 // WakeUpBy schedules a plan of the DaemonSet at t at the latest.
 func (d *Entry) WakeUpBy(t time.Time) {
-	if d.WakeUp.IsZero() || t.Before(d.WakeUp) {
-		d.WakeUp = t
+	if d.wakeUp.IsZero() || t.Before(d.wakeUp) {
+		d.wakeUp = t
 	}
 }
 

@@ -44,3 +44,6 @@ func (w *PeerCache) Invalidate(node string) {
 		w.Stale[node] = true
 	}
 }
+
+// Clear frees the cache.
+func (w *PeerCache) Clear() { *w = PeerCache{} }

@@ -49,7 +49,7 @@ func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
 		d = &Entry{StatusUnit: name.String(), Memory: memory, ClassesStale: true}
 		ref := manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}
 		if o, ok := m.Store.Get(objects.Key(ref)); ok && o.Deleted {
-			d.Known, d.Dirty = true, true // a host's status arrived late: the entry is removed when the host withdraws it
+			d.Known, d.dirty = true, true // a host's status arrived late: the entry is removed when the host withdraws it
 		}
 		d.Acknowledged = d.Memory.Said
 		if !d.Memory.Rollout.Since.IsZero() && !d.Memory.Rollout.Stuck {
@@ -74,7 +74,7 @@ func (m *Manager) InvalidateViews(own bool) {
 // PlanAll schedules a plan of every DaemonSet for the next round.
 func (m *Manager) PlanAll() {
 	for _, d := range m.Entries {
-		d.Dirty = true
+		d.dirty = true
 	}
 }
 

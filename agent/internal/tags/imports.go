@@ -28,7 +28,7 @@ func (m *Manager) RecordImports(list []runtime.ImportedImage, author string) (do
 		done = append(done, text)
 	}
 	for name := range m.specs.Entries {
-		m.localPods.Pods.ImagesChanged(name) // with policy Never, or without pinning, pods find the image locally
+		m.localPods.Pods.ByUID.ImagesChanged(name) // with policy Never, or without pinning, pods find the image locally
 	}
 	return done
 }

@@ -174,7 +174,7 @@ func (r tagResolver) isSyncedOrOnlyMember() bool {
 // digests are known when the fleet has just been upgraded, or when a lookup has failed. A terminating pod may be of a deleted DaemonSet.
 func (r tagResolver) runningDigests() map[string]string {
 	digests := map[string]string{}
-	for _, h := range r.manager.localPods.Pods.Of(r.name) {
+	for _, h := range r.manager.localPods.Pods.ByUID.Of(r.name) {
 		if h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey] != r.d.Resolving.Revision || h.Stop != nil {
 			continue
 		}

@@ -59,12 +59,12 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 		doubtDigests(&d.Resolving, was, now)
 	}
 	if d.Resolving.Done = false; now.digests == nil || len(now.failures)+len(d.Resolving.Doubted) > 0 {
-		d.Dirty = true // the revision lost against a concurrent write, or a lookup must be retried
+		d.MarkDirty() // the revision lost against a concurrent write, or a lookup must be retried
 	}
 	m.specs.PublishDaemonSet(d)
 	c := now.Condition()
 	if !maps.Equal(now.digests, was.digests) {
-		m.localPods.Pods.ImagesChanged(name)
+		m.localPods.Pods.ByUID.ImagesChanged(name)
 	} else if c.Reason == was.Condition().Reason {
 		return nil
 	}
