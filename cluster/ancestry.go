@@ -54,9 +54,9 @@ func (o Object) Contents() [][32]byte {
 func (o Object) HistoryFull() bool { return len(o.Contents()) >= maxPast-ancestryParts-chainParts }
 
 // addAncestry adds the ancestry and the chains of a new version to its Past. The caller holds the writing lock.
-func (s *Store) addAncestry(o *Object, parents ...Object) {
+func (w ownChains) addAncestry(o *Object, parents ...Object) {
 	c := chainsFrom(parents...)
-	c.list = append(c.list, s.extendChain(*o, parents))
+	c.list = append(c.list, w.extendChain(*o, parents))
 	var entries [][32]byte
 	for part := range slices.Chunk(append(ancestryFrom(parents...).encode(o.Version.Generation), c.encode(o.Version.Generation)...), ancestryPart) {
 		entries = append(entries, ancestryEntry(len(entries), part))

@@ -19,7 +19,9 @@ const maxChains = 24
 // chains has the form of an ancestry, with the id of a chain in place of each hash.
 type chains ancestry
 
-// ownChain is the chain of an object that this process writes.
+// ownChains has the chain of each traced object that this process has written, by key.
+type ownChains map[string]ownChain
+
 type ownChain struct {
 	head    ancestor
 	version Version
@@ -79,8 +81,8 @@ func (c chains) encode(generation uint64) []byte {
 
 // extendChain adds a new version to this process's chain and returns its head. It starts a new chain if no parent descends from the last
 // version of the current chain, because that write was lost or failed. The caller holds writing.
-func (s *Store) extendChain(o Object, parents []Object) ancestor {
-	own, continues := s.chains[o.Key]
+func (w ownChains) extendChain(o Object, parents []Object) ancestor {
+	own, continues := w[o.Key]
 	if continues {
 		continues = slices.Contains(chainsFrom(parents...).list, own.head) || slices.ContainsFunc(parents, func(parent Object) bool {
 			known, _ := parent.Knows(own.version) // another host may have written the same version
@@ -91,6 +93,6 @@ func (s *Store) extendChain(o Object, parents []Object) ancestor {
 		_, _ = rand.Read(own.head.hash[:]) // it never fails
 	}
 	own.head.generation, own.version = o.Version.Generation, o.Version
-	s.chains[o.Key] = own
+	w[o.Key] = own
 	return own.head
 }

@@ -204,9 +204,9 @@ func decodeOneObject(b []byte) (wire.Record, Object, error) {
 }
 
 // confirmationOf reports whether an object, or a later version of it, is in effect and saved.
-func (s *Store) confirmationOf(o Object) byte {
-	current, ok := s.Get(o.Key)
-	return answerOf(ok && current.Version.Compare(o.Version) >= 0, s.isSaved(o.Key))
+func (x *objectIndex) confirmationOf(o Object) byte {
+	current, ok := x.Get(o.Key)
+	return answerOf(ok && current.Version.Compare(o.Version) >= 0, x.isSaved(o.Key))
 }
 
 // confirmationOf reports whether a host's deletion is in effect and saved.

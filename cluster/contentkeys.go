@@ -139,7 +139,7 @@ func (s *Store) reencryptValue(bucket, k, v []byte) []byte {
 		if len(content) == 0 || bytes.HasPrefix(content, s.keys[0].head) || s.keys.decryptContent(&o, content) != nil {
 			return nil
 		}
-	case head == 0 || !s.isPrivate(key): // the signature covers the plaintext: a door must re-sign it as private (Orphans)
+	case head == 0 || !s.privacy.isPrivate(key): // the signature covers the plaintext: a door must re-sign it as private (Orphans)
 		return nil
 	}
 	return append(bytes.Clone(v[:head]), s.encodeReplaced(o)...)
@@ -147,11 +147,11 @@ func (s *Store) reencryptValue(bucket, k, v []byte) []byte {
 
 // encodeReplaced returns the record of a replaced version. Only this host reads it, so the signature need not stay valid, and versions from
 // before the object became private are encrypted too.
-func (s *Store) encodeReplaced(o Object) []byte {
-	if s.isPrivate(o.Key) && !o.private {
+func (l *replacedLog) encodeReplaced(o Object) []byte {
+	if l.privacy.isPrivate(o.Key) && !o.private {
 		o.makePrivate()
 	}
-	return o.encodeWith(s.keys)
+	return o.encodeWith(l.file.keys)
 }
 
 // associatedData binds a ciphertext to its object and version.

@@ -169,7 +169,7 @@ func (c *contentFetcher) settleContent(w *wantedContent, answered bool) {
 	if !behind {
 		newest = current
 	}
-	lacks := store.needsContent(newest)
+	lacks := store.privacy.needsContent(newest)
 	if behind && !lacks { // it is not needed any more
 		if stored, _, err := store.MergeAll([]Object{newest}); err == nil && len(stored) > 0 {
 			c.pusher.publish(setObjects, []string{newest.Key}, "")

@@ -54,7 +54,7 @@
 // an object or a connection.
 //
 // Any goroutine may call anything. Locks are taken in this order: announcer.mu, Statuses.writing, Store.writing, Roster.writing,
-// memberlist's, pusher.mu, scheduler.mu, contentFetcher.mu, those of Membership's parts (one at a time), Statuses.mu, statusTable.mu, Store.mu, Roster.mu. No
+// memberlist's, pusher.mu, scheduler.mu, contentFetcher.mu, those of Membership's parts (one at a time), Statuses.mu, statusTable.mu, objectIndex.mu, Roster.mu. No
 // lock is held while another package is called, but memberlist calls with its own lock held. Its callbacks (delegate, in gossip.go) never block,
 // write or call back; one loop does the work. Counter returns numbers that must survive a restart, such as incarnations and sequences.
 //

@@ -21,13 +21,13 @@ const (
 // constant writes is healthy.
 type objectChecker struct {
 	r           *Replication
-	rejected    streak.Table // by Store.versionKey: a newer version came and was not stored
+	rejected    streak.Table // by objectIndex.versionKey: a newer version came and was not stored
 	comparisons streak.Table // by host: failed comparisons that fetched nothing
 }
 
 // versionKey returns an object's key with its local version, so that a streak ends whenever the object changes.
-func (s *Store) versionKey(key string) string {
-	o, _ := s.Get(key)
+func (x *objectIndex) versionKey(key string) string {
+	o, _ := x.Get(key)
 	return fmt.Sprintf("%d.%x %s", o.Version.Generation, o.Version.Hash[:8], key)
 }
 

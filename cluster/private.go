@@ -46,20 +46,20 @@ const (
 // KeepPrivate sets which objects are private. Call it before the first write.
 func (s *Store) KeepPrivate(p Privacy) { s.privacy = p }
 
-func (s *Store) isPrivate(key string) bool { return s.privacy.Private != nil && s.privacy.Private(key) }
+func (p *Privacy) isPrivate(key string) bool { return p.Private != nil && p.Private(key) }
 
 // keepsAllContents reports whether this host has the contents of all private objects, also of replaced versions.
-func (s *Store) keepsAllContents() bool { return s.privacy.Private == nil || s.privacy.Door() }
+func (p *Privacy) keepsAllContents() bool { return p.Private == nil || p.Door() }
 
 // needsContent reports whether an object came without its content, and this host needs it.
-func (s *Store) needsContent(o Object) bool {
-	return o.Withheld && (s.keepsAllContents() || !o.Deleted && s.privacy.Needs(o.Key))
+func (p *Privacy) needsContent(o Object) bool {
+	return o.Withheld && (p.keepsAllContents() || !o.Deleted && p.Needs(o.Key))
 }
 
 // awaitContent reports whether this host needs the missing content of a received object, and whether storing the object must wait for that
 // content, so that the old content stays in use. In that case it records the awaited generation.
 func (s *Store) awaitContent(o Object) (lacks, waits bool) {
-	if lacks = s.needsContent(o); !lacks {
+	if lacks = s.privacy.needsContent(o); !lacks {
 		return false, false
 	}
 	current, ok := s.Get(o.Key)
@@ -72,15 +72,15 @@ func (s *Store) awaitContent(o Object) (lacks, waits bool) {
 }
 
 // awaitedGeneration returns the generation of a version whose content this host waits for; 0 if there is none.
-func (s *Store) awaitedGeneration(key string) uint64 {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.awaitedGenerations[key]
+func (x *objectIndex) awaitedGeneration(key string) uint64 {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return x.awaitedGenerations[key]
 }
 
 // maySendContent reports whether another host may receive the content of a private object.
-func (s *Store) maySendContent(to Signer, key string) bool {
-	return to.Door || s.privacy.May(to.Node, key)
+func (p *Privacy) maySendContent(to Signer, key string) bool {
+	return to.Door || p.May(to.Node, key)
 }
 
 // Lacking returns the objects whose contents this host needs and does not have.
@@ -94,12 +94,12 @@ func (s *Store) Lacking() []Object {
 	}
 	s.mu.RUnlock()
 	slices.SortFunc(withheld, func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
-	return slices.DeleteFunc(withheld, func(o Object) bool { return !s.needsContent(o) })
+	return slices.DeleteFunc(withheld, func(o Object) bool { return !s.privacy.needsContent(o) })
 }
 
 // Spare returns the private objects whose contents this host has and no longer needs.
 func (s *Store) Spare() []Object {
-	if s.keepsAllContents() {
+	if s.privacy.keepsAllContents() {
 		return nil
 	}
 	return slices.DeleteFunc(s.All(), func(o Object) bool {
@@ -110,7 +110,7 @@ func (s *Store) Spare() []Object {
 // Shed deletes the contents of private objects that this host no longer needs, and of their replaced versions. The contents of Orphans stay
 // until a door has fetched and re-signed them.
 func (s *Store) Shed() (shed []Object, err error) {
-	if s.keepsAllContents() {
+	if s.privacy.keepsAllContents() {
 		return nil, nil
 	}
 	s.writing.Lock()
@@ -121,7 +121,7 @@ func (s *Store) Shed() (shed []Object, err error) {
 			shed = append(shed, o.withoutContent())
 		}
 	}
-	if err := s.deleteReplaced(func(key string, _ []byte) bool { return s.isPrivate(key) }); err != nil {
+	if err := s.deleteReplaced(func(key string, _ []byte) bool { return s.privacy.isPrivate(key) }); err != nil {
 		return nil, err
 	}
 	return shed, s.commit(shed)

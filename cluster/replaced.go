@@ -26,27 +26,37 @@ const (
 	maxReplacedSize = 1 << 20
 )
 
+// replacedLog is the part of the Store that keeps replaced versions and knows which of them are lost writes.
+type replacedLog struct {
+	file    *stateFile
+	index   *objectIndex
+	privacy *Privacy
+	now     func() time.Time
+	traced  func(string) bool    // nil: no object is traced
+	lost    map[string][]Version // stored versions that the current version does not descend from; guarded by index.mu
+}
+
 // Trace selects the objects that record their ancestors and keep replaced versions. Call it before the first write.
-func (s *Store) Trace(traced func(key string) bool) error {
-	s.traced = traced
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.db.View(func(tx *bbolt.Tx) error {
+func (l *replacedLog) Trace(traced func(key string) bool) error {
+	l.traced = traced
+	l.index.mu.Lock()
+	defer l.index.mu.Unlock()
+	return l.file.db.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucketReplaced).ForEach(func(k, v []byte) error {
 			if key, version, ok := parseReplacedKey(k); ok && hasReplacedFormat(v) && v[1] == 1 {
-				s.lost[key] = append(s.lost[key], version)
-				s.pruneLost(key)
+				l.lost[key] = append(l.lost[key], version)
+				l.pruneLost(key)
 			}
 			return nil
 		})
 	})
 }
 
-func (s *Store) isTraced(key string) bool { return s.traced != nil && s.traced(key) }
+func (l *replacedLog) isTraced(key string) bool { return l.traced != nil && l.traced(key) }
 
 // keepsReplaced reports whether a version stays on the disk when it is replaced.
-func (s *Store) keepsReplaced(o Object) bool {
-	return s.isTraced(o.Key) && !o.Withheld && (s.keepsAllContents() || !s.isPrivate(o.Key))
+func (l *replacedLog) keepsReplaced(o Object) bool {
+	return l.isTraced(o.Key) && !o.Withheld && (l.privacy.keepsAllContents() || !l.privacy.isPrivate(o.Key))
 }
 
 // hasReplacedFormat reports whether a value has a known format.
@@ -73,12 +83,12 @@ type replacement struct {
 }
 
 // replacedVersions returns the versions to keep when objects are stored: the previous ones, and the losers of overwrites.
-func (s *Store) replacedVersions(objects []Object, overwrites []Overwrite) []replacement {
+func (l *replacedLog) replacedVersions(objects []Object, overwrites []Overwrite) []replacement {
 	var replaced []replacement
 	stays := map[string]Object{}
 	for _, o := range objects {
 		stays[o.Key] = o
-		if previous, ok := s.Get(o.Key); ok && previous.Version != o.Version && s.keepsReplaced(previous) {
+		if previous, ok := l.index.Get(o.Key); ok && previous.Version != o.Version && l.keepsReplaced(previous) {
 			replaced = append(replaced, replacement{previous, isConcurrent(o, previous)})
 		}
 	}
@@ -87,30 +97,30 @@ func (s *Store) replacedVersions(objects []Object, overwrites []Overwrite) []rep
 		if !ok {
 			winner = o.Winner
 		}
-		if s.keepsReplaced(o.Loser) && winner.Version != o.Loser.Version {
+		if l.keepsReplaced(o.Loser) && winner.Version != o.Loser.Version {
 			replaced = append(replaced, replacement{o.Loser, isConcurrent(winner, o.Loser)})
 		}
 	}
 	return replaced
 }
 
-func (s *Store) saveReplaced(tx *bbolt.Tx, objects []Object, replaced []replacement) error {
+func (l *replacedLog) saveReplaced(tx *bbolt.Tx, objects []Object, replaced []replacement) error {
 	bucket := tx.Bucket(bucketReplaced)
 	for _, o := range replaced {
 		v := []byte{replacedFormat, 0}
 		if o.lost {
 			v[1] = 1
 		}
-		v = append(binary.BigEndian.AppendUint64(v, uint64(s.now().Unix())), s.encodeReplaced(o.Object)...)
+		v = append(binary.BigEndian.AppendUint64(v, uint64(l.now().Unix())), l.encodeReplaced(o.Object)...)
 		if err := bucket.Put(replacedKey(o.Key, o.Version), v); err != nil {
 			return fmt.Errorf("object %q: %w", o.Key, err)
 		}
-		if err := s.pruneReplaced(bucket, o.Key); err != nil {
+		if err := l.pruneReplaced(bucket, o.Key); err != nil {
 			return err
 		}
 	}
 	for _, o := range objects {
-		for _, version := range s.lostVersions(o.Key) {
+		for _, version := range l.lostVersions(o.Key) {
 			if known, _ := o.Knows(version); !known {
 				continue
 			}
@@ -134,26 +144,26 @@ func markSettled(bucket *bbolt.Bucket, key string, version Version) error {
 }
 
 // updateLost updates the lost versions after a commit. The caller holds mu.
-func (s *Store) updateLost(objects []Object, replaced []replacement) {
+func (l *replacedLog) updateLost(objects []Object, replaced []replacement) {
 	for _, o := range replaced {
-		if o.lost && !slices.Contains(s.lost[o.Key], o.Version) {
-			s.lost[o.Key] = append(s.lost[o.Key], o.Version)
+		if o.lost && !slices.Contains(l.lost[o.Key], o.Version) {
+			l.lost[o.Key] = append(l.lost[o.Key], o.Version)
 		}
-		s.pruneLost(o.Key)
+		l.pruneLost(o.Key)
 	}
 	for _, o := range objects {
-		s.pruneLost(o.Key)
+		l.pruneLost(o.Key)
 	}
 }
 
-func (s *Store) lostVersions(key string) []Version {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return slices.SortedFunc(slices.Values(s.lost[key]), Version.Compare)
+func (l *replacedLog) lostVersions(key string) []Version {
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	return slices.SortedFunc(slices.Values(l.lost[key]), Version.Compare)
 }
 
 // pruneReplaced deletes the oldest replaced versions of an object when there are too many, but no lost ones.
-func (s *Store) pruneReplaced(bucket *bbolt.Bucket, key string) error {
+func (l *replacedLog) pruneReplaced(bucket *bbolt.Bucket, key string) error {
 	var all [][]byte
 	sizes, size := []int{}, 0
 	prefix := append([]byte(key), 0)
@@ -177,30 +187,30 @@ func (s *Store) pruneReplaced(bucket *bbolt.Bucket, key string) error {
 }
 
 // pruneLost removes the versions that the current object descends from. The caller holds mu.
-func (s *Store) pruneLost(key string) {
-	o := s.objects[key]
-	s.lost[key] = slices.DeleteFunc(s.lost[key], func(v Version) bool {
+func (l *replacedLog) pruneLost(key string) {
+	o := l.index.objects[key]
+	l.lost[key] = slices.DeleteFunc(l.lost[key], func(v Version) bool {
 		known, _ := o.Knows(v)
 		return known
 	})
-	if len(s.lost[key]) == 0 {
-		delete(s.lost, key)
+	if len(l.lost[key]) == 0 {
+		delete(l.lost, key)
 	}
 }
 
 // Lost returns the keys of traced objects that have lost versions.
-func (s *Store) Lost() []string {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return slices.Sorted(maps.Keys(s.lost))
+func (l *replacedLog) Lost() []string {
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	return slices.Sorted(maps.Keys(l.lost))
 }
 
 // LostOf returns the lost versions of an object, the lowest first. A version stays lost until the current version descends from it, or
 // until Settle. A version that is no longer readable has only its key and version, and is withheld.
-func (s *Store) LostOf(key string) []Object {
+func (l *replacedLog) LostOf(key string) []Object {
 	var lost []Object
-	for _, v := range s.lostVersions(key) {
-		o, ok := s.Replaced(key, v)
+	for _, v := range l.lostVersions(key) {
+		o, ok := l.Replaced(key, v)
 		if !ok {
 			o = Object{Key: key, Version: v, Withheld: true}
 		}
@@ -210,29 +220,29 @@ func (s *Store) LostOf(key string) []Object {
 }
 
 // Replaced returns a replaced version of an object, if it is still stored.
-func (s *Store) Replaced(key string, v Version) (Object, bool) {
-	return s.findReplaced(key, func(one Version) bool { return one == v })
+func (l *replacedLog) Replaced(key string, v Version) (Object, bool) {
+	return l.findReplaced(key, func(one Version) bool { return one == v })
 }
 
 // Settle turns a lost version into an ordinary replaced version, which will not be merged.
-func (s *Store) Settle(lost Object) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	err := s.db.Update(func(tx *bbolt.Tx) error { return markSettled(tx.Bucket(bucketReplaced), lost.Key, lost.Version) })
+func (l *replacedLog) Settle(lost Object) error {
+	l.file.writing.Lock()
+	defer l.file.writing.Unlock()
+	err := l.file.db.Update(func(tx *bbolt.Tx) error { return markSettled(tx.Bucket(bucketReplaced), lost.Key, lost.Version) })
 	if err != nil {
-		return fmt.Errorf("cannot write to %s: %w", s.path, err)
+		return fmt.Errorf("cannot write to %s: %w", l.file.path, err)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.lost[lost.Key] = slices.DeleteFunc(s.lost[lost.Key], func(v Version) bool { return v == lost.Version })
-	s.pruneLost(lost.Key)
+	l.index.mu.Lock()
+	defer l.index.mu.Unlock()
+	l.lost[lost.Key] = slices.DeleteFunc(l.lost[lost.Key], func(v Version) bool { return v == lost.Version })
+	l.pruneLost(lost.Key)
 	return nil
 }
 
 // Common returns the newest common ancestors of an object and the others, none of which descends from another one. There are
 // several if the same writes were merged in different orders. ok is false if they are unknown or not stored here: merging with
 // older ones would undo changes. elsewhere reports that another host may have them.
-func (s *Store) Common(o Object, others ...Object) (common []Object, elsewhere, ok bool) {
+func (l *replacedLog) Common(o Object, others ...Object) (common []Object, elsewhere, ok bool) {
 	one, other, theirs := ancestryFrom(o), ancestryFrom(others...), chainsFrom(others...)
 	for rest := one.list; len(rest) > 0; {
 		next := rest[0]
@@ -244,7 +254,7 @@ func (s *Store) Common(o Object, others ...Object) (common []Object, elsewhere, 
 		if len(common) == 0 && next.generation <= one.completeAbove {
 			return nil, false, false
 		}
-		found, stored := s.findReplaced(o.Key, func(v Version) bool { return ancestorOf(v) == next })
+		found, stored := l.findReplaced(o.Key, func(v Version) bool { return ancestorOf(v) == next })
 		if ancestorOf(o.Version) == next {
 			found, stored = o, true
 		}
@@ -265,26 +275,26 @@ func (s *Store) Common(o Object, others ...Object) (common []Object, elsewhere, 
 }
 
 // Ancestors returns the stored versions that an object descends from, the lowest first.
-func (s *Store) Ancestors(o Object) []Object {
+func (l *replacedLog) Ancestors(o Object) []Object {
 	a := ancestryOf(o)
-	return s.listReplaced(o.Key, func(v Version) bool { return slices.Contains(a.list, ancestorOf(v)) })
+	return l.listReplaced(o.Key, func(v Version) bool { return slices.Contains(a.list, ancestorOf(v)) })
 }
 
-func (s *Store) findReplaced(key string, is func(Version) bool) (found Object, ok bool) {
-	if all := s.listReplaced(key, is); len(all) > 0 {
+func (l *replacedLog) findReplaced(key string, is func(Version) bool) (found Object, ok bool) {
+	if all := l.listReplaced(key, is); len(all) > 0 {
 		return all[0], true
 	}
 	return found, false
 }
 
 // listReplaced returns the stored versions that match, without damaged ones.
-func (s *Store) listReplaced(key string, is func(Version) bool) (found []Object) {
-	_ = s.db.View(func(tx *bbolt.Tx) error {
+func (l *replacedLog) listReplaced(key string, is func(Version) bool) (found []Object) {
+	_ = l.file.db.View(func(tx *bbolt.Tx) error {
 		prefix := append([]byte(key), 0)
 		c := tx.Bucket(bucketReplaced).Cursor()
 		for k, v := c.Seek(prefix); bytes.HasPrefix(k, prefix); k, v = c.Next() {
 			if _, version, readable := parseReplacedKey(k); readable && is(version) && hasReplacedFormat(v) {
-				if o, err := decodeWith(key, v[replacedHead:], s.keys); err == nil {
+				if o, err := decodeWith(key, v[replacedHead:], l.file.keys); err == nil {
 					found = append(found, o)
 				}
 			}
@@ -295,18 +305,18 @@ func (s *Store) listReplaced(key string, is func(Version) bool) (found []Object)
 }
 
 // ForgetReplaced deletes the versions that were replaced before a time, but no lost ones.
-func (s *Store) ForgetReplaced(before time.Time) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	return s.deleteReplaced(func(_ string, v []byte) bool {
+func (l *replacedLog) ForgetReplaced(before time.Time) error {
+	l.file.writing.Lock()
+	defer l.file.writing.Unlock()
+	return l.deleteReplaced(func(_ string, v []byte) bool {
 		return !hasReplacedFormat(v) || v[1] == 0 && int64(binary.BigEndian.Uint64(v[2:])) < before.Unix()
 	})
 }
 
 // deleteReplaced deletes the replaced versions that match. The caller holds the writing lock.
-func (s *Store) deleteReplaced(is func(key string, v []byte) bool) error {
+func (l *replacedLog) deleteReplaced(is func(key string, v []byte) bool) error {
 	var old [][]byte
-	err := s.db.View(func(tx *bbolt.Tx) error {
+	err := l.file.db.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucketReplaced).ForEach(func(k, v []byte) error {
 			if key, _, _ := parseReplacedKey(k); is(key, v) {
 				old = append(old, bytes.Clone(k))
@@ -317,7 +327,7 @@ func (s *Store) deleteReplaced(is func(key string, v []byte) bool) error {
 	if err != nil || len(old) == 0 {
 		return err
 	}
-	err = s.db.Update(func(tx *bbolt.Tx) error {
+	err = l.file.db.Update(func(tx *bbolt.Tx) error {
 		for _, k := range old {
 			if err := tx.Bucket(bucketReplaced).Delete(k); err != nil {
 				return err
@@ -326,7 +336,7 @@ func (s *Store) deleteReplaced(is func(key string, v []byte) bool) error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("cannot write to %s: %w", s.path, err)
+		return fmt.Errorf("cannot write to %s: %w", l.file.path, err)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ type mergeResult struct {
 	lacking []Object // private objects that came without the content, which this host needs
 	reasons error    // errors of the first maxReasons rejected elements
 	err     error    // the disk failed, and nothing was merged
-	// notStored has the cause, by Store.versionKey, for objects that would have changed something and were not stored.
+	// notStored has the cause, by objectIndex.versionKey, for objects that would have changed something and were not stored.
 	notStored map[string]string
 }
 
@@ -119,7 +119,7 @@ func (o objectReplica) records(keys []string, to Signer) iter.Seq2[string, []byt
 			if !ok && !(complete && to.Door) { // a door may need the content of an orphan to re-sign it
 				continue
 			}
-			if complete && !o.store.maySendContent(to, key) {
+			if complete && !o.store.privacy.maySendContent(to, key) {
 				object = object.withoutContent()
 			}
 			if !yield(key, encode(object)) {
@@ -169,7 +169,7 @@ func (o objectReplica) mergeOne(object Object, objects *[]Object, m *mergeResult
 	switch {
 	case m.forged >= allowed:
 		return errTooManyForged
-	case !object.private && o.store.isPrivate(object.Key):
+	case !object.private && o.store.privacy.isPrivate(object.Key):
 		return errNotPrivate
 	}
 	if !o.store.completesStored(object) {
@@ -192,8 +192,8 @@ func (o objectReplica) mergeOne(object Object, objects *[]Object, m *mergeResult
 
 // completesStored reports whether o is the stored object plus its content. The stored signature was verified on receipt and covers the
 // content, so o is valid even if its signer has since got a newer certificate.
-func (s *Store) completesStored(o Object) bool {
-	current, ok := s.Get(o.Key)
+func (x *objectIndex) completesStored(o Object) bool {
+	current, ok := x.Get(o.Key)
 	return ok && addsContentTo(o, current) && bytes.Equal(encode(o.withoutContent()), encode(current))
 }
 

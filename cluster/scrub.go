@@ -19,7 +19,7 @@ var (
 // hasPlaintextContent reports whether the stored record of a private object has its content in plaintext.
 func (s *Store) hasPlaintextContent(key string) bool {
 	previous, ok := s.Get(key)
-	return ok && !previous.Withheld && s.isPrivate(key) && (!previous.private || len(s.keys) == 0)
+	return ok && !previous.Withheld && s.privacy.isPrivate(key) && (!previous.private || len(s.keys) == 0)
 }
 
 const (
@@ -32,16 +32,16 @@ const (
 )
 
 // Scrub overwrites the free pages of the state file, if private contents may be readable in them.
-func (s *Store) Scrub() (err error) {
+func (f *stateFile) Scrub() (err error) {
 	for more := true; more && err == nil; {
-		more, err = s.ScrubSome()
+		more, err = f.ScrubSome()
 	}
 	return err
 }
 
 // ScrubSome does a small part of the work of Scrub, and reports whether work remains.
-func (s *Store) ScrubSome() (more bool, err error) {
-	err = s.db.Update(func(tx *bbolt.Tx) error {
+func (f *stateFile) ScrubSome() (more bool, err error) {
+	err = f.db.Update(func(tx *bbolt.Tx) error {
 		scrub := tx.Bucket(bucketScrub)
 		if scrub == nil {
 			return nil
@@ -56,7 +56,7 @@ func (s *Store) ScrubSome() (more bool, err error) {
 		return writeFiller(tx, min(free*fillersPerPage, maxFillers))
 	})
 	if err != nil {
-		return false, fmt.Errorf("cannot overwrite deleted contents in %s: %w", s.path, err)
+		return false, fmt.Errorf("cannot overwrite deleted contents in %s: %w", f.path, err)
 	}
 	return more, nil
 }

@@ -229,7 +229,9 @@ func (e *NotPermittedError) Error() string { return e.Reason }
 
 // SealWith makes the store sign all writes from now on. Call it before the first write.
 func (s *Store) SealWith(seal *Seal) {
-	s.seal = seal
+	if s.seal = seal; seal != nil {
+		s.auth = seal.Auth
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.objects {
@@ -272,7 +274,7 @@ func (s *Store) Orphans() []string {
 // acceptanceFilter returns a function that reports whether other hosts accept an object.
 func (s *Store) acceptanceFilter() func(objectSignature) bool {
 	believed := s.seal.acceptedByPeers()
-	return func(o objectSignature) bool { return believed(o) && (o.private || !s.isPrivate(o.key)) }
+	return func(o objectSignature) bool { return believed(o) && (o.private || !s.privacy.isPrivate(o.key)) }
 }
 
 // objectSignature holds the fields that decide whether other hosts accept an object.
@@ -284,22 +286,22 @@ type objectSignature struct {
 }
 
 // listSignatures returns the signatures of the objects of some origins, or of all objects if origins is nil.
-func (s *Store) listSignatures(origins map[string]bool) []objectSignature {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
+func (x *objectIndex) listSignatures(origins map[string]bool) []objectSignature {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
 	var list []objectSignature
 	add := func(o *Object) {
-		list = append(list, objectSignature{key: o.Key, credential: o.Credential, signature: o.Signature, private: o.private, offered: !s.notReplicated[o.Key]})
+		list = append(list, objectSignature{key: o.Key, credential: o.Credential, signature: o.Signature, private: o.private, offered: !x.notReplicated[o.Key]})
 	}
 	if origins == nil {
-		list = make([]objectSignature, 0, len(s.objects))
-		for _, o := range s.objects {
+		list = make([]objectSignature, 0, len(x.objects))
+		for _, o := range x.objects {
 			add(&o)
 		}
 	}
 	for origin := range origins {
-		for _, key := range s.byOrigin[origin] {
-			o := s.objects[key]
+		for _, key := range x.byOrigin[origin] {
+			o := x.objects[key]
 			add(&o)
 		}
 	}
@@ -333,22 +335,22 @@ func (s *Store) refreshTree(origins map[string]bool) {
 }
 
 // setReplicated puts an object into the hash tree, or removes it. The caller holds mu.
-func (s *Store) setReplicated(o Object, offered bool) {
+func (x *objectIndex) setReplicated(o Object, offered bool) {
 	if offered {
-		s.tree.Put(itemOf(o))
-		delete(s.notReplicated, o.Key)
+		x.tree.Put(itemOf(o))
+		delete(x.notReplicated, o.Key)
 		return
 	}
-	s.tree.Remove(o.Key)
-	s.notReplicated[o.Key] = true
+	x.tree.Remove(o.Key)
+	x.notReplicated[o.Key] = true
 }
 
 // getReplicated returns an object if it is sent to other hosts.
-func (s *Store) getReplicated(key string) (Object, bool) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	o, ok := s.objects[key]
-	return o, ok && !s.notReplicated[key]
+func (x *objectIndex) getReplicated(key string) (Object, bool) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	o, ok := x.objects[key]
+	return o, ok && !x.notReplicated[key]
 }
 
 func (s *Seal) checkPermitted(by Signer, key string) error {

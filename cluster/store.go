@@ -44,36 +44,46 @@ var ErrUnseen = errors.New("another host has just changed the object")
 // Any number of goroutines may read while one writes; writers wait for each other. Callers own the returned Objects, but must not
 // change the bytes of Body and Past, which all readers share.
 type Store struct {
-	db       *bbolt.DB
-	path     string // db forgets its path when it is closed
+	stateFile
+	objectIndex
+	replacedLog
+
 	origin   string
 	now      func() time.Time
 	seal     *Seal             // nil: objects are not signed and cannot be replicated
 	obsolete func(Object) bool // nil: no object is obsolete
-	traced   func(string) bool // nil: no object is traced
 	urgent   func(Object) bool // nil: no object takes effect before it is saved
 	privacy  Privacy
-	keys     contentKeys
+	chains   ownChains // guarded by writing
+	updates  updateQueue
+}
 
-	writing     sync.Mutex  // held during a whole write; taken before mu
-	census      *censusTree // of the records on disk; guarded by writing
-	censusStale bool        // a write has failed, so counted may be wrong; guarded by writing
-	// chains has the last version of each traced object that this process has written; guarded by writing.
-	chains  map[string]ownChain
-	mu      sync.RWMutex // guards the fields below
-	objects map[string]Object
-	// byOrigin has the keys of each origin's objects, unoffered those that are not in the tree.
-	byOrigin           map[string][]string
-	notReplicated      map[string]bool
+// stateFile is the Store's part of the bbolt file.
+type stateFile struct {
+	db        *bbolt.DB
+	path      string // db forgets its path when it is closed
+	keys      contentKeys
+	censusErr error // result of the census check at start
+	// unreadableMax is at least the generation of every object whose record and key are unreadable; 0 when there is none.
+	unreadableMax uint64
+
+	writing     sync.Mutex  // held during a whole write, and guards the fields below; taken before objectIndex.mu
+	census      *censusTree // of the records on disk
+	censusStale bool        // a write has failed, so census may be wrong
+}
+
+// objectIndex holds the current version of every object in memory.
+type objectIndex struct {
+	auth Authenticator // interns the credentials; may be nil
+
+	mu                 sync.RWMutex // guards the fields below
+	objects            map[string]Object
+	byOrigin           map[string][]string // keys of each origin's objects
+	tree               *merkle.Tree
+	notReplicated      map[string]bool   // keys of the objects that are not in the tree
 	unsaved            map[string]bool   // keys of the objects that are only in memory, see ApplyUnsaved; changed with writing held too
 	awaitedGenerations map[string]uint64 // generations of private objects that wait for their content; the next write is above them
 	damaged            map[string]damagedRecord
-	// unreadableMax is at least the generation of every object whose record and key are unreadable; 0 when there is none.
-	unreadableMax uint64
-	censusErr     error // what the census found at start
-	tree          *merkle.Tree
-	lost          map[string][]Version // versions in bucketReplaced that the current ones do not descend from
-	updates       updateQueue
 }
 
 // damagedRecord describes a record that cannot be read. The record stays on disk until its key is written again.
@@ -84,11 +94,11 @@ type damagedRecord struct {
 
 // OpenStore reads all objects into memory. It succeeds also when some records are damaged: see Damaged. origin is this node's name.
 func OpenStore(db *bbolt.DB, origin string, now func() time.Time) (*Store, error) {
-	s := &Store{
-		db: db, path: db.Path(), origin: origin, now: now, objects: map[string]Object{}, byOrigin: map[string][]string{}, notReplicated: map[string]bool{},
-		awaitedGenerations: map[string]uint64{}, damaged: map[string]damagedRecord{}, tree: merkle.New(), lost: map[string][]Version{}, updates: newUpdateQueue(),
-		chains: map[string]ownChain{}, unsaved: map[string]bool{},
-	}
+	s := &Store{stateFile: stateFile{db: db, path: db.Path()}, origin: origin, now: now, chains: ownChains{}, updates: newUpdateQueue(), objectIndex: objectIndex{
+		objects: map[string]Object{}, byOrigin: map[string][]string{}, tree: merkle.New(), notReplicated: map[string]bool{},
+		unsaved: map[string]bool{}, awaitedGenerations: map[string]uint64{}, damaged: map[string]damagedRecord{},
+	}}
+	s.replacedLog = replacedLog{file: &s.stateFile, index: &s.objectIndex, privacy: &s.privacy, now: now, lost: map[string][]Version{}}
 	err := db.Update(func(tx *bbolt.Tx) error {
 		objects, err := tx.CreateBucketIfNotExists(bucketObjects)
 		if err != nil {
@@ -131,40 +141,38 @@ func (s *Store) loadRecord(k, v []byte) error {
 }
 
 // setObject makes an object visible to readers. The caller holds mu.
-func (s *Store) setObject(o Object) {
-	if s.seal != nil {
-		o.Credential = shareCredential(s.seal.Auth, o.Credential)
+func (x *objectIndex) setObject(o Object) {
+	o.Credential = shareCredential(x.auth, o.Credential)
+	if old, exists := x.objects[o.Key]; !exists || old.Origin != o.Origin {
+		x.removeFromOrigin(old)
+		x.byOrigin[o.Origin] = append(x.byOrigin[o.Origin], o.Key)
 	}
-	if old, exists := s.objects[o.Key]; !exists || old.Origin != o.Origin {
-		s.removeFromOrigin(old)
-		s.byOrigin[o.Origin] = append(s.byOrigin[o.Origin], o.Key)
-	}
-	s.objects[o.Key] = o
+	x.objects[o.Key] = o
 }
 
 // removeFromOrigin removes an object from byOrigin. The caller holds mu.
-func (s *Store) removeFromOrigin(o Object) {
-	keys := s.byOrigin[o.Origin]
+func (x *objectIndex) removeFromOrigin(o Object) {
+	keys := x.byOrigin[o.Origin]
 	if at := slices.Index(keys, o.Key); at >= 0 {
-		s.byOrigin[o.Origin] = slices.Delete(keys, at, at+1)
+		x.byOrigin[o.Origin] = slices.Delete(keys, at, at+1)
 	}
 }
 
 // Get returns an object, or a tombstone (Deleted). It returns false for an object whose record is damaged.
-func (s *Store) Get(key string) (Object, bool) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	o, ok := s.objects[key]
+func (x *objectIndex) Get(key string) (Object, bool) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	o, ok := x.objects[key]
 	return o, ok
 }
 
 // All returns every object sorted by key, tombstones included.
-func (s *Store) All() []Object {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	all := make([]Object, 0, len(s.objects))
-	for _, key := range slices.Sorted(maps.Keys(s.objects)) {
-		all = append(all, s.objects[key])
+func (x *objectIndex) All() []Object {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	all := make([]Object, 0, len(x.objects))
+	for _, key := range slices.Sorted(maps.Keys(x.objects)) {
+		all = append(all, x.objects[key])
 	}
 	return all
 }
@@ -179,11 +187,11 @@ func (s *Store) Damaged() []error {
 }
 
 // DamagedRecords lists the damaged records that have not been written again.
-func (s *Store) DamagedRecords() (errs []error) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	for _, key := range slices.Sorted(maps.Keys(s.damaged)) {
-		errs = append(errs, s.damaged[key].err)
+func (x *objectIndex) DamagedRecords() (errs []error) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	for _, key := range slices.Sorted(maps.Keys(x.damaged)) {
+		errs = append(errs, x.damaged[key].err)
 	}
 	return errs
 }
@@ -218,9 +226,9 @@ func (s *Store) PutAll(writes []Write) ([]Object, error) {
 			o.Birth = min(cmp.Or(w.Birth, o.Birth), o.Version.Generation) // it is higher when the old record is damaged
 		}
 		if s.isTraced(w.Key) {
-			s.addAncestry(&o, append(slices.Clip(w.Merges), previous)...)
+			s.chains.addAncestry(&o, append(slices.Clip(w.Merges), previous)...)
 		}
-		if s.isPrivate(o.Key) {
+		if s.privacy.isPrivate(o.Key) {
 			o.makePrivate()
 		}
 		o.Origin, o.Time = s.origin, recordTime(cmp.Or(w.Time, s.now()))
@@ -240,10 +248,10 @@ func (s *Store) PutAll(writes []Write) ([]Object, error) {
 }
 
 // checkNotNewerFormat refuses to overwrite an object that has fields of a later release: they would be lost.
-func (s *Store) checkNotNewerFormat(key string) error {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if newer := (*newerError)(nil); s.objects[key].extension == nil && !errors.As(s.damaged[key].err, &newer) {
+func (x *objectIndex) checkNotNewerFormat(key string) error {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	if newer := (*newerError)(nil); x.objects[key].extension == nil && !errors.As(x.damaged[key].err, &newer) {
 		return nil
 	}
 	return &NotPermittedError{Reason: key + " was written by a newer picketd, and this one would lose a part of it: write it through a host that runs the newer one"}
@@ -322,10 +330,10 @@ func (s *Store) saveObjects(objects []Object, overwrites []Overwrite) error {
 }
 
 // updateRecords changes records and their census in one transaction. change returns the updated census. The caller holds writing.
-func (s *Store) updateRecords(change func(*bbolt.Tx, *censusTree) (*censusTree, error)) error {
-	counted := s.census
-	err := s.db.Update(func(tx *bbolt.Tx) (err error) {
-		if s.censusStale { // if only bbolt's last sync failed, the next transaction sees the failed one's records
+func (f *stateFile) updateRecords(change func(*bbolt.Tx, *censusTree) (*censusTree, error)) error {
+	counted := f.census
+	err := f.db.Update(func(tx *bbolt.Tx) (err error) {
+		if f.censusStale { // if only bbolt's last sync failed, the next transaction sees the failed one's records
 			if counted, err = censusOf(tx.Bucket(bucketObjects)); err != nil {
 				return err
 			}
@@ -333,12 +341,12 @@ func (s *Store) updateRecords(change func(*bbolt.Tx, *censusTree) (*censusTree, 
 		if counted, err = change(tx, counted); err != nil {
 			return err
 		}
-		return saveCensus(tx, counted, s.unreadableMax)
+		return saveCensus(tx, counted, f.unreadableMax)
 	})
-	if s.censusStale = err != nil; err != nil {
-		return fmt.Errorf("cannot write to %s: %w", s.path, err)
+	if f.censusStale = err != nil; err != nil {
+		return fmt.Errorf("cannot write to %s: %w", f.path, err)
 	}
-	s.census = counted
+	f.census = counted
 	return nil
 }
 

@@ -78,10 +78,10 @@ func (s *Store) saveUnsaved() error {
 }
 
 // isSaved reports whether the current version of an object is on disk.
-func (s *Store) isSaved(key string) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return !s.unsaved[key]
+func (x *objectIndex) isSaved(key string) bool {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return !x.unsaved[key]
 }
 
 // withdrawsCertificate reports whether a change of a host's notices refuses certificates: the host is deleted, or has a newer certificate.
