@@ -53,17 +53,6 @@ func (o Object) Contents() [][32]byte {
 // HistoryFull reports whether the object may have had contents that Contents no longer returns.
 func (o Object) HistoryFull() bool { return len(o.Contents()) >= maxPast-ancestryParts-chainParts }
 
-// addAncestry adds the ancestry and the chains of a new version to its Past. The caller holds the writing lock.
-func (w ownChains) addAncestry(o *Object, parents ...Object) {
-	c := chainsFrom(parents...)
-	c.list = append(c.list, w.extendChain(*o, parents))
-	var entries [][32]byte
-	for part := range slices.Chunk(append(ancestryFrom(parents...).encode(o.Version.Generation), c.encode(o.Version.Generation)...), ancestryPart) {
-		entries = append(entries, ancestryEntry(len(entries), part))
-	}
-	o.Past = slices.Concat(o.Past[max(0, len(o.Past)+len(entries)-maxPast):], entries)
-}
-
 // trimPast keeps the last maxPast distinct hashes, without that of the current content.
 func trimPast(past [][32]byte, o Object) [][32]byte {
 	var kept [][32]byte

@@ -9,9 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/cluster/internal/wire"
 	"go.etcd.io/bbolt"
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/cluster/internal/wire"
 )
 
 // anyObject draws objects from few versions, so that equal and neighbouring ones come up.
@@ -161,4 +162,8 @@ func FuzzDecode(f *testing.F) {
 			t.Errorf("%x became %+v and then %+v: %v", b, o, again, err)
 		}
 	})
+}
+
+func headOf(o Object) recordHead {
+	return recordHead{version: o.Version, birth: o.Birth, deleted: o.Deleted}
 }

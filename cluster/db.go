@@ -211,3 +211,38 @@ func (c *Counter) saveLimit(limit uint64) error {
 	}
 	return err
 }
+
+// stateFile is the Store's part of the bbolt file.
+type stateFile struct {
+	db        *bbolt.DB
+	path      string // db forgets its path when it is closed
+	keys      contentKeys
+	censusErr error // result of the census check at start
+	// unreadableMax is at least the generation of every object whose record and key are unreadable; 0 when there is none.
+	unreadableMax uint64
+
+	writing     sync.Mutex  // held during a whole write, and guards the fields below; taken before objectIndex.mu
+	census      *censusTree // of the records on disk
+	censusStale bool        // a write has failed, so census may be wrong
+}
+
+// updateRecords changes records and their census in one transaction. change returns the updated census. The caller holds writing.
+func (f *stateFile) updateRecords(change func(*bbolt.Tx, *censusTree) (*censusTree, error)) error {
+	counted := f.census
+	err := f.db.Update(func(tx *bbolt.Tx) (err error) {
+		if f.censusStale { // if only bbolt's last sync failed, the next transaction sees the failed one's records
+			if counted, err = censusOf(tx.Bucket(bucketObjects)); err != nil {
+				return err
+			}
+		}
+		if counted, err = change(tx, counted); err != nil {
+			return err
+		}
+		return saveCensus(tx, counted, f.unreadableMax)
+	})
+	if f.censusStale = err != nil; err != nil {
+		return fmt.Errorf("cannot write to %s: %w", f.path, err)
+	}
+	f.census = counted
+	return nil
+}

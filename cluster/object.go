@@ -98,10 +98,6 @@ type recordHead struct {
 	deleted bool
 }
 
-func headOf(o Object) recordHead {
-	return recordHead{version: o.Version, birth: o.Birth, deleted: o.Deleted}
-}
-
 // encode returns an object's record. Equal objects have equal records.
 func encode(o Object) []byte { return o.encodeWith(nil) }
 

@@ -71,13 +71,6 @@ func (s *Store) awaitContent(o Object) (lacks, waits bool) {
 	return true, waits
 }
 
-// awaitedGeneration returns the generation of a version whose content this host waits for; 0 if there is none.
-func (x *objectIndex) awaitedGeneration(key string) uint64 {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	return x.awaitedGenerations[key]
-}
-
 // maySendContent reports whether another host may receive the content of a private object.
 func (p *Privacy) maySendContent(to Signer, key string) bool {
 	return to.Door || p.May(to.Node, key)

@@ -285,29 +285,6 @@ type objectSignature struct {
 	offered               bool // it is in the hash tree
 }
 
-// listSignatures returns the signatures of the objects of some origins, or of all objects if origins is nil.
-func (x *objectIndex) listSignatures(origins map[string]bool) []objectSignature {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	var list []objectSignature
-	add := func(o *Object) {
-		list = append(list, objectSignature{key: o.Key, credential: o.Credential, signature: o.Signature, private: o.private, offered: !x.notReplicated[o.Key]})
-	}
-	if origins == nil {
-		list = make([]objectSignature, 0, len(x.objects))
-		for _, o := range x.objects {
-			add(&o)
-		}
-	}
-	for origin := range origins {
-		for _, key := range x.byOrigin[origin] {
-			o := x.objects[key]
-			add(&o)
-		}
-	}
-	return list
-}
-
 // Believed reports whether the object exists and other hosts accept it, see Orphans.
 func (s *Store) Believed(key string) bool {
 	o, ok := s.Get(key)
@@ -332,25 +309,6 @@ func (s *Store) refreshTree(origins map[string]bool) {
 		}
 		s.mu.Unlock()
 	}
-}
-
-// setReplicated puts an object into the hash tree, or removes it. The caller holds mu.
-func (x *objectIndex) setReplicated(o Object, offered bool) {
-	if offered {
-		x.tree.Put(itemOf(o))
-		delete(x.notReplicated, o.Key)
-		return
-	}
-	x.tree.Remove(o.Key)
-	x.notReplicated[o.Key] = true
-}
-
-// getReplicated returns an object if it is sent to other hosts.
-func (x *objectIndex) getReplicated(key string) (Object, bool) {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	o, ok := x.objects[key]
-	return o, ok && !x.notReplicated[key]
 }
 
 func (s *Seal) checkPermitted(by Signer, key string) error {

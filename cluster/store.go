@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -58,40 +57,6 @@ type Store struct {
 	updates  updateQueue
 }
 
-// stateFile is the Store's part of the bbolt file.
-type stateFile struct {
-	db        *bbolt.DB
-	path      string // db forgets its path when it is closed
-	keys      contentKeys
-	censusErr error // result of the census check at start
-	// unreadableMax is at least the generation of every object whose record and key are unreadable; 0 when there is none.
-	unreadableMax uint64
-
-	writing     sync.Mutex  // held during a whole write, and guards the fields below; taken before objectIndex.mu
-	census      *censusTree // of the records on disk
-	censusStale bool        // a write has failed, so census may be wrong
-}
-
-// objectIndex holds the current version of every object in memory.
-type objectIndex struct {
-	auth Authenticator // interns the credentials; may be nil
-
-	mu                 sync.RWMutex // guards the fields below
-	objects            map[string]Object
-	byOrigin           map[string][]string // keys of each origin's objects
-	tree               *merkle.Tree
-	notReplicated      map[string]bool   // keys of the objects that are not in the tree
-	unsaved            map[string]bool   // keys of the objects that are only in memory, see ApplyUnsaved; changed with writing held too
-	awaitedGenerations map[string]uint64 // generations of private objects that wait for their content; the next write is above them
-	damaged            map[string]damagedRecord
-}
-
-// damagedRecord describes a record that cannot be read. The record stays on disk until its key is written again.
-type damagedRecord struct {
-	err  error
-	head *recordHead // nil when the head is damaged too
-}
-
 // OpenStore reads all objects into memory. It succeeds also when some records are damaged: see Damaged. origin is this node's name.
 func OpenStore(db *bbolt.DB, origin string, now func() time.Time) (*Store, error) {
 	s := &Store{stateFile: stateFile{db: db, path: db.Path()}, origin: origin, now: now, chains: ownChains{}, updates: newUpdateQueue(), objectIndex: objectIndex{
@@ -140,43 +105,6 @@ func (s *Store) loadRecord(k, v []byte) error {
 	return nil
 }
 
-// setObject makes an object visible to readers. The caller holds mu.
-func (x *objectIndex) setObject(o Object) {
-	o.Credential = shareCredential(x.auth, o.Credential)
-	if old, exists := x.objects[o.Key]; !exists || old.Origin != o.Origin {
-		x.removeFromOrigin(old)
-		x.byOrigin[o.Origin] = append(x.byOrigin[o.Origin], o.Key)
-	}
-	x.objects[o.Key] = o
-}
-
-// removeFromOrigin removes an object from byOrigin. The caller holds mu.
-func (x *objectIndex) removeFromOrigin(o Object) {
-	keys := x.byOrigin[o.Origin]
-	if at := slices.Index(keys, o.Key); at >= 0 {
-		x.byOrigin[o.Origin] = slices.Delete(keys, at, at+1)
-	}
-}
-
-// Get returns an object, or a tombstone (Deleted). It returns false for an object whose record is damaged.
-func (x *objectIndex) Get(key string) (Object, bool) {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	o, ok := x.objects[key]
-	return o, ok
-}
-
-// All returns every object sorted by key, tombstones included.
-func (x *objectIndex) All() []Object {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	all := make([]Object, 0, len(x.objects))
-	for _, key := range slices.Sorted(maps.Keys(x.objects)) {
-		all = append(all, x.objects[key])
-	}
-	return all
-}
-
 // Damaged lists the damaged records that have not been written again, and what the census found missing at start.
 func (s *Store) Damaged() []error {
 	var errs []error
@@ -184,16 +112,6 @@ func (s *Store) Damaged() []error {
 		errs = append(errs, fmt.Errorf("%s: %w", s.path, s.censusErr))
 	}
 	return append(errs, s.DamagedRecords()...)
-}
-
-// DamagedRecords lists the damaged records that have not been written again.
-func (x *objectIndex) DamagedRecords() (errs []error) {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	for _, key := range slices.Sorted(maps.Keys(x.damaged)) {
-		errs = append(errs, x.damaged[key].err)
-	}
-	return errs
 }
 
 // PutAll saves all writes or none, and returns the stored objects in the same order. Every write gets a new generation, even if it
@@ -245,16 +163,6 @@ func (s *Store) PutAll(writes []Write) ([]Object, error) {
 		return nil, err
 	}
 	return stored, nil
-}
-
-// checkNotNewerFormat refuses to overwrite an object that has fields of a later release: they would be lost.
-func (x *objectIndex) checkNotNewerFormat(key string) error {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	if newer := (*newerError)(nil); x.objects[key].extension == nil && !errors.As(x.damaged[key].err, &newer) {
-		return nil
-	}
-	return &NotPermittedError{Reason: key + " was written by a newer picketd, and this one would lose a part of it: write it through a host that runs the newer one"}
 }
 
 // Birth returns the Birth that the object would get if it were written now.
@@ -326,27 +234,6 @@ func (s *Store) saveObjects(objects []Object, overwrites []Overwrite) error {
 		}
 	}
 	s.updateLost(objects, replaced)
-	return nil
-}
-
-// updateRecords changes records and their census in one transaction. change returns the updated census. The caller holds writing.
-func (f *stateFile) updateRecords(change func(*bbolt.Tx, *censusTree) (*censusTree, error)) error {
-	counted := f.census
-	err := f.db.Update(func(tx *bbolt.Tx) (err error) {
-		if f.censusStale { // if only bbolt's last sync failed, the next transaction sees the failed one's records
-			if counted, err = censusOf(tx.Bucket(bucketObjects)); err != nil {
-				return err
-			}
-		}
-		if counted, err = change(tx, counted); err != nil {
-			return err
-		}
-		return saveCensus(tx, counted, f.unreadableMax)
-	})
-	if f.censusStale = err != nil; err != nil {
-		return fmt.Errorf("cannot write to %s: %w", f.path, err)
-	}
-	f.census = counted
 	return nil
 }
 

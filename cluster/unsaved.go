@@ -77,13 +77,6 @@ func (s *Store) saveUnsaved() error {
 	return s.saveObjects(objects, nil)
 }
 
-// isSaved reports whether the current version of an object is on disk.
-func (x *objectIndex) isSaved(key string) bool {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	return !x.unsaved[key]
-}
-
 // withdrawsCertificate reports whether a change of a host's notices refuses certificates: the host is deleted, or has a newer certificate.
 func withdrawsCertificate(old, w hostNotices) bool {
 	deleted := w[sourceDoors].State == RosterDeleted && w[sourceDoors].id() != old[sourceDoors].id()
