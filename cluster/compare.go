@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -288,10 +289,7 @@ func (r *Replication) diffItems(set int, buckets []uint16, after, last string, t
 			give = append(give, i.Key)
 		}
 	}
-	for key := range mine {
-		give = append(give, key)
-	}
-	return fetch, give
+	return fetch, slices.AppendSeq(give, maps.Keys(mine))
 }
 
 // maxUselessAnswers and maxUselessElements abort a comparison in which nothing that the other host sends is accepted.

@@ -66,9 +66,7 @@ type confirmable struct {
 // ConfirmObject sends the current version of a small object to hosts, and returns their answers in the same order.
 func (r *Replication) ConfirmObject(ctx context.Context, key string, hosts []Confirmer) []Confirmation {
 	o, _ := r.config.Store.Get(key)
-	if o.private {
-		o = o.withoutContent()
-	}
+	o = o.withoutContent()
 	return r.collectConfirmations(ctx, hosts, confirmable{
 		request: wire.AppendRecord([]byte{confirmObject}, wire.Record{Set: setObjects, Key: key, Data: encode(o)}),
 		local:   func() byte { return r.config.Store.confirmationOf(o) },

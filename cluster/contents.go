@@ -91,13 +91,11 @@ func (c *contentFetcher) runContents() {
 			c.requestContents(due)
 			continue
 		}
-		timer := time.NewTimer(time.Until(next))
 		select {
-		case <-timer.C:
+		case <-time.After(time.Until(next)):
 		case <-c.added:
 		case <-c.ctx.Done():
 		}
-		timer.Stop()
 	}
 }
 

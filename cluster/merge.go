@@ -141,10 +141,6 @@ type updateQueue struct {
 	signal     chan struct{}
 }
 
-func newUpdateQueue() updateQueue {
-	return updateQueue{keys: map[string]bool{}, signal: make(chan struct{}, 1)}
-}
-
 func (n *updateQueue) add(changed []Object, overwrites []Overwrite) {
 	if len(changed)+len(overwrites) == 0 {
 		return
@@ -157,10 +153,7 @@ func (n *updateQueue) add(changed []Object, overwrites []Overwrite) {
 	n.overwrites = append(n.overwrites, overwrites[:room]...)
 	n.dropped += uint64(len(overwrites) - room)
 	n.mu.Unlock()
-	select {
-	case n.signal <- struct{}{}:
-	default:
-	}
+	wake(n.signal)
 }
 
 // has reports whether a merge has changed an object since the last TakeNews.

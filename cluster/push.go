@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -115,10 +116,7 @@ func (p *pusher) drainOutbox(node string, o *outbox) {
 			p.mu.Unlock()
 			return
 		}
-		batch := make([]element, 0, len(o.pending))
-		for e := range o.pending {
-			batch = append(batch, e)
-		}
+		batch := slices.Collect(maps.Keys(o.pending))
 		clear(o.pending)
 		p.mu.Unlock()
 		if err := p.pushBatch(node, batch); err != nil && p.ctx.Err() == nil {
@@ -180,8 +178,8 @@ func (p *pusher) pushAll(node string, batch []element, inline int) (wanted []str
 	}
 	to := p.roster.signerFor(node)
 	for e, data := range p.sets.encodeRecords(batch, to) {
-		along, size := len(data) <= inline || e.set != setObjects, len(e.key)+merkle.ItemOverhead
-		if along {
+		inlined, size := len(data) <= inline || e.set != setObjects, len(e.key)+merkle.ItemOverhead
+		if inlined {
 			size += len(data)
 		}
 		if m.count == wire.MaxElements || len(m.records)+len(m.items)+size > maxPush {
@@ -190,7 +188,7 @@ func (p *pusher) pushAll(node string, batch []element, inline int) (wanted []str
 			}
 		}
 		m.count++
-		if along {
+		if inlined {
 			m.records = wire.AppendRecord(m.records, wire.Record{Set: byte(e.set), Key: e.key, Data: data})
 			continue
 		}
@@ -206,11 +204,11 @@ func (p *pusher) pushAll(node string, batch []element, inline int) (wanted []str
 // receivePush merges a neighbour's records and returns the keys of the large objects to send.
 func (r *Replication) receivePush(from string, body []byte) ([]byte, error) {
 	f := &wire.Reader{Rest: body}
-	news := f.Bytes()
+	encoded := f.Bytes()
 	if f.Failed {
 		return nil, errors.New("the records are cut off")
 	}
-	records, err := wire.DecodeRecords(news, setCount)
+	records, err := wire.DecodeRecords(encoded, setCount)
 	if err != nil {
 		return nil, err
 	}

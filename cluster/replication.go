@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -224,8 +223,6 @@ func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bo
 	}
 	return gained, err
 }
-
-var _ http.Handler = (*Replication)(nil)
 
 // ReplicationStats holds counters since the start and a few current values.
 type ReplicationStats struct {

@@ -34,9 +34,9 @@ type scheduler struct {
 func (s *scheduler) neighbours() []string {
 	epoch := s.config.Membership.epoch.Load()
 	s.mu.Lock()
-	near, at, looked, known := s.neighbourNames, s.neighboursEpoch, s.neighboursTime, s.rosterVersion
+	near, computedEpoch, computedAt, known := s.neighbourNames, s.neighboursEpoch, s.neighboursTime, s.rosterVersion
 	s.mu.Unlock()
-	if at == epoch+1 || time.Since(looked) < refreshEvery {
+	if computedEpoch == epoch+1 || time.Since(computedAt) < refreshEvery {
 		return near
 	}
 	roster := s.roster.Version()
@@ -63,10 +63,9 @@ func (s *scheduler) neighbours() []string {
 // resetFailures resets the backoff of hosts with a new roster entry, and of all hosts if this host has a new entry: the host may have been
 // admitted, or have a new certificate. The caller holds mu.
 func (s *scheduler) resetFailures() {
-	roster := s.roster
-	own, _ := roster.Standing(s.config.Node)
+	own, _ := s.roster.Standing(s.config.Node)
 	for node, d := range s.peerStates {
-		is, _ := roster.Standing(node)
+		is, _ := s.roster.Standing(node)
 		if d.failures > 0 && (is.Entry != d.entry || own.Entry != s.ownEntry) {
 			d.reset(time.Now())
 		}

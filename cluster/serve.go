@@ -131,10 +131,9 @@ func (r *Replication) dispatchRequest(from Signer, path string, body []byte) ([]
 
 // requestLimiter limits concurrent requests such that no host can keep others out.
 type requestLimiter struct {
-	mu    sync.Mutex
-	count int
-	bytes int64
-	hosts map[string]requestLoad
+	mu          sync.Mutex
+	requestLoad // of all hosts
+	hosts       map[string]requestLoad
 }
 
 type requestLoad struct {

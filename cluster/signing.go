@@ -168,11 +168,10 @@ func shareCredential(auth Authenticator, credential []byte) []byte {
 
 // credentialOf returns the certificate with which a host signed its own notice.
 func (r *Roster) credentialOf(node string) ([]byte, bool) {
-	own := r.noticeFrom(node, sourceSelf)
-	if own == nil {
-		return nil, false
+	if own := r.noticeFrom(node, sourceSelf); own != nil {
+		return own.Credential, true
 	}
-	return own.Credential, true
+	return nil, false
 }
 
 // signerFor returns a host's identity from the certificate that signed its own notice. An unknown host is not a door.
@@ -260,10 +259,14 @@ func (s *Store) Orphans() []string {
 	if s.seal == nil {
 		return nil
 	}
-	var keys []string
 	accepted := s.acceptanceFilter()
-	for _, o := range s.listSignatures(nil) {
-		if !accepted(o) {
+	return s.keysWhere(func(o objectSignature) bool { return !accepted(o) })
+}
+
+// keysWhere returns the sorted keys of the objects whose signatures match.
+func (x *objectIndex) keysWhere(matches func(objectSignature) bool) (keys []string) {
+	for _, o := range x.listSignatures(nil) {
+		if matches(o) {
 			keys = append(keys, o.key)
 		}
 	}

@@ -59,10 +59,11 @@ type Store struct {
 
 // OpenStore reads all objects into memory. It succeeds also when some records are damaged: see Damaged. origin is this node's name.
 func OpenStore(db *bbolt.DB, origin string, now func() time.Time) (*Store, error) {
-	s := &Store{stateFile: stateFile{db: db, path: db.Path()}, origin: origin, now: now, chains: ownChains{}, updates: newUpdateQueue(), objectIndex: objectIndex{
+	s := &Store{stateFile: stateFile{db: db, path: db.Path()}, origin: origin, now: now, chains: ownChains{}, objectIndex: objectIndex{
 		objects: map[string]Object{}, byOrigin: map[string][]string{}, tree: merkle.New(), notReplicated: map[string]bool{},
 		unsaved: map[string]bool{}, awaitedGenerations: map[string]uint64{}, damaged: map[string]damagedRecord{},
 	}}
+	s.updates.keys, s.updates.signal = map[string]bool{}, make(chan struct{}, 1)
 	s.replacedLog = replacedLog{file: &s.stateFile, index: &s.objectIndex, privacy: &s.privacy, now: now, lost: map[string][]Version{}}
 	err := db.Update(func(tx *bbolt.Tx) error {
 		objects, err := tx.CreateBucketIfNotExists(bucketObjects)
@@ -106,9 +107,8 @@ func (s *Store) loadRecord(k, v []byte) error {
 }
 
 // Damaged lists the damaged records that have not been written again, and what the census found missing at start.
-func (s *Store) Damaged() []error {
-	var errs []error
-	if s.censusErr != nil { // set when the store is opened
+func (s *Store) Damaged() (errs []error) {
+	if s.censusErr != nil {
 		errs = append(errs, fmt.Errorf("%s: %w", s.path, s.censusErr))
 	}
 	return append(errs, s.DamagedRecords()...)

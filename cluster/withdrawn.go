@@ -21,11 +21,10 @@ func (r *Roster) Replaced(node string, issued time.Time) bool {
 
 // newestIssued returns the start of the validity of a host's newest certificate, in Unix seconds; 0 if the host is not known.
 func (r *Roster) newestIssued(node string) int64 {
-	own := r.noticeFrom(node, sourceSelf)
-	if own == nil {
-		return 0
+	if own := r.noticeFrom(node, sourceSelf); own != nil {
+		return own.Issued
 	}
-	return own.Issued
+	return 0
 }
 
 // HostOf returns the host that uses a certificate now, given its serial number; "" if there is none.
@@ -75,18 +74,10 @@ func (p *Peers) CheckOpen(cert *x509.Certificate) error {
 
 // EndingBefore returns the keys of the objects that were signed with a certificate that ends before a time.
 func (s *Store) EndingBefore(end time.Time) []string {
-	early := cachedByCertificate(func(credential []byte) bool {
+	return s.keysWhere(cachedByCertificate(func(credential []byte) bool {
 		by, err := s.seal.Auth.Whose(credential)
 		return err == nil && by.Expires < end.Unix()
-	})
-	var keys []string
-	for _, o := range s.listSignatures(nil) {
-		if early(o) {
-			keys = append(keys, o.key)
-		}
-	}
-	slices.Sort(keys)
-	return keys
+	}))
 }
 
 // maxResigned bounds the objects of one transaction, and with it the memory and the time that the signatures take.

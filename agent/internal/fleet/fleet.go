@@ -44,8 +44,10 @@ type Connection struct {
 	Roster   *cluster.Roster
 	Statuses *cluster.Statuses
 	level    atomic.Uint32 // see Level
-	Needs    needs
-	Grants   func(node, key string) bool // set by the loop before Join
+	// Needs holds the keys of the ConfigMaps and Secrets that this host's pods reference. It is nil until the loop has computed them; until
+	// then the host keeps the contents that it has.
+	Needs  atomic.Pointer[map[string]bool]
+	Grants func(node, key string) bool // set by the loop before Join
 
 	// Wire replaces the network in tests. A nil field means the real one.
 	Wire struct {
@@ -76,11 +78,9 @@ type Settings struct {
 
 // Open reads the fleet's data from the state file. It does not contact other hosts yet.
 func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Identity, now func() time.Time) (*Connection, error) {
-	f := &Connection{Settings: s, log: log, DB: db, Identity: identity}
-	auth := cluster.Certificates(identity)
-	f.auth = auth
+	f := &Connection{Settings: s, log: log, DB: db, Identity: identity, auth: cluster.Certificates(identity)}
 	var err error
-	if f.Roster, err = cluster.OpenRoster(db, s.Name, auth); err != nil {
+	if f.Roster, err = cluster.OpenRoster(db, s.Name, f.auth); err != nil {
 		return nil, err
 	}
 	f.Roster.RefuseSigners(f.refuseNotices)
@@ -90,7 +90,7 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	if o, ok := f.Store.Get(objects.LevelKey); ok {
 		f.RaiseLevel(objects.LevelOf(o))
 	}
-	f.Store.SealWith(&cluster.Seal{Fleet: s.Name, Auth: auth, Permit: CheckPermitted, Revoked: func(node string, issued int64) bool {
+	f.Store.SealWith(&cluster.Seal{Fleet: s.Name, Auth: f.auth, Permit: CheckPermitted, Revoked: func(node string, issued int64) bool {
 		return f.Roster.Refused(node, time.Unix(issued, 0))
 	}, Refuse: f.RefuseSigner})
 	f.Store.KeepPrivate(f.privacyRules())
@@ -102,7 +102,7 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	if err := f.Store.Trace(objects.IsMergeable); err != nil {
 		return nil, fmt.Errorf("cannot read the replaced versions of objects in %s: %w", db.Path(), err)
 	}
-	if f.Statuses, err = cluster.OpenStatuses(db, s.Name, s.Node, auth, f.Roster); err != nil {
+	if f.Statuses, err = cluster.OpenStatuses(db, s.Name, s.Node, f.auth, f.Roster); err != nil {
 		return nil, err
 	}
 	f.Statuses.SignTogether(func() bool { return fleetlevel.Level6.EnabledAt(f.Level()) })

@@ -3,7 +3,6 @@ package fleet
 import (
 	"fmt"
 	"strings"
-	"sync/atomic"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
@@ -13,12 +12,6 @@ import (
 
 // From fleetlevel.Level6 on, a plain host has the contents of only those ConfigMaps and Secrets that its pods reference. Package cluster
 // withholds the contents (cluster.Privacy); this file decides which contents this host needs.
-
-// needs holds the keys of the ConfigMaps and Secrets that this host's pods reference. It is nil until the loop has computed them; until
-// then the host keeps the contents that it has.
-type needs struct {
-	atomic.Pointer[map[string]bool]
-}
 
 func (f *Connection) privacyRules() cluster.Privacy {
 	return cluster.Privacy{
