@@ -56,7 +56,6 @@ func (a partialCensus) join(b partialCensus) partialCensus {
 	}
 }
 
-// put adds or replaces a record.
 func (t *censusTree) put(n *censusTree) *censusTree {
 	switch {
 	case t == nil:

@@ -41,7 +41,6 @@ func chainsOf(o Object) chains {
 	return chains{list: []ancestor{{generation, [shortHash]byte(id[:])}}, completeAbove: generation}
 }
 
-// chainsFrom returns the union of the chains of several versions.
 func chainsFrom(parents ...Object) chains {
 	var all chains
 	for _, o := range parents {

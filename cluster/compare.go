@@ -127,7 +127,6 @@ const (
 	awaitFetch = 5 * time.Second
 )
 
-// reconcileBuckets exchanges the elements that differ in some buckets.
 func (r *Replication) reconcileBuckets(ctx context.Context, node string, set int, buckets []uint16) (gained int, err error) {
 	after, all, useless := "", len(buckets) == 0, 0
 	for !all {

@@ -56,7 +56,6 @@ type Confirmation struct {
 	Saved bool
 }
 
-// confirmable is a change that hosts confirm.
 type confirmable struct {
 	request []byte
 	local   func() byte                                          // returns this host's answer

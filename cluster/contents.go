@@ -193,7 +193,6 @@ func (c *contentFetcher) settleContent(w *wantedContent, answered bool) {
 	w.due = time.Now().Add(wait)
 }
 
-// contentHosts returns the other live hosts, as doors and plain hosts.
 func (c *contentFetcher) contentHosts() (doors, others []string) {
 	for _, node := range c.liveMembers() {
 		if c.roster.IsDoor(node) {

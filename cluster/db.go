@@ -58,7 +58,6 @@ func (c *census) addRecord(key, record []byte) {
 	c.sum = crc64.Update(c.sum, crc64Table, record[:headLength])
 }
 
-// censusOf reads all records.
 func censusOf(objects *bbolt.Bucket) (t *censusTree, err error) {
 	err = objects.ForEach(func(key, record []byte) error {
 		t = t.put(newCensusTree(string(key), record))

@@ -3,30 +3,30 @@
 //
 // Four types hold and move the data:
 //
-//   - Store (store.go) holds the objects, in memory and on disk. One writer at a time, in the agent its loop, calls PutAll: every write
+//   - Store (store.go) holds the objects, in memory (index.go) and on disk (db.go). One writer at a time calls PutAll: every write
 //     gets the next generation of its key, is signed (signing.go) and is on disk when PutAll returns. MergeAll adds other hosts'
 //     objects (merge.go): the higher Version wins. TakeNews returns what merges changed, and which writes were lost. Traced objects know
 //     their ancestors (ancestry.go), so that the agent can merge a lost write into the winner (replaced.go).
 //   - Statuses (statuses.go) holds what hosts report of themselves: small, signed, in memory only. The higher sequence wins. A large
 //     fleet has 100,000, which sets their form in memory (status_memory.go) and how they are checked after a start (status_joint.go).
 //   - Roster (roster.go) holds the state of every host that ever was in the fleet. Hosts sign Notices (notice.go); the roster keeps the
-//     highest one of each source: the host itself, and doors. An outdated certificate cannot change what a host said with a newer one.
-//     Everyone who serves or calls other hosts asks Roster.Refused about their certificates.
+//     highest one of each source: the host itself, and doors. An outdated certificate cannot change a notice signed with a newer one.
+//     All code that serves or calls other hosts checks their certificates with Roster.Refused.
 //   - Membership (member.go) finds the other hosts (join.go, and join_fast.go after the start) and detects failed ones, with memberlist, and
 //     replicates the roster. Replication (replication.go) replicates objects and statuses over Peers, which are mutual TLS connections bound
 //     to the node's name.
 //
 // The content of a private object (private.go) goes only to the hosts that need it. They ask doors for it (contents.go).
 //
-// A change travels like this: Tell pushes it to a few neighbours (push.go, package overlay), which merge it and pass it on. What was
-// lost on the way is found by comparing hash trees (compare.go, package merkle): regularly with a neighbour, and with hosts whose
-// gossip shows other digests (schedule.go decides when). Gossip carries digests only. A host that lacks much, because it has just started,
-// fetches all of it from one other host.
+// Tell pushes a change to a few neighbours (push.go, package overlay), which merge and forward it. Changes that were
+// lost in transit are found by comparing hash trees (compare.go, package merkle): regularly with a neighbour, and with hosts whose
+// gossip shows other digests (schedule.go decides when). Gossip carries digests only. A host that has just started fetches its
+// backlog from one other host. CatchUp (catchup.go) decides whether a host has caught up.
 //
 // Every host checks all paths to the next one on a ring (health_links.go), and records failed joins (health_join.go) and objects that it
 // fails to get (health_objects.go). Replication.Health describes the failures that last.
 //
-// One piece of news costs the same in a fleet of any size (TestShareOfAFleet). Whatever depends on the roster is updated for the hosts that
+// One update costs the same in a fleet of any size (TestShareOfAFleet). State derived from the roster is updated only for the hosts that
 // have changed (Roster.watch).
 //
 // The agent calls, in this order:
@@ -37,7 +37,7 @@
 //	CatchUp                                whether this host has the fleet's data (catchup.go)
 //	Changes, then Snapshot                 for one reader
 //	News, then TakeNews                    of the Store and of the Statuses; for one reader
-//	Tell, TellStatus                       with what PutAll and Say have returned
+//	Tell, TellStatus                       with the results of PutAll and Say
 //	ServeHTTP                              of the Replication, for PeerPath of the API's listener
 //	Heard, Ping                            signs of life besides gossip: Member.Quiet needs them in a fleet of more than five
 //	SetJoin, ReloadKeys                    when the configuration or its files have changed
@@ -48,22 +48,23 @@
 // Anyone with the gossip key can send any message to memberlist, so its messages are not trusted. A host in the roster has signed its
 // addresses, and alive messages with others are refused (member_alive.go). A host that memberlist considers dead is pinged before it counts
 // as failed (member_failure.go), and often in the minute after that, so that it is soon back (join_fast.go). Package gossip refuses traffic
-// that would crash memberlist, and few hosts that are not in the roster are accepted. Two attacks remain. Whoever answers pings in a host's
+// that would crash memberlist, and few hosts that are not in the roster are accepted. Two attacks remain. An attacker who answers pings in a host's
 // place, which needs its address or the pings' numbers, makes a failed host look alive. And a host with an empty disk trusts every name
 // until it has the roster; then the host whose name was taken counts as failed while the impostor answers. Neither attack allows a status,
 // an object or a connection.
 //
-// Any goroutine may call anything. Locks are taken in this order: announcer.mu, Statuses.writing, Store.writing, Roster.writing,
-// memberlist's, pusher.mu, scheduler.mu, contentFetcher.mu, those of Membership's parts (one at a time), Statuses.mu, statusTable.mu, objectIndex.mu, Roster.mu. No
-// lock is held while another package is called, but memberlist calls with its own lock held. Its callbacks (delegate, in gossip.go) never block,
-// write or call back; one loop does the work. Counter returns numbers that must survive a restart, such as incarnations and sequences.
+// Any goroutine may call anything. Locks are taken in this order: announcer.mu, Statuses.writing, stateFile.writing, Roster.writing,
+// memberlist's, pusher.mu, scheduler.mu, contentFetcher.mu, those of Membership's parts (one at a time), Statuses.mu, statusTable.mu,
+// objectIndex.mu, Roster.mu. No lock is held while another package is called, but memberlist calls with its own lock held. Its callbacks
+// (delegate, in gossip.go) never block, write or call back; one loop does the work. Counter returns numbers that must survive a restart, such as
+// incarnations and sequences.
 //
 // On disk the objects are records (object.go) in a bucket of the agent's bbolt file. A census (db.go) and replaced versions have buckets
 // of their own. bbolt survives crashes, but trusts its file. Damage must neither stop the agent nor silently lose objects:
 //
 //   - a damaged record is found by its checksum: Store.Damaged lists it, and the next write of its key gets a higher generation;
 //   - missing or old records are found by the census, damaged pages by reading all of them before bbolt opens the file (package
-//     boltfile): OpenDB moves the file aside and starts with an empty one;
+//     boltfile): OpenDB archives the file and starts with an empty one;
 //   - with a damaged meta page, bbolt falls back to the state before the last transaction: OpenDB keeps a copy and reports it.
 //
 // Damage inside values of other packages in the same file is not noticed, nor is a whole file that was replaced by an older one.

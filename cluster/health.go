@@ -103,7 +103,6 @@ func (o *monitor) checkHealth(ctx context.Context, m *Membership) (h Health, ope
 	return h, slices.Contains(opened[:], true)
 }
 
-// sleep waits for d, or until ctx is cancelled.
 func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):

@@ -36,7 +36,6 @@ func objectKey(s streak.Streak) string {
 	return key
 }
 
-// recordMerge records the received objects that were not stored.
 func (c *objectChecker) recordMerge(m mergeResult) {
 	for key, cause := range m.notStored {
 		c.rejected.Fail(key, cause, time.Now())

@@ -135,7 +135,6 @@ func (x *objectIndex) awaitedGeneration(key string) uint64 {
 	return x.awaitedGenerations[key]
 }
 
-// isSaved reports whether the current version of an object is on disk.
 func (x *objectIndex) isSaved(key string) bool {
 	x.mu.RLock()
 	defer x.mu.RUnlock()

@@ -123,7 +123,6 @@ func (o Object) signedMessage(fleet string) []byte {
 	return o.appendSigned(b)
 }
 
-// appendSigned appends the part of the record that the signature covers.
 func (o Object) appendSigned(b []byte) []byte {
 	start := len(b)
 	var flags byte

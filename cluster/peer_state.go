@@ -94,7 +94,6 @@ func maxTime(a, b time.Time) time.Time {
 	return a
 }
 
-// comparisonResult describes a finished comparison.
 type comparisonResult struct {
 	took     time.Duration
 	differed bool

@@ -71,7 +71,6 @@ func (s *Store) awaitContent(o Object) (lacks, waits bool) {
 	return true, waits
 }
 
-// maySendContent reports whether another host may receive the content of a private object.
 func (p *Privacy) maySendContent(to Signer, key string) bool {
 	return to.Door || p.May(to.Node, key)
 }
@@ -120,7 +119,6 @@ func (s *Store) Shed() (shed []Object, err error) {
 	return shed, s.commit(shed)
 }
 
-// makePrivate makes an object that is written here private.
 func (o *Object) makePrivate() {
 	o.private = true
 	_, _ = rand.Read(o.salt[:]) // it never fails

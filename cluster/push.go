@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// maxInline is the size up to which a record is pushed at once, in bytes. Of larger ones only the item is sent; the receiver
-	// asks for the record.
+	// maxInline is the size in bytes up to which a record is pushed. For a larger record only the item is sent, and the receiver requests
+	// the record.
 	maxInline = 64 << 10
 	// maxPush bounds the bytes of a message with several records. A larger record has a message of its own.
 	maxPush = 1 << 20
@@ -71,7 +71,6 @@ func (p *pusher) publish(set int, keys []string, except string) {
 	p.broadcastDigests()
 }
 
-// enqueue adds elements to a neighbour's outbox and starts sending if necessary.
 func (p *pusher) enqueue(node string, set int, keys []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -92,7 +91,6 @@ func (p *pusher) enqueue(node string, set int, keys []string) {
 	}
 }
 
-// queued returns the number of elements in all outboxes.
 func (p *pusher) queued() (count int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -251,7 +249,6 @@ func (p *pusher) dropKnown(from string, records []wire.Record) {
 	})
 }
 
-// mayBeNewer reports whether another host's object may be newer than the one here.
 func (r *Replication) mayBeNewer(i merkle.Item) bool {
 	mine, ok := r.config.Store.Get(i.Key)
 	order := mine.Version.Generation

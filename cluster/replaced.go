@@ -59,7 +59,6 @@ func (l *replacedLog) keepsReplaced(o Object) bool {
 	return l.isTraced(o.Key) && !o.Withheld && (l.privacy.keepsAllContents() || !l.privacy.isPrivate(o.Key))
 }
 
-// hasReplacedFormat reports whether a value has a known format.
 func hasReplacedFormat(v []byte) bool { return len(v) > replacedHead && v[0] == replacedFormat }
 
 func replacedKey(key string, v Version) []byte {

@@ -46,7 +46,6 @@ func (sets *replicas) encodeRecords(elements []element, to Signer) iter.Seq2[ele
 	}
 }
 
-// mergeResult is the outcome of merging records.
 type mergeResult struct {
 	changed []string // keys of the new elements
 	refused int      // number of rejected elements
@@ -90,7 +89,6 @@ func checkName(name string) error {
 	return nil
 }
 
-// objectReplica replicates the Store.
 type objectReplica struct{ store *Store }
 
 func (o objectReplica) withTree(f func(*merkle.Tree)) {
@@ -208,7 +206,6 @@ func (s *Store) isRelevant(o Object) bool {
 	return !ok || winsOver(o, current) || addsContentTo(o, current) || isConcurrent(current, o)
 }
 
-// statusReplica replicates the Statuses.
 type statusReplica struct{ statuses *Statuses }
 
 func (s statusReplica) withTree(f func(*merkle.Tree)) {

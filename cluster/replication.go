@@ -46,9 +46,8 @@ type ReplicationConfig struct {
 	NoSeeds    bool // no other host is configured, so InitialSync holds while the roster has no other host
 }
 
-// Replication sends objects and statuses to other hosts. A host sends each change at once to a few neighbours, which pass it on.
-// Lost changes are found by comparing hash trees: regularly with neighbours, and with hosts whose gossip shows another digest. Any
-// goroutine may call its methods.
+// Replication sends objects and statuses to other hosts. The pusher sends each change to a few neighbours, which forward it. Lost changes
+// are found by comparing hash trees, when the scheduler decides. Safe for concurrent use.
 type Replication struct {
 	replicationEnv
 	scheduler *scheduler

@@ -48,7 +48,6 @@ func (e *replicationEnv) call(ctx context.Context, node, path string, body []byt
 	return answer, err
 }
 
-// callWith posts a request and counts the bytes.
 func (e *replicationEnv) callWith(ctx context.Context, node string, req peerRequest) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

@@ -81,7 +81,6 @@ func (s *scheduler) neighboursCurrent(epoch uint64) bool {
 	return s.neighboursEpoch == epoch+1
 }
 
-// scheduleRegular schedules the regular comparison.
 func (s *scheduler) scheduleRegular(now time.Time) {
 	near := s.neighbours()
 	s.nextNeighbour++
@@ -96,7 +95,6 @@ func (s *scheduler) scheduleRegular(now time.Time) {
 	}
 }
 
-// compareWithNeighbours schedules a comparison with each neighbour except one.
 func (s *scheduler) compareWithNeighbours(except string) {
 	for _, node := range s.neighbours() {
 		if node != except {
@@ -182,7 +180,6 @@ func (s *scheduler) finishComparison(node string, result comparisonResult) {
 	s.stateOf(node).recordResult(time.Now(), result)
 }
 
-// isFailing reports whether the last comparison with a host failed.
 func (s *scheduler) isFailing(node string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,7 +194,6 @@ func (s *scheduler) batchDelay() time.Duration {
 	return min(time.Duration(s.otherHosts)*batchDelayPerHost, maxBatchDelay)
 }
 
-// recordFailedCall records a failed call and schedules a comparison.
 func (s *scheduler) recordFailedCall(node, what string, err error) {
 	s.stats.failedCalls.Add(1)
 	s.log.Debug(what, "node", node, "error", err)

@@ -274,7 +274,6 @@ func (x *objectIndex) keysWhere(matches func(objectSignature) bool) (keys []stri
 	return keys
 }
 
-// acceptanceFilter returns a function that reports whether other hosts accept an object.
 func (s *Store) acceptanceFilter() func(objectSignature) bool {
 	believed := s.seal.acceptedByPeers()
 	return func(o objectSignature) bool { return believed(o) && (o.private || !s.privacy.isPrivate(o.key)) }

@@ -125,7 +125,6 @@ func (r *Roster) writeUnsaved(bucket *bbolt.Bucket) error {
 	return nil
 }
 
-// isSaved reports whether the current notices about a host are on disk.
 func (r *Roster) isSaved(node string) bool {
 	r.writing.Lock()
 	defer r.writing.Unlock()
