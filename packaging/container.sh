@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=sh
 # Runs Debian's systemd in a container: container.sh NAME FILES. Its root is this machine's own, under an overlay in memory; FILES is /files
 # there. `unshare` has given this script namespaces of its own: the container sees neither the machine's /run nor its network, and nothing
 # stays when the script ends.
