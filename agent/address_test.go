@@ -2,10 +2,13 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -64,18 +67,6 @@ func withoutNetwork(t *testing.T, f func()) {
 	})
 	if err != nil {
 		t.Skip("needs root: ", err)
-	}
-}
-
-func TestAHostBootsWithoutNetwork(t *testing.T) {
-	for _, join := range []string{"dns+picket.invalid:9745", "10.0.0.1:9745"} {
-		cfg := fleetConfig(t, "host-01")
-		cfg.Cluster.Join = []string{join}
-		withoutNetwork(t, func() {
-			if a := boots(t, cfg, "host-01"); a.cfg.address != (address{"127.0.0.1", fromInterface}) {
-				t.Errorf("%s: its address is %v", join, a.cfg.address)
-			}
-		})
 	}
 }
 
@@ -193,4 +184,24 @@ func TestAHostKeepsItsNameWhenItsHostnameChanges(t *testing.T) {
 	if a := boots(t, cfg, "localhost"); a.cfg.Node.Name != "host-01" {
 		t.Errorf("another host's certificate makes it %s", a.cfg.Node.Name)
 	}
+}
+
+var realPorts atomic.Int32
+
+// freeAddress has a port of this process' own. Those that the kernel gives out, from 32768 on, it gives to others too, or here again, before
+// the agent listens and while it is away.
+func freeAddress(t testing.TB) string {
+	t.Helper()
+	const ports = 200
+	var err error
+	for range ports {
+		var l net.Listener
+		l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 10_000+os.Getpid()%100*ports+int(realPorts.Add(1))%ports))
+		if err == nil {
+			defer l.Close()
+			return l.Addr().String()
+		}
+	}
+	t.Fatal(err)
+	return ""
 }

@@ -1,3 +1,5 @@
+//go:build realhost
+
 package agent
 
 import (
@@ -110,4 +112,16 @@ func TestRealListenAddressComesLate(t *testing.T) {
 		conn.Close()
 	}
 	h.eventually("the condition is gone", func() bool { return condition() == "" })
+}
+
+func TestAHostBootsWithoutNetwork(t *testing.T) {
+	for _, join := range []string{"dns+picket.invalid:9745", "10.0.0.1:9745"} {
+		cfg := fleetConfig(t, "host-01")
+		cfg.Cluster.Join = []string{join}
+		withoutNetwork(t, func() {
+			if a := boots(t, cfg, "host-01"); a.cfg.address != (address{"127.0.0.1", fromInterface}) {
+				t.Errorf("%s: its address is %v", join, a.cfg.address)
+			}
+		})
+	}
 }

@@ -1,3 +1,5 @@
+//go:build realhost
+
 package agent
 
 import (

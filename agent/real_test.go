@@ -1,3 +1,5 @@
+//go:build realhost
+
 package agent
 
 import (
@@ -156,26 +158,6 @@ func newRealHost(t testing.TB) *realHost {
 	h.cfg = cfg
 	t.Cleanup(h.remove)
 	return h
-}
-
-var realPorts atomic.Int32
-
-// freeAddress has a port of this process' own. Those that the kernel gives out, from 32768 on, it gives to others too, or here again, before
-// the agent listens and while it is away.
-func freeAddress(t testing.TB) string {
-	t.Helper()
-	const ports = 200
-	var err error
-	for range ports {
-		var l net.Listener
-		l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 10_000+os.Getpid()%100*ports+int(realPorts.Add(1))%ports))
-		if err == nil {
-			defer l.Close()
-			return l.Addr().String()
-		}
-	}
-	t.Fatal(err)
-	return ""
 }
 
 // start runs the agent in this process until stop; it returns when the API answers.

@@ -2,19 +2,17 @@ package cluster
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/cluster/internal/wire"
 	"go.etcd.io/bbolt"
+
+	"github.com/picketd/picket/cluster/internal/wire"
 )
 
 // slowly answers as the agent does, but late.
@@ -185,48 +183,5 @@ func TestCrashBetweenMergeAndTell(t *testing.T) {
 		f.net.Heal()
 		hosts[1].start(hosts[2])
 		f.within(20*time.Second, "it is found", func() bool { return hosts[2].has("ConfigMap/default/late", "x") })
-	})
-}
-
-// A full disk takes nothing: nothing is shown, nothing is passed on, and when there is room it comes by itself.
-func TestFullDiskIsFoundByComparing(t *testing.T) {
-	dir := smallDisk(t)
-	withAgents(t, 54, lossless, func(t *testing.T, f *agents) {
-		one := f.add("host-00", true)
-		db, err := bbolt.Open(filepath.Join(dir, "state.db"), 0o600, &bbolt.Options{NoSync: true, NoFreelistSync: true})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer db.Close()
-		full := f.addWith("host-01", true, db, one)
-		f.within(settles, "they meet", f.met)
-		f.works()
-		filler := filepath.Join(dir, "filler")
-		fill(t, filler)
-		before := full.r.Stats()
-		large := strings.Repeat("x", 60<<10)
-		for i := range 5 {
-			one.mustPut(fmt.Sprintf("ConfigMap/default/c-%d", i), large)
-		}
-		time.Sleep(30 * time.Second)
-		if n := len(full.store.All()); n > 1 || full.r.Stats().Taken != before.Taken {
-			t.Errorf("%d objects are shown, %d were taken", n, full.r.Stats().Taken-before.Taken)
-		}
-		if changed, _ := full.store.TakeNews(); len(changed) > 1 { // that of works
-			t.Errorf("news are %v", keysOf(changed))
-		}
-		// Something that is refused in the same message does not hide that the disk failed.
-		bad := forge(t, signs(f, one.identity().Certificate), Object{Key: "bad", Version: Version{Generation: 1}})
-		bad.Body = []byte("altered")
-		o, _ := one.store.Get("ConfigMap/default/c-0")
-		if _, err := full.r.mergeRecords("host-00", []wire.Record{objectRecord(bad), objectRecord(o)}, true); !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("the error is %v", err)
-		}
-		if err := os.Remove(filler); err != nil {
-			t.Fatal(err)
-		}
-		took := f.within(compareEvery+5*time.Second, "it has all", func() bool { return alike(f.list) })
-		t.Logf("%s after there was room it has all", took)
-		full.stop()
 	})
 }

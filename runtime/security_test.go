@@ -1,3 +1,5 @@
+//go:build realhost
+
 package runtime_test
 
 import (

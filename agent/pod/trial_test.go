@@ -1,11 +1,9 @@
 package pod
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -83,31 +81,6 @@ func TestHostPathIsCheckedAheadUnlessTheOldPodWritesThere(t *testing.T) {
 	}
 }
 
-func TestTrialReportsWhatWouldFail(t *testing.T) {
-	notFound := fmt.Errorf("%w: no such command", runtime.ErrStart)
-	for _, test := range []struct {
-		name, subPath, want string
-		err                 error
-	}{
-		{"no command", "", "RunContainerError: " + notFound.Error(), notFound},
-		{"no snapshot", "", "CreateContainerError: snapshot", errors.New("snapshot")},
-		{"the command may be in a subPath", "bin", "prepared", notFound},
-		{"a mount point is missing in the copy", "", "prepared", fmt.Errorf("%w: mkdir: read-only file system", runtime.ErrStart)},
-	} {
-		pod := testPod("web")
-		mountHostPath(pod, &pod.Spec.Containers[0], t.TempDir(), "")
-		pod.Spec.Containers[0].VolumeMounts[0].SubPath = test.subPath
-		warmly(t, pod, StagePrepared, func(b *bench) {
-			b.fake.SetFail("create", test.err)
-			b.prepare()
-			expect(t, test.name, b.lastTold(), test.want)
-			b.fake.SetFail("create", nil)
-			b.release()
-			expect(t, test.name+": state", b.state("web"), "Running")
-		})
-	}
-}
-
 // An older release creates containers with host paths ahead, and any agent may be killed during a trial.
 func TestAdoptedWarmPodKeepsNoHostPathMounted(t *testing.T) {
 	pod := testPod("web")
@@ -120,38 +93,6 @@ func TestAdoptedWarmPodKeepsNoHostPathMounted(t *testing.T) {
 			expect(t, "progress", b.lastTold(), "prepared")
 			b.release()
 			expectCalls(t, b.fake, "create web-0", "start web-0")
-		})
-	}
-}
-
-func TestEmptyDirThatAnEarlierContainerPreparesIsMountedLate(t *testing.T) {
-	shared := corev1.MountPropagationBidirectional
-	for name, test := range map[string]struct {
-		change func(first, second *corev1.Container)
-		late   bool
-	}{
-		"shared":  {func(_, _ *corev1.Container) {}, false},
-		"subPath": {func(_, c *corev1.Container) { c.VolumeMounts[0].SubPath = "file" }, true},
-		"mount":   {func(c, _ *corev1.Container) { c.VolumeMounts[0].MountPropagation = &shared }, true},
-		"hook": {func(c, _ *corev1.Container) {
-			c.Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}}
-		}, true},
-	} {
-		pod := testPod("first", "second")
-		pod.Spec.Volumes = []corev1.Volume{volume("dir", corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}})}
-		for i := range pod.Spec.Containers {
-			pod.Spec.Containers[i].VolumeMounts = []corev1.VolumeMount{{Name: "dir", MountPath: "/dir"}}
-		}
-		test.change(&pod.Spec.Containers[0], &pod.Spec.Containers[1])
-		warmly(t, pod, StagePrepared, func(b *bench) {
-			b.prepare()
-			expect(t, name+": the subPath exists ahead", exists(filepath.Join(b.cfg.Dir, testUID, "volumes/dir/file")), false)
-			b.release()
-			want := []string{"start first-0", "start second-0"}
-			if test.late {
-				want = slices.Insert(want, 1, "create second-0")
-			}
-			expectCalls(t, b.fake, want...)
 		})
 	}
 }

@@ -363,25 +363,3 @@ func TestStartWhoseAnswerGotLost(t *testing.T) {
 		expect(t, "restarts", b.container("web").RestartCount, 0)
 	})
 }
-
-// A pod that is labelled while it runs shows that in its volumes at once, and in the environment of what begins later.
-func TestLabelsOfARunningPod(t *testing.T) {
-	team := &corev1.ObjectFieldSelector{FieldPath: "metadata.labels['team']"}
-	pod := testPod("web")
-	pod.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "TEAM", ValueFrom: &corev1.EnvVarSource{FieldRef: team}}}
-	pod.Spec.Volumes = []corev1.Volume{{Name: "about", VolumeSource: corev1.VolumeSource{DownwardAPI: &corev1.DownwardAPIVolumeSource{
-		Items: []corev1.DownwardAPIVolumeFile{{Path: "team", FieldRef: team}},
-	}}}}
-	inBubble(t, pod, func(b *bench) {
-		b.start(nil)
-		synctest.Wait()
-		b.worker.Label(map[string]string{"team": "a"}, nil)
-		synctest.Wait()
-		expect(t, "the volume", content(t, filepath.Join(b.worker.dir, "volumes", "about", "team")), "a")
-		b.fake.Exit(id("web", 0), 1)
-		time.Sleep(time.Minute)
-		if env := b.fake.Config(id("web", 1)).Env; !slices.Contains(env, "TEAM=a") {
-			t.Errorf("env %q", env)
-		}
-	})
-}

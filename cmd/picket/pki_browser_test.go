@@ -1,3 +1,5 @@
+//go:build realhost
+
 package main
 
 import (
@@ -7,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -94,24 +95,4 @@ exec unshare --mount sh -ec 'mount --bind "$0" /etc/chromium && exec chromium "$
 		t.Fatal(err)
 	}
 	_ = conn.Close() // the handshake was all
-}
-
-// Browsers import a file that is encrypted. Its certificate is revoked by the number that was printed with it.
-func TestRevokeForBrowser(t *testing.T) {
-	fleet, imported := filepath.Join(t.TempDir(), "fleet"), filepath.Join(t.TempDir(), "ana.p12")
-	mustPicket(t, "pki", "init", "--dir", fleet)
-	out, err := picket("pki", "user", "ana", "--role", "viewer", "--browser", "--server", "host-01:9748", "--dir", fleet, "--out", imported)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, _, err := parseRevocation(nil, "", imported); err == nil || !strings.Contains(err.Error(), "--serial") {
-		t.Errorf("by its file: %v", err)
-	}
-	issued, err := pki.ReadIssued(fleet)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if want := "picket pki revoke --serial=" + issued[len(issued)-1].Serial + "\n"; !strings.Contains(out, want) {
-		t.Errorf("%s\nhas no %s", out, want)
-	}
 }

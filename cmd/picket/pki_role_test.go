@@ -72,3 +72,23 @@ func TestOnlyTheAuthorityOfANewFleetSetsALevel(t *testing.T) {
 		}
 	}
 }
+
+// Browsers import a file that is encrypted. Its certificate is revoked by the number that was printed with it.
+func TestRevokeForBrowser(t *testing.T) {
+	fleet, imported := filepath.Join(t.TempDir(), "fleet"), filepath.Join(t.TempDir(), "ana.p12")
+	mustPicket(t, "pki", "init", "--dir", fleet)
+	out, err := picket("pki", "user", "ana", "--role", "viewer", "--browser", "--server", "host-01:9748", "--dir", fleet, "--out", imported)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := parseRevocation(nil, "", imported); err == nil || !strings.Contains(err.Error(), "--serial") {
+		t.Errorf("by its file: %v", err)
+	}
+	issued, err := pki.ReadIssued(fleet)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := "picket pki revoke --serial=" + issued[len(issued)-1].Serial + "\n"; !strings.Contains(out, want) {
+		t.Errorf("%s\nhas no %s", out, want)
+	}
+}

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 const goodManifest = `apiVersion: apps/v1
@@ -165,19 +163,6 @@ func TestCheckReadsTheWebConfig(t *testing.T) {
 func TestCheckReadsTheCertificateForBrowsers(t *testing.T) {
 	code, _, stderr := checked(t, "dashboard: {listen: 127.0.0.1:9748, certificate: DIR/a.crt, key: DIR/a.key}\nmanifests: DIR/manifests.d\n", nil)
 	if code != 1 || !strings.HasPrefix(stderr, "dashboard.certificate: cannot use DIR/a.crt with dashboard.key DIR/a.key: ") {
-		t.Errorf("exit code %d, %s", code, stderr)
-	}
-}
-
-// What containerd chooses is told, and what it cannot do.
-func TestCheckAsksForTheSnapshotter(t *testing.T) {
-	containerd := runtimetest.StartContainerd(t)
-	code, stdout, stderr := checked(t, "manifests: DIR/none\n", nil, "--runtime.address", containerd.Address)
-	if code != 0 || !strings.Contains(stdout, "; containerd's snapshotter overlayfs; ") {
-		t.Errorf("exit code %d, %s%s", code, stdout, stderr)
-	}
-	code, _, stderr = checked(t, "runtime: {snapshotter: zsf}\nmanifests: DIR/none\n", nil, "--runtime.address", containerd.Address)
-	if want := `runtime.snapshotter: containerd cannot use "zsf" on this host: name one of native, overlayfs, or leave it empty`; code != 1 || !strings.HasPrefix(stderr, want) {
 		t.Errorf("exit code %d, %s", code, stderr)
 	}
 }

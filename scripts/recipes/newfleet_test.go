@@ -1,3 +1,5 @@
+//go:build realhost
+
 package recipes
 
 import (
@@ -94,17 +96,5 @@ func (s shell) checkNewFleet(output string, hosts []*lab.Host, plain *lab.Host) 
 	}
 	for _, line := range LevelMentions(output) {
 		s.t.Errorf("the user of a new fleet reads: %s", line)
-	}
-}
-
-func TestFirstPagesDoNotMentionLevels(t *testing.T) {
-	for _, page := range []string{"README.md", "SECURITY.md", "docs/install.md", "docs/ansible.md"} {
-		text, err := os.ReadFile(filepath.Join("../..", page))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, line := range LevelMentions(string(text)) {
-			t.Errorf("%s: %s", page, line)
-		}
 	}
 }

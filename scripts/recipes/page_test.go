@@ -1,6 +1,8 @@
 package recipes
 
 import (
+	"os"
+	"path/filepath"
 	"reflect"
 	"testing"
 )
@@ -11,5 +13,17 @@ func TestParseFindsEveryFormOfCommand(t *testing.T) {
 	want := []Section{{}, {"One", []string{"picket get nodes", "ls -l    # why"}}, {"Two", []string{"cp a b", "jq . f | age -d", "# first", "date"}}}
 	if got := parse(page); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestFirstPagesDoNotMentionLevels(t *testing.T) {
+	for _, page := range []string{"README.md", "SECURITY.md", "docs/install.md", "docs/ansible.md"} {
+		text, err := os.ReadFile(filepath.Join("../..", page))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, line := range LevelMentions(string(text)) {
+			t.Errorf("%s: %s", page, line)
+		}
 	}
 }
