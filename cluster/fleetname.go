@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,7 +40,7 @@ func FleetAnswers(config MembershipConfig) (bool, error) {
 	for _, seed := range seeds[:min(len(seeds), maxPingedSeeds)] {
 		pings.Go(func() {
 			for attempt := 0; attempt < 2 && !answered.Load(); attempt++ {
-				if _, err := list.Ping("", udpAddr(seed)); err == nil {
+				if _, err := list.Ping("", net.UDPAddrFromAddrPort(seed)); err == nil {
 					answered.Store(true)
 				}
 			}

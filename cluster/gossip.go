@@ -8,8 +8,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/hashicorp/memberlist"
-
 	"github.com/picketd/picket/cluster/internal/gossip"
 	"github.com/picketd/picket/cluster/internal/wire"
 )
@@ -25,14 +23,6 @@ const (
 // delegate receives memberlist's callbacks. memberlist holds its own locks and calls from its packet loop, so nothing here may
 // block, call memberlist or write to disk: the loop does that. Only MergeRemoteState has its own goroutine.
 type delegate struct{ m *Membership }
-
-var _ interface {
-	memberlist.Delegate
-	memberlist.EventDelegate
-	memberlist.ConflictDelegate
-	memberlist.PingDelegate
-	memberlist.AliveDelegate
-} = delegate{}
 
 // NodeMeta returns the metadata of this host's alive messages. encodeMeta has checked its size.
 func (d delegate) NodeMeta(int) []byte { return *d.m.incarnation.meta.Load() }
@@ -302,9 +292,8 @@ func (m *Membership) answerSummary(b []byte) error {
 
 // sendAsync sends a message to another host in the background. If that fails, the next push/pull finds the difference.
 func (m *Membership) sendAsync(node string, addr netip.AddrPort, message []byte) {
-	to := &memberlist.Node{Name: node, Addr: addr.Addr().AsSlice(), Port: addr.Port()}
 	started := m.calls.TryGo(func() error {
-		if err := m.list.SendReliable(to, message); err != nil && m.ctx.Err() == nil {
+		if err := m.list.SendReliable(memberlistNode(node, addr), message); err != nil && m.ctx.Err() == nil {
 			m.stats.failedCalls.Add(1)
 			m.log.Debug("cannot send a message", "node", node, "error", err)
 		}

@@ -56,11 +56,6 @@ func (d *Distribution) observe(v float64) {
 	}
 }
 
-func (d Distribution) clone() Distribution {
-	d.AtMost = maps.Clone(d.AtMost)
-	return d
-}
-
 // gossipMetrics maps memberlist's metrics to GossipStats. Nil entries are ignored: health.score is already in Stats, node.instances is
 // newer in Snapshot, size.local is wrong (memberlist reads four bytes of the message as its size), and size.remote exists only with
 // encryption.
@@ -138,7 +133,7 @@ func (m *gossipMeter) snapshot() GossipStats {
 	defer m.mu.Unlock()
 	s := m.stats
 	for _, d := range []*Distribution{&s.PacketsSent, &s.PacketsReceived, &s.Probes, &s.Rounds, &s.PushPulls} {
-		*d = d.clone()
+		d.AtMost = maps.Clone(d.AtMost)
 	}
 	return s
 }

@@ -239,12 +239,8 @@ func (j *rejoiner) saveAddresses() {
 	if j.m.config.ReapAfter > 0 {
 		j.m.members.addUnseenMembers(j.m.roster.All())
 	}
-	now := j.m.members.knownAddresses()
-	for node := range now {
-		if _, listed := j.m.roster.Standing(node); !listed {
-			delete(now, node)
-		}
-	}
+	now := j.m.members.peerAddresses(func(p *member) bool { return p.addr.IsValid() })
+	maps.DeleteFunc(now, func(node string, _ netip.AddrPort) bool { return j.m.roster.hostByName(node) == nil })
 	if err := j.addresses.save(now); err != nil {
 		j.m.log.Error("cannot save the addresses of other hosts", "error", err)
 		return
@@ -302,14 +298,9 @@ func openAddressBook(db *bbolt.DB) (*addressBook, error) {
 	return b, nil
 }
 
-// save stores the changed addresses.
 func (b *addressBook) save(now map[string]netip.AddrPort) error {
-	changed := map[string]netip.AddrPort{}
-	for node, addr := range now {
-		if b.known[node] != addr {
-			changed[node] = addr
-		}
-	}
+	changed := maps.Clone(now)
+	maps.DeleteFunc(changed, func(node string, addr netip.AddrPort) bool { return b.known[node] == addr })
 	if len(changed) == 0 {
 		return nil
 	}

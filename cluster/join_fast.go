@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"math/rand/v2"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -21,6 +22,7 @@ const (
 // runFastRejoin pings hosts that have just failed. The rejoin loop would find them seconds later: its rounds are rare, and a dial that
 // began during a partition is retried only after a second or more.
 func (j *rejoiner) runFastRejoin() {
+	recentlyFailed := func(p *member) bool { return !p.alive && p.addr.IsValid() && time.Since(p.since) < fastRejoinWindow }
 	for {
 		select {
 		case <-j.m.ctx.Done():
@@ -29,7 +31,7 @@ func (j *rejoiner) runFastRejoin() {
 		}
 		called := map[hostState]bool{} // hosts that answer but stay failed are left to the rejoin loop
 		for j.sleepJittered(fastRejoinInterval) {
-			lost := slices.DeleteFunc(j.m.members.failedWithin(fastRejoinWindow), func(f hostState) bool {
+			lost := slices.DeleteFunc(j.m.members.findHosts(recentlyFailed), func(f hostState) bool {
 				return called[f] || !j.m.roster.inFleet(f.node)
 			})
 			if len(lost) == 0 {
@@ -120,7 +122,7 @@ func (j *rejoiner) runInitialSync() {
 // A door waits for its seed: the other hosts may all be new, and a door must know the fleet's objects before it changes any.
 func (j *rejoiner) pingBusySeed(seed netip.AddrPort) {
 	if m := j.m; !m.hasJoined() && !m.roster.IsDoor(m.config.Node) {
-		_, _ = m.list.Ping("", udpAddr(seed)) // a late ack works too
+		_, _ = m.list.Ping("", net.UDPAddrFromAddrPort(seed)) // a late ack works too
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -198,10 +199,10 @@ func (m *Membership) createMemberlist() error {
 		m.roster.setAddress(m.members.self, m.config.API)
 		err = m.publishSelf()
 	}
-	if err != nil {
-		return errors.Join(err, config.Transport.Shutdown())
+	if err == nil {
+		m.list, err = memberlist.Create(config)
 	}
-	if m.list, err = memberlist.Create(config); err != nil {
+	if err != nil {
 		return errors.Join(err, config.Transport.Shutdown())
 	}
 	return nil
@@ -216,13 +217,8 @@ type replicaSync struct {
 
 // API returns the address of a host's API, or false if no gossip from the host has arrived.
 func (m *Membership) API(node string) (string, bool) {
-	m.members.mu.Lock()
-	defer m.members.mu.Unlock()
-	p := m.members.hosts[node]
-	if p == nil || p.meta.api == "" {
-		return "", false
-	}
-	return p.meta.api, true
+	p, _ := m.members.get(node)
+	return p.meta.api, p.meta.api != ""
 }
 
 // notifyChanged notifies the agent that a new Snapshot may differ.
@@ -279,15 +275,11 @@ func (m *Membership) Heard(node string, at time.Time) {
 // Ping pings one host and waits for the ack, at most the profile's probe timeout. memberlist itself pings one host per probe interval, so
 // it rarely probes a given host in a large fleet.
 func (m *Membership) Ping(node string) (time.Duration, error) {
-	m.members.mu.Lock()
-	p := m.members.hosts[node]
-	if p == nil {
-		m.members.mu.Unlock()
+	p, known := m.members.get(node)
+	if !known {
 		return 0, fmt.Errorf("cannot ping %s: its address is not known", node)
 	}
-	addr := p.addr
-	m.members.mu.Unlock()
-	rtt, err := m.list.Ping(node, udpAddr(addr))
+	rtt, err := m.list.Ping(node, net.UDPAddrFromAddrPort(p.addr))
 	if err != nil {
 		return 0, fmt.Errorf("cannot ping %s: %w", node, err)
 	}
@@ -316,7 +308,7 @@ func (m *Membership) ReloadKeys() error {
 		m.stats.keyErrors.Add(1)
 		return fmt.Errorf("cannot use the new gossip keys; the old ones stay in use: %w", err)
 	}
-	m.log.Info("gossip keys read", "keys", gossip.Fingerprints(file.Keys))
+	m.log.Info("gossip keys read", "keys", file.Fingerprints())
 	return nil
 }
 

@@ -36,7 +36,7 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 			trySend(m.events, any(otherIncarnation{info.incarnation}), &m.stats.dropped)
 		}
 	default:
-		err = d.checkAlive(n.Name, claimOf(n, info))
+		err = d.checkAlive(n.Name, claim{meta: info, addr: addrPort(n.Addr, n.Port)})
 	}
 	switch {
 	case errors.Is(err, errTooManyUnlisted):
@@ -70,8 +70,8 @@ func checkNode(n *memberlist.Node) (meta, error) {
 }
 
 func hasSameProtocol(n *memberlist.Node) bool {
-	const protocol, ours = memberlist.ProtocolVersion2Compatible, 0 // ours is the delegate protocol version
-	return n.PMin <= protocol && n.PCur == protocol && n.PMax >= protocol && n.DMin <= ours && n.DCur == ours
+	const protocol, delegateProtocol = memberlist.ProtocolVersion2Compatible, 0
+	return n.PMin <= protocol && n.PCur == protocol && n.PMax >= protocol && n.DMin <= delegateProtocol && n.DCur == delegateProtocol
 }
 
 var errUnverified = errors.New("the host of this name has not signed this address")
@@ -104,11 +104,7 @@ func (d delegate) checkAlive(node string, c claim) error {
 
 // recordRefusedClaim keeps a refused claim, because the notice that confirms it may still arrive. The caller holds members.mu.
 func (d delegate) recordRefusedClaim(node string, c claim) {
-	p := d.m.members.hosts[node]
-	if p == nil {
-		p = &member{since: time.Now()}
-		d.m.members.hosts[node] = p
-	}
+	p := d.m.members.getOrAdd(node, time.Now())
 	p.refused = c
 	if p.alive && p.addr != c.addr {
 		d.m.stats.conflicts.Add(1)
@@ -127,10 +123,6 @@ func (d delegate) recordRefusedClaim(node string, c claim) {
 type claim struct {
 	meta meta
 	addr netip.AddrPort
-}
-
-func claimOf(n *memberlist.Node, info meta) claim {
-	return claim{meta: info, addr: addrPort(n.Addr, n.Port)}
 }
 
 // matchesClaim reports whether the host has signed the address and API of a claim. The incarnation is unsigned and only displayed.
@@ -189,18 +181,14 @@ func (d delegate) updateMember(n *memberlist.Node, alive bool) {
 	if err != nil {
 		return // NotifyAlive has refused and counted it
 	}
-	c := claimOf(n, info)
+	c := claim{meta: info, addr: addrPort(n.Addr, n.Port)}
 	_, listed := m.roster.Standing(n.Name)
 	inFleet := m.roster.inFleet(n.Name)
 	verified := m.roster.isClaimSigned(n.Name, c) || n.Name == m.config.Node
 	now := time.Now()
 	m.members.mu.Lock()
 	defer m.members.mu.Unlock()
-	p := m.members.hosts[n.Name]
-	if p == nil {
-		p = &member{since: now}
-		m.members.hosts[n.Name] = p
-	}
+	p := m.members.getOrAdd(n.Name, now)
 	if !alive && p.alive && m.deaths.enqueue(n.Name, p, inFleet) {
 		return
 	}
@@ -247,7 +235,6 @@ type meta struct {
 	incarnation uint64 // of this run of the agent
 }
 
-// encodeMeta returns an error if the metadata is too large.
 func encodeMeta(m meta) ([]byte, error) {
 	b := binary.AppendUvarint([]byte{metaFormat}, m.incarnation)
 	b = wire.AppendBytes(b, m.node)

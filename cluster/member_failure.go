@@ -8,8 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/hashicorp/memberlist"
 )
 
 // memberlist's dead messages are not trusted: anyone with the gossip key can send one about any host, and so does a host with a bad
@@ -126,9 +124,8 @@ func (d *deathChecker) pingRepeatedly(dead deadReport) (answered, stalled bool) 
 
 // acceptsConnection reports whether a host's machine accepts a TCP message. The content is irrelevant: its agent need not read it.
 func (d *deathChecker) acceptsConnection(dead deadReport) bool {
-	to := &memberlist.Node{Name: dead.node, Addr: dead.addr.Addr().AsSlice(), Port: dead.addr.Port()}
 	own := encodeNotice(d.m.roster.noticesOf(d.m.config.Node)[sourceSelf])
-	return d.m.list.SendReliable(to, append([]byte{kindNotices}, own...)) == nil
+	return d.m.list.SendReliable(memberlistNode(dead.node, dead.addr), append([]byte{kindNotices}, own...)) == nil
 }
 
 // markFailed marks a host failed unless it has become alive again.
@@ -141,10 +138,7 @@ func (d *deathChecker) markFailed(dead deadReport) {
 		if d.recentFailures++; d.recentFailures == 2 {
 			d.running.Go(d.syncMissedFailures)
 		}
-		select {
-		case d.m.joins.hostFailed <- struct{}{}:
-		default:
-		}
+		wake(d.m.joins.hostFailed)
 	}
 }
 

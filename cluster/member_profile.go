@@ -1,10 +1,10 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -44,10 +44,7 @@ func lanConfig() *memberlist.Config {
 }
 
 func profileOf(name string) (profile, error) {
-	if name == "" {
-		name = "lan"
-	}
-	p, ok := profiles[name]
+	p, ok := profiles[cmp.Or(name, "lan")]
 	if !ok {
 		return p, fmt.Errorf("unknown profile %q: use lan, wan or local", name)
 	}
@@ -100,9 +97,7 @@ func setAdvertiseAddr(c *memberlist.Config, config GossipConfig, bind netip.Addr
 	if at, err := netip.ParseAddrPort(host); err == nil {
 		host, port = at.Addr().String(), at.Port()
 	}
-	if host == "" {
-		host = bind.Addr().String()
-	}
+	host = cmp.Or(host, bind.Addr().String())
 	if addr, err := netip.ParseAddr(host); err != nil || addr.IsUnspecified() {
 		return fmt.Errorf("cluster.bind is %s: set cluster.advertise to the address at which other hosts reach this one", config.Bind)
 	}
@@ -110,9 +105,11 @@ func setAdvertiseAddr(c *memberlist.Config, config GossipConfig, bind netip.Addr
 	return nil
 }
 
-func udpAddr(a netip.AddrPort) *net.UDPAddr { return net.UDPAddrFromAddrPort(a) }
+func memberlistNode(name string, addr netip.AddrPort) *memberlist.Node {
+	return &memberlist.Node{Name: name, Addr: addr.Addr().AsSlice(), Port: addr.Port()}
+}
 
 func addrPort(ip net.IP, port uint16) netip.AddrPort {
-	addr, _ := netip.AddrFromSlice(slices.Clone(ip))
+	addr, _ := netip.AddrFromSlice(ip)
 	return netip.AddrPortFrom(addr.Unmap(), port)
 }

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/hashicorp/memberlist"
 )
 
 // announcer keeps this host's own notice in the roster up to date. It rate-limits bumps of the roster entry: two hosts with the same name
@@ -145,9 +143,8 @@ func (m *Membership) sendToSomePeers(ctx context.Context, n Notice) {
 		if sent == joinsPerRound {
 			break
 		}
-		to := &memberlist.Node{Name: node, Addr: addr.Addr().AsSlice(), Port: addr.Port()}
 		if m.calls.TryGo(func() error {
-			_ = m.list.SendReliable(to, message)
+			_ = m.list.SendReliable(memberlistNode(node, addr), message)
 			done <- struct{}{}
 			return nil
 		}) {

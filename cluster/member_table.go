@@ -38,6 +38,14 @@ type memberTable struct {
 	unlisted map[string]time.Time // hosts that gossip but are not in the roster, with the time of their last alive message
 }
 
+// getOrAdd returns a host's record. A new record counts as failed since now. The caller holds mu.
+func (t *memberTable) getOrAdd(node string, now time.Time) *member {
+	if t.hosts[node] == nil {
+		t.hosts[node] = &member{since: now}
+	}
+	return t.hosts[node]
+}
+
 // aliveCount returns the number of hosts that are alive, this one included.
 func (t *memberTable) aliveCount() int {
 	t.mu.Lock()
@@ -51,34 +59,33 @@ func (t *memberTable) aliveCount() int {
 	return n
 }
 
-// isAlive reports whether a host is alive.
-func (t *memberTable) isAlive(node string) bool {
+// get returns a copy of a host's record, or the zero member and false if there is none.
+func (t *memberTable) get(node string) (member, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p := t.hosts[node]
-	return p != nil && p.alive
+	if p := t.hosts[node]; p != nil {
+		return *p, true
+	}
+	return member{}, false
+}
+
+func (t *memberTable) isAlive(node string) bool {
+	p, _ := t.get(node)
+	return p.alive
 }
 
 // aliveHosts returns the other hosts that are alive, with their addresses.
 func (t *memberTable) aliveHosts() map[string]netip.AddrPort {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	all := map[string]netip.AddrPort{}
-	for node, p := range t.hosts {
-		if p.alive && node != t.node {
-			all[node] = p.addr
-		}
-	}
-	return all
+	return t.peerAddresses(func(p *member) bool { return p.alive })
 }
 
-// knownAddresses returns the last known addresses of the other hosts.
-func (t *memberTable) knownAddresses() map[string]netip.AddrPort {
+// peerAddresses returns the addresses of the other hosts that match. match is called with mu held.
+func (t *memberTable) peerAddresses(match func(*member) bool) map[string]netip.AddrPort {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := map[string]netip.AddrPort{}
 	for node, p := range t.hosts {
-		if p.addr.IsValid() && node != t.node {
+		if node != t.node && match(p) {
 			all[node] = p.addr
 		}
 	}
@@ -95,11 +102,6 @@ func (t *memberTable) findHosts(match func(*member) bool) (all []hostState) {
 		}
 	}
 	return all
-}
-
-// failedWithin returns the hosts that failed less than d ago.
-func (t *memberTable) failedWithin(d time.Duration) []hostState {
-	return t.findHosts(func(p *member) bool { return !p.alive && p.addr.IsValid() && time.Since(p.since) < d })
 }
 
 // unusedAddresses removes the addresses of this host and of live hosts from a sorted list.
@@ -129,30 +131,26 @@ func (t *memberTable) ownAddress() netip.AddrPort {
 	return t.self
 }
 
-// hasBeenFailedFor reports whether a host has been failed for d.
 func (t *memberTable) hasBeenFailedFor(node string, d time.Duration) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	p := t.hosts[node]
-	return p != nil && !p.alive && time.Since(p.since) >= d
+	p, known := t.get(node)
+	return known && !p.alive && time.Since(p.since) >= d
 }
 
 // addUnseenMembers adds the roster members that were never seen. They count as failed from now on.
 func (t *memberTable) addUnseenMembers(roster []Standing) {
+	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, s := range roster {
-		if s.State == RosterMember && s.Node != t.node && t.hosts[s.Node] == nil {
-			t.hosts[s.Node] = &member{since: time.Now()}
+		if s.State == RosterMember && s.Node != t.node {
+			t.getOrAdd(s.Node, now)
 		}
 	}
 }
 
 func (t *memberTable) isCheckingDeath(d deadReport) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	p := t.hosts[d.node]
-	return p != nil && p.checkingDeath && p.addr == d.addr
+	p, _ := t.get(d.node)
+	return p.checkingDeath && p.addr == d.addr
 }
 
 // admitUnlisted counts a host that is not in the roster, or refuses it if there are too many. The caller holds mu.
@@ -219,12 +217,8 @@ func (t *memberTable) aliveUnlisted() (all []hostState) {
 
 // addressOf returns the gossip address of a host, or the zero value if it is unknown.
 func (t *memberTable) addressOf(node string) netip.AddrPort {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if p := t.hosts[node]; p != nil {
-		return p.addr
-	}
-	return netip.AddrPort{}
+	p, _ := t.get(node)
+	return p.addr
 }
 
 // hostState is a host with its address and the time at which it last became alive or failed.

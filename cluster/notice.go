@@ -142,7 +142,6 @@ func (n Notice) higherThanFormer(o Notice) bool {
 	return n.supersedesOwn(o)
 }
 
-// highestEntry returns the highest entry of all notices.
 func (w hostNotices) highestEntry() uint64 {
 	var entry uint64
 	for _, n := range w {
@@ -258,8 +257,7 @@ const noticeContext = "picket roster notice\x00"
 
 // signedMessage returns the signed bytes. They include the fleet's name, so that another fleet with the same CA rejects the notice.
 func (n Notice) signedMessage(fleet string) []byte {
-	b := wire.AppendBytes([]byte(noticeContext), fleet)
-	return n.appendSigned(b)
+	return n.appendSigned(wire.AppendBytes([]byte(noticeContext), fleet))
 }
 
 func (n Notice) appendSigned(b []byte) []byte {

@@ -225,7 +225,6 @@ func (p *Peers) post(ctx context.Context, node, path string, body []byte, limit 
 	return answer, err
 }
 
-// peerRequest is a message to another host.
 type peerRequest struct {
 	path   string
 	header http.Header // may be nil

@@ -196,7 +196,7 @@ func (r *Roster) save(changes map[string]hostNotices) error {
 	return nil
 }
 
-// writeNotices writes the notices of a host that have changed.
+// writeNotices writes the notices of a host that differ from old.
 func writeNotices(bucket *bbolt.Bucket, node string, old, w hostNotices) error {
 	for source, n := range w {
 		key := rosterKey(source, node)

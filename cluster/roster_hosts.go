@@ -86,7 +86,6 @@ func (r *Roster) noticeFrom(node string, source int) *Notice {
 	return r.hostByName(node).noticeFrom(source)
 }
 
-// noticesOf returns all notices about a host.
 func (r *Roster) noticesOf(node string) (w hostNotices) {
 	if h := r.hostByName(node); h != nil {
 		for _, n := range h.notices {
@@ -166,7 +165,6 @@ func (r *Roster) Digest() [32]byte {
 	return [32]byte(sum.Sum(nil))
 }
 
-// rosterDigest is the digest of a version of the roster.
 type rosterDigest struct {
 	version uint64 // 0: none yet
 	sum     [32]byte

@@ -32,9 +32,7 @@ type statusSigner struct {
 	certificate [32]byte
 }
 
-var _ merkle.Element = (*storedStatus)(nil)
-
-// CompareKey compares with statusID.key.
+// CompareKey implements merkle.Element for keys from statusID.key.
 func (k *storedStatus) CompareKey(key string) int {
 	node, unit, _ := strings.Cut(key, "\x00")
 	if c := strings.Compare(k.by.node, node); c != 0 {
@@ -109,11 +107,10 @@ func (w hostStatuses) indexOf(unit string) (at int, found bool) {
 }
 
 func (w hostStatuses) get(unit string) (*storedStatus, bool) {
-	at, found := w.indexOf(unit)
-	if !found {
-		return nil, false
+	if at, found := w.indexOf(unit); found {
+		return w[at], true
 	}
-	return w[at], true
+	return nil, false
 }
 
 // put adds or replaces a status.

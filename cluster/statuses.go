@@ -84,7 +84,7 @@ func OpenStatuses(db *bbolt.DB, fleet, node string, auth Authenticator, roster *
 	}
 	return &Statuses{
 		fleet: fleet, node: node, auth: auth, roster: roster, sequence: sequence,
-		table: statusTable{byNode: map[string]hostStatuses{}}, tree: merkle.New(), updates: newStatusNews(),
+		table: statusTable{byNode: map[string]hostStatuses{}}, tree: merkle.New(), updates: newStatusUpdates(),
 	}, nil
 }
 
@@ -103,17 +103,16 @@ func (s *Statuses) Say(unit string, body []byte) (signed Status, changed bool, e
 
 // signNext signs and stores a status of this host, with a sequence above floor. The caller holds writing.
 func (s *Statuses) signNext(signed Status, floor uint64) (Status, error) {
-	unit := signed.Unit
 	signed.Node = s.node
 	err := signed.validate()
 	if len(signed.Body) > MaxStatus {
 		err = fmt.Errorf("it has %d bytes; the maximum is %d", len(signed.Body), MaxStatus)
 	}
-	if err != nil {
-		return signed, fmt.Errorf("cannot set the status of %q: %w", unit, err)
+	if err == nil {
+		signed.Sequence, err = s.sequence.NextAbove(floor)
 	}
-	if signed.Sequence, err = s.sequence.NextAbove(floor); err != nil {
-		return signed, fmt.Errorf("cannot set the status of %q: %w", unit, err)
+	if err != nil {
+		return signed, fmt.Errorf("cannot set the status of %q: %w", signed.Unit, err)
 	}
 	var self Signer
 	signed.Signature, err = s.auth.Sign(func(signer Signer, _ []byte) []byte {
@@ -121,7 +120,7 @@ func (s *Statuses) signNext(signed Status, floor uint64) (Status, error) {
 		return signed.signedMessage(s.fleet)
 	})
 	if err != nil {
-		return signed, fmt.Errorf("cannot set the status of %q: %w", unit, err)
+		return signed, fmt.Errorf("cannot set the status of %q: %w", signed.Unit, err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -320,7 +319,7 @@ type statusUpdates struct {
 	signal chan struct{}
 }
 
-func newStatusNews() statusUpdates {
+func newStatusUpdates() statusUpdates {
 	return statusUpdates{units: map[string]map[string]bool{}, signal: make(chan struct{}, 1)}
 }
 
@@ -334,22 +333,13 @@ func (n *statusUpdates) add(changed []Status) {
 		if st.Unit == jointUnit {
 			continue
 		}
-		units, known := n.units[st.Node]
-		if !known {
-			units = map[string]bool{}
-			n.units[st.Node] = units
+		if n.units[st.Node] == nil {
+			n.units[st.Node] = map[string]bool{}
 		}
-		units[st.Unit] = true
+		n.units[st.Node][st.Unit] = true
 	}
 	if len(n.units) > 0 {
-		n.notify()
-	}
-}
-
-func (n *statusUpdates) notify() {
-	select {
-	case n.signal <- struct{}{}:
-	default:
+		wake(n.signal)
 	}
 }
 
@@ -360,7 +350,7 @@ func (n *statusUpdates) drain() []statusID {
 	for node, units := range n.units {
 		for unit := range units {
 			if len(ids) == maxUpdatesPerTake {
-				n.notify()
+				wake(n.signal)
 				return ids
 			}
 			ids = append(ids, statusID{node, unit})

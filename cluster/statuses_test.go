@@ -173,7 +173,7 @@ func TestStatusesRoundTrip(t *testing.T) {
 // After a start there is news of all hosts. The agent gets it in portions, so that its other work does not wait.
 func TestStatusNewsComesInPortions(t *testing.T) {
 	const hosts, units = 40, 20
-	news, taken := newStatusNews(), map[statusID]bool{}
+	news, taken := newStatusUpdates(), map[statusID]bool{}
 	for host := range hosts {
 		changed := []Status{{Node: fmt.Sprint("host-", host), Unit: jointUnit}}
 		for unit := range units {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"sync"
 	"time"
 )
 
@@ -17,10 +16,7 @@ func (h *Host) Listen(port uint16) (net.Listener, error) {
 	return &listener{transport: t}, nil
 }
 
-type listener struct {
-	transport *Transport
-	once      sync.Once
-}
+type listener struct{ transport *Transport }
 
 func (l *listener) Accept() (net.Conn, error) {
 	select {
@@ -34,10 +30,7 @@ func (l *listener) Accept() (net.Conn, error) {
 func (l *listener) Addr() net.Addr { return tcpAddr(l.transport) }
 
 // Close also resets the connections that were accepted.
-func (l *listener) Close() (err error) {
-	l.once.Do(func() { err = l.transport.Shutdown() })
-	return err
-}
+func (l *listener) Close() error { return l.transport.Shutdown() }
 
 // defaultDialTimeout applies to a dial whose context has no deadline.
 const defaultDialTimeout = 2 * time.Minute

@@ -108,15 +108,11 @@ func (d *deadline) set(t time.Time) {
 	d.changed = make(chan struct{})
 }
 
-func (d *deadline) get() (time.Time, <-chan struct{}) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.at, d.changed
-}
-
 // wait blocks until a or b is closed, moment is reached (zero means never) or the deadline changes. It fails if the deadline has passed.
 func (d *deadline) wait(moment time.Time, a, b <-chan struct{}) error {
-	at, changed := d.get()
+	d.mu.Lock()
+	at, changed := d.at, d.changed
+	d.mu.Unlock()
 	if !at.IsZero() && !time.Now().Before(at) {
 		return os.ErrDeadlineExceeded
 	}

@@ -91,13 +91,7 @@ func (a *Authority) Write(dir string) error {
 func (a *Authority) CertificatePEM() []byte { return certificatePEM(a.cert.Raw) }
 
 // TrustedPEM returns the content of ca.crt for hosts and users. During a rotation it contains several authorities.
-func (a *Authority) TrustedPEM() []byte {
-	var text []byte
-	for _, cert := range a.trusted {
-		text = append(text, certificatePEM(cert.Raw)...)
-	}
-	return text
-}
+func (a *Authority) TrustedPEM() []byte { return certificatePEM(rawCertificates(a.trusted)...) }
 
 // Expiry returns when the authority, and with it every certificate that it has signed, expires.
 func (a *Authority) Expiry() time.Time { return a.cert.NotAfter }

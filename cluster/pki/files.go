@@ -34,6 +34,13 @@ func certificatePEM(certs ...[]byte) []byte {
 	return text
 }
 
+func rawCertificates(certs []*x509.Certificate) (raw [][]byte) {
+	for _, cert := range certs {
+		raw = append(raw, cert.Raw)
+	}
+	return raw
+}
+
 func keyPEM(key crypto.PrivateKey) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {

@@ -2,7 +2,6 @@ package pki
 
 import (
 	"crypto"
-	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
@@ -38,18 +37,17 @@ func FirstStart(dir, cluster string, host Host, now time.Time) (Start, error) {
 		return s, fmt.Errorf("cannot make the directory of certificates: %w", err)
 	}
 	authority, err := loadOrCreateAuthority(dir, pkix.Name{CommonName: cluster}, now, &s)
-	if err != nil {
-		return s, fmt.Errorf("cannot prepare certificates: %w", err)
-	}
-	if authority == nil {
+	switch {
+	case err != nil:
+	case authority == nil:
 		err = s.inspectOnly(dir, host, now)
-	} else {
+	default:
 		err = s.ensureCertificates(dir, authority, host, now)
 	}
-	if err != nil {
-		return s, fmt.Errorf("cannot prepare certificates: %w", err)
+	if err == nil {
+		s.CA, err = readFile(filepath.Join(dir, FileCA))
 	}
-	if s.CA, err = readFile(filepath.Join(dir, FileCA)); err != nil {
+	if err != nil {
 		return s, fmt.Errorf("cannot prepare certificates: %w", err)
 	}
 	return s, nil
@@ -77,8 +75,7 @@ func loadOrCreateAuthority(dir string, subject pkix.Name, now time.Time, s *Star
 		if err != nil {
 			return nil, err
 		}
-		authority, err = authorityOf(key, subject, now)
-		if err != nil {
+		if authority, err = authorityOf(key, subject, now); err != nil {
 			return nil, err
 		}
 	default:
@@ -102,9 +99,9 @@ func (s *Start) inspectOnly(dir string, host Host, now time.Time) error {
 		return err
 	}
 	s.Stale = renewalReason(id.Certificate.Leaf, id.Authorities, host, now)
-	pair := [2]string{filepath.Join(dir, FileAdmin), filepath.Join(dir, FileAdminKey)}
-	if _, err := readPair(pair[0], pair[1]); err == nil {
-		return s.readAdmin(pair[0], pair[1])
+	certPath, keyPath := filepath.Join(dir, FileAdmin), filepath.Join(dir, FileAdminKey)
+	if _, err := readPair(certPath, keyPath); err == nil {
+		return s.readAdmin(certPath, keyPath)
 	}
 	return nil
 }
@@ -143,9 +140,7 @@ func (s *Start) readAdmin(certPath, keyPath string) (err error) {
 // leaves a mismatched pair, which the next call repairs.
 func (s *Start) ensurePair(dir, certFile, keyFile string, good func(*x509.Certificate) bool, certificate func(crypto.PublicKey) (*x509.Certificate, error)) error {
 	certPath, keyPath := filepath.Join(dir, certFile), filepath.Join(dir, keyFile)
-	var pair tls.Certificate
-	pair, err := readPair(certPath, keyPath)
-	if err == nil && good(pair.Leaf) {
+	if pair, err := readPair(certPath, keyPath); err == nil && good(pair.Leaf) {
 		return nil
 	}
 	if key, err := readKey(keyPath); err == nil {

@@ -85,9 +85,7 @@ func (g GossipKeys) Text() []byte { return slices.Clone(g.text) }
 // withNewKey returns g with a new random key appended.
 func (g GossipKeys) withNewKey(now time.Time) (GossipKeys, error) {
 	key := make([]byte, gossipKeySize)
-	if _, err := rand.Read(key); err != nil {
-		return GossipKeys{}, fmt.Errorf("cannot make a gossip key: %w", err)
-	}
+	_, _ = rand.Read(key) // never fails
 	text := g.Text()
 	if len(text) > 0 && !bytes.HasSuffix(text, []byte("\n")) {
 		text = append(text, '\n')
@@ -112,11 +110,15 @@ func FirstGossipKey(dir string, now time.Time) (g GossipKeys, err error) {
 }
 
 func firstGossipKey(dir string, now time.Time) (GossipKeys, error) {
-	path := filepath.Join(dir, FileGossipKeys)
+	return createKeyFile(filepath.Join(dir, FileGossipKeys), "# The first key encrypts gossip, all of them decrypt it.\n", now)
+}
+
+// createKeyFile writes a new file with a header and one key. The caller holds the directory's lock.
+func createKeyFile(path, header string, now time.Time) (GossipKeys, error) {
 	if err := checkNotExist(path); err != nil {
 		return GossipKeys{}, err
 	}
-	g, err := GossipKeys{text: []byte("# The first key encrypts gossip, all of them decrypt it.\n")}.withNewKey(now)
+	g, err := GossipKeys{text: []byte(header)}.withNewKey(now)
 	if err != nil {
 		return GossipKeys{}, err
 	}
@@ -154,15 +156,9 @@ func ReadStateKeys(path string) ([][]byte, error) {
 // FirstStateKey creates a file with one key. The error is fs.ErrExist if the file exists.
 func FirstStateKey(path string, now time.Time) (keys [][]byte, err error) {
 	err = withDirLock(filepath.Dir(path), func() error {
-		if err := checkNotExist(path); err != nil {
-			return err
-		}
-		g, err := GossipKeys{text: []byte("# Encrypts the Secrets in the state of picketd on this host. Without it they cannot be read.\n")}.withNewKey(now)
-		if err != nil {
-			return err
-		}
+		g, err := createKeyFile(path, "# Encrypts the Secrets in the state of picketd on this host. Without it they cannot be read.\n", now)
 		keys = g.Keys
-		return file.Replace(path, g.text, 0o600)
+		return err
 	})
 	return keys, err
 }

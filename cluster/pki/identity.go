@@ -98,13 +98,7 @@ func (id *Identity) Door() bool {
 }
 
 // AuthorityCertificates returns the trusted authorities in DER form.
-func (id *Identity) AuthorityCertificates() [][]byte {
-	var list [][]byte
-	for _, ca := range id.authorities {
-		list = append(list, ca.Raw)
-	}
-	return list
-}
+func (id *Identity) AuthorityCertificates() [][]byte { return rawCertificates(id.authorities) }
 
 // Expiry returns when the host's certificate and the last authority expire. Renewing authorities do not count.
 func (id *Identity) Expiry() (host, authority time.Time) {
@@ -145,11 +139,7 @@ func readPair(certPath, keyPath string) (tls.Certificate, error) {
 	if !isKeyOf(certs[0], key) {
 		return tls.Certificate{}, fmt.Errorf("%s is not the key of %s: put back the two files that were made together", keyPath, certPath)
 	}
-	pair := tls.Certificate{PrivateKey: key, Leaf: certs[0]}
-	for _, cert := range certs {
-		pair.Certificate = append(pair.Certificate, cert.Raw)
-	}
-	return pair, nil
+	return tls.Certificate{Certificate: rawCertificates(certs), PrivateKey: key, Leaf: certs[0]}, nil
 }
 
 func (id *Identity) validate(dir string, now time.Time) error {
@@ -180,26 +170,22 @@ func verifyCertificate(cert *x509.Certificate, pool *x509.CertPool, now time.Tim
 		case errors.As(err, &unknown):
 			return fmt.Errorf("was signed by %q, which is not an authority in %s beside it: it belongs to another fleet, or %s is an old one", cert.Issuer.CommonName, FileCA, FileCA)
 		case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-			return newValidityError("was signed by %q, whose own certificate in %s is not valid on %s: set this host's clock, or make a new authority", cert.Issuer.CommonName, FileCA, formatDate(now))
+			return validityError(fmt.Sprintf("was signed by %q, whose own certificate in %s is not valid on %s: set this host's clock, or make a new authority", cert.Issuer.CommonName, FileCA, formatDate(now)))
 		case err != nil:
 			return fmt.Errorf("is not good for this: %w", err)
 		}
 	}
 	switch {
 	case within.Before(now):
-		return newValidityError("expired on %s (it is %s now): make a new one with the fleet's ca.key", formatDate(cert.NotAfter), formatDate(now))
+		return validityError(fmt.Sprintf("expired on %s (it is %s now): make a new one with the fleet's ca.key", formatDate(cert.NotAfter), formatDate(now)))
 	case within.After(now):
-		return newValidityError("is not valid before %s (it is %s now): set this host's clock", cert.NotBefore.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+		return validityError(fmt.Sprintf("is not valid before %s (it is %s now): set this host's clock", cert.NotBefore.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339)))
 	}
 	return nil
 }
 
 // validityError is an ErrNotNow with a specific message.
 type validityError string
-
-func newValidityError(format string, args ...any) error {
-	return validityError(fmt.Sprintf(format, args...))
-}
 
 func (e validityError) Error() string        { return string(e) }
 func (e validityError) Is(target error) bool { return target == ErrNotNow }

@@ -1,7 +1,6 @@
 package pki
 
 import (
-	"bufio"
 	"bytes"
 	"crypto/x509"
 	"encoding/json"
@@ -72,16 +71,13 @@ func ReadIssued(dir string) ([]IssuedRecord, error) {
 		return nil, err
 	}
 	var all []IssuedRecord
-	for lines := bufio.NewReader(bytes.NewReader(text)); ; {
-		line, err := lines.ReadBytes('\n')
-		if err != nil {
-			return all, nil // the text after the last newline is truncated
-		}
+	for line := range bytes.Lines(text) {
 		var issued IssuedRecord
-		if json.Unmarshal(line, &issued) == nil {
+		if bytes.HasSuffix(line, []byte("\n")) && json.Unmarshal(line, &issued) == nil {
 			all = append(all, issued)
 		}
 	}
+	return all, nil
 }
 
 // WasDoor reports whether the newest known certificate of a host is a door's. It consults the record in dir and the certificate in hostDir,

@@ -34,9 +34,6 @@ current-context: %[7]s
 
 // quoteYAML quotes a string as JSON, which is valid YAML.
 func quoteYAML(s string) string {
-	b, err := json.Marshal(s)
-	if err != nil {
-		panic(err) // a string cannot fail
-	}
+	b, _ := json.Marshal(s) // never fails for a string
 	return string(b)
 }

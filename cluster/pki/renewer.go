@@ -116,11 +116,7 @@ func renewerCertificate(key ed25519.PrivateKey, fleet string, validity time.Dura
 }
 
 func writeAuthorities(dir string, certs []*x509.Certificate) error {
-	var list [][]byte
-	for _, cert := range certs {
-		list = append(list, cert.Raw)
-	}
-	return file.Replace(filepath.Join(dir, FileCA), certificatePEM(list...), 0o644)
+	return file.Replace(filepath.Join(dir, FileCA), certificatePEM(rawCertificates(certs)...), 0o644)
 }
 
 // Expiry returns when the renewing authority, and with it every certificate that it has signed, expires.
@@ -136,9 +132,10 @@ func AuthorityFingerprint(cert *x509.Certificate) string {
 }
 
 // Trusted returns the fingerprints of the authorities in ca.crt.
-func (id *Identity) Trusted() []string {
-	var all []string
-	for _, cert := range id.authorities {
+func (id *Identity) Trusted() []string { return authorityFingerprints(id.authorities) }
+
+func authorityFingerprints(certs []*x509.Certificate) (all []string) {
+	for _, cert := range certs {
 		all = append(all, AuthorityFingerprint(cert))
 	}
 	return all

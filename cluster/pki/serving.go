@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 )
@@ -38,6 +39,9 @@ func NewServing(dir string, now func() time.Time, report func(error)) (*Serving,
 
 // NewRenewedServing is NewServing for a host whose certificate the fleet renews, see ReadRenewedIdentity.
 func NewRenewedServing(dir, renewed string, now func() time.Time, report func(error)) (*Serving, error) {
+	if report == nil {
+		report = func(error) {}
+	}
 	s := &Serving{dir: dir, renewed: renewed, now: now, report: report}
 	var err error
 	s.fileInfos = s.statFiles()
@@ -45,7 +49,7 @@ func NewRenewedServing(dir, renewed string, now func() time.Time, report func(er
 	switch {
 	case errors.Is(err, ErrNotNow):
 		s.invalidTime = true
-		s.reportResult(fmt.Errorf("clients will refuse this host: %w", err))
+		s.report(fmt.Errorf("clients will refuse this host: %w", err))
 	case err != nil:
 		return nil, fmt.Errorf("cannot use the certificates of this host: %w", err)
 	}
@@ -112,12 +116,6 @@ func (s *Serving) configOf(id *Identity) *tls.Config {
 // reloadAndReport reads the files again when they have changed since they were last read.
 func (s *Serving) reloadAndReport() {
 	if changed, err := s.reloadIfChanged(); changed {
-		s.reportResult(err)
-	}
-}
-
-func (s *Serving) reportResult(err error) {
-	if s.report != nil {
 		s.report(err)
 	}
 }
@@ -127,7 +125,7 @@ func (s *Serving) reloadIfChanged() (changed bool, err error) {
 	defer s.mu.Unlock()
 	now := s.statFiles()
 	s.lastCheck = time.Now()
-	unchanged := sameFiles(now, s.fileInfos)
+	unchanged := slices.EqualFunc(now, s.fileInfos, isUnchanged)
 	if unchanged && !s.invalidTime && !s.renewedInvalidTime {
 		return false, nil
 	}
@@ -154,23 +152,15 @@ func (s *Serving) reloadIfChanged() (changed bool, err error) {
 func (s *Serving) statFiles() []os.FileInfo {
 	var infos []os.FileInfo
 	for _, path := range []string{filepath.Join(s.dir, FileCA), filepath.Join(s.dir, FileHost), filepath.Join(s.dir, FileHostKey), s.renewed} {
-		info, err := os.Stat(path)
-		if err != nil {
-			info = nil
-		}
+		info, _ := os.Stat(path)
 		infos = append(infos, info)
 	}
 	return infos
 }
 
-func sameFiles(a, b []os.FileInfo) bool {
-	for i := range a {
-		if (a[i] == nil) != (b[i] == nil) {
-			return false
-		}
-		if a[i] != nil && (!os.SameFile(a[i], b[i]) || a[i].Size() != b[i].Size() || !a[i].ModTime().Equal(b[i].ModTime()) || a[i].Mode() != b[i].Mode()) {
-			return false
-		}
+func isUnchanged(a, b os.FileInfo) bool {
+	if a == nil || b == nil {
+		return a == nil && b == nil
 	}
-	return true
+	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime()) && a.Mode() == b.Mode()
 }

@@ -77,18 +77,23 @@ func readSuccession(dir string) (Succession, error) {
 
 // Begin creates the next authority and adds it to ca.crt.
 func (s Succession) Begin(now time.Time) (Succession, error) {
-	err := withDirLock(s.dir, func() error {
+	return s.runStep(func() error {
 		if len(s.Old) > 0 {
 			return errors.New("another change of the authority is under way")
 		}
 		if err := os.MkdirAll(filepath.Join(s.dir, dirNext), 0o700); err != nil {
 			return err
 		}
-		if err := ensureNextAuthority(s.dir, now); err != nil {
-			return err
+		return ensureNextAuthority(s.dir, now)
+	})
+}
+
+// runStep runs a step of the rotation with the directory locked, and returns the state after it.
+func (s Succession) runStep(step func() error) (Succession, error) {
+	err := withDirLock(s.dir, func() (err error) {
+		if err = step(); err == nil {
+			s, err = readSuccession(s.dir)
 		}
-		var err error
-		s, err = readSuccession(s.dir)
 		return err
 	})
 	return s, err
@@ -134,22 +139,18 @@ func removeNextDir(dir string) error {
 
 // Sign makes the next authority issue all certificates from now on. Every host must already trust it.
 func (s Succession) Sign() (Succession, error) {
-	err := withDirLock(s.dir, func() error {
+	return s.runStep(func() error {
 		key, err := readKey(filepath.Join(s.dir, dirNext, FileCAKey))
-		if err == nil {
-			err = writeKey(filepath.Join(s.dir, FileCAKey), key)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			s, err = readSuccession(s.dir)
-		}
-		return err
+		return writeKey(filepath.Join(s.dir, FileCAKey), key)
 	})
-	return s, err
 }
 
 // Drop removes the old authorities from ca.crt, and keeps renewing authorities. No host or user may still depend on the old ones.
 func (s Succession) Drop() (Succession, error) {
-	err := withDirLock(s.dir, func() error {
+	return s.runStep(func() error {
 		a, err := ReadAuthority(s.dir)
 		if err != nil {
 			return err
@@ -161,26 +162,14 @@ func (s Succession) Drop() (Succession, error) {
 		if err := writeAuthorities(s.dir, left); err != nil {
 			return err
 		}
-		if err := removeNextDir(s.dir); err != nil {
-			return err
-		}
-		s, err = readSuccession(s.dir)
-		return err
+		return removeNextDir(s.dir)
 	})
-	return s, err
 }
 
 // Trusted returns the fingerprints of the authorities in the directory's ca.crt, which every host should trust.
 func (s Succession) Trusted() ([]string, error) {
 	certs, err := readCertificates(filepath.Join(s.dir, FileCA))
-	if err != nil {
-		return nil, err
-	}
-	var all []string
-	for _, cert := range certs {
-		all = append(all, AuthorityFingerprint(cert))
-	}
-	return all, nil
+	return authorityFingerprints(certs), err
 }
 
 // Behind is a host or user that has only certificates of an old authority.

@@ -128,8 +128,7 @@ func (g *Guard) pumpStreams() {
 				_ = c.Close()
 				continue
 			}
-			guarded := g.guardStream(c)
-			guarded.onClose = func() { g.open.Add(-1) }
+			guarded := &guardedConn{Conn: c, guard: g, onClose: sync.OnceFunc(func() { g.open.Add(-1) })}
 			select {
 			case g.streams <- guarded:
 			case <-g.closing:
@@ -153,7 +152,7 @@ func (g *Guard) guardDialed(c net.Conn, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return g.guardStream(c), nil
+	return &guardedConn{Conn: c, guard: g}, nil
 }
 
 // guardedConn reads and checks the whole first message before memberlist gets it.
@@ -162,11 +161,8 @@ type guardedConn struct {
 	guard   *Guard
 	in      io.Reader // the source for Read, once the first message is checked
 	err     error     // the reason why the stream was refused
-	once    sync.Once
-	onClose func() // may be nil
+	onClose func()    // may be nil
 }
-
-func (g *Guard) guardStream(c net.Conn) *guardedConn { return &guardedConn{Conn: c, guard: g} }
 
 // Read supports one reader, which is all that memberlist has.
 func (c *guardedConn) Read(b []byte) (int, error) {
@@ -215,16 +211,13 @@ func (c *guardedConn) checkFirstMessage() (io.Reader, error) {
 	return io.MultiReader(&whole, in), err
 }
 
-// errorReader is a reader that always fails.
 type errorReader struct{ err error }
 
 func (f errorReader) Read([]byte) (int, error) { return 0, f.err }
 
 func (c *guardedConn) Close() error {
-	c.once.Do(func() {
-		if c.onClose != nil {
-			c.onClose()
-		}
-	})
+	if c.onClose != nil {
+		c.onClose()
+	}
 	return c.Conn.Close()
 }

@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 )
 
 // memberlist trusts the sizes in a stream: a hundred bytes with the right key make it allocate 150 MB for a million hosts, or
@@ -128,13 +129,11 @@ func (p *msgpackReader) readIntFields(names ...string) []int {
 	values := make([]int, len(names))
 	p.readMapHeader(len(names))
 	for range names {
-		name, value, known := p.readFieldName(), p.readInt(), false
-		for i := range names {
-			if names[i] == name {
-				values[i], known = value, true
-			}
+		if i, value := slices.Index(names, p.readFieldName()), p.readInt(); i >= 0 {
+			values[i] = value
+		} else {
+			p.failed = true
 		}
-		p.failed = p.failed || !known
 	}
 	return values
 }

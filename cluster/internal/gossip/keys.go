@@ -15,19 +15,6 @@ import (
 // MaxKeys bounds the keys that a host may report.
 const MaxKeys = 16
 
-func hasKey(keys [][]byte, key []byte) bool {
-	return slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
-}
-
-// Fingerprints returns names for keys that do not reveal them.
-func Fingerprints(keys [][]byte) []string {
-	var all []string
-	for _, key := range keys {
-		all = append(all, pki.Fingerprint(key))
-	}
-	return all
-}
-
 // Keyring is memberlist's keyring, which may change while in use. It is nil without encryption. Keys are stored only in the administrator's
 // file, because a stored copy could override that file.
 type Keyring struct {
@@ -56,7 +43,7 @@ func (k *Keyring) Fingerprints() []string {
 	if k == nil {
 		return nil
 	}
-	return Fingerprints(k.Ring.GetKeys())
+	return pki.GossipKeys{Keys: k.Ring.GetKeys()}.Fingerprints()
 }
 
 // Replace makes the ring hold exactly these keys, in this order.
@@ -81,7 +68,7 @@ func (k *Keyring) Replace(keys [][]byte) error {
 		}
 	}
 	for _, key := range slices.Backward(slices.Clone(k.Ring.GetKeys())) {
-		if hasKey(keys, key) {
+		if slices.ContainsFunc(keys, func(wanted []byte) bool { return bytes.Equal(wanted, key) }) {
 			continue
 		}
 		if err := k.Ring.RemoveKey(key); err != nil {

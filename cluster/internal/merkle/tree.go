@@ -238,8 +238,6 @@ type Item struct {
 	Digest   Digest
 }
 
-var _ Element = Item{}
-
 // CompareKey implements Element.
 func (i Item) CompareKey(key string) int { return strings.Compare(i.Key, key) }
 

@@ -24,11 +24,6 @@ type Streak struct {
 	Failures    int
 }
 
-// Lasts reports whether several attempts have failed over at least d. Time without attempts proves nothing.
-func (s Streak) Lasts(d time.Duration) bool {
-	return s.Failures >= minFailures && s.Last.Sub(s.First) >= d
-}
-
 // Table holds streaks by key. The zero value is empty. Any goroutine may call its methods.
 type Table struct {
 	mu      sync.Mutex
@@ -81,7 +76,7 @@ func (t *Table) Prune(over func(Streak) bool) []Streak {
 	})
 }
 
-// Lasting returns the streaks that last for d.
+// Lasting returns the streaks in which several attempts have failed over at least d. Time without attempts proves nothing.
 func Lasting(streaks []Streak, d time.Duration) []Streak {
-	return slices.DeleteFunc(slices.Clone(streaks), func(s Streak) bool { return !s.Lasts(d) })
+	return slices.DeleteFunc(slices.Clone(streaks), func(s Streak) bool { return s.Failures < minFailures || s.Last.Sub(s.First) < d })
 }

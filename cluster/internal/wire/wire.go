@@ -119,7 +119,7 @@ func AppendKeys(b []byte, keys []string) []byte {
 	return b
 }
 
-// DecodeKeys reads a list of keys.
+// DecodeKeys reads the keys that AppendKeys has written.
 func DecodeKeys(b []byte) ([]string, error) {
 	var keys []string
 	for r := (&Reader{Rest: b}); len(r.Rest) > 0; {
