@@ -68,8 +68,8 @@ func (c Config) joinsOtherHosts() bool {
 	_, port, _ := net.SplitHostPort(c.Cluster.Bind)
 	own := localIPs()
 	isOther := func(at netip.AddrPort) bool { return !slices.Contains(own, at.Addr()) || fmt.Sprint(at.Port()) != port }
-	return slices.ContainsFunc(c.Cluster.Join, func(place string) bool {
-		found := cluster.SeedAddresses(ctx, []string{place})
+	return slices.ContainsFunc(c.Cluster.Join, func(seed string) bool {
+		found := cluster.SeedAddresses(ctx, []string{seed})
 		return len(found) == 0 || slices.ContainsFunc(found, isOther)
 	})
 }
@@ -182,10 +182,7 @@ func (a *Agent) listenAddressTask() periodicTask {
 	return periodicTask{interval: addressCheckInterval, atStart: true, run: func(ctx context.Context) error {
 		if missing := strings.Join(cfg.MissingAddresses(), "; "); missing != reported {
 			reported = missing
-			_ = a.loop.Do(ctx, func() error { // fails when the agent ends
-				a.loop.hosts.SetProblem(nodes.ConditionListenAddress, "AddressNotAssigned", missing)
-				return nil
-			})
+			a.loop.hosts.ReportProblem(ctx, nodes.ConditionListenAddress, "AddressNotAssigned", missing)
 		}
 		return nil
 	}}

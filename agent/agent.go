@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"sync"
 	"time"
 
@@ -162,28 +162,24 @@ func (a *Agent) makeDirectories() error {
 }
 
 // openListeners opens all listeners. New calls it, so that picketd fails at startup if a port is in use.
-func (a *Agent) openListeners() error {
-	for _, l := range []struct {
-		key  string
-		open func() (net.Listener, error)
-		to   func(net.Listener)
-	}{
-		{"api.socket", func() (net.Listener, error) { return api.ListenSocket(a.cfg.API.Socket) }, func(l net.Listener) { a.listeners = append(a.listeners, l) }},
-		{"api.listen", listenTCP(a.cfg.API.Listen), func(l net.Listener) { a.listeners = append(a.listeners, l) }},
-		{"metrics.listen", listenTCP(a.cfg.Metrics.Listen), func(l net.Listener) { a.metricsListener = l }},
-		{"dashboard.listen", listenTCP(a.cfg.Dashboard.Listen), func(l net.Listener) { a.dashboardListener = l }},
-	} {
-		if l.key == "dashboard.listen" && a.cfg.Dashboard.Listen == "" {
-			continue
-		}
-		listener, err := l.open()
+func (a *Agent) openListeners() (err error) {
+	open := func(key string, listen func(address string) (net.Listener, error), address string) (l net.Listener) {
 		if err != nil {
-			return fmt.Errorf("%s: %w", l.key, err)
+			return nil
 		}
-		a.cleanUps.add(l.key, func() error { return closeListener(listener) })
-		l.to(listener)
+		if l, err = listen(address); err != nil {
+			err = fmt.Errorf("%s: %w", key, err)
+			return nil
+		}
+		a.cleanUps.add(key, func() error { return closeListener(l) })
+		return l
 	}
-	return nil
+	a.listeners = []net.Listener{open("api.socket", api.ListenSocket, a.cfg.API.Socket), open("api.listen", listenTCP, a.cfg.API.Listen)}
+	a.metricsListener = open("metrics.listen", listenTCP, a.cfg.Metrics.Listen)
+	if a.cfg.Dashboard.Listen != "" {
+		a.dashboardListener = open("dashboard.listen", listenTCP, a.cfg.Dashboard.Listen)
+	}
+	return err
 }
 
 // joinFleet joins the fleet and creates the API server. From now on gossip announces the API's address, and other hosts may connect.
@@ -211,8 +207,8 @@ type fleetAPI struct {
 
 // listenTCP accepts an address that the host does not have yet, because its pods must start anyway. listenAddressTask reports such an
 // address.
-func listenTCP(address string) func() (net.Listener, error) {
-	return func() (net.Listener, error) { return freebind.Config().Listen(context.Background(), "tcp", address) }
+func listenTCP(address string) (net.Listener, error) {
+	return freebind.Config().Listen(context.Background(), "tcp", address)
 }
 
 // closeListener closes a listener, which its server may have closed before.
@@ -265,15 +261,14 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	a.log.Info("picketd runs", "version", a.cfg.Version, "api", a.cfg.API.Listen, "socket", a.cfg.API.Socket, "metrics", a.cfg.Metrics.Listen, "manifests", a.cfg.Manifests)
 	ready()
 	err := group.Wait()
-	if errors.Is(err, ErrLeft) {
+	switch {
+	case errors.Is(err, ErrLeft):
 		a.log.Info("picketd ends: this host has left the fleet")
-		return err
-	}
-	if a.loop.hosts.Status.GoingDown {
+	case a.loop.hosts.Status.GoingDown:
 		a.log.Info("picketd ends: the host is shutting down")
-		return err
+	default:
+		a.log.Info("picketd ends; its containers run on")
 	}
-	a.log.Info("picketd ends; its containers run on")
 	return err
 }
 
@@ -320,39 +315,27 @@ func (a *Agent) Summary() string {
 }
 
 func podReady(p *corev1.Pod) bool {
-	for _, c := range p.Status.Conditions {
-		if c.Type == corev1.PodReady {
-			return c.Status == corev1.ConditionTrue
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue })
 }
 
 // cleanUps release resources in reverse order, also after a partially failed start.
-type cleanUps []struct {
+type cleanUps []cleanUp
+
+type cleanUp struct {
 	name string
 	run  func() error
 }
 
-func (c *cleanUps) add(name string, run func() error) {
-	*c = append(*c, struct {
-		name string
-		run  func() error
-	}{name, run})
-}
+func (c *cleanUps) add(name string, run func() error) { *c = append(*c, cleanUp{name, run}) }
 
 func (c *cleanUps) run(log *slog.Logger) {
-	for len(*c) > 0 {
-		last := (*c)[len(*c)-1]
-		*c = (*c)[:len(*c)-1]
+	for _, last := range slices.Backward(*c) {
 		if err := last.run(); err != nil {
 			log.Warn("cannot close", "what", last.name, "error", err)
 		}
 	}
+	*c = nil
 }
-
-// containerdName formats a containerd version as Kubernetes does in a Node's status.
-func containerdName(version string) string { return "containerd://" + strings.TrimPrefix(version, "v") }
 
 // beginAudit opens the audit log. It logs one line now, and one when the agent stops.
 func (a *Agent) beginAudit() *slog.Logger {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +16,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
@@ -79,12 +81,8 @@ func (b *backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 	if !ok || b.podLogs == "" {
 		return apierrors.NewBadRequest(fmt.Sprintf("container %q in pod %q has no log", opts.Container, p.Name))
 	}
-	o := runtime.LogOptions{Follow: opts.Follow && !opts.Previous, Timestamps: opts.Timestamps, TailLines: -1}
-	if opts.TailLines != nil {
-		o.TailLines = *opts.TailLines
-	}
-	if opts.LimitBytes != nil {
-		o.LimitBytes = *opts.LimitBytes
+	o := runtime.LogOptions{
+		Follow: opts.Follow && !opts.Previous, Timestamps: opts.Timestamps, TailLines: ptr.Deref(opts.TailLines, -1), LimitBytes: ptr.Deref(opts.LimitBytes, 0),
 	}
 	switch {
 	case opts.SinceTime != nil:
@@ -179,11 +177,9 @@ func (b *backend) Dial(ctx context.Context, p *corev1.Pod, port uint16) (net.Con
 }
 
 func containerStatusOf(p *corev1.Pod, name string) *corev1.ContainerStatus {
-	for _, list := range [][]corev1.ContainerStatus{p.Status.ContainerStatuses, p.Status.InitContainerStatuses, p.Status.EphemeralContainerStatuses} {
-		for i := range list {
-			if list[i].Name == name {
-				return &list[i]
-			}
+	for _, s := range slices.Concat(p.Status.ContainerStatuses, p.Status.InitContainerStatuses, p.Status.EphemeralContainerStatuses) {
+		if s.Name == name {
+			return &s
 		}
 	}
 	return nil

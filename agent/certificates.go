@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"fmt"
@@ -73,7 +72,8 @@ func (m *certManager) renewalTask() periodicTask {
 			return nil
 		}
 		m.reportCertificates(ctx)
-		doors, err := m.findRenewers(ctx)
+		var doors []string
+		err := m.loop.Do(ctx, func() (err error) { doors, err = m.loop.hosts.FindRenewers(); return err })
 		id, now := m.trust.identity(), m.trust.now()
 		if leaf := id.Certificate.Leaf; len(doors) > 0 && !now.Before(pki.RenewalDue(leaf)) && now.Before(leaf.NotAfter) {
 			err = m.requestRenewal(ctx, id, doors[rand.N(len(doors))])
@@ -113,22 +113,13 @@ func (m *certManager) requestRenewal(ctx context.Context, id *pki.Identity, door
 	return nil
 }
 
-func (m *certManager) findRenewers(ctx context.Context) (doors []string, err error) {
-	failed := m.loop.Do(ctx, func() error {
-		doors, err = m.loop.hosts.FindRenewers()
-		return nil
-	})
-	return doors, cmp.Or(failed, err)
-}
-
 // renewCertificate renews a certificate if this host has a renewing key, and all hosts would accept the result.
 func (m *certManager) renewCertificate(ctx context.Context, cert *x509.Certificate) (*x509.Certificate, error) {
 	r, err := pki.ReadRenewer(m.cfg.API.PKI)
 	if err != nil {
 		return nil, err
 	}
-	err = m.loop.Do(ctx, func() error { return m.loop.hosts.TrustedByAll(r.Fingerprint()) })
-	if err != nil {
+	if err := m.loop.Do(ctx, func() error { return m.loop.hosts.TrustedByAll(r.Fingerprint()) }); err != nil {
 		return nil, err
 	}
 	return r.Renew(cert, m.trust.now())
@@ -217,10 +208,7 @@ func (m *certManager) certificateTask() periodicTask {
 		}
 		m.reportCertificates(ctx)
 		reason, message := m.trust.checkCertificates()
-		_ = m.loop.Do(ctx, func() error {
-			m.loop.hosts.SetProblem(nodes.ConditionCertificate, reason, nodes.Shorten(message))
-			return nil
-		}) // fails when the agent ends
+		m.loop.hosts.ReportProblem(ctx, nodes.ConditionCertificate, reason, nodes.Shorten(message))
 		return nil
 	}}
 }

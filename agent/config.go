@@ -172,26 +172,21 @@ const kubeletState = "/var/lib/kubelet/cpu_manager_state"
 // FillIn sets empty keys to the defaults that depend on other keys and on the host: its hostname, and which files exist there. The
 // warnings are about defaults that a user would not expect.
 func (c *Config) FillIn(hostname string, exists func(path string) bool) (warnings []string) {
-	fill := func(key *string, value string) {
-		if *key == "" {
-			*key = value
-		}
-	}
-	fill(&c.Node.Name, c.defaultNodeName(strings.ToLower(hostname), exists))
-	fill(&c.API.Socket, filepath.Join(c.RunDir, "picket.sock"))
-	fill(&c.Runtime.ImagesDir, filepath.Join(c.DataDir, "images"))
+	c.Node.Name = cmp.Or(c.Node.Name, c.defaultNodeName(strings.ToLower(hostname), exists))
+	c.API.Socket = cmp.Or(c.API.Socket, filepath.Join(c.RunDir, "picket.sock"))
+	c.Runtime.ImagesDir = cmp.Or(c.Runtime.ImagesDir, filepath.Join(c.DataDir, "images"))
 	// A standalone host listens on loopback only. (CheckFiles refuses cluster.join without a certificate.)
 	gossip, api := "127.0.0.1:9745", "127.0.0.1:9746"
 	if c.inFleet(exists) {
 		gossip, api = "0.0.0.0:9745", "0.0.0.0:9746"
 	}
-	fill(&c.Cluster.Bind, gossip)
-	fill(&c.API.Listen, api)
+	c.Cluster.Bind = cmp.Or(c.Cluster.Bind, gossip)
+	c.API.Listen = cmp.Or(c.API.Listen, api)
 	if c.Runtime.PodLogs == "" && exists(kubeletState) {
 		c.Runtime.PodLogs = "/var/log/picket/pods"
 		warnings = append(warnings, fmt.Sprintf("a kubelet runs on this host and deletes what it does not know in /var/log/pods: runtime.podLogs is %s", c.Runtime.PodLogs))
 	}
-	fill(&c.Runtime.PodLogs, "/var/log/pods")
+	c.Runtime.PodLogs = cmp.Or(c.Runtime.PodLogs, "/var/log/pods")
 	return warnings
 }
 

@@ -41,7 +41,9 @@ func (c Config) Check() []Problem {
 	f.checkNode(c.Node)
 	f.checkCluster(c.Cluster)
 	f.checkListen("api.listen", c.API.Listen, "127.0.0.1:9746")
-	f.checkAdvertised("api.advertise", c.API.Advertise, isDNSName)
+	if c.API.Advertise != "" {
+		f.checkPeer("api.advertise", c.API.Advertise, isDNSName, "host:port, such as host-01.lan:9746")
+	}
 	f.checkListen("metrics.listen", c.Metrics.Listen, "0.0.0.0:9747")
 	f.checkDashboard(c.Dashboard)
 	f.checkRuntime(c.Runtime)
@@ -185,7 +187,9 @@ func (f *validator) checkCluster(c ClusterConfig) {
 		f.addAll("cluster.name", c.Name, validation.IsDNS1123Label(c.Name))
 	}
 	f.checkListen("cluster.bind", c.Bind, "0.0.0.0:9745")
-	f.checkAdvertised("cluster.advertise", c.Advertise, nil)
+	if c.Advertise != "" {
+		f.checkPeer("cluster.advertise", c.Advertise, func(string) bool { return false }, "IP:port, such as 10.0.0.1:9745")
+	}
 	for i, seed := range c.Join {
 		key := fmt.Sprintf("cluster.join[%d]", i)
 		if path, ok := strings.CutPrefix(seed, "file:"); ok {
@@ -346,18 +350,7 @@ func isDNSName(host string) bool {
 	return len(validation.IsDNS1123Subdomain(strings.ToLower(host))) == 0
 }
 
-// checkAdvertised checks an optional address that other hosts receive. name reports which host names are allowed besides IP addresses.
-func (f *validator) checkAdvertised(key, value string, name func(host string) bool) {
-	switch {
-	case value == "":
-	case name == nil:
-		f.checkPeer(key, value, func(string) bool { return false }, "IP:port, such as 10.0.0.1:9745")
-	default:
-		f.checkPeer(key, value, name, "host:port, such as host-01.lan:9746")
-	}
-}
-
-// checkPeer checks an address to connect to, which needs a host and a port.
+// checkPeer checks an address to connect to, which needs a host and a port. name reports which host names are allowed.
 func (f *validator) checkPeer(key, value string, name func(host string) bool, form string) {
 	host, port, ok := splitAddress(value)
 	ip, err := netip.ParseAddr(host)
@@ -384,10 +377,7 @@ func (f *validator) checkPortConflicts(c Config) {
 func addressesOverlap(a, b string) bool {
 	hostA, portA, okA := splitAddress(a)
 	hostB, portB, okB := splitAddress(b)
-	if !okA || !okB || portA != portB || portA == 0 {
-		return false
-	}
-	return hostA == hostB || isWildcardHost(hostA) || isWildcardHost(hostB)
+	return okA && okB && portA == portB && portA != 0 && (hostA == hostB || isWildcardHost(hostA) || isWildcardHost(hostB))
 }
 
 func isWildcardHost(host string) bool {
@@ -416,8 +406,8 @@ func (f *validator) checkReachable(c Config) {
 // CheckNamed reads the files that the configuration refers to and that may change while the agent runs. It returns a warning for each entry
 // that the agent cannot use.
 func (c Config) CheckNamed() (warnings []string) {
-	for i, place := range c.Cluster.Join {
-		if path, ok := strings.CutPrefix(place, "file:"); ok {
+	for i, seed := range c.Cluster.Join {
+		if path, ok := strings.CutPrefix(seed, "file:"); ok {
 			for _, err := range cluster.CheckSeedFile(path) {
 				warnings = append(warnings, fmt.Sprintf("cluster.join[%d]: %v", i, err))
 			}

@@ -108,7 +108,7 @@ func TestEvictedOverARestart(t *testing.T) {
 			if p.Status.Phase == corev1.PodFailed {
 				break
 			}
-			if err := h.do(func() error { return h.loop.localPods.EvictUnlessCritical(p.UID, "It took too much. ") }); err != nil {
+			if err := h.do(func() error { return h.loop.localPods.EvictPod(p.UID, "It took too much. ", false) }); err != nil {
 				t.Fatal(err)
 			}
 			h.after(pods.EvictionGrace)

@@ -68,11 +68,6 @@ func (a *Agent) healthTask() periodicTask {
 	}}
 }
 
-// reportResult publishes the result of a check from outside the loop.
-func reportResult(ctx context.Context, l *loop, r checkResult) {
-	_ = l.Do(ctx, func() error { l.hosts.SetProblem(r.condition, r.reason, nodes.MessageOf(r.err)); return nil }) // fails when the agent ends
-}
-
 // unreadableObjects returns an error if stored objects are not in effect because they cannot be read.
 func unreadableObjects(l *loop) error {
 	errs := l.Store.DamagedRecords()
@@ -91,7 +86,7 @@ func (a *Agent) fleetNameTask() periodicTask {
 	reported := false
 	return periodicTask{interval: 10 * time.Second, run: func(ctx context.Context) error {
 		if err := a.fleet.FleetMismatch(); err != nil || reported {
-			reportResult(ctx, a.loop, checkResult{conditionFleetMismatch, "CertificatesOfAnotherFleet", err})
+			a.loop.hosts.ReportProblem(ctx, conditionFleetMismatch, "CertificatesOfAnotherFleet", nodes.MessageOf(err))
 			reported = err != nil
 		}
 		return nil

@@ -68,7 +68,7 @@ func TestOtherHostsSeeThatAHostCannotSave(t *testing.T) {
 		a, stop := affected.checkHealth()
 		defer stop()
 		mustSucceed(t, affected.loop.Fleet.DB.Close())
-		reportResult(t.Context(), a.loop, checkResult{nodes.ConditionRestart, "ConfigurationChanged", errors.New("a change to save")})
+		a.loop.hosts.ReportProblem(t.Context(), nodes.ConditionRestart, "ConfigurationChanged", nodes.MessageOf(errors.New("a change to save")))
 		affected.expectCondition(nodes.ConditionStorage, "database not open")
 		other.expectCondition(nodes.ConditionStorage, "cannot save this host's Node")
 	})

@@ -319,7 +319,7 @@ func (s *story) exchange(from, to *storyHost) {
 	var news []cluster.Object
 	for _, o := range from.loop.Store.All() {
 		mine, ok := to.loop.Store.Get(o.Key)
-		if objects.IsMergeable(o.Key) && (!ok || o.Version.Compare(mine.Version) > 0 || o.Version != mine.Version && s.random.IntN(4) == 0 || o.Version == mine.Version && o.Origin > mine.Origin) {
+		if objects.IsUserKey(o.Key) && (!ok || o.Version.Compare(mine.Version) > 0 || o.Version != mine.Version && s.random.IntN(4) == 0 || o.Version == mine.Version && o.Origin > mine.Origin) {
 			news = append(news, o)
 		}
 	}

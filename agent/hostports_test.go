@@ -120,7 +120,7 @@ func TestHostPortIsKept(t *testing.T) {
 			}
 		},
 		"its pod is evicted": func(h *testHost) {
-			if err := h.do(func() error { return h.loop.localPods.EvictUnlessCritical(h.podOf("first").UID, "it took too much") }); err != nil {
+			if err := h.do(func() error { return h.loop.localPods.EvictPod(h.podOf("first").UID, "it took too much", false) }); err != nil {
 				h.t.Fatal(err)
 			}
 		},

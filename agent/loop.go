@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	goruntime "runtime"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -142,7 +143,7 @@ func (l *loop) createManagers(cfg Config) error {
 // run is the loop. It handles one event at a time and runs a round after each, until ctx is done.
 func (l *loop) run(ctx context.Context) {
 	defer close(l.Stopped)
-	news := l.Runtime.Subscribe(ctx)
+	runtimeEvents := l.Runtime.Subscribe(ctx)
 	l.hosts.ReportContainerd(false) // until containerd has answered
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -154,9 +155,9 @@ func (l *loop) run(ctx context.Context) {
 		case call := <-l.Requests:
 			call()
 			goruntime.Gosched() // let the caller respond to its client before the next round
-		case e, ok := <-news:
+		case e, ok := <-runtimeEvents:
 			if !ok {
-				news = nil
+				runtimeEvents = nil
 				continue
 			}
 			l.handleRuntimeEvent(ctx, e)
@@ -198,7 +199,7 @@ func (l *loop) setConnected(ctx context.Context, up bool) {
 		ctx, cancel := context.WithTimeout(ctx, core.RuntimeTimeout)
 		defer cancel()
 		if v, err := l.Runtime.Version(ctx); err == nil {
-			l.Node.Report.Info.ContainerRuntimeVersion = containerdName(v)
+			l.Node.Report.Info.ContainerRuntimeVersion = "containerd://" + strings.TrimPrefix(v, "v") // as in Kubernetes
 			l.hosts.SaveReport()
 		}
 		core.Signal(l.imports)

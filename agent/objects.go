@@ -85,14 +85,11 @@ func (l *loop) Apply(o cluster.Object) error {
 	if name, ok := objects.ParseImagesKey(o.Key); ok {
 		return l.tags.ApplyImages(name)
 	}
-	if objects.IsRevocation(o.Key) {
-		return nil // RefuseCaller reads the store
+	if objects.IsRevocation(o.Key) || o.Key == objects.HashKey {
+		return nil // their users read the store
 	}
 	if o.Key == objects.LevelKey {
 		l.applyLevel(o)
-		return nil
-	}
-	if o.Key == objects.HashKey {
 		return nil
 	}
 	ref, err := objects.RefOf(o.Key)
@@ -293,11 +290,11 @@ func (l *loop) tryWrite(w api.Write) (api.Object, error) {
 	if err != nil {
 		return nil, core.AsStatus(err)
 	}
-	if w.DryRun && w.Object != nil {
-		return w.Object, nil
-	}
 	if w.Object == nil {
 		return current, nil
+	}
+	if w.DryRun {
+		return w.Object, nil
 	}
 	now, ok := l.Cache.Get(w.Resource, w.Namespace, w.Name)
 	if !ok {

@@ -64,19 +64,7 @@ func (c Config) CheckDashboard() error {
 	if c.Dashboard.Certificate == "" || c.Dashboard.Key == "" { // Check reports a missing key
 		return nil
 	}
-	certificate, err := c.Dashboard.loadCertificate()
-	if err != nil {
-		return err
-	}
-	return c.Dashboard.checkExpiry(certificate)
-}
-
-// checkExpiry returns an error if the certificate has expired. Browsers warn about it, but it is still served.
-func (c DashboardConfig) checkExpiry(certificate tls.Certificate) error {
-	if end := certificate.Leaf.NotAfter; time.Now().After(end) {
-		return fmt.Errorf("dashboard.certificate: %s has expired on %s: renew it", c.Certificate, end.Format(time.DateOnly))
-	}
-	return nil
+	return c.Dashboard.checkCertificate()
 }
 
 func (c DashboardConfig) loadCertificate() (tls.Certificate, error) {
@@ -92,16 +80,21 @@ func (c DashboardConfig) loadCertificate() (tls.Certificate, error) {
 	return certificate, nil
 }
 
-// certificateError returns why browsers cannot open the dashboard or warn about it; nil if dashboard.certificate is valid or not set.
+// checkCertificate returns an error if dashboard.certificate is unusable or has expired. An expired certificate is still served.
+func (c DashboardConfig) checkCertificate() error {
+	certificate, err := c.loadCertificate()
+	if err == nil && time.Now().After(certificate.Leaf.NotAfter) {
+		return fmt.Errorf("dashboard.certificate: %s has expired on %s: renew it", c.Certificate, certificate.Leaf.NotAfter.Format(time.DateOnly))
+	}
+	return err
+}
+
+// certificateError is checkCertificate if the dashboard is served to browsers.
 func (c DashboardConfig) certificateError() error {
 	if c.Certificate == "" || c.Listen == "" {
 		return nil
 	}
-	certificate, err := c.loadCertificate()
-	if err != nil {
-		return err
-	}
-	return c.checkExpiry(certificate)
+	return c.checkCertificate()
 }
 
 // withBrowserCertificate serves dashboard.certificate to browsers, which do not accept the host's Ed25519 key. New files need no restart.

@@ -125,7 +125,7 @@ func (k *housekeeper) measureStorage(ctx context.Context, p *corev1.Pod) {
 		k.log.Debug("cannot measure what a pod takes of the disk", "pod", p.Namespace+"/"+p.Name, "error", err)
 	}
 	if message := used.Exceeds(p); message != "" {
-		_ = k.loop.Do(ctx, func() error { return k.loop.localPods.EvictUnlessCritical(p.UID, message) }) // EvictPod reports its errors
+		_ = k.loop.Do(ctx, func() error { return k.loop.localPods.EvictPod(p.UID, message, false) }) // EvictPod reports its errors
 	}
 }
 
@@ -144,7 +144,7 @@ func (k *housekeeper) imageGCTask() periodicTask {
 		k.metrics.Collected(c)
 		k.recordCollection(c, err, failed)
 		if failed && !isGCPostponed(err) {
-			reportResult(ctx, k.loop, checkResult{nodes.ConditionImageGC, "ImageGCFailed", err})
+			k.loop.hosts.ReportProblem(ctx, nodes.ConditionImageGC, "ImageGCFailed", nodes.MessageOf(err))
 		}
 		failed = err != nil
 		return nil
@@ -207,7 +207,7 @@ func (w *volumeWatch) check(ctx context.Context) {
 	containers := sync.OnceValues(func() ([]runtime.ContainerStatus, error) { return w.runtime.Containers(ctx) })
 	checked := map[types.UID]pod.Directories{}
 	for _, p := range core.OwnPods(l.Env) {
-		if p.DeletionTimestamp != nil || p.Status.Reason == pods.ReasonEvicted || p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
+		if p.DeletionTimestamp != nil || p.Status.Reason == pods.ReasonEvicted || pods.IsFinished(p) {
 			continue
 		}
 		before, known := w.checked[p.UID]
@@ -315,7 +315,7 @@ func (k *housekeeper) importTask() periodicTask {
 		if reported = nodes.MessageOf(err); err != nil {
 			k.loop.Warn("ImageImportFailed", err)
 		}
-		reportResult(ctx, k.loop, checkResult{nodes.ConditionImageImport, "InvalidArchive", err})
+		k.loop.hosts.ReportProblem(ctx, nodes.ConditionImageImport, "InvalidArchive", nodes.MessageOf(err))
 		return nil
 	}}
 }

@@ -82,11 +82,7 @@ func (a *Agent) Reloaded(err error) {
 		return
 	}
 	a.loop.Warn("InvalidConfiguration", err)
-	refused := nodes.Shorten(strings.ReplaceAll(err.Error(), "\n", "; "))
-	_ = a.loop.Do(ctx, func() error {
-		a.loop.hosts.SetProblem(nodes.ConditionConfiguration, "InvalidConfiguration", refused)
-		return nil
-	})
+	a.loop.hosts.ReportProblem(ctx, nodes.ConditionConfiguration, "InvalidConfiguration", nodes.MessageOf(err))
 }
 
 // reportIgnoredKeys reports, as a condition of the Node, which keys of the current configuration this release does not know.
@@ -105,16 +101,10 @@ var reloadable = []string{"node.labels", "node.taints", "cluster.join", "log."}
 func (c Config) keysNeedingRestart(other Config) []string {
 	var keys []string
 	forEachDifference("", reflect.ValueOf(c), reflect.ValueOf(other), func(key string) {
-		if key == "cluster.join" && c.Cluster.Name != other.Cluster.Name {
+		covers := func(r string) bool { return key == r || strings.HasSuffix(r, ".") && strings.HasPrefix(key, r) }
+		if key == "cluster.join" && c.Cluster.Name != other.Cluster.Name || !slices.ContainsFunc(reloadable, covers) {
 			keys = append(keys, key)
-			return
 		}
-		for _, r := range reloadable {
-			if key == r || strings.HasSuffix(r, ".") && strings.HasPrefix(key, r) {
-				return
-			}
-		}
-		keys = append(keys, key)
 	})
 	return keys
 }

@@ -175,7 +175,7 @@ func TestAFullDiskKeepsNoPod(t *testing.T) {
 	for name, end := range map[string]func(h *testHost, p *corev1.Pod) error{
 		"deleted": func(h *testHost, p *corev1.Pod) error { return h.delete(pods.Resource, "default", p.Name) },
 		"evicted": func(h *testHost, p *corev1.Pod) error {
-			return h.do(func() error { return h.loop.localPods.EvictUnlessCritical(p.UID, "it fills the disk") })
+			return h.do(func() error { return h.loop.localPods.EvictPod(p.UID, "it fills the disk", false) })
 		},
 		"its DaemonSet is deleted": func(h *testHost, _ *corev1.Pod) error { return h.delete(objects.ResourceDaemonSets, "default", "web") },
 		"the host shuts down": func(h *testHost, _ *corev1.Pod) error {

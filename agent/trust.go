@@ -152,24 +152,24 @@ func (c Config) CheckCertificates() error {
 // warn reports a problem through the loop. Until the loop exists, it queues the problem for reportTo. It is safe for concurrent use.
 func (t *trust) warn(reason string, err error) {
 	t.mu.Lock()
-	tell := t.report
-	if tell == nil {
+	report := t.report
+	if report == nil {
 		t.pending = append(t.pending, warning{reason, err})
 	}
 	t.mu.Unlock()
-	if tell != nil {
-		tell(reason, err)
+	if report != nil {
+		report(reason, err)
 	}
 }
 
 // reportTo sets the function that reports problems, and reports the queued problems.
-func (t *trust) reportTo(tell func(reason string, err error)) {
+func (t *trust) reportTo(report func(reason string, err error)) {
 	t.mu.Lock()
-	untold := t.pending
-	t.report, t.pending = tell, nil
+	pending := t.pending
+	t.report, t.pending = report, nil
 	t.mu.Unlock()
-	for _, u := range untold {
-		tell(u.reason, u.err)
+	for _, u := range pending {
+		report(u.reason, u.err)
 	}
 }
 
@@ -249,7 +249,8 @@ func (t *trust) setRenewal(active bool, err error) {
 
 // expiryWarning reports which of the administrator's certificates expires soon, or has expired; "" when none does.
 func (t *trust) expiryWarning() string {
-	err := cmp.Or(t.hostExpires(), t.authorityExpires(), t.renewerExpires())
+	_, authorityEnd := t.identity().Expiry()
+	err := cmp.Or(t.hostExpires(), t.endsWithin(warnBefore, pki.FileCA, authorityEnd), t.renewerExpires())
 	if err == nil {
 		return ""
 	}
@@ -277,11 +278,6 @@ func (t *trust) hostExpires() error {
 		return fmt.Errorf("%w%s", err, why)
 	}
 	return nil
-}
-
-func (t *trust) authorityExpires() error {
-	_, end := t.identity().Expiry()
-	return t.endsWithin(warnBefore, pki.FileCA, end)
 }
 
 func (t *trust) endsWithin(soon time.Duration, file string, end time.Time) error {

@@ -37,9 +37,7 @@ type Manager struct {
 
 // New returns a Manager.
 func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, registry *registry.Manager) *Manager {
-	m := &Manager{Env: env, specs: specs, hosts: hosts, registry: registry}
-	m.lost = lostWrites{}
-	return m
+	return &Manager{Env: env, specs: specs, hosts: hosts, registry: registry, lost: lostWrites{}}
 }
 
 // Two hosts can accept concurrent writes of one object, for example during a network partition. One of the two versions loses. A door that
@@ -155,8 +153,8 @@ func (m *Manager) mergeLost(key string, lost *lostWrite, now time.Time) error {
 			continue
 		}
 		for _, clash := range p.Clashes { // the next attempt may have another winner
-			if told := (reportedClash{loser.Version, clash.Field}); !lost.reported[told] {
-				lost.reported[told] = true
+			if field := (reportedClash{loser.Version, clash.Field}); !lost.reported[field] {
+				lost.reported[field] = true
 				m.Overwrites.Add(overwritten.FieldLoss(winner, loser, m.writerOf(clash, loser, winner), clash), now)
 			}
 		}

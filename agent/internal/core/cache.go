@@ -17,20 +17,14 @@ type ConfigReader struct{ Cache *api.Cache }
 
 // ConfigMap returns a ConfigMap. The caller must not change it.
 func (c ConfigReader) ConfigMap(namespace, name string) (*corev1.ConfigMap, bool) {
-	obj, ok := c.Cache.Get(objects.ResourceConfigMaps, namespace, name)
-	if !ok {
-		return nil, false
-	}
+	obj, _ := c.Cache.Get(objects.ResourceConfigMaps, namespace, name)
 	cm, ok := obj.(*corev1.ConfigMap)
 	return cm, ok
 }
 
 // Secret returns a Secret. The caller must not change it.
 func (c ConfigReader) Secret(namespace, name string) (*corev1.Secret, bool) {
-	obj, ok := c.Cache.Get(objects.ResourceSecrets, namespace, name)
-	if !ok {
-		return nil, false
-	}
+	obj, _ := c.Cache.Get(objects.ResourceSecrets, namespace, name)
 	s, ok := obj.(*corev1.Secret)
 	return s, ok
 }

@@ -2,6 +2,7 @@
 package events
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -61,17 +62,14 @@ func NewRecorder(cache *api.Cache, node string, now func() time.Time) *Recorder 
 // Record stores an event about an object, or increments the count of an equal event. The event's name ends in the time of its first
 // occurrence, as in Kubernetes: events are listed by name, and kubectl shows events of the same second in the order of the list.
 func (r *Recorder) Record(about corev1.ObjectReference, eventType, reason, message string) {
-	namespace := about.Namespace
-	if namespace == "" {
-		namespace = metav1.NamespaceDefault
-	}
+	namespace := cmp.Or(about.Namespace, metav1.NamespaceDefault)
 	sum := sha256.Sum256([]byte(strings.Join([]string{about.Kind, about.Namespace, about.Name, string(about.UID), eventType, reason, message}, "\x00")))
-	now, said := metav1.NewTime(r.Now()), string(sum[:])
+	now, key := metav1.NewTime(r.Now()), string(sum[:])
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.total[reason]++
-	event := r.own[said].DeepCopy()
+	event := r.own[key].DeepCopy()
 	if event == nil {
 		r.last = max(r.last+1, now.UnixNano())
 		event = &corev1.Event{
@@ -85,7 +83,7 @@ func (r *Recorder) Record(about corev1.ObjectReference, eventType, reason, messa
 	event.ReportingController, event.ReportingInstance = reporter, r.node
 	event.LastTimestamp = now
 	event.Count++
-	r.own[said] = storedEvent{event, now.Time}
+	r.own[key] = storedEvent{event, now.Time}
 	r.cache.Set(Resource, event)
 	r.expireLocked(now.Time)
 }
@@ -150,11 +148,7 @@ func (b eventSet) keysToExpire(now time.Time) (keys []string) {
 func (r *Recorder) Totals() map[string]uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out := make(map[string]uint64, len(r.total))
-	for reason, n := range r.total {
-		out[reason] = n
-	}
-	return out
+	return maps.Clone(r.total)
 }
 
 // ReferenceTo returns the reference to an object that events use.

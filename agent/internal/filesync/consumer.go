@@ -104,11 +104,7 @@ func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
 // Report stores the errors of a file, or of the directory itself, and publishes them to all hosts.
 func (f *Consumer) Report(path string, errs manifest.Errors) {
 	f.SetErrors(path, errs)
-	wrong := f.ErrorSummary()
-	_ = f.manager.Do(context.Background(), func() error {
-		f.manager.hosts.SetProblem(manifest.ConditionInvalid, "InvalidManifest", wrong)
-		return nil
-	}) // fails when the agent ends
+	f.manager.hosts.ReportProblem(context.Background(), manifest.ConditionInvalid, "InvalidManifest", f.ErrorSummary())
 	if len(errs) == 0 {
 		f.manager.Log.Info("manifest is fine again", "file", path)
 		return
@@ -133,7 +129,7 @@ func (f *Consumer) ErrorSummary() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var first, others manifest.Errors
-	var paths, told []string
+	var paths, messages []string
 	for _, path := range slices.Sorted(maps.Keys(f.errors)) {
 		if errs := f.errors[path]; len(errs) > 0 {
 			first, others, paths = append(first, errs[0]), append(others, errs[1:]...), append(paths, filepath.Base(path))
@@ -141,16 +137,16 @@ func (f *Consumer) ErrorSummary() string {
 	}
 	all := slices.Concat(first, others)
 	for _, e := range all[:min(len(all), maxErrorsShown)] {
-		told = append(told, nodes.Shorten(e.Error()))
+		messages = append(messages, nodes.Shorten(e.Error()))
 	}
 	if more := len(all) - maxErrorsShown; more > 0 {
 		text := fmt.Sprintf("%d more are in the events of the host", more)
 		if len(paths) > maxErrorsShown {
 			text += ", also of " + nodes.Shorten(strings.Join(paths[maxErrorsShown:], ", "))
 		}
-		told = append(told, text)
+		messages = append(messages, text)
 	}
-	return strings.Join(told, "; ")
+	return strings.Join(messages, "; ")
 }
 
 // ErrorCounts returns the number of errors of every file, for metrics.

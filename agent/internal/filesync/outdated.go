@@ -41,15 +41,15 @@ func (f *Consumer) compareAll(paths []string) {
 	})
 	for _, path := range paths {
 		applied, known := f.manager.State.Applied(path)
-		if held := f.applied[path]; known && (held == nil || held.hash != applied.Hash) {
+		if cached := f.applied[path]; known && (cached == nil || cached.hash != applied.Hash) {
 			file := manifest.CheckFile(path)
 			if file.Hash != applied.Hash {
 				continue // it is about to be applied
 			}
 			f.applied[path] = &appliedFile{hash: file.Hash, objects: file.File.Objects}
 		}
-		if held := f.applied[path]; held != nil {
-			f.compareFile(held, OutdatedAfter)
+		if cached := f.applied[path]; cached != nil {
+			f.compareFile(cached, OutdatedAfter)
 		}
 	}
 	f.reportOutdated()
@@ -57,30 +57,24 @@ func (f *Consumer) compareAll(paths []string) {
 
 // reportOutdated publishes to all hosts which files are not in effect, and why.
 func (f *Consumer) reportOutdated() {
-	var told []string
+	var entries []string
 	for _, path := range slices.Sorted(maps.Keys(f.applied)) {
 		if text := f.applied[path].outdated; text != "" {
-			told = append(told, filepath.Base(path)+": "+text)
+			entries = append(entries, filepath.Base(path)+": "+text)
 		}
 	}
-	for i, size := 0, 0; i < len(told); i++ {
-		if size += len(told[i]); size > maxOutdatedMessage {
-			told = append(told[:i], fmt.Sprintf("%d more files", len(told)-i))
+	for i, size := 0, 0; i < len(entries); i++ {
+		if size += len(entries[i]); size > maxOutdatedMessage {
+			entries = append(entries[:i], fmt.Sprintf("%d more files", len(entries)-i))
 			break
 		}
 	}
-	message := strings.Join(told, "; ")
+	message := strings.Join(entries, "; ")
 	if message != "" {
 		message += "; picket apply -f brings back what a file says"
 	}
-	if message == f.lastMessage {
-		return
-	}
-	err := f.manager.Do(context.Background(), func() error {
-		f.manager.hosts.SetProblem(manifest.ConditionOutdated, "ManifestOutdated", message)
-		return nil
-	})
-	if err == nil { // otherwise the agent is stopping
+	if message != f.lastMessage {
+		f.manager.hosts.ReportProblem(context.Background(), manifest.ConditionOutdated, "ManifestOutdated", message)
 		f.lastMessage = message
 	}
 }

@@ -99,7 +99,7 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	}
 	f.Store.ForgetWhen(f.IsObsolete)
 	f.Store.ApplyUnsaved(withdrawsAccess)
-	if err := f.Store.Trace(objects.IsMergeable); err != nil {
+	if err := f.Store.Trace(objects.IsUserKey); err != nil {
 		return nil, fmt.Errorf("cannot read the replaced versions of objects in %s: %w", db.Path(), err)
 	}
 	if f.Statuses, err = cluster.OpenStatuses(db, s.Name, s.Node, f.auth, f.Roster); err != nil {

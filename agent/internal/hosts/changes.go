@@ -17,12 +17,12 @@ type pendingChange struct {
 
 // PendingChangeOf returns the unpublished change of a host, and creates it if there is none.
 func (m *Manager) PendingChangeOf(host string) *pendingChange {
-	news, ok := m.PendingChanges[host]
+	change, ok := m.PendingChanges[host]
 	if !ok {
-		news = &pendingChange{}
-		m.PendingChanges[host] = news
+		change = &pendingChange{}
+		m.PendingChanges[host] = change
 	}
-	return news
+	return change
 }
 
 // PublishChanges publishes the pending changes, for at most half of a round: the DaemonSets get the other half.
@@ -31,14 +31,14 @@ func (m *Manager) PublishChanges() {
 		return
 	}
 	began := m.Now()
-	for name, news := range m.PendingChanges {
+	for name, change := range m.PendingChanges {
 		delete(m.PendingChanges, name)
 		n := m.NodeEntry(name)
-		if news.Reported {
-			m.ReadReport(n)
+		if change.Reported {
+			m.readReport(n)
 		}
-		if news.Moved {
-			m.memberChanged(n, news.Was, m.Members[name])
+		if change.Moved {
+			m.memberChanged(n, change.Was, m.Members[name])
 		} else {
 			m.listener.HostChanged(n, false) // its pods depend on its IP and its Report
 		}
@@ -49,8 +49,17 @@ func (m *Manager) PublishChanges() {
 	m.listener.HostsPublished()
 }
 
-// ReadReport reads a host's stored Report. If that is unreadable, the previous Report stays.
-func (m *Manager) ReadReport(n *nodes.Node) {
+// LatestEntry is NodeEntry with the host's latest Report, even if that is not published yet.
+func (m *Manager) LatestEntry(name string) *nodes.Node {
+	n := m.NodeEntry(name)
+	if change := m.PendingChanges[name]; change != nil && change.Reported {
+		m.readReport(n)
+	}
+	return n
+}
+
+// readReport reads a host's stored Report. If that is unreadable, the previous Report stays.
+func (m *Manager) readReport(n *nodes.Node) {
 	var report nodes.Report
 	if o, ok := m.Store.Get(nodes.Key(n.Name)); ok && !o.Deleted {
 		if err := decodelimit.Collection.Unmarshal(o.Body, &report); err != nil {

@@ -66,8 +66,8 @@ func (m *Manager) RefreshMembers() {
 			}
 			continue
 		}
-		if news := m.PendingChangeOf(name); !news.Moved {
-			news.Moved, news.Was = true, was
+		if change := m.PendingChangeOf(name); !change.Moved {
+			change.Moved, change.Was = true, was
 		}
 	}
 	m.PublishChanges()
@@ -88,7 +88,7 @@ func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 		m.refreshMembersBy(m.Now().Add(core.Tick))
 		err := fmt.Errorf("two hosts are called %s, at %s and %s: give one of them another node.name; both go on running", c.Node, c.Addresses[0], c.Addresses[1])
 		m.nameConflicts[c.Node] = nodes.ProblemCondition(nodes.ConditionNameTwice, "NodeNameTakenTwice", err.Error(), c.Since)
-		if _, told := before[c.Node]; !told {
+		if _, reported := before[c.Node]; !reported {
 			m.Warn("NodeNameTakenTwice", err)
 			m.PublishNode(m.NodeEntry(c.Node))
 		}

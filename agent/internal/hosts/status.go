@@ -1,6 +1,7 @@
 package hosts
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -146,4 +147,9 @@ func (m *Manager) BeginShutdown() {
 	m.Log.Warn("the host is shutting down: its pods stop")
 	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, "Shutdown", "Shutdown manager detected shutdown event")
 	m.ChangeStatus(func(w *nodes.Status) { w.GoingDown = true })
+}
+
+// ReportProblem is SetProblem for callers outside the loop. It does nothing if the agent is stopping.
+func (m *Manager) ReportProblem(ctx context.Context, kind corev1.NodeConditionType, reason, message string) {
+	_ = m.Do(ctx, func() error { m.SetProblem(kind, reason, message); return nil })
 }

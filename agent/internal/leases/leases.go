@@ -30,9 +30,7 @@ type Manager struct {
 
 // New returns a Manager.
 func New(env *core.Env, hosts *hosts.Manager) *Manager {
-	m := &Manager{Env: env, hosts: hosts}
-	m.Keeper.now = func() time.Time { return m.Now() }
-	return m
+	return &Manager{Env: env, hosts: hosts, Keeper: keeperView{now: func() time.Time { return env.Now() }}}
 }
 
 // Clients elect a leader with a Lease: the first client to write its name leads, and the others wait until the Lease expires. So one host,
@@ -89,17 +87,17 @@ func (k *Keeper) pingDoors(self string, ping func(node string) bool) error {
 			answers <- door
 		}()
 	}
-	var heard []string
+	var reachable []string
 	for range asked {
 		if door := <-answers; door != "" {
-			heard = append(heard, door)
+			reachable = append(reachable, door)
 		}
-		if isMajority(heard, asked) {
+		if isMajority(reachable, asked) {
 			k.confirmedAt = began
 			return nil
 		}
 	}
-	return fmt.Errorf("%d of %d doors answer %s, and more than half are needed", len(heard), len(asked), self)
+	return fmt.Errorf("%d of %d doors answer %s, and more than half are needed", len(reachable), len(asked), self)
 }
 
 // Confirm calls Keeper.Confirm, if there has been an election.
@@ -145,18 +143,18 @@ func (m *Manager) forgetLeases() {
 // ElectKeeper determines the keeper. The loop calls it when the members have changed.
 func (m *Manager) ElectKeeper() {
 	all := slices.DeleteFunc(m.hosts.MemberNames(), func(name string) bool { return !m.Fleet.IsDoor(name) })
-	heard := slices.DeleteFunc(slices.Clone(all), func(name string) bool {
+	reachable := slices.DeleteFunc(slices.Clone(all), func(name string) bool {
 		return name != m.Node.Name && !m.hosts.Members[name].Alive || name == m.Node.Name && m.RemovedReason != ""
 	})
-	if slices.Equal(all, m.doors.doors) && slices.Equal(heard, m.doors.alive) {
+	if slices.Equal(all, m.doors.doors) && slices.Equal(reachable, m.doors.alive) {
 		return
 	}
-	m.doors.doors, m.doors.alive = all, heard
+	m.doors.doors, m.doors.alive = all, reachable
 	k := &Keeper{Doors: all}
-	if isMajority(heard, all) {
-		k.host = heard[0]
+	if isMajority(reachable, all) {
+		k.host = reachable[0]
 	} else {
-		k.err = fmt.Errorf("%s hears %d of the fleet's %d doors, and more than half are needed", m.Node.Name, len(heard), len(all))
+		k.err = fmt.Errorf("%s hears %d of the fleet's %d doors, and more than half are needed", m.Node.Name, len(reachable), len(all))
 	}
 	if last := m.Keeper.current.Swap(k); last == nil || last.host != k.host {
 		m.doors.since = m.Now()

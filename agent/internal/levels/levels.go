@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
@@ -46,12 +47,9 @@ const checkInterval = time.Minute // how often a host checks whether the fleet l
 // levelHosts returns the hosts of a fleet with their releases.
 func levelHosts(m *Manager) []fleetlevel.Host {
 	hosts := []fleetlevel.Host{{Name: m.Node.Name, Release: m.Node.Report.Info.KubeletVersion, Level: m.KnownLevel}}
-	for name, member := range m.hosts.Members {
-		if name != m.Node.Name && member.Listed && member.State <= cluster.RosterReaped {
-			n := m.hosts.NodeEntry(name)
-			if news := m.hosts.PendingChanges[name]; news != nil && news.Reported {
-				m.hosts.ReadReport(n) // it is not published yet
-			}
+	for name := range m.hosts.Members {
+		if name != m.Node.Name && m.hosts.InFleet(name) {
+			n := m.hosts.LatestEntry(name)
 			hosts = append(hosts, fleetlevel.Host{Name: name, Release: n.Report.Info.KubeletVersion, Level: n.Report.Level})
 		}
 	}
@@ -144,10 +142,7 @@ func (m *Manager) adoptLabels(level uint, author string) (writes []cluster.Write
 			section = n.Written.DeepCopy()
 		}
 		section.TypeMeta, section.Name = metav1.TypeMeta{APIVersion: "v1", Kind: manifest.KindNode}, name
-		if section.Labels == nil {
-			section.Labels = map[string]string{}
-		}
-		maps.Copy(section.Labels, restricted)
+		section.Labels = labels.Merge(section.Labels, restricted)
 		w, err := m.registry.PrepareWrite(author, section)
 		if err != nil {
 			return nil, err

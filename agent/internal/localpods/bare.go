@@ -75,7 +75,7 @@ func (m *Manager) createBare(w api.Write) error {
 func (m *Manager) checkReportSize(pods []*corev1.Pod) error {
 	host := m.Node.Report
 	host.Pods = pods
-	if told, err := host.Write(m.Node.Name); err != nil || len(told.Body) > cluster.MaxBody/2 { // leaves room for their status
+	if reported, err := host.Write(m.Node.Name); err != nil || len(reported.Body) > cluster.MaxBody/2 { // leaves room for their status
 		return apierrors.NewRequestEntityTooLargeError("the pods on this host that belong to no DaemonSet, and what was added to others, are too large to tell other hosts of")
 	}
 	return nil

@@ -105,12 +105,7 @@ func (m *Manager) deletePod(w api.Write, current api.Object) (api.Object, error)
 	return current, nil
 }
 
-// EvictUnlessCritical evicts a pod for the reason in message. Like a kubelet, it does not evict critical pods.
-func (m *Manager) EvictUnlessCritical(uid types.UID, message string) error {
-	return m.EvictPod(uid, message, false)
-}
-
-// EvictPod evicts a pod; a critical pod only if critical is set.
+// EvictPod evicts a pod for the reason in message. Like a kubelet, it spares critical pods, unless critical is set.
 func (m *Manager) EvictPod(uid types.UID, message string, critical bool) error {
 	h, ok := m.Pods.ByUID[uid]
 	if !ok || h.Warm || h.Stop != nil || h.Evicted != nil || h.Worker == nil {

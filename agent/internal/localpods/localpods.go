@@ -29,7 +29,5 @@ type Manager struct {
 
 // New returns a Manager.
 func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, set *pods.Set) *Manager {
-	m := &Manager{Env: env, specs: specs, hosts: hosts}
-	m.Pods, m.PodNumber, m.Strays = set, m.State.Pods.Next, map[types.UID][]runtime.ContainerStatus{}
-	return m
+	return &Manager{Env: env, specs: specs, hosts: hosts, Pods: set, PodNumber: env.State.Pods.Next, Strays: map[types.UID][]runtime.ContainerStatus{}}
 }

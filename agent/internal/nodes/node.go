@@ -3,6 +3,7 @@
 package nodes
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -127,15 +128,6 @@ type Problem struct {
 	Since   metav1.Time `json:"since"`
 }
 
-func (s Report) problemConditions() []corev1.NodeCondition {
-	var list []corev1.NodeCondition
-	for _, kind := range slices.Sorted(maps.Keys(s.Problems)) {
-		c := s.Problems[kind]
-		list = append(list, ProblemCondition(kind, c.Reason, c.Message, c.Since.Time))
-	}
-	return list
-}
-
 // ProblemCondition returns a condition that exists only while something is wrong.
 func ProblemCondition(kind corev1.NodeConditionType, reason, message string, since time.Time) corev1.NodeCondition {
 	return newCondition(kind, corev1.ConditionTrue, reasonText{reason, message}, since)
@@ -158,6 +150,7 @@ const kindHost = "Host"
 // OfKey is the inverse of Key.
 func OfKey(key string) (name string, ok bool) { return strings.CutPrefix(key, kindHost+"//") }
 
+// Write returns the write that stores the Report of a host.
 func (s Report) Write(name string) (cluster.Write, error) {
 	body, err := json.Marshal(s)
 	if err != nil {
@@ -166,8 +159,8 @@ func (s Report) Write(name string) (cluster.Write, error) {
 	return cluster.Write{Key: Key(name), Body: body, Hash: sha256.Sum256(body), Author: "picketd"}, nil
 }
 
+// Reference returns the Node's reference for events. As for a kubelet, its UID is the name: kubectl describe node searches for that.
 func (n *Node) Reference() corev1.ObjectReference {
-	// kubectl describe node looks for events by the node's name in the uid field too, as the kubelet writes them.
 	return corev1.ObjectReference{APIVersion: "v1", Kind: "Node", Name: n.Name, UID: types.UID(n.Name)}
 }
 
@@ -207,13 +200,9 @@ func (n *Node) ignoredLabels() string {
 	if !n.Guarded {
 		return ""
 	}
-	var written map[string]string
-	if n.Written != nil {
-		written = n.Written.Labels
-	}
 	var ignored []string
 	for key, value := range n.RestrictedLabels() {
-		if _, set := written[key]; !set {
+		if _, set := n.userFields().Labels[key]; !set {
 			ignored = append(ignored, key+"="+value)
 		}
 	}
@@ -227,7 +216,10 @@ func (n *Node) allConditions() (list []corev1.NodeCondition) {
 		list = append(list, *n.Conflict)
 	}
 	if n.Ready().Status != corev1.ConditionUnknown {
-		list = append(list, n.Report.problemConditions()...)
+		for _, kind := range slices.Sorted(maps.Keys(n.Report.Problems)) {
+			p := n.Report.Problems[kind]
+			list = append(list, ProblemCondition(kind, p.Reason, p.Message, p.Since.Time))
+		}
 	}
 	if s, ok := n.Health.(Status); ok && s.StorageError != "" && n.Report.Problems[ConditionStorage].Message == "" {
 		list = append(list, ProblemCondition(ConditionStorage, ReasonStorage, s.StorageError, s.StorageSince))
@@ -300,10 +292,7 @@ func (n *Node) UserSection(written *corev1.Node) (corev1.Node, error) {
 	}
 	for k, v := range written.Labels {
 		if _, ok := owned[k]; !ok {
-			if out.Labels == nil {
-				out.Labels = map[string]string{}
-			}
-			out.Labels[k] = v
+			metav1.SetMetaDataLabel(&out.ObjectMeta, k, v)
 		}
 	}
 	for _, t := range n.Report.Taints {
@@ -325,10 +314,7 @@ func (n *Node) ownedFieldError(what, key string) error {
 	if _, standard := n.standardLabels()[key]; standard && what == "label" {
 		return apierrors.NewForbidden(Resource, n.Name, fmt.Errorf("label %s is set by the host itself and cannot be changed", key))
 	}
-	file := n.Report.ConfigFile
-	if file == "" {
-		file = "the agent's configuration"
-	}
+	file := cmp.Or(n.Report.ConfigFile, "the agent's configuration")
 	return apierrors.NewForbidden(Resource, n.Name, fmt.Errorf("%s %s belongs to %s on %s: change it there (node.%ss)", what, key, file, n.Name, what))
 }
 

@@ -72,6 +72,7 @@ func NewStatus(now time.Time) Status {
 	return w
 }
 
+// Encode returns the status as it is sent.
 func (w Status) Encode() []byte {
 	flags := byte(0)
 	if w.ContainerdUp {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -62,11 +61,7 @@ func ImagesKey(ds types.NamespacedName) string { return ImagesKind + "/" + ds.St
 
 // ParseImagesKey is the inverse of ImagesKey. ok is false for other keys.
 func ParseImagesKey(key string) (ds types.NamespacedName, ok bool) {
-	parts := strings.Split(key, "/")
-	if len(parts) != 3 || parts[0] != ImagesKind {
-		return ds, false
-	}
-	return types.NamespacedName{Namespace: parts[1], Name: parts[2]}, true
+	return parseDaemonSetKey(ImagesKind, key)
 }
 
 // ReadImages decodes a stored object.
@@ -79,13 +74,13 @@ func ReadImages(o cluster.Object) (Images, error) {
 }
 
 // Of returns the digests of a revision by reference; nil if it has not been resolved yet.
-func (i Images) Of(revision string) map[string]string {
-	for _, r := range i.Revisions {
-		if r.Revision == revision {
-			return r.Digests
-		}
+func (i Images) Of(revision string) map[string]string { return i.find(revision).Digests }
+
+func (i Images) find(revision string) RevisionImages {
+	if n := slices.IndexFunc(i.Revisions, func(r RevisionImages) bool { return r.Revision == revision }); n >= 0 {
+		return i.Revisions[n]
 	}
-	return nil
+	return RevisionImages{}
 }
 
 // Latest returns the most recently resolved digest of a reference; "" if no revision has a digest for it.
@@ -122,10 +117,8 @@ func (i Images) WithImport(name, digest, host string) Images {
 }
 
 func (i Images) withDigests(revision string, digests map[string]string, limit int) Images {
-	all := maps.Clone(i.Of(revision))
-	if all == nil {
-		all = map[string]string{}
-	}
+	all := map[string]string{}
+	maps.Copy(all, i.Of(revision))
 	maps.Copy(all, digests)
 	failures := maps.Clone(i.Failures(revision))
 	maps.DeleteFunc(failures, func(ref string, _ LookupFailure) bool { _, set := digests[ref]; return set })

@@ -35,14 +35,10 @@ func ListKeys(keys []string) string {
 }
 
 // IsUserObject reports whether the object exists and is of a kind that users write.
-func IsUserObject(o cluster.Object) bool {
-	ref, err := RefOf(o.Key)
-	_, kept := Resources[ref.Kind]
-	return err == nil && kept && !o.Deleted
-}
+func IsUserObject(o cluster.Object) bool { return IsUserKey(o.Key) && !o.Deleted }
 
-// IsMergeable reports whether lost writes of an object are merged. Only objects that users write qualify.
-func IsMergeable(key string) bool {
+// IsUserKey reports whether a key is of a kind that users write. Only lost writes of such objects are merged.
+func IsUserKey(key string) bool {
 	ref, err := RefOf(key)
 	_, kept := Resources[ref.Kind]
 	return err == nil && kept

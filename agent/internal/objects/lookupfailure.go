@@ -37,14 +37,7 @@ func (f LookupFailure) Wait(now time.Time) time.Duration {
 }
 
 // Failures returns the failed lookups of a revision by reference.
-func (i Images) Failures(revision string) map[string]LookupFailure {
-	for _, r := range i.Revisions {
-		if r.Revision == revision {
-			return r.Failures
-		}
-	}
-	return nil
-}
+func (i Images) Failures(revision string) map[string]LookupFailure { return i.find(revision).Failures }
 
 // WithFailure returns the images with a failed lookup of a revision, which becomes the last. digest is the fallback, or DigestUnknown.
 func (i Images) WithFailure(revision, ref, digest string, failure LookupFailure) Images {

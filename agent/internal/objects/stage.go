@@ -40,8 +40,13 @@ func StageKey(ds types.NamespacedName) string { return StageKind + "/" + ds.Stri
 
 // ParseStageKey is the inverse of StageKey. ok is false for other keys.
 func ParseStageKey(key string) (ds types.NamespacedName, ok bool) {
+	return parseDaemonSetKey(StageKind, key)
+}
+
+// parseDaemonSetKey parses kind/namespace/name.
+func parseDaemonSetKey(kind, key string) (ds types.NamespacedName, ok bool) {
 	parts := strings.Split(key, "/")
-	if len(parts) != 3 || parts[0] != StageKind {
+	if len(parts) != 3 || parts[0] != kind {
 		return ds, false
 	}
 	return types.NamespacedName{Namespace: parts[1], Name: parts[2]}, true

@@ -251,15 +251,12 @@ func (p *Pods) cacheHost(h *host) {
 		return
 	}
 	h.cached = true
+	h.pods = make([]*recipe, 0, len(p.daemonSets))
 	recipes := make([]api.Recipe, 0, len(p.daemonSets))
 	for _, d := range p.daemonSets {
 		if r := p.recipeFor(h.Host, d); r != nil {
-			recipes = append(recipes, r)
+			recipes, h.pods = append(recipes, r), append(h.pods, r)
 		}
-	}
-	h.pods = make([]*recipe, len(recipes))
-	for i, r := range recipes {
-		h.pods[i] = r.(*recipe)
 	}
 	p.cache.Add(pods.Resource, recipes)
 	p.startIdleTimer()

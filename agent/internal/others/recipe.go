@@ -34,10 +34,10 @@ func (r *recipe) Make() api.Object {
 	status.Silent, status.SilentSince = r.host.Unreachable, r.host.Since
 	p := r.blueprint.Pod(r.host.Name, r.host.Address, status)
 	p.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Pod"))
-	if told := r.reported; told != nil {
-		p.Spec.EphemeralContainers, p.Status.EphemeralContainerStatuses = told.Spec.EphemeralContainers, told.Status.EphemeralContainerStatuses
-		if told.Labels != nil { // never nil if they were changed: a DaemonSet's pod has labels
-			p.Labels, p.Annotations = told.Labels, told.Annotations
+	if reported := r.reported; reported != nil {
+		p.Spec.EphemeralContainers, p.Status.EphemeralContainerStatuses = reported.Spec.EphemeralContainers, reported.Status.EphemeralContainerStatuses
+		if reported.Labels != nil { // never nil if they were changed: a DaemonSet's pod has labels
+			p.Labels, p.Annotations = reported.Labels, reported.Annotations
 		}
 	}
 	return p

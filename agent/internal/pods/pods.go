@@ -2,6 +2,7 @@
 package pods
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -15,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
@@ -41,7 +43,7 @@ type Set struct {
 
 // New returns an empty set; Load reads the existing records. config is for the pods' workers, and New sets its callbacks.
 func New(config *pod.Config, cache *api.Cache) *Set {
-	s := &Set{Records: RecordStore{config.Dir}, Config: config, cache: cache, log: config.Log, ByUID: Index{}, reports: reports{ready: make(chan struct{}, 1)}}
+	s := &Set{Records: RecordStore{config.Dir}, Config: config, cache: cache, log: config.Log, ByUID: Index{}, reports: reports{byUID: map[types.UID]report{}, ready: make(chan struct{}, 1)}}
 	config.Prefetch = make(chan struct{}, prefetchesAtOnce)
 	s.reportTo(config)
 	return s
@@ -79,9 +81,7 @@ func (s *Set) IsNameOrUIDInUse(p *corev1.Pod) bool {
 // Create saves the record of a new pod and starts its worker. While the pod waits for a host port, the worker only pulls its images.
 func (s *Set) Create(p *corev1.Pod, waits PortWait, now time.Time) error {
 	p.CreationTimestamp = metav1.NewTime(now)
-	if p.Status.Phase == "" {
-		p.Status.Phase = corev1.PodPending
-	}
+	p.Status.Phase = cmp.Or(p.Status.Phase, corev1.PodPending)
 	h := &Pod{Record: Record{Pod: p}, PortWait: waits}
 	if err := s.Records.Save(h.Record, false); err != nil {
 		return err
@@ -121,14 +121,7 @@ func (s *Set) stopPod(uid types.UID, grace *int64, reason string, now time.Time,
 	if !ok {
 		return nil
 	}
-	seconds := int64(corev1.DefaultTerminationGracePeriodSeconds)
-	if g := h.Pod.Spec.TerminationGracePeriodSeconds; g != nil {
-		seconds = *g
-	}
-	if grace != nil {
-		seconds = *grace
-	}
-	seconds = max(seconds, minimumStop)
+	seconds := max(ptr.Deref(cmp.Or(grace, h.Pod.Spec.TerminationGracePeriodSeconds), corev1.DefaultTerminationGracePeriodSeconds), minimumStop)
 	stop := pod.Stop{Deadline: now.Add(pod.Grace(seconds)), Reason: reason}
 	if s.ByUID.hasPreparedWarm(Owner(h.Pod)) {
 		stop.Linger = HandOverPause
@@ -181,7 +174,7 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 	var list []daemonset.Pod
 	for _, h := range s.ByUID.Of(name) {
 		o := daemonset.Pod{
-			UID: string(h.Pod.UID), Name: h.Pod.Name, Revision: h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey],
+			UID: string(h.Pod.UID), Name: h.Pod.Name, Revision: revisionOf(h.Pod),
 			Config: h.Pod.Annotations[daemonset.AnnotationConfig],
 			Phase:  h.effectivePhase(), Created: h.Pod.CreationTimestamp.Time, Terminating: h.Stop != nil, Ended: h.isReplaceable(),
 			Unstable: s.UnstableInStatus && h.isUnstable(),

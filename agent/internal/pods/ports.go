@@ -25,8 +25,8 @@ func (w *PortWait) Set(taken string, now time.Time) {
 
 // HasPorts reports whether the pod holds its host ports.
 func (h *Pod) HasPorts() bool {
-	over := IsBare(h.Pod) && (h.effectivePhase() == corev1.PodSucceeded || h.effectivePhase() == corev1.PodFailed)
-	return !h.Warm && h.PortWait.Taken == "" && !h.isReplaceable() && !over
+	finished := IsBare(h.Pod) && (h.effectivePhase() == corev1.PodSucceeded || h.effectivePhase() == corev1.PodFailed)
+	return !h.Warm && h.PortWait.Taken == "" && !h.isReplaceable() && !finished
 }
 
 // CommonPort describes a host port that is in both lists; "" if there is none.

@@ -34,9 +34,6 @@ type reports struct {
 
 func (r *reports) add(uid string, change func(*report)) {
 	r.mu.Lock()
-	if r.byUID == nil {
-		r.byUID = map[types.UID]report{}
-	}
 	merged := r.byUID[types.UID(uid)]
 	change(&merged)
 	r.byUID[types.UID(uid)] = merged
@@ -51,7 +48,7 @@ func (r *reports) drain() map[types.UID]report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	taken := r.byUID
-	r.byUID = nil
+	r.byUID = map[types.UID]report{}
 	return taken
 }
 

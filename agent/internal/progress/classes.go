@@ -32,10 +32,10 @@ func (m *Manager) ReportedStatus(d *specs.Entry, node string) (daemonset.Status,
 
 // classOf returns the class of another host's status, and since when it holds. s and reported are the results of ReportedStatus. For a
 // deleted DaemonSet, only hosts that still report it have a class: ClassTroubled if they are reachable, otherwise ClassAway.
-func (m *Manager) classOf(d *specs.Entry, node string, s daemonset.Status, told bool) (class daemonset.Class, since time.Time) {
+func (m *Manager) classOf(d *specs.Entry, node string, s daemonset.Status, reported bool) (class daemonset.Class, since time.Time) {
 	member := m.hosts.Members[node]
 	switch {
-	case d.Object == nil && !told:
+	case d.Object == nil && !reported:
 		return daemonset.ClassNone, since
 	case d.Object == nil && member.Alive:
 		return daemonset.ClassTroubled, since
@@ -45,25 +45,25 @@ func (m *Manager) classOf(d *specs.Entry, node string, s daemonset.Status, told 
 		return daemonset.ClassNone, since
 	}
 	s = m.withLiveness(s, node)
-	s.Unheard = !told || s.Generation < d.Object.Generation
+	s.Unheard = !reported || s.Generation < d.Object.Generation
 	return s.Class(d.Object, specs.CurrentRevision(d.Revisions)), s.Since
 }
 
 // classifyHost updates the class of another host after the host has changed.
 func (m *Manager) classifyHost(d *specs.Entry, node string) {
 	if !d.ClassesStale {
-		s, told := m.ReportedStatus(d, node)
-		m.classifyAs(d, node, s, told)
+		s, reported := m.ReportedStatus(d, node)
+		m.classifyAs(d, node, s, reported)
 	}
 }
 
 // classifyAs updates the class of another host. s and reported are the results of ReportedStatus. A relevant change schedules an update of
 // the DaemonSet's status, or a plan.
-func (m *Manager) classifyAs(d *specs.Entry, node string, s daemonset.Status, told bool) {
+func (m *Manager) classifyAs(d *specs.Entry, node string, s daemonset.Status, reported bool) {
 	if d.ClassesStale || node == m.Node.Name {
 		return
 	}
-	now, since := m.classOf(d, node, s, told)
+	now, since := m.classOf(d, node, s, reported)
 	before := d.Classes.Set(m.numberOf(node), now, since)
 	if before != now || now >= daemonset.ClassTroubled {
 		d.StatusStale = true
@@ -81,8 +81,8 @@ func (m *Manager) RefreshClasses(d *specs.Entry) {
 	d.Classes, d.Peers, d.ClassesStale, d.StatusStale = specs.Classes{}, specs.PeerCache{}, false, true
 	for node := range m.hosts.Nodes {
 		if node != m.Node.Name {
-			s, told := m.ReportedStatus(d, node)
-			class, since := m.classOf(d, node, s, told)
+			s, reported := m.ReportedStatus(d, node)
+			class, since := m.classOf(d, node, s, reported)
 			d.Classes.Set(m.numberOf(node), class, since)
 		}
 	}

@@ -37,15 +37,15 @@ func (m *Manager) PublishHost(n *nodes.Node) {
 func (m *Manager) publishBarePods(n *nodes.Node) {
 	before := n.Bare
 	n.Bare = map[types.NamespacedName]bool{}
-	for _, told := range n.Report.Pods {
-		name := types.NamespacedName{Namespace: told.Namespace, Name: told.Name}
-		if !pods.IsBare(told) || name.Name == "" || !m.hosts.InFleet(n.Name) {
+	for _, reported := range n.Report.Pods {
+		name := types.NamespacedName{Namespace: reported.Namespace, Name: reported.Name}
+		if !pods.IsBare(reported) || name.Name == "" || !m.hosts.InFleet(n.Name) {
 			continue
 		}
 		if other, ok := m.Cache.Get(pods.Resource, name.Namespace, name.Name); ok && other.(*corev1.Pod).Spec.NodeName != n.Name {
 			continue
 		}
-		p := told.DeepCopy()
+		p := reported.DeepCopy()
 		p.Spec.NodeName = n.Name
 		if member := m.hosts.Members[n.Name]; !member.Alive {
 			markNotReady(p, hosts.UnreachableSince(member), member.Since)

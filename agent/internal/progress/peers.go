@@ -51,13 +51,13 @@ func (m *Manager) refreshPeer(d *specs.Entry, node string) {
 		delete(d.Peers.Peers, node)
 		return
 	}
-	status, told := m.peerStatus(d, node)
-	word := daemonset.PeerStatus{Status: status, Told: told, Failed: reaped || !m.hosts.Members[node].Alive, Quiet: d.Peers.Quiet[node], Reaped: reaped}
-	word.Failed = word.Failed || status.Unheard && m.isLongNotReady(node, d)
+	status, reported := m.peerStatus(d, node)
+	peer := daemonset.PeerStatus{Status: status, Told: reported, Failed: reaped || !m.hosts.Members[node].Alive, Quiet: d.Peers.Quiet[node], Reaped: reaped}
+	peer.Failed = peer.Failed || status.Unheard && m.isLongNotReady(node, d)
 	if len(d.Waves) > 0 {
-		word.Wave = m.WaveOf(d, node)
+		peer.Wave = m.WaveOf(d, node)
 	}
-	d.Peers.ByHost[node], d.Peers.Peers[node] = word, word.Peer(specs.CurrentRevision(d.Revisions))
+	d.Peers.ByHost[node], d.Peers.Peers[node] = peer, peer.Peer(specs.CurrentRevision(d.Revisions))
 }
 
 // isLongNotReady reports whether a host has not been ready for LateAfter, usually because its containerd is unreachable. Such a host plans

@@ -85,15 +85,15 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	} else {
 		d.Peers.Clear()
 	}
-	words := m.appendNotable(d, m.aggregateBuffer[:0])
-	if m.aggregateBuffer = words; d.Peers.ByHost == nil {
+	statuses := m.appendNotable(d, m.aggregateBuffer[:0])
+	if m.aggregateBuffer = statuses; d.Peers.ByHost == nil {
 		m.aggregateBuffer = nil
 	}
 	rest := daemonset.Rest{
 		Done: d.Classes.Count[daemonset.ClassDone], Away: d.Classes.Count[daemonset.ClassAway],
 		Revision: specs.CurrentRevision(d.Revisions), Latest: d.Classes.Latest, Course: m.CourseOf(d),
 	}
-	status, at := daemonset.SumWith(d.Object, words, rest)
+	status, at := daemonset.SumWith(d.Object, statuses, rest)
 	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at)
 	if !reflect.DeepEqual(status, d.Object.Status) {
 		d.Object.Status = status
@@ -103,9 +103,7 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 
 // appendNotable appends this host's status, and the statuses of troubled and pending hosts.
 func (m *Manager) appendNotable(d *specs.Entry, to []daemonset.Status) []daemonset.Status {
-	own := m.statusOf(d, m.Node.Name)
-	own.Node = m.Node.Name // it is empty until this host has planned
-	to = append(slices.Grow(to, 2+int(d.Classes.Count[daemonset.ClassTroubled]+d.Classes.Count[daemonset.ClassPending])), own)
+	to = append(slices.Grow(to, 2+int(d.Classes.Count[daemonset.ClassTroubled]+d.Classes.Count[daemonset.ClassPending])), m.statusOf(d, m.Node.Name))
 	for number, class := range d.Classes.ByNumber {
 		if class >= daemonset.ClassTroubled {
 			to = append(to, m.statusOf(d, m.hostNames[number]))
@@ -117,28 +115,26 @@ func (m *Manager) appendNotable(d *specs.Entry, to []daemonset.Status) []daemons
 // DecisiveStatuses returns the statuses that decide whether an update has succeeded: all notable statuses, and at most as many others.
 func (m *Manager) DecisiveStatuses(d *specs.Entry) []daemonset.Status {
 	m.RefreshClasses(d)
-	telling := m.appendNotable(d, nil)
-	enough := 2 * len(telling)
+	decisive := m.appendNotable(d, nil)
+	enough := 2 * len(decisive)
 	for _, wanted := range []daemonset.Class{daemonset.ClassDone, daemonset.ClassAway} {
 		for number, class := range d.Classes.ByNumber {
-			if class == wanted && len(telling) < enough {
-				telling = append(telling, m.statusOf(d, m.hostNames[number]))
+			if class == wanted && len(decisive) < enough {
+				decisive = append(decisive, m.statusOf(d, m.hostNames[number]))
 			}
 		}
 	}
-	return telling
+	return decisive
 }
 
 // StatusesOf returns the statuses of all hosts for a DaemonSet, sorted by host.
 func (m *Manager) StatusesOf(d *specs.Entry) []daemonset.Status {
 	names := m.hosts.MemberNames()
-	words := make([]daemonset.Status, 0, len(names))
+	statuses := make([]daemonset.Status, 0, len(names))
 	for _, name := range names {
-		word := m.statusOf(d, name)
-		word.Node = name // this host's own is empty until it has planned
-		words = append(words, word)
+		statuses = append(statuses, m.statusOf(d, name))
 	}
-	return words
+	return statuses
 }
 
 // statusOf returns a host's status for a DaemonSet, with what this host knows about that host.
@@ -148,7 +144,7 @@ func (m *Manager) statusOf(d *specs.Entry, name string) daemonset.Status {
 			return daemonset.Status{Node: name, Unheard: true, Silent: "containerd does not answer here", SilentSince: m.hosts.Status.Since}
 		}
 		own := d.OwnStatus
-		own.Late = m.isLate(d, own)
+		own.Node, own.Late = name, m.isLate(d, own) // Node is empty until this host has planned
 		return own
 	}
 	kept, ok := d.Peers.ByHost[name]
@@ -161,22 +157,22 @@ func (m *Manager) statusOf(d *specs.Entry, name string) daemonset.Status {
 
 // peerStatus returns the last status of another host for a DaemonSet, with that host's reachability. reported is false if there is no
 // readable status.
-func (m *Manager) peerStatus(d *specs.Entry, name string) (status daemonset.Status, told bool) {
-	status, told = m.ReportedStatus(d, name)
+func (m *Manager) peerStatus(d *specs.Entry, name string) (status daemonset.Status, reported bool) {
+	status, reported = m.ReportedStatus(d, name)
 	status = m.withLiveness(status, name)
 	status.Unheard = status.Generation < d.Object.Generation
 	if n, ok := m.hosts.Nodes[name]; ok && status.Unheard && status.Silent == "" && n.Ready().Status == corev1.ConditionFalse {
 		status.Silent, status.SilentSince = n.Ready().Message, n.Ready().LastTransitionTime.Time // it plans nothing until it has listed its containers
 	}
-	return status, told
+	return status, reported
 }
 
 // isLate reports whether a host that is alive has had enough time, but has not acknowledged the current version or has no available
 // pod.
-func (m *Manager) isLate(d *specs.Entry, word daemonset.Status) bool {
+func (m *Manager) isLate(d *specs.Entry, status daemonset.Status) bool {
 	at := d.ChangedAt.Add(LateAfter)
 	switch {
-	case word.Silent != "", !word.Unheard && (word.Available || word.Updating || !word.Placed):
+	case status.Silent != "", !status.Unheard && (status.Available || status.Updating || !status.Placed):
 		return false
 	case m.Now().Before(at):
 		d.WakeUpBy(at)
@@ -186,12 +182,12 @@ func (m *Manager) isLate(d *specs.Entry, word daemonset.Status) bool {
 }
 
 // withLiveness adds to a status since when its host has been unreachable, if it is.
-func (m *Manager) withLiveness(word daemonset.Status, name string) daemonset.Status {
-	word.Node = name
+func (m *Manager) withLiveness(status daemonset.Status, name string) daemonset.Status {
+	status.Node = name
 	if member := m.hosts.Members[name]; !member.Alive {
-		word.Silent, word.SilentSince = hosts.UnreachableSince(member), member.Since
+		status.Silent, status.SilentSince = hosts.UnreachableSince(member), member.Since
 	}
-	return word
+	return status
 }
 
 // RevisionsOf returns the revisions of a DaemonSet's pods on all hosts, as far as this host knows. The history must keep them.
@@ -202,8 +198,8 @@ func (m *Manager) RevisionsOf(unit types.NamespacedName) []string {
 			if node == m.Node.Name {
 				continue // added above, from its pods
 			}
-			if word, told := m.ReportedStatus(d, node); told && !slices.Contains(running, word.Revision) {
-				running = append(running, word.Revision)
+			if status, reported := m.ReportedStatus(d, node); reported && !slices.Contains(running, status.Revision) {
+				running = append(running, status.Revision)
 			}
 		}
 	}

@@ -7,6 +7,7 @@ package quota
 import (
 	"fmt"
 	"net/http"
+	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -38,13 +39,9 @@ type Usage struct {
 // Of returns the usage of a store. It counts only when a write makes the store larger.
 func Of(store Store) *Usage { return &Usage{store: store} }
 
-var kinds = manifest.Resources()
-
 // isLimited reports whether the limits apply to a key. Nodes are exempt: a cordon must always work.
 func isLimited(key string) bool {
-	ref, err := objects.RefOf(key)
-	_, stored := kinds[ref.Kind]
-	return err == nil && stored && ref.Kind != manifest.KindNode
+	return objects.IsUserKey(key) && !strings.HasPrefix(key, manifest.KindNode+"/")
 }
 
 // Add counts a write, or returns the error for the user. A fleet that is already above a limit can still update every object.

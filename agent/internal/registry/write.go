@@ -64,11 +64,8 @@ func (m *Manager) DeleteObject(w api.Write, current api.Object) error {
 		}
 		refs = append(refs, m.ContentsOf(w.Name)...)
 	}
-	if w.DryRun {
+	if w.DryRun || current.GetDeletionTimestamp() != nil {
 		return nil
-	}
-	if current.GetDeletionTimestamp() != nil {
-		return nil // it is being deleted already
 	}
 	var writes []cluster.Write
 	for _, ref := range refs { // a namespace that was never stored gets a tombstone too, because other hosts show it as well
@@ -85,7 +82,7 @@ func (m *Manager) DeleteObject(w api.Write, current api.Object) error {
 func (m *Manager) ContentsOf(namespace string) []manifest.Ref {
 	var refs []manifest.Ref
 	for _, o := range m.Store.All() {
-		if ref, err := objects.RefOf(o.Key); err == nil && !o.Deleted && ref.Namespace == namespace && objects.IsMergeable(o.Key) {
+		if ref, err := objects.RefOf(o.Key); err == nil && !o.Deleted && ref.Namespace == namespace && objects.IsUserKey(o.Key) {
 			refs = append(refs, ref)
 		}
 	}

@@ -24,7 +24,7 @@ func (m *Manager) excludeHosts(name types.NamespacedName, d *specs.Entry, hosts 
 	}
 	var writes []cluster.Write
 	for node, entry := range hosts {
-		if _, told := m.progress.ReportedStatus(d, node); !told && d.Common.Version() == d.LoadedVersion {
+		if _, reported := m.progress.ReportedStatus(d, node); !reported && d.Common.Version() == d.LoadedVersion {
 			continue // its last status may be lost, and the host may have been in its turn
 		}
 		if member := m.hosts.Members[node]; !m.hosts.EverAlive[node] && m.Now().Before(member.Since.Add(progress.LateAfter)) {

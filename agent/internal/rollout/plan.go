@@ -240,10 +240,8 @@ func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, 
 		var pod string
 		pod, err = m.localPods.CreatePod(d, action, now)
 		message = "Created pod: " + pod + " (" + message + ")"
-	case daemonset.Prepare:
-		err = m.localPods.PreparePod(name, d, action.Revision, false, now)
-	case daemonset.Prefetch:
-		err = m.localPods.PreparePod(name, d, action.Revision, true, now)
+	case daemonset.Prepare, daemonset.Prefetch:
+		err = m.localPods.PreparePod(name, d, action.Revision, action.Kind == daemonset.Prefetch, now)
 	case daemonset.Discard:
 		m.localPods.Pods.Discard(types.UID(action.UID), action.Message)
 	case daemonset.Delete:

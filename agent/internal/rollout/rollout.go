@@ -39,9 +39,8 @@ func New(
 ) *Manager {
 	m := &Manager{
 		Env: env, specs: specs, hosts: hosts, localPods: localPods, progress: progress, secrets: secrets, registry: registry,
-		conflicts: conflicts, tags: tags,
+		conflicts: conflicts, tags: tags, ObservePlan: func(time.Duration) {},
 	}
-	m.ObservePlan = func(time.Duration) {}
 	if s, ok := m.Fleet.Roster.Standing(m.Node.Name); ok {
 		m.initialEntry = s.Entry
 	}

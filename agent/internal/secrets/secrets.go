@@ -27,7 +27,5 @@ type Manager struct {
 
 // New returns a Manager.
 func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, localPods *localpods.Manager) *Manager {
-	m := &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods}
-	m.missingSince, m.needsEncryption = map[string]time.Time{}, true
-	return m
+	return &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods, missingSince: map[string]time.Time{}, needsEncryption: true}
 }

@@ -2,6 +2,7 @@ package specs
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -58,12 +59,7 @@ func (m *Manager) withRestart(r *appsv1.ControllerRevision, ds *appsv1.DaemonSet
 
 // HasRevision reports whether the list has a revision of that name.
 func HasRevision(list []*appsv1.ControllerRevision, name string) bool {
-	for _, r := range list {
-		if r.Name == name {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(list, func(r *appsv1.ControllerRevision) bool { return r.Name == name })
 }
 
 // CurrentRevision returns the hash of the newest revision, which NextHistory keeps last.

@@ -24,9 +24,7 @@ type Manager struct {
 
 // New returns a Manager.
 func New(env *core.Env, completeStatus func(ds *appsv1.DaemonSet, revision string)) *Manager {
-	m := &Manager{Env: env}
-	m.Entries, m.completeStatus = map[types.NamespacedName]*Entry{}, completeStatus
-	return m
+	return &Manager{Env: env, completeStatus: completeStatus, Entries: map[types.NamespacedName]*Entry{}}
 }
 
 // PublishDaemonSet puts the DaemonSet with its status into the cache. It shows the generation of the spec, which a change of labels does

@@ -46,9 +46,7 @@ func Open(db *bbolt.DB, now time.Time) (*State, error) {
 		return nil, fmt.Errorf("cannot prepare the state file %s: %w", db.Path(), err)
 	}
 	var id [2]byte
-	if _, err := rand.Read(id[:]); err != nil {
-		return nil, err
-	}
+	_, _ = rand.Read(id[:]) // it never fails
 	// A zero id would make versions look like those of a small Kubernetes cluster.
 	first := uint64(max(binary.BigEndian.Uint16(id[:]), 1)) << api.CountBits
 	if err := s.Versions.open(db, "resourceVersion", first, 1<<14); err != nil {
@@ -171,21 +169,33 @@ const AppliedFormat = 1
 
 // Applied returns the record of a path. An unreadable record counts as none: the file is applied again, as if it were new here.
 func (s *State) Applied(path string) (file AppliedFile, known bool) {
-	_ = s.DB.View(func(tx *bbolt.Tx) error {
-		if v := tx.Bucket(bucketApplied).Get([]byte(path)); v != nil {
-			known = json.Unmarshal(v, &file) == nil
-		}
-		return nil
-	})
-	return file, known
+	found, err := s.getJSON(bucketApplied, path, &file)
+	return file, found && err == nil
 }
 
-func (s *State) SetApplied(path string, file AppliedFile) error {
-	v, err := json.Marshal(file)
+// getJSON decodes the value of a key, if it exists.
+func (s *State) getJSON(bucket []byte, key string, value any) (found bool, err error) {
+	err = s.DB.View(func(tx *bbolt.Tx) error {
+		v := tx.Bucket(bucket).Get([]byte(key))
+		if found = v != nil; !found {
+			return nil
+		}
+		return json.Unmarshal(v, value)
+	})
+	return found, err
+}
+
+func (s *State) putJSON(bucket []byte, key string, value any) error {
+	v, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	return s.DB.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketApplied).Put([]byte(path), v) })
+	return s.DB.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucket).Put([]byte(key), v) })
+}
+
+// SetApplied saves the record of a path.
+func (s *State) SetApplied(path string, file AppliedFile) error {
+	return s.putJSON(bucketApplied, path, file)
 }
 
 // PruneApplied deletes and returns the records of all paths that are not in paths, which must be sorted. It writes only if there are any.
@@ -214,20 +224,17 @@ func (s *State) PruneApplied(paths []string) (gone map[string]AppliedFile, err e
 	})
 }
 
-var keyReached = []byte("levelReached")
+const keyReached = "levelReached"
 
 // LevelReached returns the value of SetLevelReached.
 func (s *State) LevelReached() (r LevelReached) {
-	_ = s.DB.View(func(tx *bbolt.Tx) error { return json.Unmarshal(tx.Bucket(bucketSequences).Get(keyReached), &r) }) // zero if none
+	_, _ = s.getJSON(bucketSequences, keyReached, &r) // zero if there is none
 	return r
 }
 
+// SetLevelReached saves since when all hosts support a level.
 func (s *State) SetLevelReached(r LevelReached) error {
-	v, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	return s.DB.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketSequences).Put(keyReached, v) })
+	return s.putJSON(bucketSequences, keyReached, r)
 }
 
 // memoryFormat is the format of the planner's memory. The first release wrote no number. From a higher format, the agent uses the
@@ -241,26 +248,15 @@ type storedMemory struct {
 
 // SaveMemory saves the planner's memory for a DaemonSet; nil deletes it.
 func (s *State) SaveMemory(key string, m *Memory) error {
-	return s.DB.Update(func(tx *bbolt.Tx) error {
-		if m == nil {
-			return tx.Bucket(bucketMemory).Delete([]byte(key))
-		}
-		v, err := json.Marshal(storedMemory{memoryFormat, *m})
-		if err != nil {
-			return err
-		}
-		return tx.Bucket(bucketMemory).Put([]byte(key), v)
-	})
+	if m == nil {
+		return s.DB.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketMemory).Delete([]byte(key)) })
+	}
+	return s.putJSON(bucketMemory, key, storedMemory{memoryFormat, *m})
 }
 
 // LoadMemory returns the planner's memory for a DaemonSet. With an error, it returns the readable part.
 func (s *State) LoadMemory(key string) (m Memory, err error) {
-	err = s.DB.View(func(tx *bbolt.Tx) error {
-		if v := tx.Bucket(bucketMemory).Get([]byte(key)); v != nil {
-			return json.Unmarshal(v, &m)
-		}
-		return nil
-	})
+	_, err = s.getJSON(bucketMemory, key, &m)
 	return m, err
 }
 

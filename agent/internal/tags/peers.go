@@ -30,10 +30,7 @@ func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Durat
 		if name == m.Node.Name || !member.Alive || !member.Listed || member.State != cluster.RosterMember {
 			continue
 		}
-		n := m.hosts.NodeEntry(name)
-		if news := m.hosts.PendingChanges[name]; news != nil && news.Reported {
-			m.hosts.ReadReport(n) // it is not published yet
-		}
+		n := m.hosts.LatestEntry(name)
 		if !fleetlevel.HostBelow6(n.Report.Level) {
 			h.Others = append(h.Others, name)
 		}
