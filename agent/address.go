@@ -21,7 +21,6 @@ type address struct {
 	from addressSource
 }
 
-// addressSource is how an address was found; later values are more reliable.
 type addressSource int
 
 const (
@@ -33,7 +32,6 @@ const (
 // loopbackIP is the address of a host without any other address.
 const loopbackIP = "127.0.0.1"
 
-// dnsTimeout bounds the DNS lookups while the agent starts.
 const dnsTimeout = 2 * time.Second
 
 // findAddress returns the source address towards the first routable host of cluster.join, or else towards the internet. A host without a

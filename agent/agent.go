@@ -199,7 +199,6 @@ func (a *Agent) joinFleet() (err error) {
 	return err
 }
 
-// fleetAPI implements api.Fleet, which the API uses to reach the fleet.
 type fleetAPI struct {
 	*fleet.Connection
 	*Agent

@@ -158,7 +158,6 @@ func (b *backend) Attach(ctx context.Context, p *corev1.Pod, container string, s
 	return b.runtime.Attach(ctx, id, runtime.AttachConfig{Stdin: s.Stdin, Stdout: s.Stdout, Stderr: s.Stderr, Resize: s.Resize})
 }
 
-// runningID returns the runtime's ID of a running container.
 func runningID(p *corev1.Pod, container string) (string, error) {
 	status := containerStatusOf(p, container)
 	if status == nil || status.State.Running == nil {

@@ -27,8 +27,7 @@ const gossipKeysInterval = 10 * time.Second
 const (
 	// renewalInterval is how often a host checks whether its certificate is due, and retries after a failure.
 	renewalInterval = 10 * time.Minute
-	// renewalTimeout limits one request.
-	renewalTimeout = 10 * time.Second
+	renewalTimeout  = 10 * time.Second
 )
 
 // certManager reports and renews this host's certificates, and renews the certificates of other hosts. It runs outside the loop.
@@ -52,10 +51,9 @@ func (c Config) certificateReport(id *pki.Identity) nodes.Certificates {
 	return report
 }
 
-// reportCertificates publishes which certificates this host uses.
 func (m *certManager) reportCertificates(ctx context.Context) {
 	now := m.cfg.certificateReport(m.trust.identity())
-	_ = m.loop.Do(ctx, func() error { // fails when the agent ends
+	_ = m.loop.Do(ctx, func() error { // fails only when the agent stops
 		if report := &m.loop.Node.Report; !reflect.DeepEqual(report.Certificates, now) {
 			report.Certificates = now
 			m.loop.hosts.PublishNode(m.loop.Node)
@@ -85,7 +83,6 @@ func (m *certManager) renewalTask() periodicTask {
 	}}
 }
 
-// requestRenewal asks a door to renew this host's certificate, and saves the result.
 func (m *certManager) requestRenewal(ctx context.Context, id *pki.Identity, door string) error {
 	ctx, cancel := context.WithTimeout(ctx, renewalTimeout)
 	defer cancel()
@@ -170,7 +167,7 @@ func (a *Agent) reportGossipKeys(ctx context.Context, err error) {
 		a.loop.Warn("InvalidGossipKeys", err)
 	}
 	keys := a.fleet.Membership.Stats().KeyFingerprints
-	_ = a.loop.Do(ctx, func() error { // fails when the agent ends
+	_ = a.loop.Do(ctx, func() error { // fails only when the agent stops
 		a.loop.hosts.SetProblem(nodes.ConditionGossipKeys, "InvalidGossipKeys", nodes.MessageOf(err))
 		if report := &a.loop.Node.Report; !slices.Equal(report.GossipKeys, keys) {
 			report.GossipKeys = keys

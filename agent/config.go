@@ -210,10 +210,8 @@ func (c *Config) inFleet(exists func(path string) bool) bool {
 	return len(c.Cluster.Join) > 0 || exists(c.hostCert())
 }
 
-// hostCert returns the path of the certificate that identifies this host in the fleet.
 func (c *Config) hostCert() string { return filepath.Join(c.API.PKI, "host.crt") }
 
-// isLoopback reports whether a host:port is a loopback address.
 func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
@@ -243,7 +241,6 @@ func (c Config) imageUploadRate() int64 {
 	return cmp.Or(bytesOf(c.Runtime.ImageUploadRate), hostinfo.LinkSpeed(c.hostIP())/2)
 }
 
-// knownLevel returns the highest fleet level that this agent supports.
 func (c Config) knownLevel() uint {
 	if c.otherRelease != nil {
 		return *c.otherRelease

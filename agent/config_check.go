@@ -116,7 +116,6 @@ func (c Config) Snapshotter() (string, error) {
 	return name, err
 }
 
-// validator collects problems.
 type validator []Problem
 
 func (f *validator) add(key, format string, args ...any) {
@@ -362,7 +361,6 @@ func (f *validator) checkPeer(key, value string, name func(host string) bool, fo
 	}
 }
 
-// checkPortConflicts reports listen addresses that conflict with each other.
 func (f *validator) checkPortConflicts(c Config) {
 	keys := c.listenAddresses()
 	for i, a := range keys {

@@ -1,6 +1,6 @@
-// Package agent connects the other packages. One loop owns the host's state: it takes writes (from the API and from manifest files), asks the planner
-// (package daemonset) what to do, saves the decision, gives it to one worker per pod (package pod), and publishes the result in the
-// API's cache. Everything else reads that cache.
+// Package agent connects the other packages. One loop owns the host's state: it accepts writes from the API and from manifest files, runs
+// the planner (package daemonset), saves the decision, passes it to one worker per pod (package pod), and publishes the result in the API's
+// cache. Everything else reads that cache.
 //
 // The loop itself only waits for events, orders a round and routes changes. Each subject has a Manager in a package below internal/, which
 // uses only those above it in this list, and package core. All of them run on the loop's goroutine.
@@ -22,6 +22,7 @@
 //	revocations  revoked certificates of users
 //
 // Package fleet connects the host to the others. The remaining packages below internal/ do not depend on the loop.
+// Work that may block runs outside the loop, as a periodicTask of Agent, housekeeper or certManager.
 //
 // docs/design/glossary.md explains the terms that are picket's own; CONTRIBUTING.md says where to change what. Three paths lead through
 // most of the code.
@@ -30,7 +31,7 @@
 //
 //	backend.Write                  calls loop.routeWrite in the loop; filesync.Consumer.Apply does the same for a file
 //	core.Env.Commit                Store.PutAll signs the object and saves it; loop.Apply publishes it
-//	rollout.Manager.PlanDue        daemonset.Plan decides; what the planner must remember is saved before any action
+//	rollout.Manager.PlanDue        daemonset.Plan decides; the planner's memory is saved before any action
 //	localpods.Manager.CreatePod    Set.Create saves the pod's record and starts its pod.Worker
 //	pod.Worker                     pulls the images, then creates and starts the containers through package runtime
 //
@@ -41,18 +42,18 @@
 //	core.Env.Commit                gives the saved object to Replication.Tell
 //	Replication.push               sends it to a few neighbours over mutual TLS
 //	Replication.ServeHTTP          on a neighbour: Seal.verifyObject verifies who signed it, Store.MergeAll keeps the higher version
-//	Replication.spread             passes on to the next neighbours what was new here
+//	Replication.spread             forwards new objects to the next neighbours
 //	loop.Refresh                   publishes the object; the next round plans with it
 //
 // A host that missed a push learns of it from a digest in gossip, or when it next compares its objects with another host's
-// (Replication.compareWith). It fetches what it lacks.
+// (Replication.compareWith). It then fetches the missing objects.
 //
-// SIGTERM, until the pods have ended. It ends them only when the machine shuts down:
+// SIGTERM, until the pods have stopped. It stops them only when the machine shuts down:
 //
-//	supervisor.agentContext               in cmd/picketd: asks systemd whether the machine shuts down. If not, Set.Abandon ends the
-//	                               workers, and the containers run on
+//	supervisor.agentContext        in cmd/picketd: asks systemd whether the machine shuts down. If not, Set.Abandon stops the
+//	                               workers, and the containers keep running
 //	Agent.ShutDown                 reports the shutdown to the other hosts; from now on the loop starts nothing
-//	Set.StopForShutdown            saves in every pod's record that it is to stop; critical pods follow when the others have ended
+//	Set.StopForShutdown            marks every pod's record as stopping; critical pods follow when the other pods have exited
 //	pod.Worker.Stop                runs preStop hooks and sends the stop signal, and SIGKILL when the grace period is over
-//	loop.run                       returns when all pods have ended or their time is over; then picketd exits
+//	loop.run                       returns when all pods have exited or their time is over; then picketd exits
 package agent

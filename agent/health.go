@@ -44,7 +44,7 @@ func (a *Agent) healthTask() periodicTask {
 			}
 		}
 		l := a.loop
-		_ = l.Do(ctx, func() error { // fails when the agent ends
+		_ = l.Do(ctx, func() error { // fails only when the agent stops
 			unsaved = cmp.Or(unsaved, l.hosts.ReportErr)
 			// The Report, which has all conditions, reaches other hosts only after it was saved. The status does not need the disk.
 			if status := l.hosts.Status.WithStorageError(nodes.MessageOf(unsaved), l.Now()); fleetlevel.Level6.EnabledAt(l.Fleet.Level()) && status != l.hosts.Status {

@@ -150,7 +150,6 @@ func (a *Agent) ShutDown(ctx context.Context) {
 	}
 }
 
-// stopPods stops either the critical or the non-critical pods, and waits for them.
 func (a *Agent) stopPods(ctx context.Context, isCritical bool, grace time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, grace+killTimeout)
 	defer cancel()

@@ -22,7 +22,6 @@ import (
 	pages "github.com/picketd/picket/internal/dashboard"
 )
 
-// maxDashboardConnections bounds the connections of browsers.
 const maxDashboardConnections = 500
 
 // A reverse proxy identifies the user in these headers, as for the Kubernetes API server.
@@ -89,7 +88,6 @@ func (c DashboardConfig) checkCertificate() error {
 	return err
 }
 
-// certificateError is checkCertificate if the dashboard is served to browsers.
 func (c DashboardConfig) certificateError() error {
 	if c.Certificate == "" || c.Listen == "" {
 		return nil

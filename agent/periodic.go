@@ -44,7 +44,6 @@ func (a *Agent) periodicTasks() []periodicTask {
 	}
 }
 
-// repeat runs the task until ctx is done.
 func (j periodicTask) repeat(ctx context.Context) error {
 	if j.atStart {
 		if err := j.run(ctx); err != nil {
@@ -247,7 +246,6 @@ func volumeMissing(p *corev1.Pod, before, now pod.Directories) bool {
 	return false
 }
 
-// mountsDeletedVolume reports whether a running container of the pod has a deleted volume.
 func mountsDeletedVolume(p *corev1.Pod, containers func() ([]runtime.ContainerStatus, error)) (bool, error) {
 	list, err := containers()
 	if err != nil {

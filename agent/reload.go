@@ -78,7 +78,7 @@ func (a *Agent) Reloaded(err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), stuckAfter)
 	defer cancel()
 	if err == nil {
-		_ = a.loop.Do(ctx, func() error { a.reportIgnoredKeys(); return nil }) // fails when the agent ends
+		_ = a.loop.Do(ctx, func() error { a.reportIgnoredKeys(); return nil }) // fails only when the agent stops
 		return
 	}
 	a.loop.Warn("InvalidConfiguration", err)

@@ -24,7 +24,6 @@ import (
 
 // Metrics and health checks read the cache and a few atomics, never the loop's own state.
 
-// snapshot collects the data for one scrape.
 func (a *Agent) snapshot() metrics.Snapshot {
 	l := a.loop
 	s := metrics.Snapshot{

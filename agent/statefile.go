@@ -102,7 +102,6 @@ func (c Config) ignoredNameError() error {
 		"or, to move the host, run picket leave, which stops its pods, and start picketd again", c.configuredFleet, c.Cluster.Name, c.File)
 }
 
-// openFleet opens the connection to the fleet of a configuration.
 func openFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.Identity, now func() time.Time) (*fleet.Connection, error) {
 	c := cfg.Cluster
 	keys := c.GossipKeys
@@ -230,7 +229,6 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 	return openState(cfg, t) // now there is no state, or this fleet's
 }
 
-// closeOnError closes the file when there is an error.
 func closeOnError(db *bbolt.DB, err error) error {
 	if err != nil {
 		_ = db.Close()
@@ -252,7 +250,6 @@ func (d dataDir) renewedCert() string      { return d.join("renewed.crt") }
 func (d dataDir) ownKubeconfig() string    { return d.join("kubeconfig") } // the administrator's, on a standalone host
 func (d dataDir) lastPKI() string          { return d.join("pki.last") }   // copies of the last valid certificates in api.pki
 
-// hasPods reports whether there are pod records.
 func (d dataDir) hasPods() bool {
 	entries, err := os.ReadDir(d.podsDir())
 	return err != nil || slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasSuffix(e.Name(), ".json") })

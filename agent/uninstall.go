@@ -98,7 +98,6 @@ type podRemover struct {
 	rt   *runtime.Runtime
 }
 
-// removePods stops and removes all containers, and tears down their pods.
 func (p podRemover) removePods(ctx context.Context) error {
 	list, err := p.rt.Containers(ctx)
 	if err != nil {

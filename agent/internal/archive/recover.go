@@ -64,7 +64,6 @@ func (m *Manager) RecoverArchived() {
 	m.hosts.SetProblem(ConditionArchived, "StateSetAside", nodes.Shorten(strings.Join(lost, "; ")))
 }
 
-// recoveryHint returns what a user can do to get the objects of a state back.
 func (m *Manager) recoveryHint(a *archivedState) string {
 	const moved = "; if this host was moved, delete the file"
 	switch {
@@ -124,7 +123,6 @@ func (m *Manager) readOldState(a *archivedState, db *bbolt.DB) (err error) {
 	return nil
 }
 
-// openArchivedStore opens and decrypts the objects of an archived state.
 func (m *Manager) openArchivedStore(db *bbolt.DB) (*cluster.Store, error) {
 	store, err := cluster.OpenStore(db, m.Node.Name, m.Now)
 	if err != nil {

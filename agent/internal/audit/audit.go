@@ -22,7 +22,6 @@ type Handler struct {
 	fallback slog.Handler // receives the lines that cannot be written to the file; nil without a file
 }
 
-// auditCount is the state that the handlers of one audit log share.
 type auditCount struct {
 	mu      sync.Mutex
 	lines   uint64

@@ -218,7 +218,6 @@ func (m *Manager) reportLost(winner, loser cluster.Object) error {
 	return m.Store.Settle(loser)
 }
 
-// reportOverwritten logs a lost write of an object, and records an event.
 func (m *Manager) reportOverwritten(key, text string) {
 	ref, _ := objects.RefOf(key)
 	about := corev1.ObjectReference{Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name}

@@ -116,7 +116,7 @@ func (e *Env) ReportFailure(reason string, err error) {
 	e.Events.Record(e.Node.Reference(), corev1.EventTypeWarning, reason, err.Error())
 }
 
-// Do runs f in the loop, waits for it and returns its error. If ctx ends first, f may still run. A panic in f is returned as an error,
+// Do runs f in the loop, waits for it and returns its error. If ctx is done first, f may still run. A panic in f is returned as an error,
 // so that one bad request or manifest cannot crash the agent, or crash-loop it.
 func (e *Env) Do(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)

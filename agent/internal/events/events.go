@@ -45,7 +45,6 @@ type Recorder struct {
 	expired     time.Time         // when Expire last ran
 }
 
-// eventSet is a bounded set of events.
 type eventSet map[string]storedEvent
 
 // storedEvent is an event with the time of its arrival, because the clocks of clients may differ.

@@ -55,7 +55,6 @@ func (f *Consumer) compareAll(paths []string) {
 	f.reportOutdated()
 }
 
-// reportOutdated publishes to all hosts which files are not in effect, and why.
 func (f *Consumer) reportOutdated() {
 	var entries []string
 	for _, path := range slices.Sorted(maps.Keys(f.applied)) {
@@ -124,7 +123,6 @@ func isApplied(now cluster.Object, object manifest.Object) bool {
 	return apiequality.Semantic.DeepEqual(merged, current)
 }
 
-// describeChange describes how a file's object was changed, by whom and when.
 func describeChange(now cluster.Object, object manifest.Object) string {
 	what := "replaced"
 	switch {

@@ -46,7 +46,6 @@ func (f *failure) hasRecovered(now time.Time) bool {
 	return now.Sub(f.last) > wait
 }
 
-// observe records a failed attempt.
 func (s *Failures) observe(text string, now time.Time) {
 	key := strings.Map(func(r rune) rune { // ports, counts and the names of temporary files differ between attempts
 		if unicode.IsDigit(r) {

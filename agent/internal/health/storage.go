@@ -15,8 +15,7 @@ const (
 	// probeInterval is the interval of test writes while they succeed.
 	probeInterval = 30 * time.Second
 	// probeWait is how long Storage.Err waits for a test write. The next call collects the result of a slower write.
-	probeWait = time.Second
-	// stalledAfter is how long a test write may take.
+	probeWait    = time.Second
 	stalledAfter = 20 * time.Second
 )
 

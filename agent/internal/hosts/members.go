@@ -32,7 +32,6 @@ func (m *Manager) HasLeft(name string) bool {
 	return ok && s.State == cluster.RosterLeft
 }
 
-// refreshMembersBy schedules RefreshMembers for t at the latest.
 func (m *Manager) refreshMembersBy(t time.Time) {
 	if m.nextMemberRefresh.IsZero() || t.Before(m.nextMemberRefresh) {
 		m.nextMemberRefresh = t
@@ -100,7 +99,6 @@ func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 	}
 }
 
-// memberChanged publishes the new state of a host, and reports it in an event.
 func (m *Manager) memberChanged(n *nodes.Node, was, is Member) {
 	if n != m.Node && m.InFleet(n.Name) {
 		switch {

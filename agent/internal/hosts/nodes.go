@@ -46,7 +46,6 @@ func (m *Manager) PublishNode(n *nodes.Node) {
 	}
 }
 
-// nodeRecipe returns the recipe of another host's Node.
 func (m *Manager) nodeRecipe(n *nodes.Node) *nodes.Recipe {
 	o, _ := m.Store.Get(nodes.Key(n.Name))
 	return n.Recipe(o.Body)

@@ -205,7 +205,6 @@ func (m *Manager) isRecent(lease *coordinationv1.Lease) bool {
 	return lease.Spec.RenewTime != nil && m.Now().Sub(lease.Spec.RenewTime.Time).Abs() < durationOf(lease)
 }
 
-// durationOf returns the duration of a Lease, which may be nil.
 func durationOf(lease *coordinationv1.Lease) time.Duration {
 	if lease == nil || lease.Spec.LeaseDurationSeconds == nil {
 		return DefaultLease

@@ -44,7 +44,6 @@ func New(env *core.Env, hosts *hosts.Manager, registry *registry.Manager, signer
 
 const checkInterval = time.Minute // how often a host checks whether the fleet level can rise
 
-// levelHosts returns the hosts of a fleet with their releases.
 func levelHosts(m *Manager) []fleetlevel.Host {
 	hosts := []fleetlevel.Host{{Name: m.Node.Name, Release: m.Node.Report.Info.KubeletVersion, Level: m.KnownLevel}}
 	for name := range m.hosts.Members {
@@ -96,7 +95,6 @@ func (m *Manager) saveLevelReached(r state.LevelReached) {
 	}
 }
 
-// levelWrites returns the writes that bring a fleet to a level.
 func levelWrites(m *Manager, level uint, author string) ([]cluster.Write, error) {
 	writes, err := m.adoptLabels(level, author)
 	if err != nil {

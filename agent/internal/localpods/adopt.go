@@ -168,7 +168,6 @@ func containersNamed(list []runtime.ContainerStatus) []corev1.Container {
 	return named
 }
 
-// removeOrphanedNetworks removes the namespaces and networks of pods that no longer exist.
 func (m *Manager) removeOrphanedNetworks(ctx context.Context, byPod map[types.UID][]runtime.ContainerStatus) {
 	uids, err := m.Runtime.PodUIDs(ctx)
 	if err != nil {

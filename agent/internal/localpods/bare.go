@@ -45,7 +45,6 @@ func (m *Manager) WritePod(w api.Write, current api.Object) (api.Object, error) 
 	return now, nil
 }
 
-// createBare creates a bare pod on this host.
 func (m *Manager) createBare(w api.Write) error {
 	p := w.Object.DeepCopyObject().(*corev1.Pod)
 	if m.RemovedReason != "" || m.hosts.Status.GoingDown {

@@ -26,7 +26,6 @@ func (n *Node) ownAnnotations() map[string]string {
 	}
 }
 
-// allAnnotations returns the users' annotations and the non-empty ownAnnotations.
 func (n *Node) allAnnotations() map[string]string {
 	all := n.ownAnnotations()
 	maps.DeleteFunc(all, func(_, value string) bool { return value == "" })
@@ -34,7 +33,6 @@ func (n *Node) allAnnotations() map[string]string {
 	return all
 }
 
-// userAnnotations returns annotations without the ownAnnotations.
 func (n *Node) userAnnotations(annotations map[string]string) map[string]string {
 	own, users := n.ownAnnotations(), maps.Clone(annotations)
 	maps.DeleteFunc(users, func(name, _ string) bool { _, found := own[name]; return found })

@@ -45,7 +45,6 @@ func (w Status) WithStorageError(message string, now time.Time) Status {
 	return w
 }
 
-// pressureState is one pressure condition, and when it last changed.
 type pressureState struct {
 	On    bool
 	Since time.Time

@@ -44,8 +44,7 @@ const (
 	imagesShift = 8
 	// maxRevisionImages limits the stored revisions: Kubernetes' default revisionHistoryLimit, plus the current revision.
 	maxRevisionImages = 11
-	// maxImports limits the stored imports.
-	maxImports = 100
+	maxImports        = 100
 	// nextRevision is the placeholder for a DaemonSet's next revision.
 	nextRevision = "next"
 )

@@ -16,7 +16,6 @@ const (
 	levelShift = 20
 )
 
-// levelObject is the content of the object that stores the fleet level.
 type levelObject struct {
 	metav1.TypeMeta `json:",inline"`
 	Release         string `json:"release"` // the release that raised the fleet level, and therefore supports it

@@ -43,7 +43,6 @@ func ParseStageKey(key string) (ds types.NamespacedName, ok bool) {
 	return parseDaemonSetKey(StageKind, key)
 }
 
-// parseDaemonSetKey parses kind/namespace/name.
 func parseDaemonSetKey(kind, key string) (ds types.NamespacedName, ok bool) {
 	parts := strings.Split(key, "/")
 	if len(parts) != 3 || parts[0] != kind {

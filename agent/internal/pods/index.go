@@ -129,7 +129,6 @@ func (x Index) WarmOf(name types.NamespacedName, revision, config string) *Pod {
 	return nil
 }
 
-// hasPreparedWarm reports whether a warm pod of a DaemonSet is ready to replace another pod.
 func (x Index) hasPreparedWarm(name types.NamespacedName) bool {
 	return slices.ContainsFunc(x.allWarm(name), func(h *Pod) bool { return h.prepared && !h.ImagesOnly })
 }

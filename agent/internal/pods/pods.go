@@ -222,7 +222,6 @@ func ContainerStatuses(p *corev1.Pod) []corev1.ContainerStatus {
 	return slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses)
 }
 
-// abandonTimeout limits how long the agent waits for the workers when it stops.
 const abandonTimeout = 5 * time.Second
 
 // Abandon stops the workers and leaves the containers running.

@@ -147,7 +147,6 @@ func (s RecordStore) Save(r Record, durable bool) error {
 	return nil
 }
 
-// saveRetryInterval is the pause before a failed save of a record is retried.
 const saveRetryInterval = 5 * time.Second
 
 // saveStopping saves the record of a pod that must stop. If the pod may stop without its record, the record is saved later.

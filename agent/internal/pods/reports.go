@@ -18,7 +18,6 @@ type report struct {
 	cleanedUp bool          // its clean-up is done
 }
 
-// preparedness reports whether a warm pod is prepared, or why not.
 type preparedness struct {
 	prepared bool
 	problem  string
@@ -52,7 +51,6 @@ func (r *reports) drain() map[types.UID]report {
 	return taken
 }
 
-// reportTo makes the pods' workers report to the set.
 func (s *Set) reportTo(c *pod.Config) {
 	c.OnStatus = func(uid string, status corev1.PodStatus) { s.reports.add(uid, func(r *report) { r.status = &status }) }
 	c.OnPrepared = func(uid string, prepared bool, trouble string) {

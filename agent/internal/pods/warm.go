@@ -106,7 +106,6 @@ func (s *Set) DiscardAll(name types.NamespacedName, reason string) {
 	}
 }
 
-// observedWarm returns the warm pods of a DaemonSet, for the planner.
 func (s *Set) observedWarm(name types.NamespacedName) []daemonset.Warm {
 	var list []daemonset.Warm
 	for _, h := range s.ByUID.allWarm(name) {

@@ -26,7 +26,6 @@ func (m *Manager) PeersOf(d *specs.Entry) (map[string]daemonset.PeerStatus, map[
 	return all, peers
 }
 
-// refreshPeers recomputes the stale entries of the peer cache.
 func (m *Manager) refreshPeers(d *specs.Entry) {
 	w := &d.Peers
 	if w.ByHost == nil {

@@ -31,7 +31,6 @@ func (m *Manager) StatusesChanged() {
 	}
 }
 
-// applyHostStatus applies a host's status about itself.
 func (m *Manager) applyHostStatus(n *nodes.Node) {
 	before := n.Ready().Status
 	m.hosts.PublishNode(n)

@@ -13,7 +13,6 @@ import (
 	"github.com/picketd/picket/agent/internal/specs"
 )
 
-// stageOf returns the stage of the current revision's update in waves.
 func (m *Manager) stageOf(name types.NamespacedName, d *specs.Entry) daemonset.Stage {
 	s := daemonset.Stage{Waves: uint(len(d.Waves))}
 	if o, ok := m.Store.Get(objects.StageKey(name)); s.Waves > 0 && ok {

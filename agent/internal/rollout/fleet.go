@@ -18,7 +18,6 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// bumpInterval is the minimum time between two bumps of this host's roster entry.
 const bumpInterval = time.Second
 
 // plannerView returns the planner's view of a DaemonSet, without the statuses of other hosts.

@@ -199,7 +199,6 @@ func (m *Manager) stopAll(name types.NamespacedName, d *specs.Entry, now time.Ti
 	_ = m.Fleet.SetStatus(name.String(), nil)
 }
 
-// saveMemory saves the planner's memory if it has changed.
 func (m *Manager) saveMemory(name types.NamespacedName, d *specs.Entry, memory state.Memory) error {
 	if reflect.DeepEqual(memory, d.Memory) && !d.MemoryUnsaved {
 		return nil

@@ -14,8 +14,7 @@ import (
 const (
 	// probeInterval is the pause between two probes of containerd. A probe that takes longer than that delays the host's turn.
 	probeInterval = 500 * time.Millisecond
-	// probeTimeout limits one probe.
-	probeTimeout = 10 * time.Second
+	probeTimeout  = 10 * time.Second
 )
 
 // needsProbe reports whether the host has a next pod and its wave is open. At other times no host waits for its containerd.

@@ -136,7 +136,6 @@ func (m *Manager) skipsGate(d *specs.Entry) bool {
 	return false
 }
 
-// restoreStage replaces the stored stage with the stage before the jump.
 func (m *Manager) restoreStage(name types.NamespacedName, d *specs.Entry, stored cluster.Object) {
 	c := &d.Stage
 	stage, ok := objects.NewStage(d.Common, c.Plan, c.Before, objects.Stage(stored.Version))

@@ -173,7 +173,6 @@ func (s *State) Applied(path string) (file AppliedFile, known bool) {
 	return file, found && err == nil
 }
 
-// getJSON decodes the value of a key, if it exists.
 func (s *State) getJSON(bucket []byte, key string, value any) (found bool, err error) {
 	err = s.DB.View(func(tx *bbolt.Tx) error {
 		v := tx.Bucket(bucket).Get([]byte(key))

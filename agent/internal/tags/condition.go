@@ -25,7 +25,6 @@ var imageReasons = []string{
 	daemonset.ImagesRefused, daemonset.ImagesFallback,
 }
 
-// revisionImages are the digests and the failed lookups of one revision.
 type revisionImages struct {
 	digests  map[string]string
 	failures map[string]objects.LookupFailure

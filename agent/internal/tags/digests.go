@@ -118,7 +118,7 @@ func (i *digestCache) Found(p *corev1.Pod, ref, digest string) {
 		return
 	}
 	go func() {
-		_ = i.manager.Do(context.Background(), func() error { // fails when the agent ends
+		_ = i.manager.Do(context.Background(), func() error { // fails only when the agent stops
 			i.manager.storeLookups(pods.Owner(p), p.Labels[appsv1.ControllerRevisionHashLabelKey], confirmedLookups(map[string]string{ref: digest}))
 			return nil
 		})

@@ -20,7 +20,6 @@ const (
 	maxFailureMessage = 600
 )
 
-// imageResolver is the part of the runtime that lookups use.
 type imageResolver interface {
 	ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtime.ResolvedImage, error)
 }
@@ -36,7 +35,6 @@ type tagLookup struct {
 	err      error
 }
 
-// runLookups runs lookups at the same time.
 func runLookups(ctx context.Context, resolver imageResolver, lookups []tagLookup) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -62,7 +60,6 @@ func (q *tagLookup) run(ctx context.Context, resolver imageResolver) {
 	}
 }
 
-// newFailure returns the record of a lookup that has failed.
 func (q *tagLookup) newFailure(host string, now time.Time) objects.LookupFailure {
 	text := q.err.Error()
 	f := objects.LookupFailure{Host: host, At: now.UTC(), Message: strings.ToValidUTF8(text[:min(len(text), maxFailureMessage)], "")}

@@ -81,7 +81,6 @@ func (m *Manager) ResolveImages(ctx context.Context, name types.NamespacedName, 
 	}
 }
 
-// tagStates returns the state of all tags.
 func (r tagResolver) tagStates() (list []tagState) {
 	revision, images := specs.CurrentRevision(r.d.Revisions), r.manager.Digests.Get(r.name)
 	for ref, policy := range InTemplate(&r.d.Object.Spec.Template) {
@@ -223,7 +222,7 @@ func (r tagResolver) startLookups(ctx context.Context, tags []tagState) {
 			lookups[n].request.Credentials = logins
 		}
 		runLookups(ctx, m.Runtime, lookups)
-		_ = m.Do(ctx, func() error { // fails when the agent ends
+		_ = m.Do(ctx, func() error { // fails only when the agent stops
 			if r.d.Object == nil || state.Revision != revision {
 				return nil // it was deleted, or updated again
 			}
@@ -239,7 +238,6 @@ func (r tagResolver) startLookups(ctx context.Context, tags []tagState) {
 	}()
 }
 
-// confirmedLookups returns successful lookups with the given digests, by reference.
 func confirmedLookups(digests map[string]string) (lookups []tagLookup) {
 	for ref, digest := range digests {
 		lookups = append(lookups, tagLookup{request: runtime.ImageRequest{Ref: ref}, digest: digest})
