@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
@@ -241,12 +242,7 @@ func (c Config) imageUploadRate() int64 {
 	return cmp.Or(bytesOf(c.Runtime.ImageUploadRate), hostinfo.LinkSpeed(c.hostIP())/2)
 }
 
-func (c Config) knownLevel() uint {
-	if c.otherRelease != nil {
-		return *c.otherRelease
-	}
-	return fleetlevel.Known
-}
+func (c Config) knownLevel() uint { return ptr.Deref(c.otherRelease, fleetlevel.Known) }
 
 // hostReport returns this host's initial Report. created is when its state file was created.
 func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, error) {

@@ -161,8 +161,6 @@ func (a *Agent) stopPods(ctx context.Context, isCritical bool, grace time.Durati
 	}); err != nil {
 		return err
 	}
-	ticker := time.NewTicker(exitPollInterval)
-	defer ticker.Stop()
 	for {
 		left := 0
 		if err := a.loop.Do(ctx, func() error { left = a.loop.localPods.Pods.ByUID.CountRunning(ending); return nil }); err != nil || left == 0 {
@@ -171,7 +169,7 @@ func (a *Agent) stopPods(ctx context.Context, isCritical bool, grace time.Durati
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-ticker.C:
+		case <-time.After(exitPollInterval):
 		}
 	}
 }

@@ -179,13 +179,14 @@ func (l *loop) applyDeletion(ref manifest.Ref) {
 	}
 	switch ref.Kind {
 	case manifest.KindDaemonSet:
-		d := l.specs.EntryOf(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name})
+		name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
+		d := l.specs.EntryOf(name)
 		for _, r := range d.Revisions {
 			l.Cache.Delete(objects.ResourceRevisions, r.Namespace, r.Name)
 		}
 		l.secrets.InvalidateNeeds()
-		l.progress.WavePositions.Set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, daemonset.Position{})
-		l.tags.Digests.Set(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, objects.Images{})
+		l.progress.WavePositions.Set(name, daemonset.Position{})
+		l.tags.Digests.Set(name, objects.Images{})
 		d.SetDeleted() // progress.Manager.OtherPods keeps its copy: other hosts may still have pods
 	case manifest.KindNode:
 		n := l.hosts.NodeEntry(ref.Name)

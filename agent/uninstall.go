@@ -44,21 +44,18 @@ func Uninstall(ctx context.Context, cfg Config) error {
 	}
 	defer func() { _ = rt.Close() }()
 	_, missing := exec.LookPath("containerd")
-	switch err := waitForContainerd(ctx, rt); {
+	switch err = waitForContainerd(ctx, rt); {
 	case err == nil:
-		err = podRemover{cfg.data(), rt}.removePods(ctx)
-		if err == nil {
+		if err = (podRemover{cfg.data(), rt}).removePods(ctx); err == nil {
 			err = rt.Uninstall(ctx)
 		}
-		if err != nil {
-			return err
-		}
 	case missing != nil: // containerd was removed first: apt purges several packages in this order
-		if err := rt.UninstallOrphans(ctx); err != nil {
-			return err
-		}
+		err = rt.UninstallOrphans(ctx)
 	default:
 		return fmt.Errorf("%w on %s: start it first, it has the pods' containers", err, cfg.Runtime.Address)
+	}
+	if err != nil {
+		return err
 	}
 	return removeFiles(cfg)
 }

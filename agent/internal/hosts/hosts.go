@@ -39,15 +39,12 @@ type Manager struct {
 }
 
 // New returns a Manager.
-func New(
-	env *core.Env, specs *specs.Manager, listener Listener, extraPods func() []*corev1.Pod, thresholds nodes.Thresholds,
-) *Manager {
-	m := &Manager{Env: env, specs: specs}
-	m.listener, m.extraPods, m.shortages.Thresholds = listener, extraPods, thresholds
-	m.Nodes, m.Members = map[string]*nodes.Node{m.Node.Name: m.Node}, map[string]Member{}
-	m.PendingChanges, m.EverAlive = map[string]*pendingChange{}, map[string]bool{}
-	m.Status, m.DiskPressureBegan = nodes.NewStatus(m.Now()), make(chan struct{}, 1)
-	return m
+func New(env *core.Env, specs *specs.Manager, listener Listener, extraPods func() []*corev1.Pod, thresholds nodes.Thresholds) *Manager {
+	return &Manager{
+		Env: env, specs: specs, listener: listener, extraPods: extraPods, shortages: nodes.Shortages{Thresholds: thresholds},
+		Nodes: map[string]*nodes.Node{env.Node.Name: env.Node}, Members: map[string]Member{}, PendingChanges: map[string]*pendingChange{},
+		EverAlive: map[string]bool{}, Status: nodes.NewStatus(env.Now()), DiskPressureBegan: make(chan struct{}, 1),
+	}
 }
 
 // Listener is notified of changes of hosts. The loop implements it. All calls are synchronous.

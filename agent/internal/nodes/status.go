@@ -133,12 +133,11 @@ func DecodeStatus(b []byte) (Status, error) {
 func (w Status) Conditions() []corev1.NodeCondition {
 	var list []corev1.NodeCondition
 	for i, p := range w.Pressures {
-		names := PressureNames[i]
+		status, text := corev1.ConditionFalse, PressureNames[i].enoughText
 		if p.On {
-			list = append(list, newCondition(names.Condition, corev1.ConditionTrue, names.shortText, p.Since))
-		} else {
-			list = append(list, newCondition(names.Condition, corev1.ConditionFalse, names.enoughText, p.Since))
+			status, text = corev1.ConditionTrue, PressureNames[i].shortText
 		}
+		list = append(list, newCondition(PressureNames[i].Condition, status, text, p.Since))
 	}
 	return append(list, w.Ready())
 }

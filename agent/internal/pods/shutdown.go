@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/pod"
 )
@@ -16,9 +17,7 @@ func (s *Set) StopForShutdown(isCritical bool, grace time.Duration, now time.Tim
 			continue
 		}
 		seconds := int64(grace / time.Second)
-		if own := h.Pod.Spec.TerminationGracePeriodSeconds; own != nil {
-			seconds = min(seconds, *own)
-		}
+		seconds = min(seconds, ptr.Deref(h.Pod.Spec.TerminationGracePeriodSeconds, seconds))
 		if err := s.stopWithHost(h, seconds, now); err != nil {
 			s.log.Error("cannot end a pod before the host goes down", "pod", h.Pod.Name, "error", err)
 			continue

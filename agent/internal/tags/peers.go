@@ -10,11 +10,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/imageshare"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/runtime"
@@ -54,7 +54,7 @@ func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Durat
 			if len(h.Running) >= maxImageHolders {
 				return h
 			}
-			if m.hasNewest(name, d.StatusUnit) && !slices.Contains(h.Running, name) {
+			if m.hasNewest(name, d) && !slices.Contains(h.Running, name) {
 				h.Running = append(h.Running, name)
 			}
 		}
@@ -63,13 +63,9 @@ func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Durat
 }
 
 // hasNewest reports whether a host runs the newest revision of a DaemonSet, or has prepared its pod.
-func (m *Manager) hasNewest(name, unit string) bool {
-	st, ok := m.Fleet.Statuses.Get(name, unit)
-	if !ok {
-		return false
-	}
-	s, err := daemonset.DecodeStatus(st.Body)
-	return err == nil && (s.HasPod && s.Updated && s.Phase == corev1.PodRunning || s.WaitsForTurn())
+func (m *Manager) hasNewest(name string, d *specs.Entry) bool {
+	s, ok := m.progress.ReportedStatus(d, name)
+	return ok && (s.HasPod && s.Updated && s.Phase == corev1.PodRunning || s.WaitsForTurn())
 }
 
 // OnlyFromRegistry reports whether an annotation of the pod or its DaemonSet forbids images from other hosts. It is safe for concurrent

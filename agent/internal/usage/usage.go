@@ -23,7 +23,6 @@ import (
 
 // Meter measures this host and its pods.
 type Meter struct {
-	node       string
 	env        *core.Env
 	runtime    core.ContainerRuntime
 	host, pods *hostinfo.Meter
@@ -31,7 +30,7 @@ type Meter struct {
 
 // NewMeter returns a Meter that has not measured anything yet.
 func NewMeter(env *core.Env, r core.ContainerRuntime) *Meter {
-	u := &Meter{node: env.Node.Name, env: env, runtime: r}
+	u := &Meter{env: env, runtime: r}
 	u.host = hostinfo.NewMeter(func(context.Context) (map[string]hostinfo.Used, error) {
 		used, err := u.HostUsage()
 		return map[string]hostinfo.Used{"": used}, err
@@ -64,8 +63,8 @@ func (u *Meter) Usage(ctx context.Context, kind string) ([]api.Object, error) {
 
 func (u *Meter) nodeMetrics(rates map[string]corev1.ResourceList, at metav1.Time, window metav1.Duration) []api.Object {
 	m := &metricsv1beta1.NodeMetrics{Timestamp: at, Window: window, Usage: rates[""]}
-	m.Name = u.node
-	if node, ok := u.env.Cache.Get(nodes.Resource, "", u.node); ok {
+	m.Name = u.env.Node.Name
+	if node, ok := u.env.Cache.Get(nodes.Resource, "", u.env.Node.Name); ok {
 		m.Labels = node.GetLabels()
 	}
 	return []api.Object{m}
