@@ -12,7 +12,7 @@ type Pressure int
 const (
 	memoryPressure Pressure = iota
 	DiskPressure
-	PIDPressure
+	pidPressure
 	pressureKinds
 )
 
@@ -35,7 +35,7 @@ var PressureNames = [pressureKinds]struct {
 		reasonText{"KubeletHasNoDiskPressure", "kubelet has no disk pressure"},
 		"NodeHasDiskPressure", "NodeHasNoDiskPressure",
 	},
-	PIDPressure: {
+	pidPressure: {
 		corev1.NodePIDPressure, corev1.TaintNodePIDPressure,
 		reasonText{"KubeletHasInsufficientPID", "kubelet has insufficient PID available"},
 		reasonText{"KubeletHasSufficientPID", "kubelet has sufficient PID available"},
@@ -49,8 +49,8 @@ type reasonText struct{ reason, message string }
 // not flap.
 const (
 	firstTransition = 30 * time.Second
-	// PressureTransition applies to a shortage that began less than PressureTransition after the previous shortage.
-	PressureTransition = 5 * time.Minute
+	// pressureTransition applies to a shortage that began less than pressureTransition after the previous shortage.
+	pressureTransition = 5 * time.Minute
 )
 
 // Shortages records when each resource was last low. A condition becomes true immediately, and false after the transition time.
@@ -75,13 +75,13 @@ func (s *Shortages) Update(short [pressureKinds]bool, now time.Time) (conditions
 
 func (s *shortage) update(short bool, now time.Time) bool {
 	if short && !s.ongoing {
-		s.recurring = now.Sub(s.last) < PressureTransition
+		s.recurring = now.Sub(s.last) < pressureTransition
 	}
 	if s.ongoing = short; short || s.last.After(now) { // the clock was set back
 		s.last = now
 	}
 	if s.recurring {
-		return now.Sub(s.last) < PressureTransition
+		return now.Sub(s.last) < pressureTransition
 	}
 	return now.Sub(s.last) < firstTransition
 }

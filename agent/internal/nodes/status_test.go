@@ -65,7 +65,7 @@ func TestPressureTransition(t *testing.T) {
 		{firstTransition - time.Second, false, true},
 		{time.Second, false, false},
 		{4 * time.Minute, true, true}, // it recurs
-		{PressureTransition - time.Second, false, true},
+		{pressureTransition - time.Second, false, true},
 		{time.Second, false, false},
 		{time.Hour, false, false},
 		{0, true, true},
@@ -82,7 +82,7 @@ func TestPressureTransition(t *testing.T) {
 func TestHostWord(t *testing.T) {
 	w := NewStatus(time.Unix(1800000000, 0))
 	w.ContainerdUp, w.GoingDown = true, true
-	w.Pressures[PIDPressure] = pressureState{true, time.Unix(1800000007, 0)}
+	w.Pressures[pidPressure] = pressureState{true, time.Unix(1800000007, 0)}
 	encoded := w.Encode()
 	if len(encoded) > 24 {
 		t.Errorf("%d bytes", len(encoded))

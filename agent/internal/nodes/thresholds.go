@@ -37,7 +37,7 @@ var signals = []signal{
 	{"nodefs.inodesFree", DiskPressure, threshold{percent: 5}, func(s hostinfo.Supplies) hostinfo.Supply { return s.NodefsInodes }},
 	{"imagefs.available", DiskPressure, threshold{percent: 15}, func(s hostinfo.Supplies) hostinfo.Supply { return s.Imagefs }},
 	{"imagefs.inodesFree", DiskPressure, threshold{percent: 5}, func(s hostinfo.Supplies) hostinfo.Supply { return s.ImagefsInodes }},
-	{"pid.available", PIDPressure, threshold{percent: 1}, func(s hostinfo.Supplies) hostinfo.Supply { return s.PIDs }},
+	{"pid.available", pidPressure, threshold{percent: 1}, func(s hostinfo.Supplies) hostinfo.Supply { return s.PIDs }},
 }
 
 // Thresholds are the configured thresholds by signal. A signal that is not listed keeps its default.

@@ -21,14 +21,14 @@ import (
 type Exclusion cluster.Version
 
 const (
-	ExclusionKind = "Exclusion"
+	exclusionKind = "Exclusion"
 	excludedHash  = 16
 	excludedFrom  = excludedHash + 4 // the bytes before it identify the version
 )
 
 // ExclusionKey returns the store's key of a host's exclusion from the updates of a DaemonSet.
 func ExclusionKey(ds types.NamespacedName, node string) string {
-	return ExclusionKind + "/" + ds.String() + "/" + node
+	return exclusionKind + "/" + ds.String() + "/" + node
 }
 
 // NewExclusion returns the exclusion of a host with an entry in the roster from a version of a DaemonSet.
@@ -67,7 +67,7 @@ func (e Exclusion) IsOlder(ds cluster.Version) bool {
 // ParseExclusionKey is the inverse of ExclusionKey. ok is false for other keys.
 func ParseExclusionKey(key string) (ds types.NamespacedName, node string, ok bool) {
 	parts := strings.SplitN(key, "/", 4)
-	if len(parts) != 4 || parts[0] != ExclusionKind {
+	if len(parts) != 4 || parts[0] != exclusionKind {
 		return ds, "", false
 	}
 	return types.NamespacedName{Namespace: parts[1], Name: parts[2]}, parts[3], true

@@ -40,7 +40,7 @@ const (
 )
 
 const (
-	ImagesKind  = "Images"
+	imagesKind  = "Images"
 	imagesShift = 8
 	// maxRevisionImages limits the stored revisions: Kubernetes' default revisionHistoryLimit, plus the current revision.
 	maxRevisionImages = 11
@@ -56,11 +56,11 @@ var Imports types.NamespacedName
 func IsDigest(value string) bool { return value != DigestUnknown && value != DigestPending }
 
 // ImagesKey returns the store's key of the images of a DaemonSet.
-func ImagesKey(ds types.NamespacedName) string { return ImagesKind + "/" + ds.String() }
+func ImagesKey(ds types.NamespacedName) string { return imagesKind + "/" + ds.String() }
 
 // ParseImagesKey is the inverse of ImagesKey. ok is false for other keys.
 func ParseImagesKey(key string) (ds types.NamespacedName, ok bool) {
-	return parseDaemonSetKey(ImagesKind, key)
+	return parseDaemonSetKey(imagesKind, key)
 }
 
 // ReadImages decodes a stored object.

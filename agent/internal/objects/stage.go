@@ -21,7 +21,7 @@ import (
 type Stage cluster.Version
 
 const (
-	StageKind  = "Stage"
+	stageKind  = "Stage"
 	stageEpoch = excludedFrom
 	stagePlan  = stageEpoch + 4
 )
@@ -36,11 +36,11 @@ func NewPlan(ds types.UID, revision, config, waves string) Plan {
 }
 
 // StageKey returns the store's key of the stage of a DaemonSet's updates.
-func StageKey(ds types.NamespacedName) string { return StageKind + "/" + ds.String() }
+func StageKey(ds types.NamespacedName) string { return stageKind + "/" + ds.String() }
 
 // ParseStageKey is the inverse of StageKey. ok is false for other keys.
 func ParseStageKey(key string) (ds types.NamespacedName, ok bool) {
-	return parseDaemonSetKey(StageKind, key)
+	return parseDaemonSetKey(stageKind, key)
 }
 
 func parseDaemonSetKey(kind, key string) (ds types.NamespacedName, ok bool) {
