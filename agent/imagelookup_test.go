@@ -37,7 +37,7 @@ func (h *fleetHost) rolledOut() bool {
 // fleetStatus returns what `picket status` reports of the DaemonSet web on a host.
 func (h *fleetHost) fleetStatus() *report.Status {
 	h.t.Helper()
-	ds, status := h.daemonSet("web"), report.New()
+	ds := h.daemonSet("web")
 	var why *daemonset.Why
 	if !report.IsSettled(ds) {
 		var err error
@@ -45,8 +45,7 @@ func (h *fleetHost) fleetStatus() *report.Status {
 			h.t.Fatal(err)
 		}
 	}
-	status.AddDaemonSet(ds, why)
-	return status
+	return report.Build(report.Input{DaemonSets: []report.DaemonSet{{DaemonSet: ds, Why: why}}})
 }
 
 func (h *fleetHost) imagesCondition() appsv1.DaemonSetCondition {

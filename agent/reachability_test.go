@@ -25,8 +25,7 @@ func (h *fleetHost) hostProblems() string {
 	for _, n := range core.ListCached[*corev1.Node](h.loop.Env, nodes.Resource) {
 		list = append(list, *n)
 	}
-	status := report.New()
-	status.AddHosts(list)
+	status := report.Build(report.Input{Nodes: list})
 	var text strings.Builder
 	for _, p := range status.Problems {
 		fmt.Fprintf(&text, "\n%s %s: %s", strings.Join(p.Hosts, ","), p.Reason, p.Message)

@@ -27,8 +27,7 @@ func (h *testHost) podReport() *report.Status {
 	for _, n := range core.ListCached[*corev1.Node](h.loop.Env, nodes.Resource) {
 		hosts = append(hosts, *n)
 	}
-	status := report.New()
-	status.AddHosts(hosts)
+	in := report.Input{Nodes: hosts}
 	for _, ds := range core.ListCached[*appsv1.DaemonSet](h.loop.Env, objects.ResourceDaemonSets) {
 		var why *daemonset.Why
 		if !report.IsSettled(ds) {
@@ -37,9 +36,9 @@ func (h *testHost) podReport() *report.Status {
 				h.t.Fatal(err)
 			}
 		}
-		status.AddDaemonSet(ds, why)
+		in.DaemonSets = append(in.DaemonSets, report.DaemonSet{DaemonSet: ds, Why: why})
 	}
-	return status
+	return report.Build(in)
 }
 
 // crashContainer makes the running container with this name exit.

@@ -85,13 +85,13 @@ host-2800, host-2801, host-2802 and 37 more: 40 new pods available, 2240 of 4800
 
 // With many daemon sets the status has those that are not complete.
 func TestStatusOfManyDaemonSets(t *testing.T) {
-	s := report.New()
-	s.AddHosts([]corev1.Node{nodeOf("host-01", corev1.ConditionTrue, "PicketReady", "")})
+	in := report.Input{Nodes: []corev1.Node{nodeOf("host-01", corev1.ConditionTrue, "PicketReady", "")}}
 	for i := range 100 {
-		s.AddDaemonSet(setOf("default", fmt.Sprintf("agent-%02d", i), 1, 1, 1, "RolloutComplete"), nil)
+		in.DaemonSets = append(in.DaemonSets, report.DaemonSet{DaemonSet: setOf("default", fmt.Sprintf("agent-%02d", i), 1, 1, 1, "RolloutComplete")})
 	}
 	web := setOf("shop", "web", 1, 0, 1, "")
-	s.AddDaemonSet(web, whyOf(web, daemonset.RolloutPaused, "paused"))
+	in.DaemonSets = append(in.DaemonSets, report.DaemonSet{DaemonSet: web, Why: whyOf(web, daemonset.RolloutPaused, "paused")})
+	s := report.Build(in)
 	var out strings.Builder
 	if err := printStatus(s, &out); err != nil {
 		t.Fatal(err)

@@ -112,40 +112,42 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error)
 			return nil, err
 		}
 	}
-	status := report.New()
-	if status.Formats, err = fetchLevel(ctx, f); err != nil {
+	in := report.Input{Nodes: nodes.Items}
+	if in.Level, err = fetchLevel(ctx, f); err != nil {
 		return nil, err
 	}
-	status.AddHosts(nodes.Items)
-	status.AddKeys(nodes.Items)
-	if status.HasNotJoined() {
-		status.Formats = nil // like the doors, they would describe this host alone and not its fleet
-	} else {
-		status.AddDoors(nodes.Items)
+	in.ImagesAtRisk = fetchImagesAtRisk(ctx, f, sets.Items)
+	if in.DaemonSets, err = examineDaemonSets(ctx, f, sets.Items); err != nil {
+		return nil, err
 	}
-	status.AddImages(fetchImagesAtRisk(ctx, f, sets.Items), sets.Items, nodes.Items)
-	unsettled, unplaced := maxWhyRequests, maxWhyRequests // notes do not take requests from problems
-	for i := range sets.Items {
-		ds := &sets.Items[i]
-		var why *daemonset.Why
-		left := &unsettled
-		if report.HasNoHosts(ds) {
-			left = &unplaced
-		}
-		if (!report.IsSettled(ds) || report.HasNoHosts(ds)) && *left > 0 {
-			*left--
-			why, err = fetchWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
-			if apierrors.IsNotFound(err) { // it was deleted after the list; its conditions still count
-				why, err = nil, nil
-			}
-			if err != nil {
-				return nil, err
-			}
-		}
-		status.AddDaemonSet(ds, why)
+	status := report.Build(in)
+	if status.HasNotJoined() {
+		status.Formats, status.Doors = nil, nil // they would describe this host alone and not its fleet
 	}
 	status.DiagnoseProblems(podReader{client})
 	return status, nil
+}
+
+// examineDaemonSets adds the state of their hosts to the first daemon sets that are unsettled or have no hosts.
+func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet) ([]report.DaemonSet, error) {
+	examined := make([]report.DaemonSet, len(sets))
+	unsettled, unplaced := maxWhyRequests, maxWhyRequests // separate budgets, so that notes do not crowd out problems
+	for i := range sets {
+		ds, budget := &sets[i], &unsettled
+		examined[i].DaemonSet = ds
+		if report.HasNoHosts(ds) {
+			budget = &unplaced
+		}
+		if (!report.IsSettled(ds) || report.HasNoHosts(ds)) && *budget > 0 {
+			*budget--
+			why, err := fetchWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
+			if err != nil && !apierrors.IsNotFound(err) { // if it was deleted after the list, its conditions still count
+				return nil, err
+			}
+			examined[i].Why = why
+		}
+	}
+	return examined, nil
 }
 
 // fetchLevel returns the fleet level; nil if the agent is of the first release, which has no levels.

@@ -32,8 +32,7 @@ func TestStatusOfDoors(t *testing.T) {
 			n.Annotations = map[string]string{pki.AnnotationDoor: strconv.FormatBool(i < tt.doors)}
 			nodes = append(nodes, n)
 		}
-		s := report.New()
-		s.AddDoors(nodes)
+		s := report.Build(report.Input{Nodes: nodes})
 		var out strings.Builder
 		printDoors(s.Doors, &out)
 		if got := out.String(); !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" || strings.Count(got, "\n") > 2 {
@@ -43,8 +42,7 @@ func TestStatusOfDoors(t *testing.T) {
 			t.Errorf("%d doors and %d plain hosts: %+v, ok is %v", tt.doors, tt.plain, s.Doors, s.OK)
 		}
 	}
-	s := report.New()
-	s.AddDoors([]corev1.Node{nodeOf("host-0", corev1.ConditionTrue, "PicketReady", ""), nodeOf("host-1", corev1.ConditionTrue, "PicketReady", "")})
+	s := report.Build(report.Input{Nodes: []corev1.Node{nodeOf("host-0", corev1.ConditionTrue, "PicketReady", ""), nodeOf("host-1", corev1.ConditionTrue, "PicketReady", "")}})
 	if printDoors(s.Doors, &strings.Builder{}); s.Doors != nil {
 		t.Errorf("an earlier release tells nothing of doors, and the status has %+v", s.Doors)
 	}

@@ -32,8 +32,7 @@ func TestStatusOfKeys(t *testing.T) {
 			authorities = append(authorities, n)
 		}
 		for reason, nodes := range map[string][]corev1.Node{"OtherGossipKeys": nodes, "OtherAuthorities": authorities} {
-			s := report.New()
-			s.AddKeys(nodes)
+			s := report.Build(report.Input{Nodes: nodes})
 			var got []string
 			for _, p := range s.Problems {
 				if got = append(got, p.Hosts...); p.Reason != reason {

@@ -47,6 +47,11 @@ func whyOf(ds *appsv1.DaemonSet, state, message string, hosts ...daemonset.WhyHo
 	}}
 }
 
+// statusOf returns the health report of a fleet with one daemon set.
+func statusOf(nodes []corev1.Node, ds *appsv1.DaemonSet, why *daemonset.Why) *report.Status {
+	return report.Build(report.Input{Nodes: nodes, DaemonSets: []report.DaemonSet{{DaemonSet: ds, Why: why}}})
+}
+
 // What counts as wrong, and in which words it is told.
 func TestStatusProblems(t *testing.T) {
 	host := func(name, state, reason string) daemonset.WhyHost {
@@ -82,8 +87,7 @@ func TestStatusProblems(t *testing.T) {
 		{"paused", whyOf(web, "Paused", "", host("a", "Available", "Paused")), ""},
 		{"nobody was asked", nil, "NotAvailable [] picket why ds/web -n shop"},
 	} {
-		s := report.New()
-		s.AddDaemonSet(web, tt.why)
+		s := statusOf(nil, web, tt.why)
 		var got []string
 		for _, p := range s.Problems {
 			got = append(got, fmt.Sprintf("%s %v %s", p.Reason, p.Hosts, p.Command))
@@ -95,17 +99,16 @@ func TestStatusProblems(t *testing.T) {
 }
 
 func TestStatusOfAFleetInTrouble(t *testing.T) {
-	s := report.New()
 	cordoned := nodeOf("host-02", corev1.ConditionTrue, "PicketReady", "", corev1.NodeDiskPressure)
 	cordoned.Spec.Unschedulable = true
-	s.AddHosts([]corev1.Node{
+	nodes := []corev1.Node{
 		nodeOf("host-01", corev1.ConditionTrue, "PicketReady", ""), cordoned,
 		nodeOf("host-03", corev1.ConditionFalse, "ContainerdUnreachable", "containerd does not answer"),
 		nodeOf("host-04", corev1.ConditionUnknown, "NodeStatusUnknown", "host-04: no word from it since noon"),
 		nodeOf("host-05", corev1.ConditionUnknown, "NodeStatusUnknown", "host-05: no word from it since one"),
 		nodeOf("host-06", corev1.ConditionFalse, "NodeDeleted", "this host was deleted"),
-	})
-	s.AddDaemonSet(setOf("default", "hello", 5, 5, 5, "RolloutComplete"), nil)
+	}
+	s := statusOf(nodes, setOf("default", "hello", 5, 5, 5, "RolloutComplete"), nil)
 	var out strings.Builder
 	if err := printStatus(s, &out); err != nil {
 		t.Fatal(err)
@@ -132,14 +135,13 @@ host-06: this host was deleted
 
 // Of files that cannot be read each is told of, with the hosts where it is; the host is not short of anything.
 func TestStatusOfInvalidManifests(t *testing.T) {
-	s := report.New()
 	var nodes []corev1.Node
 	for i, wrong := range []string{"a.yaml:3: no", "b.yaml:7: no", "a.yaml:3: no"} {
 		n := nodeOf(fmt.Sprintf("host-%02d", i+1), corev1.ConditionTrue, "PicketReady", "", manifest.ConditionInvalid)
 		n.Status.Conditions[0].Message = wrong
 		nodes = append(nodes, n)
 	}
-	s.AddHosts(nodes)
+	s := report.Build(report.Input{Nodes: nodes})
 	var out strings.Builder
 	if err := printStatus(s, &out); err != nil {
 		t.Fatal(err)
@@ -160,8 +162,7 @@ host-02: b.yaml:7: no
 // The last pod becomes available between the two requests for a daemon set: its line is that of one moment.
 func TestStatusIsOfOneMoment(t *testing.T) {
 	before, after := setOf("default", "web", 3, 3, 2, "WaitingForAvailability"), setOf("default", "web", 3, 3, 3, "RolloutComplete")
-	s := report.New()
-	s.AddDaemonSet(before, whyOf(after, daemonset.RolloutComplete, "complete"))
+	s := statusOf(nil, before, whyOf(after, daemonset.RolloutComplete, "complete"))
 	if got := fmt.Sprintf("%v %+v", s.OK, s.DaemonSets); got != "true [{Namespace:default Name:web Desired:3 Updated:3 Available:3 Rollout:Complete Message: Command:}]" {
 		t.Errorf("%s", got)
 	}
@@ -174,11 +175,13 @@ func TestStatusTellsHowLong(t *testing.T) {
 		since []time.Duration
 		want  string
 	}{{nil, ""}, {[]time.Duration{5 * time.Second}, ", just now"}, {[]time.Duration{time.Minute, 26 * time.Hour, time.Second}, ", for 26h"}} {
-		s := report.New()
-		s.Add(report.Problem{Reason: "Other"})
-		for _, ago := range c.since {
-			s.Add(report.Problem{Reason: "NotReady", Since: &metav1.Time{Time: now.Add(-ago)}})
+		nodes := []corev1.Node{nodeOf("other", corev1.ConditionFalse, "Other", "")}
+		for i, ago := range c.since {
+			n := nodeOf(fmt.Sprint("host-", i), corev1.ConditionFalse, "NotReady", "")
+			n.Status.Conditions[0].LastTransitionTime.Time = now.Add(-ago)
+			nodes = append(nodes, n)
 		}
+		s := report.Build(report.Input{Nodes: nodes})
 		if got := formatAge(s.Problems[len(s.Problems)-1], now); got != c.want {
 			t.Errorf("%v: %q, want %q", c.since, got, c.want)
 		}
@@ -204,8 +207,9 @@ func TestStatusOfSeveralReleases(t *testing.T) {
 			"Releases of picketd:\n    v0.1.0 on host-01\n    v0.2.0 on host-02\nFormats: level 0, and not 1, until a newer picketd runs on host-01.\n" + warning + "\n",
 		},
 	} {
-		s, formats := report.New(), fleetlevel.Sum(0, c.hosts)
-		formats.RaisedAt, s.Formats = c.raisedAt, &formats
+		formats := fleetlevel.Sum(0, c.hosts)
+		formats.RaisedAt = c.raisedAt
+		s := report.Build(report.Input{Level: &formats})
 		var out strings.Builder
 		printFormats(s.Formats, &out)
 		if out.String() != c.want {
@@ -224,10 +228,8 @@ func TestStatusIsBounded(t *testing.T) {
 		nodes = append(nodes, nodeOf(name, corev1.ConditionFalse, "ContainerdUnreachable", "containerd does not answer"))
 		words = append(words, daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: daemonset.HostNotReady, Reason: fmt.Sprintf("Reason%d", i%40)})
 	}
-	s := report.New()
-	s.AddHosts(nodes)
 	web := setOf("default", "web", hosts, hosts, 0, "WaitingForAvailability")
-	s.AddDaemonSet(web, whyOf(web, daemonset.RolloutProgressing, "", words...))
+	s := statusOf(nodes, web, whyOf(web, daemonset.RolloutProgressing, "", words...))
 	var out strings.Builder
 	if err := printStatus(s, &out); err != nil {
 		t.Fatal(err)
@@ -272,19 +274,19 @@ func TestTroubleOfAnotherHostsPodInFull(t *testing.T) {
 
 // An image that the fleet would lose with one host is named with the command that brings it to the others, and is no trouble yet.
 func TestStatusOfAnImageAtRisk(t *testing.T) {
-	web, single := setOf("default", "web", 3, 1, 3, "Paused"), setOf("default", "single", 1, 1, 1, "RolloutComplete")
+	web, single := setOf("default", "web", 3, 1, 3, "RolloutPaused"), setOf("default", "single", 1, 1, 1, "RolloutComplete")
 	web.Spec.Template.Spec.NodeSelector = map[string]string{"disktype": "ssd"}
-	nodes := []corev1.Node{{}}
-	for range 3 {
-		nodes = append(nodes, corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: web.Spec.Template.Spec.NodeSelector}})
+	nodes := slices.Repeat([]corev1.Node{nodeOf("host", corev1.ConditionTrue, "PicketReady", "")}, 4)
+	for i := 1; i < len(nodes); i++ {
+		nodes[i].Labels = web.Spec.Template.Spec.NodeSelector
 	}
 	list := []daemonset.FleetImage{
 		{Reference: "app:2", Digest: "sha256:2", DaemonSets: []string{"default/web"}, Running: []string{"host-01"}, Registry: "connection refused"},
 		{Reference: "app:1", Digest: "sha256:1", DaemonSets: []string{"default/web"}, Running: []string{"host-02"}},
 		{Reference: "app:3", Digest: "sha256:3", DaemonSets: []string{"default/single"}, Running: []string{"host-02"}, Registry: "connection refused"},
 	}
-	s := report.New()
-	s.AddImages(list, []appsv1.DaemonSet{*single, *web}, nodes)
+	in := report.Input{Nodes: nodes, DaemonSets: []report.DaemonSet{{DaemonSet: single}, {DaemonSet: web}}, ImagesAtRisk: list}
+	s := report.Build(in)
 	var out strings.Builder
 	printImages(s.Images, &out)
 	const want = "default/web needs app:2@sha256:2 on more hosts: only host-01 has it, and no registry delivers it: connection refused\n" +
@@ -292,8 +294,8 @@ func TestStatusOfAnImageAtRisk(t *testing.T) {
 	if out.String() != want || !s.OK {
 		t.Errorf("ok is %v\n%s\nwant\n%s", s.OK, out.String(), want)
 	}
-	s.AddImages(list[:1], []appsv1.DaemonSet{*web}, append(nodes, nodes[1])) // a taint keeps the fourth one out
-	if command := s.Images[1].Command; command != "picket image pull app:2@sha256:2 --hosts=SELECTOR" {
+	in.Nodes = append(nodes, nodes[1]) // a taint keeps the fourth one out
+	if command := report.Build(in).Images[0].Command; command != "picket image pull app:2@sha256:2 --hosts=SELECTOR" {
 		t.Error(command)
 	}
 }

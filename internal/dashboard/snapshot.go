@@ -25,21 +25,6 @@ type snapshot struct {
 	Trouble string `json:"trouble,omitempty"`
 }
 
-// summary is the health report, as in `picket status`. Each problem lists at most maxListedHosts hosts.
-type summary struct {
-	OK       bool               `json:"ok"`
-	Hosts    report.HostCounts  `json:"hosts"`
-	Doors    *report.DoorStatus `json:"doors,omitempty"`
-	Warning  string             `json:"warning,omitempty"` // set if Secrets are unprotected
-	Problems []problem          `json:"problems"`
-}
-
-type problem struct {
-	report.Problem
-	Count int    `json:"count"` // of hosts
-	Pod   string `json:"pod,omitempty"`
-}
-
 // diff returns the message that updates a browser from old to p, and whether anything has changed.
 func (p *snapshot) diff(old *snapshot) (m message, isNew bool) {
 	if old == nil || (p.Sum == nil) != (old.Sum == nil) || !slices.Equal(p.Hosts, old.Hosts) || !reflect.DeepEqual(p.Labels, old.Labels) || !slices.EqualFunc(p.Sets, old.Sets, sameKey) {
@@ -117,13 +102,6 @@ func cellOf(h daemonset.WhyHost, now time.Time) byte {
 	return cellOld
 }
 
-// withoutStarts returns an answer without the hosts whose pods only start so far: that is no problem.
-func withoutStarts(why *daemonset.Why, now time.Time) *daemonset.Why {
-	settled := *why
-	settled.Hosts = slices.DeleteFunc(slices.Clone(why.Hosts), func(h daemonset.WhyHost) bool { return cellOf(h, now) == cellChanging })
-	return &settled
-}
-
 // maxNext limits daemonSetRow.Next.
 const maxNext = 5
 
@@ -166,14 +144,6 @@ func nodeLetter(n *corev1.Node) byte {
 		letter -= 'a' - 'A'
 	}
 	return letter
-}
-
-func nodeLetters(nodes []corev1.Node) string {
-	letters := make([]byte, len(nodes))
-	for i := range nodes {
-		letters[i] = nodeLetter(&nodes[i])
-	}
-	return string(letters)
 }
 
 // labelsOf returns the labels by which pages group and filter hosts. It omits the hostname label, which pages derive from the name.

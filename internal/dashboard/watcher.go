@@ -52,17 +52,15 @@ type watcher struct {
 	apiError string
 	warning  string // set if Secrets are unprotected
 	inFlight int
-
-	diagnosed *hostIndex // those whose problems details has
-	details   details
+	details  details // of the hosts' problems
 }
 
 // hostIndex holds the parts of a snapshot that are derived from the Nodes.
 type hostIndex struct {
-	names   []string // sorted
+	names   []string      // sorted
+	nodes   []corev1.Node // in the same order
 	letters string
 	labels  map[string]label
-	sum     *report.Status
 }
 
 // watchedSet is a daemon set with the last known state of its hosts.
@@ -72,17 +70,9 @@ type watchedSet struct {
 	inFlight bool // a request is in progress
 	pacer    pacer
 	row      *daemonSetRow
-	hosts    []string       // the hosts of the row's cells
-	lines    *report.Status // what the set adds to the status
+	hosts    []string         // the hosts of the row's cells
+	input    report.DaemonSet // for the health report; as old as row
 	details  details
-}
-
-// details holds the full diagnoses from the pods' own hosts, by pod name. Hosts send each other only a truncated reason.
-type details map[string]detail
-
-type detail struct {
-	problem report.Problem // the diagnosis applies only while the reason and message are unchanged
-	report.Diagnosis
 }
 
 // pacer limits the rate of an operation, which may run at next or later.
@@ -96,8 +86,8 @@ func (p *pacer) charge(d time.Duration) {
 	p.next = p.next.Add(d)
 }
 
-func newWatcher(api API, show func(*snapshot) bool) *watcher {
-	return &watcher{api: api, publish: show, changes: make(chan func())}
+func newWatcher(api API, publish func(*snapshot) bool) *watcher {
+	return &watcher{api: api, publish: publish, changes: make(chan func())}
 }
 
 // do runs change on the watcher's goroutine.
@@ -112,27 +102,26 @@ func (w *watcher) run(ctx context.Context) {
 	go listAndWatch(ctx, w, pathNodes, w.replaceNodes, w.nodeChanged)
 	go listAndWatch(ctx, w, pathDaemonSets, w.replaceSets, w.setChanged)
 	go w.pollSecretProtection(ctx)
-	shown, again := time.NewTimer(time.Hour), time.NewTicker(resyncInterval)
-	defer shown.Stop()
-	defer again.Stop()
-	waits, messages := false, pacer{}
+	publishTimer, resync := time.NewTimer(time.Hour), time.NewTicker(resyncInterval)
+	defer publishTimer.Stop()
+	defer resync.Stop()
+	scheduled, messages := false, pacer{}
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case change := <-w.changes:
 			change()
-			if !waits {
-				shown.Reset(time.Until(messages.next))
-				waits = true
+			if !scheduled {
+				publishTimer.Reset(time.Until(messages.next))
+				scheduled = true
 			}
-		case <-shown.C:
-			waits = false
-			w.diagnoseHosts(ctx)
-			if (w.nodes != nil && w.sets != nil || w.apiError != "") && w.publish(w.buildSnapshot()) {
+		case <-publishTimer.C:
+			scheduled = false
+			if (w.nodes != nil && w.sets != nil || w.apiError != "") && w.publish(w.buildSnapshot(ctx)) {
 				messages.charge(batchInterval)
 			}
-		case <-again.C:
+		case <-resync.C:
 			for _, f := range w.sets {
 				f.stale = f.stale || f.row != nil && strings.ContainsRune(f.row.Cells, cellChanging)
 			}
@@ -250,15 +239,13 @@ func (w *watcher) setChanged(ds *appsv1.DaemonSet, deleted bool) {
 func (w *watcher) currentHosts() *hostIndex {
 	if w.hosts == nil {
 		names := slices.Sorted(maps.Keys(w.nodes))
-		nodes := make([]corev1.Node, len(names))
+		nodes, letters := make([]corev1.Node, len(names)), make([]byte, len(names))
 		for i, name := range names {
 			nodes[i] = w.nodes[name]
+			letters[i] = nodeLetter(&nodes[i])
 		}
-		h := &hostIndex{names: names, letters: nodeLetters(nodes), labels: labelsOf(nodes), sum: report.New()}
-		h.sum.AddHosts(nodes)
-		h.sum.AddKeys(nodes)
-		h.sum.AddDoors(nodes)
-		w.hosts = h
+		w.hosts = &hostIndex{names: names, nodes: nodes, letters: string(letters), labels: labelsOf(nodes)}
+		w.details.stale = true
 	}
 	return w.hosts
 }
@@ -299,10 +286,10 @@ func (w *watcher) fillFromCounts(f *watchedSet) bool {
 		return false
 	}
 	hosts := w.currentHosts()
-	if hosts.sum.Hosts.NotHeard > 0 {
+	if strings.ContainsAny(hosts.letters, "sS") { // a host is unreachable
 		return false
 	}
-	f.hosts, f.details, f.lines = hosts.names, nil, report.New()
+	f.hosts, f.details, f.input = hosts.names, details{}, report.DaemonSet{DaemonSet: f.ds}
 	f.row = &daemonSetRow{
 		Key: f.ds.Namespace + "/" + f.ds.Name, Cells: strings.Repeat(string(cellAvailable), len(hosts.names)),
 		Rollout: daemonset.WhyRollout{State: daemonset.RolloutComplete, Desired: all, Updated: all, Available: all},
@@ -322,7 +309,7 @@ func (w *watcher) fetchWhy(ctx context.Context, f *watchedSet, namespace, name s
 		switch {
 		case err == nil:
 			w.apiError = ""
-			w.applyWhy(ctx, f, why)
+			w.applyWhy(f, why)
 		case !hasCode(err, http.StatusNotFound): // 404: the daemon set was just deleted
 			w.apiError, f.stale, f.pacer.next = err.Error(), true, time.Now().Add(resyncInterval)
 		}
@@ -341,7 +328,7 @@ func podPath(namespace, name string) string {
 }
 
 // applyWhy stores the state of a daemon set's hosts.
-func (w *watcher) applyWhy(ctx context.Context, f *watchedSet, why *daemonset.Why) {
+func (w *watcher) applyWhy(f *watchedSet, why *daemonset.Why) {
 	f.hosts = w.currentHosts().names
 	index := make(map[string]int, len(f.hosts))
 	for i, host := range f.hosts {
@@ -349,56 +336,18 @@ func (w *watcher) applyWhy(ctx context.Context, f *watchedSet, why *daemonset.Wh
 	}
 	now := time.Now()
 	f.row = newRow(why, index, now)
-	f.lines = report.New()
-	f.lines.AddDaemonSet(f.ds, withoutStarts(why, now))
-	f.lines.Problems = slices.DeleteFunc(f.lines.Problems, func(p report.Problem) bool { return p.Reason == daemonset.RolloutProgressing })
-	w.requestDetails(ctx, &f.details, f.lines.Problems)
+	f.input = report.DaemonSet{DaemonSet: f.ds, Why: onlyFailingHosts(why, now)}
+	f.details.stale = true
 }
 
-// diagnoseHosts requests the details of the pods that the hosts' conditions are about, if the hosts have changed.
-func (w *watcher) diagnoseHosts(ctx context.Context) {
-	if w.nodes != nil && w.currentHosts() != w.diagnosed {
-		w.diagnosed = w.currentHosts()
-		w.requestDetails(ctx, &w.details, w.diagnosed.sum.Problems)
-	}
-}
-
-// requestDetails replaces into with the details of the problems. An existing detail is kept until the pod's host responds again.
-func (w *watcher) requestDetails(ctx context.Context, into *details, problems []report.Problem) {
-	before, now := *into, details{}
-	*into = now
-	for _, p := range problems {
-		if p.Pod == "" || len(now) == maxDetails {
-			continue
-		}
-		if now[p.Pod] = before[p.Pod]; !now[p.Pod].belongsTo(p) {
-			now[p.Pod] = detail{problem: p}
-		}
-		go func() {
-			d := detail{p, report.Diagnose(podReader{w.api}, p.Namespace, p.Pod)}
-			w.do(ctx, func() {
-				if d.Message != "" && (*into)[p.Pod].belongsTo(p) {
-					(*into)[p.Pod] = d
-				}
-			})
-		}()
-	}
-}
-
-func (d detail) belongsTo(p report.Problem) bool {
-	return d.problem.Reason == p.Reason && d.problem.Message == p.Message
-}
-
-// maxDetails limits the pods of a daemon set whose full diagnosis is requested.
-const maxDetails = 5
-
-func (w *watcher) buildSnapshot() *snapshot {
+func (w *watcher) buildSnapshot(ctx context.Context) *snapshot {
+	p := &snapshot{Sets: []*daemonSetRow{}, Trouble: w.apiError}
 	if w.nodes == nil || w.sets == nil {
-		return &snapshot{Sets: []*daemonSetRow{}, Trouble: w.apiError}
+		return p
 	}
 	h := w.currentHosts()
-	p := &snapshot{Hosts: h.names, Labels: h.labels, Nodes: h.letters, Sets: []*daemonSetRow{}, Trouble: w.apiError}
-	p.Sum = &summary{Hosts: h.sum.Hosts, Doors: h.sum.Doors, Warning: w.warning, Problems: problemsOf(h.sum.Problems, w.details)}
+	p.Hosts, p.Labels, p.Nodes = h.names, h.labels, h.letters
+	in := report.Input{Nodes: h.nodes}
 	for _, key := range slices.Sorted(maps.Keys(w.sets)) {
 		f := w.sets[key]
 		f.alignCells(h.names)
@@ -406,25 +355,8 @@ func (w *watcher) buildSnapshot() *snapshot {
 			p.Sets = append(p.Sets, &daemonSetRow{Key: key, Cells: strings.Repeat(string(cellUnknown), len(h.names))})
 			continue
 		}
-		p.Sets = append(p.Sets, f.row)
-		p.Sum.Problems = append(p.Sum.Problems, problemsOf(f.lines.Problems, f.details)...)
+		p.Sets, in.DaemonSets = append(p.Sets, f.row), append(in.DaemonSets, f.input)
 	}
-	p.Sum.OK = len(p.Sum.Problems) == 0
+	p.Sum = w.summarize(ctx, report.Build(in))
 	return p
-}
-
-// maxListedHosts limits the host names of a problem or group.
-const maxListedHosts = 12
-
-func problemsOf(all []report.Problem, details details) []problem {
-	out := []problem{}
-	for _, p := range all {
-		q := problem{Problem: p, Count: len(p.Hosts), Pod: p.Pod}
-		if d := details[p.Pod]; d.belongsTo(p) {
-			q.ApplyDiagnosis(d.Diagnosis)
-		}
-		q.Hosts = p.Hosts[:min(len(p.Hosts), maxListedHosts)]
-		out = append(out, q)
-	}
-	return out
 }

@@ -21,8 +21,8 @@ type DoorStatus struct {
 	Advice string   `json:"advice,omitempty"`
 }
 
-// AddDoors adds the hosts that can write for the fleet.
-func (s *Status) AddDoors(nodes []corev1.Node) {
+// addDoors adds the hosts that can write for the fleet.
+func (s *Status) addDoors(nodes []corev1.Node) {
 	doors, known := []string{}, false
 	for _, n := range nodes {
 		door, told := n.Annotations[pki.AnnotationDoor]

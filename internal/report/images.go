@@ -22,10 +22,10 @@ type ImageAtRisk struct {
 	Command string `json:"command"`
 }
 
-// AddImages adds the images at risk that belong to one of the daemon sets.
-func (s *Status) AddImages(list []daemonset.FleetImage, sets []appsv1.DaemonSet, nodes []corev1.Node) {
+// addImages adds the images at risk that belong to one of the daemon sets.
+func (s *Status) addImages(list []daemonset.FleetImage, sets []DaemonSet, nodes []corev1.Node) {
 	for _, i := range list {
-		of := slices.IndexFunc(sets, func(ds appsv1.DaemonSet) bool {
+		of := slices.IndexFunc(sets, func(ds DaemonSet) bool {
 			return daemonset.HasOneOfSeveral(ds.Status) && slices.Contains(i.DaemonSets, ds.Namespace+"/"+ds.Name)
 		})
 		if of < 0 || i.Registry == "" || len(i.Running) != 1 { // an agent of an earlier release lists all images
@@ -34,7 +34,7 @@ func (s *Status) AddImages(list []daemonset.FleetImage, sets []appsv1.DaemonSet,
 		risk := ImageAtRisk{
 			Image: i.Pinned(), Host: i.Running[0], DaemonSet: sets[of].Namespace + "/" + sets[of].Name,
 			Message: fmt.Sprintf("only %s has it, and no registry delivers it: %s", i.Running[0], i.Registry),
-			Command: "picket image pull " + i.Pinned() + hostsFlag(&sets[of], nodes),
+			Command: "picket image pull " + i.Pinned() + hostsFlag(sets[of].DaemonSet, nodes),
 		}
 		s.Images = append(s.Images, risk)
 	}
@@ -49,7 +49,7 @@ func (s *Status) addTagLookup(ds *appsv1.DaemonSet, line *DaemonSetLine) {
 		line.Message, line.Command = c.Message, command
 	case daemonset.ImagesFallback, daemonset.ImagesRefused, daemonset.ImagesUnreachable:
 		if !isComplete(ds) {
-			s.Add(Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: c.Reason, Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: command})
+			s.add(Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: c.Reason, Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: command})
 		}
 	}
 }

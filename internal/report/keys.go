@@ -8,9 +8,9 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// AddKeys reports the hosts whose gossip keys or authorities differ from the majority: their files are outdated, or a rotation is in
+// addKeys reports the hosts whose gossip keys or authorities differ from the majority: their files are outdated, or a rotation is in
 // progress.
-func (s *Status) AddKeys(nodes []corev1.Node) {
+func (s *Status) addKeys(nodes []corev1.Node) {
 	s.addOutliers(nodes, pki.AnnotationGossipKeys, "OtherGossipKeys", "it has the gossip keys %s, and most hosts have %s")
 	s.addOutliers(nodes, pki.AnnotationAuthorities, "OtherAuthorities", "it has the authorities %s in ca.crt, and most hosts have %s")
 }
@@ -26,7 +26,7 @@ func (s *Status) addOutliers(nodes []corev1.Node, annotation, reason, message st
 	}
 	for _, n := range nodes {
 		if value := n.Annotations[annotation]; value != "" && value != most {
-			s.Add(Problem{Hosts: []string{n.Name}, Reason: reason, Message: fmt.Sprintf(message, value, most), Command: "picket describe node " + n.Name, groupByMessage: true})
+			s.add(Problem{Hosts: []string{n.Name}, Reason: reason, Message: fmt.Sprintf(message, value, most), Command: "picket describe node " + n.Name, groupByMessage: true})
 		}
 	}
 }

@@ -17,8 +17,7 @@ func TestEachLostWriteIsOneProblem(t *testing.T) {
 			{Type: "WriteOverwritten", Status: corev1.ConditionTrue, Message: message},
 		}
 	}
-	s := New()
-	s.AddHosts(nodes)
+	s := Build(Input{Nodes: nodes})
 	var got []string
 	for _, p := range s.Problems {
 		got = append(got, fmt.Sprint(p.Message, p.Hosts))

@@ -23,7 +23,7 @@ func (s *Status) addCondition(host string, c corev1.NodeCondition, message strin
 		}
 		host = suspect
 	}
-	s.Add(Problem{
+	s.add(Problem{
 		Hosts: []string{host}, Reason: string(c.Type), Message: message, Since: timeOrNil(c.LastTransitionTime), Command: conditionCommand(c.Type, host), groupByMessage: true,
 	})
 }

@@ -1,5 +1,5 @@
-// Package report builds the health report of a fleet: its problems, the affected hosts, and a command for each problem. `picket status`,
-// `picket why` and the dashboard show it.
+// Package report builds the health report of a fleet: its problems, the affected hosts, and a command for each problem. `picket status`
+// and the dashboard each fetch an Input and call Build, so a new kind of problem is added only here.
 package report
 
 import (
@@ -13,6 +13,38 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 )
+
+// Input is the state of a fleet, as the API reports it. Callers may omit the parts that they do not show.
+type Input struct {
+	Nodes        []corev1.Node
+	DaemonSets   []DaemonSet
+	Level        *fleetlevel.Status
+	ImagesAtRisk []daemonset.FleetImage
+}
+
+// DaemonSet is a daemon set with the state of its hosts.
+type DaemonSet struct {
+	*appsv1.DaemonSet
+	// Why is worth requesting only if the daemon set is unsettled or has no hosts. If it is nil, the daemon set is judged by its conditions.
+	Why *daemonset.Why
+}
+
+// Build decides what is wrong with a fleet. It does no I/O and does not modify the input. The problems of hosts come first, then those of
+// each daemon set in the order of the input.
+func Build(in Input) *Status {
+	s := &Status{
+		TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "FleetStatus"},
+		OK:       true, DaemonSets: []DaemonSetLine{}, Problems: []Problem{}, Formats: in.Level,
+	}
+	s.addHosts(in.Nodes)
+	s.addKeys(in.Nodes)
+	s.addDoors(in.Nodes)
+	s.addImages(in.ImagesAtRisk, in.DaemonSets, in.Nodes)
+	for _, ds := range in.DaemonSets {
+		s.addDaemonSet(ds.DaemonSet, ds.Why)
+	}
+	return s
+}
 
 // Status is the health report, and the schema of `picket status -o json` and yaml.
 type Status struct {
@@ -70,16 +102,9 @@ type Problem struct {
 	groupByMessage bool   // only hosts with the same Message have this problem
 }
 
-// New returns the status of a fleet without hosts and daemon sets.
-func New() *Status {
-	return &Status{
-		TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "FleetStatus"}, OK: true, DaemonSets: []DaemonSetLine{}, Problems: []Problem{},
-	}
-}
-
-// Add adds a problem. If there is one with the same daemon set and reason, it only adds the hosts to that. With alike set, the
-// messages must be equal too.
-func (s *Status) Add(p Problem) {
+// add adds a problem, or merges it into an existing problem with the same daemon set and reason. With groupByMessage, the messages must
+// be equal too.
+func (s *Status) add(p Problem) {
 	s.OK = false
 	same := func(o Problem) bool {
 		return o.DaemonSet == p.DaemonSet && o.Reason == p.Reason && (!p.groupByMessage || o.Message == p.Message)
@@ -95,8 +120,8 @@ func (s *Status) Add(p Problem) {
 	s.Problems = append(s.Problems, p)
 }
 
-// AddHosts counts the hosts, and adds the problems in their Node conditions.
-func (s *Status) AddHosts(nodes []corev1.Node) {
+// addHosts counts the hosts, and adds the problems in their Node conditions.
+func (s *Status) addHosts(nodes []corev1.Node) {
 	s.Hosts.Total = len(nodes)
 	for i := range nodes {
 		n := &nodes[i]
@@ -110,7 +135,7 @@ func (s *Status) AddHosts(nodes []corev1.Node) {
 			case c.Type == corev1.NodeReady:
 				ready = c
 			case c.Status == corev1.ConditionTrue && c.Type == daemonset.NodePodsUnstable:
-				s.Add(unstablePods(n.Name, c))
+				s.add(unstablePods(n.Name, c))
 			case c.Status == corev1.ConditionTrue:
 				strained = strained || strings.HasSuffix(string(c.Type), "Pressure")
 				for _, message := range conditionMessages(c) {
@@ -162,7 +187,7 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 			p.Command += "; otherwise start the host"
 		}
 	}
-	s.Add(p)
+	s.add(p)
 }
 
 // IsSettled reports whether a rollout is complete and its pods are stable, so that the daemon set's counts are enough.
@@ -191,8 +216,8 @@ func ConditionOf(ds *appsv1.DaemonSet, kind appsv1.DaemonSetConditionType) appsv
 	return appsv1.DaemonSetCondition{}
 }
 
-// AddDaemonSet adds a daemon set. why has the state of its hosts if it is not settled or has no hosts; nil if it was not requested.
-func (s *Status) AddDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
+// addDaemonSet adds the line and the problems of a daemon set. why may be nil.
+func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 	line := DaemonSetLine{
 		Namespace: ds.Namespace, Name: ds.Name, Rollout: daemonset.RolloutComplete,
 		Desired: ds.Status.DesiredNumberScheduled, Updated: ds.Status.UpdatedNumberScheduled, Available: ds.Status.NumberAvailable,
@@ -241,7 +266,7 @@ func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
 	default:
 		p.Reason, p.Message = state, ConditionOf(ds, daemonset.ConditionProgressing).Message
 	}
-	s.Add(p)
+	s.add(p)
 	return state
 }
 
@@ -255,7 +280,7 @@ func (s *Status) addWhy(why *daemonset.Why) {
 	of := why.Namespace + "/" + why.Name
 	rollout := Problem{DaemonSet: of, Reason: why.Rollout.State, Message: why.Rollout.Message, Command: why.Rollout.Command}
 	if why.Rollout.State == daemonset.RolloutBlocked {
-		s.Add(rollout)
+		s.add(rollout)
 	}
 	explained := false
 	for _, h := range why.Hosts {
@@ -266,11 +291,11 @@ func (s *Status) addWhy(why *daemonset.Why) {
 			if IsPodFailing(h) {
 				p.Namespace, p.Pod = why.Namespace, h.Pod
 			}
-			s.Add(p)
+			s.add(p)
 		}
 	}
 	if why.Rollout.State == daemonset.RolloutProgressing && !explained {
-		s.Add(rollout)
+		s.add(rollout)
 	}
 }
 

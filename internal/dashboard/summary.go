@@ -1,0 +1,112 @@
+package dashboard
+
+import (
+	"context"
+	"time"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/report"
+)
+
+const (
+	// maxListedHosts limits the host names of a problem or group.
+	maxListedHosts = 12
+	// maxDetails limits the pods whose full diagnosis is requested, for the hosts and for each daemon set.
+	maxDetails = 5
+)
+
+// summary is the health report in the form that browsers show.
+type summary struct {
+	OK       bool               `json:"ok"`
+	Hosts    report.HostCounts  `json:"hosts"`
+	Doors    *report.DoorStatus `json:"doors,omitempty"`
+	Warning  string             `json:"warning,omitempty"` // set if Secrets are unprotected
+	Problems []problem          `json:"problems"`
+}
+
+type problem struct {
+	report.Problem
+	Count int    `json:"count"` // of hosts
+	Pod   string `json:"pod,omitempty"`
+}
+
+// details caches the full diagnoses from the pods' own hosts. Hosts send each other only a truncated reason.
+type details struct {
+	byPod map[string]detail
+	stale bool // the problems may have changed since the diagnoses were requested
+}
+
+type detail struct {
+	problem report.Problem // the diagnosis applies only while the reason and message are unchanged
+	report.Diagnosis
+}
+
+func (d detail) belongsTo(p report.Problem) bool {
+	return d.problem.Reason == p.Reason && d.problem.Message == p.Message
+}
+
+// onlyFailingHosts returns a copy of why that has only the hosts with a problem. Unlike in `picket status`, a starting pod is no problem.
+func onlyFailingHosts(why *daemonset.Why, now time.Time) *daemonset.Why {
+	failing := *why
+	failing.Hosts = nil
+	for _, h := range why.Hosts {
+		if report.HasProblem(h) && cellOf(h, now) != cellChanging {
+			failing.Hosts = append(failing.Hosts, h)
+		}
+	}
+	return &failing
+}
+
+// summarize converts the health report, and adds the cached diagnoses. It omits rollouts that are merely in progress, which the rows show.
+func (w *watcher) summarize(ctx context.Context, status *report.Status) *summary {
+	byDaemonSet := map[string][]report.Problem{} // "" has the problems of hosts
+	for _, p := range status.Problems {
+		if p.Reason != daemonset.RolloutProgressing {
+			byDaemonSet[p.DaemonSet] = append(byDaemonSet[p.DaemonSet], p)
+		}
+	}
+	problems := w.appendProblems(ctx, []problem{}, byDaemonSet[""], &w.details)
+	for _, line := range status.DaemonSets {
+		key := line.Namespace + "/" + line.Name
+		problems = w.appendProblems(ctx, problems, byDaemonSet[key], &w.sets[key].details)
+	}
+	return &summary{OK: len(problems) == 0, Hosts: status.Hosts, Doors: status.Doors, Warning: w.warning, Problems: problems}
+}
+
+// appendProblems appends problems with their cached diagnoses. If the cache is stale, it starts to refresh it.
+func (w *watcher) appendProblems(ctx context.Context, list []problem, problems []report.Problem, cache *details) []problem {
+	if cache.stale {
+		w.refreshDetails(ctx, cache, problems)
+	}
+	for _, p := range problems {
+		q := problem{Problem: p, Count: len(p.Hosts), Pod: p.Pod}
+		if d := cache.byPod[p.Pod]; d.belongsTo(p) {
+			q.ApplyDiagnosis(d.Diagnosis)
+		}
+		q.Hosts = p.Hosts[:min(len(p.Hosts), maxListedHosts)]
+		list = append(list, q)
+	}
+	return list
+}
+
+// refreshDetails requests the diagnoses of the problems in the background. A cached diagnosis is kept until the pod's host responds.
+func (w *watcher) refreshDetails(ctx context.Context, cache *details, problems []report.Problem) {
+	old := cache.byPod
+	*cache = details{byPod: map[string]detail{}}
+	for _, p := range problems {
+		if p.Pod == "" || len(cache.byPod) == maxDetails {
+			continue
+		}
+		if cache.byPod[p.Pod] = old[p.Pod]; !old[p.Pod].belongsTo(p) {
+			cache.byPod[p.Pod] = detail{problem: p}
+		}
+		go func() {
+			d := detail{p, report.Diagnose(podReader{w.api}, p.Namespace, p.Pod)}
+			w.do(ctx, func() {
+				if d.Message != "" && cache.byPod[p.Pod].belongsTo(p) {
+					cache.byPod[p.Pod] = d
+				}
+			})
+		}()
+	}
+}
