@@ -33,13 +33,6 @@ func (r *checkReport) print(out io.Writer) error {
 	return err
 }
 
-func pluralize(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}
-
 // objectNames returns the objects with findings or placements, in the order of the file.
 func (f checkedFile) objectNames() (names []string) {
 	for _, found := range f.Findings {

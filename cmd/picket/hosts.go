@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"strings"
 
@@ -134,14 +133,4 @@ func exactlyOneNode(cmd *cobra.Command, args []string) error {
 		return cmdutil.UsageErrorf(cmd, "%q cannot be the name of a node: %s", args[0], errs[0])
 	}
 	return nil
-}
-
-// printStatusMessage prints the message of the agent's response.
-func printStatusMessage(r rest.Result, out io.Writer) error {
-	var status metav1.Status
-	if err := r.Into(&status); err != nil {
-		return err
-	}
-	_, err := fmt.Fprintln(out, status.Message)
-	return err
 }

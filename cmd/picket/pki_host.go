@@ -10,7 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/report"
@@ -154,4 +158,76 @@ func hasManyDoors(dir string) bool {
 		}
 	}
 	return false
+}
+
+func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
+	out := streams.Out
+	to := hostDestination{destination: destination{warnings: streams.ErrOut}}
+	var host pki.Host
+	var addresses []string
+	output := genericclioptions.NewPrintFlags("")
+	cmd := &cobra.Command{
+		Use:                   "host NAME --address=ADDRESS[,ADDRESS] --dir=DIRECTORY --out=DIRECTORY [--door=true] [--renew-before=TIME]",
+		DisableFlagsInUseLine: true,
+		Short:                 "Make the certificate of a host",
+		Long: templates.LongDesc(`
+			Make the certificate of a host, and put all that the host needs into a directory: ca.crt, host.crt, host.key and gossip.keys.
+			They belong into /etc/picket/pki on that host and nowhere else. A host takes up new ones without a restart.
+
+			NAME is the host's node.name, by default its hostname in lower case. The addresses are those that its API is reached under.
+
+			Every host may speak for itself. A door may also change objects for the whole fleet, and pass on to other hosts what its users
+			ask for, and it has all Secrets. Three or five doors are enough: give --door=false to all other hosts. One of those that is stolen
+			has only the Secrets that its pods use, and can change nothing on other hosts.
+
+			For scripts there is --renew-before. It makes files only where there are none, or where they are not what is asked for: the
+			certificate expires too soon, has other addresses, or is of another authority. -o json has "changed", and the files that changed.`),
+		Example: templates.Examples(`
+			# Make what host-01 needs
+			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01
+
+			# A host that may change nothing elsewhere, for 30 days
+			picket pki host kiosk-07 --address=10.0.7.7 --door=false --validity=720h --dir=fleet --out=hosts/kiosk-07
+
+			# Renew a certificate
+			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01 --force
+
+			# Renew it only if it has less than 30 days left
+			picket pki host host-01 --address=10.0.0.1,host-01.lan --renew-before=720h --dir=fleet --out=hosts/host-01 -o json`),
+		Args: exactlyOneName, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			host.Node, host.Validity = args[0], to.validity
+			to.renew = cmd.Flags().Changed("renew-before")
+			for _, list := range addresses {
+				host.Addresses = append(host.Addresses, strings.Split(list, ",")...)
+			}
+			if err := checkHost(host); err != nil {
+				return err
+			}
+			if !cmd.Flags().Changed("door") {
+				var err error
+				if host.Door, err = to.isDoor(host.Node); err != nil {
+					return err
+				}
+			}
+			made, err := pkiHost(to, host, time.Now())
+			if err != nil {
+				return err
+			}
+			if output.OutputFlagSpecified() {
+				return printAs(output, made, out)
+			}
+			return made.print(out)
+		},
+	}
+	addOutput(cmd, output)
+	to.addFlags(cmd)
+	cmd.Flags().DurationVar(&to.renewBefore, "renew-before", 0, "Replace what is there only if it has changed, or if the certificate has less time left than this, such as 720h.")
+	cmd.Flags().BoolVar(&to.dryRun, "dry-run", false, "If true, change no file and only say what would change.")
+	requireDirectory(cmd, &to.out, "out", "Directory for the host's files. It is made when it is not there.")
+	// Not StringSliceVar, which reads CSV and drops everything after a line break.
+	cmd.Flags().StringArrayVar(&addresses, "address", nil, "IP addresses and DNS names under which the host is reached, beside its name.")
+	cmd.Flags().BoolVar(&host.Door, "door", true, "If true, the host may change objects for the fleet and pass on the calls of users. Without this flag, a host that has had a certificate keeps its role.")
+	requireFlags(cmd, "address")
+	return cmd
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -165,16 +164,4 @@ func fetchLevel(ctx context.Context, f cmdutil.Factory) (*fleetlevel.Status, err
 		err = json.Unmarshal(answer, status)
 	}
 	return status, err
-}
-
-func fetchWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
-	answer, err := fetchRawWhy(ctx, f, name)
-	if err != nil {
-		return nil, err
-	}
-	var why daemonset.Why
-	if err := json.Unmarshal(answer, &why); err != nil {
-		return nil, fmt.Errorf("cannot read the answer: %w", err)
-	}
-	return &why, nil
 }

@@ -1,24 +1,20 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/duration"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
-	"k8s.io/cli-runtime/pkg/printers"
+	"k8s.io/client-go/kubernetes"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/completion"
 	"k8s.io/kubectl/pkg/util/templates"
@@ -74,19 +70,6 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 	}
 	addWideOutput(cmd, output)
 	return cmd
-}
-
-// addOutput adds -o and the flags that belong to it.
-func addOutput(cmd *cobra.Command, output *genericclioptions.PrintFlags) {
-	output.AddFlags(cmd)
-	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(output.AllowedFormats(), cobra.ShellCompDirectiveNoFileComp)) // fails only for an unknown flag
-}
-
-// addWideOutput is addOutput for commands whose text has a wide form, too.
-func addWideOutput(cmd *cobra.Command, output *genericclioptions.PrintFlags) {
-	addOutput(cmd, output)
-	flag := cmd.Flags().Lookup("output")
-	flag.Usage = strings.Replace(flag.Usage, "(", "(wide, ", 1)
 }
 
 // daemonSetAliases are the ways to write the type of a DaemonSet.
@@ -155,97 +138,36 @@ func fetchDiagnosedWhy(ctx context.Context, f cmdutil.Factory, name types.Namesp
 	return why, err
 }
 
-// printAs prints a result in the format that -o selects.
-func printAs(flags *genericclioptions.PrintFlags, answer any, out io.Writer) error {
-	printer, err := flags.ToPrinter()
+func fetchWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
+	answer, err := fetchRawWhy(ctx, f, name)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	encoded, err := json.Marshal(answer)
-	if err != nil {
-		return err
+	var why daemonset.Why
+	if err := json.Unmarshal(answer, &why); err != nil {
+		return nil, fmt.Errorf("cannot read the answer: %w", err)
 	}
-	var object unstructured.Unstructured
-	if err := object.UnmarshalJSON(encoded); err != nil {
-		return err
-	}
-	return printer.PrintObj(&object, out)
+	return &why, nil
 }
 
-// printWhy prints the result as text: a line for each host, or if there are many and wide is not set, for each group of them.
-func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error {
-	text := "daemonset.apps/" + why.Name + ": " + why.Rollout.Message + "\n"
-	switch {
-	case why.Rollout.State == daemonset.RolloutNoHosts:
-		text += "To check the hosts: " + why.Rollout.Command + "\n"
-	case why.Rollout.Command != "":
-		text += "To go on: " + why.Rollout.Command + "\n"
-	}
-	for _, i := range why.Images {
-		text += "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "each host does as its pull policy says") + "\n"
-	}
-	if _, err := fmt.Fprint(out, text, "\n"); err != nil {
-		return err
-	}
-	if err := printWaves(why, out); err != nil {
-		return err
-	}
-	if len(why.Hosts) > report.ManyHosts && !wide {
-		return printGroups(why, now, out)
-	}
-	rows := []string{"HOST\tPLACED\tBY\tPOD\tREVISION\tSTATE\tSINCE\tWHY"}
-	for _, h := range why.Hosts {
-		rows = append(rows, strings.Join([]string{
-			h.Host, placedCell(h), orNone(h.By), orNone(h.Pod), revisionCell(h), h.State, sinceCell(h.Since, now), orNone(h.Message),
-		}, "\t"))
-	}
-	return printTable(out, rows...)
+// podReadTimeout limits each request to a pod's own host, which may be the reason for the problem.
+const podReadTimeout = 2 * time.Second
+
+// podReader implements report.Pods.
+type podReader struct{ client kubernetes.Interface }
+
+func (r podReader) Pod(namespace, name string) (*corev1.Pod, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
+	defer cancel()
+	return r.client.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 }
 
-// printTable prints rows with aligned cells. Tabs separate the cells.
-func printTable(out io.Writer, rows ...string) error {
-	table := printers.GetNewTabWriter(out)
-	if _, err := io.WriteString(table, strings.Join(rows, "\n")+"\n"); err != nil {
-		return err
+func (r podReader) Log(pod *corev1.Pod, options corev1.PodLogOptions) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
+	defer cancel()
+	result := r.client.CoreV1().Pods(pod.Namespace).GetLogs(pod.Name, &options).Do(ctx)
+	if err := result.Error(); err != nil {
+		return nil, err
 	}
-	return table.Flush()
-}
-
-func placedCell(h daemonset.WhyHost) string {
-	cell := "no"
-	if h.Placed {
-		cell = "yes"
-	}
-	if h.Guess {
-		cell += "?"
-	}
-	return cell
-}
-
-func revisionCell(h daemonset.WhyHost) string {
-	cell := strconv.FormatInt(h.Revision, 10)
-	switch {
-	case h.RevisionHash == "":
-		return orNone("")
-	case h.Revision == 0:
-		cell = h.RevisionHash
-	}
-	if !h.Current {
-		cell += " (old)"
-	}
-	return cell
-}
-
-func sinceCell(since *metav1.Time, now time.Time) string {
-	if since.IsZero() {
-		return orNone("")
-	}
-	return duration.HumanDuration(now.Sub(since.Time))
-}
-
-func orNone(cell string) string {
-	if cell == "" {
-		return "<none>"
-	}
-	return cell
+	return result.Raw()
 }

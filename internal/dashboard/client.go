@@ -10,12 +10,21 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
+	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-const mediaJSON = "application/json"
+const (
+	mediaJSON = "application/json"
+
+	pathNodes      = "/api/v1/nodes"
+	pathDaemonSets = "/apis/apps/v1/daemonsets"
+	pathLevel      = "/apis/picket.io/v1/fleetlevel"
+)
 
 // API is a client of an agent's API, with the permissions of one user.
 type API struct {
@@ -134,4 +143,44 @@ func (a API) watch(ctx context.Context, path, version string, each func(watchEve
 			each(e)
 		}
 	}
+}
+
+func whyPath(namespace, name string) string {
+	return "/apis/picket.io/v1/namespaces/" + namespace + "/daemonsets/" + name + "/why"
+}
+
+func podPath(namespace, name string) string {
+	return "/api/v1/namespaces/" + namespace + "/pods/" + name
+}
+
+func daemonSetPath(namespace, name string) string {
+	return "/apis/apps/v1/namespaces/" + namespace + "/daemonsets/" + name
+}
+
+// podReadTimeout limits each request to a pod's own host, which may be the reason for the problem.
+const podReadTimeout = 2 * time.Second
+
+// podReader implements report.Pods.
+type podReader struct{ api API }
+
+func (r podReader) Pod(namespace, name string) (*corev1.Pod, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
+	defer cancel()
+	pod := &corev1.Pod{}
+	return pod, r.api.get(ctx, podPath(namespace, name), nil, pod)
+}
+
+func (r podReader) Log(pod *corev1.Pod, options corev1.PodLogOptions) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
+	defer cancel()
+	query := url.Values{
+		"container": {options.Container}, "previous": {strconv.FormatBool(options.Previous)},
+		"tailLines": {strconv.FormatInt(*options.TailLines, 10)}, "limitBytes": {strconv.FormatInt(*options.LimitBytes, 10)},
+	}
+	response, err := r.api.do(ctx, request{path: podPath(pod.Namespace, pod.Name) + "/log", query: query, accept: "*/*"})
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	return io.ReadAll(io.LimitReader(response.Body, *options.LimitBytes))
 }

@@ -182,10 +182,6 @@ func (u user) findPod(r *http.Request) (any, error) {
 	return found, err
 }
 
-func daemonSetPath(namespace, name string) string {
-	return "/apis/apps/v1/namespaces/" + namespace + "/daemonsets/" + name
-}
-
 // listRevisions returns the history of a daemon set, the oldest first.
 func (u user) listRevisions(ctx context.Context, ds *appsv1.DaemonSet) ([]appsv1.ControllerRevision, error) {
 	var all appsv1.ControllerRevisionList

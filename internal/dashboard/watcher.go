@@ -16,12 +16,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/report"
-)
-
-const (
-	pathNodes      = "/api/v1/nodes"
-	pathDaemonSets = "/apis/apps/v1/daemonsets"
 )
 
 const (
@@ -319,14 +315,6 @@ func (w *watcher) fetchWhy(ctx context.Context, f *watchedSet, namespace, name s
 	})
 }
 
-func whyPath(namespace, name string) string {
-	return "/apis/picket.io/v1/namespaces/" + namespace + "/daemonsets/" + name + "/why"
-}
-
-func podPath(namespace, name string) string {
-	return "/api/v1/namespaces/" + namespace + "/pods/" + name
-}
-
 // applyWhy stores the state of a daemon set's hosts.
 func (w *watcher) applyWhy(f *watchedSet, why *daemonset.Why) {
 	f.hosts = w.currentHosts().names
@@ -359,4 +347,23 @@ func (w *watcher) buildSnapshot(ctx context.Context) *snapshot {
 	}
 	p.Sum = w.summarize(ctx, report.Build(in))
 	return p
+}
+
+// pollSecretProtection updates the warning that Secrets are unprotected. It returns once they are protected, because the level never falls.
+func (w *watcher) pollSecretProtection(ctx context.Context) {
+	for ; ctx.Err() == nil; sleep(ctx, resyncInterval) {
+		var level fleetlevel.Status
+		warning := ""
+		switch err := w.api.get(ctx, pathLevel, nil, &level); {
+		case hasCode(err, http.StatusNotFound): // the first release has no levels
+		case err != nil:
+			continue // the watches report an unreachable API
+		default:
+			warning = level.Unprotected()
+		}
+		w.do(ctx, func() { w.warning = warning })
+		if warning == "" {
+			return
+		}
+	}
 }

@@ -146,12 +146,3 @@ func DiagnoseHosts(pods Pods, why *daemonset.Why) {
 		}
 	}
 }
-
-// unstablePods returns the problem that a host reports with the condition daemonset.NodePodsUnstable.
-func unstablePods(host string, c corev1.NodeCondition) Problem {
-	p := Problem{Hosts: []string{host}, Reason: string(c.Type), Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: conditionCommand(c.Type, host)}
-	if pod, ok := daemonset.UnstablePodIn(c.Message); ok {
-		p.Namespace, p.Pod, p.Command = pod.Namespace, pod.Name, "picket describe pod "+pod.Name+NamespaceFlag(pod.Namespace)
-	}
-	return p
-}

@@ -250,3 +250,11 @@ func truth(yes bool) float64 {
 	}
 	return 0
 }
+
+var unstableFigure = figure[*corev1.Pod]{
+	"picket_pod_unstable", "Whether a pod of this host fails repeatedly.", prometheus.GaugeValue,
+	[]string{"namespace", "pod"},
+	func(pod *corev1.Pod, put func(float64, ...string)) {
+		put(truth(daemonset.Instability(pod) != nil), pod.Namespace, pod.Name)
+	},
+}

@@ -1,0 +1,135 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/report"
+)
+
+// printWhy prints the result as text: a line for each host, or if there are many and wide is not set, for each group of them.
+func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error {
+	text := "daemonset.apps/" + why.Name + ": " + why.Rollout.Message + "\n"
+	switch {
+	case why.Rollout.State == daemonset.RolloutNoHosts:
+		text += "To check the hosts: " + why.Rollout.Command + "\n"
+	case why.Rollout.Command != "":
+		text += "To go on: " + why.Rollout.Command + "\n"
+	}
+	for _, i := range why.Images {
+		text += "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "each host does as its pull policy says") + "\n"
+	}
+	if _, err := fmt.Fprint(out, text, "\n"); err != nil {
+		return err
+	}
+	if err := printWaves(why, out); err != nil {
+		return err
+	}
+	if len(why.Hosts) > report.ManyHosts && !wide {
+		return printGroups(why, now, out)
+	}
+	rows := []string{"HOST\tPLACED\tBY\tPOD\tREVISION\tSTATE\tSINCE\tWHY"}
+	for _, h := range why.Hosts {
+		rows = append(rows, strings.Join([]string{
+			h.Host, placedCell(h), orNone(h.By), orNone(h.Pod), revisionCell(h), h.State, sinceCell(h.Since, now), orNone(h.Message),
+		}, "\t"))
+	}
+	return printTable(out, rows...)
+}
+
+func placedCell(h daemonset.WhyHost) string {
+	cell := "no"
+	if h.Placed {
+		cell = "yes"
+	}
+	if h.Guess {
+		cell += "?"
+	}
+	return cell
+}
+
+func revisionCell(h daemonset.WhyHost) string {
+	cell := strconv.FormatInt(h.Revision, 10)
+	switch {
+	case h.RevisionHash == "":
+		return orNone("")
+	case h.Revision == 0:
+		cell = h.RevisionHash
+	}
+	if !h.Current {
+		cell += " (old)"
+	}
+	return cell
+}
+
+func sinceCell(since *metav1.Time, now time.Time) string {
+	if since.IsZero() {
+		return orNone("")
+	}
+	return duration.HumanDuration(now.Sub(since.Time))
+}
+
+// printGroups prints a line for each group of hosts, and the command that prints one for each host.
+func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
+	rows := []string{"HOSTS\tPLACED\tREVISION\tSTATE\tSINCE\tNAMES\tWHY"}
+	groups := report.GroupHosts(why.Hosts)
+	for _, g := range groups[:min(len(groups), maxProblems)] {
+		h := g.First
+		because := h.Message
+		if !h.Placed {
+			because = h.By
+		}
+		rows = append(rows, strings.Join([]string{
+			strconv.Itoa(len(g.Names)), placedCell(h), revisionCell(h), h.State, sinceCell(h.Since, now), daemonset.Named(g.Names), orNone(because),
+		}, "\t"))
+	}
+	if err := printTable(out, rows...); err != nil {
+		return err
+	}
+	if more := len(groups) - maxProblems; more > 0 {
+		fmt.Fprintf(out, "%d more groups are left out.\n", more)
+	}
+	_, err := fmt.Fprintf(out, "\nEach host: picket why ds/%s%s -o wide\n", why.Name, report.NamespaceFlag(why.Namespace))
+	return err
+}
+
+// printWaves prints a line for each wave of an update in progress. If there are too many waves, it omits the completed and the last waves.
+func printWaves(why *daemonset.Why, out io.Writer) error {
+	waves := why.Waves
+	if len(waves) == 0 || why.Rollout.State == daemonset.RolloutComplete || why.Rollout.State == daemonset.RolloutNoHosts {
+		return nil
+	}
+	first := 0
+	if len(waves) > maxProblems {
+		first = slices.IndexFunc(waves, func(w daemonset.WhyWave) bool { return w.State != daemonset.WaveDone })
+		first = min(max(first, 0), len(waves)-maxProblems)
+	}
+	rows := []string{"WAVE\tSELECTOR\tHOSTS\tUPDATED\tAVAILABLE\tSTATE\tUNTIL"}
+	for i, w := range waves[first:min(len(waves), first+maxProblems)] {
+		rows = append(rows, fmt.Sprintf("%d\t%s\t%d\t%d\t%d\t%s\t%s", first+i+1, cmp.Or(w.Selector, "<all others>"), w.Hosts, w.Updated, w.Available, w.State, untilCell(w)))
+	}
+	if more := len(waves) - maxProblems; more > 0 {
+		rows = append(rows, fmt.Sprintf("%d more are in picket why ds/%s%s -o yaml", more, why.Name, report.NamespaceFlag(why.Namespace)))
+	}
+	return printTable(out, append(rows, "")...)
+}
+
+// untilCell returns what ends a wave, as far as it is known.
+func untilCell(w daemonset.WhyWave) string {
+	switch {
+	case w.Until != nil:
+		return w.Until.UTC().Format(time.RFC3339)
+	case w.Hold && w.State != daemonset.WaveDone:
+		return "promoted"
+	}
+	return orNone("")
+}

@@ -1,0 +1,164 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// addHosts counts the hosts, and adds the problems in their Node conditions.
+func (s *Status) addHosts(nodes []corev1.Node) {
+	s.Hosts.Total = len(nodes)
+	for i := range nodes {
+		n := &nodes[i]
+		if n.Spec.Unschedulable {
+			s.Hosts.Cordoned++
+		}
+		strained := false
+		ready := corev1.NodeCondition{Status: corev1.ConditionUnknown, Message: "it has not said yet how it stands"}
+		for _, c := range n.Status.Conditions {
+			switch {
+			case c.Type == corev1.NodeReady:
+				ready = c
+			case c.Status == corev1.ConditionTrue && c.Type == daemonset.NodePodsUnstable:
+				s.add(unstablePods(n.Name, c))
+			case c.Status == corev1.ConditionTrue:
+				strained = strained || strings.HasSuffix(string(c.Type), "Pressure")
+				for _, message := range conditionMessages(c) {
+					s.addCondition(n.Name, c, message)
+				}
+			}
+		}
+		if strained {
+			s.Hosts.Pressure++
+		}
+		s.addReady(n.Name, ready)
+	}
+}
+
+// conditionMessages returns the message of a condition, or each of the lost writes that it lists: several hosts may report the same one.
+func conditionMessages(c corev1.NodeCondition) []string {
+	if c.Type == "WriteOverwritten" {
+		return strings.Split(c.Message, "\n")
+	}
+	return []string{c.Message}
+}
+
+func (s *Status) addReady(host string, ready corev1.NodeCondition) {
+	p := Problem{Hosts: []string{host}, Reason: ready.Reason, Message: strings.TrimPrefix(ready.Message, host+": "), Since: timeOrNil(ready.LastTransitionTime)}
+	switch ready.Status {
+	case corev1.ConditionTrue:
+		s.Hosts.Ready++
+		return
+	case corev1.ConditionFalse:
+		s.Hosts.NotReady++
+		p.Command = "journalctl -u picketd -u containerd  # on " + host
+		switch ready.Reason {
+		case "NodeDeleted":
+			p.Command = "picket admit " + host + "  # on another host"
+		case "PicketdOutdated":
+			p.Command = "picketd --version  # on " + host + ", and install there what the others run"
+		}
+	default:
+		s.Hosts.NotHeard++
+		p.Command = "picket delete node " + host + "  # only when it is gone for good"
+		if ready.Reason == "NodeDown" {
+			p.Command += "; otherwise start the host"
+		}
+	}
+	s.add(p)
+}
+
+// addCondition adds the problem of a Node condition. The message of a Peer... condition begins with the name of the suspected host. The
+// problem is listed once under that host, although all its neighbours may report it.
+func (s *Status) addCondition(host string, c corev1.NodeCondition, message string) {
+	message = cmp.Or(plainMessages[message], message)
+	suspect, rest, found := strings.Cut(message, ": ")
+	if found && strings.HasPrefix(string(c.Type), "Peer") && len(validation.IsDNS1123Subdomain(suspect)) == 0 {
+		if slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Reason == string(c.Type) && slices.Contains(p.Hosts, suspect) }) {
+			return
+		}
+		if message = rest; suspect != host {
+			message = "reported by " + host + ": " + rest
+		}
+		host = suspect
+	}
+	s.add(Problem{
+		Hosts: []string{host}, Reason: string(c.Type), Message: message, Since: timeOrNil(c.LastTransitionTime), Command: conditionCommand(c.Type, host), groupByMessage: true,
+	})
+}
+
+// HasNotJoined reports whether the status comes from a host that should be in a fleet and has not reached any other host.
+func (s *Status) HasNotJoined() bool {
+	return s.Hosts.Total == 1 && slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Reason == "NotJoined" })
+}
+
+// unstablePods returns the problem that a host reports with the condition daemonset.NodePodsUnstable.
+func unstablePods(host string, c corev1.NodeCondition) Problem {
+	p := Problem{Hosts: []string{host}, Reason: string(c.Type), Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: conditionCommand(c.Type, host)}
+	if pod, ok := daemonset.UnstablePodIn(c.Message); ok {
+		p.Namespace, p.Pod, p.Command = pod.Namespace, pod.Name, "picket describe pod "+pod.Name+NamespaceFlag(pod.Namespace)
+	}
+	return p
+}
+
+// conditionCommands has the next command for the Node conditions that have a better one than picket describe node. HOST stands for
+// the name of the host.
+var conditionCommands = map[corev1.NodeConditionType]string{
+	"DiskPressure":     "df -h; df -i  # on HOST",
+	"MemoryPressure":   "free -m; ps aux --sort=-rss | head  # on HOST",
+	"NotJoined":        "picketd check  # on HOST, after you have corrected the firewall or picketd.yaml",
+	"ObjectsOutdated":  "journalctl -u picketd -p warning  # on HOST",
+	"OperationFailing": "journalctl -u picketd -p warning  # on HOST",
+	"PIDPressure":      "ps -eo nlwp,cmd --sort=-nlwp | head  # on HOST",
+	"PeerCannotJoin":   "picket status  # on HOST",
+	"PeerUnreachable":  "nft list ruleset; ip link  # on HOST, then on the other host",
+	"RestartNeeded":    "systemctl restart picketd  # on HOST; its containers keep running",
+	"StorageFailed":    "df -h; df -i; dmesg | tail  # on HOST",
+	"WriteOverwritten": "picket get events -A --field-selector reason=Overwritten",
+}
+
+// conditionCommand returns the command that repairs a condition of a host, or shows its details.
+func conditionCommand(kind corev1.NodeConditionType, host string) string {
+	if command, ok := conditionCommands[kind]; ok {
+		return strings.ReplaceAll(command, "HOST", host)
+	}
+	return "picket describe node " + host
+}
+
+// plainMessages replaces the kubelet's messages, which Nodes keep for tools that expect them.
+var plainMessages = map[string]string{
+	"kubelet has disk pressure":                 "the disk of dataDir or of containerd is low on space or inodes (DiskPressure)",
+	"kubelet has insufficient memory available": "the host is low on memory (MemoryPressure)",
+	"kubelet has insufficient PID available":    "the host is low on process IDs (PIDPressure)",
+}
+
+// addKeys reports the hosts whose gossip keys or authorities differ from the majority: their files are outdated, or a rotation is in
+// progress.
+func (s *Status) addKeys(nodes []corev1.Node) {
+	s.addOutliers(nodes, pki.AnnotationGossipKeys, "OtherGossipKeys", "it has the gossip keys %s, and most hosts have %s")
+	s.addOutliers(nodes, pki.AnnotationAuthorities, "OtherAuthorities", "it has the authorities %s in ca.crt, and most hosts have %s")
+}
+
+// addOutliers reports the hosts whose annotation differs from the most common value. Hosts without the annotation are ignored.
+func (s *Status) addOutliers(nodes []corev1.Node, annotation, reason, message string) {
+	hosts, most := map[string]int{}, ""
+	for _, n := range nodes {
+		value := n.Annotations[annotation]
+		if hosts[value]++; value != "" && (most == "" || hosts[value] > hosts[most]) {
+			most = value
+		}
+	}
+	for _, n := range nodes {
+		if value := n.Annotations[annotation]; value != "" && value != most {
+			s.add(Problem{Hosts: []string{n.Name}, Reason: reason, Message: fmt.Sprintf(message, value, most), Command: "picket describe node " + n.Name, groupByMessage: true})
+		}
+	}
+}
