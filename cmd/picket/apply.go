@@ -29,10 +29,7 @@ import (
 // addApplyWait makes apply's --wait, which in kubectl waits only for deletions, wait for rollouts as well. Progress is printed only in a
 // terminal.
 func addApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams, g *manifestInput) {
-	cmd, _, err := root.Find([]string{"apply"})
-	if err != nil {
-		return
-	}
+	cmd := mustFind(root, "apply")
 	cmd.ResetFlags() // kubectl's own flags are bound to options that this package cannot read
 	flags := apply.NewApplyFlags(streams)
 	flags.AddFlags(cmd)

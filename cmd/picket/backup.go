@@ -13,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/client-go/rest"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
@@ -34,7 +33,7 @@ func incompleteError(format string, args ...any) error {
 	return exec.CodeExitError{Err: fmt.Errorf(format, args...), Code: exitIncomplete}
 }
 
-func newBackupCommand(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
+func newBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	var recipients []string
 	var withoutSecrets bool
 	cmd := &cobra.Command{
@@ -62,7 +61,7 @@ func newBackupCommand(flags *genericclioptions.ConfigFlags, streams genericioopt
 			if err != nil {
 				return err
 			}
-			file, err := fetchBackup(cmd.Context(), flags)
+			file, err := fetchBackup(cmd.Context(), f)
 			if err != nil {
 				return err
 			}
@@ -105,8 +104,8 @@ func newBackupCommand(flags *genericclioptions.ConfigFlags, streams genericioopt
 	return cmd
 }
 
-func fetchBackup(ctx context.Context, flags *genericclioptions.ConfigFlags) (file backup.File, err error) {
-	client, err := cmdutil.NewFactory(flags).RESTClient()
+func fetchBackup(ctx context.Context, f cmdutil.Factory) (file backup.File, err error) {
+	client, err := f.RESTClient()
 	if err != nil {
 		return file, err
 	}

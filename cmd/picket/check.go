@@ -85,11 +85,7 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 	} else if err := report.checkAgainst(cmd.Context(), files, target); err != nil {
 		return err
 	}
-	if c.output.OutputFlagSpecified() {
-		err = printAs(c.output, report, c.streams.Out)
-	} else {
-		err = report.print(c.streams.Out)
-	}
+	err = printResult(c.output, report, c.streams.Out, report.print)
 	if err == nil && report.Errors > 0 {
 		err = cmdutil.ErrExit
 	}

@@ -60,10 +60,9 @@ func printClusterInfo(cmd *cobra.Command, f cmdutil.Factory, conn *connection, o
 
 // explainVersion changes the help of kubectl's version command, so that it explains the versions of this command and the agent.
 func explainVersion(root *cobra.Command) {
-	if c, _, err := root.Find([]string{"version"}); err == nil {
-		c.Short = "Print the versions of this command and of the agent"
-		c.Long = "Print the versions of this command and of the agent. Each is that of the Kubernetes whose API is spoken; the version of picket itself is behind \"+picket.\"."
-	}
+	c := mustFind(root, "version")
+	c.Short = "Print the versions of this command and of the agent"
+	c.Long = "Print the versions of this command and of the agent. Each is that of the Kubernetes whose API is spoken; the version of picket itself is behind \"+picket.\"."
 }
 
 // picketVersion returns the version of picket from the API's version: "0.3.0" from "v1.37.2+picket.0.3.0".

@@ -48,9 +48,7 @@ func newCommand(streams genericiooptions.IOStreams, lookupEnv func(string) (stri
 The commands are kubectl's. They talk to the agent of this host, picketd, through its unix socket, or to any host of the fleet with
 --kubeconfig. Any host answers for the whole fleet.`
 	for parent, names := range removedCommands {
-		if c, _, err := root.Find(strings.Fields(parent)); err == nil {
-			removeSubcommands(c, strings.Fields(names))
-		}
+		removeSubcommands(mustFind(root, strings.Fields(parent)...), strings.Fields(names))
 	}
 	addPicketCommands(root, conn, streams)
 	setHelpGroups(root)
@@ -66,20 +64,25 @@ The commands are kubectl's. They talk to the agent of this host, picketd, throug
 func addPicketCommands(root *cobra.Command, conn *connection, streams genericiooptions.IOStreams) {
 	f := cmdutil.NewFactory(conn.flags)
 	root.AddCommand(
-		newStatusCommand(f, streams), newWhyCommand(f, streams), newDashboardCommand(f, streams), newCheckCommand(f, streams), newClusterInfoCommand(f, conn, streams),
-		newAdmitCommand(conn.flags, streams), newLeaveCommand(conn, streams), newRaiseCommand(conn.flags, streams), newImageCommand(conn.flags, streams), newBackupCommand(conn.flags, streams), newRestoreCommand(conn.flags, streams), newPKICommand(f, streams), newManCommand(root),
+		newStatusCommand(f, streams), newWhyCommand(f, streams), newDashboardCommand(f, streams), newCheckCommand(f, streams),
+		newClusterInfoCommand(f, conn, streams), newAdmitCommand(f, streams), newLeaveCommand(f, conn, streams), newRaiseCommand(f, streams),
+		newImageCommand(f, streams), newBackupCommand(f, streams), newRestoreCommand(f, streams), newPKICommand(f, streams), newManCommand(root),
 	)
-	if c, _, err := root.Find([]string{"pki"}); err == nil {
-		c.AddCommand(newPKIRevoke(conn.flags, streams))
-	}
-	if c, _, err := root.Find([]string{"rollout"}); err == nil {
-		c.AddCommand(newPromoteCommand(f, streams))
-	}
+	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
 	pauseDaemonSets(root, f)
 	addFastList(root, f, streams.Out)
 	addRolloutProgress(root, f, streams.ErrOut)
 	addApplyWait(root, f, streams, addManifestCheck(root, streams))
 	explainVersion(root)
+}
+
+// mustFind returns a built-in command. It panics if an upgrade of kubectl has removed the command, which every test then shows.
+func mustFind(root *cobra.Command, path ...string) *cobra.Command {
+	cmd, _, err := root.Find(path)
+	if err != nil {
+		panic(err)
+	}
+	return cmd
 }
 
 func removeSubcommands(parent *cobra.Command, names []string) {
@@ -104,9 +107,7 @@ func setHelpGroups(root *cobra.Command) {
 	for _, g := range helpGroups {
 		section := templates.CommandGroup{Message: g.title}
 		for _, name := range strings.Fields(g.commands) {
-			if c, _, err := root.Find([]string{name}); err == nil {
-				section.Commands = append(section.Commands, c)
-			}
+			section.Commands = append(section.Commands, mustFind(root, name))
 		}
 		sections = append(sections, section)
 	}

@@ -1,11 +1,17 @@
 package main
 
 import (
+	"context"
 	"net/url"
 	"os"
 	"path/filepath"
 
+	"github.com/spf13/cobra"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/client-go/rest"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 )
 
 // defaultSocket is the default of picketd's api.socket.
@@ -65,4 +71,27 @@ func cacheDir() string {
 		dir = os.DevNull
 	}
 	return filepath.Join(dir, "picket")
+}
+
+// withRESTClient returns the RunE of a command that sends requests to picket's own API paths.
+func withRESTClient(f cmdutil.Factory, run func(ctx context.Context, client *rest.RESTClient, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		client, err := f.RESTClient()
+		if err != nil {
+			return err
+		}
+		return run(cmd.Context(), client, args)
+	}
+}
+
+func listNodes(ctx context.Context, f cmdutil.Factory) ([]corev1.Node, error) {
+	client, err := f.KubernetesClientSet()
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, err
+	}
+	return nodes.Items, nil
 }

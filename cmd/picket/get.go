@@ -22,11 +22,8 @@ import (
 // 100,000 pods. Lists of one kind are printed here, in kubectl's format. Everything else, including errors and empty lists, is left to
 // kubectl.
 func addFastList(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
-	cmd, _, err := root.Find([]string{"get"})
-	if err != nil {
-		return
-	}
-	kubectls := cmd.Run
+	cmd := mustFind(root, "get")
+	kubectlRun := cmd.Run
 	cmd.Run = func(cmd *cobra.Command, args []string) {
 		if isPlainList(cmd, args) {
 			if table, err := fetchTable(cmd, f, args[0]); err == nil {
@@ -34,7 +31,7 @@ func addFastList(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
 				return
 			}
 		}
-		kubectls(cmd, args)
+		kubectlRun(cmd, args)
 	}
 }
 

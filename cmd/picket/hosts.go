@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/client-go/rest"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
@@ -23,7 +22,7 @@ const (
 	pathRaise = "/picket.io/v1/raise"
 )
 
-func newLeaveCommand(conn *connection, streams genericiooptions.IOStreams) *cobra.Command {
+func newLeaveCommand(f cmdutil.Factory, conn *connection, streams genericiooptions.IOStreams) *cobra.Command {
 	return &cobra.Command{
 		Use:                   "leave",
 		DisableFlagsInUseLine: true,
@@ -48,13 +47,9 @@ func newLeaveCommand(conn *connection, streams genericiooptions.IOStreams) *cobr
 			picket leave
 			picket --kubeconfig=other-host.kubeconfig delete node host-02`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := cmdutil.NewFactory(conn.flags).RESTClient()
-			if err != nil {
-				return err
-			}
-			return leaveFleet(cmd.Context(), client, conn.agentPID(cmd.Context()), streams.Out)
-		},
+		RunE: withRESTClient(f, func(ctx context.Context, client *rest.RESTClient, _ []string) error {
+			return leaveFleet(ctx, client, conn.agentPID(ctx), streams.Out)
+		}),
 	}
 }
 
@@ -73,7 +68,7 @@ func leaveFleet(ctx context.Context, client *rest.RESTClient, pid int, out io.Wr
 	return err
 }
 
-func newAdmitCommand(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
+func newAdmitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	return &cobra.Command{
 		Use:                   "admit NAME",
 		DisableFlagsInUseLine: true,
@@ -88,17 +83,13 @@ func newAdmitCommand(flags *genericclioptions.ConfigFlags, streams genericioopti
 			# Take host-02 back
 			picket admit host-02`),
 		Args: exactlyOneNode, ValidArgsFunction: cobra.NoFileCompletions, // deleted hosts are in no list
-		RunE: func(cmd *cobra.Command, args []string) error {
-			client, err := cmdutil.NewFactory(flags).RESTClient()
-			if err != nil {
-				return err
-			}
-			return printStatusMessage(client.Post().AbsPath(pathAdmit, args[0]).Do(cmd.Context()), streams.Out)
-		},
+		RunE: withRESTClient(f, func(ctx context.Context, client *rest.RESTClient, args []string) error {
+			return printStatusMessage(client.Post().AbsPath(pathAdmit, args[0]).Do(ctx), streams.Out)
+		}),
 	}
 }
 
-func newRaiseCommand(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
+func newRaiseCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	return &cobra.Command{
 		Use:                   "raise",
 		DisableFlagsInUseLine: true,
@@ -115,13 +106,9 @@ func newRaiseCommand(flags *genericclioptions.ConfigFlags, streams genericioopti
 			# All hosts are upgraded, and none will go back
 			picket raise`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := cmdutil.NewFactory(flags).RESTClient()
-			if err != nil {
-				return err
-			}
-			return printStatusMessage(client.Post().AbsPath(pathRaise).Do(cmd.Context()), streams.Out)
-		},
+		RunE: withRESTClient(f, func(ctx context.Context, client *rest.RESTClient, _ []string) error {
+			return printStatusMessage(client.Post().AbsPath(pathRaise).Do(ctx), streams.Out)
+		}),
 	}
 }
 

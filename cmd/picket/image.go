@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
@@ -28,7 +27,7 @@ const (
 )
 
 // newImageCommand returns the commands for images, which Kubernetes leaves to each host.
-func newImageCommand(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
+func newImageCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                   "image COMMAND",
 		DisableFlagsInUseLine: true,
@@ -36,11 +35,11 @@ func newImageCommand(flags *genericclioptions.ConfigFlags, streams genericioopti
 		Long:                  "Bring images to hosts, and see which host has which.",
 		Run:                   cmdutil.DefaultSubCommandRun(streams.ErrOut),
 	}
-	cmd.AddCommand(newImageImport(flags, streams), newImageList(flags, streams), newImagePull(flags, streams))
+	cmd.AddCommand(newImageImport(f, streams), newImageList(f, streams), newImagePull(f, streams))
 	return cmd
 }
 
-func newImageImport(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
+func newImageImport(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	return &cobra.Command{
 		Use:                   "import (FILE... | -)",
 		DisableFlagsInUseLine: true,
@@ -62,7 +61,7 @@ func newImageImport(flags *genericclioptions.ConfigFlags, streams genericiooptio
 			if len(args) == 0 {
 				return cmdutil.UsageErrorf(cmd, "at least one file is needed")
 			}
-			client, err := cmdutil.NewFactory(flags).RESTClient()
+			client, err := f.RESTClient()
 			if err != nil {
 				return err
 			}
@@ -95,16 +94,10 @@ func importImages(ctx context.Context, client *rest.RESTClient, path string, str
 		}
 		archive = f
 	}
-	var status metav1.Status
-	err := request.Body(archive).Do(ctx).Into(&status)
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintln(streams.Out, status.Message)
-	return err
+	return printStatusMessage(request.Body(archive).Do(ctx), streams.Out)
 }
 
-func newImageList(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
+func newImageList(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	output := genericclioptions.NewPrintFlags("")
 	cmd := &cobra.Command{
 		Use:                   "list",
@@ -126,17 +119,13 @@ func newImageList(flags *genericclioptions.ConfigFlags, streams genericiooptions
 			# How much of app has each host got from where?
 			picket image list -o jsonpath='{range .items[?(@.reference=="app:1.5")].received[*]}{.host} {.fromHosts} {.fromRegistries}{"\n"}{end}'`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := cmdutil.NewFactory(flags).RESTClient()
-			if err != nil {
-				return err
-			}
+		RunE: withRESTClient(f, func(ctx context.Context, client *rest.RESTClient, _ []string) error {
 			request, wide := client.Get().AbsPath(pathImages), *output.OutputFormat == "wide"
 			if output.OutputFlagSpecified() {
 				request.Param("received", "true")
 			}
 			var answer json.RawMessage
-			if err := decodeResponse(request.Do(cmd.Context()), &answer); err != nil {
+			if err := decodeResponse(request.Do(ctx), &answer); err != nil {
 				return err
 			}
 			if output.OutputFlagSpecified() && !wide {
@@ -147,7 +136,7 @@ func newImageList(flags *genericclioptions.ConfigFlags, streams genericiooptions
 				return fmt.Errorf("cannot read the host's answer: %w", err)
 			}
 			return printImageList(list, wide, streams.Out)
-		},
+		}),
 	}
 	addWideOutput(cmd, output)
 	return cmd
@@ -189,7 +178,7 @@ func hostsCell(hosts []string) string {
 	return fmt.Sprintf("%d (%s)", len(hosts), daemonset.Named(hosts))
 }
 
-func newImagePull(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
+func newImagePull(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	hosts := ""
 	cmd := &cobra.Command{
 		Use:                   "pull IMAGE [--hosts=SELECTOR]",
@@ -214,7 +203,7 @@ func newImagePull(flags *genericclioptions.ConfigFlags, streams genericiooptions
 			if _, err := labels.Parse(hosts); err != nil {
 				return cmdutil.UsageErrorf(cmd, "--hosts is no label selector: %v", err)
 			}
-			client, err := cmdutil.NewFactory(flags).RESTClient()
+			client, err := f.RESTClient()
 			if err != nil {
 				return err
 			}

@@ -26,9 +26,7 @@ type manifestInput struct {
 func addManifestCheck(root *cobra.Command, streams genericiooptions.IOStreams) *manifestInput {
 	g := &manifestInput{streams: streams}
 	for _, name := range []string{"apply", "create", "replace"} {
-		if cmd, _, err := root.Find([]string{name}); err == nil {
-			cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return g.readManifests(cmd) }
-		}
+		mustFind(root, name).PreRunE = func(cmd *cobra.Command, _ []string) error { return g.readManifests(cmd) }
 	}
 	return g
 }

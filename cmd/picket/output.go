@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -53,12 +54,7 @@ func printTable(out io.Writer, rows ...string) error {
 	return table.Flush()
 }
 
-func orNone(cell string) string {
-	if cell == "" {
-		return "<none>"
-	}
-	return cell
-}
+func orNone(cell string) string { return cmp.Or(cell, "<none>") }
 
 // printStatusMessage prints the message of the agent's response.
 func printStatusMessage(r rest.Result, out io.Writer) error {
@@ -75,4 +71,12 @@ func pluralize(n int, what string) string {
 		return "1 " + what
 	}
 	return fmt.Sprintf("%d %ss", n, what)
+}
+
+// printResult prints a result in the format that -o selects, or with printText if there is no -o.
+func printResult(flags *genericclioptions.PrintFlags, result any, out io.Writer, printText func(io.Writer) error) error {
+	if flags.OutputFlagSpecified() {
+		return printAs(flags, result, out)
+	}
+	return printText(out)
 }

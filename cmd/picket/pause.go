@@ -34,10 +34,7 @@ func pauseDaemonSets(root *cobra.Command, f cmdutil.Factory) {
 			picket rollout resume daemonset/web`},
 	}
 	for name, text := range texts {
-		c, _, err := root.Find([]string{"rollout", name})
-		if err != nil {
-			continue
-		}
+		c := mustFind(root, "rollout", name)
 		c.Short, c.Long, c.Example = text.short, templates.LongDesc(text.long), templates.Examples(text.example)
 		c.ValidArgsFunction = completion.SpecifiedResourceTypeAndNameCompletionFunc(f, []string{"daemonset"})
 	}

@@ -47,7 +47,7 @@ func newPKICommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 		Run: cmdutil.DefaultSubCommandRun(streams.ErrOut),
 	}
 	cmd.AddCommand(newPKIInit(streams.Out), newPKIHost(streams), newPKIUser(streams), newPKIGossipKey(streams.Out),
-		newPKIRenewer(streams.Out), newPKIRotateCA(f, streams.Out))
+		newPKIRenewer(streams.Out), newPKIRotateCA(f, streams.Out), newPKIRevoke(f, streams))
 	return cmd
 }
 
@@ -104,4 +104,12 @@ func pkiInit(out io.Writer, dir, cluster string, existing bool, now time.Time) e
 Its hosts get cluster.name: %s from their certificates. Next, for every one of them: picket pki host NAME --address=ADDRESS --dir=%s --out=DIRECTORY
 `, a.Name(), dir, pki.FileCA, formatDate(a.Expiry()), pki.FileCAKey, pki.FileGossipKeys, pki.Fingerprint(keys.Keys[0]), a.Name(), dir)
 	return err
+}
+
+// authorityError wraps the error of an action on the authority's directory, with a hint if files are missing.
+func authorityError(action string, err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("cannot %s: %w: --dir is the directory with %s and %s that picket pki init has made", action, err, pki.FileCA, pki.FileCAKey)
+	}
+	return fmt.Errorf("cannot %s: %w", action, err)
 }

@@ -77,10 +77,7 @@ func newPKIGossipKey(out io.Writer) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if output.OutputFlagSpecified() {
-				return printAs(output, keys, out)
-			}
-			return step.print(keys, out)
+			return printResult(output, keys, out, func(out io.Writer) error { return step.print(keys, out) })
 		},
 	}
 	addOutput(cmd, output)

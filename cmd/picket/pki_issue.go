@@ -40,10 +40,8 @@ func (d *destination) readAuthority() (*pki.Authority, error) {
 		return nil, fmt.Errorf("--validity: %s is over before it begins: give a time such as 8760h", d.validity)
 	}
 	a, err := pki.ReadAuthority(d.dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("cannot make a certificate: %w: --dir is the directory with %s and %s that picket pki init has made", err, pki.FileCA, pki.FileCAKey)
-	} else if err != nil {
-		return nil, fmt.Errorf("cannot make a certificate: %w", err)
+	if err != nil {
+		return nil, authorityError("make a certificate", err)
 	}
 	return a, nil
 }

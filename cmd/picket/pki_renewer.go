@@ -1,10 +1,8 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"path/filepath"
 	"time"
 
@@ -59,11 +57,8 @@ func newPKIRenewer(out io.Writer) *cobra.Command {
 
 func pkiRenewer(out io.Writer, dir string, validity time.Duration, replace bool, now time.Time) error {
 	r, changed, err := pki.MakeRenewer(dir, validity, replace, now)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("cannot make a renewing authority: %w: --dir is the directory with %s and %s that picket pki init has made", err, pki.FileCA, pki.FileCAKey)
-	case err != nil:
-		return fmt.Errorf("cannot make a renewing authority: %w", err)
+	if err != nil {
+		return authorityError("make a renewing authority", err)
 	}
 	done := "is in"
 	if !changed {

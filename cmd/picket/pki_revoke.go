@@ -25,7 +25,7 @@ import (
 
 const pathRevocations = "/picket.io/v1/revocations"
 
-func newPKIRevoke(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
+func newPKIRevoke(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	var serial, file string
 	output := genericclioptions.NewPrintFlags("")
 	cmd := &cobra.Command{
@@ -64,7 +64,7 @@ func newPKIRevoke(flags *genericclioptions.ConfigFlags, streams genericiooptions
 			if err != nil {
 				return cmdutil.UsageErrorf(cmd, "%s", err)
 			}
-			client, err := cmdutil.NewFactory(flags).RESTClient()
+			client, err := f.RESTClient()
 			switch {
 			case err != nil:
 				return err
@@ -73,10 +73,7 @@ func newPKIRevoke(flags *genericclioptions.ConfigFlags, streams genericiooptions
 				if err := decodeResponse(client.Get().AbsPath(pathRevocations).Do(cmd.Context()), &list); err != nil {
 					return err
 				}
-				if output.OutputFlagSpecified() {
-					return printAs(output, list, streams.Out)
-				}
-				return list.print(streams.Out)
+				return printResult(output, list, streams.Out, list.print)
 			}
 			var status metav1.Status
 			if err := client.Post().AbsPath(append([]string{pathRevocations}, path...)...).Param("user", query).Do(cmd.Context()).Into(&status); err != nil {

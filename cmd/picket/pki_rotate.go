@@ -3,10 +3,8 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -60,17 +58,7 @@ type authorityChange struct {
 }
 
 func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
-	r := rotation{listNodes: func(ctx context.Context) ([]corev1.Node, error) {
-		client, err := f.KubernetesClientSet()
-		if err != nil {
-			return nil, err
-		}
-		nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
-		if err != nil {
-			return nil, err
-		}
-		return nodes.Items, nil
-	}}
+	r := rotation{listNodes: func(ctx context.Context) ([]corev1.Node, error) { return listNodes(ctx, f) }}
 	output := genericclioptions.NewPrintFlags("")
 	cmd := &cobra.Command{
 		Use:                   "rotate-ca --dir=DIRECTORY [--begin] [--hosts-done=STEP] [--forget=USER] [--forget-unknown]",
@@ -110,10 +98,7 @@ func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if output.OutputFlagSpecified() {
-				return printAs(output, change, out)
-			}
-			return r.print(change, out)
+			return printResult(output, change, out, func(out io.Writer) error { return r.print(change, out) })
 		},
 	}
 	addOutput(cmd, output)
@@ -138,10 +123,8 @@ func connectionFlags(cmd *cobra.Command) (words []string) {
 // advance performs at most one step, because the changed files must reach all hosts before the next step.
 func (r rotation) advance(ctx context.Context, now time.Time) (*authorityChange, error) {
 	s, err := pki.ReadSuccession(r.dir, now)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("cannot replace the authority: %w: --dir is the directory with %s and %s that picket pki init has made", err, pki.FileCA, pki.FileCAKey)
-	} else if err != nil {
-		return nil, fmt.Errorf("cannot replace the authority: %w", err)
+	if err != nil {
+		return nil, authorityError("replace the authority", err)
 	}
 	if r.begin && len(s.Old) == 0 {
 		if s, err = s.Begin(now); err != nil {

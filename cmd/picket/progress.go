@@ -33,7 +33,7 @@ func addRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer
 			return viewer, err
 		}
 		v := &progressViewer{StatusViewer: viewer}
-		if isWatching(root) && printers.IsTerminal(errOut) {
+		if cmdutil.GetFlagBool(mustFind(root, "rollout", "status"), "watch") && printers.IsTerminal(errOut) {
 			v.fetchWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
 				return fetchDiagnosedWhy(context.Background(), f, name)
 			}
@@ -41,12 +41,6 @@ func addRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer
 		}
 		return v, nil
 	}
-}
-
-// isWatching reports whether the command watches the rollout.
-func isWatching(root *cobra.Command) bool {
-	status, _, err := root.Find([]string{"rollout", "status"})
-	return err == nil && cmdutil.GetFlagBool(status, "watch")
 }
 
 // progressViewer implements rollout status, which calls it whenever the DaemonSet has changed.

@@ -51,11 +51,8 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			picket rollout promote daemonset/web --all`),
 		ValidArgsFunction: completeDaemonSet(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := parseDaemonSetName(cmd, args)
+			name, err := parseDaemonSetName(f, cmd, args)
 			if err != nil {
-				return err
-			}
-			if name.Namespace, _, err = f.ToRawKubeConfigLoader().Namespace(); err != nil {
 				return err
 			}
 			if warning, checked := promotionWarning(cmd.Context(), f, name); warning != "" {

@@ -24,7 +24,7 @@ import (
 
 // restoreCommand is `picket restore` with its flags.
 type restoreCommand struct {
-	flags          *genericclioptions.ConfigFlags
+	factory        cmdutil.Factory
 	streams        genericiooptions.IOStreams
 	identities     []string
 	withoutSecrets bool
@@ -42,8 +42,8 @@ type restoreReport struct {
 	Objects         []backup.Result `json:"objects"`
 }
 
-func newRestoreCommand(flags *genericclioptions.ConfigFlags, streams genericiooptions.IOStreams) *cobra.Command {
-	c := &restoreCommand{flags: flags, streams: streams, output: genericclioptions.NewPrintFlags("")}
+func newRestoreCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
+	c := &restoreCommand{factory: f, streams: streams, output: genericclioptions.NewPrintFlags("")}
 	cmd := &cobra.Command{
 		Use:                   "restore (FILE | -)",
 		DisableFlagsInUseLine: true,
@@ -96,7 +96,7 @@ func (c *restoreCommand) run(ctx context.Context, path string) error {
 		}
 	}
 	objects, refused := file.Verify(secrets, !c.withoutSecrets, c.acceptChanged)
-	client, err := cmdutil.NewFactory(c.flags).RESTClient()
+	client, err := c.factory.RESTClient()
 	if err != nil {
 		return err
 	}

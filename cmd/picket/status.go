@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -53,11 +54,7 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 			if err != nil {
 				return err
 			}
-			if output.OutputFlagSpecified() {
-				err = printAs(output, status, streams.Out)
-			} else {
-				err = printStatus(status, streams.Out)
-			}
+			err = printResult(output, status, streams.Out, func(out io.Writer) error { return printStatus(status, out) })
 			if err == nil && !status.OK {
 				err = cmdutil.ErrExit
 			}
@@ -98,7 +95,7 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error)
 	if err != nil {
 		return nil, err
 	}
-	nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	nodes, err := listNodes(ctx, f)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +108,7 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error)
 			return nil, err
 		}
 	}
-	in := report.Input{Nodes: nodes.Items}
+	in := report.Input{Nodes: nodes}
 	if in.Level, err = fetchLevel(ctx, f); err != nil {
 		return nil, err
 	}

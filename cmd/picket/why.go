@@ -46,11 +46,8 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 			picket why web -o jsonpath='{range .hosts[?(@.current==false)]}{.host}{"\n"}{end}'`),
 		ValidArgsFunction: completeDaemonSet(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := parseDaemonSetName(cmd, args)
+			name, err := parseDaemonSetName(f, cmd, args)
 			if err != nil {
-				return err
-			}
-			if name.Namespace, _, err = f.ToRawKubeConfigLoader().Namespace(); err != nil {
 				return err
 			}
 			wide := *output.OutputFormat == "wide"
@@ -75,21 +72,22 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 // daemonSetAliases are the ways to write the type of a DaemonSet.
 var daemonSetAliases = []string{"ds", "daemonset", "daemonsets", "daemonset.apps", "daemonsets.apps"}
 
-// parseDaemonSetName parses "web", "ds/web" or "ds web".
-func parseDaemonSetName(cmd *cobra.Command, args []string) (types.NamespacedName, error) {
+// parseDaemonSetName parses "web", "ds/web" or "ds web", and adds the namespace that the flags select.
+func parseDaemonSetName(f cmdutil.Factory, cmd *cobra.Command, args []string) (name types.NamespacedName, err error) {
 	parts := args
 	if len(args) == 1 {
 		parts = strings.Split(args[0], "/")
 	}
 	switch {
 	case len(parts) == 1 && parts[0] != "" && !slices.Contains(daemonSetAliases, parts[0]):
-		return types.NamespacedName{Name: parts[0]}, nil
 	case len(parts) != 2 || parts[1] == "" || strings.Contains(parts[1], "/"):
-		return types.NamespacedName{}, cmdutil.UsageErrorf(cmd, "the name of one daemon set is needed")
+		return name, cmdutil.UsageErrorf(cmd, "the name of one daemon set is needed")
 	case !slices.Contains(daemonSetAliases, parts[0]):
-		return types.NamespacedName{}, cmdutil.UsageErrorf(cmd, "only daemon sets are rolled out, there is no %s of %q", cmd.Name(), parts[0])
+		return name, cmdutil.UsageErrorf(cmd, "only daemon sets are rolled out, there is no %s of %q", cmd.Name(), parts[0])
 	}
-	return types.NamespacedName{Name: parts[1]}, nil
+	name.Name = parts[len(parts)-1]
+	name.Namespace, _, err = f.ToRawKubeConfigLoader().Namespace()
+	return name, err
 }
 
 // completeDaemonSet completes "we" and "ds/we".
