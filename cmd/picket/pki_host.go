@@ -20,12 +20,15 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// hostDestination adds the options of `picket pki host`, which can keep files that are still valid.
-type hostDestination struct {
+// pkiHostCommand is `picket pki host` with its flags.
+type pkiHostCommand struct {
 	destination
-	renew       bool // replace only what has changed
+	addresses   []string
+	door        bool
+	renew       bool // replace only the files that are outdated
 	renewBefore time.Duration
 	dryRun      bool
+	output      *genericclioptions.PrintFlags
 }
 
 // hostFiles is the result of `picket pki host`, and the schema of its -o json and yaml.
@@ -45,50 +48,121 @@ type hostFiles struct {
 	dryRun bool
 }
 
+func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
+	c := &pkiHostCommand{destination: destination{warnings: streams.ErrOut}, output: genericclioptions.NewPrintFlags("")}
+	cmd := &cobra.Command{
+		Use:                   "host NAME --address=ADDRESS[,ADDRESS] --dir=DIRECTORY --out=DIRECTORY [--door=true] [--renew-before=TIME]",
+		DisableFlagsInUseLine: true,
+		Short:                 "Make the certificate of a host",
+		Long: templates.LongDesc(`
+			Make the certificate of a host, and put all that the host needs into a directory: ca.crt, host.crt, host.key and gossip.keys.
+			They belong into /etc/picket/pki on that host and nowhere else. A host takes up new ones without a restart.
+
+			NAME is the host's node.name, by default its hostname in lower case. The addresses are those that its API is reached under.
+
+			Every host may speak for itself. A door may also change objects for the whole fleet, and pass on to other hosts what its users
+			ask for, and it has all Secrets. Three or five doors are enough: give --door=false to all other hosts. One of those that is stolen
+			has only the Secrets that its pods use, and can change nothing on other hosts.
+
+			For scripts there is --renew-before. It makes files only where there are none, or where they are not what is asked for: the
+			certificate expires too soon, has other addresses, or is of another authority. -o json has "changed", and the files that changed.`),
+		Example: templates.Examples(`
+			# Make what host-01 needs
+			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01
+
+			# A host that may change nothing elsewhere, for 30 days
+			picket pki host kiosk-07 --address=10.0.7.7 --door=false --validity=720h --dir=fleet --out=hosts/kiosk-07
+
+			# Renew a certificate
+			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01 --force
+
+			# Renew it only if it has less than 30 days left
+			picket pki host host-01 --address=10.0.0.1,host-01.lan --renew-before=720h --dir=fleet --out=hosts/host-01 -o json`),
+		Args: exactlyOneName, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd, args[0], streams.Out) },
+	}
+	c.addFlags(cmd)
+	return cmd
+}
+
+func (c *pkiHostCommand) addFlags(cmd *cobra.Command) {
+	addOutput(cmd, c.output)
+	c.destination.addFlags(cmd)
+	cmd.Flags().DurationVar(&c.renewBefore, "renew-before", 0, "Replace what is there only if it has changed, or if the certificate has less time left than this, such as 720h.")
+	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "If true, change no file and only say what would change.")
+	requireDirectory(cmd, &c.out, "out", "Directory for the host's files. It is made when it is not there.")
+	// Not StringSliceVar, which reads CSV and drops everything after a line break.
+	cmd.Flags().StringArrayVar(&c.addresses, "address", nil, "IP addresses and DNS names under which the host is reached, beside its name.")
+	cmd.Flags().BoolVar(&c.door, "door", true, "If true, the host may change objects for the fleet and pass on the calls of users. Without this flag, a host that has had a certificate keeps its role.")
+	requireFlags(cmd, "address")
+}
+
+func (c *pkiHostCommand) run(cmd *cobra.Command, name string, out io.Writer) (err error) {
+	c.renew = cmd.Flags().Changed("renew-before")
+	host := pki.Host{Node: name, Validity: c.validity, Door: c.door}
+	for _, list := range c.addresses {
+		host.Addresses = append(host.Addresses, strings.Split(list, ",")...)
+	}
+	if err := checkHost(host); err != nil {
+		return err
+	}
+	if !cmd.Flags().Changed("door") {
+		if host.Door, err = c.isDoor(name); err != nil {
+			return err
+		}
+	}
+	files, err := c.issue(host, time.Now())
+	if err != nil {
+		return err
+	}
+	return printResult(c.output, files, out, files.print)
+}
+
 // isDoor returns the default of --door: the role in the host's last certificate, or true for a new host.
-func (to hostDestination) isDoor(node string) (bool, error) {
-	a, err := to.readAuthority()
+func (c *pkiHostCommand) isDoor(node string) (bool, error) {
+	a, err := c.readAuthority()
 	if err != nil {
 		return false, err
 	}
 	undecided := func(cause error) error {
 		return fmt.Errorf("cannot determine whether host %s is a door: %w: give --door=true or --door=false", node, cause)
 	}
-	door, known, err := pki.WasDoor(to.dir, to.out, node)
+	door, known, err := pki.WasDoor(c.dir, c.out, node)
 	if err != nil {
 		return false, undecided(err)
 	} else if known {
 		return door, nil
 	}
-	record := filepath.Join(to.dir, pki.FileIssued)
-	switch own, others, err := a.Unrecorded(to.dir); {
+	record := filepath.Join(c.dir, pki.FileIssued)
+	switch own, others, err := a.Unrecorded(c.dir); {
 	case err != nil:
 		return false, undecided(err)
 	case others:
 		return false, undecided(fmt.Errorf("%s does not list the certificates of the previous authority", record))
 	case own:
-		fmt.Fprintf(to.warnings, "Warning: host %s becomes a door. %s does not list all earlier certificates: if it was a plain host, add --door=false.\n", node, record)
+		fmt.Fprintf(c.warnings, "Warning: host %s becomes a door. %s does not list all earlier certificates: if it was a plain host, add --door=false.\n", node, record)
 	}
 	return true, nil
 }
 
-func pkiHost(to hostDestination, host pki.Host, now time.Time) (*hostFiles, error) {
-	a, err := to.readAuthority()
+// issue issues or renews the certificate, and writes the files that have changed.
+func (c *pkiHostCommand) issue(host pki.Host, now time.Time) (*hostFiles, error) {
+	a, err := c.readAuthority()
 	if err != nil {
 		return nil, err
 	}
-	if to.renew && to.renewBefore >= to.validity {
-		return nil, fmt.Errorf("--renew-before: a certificate that is valid for %s would be renewed every time: give less than that", to.validity)
+	if c.renew && c.renewBefore >= c.validity {
+		return nil, fmt.Errorf("--renew-before: a certificate that is valid for %s would be renewed every time: give less than that", c.validity)
 	}
-	keys, err := pki.ReadGossipKeys(filepath.Join(to.dir, pki.FileGossipKeys))
+	keys, err := pki.ReadGossipKeys(filepath.Join(c.dir, pki.FileGossipKeys))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("cannot give host %s the gossip keys: %w: copy it back from %s of any host, or, when no host has one, make it with picket pki gossip-key --first --dir=%s", host.Node, err, hostPKI, to.dir)
+		return nil, fmt.Errorf("cannot give host %s the gossip keys: %w: copy it back from %s of any host, or, when no host has one, make it with picket pki gossip-key --first --dir=%s", host.Node, err, hostPKI, c.dir)
 	} else if err != nil {
 		return nil, fmt.Errorf("cannot give host %s the gossip keys: %w", host.Node, err)
 	}
 	kit, why, fresh := pki.HostKit{CA: a.TrustedPEM(), Gossip: keys}, "", true
-	if to.renew && !to.force {
-		kit.Pair, why, err = a.RenewHost(to.out, host, to.renewBefore, now)
+	if c.renew && !c.force {
+		kit.Pair, why, err = a.RenewHost(c.out, host, c.renewBefore, now)
 		fresh = why != ""
 	} else {
 		kit.Pair, err = a.IssueHost(host, now)
@@ -100,23 +174,23 @@ func pkiHost(to hostDestination, host pki.Host, now time.Time) (*hostFiles, erro
 	if err != nil {
 		return nil, err
 	}
-	made := &hostFiles{
+	files := &hostFiles{
 		TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "HostFiles"},
-		Host:     host.Node, Fleet: a.Name(), Directory: to.out, Files: kit.Changes(to.out), Reason: why,
-		Door: host.Door, Addresses: pki.NamesIn(leaf), Expires: metav1.NewTime(leaf.NotAfter), expiry: formatExpiry(leaf, a), dryRun: to.dryRun,
+		Host:     host.Node, Fleet: a.Name(), Directory: c.out, Files: kit.Changes(c.out), Reason: why,
+		Door: host.Door, Addresses: pki.NamesIn(leaf), Expires: metav1.NewTime(leaf.NotAfter), expiry: formatExpiry(leaf, a), dryRun: c.dryRun,
 	}
-	made.Changed = len(made.Files) > 0
-	if made.Changed && !to.dryRun {
+	files.Changed = len(files.Files) > 0
+	if files.Changed && !c.dryRun {
 		if fresh {
-			if err := to.recordCertificate(a, leaf, "host", host.Node, "--address="+strings.Join(host.Addresses, ","), fmt.Sprintf("--door=%v", host.Door)); err != nil {
+			if err := c.recordCertificate(a, leaf, "host", host.Node, "--address="+strings.Join(host.Addresses, ","), fmt.Sprintf("--door=%v", host.Door)); err != nil {
 				return nil, fmt.Errorf("cannot make the files of host %s: %w", host.Node, err)
 			}
 		}
-		if err := kit.Write(to.out, to.force || to.renew); err != nil {
+		if err := kit.Write(c.out, c.force || c.renew); err != nil {
 			return nil, explainExists(fmt.Errorf("cannot make the files of host %s: %w", host.Node, err))
 		}
 	}
-	return made, nil
+	return files, nil
 }
 
 func (m *hostFiles) print(out io.Writer) error {
@@ -158,76 +232,4 @@ func hasManyDoors(dir string) bool {
 		}
 	}
 	return false
-}
-
-func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
-	out := streams.Out
-	to := hostDestination{destination: destination{warnings: streams.ErrOut}}
-	var host pki.Host
-	var addresses []string
-	output := genericclioptions.NewPrintFlags("")
-	cmd := &cobra.Command{
-		Use:                   "host NAME --address=ADDRESS[,ADDRESS] --dir=DIRECTORY --out=DIRECTORY [--door=true] [--renew-before=TIME]",
-		DisableFlagsInUseLine: true,
-		Short:                 "Make the certificate of a host",
-		Long: templates.LongDesc(`
-			Make the certificate of a host, and put all that the host needs into a directory: ca.crt, host.crt, host.key and gossip.keys.
-			They belong into /etc/picket/pki on that host and nowhere else. A host takes up new ones without a restart.
-
-			NAME is the host's node.name, by default its hostname in lower case. The addresses are those that its API is reached under.
-
-			Every host may speak for itself. A door may also change objects for the whole fleet, and pass on to other hosts what its users
-			ask for, and it has all Secrets. Three or five doors are enough: give --door=false to all other hosts. One of those that is stolen
-			has only the Secrets that its pods use, and can change nothing on other hosts.
-
-			For scripts there is --renew-before. It makes files only where there are none, or where they are not what is asked for: the
-			certificate expires too soon, has other addresses, or is of another authority. -o json has "changed", and the files that changed.`),
-		Example: templates.Examples(`
-			# Make what host-01 needs
-			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01
-
-			# A host that may change nothing elsewhere, for 30 days
-			picket pki host kiosk-07 --address=10.0.7.7 --door=false --validity=720h --dir=fleet --out=hosts/kiosk-07
-
-			# Renew a certificate
-			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01 --force
-
-			# Renew it only if it has less than 30 days left
-			picket pki host host-01 --address=10.0.0.1,host-01.lan --renew-before=720h --dir=fleet --out=hosts/host-01 -o json`),
-		Args: exactlyOneName, ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			host.Node, host.Validity = args[0], to.validity
-			to.renew = cmd.Flags().Changed("renew-before")
-			for _, list := range addresses {
-				host.Addresses = append(host.Addresses, strings.Split(list, ",")...)
-			}
-			if err := checkHost(host); err != nil {
-				return err
-			}
-			if !cmd.Flags().Changed("door") {
-				var err error
-				if host.Door, err = to.isDoor(host.Node); err != nil {
-					return err
-				}
-			}
-			made, err := pkiHost(to, host, time.Now())
-			if err != nil {
-				return err
-			}
-			if output.OutputFlagSpecified() {
-				return printAs(output, made, out)
-			}
-			return made.print(out)
-		},
-	}
-	addOutput(cmd, output)
-	to.addFlags(cmd)
-	cmd.Flags().DurationVar(&to.renewBefore, "renew-before", 0, "Replace what is there only if it has changed, or if the certificate has less time left than this, such as 720h.")
-	cmd.Flags().BoolVar(&to.dryRun, "dry-run", false, "If true, change no file and only say what would change.")
-	requireDirectory(cmd, &to.out, "out", "Directory for the host's files. It is made when it is not there.")
-	// Not StringSliceVar, which reads CSV and drops everything after a line break.
-	cmd.Flags().StringArrayVar(&addresses, "address", nil, "IP addresses and DNS names under which the host is reached, beside its name.")
-	cmd.Flags().BoolVar(&host.Door, "door", true, "If true, the host may change objects for the fleet and pass on the calls of users. Without this flag, a host that has had a certificate keeps its role.")
-	requireFlags(cmd, "address")
-	return cmd
 }

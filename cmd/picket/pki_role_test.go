@@ -44,7 +44,7 @@ func TestReissuedCertificateKeepsTheRole(t *testing.T) {
 // The directories of the first release have no record.
 func TestGuessedRoleIsAWarning(t *testing.T) {
 	var warnings strings.Builder
-	to := hostDestination{destination: destination{dir: t.TempDir(), out: t.TempDir(), validity: time.Hour, warnings: &warnings}}
+	to := pkiHostCommand{destination: destination{dir: t.TempDir(), out: t.TempDir(), validity: time.Hour, warnings: &warnings}}
 	mustPicket(t, "pki", "init", "--dir", to.dir)
 	if door, err := to.isDoor("host-07"); !door || err != nil || warnings.Len() > 0 {
 		t.Errorf("a new host: door is %t, %v, %s", door, err, &warnings)

@@ -201,7 +201,7 @@ func TestRotateCAWithoutTheOldKey(t *testing.T) {
 			t.Errorf("%q lacks %q", c.Commands[i], want)
 		}
 	}
-	to := hostDestination{destination: destination{dir: next, out: t.TempDir(), validity: time.Hour}}
+	to := pkiHostCommand{destination: destination{dir: next, out: t.TempDir(), validity: time.Hour}}
 	if door, err := to.isDoor("host-02"); err == nil {
 		t.Errorf("the role of host-02 is guessed: door is %t", door)
 	}
