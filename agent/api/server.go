@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/version"
 
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/internal/release"
@@ -102,7 +103,7 @@ type Server struct {
 	http    *http.Server
 	healthz func() error
 	readyz  func() error
-	version release.Info
+	version version.Info
 	partial func(resource schema.GroupResource) string // Options.Partial
 
 	hosts      *hostClient

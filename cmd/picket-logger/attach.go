@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -198,10 +199,7 @@ func (l *attachClient) send(message []byte, timeout time.Duration) error {
 		_, failed = syscall.SendmsgN(int(fd), message, nil, nil, syscall.MSG_DONTWAIT|syscall.MSG_NOSIGNAL)
 		return failed != syscall.EAGAIN || timeout == 0
 	})
-	if err == nil {
-		err = failed
-	}
-	return err
+	return cmp.Or(err, failed)
 }
 
 // close disconnects all clients; they can still read what was sent. The agent removes the socket's file, because another logger may

@@ -26,11 +26,6 @@ type compressor struct {
 	child   *os.Process
 }
 
-func (p *compressor) init(l *logFile) {
-	p.log = l
-	p.work = make(chan struct{}, 1)
-}
-
 // wake makes the compressor check for work. Its goroutine starts with the first rotation, because most logs never rotate.
 func (p *compressor) wake() {
 	p.start.Do(func() { p.running.Go(p.run) })

@@ -34,17 +34,15 @@ func copyLines(r io.Reader, log *logFile, s stream) {
 		log.Lock()
 		log.updateTime()
 		rest = writeLines(rest, log, s)
-		if err != nil {
-			if len(rest) > 0 {
-				log.addRecord(s, tagPartial, rest)
-				log.lines++
-			}
-			log.flush()
-			log.Unlock()
-			return
+		if err != nil && len(rest) > 0 {
+			log.addRecord(s, tagPartial, rest)
+			log.lines++
 		}
 		log.flush()
 		log.Unlock()
+		if err != nil {
+			return
+		}
 		held = copy(buf, rest)
 	}
 }
@@ -56,11 +54,8 @@ func writeLines(data []byte, log *logFile, s stream) []byte {
 		if end < 0 {
 			break
 		}
-		line := data[:end]
+		line := bytes.TrimSuffix(data[:end], []byte("\r"))
 		data = data[end+1:]
-		if len(line) > 0 && line[len(line)-1] == '\r' {
-			line = line[:len(line)-1]
-		}
 		log.addRecord(s, tagFull, splitLongLine(line, log, s))
 	}
 	if len(data) == maxLine+1 && data[maxLine] == '\r' {

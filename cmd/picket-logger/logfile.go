@@ -51,7 +51,7 @@ type logFile struct {
 // newLogFile opens the file if possible. The container starts even if it is not.
 func newLogFile(path string, maxSize int64, maxFiles int) *logFile {
 	l := &logFile{path: path, maxSize: maxSize, maxFiles: maxFiles, buffer: make([]byte, 0, bufferSize)}
-	l.compressor.init(l)
+	l.compressor = compressor{log: l, work: make(chan struct{}, 1)}
 	l.Lock()
 	defer l.Unlock()
 	_ = l.open() // flush tries again, and counts
@@ -193,7 +193,7 @@ func (l *logFile) write(data []byte) error {
 func (l *logFile) dropQueued(err error) {
 	if l.dropErr == nil {
 		l.dropErr = err
-		if in := (*fs.PathError)(nil); errors.As(err, &in) {
+		if in, ok := errors.AsType[*fs.PathError](err); ok {
 			l.dropErr = in.Err // the reader knows the path
 		}
 		time.AfterFunc(retryAfter, l.retryDropNotice)

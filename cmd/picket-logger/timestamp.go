@@ -31,7 +31,7 @@ func (c *timestamper) set(now time.Time) {
 func (c *timestamper) appendRecord(out []byte, s stream, tag byte, text []byte) []byte {
 	if second := c.nanos / int64(time.Second); second != c.second || c.head[0] == 0 {
 		c.second = second
-		time.Unix(second, 0).UTC().AppendFormat(c.head[:0], "2006-01-02T15:04:05.000000000Z stdout F ")
+		time.Unix(second, 0).UTC().AppendFormat(c.head[:0], recordHead)
 	}
 	n := c.nanos % int64(time.Second)
 	for i := stampLen - 2; i >= secondLen; i-- {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -66,12 +65,7 @@ func newBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 				return err
 			}
 			isSecret := func(o backup.Object) bool { return strings.HasPrefix(o.Key, manifest.KindSecret+"/") }
-			var secrets []backup.Object
-			for _, o := range file.Objects {
-				if isSecret(o) {
-					secrets = append(secrets, o)
-				}
-			}
+			secrets := slices.DeleteFunc(slices.Clone(file.Objects), func(o backup.Object) bool { return !isSecret(o) })
 			file.Objects = slices.DeleteFunc(file.Objects, isSecret)
 			saved := secrets
 			if withoutSecrets {
@@ -138,23 +132,19 @@ func explainNotFound(err error) error {
 
 // saveBackup writes a file that only its owner can read. An existing file is replaced atomically.
 func saveBackup(path string, b backup.File, out io.Writer) error {
+	text, err := json.MarshalIndent(b, "", "  ")
+	if err != nil {
+		return err
+	}
+	text = append(text, '\n')
 	if path == "-" {
-		return encodeBackup(b, out)
+		_, err := out.Write(text)
+		return err
 	}
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is no file: - writes to stdout", path)
 	}
-	var text bytes.Buffer
-	if err := encodeBackup(b, &text); err != nil {
-		return err
-	}
-	return file.Replace(path, text.Bytes(), 0o600)
-}
-
-func encodeBackup(b backup.File, to io.Writer) error {
-	encoder := json.NewEncoder(to)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(b)
+	return file.Replace(path, text, 0o600)
 }
 
 func exactlyOneFile(cmd *cobra.Command, args []string) error {

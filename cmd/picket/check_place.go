@@ -36,7 +36,7 @@ func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) 
 	if c.nodeLabels != nil {
 		labels := map[string]string{corev1.LabelOSStable: "linux", corev1.LabelArchStable: goruntime.GOARCH}
 		maps.Copy(labels, c.nodeLabels)
-		return &checkTarget{nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "such a host", Labels: labels}}}}, nil
+		return &checkTarget{nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "such a host", Labels: labels}}}, existing: map[manifest.Ref]bool{}}, nil
 	}
 	client, err := c.factory.KubernetesClientSet()
 	if err != nil {
@@ -45,8 +45,7 @@ func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) 
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
-	var request *url.Error
-	if errors.As(err, &request) {
+	if request, ok := errors.AsType[*url.Error](err); ok {
 		err = request.Err // the request's URL does not help users
 	}
 	if err != nil {
@@ -59,9 +58,7 @@ func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) 
 func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.CheckedFile, t *checkTarget) error {
 	for _, f := range files {
 		for _, obj := range f.File.Objects {
-			if t.existing != nil {
-				t.existing[manifest.RefOf(obj)] = true
-			}
+			t.existing[manifest.RefOf(obj)] = true
 		}
 	}
 	for i, f := range files {

@@ -78,9 +78,9 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 
 // mustFind returns a built-in command. It panics if an upgrade of kubectl has removed the command, which every test then shows.
 func mustFind(root *cobra.Command, path ...string) *cobra.Command {
-	cmd, _, err := root.Find(path)
-	if err != nil {
-		panic(err)
+	cmd, unknown, err := root.Find(path)
+	if err != nil || len(unknown) > 0 {
+		panic("there is no command " + strings.Join(path, " "))
 	}
 	return cmd
 }

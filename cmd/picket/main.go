@@ -1,5 +1,5 @@
 // Command picket is the command line of a picket fleet: kubectl's own commands, which talk to the agent of this host through its unix
-// socket, or to any host's with a kubeconfig. Each of picket's own commands has a file or two, which is why there are more than 30.
+// socket, or to any host's with a kubeconfig.
 package main
 
 import (

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/util/validation"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
@@ -117,7 +116,7 @@ func requireFlags(cmd *cobra.Command, names ...string) {
 	next := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range names {
-			if f := cmd.Flags().Lookup(name); isEmptyFlag(f) {
+			if f := cmd.Flags().Lookup(name); f.Value.String() == "" || f.Value.String() == "[]" {
 				return cmdutil.UsageErrorf(cmd, "--%s is needed: %s", name, f.Usage)
 			}
 		}
@@ -126,9 +125,4 @@ func requireFlags(cmd *cobra.Command, names ...string) {
 		}
 		return nil
 	}
-}
-
-func isEmptyFlag(f *pflag.Flag) bool {
-	text := f.Value.String()
-	return text == "" || text == "[]"
 }

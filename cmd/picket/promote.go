@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -132,10 +133,7 @@ func promoteWave(ctx context.Context, f cmdutil.Factory, name types.NamespacedNa
 	if err != nil {
 		return "", err
 	}
-	answer, err := result.Raw()
-	if err != nil {
-		return "", err
-	}
+	answer, _ := result.Raw() // its error was checked above
 	var status metav1.Status
 	if err := json.Unmarshal(answer, &status); err != nil {
 		return "", fmt.Errorf("cannot read the answer: %w", err)
@@ -145,10 +143,5 @@ func promoteWave(ctx context.Context, f cmdutil.Factory, name types.NamespacedNa
 
 // inLastWave reports whether all waves but the last are done.
 func inLastWave(waves []daemonset.WhyWave) bool {
-	for i, w := range waves {
-		if i < len(waves)-1 && w.State != daemonset.WaveDone {
-			return false
-		}
-	}
-	return len(waves) > 0
+	return len(waves) > 0 && !slices.ContainsFunc(waves[:len(waves)-1], func(w daemonset.WhyWave) bool { return w.State != daemonset.WaveDone })
 }

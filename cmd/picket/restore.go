@@ -159,12 +159,7 @@ const maxBatchBytes = 1 << 20
 // splitBatches divides the objects into requests. DaemonSets come last: their pods need the other objects.
 func splitBatches(objects []backup.Object) [][]backup.Object {
 	isDaemonSet := func(o backup.Object) bool { return strings.HasPrefix(o.Key, manifest.KindDaemonSet+"/") }
-	var last []backup.Object
-	for _, o := range objects {
-		if isDaemonSet(o) {
-			last = append(last, o)
-		}
-	}
+	last := slices.DeleteFunc(slices.Clone(objects), func(o backup.Object) bool { return !isDaemonSet(o) })
 	var all [][]backup.Object
 	size := maxBatchBytes
 	for _, o := range append(slices.DeleteFunc(slices.Clone(objects), isDaemonSet), last...) {

@@ -148,21 +148,14 @@ func fetchWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName)
 	return &why, nil
 }
 
-// podReadTimeout limits each request to a pod's own host, which may be the reason for the problem.
-const podReadTimeout = 2 * time.Second
-
 // podReader implements report.Pods.
 type podReader struct{ client kubernetes.Interface }
 
-func (r podReader) Pod(namespace, name string) (*corev1.Pod, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
-	defer cancel()
+func (r podReader) Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error) {
 	return r.client.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 }
 
-func (r podReader) Log(pod *corev1.Pod, options corev1.PodLogOptions) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
-	defer cancel()
+func (r podReader) Log(ctx context.Context, pod *corev1.Pod, options corev1.PodLogOptions) ([]byte, error) {
 	result := r.client.CoreV1().Pods(pod.Namespace).GetLogs(pod.Name, &options).Do(ctx)
 	if err := result.Error(); err != nil {
 		return nil, err

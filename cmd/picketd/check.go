@@ -75,23 +75,12 @@ func (c *checkResult) checkConfig(s *configSource) {
 	for _, text := range l.warnings {
 		c.addWarning("warning: " + text)
 	}
-	if err := l.config.CheckCertificates(); err != nil {
-		c.addError(err.Error())
-	}
-	if err := l.config.CheckGossipKeys(); err != nil {
-		c.addError(err.Error())
-	}
-	if err := l.config.CheckWebConfig(); err != nil {
-		c.addError(err.Error())
-	}
-	if err := l.config.CheckDashboard(); err != nil {
-		c.addError(err.Error())
-	}
-	if err := l.config.CheckStateKey(); err != nil {
-		c.addError(err.Error())
-	}
-	if err := l.config.CheckCNIConf(); err != nil {
-		c.addError(err.Error())
+	for _, check := range []func() error{
+		l.config.CheckCertificates, l.config.CheckGossipKeys, l.config.CheckWebConfig, l.config.CheckDashboard, l.config.CheckStateKey, l.config.CheckCNIConf,
+	} {
+		if err := check(); err != nil {
+			c.addError(err.Error())
+		}
 	}
 	if file.path != "" && len(bytes.TrimSpace(file.data)) == 0 {
 		c.addWarning("warning: " + file.path + " is empty: an agent that runs goes on with what the file held before, until picketd is started anew or told to reload")

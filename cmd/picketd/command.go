@@ -87,8 +87,6 @@ manifests that picket does not honour. With -o json all of it is one JSON object
 		},
 	}
 	checkCommand.Flags().StringVarP(&output, "output", "o", "", "json, for scripts")
-	root.AddCommand(checkCommand)
-	root.AddCommand(newReloadCommand())
-	root.AddCommand(newUninstallCommand(source, p), newManCommand(root))
+	root.AddCommand(checkCommand, newReloadCommand(), newUninstallCommand(source, p), newManCommand(root))
 	return root
 }

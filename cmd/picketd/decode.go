@@ -252,8 +252,8 @@ func describeNode(n *yaml.Node) string {
 }
 
 func fieldNamed(t reflect.Type, name string) (reflect.StructField, bool) {
-	for i := range t.NumField() {
-		if f := t.Field(i); f.Tag.Get("yaml") == name && name != "-" {
+	for f := range t.Fields() {
+		if f.Tag.Get("yaml") == name && name != "-" {
 			return f, true
 		}
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // collectOften starts a garbage collection when the heap has grown by half, not only when it has doubled. The agent is mostly idle,
-// on hosts whose memory is needed by others: a smaller resident set is worth a little CPU time. GOGC overrides it.
+// and the pods need the memory: a smaller resident set is worth a little CPU time. GOGC overrides it.
 func collectOften() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(50)
@@ -18,7 +18,7 @@ func collectOften() {
 // returnEvery is how often returnMemory checks whether a burst of work has ended.
 const returnEvery = 10 * time.Second
 
-// burst is how many bytes the agent allocates between two checks, at least, if it has worked. An idle one allocates less.
+// burst is the allocation in bytes between two checks from which the agent counts as busy.
 const burst = 2 << 20
 
 // returnMemory returns free memory to the host, because Go keeps it for a long time. That costs a garbage collection, so it is done only

@@ -157,8 +157,7 @@ func readFile(path string) ([]byte, error) {
 
 // fileError returns the error in the form of all problems: the file, then what is wrong.
 func fileError(path string, err error) error {
-	var pathErr *fs.PathError
-	if errors.As(err, &pathErr) {
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pathErr.Err
 	}
 	return fmt.Errorf("%s: cannot be read: %w", path, err)
@@ -329,9 +328,7 @@ func (s *configSource) locateProblem(c fileContent, doc document, p agent.Proble
 			return out
 		}
 	}
-	if out.line = doc.lines[p.Key]; out.line == 0 {
-		out.line = doc.lines[name]
-	}
+	out.line = cmp.Or(doc.lines[p.Key], doc.lines[name])
 	return out
 }
 

@@ -12,7 +12,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -43,8 +42,8 @@ func (r *Refusal) Error() string { return r.Message }
 
 // hasCode reports whether the API answered with this HTTP status.
 func hasCode(err error, code int) bool {
-	var r *Refusal
-	return errors.As(err, &r) && r.Code == code
+	r, ok := errors.AsType[*Refusal](err)
+	return ok && r.Code == code
 }
 
 // request is an API request. The default method is GET.
@@ -157,22 +156,15 @@ func daemonSetPath(namespace, name string) string {
 	return "/apis/apps/v1/namespaces/" + namespace + "/daemonsets/" + name
 }
 
-// podReadTimeout limits each request to a pod's own host, which may be the reason for the problem.
-const podReadTimeout = 2 * time.Second
-
 // podReader implements report.Pods.
 type podReader struct{ api API }
 
-func (r podReader) Pod(namespace, name string) (*corev1.Pod, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
-	defer cancel()
+func (r podReader) Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error) {
 	pod := &corev1.Pod{}
 	return pod, r.api.get(ctx, podPath(namespace, name), nil, pod)
 }
 
-func (r podReader) Log(pod *corev1.Pod, options corev1.PodLogOptions) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
-	defer cancel()
+func (r podReader) Log(ctx context.Context, pod *corev1.Pod, options corev1.PodLogOptions) ([]byte, error) {
 	query := url.Values{
 		"container": {options.Container}, "previous": {strconv.FormatBool(options.Previous)},
 		"tailLines": {strconv.FormatInt(*options.TailLines, 10)}, "limitBytes": {strconv.FormatInt(*options.LimitBytes, 10)},

@@ -264,8 +264,7 @@ func (s *Server) jsonHandler(get func(user, *http.Request) (any, error)) http.Ha
 // writeError sends an error with the API's status code, or with 502 if the API was unreachable.
 func writeError(w http.ResponseWriter, err error) {
 	code := http.StatusBadGateway
-	var r *Refusal
-	if errors.As(err, &r) && r.Code >= 400 {
+	if r, ok := errors.AsType[*Refusal](err); ok && r.Code >= 400 {
 		code = r.Code
 	}
 	http.Error(w, err.Error(), code)

@@ -5,6 +5,8 @@ import (
 	goruntime "runtime"
 	"runtime/debug"
 	"strings"
+
+	"k8s.io/apimachinery/pkg/version"
 )
 
 // Version returns the version of picket: stamped if the linker has set it, as the Makefile does, or else the module's version.
@@ -18,24 +20,11 @@ func Version(stamped string) string {
 	return stamped
 }
 
-// Info is the response of /version.
-type Info struct {
-	Major        string `json:"major"`
-	Minor        string `json:"minor"`
-	GitVersion   string `json:"gitVersion"`
-	GitCommit    string `json:"gitCommit"`
-	GitTreeState string `json:"gitTreeState"`
-	BuildDate    string `json:"buildDate"`
-	GoVersion    string `json:"goVersion"`
-	Compiler     string `json:"compiler"`
-	Platform     string `json:"platform"`
-}
-
 // Kubernetes returns the Kubernetes version whose API types are served, with picket's own as build metadata
 // ("v1.37.2+picket.0.1.0"). kubectl compares minor versions and warns when they are far apart.
-func Kubernetes(picket string) Info {
+func Kubernetes(picket string) version.Info {
 	minor, patch := kubernetesVersion()
-	return Info{
+	return version.Info{
 		Major: "1", Minor: minor, GitVersion: "v1." + minor + "." + patch + "+picket." + sanitizeMetadata(strings.TrimPrefix(picket, "v")),
 		GoVersion: goruntime.Version(), Compiler: goruntime.Compiler, Platform: goruntime.GOOS + "/" + goruntime.GOARCH,
 	}

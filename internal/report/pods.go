@@ -2,9 +2,11 @@ package report
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -15,9 +17,12 @@ import (
 // hosts do not send them to each other.
 type Pods interface {
 	// Pod returns a pod as its own host reports it.
-	Pod(namespace, name string) (*corev1.Pod, error)
-	Log(pod *corev1.Pod, options corev1.PodLogOptions) ([]byte, error)
+	Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error)
+	Log(ctx context.Context, pod *corev1.Pod, options corev1.PodLogOptions) ([]byte, error)
 }
+
+// podReadTimeout limits each request to a pod's own host, which may be the reason for the problem.
+const podReadTimeout = 2 * time.Second
 
 // Diagnosis is what a pod's own host knows about its problem.
 type Diagnosis struct {
@@ -27,7 +32,9 @@ type Diagnosis struct {
 
 // Diagnose requests a pod and explains its problem.
 func Diagnose(pods Pods, namespace, name string) Diagnosis {
-	pod, err := pods.Pod(namespace, name)
+	ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
+	defer cancel()
+	pod, err := pods.Pod(ctx, namespace, name)
 	if err != nil {
 		return Diagnosis{} // the caller keeps the truncated reason
 	}
@@ -88,7 +95,9 @@ func lastOutput(pods Pods, pod *corev1.Pod, log corev1.PodLogOptions, exit *core
 	}
 	for _, lines := range []int64{1, 10} { // one line first, because the limit cuts off the end; more if that line is empty
 		log.TailLines, log.LimitBytes = &lines, new(int64(maxLogBytes))
-		text, err := pods.Log(pod, log)
+		ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
+		text, err := pods.Log(ctx, pod, log)
+		cancel()
 		if err != nil {
 			return ", cannot read its log: " + quoteOutput(err.Error())
 		}

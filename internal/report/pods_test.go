@@ -1,6 +1,7 @@
 package report
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -14,9 +15,11 @@ import (
 // logs serves the logs of containers by "name" and "name previous". Reading any other log is forbidden.
 type logs map[string]string
 
-func (logs) Pod(string, string) (*corev1.Pod, error) { return nil, errors.New("unreachable") }
+func (logs) Pod(context.Context, string, string) (*corev1.Pod, error) {
+	return nil, errors.New("unreachable")
+}
 
-func (l logs) Log(_ *corev1.Pod, o corev1.PodLogOptions) ([]byte, error) {
+func (l logs) Log(_ context.Context, _ *corev1.Pod, o corev1.PodLogOptions) ([]byte, error) {
 	if o.Previous {
 		o.Container += " previous"
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
+	"k8s.io/utils/ptr"
 )
 
 // Supply is the total amount of a resource, and the free part of it. It is unknown if Total is 0.
@@ -38,12 +39,7 @@ func memorySupply(proc string) Supply {
 	if err != nil {
 		return Supply{}
 	}
-	bytes := func(n *uint64) int64 {
-		if n == nil {
-			return 0
-		}
-		return int64(*n)
-	}
+	bytes := func(n *uint64) int64 { return int64(ptr.Deref(n, 0)) }
 	return Supply{Total: bytes(m.MemTotalBytes), Free: bytes(m.MemFreeBytes) + bytes(m.InactiveFileBytes)}
 }
 
