@@ -126,7 +126,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	a.metrics = metrics.New(registry, cfg.Version, a.snapshot)
-	a.loop.rollout.ObservePlan = a.metrics.Planned
+	a.loop.rollout.ObservePlan = a.metrics.ObservePlan
 	if err := a.openListeners(); err != nil {
 		return nil, err
 	}

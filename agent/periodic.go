@@ -140,7 +140,7 @@ func (k *housekeeper) imageGCTask() periodicTask {
 			return nil
 		}
 		c, err := k.collectImages(ctx)
-		k.metrics.Collected(c)
+		k.metrics.ObserveImageGC(c)
 		k.recordCollection(c, err, failed)
 		if failed && !isGCPostponed(err) {
 			k.loop.hosts.ReportProblem(ctx, nodes.ConditionImageGC, "ImageGCFailed", nodes.MessageOf(err))

@@ -74,7 +74,7 @@ func (c Config) saveCopy() error {
 
 // Reloaded records that the configuration was read again. err is the reason if it was refused.
 func (a *Agent) Reloaded(err error) {
-	a.metrics.Reloaded(err)
+	a.metrics.ObserveReload(err)
 	ctx, cancel := context.WithTimeout(context.Background(), stuckAfter)
 	defer cancel()
 	if err == nil {

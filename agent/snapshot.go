@@ -76,7 +76,7 @@ func (a *Agent) kubernetesMetrics() metrics.Kubernetes {
 // liveChecks returns the checks that fail when only a restart of the agent helps.
 func (a *Agent) liveChecks() []metrics.Check {
 	last := func() time.Time { return a.loop.StartedAt.Add(time.Duration(a.loop.lastRound.Load())) }
-	return []metrics.Check{metrics.TurnedWithin(stuckAfter, last, a.loop.Now)}
+	return []metrics.Check{metrics.LoopCheck(stuckAfter, last, a.loop.Now)}
 }
 
 // readyChecks returns the checks that fail while this host cannot run pods or save changes.
@@ -112,7 +112,7 @@ func checkWritableDir(dir string) error {
 // combineChecks joins the errors of all checks, for the API's own /healthz and /readyz.
 func combineChecks(checks []metrics.Check) func() error {
 	return func() error {
-		ctx, cancel := context.WithTimeout(context.Background(), metrics.CheckLimit)
+		ctx, cancel := context.WithTimeout(context.Background(), metrics.CheckTimeout)
 		defer cancel()
 		var errs []error
 		for _, c := range checks {

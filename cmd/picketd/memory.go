@@ -7,24 +7,24 @@ import (
 	"time"
 )
 
-// collectOften starts a garbage collection when the heap has grown by half, not only when it has doubled. The agent is mostly idle,
+// tuneGC starts a garbage collection when the heap has grown by half, not only when it has doubled. The agent is mostly idle,
 // and the pods need the memory: a smaller resident set is worth a little CPU time. GOGC overrides it.
-func collectOften() {
+func tuneGC() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(50)
 	}
 }
 
-// returnEvery is how often returnMemory checks whether a burst of work has ended.
-const returnEvery = 10 * time.Second
+// memoryCheckInterval is how often returnMemory checks whether a burst of work has ended.
+const memoryCheckInterval = 10 * time.Second
 
-// burst is the allocation in bytes between two checks from which the agent counts as busy.
-const burst = 2 << 20
+// burstBytes is the allocation in bytes between two checks from which the agent counts as busy.
+const burstBytes = 2 << 20
 
 // returnMemory returns free memory to the host, because Go keeps it for a long time. That costs a garbage collection, so it is done only
 // after a burst of work, such as the start. It returns when done is closed.
 func returnMemory(done <-chan struct{}) {
-	tick := time.NewTicker(returnEvery)
+	tick := time.NewTicker(memoryCheckInterval)
 	defer tick.Stop()
 	allocated := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	for last, worked := uint64(0), false; ; {
@@ -35,7 +35,7 @@ func returnMemory(done <-chan struct{}) {
 		}
 		metrics.Read(allocated)
 		now := allocated[0].Value.Uint64()
-		works := now-last >= burst
+		works := now-last >= burstBytes
 		if worked && !works {
 			debug.FreeOSMemory()
 		}

@@ -24,10 +24,10 @@ func TestMemoryIsReturned(t *testing.T) {
 			{"its end", false, true},
 		} {
 			if c.works {
-				work = make([]byte, burst)
+				work = make([]byte, burstBytes)
 			}
 			collected := collections()
-			time.Sleep(returnEvery)
+			time.Sleep(memoryCheckInterval)
 			synctest.Wait()
 			if freed := collections() > collected; freed != c.freed {
 				t.Errorf("after %s: free memory is returned: %t", c.what, freed)

@@ -32,7 +32,7 @@ func serve(s *configSource, p process) error {
 		logs.Warn(text)
 	}
 	limitProcessors()
-	collectOften()
+	tuneGC()
 	l.config.Logger, l.config.Text = logs.Logger, first.data
 	err = newSupervisor(s, p, logs, notify, first).run(l.config)
 	if err != nil && !errors.Is(err, agent.ErrLeft) {

@@ -37,8 +37,8 @@ func newDiscoveryHandler(members func() cluster.Snapshot, node nodeByName, targe
 	})
 }
 
-// targets returns the metrics listener of every host of the fleet that others can scrape, also of hosts that are down.
-func targets(members []cluster.Member, node nodeByName) ([]targetGroup, error) {
+// scrapeTargets returns the metrics listener of every host of the fleet that others can scrape, also of hosts that are down.
+func scrapeTargets(members []cluster.Member, node nodeByName) ([]targetGroup, error) {
 	list := []targetGroup{}
 	for _, m := range members {
 		switch memberState(m) {
@@ -65,7 +65,7 @@ func targets(members []cluster.Member, node nodeByName) ([]targetGroup, error) {
 // kubernetesTargets returns each host as the exporters of a Kubernetes cluster, with the job names that alerts and dashboards for those
 // ask for. What belongs to no host is scraped from one of them, the first that is heard and has the release of this one.
 func kubernetesTargets(members []cluster.Member, node nodeByName, self string) ([]targetGroup, error) {
-	hosts, err := targets(members, node)
+	hosts, err := scrapeTargets(members, node)
 	own := node(self)
 	if err != nil || own == nil {
 		return nil, cmp.Or(err, errors.New("this agent has just started and does not know its own host yet"))
@@ -78,16 +78,16 @@ func kubernetesTargets(members []cluster.Member, node nodeByName, self string) (
 	for _, host := range hosts {
 		name := host.Labels["instance"]
 		if !told && alive[name] && node(name).Status.NodeInfo.KubeletVersion == own.Status.NodeInfo.KubeletVersion {
-			list, told = append(list, host.as("kube-state-metrics", "/metrics/fleet", map[string]string{"instance": "fleet"})), true
+			list, told = append(list, host.withJob("kube-state-metrics", "/metrics/fleet", map[string]string{"instance": "fleet"})), true
 		}
-		list = append(list, host.as("kube-state-metrics", "/metrics/state", host.Labels), host.as("cadvisor", "/metrics/cadvisor", host.Labels),
-			host.as("kubelet", "/metrics/resource", host.Labels))
+		list = append(list, host.withJob("kube-state-metrics", "/metrics/state", host.Labels), host.withJob("cadvisor", "/metrics/cadvisor", host.Labels),
+			host.withJob("kubelet", "/metrics/resource", host.Labels))
 	}
 	return list, nil
 }
 
-// as returns the same targets at another path, with the label job.
-func (g targetGroup) as(job, path string, labels map[string]string) targetGroup {
+// withJob returns the same targets at another path, with the label job.
+func (g targetGroup) withJob(job, path string, labels map[string]string) targetGroup {
 	labels = maps.Clone(labels)
 	labels["job"], labels["__metrics_path__"], labels["metrics_path"] = job, path, path
 	return targetGroup{g.Targets, labels}

@@ -8,9 +8,9 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// gossipFigures are the metrics of gossip: this host's own queues and refusals, and what memberlist measures (cluster.GossipStats).
-var gossipFigures = []fleetFigure{
-	level("picket_gossip_health_score", "How much this host doubts itself: 0 is healthy. Alert when it stays above 0: it is overloaded, or its network loses packets.", func(s *Fleet) int { return s.Membership.HealthScore }),
+// gossipFamilies are the metrics of gossip: this host's own queues and refusals, and what memberlist measures (cluster.GossipStats).
+var gossipFamilies = []fleetFamily{
+	fleetGauge("picket_gossip_health_score", "How much this host doubts itself: 0 is healthy. Alert when it stays above 0: it is overloaded, or its network loses packets.", func(s *Fleet) int { return s.Membership.HealthScore }),
 	{
 		"picket_gossip_queued_broadcasts", "Broadcasts that wait for a packet. Alert when it stays in the thousands.", prometheus.GaugeValue,
 		[]string{"of"},
@@ -19,12 +19,12 @@ var gossipFigures = []fleetFigure{
 			put(float64(s.Membership.Gossip.Queued), "memberlist")
 		},
 	},
-	total("picket_gossip_oversize_broadcasts_total", "Broadcasts that fit into no packet and were refused. Alert on any: it is a defect.", func(s *Fleet) uint64 { return s.Membership.RefusedOversize }),
-	total("picket_gossip_dropped_broadcasts_total", "Broadcasts that made room for others. Alert when it grows.", func(s *Fleet) uint64 { return s.Membership.DroppedQueued }),
-	total("picket_gossip_messages_total", "Messages of other hosts.", func(s *Fleet) uint64 { return s.Membership.Received }),
-	total("picket_gossip_dropped_messages_total", "Messages of other hosts that nobody took in time. Alert when it grows: this host is overloaded.", func(s *Fleet) uint64 { return s.Membership.DroppedReceived }),
-	total("picket_gossip_malformed_messages_total", "Messages of other hosts that could not be read. Alert when it grows.", func(s *Fleet) uint64 { return s.Membership.Malformed }),
-	total("picket_gossip_refused_traffic_total", "Packets and streams with another cluster's name or key, cut off, or made to do harm. Alert when it grows: a stale key, or a stranger.", func(s *Fleet) uint64 { return s.Membership.RefusedTraffic }),
+	fleetCounter("picket_gossip_oversize_broadcasts_total", "Broadcasts that fit into no packet and were refused. Alert on any: it is a defect.", func(s *Fleet) uint64 { return s.Membership.RefusedOversize }),
+	fleetCounter("picket_gossip_dropped_broadcasts_total", "Broadcasts that made room for others. Alert when it grows.", func(s *Fleet) uint64 { return s.Membership.DroppedQueued }),
+	fleetCounter("picket_gossip_messages_total", "Messages of other hosts.", func(s *Fleet) uint64 { return s.Membership.Received }),
+	fleetCounter("picket_gossip_dropped_messages_total", "Messages of other hosts that nobody took in time. Alert when it grows: this host is overloaded.", func(s *Fleet) uint64 { return s.Membership.DroppedReceived }),
+	fleetCounter("picket_gossip_malformed_messages_total", "Messages of other hosts that could not be read. Alert when it grows.", func(s *Fleet) uint64 { return s.Membership.Malformed }),
+	fleetCounter("picket_gossip_refused_traffic_total", "Packets and streams with another cluster's name or key, cut off, or made to do harm. Alert when it grows: a stale key, or a stranger.", func(s *Fleet) uint64 { return s.Membership.RefusedTraffic }),
 	{
 		"picket_gossip_key_info", "Fingerprints of this host's gossip keys, the primary one encrypts; always 1. Alert when hosts have different ones for long.", prometheus.GaugeValue,
 		[]string{"fingerprint", "primary"},
@@ -34,9 +34,9 @@ var gossipFigures = []fleetFigure{
 			}
 		},
 	},
-	level("picket_gossip_other_keys_members", "Hosts that are heard and had other gossip keys than this one when they last compared. Alert when it lasts longer than a rotation.", func(s *Fleet) int { return s.otherKeys() }),
-	total("picket_gossip_key_errors_total", "Files of gossip keys that could not be used; the keys of before stayed. Alert on any.", func(s *Fleet) uint64 { return s.Membership.KeyErrors }),
-	total("picket_gossip_stream_sent_bytes_total", "Bytes that memberlist sent over TCP, for push/pulls and long messages.", func(s *Fleet) uint64 { return s.Membership.Gossip.StreamBytesSent }),
+	fleetGauge("picket_gossip_other_keys_members", "Hosts that are heard and had other gossip keys than this one when they last compared. Alert when it lasts longer than a rotation.", func(s *Fleet) int { return s.countOtherKeys() }),
+	fleetCounter("picket_gossip_key_errors_total", "Files of gossip keys that could not be used; the keys of before stayed. Alert on any.", func(s *Fleet) uint64 { return s.Membership.KeyErrors }),
+	fleetCounter("picket_gossip_stream_sent_bytes_total", "Bytes that memberlist sent over TCP, for push/pulls and long messages.", func(s *Fleet) uint64 { return s.Membership.Gossip.StreamBytesSent }),
 	{
 		"picket_gossip_streams_total", "TCP connections of memberlist: those opened for a push/pull, those accepted for whatever.", prometheus.CounterValue,
 		[]string{"side"},
@@ -54,13 +54,13 @@ var gossipFigures = []fleetFigure{
 			put(float64(s.Membership.Gossip.SaidDead), "dead")
 		},
 	},
-	total("picket_gossip_degraded_probes_total", "Probes that were made more slowly because of the health score.", func(s *Fleet) uint64 { return s.Membership.Gossip.DegradedProbes }),
-	total("picket_gossip_lonely_deaths_total", "Hosts called dead here that too few other hosts doubted as well. Alert when it grows: this host may be cut off.", func(s *Fleet) uint64 { return s.Membership.Gossip.LonelyDeaths }),
-	total("picket_gossip_unknown_figures_total", "What memberlist measured and picket does not know: they do not fit together.", func(s *Fleet) uint64 { return s.Membership.Gossip.Unknown }),
+	fleetCounter("picket_gossip_degraded_probes_total", "Probes that were made more slowly because of the health score.", func(s *Fleet) uint64 { return s.Membership.Gossip.DegradedProbes }),
+	fleetCounter("picket_gossip_lonely_deaths_total", "Hosts called dead here that too few other hosts doubted as well. Alert when it grows: this host may be cut off.", func(s *Fleet) uint64 { return s.Membership.Gossip.LonelyDeaths }),
+	fleetCounter("picket_gossip_unknown_figures_total", "What memberlist measured and picket does not know: they do not fit together.", func(s *Fleet) uint64 { return s.Membership.Gossip.Unknown }),
 }
 
-// gossipDistributions are the histograms.
-var gossipDistributions = []struct {
+// gossipHistograms are the histograms.
+var gossipHistograms = []struct {
 	name, help string
 	labels     []string
 	read       func(s *cluster.GossipStats, put func(d cluster.Distribution, labels ...string))
@@ -87,7 +87,7 @@ var gossipDistributions = []struct {
 	},
 }
 
-func (s sender) distribution(d *prometheus.Desc, v cluster.Distribution, labels ...string) {
+func (s sender) histogram(d *prometheus.Desc, v cluster.Distribution, labels ...string) {
 	metric, err := prometheus.NewConstHistogram(d, v.Count, v.Sum, v.AtMost, labels...)
 	if err != nil {
 		metric = prometheus.NewInvalidMetric(d, err)

@@ -18,7 +18,7 @@ const (
 func TestAnswers(t *testing.T) {
 	hold, held := make(chan struct{}), make(chan struct{}, 1)
 	h := newMetricsHandler(newGatherer(func(out sender) {
-		out.gauge(describe("up", "Up."), 1)
+		out.gauge(newDesc("up", "Up."), 1)
 		held <- struct{}{}
 		<-hold
 	}), 1)
@@ -51,8 +51,8 @@ func TestAnswers(t *testing.T) {
 // A client chooses the format, the encoding and the metrics.
 func TestNegotiatedAnswers(t *testing.T) {
 	h := newMetricsHandler(newGatherer(func(out sender) {
-		out.gauge(describe("up", "Up."), 1)
-		out.gauge(describe("visits", "Visits."), 2)
+		out.gauge(newDesc("up", "Up."), 1)
+		out.gauge(newDesc("visits", "Visits."), 2)
 	}), 1)
 	const (
 		text     = "text/plain"

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// CheckLimit bounds one check: a client that gets no answer learns nothing.
-	CheckLimit = 2 * time.Second
+	// CheckTimeout bounds one check: a client that gets no answer learns nothing.
+	CheckTimeout = 2 * time.Second
 	// healthTimeout bounds reading a request and writing its response. A client that does not read must not occupy one of
 	// scrapesInFlight for ever.
 	healthTimeout = 30 * time.Second
@@ -52,7 +52,7 @@ func NewServer(h Content, log *slog.Logger) *http.Server {
 
 // gatherer returns the source of /metrics.
 func (h Content) gatherer() prometheus.Gatherer {
-	return prometheus.Gatherers{h.Metrics, newGatherer(func(out sender) { h.Kubernetes.own(out, h.Node(h.Kubernetes.Node)) })}
+	return prometheus.Gatherers{h.Metrics, newGatherer(func(out sender) { h.Kubernetes.collectMain(out, h.Node(h.Kubernetes.Node)) })}
 }
 
 // newMetricsHandler serves at most inFlight clients at a time. A metric that cannot be gathered is left out.
@@ -64,8 +64,8 @@ func newMetricsHandler(g prometheus.Gatherer, inFlight int) http.Handler {
 func newHealthMux(h Content) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", newMetricsHandler(h.gatherer(), scrapesInFlight))
-	h.Kubernetes.addTo(mux)
-	mux.Handle("GET /sd", newDiscoveryHandler(h.Members, h.Node, targets))
+	h.Kubernetes.addRoutes(mux)
+	mux.Handle("GET /sd", newDiscoveryHandler(h.Members, h.Node, scrapeTargets))
 	mux.Handle("GET /sd/kubernetes", newDiscoveryHandler(h.Members, h.Node, func(members []cluster.Member, node nodeByName) ([]targetGroup, error) {
 		return kubernetesTargets(members, node, h.Kubernetes.Node)
 	}))
@@ -97,14 +97,14 @@ func newHealthHandler(name string, checks []Check) http.Handler {
 }
 
 func runCheck(ctx context.Context, c Check) error {
-	ctx, cancel := context.WithTimeout(ctx, CheckLimit)
+	ctx, cancel := context.WithTimeout(ctx, CheckTimeout)
 	defer cancel()
 	return c.Check(ctx)
 }
 
-// TurnedWithin returns the liveness check of the loop. It fails if the loop has completed no turn for longer than bound. last returns
+// LoopCheck returns the liveness check of the loop. It fails if the loop has completed no turn for longer than bound. last returns
 // when it last did; now is the clock.
-func TurnedWithin(bound time.Duration, last, now func() time.Time) Check {
+func LoopCheck(bound time.Duration, last, now func() time.Time) Check {
 	return Check{Name: "loop", Check: func(context.Context) error {
 		if ago := now().Sub(last()); ago > bound {
 			return fmt.Errorf("the agent's loop has not turned for %s, more than %s", ago.Round(time.Second), bound)

@@ -91,7 +91,7 @@ func TestHangingCheckFails(t *testing.T) {
 		if want := "[-]containerd failed: context deadline exceeded\nreadyz check failed\n"; w.Code != 500 || w.Body.String() != want {
 			t.Errorf("got %d %q, want %q", w.Code, w.Body, want)
 		}
-		if took := time.Since(began); took != CheckLimit { // of virtual time
+		if took := time.Since(began); took != CheckTimeout { // of virtual time
 			t.Errorf("the answer took %v", took)
 		}
 	})
@@ -103,7 +103,7 @@ func TestTurnedWithin(t *testing.T) {
 		0: "", 30 * time.Second: "", -time.Hour: "",
 		31 * time.Second: "the agent's loop has not turned for 31s, more than 30s",
 	} {
-		check := TurnedWithin(30*time.Second, func() time.Time { return now.Add(-ago) }, func() time.Time { return now })
+		check := LoopCheck(30*time.Second, func() time.Time { return now.Add(-ago) }, func() time.Time { return now })
 		err := check.Check(context.Background())
 		if (err == nil) != (want == "") || (err != nil && err.Error() != want) {
 			t.Errorf("%v ago: got %v, want %q", ago, err, want)

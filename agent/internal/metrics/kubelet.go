@@ -27,28 +27,28 @@ type Interface struct {
 	runtime.Interface
 }
 
-// cadvisorFigures are in /metrics/cadvisor.
-var cadvisorFigures = []figure[Container]{
-	ofCadvisor("container_cpu_usage_seconds_total", "Processor time that a container has used.", prometheus.CounterValue, func(c Container) float64 { return c.CPUUsage.Seconds() }, "cpu"),
-	ofCadvisor("container_cpu_cfs_periods_total", "Periods in which a container with a CPU limit wanted to run.", prometheus.CounterValue, func(c Container) float64 { return float64(c.CPUPeriods) }),
-	ofCadvisor("container_cpu_cfs_throttled_periods_total", "Those in which it reached the limit.", prometheus.CounterValue, func(c Container) float64 { return float64(c.CPUThrottledPeriods) }),
-	ofCadvisor("container_cpu_cfs_throttled_seconds_total", "Time that a container has waited because of its CPU limit.", prometheus.CounterValue, func(c Container) float64 { return c.CPUThrottled.Seconds() }),
-	ofCadvisor("container_memory_usage_bytes", "Memory of a container, with the page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryUsage) }),
-	ofCadvisor("container_memory_working_set_bytes", "Memory of a container without inactive page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryWorking) }),
-	ofCadvisor("container_memory_rss", "Anonymous memory of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryAnonymous) }),
-	ofCadvisor("container_memory_cache", "Page cache of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryCache) }),
-	ofCadvisor("container_memory_swap", "What a container has in swap.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemorySwap) }),
-	ofCadvisor("container_processes", "Processes and threads of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.Pids) }),
-	ofCadvisor("container_start_time_seconds", "Unix time at which a container started.", prometheus.GaugeValue, func(c Container) float64 { return startOf(c.Status) }),
-	ofDisks("container_fs_reads_bytes_total", "Bytes that a container has read from a disk.", func(d runtime.DiskUsage) uint64 { return d.ReadBytes }),
-	ofDisks("container_fs_reads_total", "Times that a container has read from a disk.", func(d runtime.DiskUsage) uint64 { return d.Reads }),
-	ofDisks("container_fs_writes_bytes_total", "Bytes that a container has written to a disk.", func(d runtime.DiskUsage) uint64 { return d.WrittenBytes }),
-	ofDisks("container_fs_writes_total", "Times that a container has written to a disk.", func(d runtime.DiskUsage) uint64 { return d.Writes }),
+// cadvisorFamilies are in /metrics/cadvisor.
+var cadvisorFamilies = []family[Container]{
+	cadvisorFamily("container_cpu_usage_seconds_total", "Processor time that a container has used.", prometheus.CounterValue, func(c Container) float64 { return c.CPUUsage.Seconds() }, "cpu"),
+	cadvisorFamily("container_cpu_cfs_periods_total", "Periods in which a container with a CPU limit wanted to run.", prometheus.CounterValue, func(c Container) float64 { return float64(c.CPUPeriods) }),
+	cadvisorFamily("container_cpu_cfs_throttled_periods_total", "Those in which it reached the limit.", prometheus.CounterValue, func(c Container) float64 { return float64(c.CPUThrottledPeriods) }),
+	cadvisorFamily("container_cpu_cfs_throttled_seconds_total", "Time that a container has waited because of its CPU limit.", prometheus.CounterValue, func(c Container) float64 { return c.CPUThrottled.Seconds() }),
+	cadvisorFamily("container_memory_usage_bytes", "Memory of a container, with the page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryUsage) }),
+	cadvisorFamily("container_memory_working_set_bytes", "Memory of a container without inactive page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryWorking) }),
+	cadvisorFamily("container_memory_rss", "Anonymous memory of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryAnonymous) }),
+	cadvisorFamily("container_memory_cache", "Page cache of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryCache) }),
+	cadvisorFamily("container_memory_swap", "What a container has in swap.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemorySwap) }),
+	cadvisorFamily("container_processes", "Processes and threads of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.Pids) }),
+	cadvisorFamily("container_start_time_seconds", "Unix time at which a container started.", prometheus.GaugeValue, func(c Container) float64 { return startOf(c.Status) }),
+	diskFamily("container_fs_reads_bytes_total", "Bytes that a container has read from a disk.", func(d runtime.DiskUsage) uint64 { return d.ReadBytes }),
+	diskFamily("container_fs_reads_total", "Times that a container has read from a disk.", func(d runtime.DiskUsage) uint64 { return d.Reads }),
+	diskFamily("container_fs_writes_bytes_total", "Bytes that a container has written to a disk.", func(d runtime.DiskUsage) uint64 { return d.WrittenBytes }),
+	diskFamily("container_fs_writes_total", "Times that a container has written to a disk.", func(d runtime.DiskUsage) uint64 { return d.Writes }),
 }
 
-func ofCadvisor(name, help string, kind prometheus.ValueType, value func(Container) float64, total ...string) figure[Container] {
-	return figure[Container]{name, help, kind, append(slices.Clone(containerLabels), total...), func(c Container, put func(float64, ...string)) {
-		labels := c.labels()
+func cadvisorFamily(name, help string, kind prometheus.ValueType, value func(Container) float64, total ...string) family[Container] {
+	return family[Container]{name, help, kind, append(slices.Clone(containerLabels), total...), func(c Container, put func(float64, ...string)) {
+		labels := c.labelValues()
 		for range total {
 			labels = append(labels, "total") // of all processors
 		}
@@ -56,35 +56,35 @@ func ofCadvisor(name, help string, kind prometheus.ValueType, value func(Contain
 	}}
 }
 
-func ofDisks(name, help string, value func(runtime.DiskUsage) uint64) figure[Container] {
-	return figure[Container]{name, help, prometheus.CounterValue, append(slices.Clone(containerLabels), "device"), func(c Container, put func(float64, ...string)) {
+func diskFamily(name, help string, value func(runtime.DiskUsage) uint64) family[Container] {
+	return family[Container]{name, help, prometheus.CounterValue, append(slices.Clone(containerLabels), "device"), func(c Container, put func(float64, ...string)) {
 		for _, d := range c.Disks {
-			put(float64(value(d)), append(c.labels(), d.Device)...)
+			put(float64(value(d)), append(c.labelValues(), d.Device)...)
 		}
 	}}
 }
 
 var containerLabels = []string{"namespace", "pod", "container", "id", "name", "image"}
 
-func (c Container) labels() []string {
+func (c Container) labelValues() []string {
 	id := pod.ContainerID(c.Status.ContainerID)
 	return []string{c.Pod.Namespace, c.Pod.Name, c.Status.Name, "/pod" + string(c.Pod.UID) + "/" + id, id, c.Status.Image}
 }
 
-// interfaceFigures are in /metrics/cadvisor, too.
-var interfaceFigures = []figure[Interface]{
-	ofInterface("container_network_receive_bytes_total", "Bytes that a pod has received.", func(i Interface) uint64 { return i.ReceivedBytes }),
-	ofInterface("container_network_receive_packets_total", "Packets that a pod has received.", func(i Interface) uint64 { return i.ReceivedPackets }),
-	ofInterface("container_network_receive_errors_total", "Errors while a pod received.", func(i Interface) uint64 { return i.ReceivedErrors }),
-	ofInterface("container_network_receive_packets_dropped_total", "Packets to a pod that were dropped.", func(i Interface) uint64 { return i.ReceivedDropped }),
-	ofInterface("container_network_transmit_bytes_total", "Bytes that a pod has sent.", func(i Interface) uint64 { return i.SentBytes }),
-	ofInterface("container_network_transmit_packets_total", "Packets that a pod has sent.", func(i Interface) uint64 { return i.SentPackets }),
-	ofInterface("container_network_transmit_errors_total", "Errors while a pod sent.", func(i Interface) uint64 { return i.SentErrors }),
-	ofInterface("container_network_transmit_packets_dropped_total", "Packets from a pod that were dropped.", func(i Interface) uint64 { return i.SentDropped }),
+// interfaceFamilies are in /metrics/cadvisor, too.
+var interfaceFamilies = []family[Interface]{
+	interfaceFamily("container_network_receive_bytes_total", "Bytes that a pod has received.", func(i Interface) uint64 { return i.ReceivedBytes }),
+	interfaceFamily("container_network_receive_packets_total", "Packets that a pod has received.", func(i Interface) uint64 { return i.ReceivedPackets }),
+	interfaceFamily("container_network_receive_errors_total", "Errors while a pod received.", func(i Interface) uint64 { return i.ReceivedErrors }),
+	interfaceFamily("container_network_receive_packets_dropped_total", "Packets to a pod that were dropped.", func(i Interface) uint64 { return i.ReceivedDropped }),
+	interfaceFamily("container_network_transmit_bytes_total", "Bytes that a pod has sent.", func(i Interface) uint64 { return i.SentBytes }),
+	interfaceFamily("container_network_transmit_packets_total", "Packets that a pod has sent.", func(i Interface) uint64 { return i.SentPackets }),
+	interfaceFamily("container_network_transmit_errors_total", "Errors while a pod sent.", func(i Interface) uint64 { return i.SentErrors }),
+	interfaceFamily("container_network_transmit_packets_dropped_total", "Packets from a pod that were dropped.", func(i Interface) uint64 { return i.SentDropped }),
 }
 
-func ofInterface(name, help string, value func(Interface) uint64) figure[Interface] {
-	return figure[Interface]{name, help, prometheus.CounterValue, []string{"namespace", "pod", "id", "interface"}, func(i Interface, put func(float64, ...string)) {
+func interfaceFamily(name, help string, value func(Interface) uint64) family[Interface] {
+	return family[Interface]{name, help, prometheus.CounterValue, []string{"namespace", "pod", "id", "interface"}, func(i Interface, put func(float64, ...string)) {
 		put(float64(value(i)), i.Pod.Namespace, i.Pod.Name, "/pod"+string(i.Pod.UID), i.Name)
 	}}
 }
@@ -96,21 +96,21 @@ func startOf(c corev1.ContainerStatus) float64 {
 	return float64(c.State.Running.StartedAt.Unix())
 }
 
-// resourceFigures are in /metrics/resource.
-var resourceFigures = []figure[Container]{
-	ofResource("container_cpu_usage_seconds_total", "Processor time that a container has used.", prometheus.CounterValue, func(c Container) float64 { return c.CPUUsage.Seconds() }),
-	ofResource("container_memory_working_set_bytes", "Memory of a container without inactive page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryWorking) }),
-	ofResource("container_start_time_seconds", "Unix time at which a container started.", prometheus.GaugeValue, func(c Container) float64 { return startOf(c.Status) }),
+// resourceFamilies are in /metrics/resource.
+var resourceFamilies = []family[Container]{
+	resourceFamily("container_cpu_usage_seconds_total", "Processor time that a container has used.", prometheus.CounterValue, func(c Container) float64 { return c.CPUUsage.Seconds() }),
+	resourceFamily("container_memory_working_set_bytes", "Memory of a container without inactive page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryWorking) }),
+	resourceFamily("container_start_time_seconds", "Unix time at which a container started.", prometheus.GaugeValue, func(c Container) float64 { return startOf(c.Status) }),
 }
 
-func ofResource(name, help string, kind prometheus.ValueType, value func(Container) float64) figure[Container] {
-	return figure[Container]{name, help, kind, []string{"namespace", "pod", "container"}, func(c Container, put func(float64, ...string)) {
+func resourceFamily(name, help string, kind prometheus.ValueType, value func(Container) float64) family[Container] {
+	return family[Container]{name, help, kind, []string{"namespace", "pod", "container"}, func(c Container, put func(float64, ...string)) {
 		put(value(c), c.Pod.Namespace, c.Pod.Name, c.Status.Name)
 	}}
 }
 
-// kubelet is what a kubelet tells of itself and of the host as a whole.
-type kubelet struct {
+// kubeletStats is what a kubelet tells of itself and of the host as a whole.
+type kubeletStats struct {
 	node       string
 	pods       int
 	containers int
@@ -120,13 +120,13 @@ type kubelet struct {
 	expiry     time.Duration
 }
 
-var kubeletFigures = []figure[kubelet]{
-	{"kubelet_node_name", "The name of this host; always 1.", prometheus.GaugeValue, []string{"node"}, func(k kubelet, put func(float64, ...string)) { put(1, k.node) }},
-	{"kubelet_running_pods", "Pods of this host that run.", prometheus.GaugeValue, nil, func(k kubelet, put func(float64, ...string)) { put(float64(k.pods)) }},
-	{"kubelet_running_containers", "Containers of this host that run.", prometheus.GaugeValue, []string{"container_state"}, func(k kubelet, put func(float64, ...string)) { put(float64(k.containers), "running") }},
-	{"node_cpu_usage_seconds_total", "Processor time that this host has used.", prometheus.CounterValue, nil, func(k kubelet, put func(float64, ...string)) { put(k.host.CPU.Seconds()) }},
-	{"node_memory_working_set_bytes", "Memory that this host uses, without inactive page cache.", prometheus.GaugeValue, nil, func(k kubelet, put func(float64, ...string)) { put(float64(k.host.Memory)) }},
-	{"kubelet_evictions", "Pods that were evicted here.", prometheus.CounterValue, []string{"eviction_signal"}, func(k kubelet, put func(float64, ...string)) { put(float64(k.evictions), "ephemeral-storage") }},
-	{"kubelet_certificate_manager_client_ttl_seconds", "Time until this host's certificate expires.", prometheus.GaugeValue, nil, func(k kubelet, put func(float64, ...string)) { put(k.expiry.Seconds()) }},
-	{"resource_scrape_error", "Whether something could not be measured.", prometheus.GaugeValue, nil, func(k kubelet, put func(float64, ...string)) { put(truth(k.failed)) }},
+var kubeletFamilies = []family[kubeletStats]{
+	{"kubelet_node_name", "The name of this host; always 1.", prometheus.GaugeValue, []string{"node"}, func(k kubeletStats, put func(float64, ...string)) { put(1, k.node) }},
+	{"kubelet_running_pods", "Pods of this host that run.", prometheus.GaugeValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.pods)) }},
+	{"kubelet_running_containers", "Containers of this host that run.", prometheus.GaugeValue, []string{"container_state"}, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.containers), "running") }},
+	{"node_cpu_usage_seconds_total", "Processor time that this host has used.", prometheus.CounterValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(k.host.CPU.Seconds()) }},
+	{"node_memory_working_set_bytes", "Memory that this host uses, without inactive page cache.", prometheus.GaugeValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.host.Memory)) }},
+	{"kubelet_evictions", "Pods that were evicted here.", prometheus.CounterValue, []string{"eviction_signal"}, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.evictions), "ephemeral-storage") }},
+	{"kubelet_certificate_manager_client_ttl_seconds", "Time until this host's certificate expires.", prometheus.GaugeValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(k.expiry.Seconds()) }},
+	{"resource_scrape_error", "Whether something could not be measured.", prometheus.GaugeValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(boolValue(k.failed)) }},
 }

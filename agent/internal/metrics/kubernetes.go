@@ -19,17 +19,17 @@ import (
 // fleetWide is the end of the help of metrics that every host reports for the whole fleet.
 const fleetWide = " Of the whole fleet. In /metrics every host tells it: take the maximum, not the sum."
 
-// daemonSetFigures are in /metrics of every host, and once for the fleet in /metrics/fleet.
-var daemonSetFigures = []figure[*appsv1.DaemonSet]{
-	ofDaemonSet("kube_daemonset_metadata_generation", "Sequence number of the desired state.", func(ds *appsv1.DaemonSet) int64 { return ds.Generation }),
-	ofDaemonSet("kube_daemonset_status_observed_generation", "The generation that every host has acted on.", func(ds *appsv1.DaemonSet) int64 { return ds.Status.ObservedGeneration }),
-	ofDaemonSet("kube_daemonset_status_desired_number_scheduled", "Hosts that should run the daemon pod.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.DesiredNumberScheduled }),
-	ofDaemonSet("kube_daemonset_status_current_number_scheduled", "Hosts that run at least one daemon pod and should.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.CurrentNumberScheduled }),
-	ofDaemonSet("kube_daemonset_status_number_misscheduled", "Hosts that run a daemon pod and should not.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.NumberMisscheduled }),
-	ofDaemonSet("kube_daemonset_status_number_ready", "Hosts whose daemon pod is ready.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.NumberReady }),
-	ofDaemonSet("kube_daemonset_status_number_available", "Hosts whose daemon pod is available.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.NumberAvailable }),
-	ofDaemonSet("kube_daemonset_status_number_unavailable", "Hosts that should run an available daemon pod and do not.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.NumberUnavailable }),
-	ofDaemonSet("kube_daemonset_status_updated_number_scheduled", "Hosts whose daemon pod is of the current revision.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.UpdatedNumberScheduled }),
+// daemonSetFamilies are in /metrics of every host, and once for the fleet in /metrics/fleet.
+var daemonSetFamilies = []family[*appsv1.DaemonSet]{
+	daemonSetFamily("kube_daemonset_metadata_generation", "Sequence number of the desired state.", func(ds *appsv1.DaemonSet) int64 { return ds.Generation }),
+	daemonSetFamily("kube_daemonset_status_observed_generation", "The generation that every host has acted on.", func(ds *appsv1.DaemonSet) int64 { return ds.Status.ObservedGeneration }),
+	daemonSetFamily("kube_daemonset_status_desired_number_scheduled", "Hosts that should run the daemon pod.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.DesiredNumberScheduled }),
+	daemonSetFamily("kube_daemonset_status_current_number_scheduled", "Hosts that run at least one daemon pod and should.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.CurrentNumberScheduled }),
+	daemonSetFamily("kube_daemonset_status_number_misscheduled", "Hosts that run a daemon pod and should not.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.NumberMisscheduled }),
+	daemonSetFamily("kube_daemonset_status_number_ready", "Hosts whose daemon pod is ready.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.NumberReady }),
+	daemonSetFamily("kube_daemonset_status_number_available", "Hosts whose daemon pod is available.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.NumberAvailable }),
+	daemonSetFamily("kube_daemonset_status_number_unavailable", "Hosts that should run an available daemon pod and do not.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.NumberUnavailable }),
+	daemonSetFamily("kube_daemonset_status_updated_number_scheduled", "Hosts whose daemon pod is of the current revision.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.UpdatedNumberScheduled }),
 	{
 		"kube_daemonset_created", "Unix creation timestamp." + fleetWide, prometheus.GaugeValue, daemonSetLabels,
 		func(ds *appsv1.DaemonSet, put func(float64, ...string)) {
@@ -42,8 +42,8 @@ var daemonSetFigures = []figure[*appsv1.DaemonSet]{
 
 var daemonSetLabels = []string{"namespace", "daemonset"}
 
-func ofDaemonSet[N int32 | int64](name, help string, value func(*appsv1.DaemonSet) N) figure[*appsv1.DaemonSet] {
-	return figure[*appsv1.DaemonSet]{name, help + fleetWide, prometheus.GaugeValue, daemonSetLabels, func(ds *appsv1.DaemonSet, put func(float64, ...string)) {
+func daemonSetFamily[N int32 | int64](name, help string, value func(*appsv1.DaemonSet) N) family[*appsv1.DaemonSet] {
+	return family[*appsv1.DaemonSet]{name, help + fleetWide, prometheus.GaugeValue, daemonSetLabels, func(ds *appsv1.DaemonSet, put func(float64, ...string)) {
 		put(float64(value(ds)), ds.Namespace, ds.Name)
 	}}
 }
@@ -51,7 +51,7 @@ func ofDaemonSet[N int32 | int64](name, help string, value func(*appsv1.DaemonSe
 // putCondition puts a value for each status that a condition can have, which is the last label.
 func putCondition(put func(float64, ...string), is corev1.ConditionStatus, labels ...string) {
 	for _, status := range []corev1.ConditionStatus{corev1.ConditionTrue, corev1.ConditionFalse, corev1.ConditionUnknown} {
-		put(truth(is == status), append(slices.Clone(labels), strings.ToLower(string(status)))...)
+		put(boolValue(is == status), append(slices.Clone(labels), strings.ToLower(string(status)))...)
 	}
 }
 
@@ -88,7 +88,7 @@ func collectDaemonSetLabels(out sender, all []*appsv1.DaemonSet) {
 			used[name] = true
 			names, values = append(names, name), append(values, ds.Labels[key])
 		}
-		out.gauge(describe("kube_daemonset_labels", "The labels of a DaemonSet; always 1."+fleetWide, names...), 1, values...)
+		out.gauge(newDesc("kube_daemonset_labels", "The labels of a DaemonSet; always 1."+fleetWide, names...), 1, values...)
 	}
 }
 

@@ -9,37 +9,37 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 )
 
-// nodeFigures are of this host in /metrics, and of every host in /metrics/fleet.
-var nodeFigures = []figure[*corev1.Node]{
-	ofNode("kube_node_info", "What a host is; always 1.", func(n *corev1.Node, put func(float64, ...string)) {
+// nodeFamilies are of this host in /metrics, and of every host in /metrics/fleet.
+var nodeFamilies = []family[*corev1.Node]{
+	nodeFamily("kube_node_info", "What a host is; always 1.", func(n *corev1.Node, put func(float64, ...string)) {
 		info := n.Status.NodeInfo
 		put(1, info.KernelVersion, info.OSImage, info.ContainerRuntimeVersion, info.KubeletVersion, n.Spec.ProviderID, n.Spec.PodCIDR, info.SystemUUID, nodes.InternalIP(n.Status.Addresses))
 	}, "kernel_version", "os_image", "container_runtime_version", "kubelet_version", "provider_id", "pod_cidr", "system_uuid", "internal_ip"),
-	ofNode("kube_node_status_condition", "Whether a condition of a host has the status. In /metrics nothing is told of a host that is down: alert on picket_cluster_members.", func(n *corev1.Node, put func(float64, ...string)) {
+	nodeFamily("kube_node_status_condition", "Whether a condition of a host has the status. In /metrics nothing is told of a host that is down: alert on picket_cluster_members.", func(n *corev1.Node, put func(float64, ...string)) {
 		for _, c := range n.Status.Conditions {
 			putCondition(put, c.Status, string(c.Type))
 		}
 	}, "condition", "status"),
-	ofNode("kube_node_spec_taint", "The taints of a host; always 1.", func(n *corev1.Node, put func(float64, ...string)) {
+	nodeFamily("kube_node_spec_taint", "The taints of a host; always 1.", func(n *corev1.Node, put func(float64, ...string)) {
 		for _, t := range n.Spec.Taints {
 			put(1, t.Key, t.Value, string(t.Effect))
 		}
 	}, "key", "value", "effect"),
-	ofNode("kube_node_spec_unschedulable", "Whether a host is cordoned.", func(n *corev1.Node, put func(float64, ...string)) { put(truth(n.Spec.Unschedulable)) }),
-	ofNode("kube_node_role", "The roles of a host, by its labels; always 1.", func(n *corev1.Node, put func(float64, ...string)) {
+	nodeFamily("kube_node_spec_unschedulable", "Whether a host is cordoned.", func(n *corev1.Node, put func(float64, ...string)) { put(boolValue(n.Spec.Unschedulable)) }),
+	nodeFamily("kube_node_role", "The roles of a host, by its labels; always 1.", func(n *corev1.Node, put func(float64, ...string)) {
 		for key := range n.Labels {
 			if role, ok := strings.CutPrefix(key, "node-role.kubernetes.io/"); ok {
 				put(1, role)
 			}
 		}
 	}, "role"),
-	ofNode("kube_node_status_capacity", "What a host has.", func(n *corev1.Node, put func(float64, ...string)) { putResources(put, n.Status.Capacity) }, "resource", "unit"),
-	ofNode("kube_node_status_allocatable", "What a host has for pods.", func(n *corev1.Node, put func(float64, ...string)) { putResources(put, n.Status.Allocatable) }, "resource", "unit"),
+	nodeFamily("kube_node_status_capacity", "What a host has.", func(n *corev1.Node, put func(float64, ...string)) { putResources(put, n.Status.Capacity) }, "resource", "unit"),
+	nodeFamily("kube_node_status_allocatable", "What a host has for pods.", func(n *corev1.Node, put func(float64, ...string)) { putResources(put, n.Status.Allocatable) }, "resource", "unit"),
 }
 
-// ofNode returns a gauge with the label node, followed by others.
-func ofNode(name, help string, read func(*corev1.Node, func(float64, ...string)), labels ...string) figure[*corev1.Node] {
-	return figure[*corev1.Node]{name, help, prometheus.GaugeValue, append([]string{"node"}, labels...), func(n *corev1.Node, put func(float64, ...string)) {
+// nodeFamily returns a gauge with the label node, followed by others.
+func nodeFamily(name, help string, read func(*corev1.Node, func(float64, ...string)), labels ...string) family[*corev1.Node] {
+	return family[*corev1.Node]{name, help, prometheus.GaugeValue, append([]string{"node"}, labels...), func(n *corev1.Node, put func(float64, ...string)) {
 		read(n, func(value float64, labels ...string) { put(value, append([]string{n.Name}, labels...)...) })
 	}}
 }

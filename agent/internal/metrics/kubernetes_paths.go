@@ -27,63 +27,63 @@ type Kubernetes struct {
 	Namespaces func() []*corev1.Namespace
 }
 
-// addTo serves the paths that a scrape job for Kubernetes has: /metrics/state and /metrics/fleet are a kube-state-metrics, of this host's
+// addRoutes serves the paths that a scrape job for Kubernetes has: /metrics/state and /metrics/fleet are a kube-state-metrics, of this host's
 // pods and of what belongs to no host; /metrics/cadvisor and /metrics/resource are a kubelet.
-func (k Kubernetes) addTo(mux *http.ServeMux) {
-	mux.Handle("GET /metrics/state", newMetricsHandler(newGatherer(k.state), scrapesInFlight))
-	mux.Handle("GET /metrics/fleet", newMetricsHandler(newGatherer(k.fleet), 1)) // it grows with the fleet
-	mux.Handle("GET /metrics/cadvisor", newMetricsHandler(newGatherer(k.cadvisor), scrapesInFlight))
-	mux.Handle("GET /metrics/resource", newMetricsHandler(newGatherer(k.resource), scrapesInFlight))
+func (k Kubernetes) addRoutes(mux *http.ServeMux) {
+	mux.Handle("GET /metrics/state", newMetricsHandler(newGatherer(k.collectState), scrapesInFlight))
+	mux.Handle("GET /metrics/fleet", newMetricsHandler(newGatherer(k.collectFleet), 1)) // it grows with the fleet
+	mux.Handle("GET /metrics/cadvisor", newMetricsHandler(newGatherer(k.collectCadvisor), scrapesInFlight))
+	mux.Handle("GET /metrics/resource", newMetricsHandler(newGatherer(k.collectResource), scrapesInFlight))
 }
 
-// own sends what /metrics has of these: the DaemonSets of the fleet, and this host with its pods.
-func (k Kubernetes) own(out sender, node *corev1.Node) {
+// collectMain sends what /metrics has of these: the DaemonSets of the fleet, and this host with its pods.
+func (k Kubernetes) collectMain(out sender, node *corev1.Node) {
 	sets := k.DaemonSets()
-	collect(out, sets, daemonSetFigures...)
-	collect(out, sets, blockedFigure)
-	collect(out, k.Waves(), waveFigures...)
+	collect(out, sets, daemonSetFamilies...)
+	collect(out, sets, blockedFamily)
+	collect(out, k.Waves(), waveFamilies...)
 	collectDaemonSetLabels(out, sets)
 	pods := k.Pods()
-	collect(out, pods, podFigures...)
-	collect(out, pods, restartsFigure, unstableFigure)
+	collect(out, pods, podFamilies...)
+	collect(out, pods, restartsFamily, unstableFamily)
 	if node != nil {
-		collect(out, []*corev1.Node{node}, nodeFigures...)
+		collect(out, []*corev1.Node{node}, nodeFamilies...)
 	}
 }
 
-func (k Kubernetes) state(out sender) { collect(out, k.Pods(), podFigures...) }
+func (k Kubernetes) collectState(out sender) { collect(out, k.Pods(), podFamilies...) }
 
-func (k Kubernetes) fleet(out sender) {
+func (k Kubernetes) collectFleet(out sender) {
 	sets := k.DaemonSets()
-	collect(out, sets, daemonSetFigures...)
+	collect(out, sets, daemonSetFamilies...)
 	collectDaemonSetLabels(out, sets)
-	collect(out, k.Nodes(), nodeFigures...)
-	collect(out, k.Namespaces(), namespaceFigures...)
+	collect(out, k.Nodes(), nodeFamilies...)
+	collect(out, k.Namespaces(), namespaceFamilies...)
 }
 
-var namespaceFigures = []figure[*corev1.Namespace]{{
+var namespaceFamilies = []family[*corev1.Namespace]{{
 	"kube_namespace_status_phase", "Whether a namespace is in the phase.", prometheus.GaugeValue,
 	[]string{"namespace", "phase"},
 	func(n *corev1.Namespace, put func(float64, ...string)) {
 		for _, phase := range []corev1.NamespacePhase{corev1.NamespaceActive, corev1.NamespaceTerminating} {
-			put(truth(n.Status.Phase == phase), n.Name, string(phase))
+			put(boolValue(n.Status.Phase == phase), n.Name, string(phase))
 		}
 	},
 }}
 
-// cadvisor leaves out what could not be measured; /metrics/resource has a metric for that.
-func (k Kubernetes) cadvisor(out sender) {
+// collectCadvisor leaves out what could not be measured; /metrics/resource has a metric for that.
+func (k Kubernetes) collectCadvisor(out sender) {
 	ctx, cancel := context.WithTimeout(context.Background(), measureTimeout)
 	defer cancel()
 	containers, _ := k.Containers(ctx)
-	collect(out, containers, cadvisorFigures...)
-	collect(out, k.Interfaces(), interfaceFigures...)
+	collect(out, containers, cadvisorFamilies...)
+	collect(out, k.Interfaces(), interfaceFamilies...)
 }
 
-func (k Kubernetes) resource(out sender) {
+func (k Kubernetes) collectResource(out sender) {
 	ctx, cancel := context.WithTimeout(context.Background(), measureTimeout)
 	defer cancel()
-	self := kubelet{node: k.Node, evictions: k.Evictions(), expiry: k.Expiry()}
+	self := kubeletStats{node: k.Node, evictions: k.Evictions(), expiry: k.Expiry()}
 	for _, pod := range k.Pods() {
 		if pod.Status.Phase == corev1.PodRunning {
 			self.pods++
@@ -92,8 +92,8 @@ func (k Kubernetes) resource(out sender) {
 	containers, err := k.Containers(ctx)
 	host, hostErr := k.Host()
 	self.containers, self.host, self.failed = len(containers), host, err != nil || hostErr != nil
-	collect(out, containers, resourceFigures...)
-	collect(out, []kubelet{self}, kubeletFigures...)
+	collect(out, containers, resourceFamilies...)
+	collect(out, []kubeletStats{self}, kubeletFamilies...)
 }
 
 // measureTimeout is less than the 10 seconds that Prometheus waits.

@@ -12,88 +12,88 @@ import (
 // podPhases lists all phases, in kube-state-metrics' order.
 var podPhases = []corev1.PodPhase{corev1.PodPending, corev1.PodSucceeded, corev1.PodFailed, corev1.PodUnknown, corev1.PodRunning}
 
-// podFigures are of the pods of this host.
-var podFigures = []figure[*corev1.Pod]{
-	ofPod("kube_pod_info", "What a pod of this host is; always 1.", func(pod *corev1.Pod, put func(float64, ...string)) {
+// podFamilies are of the pods of this host.
+var podFamilies = []family[*corev1.Pod]{
+	podFamily("kube_pod_info", "What a pod of this host is; always 1.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		creatorKind, creatorName := "", ""
 		if c := metav1.GetControllerOfNoCopy(pod); c != nil {
 			creatorKind, creatorName = c.Kind, c.Name
 		}
 		put(1, pod.Status.HostIP, pod.Status.PodIP, pod.Spec.NodeName, creatorKind, creatorName, pod.Spec.PriorityClassName, strconv.FormatBool(pod.Spec.HostNetwork))
 	}, "host_ip", "pod_ip", "node", "created_by_kind", "created_by_name", "priority_class", "host_network"),
-	ofPod("kube_pod_owner", "The owners of a pod of this host; always 1.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_owner", "The owners of a pod of this host; always 1.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, o := range pod.OwnerReferences {
 			put(1, o.Kind, o.Name, strconv.FormatBool(o.Controller != nil && *o.Controller))
 		}
 	}, "owner_kind", "owner_name", "owner_is_controller"),
-	ofPod("kube_pod_start_time", "Unix time at which this host took up the pod.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_start_time", "Unix time at which this host took up the pod.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		if pod.Status.StartTime != nil {
 			put(float64(pod.Status.StartTime.Unix()))
 		}
 	}),
-	ofPod("kube_pod_status_phase", "Whether a pod of this host is in the phase.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_status_phase", "Whether a pod of this host is in the phase.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, phase := range podPhases {
 			if pod.Status.Phase != "" {
-				put(truth(pod.Status.Phase == phase), string(phase))
+				put(boolValue(pod.Status.Phase == phase), string(phase))
 			}
 		}
 	}, "phase"),
-	ofPod("kube_pod_status_ready", "Whether a pod of this host is ready.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_status_ready", "Whether a pod of this host is ready.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, c := range pod.Status.Conditions {
 			if c.Type == corev1.PodReady {
 				putCondition(put, c.Status)
 			}
 		}
 	}, "condition"),
-	ofPod("kube_pod_container_resource_requests", "What a container of this host asks for.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_container_resource_requests", "What a container of this host asks for.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, c := range pod.Spec.Containers {
 			putResources(put, c.Resources.Requests, c.Name, pod.Spec.NodeName)
 		}
 	}, "container", "node", "resource", "unit"),
-	ofPod("kube_pod_container_resource_limits", "What a container of this host may use at most.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_container_resource_limits", "What a container of this host may use at most.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, c := range pod.Spec.Containers {
 			putResources(put, c.Resources.Limits, c.Name, pod.Spec.NodeName)
 		}
 	}, "container", "node", "resource", "unit"),
-	ofContainers("kube_pod_container_info", "What a container of this host is; always 1.", prometheus.GaugeValue, func(pod *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+	containerFamily("kube_pod_container_info", "What a container of this host is; always 1.", prometheus.GaugeValue, func(pod *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
 		spec := slices.IndexFunc(pod.Spec.Containers, func(spec corev1.Container) bool { return spec.Name == c.Name })
 		if spec >= 0 {
 			put(1, pod.Spec.Containers[spec].Image, c.Image, c.ImageID, c.ContainerID)
 		}
 	}, "image_spec", "image", "image_id", "container_id"),
-	ofContainers("kube_pod_container_status_restarts_total", "Restarts of a container of this host.", prometheus.CounterValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+	containerFamily("kube_pod_container_status_restarts_total", "Restarts of a container of this host.", prometheus.CounterValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
 		put(float64(c.RestartCount))
 	}),
-	ofContainers("kube_pod_container_status_ready", "Whether a container of this host is ready.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
-		put(truth(c.Ready))
+	containerFamily("kube_pod_container_status_ready", "Whether a container of this host is ready.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+		put(boolValue(c.Ready))
 	}),
-	ofContainers("kube_pod_container_status_running", "Whether a container of this host runs.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
-		put(truth(c.State.Running != nil))
+	containerFamily("kube_pod_container_status_running", "Whether a container of this host runs.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+		put(boolValue(c.State.Running != nil))
 	}),
-	ofContainers("kube_pod_container_status_waiting_reason", "Why a container of this host waits; absent when it does not.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+	containerFamily("kube_pod_container_status_waiting_reason", "Why a container of this host waits; absent when it does not.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
 		if c.State.Waiting != nil {
 			put(1, c.State.Waiting.Reason)
 		}
 	}, "reason"),
-	ofContainers("kube_pod_container_status_last_terminated_reason", "Why a container of this host ended the last time; absent when it never did.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+	containerFamily("kube_pod_container_status_last_terminated_reason", "Why a container of this host ended the last time; absent when it never did.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
 		if c.LastTerminationState.Terminated != nil {
 			put(1, c.LastTerminationState.Terminated.Reason)
 		}
 	}, "reason"),
 }
 
-// ofPod returns a gauge with labels that name the pod, followed by others.
-func ofPod(name, help string, read func(*corev1.Pod, func(float64, ...string)), labels ...string) figure[*corev1.Pod] {
-	return figure[*corev1.Pod]{name, help, prometheus.GaugeValue, append([]string{"namespace", "pod", "uid"}, labels...), func(pod *corev1.Pod, put func(float64, ...string)) {
+// podFamily returns a gauge with labels that name the pod, followed by others.
+func podFamily(name, help string, read func(*corev1.Pod, func(float64, ...string)), labels ...string) family[*corev1.Pod] {
+	return family[*corev1.Pod]{name, help, prometheus.GaugeValue, append([]string{"namespace", "pod", "uid"}, labels...), func(pod *corev1.Pod, put func(float64, ...string)) {
 		read(pod, func(value float64, labels ...string) {
 			put(value, append([]string{pod.Namespace, pod.Name, string(pod.UID)}, labels...)...)
 		})
 	}}
 }
 
-// ofContainers returns a metric of each of the pod's containers, but for init containers.
-func ofContainers(name, help string, kind prometheus.ValueType, read func(*corev1.Pod, corev1.ContainerStatus, func(float64, ...string)), labels ...string) figure[*corev1.Pod] {
-	f := ofPod(name, help, func(pod *corev1.Pod, put func(float64, ...string)) {
+// containerFamily returns a metric of each of the pod's containers, but for init containers.
+func containerFamily(name, help string, kind prometheus.ValueType, read func(*corev1.Pod, corev1.ContainerStatus, func(float64, ...string)), labels ...string) family[*corev1.Pod] {
+	f := podFamily(name, help, func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, c := range pod.Status.ContainerStatuses {
 			read(pod, c, func(value float64, labels ...string) { put(value, append([]string{c.Name}, labels...)...) })
 		}

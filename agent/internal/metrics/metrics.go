@@ -82,17 +82,17 @@ func New(reg prometheus.Registerer, version string, read func() Snapshot) *Metri
 	return m
 }
 
-// Planned notes how long a plan took.
-func (m *Metrics) Planned(took time.Duration) { m.planDuration.Observe(took.Seconds()) }
+// ObservePlan notes how long a plan took.
+func (m *Metrics) ObservePlan(took time.Duration) { m.planDuration.Observe(took.Seconds()) }
 
-// Collected notes what a collection of images did.
-func (m *Metrics) Collected(c runtime.ImageCollection) {
+// ObserveImageGC notes what a collection of images did.
+func (m *Metrics) ObserveImageGC(c runtime.ImageCollection) {
 	m.ImagesRemoved.Add(float64(len(c.Removed)))
 	m.ImageBytesFreed.Add(float64(c.Freed))
 }
 
-// Reloaded notes that the configuration was read again, and whether it was accepted.
-func (m *Metrics) Reloaded(err error) {
+// ObserveReload notes that the configuration was read again, and whether it was accepted.
+func (m *Metrics) ObserveReload(err error) {
 	if err != nil {
 		m.reloadErrors.Inc()
 		m.lastReload.Set(0)
@@ -113,17 +113,17 @@ type snapshotCollector struct {
 func newSnapshotCollector(read func() Snapshot) *snapshotCollector {
 	return &snapshotCollector{
 		read:           read,
-		containerdUp:   describe("picket_containerd_up", "Whether containerd answers."),
-		pods:           describe("picket_pods", "Pods of this host by phase.", "phase"),
-		images:         describe("picket_images", "Images in the agent's containerd namespace."),
-		imageBytes:     describe("picket_image_bytes", "Size of the images in the agent's containerd namespace."),
-		received:       describe("picket_image_received_bytes_total", "Bytes of images that this host got, from other hosts and from registries.", "source"),
-		sent:           describe("picket_image_sent_bytes_total", "Bytes of images that other hosts got from this one."),
-		sources:        describe("picket_image_source_bytes", "Bytes of an image in use that this host got, from other hosts and from registries.", "image", "source"),
-		manifestErrors: describe("picket_manifest_errors", "Errors in a file of the manifests directory; while there are any its last good content holds.", "file"),
-		objects:        describe("picket_objects", "Objects in the store by kind.", "kind"),
-		events:         describe("picket_events_total", "Events recorded by this agent by reason.", "reason"),
-		expiry:         describe("picket_certificate_expiry_timestamp_seconds", "When this host's certificate, and the authority it trusts, end. Alert when two weeks are left.", "certificate"),
+		containerdUp:   newDesc("picket_containerd_up", "Whether containerd answers."),
+		pods:           newDesc("picket_pods", "Pods of this host by phase.", "phase"),
+		images:         newDesc("picket_images", "Images in the agent's containerd namespace."),
+		imageBytes:     newDesc("picket_image_bytes", "Size of the images in the agent's containerd namespace."),
+		received:       newDesc("picket_image_received_bytes_total", "Bytes of images that this host got, from other hosts and from registries.", "source"),
+		sent:           newDesc("picket_image_sent_bytes_total", "Bytes of images that other hosts got from this one."),
+		sources:        newDesc("picket_image_source_bytes", "Bytes of an image in use that this host got, from other hosts and from registries.", "image", "source"),
+		manifestErrors: newDesc("picket_manifest_errors", "Errors in a file of the manifests directory; while there are any its last good content holds.", "file"),
+		objects:        newDesc("picket_objects", "Objects in the store by kind.", "kind"),
+		events:         newDesc("picket_events_total", "Events recorded by this agent by reason.", "reason"),
+		expiry:         newDesc("picket_certificate_expiry_timestamp_seconds", "When this host's certificate, and the authority it trusts, end. Alert when two weeks are left.", "certificate"),
 		fleet:          newFleetDescs(),
 	}
 }
@@ -139,7 +139,7 @@ func (c *snapshotCollector) Describe(out chan<- *prometheus.Desc) {
 // Collect reads one snapshot and sends its metrics.
 func (c *snapshotCollector) Collect(out chan<- prometheus.Metric) {
 	s, send := c.read(), sender(out)
-	send.gauge(c.containerdUp, truth(s.ContainerdUp))
+	send.gauge(c.containerdUp, boolValue(s.ContainerdUp))
 	send.gauge(c.images, float64(s.Images))
 	send.gauge(c.imageBytes, float64(s.ImageBytes))
 	send.counter(c.received, float64(s.ImageTraffic.FromHosts), "hosts")
@@ -182,8 +182,8 @@ func (c *snapshotCollector) sendSources(send sender, images []runtime.ReceivedIm
 	}
 }
 
-// blockedFigure and restartsFigure are picket's own.
-var blockedFigure = figure[*appsv1.DaemonSet]{
+// blockedFamily and restartsFamily are picket's own.
+var blockedFamily = family[*appsv1.DaemonSet]{
 	"picket_rollout_blocked", "Whether an update does not go on by itself, and why; the condition RolloutBlocked names the hosts." + fleetWide, prometheus.GaugeValue,
 	[]string{"namespace", "daemonset", "reason"},
 	func(ds *appsv1.DaemonSet, put func(float64, ...string)) {
@@ -195,12 +195,12 @@ var blockedFigure = figure[*appsv1.DaemonSet]{
 			is := func(condition appsv1.DaemonSetCondition) bool {
 				return condition.Type == daemonset.ConditionBlocked && condition.Status == corev1.ConditionTrue && condition.Reason == reason
 			}
-			put(truth(slices.ContainsFunc(ds.Status.Conditions, is)), ds.Namespace, ds.Name, reason)
+			put(boolValue(slices.ContainsFunc(ds.Status.Conditions, is)), ds.Namespace, ds.Name, reason)
 		}
 	},
 }
 
-var restartsFigure = figure[*corev1.Pod]{
+var restartsFamily = family[*corev1.Pod]{
 	"picket_container_restarts_total", "Restarts of a container within its pod.", prometheus.CounterValue,
 	[]string{"namespace", "pod", "container", "daemonset"},
 	func(pod *corev1.Pod, put func(float64, ...string)) {
@@ -216,7 +216,7 @@ var restartsFigure = figure[*corev1.Pod]{
 	},
 }
 
-func describe(name, help string, labels ...string) *prometheus.Desc {
+func newDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc(name, help, labels, nil)
 }
 
@@ -243,18 +243,18 @@ func (s sender) send(d *prometheus.Desc, kind prometheus.ValueType, value float6
 	s <- metric
 }
 
-// truth converts a boolean to the value of a metric.
-func truth(yes bool) float64 {
+// boolValue converts a boolean to the value of a metric.
+func boolValue(yes bool) float64 {
 	if yes {
 		return 1
 	}
 	return 0
 }
 
-var unstableFigure = figure[*corev1.Pod]{
+var unstableFamily = family[*corev1.Pod]{
 	"picket_pod_unstable", "Whether a pod of this host fails repeatedly.", prometheus.GaugeValue,
 	[]string{"namespace", "pod"},
 	func(pod *corev1.Pod, put func(float64, ...string)) {
-		put(truth(daemonset.Instability(pod) != nil), pod.Namespace, pod.Name)
+		put(boolValue(daemonset.Instability(pod) != nil), pod.Namespace, pod.Name)
 	},
 }

@@ -135,9 +135,9 @@ func expectSeries(t *testing.T, text, prefix, want string) {
 
 func TestMetricsOfTheAgent(t *testing.T) {
 	c, m := newTestHost().content()
-	m.Planned(300 * time.Microsecond)
-	m.Reloaded(errors.New("unknown key"))
-	m.Collected(runtime.ImageCollection{Freed: 4096, Removed: []string{"a:1", "b:1"}})
+	m.ObservePlan(300 * time.Microsecond)
+	m.ObserveReload(errors.New("unknown key"))
+	m.ObserveImageGC(runtime.ImageCollection{Freed: 4096, Removed: []string{"a:1", "b:1"}})
 	expectSeries(t, strings.ReplaceAll(pageOf(t, c), goruntime.Version(), "GO"), "picket_", `picket_audit_missing_lines_total 0
 picket_build_info{goversion="GO",version="v1.2.3"} 1
 picket_certificate_expiry_timestamp_seconds{certificate="authority"} 1.9e+09
@@ -200,7 +200,7 @@ picket_rollout_wave_waits_for{daemonset="web",host="c",namespace="default"} 1
 picket_rollout_wave_waits_for{daemonset="web",host="d",namespace="default"} 1
 picket_rollout_wave_waits_for{daemonset="web",host="e",namespace="default"} 1
 `)
-	m.Reloaded(nil)
+	m.ObserveReload(nil)
 	expectSeries(t, pageOf(t, c), "picket_config", "picket_config_last_reload_successful 1\npicket_config_reload_errors_total 1\n")
 }
 

@@ -12,12 +12,12 @@ type Wave struct {
 	daemonset.Position
 }
 
-// maxAwaited limits the hosts that picket_rollout_wave_waits_for names for a DaemonSet.
-const maxAwaited = 5
+// maxAwaitedHosts limits the hosts that picket_rollout_wave_waits_for names for a DaemonSet.
+const maxAwaitedHosts = 5
 
 var waveStates = [...]string{daemonset.WaveWaiting, daemonset.WaveOpen, daemonset.WaveSoaking, daemonset.WaveHeld, daemonset.WaveStuck}
 
-var waveFigures = []figure[Wave]{
+var waveFamilies = []family[Wave]{
 	{
 		"picket_rollout_wave", "Number of the wave that is open or comes next; absent outside of updates in waves, and in the last wave." + fleetWide, prometheus.GaugeValue,
 		daemonSetLabels,
@@ -28,7 +28,7 @@ var waveFigures = []figure[Wave]{
 		[]string{"namespace", "daemonset", "state"},
 		func(w Wave, put func(float64, ...string)) {
 			for _, state := range waveStates {
-				put(truth(w.State == state), w.Namespace, w.DaemonSet, state)
+				put(boolValue(w.State == state), w.Namespace, w.DaemonSet, state)
 			}
 		},
 	},
@@ -44,7 +44,7 @@ var waveFigures = []figure[Wave]{
 		"picket_rollout_wave_waits_for", "A host that the wave cannot begin or end without, at most 5 of them; always 1." + fleetWide, prometheus.GaugeValue,
 		[]string{"namespace", "daemonset", "host"},
 		func(w Wave, put func(float64, ...string)) {
-			for _, host := range w.WaitsFor[:min(len(w.WaitsFor), maxAwaited)] {
+			for _, host := range w.WaitsFor[:min(len(w.WaitsFor), maxAwaitedHosts)] {
 				put(1, w.Namespace, w.DaemonSet, host)
 			}
 		},

@@ -6,8 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// figure reads one metric from a T. It puts one value for each set of label values.
-type figure[T any] struct {
+// family reads one metric from a T. It puts one value for each set of label values.
+type family[T any] struct {
 	name, help string
 	kind       prometheus.ValueType
 	labels     []string
@@ -15,8 +15,8 @@ type figure[T any] struct {
 }
 
 // collect sends the listed metrics of all objects.
-func collect[T any](out sender, all []T, list ...figure[T]) {
-	f := newFigures(list)
+func collect[T any](out sender, all []T, list ...family[T]) {
+	f := newFamilySet(list)
 	for _, of := range all {
 		f.send(out, of)
 	}
@@ -34,27 +34,27 @@ func newGatherer(c collectorFunc) prometheus.Gatherer {
 	return registry
 }
 
-// figures are metrics with descriptions for Prometheus' registry.
-type figures[T any] struct {
-	list  []figure[T]
+// familySet are metrics with descriptions for Prometheus' registry.
+type familySet[T any] struct {
+	list  []family[T]
 	descs []*prometheus.Desc // in the same order
 }
 
-func newFigures[T any](list ...[]figure[T]) figures[T] {
-	f := figures[T]{list: slices.Concat(list...)}
+func newFamilySet[T any](list ...[]family[T]) familySet[T] {
+	f := familySet[T]{list: slices.Concat(list...)}
 	for _, m := range f.list {
-		f.descs = append(f.descs, describe(m.name, m.help, m.labels...))
+		f.descs = append(f.descs, newDesc(m.name, m.help, m.labels...))
 	}
 	return f
 }
 
-func (f figures[T]) describe(out chan<- *prometheus.Desc) {
+func (f familySet[T]) describe(out chan<- *prometheus.Desc) {
 	for _, desc := range f.descs {
 		out <- desc
 	}
 }
 
-func (f figures[T]) send(send sender, of T) {
+func (f familySet[T]) send(send sender, of T) {
 	for i, m := range f.list {
 		m.read(of, func(value float64, labels ...string) { send.send(f.descs[i], m.kind, value, labels) })
 	}
