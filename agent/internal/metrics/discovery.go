@@ -19,7 +19,7 @@ import (
 // targetGroup is an entry of the list that Prometheus reads with http_sd_configs and file_sd_configs.
 type targetGroup struct {
 	Targets []string          `json:"targets"`
-	Labels  map[string]string `json:"labels"` // keep them few and stable: every series of the host has them, and a change makes new series
+	Labels  map[string]string `json:"labels"` // few and stable: every series of the host has them, so a change creates new series
 }
 
 type nodeByName = func(name string) *corev1.Node
@@ -37,7 +37,7 @@ func newDiscoveryHandler(members func() cluster.Snapshot, node nodeByName, targe
 	})
 }
 
-// scrapeTargets returns the metrics listener of every host of the fleet that others can scrape, also of hosts that are down.
+// scrapeTargets returns the metrics endpoint of every host that exposes one, including hosts that are down.
 func scrapeTargets(members []cluster.Member, node nodeByName) ([]targetGroup, error) {
 	list := []targetGroup{}
 	for _, m := range members {
@@ -62,8 +62,8 @@ func scrapeTargets(members []cluster.Member, node nodeByName) ([]targetGroup, er
 	return list, nil
 }
 
-// kubernetesTargets returns each host as the exporters of a Kubernetes cluster, with the job names that alerts and dashboards for those
-// ask for. What belongs to no host is scraped from one of them, the first that is heard and has the release of this one.
+// kubernetesTargets returns each host as the exporters of a Kubernetes cluster, with the job names that Kubernetes alerts and dashboards
+// expect. Fleet-wide metrics are scraped from the first alive host that runs the same release as this host.
 func kubernetesTargets(members []cluster.Member, node nodeByName, self string) ([]targetGroup, error) {
 	hosts, err := scrapeTargets(members, node)
 	own := node(self)

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// family reads one metric from a T. It puts one value for each set of label values.
+// family is a metric family that is read from a T. read calls put once for each set of label values.
 type family[T any] struct {
 	name, help string
 	kind       prometheus.ValueType
@@ -34,7 +34,7 @@ func newGatherer(c collectorFunc) prometheus.Gatherer {
 	return registry
 }
 
-// familySet are metrics with descriptions for Prometheus' registry.
+// familySet is a list of families with their descriptors.
 type familySet[T any] struct {
 	list  []family[T]
 	descs []*prometheus.Desc // in the same order

@@ -41,7 +41,7 @@ func (s *Fleet) countByState() map[string]int {
 	return n
 }
 
-// countOtherKeys counts the hosts that had other gossip keys than this one when they last compared.
+// countOtherKeys counts the hosts whose gossip keys differed from this host's at the last comparison.
 func (s *Fleet) countOtherKeys() (n int) {
 	for _, m := range s.Hosts.Members {
 		if m.Alive && len(m.Keys) > 0 && !slices.Equal(m.Keys, s.Membership.KeyFingerprints) {
@@ -53,7 +53,6 @@ func (s *Fleet) countOtherKeys() (n int) {
 
 type fleetFamily = family[*Fleet]
 
-// fleetGauge returns a gauge, total a counter.
 func fleetGauge[N int | uint64](name, help string, read func(*Fleet) N) fleetFamily {
 	return fleetFamily{name: name, help: help, kind: prometheus.GaugeValue, read: func(s *Fleet, put func(float64, ...string)) { put(float64(read(s))) }}
 }
@@ -64,7 +63,7 @@ func fleetCounter(name, help string, read func(*Fleet) uint64) fleetFamily {
 	return f
 }
 
-// Their help says what to alert on, as that of gossipFamilies and replicationFamilies does.
+// The help texts of these families, as of gossipFamilies and replicationFamilies, include when to alert.
 var memberFamilies = []fleetFamily{
 	{
 		"picket_cluster_members", "Hosts by state. Alert on failed (not heard, may be down) and on unlisted (heard, but nothing that a certificate signed) that last.",
@@ -133,7 +132,7 @@ var replicationFamilies = []fleetFamily{
 	fleetCounter("picket_replication_malformed_broadcasts_total", "Gossip about what is replicated that could not be read. Alert when it grows.", func(s *Fleet) uint64 { return s.Replication.Malformed }),
 }
 
-// fleetDescs are the descriptions of one collector.
+// fleetDescs holds the descriptors of the fleet's metrics.
 type fleetDescs struct {
 	families   familySet[*Fleet]
 	histograms []*prometheus.Desc // in the order of gossipHistograms

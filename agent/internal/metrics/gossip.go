@@ -59,7 +59,6 @@ var gossipFamilies = []fleetFamily{
 	fleetCounter("picket_gossip_unknown_figures_total", "What memberlist measured and picket does not know: they do not fit together.", func(s *Fleet) uint64 { return s.Membership.Gossip.Unknown }),
 }
 
-// gossipHistograms are the histograms.
 var gossipHistograms = []struct {
 	name, help string
 	labels     []string

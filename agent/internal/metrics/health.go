@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// CheckTimeout bounds one check: a client that gets no answer learns nothing.
+	// CheckTimeout bounds one check, so that the client always gets a response.
 	CheckTimeout = 2 * time.Second
 	// healthTimeout bounds reading a request and writing its response. A client that does not read must not occupy one of
 	// scrapesInFlight for ever.
@@ -32,17 +32,17 @@ type Check struct {
 	Check func(ctx context.Context) error
 }
 
-// Content is the content that the metrics listener serves.
+// Content holds the data sources of the metrics server.
 type Content struct {
 	Metrics    prometheus.Gatherer
 	Kubernetes Kubernetes                     // /metrics/...
 	Members    func() cluster.Snapshot        // /sd: the fleet
 	Node       func(name string) *corev1.Node // /sd: a host's Node; nil while this agent has none
 	Live       []Check                        // /healthz: restart the agent when one fails
-	Ready      []Check                        // /readyz: this host does not do its work while one fails
+	Ready      []Check                        // /readyz: the host is not ready while one fails
 }
 
-// NewServer serves newHealthMux with time-outs, because clients may be slow or gone.
+// NewServer returns the server for metrics and health checks. It has timeouts, because clients may be slow or gone.
 func NewServer(h Content, log *slog.Logger) *http.Server {
 	return &http.Server{
 		Handler: newHealthMux(h), ReadTimeout: healthTimeout, WriteTimeout: healthTimeout, IdleTimeout: time.Minute,
@@ -60,7 +60,7 @@ func newMetricsHandler(g prometheus.Gatherer, inFlight int) http.Handler {
 	return promhttp.HandlerFor(g, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, MaxRequestsInFlight: inFlight})
 }
 
-// newHealthMux serves /metrics, /sd, what is below these, /healthz and /readyz.
+// newHealthMux serves /metrics and /sd with their subpaths, /healthz and /readyz.
 func newHealthMux(h Content) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", newMetricsHandler(h.gatherer(), scrapesInFlight))
@@ -102,8 +102,7 @@ func runCheck(ctx context.Context, c Check) error {
 	return c.Check(ctx)
 }
 
-// LoopCheck returns the liveness check of the loop. It fails if the loop has completed no turn for longer than bound. last returns
-// when it last did; now is the clock.
+// LoopCheck returns the liveness check of the agent's loop. It fails if the last iteration, whose time last returns, is older than bound.
 func LoopCheck(bound time.Duration, last, now func() time.Time) Check {
 	return Check{Name: "loop", Check: func(context.Context) error {
 		if ago := now().Sub(last()); ago > bound {

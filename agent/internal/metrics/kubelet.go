@@ -12,9 +12,9 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// These metrics have the names and labels of a kubelet and its cAdvisor. They are measured when somebody asks.
+// These metrics have the names and labels of a kubelet and its cAdvisor. They are measured at scrape time.
 
-// Container is a running container of this host with what it uses.
+// Container is a running container of this host with its resource usage.
 type Container struct {
 	Pod    *corev1.Pod
 	Status corev1.ContainerStatus
@@ -109,7 +109,7 @@ func resourceFamily(name, help string, kind prometheus.ValueType, value func(Con
 	}}
 }
 
-// kubeletStats is what a kubelet tells of itself and of the host as a whole.
+// kubeletStats holds the host-level values of /metrics/resource.
 type kubeletStats struct {
 	node       string
 	pods       int

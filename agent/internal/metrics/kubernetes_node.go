@@ -9,7 +9,7 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 )
 
-// nodeFamilies are of this host in /metrics, and of every host in /metrics/fleet.
+// nodeFamilies cover this host in /metrics, and every host in /metrics/fleet.
 var nodeFamilies = []family[*corev1.Node]{
 	nodeFamily("kube_node_info", "What a host is; always 1.", func(n *corev1.Node, put func(float64, ...string)) {
 		info := n.Status.NodeInfo
@@ -37,7 +37,7 @@ var nodeFamilies = []family[*corev1.Node]{
 	nodeFamily("kube_node_status_allocatable", "What a host has for pods.", func(n *corev1.Node, put func(float64, ...string)) { putResources(put, n.Status.Allocatable) }, "resource", "unit"),
 }
 
-// nodeFamily returns a gauge with the label node, followed by others.
+// nodeFamily returns a gauge with the label node, followed by labels.
 func nodeFamily(name, help string, read func(*corev1.Node, func(float64, ...string)), labels ...string) family[*corev1.Node] {
 	return family[*corev1.Node]{name, help, prometheus.GaugeValue, append([]string{"node"}, labels...), func(n *corev1.Node, put func(float64, ...string)) {
 		read(n, func(value float64, labels ...string) { put(value, append([]string{n.Name}, labels...)...) })

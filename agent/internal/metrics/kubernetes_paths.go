@@ -12,23 +12,23 @@ import (
 	"github.com/picketd/picket/agent/internal/hostinfo"
 )
 
-// Kubernetes is the source of what the exporters of a Kubernetes cluster tell. Its objects must not be changed.
+// Kubernetes holds the data sources of the metrics that imitate Kubernetes' exporters. The returned objects are read-only.
 type Kubernetes struct {
 	Node       string                                     // this host's name
-	Host       func() (hostinfo.Used, error)              // what this host uses
-	Containers func(context.Context) ([]Container, error) // those that run on this host
+	Host       func() (hostinfo.Used, error)              // this host's resource usage
+	Containers func(context.Context) ([]Container, error) // running on this host
 	Interfaces func() []Interface                         // of the pods that run on this host
 	Pods       func() []*corev1.Pod                       // of this host
 	Evictions  func() uint64                              // of this host's pods, since the agent started
 	Expiry     func() time.Duration                       // how long this host's certificate is valid
 	DaemonSets func() []*appsv1.DaemonSet
-	Waves      func() []Wave // of the updates that are in waves now
+	Waves      func() []Wave // of the updates in progress
 	Nodes      func() []*corev1.Node
 	Namespaces func() []*corev1.Namespace
 }
 
-// addRoutes serves the paths that a scrape job for Kubernetes has: /metrics/state and /metrics/fleet are a kube-state-metrics, of this host's
-// pods and of what belongs to no host; /metrics/cadvisor and /metrics/resource are a kubelet.
+// addRoutes serves the paths of Kubernetes' exporters. /metrics/state (this host's pods) and /metrics/fleet (fleet-wide objects) imitate
+// kube-state-metrics; /metrics/cadvisor and /metrics/resource imitate the kubelet.
 func (k Kubernetes) addRoutes(mux *http.ServeMux) {
 	mux.Handle("GET /metrics/state", newMetricsHandler(newGatherer(k.collectState), scrapesInFlight))
 	mux.Handle("GET /metrics/fleet", newMetricsHandler(newGatherer(k.collectFleet), 1)) // it grows with the fleet
@@ -36,7 +36,7 @@ func (k Kubernetes) addRoutes(mux *http.ServeMux) {
 	mux.Handle("GET /metrics/resource", newMetricsHandler(newGatherer(k.collectResource), scrapesInFlight))
 }
 
-// collectMain sends what /metrics has of these: the DaemonSets of the fleet, and this host with its pods.
+// collectMain sends the Kubernetes metrics of /metrics: the fleet's DaemonSets, and this host with its pods.
 func (k Kubernetes) collectMain(out sender, node *corev1.Node) {
 	sets := k.DaemonSets()
 	collect(out, sets, daemonSetFamilies...)
@@ -71,7 +71,7 @@ var namespaceFamilies = []family[*corev1.Namespace]{{
 	},
 }}
 
-// collectCadvisor leaves out what could not be measured; /metrics/resource has a metric for that.
+// collectCadvisor omits containers that could not be measured; /metrics/resource reports the error.
 func (k Kubernetes) collectCadvisor(out sender) {
 	ctx, cancel := context.WithTimeout(context.Background(), measureTimeout)
 	defer cancel()

@@ -12,7 +12,7 @@ import (
 // podPhases lists all phases, in kube-state-metrics' order.
 var podPhases = []corev1.PodPhase{corev1.PodPending, corev1.PodSucceeded, corev1.PodFailed, corev1.PodUnknown, corev1.PodRunning}
 
-// podFamilies are of the pods of this host.
+// podFamilies cover the pods of this host.
 var podFamilies = []family[*corev1.Pod]{
 	podFamily("kube_pod_info", "What a pod of this host is; always 1.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		creatorKind, creatorName := "", ""
@@ -82,7 +82,7 @@ var podFamilies = []family[*corev1.Pod]{
 	}, "reason"),
 }
 
-// podFamily returns a gauge with labels that name the pod, followed by others.
+// podFamily returns a gauge with the labels that identify the pod, followed by labels.
 func podFamily(name, help string, read func(*corev1.Pod, func(float64, ...string)), labels ...string) family[*corev1.Pod] {
 	return family[*corev1.Pod]{name, help, prometheus.GaugeValue, append([]string{"namespace", "pod", "uid"}, labels...), func(pod *corev1.Pod, put func(float64, ...string)) {
 		read(pod, func(value float64, labels ...string) {
@@ -91,7 +91,7 @@ func podFamily(name, help string, read func(*corev1.Pod, func(float64, ...string
 	}}
 }
 
-// containerFamily returns a metric of each of the pod's containers, but for init containers.
+// containerFamily returns a metric with a value for each container of a pod, except init containers.
 func containerFamily(name, help string, kind prometheus.ValueType, read func(*corev1.Pod, corev1.ContainerStatus, func(float64, ...string)), labels ...string) family[*corev1.Pod] {
 	f := podFamily(name, help, func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, c := range pod.Status.ContainerStatuses {

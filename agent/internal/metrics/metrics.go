@@ -1,5 +1,5 @@
-// Package metrics turns a snapshot of the agent into Prometheus' metrics, and serves them with the health checks. It knows
-// neither the agent nor its loop.
+// Package metrics converts a snapshot of the agent to Prometheus metrics, and serves them with the health checks. It does not depend on the
+// agent or its loop.
 package metrics
 
 import (
@@ -17,16 +17,16 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Snapshot holds the data for one scrape. Each collector reads it once, and nobody changes it after it was handed over.
+// Snapshot holds the data for one scrape. It must not be modified after it is returned.
 type Snapshot struct {
 	Pods []*corev1.Pod // of this host
 
 	ContainerdUp bool
 	Images       int   // present in our containerd namespace
-	ImageBytes   int64 // their size together
+	ImageBytes   int64 // their total size
 	// ImageTraffic counts the bytes of images since the agent started.
 	ImageTraffic   struct{ FromHosts, FromRegistries, ToHosts int64 }
-	ImagesReceived []runtime.ReceivedImage // of those that containers use
+	ImagesReceived []runtime.ReceivedImage // for the images in use
 
 	ManifestErrors map[string]int    // file -> number of errors; 0 for a file that is fine
 	Objects        map[string]int    // kind -> number of objects in the store
@@ -47,8 +47,8 @@ type Metrics struct {
 	AuditMissing prometheus.Counter
 }
 
-// New registers everything with reg. read returns the current snapshot; it is called by many goroutines and must not block.
-// newMetrics panics when reg already has metrics of these names.
+// New registers all metrics with reg, and panics if it already has them. read returns the current snapshot; it is called concurrently and
+// must not block.
 func New(reg prometheus.Registerer, version string, read func() Snapshot) *Metrics {
 	m := &Metrics{
 		planDuration: prometheus.NewHistogram(prometheus.HistogramOpts{
@@ -82,16 +82,16 @@ func New(reg prometheus.Registerer, version string, read func() Snapshot) *Metri
 	return m
 }
 
-// ObservePlan notes how long a plan took.
+// ObservePlan records the duration of a plan.
 func (m *Metrics) ObservePlan(took time.Duration) { m.planDuration.Observe(took.Seconds()) }
 
-// ObserveImageGC notes what a collection of images did.
+// ObserveImageGC records the result of an image garbage collection.
 func (m *Metrics) ObserveImageGC(c runtime.ImageCollection) {
 	m.ImagesRemoved.Add(float64(len(c.Removed)))
 	m.ImageBytesFreed.Add(float64(c.Freed))
 }
 
-// ObserveReload notes that the configuration was read again, and whether it was accepted.
+// ObserveReload records the result of a configuration reload.
 func (m *Metrics) ObserveReload(err error) {
 	if err != nil {
 		m.reloadErrors.Inc()
@@ -168,7 +168,7 @@ func (c *snapshotCollector) Collect(out chan<- prometheus.Metric) {
 	c.fleet.send(send, s.Fleet)
 }
 
-// sendSources sums images with the same name: those that have only a digest go by their repository.
+// sendSources sums images with the same name. An image without a tag is named after its repository.
 func (c *snapshotCollector) sendSources(send sender, images []runtime.ReceivedImage) {
 	type sum struct{ hosts, registries int64 }
 	sums := map[string]sum{}
@@ -182,7 +182,7 @@ func (c *snapshotCollector) sendSources(send sender, images []runtime.ReceivedIm
 	}
 }
 
-// blockedFamily and restartsFamily are picket's own.
+// blockedFamily is picket's own, like restartsFamily and unstableFamily.
 var blockedFamily = family[*appsv1.DaemonSet]{
 	"picket_rollout_blocked", "Whether an update does not go on by itself, and why; the condition RolloutBlocked names the hosts." + fleetWide, prometheus.GaugeValue,
 	[]string{"namespace", "daemonset", "reason"},

@@ -12,7 +12,7 @@ type Wave struct {
 	daemonset.Position
 }
 
-// maxAwaitedHosts limits the hosts that picket_rollout_wave_waits_for names for a DaemonSet.
+// maxAwaitedHosts limits the series of picket_rollout_wave_waits_for for each DaemonSet.
 const maxAwaitedHosts = 5
 
 var waveStates = [...]string{daemonset.WaveWaiting, daemonset.WaveOpen, daemonset.WaveSoaking, daemonset.WaveHeld, daemonset.WaveStuck}
