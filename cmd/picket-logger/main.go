@@ -131,11 +131,11 @@ func serve(o options, terminated <-chan os.Signal) error {
 		}
 	}
 	stdout, stderr := inheritPipe(fdStdout, "stdout"), inheritPipe(fdStderr, "stderr")
-	waits := time.Duration(0)
+	writeTimeout := time.Duration(0)
 	if o.tty && o.stdin {
-		waits = terminalWriteTimeout
+		writeTimeout = terminalWriteTimeout
 	}
-	file, live := newLogFile(o.path, o.maxSize, o.maxFiles), newAttachServer(o.attach, waits)
+	file, live := newLogFile(o.path, o.maxSize, o.maxFiles), newAttachServer(o.attach, writeTimeout)
 	var streams sync.WaitGroup
 	streams.Go(func() { copyLines(&teeStream{File: stdout, stream: streamStdout, server: live}, file, streamStdout) })
 	if !o.tty { // a terminal has only stdout, and the shim closes this pipe at some later garbage collection
@@ -143,9 +143,9 @@ func serve(o options, terminated <-chan os.Signal) error {
 	}
 	go func() {
 		<-terminated
-		giveUp := time.Now().Add(drainTimeout)
-		_ = stdout.SetReadDeadline(giveUp) // a file without support for deadlines ends by itself
-		_ = stderr.SetReadDeadline(giveUp)
+		deadline := time.Now().Add(drainTimeout)
+		_ = stdout.SetReadDeadline(deadline) // a file without support for deadlines ends by itself
+		_ = stderr.SetReadDeadline(deadline)
 	}()
 	signalReady()
 	streams.Wait()

@@ -91,9 +91,9 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	o.Namespace, o.Timeout = applied.Namespace, timeout
 	viewerOf, viewer := o.StatusViewerFn, (*progressViewer)(nil)
 	o.StatusViewerFn = func(mapping *meta.RESTMapping) (polymorphichelpers.StatusViewer, error) {
-		made, err := viewerOf(mapping)
-		viewer, _ = made.(*progressViewer)
-		return made, err
+		created, err := viewerOf(mapping)
+		viewer, _ = created.(*progressViewer)
+		return created, err
 	}
 	err := o.Run()
 	if viewer == nil {
@@ -103,9 +103,9 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	if err == nil && !report.HasNoHosts(&viewer.lastObserved) && report.ConditionOf(&viewer.lastObserved, daemonset.ConditionUnstable).Type == "" {
 		return nil
 	}
-	why, unknown := fetchDiagnosedWhy(context.Background(), f, types.NamespacedName{Namespace: applied.Namespace, Name: applied.Name})
-	if unknown != nil {
-		return cmp.Or(err, unknown)
+	why, whyErr := fetchDiagnosedWhy(context.Background(), f, types.NamespacedName{Namespace: applied.Namespace, Name: applied.Name})
+	if whyErr != nil {
+		return cmp.Or(err, whyErr)
 	}
 	switch {
 	case err == nil:

@@ -80,8 +80,8 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 		return err
 	}
 	report := newCheckReport(files)
-	if target, unknown := c.resolveTarget(cmd.Context()); unknown != nil {
-		fmt.Fprintf(c.streams.ErrOut, "Warning: where it would run is not known: %v\n", unknown)
+	if target, targetErr := c.resolveTarget(cmd.Context()); targetErr != nil {
+		fmt.Fprintf(c.streams.ErrOut, "Warning: where it would run is not known: %v\n", targetErr)
 	} else if err := report.checkAgainst(cmd.Context(), files, target); err != nil {
 		return err
 	}

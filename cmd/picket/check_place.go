@@ -72,11 +72,11 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 				needed = append(needed, manifest.NeededConfigs(ds)...)
 			}
 			for _, ref := range needed {
-				there, err := t.objectExists(ctx, ref)
+				exists, err := t.objectExists(ctx, ref)
 				if err != nil {
 					return err
 				}
-				if !there {
+				if !exists {
 					r.addFinding(i, finding{
 						Severity: severityWarning, Object: manifest.RefOf(obj).String(), Message: fmt.Sprintf("%s is needed, and neither in these files nor in the fleet", ref),
 					})
@@ -135,8 +135,8 @@ func (t *checkTarget) objectExists(ctx context.Context, ref manifest.Ref) (bool,
 	if t.client == nil || ref.Name == "" {
 		return true, nil
 	}
-	if there, known := t.existing[ref]; known {
-		return there, nil
+	if exists, known := t.existing[ref]; known {
+		return exists, nil
 	}
 	var err error
 	switch core := t.client.CoreV1(); ref.Kind {

@@ -62,8 +62,8 @@ func leaveFleet(ctx context.Context, client *rest.RESTClient, pid int, out io.Wr
 	if err != nil && !strings.Contains(err.Error(), " has left the fleet") { // it also leaves if pods remain
 		return err
 	}
-	if late := awaitExit(ctx, client, pid); late != nil {
-		return errors.Join(err, late)
+	if waitErr := awaitExit(ctx, client, pid); waitErr != nil {
+		return errors.Join(err, waitErr)
 	}
 	return err
 }

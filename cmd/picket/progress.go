@@ -153,7 +153,7 @@ type progressPrinter struct {
 // all updated hosts, and one for each error. Hosts that are up to date at the first call are only counted.
 func (p *progressPrinter) printChanges(why *daemonset.Why) {
 	first, many := len(p.printed) == 0, len(why.Hosts) > report.ManyHosts
-	var before, there, failed []daemonset.WhyHost
+	var before, updated, failed []daemonset.WhyHost
 	for _, h := range why.Hosts {
 		was, is := p.printed[h.Host], progressState(h)
 		p.printed[h.Host] = is
@@ -161,7 +161,7 @@ func (p *progressPrinter) printChanges(why *daemonset.Why) {
 		case is == upToDate && (first || was == is):
 			before = append(before, h)
 		case is == upToDate:
-			there = append(there, h)
+			updated = append(updated, h)
 		case report.HasProblem(h) && was != is && many:
 			failed = append(failed, h)
 		case report.HasProblem(h) && was != is:
@@ -174,11 +174,11 @@ func (p *progressPrinter) printChanges(why *daemonset.Why) {
 	if first && len(before) > 0 {
 		fmt.Fprintf(p.out, "%s is up to date on %d of %d hosts\n", why.Name, len(before), why.Rollout.Desired)
 	}
-	if many && len(there) > 0 {
-		fmt.Fprintf(p.out, "%s: %s available, %d of %d\n", daemonset.Named(hostNames(there)), pluralize(len(there), "new pod"), len(before)+len(there), why.Rollout.Desired)
-		there = nil
+	if many && len(updated) > 0 {
+		fmt.Fprintf(p.out, "%s: %s available, %d of %d\n", daemonset.Named(hostNames(updated)), pluralize(len(updated), "new pod"), len(before)+len(updated), why.Rollout.Desired)
+		updated = nil
 	}
-	for i, h := range there {
+	for i, h := range updated {
 		fmt.Fprintf(p.out, "%s: pod %s is available, %d of %d\n", h.Host, h.Pod, len(before)+i+1, why.Rollout.Desired)
 	}
 	p.printRolloutState(why.Rollout, why.Waves)

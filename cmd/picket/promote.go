@@ -125,7 +125,7 @@ func promoteWave(ctx context.Context, f cmdutil.Factory, name types.NamespacedNa
 	if apierrors.IsConflict(err) {
 		_, reason, _ := strings.Cut(err.Error(), fmt.Sprintf("%q: ", name.Name))
 		other := apierrors.HasStatusCause(err, metav1.CauseTypeFieldValueInvalid) // it has another generation
-		if why, no := fetchWhy(ctx, f, name); !other && no == nil && inLastWave(why.Waves) {
+		if why, whyErr := fetchWhy(ctx, f, name); !other && whyErr == nil && inLastWave(why.Waves) {
 			return "skipped promotion (" + reason + ")", nil
 		}
 		return "", fmt.Errorf("daemonsets.apps %q is not promoted: %s", name.Name, reason)

@@ -30,12 +30,12 @@ type reloader struct {
 }
 
 // run reloads the configuration until ctx is done: on every request, and after a change in the file's directory if the content differs.
-func (r *reloader) run(ctx context.Context, ordered <-chan reloadRequest, changed <-chan struct{}) {
+func (r *reloader) run(ctx context.Context, requested <-chan reloadRequest, changed <-chan struct{}) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case o := <-ordered:
+		case o := <-requested:
 			if err := r.reload(ctx, true); o.done != nil {
 				o.done <- err
 			}
@@ -48,16 +48,16 @@ func (r *reloader) run(ctx context.Context, ordered <-chan reloadRequest, change
 
 // debounce returns when there has been no change for debounceDelay, or after maxDebounceDelay.
 func debounce(ctx context.Context, changed <-chan struct{}) {
-	quiet, enough := time.NewTimer(debounceDelay), time.NewTimer(maxDebounceDelay)
+	quiet, deadline := time.NewTimer(debounceDelay), time.NewTimer(maxDebounceDelay)
 	defer quiet.Stop()
-	defer enough.Stop()
+	defer deadline.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-quiet.C:
 			return
-		case <-enough.C:
+		case <-deadline.C:
 			return
 		case <-changed:
 			quiet.Reset(debounceDelay)
@@ -66,12 +66,12 @@ func debounce(ctx context.Context, changed <-chan struct{}) {
 }
 
 // reload reads the file and applies it, or reports and returns why not.
-func (r *reloader) reload(ctx context.Context, ordered bool) error {
+func (r *reloader) reload(ctx context.Context, requested bool) error {
 	now, err := r.source.read()
 	if err == nil {
-		err = r.checkNotLost(now, ordered)
+		err = r.checkNotLost(now, requested)
 	}
-	if !ordered && r.isUnchanged(now, err) || ctx.Err() != nil {
+	if !requested && r.isUnchanged(now, err) || ctx.Err() != nil {
 		return nil
 	}
 	r.notify.send(reloadingState())
@@ -94,11 +94,11 @@ func (r *reloader) reload(ctx context.Context, ordered bool) error {
 
 // checkNotLost returns an error if the file is gone, or if it has become empty and the reload was not requested. An empty file is more
 // often half written or a mistake than a request for the defaults.
-func (r *reloader) checkNotLost(now fileContent, ordered bool) error {
+func (r *reloader) checkNotLost(now fileContent, requested bool) error {
 	switch {
 	case now.path == "" && r.last.path != "":
 		return errors.New(r.last.path + ": is gone")
-	case !ordered && len(bytes.TrimSpace(now.data)) == 0 && len(bytes.TrimSpace(r.last.data)) > 0:
+	case !requested && len(bytes.TrimSpace(now.data)) == 0 && len(bytes.TrimSpace(r.last.data)) > 0:
 		return errors.New(now.path + ": is empty; a reload by hand (SIGHUP) takes it nevertheless")
 	}
 	return nil

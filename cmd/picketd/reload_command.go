@@ -77,7 +77,7 @@ func signalReload(pid int) error {
 }
 
 // serveReloads serves picketd reload until ctx ends.
-func serveReloads(ctx context.Context, orders chan<- reloadRequest, log *slog.Logger) {
+func serveReloads(ctx context.Context, requests chan<- reloadRequest, log *slog.Logger) {
 	listener, err := net.ListenUnix("unix", reloadSocket(os.Getpid()))
 	if err != nil {
 		log.Warn("systemctl reload will not tell whether a configuration is refused", "error", err)
@@ -89,19 +89,19 @@ func serveReloads(ctx context.Context, orders chan<- reloadRequest, log *slog.Lo
 		if err != nil {
 			return // closed
 		}
-		handleReload(ctx, conn, orders)
+		handleReload(ctx, conn, requests)
 	}
 }
 
 // handleReload forwards one request and waits for the result. The response is empty if the configuration was applied.
-func handleReload(ctx context.Context, conn *net.UnixConn, orders chan<- reloadRequest) {
+func handleReload(ctx context.Context, conn *net.UnixConn, requests chan<- reloadRequest) {
 	defer func() { _ = conn.Close() }()
 	if !isSameUser(conn) {
 		return
 	}
 	done := make(chan error, 1)
 	select {
-	case orders <- reloadRequest{done}:
+	case requests <- reloadRequest{done}:
 	case <-ctx.Done():
 		return
 	}

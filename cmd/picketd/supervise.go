@@ -35,7 +35,7 @@ type supervisor struct {
 	reloads        chan reloadRequest // from SIGHUP and picketd reload
 	watchdog       time.Duration      // 0: systemd's watchdog is off
 	watch          func(ctx context.Context, path string, log *slog.Logger) <-chan struct{}
-	serveReloads   func(ctx context.Context, orders chan<- reloadRequest, log *slog.Logger)
+	serveReloads   func(ctx context.Context, requests chan<- reloadRequest, log *slog.Logger)
 	isShuttingDown func() bool
 	background     sync.WaitGroup
 }
@@ -93,9 +93,9 @@ func (d *supervisor) runAgent(ctx context.Context, cfg agent.Config) error {
 	if err != nil {
 		return err
 	}
-	life, end := context.WithCancel(context.WithoutCancel(ctx)) // outlives ctx: the watchdog needs signals until the agent has stopped
+	life, cancel := context.WithCancel(context.WithoutCancel(ctx)) // outlives ctx: the watchdog needs signals until the agent has stopped
 	defer d.background.Wait()
-	defer end()
+	defer cancel()
 	d.background.Go(func() {
 		select {
 		case <-a.Left():
@@ -116,9 +116,9 @@ func (d *supervisor) runAgent(ctx context.Context, cfg agent.Config) error {
 // agentContext returns the context for the agent's Run. It is cancelled after ctx and, if the host is shutting down, only after the pods
 // have stopped. containerd is still running then: systemd stops picketd first, because picketd depends on containerd.
 func (d *supervisor) agentContext(ctx, life context.Context, a service) context.Context {
-	whole, end := context.WithCancel(life)
+	runCtx, cancel := context.WithCancel(life)
 	d.background.Go(func() {
-		defer end()
+		defer cancel()
 		select {
 		case <-life.Done():
 			return
@@ -128,7 +128,7 @@ func (d *supervisor) agentContext(ctx, life context.Context, a service) context.
 			a.ShutDown(life)
 		}
 	})
-	return whole
+	return runCtx
 }
 
 // onReady notifies systemd that the agent is ready, and starts the background goroutines.

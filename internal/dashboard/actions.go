@@ -44,7 +44,7 @@ type confirmation struct {
 type action struct {
 	title, text, command string
 	// plan returns the API request. exactly describes the state that the request depends on, if that is more than the object's name.
-	plan func(ctx context.Context, u user, namespace, name string) (ask request, exactly string, err error)
+	plan func(ctx context.Context, u user, namespace, name string) (req request, exactly string, err error)
 	// group, resource and verb are the required permission. Without a resource, it is the permission to post to the request's path.
 	group, resource, verb string
 }
@@ -167,12 +167,12 @@ func (u user) handleAction(r *http.Request) (any, error) {
 	case !known:
 		return nil, &Refusal{http.StatusBadRequest, fmt.Sprintf("there is no action %q", o.Action)}
 	}
-	ask, exactly, err := a.plan(r.Context(), u, namespace, name)
+	req, exactly, err := a.plan(r.Context(), u, namespace, name)
 	switch {
 	case err != nil:
 		return nil, err
 	case !o.Sure:
-		q, err := u.buildConfirmation(r.Context(), a, ask, namespace, name)
+		q, err := u.buildConfirmation(r.Context(), a, req, namespace, name)
 		q.Exactly = exactly
 		return q, err
 	case o.Exactly != exactly:
@@ -181,7 +181,7 @@ func (u user) handleAction(r *http.Request) (any, error) {
 	var done struct {
 		Kind, Message string
 	}
-	if err := u.api.send(r.Context(), ask, &done); err != nil {
+	if err := u.api.send(r.Context(), req, &done); err != nil {
 		return nil, err
 	}
 	if done.Kind != "Status" { // the response is the object, which may have a message field of its own
@@ -191,14 +191,14 @@ func (u user) handleAction(r *http.Request) (any, error) {
 }
 
 // buildConfirmation describes an action, and checks with the API whether the user is authorized.
-func (u user) buildConfirmation(ctx context.Context, a action, ask request, namespace, name string) (confirmation, error) {
+func (u user) buildConfirmation(ctx context.Context, a action, req request, namespace, name string) (confirmation, error) {
 	q := confirmation{Title: fmt.Sprintf(a.title, name), Text: a.text, Command: fmt.Sprintf(a.command, name)}
 	if a.resource != "nodes" {
 		q.Command += report.NamespaceFlag(namespace)
 	}
 	review := authorizationv1.SelfSubjectAccessReview{TypeMeta: metav1.TypeMeta{APIVersion: "authorization.k8s.io/v1", Kind: "SelfSubjectAccessReview"}}
 	if a.resource == "" {
-		review.Spec.NonResourceAttributes = &authorizationv1.NonResourceAttributes{Path: ask.path, Verb: "post"}
+		review.Spec.NonResourceAttributes = &authorizationv1.NonResourceAttributes{Path: req.path, Verb: "post"}
 	} else {
 		review.Spec.ResourceAttributes = &authorizationv1.ResourceAttributes{Namespace: namespace, Verb: a.verb, Group: a.group, Resource: a.resource, Name: name}
 	}

@@ -32,9 +32,9 @@ func (l *broadcaster) subscribe() (<-chan []byte, func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
-		over := make(chan []byte)
-		close(over)
-		return over, func() {}
+		closed := make(chan []byte)
+		close(closed)
+		return closed, func() {}
 	}
 	if l.idle != nil {
 		l.idle.Stop()

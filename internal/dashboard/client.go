@@ -56,16 +56,16 @@ type request struct {
 }
 
 // do sends a request. The caller closes the response's body.
-func (a API) do(ctx context.Context, ask request) (*http.Response, error) {
+func (a API) do(ctx context.Context, req request) (*http.Response, error) {
 	u := *a.Base
-	u.Path, u.RawQuery = strings.TrimSuffix(u.Path, "/")+ask.path, ask.query.Encode()
-	r, err := http.NewRequestWithContext(ctx, ask.method, u.String(), bytes.NewReader(ask.body))
+	u.Path, u.RawQuery = strings.TrimSuffix(u.Path, "/")+req.path, req.query.Encode()
+	r, err := http.NewRequestWithContext(ctx, req.method, u.String(), bytes.NewReader(req.body))
 	if err != nil {
 		return nil, err
 	}
-	r.Header.Set("Accept", cmp.Or(ask.accept, mediaJSON))
-	if ask.contentType != "" {
-		r.Header.Set("Content-Type", ask.contentType)
+	r.Header.Set("Accept", cmp.Or(req.accept, mediaJSON))
+	if req.contentType != "" {
+		r.Header.Set("Content-Type", req.contentType)
 	}
 	response, err := a.RoundTrip(r)
 	if err != nil {
@@ -90,20 +90,20 @@ func responseError(response *http.Response) error {
 }
 
 // send sends a request and decodes the response.
-func (a API) send(ctx context.Context, ask request, answer any) error {
-	response, err := a.do(ctx, ask)
+func (a API) send(ctx context.Context, req request, result any) error {
+	response, err := a.do(ctx, req)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
-	if err := json.NewDecoder(response.Body).Decode(answer); err != nil {
-		return fmt.Errorf("cannot read the answer of %s: %w", ask.path, err)
+	if err := json.NewDecoder(response.Body).Decode(result); err != nil {
+		return fmt.Errorf("cannot read the answer of %s: %w", req.path, err)
 	}
 	return nil
 }
 
-func (a API) get(ctx context.Context, path string, query url.Values, answer any) error {
-	return a.send(ctx, request{path: path, query: query}, answer)
+func (a API) get(ctx context.Context, path string, query url.Values, result any) error {
+	return a.send(ctx, request{path: path, query: query}, result)
 }
 
 // watchEvent is one line of a watch response.

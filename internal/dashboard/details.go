@@ -224,24 +224,24 @@ const tailLines = "500"
 
 // serveLog sends a container's log. With follow=true it streams new output too.
 func (u user) serveLog(w http.ResponseWriter, r *http.Request) {
-	asked := r.URL.Query()
-	namespace, name, err := parseObjectName(asked)
+	params := r.URL.Query()
+	namespace, name, err := parseObjectName(params)
 	query := url.Values{"tailLines": {tailLines}, "timestamps": {"true"}}
 	for _, key := range []string{"container", "follow", "previous"} {
-		if value := asked.Get(key); value != "" {
+		if value := params.Get(key); value != "" {
 			query.Set(key, value)
 		}
 	}
-	ctx, end := context.WithTimeout(r.Context(), logStreamTimeout)
-	defer end()
+	ctx, cancel := context.WithTimeout(r.Context(), logStreamTimeout)
+	defer cancel()
 	u.proxyText(w, r.WithContext(ctx), request{path: podPath(namespace, name) + "/log", query: query, accept: "*/*"}, err)
 }
 
 // proxyText streams the API's response as plain text. If err is not nil, it sends that error instead.
-func (u user) proxyText(w http.ResponseWriter, r *http.Request, ask request, err error) {
+func (u user) proxyText(w http.ResponseWriter, r *http.Request, req request, err error) {
 	var response *http.Response
 	if err == nil {
-		response, err = u.api.do(r.Context(), ask)
+		response, err = u.api.do(r.Context(), req)
 	}
 	if err != nil {
 		writeError(w, err)

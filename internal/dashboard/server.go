@@ -155,7 +155,7 @@ func (s *Server) serveLive(u user, w http.ResponseWriter, r *http.Request) {
 	defer out.close()
 	ticks := time.NewTicker(heartbeatInterval)
 	defer ticks.Stop()
-	over := time.After(liveStreamTimeout)
+	expired := time.After(liveStreamTimeout)
 	for err := out.send("retry: 3000\n\n"); err == nil; {
 		select {
 		case message, ok := <-messages:
@@ -168,7 +168,7 @@ func (s *Server) serveLive(u user, w http.ResponseWriter, r *http.Request) {
 				return
 			}
 			err = out.send(":\n\n")
-		case <-over:
+		case <-expired:
 			_ = out.send("retry: 100\n\n") // reconnect before the user notices
 			return
 		case <-r.Context().Done():
@@ -207,8 +207,8 @@ func newStream(w http.ResponseWriter, r *http.Request) *stream {
 const writeTimeout = 30 * time.Second
 
 func (s *stream) Write(text []byte) (int, error) {
-	within := http.NewResponseController(s.w)
-	_ = within.SetWriteDeadline(time.Now().Add(writeTimeout)) // all servers of the dashboard support deadlines
+	controller := http.NewResponseController(s.w)
+	_ = controller.SetWriteDeadline(time.Now().Add(writeTimeout)) // all servers of the dashboard support deadlines
 	var out io.Writer = s.w
 	if s.zip != nil {
 		out = s.zip
@@ -217,8 +217,8 @@ func (s *stream) Write(text []byte) (int, error) {
 	if s.zip != nil {
 		err = errors.Join(err, s.zip.Flush())
 	}
-	if err = errors.Join(err, within.Flush()); err == nil {
-		_ = within.SetWriteDeadline(time.Time{}) // HTTP/2 would end an idle stream
+	if err = errors.Join(err, controller.Flush()); err == nil {
+		_ = controller.SetWriteDeadline(time.Time{}) // HTTP/2 would end an idle stream
 	}
 	return n, err
 }

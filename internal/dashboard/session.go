@@ -64,7 +64,7 @@ func constantTimeEqual(a, b string) bool {
 
 // isSameOrigin reports whether a request comes from the dashboard's own pages, or from a client that is not a browser.
 func isSameOrigin(r *http.Request) bool {
-	asked := *r
-	asked.Method = http.MethodPost // CrossOriginProtection allows every GET, but other sites must not read either
-	return http.NewCrossOriginProtection().Check(&asked) == nil
+	unsafeRequest := *r
+	unsafeRequest.Method = http.MethodPost // CrossOriginProtection allows every GET, but other sites must not read either
+	return http.NewCrossOriginProtection().Check(&unsafeRequest) == nil
 }

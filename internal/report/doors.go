@@ -25,8 +25,8 @@ type DoorStatus struct {
 func (s *Status) addDoors(nodes []corev1.Node) {
 	doors, known := []string{}, false
 	for _, n := range nodes {
-		door, told := n.Annotations[pki.AnnotationDoor]
-		known = known || told
+		door, ok := n.Annotations[pki.AnnotationDoor]
+		known = known || ok
 		if door == "true" {
 			doors = append(doors, n.Name)
 		}

@@ -21,7 +21,7 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 		if n.Spec.Unschedulable {
 			s.Hosts.Cordoned++
 		}
-		strained := false
+		pressure := false
 		ready := corev1.NodeCondition{Status: corev1.ConditionUnknown, Message: "it has not said yet how it stands"}
 		for _, c := range n.Status.Conditions {
 			switch {
@@ -30,13 +30,13 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 			case c.Status == corev1.ConditionTrue && c.Type == daemonset.NodePodsUnstable:
 				s.add(unstablePods(n.Name, c))
 			case c.Status == corev1.ConditionTrue:
-				strained = strained || strings.HasSuffix(string(c.Type), "Pressure")
+				pressure = pressure || strings.HasSuffix(string(c.Type), "Pressure")
 				for _, message := range conditionMessages(c) {
 					s.addCondition(n.Name, c, message)
 				}
 			}
 		}
-		if strained {
+		if pressure {
 			s.Hosts.Pressure++
 		}
 		s.addReady(n.Name, ready)

@@ -81,12 +81,12 @@ func advancePod(ctx context.Context, client kubernetes.Interface, pod *corev1.Po
 	if _, err := pods.UpdateStatus(ctx, pod, metav1.UpdateOptions{}); err != nil {
 		return err
 	}
-	for _, said := range [][2]string{{"Pulled", `Container image "busybox" already present on machine`}, {"Created", "Created container web"}, {"Started", "Started container web"}} {
+	for _, event := range [][2]string{{"Pulled", `Container image "busybox" already present on machine`}, {"Created", "Created container web"}, {"Started", "Started container web"}} {
 		now := metav1.Now()
 		_, err := client.CoreV1().Events(pod.Namespace).Create(ctx, &corev1.Event{
 			ObjectMeta:     metav1.ObjectMeta{GenerateName: pod.Name + "."},
 			InvolvedObject: corev1.ObjectReference{Kind: "Pod", APIVersion: "v1", Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID},
-			Reason:         said[0], Message: said[1], Type: corev1.EventTypeNormal, Count: 1, FirstTimestamp: now, LastTimestamp: now,
+			Reason:         event[0], Message: event[1], Type: corev1.EventTypeNormal, Count: 1, FirstTimestamp: now, LastTimestamp: now,
 			Source: corev1.EventSource{Component: "picketd", Host: pod.Spec.NodeName},
 		}, metav1.CreateOptions{})
 		if err != nil {

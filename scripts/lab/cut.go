@@ -127,11 +127,11 @@ func (h *Host) setRules(rules []string) error {
 
 // listRules returns the host's rules in the form that setRules accepts.
 func (h *Host) listRules() ([]string, error) {
-	var out, said bytes.Buffer
+	var out, stderr bytes.Buffer
 	cmd := exec.Command(findTool("iptables"), "--wait", "-t", "raw", "-S", "PREROUTING")
-	cmd.Stdout, cmd.Stderr = &out, &said
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := runtimetest.InNetwork(h.Namespace, cmd.Run); err != nil {
-		return nil, fmt.Errorf("cannot read what reaches %s: %w: %s", h.Name, err, said.Bytes())
+		return nil, fmt.Errorf("cannot read what reaches %s: %w: %s", h.Name, err, stderr.Bytes())
 	}
 	rules := strings.Split(strings.TrimSpace(out.String()), "\n")
 	return slices.DeleteFunc(rules, func(r string) bool { return !strings.HasPrefix(r, "-A ") }), nil

@@ -122,10 +122,10 @@ func (k *hostSupervisor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	said := map[string]string{
+	messages := map[string]string{
 		"kill":  "The agent of %s is killed; its containers run on, and it is back in a few seconds.\n",
 		"crash": "%s has no power until: go run ./scripts/run boot %[1]s\n",
 		"boot":  "%s is ready.\n",
 	}
-	_, _ = fmt.Fprintf(w, said[r.PathValue("verb")], k.host.Name) // the client may be gone
+	_, _ = fmt.Fprintf(w, messages[r.PathValue("verb")], k.host.Name) // the client may be gone
 }

@@ -107,11 +107,11 @@ func stopFleet(ctx context.Context, p workspace) error {
 
 // sendHostAction asks the supervisor to kill, crash or boot a host.
 func (p workspace) sendHostAction(ctx context.Context, verb, host string) error {
-	said, err := p.request(ctx, http.MethodPost, "/"+verb+"/"+host)
+	body, err := p.request(ctx, http.MethodPost, "/"+verb+"/"+host)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
 		return errors.New("no fleet runs: make fleet")
 	}
-	fmt.Print(said)
+	fmt.Print(body)
 	return err
 }
 
@@ -129,9 +129,9 @@ func (p workspace) request(ctx context.Context, method, path string) (string, er
 		return "", err
 	}
 	defer response.Body.Close()
-	said, err := io.ReadAll(response.Body)
+	body, err := io.ReadAll(response.Body)
 	if err == nil && response.StatusCode != http.StatusOK {
-		return "", errors.New(string(bytes.TrimSpace(said)))
+		return "", errors.New(string(bytes.TrimSpace(body)))
 	}
-	return string(said), err
+	return string(body), err
 }

@@ -35,9 +35,9 @@ var replacements = []struct {
 
 var age = regexp.MustCompile(`(?m)(^|  |\(|\t)((\d+[dhms]){1,2}|<invalid>)( ago| \(x\d+ over|  |$|\t)`)
 
-func normalize(said string) string {
+func normalize(output string) string {
 	for _, v := range replacements {
-		said = v.pattern.ReplaceAllString(said, v.name)
+		output = v.pattern.ReplaceAllString(output, v.name)
 	}
-	return strings.ReplaceAll(said, "\t", "  ")
+	return strings.ReplaceAll(output, "\t", "  ")
 }

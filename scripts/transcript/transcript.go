@@ -41,11 +41,11 @@ func Play(ctx context.Context, session []byte, dir string, env []string) ([]byte
 		if strings.HasPrefix(command, "#") {
 			continue
 		}
-		said, err := run(ctx, command, dir, env)
+		output, err := run(ctx, command, dir, env)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", strings.TrimSpace(command), err)
 		}
-		played.WriteString(said)
+		played.WriteString(output)
 	}
 	archive.Comment = played.Bytes()
 	return txtar.Format(archive), nil
@@ -59,18 +59,18 @@ func run(ctx context.Context, command, dir string, env []string) (string, error)
 	cmd.Dir, cmd.Env = dir, append(env, "PWD="+dir)
 	cmd.WaitDelay = time.Second // background processes may keep the output open
 	out, err := cmd.CombinedOutput()
-	said := normalize(string(out))
-	if said != "" && !strings.HasSuffix(said, "\n") {
-		said += "\n"
+	output := normalize(string(out))
+	if output != "" && !strings.HasSuffix(output, "\n") {
+		output += "\n"
 	}
 	var exit *exec.ExitError
 	switch {
 	case ctx.Err() != nil:
-		return said + "did not end\n", nil
+		return output + "did not end\n", nil
 	case errors.As(err, &exit):
-		return said + exit.Error() + "\n", nil
+		return output + exit.Error() + "\n", nil
 	}
-	return said, err
+	return output, err
 }
 
 // Sessions returns the session files of a directory, sorted by name.

@@ -44,22 +44,22 @@ func (x *Exchange) pingHosts(roundTrips map[string]time.Duration, hosts []string
 		host string
 		took time.Duration // 0 after an error
 	}
-	pings, asked := make(chan ping, len(hosts)), 0
+	pings, pending := make(chan ping, len(hosts)), 0
 	for _, host := range hosts {
 		if roundTrips[host] == 0 {
-			asked++
+			pending++
 			go func() {
 				took, _ := x.config.Ping(host)
 				pings <- ping{host, took}
 			}()
 		}
 	}
-	late := time.After(pingTimeout)
-	for range asked {
+	timeout := time.After(pingTimeout)
+	for range pending {
 		select {
 		case p := <-pings:
 			roundTrips[p.host] = p.took
-		case <-late:
+		case <-timeout:
 			return
 		}
 	}

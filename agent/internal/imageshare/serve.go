@@ -37,23 +37,23 @@ func (x *Exchange) serveReport(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
-	var said report
-	err = json.NewDecoder(http.MaxBytesReader(w, r.Body, maxReport)).Decode(&said)
+	var rep report
+	err = json.NewDecoder(http.MaxBytesReader(w, r.Body, maxReport)).Decode(&rep)
 	if err == nil {
-		err = said.validate()
+		err = rep.validate()
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	within := http.NewResponseController(w)
-	_ = within.SetWriteDeadline(time.Now().Add(longPollTimeout + stallTimeout)) // fails with a test's recorder
+	controller := http.NewResponseController(w)
+	_ = controller.SetWriteDeadline(time.Now().Add(longPollTimeout + stallTimeout)) // fails with a test's recorder
 	var a trackerResponse
-	if said.Wait {
+	if rep.Wait {
 		w.WriteHeader(http.StatusOK)
-		_ = within.Flush() // the other host sees that this one is alive
-		a = x.tracker.awaitSources(r.Context(), from, &said)
-	} else if !x.tracker.handleReport(from, &said) {
+		_ = controller.Flush() // the other host sees that this one is alive
+		a = x.tracker.awaitSources(r.Context(), from, &rep)
+	} else if !x.tracker.handleReport(from, &rep) {
 		a.Later = retryAfterSeconds
 	}
 	_ = json.NewEncoder(w).Encode(a) // the client retries if the response is lost

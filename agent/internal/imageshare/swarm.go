@@ -173,7 +173,7 @@ func (s *swarm) applyReport(h *host, r *report, now time.Time) {
 		s.markSourceBusy(h, digest)
 	}
 	for i, name := range r.Known {
-		if o, met := s.hosts[name]; met && o.lastReport.IsZero() || !met && len(s.hosts) < maxHosts {
+		if o, known := s.hosts[name]; known && o.lastReport.IsZero() || !known && len(s.hosts) < maxHosts {
 			places := h.localities
 			if i >= r.Beside {
 				places = localitiesOf(nil)
@@ -193,8 +193,8 @@ func (s *swarm) markSourceBusy(h *host, digest string) {
 
 // releaseFetch removes a host's fetch of a blob from the accounting.
 func (s *swarm) releaseFetch(h *host, digest string) {
-	from, takes := h.fetching[digest]
-	if !takes {
+	from, ok := h.fetching[digest]
+	if !ok {
 		return
 	}
 	delete(h.fetching, digest)
@@ -269,17 +269,17 @@ type blobAt struct {
 
 // hasUntriedHost reports whether some host needs a blob and has not failed to get it from the registry yet.
 func (s *swarm) hasUntriedHost(digest string, m *matchRound) bool {
-	hopeful, known := m.untried[digest]
+	untried, known := m.untried[digest]
 	if !known {
 		for _, h := range s.hosts {
 			if !h.failed[failure{Blob: digest}] && slices.ContainsFunc(h.want, func(b blob) bool { return b.Digest == digest }) {
-				hopeful = true
+				untried = true
 				break
 			}
 		}
-		m.untried[digest] = hopeful
+		m.untried[digest] = untried
 	}
-	return hopeful
+	return untried
 }
 
 // assignSources assigns sources to the blobs that a host wants, the rarest first.

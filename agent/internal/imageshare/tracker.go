@@ -97,13 +97,13 @@ func (t *tracker) awaitSources(ctx context.Context, from string, r *report) trac
 	if s == nil {
 		return later
 	}
-	patience := time.NewTimer(longPollTimeout)
-	defer patience.Stop()
+	timeout := time.NewTimer(longPollTimeout)
+	defer timeout.Stop()
 	select {
 	case a := <-to:
 		t.removeWaiter(s, from, to, false)
 		return a
-	case <-patience.C:
+	case <-timeout.C:
 		t.removeWaiter(s, from, to, false)
 	case <-ctx.Done():
 		t.removeWaiter(s, from, to, true)
@@ -142,11 +142,11 @@ func (t *tracker) removeWaiter(s *trackedImage, from string, to chan<- trackerRe
 	if !gone || len(h.fetching) == 0 {
 		return
 	}
-	heard := h.lastReport
+	lastReport := h.lastReport
 	time.AfterFunc(reconnectTimeout, func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if h.lastReport.Equal(heard) {
+		if h.lastReport.Equal(lastReport) {
 			s.releaseAll(h)
 			s.matchWaiting(time.Now())
 		}

@@ -77,8 +77,8 @@ func (t *transfer) Source(ctx context.Context, digest string, size int64) (strin
 
 func (t *transfer) awaitSource(ctx context.Context, digest string, size int64) (string, error) {
 	to := make(chan source, 1)
-	patience := time.NewTimer(t.addWanted(blob{digest, size}, to))
-	defer patience.Stop()
+	timeout := time.NewTimer(t.addWanted(blob{digest, size}, to))
+	defer timeout.Stop()
 	select {
 	case s := <-to:
 		if s.Nowhere {
@@ -86,7 +86,7 @@ func (t *transfer) awaitSource(ctx context.Context, digest string, size int64) (
 		}
 		return s.Host, nil
 	case <-t.noTracker:
-	case <-patience.C:
+	case <-timeout.C:
 		t.x.config.Log.Warn("other hosts do not bring a part of an image; the registry is asked", "digest", digest)
 	case <-ctx.Done():
 		return "", ctx.Err()
@@ -181,9 +181,9 @@ func (t *transfer) run() {
 // this host's blobs.
 func (t *transfer) pollTracker(tracker string) error {
 	ctx, stop := context.WithCancel(t.ctx)
-	var telling sync.WaitGroup
-	telling.Go(func() { t.reportChanges(ctx, tracker) })
-	defer telling.Wait()
+	var reporter sync.WaitGroup
+	reporter.Go(func() { t.reportChanges(ctx, tracker) })
+	defer reporter.Wait()
 	defer stop()
 	for {
 		a, err := t.x.sendReport(ctx, tracker, t.currentReport(true))
