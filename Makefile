@@ -1,5 +1,5 @@
 # make run: a fleet of three hosts on this machine, with the examples, until make fleet-down. make fleet N=5: a fleet of five.
-# make test: the tests of every package, real containerd included. All of them install what is missing.
+# make test: the tests of every package, real containerd included. All of them install what is missing; `go test ./...` installs nothing.
 .DEFAULT_GOAL := build
 SHELL := /bin/bash
 
@@ -8,12 +8,14 @@ COMMIT ?= $(shell git rev-parse HEAD 2>/dev/null)
 LDFLAGS = -s -w -X main.version=$(VERSION) -X k8s.io/component-base/version.gitCommit=$(COMMIT)
 
 export CGO_ENABLED = 0
+# With the same flags everywhere, builds and tests share Go's cache.
+export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
 .PHONY: test-deps build run fleet fleet-down stop test fleet-test upgrade-test ansible-test ansible-newest-test lint fmt generate bench soak race clean deps packages package-test package-lint
 
 # grpcnotrace leaves out gRPC's debugging pages, which nobody serves: 300 KB.
 build:
-	@set -o pipefail; go build -v -trimpath -tags grpcnotrace -ldflags '$(LDFLAGS)' -o bin/ ./cmd/... 2>&1 | scripts/progress
+	@set -o pipefail; go build -v -tags grpcnotrace -ldflags '$(LDFLAGS)' -o bin/ ./cmd/... 2>&1 | scripts/progress
 
 deps:
 	@scripts/install-deps.sh
@@ -34,17 +36,18 @@ fleet: deps build
 fleet-down stop:
 	@go run ./scripts/run fleet-down
 
+# test adds to `go test ./...` the tests that need root, containerd or a browser, and with -run the large simulations (package longtest).
 test: test-deps
-	go test -timeout 25m -skip '$(FLEETS)' ./...
+	go test -tags realhost -timeout 25m -run . -skip '$(FLEETS)' ./...
 
 # fleet-test runs what make test leaves out because it takes minutes: fleets of real hosts that crash, are cut off and get bad updates. Then it
 # tries containerd 2: a host that gets it, and where its errors and files differ from Debian's.
 FLEETS = ^TestReal
 fleet-test: test-deps
 	scripts/tool helm3 version && scripts/tool helm4 version # built here, where no test waits for it
-	go test -count 1 -timeout 35m -run '$(FLEETS)' ./...
+	go test -tags realhost -count 1 -timeout 35m -run '$(FLEETS)' ./...
 	containerd=$$(scripts/containerd) && \
-		PICKET_CONTAINERD=$$containerd go test -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./agent
+		PICKET_CONTAINERD=$$containerd go test -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./agent
 
 # upgrade-test runs every release beside this source (docs/upgrades.md). It needs the repository's whole history.
 upgrade-test: deps
@@ -61,9 +64,11 @@ ansible-newest-test:
 	playbook=$$(scripts/ansible-newest) && PICKET_ANSIBLE=$$playbook \
 		go test -tags ansible -count 1 -timeout 20m -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors|Variables)' ./scripts/ansible
 
-# race needs a C compiler.
-race: test-deps
-	CGO_ENABLED=1 go test -race -timeout 30m ./...
+# race runs the tests of `go test ./...` with the race detector, which needs a C compiler. Go's cryptographic primitives are not
+# instrumented: they would be four times slower. RACEFLAGS are further flags, such as -tags realhost.
+race:
+	@scripts/install-deps.sh gcc=build-essential
+	CGO_ENABLED=1 go test -race -gcflags='crypto/internal/fips140/...=-race=false' -timeout 30m $(RACEFLAGS) ./...
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, SBOMs, SHA256SUMS.
 ARCHS ?= amd64 arm64
@@ -93,11 +98,11 @@ generate:
 
 # bench prints what the bars of the issues are measured by; nothing fails because of time.
 bench: deps build
-	go test -run '^$$' -bench . -benchtime 20x -timeout 60m ./...
+	go test -tags realhost -run '^$$' -bench . -benchtime 20x -timeout 60m ./...
 
 # soak runs the long campaigns that `make test` leaves out, and all tests in an order of its own.
 soak: test-deps
-	PICKET_SOAK=1 go test -shuffle=on -count 1 -timeout 8h ./...
+	PICKET_SOAK=1 go test -tags realhost -run . -shuffle=on -count 1 -timeout 8h ./...
 
 clean:
 	rm -rf bin dist .scratch

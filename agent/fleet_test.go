@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -347,6 +348,7 @@ func TestALateHostRunsAll(t *testing.T) {
 
 // Fifty whole agents on a network that loses packets: an apply runs everywhere within three seconds, and is shown so.
 func TestFiftyWholeAgents(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	const hosts = 50
 	withFleet(t, 1, func(t *testing.T, f *testFleet) {
 		joined := f.growTo(hosts)

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // fleetSize is the number of hosts in tests of large fleets; PICKET_HOSTS makes them larger.
@@ -90,6 +92,7 @@ func (f *largeFleet) met(alive int) bool {
 // A fleet of whole agents: all start at once, run a DaemonSet, update it a tenth at a time, lose a rack and have it back, and all agents are
 // restarted at once.
 func TestLargeFleet(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	usual := 20
 	if os.Getenv("PICKET_SOAK") != "" {
 		usual = 100

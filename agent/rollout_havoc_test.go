@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // havoc kills hosts and cuts links for a while, and then lets all be well again.
@@ -42,6 +44,7 @@ func (tr *havoc) happen(now time.Time) {
 
 // Thirty whole agents roll out while hosts crash and links drop: never more than the budget take their pods down, and it ends.
 func TestThirtyAgentsRollOut(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	const hosts = 30
 	withFleet(t, 1, func(t *testing.T, f *testFleet) {
 		f.growTo(hosts)

@@ -6,11 +6,14 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // Ten writers make 5,000 writes of 40 objects on a lossy network that is cut in two again and again, and more in a soak test. Every host must
 // agree in the end, and on the highest version that anybody was told of; and at no time may a host go back to a lower one.
 func TestHistoryOfTenWriters(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	const writers, keys = 10, 40
 	writes := 5000
 	if os.Getenv("PICKET_SOAK") != "" {

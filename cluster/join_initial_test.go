@@ -9,10 +9,12 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/picketd/picket/cluster/internal/gossip"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // Gossip has room for some dozen hosts a second. A fleet that starts at once knows itself long before.
 func TestALargeFleetMeetsAtOnce(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	inFleet(t, 60, func(t *testing.T, f *testFleet) {
 		hosts := f.addMany(200)
 		t.Log("all know all after", f.within(4*time.Second, "all know all", func() bool { return agree(hosts...) }))
@@ -21,6 +23,7 @@ func TestALargeFleetMeetsAtOnce(t *testing.T) {
 
 // Where new hosts come all the time, none exchanges states for ever.
 func TestWhoHasJoinedExchangesStatesForAWhile(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	inFleet(t, 61, func(t *testing.T, f *testFleet) {
 		first := f.add("first")
 		one, tried := f.add("one", first), uint64(0)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // The churn of a fleet: what happens to hosts in years, in hours. PICKET_SEED repeats one run; PICKET_SOAK makes it a day.
@@ -27,6 +28,7 @@ const (
 )
 
 func TestChurn(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	seed, hours := uint64(8), 2*time.Hour
 	if s, err := strconv.ParseUint(os.Getenv("PICKET_SEED"), 10, 64); err == nil {
 		seed = s

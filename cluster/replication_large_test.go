@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // lossy is the network of the bar: 5 % are lost, 20 % overtaken.
 var lossy = clustertest.Faults{Loss: 0.05, Reorder: 0.2, ReorderBy: 20 * time.Millisecond, Delay: time.Millisecond, Jitter: 2 * time.Millisecond}
 
 func TestFiftyAgentsOnALossyNetwork(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	const hosts, applies, cuts = 50, 20, 20
 	withAgents(t, 50, lossy, func(t *testing.T, f *agents) {
 		random := rand.New(rand.NewPCG(50, 50))
@@ -87,6 +89,7 @@ func (f *agents) partitions(random *rand.Rand, cuts int) map[string]Version {
 
 // A bar: at most 1 kB/s a host when nothing happens, the same at 10 and at 50 hosts.
 func TestIdleTraffic(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	rates := map[int]float64{}
 	for _, hosts := range []int{10, 50} {
 		withAgents(t, 7, lossless, func(t *testing.T, f *agents) {

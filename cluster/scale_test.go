@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // fleetSizes are the fleets of TestWholeFleets: PICKET_HOSTS=50,200,500.
@@ -62,6 +64,7 @@ func (f *agents) step(what string, limit time.Duration, done func() bool) {
 
 // TestWholeFleets takes whole fleets through what happens to them, in virtual time.
 func TestWholeFleets(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for _, n := range fleetSizes(t) {
 		t.Run(fmt.Sprint(n, " hosts"), func(t *testing.T) {
 			withAgents(t, uint64(n), lossless, func(t *testing.T, f *agents) {

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/internal/wire"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // share is what one host keeps of a fleet: the roster, what each host says of itself in an object and in statuses.
@@ -301,6 +302,7 @@ func measureShare(t *testing.T, hosts int) figures {
 // TestShareOfAFleet holds what one host keeps of a fleet, and what one piece of news costs it. PICKET_HOSTS=500,5000 prints the figures of
 // large fleets.
 func TestShareOfAFleet(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	if list, ok := os.LookupEnv("PICKET_HOSTS"); ok {
 		for _, size := range strings.Split(list, ",") {
 			hosts, err := strconv.Atoi(size)

@@ -12,8 +12,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/cluster/internal/boltfile"
 	"go.etcd.io/bbolt"
+
+	"github.com/picketd/picket/cluster/internal/boltfile"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // realFile is a state file with a history: pages of every kind, free ones with old content, values of several pages, buckets of
@@ -146,6 +148,7 @@ func sweep(t *testing.T, now, before []Object, each func(yield func(what string,
 
 // TestChangedBytes changes one byte at a time: all of the headers of pages, where bbolt is defenceless, and some of the rest.
 func TestChangedBytes(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	file, now, before := realFile(t)
 	pageSize := os.Getpagesize()
 	sweep(t, now, before, func(yield func(string, []byte)) {

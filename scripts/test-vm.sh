@@ -59,7 +59,7 @@ rm -rf "${vm:?}/bin"
 mkdir "$vm/bin"
 export CGO_ENABLED=0
 go build -o "$vm/bin/" ./cmd/... ./runtime/runtimetest/probe ./runtime/runtimetest/standin ./scripts/kubectl
-go test -c -o "$vm/bin/tests" "$package"
+go test -tags realhost -c -o "$vm/bin/tests" "$package"
 cat >"$vm/bin/go" <<'GO'
 #!/bin/sh
 # go build -o OUT PACKAGE

@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // The most that one request may allocate, garbage included, in server and client together. The heap at any moment is smaller.
@@ -159,6 +160,7 @@ func measure(name string, do func() (*http.Response, error)) (code int, text str
 
 // Every payload goes to the routes with the most handling, and every other route gets some of them. With PICKET_SOAK=1 every route gets all.
 func TestRequestsStayBelowTheMemoryCap(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	g, soak := newTarget(t), os.Getenv("PICKET_SOAK") != ""
 	all := payloads()
 	for i, e := range g.entries {

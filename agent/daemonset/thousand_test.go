@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // A rollout of a large fleet in virtual time: every host runs the rule on what it alone knows, and the network is an event queue. What
@@ -280,6 +282,7 @@ func (f *largeFleet) run() {
 
 // TestThousandHosts prints what a rollout costs, and holds it against the containers' own times.
 func TestThousandHosts(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	type cost struct{ messages, bytes float64 }
 	for _, percent := range []int{0, 10} {
 		var first cost

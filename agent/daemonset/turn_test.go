@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // simulated is how many schedules make test runs; make soak runs ten times as many.
@@ -38,6 +40,9 @@ func seeds(t testing.TB) (first, count uint64) {
 	}
 	if os.Getenv("PICKET_SOAK") != "" {
 		return 0, 10 * simulated
+	}
+	if !longtest.Enabled() {
+		return 0, simulated / 10
 	}
 	return 0, simulated
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // sites puts the hosts of a fleet into sites, in turn. They are in no zone.
@@ -95,6 +97,7 @@ func TestSlowLines(t *testing.T) {
 
 // An image crosses the line to another site about once, not once for each host there.
 func TestSites(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for name, c := range map[string]struct {
 		sites  int
 		isNew  bool // all agents have just started

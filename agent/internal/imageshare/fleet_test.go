@@ -9,11 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/runtime"
 )
 
 // 500 hosts cost the registry as much as one, and the time grows with the logarithm of their number.
 func TestFiveHundredHosts(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	one := time.Duration(float64(imageSize) / registrySpeed * float64(time.Second))
 	for _, n := range []int{5, 50, 500} {
 		synctest.Test(t, func(t *testing.T) {
