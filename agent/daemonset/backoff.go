@@ -6,11 +6,11 @@ import "time"
 const (
 	firstBackoff = time.Second
 	maxBackoff   = 15 * time.Minute
-	// A failure this long ago is forgotten.
+	// forgetBackoff is how long a failure counts.
 	forgetBackoff = 2 * maxBackoff
 )
 
-// validAt returns f if it is still valid for this generation at now. A new generation and a long time without failures start over.
+// validAt returns f, or the zero value if the generation has changed or the last failure is older than forgetBackoff.
 func (f Failures) validAt(generation int64, now time.Time) Failures {
 	if f.Last.After(now) { // the clock was set back
 		f.Last = now
@@ -21,7 +21,7 @@ func (f Failures) validAt(generation int64, now time.Time) Failures {
 	return f
 }
 
-// backoffEnd returns when the next failed pod may be removed to make room for another attempt; zero: at once.
+// backoffEnd returns when the next failed pod may be deleted and replaced; zero means at once.
 func (f Failures) backoffEnd() time.Time {
 	if f.Count == 0 {
 		return time.Time{}

@@ -48,8 +48,7 @@ func (b *Blueprint) Equal(other *Blueprint) bool {
 // Labels returns the labels of the pods. They must not be changed.
 func (b *Blueprint) Labels() map[string]string { return b.pod.Labels }
 
-// OfPod returns the part of a status from which a Blueprint creates the pod. It stays the same when the host only acknowledges a view, or
-// waits for others.
+// OfPod returns the status reduced to the fields that Blueprint.Pod reads. The result is unchanged by acknowledgements and wait reasons.
 func (s Status) OfPod() Status {
 	s.View, s.Tag, s.Generation = Digest{}, [4]byte{}, 0
 	s.Placed, s.Updated, s.Updating, s.Aside, s.Stuck, s.OnlyConfig = false, false, false, false, false, false
@@ -59,8 +58,8 @@ func (s Status) OfPod() Status {
 	return s
 }
 
-// Pod returns the pod that a host with the address hostIP reports; s.HasPod must be set. The pod of a host that is silent keeps the
-// last known phase and container states.
+// Pod returns the pod that a host with the address hostIP reports; s.HasPod must be set. The pod of an unreachable host keeps the last
+// known phase and container states.
 func (b *Blueprint) Pod(node, hostIP string, s Status) *corev1.Pod {
 	pod := *b.pod
 	pod.Name, pod.UID = PodName(b.daemonSet, s.PodUID), s.PodUID
@@ -102,7 +101,7 @@ func (b *Blueprint) podIPs(hostIP string, s Status) []corev1.PodIP {
 	return list
 }
 
-// podConditions returns the pod's conditions. As in Kubernetes, a pod is not ready if its host is silent.
+// podConditions returns the pod's conditions. As in Kubernetes, a pod is not ready if its host is unreachable.
 func (b *Blueprint) podConditions(s Status, status *corev1.PodStatus) []corev1.PodCondition {
 	ready := corev1.PodCondition{Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(s.Since)}
 	if s.Available { // Since is when it became available

@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// setContainerStatuses sets the states of the template's containers, as far as a status has them. A status has only the sum of all restarts. It
-// is shown at the first main container, or at the init container that runs now, so that kubectl's columns and sums include it.
+// setContainerStatuses derives the container statuses from s. A Status has only the sum of all restarts, which is attributed to the first
+// main container or to the running init container, so that kubectl's columns and sums include it.
 func (b *Blueprint) setContainerStatuses(s Status, status *corev1.PodStatus) {
 	spec := &b.pod.Spec
 	status.InitContainerStatuses = b.containerStatuses(s, spec.InitContainers, 0, b.initState)
@@ -59,8 +59,7 @@ func (b *Blueprint) mainState(s Status, _ int, ready bool) corev1.ContainerState
 	return waitingState(b.waitingReason(s))
 }
 
-// initState returns the state of an init container. A plain one has completed, is the one that runs now, or is still to come; a
-// sidecar runs.
+// initState returns the state of an init container or a sidecar.
 func (b *Blueprint) initState(s Status, i int, ready bool) corev1.ContainerState {
 	sidecar := isSidecar(b.pod.Spec.InitContainers[i])
 	switch {
@@ -74,8 +73,7 @@ func (b *Blueprint) initState(s Status, i int, ready bool) corev1.ContainerState
 	return waitingState(b.waitingReason(s))
 }
 
-// notReadyMessage returns a function that finds init containers that are not ready, by their bit. It must be called for the containers in
-// order.
+// notReady returns a predicate for init containers that are not ready. It must be called for the containers in order.
 func (b *Blueprint) notReady(s Status) func(corev1.Container) bool {
 	i := -1
 	return func(corev1.Container) bool {

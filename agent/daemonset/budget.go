@@ -15,15 +15,13 @@ const (
 	AnnotationPaused = "picket.io/paused"
 	// AnnotationOnFailure is Halt or Rollback: what happens if a host is stuck in its turn. Halt is the default.
 	AnnotationOnFailure = "picket.io/on-failure"
-	// AnnotationDeadline is how many seconds a host's turn may take until the host counts as stuck; 600 is the default.
+	// AnnotationDeadline (seconds, default 600) is how long a host's turn may take before the host counts as stuck.
 	AnnotationDeadline = "picket.io/progress-deadline"
-	// AnnotationUnreachable is Exclude or Count: whether an update continues without hosts that were lost before their turn. Exclude
-	// is the default.
+	// AnnotationUnreachable is Exclude (default) or Count: whether an update skips hosts that became unreachable before their turn.
 	AnnotationUnreachable = "picket.io/unreachable"
 	// AnnotationRestartOnConfig, if "true", makes a change of a ConfigMap or Secret that the template refers to start an update.
 	AnnotationRestartOnConfig = "picket.io/restart-on-config"
-	// AnnotationConfig is on pods: it identifies the contents of their ConfigMaps and Secrets when the pods were created
-	// (View.Config).
+	// AnnotationConfig on a pod identifies the contents of its ConfigMaps and Secrets when the pod was created (View.Config).
 	AnnotationConfig = "picket.io/config"
 	// AnnotationRolledBack is written by an automatic rollback: the revision that failed, ">" and the one that replaced it.
 	AnnotationRolledBack = "picket.io/rolled-back"
@@ -80,7 +78,7 @@ func updateBudget(ds *appsv1.DaemonSet, desired int) (maxUnavailable, maxSurge i
 	return maxUnavailable, maxSurge
 }
 
-// scaledValue returns 0 if the value is absent or, against validation, not a number.
+// scaledValue resolves an integer or a percentage, rounding up. It returns 0 for an absent or invalid value.
 func scaledValue(n *intstr.IntOrString, of int) int {
 	value, err := intstr.GetScaledValueFromIntOrPercent(n, of, true)
 	if err != nil {
@@ -89,7 +87,7 @@ func scaledValue(n *intstr.IntOrString, of int) int {
 	return value
 }
 
-// usesSurge reports whether an update starts the new pod beside the old one.
+// usesSurge reports whether an update starts the new pod before it stops the old pod.
 func usesSurge(ds *appsv1.DaemonSet) bool {
 	_, maxSurge := updateBudget(ds, 1)
 	return maxSurge > 0

@@ -7,17 +7,17 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 )
 
-// Class says what a host's status means to the other hosts. Most hosts of a large fleet are in ClassDone or ClassAway, and their
-// statuses cost the others nothing.
+// Class groups host statuses by their relevance to other hosts. Most hosts of a large fleet are in ClassDone or ClassAway, and their
+// statuses cause no work on other hosts.
 type Class uint8
 
-// The classes, by the attention that they need.
+// These are the classes, in order of increasing relevance.
 const (
 	ClassNone     Class = iota // the host does not count
 	ClassAway                  // no pod is wanted on the host, and none runs
 	ClassDone                  // the pod is available, stable and up to date
-	ClassTroubled              // users should see the host, but no update is concerned
-	ClassPending               // an update concerns the host
+	ClassTroubled              // the host has a problem that is unrelated to an update
+	ClassPending               // the host is involved in an update
 	Classes       = iota
 )
 
@@ -36,25 +36,23 @@ func (s Status) Class(ds *appsv1.DaemonSet, revision string) Class {
 	return ClassTroubled
 }
 
-// Concerns reports whether a host has to plan again after another host's status went from one class to another. settled is false if the
-// host itself is in ClassPending, or if hosts are excluded: then every status may matter. Otherwise only an update that begins, goes on
-// or ends elsewhere does.
+// Concerns reports whether a host has to plan again after another host's class has changed. settled is false if the host itself is in
+// ClassPending or if hosts are excluded; then every status matters. Otherwise only statuses that enter, stay in or leave ClassPending do.
 func Concerns(settled bool, before, now Class) bool {
 	return !settled || before == ClassPending || now == ClassPending
 }
 
-// NeedsOthers reports whether Plan may need Others although none of these hosts is in ClassPending. In a large fleet it takes long to gather
-// them.
+// NeedsOthers reports whether Plan may need Others, which are expensive to collect, although no host is in ClassPending.
 func (v *View) NeedsOthers(o Observed) bool {
 	isOld := func(pod Pod) bool { return !v.isCurrent(pod) }
 	return len(v.Waves) > 0 || len(v.Common.Exclusions) > 0 || o.Memory != o.Memory.afterTurn() || slices.ContainsFunc(o.Pods, isOld)
 }
 
-// Rest stands for the hosts in ClassDone and ClassAway in a sum.
+// Rest summarizes the hosts in ClassDone and ClassAway for SumWith.
 type Rest struct {
 	Done, Away int32
-	Revision   string    // the one that those in ClassDone run
+	Revision   string    // the revision that the hosts in ClassDone run
 	Latest     time.Time // the latest Status.Since of these hosts
-	// Course is how far the update has gone through its waves.
+	// Course is the progress of an update in waves.
 	Course WaveProgress
 }

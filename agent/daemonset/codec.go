@@ -23,8 +23,7 @@ const (
 	maxReceivedStatus = 2 * maxStatus
 )
 
-// statusFormat is the first byte of an encoded status. A new code, or a field that is appended to the others, does not change the
-// format.
+// statusFormat is the first byte of an encoded status. A new code or an appended field does not change the format.
 const statusFormat = 1
 
 const (
@@ -92,7 +91,7 @@ func (s *Status) appendTo(b []byte) []byte {
 	return b
 }
 
-// markUnstable follows the other fields of an unstable pod. The first release refuses such a status, so the agent sets Pod.Unstable only
+// markUnstable follows the other fields of an unstable pod. The first release rejects such a status, so the agent sets Pod.Unstable only
 // above fleet level 0. A release that appends further fields must write another value here for a stable pod.
 const markUnstable = 1
 

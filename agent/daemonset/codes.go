@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Code says why a host is not available or not up to date, in a form that fits into a status. The meaning of a number never changes.
-// A host that receives an unknown code shows its number.
+// Code is the compact reason why a host is not available or not up to date. The meaning of a number never changes. A host that receives an
+// unknown code shows its number.
 type Code uint8
 
 // The codes. From CodeContainerCreating on, their names are Kubernetes' own.
@@ -60,7 +60,7 @@ const (
 	CodeWave      Code = 59
 	CodeNoWaves   Code = 60
 
-	// The pod is available and up to date, but its wave is not over.
+	// The pod is available and up to date, but its wave is still soaking.
 	CodeSoaking Code = 61
 
 	// Why a container waits.
@@ -76,7 +76,7 @@ const (
 	CodeRunContainerError          Code = 73
 	CodePostStartHookError         Code = 74
 
-	// How a container ended that was not started again.
+	// Why a container terminated, if it was not restarted.
 	CodeCompleted     Code = 96
 	CodeError         Code = 97
 	CodeOOMKilled     Code = 98
@@ -85,7 +85,7 @@ const (
 	CodeLogWriterLost Code = 101
 )
 
-// codeInfo has a code's name and its text for users.
+// codeInfo has a code's name and its message for users.
 type codeInfo struct {
 	name string
 	text func(w messageArgs) string

@@ -6,14 +6,14 @@ import (
 	"slices"
 )
 
-// Digest is a hash of a view of a DaemonSet. Hosts that send the same digest have the same data for everything that the rule of
-// rolling updates reads. A host that sends the zero Digest acknowledges no view. The first bit is not part of the hash, see lapsed.
+// Digest is a hash of a view of a DaemonSet. Hosts that send the same digest have the same inputs for the rule of rolling updates. A host
+// that sends the zero Digest acknowledges no view. The first bit is not part of the hash, see markLapsed.
 type Digest [12]byte
 
 const bitLapsed = 0x80
 
-// markLapsed returns the digest that a host sends while it acknowledges no view. It is that of the last view that it acknowledged, with a
-// mark: the host still knows the hosts in that view, which clause 7 of docs/design/rollouts.md requires.
+// markLapsed returns the digest that a host sends while it acknowledges no view: that of its last acknowledged view, with a mark. It shows
+// that the host still knows the hosts in that view, which clause 7 of docs/design/rollouts.md requires.
 func (d Digest) markLapsed() Digest {
 	if d != (Digest{}) {
 		d[0] |= bitLapsed
@@ -21,20 +21,19 @@ func (d Digest) markLapsed() Digest {
 	return d
 }
 
-// clearLapsed returns the digest of the view that a host acknowledges or, if the digest is marked by lapsed, has acknowledged.
+// clearLapsed returns the digest without the mark of markLapsed.
 func (d Digest) clearLapsed() Digest {
 	d[0] &^= bitLapsed
 	return d
 }
 
-// Version identifies a version of a DaemonSet, with as much as fits into a status. A change of a ConfigMap that restarts the pods is
-// another version.
+// Version is the compact identity of a version of a DaemonSet. A change of a ConfigMap that restarts the pods is a new version.
 type Version struct {
 	Generation uint64
 	Tag        [4]byte // the beginning of the hash of its content; the last two bytes are Common.Changes where there are any
 }
 
-// isAtLeast reports whether v is w or a later version. If both were written at the same time, neither follows the other.
+// isAtLeast reports whether v is w or a later version. For concurrent writes it is false in both directions.
 func (v Version) isAtLeast(w Version) bool {
 	if v.Generation != w.Generation {
 		return v.Generation > w.Generation
@@ -49,7 +48,7 @@ func (v Version) sameSpec(w Version) bool { return [2]byte(v.Tag[:]) == [2]byte(
 // Entry is a host's entry in the roster.
 type Entry struct {
 	Number uint64
-	// Out: it is reaped, has left or was deleted, and does not count.
+	// Out is set if the host is reaped, has left or was deleted. Such a host does not count.
 	Out bool
 }
 
@@ -57,24 +56,24 @@ type Entry struct {
 // clause 12 of docs/design/rollouts.md.
 type Exclusion struct {
 	Entry uint64
-	// Lifted: a door has lifted the exclusion, and the host counts again. It is not excluded again with that entry.
+	// Lifted is set if a door has lifted the exclusion. The host counts again, and is not excluded again with that entry.
 	Lifted bool
 }
 
-// Common is the view of one DaemonSet, besides the object itself: hosts that have received the same data have the same one. Its parts
-// are only ever replaced by higher ones.
+// Common is the view of one DaemonSet, apart from the object itself. It is equal on hosts that have received the same data, and each of its
+// parts only moves to newer versions.
 type Common struct {
 	Generation uint64
 	Hash       [32]byte // of the version's content
 	// Configs are the versions of the ConfigMaps and Secrets that belong to the revision together with the template, in the same
 	// order on all hosts.
 	Configs []byte
-	// Changes is the number of writes to those objects, all together.
+	// Changes is the total number of writes to those objects.
 	Changes uint64
 	// Exclusions are valid for this version only.
 	Exclusions map[string]Exclusion
 	Roster     map[string]Entry
-	// Names are those in Roster, sorted. The caller may omit them: then they are sorted every time.
+	// Names are the sorted keys of Roster. If the caller omits them, they are sorted on every use.
 	Names []string
 	// Level is the fleet level, see package fleetlevel. The digest depends on it.
 	Level uint
@@ -97,8 +96,7 @@ func (c Common) Version() Version {
 	return v
 }
 
-// Digest returns the hash of the whole view. It reads every host of the roster, so the caller should keep the result until something
-// changes.
+// Digest returns the hash of the whole view. It reads the whole roster, so the caller should cache the result.
 func (c Common) Digest() Digest {
 	b := binary.BigEndian.AppendUint64(nil, c.Generation)
 	b = append(b, c.Hash[:]...)
@@ -118,7 +116,7 @@ func (c Common) Digest() Digest {
 	if c.Level > 0 { // the first release has none
 		b = binary.AppendUvarint(append(b, 0), uint64(c.Level))
 	}
-	if s := c.Stage; s.Waves > 0 { // also before the first wave: hosts that know no waves never agree with those that do
+	if s := c.Stage; s.Waves > 0 { // also before the first wave: hosts without support for waves must not get the same digest
 		b = binary.AppendUvarint(append(b, 0, 0), uint64(s.Number))
 		b = appendText(b, s.Stored)
 	}
@@ -148,8 +146,8 @@ func (c Common) isLifted(node string) bool {
 	return e.Lifted && e.Entry >= max(c.Roster[node].Number, 1)
 }
 
-// isObsolete reports whether an exclusion will never have an effect again, because the host has raised its entry above it or is out of the
-// roster. Such an exclusion does not belong to the view, so that every host may drop it independently.
+// isObsolete reports whether an exclusion can have no more effect, because the host has raised its entry above it or is out of the roster.
+// Such an exclusion is not part of the view, so every host may drop it independently.
 func (c Common) isObsolete(node string, e Exclusion) bool {
 	return e.Entry < c.Roster[node].Number || c.Roster[node].Out
 }

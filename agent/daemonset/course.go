@@ -7,7 +7,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 )
 
-// WaveProgress is an update in waves, for the texts that users see; zero if there are no waves.
+// WaveProgress is the state of an update in waves, for messages to users. It is zero if there are no waves.
 type WaveProgress struct {
 	Waves   []Wave
 	Stage   Stage
@@ -17,7 +17,7 @@ type WaveProgress struct {
 
 const wavesUnsupported = "knows no waves: upgrade it, or remove the annotation " + AnnotationWaves
 
-// waveTitle names a wave: "wave 1 of 4 (canary=true)".
+// waveTitle returns a text such as "wave 1 of 4 (canary=true)".
 func (c WaveProgress) waveTitle(wave uint) string {
 	selector := c.Waves[wave-1].Selector
 	if selector == "" {
@@ -26,7 +26,7 @@ func (c WaveProgress) waveTitle(wave uint) string {
 	return fmt.Sprintf("wave %d of %d (%s)", wave, len(c.Waves), selector)
 }
 
-// Entered says that a stage has begun, and how it ends.
+// Entered returns the message for the start of a stage, including how the stage ends.
 func (c WaveProgress) Entered(stage uint) string {
 	switch {
 	case stage == 2*c.Stage.Waves-1 && c.Stage.Number%2 == 1:
@@ -47,7 +47,7 @@ func (c WaveProgress) Entered(stage uint) string {
 	return c.waveTitle(stage/2+1) + " begins"
 }
 
-// Refusal says why there is no wave for a user to end; "" if there is one. pending says whether any host has an older revision.
+// Refusal returns why no wave can be promoted, or "". pending is whether any host has an older revision.
 func (c WaveProgress) Refusal(all, pending bool) string {
 	_, ok := c.Stage.Promoted(all)
 	switch {
@@ -71,22 +71,22 @@ const (
 	WaveWaiting = "Waiting" // it has not begun
 	WaveOpen    = "Open"    // its hosts are updating
 	WaveSoaking = "Soaking" // its pods have to stay available for some time
-	WaveHeld    = "Held"    // it is through, and a user decides whether the update goes on
+	WaveHeld    = "Held"    // its hosts are updated, and it waits for a promotion
 	WaveStuck   = "Stuck"   // it does not end by itself, because no host has tried the new revision, or cannot begin
 	WaveDone    = "Done"
 )
 
-// Position says where an update in waves is. It is zero if no host has an older revision, and while the last wave is open: then the update
-// is one without waves. It is also zero if the last wave is next and only unreachable hosts are left.
+// Position is the current wave of an update and its state. It is zero if no host has an older revision, while the last wave is open, and if
+// the last wave is next and only unreachable hosts are left.
 type Position struct {
-	Wave     uint      // the one that is open or comes next, from 1
+	Wave     uint      // the open or next wave, counted from 1
 	State    string    // one of the Wave constants
 	Until    time.Time // the earliest end of a wave that is WaveSoaking
 	WaitsFor []string  // the hosts that the wave cannot begin or end without
 }
 
-// currentPosition returns where the update is. statuses are those of normalizedCopy; tried says whether any other host has an available pod of the current
-// revision.
+// currentPosition returns the position of the update. statuses must be normalized. tried is whether any other host has an available pod of
+// the current revision.
 func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, tried bool) Position {
 	if len(c.Waves) == 0 || c.Stage.isLast() {
 		return Position{}
@@ -136,25 +136,25 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 	return p
 }
 
-// waitsFor reports whether the present stage cannot end because of a host. It follows Turn.allowsStageEnd as far as statuses tell.
+// waitsFor reports whether a host keeps the current stage from ending. It mirrors Turn.allowsStageEnd as far as statuses allow.
 func (c WaveProgress) waitsFor(ds *appsv1.DaemonSet, s *Status) bool {
 	wave, open := c.Stage.currentWave()
 	switch {
 	case s.Updating:
 		return true
 	case isBehind(ds, s):
-		return s.Silent == "" // a lost host is excluded
+		return s.Silent == "" // an unreachable host is excluded
 	case !s.Placed || !open:
 		return false
-	case s.Code == CodeWave: // it may not have heard yet that its wave is open
+	case s.Code == CodeWave: // the host may not have received the new stage yet
 		return s.Silent == "" && s.reportedWave() == wave
 	case s.Silent != "":
-		return !s.Updated || s.Code != CodeNone // its last word counts
+		return !s.Updated || s.Code != CodeNone // its last status counts
 	}
 	return !s.Aside && !(s.Updated && s.Available)
 }
 
-// describePosition returns a position as a text; "" if there is none.
+// describePosition returns a position as text, or "" for the zero Position.
 func (c WaveProgress) describePosition(p Position) string {
 	if p.Wave == 0 {
 		return ""

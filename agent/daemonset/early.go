@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// This file has what a host does while its wave is not open, and in its wave until the soak time is over. See stage.go.
+// This file decides what a host does before its wave opens, and until the soak time of its wave is over. See stage.go.
 
 // isWaveClosed reports whether this host's wave is not open.
 func (p *planner) isWaveClosed() bool {
@@ -21,8 +21,8 @@ func (p *planner) isWaveClosed() bool {
 // ownWave returns the number of this host's wave; 0 if there are no waves.
 func (p *planner) ownWave() uint { return WaveOf(p.view.Waves, labels.Set(p.self.Node.Labels)) }
 
-// isHeldByWave reports whether this host will not start its update under the present view because its wave is not open. One that is in its turn
-// already, or is through, has nothing to wait for.
+// isHeldByWave reports whether this host abstains under the current view because its wave is not open. A host that is already in its turn,
+// or is updated and has soaked, does not.
 func (p *planner) isHeldByWave() bool {
 	if p.Memory.Updating || !p.isWaveClosed() {
 		return false
@@ -31,8 +31,7 @@ func (p *planner) isHeldByWave() bool {
 	return !alone || !p.isCurrent(pod) || p.isSoaking(pod)
 }
 
-// isSoaking reports whether an available pod of the current revision has still to prove itself before the next wave begins. Once no update is left
-// to wait for it, it has not.
+// isSoaking reports whether an available pod of the current revision is within its soak time, and an update still waits for that.
 func (p *planner) isSoaking(pod Pod) bool {
 	end := p.soakEnd(pod)
 	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.isLast() || !p.now.Before(end) || !p.rule.needsSoak() {
@@ -67,7 +66,7 @@ func (i Isolation) totalAt(now time.Time) time.Duration {
 	return i.Total + max(now.Sub(i.Since), 0).Truncate(isolationStep) + isolationStep
 }
 
-// recordSoakState records what an update in waves needs to know later: the revision of the host's available pod, and its time in isolation.
+// recordSoakState records the revision of the host's available pod and its time in isolation, for updates in waves.
 func (p *planner) recordSoakState() {
 	m, stage := &p.Memory, p.view.Common.Stage
 	if stage.Waves == 0 {
@@ -96,13 +95,13 @@ func (p *planner) isGated() bool {
 	return p.Placement.ShouldRun && !p.view.Ran && p.view.Common.Stage.isGated(p.ownWave())
 }
 
-// awaitsWave reports whether the host's wave is still to come in an update. Until then it tries nothing new by accident.
+// awaitsWave reports whether an update is in progress and the host's wave has not begun.
 func (p *planner) awaitsWave() bool {
 	return p.isGated() || p.ruling.Pending && p.Placement.ShouldRun && p.view.Common.Stage.isAhead(p.ownWave())
 }
 
-// revisionToCreate returns the revision of a pod that is created now. If the host's wave is next, an old pod that did not recover is replaced by the
-// new revision: see replace.
+// revisionToCreate returns the revision for a new pod. If the host's wave is next, an old pod that did not recover is replaced by the new
+// revision: see replacePod.
 func (p *planner) revisionToCreate() string {
 	switch {
 	case p.isGated():
@@ -113,8 +112,8 @@ func (p *planner) revisionToCreate() string {
 	return p.view.Revision
 }
 
-// gatedRevision returns the revision for a host that is gated. It is the current revision only if that is not new to the host or to the
-// fleet, or if there is no other.
+// gatedRevision returns the revision for a gated host. That is the current revision only if the host or the fleet already runs it, or if
+// there is no other revision.
 func (p *planner) gatedRevision() string {
 	last := p.Memory.Last
 	if last == p.view.Revision {
@@ -140,7 +139,7 @@ func (p *planner) steadyRevision() (revision string) {
 	return revision
 }
 
-// mostCommonRevision returns the earlier revision that is available on most other hosts of a wave and of the waves after it; "" if there is none.
+// mostCommonRevision returns the earlier revision that is available on most other hosts of this and later waves, or "".
 func (p *planner) mostCommonRevision(wave uint) (most string) {
 	count := map[string]int{}
 	for _, w := range p.view.Others {
@@ -156,8 +155,8 @@ func (p *planner) mostCommonRevision(wave uint) (most string) {
 	return most
 }
 
-// awaitsRecovery reports whether a pod that is not available stays, so that it may recover by itself. It stays while the host is gated, and for
-// the progress deadline if the host's wave is next. A pod that an update has just brought, and that is not even ready, does not stay.
+// awaitsRecovery reports whether an unavailable pod is kept so that it may recover: while the host is gated, or for the progress deadline
+// if the host's wave is next. A pod that an update has just created and that is not ready is not kept.
 func (p *planner) awaitsRecovery(old Pod) bool {
 	if !p.awaitsWave() || p.Memory.Updating && !old.Ready && old.Revision != p.revisionToCreate() {
 		return false
@@ -165,8 +164,8 @@ func (p *planner) awaitsRecovery(old Pod) bool {
 	return p.isGated() || !p.hasExpired(old.unavailableSince())
 }
 
-// endGatedTurn ends the turn of a gated host that has gone back to an earlier revision, if that pod is not available by the deadline either.
-// Only the host's wave can help then, and no wave begins while a host is in its turn.
+// endGatedTurn ends the turn of a gated host that has returned to an earlier revision, if that pod misses the deadline too. Only the host's
+// wave can repair it then, and no wave begins while a host is in its turn.
 func (p *planner) endGatedTurn() {
 	live := p.livePods()
 	if p.Memory.Since.IsZero() || !p.isGated() || len(live) != 1 {
@@ -183,7 +182,7 @@ func (p *planner) isOverdue(node string) bool {
 	return s.HasPod && !s.Ready && p.hasExpired(s.Since)
 }
 
-// hasExpired reports whether the progress deadline has passed since a time. If not, it has Plan called again then.
+// hasExpired reports whether the progress deadline has passed since a time. If not, it schedules a wake-up.
 func (p *planner) hasExpired(since time.Time) bool {
 	end := since.Add(progressDeadline(p.view.DaemonSet))
 	if p.now.Before(end) {
@@ -199,7 +198,7 @@ func (pod Pod) unavailableSince() time.Time {
 	return pod.Created
 }
 
-// waveReason returns the reason why a host waits for its wave. A host that missed its own has its turn in the last one.
+// waveReason returns the cause for a host that waits for its wave. A host that missed its wave is updated in the last wave.
 func (p *planner) waveReason() cause {
 	s, wave := p.view.Common.Stage, p.ownWave()
 	if p.view.TooOld != "" {
@@ -216,8 +215,8 @@ func (p *planner) waveReason() cause {
 	return why
 }
 
-// awaitedWave returns the wave that the host told last that it waits for; 0 if it did not. One whose pod was not available then told the reason of
-// that: its labels say the wave if it is lost.
+// awaitedWave returns the wave that the host last reported waiting for, or 0. A host with an unavailable pod reports that reason instead,
+// so if such a host is unreachable, its labels determine the wave.
 func (w PeerStatus) awaitedWave() uint {
 	if told := w.Status.reportedWave(); told > 0 || !w.Failed || !w.Status.isHeldByWave() {
 		return told
@@ -235,7 +234,7 @@ func (s *Status) reportedWave() uint {
 	return uint(wave)
 }
 
-// advanceStage sets the stage that follows, if the present one is through.
+// advanceStage sets Decision.Stage if the current stage is complete, and Decision.Untried.
 func (p *planner) advanceStage() {
 	s := p.view.Common.Stage
 	if s.Waves == 0 || p.view.TooOld != "" || Paused(p.view.DaemonSet) {

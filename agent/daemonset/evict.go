@@ -10,13 +10,13 @@ import (
 // evictions is the effect of NoExecute taints that are tolerated for a limited time.
 type evictions struct {
 	timers map[string]Eviction // the caller must save them; nil when there are none
-	reason cause               // why the pod must go or stay away; zero when it may run
-	next   time.Time           // when the next timer runs out; zero: none runs
+	reason cause               // why the pod is evicted; zero if it may run
+	next   time.Time           // when the next timer expires; zero if none is running
 }
 
-// runEvictionTimers runs the timers. As in Kubernetes' taint manager, each taint's timer starts when the taint is first seen, and the first
-// toleration that matches it sets the limit; the earliest end counts. A timer that ran out stays so, whatever happens to the pods,
-// until its taint is gone or is tolerated without limit. If the DaemonSet is not placed on the host, no timer starts.
+// runEvictionTimers updates the timers. As in Kubernetes' taint manager, a timer starts when its taint is first seen, the first matching
+// toleration sets the limit, and the earliest end counts. A timer stays expired until its taint is removed or is tolerated without limit.
+// No timer starts if the DaemonSet is not placed on the host.
 func runEvictionTimers(placed bool, taints []corev1.Taint, tolerations []corev1.Toleration, before map[string]Eviction, now time.Time) evictions {
 	var out evictions
 	for i := range taints {
@@ -49,8 +49,7 @@ func runEvictionTimers(placed bool, taints []corev1.Taint, tolerations []corev1.
 	return out
 }
 
-// toleratedFor returns how long a NoExecute taint is tolerated. limited is false if it is tolerated for ever, or not at all (then
-// Place refuses).
+// toleratedFor returns how long a NoExecute taint is tolerated. limited is false if it is tolerated forever or not at all.
 func toleratedFor(taint *corev1.Taint, tolerations []corev1.Toleration) (limit time.Duration, limited bool) {
 	if taint.Effect != corev1.TaintEffectNoExecute {
 		return 0, false
@@ -65,7 +64,7 @@ func toleratedFor(taint *corev1.Taint, tolerations []corev1.Toleration) (limit t
 // maxSeconds is the longest time.Duration in seconds.
 const maxSeconds = int64(1<<63-1) / int64(time.Second)
 
-// toDuration converts a count of seconds from a manifest. A negative count becomes 0, and one that is too large becomes the maximum.
+// toDuration converts seconds from a manifest, clamped to the range from 0 to the maximum Duration.
 func toDuration(n int64) time.Duration {
 	return time.Duration(min(max(n, 0), maxSeconds)) * time.Second
 }

@@ -11,15 +11,14 @@ import (
 // maxDetail limits the detail of a reason that is sent to other hosts, in bytes.
 const maxDetail = 24
 
-// cause is a reason and its subject. code and detail are sent to other hosts, the detail cut to maxDetail; more is used only in
-// texts of this host.
+// cause is a reason code and its subject. code and detail (cut to maxDetail) are sent to other hosts; localDetail is not.
 type cause struct {
 	code        Code
 	detail      string
 	localDetail string
 }
 
-// messageArgs has the data for a reason's text. Only the host itself knows because.localDetail, so every text must be complete without it.
+// messageArgs has the data for a code's message. Other hosts lack localDetail, so every message must be complete without it.
 type messageArgs struct {
 	cause
 	status Status
@@ -45,7 +44,6 @@ func (s Status) Explain(daemonSet string) string {
 	return messageArgs{cause: cause{code: s.Code, detail: s.Detail}, status: s, pod: PodName(daemonSet, s.PodUID)}.formatMessage()
 }
 
-// fixedText, of and held create the texts of most reasons.
 func fixedText(text string) func(messageArgs) string { return func(messageArgs) string { return text } }
 
 func detailText(before, after string) func(messageArgs) string {
@@ -56,14 +54,14 @@ func delayedText(why string) func(messageArgs) string {
 	return func(w messageArgs) string { return w.delayedMessage(why) }
 }
 
-// waitCode creates the text of a reason that refers to other hosts. detail has the name of the first, and how many more there are.
+// waitCode describes a code for waiting on other hosts. detail has the name of the first host and the number of the others.
 func waitCode(name, which string) codeInfo {
 	return codeInfo{name, func(w messageArgs) string {
 		return w.delayedMessage("waiting for " + w.detail + ", " + which + w.parenthesize("", ""))
 	}}
 }
 
-// delayedMessage returns the text that says why the pod stays at an older revision, or why there is none.
+// delayedMessage explains why the pod stays at an older revision, or why there is no pod.
 func (w messageArgs) delayedMessage(why string) string {
 	if !w.status.HasPod {
 		return "no pod runs yet: " + why
@@ -74,7 +72,7 @@ func (w messageArgs) delayedMessage(why string) string {
 	return "pod " + w.pod + " runs the older revision " + w.status.Revision + ": " + why
 }
 
-// containerCode creates the text of a code whose name is a container's reason, as kubectl shows it.
+// containerCode describes a code whose name is a container's reason, as kubectl shows it.
 func containerCode(name string) codeInfo {
 	return codeInfo{name, func(w messageArgs) string { return w.notReadyMessage(name, w.detail+w.localDetail) }} // one of the two at most, see notReadyCause
 }
@@ -98,7 +96,7 @@ func restartsText(n int32) string {
 	return ""
 }
 
-// parenthesize returns because.localDetail in parentheses, "" if there is none.
+// parenthesize returns localDetail in parentheses, or "" if it is empty.
 func (w messageArgs) parenthesize(before, after string) string {
 	if w.localDetail == "" {
 		return ""
@@ -117,7 +115,7 @@ func withPrefix(before, text string) string {
 func WaitingReason(p *corev1.Pod) string {
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		if w := c.State.Waiting; w != nil && w.Reason != "ContainerCreating" && w.Reason != "PodInitializing" {
-			if last := c.LastTerminationState.Terminated; last != nil && last.Reason == "StartError" { // there is no log that would tell
+			if last := c.LastTerminationState.Terminated; last != nil && last.Reason == "StartError" { // the container has no log that shows the error
 				return w.Reason + withPrefix(": ", last.Message)
 			}
 			return w.Reason + withPrefix(": ", w.Message)
@@ -171,9 +169,8 @@ func notReadyCause(reason string) cause {
 	return cause{code: code, localDetail: message}
 }
 
-// shortenText shortens a text for other hosts: at most size bytes, one line, no control characters that could affect a terminal. A text
-// that is cut is marked. Of a label's or taint's key the domain is cut first. A text that is short enough already is not changed,
-// except for such characters.
+// shortenText makes a text safe to send to other hosts: at most size bytes on one line, without control characters. A cut is marked with an
+// ellipsis, and the domain of a label or taint key is cut first.
 func shortenText(text string, size int) string {
 	text = strings.Map(func(r rune) rune {
 		if r == '\uFFFD' || !strconv.IsPrint(r) {

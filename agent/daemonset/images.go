@@ -25,27 +25,27 @@ const (
 
 // FleetImage is an image that pods of DaemonSets need, with the hosts that run it, as `picket image list` shows it.
 type FleetImage struct {
-	Reference string `json:"reference"` // as it stands in the templates
-	// Digest is that of the manifest or index; empty if each host chooses it by its pull policy.
+	Reference string `json:"reference"` // as written in the templates
+	// Digest is the digest of the manifest or index. It is empty if each host follows its pull policy.
 	Digest     string   `json:"digest,omitempty"`
 	DaemonSets []string `json:"daemonSets"`         // namespace/name
 	Running    []string `json:"running,omitempty"`  // hosts whose pod has it
-	Lacking    []string `json:"lacking,omitempty"`  // hosts whose pod cannot get its images, this one or another
+	Lacking    []string `json:"lacking,omitempty"`  // hosts whose pod cannot pull this or another of its images
 	Prepared   []string `json:"prepared,omitempty"` // hosts that have it, and run no container with it
-	// Received says how much of it hosts got from where, if that was asked for.
+	// Received lists the download sources by host, if they were requested.
 	Received []ReceivedImage `json:"received,omitempty"`
-	// Registry is why no registry delivers it; only in images at risk.
+	// Registry is why the image cannot be pulled from a registry. It is set only for images at risk.
 	Registry string `json:"registry,omitempty"`
 }
 
-// ReceivedImage says how much of an image a host got from where, in bytes. Hosts that do not know it are left out.
+// ReceivedImage is how many bytes of an image a host received from other hosts and from registries.
 type ReceivedImage struct {
 	Host           string `json:"host"`
 	FromHosts      int64  `json:"fromHosts"`
 	FromRegistries int64  `json:"fromRegistries"`
 }
 
-// matchesImage reports whether an image that a host has is this one.
+// matchesImage reports whether i is the image with the reference and digest that a host reports.
 func (i FleetImage) matchesImage(reference, digest string) bool {
 	return i.Digest == digest || i.Digest == "" && (i.Reference == reference || i.Reference+":latest" == reference)
 }
@@ -58,8 +58,8 @@ func (i FleetImage) Pinned() string {
 	return i.Reference + "@" + i.Digest
 }
 
-// ImagesOf returns the images of a DaemonSet's current revision, and those of earlier ones that hosts still run. digests are those of the
-// references, by revision.
+// ImagesOf returns the images of a DaemonSet's current revision, and of earlier revisions that hosts still run. digests maps revision and
+// reference to the digest.
 func ImagesOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, digests map[string]map[string]string, statuses []Status) (list []FleetImage) {
 	for i, r := range history {
 		hash := RevisionHash(r)
@@ -87,7 +87,7 @@ func ImagesOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, digest
 	return list
 }
 
-// imageReferences returns the images that a pod names, each once.
+// imageReferences returns the sorted, unique image references of a pod.
 func imageReferences(spec *corev1.PodSpec) (list []string) {
 	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
 		list = append(list, c.Image)
@@ -123,7 +123,7 @@ func HasOneOfSeveral(s appsv1.DaemonSetStatus) bool {
 	return s.DesiredNumberScheduled > 1 && min(s.UpdatedNumberScheduled, s.NumberReady) < 2
 }
 
-// AddPrepared adds the images that hosts have ready, each with its digest, to those of DaemonSets.
+// AddPrepared merges the images that hosts have already pulled, each with its digest, into the list.
 func AddPrepared(list, prepared []FleetImage) []FleetImage {
 	hosts := map[string][]string{} // by digest and reference
 	for _, p := range prepared {
@@ -154,7 +154,7 @@ func AddPrepared(list, prepared []FleetImage) []FleetImage {
 	return MergeImages(list)
 }
 
-// AddReceived adds how much of them hosts got from where.
+// AddReceived adds the download sources in received to the matching images of the list.
 func AddReceived(list, received []FleetImage) {
 	for n := range list {
 		i := &list[n]

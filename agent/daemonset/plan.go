@@ -10,9 +10,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Plan decides what this host does for one DaemonSet. It is pure: equal arguments give an equal decision, whatever the order of the
-// pods, and it does not change its arguments. The caller saves the parts of the Decision that have to be kept, carries out the
-// actions, and calls Plan again when something has changed or at WakeUp.
+// Plan decides what this host does for one DaemonSet. It is pure: equal arguments give an equal decision, whatever the order of the pods,
+// and it does not change its arguments. The caller saves the persistent parts of the Decision, executes the actions, and calls Plan again
+// after a change or at WakeUp.
 func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	p := planner{view: v, self: self, now: now, pods: oldestFirst(o.Pods), warm: o.Warm, deleted: map[string]bool{}}
 	if v.DaemonSet == nil {
@@ -58,8 +58,8 @@ type planner struct {
 	rule       Turn
 	ruling     Ruling
 	own        SelfState
-	turnIsNear bool            // this host's turn comes soon
-	heldByWave bool            // its wave is not open
+	turnIsNear bool            // this host is among the next to update
+	heldByWave bool            // see isHeldByWave
 	deleted    map[string]bool // uids that Actions delete
 	blocked    cause           // why an older revision's pod is not replaced
 }
@@ -100,7 +100,7 @@ func (p *planner) evaluatePlacement(before map[string]Eviction) string {
 	return ReasonDelete
 }
 
-// managePods decides for a host where pods may run. It deletes surplus pods first; only when there are none can an update begin.
+// managePods plans for a host where pods may run. It deletes surplus pods first; an update begins only when there are none.
 func (p *planner) managePods() {
 	live, backingOff := p.livePods(), p.deleteFinished()
 	surging := usesSurge(p.view.DaemonSet)
@@ -173,11 +173,11 @@ func (p *planner) prunePair(live []Pod) {
 	default:
 		p.deletePod(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is available and replaces pod %s of revision %s",
 			newPod.Name, newPod.Revision, oldPod.Name, oldPod.Revision))
-		p.wakeAt(p.now.Add(time.Millisecond)) // the old pod has been told to stop then, which ends the host's turn
+		p.wakeAt(p.now.Add(time.Millisecond)) // the old pod is terminating by then, which ends the host's turn
 	}
 }
 
-// surgeCause returns why an old pod stays: the new one beside it is not available yet, or has an error when it starts.
+// surgeCause returns why an old pod is kept: the surge pod is not available yet, or fails to start.
 func surgeCause(newPod Pod) cause {
 	if newPod.Ready || !notReadyCause(newPod.Reason).code.isError() {
 		return cause{code: CodeSurging, detail: newPod.Revision, localDetail: newPod.Name}
@@ -186,8 +186,7 @@ func surgeCause(newPod Pod) cause {
 	return cause{code: CodeSurgeFails, detail: word, localDetail: newPod.Name + withPrefix(": ", message)}
 }
 
-// replacePod updates this host if that is allowed. old is its one live pod, of an older revision. The other hosts matter only if that
-// pod is available.
+// replacePod replaces old, the host's only live pod, if that is allowed. The other hosts matter only if old is available.
 func (p *planner) replacePod(old Pod, surging bool) {
 	if isOnDelete(p.view.DaemonSet) {
 		p.blocked = cause{code: CodeOnDelete}
@@ -233,8 +232,7 @@ func (p *planner) canSurge() bool {
 	return len(p.pods) < 2 && !slices.ContainsFunc(p.pods, p.isCurrent)
 }
 
-// createMessage returns why a pod is created where none runs. All pods that are left have ended; there may be several if updates follow
-// each other.
+// createMessage returns why a pod is created where none runs. ended may hold several pods after consecutive updates.
 func (p *planner) createMessage(ended []Pod) string {
 	if len(ended) > 0 {
 		last := slices.MaxFunc(ended, byAge)
@@ -247,8 +245,8 @@ func (p *planner) createMessage(ended []Pod) string {
 }
 
 func (p *planner) createPod(message string) {
-	// Where no pod ran, the other hosts wait for this one too, but only until a deadline. With OnDelete there is no deadline: a user
-	// who deletes pods one by one must not be overruled.
+	// Other hosts also wait for a host where no pod ran, but only until a deadline. With OnDelete there is no deadline, so that a user who
+	// deletes pods one by one is not overruled.
 	revision := p.revisionToCreate()
 	if p.ruling.Pending && p.Memory.Since.IsZero() && !isOnDelete(p.view.DaemonSet) && revision == p.view.Revision {
 		p.Memory.Since, p.Memory.For, p.Memory.Broken = p.now, p.view.Common.Version(), true
@@ -275,7 +273,7 @@ func (p *planner) deleteAll(reason string) {
 // isTerminating reports whether the pod is terminating, or is deleted by this decision.
 func (p *planner) isTerminating(pod Pod) bool { return pod.Terminating || p.deleted[pod.UID] }
 
-// isAvailable reports whether the pod has been ready for minReadySeconds. If not yet, it has Plan called again at that time.
+// isAvailable reports whether the pod has been ready for minReadySeconds. If not yet, it schedules a wake-up.
 func (p *planner) isAvailable(pod Pod) bool {
 	if !pod.Ready {
 		return false
@@ -305,16 +303,15 @@ func (p *planner) availableAt(pod Pod) time.Time {
 	}
 	since := pod.ReadySince
 	if since.After(p.now) {
-		since = p.now // a ready pod must not count as one that is not
+		since = p.now // the clock was set back
 	}
 	return since.Add(after)
 }
 
-// settleTime returns how long a pod has to be ready in an update, at least. On a host where its start took long, it also takes long
-// until a failure is noticed.
+// settleTime returns the minimum time that a pod must be ready in an update. A host that starts pods slowly also detects failures slowly.
 func settleTime(pod Pod) time.Duration {
 	return min(max(minSettleTime, settleFactor*pod.ReadySince.Sub(pod.Created)), maxSettleTime)
 }
 
-// wakeAt has Plan called again at t at the latest; zero changes nothing.
+// wakeAt requests another call of Plan by t. The zero time has no effect.
 func (p *planner) wakeAt(t time.Time) { p.WakeUp = earliest(p.WakeUp, t) }

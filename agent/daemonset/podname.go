@@ -9,10 +9,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/rand"
 )
 
-// A pod's name is computed from its uid, by every host and every release. So that no two pods of a DaemonSet get the same name, each
-// host has suffixes of its own: the 27^5 suffixes are divided into places, a host's place follows from its name, and NewPod chooses
-// the last bytes of the uid accordingly. Hosts whose names differ in a number have different places, even if they do not know each
-// other yet. The few others that meet in one place divide it (NameShare).
+// Every host and release computes a pod's name from its uid. To keep the names of a DaemonSet's pods unique, the 27^5 suffixes are divided
+// into buckets. A host's bucket follows from its name, and NewPod chooses the last bytes of the uid accordingly. Hosts whose names differ
+// in a number get different buckets without coordination. The few hosts that collide share their bucket (NameShare).
 
 // These are Kubernetes' limits for a generated name; long DaemonSet names are cut.
 const (
@@ -21,8 +20,8 @@ const (
 )
 
 const (
-	letters           = 27           // in Kubernetes' vowel-free alphabet
-	suffixesPerBucket = 9 * letters  // suffixes of a place
+	letters           = 27 // in Kubernetes' vowel-free alphabet
+	suffixesPerBucket = 9 * letters
 	bucketCount       = 81 * 27 * 27 // letters^suffixLength / suffixesPerBucket
 	suffixes          = suffixesPerBucket * bucketCount
 )
@@ -72,7 +71,7 @@ func chooseSuffix(id *uuid.UUID, daemonSet types.UID, node string, n uint64) {
 	}
 }
 
-// bucketOf returns a host's place. The numbers in its name count as they are, so that they keep hosts apart.
+// bucketOf returns a host's bucket. Numbers in the name are added unhashed, so that numbered hosts do not collide.
 func bucketOf(node string) uint64 {
 	place, number, text := uint64(0), uint64(0), uint64(0)
 	for i := range len(node) {
@@ -89,10 +88,10 @@ func bucketOf(node string) uint64 {
 	return (place + number + text) % bucketCount
 }
 
-// NameShare says which numbers a host may give NewPod. It is computed from the roster: hosts with one place use different numbers.
+// NameShare is the set of numbers that a host may pass to NewPod. Hosts of the roster that share a bucket get disjoint sets.
 type NameShare struct{ hosts, rank uint64 }
 
-// NewNameShare returns the share of a host in its place. names are those of all hosts.
+// NewNameShare returns a host's share of its bucket. names lists all hosts.
 func NewNameShare(node string, names []string) NameShare {
 	share, place := NameShare{hosts: 1}, bucketOf(node)
 	for _, name := range names {

@@ -25,7 +25,7 @@ func revisionOutcome(ds *appsv1.DaemonSet, words []Status, stage Stage) string {
 		switch {
 		case isStuck(ds, &s) && !s.OnlyConfig:
 			return outcomeFailed
-		case s.Silent != "" && !s.Updating: // the host was lost, but not in its turn
+		case s.Silent != "" && !s.Updating: // the host became unreachable, but not in its turn
 			missing += int(oneIf(!s.Updated && !s.OnlyConfig && (s.Placed || s.Generation == 0)))
 		case isBehind(ds, &s) || s.Placed && !s.OnlyConfig && !(s.Updated && s.Available):
 			everybody, able, unable = false, able || !s.Aside, unable || s.Aside && !s.isHeldByWave()
@@ -39,13 +39,13 @@ func revisionOutcome(ds *appsv1.DaemonSet, words []Status, stage Stage) string {
 	case available > 0 && everybody && !inWaves:
 		return outcomeAvailable
 	case available == 0 && !able && unable:
-		return outcomeFailed // no host can make its pod
+		return outcomeFailed // no host can create the pod
 	}
 	return ""
 }
 
-// Judge records the outcome on the current revision, if it is known. It is called when another revision is about to replace that one.
-// words are the statuses of all hosts. history is sorted, see NextHistory; it is not changed.
+// Judge records the outcome, if it is known, on the current revision before another revision replaces it. statuses are those of all hosts.
+// history is sorted, see NextHistory; it is not changed.
 func Judge(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, words []Status) []*appsv1.ControllerRevision {
 	return JudgeInWaves(history, ds, words, Stage{})
 }
@@ -64,8 +64,8 @@ func JudgeInWaves(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, wo
 
 func outcomeOf(r *appsv1.ControllerRevision) string { return r.Annotations[AnnotationOutcome] }
 
-// Earlier returns the revisions before the current one, the newest last, and whether the current one has been available on all hosts. history is
-// sorted, see NextHistory. With contents that restart the pods nothing is known of it: they may have changed.
+// Earlier returns the revisions before the current one, oldest first, and whether the current revision has been available on all hosts. ran
+// is false with RestartsOnConfig, because the ConfigMaps and Secrets may have changed. history is sorted, see NextHistory.
 func Earlier(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (earlier []string, ran bool) {
 	for i, r := range history {
 		if i == len(history)-1 {
@@ -101,10 +101,9 @@ func setAnnotation(annotations *map[string]string, key, value string) {
 	(*annotations)[key] = value
 }
 
-// Rollback returns ds with an earlier template: of the newest revision that was available on all hosts, else of the newest one that
-// has not failed. from is the current revision's hash. If there is no such revision, or if the current one was available everywhere
-// before (then its template is not the cause), back is nil and whyNot says why. history is sorted, see NextHistory; words are the
-// statuses of all hosts. Doors that roll back at the same time create equal objects.
+// Rollback returns ds with the template of the newest revision that was available on all hosts, else of the newest that has not failed.
+// from is the current revision's hash. If there is no such revision, or if the current revision was available everywhere before, back is
+// nil and whyNot explains. history is sorted, see NextHistory; statuses are those of all hosts. Concurrent rollbacks create equal objects.
 func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words []Status) (back *appsv1.DaemonSet, from, whyNot string) {
 	last := len(history) - 1
 	if last < 1 {

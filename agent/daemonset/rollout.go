@@ -9,29 +9,26 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// This file prepares the question to the rule in turn.go, and acts on the answer.
+// This file builds the inputs of the rule in turn.go, and acts on its result.
 
 const (
-	// minSettleTime is how long a pod has to be ready in an update, at least, before the next host takes its turn. If the pod's start
-	// took long, it is settleFactor times that, up to maxSettleTime.
+	// In an update, a pod has to be ready for settleFactor times its startup time, within these bounds, before the next host's turn.
 	minSettleTime = 100 * time.Millisecond
 	settleFactor  = 3
 	maxSettleTime = 2 * time.Second
-	// minPreparingHosts is the least number of hosts that prepare their next pod: to prepare one takes longer than a turn.
+	// minPreparingHosts is the minimum number of hosts that prepare their next pod. Preparing takes longer than a turn.
 	minPreparingHosts = 4
-	// maxDirectRecipients is the most hosts that get the status directly. Each needs a connection of its own, and in a large fleet all hosts may
-	// be next.
+	// maxDirectRecipients limits the hosts that get the status directly. Each needs a connection, and all hosts may be next.
 	maxDirectRecipients = 64
-	// probationTime is how long a new pod has to be ready until Plan forgets its host's turn.
+	// probationTime is how long a new pod has to be ready before Plan forgets its host's turn.
 	probationTime = 10 * time.Second
-	// abstainAfter is how long the next pod must have an error until its host abstains: containerd may only be restarting.
+	// abstainAfter is how long the next pod must have an error before its host abstains: containerd may only be restarting.
 	abstainAfter = 5 * time.Second
-	// rollbackDelay is how long the other doors wait for the stuck host to write the rollback. It does not if it is not a door.
+	// rollbackDelay is how long the other doors wait for the stuck host, which may be a plain host, to write the rollback.
 	rollbackDelay = 5 * time.Second
 )
 
-// applyRule applies the rule: it decides what this host has to save and to acknowledge, whether it raises its entry, and whether its turn
-// has come.
+// applyRule decides what this host saves and acknowledges, whether it raises its roster entry, and whether its turn has come.
 func (p *planner) applyRule() {
 	p.settleTurn()
 	p.endGatedTurn()
@@ -57,13 +54,12 @@ func (p *planner) applyRule() {
 	p.Rollback = rollsBack(p.view.DaemonSet) && (p.hasStuckHost() || p.isUncreatable())
 }
 
-// settleTurn ends the host's turn when one available pod is left, or when no pod is wanted. After that the pod is on trial for a while:
-// if it crashes, the crash belongs to the turn.
+// settleTurn ends the host's turn when one available pod is left or no pod is wanted. A crash within probationTime belongs to the turn.
 func (p *planner) settleTurn() {
 	m := &p.Memory
 	if now := p.view.Common.Version(); !m.Since.IsZero() {
-		// Another version is a new attempt. So is one that was only signed anew if the pod was broken before: that halts nobody while the
-		// version is available elsewhere, which the others have yet to say again. Or the clock was set back.
+		// A new version starts a new attempt, and so does a clock that was set back. A re-signed version does too if the pod was broken
+		// before: that halts no update while the version is available elsewhere, which the other hosts have yet to report again.
 		if m.For != now && (m.Broken || !p.isSameAttempt(now)) || m.Since.After(p.now) {
 			m.Since, m.Stuck, m.Anew = p.now, false, false
 		}
@@ -83,8 +79,8 @@ func (p *planner) settleTurn() {
 	}
 }
 
-// isSameAttempt reports whether a version has the same content as the attempt's: doors write objects again, unchanged, to sign them anew.
-// Common.Changes counts these writes too. So with ConfigMaps and Secrets the pod shows whether their contents have changed.
+// isSameAttempt reports whether a version has the same content as the attempt's version. Doors rewrite unchanged objects to re-sign them,
+// and Common.Changes counts these writes, so for ConfigMaps and Secrets the pod shows whether their contents have changed.
 func (p *planner) isSameAttempt(now Version) bool {
 	was := p.Memory.For
 	return was.Tag == now.Tag || p.view.Config != "" && was.sameSpec(now) && slices.ContainsFunc(p.pods, p.isCurrent)
@@ -103,8 +99,7 @@ func (p *planner) checkDeadline() {
 	}
 }
 
-// soleAvailablePod returns the host's one pod, if that is available. Pods that are ending beside it do not count: with maxSurge, the next host does
-// not wait for the end of the old pod.
+// soleAvailablePod returns the host's only live pod, if it is available. With maxSurge, the next host does not wait for a terminating pod.
 func (p *planner) soleAvailablePod() (pod Pod, ok bool) {
 	live := p.livePods()
 	if len(live) != 1 || !p.isAvailable(live[0]) {
@@ -134,8 +129,8 @@ func (p *planner) ownState() SelfState {
 	return own
 }
 
-// runsElsewhere reports whether the present version is available on another host. Then the cause of the failure is this host, whose
-// pod was broken before, and not the update.
+// runsElsewhere reports whether the current version is available on another host. If so, and this host's pod was broken before, the host is
+// the cause of the failure and not the update.
 func (p *planner) runsElsewhere() bool {
 	for _, w := range p.view.Others {
 		if s := w.Status; w.Told && !w.Failed && !isBehind(p.view.DaemonSet, &s) && s.Updated && s.Available {
@@ -145,8 +140,7 @@ func (p *planner) runsElsewhere() bool {
 	return false
 }
 
-// deadlineStart returns when the new pod's deadline starts. It does not run while the old pod may still be ending, nor while the new one is
-// ready and only has to stay so.
+// deadlineStart returns when the new pod's deadline starts. It excludes the old pod's grace period and a ready pod's minReadySeconds.
 func (p *planner) deadlineStart() time.Time {
 	began := p.Memory.Since
 	for _, pod := range p.pods {
@@ -164,7 +158,7 @@ func (p *planner) deadlineStart() time.Time {
 	return began
 }
 
-// livePods returns the pods that run and are not terminating. Deletions by this decision do not count.
+// livePods returns the pods that are neither finished nor terminating. It ignores deletions by this decision.
 func (p *planner) livePods() []Pod {
 	var live []Pod
 	for _, pod := range p.pods {
@@ -201,7 +195,7 @@ func (p *planner) newTurn() Turn {
 	return t
 }
 
-// orderByName sorts hosts in the order of their turns: by name.
+// orderByName is the order of the hosts' turns.
 func orderByName(a, b string) bool { return a < b }
 
 // Peer returns the fields of another host's status that the rule reads. revision is the current one.
@@ -215,12 +209,12 @@ func (w PeerStatus) Peer(revision string) Peer {
 	}
 }
 
-// nextHosts returns the first hosts that are not done, in the order of their turns: twice as many as may be down at a time, or at least
-// fewest. self says whether this host is one that is not done.
+// nextHosts returns the first hosts that are not updated, in the order of their turns: twice the budget, but at least minPreparingHosts.
+// self is whether this host still needs the update.
 func (t Turn) nextHosts(self bool) []string {
 	names := t.View.sortedNames()
 	most := func(placed int) int { return max(2*t.Budget(placed), minPreparingHosts) }
-	limit := most(len(names)) // how many are placed is known at the end
+	limit := most(len(names)) // the number of placed hosts is not known yet
 	var waiting []string
 	placed := 1
 	for _, node := range names {
@@ -242,7 +236,7 @@ func (t Turn) nextHosts(self bool) []string {
 	return waiting[:min(len(waiting), most(placed))]
 }
 
-// blockingCause returns why the host's available pod of an older revision stays; zero if it may be replaced now.
+// blockingCause returns why the host's available pod of an older revision is kept; zero if it may be replaced now.
 func (p *planner) blockingCause() cause {
 	r := p.ruling
 	switch {
@@ -268,8 +262,7 @@ func (p *planner) blockingCause() cause {
 	return p.blockedBy(r.Blockers)
 }
 
-// blockedBy returns the most serious reason for waiting, and the hosts with that reason: these are the ones that a user should look
-// at.
+// blockedBy returns the most serious reason for waiting, with the hosts that have that reason.
 func (p *planner) blockedBy(blockers []Blocker) cause {
 	for _, code := range []Code{CodeFailed, CodeUnavailable, CodeUpdating, CodeQuiet, CodeUnheard, CodeReturned, CodeUnacknowledged, CodeBefore} {
 		var nodes []string
@@ -285,14 +278,13 @@ func (p *planner) blockedBy(blockers []Blocker) cause {
 	return cause{code: CodeRaising} // this host itself does not count in the roster
 }
 
-// moreHostsSeparator separates the first of the hosts that are waited for from the number of the others; maxFirstHostName then limits the first one's
-// name.
+// moreHostsSeparator separates the first awaited host from the number of the others; maxFirstHostName then limits that host's name.
 const (
 	moreHostsSeparator = " +"
 	maxFirstHostName   = maxDetail - len(moreHostsSeparator+"1000")
 )
 
-// waitCause returns a reason that names other hosts. The text on this host also has the first one's own reason.
+// waitCause returns a cause that lists other hosts. localDetail is the first host's own reason.
 func (p *planner) waitCause(code Code, nodes ...string) cause {
 	why := cause{code: code, detail: nodes[0]}
 	if more := len(nodes) - 1; more > 0 {
@@ -304,8 +296,7 @@ func (p *planner) waitCause(code Code, nodes ...string) cause {
 	return why
 }
 
-// hasStuckHost reports whether this host, if it is a door, has to write the previous revision: it is stuck itself, or another host has
-// been stuck for a while.
+// hasStuckHost reports whether a door has to roll back because this host is stuck, or another host has been stuck for rollbackDelay.
 func (p *planner) hasStuckHost() bool {
 	if p.own.Stuck {
 		return true
@@ -324,9 +315,9 @@ func (p *planner) hasStuckHost() bool {
 	return false
 }
 
-// isUncreatable reports whether this host, if it is a door, has to write the previous revision because no host has been able to create
-// the next pod within the deadline of a turn. The first host that tried writes it at once, the others after a while. A host does not
-// write it if it reaches only a minority of the fleet: the network may be the cause, and the other hosts may run the revision.
+// isUncreatable reports whether a door has to roll back because no host could create the next pod within the progress deadline. The first
+// host that tried rolls back at once, the others after rollbackDelay. A host that reaches only a minority of the fleet does not roll back:
+// the network may be the cause, and the other hosts may run the revision.
 func (p *planner) isUncreatable() bool {
 	if !p.own.Aside || Paused(p.view.DaemonSet) || p.prepareFailure().code == CodeNone {
 		return false
@@ -347,7 +338,7 @@ func (p *planner) isUncreatable() bool {
 		}
 	}
 	if !tried || 2*unreachable >= hosts {
-		return false // no host of the open wave has failed to make it, or too few hosts could be asked
+		return false // no host of the open wave has failed to create the pod, or too few hosts are reachable
 	}
 	at := slices.MaxFunc(p.warm, func(a, b Warm) int { return a.Since.Compare(b.Since) }).Since.Add(limit)
 	if p.now.Before(at) {
@@ -361,8 +352,7 @@ func (p *planner) isUncreatable() bool {
 func (p *planner) prepareNextPod() {
 	ds := p.view.DaemonSet
 	next := p.own.Old && p.Placement.ShouldRun && !isOnDelete(ds) && len(p.livePods()) == 1
-	// The old pod is terminating, and there may be another version since then: prepare now what can be done before the old pod has
-	// ended.
+	// The old pod is terminating, and the version may have changed since: prepare the next pod while waiting for the exit.
 	ends := !p.Memory.Since.IsZero() && p.Placement.ShouldRun && !usesSurge(ds) && len(p.pods) > 0 && len(p.livePods()) == 0 && p.revisionToCreate() == p.view.Revision
 	p.turnIsNear = p.turnIsNear || ends
 	p.discardWarm(next || ends || p.Memory.Updating)
@@ -396,8 +386,7 @@ func (p *planner) discardWarm(needed bool) {
 	}
 }
 
-// discardImages stops pulling images that are not needed: those for another revision, those for a turn that will not come, and those
-// for which there is a warm pod by now.
+// discardImages cancels the prefetch of images for another revision, for a turn that will not come, or for an existing warm pod.
 func (p *planner) discardImages(ahead bool) {
 	whole := slices.ContainsFunc(p.warm, func(w Warm) bool { return !w.ImagesOnly && p.isCurrentWarm(w) })
 	for _, w := range p.warm {
@@ -425,8 +414,8 @@ func (p *planner) isPrepared() bool {
 	return false
 }
 
-// prepareFailure returns why the next pod cannot be created; zero if there is no error. If it is not finished by the deadline of a turn,
-// that counts as an error, because it may wait for something that never answers.
+// prepareFailure returns why the next pod cannot be created; zero if there is no error. A preparation that exceeds the progress deadline
+// counts as an error, because it may be hanging.
 func (p *planner) prepareFailure() cause {
 	limit := progressDeadline(p.view.DaemonSet)
 	for _, w := range p.warm {

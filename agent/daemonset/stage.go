@@ -1,25 +1,25 @@
 package daemonset
 
-// An update in waves: one number joins the view, and the rule in turn.go stays as it is. A host whose wave is not open says that it will
-// not start under this view, as one does that cannot make its next pod. Clauses are those of the waves in docs/design/rollouts.md.
+// Waves add one number, the stage, to the view; the rule in turn.go is unchanged. A host whose wave is not open abstains, like a host that
+// cannot create its next pod. Clauses refer to the section on waves in docs/design/rollouts.md.
 
-// Stage says how far an update has gone through the waves; zero if there are none.
+// Stage is the progress of an update through its waves; zero if there are none.
 type Stage struct {
-	// Waves is how many there are. The last one has all other hosts, and those that come too late for theirs.
+	// Waves is the number of waves. The last wave has all other hosts, and the hosts that missed their own wave.
 	Waves uint
 	// Number is 2n-1 while wave n is open, and even while no host may start: before the first wave, and between two.
 	Number uint
-	// Stored identifies the object that has the number, and only grows. The number itself begins anew with the next revision.
+	// Stored identifies the object that holds the number, and only grows. Number restarts with each revision.
 	Stored string
 }
 
 // isOpen reports whether hosts of a wave may start.
 func (s Stage) isOpen(wave uint) bool { return s.Waves == 0 || s.Number == 2*wave-1 || s.isLast() }
 
-// isLast reports whether all waves have had their turn. All hosts may start then.
+// isLast reports whether the last wave has begun, in which all hosts may start.
 func (s Stage) isLast() bool { return s.Waves > 0 && s.Number >= 2*s.Waves-1 }
 
-// isAhead reports whether a wave has not begun yet. Wave 0, of a host that is not placed, never does.
+// isAhead reports whether a wave has not begun yet. Wave 0, of a host that is not placed, never begins.
 func (s Stage) isAhead(wave uint) bool { return s.Waves > 0 && (wave == 0 || 2*wave-1 > s.Number) }
 
 // currentWave returns the wave that is open or comes next.
@@ -45,9 +45,8 @@ func (s Stage) isGated(wave uint) bool {
 // isReleased reports whether all waves before the last one have ended.
 func (s Stage) isReleased() bool { return s.Waves == 0 || s.Number >= 2*s.Waves-2 }
 
-// nextStage returns the stage that follows when the present one is through, and false while it is not. Every door may write it: those that
-// do so at once write the same. self is this host's own last status. ran says that the revision has been available on all hosts before, so
-// that no wave has to try it.
+// nextStage returns the next stage, or false while the current stage is not complete. Any door may write it; concurrent writes are equal.
+// self is this host's last status. ran is whether the revision has been available on all hosts before, so that no wave has to try it.
 func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool) {
 	s := t.View.Stage
 	if s.Waves == 0 || s.isLast() || !t.View.isCounted(t.Self) {
@@ -65,7 +64,7 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 			return 0, false
 		case p.Placed && p.Old:
 			pending = true
-			next = min(next, max(p.Wave, wave)) // one that is not available does not tell its wave
+			next = min(next, max(p.Wave, wave)) // an unavailable host does not report its wave
 		}
 	}
 	switch {
@@ -78,10 +77,10 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 	case s.Number == 0, open:
 		return s.Number + 1, true
 	}
-	return 2*next - 1, true // a wave without hosts is passed over, but not the first: its selector may be misspelt
+	return 2*next - 1, true // an empty wave is skipped, except the first, whose selector may be misspelled
 }
 
-// peerOrSelf returns what is known about a host. self is this host's own last status.
+// peerOrSelf returns self for this host, and the Peer of any other host.
 func (t Turn) peerOrSelf(node string, self Peer) Peer {
 	if node == t.Self {
 		return self
@@ -118,25 +117,23 @@ func (t Turn) isMissing(node string) bool {
 // isMember reports whether a host is part of the fleet, reachable or not.
 func (t Turn) isMember(node string) bool { return !t.View.Roster[node].Out || t.Peers[node].Reaped }
 
-// isFinished reports whether a host has reported for this version that it runs the current revision, or that it needs no pod. A host whose
-// pod is missing is not finished.
+// isFinished reports whether a host has reported for this version that it has an available current pod, or that it needs no pod.
 func (t Turn) isFinished(p Peer) bool {
 	return p.Told && p.Version == t.View.Version() && !p.Old && (p.Done || !p.Placed)
 }
 
-// allowsStageEnd reports whether the present stage may end as far as a host is concerned, by clauses c and d.
+// allowsStageEnd reports whether a host lets the current stage end, by clauses c and d.
 func (t Turn) allowsStageEnd(p Peer, open bool) bool {
 	return t.hasSoaked(p) || p.hasAcked(t.Digest) && !p.Updating && (p.isAbstaining() || p.Done && !open)
 }
 
-// hasSoaked reports whether the host's pod of this version has been available for the soak time. Such a host has nothing left to start for
-// the version. If it was lost since, its last word counts: the version alone does not tell apart ConfigMaps that were changed at the same time.
+// hasSoaked reports whether the host's pod of this version has been available for the soak time. The version alone does not distinguish
+// concurrent changes of ConfigMaps, so a reachable host must acknowledge the view. For an unreachable host the last status counts.
 func (t Turn) hasSoaked(p Peer) bool {
 	return p.Done && !p.Soaking && (p.hasAcked(t.Digest) || p.Failed && p.Version == t.View.Version())
 }
 
-// othersFinished reports whether all other hosts are finished. That includes excluded and reaped hosts: an unreachable host is still left to
-// update.
+// othersFinished reports whether all other hosts are finished, including excluded and reaped hosts, which still need the update.
 func (t Turn) othersFinished() bool {
 	for _, node := range t.View.sortedNames() {
 		if node != t.Self && t.isMember(node) && !t.isFinished(t.Peers[node]) {
@@ -167,8 +164,7 @@ func (t Turn) isIsolated() bool {
 	return others
 }
 
-// isUntouched reports whether a host that was lost had only told that it is not placed, or that its wave is to come, for clause i: then the
-// update is not the cause.
+// isUntouched reports whether a host last reported that it is not placed or waits for its wave, so the update did not break it (clause i).
 func (t Turn) isUntouched(p Peer) bool {
 	return t.View.Stage.Waves > 0 && !p.Updating && (!p.Placed || p.Wave > 0)
 }

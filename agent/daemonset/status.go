@@ -9,8 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// buildStatus returns this host's status of the DaemonSet after the decision: a pod that is being stopped is neither ready nor available,
-// so that no other host relies on it.
+// buildStatus returns this host's status after the decision. A terminating pod is neither ready nor available, so no host relies on it.
 func (p *planner) buildStatus() Status {
 	s := Status{
 		Node: p.self.Node.Name, View: p.ruling.Acknowledge, Tag: p.view.Common.Version().Tag, Generation: p.view.Generation,
@@ -24,7 +23,7 @@ func (p *planner) buildStatus() Status {
 		s.Since = p.Memory.Since
 	}
 	s.OnlyConfig = p.Memory.OnlyConfig || ok && !s.Updated && pod.Revision == p.view.Revision
-	// Also if it is not placed: other hosts wait. Before its wave, what happens to its pod is no update.
+	// Other hosts wait even if this host is not placed. A change of the pod before the host's wave is not an update.
 	s.Updating = p.Memory.Updating || p.view.DaemonSet != nil && p.view.Revision != "" && !p.heldByWave && p.isUpdating()
 	why := p.statusCause(s, pod)
 	s.Code, s.Detail = why.code, shortenText(why.detail, maxDetail)
@@ -52,7 +51,7 @@ func (p *planner) setPodFields(s *Status, pod Pod) {
 	}
 }
 
-// stoppedAt returns when the pod was told to stop; now, if this decision stops it.
+// stoppedAt returns when the pod began to terminate; now, if this decision deletes it.
 func (p *planner) stoppedAt(pod Pod) time.Time {
 	switch {
 	case !pod.Terminating:
@@ -134,7 +133,7 @@ func (p *planner) statusCause(s Status, pod Pod) cause {
 	return cause{}
 }
 
-// WaitsForTurn reports whether the host has its next pod ready, and only other hosts keep it from the update.
+// WaitsForTurn reports whether the host has prepared its next pod and only waits for other hosts.
 func (s Status) WaitsForTurn() bool {
 	return s.HasPod && !s.Updated && s.Code >= CodeUnheard && s.Code <= CodeRaising
 }

@@ -18,8 +18,7 @@ const (
 	ConditionAvailable appsv1.DaemonSetConditionType = "Available"
 	// ConditionProgressing is True while an update makes progress and when it is complete, Unknown while it is paused.
 	ConditionProgressing appsv1.DaemonSetConditionType = "Progressing"
-	// ConditionBlocked is True when an update cannot continue without a user. Its reason is one of the Blocked constants; its message
-	// names the hosts and what to do.
+	// ConditionBlocked is True when an update needs a user. Its reason is a Blocked constant; its message lists the hosts and the remedy.
 	ConditionBlocked appsv1.DaemonSetConditionType = "RolloutBlocked"
 )
 
@@ -35,13 +34,13 @@ const (
 	BlockedByPause       = "Paused"
 )
 
-// BlockedReasons and WaveReasons have all of them; the latter are for updates in waves.
+// BlockedReasons and WaveReasons together list all of these reasons; the latter are for updates in waves.
 var (
 	BlockedReasons = [...]string{BlockedByStuckHost, BlockedByLostHost, BlockedByFailingHost, BlockedByLateHost, BlockedByAsideHosts, BlockedByPause}
 	WaveReasons    = [...]string{BlockedByWave, BlockedByStuckWave}
 )
 
-// maxNamed limits how many hosts a condition's message names, maxReason the text about each of them, in bytes.
+// maxNamed limits how many hosts a condition's message lists, maxReason the text about each of them, in bytes.
 const (
 	maxNamed  = 5
 	maxReason = 200
@@ -54,7 +53,7 @@ func Sum(ds *appsv1.DaemonSet, statuses []Status) appsv1.DaemonSetStatus {
 	return sum
 }
 
-// SumWith returns what Sum returns for the given statuses and those of the rest, and where an update in waves is. It changes the statuses.
+// SumWith is Sum with some hosts summarized in rest. It also returns the position of an update in waves. It modifies statuses.
 func SumWith(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonSetStatus, Position) {
 	current := ""
 	if rest.Done > 0 {
@@ -89,15 +88,15 @@ func SumWith(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonS
 	return sum, at
 }
 
-// normalizedCopy returns the statuses as correct leaves them.
+// normalizedCopy returns a copy of the statuses after normalizeStatuses.
 func normalizedCopy(ds *appsv1.DaemonSet, statuses []Status, current string) []Status {
 	statuses = slices.Clone(statuses)
 	normalizeStatuses(ds, statuses, current)
 	return statuses
 }
 
-// normalizeStatuses corrects statuses that are out of date. The pod of a silent host counts as not ready, although it may still run. A status
-// for another generation has no valid Updated: it is set if the pod's revision is the one that other hosts now report as current.
+// normalizeStatuses corrects stale statuses. The pod of an unreachable host counts as not ready, although it may still run. In a status of
+// another generation, Updated is set if the pod has the revision that other hosts now report as current.
 func normalizeStatuses(ds *appsv1.DaemonSet, statuses []Status, current string) {
 	for i := range statuses {
 		if s := &statuses[i]; s.Generation == ds.Generation && s.HasPod && s.Updated {
@@ -115,8 +114,8 @@ func normalizeStatuses(ds *appsv1.DaemonSet, statuses []Status, current string) 
 	}
 }
 
-// observedGeneration returns the generation that every host has acted on, for which kubectl waits. Silent hosts do not count, because
-// otherwise one dead machine would hold up every rollout.
+// observedGeneration returns the generation that every host has acted on, for which kubectl waits. Unreachable hosts do not count, because
+// one dead machine would delay every rollout.
 func observedGeneration(ds *appsv1.DaemonSet, statuses []Status, rest Rest) int64 {
 	observed, anybody := ds.Generation, rest.Done+rest.Away > 0
 	for i := range statuses {
@@ -194,30 +193,28 @@ func isComplete(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus) bool {
 	return sum.ObservedGeneration >= ds.Generation && sum.UpdatedNumberScheduled == sum.DesiredNumberScheduled
 }
 
-// isStuck reports whether the host was not available in time in its turn. It no longer counts once a newer version exists that the host
-// has not acted on.
+// isStuck reports whether the host missed the progress deadline in its turn, and has acted on the newest version.
 func isStuck(ds *appsv1.DaemonSet, s *Status) bool { return s.Stuck && !isBehind(ds, s) }
 
-// isHeldByWave reports whether a host abstains because its wave is not open. One that cannot make its next pod says that instead.
+// isHeldByWave reports whether a host abstains because its wave is not open. A host that cannot create its next pod reports that instead.
 func (s *Status) isHeldByWave() bool {
 	return s.Code == CodeWave || s.Aside && s.Code != CodeAside && s.Code != CodeNone
 }
 
-// cannotUpdate reports whether a host keeps its older pod because it cannot make the next one.
+// cannotUpdate reports whether a host keeps its older pod because it cannot create the next pod.
 func (s *Status) cannotUpdate() bool { return s.Aside && s.Placed && !s.Updated && !s.isHeldByWave() }
 
-// onlyConfig reports whether only ConfigMaps and Secrets have changed for the hosts that match. An earlier template does not restore
-// these.
+// onlyConfig reports whether only ConfigMaps and Secrets have changed for the matching hosts. A rollback does not restore those.
 func onlyConfig(words []Status, match func(*Status) bool) bool {
 	return !anyStatus(words, func(s *Status) bool { return match(s) && !s.OnlyConfig })
 }
 
-// isLate reports whether a host is heard but has not acted on the present version in time.
+// isLate reports whether a host is reachable but has not acted on the current version in time.
 func isLate(s *Status) bool { return s.Late && s.Unheard }
 
-// lostHosts returns a function that reports whether a host is silent and the update waits for it: the update may be the cause of the
-// failure, or other hosts report that they wait for this one. It goes on without a host that was lost before its wave. If no pod
-// is left to replace, nothing waits: a host that has shut down has no pod, so the counts alone look like those of an update.
+// lostHosts returns a predicate for unreachable hosts that the update waits for: the update may have caused the failure, or other hosts
+// report waiting for them. Hosts that failed before their wave are skipped. No host matches if no pod is left to replace: a host that has
+// shut down has no pod, so the counts alone would look like an update.
 func lostHosts(ds *appsv1.DaemonSet, words []Status) func(*Status) bool {
 	waitedFor := awaitedHosts(ds, words, CodeFailed)
 	pending := anyStatus(words, func(s *Status) bool { return s.Updating || s.Placed && s.HasPod && !s.Updated })
@@ -226,15 +223,13 @@ func lostHosts(ds *appsv1.DaemonSet, words []Status) func(*Status) bool {
 	}
 }
 
-// failingHosts returns a function that reports whether a host has had no available pod for a while and other hosts report that they
-// wait for it.
+// failingHosts returns a predicate for hosts that have had no available pod for a while and that other hosts report waiting for.
 func failingHosts(ds *appsv1.DaemonSet, words []Status) func(*Status) bool {
 	waitedFor := awaitedHosts(ds, words, CodeUnavailable)
 	return func(s *Status) bool { return s.Late && !s.Unheard && waitedFor(s) }
 }
 
-// awaitedHosts returns a function that reports whether other hosts wait for a host, for the given reason. Each of them names only the
-// first host that it waits for.
+// awaitedHosts returns a predicate for hosts that other hosts wait for with the code. A status lists only the first awaited host.
 func awaitedHosts(ds *appsv1.DaemonSet, words []Status, code Code) func(*Status) bool {
 	named := map[string]bool{}
 	for i := range words {
@@ -248,8 +243,7 @@ func awaitedHosts(ds *appsv1.DaemonSet, words []Status, code Code) func(*Status)
 	}
 }
 
-// blockedCondition returns ConditionBlocked, with the hosts that a user has to look at if an update does not continue. state is that of the present
-// wave, wave its text.
+// blockedCondition returns ConditionBlocked with the hosts that need attention. state and wave are the current wave's state and text.
 func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, state, wave string) appsv1.DaemonSetCondition {
 	c := appsv1.DaemonSetCondition{Type: ConditionBlocked, Status: corev1.ConditionFalse, Reason: "NotBlocked", Message: "nothing is in the way"}
 	explain := func(s *Status) string {
@@ -290,14 +284,12 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 	return c
 }
 
-// behindMessage is the text for a host that is behind. It names no generation, because the change may be outside the spec and then has none
-// that users know.
+// behindMessage is the text for a host that is behind. It has no generation, because a change outside the spec has none that users know.
 const behindMessage = "it has not told of the latest change yet"
 
 // isBehind reports whether the host, as far as is known, has not acted on the present generation.
 func isBehind(ds *appsv1.DaemonSet, s *Status) bool { return s.Unheard || s.Generation < ds.Generation }
 
-// anyStatus reports whether a status matches.
 func anyStatus(statuses []Status, match func(*Status) bool) bool {
 	for i := range statuses {
 		if match(&statuses[i]) {
@@ -307,7 +299,7 @@ func anyStatus(statuses []Status, match func(*Status) bool) bool {
 	return false
 }
 
-// describeHosts returns a text with the hosts that match and the reason of each: the first few by name, and the number of the others.
+// describeHosts lists the first maxNamed matching hosts by name, each with its reason, and the number of the others.
 func describeHosts(statuses []Status, match func(*Status) bool, why func(*Status) string) string {
 	var first []*Status
 	matching := 0
@@ -336,9 +328,8 @@ func describeHosts(statuses []Status, match func(*Status) bool, why func(*Status
 	return " (" + strings.Join(named, "; ") + ")"
 }
 
-// withTransitionTime sets a condition's transition time. If the condition does not change, it keeps its time. Otherwise it is the latest time in
-// the hosts' statuses, but never before the last transition. No clock is read, so all hosts with the same statuses show the same
-// time.
+// withTransitionTime sets a condition's transition time. An unchanged condition keeps its time. Otherwise it gets the latest time in the
+// statuses, but none before the last transition. No clock is read, so hosts with the same statuses show the same time.
 func withTransitionTime(ds *appsv1.DaemonSet, statuses []Status, rest Rest, c appsv1.DaemonSetCondition) appsv1.DaemonSetCondition {
 	var before appsv1.DaemonSetCondition
 	for _, old := range ds.Status.Conditions {
@@ -352,7 +343,7 @@ func withTransitionTime(ds *appsv1.DaemonSet, statuses []Status, rest Rest, c ap
 	}
 	latest := rest.Latest
 	if created := ds.CreationTimestamp.Time; created.After(latest) {
-		latest = created // no host has said anything yet
+		latest = created // no host has reported a status yet
 	}
 	for i := range statuses {
 		for _, at := range [...]time.Time{statuses[i].Since, statuses[i].SilentSince} {

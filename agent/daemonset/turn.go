@@ -9,82 +9,77 @@ import (
 // the others. The code is independent of Kubernetes: the simulator in the tests runs it unchanged. Clauses are those of the rule in
 // docs/design/rollouts.md.
 
-// Peer is what a host knows about another one.
+// Peer is the state of another host, as the rule reads it.
 type Peer struct {
-	// Told: it has sent a status of the DaemonSet. The other fields are those of its last one.
+	// Told is set if the host has reported a status of the DaemonSet. The other fields are from its last status.
 	Told      bool
 	View      Digest
-	Version   Version // the one that it acknowledged last, also while it acknowledges no view
+	Version   Version // the version that it acknowledged last, also while it acknowledges no view
 	Placed    bool
-	Aside     bool // it cannot create the next pod, and will not start its update under this view
+	Aside     bool // it abstains: it will not start its update under this view
 	Available bool
 	Updating  bool
 	Stuck     bool // it is in its turn, and the deadline has passed
 	Done      bool // its pod is of the current revision, and available
 	Old       bool // it runs a pod of another revision than the one that is current here
 	Soaking   bool // its new pod has not been available for the soak time of its wave yet
-	Wave      uint // it told last that this wave is its own, and is not open; 0 if it did not
+	Wave      uint // the closed wave that it last reported waiting for; 0 if none
 	Home      uint // its wave according to its labels; 0 if that is not known
 	Reaped    bool // it is out of the roster because it was unreachable for long, and can return by itself
-	// Failed: the host is no longer heard. Quiet: no status of it has arrived for a while, directly or through other hosts.
+	// Failed is set if the host is unreachable, Quiet if no status of it has arrived for a while, directly or through other hosts.
 	Failed, Quiet bool
 }
 
-// hasAcked reports whether its last status acknowledges the view.
+// hasAcked reports whether the host's last status acknowledges the view.
 func (p Peer) hasAcked(view Digest) bool { return p.Told && p.View == view && view != Digest{} }
 
 // isAbstaining reports whether the host will not start its update under the view that it acknowledged.
 func (p Peer) isAbstaining() bool { return !p.Placed || p.Aside }
 
-// Blocker is a host that another one waits for, and why.
+// Blocker is a host that this host waits for, with the reason.
 type Blocker struct {
 	Node string
 	Why  Code
 }
 
-// SelfState is this host's own state.
+// SelfState is this host's own state, as the rule reads it.
 type SelfState struct {
 	Placed, Aside bool // see Peer
-	// Wants: its pod is available and of an older revision, and only the other hosts can keep it from being replaced.
+	// Wants is set if the pod is available and of an older revision, and only other hosts can delay its replacement.
 	Wants bool
 	Old   bool // it runs a pod of an older revision, available or not
 	Stuck bool
-	// Unsure: before a restart, the agent may have announced under this version that it would not start its update, without saving
-	// that.
+	// Unsure is set if the agent may have abstained under this version before a restart, without saving that.
 	Unsure bool
 }
 
-// StartupState is the state when the agent starts: the version, and its host's entry in the roster. Before the restart, the agent may have
-// sent a status for them.
+// StartupState is the version and this host's roster entry when the agent started. The previous agent may have sent a status for them.
 type StartupState struct {
 	Version Version
 	Entry   uint64
 }
 
-// Memory is what a host must remember of its part in updates. It is saved to disk before any status relies on it, and before any pod
-// is stopped because of it.
+// Memory is a host's persistent state in updates. It is saved before any status relies on it, and before any pod is stopped.
 type Memory struct {
 	// Updating: the host has stopped its available pod, or started a second one beside it, and is not back to one available pod.
 	Updating bool
-	// Since is when the old pod was replaced, available or not, or when the next attempt began. It is kept while the new pod is on
-	// trial. The rule does not read it.
+	// Since is when the old pod was replaced or the next attempt began. It is kept during probationTime. The rule does not read it.
 	Since time.Time
 	For   Version // the version of the attempt
-	// Stuck: the deadline of the attempt passed at Since, and no pod has been available since then. It survives a restart of the
-	// agent.
+	// Stuck: the deadline of the attempt passed at Since, and no pod has been available since then.
 	Stuck bool
 	// Broken: the pod that was replaced was not available, for a reason other than an update.
 	Broken bool
 	// OnlyConfig: the pod that was replaced was available and had the same template.
 	OnlyConfig bool
-	// Anew: the host's pod did not recover, and so it gets the new revision although its wave, which is next, is not open yet.
+	// Anew: the host's pod did not recover, so the host gets the new revision although its wave, which is next, is not open yet.
 	Anew bool `json:",omitempty"`
 	// Last is the revision of the host's last available pod, if the DaemonSet has waves.
 	Last string `json:",omitempty"`
 	// Isolation is the time that does not count as soak time.
 	Isolation Isolation `json:",omitzero"`
-	// Away is the view under which the host last announced that it would not start its update, for clause 10. If the disk is full, it
-	// may not have been saved: see Found.
+	// Away is the view under which the host last abstained, for clause 10. It may not have been saved if the disk is full: see
+	// StartupState.
 	Away Digest
 }
 
@@ -130,22 +125,21 @@ type Turn struct {
 type Ruling struct {
 	Memory Memory
 	Said   AckedViews
-	// Acknowledge is the view that the host's status has: lapsed, or zero, if it acknowledges none.
+	// Acknowledge is the digest for the host's status. It is marked as lapsed, or zero, if the host acknowledges no view.
 	Acknowledge Digest
-	// Raise: the host must raise its entry before it may do anything else, so that all hosts agree about it again.
+	// Raise: the host must raise its roster entry before it does anything else, so that all hosts acknowledge it again.
 	Raise bool
 	// Start: the host may start its update now; Memory.Updating is set.
 	Start bool
-	// Blockers, Stranger and Halted are the reasons if it may not start: the hosts that it waits for, a host that does not know this
-	// one yet, a host that is stuck.
+	// Blockers, Stranger and Halted are why it may not start: awaited hosts, a host that does not know this host yet, a stuck host.
 	Blockers []Blocker
 	Stranger string
 	Halted   string
 	// Pending: some pod is known to be of an older revision. Only then do hosts acknowledge changes of the roster.
 	Pending bool
-	// Lost are the hosts that this version may continue without (see Common.Exclusions). Returned are the hosts that were excluded
-	// wrongly: they are heard, or had acknowledged the version before they were lost. Until these have raised their entries, or a
-	// door has lifted their exclusions, this host acknowledges nothing.
+	// Lost are the hosts that may be excluded from this version (see Common.Exclusions). Returned are the hosts that were excluded wrongly:
+	// they are reachable, or had acknowledged the version before they failed. This host acknowledges nothing until they have raised their
+	// entries or a door has lifted their exclusions.
 	Lost, Returned []string
 }
 
@@ -213,8 +207,7 @@ func (t Turn) hasOldPods(own SelfState) bool {
 	return false
 }
 
-// canStart reports whether the host may stop its available pod of an older revision now and, if not, which hosts it waits for. It
-// implements clauses 6 to 8.
+// canStart reports whether the host may stop its available old pod now and, if not, which hosts it waits for (clauses 6 to 8).
 func (t Turn) canStart(said AckedViews) (may bool, blockers []Blocker, stranger, halted string) {
 	placed := 1
 	for _, node := range t.View.sortedNames() {
@@ -268,8 +261,7 @@ func (t Turn) blockingCode(node string, p Peer) Code {
 	return CodeNone
 }
 
-// lostHosts returns the hosts that this version may continue without by clause 12: they have failed, but not in their turn, and never
-// acknowledged the version.
+// lostHosts returns the hosts that clause 12 may exclude: they have failed outside their turn and never acknowledged the version.
 func (t Turn) lostHosts() []string {
 	var lost []string
 	for _, node := range t.View.sortedNames() {
@@ -286,9 +278,8 @@ func (t Turn) mayHaveApplied(p Peer) bool {
 	return p.Updating || p.Told && p.Version.isAtLeast(t.View.Version())
 }
 
-// returnedHosts returns the hosts that are excluded although they are heard or have acknowledged the version, for clause 12: the door that
-// excluded them did not know that. If no host knows this about an excluded host, the update continues; rollouts.md says what is not
-// promised then.
+// returnedHosts returns the excluded hosts that are reachable or have acknowledged the version, which the excluding door did not know
+// (clause 12). If no host knows this, the update continues; rollouts.md describes which guarantees are lost then.
 func (t Turn) returnedHosts() []string {
 	var returned []string
 	for _, node := range sortedKeys(t.View.Exclusions) {

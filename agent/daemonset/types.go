@@ -15,26 +15,24 @@ type View struct {
 	DaemonSet *appsv1.DaemonSet
 	// Generation is the version's generation. It becomes Status.ObservedGeneration once the host has acted on this view.
 	Generation int64
-	// Revision is the hash of the current revision (RevisionHash of the last of the DaemonSet's history, see NextHistory); "" if
-	// there is none: then no pod is started or replaced.
+	// Revision is the hash of the current revision (see NextHistory). If it is empty, no pod is started or replaced.
 	Revision string
 	// Config identifies the contents of the ConfigMaps and Secrets that belong to the revision together with the template (see
 	// RestartsOnConfig); "" if there are none.
 	Config string
-	// Common is the data that the rule of rolling updates reads. It is the same on all hosts that have received the same data. Digest
-	// is Common's digest; the caller keeps it, because computing it takes long in a large fleet.
+	// Common is the input of the rule of rolling updates that all hosts share. Digest is its digest, which the caller caches.
 	Common Common
 	Digest Digest
-	// Waves are those of WavesOf; Common.Stage says how far the update has gone through them. TooOld names hosts whose picketd knows no
-	// waves: the update waits for them.
+	// Waves is the result of WavesOf; Common.Stage is the progress through them. TooOld lists hosts whose picketd does not support waves.
+	// The update waits for these hosts.
 	Waves  []Wave
 	TooOld string
-	// Earlier are the earlier revisions that a pod can be made of, the newest last. Ran: the current one has been available on all hosts.
+	// Earlier are the earlier revisions that pods can be created from, oldest first. Ran: Revision has been available on all hosts.
 	Earlier []string
 	Ran     bool
 	// Fallback is the result of the function Fallback.
 	Fallback string
-	// Others are the other hosts, by name. Peers is what Word.Peer returns for each; the caller keeps it, or leaves it out.
+	// Others are the other hosts, by name. Peers is an optional cache of PeerStatus.Peer for each of them.
 	Others map[string]PeerStatus
 	Peers  map[string]Peer
 }
@@ -42,8 +40,8 @@ type View struct {
 // PeerStatus is the last status that another host sent for the DaemonSet, and the state of that host.
 type PeerStatus struct {
 	Status Status
-	Told   bool // a status has arrived
-	// Failed: the host is not heard. Quiet: no status of it has arrived for longer than expected.
+	Told   bool // the host has reported a status
+	// Failed is set if the host is unreachable, Quiet if no status of it has arrived for longer than expected.
 	Failed, Quiet bool
 	// Wave is the host's wave according to its labels; 0 if there are no waves.
 	Wave uint
@@ -61,10 +59,10 @@ type Observed struct {
 	Pods []Pod
 	// Failures is the back-off of failed pods of the current generation, see Decision.
 	Failures Failures
-	// Memory and Said are as Decision returned them. Said is lost when the agent ends.
+	// Memory and Said are those of the previous Decision. Said, the acknowledged views, is lost when the agent exits.
 	Memory Memory
 	Said   AckedViews
-	// Found is zero when the agent found no version.
+	// Found is the state at the agent's start; zero if the DaemonSet had no version then.
 	Found StartupState
 	// Warm are the pods that were created ahead of the host's turn, and the revisions whose images were pulled.
 	Warm []Warm
@@ -79,7 +77,7 @@ type Pod struct {
 	Name string
 	// Revision is the pod's label controller-revision-hash.
 	Revision string
-	// Config is View.Config when the pod was made.
+	// Config is the value of View.Config when the pod was created.
 	Config     string
 	Phase      corev1.PodPhase
 	Ready      bool
@@ -87,18 +85,17 @@ type Pod struct {
 	// UnreadySince is when the pod was last seen to become not ready; zero when it never was ready.
 	UnreadySince time.Time
 	Created      time.Time
-	// Terminating: it is being stopped and has not ended yet. The caller sets it as soon as it carries out a Delete.
+	// Terminating: the pod is being stopped and has not exited yet. The caller sets it as soon as it executes a Delete.
 	Terminating bool
-	// Ended: it was stopped, its last process has exited and its host ports are free. Only its remains have to be removed.
+	// Ended: the pod was stopped, its last process has exited and its host ports are free. Only its cleanup is left.
 	Ended bool
 	// StoppedAt is when the stop began, EndsBy when the grace period ends; both may be zero.
 	StoppedAt, EndsBy time.Time
-	// Reason is why the pod is not ready, as kubectl shows it, with details after ": " ("CrashLoopBackOff: back-off 10s ..."); may be
-	// empty.
+	// Reason is why the pod is not ready, as kubectl shows it, with details after ": " ("CrashLoopBackOff: back-off 10s ...").
 	Reason string
 	// IPs are the pod's own addresses. With hostNetwork there are none, because the pod has those of the host.
 	IPs []netip.Addr
-	// Restarts is the sum over all containers. LastRestart is when the newest ended attempt ended; zero if none has.
+	// Restarts is the sum over all containers. LastRestart is the time of the latest container exit, or zero.
 	Restarts    int32
 	LastRestart time.Time
 	// ReadyContainers has bit i set while the template's container i is ready. Init containers come first; there is no bit for
@@ -108,8 +105,8 @@ type Pod struct {
 	Unstable bool
 }
 
-// Warm is a warm pod: it was created but not started, so that it can replace another one at once. With ImagesOnly, only its images
-// are pulled. Users do not see it.
+// Warm is a pod that was created but not started, so that it can replace another pod at once. With ImagesOnly, only its images are pulled.
+// Users do not see it.
 type Warm struct {
 	UID        string
 	Since      time.Time // when the agent began to prepare it
@@ -123,8 +120,7 @@ type Warm struct {
 	TroubleSince time.Time
 }
 
-// Failures is the back-off for creating pods: Count failed pods of Generation were removed, the last one at Last. It is zero if there
-// were none.
+// Failures is the back-off for creating pods: Count failed pods of Generation were deleted, the last at Last.
 type Failures struct {
 	Generation int64
 	Count      int
@@ -166,23 +162,23 @@ type Decision struct {
 	Actions   []Action
 	// Status is this host's own status of the DaemonSet.
 	Status Status
-	// Failures, Evictions (nil if there are none) and Memory must be saved to disk before the actions are carried out and the status
-	// is sent, and passed back in Observed. Said must be passed back too, but is kept in memory only.
+	// Failures, Evictions (nil if there are none) and Memory must be saved to disk before the actions are executed and the status is sent,
+	// and passed back in Observed. Said, the acknowledged views, must be passed back too, but is not saved.
 	Failures  Failures
 	Evictions map[string]Eviction
 	Memory    Memory
 	Said      AckedViews
 	// Raise: this host must raise its entry in the roster; it starts no update before.
 	Raise bool
-	// Blockers are the hosts that this one waits for in a rolling update.
+	// Blockers are the hosts that this host waits for in a rolling update.
 	Blockers []Blocker
-	// Next are the hosts whose turn comes first, without this one. They get the status directly.
+	// Next are the other hosts whose turn comes first. They get the status directly.
 	Next []string
 	// Exclude are hosts that the version may continue without, with their entries. Any door may write these exclusions.
 	Exclude map[string]uint64
 	// Returned are hosts that were excluded wrongly: unless they raise their entries soon, a door lifts the exclusions.
 	Returned []string
-	// Stage is the next one of an update in waves, for a door to write; 0 while the present one is not through.
+	// Stage is the next stage of an update in waves, for a door to write; 0 while the current stage is not complete.
 	Stage uint
 	// Untried: the open wave does not end by itself, because none of its hosts has run the revision for the soak time.
 	Untried bool
@@ -204,12 +200,12 @@ type Placement struct {
 // Status is a host's status of one DaemonSet; Sum combines those of all hosts into the fleet's. Fields that Encode omits are marked.
 // The fields about the pod describe the oldest pod that is not terminating, else the oldest.
 type Status struct {
-	Node       string  // not encoded: the message with the status names the host, which signs it
+	Node       string  // not encoded: the signed message with the status identifies the host
 	View       Digest  // the view that it acknowledges
 	Tag        [4]byte // of the version it has acted on, see Version
 	Generation int64   // of that version
 	Placed     bool
-	Aside      bool // it abstains: it cannot create the next pod, and does not start its update under this view
+	Aside      bool // it abstains: it cannot create the next pod or its wave is closed, so it does not start under this view
 	Stuck      bool // it has replaced a pod, and no pod was available within the progress deadline
 	OnlyConfig bool // only ConfigMaps or Secrets are new to its pod: it ran this template before
 
@@ -238,14 +234,13 @@ type Status struct {
 
 	// The receiver of a status sets the following fields. They are not encoded.
 
-	// Silent is set if the host has failed, so that its status is unreliable. It has the reason ("unreachable since 12:03:10");
-	// SilentSince is when that began. The host's pod counts neither as ready nor as available.
+	// Silent is the reason ("unreachable since 12:03:10") if the host is unreachable, so that its status is unreliable. SilentSince is when
+	// that began. The host's pod counts neither as ready nor as available.
 	Silent      string
 	SilentSince time.Time
 	// Unheard: the host has sent no status for the DaemonSet's present generation. The other fields are those of its last status, or
 	// zero if it never sent one.
 	Unheard bool
-	// Late: the host is heard, but has sent no status for the present generation, or has had no available pod, for longer than
-	// expected.
+	// Late: the host is reachable, but has been Unheard or without an available pod for longer than expected.
 	Late bool
 }

@@ -33,7 +33,7 @@ func Instability(p *corev1.Pod) *corev1.PodCondition {
 	return nil
 }
 
-// isUnstable reports whether a host has an unstable pod now. The last status of a silent host does not count.
+// isUnstable reports whether a host has an unstable pod now. The last status of an unreachable host does not count.
 func (s *Status) isUnstable() bool { return s.Unstable && s.Silent == "" && !s.Terminating }
 
 // failsRepeatedly is all that other hosts know about the cause.

@@ -13,11 +13,11 @@ import (
 type WaveHosts struct {
 	Wave
 	Hosts []string
-	// Doubt says why a wave with a selector has no hosts; "" if it has some, or if the DaemonSet is placed nowhere.
+	// Doubt is why a wave with a selector has no hosts. It is empty if the wave has hosts or the DaemonSet is placed nowhere.
 	Doubt string
 }
 
-// HostsByWave returns the waves of a DaemonSet's updates with their hosts; nil if it asks for none.
+// HostsByWave returns the waves of a DaemonSet with their hosts; nil if it has no waves.
 func HostsByWave(ds *appsv1.DaemonSet, nodes []*corev1.Node) []WaveHosts {
 	waves := WavesOf(ds)
 	if waves == nil {

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// AnnotationWaves lets updates reach one group of hosts after the other: label selectors, separated by ";". A host belongs to the
-	// first that matches; all other hosts are the last wave.
+	// AnnotationWaves lists label selectors, separated by ";", for updating one group of hosts after another. A host belongs to the first
+	// selector that matches; all other hosts are the last wave.
 	AnnotationWaves = "picket.io/waves"
-	// AnnotationWaveSoak is how long the pods of a wave must have been available before the next wave begins: a time for each wave,
-	// separated by ",", the last one for the rest. After a wave with Hold only a user lets the update go on.
+	// AnnotationWaveSoak is how long a wave's pods must be available before the next wave begins: one duration per wave, separated by ",".
+	// The last duration applies to all remaining waves. A wave with the value Hold waits for a promotion.
 	AnnotationWaveSoak = "picket.io/wave-soak"
 
 	hold = "Hold"
@@ -35,7 +35,7 @@ type Wave struct {
 // isGate reports whether the wave delays the next one, for a soak time or until a promotion.
 func (w Wave) isGate() bool { return w.Hold || w.Soak > 0 }
 
-// WavesOf returns the waves of a DaemonSet's updates, the last one included; nil if it asks for none.
+// WavesOf returns the waves of a DaemonSet, including the implicit last wave; nil if it has no waves.
 func WavesOf(ds *appsv1.DaemonSet) []Wave {
 	if ds.Annotations[AnnotationWaves] == "" || isOnDelete(ds) {
 		return nil
@@ -54,7 +54,7 @@ func WavesOf(ds *appsv1.DaemonSet) []Wave {
 	return append(waves, Wave{selects: labels.Everything()})
 }
 
-// ParseWaves returns the waves that the value of AnnotationWaves names, without the last one.
+// ParseWaves parses the value of AnnotationWaves. The result does not include the implicit last wave.
 func ParseWaves(text string) ([]Wave, error) {
 	var waves []Wave
 	for part := range strings.SplitSeq(strings.TrimSuffix(strings.TrimSpace(text), ";"), ";") {
@@ -74,7 +74,7 @@ func ParseWaves(text string) ([]Wave, error) {
 	return waves, nil
 }
 
-// ParseWaveSoak returns waves with the times in the value of AnnotationWaveSoak.
+// ParseWaveSoak parses the value of AnnotationWaveSoak into waves that have only Soak and Hold set.
 func ParseWaveSoak(text string) ([]Wave, error) {
 	if text == "" {
 		return nil, nil

@@ -9,22 +9,21 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Why describes the progress of a DaemonSet's rollout and the state of each host, as the host that answers the request knows it.
-// `picket why` prints it.
+// Why describes a DaemonSet's rollout and the state of each host, as the responding host knows them. `picket why` prints it.
 type Why struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata"` // namespace, name, uid and generation of the DaemonSet
 	Rollout           WhyRollout        `json:"rollout"`
 	// Waves are those of the annotation picket.io/waves; none if the DaemonSet has no such annotation.
 	Waves []WhyWave `json:"waves,omitempty"`
-	// Images are those of the current revision that its template names with a tag.
+	// Images are the tagged images of the current revision.
 	Images []WhyImage `json:"images,omitempty"`
 	Hosts  []WhyHost  `json:"hosts"` // in the order of their turns
 	// Omitted is how many hosts OmitWell has left out.
 	Omitted int `json:"omitted,omitempty"`
 }
 
-// OmitWell leaves out the hosts whose pod is available and of the current revision: in a large fleet that is nearly all of the answer.
+// OmitWell removes the hosts whose pod is available and up to date, which are nearly all hosts of a large fleet.
 func (w *Why) OmitWell() {
 	all := len(w.Hosts)
 	w.Hosts = slices.DeleteFunc(w.Hosts, func(h WhyHost) bool {
@@ -57,10 +56,10 @@ const (
 	RolloutNoHosts     = "NoHosts" // no host runs the DaemonSet; that is not a failure
 )
 
-// WhyImage tells which image a tag means on all hosts.
+// WhyImage is the digest that all hosts use for a tag.
 type WhyImage struct {
 	Reference string `json:"reference"`
-	// Digest is that of the manifest or index; empty if it could not be found out, so that each host does as its pull policy says.
+	// Digest is the digest of the manifest or index. It is empty if the lookup failed, so that each host follows its pull policy.
 	Digest string `json:"digest,omitempty"`
 	// Reason and Message are set if the lookup has failed. Reason is one of ConditionImages.
 	Reason  string `json:"reason,omitempty"`
@@ -84,8 +83,7 @@ type WhyHost struct {
 	State        string `json:"state"` // one of the Host constants
 	// Since is when that state began, as far as is known.
 	Since *metav1.Time `json:"since,omitempty"`
-	// Message is why the host is not available or not up to date, and which hosts it waits for. Reason is the same in one word, if
-	// the host sent one, such as CrashLoopBackOff.
+	// Message is why the host is not available or not up to date. Reason is the host's code for that, such as CrashLoopBackOff.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
 }
@@ -98,13 +96,12 @@ const (
 	HostUpdating    = "Updating" // it is in its turn, and nothing is wrong with its new pod so far
 	HostTerminating = "Terminating"
 	HostFailed      = "Failed" // its new pod was not available in time
-	HostSilent      = "Silent" // it is not heard; its pods continue to run
+	HostSilent      = "Silent" // it is unreachable; its pods continue to run
 	HostNoPod       = "NoPod"
 	HostNotPlaced   = "NotPlaced"
 )
 
-// NewWhy returns the Why of a DaemonSet with its history. words are the statuses of the fleet's hosts, in the order of their turns;
-// nodes are the hosts' Nodes by name.
+// NewWhy returns the Why of a DaemonSet with its history. statuses are in the order of the hosts' turns; nodes are keyed by name.
 func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words []Status, nodes map[string]*corev1.Node) *Why {
 	return NewWhyInWaves(ds, history, words, nodes, WaveProgress{})
 }
@@ -124,7 +121,7 @@ func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, w
 	return why
 }
 
-// whyBuilder has the arguments of one call of NewWhy.
+// whyBuilder holds the arguments of one call of NewWhy.
 type whyBuilder struct {
 	ds       *appsv1.DaemonSet
 	history  []*appsv1.ControllerRevision
@@ -151,7 +148,6 @@ func (q whyBuilder) revisionNumber(hash string) int64 {
 	return 0
 }
 
-// describeHost returns the description of one host.
 func (q whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 	h := WhyHost{Host: w.Node, State: stateOf(w)}
 	h.Placed, h.Guess, h.By = q.hostPlacement(w, node)
@@ -169,7 +165,7 @@ func (q whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 		h.Since = &metav1.Time{Time: since}
 	}
 	h.Reason, h.Message = q.hostReason(w)
-	if w.isUnstable() && !w.Code.isError() { // an error of a container says more
+	if w.isUnstable() && !w.Code.isError() { // a container's error is more specific
 		h.Reason, h.Message = ReasonUnstable, unstableText(h.Pod, failsRepeatedly, w.Restarts)+withPrefix("; ", h.Message)
 		h.Since = nil // the status has only the time of the last change of readiness
 	}
@@ -181,7 +177,7 @@ func (q whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 func (q whyBuilder) hostPlacement(w Status, node *corev1.Node) (placed, guess bool, by string) {
 	placed, guess = w.Placed, w.Unheard
 	var here Placement
-	if guess || !placed { // not for each host of a large fleet
+	if guess || !placed { // too expensive for every host of a large fleet
 		here = Place(q.ds, node)
 	}
 	if guess {
@@ -191,7 +187,7 @@ func (q whyBuilder) hostPlacement(w Status, node *corev1.Node) (placed, guess bo
 	case placed:
 		by = chosenBy(&q.ds.Spec.Template.Spec, node)
 	case !here.ShouldRun:
-		by = here.Reason // complete, while the host's status has it cut
+		by = here.Reason // not truncated, unlike the host's status
 	default:
 		by = w.Explain(q.ds.Name)
 	}
@@ -248,7 +244,7 @@ func stateOf(w Status) string {
 	return HostNotReady
 }
 
-// newPodFails reports whether the pod of the current revision has an error when it starts. A slow start is none.
+// newPodFails reports whether the pod of the current revision fails to start. A slow start is not a failure.
 func (s Status) newPodFails() bool {
 	return s.HasPod && s.Updated && !s.Unheard && !s.Terminating && !s.Ready && (s.Code.isError() || s.Restarts > 0)
 }

@@ -8,7 +8,7 @@ import (
 // maxExclusions limits how many different reasons the message of RolloutNoHosts has.
 const maxExclusions = 3
 
-// noHosts returns why no host runs a DaemonSet, and the command that shows what the hosts have instead.
+// noHosts returns why no host runs a DaemonSet, and a command that shows the hosts' labels or taints.
 func noHosts(hosts []WhyHost) (message, command string) {
 	var reasons, unreported []string
 	names := map[string][]string{}

@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// maxHostsNamed limits how many hosts one sentence names.
+// maxHostsNamed limits how many hosts one sentence lists.
 const maxHostsNamed = 3
 
 // describeRollout describes the progress of the rollout in one sentence, with a command that lets a blocked one continue.
@@ -74,9 +74,8 @@ func reasonOf(s appsv1.DaemonSetStatus, condition appsv1.DaemonSetConditionType)
 	return ""
 }
 
-// describeBlocker returns what keeps the rollout from continuing, and a command that helps: undo for a revision that cannot run, deletion
-// for a host that was lost in its turn. why is "" if there is no obstacle or other hosts are still updating. wave says where an update in
-// waves is.
+// describeBlocker returns what blocks the rollout, and a command that helps: undo for a revision that cannot run, deletion for a host that
+// failed in its turn. why is "" if nothing blocks it or other hosts are still updating. wave describes the current wave.
 func (q whyBuilder) describeBlocker(wave string) (why, command string) {
 	switch reason := reasonOf(q.ds.Status, ConditionBlocked); {
 	case reason == BlockedByStuckHost:
@@ -116,7 +115,7 @@ func (q whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string)
 	return "", q.command("undo")
 }
 
-// updatingHosts returns the hosts that are in their turn and heard.
+// updatingHosts returns the reachable hosts that are in their turn.
 func (q whyBuilder) updatingHosts() []string {
 	return q.matchingHosts(func(w *Status) bool { return w.Updating && w.Silent == "" })
 }

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// WhyWave describes one wave of a rollout. WhyHost.Wave says which hosts it has.
+// WhyWave describes one wave of a rollout. WhyHost.Wave assigns the hosts to it.
 type WhyWave struct {
 	// Selector is as the user wrote it; "" for the last wave, which has all other hosts.
 	Selector string `json:"selector"`
@@ -37,7 +37,7 @@ func (q whyBuilder) wavePosition() Position {
 	return q.course.currentPosition(q.ds, normalizedCopy(q.ds, q.statuses, current), false)
 }
 
-// addWaves adds the waves, and to each host its own.
+// addWaves sets why.Waves and the wave of each host.
 func (q whyBuilder) addWaves(why *Why, nodes map[string]*corev1.Node) {
 	if len(q.course.Waves) == 0 {
 		return
@@ -76,7 +76,7 @@ func (q whyBuilder) addWaves(why *Why, nodes map[string]*corev1.Node) {
 	why.Waves = waves
 }
 
-// waveOf returns the wave in which a host has its turn. One that was not updated in its own has it in the last one.
+// waveOf returns the wave in which a host has its turn. A host that missed its own wave has its turn in the last wave.
 func (q whyBuilder) waveOf(h *WhyHost, node *corev1.Node) uint {
 	wave := WaveOf(q.course.Waves, labels.Set(node.Labels))
 	if s := q.course.Stage; 2*wave-1 < s.Number && !h.Current && h.State != HostUpdating {

@@ -8,9 +8,8 @@ import (
 	"syscall"
 )
 
-// reachableAt returns the address at which probes and hooks reach a pod with an IP. A pod with hostNetwork has the address that its host
-// had when the agent started. If the host has lost that address, the daemon is not at fault, and the address may be another machine's by
-// now. Then loopback stands in for it, until the agent has restarted with the new address.
+// reachableAt returns the address at which probes and hooks reach a pod. A hostNetwork pod has the IP that its host had when the agent
+// started. If the host has lost that IP, which may belong to another machine by now, loopback is used until the agent restarts.
 func (c *Config) reachableAt(ip string) string {
 	address, err := netip.ParseAddr(ip)
 	if err != nil || address.IsLoopback() || !slices.Contains(c.Host().IPs, ip) || isLocal(address) {
@@ -22,7 +21,7 @@ func (c *Config) reachableAt(ip string) string {
 	return "127.0.0.1"
 }
 
-// isLocal reports whether the host has an address. To bind a socket costs less than to list the interfaces, and sends nothing.
+// isLocal reports whether the address is assigned to this host. Binding a socket is cheaper than listing the interfaces.
 func isLocal(address netip.Addr) bool {
 	socket, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(address, 0)))
 	if err == nil {

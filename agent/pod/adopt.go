@@ -12,9 +12,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// checkpoint is the content of status.json: the state that a restarted agent cannot get from containerd. It is written without fsync: if a
-// power failure leaves an old file or none, only restart counts and back-offs are lost. An older agent may not have written all
-// fields; the zero value of a field means what was the case before the field existed.
+// checkpoint is the content of status.json: the state that a restarted agent cannot get from containerd. It is written without fsync, so a
+// power failure may lose restart counts and back-offs. The zero value of a field must mean what applied before the field existed.
 type checkpoint struct {
 	Format     int                            `json:"format,omitempty"` // checkpointFormat
 	UID        string                         `json:"uid"`
@@ -25,8 +24,8 @@ type checkpoint struct {
 	Initialized bool `json:"initialized,omitempty"`
 }
 
-// hiddenAttempt is saved in place of the number of an attempt that has a long id. The first release expects a short id for a number that it
-// knows, and would remove the container. A newer attempt than it knows it adopts with the id that containerd has.
+// hiddenAttempt is saved in place of the number of an attempt with a long id. The first release would remove a container with a known
+// attempt number and no short id, but it adopts an attempt that is newer than its checkpoint under any id.
 const hiddenAttempt = -1
 
 type containerCheckpoint struct {
@@ -118,7 +117,7 @@ func (m *machine) restoreInit(s *checkpoint, adopted []runtime.ContainerStatus) 
 		main := func(a runtime.ContainerStatus) bool { c := m.byName(a.Name); return c != nil && c.role == roleMain }
 		m.initialized = left && slices.ContainsFunc(adopted, main)
 	}
-	later := false // a later init container has begun, so those before it were done
+	later := false // a later init container has begun, so the earlier ones were done
 	for _, c := range slices.Backward(m.containers) {
 		ended := c.terminated != nil && c.terminated.ContainerID == statusID(c.id) && c.terminated.ExitCode == 0
 		c.complete = left && c.role == roleInit && c.state == exited && ended
@@ -168,7 +167,7 @@ func (m *machine) restoreCheckpoint(s *checkpoint, now time.Time) {
 	}
 }
 
-// latestAttempt returns the container's latest attempt below a number, nil when there is none.
+// latestAttempt returns the container's highest attempt with a number less than below, or nil.
 func latestAttempt(adopted []runtime.ContainerStatus, name string, below int) *runtime.ContainerStatus {
 	var found *runtime.ContainerStatus
 	for i, a := range adopted {
@@ -179,7 +178,7 @@ func latestAttempt(adopted []runtime.ContainerStatus, name string, below int) *r
 	return found
 }
 
-// adoptContainer derives the state of one container from what containerd has and from what was saved.
+// adoptContainer derives the state of one container from containerd's status and from the checkpoint.
 func (m *machine) adoptContainer(c *container, s *checkpoint, adopted []runtime.ContainerStatus, now time.Time) {
 	a := latestAttempt(adopted, c.spec.Name, math.MaxInt)
 	known := containerCheckpoint{Attempt: -1}
@@ -188,7 +187,7 @@ func (m *machine) adoptContainer(c *container, s *checkpoint, adopted []runtime.
 			known = k
 		}
 	}
-	if a == nil || a.Attempt < known.Attempt { // at most an older attempt exists; it is over, and its number is not used again
+	if a == nil || a.Attempt < known.Attempt { // any older attempt has ended, and its number is not reused
 		m.adoptMissing(c, known, now)
 		return
 	}
@@ -236,7 +235,7 @@ func (m *machine) adoptContainer(c *container, s *checkpoint, adopted []runtime.
 	}
 }
 
-// adoptSilent relies on what was saved until the container's shim answers.
+// adoptSilent relies on the checkpoint until the container's shim responds.
 func (m *machine) adoptSilent(c *container, a *runtime.ContainerStatus, known containerCheckpoint, readable, ended bool) {
 	switch {
 	case ended:
@@ -255,7 +254,7 @@ func neverRan(a *runtime.ContainerStatus, known containerCheckpoint) bool {
 	return known.Attempt < a.Attempt || !known.Started
 }
 
-// restoreLastTermination reads from the previous attempt's container, which still exists, how that attempt ended.
+// restoreLastTermination reads the termination state of the previous attempt from its container, which still exists.
 func (m *machine) restoreLastTermination(c *container, before *runtime.ContainerStatus, now time.Time) {
 	id := statusID(before.ID)
 	if c.terminated != nil && c.terminated.ContainerID == id || c.last != nil && c.last.ContainerID == id {
@@ -290,8 +289,7 @@ func (m *machine) adoptRunning(c *container, a *runtime.ContainerStatus, known c
 	}
 }
 
-// adoptWithoutTask adopts a container without a task: the host or the shim went down, or the agent ended before it had created the
-// task.
+// adoptWithoutTask adopts a container without a task: the host or the shim went down, or the agent exited before creating the task.
 func (m *machine) adoptWithoutTask(c *container, a *runtime.ContainerStatus, known containerCheckpoint, readable, ended bool, now time.Time) {
 	if ended {
 		c.state, c.notBefore, c.crashLoop = exited, now, false
@@ -307,7 +305,7 @@ func (m *machine) adoptWithoutTask(c *container, a *runtime.ContainerStatus, kno
 	c.notBefore, c.crashLoop = now, false
 }
 
-// adoptMissing handles a container whose saved attempt containerd does not know.
+// adoptMissing handles a container whose saved attempt does not exist in containerd.
 func (m *machine) adoptMissing(c *container, known containerCheckpoint, now time.Time) {
 	if !known.Started {
 		return // attempt known.Attempt never ran

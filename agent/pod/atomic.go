@@ -33,8 +33,7 @@ const (
 	stampLayout = "..2006_01_02_15_04_05."
 )
 
-// writePayload gives dir the content want and reports whether that changed anything. own is applied to the new content before users
-// can see it.
+// writePayload atomically updates dir to want and reports whether it changed. own is applied to the new content before it is visible.
 func writePayload(dir string, want payload, own func(dir string) error) (changed bool, err error) {
 	old, err := os.Readlink(filepath.Join(dir, dataLink))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

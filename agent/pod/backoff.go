@@ -8,7 +8,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// The kubelet's numbers.
+// These values match the kubelet's.
 const (
 	kubeletDelayMin = 10 * time.Second
 	kubeletReset    = 2 * restartDelayMax // a container that ran for so long is restarted immediately again
@@ -24,13 +24,13 @@ const (
 
 const (
 	restartDelayMin = 500 * time.Millisecond
-	// backoffResetAfter is how long a container has to be ready until it is restarted immediately again.
+	// backoffResetAfter is how long a container has to be ready for its restart back-off to be reset.
 	backoffResetAfter = 10 * time.Second
 	// failureDisplayTime is how long the status shows ErrImagePull and RunContainerError before it shows the reason of the back-off.
 	failureDisplayTime = 5 * time.Second
-	// unavailableDelay limits the wait for EventConnected, in case it came before the failure did.
+	// unavailableDelay limits the wait for EventConnected, which may have arrived before the failure.
 	unavailableDelay = 5 * time.Second
-	// sigkillInterval is the time between two SIGKILLs to a process that does not end.
+	// sigkillInterval is the time between two SIGKILLs to a process that does not exit.
 	sigkillInterval = 10 * time.Second
 )
 
@@ -55,16 +55,15 @@ func (d backoffPolicy) delayAfter(failures int) time.Duration {
 	return min(wait, d.max)
 }
 
-// retry says when a failed effect may be tried again.
+// retry tracks when a failed action may be retried.
 type retry struct {
 	failures int
 	at       time.Time // not before; zero: now
 	failedAt time.Time
-	// awaitsContainerd: the effect failed only because containerd was away; EventConnected ends the wait.
+	// awaitsContainerd is set if the action failed only because containerd was unavailable. EventConnected ends the wait.
 	awaitsContainerd bool
 }
 
-// recordFailure records a failure at now.
 func (r *retry) recordFailure(now time.Time, d backoffPolicy, err error) {
 	if errors.Is(err, runtime.ErrUnavailable) {
 		r.awaitsContainerd = true
@@ -77,30 +76,29 @@ func (r *retry) recordFailure(now time.Time, d backoffPolicy, err error) {
 	r.at = now.Add(d.delayAfter(r.failures))
 }
 
-// resumeAfterReconnect ends the wait if it is for containerd.
+// resumeAfterReconnect makes the retry due if it was waiting for containerd.
 func (r *retry) resumeAfterReconnect() {
 	if r.awaitsContainerd {
 		r.awaitsContainerd, r.at = false, time.Time{}
 	}
 }
 
-// restartBackoff spaces a container's restarts. The first is immediate. The next attempts begin 0.5 s after the start of the one before,
-// then 1 s and so on up to 300 s: an attempt that ran for longer than that is followed at once. So a daemon that somebody kills is back
-// at once, and one that always fails after 2 s comes to a delay of 300 s all the same. An attempt that was ready for 10 s resets the
-// delay.
+// restartBackoff delays a container's restarts. The first restart is immediate. Later attempts start 0.5 s, 1 s and so on up to 300 s after
+// the start of the previous attempt, so a daemon that is killed returns at once, while a crash loop still reaches the maximum. An attempt
+// that was ready for 10 s resets the delay.
 type restartBackoff struct {
 	// Delay is the delay of the restart after the next exit.
 	Delay time.Duration
 }
 
-// attemptTimes has the times of one that has ended. readyAt is when it became ready for the first time, zero if it never did.
+// attemptTimes describes an attempt that has exited. readyAt is when it first became ready, or zero.
 type attemptTimes struct {
 	id                             string
 	startedAt, readyAt, finishedAt time.Time
 }
 
-// recordExit returns when the next attempt may start. kubelet: at Kubernetes' own times, which are 10 s, 20 s and so on after the end of the
-// one before. There an attempt that ran for 600 s resets the delay.
+// recordExit returns when the next attempt may start. If kubelet is set, Kubernetes' back-off applies: 10 s, 20 s and so on after the exit
+// of the previous attempt, reset by an attempt that ran for 600 s.
 func (b *restartBackoff) recordExit(a attemptTimes, kubelet bool) time.Time {
 	ran := max(a.finishedAt.Sub(a.startedAt), 0) // the clock may have been set back
 	first, proven := restartDelayMin, !a.readyAt.IsZero() && a.finishedAt.Sub(a.readyAt) >= backoffResetAfter
@@ -118,8 +116,8 @@ func (b *restartBackoff) recordExit(a attemptTimes, kubelet bool) time.Time {
 	return a.finishedAt.Add(wait)
 }
 
-// jitterByID shortens a delay by up to a quarter, by another part for each id. Daemons that fail on all hosts at the same time, because of
-// a server that they share, would otherwise all come back to it at the same time.
+// jitterByID shortens a delay by up to a quarter, depending on the id. Without it, daemons that fail on all hosts because of a shared
+// server would all reconnect to that server at the same time.
 func jitterByID(delay time.Duration, id string) time.Duration {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(id))

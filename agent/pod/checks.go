@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// checkTries is how often a check that cannot be carried out is tried before that is reported (the kubelet's maxProbeRetries).
+	// checkTries is how often a check that cannot be run is tried before the error is reported (the kubelet's maxProbeRetries).
 	checkTries = 3
 	// maxOutput is how many bytes of a check's output are kept, and of an HTTP body are read: the kubelet's 10 KiB.
 	maxOutput = 10 << 10
-	// networkChecks limits the probes that wait for a response: one that gets none holds a connection until its timeout.
+	// networkChecks limits concurrent network probes. A probe without a response holds a connection until its timeout.
 	networkChecks = 64
 )
 
@@ -28,7 +28,7 @@ func NewChecks() *Checks {
 	return &Checks{exec: make(chan struct{}, 2*goruntime.NumCPU()), network: make(chan struct{}, networkChecks)}
 }
 
-// acquireSlot waits until the probe may run; ok is false if ctx ended first.
+// acquireSlot waits until the probe may run. ok is false if ctx is canceled first.
 func (c *Checks) acquireSlot(ctx context.Context, probe *corev1.Probe) (free func(), ok bool) {
 	if c == nil {
 		return func() {}, true
@@ -58,8 +58,7 @@ func checkFailure(format string, args ...any) checkResult {
 
 var errNoIP = errors.New("the pod has no IP")
 
-// runCheck runs one check as soon as Checks permits. An error means that the check could not be carried out, which is neither a pass nor
-// a failure.
+// runCheck runs one check as soon as Checks permits. An error means that the check could not be run: it neither passed nor failed.
 func (p *prober) runCheck(ctx context.Context, x probeTask) (a checkResult, err error) {
 	free, ok := p.cfg.Checks.acquireSlot(ctx, x.probe)
 	if !ok {
@@ -92,8 +91,7 @@ func runHandler(ctx context.Context, r Runtime, x probeTask) (checkResult, error
 	return checkResult{}, errors.New("the probe has no handler")
 }
 
-// limitedOutput keeps the first maxOutput bytes that several goroutines write. It accepts and drops the rest, so that the writer is
-// not stopped.
+// limitedOutput keeps the first maxOutput bytes and discards the rest without an error. It is safe for concurrent use.
 type limitedOutput struct {
 	mu   sync.Mutex
 	text strings.Builder

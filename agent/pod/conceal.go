@@ -13,10 +13,10 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Everybody who can see a pod reads its events and status, but not the Secrets and files that its variables come from. So errors show
-// a variable as the manifest has it, $(PASSWORD), and never its value.
+// Anyone who can see a pod can read its events and status, but not the Secrets and files that its variables come from. Errors therefore
+// show a variable as it is written in the manifest, $(PASSWORD), and never its value.
 
-// redactedError is an error with a text that has no value of a variable. Unwrap returns the cause.
+// redactedError is an error whose text contains no values of variables. Unwrap returns the cause.
 type redactedError struct {
 	text  string
 	cause error
@@ -25,8 +25,8 @@ type redactedError struct {
 func (e *redactedError) Error() string { return e.text }
 func (e *redactedError) Unwrap() error { return e.cause }
 
-// redactError restores the variables in an error of the container runtime, which quotes the command that it could not start. It resolves
-// the variables again; a caller that has the container's configuration uses redactValues.
+// redactError replaces values by variable references in an error of the runtime, which quotes the command that it could not start. It
+// resolves the variables again; a caller that has the container's configuration uses redactValues.
 func (f resolver) redactError(c *corev1.Container, err error) error {
 	hasVariable := func(s string) bool { return strings.Contains(s, "$(") }
 	if err == nil || errors.As(err, new(*redactedError)) || errors.As(err, new(*invalidConfigError)) ||
@@ -34,13 +34,13 @@ func (f resolver) redactError(c *corev1.Container, err error) error {
 		return err
 	}
 	env, unknown := f.resolveEnv(c)
-	if unknown != nil { // a Secret has gone since the container was created
+	if unknown != nil { // a Secret was deleted after the container was created
 		return &redactedError{"the container cannot be started, and its command cannot be shown: " + unknown.Error(), err}
 	}
 	return redactValues(c, runtime.ContainerConfig{Command: expandAll(c.Command, env), Args: expandAll(c.Args, env), Env: env.list()}, err)
 }
 
-// redactValues restores the variables in an error about a container that was given these values. A Secret may have changed since.
+// redactValues is redactError for the values that the container was given. A Secret may have changed since then.
 func redactValues(c *corev1.Container, given runtime.ContainerConfig, err error) error {
 	if err == nil {
 		return nil
@@ -69,7 +69,7 @@ func redactValues(c *corev1.Container, given runtime.ContainerConfig, err error)
 	return &redactedError{strings.NewReplacer(pairs...).Replace(err.Error()), err}
 }
 
-// redactPath returns an error about the path that a subPathExpr has become. It keeps the system's reason only.
+// redactPath replaces an error about the expanded path of a subPathExpr. It keeps only the errno.
 func redactPath(expr string, err error) error {
 	if err == nil || expr == "" {
 		return err

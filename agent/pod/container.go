@@ -61,8 +61,7 @@ func (w *Worker) prepareContainer(f resolver, a action) (runtime.ContainerConfig
 	return c, err
 }
 
-// removeContainer removes an attempt's container and the files that create made for it. Its log is kept for one more attempt (logs
-// --previous).
+// removeContainer removes an attempt's container and its files. The log is kept for one more attempt, for logs --previous.
 func (w *Worker) removeContainer(ctx context.Context, a action) error {
 	if err := w.cfg.Runtime.RemoveContainer(ctx, a.id); err != nil && !errors.Is(err, runtime.ErrNotFound) {
 		return err
@@ -111,8 +110,8 @@ func podConfig(pod *corev1.Pod, host Host) runtime.PodConfig {
 	return p
 }
 
-// HostPorts returns the host ports that a pod needs: the published ones and, with hostNetwork, the ones that its containers declare.
-// Init containers that end before the others start have none.
+// HostPorts returns the host ports that a pod needs: the published ports and, with hostNetwork, the declared container ports. Init
+// containers other than sidecars are ignored.
 func HostPorts(pod *corev1.Pod) []corev1.ContainerPort {
 	var list []corev1.ContainerPort
 	sidecars := slices.DeleteFunc(slices.Clone(pod.Spec.InitContainers), func(c corev1.Container) bool { return initRole(&c) != roleSidecar })
@@ -176,7 +175,7 @@ func (f resolver) containerLabels(a action) map[string]string {
 	return l
 }
 
-// containerMounts returns the mounts of the container's volumes, then those of the files that every container has.
+// containerMounts returns the container's volume mounts, followed by the mounts of the files that every container has.
 func (w *Worker) containerMounts(f resolver, a action, env []string) ([]runtime.Mount, error) {
 	v := volumes{f}
 	var mounts []runtime.Mount
@@ -208,7 +207,6 @@ func (w *Worker) containerMounts(f resolver, a action, env []string) ([]runtime.
 	return mounts, nil
 }
 
-// volumeMount translates one volumeMount.
 func (v volumes) volumeMount(a action, index int, env []string) (runtime.Mount, error) {
 	vm := a.container.VolumeMounts[index]
 	volume := v.byName(vm.Name)

@@ -16,7 +16,6 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// pullCredentials returns the logins in the pod's imagePullSecrets.
 func (w *Worker) pullCredentials() []runtime.Credential {
 	return Credentials(w.cfg.Objects, w.pod.Namespace, w.pod.Spec.ImagePullSecrets, w.reportUnusableSecret)
 }
@@ -41,7 +40,7 @@ func Credentials(o Objects, namespace string, secrets []corev1.LocalObjectRefere
 	return all
 }
 
-// reportUnusableSecret reports, with the kubelet's event, that a pull is tried without a secret.
+// reportUnusableSecret records the kubelet's event for a pull that is tried without one of its secrets.
 func (w *Worker) reportUnusableSecret(secret, why string) {
 	w.post(func(m *machine, _ time.Time) {
 		m.report(corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret",
@@ -57,9 +56,8 @@ type dockerLogin struct {
 	IdentityToken string `json:"identitytoken"`
 }
 
-// parseCredentials reads a Secret of type kubernetes.io/dockerconfigjson or kubernetes.io/dockercfg. It sorts the logins by the
-// length of the registry, longest first, so that the login for a path comes before the one for its host. Errors quote nothing: everybody
-// who can see the pod reads them.
+// parseCredentials reads a Secret of type kubernetes.io/dockerconfigjson or kubernetes.io/dockercfg. The longest registry name comes first,
+// so that the login for a path precedes the login for its host. Errors quote no content, because they appear in events.
 func parseCredentials(secret *corev1.Secret) ([]runtime.Credential, error) {
 	logins, key := map[string]dockerLogin{}, corev1.DockerConfigJsonKey
 	var err error

@@ -14,7 +14,7 @@ import (
 // If a pod's directory is deleted while the pod runs, its containers keep the deleted directories of their volumes. These are empty,
 // accept no new files and receive no updates, and nothing but a new mount repairs that.
 
-// Directories has the inode numbers of a pod's directory and of its volumes on the disk, by path. Missing ones are left out.
+// Directories maps the paths of a pod's directory and of its on-disk volumes to inode numbers. Missing directories are omitted.
 type Directories map[string]uint64
 
 // Directories returns the pod's directories as they are now. It is cheap, and its result changes when one of them is deleted.

@@ -7,7 +7,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// effectTimeout limits every effect except pulls and hooks, because containerd may accept a call and never answer.
+// effectTimeout limits every action except pulls and hooks, because containerd may accept a call and never respond.
 const effectTimeout = 2 * time.Minute
 
 // runAction performs an action and posts its result. finished is called on the worker's goroutine, after the machine got the result.
@@ -41,7 +41,7 @@ func (w *Worker) runAction(all, starts context.Context, a action, finished func(
 	})
 }
 
-// withActionTimeout sets the effect's time limit: none for a pull and a postStart hook, the action's deadline for a preStop hook.
+// withActionTimeout sets the action's time limit: none for a pull or a postStart hook, the action's deadline for a preStop hook.
 func withActionTimeout(ctx context.Context, a action) (context.Context, context.CancelFunc) {
 	switch a.kind {
 	case actionEnsureImage, actionPostStart:
@@ -52,7 +52,7 @@ func withActionTimeout(ctx context.Context, a action) (context.Context, context.
 	return context.WithTimeout(ctx, effectTimeout)
 }
 
-// perform carries out an action. The error is only for the log; the returned event passes it to the machine.
+// perform runs an action. The error is only for the log; the returned event passes it to the machine.
 func (w *Worker) perform(ctx context.Context, a action) (event, error) {
 	switch a.kind {
 	case actionEnsureImage:

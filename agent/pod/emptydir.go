@@ -70,7 +70,7 @@ func (v volumes) modeOf(e *corev1.EmptyDirVolumeSource) uint32 {
 	return mode
 }
 
-// makeEmptyDir creates the directory completely or not at all. Once it exists, its mode and content belong to the containers.
+// makeEmptyDir creates the directory atomically. Once it exists, its mode and content belong to the containers.
 func (v volumes) makeEmptyDir(dir string, mode uint32) error {
 	if _, err := os.Stat(dir); err == nil {
 		return nil
@@ -88,7 +88,7 @@ func (v volumes) makeEmptyDir(dir string, mode uint32) error {
 	return nil
 }
 
-// mountEmpty mounts a file system as an emptyDir. Its root has no permissions at all until open has prepared it for the containers.
+// mountEmpty mounts a file system as an emptyDir. Its root has mode 0 until setEmptyDirAccess has run.
 func (v volumes) mountEmpty(dir, kind string, magic int64, options string, mode uint32) error {
 	if err := mountAt(dir, kind, magic, "mode=0"+options); err != nil {
 		return err

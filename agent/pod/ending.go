@@ -8,14 +8,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// minimumGrace is the least time between a process's stop signal and SIGKILL, as with the kubelet. It holds even if the preStop hook,
-// or the containers that end first, have used up the grace period.
+// minimumGrace is the minimum time between the stop signal and SIGKILL, as in the kubelet. It applies even if the preStop hook or the
+// containers that stop first have used up the grace period.
 const minimumGrace = 2 * time.Second
 
-// killState is the state of ending a running container: its preStop hook, its stop signal (SIGTERM by default), then SIGKILL at the
-// deadline.
+// killState tracks the termination of a running container: the preStop hook, the stop signal, then SIGKILL at the deadline.
 type killState struct {
-	reason       string // becomes the terminated reason; "" leaves it to the exit code
+	reason       string // becomes the terminated reason; if empty, the exit code decides
 	deadline     time.Time
 	hook         stepState
 	earliestKill time.Time // SIGKILL is not sent earlier
@@ -25,8 +24,8 @@ type killState struct {
 	retry        retry
 }
 
-// killContainer begins to end a running container, with SIGKILL at the deadline, and reports the event Killing. If the container is being ended
-// already, only an earlier deadline has an effect.
+// killContainer begins to terminate a running container, with SIGKILL at the deadline, and records the event Killing. If the container is
+// already terminating, only an earlier deadline has an effect.
 func (m *machine) killContainer(c *container, reason, message string, deadline time.Time) {
 	if c.kill != nil {
 		if deadline.Before(c.kill.deadline) {
@@ -43,14 +42,14 @@ func (m *machine) killContainer(c *container, reason, message string, deadline t
 
 func stoppingMessage(c *container) string { return "Stopping container " + c.spec.Name }
 
-// advanceKill takes the next step of ending a container, if one is due.
+// advanceKill takes the next step of a container's termination, if one is due.
 func (n *stepper) advanceKill(c *container) {
 	k := c.kill
 	if k.inFlight || !n.isDue(k.nextStepAt()) {
 		return
 	}
 	switch {
-	case k.killSent: // a process in a system call may not end at once; ask and repeat
+	case k.killSent: // a process in a system call may not exit at once; inspect it and repeat
 		c.needsInspect = true
 		n.sendSIGKILL(c, "it does not end")
 	case k.termSent:
@@ -68,7 +67,7 @@ func (n *stepper) advanceKill(c *container) {
 	}
 }
 
-// nextStepAt returns when the next step may be due. SIGKILL does not wait until the stop signal would be repeated.
+// nextStepAt returns when the next step may be due. SIGKILL does not wait for the retry of a failed stop signal.
 func (k *killState) nextStepAt() time.Time {
 	if !k.killSent && !k.retry.awaitsContainerd && k.deadline.Before(k.retry.at) {
 		return k.deadline
@@ -76,8 +75,8 @@ func (k *killState) nextStepAt() time.Time {
 	return k.retry.at
 }
 
-// delaysStopSignal runs the preStop hook and waits for containers that must end first. It reports whether the stop signal has to wait; that
-// ends with the grace period.
+// delaysStopSignal starts the preStop hook and reports whether the stop signal must wait for the hook or for other containers. The signal
+// waits at most for the grace period.
 func (n *stepper) delaysStopSignal(c *container) bool {
 	k := c.kill
 	over := n.isDue(k.deadline)
@@ -90,8 +89,8 @@ func (n *stepper) delaysStopSignal(c *container) bool {
 	return !over && (k.hook == stepRunning || !n.canSignal(c))
 }
 
-// canSignal reports whether the container may get its stop signal. When the pod stops, a sidecar gets it after the main containers and
-// the sidecars after it have ended.
+// canSignal reports whether the container may get its stop signal. When the pod stops, a sidecar waits until the main containers and all
+// later sidecars have exited.
 func (m *machine) canSignal(c *container) bool {
 	if m.stop == nil || c.role != roleSidecar {
 		return true
@@ -122,7 +121,7 @@ func maxTime(a, b time.Time) time.Time {
 	return b
 }
 
-// syncTerminating ends the pod: all containers in parallel, then it removes host ports, containers, namespaces and volumes.
+// syncTerminating stops all containers in parallel, then removes the pod's host ports, containers, namespaces and volumes.
 func (n *stepper) syncTerminating() {
 	if n.gone {
 		return
@@ -161,8 +160,7 @@ func (n *stepper) syncTerminating() {
 	n.gone = n.cleanUp.state == stepDone
 }
 
-// releasePorts releases the host ports of a pod whose containers have ended, after removing containers whose process may still run. It
-// returns true when that is done.
+// releasePorts removes containers whose process may still run, then unpublishes the host ports. It reports whether both are done.
 func (n *stepper) releasePorts() bool {
 	if slices.ContainsFunc(n.removals, func(r *removal) bool { return r.alive }) {
 		n.removeOldAttempts(true)
@@ -186,7 +184,7 @@ func stopSignal(c *corev1.Container) string {
 	return ""
 }
 
-// preStopRan is the answer to actionPreStop. The container is ended even if the hook failed.
+// preStopRan handles the result of actionPreStop. The container is terminated even if the hook failed.
 func (m *machine) preStopRan(id string, err error) {
 	c := m.byID(id)
 	if c == nil || c.kill == nil || c.kill.hook != stepRunning {
@@ -198,7 +196,7 @@ func (m *machine) preStopRan(id string, err error) {
 	}
 }
 
-// postStartRan is the answer to actionPostStart. A container whose hook failed is ended and restarted.
+// postStartRan handles the result of actionPostStart. A container whose hook failed is killed and restarted.
 func (m *machine) postStartRan(id string, err error, now time.Time) {
 	c := m.byID(id)
 	if c == nil || c.state != running || c.postStart != stepRunning {

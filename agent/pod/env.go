@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// resolver holds the data that references in a pod are resolved with.
+// resolver resolves a pod's references to ConfigMaps, Secrets, fields and files.
 type resolver struct {
 	pod     *corev1.Pod
 	dir     string // of the pod's files
@@ -25,8 +25,7 @@ type resolver struct {
 	seccompDir string
 }
 
-// configError returns an error in an object that the pod refers to. Its reason is CreateContainerConfigError, and it is retried when
-// an object changes.
+// configError returns an error that is reported as CreateContainerConfigError. The action is retried when an object changes.
 func configError(format string, args ...any) error {
 	return &invalidConfigError{fmt.Errorf(format, args...)}
 }

@@ -40,7 +40,7 @@ func (f resolver) fileKey(ref *corev1.FileKeySelector) (string, bool, error) {
 	return value, found, nil
 }
 
-// readFileIn reads a regular file of a volume. Links cannot lead it out of the volume, and a pipe cannot block it.
+// readFileIn reads a regular file of a volume. Symlinks cannot escape the volume, and a named pipe cannot block the call.
 func readFileIn(dir, name string) (string, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -59,9 +59,8 @@ func readFileIn(dir, name string) (string, error) {
 	return string(text), err
 }
 
-// envFileValue returns the value of a variable in an env file, by the rules of Kubernetes' documentation (Env File Syntax):
-// NAME='value'. The value is everything between the quotes, including line breaks; comments begin with #. Errors name lines and quote
-// nothing, because the file may hold secrets and everybody who can see the pod reads its events.
+// envFileValue returns the value of a variable in an env file, following "Env File Syntax" in the Kubernetes documentation: NAME='value',
+// where the value may span lines, and comments begin with #. Errors quote no content, because they appear in events.
 func envFileValue(text, key string) (value string, found bool, err error) {
 	for all := text; text != ""; {
 		var line string

@@ -6,8 +6,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// An ephemeral container is added to a running pod for debugging (kubectl debug). It is started once, waits for no other container,
-// and no other container waits for it. It does not count for the pod's readiness, and it ends with the pod.
+// An ephemeral container is added to a running pod for debugging (kubectl debug). It is started once, independently of the other
+// containers. It does not count for the pod's readiness, and it stops with the pod.
 
 // Join adds an ephemeral container to the pod. It does nothing if the pod has a container of that name.
 func (w *Worker) Join(c corev1.EphemeralContainer) {
@@ -23,8 +23,7 @@ func (m *machine) addEphemeral(e *corev1.EphemeralContainer) {
 	m.addContainer(&spec, roleEphemeral).target = e.TargetContainerName
 }
 
-// targetOf returns the id of the container whose processes an ephemeral container sees, "" for none. there is false while that
-// container does not run.
+// targetOf returns the id of an ephemeral container's target, or "" if it has none. ok is false while the target is not running.
 func (m *machine) targetOf(c *container) (id string, there bool) {
 	if t := m.byName(c.target); t != nil && t.state == running {
 		return t.id, true
@@ -32,8 +31,7 @@ func (m *machine) targetOf(c *container) (id string, there bool) {
 	return "", c.target == ""
 }
 
-// isLeftoverEphemeral reports whether only ephemeral containers are left in a pod that stops. They are ended at once, even if someone is using
-// them.
+// isLeftoverEphemeral reports whether c is ephemeral and all other kinds of containers have stopped. It is then killed at once.
 func (m *machine) isLeftoverEphemeral(c *container) bool {
 	if c.role != roleEphemeral {
 		return false

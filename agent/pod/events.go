@@ -11,9 +11,9 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// The methods in this file are the machine's only inputs: one per event. An event that comes late or twice does no harm.
+// The machine has one method per event. An event that arrives late or twice is ignored.
 
-// imageEnsured is the answer to actionEnsureImage.
+// imageEnsured handles the result of actionEnsureImage.
 func (m *machine) imageEnsured(key imageKey, img runtime.Image, err error, now time.Time) {
 	i := m.images[key]
 	if i == nil || i.state != stepRunning {
@@ -56,7 +56,7 @@ func (m *machine) reportPulled(key imageKey, img runtime.Image, took time.Durati
 	}
 }
 
-// podSetUp is the answer to actionSetUpPod.
+// podSetUp handles the result of actionSetUpPod.
 func (m *machine) podSetUp(ips []string, err error, now time.Time) {
 	if m.sandbox.state != stepRunning {
 		return
@@ -70,7 +70,7 @@ func (m *machine) podSetUp(ips []string, err error, now time.Time) {
 	m.reportFailure(err, "FailedCreatePodSandBox", "Failed to create pod sandbox: ")
 }
 
-// portsPublished is the answer to actionPublishPorts.
+// portsPublished handles the result of actionPublishPorts.
 func (m *machine) portsPublished(err error, now time.Time) {
 	if m.ports.state != stepRunning {
 		return
@@ -83,7 +83,7 @@ func (m *machine) portsPublished(err error, now time.Time) {
 	m.reportFailure(err, "FailedCreatePodSandBox", "Failed to publish the pod's ports: ")
 }
 
-// volumesMounted is the answer to actionMountVolumes.
+// volumesMounted handles the result of actionMountVolumes.
 func (m *machine) volumesMounted(err error, now time.Time) {
 	if m.volumes.state != stepRunning {
 		return
@@ -101,7 +101,7 @@ func (m *machine) volumesMounted(err error, now time.Time) {
 	m.reportFailure(err, "FailedMount", "")
 }
 
-// volumesRemounted is the answer to actionRemountVolumes.
+// volumesRemounted handles the result of actionRemountVolumes.
 func (m *machine) volumesRemounted(err error, now time.Time) {
 	if err == nil {
 		m.remount.succeed()
@@ -111,7 +111,7 @@ func (m *machine) volumesRemounted(err error, now time.Time) {
 	m.reportFailure(err, "FailedMount", "")
 }
 
-// volumesRefreshed is the answer to actionRefreshVolumes. A volume that cannot be refreshed keeps its old content.
+// volumesRefreshed handles the result of actionRefreshVolumes. A volume that cannot be refreshed keeps its old content.
 func (m *machine) volumesRefreshed(err error, now time.Time) {
 	if m.refresh.state != stepRunning {
 		return
@@ -150,7 +150,7 @@ func (m *machine) objectsChanged(outdated []*container) {
 	}
 }
 
-// stopRequested begins to stop the pod. A second call can only shorten the time that it has.
+// stopRequested begins to stop the pod. A second call can only make the deadline earlier.
 func (m *machine) stopRequested(s Stop) {
 	if m.stop == nil {
 		m.stop = &s
@@ -159,15 +159,15 @@ func (m *machine) stopRequested(s Stop) {
 	}
 }
 
-// portsUnpublished is the answer to actionUnpublishPorts.
+// portsUnpublished handles the result of actionUnpublishPorts.
 func (m *machine) portsUnpublished(err error, now time.Time) {
 	m.finishTeardownStep(&m.unpublish, err, now)
 }
 
-// tornDown is the answer to actionTearDownPod.
+// tornDown handles the result of actionTearDownPod.
 func (m *machine) tornDown(err error, now time.Time) { m.finishTeardownStep(&m.tearDown, err, now) }
 
-// cleanedUp is the answer to actionCleanUp, after which nothing is left of the pod.
+// cleanedUp handles the result of actionCleanUp, the last step of a pod's removal.
 func (m *machine) cleanedUp(err error, now time.Time) { m.finishTeardownStep(&m.cleanUp, err, now) }
 
 func (m *machine) finishTeardownStep(s *step, err error, now time.Time) {
@@ -181,7 +181,7 @@ func (m *machine) finishTeardownStep(s *step, err error, now time.Time) {
 	}
 }
 
-// containerdConnected handles that containerd is back: effects that waited for it are retried, and running containers are inspected.
+// containerdConnected retries the actions that waited for containerd, and has running containers inspected.
 func (m *machine) containerdConnected() {
 	m.disconnected = false
 	for _, r := range m.allRetries() {
@@ -194,7 +194,7 @@ func (m *machine) containerdConnected() {
 	}
 }
 
-// allRetries lists everything that may wait for containerd.
+// allRetries lists the retries that may be waiting for containerd.
 func (m *machine) allRetries() []*retry {
 	all := []*retry{&m.sandbox.retry, &m.ports.retry, &m.volumes.retry, &m.unpublish.retry, &m.tearDown.retry}
 	for _, i := range m.images {
@@ -224,7 +224,7 @@ func gracePeriod(pod *corev1.Pod) time.Duration {
 	return corev1.DefaultTerminationGracePeriodSeconds * time.Second
 }
 
-// Grace converts a grace period in seconds. One that is too long for a Duration is cut to the longest possible.
+// Grace converts a grace period in seconds to a Duration, saturating at the maximum Duration.
 func Grace(seconds int64) time.Duration {
 	return time.Duration(min(seconds, int64(math.MaxInt64/time.Second))) * time.Second
 }

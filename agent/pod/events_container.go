@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// These are the events of one attempt of a container. As in events.go, an event that comes late or twice does no harm.
+// These events concern one attempt of a container. An event that arrives late or twice is ignored.
 
 // recordInputs records the hash of the inputs that an attempt is being created with.
 func (m *machine) recordInputs(id, inputs string) {
@@ -22,7 +22,7 @@ func (m *machine) recordInputs(id, inputs string) {
 	}
 }
 
-// containerCreated is the answer to actionCreate.
+// containerCreated handles the result of actionCreate.
 func (m *machine) containerCreated(id string, err error, now time.Time) {
 	c := m.byID(id)
 	if c == nil || c.state != creating {
@@ -50,8 +50,7 @@ func (m *machine) containerCreated(id string, err error, now time.Time) {
 // tooLittleMemory is the memory in bytes that a runtime may need to start even the smallest container.
 const tooLittleMemory = 8 << 20
 
-// explainStartError adds the manifest's field to an error if a memory limit that is too low keeps the container from starting. The runtime's
-// error names only a file of the kernel.
+// explainStartError adds the manifest's field to an error caused by a very low memory limit. The runtime only reports a cgroup file.
 func (c *container) explainStartError(err error) error {
 	limit := c.spec.Resources.Limits.Memory()
 	if limit.IsZero() || limit.Value() > tooLittleMemory || !errors.Is(err, runtime.ErrStart) || !strings.Contains(err.Error(), "memory") {
@@ -64,7 +63,7 @@ func (m *machine) createFailed(c *container, err error, now time.Time) {
 	err = c.explainStartError(err)
 	spacing := createDelays
 	if m.stage != StageRun {
-		spacing = pullDelays // no user waits for it: retry as rarely as restarts
+		spacing = pullDelays // no user is waiting, so retry less often
 	}
 	c.create.recordFailure(now, spacing, err)
 	if c.create.awaitsContainerd || m.stop != nil {
@@ -81,7 +80,7 @@ func (m *machine) createFailed(c *container, err error, now time.Time) {
 	m.report(corev1.EventTypeWarning, "Failed", "Error: %v", err)
 }
 
-// startFailed records the end of an attempt whose process never ran.
+// startFailed records the termination of an attempt whose process never ran.
 func (m *machine) startFailed(c *container, err error, now time.Time) {
 	err = c.explainStartError(err)
 	at := metav1.NewTime(now)
@@ -95,7 +94,7 @@ func (m *machine) startFailed(c *container, err error, now time.Time) {
 	m.report(corev1.EventTypeWarning, "Failed", "Error: %v", err)
 }
 
-// containerStarted is the answer to actionStart.
+// containerStarted handles the result of actionStart.
 func (m *machine) containerStarted(id string, err error, now time.Time) {
 	c := m.byID(id)
 	if c == nil || c.state != starting {
@@ -107,7 +106,7 @@ func (m *machine) containerStarted(id string, err error, now time.Time) {
 	case errors.Is(err, errOutdated):
 		m.recreateContainer(c)
 	case errors.Is(err, runtime.ErrUnavailable) && early == nil:
-		// It is not known whether the process runs: containerd is asked.
+		// It is unknown whether the process runs, so the container is inspected.
 		m.markRunning(c, now)
 		c.needsInspect = true
 		c.inspectRetry.recordFailure(now, podDelays, err)
@@ -124,15 +123,14 @@ func (m *machine) containerStarted(id string, err error, now time.Time) {
 	}
 }
 
-// containerLost has a container created again after its image, its namespaces or its unstarted task was removed: at once the first time, after
-// a delay from then on.
+// containerLost schedules the recreation of a container whose image, namespaces or unstarted task were removed.
 func (m *machine) containerLost(c *container, err error, now time.Time) {
 	c.state, c.needsInspect = waiting, false
 	m.queueRemoval(c, true)
 	m.retryCreate(c, err, now)
 }
 
-// retryCreate records a failed creation, which is retried at once the first time.
+// retryCreate records a failed creation. The first retry is immediate, later retries back off.
 func (m *machine) retryCreate(c *container, err error, now time.Time) {
 	m.createFailed(c, err, now)
 	if c.create.failures == 1 {
@@ -143,7 +141,7 @@ func (m *machine) retryCreate(c *container, err error, now time.Time) {
 	}
 }
 
-// markRunning records that the current attempt runs.
+// markRunning records that the current attempt is running.
 func (m *machine) markRunning(c *container, startedAt time.Time) {
 	c.state, c.startedAt, c.readyAt, c.hookFailed, c.readinessFailure = running, startedAt, time.Time{}, "", ""
 	c.started, c.passing, c.postStart = c.spec.StartupProbe == nil, false, stepDone
@@ -156,7 +154,7 @@ func (m *machine) markRunning(c *container, startedAt time.Time) {
 	c.failure, c.create, c.crashLoop = nil, retry{}, false
 }
 
-// containerExited handles that the process of attempt id has ended.
+// containerExited handles the exit of the process of attempt id.
 func (m *machine) containerExited(id string, e exit) {
 	c := m.byID(id)
 	if c == nil {
@@ -192,7 +190,7 @@ func (m *machine) containerExited(id string, e exit) {
 	}
 }
 
-// errLost means that a task ended after it was created and before it was started.
+// errLost means that a task exited after it was created and before it was started.
 var errLost = errors.New("its process ended before it was started")
 
 func (e exit) terminatedReason() string {
@@ -207,7 +205,7 @@ func (e exit) terminatedReason() string {
 	return "Error"
 }
 
-// scheduleRestart decides when the next attempt may start, unless the container is over.
+// scheduleRestart sets when the next attempt may start, unless the container will not be restarted.
 func (m *machine) scheduleRestart(c *container, finishedAt time.Time) {
 	if m.isDone(c) {
 		return
@@ -220,8 +218,7 @@ func (m *machine) scheduleRestart(c *container, finishedAt time.Time) {
 	}
 }
 
-// oomKilled handles that the kernel killed a process of attempt id. The event may come after the exit, and even after the next
-// attempt has begun.
+// oomKilled handles an OOM kill in attempt id. The event may arrive after the exit, and even after the next attempt has begun.
 func (m *machine) oomKilled(id string) {
 	if c := m.byID(id); c != nil {
 		c.oom = true
@@ -231,8 +228,7 @@ func (m *machine) oomKilled(id string) {
 	}
 }
 
-// terminationOf returns how attempt id ended. It returns nil if the attempt has not ended, or if it is no longer one of the container's
-// last two.
+// terminationOf returns the termination state of attempt id, or nil if it has not exited or is older than the last two attempts.
 func (m *machine) terminationOf(id string) *corev1.ContainerStateTerminated {
 	for _, c := range m.containers {
 		for _, t := range []*corev1.ContainerStateTerminated{c.terminated, c.last} {
@@ -244,7 +240,7 @@ func (m *machine) terminationOf(id string) *corev1.ContainerStateTerminated {
 	return nil
 }
 
-// messageRead is the answer to actionReadMessage: the termination message of attempt id.
+// messageRead handles the result of actionReadMessage.
 func (m *machine) messageRead(id, message string) {
 	delete(m.messages, id)
 	if t := m.terminationOf(id); t != nil && message != "" {
@@ -252,7 +248,7 @@ func (m *machine) messageRead(id, message string) {
 	}
 }
 
-// logWriterLost handles that a container's log writer died. It cannot be replaced, so the container is restarted.
+// logWriterLost handles the exit of a container's log writer. The writer cannot be replaced, so the container is restarted.
 func (m *machine) logWriterLost(id string, now time.Time) {
 	c := m.byID(id)
 	if c == nil || c.state != running || c.kill != nil {
@@ -262,7 +258,7 @@ func (m *machine) logWriterLost(id string, now time.Time) {
 	m.report(corev1.EventTypeWarning, "LogWriterLost", "The log writer of container %s died, the container will be restarted", c.spec.Name)
 }
 
-// containerSignalled is the answer to actionSignal.
+// containerSignalled handles the result of actionSignal.
 func (m *machine) containerSignalled(id string, err error, now time.Time) {
 	c := m.byID(id)
 	if c == nil || c.kill == nil {
@@ -284,7 +280,7 @@ func (m *machine) containerSignalled(id string, err error, now time.Time) {
 	k.termSent = k.killSent // SIGKILL is repeated in any case
 }
 
-// containerInspected is the answer to actionInspect.
+// containerInspected handles the result of actionInspect.
 func (m *machine) containerInspected(id string, s runtime.ContainerStatus, err error, now time.Time) {
 	c := m.byID(id)
 	if c == nil {
@@ -305,7 +301,7 @@ func (m *machine) containerInspected(id string, s runtime.ContainerStatus, err e
 	case s.State == runtime.ContainerUnknown:
 		m.containerExited(id, lost)
 	case s.State == runtime.ContainerCreated && c.state == running:
-		c.state, c.kill = created, nil // the start never arrived
+		c.state, c.kill = created, nil // the start request never reached containerd
 	case s.LogWriterLost:
 		m.logWriterLost(id, now)
 	}
@@ -317,8 +313,7 @@ func exitOf(s runtime.ContainerStatus, now time.Time) exit {
 	return exit{code: s.ExitCode, at: toLocalClock(s.FinishedAt, now), oom: s.OOMKilled}
 }
 
-// toLocalClock converts a time from containerd to the clock of now. The result is never after now, and does not move if the clock is set
-// later.
+// toLocalClock expresses a time from containerd on the monotonic clock of now. The result is never after now.
 func toLocalClock(at, now time.Time) time.Time {
 	if at.IsZero() {
 		return now
@@ -326,7 +321,7 @@ func toLocalClock(at, now time.Time) time.Time {
 	return now.Add(-max(now.Sub(at), 0))
 }
 
-// containerRemoved is the answer to actionRemove.
+// containerRemoved handles the result of actionRemove.
 func (m *machine) containerRemoved(id string, err error, now time.Time) {
 	r := m.removalOf(id)
 	if r == nil {

@@ -41,8 +41,7 @@ func expand(s string, lookup func(name string) (string, bool)) string {
 	}
 }
 
-// expandStatic expands a probe's command as Kubernetes does: a variable has the value that the manifest gives, and is empty if it has
-// a valueFrom.
+// expandStatic expands a probe's command as Kubernetes does: only literal values are used, and a variable with valueFrom is empty.
 func expandStatic(command []string, env []corev1.EnvVar) []string {
 	values := newEnvironment()
 	for _, v := range env {

@@ -26,7 +26,7 @@ const (
 // ExpiringLogs keeps the logs of old attempts and of removed pods, with their links, for LogRetention. Containers restart and pods are
 // replaced faster than log shippers find their files. It is safe for concurrent use.
 type ExpiringLogs struct {
-	file string // has the list, so that a restarted agent removes the logs too; it does not exist while the list is empty
+	file string // persists the list across restarts of the agent; it does not exist while the list is empty
 	dirs logDirs
 	log  *slog.Logger
 
@@ -40,7 +40,7 @@ type expiringLog struct {
 	until time.Time
 }
 
-// OpenExpiringLogs returns the expiring logs in the directories of cfg. Those that an earlier agent listed in file stay for another
+// OpenExpiringLogs returns the expiring logs in the directories of cfg. Logs that an earlier agent listed in file are kept for another
 // LogRetention, because the log shipper may have been stopped as well.
 func OpenExpiringLogs(cfg *Config, file string, now time.Time) *ExpiringLogs {
 	e := &ExpiringLogs{file: file, dirs: cfg.logDirs(), log: cfg.Log}
@@ -126,7 +126,7 @@ func (e *ExpiringLogs) reclaimPath(attempt logSet) {
 	e.remove(func(l expiringLog) bool { return l.contains(attempt.String()) })
 }
 
-// remove deletes the matching logs and takes them off the list. It returns those that it could not delete.
+// remove deletes the matching logs and takes them off the list. It returns the logs that it could not delete.
 func (e *ExpiringLogs) remove(match func(expiringLog) bool) (failed []expiringLog) {
 	before := len(e.list)
 	e.list = slices.DeleteFunc(e.list, func(l expiringLog) bool {

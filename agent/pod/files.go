@@ -19,7 +19,7 @@ type hostFiles struct{ hosts, resolvConf, resolved string }
 // cannot reach.
 var defaultHostFiles = hostFiles{hosts: "/etc/hosts", resolvConf: "/etc/resolv.conf", resolved: "/run/systemd/resolve/resolv.conf"}
 
-// The text is the kubelet's, so that users find what they search for.
+// These texts match the kubelet's, so that users can search for them.
 const (
 	managedHosts     = "# Kubernetes-managed hosts file.\n"
 	managedHostsHost = "# Kubernetes-managed hosts file (host network).\n"
@@ -64,8 +64,7 @@ func (f resolver) writeFiles(dir string, from hostFiles) error {
 	return nil
 }
 
-// hasContent reports whether path is a regular file with that content. It compares the size first, because a container may have written a
-// file that does not fit into memory.
+// hasContent reports whether path is a regular file with the content. It compares sizes first: a container may have written a huge file.
 func hasContent(path string, content []byte) bool {
 	info, err := os.Lstat(path)
 	if err != nil || !info.Mode().IsRegular() || info.Size() != int64(len(content)) {
@@ -104,8 +103,7 @@ func podDomain(pod *corev1.Pod) string {
 	return fmt.Sprintf("%s.%s.svc.%s", pod.Spec.Subdomain, pod.Namespace, clusterDomain)
 }
 
-// podHostname returns the pod's hostname without a domain. Unless hostnameOverride sets it, it is cut to 63 characters, the longest
-// label in DNS.
+// podHostname returns the pod's hostname without a domain. Except for hostnameOverride, it is cut to the 63 characters of a DNS label.
 func podHostname(pod *corev1.Pod) string {
 	if name := pod.Spec.HostnameOverride; name != nil {
 		return *name
@@ -152,8 +150,7 @@ func (f resolver) hostsFile(from hostFiles) (string, error) {
 // dns is the content of a resolv.conf.
 type dns struct{ nameservers, searches, options []string }
 
-// These are the limits of resolv.conf(5) and the kubelet. Some resolvers crash the program if a search path is longer than a domain
-// can be.
+// These are the limits of resolv.conf(5) and the kubelet. Some resolvers crash if a search path is longer than a domain name can be.
 const maxNameservers, maxSearches, maxSearchLine, maxSearchPath = 3, 32, 2048, 253
 
 // resolvConf returns the pod's resolv.conf, following dnsPolicy and dnsConfig. There is no cluster DNS, so ClusterFirst uses the
@@ -260,7 +257,6 @@ func (d *dns) setOption(option string) {
 	d.options = append(d.options, option)
 }
 
-// addConfig appends the entries of a dnsConfig.
 func (d *dns) addConfig(extra *corev1.PodDNSConfig) {
 	for _, s := range extra.Nameservers {
 		if !slices.Contains(d.nameservers, s) {

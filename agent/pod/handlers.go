@@ -19,16 +19,15 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// The handlers of probes behave as the kubelet's do (pkg/probe) and return its messages, so that daemons and readers of events see no
-// difference.
+// The probe handlers behave like the kubelet's (pkg/probe) and return the same messages.
 
 const (
 	probeAgent = "kube-probe/picket"
 	hookAgent  = "kube-lifecycle/picket"
 )
 
-// dialer makes connections that are used once. (The kubelet sets SO_LINGER to 1 s to shorten TIME-WAIT. That does not help: as many
-// sockets stay, and close waits for the peer.)
+// dialer opens single-use connections. Unlike the kubelet it does not set SO_LINGER, which does not reduce the number of sockets in
+// TIME-WAIT and makes close wait for the peer.
 var dialer = &net.Dialer{KeepAlive: -1}
 
 // transport reuses no connection, uses no proxy and accepts every certificate.
@@ -61,8 +60,7 @@ func checkExec(ctx context.Context, r Runtime, id string, command []string, time
 	return checkFailure("command timed out: %q timed out after %v", strings.Join(command, " "), timeout), nil
 }
 
-// checkHTTP makes a GET request. Status codes from 200 to 399 pass. A redirect to another host is not followed: the check passes with a
-// warning.
+// checkHTTP sends a GET request. Status codes from 200 to 399 pass. A redirect to another host is not followed and passes with a warning.
 func checkHTTP(ctx context.Context, get *corev1.HTTPGetAction, c *corev1.Container, ip string, timeout time.Duration) (checkResult, error) {
 	request, err := httpRequest(ctx, get, c, ip, probeAgent)
 	if err != nil {
@@ -137,7 +135,7 @@ func sameHostRedirects(request *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// checkTCP passes if a connection can be made.
+// checkTCP passes if a connection can be opened.
 func checkTCP(ctx context.Context, socket *corev1.TCPSocketAction, c *corev1.Container, ip string, timeout time.Duration) (checkResult, error) {
 	address, err := addressOf(socket.Host, ip, socket.Port, c)
 	if err != nil {
@@ -153,8 +151,7 @@ func checkTCP(ctx context.Context, socket *corev1.TCPSocketAction, c *corev1.Con
 	return checkResult{}, nil
 }
 
-// addressOf returns the address to connect to: the handler's host, else the pod's IP, and the port, given by number or by its name in
-// the container.
+// addressOf returns the address to connect to. host defaults to the pod's IP; port is a number or the name of a container port.
 func addressOf(host, ip string, port intstr.IntOrString, c *corev1.Container) (string, error) {
 	if host == "" {
 		host = ip

@@ -69,7 +69,7 @@ func (w *Worker) runHTTPHook(ctx context.Context, get *corev1.HTTPGetAction, c *
 	return nil
 }
 
-// sendRequest makes a request and ignores the response.
+// sendRequest sends a request and discards the response.
 func sendRequest(request *http.Request) error {
 	client := http.Client{Transport: transport, CheckRedirect: sameHostRedirects}
 	response, err := client.Do(request)

@@ -25,8 +25,8 @@ func prepareHostPath(s *corev1.HostPathVolumeSource) error {
 	return err
 }
 
-// checkHostPath checks the path of a hostPath volume and changes nothing. missing: the path has to be created. As with the kubelet, a
-// path without a type is not checked: an init container may create it, or else the runtime does when a container mounts it.
+// checkHostPath checks a hostPath volume without changing it, and reports whether the path has to be created. As in the kubelet, a path
+// without a type is not checked: an init container may create it, or else the runtime does when a container mounts it.
 func checkHostPath(s *corev1.HostPathVolumeSource) (missing bool, err error) {
 	if !filepath.IsAbs(s.Path) {
 		return false, fmt.Errorf("hostPath %s is no path of Linux: the nodeSelector kubernetes.io/os: windows keeps the pod from this host", s.Path)
@@ -50,8 +50,8 @@ func checkHostPath(s *corev1.HostPathVolumeSource) (missing bool, err error) {
 	return false, nil
 }
 
-// checkHostPathAhead checks a host path of a warm pod, so that the old pod stays if the new one cannot start. It skips a path that the
-// old pod may still change: one of writable, or below one of them.
+// checkHostPathAhead checks a host path of a warm pod, so that the old pod keeps running if the new pod cannot start. It skips paths at or
+// below one of writable, which the old pod may still change.
 func checkHostPathAhead(s *corev1.HostPathVolumeSource, writable []string) error {
 	for _, dir := range writable {
 		if inside, err := filepath.Rel(dir, s.Path); err == nil && filepath.IsLocal(inside) {
@@ -74,8 +74,7 @@ func WritableHostPaths(pod *corev1.Pod) (paths []string) {
 	return paths
 }
 
-// createUntypedHostPath creates a missing host path without a type as a directory, as container runtimes do for a bind mount. s may be
-// nil.
+// createUntypedHostPath creates a missing host path without a type as a directory, as container runtimes do. s may be nil.
 func createUntypedHostPath(s *corev1.HostPathVolumeSource) error {
 	if s == nil || hostPathType(s) != corev1.HostPathUnset {
 		return nil
@@ -101,7 +100,7 @@ func createHostPath(path string, kind corev1.HostPathType) error {
 	return f.Close()
 }
 
-// mismatchedHostPathType returns the kind of file that the path should be, "" if it is right.
+// mismatchedHostPathType returns the expected kind of file if mode does not match the type, and otherwise "".
 func mismatchedHostPathType(mode fs.FileMode, kind corev1.HostPathType) string {
 	switch kind {
 	case corev1.HostPathDirectory, corev1.HostPathDirectoryOrCreate:

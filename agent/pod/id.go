@@ -15,12 +15,12 @@ func containerID(pod *corev1.Pod, name string, attempt int) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// shortID returns the id that is used while the fleet is at level 0: older releases find their containers only by this one.
+// shortID returns the id that is used at fleet level 0. Older releases find their containers only by this id.
 func shortID(pod *corev1.Pod, name string, attempt int) string {
 	return fmt.Sprintf("%s-%s-%d", pod.UID, name, attempt)
 }
 
-// Attempt returns the number of the attempt that a container's status names by its containerID. ok is false if it names none.
+// Attempt returns the number of the attempt whose containerID is inStatus. ok is false if no attempt of the container has that id.
 func Attempt(pod *corev1.Pod, status *corev1.ContainerStatus, inStatus string) (attempt int, ok bool) {
 	id := ContainerID(inStatus)
 	for n := int(status.RestartCount) + 1; n >= 0; n-- { // the newest attempt is one more while it is being created

@@ -17,14 +17,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// A container that was created ahead of its start keeps the inputs that it was created with. It is started only if a container that
-// is created now would get the same inputs.
+// A container that is created ahead of its start keeps the inputs that it was created with. It is started only if they are unchanged.
 
 // errOutdated means that a container was not started, because its inputs have changed since it was created.
 var errOutdated = errors.New("its inputs have changed since it was created")
 
-// verifyInputs updates the files that a container which was created ahead shares with its pod. It returns errOutdated if the container has to
-// be created again.
+// verifyInputs updates the pod's /etc files for a container that was created ahead. It returns errOutdated if the container must be
+// recreated.
 func (w *Worker) verifyInputs(a action) error {
 	f := w.newResolver(a.ips)
 	if err := f.writeFiles(w.dir, defaultHostFiles); err != nil {

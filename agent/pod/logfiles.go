@@ -19,7 +19,7 @@ type logSet struct {
 
 func (s logSet) isWholePod() bool { return s.Container == "" }
 
-// isValid reports whether a set that was read from a file names logs, and nothing above them.
+// isValid reports whether a set that was read from a file refers only to paths inside a pod's log directory.
 func (s logSet) isValid() bool {
 	return strings.Count(s.Pod, "_") >= 2 && !strings.Contains(s.Pod+s.Container, "/") && !strings.HasPrefix(s.Container, ".")
 }
@@ -40,12 +40,12 @@ func (s logSet) contains(path string) bool {
 	return strings.HasPrefix(path, s.String())
 }
 
-// logDirs are Config.PodLogs and Config.ContainerLogs. Log shippers may write to them: their links must not lead to other files.
+// logDirs are Config.PodLogs and Config.ContainerLogs. Log shippers may write to them, so symlinks must not escape these directories.
 type logDirs struct{ pods, links string }
 
 func (c *Config) logDirs() logDirs { return logDirs{c.PodLogs, c.ContainerLogs} }
 
-// walk calls visit for each file below dir, with its path relative to d.pods. What cannot be read is left out.
+// walk calls visit for each readable file below dir, with its path relative to d.pods.
 func (d logDirs) walk(dir string, visit func(path string, e fs.DirEntry)) {
 	root, err := os.OpenRoot(d.pods)
 	if err != nil {

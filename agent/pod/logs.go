@@ -99,7 +99,7 @@ func (c *Config) expireLogs(s logSet) error {
 	return c.logDirs().remove(s)
 }
 
-// expirePodLogs has a pod's log directory dir expire, with the links to its logs.
+// expirePodLogs expires a pod's log directory and the links to its logs.
 func (c *Config) expirePodLogs(dir string) error {
 	return c.expireLogs(logSet{Pod: filepath.Base(dir)})
 }
@@ -187,8 +187,8 @@ func criContent(line string) string {
 	return fields[3]
 }
 
-// readTail returns at most the last n bytes of a regular file below dir, else "". A container may have replaced the file or a directory by
-// something else: links cannot lead out of dir, and a pipe cannot block.
+// readTail returns at most the last n bytes of a regular file below dir, or "". A container may have replaced the file or a directory:
+// symlinks cannot escape dir, and a named pipe cannot block the call.
 func readTail(dir, path string, n int64) string {
 	root, err := os.OpenRoot(dir)
 	if err != nil {

@@ -11,27 +11,25 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// machine is the pure half of a worker. It knows the pod's spec and what exists for it on the host, and decides what to do next. It
-// has no clock, does no I/O and starts no goroutine. It has one method per event (events.go); next returns the outstanding work as
-// data. It is one type, with more than 45 methods, because every event can change what is due for every container.
+// machine is the state machine of one pod. It has no clock, does no I/O and starts no goroutine. Its inputs are events (events.go and
+// events_container.go); nextActions returns the outstanding work as data.
 //
 // Invariants:
-//   - one container at a time is being created or started, in the order of the template, as the kubelet does: init containers first,
-//     each until it has completed or, as a sidecar, has started; ephemeral containers wait for no other container, and none waits for
-//     them;
-//   - every id that was ever passed to CreateContainer is a container's current id or in remains until the container is removed;
-//   - an exit counts only if it belongs to the current attempt.
+//   - Containers are created and started one at a time, in the order of the template, as in the kubelet. An init container blocks the
+//     next container until it has completed or, as a sidecar, started. Ephemeral containers are independent of all others.
+//   - Every id that was passed to CreateContainer is a container's current id, or is in removals until the container is removed.
+//   - An exit counts only if it belongs to the current attempt.
 type machine struct {
 	pod            *corev1.Pod
 	longIDs        bool // whether new attempts get ids of 64 digits
-	kubeletBackoff bool // containers are restarted at Kubernetes' own times
+	kubeletBackoff bool // containers are restarted with Kubernetes' back-off
 
 	images       map[imageKey]*image
 	stage        Stage
 	sandbox      step // namespaces and network
 	ports        step // host ports, of a pod that was set up without them
 	volumes      step
-	remount      step         // volumes again, of a pod whose volumes were created before it could run
+	remount      step         // second mount, of volumes that were created before the pod could run
 	refresh      step         // live update of configMap, secret, ... volumes
 	needsRefresh bool         // a refresh is due
 	containers   []*container // init containers first
@@ -47,17 +45,17 @@ type machine struct {
 	tearDown     step
 	cleanUp      step // volumes, files and logs
 	gone         bool
-	disconnected bool // containerd does not answer
+	disconnected bool // containerd is unavailable
 
 	ips       []string // of the pod; the host's with hostNetwork
 	startTime time.Time
-	// conditions keep their transition times; see status.go.
+	// conditions are kept between statuses for their transition times.
 	conditions []corev1.PodCondition
 
-	// messages are the termination messages to read (todo) or being read (doing), by the attempt's id.
+	// messages are the termination messages that have not been read yet, by the attempt's id.
 	messages map[string]*pendingMessage
 
-	// wakeAt is when next must be called again even if no event arrives; zero: never. next sets it.
+	// wakeAt is when nextActions must be called again even if no event arrives; zero means never.
 	wakeAt time.Time
 	// events holds the Kubernetes events that the worker has not published yet.
 	events []kubeEvent
@@ -79,7 +77,7 @@ type image struct {
 	announced bool      // the event Pulling was reported
 }
 
-// stepState is the progress of an effect that has to succeed once.
+// stepState is the progress of an action that has to succeed once.
 type stepState int
 
 const (
@@ -88,7 +86,7 @@ const (
 	stepDone
 )
 
-// step is an effect on the whole pod. It is retried until it succeeds.
+// step tracks an action on the whole pod, which is retried until it succeeds.
 type step struct {
 	state stepState
 	retry retry
@@ -110,13 +108,13 @@ type containerState string
 const (
 	// waiting: nothing of this attempt exists.
 	waiting containerState = "waiting"
-	// creating, starting: the effect is in progress; only its result ends the state.
+	// creating, starting: the action is in progress; only its result changes the state.
 	creating containerState = "creating"
 	// created: the task exists and can be started.
 	created  containerState = "created"
 	starting containerState = "starting"
 	running  containerState = "running"
-	// exited: the attempt has ended; the next one may start at notBefore.
+	// exited: the attempt has exited; the next attempt may start at notBefore.
 	exited containerState = "exited"
 )
 
@@ -138,30 +136,29 @@ type container struct {
 	spec   *corev1.Container
 	role   role
 	image  imageKey
-	target string // of roleEphemeral: the container whose processes it sees, "" for none
+	target string // targetContainerName of an ephemeral container
 
 	state   containerState
 	attempt int
 	id      string // of attempt
-	inputs  string // hash of what the attempt was created with, see facts.inputsHash
+	inputs  string // hash of the attempt's inputs, see resolver.inputsHash
 
 	createsLate  bool // it is created only when it may start, see mountsLate
-	trialPassed  bool // of a late container: its trial has succeeded
+	trialPassed  bool // only with createsLate, see createTrial
 	createdAhead bool // the attempt was not created just before its start, so its inputs have to be verified
 
 	startedAt        time.Time
 	readyAt          time.Time // when the attempt became ready for the first time, zero if it never did
-	postStart        stepState // the hook, of a running attempt; done without one
+	postStart        stepState // of a running attempt; stepDone if there is no hook
 	started          bool      // a running attempt's startup probe has succeeded, or there is none
 	passing          bool      // its readiness probe succeeds
 	readinessFailure string    // why its readiness probe failed the last time
-	// hookFailed is the failure of the postStart hook that a running attempt is being ended for.
+	// hookFailed is the error of the postStart hook for which the running attempt is being killed.
 	hookFailed string
 	complete   bool // of roleInit: it exited with code 0
-	// unblocked: unblocksNext has been true for this init container. If a sidecar crashes later, it is restarted and no other container
-	// waits for it.
+	// unblocked is set once unblocksNext has been true. A sidecar that crashes later is restarted without blocking other containers.
 	unblocked bool
-	// terminated is how the newest ended attempt ended, nil while an attempt runs; last is the same for the attempt before.
+	// terminated is the state of the latest attempt that exited, or nil while an attempt runs. last is that of the attempt before it.
 	terminated *corev1.ContainerStateTerminated
 	last       *corev1.ContainerStateTerminated
 	backoff    restartBackoff
@@ -169,16 +166,16 @@ type container struct {
 	crashLoop  bool // the restart back-off delays the next attempt
 	stability  stability
 
-	// failure is why the attempt could not be created or started; create says when to retry.
+	// failure is why the attempt could not be created or started; create tracks the retry.
 	failure *failure
 	create  retry
-	// kill is set while a running attempt is being ended.
+	// kill is set while a running attempt is being terminated.
 	kill *killState
-	// oom: the kernel killed a process of the attempt.
+	// oom is set if the kernel's OOM killer killed a process of the attempt.
 	oom bool
 	// earlyExit is an exit that was reported before the result of actionStart.
 	earlyExit *exit
-	// needsInspect: the attempt's state is uncertain, for example because containerd was away; ask containerd for it.
+	// needsInspect is set if the attempt's state is uncertain, for example because containerd was unavailable.
 	needsInspect bool
 	inspecting   bool
 	inspectRetry retry
@@ -186,7 +183,7 @@ type container struct {
 
 type failure struct{ reason, message string }
 
-// pendingMessage is a termination message of an attempt that has to be read.
+// pendingMessage is a termination message that has to be read.
 type pendingMessage struct {
 	state     stepState
 	container *corev1.Container
@@ -194,7 +191,7 @@ type pendingMessage struct {
 	code      int32
 }
 
-// exit is how an attempt ended.
+// exit describes the exit of an attempt's process.
 type exit struct {
 	code   int32
 	at     time.Time
@@ -202,21 +199,21 @@ type exit struct {
 	reason string // if "", it is derived from code and oom
 }
 
-// removal is a container to remove, because its attempt has ended or was never fully created.
+// removal is a container to remove, because its attempt has exited or was never fully created.
 type removal struct {
 	id        string
 	container string
 	attempt   int
 	removing  bool
 	alive     bool // its process may run
-	// immediate: it can be removed at once. Otherwise it stays until its replacement runs.
+	// immediate is set if the container can be removed at once. Otherwise it is kept until its replacement runs.
 	immediate bool
-	// outdated: it was created ahead, and the start of its container waits for its removal.
+	// outdated is set if the container was created ahead with old inputs. Its replacement waits for the removal.
 	outdated bool
 	retry    retry
 }
 
-// kubeEvent is an event as kubectl describe shows it.
+// kubeEvent is a Kubernetes Event about the pod.
 type kubeEvent struct{ kind, reason, message string }
 
 func newMachine(pod *corev1.Pod, longIDs bool, now time.Time) *machine {
@@ -287,7 +284,7 @@ func (m *machine) report(kind, reason, format string, args ...any) {
 	m.events = append(m.events, kubeEvent{kind, reason, fmt.Sprintf(format, args...)})
 }
 
-// newAttempt replaces the current attempt by the next one; now: the old container can be removed at once.
+// newAttempt replaces the current attempt by the next. If immediate is set, the old container can be removed at once.
 func (m *machine) newAttempt(c *container, now bool) {
 	m.queueRemoval(c, now)
 	c.attempt++
@@ -295,7 +292,7 @@ func (m *machine) newAttempt(c *container, now bool) {
 	c.state = waiting
 	c.oom, c.earlyExit, c.kill, c.complete = false, nil, nil, false
 	c.unblocked = c.unblocked && c.role == roleSidecar
-	c.needsInspect, c.inspecting, c.inspectRetry = false, false, retry{} // an answer that is still to come is for the old id
+	c.needsInspect, c.inspecting, c.inspectRetry = false, false, retry{} // a pending result would be for the old id
 }
 
 // recreateContainer has an attempt that was created ahead removed and created again, under the same number.

@@ -15,8 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// noswap reports whether the kernel can keep a tmpfs out of swap (Linux 6.3 and later). In swap, a secret could be read long after
-// its pod is gone.
+// noswap reports whether the kernel can keep a tmpfs out of swap (Linux 6.3 and later), where a secret could outlive its pod.
 var noswap = sync.OnceValue(func() bool {
 	fs, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
 	if err != nil {
@@ -137,15 +136,13 @@ func unescapeMount(s string) string {
 	return out.String()
 }
 
-// removeTree unmounts everything in dir and removes dir. It never deletes through a mount: if something is still mounted, it returns
-// an error and removes nothing.
+// removeTree unmounts everything in dir and removes dir. It never deletes through a mount: if a mount is left, it removes nothing.
 func removeTree(dir string) error {
 	mounts, err := mountsUnder(dir)
 	if err != nil {
 		return err
 	}
-	// If a mount shares its events with the host, unmounting it would unmount the host's own mounts below it. Make them private,
-	// parents first.
+	// Unmounting a shared mount would propagate to the host's own mounts below it. Make the mounts private first, parents first.
 	for _, point := range slices.Backward(mounts) {
 		if err := unix.Mount("", point, "", unix.MS_PRIVATE|unix.MS_REC, ""); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
 			return fmt.Errorf("cannot part %s from the host's mounts: %w", point, err)

@@ -10,7 +10,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// actionKind is a kind of effect; Worker.perform carries out each.
+// actionKind is the kind of an action.
 type actionKind string
 
 const (
@@ -34,8 +34,7 @@ const (
 	actionCleanUp        actionKind = "clean up files"
 )
 
-// action is an effect that the worker has to start now. Its result comes back as one of the machine's events; until then next does
-// not return the action again.
+// action is an operation that the worker has to start now. nextActions does not return it again until its result has arrived as an event.
 type action struct {
 	kind   actionKind
 	reason string // for the log
@@ -46,14 +45,14 @@ type action struct {
 	withoutPorts bool // SetUpPod
 
 	ahead  bool   // MountVolumes: the pod may not run yet. Start: the container was created ahead
-	inputs string // Start: what the container was created with
+	inputs string // Start: the hash of the container's inputs
 
 	container *corev1.Container // Create, PostStart, PreStop, ReadMessage
 	name      string            // of the container
 	attempt   int
 	id        string
 	ref       runtime.Image       // Create
-	target    string              // Create: the id of the container whose processes it sees, "" for only its own
+	target    string              // Create: the id of the container whose PID namespace it joins, if any
 	refs      map[imageKey]string // MountVolumes: the runtime's names of the images
 	ips       []string            // Create, PostStart, PreStop, MountVolumes, RefreshVolumes: the pod's addresses
 	signal    string              // Signal; "": the container's own stop signal
@@ -61,7 +60,7 @@ type action struct {
 	code      int32               // ReadMessage: the exit code
 }
 
-// nextActions returns the actions that are due at now, and marks them as begun. m.wake is when to call it again at the latest.
+// nextActions returns the actions that are due at now and marks them as begun. It must be called again by m.wakeAt.
 func (m *machine) nextActions(now time.Time) []action {
 	m.wakeAt = time.Time{}
 	n := &stepper{machine: m, now: now}
@@ -73,7 +72,7 @@ func (m *machine) nextActions(now time.Time) []action {
 	return n.actions
 }
 
-// stepper is the state of one call of next.
+// stepper computes the actions of one call of nextActions.
 type stepper struct {
 	*machine
 	now     time.Time
@@ -82,7 +81,7 @@ type stepper struct {
 
 func (n *stepper) addAction(a action) { n.actions = append(n.actions, a) }
 
-// isDue reports whether a time has come. If not, it has next called again at that time. The zero time is always due.
+// isDue reports whether a time has come. If not, it schedules a wake-up for that time. The zero time is always due.
 func (n *stepper) isDue(at time.Time) bool {
 	if !at.After(n.now) {
 		return true
@@ -93,7 +92,7 @@ func (n *stepper) isDue(at time.Time) bool {
 	return false
 }
 
-// tryBegin begins a step if it is still to be done and its retry is due. It reports whether it did.
+// tryBegin begins a step if it is pending and its retry is due, and reports whether it did.
 func (n *stepper) tryBegin(s *step) bool {
 	if s.state != stepPending || !n.isDue(s.retry.at) {
 		return false
@@ -151,7 +150,7 @@ func (m *machine) hasVolumes() bool {
 	return m.volumes.state == stepDone && (m.stage != StageRun || m.remount.state == stepDone)
 }
 
-// syncContainers starts what is due for running containers, reads termination messages and removes old attempts.
+// syncContainers runs syncContainer for all containers, reads termination messages and removes old attempts.
 func (n *stepper) syncContainers() {
 	for _, c := range n.containers {
 		n.syncContainer(c)
@@ -225,7 +224,7 @@ func (n *stepper) ensureImage(key imageKey) {
 // pullingEventDelay is how long it may take to ensure an image before the event Pulling is reported.
 const pullingEventDelay = time.Second
 
-// syncContainer starts what is due for a container that exists: its hooks and signals, and an inspection if its state is uncertain.
+// syncContainer starts the hooks, signals and inspections that are due for an existing container.
 func (n *stepper) syncContainer(c *container) {
 	if c.state != running && (c.state != created || n.stage == StageRun) {
 		return
@@ -300,13 +299,13 @@ func (n *stepper) advanceContainer(c *container) bool {
 func (n *stepper) beginCreate(c *container) bool {
 	i := n.images[c.image]
 	if i.state != stepDone {
-		return i.state == stepRunning // as the kubelet: the next container waits for this one's pull, not for its back-off
+		return i.state == stepRunning // as in the kubelet, the next container waits for this pull, but not for its back-off
 	}
 	if n.sandbox.state != stepDone || !n.hasVolumes() {
 		return true
 	}
 	if r := n.removalOf(c.id); r != nil { // it must be removed first
-		return r.outdated && r.retry.failures == 0 // as the kubelet: the next container does not wait for one that has failed
+		return r.outdated && r.retry.failures == 0 // as in the kubelet, a failed container does not block the next
 	}
 	trial := c.createsLate && n.stage != StageRun
 	target, there := n.targetOf(c)
@@ -333,9 +332,9 @@ func createReason(c *container) string {
 	return "the previous attempt ended: " + c.terminated.Reason
 }
 
-// removeOldAttempts removes the containers of old attempts. all: the pod stops, and all of them are removed. Otherwise it removes those
-// that have a running replacement or nothing worth keeping, and only while no container is being created or started, because users
-// wait for that. An outdated container is removed at once.
+// removeOldAttempts removes the containers of old attempts; all of them if the pod is stopping. Otherwise it removes those that are
+// replaced or marked immediate. Except for outdated containers, that waits while a container is being created or started, so as not to
+// delay it.
 func (n *stepper) removeOldAttempts(all bool) {
 	busy := !all && slices.ContainsFunc(n.containers, func(c *container) bool {
 		return c.state == creating || c.state == created && n.stage == StageRun || c.state == starting

@@ -6,10 +6,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// The pods of a DaemonSet run for ever. A bare pod may finish, depending on its restartPolicy. Its status and its logs stay until it
-// is deleted.
+// The pods of a DaemonSet never finish. A bare pod may, depending on its restartPolicy. Its status and logs stay until it is deleted.
 
-// isDone reports whether a container has ended and will not be restarted.
+// isDone reports whether a container has exited and will not be restarted.
 func (m *machine) isDone(c *container) bool {
 	if c.state != exited {
 		return false
@@ -27,14 +26,14 @@ func (m *machine) isDone(c *container) bool {
 	return never || m.pod.Spec.RestartPolicy == corev1.RestartPolicyOnFailure && !failed
 }
 
-// isFinished reports whether the pod has finished: its main containers are over, or an init container has failed for good.
+// isFinished reports whether all main containers are done, or an init container has failed permanently.
 func (m *machine) isFinished() bool {
 	isLeft := func(c *container) bool { return c.role == roleMain && !m.isDone(c) }
 	m.finished = m.finished || !slices.ContainsFunc(m.containers, isLeft) || slices.ContainsFunc(m.containers, m.hasFailed)
 	return m.finished
 }
 
-// hasFailed reports whether an init container has failed for good.
+// hasFailed reports whether an init container has failed permanently.
 func (m *machine) hasFailed(c *container) bool {
 	return c.role == roleInit && !c.complete && m.isDone(c)
 }
@@ -50,7 +49,7 @@ func (m *machine) finalPhase() (phase corev1.PodPhase, reason string) {
 	return corev1.PodSucceeded, "PodCompleted"
 }
 
-// syncFinished ends the sidecars and ephemeral containers of a finished pod that still run, and frees its host ports.
+// syncFinished stops the remaining sidecars and ephemeral containers of a finished pod, and releases its host ports.
 func (n *stepper) syncFinished() {
 	for _, c := range n.containers {
 		if c.state == running {

@@ -32,8 +32,7 @@ func isPayload(v *corev1.Volume) bool {
 	return v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil
 }
 
-// addProjected adds the sources of a projected volume, except those that need an API server: serviceAccountToken, clusterTrustBundle,
-// podCertificate.
+// addProjected adds the sources of a projected volume. It skips serviceAccountToken, clusterTrustBundle and podCertificate.
 func (f resolver) addProjected(p payload, s *corev1.ProjectedVolumeSource) error {
 	defaults := fileDefaults{s.DefaultMode, s.DefaultUser}
 	for _, source := range s.Sources {
@@ -115,7 +114,7 @@ func (f resolver) addDownward(p payload, items []corev1.DownwardAPIVolumeFile, d
 	return nil
 }
 
-// fileDefaults has the default mode and owner of a volume's files; nil leaves them to Kubernetes' defaults.
+// fileDefaults has the default mode and owner of a volume's files. For nil, Kubernetes' defaults apply.
 type fileDefaults struct {
 	mode *int32
 	user *int64

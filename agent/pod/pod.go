@@ -38,20 +38,20 @@ type Runtime interface {
 	Exec(ctx context.Context, id string, e runtime.ExecConfig) (int, error)
 }
 
-// Objects finds the ConfigMaps and Secrets a pod refers to. Safe for concurrent use; what it returns must not be changed.
+// Objects finds the ConfigMaps and Secrets a pod refers to. It is safe for concurrent use; the results must not be modified.
 type Objects interface {
 	ConfigMap(namespace, name string) (*corev1.ConfigMap, bool)
 	Secret(namespace, name string) (*corev1.Secret, bool)
 }
 
-// Tags says which images the tags in a pod's template mean. Safe for concurrent use.
+// Tags resolves the image tags in a pod's template to digests. It is safe for concurrent use.
 type Tags interface {
-	// Digest returns what a reference of the pod means on all hosts; "" if each host does as its pull policy says. known is false while nobody
-	// has told that yet.
+	// Digest returns the digest that all hosts use for a reference, or "" if each host follows the pull policy. known is false until the
+	// tag has been resolved.
 	Digest(pod *corev1.Pod, ref string) (digest string, known bool)
-	// Await is Digest for a caller that waits until it is known, or ctx ends.
+	// Await is like Digest, but waits until the digest is known or ctx is canceled.
 	Await(ctx context.Context, pod *corev1.Pod, ref string) (digest string)
-	// Found is called with the digest of an image that this host has chosen by itself. It must not block.
+	// Found is called with the digest that this host has resolved by itself. It must not block.
 	Found(pod *corev1.Pod, ref, digest string)
 }
 
@@ -60,7 +60,7 @@ type Host struct {
 	NodeName string
 	Hostname string
 	IPs      []string // status.hostIPs, first is status.hostIP
-	// Allocatable is what resourceFieldRef returns for limits that are not set. oom_score_adj is computed from it, too.
+	// Allocatable is the value of a resourceFieldRef to an unset limit, and the basis of oom_score_adj.
 	Allocatable corev1.ResourceList
 }
 
@@ -68,9 +68,9 @@ type Host struct {
 type Config struct {
 	Runtime Runtime
 	Objects Objects
-	Tags    Tags // nil: the registry decides what a tag means, host by host
+	Tags    Tags // if nil, each host resolves tags at the registry
 	Host    func() Host
-	// Dir holds one directory per pod uid: volumes, etc-hosts, termination logs, status.json. Owned by the worker.
+	// Dir holds one directory per pod uid, owned by the pod's worker: volumes, etc-hosts, termination logs, status.json.
 	Dir string
 	// SeccompDir holds the host's seccomp profiles, for seccompProfile.localhostProfile.
 	SeccompDir string
@@ -81,14 +81,12 @@ type Config struct {
 	ExpiringLogs *ExpiringLogs
 	// FlushLog waits until the log of a container that has exited is complete. nil: the log is read as it is.
 	FlushLog func(ctx context.Context, id string) error
-	// LongIDs: the containers of pods that start from now on get ids of 64 hexadecimal digits. Only releases that know fleet level 6
-	// can adopt them.
+	// LongIDs gives the containers of new pods ids of 64 hexadecimal digits. Only releases that support fleet level 6 can adopt them.
 	LongIDs atomic.Bool
 	Log     *slog.Logger
-	// Prefetch holds one value for each image that is being pulled in StageImages: its capacity limits how many are pulled at once.
-	// nil: no limit.
+	// Prefetch is a semaphore that limits concurrent pulls in StageImages. If it is nil, there is no limit.
 	Prefetch chan struct{}
-	// OnlyFromRegistry reports whether no part of a pod's images may come from other hosts. nil: any may.
+	// OnlyFromRegistry reports whether a pod's images must not be fetched from other hosts. If it is nil, all images may be.
 	OnlyFromRegistry func(pod *corev1.Pod) bool
 	// Checks limits how many probes run at once. nil: no limit.
 	Checks *Checks
@@ -98,26 +96,25 @@ type Config struct {
 	OnPrepared func(uid string, prepared bool, trouble string)
 	// OnStatus is called with a private copy after every change of a pod's status. It must not block.
 	OnStatus func(uid string, status corev1.PodStatus)
-	// OnEvent reports what happens in a pod as kubectl describe shows it (type Normal|Warning, CamelCase reason). Must not block.
+	// OnEvent is called with each Kubernetes Event of a pod (type Normal or Warning, CamelCase reason). It must not block.
 	OnEvent func(pod *corev1.Pod, eventType, reason, message string)
-	// OnEnded is called once, when a stopped pod's last process has exited and its host ports are free: another pod may take its
-	// place. OnStatus follows. The pod's remains are removed afterwards. It must not block.
+	// OnEnded is called once, when a stopped pod's last process has exited and its host ports are free, so that another pod may start.
+	// OnStatus follows, and the pod's containers and volumes are removed afterwards. It must not block.
 	OnEnded func(uid string)
 	// OnGone is called once, when everything of a stopped pod (containers, namespaces, volumes) has been removed.
 	OnGone func(uid string)
 }
 
-// Stop tells a worker to end its pod.
+// Stop is a request to terminate a pod.
 type Stop struct {
 	// Deadline is when SIGKILL follows. The caller decides on it and saves it before it calls the worker.
 	Deadline time.Time
 	Reason   string
-	// Linger is how long the pod's containers, network and volumes are kept after its last process has exited, so that the next pod
-	// can start first.
+	// Linger is how long the pod's containers, network and volumes are kept after the last exit, so that the next pod can start first.
 	Linger time.Duration
 }
 
-// Begin is the state that a worker begins with.
+// Begin is the initial state of a worker.
 type Begin struct {
 	// Adopted are the pod's containers that an earlier agent created, as containerd reports them.
 	Adopted []runtime.ContainerStatus

@@ -12,11 +12,11 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// checkAlignment is the interval to which the times of checks are rounded up, except a probe's first. The checks of many pods then share one
-// wake-up of the CPU, which on an idle host costs more than a check.
+// checkAlignment is the interval to which the times of checks are rounded up, except a probe's first check. The checks of many pods then
+// share one CPU wake-up, which costs more than a check on an idle host.
 const checkAlignment = 100 * time.Millisecond
 
-// prober runs the probes of one pod's containers, each in its own loop, as the kubelet does (pkg/kubelet/prober/worker.go). want and
+// prober runs the probes of one pod's containers, each in its own loop, like the kubelet (pkg/kubelet/prober/worker.go). syncProbes and
 // stop are called on the worker's goroutine only.
 type prober struct {
 	cfg *Config
@@ -26,11 +26,11 @@ type prober struct {
 	jitter func() float64
 
 	startedAt time.Time
-	loops     map[loopKey]context.CancelFunc // includes loops that have ended but are still wanted
+	loops     map[loopKey]context.CancelFunc // includes loops that have exited but are still desired
 	running   sync.WaitGroup
 }
 
-// loopKey identifies a loop. If the pod's IP changes, its probes start anew.
+// loopKey identifies a loop. If the pod's IP changes, its probes restart.
 type loopKey struct {
 	id   string
 	kind probeKind
@@ -43,7 +43,7 @@ func newProber(cfg *Config, report func(probeReport)) *prober {
 	return &prober{cfg: cfg, report: report, jitter: rand.Float64, startedAt: time.Now(), loops: map[loopKey]context.CancelFunc{}}
 }
 
-// syncProbes starts the probes in the list that do not run, and ends those that are not in it. An ended probe may still report a result.
+// syncProbes starts the listed probes that are not running, and stops all others. A stopped probe may still report a result.
 func (p *prober) syncProbes(list []probeTask) {
 	maps.DeleteFunc(p.loops, func(key loopKey, cancel context.CancelFunc) bool {
 		wanted := slices.ContainsFunc(list, func(x probeTask) bool { return x.key() == key })
@@ -62,7 +62,7 @@ func (p *prober) syncProbes(list []probeTask) {
 	}
 }
 
-// stop ends all probes; the returned channel is closed when the last goroutine has ended.
+// stop stops all probes. The returned channel is closed when the last goroutine has exited.
 func (p *prober) stop() <-chan struct{} {
 	p.syncProbes(nil)
 	ended := make(chan struct{})
@@ -83,8 +83,7 @@ func (p *prober) run(ctx context.Context, x probeTask) {
 	}
 }
 
-// nextCheck returns when the next check is due: one period after the last was due, rounded up to beat. If several checks were missed,
-// only the newest is made up for.
+// nextCheck returns the time one period after due, rounded up to checkAlignment. Of several missed checks only the last is run.
 func nextCheck(due, now time.Time, period time.Duration) time.Time {
 	due = due.Add(period * max(1, now.Sub(due)/period))
 	if after := due.Sub(due.Truncate(checkAlignment)); after > 0 {
@@ -104,7 +103,7 @@ func (p *prober) initialDelay(x probeTask, now time.Time) time.Duration {
 	return max(0, min(first.Sub(now), first.Sub(x.startedAt))) // the clock may have been set back
 }
 
-// checkOnce runs one check and reports it if there is something new. It returns false to end the loop.
+// checkOnce runs one check and reports a changed result, a failure or a warning. It returns false to end the loop.
 func (p *prober) checkOnce(ctx context.Context, x probeTask, t *thresholds) bool {
 	a, err := p.runCheck(ctx, x)
 	if ctx.Err() != nil {
@@ -114,7 +113,7 @@ func (p *prober) checkOnce(ctx context.Context, x probeTask, t *thresholds) bool
 	changed := false
 	switch {
 	case errors.Is(err, runtime.ErrUnavailable), errors.Is(err, runtime.ErrNotFound):
-		return true // other events report that the container does not run or that containerd is away
+		return true // other events report that the container is not running or that containerd is unavailable
 	case err != nil:
 		found.errored, found.output = true, err.Error()
 	default:
@@ -165,7 +164,7 @@ func (t *thresholds) addResult(passed bool) (changed bool) {
 	return true
 }
 
-// secondsOr converts a duration in a probe. If it is not set, otherwise is used: Kubernetes' default.
+// secondsOr converts a probe's duration in seconds. If it is not set, otherwise is used.
 func secondsOr(n, otherwise int32) time.Duration {
 	if n <= 0 {
 		n = otherwise
@@ -173,7 +172,7 @@ func secondsOr(n, otherwise int32) time.Duration {
 	return time.Duration(n) * time.Second
 }
 
-// sleepContext waits for d. It returns false if ctx ended first.
+// sleepContext waits for d. It returns false if ctx is canceled first.
 func sleepContext(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -10,16 +10,15 @@ import (
 type probeKind string
 
 const (
-	// startupProbe: the other probes wait until it has succeeded once; its failure ends the container.
+	// startupProbe delays the other probes until it succeeds. Its failure kills the container.
 	startupProbe probeKind = "Startup"
-	// livenessProbe: its failure ends the container.
+	// livenessProbe kills the container when it fails.
 	livenessProbe probeKind = "Liveness"
-	// readinessProbe: the container is ready while it succeeds.
+	// readinessProbe keeps the container ready while it succeeds.
 	readinessProbe probeKind = "Readiness"
 )
 
-// probeTask is one probe of one attempt of a container. The machine decides which probes run (machine.desiredProbes); the worker's prober
-// runs them and reports changes.
+// probeTask is one probe of one attempt. machine.desiredProbes decides which probes run; the prober runs them and reports changes.
 type probeTask struct {
 	id        string // of the attempt
 	kind      probeKind
@@ -27,22 +26,22 @@ type probeTask struct {
 	probe     *corev1.Probe
 	startedAt time.Time // of the attempt: initialDelaySeconds counts from it
 	ip        string    // of the pod: the address to check unless the probe names a host
-	passing   bool      // the result before the first check: the initial one, or the one from before the agent restarted
+	passing   bool      // the result before the first check: the initial value, or the value before the agent restarted
 }
 
-// probeReport is a report of a probe: its result has changed, or one check has something to report.
+// probeReport reports a change of a probe's result, or a check with a failure, a warning or an error.
 type probeReport struct {
 	id   string
 	kind probeKind
 	// passing is the result after the thresholds.
 	passing bool
-	// thresholdReached: the failures have reached the threshold.
+	// thresholdReached is set if the failures have reached failureThreshold.
 	thresholdReached bool
-	// failed: this check failed, whatever the thresholds say; output is the reason.
+	// failed is set if this check failed, regardless of the thresholds; output is the reason.
 	failed bool
-	// warned: the check passed with a warning; output is its text.
+	// warned is set if the check passed with a warning; output is its text.
 	warned bool
-	// errored: the check could not be carried out, which counts neither as a pass nor as a failure; output is the reason.
+	// errored is set if the check could not be run, which is neither a pass nor a failure; output is the reason.
 	errored bool
 	output  string
 }

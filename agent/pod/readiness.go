@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// desiredProbes returns the probes that have to run now, as with the kubelet: the startup probe before the others, and only the readiness
-// probe of a container that is being ended.
+// desiredProbes returns the probes that have to run now. As in the kubelet, the startup probe runs before the others, and a terminating
+// container only has its readiness probe.
 func (m *machine) desiredProbes() []probeTask {
 	if m.stage != StageRun {
 		return nil
@@ -70,8 +70,7 @@ func (m *machine) probeReported(p probeReport, now time.Time) {
 	}
 }
 
-// unreadyMessage returns why a pod is not ready, and when a container that failed is restarted. Kubernetes shows this in events only, or
-// not at all.
+// unreadyMessage returns why a pod is not ready, and when a failed container is restarted. Kubernetes has no such status message.
 func (m *machine) unreadyMessage() string {
 	for _, c := range m.containers {
 		if t := c.terminated; c.state == exited && c.crashLoop && t != nil && m.stop == nil {
@@ -85,14 +84,14 @@ func (m *machine) unreadyMessage() string {
 	return ""
 }
 
-// killUnhealthy ends a container whose probe has failed. The probe's own grace period applies if it has one.
+// killUnhealthy kills a container whose probe has failed. The probe's own grace period applies if it has one.
 func (m *machine) killUnhealthy(c *container, probe *corev1.Probe, kind string, now time.Time) {
 	grace := gracePeriod(m.pod)
 	if s := probe.TerminationGracePeriodSeconds; s != nil {
 		grace = Grace(*s)
 	}
 	if m.stop == nil && c.kill == nil {
-		c.readyAt = time.Time{} // it did not work, whatever its readiness probe said
+		c.readyAt = time.Time{} // the attempt must not reset the back-off, even if it was ready
 		c.stability.probeFailed(failedByProbe(kind), now)
 		m.killContainer(c, "", "Container "+c.spec.Name+" failed "+kind+" probe, will be restarted", now.Add(grace))
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// The kubelet's numbers.
+// These values match the kubelet's.
 const (
 	sharesPerCPU = 1024
 	sharesMin    = 2
@@ -28,8 +28,7 @@ const (
 
 const systemNodeCritical = "system-node-critical"
 
-// containerResources returns a container's cgroup values. For a limit that the container does not set, the one in the pod's spec.resources
-// applies.
+// containerResources returns a container's cgroup values. An unset limit falls back to the pod's spec.resources.
 func containerResources(pod *corev1.Pod, c *corev1.Container, allocatable corev1.ResourceList) runtime.Resources {
 	limits := limitsOf(pod, c)
 	cpu, ok := c.Resources.Requests[corev1.ResourceCPU]
@@ -81,8 +80,8 @@ func missingLimitEvents(pod *corev1.Pod, missing []string) (list []kubeEvent) {
 	return list
 }
 
-// podResources returns the values of the pod's own cgroup. The requests are those of its containers together, by Kubernetes' formula.
-// A limit applies only if every container has that limit. spec.resources comes before both.
+// podResources returns the values of the pod's own cgroup. The requests are those of its containers together, by Kubernetes' formula. A
+// limit applies only if every container has that limit. spec.resources overrides both.
 func podResources(pod *corev1.Pod) *runtime.Resources {
 	options := resourcehelper.PodResourcesOptions{ExcludeOverhead: true} // there are no runtime classes
 	requests, limits := resourcehelper.PodRequests(pod, options), resourcehelper.PodLimits(pod, options)

@@ -18,8 +18,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// kubeletSeccompDir is where a kubelet reads Localhost profiles. Published daemons write theirs there, through a hostPath, before they
-// start with it.
+// kubeletSeccompDir is where a kubelet reads Localhost profiles. Some daemons install their profile there through a hostPath.
 const kubeletSeccompDir = "/var/lib/kubelet/seccomp"
 
 // seccompProfile returns the profile of a container, nil for Unconfined and for privileged containers. Localhost profiles are files
@@ -79,8 +78,7 @@ var seccompOperators = []specs.LinuxSeccompOperator{
 	specs.OpNotEqual, specs.OpLessThan, specs.OpLessEqual, specs.OpEqualTo, specs.OpGreaterEqual, specs.OpGreaterThan, specs.OpMaskedEqual,
 }
 
-// checkSeccomp returns an error for a profile that runc would refuse, and names the faulty value. (SCMP_ACT_NOTIFY is refused because
-// there is no process that could be notified.)
+// checkSeccomp returns an error for a profile that runc would reject. SCMP_ACT_NOTIFY is rejected because there is no listener.
 func checkSeccomp(p *specs.LinuxSeccomp) error {
 	if p.DefaultAction == "" {
 		return errors.New("it has no defaultAction")

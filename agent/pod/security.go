@@ -19,7 +19,7 @@ var defaultCapabilities = []string{
 	"CAP_SETPCAP", "CAP_NET_BIND_SERVICE", "CAP_SYS_CHROOT", "CAP_KILL", "CAP_AUDIT_WRITE",
 }
 
-// securityConfig merges the container's security context over the pod's. seccompDir has the seccomp profiles of the host are.
+// securityConfig merges the container's security context over the pod's. seccompDir holds the host's seccomp profiles.
 func securityConfig(pod *corev1.Pod, c *corev1.Container, seccompDir string) (runtime.Security, error) {
 	p, k := pod.Spec.SecurityContext, c.SecurityContext
 	if p == nil {
@@ -93,8 +93,8 @@ func effectiveCapabilities(s runtime.Security) []string {
 	return slices.DeleteFunc(have, func(c string) bool { return slices.Contains(s.DropCapabilities, c) })
 }
 
-// seLinux returns the container's options if they are set, else the pod's. A container without a level gets the pod's level, because
-// otherwise it could not read the files of the other containers.
+// seLinux returns the container's options if they are set, else the pod's. The level defaults to the pod's, so that the container can read
+// the files of the other containers.
 func seLinux(container, pod *corev1.SELinuxOptions) *runtime.SELinux {
 	o := either(container, pod)
 	if o == nil {

@@ -11,13 +11,12 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// A container that fails repeatedly is ready most of the time, so readiness does not show the problem. This file decides when such a
-// container is unstable. The result is only reported: it changes neither restarts nor rollouts.
+// A container that fails repeatedly can be ready most of the time. It is reported as unstable, which affects neither restarts nor rollouts.
 
 const (
 	// repeatedWithin: a container is unstable if it fails again within this time after it has recovered from a failure.
 	repeatedWithin = 5 * time.Minute
-	// minStableAfter is the shortest time that an unstable container has to work until it is stable again.
+	// minStableAfter is the minimum time that an unstable container has to stay ready to become stable.
 	minStableAfter = 30 * time.Second
 )
 
@@ -51,7 +50,7 @@ func (s *stability) probeFailed(cause string, now time.Time) {
 	s.Cause, s.Counted = cause, true
 }
 
-// recordExit records the end of an attempt that will be restarted.
+// recordExit records the exit of an attempt that will be restarted.
 func (s *stability) recordExit(at time.Time) {
 	if !s.Counted {
 		s.recordFailure(at)
@@ -66,7 +65,7 @@ func (s *stability) recordFailure(at time.Time) {
 		uptime = max(at.Sub(s.Recovered), 0)
 	}
 	s.Recovered = time.Time{}
-	if uptime >= s.stableAfter() { // trackRecovery has missed that if no agent ran
+	if uptime >= s.stableAfter() { // trackRecovery misses this while the agent is not running
 		s.markStable()
 	}
 	if s.Unstable.IsZero() {
@@ -80,13 +79,12 @@ func (s *stability) recordFailure(at time.Time) {
 
 func (s *stability) markStable() { s.Unstable, s.Uptimes = time.Time{}, [2]time.Duration{} }
 
-// stableAfter returns how long an unstable container has to work until it is stable. That is well beyond the time at which its next
-// failure is expected, so that the condition does not flap.
+// stableAfter returns how long an unstable container has to stay ready. It exceeds the recent uptimes, so the condition does not flap.
 func (s *stability) stableAfter() time.Duration {
 	return max(minStableAfter, 2*slices.Max(s.Uptimes[:])).Round(time.Second)
 }
 
-// clampTo returns the saved state without times in the future, which a clock that was ahead has written.
+// clampTo returns the saved state with future times, written by a clock that was ahead, replaced by now.
 func (s stability) clampTo(now time.Time) stability {
 	for _, at := range []*time.Time{&s.Recovered, &s.Unstable} {
 		if at.After(now) {
@@ -96,7 +94,7 @@ func (s stability) clampTo(now time.Time) stability {
 	return s
 }
 
-// trackRecovery records that a container works again after a failure, and ends its instability when it has worked for long enough.
+// trackRecovery records that a container is ready again after a failure, and marks it stable after stableAfter.
 func (n *stepper) trackRecovery(c *container) {
 	s := &c.stability
 	if s.Cause == "" || c.kill != nil || !c.isReady() {
@@ -124,8 +122,7 @@ func (m *machine) unstableCondition() []corev1.PodCondition {
 	return nil
 }
 
-// withoutUnstable returns a status without that condition. It is derived from the saved stability, and an older release would never
-// remove it.
+// withoutUnstable returns the status without PodUnstable, for the checkpoint: an older release would never remove the condition.
 func withoutUnstable(status corev1.PodStatus) corev1.PodStatus {
 	status.Conditions = slices.DeleteFunc(slices.Clone(status.Conditions), func(c corev1.PodCondition) bool { return c.Type == manifest.PodUnstable })
 	return status

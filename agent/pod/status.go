@@ -69,8 +69,7 @@ func (m *machine) status(host Host, now time.Time) corev1.PodStatus {
 	return s
 }
 
-// phase follows the kubelet's getPhase: Pending until the pod is initialized and every container has run, then Running until it has
-// finished.
+// phase follows the kubelet's getPhase: Pending until the pod is initialized and every container has run, then Running until it finishes.
 func (m *machine) phase(containers []corev1.ContainerStatus) corev1.PodPhase {
 	switch {
 	case m.isFinished():
@@ -87,7 +86,7 @@ func (m *machine) phase(containers []corev1.ContainerStatus) corev1.PodPhase {
 	return corev1.PodRunning
 }
 
-// podMessage returns the error that the whole pod waits for, "" if there is none.
+// podMessage returns the error that blocks the whole pod, or "".
 func (m *machine) podMessage() string {
 	switch {
 	case m.stop != nil:
@@ -133,7 +132,7 @@ func (m *machine) containerStatus(c *container, now time.Time) corev1.ContainerS
 	return s
 }
 
-// isReady reports whether the container lets the pod be ready: an init container has completed, any other passes its probes.
+// isReady reports whether an init container has completed, or any other container is running and passes its probes.
 func (c *container) isReady() bool {
 	if c.role == roleInit {
 		return c.complete
@@ -149,7 +148,7 @@ func (m *machine) creatingReason() string {
 	return "ContainerCreating"
 }
 
-// restartCount returns the number of the attempts before the newest one that exists or has ended.
+// restartCount returns the number of attempts before the latest attempt that was started.
 func (c *container) restartCount() int32 {
 	n := c.attempt
 	if n > 0 && c.state != running && c.state != exited && (c.terminated == nil || c.terminated.ContainerID != statusID(c.id)) {
@@ -158,7 +157,7 @@ func (c *container) restartCount() int32 {
 	return int32(n)
 }
 
-// waitingState returns the reason why a container does not run, nil if it is only being created.
+// waitingState returns why a container is not running, or nil if it is merely being created.
 func (m *machine) waitingState(c *container, now time.Time) *corev1.ContainerStateWaiting {
 	missing := m.missingImage(append([]imageKey{c.image}, volumeImages(m.pod)...)...)
 	fresh := now.Before(c.create.failedAt.Add(failureDisplayTime))
@@ -235,7 +234,7 @@ func (m *machine) setConditions(now time.Time) {
 	m.setCondition(corev1.PodScheduled, corev1.PodCondition{Status: corev1.ConditionTrue}, now)
 }
 
-// containersCondition returns a condition that is true if no containers are against it.
+// containersCondition returns a condition that is true if no container is listed in against.
 func containersCondition(against []string, reason, format string) corev1.PodCondition {
 	if len(against) == 0 {
 		return corev1.PodCondition{Status: corev1.ConditionTrue}

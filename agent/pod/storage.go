@@ -19,7 +19,7 @@ import (
 type Storage struct {
 	EmptyDirs  map[string]int64 // by volume; without those in memory, which cannot exceed their size
 	Containers map[string]int64 // by container: writable layer and its logs
-	Files      int64            // its files for /etc and its termination messages: small, but its containers can write to them
+	Files      int64            // the files for /etc and the termination messages, which containers can write to
 }
 
 // LimitsStorage reports whether the pod has a storage limit that must be monitored.

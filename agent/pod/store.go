@@ -17,8 +17,8 @@ const statusFile = "status.json"
 // checkpointFormat is the number of the format of status.json; the first release wrote no number.
 const checkpointFormat = 1
 
-// readCheckpoint reads a pod's status.json. An unreadable file is renamed and reported; the state is then derived from the containers. A
-// file of a newer agent, left after a rollback, is used as far as this release understands it, and is not renamed.
+// readCheckpoint reads a pod's status.json. A corrupt file is renamed and reported. A file of a newer agent, left after a rollback, is used
+// as far as this release understands it, and is never renamed.
 func readCheckpoint(dir, uid string) (*checkpoint, error) {
 	path := filepath.Join(dir, statusFile)
 	data, err := os.ReadFile(path)

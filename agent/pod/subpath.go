@@ -48,8 +48,8 @@ func (v volumes) subPaths(container string, attempt int) string {
 	return filepath.Join(v.dir, "volume-subpaths", container, strconv.Itoa(attempt))
 }
 
-// resolveOnHost resolves links in sub as the host does, if the result is inside the volume: /srv/app/current -> /srv/app/1.2. A container
-// may change the links meanwhile; OpenatInRoot still keeps the result inside the volume.
+// resolveOnHost resolves symlinks in sub as the host does, if the result is inside the volume: /srv/app/current -> /srv/app/1.2. Even if a
+// container changes the links concurrently, OpenatInRoot keeps the result inside the volume.
 func resolveOnHost(volume, sub string) string {
 	root, err := filepath.EvalSymlinks(volume)
 	if err != nil {
@@ -96,7 +96,7 @@ func makeMountPoint(fd int, target string) error {
 	if err := unix.Fstat(fd, &st); err != nil {
 		return fmt.Errorf("cannot look at subPath: %w", err)
 	}
-	if err := removeTree(target); err != nil { // left by a try that failed
+	if err := removeTree(target); err != nil { // left by a failed attempt
 		return err
 	}
 	if st.Mode&unix.S_IFMT == unix.S_IFDIR {

@@ -13,18 +13,18 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// tagLookupTimeout is how long a new pod waits for a door's lookup of its tags. It is longer than a door waits for a silent registry.
+// tagLookupTimeout is how long a new pod waits for a door to resolve its tags. It exceeds the door's own registry timeout.
 const tagLookupTimeout = 40 * time.Second
 
-// TagLookups is implemented by Tags that know how the fleet's lookup of a tag has failed. A worker calls it for tags without a digest.
+// TagLookups is an optional interface of Tags that reports why the fleet has no digest for a tag.
 type TagLookups interface {
-	// Throttled returns an error while the registry wants no request.
+	// Throttled returns an error while the registry is rate limiting requests.
 	Throttled(pod *corev1.Pod, ref string) error
 	// AllowsLocalCopy reports whether a pod with policy Always may start from this host's copy while the registry is unreachable.
 	AllowsLocalCopy(pod *corev1.Pod, ref string) bool
 }
 
-// ensureTagged makes an image present: the one that the reference means on all hosts, or else the one that the pull policy chooses here.
+// ensureTagged ensures the image with the fleet's digest for the reference or, without a digest, the image that the pull policy selects.
 func (w *Worker) ensureTagged(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
 	if w.cfg.Tags == nil || r.Policy == runtime.PullNever {
 		return w.cfg.Runtime.EnsureImage(ctx, r)
@@ -32,7 +32,7 @@ func (w *Worker) ensureTagged(ctx context.Context, r runtime.ImageRequest) (runt
 	digest, known := w.cfg.Tags.Digest(w.pod, r.Ref)
 	if !known {
 		if i, err := w.localCopy(ctx, r); err == nil && i.Imported || err != nil && !errors.Is(err, runtime.ErrImageNeverPull) {
-			return i, err // an archive on this host counts, whatever the others run
+			return i, err // an image imported on this host takes precedence over the fleet's digest
 		}
 		ctx, cancel := context.WithDeadline(ctx, w.startedAt.Add(tagLookupTimeout))
 		digest = w.cfg.Tags.Await(ctx, w.pod, r.Ref)
@@ -40,7 +40,7 @@ func (w *Worker) ensureTagged(ctx context.Context, r runtime.ImageRequest) (runt
 	}
 	if digest == "" {
 		i, err := w.ensureByPolicy(ctx, r)
-		if digest, _ = w.cfg.Tags.Digest(w.pod, r.Ref); digest == "" || digest == i.Digest { // a door may have answered meanwhile
+		if digest, _ = w.cfg.Tags.Digest(w.pod, r.Ref); digest == "" || digest == i.Digest { // a door may have resolved the tag meanwhile
 			return i, err
 		}
 	}
@@ -58,8 +58,8 @@ func (w *Worker) localCopy(ctx context.Context, r runtime.ImageRequest) (runtime
 	return w.cfg.Runtime.EnsureImage(ctx, r)
 }
 
-// ensureByPolicy makes the image of a reference present for which the fleet has no digest. A pod that is to replace a running pod never starts
-// from a local copy in place of the registry's answer: the update would report success with an outdated image.
+// ensureByPolicy ensures the image of a reference for which the fleet has no digest. A pod that replaces a running pod never falls back to
+// a local copy when the registry is unreachable: the update would report success with an outdated image.
 func (w *Worker) ensureByPolicy(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
 	lookups, _ := w.cfg.Tags.(TagLookups)
 	if lookups != nil {
@@ -83,7 +83,7 @@ func (w *Worker) ensureByPolicy(ctx context.Context, r runtime.ImageRequest) (ru
 	return i, err
 }
 
-// reportDigest tells the fleet which image this host has chosen. One from an archive in imagesDir is for this host alone.
+// reportDigest reports the digest that this host has resolved to the fleet, unless the image was imported from imagesDir.
 func (w *Worker) reportDigest(ref string, i runtime.Image) {
 	if !i.Imported {
 		w.cfg.Tags.Found(w.pod, ref, i.Digest)

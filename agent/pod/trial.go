@@ -15,8 +15,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// A container gets its mounts when it is created, and keeps their file systems in use from then on. So a container with a mount that
-// others can change is created only when it may start. A warm pod creates and removes a trial container instead, which changes nothing
+// A container gets its mounts when it is created, and keeps their file systems busy from then on. So a container with a mount that other
+// processes can change is created only when it may start. A warm pod creates and removes a trial container instead, which changes nothing
 // on the host, so that a bad image or command is still found while the old pod runs.
 
 // mountsLate reports whether a volumeMount of a container may be made only when the container may start. That holds for a hostPath, and
@@ -50,8 +50,7 @@ func isCreatedLate(pod *corev1.Pod, c *corev1.Container) bool {
 	return slices.ContainsFunc(c.VolumeMounts, func(vm corev1.VolumeMount) bool { return mountsLate(pod, c.Name, vm) })
 }
 
-// trialName returns the name of a container's trial. No container of a pod has a name with a dot, so an agent that finds a trial
-// container removes it.
+// trialName returns the name of a container's trial. Valid container names have no dot, so a restarted agent removes a trial container.
 func trialName(container string) string { return container + ".trial" }
 
 // hasTrial reports whether a container's trial is still to be removed.
@@ -59,7 +58,7 @@ func (m *machine) hasTrial(c *container) bool {
 	return slices.ContainsFunc(m.removals, func(r *removal) bool { return r.container == trialName(c.spec.Name) })
 }
 
-// containerTried is the answer to actionTry.
+// containerTried handles the result of actionTry.
 func (m *machine) containerTried(a action, inputs string, err error, now time.Time) {
 	c := m.byName(a.container.Name)
 	m.removals = append(m.removals, &removal{id: a.id, container: a.name, immediate: true})
@@ -76,8 +75,8 @@ func (m *machine) containerTried(a action, inputs string, err error, now time.Ti
 	}
 }
 
-// createTrial creates a trial container without the late mounts. If its process cannot be created, the command may be in one of these mounts:
-// then it is created with read-only copies of them. The error is nil if the trial cannot tell whether the real container would fail.
+// createTrial creates a trial container without the late mounts. If its process cannot be created, the command may be in one of these
+// mounts, so it retries with read-only copies of them. It returns nil if the trial is inconclusive.
 func (w *Worker) createTrial(ctx context.Context, a action) error {
 	f, spec := w.newResolver(a.ips), *a.container
 	var late []corev1.VolumeMount
@@ -114,8 +113,7 @@ func (w *Worker) createTrial(ctx context.Context, a action) error {
 	return redactValues(a.container, c, err)
 }
 
-// readOnlyCopies returns read-only, private mounts of the host paths that exist. ok is false if one of the volumeMounts is not a whole
-// host path.
+// readOnlyCopies returns read-only, private mounts of the host paths that exist. ok is false if a mount is not a whole host path.
 func (v volumes) readOnlyCopies(list []corev1.VolumeMount) (mounts []runtime.Mount, ok bool) {
 	for _, vm := range list {
 		source := v.byName(vm.Name).HostPath

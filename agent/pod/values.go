@@ -16,8 +16,7 @@ import (
 // maxArgument is the kernel's MAX_ARG_STRLEN: the most bytes of one argument or one NAME=value, including the final zero.
 var maxArgument = 32 * os.Getpagesize()
 
-// checkValues returns an error if a variable or an argument cannot be passed to the container's process. The error names the keys
-// that the value comes from, and never the value.
+// checkValues returns an error if a variable or an argument cannot be passed to the process. The error lists source keys, never the value.
 func (e *environment) checkValues(c *corev1.Container) error {
 	for _, name := range e.names {
 		if fault := whyInvalid(name + "=" + e.values[name]); fault != "" {

@@ -102,8 +102,7 @@ func (v volumes) mountOne(volume *corev1.Volume) error {
 	return v.mountPayload(volume, content)
 }
 
-// mountPayload writes a volume made of API objects. All kinds except ConfigMaps may hold secrets and are kept in memory, not on the
-// disk.
+// mountPayload writes a volume made of API objects. All kinds except ConfigMaps may hold secrets and are kept in a tmpfs.
 func (v volumes) mountPayload(volume *corev1.Volume, content payload) error {
 	dir := v.path(volume)
 	if volume.ConfigMap == nil {
@@ -128,8 +127,7 @@ func (v volumes) fsGroup() *int64 {
 	return nil
 }
 
-// applyFSGroup gives dir and everything below it to the pod's fsGroup, as the kubelet does. The group gets the permissions add; new files in
-// directories inherit the group.
+// applyFSGroup recursively sets the group of dir to the pod's fsGroup and grants it the permissions add. New files inherit the group.
 func (v volumes) applyFSGroup(dir string, add fs.FileMode) error {
 	if v.fsGroup() == nil {
 		return nil
@@ -142,7 +140,7 @@ func (v volumes) applyFSGroup(dir string, add fs.FileMode) error {
 	})
 }
 
-// applyFSGroupToFile does the same as own for one file or directory.
+// applyFSGroupToFile is applyFSGroup for one file or directory.
 func (v volumes) applyFSGroupToFile(path string, add fs.FileMode) error {
 	group := v.fsGroup()
 	if group == nil {

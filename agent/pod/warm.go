@@ -10,7 +10,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Stage limits how far a worker may take its pod. A pod goes through images, prepared and run, and never back.
+// Stage limits how far a worker may start its pod. A pod moves from StageImages to StagePrepared to StageRun, and never back.
 type Stage int
 
 const (
@@ -18,9 +18,9 @@ const (
 	StageRun Stage = iota
 	// StageImages: only the pod's images are pulled. Config.Prefetch limits how many at a time on this host.
 	StageImages
-	// StagePrepared: the pod is a warm pod. Everything is created that takes nothing from the pod that it will replace; nothing is
-	// started, and host ports are not published. Of a pod with init containers only the first is created, because the others may
-	// mount files that it creates. Host paths are neither created nor mounted (see mountsLate).
+	// StagePrepared: the pod is a warm pod. Everything that does not conflict with the old pod is created, but nothing is started and host
+	// ports are not published. With init containers only the first is created, because later containers may mount files that it creates.
+	// Host paths are neither created nor mounted (see mountsLate).
 	StagePrepared
 )
 
@@ -34,8 +34,7 @@ func (w *Worker) Prepare() {
 	w.expeditePulls()
 }
 
-// Release lets a warm pod run, because the pod that it replaces has ended. What does not exist yet is created at once, as for any new
-// pod.
+// Release lets a warm pod run after the pod that it replaces has stopped. Missing parts are created at once, as for any new pod.
 func (w *Worker) Release() {
 	w.post(func(m *machine, now time.Time) {
 		if m.stage != StageRun && w.pod.Spec.HostNetwork && m.sandbox.state == stepDone {
@@ -101,7 +100,7 @@ func (m *machine) warmProgress() (prepared bool, trouble string) {
 		}
 		prepared = prepared && s.step.state == stepDone
 	}
-	if m.refresh.err != nil { // a ConfigMap or Secret has gone
+	if m.refresh.err != nil { // a ConfigMap or Secret was deleted
 		return false, formatTrouble("FailedMount", m.refresh.err)
 	}
 	for _, c := range m.warmContainers() {
@@ -118,7 +117,7 @@ func (m *machine) warmProgress() (prepared bool, trouble string) {
 	return prepared, ""
 }
 
-// formatTrouble returns an error with its reason. If containerd is away, that is the reason.
+// formatTrouble returns "reason: err", or a fixed text if containerd is unavailable.
 func formatTrouble(reason string, err error) string {
 	if errors.Is(err, runtime.ErrUnavailable) {
 		return "ContainerdUnavailable: containerd does not answer"
@@ -126,8 +125,8 @@ func formatTrouble(reason string, err error) string {
 	return reason + ": " + err.Error()
 }
 
-// publishWarm reports on a pod that may not run yet. Its events are kept until it may run, because users do not see the pod before.
-// Warnings about failures are dropped: OnPrepared reports the error as trouble instead.
+// publishWarm reports the progress of a pod that may not run yet. Its events are held back until it may run, because users do not see the
+// pod before. Warnings about failures are dropped: OnPrepared reports the error instead.
 func (p *publisher) publishWarm(m *machine) {
 	m.events = slices.DeleteFunc(m.events, func(n kubeEvent) bool {
 		return n.kind != corev1.EventTypeNormal && n.reason != "DNSConfigForming" && n.reason != "LimitLeftOut"

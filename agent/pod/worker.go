@@ -17,8 +17,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Worker runs one pod. Its goroutine is the only one that touches the machine; other goroutines post events to it and read
-// snapshots. Effects run on goroutines of their own, so that no event, least of all a stop, waits behind a slow pull.
+// Worker runs one pod. Only its goroutine accesses the machine; other goroutines post events to it and read snapshots. Each action runs on
+// its own goroutine, so that no event, such as a stop, waits for a slow pull.
 type Worker struct {
 	cfg *Config
 	pod *corev1.Pod
@@ -39,8 +39,8 @@ type Worker struct {
 	wakeCh chan struct{} // wakes the worker's goroutine
 	done   chan struct{}
 
-	cancel       context.CancelFunc // cancels all effects, see Abandon
-	cancelStarts context.CancelFunc // cancels the effects that are useless once the pod stops
+	cancel       context.CancelFunc // cancels all actions, see Abandon
+	cancelStarts context.CancelFunc // cancels the actions that are useless once the pod stops
 
 	expedited    chan struct{} // closed when the images are needed now: pulls do not wait for Config.Prefetch any more
 	expediteOnce sync.Once
@@ -50,7 +50,7 @@ type Worker struct {
 	removed bool
 }
 
-// event passes something that happened to the machine. It is called on the worker's goroutine.
+// event applies an input to the machine. It is called on the worker's goroutine.
 type event func(m *machine, now time.Time)
 
 // Start starts a pod, or takes over the containers that an earlier agent left. The worker calls back (OnStatus, OnEvent, OnGone, ...) from
@@ -86,15 +86,14 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 	return w
 }
 
-// Stop ends the pod: it sends the stop signal to all containers and SIGKILL at the deadline, then removes all that belongs to the pod
-// and calls OnGone. A second call can only shorten the time.
+// Stop terminates the pod: it sends the stop signal to all containers and SIGKILL at the deadline, then removes the pod's resources and
+// calls OnGone. A second call can only make the deadline earlier.
 func (w *Worker) Stop(s Stop) {
 	w.post(func(m *machine, _ time.Time) { m.stopRequested(s) })
-	w.cancelStarts() // after post: the machine does not report effects that fail because of the stop
+	w.cancelStarts() // after post, so that the machine does not report the canceled actions as failures
 }
 
-// Event passes on what containerd reports about one of the pod's containers, or that the connection to containerd was lost or is
-// back.
+// Event delivers a containerd event about one of the pod's containers, or about the connection to containerd.
 func (w *Worker) Event(e runtime.Event) {
 	w.post(func(m *machine, now time.Time) {
 		switch e.Kind {
@@ -107,12 +106,12 @@ func (w *Worker) Event(e runtime.Event) {
 		case runtime.EventConnected:
 			m.containerdConnected()
 		case runtime.EventDisconnected:
-			m.disconnected = true // the containers may still run; effects fail with ErrUnavailable and wait
+			m.disconnected = true // the containers may still run; actions fail with ErrUnavailable and wait
 		}
 	})
 }
 
-// ObjectsChanged tells the worker that a ConfigMap or Secret was created, changed or deleted.
+// ObjectsChanged notifies the worker that a ConfigMap or Secret was created, changed or deleted.
 func (w *Worker) ObjectsChanged() {
 	w.mu.Lock()
 	w.objectsChanged = true
@@ -120,7 +119,7 @@ func (w *Worker) ObjectsChanged() {
 	w.wakeUp()
 }
 
-// ImagesChanged tells the worker that the images that the pod lacks may be there now.
+// ImagesChanged notifies the worker that missing images may be available now.
 func (w *Worker) ImagesChanged() {
 	w.post(func(m *machine, _ time.Time) {
 		for _, i := range m.images {
@@ -146,10 +145,10 @@ func (w *Worker) Status() corev1.PodStatus {
 	return *w.status.DeepCopy()
 }
 
-// Abandon ends the worker and leaves the pod running, for an agent that shuts down. Wait for Done afterwards.
+// Abandon stops the worker and leaves the pod running, for an agent that shuts down. Wait for Done afterwards.
 func (w *Worker) Abandon() { w.cancel() }
 
-// Done returns a channel that is closed when the worker's last goroutine has ended.
+// Done returns a channel that is closed when the worker's last goroutine has exited.
 func (w *Worker) Done() <-chan struct{} { return w.done }
 
 func (w *Worker) post(e event) {
@@ -166,7 +165,7 @@ func (w *Worker) wakeUp() {
 	}
 }
 
-// takeEvents returns the events that have arrived and removes them from the mailbox.
+// takeEvents removes and returns the queued events.
 func (w *Worker) takeEvents() []event {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -179,7 +178,7 @@ func (w *Worker) takeEvents() []event {
 	return mail
 }
 
-// run is the worker's goroutine. It ends when the pod is gone or abandoned and no effect is in progress.
+// run is the worker's goroutine. It returns when the pod is gone or abandoned and no action is in progress.
 func (w *Worker) run(all, starts context.Context, m *machine) {
 	defer close(w.done)
 	defer w.cancel()
@@ -211,7 +210,7 @@ func (w *Worker) run(all, starts context.Context, m *machine) {
 		}
 		select {
 		case <-w.wakeCh:
-		case <-timer.C: // next finds out what is due; if the timer is outdated, that is nothing
+		case <-timer.C: // a stale timer is harmless: nextActions finds nothing due
 		case <-abandoned:
 			abandoned = nil
 		}
