@@ -27,13 +27,13 @@ func (e *redactedError) Unwrap() error { return e.cause }
 
 // redactError replaces values by variable references in an error of the runtime, which quotes the command that it could not start. It
 // resolves the variables again; a caller that has the container's configuration uses redactValues.
-func (f resolver) redactError(c *corev1.Container, err error) error {
+func (r resolver) redactError(c *corev1.Container, err error) error {
 	hasVariable := func(s string) bool { return strings.Contains(s, "$(") }
 	if err == nil || errors.As(err, new(*redactedError)) || errors.As(err, new(*invalidConfigError)) ||
 		!slices.ContainsFunc(slices.Concat(c.Command, c.Args), hasVariable) {
 		return err
 	}
-	env, unknown := f.resolveEnv(c)
+	env, unknown := r.resolveEnv(c)
 	if unknown != nil { // a Secret was deleted after the container was created
 		return &redactedError{"the container cannot be started, and its command cannot be shown: " + unknown.Error(), err}
 	}

@@ -29,58 +29,58 @@ const (
 )
 
 // createContainer creates the files and directories that a container needs on the host, then the container.
-func (w *Worker) createContainer(ctx context.Context, a action) error {
-	c, err := w.prepareContainer(w.newResolver(a.ips), a)
+func (x *executor) createContainer(ctx context.Context, a action) error {
+	c, err := x.prepareContainer(x.newResolver(a.ips), a)
 	if err != nil {
 		return err
 	}
-	if w.cfg.PodLogs != "" {
-		c.LogPath = w.logPath(a.name, a.attempt)
-		if err := w.makeLogDir(a); err != nil {
+	if x.cfg.PodLogs != "" {
+		c.LogPath = x.logPath(a.name, a.attempt)
+		if err := x.makeLogDir(a); err != nil {
 			return err
 		}
 	}
-	if err := w.cfg.Runtime.CreateContainer(ctx, c); err != nil {
+	if err := x.cfg.Runtime.CreateContainer(ctx, c); err != nil {
 		return redactValues(a.container, c, err)
 	}
-	w.linkLog(a)
-	w.expireOldLogs(a)
+	x.linkLog(a)
+	x.expireOldLogs(a)
 	return nil
 }
 
 // prepareContainer creates the files that a container mounts, and returns its configuration without a log path.
-func (w *Worker) prepareContainer(f resolver, a action) (runtime.ContainerConfig, error) {
-	if err := f.writeFiles(w.dir, defaultHostFiles); err != nil {
+func (x *executor) prepareContainer(r resolver, a action) (runtime.ContainerConfig, error) {
+	if err := r.writeFiles(x.dir, defaultHostFiles); err != nil {
 		return runtime.ContainerConfig{}, err
 	}
-	c, err := f.containerConfig(a)
+	c, err := r.containerConfig(a)
 	if err != nil {
 		return c, err
 	}
-	c.Mounts, err = w.containerMounts(f, a, c.Env)
+	c.Mounts, err = x.containerMounts(r, a, c.Env)
 	return c, err
 }
 
 // removeContainer removes an attempt's container and its files. The log is kept for one more attempt, for logs --previous.
-func (w *Worker) removeContainer(ctx context.Context, a action) error {
-	if err := w.cfg.Runtime.RemoveContainer(ctx, a.id); err != nil && !errors.Is(err, runtime.ErrNotFound) {
+func (x *executor) removeContainer(ctx context.Context, a action) error {
+	if err := x.cfg.Runtime.RemoveContainer(ctx, a.id); err != nil && !errors.Is(err, runtime.ErrNotFound) {
 		return err
 	}
-	if err := os.Remove(w.messagePath(a.name, a.attempt)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		w.log.Warn("termination message stays behind", "error", err)
+	if err := os.Remove(x.messagePath(a.name, a.attempt)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		x.log.Warn("termination message stays behind", "error", err)
 	}
-	return removeTree(w.newVolumes(nil).subPaths(a.name, a.attempt))
+	return removeTree(x.newVolumes(nil).subPaths(a.name, a.attempt))
 }
 
 // cleanUp removes the pod's volumes, files and logs.
-func (w *Worker) cleanUp() error {
-	w.filesMu.Lock()
-	w.removed = true
-	w.filesMu.Unlock()
-	if err := removeTree(w.dir); err != nil {
+func (x *executor) cleanUp() error {
+	x.filesMu.Lock()
+	x.removed = true
+	x.filesMu.Unlock()
+	if err := removeTree(x.dir); err != nil {
 		return err
 	}
-	return w.cfg.expirePodLogs(w.podLogDir())
+	return x.cfg.expirePodLogs(x.podLogDir())
 }
 
 // podConfig returns the settings that the pod's containers share.
@@ -133,21 +133,21 @@ func protocol(p corev1.Protocol) string {
 }
 
 // containerConfig translates a container. The caller adds the mounts and the log path.
-func (f resolver) containerConfig(a action) (runtime.ContainerConfig, error) {
+func (r resolver) containerConfig(a action) (runtime.ContainerConfig, error) {
 	spec := a.container
-	env, err := f.resolveEnv(spec)
+	env, err := r.resolveEnv(spec)
 	if err != nil {
 		return runtime.ContainerConfig{}, err
 	}
-	sec, err := securityConfig(f.pod, spec, f.seccompDir)
+	sec, err := securityConfig(r.pod, spec, r.seccompDir)
 	if err != nil {
 		return runtime.ContainerConfig{}, err
 	}
 	return runtime.ContainerConfig{
-		ID: a.id, Pod: podConfig(f.pod, f.host), Name: cmp.Or(a.name, spec.Name), Attempt: a.attempt, Labels: f.containerLabels(a), Image: a.ref.Ref,
+		ID: a.id, Pod: podConfig(r.pod, r.host), Name: cmp.Or(a.name, spec.Name), Attempt: a.attempt, Labels: r.containerLabels(a), Image: a.ref.Ref,
 		Command: expandAll(spec.Command, env), Args: expandAll(spec.Args, env), Env: env.list(), WorkingDir: spec.WorkingDir,
 		TTY: spec.TTY, Stdin: spec.Stdin, Target: a.target,
-		Resources: containerResources(f.pod, spec, f.host.Allocatable), Security: sec,
+		Resources: containerResources(r.pod, spec, r.host.Allocatable), Security: sec,
 	}, nil
 }
 
@@ -159,25 +159,25 @@ func expandAll(list []string, env *environment) []string {
 	return out
 }
 
-func (f resolver) containerLabels(a action) map[string]string {
+func (r resolver) containerLabels(a action) map[string]string {
 	l := map[string]string{
-		LabelPodUID: string(f.pod.UID), LabelPodName: f.pod.Name, LabelPodNamespace: f.pod.Namespace,
+		LabelPodUID: string(r.pod.UID), LabelPodName: r.pod.Name, LabelPodNamespace: r.pod.Namespace,
 		LabelContainer: a.name, LabelAttempt: strconv.Itoa(a.attempt),
 	}
-	for _, owner := range f.pod.OwnerReferences {
+	for _, owner := range r.pod.OwnerReferences {
 		if owner.Kind == "DaemonSet" {
 			l[LabelDaemonSet] = owner.Name
 		}
 	}
-	if revision := f.pod.Labels[appsv1.ControllerRevisionHashLabelKey]; revision != "" {
+	if revision := r.pod.Labels[appsv1.ControllerRevisionHashLabelKey]; revision != "" {
 		l[LabelRevision] = revision
 	}
 	return l
 }
 
 // containerMounts returns the container's volume mounts, followed by the mounts of the files that every container has.
-func (w *Worker) containerMounts(f resolver, a action, env []string) ([]runtime.Mount, error) {
-	v := volumes{f}
+func (x *executor) containerMounts(r resolver, a action, env []string) ([]runtime.Mount, error) {
+	v := volumes{r}
 	var mounts []runtime.Mount
 	for i := range a.container.VolumeMounts {
 		m, err := v.volumeMount(a, i, env)
@@ -186,16 +186,16 @@ func (w *Worker) containerMounts(f resolver, a action, env []string) ([]runtime.
 		}
 		mounts = append(mounts, m)
 	}
-	message, err := w.makeMessageFile(a)
+	message, err := x.makeMessageFile(a)
 	if err != nil {
 		return nil, err
 	}
 	sc := a.container.SecurityContext
 	readOnly := sc != nil && isTrue(sc.ReadOnlyRootFilesystem)
 	for _, file := range []runtime.Mount{
-		{Source: filepath.Join(w.dir, "etc-hosts"), Destination: "/etc/hosts"}, // writable, as a kubelet's is
-		{Source: filepath.Join(w.dir, "resolv.conf"), Destination: "/etc/resolv.conf", ReadOnly: readOnly},
-		{Source: filepath.Join(w.dir, "hostname"), Destination: "/etc/hostname", ReadOnly: readOnly},
+		{Source: filepath.Join(x.dir, "etc-hosts"), Destination: "/etc/hosts"}, // writable, as a kubelet's is
+		{Source: filepath.Join(x.dir, "resolv.conf"), Destination: "/etc/resolv.conf", ReadOnly: readOnly},
+		{Source: filepath.Join(x.dir, "hostname"), Destination: "/etc/hostname", ReadOnly: readOnly},
 		{Source: message, Destination: a.container.TerminationMessagePath},
 	} {
 		own := slices.ContainsFunc(mounts, func(m runtime.Mount) bool { return filepath.Clean(m.Destination) == file.Destination })

@@ -16,8 +16,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-func (w *Worker) pullCredentials() []runtime.Credential {
-	return Credentials(w.cfg.Objects, w.pod.Namespace, w.pod.Spec.ImagePullSecrets, w.reportUnusableSecret)
+func (p *imagePuller) pullCredentials() []runtime.Credential {
+	return Credentials(p.cfg.Objects, p.pod.Namespace, p.pod.Spec.ImagePullSecrets, p.onUnusableSecret)
 }
 
 // Credentials returns the logins in imagePullSecrets. As with the kubelet, a missing or broken secret fails no pull, because the registry may

@@ -2,13 +2,34 @@ package pod
 
 import (
 	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/runtime"
 )
 
 // effectTimeout limits every action except pulls and hooks, because containerd may accept a call and never respond.
 const effectTimeout = 2 * time.Minute
+
+// executor performs the actions of one pod on the runtime and on the pod's files. It is safe for concurrent use.
+type executor struct {
+	cfg *Config
+	pod *corev1.Pod
+	// latest is the pod with its current labels and annotations. Nothing else of the pod changes.
+	latest       atomic.Pointer[corev1.Pod]
+	dir          string // of this pod, under Config.Dir
+	log          *slog.Logger
+	images       *imagePuller
+	oldPodWrites []string // see Begin
+
+	// filesMu keeps status.json from being written after its directory was removed.
+	filesMu sync.Mutex
+	removed bool
+}
 
 // runAction performs an action and posts its result. finished is called on the worker's goroutine, after the machine got the result.
 func (w *Worker) runAction(all, starts context.Context, a action, finished func()) {
@@ -22,7 +43,7 @@ func (w *Worker) runAction(all, starts context.Context, a action, finished func(
 	defer cancel()
 	ctx = bounded
 	began := time.Now()
-	answer, err := w.perform(ctx, a)
+	answer, err := w.exec.perform(ctx, a)
 	log := w.log.With("action", string(a.kind), "reason", a.reason, "took", time.Since(began))
 	if a.name != "" {
 		log = log.With("container", a.name, "attempt", a.attempt)
@@ -53,14 +74,14 @@ func withActionTimeout(ctx context.Context, a action) (context.Context, context.
 }
 
 // perform runs an action. The error is only for the log; the returned event passes it to the machine.
-func (w *Worker) perform(ctx context.Context, a action) (event, error) {
+func (x *executor) perform(ctx context.Context, a action) (event, error) {
 	switch a.kind {
 	case actionEnsureImage:
-		img, err := w.ensureImage(ctx, a)
+		img, err := x.images.ensureImage(ctx, a)
 		return func(m *machine, now time.Time) { m.imageEnsured(a.image, img, err, now) }, err
 	case actionSetUpPod:
-		s, err := w.setUpPod(ctx, a.withoutPorts)
-		omitted := append(w.newResolver(s.IPs).dnsWarnings(defaultHostFiles), missingLimitEvents(w.pod, s.MissingControllers)...)
+		s, err := x.setUpPod(ctx, a.withoutPorts)
+		omitted := append(x.newResolver(s.IPs).dnsWarnings(defaultHostFiles), missingLimitEvents(x.pod, s.MissingControllers)...)
 		return func(m *machine, now time.Time) {
 			m.podSetUp(s.IPs, err, now)
 			if err == nil {
@@ -68,114 +89,114 @@ func (w *Worker) perform(ctx context.Context, a action) (event, error) {
 			}
 		}, err
 	case actionPublishPorts:
-		_, err := w.setUpPod(ctx, false)
+		_, err := x.setUpPod(ctx, false)
 		return func(m *machine, now time.Time) { m.portsPublished(err, now) }, err
 	case actionMountVolumes:
-		err := w.mountVolumes(ctx, a)
+		err := x.mountVolumes(ctx, a)
 		return func(m *machine, now time.Time) { m.volumesMounted(err, now) }, err
 	case actionRemountVolumes:
-		err := w.newVolumes(a.ips).mountAll(ctx)
+		err := x.newVolumes(a.ips).mountAll(ctx)
 		return func(m *machine, now time.Time) { m.volumesRemounted(err, now) }, err
 	case actionRefreshVolumes:
-		err := w.newVolumes(a.ips).refreshAll(ctx)
+		err := x.newVolumes(a.ips).refreshAll(ctx)
 		return func(m *machine, now time.Time) { m.volumesRefreshed(err, now) }, err
 	case actionReadMessage:
-		message := w.terminationMessage(ctx, a)
+		message := x.terminationMessage(ctx, a)
 		return func(m *machine, _ time.Time) { m.messageRead(a.id, message) }, nil
 	case actionUnpublishPorts:
-		err := w.cfg.Runtime.UnpublishPorts(ctx, podConfig(w.pod, w.cfg.Host()))
+		err := x.cfg.Runtime.UnpublishPorts(ctx, podConfig(x.pod, x.cfg.Host()))
 		return func(m *machine, now time.Time) { m.portsUnpublished(err, now) }, err
 	case actionTearDownPod:
-		err := w.cfg.Runtime.TearDownPod(ctx, podConfig(w.pod, w.cfg.Host()))
+		err := x.cfg.Runtime.TearDownPod(ctx, podConfig(x.pod, x.cfg.Host()))
 		return func(m *machine, now time.Time) { m.tornDown(err, now) }, err
 	case actionCleanUp:
-		err := w.cleanUp()
+		err := x.cleanUp()
 		return func(m *machine, now time.Time) { m.cleanedUp(err, now) }, err
 	}
-	return w.performOnContainer(ctx, a)
+	return x.performOnContainer(ctx, a)
 }
 
-func (w *Worker) performOnContainer(ctx context.Context, a action) (event, error) {
+func (x *executor) performOnContainer(ctx context.Context, a action) (event, error) {
 	switch a.kind {
 	case actionCreate:
-		inputs := w.newResolver(a.ips).inputsHash(a.container) // read first, in case they change during create
-		err := w.newResolver(a.ips).redactError(a.container, w.createContainer(ctx, a))
+		inputs := x.newResolver(a.ips).inputsHash(a.container) // read first, in case they change during create
+		err := x.newResolver(a.ips).redactError(a.container, x.createContainer(ctx, a))
 		return func(m *machine, now time.Time) {
 			m.recordInputs(a.id, inputs)
 			m.containerCreated(a.id, err, now)
 		}, err
 	case actionTry:
-		inputs := w.newResolver(a.ips).inputsHash(a.container)
-		err := w.newResolver(a.ips).redactError(a.container, w.createTrial(ctx, a))
+		inputs := x.newResolver(a.ips).inputsHash(a.container)
+		err := x.newResolver(a.ips).redactError(a.container, x.createTrial(ctx, a))
 		return func(m *machine, now time.Time) { m.containerTried(a, inputs, err, now) }, err
 	case actionStart:
-		err := w.newResolver(a.ips).redactError(a.container, w.startContainer(ctx, a))
+		err := x.newResolver(a.ips).redactError(a.container, x.startContainer(ctx, a))
 		return func(m *machine, now time.Time) { m.containerStarted(a.id, err, now) }, err
 	case actionPostStart:
-		err := w.runHook(ctx, *a.container.Lifecycle.PostStart, a.id, a.container, first(a.ips))
+		err := x.runHook(ctx, *a.container.Lifecycle.PostStart, a.id, a.container, first(a.ips))
 		return func(m *machine, now time.Time) { m.postStartRan(a.id, err, now) }, err
 	case actionPreStop:
-		err := w.runHook(ctx, *a.container.Lifecycle.PreStop, a.id, a.container, first(a.ips))
+		err := x.runHook(ctx, *a.container.Lifecycle.PreStop, a.id, a.container, first(a.ips))
 		return func(m *machine, _ time.Time) { m.preStopRan(a.id, err) }, err
 	case actionSignal:
-		err := w.cfg.Runtime.SignalContainer(ctx, a.id, a.signal)
+		err := x.cfg.Runtime.SignalContainer(ctx, a.id, a.signal)
 		return func(m *machine, now time.Time) { m.containerSignalled(a.id, err, now) }, err
 	case actionInspect:
-		s, err := w.cfg.Runtime.ContainerStatus(ctx, a.id)
+		s, err := x.cfg.Runtime.ContainerStatus(ctx, a.id)
 		return func(m *machine, now time.Time) { m.containerInspected(a.id, s, err, now) }, err
 	case actionRemove:
-		err := w.removeContainer(ctx, a)
+		err := x.removeContainer(ctx, a)
 		return func(m *machine, now time.Time) { m.containerRemoved(a.id, err, now) }, err
 	}
 	panic("pod: no effect for action " + string(a.kind))
 }
 
-func (w *Worker) mountVolumes(ctx context.Context, a action) error {
-	if err := w.mountImages(ctx, a.refs); err != nil {
+func (x *executor) mountVolumes(ctx context.Context, a action) error {
+	if err := x.mountImages(ctx, a.refs); err != nil {
 		return err
 	}
 	if a.ahead {
-		return w.newVolumes(a.ips).mountAhead(ctx, w.oldPodWrites)
+		return x.newVolumes(a.ips).mountAhead(ctx, x.oldPodWrites)
 	}
-	return w.newVolumes(a.ips).mountAll(ctx)
+	return x.newVolumes(a.ips).mountAll(ctx)
 }
 
-func (w *Worker) startContainer(ctx context.Context, a action) error {
+func (x *executor) startContainer(ctx context.Context, a action) error {
 	if a.ahead {
-		if err := w.verifyInputs(a); err != nil {
+		if err := x.verifyInputs(a); err != nil {
 			return err
 		}
 	}
-	return w.cfg.Runtime.StartContainer(ctx, a.id)
+	return x.cfg.Runtime.StartContainer(ctx, a.id)
 }
 
-func (w *Worker) ensureImage(ctx context.Context, a action) (runtime.Image, error) {
-	if a.prefetch && w.cfg.Prefetch != nil {
+func (p *imagePuller) ensureImage(ctx context.Context, a action) (runtime.Image, error) {
+	if a.prefetch && p.cfg.Prefetch != nil {
 		select {
-		case w.cfg.Prefetch <- struct{}{}:
-			defer func() { <-w.cfg.Prefetch }()
-		case <-w.expedited:
+		case p.cfg.Prefetch <- struct{}{}:
+			defer func() { <-p.cfg.Prefetch }()
+		case <-p.expedited:
 		case <-ctx.Done():
 			return runtime.Image{}, ctx.Err()
 		}
 	}
-	return w.ensureTagged(ctx, runtime.ImageRequest{
-		Ref: a.image.Ref, Policy: runtime.PullPolicy(a.image.Policy), Credentials: w.pullCredentials(),
-		RegistryOnly: w.cfg.OnlyFromRegistry != nil && w.cfg.OnlyFromRegistry(w.pod),
+	return p.ensureTagged(ctx, runtime.ImageRequest{
+		Ref: a.image.Ref, Policy: runtime.PullPolicy(a.image.Policy), Credentials: p.pullCredentials(),
+		RegistryOnly: p.cfg.OnlyFromRegistry != nil && p.cfg.OnlyFromRegistry(p.pod),
 	})
 }
 
-func (w *Worker) setUpPod(ctx context.Context, withoutPorts bool) (runtime.PodStatus, error) {
-	host := w.cfg.Host()
-	if err := w.newResolver(nil).checkHostname(); err != nil {
+func (x *executor) setUpPod(ctx context.Context, withoutPorts bool) (runtime.PodStatus, error) {
+	host := x.cfg.Host()
+	if err := x.newResolver(nil).checkHostname(); err != nil {
 		return runtime.PodStatus{}, err
 	}
-	config := podConfig(w.pod, host)
+	config := podConfig(x.pod, host)
 	if withoutPorts {
 		config.Ports = nil
 	}
-	s, err := w.cfg.Runtime.SetUpPod(ctx, config)
-	if w.pod.Spec.HostNetwork {
+	s, err := x.cfg.Runtime.SetUpPod(ctx, config)
+	if x.pod.Spec.HostNetwork {
 		s.IPs = host.IPs
 	}
 	return s, err

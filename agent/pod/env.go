@@ -68,21 +68,21 @@ func (e *environment) list() []string {
 
 // resolveEnv resolves envFrom, then env. $(NAME) can refer only to variables that are defined earlier. It returns an error if
 // the container's process cannot receive a variable or an argument unchanged.
-func (f resolver) resolveEnv(c *corev1.Container) (*environment, error) {
+func (r resolver) resolveEnv(c *corev1.Container) (*environment, error) {
 	env := newEnvironment()
 	for _, from := range c.EnvFrom {
-		if err := f.envFrom(env, from); err != nil {
+		if err := r.envFrom(env, from); err != nil {
 			return nil, err
 		}
 	}
 	for i := range c.Env {
 		v := &c.Env[i]
-		value, ok, err := f.envValue(env, c, v)
+		value, ok, err := r.envValue(env, c, v)
 		if err != nil {
 			return nil, err
 		}
 		if ok {
-			env.set(v.Name, value, f.originsOf(env, v)...)
+			env.set(v.Name, value, r.originsOf(env, v)...)
 		}
 	}
 	if err := env.checkValues(c); err != nil {
@@ -91,18 +91,18 @@ func (f resolver) resolveEnv(c *corev1.Container) (*environment, error) {
 	return env, nil
 }
 
-func (f resolver) envFrom(env *environment, from corev1.EnvFromSource) error {
+func (r resolver) envFrom(env *environment, from corev1.EnvFromSource) error {
 	var kind, object string
 	data := map[string]string{}
 	switch {
 	case from.ConfigMapRef != nil:
-		o, err := f.configMap(from.ConfigMapRef.Name, from.ConfigMapRef.Optional)
+		o, err := r.configMap(from.ConfigMapRef.Name, from.ConfigMapRef.Optional)
 		if err != nil {
 			return err
 		}
 		kind, object, data = "ConfigMap", from.ConfigMapRef.Name, o.Data
 	case from.SecretRef != nil:
-		o, err := f.secret(from.SecretRef.Name, from.SecretRef.Optional)
+		o, err := r.secret(from.SecretRef.Name, from.SecretRef.Optional)
 		if err != nil {
 			return err
 		}
@@ -113,61 +113,61 @@ func (f resolver) envFrom(env *environment, from corev1.EnvFromSource) error {
 	}
 	for _, k := range slices.Sorted(maps.Keys(data)) {
 		if name := from.Prefix + k; len(validation.IsRelaxedEnvVarName(name)) == 0 {
-			env.set(name, data[k], f.describeKey(kind, object, k))
+			env.set(name, data[k], r.describeKey(kind, object, k))
 		}
 	}
 	return nil
 }
 
 // envValue returns false if an optional reference has no target: then the variable is not set.
-func (f resolver) envValue(env *environment, c *corev1.Container, v *corev1.EnvVar) (string, bool, error) {
+func (r resolver) envValue(env *environment, c *corev1.Container, v *corev1.EnvVar) (string, bool, error) {
 	from := v.ValueFrom
 	switch {
 	case v.Value != "" || from == nil:
 		return expand(v.Value, env.lookup), true, nil
 	case from.FieldRef != nil:
-		value, err := f.fieldRef(from.FieldRef.FieldPath)
+		value, err := r.fieldRef(from.FieldRef.FieldPath)
 		return value, true, err
 	case from.ResourceFieldRef != nil:
-		value, err := f.resourceField(c, from.ResourceFieldRef)
+		value, err := r.resourceField(c, from.ResourceFieldRef)
 		return value, true, err
 	case from.ConfigMapKeyRef != nil:
-		return f.configMapKey(from.ConfigMapKeyRef)
+		return r.configMapKey(from.ConfigMapKeyRef)
 	case from.SecretKeyRef != nil:
-		return f.secretKey(from.SecretKeyRef)
+		return r.secretKey(from.SecretKeyRef)
 	case from.FileKeyRef != nil:
-		return f.fileKey(from.FileKeyRef)
+		return r.fileKey(from.FileKeyRef)
 	}
 	return "", false, configError("env %s: its valueFrom is not supported", v.Name)
 }
 
-func (f resolver) configMapKey(ref *corev1.ConfigMapKeySelector) (string, bool, error) {
-	o, err := f.configMap(ref.Name, ref.Optional)
+func (r resolver) configMapKey(ref *corev1.ConfigMapKeySelector) (string, bool, error) {
+	o, err := r.configMap(ref.Name, ref.Optional)
 	if err != nil {
 		return "", false, err
 	}
 	value, ok := o.Data[ref.Key]
 	if !ok && !isTrue(ref.Optional) {
-		return "", false, configError("couldn't find key %s in ConfigMap %s/%s", ref.Key, f.pod.Namespace, ref.Name)
+		return "", false, configError("couldn't find key %s in ConfigMap %s/%s", ref.Key, r.pod.Namespace, ref.Name)
 	}
 	return value, ok, nil
 }
 
-func (f resolver) secretKey(ref *corev1.SecretKeySelector) (string, bool, error) {
-	o, err := f.secret(ref.Name, ref.Optional)
+func (r resolver) secretKey(ref *corev1.SecretKeySelector) (string, bool, error) {
+	o, err := r.secret(ref.Name, ref.Optional)
 	if err != nil {
 		return "", false, err
 	}
 	value, ok := o.Data[ref.Key]
 	if !ok && !isTrue(ref.Optional) {
-		return "", false, configError("couldn't find key %s in Secret %s/%s", ref.Key, f.pod.Namespace, ref.Name)
+		return "", false, configError("couldn't find key %s in Secret %s/%s", ref.Key, r.pod.Namespace, ref.Name)
 	}
 	return string(value), ok, nil
 }
 
 // configMap returns a ConfigMap of the pod's namespace. If it does not exist and is optional, the result is empty.
-func (f resolver) configMap(name string, optional *bool) (*corev1.ConfigMap, error) {
-	if o, ok := f.objects.ConfigMap(f.pod.Namespace, name); ok {
+func (r resolver) configMap(name string, optional *bool) (*corev1.ConfigMap, error) {
+	if o, ok := r.objects.ConfigMap(r.pod.Namespace, name); ok {
 		return o, nil
 	}
 	if isTrue(optional) {
@@ -177,8 +177,8 @@ func (f resolver) configMap(name string, optional *bool) (*corev1.ConfigMap, err
 }
 
 // secret returns a Secret of the pod's namespace. If it does not exist and is optional, the result is empty.
-func (f resolver) secret(name string, optional *bool) (*corev1.Secret, error) {
-	if o, ok := f.objects.Secret(f.pod.Namespace, name); ok {
+func (r resolver) secret(name string, optional *bool) (*corev1.Secret, error) {
+	if o, ok := r.objects.Secret(r.pod.Namespace, name); ok {
 		return o, nil
 	}
 	if isTrue(optional) {
@@ -188,22 +188,22 @@ func (f resolver) secret(name string, optional *bool) (*corev1.Secret, error) {
 }
 
 // fieldRef resolves a fieldRef.
-func (f resolver) fieldRef(path string) (string, error) {
+func (r resolver) fieldRef(path string) (string, error) {
 	switch path {
 	case "spec.nodeName":
-		return f.host.NodeName, nil
+		return r.host.NodeName, nil
 	case "spec.serviceAccountName":
-		return f.pod.Spec.ServiceAccountName, nil
+		return r.pod.Spec.ServiceAccountName, nil
 	case "status.hostIP":
-		return first(f.host.IPs), nil
+		return first(r.host.IPs), nil
 	case "status.hostIPs":
-		return strings.Join(f.host.IPs, ","), nil
+		return strings.Join(r.host.IPs, ","), nil
 	case "status.podIP":
-		return first(f.ips), nil
+		return first(r.ips), nil
 	case "status.podIPs":
-		return strings.Join(f.ips, ","), nil
+		return strings.Join(r.ips, ","), nil
 	}
-	value, err := fieldpath.ExtractFieldPathAsString(f.pod, path)
+	value, err := fieldpath.ExtractFieldPathAsString(r.pod, path)
 	if err != nil {
 		return "", configError("fieldRef %s: %w", path, err)
 	}
@@ -212,20 +212,20 @@ func (f resolver) fieldRef(path string) (string, error) {
 
 // resourceField resolves a resourceFieldRef. For a limit that the container does not set it returns the pod's, else the node's
 // allocatable amount.
-func (f resolver) resourceField(c *corev1.Container, ref *corev1.ResourceFieldSelector) (string, error) {
+func (r resolver) resourceField(c *corev1.Container, ref *corev1.ResourceFieldSelector) (string, error) {
 	if ref.ContainerName != "" && ref.ContainerName != c.Name {
-		c = containerNamed(f.pod, ref.ContainerName)
+		c = containerNamed(r.pod, ref.ContainerName)
 	}
 	if c == nil {
 		return "", configError("resourceFieldRef: container %q not found", ref.ContainerName)
 	}
 	limited := c.DeepCopy()
-	if limited.Resources.Limits = limitsOf(f.pod, c); limited.Resources.Limits == nil {
+	if limited.Resources.Limits = limitsOf(r.pod, c); limited.Resources.Limits == nil {
 		limited.Resources.Limits = corev1.ResourceList{}
 	}
 	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory, corev1.ResourceEphemeralStorage} {
 		if q, ok := limited.Resources.Limits[name]; !ok || q.IsZero() {
-			if q, ok := f.host.Allocatable[name]; ok {
+			if q, ok := r.host.Allocatable[name]; ok {
 				limited.Resources.Limits[name] = q
 			}
 		}

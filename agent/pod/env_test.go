@@ -173,7 +173,7 @@ func TestPullSecretsReachTheRuntime(t *testing.T) {
 	b.objects.secrets = map[string]*corev1.Secret{"login": {Data: map[string][]byte{
 		corev1.DockerConfigJsonKey: []byte(`{"auths":{"r.io":{"username":"u","password":"p"}}}`),
 	}}}
-	w := &Worker{cfg: b.cfg, pod: pod, log: b.cfg.Log}
+	w := &imagePuller{cfg: b.cfg, pod: pod, onUnusableSecret: func(string, string) {}}
 	if _, err := w.ensureImage(t.Context(), action{image: imageKey{"r.io/x", corev1.PullAlways}}); err != nil {
 		t.Fatal(err)
 	}

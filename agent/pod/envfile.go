@@ -18,12 +18,12 @@ import (
 const maxEnvFile = 1 << 20
 
 // fileKey resolves a fileKeyRef: an init container has written the file into an emptyDir.
-func (f resolver) fileKey(ref *corev1.FileKeySelector) (string, bool, error) {
-	volume := volumes{f}.byName(ref.VolumeName)
+func (r resolver) fileKey(ref *corev1.FileKeySelector) (string, bool, error) {
+	volume := volumes{r}.byName(ref.VolumeName)
 	if volume == nil {
 		return "", false, configError("volume %q is not in the pod", ref.VolumeName)
 	}
-	text, err := readFileIn(volumes{f}.path(volume), ref.Path)
+	text, err := readFileIn(volumes{r}.path(volume), ref.Path)
 	if errors.Is(err, fs.ErrNotExist) && isTrue(ref.Optional) {
 		return "", false, nil
 	}

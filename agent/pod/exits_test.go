@@ -99,7 +99,7 @@ func TestTerminationMessage(t *testing.T) {
 			}
 		}
 		message := func() string { return b.container("web").LastTerminationState.Terminated.Message }
-		write(b.worker.messagePath("web", 0), "out of cheese")
+		write(b.worker.exec.messagePath("web", 0), "out of cheese")
 		b.fake.Exit(id("web", 0), 1)
 		synctest.Wait()
 		expect(t, "from the file", message(), "out of cheese")

@@ -27,7 +27,7 @@ func (b *bench) expireAfter(d time.Duration) {
 func (b *bench) crashWithLog(attempt int, log string) {
 	b.t.Helper()
 	synctest.Wait()
-	if err := os.WriteFile(b.worker.logPath("web", attempt), []byte(log), 0o600); err != nil {
+	if err := os.WriteFile(b.worker.exec.logPath("web", attempt), []byte(log), 0o600); err != nil {
 		b.t.Fatal(err)
 	}
 	b.fake.Exit(id("web", attempt), 1)
@@ -38,7 +38,7 @@ func (b *bench) crashWithLog(attempt int, log string) {
 
 // shipped returns what a log shipper reads through the link of an attempt.
 func (b *bench) shipped(attempt int) string {
-	text, _ := os.ReadFile(b.worker.logLink("web", attempt)) // missing: nothing
+	text, _ := os.ReadFile(b.worker.exec.logLink("web", attempt)) // missing: nothing
 	return string(text)
 }
 
@@ -61,7 +61,7 @@ func TestLogOfAFirstCrashStaysForShippers(t *testing.T) {
 		b.expireAfter(LogRetention - time.Second)
 		expect(t, "the first log is there after a restart of the agent", strings.HasPrefix(b.shipped(0), "the cause"), true)
 		b.expireAfter(time.Second)
-		expect(t, "logs in the end", names(t, filepath.Dir(b.worker.logPath("web", 0))), "3.log")
+		expect(t, "logs in the end", names(t, filepath.Dir(b.worker.exec.logPath("web", 0))), "3.log")
 		expect(t, "links in the end", len(strings.Fields(names(t, b.cfg.ContainerLogs))), 2)
 	})
 }

@@ -38,17 +38,17 @@ const maxHostname = 64
 
 // writeFiles writes the pod's etc-hosts, hostname and resolv.conf below its directory. Running containers have these files mounted,
 // so they are changed in place, and only if their content differs.
-func (f resolver) writeFiles(dir string, from hostFiles) error {
-	hosts, err := f.hostsFile(from)
+func (r resolver) writeFiles(dir string, from hostFiles) error {
+	hosts, err := r.hostsFile(from)
 	if err != nil {
 		return err
 	}
-	resolvConf, err := f.resolvConf(from)
+	resolvConf, err := r.resolvConf(from)
 	if err != nil {
 		return err
 	}
 	for name, content := range map[string]string{
-		"etc-hosts": hosts, "resolv.conf": resolvConf, "hostname": f.hostname() + "\n",
+		"etc-hosts": hosts, "resolv.conf": resolvConf, "hostname": r.hostname() + "\n",
 	} {
 		path := filepath.Join(dir, name)
 		if hasContent(path, []byte(content)) {
@@ -75,20 +75,20 @@ func hasContent(path string, content []byte) bool {
 }
 
 // hostname returns the hostname that the kernel has inside the pod: the node's with hostNetwork.
-func (f resolver) hostname() string {
-	if f.pod.Spec.HostNetwork {
-		return f.host.Hostname
+func (r resolver) hostname() string {
+	if r.pod.Spec.HostNetwork {
+		return r.host.Hostname
 	}
-	name := podHostname(f.pod)
-	if domain := podDomain(f.pod); domain != "" && isTrue(f.pod.Spec.SetHostnameAsFQDN) {
+	name := podHostname(r.pod)
+	if domain := podDomain(r.pod); domain != "" && isTrue(r.pod.Spec.SetHostnameAsFQDN) {
 		name += "." + domain
 	}
 	return name
 }
 
 // checkHostname returns an error if the hostname is longer than the kernel accepts.
-func (f resolver) checkHostname() error {
-	if name := f.hostname(); len(name) > maxHostname && !f.pod.Spec.HostNetwork {
+func (r resolver) checkHostname() error {
+	if name := r.hostname(); len(name) > maxHostname && !r.pod.Spec.HostNetwork {
 		return fmt.Errorf("failed to construct FQDN from pod hostname and cluster domain, FQDN %s is too long (%d characters is the max, %d characters requested)",
 			name, maxHostname, len(name))
 	}
@@ -119,9 +119,9 @@ func podHostname(pod *corev1.Pod) string {
 }
 
 // hostsFile returns the content of /etc/hosts as the kubelet writes it.
-func (f resolver) hostsFile(from hostFiles) (string, error) {
+func (r resolver) hostsFile(from hostFiles) (string, error) {
 	var out strings.Builder
-	if f.pod.Spec.HostNetwork {
+	if r.pod.Spec.HostNetwork {
 		host, err := os.ReadFile(from.hosts)
 		if err != nil {
 			return "", fmt.Errorf("cannot read the host's hosts file: %w", err)
@@ -130,18 +130,18 @@ func (f resolver) hostsFile(from hostFiles) (string, error) {
 		out.Write(host)
 	} else {
 		out.WriteString(managedHosts + loopbackHosts)
-		names := podHostname(f.pod)
-		if domain := podDomain(f.pod); domain != "" {
+		names := podHostname(r.pod)
+		if domain := podDomain(r.pod); domain != "" {
 			names = names + "." + domain + "\t" + names
 		}
-		for _, ip := range f.ips {
+		for _, ip := range r.ips {
 			fmt.Fprintf(&out, "%s\t%s\n", ip, names)
 		}
 	}
-	if len(f.pod.Spec.HostAliases) > 0 {
+	if len(r.pod.Spec.HostAliases) > 0 {
 		out.WriteString("\n# Entries added by HostAliases.\n")
 	}
-	for _, alias := range f.pod.Spec.HostAliases {
+	for _, alias := range r.pod.Spec.HostAliases {
 		fmt.Fprintf(&out, "%s\t%s\n", alias.IP, strings.Join(alias.Hostnames, "\t"))
 	}
 	return out.String(), nil
@@ -155,27 +155,27 @@ const maxNameservers, maxSearches, maxSearchLine, maxSearchPath = 3, 32, 2048, 2
 
 // resolvConf returns the pod's resolv.conf, following dnsPolicy and dnsConfig. There is no cluster DNS, so ClusterFirst uses the
 // host's DNS, as a kubelet without cluster DNS does.
-func (f resolver) resolvConf(from hostFiles) (string, error) {
-	d, err := f.dnsConfig(from)
+func (r resolver) resolvConf(from hostFiles) (string, error) {
+	d, err := r.dnsConfig(from)
 	d.applyLimits()
 	return d.String(), err
 }
 
-func (f resolver) dnsConfig(from hostFiles) (d dns, err error) {
-	if f.pod.Spec.DNSPolicy != corev1.DNSNone {
+func (r resolver) dnsConfig(from hostFiles) (d dns, err error) {
+	if r.pod.Spec.DNSPolicy != corev1.DNSNone {
 		if d, err = hostDNS(from); err != nil {
 			return dns{}, err
 		}
 	}
-	if extra := f.pod.Spec.DNSConfig; extra != nil {
+	if extra := r.pod.Spec.DNSConfig; extra != nil {
 		d.addConfig(extra)
 	}
 	return d, nil
 }
 
 // dnsWarnings returns the kubelet's events for entries that are left out of the pod's resolv.conf.
-func (f resolver) dnsWarnings(from hostFiles) (list []kubeEvent) {
-	d, err := f.dnsConfig(from)
+func (r resolver) dnsWarnings(from hostFiles) (list []kubeEvent) {
+	d, err := r.dnsConfig(from)
 	if err != nil {
 		return nil // it is reported when the file is written
 	}

@@ -16,16 +16,16 @@ import (
 
 // runHook runs a postStart or preStop hook of a container, as the kubelet does (pkg/kubelet/lifecycle). A command must exit with 0;
 // an HTTP server must respond, with any status. ctx limits its time. ip is the pod's. The error is the text of an event.
-func (w *Worker) runHook(ctx context.Context, handler corev1.LifecycleHandler, id string, container *corev1.Container, ip string) error {
+func (x *executor) runHook(ctx context.Context, handler corev1.LifecycleHandler, id string, container *corev1.Container, ip string) error {
 	var what string
 	var err error
 	switch {
 	case handler.Exec != nil:
 		what = fmt.Sprintf("Exec lifecycle hook (%v)", handler.Exec.Command)
-		err = w.runExecHook(ctx, id, handler.Exec.Command)
+		err = x.runExecHook(ctx, id, handler.Exec.Command)
 	case handler.HTTPGet != nil:
 		what = fmt.Sprintf("HTTP lifecycle hook (%s)", handler.HTTPGet.Path)
-		err = w.runHTTPHook(ctx, handler.HTTPGet, container, w.cfg.reachableAt(ip))
+		err = x.runHTTPHook(ctx, handler.HTTPGet, container, x.cfg.reachableAt(ip))
 	case handler.Sleep != nil:
 		what = fmt.Sprintf("Sleep lifecycle hook (%d)", handler.Sleep.Seconds)
 		if !sleepContext(ctx, time.Duration(handler.Sleep.Seconds)*time.Second) {
@@ -40,9 +40,9 @@ func (w *Worker) runHook(ctx context.Context, handler corev1.LifecycleHandler, i
 	return nil
 }
 
-func (w *Worker) runExecHook(ctx context.Context, id string, command []string) error {
+func (x *executor) runExecHook(ctx context.Context, id string, command []string) error {
 	var output limitedOutput
-	code, err := w.cfg.Runtime.Exec(ctx, id, runtime.ExecConfig{Command: command, Stdout: &output, Stderr: &output})
+	code, err := x.cfg.Runtime.Exec(ctx, id, runtime.ExecConfig{Command: command, Stdout: &output, Stderr: &output})
 	if err == nil && code != 0 {
 		err = fmt.Errorf("command '%s' exited with %d: %s", strings.Join(command, " "), code, output.String())
 	}
@@ -51,7 +51,7 @@ func (w *Worker) runExecHook(ctx context.Context, id string, command []string) e
 
 // runHTTPHook makes a GET request. If a server responds to HTTPS with plain HTTP, the request is repeated without TLS, because hooks of
 // old Kubernetes releases ignored the scheme.
-func (w *Worker) runHTTPHook(ctx context.Context, get *corev1.HTTPGetAction, c *corev1.Container, ip string) error {
+func (x *executor) runHTTPHook(ctx context.Context, get *corev1.HTTPGetAction, c *corev1.Container, ip string) error {
 	request, err := httpRequest(ctx, get, c, ip, hookAgent)
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func (w *Worker) runHTTPHook(ctx context.Context, get *corev1.HTTPGetAction, c *
 	if sendRequest(request) != nil {
 		return err
 	}
-	w.log.Warn("request to HTTPS lifecycle hook got HTTP response, retry with HTTP succeeded", "container", c.Name, "host", request.URL.Host)
+	x.log.Warn("request to HTTPS lifecycle hook got HTTP response, retry with HTTP succeeded", "container", c.Name, "host", request.URL.Host)
 	return nil
 }
 

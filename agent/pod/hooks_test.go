@@ -21,7 +21,7 @@ import (
 
 // hook runs a hook of container web, attempt 0.
 func hook(ctx context.Context, r Runtime, h corev1.LifecycleHandler, ip string) error {
-	w := &Worker{cfg: &Config{Runtime: r}, log: slog.New(slog.DiscardHandler)}
+	w := &executor{cfg: &Config{Runtime: r}, log: slog.New(slog.DiscardHandler)}
 	return w.runHook(ctx, h, id("web", 0), &corev1.Container{Name: "web"}, ip)
 }
 

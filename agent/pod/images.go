@@ -47,14 +47,14 @@ func (m *machine) volumeImageRefs() map[imageKey]string {
 }
 
 // mountImages mounts the volumes that are images.
-func (w *Worker) mountImages(ctx context.Context, refs map[imageKey]string) error {
-	for i := range w.pod.Spec.Volumes {
-		volume := &w.pod.Spec.Volumes[i]
+func (x *executor) mountImages(ctx context.Context, refs map[imageKey]string) error {
+	for i := range x.pod.Spec.Volumes {
+		volume := &x.pod.Spec.Volumes[i]
 		if volume.Image == nil {
 			continue
 		}
 		ref := refs[imageKey{volume.Image.Reference, volume.Image.PullPolicy}]
-		if err := w.cfg.Runtime.MountImage(ctx, string(w.pod.UID), ref, w.newVolumes(nil).path(volume)); err != nil {
+		if err := x.cfg.Runtime.MountImage(ctx, string(x.pod.UID), ref, x.newVolumes(nil).path(volume)); err != nil {
 			return fmt.Errorf("MountVolume.SetUp failed for volume %q: %w", volume.Name, err)
 		}
 	}

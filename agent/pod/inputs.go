@@ -24,25 +24,25 @@ var errOutdated = errors.New("its inputs have changed since it was created")
 
 // verifyInputs updates the pod's /etc files for a container that was created ahead. It returns errOutdated if the container must be
 // recreated.
-func (w *Worker) verifyInputs(a action) error {
-	f := w.newResolver(a.ips)
-	if err := f.writeFiles(w.dir, defaultHostFiles); err != nil {
+func (x *executor) verifyInputs(a action) error {
+	r := x.newResolver(a.ips)
+	if err := r.writeFiles(x.dir, defaultHostFiles); err != nil {
 		return fmt.Errorf("%w: %w", errOutdated, err) // the next creation reports it
 	}
-	if now := f.inputsHash(a.container); now == "" || now != a.inputs {
+	if now := r.inputsHash(a.container); now == "" || now != a.inputs {
 		return errOutdated
 	}
 	return nil
 }
 
 // outdatedContainers returns the containers of a warm pod that were created or tried with inputs that have changed since.
-func (w *Worker) outdatedContainers(m *machine) []*container {
+func (x *executor) outdatedContainers(m *machine) []*container {
 	if m.stage != StagePrepared {
 		return nil // as with the kubelet, running containers keep the old content until their next attempt
 	}
 	var list []*container
 	for _, c := range m.containers {
-		if (c.state == created || c.trialPassed) && c.inputs != w.newResolver(m.ips).inputsHash(c.spec) {
+		if (c.state == created || c.trialPassed) && c.inputs != x.newResolver(m.ips).inputsHash(c.spec) {
 			list = append(list, c)
 		}
 	}
@@ -51,22 +51,22 @@ func (w *Worker) outdatedContainers(m *machine) []*container {
 
 // inputsHash returns a hash of everything outside the pod's spec that is fixed when a container is created, except for hostPath volumes
 // (see mountsLate). It returns "" if something is missing.
-func (f resolver) inputsHash(c *corev1.Container) string {
-	env, err := f.resolveEnv(c)
+func (r resolver) inputsHash(c *corev1.Container) string {
+	env, err := r.resolveEnv(c)
 	if err != nil {
 		return ""
 	}
-	sec, err := securityConfig(f.pod, c, f.seccompDir)
+	sec, err := securityConfig(r.pod, c, r.seccompDir)
 	if err != nil {
 		return ""
 	}
 	sum := sha256.New()
-	_, _ = fmt.Fprintf(sum, "%q %q", env.list(), f.hostname())
-	err = errors.Join(json.NewEncoder(sum).Encode(sec), volumes{f}.describeSubPaths(sum, c))
+	_, _ = fmt.Fprintf(sum, "%q %q", env.list(), r.hostname())
+	err = errors.Join(json.NewEncoder(sum).Encode(sec), volumes{r}.describeSubPaths(sum, c))
 	if sec.Privileged {
 		err = errors.Join(err, describeDevices(sum, "/dev"))
 	}
-	if shm := (unix.Stat_t{}); f.pod.Spec.HostIPC && unix.Stat("/dev/shm", &shm) == nil {
+	if shm := (unix.Stat_t{}); r.pod.Spec.HostIPC && unix.Stat("/dev/shm", &shm) == nil {
 		_, _ = fmt.Fprintln(sum, shm.Dev, shm.Ino)
 	}
 	if err != nil {

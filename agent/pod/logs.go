@@ -28,65 +28,65 @@ func podLogDir(podLogs string, pod *corev1.Pod) string {
 	return filepath.Join(podLogs, fmt.Sprintf("%s_%s_%s", pod.Namespace, pod.Name, pod.UID))
 }
 
-func (w *Worker) podLogDir() string { return podLogDir(w.cfg.PodLogs, w.pod) }
+func (x *executor) podLogDir() string { return podLogDir(x.cfg.PodLogs, x.pod) }
 
 // LogPath returns the file to which picket-logger writes the log of one attempt of a container. podLogs is Config.PodLogs.
 func LogPath(podLogs string, pod *corev1.Pod, container string, attempt int) string {
 	return filepath.Join(podLogDir(podLogs, pod), container, strconv.Itoa(attempt)+".log")
 }
 
-func (w *Worker) logPath(container string, attempt int) string {
-	return LogPath(w.cfg.PodLogs, w.pod, container, attempt)
+func (x *executor) logPath(container string, attempt int) string {
+	return LogPath(x.cfg.PodLogs, x.pod, container, attempt)
 }
 
 // logLink returns the path of the link in /var/log/containers to an attempt's log. Log shippers parse its name.
-func (w *Worker) logLink(container string, attempt int) string {
-	name := fmt.Sprintf("%s_%s_%s", w.pod.Name, w.pod.Namespace, container)
-	suffix := "-" + containerID(w.pod, container, attempt) + ".log"
+func (x *executor) logLink(container string, attempt int) string {
+	name := fmt.Sprintf("%s_%s_%s", x.pod.Name, x.pod.Namespace, container)
+	suffix := "-" + containerID(x.pod, container, attempt) + ".log"
 	if most := 255 - len(suffix); len(name) > most {
 		name = name[:most]
 	}
-	return filepath.Join(w.cfg.ContainerLogs, name+suffix)
+	return filepath.Join(x.cfg.ContainerLogs, name+suffix)
 }
 
 // makeLogDir creates the directory of an attempt's log.
-func (w *Worker) makeLogDir(a action) error {
-	w.cfg.ExpiringLogs.reclaimPath(logSet{filepath.Base(w.podLogDir()), a.name, a.attempt})
-	if err := os.MkdirAll(filepath.Join(w.podLogDir(), a.name), 0o755); err != nil {
+func (x *executor) makeLogDir(a action) error {
+	x.cfg.ExpiringLogs.reclaimPath(logSet{filepath.Base(x.podLogDir()), a.name, a.attempt})
+	if err := os.MkdirAll(filepath.Join(x.podLogDir(), a.name), 0o755); err != nil {
 		return fmt.Errorf("cannot make the container's log directory: %w", err)
 	}
 	return nil
 }
 
 // linkLog links the attempt's log. If that fails, log shippers do not see the log, but the container runs.
-func (w *Worker) linkLog(a action) {
-	if w.cfg.ContainerLogs == "" || w.cfg.PodLogs == "" {
+func (x *executor) linkLog(a action) {
+	if x.cfg.ContainerLogs == "" || x.cfg.PodLogs == "" {
 		return
 	}
-	link := w.logLink(a.name, a.attempt)
-	err := os.MkdirAll(w.cfg.ContainerLogs, 0o755)
+	link := x.logLink(a.name, a.attempt)
+	err := os.MkdirAll(x.cfg.ContainerLogs, 0o755)
 	if err == nil {
-		err = os.Symlink(w.logPath(a.name, a.attempt), link)
+		err = os.Symlink(x.logPath(a.name, a.attempt), link)
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
-		w.log.Warn("container's log is not linked", "container", a.name, "error", err)
+		x.log.Warn("container's log is not linked", "container", a.name, "error", err)
 	}
 }
 
 // expireOldLogs is called when an attempt has been created. The API serves its log and the previous attempt's; older logs expire.
-func (w *Worker) expireOldLogs(a action) {
-	if w.cfg.PodLogs == "" || a.attempt < 2 {
+func (x *executor) expireOldLogs(a action) {
+	if x.cfg.PodLogs == "" || a.attempt < 2 {
 		return
 	}
-	pod := filepath.Base(w.podLogDir())
-	attempts := append(w.cfg.logDirs().listAttempts(pod, a.name), a.attempt-2) // that one may have only a link
+	pod := filepath.Base(x.podLogDir())
+	attempts := append(x.cfg.logDirs().listAttempts(pod, a.name), a.attempt-2) // that one may have only a link
 	slices.Sort(attempts)
 	for _, attempt := range slices.Compact(attempts) {
 		if attempt > a.attempt-2 {
 			break
 		}
-		if err := w.cfg.expireLogs(logSet{pod, a.name, attempt}); err != nil {
-			w.log.Warn("old log stays behind", "container", a.name, "error", err)
+		if err := x.cfg.expireLogs(logSet{pod, a.name, attempt}); err != nil {
+			x.log.Warn("old log stays behind", "container", a.name, "error", err)
 		}
 	}
 }
@@ -124,17 +124,17 @@ func (c *Config) RemoveLeftovers(uid string) error {
 }
 
 // messagePath returns the file on the host that is mounted at terminationMessagePath. Each attempt has its own.
-func (w *Worker) messagePath(container string, attempt int) string {
-	return filepath.Join(w.dir, "containers", container, strconv.Itoa(attempt))
+func (x *executor) messagePath(container string, attempt int) string {
+	return filepath.Join(x.dir, "containers", container, strconv.Itoa(attempt))
 }
 
 // makeMessageFile creates the termination message's file, writable for every user. It returns "" if the container has no
 // terminationMessagePath.
-func (w *Worker) makeMessageFile(a action) (string, error) {
+func (x *executor) makeMessageFile(a action) (string, error) {
 	if a.container.TerminationMessagePath == "" {
 		return "", nil
 	}
-	path := w.messagePath(a.name, a.attempt)
+	path := x.messagePath(a.name, a.attempt)
 	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
 		return "", fmt.Errorf("cannot make the termination message's directory: %w", err)
 	}
@@ -149,23 +149,23 @@ func (w *Worker) makeMessageFile(a action) (string, error) {
 
 // messageRead returns the content of the attempt's message file. If that is empty and the policy is FallbackToLogsOnError, it
 // returns the end of the log of a failed attempt.
-func (w *Worker) terminationMessage(ctx context.Context, a action) string {
-	message := readTail(w.dir, w.messagePath(a.name, a.attempt), messageBytes)
+func (x *executor) terminationMessage(ctx context.Context, a action) string {
+	message := readTail(x.dir, x.messagePath(a.name, a.attempt), messageBytes)
 	fallback := a.container.TerminationMessagePolicy == corev1.TerminationMessageFallbackToLogsOnError
-	if message != "" || !fallback || a.code == 0 || w.cfg.PodLogs == "" {
+	if message != "" || !fallback || a.code == 0 || x.cfg.PodLogs == "" {
 		return message
 	}
-	if w.cfg.FlushLog != nil {
-		if err := w.cfg.FlushLog(ctx, a.id); err != nil && ctx.Err() == nil {
-			w.log.Warn("termination message may lack the last line of the log", "container", a.name, "error", err)
+	if x.cfg.FlushLog != nil {
+		if err := x.cfg.FlushLog(ctx, a.id); err != nil && ctx.Err() == nil {
+			x.log.Warn("termination message may lack the last line of the log", "container", a.name, "error", err)
 		}
 	}
-	return w.logTail(a)
+	return x.logTail(a)
 }
 
 // logTail returns the last lines of the attempt's log.
-func (w *Worker) logTail(a action) string {
-	lines := strings.SplitAfter(readTail(w.cfg.PodLogs, w.logPath(a.name, a.attempt), 16*messageLogBytes), "\n")
+func (x *executor) logTail(a action) string {
+	lines := strings.SplitAfter(readTail(x.cfg.PodLogs, x.logPath(a.name, a.attempt), 16*messageLogBytes), "\n")
 	var text strings.Builder
 	for _, line := range lines[max(0, len(lines)-messageLogLines-1):] {
 		text.WriteString(criContent(line))

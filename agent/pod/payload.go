@@ -9,18 +9,18 @@ import (
 )
 
 // payloadOf returns the content of a volume that is made of API objects. It returns false for other volumes.
-func (f resolver) payloadOf(v *corev1.Volume) (payload, bool, error) {
+func (r resolver) payloadOf(v *corev1.Volume) (payload, bool, error) {
 	p := payload{}
 	var err error
 	switch {
 	case v.ConfigMap != nil:
-		err = f.addConfigMap(p, v.ConfigMap.Name, v.ConfigMap.Items, v.ConfigMap.Optional, fileDefaults{v.ConfigMap.DefaultMode, v.ConfigMap.DefaultUser})
+		err = r.addConfigMap(p, v.ConfigMap.Name, v.ConfigMap.Items, v.ConfigMap.Optional, fileDefaults{v.ConfigMap.DefaultMode, v.ConfigMap.DefaultUser})
 	case v.Secret != nil:
-		err = f.addSecret(p, v.Secret.SecretName, v.Secret.Items, v.Secret.Optional, fileDefaults{v.Secret.DefaultMode, v.Secret.DefaultUser})
+		err = r.addSecret(p, v.Secret.SecretName, v.Secret.Items, v.Secret.Optional, fileDefaults{v.Secret.DefaultMode, v.Secret.DefaultUser})
 	case v.DownwardAPI != nil:
-		err = f.addDownward(p, v.DownwardAPI.Items, fileDefaults{v.DownwardAPI.DefaultMode, v.DownwardAPI.DefaultUser})
+		err = r.addDownward(p, v.DownwardAPI.Items, fileDefaults{v.DownwardAPI.DefaultMode, v.DownwardAPI.DefaultUser})
 	case v.Projected != nil:
-		err = f.addProjected(p, v.Projected)
+		err = r.addProjected(p, v.Projected)
 	default:
 		return nil, false, nil
 	}
@@ -33,17 +33,17 @@ func isPayload(v *corev1.Volume) bool {
 }
 
 // addProjected adds the sources of a projected volume. It skips serviceAccountToken, clusterTrustBundle and podCertificate.
-func (f resolver) addProjected(p payload, s *corev1.ProjectedVolumeSource) error {
+func (r resolver) addProjected(p payload, s *corev1.ProjectedVolumeSource) error {
 	defaults := fileDefaults{s.DefaultMode, s.DefaultUser}
 	for _, source := range s.Sources {
 		var err error
 		switch {
 		case source.ConfigMap != nil:
-			err = f.addConfigMap(p, source.ConfigMap.Name, source.ConfigMap.Items, source.ConfigMap.Optional, defaults)
+			err = r.addConfigMap(p, source.ConfigMap.Name, source.ConfigMap.Items, source.ConfigMap.Optional, defaults)
 		case source.Secret != nil:
-			err = f.addSecret(p, source.Secret.Name, source.Secret.Items, source.Secret.Optional, defaults)
+			err = r.addSecret(p, source.Secret.Name, source.Secret.Items, source.Secret.Optional, defaults)
 		case source.DownwardAPI != nil:
-			err = f.addDownward(p, source.DownwardAPI.Items, defaults)
+			err = r.addDownward(p, source.DownwardAPI.Items, defaults)
 		}
 		if err != nil {
 			return err
@@ -52,8 +52,8 @@ func (f resolver) addProjected(p payload, s *corev1.ProjectedVolumeSource) error
 	return nil
 }
 
-func (f resolver) addConfigMap(p payload, name string, items []corev1.KeyToPath, optional *bool, defaults fileDefaults) error {
-	o, err := f.configMap(name, optional)
+func (r resolver) addConfigMap(p payload, name string, items []corev1.KeyToPath, optional *bool, defaults fileDefaults) error {
+	o, err := r.configMap(name, optional)
 	if err != nil {
 		return err
 	}
@@ -67,8 +67,8 @@ func (f resolver) addConfigMap(p payload, name string, items []corev1.KeyToPath,
 	return addItems(p, "configmap", name, data, items, isTrue(optional), defaults)
 }
 
-func (f resolver) addSecret(p payload, name string, items []corev1.KeyToPath, optional *bool, defaults fileDefaults) error {
-	o, err := f.secret(name, optional)
+func (r resolver) addSecret(p payload, name string, items []corev1.KeyToPath, optional *bool, defaults fileDefaults) error {
+	o, err := r.secret(name, optional)
 	if err != nil {
 		return err
 	}
@@ -96,15 +96,15 @@ func addItems(p payload, kind, name string, data map[string][]byte, items []core
 	return nil
 }
 
-func (f resolver) addDownward(p payload, items []corev1.DownwardAPIVolumeFile, defaults fileDefaults) error {
+func (r resolver) addDownward(p payload, items []corev1.DownwardAPIVolumeFile, defaults fileDefaults) error {
 	for _, item := range items {
 		var value string
 		var err error
 		switch {
 		case item.FieldRef != nil:
-			value, err = f.fieldRef(item.FieldRef.FieldPath)
+			value, err = r.fieldRef(item.FieldRef.FieldPath)
 		case item.ResourceFieldRef != nil:
-			value, err = f.resourceField(containerNamed(f.pod, item.ResourceFieldRef.ContainerName), item.ResourceFieldRef)
+			value, err = r.resourceField(containerNamed(r.pod, item.ResourceFieldRef.ContainerName), item.ResourceFieldRef)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", item.Path, err)

@@ -153,7 +153,7 @@ func TestLabelsOfARunningPod(t *testing.T) {
 		synctest.Wait()
 		b.worker.Label(map[string]string{"team": "a"}, nil)
 		synctest.Wait()
-		expect(t, "the volume", content(t, filepath.Join(b.worker.dir, "volumes", "about", "team")), "a")
+		expect(t, "the volume", content(t, filepath.Join(b.worker.exec.dir, "volumes", "about", "team")), "a")
 		b.fake.Exit(id("web", 0), 1)
 		time.Sleep(time.Minute)
 		if env := b.fake.Config(id("web", 1)).Env; !slices.Contains(env, "TEAM=a") {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -24,59 +25,71 @@ type TagLookups interface {
 	AllowsLocalCopy(pod *corev1.Pod, ref string) bool
 }
 
+// imagePuller makes the images of one pod present. It is safe for concurrent use.
+type imagePuller struct {
+	cfg              *Config
+	pod              *corev1.Pod
+	startedAt        time.Time   // tagLookupTimeout counts from it
+	isWarm           func() bool // whether the pod may not run yet
+	onUnusableSecret func(secret, why string)
+
+	expedited    chan struct{} // closed by expeditePulls
+	expediteOnce sync.Once
+}
+
 // ensureTagged ensures the image with the fleet's digest for the reference or, without a digest, the image that the pull policy selects.
-func (w *Worker) ensureTagged(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
-	if w.cfg.Tags == nil || r.Policy == runtime.PullNever {
-		return w.cfg.Runtime.EnsureImage(ctx, r)
+func (p *imagePuller) ensureTagged(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
+	if p.cfg.Tags == nil || r.Policy == runtime.PullNever {
+		return p.cfg.Runtime.EnsureImage(ctx, r)
 	}
-	digest, known := w.cfg.Tags.Digest(w.pod, r.Ref)
+	digest, known := p.cfg.Tags.Digest(p.pod, r.Ref)
 	if !known {
-		if i, err := w.localCopy(ctx, r); err == nil && i.Imported || err != nil && !errors.Is(err, runtime.ErrImageNeverPull) {
+		if i, err := p.localCopy(ctx, r); err == nil && i.Imported || err != nil && !errors.Is(err, runtime.ErrImageNeverPull) {
 			return i, err // an image imported on this host takes precedence over the fleet's digest
 		}
-		ctx, cancel := context.WithDeadline(ctx, w.startedAt.Add(tagLookupTimeout))
-		digest = w.cfg.Tags.Await(ctx, w.pod, r.Ref)
+		ctx, cancel := context.WithDeadline(ctx, p.startedAt.Add(tagLookupTimeout))
+		digest = p.cfg.Tags.Await(ctx, p.pod, r.Ref)
 		cancel()
 	}
 	if digest == "" {
-		i, err := w.ensureByPolicy(ctx, r)
-		if digest, _ = w.cfg.Tags.Digest(w.pod, r.Ref); digest == "" || digest == i.Digest { // a door may have resolved the tag meanwhile
+		i, err := p.ensureByPolicy(ctx, r)
+		if digest, _ = p.cfg.Tags.Digest(p.pod, r.Ref); digest == "" || digest == i.Digest { // a door may have resolved the tag meanwhile
 			return i, err
 		}
 	}
 	r.Digest = digest
-	i, err := w.cfg.Runtime.EnsureImage(ctx, r)
-	if owner := metav1.GetControllerOf(w.pod); errors.Is(err, runtime.ErrImageGone) && owner != nil {
-		err = fmt.Errorf("%w; `kubectl rollout restart -n %s daemonset/%s` takes what %s means now", err, w.pod.Namespace, owner.Name, r.Ref)
+	i, err := p.cfg.Runtime.EnsureImage(ctx, r)
+	if owner := metav1.GetControllerOf(p.pod); errors.Is(err, runtime.ErrImageGone) && owner != nil {
+		err = fmt.Errorf("%w; `kubectl rollout restart -n %s daemonset/%s` takes what %s means now", err, p.pod.Namespace, owner.Name, r.Ref)
 	}
 	return i, err
 }
 
 // localCopy returns the image that this host has under the reference.
-func (w *Worker) localCopy(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
+func (p *imagePuller) localCopy(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
 	r.Policy = runtime.PullNever
-	return w.cfg.Runtime.EnsureImage(ctx, r)
+	return p.cfg.Runtime.EnsureImage(ctx, r)
 }
 
 // ensureByPolicy ensures the image of a reference for which the fleet has no digest. A pod that replaces a running pod never falls back to
 // a local copy when the registry is unreachable: the update would report success with an outdated image.
-func (w *Worker) ensureByPolicy(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
-	lookups, _ := w.cfg.Tags.(TagLookups)
+func (p *imagePuller) ensureByPolicy(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
+	lookups, _ := p.cfg.Tags.(TagLookups)
 	if lookups != nil {
-		if throttled := lookups.Throttled(w.pod, r.Ref); throttled != nil {
-			if i, err := w.localCopy(ctx, r); err == nil && (i.Imported || r.Policy != runtime.PullAlways) {
+		if throttled := lookups.Throttled(p.pod, r.Ref); throttled != nil {
+			if i, err := p.localCopy(ctx, r); err == nil && (i.Imported || r.Policy != runtime.PullAlways) {
 				return i, nil
 			}
 			return runtime.Image{}, throttled
 		}
 	}
-	i, err := w.cfg.Runtime.EnsureImage(ctx, r)
-	replaces := w.Status().Phase == "" // a pod has no status before it may run
+	i, err := p.cfg.Runtime.EnsureImage(ctx, r)
+	replaces := p.isWarm()
 	switch {
 	case err != nil:
 	case i.Warning == "":
-		w.reportDigest(r.Ref, i)
-	case !strings.Contains(r.Ref, "@") && (replaces || lookups != nil && !lookups.AllowsLocalCopy(w.pod, r.Ref)):
+		p.reportDigest(r.Ref, i)
+	case !strings.Contains(r.Ref, "@") && (replaces || lookups != nil && !lookups.AllowsLocalCopy(p.pod, r.Ref)):
 		cause, _, _ := strings.Cut(i.Warning, "; the image that is present")
 		return runtime.Image{}, fmt.Errorf("%s; this host's copy is not used, because it may be outdated and imagePullPolicy is Always", cause)
 	}
@@ -84,8 +97,8 @@ func (w *Worker) ensureByPolicy(ctx context.Context, r runtime.ImageRequest) (ru
 }
 
 // reportDigest reports the digest that this host has resolved to the fleet, unless the image was imported from imagesDir.
-func (w *Worker) reportDigest(ref string, i runtime.Image) {
+func (p *imagePuller) reportDigest(ref string, i runtime.Image) {
 	if !i.Imported {
-		w.cfg.Tags.Found(w.pod, ref, i.Digest)
+		p.cfg.Tags.Found(p.pod, ref, i.Digest)
 	}
 }

@@ -77,19 +77,19 @@ func (m *machine) containerTried(a action, inputs string, err error, now time.Ti
 
 // createTrial creates a trial container without the late mounts. If its process cannot be created, the command may be in one of these
 // mounts, so it retries with read-only copies of them. It returns nil if the trial is inconclusive.
-func (w *Worker) createTrial(ctx context.Context, a action) error {
-	f, spec := w.newResolver(a.ips), *a.container
+func (x *executor) createTrial(ctx context.Context, a action) error {
+	r, spec := x.newResolver(a.ips), *a.container
 	var late []corev1.VolumeMount
 	spec.TTY, spec.Stdin, spec.VolumeMounts = false, false, nil
 	for _, vm := range a.container.VolumeMounts {
-		if mountsLate(f.pod, spec.Name, vm) {
+		if mountsLate(r.pod, spec.Name, vm) {
 			late = append(late, vm)
 		} else {
 			spec.VolumeMounts = append(spec.VolumeMounts, vm)
 		}
 	}
 	a.container = &spec
-	c, err := w.prepareContainer(f, a)
+	c, err := x.prepareContainer(r, a)
 	if err != nil {
 		return err
 	}
@@ -98,15 +98,15 @@ func (w *Worker) createTrial(ctx context.Context, a action) error {
 			return err
 		}
 	}
-	if err := w.cfg.Runtime.CreateContainer(ctx, c); !errors.Is(err, runtime.ErrStart) {
+	if err := x.cfg.Runtime.CreateContainer(ctx, c); !errors.Is(err, runtime.ErrStart) {
 		return redactValues(a.container, c, err)
 	}
-	copies, ok := volumes{f}.readOnlyCopies(late)
+	copies, ok := volumes{r}.readOnlyCopies(late)
 	if !ok {
 		return nil
 	}
 	c.Mounts = append(c.Mounts, copies...)
-	err = w.cfg.Runtime.CreateContainer(ctx, c)
+	err = x.cfg.Runtime.CreateContainer(ctx, c)
 	if err != nil && strings.Contains(err.Error(), syscall.EROFS.Error()) {
 		return nil // runc has to create a mount point or the working directory in one of the copies
 	}

@@ -67,20 +67,20 @@ func (e *environment) originsIn(s string) (origins []string) {
 }
 
 // originsOf returns the keys of Secrets, ConfigMaps and env files that a variable gets its value from.
-func (f resolver) originsOf(env *environment, v *corev1.EnvVar) []string {
+func (r resolver) originsOf(env *environment, v *corev1.EnvVar) []string {
 	switch from := v.ValueFrom; {
 	case v.Value != "" || from == nil:
 		return env.originsIn(v.Value)
 	case from.SecretKeyRef != nil:
-		return []string{f.describeKey("Secret", from.SecretKeyRef.Name, from.SecretKeyRef.Key)}
+		return []string{r.describeKey("Secret", from.SecretKeyRef.Name, from.SecretKeyRef.Key)}
 	case from.ConfigMapKeyRef != nil:
-		return []string{f.describeKey("ConfigMap", from.ConfigMapKeyRef.Name, from.ConfigMapKeyRef.Key)}
+		return []string{r.describeKey("ConfigMap", from.ConfigMapKeyRef.Name, from.ConfigMapKeyRef.Key)}
 	case from.FileKeyRef != nil:
 		return []string{fmt.Sprintf("key %s of env file %s in volume %s", from.FileKeyRef.Key, from.FileKeyRef.Path, from.FileKeyRef.VolumeName)}
 	}
 	return nil
 }
 
-func (f resolver) describeKey(kind, object, key string) string {
-	return fmt.Sprintf("key %s of %s %s/%s", key, kind, f.pod.Namespace, object)
+func (r resolver) describeKey(kind, object, key string) string {
+	return fmt.Sprintf("key %s of %s %s/%s", key, kind, r.pod.Namespace, object)
 }

@@ -17,10 +17,10 @@ import (
 // restarted agent runs it again while containers run, and it changes only what differs.
 type volumes struct{ resolver }
 
-func (w *Worker) newVolumes(ips []string) volumes { return volumes{w.newResolver(ips)} }
+func (x *executor) newVolumes(ips []string) volumes { return volumes{x.newResolver(ips)} }
 
-func (w *Worker) newResolver(ips []string) resolver {
-	return resolver{pod: w.latest.Load(), dir: w.dir, host: w.cfg.Host(), ips: ips, objects: w.cfg.Objects, seccompDir: w.cfg.SeccompDir}
+func (x *executor) newResolver(ips []string) resolver {
+	return resolver{pod: x.latest.Load(), dir: x.dir, host: x.cfg.Host(), ips: ips, objects: x.cfg.Objects, seccompDir: x.cfg.SeccompDir}
 }
 
 // path returns a volume's path on the host.

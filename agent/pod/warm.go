@@ -31,7 +31,7 @@ func (w *Worker) Prepare() {
 			m.stage = StagePrepared
 		}
 	})
-	w.expeditePulls()
+	w.exec.images.expeditePulls()
 }
 
 // Release lets a warm pod run after the pod that it replaces has stopped. Missing parts are created at once, as for any new pod.
@@ -42,11 +42,11 @@ func (w *Worker) Release() {
 		}
 		m.podReleased(now)
 	})
-	w.expeditePulls()
+	w.exec.images.expeditePulls()
 }
 
 // expeditePulls lets image pulls start without waiting for Config.Prefetch.
-func (w *Worker) expeditePulls() { w.expediteOnce.Do(func() { close(w.expedited) }) }
+func (p *imagePuller) expeditePulls() { p.expediteOnce.Do(func() { close(p.expedited) }) }
 
 // podReleased handles Release.
 func (m *machine) podReleased(now time.Time) {

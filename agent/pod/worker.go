@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"reflect"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -20,16 +19,10 @@ import (
 // Worker runs one pod. Only its goroutine accesses the machine; other goroutines post events to it and read snapshots. Each action runs on
 // its own goroutine, so that no event, such as a stop, waits for a slow pull.
 type Worker struct {
-	cfg *Config
-	pod *corev1.Pod
-	// latest is the pod with its current labels and annotations. Nothing else of the pod changes.
-	latest atomic.Pointer[corev1.Pod]
-
-	dir       string // of this pod, under Config.Dir
-	log       *slog.Logger
-	startedAt time.Time
-
-	oldPodWrites []string // see Begin
+	cfg  *Config
+	pod  *corev1.Pod
+	log  *slog.Logger
+	exec *executor
 
 	mu             sync.Mutex
 	events         []event
@@ -41,13 +34,6 @@ type Worker struct {
 
 	cancel       context.CancelFunc // cancels all actions, see Abandon
 	cancelStarts context.CancelFunc // cancels the actions that are useless once the pod stops
-
-	expedited    chan struct{} // closed when the images are needed now: pulls do not wait for Config.Prefetch any more
-	expediteOnce sync.Once
-
-	// filesMu keeps status.json from being written after its directory was removed.
-	filesMu sync.Mutex
-	removed bool
 }
 
 // event applies an input to the machine. It is called on the worker's goroutine.
@@ -58,15 +44,19 @@ type event func(m *machine, now time.Time)
 func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 	now := time.Now()
 	w := &Worker{
-		cfg: cfg, pod: pod.DeepCopy(), dir: filepath.Join(cfg.Dir, string(pod.UID)),
-		log: cfg.Log.With("pod", pod.Namespace+"/"+pod.Name), startedAt: now, oldPodWrites: begin.OldPodWrites,
-		wakeCh: make(chan struct{}, 1), done: make(chan struct{}), expedited: make(chan struct{}),
+		cfg: cfg, pod: pod.DeepCopy(), log: cfg.Log.With("pod", pod.Namespace+"/"+pod.Name),
+		wakeCh: make(chan struct{}, 1), done: make(chan struct{}),
 		objectsChanged: begin.Stage != StageRun && len(begin.Adopted) > 0, // perhaps, since the containers were created
 	}
-	w.latest.Store(w.pod)
+	images := &imagePuller{
+		cfg: cfg, pod: w.pod, startedAt: now, onUnusableSecret: w.reportUnusableSecret, expedited: make(chan struct{}),
+		isWarm: func() bool { return w.Status().Phase == "" }, // a pod has no status before it may run
+	}
+	w.exec = &executor{cfg: cfg, pod: w.pod, dir: filepath.Join(cfg.Dir, string(pod.UID)), log: w.log, images: images, oldPodWrites: begin.OldPodWrites}
+	w.exec.latest.Store(w.pod)
 	m := newMachine(w.pod, cfg.LongIDs.Load(), now)
 	m.stage = begin.Stage
-	known, err := readCheckpoint(w.dir, string(pod.UID))
+	known, err := readCheckpoint(w.exec.dir, string(pod.UID))
 	if err != nil {
 		w.log.Warn("pod's state is rebuilt from its containers", "error", err)
 		m.report(corev1.EventTypeWarning, "StateRebuilt", "%v", err)
@@ -131,9 +121,9 @@ func (w *Worker) ImagesChanged() {
 // Label replaces the pod's labels and annotations. Volumes that show them are updated; containers see the new ones when they are
 // created next. Calls must not be concurrent.
 func (w *Worker) Label(labels, annotations map[string]string) {
-	p := w.latest.Load().DeepCopy()
+	p := w.exec.latest.Load().DeepCopy()
 	p.Labels, p.Annotations = maps.Clone(labels), maps.Clone(annotations)
-	w.latest.Store(p)
+	w.exec.latest.Store(p)
 	w.post(func(m *machine, _ time.Time) { m.kubeletBackoff = manifest.HasKubernetesBackOff(p.Annotations) })
 	w.ObjectsChanged()
 }
@@ -169,13 +159,13 @@ func (w *Worker) wakeUp() {
 func (w *Worker) takeEvents() []event {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	mail := w.events
+	events := w.events
 	w.events = nil
 	if w.objectsChanged {
 		w.objectsChanged = false
-		mail = append(mail, func(m *machine, _ time.Time) { m.objectsChanged(w.outdatedContainers(m)) })
+		events = append(events, func(m *machine, _ time.Time) { m.objectsChanged(w.exec.outdatedContainers(m)) })
 	}
-	return mail
+	return events
 }
 
 // run is the worker's goroutine. It returns when the pod is gone or abandoned and no action is in progress.
@@ -293,7 +283,7 @@ func (p *publisher) save(m *machine, status corev1.PodStatus) {
 	}
 	p.saved, p.saving = s, true
 	go func() {
-		p.worker.saveCheckpoint(s)
+		p.worker.exec.saveCheckpoint(s)
 		p.worker.post(func(*machine, time.Time) { p.saving = false })
 	}()
 }
@@ -301,18 +291,18 @@ func (p *publisher) save(m *machine, status corev1.PodStatus) {
 // saveFinal updates status.json before the worker ends.
 func (p *publisher) saveFinal(m *machine, now time.Time) {
 	if !m.gone && m.stage != StageImages {
-		p.worker.saveCheckpoint(m.toCheckpoint(p.worker.statusOf(m, now)))
+		p.worker.exec.saveCheckpoint(m.toCheckpoint(p.worker.statusOf(m, now)))
 	}
 }
 
 // saveCheckpoint writes status.json unless the pod's directory has been removed. After a failure the next agent may show an old restart count.
-func (w *Worker) saveCheckpoint(s checkpoint) {
-	w.filesMu.Lock()
-	defer w.filesMu.Unlock()
-	if w.removed {
+func (x *executor) saveCheckpoint(s checkpoint) {
+	x.filesMu.Lock()
+	defer x.filesMu.Unlock()
+	if x.removed {
 		return
 	}
-	if err := writeCheckpoint(w.dir, s); err != nil {
-		w.log.Error("cannot save the pod's state", "error", err)
+	if err := writeCheckpoint(x.dir, s); err != nil {
+		x.log.Error("cannot save the pod's state", "error", err)
 	}
 }
