@@ -81,11 +81,19 @@ func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
 	return s
 }
 
-// restore sets a new machine to the state in which an earlier agent left the pod. s is nil if status.json is missing or unreadable:
-// then the state is derived from the containers alone.
+// adopter rebuilds a machine from a checkpoint and from containerd's containers, in one call of machine.restore.
+type adopter struct {
+	*machine
+	saved   *checkpoint // nil if status.json is missing or unreadable
+	adopted []runtime.ContainerStatus
+	now     time.Time
+}
+
+// restore sets a new machine to the state in which an earlier agent left the pod. If s is nil, only the containers are used.
 func (m *machine) restore(s *checkpoint, adopted []runtime.ContainerStatus, now time.Time) {
+	d := adopter{m, s, adopted, now}
 	if s != nil {
-		m.restoreCheckpoint(s, now)
+		d.restoreCheckpoint()
 	} else {
 		for _, a := range adopted {
 			if !a.CreatedAt.IsZero() && a.CreatedAt.Before(m.startTime) {
@@ -94,9 +102,9 @@ func (m *machine) restore(s *checkpoint, adopted []runtime.ContainerStatus, now 
 		}
 	}
 	for _, c := range m.containers {
-		m.adoptContainer(c, s, adopted, now)
+		d.adoptContainer(c)
 	}
-	m.restoreInit(s, adopted)
+	d.restoreInit()
 	for _, a := range adopted {
 		if m.byID(a.ID) == nil && m.removalOf(a.ID) == nil {
 			m.removals = append(m.removals, &removal{id: a.ID, container: a.Name, attempt: a.Attempt, alive: a.State.MayRun()})
@@ -106,19 +114,19 @@ func (m *machine) restore(s *checkpoint, adopted []runtime.ContainerStatus, now 
 
 // restoreInit decides which init containers are done. If no task of the pod is left, as after a reboot, the results of the init
 // containers may be lost as well. Then they run again, as the kubelet's do in a new sandbox.
-func (m *machine) restoreInit(s *checkpoint, adopted []runtime.ContainerStatus) {
-	if len(m.pod.Spec.InitContainers) == 0 {
+func (d adopter) restoreInit() {
+	if len(d.pod.Spec.InitContainers) == 0 {
 		return
 	}
-	left := slices.ContainsFunc(adopted, func(a runtime.ContainerStatus) bool { return a.State != runtime.ContainerUnknown })
-	if s != nil {
-		m.initialized = s.Initialized && left
+	left := slices.ContainsFunc(d.adopted, func(a runtime.ContainerStatus) bool { return a.State != runtime.ContainerUnknown })
+	if d.saved != nil {
+		d.initialized = d.saved.Initialized && left
 	} else {
-		main := func(a runtime.ContainerStatus) bool { c := m.byName(a.Name); return c != nil && c.role == roleMain }
-		m.initialized = left && slices.ContainsFunc(adopted, main)
+		main := func(a runtime.ContainerStatus) bool { c := d.byName(a.Name); return c != nil && c.role == roleMain }
+		d.initialized = left && slices.ContainsFunc(d.adopted, main)
 	}
 	later := false // a later init container has begun, so the earlier ones were done
-	for _, c := range slices.Backward(m.containers) {
+	for _, c := range slices.Backward(d.containers) {
 		ended := c.terminated != nil && c.terminated.ContainerID == statusID(c.id) && c.terminated.ExitCode == 0
 		c.complete = left && c.role == roleInit && c.state == exited && ended
 		c.crashLoop = c.crashLoop && !c.complete // an agent that found no task of it has saved a time for a restart
@@ -127,40 +135,40 @@ func (m *machine) restoreInit(s *checkpoint, adopted []runtime.ContainerStatus) 
 	}
 }
 
-func (m *machine) restoreCheckpoint(s *checkpoint, now time.Time) {
-	for name, k := range s.Containers {
+func (d adopter) restoreCheckpoint() {
+	for name, k := range d.saved.Containers {
 		if k.Attempt == hiddenAttempt {
 			k.Attempt = k.LongAttempt
-			s.Containers[name] = k
+			d.saved.Containers[name] = k
 		}
 	}
-	if s.Status.StartTime != nil {
-		m.startTime = s.Status.StartTime.Time
+	if d.saved.Status.StartTime != nil {
+		d.startTime = d.saved.Status.StartTime.Time
 	}
-	m.conditions = s.Status.Conditions
-	for i := range m.conditions {
-		if at := &m.conditions[i].LastTransitionTime; at.After(now) {
-			*at = metav1.NewTime(now) // the clock was ahead then
+	d.conditions = d.saved.Status.Conditions
+	for i := range d.conditions {
+		if at := &d.conditions[i].LastTransitionTime; at.After(d.now) {
+			*at = metav1.NewTime(d.now) // the clock was ahead then
 		}
 	}
-	for _, ip := range s.Status.PodIPs {
-		m.ips = append(m.ips, ip.IP)
+	for _, ip := range d.saved.Status.PodIPs {
+		d.ips = append(d.ips, ip.IP)
 	}
-	for _, i := range s.Images {
-		if known, ok := m.images[i.Key]; ok {
+	for _, i := range d.saved.Images {
+		if known, ok := d.images[i.Key]; ok {
 			known.succeed()
 			known.Image = i.Image
 		}
 	}
-	for _, c := range m.containers {
-		k, ok := s.Containers[c.spec.Name]
+	for _, c := range d.containers {
+		k, ok := d.saved.Containers[c.spec.Name]
 		if !ok {
 			continue
 		}
-		c.attempt, c.id, c.inputs = k.Attempt, cmp.Or(k.ID, shortID(m.pod, c.spec.Name, k.Attempt)), k.Inputs
+		c.attempt, c.id, c.inputs = k.Attempt, cmp.Or(k.ID, shortID(d.pod, c.spec.Name, k.Attempt)), k.Inputs
 		c.terminated, c.last, c.startedAt = k.Terminated, k.Last, k.StartedAt
-		c.backoff.Delay, c.notBefore, c.stability = k.Backoff, k.NotBefore, k.Stability.clampTo(now)
-		if latest := now.Add(restartDelayMax); c.notBefore.After(latest) {
+		c.backoff.Delay, c.notBefore, c.stability = k.Backoff, k.NotBefore, k.Stability.clampTo(d.now)
+		if latest := d.now.Add(restartDelayMax); c.notBefore.After(latest) {
 			c.notBefore = latest // the clock was ahead then
 		}
 		c.crashLoop = c.terminated != nil && k.NotBefore.After(c.terminated.FinishedAt.Time)
@@ -179,41 +187,41 @@ func latestAttempt(adopted []runtime.ContainerStatus, name string, below int) *r
 }
 
 // adoptContainer derives the state of one container from containerd's status and from the checkpoint.
-func (m *machine) adoptContainer(c *container, s *checkpoint, adopted []runtime.ContainerStatus, now time.Time) {
-	a := latestAttempt(adopted, c.spec.Name, math.MaxInt)
+func (d adopter) adoptContainer(c *container) {
+	a := latestAttempt(d.adopted, c.spec.Name, math.MaxInt)
 	known := containerCheckpoint{Attempt: -1}
-	if s != nil {
-		if k, ok := s.Containers[c.spec.Name]; ok {
+	if d.saved != nil {
+		if k, ok := d.saved.Containers[c.spec.Name]; ok {
 			known = k
 		}
 	}
 	if a == nil || a.Attempt < known.Attempt { // any older attempt has ended, and its number is not reused
-		m.adoptMissing(c, known, now)
+		d.adoptMissing(c, known)
 		return
 	}
-	if i := m.images[c.image]; i.state != stepDone {
+	if i := d.images[c.image]; i.state != stepDone {
 		// The container was created from this image: the registry need not be asked again.
 		i.succeed()
 		i.Image = runtime.Image{Ref: a.ImageRef}
 	}
 	c.attempt, c.id = a.Attempt, a.ID
 	// In a pod that may run, a created process may have been released already: it is replaced only if it is known to be outdated.
-	c.createdAhead = m.stage != StageRun || a.State == runtime.ContainerCreated && !c.createsLate && known.Attempt == a.Attempt && known.Inputs != ""
-	before := latestAttempt(adopted, c.spec.Name, a.Attempt)
+	c.createdAhead = d.stage != StageRun || a.State == runtime.ContainerCreated && !c.createsLate && known.Attempt == a.Attempt && known.Inputs != ""
+	before := latestAttempt(d.adopted, c.spec.Name, a.Attempt)
 	if before != nil && before.State == runtime.ContainerExited && (c.terminated == nil || c.terminated.ContainerID != statusID(a.ID)) {
-		m.restoreLastTermination(c, before, now)
+		c.restoreLastTermination(before, d.now)
 	}
 	ended := c.terminated != nil && c.terminated.ContainerID == statusID(a.ID)
-	if m.stage != StageRun && a.State != runtime.ContainerCreated && a.State != runtime.ContainerSilent {
+	if d.stage != StageRun && a.State != runtime.ContainerCreated && a.State != runtime.ContainerSilent {
 		c.state = waiting // its task is gone, and it was never started
-		m.queueRemoval(c, true)
+		d.queueRemoval(c, true)
 		return
 	}
 	switch a.State {
 	case runtime.ContainerRunning:
-		m.adoptRunning(c, a, known, s != nil)
+		d.adoptRunning(c, a, known)
 		if a.LogWriterLost {
-			m.logWriterLost(c.id, now)
+			d.logWriterLost(c.id, d.now)
 		}
 	case runtime.ContainerCreated:
 		c.state = created
@@ -221,30 +229,30 @@ func (m *machine) adoptContainer(c *container, s *checkpoint, adopted []runtime.
 		if ended {
 			c.state = exited
 			if c.terminated.Message == "" { // the earlier agent may have stopped before it read the message
-				m.messages[c.id] = &pendingMessage{container: c.spec, attempt: c.attempt, code: c.terminated.ExitCode}
+				d.messages[c.id] = &pendingMessage{container: c.spec, attempt: c.attempt, code: c.terminated.ExitCode}
 			}
 			return
 		}
-		m.adoptRunning(c, a, known, s != nil)
-		m.containerExited(c.id, exitOf(*a, now))
+		d.adoptRunning(c, a, known)
+		d.containerExited(c.id, exitOf(*a, d.now))
 	case runtime.ContainerUnknown:
-		m.adoptWithoutTask(c, a, known, s != nil, ended, now)
+		d.adoptWithoutTask(c, a, known, ended)
 		c.stability = stability{} // a reboot is not a failure of the container
 	case runtime.ContainerSilent:
-		m.adoptSilent(c, a, known, s != nil, ended)
+		d.adoptSilent(c, a, known, ended)
 	}
 }
 
 // adoptSilent relies on the checkpoint until the container's shim responds.
-func (m *machine) adoptSilent(c *container, a *runtime.ContainerStatus, known containerCheckpoint, readable, ended bool) {
+func (d adopter) adoptSilent(c *container, a *runtime.ContainerStatus, known containerCheckpoint, ended bool) {
 	switch {
 	case ended:
 		c.state = exited
 		return
-	case m.stage != StageRun || readable && neverRan(a, known):
+	case d.stage != StageRun || d.saved != nil && neverRan(a, known):
 		c.state = created
 	default:
-		m.adoptRunning(c, a, known, readable)
+		d.adoptRunning(c, a, known)
 	}
 	c.needsInspect = true
 }
@@ -255,7 +263,7 @@ func neverRan(a *runtime.ContainerStatus, known containerCheckpoint) bool {
 }
 
 // restoreLastTermination reads the termination state of the previous attempt from its container, which still exists.
-func (m *machine) restoreLastTermination(c *container, before *runtime.ContainerStatus, now time.Time) {
+func (c *container) restoreLastTermination(before *runtime.ContainerStatus, now time.Time) {
 	id := statusID(before.ID)
 	if c.terminated != nil && c.terminated.ContainerID == id || c.last != nil && c.last.ContainerID == id {
 		return
@@ -268,7 +276,7 @@ func (m *machine) restoreLastTermination(c *container, before *runtime.Container
 
 // adoptRunning adopts a container whose process was started, with the results of its probes. Its postStart hook runs again unless it is
 // known to have run. If status.json is not readable, the hook counts as run and the container as started.
-func (m *machine) adoptRunning(c *container, a *runtime.ContainerStatus, known containerCheckpoint, readable bool) {
+func (d adopter) adoptRunning(c *container, a *runtime.ContainerStatus, known containerCheckpoint) {
 	started := a.StartedAt
 	if started.IsZero() {
 		started = c.startedAt
@@ -276,10 +284,10 @@ func (m *machine) adoptRunning(c *container, a *runtime.ContainerStatus, known c
 	if started.IsZero() {
 		started = a.CreatedAt
 	}
-	m.markRunning(c, started)
+	c.markRunning(started)
 	c.oom = a.OOMKilled
 	switch {
-	case !readable:
+	case d.saved == nil:
 		c.postStart, c.started = stepDone, true
 	case known.Attempt == c.attempt:
 		c.started, c.passing, c.readyAt = c.started || known.Up, known.Passing, known.ReadyAt
@@ -290,23 +298,23 @@ func (m *machine) adoptRunning(c *container, a *runtime.ContainerStatus, known c
 }
 
 // adoptWithoutTask adopts a container without a task: the host or the shim went down, or the agent exited before creating the task.
-func (m *machine) adoptWithoutTask(c *container, a *runtime.ContainerStatus, known containerCheckpoint, readable, ended bool, now time.Time) {
+func (d adopter) adoptWithoutTask(c *container, a *runtime.ContainerStatus, known containerCheckpoint, ended bool) {
 	if ended {
-		c.state, c.notBefore, c.crashLoop = exited, now, false
+		c.state, c.notBefore, c.crashLoop = exited, d.now, false
 		return
 	}
-	if readable && neverRan(a, known) {
+	if d.saved != nil && neverRan(a, known) {
 		c.state = waiting
-		m.queueRemoval(c, true) // never ran: created again with the same number
+		d.queueRemoval(c, true) // never ran: created again with the same number
 		return
 	}
-	m.adoptRunning(c, a, known, readable)
-	m.containerExited(c.id, exit{code: 255, at: now, reason: "Unknown"})
-	c.notBefore, c.crashLoop = now, false
+	d.adoptRunning(c, a, known)
+	d.containerExited(c.id, exit{code: 255, at: d.now, reason: "Unknown"})
+	c.notBefore, c.crashLoop = d.now, false
 }
 
 // adoptMissing handles a container whose saved attempt does not exist in containerd.
-func (m *machine) adoptMissing(c *container, known containerCheckpoint, now time.Time) {
+func (d adopter) adoptMissing(c *container, known containerCheckpoint) {
 	if !known.Started {
 		return // attempt known.Attempt never ran
 	}
@@ -316,8 +324,8 @@ func (m *machine) adoptMissing(c *container, known containerCheckpoint, now time
 	}
 	c.last = known.Last
 	c.terminated = &corev1.ContainerStateTerminated{
-		ExitCode: 255, Reason: "Unknown", StartedAt: metav1.NewTime(known.StartedAt), FinishedAt: metav1.NewTime(now),
+		ExitCode: 255, Reason: "Unknown", StartedAt: metav1.NewTime(known.StartedAt), FinishedAt: metav1.NewTime(d.now),
 		ContainerID: statusID(c.id),
 	}
-	c.notBefore = now
+	c.notBefore = d.now
 }

@@ -91,11 +91,11 @@ func (n *stepper) delaysStopSignal(c *container) bool {
 
 // canSignal reports whether the container may get its stop signal. When the pod stops, a sidecar waits until the main containers and all
 // later sidecars have exited.
-func (m *machine) canSignal(c *container) bool {
-	if m.stop == nil || c.role != roleSidecar {
+func (n *stepper) canSignal(c *container) bool {
+	if n.stop == nil || c.role != roleSidecar {
 		return true
 	}
-	after := m.containers[slices.Index(m.containers, c)+1:]
+	after := n.containers[slices.Index(n.containers, c)+1:]
 	return !slices.ContainsFunc(after, func(o *container) bool {
 		return o.role != roleInit && o.role != roleEphemeral && (o.state == running || o.state == creating || o.state == starting)
 	})

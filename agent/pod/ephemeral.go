@@ -24,19 +24,19 @@ func (m *machine) addEphemeral(e *corev1.EphemeralContainer) {
 }
 
 // targetOf returns the id of an ephemeral container's target, or "" if it has none. ok is false while the target is not running.
-func (m *machine) targetOf(c *container) (id string, there bool) {
-	if t := m.byName(c.target); t != nil && t.state == running {
+func (s *containerSet) targetOf(c *container) (id string, there bool) {
+	if t := s.byName(c.target); t != nil && t.state == running {
 		return t.id, true
 	}
 	return "", c.target == ""
 }
 
 // isLeftoverEphemeral reports whether c is ephemeral and all other kinds of containers have stopped. It is then killed at once.
-func (m *machine) isLeftoverEphemeral(c *container) bool {
+func (s *containerSet) isLeftoverEphemeral(c *container) bool {
 	if c.role != roleEphemeral {
 		return false
 	}
-	for _, o := range m.containers {
+	for _, o := range s.containers {
 		if o.role != roleEphemeral && o.state != waiting && o.state != exited {
 			return false
 		}

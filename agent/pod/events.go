@@ -212,8 +212,9 @@ func (m *machine) allRetries() []*retry {
 	return all
 }
 
-func (m *machine) fullName() string {
-	return m.pod.Name + "_" + m.pod.Namespace + "(" + string(m.pod.UID) + ")"
+// formatPod returns the kubelet's name of a pod in messages.
+func formatPod(pod *corev1.Pod) string {
+	return pod.Name + "_" + pod.Namespace + "(" + string(pod.UID) + ")"
 }
 
 // gracePeriod returns the pod's terminationGracePeriodSeconds, or Kubernetes' default.

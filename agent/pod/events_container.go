@@ -16,8 +16,8 @@ import (
 // These events concern one attempt of a container. An event that arrives late or twice is ignored.
 
 // recordInputs records the hash of the inputs that an attempt is being created with.
-func (m *machine) recordInputs(id, inputs string) {
-	if c := m.byID(id); c != nil && c.state == creating {
+func (s *containerSet) recordInputs(id, inputs string) {
+	if c := s.byID(id); c != nil && c.state == creating {
 		c.inputs = inputs
 	}
 }
@@ -107,7 +107,7 @@ func (m *machine) containerStarted(id string, err error, now time.Time) {
 		m.recreateContainer(c)
 	case errors.Is(err, runtime.ErrUnavailable) && early == nil:
 		// It is unknown whether the process runs, so the container is inspected.
-		m.markRunning(c, now)
+		c.markRunning(now)
 		c.needsInspect = true
 		c.inspectRetry.recordFailure(now, podDelays, err)
 	case errors.Is(err, runtime.ErrNotFound) && early == nil:
@@ -115,7 +115,7 @@ func (m *machine) containerStarted(id string, err error, now time.Time) {
 	case err != nil && early == nil:
 		m.startFailed(c, err, now)
 	default:
-		m.markRunning(c, now)
+		c.markRunning(now)
 		m.report(corev1.EventTypeNormal, "Started", "Started container %s", c.spec.Name)
 		if early != nil {
 			m.containerExited(id, *early)
@@ -142,7 +142,7 @@ func (m *machine) retryCreate(c *container, err error, now time.Time) {
 }
 
 // markRunning records that the current attempt is running.
-func (m *machine) markRunning(c *container, startedAt time.Time) {
+func (c *container) markRunning(startedAt time.Time) {
 	c.state, c.startedAt, c.readyAt, c.hookFailed, c.readinessFailure = running, startedAt, time.Time{}, "", ""
 	c.started, c.passing, c.postStart = c.spec.StartupProbe == nil, false, stepDone
 	if l := c.spec.Lifecycle; l != nil && l.PostStart != nil {
@@ -214,23 +214,23 @@ func (m *machine) scheduleRestart(c *container, finishedAt time.Time) {
 	c.notBefore = c.backoff.recordExit(attemptTimes{c.id, c.startedAt, c.readyAt, finishedAt}, m.kubeletBackoff)
 	c.crashLoop = c.notBefore.After(finishedAt)
 	if c.crashLoop && m.stop == nil {
-		m.report(corev1.EventTypeWarning, "BackOff", "Back-off restarting failed container %s in pod %s", c.spec.Name, m.fullName())
+		m.report(corev1.EventTypeWarning, "BackOff", "Back-off restarting failed container %s in pod %s", c.spec.Name, formatPod(m.pod))
 	}
 }
 
 // oomKilled handles an OOM kill in attempt id. The event may arrive after the exit, and even after the next attempt has begun.
-func (m *machine) oomKilled(id string) {
-	if c := m.byID(id); c != nil {
+func (s *containerSet) oomKilled(id string) {
+	if c := s.byID(id); c != nil {
 		c.oom = true
 	}
-	if t := m.terminationOf(id); t != nil && t.Reason == "Error" {
+	if t := s.terminationOf(id); t != nil && t.Reason == "Error" {
 		t.Reason = "OOMKilled"
 	}
 }
 
 // terminationOf returns the termination state of attempt id, or nil if it has not exited or is older than the last two attempts.
-func (m *machine) terminationOf(id string) *corev1.ContainerStateTerminated {
-	for _, c := range m.containers {
+func (s *containerSet) terminationOf(id string) *corev1.ContainerStateTerminated {
+	for _, c := range s.containers {
 		for _, t := range []*corev1.ContainerStateTerminated{c.terminated, c.last} {
 			if t != nil && t.ContainerID == statusID(id) {
 				return t
@@ -241,9 +241,9 @@ func (m *machine) terminationOf(id string) *corev1.ContainerStateTerminated {
 }
 
 // messageRead handles the result of actionReadMessage.
-func (m *machine) messageRead(id, message string) {
-	delete(m.messages, id)
-	if t := m.terminationOf(id); t != nil && message != "" {
+func (s *containerSet) messageRead(id, message string) {
+	delete(s.messages, id)
+	if t := s.terminationOf(id); t != nil && message != "" {
 		t.Message = message
 	}
 }

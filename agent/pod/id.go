@@ -31,9 +31,9 @@ func Attempt(pod *corev1.Pod, status *corev1.ContainerStatus, inStatus string) (
 	return 0, false
 }
 
-func (m *machine) newID(name string, attempt int) string {
-	if m.longIDs {
-		return containerID(m.pod, name, attempt)
+func (s *containerSet) newID(name string, attempt int) string {
+	if s.longIDs {
+		return containerID(s.pod, name, attempt)
 	}
-	return shortID(m.pod, name, attempt)
+	return shortID(s.pod, name, attempt)
 }

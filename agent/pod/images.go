@@ -27,21 +27,24 @@ func (m *machine) allImages() []imageKey {
 	return append(keys, volumeImages(m.pod)...)
 }
 
-// missingImage returns the first of the images that is not present yet, nil if all are.
-func (m *machine) missingImage(keys ...imageKey) *image {
+// imageSet tracks the pulls of a pod's images.
+type imageSet map[imageKey]*image
+
+// firstMissing returns the first of the images that is not present yet, nil if all are.
+func (s imageSet) firstMissing(keys ...imageKey) *image {
 	for _, key := range keys {
-		if i := m.images[key]; i.state != stepDone {
+		if i := s[key]; i.state != stepDone {
 			return i
 		}
 	}
 	return nil
 }
 
-// volumeImageRefs returns the runtime's names of the volumes' images.
-func (m *machine) volumeImageRefs() map[imageKey]string {
+// volumeRefs returns the runtime's names of the volumes' images.
+func (s imageSet) volumeRefs(pod *corev1.Pod) map[imageKey]string {
 	refs := map[imageKey]string{}
-	for _, key := range volumeImages(m.pod) {
-		refs[key] = m.images[key].Ref
+	for _, key := range volumeImages(pod) {
+		refs[key] = s[key].Ref
 	}
 	return refs
 }

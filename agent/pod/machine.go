@@ -20,45 +20,45 @@ import (
 //   - Every id that was passed to CreateContainer is a container's current id, or is in removals until the container is removed.
 //   - An exit counts only if it belongs to the current attempt.
 type machine struct {
-	pod            *corev1.Pod
-	longIDs        bool // whether new attempts get ids of 64 digits
+	containerSet
+	images         imageSet
+	stage          Stage
 	kubeletBackoff bool // containers are restarted with Kubernetes' back-off
+	disconnected   bool // containerd is unavailable
 
-	images       map[imageKey]*image
-	stage        Stage
 	sandbox      step // namespaces and network
 	ports        step // host ports, of a pod that was set up without them
 	volumes      step
-	remount      step         // second mount, of volumes that were created before the pod could run
-	refresh      step         // live update of configMap, secret, ... volumes
-	needsRefresh bool         // a refresh is due
-	containers   []*container // init containers first
-	removals     []*removal
+	remount      step // second mount, of volumes that were created before the pod could run
+	refresh      step // live update of configMap, secret, ... volumes
+	needsRefresh bool
+
+	stop      *Stop
+	endedAt   time.Time // when a stopped pod's last process had exited and its host ports were free
+	unpublish step
+	tearDown  step
+	cleanUp   step // volumes, files and logs
+	gone      bool
+
+	ips        []string // of the pod; the host's with hostNetwork
+	startTime  time.Time
+	conditions []corev1.PodCondition // kept between statuses for their transition times
+
+	wakeAt time.Time   // when nextActions must be called again even if no event arrives; zero means never
+	events []kubeEvent // not published yet
+}
+
+// containerSet holds the containers of a pod: their current attempts, and the old attempts that are still to be removed.
+type containerSet struct {
+	pod        *corev1.Pod
+	longIDs    bool         // whether new attempts get ids of 64 digits
+	containers []*container // init containers first
+	removals   []*removal
+	messages   map[string]*pendingMessage // by the attempt's id
 	// initialized: all init containers have completed or, as sidecars, started. They run again only if a restarted agent finds no
 	// task of the pod.
 	initialized bool
 	finished    bool // see isFinished
-
-	stop         *Stop
-	endedAt      time.Time // when a stopped pod's last process had exited and its host ports were free
-	unpublish    step
-	tearDown     step
-	cleanUp      step // volumes, files and logs
-	gone         bool
-	disconnected bool // containerd is unavailable
-
-	ips       []string // of the pod; the host's with hostNetwork
-	startTime time.Time
-	// conditions are kept between statuses for their transition times.
-	conditions []corev1.PodCondition
-
-	// messages are the termination messages that have not been read yet, by the attempt's id.
-	messages map[string]*pendingMessage
-
-	// wakeAt is when nextActions must be called again even if no event arrives; zero means never.
-	wakeAt time.Time
-	// events holds the Kubernetes events that the worker has not published yet.
-	events []kubeEvent
 }
 
 // imageKey identifies an image to pull. Containers with the same key share one pull.
@@ -217,7 +217,8 @@ type removal struct {
 type kubeEvent struct{ kind, reason, message string }
 
 func newMachine(pod *corev1.Pod, longIDs bool, now time.Time) *machine {
-	m := &machine{pod: pod, longIDs: longIDs, images: map[imageKey]*image{}, messages: map[string]*pendingMessage{}, startTime: now}
+	m := &machine{images: imageSet{}, startTime: now}
+	m.containerSet = containerSet{pod: pod, longIDs: longIDs, messages: map[string]*pendingMessage{}}
 	m.ports.state, m.remount.state = stepDone, stepDone
 	m.kubeletBackoff = manifest.HasKubernetesBackOff(pod.Annotations)
 	for i := range pod.Spec.InitContainers {
@@ -254,8 +255,8 @@ func (m *machine) addContainer(spec *corev1.Container, r role) *container {
 	return c
 }
 
-func (m *machine) byID(id string) *container {
-	for _, c := range m.containers {
+func (s *containerSet) byID(id string) *container {
+	for _, c := range s.containers {
 		if c.id == id {
 			return c
 		}
@@ -263,8 +264,8 @@ func (m *machine) byID(id string) *container {
 	return nil
 }
 
-func (m *machine) byName(name string) *container {
-	for _, c := range m.containers {
+func (s *containerSet) byName(name string) *container {
+	for _, c := range s.containers {
 		if c.spec.Name == name {
 			return c
 		}
@@ -272,12 +273,12 @@ func (m *machine) byName(name string) *container {
 	return nil
 }
 
-func (m *machine) removalOf(id string) *removal {
-	i := slices.IndexFunc(m.removals, func(r *removal) bool { return r.id == id })
+func (s *containerSet) removalOf(id string) *removal {
+	i := slices.IndexFunc(s.removals, func(r *removal) bool { return r.id == id })
 	if i < 0 {
 		return nil
 	}
-	return m.removals[i]
+	return s.removals[i]
 }
 
 func (m *machine) report(kind, reason, format string, args ...any) {
@@ -285,10 +286,10 @@ func (m *machine) report(kind, reason, format string, args ...any) {
 }
 
 // newAttempt replaces the current attempt by the next. If immediate is set, the old container can be removed at once.
-func (m *machine) newAttempt(c *container, now bool) {
-	m.queueRemoval(c, now)
+func (s *containerSet) newAttempt(c *container, now bool) {
+	s.queueRemoval(c, now)
 	c.attempt++
-	c.id = m.newID(c.spec.Name, c.attempt)
+	c.id = s.newID(c.spec.Name, c.attempt)
 	c.state = waiting
 	c.oom, c.earlyExit, c.kill, c.complete = false, nil, nil, false
 	c.unblocked = c.unblocked && c.role == roleSidecar
@@ -296,15 +297,15 @@ func (m *machine) newAttempt(c *container, now bool) {
 }
 
 // recreateContainer has an attempt that was created ahead removed and created again, under the same number.
-func (m *machine) recreateContainer(c *container) {
+func (s *containerSet) recreateContainer(c *container) {
 	c.state, c.needsInspect = waiting, false
-	m.queueRemoval(c, true)
-	m.removalOf(c.id).outdated = true
+	s.queueRemoval(c, true)
+	s.removalOf(c.id).outdated = true
 }
 
 // queueRemoval marks the current attempt's container for removal.
-func (m *machine) queueRemoval(c *container, now bool) {
-	if m.removalOf(c.id) == nil {
-		m.removals = append(m.removals, &removal{id: c.id, container: c.spec.Name, attempt: c.attempt, immediate: now})
+func (s *containerSet) queueRemoval(c *container, now bool) {
+	if s.removalOf(c.id) == nil {
+		s.removals = append(s.removals, &removal{id: c.id, container: c.spec.Name, attempt: c.attempt, immediate: now})
 	}
 }

@@ -126,11 +126,11 @@ func (n *stepper) syncRunning() {
 // ensureVolumes creates the pod's volumes and keeps their content up to date, one action at a time.
 func (n *stepper) ensureVolumes() {
 	// downwardAPI volumes may need the pod's addresses.
-	if (n.sandbox.state == stepDone || !needsPodIP(n.pod)) && n.missingImage(volumeImages(n.pod)...) == nil && n.tryBegin(&n.volumes) {
+	if (n.sandbox.state == stepDone || !needsPodIP(n.pod)) && n.images.firstMissing(volumeImages(n.pod)...) == nil && n.tryBegin(&n.volumes) {
 		if n.stage != StageRun && needsRemount(n.pod) {
 			n.remount = step{}
 		}
-		n.addAction(action{kind: actionMountVolumes, reason: "pod needs its volumes", ips: n.ips, refs: n.volumeImageRefs(), ahead: n.stage != StageRun})
+		n.addAction(action{kind: actionMountVolumes, reason: "pod needs its volumes", ips: n.ips, refs: n.images.volumeRefs(n.pod), ahead: n.stage != StageRun})
 	}
 	if n.volumes.state != stepDone || n.refresh.state == stepRunning {
 		return
@@ -146,8 +146,8 @@ func (n *stepper) ensureVolumes() {
 }
 
 // hasVolumes reports whether the volumes are as complete as the pod's stage requires.
-func (m *machine) hasVolumes() bool {
-	return m.volumes.state == stepDone && (m.stage != StageRun || m.remount.state == stepDone)
+func (n *stepper) hasVolumes() bool {
+	return n.volumes.state == stepDone && (n.stage != StageRun || n.remount.state == stepDone)
 }
 
 // syncContainers runs syncContainer for all containers, reads termination messages and removes old attempts.
@@ -179,8 +179,8 @@ func (n *stepper) advanceAll() {
 }
 
 // initComplete reports whether all init containers have completed or, as sidecars, started.
-func (m *machine) initComplete() bool {
-	return !slices.ContainsFunc(m.containers, func(c *container) bool { return c.isInit() && !c.unblocked })
+func (s *containerSet) initComplete() bool {
+	return !slices.ContainsFunc(s.containers, func(c *container) bool { return c.isInit() && !c.unblocked })
 }
 
 // isInit reports whether a container is one of spec.initContainers.

@@ -9,41 +9,41 @@ import (
 // The pods of a DaemonSet never finish. A bare pod may, depending on its restartPolicy. Its status and logs stay until it is deleted.
 
 // isDone reports whether a container has exited and will not be restarted.
-func (m *machine) isDone(c *container) bool {
+func (s *containerSet) isDone(c *container) bool {
 	if c.state != exited {
 		return false
 	}
 	failed := c.terminated != nil && c.terminated.ExitCode != 0
-	never := m.pod.Spec.RestartPolicy == corev1.RestartPolicyNever
+	never := s.pod.Spec.RestartPolicy == corev1.RestartPolicyNever
 	switch c.role {
 	case roleEphemeral:
 		return true
 	case roleSidecar:
-		return m.isFinished()
+		return s.isFinished()
 	case roleInit:
 		return c.complete || never && failed
 	}
-	return never || m.pod.Spec.RestartPolicy == corev1.RestartPolicyOnFailure && !failed
+	return never || s.pod.Spec.RestartPolicy == corev1.RestartPolicyOnFailure && !failed
 }
 
 // isFinished reports whether all main containers are done, or an init container has failed permanently.
-func (m *machine) isFinished() bool {
-	isLeft := func(c *container) bool { return c.role == roleMain && !m.isDone(c) }
-	m.finished = m.finished || !slices.ContainsFunc(m.containers, isLeft) || slices.ContainsFunc(m.containers, m.hasFailed)
-	return m.finished
+func (s *containerSet) isFinished() bool {
+	isLeft := func(c *container) bool { return c.role == roleMain && !s.isDone(c) }
+	s.finished = s.finished || !slices.ContainsFunc(s.containers, isLeft) || slices.ContainsFunc(s.containers, s.hasFailed)
+	return s.finished
 }
 
 // hasFailed reports whether an init container has failed permanently.
-func (m *machine) hasFailed(c *container) bool {
-	return c.role == roleInit && !c.complete && m.isDone(c)
+func (s *containerSet) hasFailed(c *container) bool {
+	return c.role == roleInit && !c.complete && s.isDone(c)
 }
 
 // finalPhase returns the phase of a finished pod, and the kubelet's reason why it is not ready.
-func (m *machine) finalPhase() (phase corev1.PodPhase, reason string) {
+func (s *containerSet) finalPhase() (phase corev1.PodPhase, reason string) {
 	failed := func(c *container) bool {
 		return (c.role == roleMain || c.role == roleInit) && c.terminated != nil && c.terminated.ExitCode != 0
 	}
-	if slices.ContainsFunc(m.containers, failed) {
+	if slices.ContainsFunc(s.containers, failed) {
 		return corev1.PodFailed, "PodFailed"
 	}
 	return corev1.PodSucceeded, "PodCompleted"

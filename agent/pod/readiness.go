@@ -71,9 +71,9 @@ func (m *machine) probeReported(p probeReport, now time.Time) {
 }
 
 // unreadyMessage returns why a pod is not ready, and when a failed container is restarted. Kubernetes has no such status message.
-func (m *machine) unreadyMessage() string {
-	for _, c := range m.containers {
-		if t := c.terminated; c.state == exited && c.crashLoop && t != nil && m.stop == nil {
+func (b statusBuilder) unreadyMessage() string {
+	for _, c := range b.containers {
+		if t := c.terminated; c.state == exited && c.crashLoop && t != nil && b.stop == nil {
 			return fmt.Sprintf("container %s ended after %s (%s, exit code %d): the next attempt begins at %s", c.spec.Name,
 				t.FinishedAt.Sub(t.StartedAt.Time).Round(time.Second), t.Reason, t.ExitCode, c.notBefore.UTC().Format(time.RFC3339))
 		}

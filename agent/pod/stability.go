@@ -109,11 +109,11 @@ func (n *stepper) trackRecovery(c *container) {
 }
 
 // unstableCondition returns the pod's condition manifest.PodUnstable, for the first container that is unstable; none if all are stable.
-func (m *machine) unstableCondition() []corev1.PodCondition {
-	for _, c := range m.containers {
-		if s := &c.stability; !s.Unstable.IsZero() && m.stop == nil && !m.finished && !m.isDone(c) {
+func (b statusBuilder) unstableCondition() []corev1.PodCondition {
+	for _, c := range b.containers {
+		if s := &c.stability; !s.Unstable.IsZero() && b.stop == nil && !b.finished && !b.isDone(c) {
 			return []corev1.PodCondition{{
-				Type: manifest.PodUnstable, Status: corev1.ConditionTrue, ObservedGeneration: m.pod.Generation, LastTransitionTime: metav1.NewTime(s.Unstable),
+				Type: manifest.PodUnstable, Status: corev1.ConditionTrue, ObservedGeneration: b.pod.Generation, LastTransitionTime: metav1.NewTime(s.Unstable),
 				Reason:  "RepeatedFailures",
 				Message: fmt.Sprintf("container %s repeatedly %s (stable after %s without a failure)", c.spec.Name, s.Cause, s.stableAfter()),
 			}}

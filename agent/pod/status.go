@@ -30,8 +30,15 @@ func AttemptOf(inStatus string) (attempt int, ok bool) {
 	return attempt, err == nil
 }
 
+// statusBuilder derives a pod's status from its machine, in one call of machine.status.
+type statusBuilder struct {
+	*machine
+	now time.Time
+}
+
 // status returns the pod's status at now. It records transitions of the conditions.
 func (m *machine) status(host Host, now time.Time) corev1.PodStatus {
+	b := statusBuilder{m, now}
 	s := corev1.PodStatus{
 		ObservedGeneration: m.pod.Generation,
 		QOSClass:           qos.ComputePodQOS(m.pod),
@@ -57,25 +64,25 @@ func (m *machine) status(host Host, now time.Time) corev1.PodStatus {
 		case c.role == roleEphemeral:
 			list = &s.EphemeralContainerStatuses
 		}
-		*list = append(*list, m.containerStatus(c, now))
+		*list = append(*list, b.containerStatus(c))
 	}
-	s.Phase = m.phase(s.ContainerStatuses)
-	m.setConditions(now)
-	s.Conditions = slices.Concat(m.conditions, m.unstableCondition())
-	s.Message = m.unreadyMessage()
+	s.Phase = b.phase(s.ContainerStatuses)
+	b.setConditions()
+	s.Conditions = slices.Concat(m.conditions, b.unstableCondition())
+	s.Message = b.unreadyMessage()
 	if s.Phase == corev1.PodPending {
-		s.Message = cmp.Or(m.podMessage(), s.Message)
+		s.Message = cmp.Or(b.podMessage(), s.Message)
 	}
 	return s
 }
 
 // phase follows the kubelet's getPhase: Pending until the pod is initialized and every container has run, then Running until it finishes.
-func (m *machine) phase(containers []corev1.ContainerStatus) corev1.PodPhase {
+func (b statusBuilder) phase(containers []corev1.ContainerStatus) corev1.PodPhase {
 	switch {
-	case m.isFinished():
-		phase, _ := m.finalPhase()
+	case b.isFinished():
+		phase, _ := b.finalPhase()
 		return phase
-	case !m.initialized:
+	case !b.initialized:
 		return corev1.PodPending
 	}
 	for _, c := range containers {
@@ -87,26 +94,26 @@ func (m *machine) phase(containers []corev1.ContainerStatus) corev1.PodPhase {
 }
 
 // podMessage returns the error that blocks the whole pod, or "".
-func (m *machine) podMessage() string {
+func (b statusBuilder) podMessage() string {
 	switch {
-	case m.stop != nil:
+	case b.stop != nil:
 		return ""
-	case m.sandbox.state != stepDone && m.sandbox.err != nil:
-		return "cannot set up the pod's network: " + m.sandbox.err.Error()
-	case m.ports.state != stepDone && m.ports.err != nil:
-		return "cannot publish the pod's ports: " + m.ports.err.Error()
-	case m.volumes.state != stepDone && m.volumes.err != nil:
-		return "cannot mount volumes: " + m.volumes.err.Error()
-	case m.remount.state != stepDone && m.remount.err != nil:
-		return "cannot mount volumes: " + m.remount.err.Error()
+	case b.sandbox.state != stepDone && b.sandbox.err != nil:
+		return "cannot set up the pod's network: " + b.sandbox.err.Error()
+	case b.ports.state != stepDone && b.ports.err != nil:
+		return "cannot publish the pod's ports: " + b.ports.err.Error()
+	case b.volumes.state != stepDone && b.volumes.err != nil:
+		return "cannot mount volumes: " + b.volumes.err.Error()
+	case b.remount.state != stepDone && b.remount.err != nil:
+		return "cannot mount volumes: " + b.remount.err.Error()
 	}
 	return ""
 }
 
-func (m *machine) containerStatus(c *container, now time.Time) corev1.ContainerStatus {
+func (b statusBuilder) containerStatus(c *container) corev1.ContainerStatus {
 	started := c.state == running && c.started
 	s := corev1.ContainerStatus{
-		Name: c.spec.Name, Image: c.spec.Image, ImageID: m.images[c.image].ID,
+		Name: c.spec.Name, Image: c.spec.Image, ImageID: b.images[c.image].ID,
 		Ready: c.isReady(), Started: &started, RestartCount: c.restartCount(),
 	}
 	switch {
@@ -117,16 +124,16 @@ func (m *machine) containerStatus(c *container, now time.Time) corev1.ContainerS
 	case c.terminated != nil:
 		s.ContainerID = c.terminated.ContainerID
 		s.LastTerminationState.Terminated = c.terminated.DeepCopy()
-		if w := m.waitingState(c, now); w != nil && m.stop == nil {
+		if w := b.waitingState(c); w != nil && b.stop == nil {
 			s.State.Waiting = w
 			break
 		}
 		s.State.Terminated = c.terminated.DeepCopy()
 		s.LastTerminationState.Terminated = c.last.DeepCopy()
 	default:
-		s.State.Waiting = m.waitingState(c, now)
+		s.State.Waiting = b.waitingState(c)
 		if s.State.Waiting == nil {
-			s.State.Waiting = &corev1.ContainerStateWaiting{Reason: m.creatingReason()}
+			s.State.Waiting = &corev1.ContainerStateWaiting{Reason: b.creatingReason()}
 		}
 	}
 	return s
@@ -141,8 +148,8 @@ func (c *container) isReady() bool {
 }
 
 // creatingReason returns the reason why a container does not run yet when there is no error.
-func (m *machine) creatingReason() string {
-	if len(m.pod.Spec.InitContainers) > 0 {
+func (b statusBuilder) creatingReason() string {
+	if len(b.pod.Spec.InitContainers) > 0 {
 		return "PodInitializing"
 	}
 	return "ContainerCreating"
@@ -158,21 +165,21 @@ func (c *container) restartCount() int32 {
 }
 
 // waitingState returns why a container is not running, or nil if it is merely being created.
-func (m *machine) waitingState(c *container, now time.Time) *corev1.ContainerStateWaiting {
-	missing := m.missingImage(append([]imageKey{c.image}, volumeImages(m.pod)...)...)
-	fresh := now.Before(c.create.failedAt.Add(failureDisplayTime))
-	_, there := m.targetOf(c)
+func (b statusBuilder) waitingState(c *container) *corev1.ContainerStateWaiting {
+	missing := b.images.firstMissing(append([]imageKey{c.image}, volumeImages(b.pod)...)...)
+	fresh := b.now.Before(c.create.failedAt.Add(failureDisplayTime))
+	_, there := b.targetOf(c)
 	switch {
-	case m.isDone(c):
+	case b.isDone(c):
 		return nil
 	case c.failure != nil && (!c.failure.isStartFailure() || fresh || !c.crashLoop):
 		return &corev1.ContainerStateWaiting{Reason: c.failure.reason, Message: c.failure.message}
 	case missing != nil && missing.reason != "":
-		return missing.waitingState(now)
+		return missing.waitingState(b.now)
 	case c.state == waiting && !there:
 		return &corev1.ContainerStateWaiting{Reason: "TargetNotRunning", Message: "it is to see the processes of container " + c.target + ", which does not run"}
 	case c.crashLoop:
-		message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s", m.restartDelay(c), c.spec.Name, m.fullName())
+		message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s", c.restartDelay(), c.spec.Name, formatPod(b.pod))
 		return &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: message}
 	}
 	return nil
@@ -184,7 +191,7 @@ func (f *failure) isStartFailure() bool {
 }
 
 // restartDelay returns the length of a container's current back-off.
-func (m *machine) restartDelay(c *container) time.Duration {
+func (c *container) restartDelay() time.Duration {
 	wait := c.notBefore.Sub(c.terminated.FinishedAt.Time)
 	if wait < time.Second {
 		return wait.Round(100 * time.Millisecond)
@@ -200,38 +207,37 @@ func (i *image) waitingState(now time.Time) *corev1.ContainerStateWaiting {
 	return &corev1.ContainerStateWaiting{Reason: i.reason, Message: i.message}
 }
 
-// setConditions updates the pod's conditions. now is the time of a transition.
-func (m *machine) setConditions(now time.Time) {
+func (b statusBuilder) setConditions() {
 	var unready, incomplete []string
 	ran := false
-	for _, c := range m.containers {
+	for _, c := range b.containers {
 		if c.role == roleEphemeral {
 			continue
 		}
 		if c.role != roleInit && !c.isReady() {
 			unready = append(unready, c.spec.Name)
 		}
-		if !m.initialized && c.isInit() && !c.unblocksNext() {
+		if !b.initialized && c.isInit() && !c.unblocksNext() {
 			incomplete = append(incomplete, c.spec.Name)
 		}
 		ran = ran || c.isReady()
 	}
 	initialized := containersCondition(incomplete, "ContainersNotInitialized", "containers with incomplete status: [%s]")
 	ready := containersCondition(unready, "ContainersNotReady", "containers with unready status: [%s]")
-	if m.isFinished() {
-		_, reason := m.finalPhase()
+	if b.isFinished() {
+		_, reason := b.finalPhase()
 		ready = corev1.PodCondition{Status: corev1.ConditionFalse, Reason: reason}
 	}
 	sandbox := corev1.PodCondition{Status: corev1.ConditionFalse}
 	// After a restart of the agent, running containers prove that the namespaces exist before SetUpPod has found them.
-	if (m.sandbox.state == stepDone || ran) && m.tearDown.state == stepPending {
+	if (b.sandbox.state == stepDone || ran) && b.tearDown.state == stepPending {
 		sandbox.Status = corev1.ConditionTrue
 	}
-	m.setCondition(corev1.PodReadyToStartContainers, sandbox, now)
-	m.setCondition(corev1.PodInitialized, initialized, now)
-	m.setCondition(corev1.PodReady, ready, now)
-	m.setCondition(corev1.ContainersReady, ready, now)
-	m.setCondition(corev1.PodScheduled, corev1.PodCondition{Status: corev1.ConditionTrue}, now)
+	b.setCondition(corev1.PodReadyToStartContainers, sandbox)
+	b.setCondition(corev1.PodInitialized, initialized)
+	b.setCondition(corev1.PodReady, ready)
+	b.setCondition(corev1.ContainersReady, ready)
+	b.setCondition(corev1.PodScheduled, corev1.PodCondition{Status: corev1.ConditionTrue})
 }
 
 // containersCondition returns a condition that is true if no container is listed in against.
@@ -242,15 +248,15 @@ func containersCondition(against []string, reason, format string) corev1.PodCond
 	return corev1.PodCondition{Status: corev1.ConditionFalse, Reason: reason, Message: fmt.Sprintf(format, strings.Join(against, " "))}
 }
 
-func (m *machine) setCondition(kind corev1.PodConditionType, c corev1.PodCondition, now time.Time) {
-	c.Type, c.ObservedGeneration, c.LastTransitionTime = kind, m.pod.Generation, metav1.NewTime(now)
-	i := slices.IndexFunc(m.conditions, func(o corev1.PodCondition) bool { return o.Type == kind })
+func (b statusBuilder) setCondition(kind corev1.PodConditionType, c corev1.PodCondition) {
+	c.Type, c.ObservedGeneration, c.LastTransitionTime = kind, b.pod.Generation, metav1.NewTime(b.now)
+	i := slices.IndexFunc(b.conditions, func(o corev1.PodCondition) bool { return o.Type == kind })
 	if i < 0 {
-		m.conditions = append(m.conditions, c)
+		b.conditions = append(b.conditions, c)
 		return
 	}
-	if m.conditions[i].Status == c.Status {
-		c.LastTransitionTime = m.conditions[i].LastTransitionTime
+	if b.conditions[i].Status == c.Status {
+		c.LastTransitionTime = b.conditions[i].LastTransitionTime
 	}
-	m.conditions[i] = c
+	b.conditions[i] = c
 }

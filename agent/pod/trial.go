@@ -54,8 +54,8 @@ func isCreatedLate(pod *corev1.Pod, c *corev1.Container) bool {
 func trialName(container string) string { return container + ".trial" }
 
 // hasTrial reports whether a container's trial is still to be removed.
-func (m *machine) hasTrial(c *container) bool {
-	return slices.ContainsFunc(m.removals, func(r *removal) bool { return r.container == trialName(c.spec.Name) })
+func (s *containerSet) hasTrial(c *container) bool {
+	return slices.ContainsFunc(s.removals, func(r *removal) bool { return r.container == trialName(c.spec.Name) })
 }
 
 // containerTried handles the result of actionTry.

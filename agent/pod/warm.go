@@ -66,11 +66,11 @@ func (m *machine) podReleased(now time.Time) {
 func hasHostPorts(pod *corev1.Pod) bool { return len(podConfig(pod, Host{}).Ports) > 0 }
 
 // warmContainers returns the containers that are created before the pod may run.
-func (m *machine) warmContainers() []*container {
-	if len(m.pod.Spec.InitContainers) > 0 {
-		return m.containers[:1]
+func (s *containerSet) warmContainers() []*container {
+	if len(s.pod.Spec.InitContainers) > 0 {
+		return s.containers[:1]
 	}
-	return m.containers
+	return s.containers
 }
 
 // warmProgress reports whether everything exists that can be created before the pod may run. If not, trouble is the error that
