@@ -73,11 +73,7 @@ func sameContent(dir string, want payload) bool {
 		if err != nil {
 			return err
 		}
-		file, ok := want[name]
-		if !ok {
-			return errDiffers
-		}
-		if !hasContent(path, file.data) {
+		if file, ok := want[name]; !ok || !hasContent(path, file.data) {
 			return errDiffers
 		}
 		seen++

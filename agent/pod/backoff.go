@@ -13,13 +13,8 @@ const (
 	kubeletDelayMin = 10 * time.Second
 	kubeletReset    = 2 * restartDelayMax // a container that ran for so long is restarted immediately again
 	restartDelayMax = 300 * time.Second
-	pullDelayMin    = 10 * time.Second
-	pullDelayMax    = 300 * time.Second
 	createDelay     = 10 * time.Second
-	mountDelayMin   = time.Second
-	mountDelayMax   = 122 * time.Second
 	podDelayMin     = time.Second
-	podDelayMax     = 60 * time.Second
 )
 
 const (
@@ -37,11 +32,12 @@ const (
 // backoffPolicy is an exponential back-off between two bounds.
 type backoffPolicy struct{ min, max time.Duration }
 
+// These back-offs match the kubelet's.
 var (
-	pullDelays   = backoffPolicy{pullDelayMin, pullDelayMax}
+	pullDelays   = backoffPolicy{10 * time.Second, 300 * time.Second}
 	createDelays = backoffPolicy{createDelay, createDelay}
-	mountDelays  = backoffPolicy{mountDelayMin, mountDelayMax}
-	podDelays    = backoffPolicy{podDelayMin, podDelayMax}
+	mountDelays  = backoffPolicy{time.Second, 122 * time.Second}
+	podDelays    = backoffPolicy{podDelayMin, 60 * time.Second}
 )
 
 // delayAfter returns the wait after the nth failure in a row, counted from 1.

@@ -13,6 +13,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/runtime"
 )
@@ -69,7 +70,7 @@ func (x *executor) removeContainer(ctx context.Context, a action) error {
 	if err := os.Remove(x.messagePath(a.name, a.attempt)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		x.log.Warn("termination message stays behind", "error", err)
 	}
-	return removeTree(x.newVolumes(nil).subPaths(a.name, a.attempt))
+	return RemoveTree(x.newVolumes(nil).subPaths(a.name, a.attempt))
 }
 
 // cleanUp removes the pod's volumes, files and logs.
@@ -77,7 +78,7 @@ func (x *executor) cleanUp() error {
 	x.filesMu.Lock()
 	x.removed = true
 	x.filesMu.Unlock()
-	if err := removeTree(x.dir); err != nil {
+	if err := RemoveTree(x.dir); err != nil {
 		return err
 	}
 	return x.cfg.expirePodLogs(x.podLogDir())
@@ -103,9 +104,8 @@ func podConfig(pod *corev1.Pod, host Host) runtime.PodConfig {
 		return p // its containers listen on the host's ports directly
 	}
 	for _, port := range HostPorts(pod) {
-		p.Ports = append(p.Ports, runtime.PortMapping{
-			HostIP: port.HostIP, HostPort: port.HostPort, ContainerPort: port.ContainerPort, Protocol: protocol(port.Protocol),
-		})
+		protocol := strings.ToLower(string(cmp.Or(port.Protocol, corev1.ProtocolTCP)))
+		p.Ports = append(p.Ports, runtime.PortMapping{HostIP: port.HostIP, HostPort: port.HostPort, ContainerPort: port.ContainerPort, Protocol: protocol})
 	}
 	return p
 }
@@ -123,13 +123,6 @@ func HostPorts(pod *corev1.Pod) []corev1.ContainerPort {
 		}
 	}
 	return list
-}
-
-func protocol(p corev1.Protocol) string {
-	if p == "" {
-		p = corev1.ProtocolTCP
-	}
-	return strings.ToLower(string(p))
 }
 
 // containerConfig translates a container. The caller adds the mounts and the log path.
@@ -265,13 +258,11 @@ func recursiveReadOnly(mode *corev1.RecursiveReadOnlyMode, possible bool) bool {
 }
 
 func mountPropagation(p *corev1.MountPropagationMode) string {
-	if p != nil {
-		switch *p {
-		case corev1.MountPropagationHostToContainer:
-			return "rslave"
-		case corev1.MountPropagationBidirectional:
-			return "rshared"
-		}
+	switch ptr.Deref(p, corev1.MountPropagationNone) {
+	case corev1.MountPropagationHostToContainer:
+		return "rslave"
+	case corev1.MountPropagationBidirectional:
+		return "rshared"
 	}
 	return "private"
 }

@@ -110,12 +110,9 @@ func (l dockerLogin) toCredential(registry string) (runtime.Credential, error) {
 
 // registryHost removes what docker login adds to a registry's name: https://index.docker.io/v1/ is docker.io.
 func registryHost(registry string) string {
-	for _, scheme := range []string{"https://", "http://"} {
-		registry = strings.TrimPrefix(registry, scheme)
-	}
-	registry = strings.TrimSuffix(registry, "/")
-	for _, version := range []string{"/v1", "/v2"} {
-		registry = strings.TrimSuffix(registry, version)
+	registry = strings.TrimPrefix(strings.TrimPrefix(registry, "https://"), "http://")
+	for _, suffix := range []string{"/", "/v1", "/v2"} {
+		registry = strings.TrimSuffix(registry, suffix)
 	}
 	if registry == "index.docker.io" || registry == "registry-1.docker.io" {
 		return "docker.io"

@@ -12,8 +12,8 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// effectTimeout limits every action except pulls and hooks, because containerd may accept a call and never respond.
-const effectTimeout = 2 * time.Minute
+// actionTimeout limits every action except pulls and hooks, because containerd may accept a call and never respond.
+const actionTimeout = 2 * time.Minute
 
 // executor performs the actions of one pod on the runtime and on the pod's files. It is safe for concurrent use.
 type executor struct {
@@ -39,11 +39,10 @@ func (w *Worker) runAction(all, starts context.Context, a action, finished func(
 		actionCreate, actionPostStart:
 		ctx = starts
 	}
-	bounded, cancel := withActionTimeout(ctx, a)
+	ctx, cancel := withActionTimeout(ctx, a)
 	defer cancel()
-	ctx = bounded
 	began := time.Now()
-	answer, err := w.exec.perform(ctx, a)
+	result, err := w.exec.perform(ctx, a)
 	log := w.log.With("action", string(a.kind), "reason", a.reason, "took", time.Since(began))
 	if a.name != "" {
 		log = log.With("container", a.name, "attempt", a.attempt)
@@ -57,7 +56,7 @@ func (w *Worker) runAction(all, starts context.Context, a action, finished func(
 		log.Debug("pod action done")
 	}
 	w.post(func(m *machine, now time.Time) {
-		answer(m, now)
+		result(m, now)
 		finished()
 	})
 }
@@ -70,7 +69,7 @@ func withActionTimeout(ctx context.Context, a action) (context.Context, context.
 	case actionPreStop:
 		return context.WithDeadline(ctx, a.deadline)
 	}
-	return context.WithTimeout(ctx, effectTimeout)
+	return context.WithTimeout(ctx, actionTimeout)
 }
 
 // perform runs an action. The error is only for the log; the returned event passes it to the machine.

@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"os"
@@ -11,16 +12,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	resourcehelper "k8s.io/component-helpers/resource"
+	"k8s.io/utils/ptr"
 )
 
 // emptyDirMode is the default mode of an emptyDir: every container may write, whatever its user.
 const emptyDirMode = 0o777
 
 func (v volumes) mountEmptyDir(volume *corev1.Volume) error {
-	e := volume.EmptyDir
-	if e == nil {
-		e = &corev1.EmptyDirVolumeSource{}
-	}
+	e := cmp.Or(volume.EmptyDir, &corev1.EmptyDirVolumeSource{})
 	dir := v.path(volume)
 	switch {
 	case e.Medium == corev1.StorageMediumDefault:
@@ -60,10 +59,7 @@ func (v volumes) memorySize(e *corev1.EmptyDirVolumeSource) int64 {
 // modeOf returns the mode of an emptyDir's root, in the kernel's bits: the requested mode and, as with the kubelet, the permissions
 // that the pod's fsGroup needs.
 func (v volumes) modeOf(e *corev1.EmptyDirVolumeSource) uint32 {
-	mode := uint32(emptyDirMode)
-	if e.Mode != nil {
-		mode = uint32(*e.Mode)
-	}
+	mode := uint32(ptr.Deref(e.Mode, emptyDirMode))
 	if v.fsGroup() != nil {
 		mode |= unix.S_ISGID | 0o770
 	}

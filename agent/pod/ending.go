@@ -139,10 +139,8 @@ func (n *stepper) syncTerminating() {
 			c.state = waiting
 		}
 	}
-	for _, c := range n.containers {
-		if c.state != waiting {
-			return
-		}
+	if slices.ContainsFunc(n.containers, func(c *container) bool { return c.state != waiting }) {
+		return
 	}
 	if n.endedAt.IsZero() && !n.releasePorts() || !n.isDue(n.endedAt.Add(n.stop.Linger)) {
 		return

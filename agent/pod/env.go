@@ -238,11 +238,9 @@ func (r resolver) resourceField(c *corev1.Container, ref *corev1.ResourceFieldSe
 }
 
 func containerNamed(pod *corev1.Pod, name string) *corev1.Container {
-	for _, list := range [][]corev1.Container{pod.Spec.Containers, pod.Spec.InitContainers} {
-		for i := range list {
-			if list[i].Name == name {
-				return &list[i]
-			}
+	for _, c := range slices.Concat(pod.Spec.Containers, pod.Spec.InitContainers) {
+		if c.Name == name {
+			return &c
 		}
 	}
 	return nil

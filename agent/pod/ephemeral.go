@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -24,7 +25,7 @@ func (m *machine) addEphemeral(e *corev1.EphemeralContainer) {
 }
 
 // targetOf returns the id of an ephemeral container's target, or "" if it has none. ok is false while the target is not running.
-func (s *containerSet) targetOf(c *container) (id string, there bool) {
+func (s *containerSet) targetOf(c *container) (id string, ok bool) {
 	if t := s.byName(c.target); t != nil && t.state == running {
 		return t.id, true
 	}
@@ -33,13 +34,6 @@ func (s *containerSet) targetOf(c *container) (id string, there bool) {
 
 // isLeftoverEphemeral reports whether c is ephemeral and all other kinds of containers have stopped. It is then killed at once.
 func (s *containerSet) isLeftoverEphemeral(c *container) bool {
-	if c.role != roleEphemeral {
-		return false
-	}
-	for _, o := range s.containers {
-		if o.role != roleEphemeral && o.state != waiting && o.state != exited {
-			return false
-		}
-	}
-	return true
+	isActive := func(o *container) bool { return o.role != roleEphemeral && o.state != waiting && o.state != exited }
+	return c.role == roleEphemeral && !slices.ContainsFunc(s.containers, isActive)
 }

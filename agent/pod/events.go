@@ -7,6 +7,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/runtime"
 )
@@ -45,10 +46,9 @@ func imageFailure(err error) string {
 }
 
 func (m *machine) reportPulled(key imageKey, img runtime.Image, took time.Duration) {
-	switch {
-	case img.Pulled:
+	if img.Pulled {
 		m.report(corev1.EventTypeNormal, "Pulled", "Successfully pulled image %q in %s", key.Ref, took.Round(time.Millisecond))
-	default:
+	} else {
 		m.report(corev1.EventTypeNormal, "Pulled", "Container image %q already present on machine", key.Ref)
 	}
 	if img.Warning != "" {
@@ -219,10 +219,7 @@ func formatPod(pod *corev1.Pod) string {
 
 // gracePeriod returns the pod's terminationGracePeriodSeconds, or Kubernetes' default.
 func gracePeriod(pod *corev1.Pod) time.Duration {
-	if s := pod.Spec.TerminationGracePeriodSeconds; s != nil {
-		return Grace(*s)
-	}
-	return corev1.DefaultTerminationGracePeriodSeconds * time.Second
+	return Grace(ptr.Deref(pod.Spec.TerminationGracePeriodSeconds, corev1.DefaultTerminationGracePeriodSeconds))
 }
 
 // Grace converts a grace period in seconds to a Duration, saturating at the maximum Duration.

@@ -61,11 +61,11 @@ func (c *container) explainStartError(err error) error {
 
 func (m *machine) createFailed(c *container, err error, now time.Time) {
 	err = c.explainStartError(err)
-	spacing := createDelays
+	backoff := createDelays
 	if m.stage != StageRun {
-		spacing = pullDelays // no user is waiting, so retry less often
+		backoff = pullDelays // no user is waiting, so retry less often
 	}
-	c.create.recordFailure(now, spacing, err)
+	c.create.recordFailure(now, backoff, err)
 	if c.create.awaitsContainerd || m.stop != nil {
 		return
 	}

@@ -97,7 +97,7 @@ func newBench(t *testing.T, pod *corev1.Pod) *bench {
 	b := &bench{t: t, fake: runtimetest.NewFake(), objects: &fakeObjects{}, pod: pod}
 	dir := t.TempDir()
 	t.Cleanup(func() {
-		if err := removeTree(dir + "/pods"); err != nil {
+		if err := RemoveTree(dir + "/pods"); err != nil {
 			t.Error(err)
 		}
 	})

@@ -2,6 +2,7 @@ package pod
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"net/netip"
 	"os"
@@ -108,10 +109,7 @@ func podHostname(pod *corev1.Pod) string {
 	if name := pod.Spec.HostnameOverride; name != nil {
 		return *name
 	}
-	name := pod.Name
-	if pod.Spec.Hostname != "" {
-		name = pod.Spec.Hostname
-	}
+	name := cmp.Or(pod.Spec.Hostname, pod.Name)
 	if len(name) > 63 {
 		name = strings.TrimRight(name[:63], "-.")
 	}
@@ -181,14 +179,14 @@ func (r resolver) dnsWarnings(from hostFiles) (list []kubeEvent) {
 	}
 	servers, searches := len(d.nameservers), len(d.searches)
 	d.applyLimits()
-	say := func(what, line string) {
+	warn := func(what, line string) {
 		list = append(list, kubeEvent{corev1.EventTypeWarning, "DNSConfigForming", what + " have been omitted, the applied " + line})
 	}
 	if len(d.searches) < searches {
-		say("Search Line limits were exceeded, some search paths", "search line is: "+strings.Join(d.searches, " "))
+		warn("Search Line limits were exceeded, some search paths", "search line is: "+strings.Join(d.searches, " "))
 	}
 	if len(d.nameservers) < servers {
-		say("Nameserver limits were exceeded, some nameservers", "nameserver line is: "+strings.Join(d.nameservers, " "))
+		warn("Nameserver limits were exceeded, some nameservers", "nameserver line is: "+strings.Join(d.nameservers, " "))
 	}
 	return list
 }

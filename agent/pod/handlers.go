@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -97,10 +98,7 @@ func httpRequest(ctx context.Context, get *corev1.HTTPGetAction, c *corev1.Conta
 	if err != nil {
 		target = &url.URL{Path: get.Path}
 	}
-	target.Scheme, target.Host = strings.ToLower(string(get.Scheme)), address
-	if target.Scheme == "" {
-		target.Scheme = "http"
-	}
+	target.Scheme, target.Host = cmp.Or(strings.ToLower(string(get.Scheme)), "http"), address
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {
 		return nil, err
@@ -153,9 +151,7 @@ func checkTCP(ctx context.Context, socket *corev1.TCPSocketAction, c *corev1.Con
 
 // addressOf returns the address to connect to. host defaults to the pod's IP; port is a number or the name of a container port.
 func addressOf(host, ip string, port intstr.IntOrString, c *corev1.Container) (string, error) {
-	if host == "" {
-		host = ip
-	}
+	host = cmp.Or(host, ip)
 	if host == "" {
 		return "", errNoIP
 	}

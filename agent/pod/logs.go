@@ -106,7 +106,7 @@ func (c *Config) expirePodLogs(dir string) error {
 
 // RemoveLeftovers removes the files, mounts and logs of a pod of which only the uid is known. None of its containers may exist.
 func (c *Config) RemoveLeftovers(uid string) error {
-	if err := removeTree(filepath.Join(c.Dir, uid)); err != nil {
+	if err := RemoveTree(filepath.Join(c.Dir, uid)); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(c.PodLogs)
@@ -170,8 +170,8 @@ func (x *executor) logTail(a action) string {
 	for _, line := range lines[max(0, len(lines)-messageLogLines-1):] {
 		text.WriteString(criContent(line))
 	}
-	words := text.String()
-	return words[max(0, len(words)-messageLogBytes):]
+	tail := text.String()
+	return tail[max(0, len(tail)-messageLogBytes):]
 }
 
 // criContent returns the text of a log line "2026-01-02T15:04:05.1Z stdout F text\n". The text of a partial line (P)

@@ -93,8 +93,6 @@ type step struct {
 	err   error // of the last try
 }
 
-func (s *step) begin() { s.state = stepRunning }
-
 func (s *step) succeed() { *s = step{state: stepDone} }
 
 func (s *step) fail(now time.Time, d backoffPolicy, err error) {
@@ -286,8 +284,8 @@ func (m *machine) report(kind, reason, format string, args ...any) {
 }
 
 // newAttempt replaces the current attempt by the next. If immediate is set, the old container can be removed at once.
-func (s *containerSet) newAttempt(c *container, now bool) {
-	s.queueRemoval(c, now)
+func (s *containerSet) newAttempt(c *container, immediate bool) {
+	s.queueRemoval(c, immediate)
 	c.attempt++
 	c.id = s.newID(c.spec.Name, c.attempt)
 	c.state = waiting
@@ -304,8 +302,8 @@ func (s *containerSet) recreateContainer(c *container) {
 }
 
 // queueRemoval marks the current attempt's container for removal.
-func (s *containerSet) queueRemoval(c *container, now bool) {
+func (s *containerSet) queueRemoval(c *container, immediate bool) {
 	if s.removalOf(c.id) == nil {
-		s.removals = append(s.removals, &removal{id: c.id, container: c.spec.Name, attempt: c.attempt, immediate: now})
+		s.removals = append(s.removals, &removal{id: c.id, container: c.spec.Name, attempt: c.attempt, immediate: immediate})
 	}
 }

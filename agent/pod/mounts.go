@@ -1,14 +1,12 @@
 package pod
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
@@ -84,6 +82,9 @@ func kernelMountsRecursively() bool {
 	return !errors.Is(unix.MountSetattr(-1, "", unix.AT_EMPTY_PATH, &unix.MountAttr{}), unix.ENOSYS)
 }
 
+// mountEscapes undoes the kernel's octal escapes in a mount point.
+var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+
 // mountsUnder lists the mount points at and below dir, the deepest and latest first.
 func mountsUnder(dir string) ([]string, error) {
 	resolved, err := filepath.EvalSymlinks(dir)
@@ -93,51 +94,27 @@ func mountsUnder(dir string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot resolve %s: %w", dir, err)
 	}
-	dir = resolved
-	f, err := os.Open("/proc/self/mountinfo")
+	mountinfo, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
 		return nil, fmt.Errorf("cannot list mounts: %w", err)
 	}
-	defer f.Close()
 	var found []string
-	lines := bufio.NewScanner(f)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		fields := strings.Fields(lines.Text())
+	for line := range strings.Lines(string(mountinfo)) {
+		fields := strings.Fields(line)
 		if len(fields) < 5 {
 			continue
 		}
-		point := unescapeMount(fields[4])
-		if point == dir || strings.HasPrefix(point, dir+"/") {
+		if point := mountEscapes.Replace(fields[4]); point == resolved || strings.HasPrefix(point, resolved+"/") {
 			found = append(found, point)
 		}
-	}
-	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("cannot list mounts: %w", err)
 	}
 	slices.Reverse(found)
 	slices.SortStableFunc(found, func(a, b string) int { return strings.Count(b, "/") - strings.Count(a, "/") })
 	return found, nil
 }
 
-// unescapeMount undoes the kernel's octal escapes of space, tab, newline and backslash.
-func unescapeMount(s string) string {
-	var out strings.Builder
-	for i := 0; i < len(s); i++ {
-		if s[i] == '\\' && i+3 < len(s) {
-			if c, err := strconv.ParseUint(s[i+1:i+4], 8, 8); err == nil {
-				out.WriteByte(byte(c))
-				i += 3
-				continue
-			}
-		}
-		out.WriteByte(s[i])
-	}
-	return out.String()
-}
-
-// removeTree unmounts everything in dir and removes dir. It never deletes through a mount: if a mount is left, it removes nothing.
-func removeTree(dir string) error {
+// RemoveTree unmounts everything in dir and removes dir. It never deletes through a mount: if a mount is left, it removes nothing.
+func RemoveTree(dir string) error {
 	mounts, err := mountsUnder(dir)
 	if err != nil {
 		return err

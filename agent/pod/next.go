@@ -97,7 +97,7 @@ func (n *stepper) tryBegin(s *step) bool {
 	if s.state != stepPending || !n.isDue(s.retry.at) {
 		return false
 	}
-	s.begin()
+	s.state = stepRunning
 	return true
 }
 
@@ -140,7 +140,7 @@ func (n *stepper) ensureVolumes() {
 	}
 	if n.hasVolumes() && n.needsRefresh && n.isDue(n.refresh.retry.at) {
 		n.needsRefresh = false
-		n.refresh.begin()
+		n.refresh.state = stepRunning
 		n.addAction(action{kind: actionRefreshVolumes, reason: "a ConfigMap or Secret changed", ips: n.ips})
 	}
 }
@@ -308,14 +308,12 @@ func (n *stepper) beginCreate(c *container) bool {
 		return r.outdated && r.retry.failures == 0 // as in the kubelet, a failed container does not block the next
 	}
 	trial := c.createsLate && n.stage != StageRun
-	target, there := n.targetOf(c)
-	if !there || trial && (c.trialPassed || n.hasTrial(c)) || !n.isDue(c.create.at) {
+	target, hasTarget := n.targetOf(c)
+	if !hasTarget || trial && (c.trialPassed || n.hasTrial(c)) || !n.isDue(c.create.at) {
 		return false
 	}
-	a := action{
-		kind: actionCreate, container: c.spec, name: c.spec.Name, attempt: c.attempt, id: c.id, ref: i.Image, target: target, ips: n.ips,
-		reason: createReason(c),
-	}
+	a := n.actionOn(actionCreate, c, createReason(c))
+	a.ref, a.target = i.Image, target
 	if trial {
 		a.kind, a.name, a.attempt = actionTry, trialName(a.name), 0
 		a.id = n.newID(a.name, 0)

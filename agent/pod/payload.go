@@ -1,9 +1,12 @@
 package pod
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"path"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -61,9 +64,7 @@ func (r resolver) addConfigMap(p payload, name string, items []corev1.KeyToPath,
 	for k, v := range o.Data {
 		data[k] = []byte(v)
 	}
-	for k, v := range o.BinaryData {
-		data[k] = v
-	}
+	maps.Copy(data, o.BinaryData)
 	return addItems(p, "configmap", name, data, items, isTrue(optional), defaults)
 }
 
@@ -122,8 +123,8 @@ type fileDefaults struct {
 
 // newFile returns a file of the volume. The mode and user of its item override the volume's.
 func (o fileDefaults) newFile(data []byte, mode *int32, user *int64) payloadFile {
-	f := payloadFile{data: data, mode: os.FileMode(corev1.ConfigMapVolumeSourceDefaultMode), uid: either(user, o.user)}
-	if m := either(mode, o.mode); m != nil {
+	f := payloadFile{data: data, mode: os.FileMode(corev1.ConfigMapVolumeSourceDefaultMode), uid: cmp.Or(user, o.user)}
+	if m := cmp.Or(mode, o.mode); m != nil {
 		f.mode = os.FileMode(*m)
 	}
 	return f
@@ -131,38 +132,26 @@ func (o fileDefaults) newFile(data []byte, mode *int32, user *int64) payloadFile
 
 // hasLiveVolumes reports whether the pod has volumes that are updated when ConfigMaps and Secrets change.
 func hasLiveVolumes(pod *corev1.Pod) bool {
-	for i := range pod.Spec.Volumes {
-		if isPayload(&pod.Spec.Volumes[i]) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return isPayload(&v) })
 }
 
 // needsPodIP reports whether a volume contains the pod's IP, so that the network must be set up first.
 func needsPodIP(pod *corev1.Pod) bool {
-	for i := range pod.Spec.Volumes {
-		v := &pod.Spec.Volumes[i]
-		if v.DownwardAPI != nil && asksForPodIP(v.DownwardAPI.Items) {
-			return true
+	var items []corev1.DownwardAPIVolumeFile
+	for _, v := range pod.Spec.Volumes {
+		if v.DownwardAPI != nil {
+			items = append(items, v.DownwardAPI.Items...)
 		}
 		if v.Projected == nil {
 			continue
 		}
 		for _, s := range v.Projected.Sources {
-			if s.DownwardAPI != nil && asksForPodIP(s.DownwardAPI.Items) {
-				return true
+			if s.DownwardAPI != nil {
+				items = append(items, s.DownwardAPI.Items...)
 			}
 		}
 	}
-	return false
-}
-
-func asksForPodIP(items []corev1.DownwardAPIVolumeFile) bool {
-	for _, item := range items {
-		if item.FieldRef != nil && (item.FieldRef.FieldPath == "status.podIP" || item.FieldRef.FieldPath == "status.podIPs") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(items, func(item corev1.DownwardAPIVolumeFile) bool {
+		return item.FieldRef != nil && (item.FieldRef.FieldPath == "status.podIP" || item.FieldRef.FieldPath == "status.podIPs")
+	})
 }

@@ -109,20 +109,20 @@ func (p *prober) checkOnce(ctx context.Context, x probeTask, t *thresholds) bool
 	if ctx.Err() != nil {
 		return false
 	}
-	found := probeReport{id: x.id, kind: x.kind, failed: a.failed, warned: a.warned, output: a.output}
+	report := probeReport{id: x.id, kind: x.kind, failed: a.failed, warned: a.warned, output: a.output}
 	changed := false
 	switch {
 	case errors.Is(err, runtime.ErrUnavailable), errors.Is(err, runtime.ErrNotFound):
 		return true // other events report that the container is not running or that containerd is unavailable
 	case err != nil:
-		found.errored, found.output = true, err.Error()
+		report.errored, report.output = true, err.Error()
 	default:
 		changed = t.addResult(!a.failed)
-		found.thresholdReached = changed && a.failed
+		report.thresholdReached = changed && a.failed
 	}
-	found.passing = t.passing
-	if changed || found.failed || found.warned || found.errored {
-		p.report(found)
+	report.passing = t.passing
+	if changed || report.failed || report.warned || report.errored {
+		p.report(report)
 	}
 	final := x.kind == startupProbe || x.kind == livenessProbe && !t.passing
 	return !changed || !final

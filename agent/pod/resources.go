@@ -96,14 +96,8 @@ func podResources(pod *corev1.Pod) *runtime.Resources {
 
 // isLimited reports whether every container of the pod has a limit for the resource.
 func isLimited(pod *corev1.Pod, name corev1.ResourceName) bool {
-	for _, list := range [][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
-		for i := range list {
-			if isZero(limitsOf(pod, &list[i]), name) {
-				return false
-			}
-		}
-	}
-	return true
+	isUnlimited := func(c corev1.Container) bool { return isZero(limitsOf(pod, &c), name) }
+	return !slices.ContainsFunc(slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers), isUnlimited)
 }
 
 // cgroupValues converts a CPU request and limits to cgroup values.

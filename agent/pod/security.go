@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -21,25 +22,20 @@ var defaultCapabilities = []string{
 
 // securityConfig merges the container's security context over the pod's. seccompDir holds the host's seccomp profiles.
 func securityConfig(pod *corev1.Pod, c *corev1.Container, seccompDir string) (runtime.Security, error) {
-	p, k := pod.Spec.SecurityContext, c.SecurityContext
-	if p == nil {
-		p = &corev1.PodSecurityContext{}
-	}
-	if k == nil {
-		k = &corev1.SecurityContext{}
-	}
+	p := cmp.Or(pod.Spec.SecurityContext, &corev1.PodSecurityContext{})
+	k := cmp.Or(c.SecurityContext, &corev1.SecurityContext{})
 	s := runtime.Security{
 		Privileged:         isTrue(k.Privileged),
 		NoNewPrivileges:    k.AllowPrivilegeEscalation != nil && !*k.AllowPrivilegeEscalation,
 		ReadOnlyRootfs:     isTrue(k.ReadOnlyRootFilesystem),
-		RunAsUser:          either(k.RunAsUser, p.RunAsUser),
-		RunAsGroup:         either(k.RunAsGroup, p.RunAsGroup),
-		RunAsNonRoot:       isTrue(either(k.RunAsNonRoot, p.RunAsNonRoot)),
+		RunAsUser:          cmp.Or(k.RunAsUser, p.RunAsUser),
+		RunAsGroup:         cmp.Or(k.RunAsGroup, p.RunAsGroup),
+		RunAsNonRoot:       isTrue(cmp.Or(k.RunAsNonRoot, p.RunAsNonRoot)),
 		SupplementalGroups: slices.Clone(p.SupplementalGroups),
 		OnlyTheseGroups:    p.SupplementalGroupsPolicy != nil && *p.SupplementalGroupsPolicy == corev1.SupplementalGroupsPolicyStrict,
 		UnmaskedProc:       k.ProcMount != nil && *k.ProcMount == corev1.UnmaskedProcMount,
 		SELinux:            seLinux(k.SELinuxOptions, p.SELinuxOptions),
-		AppArmorProfile:    appArmor(either(k.AppArmorProfile, either(manifest.AppArmorProfile(pod.Annotations, c.Name), p.AppArmorProfile))),
+		AppArmorProfile:    appArmor(cmp.Or(k.AppArmorProfile, manifest.AppArmorProfile(pod.Annotations, c.Name), p.AppArmorProfile)),
 	}
 	if p.FSGroup != nil {
 		s.SupplementalGroups = append(s.SupplementalGroups, *p.FSGroup)
@@ -48,17 +44,9 @@ func securityConfig(pod *corev1.Pod, c *corev1.Container, seccompDir string) (ru
 		s.AddCapabilities = normalCapabilities(k.Capabilities.Add)
 		s.DropCapabilities = normalCapabilities(k.Capabilities.Drop)
 	}
-	profile, err := seccompProfile(either(k.SeccompProfile, p.SeccompProfile), s, seccompDir)
+	profile, err := seccompProfile(cmp.Or(k.SeccompProfile, p.SeccompProfile), s, seccompDir)
 	s.Seccomp = profile
 	return s, err
-}
-
-// either returns the container's value if it is set, else the pod's.
-func either[T any](container, pod *T) *T {
-	if container != nil {
-		return container
-	}
-	return pod
 }
 
 // normalCapabilities returns capabilities as the kernel writes them: net_admin, NET_ADMIN and CAP_NET_ADMIN are the same.
@@ -96,7 +84,7 @@ func effectiveCapabilities(s runtime.Security) []string {
 // seLinux returns the container's options if they are set, else the pod's. The level defaults to the pod's, so that the container can read
 // the files of the other containers.
 func seLinux(container, pod *corev1.SELinuxOptions) *runtime.SELinux {
-	o := either(container, pod)
+	o := cmp.Or(container, pod)
 	if o == nil {
 		return nil
 	}

@@ -43,17 +43,13 @@ func (m *machine) status(host Host, now time.Time) corev1.PodStatus {
 		ObservedGeneration: m.pod.Generation,
 		QOSClass:           qos.ComputePodQOS(m.pod),
 		StartTime:          &metav1.Time{Time: m.startTime},
+		HostIP:             first(host.IPs),
+		PodIP:              first(m.ips),
 	}
-	for i, ip := range host.IPs {
-		if i == 0 {
-			s.HostIP = ip
-		}
+	for _, ip := range host.IPs {
 		s.HostIPs = append(s.HostIPs, corev1.HostIP{IP: ip})
 	}
-	for i, ip := range m.ips {
-		if i == 0 {
-			s.PodIP = ip
-		}
+	for _, ip := range m.ips {
 		s.PodIPs = append(s.PodIPs, corev1.PodIP{IP: ip})
 	}
 	for _, c := range m.containers {
@@ -131,10 +127,7 @@ func (b statusBuilder) containerStatus(c *container) corev1.ContainerStatus {
 		s.State.Terminated = c.terminated.DeepCopy()
 		s.LastTerminationState.Terminated = c.last.DeepCopy()
 	default:
-		s.State.Waiting = b.waitingState(c)
-		if s.State.Waiting == nil {
-			s.State.Waiting = &corev1.ContainerStateWaiting{Reason: b.creatingReason()}
-		}
+		s.State.Waiting = cmp.Or(b.waitingState(c), &corev1.ContainerStateWaiting{Reason: b.creatingReason()})
 	}
 	return s
 }
@@ -168,7 +161,7 @@ func (c *container) restartCount() int32 {
 func (b statusBuilder) waitingState(c *container) *corev1.ContainerStateWaiting {
 	missing := b.images.firstMissing(append([]imageKey{c.image}, volumeImages(b.pod)...)...)
 	fresh := b.now.Before(c.create.failedAt.Add(failureDisplayTime))
-	_, there := b.targetOf(c)
+	_, hasTarget := b.targetOf(c)
 	switch {
 	case b.isDone(c):
 		return nil
@@ -176,7 +169,7 @@ func (b statusBuilder) waitingState(c *container) *corev1.ContainerStateWaiting 
 		return &corev1.ContainerStateWaiting{Reason: c.failure.reason, Message: c.failure.message}
 	case missing != nil && missing.reason != "":
 		return missing.waitingState(b.now)
-	case c.state == waiting && !there:
+	case c.state == waiting && !hasTarget:
 		return &corev1.ContainerStateWaiting{Reason: "TargetNotRunning", Message: "it is to see the processes of container " + c.target + ", which does not run"}
 	case c.crashLoop:
 		message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s", c.restartDelay(), c.spec.Name, formatPod(b.pod))

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	resourcehelper "k8s.io/component-helpers/resource"
 
 	"github.com/picketd/picket/runtime"
@@ -24,12 +25,7 @@ type Storage struct {
 
 // LimitsStorage reports whether the pod has a storage limit that must be monitored.
 func LimitsStorage(pod *corev1.Pod) bool {
-	for i := range pod.Spec.Volumes {
-		if limitedEmptyDir(&pod.Spec.Volumes[i]) {
-			return true
-		}
-	}
-	return podStorageLimit(pod) > 0
+	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return limitedEmptyDir(&v) }) || podStorageLimit(pod).Value() > 0
 }
 
 func limitedEmptyDir(v *corev1.Volume) bool {
@@ -41,9 +37,9 @@ func onDisk(v *corev1.Volume) bool {
 }
 
 // podStorageLimit returns the sum of the containers' limits, by Kubernetes' rules for init containers; 0 if none has a limit.
-func podStorageLimit(pod *corev1.Pod) int64 {
+func podStorageLimit(pod *corev1.Pod) *resource.Quantity {
 	limits := resourcehelper.AggregateContainerLimits(pod, resourcehelper.PodResourcesOptions{})
-	return limits.StorageEphemeral().Value()
+	return limits.StorageEphemeral()
 }
 
 // Exceeds returns the kubelet's message about a limit that the pod exceeds, "" if it exceeds none. As with the kubelet, the sum of
@@ -61,9 +57,8 @@ func (s Storage) Exceeds(pod *corev1.Pod) string {
 	for _, used := range s.Containers {
 		total += used
 	}
-	if limit := podStorageLimit(pod); limit > 0 && total > limit {
-		limits := resourcehelper.AggregateContainerLimits(pod, resourcehelper.PodResourcesOptions{})
-		return fmt.Sprintf("Pod ephemeral local storage usage exceeds the total limit of containers %s. ", limits.StorageEphemeral())
+	if limit := podStorageLimit(pod); limit.Value() > 0 && total > limit.Value() {
+		return fmt.Sprintf("Pod ephemeral local storage usage exceeds the total limit of containers %s. ", limit)
 	}
 	for _, c := range pod.Spec.Containers {
 		if limit := c.Resources.Limits.StorageEphemeral(); limit.Sign() > 0 && s.Containers[c.Name] > limit.Value() {
@@ -92,19 +87,17 @@ func (c *Config) Storage(ctx context.Context, pod *corev1.Pod, layer func(ctx co
 			s.EmptyDirs[v.Name] = used
 		}
 	}
-	for _, list := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
-		for _, status := range list {
-			used, err := c.logUsage(ctx, pod, status.Name)
-			if err == nil && status.ContainerID != "" {
-				var own int64
-				own, err = layer(ctx, ContainerID(status.ContainerID))
-				used += own
-			}
-			if err != nil && !errors.Is(err, runtime.ErrNotFound) {
-				return s, err
-			}
-			s.Containers[status.Name] = used
+	for _, status := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
+		used, err := c.logUsage(ctx, pod, status.Name)
+		if err == nil && status.ContainerID != "" {
+			var own int64
+			own, err = layer(ctx, ContainerID(status.ContainerID))
+			used += own
 		}
+		if err != nil && !errors.Is(err, runtime.ErrNotFound) {
+			return s, err
+		}
+		s.Containers[status.Name] = used
 	}
 	return s, nil
 }

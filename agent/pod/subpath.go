@@ -96,19 +96,16 @@ func makeMountPoint(fd int, target string) error {
 	if err := unix.Fstat(fd, &st); err != nil {
 		return fmt.Errorf("cannot look at subPath: %w", err)
 	}
-	if err := removeTree(target); err != nil { // left by a failed attempt
+	if err := RemoveTree(target); err != nil { // left by a failed attempt
 		return err
 	}
+	var err error
 	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
-		if err := os.MkdirAll(target, 0o750); err != nil {
-			return fmt.Errorf("cannot make mount point for subPath: %w", err)
-		}
-		return nil
+		err = os.MkdirAll(target, 0o750)
+	} else if err = os.MkdirAll(filepath.Dir(target), 0o750); err == nil {
+		err = os.WriteFile(target, nil, 0o640)
 	}
-	if err := os.MkdirAll(filepath.Dir(target), 0o750); err != nil {
-		return fmt.Errorf("cannot make mount point for subPath: %w", err)
-	}
-	if err := os.WriteFile(target, nil, 0o640); err != nil {
+	if err != nil {
 		return fmt.Errorf("cannot make mount point for subPath: %w", err)
 	}
 	return nil

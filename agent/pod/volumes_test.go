@@ -31,7 +31,7 @@ func testVolumes(t *testing.T, list ...corev1.Volume) volumes {
 	f.dir = filepath.Join(t.TempDir(), testUID)
 	v := volumes{f}
 	t.Cleanup(func() {
-		if err := removeTree(v.dir); err != nil {
+		if err := RemoveTree(v.dir); err != nil {
 			t.Error(err)
 		}
 	})
@@ -295,7 +295,7 @@ func TestSubPath(t *testing.T) {
 	if again, err := v.mountSubPath(host, "inside", "web", 0, 1, false); err != nil || again != deep {
 		t.Errorf("again: %s, %v", again, err)
 	}
-	if err := removeTree(v.subPaths("web", 0)); err != nil {
+	if err := RemoveTree(v.subPaths("web", 0)); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, "the volume itself", content(t, host+"/a/b/c"), "c")
@@ -352,7 +352,7 @@ func TestSubPathLeavesTheHostsMountsAlone(t *testing.T) {
 		}
 		mount("tmpfs", later, 0)
 		expect(t, "what the host mounts meanwhile is there", isMountPoint(t, filepath.Join(copied, "later")), true)
-		if err := removeTree(v.subPaths("web", 0)); err != nil {
+		if err := RemoveTree(v.subPaths("web", 0)); err != nil {
 			t.Fatal(err)
 		}
 		for _, dir := range []string{before, later} {
@@ -393,14 +393,14 @@ func TestRemoveTreeNeverDeletesThroughAMount(t *testing.T) {
 	if err := os.Symlink(host, dir+"/link"); err != nil {
 		t.Fatal(err)
 	}
-	if err := removeTree(dir); err != nil {
+	if err := RemoveTree(dir); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the tree is left: %v", err)
 	}
 	expect(t, "what was mounted", content(t, host+"/precious"), "x")
-	if err := removeTree(dir); err != nil {
+	if err := RemoveTree(dir); err != nil {
 		t.Errorf("again: %v", err)
 	}
 }
