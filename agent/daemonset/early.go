@@ -184,11 +184,7 @@ func (p *planner) isOverdue(node string) bool {
 
 // hasExpired reports whether the progress deadline has passed since a time. If not, it schedules a wake-up.
 func (p *planner) hasExpired(since time.Time) bool {
-	end := since.Add(progressDeadline(p.view.DaemonSet))
-	if p.now.Before(end) {
-		p.wakeAt(end)
-	}
-	return !p.now.Before(end)
+	return p.hasPassed(since.Add(progressDeadline(p.view.DaemonSet)))
 }
 
 func (pod Pod) unavailableSince() time.Time {
@@ -218,8 +214,8 @@ func (p *planner) waveReason() cause {
 // awaitedWave returns the wave that the host last reported waiting for, or 0. A host with an unavailable pod reports that reason instead,
 // so if such a host is unreachable, its labels determine the wave.
 func (w PeerStatus) awaitedWave() uint {
-	if told := w.Status.reportedWave(); told > 0 || !w.Failed || !w.Status.isHeldByWave() {
-		return told
+	if reported := w.Status.reportedWave(); reported > 0 || !w.Failed || !w.Status.isHeldByWave() {
+		return reported
 	}
 	return w.Wave
 }

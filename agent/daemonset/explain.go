@@ -154,12 +154,12 @@ func ExplainPod(p *corev1.Pod) string {
 // notReadyCause parses a pod's own reason, such as "CrashLoopBackOff: back-off 10s ...". The message becomes the detail only if it
 // names a missing object: other messages are useless when cut to 24 bytes.
 func notReadyCause(reason string) cause {
-	word, message, _ := strings.Cut(reason, ": ")
-	code, ok := codeOf(word)
+	name, message, _ := strings.Cut(reason, ": ")
+	code, ok := codeOf(name)
 	switch {
 	case reason == "":
 		return cause{code: CodeNotReady}
-	case word == "readiness probe failed": // see package pod
+	case name == "readiness probe failed": // see package pod
 		return cause{code: CodeProbe, localDetail: message}
 	case !ok:
 		return cause{code: CodeOther, detail: reason}

@@ -128,9 +128,8 @@ func (p *planner) deleteFinished() (backingOff bool) {
 		if pod.Terminating || !pod.isFinished() {
 			continue
 		}
-		if until := p.Failures.backoffEnd(); p.now.Before(until) {
+		if !p.hasPassed(p.Failures.backoffEnd()) {
 			backingOff = true
-			p.wakeAt(until)
 			continue
 		}
 		p.Failures = p.Failures.withFailure(p.view.Generation, p.now)
@@ -182,8 +181,8 @@ func surgeCause(newPod Pod) cause {
 	if newPod.Ready || !notReadyCause(newPod.Reason).code.isError() {
 		return cause{code: CodeSurging, detail: newPod.Revision, localDetail: newPod.Name}
 	}
-	word, message, _ := strings.Cut(newPod.Reason, ": ")
-	return cause{code: CodeSurgeFails, detail: word, localDetail: newPod.Name + withPrefix(": ", message)}
+	name, message, _ := strings.Cut(newPod.Reason, ": ")
+	return cause{code: CodeSurgeFails, detail: name, localDetail: newPod.Name + withPrefix(": ", message)}
 }
 
 // replacePod replaces old, the host's only live pod, if that is allowed. The other hosts matter only if old is available.
@@ -274,17 +273,7 @@ func (p *planner) deleteAll(reason string) {
 func (p *planner) isTerminating(pod Pod) bool { return pod.Terminating || p.deleted[pod.UID] }
 
 // isAvailable reports whether the pod has been ready for minReadySeconds. If not yet, it schedules a wake-up.
-func (p *planner) isAvailable(pod Pod) bool {
-	if !pod.Ready {
-		return false
-	}
-	at := p.availableAt(pod)
-	if p.now.Before(at) {
-		p.wakeAt(at)
-		return false
-	}
-	return true
-}
+func (p *planner) isAvailable(pod Pod) bool { return pod.Ready && p.hasPassed(p.availableAt(pod)) }
 
 // availableAt returns when a ready pod counts as available: after minReadySeconds and, in an update, after a short time at least, so
 // that a container that fails at once is noticed before the next host stops its pod. minReadySeconds applies only to pods of the
@@ -311,6 +300,15 @@ func (p *planner) availableAt(pod Pod) time.Time {
 // settleTime returns the minimum time that a pod must be ready in an update. A host that starts pods slowly also detects failures slowly.
 func settleTime(pod Pod) time.Duration {
 	return min(max(minSettleTime, settleFactor*pod.ReadySince.Sub(pod.Created)), maxSettleTime)
+}
+
+// hasPassed reports whether t has come. If not, it schedules a wake-up for t.
+func (p *planner) hasPassed(t time.Time) bool {
+	if p.now.Before(t) {
+		p.wakeAt(t)
+		return false
+	}
+	return true
 }
 
 // wakeAt requests another call of Plan by t. The zero time has no effect.

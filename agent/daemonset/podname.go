@@ -73,7 +73,7 @@ func chooseSuffix(id *uuid.UUID, daemonSet types.UID, node string, n uint64) {
 
 // bucketOf returns a host's bucket. Numbers in the name are added unhashed, so that numbered hosts do not collide.
 func bucketOf(node string) uint64 {
-	place, number, text := uint64(0), uint64(0), uint64(0)
+	bucket, number, text := uint64(0), uint64(0), uint64(0)
 	for i := range len(node) {
 		c := node[i]
 		if '0' <= c && c <= '9' {
@@ -81,11 +81,11 @@ func bucketOf(node string) uint64 {
 			continue
 		}
 		if i > 0 && '0' <= node[i-1] && node[i-1] <= '9' {
-			place, number = (place+number)*1000%bucketCount, 0
+			bucket, number = (bucket+number)*1000%bucketCount, 0
 		}
 		text = (text*37 + uint64(c)) % bucketCount
 	}
-	return (place + number + text) % bucketCount
+	return (bucket + number + text) % bucketCount
 }
 
 // NameShare is the set of numbers that a host may pass to NewPod. Hosts of the roster that share a bucket get disjoint sets.
@@ -93,9 +93,9 @@ type NameShare struct{ hosts, rank uint64 }
 
 // NewNameShare returns a host's share of its bucket. names lists all hosts.
 func NewNameShare(node string, names []string) NameShare {
-	share, place := NameShare{hosts: 1}, bucketOf(node)
+	share, bucket := NameShare{hosts: 1}, bucketOf(node)
 	for _, name := range names {
-		if name == node || bucketOf(name) != place {
+		if name == node || bucketOf(name) != bucket {
 			continue
 		}
 		share.hosts++

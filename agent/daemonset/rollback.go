@@ -17,10 +17,10 @@ const (
 // revisionOutcome returns whether the DaemonSet's template is available on all hosts or has failed, from the statuses of all hosts; "" while
 // that is not known. Failures after a change of ConfigMaps or Secrets only do not count. Unreachable hosts that do not run the template
 // are ignored only while they are a minority, because otherwise this host may be the one that is isolated.
-func revisionOutcome(ds *appsv1.DaemonSet, words []Status, stage Stage) string {
-	everybody, able, unable := true, false, false
+func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) string {
+	everywhere, able, unable := true, false, false
 	available, reachable, missing := 0, 0, 0
-	for _, s := range normalizedCopy(ds, words, "") {
+	for _, s := range normalizedCopy(ds, statuses, "") {
 		reachable += int(oneIf(s.Silent == ""))
 		switch {
 		case isStuck(ds, &s) && !s.OnlyConfig:
@@ -28,7 +28,7 @@ func revisionOutcome(ds *appsv1.DaemonSet, words []Status, stage Stage) string {
 		case s.Silent != "" && !s.Updating: // the host became unreachable, but not in its turn
 			missing += int(oneIf(!s.Updated && !s.OnlyConfig && (s.Placed || s.Generation == 0)))
 		case isBehind(ds, &s) || s.Placed && !s.OnlyConfig && !(s.Updated && s.Available):
-			everybody, able, unable = false, able || !s.Aside, unable || s.Aside && !s.isHeldByWave()
+			everywhere, able, unable = false, able || !s.Aside, unable || s.Aside && !s.isHeldByWave()
 		case s.Placed:
 			available++
 		}
@@ -36,7 +36,7 @@ func revisionOutcome(ds *appsv1.DaemonSet, words []Status, stage Stage) string {
 	inWaves := !stage.isReleased() && (stage.Number > 0 || missing > 0)
 	switch {
 	case missing >= reachable:
-	case available > 0 && everybody && !inWaves:
+	case available > 0 && everywhere && !inWaves:
 		return outcomeAvailable
 	case available == 0 && !able && unable:
 		return outcomeFailed // no host can create the pod
@@ -46,13 +46,13 @@ func revisionOutcome(ds *appsv1.DaemonSet, words []Status, stage Stage) string {
 
 // Judge records the outcome, if it is known, on the current revision before another revision replaces it. statuses are those of all hosts.
 // history is sorted, see NextHistory; it is not changed.
-func Judge(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, words []Status) []*appsv1.ControllerRevision {
-	return JudgeInWaves(history, ds, words, Stage{})
+func Judge(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, statuses []Status) []*appsv1.ControllerRevision {
+	return JudgeInWaves(history, ds, statuses, Stage{})
 }
 
 // JudgeInWaves is Judge for a DaemonSet that may have waves. A revision is not available everywhere while hosts wait for their wave.
-func JudgeInWaves(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, words []Status, stage Stage) []*appsv1.ControllerRevision {
-	last, outcome := len(history)-1, revisionOutcome(ds, words, stage)
+func JudgeInWaves(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, statuses []Status, stage Stage) []*appsv1.ControllerRevision {
+	last, outcome := len(history)-1, revisionOutcome(ds, statuses, stage)
 	if last < 0 || outcome == "" || outcomeOf(history[last]) == outcome {
 		return history
 	}
@@ -104,7 +104,7 @@ func setAnnotation(annotations *map[string]string, key, value string) {
 // Rollback returns ds with the template of the newest revision that was available on all hosts, else of the newest that has not failed.
 // from is the current revision's hash. If there is no such revision, or if the current revision was available everywhere before, back is
 // nil and whyNot explains. history is sorted, see NextHistory; statuses are those of all hosts. Concurrent rollbacks create equal objects.
-func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words []Status) (back *appsv1.DaemonSet, from, whyNot string) {
+func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status) (back *appsv1.DaemonSet, from, whyNot string) {
 	last := len(history) - 1
 	if last < 1 {
 		return nil, "", "there is no earlier revision"
@@ -114,7 +114,7 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words 
 	})
 	from = RevisionHash(current)
 	switch {
-	case outcomeOf(current) == outcomeAvailable, revisionOutcome(ds, words, Stage{}) == outcomeAvailable:
+	case outcomeOf(current) == outcomeAvailable, revisionOutcome(ds, statuses, Stage{}) == outcomeAvailable:
 		return nil, from, fmt.Sprintf("revision %d was available on all hosts before, what is wrong is not its template", current.Revision)
 	case len(earlier) == 0:
 		return nil, from, "every earlier revision has failed, too"

@@ -71,9 +71,7 @@ func (p *planner) settleTurn() {
 	case m.Since.IsZero() && !m.Updating || !alone:
 	default:
 		m.Updating, m.Stuck = false, false
-		if end := pod.ReadySince.Add(probationTime); p.now.Before(end) {
-			p.wakeAt(end)
-		} else {
+		if p.hasPassed(pod.ReadySince.Add(probationTime)) {
 			*m = m.afterTurn()
 		}
 	}
@@ -89,12 +87,10 @@ func (p *planner) isSameAttempt(now Version) bool {
 // checkDeadline records that the new pod's deadline has passed. The deadline does not run while the update is paused.
 func (p *planner) checkDeadline() {
 	m := &p.Memory
-	if m.Since.IsZero() || Paused(p.view.DaemonSet) {
+	if m.Since.IsZero() || Paused(p.view.DaemonSet) || !p.hasExpired(p.deadlineStart()) {
 		return
 	}
-	if end := p.deadlineStart().Add(progressDeadline(p.view.DaemonSet)); p.now.Before(end) {
-		p.wakeAt(end)
-	} else if _, alone := p.soleAvailablePod(); !m.Stuck && !alone {
+	if _, alone := p.soleAvailablePod(); !m.Stuck && !alone {
 		m.Stuck, m.Since = true, p.now
 	}
 }
@@ -340,12 +336,8 @@ func (p *planner) isUncreatable() bool {
 	if !tried || 2*unreachable >= hosts {
 		return false // no host of the open wave has failed to create the pod, or too few hosts are reachable
 	}
-	at := slices.MaxFunc(p.warm, func(a, b Warm) int { return a.Since.Compare(b.Since) }).Since.Add(limit)
-	if p.now.Before(at) {
-		p.wakeAt(at)
-		return false
-	}
-	return true
+	latest := slices.MaxFunc(p.warm, func(a, b Warm) int { return a.Since.Compare(b.Since) })
+	return p.hasPassed(latest.Since.Add(limit))
 }
 
 // prepareNextPod creates the next pod ahead of the host's turn, and discards preparations that are no longer needed.
@@ -406,12 +398,7 @@ func (p *planner) isCurrentWarm(w Warm) bool {
 
 // isPrepared reports whether every step of the next pod that can fail is done. No pod is stopped before.
 func (p *planner) isPrepared() bool {
-	for _, w := range p.warm {
-		if p.isCurrentWarm(w) && w.Prepared && !w.ImagesOnly {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.warm, func(w Warm) bool { return p.isCurrentWarm(w) && w.Prepared && !w.ImagesOnly })
 }
 
 // prepareFailure returns why the next pod cannot be created; zero if there is no error. A preparation that exceeds the progress deadline
@@ -424,12 +411,10 @@ func (p *planner) prepareFailure() cause {
 			end = w.TroubleSince.Add(min(limit, abstainAfter))
 		}
 		switch {
-		case !p.isCurrentWarm(w) || w.Prepared:
-		case p.now.Before(end):
-			p.wakeAt(end)
+		case !p.isCurrentWarm(w) || w.Prepared || !p.hasPassed(end):
 		case w.Trouble != "":
-			word, message, _ := strings.Cut(w.Trouble, ": ")
-			return cause{code: CodeAside, detail: word, localDetail: message}
+			name, message, _ := strings.Cut(w.Trouble, ": ")
+			return cause{code: CodeAside, detail: name, localDetail: message}
 		default:
 			return cause{code: CodeAside, detail: "DeadlineExceeded", localDetail: "it is being made since " + formatTime(w.Since)}
 		}

@@ -117,13 +117,13 @@ func normalizeStatuses(ds *appsv1.DaemonSet, statuses []Status, current string) 
 // observedGeneration returns the generation that every host has acted on, for which kubectl waits. Unreachable hosts do not count, because
 // one dead machine would delay every rollout.
 func observedGeneration(ds *appsv1.DaemonSet, statuses []Status, rest Rest) int64 {
-	observed, anybody := ds.Generation, rest.Done+rest.Away > 0
+	observed, anyReachable := ds.Generation, rest.Done+rest.Away > 0
 	for i := range statuses {
 		s := &statuses[i]
 		if s.Silent != "" {
 			continue
 		}
-		anybody = true
+		anyReachable = true
 		if s.Unheard {
 			observed = min(observed, ds.Generation-1)
 		}
@@ -131,7 +131,7 @@ func observedGeneration(ds *appsv1.DaemonSet, statuses []Status, rest Rest) int6
 			observed = min(observed, s.Generation)
 		}
 	}
-	if !anybody {
+	if !anyReachable {
 		return 0
 	}
 	return observed
@@ -205,8 +205,8 @@ func (s *Status) isHeldByWave() bool {
 func (s *Status) cannotUpdate() bool { return s.Aside && s.Placed && !s.Updated && !s.isHeldByWave() }
 
 // onlyConfig reports whether only ConfigMaps and Secrets have changed for the matching hosts. A rollback does not restore those.
-func onlyConfig(words []Status, match func(*Status) bool) bool {
-	return !anyStatus(words, func(s *Status) bool { return match(s) && !s.OnlyConfig })
+func onlyConfig(statuses []Status, match func(*Status) bool) bool {
+	return !anyStatus(statuses, func(s *Status) bool { return match(s) && !s.OnlyConfig })
 }
 
 // isLate reports whether a host is reachable but has not acted on the current version in time.
@@ -215,25 +215,25 @@ func isLate(s *Status) bool { return s.Late && s.Unheard }
 // lostHosts returns a predicate for unreachable hosts that the update waits for: the update may have caused the failure, or other hosts
 // report waiting for them. Hosts that failed before their wave are skipped. No host matches if no pod is left to replace: a host that has
 // shut down has no pod, so the counts alone would look like an update.
-func lostHosts(ds *appsv1.DaemonSet, words []Status) func(*Status) bool {
-	waitedFor := awaitedHosts(ds, words, CodeFailed)
-	pending := anyStatus(words, func(s *Status) bool { return s.Updating || s.Placed && s.HasPod && !s.Updated })
+func lostHosts(ds *appsv1.DaemonSet, statuses []Status) func(*Status) bool {
+	waitedFor := awaitedHosts(ds, statuses, CodeFailed)
+	pending := anyStatus(statuses, func(s *Status) bool { return s.Updating || s.Placed && s.HasPod && !s.Updated })
 	return func(s *Status) bool {
 		return pending && s.Silent != "" && (s.Updating || s.Placed && !isBehind(ds, s) && !s.isHeldByWave() || waitedFor(s))
 	}
 }
 
 // failingHosts returns a predicate for hosts that have had no available pod for a while and that other hosts report waiting for.
-func failingHosts(ds *appsv1.DaemonSet, words []Status) func(*Status) bool {
-	waitedFor := awaitedHosts(ds, words, CodeUnavailable)
+func failingHosts(ds *appsv1.DaemonSet, statuses []Status) func(*Status) bool {
+	waitedFor := awaitedHosts(ds, statuses, CodeUnavailable)
 	return func(s *Status) bool { return s.Late && !s.Unheard && waitedFor(s) }
 }
 
 // awaitedHosts returns a predicate for hosts that other hosts wait for with the code. A status lists only the first awaited host.
-func awaitedHosts(ds *appsv1.DaemonSet, words []Status, code Code) func(*Status) bool {
+func awaitedHosts(ds *appsv1.DaemonSet, statuses []Status, code Code) func(*Status) bool {
 	named := map[string]bool{}
-	for i := range words {
-		if s := &words[i]; s.Code == code && s.Placed && s.Silent == "" && !isBehind(ds, s) {
+	for i := range statuses {
+		if s := &statuses[i]; s.Code == code && s.Placed && s.Silent == "" && !isBehind(ds, s) {
 			first, _, _ := strings.Cut(s.Detail, moreHostsSeparator)
 			named[first] = true
 		}
@@ -255,16 +255,16 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 	isWave := func(is string) func(*Status) bool {
 		return func(*Status) bool { return state == is && !Paused(ds) }
 	}
-	isStuck := func(s *Status) bool { return isStuck(ds, s) }
+	stuck := func(s *Status) bool { return isStuck(ds, s) }
 	halted := "halted: not available within the progress deadline; apply a version that works, or kubectl rollout undo"
-	if onlyConfig(statuses, isStuck) {
+	if onlyConfig(statuses, stuck) {
 		halted = "halted: not available within the progress deadline since ConfigMaps or Secrets have changed; apply some that work"
 	}
-	for _, cause := range []struct {
+	for _, blocker := range []struct {
 		reason, message string
 		match           func(*Status) bool
 	}{
-		{BlockedByStuckHost, halted, isStuck},
+		{BlockedByStuckHost, halted, stuck},
 		{BlockedByLostHost, "waiting for hosts that are lost; kubectl delete node gives one up", lostHosts(ds, statuses)},
 		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses)},
 		{BlockedByLateHost, "waiting for hosts that are heard and have not taken up the change; their logs say why", isLate},
@@ -273,10 +273,10 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		{BlockedByStuckWave, wave, isWave(WaveStuck)},
 		{BlockedByPause, "the update is paused; picket rollout resume goes on", func(s *Status) bool { return Paused(ds) && s.Placed && !s.Updated }},
 	} {
-		if anyStatus(statuses, cause.match) && (!isComplete(ds, sum) || cause.reason == BlockedByStuckHost) {
-			c.Status, c.Reason, c.Message = corev1.ConditionTrue, cause.reason, cause.message
-			if cause.reason != BlockedByWave && cause.reason != BlockedByStuckWave {
-				c.Message += describeHosts(statuses, cause.match, explain)
+		if anyStatus(statuses, blocker.match) && (!isComplete(ds, sum) || blocker.reason == BlockedByStuckHost) {
+			c.Status, c.Reason, c.Message = corev1.ConditionTrue, blocker.reason, blocker.message
+			if blocker.reason != BlockedByWave && blocker.reason != BlockedByStuckWave {
+				c.Message += describeHosts(statuses, blocker.match, explain)
 			}
 			break
 		}

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 )
 
 // Tolerations returns the tolerations of a daemon pod: those of the template, and the ones that Kubernetes adds so that problems of a
@@ -30,12 +29,8 @@ func Tolerations(spec *corev1.PodSpec) []corev1.Toleration {
 func addOrUpdate(tolerations []corev1.Toleration, t corev1.Toleration) []corev1.Toleration {
 	found := false
 	for i := range tolerations {
-		if !t.MatchToleration(&tolerations[i]) {
-			continue
-		}
-		found = true
-		if !equality.Semantic.DeepEqual(tolerations[i], t) {
-			tolerations[i] = t
+		if t.MatchToleration(&tolerations[i]) {
+			tolerations[i], found = t, true
 		}
 	}
 	if found {

@@ -144,8 +144,8 @@ type Ruling struct {
 }
 
 // Rule decides what the host may do and which view it acknowledges. The caller must save Memory before it does anything else.
-func (t Turn) Rule(own SelfState, m Memory, said AckedViews) Ruling {
-	r := Ruling{Memory: m, Said: t.dropStaleAcks(said), Lost: t.lostHosts(), Returned: t.returnedHosts(), Pending: t.hasOldPods(own)}
+func (t Turn) Rule(own SelfState, m Memory, acked AckedViews) Ruling {
+	r := Ruling{Memory: m, Said: t.dropStaleAcks(acked), Lost: t.lostHosts(), Returned: t.returnedHosts(), Pending: t.hasOldPods(own)}
 	r.Acknowledge = r.Said.lastView().markLapsed()
 	if t.View.Excluded(t.Self) && t.View.Roster[t.Self].Number > 0 {
 		r.Raise = true // clause 12, even if this host waits for others: all hosts may be excluded at once
@@ -171,11 +171,11 @@ func (t Turn) Rule(own SelfState, m Memory, said AckedViews) Ruling {
 }
 
 // dropStaleAcks drops the views that were acknowledged with an earlier entry.
-func (t Turn) dropStaleAcks(said AckedViews) AckedViews {
-	if entry := t.View.Roster[t.Self].Number; said.Entry != entry {
+func (t Turn) dropStaleAcks(acked AckedViews) AckedViews {
+	if entry := t.View.Roster[t.Self].Number; acked.Entry != entry {
 		return AckedViews{Entry: entry}
 	}
-	return said
+	return acked
 }
 
 // ackView sets the view that the host acknowledges. While no pod is of an older revision, the host repeats the last view of this
@@ -208,7 +208,7 @@ func (t Turn) hasOldPods(own SelfState) bool {
 }
 
 // canStart reports whether the host may stop its available old pod now and, if not, which hosts it waits for (clauses 6 to 8).
-func (t Turn) canStart(said AckedViews) (may bool, blockers []Blocker, stranger, halted string) {
+func (t Turn) canStart(acked AckedViews) (may bool, blockers []Blocker, stranger, halted string) {
 	placed := 1
 	for _, node := range t.View.sortedNames() {
 		if node == t.Self || !t.View.isCounted(node) {
@@ -216,7 +216,7 @@ func (t Turn) canStart(said AckedViews) (may bool, blockers []Blocker, stranger,
 		}
 		p := t.Peers[node]
 		acknowledged := p.hasAcked(t.Digest)
-		if met := p.Told && slices.Contains(said.Views, p.View.clearLapsed()); !met && stranger == "" {
+		if met := p.Told && slices.Contains(acked.Views, p.View.clearLapsed()); !met && stranger == "" {
 			stranger = node
 		}
 		if acknowledged && p.Stuck && halted == "" {

@@ -2,6 +2,7 @@ package daemonset
 
 import (
 	"fmt"
+	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -68,10 +69,5 @@ func whyEmpty(ds *appsv1.DaemonSet, selector labels.Selector, nodes []*corev1.No
 }
 
 func anyHas(nodes []*corev1.Node, label string) bool {
-	for _, node := range nodes {
-		if _, ok := node.Labels[label]; ok {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(nodes, func(node *corev1.Node) bool { return labels.Set(node.Labels).Has(label) })
 }

@@ -102,22 +102,22 @@ const (
 )
 
 // NewWhy returns the Why of a DaemonSet with its history. statuses are in the order of the hosts' turns; nodes are keyed by name.
-func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words []Status, nodes map[string]*corev1.Node) *Why {
-	return NewWhyInWaves(ds, history, words, nodes, WaveProgress{})
+func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, nodes map[string]*corev1.Node) *Why {
+	return NewWhyInWaves(ds, history, statuses, nodes, WaveProgress{})
 }
 
 // NewWhyInWaves is NewWhy for a DaemonSet that may have waves.
-func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, words []Status, nodes map[string]*corev1.Node, course WaveProgress) *Why {
-	q := whyBuilder{ds: ds, history: history, statuses: words, course: course}
-	why := &Why{ObjectMeta: metav1.ObjectMeta{Namespace: ds.Namespace, Name: ds.Name, UID: ds.UID, Generation: ds.Generation}, Rollout: q.describeRollout()}
-	why.Hosts = slices.Grow(why.Hosts, len(words))
-	for _, w := range words {
-		why.Hosts = append(why.Hosts, q.describeHost(w, nodes[w.Node]))
+func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, nodes map[string]*corev1.Node, course WaveProgress) *Why {
+	b := whyBuilder{ds: ds, history: history, statuses: statuses, course: course}
+	why := &Why{ObjectMeta: metav1.ObjectMeta{Namespace: ds.Namespace, Name: ds.Name, UID: ds.UID, Generation: ds.Generation}, Rollout: b.describeRollout()}
+	why.Hosts = slices.Grow(why.Hosts, len(statuses))
+	for _, w := range statuses {
+		why.Hosts = append(why.Hosts, b.describeHost(w, nodes[w.Node]))
 	}
 	if why.Rollout.State == RolloutNoHosts {
 		why.Rollout.Message, why.Rollout.Command = noHosts(why.Hosts)
 	}
-	q.addWaves(why, nodes)
+	b.addWaves(why, nodes)
 	return why
 }
 
@@ -130,17 +130,17 @@ type whyBuilder struct {
 }
 
 // currentRevision returns the revision that the pods should have; its hash is "" if there is none.
-func (q whyBuilder) currentRevision() (hash string, number int64) {
-	if len(q.history) == 0 {
+func (b whyBuilder) currentRevision() (hash string, number int64) {
+	if len(b.history) == 0 {
 		return "", 0
 	}
-	last := q.history[len(q.history)-1]
+	last := b.history[len(b.history)-1]
 	return RevisionHash(last), last.Revision
 }
 
 // revisionNumber returns a revision's number, 0 if it is not in the history.
-func (q whyBuilder) revisionNumber(hash string) int64 {
-	for _, r := range q.history {
+func (b whyBuilder) revisionNumber(hash string) int64 {
+	for _, r := range b.history {
 		if RevisionHash(r) == hash {
 			return r.Revision
 		}
@@ -148,14 +148,14 @@ func (q whyBuilder) revisionNumber(hash string) int64 {
 	return 0
 }
 
-func (q whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
+func (b whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 	h := WhyHost{Host: w.Node, State: stateOf(w)}
-	h.Placed, h.Guess, h.By = q.hostPlacement(w, node)
+	h.Placed, h.Guess, h.By = b.hostPlacement(w, node)
 	if w.HasPod {
-		current, _ := q.currentRevision()
-		h.Pod, h.RevisionHash = PodName(q.ds.Name, w.PodUID), w.Revision
+		current, _ := b.currentRevision()
+		h.Pod, h.RevisionHash = PodName(b.ds.Name, w.PodUID), w.Revision
 		h.Current = w.Revision == current && (w.Updated || w.Unheard)
-		h.Revision = q.revisionNumber(w.Revision)
+		h.Revision = b.revisionNumber(w.Revision)
 	}
 	since := w.Since
 	if w.Silent != "" {
@@ -164,7 +164,7 @@ func (q whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 	if !since.IsZero() {
 		h.Since = &metav1.Time{Time: since}
 	}
-	h.Reason, h.Message = q.hostReason(w)
+	h.Reason, h.Message = b.hostReason(w)
 	if w.isUnstable() && !w.Code.isError() { // a container's error is more specific
 		h.Reason, h.Message = ReasonUnstable, unstableText(h.Pod, failsRepeatedly, w.Restarts)+withPrefix("; ", h.Message)
 		h.Since = nil // the status has only the time of the last change of readiness
@@ -174,22 +174,22 @@ func (q whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 
 // hostPlacement returns whether the DaemonSet is placed on the host, whether that is a guess, and which label or taint decides. For a host
 // that has sent no status yet it evaluates the Node, as the host itself will do.
-func (q whyBuilder) hostPlacement(w Status, node *corev1.Node) (placed, guess bool, by string) {
+func (b whyBuilder) hostPlacement(w Status, node *corev1.Node) (placed, guess bool, by string) {
 	placed, guess = w.Placed, w.Unheard
 	var here Placement
 	if guess || !placed { // too expensive for every host of a large fleet
-		here = Place(q.ds, node)
+		here = Place(b.ds, node)
 	}
 	if guess {
 		placed = here.ShouldRun
 	}
 	switch {
 	case placed:
-		by = chosenBy(&q.ds.Spec.Template.Spec, node)
+		by = chosenBy(&b.ds.Spec.Template.Spec, node)
 	case !here.ShouldRun:
 		by = here.Reason // not truncated, unlike the host's status
 	default:
-		by = w.Explain(q.ds.Name)
+		by = w.Explain(b.ds.Name)
 	}
 	return placed, guess, by
 }
@@ -250,11 +250,11 @@ func (s Status) newPodFails() bool {
 }
 
 // hostReason returns why the host is not available or not up to date, and which hosts it waits for.
-func (q whyBuilder) hostReason(w Status) (reason, message string) {
+func (b whyBuilder) hostReason(w Status) (reason, message string) {
 	switch {
 	case w.Silent != "":
 		return "", w.Silent
-	case isBehind(q.ds, &w):
+	case isBehind(b.ds, &w):
 		return "", behindMessage
 	case !w.Placed && !w.HasPod:
 		return "", "" // By has the reason
@@ -263,5 +263,5 @@ func (q whyBuilder) hostReason(w Status) (reason, message string) {
 	case w.Code != CodeNone:
 		reason = w.Code.String()
 	}
-	return reason, w.Explain(q.ds.Name)
+	return reason, w.Explain(b.ds.Name)
 }

@@ -29,34 +29,34 @@ type WhyWave struct {
 }
 
 // wavePosition returns where the update in waves is.
-func (q whyBuilder) wavePosition() Position {
-	if len(q.course.Waves) == 0 {
+func (b whyBuilder) wavePosition() Position {
+	if len(b.course.Waves) == 0 {
 		return Position{}
 	}
-	current, _ := q.currentRevision()
-	return q.course.currentPosition(q.ds, normalizedCopy(q.ds, q.statuses, current), false)
+	current, _ := b.currentRevision()
+	return b.course.currentPosition(b.ds, normalizedCopy(b.ds, b.statuses, current), false)
 }
 
 // addWaves sets why.Waves and the wave of each host.
-func (q whyBuilder) addWaves(why *Why, nodes map[string]*corev1.Node) {
-	if len(q.course.Waves) == 0 {
+func (b whyBuilder) addWaves(why *Why, nodes map[string]*corev1.Node) {
+	if len(b.course.Waves) == 0 {
 		return
 	}
-	waves := make([]WhyWave, len(q.course.Waves))
-	for i, w := range q.course.Waves {
+	waves := make([]WhyWave, len(b.course.Waves))
+	for i, w := range b.course.Waves {
 		waves[i] = WhyWave{Selector: w.Selector, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold}
 	}
 	for i := range why.Hosts {
 		h := &why.Hosts[i]
 		if node := nodes[h.Host]; h.Placed && node != nil {
-			h.Wave = int(q.waveOf(h, node))
+			h.Wave = int(b.waveOf(h, node))
 			w := &waves[h.Wave-1]
 			w.Hosts++
 			w.Updated += oneIf(h.Current)
 			w.Available += oneIf(h.Current && h.State == HostAvailable)
 		}
 	}
-	at := q.wavePosition()
+	at := b.wavePosition()
 	for i := range waves {
 		w, number := &waves[i], uint(i+1)
 		switch {
@@ -77,10 +77,10 @@ func (q whyBuilder) addWaves(why *Why, nodes map[string]*corev1.Node) {
 }
 
 // waveOf returns the wave in which a host has its turn. A host that missed its own wave has its turn in the last wave.
-func (q whyBuilder) waveOf(h *WhyHost, node *corev1.Node) uint {
-	wave := WaveOf(q.course.Waves, labels.Set(node.Labels))
-	if s := q.course.Stage; 2*wave-1 < s.Number && !h.Current && h.State != HostUpdating {
-		return uint(len(q.course.Waves))
+func (b whyBuilder) waveOf(h *WhyHost, node *corev1.Node) uint {
+	wave := WaveOf(b.course.Waves, labels.Set(node.Labels))
+	if s := b.course.Stage; 2*wave-1 < s.Number && !h.Current && h.State != HostUpdating {
+		return uint(len(b.course.Waves))
 	}
 	return wave
 }
