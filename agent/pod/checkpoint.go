@@ -7,8 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/runtime"
 )
 
 // statusFile has the state that a restarted agent cannot get from containerd.
@@ -59,4 +63,85 @@ func writeCheckpoint(dir string, s checkpoint) error {
 		return fmt.Errorf("cannot write %s: %w", path, err)
 	}
 	return nil
+}
+
+// checkpoint is the content of status.json: the state that a restarted agent cannot get from containerd. It is written without fsync, so a
+// power failure may lose restart counts and back-offs. The zero value of a field must mean what applied before the field existed.
+type checkpoint struct {
+	Format     int                            `json:"format,omitempty"` // checkpointFormat
+	UID        string                         `json:"uid"`
+	Status     corev1.PodStatus               `json:"status"`
+	Containers map[string]containerCheckpoint `json:"containers"`
+	Images     []imageCheckpoint              `json:"images,omitempty"`
+	// Initialized: all init containers have completed or, as sidecars, started.
+	Initialized bool `json:"initialized,omitempty"`
+}
+
+// hiddenAttempt is saved in place of the number of an attempt with a long id. The first release would remove a container with a known
+// attempt number and no short id, but it adopts an attempt that is newer than its checkpoint under any id.
+const hiddenAttempt = -1
+
+type containerCheckpoint struct {
+	Attempt int `json:"attempt"`
+	// ID is the attempt's container id; "" stands for its shortID.
+	ID string `json:"id,omitempty"`
+	// LongAttempt is the attempt's number when Attempt is hiddenAttempt.
+	LongAttempt int `json:"longAttempt,omitempty"`
+	// Started: the attempt's process has been started.
+	Started bool `json:"started"`
+	// PostStarted, Up and Passing describe a running attempt: its postStart hook has run, its startup probe has succeeded, its
+	// readiness probe succeeds.
+	PostStarted bool                             `json:"postStarted,omitempty"`
+	Up          bool                             `json:"up,omitempty"`
+	Passing     bool                             `json:"passing,omitempty"`
+	Inputs      string                           `json:"inputs,omitempty"`
+	Terminated  *corev1.ContainerStateTerminated `json:"terminated,omitempty"`
+	Last        *corev1.ContainerStateTerminated `json:"last,omitempty"`
+	StartedAt   time.Time                        `json:"startedAt,omitzero"`
+	ReadyAt     time.Time                        `json:"readyAt,omitzero"`
+	Backoff     time.Duration                    `json:"backoff,omitempty"`
+	NotBefore   time.Time                        `json:"notBefore,omitzero"`
+	Stability   stability                        `json:"stability,omitzero"`
+}
+
+type imageCheckpoint struct {
+	Key   imageKey      `json:"key"`
+	Image runtime.Image `json:"image"`
+}
+
+// toCheckpoint returns the machine's state for status.json.
+func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
+	s := checkpoint{Format: checkpointFormat, UID: string(m.pod.UID), Status: withoutUnstable(status), Containers: map[string]containerCheckpoint{}, Initialized: m.initialized}
+	for _, c := range m.containers {
+		k := containerCheckpoint{
+			Attempt: c.attempt, Started: c.state == running || c.state == exited, Inputs: c.inputs,
+			PostStarted: c.postStart == stepDone, Up: c.started, Passing: c.passing,
+			Terminated: c.terminated.DeepCopy(), Last: c.last.DeepCopy(), StartedAt: c.startedAt, ReadyAt: c.readyAt,
+			Backoff: c.backoff.Delay, NotBefore: c.notBefore, Stability: c.stability,
+		}
+		if c.id != shortID(m.pod, c.spec.Name, c.attempt) {
+			if k.ID = c.id; c.state != waiting {
+				k.Attempt, k.LongAttempt = hiddenAttempt, c.attempt
+			}
+		}
+		s.Containers[c.spec.Name] = k
+	}
+	for _, key := range m.allImages() {
+		if i := m.images[key]; i.state == stepDone {
+			s.Images = append(s.Images, imageCheckpoint{key, i.Image})
+		}
+	}
+	return s
+}
+
+// saveCheckpoint writes status.json unless the pod's directory has been removed. After a failure the next agent may show an old restart count.
+func (x *executor) saveCheckpoint(s checkpoint) {
+	x.filesMu.Lock()
+	defer x.filesMu.Unlock()
+	if x.removed {
+		return
+	}
+	if err := writeCheckpoint(x.dir, s); err != nil {
+		x.log.Error("cannot save the pod's state", "error", err)
+	}
 }

@@ -228,18 +228,6 @@ func (s *containerSet) oomKilled(id string) {
 	}
 }
 
-// terminationOf returns the termination state of attempt id, or nil if it has not exited or is older than the last two attempts.
-func (s *containerSet) terminationOf(id string) *corev1.ContainerStateTerminated {
-	for _, c := range s.containers {
-		for _, t := range []*corev1.ContainerStateTerminated{c.terminated, c.last} {
-			if t != nil && t.ContainerID == statusID(id) {
-				return t
-			}
-		}
-	}
-	return nil
-}
-
 // messageRead handles the result of actionReadMessage.
 func (s *containerSet) messageRead(id, message string) {
 	delete(s.messages, id)

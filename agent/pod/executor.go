@@ -12,9 +12,6 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// actionTimeout limits every action except pulls and hooks, because containerd may accept a call and never respond.
-const actionTimeout = 2 * time.Minute
-
 // executor performs the actions of one pod on the runtime and on the pod's files. It is safe for concurrent use.
 type executor struct {
 	cfg *Config
@@ -29,47 +26,6 @@ type executor struct {
 	// filesMu keeps status.json from being written after its directory was removed.
 	filesMu sync.Mutex
 	removed bool
-}
-
-// runAction performs an action and posts its result. finished is called on the worker's goroutine, after the machine got the result.
-func (w *Worker) runAction(all, starts context.Context, a action, finished func()) {
-	ctx := all
-	switch a.kind {
-	case actionEnsureImage, actionSetUpPod, actionPublishPorts, actionMountVolumes, actionRemountVolumes, actionRefreshVolumes, actionTry,
-		actionCreate, actionPostStart:
-		ctx = starts
-	}
-	ctx, cancel := withActionTimeout(ctx, a)
-	defer cancel()
-	began := time.Now()
-	result, err := w.exec.perform(ctx, a)
-	log := w.log.With("action", string(a.kind), "reason", a.reason, "took", time.Since(began))
-	if a.name != "" {
-		log = log.With("container", a.name, "attempt", a.attempt)
-	}
-	if a.image.Ref != "" {
-		log = log.With("image", a.image.Ref)
-	}
-	if err != nil {
-		log.Debug("pod action failed", "error", err) // failures that concern users are reported as events
-	} else {
-		log.Debug("pod action done")
-	}
-	w.post(func(m *machine, now time.Time) {
-		result(m, now)
-		finished()
-	})
-}
-
-// withActionTimeout sets the action's time limit: none for a pull or a postStart hook, the action's deadline for a preStop hook.
-func withActionTimeout(ctx context.Context, a action) (context.Context, context.CancelFunc) {
-	switch a.kind {
-	case actionEnsureImage, actionPostStart:
-		return context.WithCancel(ctx)
-	case actionPreStop:
-		return context.WithDeadline(ctx, a.deadline)
-	}
-	return context.WithTimeout(ctx, actionTimeout)
 }
 
 // perform runs an action. The error is only for the log; the returned event passes it to the machine.
@@ -167,22 +123,6 @@ func (x *executor) startContainer(ctx context.Context, a action) error {
 		}
 	}
 	return x.cfg.Runtime.StartContainer(ctx, a.id)
-}
-
-func (p *imagePuller) ensureImage(ctx context.Context, a action) (runtime.Image, error) {
-	if a.prefetch && p.cfg.Prefetch != nil {
-		select {
-		case p.cfg.Prefetch <- struct{}{}:
-			defer func() { <-p.cfg.Prefetch }()
-		case <-p.expedited:
-		case <-ctx.Done():
-			return runtime.Image{}, ctx.Err()
-		}
-	}
-	return p.ensureTagged(ctx, runtime.ImageRequest{
-		Ref: a.image.Ref, Policy: runtime.PullPolicy(a.image.Policy), Credentials: p.pullCredentials(),
-		RegistryOnly: p.cfg.OnlyFromRegistry != nil && p.cfg.OnlyFromRegistry(p.pod),
-	})
 }
 
 func (x *executor) setUpPod(ctx context.Context, withoutPorts bool) (runtime.PodStatus, error) {

@@ -30,10 +30,3 @@ func Attempt(pod *corev1.Pod, status *corev1.ContainerStatus, inStatus string) (
 	}
 	return 0, false
 }
-
-func (s *containerSet) newID(name string, attempt int) string {
-	if s.longIDs {
-		return containerID(s.pod, name, attempt)
-	}
-	return shortID(s.pod, name, attempt)
-}

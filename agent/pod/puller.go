@@ -102,3 +102,22 @@ func (p *imagePuller) reportDigest(ref string, i runtime.Image) {
 		p.cfg.Tags.Found(p.pod, ref, i.Digest)
 	}
 }
+
+func (p *imagePuller) ensureImage(ctx context.Context, a action) (runtime.Image, error) {
+	if a.prefetch && p.cfg.Prefetch != nil {
+		select {
+		case p.cfg.Prefetch <- struct{}{}:
+			defer func() { <-p.cfg.Prefetch }()
+		case <-p.expedited:
+		case <-ctx.Done():
+			return runtime.Image{}, ctx.Err()
+		}
+	}
+	return p.ensureTagged(ctx, runtime.ImageRequest{
+		Ref: a.image.Ref, Policy: runtime.PullPolicy(a.image.Policy), Credentials: p.pullCredentials(),
+		RegistryOnly: p.cfg.OnlyFromRegistry != nil && p.cfg.OnlyFromRegistry(p.pod),
+	})
+}
+
+// expeditePulls lets image pulls start without waiting for Config.Prefetch.
+func (p *imagePuller) expeditePulls() { p.expediteOnce.Do(func() { close(p.expedited) }) }

@@ -2,7 +2,6 @@ package pod
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 	"time"
 
@@ -68,20 +67,6 @@ func (m *machine) probeReported(p probeReport, now time.Time) {
 			c.readinessFailure = cmp.Or(strings.TrimSpace(p.output), "it says nothing")
 		}
 	}
-}
-
-// unreadyMessage returns why a pod is not ready, and when a failed container is restarted. Kubernetes has no such status message.
-func (b statusBuilder) unreadyMessage() string {
-	for _, c := range b.containers {
-		if t := c.terminated; c.state == exited && c.crashLoop && t != nil && b.stop == nil {
-			return fmt.Sprintf("container %s ended after %s (%s, exit code %d): the next attempt begins at %s", c.spec.Name,
-				t.FinishedAt.Sub(t.StartedAt.Time).Round(time.Second), t.Reason, t.ExitCode, c.notBefore.UTC().Format(time.RFC3339))
-		}
-		if c.state == running && c.started && c.spec.ReadinessProbe != nil && !c.passing && c.readinessFailure != "" {
-			return "readiness probe failed: container " + c.spec.Name + ": " + c.readinessFailure
-		}
-	}
-	return ""
 }
 
 // killUnhealthy kills a container whose probe has failed. The probe's own grace period applies if it has one.

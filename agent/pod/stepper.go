@@ -178,11 +178,6 @@ func (n *stepper) advanceAll() {
 	}
 }
 
-// initComplete reports whether all init containers have completed or, as sidecars, started.
-func (s *containerSet) initComplete() bool {
-	return !slices.ContainsFunc(s.containers, func(c *container) bool { return c.isInit() && !c.unblocked })
-}
-
 // isInit reports whether a container is one of spec.initContainers.
 func (c *container) isInit() bool { return c.role == roleInit || c.role == roleSidecar }
 

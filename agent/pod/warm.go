@@ -45,9 +45,6 @@ func (w *Worker) Release() {
 	w.exec.images.expeditePulls()
 }
 
-// expeditePulls lets image pulls start without waiting for Config.Prefetch.
-func (p *imagePuller) expeditePulls() { p.expediteOnce.Do(func() { close(p.expedited) }) }
-
 // podReleased handles Release.
 func (m *machine) podReleased(now time.Time) {
 	if m.stage == StageRun || m.stop != nil {

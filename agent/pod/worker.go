@@ -295,14 +295,46 @@ func (p *publisher) saveFinal(m *machine, now time.Time) {
 	}
 }
 
-// saveCheckpoint writes status.json unless the pod's directory has been removed. After a failure the next agent may show an old restart count.
-func (x *executor) saveCheckpoint(s checkpoint) {
-	x.filesMu.Lock()
-	defer x.filesMu.Unlock()
-	if x.removed {
-		return
+// actionTimeout limits every action except pulls and hooks, because containerd may accept a call and never respond.
+const actionTimeout = 2 * time.Minute
+
+// runAction performs an action and posts its result. finished is called on the worker's goroutine, after the machine got the result.
+func (w *Worker) runAction(all, starts context.Context, a action, finished func()) {
+	ctx := all
+	switch a.kind {
+	case actionEnsureImage, actionSetUpPod, actionPublishPorts, actionMountVolumes, actionRemountVolumes, actionRefreshVolumes, actionTry,
+		actionCreate, actionPostStart:
+		ctx = starts
 	}
-	if err := writeCheckpoint(x.dir, s); err != nil {
-		x.log.Error("cannot save the pod's state", "error", err)
+	ctx, cancel := withActionTimeout(ctx, a)
+	defer cancel()
+	began := time.Now()
+	result, err := w.exec.perform(ctx, a)
+	log := w.log.With("action", string(a.kind), "reason", a.reason, "took", time.Since(began))
+	if a.name != "" {
+		log = log.With("container", a.name, "attempt", a.attempt)
 	}
+	if a.image.Ref != "" {
+		log = log.With("image", a.image.Ref)
+	}
+	if err != nil {
+		log.Debug("pod action failed", "error", err) // failures that concern users are reported as events
+	} else {
+		log.Debug("pod action done")
+	}
+	w.post(func(m *machine, now time.Time) {
+		result(m, now)
+		finished()
+	})
+}
+
+// withActionTimeout sets the action's time limit: none for a pull or a postStart hook, the action's deadline for a preStop hook.
+func withActionTimeout(ctx context.Context, a action) (context.Context, context.CancelFunc) {
+	switch a.kind {
+	case actionEnsureImage, actionPostStart:
+		return context.WithCancel(ctx)
+	case actionPreStop:
+		return context.WithDeadline(ctx, a.deadline)
+	}
+	return context.WithTimeout(ctx, actionTimeout)
 }
