@@ -76,8 +76,8 @@ func Earlier(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (earlie
 	return nil, false
 }
 
-// Fallback returns the revision for a host that needs a pod before its wave, if no host shows which revision that wave runs: the newest
-// one that was available on all hosts, else the newest earlier one, preferably one that has not failed. It is "" if there is none.
+// Fallback returns the revision for a gated host if no other host shows which to run: the newest revision that was available on all hosts,
+// else the newest earlier revision that has not failed, else the newest earlier revision, else "".
 func Fallback(history []*appsv1.ControllerRevision) string {
 	var available, notFailed, earlier string
 	for i, r := range history {

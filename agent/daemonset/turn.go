@@ -78,8 +78,7 @@ type Memory struct {
 	Last string `json:",omitempty"`
 	// Isolation is the time that does not count as soak time.
 	Isolation Isolation `json:",omitzero"`
-	// Away is the view under which the host last abstained, for clause 10. It may not have been saved if the disk is full: see
-	// StartupState.
+	// Away is the view under which the host last abstained (clause 10). With a full disk it may be unsaved: see StartupState.
 	Away Digest
 }
 
@@ -93,8 +92,7 @@ type AckedViews struct {
 	Views   []Digest // the latest is the last
 }
 
-// maxAckedViews limits Said.Views. A peer whose status has an older view counts as one that does not know this host, until it acknowledges
-// a newer one.
+// maxAckedViews limits AckedViews.Views. A peer that acknowledges an older view counts as not knowing this host.
 const maxAckedViews = 64
 
 // ackedViewsLimit returns the limit for a view: an update in waves has two for each wave.

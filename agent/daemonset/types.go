@@ -23,8 +23,7 @@ type View struct {
 	// Common is the input of the rule of rolling updates that all hosts share. Digest is its digest, which the caller caches.
 	Common Common
 	Digest Digest
-	// Waves is the result of WavesOf; Common.Stage is the progress through them. TooOld lists hosts whose picketd does not support waves.
-	// The update waits for these hosts.
+	// Waves is the result of WavesOf. TooOld lists the hosts whose picketd does not support waves; the update waits for them.
 	Waves  []Wave
 	TooOld string
 	// Earlier are the earlier revisions that pods can be created from, oldest first. Ran: Revision has been available on all hosts.

@@ -228,7 +228,7 @@ func (d adopter) adoptRunning(c *container, a *runtime.ContainerStatus, known co
 	}
 }
 
-// adoptWithoutTask adopts a container without a task: the host or the shim went down, or the agent exited before creating the task.
+// adoptWithoutTask adopts a container whose host or shim went down, or whose task the previous agent did not create.
 func (d adopter) adoptWithoutTask(c *container, a *runtime.ContainerStatus, known containerCheckpoint, ended bool) {
 	if ended {
 		c.state, c.notBefore, c.crashLoop = exited, d.now, false

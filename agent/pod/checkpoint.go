@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// statusFile has the state that a restarted agent cannot get from containerd.
+// statusFile holds a pod's checkpoint.
 const statusFile = "status.json"
 
 // checkpointFormat is the number of the format of status.json; the first release wrote no number.
@@ -134,7 +134,7 @@ func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
 	return s
 }
 
-// saveCheckpoint writes status.json unless the pod's directory has been removed. After a failure the next agent may show an old restart count.
+// saveCheckpoint writes status.json unless the pod's directory has been removed. A failure only loses restart counts and back-offs.
 func (x *executor) saveCheckpoint(s checkpoint) {
 	x.filesMu.Lock()
 	defer x.filesMu.Unlock()

@@ -35,8 +35,7 @@ func (c *Config) Directories(pod *corev1.Pod) Directories {
 	return found
 }
 
-// HasDeletedVolume reports whether the process of one of a pod's containers has a volume whose directory was deleted on the host. That
-// includes the volumes that its image declares.
+// HasDeletedVolume reports whether a container's process has a volume, including one that its image declares, whose directory was deleted.
 func HasDeletedVolume(pod *corev1.Pod, container string, pid uint32) (bool, error) {
 	mounts, err := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", pid))
 	if err != nil {

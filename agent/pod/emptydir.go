@@ -147,8 +147,7 @@ func isDirectory(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// requestedHugePages returns the page sizes in bytes that the pod or its containers request. It reads the limits, because requests of
-// huge pages always equal them.
+// requestedHugePages returns the requested page sizes in bytes. It reads the limits, which always equal the requests of huge pages.
 func (v volumes) requestedHugePages() (sizes []int64) {
 	for name := range resourcehelper.PodLimits(v.pod, resourcehelper.PodResourcesOptions{ExcludeOverhead: true}) {
 		size, ok := strings.CutPrefix(string(name), corev1.ResourceHugePagesPrefix)

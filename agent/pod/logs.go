@@ -128,8 +128,7 @@ func (x *executor) messagePath(container string, attempt int) string {
 	return filepath.Join(x.dir, "containers", container, strconv.Itoa(attempt))
 }
 
-// makeMessageFile creates the termination message's file, writable for every user. It returns "" if the container has no
-// terminationMessagePath.
+// makeMessageFile creates the world-writable file for the termination message. It returns "" without a terminationMessagePath.
 func (x *executor) makeMessageFile(a action) (string, error) {
 	if a.container.TerminationMessagePath == "" {
 		return "", nil
@@ -174,8 +173,7 @@ func (x *executor) logTail(a action) string {
 	return tail[max(0, len(tail)-messageLogBytes):]
 }
 
-// criContent returns the text of a log line "2026-01-02T15:04:05.1Z stdout F text\n". The text of a partial line (P)
-// continues in the next one.
+// criContent returns the text of a log line "2026-01-02T15:04:05.1Z stdout F text\n", without the newline if it is partial (P).
 func criContent(line string) string {
 	fields := strings.SplitN(line, " ", 4)
 	if len(fields) < 4 {

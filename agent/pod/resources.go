@@ -162,8 +162,7 @@ func leastRequest(pod *corev1.Pod) int64 {
 	return least
 }
 
-// sharedRequest returns the part of spec.resources' memory request that exceeds the containers' own requests, divided by the number
-// of containers.
+// sharedRequest returns each container's share of the pod-level memory request that exceeds the containers' own requests.
 func sharedRequest(pod *corev1.Pod) int64 {
 	if !resourcehelper.IsPodLevelRequestsSet(pod) || isZero(pod.Spec.Resources.Requests, corev1.ResourceMemory) {
 		return 0

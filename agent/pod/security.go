@@ -65,8 +65,7 @@ func normalCapabilities(list []corev1.Capability) []string {
 	return normal
 }
 
-// effectiveCapabilities applies add and drop to the default set. If ALL is added, it lists only the capabilities that the seccomp
-// profile depends on.
+// effectiveCapabilities applies add and drop to the default set. ALL adds only the capabilities that the seccomp profile depends on.
 func effectiveCapabilities(s runtime.Security) []string {
 	have := slices.Clone(defaultCapabilities)
 	if slices.Contains(s.DropCapabilities, allCapabilities) {

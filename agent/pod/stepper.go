@@ -160,7 +160,7 @@ func (n *stepper) syncContainers() {
 	n.removeOldAttempts(false)
 }
 
-// advanceAll takes all containers one step towards running, in their order.
+// advanceAll takes each container one step towards running, in the order of the template.
 func (n *stepper) advanceAll() {
 	for _, c := range n.containers {
 		c.unblocked = c.unblocked || c.unblocksNext()

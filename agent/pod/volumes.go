@@ -13,8 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// volumes creates a pod's volumes below <dir>/volumes and returns their paths to its containers. Everything is idempotent: a
-// restarted agent runs it again while containers run, and it changes only what differs.
+// volumes manages a pod's volumes below <dir>/volumes. It is idempotent, so a restarted agent can use it while containers run.
 type volumes struct{ resolver }
 
 func (x *executor) newVolumes(ips []string) volumes { return volumes{x.newResolver(ips)} }

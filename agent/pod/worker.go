@@ -118,8 +118,7 @@ func (w *Worker) ImagesChanged() {
 	})
 }
 
-// Label replaces the pod's labels and annotations. Volumes that show them are updated; containers see the new ones when they are
-// created next. Calls must not be concurrent.
+// Label replaces the pod's labels and annotations, for downwardAPI volumes and new containers. Calls must not be concurrent.
 func (w *Worker) Label(labels, annotations map[string]string) {
 	p := w.exec.latest.Load().DeepCopy()
 	p.Labels, p.Annotations = maps.Clone(labels), maps.Clone(annotations)
@@ -288,7 +287,7 @@ func (p *publisher) save(m *machine, status corev1.PodStatus) {
 	}()
 }
 
-// saveFinal updates status.json before the worker ends.
+// saveFinal updates status.json before the worker exits.
 func (p *publisher) saveFinal(m *machine, now time.Time) {
 	if !m.gone && m.stage != StageImages {
 		p.worker.exec.saveCheckpoint(m.toCheckpoint(p.worker.statusOf(m, now)))
