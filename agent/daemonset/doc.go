@@ -1,4 +1,6 @@
 // Package daemonset decides where a DaemonSet's pods run, and when a host starts, stops or replaces a pod. It encodes the status that each
 // host sends to the others, and derives the DaemonSet's status and the Pods of other hosts from these statuses. It is pure: no clock,
 // randomness, I/O or goroutines (a test walks the syntax tree). Time is an argument, and a decision is data with a reason.
+//
+// docs/design/rollouts.md explains the rule of rolling updates: its clauses, their proof, and the tests of each.
 package daemonset
