@@ -21,6 +21,7 @@ type address struct {
 	from addressSource
 }
 
+// addressSource is how an address was found; later values are more reliable.
 type addressSource int
 
 const (
