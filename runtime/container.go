@@ -56,7 +56,7 @@ func containerKey(id string) string {
 // already has a task or has exited. It returns ErrNotFound if the image or the pod's namespaces are gone, and ErrStart if runc fails.
 func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error {
 	key := containerKey(c.ID)
-	img, err := r.images.Unpacked(ctx, c.Image)
+	img, err := r.images.Local.Unpacked(ctx, c.Image)
 	if err != nil {
 		return err
 	}
@@ -197,7 +197,7 @@ func (r *Runtime) prepareSnapshot(ctx context.Context, record containers.Contain
 	}
 	if err != nil {
 		if errdefs.IsNotFound(err) {
-			r.images.Forget(img.Ref)
+			r.images.Local.Forget(img.Ref)
 		}
 		return nil, fmt.Errorf("cannot prepare the container's file system with snapshotter %s: %w", record.Snapshotter, r.client.MapError(err))
 	}

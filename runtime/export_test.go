@@ -14,7 +14,7 @@ func (r *Runtime) RemovePodCgroup(ctx context.Context, parent string) error {
 
 // CollectImagesAt is CollectImages as if it were called at another time.
 func (r *Runtime) CollectImagesAt(ctx context.Context, pinned []string, now time.Time) (ImageCollection, error) {
-	c, err := r.images.Collect(ctx, r.cfg.ImageGC, pinned, now)
+	c, err := r.images.GC.Collect(ctx, r.cfg.ImageGC, pinned, now)
 	return ImageCollection(c), err
 }
 

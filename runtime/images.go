@@ -83,7 +83,7 @@ func (r ImageRequest) imageCredentials() (list []image.Credential) {
 // ImportImages imports the new and changed archives (docker save, OCI layout; *.tar, *.tar.gz, *.tgz, *.tar.zst) in ImagesDir. If nothing
 // has changed, it only reads the directory and calls containerd once. Every call returns an error for each archive that cannot be imported;
 // the other archives are still imported.
-func (r *Runtime) ImportImages(ctx context.Context) error { return r.images.Import(ctx) }
+func (r *Runtime) ImportImages(ctx context.Context) error { return r.images.Importer.Import(ctx) }
 
 // ImportedImage is an image that came from an archive.
 type ImportedImage image.Imported
@@ -91,7 +91,7 @@ type ImportedImage image.Imported
 // ImportImage imports an archive of the kinds that ImportImages takes; size is its length in bytes, 0 if that is not known. Images of the same
 // names are replaced, unless they come from archives in ImagesDir.
 func (r *Runtime) ImportImage(ctx context.Context, archive io.Reader, size int64) (list []ImportedImage, err error) {
-	imported, err := r.images.ImportFrom(ctx, archive, size)
+	imported, err := r.images.Importer.ImportFrom(ctx, archive, size)
 	for _, i := range imported {
 		list = append(list, ImportedImage(i))
 	}
@@ -105,22 +105,22 @@ func NormalImage(ref string) string { return image.Normalize(ref) }
 // the low one. pinned are references, as in manifests, that are kept even if no container uses them. Call it every few minutes, because
 // it also records which images are in use. If containerd's files are not visible, nothing is removed.
 func (r *Runtime) CollectImages(ctx context.Context, pinned []string) (ImageCollection, error) {
-	c, err := r.images.Collect(ctx, r.cfg.ImageGC, pinned, time.Now())
+	c, err := r.images.GC.Collect(ctx, r.cfg.ImageGC, pinned, time.Now())
 	return ImageCollection(c), err
 }
 
 // ImageRoomWanted returns a channel that signals that a pull was refused because it would fill the disk. CollectImages then removes unused
 // images to free the space. The caller of EnsureImage must retry the pull.
-func (r *Runtime) ImageRoomWanted() <-chan struct{} { return r.images.SpaceRequested() }
+func (r *Runtime) ImageRoomWanted() <-chan struct{} { return r.images.GC.SpaceRequested() }
 
 // ImageUsage returns the number of images and the size of their content as it came from the registry, in bytes. It does not call
 // containerd: the figures are those of the last pull or ImportImages.
-func (r *Runtime) ImageUsage() (count int, bytes int64) { return r.images.Usage() }
+func (r *Runtime) ImageUsage() (count int, bytes int64) { return r.images.Stats.Usage() }
 
 // PresentImages returns the names of the images on this host, by digest. It omits images for another platform, and outdated images: those
 // whose repository has a later image that a container uses.
 func (r *Runtime) PresentImages(ctx context.Context) (map[string]string, error) {
-	return r.images.Present(ctx)
+	return r.images.GC.Present(ctx)
 }
 
 // ImageStore returns the directory in which containerd keeps the file systems of images and containers: the kubelet's imagefs.
@@ -129,7 +129,7 @@ func (r *Runtime) ImageStore(ctx context.Context) (string, error) { return r.cli
 // MountImage mounts the file system of an image that EnsureImage returned at dir, read-only, unless dir is already a mount point. The
 // caller unmounts dir. containerd keeps the image until TearDownPod. It returns ErrNotFound if the image is gone.
 func (r *Runtime) MountImage(ctx context.Context, podUID, ref, dir string) error {
-	return r.images.Mount(ctx, podUID, ref, dir)
+	return r.images.Volumes.Mount(ctx, podUID, ref, dir)
 }
 
 // CheckHosts returns an error for each directory of HostsDir that cannot be read. Pulls ignore such a directory and go to the registry

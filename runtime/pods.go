@@ -103,7 +103,7 @@ func (r *Runtime) TearDownPod(ctx context.Context, p PodConfig) error {
 	if err := os.RemoveAll(r.volumesDir(p.UID)); err != nil {
 		return fmt.Errorf("cannot remove the volumes of the pod's images: %w", err)
 	}
-	if err := r.images.Release(ctx, p.UID); err != nil {
+	if err := r.images.Volumes.Release(ctx, p.UID); err != nil {
 		return err
 	}
 	return r.cgroups.RemovePod(ctx, p.cgroupParent())
@@ -111,7 +111,7 @@ func (r *Runtime) TearDownPod(ctx context.Context, p PodConfig) error {
 
 // PodUIDs lists the pods that have resources other than containers on this host, such as namespaces or volumes.
 func (r *Runtime) PodUIDs(context.Context) ([]string, error) {
-	uids := slices.Concat(r.cache.reaperPodUIDs(), r.images.MountedFor())
+	uids := slices.Concat(r.cache.reaperPodUIDs(), r.images.Volumes.MountedFor())
 	for _, dir := range []string{r.namespaces.Path, r.volumesDir("")} {
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {

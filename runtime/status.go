@@ -133,7 +133,7 @@ func (r *Runtime) syncContainers(ctx context.Context) (running map[string]int, e
 			r.scheduleTaskDeletion(ctx, record.ID)
 		}
 	}
-	return running, errors.Join(r.syncReapers(ctx), r.images.FindMounted(ctx))
+	return running, errors.Join(r.syncReapers(ctx), r.images.Volumes.FindMounted(ctx))
 }
 
 // cacheContainer adds a container that containerd listed to the cache. process is nil if the container has no task.

@@ -16,7 +16,7 @@ func (r *Runtime) Uninstall(ctx context.Context) error {
 			_ = os.Remove(parent) // fails if it contains pods of another agent
 		}
 	}
-	return errors.Join(r.images.Uninstall(ctx), r.network.Uninstall(ctx))
+	return errors.Join(r.images.GC.Uninstall(ctx), r.network.Uninstall(ctx))
 }
 
 // UninstallOrphans kills the containers of a containerd that was removed from the host, which leaves them running, and removes their

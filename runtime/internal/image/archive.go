@@ -24,13 +24,13 @@ import (
 )
 
 // importArchive imports one archive of imagesDir and returns the images' names.
-func (s *Store) importArchive(ctx context.Context, name, stamp string) (names []string, err error) {
-	f, err := os.Open(filepath.Join(s.imagesDir, name))
+func (im *Importer) importArchive(ctx context.Context, name, stamp string) (names []string, err error) {
+	f, err := os.Open(filepath.Join(im.imagesDir, name))
 	if err != nil {
 		return nil, fmt.Errorf("cannot open archive: %w", err)
 	}
 	defer f.Close()
-	records, err := s.importFrom(ctx, f, archiveLabels(name, stamp))
+	records, err := im.importFrom(ctx, f, archiveLabels(name, stamp))
 	for _, record := range records {
 		names = append(names, record.Name)
 	}
@@ -39,30 +39,30 @@ func (s *Store) importArchive(ctx context.Context, name, stamp string) (names []
 
 // importFrom imports an archive and returns its images. All images are unpacked before the first record is written, so that a broken
 // archive does not replace an older image of the same name.
-func (s *Store) importFrom(ctx context.Context, archive io.Reader, labels map[string]string) (records []images.Image, err error) {
-	ctx, unlease, err := s.withLease(s.client.WithLogger(ctx))
+func (im *Importer) importFrom(ctx context.Context, archive io.Reader, labels map[string]string) (records []images.Image, err error) {
+	ctx, unlease, err := im.withLease(im.client.WithLogger(ctx))
 	if err != nil {
-		return nil, s.client.MapError(err)
+		return nil, im.client.MapError(err)
 	}
 	defer func() { unlease(err) }()
-	index, err := s.readArchive(ctx, archive)
+	index, err := im.readArchive(ctx, archive)
 	if err != nil {
 		return nil, err
 	}
-	if records, err = s.imagesInIndex(ctx, index); err != nil {
+	if records, err = im.imagesInIndex(ctx, index); err != nil {
 		return nil, err
 	}
 	for _, record := range records {
-		if err := s.unpack(ctx, record); err != nil {
+		if err := im.local.unpack(ctx, record); err != nil {
 			return nil, fmt.Errorf("image %s: %w", record.Name, err)
 		}
-		if err := s.labelSource(ctx, record); err != nil {
-			s.log.Debug("other hosts cannot get an image from here", "image", record.Name, "error", err)
+		if err := im.labelSource(ctx, record); err != nil {
+			im.log.Debug("other hosts cannot get an image from here", "image", record.Name, "error", err)
 		}
 	}
 	for i := range records {
 		records[i].Labels = labels
-		if err := s.putRecord(ctx, records[i]); err != nil {
+		if err := im.local.putRecord(ctx, records[i]); err != nil {
 			return records[:i], err
 		}
 	}
@@ -70,8 +70,8 @@ func (s *Store) importFrom(ctx context.Context, archive io.Reader, labels map[st
 }
 
 // labelSource labels an image's content with its repository, as a pull does, so that peers whose pods use that repository may fetch it.
-func (s *Store) labelSource(ctx context.Context, record images.Image) error {
-	store := s.client.ContentStore()
+func (im *Importer) labelSource(ctx context.Context, record images.Image) error {
+	store := im.client.ContentStore()
 	label, err := docker.AppendDistributionSourceLabel(store, record.Name)
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func (s *Store) labelSource(ctx context.Context, record images.Image) error {
 }
 
 // readArchive puts an archive's content into containerd's store; the lease keeps it there.
-func (s *Store) readArchive(ctx context.Context, packed io.Reader) (ocispec.Descriptor, error) {
+func (im *Importer) readArchive(ctx context.Context, packed io.Reader) (ocispec.Descriptor, error) {
 	stream, err := compression.DecompressStream(packed)
 	if err != nil {
 		return ocispec.Descriptor{}, fmt.Errorf("cannot decompress: %w", err)
@@ -88,11 +88,11 @@ func (s *Store) readArchive(ctx context.Context, packed io.Reader) (ocispec.Desc
 	defer stream.Close()
 	limited, done := limitArchive(stream)
 	defer done()
-	index, err := archive.ImportIndex(ctx, proxy.NewContentStore(s.client.Conn()), limited) // the client's store refuses to read large layers
-	if err != nil && ctx.Err() == nil && s.client.ConnectionLost(err) == nil && !isNoSpace(err) {
+	index, err := archive.ImportIndex(ctx, proxy.NewContentStore(im.client.Conn()), limited) // the client's store refuses to read large layers
+	if err != nil && ctx.Err() == nil && im.client.ConnectionLost(err) == nil && !isNoSpace(err) {
 		err = fmt.Errorf("it is no archive of images, as docker save and ctr images export write them, or only a part of one: %w", err)
 	}
-	return index, s.client.MapError(err)
+	return index, im.client.MapError(err)
 }
 
 // Imported is an image that came from an archive.
@@ -124,21 +124,21 @@ func (r *spaceCheckingReader) Read(p []byte) (int, error) {
 }
 
 // ImportFrom imports an archive of size bytes (0 if unknown). It rejects an archive that would fill containerd's disk.
-func (s *Store) ImportFrom(ctx context.Context, archive io.Reader, size int64) (list []Imported, err error) {
-	if err := s.newSpaceCheck(ctx).checkFits(size, size); err != nil {
+func (im *Importer) ImportFrom(ctx context.Context, archive io.Reader, size int64) (list []Imported, err error) {
+	if err := im.disks.newSpaceCheck(ctx).checkFits(size, size); err != nil {
 		return nil, fmt.Errorf("containerd's disk is full: %w", err)
 	}
 	if size == 0 {
-		archive = &spaceCheckingReader{Reader: archive, newCheck: func() *spaceCheck { return s.newSpaceCheck(ctx) }, next: spaceCheckInterval}
+		archive = &spaceCheckingReader{Reader: archive, newCheck: func() *spaceCheck { return im.disks.newSpaceCheck(ctx) }, next: spaceCheckInterval}
 	}
-	records, err := s.importFrom(ctx, archive, nil)
+	records, err := im.importFrom(ctx, archive, nil)
 	for _, record := range records {
 		list = append(list, Imported{record.Name, record.Target.Digest.String()})
 	}
 	if len(list) > 0 {
-		s.refresh(ctx)
+		im.stats.refresh(ctx)
 	}
-	switch broken := s.client.ConnectionLost(err); {
+	switch broken := im.client.ConnectionLost(err); {
 	case err == nil:
 		return list, nil
 	case broken != nil:
@@ -160,18 +160,18 @@ func Normalize(ref string) string {
 
 // imagesInIndex returns the images in an archive's index that this host can run. It also labels their content, so that containerd's garbage
 // collector keeps all parts of an image.
-func (s *Store) imagesInIndex(ctx context.Context, index ocispec.Descriptor) ([]images.Image, error) {
-	store := s.client.ContentStore()
+func (im *Importer) imagesInIndex(ctx context.Context, index ocispec.Descriptor) ([]images.Image, error) {
+	store := im.client.ContentStore()
 	bind := images.SetChildrenLabels(store, images.FilterPlatforms(images.ChildrenHandler(store), platforms.Default()))
 	if err := images.WalkNotEmpty(ctx, bind, index); err != nil {
 		if errors.Is(err, images.ErrEmptyWalk) {
 			return nil, fmt.Errorf("it has no image for %s", platforms.DefaultString())
 		}
-		return nil, s.client.MapError(err)
+		return nil, im.client.MapError(err)
 	}
 	data, err := content.ReadBlob(ctx, store, index)
 	if err != nil {
-		return nil, s.client.MapError(err)
+		return nil, im.client.MapError(err)
 	}
 	var list ocispec.Index
 	if err := json.Unmarshal(data, &list); err != nil {
@@ -211,9 +211,9 @@ func archivedName(manifest ocispec.Descriptor) (string, error) {
 }
 
 // putRecord creates or updates containerd's image record.
-func (s *Store) putRecord(ctx context.Context, record images.Image) error {
-	service := s.client.ImageService()
-	err := s.preserveTagTarget(ctx, record.Name, record.Target.Digest)
+func (l *Local) putRecord(ctx context.Context, record images.Image) error {
+	service := l.client.ImageService()
+	err := l.preserveTagTarget(ctx, record.Name, record.Target.Digest)
 	if err == nil {
 		_, err = service.Update(ctx, record, "target", "labels")
 	}
@@ -221,17 +221,17 @@ func (s *Store) putRecord(ctx context.Context, record images.Image) error {
 		_, err = service.Create(ctx, record)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot name image %s: %w", record.Name, s.client.MapError(err))
+		return fmt.Errorf("cannot name image %s: %w", record.Name, l.client.MapError(err))
 	}
-	s.cache.Delete(record.Name)
+	l.cache.Delete(record.Name)
 	return nil
 }
 
 // preserveTagTarget names the image that a tag refers to by its digest, before the tag moves to another image. The old image then stays
 // until it is garbage collected: pods of other revisions may need it, and the registry may no longer have it. It returns
 // errdefs.ErrNotFound if the tag does not exist.
-func (s *Store) preserveTagTarget(ctx context.Context, tag string, next digest.Digest) error {
-	service := s.client.ImageService()
+func (l *Local) preserveTagTarget(ctx context.Context, tag string, next digest.Digest) error {
+	service := l.client.ImageService()
 	before, err := service.Get(ctx, tag)
 	name, wrong := parseImageName(tag)
 	if err != nil || wrong != nil || name.digest != "" || before.Target.Digest == next {

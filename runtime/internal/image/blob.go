@@ -49,47 +49,47 @@ func withoutPort(repository string) string {
 }
 
 // Open opens a blob from any containerd namespace. It returns containerd.ErrNotFound if there is none.
-func (s *Store) Open(ctx context.Context, name string) (*Blob, error) {
+func (l *Local) Open(ctx context.Context, name string) (*Blob, error) {
 	d, err := digest.Parse(name)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %q is no digest: %w", containerd.ErrNotFound, name, err)
 	}
-	ctx, info, err := s.locateBlob(ctx, d)
+	ctx, info, err := l.locateBlob(ctx, d)
 	if err != nil {
 		return nil, err
 	}
 	// The client's own store refuses to read layers.
-	reader, err := proxy.NewContentStore(s.client.Conn()).ReaderAt(ctx, ocispec.Descriptor{Digest: d, Size: info.Size})
+	reader, err := proxy.NewContentStore(l.client.Conn()).ReaderAt(ctx, ocispec.Descriptor{Digest: d, Size: info.Size})
 	if err != nil {
-		return nil, fmt.Errorf("cannot read %s: %w", d, s.client.MapError(err))
+		return nil, fmt.Errorf("cannot read %s: %w", d, l.client.MapError(err))
 	}
 	return &Blob{ReaderAt: reader, Closer: reader, Size: info.Size, Repositories: repositoriesOf(info)}, nil
 }
 
 // findBlob looks for a blob. own reports whether it is in this store's namespace.
-func (s *Store) findBlob(ctx context.Context, d digest.Digest) (own bool, info content.Info, err error) {
-	at, info, err := s.locateBlob(ctx, d)
+func (l *Local) findBlob(ctx context.Context, d digest.Digest) (own bool, info content.Info, err error) {
+	at, info, err := l.locateBlob(ctx, d)
 	if err != nil {
 		return false, info, err
 	}
 	namespace, _ := namespaces.Namespace(at)
-	return namespace == s.client.Config.Namespace, info, nil
+	return namespace == l.client.Config.Namespace, info, nil
 }
 
 // locateBlob returns a context for the containerd namespace that has a blob, preferring picket's own namespace.
-func (s *Store) locateBlob(ctx context.Context, d digest.Digest) (context.Context, content.Info, error) {
-	store := s.client.ContentStore()
-	own := s.client.Context(ctx)
+func (l *Local) locateBlob(ctx context.Context, d digest.Digest) (context.Context, content.Info, error) {
+	store := l.client.ContentStore()
+	own := l.client.Context(ctx)
 	info, err := store.Info(own, d)
-	if err = s.client.MapError(err); err == nil || !errors.Is(err, containerd.ErrNotFound) {
+	if err = l.client.MapError(err); err == nil || !errors.Is(err, containerd.ErrNotFound) {
 		return own, info, err
 	}
-	all, lost := s.client.NamespaceService().List(ctx)
+	all, lost := l.client.NamespaceService().List(ctx)
 	if lost != nil {
-		return own, info, fmt.Errorf("cannot list containerd's namespaces: %w", s.client.MapError(lost))
+		return own, info, fmt.Errorf("cannot list containerd's namespaces: %w", l.client.MapError(lost))
 	}
 	for _, other := range all {
-		if other == s.client.Config.Namespace {
+		if other == l.client.Config.Namespace {
 			continue
 		}
 		at := namespaces.WithNamespace(ctx, other)

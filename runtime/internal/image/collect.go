@@ -23,6 +23,15 @@ import (
 // the image's snapshots.)
 const ContentLabel = "containerd.io/gc.ref.content.image"
 
+// Collector removes unused images.
+type Collector struct {
+	client *containerd.Client
+	local  *Local
+	stats  *Stats
+	disks  *diskGuard
+	uses   imageUses
+}
+
 // Collection is the result of Collect. If containerd keeps images on two file systems, it is about the one that lacks more space.
 type Collection struct {
 	Wanted  int64    // bytes that were to be freed; 0 if there was enough space
@@ -38,20 +47,20 @@ func (c Collection) Short() bool { return c.Freed < c.Wanted }
 // Collect removes unused images when a file system on which containerd keeps images is over the high mark, until it is below the low one
 // (unusedImages describes the order and which images are kept). pinned are references, as in manifests, that are kept even if no
 // container uses them. It also records which images are in use now.
-func (s *Store) Collect(ctx context.Context, policy GCPolicy, pinned []string, began time.Time) (Collection, error) {
+func (gc *Collector) Collect(ctx context.Context, policy GCPolicy, pinned []string, began time.Time) (Collection, error) {
 	policy = policy.withDefaults()
-	stored, err := s.storedImages(ctx, began)
+	stored, err := gc.storedImages(ctx, began)
 	if err != nil {
 		return Collection{}, err
 	}
-	disks, err := s.measureDisks(ctx)
+	disks, err := gc.disks.measureDisks(ctx)
 	if err != nil {
 		return Collection{}, err
 	}
-	pull := s.wanted.consume()
+	pull := gc.disks.takeRequest()
 	c, err := measureCollection(policy, disks, pull)
 	if err == nil {
-		err = pullLeases{s.client}.collect(ctx, c.Short(), pull > 0, began)
+		err = pullLeases{gc.client}.collect(ctx, c.Short(), pull > 0, began)
 	}
 	if err == nil && c.Short() {
 		c, err = measureCollection(policy, disks, pull)
@@ -60,13 +69,13 @@ func (s *Store) Collect(ctx context.Context, policy GCPolicy, pinned []string, b
 		return c, err
 	}
 	var removed []string
-	err = s.removeImages(ctx, unusedImages(stored, parseImageNames(pinned), began.Add(-policy.MinAge)), began, func() (enough bool, err error) {
+	err = gc.removeImages(ctx, unusedImages(stored, parseImageNames(pinned), began.Add(-policy.MinAge)), began, func() (enough bool, err error) {
 		c, err = measureCollection(policy, disks, pull)
 		return !c.Short(), err
 	}, func(i storedImage) { removed = append(removed, i.names...) })
 	c.Removed = removed
 	if len(c.Removed) > 0 {
-		s.refresh(ctx)
+		gc.stats.refresh(ctx)
 	}
 	return c, err
 }
@@ -101,13 +110,13 @@ func parseImageNames(refs []string) []imageName {
 
 // removeImages removes images one by one until there is enough space. Images share layers, so the space that a removal frees is known
 // only afterwards. An image that was requested in the meantime stays.
-func (s *Store) removeImages(ctx context.Context, unused []storedImage, began time.Time, enough func() (bool, error), removed func(storedImage)) error {
+func (gc *Collector) removeImages(ctx context.Context, unused []storedImage, began time.Time, enough func() (bool, error), removed func(storedImage)) error {
 	var errs []error
 	for _, image := range unused {
-		if s.uses.lastUsed(image.digest).After(began) {
+		if gc.uses.lastUsed(image.digest).After(began) {
 			continue
 		}
-		if err := s.removeImage(ctx, image); err != nil {
+		if err := gc.removeImage(ctx, image); err != nil {
 			if ctx.Err() != nil || errors.Is(err, containerd.ErrUnavailable) {
 				return err
 			}
@@ -123,15 +132,15 @@ func (s *Store) removeImages(ctx context.Context, unused []storedImage, began ti
 }
 
 // removeImage removes all names of an image, and waits until containerd has removed the content that no other image has.
-func (s *Store) removeImage(ctx context.Context, image storedImage) error {
-	defer s.forgetDigest(image.digest)
+func (gc *Collector) removeImage(ctx context.Context, image storedImage) error {
+	defer gc.local.forgetDigest(image.digest)
 	for i, name := range image.names {
 		var options []images.DeleteOpt
 		if i == len(image.names)-1 {
 			options = append(options, images.SynchronousDelete())
 		}
-		if err := s.client.ImageService().Delete(ctx, name, options...); err != nil {
-			if err = s.client.MapError(err); !errors.Is(err, containerd.ErrNotFound) {
+		if err := gc.client.ImageService().Delete(ctx, name, options...); err != nil {
+			if err = gc.client.MapError(err); !errors.Is(err, containerd.ErrNotFound) {
 				return fmt.Errorf("cannot remove image %s: %w", name, err)
 			}
 		}
@@ -140,14 +149,14 @@ func (s *Store) removeImage(ctx context.Context, image storedImage) error {
 }
 
 // storedImages lists picket's images, and records that those with a container are in use.
-func (s *Store) storedImages(ctx context.Context, now time.Time) ([]storedImage, error) {
-	records, err := s.client.ImageService().List(ctx)
+func (gc *Collector) storedImages(ctx context.Context, now time.Time) ([]storedImage, error) {
+	records, err := gc.client.ImageService().List(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("cannot list images: %w", s.client.MapError(err))
+		return nil, fmt.Errorf("cannot list images: %w", gc.client.MapError(err))
 	}
-	containers, err := s.client.ContainerService().List(ctx)
+	containers, err := gc.client.ContainerService().List(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("cannot list containers: %w", s.client.MapError(err))
+		return nil, fmt.Errorf("cannot list containers: %w", gc.client.MapError(err))
 	}
 	used := map[string]bool{}
 	for _, c := range containers {
@@ -167,18 +176,18 @@ func (s *Store) storedImages(ctx context.Context, now time.Time) ([]storedImage,
 			image.pulled = record.UpdatedAt
 		}
 	}
-	return s.uses.updateLastUsed(byDigest, now), nil
+	return gc.uses.updateLastUsed(byDigest, now), nil
 }
 
 // Present returns the familiar names of the local images, by digest. It omits images for another platform, of which only the record is
 // kept, and outdated images: those whose repository has a later image that a container uses.
-func (s *Store) Present(ctx context.Context) (map[string]string, error) {
-	stored, err := s.storedImages(ctx, time.Now())
+func (gc *Collector) Present(ctx context.Context) (map[string]string, error) {
+	stored, err := gc.storedImages(ctx, time.Now())
 	if err != nil {
 		return nil, err
 	}
 	names := withoutOutdated(stored)
-	maps.DeleteFunc(names, func(d, _ string) bool { return s.isForeign(ctx, d) })
+	maps.DeleteFunc(names, func(d, _ string) bool { return gc.local.isForeign(ctx, d) })
 	return names, nil
 }
 
@@ -262,33 +271,35 @@ func (u *imageUses) updateLastUsed(images map[digest.Digest]*storedImage, now ti
 	return list
 }
 
-// spaceRequest holds the largest layer size of the pulls that were refused for lack of space since the last call of consume.
-type spaceRequest struct {
-	mu     sync.Mutex
-	bytes  int64
+// diskGuard measures containerd's disks, and passes the space that refused pulls need on to the Collector.
+type diskGuard struct {
+	client *containerd.Client
 	signal chan struct{}
+
+	mu    sync.Mutex
+	bytes int64 // the largest layer size of the pulls that were refused since the last takeRequest
 }
 
-func (w *spaceRequest) raise(bytes int64) {
-	w.mu.Lock()
-	w.bytes = max(w.bytes, bytes)
-	w.mu.Unlock()
+func (g *diskGuard) requestSpace(bytes int64) {
+	g.mu.Lock()
+	g.bytes = max(g.bytes, bytes)
+	g.mu.Unlock()
 	select {
-	case w.signal <- struct{}{}:
+	case g.signal <- struct{}{}:
 	default:
 	}
 }
 
-func (w *spaceRequest) consume() int64 {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	bytes := w.bytes
-	w.bytes = 0
+func (g *diskGuard) takeRequest() int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	bytes := g.bytes
+	g.bytes = 0
 	return bytes
 }
 
 // SpaceRequested returns a channel that signals that a pull was refused because it would fill the disk. Collect then frees the space.
-func (s *Store) SpaceRequested() <-chan struct{} { return s.wanted.signal }
+func (gc *Collector) SpaceRequested() <-chan struct{} { return gc.disks.signal }
 
 // GCPolicy has the kubelet's imageGCHighThresholdPercent, imageGCLowThresholdPercent and imageMinimumGCAge. A zero field selects the
 // kubelet's default.

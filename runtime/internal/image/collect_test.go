@@ -103,7 +103,7 @@ func TestImageUses(t *testing.T) {
 }
 
 func TestForgottenImages(t *testing.T) {
-	var s Store
+	var s Local
 	for ref, digest := range map[string]string{"a:1@sha256:1": "sha256:1", "b:1@sha256:1": "sha256:1", "a:2@sha256:2": "sha256:2"} {
 		s.cache.Store(ref, &Unpacked{Digest: digest})
 	}

@@ -71,7 +71,7 @@ func TestProxyOfContainerd(t *testing.T) {
 	if text := Proxy(socket); !strings.Contains(text, "ana:xxxxx@127.0.0.1") || !strings.Contains(text, "containerd's environment") {
 		t.Errorf("it says %q", text)
 	}
-	s := &Store{client: &containerd.Client{Config: containerd.Config{Address: socket}}}
+	s := &puller{client: &containerd.Client{Config: containerd.Config{Address: socket}}}
 	g := s.openRegistry(t.Context(), imageName{record: "registry.example/web:1", registry: "registry.example"}, Credential{}, nil)
 	defer g.close()
 	client := &http.Client{Transport: &http.Transport{}}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"net/url"
 	"os"
@@ -30,10 +31,17 @@ const (
 // importRetryInterval is how soon a failed import of an unchanged archive is retried: a full disk may have space again.
 const importRetryInterval = 10 * time.Minute
 
-// archives holds the errors of archives in imagesDir that could not be imported, as long as the archives do not change.
-type archives struct {
-	lock   *semaphore.Weighted // protects failed and allows one import at a time; the wait for it can be cancelled
-	failed map[string]failedArchive
+// Importer imports image archives, from a directory or from a stream.
+type Importer struct {
+	client    *containerd.Client
+	log       *slog.Logger
+	local     *Local
+	stats     *Stats
+	disks     *diskGuard
+	imagesDir string
+
+	lock   *semaphore.Weighted      // protects failed and allows one Import at a time; the wait for it can be cancelled
+	failed map[string]failedArchive // the archives in imagesDir that could not be imported, until they change
 }
 
 type failedArchive struct {
@@ -44,16 +52,15 @@ type failedArchive struct {
 
 // Import imports the new and changed archives in imagesDir, and refreshes stale usage statistics. Every call returns an error for each
 // archive that cannot be imported; the other archives are still imported.
-func (s *Store) Import(ctx context.Context) error {
-	a := &s.archives
-	if err := a.lock.Acquire(ctx, 1); err != nil {
+func (im *Importer) Import(ctx context.Context) error {
+	if err := im.lock.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer a.lock.Release(1)
-	stamps, unread := findArchives(s.imagesDir)
-	err := s.importChanged(ctx, stamps, unread)
-	if s.usage.isStale() && !errors.Is(err, containerd.ErrUnavailable) {
-		err = errors.Join(err, s.countImages(ctx))
+	defer im.lock.Release(1)
+	stamps, unread := findArchives(im.imagesDir)
+	err := im.importChanged(ctx, stamps, unread)
+	if im.stats.isStale() && !errors.Is(err, containerd.ErrUnavailable) {
+		err = errors.Join(err, im.stats.countImages(ctx))
 	}
 	return err
 }
@@ -96,10 +103,10 @@ func isArchive(name string) bool {
 // importChanged imports the archives that containerd does not have in their current form. unread is the reason why stamps may be
 // incomplete: then no image loses its labels. A missing directory is an error only if images were imported from it, because its disk may not
 // be mounted.
-func (s *Store) importChanged(ctx context.Context, stamps map[string]string, unread error) error {
-	imported, err := s.client.ImageService().List(ctx, "labels."+strconv.Quote(labelArchive))
+func (im *Importer) importChanged(ctx context.Context, stamps map[string]string, unread error) error {
+	imported, err := im.client.ImageService().List(ctx, "labels."+strconv.Quote(labelArchive))
 	if err != nil {
-		return fmt.Errorf("cannot list imported images: %w", s.client.MapError(err))
+		return fmt.Errorf("cannot list imported images: %w", im.client.MapError(err))
 	}
 	if len(imported) == 0 && errors.Is(unread, fs.ErrNotExist) {
 		unread = nil
@@ -111,7 +118,7 @@ func (s *Store) importChanged(ctx context.Context, stamps map[string]string, unr
 		case there:
 			done[name+"/"+stamp] = true
 		case unread == nil:
-			if err := s.removeArchiveLabels(ctx, record); err != nil {
+			if err := im.removeArchiveLabels(ctx, record); err != nil {
 				return err
 			}
 		}
@@ -121,48 +128,47 @@ func (s *Store) importChanged(ctx context.Context, stamps map[string]string, unr
 		if done[name+"/"+stamps[name]] {
 			continue
 		}
-		err := s.importOnce(ctx, name, stamps[name])
+		err := im.importOnce(ctx, name, stamps[name])
 		if ctx.Err() != nil || errors.Is(err, containerd.ErrUnavailable) {
 			return err
 		}
 		errs = append(errs, err)
 	}
-	maps.DeleteFunc(s.archives.failed, func(name string, _ failedArchive) bool { return stamps[name] == "" })
+	maps.DeleteFunc(im.failed, func(name string, _ failedArchive) bool { return stamps[name] == "" })
 	return errors.Join(errs...)
 }
 
 // importOnce imports an archive. If this failed a short time ago and the archive has not changed, it only returns the same error.
-func (s *Store) importOnce(ctx context.Context, name, stamp string) error {
-	a := &s.archives
-	if known, ok := a.failed[name]; ok && known.stamp == stamp && time.Since(known.at) < importRetryInterval {
+func (im *Importer) importOnce(ctx context.Context, name, stamp string) error {
+	if known, ok := im.failed[name]; ok && known.stamp == stamp && time.Since(known.at) < importRetryInterval {
 		return known.err
 	}
-	names, err := s.importArchive(ctx, name, stamp)
+	names, err := im.importArchive(ctx, name, stamp)
 	if err == nil {
-		delete(a.failed, name)
-		s.log.Info("images imported", "archive", name, "images", names)
-		s.refresh(ctx)
+		delete(im.failed, name)
+		im.log.Info("images imported", "archive", name, "images", names)
+		im.stats.refresh(ctx)
 		return nil
 	}
-	if broken := s.client.ConnectionLost(err); broken != nil {
+	if broken := im.client.ConnectionLost(err); broken != nil {
 		return broken
 	}
 	if isNoSpace(err) {
 		err = fmt.Errorf("containerd's disk is full: %w", err)
 	}
-	err = fmt.Errorf("cannot import %s: %w", filepath.Join(s.imagesDir, name), err)
+	err = fmt.Errorf("cannot import %s: %w", filepath.Join(im.imagesDir, name), err)
 	if ctx.Err() == nil {
-		a.failed[name] = failedArchive{stamp, err, time.Now()}
+		im.failed[name] = failedArchive{stamp, err, time.Now()}
 	}
 	return err
 }
 
 // removeArchiveLabels removes the archive's labels from an image whose archive was removed: with policy Always the registry is asked again.
-func (s *Store) removeArchiveLabels(ctx context.Context, record images.Image) error {
+func (im *Importer) removeArchiveLabels(ctx context.Context, record images.Image) error {
 	delete(record.Labels, labelArchive)
 	delete(record.Labels, labelArchiveStamp)
-	if _, err := s.client.ImageService().Update(ctx, record, "labels"); err != nil {
-		if err = s.client.MapError(err); !errors.Is(err, containerd.ErrNotFound) {
+	if _, err := im.client.ImageService().Update(ctx, record, "labels"); err != nil {
+		if err = im.client.MapError(err); !errors.Is(err, containerd.ErrNotFound) {
 			return fmt.Errorf("cannot update image %s: %w", record.Name, err)
 		}
 	}

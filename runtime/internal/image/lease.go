@@ -32,12 +32,12 @@ const (
 
 // withLease returns a context with a lease: containerd's garbage collector keeps what is created with this context. The returned function
 // deletes the lease. If its argument is an error because the disk is full, it also waits until the leased content is removed.
-func (s *Store) withLease(ctx context.Context) (context.Context, func(error), error) {
-	lease, err := s.client.LeasesService().Create(ctx, leases.WithRandomID(), leases.WithExpiration(leaseLifetime))
+func (im *Importer) withLease(ctx context.Context) (context.Context, func(error), error) {
+	lease, err := im.client.LeasesService().Create(ctx, leases.WithRandomID(), leases.WithExpiration(leaseLifetime))
 	if err != nil {
 		return ctx, nil, fmt.Errorf("cannot get a lease: %w", err)
 	}
-	return leases.WithLease(ctx, lease.ID), func(result error) { deleteLease(ctx, s.client, lease, result) }, nil
+	return leases.WithLease(ctx, lease.ID), func(result error) { deleteLease(ctx, im.client, lease, result) }, nil
 }
 
 func deleteLease(ctx context.Context, client *containerd.Client, lease leases.Lease, result error) {

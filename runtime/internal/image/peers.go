@@ -70,7 +70,7 @@ func (m *byteCounter) countBytes(n int) {
 
 // peerPull is one pull of an image whose parts may come from other hosts.
 type peerPull struct {
-	store    *Store
+	local    *Local
 	image    digest.Digest
 	space    *spaceCheck
 	exchange Exchange // nil if everything comes from the registry
@@ -83,12 +83,12 @@ type peerPull struct {
 }
 
 // newPeerPull prepares the pull of an image. The caller closes it.
-func (s *Store) newPeerPull(ctx context.Context, image imageName, d digest.Digest, turn *pullSlot) *peerPull {
-	p := &peerPull{store: s, image: d, space: s.newSpaceCheck(ctx), slot: turn, read: byteCounter{total: &s.traffic.peers}}
-	if s.peers != nil && !onlyRegistry(ctx) {
-		p.exchange = s.peers.Begin(ctx, withoutPort(image.repository), d.String())
+func (p *puller) newPeerPull(ctx context.Context, image imageName, d digest.Digest, turn *pullSlot) *peerPull {
+	pull := &peerPull{local: p.local, image: d, space: p.disks.newSpaceCheck(ctx), slot: turn, read: byteCounter{total: &p.traffic.peers}}
+	if p.peers != nil && !onlyRegistry(ctx) {
+		pull.exchange = p.peers.Begin(ctx, withoutPort(image.repository), d.String())
 	}
-	return p
+	return pull
 }
 
 func (p *peerPull) close() {
@@ -124,7 +124,7 @@ func (p *peerPull) wrapHandler(next images.Handler) images.Handler {
 			p.fetching.Lock()
 			defer p.fetching.Unlock()
 		}
-		if err == nil && images.IsConfigType(desc.MediaType) && isOnlyOwnPlatform(ctx) && p.store.isForeign(ctx, p.image.String()) {
+		if err == nil && images.IsConfigType(desc.MediaType) && isOnlyOwnPlatform(ctx) && p.local.isForeign(ctx, p.image.String()) {
 			return nil, errForeign // containerd's client fetches the layers after the configuration
 		}
 		return children, err
@@ -133,8 +133,8 @@ func (p *peerPull) wrapHandler(next images.Handler) images.Handler {
 
 // abortIngest removes a partial download.
 func (p *peerPull) abortIngest(ctx context.Context, ingest string) {
-	if err := p.store.client.ContentStore().Abort(ctx, ingest); err != nil && !errdefs.IsNotFound(err) {
-		p.store.log.Debug("a part of an image stays until containerd removes it", "ingest", ingest, "error", err)
+	if err := p.local.client.ContentStore().Abort(ctx, ingest); err != nil && !errdefs.IsNotFound(err) {
+		p.local.log.Debug("a part of an image stays until containerd removes it", "ingest", ingest, "error", err)
 	}
 }
 
@@ -159,7 +159,7 @@ func (p *peerPull) fetchBlob(ctx context.Context, desc ocispec.Descriptor, then 
 		case err == nil:
 			p.exchange.Done(desc.Digest.String(), "", nil)
 			return nil
-		case here || ctx.Err() != nil || p.store.isLocalFailure(err):
+		case here || ctx.Err() != nil || p.local.isLocalFailure(err):
 			return err
 		}
 		failed = err
@@ -168,13 +168,13 @@ func (p *peerPull) fetchBlob(ctx context.Context, desc ocispec.Descriptor, then 
 }
 
 // isLocalFailure reports whether an error is about this host's disk or containerd, so that another source does not help.
-func (s *Store) isLocalFailure(err error) bool {
-	return isNoSpace(err) || s.client.ConnectionLost(err) != nil
+func (l *Local) isLocalFailure(err error) bool {
+	return isNoSpace(err) || l.client.ConnectionLost(err) != nil
 }
 
 // fetchFromPeers fetches a blob from peers unless containerd has it. It reports false if the blob must come from the registry.
 func (p *peerPull) fetchFromPeers(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
-	if here, err := p.store.adoptBlob(ctx, desc); here || err != nil {
+	if here, err := p.local.adoptBlob(ctx, desc); here || err != nil {
 		return here, err
 	}
 	if root := p.root.Swap(nil); root != nil && *root == desc.Digest {
@@ -194,24 +194,24 @@ func (p *peerPull) fetchFromPeers(ctx context.Context, desc ocispec.Descriptor) 
 			return true, nil
 		case ctx.Err() != nil:
 			return false, ctx.Err()
-		case p.store.isLocalFailure(err):
+		case p.local.isLocalFailure(err):
 			return false, err
 		}
-		p.store.log.Info("another host did not deliver a part of an image", "host", host, "digest", name, "error", err)
+		p.local.log.Info("another host did not deliver a part of an image", "host", host, "digest", name, "error", err)
 		p.exchange.Done(name, host, err)
 	}
 }
 
 // adoptBlob makes a blob available that containerd has for another namespace, such as Docker's or a kubelet's.
-func (s *Store) adoptBlob(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
-	own, info, err := s.findBlob(ctx, desc.Digest)
+func (l *Local) adoptBlob(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
+	own, info, err := l.findBlob(ctx, desc.Digest)
 	if errors.Is(err, containerd.ErrNotFound) {
 		return false, nil
 	}
 	if own || err != nil {
 		return own, err
 	}
-	w, err := content.OpenWriter(ctx, s.client.ContentStore(), content.WithRef(peerIngestRef(desc)),
+	w, err := content.OpenWriter(ctx, l.client.ContentStore(), content.WithRef(peerIngestRef(desc)),
 		content.WithDescriptor(ocispec.Descriptor{MediaType: desc.MediaType, Digest: desc.Digest, Size: info.Size}))
 	if err != nil {
 		return errdefs.IsAlreadyExists(err), nil
@@ -229,7 +229,7 @@ func peerIngestRef(desc ocispec.Descriptor) string { return "picket-peers-" + de
 
 // copyFromPeer fetches a blob from a host, resuming a partial download. containerd verifies the digest.
 func (p *peerPull) copyFromPeer(ctx context.Context, host string, desc ocispec.Descriptor) error {
-	store, ref := p.store.client.ContentStore(), peerIngestRef(desc)
+	store, ref := p.local.client.ContentStore(), peerIngestRef(desc)
 	for {
 		w, err := content.OpenWriter(ctx, store, content.WithRef(ref), content.WithDescriptor(desc))
 		if errdefs.IsAlreadyExists(err) {
@@ -314,11 +314,11 @@ func (p *peerPull) resolveManifest(ctx context.Context, d digest.Digest, resolve
 	defer p.slot.updateCounts(-1, 0)
 	var failed error
 	for {
-		if here, err := p.store.adoptBlob(ctx, ocispec.Descriptor{Digest: d}); here || err != nil {
+		if here, err := p.local.adoptBlob(ctx, ocispec.Descriptor{Digest: d}); here || err != nil {
 			if err != nil {
 				return desc, err
 			}
-			return p.store.manifestDescriptor(ctx, d)
+			return p.local.manifestDescriptor(ctx, d)
 		}
 		host, err := p.waitForSource(ctx, d, 0)
 		switch {
@@ -362,7 +362,7 @@ func (p *peerPull) fetchManifest(ctx context.Context, host string, d digest.Dige
 		return fmt.Errorf("%s sends other content than %s", host, d)
 	}
 	desc := ocispec.Descriptor{Digest: d, Size: int64(len(data))}
-	if err := content.WriteBlob(ctx, p.store.client.ContentStore(), peerIngestRef(desc), bytes.NewReader(data), desc); err != nil {
+	if err := content.WriteBlob(ctx, p.local.client.ContentStore(), peerIngestRef(desc), bytes.NewReader(data), desc); err != nil {
 		return fmt.Errorf("cannot write to containerd: %w", err)
 	}
 	return nil

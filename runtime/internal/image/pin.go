@@ -39,7 +39,7 @@ func (s *Store) Resolve(ctx context.Context, ref, before, policy string, logins 
 	if before != "" {
 		kept, err := parseImageName(name.repository + "@" + before)
 		if err == nil {
-			_, err = s.lookUpDigest(ctx, kept, logins)
+			_, err = s.puller.lookUpDigest(ctx, kept, logins)
 		}
 		if err != nil && !isAuthError(err) {
 			warning = err.Error()
@@ -63,7 +63,7 @@ func (s *Store) Resolve(ctx context.Context, ref, before, policy string, logins 
 	case policy == PullNever:
 		return Resolved{}, fmt.Errorf("%s: %w", name.record, ErrNeverPull)
 	}
-	asked, err := s.lookUpDigest(ctx, name, logins)
+	asked, err := s.puller.lookUpDigest(ctx, name, logins)
 	switch {
 	case err == nil:
 		return Resolved{Digest: asked.String()}, nil
@@ -77,9 +77,9 @@ func (s *Store) Resolve(ctx context.Context, ref, before, policy string, logins 
 func (s *Store) resolveLocal(ctx context.Context, name imageName, importing bool) (Resolved, error) {
 	record, err := s.client.ImageService().Get(ctx, name.record)
 	switch err = s.client.MapError(err); {
-	case errors.Is(err, containerd.ErrNotFound) && importing && s.imagesDir != "":
+	case errors.Is(err, containerd.ErrNotFound) && importing && s.Importer.imagesDir != "":
 		// Errors about broken archives are left out, as in presentOrImported.
-		if err := s.Import(ctx); ctx.Err() != nil || errors.Is(err, containerd.ErrUnavailable) {
+		if err := s.Importer.Import(ctx); ctx.Err() != nil || errors.Is(err, containerd.ErrUnavailable) {
 			return Resolved{}, err
 		}
 		return s.resolveLocal(ctx, name, false)
@@ -92,15 +92,15 @@ func (s *Store) resolveLocal(ctx context.Context, name imageName, importing bool
 }
 
 // lookUpDigest resolves a reference at the registry, trying each login until one is accepted.
-func (s *Store) lookUpDigest(ctx context.Context, name imageName, secrets []Credential) (d digest.Digest, err error) {
-	ctx = s.client.WithLogger(ctx)
-	err = s.logins.tryLogins(ctx, s.log, name, secrets, func(login Credential, all []Credential) error {
-		g := s.openRegistry(ctx, name, login, all)
+func (p *puller) lookUpDigest(ctx context.Context, name imageName, secrets []Credential) (d digest.Digest, err error) {
+	ctx = p.client.WithLogger(ctx)
+	err = p.logins.tryLogins(ctx, p.log, name, secrets, func(login Credential, all []Credential) error {
+		g := p.openRegistry(ctx, name, login, all)
 		defer g.close()
 		g.setIdleTimeout(resolveIdleTimeout)
 		desc, err := g.resolve(ctx)
 		if err != nil {
-			return s.classifyError(ctx, g, err)
+			return p.classifyError(ctx, g, err)
 		}
 		d = desc.Digest
 		return nil
@@ -124,13 +124,13 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 			return image, err
 		}
 	}
-	pinned, image, foreign := name.repository+"@"+pin, Image{}, s.isForeign(ctx, pin)
+	pinned, image, foreign := name.repository+"@"+pin, Image{}, s.Local.isForeign(ctx, pin)
 	if !foreign {
 		image, err = s.Ensure(onlyOwnPlatform(ctx), pinned, "", logins) // a digest is immutable, so policy Always needs no request
 		foreign = errors.Is(err, errForeign)
 	}
 	if foreign {
-		if here.Digest == "" || !s.isForeign(ctx, here.Digest) {
+		if here.Digest == "" || !s.Local.isForeign(ctx, here.Digest) {
 			if own, err := s.Ensure(ctx, ref, "", logins); err == nil || ctx.Err() != nil {
 				return own, err
 			}
@@ -139,7 +139,7 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 	}
 	switch {
 	case err == nil && image.Pulled && !foreign:
-		s.addTag(ctx, name, digest.Digest(pin))
+		s.Local.addTag(ctx, name, digest.Digest(pin))
 	case err != nil && here.Digest != "" && isPlatformMismatch(err):
 		return s.Ensure(ctx, ref, PullNever, nil) // hosts of another architecture have an image of their own under this name
 	case isGone(err) && !isPlatformMismatch(err):
@@ -172,22 +172,22 @@ func onlyOwnPlatform(ctx context.Context) context.Context {
 func isOnlyOwnPlatform(ctx context.Context) bool { return ctx.Value(onlyOwnPlatformKey{}) != nil }
 
 // isForeign reports whether the locally stored manifest and configuration of an image show that it is for another platform.
-func (s *Store) isForeign(ctx context.Context, d string) bool {
-	target, err := s.manifestDescriptor(ctx, digest.Digest(d))
+func (l *Local) isForeign(ctx context.Context, d string) bool {
+	target, err := l.manifestDescriptor(ctx, digest.Digest(d))
 	if err != nil || !images.IsManifestType(target.MediaType) {
 		return false
 	}
-	list, err := images.Platforms(ctx, s.client.ContentStore(), target)
+	list, err := images.Platforms(ctx, l.client.ContentStore(), target)
 	return err == nil && len(list) > 0 && !slices.ContainsFunc(list, platforms.Default().Match)
 }
 
 // addTag tags an image that was pulled by digest, as if it had been pulled by tag. Other programs and pods look it up by the tag.
-func (s *Store) addTag(ctx context.Context, name imageName, d digest.Digest) {
-	target, err := s.manifestDescriptor(ctx, d)
+func (l *Local) addTag(ctx context.Context, name imageName, d digest.Digest) {
+	target, err := l.manifestDescriptor(ctx, d)
 	if err == nil {
-		err = s.putRecord(ctx, images.Image{Name: name.record, Target: target})
+		err = l.putRecord(ctx, images.Image{Name: name.record, Target: target})
 	}
 	if err != nil {
-		s.log.Debug("an image has only its digest as a name", "image", name.record, "digest", d, "error", err)
+		l.log.Debug("an image has only its digest as a name", "image", name.record, "digest", d, "error", err)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
+	"sync"
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
@@ -17,52 +19,59 @@ import (
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
+// Local reads, names and unpacks the images that containerd has.
+type Local struct {
+	client *containerd.Client
+	log    *slog.Logger
+	cache  sync.Map // *Unpacked by reference, so that the start of a container needs no call to containerd for it
+}
+
 // findUsable looks for a local image that can be run, and unpacks it if necessary. For a cached image it calls containerd twice.
-func (s *Store) findUsable(ctx context.Context, name imageName) (presentImage, error) {
-	record, err := s.imageRecord(ctx, name)
+func (l *Local) findUsable(ctx context.Context, name imageName) (presentImage, error) {
+	record, err := l.imageRecord(ctx, name)
 	if errors.Is(err, containerd.ErrNotFound) {
 		return presentImage{}, nil
 	}
 	if err != nil {
 		return presentImage{}, fmt.Errorf("cannot look up image %s: %w", name.record, err)
 	}
-	if _, cached := s.cache.Load(name.record); record.CreatedAt.IsZero() && !cached { // only its content was found
-		if unfinished, err := (pullLeases{s.client}).isUnfinished(ctx, name.digest); unfinished || err != nil {
+	if _, cached := l.cache.Load(name.record); record.CreatedAt.IsZero() && !cached { // only its content was found
+		if unfinished, err := (pullLeases{l.client}).isUnfinished(ctx, name.digest); unfinished || err != nil {
 			return presentImage{}, err
 		}
 	}
 	found := presentImage{digest: record.Target.Digest, imported: record.Labels[labelArchive] != ""}
-	unpacked, err := s.isUnpacked(ctx, name.pinnedRef(record.Target.Digest), record.Target)
+	unpacked, err := l.isUnpacked(ctx, name.pinnedRef(record.Target.Digest), record.Target)
 	if err == nil && !unpacked {
-		err = s.unpack(ctx, record)
+		err = l.unpack(ctx, record)
 	}
 	switch {
 	case errors.Is(err, containerd.ErrUnavailable) || ctx.Err() != nil:
 		return presentImage{}, fmt.Errorf("cannot look at image %s: %w", name.record, err)
 	case err != nil:
-		s.log.Info("image is not complete; it has to be pulled", "image", name.record, "error", err)
+		l.log.Info("image is not complete; it has to be pulled", "image", name.record, "error", err)
 		return presentImage{broken: err}, nil
 	}
-	s.preloadConfig(ctx, name.pinnedRef(found.digest))
+	l.preloadConfig(ctx, name.pinnedRef(found.digest))
 	return found, nil
 }
 
 // imageRecord returns the image that a name refers to. A name with a digest needs no record if containerd has the content.
-func (s *Store) imageRecord(ctx context.Context, name imageName) (images.Image, error) {
-	record, err := s.client.ImageService().Get(ctx, name.record)
-	if err = s.client.MapError(err); err == nil || name.digest == "" || !errors.Is(err, containerd.ErrNotFound) {
+func (l *Local) imageRecord(ctx context.Context, name imageName) (images.Image, error) {
+	record, err := l.client.ImageService().Get(ctx, name.record)
+	if err = l.client.MapError(err); err == nil || name.digest == "" || !errors.Is(err, containerd.ErrNotFound) {
 		return record, err
 	}
-	target, err := s.manifestDescriptor(ctx, name.digest)
+	target, err := l.manifestDescriptor(ctx, name.digest)
 	return images.Image{Name: name.record, Target: target}, err
 }
 
 // manifestDescriptor describes a manifest or index that is in containerd's store.
-func (s *Store) manifestDescriptor(ctx context.Context, d digest.Digest) (ocispec.Descriptor, error) {
-	store := s.client.ContentStore()
+func (l *Local) manifestDescriptor(ctx context.Context, d digest.Digest) (ocispec.Descriptor, error) {
+	store := l.client.ContentStore()
 	info, err := store.Info(ctx, d)
 	if err != nil {
-		return ocispec.Descriptor{}, s.client.MapError(err)
+		return ocispec.Descriptor{}, l.client.MapError(err)
 	}
 	if info.Size > containerd.ManifestLimit {
 		return ocispec.Descriptor{}, fmt.Errorf("%s is too large for a manifest: %w", d, containerd.ErrNotFound)
@@ -70,7 +79,7 @@ func (s *Store) manifestDescriptor(ctx context.Context, d digest.Digest) (ocispe
 	desc := ocispec.Descriptor{Digest: d, Size: info.Size}
 	data, err := content.ReadBlob(ctx, store, desc)
 	if err != nil {
-		return ocispec.Descriptor{}, s.client.MapError(err)
+		return ocispec.Descriptor{}, l.client.MapError(err)
 	}
 	var document struct {
 		MediaType string            `json:"mediaType"` // optional in OCI manifests
@@ -90,12 +99,12 @@ func (s *Store) manifestDescriptor(ctx context.Context, d digest.Digest) (ocispe
 }
 
 // isUnpacked reports whether the image's snapshot exists. ref is the image's cache key.
-func (s *Store) isUnpacked(ctx context.Context, ref string, target ocispec.Descriptor) (bool, error) {
+func (l *Local) isUnpacked(ctx context.Context, ref string, target ocispec.Descriptor) (bool, error) {
 	chainID := ""
-	if known, ok := s.cache.Load(ref); ok {
+	if known, ok := l.cache.Load(ref); ok {
 		chainID = known.(*Unpacked).ChainID
 	} else {
-		config, err := s.imageConfig(ctx, target)
+		config, err := l.imageConfig(ctx, target)
 		if err != nil {
 			return false, err
 		}
@@ -104,28 +113,28 @@ func (s *Store) isUnpacked(ctx context.Context, ref string, target ocispec.Descr
 	if chainID == "" {
 		return true, nil // it has no layers
 	}
-	snapshots, err := s.client.Snapshots(ctx)
+	snapshots, err := l.client.Snapshots(ctx)
 	if err != nil {
 		return false, err
 	}
 	_, err = snapshots.Stat(ctx, chainID)
-	if err = s.client.MapError(err); errors.Is(err, containerd.ErrNotFound) {
-		s.Forget(ref)
+	if err = l.client.MapError(err); errors.Is(err, containerd.ErrNotFound) {
+		l.Forget(ref)
 		return false, nil
 	}
 	return err == nil, err
 }
 
 // imageConfig reads the configuration for this host's platform, without its history, which may be long and is not needed.
-func (s *Store) imageConfig(ctx context.Context, target ocispec.Descriptor) (ocispec.Image, error) {
-	store := s.client.ContentStore()
+func (l *Local) imageConfig(ctx context.Context, target ocispec.Descriptor) (ocispec.Image, error) {
+	store := l.client.ContentStore()
 	desc, err := images.Config(ctx, store, target, platforms.Default())
 	if err != nil {
-		return ocispec.Image{}, s.client.MapError(err)
+		return ocispec.Image{}, l.client.MapError(err)
 	}
 	data, err := content.ReadBlob(ctx, store, desc)
 	if err != nil {
-		return ocispec.Image{}, s.client.MapError(err)
+		return ocispec.Image{}, l.client.MapError(err)
 	}
 	var config ocispec.Image
 	if err := json.Unmarshal(data, &struct {
@@ -138,14 +147,14 @@ func (s *Store) imageConfig(ctx context.Context, target ocispec.Descriptor) (oci
 }
 
 // unpack creates the image's snapshots from its layers, which must be present.
-func (s *Store) unpack(ctx context.Context, record images.Image) error {
-	snapshotter, err := s.client.Snapshotter(ctx)
+func (l *Local) unpack(ctx context.Context, record images.Image) error {
+	snapshotter, err := l.client.Snapshotter(ctx)
 	if err != nil {
 		return err
 	}
-	ctx = s.client.WithLogger(ctx)
-	if err := client.NewImageWithPlatform(s.client.Client, record, platforms.Default()).Unpack(ctx, snapshotter); err != nil {
-		return fmt.Errorf("cannot unpack with snapshotter %s: %w", snapshotter, s.client.MapError(err))
+	ctx = l.client.WithLogger(ctx)
+	if err := client.NewImageWithPlatform(l.client.Client, record, platforms.Default()).Unpack(ctx, snapshotter); err != nil {
+		return fmt.Errorf("cannot unpack with snapshotter %s: %w", snapshotter, l.client.MapError(err))
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 
 	"github.com/containerd/containerd/v2/client"
@@ -12,6 +13,9 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
 // maxParallelPulls bounds the images that are fetched at the same time, for all pods together. A kubelet's default is one, so that a small image
@@ -22,19 +26,36 @@ const maxParallelPulls = 3
 // errUnreachable: no registry answered. An image that is present may be used instead.
 var errUnreachable = errors.New("registry cannot be reached")
 
+// puller fetches images from registries and peers.
+type puller struct {
+	client *containerd.Client
+	log    *slog.Logger
+	local  *Local
+	stats  *Stats
+	disks  *diskGuard
+	peers  Peers // nil if there are none
+
+	hostDirs hostDirs
+	logins   hostLogins
+	limits   rateLimits
+	slots    *semaphore.Weighted // limits the parallel pulls
+	locks    keyedMutex
+	traffic  traffic
+}
+
 // resolveAndPull resolves a name at the registry, and pulls the image unless it is present. It tries each login until one is accepted. The
 // error is ErrUnavailable, errUnreachable or a pullError.
-func (s *Store) resolveAndPull(ctx context.Context, image imageName, present presentImage, secrets []Credential) (result pullResult, err error) {
-	err = s.logins.tryLogins(ctx, s.log, image, secrets, func(login Credential, all []Credential) (err error) {
-		result, err = s.pullWithLogin(ctx, image, present, login, all)
+func (p *puller) resolveAndPull(ctx context.Context, image imageName, present presentImage, secrets []Credential) (result pullResult, err error) {
+	err = p.logins.tryLogins(ctx, p.log, image, secrets, func(login Credential, all []Credential) (err error) {
+		result, err = p.pullWithLogin(ctx, image, present, login, all)
 		return err
 	})
 	return result, err
 }
 
-func (s *Store) pullWithLogin(ctx context.Context, image imageName, present presentImage, login Credential, all []Credential) (pullResult, error) {
-	ctx = s.client.WithLogger(ctx)
-	g := s.openRegistry(ctx, image, login, all)
+func (p *puller) pullWithLogin(ctx context.Context, image imageName, present presentImage, login Credential, all []Credential) (pullResult, error) {
+	ctx = p.client.WithLogger(ctx)
+	g := p.openRegistry(ctx, image, login, all)
 	defer g.close()
 	if present.digest != "" {
 		g.setIdleTimeout(resolveIdleTimeout)
@@ -43,15 +64,15 @@ func (s *Store) pullWithLogin(ctx context.Context, image imageName, present pres
 	if image.digest == "" || present.digest != "" {
 		var err error
 		if desc, err = g.resolve(ctx); err != nil {
-			return pullResult{}, s.classifyError(ctx, g, err)
+			return pullResult{}, p.classifyError(ctx, g, err)
 		}
 		if desc.Digest == present.digest {
 			return pullResult{digest: desc.Digest}, nil
 		}
 	}
 	g.setIdleTimeout(pullIdleTimeout)
-	if err := s.pullImage(ctx, g, desc); err != nil {
-		return pullResult{}, s.classifyError(ctx, g, err)
+	if err := p.pullImage(ctx, g, desc); err != nil {
+		return pullResult{}, p.classifyError(ctx, g, err)
 	}
 	return pullResult{digest: desc.Digest, pulled: true}, nil
 }
@@ -59,44 +80,44 @@ func (s *Store) pullWithLogin(ctx context.Context, image imageName, present pres
 // pullImage fetches and unpacks an image. The image record is created last, so that an interrupted pull never counts as present. A lease
 // keeps the fetched content, after a failure also for the next attempt. If desc has only a digest, it is completed from peers or the
 // registry. Pulls of one image with different logins are serialized, so that later pulls find the content present.
-func (s *Store) pullImage(ctx context.Context, g *registryClient, desc ocispec.Descriptor) (err error) {
+func (p *puller) pullImage(ctx context.Context, g *registryClient, desc ocispec.Descriptor) (err error) {
 	key := "image://" + desc.Digest.String()
-	if err := s.locks.Lock(ctx, key); err != nil {
+	if err := p.locks.Lock(ctx, key); err != nil {
 		return err
 	}
-	defer s.locks.Unlock(key)
-	turn := &pullSlot{slots: s.slots}
+	defer p.locks.Unlock(key)
+	turn := &pullSlot{slots: p.slots}
 	if err := turn.acquire(ctx); err != nil {
 		return err
 	}
 	defer turn.release()
-	ctx, unlease, err := pullLeases{s.client}.withLease(ctx, desc.Digest)
+	ctx, unlease, err := pullLeases{p.client}.withLease(ctx, desc.Digest)
 	if err != nil {
 		return err
 	}
 	defer func() { unlease(err) }()
-	snapshotter, err := s.client.Snapshotter(ctx)
+	snapshotter, err := p.client.Snapshotter(ctx)
 	if err != nil {
 		return err
 	}
-	parts, root := s.newPeerPull(ctx, g.image, desc.Digest, turn), desc.Digest
+	parts, root := p.newPeerPull(ctx, g.image, desc.Digest, turn), desc.Digest
 	defer parts.close()
 	g.limits.shareWith(parts.exchange)
-	defer func() { s.recordReceived(ctx, root, parts.read.Load(), g.read.Load()) }()
+	defer func() { p.stats.recordReceived(ctx, root, parts.read.Load(), g.read.Load()) }()
 	if desc.Size == 0 {
 		if desc, err = parts.resolveManifest(ctx, desc.Digest, func() (ocispec.Descriptor, error) { return g.resolve(ctx) }); err != nil {
 			return err
 		}
 	}
-	if err := s.preserveTagTarget(ctx, g.image.record, desc.Digest); err != nil && !errdefs.IsNotFound(err) {
+	if err := p.local.preserveTagTarget(ctx, g.image.record, desc.Digest); err != nil && !errdefs.IsNotFound(err) {
 		return err
 	}
-	_, err = s.client.Pull(ctx, g.image.record, client.WithPullUnpack, client.WithPullSnapshotter(snapshotter),
-		client.WithUnpackOpts([]client.UnpackOpt{client.WithUnpackDuplicationSuppressor(&s.locks)}),
+	_, err = p.client.Pull(ctx, g.image.record, client.WithPullUnpack, client.WithPullSnapshotter(snapshotter),
+		client.WithUnpackOpts([]client.UnpackOpt{client.WithUnpackDuplicationSuppressor(&p.locks)}),
 		client.WithResolver(staticResolver{g.resolver, desc}), client.WithImageHandlerWrapper(parts.wrapHandler))
 	if errors.Is(err, errForeign) {
 		// A record without layers takes no space, and saves this host from repeating the request.
-		return errors.Join(err, s.putRecord(ctx, images.Image{Name: g.image.record, Target: desc}))
+		return errors.Join(err, p.local.putRecord(ctx, images.Image{Name: g.image.record, Target: desc}))
 	}
 	return err
 }
@@ -112,8 +133,8 @@ func (r staticResolver) Resolve(_ context.Context, ref string) (string, ocispec.
 }
 
 // classifyError converts an error of resolver, registry or containerd into one that fetch may return.
-func (s *Store) classifyError(ctx context.Context, g *registryClient, err error) error {
-	switch broken := s.client.ConnectionLost(err); {
+func (p *puller) classifyError(ctx context.Context, g *registryClient, err error) error {
+	switch broken := p.client.ConnectionLost(err); {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case broken != nil:

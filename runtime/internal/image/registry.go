@@ -58,11 +58,11 @@ type registryClient struct {
 }
 
 // openRegistry returns a client without connecting. all lists the available logins, from which the login for a mirror is selected.
-func (s *Store) openRegistry(ctx context.Context, image imageName, login Credential, all []Credential) *registryClient {
-	g := &registryClient{read: byteCounter{total: &s.traffic.registries}, image: image, login: login, all: all, proxy: proxiesOf(s.client.Config.Address).forRequest(), hosts: map[string]bool{}}
+func (p *puller) openRegistry(ctx context.Context, image imageName, login Credential, all []Credential) *registryClient {
+	g := &registryClient{read: byteCounter{total: &p.traffic.registries}, image: image, login: login, all: all, proxy: proxiesOf(p.client.Config.Address).forRequest(), hosts: map[string]bool{}}
 	g.setIdleTimeout(pullIdleTimeout)
-	g.limits.limits = &s.limits
-	options := config.HostOptions{Credentials: g.credentialsFor, UpdateClient: g.configureClient, HostDir: s.hostDirs.hostDirFunc(s.log)}
+	g.limits.limits = &p.limits
+	options := config.HostOptions{Credentials: g.credentialsFor, UpdateClient: g.configureClient, HostDir: p.hostDirs.hostDirFunc(p.log)}
 	configured := config.ConfigureHosts(ctx, options)
 	g.resolver = docker.NewResolver(docker.ResolverOptions{Hosts: func(name string) ([]docker.RegistryHost, error) {
 		hosts, err := configured(name)

@@ -30,8 +30,8 @@ type disk struct {
 }
 
 // measureDisks measures the disk of containerd's snapshots and, if it is separate and visible to the agent, the disk of its content.
-func (s *Store) measureDisks(ctx context.Context) ([]disk, error) {
-	dir, err := s.client.ImageDir(ctx)
+func (g *diskGuard) measureDisks(ctx context.Context) ([]disk, error) {
+	dir, err := g.client.ImageDir(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (s *Store) measureDisks(ctx context.Context) ([]disk, error) {
 		return nil, err
 	}
 	list := []disk{{diskSpace: space, dir: dir, unpacked: true}}
-	content, err := s.client.ContentDir(ctx)
+	content, err := g.client.ContentDir(ctx)
 	if err == nil && sameDisk(content, dir) {
 		list[0].packed = true
 	} else if err == nil {
@@ -70,7 +70,7 @@ func (d disk) neededBytes(fetch, unpack int64) (bytes int64) {
 // spaceCheck refuses a pull for which containerd's disks have no space, before the layers are fetched: a full disk harms the running containers.
 // It also requests the space, so that Collect can remove unused images.
 type spaceCheck struct {
-	store *Store
+	guard *diskGuard
 	disks []disk
 
 	mu   sync.Mutex
@@ -78,16 +78,16 @@ type spaceCheck struct {
 }
 
 // newSpaceCheck measures the free space. If containerd does not report its directories, or they are not visible here, nothing is refused.
-func (s *Store) newSpaceCheck(ctx context.Context) *spaceCheck {
-	disks, _ := s.measureDisks(ctx)
-	return &spaceCheck{store: s, disks: disks}
+func (g *diskGuard) newSpaceCheck(ctx context.Context) *spaceCheck {
+	disks, _ := g.measureDisks(ctx)
+	return &spaceCheck{guard: g, disks: disks}
 }
 
 // checkFits returns an error if layers of these sizes do not fit on a disk.
 func (r *spaceCheck) checkFits(fetch, unpack int64) error {
 	for _, d := range r.disks {
 		if need, free := d.neededBytes(fetch, unpack), d.available-d.reservedBytes(); need > free {
-			r.store.wanted.raise(unpack) // a lower bound: later layers are not counted yet
+			r.guard.requestSpace(unpack) // a lower bound: later layers are not counted yet
 			return fmt.Errorf("it needs about %d MiB more, and %d MiB are free in %s: %w", need>>20, max(free, 0)>>20, d.dir, unix.ENOSPC)
 		}
 	}
@@ -101,7 +101,7 @@ func (r *spaceCheck) checkBlob(ctx context.Context, desc ocispec.Descriptor) err
 			return err
 		}
 	}
-	if _, err := r.store.client.ContentStore().Info(ctx, desc.Digest); err == nil || !errdefs.IsNotFound(err) {
+	if _, err := r.guard.client.ContentStore().Info(ctx, desc.Digest); err == nil || !errdefs.IsNotFound(err) {
 		return nil // containerd has it already
 	}
 	r.mu.Lock()

@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"sync"
 
 	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
@@ -38,41 +36,42 @@ type Image struct {
 	Imported bool `json:"-"`
 }
 
-// Store holds the agent's own state about images. The images themselves are in containerd. It is safe for concurrent use.
+// Store decides by the pull policy where an image comes from. The images themselves are in containerd. The store and its components are
+// safe for concurrent use.
 type Store struct {
-	client    *containerd.Client
-	log       *slog.Logger
-	imagesDir string // archives to import
-	hostDirs  hostDirs
-	logins    hostLogins
+	Local    *Local
+	Importer *Importer
+	GC       *Collector
+	Stats    *Stats
+	Volumes  *Volumes
 
-	cache    sync.Map // *Unpacked by reference, so that the start of a container needs no call to containerd for it
-	pulls    sharedPulls
-	slots    *semaphore.Weighted // limit the pulls that run at the same time
-	locks    keyedMutex
-	archives archives
-	usage    usage
-	uses     imageUses
-	wanted   spaceRequest
-	peers    Peers // nil: there are none
-	traffic  traffic
-	limits   rateLimits
-	mounted  sync.Map // the uids of pods for which containerd keeps images that Mount has mounted
+	client *containerd.Client
+	puller *puller
+	pulls  sharedPulls
 }
 
 // NewStore returns the images of a containerd, which come from registries, from imagesDir and from peers, which may be nil.
 func NewStore(client *containerd.Client, imagesDir string, sources Sources, peers Peers) *Store {
+	log := client.Config.Log
+	local, stats := &Local{client: client, log: log}, &Stats{client: client, log: log}
+	disks := &diskGuard{client: client, signal: make(chan struct{}, 1)}
 	return &Store{
-		client: client, log: client.Config.Log, imagesDir: imagesDir, peers: peers,
-		hostDirs: hostDirs{dir: sources.HostsDir, address: client.Config.Address}, logins: hostLogins{sources: sources},
-		archives: archives{lock: semaphore.NewWeighted(1), failed: map[string]failedArchive{}},
-		slots:    semaphore.NewWeighted(maxParallelPulls), wanted: spaceRequest{signal: make(chan struct{}, 1)},
+		client: client, Local: local, Stats: stats, Volumes: &Volumes{client: client, local: local},
+		GC: &Collector{client: client, local: local, stats: stats, disks: disks},
+		Importer: &Importer{
+			client: client, log: log, local: local, stats: stats, disks: disks,
+			imagesDir: imagesDir, lock: semaphore.NewWeighted(1), failed: map[string]failedArchive{},
+		},
+		puller: &puller{
+			client: client, log: log, local: local, stats: stats, disks: disks, peers: peers, slots: semaphore.NewWeighted(maxParallelPulls),
+			hostDirs: hostDirs{dir: sources.HostsDir, address: client.Config.Address}, logins: hostLogins{sources: sources},
+		},
 	}
 }
 
 // Traffic returns how many bytes of images came from other hosts and from registries.
 func (s *Store) Traffic() (peers, registries int64) {
-	return s.traffic.peers.Load(), s.traffic.registries.Load()
+	return s.puller.traffic.peers.Load(), s.puller.traffic.registries.Load()
 }
 
 // Ensure makes the image present and unpacked, following the pull policy. Equal calls share one pull. Its error is ErrInvalidName,
@@ -80,7 +79,7 @@ func (s *Store) Traffic() (peers, registries int64) {
 func (s *Store) Ensure(ctx context.Context, ref, policy string, logins []Credential) (Image, error) {
 	image, err := s.ensureImage(ctx, ref, policy, logins)
 	if err == nil {
-		s.uses.markUsed(digest.Digest(image.Digest))
+		s.GC.uses.markUsed(digest.Digest(image.Digest))
 	}
 	return image, err
 }
@@ -105,16 +104,16 @@ func (s *Store) ensureImage(ctx context.Context, ref, policy string, logins []Cr
 		return Image{}, present.annotateError(fmt.Errorf("%s: %w", name.record, ErrNeverPull))
 	}
 	result, err := s.pulls.do(ctx, fmt.Sprint(name.record, " ", hashCredentials(logins), onlyRegistry(ctx), isOnlyOwnPlatform(ctx)), func(ctx context.Context) (pullResult, error) {
-		result, err := s.resolveAndPull(ctx, name, present, logins)
+		result, err := s.puller.resolveAndPull(ctx, name, present, logins)
 		if result.pulled {
-			s.cache.Delete(name.record) // the name refers to another image now
-			s.refresh(ctx)
+			s.Local.Forget(name.record) // the name refers to another image now
+			s.Stats.refresh(ctx)
 		}
 		return result, err
 	})
 	switch {
 	case err == nil:
-		s.preloadConfig(ctx, name.pinnedRef(result.digest))
+		s.Local.preloadConfig(ctx, name.pinnedRef(result.digest))
 		return name.toImage(result), nil
 	case present.digest != "" && (isOutage(err) || name.digest != "" && errors.Is(err, errUnreachable)): // a digest cannot be outdated
 		image := name.toImage(pullResult{digest: present.digest})
@@ -126,21 +125,21 @@ func (s *Store) ensureImage(ctx context.Context, ref, policy string, logins []Cr
 
 // presentOrImported looks for the image in containerd. If it is not there, it imports the archives in imagesDir and looks again.
 func (s *Store) presentOrImported(ctx context.Context, name imageName) (presentImage, error) {
-	present, err := s.findUsable(ctx, name)
-	if present.digest != "" || err != nil || s.imagesDir == "" {
+	present, err := s.Local.findUsable(ctx, name)
+	if present.digest != "" || err != nil || s.Importer.imagesDir == "" {
 		return present, err
 	}
 	// Errors about broken archives are left out here: the agent calls Import too, and reports them.
-	if err := s.Import(ctx); ctx.Err() != nil || errors.Is(err, containerd.ErrUnavailable) {
+	if err := s.Importer.Import(ctx); ctx.Err() != nil || errors.Is(err, containerd.ErrUnavailable) {
 		return presentImage{}, err
 	}
-	return s.findUsable(ctx, name)
+	return s.Local.findUsable(ctx, name)
 }
 
 // preloadConfig puts the image's configuration into the cache, for the container that is about to be created.
-func (s *Store) preloadConfig(ctx context.Context, ref string) {
-	if _, err := s.Unpacked(ctx, ref); err != nil {
-		s.log.Debug("cannot read an image ahead", "image", ref, "error", err) // the next call of Unpacked returns the error
+func (l *Local) preloadConfig(ctx context.Context, ref string) {
+	if _, err := l.Unpacked(ctx, ref); err != nil {
+		l.log.Debug("cannot read an image ahead", "image", ref, "error", err) // the next call of Unpacked returns the error
 	}
 }
 

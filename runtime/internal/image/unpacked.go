@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/containerd/containerd/v2/core/leases"
@@ -32,60 +33,60 @@ type Unpacked struct {
 }
 
 // Unpacked reads an image that Ensure made present. Ensure calls it too, so that the first start finds it cached.
-func (s *Store) Unpacked(ctx context.Context, ref string) (*Unpacked, error) {
-	if i, ok := s.cache.Load(ref); ok {
+func (l *Local) Unpacked(ctx context.Context, ref string) (*Unpacked, error) {
+	if i, ok := l.cache.Load(ref); ok {
 		return i.(*Unpacked), nil
 	}
 	name, err := parseImageName(ref)
 	if err != nil {
 		return nil, err
 	}
-	record, err := s.imageRecord(ctx, name)
+	record, err := l.imageRecord(ctx, name)
 	if err != nil {
 		return nil, fmt.Errorf("cannot look up image %s: %w", ref, err)
 	}
-	config, err := s.imageConfig(ctx, record.Target)
+	config, err := l.imageConfig(ctx, record.Target)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the configuration of image %s: %w", ref, err)
 	}
 	i := &Unpacked{
 		Ref: ref, Digest: record.Target.Digest.String(), ChainID: identity.ChainID(config.RootFS.DiffIDs).String(), Config: config.Config,
 	}
-	if err := s.readAccounts(ctx, i); err != nil {
+	if err := l.readAccounts(ctx, i); err != nil {
 		return nil, err
 	}
-	s.cache.Store(ref, i)
+	l.cache.Store(ref, i)
 	return i, nil
 }
 
 // Forget must be called when containerd no longer has the file system of an image that Unpacked returned.
-func (s *Store) Forget(ref string) { s.cache.Delete(ref) }
+func (l *Local) Forget(ref string) { l.cache.Delete(ref) }
 
 // forgetDigest is Forget for all names of an image.
-func (s *Store) forgetDigest(digest digest.Digest) {
-	s.cache.Range(func(ref, i any) bool {
+func (l *Local) forgetDigest(digest digest.Digest) {
+	l.cache.Range(func(ref, i any) bool {
 		if i.(*Unpacked).Digest == digest.String() {
-			s.cache.Delete(ref)
+			l.cache.Delete(ref)
 		}
 		return true
 	})
 }
 
 // readAccounts reads the image's users and groups through a view of its file system.
-func (s *Store) readAccounts(ctx context.Context, i *Unpacked) error {
-	snapshots, err := s.client.Snapshots(ctx)
+func (l *Local) readAccounts(ctx context.Context, i *Unpacked) error {
+	snapshots, err := l.client.Snapshots(ctx)
 	if err != nil {
 		return err
 	}
-	ctx, done, err := s.client.WithLease(s.client.Context(ctx)) // protects the view from garbage collection, and expires if the agent dies
+	ctx, done, err := l.client.WithLease(l.client.Context(ctx)) // protects the view from garbage collection, and expires if the agent dies
 	if err != nil {
-		return fmt.Errorf("cannot get a lease: %w", s.client.MapError(err))
+		return fmt.Errorf("cannot get a lease: %w", l.client.MapError(err))
 	}
 	defer func() { _ = done(ctx) }() // it expires by itself
 	key := fmt.Sprintf("accounts-%d-%s", time.Now().UnixNano(), i.ChainID)
 	mounts, err := snapshots.View(ctx, key, i.ChainID)
 	if err != nil {
-		return fmt.Errorf("cannot look into image %s: %w", i.Ref, s.client.MapError(err))
+		return fmt.Errorf("cannot look into image %s: %w", i.Ref, l.client.MapError(err))
 	}
 	defer func() { _ = snapshots.Remove(context.WithoutCancel(ctx), key) }() // the lease's end does it too
 	err = mount.WithReadonlyTempMount(ctx, mounts, func(root string) error {
@@ -130,9 +131,16 @@ func readInside(root, name string) ([]byte, error) {
 // the images that the pod has mounted.
 const volumesLease = "picket-volumes-"
 
+// Volumes mounts images as volumes of pods.
+type Volumes struct {
+	client  *containerd.Client
+	local   *Local
+	mounted sync.Map // the UIDs of the pods that have a lease
+}
+
 // MountedFor lists the pods for which images are mounted.
-func (s *Store) MountedFor() (podUIDs []string) {
-	s.mounted.Range(func(uid, _ any) bool {
+func (v *Volumes) MountedFor() (podUIDs []string) {
+	v.mounted.Range(func(uid, _ any) bool {
 		podUIDs = append(podUIDs, uid.(string))
 		return true
 	})
@@ -141,7 +149,7 @@ func (s *Store) MountedFor() (podUIDs []string) {
 
 // Mount mounts the file system of an image at dir, read-only, unless something is mounted there. containerd keeps the image until
 // Release. ErrNotFound: the image is gone.
-func (s *Store) Mount(ctx context.Context, podUID, ref, dir string) error {
+func (v *Volumes) Mount(ctx context.Context, podUID, ref, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("cannot make mount point: %w", err)
 	}
@@ -152,27 +160,27 @@ func (s *Store) Mount(ctx context.Context, podUID, ref, dir string) error {
 	if at, err := mount.Lookup(resolved); err != nil || at.Mountpoint == resolved {
 		return err
 	}
-	img, err := s.Unpacked(ctx, ref)
+	img, err := v.local.Unpacked(ctx, ref)
 	if err != nil || img.ChainID == "" {
 		return err // an image without layers is an empty directory
 	}
-	snapshots, err := s.client.Snapshots(ctx)
+	snapshots, err := v.client.Snapshots(ctx)
 	if err != nil {
 		return err
 	}
 	lease := volumesLease + podUID
-	s.mounted.Store(podUID, true)
-	if _, err := s.client.LeasesService().Create(ctx, leases.WithID(lease)); err != nil && !errdefs.IsAlreadyExists(err) {
-		return fmt.Errorf("cannot get a lease: %w", s.client.MapError(err))
+	v.mounted.Store(podUID, true)
+	if _, err := v.client.LeasesService().Create(ctx, leases.WithID(lease)); err != nil && !errdefs.IsAlreadyExists(err) {
+		return fmt.Errorf("cannot get a lease: %w", v.client.MapError(err))
 	}
 	key := lease + dir
-	mounts, err := snapshots.View(leases.WithLease(s.client.Context(ctx), lease), key, img.ChainID)
+	mounts, err := snapshots.View(leases.WithLease(v.client.Context(ctx), lease), key, img.ChainID)
 	if errdefs.IsAlreadyExists(err) { // it was created before a reboot
 		mounts, err = snapshots.Mounts(ctx, key)
 	}
-	if err = s.client.MapError(err); err != nil {
+	if err = v.client.MapError(err); err != nil {
 		if errors.Is(err, containerd.ErrNotFound) {
-			s.Forget(ref)
+			v.local.Forget(ref)
 		}
 		return fmt.Errorf("cannot look into image %s: %w", ref, err)
 	}
@@ -183,27 +191,27 @@ func (s *Store) Mount(ctx context.Context, podUID, ref, dir string) error {
 }
 
 // Release lets containerd remove the snapshots that Mount created for a pod.
-func (s *Store) Release(ctx context.Context, podUID string) error {
-	if _, ok := s.mounted.Load(podUID); !ok {
+func (v *Volumes) Release(ctx context.Context, podUID string) error {
+	if _, ok := v.mounted.Load(podUID); !ok {
 		return nil
 	}
-	err := s.client.LeasesService().Delete(ctx, leases.Lease{ID: volumesLease + podUID})
-	if err = s.client.MapError(err); err != nil && !errors.Is(err, containerd.ErrNotFound) {
+	err := v.client.LeasesService().Delete(ctx, leases.Lease{ID: volumesLease + podUID})
+	if err = v.client.MapError(err); err != nil && !errors.Is(err, containerd.ErrNotFound) {
 		return fmt.Errorf("cannot give back the images of the pod's volumes: %w", err)
 	}
-	s.mounted.Delete(podUID)
+	v.mounted.Delete(podUID)
 	return nil
 }
 
 // FindMounted finds the pods for which an earlier agent has mounted images.
-func (s *Store) FindMounted(ctx context.Context) error {
-	list, err := s.client.LeasesService().List(ctx)
+func (v *Volumes) FindMounted(ctx context.Context) error {
+	list, err := v.client.LeasesService().List(ctx)
 	if err != nil {
-		return fmt.Errorf("cannot list leases: %w", s.client.MapError(err))
+		return fmt.Errorf("cannot list leases: %w", v.client.MapError(err))
 	}
 	for _, lease := range list {
 		if uid, ok := strings.CutPrefix(lease.ID, volumesLease); ok {
-			s.mounted.Store(uid, true)
+			v.mounted.Store(uid, true)
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strconv"
 	"sync"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/opencontainers/go-digest"
+
+	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
 // These labels on an image's manifest or index record its bytes by source. They survive a restart and are deleted with the image.
@@ -29,8 +32,11 @@ type Received struct {
 // usageAge is the age at which the count of images is renewed even if the agent changed nothing: containerd removes unused content.
 const usageAge = 10 * time.Minute
 
-// usage is the number and the size of the images when they were last counted.
-type usage struct {
+// Stats caches the number, size and origin of the images.
+type Stats struct {
+	client *containerd.Client
+	log    *slog.Logger
+
 	mu    sync.Mutex
 	count int
 	bytes int64
@@ -39,26 +45,24 @@ type usage struct {
 }
 
 // Usage returns the number of images and their compressed size in bytes, as of the last count.
-func (s *Store) Usage() (count int, bytes int64) {
-	u := &s.usage
+func (u *Stats) Usage() (count int, bytes int64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.count, u.bytes
 }
 
 // Received returns the origin of the images as of the last count, sorted by name. It omits images without the labels.
-func (s *Store) Received() []Received {
-	u := &s.usage
+func (u *Stats) Received() []Received {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return slices.Clone(u.from)
 }
 
 // recordReceived adds the bytes of a pull to those of earlier ones.
-func (s *Store) recordReceived(ctx context.Context, d digest.Digest, hosts, registries int64) {
+func (u *Stats) recordReceived(ctx context.Context, d digest.Digest, hosts, registries int64) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	store := s.client.ContentStore()
+	store := u.client.ContentStore()
 	info, err := store.Info(ctx, d)
 	if err != nil {
 		return // the pull has failed at the start
@@ -68,7 +72,7 @@ func (s *Store) recordReceived(ctx context.Context, d digest.Digest, hosts, regi
 		labelFromHosts: strconv.FormatInt(before.FromHosts+hosts, 10), labelFromRegistries: strconv.FormatInt(before.FromRegistries+registries, 10),
 	}
 	if _, err := store.Update(ctx, info, "labels."+labelFromHosts, "labels."+labelFromRegistries); err != nil {
-		s.log.Debug("it is not noted how much of an image came from where", "digest", d, "error", err)
+		u.log.Debug("it is not noted how much of an image came from where", "digest", d, "error", err)
 	}
 }
 
@@ -80,21 +84,21 @@ func receivedOf(info content.Info) (o Received, known bool) {
 }
 
 // refresh recounts the images after a change.
-func (s *Store) refresh(ctx context.Context) {
-	s.usage.set(0, 0, nil, time.Time{})
-	if err := s.countImages(ctx); err != nil {
-		s.log.Debug("cannot count the images", "error", err) // the next Import does
+func (u *Stats) refresh(ctx context.Context) {
+	u.set(0, 0, nil, time.Time{})
+	if err := u.countImages(ctx); err != nil {
+		u.log.Debug("cannot count the images", "error", err) // the next Import does
 	}
 }
 
-func (u *usage) isStale() bool {
+func (u *Stats) isStale() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return time.Since(u.at) > usageAge
 }
 
 // set leaves the figures as they are when at is zero.
-func (u *usage) set(count int, bytes int64, from []Received, at time.Time) {
+func (u *Stats) set(count int, bytes int64, from []Received, at time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.at = at; !at.IsZero() {
@@ -102,10 +106,10 @@ func (u *usage) set(count int, bytes int64, from []Received, at time.Time) {
 	}
 }
 
-func (s *Store) countImages(ctx context.Context) error {
-	records, err := s.client.ImageService().List(ctx)
+func (u *Stats) countImages(ctx context.Context) error {
+	records, err := u.client.ImageService().List(ctx)
 	if err != nil {
-		return fmt.Errorf("cannot list images: %w", s.client.MapError(err))
+		return fmt.Errorf("cannot list images: %w", u.client.MapError(err))
 	}
 	names := map[digest.Digest]string{}
 	for _, record := range records {
@@ -115,7 +119,7 @@ func (s *Store) countImages(ctx context.Context) error {
 	}
 	var bytes int64
 	var from []Received
-	if err := s.client.ContentStore().Walk(ctx, func(i content.Info) error {
+	if err := u.client.ContentStore().Walk(ctx, func(i content.Info) error {
 		bytes += i.Size
 		if o, known := receivedOf(i); known && names[i.Digest] != "" {
 			o.Name = familiarName(names[i.Digest])
@@ -123,9 +127,9 @@ func (s *Store) countImages(ctx context.Context) error {
 		}
 		return nil
 	}); err != nil {
-		return fmt.Errorf("cannot list the images' content: %w", s.client.MapError(err))
+		return fmt.Errorf("cannot list the images' content: %w", u.client.MapError(err))
 	}
 	slices.SortFunc(from, func(a, b Received) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Digest, b.Digest)) })
-	s.usage.set(len(names), bytes, from, time.Now())
+	u.set(len(names), bytes, from, time.Now())
 	return nil
 }
