@@ -36,19 +36,19 @@ type AttachConfig struct {
 
 // attachPaths returns the socket on which the container's picket-logger serves its live output, and the pipe for the input of its
 // terminal. The names are short: a socket's path has room for 107 bytes.
-func (r *Runtime) attachPaths(key string) (output, input string) {
+func (c Config) attachPaths(key string) (output, input string) {
 	sum := sha256.Sum256([]byte(key))
-	base := filepath.Join(r.cfg.RunDir, "attach", fmt.Sprintf("%x", sum[:8]))
+	base := filepath.Join(c.RunDir, "attach", fmt.Sprintf("%x", sum[:8]))
 	return base + ".out", base + ".in"
 }
 
 // createInputPipe creates the stdin FIFO of a container with a terminal and returns its path, or "" for any other container. The shim opens
 // the other end.
-func (r *Runtime) createInputPipe(key string, c ContainerConfig) (string, error) {
-	if !c.TTY || !c.Stdin {
+func (c Config) createInputPipe(key string, ctr ContainerConfig) (string, error) {
+	if !ctr.TTY || !ctr.Stdin {
 		return "", nil
 	}
-	_, path := r.attachPaths(key)
+	_, path := c.attachPaths(key)
 	err := os.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {
 		err = unix.Mkfifo(path, 0o600)
@@ -59,16 +59,11 @@ func (r *Runtime) createInputPipe(key string, c ContainerConfig) (string, error)
 	return path, nil
 }
 
-func (r *Runtime) removeAttach(key string) error {
-	output, input := r.attachPaths(key)
-	return errors.Join(os.RemoveAll(output), os.RemoveAll(input))
-}
-
 // Attach streams the new output of a running container until the container exits or ctx is done. If the container has a terminal, Attach
 // also copies Stdin to it. A pending read from Stdin is not interrupted. It returns ErrNotFound if the container is not running.
 func (r *Runtime) Attach(ctx context.Context, id string, a AttachConfig) error {
 	key := containerKey(id)
-	output, terminal := r.attachPaths(key)
+	output, terminal := r.cfg.attachPaths(key)
 	conn, err := new(net.Dialer).DialContext(ctx, "unixpacket", output)
 	if err != nil {
 		return r.attachError(ctx, id, err)
@@ -88,7 +83,7 @@ func (r *Runtime) Attach(ctx context.Context, id string, a AttachConfig) error {
 	}
 	done := make(chan struct{})
 	defer close(done)
-	go r.forwardResizes(a.Resize, done, func(width, height uint32) error {
+	go forwardResizes(r.log, a.Resize, done, func(width, height uint32) error {
 		_, err := r.client.TaskService().ResizePty(ctx, &tasks.ResizePtyRequest{ContainerID: key, Width: width, Height: height})
 		return err
 	})

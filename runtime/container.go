@@ -63,12 +63,12 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 	if err := r.checkReaper(ctx, c.Pod); err != nil {
 		return err
 	}
-	record, err := r.containerRecord(ctx, key, c, img)
+	record, err := r.specs.containerRecord(ctx, key, c, img)
 	if err != nil {
 		return err
 	}
-	r.cache.add(key, cachedContainer{id: c.ID, podUID: c.Pod.UID, hasLogWriter: r.logURI(key, c) != ""})
-	r.resetOOMBaseline(key)
+	r.cache.add(key, cachedContainer{id: c.ID, podUID: c.Pod.UID, hasLogWriter: r.cfg.logURI(key, c) != ""})
+	r.monitor.resetOOMBaseline(key)
 	// The record is created first: it keeps containerd's garbage collector from removing the snapshot.
 	_, err = r.client.ContainerService().Create(ctx, record)
 	if errdefs.IsAlreadyExists(err) {
@@ -81,13 +81,13 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 	if err != nil {
 		return fmt.Errorf("cannot create container: %w", r.client.MapError(err))
 	}
-	if err = r.exits().Forget(key); err == nil { // an older release leaves the exit status behind when it removes a container
+	if err = r.exits.Forget(key); err == nil { // an older release leaves the exit status behind when it removes a container
 		err = r.createTask(ctx, record, c, img)
 	}
 	if err == nil {
 		// Had the target's PID been reused, the container would have joined the wrong namespace. A target that still runs rules this out,
 		// because task IDs are never reused.
-		_, err = r.targetPid(ctx, c)
+		_, err = r.specs.targetPid(ctx, c)
 	}
 	if err != nil {
 		r.undoCreate(ctx, c.ID, err)
@@ -102,7 +102,7 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 // keepIfComplete reports whether an earlier call created the container completely. It removes a partially created container.
 func (r *Runtime) keepIfComplete(ctx context.Context, key string) (bool, error) {
 	_, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: key})
-	if _, exited := r.exits().Get(key); err == nil || exited {
+	if _, exited := r.exits.Get(key); err == nil || exited {
 		return true, nil
 	}
 	if err = r.client.MapError(err); !errors.Is(err, ErrNotFound) {
@@ -123,8 +123,8 @@ func (r *Runtime) undoCreate(ctx context.Context, id string, cause error) {
 	}
 }
 
-func (r *Runtime) containerRecord(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (containers.Container, error) {
-	spec, err := r.containerSpec(ctx, key, c, img)
+func (b *specBuilder) containerRecord(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (containers.Container, error) {
+	spec, err := b.containerSpec(ctx, key, c, img)
 	if err != nil {
 		return containers.Container{}, err
 	}
@@ -141,13 +141,13 @@ func (r *Runtime) containerRecord(ctx context.Context, key string, c ContainerCo
 	if s := img.Config.StopSignal; s != "" {
 		labels[client.StopSignalLabel] = s
 	}
-	snapshotter, err := r.client.Snapshotter(ctx)
+	snapshotter, err := b.client.Snapshotter(ctx)
 	if err != nil {
 		return containers.Container{}, err
 	}
 	return containers.Container{
 		ID: key, Labels: labels, Image: c.Image, Spec: encoded, Snapshotter: snapshotter, SnapshotKey: key,
-		Runtime: runcRuntime(r.cgroups),
+		Runtime: runcRuntime(b.cgroups),
 	}, nil
 }
 
@@ -164,21 +164,21 @@ func runcRuntime(c cgroup.Host) containers.RuntimeInfo {
 func (r *Runtime) createTask(ctx context.Context, record containers.Container, c ContainerConfig, img *image.Unpacked) error {
 	mounts, err := r.prepareSnapshot(ctx, record, img)
 	if err == nil {
-		err = fillVolumes(ctx, r.declaredVolumes(record.ID, c, img), mounts)
+		err = fillVolumes(ctx, r.cfg.declaredVolumes(record.ID, c, img), mounts)
 	}
 	if err != nil {
 		return err
 	}
-	input, err := r.createInputPipe(record.ID, c)
+	input, err := r.cfg.createInputPipe(record.ID, c)
 	if err != nil {
 		return err
 	}
-	_, label, err := r.selinux.containerLabels(ctx, c)
+	_, label, err := r.specs.selinux.containerLabels(ctx, c)
 	if err != nil {
 		return err
 	}
 	request := &tasks.CreateTaskRequest{
-		ContainerID: record.ID, Terminal: c.TTY, Rootfs: rootfsMounts(mounts, label), Stdin: input, Stdout: r.logURI(record.ID, c),
+		ContainerID: record.ID, Terminal: c.TTY, Rootfs: rootfsMounts(mounts, label), Stdin: input, Stdout: r.cfg.logURI(record.ID, c),
 	}
 	if !c.TTY { // a terminal has one output
 		request.Stderr = request.Stdout
@@ -218,16 +218,16 @@ func rootfsMounts(mounts []mount.Mount, label string) []*types.Mount {
 }
 
 // logURI returns the URI with which the shim starts picket-logger for the container's output; "" if the container has no log.
-func (r *Runtime) logURI(key string, c ContainerConfig) string {
-	if c.LogPath == "" || r.cfg.LoggerPath == "" {
+func (c Config) logURI(key string, ctr ContainerConfig) string {
+	if ctr.LogPath == "" || c.LoggerPath == "" {
 		return ""
 	}
-	output, _ := r.attachPaths(key)
+	output, _ := c.attachPaths(key)
 	arguments := url.Values{
-		"path": {c.LogPath}, "max-size": {strconv.FormatInt(r.cfg.LogMaxBytes, 10)}, "max-files": {strconv.Itoa(r.cfg.LogMaxFiles)},
-		"attach": {output}, "tty": {strconv.FormatBool(c.TTY)}, "stdin": {strconv.FormatBool(c.Stdin)},
+		"path": {ctr.LogPath}, "max-size": {strconv.FormatInt(c.LogMaxBytes, 10)}, "max-files": {strconv.Itoa(c.LogMaxFiles)},
+		"attach": {output}, "tty": {strconv.FormatBool(ctr.TTY)}, "stdin": {strconv.FormatBool(ctr.Stdin)},
 	}
-	return (&url.URL{Scheme: "binary", Path: r.cfg.LoggerPath, RawQuery: arguments.Encode()}).String()
+	return (&url.URL{Scheme: "binary", Path: c.LoggerPath, RawQuery: arguments.Encode()}).String()
 }
 
 // SignalContainer sends a signal to the container's init process ("SIGTERM", "TERM" or "15"; "" is the image's stop signal, or
@@ -259,7 +259,7 @@ func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 	pid, err := r.tasks.Start(ctx, key)
 	if err == nil {
 		r.cache.setStartedAt(key, began)
-		r.watchLogWriter(key, int(pid))
+		r.monitor.watchLogWriter(key, int(pid))
 		return nil
 	}
 	if errors.Is(err, ErrUnavailable) || ctx.Err() != nil {
@@ -281,15 +281,15 @@ func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 }
 
 // watchLogWriter watches the picket-logger of a container whose first process is pid.
-func (r *Runtime) watchLogWriter(key string, pid int) {
-	if !r.cache.get(key).hasLogWriter {
+func (m *monitor) watchLogWriter(key string, pid int) {
+	if !m.cache.get(key).hasLogWriter {
 		return
 	}
-	r.writers.Watch(key, pid, func() {
-		r.cache.update(key, func(c *cachedContainer) { c.writerLost = true }) // before the event: later subscribers read the container's status
-		c := r.cache.get(key)
-		r.log.Warn("the container's log writer died", "container", c.id)
-		r.hub.publish(Event{Kind: EventLogWriterLost, ContainerID: c.id, PodUID: c.podUID, At: time.Now()})
+	m.writers.Watch(key, pid, func() {
+		m.cache.update(key, func(c *cachedContainer) { c.writerLost = true }) // before the event: later subscribers read the container's status
+		c := m.cache.get(key)
+		m.log.Warn("the container's log writer died", "container", c.id)
+		m.hub.publish(Event{Kind: EventLogWriterLost, ContainerID: c.id, PodUID: c.podUID, At: time.Now()})
 	})
 }
 
@@ -297,12 +297,13 @@ func (r *Runtime) watchLogWriter(key string, pid int) {
 // are no error. There may be no EventExit for a process that is killed here, because the shim ends too soon.
 func (r *Runtime) RemoveContainer(ctx context.Context, id string) error {
 	key := containerKey(id)
-	r.writers.Forget(key) // the log writer is expected to exit with the task
+	r.monitor.writers.Forget(key) // the log writer is expected to exit with the task
 	if err := r.deleteContainer(ctx, key); err != nil {
 		return err
 	}
 	r.cache.remove(key)
-	return r.removeAttach(key)
+	output, input := r.cfg.attachPaths(key)
+	return errors.Join(os.RemoveAll(output), os.RemoveAll(input))
 }
 
 // deleteContainer deletes the container record last, so that an interrupted removal can be retried.
@@ -311,13 +312,13 @@ func (r *Runtime) deleteContainer(ctx context.Context, key string) error {
 	if err := r.tasks.Delete(ctx, podUID, key); err != nil && !errors.Is(err, ErrNotFound) {
 		return err
 	}
-	if err := os.RemoveAll(filepath.Join(r.volumesDir(podUID), key)); err != nil {
+	if err := os.RemoveAll(filepath.Join(r.cfg.volumesDir(podUID), key)); err != nil {
 		return fmt.Errorf("cannot remove the volumes of the container's image: %w", err)
 	}
 	if err := r.removeLayer(ctx, key); err != nil && !errdefs.IsNotFound(err) {
 		return fmt.Errorf("cannot remove the container's file system: %w", r.client.MapError(err))
 	}
-	if err := r.exits().Forget(key); err != nil {
+	if err := r.exits.Forget(key); err != nil {
 		return err
 	}
 	if err := r.client.ContainerService().Delete(ctx, key); err != nil && !errdefs.IsNotFound(err) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,6 +19,7 @@ import (
 	"github.com/containerd/errdefs"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
+	"github.com/picketd/picket/runtime/internal/containerd"
 	"github.com/picketd/picket/runtime/internal/shim"
 )
 
@@ -50,7 +52,10 @@ func (r *Runtime) Exec(ctx context.Context, id string, e ExecConfig) (int, error
 	if err != nil {
 		return 0, fmt.Errorf("cannot read the container's spec: %w", r.client.MapError(err))
 	}
-	x := &execSession{runtime: r, id: id, config: e, stdin: newExecInput(e.Stdin), stdout: &execOutput{writer: e.Stdout}, stderr: &execOutput{writer: e.Stderr}}
+	x := &execSession{
+		client: r.client, log: r.log, startError: func(err error) error { return r.execError(ctx, id, err) },
+		config: e, stdin: newExecInput(e.Stdin), stdout: &execOutput{writer: e.Stdout}, stderr: &execOutput{writer: e.Stderr},
+	}
 	dir := filepath.Join(r.cfg.RunDir, "exec")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return 0, fmt.Errorf("cannot make the directory of exec's pipes: %w", err)
@@ -85,13 +90,14 @@ func execProcess(p *specs.Process, e ExecConfig) *specs.Process {
 
 // execSession is one running command of Exec.
 type execSession struct {
-	runtime *Runtime
-	id      string // of the container
-	config  ExecConfig
-	process client.Process
-	stdin   *execInput
-	stdout  *execOutput
-	stderr  *execOutput
+	client     *containerd.Client
+	log        *slog.Logger
+	startError func(error) error // explains why the command did not start
+	config     ExecConfig
+	process    client.Process
+	stdin      *execInput
+	stdout     *execOutput
+	stderr     *execOutput
 }
 
 func (x *execSession) ioCreator(dir string) cio.Creator {
@@ -123,22 +129,22 @@ func (x *execSession) run(ctx context.Context) (code int, err error) {
 	defer stopWaiting()
 	exit, err := x.process.Wait(waiting)
 	if err != nil {
-		return 0, fmt.Errorf("cannot wait for command: %w", x.runtime.client.MapError(err))
+		return 0, fmt.Errorf("cannot wait for command: %w", x.client.MapError(err))
 	}
 	whole, cancel := shim.Uninterrupted(ctx)
 	defer cancel()
 	if err := x.process.Start(whole); err != nil {
-		return 0, x.runtime.execError(ctx, x.id, err)
+		return 0, x.startError(err)
 	}
 	done := make(chan struct{})
 	defer close(done)
-	go x.runtime.forwardResizes(x.config.Resize, done, func(width, height uint32) error { return x.process.Resize(ctx, width, height) })
+	go forwardResizes(x.log, x.config.Resize, done, func(width, height uint32) error { return x.process.Resize(ctx, width, height) })
 	go x.closeStdin(ctx, done)
 	select {
 	case status := <-exit:
 		code, _, err := status.Result()
 		if err != nil {
-			return 0, fmt.Errorf("lost sight of the command: %w", x.runtime.client.MapError(err))
+			return 0, fmt.Errorf("lost sight of the command: %w", x.client.MapError(err))
 		}
 		clean = x.drainOutput(ctx)
 		return int(code), nil
@@ -148,7 +154,7 @@ func (x *execSession) run(ctx context.Context) (code int, err error) {
 }
 
 // forwardResizes passes terminal sizes to resize until sizes or done is closed.
-func (r *Runtime) forwardResizes(sizes <-chan TerminalSize, done <-chan struct{}, resize func(width, height uint32) error) {
+func forwardResizes(log *slog.Logger, sizes <-chan TerminalSize, done <-chan struct{}, resize func(width, height uint32) error) {
 	for {
 		select {
 		case size, ok := <-sizes:
@@ -156,7 +162,7 @@ func (r *Runtime) forwardResizes(sizes <-chan TerminalSize, done <-chan struct{}
 				return
 			}
 			if err := resize(uint32(size.Width), uint32(size.Height)); err != nil {
-				r.log.Debug("cannot resize terminal", "error", err)
+				log.Debug("cannot resize terminal", "error", err)
 			}
 		case <-done:
 			return
@@ -172,7 +178,7 @@ func (x *execSession) closeStdin(ctx context.Context, done <-chan struct{}) {
 	select {
 	case <-x.stdin.eof:
 		if err := x.process.CloseIO(ctx, client.WithStdinCloser); err != nil && !errdefs.IsNotFound(err) {
-			x.runtime.log.Debug("cannot close a command's input", "error", err)
+			x.log.Debug("cannot close a command's input", "error", err)
 		}
 	case <-done:
 	}
@@ -214,18 +220,18 @@ func (x *execSession) delete(ctx context.Context) {
 		err = x.waitForExit(ctx)
 	}
 	if err != nil && !errdefs.IsNotFound(err) && !errdefs.IsFailedPrecondition(err) {
-		x.runtime.log.Debug("cannot kill a command", "error", err)
+		x.log.Debug("cannot kill a command", "error", err)
 	}
 	x.closeStreams() // Delete blocks until the streams are closed
 	if _, err := x.process.Delete(ctx); err != nil && !errdefs.IsNotFound(err) {
-		x.runtime.log.Debug("cannot remove a command's process", "error", err)
+		x.log.Debug("cannot remove a command's process", "error", err)
 	}
 }
 
 func (x *execSession) closeStreams() {
 	x.process.IO().Cancel()
 	if err := x.process.IO().Close(); err != nil {
-		x.runtime.log.Debug("cannot close a command's pipes", "error", err)
+		x.log.Debug("cannot close a command's pipes", "error", err)
 	}
 }
 
@@ -326,12 +332,12 @@ func findAbandonedExecs(runDir string) (commands []abandonedExec) {
 
 // killAbandoned kills the abandoned commands and removes their pipes. Their output has no reader, so they would otherwise stay until their
 // container exits. If the connection to containerd is lost, the next session finishes the work.
-func (r *Runtime) killAbandoned(ctx context.Context) {
-	for _, c := range r.abandoned {
+func (m *monitor) killAbandoned(ctx context.Context) {
+	for _, c := range m.abandoned {
 		if _, err := os.Stat(c.dir); err != nil {
 			continue // an earlier session has done this
 		}
-		for !r.killInAllContainers(ctx, c.id) {
+		for !m.killInAllContainers(ctx, c.id) {
 			select {
 			case <-ctx.Done():
 				return
@@ -339,7 +345,7 @@ func (r *Runtime) killAbandoned(ctx context.Context) {
 			}
 		}
 		if err := os.RemoveAll(c.dir); err != nil {
-			r.log.Warn("cannot remove the pipes of a command that an earlier agent left", "error", err)
+			m.log.Warn("cannot remove the pipes of a command that an earlier agent left", "error", err)
 		}
 		for _, pipe := range c.pipes {
 			_ = pipe.Close()
@@ -348,11 +354,11 @@ func (r *Runtime) killAbandoned(ctx context.Context) {
 }
 
 // killInAllContainers kills a command in every container, because its container is unknown. It reports whether all shims responded.
-func (r *Runtime) killInAllContainers(ctx context.Context, id string) (all bool) {
+func (m *monitor) killInAllContainers(ctx context.Context, id string) (all bool) {
 	all = true
-	for _, key := range r.cache.keys() {
-		if err := r.tasks.KillExec(ctx, key, id); err != nil && !errors.Is(err, ErrNotFound) {
-			r.log.Debug("cannot end a command that an earlier agent left", "container", key, "error", err)
+	for _, key := range m.cache.keys() {
+		if err := m.tasks.KillExec(ctx, key, id); err != nil && !errors.Is(err, ErrNotFound) {
+			m.log.Debug("cannot end a command that an earlier agent left", "container", key, "error", err)
 			all = false
 		}
 	}

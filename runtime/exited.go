@@ -2,10 +2,7 @@ package runtime
 
 import (
 	"context"
-	"path/filepath"
 	"time"
-
-	"github.com/picketd/picket/runtime/internal/shim"
 )
 
 const (
@@ -18,42 +15,38 @@ const (
 	flushTimeout = 10 * time.Second
 )
 
-func (r *Runtime) exits() shim.Exits {
-	return shim.Exits{Tasks: r.tasks, Dir: filepath.Join(r.cfg.RunDir, "exits")}
-}
-
 // FlushLog waits until the log of a container that has exited is complete, including a last line without a newline. Without this call
 // the log is complete shortly after the exit. It does nothing for a container that has not exited or does not exist.
 func (r *Runtime) FlushLog(ctx context.Context, id string) error {
-	return r.deleteExitedTask(ctx, containerKey(id))
+	return r.monitor.deleteExitedTask(ctx, containerKey(id))
 }
 
 // deleteExitedTask deletes the task of a container if it has exited.
-func (r *Runtime) deleteExitedTask(ctx context.Context, key string) error {
-	c := r.cache.get(key)
+func (m *monitor) deleteExitedTask(ctx context.Context, key string) error {
+	c := m.cache.get(key)
 	if c.podUID == "" {
 		return nil // it was removed
 	}
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
-	return r.exits().Collect(ctx, c.podUID, key)
+	return m.exits.Collect(ctx, c.podUID, key)
 }
 
 // scheduleTaskDeletion deletes the task of an exited container in the background. It retries until ctx, the context of the containerd
 // session, is done. The next session finds the task again.
-func (r *Runtime) scheduleTaskDeletion(ctx context.Context, key string) {
-	r.done.Go(func() {
+func (m *monitor) scheduleTaskDeletion(ctx context.Context, key string) {
+	m.background.Go(func() {
 		for delay := taskDeletionDelay; ; delay = min(4*delay, taskDeletionDelayMax) {
 			select {
 			case <-ctx.Done():
 				return
 			case <-time.After(delay):
 			}
-			err := r.deleteExitedTask(ctx, key)
+			err := m.deleteExitedTask(ctx, key)
 			if err == nil || ctx.Err() != nil {
 				return
 			}
-			r.log.Warn("the log of an exited container may lack its last line; trying again", "container", key, "error", err)
+			m.log.Warn("the log of an exited container may lack its last line; trying again", "container", key, "error", err)
 		}
 	})
 }

@@ -30,7 +30,7 @@ func (r *Runtime) Release(ctx context.Context, id string) bool {
 func (r *Runtime) WatchLogWriter(c ContainerConfig, pid int) {
 	key := containerKey(c.ID)
 	r.cache.add(key, cachedContainer{id: c.ID, podUID: c.Pod.UID, hasLogWriter: true})
-	r.watchLogWriter(key, pid)
+	r.monitor.watchLogWriter(key, pid)
 }
 
 // ConfinesAll says whether containerd is configured to give SELinux labels to all containers.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/picketd/picket/runtime/internal/containerd"
 	"github.com/picketd/picket/runtime/internal/image"
 )
 
@@ -45,6 +46,13 @@ type ImageCollection image.Collection
 // Short reports whether too little was freed: the images that fill the disk are in use, or other files fill it.
 func (c ImageCollection) Short() bool { return image.Collection(c).Short() }
 
+// imageService is the part of Runtime's API that deals with images, like CRI's ImageService.
+type imageService struct {
+	client   *containerd.Client
+	images   *image.Store
+	gcPolicy ImageGCPolicy
+}
+
 // EnsureImage makes the image present and unpacked, following the pull policy. With policy Always, a local image is used if the registry is
 // unreachable (Image.Warning is then set), and an image from ImagesDir is used without contacting the registry. Equal requests share one
 // pull. A pull has no deadline, but fails when the registry stops responding. The error is ErrInvalidImageName, ErrImageNeverPull,
@@ -52,24 +60,24 @@ func (c ImageCollection) Short() bool { return image.Collection(c).Short() }
 //
 // If Digest is set, that image is made present, and is tagged if it was pulled. Only an archive in ImagesDir overrides the digest. The
 // error is ErrImageGone if a registry responds that it does not have the digest.
-func (r *Runtime) EnsureImage(ctx context.Context, request ImageRequest) (Image, error) {
+func (s *imageService) EnsureImage(ctx context.Context, request ImageRequest) (Image, error) {
 	if request.RegistryOnly {
 		ctx = image.OnlyRegistry(ctx)
 	}
 	logins := request.imageCredentials()
 	if request.Digest != "" {
-		i, err := r.images.EnsurePinned(ctx, request.Ref, request.Digest, string(request.Policy), logins)
+		i, err := s.images.EnsurePinned(ctx, request.Ref, request.Digest, string(request.Policy), logins)
 		return Image(i), err
 	}
-	i, err := r.images.Ensure(ctx, request.Ref, string(request.Policy), logins)
+	i, err := s.images.Ensure(ctx, request.Ref, string(request.Policy), logins)
 	return Image(i), err
 }
 
 // ResolveImage resolves a reference to a digest without pulling. It follows the pull policy and returns the same errors as EnsureImage, but
 // an archive in ImagesDir counts only with policy Never, which contacts no registry. If Digest is set, Warning explains why no registry
 // serves it; Warning is empty if only the login was rejected.
-func (r *Runtime) ResolveImage(ctx context.Context, request ImageRequest) (ResolvedImage, error) {
-	i, err := r.images.Resolve(ctx, request.Ref, request.Digest, string(request.Policy), request.imageCredentials())
+func (s *imageService) ResolveImage(ctx context.Context, request ImageRequest) (ResolvedImage, error) {
+	i, err := s.images.Resolve(ctx, request.Ref, request.Digest, string(request.Policy), request.imageCredentials())
 	return ResolvedImage(i), err
 }
 
@@ -83,15 +91,15 @@ func (r ImageRequest) imageCredentials() (list []image.Credential) {
 // ImportImages imports the new and changed archives (docker save, OCI layout; *.tar, *.tar.gz, *.tgz, *.tar.zst) in ImagesDir. If nothing
 // has changed, it only reads the directory and calls containerd once. Every call returns an error for each archive that cannot be imported;
 // the other archives are still imported.
-func (r *Runtime) ImportImages(ctx context.Context) error { return r.images.Importer.Import(ctx) }
+func (s *imageService) ImportImages(ctx context.Context) error { return s.images.Importer.Import(ctx) }
 
 // ImportedImage is an image that came from an archive.
 type ImportedImage image.Imported
 
 // ImportImage imports an archive of the kinds that ImportImages takes; size is its length in bytes, 0 if that is not known. Images of the same
 // names are replaced, unless they come from archives in ImagesDir.
-func (r *Runtime) ImportImage(ctx context.Context, archive io.Reader, size int64) (list []ImportedImage, err error) {
-	imported, err := r.images.Importer.ImportFrom(ctx, archive, size)
+func (s *imageService) ImportImage(ctx context.Context, archive io.Reader, size int64) (list []ImportedImage, err error) {
+	imported, err := s.images.Importer.ImportFrom(ctx, archive, size)
 	for _, i := range imported {
 		list = append(list, ImportedImage(i))
 	}
@@ -104,32 +112,32 @@ func NormalImage(ref string) string { return image.Normalize(ref) }
 // CollectImages removes unused images of picket when a file system on which containerd keeps images is over the high mark, until it is below
 // the low one. pinned are references, as in manifests, that are kept even if no container uses them. Call it every few minutes, because
 // it also records which images are in use. If containerd's files are not visible, nothing is removed.
-func (r *Runtime) CollectImages(ctx context.Context, pinned []string) (ImageCollection, error) {
-	c, err := r.images.GC.Collect(ctx, r.cfg.ImageGC, pinned, time.Now())
+func (s *imageService) CollectImages(ctx context.Context, pinned []string) (ImageCollection, error) {
+	c, err := s.images.GC.Collect(ctx, s.gcPolicy, pinned, time.Now())
 	return ImageCollection(c), err
 }
 
 // ImageRoomWanted returns a channel that signals that a pull was refused because it would fill the disk. CollectImages then removes unused
 // images to free the space. The caller of EnsureImage must retry the pull.
-func (r *Runtime) ImageRoomWanted() <-chan struct{} { return r.images.GC.SpaceRequested() }
+func (s *imageService) ImageRoomWanted() <-chan struct{} { return s.images.GC.SpaceRequested() }
 
 // ImageUsage returns the number of images and the size of their content as it came from the registry, in bytes. It does not call
 // containerd: the figures are those of the last pull or ImportImages.
-func (r *Runtime) ImageUsage() (count int, bytes int64) { return r.images.Stats.Usage() }
+func (s *imageService) ImageUsage() (count int, bytes int64) { return s.images.Stats.Usage() }
 
 // PresentImages returns the names of the images on this host, by digest. It omits images for another platform, and outdated images: those
 // whose repository has a later image that a container uses.
-func (r *Runtime) PresentImages(ctx context.Context) (map[string]string, error) {
-	return r.images.GC.Present(ctx)
+func (s *imageService) PresentImages(ctx context.Context) (map[string]string, error) {
+	return s.images.GC.Present(ctx)
 }
 
 // ImageStore returns the directory in which containerd keeps the file systems of images and containers: the kubelet's imagefs.
-func (r *Runtime) ImageStore(ctx context.Context) (string, error) { return r.client.ImageDir(ctx) }
+func (s *imageService) ImageStore(ctx context.Context) (string, error) { return s.client.ImageDir(ctx) }
 
 // MountImage mounts the file system of an image that EnsureImage returned at dir, read-only, unless dir is already a mount point. The
 // caller unmounts dir. containerd keeps the image until TearDownPod. It returns ErrNotFound if the image is gone.
-func (r *Runtime) MountImage(ctx context.Context, podUID, ref, dir string) error {
-	return r.images.Volumes.Mount(ctx, podUID, ref, dir)
+func (s *imageService) MountImage(ctx context.Context, podUID, ref, dir string) error {
+	return s.images.Volumes.Mount(ctx, podUID, ref, dir)
 }
 
 // CheckHosts returns an error for each directory of HostsDir that cannot be read. Pulls ignore such a directory and go to the registry

@@ -2,6 +2,8 @@ package runtime
 
 import (
 	"context"
+	"log/slog"
+	"sync"
 	"time"
 
 	apievents "github.com/containerd/containerd/api/events"
@@ -9,6 +11,11 @@ import (
 	"github.com/containerd/containerd/v2/core/events"
 	"github.com/containerd/typeurl/v2"
 	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/runtime/internal/cgroup"
+	"github.com/picketd/picket/runtime/internal/containerd"
+	"github.com/picketd/picket/runtime/internal/image"
+	"github.com/picketd/picket/runtime/internal/shim"
 )
 
 // Bounds of the exponential backoff between attempts to connect to containerd.
@@ -17,19 +24,38 @@ const (
 	reconnectDelayMax = 2 * time.Second
 )
 
+// monitor tracks the state of containers. It keeps the cache in sync with containerd, publishes events, watches the log writers, and
+// cleans up exited tasks and abandoned commands.
+type monitor struct {
+	client  *containerd.Client
+	log     *slog.Logger
+	pulse   time.Duration // Config.Pulse
+	cgroups cgroup.Host
+	tasks   *shim.Tasks
+	exits   shim.Exits
+	volumes *image.Volumes
+	cache   *containerCache
+	hub     *eventHub
+
+	writers    shim.LogWriters
+	abandoned  []abandonedExec
+	background sync.WaitGroup // the goroutines that sessions start
+}
+
 // run maintains a session with containerd until ctx is done.
-func (r *Runtime) run(ctx context.Context) {
+func (m *monitor) run(ctx context.Context) {
+	defer m.background.Wait()
 	pause := reconnectDelayMin
 	for ctx.Err() == nil {
-		connected, err := r.runSession(ctx)
+		connected, err := m.runSession(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		if connected {
 			pause = reconnectDelayMin
-			r.hub.publish(Event{Kind: EventDisconnected, At: time.Now()})
+			m.hub.publish(Event{Kind: EventDisconnected, At: time.Now()})
 		}
-		r.log.Debug("no session with containerd", "error", err, "again", pause)
+		m.log.Debug("no session with containerd", "error", err, "again", pause)
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause):
@@ -39,31 +65,31 @@ func (r *Runtime) run(ctx context.Context) {
 }
 
 // runSession handles containerd's events until the stream breaks. It reports whether it has published EventConnected.
-func (r *Runtime) runSession(ctx context.Context) (connected bool, err error) {
+func (m *monitor) runSession(ctx context.Context) (connected bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := r.client.SubscribeEvents(ctx, r.cfg.Pulse, "/tasks/exit", "/tasks/oom")
+	stream, err := m.client.SubscribeEvents(ctx, m.pulse, "/tasks/exit", "/tasks/oom")
 	if err != nil {
 		return false, err
 	}
-	running, err := r.syncContainers(ctx)
+	running, err := m.syncContainers(ctx)
 	if err != nil {
 		return false, err
 	}
-	r.client.Reset()
-	r.hub.publish(Event{Kind: EventConnected, At: time.Now()})
+	m.client.Reset()
+	m.hub.publish(Event{Kind: EventConnected, At: time.Now()})
 	for key, pid := range running {
-		r.watchLogWriter(key, pid)
+		m.watchLogWriter(key, pid)
 	}
-	r.done.Go(func() { r.killAbandoned(ctx) })
-	return true, stream.Run(ctx, func(e *events.Envelope) { r.handleEvent(ctx, e) })
+	m.background.Go(func() { m.killAbandoned(ctx) })
+	return true, stream.Run(ctx, func(e *events.Envelope) { m.handleEvent(ctx, e) })
 }
 
 // handleEvent publishes an event from containerd as an Event.
-func (r *Runtime) handleEvent(ctx context.Context, envelope *events.Envelope) {
+func (m *monitor) handleEvent(ctx context.Context, envelope *events.Envelope) {
 	event, err := typeurl.UnmarshalAny(envelope.Event)
 	if err != nil {
-		r.log.Warn("cannot read an event of containerd's", "topic", envelope.Topic, "error", err)
+		m.log.Warn("cannot read an event of containerd's", "topic", envelope.Topic, "error", err)
 		return
 	}
 	switch e := event.(type) {
@@ -75,18 +101,18 @@ func (r *Runtime) handleEvent(ctx context.Context, envelope *events.Envelope) {
 		if e.ExitedAt != nil {
 			at = e.ExitedAt.AsTime()
 		}
-		c := r.cache.get(e.ContainerID)
+		c := m.cache.get(e.ContainerID)
 		if c.isReaper {
-			r.log.Debug("the reaper of a shared process namespace ended", "pod", c.podUID, "code", e.ExitStatus)
+			m.log.Debug("the reaper of a shared process namespace ended", "pod", c.podUID, "code", e.ExitStatus)
 			return // the exits of the pod's containers are reported
 		}
-		if e.ExitStatus == exitKilled && !c.oomKilled && r.cgroups.OOMKills(c.podUID, e.ContainerID) > c.oomBaseline {
-			r.reportOOM(ctx, e.ContainerID, at)
+		if e.ExitStatus == exitKilled && !c.oomKilled && m.cgroups.OOMKills(c.podUID, e.ContainerID) > c.oomBaseline {
+			m.reportOOM(ctx, e.ContainerID, at)
 		}
-		r.hub.publish(Event{Kind: EventExit, ContainerID: c.id, PodUID: c.podUID, ExitCode: int32(e.ExitStatus), At: at})
-		r.scheduleTaskDeletion(ctx, e.ContainerID)
+		m.hub.publish(Event{Kind: EventExit, ContainerID: c.id, PodUID: c.podUID, ExitCode: int32(e.ExitStatus), At: at})
+		m.scheduleTaskDeletion(ctx, e.ContainerID)
 	case *apievents.TaskOOM:
-		r.reportOOM(ctx, e.ContainerID, envelope.Timestamp)
+		m.reportOOM(ctx, e.ContainerID, envelope.Timestamp)
 	}
 }
 
@@ -98,27 +124,27 @@ func (r *Runtime) handleEvent(ctx context.Context, envelope *events.Envelope) {
 const exitKilled = 128 + uint32(unix.SIGKILL)
 
 // resetOOMBaseline records the current number of OOM kills, so that earlier kills are not reported for this container.
-func (r *Runtime) resetOOMBaseline(key string) {
-	r.cache.setOOMBaseline(key, r.cgroups.OOMKills(r.cache.get(key).podUID, key), false)
+func (m *monitor) resetOOMBaseline(key string) {
+	m.cache.setOOMBaseline(key, m.cgroups.OOMKills(m.cache.get(key).podUID, key), false)
 }
 
 // reportOOM publishes and records an out-of-memory kill in a container.
-func (r *Runtime) reportOOM(ctx context.Context, key string, at time.Time) {
-	c := r.cache.get(key)
+func (m *monitor) reportOOM(ctx context.Context, key string, at time.Time) {
+	c := m.cache.get(key)
 	if c.isReaper {
 		return
 	}
-	r.cache.setOOMBaseline(key, r.cgroups.OOMKills(c.podUID, key), r.cgroups.Unified)
-	r.cache.update(key, func(c *cachedContainer) { c.oomKilled = true }) // before the event: subscribers read the container's status
-	r.hub.publish(Event{Kind: EventOOM, ContainerID: c.id, PodUID: c.podUID, At: at})
+	m.cache.setOOMBaseline(key, m.cgroups.OOMKills(c.podUID, key), m.cgroups.Unified)
+	m.cache.update(key, func(c *cachedContainer) { c.oomKilled = true }) // before the event: subscribers read the container's status
+	m.hub.publish(Event{Kind: EventOOM, ContainerID: c.id, PodUID: c.podUID, At: at})
 	if c.oomKilled {
 		return // it is recorded already
 	}
 	// A label on the container records it for later agents, even if this agent is just stopping.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Pulse)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.pulse)
 	defer cancel()
-	_, err := r.client.ContainerService().Update(ctx, containers.Container{ID: key, Labels: map[string]string{labelOOM: "true"}}, "labels."+labelOOM)
+	_, err := m.client.ContainerService().Update(ctx, containers.Container{ID: key, Labels: map[string]string{labelOOM: "true"}}, "labels."+labelOOM)
 	if err != nil {
-		r.log.Warn("cannot note an out-of-memory kill", "container", key, "error", err)
+		m.log.Warn("cannot note an out-of-memory kill", "container", key, "error", err)
 	}
 }

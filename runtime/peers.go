@@ -28,8 +28,8 @@ type ImageBlob = image.Blob
 func ImageRepository(ref string) string { return image.Repository(ref) }
 
 // OpenImageBlob opens a blob of any image in containerd, including other programs' images. It returns ErrNotFound if there is none.
-func (r *Runtime) OpenImageBlob(ctx context.Context, digest string) (*ImageBlob, error) {
-	return r.images.Local.Open(ctx, digest)
+func (s *imageService) OpenImageBlob(ctx context.Context, digest string) (*ImageBlob, error) {
+	return s.images.Local.Open(ctx, digest)
 }
 
 // ReceivedImage reports how many bytes of an image came from peers and from registries.
@@ -37,7 +37,7 @@ type ReceivedImage = image.Received
 
 // ImagesReceived returns the origin of the images on this host, sorted by name. It omits images that were not pulled, or were pulled by an
 // earlier release. It does not call containerd: the values date from the last pull or ImportImages.
-func (r *Runtime) ImagesReceived() []ReceivedImage { return r.images.Stats.Received() }
+func (s *imageService) ImagesReceived() []ReceivedImage { return s.images.Stats.Received() }
 
 // ImageTraffic returns how many bytes of images came from other hosts and from registries.
-func (r *Runtime) ImageTraffic() (peers, registries int64) { return r.images.Traffic() }
+func (s *imageService) ImageTraffic() (peers, registries int64) { return s.images.Traffic() }

@@ -100,7 +100,7 @@ func (r *Runtime) TearDownPod(ctx context.Context, p PodConfig) error {
 	if err := r.namespaces.Remove(p.UID); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(r.volumesDir(p.UID)); err != nil {
+	if err := os.RemoveAll(r.cfg.volumesDir(p.UID)); err != nil {
 		return fmt.Errorf("cannot remove the volumes of the pod's images: %w", err)
 	}
 	if err := r.images.Volumes.Release(ctx, p.UID); err != nil {
@@ -112,7 +112,7 @@ func (r *Runtime) TearDownPod(ctx context.Context, p PodConfig) error {
 // PodUIDs lists the pods that have resources other than containers on this host, such as namespaces or volumes.
 func (r *Runtime) PodUIDs(context.Context) ([]string, error) {
 	uids := slices.Concat(r.cache.reaperPodUIDs(), r.images.Volumes.MountedFor())
-	for _, dir := range []string{r.namespaces.Path, r.volumesDir("")} {
+	for _, dir := range []string{r.namespaces.Path, r.cfg.volumesDir("")} {
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("cannot list pods: %w", err)

@@ -90,7 +90,7 @@ func (r *Runtime) startReaper(ctx context.Context, p PodConfig) (pid uint32, err
 		return 0, err
 	}
 	key := reaperKey(p.UID)
-	spec, err := r.reaperSpec(ctx, key, p)
+	spec, err := r.specs.reaperSpec(ctx, key, p)
 	if err != nil {
 		return 0, err
 	}
@@ -110,27 +110,27 @@ func (r *Runtime) startReaper(ctx context.Context, p PodConfig) (pid uint32, err
 }
 
 // reaperSpec returns the spec of a process without privileges, which only waits.
-func (r *Runtime) reaperSpec(ctx context.Context, key string, p PodConfig) (typeurl.Any, error) {
-	s, err := oci.GenerateSpec(r.client.Context(ctx), nil, &containers.Container{ID: key}, oci.WithoutRunMount)
+func (b *specBuilder) reaperSpec(ctx context.Context, key string, p PodConfig) (typeurl.Any, error) {
+	s, err := oci.GenerateSpec(b.client.Context(ctx), nil, &containers.Container{ID: key}, oci.WithoutRunMount)
 	if err != nil {
 		return nil, fmt.Errorf("cannot make the default spec: %w", err)
 	}
 	s.Annotations = map[string]string{annotationGroup: p.UID}
-	score := r.oomFloor.Clamp(reaperOOMScore, r.log)
+	score := b.oomFloor.Clamp(reaperOOMScore, b.cfg.Log)
 	s.Process = &specs.Process{
 		Args: []string{reaperPath, "--pause"}, Cwd: "/", User: specs.User{UID: reaperUser, GID: reaperUser},
 		Capabilities: &specs.LinuxCapabilities{}, NoNewPrivileges: true, OOMScoreAdj: &score,
 	}
 	s.Root.Readonly = true
 	s.Mounts = append(s.Mounts, specs.Mount{
-		Destination: reaperPath, Type: "bind", Source: r.cfg.LoggerPath, Options: []string{"bind", "ro", "nosuid", "nodev"},
+		Destination: reaperPath, Type: "bind", Source: b.cfg.LoggerPath, Options: []string{"bind", "ro", "nosuid", "nodev"},
 	})
 	p.ShareProcessNamespace = false // the reaper creates the namespace that the others join
-	if err := r.specNamespaces(s, ContainerConfig{Pod: p}); err != nil {
+	if err := b.specNamespaces(s, ContainerConfig{Pod: p}); err != nil {
 		return nil, err
 	}
-	s.Linux.CgroupsPath = r.cgroups.Path(p.cgroupParent(), key)
-	r.cgroups.Apply(s.Linux, cgroup.Limits{CPUShares: 2})
+	s.Linux.CgroupsPath = b.cgroups.Path(p.cgroupParent(), key)
+	b.cgroups.Apply(s.Linux, cgroup.Limits{CPUShares: 2})
 	return typeurl.MarshalAny(s)
 }
 
@@ -150,36 +150,36 @@ func (r *Runtime) removeReaper(ctx context.Context, podUID string) error {
 }
 
 // syncReapers adds the reapers that a previous agent started to the cache.
-func (r *Runtime) syncReapers(ctx context.Context) error {
-	records, err := r.client.ContainerService().List(ctx, `labels."`+labelReaper+`"`)
+func (m *monitor) syncReapers(ctx context.Context) error {
+	records, err := m.client.ContainerService().List(ctx, `labels."`+labelReaper+`"`)
 	if err != nil {
-		return fmt.Errorf("cannot list the pods' reapers: %w", r.client.MapError(err))
+		return fmt.Errorf("cannot list the pods' reapers: %w", m.client.MapError(err))
 	}
 	for _, record := range records {
-		r.cache.addReaper(record.ID, record.Labels[labelReaper])
+		m.cache.addReaper(record.ID, record.Labels[labelReaper])
 	}
 	return nil
 }
 
 // specTarget makes a debug container join the process namespace of its target. If the pod's containers share a process namespace, or use
 // the host's, the container sees the target anyway.
-func (r *Runtime) specTarget(ctx context.Context, s *oci.Spec, c ContainerConfig) error {
+func (b *specBuilder) specTarget(ctx context.Context, s *oci.Spec, c ContainerConfig) error {
 	own := slices.IndexFunc(s.Linux.Namespaces, func(n specs.LinuxNamespace) bool { return n.Type == specs.PIDNamespace && n.Path == "" })
 	if c.Target == "" || own < 0 {
 		return nil
 	}
-	pid, err := r.targetPid(ctx, c)
+	pid, err := b.targetPid(ctx, c)
 	s.Linux.Namespaces[own].Path = fmt.Sprintf("/proc/%d/ns/pid", pid)
 	return err
 }
 
 // targetPid returns the PID of the container's target, if it has one. If the target is not running, the error is not ErrNotFound, which
 // would make the caller recreate parts of the pod.
-func (r *Runtime) targetPid(ctx context.Context, c ContainerConfig) (uint32, error) {
+func (b *specBuilder) targetPid(ctx context.Context, c ContainerConfig) (uint32, error) {
 	if c.Target == "" {
 		return 0, nil
 	}
-	pid, err := r.tasks.Pid(ctx, containerKey(c.Target))
+	pid, err := b.tasks.Pid(ctx, containerKey(c.Target))
 	if errors.Is(err, ErrNotFound) {
 		return 0, fmt.Errorf("container %s, whose processes it is to see, does not run", c.Target)
 	}

@@ -49,7 +49,7 @@ func TestSELinuxInTheSpec(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer client.Close()
-		r := &Runtime{cfg: Config{DataDir: dir}, client: client, namespaces: namespace.NewDir(dir + "/run")}
+		r := &specBuilder{cfg: Config{DataDir: dir}, client: client, namespaces: namespace.NewDir(dir + "/run")}
 		r.selinux = selinuxHost{test.kernel, func(context.Context) (bool, error) { return test.all, nil }}
 		t.Cleanup(func() { _ = errors.Join(r.namespaces.Remove("1"), namespace.Unmount(r.namespaces.Path)) })
 		c := ContainerConfig{Pod: PodConfig{UID: "1", HostNetwork: true}, Command: []string{"true"}, Security: test.Security, Mounts: []Mount{

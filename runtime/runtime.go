@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -77,21 +78,20 @@ func (c Config) UsedSnapshotter(ctx context.Context) (string, error) {
 
 // Runtime drives one containerd. It is safe for concurrent use.
 type Runtime struct {
+	imageService
+
 	cfg        Config
 	log        *slog.Logger
 	client     *containerd.Client
-	images     *image.Store
 	namespaces *namespace.Dir
 	network    *network.Network
 	cgroups    cgroup.Host
-	oomFloor   cgroup.OOMFloor
-	selinux    selinuxHost
 	tasks      *shim.Tasks
-	writers    shim.LogWriters
-
-	cache     containerCache
-	hub       eventHub
-	abandoned []abandonedExec
+	exits      shim.Exits
+	specs      *specBuilder
+	monitor    *monitor
+	cache      containerCache
+	hub        eventHub
 
 	stop context.CancelFunc
 	done sync.WaitGroup
@@ -116,18 +116,25 @@ func New(cfg Config) (*Runtime, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	namespaces := namespace.NewDir(cfg.RunDir)
+	images := image.NewStore(client, cfg.ImagesDir, cfg.imageSources(), cfg.Peers)
+	namespaces, cgroups, tasks := namespace.NewDir(cfg.RunDir), cgroup.Detect(), shim.NewTasks(client)
 	r := &Runtime{
-		cfg: cfg, log: cfg.Log, client: client, images: image.NewStore(client, cfg.ImagesDir, cfg.imageSources(), cfg.Peers),
-		namespaces: namespaces, network: network.New(cfg.networkConfig(), namespaces),
-		cgroups: cgroup.Detect(), selinux: selinuxHost{selinuxRoot, client.SELinuxEnabled},
-		tasks: shim.NewTasks(client), writers: shim.LogWriters{Log: cfg.Log},
-		cache: containerCache{byKey: map[string]cachedContainer{}}, abandoned: findAbandonedExecs(cfg.RunDir), stop: cancel,
+		imageService: imageService{client: client, images: images, gcPolicy: cfg.ImageGC},
+		cfg:          cfg, log: cfg.Log, client: client, namespaces: namespaces, network: network.New(cfg.networkConfig(), namespaces),
+		cgroups: cgroups, tasks: tasks, exits: shim.Exits{Tasks: tasks, Dir: filepath.Join(cfg.RunDir, "exits")},
+		cache: containerCache{byKey: map[string]cachedContainer{}}, stop: cancel,
+	}
+	r.specs = &specBuilder{
+		cfg: cfg, client: client, tasks: tasks, namespaces: namespaces, cgroups: cgroups, selinux: selinuxHost{selinuxRoot, client.SELinuxEnabled},
+	}
+	r.monitor = &monitor{
+		client: client, log: cfg.Log, pulse: cfg.Pulse, cgroups: cgroups, tasks: tasks, exits: r.exits, volumes: images.Volumes,
+		cache: &r.cache, hub: &r.hub, writers: shim.LogWriters{Log: cfg.Log}, abandoned: findAbandonedExecs(cfg.RunDir),
 	}
 	if len(r.cgroups.Missing) > 0 {
 		r.log.Info("cgroup controllers are missing: their limits are left out", "controllers", r.cgroups.Missing)
 	}
-	r.done.Go(func() { r.run(ctx) })
+	r.done.Go(func() { r.monitor.run(ctx) })
 	r.done.Go(func() { r.network.Run(ctx) })
 	return r, nil
 }
@@ -135,7 +142,7 @@ func New(cfg Config) (*Runtime, error) {
 // Close ends every subscription and the connection. Containers are not touched.
 func (r *Runtime) Close() error {
 	r.stop()
-	r.writers.Close()
+	r.monitor.writers.Close()
 	r.done.Wait()
 	r.hub.close()
 	r.network.Close()

@@ -19,8 +19,10 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/picketd/picket/runtime/internal/cgroup"
+	"github.com/picketd/picket/runtime/internal/containerd"
 	"github.com/picketd/picket/runtime/internal/image"
 	"github.com/picketd/picket/runtime/internal/namespace"
+	"github.com/picketd/picket/runtime/internal/shim"
 )
 
 // annotationGroup puts all containers of a pod into one shim. It is read from the spec, not from the container's labels.
@@ -29,40 +31,51 @@ const annotationGroup = "io.containerd.runc.v2.group"
 // specVersion is the oldest version of the OCI runtime spec that has all that is used here: crun before 1.14.3 refuses 1.2 and later.
 const specVersion = "1.1.0"
 
+// specBuilder builds the OCI specs and containerd records of containers and reapers.
+type specBuilder struct {
+	cfg        Config
+	client     *containerd.Client
+	tasks      *shim.Tasks
+	namespaces *namespace.Dir
+	cgroups    cgroup.Host
+	oomFloor   cgroup.OOMFloor
+	selinux    selinuxHost
+}
+
 // containerSpec returns the container's spec for runc, based on containerd's default. It calls containerd only for a container with a target and,
 // on hosts with SELinux, once per connection.
-func (r *Runtime) containerSpec(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (*oci.Spec, error) {
-	s, err := oci.GenerateSpec(r.client.Context(ctx), nil, &containers.Container{ID: key}, oci.WithoutRunMount)
+func (b *specBuilder) containerSpec(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (*oci.Spec, error) {
+	s, err := oci.GenerateSpec(b.client.Context(ctx), nil, &containers.Container{ID: key}, oci.WithoutRunMount)
 	if err != nil {
 		return nil, fmt.Errorf("cannot make the default spec: %w", err)
 	}
 	s.Version = specVersion
 	s.Annotations = map[string]string{annotationGroup: c.Pod.UID}
-	if err := r.specProcess(ctx, s, c, img); err != nil {
+	if err := b.specProcess(ctx, s, c, img); err != nil {
 		return nil, err
 	}
 	if err := specSecurity(ctx, s, c.Security); err != nil {
 		return nil, err
 	}
-	if s.Process.SelinuxLabel, s.Linux.MountLabel, err = r.selinux.containerLabels(ctx, c); err != nil {
+	if s.Process.SelinuxLabel, s.Linux.MountLabel, err = b.selinux.containerLabels(ctx, c); err != nil {
 		return nil, err
 	}
-	if err := r.specNamespaces(s, c); err != nil {
+	if err := b.specNamespaces(s, c); err != nil {
 		return nil, err
 	}
-	if err := r.specTarget(ctx, s, c); err != nil {
+	if err := b.specTarget(ctx, s, c); err != nil {
 		return nil, err
 	}
-	if err := r.specMounts(s, c, r.declaredVolumes(key, c, img)); err != nil {
+	if err := b.specMounts(s, c, b.cfg.declaredVolumes(key, c, img)); err != nil {
 		return nil, err
 	}
-	s.Linux.CgroupsPath = r.cgroups.Path(c.Pod.cgroupParent(), key)
-	r.cgroups.Apply(s.Linux, cgroup.Limits(c.Resources))
+	s.Linux.CgroupsPath = b.cgroups.Path(c.Pod.cgroupParent(), key)
+	b.cgroups.Apply(s.Linux, cgroup.Limits(c.Resources))
 	return s, nil
 }
 
 // specProcess sets the process's command, working directory, environment and user.
-func (r *Runtime) specProcess(ctx context.Context, s *oci.Spec, c ContainerConfig, img *image.Unpacked) error {
+func (b *specBuilder) specProcess(ctx context.Context, s *oci.Spec, c ContainerConfig, img *image.Unpacked) error {
 	p := s.Process
 	p.Args = commandLine(c, img)
 	if len(p.Args) == 0 {
@@ -77,7 +90,7 @@ func (r *Runtime) specProcess(ctx context.Context, s *oci.Spec, c ContainerConfi
 	}
 	p.Terminal = c.TTY
 	p.Rlimits = nil // the process inherits containerd's
-	score := r.oomFloor.Clamp(c.Resources.OOMScoreAdj, r.log)
+	score := b.oomFloor.Clamp(c.Resources.OOMScoreAdj, b.cfg.Log)
 	p.OOMScoreAdj = &score
 	var err error
 	if p.User, err = effectiveUser(c.Security, img); err != nil {
@@ -103,18 +116,18 @@ func commandLine(c ContainerConfig, img *image.Unpacked) []string {
 
 // specNamespaces makes the container join the pod's namespaces. Its mount namespace is its own, and so is its PID namespace unless the
 // pod shares one.
-func (r *Runtime) specNamespaces(s *oci.Spec, c ContainerConfig) error {
+func (b *specBuilder) specNamespaces(s *oci.Spec, c ContainerConfig) error {
 	pod := c.Pod
 	if err := checkSysctls(pod); err != nil {
 		return err
 	}
 	s.Linux.Sysctl = pod.Sysctls
-	at := r.namespaces.Paths(pod.UID)
+	at := b.namespaces.Paths(pod.UID)
 	own := []specs.LinuxNamespace{{Type: specs.MountNamespace}}
 	if !pod.HostPID && !pod.hasReaper() {
 		own = append(own, specs.LinuxNamespace{Type: specs.PIDNamespace})
 	}
-	if r.cgroups.Unified && !c.Security.Privileged {
+	if b.cgroups.Unified && !c.Security.Privileged {
 		own = append(own, specs.LinuxNamespace{Type: specs.CgroupNamespace})
 	}
 	for _, join := range []struct {
@@ -153,15 +166,15 @@ func checkSysctls(pod PodConfig) error {
 
 // specMounts adds the container's mounts, and those of the image's volumes, to the default mounts. They replace default mounts with the
 // same destination. A parent comes before the mounts inside it.
-func (r *Runtime) specMounts(s *oci.Spec, c ContainerConfig, declared []Mount) error {
-	shm := r.namespaces.Paths(c.Pod.UID).Shm
+func (b *specBuilder) specMounts(s *oci.Spec, c ContainerConfig, declared []Mount) error {
+	shm := b.namespaces.Paths(c.Pod.UID).Shm
 	if c.Pod.HostIPC {
 		shm = "/dev/shm"
 	} else if err := setSELinuxLabel(shm, s.Linux.MountLabel); err != nil {
 		return err
 	}
 	s.Mounts = slices.DeleteFunc(s.Mounts, func(m specs.Mount) bool { return m.Destination == "/dev/shm" })
-	s.Mounts = append(s.Mounts, r.cgroups.Mount(c.Security.Privileged),
+	s.Mounts = append(s.Mounts, b.cgroups.Mount(c.Security.Privileged),
 		specs.Mount{Destination: "/dev/shm", Type: "bind", Source: shm, Options: []string{"rbind", "rw"}})
 	mounts := slices.Concat(declared, c.Mounts)
 	slices.SortStableFunc(mounts, func(a, b Mount) int { return pathDepth(a.Destination) - pathDepth(b.Destination) })
@@ -256,17 +269,17 @@ func checkPropagation(m Mount, kinds ...string) error {
 // container's root file system is read-only, and they are not on an overlay.
 
 // volumesDir returns the directory that holds the image-declared volumes of a pod.
-func (r *Runtime) volumesDir(podUID string) string {
-	return filepath.Join(r.cfg.DataDir, "volumes", podUID)
+func (c Config) volumesDir(podUID string) string {
+	return filepath.Join(c.DataDir, "volumes", podUID)
 }
 
 // declaredVolumes returns the mounts of the volumes that the image declares, except where the container has a mount of its own.
-func (r *Runtime) declaredVolumes(key string, c ContainerConfig, img *image.Unpacked) []Mount {
+func (c Config) declaredVolumes(key string, ctr ContainerConfig, img *image.Unpacked) []Mount {
 	var mounts []Mount
 	for i, path := range slices.Sorted(maps.Keys(img.Config.Volumes)) {
 		path = filepath.Join("/", path)
-		if !slices.ContainsFunc(c.Mounts, func(m Mount) bool { return filepath.Clean(m.Destination) == path }) {
-			mounts = append(mounts, Mount{Source: filepath.Join(r.volumesDir(c.Pod.UID), key, strconv.Itoa(i)), Destination: path, Relabel: true})
+		if !slices.ContainsFunc(ctr.Mounts, func(m Mount) bool { return filepath.Clean(m.Destination) == path }) {
+			mounts = append(mounts, Mount{Source: filepath.Join(c.volumesDir(ctr.Pod.UID), key, strconv.Itoa(i)), Destination: path, Relabel: true})
 		}
 	}
 	return mounts

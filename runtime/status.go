@@ -32,7 +32,7 @@ func (r *Runtime) ContainerStatus(ctx context.Context, id string) (ContainerStat
 		return ContainerStatus{}, fmt.Errorf("cannot look up container %s: %w", id, r.client.MapError(err))
 	}
 	response, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: key})
-	s := r.buildStatus(record, response.GetProcess())
+	s := r.monitor.buildStatus(record, response.GetProcess())
 	switch err = r.client.MapError(err); {
 	case errors.Is(err, ErrNotFound), err != nil && s.State == ContainerExited: // the call may fail while the task is being deleted
 		return s, nil
@@ -42,34 +42,34 @@ func (r *Runtime) ContainerStatus(ctx context.Context, id string) (ContainerStat
 		return ContainerStatus{}, fmt.Errorf("the shim of container %s does not answer: %w", id, ErrUnavailable)
 	}
 	if r.cache.get(key).shimUnresponsive { // its shim was unresponsive when the agent listed it
-		r.cacheContainer(record, response.Process)
-		r.watchLogWriter(key, int(s.Pid))
+		r.monitor.cacheContainer(record, response.Process)
+		r.monitor.watchLogWriter(key, int(s.Pid))
 	}
 	return s, nil
 }
 
 // Containers lists all of picket's containers. It takes two seconds for each container whose shim does not answer.
 func (r *Runtime) Containers(ctx context.Context) ([]ContainerStatus, error) {
-	records, processes, err := r.listContainers(ctx)
+	records, processes, err := r.monitor.listContainers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var all []ContainerStatus
 	for _, record := range records {
-		all = append(all, r.buildStatus(record, processes[record.ID]))
+		all = append(all, r.monitor.buildStatus(record, processes[record.ID]))
 	}
 	return all, nil
 }
 
 // listContainers returns all containers that have picket's labels and, by id, the processes of those that have a task.
-func (r *Runtime) listContainers(ctx context.Context) ([]containers.Container, map[string]*task.Process, error) {
-	records, err := r.client.ContainerService().List(ctx, "labels."+strconv.Quote(labelID))
+func (m *monitor) listContainers(ctx context.Context) ([]containers.Container, map[string]*task.Process, error) {
+	records, err := m.client.ContainerService().List(ctx, "labels."+strconv.Quote(labelID))
 	if err != nil {
-		return nil, nil, fmt.Errorf("cannot list containers: %w", r.client.MapError(err))
+		return nil, nil, fmt.Errorf("cannot list containers: %w", m.client.MapError(err))
 	}
-	response, err := r.client.TaskService().List(ctx, &tasks.ListTasksRequest{})
+	response, err := m.client.TaskService().List(ctx, &tasks.ListTasksRequest{})
 	if err != nil {
-		return nil, nil, fmt.Errorf("cannot list tasks: %w", r.client.MapError(err))
+		return nil, nil, fmt.Errorf("cannot list tasks: %w", m.client.MapError(err))
 	}
 	processes := map[string]*task.Process{}
 	for _, p := range response.Tasks {
@@ -79,17 +79,17 @@ func (r *Runtime) listContainers(ctx context.Context) ([]containers.Container, m
 }
 
 // buildStatus combines containerd's data with the cache. process is nil if the container has no task.
-func (r *Runtime) buildStatus(record containers.Container, process *task.Process) ContainerStatus {
+func (m *monitor) buildStatus(record containers.Container, process *task.Process) ContainerStatus {
 	labels := maps.Clone(record.Labels)
 	attempt, _ := strconv.Atoi(labels[labelAttempt]) // written by containerRecord
-	c := r.cache.get(record.ID)
+	c := m.cache.get(record.ID)
 	s := ContainerStatus{
 		ID: labels[labelID], PodUID: labels[labelPodUID], Name: labels[labelName], Attempt: attempt, Labels: labels,
 		ImageRef: record.Image, State: ContainerUnknown, CreatedAt: record.CreatedAt, StartedAt: c.startedAt,
 		OOMKilled: c.oomKilled || labels[labelOOM] != "", LogWriterLost: c.writerLost,
 	}
 	if process.GetStatus() == task.Status_UNKNOWN { // also without a task
-		if exit, ok := r.exits().Get(record.ID); ok {
+		if exit, ok := m.exits.Get(record.ID); ok {
 			s.State, s.ExitCode, s.FinishedAt = ContainerExited, exit.Code, exit.At
 			return s
 		}
@@ -116,29 +116,29 @@ func (r *Runtime) buildStatus(record containers.Container, process *task.Process
 
 // syncContainers adds all containers to the cache, because a previous agent may have created them or this agent may have missed events. It
 // schedules the deletion of exited tasks, and returns the PIDs of the running containers by key.
-func (r *Runtime) syncContainers(ctx context.Context) (running map[string]int, err error) {
-	records, processes, err := r.listContainers(ctx)
+func (m *monitor) syncContainers(ctx context.Context) (running map[string]int, err error) {
+	records, processes, err := m.listContainers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	running = map[string]int{}
 	for _, record := range records {
 		p := processes[record.ID]
-		r.cacheContainer(record, p)
-		r.resetOOMBaseline(record.ID)
-		switch state := r.buildStatus(record, p).State; {
+		m.cacheContainer(record, p)
+		m.resetOOMBaseline(record.ID)
+		switch state := m.buildStatus(record, p).State; {
 		case p.GetStatus() == task.Status_RUNNING:
 			running[record.ID] = int(p.GetPid())
 		case state == ContainerExited, state == ContainerSilent: // a container with an unresponsive shim may have exited
-			r.scheduleTaskDeletion(ctx, record.ID)
+			m.scheduleTaskDeletion(ctx, record.ID)
 		}
 	}
-	return running, errors.Join(r.syncReapers(ctx), r.images.Volumes.FindMounted(ctx))
+	return running, errors.Join(m.syncReapers(ctx), m.volumes.FindMounted(ctx))
 }
 
 // cacheContainer adds a container that containerd listed to the cache. process is nil if the container has no task.
-func (r *Runtime) cacheContainer(record containers.Container, process *task.Process) {
-	r.cache.add(record.ID, cachedContainer{
+func (m *monitor) cacheContainer(record containers.Container, process *task.Process) {
+	m.cache.add(record.ID, cachedContainer{
 		id: record.Labels[labelID], podUID: record.Labels[labelPodUID], hasLogWriter: strings.HasPrefix(process.GetStdout(), "binary:"),
 		shimUnresponsive: process != nil && process.Status == task.Status_UNKNOWN,
 	})

@@ -12,7 +12,7 @@ import (
 func TestWordsToTheLogger(t *testing.T) {
 	r := &Runtime{cfg: Config{RunDir: "/run/picket", LoggerPath: "/usr/local/bin/picket-logger", LogMaxBytes: 10 << 20, LogMaxFiles: 5}}
 	const want = "binary:///usr/local/bin/picket-logger?attach=%2Frun%2Fpicket%2Fattach%2F2c70e12b7a0646f9.out&max-files=5&max-size=10485760&path=%2Fx%2F0.log&stdin=false&tty=true"
-	if got := r.logURI("key", ContainerConfig{LogPath: "/x/0.log", TTY: true}); got != want {
+	if got := r.cfg.logURI("key", ContainerConfig{LogPath: "/x/0.log", TTY: true}); got != want {
 		t.Errorf("a logger is started with\n%s\nnot\n%s", got, want)
 	}
 }
