@@ -55,7 +55,7 @@ func (p plugins) ExecPlugin(ctx context.Context, plugin string, stdin []byte, en
 	case !errors.Is(err, errNeedsPlugin):
 		return output, err
 	case !filepath.IsAbs(plugin):
-		return nil, p.network.missingPlugin(plugin)
+		return nil, p.network.cfg.missingPlugin(plugin)
 	}
 	output, err = p.cniExec.ExecPlugin(ctx, plugin, stdin, environ)
 	if err != nil && env["CNI_COMMAND"] == "DEL" && strings.Contains(err.Error(), "neither iptables nor ip6tables") {

@@ -193,8 +193,8 @@ func withPrevResult(list *libcni.NetworkConfigList, before types.Result) (*libcn
 }
 
 // checkPlugins returns an error if a plugin of the list is missing. The error says how to get it.
-func (n *Network) checkPlugins(list *libcni.NetworkConfigList) error {
-	if strings.TrimSuffix(list.Name, portsSuffix) == n.cfg.Bridge {
+func (c Config) checkPlugins(list *libcni.NetworkConfigList) error {
+	if strings.TrimSuffix(list.Name, portsSuffix) == c.Bridge {
 		return nil // built in
 	}
 	for _, p := range list.Plugins {
@@ -202,28 +202,28 @@ func (n *Network) checkPlugins(list *libcni.NetworkConfigList) error {
 			if plugin == "" {
 				continue
 			}
-			if _, err := invoke.FindInPath(plugin, n.cfg.CNIBin); err != nil {
-				return n.missingPlugin(plugin)
+			if _, err := invoke.FindInPath(plugin, c.CNIBin); err != nil {
+				return c.missingPlugin(plugin)
 			}
 		}
 	}
 	return nil
 }
 
-func (n *Network) missingPlugin(plugin string) error {
+func (c Config) missingPlugin(plugin string) error {
 	err := fmt.Errorf("CNI plugin %s is not in runtime.cniBin (%s): install the package containernetworking-plugins, or unpack a release of "+
-		"github.com/containernetworking/plugins into one of these directories", plugin, strings.Join(n.cfg.CNIBin, ", "))
-	if n.cfg.CNIConf == "" {
+		"github.com/containernetworking/plugins into one of these directories", plugin, strings.Join(c.CNIBin, ", "))
+	if c.CNIConf == "" {
 		return fmt.Errorf("a hostPort needs iptables (install the package iptables; on RHEL iptables-nft) or a plugin of version 1.6 or later, and %w", err)
 	}
 	return err
 }
 
 // cniError adds to the plugins' most common errors what the user can change.
-func (n *Network) cniError(err error) error {
+func (c Config) cniError(err error) error {
 	switch text := err.Error(); {
 	case strings.Contains(text, "no IP addresses available"):
-		return fmt.Errorf("all addresses of the pod network are taken (runtime.podCIDR %s): %w", n.cfg.PodCIDR, err)
+		return fmt.Errorf("all addresses of the pod network are taken (runtime.podCIDR %s): %w", c.PodCIDR, err)
 	case strings.Contains(text, "already has an IP address different from"):
 		return fmt.Errorf("the pods' bridge keeps the address of an earlier configuration until the next boot: %w", err)
 	case strings.Contains(text, "failed to locate iptables"), strings.Contains(text, `"iptables": executable file not found`):

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
@@ -29,14 +30,14 @@ type tuple struct{ from, to netip.AddrPort }
 
 // deleteClientFlows deletes the conntrack entries of UDP clients of host ports. The kernel applies DNAT once per flow, so a client that
 // never pauses would keep sending to a removed pod, or to the host. Flows to an address in keep are preserved.
-func (n *Network) deleteClientFlows(ports []Port, keep []string) {
+func deleteClientFlows(log *slog.Logger, ports []Port, keep []string) {
 	ports = slices.DeleteFunc(slices.Clone(ports), func(p Port) bool { return p.Protocol != "udp" })
 	if len(ports) == 0 {
 		return
 	}
 	ours, err := net.InterfaceAddrs()
 	if err != nil {
-		n.log.Warn("cannot list the host's addresses: clients of a host port may be sent where it led before", "error", err)
+		log.Warn("cannot list the host's addresses: clients of a host port may be sent where it led before", "error", err)
 		return
 	}
 	stale := func(original, reply tuple) bool {
@@ -52,21 +53,21 @@ func (n *Network) deleteClientFlows(ports []Port, keep []string) {
 	}
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		if err := deleteFlows(family, filter, stale); err != nil {
-			n.log.Warn("datagrams may be sent where they went before", "error", err)
+			log.Warn("datagrams may be sent where they went before", "error", err)
 		}
 	}
 }
 
 // deleteSenderFlows deletes the UDP flows that a pod started while its masquerade rule was missing. Otherwise a pod that never pauses would
 // get no replies.
-func (n *Network) deleteSenderFlows(addresses []string) {
+func deleteSenderFlows(log *slog.Logger, addresses []string) {
 	for _, text := range addresses {
 		pod, err := netip.ParseAddr(text)
 		if err == nil {
 			err = deleteFlows(familyOf(pod), tuple{}, func(original, reply tuple) bool { return original.from.Addr() == pod && reply.to.Addr() == pod })
 		}
 		if err != nil {
-			n.log.Warn("datagrams may be sent where they went before", "error", err)
+			log.Warn("datagrams may be sent where they went before", "error", err)
 		}
 	}
 }

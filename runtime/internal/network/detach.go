@@ -60,7 +60,7 @@ func (n *Network) detachPod(ctx context.Context, podUID string) error {
 	}
 	lists, err := n.cniLists(ctx)
 	if err == nil {
-		err = n.checkPlugins(lists.attach)
+		err = n.cfg.checkPlugins(lists.attach)
 	}
 	if err != nil { // the pod was not attached with such a configuration
 		n.log.Warn("cannot look for what is left of a pod's network", "pod", podUID, "error", err)
@@ -83,7 +83,7 @@ func (n *Network) unpublishPorts(ctx context.Context, podUID, path string) error
 		return err
 	}
 	ports, _ := n.reservedPorts(podUID) // unreadable: the plugins did what they could
-	n.deleteClientFlows(ports, nil)
+	deleteClientFlows(n.log, ports, nil)
 	return os.RemoveAll(n.namespaces.Paths(podUID).Ports)
 }
 

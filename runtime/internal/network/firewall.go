@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"github.com/godbus/dbus/v5"
 )
@@ -17,27 +18,34 @@ import (
 // noLegacyTables is part of the error of iptables-legacy on a kernel that has only nftables. Newer plugins do not need iptables.
 const noLegacyTables = "can't initialize ip"
 
+// firewall makes the host forward the packets of the built-in network.
+type firewall struct {
+	cfg  Config
+	exec *cniExec
+	mu   sync.Mutex // held while the forwarding rules are checked and added
+}
+
 // allowForwarding adds rules that accept the packets of the built-in network's pods, their replies, and traffic to published ports: Docker
 // and ufw drop forwarded packets by default. The rules are appended, so that the host's own rules take precedence, and stay as long as the
 // bridge.
-func (n *Network) allowForwarding(ctx context.Context) error {
-	if n.cfg.CNIConf != "" {
+func (f *firewall) allowForwarding(ctx context.Context) error {
+	if f.cfg.CNIConf != "" {
 		return nil
 	}
-	n.trustBridge(ctx)
-	n.forwarding.Lock()
-	defer n.forwarding.Unlock()
+	f.trustBridge(ctx)
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
 	defer cancel()
 	var checks []string
-	for _, rule := range n.cfg.forwardRules() {
+	for _, rule := range f.cfg.forwardRules() {
 		checks = append(checks, "--check "+strings.Join(rule, " "))
 	}
-	for _, iptables := range n.cfg.iptablesCommands() {
-		if n.exec.applyRules(ctx, iptables, "filter", checks...) == nil {
+	for _, iptables := range f.cfg.iptablesCommands() {
+		if f.exec.applyRules(ctx, iptables, "filter", checks...) == nil {
 			continue // both rules exist, as for every pod but the first
 		}
-		for _, rule := range n.cfg.forwardRules() {
+		for _, rule := range f.cfg.forwardRules() {
 			err := exec.CommandContext(ctx, iptables, append([]string{"--wait", "--check"}, rule...)...).Run()
 			if err == nil || errors.Is(err, exec.ErrNotFound) { // without iptables there is no drop policy, and newer plugins do not need iptables
 				continue
@@ -65,9 +73,9 @@ func (c Config) iptablesCommands() (commands []string) {
 // keepRouterAdvertisements lets the host accept router advertisements (accept_ra) although it forwards IPv6 for pods. The bridge plugin
 // turns forwarding on, and a host that forwards ignores advertisements by default. If its address and default route come from them, they
 // would end when the last advertisement expires.
-func (n *Network) keepRouterAdvertisements() error {
+func (f *firewall) keepRouterAdvertisements() error {
 	const conf = "/proc/sys/net/ipv6/conf/"
-	if forwards, err := os.ReadFile(conf + "all/forwarding"); !strings.Contains(n.cfg.PodCIDR, ":") || err != nil || strings.TrimSpace(string(forwards)) != "0" {
+	if forwards, err := os.ReadFile(conf + "all/forwarding"); !strings.Contains(f.cfg.PodCIDR, ":") || err != nil || strings.TrimSpace(string(forwards)) != "0" {
 		return nil // pods have no IPv6 addresses, or the host forwarded before
 	}
 	files, err := filepath.Glob(conf + "*/accept_ra")
@@ -117,7 +125,7 @@ func (c Config) CheckPodCIDR() error {
 // trustBridge adds the built-in network's bridge to firewalld's zone "trusted". firewalld rejects packets from an interface without a
 // zone. It does so in chains behind those of iptables, where picket's own rules have no effect. If the bridge has a zone already, it
 // keeps it. firewalld forgets the new zone when it is reloaded.
-func (n *Network) trustBridge(ctx context.Context) {
+func (f *firewall) trustBridge(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
 	defer cancel()
 	bus, err := dbus.ConnectSystemBus(dbus.WithContext(ctx)) // the connection ends with ctx
@@ -125,12 +133,12 @@ func (n *Network) trustBridge(ctx context.Context) {
 		return // firewalld does not run without D-Bus
 	}
 	err = bus.Object("org.fedoraproject.FirewallD1", "/org/fedoraproject/FirewallD1").
-		CallWithContext(ctx, "org.fedoraproject.FirewallD1.zone.addInterface", dbus.FlagNoAutoStart, "trusted", n.cfg.Bridge).Err
+		CallWithContext(ctx, "org.fedoraproject.FirewallD1.zone.addInterface", dbus.FlagNoAutoStart, "trusted", f.cfg.Bridge).Err
 	var refused dbus.Error
 	if errors.As(err, &refused) && (strings.HasPrefix(refused.Name, "org.freedesktop.DBus.Error.") || strings.HasPrefix(refused.Error(), "ZONE_")) {
 		return // firewalld does not run, or the bridge has a zone: ZONE_ALREADY_SET, ZONE_CONFLICT
 	}
 	if err != nil {
-		n.log.Warn("firewalld may reject what pods send", "error", err)
+		f.cfg.Log.Warn("firewalld may reject what pods send", "error", err)
 	}
 }

@@ -55,7 +55,7 @@ func (n *Network) detachLeftover(ctx context.Context, podUID string) error {
 		err = n.detachPod(ctx, podUID)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot remove what is left of the pod's network: %w", n.cniError(err))
+		return fmt.Errorf("cannot remove what is left of the pod's network: %w", n.cfg.cniError(err))
 	}
 	return nil
 }

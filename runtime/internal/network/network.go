@@ -76,12 +76,11 @@ type Network struct {
 	records    records
 	backup     recordBackup
 	nat        *natTable
+	firewall   *firewall
 	mtu        *mtuSyncer
 	// portsMu is held while host ports are checked and taken.
 	portsMu sync.Mutex
-	// forwarding is held while the host's forwarding rules are checked and added.
-	forwarding sync.Mutex
-	refusal    atomic.Value // the string that Refused returns
+	refusal atomic.Value // the string that Refused returns
 
 	versionMu sync.Mutex
 	version   string // the CNI version that all plugins of the built-in network support; "" until they were asked
@@ -93,7 +92,7 @@ type Network struct {
 // New returns the network of the pods whose namespaces are in a directory.
 func New(cfg Config, namespaces *namespace.Dir) *Network {
 	run := &cniExec{path: filepath.Join(cfg.Dir, "lock")}
-	n := &Network{cfg: cfg, log: cfg.Log, namespaces: namespaces, pods: locker.New(), exec: run}
+	n := &Network{cfg: cfg, log: cfg.Log, namespaces: namespaces, pods: locker.New(), exec: run, firewall: &firewall{cfg: cfg, exec: run}}
 	n.links, n.nat = podLinks{namespaces}, &natTable{cfg: cfg, exec: run}
 	n.records = records(filepath.Join(cfg.Dir, "cache", "results"))
 	n.backup = recordBackup{originals: n.records, copies: records(filepath.Join(filepath.Dir(namespaces.Path), "cni")), pods: n.links}
@@ -136,7 +135,7 @@ func (n *Network) Attach(ctx context.Context, p Pod) (addresses []string, err er
 		err = n.mtu.sync(nil) // the pod may have been attached long before it starts
 	}
 	if err == nil {
-		err = n.allowForwarding(ctx)
+		err = n.firewall.allowForwarding(ctx)
 	}
 	if err == nil {
 		err = n.publishPorts(ctx, p, result)
@@ -145,7 +144,7 @@ func (n *Network) Attach(ctx context.Context, p Pod) (addresses []string, err er
 		err = n.backup.save(p.UID)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot set up the pod's network: %w", n.cniError(err))
+		return nil, fmt.Errorf("cannot set up the pod's network: %w", n.cfg.cniError(err))
 	}
 	return addressesIn(result), nil
 }
@@ -163,7 +162,7 @@ func (n *Network) UnpublishPorts(ctx context.Context, podUID string) error {
 		path = "" // for the plugins this means that the namespace is gone
 	}
 	if err := n.unpublishPorts(ctx, podUID, path); err != nil {
-		return fmt.Errorf("cannot unpublish the pod's ports: %w", n.cniError(err))
+		return fmt.Errorf("cannot unpublish the pod's ports: %w", n.cfg.cniError(err))
 	}
 	return nil
 }
@@ -171,7 +170,7 @@ func (n *Network) UnpublishPorts(ctx context.Context, podUID string) error {
 // Detach removes a pod's network.
 func (n *Network) Detach(ctx context.Context, podUID string) error {
 	if err := n.detachPod(ctx, podUID); err != nil {
-		return fmt.Errorf("cannot remove the pod's network: %w", n.cniError(err))
+		return fmt.Errorf("cannot remove the pod's network: %w", n.cfg.cniError(err))
 	}
 	return nil
 }
@@ -186,7 +185,7 @@ func (n *Network) ensureAttached(ctx context.Context, p Pod) (types.Result, erro
 		err = n.cfg.CheckPodCIDR()
 	}
 	if err == nil && lists.builtin {
-		err = n.keepRouterAdvertisements()
+		err = n.firewall.keepRouterAdvertisements()
 	}
 	if err != nil {
 		return nil, err
@@ -270,7 +269,7 @@ func (n *Network) publishPorts(ctx context.Context, p Pod, attached types.Result
 	if _, err = n.addNetwork(ctx, list, n.runtimeConf(p)); err != nil {
 		return err
 	}
-	n.deleteClientFlows(p.Ports, addressesIn(attached))
+	deleteClientFlows(n.log, p.Ports, addressesIn(attached))
 	return nil
 }
 
@@ -332,7 +331,7 @@ func (n *Network) reservedPorts(podUID string) (ports []Port, err error) {
 
 // addNetwork runs the plugins of a list to set up a pod. If one of them fails, everything that the list did is undone.
 func (n *Network) addNetwork(ctx context.Context, list *libcni.NetworkConfigList, conf *libcni.RuntimeConf) (types.Result, error) {
-	if err := n.checkPlugins(list); err != nil {
+	if err := n.cfg.checkPlugins(list); err != nil {
 		return nil, err
 	}
 	bounded, cancel := context.WithTimeout(ctx, cniTimeout)
@@ -349,7 +348,7 @@ func (n *Network) addNetwork(ctx context.Context, list *libcni.NetworkConfigList
 
 // delNetwork runs the DEL command of a plugin list. It ignores the cancellation of ctx, so that no half-removed network remains.
 func (n *Network) delNetwork(ctx context.Context, list *libcni.NetworkConfigList, conf *libcni.RuntimeConf) error {
-	if err := n.checkPlugins(list); err != nil {
+	if err := n.cfg.checkPlugins(list); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cniTimeout)

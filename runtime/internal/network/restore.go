@@ -29,7 +29,7 @@ func (n *Network) restoreRules(ctx context.Context) (missing bool, err error) {
 	attachments, err := n.cni.GetCachedAttachments("")
 	attachments = slices.DeleteFunc(attachments, func(a *libcni.NetworkAttachment) bool { return !n.links.hasNetNS(a.ContainerID) })
 	if err == nil && len(attachments) > 0 {
-		err = n.allowForwarding(ctx)
+		err = n.firewall.allowForwarding(ctx)
 	}
 	if err != nil {
 		return false, err
@@ -130,10 +130,10 @@ func (n *Network) restoreAttachment(ctx context.Context, podUID string, ports bo
 	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
 	defer cancel()
 	if _, err := n.cni.AddNetworkList(ctx, list, confOf(published, path)); err != nil {
-		return n.cniError(err)
+		return n.cfg.cniError(err)
 	}
 	noted, err := n.reservedPorts(podUID)
-	n.deleteClientFlows(noted, addressesIn(result))
+	deleteClientFlows(n.log, noted, addressesIn(result))
 	return err
 }
 
@@ -150,6 +150,6 @@ func (n *Network) restoreMasquerade(a *libcni.NetworkAttachment, result types.Re
 	if err := ip.SetupIPMasqForNetworks(nil, addresses, a.Network, a.IfName, a.ContainerID); err != nil {
 		return err
 	}
-	n.deleteSenderFlows(addressesIn(result))
+	deleteSenderFlows(n.log, addressesIn(result))
 	return nil
 }
