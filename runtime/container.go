@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -16,17 +15,13 @@ import (
 
 	"github.com/containerd/containerd/api/services/tasks/v1"
 	"github.com/containerd/containerd/api/types"
-	"github.com/containerd/containerd/api/types/runc/options"
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/mount"
 	"github.com/containerd/containerd/v2/pkg/identifiers"
-	"github.com/containerd/containerd/v2/plugins"
 	"github.com/containerd/errdefs"
-	"github.com/containerd/typeurl/v2"
 	"github.com/moby/sys/signal"
 
-	"github.com/picketd/picket/runtime/internal/cgroup"
 	"github.com/picketd/picket/runtime/internal/image"
 )
 
@@ -121,43 +116,6 @@ func (r *Runtime) undoCreate(ctx context.Context, id string, cause error) {
 	if err := r.RemoveContainer(ctx, id); err != nil {
 		r.log.Warn("cannot remove what a failed create left", "container", id, "error", err)
 	}
-}
-
-func (b *specBuilder) containerRecord(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (containers.Container, error) {
-	spec, err := b.containerSpec(ctx, key, c, img)
-	if err != nil {
-		return containers.Container{}, err
-	}
-	encoded, err := typeurl.MarshalAny(spec)
-	if err != nil {
-		return containers.Container{}, fmt.Errorf("cannot encode the container's spec: %w", err)
-	}
-	labels := maps.Clone(c.Labels)
-	if labels == nil {
-		labels = map[string]string{}
-	}
-	labels[labelID], labels[labelPodUID], labels[labelName], labels[labelAttempt] = c.ID, c.Pod.UID, c.Name, strconv.Itoa(c.Attempt)
-	labels[image.ContentLabel] = img.Digest
-	if s := img.Config.StopSignal; s != "" {
-		labels[client.StopSignalLabel] = s
-	}
-	snapshotter, err := b.client.Snapshotter(ctx)
-	if err != nil {
-		return containers.Container{}, err
-	}
-	return containers.Container{
-		ID: key, Labels: labels, Image: c.Image, Spec: encoded, Snapshotter: snapshotter, SnapshotKey: key,
-		Runtime: runcRuntime(b.cgroups),
-	}, nil
-}
-
-// runcRuntime returns the containerd runtime of all containers, with its options.
-func runcRuntime(c cgroup.Host) containers.RuntimeInfo {
-	encoded, err := typeurl.MarshalAny(&options.Options{SystemdCgroup: c.Systemd})
-	if err != nil {
-		panic(fmt.Sprintf("cannot encode runc's options: %v", err)) // no input can cause this
-	}
-	return containers.RuntimeInfo{Name: plugins.RuntimeRuncV2, Options: encoded}
 }
 
 // createTask creates the container's root file system and its process, which waits to be started.
@@ -280,19 +238,6 @@ func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 	return fmt.Errorf("%w: %w", ErrStart, err)
 }
 
-// watchLogWriter watches the picket-logger of a container whose first process is pid.
-func (m *monitor) watchLogWriter(key string, pid int) {
-	if !m.cache.get(key).hasLogWriter {
-		return
-	}
-	m.writers.Watch(key, pid, func() {
-		m.cache.update(key, func(c *cachedContainer) { c.writerLost = true }) // before the event: later subscribers read the container's status
-		c := m.cache.get(key)
-		m.log.Warn("the container's log writer died", "container", c.id)
-		m.hub.publish(Event{Kind: EventLogWriterLost, ContainerID: c.id, PodUID: c.podUID, At: time.Now()})
-	})
-}
-
 // RemoveContainer kills the container's processes and deletes its task, record and snapshot. Its logs stay. Parts that are already gone
 // are no error. There may be no EventExit for a process that is killed here, because the shim ends too soon.
 func (r *Runtime) RemoveContainer(ctx context.Context, id string) error {
@@ -340,4 +285,10 @@ func (r *Runtime) removeLayer(ctx context.Context, key string) error {
 		return nil
 	}
 	return err
+}
+
+// FlushLog waits until the log of a container that has exited is complete, including a last line without a newline. Without this call
+// the log is complete shortly after the exit. It does nothing for a container that has not exited or does not exist.
+func (r *Runtime) FlushLog(ctx context.Context, id string) error {
+	return r.monitor.deleteExitedTask(ctx, containerKey(id))
 }

@@ -2,11 +2,15 @@ package runtime
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
 	apievents "github.com/containerd/containerd/api/events"
+	"github.com/containerd/containerd/api/types/task"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/events"
 	"github.com/containerd/typeurl/v2"
@@ -147,4 +151,99 @@ func (m *monitor) reportOOM(ctx context.Context, key string, at time.Time) {
 	if err != nil {
 		m.log.Warn("cannot note an out-of-memory kill", "container", key, "error", err)
 	}
+}
+
+const (
+	// taskDeletionDelay is the time from a container's exit to the deletion of its task. The next attempt, or the container after an init
+	// container, is created meanwhile, so it does not wait for the deletion and reuses the pod's shim.
+	taskDeletionDelay = 250 * time.Millisecond
+	// taskDeletionDelayMax bounds the time between two tries to delete a task.
+	taskDeletionDelayMax = time.Minute
+	// flushTimeout bounds FlushLog. A logger takes two seconds at most, unless its disk or its shim hangs.
+	flushTimeout = 10 * time.Second
+)
+
+// deleteExitedTask deletes the task of a container if it has exited.
+func (m *monitor) deleteExitedTask(ctx context.Context, key string) error {
+	c := m.cache.get(key)
+	if c.podUID == "" {
+		return nil // it was removed
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	return m.exits.Collect(ctx, c.podUID, key)
+}
+
+// scheduleTaskDeletion deletes the task of an exited container in the background. It retries until ctx, the context of the containerd
+// session, is done. The next session finds the task again.
+func (m *monitor) scheduleTaskDeletion(ctx context.Context, key string) {
+	m.background.Go(func() {
+		for delay := taskDeletionDelay; ; delay = min(4*delay, taskDeletionDelayMax) {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(delay):
+			}
+			err := m.deleteExitedTask(ctx, key)
+			if err == nil || ctx.Err() != nil {
+				return
+			}
+			m.log.Warn("the log of an exited container may lack its last line; trying again", "container", key, "error", err)
+		}
+	})
+}
+
+// syncContainers adds all containers to the cache, because a previous agent may have created them or this agent may have missed events. It
+// schedules the deletion of exited tasks, and returns the PIDs of the running containers by key.
+func (m *monitor) syncContainers(ctx context.Context) (running map[string]int, err error) {
+	records, processes, err := m.listContainers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	running = map[string]int{}
+	for _, record := range records {
+		p := processes[record.ID]
+		m.cacheContainer(record, p)
+		m.resetOOMBaseline(record.ID)
+		switch state := m.buildStatus(record, p).State; {
+		case p.GetStatus() == task.Status_RUNNING:
+			running[record.ID] = int(p.GetPid())
+		case state == ContainerExited, state == ContainerSilent: // a container with an unresponsive shim may have exited
+			m.scheduleTaskDeletion(ctx, record.ID)
+		}
+	}
+	return running, errors.Join(m.syncReapers(ctx), m.volumes.FindMounted(ctx))
+}
+
+// cacheContainer adds a container that containerd listed to the cache. process is nil if the container has no task.
+func (m *monitor) cacheContainer(record containers.Container, process *task.Process) {
+	m.cache.add(record.ID, cachedContainer{
+		id: record.Labels[labelID], podUID: record.Labels[labelPodUID], hasLogWriter: strings.HasPrefix(process.GetStdout(), "binary:"),
+		shimUnresponsive: process != nil && process.Status == task.Status_UNKNOWN,
+	})
+}
+
+// syncReapers adds the reapers that a previous agent started to the cache.
+func (m *monitor) syncReapers(ctx context.Context) error {
+	records, err := m.client.ContainerService().List(ctx, `labels."`+labelReaper+`"`)
+	if err != nil {
+		return fmt.Errorf("cannot list the pods' reapers: %w", m.client.MapError(err))
+	}
+	for _, record := range records {
+		m.cache.addReaper(record.ID, record.Labels[labelReaper])
+	}
+	return nil
+}
+
+// watchLogWriter watches the picket-logger of a container whose first process is pid.
+func (m *monitor) watchLogWriter(key string, pid int) {
+	if !m.cache.get(key).hasLogWriter {
+		return
+	}
+	m.writers.Watch(key, pid, func() {
+		m.cache.update(key, func(c *cachedContainer) { c.writerLost = true }) // before the event: later subscribers read the container's status
+		c := m.cache.get(key)
+		m.log.Warn("the container's log writer died", "container", c.id)
+		m.hub.publish(Event{Kind: EventLogWriterLost, ContainerID: c.id, PodUID: c.podUID, At: time.Now()})
+	})
 }

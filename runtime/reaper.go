@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/containerd/containerd/api/services/tasks/v1"
 	"github.com/containerd/containerd/api/types"
@@ -147,41 +146,4 @@ func (r *Runtime) removeReaper(ctx context.Context, podUID string) error {
 	}
 	r.cache.remove(key)
 	return nil
-}
-
-// syncReapers adds the reapers that a previous agent started to the cache.
-func (m *monitor) syncReapers(ctx context.Context) error {
-	records, err := m.client.ContainerService().List(ctx, `labels."`+labelReaper+`"`)
-	if err != nil {
-		return fmt.Errorf("cannot list the pods' reapers: %w", m.client.MapError(err))
-	}
-	for _, record := range records {
-		m.cache.addReaper(record.ID, record.Labels[labelReaper])
-	}
-	return nil
-}
-
-// specTarget makes a debug container join the process namespace of its target. If the pod's containers share a process namespace, or use
-// the host's, the container sees the target anyway.
-func (b *specBuilder) specTarget(ctx context.Context, s *oci.Spec, c ContainerConfig) error {
-	own := slices.IndexFunc(s.Linux.Namespaces, func(n specs.LinuxNamespace) bool { return n.Type == specs.PIDNamespace && n.Path == "" })
-	if c.Target == "" || own < 0 {
-		return nil
-	}
-	pid, err := b.targetPid(ctx, c)
-	s.Linux.Namespaces[own].Path = fmt.Sprintf("/proc/%d/ns/pid", pid)
-	return err
-}
-
-// targetPid returns the PID of the container's target, if it has one. If the target is not running, the error is not ErrNotFound, which
-// would make the caller recreate parts of the pod.
-func (b *specBuilder) targetPid(ctx context.Context, c ContainerConfig) (uint32, error) {
-	if c.Target == "" {
-		return 0, nil
-	}
-	pid, err := b.tasks.Pid(ctx, containerKey(c.Target))
-	if errors.Is(err, ErrNotFound) {
-		return 0, fmt.Errorf("container %s, whose processes it is to see, does not run", c.Target)
-	}
-	return pid, err
 }

@@ -12,10 +12,14 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/containerd/containerd/api/types/runc/options"
+	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/mount"
 	"github.com/containerd/containerd/v2/pkg/oci"
+	"github.com/containerd/containerd/v2/plugins"
 	continuity "github.com/containerd/continuity/fs"
+	"github.com/containerd/typeurl/v2"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/picketd/picket/runtime/internal/cgroup"
@@ -312,4 +316,66 @@ func fillVolume(v Mount, root string) error {
 		return nil
 	}
 	return continuity.CopyDir(v.Source, from, continuity.WithXAttrExclude("security.selinux"))
+}
+
+// specTarget makes a debug container join the process namespace of its target. If the pod's containers share a process namespace, or use
+// the host's, the container sees the target anyway.
+func (b *specBuilder) specTarget(ctx context.Context, s *oci.Spec, c ContainerConfig) error {
+	own := slices.IndexFunc(s.Linux.Namespaces, func(n specs.LinuxNamespace) bool { return n.Type == specs.PIDNamespace && n.Path == "" })
+	if c.Target == "" || own < 0 {
+		return nil
+	}
+	pid, err := b.targetPid(ctx, c)
+	s.Linux.Namespaces[own].Path = fmt.Sprintf("/proc/%d/ns/pid", pid)
+	return err
+}
+
+// targetPid returns the PID of the container's target, if it has one. If the target is not running, the error is not ErrNotFound, which
+// would make the caller recreate parts of the pod.
+func (b *specBuilder) targetPid(ctx context.Context, c ContainerConfig) (uint32, error) {
+	if c.Target == "" {
+		return 0, nil
+	}
+	pid, err := b.tasks.Pid(ctx, containerKey(c.Target))
+	if errors.Is(err, ErrNotFound) {
+		return 0, fmt.Errorf("container %s, whose processes it is to see, does not run", c.Target)
+	}
+	return pid, err
+}
+
+func (b *specBuilder) containerRecord(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (containers.Container, error) {
+	spec, err := b.containerSpec(ctx, key, c, img)
+	if err != nil {
+		return containers.Container{}, err
+	}
+	encoded, err := typeurl.MarshalAny(spec)
+	if err != nil {
+		return containers.Container{}, fmt.Errorf("cannot encode the container's spec: %w", err)
+	}
+	labels := maps.Clone(c.Labels)
+	if labels == nil {
+		labels = map[string]string{}
+	}
+	labels[labelID], labels[labelPodUID], labels[labelName], labels[labelAttempt] = c.ID, c.Pod.UID, c.Name, strconv.Itoa(c.Attempt)
+	labels[image.ContentLabel] = img.Digest
+	if s := img.Config.StopSignal; s != "" {
+		labels[client.StopSignalLabel] = s
+	}
+	snapshotter, err := b.client.Snapshotter(ctx)
+	if err != nil {
+		return containers.Container{}, err
+	}
+	return containers.Container{
+		ID: key, Labels: labels, Image: c.Image, Spec: encoded, Snapshotter: snapshotter, SnapshotKey: key,
+		Runtime: runcRuntime(b.cgroups),
+	}, nil
+}
+
+// runcRuntime returns the containerd runtime of all containers, with its options.
+func runcRuntime(c cgroup.Host) containers.RuntimeInfo {
+	encoded, err := typeurl.MarshalAny(&options.Options{SystemdCgroup: c.Systemd})
+	if err != nil {
+		panic(fmt.Sprintf("cannot encode runc's options: %v", err)) // no input can cause this
+	}
+	return containers.RuntimeInfo{Name: plugins.RuntimeRuncV2, Options: encoded}
 }

@@ -397,3 +397,8 @@ func (f *Fake) CollectImages(ctx context.Context, pinned []string) (runtime.Imag
 
 // Close does nothing.
 func (f *Fake) Close() error { return nil }
+
+// FlushLog only returns the fault that is configured for it ("flush web-0").
+func (f *Fake) FlushLog(ctx context.Context, id string) error {
+	return f.injectFault(ctx, "flush "+ShortID(id))
+}

@@ -1,12 +1,14 @@
 package image
 
 import (
+	"archive/tar"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 
@@ -16,11 +18,11 @@ import (
 	"github.com/containerd/containerd/v2/core/images/archive"
 	"github.com/containerd/containerd/v2/core/remotes/docker"
 	"github.com/containerd/containerd/v2/pkg/archive/compression"
-	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
 	"github.com/distribution/reference"
-	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
 // importArchive imports one archive of imagesDir and returns the images' names.
@@ -210,35 +212,23 @@ func archivedName(manifest ocispec.Descriptor) (string, error) {
 	return named.String(), nil
 }
 
-// putRecord creates or updates containerd's image record.
-func (l *Local) putRecord(ctx context.Context, record images.Image) error {
-	service := l.client.ImageService()
-	err := l.preserveTagTarget(ctx, record.Name, record.Target.Digest)
-	if err == nil {
-		_, err = service.Update(ctx, record, "target", "labels")
-	}
-	if errdefs.IsNotFound(err) {
-		_, err = service.Create(ctx, record)
-	}
-	if err != nil {
-		return fmt.Errorf("cannot name image %s: %w", record.Name, l.client.MapError(err))
-	}
-	l.cache.Delete(record.Name)
-	return nil
-}
-
-// preserveTagTarget names the image that a tag refers to by its digest, before the tag moves to another image. The old image then stays
-// until it is garbage collected: pods of other revisions may need it, and the registry may no longer have it. It returns
-// errdefs.ErrNotFound if the tag does not exist.
-func (l *Local) preserveTagTarget(ctx context.Context, tag string, next digest.Digest) error {
-	service := l.client.ImageService()
-	before, err := service.Get(ctx, tag)
-	name, wrong := parseImageName(tag)
-	if err != nil || wrong != nil || name.digest != "" || before.Target.Digest == next {
-		return err
-	}
-	if _, err = service.Create(ctx, images.Image{Name: name.imageID(before.Target.Digest), Target: before.Target}); errdefs.IsAlreadyExists(err) {
-		return nil
-	}
-	return err
+// limitArchive returns a reader of a tar stream that fails at a manifest.json above the limit of manifests. containerd's importer decodes
+// that file in this process, and 20 MiB of it can take a gigabyte. All other documents are read from the content store, which has its own
+// limit. Call done after the last read.
+func limitArchive(stream io.Reader) (limited io.Reader, done func()) {
+	copied, copies := io.Pipe()
+	go func() {
+		for files := tar.NewReader(copied); ; {
+			header, err := files.Next()
+			if err != nil {
+				_, _ = io.Copy(io.Discard, copied) // the importer reports a damaged archive
+				return
+			}
+			if name := path.Clean(header.Name); (name == "manifest.json" || name == "oci-layout") && header.Size > containerd.ManifestLimit {
+				copied.CloseWithError(fmt.Errorf("its %s has %d bytes, and the limit is %d: save fewer images in one archive", name, header.Size, containerd.ManifestLimit))
+				return
+			}
+		}
+	}()
+	return io.TeeReader(stream, copies), func() { _ = copies.Close() }
 }

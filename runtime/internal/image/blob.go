@@ -13,6 +13,7 @@ import (
 	"github.com/containerd/containerd/v2/core/content/proxy"
 	"github.com/containerd/containerd/v2/pkg/labels"
 	"github.com/containerd/containerd/v2/pkg/namespaces"
+	"github.com/containerd/errdefs"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
@@ -111,4 +112,26 @@ func repositoriesOf(info content.Info) (list []string) {
 	}
 	slices.Sort(list)
 	return list
+}
+
+// adoptBlob makes a blob available that containerd has for another namespace, such as Docker's or a kubelet's.
+func (l *Local) adoptBlob(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
+	own, info, err := l.findBlob(ctx, desc.Digest)
+	if errors.Is(err, containerd.ErrNotFound) {
+		return false, nil
+	}
+	if own || err != nil {
+		return own, err
+	}
+	w, err := content.OpenWriter(ctx, l.client.ContentStore(), content.WithRef(peerIngestRef(desc)),
+		content.WithDescriptor(ocispec.Descriptor{MediaType: desc.MediaType, Digest: desc.Digest, Size: info.Size}))
+	if err != nil {
+		return errdefs.IsAlreadyExists(err), nil
+	}
+	defer w.Close()
+	if status, err := w.Status(); err != nil || status.Offset != info.Size {
+		return false, nil // this containerd does not share content between namespaces
+	}
+	err = w.Commit(ctx, info.Size, desc.Digest)
+	return err == nil || errdefs.IsAlreadyExists(err), nil
 }

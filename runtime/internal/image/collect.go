@@ -11,9 +11,10 @@ import (
 	"time"
 
 	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/leases"
+	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
-	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
@@ -220,14 +221,6 @@ func familiarName(name string) string {
 	return reference.FamiliarString(named)
 }
 
-func spaceOf(dir string) (diskSpace, error) {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
-		return diskSpace{}, fmt.Errorf("cannot look at the file system of %s: %w", dir, err)
-	}
-	return diskSpace{capacity: int64(fs.Blocks) * fs.Bsize, available: int64(fs.Bavail) * fs.Bsize}, nil
-}
-
 // imageUses records when images were last requested or had a container. An image without a record counts as used when it was pulled.
 type imageUses struct {
 	mu   sync.Mutex
@@ -271,33 +264,6 @@ func (u *imageUses) updateLastUsed(images map[digest.Digest]*storedImage, now ti
 	return list
 }
 
-// diskGuard measures containerd's disks, and passes the space that refused pulls need on to the Collector.
-type diskGuard struct {
-	client *containerd.Client
-	signal chan struct{}
-
-	mu    sync.Mutex
-	bytes int64 // the largest layer size of the pulls that were refused since the last takeRequest
-}
-
-func (g *diskGuard) requestSpace(bytes int64) {
-	g.mu.Lock()
-	g.bytes = max(g.bytes, bytes)
-	g.mu.Unlock()
-	select {
-	case g.signal <- struct{}{}:
-	default:
-	}
-}
-
-func (g *diskGuard) takeRequest() int64 {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	bytes := g.bytes
-	g.bytes = 0
-	return bytes
-}
-
 // SpaceRequested returns a channel that signals that a pull was refused because it would fill the disk. Collect then frees the space.
 func (gc *Collector) SpaceRequested() <-chan struct{} { return gc.disks.signal }
 
@@ -322,25 +288,6 @@ type storedImage struct {
 	lastUsed time.Time // by a container or a starting pod; defaults to the time of the pull
 }
 
-// diskSpace is the space of a file system in bytes. Space that only root may use counts as used.
-type diskSpace struct{ capacity, available int64 }
-
-// usedPercent returns the used space in percent, rounded up as the kubelet does.
-func (d diskSpace) usedPercent() int64 { return 100 - d.available*100/max(d.capacity, 1) }
-
-// reservedBytes returns how many bytes a pull must leave free.
-func (d diskSpace) reservedBytes() int64 { return min(maxReservedBytes, d.capacity/reservedDivisor) }
-
-// toFree returns how many bytes must be freed: none below the high mark; above it, enough to reach the low mark. At least wanted bytes
-// must be available afterwards, for a pull that was refused.
-func (d diskSpace) toFree(policy GCPolicy, wanted int64) int64 {
-	free := max(wanted-d.available, 0)
-	if policy.HighPercent < 100 && d.usedPercent() >= policy.HighPercent {
-		free = max(free, d.capacity*(100-policy.LowPercent)/100-d.available)
-	}
-	return free
-}
-
 // unusedImages returns the images that may be removed, the least recently used first. An image is kept if a container uses it, if one of
 // its names or its digest is pinned, if its archive is still in imagesDir, or if it was pulled after newest: its container may be about
 // to be created.
@@ -360,4 +307,35 @@ func unusedImages(images []storedImage, pinned []imageName, newest time.Time) []
 		return cmp.Or(a.lastUsed.Compare(b.lastUsed), a.pulled.Compare(b.pulled), cmp.Compare(a.digest, b.digest))
 	})
 	return unused
+}
+
+// Uninstall removes all images, and then the containerd namespace. No container may use them any more.
+func (gc *Collector) Uninstall(ctx context.Context) error {
+	stored, err := gc.client.ImageService().List(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot list images: %w", gc.client.MapError(err))
+	}
+	for _, image := range stored {
+		if err := gc.client.ImageService().Delete(ctx, image.Name); err != nil && !errdefs.IsNotFound(err) {
+			return fmt.Errorf("cannot remove image %s: %w", image.Name, gc.client.MapError(err))
+		}
+	}
+	// A pull that was interrupted leaves a lease. The removal of the last one waits until containerd has removed the content of all images.
+	last, err := gc.client.LeasesService().Create(ctx, leases.WithRandomID())
+	if err != nil {
+		return fmt.Errorf("cannot have containerd remove the images' content: %w", gc.client.MapError(err))
+	}
+	all, err := gc.client.LeasesService().List(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot list leases: %w", gc.client.MapError(err))
+	}
+	for _, lease := range append(all, last) {
+		if err := gc.client.LeasesService().Delete(ctx, lease, leases.SynchronousDelete); err != nil && !errdefs.IsNotFound(err) {
+			return fmt.Errorf("cannot remove lease %s: %w", lease.ID, gc.client.MapError(err))
+		}
+	}
+	if err := gc.client.NamespaceService().Delete(ctx, gc.client.Config.Namespace); err != nil && !errdefs.IsNotFound(err) {
+		return fmt.Errorf("cannot remove containerd's namespace: %w", gc.client.MapError(err))
+	}
+	return nil
 }

@@ -202,28 +202,6 @@ func (p *peerPull) fetchFromPeers(ctx context.Context, desc ocispec.Descriptor) 
 	}
 }
 
-// adoptBlob makes a blob available that containerd has for another namespace, such as Docker's or a kubelet's.
-func (l *Local) adoptBlob(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
-	own, info, err := l.findBlob(ctx, desc.Digest)
-	if errors.Is(err, containerd.ErrNotFound) {
-		return false, nil
-	}
-	if own || err != nil {
-		return own, err
-	}
-	w, err := content.OpenWriter(ctx, l.client.ContentStore(), content.WithRef(peerIngestRef(desc)),
-		content.WithDescriptor(ocispec.Descriptor{MediaType: desc.MediaType, Digest: desc.Digest, Size: info.Size}))
-	if err != nil {
-		return errdefs.IsAlreadyExists(err), nil
-	}
-	defer w.Close()
-	if status, err := w.Status(); err != nil || status.Offset != info.Size {
-		return false, nil // this containerd does not share content between namespaces
-	}
-	err = w.Commit(ctx, info.Size, desc.Digest)
-	return err == nil || errdefs.IsAlreadyExists(err), nil
-}
-
 // peerIngestRef returns the ingest reference for a blob from peers. Downloads from a registry use a different reference.
 func peerIngestRef(desc ocispec.Descriptor) string { return "picket-peers-" + desc.Digest.String() }
 

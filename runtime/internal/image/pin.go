@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
-	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/errdefs"
-	"github.com/containerd/platforms"
 	"github.com/opencontainers/go-digest"
 
 	"github.com/picketd/picket/runtime/internal/containerd"
@@ -91,23 +88,6 @@ func (s *Store) resolveLocal(ctx context.Context, name imageName, importing bool
 	return Resolved{Digest: record.Target.Digest.String(), Imported: record.Labels[labelArchive] != ""}, nil
 }
 
-// lookUpDigest resolves a reference at the registry, trying each login until one is accepted.
-func (p *puller) lookUpDigest(ctx context.Context, name imageName, secrets []Credential) (d digest.Digest, err error) {
-	ctx = p.client.WithLogger(ctx)
-	err = p.logins.tryLogins(ctx, p.log, name, secrets, func(login Credential, all []Credential) error {
-		g := p.openRegistry(ctx, name, login, all)
-		defer g.close()
-		g.setIdleTimeout(resolveIdleTimeout)
-		desc, err := g.resolve(ctx)
-		if err != nil {
-			return p.classifyError(ctx, g, err)
-		}
-		d = desc.Digest
-		return nil
-	})
-	return d, err
-}
-
 // EnsurePinned is like Ensure for a tag that is pinned to a digest, regardless of what the tag refers to locally or in the registry. An
 // image of that name from an archive in imagesDir still takes precedence.
 func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, logins []Credential) (Image, error) {
@@ -170,24 +150,3 @@ func onlyOwnPlatform(ctx context.Context) context.Context {
 }
 
 func isOnlyOwnPlatform(ctx context.Context) bool { return ctx.Value(onlyOwnPlatformKey{}) != nil }
-
-// isForeign reports whether the locally stored manifest and configuration of an image show that it is for another platform.
-func (l *Local) isForeign(ctx context.Context, d string) bool {
-	target, err := l.manifestDescriptor(ctx, digest.Digest(d))
-	if err != nil || !images.IsManifestType(target.MediaType) {
-		return false
-	}
-	list, err := images.Platforms(ctx, l.client.ContentStore(), target)
-	return err == nil && len(list) > 0 && !slices.ContainsFunc(list, platforms.Default().Match)
-}
-
-// addTag tags an image that was pulled by digest, as if it had been pulled by tag. Other programs and pods look it up by the tag.
-func (l *Local) addTag(ctx context.Context, name imageName, d digest.Digest) {
-	target, err := l.manifestDescriptor(ctx, d)
-	if err == nil {
-		err = l.putRecord(ctx, images.Image{Name: name.record, Target: target})
-	}
-	if err != nil {
-		l.log.Debug("an image has only its digest as a name", "image", name.record, "digest", d, "error", err)
-	}
-}

@@ -109,3 +109,57 @@ func (r *spaceCheck) checkBlob(ctx context.Context, desc ocispec.Descriptor) err
 	r.size += desc.Size
 	return r.checkFits(r.size, r.size)
 }
+
+func spaceOf(dir string) (diskSpace, error) {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(dir, &fs); err != nil {
+		return diskSpace{}, fmt.Errorf("cannot look at the file system of %s: %w", dir, err)
+	}
+	return diskSpace{capacity: int64(fs.Blocks) * fs.Bsize, available: int64(fs.Bavail) * fs.Bsize}, nil
+}
+
+// diskGuard measures containerd's disks, and passes the space that refused pulls need on to the Collector.
+type diskGuard struct {
+	client *containerd.Client
+	signal chan struct{}
+
+	mu    sync.Mutex
+	bytes int64 // the largest layer size of the pulls that were refused since the last takeRequest
+}
+
+func (g *diskGuard) requestSpace(bytes int64) {
+	g.mu.Lock()
+	g.bytes = max(g.bytes, bytes)
+	g.mu.Unlock()
+	select {
+	case g.signal <- struct{}{}:
+	default:
+	}
+}
+
+func (g *diskGuard) takeRequest() int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	bytes := g.bytes
+	g.bytes = 0
+	return bytes
+}
+
+// diskSpace is the space of a file system in bytes. Space that only root may use counts as used.
+type diskSpace struct{ capacity, available int64 }
+
+// usedPercent returns the used space in percent, rounded up as the kubelet does.
+func (d diskSpace) usedPercent() int64 { return 100 - d.available*100/max(d.capacity, 1) }
+
+// reservedBytes returns how many bytes a pull must leave free.
+func (d diskSpace) reservedBytes() int64 { return min(maxReservedBytes, d.capacity/reservedDivisor) }
+
+// toFree returns how many bytes must be freed: none below the high mark; above it, enough to reach the low mark. At least wanted bytes
+// must be available afterwards, for a pull that was refused.
+func (d diskSpace) toFree(policy GCPolicy, wanted int64) int64 {
+	free := max(wanted-d.available, 0)
+	if policy.HighPercent < 100 && d.usedPercent() >= policy.HighPercent {
+		free = max(free, d.capacity*(100-policy.LowPercent)/100-d.available)
+	}
+	return free
+}

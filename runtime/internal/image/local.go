@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/image-spec/identity"
@@ -157,4 +159,58 @@ func (l *Local) unpack(ctx context.Context, record images.Image) error {
 		return fmt.Errorf("cannot unpack with snapshotter %s: %w", snapshotter, l.client.MapError(err))
 	}
 	return nil
+}
+
+// putRecord creates or updates containerd's image record.
+func (l *Local) putRecord(ctx context.Context, record images.Image) error {
+	service := l.client.ImageService()
+	err := l.preserveTagTarget(ctx, record.Name, record.Target.Digest)
+	if err == nil {
+		_, err = service.Update(ctx, record, "target", "labels")
+	}
+	if errdefs.IsNotFound(err) {
+		_, err = service.Create(ctx, record)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot name image %s: %w", record.Name, l.client.MapError(err))
+	}
+	l.cache.Delete(record.Name)
+	return nil
+}
+
+// preserveTagTarget names the image that a tag refers to by its digest, before the tag moves to another image. The old image then stays
+// until it is garbage collected: pods of other revisions may need it, and the registry may no longer have it. It returns
+// errdefs.ErrNotFound if the tag does not exist.
+func (l *Local) preserveTagTarget(ctx context.Context, tag string, next digest.Digest) error {
+	service := l.client.ImageService()
+	before, err := service.Get(ctx, tag)
+	name, wrong := parseImageName(tag)
+	if err != nil || wrong != nil || name.digest != "" || before.Target.Digest == next {
+		return err
+	}
+	if _, err = service.Create(ctx, images.Image{Name: name.imageID(before.Target.Digest), Target: before.Target}); errdefs.IsAlreadyExists(err) {
+		return nil
+	}
+	return err
+}
+
+// isForeign reports whether the locally stored manifest and configuration of an image show that it is for another platform.
+func (l *Local) isForeign(ctx context.Context, d string) bool {
+	target, err := l.manifestDescriptor(ctx, digest.Digest(d))
+	if err != nil || !images.IsManifestType(target.MediaType) {
+		return false
+	}
+	list, err := images.Platforms(ctx, l.client.ContentStore(), target)
+	return err == nil && len(list) > 0 && !slices.ContainsFunc(list, platforms.Default().Match)
+}
+
+// addTag tags an image that was pulled by digest, as if it had been pulled by tag. Other programs and pods look it up by the tag.
+func (l *Local) addTag(ctx context.Context, name imageName, d digest.Digest) {
+	target, err := l.manifestDescriptor(ctx, d)
+	if err == nil {
+		err = l.putRecord(ctx, images.Image{Name: name.record, Target: target})
+	}
+	if err != nil {
+		l.log.Debug("an image has only its digest as a name", "image", name.record, "digest", d, "error", err)
+	}
 }
