@@ -164,13 +164,11 @@ func (r *Runtime) prepareSnapshot(ctx context.Context, record containers.Contain
 
 // rootfsMounts returns the mounts of the container's root file system for the shim. A non-empty SELinux label applies to all files.
 func rootfsMounts(mounts []mount.Mount, label string) []*types.Mount {
-	var list []*types.Mount
-	for _, m := range mounts {
-		options := m.Options
+	list := mount.ToProto(mounts)
+	for _, m := range list {
 		if label != "" {
-			options = append(options, "context="+strconv.Quote(label))
+			m.Options = append(m.Options, "context="+strconv.Quote(label))
 		}
-		list = append(list, &types.Mount{Type: m.Type, Source: m.Source, Target: m.Target, Options: options})
 	}
 	return list
 }

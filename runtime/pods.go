@@ -176,10 +176,7 @@ func (r *Runtime) Dial(ctx context.Context, p PodConfig, port uint16) (conn net.
 	if err := namespace.Check(path); err != nil {
 		return nil, fmt.Errorf("the pod's network is gone: %w: %w", ErrNotFound, err)
 	}
-	err = namespace.OnOwnThread(func() error {
-		if err := namespace.EnterNetwork(path); err != nil {
-			return err
-		}
+	err = namespace.InNetwork(path, func() error {
 		conn, err = dialLoopback(ctx, port) // a socket stays in the network namespace in which it was created
 		return err
 	})

@@ -6,6 +6,7 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,18 +102,10 @@ type Runtime struct {
 
 // New returns a runtime that connects to containerd in the background, and reconnects as needed. New itself does not call containerd.
 func New(cfg Config) (*Runtime, error) {
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
-	if cfg.LogMaxBytes == 0 {
-		cfg.LogMaxBytes = 10 << 20
-	}
-	if cfg.LogMaxFiles == 0 {
-		cfg.LogMaxFiles = 5
-	}
-	if cfg.Pulse == 0 {
-		cfg.Pulse = 10 * time.Second
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.LogMaxBytes = cmp.Or(cfg.LogMaxBytes, 10<<20)
+	cfg.LogMaxFiles = cmp.Or(cfg.LogMaxFiles, 5)
+	cfg.Pulse = cmp.Or(cfg.Pulse, 10*time.Second)
 	client, err := containerd.New(cfg.containerdConfig())
 	if err != nil {
 		return nil, err

@@ -240,10 +240,7 @@ func checkNonRoot(s Security, imageUser string) error {
 		return nil
 	}
 	name, _, _ := strings.Cut(imageUser, ":")
-	if name == "" {
-		name = "0"
-	}
-	uid, err := strconv.ParseInt(name, 10, 64)
+	uid, err := strconv.ParseInt(cmp.Or(name, "0"), 10, 64)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: container has runAsNonRoot and image has non-numeric user (%s), cannot verify user is non-root", ErrConfig, name)

@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,13 +86,7 @@ func (b *specBuilder) specProcess(ctx context.Context, s *oci.Spec, c ContainerC
 	if len(p.Args) == 0 {
 		return fmt.Errorf("no command specified: neither the container nor image %s has one", img.Ref)
 	}
-	p.Cwd = "/"
-	if img.Config.WorkingDir != "" {
-		p.Cwd = img.Config.WorkingDir
-	}
-	if c.WorkingDir != "" {
-		p.Cwd = c.WorkingDir
-	}
+	p.Cwd = cmp.Or(c.WorkingDir, img.Config.WorkingDir, "/")
 	p.Terminal = c.TTY
 	p.Rlimits = nil // the process inherits containerd's
 	score := b.oomFloor.Clamp(c.Resources.OOMScoreAdj, b.cfg.Log)
@@ -352,10 +347,8 @@ func (b *specBuilder) containerRecord(ctx context.Context, key string, c Contain
 	if err != nil {
 		return containers.Container{}, fmt.Errorf("cannot encode the container's spec: %w", err)
 	}
-	labels := maps.Clone(c.Labels)
-	if labels == nil {
-		labels = map[string]string{}
-	}
+	labels := map[string]string{}
+	maps.Copy(labels, c.Labels)
 	labels[labelID], labels[labelPodUID], labels[labelName], labels[labelAttempt] = c.ID, c.Pod.UID, c.Name, strconv.Itoa(c.Attempt)
 	labels[image.ContentLabel] = img.Digest
 	if s := img.Config.StopSignal; s != "" {

@@ -44,11 +44,9 @@ func addBlkioEntry(list *[]DiskUsage, e *stats.BlkIOEntry, of func(*DiskUsage) (
 	if device == "" {
 		device = deviceName(e.Major, e.Minor)
 	}
-	i := 0
-	for i < len(*list) && (*list)[i].Device != device {
-		i++
-	}
-	if i == len(*list) {
+	i := slices.IndexFunc(*list, func(d DiskUsage) bool { return d.Device == device })
+	if i < 0 {
+		i = len(*list)
 		*list = append(*list, DiskUsage{Device: device})
 	}
 	read, written := of(&(*list)[i])

@@ -34,18 +34,7 @@ func ProbeImage() (Image, error) {
 	return Image{Config: v1.Config{Cmd: []string{ProbePath}}, Files: map[string]File{ProbePath: {Content: program, Mode: 0o755}}}, nil
 }
 
-// ProbeTimes returns the start times in a probe's file, oldest first. A missing file has none.
-func ProbeTimes(file string) ([]time.Time, error) {
-	starts, _, err := probeTimes(file)
-	return starts, err
-}
-
-// ProbeEnds returns the times at which a probe received SIGTERM.
-func ProbeEnds(file string) ([]time.Time, error) {
-	_, ends, err := probeTimes(file)
-	return ends, err
-}
-
+// probeTimes returns the start and SIGTERM times in a probe's file, oldest first. A missing file has none.
 func probeTimes(file string) (starts, ends []time.Time, err error) {
 	data, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -71,7 +60,7 @@ func Without(ctx context.Context, file string, n int) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	ends, err := ProbeEnds(file)
+	_, ends, err := probeTimes(file)
 	if err == nil && len(ends) == 0 {
 		err = errors.New("no probe was told to end")
 	}
@@ -84,7 +73,7 @@ func Without(ctx context.Context, file string, n int) (time.Duration, error) {
 // AwaitProbe waits until a probe's file has n times and returns the last of them.
 func AwaitProbe(ctx context.Context, file string, n int) (time.Time, error) {
 	for {
-		times, err := ProbeTimes(file)
+		times, _, err := probeTimes(file)
 		if err != nil {
 			return time.Time{}, err
 		}
@@ -209,8 +198,7 @@ func (b *Bare) BareRestart(ctx context.Context) (time.Duration, error) {
 	if err := b.Delete(ctx); err != nil {
 		return 0, err
 	}
-	_, err = b.BareStart(ctx)
-	if err != nil {
+	if _, err := b.BareStart(ctx); err != nil {
 		return 0, err
 	}
 	first, err := AwaitProbe(ctx, b.probeFile(), b.starts)

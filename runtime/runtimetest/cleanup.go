@@ -1,7 +1,6 @@
 package runtimetest
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/pkg/namespaces"
+	"github.com/moby/sys/mountinfo"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 )
@@ -33,7 +33,7 @@ func (c *Containerd) Close() error {
 	errs := []error{c.removeContainers(ctx), c.Stop(), c.killShims(), c.removeSockets()}
 	removeCgroups(c.cgroups)
 	errs = append(errs, unmountUnder(c.Dir))
-	if mounts := mountsUnder(c.Dir); len(mounts) > 0 { // never delete through a mount
+	if mounts := Mounts(c.Dir); len(mounts) > 0 { // never delete through a mount
 		return errors.Join(append(errs, fmt.Errorf("still mounted: %s", mounts))...)
 	}
 	if c.lock != nil {
@@ -66,7 +66,7 @@ func (c *Containerd) removeContainers(ctx context.Context) error {
 		for _, ctr := range list {
 			errs = append(errs, c.removeContainer(ctx, ctr))
 		}
-		_ = os.Remove(filepath.Join("/run/containerd/runc", ns)) // runc's state is outside Dir; this fails if it is in use
+		_ = os.Remove(filepath.Join(runcRoot, ns)) // runc's state is outside Dir; this fails if it is in use
 	}
 	return errors.Join(errs...)
 }
@@ -79,10 +79,7 @@ func (c *Containerd) removeContainer(ctx context.Context, ctr client.Container) 
 		}
 	}
 	if task, err := ctr.Task(ctx, nil); err == nil {
-		// A dead shim answers nothing; the container goes all the same.
-		if _, err := task.Delete(ctx, client.WithProcessKill); err != nil {
-			_ = err
-		}
+		_, _ = task.Delete(ctx, client.WithProcessKill) // fails if the shim is dead, but the container can still be deleted
 	}
 	if err := ctr.Delete(ctx, client.WithSnapshotCleanup); err != nil {
 		return fmt.Errorf("cannot remove container %s: %w", ctr.ID(), err)
@@ -91,14 +88,11 @@ func (c *Containerd) removeContainer(ctx context.Context, ctr client.Container) 
 }
 
 // Shims lists the PIDs of this containerd's shims.
-func (c *Containerd) Shims() []int { return shimsOf(c.Address) }
-
-func shimsOf(address string) []int {
-	var pids []int
+func (c *Containerd) Shims() (pids []int) {
 	for _, pid := range allPIDs() {
 		cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // gone: empty
 		args := strings.Split(string(cmdline), "\x00")
-		if strings.HasPrefix(filepath.Base(args[0]), "containerd-shim") && slices.Contains(args, address) {
+		if strings.HasPrefix(filepath.Base(args[0]), "containerd-shim") && slices.Contains(args, c.Address) {
 			pids = append(pids, pid)
 		}
 	}
@@ -118,13 +112,7 @@ func allPIDs() []int {
 
 // Children lists the child processes of pid. For a shim, these are its containers' init processes and log writers.
 func Children(pid int) []int {
-	var found []int
-	for _, p := range allPIDs() {
-		if parentOf(p) == pid {
-			found = append(found, p)
-		}
-	}
-	return found
+	return slices.DeleteFunc(allPIDs(), func(p int) bool { return parentOf(p) != pid })
 }
 
 // Alive reports whether a process exists and is not a zombie.
@@ -179,9 +167,7 @@ func (c *Containerd) killShims() error {
 		}
 		for _, shim := range shims {
 			children := Children(shim)
-			for _, p := range children {
-				_ = syscall.Kill(p, syscall.SIGKILL) // gone already
-			}
+			signalAll(children, syscall.SIGKILL)
 			if len(children) == 0 {
 				_ = syscall.Kill(shim, syscall.SIGKILL)
 			}
@@ -220,28 +206,17 @@ func removeCgroups(parents map[string]bool) {
 }
 
 // Mounts lists the mount points at and below dir, newest first.
-func Mounts(dir string) []string { return mountsUnder(dir) }
-
-func mountsUnder(dir string) []string {
-	f, err := os.Open("/proc/self/mountinfo")
-	if err != nil {
-		return nil
+func Mounts(dir string) (points []string) {
+	mounts, _ := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
+	for _, m := range slices.Backward(mounts) {
+		points = append(points, m.Mountpoint)
 	}
-	defer f.Close()
-	var found []string
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		fields := strings.Fields(lines.Text())
-		if len(fields) > 4 && (fields[4] == dir || strings.HasPrefix(fields[4], dir+"/")) {
-			found = append(found, fields[4])
-		}
-	}
-	slices.Reverse(found)
-	return found
+	return points
 }
 
 func unmountUnder(dir string) error {
 	var errs []error
-	for _, point := range mountsUnder(dir) {
+	for _, point := range Mounts(dir) {
 		if err := unix.Unmount(point, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil {
 			errs = append(errs, fmt.Errorf("cannot unmount %s: %w", point, err))
 		}
@@ -259,8 +234,7 @@ func cleanUpAbandoned(ctx context.Context) {
 		}
 		c, err := Start(ctx, dir)
 		if err != nil {
-			c = &Containerd{Dir: dir, Address: filepath.Join(dir, "c.sock")}
-			_ = c.killShims()
+			_ = Leftover(dir).killShims()
 			_ = unmountUnder(dir)
 		} else {
 			_ = c.Close()

@@ -2,6 +2,7 @@ package runtimetest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -106,11 +107,7 @@ func StartIn(ctx context.Context, dir, network string) (*Containerd, error) {
 }
 
 func findContainerd() (string, error) {
-	name := os.Getenv(EnvContainerd)
-	if name == "" {
-		name = "containerd"
-	}
-	path, err := exec.LookPath(name)
+	path, err := exec.LookPath(cmp.Or(os.Getenv(EnvContainerd), "containerd"))
 	if err != nil {
 		return "", fmt.Errorf("cannot find containerd (scripts/install-deps.sh installs it): %w", err)
 	}

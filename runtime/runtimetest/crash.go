@@ -82,7 +82,7 @@ func (c *Containerd) killAtOnce() error {
 
 func signalAll(pids []int, signal syscall.Signal) {
 	for _, pid := range pids {
-		_ = syscall.Kill(pid, signal) // gone already
+		_ = syscall.Kill(pid, signal) // fails only if the process has exited
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -315,12 +316,7 @@ func (f *Fake) PodUIDs(ctx context.Context) ([]string, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var uids []string
-	for uid := range f.pods {
-		uids = append(uids, uid)
-	}
-	slices.Sort(uids)
-	return uids, nil
+	return slices.Sorted(maps.Keys(f.pods)), nil
 }
 
 func (f *Fake) Version(ctx context.Context) (string, error) {

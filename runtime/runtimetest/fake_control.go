@@ -91,16 +91,14 @@ func (f *Fake) SetDown(down bool) {
 	switch {
 	case !changed:
 	case down:
-		f.emit(runtime.Event{Kind: runtime.EventDisconnected, At: time.Now()})
+		f.Emit(runtime.Event{Kind: runtime.EventDisconnected, At: time.Now()})
 	default:
-		f.emit(runtime.Event{Kind: runtime.EventConnected, At: time.Now()})
+		f.Emit(runtime.Event{Kind: runtime.EventConnected, At: time.Now()})
 	}
 }
 
 // Emit sends an event as if it came from containerd.
-func (f *Fake) Emit(e runtime.Event) { f.emit(e) }
-
-func (f *Fake) emit(e runtime.Event) {
+func (f *Fake) Emit(e runtime.Event) {
 	f.mu.Lock()
 	send := f.send
 	for s := range f.subscribers {
@@ -127,7 +125,7 @@ func (f *Fake) LoseLogWriter(id string) {
 }
 
 // Exit makes a container exit.
-func (f *Fake) Exit(id string, code int32) { f.emit(f.QuietExit(id, code)) }
+func (f *Fake) Exit(id string, code int32) { f.Emit(f.QuietExit(id, code)) }
 
 // Reboot leaves containers without tasks.
 func (f *Fake) Reboot() {

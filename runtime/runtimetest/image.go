@@ -3,6 +3,7 @@ package runtimetest
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"debug/elf"
 	"fmt"
 	"io"
@@ -199,10 +200,7 @@ func (l *layerWriter) addFile(name string, f File) {
 		l.addEntry(&tar.Header{Typeflag: tar.TypeSymlink, Name: name[1:], Linkname: f.Link, Mode: 0o777}, nil)
 		return
 	}
-	if f.Mode == 0 {
-		f.Mode = 0o644
-	}
-	l.addEntry(&tar.Header{Typeflag: tar.TypeReg, Name: name[1:], Mode: f.Mode}, f.Content)
+	l.addEntry(&tar.Header{Typeflag: tar.TypeReg, Name: name[1:], Mode: cmp.Or(f.Mode, 0o644)}, f.Content)
 }
 
 // WriteArchive writes an image under a full name as an archive for docker load, ctr import and imagesDir.

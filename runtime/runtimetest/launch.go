@@ -1,13 +1,13 @@
 package runtimetest
 
 import (
-	"fmt"
-	"os"
 	"os/exec"
 	goruntime "runtime"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/runtime/internal/namespace"
 )
 
 // InNetwork runs f on a thread in the network namespace mounted at path ("" for the caller's). Processes and sockets that f creates on that
@@ -23,28 +23,15 @@ func InNetwork(path string, f func() error) error {
 			result <- InNetwork(path, f)
 			return
 		}
-		if err := enterNetwork(path); err != nil {
-			result <- err
-			return
+		if path != "" {
+			if err := namespace.EnterNetwork(path); err != nil {
+				result <- err
+				return
+			}
 		}
 		result <- f()
 	}()
 	return <-result
-}
-
-func enterNetwork(path string) error {
-	if path == "" {
-		return nil
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return fmt.Errorf("cannot open the network namespace: %w", err)
-	}
-	defer f.Close()
-	if err := unix.Setns(int(f.Fd()), unix.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("cannot enter the network namespace %s: %w", path, err)
-	}
-	return nil
 }
 
 // Launch starts a process in a network namespace ("" for the caller's). The process dies with the caller and receives no terminal signals.

@@ -1,7 +1,6 @@
 package runtimetest
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -149,18 +149,15 @@ func goCache() string {
 
 // otherDisks lists the mount points other than the root and those that machineMounts recreates, parents first.
 func otherDisks(dir string) (paths []string, err error) {
-	f, err := os.Open("/proc/self/mountinfo")
+	mounts, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the mounts: %w", err)
 	}
-	defer f.Close()
-	anew := []string{"/proc", "/sys", "/dev", "/run", "/tmp", dir}
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		path := strings.Fields(lines.Text())[4]
-		if path == "/" || slices.ContainsFunc(anew, func(a string) bool { return path == a || strings.HasPrefix(path, a+"/") }) {
-			continue
+	recreated := []string{"/proc", "/sys", "/dev", "/run", "/tmp", dir}
+	for _, m := range mounts {
+		if m.Mountpoint != "/" && !slices.ContainsFunc(recreated, func(r string) bool { return strings.HasPrefix(m.Mountpoint+"/", r+"/") }) {
+			paths = append(paths, m.Mountpoint)
 		}
-		paths = append(paths, path)
 	}
 	slices.Sort(paths)
 	return slices.Compact(paths), nil

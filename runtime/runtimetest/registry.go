@@ -39,7 +39,6 @@ type Registry struct {
 	server         *http.Server
 	user, password string
 	status         int           // the status of every response, unless 0
-	hang           chan struct{} // closed to release the hanging requests
 	delay          time.Duration // before each answer
 	limits         []limit
 	counts         Requests
@@ -209,30 +208,17 @@ func (r *Registry) Delay(d time.Duration) {
 	r.delay = d
 }
 
-// Hang accepts requests but does not respond until Heal.
-func (r *Registry) Hang() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.hang == nil {
-		r.hang = make(chan struct{})
-	}
-}
-
 // Refuse ends the server: connections are refused until Reopen.
 func (r *Registry) Refuse() error { return r.server.Close() }
 
 // Reopen listens again after Refuse, at the same address.
 func (r *Registry) Reopen() error { return r.listen() }
 
-// Heal ends Fail, Limit, Delay and Hang.
+// Heal ends Fail, Limit and Delay.
 func (r *Registry) Heal() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.status, r.limits, r.delay = 0, nil, 0
-	if r.hang != nil {
-		close(r.hang)
-		r.hang = nil
-	}
 }
 
 // Requests returns and resets the counters.
@@ -246,14 +232,7 @@ func (r *Registry) Requests() Requests {
 
 // ServeHTTP implements http.Handler.
 func (r *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
-	status, hang, delay := r.admitRequest(request, w.Header())
-	if hang != nil {
-		select {
-		case <-hang:
-		case <-request.Context().Done():
-			return
-		}
-	}
+	status, delay := r.admitRequest(request, w.Header())
 	if delay > 0 {
 		select {
 		case <-time.After(delay):
@@ -317,7 +296,7 @@ func (w slowWriter) Write(p []byte) (sent int, err error) {
 }
 
 // admitRequest counts a request and returns its faults; status 0 means success. It adds Retry-After to the response header.
-func (r *Registry) admitRequest(request *http.Request, answer http.Header) (status int, hang chan struct{}, delay time.Duration) {
+func (r *Registry) admitRequest(request *http.Request, answer http.Header) (status int, delay time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
@@ -330,7 +309,7 @@ func (r *Registry) admitRequest(request *http.Request, answer http.Header) (stat
 	}
 	user, password, _ := request.BasicAuth()
 	if r.status == 0 && r.user != "" && (user != r.user || password != r.password) {
-		return http.StatusUnauthorized, r.hang, r.delay
+		return http.StatusUnauthorized, r.delay
 	}
 	for _, l := range r.limits {
 		if strings.Contains(request.URL.Path, l.path) {
@@ -338,8 +317,8 @@ func (r *Registry) admitRequest(request *http.Request, answer http.Header) (stat
 			if l.retryAfter > 0 {
 				answer.Set("Retry-After", strconv.Itoa(int(l.retryAfter/time.Second)))
 			}
-			return http.StatusTooManyRequests, r.hang, r.delay
+			return http.StatusTooManyRequests, r.delay
 		}
 	}
-	return r.status, r.hang, r.delay
+	return r.status, r.delay
 }

@@ -1,6 +1,7 @@
 package runtimetest
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -134,9 +135,7 @@ func (t *Tags) lookUpDigest(ref, digest string) (string, error) {
 			t.lookups = map[string]int{}
 		}
 		t.lookups[ref]++
-		if digest = t.moved[ref]; digest == "" {
-			digest = Digest(ref, "")
-		}
+		digest = cmp.Or(t.moved[ref], Digest(ref, ""))
 	}
 	if t.gone[digest] {
 		return "", fmt.Errorf("%w: cannot pull %s@%s: not found", runtime.ErrImageGone, ref, digest)

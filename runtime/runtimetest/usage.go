@@ -43,16 +43,8 @@ func StatusKB(b *testing.B, pid int, key string) float64 {
 // ProcessesOf returns the running processes of a program whose arguments contain part.
 func ProcessesOf(b testing.TB, program, part string) (pids []int) {
 	b.Helper()
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		b.Fatal(err)
-	}
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		args, err := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
+	for _, pid := range allPIDs() {
+		args, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "cmdline"))
 		if err == nil && bytes.Contains(args, []byte(program)) && bytes.Contains(args, []byte(part)) {
 			pids = append(pids, pid)
 		}

@@ -57,38 +57,36 @@ func (c Host) podFiles(parent string, l Limits) []cgroupFile {
 		}
 	}
 	if l.CPUShares > 0 {
-		add("cpu", "cpu.shares", "cpu.weight", formatInt(l.CPUShares), formatInt(cpuWeight(l.CPUShares)))
+		add("cpu", "cpu.shares", "cpu.weight", fmt.Sprint(l.CPUShares), fmt.Sprint(cpuWeight(l.CPUShares)))
 	}
 	if l.CPUQuota > 0 {
-		add("cpu", "cpu.cfs_period_us", "", formatInt(l.CPUPeriod), "")
-		add("cpu", "cpu.cfs_quota_us", "cpu.max", formatInt(l.CPUQuota), formatInt(l.CPUQuota)+" "+formatInt(l.CPUPeriod))
+		add("cpu", "cpu.cfs_period_us", "", fmt.Sprint(l.CPUPeriod), "")
+		add("cpu", "cpu.cfs_quota_us", "cpu.max", fmt.Sprint(l.CPUQuota), fmt.Sprint(l.CPUQuota)+" "+fmt.Sprint(l.CPUPeriod))
 	}
 	if l.MemoryLimit > 0 {
-		add("memory", "memory.limit_in_bytes", "memory.max", formatInt(l.MemoryLimit), formatInt(l.MemoryLimit))
+		add("memory", "memory.limit_in_bytes", "memory.max", fmt.Sprint(l.MemoryLimit), fmt.Sprint(l.MemoryLimit))
 	}
 	for _, size := range c.hugepages { // sizes that the pod does not request are limited to 0, as with a kubelet
-		limit := formatInt(l.HugepageLimits[size])
+		limit := fmt.Sprint(l.HugepageLimits[size])
 		add("hugetlb", "hugetlb."+size+".limit_in_bytes", "hugetlb."+size+".max", limit, limit)
 	}
 	return files
 }
-
-func formatInt[T int64 | uint64](n T) string { return fmt.Sprint(n) }
 
 // sliceProperties returns a pod's limits as systemd properties. systemd has none for huge pages: for these, only the containers' own
 // limits apply.
 func sliceProperties(l Limits) []string {
 	var properties []string
 	if l.CPUShares > 0 {
-		properties = append(properties, "CPUWeight="+formatInt(cpuWeight(l.CPUShares)))
+		properties = append(properties, "CPUWeight="+fmt.Sprint(cpuWeight(l.CPUShares)))
 	}
 	if l.CPUQuota > 0 {
 		// systemd 239 accepts whole percentages only. Rounded up, the pod's limit is never below its containers' own, which stay exact.
 		period := int64(l.CPUPeriod)
-		properties = append(properties, "CPUQuota="+formatInt((100*l.CPUQuota+period-1)/period)+"%")
+		properties = append(properties, "CPUQuota="+fmt.Sprint((100*l.CPUQuota+period-1)/period)+"%")
 	}
 	if l.MemoryLimit > 0 {
-		properties = append(properties, "MemoryMax="+formatInt(l.MemoryLimit))
+		properties = append(properties, "MemoryMax="+fmt.Sprint(l.MemoryLimit))
 	}
 	return properties
 }

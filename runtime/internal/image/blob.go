@@ -67,16 +67,6 @@ func (l *Local) Open(ctx context.Context, name string) (*Blob, error) {
 	return &Blob{ReaderAt: reader, Closer: reader, Size: info.Size, Repositories: repositoriesOf(info)}, nil
 }
 
-// findBlob looks for a blob. own reports whether it is in this store's namespace.
-func (l *Local) findBlob(ctx context.Context, d digest.Digest) (own bool, info content.Info, err error) {
-	at, info, err := l.locateBlob(ctx, d)
-	if err != nil {
-		return false, info, err
-	}
-	namespace, _ := namespaces.Namespace(at)
-	return namespace == l.client.Config.Namespace, info, nil
-}
-
 // locateBlob returns a context for the containerd namespace that has a blob, preferring picket's own namespace.
 func (l *Local) locateBlob(ctx context.Context, d digest.Digest) (context.Context, content.Info, error) {
 	store := l.client.ContentStore()
@@ -116,12 +106,12 @@ func repositoriesOf(info content.Info) (list []string) {
 
 // adoptBlob makes a blob available that containerd has for another namespace, such as Docker's or a kubelet's.
 func (l *Local) adoptBlob(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
-	own, info, err := l.findBlob(ctx, desc.Digest)
-	if errors.Is(err, containerd.ErrNotFound) {
+	located, info, err := l.locateBlob(ctx, desc.Digest)
+	switch namespace, _ := namespaces.Namespace(located); {
+	case errors.Is(err, containerd.ErrNotFound):
 		return false, nil
-	}
-	if own || err != nil {
-		return own, err
+	case err != nil || namespace == l.client.Config.Namespace:
+		return err == nil, err
 	}
 	w, err := content.OpenWriter(ctx, l.client.ContentStore(), content.WithRef(peerIngestRef(desc)),
 		content.WithDescriptor(ocispec.Descriptor{MediaType: desc.MediaType, Digest: desc.Digest, Size: info.Size}))

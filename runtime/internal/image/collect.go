@@ -61,7 +61,7 @@ func (gc *Collector) Collect(ctx context.Context, policy GCPolicy, pinned []stri
 	pull := gc.disks.takeRequest()
 	c, err := measureCollection(policy, disks, pull)
 	if err == nil {
-		err = pullLeases{gc.client}.collect(ctx, c.Short(), pull > 0, began)
+		err = pullLeases{gc.client}.deleteStale(ctx, c.Short(), pull > 0, began)
 	}
 	if err == nil && c.Short() {
 		c, err = measureCollection(policy, disks, pull)

@@ -2,6 +2,7 @@ package image
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -72,22 +73,15 @@ func proxiesOf(address string) proxies {
 		return own
 	}
 	env := socketProcessEnv(address)
-	of := func(name string) string {
-		if value := env[name]; value != "" {
-			return value
-		}
-		return env[strings.ToLower(name)]
-	}
+	of := func(name string) string { return cmp.Or(env[name], env[strings.ToLower(name)]) }
 	return proxies{httpproxy.Config{HTTPProxy: of("HTTP_PROXY"), HTTPSProxy: of("HTTPS_PROXY"), NoProxy: of("NO_PROXY")}, "containerd"}
 }
 
 // Proxy describes the proxy through which images are pulled, or returns "" if there is none. address is containerd's socket.
 func Proxy(address string) string {
 	p := proxiesOf(address)
-	for _, proxy := range []string{p.HTTPSProxy, p.HTTPProxy} {
-		if proxy != "" {
-			return fmt.Sprintf("images are pulled through the proxy %s of %s's environment", withoutPassword(proxy), p.owner)
-		}
+	if proxy := cmp.Or(p.HTTPSProxy, p.HTTPProxy); proxy != "" {
+		return fmt.Sprintf("images are pulled through the proxy %s of %s's environment", withoutPassword(proxy), p.owner)
 	}
 	return ""
 }

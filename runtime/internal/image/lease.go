@@ -123,17 +123,22 @@ func (p pullLeases) isUnfinished(ctx context.Context, image digest.Digest) (bool
 	return len(records) == 0, nil
 }
 
-// deleteStale deletes the leases of pulls that have expired, and of those that failed before a time. It waits until their content is removed.
-// containerd removes expired leases too, but its garbage collector does not run on an idle host.
-func (p pullLeases) deleteStale(ctx context.Context, failedBefore, now time.Time) error {
+// deleteStale deletes expired leases, and waits until their content is removed: containerd's garbage collector does not run on an idle host.
+// If the disk is short of space, it also deletes the leases of failed pulls that are no longer retried, and of all failed pulls if another
+// pull was refused for lack of space.
+func (p pullLeases) deleteStale(ctx context.Context, short, pullRefused bool, now time.Time) error {
 	service := p.client.LeasesService()
 	all, err := service.List(ctx, fmt.Sprintf("labels.%q", labelPull))
 	if err != nil {
 		return fmt.Errorf("cannot list the leases of pulls: %w", p.client.MapError(err))
 	}
+	failedBefore := now.Add(-retriedWithin)
+	if pullRefused {
+		failedBefore = now
+	}
 	for _, lease := range all {
 		end, _ := time.Parse(time.RFC3339, lease.Labels[labelExpire]) // a lease without a valid expiry counts as expired
-		abandoned := lease.Labels[labelFailed] != "" && lease.CreatedAt.Before(failedBefore)
+		abandoned := short && lease.Labels[labelFailed] != "" && lease.CreatedAt.Before(failedBefore)
 		if !abandoned && end.After(now) {
 			continue
 		}
@@ -142,17 +147,4 @@ func (p pullLeases) deleteStale(ctx context.Context, failedBefore, now time.Time
 		}
 	}
 	return nil
-}
-
-// collect releases expired leases. If the disk is short of space, it also releases those of failed pulls that are not retried any more, and
-// those of all failed pulls if another pull was refused for lack of space.
-func (p pullLeases) collect(ctx context.Context, short, pullRefused bool, now time.Time) error {
-	var failedBefore time.Time
-	switch {
-	case short && pullRefused:
-		failedBefore = now
-	case short:
-		failedBefore = now.Add(-retriedWithin)
-	}
-	return p.deleteStale(ctx, failedBefore, now)
 }

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -140,12 +141,9 @@ func (p provider) matchesImage(image imageName) bool {
 
 // run asks the program for the logins of an image.
 func (p provider) run(ctx context.Context, image imageName) (response credentialprovider.CredentialProviderResponse, err error) {
-	request, err := json.Marshal(credentialprovider.CredentialProviderRequest{
+	request, _ := json.Marshal(credentialprovider.CredentialProviderRequest{
 		TypeMeta: metav1.TypeMeta{Kind: "CredentialProviderRequest", APIVersion: p.APIVersion}, Image: image.repository,
-	})
-	if err != nil {
-		return response, err
-	}
+	}) // strings only
 	var env []string
 	for _, variable := range p.Env {
 		env = append(env, variable.Name+"="+variable.Value)
@@ -211,11 +209,7 @@ func (c *providerCache) getOrFetch(ctx context.Context, p provider, image imageN
 		logins = append(logins, Credential{Registry: registry, Username: auth.Username, Password: auth.Password})
 	}
 	mostSpecificFirst(logins)
-	duration := p.DefaultCacheDuration
-	if response.CacheDuration != nil {
-		duration = response.CacheDuration
-	}
-	if duration.Duration > 0 {
+	if duration := cmp.Or(response.CacheDuration, p.DefaultCacheDuration); duration.Duration > 0 {
 		c.put(providerCacheKey{id, scopes[response.CacheKeyType]}, providedLogins{logins, time.Now().Add(duration.Duration)})
 	}
 	return logins, nil

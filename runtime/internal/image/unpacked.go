@@ -64,12 +64,11 @@ func (l *Local) Forget(ref string) { l.cache.Delete(ref) }
 
 // forgetDigest is Forget for all names of an image.
 func (l *Local) forgetDigest(digest digest.Digest) {
-	l.cache.Range(func(ref, i any) bool {
+	for ref, i := range l.cache.Range {
 		if i.(*Unpacked).Digest == digest.String() {
 			l.cache.Delete(ref)
 		}
-		return true
-	})
+	}
 }
 
 // readAccounts reads the image's users and groups through a view of its file system.
@@ -89,8 +88,7 @@ func (l *Local) readAccounts(ctx context.Context, i *Unpacked) error {
 		return fmt.Errorf("cannot look into image %s: %w", i.Ref, l.client.MapError(err))
 	}
 	defer func() { _ = snapshots.Remove(context.WithoutCancel(ctx), key) }() // the lease's end does it too
-	err = mount.WithReadonlyTempMount(ctx, mounts, func(root string) error {
-		var err error
+	err = mount.WithReadonlyTempMount(ctx, mounts, func(root string) (err error) {
 		if i.Passwd, err = readInside(root, "/etc/passwd"); err == nil {
 			i.Group, err = readInside(root, "/etc/group")
 		}
@@ -140,10 +138,9 @@ type Volumes struct {
 
 // MountedFor lists the pods for which images are mounted.
 func (v *Volumes) MountedFor() (podUIDs []string) {
-	v.mounted.Range(func(uid, _ any) bool {
+	for uid := range v.mounted.Range {
 		podUIDs = append(podUIDs, uid.(string))
-		return true
-	})
+	}
 	return podUIDs
 }
 

@@ -85,7 +85,9 @@ func receivedOf(info content.Info) (o Received, known bool) {
 
 // refresh recounts the images after a change.
 func (u *Stats) refresh(ctx context.Context) {
-	u.set(0, 0, nil, time.Time{})
+	u.mu.Lock()
+	u.at = time.Time{}
+	u.mu.Unlock()
 	if err := u.countImages(ctx); err != nil {
 		u.log.Debug("cannot count the images", "error", err) // the next Import does
 	}
@@ -95,15 +97,6 @@ func (u *Stats) isStale() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return time.Since(u.at) > usageAge
-}
-
-// set leaves the figures as they are when at is zero.
-func (u *Stats) set(count int, bytes int64, from []Received, at time.Time) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.at = at; !at.IsZero() {
-		u.count, u.bytes, u.from = count, bytes, from
-	}
 }
 
 func (u *Stats) countImages(ctx context.Context) error {
@@ -130,6 +123,8 @@ func (u *Stats) countImages(ctx context.Context) error {
 		return fmt.Errorf("cannot list the images' content: %w", u.client.MapError(err))
 	}
 	slices.SortFunc(from, func(a, b Received) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Digest, b.Digest)) })
-	u.set(len(names), bytes, from, time.Now())
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.count, u.bytes, u.from, u.at = len(names), bytes, from, time.Now()
 	return nil
 }

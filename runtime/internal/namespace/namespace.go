@@ -200,6 +200,16 @@ func EnterNetwork(path string) error {
 	return nil
 }
 
+// InNetwork runs f on a thread of its own in a network namespace.
+func InNetwork(path string, f func() error) error {
+	return OnOwnThread(func() error {
+		if err := EnterNetwork(path); err != nil {
+			return err
+		}
+		return f()
+	})
+}
+
 // podsDirSize bounds the files in the pods' directory, most of them empty.
 const podsDirSize = 16 << 20
 

@@ -147,7 +147,7 @@ func (c *bridgeCall) createInterface(result *cni.Result) (err error) {
 		return fmt.Errorf("cannot connect the pod to bridge %s: %w", c.bridge, err)
 	}
 	c.setInterfaces(result, port)
-	return c.inPod(func() error {
+	return namespace.InNetwork(c.netns, func() error {
 		setLinkSysctl("ipv6", podInterface, "accept_dad", "0") // the addresses are unique, so the pod can use them at once
 		setLinkSysctl("ipv4", podInterface, "arp_notify", "1")
 		return ipam.ConfigureIface(podInterface, result)
@@ -160,7 +160,7 @@ func (c *bridgeCall) adoptInterface(link podLink, result *cni.Result) error {
 	if err := c.addresses.withStore(c.addresses.reconcileStore); err != nil {
 		return err
 	}
-	return c.inPod(func() error {
+	return namespace.InNetwork(c.netns, func() error {
 		eth, err := netlink.LinkByName(podInterface)
 		if err != nil {
 			return err
@@ -201,16 +201,6 @@ func (c *bridgeCall) createVeth(bridge netlink.Link, mtu int) (string, error) {
 	return port.Name, netlink.LinkSetHairpin(port, true) // a pod may use its own published ports
 }
 
-// inPod calls f in the pod's network namespace.
-func (c *bridgeCall) inPod(f func() error) error {
-	return namespace.OnOwnThread(func() error {
-		if err := namespace.EnterNetwork(c.netns); err != nil {
-			return err
-		}
-		return f()
-	})
-}
-
 // setLinkSysctl sets a sysctl of an interface in the thread's network namespace. The settings are optional, so errors are ignored.
 func setLinkSysctl(family, link, name, value string) {
 	_ = os.WriteFile("/proc/sys/net/"+family+"/conf/"+link+"/"+name, []byte(value), 0)
@@ -243,7 +233,7 @@ func (c *bridgeCall) del(ctx context.Context) error {
 		}
 	}
 	if c.netns != "" { // deleting the pod's interface also deletes the bridge port
-		if err := c.inPod(func() error { return ip.DelLinkByName(podInterface) }); err != nil && !errors.Is(err, ip.ErrLinkNotFound) {
+		if err := namespace.InNetwork(c.netns, func() error { return ip.DelLinkByName(podInterface) }); err != nil && !errors.Is(err, ip.ErrLinkNotFound) {
 			return err
 		}
 	}

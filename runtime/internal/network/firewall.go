@@ -79,13 +79,10 @@ func (f *firewall) keepRouterAdvertisements() error {
 	if forwards, err := os.ReadFile(conf + "all/forwarding"); !strings.Contains(f.cfg.PodCIDR, ":") || err != nil || strings.TrimSpace(string(forwards)) != "0" {
 		return nil // pods have no IPv6 addresses, or the host forwarded before
 	}
-	files, err := filepath.Glob(conf + "*/accept_ra")
-	if err != nil {
-		return err
-	}
+	files, _ := filepath.Glob(conf + "*/accept_ra") // the pattern is well-formed
 	for _, file := range files {
-		hears, err := os.ReadFile(file)
-		if err != nil || strings.TrimSpace(string(hears)) != "1" {
+		accepts, err := os.ReadFile(file)
+		if err != nil || strings.TrimSpace(string(accepts)) != "1" {
 			continue // it ignores advertisements anyway, or has just been removed
 		}
 		if err := os.WriteFile(file, []byte("2"), 0); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -291,11 +291,8 @@ func (n *Network) reservePorts(p Pod) error {
 			return fmt.Errorf("host port %d/%s is taken by pod %s", port.HostPort, port.Protocol, n.podName(pod.Name()))
 		}
 	}
-	note, err := json.Marshal(p.Ports)
-	if err != nil {
-		return fmt.Errorf("cannot encode ports: %w", err)
-	}
-	if err := os.WriteFile(n.namespaces.Paths(p.UID).Ports, note, 0o600); err != nil {
+	data, _ := json.Marshal(p.Ports) // strings and numbers only
+	if err := os.WriteFile(n.namespaces.Paths(p.UID).Ports, data, 0o600); err != nil {
 		return fmt.Errorf("cannot note which ports are published: %w", err)
 	}
 	return nil

@@ -94,10 +94,7 @@ func readLink(netns string) (link podLink, port int, err error) {
 func (p podLinks) setMTU(podUID string, link podLink, mtu int) error {
 	err := netlink.LinkSetMTU(link.port, mtu)
 	if err == nil {
-		err = namespace.OnOwnThread(func() error {
-			if err := namespace.EnterNetwork(p.namespaces.Paths(podUID).Net); err != nil {
-				return err
-			}
+		err = namespace.InNetwork(p.namespaces.Paths(podUID).Net, func() error {
 			return netlink.LinkSetMTU(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: podInterface}}, mtu)
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -48,12 +49,7 @@ func rotatedLogs(path, after string) ([]rotatedLog, error) {
 			found[l.timestamp] = l
 		}
 	}
-	logs := make([]rotatedLog, 0, len(found))
-	for _, l := range found {
-		logs = append(logs, l)
-	}
-	slices.SortFunc(logs, func(a, b rotatedLog) int { return strings.Compare(a.timestamp, b.timestamp) })
-	return logs, nil
+	return slices.SortedFunc(maps.Values(found), func(a, b rotatedLog) int { return strings.Compare(a.timestamp, b.timestamp) }), nil
 }
 
 // file is an open file of a log. It stays readable when it is renamed, compressed or deleted.

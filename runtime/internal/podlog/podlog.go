@@ -181,8 +181,10 @@ func (r *reader) follow() error {
 		if still == quietPolls {
 			return r.flushLastFile()
 		}
-		if err := r.wait(); err != nil {
-			return err
+		select {
+		case <-r.ctx.Done():
+			return r.ctx.Err()
+		case <-time.After(pollInterval):
 		}
 	}
 }
@@ -193,17 +195,6 @@ func (r *reader) flushLastFile() error {
 		return nil
 	}
 	return r.readFile(r.files[0])
-}
-
-func (r *reader) wait() error {
-	timer := time.NewTimer(pollInterval)
-	defer timer.Stop()
-	select {
-	case <-r.ctx.Done():
-		return r.ctx.Err()
-	case <-timer.C:
-		return nil
-	}
 }
 
 // followOnce prints the new records of the current file, or advances to the next file. It reports whether it made progress.

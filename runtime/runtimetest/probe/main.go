@@ -13,21 +13,24 @@ import (
 )
 
 func main() {
-	now := time.Now()
+	if err := run(time.Now()); err != nil {
+		fmt.Fprintln(os.Stderr, "probe:", err)
+		os.Exit(1)
+	}
+}
+
+func run(started time.Time) error {
 	end := make(chan os.Signal, 1)
 	signal.Notify(end, syscall.SIGTERM)
-	if err := write(os.Args[1], now.UnixNano()); err != nil {
-		fail(err)
+	err := write(os.Args[1], started.UnixNano())
+	if err == nil && len(os.Args) > 2 {
+		err = serve(os.Args[2])
 	}
-	if len(os.Args) > 2 {
-		if err := serve(os.Args[2]); err != nil {
-			fail(err)
-		}
+	if err != nil {
+		return err
 	}
 	<-end
-	if err := write(os.Args[1], -time.Now().UnixNano()); err != nil {
-		fail(err)
-	}
+	return write(os.Args[1], -time.Now().UnixNano())
 }
 
 func serve(address string) error {
@@ -45,11 +48,6 @@ func serve(address string) error {
 		}
 	}()
 	return nil
-}
-
-func fail(err error) {
-	fmt.Fprintln(os.Stderr, "probe:", err)
-	os.Exit(1)
 }
 
 func write(path string, nanoseconds int64) error {
