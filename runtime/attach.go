@@ -42,8 +42,7 @@ func (c Config) attachPaths(key string) (output, input string) {
 	return base + ".out", base + ".in"
 }
 
-// createInputPipe creates the stdin FIFO of a container with a terminal and returns its path, or "" for any other container. The shim opens
-// the other end.
+// createInputPipe creates the stdin FIFO for the shim to open, and returns its path. It returns "" unless both TTY and Stdin are set.
 func (c Config) createInputPipe(key string, ctr ContainerConfig) (string, error) {
 	if !ctr.TTY || !ctr.Stdin {
 		return "", nil

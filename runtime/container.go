@@ -37,8 +37,7 @@ const (
 // undoTimeout bounds the clean-up after a failed create.
 const undoTimeout = 20 * time.Second
 
-// containerKey returns containerd's ID for a container. containerd rejects IDs that are longer than 76 characters or contain "--", so those
-// are hashed.
+// containerKey returns containerd's ID for a container. It hashes IDs that containerd rejects: longer than 76 characters, or with "--".
 func containerKey(id string) string {
 	if identifiers.Validate(id) == nil {
 		return id
@@ -80,8 +79,7 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 		err = r.createTask(ctx, record, c, img)
 	}
 	if err == nil {
-		// Had the target's PID been reused, the container would have joined the wrong namespace. A target that still runs rules this out,
-		// because task IDs are never reused.
+		// If the target still runs, its PID was not reused, so the container has joined the right namespace. Task IDs are never reused.
 		_, err = r.specs.targetPid(ctx, c)
 	}
 	if err != nil {
@@ -270,8 +268,7 @@ func (r *Runtime) deleteContainer(ctx context.Context, key string) error {
 	return nil
 }
 
-// removeLayer removes the container's writable layer, from the snapshotter that created it. If containerd does not load that snapshotter
-// any more, the layer stays on the disk.
+// removeLayer removes the container's writable layer. The layer stays on disk if containerd no longer loads its snapshotter.
 func (r *Runtime) removeLayer(ctx context.Context, key string) error {
 	record, err := r.client.ContainerService().Get(ctx, key)
 	if err != nil || record.Snapshotter == "" {

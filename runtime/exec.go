@@ -112,7 +112,6 @@ func (x *execSession) ioCreator(dir string) cio.Creator {
 	return cio.NewCreator(append(opts, cio.WithStreams(in, x.stdout, x.stderr))...)
 }
 
-// run starts the command and waits for it to exit.
 func (x *execSession) run(ctx context.Context) (code int, err error) {
 	clean := true
 	defer func() {

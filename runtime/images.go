@@ -140,8 +140,7 @@ func (s *imageService) MountImage(ctx context.Context, podUID, ref, dir string) 
 	return s.images.Volumes.Mount(ctx, podUID, ref, dir)
 }
 
-// CheckHosts returns an error for each directory of HostsDir that cannot be read. Pulls ignore such a directory and go to the registry
-// itself, not to the mirror.
+// CheckHosts returns an error for each unreadable directory of HostsDir. Pulls ignore such a directory, and so bypass its mirrors.
 func (c Config) CheckHosts() (errs []error) { return image.CheckHosts(c.HostsDir) }
 
 // Proxy describes the proxy through which images are pulled, or returns "" if there is none.

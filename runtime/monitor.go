@@ -89,7 +89,6 @@ func (m *monitor) runSession(ctx context.Context) (connected bool, err error) {
 	return true, stream.Run(ctx, func(e *events.Envelope) { m.handleEvent(ctx, e) })
 }
 
-// handleEvent publishes an event from containerd as an Event.
 func (m *monitor) handleEvent(ctx context.Context, envelope *events.Envelope) {
 	event, err := typeurl.UnmarshalAny(envelope.Event)
 	if err != nil {
@@ -163,7 +162,6 @@ const (
 	flushTimeout = 10 * time.Second
 )
 
-// deleteExitedTask deletes the task of a container if it has exited.
 func (m *monitor) deleteExitedTask(ctx context.Context, key string) error {
 	c := m.cache.get(key)
 	if c.podUID == "" {

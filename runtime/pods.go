@@ -21,9 +21,8 @@ import (
 	"github.com/picketd/picket/runtime/internal/network"
 )
 
-// SetUpPod creates the pod's namespaces and cgroup, and attaches the pod to the network. With ShareProcessNamespace it also starts the
-// reaper, the process that holds the shared process namespace. Existing parts are left unchanged. After a reboot everything is recreated,
-// and the pod's address may change.
+// SetUpPod creates the pod's missing namespaces, cgroup and network attachment. With ShareProcessNamespace it also starts the reaper, which
+// holds the shared process namespace. After a reboot everything is recreated, and the pod's address may change.
 func (r *Runtime) SetUpPod(ctx context.Context, p PodConfig) (PodStatus, error) {
 	if err := checkUID(p.UID); err != nil {
 		return PodStatus{}, err

@@ -38,8 +38,7 @@ const (
 	reaperOOMScore = -998
 )
 
-// reaperRoot is a file system for the mount points that runc creates. Without it they would be in the task's directory, which containerd
-// could then not remove.
+// reaperRoot holds the mount points that runc creates. In the task's directory they would keep containerd from removing it.
 var reaperRoot = &types.Mount{Type: "tmpfs", Source: "tmpfs", Options: []string{"nosuid", "nodev", "mode=755", "size=64k"}}
 
 // reaperKey returns containerd's ID for a pod's reaper. It cannot collide with a container's ID, which begins with the pod's UID.

@@ -168,8 +168,7 @@ func (r *Runtime) Uninstall(ctx context.Context) error {
 	return errors.Join(r.images.GC.Uninstall(ctx), r.network.Uninstall(ctx))
 }
 
-// UninstallOrphans kills the containers of a containerd that was removed from the host, which leaves them running, and removes their
-// network.
+// UninstallOrphans kills the containers that an uninstalled containerd left running, and removes their network.
 func (r *Runtime) UninstallOrphans(ctx context.Context) error {
 	if err := r.tasks.KillOrphans(); err != nil {
 		return err

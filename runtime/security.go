@@ -145,9 +145,8 @@ func (h selinuxHost) containerLabels(ctx context.Context, c ContainerConfig) (pr
 	return process, files, nil
 }
 
-// selinuxContexts returns the labels that confine a container. The process of a privileged container gets none. Parts that the container
-// does not set have the usual values for containers. A pod's containers share a level, so that those of other pods cannot read their
-// files.
+// selinuxContexts returns the labels that confine a container; a privileged process gets none. Unset parts get the usual defaults. A pod's
+// containers share a level, so that other pods cannot read their files.
 func selinuxContexts(c ContainerConfig) (process, files string) {
 	var o SELinux
 	if c.Security.SELinux != nil {
@@ -170,8 +169,7 @@ func podLevel(podUID string) string {
 	return fmt.Sprintf("s0:c%d,c%d", min(one, other), max(one, other))
 }
 
-// setSELinuxLabel sets the label of path and all files below it, so that containers with the label can use them. Some file systems have no
-// labels: this is no error.
+// setSELinuxLabel labels path recursively, so that containers with the label can use it. It ignores file systems without labels.
 func setSELinuxLabel(path, label string) error {
 	if err := selinux.Chcon(path, label, true); err != nil && !errors.Is(err, unix.ENOTSUP) {
 		return fmt.Errorf("cannot give %s the SELinux label %s: %w", path, label, err)
@@ -179,9 +177,8 @@ func setSELinuxLabel(path, label string) error {
 	return nil
 }
 
-// effectiveUser returns the user and the groups of the container's process. The image names its user by number or by name, with or
-// without a group; the container's security context overrides each. Groups that the image's /etc/group gives the user are added, unless
-// OnlyTheseGroups is set.
+// effectiveUser returns the user and groups of the container's process. The security context overrides the image's user and group, which
+// are numbers or names. The user's groups in the image's /etc/group are added, unless OnlyTheseGroups is set.
 func effectiveUser(s Security, img *image.Unpacked) (specs.User, error) {
 	name := img.Config.User
 	if s.RunAsUser != nil {

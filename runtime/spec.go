@@ -113,8 +113,7 @@ func commandLine(c ContainerConfig, img *image.Unpacked) []string {
 	return slices.Concat(img.Config.Entrypoint, img.Config.Cmd)
 }
 
-// specNamespaces makes the container join the pod's namespaces. Its mount namespace is its own, and so is its PID namespace unless the
-// pod shares one.
+// specNamespaces joins the pod's namespaces. The mount namespace is private, and so is the PID namespace unless the pod shares one.
 func (b *specBuilder) specNamespaces(s *oci.Spec, c ContainerConfig) error {
 	pod := c.Pod
 	if err := checkSysctls(pod); err != nil {

@@ -12,8 +12,7 @@ import (
 	"github.com/containerd/containerd/v2/core/containers"
 )
 
-// ContainerStatus returns the status of one container. ErrNotFound: there is none with that id. ErrUnavailable also when the container's
-// shim does not answer.
+// ContainerStatus returns a container's status, ErrNotFound if it does not exist, or ErrUnavailable if its shim does not respond.
 func (r *Runtime) ContainerStatus(ctx context.Context, id string) (ContainerStatus, error) {
 	key := containerKey(id)
 	record, err := r.client.ContainerService().Get(ctx, key)

@@ -37,7 +37,6 @@ type PodConfig struct {
 	Sysctls   map[string]string
 }
 
-// cgroupParent returns the pod's cgroup.
 func (p PodConfig) cgroupParent() string { return cmp.Or(p.CgroupParent, cgroup.Parent(p.UID)) }
 
 // PortMapping publishes a port of the pod on the host (CNI portmap).
@@ -97,8 +96,7 @@ type Mount struct {
 	Propagation string
 	// Options are "noexec", "nodev" and "nosuid".
 	Options []string
-	// Relabel sets the SELinux label of the container's files, if there is one, on the mounted files. It is meant for files that belong
-	// to the pod.
+	// Relabel applies the container's SELinux file label, if any, to the mounted files. It is meant for files that belong to the pod.
 	Relabel bool
 }
 
@@ -140,8 +138,7 @@ const (
 	ContainerRunning ContainerState = "running"
 	ContainerExited  ContainerState = "exited"
 	ContainerUnknown ContainerState = "unknown" // no task: after a reboot, or its shim died
-	// ContainerSilent: there is a task, but its shim does not answer, for example because the host is busy or its disk hangs. The
-	// container may still run.
+	// ContainerSilent: the task's shim does not respond, for example on a busy host or a hung disk. The container may still run.
 	ContainerSilent ContainerState = "silent"
 )
 
@@ -245,8 +242,7 @@ type LogOptions podlog.Options
 var (
 	// ErrNotFound: no such container, pod or image.
 	ErrNotFound = containerd.ErrNotFound
-	// ErrUnavailable: containerd cannot be reached, or cannot reach a pod's shim; nothing is known to have changed. Try again after
-	// EventConnected, or after a while.
+	// ErrUnavailable: containerd or a pod's shim is unreachable; nothing is known to have changed. Retry after EventConnected or a delay.
 	ErrUnavailable = containerd.ErrUnavailable
 	// ErrInvalidImageName: the reference cannot be parsed (reason InvalidImageName).
 	ErrInvalidImageName = image.ErrInvalidName

@@ -165,7 +165,6 @@ func (b *Bare) BareSurge(ctx context.Context) error {
 	return errors.Join(err, old.Delete(ctx))
 }
 
-// create makes the container of the next start, and its task.
 func (b *Bare) create(ctx context.Context) error {
 	id := fmt.Sprintf("bare%s-%d-%d", b.Name, os.Getpid(), b.starts)
 	log := filepath.Join(b.Dir, id+".log")

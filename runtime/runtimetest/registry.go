@@ -159,8 +159,7 @@ func (d handlerTransport) RoundTrip(request *http.Request) (*http.Response, erro
 	return response, nil
 }
 
-// WriteHosts makes dir a directory of hosts.toml files that sends pulls from the named hosts ("docker.io") here, and nowhere
-// else. "_default" means every host.
+// WriteHosts writes hosts.toml files to dir that send all pulls from the named hosts ("docker.io", or "_default" for all) to r.
 func (r *Registry) WriteHosts(dir string, hosts ...string) error {
 	var errs []error
 	for _, host := range hosts {

@@ -15,8 +15,7 @@ import (
 // StandInPath is the entry point of StandIn's images.
 const StandInPath = "/standin"
 
-// StandIn is an image that can replace any other. All its programs are links to the standin program, which ignores its command line, serves
-// the given ports and exits on SIGTERM.
+// StandIn can replace any image. Its programs all ignore their command line, serve the given ports and exit on SIGTERM.
 type StandIn struct {
 	// Programs are the names or absolute paths that containers start; a name is found in $PATH.
 	Programs []string

@@ -1,5 +1,4 @@
-// Package cgroup sets the limits of pods and containers, as far as this host's cgroups allow, and counts out-of-memory kills. It does not
-// know containerd, or which containers there are.
+// Package cgroup sets the limits of pods and containers, as far as this host's cgroups allow, and counts out-of-memory kills.
 package cgroup
 
 import (
@@ -71,9 +70,8 @@ func Detect() Host {
 	return c
 }
 
-// canUse reports whether pods can use a controller. The kernel may be built or booted without it, and a host that is itself a container
-// may not get it. Some controllers cannot be enabled for child cgroups, such as the one for CPU while a real-time process is outside of
-// the root cgroup.
+// canUse reports whether pods can use a controller. The kernel may lack it, and a host that is itself a container may not get it. Some
+// cannot be enabled for child cgroups, such as cpu while a real-time process is outside the root cgroup.
 func (c Host) canUse(controller string) bool {
 	if !c.Unified {
 		return pathExists(filepath.Join(cgroupRoot, controller))
@@ -134,8 +132,7 @@ func pathExists(path string) bool {
 // Parent returns the default cgroup of a pod.
 func Parent(podUID string) string { return "/picket/pod" + podUID }
 
-// Path returns a container's cgroup, inside the pod's, in the notation of the cgroup driver. Monitoring tools recognise containerd's
-// scopes by the prefix.
+// Path returns a container's cgroup in the cgroup driver's notation. Monitoring tools recognize containerd's scopes by the prefix.
 func (c Host) Path(parent, key string) string {
 	if c.Systemd {
 		return sliceOf(parent) + ":cri-containerd:" + key
@@ -176,8 +173,7 @@ func (c Host) Apply(l *specs.Linux, limits Limits) {
 	}
 }
 
-// RemovePod removes a pod's cgroup, "/picket/pod<uid>", from every hierarchy, with what runc may have left in it.
-// It fails if processes are still in it.
+// RemovePod removes a pod's cgroup and its children from every hierarchy. It fails if they still contain processes.
 func (c Host) RemovePod(ctx context.Context, parent string) error {
 	if c.Systemd {
 		return stopSlice(ctx, sliceOf(parent))

@@ -12,8 +12,7 @@ import (
 	"github.com/containerd/containerd/v2/pkg/cap"
 )
 
-// OOMFloor is the lowest oom_score_adj that this host lets containers have. Without CAP_SYS_RESOURCE the kernel refuses to go
-// below what a process has inherited.
+// OOMFloor is the lowest oom_score_adj that containers can have. Without CAP_SYS_RESOURCE a process cannot go below its inherited score.
 type OOMFloor struct {
 	once   sync.Once
 	lowest int

@@ -73,8 +73,7 @@ func (c Host) podFiles(parent string, l Limits) []cgroupFile {
 	return files
 }
 
-// sliceProperties returns a pod's limits as systemd properties. systemd has none for huge pages: for these, only the containers' own
-// limits apply.
+// sliceProperties returns a pod's limits as systemd properties. systemd has none for huge pages, so only container limits cover those.
 func sliceProperties(l Limits) []string {
 	var properties []string
 	if l.CPUShares > 0 {
@@ -98,7 +97,7 @@ func cpuWeight(shares uint64) uint64 {
 	return uint64(math.Ceil(math.Pow(10, (l*l+125*l)/612-7.0/34)))
 }
 
-// writeFile makes a cgroup and sets one of its values.
+// writeFile creates a cgroup and sets one of its values.
 func (c Host) writeFile(f cgroupFile) error {
 	root := cgroupRoot
 	if !c.Unified {
@@ -140,7 +139,7 @@ func hugepageSizes() (sizes []string) {
 	return sizes
 }
 
-// hugepageName returns a size as the names of cgroup files have it.
+// hugepageName formats a page size as in the names of cgroup files.
 func hugepageName(kilobytes int) string {
 	switch {
 	case kilobytes%(1<<20) == 0:

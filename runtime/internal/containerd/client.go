@@ -1,5 +1,4 @@
-// Package containerd wraps the connection to containerd: its health, the namespace of all calls, and containerd's own configuration. It has
-// no knowledge of pods, containers or images.
+// Package containerd wraps the connection to containerd: its health, the namespace of all calls, and containerd's own configuration.
 package containerd
 
 import (
@@ -137,9 +136,8 @@ const (
 	configLimit   = 4 << 20
 )
 
-// limitedStore is containerd's content store with a limit for the size of documents, because the containerd client reads them whole into
-// the agent's memory. Only layers are larger, and containerd reads those itself. The limit applies to the size in the store, not to the
-// size that an image claims.
+// limitedStore is a content store that limits the size of documents, because the containerd client reads them into the agent's memory.
+// containerd reads layers itself. The limit applies to the stored size, not to the size that an image claims.
 type limitedStore struct{ content.Store }
 
 func (d limitedStore) ReaderAt(ctx context.Context, desc ocispec.Descriptor) (content.ReaderAt, error) {

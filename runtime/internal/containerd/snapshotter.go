@@ -70,7 +70,6 @@ func (c *Client) ContentDir(ctx context.Context) (string, error) {
 	return c.pluginRoot(ctx, "type==io.containerd.content.v1")
 }
 
-// pluginRoot returns the directory of a containerd plugin.
 func (c *Client) pluginRoot(ctx context.Context, filter string) (string, error) {
 	plugins, err := c.IntrospectionService().Plugins(ctx, filter)
 	if err != nil {

@@ -160,8 +160,7 @@ func Normalize(ref string) string {
 	return name.record
 }
 
-// imagesInIndex returns the images in an archive's index that this host can run. It also labels their content, so that containerd's garbage
-// collector keeps all parts of an image.
+// imagesInIndex returns the images in an archive's index that this host can run, and labels their content against garbage collection.
 func (im *Importer) imagesInIndex(ctx context.Context, index ocispec.Descriptor) ([]images.Image, error) {
 	store := im.client.ContentStore()
 	bind := images.SetChildrenLabels(store, images.FilterPlatforms(images.ChildrenHandler(store), platforms.Default()))

@@ -29,8 +29,7 @@ type Blob struct {
 	Repositories []string
 }
 
-// Repository returns the repository of an image as in Blob, such as "docker.io/library/busybox"; "" if the reference is invalid. The
-// registry's port is left out.
+// Repository returns an image's repository without the registry's port, such as "docker.io/library/busybox", or "" if ref is invalid.
 func Repository(ref string) string {
 	name, err := parseImageName(ref)
 	if err != nil {

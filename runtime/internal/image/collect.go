@@ -19,9 +19,8 @@ import (
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
-// ContentLabel is a container's label with its image's digest. It keeps containerd's garbage collector from removing the image's content
-// while the container exists. The tag may name another image by now, but a restart uses the same image. (The container's own snapshot keeps
-// the image's snapshots.)
+// ContentLabel is the container label with the image's digest. It protects the image's content from containerd's garbage collector, so that
+// a restart can use the same image after the tag has moved. The container's snapshot protects the image's snapshots.
 const ContentLabel = "containerd.io/gc.ref.content.image"
 
 // Collector removes unused images.
@@ -267,8 +266,7 @@ func (u *imageUses) updateLastUsed(images map[digest.Digest]*storedImage, now ti
 // SpaceRequested returns a channel that signals that a pull was refused because it would fill the disk. Collect then frees the space.
 func (gc *Collector) SpaceRequested() <-chan struct{} { return gc.disks.signal }
 
-// GCPolicy has the kubelet's imageGCHighThresholdPercent, imageGCLowThresholdPercent and imageMinimumGCAge. A zero field selects the
-// kubelet's default.
+// GCPolicy is the kubelet's imageGCHighThresholdPercent, imageGCLowThresholdPercent and imageMinimumGCAge. Zero selects its default.
 type GCPolicy struct {
 	HighPercent, LowPercent int64
 	MinAge                  time.Duration
@@ -288,9 +286,8 @@ type storedImage struct {
 	lastUsed time.Time // by a container or a starting pod; defaults to the time of the pull
 }
 
-// unusedImages returns the images that may be removed, the least recently used first. An image is kept if a container uses it, if one of
-// its names or its digest is pinned, if its archive is still in imagesDir, or if it was pulled after newest: its container may be about
-// to be created.
+// unusedImages returns the removable images, least recently used first. It keeps images that a container uses, that are pinned by name or
+// digest, whose archive is in imagesDir, or that were pulled after newest, because their container may be about to be created.
 func unusedImages(images []storedImage, pinned []imageName, newest time.Time) []storedImage {
 	pins := map[string]bool{}
 	for _, p := range pinned {

@@ -17,9 +17,8 @@ import (
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
-// isUnreachable reports whether an error means that no registry could answer: no connection, no DNS record, no response, or a response
-// such as "503 Service Unavailable". A certificate that is not trusted does not count: there is a server, but it may not be the
-// registry.
+// isUnreachable reports whether an error means that no registry could respond: no connection, no DNS record, no response, or a status such
+// as 503. An untrusted certificate does not count: there is a server, but it may not be the registry.
 func isUnreachable(err error) bool {
 	if status := (remoteerrors.ErrUnexpectedStatus{}); errors.As(err, &status) {
 		return isUnavailableStatus(status.StatusCode)
@@ -43,8 +42,7 @@ func isUnavailableStatus(status int) bool {
 // hasStatus reports whether an error is a registry's response with an unexpected status.
 func hasStatus(err error) bool { return errors.As(err, &remoteerrors.ErrUnexpectedStatus{}) }
 
-// isRefused reports whether another login may succeed. "Not found" counts too: a registry may return it for an image that this login may
-// not see.
+// isRefused reports whether another login may succeed. Registries also return "not found" for images that a login may not see.
 func isRefused(err error) bool { return isAuthError(err) || errdefs.IsNotFound(err) }
 
 // isAuthError reports whether a registry rejected the login.
@@ -136,8 +134,7 @@ func newLookupError(err error) error {
 	return failed
 }
 
-// isOutage reports whether an error of classifyError means that no registry answered. Only then may an image that is present be used instead.
-// A rate limit is an answer.
+// isOutage reports whether an error of classifyError is an outage, the only case in which a local image may be used. A rate limit is not.
 func isOutage(err error) bool {
 	status := remoteerrors.ErrUnexpectedStatus{}
 	return errors.Is(err, errUnreachable) && (!errors.As(err, &status) || status.StatusCode != http.StatusTooManyRequests)

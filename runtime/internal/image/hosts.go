@@ -93,7 +93,6 @@ func withoutPassword(address string) string {
 	return "that cannot be read"
 }
 
-// forRequest returns the proxy function for an http.Transport.
 func (p proxies) forRequest() func(*http.Request) (*url.URL, error) {
 	choose := p.ProxyFunc()
 	return func(r *http.Request) (*url.URL, error) { return choose(r.URL) }

@@ -100,9 +100,8 @@ func isArchive(name string) bool {
 	return slices.ContainsFunc([]string{".tar", ".tar.gz", ".tgz", ".tar.zst"}, func(suffix string) bool { return strings.HasSuffix(name, suffix) })
 }
 
-// importChanged imports the archives that containerd does not have in their current form. unread is the reason why stamps may be
-// incomplete: then no image loses its labels. A missing directory is an error only if images were imported from it, because its disk may not
-// be mounted.
+// importChanged imports the new and changed archives. If unread is set, stamps may be incomplete, and no image loses its labels. A missing
+// directory is an error only if images were imported from it, because its disk may not be mounted.
 func (im *Importer) importChanged(ctx context.Context, stamps map[string]string, unread error) error {
 	imported, err := im.client.ImageService().List(ctx, "labels."+strconv.Quote(labelArchive))
 	if err != nil {

@@ -106,8 +106,7 @@ func pullLeaseFilter(image digest.Digest) string {
 	return fmt.Sprintf("labels.%q==%q", labelPull, image)
 }
 
-// isUnfinished reports whether an image's content belongs to a pull that runs or has failed, and to no image. Such content must not count as
-// present, because it disappears with the lease.
+// isUnfinished reports whether only the lease of a running or failed pull holds an image's content, which then is not "present".
 func (p pullLeases) isUnfinished(ctx context.Context, image digest.Digest) (bool, error) {
 	pulls, err := p.client.LeasesService().List(ctx, pullLeaseFilter(image))
 	if err != nil {

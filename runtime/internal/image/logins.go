@@ -82,13 +82,11 @@ func (h *hostLogins) tryLogins(ctx context.Context, log *slog.Logger, image imag
 	return withNote(refusal, note)
 }
 
-// loginsFor returns the logins that match an image, in their order.
 func loginsFor(all []Credential, image imageName) []Credential {
 	return slices.DeleteFunc(matchingCredentials(all, image), func(c Credential) bool { return c == Credential{} })
 }
 
-// lookup returns the host's logins: those that programs return for an image, and all in Docker's configuration. A source that fails does not
-// hide the others.
+// lookup returns the logins from Docker's configuration, helpers and providers. A source that fails does not hide the other sources.
 func (h *hostLogins) lookup(ctx context.Context, image imageName) (found []Credential, problems []error) {
 	config, problems := h.sources.readDockerConfig()
 	fromHelper, err := config.queryHelper(ctx, image.registry)
@@ -127,8 +125,7 @@ func homeDir() string {
 	return ""
 }
 
-// runProgram runs a credential helper or provider, and returns its standard output, also if it fails. Its standard error is discarded,
-// because it may contain secrets.
+// runProgram runs a credential helper or provider and returns its stdout, also on failure. It discards stderr, which may hold secrets.
 func runProgram(ctx context.Context, program string, args, env []string, input []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, programTimeout)
 	defer cancel()

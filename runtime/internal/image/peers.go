@@ -319,7 +319,6 @@ func (p *peerPull) resolveManifest(ctx context.Context, d digest.Digest, resolve
 	}
 }
 
-// fetchManifest fetches a manifest from a host.
 func (p *peerPull) fetchManifest(ctx context.Context, host string, d digest.Digest) error {
 	ctx, cancel := context.WithTimeout(ctx, peerIdleTimeout)
 	defer cancel()

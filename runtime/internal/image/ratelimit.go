@@ -82,7 +82,6 @@ func (r *rateLimits) add(l limit) {
 	r.byServer[l.Server] = l
 }
 
-// activeLimit returns a server's limit, if it has one now.
 func (r *rateLimits) activeLimit(server string) (limit, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -107,8 +106,7 @@ func (g *limitGate) shareWith(exchange Exchange) {
 	g.sharer, _ = exchange.(RateLimitSharer)
 }
 
-// activeLimit returns the limit of a server, after exchanging it with the other hosts. A limit from another host is not passed on, so that it
-// cannot circulate.
+// activeLimit syncs a server's limit with the peers and returns it. A peer's limit is not passed on, so that it cannot circulate.
 func (g *limitGate) activeLimit(server string) (limit, bool) {
 	g.mu.Lock()
 	sharer := g.sharer
@@ -217,8 +215,7 @@ func (t *limitedTransport) RoundTrip(request *http.Request) (*http.Response, err
 	}
 }
 
-// parseRetryAfter returns how long a response asks to wait: from a second to MaxRetryAfter, or 0. A date is compared with the response's own
-// date, because the clocks may differ.
+// parseRetryAfter returns 0 or a delay from one second to MaxRetryAfter. Dates are relative to the Date header, as clocks may differ.
 func parseRetryAfter(response *http.Response, now time.Time) time.Duration {
 	if response.StatusCode != http.StatusTooManyRequests && response.StatusCode != http.StatusServiceUnavailable {
 		return 0

@@ -35,8 +35,7 @@ const (
 	maxParallelLayers = 3
 )
 
-// registryClient requests one image with one login: first from the hosts in hosts.toml, in their order, then from the image's own registry.
-// Close it after use.
+// registryClient requests one image with one login, from the hosts in hosts.toml and then from its own registry. Close it after use.
 type registryClient struct {
 	resolver remotes.Resolver
 	image    imageName
@@ -48,8 +47,7 @@ type registryClient struct {
 
 	read        byteCounter
 	idleTimeout atomic.Int64 // time.Duration
-	// lastFailed: the last request reached no registry, or one that could not answer it. When all mirrors have failed, the last request
-	// is the one to the image's own registry.
+	// lastFailed is set if the last request found its server unavailable. If all mirrors fail, that server is the image's own registry.
 	lastFailed atomic.Bool
 
 	mu    sync.Mutex
@@ -207,7 +205,6 @@ type idleTimer struct {
 	reached atomic.Bool
 }
 
-// start starts the timer. The returned function stops it.
 func (s *idleTimer) start() (stop func() bool) {
 	return time.AfterFunc(s.limit, func() {
 		s.reached.Store(true)

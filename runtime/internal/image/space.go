@@ -21,8 +21,7 @@ const (
 	reservedDivisor  = 20
 )
 
-// disk is a file system on which containerd keeps images. Layers as they were fetched (packed) and the snapshots made of them (unpacked)
-// can be on one disk or on two.
+// disk is a file system that holds containerd's compressed layers (packed), their snapshots (unpacked), or both.
 type disk struct {
 	diskSpace
 	dir              string

@@ -1,5 +1,4 @@
-// Package image pulls, imports and unpacks images, and removes unused images. It has no knowledge of pods: it asks containerd which images
-// have a container.
+// Package image pulls, imports and unpacks images, and removes unused images. It asks containerd which images are in use.
 package image
 
 import (
@@ -36,8 +35,7 @@ type Image struct {
 	Imported bool `json:"-"`
 }
 
-// Store decides by the pull policy where an image comes from. The images themselves are in containerd. The store and its components are
-// safe for concurrent use.
+// Store applies the pull policy to the images in containerd. The store and its components are safe for concurrent use.
 type Store struct {
 	Local    *Local
 	Importer *Importer
@@ -167,8 +165,7 @@ var ErrInvalidName = errors.New("invalid image name")
 
 // imageName is a parsed image reference, normalized as Docker does.
 type imageName struct {
-	// record is the name of containerd's image record: "docker.io/library/busybox:latest", or "...busybox@sha256:..." when the reference
-	// has a digest; a tag beside a digest is ignored.
+	// record is the name of containerd's image record: "docker.io/library/busybox:latest" or, without any tag, "...busybox@sha256:...".
 	record     string
 	repository string // "docker.io/library/busybox"
 	registry   string // "docker.io"
@@ -192,8 +189,7 @@ func parseImageName(ref string) (imageName, error) {
 	return n, nil
 }
 
-// pinnedRef returns a reference that names the same image even after the tag has moved to another one:
-// "docker.io/library/busybox:latest@sha256:...".
+// pinnedRef returns a reference that stays valid after the tag has moved: "docker.io/library/busybox:latest@sha256:...".
 func (n imageName) pinnedRef(d digest.Digest) string {
 	if n.digest != "" {
 		return n.record

@@ -125,8 +125,7 @@ func readInside(root, name string) ([]byte, error) {
 	return data, nil
 }
 
-// volumesLease is the first part of a lease's name; the pod's uid follows. The lease keeps containerd's garbage collector from removing
-// the images that the pod has mounted.
+// volumesLease followed by a pod's UID names the lease that protects the pod's mounted images from garbage collection.
 const volumesLease = "picket-volumes-"
 
 // Volumes mounts images as volumes of pods.
@@ -144,8 +143,7 @@ func (v *Volumes) MountedFor() (podUIDs []string) {
 	return podUIDs
 }
 
-// Mount mounts the file system of an image at dir, read-only, unless something is mounted there. containerd keeps the image until
-// Release. ErrNotFound: the image is gone.
+// Mount mounts an image read-only at dir, unless dir is a mount point, and leases it until Release. ErrNotFound: the image is gone.
 func (v *Volumes) Mount(ctx context.Context, podUID, ref, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("cannot make mount point: %w", err)

@@ -78,8 +78,7 @@ func OnOwnThread(f func() error) error {
 	go func() {
 		goruntime.LockOSThread() // never unlocked, so that the thread ends with the goroutine
 		if unix.Gettid() == unix.Getpid() {
-			// The process's first thread never ends, and /proc/self shows its namespaces. While this goroutine holds it, f gets another
-			// one.
+			// The main thread never exits, and /proc/self shows its namespaces. Holding it here makes f run on another thread.
 			defer goruntime.UnlockOSThread()
 			result <- OnOwnThread(f)
 			return
@@ -89,7 +88,6 @@ func OnOwnThread(f func() error) error {
 	return <-result
 }
 
-// unshareAndMount moves the thread into new namespaces and mounts them.
 func unshareAndMount(list []namespace, hostname string) error {
 	flags := 0
 	for _, n := range list {

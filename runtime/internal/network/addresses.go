@@ -16,8 +16,7 @@ import (
 	"github.com/containernetworking/plugins/plugins/ipam/host-local/backend/disk"
 )
 
-// addressFiles is the built-in network's list of reserved addresses, in the format of the plugin host-local: one file for each address,
-// with the uid of the pod.
+// addressFiles stores the built-in network's reserved addresses as the host-local plugin does: one file per address, with the pod's UID.
 type addressFiles struct {
 	*allocator.IPAMConfig
 	pods podLinks

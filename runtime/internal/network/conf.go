@@ -219,7 +219,7 @@ func (c Config) missingPlugin(plugin string) error {
 	return err
 }
 
-// cniError adds to the plugins' most common errors what the user can change.
+// cniError adds a remedy to the plugins' most common errors.
 func (c Config) cniError(err error) error {
 	switch text := err.Error(); {
 	case strings.Contains(text, "no IP addresses available"):

@@ -58,8 +58,7 @@ func deleteClientFlows(log *slog.Logger, ports []Port, keep []string) {
 	}
 }
 
-// deleteSenderFlows deletes the UDP flows that a pod started while its masquerade rule was missing. Otherwise a pod that never pauses would
-// get no replies.
+// deleteSenderFlows deletes the UDP flows that a pod started without its masquerade rule. While in use, they would never get replies.
 func deleteSenderFlows(log *slog.Logger, addresses []string) {
 	for _, text := range addresses {
 		pod, err := netip.ParseAddr(text)

@@ -23,9 +23,8 @@ import (
 // cniLockPollInterval is the time between two checks whether an earlier agent's plugins have ended.
 const cniLockPollInterval = 5 * time.Millisecond
 
-// cniExec runs CNI plugins. Each plugin inherits an open lock, and passes it on to the processes that it starts. So when an agent is
-// killed, the next agent waits for plugins that still run. Otherwise such a plugin could add something after the next agent has deleted
-// it, and it would stay for ever.
+// cniExec runs CNI plugins. Each plugin and its children inherit a file lock, so the successor of a killed agent waits for plugins that
+// still run. Otherwise such a plugin could add something after the successor has deleted it, and leak it.
 type cniExec struct {
 	invoke.RawExec
 	version.PluginDecoder
@@ -99,8 +98,7 @@ func (e *cniExec) run(ctx context.Context, stdin []byte, environ []string, comma
 	cmd := exec.CommandContext(ctx, command, args...)
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = environ, bytes.NewReader(stdin), &stdout, &stderr
 	cmd.ExtraFiles = []*os.File{lock}
-	// On cancellation the command is killed together with the processes that it started. Processes that still hold its output open after
-	// its exit are waited for only WaitDelay.
+	// Cancellation kills the whole process group. Children that keep the output open after the exit are awaited only for WaitDelay.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }
 	cmd.WaitDelay = time.Second

@@ -71,9 +71,8 @@ func (c Config) iptablesCommands() (commands []string) {
 	return commands
 }
 
-// keepRouterAdvertisements lets the host accept router advertisements (accept_ra) although it forwards IPv6 for pods. The bridge plugin
-// turns forwarding on, and a host that forwards ignores advertisements by default. If its address and default route come from them, they
-// would end when the last advertisement expires.
+// keepRouterAdvertisements keeps accept_ra effective once IPv6 forwarding is on for pods. A forwarding host ignores advertisements by
+// default, and would lose the address and default route that it got from them when the last advertisement expires.
 func (f *firewall) keepRouterAdvertisements() error {
 	const conf = "/proc/sys/net/ipv6/conf/"
 	if forwards, err := os.ReadFile(conf + "all/forwarding"); !strings.Contains(f.cfg.PodCIDR, ":") || err != nil || strings.TrimSpace(string(forwards)) != "0" {

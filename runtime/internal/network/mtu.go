@@ -15,8 +15,7 @@ const (
 	maxMTU  = 65535 // of a bridge and a veth pair
 )
 
-// mtuSyncer keeps the bridge and all pods of the built-in network at one MTU: a bridge drops what is too large for a port, and does not
-// notify the sender.
+// mtuSyncer keeps the bridge and all its pods at one MTU, because a bridge silently drops packets that are too large for a port.
 type mtuSyncer struct {
 	cfg  Config
 	pods podLinks
@@ -25,8 +24,7 @@ type mtuSyncer struct {
 	applied int // 0 until this agent has set the MTU of all pods
 }
 
-// desiredMTU returns Config.MTU or the MTU of the default route. Without that route it returns the smallest MTU of the host's networks, and
-// 0 if there is none.
+// desiredMTU returns Config.MTU, else the MTU of the default route, else the smallest MTU of the host's networks, else 0.
 func (k *mtuSyncer) desiredMTU() (int, error) {
 	if k.cfg.MTU != 0 {
 		return k.cfg.MTU, nil

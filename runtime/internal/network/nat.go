@@ -121,7 +121,6 @@ func (t *natTable) podsIn(rules string) (uids []string) {
 	return slices.Compact(uids)
 }
 
-// removePod removes all rules of a pod.
 func (t *natTable) removePod(ctx context.Context, podUID string) error {
 	chain, _ := t.masqueradeChain(podUID)
 	return t.removeChains(ctx, chain, t.portsChain(podUID))
@@ -149,7 +148,6 @@ func (t *natTable) applyRules(ctx context.Context, iptables string, lines ...str
 	return nil
 }
 
-// iptablesFor returns the command for an address's family.
 func iptablesFor(address net.IP) string {
 	if address.To4() == nil {
 		return "ip6tables"

@@ -298,7 +298,6 @@ func (n *Network) reservePorts(p Pod) error {
 	return nil
 }
 
-// findPortConflict returns the first port in ours that is also in theirs.
 func findPortConflict(ours, theirs []Port) (Port, bool) {
 	for _, o := range ours {
 		for _, t := range theirs {

@@ -26,7 +26,6 @@ type podLink struct {
 	port      netlink.Link // the other end, on the host
 }
 
-// hasNetNS reports whether a pod has a network namespace.
 func (p podLinks) hasNetNS(podUID string) bool {
 	return namespace.IsUID(podUID) && namespace.Check(p.namespaces.Paths(podUID).Net) == nil
 }

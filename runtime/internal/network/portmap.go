@@ -81,8 +81,7 @@ func (t *natTable) publishTo(ctx context.Context, podUID string, pod netip.Prefi
 	return nil
 }
 
-// portRules returns the rules of a pod's chain for one port. Clients on the bridge and on loopback are masqueraded, so that the replies
-// pass through the host.
+// portRules returns a pod's rules for one port. Clients on the bridge and on loopback are masqueraded, so that replies pass the host.
 func portRules(chain string, pod netip.Prefix, p Port) (lines []string) {
 	match := fmt.Sprintf("-A %s -p %s --dport %d", chain, p.Protocol, p.HostPort)
 	if p.HostIP != "" {

@@ -87,7 +87,6 @@ func (s recordBackup) restore(podUID string) error {
 	return s.copies.copyTo(s.originals, podUID, false)
 }
 
-// remove removes the copy of one record.
 func (s recordBackup) remove(network, podUID string) error {
 	return os.RemoveAll(filepath.Join(string(s.copies), network+"-"+podUID+"-"+podInterface))
 }

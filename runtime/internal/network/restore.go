@@ -16,8 +16,7 @@ import (
 	"github.com/containernetworking/plugins/pkg/utils"
 )
 
-// restoreRules restores the rules and records that pods of the built-in network need, and removes the rules of pods that are gone. It
-// reports whether any rules were missing.
+// restoreRules restores the rules and records of existing pods, removes those rules whose pod is gone, and reports if any were missing.
 func (n *Network) restoreRules(ctx context.Context) (missing bool, err error) {
 	if !n.mayHaveRules() {
 		return false, nil
@@ -84,8 +83,7 @@ func containsPodRules(rules, network, podUID string) bool {
 	return shared && strings.Contains(rules, "-j "+utils.MustFormatChainNameWithPrefix(network, podUID, "DN-")) || strings.Contains(rules, ` comment "`+podUID+`"`)
 }
 
-// natRules lists the host's NAT rules for IPv4 and IPv6, which include those of the plugins. Newer plugins use nftables where there is no
-// iptables.
+// natRules lists the host's IPv4 and IPv6 NAT rules. Without iptables it lists the nftables rules that newer plugins create.
 func natRules(ctx context.Context) (v4, v6 string, err error) {
 	rules, err := exec.CommandContext(ctx, "iptables", "--wait", "--table", "nat", "--list-rules").Output()
 	rules6, err6 := exec.CommandContext(ctx, "ip6tables", "--wait", "--table", "nat", "--list-rules").Output()
@@ -103,8 +101,7 @@ func natRules(ctx context.Context) (v4, v6 string, err error) {
 	return both + table("ip", "cni_hostport"), both + table("ip6", "cni_hostport"), nil
 }
 
-// restoreAttachment restores the rules that the plugins made for a pod: with ports those of its published ports, else those that masquerade
-// it.
+// restoreAttachment restores a pod's host port rules if ports is set, and otherwise its masquerade rules.
 func (n *Network) restoreAttachment(ctx context.Context, podUID string, ports bool) error {
 	defer n.Lock(podUID)()
 	attached, err := n.cachedAttachment(podUID, false)

@@ -21,9 +21,8 @@ const (
 	priorityBeforeSNAT = 99
 )
 
-// trap is an nftables table that drops the test packets of a flow after the host's firewall has accepted them, so that they reach neither
-// the network nor a program. Its chains run beside those of other tables and of iptables-legacy. The kernel reports verdicts as trace
-// events.
+// trap is an nftables table that drops a flow's test packets after the host's firewall has accepted them, so that they reach neither the
+// network nor a program. It coexists with other tables and iptables-legacy. The kernel reports verdicts as trace events.
 type trap struct {
 	flow            tuple // from a pod to a remote address
 	control, events *nl.NetlinkSocket
@@ -75,15 +74,13 @@ func (t *trap) createTable(flags int32) error {
 	return t.commitBatch(batch...)
 }
 
-// close removes the table.
 func (t *trap) close() {
 	_ = t.commitBatch(t.tableRequest(unix.NFT_MSG_DELTABLE)) // it is gone already, or ends with the socket, or with the next check
 	t.control.Close()
 	t.events.Close()
 }
 
-// traceAll makes all tables report their verdicts on test packets. That is not the default, because iptables-legacy writes its verdicts to
-// the kernel's log.
+// traceAll makes all tables report their verdicts on test packets. It is not the default, because iptables-legacy would log them.
 func (t *trap) traceAll() error {
 	var batch []*nl.NetlinkRequest
 	for _, match := range t.flowMatches() {

@@ -28,8 +28,7 @@ type rotatedLog struct {
 
 func (l rotatedLog) isCompressed() bool { return strings.HasSuffix(l.path, ".gz") }
 
-// rotatedLogs returns the rotated files that are newer than after, oldest first. If a file is there both compressed and not, it returns
-// the compressed one, which is complete.
+// rotatedLogs returns the rotated files newer than after, oldest first. It prefers a file's compressed form, which is complete.
 func rotatedLogs(path, after string) ([]rotatedLog, error) {
 	entries, err := os.ReadDir(filepath.Dir(path))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -132,8 +131,7 @@ func (f *file) seek(offset int64) error {
 	return nil
 }
 
-// endsBefore reports whether the last line is older than since. It adds a second, because the time of the last write is only as exact as
-// the kernel's tick.
+// endsBefore reports whether the last line is older than since, with a second of margin for the coarse modification time.
 func (f *file) endsBefore(since time.Time) bool {
 	info, err := f.Stat()
 	return err == nil && info.ModTime().Add(time.Second).Before(since)
@@ -204,5 +202,4 @@ func (r *reader) openOnce() (whole bool, err error) {
 	return current == nil || current.hasPath(r.path), nil
 }
 
-// shouldWaitForLog reports whether to wait for a log that does not exist.
 func (r *reader) shouldWaitForLog() bool { return r.o.Follow && (r.o.Running == nil || r.o.Running()) }

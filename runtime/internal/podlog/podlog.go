@@ -1,5 +1,4 @@
-// Package podlog reads the container logs that picket-logger writes. It handles rotation, filters lines by stream, time or count, and can
-// follow a running container.
+// Package podlog reads and follows the rotated container logs that picket-logger writes, and filters lines by stream, time or count.
 package podlog
 
 import (

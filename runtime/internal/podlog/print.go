@@ -7,8 +7,7 @@ import (
 )
 
 const (
-	// longRecord is the size, in bytes, from which an incomplete record is printed before its end is there. The records of picket-logger
-	// have at most 16 KiB of text.
+	// longRecord is the size from which an incomplete record is printed at once. picket-logger's records have at most 16 KiB of text.
 	longRecord = bufferSize / 2
 	// maxHead bounds the head of a record, before its text, in bytes: a time with a zone, a stream, tags.
 	maxHead = 64
@@ -26,15 +25,13 @@ type printer struct {
 
 	// midLine: the last line that was printed has not ended.
 	midLine bool
-	// inText and skipping: the next byte belongs to a record that has begun already. Its text is printed (inText) or left out
-	// (skipping).
+	// In the middle of a record, inText is set if its text is printed, and skipping if it is not.
 	inText, skipping bool
 	// full: the current record ends its line.
 	full bool
 }
 
-// printRecords prints the records in data. It returns an incomplete record at the end instead, unless that is long. final means that nothing
-// follows.
+// printRecords prints the records in data. Unless final is set, it returns a short incomplete record at the end instead of printing it.
 func (p *printer) printRecords(data []byte, final bool) (rest []byte, err error) {
 	for len(data) > 0 {
 		end := bytes.IndexByte(data, '\n')

@@ -40,7 +40,6 @@ type tail struct {
 // lineEnds reports whether a record of the stream ends a line: it is full, or the very last.
 func (t *tail) lineEnds(h recordHead) bool { return h.full || !t.sawRecord }
 
-// findBackward reads a file from its end.
 func (t *tail) findBackward(f *file) (offset int64, found bool, err error) {
 	info, err := f.Stat()
 	if err != nil {

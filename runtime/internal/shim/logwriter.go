@@ -65,8 +65,7 @@ func (w *LogWriters) addWatch(key string, f *os.File) bool {
 	return true
 }
 
-// Watch watches, in the background, the logger of a container whose first process is pid. It calls lost if the logger dies while the
-// container runs.
+// Watch calls lost, in the background, if a container's logger dies while the container runs. pid is the container's init process.
 func (w *LogWriters) Watch(key string, pid int, lost func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -127,8 +126,7 @@ func findLogWriter(shim int, key string) (*os.File, error) {
 	return nil, errNoLogWriter
 }
 
-// isLogWriter reports whether a process is the container's logger. A container's own processes cannot pretend to be one, because they
-// are in another mount namespace than the shim.
+// isLogWriter reports whether a process is the container's logger. The mount namespace check keeps containers from impersonating it.
 func isLogWriter(pid, shim int, key string) bool {
 	environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 	if err != nil || !slices.Contains(strings.Split(string(environ), "\x00"), "CONTAINER_ID="+key) {

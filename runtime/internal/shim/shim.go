@@ -92,8 +92,7 @@ func (t *Tasks) shimSocket(podUID string) string {
 	return filepath.Join(defaults.DefaultStateDir, "s", fmt.Sprintf("%x", sum))
 }
 
-// boundAddress returns the path that containerd itself uses for its socket and passes to the shims. The configured path may lead there
-// through a symbolic link, such as /var/run.
+// boundAddress returns the socket path that containerd passes to its shims. The configured path may differ by a symlink like /var/run.
 func (t *Tasks) boundAddress() string {
 	conn, err := net.DialTimeout("unix", t.client.Config.Address, shimExitTimeout)
 	if err != nil {

@@ -139,9 +139,8 @@ func (t *Tasks) Delete(ctx context.Context, podUID, key string) error {
 	if err = t.client.MapError(err); errors.Is(err, containerd.ErrUnavailable) {
 		return fmt.Errorf("cannot kill container: %w", err)
 	}
-	// The kill may have found no process, because it ended before or its shim died. Wait and Delete find out. If containerd was killed
-	// while it created the task, it knows the shim, but the shim does not know the task: Delete then ends the shim, and returns that
-	// there is no task.
+	// The kill may find no process, because it has exited or its shim has died; Wait and Delete detect that. If containerd was killed while
+	// it created the task, the shim does not know the task: Delete then stops the shim and returns "not found".
 	if _, waitErr := service.Wait(ctx, &tasks.WaitRequest{ContainerID: key}); waitErr != nil {
 		if waitErr = t.client.MapError(waitErr); ctx.Err() != nil || errors.Is(waitErr, containerd.ErrUnavailable) {
 			return fmt.Errorf("cannot wait for the container's end: %w", waitErr)

@@ -7,8 +7,7 @@ import (
 	"os"
 )
 
-// Check returns an error for a file with a byte order mark, because the libraries that read the file cannot parse it. It ignores a
-// missing file: the libraries handle that.
+// Check returns an error for a file with a byte order mark, which the libraries cannot parse. It leaves a missing file to the libraries.
 func Check(path string) error {
 	data, _ := os.ReadFile(path)
 	for _, mark := range []string{"\ufeff", "\xff\xfe", "\xfe\xff"} {
