@@ -35,11 +35,11 @@ func (k *containerCache) get(key string) cachedContainer {
 }
 
 // add adds a container, or updates the identity and shim state of an existing entry.
-func (k *containerCache) add(key string, met cachedContainer) {
+func (k *containerCache) add(key string, entry cachedContainer) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	c := k.byKey[key]
-	c.id, c.podUID, c.hasLogWriter, c.shimUnresponsive = met.id, met.podUID, c.hasLogWriter || met.hasLogWriter, met.shimUnresponsive
+	c.id, c.podUID, c.hasLogWriter, c.shimUnresponsive = entry.id, entry.podUID, c.hasLogWriter || entry.hasLogWriter, entry.shimUnresponsive
 	k.byKey[key] = c
 }
 

@@ -66,8 +66,8 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 	// The record is created first: it keeps containerd's garbage collector from removing the snapshot.
 	_, err = r.client.ContainerService().Create(ctx, record)
 	if errdefs.IsAlreadyExists(err) {
-		var there bool
-		if there, err = r.keepIfComplete(ctx, key); there || err != nil {
+		var complete bool
+		if complete, err = r.keepIfComplete(ctx, key); complete || err != nil {
 			return err
 		}
 		_, err = r.client.ContainerService().Create(ctx, record)

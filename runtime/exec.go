@@ -130,9 +130,9 @@ func (x *execSession) run(ctx context.Context) (code int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("cannot wait for command: %w", x.client.MapError(err))
 	}
-	whole, cancel := shim.Uninterrupted(ctx)
+	startCtx, cancel := shim.Uninterrupted(ctx)
 	defer cancel()
-	if err := x.process.Start(whole); err != nil {
+	if err := x.process.Start(startCtx); err != nil {
 		return 0, x.startError(err)
 	}
 	done := make(chan struct{})
@@ -192,15 +192,15 @@ func (x *execSession) drainOutput(ctx context.Context) (complete bool) {
 		streams.Wait()
 		close(copied)
 	}()
-	glance := time.NewTicker(execDrainInterval)
-	defer glance.Stop()
+	ticker := time.NewTicker(execDrainInterval)
+	defer ticker.Stop()
 	for quiet := time.Duration(0); quiet < execDrainTimeout; {
 		select {
 		case <-copied:
 			return true
 		case <-ctx.Done():
 			return false
-		case <-glance.C:
+		case <-ticker.C:
 			if !x.stdout.isWriting() && !x.stderr.isWriting() {
 				quiet += execDrainInterval
 			}

@@ -21,8 +21,8 @@ import (
 )
 
 // disksOf converts the disk metrics of cgroup v1 or v2.
-func disksOf(figures any) (list []DiskUsage) {
-	switch f := figures.(type) {
+func disksOf(metrics any) (list []DiskUsage) {
+	switch f := metrics.(type) {
 	case *stats.Metrics:
 		for _, e := range f.GetBlkio().GetIoServiceBytesRecursive() {
 			addBlkioEntry(&list, e, func(d *DiskUsage) (read, written *uint64) { return &d.ReadBytes, &d.WrittenBytes })
@@ -78,9 +78,9 @@ func (r *Runtime) Stats(ctx context.Context, id string) (Stats, error) {
 }
 
 func (r *Runtime) containerUsage(ctx context.Context, id string) (Usage, error) {
-	patient, cancel := context.WithTimeout(ctx, statsTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
-	response, err := r.client.TaskService().Metrics(patient, &tasks.MetricsRequest{Filters: []string{"id==" + containerKey(id)}})
+	response, err := r.client.TaskService().Metrics(callCtx, &tasks.MetricsRequest{Filters: []string{"id==" + containerKey(id)}})
 	switch {
 	case shim.IsTimeout(ctx, err):
 		return Usage{}, fmt.Errorf("the shim of container %s does not answer: %w", id, ErrNotFound)
@@ -110,10 +110,10 @@ func (r *Runtime) AllUsage(ctx context.Context, ids []string) (map[string]Usage,
 	for _, id := range ids {
 		known[containerKey(id)] = id
 	}
-	patient, cancel := context.WithTimeout(ctx, statsTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
-	response, err := r.client.TaskService().Metrics(patient, &tasks.MetricsRequest{})
-	complete := err == nil && patient.Err() == nil
+	response, err := r.client.TaskService().Metrics(callCtx, &tasks.MetricsRequest{})
+	complete := err == nil && callCtx.Err() == nil
 	for _, m := range response.GetMetrics() {
 		if id, ok := known[m.ID]; ok {
 			s, err := decodeUsage(m)
@@ -149,19 +149,19 @@ func (r *Runtime) AllUsage(ctx context.Context, ids []string) (map[string]Usage,
 const statsInParallel = 16
 
 func decodeUsage(m *types.Metric) (Usage, error) {
-	figures, err := typeurl.UnmarshalAny(m.Data)
+	metrics, err := typeurl.UnmarshalAny(m.Data)
 	if err != nil {
 		return Usage{}, fmt.Errorf("cannot decode the container's figures: %w", err)
 	}
-	s, err := statsOf(figures)
+	s, err := statsOf(metrics)
 	s.At = m.Timestamp.AsTime()
-	return Usage{s, disksOf(figures)}, err
+	return Usage{s, disksOf(metrics)}, err
 }
 
 // statsOf converts a shim's metrics of cgroup v1 or v2.
-func statsOf(figures any) (s Stats, err error) {
+func statsOf(metrics any) (s Stats, err error) {
 	inactive := uint64(0)
-	switch f := figures.(type) {
+	switch f := metrics.(type) {
 	case *stats.Metrics:
 		s.CPUUsage = time.Duration(f.GetCPU().GetUsage().GetTotal())
 		s.MemoryUsage = f.GetMemory().GetUsage().GetUsage()
@@ -181,7 +181,7 @@ func statsOf(figures any) (s Stats, err error) {
 		s.CPUPeriods, s.CPUThrottledPeriods = f.GetCPU().GetNrPeriods(), f.GetCPU().GetNrThrottled()
 		s.CPUThrottled = time.Duration(f.GetCPU().GetThrottledUsec()) * time.Microsecond
 	default:
-		return Stats{}, fmt.Errorf("cannot read figures of type %T", figures)
+		return Stats{}, fmt.Errorf("cannot read figures of type %T", metrics)
 	}
 	s.MemoryWorking = s.MemoryUsage - min(inactive, s.MemoryUsage) // the kernel counts the two at different moments
 	return s, nil

@@ -122,7 +122,7 @@ func Alive(pid int) bool {
 }
 
 // StopShim suspends the shim of a container's process until the returned function is called or the test ends.
-func StopShim(t testing.TB, process int) (answers func()) {
+func StopShim(t testing.TB, process int) (resume func()) {
 	t.Helper()
 	shim := parentOf(process)
 	if err := syscall.Kill(shim, syscall.SIGSTOP); err != nil {
@@ -134,9 +134,9 @@ func StopShim(t testing.TB, process int) (answers func()) {
 			goruntime.Gosched()
 		}
 	}
-	answers = sync.OnceFunc(func() { _ = syscall.Kill(shim, syscall.SIGCONT) })
-	t.Cleanup(answers)
-	return answers
+	resume = sync.OnceFunc(func() { _ = syscall.Kill(shim, syscall.SIGCONT) })
+	t.Cleanup(resume)
+	return resume
 }
 
 func parentOf(pid int) int {

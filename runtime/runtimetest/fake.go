@@ -197,14 +197,14 @@ func (f *Fake) SignalContainer(ctx context.Context, id, signal string) error {
 	f.mu.Lock()
 	c, ok := f.containers[id]
 	runs := ok && c.State == runtime.ContainerRunning
-	deaf := f.ignoresStop[ShortID(id)]
+	ignoresStop := f.ignoresStop[ShortID(id)]
 	f.mu.Unlock()
 	switch {
 	case !runs:
 		return runtime.ErrNotFound
 	case signal == "SIGKILL":
 		f.Exit(id, 137)
-	case !deaf:
+	case !ignoresStop:
 		f.Exit(id, 143)
 	}
 	return nil

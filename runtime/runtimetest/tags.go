@@ -199,23 +199,23 @@ func (f *Fake) SetArchive(ref, digest string) {
 func (f *Fake) ensureTagged(r runtime.ImageRequest) (runtime.Image, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	here := f.present[r.Ref]
+	local := f.present[r.Ref]
 	archived := f.archived[r.Ref]
 	if r.Digest != "" && !archived {
-		here = f.present[r.Digest]
+		local = f.present[r.Digest]
 	}
 	image := func(digest string, pulled bool) runtime.Image {
 		return runtime.Image{Ref: "docker.io/library/" + r.Ref + "@" + digest, Digest: digest, ID: "docker.io/library/" + r.Ref + "@" + digest, Pulled: pulled, Imported: archived}
 	}
 	switch {
-	case here != "" && (r.Policy != runtime.PullAlways || r.Digest != "" || archived):
-		return image(here, false), nil
+	case local != "" && (r.Policy != runtime.PullAlways || r.Digest != "" || archived):
+		return image(local, false), nil
 	case r.Policy == runtime.PullNever:
 		return runtime.Image{}, runtime.ErrImageNeverPull
 	}
 	digest, err := f.tags.lookUpDigest(r.Ref, r.Digest)
-	if isUnreachable(err) && here != "" {
-		local := image(here, false)
+	if isUnreachable(err) && local != "" {
+		local := image(local, false)
 		local.Warning = err.Error() + "; the image that is present is used"
 		return local, nil
 	}
@@ -248,15 +248,15 @@ func (f *Fake) ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtim
 			return runtime.ResolvedImage{}, &runtime.LookupError{Err: ctx.Err(), Unreachable: true}
 		}
 	}
-	here := f.present[r.Ref]
+	local := f.present[r.Ref]
 	if f.archived[r.Ref] && r.Policy != runtime.PullNever {
-		here = ""
+		local = ""
 	}
 	switch {
 	case f.tags == nil:
 		return runtime.ResolvedImage{Digest: "sha256:1"}, nil
-	case here != "" && r.Policy != runtime.PullAlways:
-		return runtime.ResolvedImage{Digest: here, Imported: f.archived[r.Ref]}, nil
+	case local != "" && r.Policy != runtime.PullAlways:
+		return runtime.ResolvedImage{Digest: local, Imported: f.archived[r.Ref]}, nil
 	case r.Policy == runtime.PullNever:
 		return runtime.ResolvedImage{}, runtime.ErrImageNeverPull
 	}
@@ -270,8 +270,8 @@ func (f *Fake) ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtim
 		}
 	}
 	digest, err := f.tags.lookUpDigest(r.Ref, "")
-	if isUnreachable(err) && here != "" {
-		return runtime.ResolvedImage{Digest: here, Warning: err.Error()}, nil
+	if isUnreachable(err) && local != "" {
+		return runtime.ResolvedImage{Digest: local, Warning: err.Error()}, nil
 	}
 	return runtime.ResolvedImage{Digest: digest}, err
 }

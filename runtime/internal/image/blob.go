@@ -104,7 +104,7 @@ func repositoriesOf(info content.Info) (list []string) {
 }
 
 // adoptBlob makes a blob available that containerd has for another namespace, such as Docker's or a kubelet's.
-func (l *Local) adoptBlob(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
+func (l *Local) adoptBlob(ctx context.Context, desc ocispec.Descriptor) (present bool, err error) {
 	located, info, err := l.locateBlob(ctx, desc.Digest)
 	switch namespace, _ := namespaces.Namespace(located); {
 	case errors.Is(err, containerd.ErrNotFound):

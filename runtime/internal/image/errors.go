@@ -80,8 +80,8 @@ func describePullError(err error) string {
 	switch {
 	case errors.As(err, &status):
 		text := hostAndPath(status.RequestURL) + " answered " + status.Status
-		if said := (docker.Errors{}); errors.As(err, &said) {
-			text += ": " + containerd.OneLine(said.Error())
+		if body := (docker.Errors{}); errors.As(err, &body) {
+			text += ": " + containerd.OneLine(body.Error())
 		}
 		return text
 	case errors.Is(err, docker.ErrInvalidAuthorization):

@@ -32,16 +32,16 @@ func CheckHosts(hostsDir string) (errs []error) {
 			errs = append(errs, err)
 			continue
 		}
-		var said errorHook
+		var logged errorHook
 		logger := logrus.New()
 		logger.SetOutput(io.Discard)
-		logger.AddHook(&said)
+		logger.AddHook(&logged)
 		ctx := log.WithLogger(context.Background(), logrus.NewEntry(logger))
 		read := config.ConfigureHosts(ctx, config.HostOptions{HostDir: func(string) (string, error) { return dir, nil }})
 		if _, err := read(d.Name()); err != nil {
-			said = append(said, err)
+			logged = append(logged, err)
 		}
-		for _, err := range said {
+		for _, err := range logged {
 			errs = append(errs, fmt.Errorf("%s: %w", file, err))
 		}
 	}

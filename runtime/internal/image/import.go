@@ -113,8 +113,8 @@ func (im *Importer) importChanged(ctx context.Context, stamps map[string]string,
 	done := map[string]bool{}
 	for _, record := range imported {
 		name, stamp := archiveOf(record)
-		switch _, there := stamps[name]; {
-		case there:
+		switch _, exists := stamps[name]; {
+		case exists:
 			done[name+"/"+stamp] = true
 		case unread == nil:
 			if err := im.removeArchiveLabels(ctx, record); err != nil {

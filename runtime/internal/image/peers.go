@@ -147,7 +147,7 @@ func (p *peerPull) fetchBlob(ctx context.Context, desc ocispec.Descriptor, then 
 	defer p.slot.updateCounts(-1, 0)
 	var failed error // of the registry
 	for {
-		here, err := p.fetchFromPeers(ctx, desc)
+		present, err := p.fetchFromPeers(ctx, desc)
 		if err != nil {
 			if failed != nil && ctx.Err() == nil {
 				return failed
@@ -159,7 +159,7 @@ func (p *peerPull) fetchBlob(ctx context.Context, desc ocispec.Descriptor, then 
 		case err == nil:
 			p.exchange.Done(desc.Digest.String(), "", nil)
 			return nil
-		case here || ctx.Err() != nil || p.local.isLocalFailure(err):
+		case present || ctx.Err() != nil || p.local.isLocalFailure(err):
 			return err
 		}
 		failed = err
@@ -173,9 +173,9 @@ func (l *Local) isLocalFailure(err error) bool {
 }
 
 // fetchFromPeers fetches a blob from peers unless containerd has it. It reports false if the blob must come from the registry.
-func (p *peerPull) fetchFromPeers(ctx context.Context, desc ocispec.Descriptor) (here bool, err error) {
-	if here, err := p.local.adoptBlob(ctx, desc); here || err != nil {
-		return here, err
+func (p *peerPull) fetchFromPeers(ctx context.Context, desc ocispec.Descriptor) (present bool, err error) {
+	if present, err := p.local.adoptBlob(ctx, desc); present || err != nil {
+		return present, err
 	}
 	if root := p.root.Swap(nil); root != nil && *root == desc.Digest {
 		return false, nil
@@ -292,7 +292,7 @@ func (p *peerPull) resolveManifest(ctx context.Context, d digest.Digest, resolve
 	defer p.slot.updateCounts(-1, 0)
 	var failed error
 	for {
-		if here, err := p.local.adoptBlob(ctx, ocispec.Descriptor{Digest: d}); here || err != nil {
+		if present, err := p.local.adoptBlob(ctx, ocispec.Descriptor{Digest: d}); present || err != nil {
 			if err != nil {
 				return desc, err
 			}

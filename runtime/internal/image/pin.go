@@ -48,24 +48,24 @@ func (s *Store) Resolve(ctx context.Context, ref, before, policy string, logins 
 	if name.digest != "" {
 		return Resolved{Digest: name.digest.String(), Warning: warning}, nil
 	}
-	here, err := s.resolveLocal(ctx, name, false)
-	if here.Imported && policy != PullNever {
-		here = Resolved{}
+	local, err := s.resolveLocal(ctx, name, false)
+	if local.Imported && policy != PullNever {
+		local = Resolved{}
 	}
 	switch {
 	case err != nil:
 		return Resolved{}, err
-	case here.Digest != "" && policy != PullAlways:
-		return here, nil
+	case local.Digest != "" && policy != PullAlways:
+		return local, nil
 	case policy == PullNever:
 		return Resolved{}, fmt.Errorf("%s: %w", name.record, ErrNeverPull)
 	}
-	asked, err := s.puller.lookUpDigest(ctx, name, logins)
+	remote, err := s.puller.lookUpDigest(ctx, name, logins)
 	switch {
 	case err == nil:
-		return Resolved{Digest: asked.String()}, nil
-	case isOutage(err) && here.Digest != "":
-		return Resolved{Digest: here.Digest, Warning: err.Error()}, nil
+		return Resolved{Digest: remote.String()}, nil
+	case isOutage(err) && local.Digest != "":
+		return Resolved{Digest: local.Digest, Warning: err.Error()}, nil
 	}
 	return Resolved{}, newLookupError(err)
 }
@@ -95,11 +95,11 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 	if err != nil || name.digest != "" {
 		return s.Ensure(ctx, ref, policy, logins)
 	}
-	here, err := s.resolveLocal(ctx, name, true)
+	local, err := s.resolveLocal(ctx, name, true)
 	if err != nil {
 		return Image{}, err
 	}
-	if here.Imported || here.Digest == pin {
+	if local.Imported || local.Digest == pin {
 		if image, err := s.Ensure(ctx, ref, PullNever, nil); !errors.Is(err, ErrNeverPull) {
 			return image, err
 		}
@@ -110,7 +110,7 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 		foreign = errors.Is(err, errForeign)
 	}
 	if foreign {
-		if here.Digest == "" || !s.Local.isForeign(ctx, here.Digest) {
+		if local.Digest == "" || !s.Local.isForeign(ctx, local.Digest) {
 			if own, err := s.Ensure(ctx, ref, "", logins); err == nil || ctx.Err() != nil {
 				return own, err
 			}
@@ -120,7 +120,7 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 	switch {
 	case err == nil && image.Pulled && !foreign:
 		s.Local.addTag(ctx, name, digest.Digest(pin))
-	case err != nil && here.Digest != "" && isPlatformMismatch(err):
+	case err != nil && local.Digest != "" && isPlatformMismatch(err):
 		return s.Ensure(ctx, ref, PullNever, nil) // hosts of another architecture have an image of their own under this name
 	case isGone(err) && !isPlatformMismatch(err):
 		err = fmt.Errorf("%w: %w", ErrGone, err)

@@ -110,9 +110,9 @@ func (e *cniExec) run(ctx context.Context, stdin []byte, environ []string, comma
 
 // pluginError returns the error that the plugin reports or, if it reports none, err with the plugin's stderr.
 func pluginError(err error, stdout []byte, stderr string) error {
-	var said types.Error
-	if json.Unmarshal(stdout, &said) == nil && said.Msg != "" {
-		return &said
+	var reported types.Error
+	if json.Unmarshal(stdout, &reported) == nil && reported.Msg != "" {
+		return &reported
 	}
 	if stderr = strings.TrimSpace(stderr); stderr != "" {
 		return fmt.Errorf("%w: %s", err, stderr)

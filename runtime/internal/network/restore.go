@@ -129,8 +129,8 @@ func (n *Network) restoreAttachment(ctx context.Context, podUID string, ports bo
 	if _, err := n.cni.AddNetworkList(ctx, list, confOf(published, path)); err != nil {
 		return n.cfg.cniError(err)
 	}
-	noted, err := n.reservedPorts(podUID)
-	deleteClientFlows(n.log, noted, addressesIn(result))
+	reserved, err := n.reservedPorts(podUID)
+	deleteClientFlows(n.log, reserved, addressesIn(result))
 	return err
 }
 

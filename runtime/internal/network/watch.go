@@ -60,8 +60,8 @@ func (w *watcher) reconcile(ctx context.Context) {
 	}
 	rules, routing := readRulesVersion(), w.readRouting()
 	changed, slow := rules != w.rules || routing != w.routing, time.Since(w.lastCheck) >= fullCheckPeriods*w.cfg.SyncInterval
-	underWay := time.Since(w.lastFlush) < 3*w.cfg.SyncInterval // a firewall that restarts flushes the rules twice
-	if !changed && !slow && !underWay {
+	recentlyFlushed := time.Since(w.lastFlush) < 3*w.cfg.SyncInterval // a firewall that restarts flushes the rules twice
+	if !changed && !slow && !recentlyFlushed {
 		return
 	}
 	missing, err := w.restoreRules(ctx)

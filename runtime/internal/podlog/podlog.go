@@ -145,10 +145,10 @@ func (r *reader) readFile(f *file) error {
 // readAvailable prints the records that f has now. It returns the incomplete record that follows them, and reads it again the next time: the
 // logger removes an incomplete record when the disk is full.
 func (r *reader) readAvailable(f *file) (rest []byte, err error) {
-	held := 0
+	buffered := 0
 	for r.ctx.Err() == nil {
-		n, failed := f.Read(r.buf[held:])
-		if rest, err = r.printer.printRecords(r.buf[:held+n], false); err != nil {
+		n, failed := f.Read(r.buf[buffered:])
+		if rest, err = r.printer.printRecords(r.buf[:buffered+n], false); err != nil {
 			return nil, err
 		}
 		if failed != nil {
@@ -158,26 +158,26 @@ func (r *reader) readAvailable(f *file) (rest []byte, err error) {
 			f.unread(len(rest))
 			return rest, r.printer.flush()
 		}
-		held = copy(r.buf, rest)
+		buffered = copy(r.buf, rest)
 	}
 	return nil, r.ctx.Err()
 }
 
 // follow prints new records as they are written, from one file to the next.
 func (r *reader) follow() error {
-	for still := 0; ; {
+	for idlePolls := 0; ; {
 		ended := r.o.Running != nil && !r.o.Running() // called before the read, so that the read gets all that was written until then
 		moved, err := r.followOnce()
 		switch {
 		case err != nil:
 			return err
 		case moved:
-			still = 0
+			idlePolls = 0
 			continue
 		case ended:
-			still++
+			idlePolls++
 		}
-		if still == quietPolls {
+		if idlePolls == quietPolls {
 			return r.flushLastFile()
 		}
 		select {

@@ -115,14 +115,14 @@ func (t *Tasks) Start(ctx context.Context, key string) (pid uint32, err error) {
 // Signal sends a signal to a task's first process. A shim that does not answer would block its pod for ever, because containerd waits for
 // it. So a stop signal fails after signalTimeout, and SIGKILL also kills a shim that does not answer, together with its containers.
 func (t *Tasks) Signal(ctx context.Context, podUID, key string, number syscall.Signal) error {
-	patient, cancel := ctx, func() {}
+	callCtx, cancel := ctx, func() {}
 	if number == syscall.SIGKILL {
 		defer time.AfterFunc(hungAfter, func() { t.killHung(podUID, true) }).Stop()
 	} else {
-		patient, cancel = context.WithTimeout(ctx, signalTimeout)
+		callCtx, cancel = context.WithTimeout(ctx, signalTimeout)
 	}
 	defer cancel()
-	_, err := t.client.TaskService().Kill(patient, &tasks.KillRequest{ContainerID: key, Signal: uint32(number)})
+	_, err := t.client.TaskService().Kill(callCtx, &tasks.KillRequest{ContainerID: key, Signal: uint32(number)})
 	switch {
 	case IsTimeout(ctx, err):
 		return errors.New("cannot signal container: its shim does not answer")
