@@ -148,8 +148,8 @@ func (r *Runtime) waitForExit(ctx context.Context, key string) error {
 	return fmt.Errorf("the container runs on, but its output is lost: %w", err)
 }
 
-// ReadLog copies a container's log, as picket-logger writes it, to w: first the rotated files, then path. With Follow it goes on until
-// Running reports that the container has ended, or until ctx ends, which is no error. ErrNotFound: there is no log.
+// ReadLog copies a container's log to w: first the rotated files, then path. With Follow it continues until Running reports false or ctx is
+// done, which is not an error. It returns ErrNotFound if there is no log.
 func ReadLog(ctx context.Context, path string, o LogOptions, w io.Writer) error {
 	err := podlog.Read(ctx, path, podlog.Options(o), w)
 	if errors.Is(err, podlog.ErrNotFound) {

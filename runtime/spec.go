@@ -252,11 +252,9 @@ func checkPropagation(m Mount, kinds ...string) error {
 	if err != nil {
 		return fmt.Errorf("cannot look up the mount of %s: %w", m.Source, err)
 	}
-	for _, field := range strings.Fields(info.Optional) {
-		for _, kind := range kinds {
-			if strings.HasPrefix(field, kind) {
-				return nil
-			}
+	for field := range strings.FieldsSeq(info.Optional) {
+		if slices.ContainsFunc(kinds, func(kind string) bool { return strings.HasPrefix(field, kind) }) {
+			return nil
 		}
 	}
 	return fmt.Errorf("%w: mount propagation %s: the host has %s on %s, which does not propagate", ErrConfig, m.Propagation, m.Source, info.Mountpoint)

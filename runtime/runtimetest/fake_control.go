@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -202,29 +201,18 @@ func (f *Fake) When(t testing.TB, text string) time.Time {
 	return f.at[i]
 }
 
-// subscriber holds the undelivered events of one subscription.
+// subscriber holds the undelivered events of one subscription. Fake.mu protects queue.
 type subscriber struct {
-	mu    sync.Mutex
 	queue []runtime.Event
 	wake  chan struct{}
 }
 
 func (s *subscriber) enqueue(e runtime.Event) {
-	s.mu.Lock()
 	s.queue = append(s.queue, e)
-	s.mu.Unlock()
 	select {
 	case s.wake <- struct{}{}:
 	default:
 	}
-}
-
-func (s *subscriber) dequeueAll() []runtime.Event {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	queue := s.queue
-	s.queue = nil
-	return queue
 }
 
 // Subscribe sends EventConnected first, or when SetDown brings containerd back.
@@ -245,7 +233,11 @@ func (f *Fake) Subscribe(ctx context.Context) <-chan runtime.Event {
 			delete(f.subscribers, s)
 		}()
 		for {
-			for _, e := range s.dequeueAll() {
+			f.mu.Lock()
+			queue := s.queue
+			s.queue = nil
+			f.mu.Unlock()
+			for _, e := range queue {
 				select {
 				case events <- e:
 				case <-ctx.Done():

@@ -215,9 +215,9 @@ func (f *Fake) ensureTagged(r runtime.ImageRequest) (runtime.Image, error) {
 	}
 	digest, err := f.tags.lookUpDigest(r.Ref, r.Digest)
 	if isUnreachable(err) && local != "" {
-		local := image(local, false)
-		local.Warning = err.Error() + "; the image that is present is used"
-		return local, nil
+		fallback := image(local, false)
+		fallback.Warning = err.Error() + "; the image that is present is used"
+		return fallback, nil
 	}
 	if err == nil {
 		err = f.tags.checkPullable(r.Ref, digest)

@@ -199,11 +199,9 @@ func withoutOutdated(stored []storedImage) map[string]string {
 		}
 	}
 	for _, i := range stored {
-		name := i.names[0] // a tag comes before a digest
-		if i.pulled.Before(used[Repository(name)]) {
-			continue
+		if name := i.names[0]; !i.pulled.Before(used[Repository(name)]) { // a tag comes before a digest
+			names[i.digest.String()] = familiarName(name)
 		}
-		names[i.digest.String()] = familiarName(name)
 	}
 	return names
 }

@@ -159,7 +159,7 @@ func (p *peerPull) fetchBlob(ctx context.Context, desc ocispec.Descriptor, then 
 		case err == nil:
 			p.exchange.Done(desc.Digest.String(), "", nil)
 			return nil
-		case present || ctx.Err() != nil || p.local.isLocalFailure(err):
+		case present || ctx.Err() != nil || p.isLocalFailure(err):
 			return err
 		}
 		failed = err
@@ -167,9 +167,9 @@ func (p *peerPull) fetchBlob(ctx context.Context, desc ocispec.Descriptor, then 
 	}
 }
 
-// isLocalFailure reports whether an error is about this host's disk or containerd, so that another source does not help.
-func (l *Local) isLocalFailure(err error) bool {
-	return isNoSpace(err) || l.client.ConnectionLost(err) != nil
+// isLocalFailure reports whether this host's disk or containerd caused an error, so that another source does not help.
+func (p *peerPull) isLocalFailure(err error) bool {
+	return isNoSpace(err) || p.local.client.ConnectionLost(err) != nil
 }
 
 // fetchFromPeers fetches a blob from peers unless containerd has it. It reports false if the blob must come from the registry.
@@ -194,7 +194,7 @@ func (p *peerPull) fetchFromPeers(ctx context.Context, desc ocispec.Descriptor) 
 			return true, nil
 		case ctx.Err() != nil:
 			return false, ctx.Err()
-		case p.local.isLocalFailure(err):
+		case p.isLocalFailure(err):
 			return false, err
 		}
 		p.local.log.Info("another host did not deliver a part of an image", "host", host, "digest", name, "error", err)

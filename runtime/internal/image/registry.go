@@ -264,30 +264,21 @@ func bareRegistry(registry string) string {
 	for _, version := range []string{"/v1", "/v2"} {
 		registry = strings.TrimSuffix(registry, version)
 	}
-	host, below, found := strings.Cut(registry, "/")
-	switch host {
+	switch host, _, _ := strings.Cut(registry, "/"); host {
 	case "index.docker.io", "registry-1.docker.io", "registry.hub.docker.com":
-		host = "docker.io"
+		return "docker.io" + strings.TrimPrefix(registry, host)
 	}
-	if found {
-		return host + "/" + below
-	}
-	return host
+	return registry
 }
 
 func hostMatches(pattern, host string) bool {
 	patternHost, patternPort := splitPort(pattern)
 	hostName, port := splitPort(host)
 	labels, want := strings.Split(hostName, "."), strings.Split(patternHost, ".")
-	if patternPort != port || len(labels) != len(want) {
-		return false
-	}
-	for i := range want {
-		if ok, err := path.Match(want[i], labels[i]); err != nil || !ok {
-			return false
-		}
-	}
-	return true
+	return patternPort == port && slices.EqualFunc(want, labels, func(pattern, label string) bool {
+		ok, err := path.Match(pattern, label)
+		return err == nil && ok
+	})
 }
 
 func splitPort(host string) (name, port string) {

@@ -192,7 +192,7 @@ func withPrevResult(list *libcni.NetworkConfigList, before types.Result) (*libcn
 	return newList(list.Name, list.CNIVersion, plugins...)
 }
 
-// checkPlugins returns an error if a plugin of the list is missing. The error says how to get it.
+// checkPlugins returns an error with installation instructions if a plugin of the list is missing.
 func (c Config) checkPlugins(list *libcni.NetworkConfigList) error {
 	if strings.TrimSuffix(list.Name, portsSuffix) == c.Bridge {
 		return nil // built in

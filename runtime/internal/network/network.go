@@ -368,12 +368,11 @@ func (n *Network) runtimeConf(p Pod) *libcni.RuntimeConf {
 }
 
 // addressesIn returns the pod's addresses, without prefix lengths.
-func addressesIn(result types.Result) []string {
+func addressesIn(result types.Result) (list []string) {
 	converted, err := cni.NewResultFromResult(result)
 	if err != nil {
 		return nil
 	}
-	var list []string
 	for _, ip := range converted.IPs {
 		list = append(list, ip.Address.IP.String())
 	}

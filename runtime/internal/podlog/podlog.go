@@ -178,7 +178,10 @@ func (r *reader) follow() error {
 			idlePolls++
 		}
 		if idlePolls == quietPolls {
-			return r.flushLastFile()
+			if len(r.files) == 0 {
+				return nil
+			}
+			return r.readFile(r.files[0]) // prints an incomplete record that nothing will complete
 		}
 		select {
 		case <-r.ctx.Done():
@@ -186,14 +189,6 @@ func (r *reader) follow() error {
 		case <-time.After(pollInterval):
 		}
 	}
-}
-
-// flushLastFile prints an incomplete record that nothing will complete.
-func (r *reader) flushLastFile() error {
-	if len(r.files) == 0 {
-		return nil
-	}
-	return r.readFile(r.files[0])
 }
 
 // followOnce prints the new records of the current file, or advances to the next file. It reports whether it made progress.

@@ -174,9 +174,8 @@ func procStat(pid int) proc {
 }
 
 // childrenOf lists the children of all threads of a process.
-func childrenOf(pid int) []int {
+func childrenOf(pid int) (pids []int) {
 	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid)) // the pattern is well-formed
-	var pids []int
 	for _, list := range lists {
 		data, _ := os.ReadFile(list) // unreadable: the thread has ended
 		for _, field := range strings.Fields(string(data)) {
