@@ -29,9 +29,14 @@ const (
 )
 
 // EnabledAt reports whether a fleet at the given level may use the features.
-func (f Features) EnabledAt(fleetLevel uint) bool { return fleetLevel >= uint(f) }
+func (f Features) EnabledAt(fleetLevel uint) bool {
+	if f == Level6 {
+		return fleetLevel >= Guarded // a fleet that was raised between the two releases keeps its Secrets protected
+	}
+	return fleetLevel >= uint(f)
+}
 
-// The levels at which the parts of Level6 were developed. No release has a level from 1 to 5, so none of these switches a feature on.
+// The levels at which the parts of Level6 were developed. No release has a level from 1 to 5.
 const (
 	Guarded = 2 // withheld Secrets and ConfigMaps; replaced, revoked and expired certificates are refused
 	Joint   = 3 // one signature for all statuses of a host

@@ -5,8 +5,8 @@ package fleetlevel
 
 // HostBelow6 reports whether a host runs the first release. f29c854 uses waves, pinned tags and image sharing as soon as the hosts concerned
 // support them, without a raise, and a mixed fleet must agree on that. Such a host also drops unknown fields and cannot confirm a deletion.
-func HostBelow6(hostLevel uint) bool { return !Level6.EnabledAt(hostLevel) }
+func HostBelow6(hostLevel uint) bool { return hostLevel < uint(Level6) }
 
 // HostBelow7 reports whether a host runs f29c854 or the first release. Such a host stores a fallback image like a confirmed digest, may
 // write the last stage of an update too early, and has no request to confirm a revocation.
-func HostBelow7(hostLevel uint) bool { return !Level7.EnabledAt(hostLevel) }
+func HostBelow7(hostLevel uint) bool { return hostLevel < uint(Level7) }
