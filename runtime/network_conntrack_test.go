@@ -128,7 +128,7 @@ func TestUDPHostPortBesideManyConnections(t *testing.T) {
 // BenchmarkUDPHostPort measures the setup and teardown of a pod with a UDP host port beside 200,000 connections.
 func BenchmarkUDPHostPort(b *testing.B) {
 	if os.Getenv(envInside) == "" {
-		b.Skip("only in a network of its own: unshare -nm env " + envInside + "=1 go test -bench UDPHostPort")
+		b.Skip("only in a network of its own: unshare -nm env " + envInside + "=1 go test -tags realhost -bench UDPHostPort")
 	}
 	h := newNetHost(b)
 	h.warmUp()

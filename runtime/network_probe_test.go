@@ -136,7 +136,7 @@ func (h *netHost) awaitRefusal(want string) {
 // BenchmarkCheckForwarding measures the firewall check beside a blocklist of 200,000 addresses.
 func BenchmarkCheckForwarding(b *testing.B) {
 	if os.Getenv(envInside) == "" {
-		b.Skip("only in a network of its own: unshare -nm env " + envInside + "=1 go test -bench CheckForwarding")
+		b.Skip("only in a network of its own: unshare -nm env " + envInside + "=1 go test -tags realhost -bench CheckForwarding")
 	}
 	aWorld(b)
 	withDebianPackages(b)

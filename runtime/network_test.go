@@ -381,7 +381,7 @@ func BenchmarkSetUpPod(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			h := newNetHost(b)
 			if !hostNetwork && os.Getenv(envInside) == "" {
-				b.Skip("only in a network of its own: unshare -nm env " + envInside + "=1 go test -bench SetUpPod")
+				b.Skip("only in a network of its own: unshare -nm env " + envInside + "=1 go test -tags realhost -bench SetUpPod")
 			}
 			h.config.CNIBin = []string{"/usr/lib/cni", "/opt/cni/bin"}
 			h.reopen()

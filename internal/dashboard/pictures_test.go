@@ -15,7 +15,7 @@ import (
 
 // TestPictures makes those of the README and the manual:
 //
-//	PICKET_PICTURES=$PWD/docs/pictures go test ./internal/dashboard -run TestPictures
+//	PICKET_PICTURES=$PWD/docs/pictures go test -tags realhost ./internal/dashboard -run TestPictures
 func TestPictures(t *testing.T) {
 	if os.Getenv("PICKET_PICTURES") == "" {
 		t.Skip("PICKET_PICTURES names no directory for them")
