@@ -9,10 +9,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
@@ -35,27 +33,27 @@ func checkGRPC(ctx context.Context, g *corev1.GRPCAction, ip string, timeout tim
 		return checkFailure("error: failed to connect service at %q: %v", address, err), nil
 	}
 	defer conn.Close()
-	security, useTLS := insecure.NewCredentials(), ptr.Deref(g.Mode, "") == corev1.GRPCProbeModeTLS
-	if useTLS {
-		security = credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})
+	if ptr.Deref(g.Mode, "") == corev1.GRPCProbeModeTLS { // gRPC's own TLS refuses proxies that do not negotiate HTTP/2
+		secure := tls.Client(conn, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
+		if err := secure.HandshakeContext(ctx); err != nil {
+			return checkFailure("error: failed to connect service at %q: %v", address, err), nil
+		}
+		conn = secure
 	}
-	client, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(security), grpc.WithUserAgent(probeAgent),
+	client, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent(probeAgent),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return conn, nil }),
 		grpc.WithReadBufferSize(0), grpc.WithWriteBufferSize(0), grpc.WithMaxHeaderListSize(maxOutput))
 	if err != nil {
 		return checkResult{}, err
 	}
 	defer func() { _ = client.Close() }()
-	var server peer.Peer // stays empty if the handshake fails
 	request := &healthv1.HealthCheckRequest{Service: ptr.Deref(g.Service, "")}
-	health, err := healthv1.NewHealthClient(client).Check(ctx, request, grpc.Peer(&server), grpc.MaxCallRecvMsgSize(maxOutput))
+	health, err := healthv1.NewHealthClient(client).Check(ctx, request, grpc.MaxCallRecvMsgSize(maxOutput))
 	switch s := status.Convert(err); {
 	case s.Code() == codes.DeadlineExceeded:
 		return checkFailure("timeout: health rpc did not complete within %v", timeout), nil
 	case s.Code() == codes.Unimplemented:
 		return checkFailure("error: this server does not implement the grpc health protocol (grpc.health.v1.Health): %s", s.Message()), nil
-	case err != nil && useTLS && server.Addr == nil:
-		return checkFailure("error: failed to connect service at %q: %s", address, s.Message()), nil
 	case err != nil:
 		return checkFailure("error: health rpc probe failed: %v", err), nil
 	case health.Status != healthv1.HealthCheckResponse_SERVING:

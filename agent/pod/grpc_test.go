@@ -73,6 +73,23 @@ func TestGRPCProbeWithTLS(t *testing.T) {
 	checkAnswer(t, got, err, checkResult{failed: true, output: "error: failed to connect service at "})
 }
 
+// A proxy such as stunnel terminates TLS without negotiating HTTP/2.
+func TestGRPCProbeWithoutALPN(t *testing.T) {
+	certificate := httptest.NewTLSServer(nil)
+	defer certificate.Close()
+	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: certificate.TLS.Certificates})
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer()
+	defer server.Stop()
+	healthv1.RegisterHealthServer(server, health.NewServer())
+	go func() { _ = server.Serve(listener) }()
+	action := corev1.GRPCAction{Port: int32(listener.Addr().(*net.TCPAddr).Port), Mode: new(corev1.GRPCProbeModeTLS)}
+	got, err := askHere(t, corev1.ProbeHandler{GRPC: &action}, patience)
+	checkAnswer(t, got, err, checkResult{})
+}
+
 // serveHTTP2 serves HTTP/2 without TLS until the test ends.
 func serveHTTP2(t *testing.T, handler http.Handler) (port int32) {
 	t.Helper()
