@@ -3,6 +3,7 @@ package metrics
 import (
 	"compress/gzip"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -17,7 +18,7 @@ const (
 // Clients that accept gzip get the same text compressed. A client beyond the limit is refused.
 func TestAnswers(t *testing.T) {
 	hold, held := make(chan struct{}), make(chan struct{}, 1)
-	h := newMetricsHandler(newGatherer(func(out sender) {
+	h := Content{}.metricsHandler(newGatherer(func(out sender) {
 		out.gauge(newDesc("up", "Up."), 1)
 		held <- struct{}{}
 		<-hold
@@ -50,7 +51,7 @@ func TestAnswers(t *testing.T) {
 
 // A client chooses the format, the encoding and the metrics.
 func TestNegotiatedAnswers(t *testing.T) {
-	h := newMetricsHandler(newGatherer(func(out sender) {
+	h := Content{}.metricsHandler(newGatherer(func(out sender) {
 		out.gauge(newDesc("up", "Up."), 1)
 		out.gauge(newDesc("visits", "Visits."), 2)
 	}), 1)
@@ -80,5 +81,17 @@ func TestNegotiatedAnswers(t *testing.T) {
 		if kind != c.kind || answer.Header().Get("Content-Encoding") != "" || answer.Body.String() != c.body {
 			t.Errorf("%s: %v\n%q", name, answer.Header(), answer.Body)
 		}
+	}
+}
+
+func TestMissingMetricsAreLogged(t *testing.T) {
+	h := newTestHost()
+	h.ManifestErrors = map[string]int{"\xff": 1, "\xfe": 1} // the same series twice
+	c, _ := h.content()
+	var log strings.Builder
+	response := httptest.NewRecorder()
+	NewServer(c, slog.New(slog.NewTextHandler(&log, nil))).Handler.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	if response.Code != http.StatusOK || !strings.Contains(log.String(), "level=WARN") || !strings.Contains(log.String(), "picket_manifest_errors") {
+		t.Errorf("status %d, and the log has %q", response.Code, &log)
 	}
 }

@@ -40,10 +40,13 @@ type Content struct {
 	Node       func(name string) *corev1.Node // /sd: a host's Node; nil while this agent has none
 	Live       []Check                        // /healthz: restart the agent when one fails
 	Ready      []Check                        // /readyz: the host is not ready while one fails
+
+	errorLog promhttp.Logger // may be nil
 }
 
 // NewServer returns the server for metrics and health checks. It has timeouts, because clients may be slow or gone.
 func NewServer(h Content, log *slog.Logger) *http.Server {
+	h.errorLog = slog.NewLogLogger(log.Handler(), slog.LevelWarn)
 	return &http.Server{
 		Handler: newHealthMux(h), ReadTimeout: healthTimeout, WriteTimeout: healthTimeout, IdleTimeout: time.Minute,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
@@ -55,16 +58,20 @@ func (h Content) gatherer() prometheus.Gatherer {
 	return prometheus.Gatherers{h.Metrics, newGatherer(func(out sender) { h.Kubernetes.collectMain(out, h.Node(h.Kubernetes.Node)) })}
 }
 
-// newMetricsHandler serves at most inFlight clients at a time. A metric that cannot be gathered is left out.
-func newMetricsHandler(g prometheus.Gatherer, inFlight int) http.Handler {
-	return promhttp.HandlerFor(g, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, MaxRequestsInFlight: inFlight})
+// metricsHandler serves at most inFlight clients at a time. A metric that cannot be gathered is logged and left out.
+func (h Content) metricsHandler(g prometheus.Gatherer, inFlight int) http.Handler {
+	return promhttp.HandlerFor(g, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, ErrorLog: h.errorLog, MaxRequestsInFlight: inFlight})
 }
 
 // newHealthMux serves /metrics and /sd with their subpaths, /healthz and /readyz.
 func newHealthMux(h Content) *http.ServeMux {
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", newMetricsHandler(h.gatherer(), scrapesInFlight))
-	h.Kubernetes.addRoutes(mux)
+	mux.Handle("GET /metrics", h.metricsHandler(h.gatherer(), scrapesInFlight))
+	// These two imitate kube-state-metrics, for this host's pods and for fleet-wide objects. The next two imitate the kubelet.
+	mux.Handle("GET /metrics/state", h.metricsHandler(newGatherer(h.Kubernetes.collectState), scrapesInFlight))
+	mux.Handle("GET /metrics/fleet", h.metricsHandler(newGatherer(h.Kubernetes.collectFleet), 1)) // it grows with the fleet
+	mux.Handle("GET /metrics/cadvisor", h.metricsHandler(newGatherer(h.Kubernetes.collectCadvisor), scrapesInFlight))
+	mux.Handle("GET /metrics/resource", h.metricsHandler(newGatherer(h.Kubernetes.collectResource), scrapesInFlight))
 	mux.Handle("GET /sd", newDiscoveryHandler(h.Members, h.Node, scrapeTargets))
 	mux.Handle("GET /sd/kubernetes", newDiscoveryHandler(h.Members, h.Node, func(members []cluster.Member, node nodeByName) ([]targetGroup, error) {
 		return kubernetesTargets(members, node, h.Kubernetes.Node)

@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,15 +24,6 @@ type Kubernetes struct {
 	Waves      func() []Wave // of the updates in progress
 	Nodes      func() []*corev1.Node
 	Namespaces func() []*corev1.Namespace
-}
-
-// addRoutes serves the paths of Kubernetes' exporters. /metrics/state (this host's pods) and /metrics/fleet (fleet-wide objects) imitate
-// kube-state-metrics; /metrics/cadvisor and /metrics/resource imitate the kubelet.
-func (k Kubernetes) addRoutes(mux *http.ServeMux) {
-	mux.Handle("GET /metrics/state", newMetricsHandler(newGatherer(k.collectState), scrapesInFlight))
-	mux.Handle("GET /metrics/fleet", newMetricsHandler(newGatherer(k.collectFleet), 1)) // it grows with the fleet
-	mux.Handle("GET /metrics/cadvisor", newMetricsHandler(newGatherer(k.collectCadvisor), scrapesInFlight))
-	mux.Handle("GET /metrics/resource", newMetricsHandler(newGatherer(k.collectResource), scrapesInFlight))
 }
 
 // collectMain sends the Kubernetes metrics of /metrics: the fleet's DaemonSets, and this host with its pods.
