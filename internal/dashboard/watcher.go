@@ -114,9 +114,11 @@ func (w *watcher) run(ctx context.Context) {
 			}
 		case <-publishTimer.C:
 			scheduled = false
+			began := time.Now()
 			if (w.nodes != nil && w.sets != nil || w.apiError != "") && w.publish(w.buildSnapshot(ctx)) {
 				messages.charge(batchInterval)
 			}
+			messages.charge(4 * time.Since(began)) // a large report takes at most a fifth of a processor
 		case <-resync.C:
 			for _, f := range w.sets {
 				f.stale = f.stale || f.row != nil && strings.ContainsRune(f.row.Cells, cellChanging)
