@@ -27,7 +27,7 @@ func TestQueriesFindWhatAgentsExpose(t *testing.T) {
 	var picket promtest.Dashboard
 	promtest.ReadYAML(t, "../deploy/grafana/picket.json", &picket)
 	for _, query := range picket.Queries("$job", "picket", "$namespace", "default", "$daemonset", "web", "$instance", "host-01") {
-		queries.Queries = append(queries.Queries, promtest.QueryTest{"count(" + query + ") > bool 0", "30m", []map[string]any{{"labels": "{}", "value": 1}}})
+		queries.Queries = append(queries.Queries, promtest.QueryTest{Expr: "count(" + query + ") > bool 0", EvalTime: "30m", Samples: []map[string]any{{"labels": "{}", "value": 1}}})
 	}
 	if len(queries.Queries) < 20 {
 		t.Errorf("the dashboard has only %d queries", len(queries.Queries))
@@ -98,14 +98,14 @@ func scrapedFleet(t *testing.T) (list []promtest.InputSeries) {
 			if h != first {
 				up = "0"
 			}
-			list = append(list, promtest.InputSeries{"up" + target + "}", up + "x60"})
+			list = append(list, promtest.InputSeries{Series: "up" + target + "}", Values: up + "x60"})
 			for line := range strings.Lines(h.scrape("")) {
 				if strings.HasPrefix(line, "#") {
 					continue
 				}
 				end := strings.LastIndex(line, " ")
 				name, labels, _ := strings.Cut(line[:end], "{")
-				list = append(list, promtest.InputSeries{name + target + "," + cmp.Or(labels, "}"), strings.TrimSpace(line[end:]) + "x60"})
+				list = append(list, promtest.InputSeries{Series: name + target + "," + cmp.Or(labels, "}"), Values: strings.TrimSpace(line[end:]) + "x60"})
 			}
 		}
 	})

@@ -45,7 +45,7 @@ func alertTest(name string, scrapes []scrape, alerts string) promtest.RuleTest {
 	for _, alert := range strings.Fields(alerts) {
 		samples = append(samples, map[string]any{"labels": fmt.Sprintf("{alertname=%q}", alert), "value": 1})
 	}
-	return promtest.RuleTest{Name: name, Interval: "1m", InputSeries: played(scrapes, 121), Queries: []promtest.QueryTest{{fired, "2h", samples}}}
+	return promtest.RuleTest{Name: name, Interval: "1m", InputSeries: played(scrapes, 121), Queries: []promtest.QueryTest{{Expr: fired, EvalTime: "2h", Samples: samples}}}
 }
 
 func testRules(t *testing.T, rules string, tests []promtest.RuleTest) {
@@ -264,7 +264,7 @@ func (f mixinFleet) queries(t *testing.T, rules string) {
 				left++
 				continue
 			}
-			test.Queries = append(test.Queries, promtest.QueryTest{"count(" + query + ") > bool 0", "30m", []map[string]any{{"labels": "{}", "value": 1}}})
+			test.Queries = append(test.Queries, promtest.QueryTest{Expr: "count(" + query + ") > bool 0", EvalTime: "30m", Samples: []map[string]any{{"labels": "{}", "value": 1}}})
 		}
 	}
 	t.Logf("%d queries, %d others", len(test.Queries), left)

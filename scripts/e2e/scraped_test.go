@@ -151,7 +151,7 @@ func played(scrapes []scrape, minutes int) (list []promtest.InputSeries) {
 			}
 			last, values[i] = is.value, strconv.FormatFloat(total, 'g', -1, 64)
 		}
-		list = append(list, promtest.InputSeries{series, strings.Join(values, " ")})
+		list = append(list, promtest.InputSeries{Series: series, Values: strings.Join(values, " ")})
 	}
 	return list
 }
