@@ -21,7 +21,7 @@
 //	filesync     the manifests directory
 //	revocations  revoked certificates of users
 //
-// Package fleet connects the host to the others. The remaining packages below internal/ do not depend on the loop.
+// Package fleet connects the host to the others. Of the remaining packages below internal/, only usage depends on the loop.
 // Work that may block runs outside the loop, as a periodicTask of Agent, housekeeper or certManager.
 //
 // docs/design/glossary.md explains the terms that are picket's own; CONTRIBUTING.md says where to change what. Three paths lead through
@@ -32,7 +32,7 @@
 //	backend.Write                  calls loop.routeWrite in the loop; filesync.Consumer.Apply does the same for a file
 //	core.Env.Commit                Store.PutAll signs the object and saves it; loop.Apply publishes it
 //	rollout.Manager.PlanDue        daemonset.Plan decides; the planner's memory is saved before any action
-//	localpods.Manager.CreatePod    Set.Create saves the pod's record and starts its pod.Worker
+//	localpods.Manager.CreatePod    pods.Set.Create saves the pod's record and starts its pod.Worker
 //	pod.Worker                     pulls the images, then creates and starts the containers through package runtime
 //
 // The worker reports the pod's status, and that wakes the loop.
@@ -40,9 +40,9 @@
 // A write, until every host has it:
 //
 //	core.Env.Commit                gives the saved object to Replication.Tell
-//	Replication.push               sends it to a few neighbours over mutual TLS
+//	pusher.publish                 in package cluster: sends it to a few neighbours over mutual TLS
 //	Replication.ServeHTTP          on a neighbour: Seal.verifyObject verifies who signed it, Store.MergeAll keeps the higher version
-//	Replication.spread             forwards new objects to the next neighbours
+//	pusher.publish                 forwards new objects to the next neighbours
 //	loop.Refresh                   publishes the object; the next round plans with it
 //
 // A host that missed a push learns of it from a digest in gossip, or when it next compares its objects with another host's
@@ -53,7 +53,7 @@
 //	supervisor.agentContext        in cmd/picketd: asks systemd whether the machine shuts down. If not, Set.Abandon stops the
 //	                               workers, and the containers keep running
 //	Agent.ShutDown                 reports the shutdown to the other hosts; from now on the loop starts nothing
-//	Set.StopForShutdown            marks every pod's record as stopping; critical pods follow when the other pods have exited
+//	pods.Set.StopForShutdown       marks every pod's record as stopping; critical pods follow when the other pods have exited
 //	pod.Worker.Stop                runs preStop hooks and sends the stop signal, and SIGKILL when the grace period is over
 //	loop.run                       returns when all pods have exited or their time is over; then picketd exits
 package agent

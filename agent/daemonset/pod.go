@@ -12,9 +12,9 @@ import (
 // templateGenerationLabel is a label that Kubernetes keeps for old clients (DaemonSetTemplateGenerationKey of extensions/v1beta1).
 const templateGenerationLabel = "pod-template-generation"
 
-// NewPod returns the pod of revision rev for node, ready to run: the template with the tolerations, affinity, labels and owner that
+// NewPod returns the pod of revision rev for node: the template with the tolerations, affinity, labels and owner that
 // Kubernetes' controller adds. Equal arguments give an equal pod; n, a counter of the host, makes uid and name unique (see NameShare).
-// The caller sets status and creationTimestamp.
+// The pod has no defaults, status or creationTimestamp yet.
 func NewPod(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, node *corev1.Node, n uint64) (*corev1.Pod, error) {
 	template, err := Template(rev)
 	if err != nil {

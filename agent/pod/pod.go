@@ -81,7 +81,7 @@ type Config struct {
 	ExpiringLogs *ExpiringLogs
 	// FlushLog waits until the log of a container that has exited is complete. nil: the log is read as it is.
 	FlushLog func(ctx context.Context, id string) error
-	// LongIDs gives the containers of new pods ids of 64 hexadecimal digits. Only releases that support fleet level 6 can adopt them.
+	// LongIDs gives the containers of new pods ids of 64 hexadecimal digits. The first release cannot adopt them.
 	LongIDs atomic.Bool
 	Log     *slog.Logger
 	// Prefetch is a semaphore that limits concurrent pulls in StageImages. If it is nil, there is no limit.

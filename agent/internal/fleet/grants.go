@@ -20,13 +20,15 @@ import (
 )
 
 // Grants decides which ConfigMaps, Secrets and images another host may have: those referenced by the DaemonSets that are placed on the
-// host, in the current template or in the template that the host still runs. Safe for concurrent use.
+// host, in the current template or in the template that the host still runs, and by the bare pods that a door has vouched
+// for. Safe for concurrent use.
 type Grants struct {
 	Cache *api.Cache
 	Fleet *Connection
 }
 
-// MayRead reports whether a host may have the content of a ConfigMap or Secret.
+// MayRead reports whether a host may have the content of a ConfigMap or Secret. It is the policy behind cluster.Privacy.May, which
+// objectReplica.records in cluster/replica.go enforces.
 func (g Grants) MayRead(node, key string) bool {
 	ref, err := objects.RefOf(key)
 	return err == nil && g.anyPod(node, ref.Namespace, func(_ map[string]string, spec *corev1.PodSpec) bool {

@@ -11,7 +11,7 @@ import (
 )
 
 // From fleetlevel.Level6 on, a plain host has the contents of only those ConfigMaps and Secrets that its pods reference. Package cluster
-// withholds the contents (cluster.Privacy); this file decides which contents this host needs.
+// withholds the contents (cluster.Privacy); this file gives it the rules, and the set of contents that this host needs.
 
 func (f *Connection) privacyRules() cluster.Privacy {
 	return cluster.Privacy{
