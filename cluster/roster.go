@@ -26,6 +26,7 @@ var errOlderCertificate = errors.New("this host's certificate is older than one 
 // Any goroutine may call its methods.
 type Roster struct {
 	db    *bbolt.DB
+	path  string // of db, whose Path method races with Close
 	fleet string
 	auth  Authenticator
 	// checkDoor returns an error if a door's notices must be refused; see RefuseSigners.
@@ -56,7 +57,7 @@ type Refusals struct {
 
 // OpenRoster reads the roster. It skips damaged notices, which other hosts will send again. See Damaged.
 func OpenRoster(db *bbolt.DB, fleet string, auth Authenticator) (*Roster, error) {
-	r := &Roster{db: db, fleet: fleet, auth: auth, hosts: map[string]*rosterHost{}, byDoors: map[string][]Notice{}, onDisk: map[string]hostNotices{}}
+	r := &Roster{db: db, path: db.Path(), fleet: fleet, auth: auth, hosts: map[string]*rosterHost{}, byDoors: map[string][]Notice{}, onDisk: map[string]hostNotices{}}
 	hosts := map[string]hostNotices{}
 	err := db.Update(func(tx *bbolt.Tx) error {
 		bucket, err := tx.CreateBucketIfNotExists(bucketRoster)
@@ -190,7 +191,7 @@ func (r *Roster) save(changes map[string]hostNotices) error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("cannot write the roster to %s: %w", r.db.Path(), err)
+		return fmt.Errorf("cannot write the roster to %s: %w", r.path, err)
 	}
 	clear(r.onDisk)
 	return nil
