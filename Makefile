@@ -64,11 +64,11 @@ ansible-newest-test:
 	playbook=$$(scripts/ansible-newest) && PICKET_ANSIBLE=$$playbook \
 		go test -tags ansible -count 1 -timeout 20m -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors|Variables)' ./scripts/ansible
 
-# race runs the tests of `go test ./...` with the race detector, which needs a C compiler. Go's cryptographic primitives are not
-# instrumented: they would be four times slower. RACEFLAGS are further flags, such as -tags realhost.
+# race runs the tests of `go test ./...` with the race detector, which needs a C compiler. Random campaigns get fewer seeds, and Go's
+# cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags, such as -tags realhost.
 race:
 	@scripts/install-deps.sh gcc=build-essential
-	CGO_ENABLED=1 go test -race -gcflags='crypto/internal/fips140/...=-race=false' -timeout 30m $(RACEFLAGS) ./...
+	CGO_ENABLED=1 go test -race -gcflags='crypto/internal/fips140/...=-race=false' -short -timeout 30m $(RACEFLAGS) ./...
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, SBOMs, SHA256SUMS.
 ARCHS ?= amd64 arm64

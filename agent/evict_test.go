@@ -131,7 +131,7 @@ func TestEvictedOverARestart(t *testing.T) {
 		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
-		if pods := h.pods(); len(pods) != 0 || len(h.loop.localPods.Pods.ByUID) != 0 {
+		if pods := h.pods(); len(pods) != 0 || h.podRecords() != 0 {
 			t.Errorf("left: %s", names(pods))
 		}
 	})

@@ -145,7 +145,7 @@ func TestFleetHearsOfInvalidManifests(t *testing.T) {
 		if c := shown(); c.Status != corev1.ConditionTrue || c.LastTransitionTime.Sub(began) > time.Second {
 			t.Errorf("%+v", c)
 		}
-		if ready := f.hosts[0].loop.hosts.Nodes["host-02"].Ready(); ready.Status != corev1.ConditionTrue {
+		if ready := inLoop(f.hosts[0].testHost, func() corev1.NodeCondition { return f.hosts[0].loop.hosts.Nodes["host-02"].Ready() }); ready.Status != corev1.ConditionTrue {
 			t.Errorf("%+v", ready)
 		}
 		files.Report("/m/a.yaml", nil)

@@ -50,7 +50,7 @@ func TestFleetRunsADaemonSet(t *testing.T) {
 		}
 		f.within(time.Minute, "nothing of it is left", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return len(h.pods()) == 0 && len(h.running()) == 0 && len(h.loop.specs.Entries) == 0
+				return len(h.pods()) == 0 && len(h.running()) == 0 && len(h.entries()) == 0
 			})
 		})
 	})
@@ -65,7 +65,7 @@ func TestALateWordOfADeletedDaemonSet(t *testing.T) {
 		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)
 		}
-		gone := func() bool { return len(h.loop.specs.Entries) == 0 }
+		gone := func() bool { return len(h.entries()) == 0 }
 		f.within(time.Minute, "it is gone", gone)
 		statuses := h.loop.Fleet.Statuses
 		statuses.Forget("host-02") // as if this host had just started, and heard a third one first

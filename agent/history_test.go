@@ -474,6 +474,9 @@ func (s *story) reported(e edit) bool {
 func TestHistories(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	hs, first, count := newHistories(t), numberFrom("PICKET_HISTORY", 1), numberFrom("PICKET_HISTORIES", 60)
+	if testing.Short() {
+		count = min(count, 6)
+	}
 	edits, told, whole := 0, 0, 0
 	for seed := first; seed < first+count; seed++ {
 		s := hs.newStory(seed)

@@ -17,6 +17,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/core"
@@ -25,6 +26,7 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -123,6 +125,30 @@ func (h *testHost) do(f func() error) error {
 	err := h.loop.Do(context.Background(), f)
 	h.quiet()
 	return err
+}
+
+// inLoop reads state that the loop owns.
+func inLoop[T any](h *testHost, read func() T) (value T) {
+	if err := h.loop.Do(context.Background(), func() error { value = read(); return nil }); err != nil {
+		return read() // the loop has stopped
+	}
+	return value
+}
+
+// entries returns copies of the loop's DaemonSet entries.
+func (h *testHost) entries() map[types.NamespacedName]specs.Entry {
+	return inLoop(h, func() map[types.NamespacedName]specs.Entry {
+		entries := map[types.NamespacedName]specs.Entry{}
+		for name, e := range h.loop.specs.Entries {
+			entries[name] = *e
+		}
+		return entries
+	})
+}
+
+// podRecords returns the number of pods that the loop has, warm ones included.
+func (h *testHost) podRecords() int {
+	return inLoop(h, func() int { return len(h.loop.localPods.Pods.ByUID) })
 }
 
 // write does what the API does.

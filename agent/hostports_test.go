@@ -246,7 +246,7 @@ func updateToATakenPort(t *testing.T, f *testFleet, busy bool) {
 	if p := h.podOf("web"); p.UID != before.UID || !podReady(p) {
 		t.Errorf("%s took the place of %s: %+v", p.Name, before.Name, p.Status)
 	}
-	if why := h.loop.specs.Entries[webName].OwnStatus.Reason; !strings.Contains(why, "host port 80/TCP is taken by pod default/first-") {
+	if why := h.entries()[webName].OwnStatus.Reason; !strings.Contains(why, "host port 80/TCP is taken by pod default/first-") {
 		t.Errorf("it says %q", why)
 	}
 	if err := h.do(func() error { h.loop.rollout.ObservePlan = planned; return nil }); err != nil {

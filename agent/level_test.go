@@ -52,17 +52,17 @@ func TestAFleetIsRaisedAfterADay(t *testing.T) {
 		h.stop()
 		h.boot()
 		h.after(30 * time.Minute)
-		if s := h.loop.levels.LevelStatus(); s.Level != 0 || s.Next != fleetlevel.Known || s.RaisedAt == nil || s.RaisedAt.After(time.Now().Add(time.Hour)) {
+		if s := inLoop(h, h.loop.levels.LevelStatus); s.Level != 0 || s.Next != fleetlevel.Known || s.RaisedAt == nil || s.RaisedAt.After(time.Now().Add(time.Hour)) {
 			t.Fatalf("before the day is over: %+v", s)
 		}
 		h.after(time.Hour)
-		if s := h.loop.levels.LevelStatus(); s.Level != fleetlevel.Known || s.RaisedAt != nil || len(h.eventsOf("FleetLevelRaised")) != 1 {
+		if s := inLoop(h, h.loop.levels.LevelStatus); s.Level != fleetlevel.Known || s.RaisedAt != nil || len(h.eventsOf("FleetLevelRaised")) != 1 {
 			t.Errorf("%+v", s)
 		}
 		h.stop()
 		h.boot()
 		h.after(time.Minute)
-		if s := h.loop.levels.LevelStatus(); s.Level != fleetlevel.Known || h.onlyPod().UID != pod {
+		if s := inLoop(h, h.loop.levels.LevelStatus); s.Level != fleetlevel.Known || h.onlyPod().UID != pod {
 			t.Errorf("after a restart: %+v, pod %s was %s", s, h.onlyPod().UID, pod)
 		}
 		if id() != short || len(short) == 64 {

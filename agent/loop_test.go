@@ -41,8 +41,8 @@ func TestManifestBecomesAPod(t *testing.T) {
 		if entries, _ := os.ReadDir(h.cfg.data().podsDir()); len(entries) != 0 {
 			t.Errorf("left behind in the pods' directory: %v", entries)
 		}
-		if len(h.loop.specs.Entries) != 0 {
-			t.Errorf("the loop still knows %v", h.loop.specs.Entries)
+		if len(h.entries()) != 0 {
+			t.Errorf("the loop still knows %v", h.entries())
 		}
 	})
 }

@@ -139,7 +139,7 @@ func TestAStateThatIsNotMissed(t *testing.T) {
 		certify(t, leaver.cfg, newAuthority(t))
 		leaver.testHost.boot()
 		leaver.after(time.Minute)
-		if told := conditionOf(leaver.nodeOf(leaver), archive.ConditionArchived).Message; told != "" || len(leaver.loop.archive.OldStates) == 0 {
+		if told := conditionOf(leaver.nodeOf(leaver), archive.ConditionArchived).Message; told != "" || inLoop(leaver.testHost, func() int { return len(leaver.loop.archive.OldStates) }) == 0 {
 			t.Errorf("after picket leave: %q", told)
 		}
 		leaver.stop()

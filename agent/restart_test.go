@@ -191,13 +191,17 @@ func TestAFullDiskKeepsNoPod(t *testing.T) {
 				if err := end(h, p); err != nil {
 					t.Fatal(err)
 				}
-				if h.loop.localPods.Pods.ByUID[p.UID].StopRequest() == nil {
+				if inLoop(h, func() bool { return h.loop.localPods.Pods.ByUID[p.UID].StopRequest() == nil }) {
 					t.Fatal("it runs on")
 				}
 				h.after(2 * core.Tick)
 				h.stop()
 				h.boot()
-				if left := h.loop.localPods.Pods.ByUID[p.UID]; left != nil && left.StopRequest() == nil {
+				runsOn := func() bool {
+					left := h.loop.localPods.Pods.ByUID[p.UID]
+					return left != nil && left.StopRequest() == nil
+				}
+				if inLoop(h, runsOn) {
 					t.Error("a restarted agent lets it run on")
 				}
 			})

@@ -93,7 +93,7 @@ func (f *testFleet) disagreement() (text string) {
 	synctest.Wait() // the loops rest
 	up := f.up()
 	common := func(h *fleetHost) daemonset.Common {
-		return h.loop.specs.Entries[types.NamespacedName{Namespace: "default", Name: "web"}].Common
+		return h.entries()[types.NamespacedName{Namespace: "default", Name: "web"}].Common
 	}
 	first := common(up[0])
 	for _, h := range up[1:] {

@@ -102,7 +102,7 @@ func TestShutdown(t *testing.T) {
 		if h.eventsOf("FailedDaemonPod") != nil || h.eventsOf("BackOff") != nil || conditionOf(h.node(), corev1.NodeReady).Status != corev1.ConditionTrue {
 			t.Errorf("%q", h.eventsOf("FailedDaemonPod"))
 		}
-		for name, d := range h.loop.specs.Entries {
+		for name, d := range h.entries() {
 			if d.Memory.Failures.Count != 0 {
 				t.Errorf("%s: %+v", name, d.Memory.Failures)
 			}

@@ -283,8 +283,8 @@ func TestAHostThatLeavesEndsWhatItDoesNotKnow(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.after(time.Minute)
-		if len(h.running()) != 0 || len(h.loop.localPods.Pods.ByUID) != 0 {
-			t.Errorf("%d containers run, %d pods are left", len(h.running()), len(h.loop.localPods.Pods.ByUID))
+		if len(h.running()) != 0 || h.podRecords() != 0 {
+			t.Errorf("%d containers run, %d pods are left", len(h.running()), h.podRecords())
 		}
 	})
 }

@@ -119,8 +119,8 @@ func TestWarmPodIsDiscarded(t *testing.T) {
 	gone := func(t *testing.T, h *testHost, pods int) {
 		t.Helper()
 		h.after(time.Minute)
-		if len(h.fake.List()) != pods || len(h.loop.localPods.Pods.ByUID) != pods || len(h.observed().Warm) != 0 {
-			t.Errorf("left: containers %+v, warm %+v, %d pods", h.fake.List(), h.observed().Warm, len(h.loop.localPods.Pods.ByUID))
+		if len(h.fake.List()) != pods || h.podRecords() != pods || len(h.observed().Warm) != 0 {
+			t.Errorf("left: containers %+v, warm %+v, %d pods", h.fake.List(), h.observed().Warm, h.podRecords())
 		}
 		if records, _ := filepath.Glob(filepath.Join(h.cfg.data().podsDir(), "*.json")); len(records) != pods {
 			t.Errorf("records %q", records)
@@ -138,8 +138,8 @@ func TestWarmPodIsDiscarded(t *testing.T) {
 				t.Fatal(err)
 			}
 			gone(t, h, 0)
-			if len(h.loop.specs.Entries) != 0 {
-				t.Errorf("DaemonSets are left: %v", h.loop.specs.Entries)
+			if len(h.entries()) != 0 {
+				t.Errorf("DaemonSets are left: %v", h.entries())
 			}
 		})
 	})
@@ -266,7 +266,7 @@ func TestImagesArePulledAheadOfTheTurn(t *testing.T) {
 			return len(warm) == 1 && warm[0].UID == uid && !warm[0].ImagesOnly && warm[0].Prepared && len(last.fake.List()) == 2
 		})
 		f.rollsOut(2*time.Minute, "busybox:2", 1)
-		if now := string(last.ownPod().UID); now != uid || len(last.observed().Warm) > 0 || len(last.loop.localPods.Pods.ByUID) > 2 {
+		if now := string(last.ownPod().UID); now != uid || len(last.observed().Warm) > 0 || last.podRecords() > 2 {
 			t.Errorf("pod %s runs in place of %s; left are %+v", now, uid, last.observed().Warm)
 		}
 	})

@@ -56,7 +56,7 @@ func TestFleetWhy(t *testing.T) {
 			t.Errorf("%+v %+v", why.ObjectMeta, why.Rollout)
 		}
 		// A revision is as old as the write that made it: kubectl shows its age.
-		for _, r := range two.loop.specs.Entries[web].Revisions {
+		for _, r := range two.entries()[web].Revisions {
 			if r.CreationTimestamp.IsZero() {
 				t.Errorf("%s has no creationTimestamp", r.Name)
 			}

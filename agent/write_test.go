@@ -87,7 +87,9 @@ func TestFieldsOfANewerRelease(t *testing.T) {
 		file := manifest.FileChange{Path: "/m/web.yaml", File: manifest.File{Objects: h.objects(webOf("busybox:2", ""))}}
 		refused(filesync.NewConsumer(h.loop.fileSync).Apply(t.Context(), file))
 
-		f.within(10*time.Second, "the other host says what it is", func() bool { return h.loop.hosts.Nodes["host-02"].Report.Level > 0 })
+		f.within(10*time.Second, "the other host says what it is", func() bool {
+			return inLoop(h, func() uint { return h.loop.hosts.Nodes["host-02"].Report.Level }) > 0
+		})
 		newer := func() *api.Newer {
 			n, err := (&backend{loop: h.loop}).newerHosts(t.Context(), objects.ResourceDaemonSets, "default", "web")
 			if err != nil || n == nil {

@@ -41,6 +41,9 @@ func seeds(t testing.TB) (first, count uint64) {
 	if os.Getenv("PICKET_SOAK") != "" {
 		return 0, 10 * simulated
 	}
+	if testing.Short() {
+		return 0, simulated / 200
+	}
 	if !longtest.Enabled() {
 		return 0, simulated / 10
 	}
@@ -100,6 +103,7 @@ func TestSimulatedRollouts(t *testing.T) {
 
 // A clause of the rule is needed when some schedule breaks the promise without it.
 func TestMutantsOfTheRule(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for _, m := range mutants {
 		if m == noLift || m == noShut || m == noLost {
 			continue // one schedule in tens of thousands, or none, since all hosts come back in the end: its scenario has to do

@@ -67,6 +67,9 @@ func (k *Kubectl) Try(manifest string, args ...string) Result {
 	return Result{Out: out.String(), Err: errOut.String(), Code: code}
 }
 
+// creating is held while a command is created, because kubectl sets global variables then.
+var creating sync.Mutex
+
 // Stream runs a command on the caller's streams and returns its exit code.
 func (k *Kubectl) Stream(in io.Reader, out, errOut io.Writer, args ...string) (code int) {
 	catchFatal()
@@ -82,11 +85,13 @@ func (k *Kubectl) Stream(in io.Reader, out, errOut io.Writer, args ...string) (c
 	}()
 	all := append([]string{"kubectl", "--kubeconfig", k.config, "--cache-dir", k.cache}, args...)
 	streams := genericiooptions.IOStreams{In: in, Out: out, ErrOut: errOut}
+	creating.Lock()
 	command := cmd.NewKubectlCommand(cmd.KubectlOptions{
 		Arguments:   all,
 		ConfigFlags: genericclioptions.NewConfigFlags(true).WithDeprecatedPasswordFlag().WithDiscoveryBurst(300).WithDiscoveryQPS(50),
 		IOStreams:   streams,
 	})
+	creating.Unlock()
 	command.SetArgs(all[1:])
 	command.SetIn(in)
 	command.SetOut(out)
