@@ -174,9 +174,9 @@ func (f *largeFleet) rollsOut(image string) {
 		synctest.Wait() // now all loops rest, and their state may be read
 		updating, done := 0, true
 		for _, h := range f.up() {
-			d, known := h.entries()[web]
-			done = done && known && d.OwnStatus.Available && h.runs(image)
-			if known && d.OwnStatus.Updating {
+			d := h.loop.specs.Entries[web]
+			done = done && d != nil && d.OwnStatus.Available && h.runs(image)
+			if d != nil && d.OwnStatus.Updating {
 				updating++
 			}
 		}
