@@ -79,7 +79,7 @@ func TestMissingControllers(t *testing.T) {
 		b.start(nil)
 		synctest.Wait()
 		expect(t, "events", b.reported("LimitLeftOut"), 2)
-		expect(t, "told", strings.Contains(strings.Join(b.events, "\n"),
+		expect(t, "told", strings.Contains(b.eventLog(),
 			"LimitLeftOut: Container web runs without its limit of cpu: this host's cgroups have no controller cpu"), true)
 		expect(t, "state", b.state("web"), "Running")
 	})

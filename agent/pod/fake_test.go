@@ -139,6 +139,13 @@ func newBench(t *testing.T, pod *corev1.Pod) *bench {
 	return b
 }
 
+// eventLog returns the pod's events, one in each line.
+func (b *bench) eventLog() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return strings.Join(b.events, "\n")
+}
+
 func (b *bench) start(stop *Stop) {
 	started := make(chan struct{})
 	b.fake.SetSend(func(e runtime.Event) {

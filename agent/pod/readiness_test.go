@@ -124,7 +124,7 @@ func TestLiveness(t *testing.T) {
 		b.expectBegun("after the second failure")
 		b.after(10 * time.Second)
 		b.expectBegun("after the third", "signal web-0 ")
-		expect(t, "told", strings.Contains(strings.Join(b.events, "\n"), "Killing: Container web failed liveness probe, will be restarted"), true)
+		expect(t, "told", strings.Contains(b.eventLog(), "Killing: Container web failed liveness probe, will be restarted"), true)
 		c.answer("alive", 0)
 		b.after(3 * time.Second)
 		b.expectBegun("after the probe's grace period", "signal web-0 SIGKILL", "create web-1", "start web-1", "remove web-0")

@@ -115,9 +115,9 @@ func TestErrorsConcealTheValuesThatWereUsed(t *testing.T) {
 		b.cfg.Runtime = rotatingRuntime{b.fake, b.objects}
 		b.start(nil)
 		synctest.Wait()
-		said := strings.Join(b.events, "\n") + jsonOf(t, b.worker.Status())
+		said := b.eventLog() + jsonOf(t, b.worker.Status())
 		if strings.Contains(said, "hunter2") || !strings.Contains(said, `exec: "/bin/$(A)": not found; invalid environment variable "A=$(A)"`) {
-			t.Error(strings.Join(b.events, "\n"))
+			t.Error(b.eventLog())
 		}
 	})
 }
