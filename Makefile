@@ -65,7 +65,7 @@ ansible-newest-test:
 		go test -tags ansible -count 1 -timeout 20m -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors|Variables)' ./scripts/ansible
 
 # race runs the tests of `go test ./...` with the race detector, which needs a C compiler. Random campaigns get fewer seeds, and Go's
-# cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags, such as -tags realhost.
+# cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags, such as -run.
 race:
 	@scripts/install-deps.sh gcc=build-essential
 	CGO_ENABLED=1 go test -race -gcflags='crypto/internal/fips140/...=-race=false' -short -timeout 30m $(RACEFLAGS) ./...

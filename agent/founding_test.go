@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // withNewFleet runs a fleet without hosts, whose authority was created a week ago for a new fleet at a level.
@@ -111,6 +112,7 @@ func TestIgnoredRestrictedLabelIsReported(t *testing.T) {
 
 // Doors that start a fleet at the same time choose different keys for the versions of Secrets, so one file gives them different versions.
 func TestDoorsApplyTheSameSecretToANewFleet(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withNewFleet(t, fleetlevel.Known, func(t *testing.T, f *testFleet) {
 		doors := []*fleetHost{f.add("host-01", true), f.add("host-02", true), f.add("host-03", true)}
 		f.add("host-04", false)

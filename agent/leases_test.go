@@ -24,6 +24,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/leases"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // withClients is withFleet with the API on all hosts.
@@ -134,6 +135,7 @@ func TestLeaderElection(t *testing.T) {
 
 // There is never more than one leader, whatever is cut off, restarts or stands still, and one again when all is well.
 func TestLeaderElectionInTrouble(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	withClients(t, 3, func(t *testing.T, f *testFleet) {
 		e := &election{f: f, leads: map[string]bool{}}

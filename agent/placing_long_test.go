@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // patchConfig sets one key of the ConfigMap c as kubectl patch does: the last-applied annotation stays.
@@ -166,6 +167,7 @@ func configOf(name, value string) string {
 
 // A lost write that is too large together with the winner is reported, and not tried for ever.
 func TestALostWriteThatCannotBeStored(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	s := newHistories(t).newStory(1)
 	defer s.endAll()
 	set := func(h *storyHost, author, name, value string) {

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"
 )
 
@@ -65,6 +66,7 @@ func (f *testFleet) healthyAfterAMinute() {
 
 // The fleet is idle, so only the hosts' own checks can find these faults.
 func TestBlockedPathsAreReported(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	const bad = "host-04"
 	type traffic = clustertest.Traffic
 	involved := func(p traffic) bool { return p.From == bad || p.To == bad }
@@ -229,6 +231,7 @@ func TestTheLastHostOfAFleetIsHealthy(t *testing.T) {
 
 // Constant writes, restarts, lost packets and round trips that are longer than a ping waits.
 func TestABusyFleetOnABadNetworkReportsNoPaths(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
 		f.hosts[0].apply(loginOf)
 		f.hosts[0].apply(webWithLogin("busybox", ""))

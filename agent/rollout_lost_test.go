@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/signer"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // A host that was lost before the apply, or dies without having heard of it, is gone on without, and updates itself when it returns.
@@ -143,6 +144,7 @@ func TestAHostThatDiesInItsTurnHoldsTheUpdate(t *testing.T) {
 
 // A host that stays away holds an update no longer than cluster.ReapAfter, whether it died in its turn or is waited for with Count.
 func TestReapedHostHoldsNoUpdate(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for name, lose := range map[string]func(f *testFleet){
 		"lost in its turn": func(f *testFleet) {
 			f.hosts[2].apply(strings.Replace(webOf("busybox:2", ""), "spec:\n", "spec:\n  minReadySeconds: 5\n", 1))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // operators are people who change things on several hosts at a time, without regard for each other and for hosts that fail.
@@ -75,6 +76,7 @@ func (o *operators) repair() {
 // Whatever people have done to a fleet, and whatever has failed meanwhile: the next version that works comes to all hosts, and nothing
 // else is left. An agent that turns without a pause would keep virtual time, and this test, from going on.
 func TestAFleetRecoversFromItsOperators(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withFleet(t, 4, func(t *testing.T, f *testFleet) {

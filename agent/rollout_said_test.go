@@ -3,10 +3,13 @@ package agent
 import (
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // While hosts wait for their turn, the hosts that they wait for change all the time. They do not tell the whole fleet about each of them.
 func TestWaitingHostsSayLittle(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	const hosts, most = 16, 11 // one when it is prepared, one or two while it waits, four in its turn, and some to spare
 	withFleet(t, hosts, func(t *testing.T, f *testFleet) {
 		runs := func(image string) func() bool {

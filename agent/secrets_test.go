@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 const (
@@ -258,6 +259,7 @@ func TestADoorThatBecomesPlainForgetsSecrets(t *testing.T) {
 
 // When no host is a door any more, those that were keep what nobody else has. The next door gets it from them.
 func TestTheLastDoorKeepsSecrets(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
 		one, two, next := f.hosts[0], f.hosts[1], f.hosts[3]
 		one.apply(loginOf)

@@ -26,6 +26,7 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // What one agent keeps of a large fleet, and what each piece of news costs it. The other hosts are only what they say, signed.
@@ -457,6 +458,7 @@ func (s *hostShare) appear(name string, alive bool) {
 
 // Most of a fleet's news concerns no update. It costs no plan, whatever the fleet's size, and memory grows with the fleet, not faster.
 func TestShareOfAFleet(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	sizes, sets := []int{20, 200}, 5
 	if n := fleetSize(t, 0); n > 0 {
 		sizes, sets = []int{n / 10, n}, 20

@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // waved has host-03 as the canary and host-05 and host-01 next; host-02 and host-04 are the rest.
@@ -37,6 +38,7 @@ func TestUpdateInWaves(t *testing.T) {
 
 // The first wave has a soak time, the second one ends by a user.
 func TestWavesSoakAndHold(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withFleet(t, 5, func(t *testing.T, f *testFleet) {
 		f.runWeb(5)
 		f.hosts[1].apply(webUpdating("busybox:2", "2", waved+`, picket.io/wave-soak: "10m, Hold"`))

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/usage"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // serveAPI serves the API as Agent.joinFleet does.
@@ -357,6 +358,7 @@ func TestARenewedCertificate(t *testing.T) {
 
 // An update that has halted stays halted when the door that wrote its DaemonSet signs it anew.
 func TestAHaltedUpdateIsSignedAnew(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withGuardedFleet(t, 5, func(t *testing.T, f *testFleet) {
 		f.runWeb(5)
 		one, four, five := f.hosts[0], f.hosts[3], f.hosts[4]
@@ -380,6 +382,7 @@ func TestAHaltedUpdateIsSignedAnew(t *testing.T) {
 
 // Objects are signed anew some days before their signer's certificate ends.
 func TestObjectsOutliveTheirSigner(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withGuardedFleet(t, 3, func(t *testing.T, f *testFleet) {
 		three := f.hosts[2]
 		pair, err := f.authority.IssueHost(pki.Host{Node: "host-03", Door: true, Validity: signer.ResignBefore + time.Hour}, time.Now())

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 func TestAHostThatRefusesObjectsIsOutdated(t *testing.T) {
@@ -57,6 +58,7 @@ func TestAHostThatCannotFetchObjectsIsOutdated(t *testing.T) {
 
 // Few hosts talk to each one, and none of them need be the host that is asked.
 func TestABlockedHostAmongManyIsReported(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withAgents(t, 1, clustertest.Faults{Loss: 0.05, Delay: time.Millisecond}, func(t *testing.T, f *agents) {
 		list := f.addMany(24)
 		for i := range 60 {

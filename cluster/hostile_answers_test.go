@@ -11,11 +11,13 @@ import (
 
 	"github.com/picketd/picket/cluster/internal/merkle"
 	"github.com/picketd/picket/cluster/internal/wire"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // A member answers honest hosts as it likes. Whatever that is, it is called a bounded number of times, the others do not wait for it,
 // and nothing of it is kept.
 func TestHostileAnswers(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	everyGroup := func() []byte {
 		b := []byte{setObjects}
 		for range merkle.GroupCount {

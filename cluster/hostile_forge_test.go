@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/wire"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // A plain host relays what is true and can change nothing else, whatever it signs.
@@ -133,6 +134,7 @@ func inTheNameOf(t *testing.T, origin string, auth Authenticator, o Object) Obje
 
 // Whatever a host says, and to whom, the others remember a bounded part of it, all the same, and then are quiet.
 func TestHostileStatusesAreBoundedAndAgreedOn(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withRogue(t, 22, func(t *testing.T, f *agents, evil *rogue) {
 		auth := signs(f, evil.identity().Certificate)
 		c := evil.own()

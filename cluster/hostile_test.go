@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/cluster/internal/merkle"
 	"github.com/picketd/picket/cluster/internal/wire"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // withRogue is a fleet of three that has an object and a status, and an rogue in it.
@@ -277,6 +278,7 @@ func TestHostileReplays(t *testing.T) {
 
 // Ten thousand requests at once, slow bodies and answers that nobody reads: others are served meanwhile, and afterwards all is as it was.
 func TestHostileFloods(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withRogue(t, 6, func(t *testing.T, f *agents, evil *rogue) {
 		honest := f.list[1]
 		var resources resources

@@ -21,6 +21,7 @@ import (
 
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // crowd is a host's transport among otherHosts, which answer its pings.
@@ -127,6 +128,7 @@ func measureIdle(t *testing.T, n int) (allocated uint64) {
 
 // While nothing happens, a host seldom makes a list of the whole fleet: each of them brings the next garbage collection of its large heap closer.
 func TestIdleInALargeFleet(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	defer goruntime.GOMAXPROCS(goruntime.GOMAXPROCS(1)) // else idle processors spin, and the time counts
 	few := measureIdle(t, 30)
 	for _, n := range fleetSizes(t) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // detectSizes are the fleets that are measured; large ones take minutes.
@@ -21,6 +22,7 @@ func detectSizes(small ...int) []int {
 
 // TestHowSoonADeadHostIsFound prints, in virtual time, how long a host that was killed is alive for somebody.
 func TestHowSoonADeadHostIsFound(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for _, n := range detectSizes(3, 10) {
 		t.Run(fmt.Sprint(n, " hosts"), func(t *testing.T) {
 			inFleet(t, uint64(n), func(t *testing.T, f *testFleet) {
@@ -71,6 +73,7 @@ func TestHowSoonADeadHostIsFound(t *testing.T) {
 
 // TestFalseAlarms prints how often a host that is alive is failed in an hour of a bad network.
 func TestFalseAlarms(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for _, n := range detectSizes(3) {
 		t.Run(fmt.Sprint(n, " hosts"), func(t *testing.T) {
 			inFleet(t, uint64(n), func(t *testing.T, f *testFleet) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/gossip"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // attacked runs an attack on three hosts that agree, and checks that nothing of it is left: all are alive, the roster is what it
@@ -327,6 +328,7 @@ func failedFor(hosts []*testHost, name string, during time.Duration, every func(
 }
 
 func TestALiveHostIsNotTalkedDead(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for n, storm := range []struct {
 		name        string
 		incarnation int // 0 is one above the last

@@ -17,9 +17,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"go.etcd.io/bbolt"
+
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
-	"go.etcd.io/bbolt"
 )
 
 // agents are whole hosts of package cluster, membership, store, statuses and replication, with real certificates, over a network in
@@ -33,7 +34,7 @@ type agents struct {
 	packets   func() int
 	permit    func(Signer, string) error // of hosts that start
 	privacy   func(*agent) Privacy       // of hosts that start; nil: nothing is private
-	guarded   bool                       // objects are refused that were signed with a replaced certificate
+	guarded   atomic.Bool                // objects are refused that were signed with a replaced certificate
 
 	mu    sync.Mutex
 	dials map[string]int // of addresses
@@ -150,7 +151,7 @@ func (a *agent) start(seeds ...*agent) {
 	must(err)
 	a.roster.RefuseSigners(func(by Signer) error {
 		issued := time.Unix(by.Issued, 0)
-		if a.f.guarded && (a.roster.Replaced(by.Node, issued) || a.roster.Refused(by.Node, issued)) {
+		if a.f.guarded.Load() && (a.roster.Replaced(by.Node, issued) || a.roster.Refused(by.Node, issued)) {
 			return errors.New("its certificate was withdrawn")
 		}
 		return nil
@@ -158,7 +159,7 @@ func (a *agent) start(seeds ...*agent) {
 	a.store, err = OpenStore(a.db, a.name, time.Now)
 	must(err)
 	a.store.SealWith(&Seal{Fleet: "fleet", Auth: watched{auth, &a.verified}, Permit: a.f.permit, Revoked: func(node string, issued int64) bool {
-		return a.roster.Refused(node, time.Unix(issued, 0)) || a.f.guarded && a.roster.Replaced(node, time.Unix(issued, 0))
+		return a.roster.Refused(node, time.Unix(issued, 0)) || a.f.guarded.Load() && a.roster.Replaced(node, time.Unix(issued, 0))
 	}})
 	if a.f.privacy != nil {
 		a.store.KeepPrivate(a.f.privacy(a))

@@ -15,7 +15,7 @@ import (
 // are open. The host itself loses nothing.
 func TestHostileReplacedCertificate(t *testing.T) {
 	withRogue(t, 41, func(t *testing.T, f *agents, evil *rogue) {
-		f.guarded = true
+		f.guarded.Store(true)
 		host := f.add("renewed", true, f.list[0])
 		f.within(settles, "they meet", f.met)
 		host.mustPut("DaemonSet/default/theirs", "v1")
@@ -152,7 +152,7 @@ func TestCatchUp(t *testing.T) {
 // the old certificates can delete nobody.
 func TestNoticesOfWithdrawnDoors(t *testing.T) {
 	withAgents(t, 43, clustertest.Faults{Delay: time.Millisecond}, func(t *testing.T, f *agents) {
-		f.guarded = true
+		f.guarded.Store(true)
 		hosts := f.addMany(6)
 		f.within(settles, "they meet", f.met)
 		one, two, last := hosts[0], hosts[1], hosts[2]
