@@ -112,6 +112,7 @@ func TestAllIsThereAfterTheAuthorityChanged(t *testing.T) {
 		one.apply(webOf("busybox", ""))
 		one.apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {a: b}}")
 		one.apply("{apiVersion: v1, kind: Secret, metadata: {name: password}, data: {a: Yg==}}")
+		f.within(time.Minute, "web runs before a host is tainted", func() bool { return one.webReady(4, 4) })
 		for i, change := range []func(*corev1.Node){
 			func(n *corev1.Node) { n.Labels["rack"] = "r1" },
 			func(n *corev1.Node) { n.Spec.Unschedulable = true },

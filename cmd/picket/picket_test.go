@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -253,7 +254,11 @@ func TestStartIsLight(t *testing.T) {
 		n, _ := strconv.Atoi(string(init[2]))
 		total += n
 	}
-	if total == 0 || total > 7<<20 {
+	limit := 7 << 20
+	if build, _ := debug.ReadBuildInfo(); slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		limit += 2 << 20 // the race detector makes allocations larger
+	}
+	if total == 0 || total > limit {
 		t.Errorf("the packages allocate %d bytes", total)
 	}
 }
