@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/kubectl/pkg/cmd"
@@ -67,8 +68,16 @@ func (k *Kubectl) Try(manifest string, args ...string) Result {
 	return Result{Out: out.String(), Err: errOut.String(), Code: code}
 }
 
-// creating is held while a command is created, because kubectl sets global variables then.
-var creating sync.Mutex
+// globals guards kubectl's global variables, which it sets when a command is created and reads in the root command's hooks.
+var globals sync.Mutex
+
+func withGlobals(hook func(*cobra.Command, []string) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		globals.Lock()
+		defer globals.Unlock()
+		return hook(c, args)
+	}
+}
 
 // Stream runs a command on the caller's streams and returns its exit code.
 func (k *Kubectl) Stream(in io.Reader, out, errOut io.Writer, args ...string) (code int) {
@@ -85,13 +94,14 @@ func (k *Kubectl) Stream(in io.Reader, out, errOut io.Writer, args ...string) (c
 	}()
 	all := append([]string{"kubectl", "--kubeconfig", k.config, "--cache-dir", k.cache}, args...)
 	streams := genericiooptions.IOStreams{In: in, Out: out, ErrOut: errOut}
-	creating.Lock()
+	globals.Lock()
 	command := cmd.NewKubectlCommand(cmd.KubectlOptions{
 		Arguments:   all,
 		ConfigFlags: genericclioptions.NewConfigFlags(true).WithDeprecatedPasswordFlag().WithDiscoveryBurst(300).WithDiscoveryQPS(50),
 		IOStreams:   streams,
 	})
-	creating.Unlock()
+	globals.Unlock()
+	command.PersistentPreRunE, command.PersistentPostRunE = withGlobals(command.PersistentPreRunE), withGlobals(command.PersistentPostRunE)
 	command.SetArgs(all[1:])
 	command.SetIn(in)
 	command.SetOut(out)
