@@ -1,9 +1,14 @@
 package metrics
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -74,5 +79,31 @@ func TestMetricLabel(t *testing.T) {
 		if got := metricLabel(key); got != want {
 			t.Errorf("%s: got %s, want %s", key, got, want)
 		}
+	}
+}
+
+// BenchmarkFleet scrapes /metrics/fleet of 5,000 hosts.
+func BenchmarkFleet(b *testing.B) {
+	resources := corev1.ResourceList{}
+	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory, corev1.ResourcePods, corev1.ResourceEphemeralStorage} {
+		resources[name] = resource.MustParse("2")
+	}
+	status := corev1.NodeStatus{Capacity: resources, Allocatable: resources}
+	for _, kind := range []corev1.NodeConditionType{corev1.NodeReady, corev1.NodeDiskPressure, corev1.NodeMemoryPressure, corev1.NodePIDPressure} {
+		status.Conditions = append(status.Conditions, corev1.NodeCondition{Type: kind, Status: corev1.ConditionFalse})
+	}
+	var nodes []*corev1.Node
+	for i := range 5000 {
+		nodes = append(nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("host-", i)}, Status: status})
+	}
+	mux := newHealthMux(Content{Kubernetes: Kubernetes{
+		Nodes:      func() []*corev1.Node { return nodes },
+		DaemonSets: func() []*appsv1.DaemonSet { return nil },
+		Namespaces: func() []*corev1.Namespace { return nil },
+	}})
+	request := httptest.NewRequest(http.MethodGet, "/metrics/fleet", nil)
+	request.Header.Set("Accept-Encoding", "gzip")
+	for b.Loop() {
+		mux.ServeHTTP(httptest.NewRecorder(), request)
 	}
 }
