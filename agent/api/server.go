@@ -82,6 +82,10 @@ type Options struct {
 	Keeper func() (string, error)
 	// Partial returns why this host has only some objects of a resource, or "" if it has all. It may be nil.
 	Partial func(resource schema.GroupResource) string
+	// PodToken returns the pod of this host that a bearer token was issued to, and those of the wanted audiences that the token has (none
+	// wanted: the API's own). It is called for every request of a pod, and every second for its watches, and must not block. If it is nil,
+	// no token is accepted.
+	PodToken func(token string, audiences []string) (pod *corev1.Pod, matched []string, err error)
 }
 
 // Server serves the API of one host. It authenticates and authorizes callers, enforces limits, and routes requests to its handlers.
