@@ -1,6 +1,8 @@
 package api
 
 import (
+	"slices"
+
 	appsv1 "k8s.io/api/apps/v1"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
@@ -70,7 +72,7 @@ type subresource struct {
 	Role role
 }
 
-// resources lists everything this API serves.
+// resources lists everything that discovery shows.
 var resources = []*resource{
 	{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "configmaps", Singular: "configmap", Kind: "ConfigMap", Short: []string{"cm"},
@@ -189,9 +191,12 @@ var resources = []*resource{
 	},
 }
 
+// routedResources lists everything that has a path.
+var routedResources = slices.Concat(resources, emptyResources)
+
 // lookupResource returns the resource of a path; nil when it is not served.
 func lookupResource(gv schema.GroupVersion, name string) *resource {
-	for _, r := range resources {
+	for _, r := range routedResources {
 		if r.GroupVersion == gv && r.Name == name {
 			return r
 		}

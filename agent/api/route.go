@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
@@ -38,6 +39,7 @@ type call struct {
 //
 //	/api/v1/nodes/host-01                  /api/v1/namespaces/default/pods/web-x2z4k/log
 //	/apis/apps/v1/daemonsets               /apis/apps/v1/namespaces/default/daemonsets/web
+//	/api/v1/watch/pods                     /api/v1/watch/namespaces/default/pods/web-x2z4k
 func (c *call) parsePath() {
 	parts := strings.Split(strings.Trim(c.URL.Path, "/"), "/")
 	var gv schema.GroupVersion
@@ -49,13 +51,17 @@ func (c *call) parsePath() {
 	default:
 		return
 	}
+	legacyWatch := len(parts) > 1 && parts[0] == "watch" && c.Method == http.MethodGet
+	if legacyWatch {
+		parts = parts[1:]
+	}
 	namespaced := false
 	if len(parts) > 2 && parts[0] == "namespaces" && lookupResource(corev1.SchemeGroupVersion, "namespaces").findSubresource(parts[2]) == nil {
 		namespaced = true
 		c.namespace, parts = parts[1], parts[2:]
 	}
 	r := lookupResource(gv, parts[0])
-	if r == nil || len(parts) > 3 || namespaced && (!r.Namespaced || c.namespace == "") {
+	if r == nil || len(parts) > 3 || legacyWatch && len(parts) > 2 || namespaced && (!r.Namespaced || c.namespace == "") {
 		return
 	}
 	if len(parts) > 1 {
@@ -69,6 +75,29 @@ func (c *call) parsePath() {
 		}
 	}
 	c.resource = r
+	if legacyWatch {
+		c.rewriteLegacyWatch()
+	}
+}
+
+// rewriteLegacyWatch replaces a request below /watch/ by the equivalent watch of the collection. Authorization, the audit log and the hosts
+// that it is forwarded to then see only one form.
+func (c *call) rewriteLegacyWatch() {
+	c.Request = c.Clone(c.Context())
+	query := c.URL.Query()
+	query.Set("watch", "true")
+	if c.name != "" {
+		selector := fields.OneTermEqualSelector("metadata.name", c.name).String()
+		if given := query.Get("fieldSelector"); given != "" {
+			selector += "," + given
+		}
+		query.Set("fieldSelector", selector)
+	}
+	path := "/" + OpenAPIPath(c.resource.GroupVersion)
+	if c.namespace != "" {
+		path += "/namespaces/" + c.namespace
+	}
+	c.name, c.URL.Path, c.URL.RawPath, c.URL.RawQuery = "", path+"/"+c.resource.Name, "", query.Encode()
 }
 
 // resourceName returns the requested resource as RBAC spells it: "pods" or "pods/log".

@@ -202,8 +202,8 @@ func (st *watchStream) send(kind watch.EventType, obj Object) {
 func (st *watchStream) sendBookmark(version uint64, annotations map[string]string) {
 	resource := st.call.resource.storedAs()
 	obj, err := codecs.newObject(resource)
-	if err != nil {
-		return
+	if err != nil { // emptyResources have no Go types
+		obj = &metav1.PartialObjectMetadata{}
 	}
 	obj.GetObjectKind().SetGroupVersionKind(resource.GroupVersionKind())
 	obj.SetResourceVersion(formatVersion(version))
