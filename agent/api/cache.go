@@ -45,6 +45,8 @@ type resourceStore struct {
 	history history
 	// changed is closed at the next change; nil while there are no waiters.
 	changed chan struct{}
+	// local receives every change; nil for other resources than pods.
+	local *localPods
 	supplyState
 }
 
@@ -131,7 +133,7 @@ func (c *Cache) List(gr schema.GroupResource, namespace string, label labels.Sel
 	if sel.resource == nil {
 		return nil
 	}
-	return objectsOf(c.snapshot(sel.resource.GroupResource()).selectEntries(sel))
+	return objectsOf(c.snapshot(c.sourceOf(sel)).selectEntries(sel))
 }
 
 // Len returns how many objects of a resource the cache holds.

@@ -3,8 +3,8 @@
 // Paths below /picket.io/v1/ and /apis/picket.io/v1/ are specific to picket, such as leave, admit, images, backups and the fleet level.
 //
 // Objects are read from the Cache, which the agent fills, and written through the agent (Backend). Nodes and pods of other hosts are cached
-// as recipes, which build the object for each reader; pod recipes are cached only while clients read pods (Supply). Requests for a remote
-// pod are forwarded to its host, and changes of an object with fields from a newer release to a host that knows these fields.
+// as recipes, which build the object for each reader; pod recipes are cached only while clients read them (Supply, localPods). Requests for a
+// remote pod are forwarded to its host, and changes of an object with fields from a newer release to a host that knows these fields.
 //
 // Callers present a client certificate, whose organization determines their role, or connect through the unix socket as admins.
 // Options.PeerHandler serves other hosts' agents below /picket/v1/. docs/design/trust.md describes the permissions.

@@ -57,6 +57,9 @@ func (s *resourceStore) recordChange(ch change) {
 		close(s.changed)
 		s.changed = nil
 	}
+	if s.local != nil {
+		s.local.apply(ch)
+	}
 }
 
 // shareUnchanged makes obj share unchanged parts with old, which the history retains. During a rollout only the status changes often.

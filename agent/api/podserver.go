@@ -18,7 +18,9 @@ import (
 // certificates and no peers. It closes l.
 func (s *Server) ServePods(ctx context.Context, l net.Listener, config *tls.Config) error {
 	server := &http.Server{
-		Handler:           http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { response.Error(w, apierrors.NewUnauthorized("Unauthorized")) }),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			response.Error(w, apierrors.NewUnauthorized("Unauthorized"))
+		}),
 		TLSConfig:         config.Clone(),
 		ReadHeaderTimeout: 10 * time.Second,
 	}

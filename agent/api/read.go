@@ -101,7 +101,7 @@ func (o *objectReader) list(w http.ResponseWriter, c *call) error {
 	if others := o.events.hostsFor(c, sel); len(others) > 0 && opts.Continue == "" {
 		return o.events.list(w, c, sel, others)
 	}
-	state, from, err := o.snapshotForList(sel.resource.GroupResource(), opts)
+	state, from, err := o.snapshotForList(o.cache.sourceOf(sel), opts)
 	if err != nil {
 		return err
 	}

@@ -88,13 +88,13 @@ func (o *objectReader) watchStart(sel selection, opts metav1.ListOptions) (from 
 		if current := o.cache.currentVersion(); wanted > current {
 			return 0, nil, response.ErrTooNew(wanted, current)
 		}
-		state := o.cache.snapshot(sel.resource.GroupResource())
+		state := o.cache.snapshot(o.cache.sourceOf(sel))
 		return state.version, state.selectEntries(sel), nil
 	}
 	if wanted == 0 {
-		return o.cache.snapshot(sel.resource.GroupResource()).version, nil, nil
+		return o.cache.snapshot(o.cache.sourceOf(sel)).version, nil, nil
 	}
-	_, _, _, err = o.cache.changesSince(sel.resource.GroupResource(), wanted)
+	_, _, _, err = o.cache.changesSince(o.cache.sourceOf(sel), wanted)
 	return wanted, nil, err
 }
 
@@ -146,9 +146,9 @@ func (st *watchStream) sendError(err error) {
 func (st *watchStream) streamChanges(ctx context.Context, cache *Cache, at uint64) {
 	ticker := time.NewTicker(bookmarkInterval)
 	defer ticker.Stop()
-	marked, due := at, false
+	source, marked, due := cache.sourceOf(st.sel), at, false
 	for st.err == nil {
-		changes, now, more, err := cache.changesSince(st.sel.resource.GroupResource(), at)
+		changes, now, more, err := cache.changesSince(source, at)
 		if err != nil {
 			st.sendError(err)
 			return
