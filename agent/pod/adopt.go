@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -106,6 +107,18 @@ func (d adopter) restoreCheckpoint() {
 	}
 }
 
+// adoptedImage returns the image of a container's reference, "name:tag@digest". Its ID is the reference without the tag.
+func adoptedImage(ref string) runtime.Image {
+	name, digest, pinned := strings.Cut(ref, "@")
+	if !pinned {
+		return runtime.Image{Ref: ref}
+	}
+	if colon := strings.LastIndexByte(name, ':'); colon > strings.LastIndexByte(name, '/') {
+		name = name[:colon]
+	}
+	return runtime.Image{Ref: ref, ID: name + "@" + digest}
+}
+
 // latestAttempt returns the container's highest attempt with a number less than below, or nil.
 func latestAttempt(adopted []runtime.ContainerStatus, name string, below int) *runtime.ContainerStatus {
 	var found *runtime.ContainerStatus
@@ -133,7 +146,7 @@ func (d adopter) adoptContainer(c *container) {
 	if i := d.images[c.image]; i.state != stepDone {
 		// The container was created from this image: the registry need not be asked again.
 		i.succeed()
-		i.Image = runtime.Image{Ref: a.ImageRef}
+		i.Image = adoptedImage(a.ImageRef)
 	}
 	c.attempt, c.id = a.Attempt, a.ID
 	// In a pod that may run, a created process may have been released already: it is replaced only if it is known to be outdated.

@@ -29,6 +29,15 @@ const (
 	LabelRevision     = "picket.io/revision"
 )
 
+// The kubelet's labels, by which security agents and monitors find the pod of a container. picket never reads them: containers of earlier
+// releases lack them.
+const (
+	kubeletLabelPodName      = "io.kubernetes.pod.name"
+	kubeletLabelPodNamespace = "io.kubernetes.pod.namespace"
+	kubeletLabelPodUID       = "io.kubernetes.pod.uid"
+	kubeletLabelContainer    = "io.kubernetes.container.name"
+)
+
 // createContainer creates the files and directories that a container needs on the host, then the container.
 func (x *executor) createContainer(ctx context.Context, a action) error {
 	c, err := x.prepareContainer(x.newResolver(a.ips), a)
@@ -156,6 +165,8 @@ func (r resolver) containerLabels(a action) map[string]string {
 	l := map[string]string{
 		LabelPodUID: string(r.pod.UID), LabelPodName: r.pod.Name, LabelPodNamespace: r.pod.Namespace,
 		LabelContainer: a.name, LabelAttempt: strconv.Itoa(a.attempt),
+		kubeletLabelPodUID: string(r.pod.UID), kubeletLabelPodName: r.pod.Name, kubeletLabelPodNamespace: r.pod.Namespace,
+		kubeletLabelContainer: a.container.Name,
 	}
 	for _, owner := range r.pod.OwnerReferences {
 		if owner.Kind == "DaemonSet" {

@@ -101,6 +101,11 @@ func alike(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		maps.DeleteFunc(v, func(key string, _ any) bool { return slices.Contains(own, key) })
+		if _, isContainerStatus := v["restartCount"]; isContainerStatus { // only its own host shows these, and no earlier release
+			delete(v, "allocatedResources")
+			delete(v, "resources")
+			delete(v, "volumeMounts")
+		}
 		for key := range v {
 			v[key] = alike(v[key])
 		}

@@ -165,7 +165,9 @@ func (s *Set) removePod(h *Pod) {
 // Publish puts a pod into the cache, unless it is warm.
 func (s *Set) Publish(h *Pod) {
 	if !h.Warm {
-		s.cache.Set(Resource, h.APIPod())
+		p := h.APIPod()
+		pod.AddStatusDetails(p)
+		s.cache.Set(Resource, p)
 	}
 }
 
