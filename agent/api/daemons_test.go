@@ -100,6 +100,10 @@ func TestEmptyLists(t *testing.T) {
 		if a := c.do(http.MethodPost, path, "application/json", `{"metadata":{"name":"web"}}`); a.code != http.StatusMethodNotAllowed {
 			t.Errorf("POST %s: %d %s", path, a.code, a.body)
 		}
+		review := `{"spec":{"resourceAttributes":{"verb":"list","group":"` + gvr.Group + `","resource":"` + gvr.Resource + `"}}}`
+		if a := c.do(http.MethodPost, "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", "application/json", review); !strings.Contains(a.body, `"allowed":true`) {
+			t.Errorf("the review of listing %s: %d %s", gvr.Resource, a.code, a.body)
+		}
 		if a := c.do(http.MethodGet, group, "", ""); strings.Contains(a.body, gvr.Resource) {
 			t.Errorf("discovery shows %s", gvr.Resource)
 		}

@@ -80,7 +80,7 @@ func (u identity) reviewPathAccess(path, verb string) (bool, string) {
 
 // requiredRoleFor returns the role that a resource needs, or why no role has access.
 func requiredRoleFor(a *authorizationv1.ResourceAttributes) (role, string) {
-	for _, r := range resources {
+	for _, r := range routedResources {
 		if r.Name != a.Resource || r.Group != a.Group && a.Group != "*" {
 			continue
 		}
