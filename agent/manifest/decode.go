@@ -194,6 +194,7 @@ func (p *parser) parseObject(at location, raw []byte, duplicates bool, defaultKi
 	} else if meant := suggestKind(h.APIVersion, h.Kind); meant != "" {
 		p.addError(at.doc, at.tree().fieldLine("kind"), ref, "kind", notServed(h.Kind, meant))
 	} else {
+		p.checkSkippedRole(at, raw, h.APIVersion, ref)
 		p.file.Skipped = append(p.file.Skipped, Skipped{
 			Document: at.doc.number, Line: at.doc.line, APIVersion: h.APIVersion, Kind: h.Kind, Name: h.Metadata.Name,
 		})

@@ -8,12 +8,14 @@ import (
 	"github.com/distribution/reference"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
 // Doubts returns warnings about fields that are valid and honoured but probably a mistake, such as duplicate variables, fractional bytes
 // and conflicting ports. The texts are those of Kubernetes. picket adds two warnings: an invalid image name (Kubernetes warns only for
 // pods) and memory without a unit. A rollout keeps the old pods until new pods can be created, so no pod would show these errors.
+// It also warns about programs that need a device plugin, CSI, custom resources or the CRI (needs.go).
 func Doubts(obj Object) []Warning {
 	d := linter{ref: RefOf(obj)}
 	switch o := obj.(type) {
@@ -24,6 +26,10 @@ func Doubts(obj Object) []Warning {
 	case *corev1.Pod:
 		d.checkAppArmor(o.Annotations, &o.Spec, field.NewPath("metadata", "annotations"))
 		d.checkPod(&o.Spec, field.NewPath("spec"))
+	case *rbacv1.Role:
+		d.checkCustomResources(o.Rules)
+	case *rbacv1.ClusterRole:
+		d.checkCustomResources(o.Rules)
 	}
 	return d.warnings
 }
@@ -82,6 +88,7 @@ func (d *linter) checkPod(pod *corev1.PodSpec, path *field.Path) {
 			d.checkImage(volume.Image.Reference, path.Child("volumes").Index(i).Child("image", "reference"))
 		}
 	}
+	d.checkHostPaths(pod.Volumes, path.Child("volumes"))
 	for i := range pod.InitContainers {
 		d.checkContainer(&pod.InitContainers[i], path.Child("initContainers").Index(i))
 	}
@@ -95,6 +102,7 @@ func (d *linter) checkContainer(c *corev1.Container, path *field.Path) {
 	d.checkFractionalBytes(c.Resources.Limits, path.Child("resources", "limits"))
 	d.checkFractionalBytes(c.Resources.Requests, path.Child("resources", "requests"))
 	d.checkMemoryUnit(c.Resources.Limits, path.Child("resources", "limits"))
+	d.checkCRIClient(c, path)
 	var names []string
 	for i, v := range c.Env {
 		// A=$(A):more extends the earlier definition.

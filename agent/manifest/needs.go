@@ -1,0 +1,110 @@
+package manifest
+
+import (
+	"encoding/json"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+)
+
+// This file recognizes programs that need a part of Kubernetes that picket lacks. Their pods start, and often look healthy.
+
+// kubeletDirs are the directories in which programs find a kubelet's sockets, with what fails without the kubelet.
+var kubeletDirs = map[string]string{
+	"device-plugins":   "picket has no device plugin API: the plugin cannot register, and no pod gets its devices; mount the devices with hostPath",
+	"plugins_registry": "picket has no CSI or other kubelet plugins: the driver cannot register, and no pod gets its volumes or devices; use hostPath",
+	"pod-resources":    "picket has no PodResources API: the program cannot find out which pod uses a device",
+}
+
+const noCRI = "picket does not run its containers through the CRI: a CRI client sees neither them nor their images; " +
+	"use containerd's own API, with the namespace of runtime.namespace"
+
+var (
+	// criOnlySockets belong to runtimes that have no API but the CRI.
+	criOnlySockets = []string{"crio.sock", "cri-dockerd.sock", "dockershim.sock"}
+	// criCommand matches a call of crictl, and the flag by which CRI clients get their socket.
+	criCommand = regexp.MustCompile(`\bcrictl(\s+-\S+(\s+\S+)?)*\s+(ps|pods|inspect[ip]?|images|pull|rm[ip]?|logs|statsp?|exec|stopp?)\b|` +
+		`^--(container-)?runtime-endpoint\b`)
+)
+
+// checkHostPaths warns about volumes with the sockets of a kubelet or a CRI runtime. containerd's socket is no sign of the CRI, and a pod
+// that mounts it beside the sockets of other runtimes uses the one that answers.
+func (d *linter) checkHostPaths(volumes []corev1.Volume, at *field.Path) {
+	hasContainerd := slices.ContainsFunc(volumes, func(v corev1.Volume) bool {
+		return v.HostPath != nil && strings.Contains(v.HostPath.Path, "containerd")
+	})
+	for i, volume := range volumes {
+		if volume.HostPath == nil {
+			continue
+		}
+		dir, name := path.Split(strings.TrimSuffix(path.Clean(volume.HostPath.Path), "/kubelet.sock"))
+		pathField := at.Index(i).Child("hostPath", "path")
+		if text := kubeletDirs[name]; text != "" && strings.Contains(dir, "kubelet") {
+			d.warn(pathField, "%s", text)
+		} else if slices.Contains(criOnlySockets, name) && !hasContainerd {
+			d.warn(pathField, noCRI)
+		}
+	}
+}
+
+// checkCRIClient warns once about a container that calls the CRI.
+func (d *linter) checkCRIClient(c *corev1.Container, at *field.Path) {
+	calls := func(words []string) bool {
+		return criCommand.MatchString(strings.Join(words, " ")) || slices.ContainsFunc(words, criCommand.MatchString)
+	}
+	endpoint := slices.IndexFunc(c.Env, func(v corev1.EnvVar) bool { return v.Name == "CONTAINER_RUNTIME_ENDPOINT" })
+	switch {
+	case calls(c.Command):
+		d.warn(at.Child("command"), noCRI)
+	case calls(slices.Concat(c.Command, c.Args)):
+		d.warn(at.Child("args"), noCRI)
+	case endpoint >= 0:
+		d.warn(at.Child("env").Index(endpoint), noCRI)
+	}
+}
+
+// checkCustomResources warns once about a role that grants access to custom resources. Many programs create their
+// CustomResourceDefinitions themselves, so the role may be the only sign.
+func (d *linter) checkCustomResources(rules []rbacv1.PolicyRule) {
+	var groups []string
+	var first *field.Path
+	for i, rule := range rules {
+		for _, group := range rule.APIGroups {
+			if !isCustomGroup(group) || slices.Contains(groups, group) {
+				continue
+			}
+			if groups = append(groups, group); first == nil {
+				first = field.NewPath("rules").Index(i).Child("apiGroups")
+			}
+		}
+	}
+	if first != nil {
+		d.warn(first, "picket has no CustomResourceDefinitions: whatever the program does with the resources of %s will not work", strings.Join(groups, ", "))
+	}
+}
+
+// isCustomGroup reports whether an API group needs a CustomResourceDefinition. Manifests list OpenShift's groups only in case they run there.
+func isCustomGroup(group string) bool {
+	return strings.Contains(group, ".") && !strings.HasSuffix(group, ".k8s.io") && !strings.HasSuffix(group, ".openshift.io")
+}
+
+// checkSkippedRole adds the warnings about a role that Decode skips.
+func (p *parser) checkSkippedRole(at location, raw []byte, apiVersion string, ref Ref) {
+	var role struct {
+		Rules []rbacv1.PolicyRule `json:"rules"`
+	}
+	if apiVersion != rbacv1.SchemeGroupVersion.String() || json.Unmarshal(raw, &role) != nil {
+		return // skipped documents are not validated
+	}
+	d := linter{ref: ref}
+	d.checkCustomResources(role.Rules)
+	for _, w := range d.warnings {
+		w.Line = at.tree().fieldLine(w.Field)
+		p.file.Warnings = append(p.file.Warnings, w)
+	}
+}
