@@ -102,7 +102,7 @@ func (c *Cache) Add(gr schema.GroupResource, recipes []Recipe) {
 	}
 }
 
-// SetRecipe is Set for a Recipe: it returns the cached one.
+// SetRecipe is Set for a Recipe: it returns the cached one. It never replaces a pod of this host that has the same name.
 func (c *Cache) SetRecipe(gr schema.GroupResource, r Recipe) Recipe {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,6 +110,9 @@ func (c *Cache) SetRecipe(gr schema.GroupResource, r Recipe) Recipe {
 	known, _ := s.entries.Get(entry{named: r})
 	if old, ok := known.named.(Recipe); ok && old.Same(r) {
 		return old
+	}
+	if s.local != nil && s.local.includes(known) {
+		return r
 	}
 	c.last = c.next()
 	s.put(entry{r, c.last})

@@ -14,6 +14,20 @@ import (
 	"github.com/picketd/picket/agent/internal/pods"
 )
 
+// Two hosts of a large fleet can have pods with the same name. Each host shows its own.
+func TestRemotePodDoesNotReplaceALocalPod(t *testing.T) {
+	h := apitest.Start(t)
+	f := newFleet(t, h.Cache, 1, 1)
+	name := daemonset.PodName("agent-00", f.uid("host-0000", "agent-00"))
+	h.Cache.Set(pods.Resource, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}, Spec: corev1.PodSpec{NodeName: "host-01"}})
+	shown(h.Cache, "", "")
+	f.report("host-0000", f.daemonSets[0], func(s *daemonset.Status) { s.Restarts++ })
+	h.Cache.Release(pods.Resource, 0)
+	if own := shown(h.Cache, "", "spec.nodeName=host-01"); len(own) != 1 {
+		t.Errorf("this host has %d pods", len(own))
+	}
+}
+
 // Among 5,000 hosts, a list and a watch of this host's pods cost at most 2 MB and load no other pods. The watch continues while other
 // clients load and release them.
 func TestWatchOfLocalPodsInALargeFleet(t *testing.T) {
