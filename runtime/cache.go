@@ -21,6 +21,7 @@ type cachedContainer struct {
 	hasLogWriter     bool // a picket-logger writes its output
 	writerLost       bool // its picket-logger died
 	isReaper         bool // it holds a shared process namespace and is not one of the pod's containers
+	customRuntime    bool // only its runtime may start it: see shim.CanRelease
 	shimUnresponsive bool // its shim did not respond when the agent listed it, so hasLogWriter is unknown
 }
 
@@ -40,6 +41,7 @@ func (k *containerCache) add(key string, entry cachedContainer) {
 	defer k.mu.Unlock()
 	c := k.byKey[key]
 	c.id, c.podUID, c.hasLogWriter, c.shimUnresponsive = entry.id, entry.podUID, c.hasLogWriter || entry.hasLogWriter, entry.shimUnresponsive
+	c.customRuntime = c.customRuntime || entry.customRuntime
 	k.byKey[key] = c
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/moby/sys/signal"
 
 	"github.com/picketd/picket/runtime/internal/image"
+	"github.com/picketd/picket/runtime/internal/shim"
 )
 
 // Labels that this package sets on every containerd container, in addition to the caller's.
@@ -61,7 +62,9 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 	if err != nil {
 		return err
 	}
-	r.cache.add(key, cachedContainer{id: c.ID, podUID: c.Pod.UID, hasLogWriter: r.cfg.logURI(key, c) != ""})
+	r.cache.add(key, cachedContainer{
+		id: c.ID, podUID: c.Pod.UID, hasLogWriter: r.cfg.logURI(key, c) != "", customRuntime: !shim.CanRelease(record.Runtime),
+	})
 	r.monitor.resetOOMBaseline(key)
 	// The record is created first: it keeps containerd's garbage collector from removing the snapshot.
 	_, err = r.client.ContainerService().Create(ctx, record)
@@ -209,7 +212,7 @@ func (r *Runtime) SignalContainer(ctx context.Context, id, name string) error {
 func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 	key := containerKey(id)
 	began := time.Now()
-	released := r.tasks.Release(ctx, key)
+	released := r.canRelease(ctx, key) && r.tasks.Release(ctx, key)
 	pid, err := r.tasks.Start(ctx, key)
 	if err == nil {
 		r.cache.setStartedAt(key, began)

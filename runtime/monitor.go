@@ -217,7 +217,7 @@ func (m *monitor) syncContainers(ctx context.Context) (running map[string]int, e
 func (m *monitor) cacheContainer(record containers.Container, process *task.Process) {
 	m.cache.add(record.ID, cachedContainer{
 		id: record.Labels[labelID], podUID: record.Labels[labelPodUID], hasLogWriter: strings.HasPrefix(process.GetStdout(), "binary:"),
-		shimUnresponsive: process != nil && process.Status == task.Status_UNKNOWN,
+		shimUnresponsive: process != nil && process.Status == task.Status_UNKNOWN, customRuntime: !shim.CanRelease(record.Runtime),
 	})
 }
 

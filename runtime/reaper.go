@@ -92,8 +92,12 @@ func (r *Runtime) startReaper(ctx context.Context, p PodConfig) (pid uint32, err
 	if err != nil {
 		return 0, err
 	}
+	handler, err := r.specs.reaperRuntime(ctx)
+	if err != nil {
+		return 0, err
+	}
 	r.cache.addReaper(key, p.UID)
-	record := containers.Container{ID: key, Labels: map[string]string{labelReaper: p.UID}, Spec: spec, Runtime: runcRuntime(r.cgroups)}
+	record := containers.Container{ID: key, Labels: map[string]string{labelReaper: p.UID}, Spec: spec, Runtime: handler}
 	if _, err := r.client.ContainerService().Create(ctx, record); err != nil {
 		return 0, fmt.Errorf("cannot create the reaper: %w", r.client.MapError(err))
 	}

@@ -13,12 +13,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/containerd/containerd/api/types/runc/options"
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/mount"
 	"github.com/containerd/containerd/v2/pkg/oci"
-	"github.com/containerd/containerd/v2/plugins"
 	continuity "github.com/containerd/continuity/fs"
 	"github.com/containerd/typeurl/v2"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
@@ -355,17 +353,12 @@ func (b *specBuilder) containerRecord(ctx context.Context, key string, c Contain
 	if err != nil {
 		return containers.Container{}, err
 	}
+	handler, err := b.containerRuntime(ctx, c)
+	if err != nil {
+		return containers.Container{}, err
+	}
 	return containers.Container{
 		ID: key, Labels: labels, Image: c.Image, Spec: encoded, Snapshotter: snapshotter, SnapshotKey: key,
-		Runtime: runcRuntime(b.cgroups),
+		Runtime: handler,
 	}, nil
-}
-
-// runcRuntime returns the containerd runtime of all containers, with its options.
-func runcRuntime(c cgroup.Host) containers.RuntimeInfo {
-	encoded, err := typeurl.MarshalAny(&options.Options{SystemdCgroup: c.Systemd})
-	if err != nil {
-		panic(fmt.Sprintf("cannot encode runc's options: %v", err)) // no input can cause this
-	}
-	return containers.RuntimeInfo{Name: plugins.RuntimeRuncV2, Options: encoded}
 }

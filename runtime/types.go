@@ -77,6 +77,8 @@ type ContainerConfig struct {
 	Stdin      bool
 	// Target is the id of a running container of the pod. This container joins its process namespace, to see its processes; "" for none.
 	Target string
+	// RuntimeHandler names one of the runtimes in containerd's configuration; "" selects its default runtime.
+	RuntimeHandler string
 
 	Mounts    []Mount
 	Resources Resources

@@ -53,6 +53,7 @@ type Client struct {
 	snapshotter    atomic.Pointer[string]
 	imageDir       atomic.Pointer[string]
 	selinuxEnabled atomic.Pointer[bool]
+	handlers       atomic.Pointer[handlers]
 }
 
 // New returns a client that connects in the background, and reconnects whenever the connection is lost.
@@ -78,6 +79,7 @@ func (c *Client) Reset() {
 	c.snapshotter.Store(nil)
 	c.imageDir.Store(nil)
 	c.selinuxEnabled.Store(nil)
+	c.handlers.Store(nil)
 }
 
 // Context returns a context with the containerd namespace, which some functions of the containerd client need.

@@ -22,7 +22,7 @@ const criRetryInterval = 20 * time.Millisecond
 // is nil if there is no such plugin.
 //
 // Requests and answers are encoded protobuf messages. k8s.io/cri-api has types for them, but these would take 400 KiB of memory on every
-// host, for the two values that are needed.
+// host, for the few values that are needed.
 func callCRI(ctx context.Context, containerd *client.Client, method string, request []byte) ([]byte, error) {
 	question, answer := &emptypb.Empty{}, &emptypb.Empty{}
 	question.ProtoReflect().SetUnknown(request)
@@ -50,24 +50,33 @@ func (c *Client) SELinuxEnabled(ctx context.Context) (bool, error) {
 	if all := c.selinuxEnabled.Load(); all != nil {
 		return *all, nil
 	}
+	var config struct {
+		EnableSelinux bool `json:"enableSelinux"`
+	}
+	if _, err := c.readCRIConfig(ctx, &config); err != nil {
+		return false, err
+	}
+	c.selinuxEnabled.Store(&config.EnableSelinux)
+	return config.EnableSelinux, nil
+}
+
+// readCRIConfig decodes the configuration with which containerd's CRI plugin runs. found is false without the plugin.
+func (c *Client) readCRIConfig(ctx context.Context, into any) (found bool, err error) {
 	verbose := protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 1)
 	response, err := callCRI(ctx, c.Client, "RuntimeService/Status", verbose)
 	if err != nil {
 		return false, c.MapError(err)
 	}
-	var config struct {
-		EnableSelinux bool `json:"enableSelinux"`
-	}
 	for _, info := range protoFields(response, 2) { // a map: key and value
 		if string(protoField(info, 1)) != "config" {
 			continue
 		}
-		if err := json.Unmarshal(protoField(info, 2), &config); err != nil {
+		if err := json.Unmarshal(protoField(info, 2), into); err != nil {
 			return false, fmt.Errorf("cannot read the configuration of containerd's CRI plugin: %w", err)
 		}
+		return true, nil
 	}
-	c.selinuxEnabled.Store(&config.EnableSelinux)
-	return config.EnableSelinux, nil
+	return false, nil
 }
 
 // protoFields returns the values of a string or message field in an encoded protobuf message. It stops at malformed data.

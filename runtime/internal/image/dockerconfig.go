@@ -18,6 +18,8 @@ import (
 	"github.com/docker/cli/cli/config/configfile"
 	"github.com/docker/docker-credential-helpers/client"
 	"github.com/docker/docker-credential-helpers/credentials"
+
+	"github.com/picketd/picket/runtime/internal/textfile"
 )
 
 const (
@@ -61,7 +63,7 @@ func (s Sources) dockerConfigPaths() []string {
 // readDockerConfig returns the first file that exists and is valid, as a kubelet does, and the problems of the files up to that one.
 func (s Sources) readDockerConfig() (_ dockerConfig, problems []error) {
 	for _, path := range s.dockerConfigPaths() {
-		data, err := readSmallFile(path)
+		data, err := textfile.Read(path)
 		switch {
 		case err != nil && s.DockerConfig != "":
 			problems = append(problems, fmt.Errorf("runtime.dockerConfig: %w", err))

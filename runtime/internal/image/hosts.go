@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -17,8 +16,8 @@ import (
 	"github.com/containerd/log"
 	"github.com/sirupsen/logrus"
 	"golang.org/x/net/http/httpproxy"
-	"golang.org/x/sys/unix"
 
+	"github.com/picketd/picket/runtime/internal/containerd"
 	"github.com/picketd/picket/runtime/internal/textfile"
 )
 
@@ -98,27 +97,9 @@ func (p proxies) forRequest() func(*http.Request) (*url.URL, error) {
 	return func(r *http.Request) (*url.URL, error) { return choose(r.URL) }
 }
 
-// socketProcessDir returns the directory in /proc of the process that listens on a unix socket; "" if it cannot be found.
-func socketProcessDir(socket string) string {
-	conn, err := net.Dial("unix", socket)
-	if err != nil {
-		return ""
-	}
-	defer conn.Close()
-	raw, err := conn.(*net.UnixConn).SyscallConn()
-	if err != nil {
-		return ""
-	}
-	var peer *unix.Ucred
-	if raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }) != nil || err != nil {
-		return ""
-	}
-	return fmt.Sprintf("/proc/%d", peer.Pid)
-}
-
 // socketProcessEnv returns the environment of the process that listens on a unix socket; nil if it cannot be read.
 func socketProcessEnv(socket string) map[string]string {
-	process := socketProcessDir(socket)
+	process := containerd.ProcessDir(socket)
 	if process == "" {
 		return nil
 	}

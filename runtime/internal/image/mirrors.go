@@ -2,18 +2,15 @@ package image
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/containerd/containerd/v2/core/remotes/docker/config"
 	"github.com/containerd/errdefs"
-	"github.com/pelletier/go-toml/v2"
+
+	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
 const (
@@ -21,8 +18,6 @@ const (
 	defaultHostsDir = "/etc/containerd/certs.d"
 	// dockerHostsDir is in the default config_path of containerd 2.
 	dockerHostsDir = "/etc/docker/certs.d"
-	// defaultContainerdConfig is the file that containerd reads without --config.
-	defaultContainerdConfig = "/etc/containerd/config.toml"
 )
 
 // hostDirs finds the directory with the hosts.toml and the certificates of a registry. It is safe for concurrent use.
@@ -47,9 +42,9 @@ func (h *hostDirs) searchRoots() (roots []string, problems []error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var settings registrySettings
-	file, running := containerdConfigFile(h.address)
+	file, running := containerd.ConfigFile(h.address)
 	if running {
-		if err := settings.read(file); err != nil {
+		if err := containerd.ReadConfig(file, settings.add); err != nil {
 			problems = append(problems, fmt.Errorf("cannot read containerd's config_path: %w", err))
 		} else {
 			h.last = filepath.SplitList(cmp.Or(settings.cri, settings.transfer, dockerHostsDir))
@@ -76,33 +71,6 @@ func findIn(roots []string) func(registry string) (string, error) {
 	}
 }
 
-// containerdConfigFile returns the configuration file of the containerd on a socket. running is false if the process cannot be found.
-func containerdConfigFile(socket string) (file string, running bool) {
-	process := socketProcessDir(socket)
-	if process == "" {
-		return "", false
-	}
-	line, err := os.ReadFile(process + "/cmdline")
-	if err != nil {
-		return "", false
-	}
-	file = defaultContainerdConfig
-	args := strings.Split(string(line), "\x00")
-	for i, arg := range args {
-		switch flag, value, joined := strings.Cut(arg, "="); {
-		case !slices.Contains([]string{"-c", "--c", "-config", "--config"}, flag):
-		case joined:
-			file = value
-		case i+1 < len(args):
-			file = args[i+1]
-		}
-	}
-	if !filepath.IsAbs(file) {
-		file = process + "/cwd/" + file
-	}
-	return file, true
-}
-
 // registrySettings are the settings for registries in containerd's configuration.
 type registrySettings struct {
 	cri, transfer string // config_path of these plugins
@@ -112,59 +80,23 @@ type registrySettings struct {
 // criPlugins are the names of the plugin that pulls a kubelet's images, in versions 1, 2 and 3 of containerd's configuration.
 var criPlugins = []string{"cri", "io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images"}
 
-// read reads a configuration file and the files that it imports. As in containerd, later files override earlier ones.
-func (r *registrySettings) read(file string) error {
-	for files, i := []string{file}, 0; i < len(files); i++ {
-		imports, err := r.readOne(files[i])
-		if errors.Is(err, fs.ErrNotExist) && files[i] == defaultContainerdConfig {
-			continue // containerd runs without a file
-		}
-		if err != nil {
-			return err
-		}
-		for _, pattern := range imports {
-			if !filepath.IsAbs(pattern) {
-				pattern = filepath.Join(filepath.Dir(files[i]), pattern)
-			}
-			matches, err := filepath.Glob(pattern)
-			if err != nil {
-				return fmt.Errorf("%s: imports: %w", files[i], err)
-			}
-			files = append(files, slices.DeleteFunc(matches, func(m string) bool { return slices.Contains(files, m) })...)
-		}
+// registryPlugin is the part of a plugin's section that concerns registries.
+type registryPlugin struct {
+	ConfigPath string `toml:"config_path"`
+	Registry   struct {
+		ConfigPath       string `toml:"config_path"`
+		Mirrors, Configs map[string]any
 	}
-	return nil
 }
 
-func (r *registrySettings) readOne(file string) (imports []string, err error) {
-	data, err := readSmallFile(file)
-	if err != nil {
-		return nil, err
-	}
-	var parsed struct {
-		Imports []string
-		Plugins map[string]struct {
-			ConfigPath string `toml:"config_path"`
-			Registry   struct {
-				ConfigPath       string `toml:"config_path"`
-				Mirrors, Configs map[string]any
-			}
-		}
-	}
-	if err := toml.Unmarshal(data, &parsed); err != nil { // its text may quote a password
-		if at := (*toml.DecodeError)(nil); errors.As(err, &at) {
-			line, _ := at.Position()
-			file = fmt.Sprintf("%s:%d", file, line)
-		}
-		return nil, fmt.Errorf("%s: not a valid configuration in TOML: check it with `containerd config dump`", file)
-	}
+// add adds the settings of one file. As in containerd, later files override earlier ones.
+func (r *registrySettings) add(file string, plugins map[string]registryPlugin) {
 	for _, name := range criPlugins {
-		registry := parsed.Plugins[name].Registry
+		registry := plugins[name].Registry
 		r.cri = cmp.Or(registry.ConfigPath, r.cri)
 		if len(registry.Mirrors)+len(registry.Configs) > 0 {
 			r.inline = file
 		}
 	}
-	r.transfer = cmp.Or(parsed.Plugins["io.containerd.transfer.v1.local"].ConfigPath, r.transfer)
-	return parsed.Imports, nil
+	r.transfer = cmp.Or(plugins["io.containerd.transfer.v1.local"].ConfigPath, r.transfer)
 }

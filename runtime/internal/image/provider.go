@@ -21,6 +21,8 @@ import (
 	kubeletconfig "k8s.io/kubelet/config/v1"
 	credentialprovider "k8s.io/kubelet/pkg/apis/credentialprovider/v1"
 	"sigs.k8s.io/yaml"
+
+	"github.com/picketd/picket/runtime/internal/textfile"
 )
 
 const (
@@ -89,7 +91,7 @@ func providerFiles(config string) (files []string, err error) {
 const harmlessDetail = `line \d+|unknown field "\w+"|field [\w.]+ of type \S+|in duration|invalid duration`
 
 func readProviderFile(file string) ([]kubeletconfig.CredentialProvider, error) {
-	data, err := readSmallFile(file)
+	data, err := textfile.Read(file)
 	if err != nil {
 		return nil, err
 	}

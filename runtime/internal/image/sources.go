@@ -2,11 +2,9 @@ package image
 
 import (
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"strings"
-	"syscall"
 )
 
 // Sources locates the host's mirrors and logins. All files are read for each pull and tag lookup, so changes need no restart.
@@ -53,18 +51,5 @@ func (h *hostDirs) hostDirFunc(log *slog.Logger) func(registry string) (string, 
 	return findIn(roots)
 }
 
-// maxSourceSize bounds a file with mirrors or logins, and the output of a program that returns logins, in bytes.
+// maxSourceSize bounds the output of a program that returns logins, in bytes.
 const maxSourceSize = 4 << 20
-
-// readSmallFile reads a regular file of at most maxSourceSize bytes.
-func readSmallFile(path string) ([]byte, error) {
-	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a named pipe must not block
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() > maxSourceSize {
-		return nil, fmt.Errorf("%s is not a regular file of at most %d MiB", path, maxSourceSize>>20)
-	}
-	return io.ReadAll(io.LimitReader(file, maxSourceSize))
-}

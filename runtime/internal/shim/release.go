@@ -9,6 +9,10 @@ import (
 	"time"
 
 	"github.com/containerd/containerd/api/services/tasks/v1"
+	"github.com/containerd/containerd/api/types/runc/options"
+	"github.com/containerd/containerd/v2/core/containers"
+	"github.com/containerd/containerd/v2/plugins"
+	"github.com/containerd/typeurl/v2"
 	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/internal/file"
@@ -19,6 +23,16 @@ const runcRoot = "/run/containerd/runc"
 
 // releaseTimeout is the time within which a created process usually begins to wait for its start.
 const releaseTimeout = 50 * time.Millisecond
+
+// CanRelease reports whether Release may be called for a container of this runtime: runc with its usual state directory. Another program
+// may keep other files there, or wrap runc and do work of its own before the start.
+func CanRelease(runtime containers.RuntimeInfo) bool {
+	var o options.Options
+	if runtime.Name != plugins.RuntimeRuncV2 || runtime.Options != nil && typeurl.UnmarshalTo(runtime.Options, &o) != nil {
+		return false
+	}
+	return (o.BinaryName == "" || o.BinaryName == "runc") && (o.Root == "" || o.Root == runcRoot)
+}
 
 // Release lets a created process run before containerd is asked to start it, and reports whether it did.
 //

@@ -1,10 +1,12 @@
-// Package textfile checks configuration files that users write by hand, before a library reads them. It does not know their formats.
+// Package textfile reads and checks configuration files that users write by hand. It does not know their formats.
 package textfile
 
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os"
+	"syscall"
 )
 
 // Check returns an error for a file with a byte order mark, which the libraries cannot parse. It leaves a missing file to the libraries.
@@ -16,4 +18,19 @@ func Check(path string) error {
 		}
 	}
 	return nil
+}
+
+const maxSize = 4 << 20
+
+// Read reads a regular file of at most maxSize bytes.
+func Read(path string) ([]byte, error) {
+	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a named pipe must not block
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() > maxSize {
+		return nil, fmt.Errorf("%s is not a regular file of at most %d MiB", path, maxSize>>20)
+	}
+	return io.ReadAll(io.LimitReader(file, maxSize))
 }

@@ -1,0 +1,55 @@
+package runtime
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/containerd/containerd/v2/core/containers"
+
+	"github.com/picketd/picket/runtime/internal/containerd"
+	"github.com/picketd/picket/runtime/internal/shim"
+)
+
+// containerRuntime returns the shim and the options of a container's runtime handler.
+func (b *specBuilder) containerRuntime(ctx context.Context, c ContainerConfig) (containers.RuntimeInfo, error) {
+	handler, err := b.client.Handler(ctx, c.RuntimeHandler)
+	if err != nil {
+		return containers.RuntimeInfo{}, asConfigError(err)
+	}
+	if c.Pod.hasReaper() && !handler.UsesRuncShim() {
+		return containers.RuntimeInfo{}, fmt.Errorf("%w: shareProcessNamespace does not work with a runtime of type %s: remove the field", ErrConfig, handler.Type)
+	}
+	info, err := handler.RuntimeInfo(b.cgroups.Systemd)
+	return info, asConfigError(err)
+}
+
+// reaperRuntime returns containerd's default runtime, because a host may have no other. The reaper shares runc's shim with the pod's
+// containers, so it gets runc if the default has another shim or is not configured.
+func (b *specBuilder) reaperRuntime(ctx context.Context) (containers.RuntimeInfo, error) {
+	handler, err := b.client.Handler(ctx, "")
+	if err != nil && !errors.Is(err, containerd.ErrHandler) {
+		return containers.RuntimeInfo{}, err
+	}
+	if !handler.UsesRuncShim() {
+		handler = containerd.Handler{}
+	}
+	info, err := handler.RuntimeInfo(b.cgroups.Systemd)
+	return info, asConfigError(err)
+}
+
+func asConfigError(err error) error {
+	if errors.Is(err, containerd.ErrHandler) {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	return err
+}
+
+// canRelease reports whether a created container may run before its runtime starts it.
+func (r *Runtime) canRelease(ctx context.Context, key string) bool {
+	if cached := r.cache.get(key); cached.podUID != "" {
+		return !cached.customRuntime
+	}
+	record, err := r.client.ContainerService().Get(ctx, key) // a previous agent created it
+	return err == nil && shim.CanRelease(record.Runtime)
+}
