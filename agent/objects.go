@@ -7,6 +7,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -121,6 +122,9 @@ func (l *loop) Apply(o cluster.Object) error {
 	case *corev1.Namespace:
 		object.Status.Phase = corev1.NamespaceActive
 		l.Cache.Set(objects.Resources[ref.Kind], object)
+	case *nodev1.RuntimeClass:
+		l.Cache.Set(objects.Resources[ref.Kind], object)
+		l.localPods.Pods.ByUID.RuntimeClassChanged(ref.Name)
 	default:
 		l.Cache.Set(objects.Resources[ref.Kind], object.(api.Object))
 		l.applyConfigChange(ref.Namespace)

@@ -46,6 +46,8 @@ jobs                     get list watch                                  viewer
 jobs                     create delete deletecollection patch update     admin
 networkpolicies          get list watch                                  viewer
 networkpolicies          create delete deletecollection patch update     admin
+runtimeclasses           get list watch                                  viewer
+runtimeclasses           create delete deletecollection patch update     admin
 poddisruptionbudgets     get list watch                                  viewer
 poddisruptionbudgets     create delete deletecollection patch update     admin
 priorityclasses          get list watch                                  viewer

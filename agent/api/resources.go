@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	nodev1 "k8s.io/api/node/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
@@ -158,6 +159,10 @@ var resources = []*resource{
 	{
 		GroupVersion: networkingv1.SchemeGroupVersion, Name: "networkpolicies", Singular: "networkpolicy", Kind: "NetworkPolicy", Short: []string{"netpol"},
 		Namespaced: true, Verbs: allVerbs, Table: &table.Plain,
+	},
+	{
+		GroupVersion: nodev1.SchemeGroupVersion, Name: "runtimeclasses", Singular: "runtimeclass", Kind: "RuntimeClass",
+		Verbs: allVerbs, Table: &table.RuntimeClasses,
 	},
 	{
 		GroupVersion: policyv1.SchemeGroupVersion, Name: "poddisruptionbudgets", Singular: "poddisruptionbudget", Kind: "PodDisruptionBudget", Short: []string{"pdb"},

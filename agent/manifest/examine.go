@@ -9,6 +9,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
@@ -20,6 +21,8 @@ func Warnings(obj Object) []Warning {
 		_, warnings = checkSupport(o)
 	case *corev1.Pod:
 		_, warnings = checkPodSupport(o)
+	case *nodev1.RuntimeClass:
+		warnings = runtimeClassWarnings(o)
 	case *corev1.Event, *coordinationv1.Lease:
 	default:
 		if k := kindOf(obj); k.inert {

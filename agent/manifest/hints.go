@@ -16,7 +16,7 @@ func buildHints() map[string]string {
 		{"PersistentVolume PersistentVolumeClaim StorageClass CSIDriver CSINode VolumeSnapshotClass", "volumes are not provisioned: mount a directory of the host with hostPath"},
 		{"CustomResourceDefinition APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", "there is no API server to extend: a program that needs this does not work here"},
 		{"PriorityClass", "nothing is preempted: the pods run without it"},
-		{"RuntimeClass", "there are no runtime classes: the containers run with runc"},
+		{"RuntimeClass", "only apiVersion node.k8s.io/v1 is served"},
 		{"DeviceClass ResourceClaim ResourceClaimTemplate", "there is no dynamic resource allocation: mount the device with hostPath"},
 		{"PodDisruptionBudget", "what an update may take down is updateStrategy.rollingUpdate.maxUnavailable of the DaemonSet"},
 		{"HorizontalPodAutoscaler VerticalPodAutoscaler", "there is one pod on every host that fits, whatever the load"},

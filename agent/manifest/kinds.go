@@ -10,6 +10,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	nodev1 "k8s.io/api/node/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
@@ -36,6 +37,7 @@ var kinds = []kind{
 	{KindSecret, corev1.SchemeGroupVersion, true, &corev1.Secret{}, false},
 	{KindNamespace, corev1.SchemeGroupVersion, false, &corev1.Namespace{}, false},
 	{KindNode, corev1.SchemeGroupVersion, false, &corev1.Node{}, false},
+	{KindRuntimeClass, nodev1.SchemeGroupVersion, false, &nodev1.RuntimeClass{}, false},
 	{"Service", corev1.SchemeGroupVersion, true, &corev1.Service{}, true},
 	{"ServiceAccount", corev1.SchemeGroupVersion, true, &corev1.ServiceAccount{}, true},
 	{"Role", rbacv1.SchemeGroupVersion, true, &rbacv1.Role{}, true},
@@ -80,7 +82,7 @@ func kindOf(obj Object) kind {
 // error means that picket has the kind, but not in this version.
 func lookupKind(apiVersion, name string) (k kind, known bool, err error) {
 	k, ok := kindNamed(name)
-	if !ok || k.inert || isThirdPartyAPI(apiVersion) {
+	if !ok || k.inert || isThirdPartyAPI(apiVersion) && apiVersion != k.gv.String() {
 		return kind{}, false, nil
 	}
 	if apiVersion == k.gv.String() {
@@ -110,7 +112,7 @@ func notServed(kind, meant string) string {
 }
 
 // isThirdPartyAPI reports whether an apiVersion belongs to another project's API, which may use any name for its kinds. The groups of such
-// APIs contain a dot; those of picket's kinds never did.
+// APIs contain a dot; of the kinds that picket acts on, only the group of RuntimeClass does.
 func isThirdPartyAPI(apiVersion string) bool {
 	group, _, found := strings.Cut(apiVersion, "/")
 	return found && strings.Contains(group, ".")

@@ -150,8 +150,8 @@ func (t ruleTable) addPodRules() {
 		verdict: warned, text: "all hosts run Linux: the pod is placed nowhere",
 		when: func(f fieldValue) bool { return f.value != corev1.Linux },
 	})
-	t.warn(podPath+".runtimeClassName", "there are no runtime classes: the containers run with runc")
-	t.warn(podPath+".overhead", "it is reserved nowhere: there are no runtime classes")
+	t.honour(podPath, "runtimeClassName")
+	t.warn(podPath+".overhead", noOverhead)
 	t.addResourceRules(podPath + ".resources")
 	t.warn(podPath+".readinessGates", "nothing sets these conditions: the pod is ready when its containers are")
 	t.warn(podPath+".evictionResponders", "pods are not evicted through the eviction API")

@@ -19,6 +19,8 @@ const (
 	KindSecret    = "Secret"
 	KindNamespace = "Namespace"
 	KindNode      = "Node"
+
+	KindRuntimeClass = "RuntimeClass"
 )
 
 // Ref identifies one object.

@@ -6,6 +6,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/api/validate/content"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
@@ -56,6 +57,9 @@ func Validate(obj, old Object) field.ErrorList {
 		if was, ok := old.(*corev1.Secret); ok && was != nil {
 			errs = append(errs, validateSecretUpdate(o, was)...)
 		}
+	case *nodev1.RuntimeClass:
+		was, _ := old.(*nodev1.RuntimeClass)
+		errs = append(errs, validateRuntimeClass(o, was)...)
 	case *corev1.Node:
 		errs = append(errs, validateNode(o)...)
 	default:

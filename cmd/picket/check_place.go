@@ -70,6 +70,9 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 					r.addWaves(i, ds, t)
 				}
 				needed = append(needed, manifest.NeededConfigs(ds)...)
+				if class := ds.Spec.Template.Spec.RuntimeClassName; class != nil {
+					needed = append(needed, manifest.Ref{Kind: manifest.KindRuntimeClass, Name: *class})
+				}
 			}
 			for _, ref := range needed {
 				exists, err := t.objectExists(ctx, ref)
@@ -142,6 +145,8 @@ func (t *checkTarget) objectExists(ctx context.Context, ref manifest.Ref) (bool,
 	switch core := t.client.CoreV1(); ref.Kind {
 	case manifest.KindNamespace:
 		_, err = core.Namespaces().Get(ctx, ref.Name, metav1.GetOptions{})
+	case manifest.KindRuntimeClass:
+		_, err = t.client.NodeV1().RuntimeClasses().Get(ctx, ref.Name, metav1.GetOptions{})
 	case manifest.KindSecret:
 		_, err = core.Secrets(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	default:

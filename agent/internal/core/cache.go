@@ -2,6 +2,7 @@ package core
 
 import (
 	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -12,7 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/pods"
 )
 
-// ConfigReader returns ConfigMaps and Secrets to the pods' workers. It reads the cache, never the loop.
+// ConfigReader returns ConfigMaps, Secrets and RuntimeClasses to the pods' workers. It reads the cache, never the loop.
 type ConfigReader struct{ Cache *api.Cache }
 
 // ConfigMap returns a ConfigMap. The caller must not change it.
@@ -20,6 +21,15 @@ func (c ConfigReader) ConfigMap(namespace, name string) (*corev1.ConfigMap, bool
 	obj, _ := c.Cache.Get(objects.ResourceConfigMaps, namespace, name)
 	cm, ok := obj.(*corev1.ConfigMap)
 	return cm, ok
+}
+
+// RuntimeHandler implements pod.RuntimeClasses.
+func (c ConfigReader) RuntimeHandler(class string) (string, bool) {
+	obj, _ := c.Cache.Get(objects.ResourceRuntimeClasses, "", class)
+	if found, ok := obj.(*nodev1.RuntimeClass); ok {
+		return found.Handler, true
+	}
+	return "", false
 }
 
 // Secret returns a Secret. The caller must not change it.

@@ -19,6 +19,8 @@ var (
 	ResourceDaemonSets = Resources[manifest.KindDaemonSet]
 	ResourceConfigMaps = Resources[manifest.KindConfigMap]
 	ResourceSecrets    = Resources[manifest.KindSecret]
+
+	ResourceRuntimeClasses = Resources[manifest.KindRuntimeClass]
 )
 
 // ConfigKinds are the kinds whose version hash depends only on their content, because it decides whether pods restart.

@@ -64,6 +64,15 @@ func (x Index) ObjectsChanged(namespace string) {
 	}
 }
 
+// RuntimeClassChanged makes the pods that wait for a RuntimeClass retry immediately.
+func (x Index) RuntimeClassChanged(name string) {
+	for _, h := range x {
+		if class := h.Pod.Spec.RuntimeClassName; h.Worker != nil && class != nil && *class == name {
+			h.Worker.ObjectsChanged()
+		}
+	}
+}
+
 // ImagesChanged makes the pods of a DaemonSet retry their image pulls immediately.
 func (x Index) ImagesChanged(name types.NamespacedName) {
 	for _, h := range x {

@@ -9,6 +9,7 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 	"k8s.io/utils/ptr"
@@ -79,6 +80,15 @@ var Plain = Printer{
 	Columns: []metav1.TableColumnDefinition{nameColumn, ageColumn},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		return []any{obj.GetName(), age(obj.GetCreationTimestamp(), now)}
+	},
+}
+
+// RuntimeClasses prints RuntimeClasses.
+var RuntimeClasses = Printer{
+	Columns: []metav1.TableColumnDefinition{nameColumn, stringColumn("Handler", "The runtime in containerd's configuration."), ageColumn},
+	Cells: func(obj manifest.Object, now time.Time) []any {
+		c := obj.(*nodev1.RuntimeClass)
+		return []any{c.Name, c.Handler, age(c.CreationTimestamp, now)}
 	},
 }
 
