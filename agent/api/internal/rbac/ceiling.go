@@ -1,0 +1,70 @@
+package rbac
+
+import (
+	"slices"
+	"strings"
+
+	rbacv1 "k8s.io/api/rbac/v1"
+)
+
+// ceiling lists all that a pod may ever do, except for the ConfigMaps and Secrets in Reach. It has only what a plain host can answer
+// without another host. A resource that is added to the API is refused until it is added here and in SECURITY.md.
+var ceiling = append([]rbacv1.PolicyRule{
+	rule(read, "", "events namespaces nodes pods serviceaccounts services"),
+	rule("get", "", "namespaces/status nodes/status pods/log pods/status"),
+	rule(read, "apps", "controllerrevisions daemonsets deployments replicasets statefulsets"),
+	rule("get", "apps", "daemonsets/status"),
+	rule(read, "batch", "cronjobs jobs"),
+	rule(read, "events.k8s.io", "events"),
+	rule(read, "networking.k8s.io", "networkpolicies"),
+	rule(read, "policy", "poddisruptionbudgets"),
+	rule(read, "rbac.authorization.k8s.io", "clusterrolebindings clusterroles rolebindings roles"),
+	rule(read, "scheduling.k8s.io", "priorityclasses"),
+	rule("create", "authentication.k8s.io", "tokenreviews"),
+	rule("create", "authorization.k8s.io", "subjectaccessreviews"),
+}, everybody...)
+
+// rootCA is the ConfigMap with the certificate of the API, which is mounted with every token.
+const rootCA = "kube-root-ca.crt"
+
+// Reach holds the facts about the calling pod that the ceiling depends on.
+type Reach struct {
+	Namespace string
+	// ConfigMaps and Secrets are the names that the pod's containers and volumes refer to.
+	ConfigMaps, Secrets []string
+	// IsRemote reports whether a pod runs on another host than the calling pod.
+	IsRemote func(namespace, name string) bool
+}
+
+// Names returns the names of the ConfigMaps or Secrets that the pod may read in its namespace; nil for other resources.
+func (p Reach) Names(resource string) []string {
+	switch resource {
+	case "configmaps":
+		return append(slices.Clone(p.ConfigMaps), rootCA)
+	case "secrets":
+		return p.Secrets
+	}
+	return nil
+}
+
+// Ceiling returns why no rule can grant a request to a pod, or "" if a rule can.
+func Ceiling(r Request, p Reach) string {
+	reads := slices.Contains(strings.Fields(read), r.Verb)
+	switch {
+	case r.Path != "":
+		if !Allows(ceiling, r) || strings.HasPrefix(r.Path, "/apis/picket.io/") {
+			return "besides resources, a pod may only read discovery, OpenAPI, version and health"
+		}
+	case reads && r.Group == "" && (r.Resource == "configmaps" || r.Resource == "secrets"):
+		if r.Namespace != p.Namespace || !slices.Contains(p.Names(r.Resource), r.Name) {
+			return "a pod may read only the " + r.Resource + " that its containers and volumes refer to, and only by name"
+		}
+	case !Allows(ceiling, r) && reads:
+		return "a pod may not read this resource"
+	case !Allows(ceiling, r):
+		return "a pod may only read objects and create reviews"
+	case r.Resource == "pods/log" && p.IsRemote(r.Namespace, r.Name):
+		return "a pod may read only the logs of pods on its own host"
+	}
+	return ""
+}
