@@ -77,6 +77,8 @@ daemonsets/status        get                                             viewer
 selfsubjectreviews       create                                          certificate
 selfsubjectaccessreviews create                                          certificate
 selfsubjectrulesreviews  create                                          certificate
+subjectaccessreviews     create                                          admin
+tokenreviews             create                                          admin
 
 /healthz                                                GET              anybody
 /readyz                                                 GET              anybody

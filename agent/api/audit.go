@@ -24,14 +24,15 @@ import (
 // Every request that may change something, downloads a backup or reveals Secret data logs one "audit" line with the caller, source address,
 // object and result. The audit wraps all handlers, so that none can omit it. Exec, attach and port-forward log one line at the start and
 // one at the end. Anonymous callers are not logged, but every refused impersonation is. The log never contains Secret data or command
-// arguments.
+// arguments. For pods, every 403 is logged too, within a budget (podbudget.go).
 
 // auditEntry collects the fields of one request's audit line. It wraps the ResponseWriter to capture the status code.
 type auditEntry struct {
 	http.ResponseWriter
 	log      *slog.Logger
 	call     *call
-	code     int // 0 until the response begins
+	budget   *podBudget // limits the lines of a pod; nil for other callers
+	code     int        // 0 until the response begins
 	written  bool
 	upgraded time.Time // when the connection became a stream; zero for ordinary requests
 }
@@ -129,6 +130,9 @@ func (r *auditEntry) logOnce(err error, more ...any) {
 	}
 	if c.dryRun {
 		attrs = append(attrs, "dryRun", true)
+	}
+	if r.budget != nil && !r.budget.admitLine(err != nil, attrs) {
+		return
 	}
 	r.log.Info("audit", append(append(attrs, "code", r.code), more...)...)
 }

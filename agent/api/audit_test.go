@@ -199,7 +199,7 @@ func TestEveryChangeIsAudited(t *testing.T) {
 	for _, r := range all {
 		reads := slices.Contains([]string{"get", "list", "watch"}, r.verb) && !slices.Contains([]string{"pods/exec", "pods/attach", "pods/portforward"}, r.what)
 		want := 2
-		if reads || strings.HasPrefix(r.what, "self") {
+		if reads || strings.HasSuffix(r.what, "reviews") {
 			want = 0
 		}
 		if reads && r.what == "secrets" {

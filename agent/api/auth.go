@@ -55,12 +55,33 @@ type identity struct {
 	forwardedBy string
 	// impersonator is the admin who impersonates this user (kubectl --as), or nil.
 	impersonator *identity
+	// account is set for a service account, which has no role.
+	account *serviceAccount
+}
+
+// pod returns the pod whose token the caller presented, or nil.
+func (u identity) pod() *corev1.Pod {
+	if u.account == nil {
+		return nil
+	}
+	return u.account.pod
+}
+
+// limitKey returns the client that a request counts against: the pod, because pods share service accounts, or else the real user.
+func (u identity) limitKey() string {
+	if pod := u.pod(); pod != nil {
+		return string(pod.UID)
+	}
+	return u.realUser().name
 }
 
 func (u identity) logAttrs() []any {
 	attrs := []any{"user", u.realUser().name}
 	if u.impersonator != nil {
 		attrs = append(attrs, "as", u.name)
+	}
+	if pod := u.pod(); pod != nil {
+		attrs = append(attrs, "pod", pod.Name)
 	}
 	if u.forwardedBy != "" {
 		attrs = append(attrs, "via", u.forwardedBy)
@@ -138,7 +159,7 @@ func requiredRole(verb string, r *resource, sub *subresource) role {
 	switch {
 	case sub != nil:
 		return sub.Role
-	case r.Table == nil: // self-subject reviews need no role
+	case r.Table == nil && strings.HasPrefix(r.Name, "selfsubject"): // self-subject reviews need no role
 		return noRole
 	case slices.Contains(readVerbs, verb):
 		return viewer
@@ -171,7 +192,7 @@ func (c *call) authorize() error {
 
 // errForbiddenPath returns the 403 for a non-resource path that needs a higher role.
 func (c *call) errForbiddenPath(need role) error {
-	return response.Errorf(http.StatusForbidden, "Forbidden", "forbidden: User %q cannot %s path %q: %s", c.user.name, c.verb, c.URL.Path, c.user.missingRole(need))
+	return c.errRefused(c.user.missingRole(need))
 }
 
 // missingRole explains that the caller's role is too low and where that role comes from.
@@ -196,11 +217,7 @@ func (c *call) errForbidden(because string) error {
 // impersonate returns the user that an admin impersonates (kubectl --as and --as-group). The role comes from the given groups, because only
 // a certificate records a user's role. Other impersonation headers grant no permissions and are ignored.
 func impersonate(h http.Header, caller identity) (identity, error) {
-	asked := false
-	for name := range h {
-		asked = asked || strings.HasPrefix(name, "Impersonate-")
-	}
-	if !asked || caller.anonymous {
+	if !isImpersonating(h) || caller.anonymous {
 		return caller, nil
 	}
 	name := h.Get(authenticationv1.ImpersonateUserHeader)
@@ -211,9 +228,18 @@ func impersonate(h http.Header, caller identity) (identity, error) {
 	case name == "":
 		return caller, apierrors.NewBadRequest("a group or uid is named to impersonate, and no user")
 	}
-	id := identityOf(name, roleGroups(h.Values(authenticationv1.ImpersonateGroupHeader)))
+	id := namedIdentity(name, h.Values(authenticationv1.ImpersonateGroupHeader))
 	id.impersonator, id.forwardedBy = &caller, caller.forwardedBy
 	return id, nil
+}
+
+func isImpersonating(h http.Header) bool {
+	for name := range h {
+		if strings.HasPrefix(name, "Impersonate-") {
+			return true
+		}
+	}
+	return false
 }
 
 // realUser returns the user whose credentials were checked: the impersonator, if there is one.

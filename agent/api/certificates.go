@@ -14,14 +14,18 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// recheckInterval is how often the certificates of long-running requests are checked again.
+// recheckInterval is how often the callers of long-running requests are checked again.
 const recheckInterval = time.Second
 
 // certificateChecker calls Options.Refuse for every request. TLS checks a certificate only during the handshake, but connections and
 // requests may last for months.
 type certificateChecker struct {
 	refuse func(ctx context.Context, chain []*x509.Certificate, open bool) error // nil accepts all
+	openRequests
+}
 
+// openRequests ends the long-running requests whose callers have lost their permission.
+type openRequests struct {
 	mu          sync.Mutex
 	open        map[*openRequest]bool
 	timerActive bool // recheck is scheduled; the timer runs only while there are open requests
@@ -29,8 +33,8 @@ type certificateChecker struct {
 
 // openRequest is a long-running request, such as a watch.
 type openRequest struct {
-	chain  []*x509.Certificate
-	cancel func()
+	refused func() bool
+	cancel  func()
 }
 
 // check refuses a request whose certificate is no longer accepted.
@@ -54,8 +58,14 @@ func (cs *certificateChecker) cancelOnRevocation(c *call) (done func()) {
 	if cs.refuse == nil || clientCertificate(c.Request) == nil {
 		return func() {}
 	}
+	chain := c.TLS.VerifiedChains[0]
+	return cs.cancelWhen(c, func() bool { return cs.refuse(context.Background(), chain, true) != nil })
+}
+
+// cancelWhen cancels a long-running request once refused returns true; refused must not block. Call done when the request ends.
+func (cs *openRequests) cancelWhen(c *call, refused func() bool) (done func()) {
 	ctx, cancel := context.WithCancel(c.Context())
-	r := &openRequest{chain: c.TLS.VerifiedChains[0], cancel: cancel}
+	r := &openRequest{refused: refused, cancel: cancel}
 	c.Request = c.WithContext(ctx)
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -73,18 +83,18 @@ func (cs *certificateChecker) cancelOnRevocation(c *call) (done func()) {
 }
 
 // scheduleRecheck starts the timer if there are open requests. The caller holds mu.
-func (cs *certificateChecker) scheduleRecheck() {
+func (cs *openRequests) scheduleRecheck() {
 	if !cs.timerActive && len(cs.open) > 0 {
 		cs.timerActive = true
 		time.AfterFunc(recheckInterval, cs.recheck)
 	}
 }
 
-func (cs *certificateChecker) recheck() {
+func (cs *openRequests) recheck() {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	for r := range cs.open {
-		if cs.refuse(context.Background(), r.chain, true) != nil {
+		if r.refused() {
 			r.cancel()
 		}
 	}

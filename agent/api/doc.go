@@ -8,6 +8,7 @@
 //
 // Callers present a client certificate, whose organization determines their role, or connect through the unix socket as admins.
 // Options.PeerHandler serves other hosts' agents below /picket/v1/. docs/design/trust.md describes the permissions.
+// Pods present a token on a listener of their own (podServer). Package rbac decides what they may do, and this host alone answers them.
 //
 // Server authenticates, authorizes and routes requests. objectReader serves reads and watches, objectWriter writes, and containerHandler
 // logs and streams. hostClient forwards requests to other hosts; fleetEvents, fleetUsage and fleetImages use it to query all hosts.

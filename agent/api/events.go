@@ -33,7 +33,7 @@ type fleetEvents struct {
 
 // hostsFor returns the other hosts that may have selected events: the host of the involved pod or node and the keeper, or else all.
 func (e *fleetEvents) hostsFor(c *call, sel selection) []string {
-	if e.fleet == nil || c.user.forwardedBy != "" || sel.resource.GroupResource() != corev1.Resource("events") {
+	if e.fleet == nil || c.user.forwardedBy != "" || c.user.account != nil || sel.resource.GroupResource() != corev1.Resource("events") {
 		return nil
 	}
 	if name, one := sel.fields.RequiresExactMatch("involvedObject.name"); one {

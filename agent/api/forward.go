@@ -84,8 +84,12 @@ func (s *Server) serveOrForward(w http.ResponseWriter, c *call, answer func(http
 	return answer(w, c, pod)
 }
 
-// transportTo returns the transport to another host. It refuses requests that were already forwarded, to prevent loops.
+// transportTo returns the transport to another host. It refuses requests that were already forwarded, to prevent loops, and those
+// of service accounts, which must not gain a door's authority.
 func (h *hostClient) transportTo(c *call, node string) (http.RoundTripper, error) {
+	if c.user.account != nil {
+		return nil, c.errRefused(aboveCeiling + "the requests of a pod are not sent to other hosts")
+	}
 	if c.user.forwardedBy != "" {
 		return nil, response.Errorf(http.StatusServiceUnavailable, metav1.StatusReasonServiceUnavailable,
 			"%s forwarded this to %s, which leaves it to %s and does not forward it again: one of them has not heard the news yet; try again", c.user.forwardedBy, h.node, node)

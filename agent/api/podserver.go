@@ -5,28 +5,186 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
+	"strings"
+	"sync"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/agent/api/internal/response"
 )
+
+// Pods have limits of their own, so they take nothing from users and other hosts. Each limit has a total and a share for one pod.
+const (
+	maxPodsInFlight, maxPodInFlight       = 128, 8
+	maxPodsLongRunning, maxPodLongRunning = 1000, 64
+	maxPodsConnections, maxPodConnections = 2000, 80
+)
+
+// podServer serves one listener for pods.
+type podServer struct {
+	server  *Server
+	limits  requestLimits
+	budgets podBudgets
+	// connections counts by pod. The listener also counts by address, but all pods on the host's network share one.
+	connections *limit.Limiter
+	open        sync.Map // net.Conn to *podConnection
+	// active is read-locked by every running request.
+	active sync.RWMutex
+}
+
+// podConnection counts against the share of the first pod that uses it.
+type podConnection struct {
+	mu      sync.Mutex
+	closed  bool
+	release func() // nil until the connection is counted
+}
+
+type podConnectionKey struct{}
 
 // ServePods serves this host's pods until ctx ends. l is a TCP listener, on which it speaks TLS with config. It accepts only tokens, no
 // certificates and no peers. It closes l.
 func (s *Server) ServePods(ctx context.Context, l net.Listener, config *tls.Config) error {
+	defer l.Close()
+	if config == nil {
+		return errors.New("cannot serve the API for pods: it needs a TLS configuration")
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	p := &podServer{
+		server: s, budgets: podBudgets{log: s.log, audit: s.audit}, connections: limit.NewWithShare(maxPodsConnections, maxPodConnections),
+		limits: requestLimits{bodies: limit.NewBodies(), slots: requestSlots{
+			inFlight: limit.NewWithShare(maxPodsInFlight, maxPodInFlight), longRunning: limit.NewWithShare(maxPodsLongRunning, maxPodLongRunning),
+		}},
+	}
+	config = config.Clone()
+	config.ClientAuth = tls.NoClientCert
 	server := &http.Server{
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			response.Error(w, apierrors.NewUnauthorized("Unauthorized"))
-		}),
-		TLSConfig:         config.Clone(),
+		Handler:           p,
+		TLSConfig:         config,
 		ReadHeaderTimeout: 10 * time.Second,
+		IdleTimeout:       3 * time.Minute,
+		MaxHeaderBytes:    16 << 10,
+		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: 100, MaxReceiveBufferPerConnection: maxViewerBody, MaxReadFrameSize: 16 << 10},
+		BaseContext:       func(net.Listener) context.Context { return ctx },
+		ConnContext:       p.connectionOpened,
+		ConnState:         p.connectionChanged,
+		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	if err := server.ServeTLS(l, "", ""); !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("cannot serve the API for pods on %s: %w", l.Addr(), err)
+	context.AfterFunc(ctx, func() { _ = server.Close() }) // pods only read, so no request needs time to finish
+	err := server.ServeTLS(limit.New(maxPodsConnections).Listen(l), "", "")
+	cancel()
+	p.active.Lock()
+	defer p.active.Unlock()
+	p.budgets.flush()
+	if errors.Is(err, http.ErrServerClosed) {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("cannot serve the API for pods on %s: %w", l.Addr(), err)
+}
+
+func (p *podServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	p.active.RLock()
+	defer p.active.RUnlock()
+	defer p.server.recoverPanic(w, r)
+	now := time.Now()
+	setDeadlines(w, now.Add(readTimeout), now.Add(writeTimeout))
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	if err := p.serve(w, r); err != nil {
+		response.Error(w, err)
+	}
+}
+
+func (p *podServer) serve(w http.ResponseWriter, r *http.Request) error {
+	public, authorization := p.server.publicHandler(r.URL.Path), r.Header.Get("Authorization")
+	pod, err := p.authenticate(authorization)
+	if err != nil {
+		w.Header().Set("Connection", "close") // unauthenticated clients may not keep a connection
+		if err := p.budgets.of(nil).admit(w, r); err != nil {
+			return err
+		}
+		if public == nil {
+			return apierrors.NewUnauthorized("Unauthorized: " + err.Error())
+		}
+		public(w, r)
+		return nil
+	}
+	budget := p.budgets.of(pod)
+	if err := budget.admit(w, r); err != nil {
+		return err
+	}
+	if !p.countConnection(r, pod) {
+		w.Header().Set("Connection", "close")
+		return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may have %d connections to the API", maxPodConnections), 1)
+	}
+	if public != nil {
+		public(w, r)
+		return nil
+	}
+	c := &call{Request: r, user: podIdentity(pod)}
+	c.parsePath()
+	c.setVerb()
+	entry := &auditEntry{ResponseWriter: w, log: p.server.audit, call: c, budget: budget}
+	if c.isSecret() {
+		w = entry
+	}
+	if isImpersonating(r.Header) || isForwarded(r.Header) {
+		err = c.errRefused(aboveCeiling + "a pod may not impersonate another user")
+	} else {
+		err = p.server.dispatchAccount(w, c, &p.limits, func() bool {
+			_, err := p.authenticate(authorization)
+			return err != nil
+		})
+	}
+	if c.isSecret() || apierrors.IsForbidden(err) {
+		entry.logCompletion(err)
+	}
+	return err
+}
+
+// authenticate returns the pod whose token is in an Authorization header.
+func (p *podServer) authenticate(authorization string) (*corev1.Pod, error) {
+	scheme, token, _ := strings.Cut(authorization, " ")
+	if !strings.EqualFold(scheme, "Bearer") || p.server.podToken == nil {
+		return nil, errors.New("the token of a pod on this host is needed")
+	}
+	pod, _, err := p.server.podToken(strings.TrimSpace(token), nil)
+	return pod, err
+}
+
+func (p *podServer) connectionOpened(ctx context.Context, conn net.Conn) context.Context {
+	c := &podConnection{}
+	p.open.Store(conn, c)
+	return context.WithValue(ctx, podConnectionKey{}, c)
+}
+
+// connectionChanged releases a connection that has ended. A hijacked connection counts as a long-running request instead.
+func (p *podServer) connectionChanged(conn net.Conn, state http.ConnState) {
+	if state != http.StateClosed && state != http.StateHijacked {
+		return
+	}
+	if value, ok := p.open.LoadAndDelete(conn); ok {
+		c := value.(*podConnection)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.closed = true; c.release != nil {
+			c.release()
+		}
+	}
+}
+
+// countConnection reports whether the connection of a request is within the pod's share.
+func (p *podServer) countConnection(r *http.Request, pod *corev1.Pod) bool {
+	c := r.Context().Value(podConnectionKey{}).(*podConnection)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.release == nil && !c.closed {
+		c.release, _ = p.connections.Acquire(string(pod.UID))
+	}
+	return c.release != nil
 }

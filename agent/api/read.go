@@ -39,7 +39,7 @@ func (o *objectReader) get(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	if node := o.remoteHost(obj); node != "" {
+	if node := o.remoteHost(obj); node != "" && c.user.account == nil { // a service account gets the cached pod
 		if obj, err = o.getRemote(w, c, obj, node); err != nil {
 			return err
 		}

@@ -138,11 +138,19 @@ var resources = []*resource{
 		Verbs: []string{verbCreate},
 	},
 	{
+		GroupVersion: authenticationv1.SchemeGroupVersion, Name: "tokenreviews", Singular: "tokenreview", Kind: "TokenReview",
+		Verbs: []string{verbCreate},
+	},
+	{
 		GroupVersion: authorizationv1.SchemeGroupVersion, Name: "selfsubjectaccessreviews", Singular: "selfsubjectaccessreview", Kind: "SelfSubjectAccessReview",
 		Verbs: []string{verbCreate},
 	},
 	{
 		GroupVersion: authorizationv1.SchemeGroupVersion, Name: "selfsubjectrulesreviews", Singular: "selfsubjectrulesreview", Kind: "SelfSubjectRulesReview",
+		Verbs: []string{verbCreate},
+	},
+	{
+		GroupVersion: authorizationv1.SchemeGroupVersion, Name: "subjectaccessreviews", Singular: "subjectaccessreview", Kind: "SubjectAccessReview",
 		Verbs: []string{verbCreate},
 	},
 	{ // served only so that manifest.Validate can explain why Jobs are refused

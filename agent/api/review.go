@@ -8,11 +8,13 @@ import (
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
-// serveReview serves the self-subject reviews of `kubectl auth whoami` and `kubectl auth can-i`.
+// serveReview serves the self-subject reviews of `kubectl auth whoami` and `kubectl auth can-i`, and the reviews of other callers that
+// proxies such as kube-rbac-proxy request.
 func (s *Server) serveReview(w http.ResponseWriter, c *call) error {
 	body, err := c.readBody(w)
 	if err != nil {
@@ -27,11 +29,20 @@ func (s *Server) serveReview(w http.ResponseWriter, c *call) error {
 	}
 	switch r := obj.(type) {
 	case *authenticationv1.SelfSubjectReview:
-		r.Status.UserInfo = authenticationv1.UserInfo{Username: c.user.name, Groups: c.user.groups}
+		r.Status.UserInfo = c.user.userInfo()
+	case *authenticationv1.TokenReview:
+		r.Status = s.reviewToken(r.Spec)
+	case *authorizationv1.SubjectAccessReview:
+		if r.Spec.User == "" && len(r.Spec.Groups) == 0 {
+			return errInvalid(c, "", field.ErrorList{field.Required(field.NewPath("spec", "user"), "set a user or at least one group")})
+		}
+		r.Status = authorizationv1.SubjectAccessReviewStatus{}
+		r.Status.Allowed, r.Status.Reason = s.accounts.reviewAccess(namedIdentity(r.Spec.User, r.Spec.Groups),
+			authorizationv1.SelfSubjectAccessReviewSpec{ResourceAttributes: r.Spec.ResourceAttributes, NonResourceAttributes: r.Spec.NonResourceAttributes})
 	case *authorizationv1.SelfSubjectAccessReview:
-		r.Status.Allowed, r.Status.Reason = c.user.reviewAccess(r.Spec)
+		r.Status.Allowed, r.Status.Reason = s.accounts.reviewAccess(c.user, r.Spec)
 	case *authorizationv1.SelfSubjectRulesReview:
-		r.Status = c.user.reviewRules()
+		r.Status = s.accounts.reviewRules(c.user, r.Spec.Namespace)
 	}
 	response.JSON(w, http.StatusCreated, obj)
 	return nil

@@ -188,7 +188,7 @@ func (s *Server) serveResource(w http.ResponseWriter, c *call) error {
 	if c.resource.Group == metricsv1beta1.GroupName {
 		return s.usage.serve(w, c)
 	}
-	if s.partial != nil && slices.Contains(readVerbs, c.verb) {
+	if s.partial != nil && c.user.account == nil && slices.Contains(readVerbs, c.verb) {
 		if why := s.partial(c.resource.GroupResource()); why != "" {
 			response.Warn(w, []string{why})
 		}

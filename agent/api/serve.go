@@ -104,6 +104,12 @@ func checkHandler(check func() error) http.HandlerFunc {
 
 // dispatch authorizes an authenticated request and routes it by resource or by path.
 func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
+	if c.user.account != nil { // impersonated, so the admin's certificate and limits apply
+		if c.isLongRunning() {
+			defer s.certificates.cancelOnRevocation(c)()
+		}
+		return s.dispatchAccount(w, c, &requestLimits{slots: s.slots, bodies: s.bodies}, func() bool { return false })
+	}
 	addIsolationWarning(w, c, s.fleet)
 	c.memory, c.objectSize = s.bodies.For(c.user.realUser().name), c.targetObjectSize(s.cache)
 	defer c.memory.Release()
@@ -246,6 +252,13 @@ func (h debugHandler) WithGroup(name string) slog.Handler {
 	return debugHandler{h.Handler.WithGroup(name)}
 }
 
+// requestLimits bounds what the callers of one listener use.
+type requestLimits struct {
+	slots  requestSlots
+	bodies *limit.Bodies
+	open   openRequests
+}
+
 // requestSlots limits the requests that are served at once.
 type requestSlots struct{ inFlight, longRunning *limit.Limiter }
 
@@ -259,7 +272,7 @@ func (s requestSlots) acquire(w http.ResponseWriter, c *call) (release func(), e
 }
 
 func acquireSlot(slots *limit.Limiter, c *call) (release func(), err error) {
-	release, ok := slots.Acquire(c.user.realUser().name)
+	release, ok := slots.Acquire(c.user.limitKey())
 	if !ok {
 		return nil, apierrors.NewTooManyRequests("Too many requests, please try again later.", 1)
 	}

@@ -101,6 +101,8 @@ type Server struct {
 
 	revocations  Revocations
 	certificates certificateChecker
+	accounts     accountAuthorizer
+	podToken     func(token string, audiences []string) (*corev1.Pod, []string, error) // Options.PodToken
 
 	log     *slog.Logger
 	audit   *slog.Logger
@@ -143,6 +145,7 @@ func New(o Options) (*Server, error) {
 		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images, slots: slots},
 		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
+		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken,
 		slots: slots, bodies: limit.NewBodies(),
 	}
 	s.http = &http.Server{

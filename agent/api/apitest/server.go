@@ -41,6 +41,7 @@ type Host struct {
 	URL    string
 	Socket string
 
+	server    *api.Server
 	authority *Authority
 	cancel    context.CancelFunc
 	done      chan error
@@ -74,6 +75,7 @@ func StartOn(t testing.TB, listener net.Listener, ca *Authority, cache *api.Cach
 	if err != nil {
 		t.Fatal(err)
 	}
+	h.server = server
 	socket, err := api.ListenSocket(h.Socket)
 	if err != nil {
 		t.Fatal(err)
@@ -83,6 +85,23 @@ func StartOn(t testing.TB, listener net.Listener, ca *Authority, cache *api.Cach
 	go func() { h.done <- server.Serve(ctx, listener, socket) }()
 	t.Cleanup(func() { h.Stop(t) })
 	return h
+}
+
+// ServePods serves the API for pods on a loopback port until the test ends, and returns its URL.
+func (h *Host) ServePods(t testing.TB) string {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	config, done := h.authority.ServerTLS(t), make(chan error, 1)
+	go func() { done <- h.server.ServePods(t.Context(), listener, config) }()
+	t.Cleanup(func() {
+		if err := <-done; err != nil {
+			t.Errorf("the API server for pods ended with %v", err)
+		}
+	})
+	return "https://" + listener.Addr().String()
 }
 
 // Stop stops the server and waits for it. It is idempotent.

@@ -11,7 +11,7 @@ const clientShareDivisor = 4
 
 // Limiter bounds how many requests or connections are served at once, in total and for each client.
 type Limiter struct {
-	max int
+	max, share int
 
 	mu       sync.Mutex
 	used     int
@@ -20,7 +20,12 @@ type Limiter struct {
 }
 
 // New returns a limiter with the given total number of slots, of which each client may use a fraction.
-func New(all int) *Limiter { return &Limiter{max: all, byClient: map[string]int{}} }
+func New(all int) *Limiter { return NewWithShare(all, all/clientShareDivisor) }
+
+// NewWithShare returns a limiter with the given total number of slots, of which each client may use share.
+func NewWithShare(all, share int) *Limiter {
+	return &Limiter{max: all, share: share, byClient: map[string]int{}}
+}
 
 // Acquire takes a slot without blocking. It returns false if the client's limit or the total limit is reached. Call release once.
 func (p *Limiter) Acquire(client string) (release func(), ok bool) {
@@ -37,7 +42,7 @@ func (p *Limiter) tryAcquire(client string, n int) (ok bool, released <-chan str
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.used+n > p.max || p.byClient[client]+n > p.max/clientShareDivisor {
+	if p.used+n > p.max || p.byClient[client]+n > p.share {
 		if p.released == nil {
 			p.released = make(chan struct{})
 		}

@@ -1,0 +1,214 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/api/internal/rbac"
+	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// serviceAccount is a caller whose permissions come from RBAC instead of a role. Its requests never leave this host.
+type serviceAccount struct {
+	namespace, name string
+	// pod presented the token; nil if the account is impersonated or reviewed.
+	pod *corev1.Pod
+}
+
+func accountOf(spec *corev1.PodSpec) string {
+	return cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount, "default")
+}
+
+// podIdentity returns the identity of a pod's token.
+func podIdentity(pod *corev1.Pod) identity {
+	account := &serviceAccount{namespace: pod.Namespace, name: accountOf(&pod.Spec), pod: pod}
+	user := rbac.ServiceAccount(account.namespace, account.name)
+	return identity{name: user.Name, groups: user.Groups, account: account}
+}
+
+// namedIdentity returns the identity of an impersonated or reviewed user. It is a service account if it has such a name and no role.
+func namedIdentity(user string, groups []string) identity {
+	id := identityOf(user, roleGroups(groups))
+	if namespace, name, ok := rbac.ParseServiceAccount(user); ok && id.role == noRole {
+		id.account = &serviceAccount{namespace: namespace, name: name}
+		id.groups = append(rbac.ServiceAccount(namespace, name).Groups, groups...)
+	}
+	return id
+}
+
+// accountAuthorizer gives package rbac the stored objects and the facts about a pod. It is safe for concurrent use.
+type accountAuthorizer struct {
+	*hostClient
+
+	mu     sync.Mutex
+	policy rbac.Policy
+	// changes has a channel for each resource of policy, which is closed when policy is outdated. It is nil before the first use.
+	changes []<-chan struct{}
+}
+
+// rules returns the rules of a service account in a namespace, and the problems of its bindings.
+func (a *accountAuthorizer) rules(u identity, namespace string) ([]rbacv1.PolicyRule, []string) {
+	return a.currentPolicy().Rules(rbac.User{Name: u.name, Groups: u.groups}, namespace)
+}
+
+func (a *accountAuthorizer) currentPolicy() rbac.Policy {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.changes == nil || slices.ContainsFunc(a.changes, isClosed) {
+		a.changes = nil
+		a.policy = rbac.Policy{
+			Roles:               trackRBAC[*rbacv1.Role](a, "roles"),
+			RoleBindings:        trackRBAC[*rbacv1.RoleBinding](a, "rolebindings"),
+			ClusterRoles:        trackRBAC[*rbacv1.ClusterRole](a, "clusterroles"),
+			ClusterRoleBindings: trackRBAC[*rbacv1.ClusterRoleBinding](a, "clusterrolebindings"),
+		}
+	}
+	return a.policy
+}
+
+// trackRBAC returns the objects of an RBAC resource. It subscribes to the next change first, so that none is missed.
+func trackRBAC[T Object](a *accountAuthorizer, resource string) (list []T) {
+	_, changed := a.cache.versionAndNextChange(rbacv1.Resource(resource))
+	a.changes = append(a.changes, changed)
+	for _, obj := range a.cache.Stored(rbacv1.Resource(resource)) {
+		list = append(list, obj.(T))
+	}
+	return list
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// reach returns what the account's pods refer to. Image pull Secrets do not count, because containers never see them.
+func (a *accountAuthorizer) reach(account *serviceAccount) rbac.Reach {
+	reach := rbac.Reach{Namespace: account.namespace, IsRemote: func(namespace, name string) bool {
+		pod, ok := a.cache.Get(corev1.Resource("pods"), namespace, name)
+		return ok && a.remoteHost(pod) != ""
+	}}
+	for _, spec := range a.podSpecs(account) {
+		spec.ImagePullSecrets = nil
+		for _, ref := range manifest.PodRefs(account.namespace, &spec) {
+			if ref.Kind == manifest.KindSecret {
+				reach.Secrets = append(reach.Secrets, ref.Name)
+			} else {
+				reach.ConfigMaps = append(reach.ConfigMaps, ref.Name)
+			}
+		}
+	}
+	return reach
+}
+
+// podSpecs returns the spec of the calling pod or, without one, the templates of the DaemonSets that use the account.
+func (a *accountAuthorizer) podSpecs(account *serviceAccount) (specs []corev1.PodSpec) {
+	if account.pod != nil {
+		return []corev1.PodSpec{account.pod.Spec}
+	}
+	for _, obj := range a.cache.List(appsv1.Resource("daemonsets"), account.namespace, nil, nil) {
+		if spec := &obj.(*appsv1.DaemonSet).Spec.Template.Spec; accountOf(spec) == account.name {
+			specs = append(specs, *spec)
+		}
+	}
+	return specs
+}
+
+// aboveCeiling starts the reason of every refusal that no binding can lift.
+const aboveCeiling = "picket's ceiling for pods forbids this, whatever RBAC grants: "
+
+// refusal returns why a service account may not make a request, or "" if it may.
+func (a *accountAuthorizer) refusal(u identity, r rbac.Request) string {
+	if why := rbac.Ceiling(r, a.reach(u.account)); why != "" {
+		return aboveCeiling + why
+	}
+	return a.missingRule(u, r)
+}
+
+// missingRule returns which rule a service account lacks for a request, or "" if RBAC grants the request.
+func (a *accountAuthorizer) missingRule(u identity, r rbac.Request) string {
+	if r.Group == "" && (r.Resource == "namespaces" || r.Resource == "namespaces/status") && r.Verb == verbGet {
+		r.Namespace = r.Name // a RoleBinding can grant access to its own Namespace
+	}
+	rules, problems := a.rules(u, r.Namespace)
+	if rbac.Allows(rules, r) {
+		return ""
+	}
+	where := "no ClusterRoleBinding"
+	if r.Namespace != "" {
+		where = fmt.Sprintf("no ClusterRoleBinding and no RoleBinding in %q", r.Namespace)
+	}
+	return strings.Join(append([]string{where + " grants it the rule " + r.Rule()}, problems...), "; ")
+}
+
+// rbacRequest returns the attributes of a request. The name of a list or watch comes only from its selection, because its handler ignores
+// the name in the path.
+func (c *call) rbacRequest() rbac.Request {
+	if c.resource == nil {
+		return rbac.Request{Verb: c.verb, Path: cmp.Or(c.URL.Path, "/")}
+	}
+	r := rbac.Request{Verb: c.verb, Group: c.resource.Group, Resource: c.resourceName(), Namespace: c.namespace, Name: c.name}
+	if c.verb == verbList || c.verb == verbWatch {
+		_, sel, _ := c.listOptions() // invalid options select no name; the handler reports them
+		r.Name = sel.name
+	}
+	return r
+}
+
+// errRefused returns the 403 for a resource or a path, with the given reason.
+func (c *call) errRefused(because string) error {
+	if c.resource != nil {
+		return c.errForbidden(because)
+	}
+	return response.Errorf(http.StatusForbidden, metav1.StatusReasonForbidden, "forbidden: User %q cannot %s path %q: %s", c.user.name, c.verb, c.URL.Path, because)
+}
+
+// dispatchAccount authorizes and routes the request of a service account. It has no route to picket's own paths. If the request is
+// long-running, it ends when RBAC stops granting it or when expired returns true.
+func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *requestLimits, expired func() bool) error {
+	user, request := c.user, c.rbacRequest()
+	if why := s.accounts.refusal(user, request); why != "" {
+		return c.errRefused(why)
+	}
+	release, err := limits.slots.acquire(w, c)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if c.resource == nil {
+		handler := discoveryHandler(c.URL.Path)
+		if handler == nil {
+			return response.ErrNoSuchPath()
+		}
+		handler(w, c.Request)
+		return nil
+	}
+	if err := c.checkVerb(); err != nil {
+		return err
+	}
+	if c.format, err = negotiateFormat(c.Header.Get("Accept"), c.URL.Query()); err != nil && !c.isStream() {
+		return err
+	}
+	c.memory = limits.bodies.For(user.limitKey())
+	defer c.memory.Release()
+	if c.isLongRunning() {
+		defer limits.open.cancelWhen(c, func() bool { return expired() || s.accounts.missingRule(user, request) != "" })()
+	}
+	if c.resource.Kind == "Event" {
+		response.Warn(w, []string{"a pod gets only the events that its own host has"})
+	}
+	return s.serveResource(w, c)
+}
