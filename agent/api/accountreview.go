@@ -9,7 +9,6 @@ import (
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/picketd/picket/agent/api/internal/rbac"
 )
@@ -54,7 +53,7 @@ func (a *accountAuthorizer) reviewAccess(u identity, spec authorizationv1.SelfSu
 		if attrs.Subresource != "" {
 			r.Resource += "/" + attrs.Subresource
 		}
-		if served := lookupGroupResource(schema.GroupResource{Group: attrs.Group, Resource: attrs.Resource}); served != nil && !served.Namespaced {
+		if served := routedResource(attrs.Group, attrs.Resource); served != nil && !served.Namespaced {
 			r.Namespace = "" // kubectl sends its current namespace
 		}
 	}
@@ -64,6 +63,16 @@ func (a *accountAuthorizer) reviewAccess(u identity, spec authorizationv1.SelfSu
 		reason = a.refusal(u, r)
 	}
 	return reason == "", reason
+}
+
+// routedResource returns the resource that a review refers to, or nil if it has no path.
+func routedResource(group, name string) *resource {
+	for _, r := range routedResources {
+		if r.Group == group && r.Name == name {
+			return r
+		}
+	}
+	return nil
 }
 
 // isForOtherServer reports whether a review is about something that this API does not serve, such as /metrics or nodes/proxy. Proxies like
@@ -77,7 +86,7 @@ func isForOtherServer(r rbac.Request) bool {
 		return !slices.Contains([]string{"api", "apis", "debug", "openapi", "picket", "picket.io"}, first)
 	}
 	name, sub, _ := strings.Cut(r.Resource, "/")
-	served := lookupGroupResource(schema.GroupResource{Group: r.Group, Resource: name})
+	served := routedResource(r.Group, name)
 	return slices.Contains(allVerbs, r.Verb) && (served == nil || sub != "" && served.findSubresource(sub) == nil)
 }
 
@@ -94,7 +103,7 @@ func (a *accountAuthorizer) reviewRules(u identity, namespace string) authorizat
 		r := rbac.Request{Group: group, Resource: resource, Namespace: namespace}
 		status.ResourceRules = append(status.ResourceRules, effectiveRules(rules, reach, r, verbs)...)
 	}
-	for _, r := range resources {
+	for _, r := range routedResources {
 		applying := clusterRules
 		if r.Namespaced {
 			applying = rules

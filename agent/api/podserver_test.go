@@ -198,6 +198,9 @@ func TestTokenRequests(t *testing.T) {
 		{"cluster-admin", "GET", inDefault + "/secrets/foreign", "", 403, ceilingText},
 		{"cluster-admin", "GET", inDefault + "/secrets/login", "", 403, ceilingText},
 		{"cluster-admin", "GET", inDefault + "/secrets?fieldSelector=metadata.name!=own", "", 403, ceilingText},
+		{"cluster-admin", "GET", "/api/v1/watch/namespaces/default/secrets/own?timeoutSeconds=1", "", 200, `"k":"YWJj"`},
+		{"cluster-admin", "GET", "/api/v1/watch/namespaces/default/secrets/foreign?fieldSelector=metadata.name=own", "", 403, ceilingText},
+		{"cluster-admin", "GET", "/api/v1/watch/namespaces/default/secrets", "", 403, ceilingText},
 		{"cluster-admin", "LIST", inDefault + "/secrets/own", "", 403, ceilingText},
 		{"cluster-admin", "GET", "/api/v1/secrets?fieldSelector=metadata.name=own", "", 403, ceilingText},
 		{"cluster-admin", "GET", "/api/v1/namespaces/other/secrets/own", "", 403, ceilingText},
@@ -209,6 +212,7 @@ func TestTokenRequests(t *testing.T) {
 		{"cluster-admin", "POST", accessReviews, review(`"resourceAttributes":{"verb":"get","resource":"nodes","subresource":"proxy"}`), 201, `"allowed":true`},
 		{"cluster-admin", "POST", accessReviews, review(`"resourceAttributes":{"verb":"delete","resource":"pods"}`), 201, ceilingText},
 		{"cluster-admin", "POST", accessReviews, review(`"resourceAttributes":{"verb":"*","group":"*","resource":"*"}`), 201, ceilingText},
+		{"cluster-admin", "POST", accessReviews, review(`"resourceAttributes":{"verb":"create","group":"apps","resource":"deployments"}`), 201, ceilingText},
 		{"cluster-admin", "POST", accessReviews, "{}", 422, "spec.user"},
 	} {
 		bindShipper(h, tt.role)
