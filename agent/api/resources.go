@@ -115,7 +115,7 @@ var resources = []*resource{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "secrets", Singular: "secret", Kind: "Secret",
 		Namespaced: true, Verbs: allVerbs, Fields: secretFields, Table: &table.Secrets,
 	},
-	{ // resources with a Plain table are stored because published manifests contain them, but have no effect (manifest.Warnings)
+	{ // resources with a Plain table are stored because published manifests contain them; only RBAC has an effect, on the tokens of pods
 		GroupVersion: corev1.SchemeGroupVersion, Name: "serviceaccounts", Singular: "serviceaccount", Kind: "ServiceAccount", Short: []string{"sa"},
 		Namespaced: true, Verbs: allVerbs, Table: &table.Plain,
 	},
