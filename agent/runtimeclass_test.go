@@ -17,7 +17,7 @@ kind: DaemonSet
 metadata: {name: web}
 spec: {selector: {matchLabels: {app: web}},
   template: {metadata: {labels: {app: web}}, spec: {runtimeClassName: gpu, containers: [{name: web, image: busybox}]}}}`)
-		h.after(10 * time.Minute)
+		h.after(10*time.Minute + 3*time.Second) // between two retries
 		const message = `RuntimeClass "gpu" not found: create it`
 		waiting := h.podOf("web").Status.ContainerStatuses[0].State.Waiting
 		if waiting == nil || waiting.Reason != "CreateContainerConfigError" || !strings.Contains(waiting.Message, message) || len(h.running()) > 0 {
