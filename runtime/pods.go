@@ -151,6 +151,12 @@ func (c Config) BridgeName() string {
 	return "picket-" + hex.EncodeToString(sum[:4])
 }
 
+// Redirect gives the host an extra address at which all pods reach a local server. Uninstall removes it.
+type Redirect = network.Redirect
+
+// NewRedirect returns the host's Redirect. It changes nothing.
+func (c Config) NewRedirect() *Redirect { return network.NewRedirect(c.networkConfig()) }
+
 // CheckCNIConf returns an error if CNIConf cannot be used.
 func (c Config) CheckCNIConf() error { return c.networkConfig().CheckCNIConf() }
 

@@ -140,8 +140,11 @@ func (f *firewall) trustBridge(ctx context.Context) {
 	}
 }
 
-// Uninstall removes the copies of records, the built-in network's bridge, and the rules that allowForwarding has added.
+// Uninstall removes the copies of records, the built-in network's bridge, the rules that allowForwarding has added, and the Redirect.
 func (n *Network) Uninstall(ctx context.Context) error {
+	if err := NewRedirect(n.cfg).Remove(ctx); err != nil {
+		return err
+	}
 	if err := os.RemoveAll(string(n.backup.copies)); err != nil || n.cfg.CNIConf != "" {
 		return err
 	}

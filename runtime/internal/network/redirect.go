@@ -1,0 +1,207 @@
+package network
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/internal/file"
+)
+
+// redirectCheckInterval is the interval of the checks for changes that rulesVersion does not detect.
+const redirectCheckInterval = 5 * time.Minute
+
+// Redirect gives the host an extra IPv4 address, and sends the TCP connections to one of its ports to another port. A server behind it
+// leaves the first port free for pods on the host's network. It is not safe for concurrent use.
+type Redirect struct {
+	cfg Config
+
+	// The last complete check of the rules.
+	checked   redirectRecord
+	version   rulesVersion
+	lastCheck time.Time
+}
+
+// redirectRecord is saved before the host is changed, so that an agent with another configuration can undo the changes.
+type redirectRecord struct {
+	Address netip.Addr     `json:"address"`
+	Rules   []redirectRule `json:"rules"`
+}
+
+func (r redirectRecord) equal(o redirectRecord) bool {
+	return r.Address == o.Address && slices.Equal(r.Rules, o.Rules)
+}
+
+// redirectRule is a rule of iptables.
+type redirectRule struct {
+	Table string `json:"table"`
+	Rule  string `json:"rule"` // the chain, the matches and the target
+}
+
+// NewRedirect returns the host's Redirect. It changes nothing.
+func NewRedirect(cfg Config) *Redirect { return &Redirect{cfg: cfg} }
+
+// Ensure sets up the redirect, or restores its missing parts. While nothing changes, it costs a few system calls.
+func (r *Redirect) Ensure(ctx context.Context, from netip.AddrPort, toPort uint16) error {
+	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
+	defer cancel()
+	want := redirectRecord{Address: from.Addr(), Rules: r.rules(from, toPort)}
+	if err := r.replaceRecord(ctx, want); err != nil {
+		return err
+	}
+	if err := addLocalAddress(want.Address); err != nil {
+		return err
+	}
+	version := readRulesVersion() // read first, so that the next call detects a flush during this one
+	if want.equal(r.checked) && version == r.version && time.Since(r.lastCheck) < redirectCheckInterval {
+		return nil
+	}
+	for _, rule := range want.Rules {
+		if rule.run(ctx, "--check") == nil {
+			continue
+		}
+		// The rules come first: a published port 443 matches every local address, and ufw may end its chains with a reject.
+		if err := rule.run(ctx, "--insert"); err != nil {
+			return err
+		}
+	}
+	r.checked, r.version, r.lastCheck = want, version, time.Now()
+	return nil
+}
+
+// rules returns the rules of a redirect. firewalld needs none of its own: it accepts connections that DNAT has changed.
+func (r *Redirect) rules(from netip.AddrPort, toPort uint16) []redirectRule {
+	match := func(port uint16) string {
+		return fmt.Sprintf(" -d %s -p tcp --dport %d -m comment --comment %s", from.Addr(), port, r.cfg.Bridge)
+	}
+	dnat := match(from.Port()) + " -j DNAT --to-destination " + netip.AddrPortFrom(from.Addr(), toPort).String()
+	pods := "" // the interfaces of another CNI configuration are unknown
+	if r.cfg.CNIConf == "" {
+		pods = " -i " + r.cfg.Bridge
+	}
+	return []redirectRule{{"filter", "INPUT" + pods + match(toPort) + " -j ACCEPT"}, {"nat", "PREROUTING" + pods + dnat}, {"nat", "OUTPUT" + dnat}}
+}
+
+// replaceRecord removes a redirect that differs from want, and saves want.
+func (r *Redirect) replaceRecord(ctx context.Context, want redirectRecord) error {
+	old, err := r.readRecord()
+	if err != nil || old.equal(want) {
+		return err
+	}
+	if err := r.Remove(ctx); err != nil {
+		return err
+	}
+	if err := checkAddressUnused(want.Address); err != nil && !want.equal(r.checked) { // else only the record was deleted
+		return err
+	}
+	data, _ := json.Marshal(want) // strings only
+	if err = os.MkdirAll(r.cfg.Dir, 0o700); err == nil {
+		err = file.ReplaceState(r.recordPath(), data, true)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot save the redirect: %w", err)
+	}
+	return nil
+}
+
+// Remove removes the address and the rules that Ensure has added, also in an earlier process.
+func (r *Redirect) Remove(ctx context.Context) error {
+	old, err := r.readRecord()
+	if err != nil || !old.Address.IsValid() {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
+	defer cancel()
+	for _, rule := range old.Rules {
+		for rule.run(ctx, "--check") == nil {
+			if err := rule.run(ctx, "--delete"); err != nil {
+				return err
+			}
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("cannot remove the rules for %s: %w", old.Address, err)
+	}
+	if err := netlink.AddrDel(loopback(), localAddress(old.Address)); err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
+		return fmt.Errorf("cannot remove %s from interface lo: %w", old.Address, err)
+	}
+	r.checked = redirectRecord{}
+	return os.Remove(r.recordPath())
+}
+
+func (r *Redirect) recordPath() string { return filepath.Join(r.cfg.Dir, "redirect.json") }
+
+// readRecord returns the zero value if there is no redirect.
+func (r *Redirect) readRecord() (record redirectRecord, err error) {
+	data, err := os.ReadFile(r.recordPath())
+	if errors.Is(err, fs.ErrNotExist) {
+		return record, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(data, &record)
+	}
+	if err != nil {
+		return record, fmt.Errorf("cannot read %s: %w; if it is damaged, delete it", r.recordPath(), err)
+	}
+	return record, nil
+}
+
+func (r redirectRule) run(ctx context.Context, command string) error {
+	args := append([]string{"--wait", "--table", r.Table, command}, strings.Fields(r.Rule)...)
+	output, err := exec.CommandContext(ctx, "iptables", args...).CombinedOutput()
+	if errors.Is(err, exec.ErrNotFound) {
+		return fmt.Errorf("%w: install iptables", err)
+	}
+	if err != nil {
+		return fmt.Errorf("iptables %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(output)))
+	}
+	return nil
+}
+
+// checkAddressUnused returns an error if the address belongs to one of the host's networks. A redirect would take over its traffic. The
+// address of an earlier redirect whose record is lost counts as unused.
+func checkAddressUnused(address netip.Addr) error {
+	present, err := netlink.AddrList(nil, netlink.FAMILY_V4)
+	if err != nil {
+		return fmt.Errorf("cannot list the host's addresses: %w", err)
+	}
+	for _, a := range present {
+		if a.Contains(address.AsSlice()) && a.Label != redirectLabel {
+			return fmt.Errorf("interface %s has %s, which includes %s: choose an address that nobody uses", a.Label, a.IPNet, address)
+		}
+	}
+	return nil
+}
+
+// redirectLabel marks the address of a redirect among those of interface lo.
+const redirectLabel = "lo:picket"
+
+// localAddress has the scope "host", so that the kernel never uses it as the source of connections to other hosts.
+func localAddress(address netip.Addr) *netlink.Addr {
+	return &netlink.Addr{IPNet: &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(32, 32)}, Scope: unix.RT_SCOPE_HOST, Label: redirectLabel}
+}
+
+// loopback returns interface lo, which has index 1 in every network namespace.
+func loopback() netlink.Link {
+	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1, Name: "lo"}}
+}
+
+func addLocalAddress(address netip.Addr) error {
+	if err := netlink.AddrAdd(loopback(), localAddress(address)); err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("cannot add %s to interface lo: %w", address, err)
+	}
+	return nil
+}
