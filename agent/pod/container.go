@@ -194,6 +194,10 @@ func (x *executor) containerMounts(r resolver, a action, env []string) ([]runtim
 		}
 		mounts = append(mounts, m)
 	}
+	mounts, err := x.addTokenMount(v, a.container.Name, mounts)
+	if err != nil {
+		return nil, err
+	}
 	message, err := x.makeMessageFile(a)
 	if err != nil {
 		return nil, err

@@ -21,6 +21,7 @@ type resolver struct {
 	host    Host
 	ips     []string // of the pod
 	objects Objects
+	api     API // nil if the host serves none
 
 	seccompDir string
 }
@@ -66,10 +67,11 @@ func (e *environment) list() []string {
 	return list
 }
 
-// resolveEnv resolves envFrom, then env. $(NAME) can refer only to variables that are defined earlier. It returns an error if
-// the container's process cannot receive a variable or an argument unchanged.
+// resolveEnv sets the API's variables, then resolves envFrom and env. $(NAME) can refer only to variables that are defined earlier. It
+// returns an error if the container's process cannot receive a variable or an argument unchanged.
 func (r resolver) resolveEnv(c *corev1.Container) (*environment, error) {
 	env := newEnvironment()
+	r.setAPIVariables(env)
 	for _, from := range c.EnvFrom {
 		if err := r.envFrom(env, from); err != nil {
 			return nil, err

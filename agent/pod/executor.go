@@ -26,6 +26,8 @@ type executor struct {
 	// filesMu keeps status.json from being written after its directory was removed.
 	filesMu sync.Mutex
 	removed bool
+	// tokenMu is held while the token volume is written: containers are created concurrently.
+	tokenMu sync.Mutex
 }
 
 // perform runs an action. The error is only for the log; the returned event passes it to the machine.

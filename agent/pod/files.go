@@ -136,6 +136,7 @@ func (r resolver) hostsFile(from hostFiles) (string, error) {
 			fmt.Fprintf(&out, "%s\t%s\n", ip, names)
 		}
 	}
+	out.WriteString(r.apiHostsEntry())
 	if len(r.pod.Spec.HostAliases) > 0 {
 		out.WriteString("\n# Entries added by HostAliases.\n")
 	}

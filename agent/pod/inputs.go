@@ -62,6 +62,9 @@ func (r resolver) inputsHash(c *corev1.Container) string {
 	}
 	sum := sha256.New()
 	_, _ = fmt.Fprintf(sum, "%q %q", env.list(), r.hostname())
+	if r.automountsToken() {
+		_, _ = fmt.Fprint(sum, tokenDir)
+	}
 	err = errors.Join(json.NewEncoder(sum).Encode(sec), volumes{r}.describeSubPaths(sum, c))
 	if sec.Privileged {
 		err = errors.Join(err, describeDevices(sum, "/dev"))

@@ -35,7 +35,7 @@ func isPayload(v *corev1.Volume) bool {
 	return v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil
 }
 
-// addProjected adds the sources of a projected volume. It skips serviceAccountToken, clusterTrustBundle and podCertificate.
+// addProjected adds the sources of a projected volume. It skips clusterTrustBundle and podCertificate.
 func (r resolver) addProjected(p payload, s *corev1.ProjectedVolumeSource) error {
 	defaults := fileDefaults{s.DefaultMode, s.DefaultUser}
 	for _, source := range s.Sources {
@@ -47,6 +47,8 @@ func (r resolver) addProjected(p payload, s *corev1.ProjectedVolumeSource) error
 			err = r.addSecret(p, source.Secret.Name, source.Secret.Items, source.Secret.Optional, defaults)
 		case source.DownwardAPI != nil:
 			err = r.addDownward(p, source.DownwardAPI.Items, defaults)
+		case source.ServiceAccountToken != nil:
+			err = r.addToken(p, source.ServiceAccountToken, defaults)
 		}
 		if err != nil {
 			return err

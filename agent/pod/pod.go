@@ -69,6 +69,7 @@ type Config struct {
 	Runtime Runtime
 	Objects Objects
 	Tags    Tags // if nil, each host resolves tags at the registry
+	API     API  // if nil, pods get no in-cluster configuration
 	Host    func() Host
 	// Dir holds one directory per pod uid, owned by the pod's worker: volumes, etc-hosts, termination logs, status.json.
 	Dir string

@@ -19,7 +19,7 @@ type volumes struct{ resolver }
 func (x *executor) newVolumes(ips []string) volumes { return volumes{x.newResolver(ips)} }
 
 func (x *executor) newResolver(ips []string) resolver {
-	return resolver{pod: x.latest.Load(), dir: x.dir, host: x.cfg.Host(), ips: ips, objects: x.cfg.Objects, seccompDir: x.cfg.SeccompDir}
+	return resolver{pod: x.latest.Load(), dir: x.dir, host: x.cfg.Host(), ips: ips, objects: x.cfg.Objects, api: x.cfg.API, seccompDir: x.cfg.SeccompDir}
 }
 
 // path returns a volume's path on the host.

@@ -1,0 +1,172 @@
+package pod
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+
+	"github.com/picketd/picket/runtime"
+)
+
+// The in-cluster configuration is added when a container is created. It is not in the pod's spec, so it changes no revision.
+
+// API describes the Kubernetes API that the host serves to its pods. It is safe for concurrent use.
+type API interface {
+	// Address returns the API's IP address. Its port is APIPort.
+	Address() string
+	// CACertificate returns the authority of the API's certificate, in PEM form.
+	CACertificate() ([]byte, error)
+	// Token returns the pod's token for an audience; "" is the API. The result for a pod and an audience does not change.
+	Token(pod *corev1.Pod, audience string) (string, error)
+	// ServiceAccount finds a ServiceAccount. The result must not be modified.
+	ServiceAccount(namespace, name string) (*corev1.ServiceAccount, bool)
+}
+
+// APIPort is the port at which pods reach the API.
+const APIPort = 443
+
+// APINames returns the DNS names of the API.
+func APINames() []string {
+	return []string{"kubernetes.default.svc." + clusterDomain, "kubernetes.default.svc", "kubernetes.default", "kubernetes"}
+}
+
+const (
+	// tokenDir is where clients look for their credentials. In most images /var/run is a link to /run.
+	tokenDir = "/var/run/secrets/kubernetes.io/serviceaccount"
+	// tokenVolume cannot be the name of one of the pod's own volumes, because it has a dot.
+	tokenVolume = "kube-api-access.picket"
+)
+
+// setAPIVariables sets the variables that a kubelet derives from the Service kubernetes.
+func (r resolver) setAPIVariables(env *environment) {
+	if r.api == nil {
+		return
+	}
+	host, port := r.api.Address(), strconv.Itoa(APIPort)
+	url, link := "tcp://"+net.JoinHostPort(host, port), "PORT_"+port+"_TCP"
+	for _, v := range [][2]string{
+		{"SERVICE_HOST", host},
+		{"SERVICE_PORT", port},
+		{"SERVICE_PORT_HTTPS", port},
+		{"PORT", url},
+		{link, url},
+		{link + "_PROTO", "tcp"},
+		{link + "_PORT", port},
+		{link + "_ADDR", host},
+	} {
+		env.set("KUBERNETES_"+v[0], v[1])
+	}
+}
+
+// apiHostsEntry returns the lines of /etc/hosts for the API. It omits the names that the pod's hostAliases define.
+func (r resolver) apiHostsEntry() string {
+	if r.api == nil {
+		return ""
+	}
+	names := APINames()
+	names = append(names, names[0]+".") // some resolvers compare the final dot too
+	names = slices.DeleteFunc(names, func(name string) bool {
+		aliased := func(a corev1.HostAlias) bool { return slices.Contains(a.Hostnames, strings.TrimSuffix(name, ".")) }
+		// As with a cluster DNS, the Service's name alone resolves only in its own namespace.
+		return name == "kubernetes" && r.pod.Namespace != metav1.NamespaceDefault || slices.ContainsFunc(r.pod.Spec.HostAliases, aliased)
+	})
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("\n# The API of this host.\n%s\t%s\n", r.api.Address(), strings.Join(names, "\t"))
+}
+
+// automountsToken reports whether the pod's containers get credentials. The pod's setting overrides that of its ServiceAccount.
+func (r resolver) automountsToken() bool {
+	if r.api == nil {
+		return false
+	}
+	automount := r.pod.Spec.AutomountServiceAccountToken
+	if account, ok := r.api.ServiceAccount(r.pod.Namespace, cmp.Or(r.pod.Spec.ServiceAccountName, "default")); ok {
+		automount = cmp.Or(automount, account.AutomountServiceAccountToken)
+	}
+	return ptr.Deref(automount, true)
+}
+
+// addToken adds a projected token. As with the kubelet, it belongs to the pod's user, so that a mode such as 0400 works.
+func (r resolver) addToken(p payload, source *corev1.ServiceAccountTokenProjection, defaults fileDefaults) error {
+	if r.api == nil {
+		return nil // package manifest warns of it
+	}
+	token, err := r.api.Token(r.pod, source.Audience)
+	if err != nil {
+		return err
+	}
+	if sc := r.pod.Spec.SecurityContext; sc != nil {
+		defaults.user = cmp.Or(defaults.user, sc.RunAsUser)
+	}
+	p[path.Clean(source.Path)] = defaults.newFile([]byte(token), nil, source.User)
+	return nil
+}
+
+// tokenPayload returns the files of tokenDir.
+func (r resolver) tokenPayload() (payload, error) {
+	ca, err := r.api.CACertificate()
+	if err != nil {
+		return nil, err
+	}
+	p := payload{
+		corev1.ServiceAccountRootCAKey:    fileDefaults{}.newFile(ca, nil, nil),
+		corev1.ServiceAccountNamespaceKey: fileDefaults{}.newFile([]byte(r.pod.Namespace), nil, nil),
+	}
+	return p, r.addToken(p, &corev1.ServiceAccountTokenProjection{Path: corev1.ServiceAccountTokenKey}, fileDefaults{})
+}
+
+// addTokenMount writes the pod's credentials to a tmpfs, and appends its mount to the container's own mounts, which take precedence.
+func (x *executor) addTokenMount(v volumes, container string, mounts []runtime.Mount) ([]runtime.Mount, error) {
+	if !v.automountsToken() || slices.ContainsFunc(mounts, func(m runtime.Mount) bool { return isInside(m.Destination, tokenDir) }) {
+		return mounts, nil
+	}
+	if parent := innermostMount(mounts, tokenDir); parent.ReadOnly { // the runtime could not create the mount point
+		if x.cfg.OnEvent != nil {
+			x.cfg.OnEvent(v.pod, corev1.EventTypeWarning, "TokenNotMounted", fmt.Sprintf("Container %s gets no service account token, because %s is "+
+				"mounted read-only: mount the volume elsewhere, or set automountServiceAccountToken to false", container, parent.Destination))
+		}
+		return mounts, nil
+	}
+	x.tokenMu.Lock()
+	defer x.tokenMu.Unlock()
+	volume := &corev1.Volume{Name: tokenVolume}
+	content, err := v.tokenPayload()
+	if err == nil {
+		err = v.mountPayload(volume, content)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot mount the service account token: %w", err)
+	}
+	return append(mounts, runtime.Mount{Source: v.path(volume), Destination: tokenDir, ReadOnly: true, Propagation: mountPropagation(nil), Relabel: true}), nil
+}
+
+// innermostMount returns the mount that contains dir, or the zero value if there is none.
+func innermostMount(mounts []runtime.Mount, dir string) (found runtime.Mount) {
+	for _, m := range mounts {
+		if isInside(dir, m.Destination) && (found.Destination == "" || isInside(m.Destination, found.Destination)) {
+			found = m
+		}
+	}
+	return found
+}
+
+// isInside reports whether a path in a container is dir or below it. It treats /run as /var/run.
+func isInside(name, dir string) bool {
+	normalize := func(p string) string {
+		if p = strings.TrimSuffix(path.Clean(p), "/") + "/"; strings.HasPrefix(p, "/var/run/") {
+			return strings.TrimPrefix(p, "/var")
+		}
+		return p
+	}
+	return strings.HasPrefix(normalize(name), normalize(dir))
+}
