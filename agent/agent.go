@@ -26,7 +26,9 @@ import (
 	"github.com/picketd/picket/agent/internal/health"
 	"github.com/picketd/picket/agent/internal/imageshare"
 	"github.com/picketd/picket/agent/internal/metrics"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/usage"
 	"github.com/picketd/picket/agent/manifest"
@@ -44,14 +46,15 @@ const stuckAfter = time.Minute
 
 // Agent is one host's agent, from New to the end of Run.
 type Agent struct {
-	cfg     Config
-	log     *slog.Logger
-	fleet   *fleet.Connection
-	loop    *loop
-	runtime core.ContainerRuntime
-	images  *imageshare.Exchange
-	files   *filesync.Consumer
-	metrics *metrics.Metrics
+	cfg      Config
+	log      *slog.Logger
+	fleet    *fleet.Connection
+	loop     *loop
+	runtime  core.ContainerRuntime
+	images   *imageshare.Exchange
+	files    *filesync.Consumer
+	metrics  *metrics.Metrics
+	redirect *runtime.Redirect
 
 	failures   health.Failures
 	configCopy health.Retry // saves the copy of the last valid configuration
@@ -110,6 +113,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	a.cleanUps.add("exchange of images", a.images.Close)
 	runtimeConfig := cfg.runtimeConfig(a.log)
 	runtimeConfig.Peers = a.images
+	a.redirect = runtimeConfig.NewRedirect()
 	if a.runtime, err = newRuntime(runtimeConfig); err != nil {
 		return nil, err
 	}
@@ -189,8 +193,12 @@ func (a *Agent) joinFleet() (err error) {
 		return err
 	}
 	b := &backend{Meter: usage.NewMeter(a.loop.Env, a.runtime), loop: a.loop, runtime: a.runtime, podLogs: a.cfg.Runtime.PodLogs}
+	var podToken func(string, []string) (*corev1.Pod, []string, error)
+	if issuer := a.loop.Defaults.Issuer; issuer != nil {
+		podToken = issuer.Verify
+	}
 	a.server, err = api.New(api.Options{
-		Cache: a.loop.Cache, Backend: b, TLSConfig: a.trust.tlsConfig(),
+		Cache: a.loop.Cache, Backend: b, TLSConfig: a.trust.tlsConfig(), PodToken: podToken,
 		NodeName: a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
 		Fleet: fleetAPI{Connection: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.SelfIsDoor,
 		Healthz: combineChecks(a.liveChecks()), Readyz: combineChecks(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newerHosts, Partial: a.fleet.PartialWarning, Vouch: a.fleet.Vouch,
@@ -253,6 +261,8 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	})
 	group.Go(func() error { return a.server.Serve(ctx, a.listeners...) })
 	group.Go(func() error { return a.serveMetrics(ctx) })
+	endpoint := a.podEndpoint()
+	group.Go(func() error { endpoint.Run(ctx); return nil })
 	if a.dashboardListener != nil {
 		d := dashboardServer{config: a.cfg.Dashboard, node: a.cfg.Node.Name, api: a.server, log: a.log}
 		group.Go(func() error { return d.serve(ctx, a.dashboardListener, a.trust.tlsConfig()) })
@@ -269,6 +279,26 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 		a.log.Info("picketd ends; its containers run on")
 	}
 	return err
+}
+
+// podEndpoint returns the endpoint at which the pods of this host reach the API.
+func (a *Agent) podEndpoint() *podapi.Endpoint {
+	l, failed := a.loop, false
+	report := func(ctx context.Context, err error) {
+		if err == nil && !failed {
+			return
+		}
+		if failed = err != nil; failed {
+			err = fmt.Errorf("podAPI.address: %w", err)
+			l.Warn("PodAPIUnavailable", err)
+		}
+		_ = l.Do(ctx, func() error { // it fails only when the loop has ended
+			l.Defaults.PublishAll() // the keys may have been loaded only now
+			l.hosts.SetProblem(nodes.ConditionPodAPI, "SetupFailed", nodes.MessageOf(err))
+			return nil
+		})
+	}
+	return &podapi.Endpoint{Issuer: l.Defaults.Issuer, Redirect: a.redirect, Serve: a.server.ServePods, Report: report}
 }
 
 // Alive returns an error if the agent's loop is stuck.

@@ -14,11 +14,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/hostinfo"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/internal/tags"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster/pki"
@@ -31,6 +33,7 @@ type Config struct {
 	Node      NodeConfig      `yaml:"node"`
 	Cluster   ClusterConfig   `yaml:"cluster"`
 	API       APIConfig       `yaml:"api"`
+	PodAPI    PodAPIConfig    `yaml:"podAPI"`
 	Metrics   MetricsConfig   `yaml:"metrics"`
 	Dashboard DashboardConfig `yaml:"dashboard"`
 	Runtime   RuntimeConfig   `yaml:"runtime"`
@@ -89,6 +92,11 @@ type APIConfig struct {
 	Advertise string `yaml:"advertise" help:"host:port under which other hosts and users reach the API (default the address towards the first of cluster.join)"`
 	Socket    string `yaml:"socket" help:"unix socket of the API; who may open it is admin (default picket.sock in runDir)"`
 	PKI       string `yaml:"pki" help:"directory of this host's certificates"`
+}
+
+// PodAPIConfig sets how the pods of this host reach its API.
+type PodAPIConfig struct {
+	Address string `yaml:"address" help:"unused IPv4 address at which this host serves its API to its pods; empty: pods get no token and no address"`
 }
 
 // MetricsConfig sets the address of /metrics, /healthz and /readyz, and who may read them.
@@ -260,12 +268,31 @@ func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, e
 	}, nil
 }
 
+// podIssuer returns the issuer of the pods' credentials, or nil if podAPI.address is empty.
+func (c Config) podIssuer(cache *api.Cache) (*podapi.Issuer, error) {
+	if c.PodAPI.Address == "" {
+		return nil, nil
+	}
+	address, err := podapi.ParseAddress(c.PodAPI.Address, c.Runtime.PodCIDR)
+	if err != nil {
+		return nil, fmt.Errorf("podAPI.address: %w", err)
+	}
+	issuer := podapi.NewIssuer(address, c.Node.Name, c.data().podAPIKeys(), cache)
+	_ = issuer.LoadKeys() // before any pod starts; podapi.Endpoint retries and reports a failure
+	return issuer, nil
+}
+
 // podConfig returns the configuration that all pod workers share.
 func (c Config) podConfig(env *core.Env) *pod.Config {
 	host := pod.Host{NodeName: env.Node.Name, Hostname: hostinfo.Hostname(), IPs: []string{c.hostIP()}, Allocatable: env.Node.Report.Capacity}
+	var podAPI pod.API
+	if issuer := env.Defaults.Issuer; issuer != nil {
+		podAPI = issuer
+	}
 	return &pod.Config{
 		Runtime: env.Runtime, Objects: core.ConfigReader{Cache: env.Cache}, Host: func() pod.Host { return host }, Dir: c.data().podsDir(), SeccompDir: c.data().seccompDir(),
 		PodLogs: c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: env.Log, Checks: pod.NewChecks(),
+		API:              podAPI,
 		FlushLog:         env.Runtime.FlushLog,
 		OnlyFromRegistry: func(p *corev1.Pod) bool { return tags.OnlyFromRegistry(env.Cache, p) },
 		OnEvent: func(p *corev1.Pod, eventType, reason, message string) {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
@@ -46,6 +47,7 @@ func (c Config) Check() []Problem {
 	}
 	f.checkListen("metrics.listen", c.Metrics.Listen, "0.0.0.0:9747")
 	f.checkDashboard(c.Dashboard)
+	f.checkPodAPI(c)
 	f.checkRuntime(c.Runtime)
 	f.checkPaths(c)
 	f.checkOneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
@@ -343,6 +345,22 @@ func (f *validator) checkDashboard(c DashboardConfig) {
 	}
 	f.checkOptionalPath("dashboard.certificate", c.Certificate)
 	f.checkOptionalPath("dashboard.key", c.Key)
+}
+
+func (f *validator) checkPodAPI(c Config) {
+	if c.PodAPI.Address == "" {
+		return
+	}
+	address, err := podapi.ParseAddress(c.PodAPI.Address, c.Runtime.PodCIDR)
+	if err != nil {
+		f.add("podAPI.address", "%v", err)
+		return
+	}
+	for _, a := range c.listenAddresses() {
+		if addressesOverlap(a.address, netip.AddrPortFrom(address, podapi.ListenPort).String()) {
+			f.add(a.key, "podAPI.address needs port %d: choose another port", podapi.ListenPort)
+		}
+	}
 }
 
 func isDNSName(host string) bool {

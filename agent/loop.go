@@ -26,6 +26,7 @@ import (
 	"github.com/picketd/picket/agent/internal/levels"
 	"github.com/picketd/picket/agent/internal/localpods"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/progress"
 	"github.com/picketd/picket/agent/internal/registry"
@@ -105,10 +106,14 @@ func newEnv(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntime
 		return nil, err
 	}
 	cache := api.NewCache(stored.Versions.Next)
+	issuer, err := cfg.podIssuer(cache)
+	if err != nil {
+		return nil, err
+	}
 	return &core.Env{
 		Log: log, Fleet: f, Store: f.Store, State: stored, Cache: cache, Events: events.NewRecorder(cache, cfg.Node.Name, time.Now),
 		Runtime: rt, Now: time.Now, KnownLevel: cfg.knownLevel(), Requests: make(chan func()), Stopped: make(chan struct{}),
-		Node: &nodes.Node{Name: cfg.Node.Name, Guarded: f.IsProtected(), Report: report},
+		Node: &nodes.Node{Name: cfg.Node.Name, Guarded: f.IsProtected(), Report: report}, Defaults: podapi.Defaults{Issuer: issuer, Store: f.Store},
 	}, nil
 }
 

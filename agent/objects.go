@@ -122,6 +122,7 @@ func (l *loop) Apply(o cluster.Object) error {
 	case *corev1.Namespace:
 		object.Status.Phase = corev1.NamespaceActive
 		l.Cache.Set(objects.Resources[ref.Kind], object)
+		l.Defaults.Publish(object.Name)
 	case *nodev1.RuntimeClass:
 		l.Cache.Set(objects.Resources[ref.Kind], object)
 		l.localPods.Pods.ByUID.RuntimeClassChanged(ref.Name)
@@ -142,6 +143,7 @@ func (l *loop) BeforeCommit(writes []cluster.Write) []cluster.Write {
 
 // applyConfigChange notifies all pods and DaemonSets of a namespace in which a ConfigMap or Secret has changed.
 func (l *loop) applyConfigChange(namespace string) {
+	l.Defaults.Publish(namespace)
 	l.secrets.ContentsChanged()
 	l.localPods.Pods.ByUID.ObjectsChanged(namespace)
 	for name, d := range l.specs.Entries {

@@ -246,6 +246,7 @@ func (d dataDir) statePath() string        { return d.join("state.db") }
 func (d dataDir) podsDir() string          { return d.join("pods") }               // pod records, and the workers' directories
 func (d dataDir) seccompDir() string       { return d.join("seccomp") }            // the administrator's seccomp profiles
 func (d dataDir) expiringLogsFile() string { return d.join("expiring-logs.json") } // lists the logs that are kept only for log shippers
+func (d dataDir) podAPIKeys() string       { return d.join("pod-api-keys.json") }
 func (d dataDir) renewedCert() string      { return d.join("renewed.crt") }
 func (d dataDir) ownKubeconfig() string    { return d.join("kubeconfig") } // the administrator's, on a standalone host
 func (d dataDir) lastPKI() string          { return d.join("pki.last") }   // copies of the last valid certificates in api.pki

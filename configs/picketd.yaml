@@ -53,6 +53,11 @@ metrics:
   # TLS, client certificates and passwords for it: a file as Prometheus' --web.config.file. "": plain HTTP for all.
   #webConfig: ""       # such as /etc/picket/metrics-web.yaml
 
+# The API for the pods of this host: tokens, RBAC and the name kubernetes.default.svc (docs/pod-api.md).
+podAPI:
+  # An IPv4 address that nothing in your network uses. It may be the same on every host. "": pods get no token and no address.
+  #address: ""         # such as 10.87.0.1
+
 # The fleet in a browser, for a team (docs/dashboard.md). picket dashboard needs no configuration.
 dashboard:
   # Where a reverse proxy or browsers reach it, with TLS. "": it is not served.

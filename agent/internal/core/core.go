@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
@@ -32,6 +33,7 @@ type Env struct {
 	Store        *cluster.Store // the fleet's objects
 	State        *state.State
 	Cache        *api.Cache
+	Defaults     podapi.Defaults // the objects that every namespace has
 	Events       *events.Recorder
 	Runtime      ContainerRuntime
 	Now          func() time.Time

@@ -99,6 +99,7 @@ const (
 	ConditionRestart       corev1.NodeConditionType = "RestartNeeded"
 	ConditionCertificate   corev1.NodeConditionType = "CertificateProblem"
 	ConditionNetwork       corev1.NodeConditionType = "PodNetworkRefused"
+	ConditionPodAPI        corev1.NodeConditionType = "PodAPIUnavailable"
 	ConditionNameTwice     corev1.NodeConditionType = "NameTakenTwice"
 	ConditionListenAddress corev1.NodeConditionType = "ListenAddressMissing"
 	ConditionLabels        corev1.NodeConditionType = "LabelsIgnored"

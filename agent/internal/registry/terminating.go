@@ -1,6 +1,8 @@
 package registry
 
 import (
+	"cmp"
+
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -20,6 +22,7 @@ func (m *Manager) PublishTerminating(ref manifest.Ref) {
 	shown, ok := m.Cache.Get(resource, ref.Namespace, ref.Name)
 	if !ok || ref.Kind != manifest.KindNamespace && !m.terminating[ref] || !m.hasPods(ref) {
 		m.Cache.Delete(resource, ref.Namespace, ref.Name)
+		m.Defaults.Publish(cmp.Or(ref.Namespace, ref.Name)) // for a Namespace, its own name
 		delete(m.terminating, ref)
 		return
 	}

@@ -41,6 +41,9 @@ func (m *Manager) WriteObject(w api.Write) error {
 	if !ok || objects.Resources[object.GetObjectKind().GroupVersionKind().Kind] != w.Resource {
 		return apierrors.NewMethodNotSupported(w.Resource, "write")
 	}
+	if err := m.Defaults.CheckWrite(w); err != nil {
+		return err
+	}
 	if w.DryRun {
 		write, err := m.PrepareWrite(w.Author, object)
 		if err != nil {

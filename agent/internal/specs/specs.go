@@ -101,4 +101,5 @@ func (m *Manager) PublishImplicitNamespace(name string) {
 		Status: corev1.NamespaceStatus{Phase: corev1.NamespaceActive},
 	}
 	m.Cache.Set(objects.Resources[manifest.KindNamespace], ns)
+	m.Defaults.Publish(name)
 }

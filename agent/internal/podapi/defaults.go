@@ -1,0 +1,74 @@
+package podapi
+
+import (
+	"errors"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+const (
+	kindServiceAccount = "ServiceAccount"
+	defaultAccount     = "default"
+	rootCAConfigMap    = "kube-root-ca.crt"
+)
+
+// Defaults publishes the ServiceAccount and the ConfigMap that every namespace has. They are in the cache only, and never stored. Its
+// methods run in the agent's loop. The zero value publishes nothing.
+type Defaults struct {
+	Issuer *Issuer
+	Store  *cluster.Store
+}
+
+// Publish updates the objects of a namespace. Call it after the namespace, or one of its ServiceAccounts or ConfigMaps, has changed in the
+// cache. A stored ServiceAccount takes precedence. A stored ConfigMap does not, because each host has its own authority.
+func (d Defaults) Publish(namespace string) {
+	if d.Issuer == nil {
+		return
+	}
+	cache, accounts := d.Issuer.cache, objects.Resources[kindServiceAccount]
+	ns, exists := cache.Get(objects.Resources[manifest.KindNamespace], "", namespace)
+	if !exists {
+		cache.Delete(accounts, namespace, defaultAccount)
+		cache.Delete(objects.ResourceConfigMaps, namespace, rootCAConfigMap)
+		return
+	}
+	meta := func(kind, name string) metav1.ObjectMeta {
+		// The uid changes with each deletion: kubectl delete waits for that.
+		uid := daemonset.UID(kind, namespace, name, d.Store.Birth(objects.Key(manifest.Ref{Kind: kind, Namespace: namespace, Name: name})))
+		return metav1.ObjectMeta{Namespace: namespace, Name: name, UID: uid, CreationTimestamp: ns.GetCreationTimestamp()}
+	}
+	if _, exists := cache.Get(accounts, namespace, defaultAccount); !exists {
+		cache.Set(accounts, &corev1.ServiceAccount{ObjectMeta: meta(kindServiceAccount, defaultAccount)})
+	}
+	if ca, err := d.Issuer.CACertificate(); err == nil { // else PublishAll follows when the keys are loaded
+		cache.Set(objects.ResourceConfigMaps, &corev1.ConfigMap{
+			ObjectMeta: meta(manifest.KindConfigMap, rootCAConfigMap), Data: map[string]string{corev1.ServiceAccountRootCAKey: string(ca)},
+		})
+	}
+}
+
+// PublishAll updates the objects of all namespaces.
+func (d Defaults) PublishAll() {
+	if d.Issuer == nil {
+		return
+	}
+	for _, ns := range d.Issuer.cache.List(objects.Resources[manifest.KindNamespace], "", nil, nil) {
+		d.Publish(ns.GetName())
+	}
+}
+
+// CheckWrite refuses to store the ConfigMap, because the write would have no effect.
+func (d Defaults) CheckWrite(w api.Write) error {
+	if d.Issuer == nil || w.Resource != objects.ResourceConfigMaps || w.Name != rootCAConfigMap {
+		return nil
+	}
+	return apierrors.NewForbidden(w.Resource, w.Name, errors.New("each host serves its own authority under this name: use another name"))
+}

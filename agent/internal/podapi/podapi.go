@@ -1,0 +1,84 @@
+// Package podapi lets the pods of a host use that host's API as they would use Kubernetes' API: it has the host's certificate authority
+// for pods, issues and verifies their tokens, listens on their address, and publishes the objects that every namespace has. Package api
+// authorizes and serves the requests. No other host is involved.
+package podapi
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/objects"
+)
+
+// ListenPort is the port behind pod.APIPort, which stays free for pods on the host's network.
+const ListenPort = 9749
+
+// Issuer gives the pods of this host their credentials. It implements pod.API, and is safe for concurrent use.
+type Issuer struct {
+	address netip.Addr
+	node    string
+	keyFile string
+	cache   *api.Cache
+	keys    atomic.Pointer[keys] // nil until LoadKeys has succeeded
+}
+
+// NewIssuer returns the Issuer of a host. It issues nothing before LoadKeys has succeeded.
+func NewIssuer(address netip.Addr, node, keyFile string, cache *api.Cache) *Issuer {
+	return &Issuer{address: address, node: node, keyFile: keyFile, cache: cache}
+}
+
+// LoadKeys reads the key file, or creates it if it is missing. After a success it does nothing. Do not call it concurrently.
+func (i *Issuer) LoadKeys() error {
+	if i.keys.Load() != nil {
+		return nil
+	}
+	k, err := loadKeys(i.keyFile, i.address)
+	if err == nil {
+		i.keys.Store(k)
+	}
+	return err
+}
+
+var errNoKeys = errors.New("the host has no keys for the pod API: see the Node's condition PodAPIUnavailable")
+
+// Address returns the IP address at which pods reach the API.
+func (i *Issuer) Address() string { return i.address.String() }
+
+// CACertificate returns the certificate of the host's authority for pods, in PEM form.
+func (i *Issuer) CACertificate() ([]byte, error) {
+	k := i.keys.Load()
+	if k == nil {
+		return nil, errNoKeys
+	}
+	return k.caPEM, nil
+}
+
+// ServiceAccount returns a ServiceAccount. The caller must not change it.
+func (i *Issuer) ServiceAccount(namespace, name string) (*corev1.ServiceAccount, bool) {
+	o, _ := i.cache.Get(objects.Resources[kindServiceAccount], namespace, name)
+	account, ok := o.(*corev1.ServiceAccount)
+	return account, ok
+}
+
+// ParseAddress parses the API's address. podCIDR has the subnets of the built-in pod network, separated by commas.
+func ParseAddress(text, podCIDR string) (netip.Addr, error) {
+	address, err := netip.ParseAddr(text)
+	if err != nil || !address.Is4() {
+		return netip.Addr{}, fmt.Errorf("%q is not an IPv4 address without a port, such as 10.87.0.1", text)
+	}
+	if !address.IsGlobalUnicast() {
+		return netip.Addr{}, fmt.Errorf("%s is a loopback, link-local or other special address: choose an unused private address, such as 10.87.0.1", text)
+	}
+	for cidr := range strings.SplitSeq(podCIDR, ",") {
+		if subnet, err := netip.ParsePrefix(cidr); err == nil && subnet.Contains(address) {
+			return netip.Addr{}, fmt.Errorf("%s is in runtime.podCIDR %s: choose an unused address outside it", text, cidr)
+		}
+	}
+	return address, nil
+}

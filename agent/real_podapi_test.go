@@ -1,0 +1,136 @@
+//go:build realhost
+
+package agent
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/picketd/picket/agent/internal/nodes"
+)
+
+// apiClientDaemon has picket as its client. It takes a name, hostNetwork, the directory of picket, and a further volume and its mount.
+const apiClientDaemon = `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: %[1]s}, spec: {selector: {matchLabels: {app: %[1]s}},
+  template: {metadata: {labels: {app: %[1]s}}, spec: {hostNetwork: %[2]t, terminationGracePeriodSeconds: 0,
+    volumes: [{name: bin, hostPath: {path: %[3]s}}%[4]s],
+    containers: [{name: c, image: "busybox:1", command: [sleep, "3600"], volumeMounts: [{name: bin, mountPath: /client}%[5]s]}]}}}}`
+
+const (
+	projectedVolume = `, {name: own, projected: {sources: [{serviceAccountToken: {path: token}}, {serviceAccountToken: {path: vault, audience: vault}},
+      {configMap: {name: kube-root-ca.crt}}]}}`
+	projectedMount = `, {name: own, mountPath: /own}`
+
+	// askAPI takes the server, the token's file and the authority's file.
+	askAPI = `echo "{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c, user: c}}],
+  clusters: [{name: c, cluster: {server: 'https://%s', certificate-authority: %[3]s}}], users: [{name: c, user: {tokenFile: %[2]s}}]}" >/kubeconfig
+PICKET_KUBECONFIG=/kubeconfig /client/picket get --raw /api --request-timeout=2s 2>&1`
+)
+
+func TestRealPodsReachTheAPI(t *testing.T) {
+	if !inMachine(t) {
+		return
+	}
+	const address, mounted = "10.87.0.1", "/var/run/secrets/kubernetes.io/serviceaccount"
+	run := func(command string) string {
+		t.Helper()
+		out, err := exec.Command("sh", "-ec", command).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v: %s", command, err, out)
+		}
+		return string(out)
+	}
+	h := newRealHost(t)
+	h.start()
+	kubectl := h.kubectl()
+	deploy := func(name string, hostNetwork bool, volume, mount string) {
+		kubectl.Run(fmt.Sprintf(apiClientDaemon, name, hostNetwork, shared.binaries, volume, mount), "apply", "-f", "-")
+		kubectl.Run("", "rollout", "status", "ds/"+name, "--timeout=60s")
+	}
+	inPod := func(name, script string) string {
+		return kubectl.Try("", "exec", "ds/"+name, "--", "sh", "-c", script).Out
+	}
+	reaches := func(name, server, dir string) {
+		t.Helper()
+		h.eventually(name+" reaches "+server, func() bool {
+			return strings.Contains(inPod(name, fmt.Sprintf(askAPI, server, dir+"/token", dir+"/ca.crt")), "APIVersions")
+		})
+	}
+	bothReach := func() {
+		t.Helper()
+		reaches("bridge", "kubernetes.default.svc", mounted)
+		reaches("host", "kubernetes.default.svc.cluster.local", mounted)
+	}
+	restart := func(address string) *Agent {
+		h.stop()
+		h.cfg.PodAPI.Address = address
+		return h.start()
+	}
+	defaults := func(namespace string) string {
+		return strings.Join(strings.Fields(kubectl.Run("", "get", "sa,cm", "-n", namespace, "-o", "name")), " ")
+	}
+
+	deploy("old", false, "", "")
+	if got := defaults("default") + inPod("old", "env | grep KUBERNETES; grep kubernetes /etc/hosts; ls "+mounted); got != "" {
+		t.Errorf("the API is off, but there is %q", got)
+	}
+	before := h.pids()
+
+	// Another program has the listener's port at first. Port 443 stays in use, and the firewall drops what it does not know.
+	blocker, err := net.Listen("tcp4", ":9749")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ingress, err := net.Listen("tcp4", ":443")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ingress.Close()
+	run("iptables -P INPUT DROP; iptables -A INPUT -i lo -j ACCEPT")
+	a := restart(address)
+	unavailable := func() bool {
+		return strings.Contains(fmt.Sprint(a.loop.NodeObject("host-01").Status.Conditions), string(nodes.ConditionPodAPI))
+	}
+	h.eventually("the condition appears", unavailable)
+	blocker.Close()
+	h.eventually("the condition disappears", func() bool { return !unavailable() })
+	if now := h.pids(); !maps.Equal(now, before) {
+		t.Errorf("the running container was restarted: %v, before %v", now, before)
+	}
+
+	deploy("bridge", false, projectedVolume, projectedMount)
+	deploy("host", true, "", "")
+	bothReach()
+	reaches("bridge", "$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT", "/own")
+	if got := inPod("bridge", fmt.Sprintf(askAPI, "kubernetes", "/own/vault", "/own/ca.crt")); !strings.Contains(got, "logged in") {
+		t.Errorf("a token for another audience got %q", got)
+	}
+	if got := inPod("host", "cat "+mounted+"/namespace; grep -c 'serviceaccount tmpfs ro' /proc/mounts"); got != "default1\n" {
+		t.Errorf("namespace and read-only tmpfs mounts: %q", got)
+	}
+
+	before = h.pids()
+	restart(address)
+	bothReach()
+	run("iptables -t nat -F; iptables -D INPUT 1")
+	bothReach()
+	if now := h.pids(); !maps.Equal(now, before) {
+		t.Errorf("containers were restarted: %v, before %v", now, before)
+	}
+
+	kubectl.Run("", "create", "namespace", "logs")
+	kubectl.Run("", "delete", "sa,cm", "--all", "-n", "logs", "--timeout=20s")
+	if got := defaults("logs"); got != "serviceaccount/default configmap/kube-root-ca.crt" {
+		t.Errorf("a namespace has %q", got)
+	}
+	kubectl.Run("", "delete", "namespace", "logs", "--timeout=20s")
+	if got := kubectl.Run("", "get", "sa,cm", "-A"); strings.Contains(got, "logs") {
+		t.Errorf("a deleted namespace has objects:\n%s", got)
+	}
+
+	restart("")
+	h.eventually("the address and the rules are removed", func() bool { return !strings.Contains(run("iptables-save; ip address"), address) })
+}
