@@ -40,7 +40,8 @@ const (
 
 // createContainer creates the files and directories that a container needs on the host, then the container.
 func (x *executor) createContainer(ctx context.Context, a action) error {
-	c, err := x.prepareContainer(x.newResolver(a.ips), a)
+	r := x.newResolver(a.ips)
+	c, err := x.prepareContainer(r, a)
 	if err != nil {
 		return err
 	}
@@ -53,6 +54,7 @@ func (x *executor) createContainer(ctx context.Context, a action) error {
 	if err := x.cfg.Runtime.CreateContainer(ctx, c); err != nil {
 		return redactValues(a.container, c, err)
 	}
+	x.warnOfMissingClass(r.pod, c.RuntimeHandler)
 	x.linkLog(a)
 	x.expireOldLogs(a)
 	return nil

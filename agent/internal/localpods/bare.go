@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -56,6 +57,7 @@ func (m *Manager) createBare(w api.Write) error {
 	}
 	p.UID = types.UID(uuid.NewString())
 	manifest.DefaultPod(p)
+	pod.RequireRuntimeClass(p)
 	if m.Pods.IsNameOrUIDInUse(p) {
 		return apierrors.NewAlreadyExists(pods.Resource, p.Name)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/agent/pod"
 )
 
 // CreatePod starts a pod of a revision: the warm pod if it exists, or else a new pod. It does not wait for the disk: if a power failure
@@ -79,6 +80,7 @@ func (m *Manager) NewPod(d *specs.Entry, hash string) (*corev1.Pod, error) {
 		// If the state file was lost while the clock was behind, its new numbers may have been used before.
 		if _, stray := m.Strays[p.UID]; !stray && !m.Pods.IsNameOrUIDInUse(p) {
 			manifest.DefaultPod(p)
+			pod.RequireRuntimeClass(p)
 			metav1.SetMetaDataAnnotation(&p.ObjectMeta, daemonset.AnnotationConfig, d.Config)
 			return p, nil
 		}
