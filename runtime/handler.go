@@ -24,15 +24,11 @@ func (b *specBuilder) containerRuntime(ctx context.Context, c ContainerConfig) (
 	return info, asConfigError(err)
 }
 
-// reaperRuntime returns containerd's default runtime, because a host may have no other. The reaper shares runc's shim with the pod's
-// containers, so it gets runc if the default has another shim or is not configured.
+// reaperRuntime returns containerd's default runtime, because a host may have no other.
 func (b *specBuilder) reaperRuntime(ctx context.Context) (containers.RuntimeInfo, error) {
 	handler, err := b.client.Handler(ctx, "")
-	if err != nil && !errors.Is(err, containerd.ErrHandler) {
+	if err != nil {
 		return containers.RuntimeInfo{}, err
-	}
-	if !handler.UsesRuncShim() {
-		handler = containerd.Handler{}
 	}
 	info, err := handler.RuntimeInfo(b.cgroups.Systemd)
 	return info, asConfigError(err)

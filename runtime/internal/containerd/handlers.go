@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -38,6 +40,7 @@ type handlers struct {
 	Runtimes map[string]Handler `json:"runtimes"           toml:"runtimes"`
 
 	unreadable error // why the configuration is unknown
+	noDefault  error // why plain runc is used in place of the default
 }
 
 // criSection is the configuration of the CRI plugin.
@@ -62,10 +65,29 @@ func (c *Client) Handler(ctx context.Context, name string) (Handler, error) {
 	if !found {
 		h = readHandlers(c.Config.Address)
 	}
-	if previous := c.handlers.Swap(&h); previous == nil && h.unreadable != nil {
-		c.Config.Log.Warn("containerd's default runtime is unknown; runc is used", "error", h.unreadable)
+	h.noDefault = h.checkDefault()
+	if previous := c.handlers.Swap(&h); previous == nil && h.noDefault != nil {
+		c.Config.Log.Warn("cannot use containerd's default runtime; runc is used", "error", h.noDefault)
 	}
 	return h.find(name)
+}
+
+// checkDefault returns an error if containers without a RuntimeClass cannot use the default runtime. Earlier releases always used runc, so
+// such a configuration must not stop them.
+func (h *handlers) checkDefault() error {
+	handler, err := h.find("")
+	if err = cmp.Or(h.unreadable, err); err != nil {
+		return err
+	}
+	if !handler.UsesRuncShim() {
+		return fmt.Errorf("it has the type %s, which only a RuntimeClass selects", handler.Type)
+	}
+	var o options.Options
+	if err := handler.assignOptions(&o); err != nil || !filepath.IsAbs(o.BinaryName) {
+		return err
+	}
+	_, err = os.Stat(o.BinaryName)
+	return err
 }
 
 // readHandlers reads the files of a containerd whose CRI plugin does not run, as in Docker's packages.
@@ -99,6 +121,9 @@ func (h *handlers) add(_ string, sections map[string]criSection) {
 }
 
 func (h *handlers) find(name string) (Handler, error) {
+	if name == "" && h.noDefault != nil {
+		return Handler{}, nil
+	}
 	name = cmp.Or(name, h.Default, builtInHandler)
 	if found, ok := h.Runtimes[name]; ok || name == builtInHandler {
 		return found, nil

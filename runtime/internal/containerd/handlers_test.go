@@ -70,3 +70,19 @@ func TestHandlersOfAnUnreadableConfiguration(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// These hosts ran their containers with runc before picket read the default runtime.
+func TestUnusableDefaultHandler(t *testing.T) {
+	runtimes := map[string]Handler{
+		"removed": {Options: map[string]any{"BinaryName": filepath.Join(t.TempDir(), "none")}},
+		"vm":      {Type: "io.containerd.kata.v2"},
+		"wrapper": {Options: map[string]any{"BinaryName": "/bin/sh"}},
+	}
+	for name, usable := range map[string]bool{"undefined": false, "removed": false, "vm": false, "wrapper": true} {
+		h := handlers{Default: name, Runtimes: runtimes}
+		h.noDefault = h.checkDefault()
+		if handler, err := h.find(""); err != nil || handler.Type != "" || (handler.Options != nil) != usable {
+			t.Errorf("%s: the default is %v, %v", name, handler, err)
+		}
+	}
+}

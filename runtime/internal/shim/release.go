@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/containerd/containerd/api/services/tasks/v1"
@@ -31,7 +33,8 @@ func CanRelease(runtime containers.RuntimeInfo) bool {
 	if runtime.Name != plugins.RuntimeRuncV2 || runtime.Options != nil && typeurl.UnmarshalTo(runtime.Options, &o) != nil {
 		return false
 	}
-	return (o.BinaryName == "" || o.BinaryName == "runc") && (o.Root == "" || o.Root == runcRoot)
+	usual, _ := exec.LookPath("runc")
+	return slices.Contains([]string{"", "runc", usual}, o.BinaryName) && (o.Root == "" || o.Root == runcRoot)
 }
 
 // Release lets a created process run before containerd is asked to start it, and reports whether it did.
