@@ -132,10 +132,14 @@ const aboveCeiling = "picket's ceiling for pods forbids this, whatever RBAC gran
 
 // refusal returns why a service account may not make a request, or "" if it may.
 func (a *accountAuthorizer) refusal(u identity, r rbac.Request) string {
+	missing := a.missingRule(u, r)
+	if missing != "" && r.Resource == "pods/log" {
+		return missing // the ceiling would reveal whether a pod exists on another host
+	}
 	if why := rbac.Ceiling(r, a.reach(u.account)); why != "" {
 		return aboveCeiling + why
 	}
-	return a.missingRule(u, r)
+	return missing
 }
 
 // missingRule returns which rule a service account lacks for a request, or "" if RBAC grants the request.
