@@ -180,9 +180,9 @@ func (t ruleTable) addSchedulingRules() {
 	t.warn(podPath+".preemptionPolicy", "nothing is preempted")
 }
 
-// addServiceAccountRules covers service accounts. There is no Kubernetes API server to log in to.
+// addServiceAccountRules covers service accounts.
 func (t ruleTable) addServiceAccountRules() {
-	const token = "there is no Kubernetes API to log in to: no token is mounted at /var/run/secrets/kubernetes.io/serviceaccount"
+	const token = "there is no Kubernetes API to log in to: no token is mounted at /var/run/secrets/kubernetes.io/serviceaccount, unless the host has podAPI.address"
 	t.add(podPath+".serviceAccountName", rule{
 		verdict: warned, text: token,
 		when: func(f fieldValue) bool { return f.value != "default" && mountsToken(f.pod) },
@@ -331,7 +331,7 @@ func (t ruleTable) addVolumeRules(path string) {
 	t.honour(source, "configMap.name", "configMap.optional", "secret.name", "secret.optional")
 	t.addKeyToPathRules(source+".configMap.items[]", source+".secret.items[]")
 	t.addDownwardAPIRules(source + ".downwardAPI.items[]")
-	t.warn(source+".serviceAccountToken", "there is no Kubernetes API to log in to: the token is left out of the volume")
+	t.warn(source+".serviceAccountToken", "there is no Kubernetes API to log in to: the token is left out of the volume, unless the host has podAPI.address")
 	t.refuse(source+".clusterTrustBundle", "there are no ClusterTrustBundles: the file would be missing")
 	t.refuse(source+".podCertificate", "there are no pod certificates: the file would be missing")
 	for name, what := range unsupportedVolumes {
