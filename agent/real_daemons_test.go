@@ -46,6 +46,10 @@ func TestRealDaemons(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	exporter, err := runtimetest.NodeExporterImage()
+	if err != nil {
+		t.Fatal(err)
+	}
 	h := &daemonHost{realHost: newRealHost(t)}
 	h.cfg.Runtime.PodLogs, h.cfg.Runtime.ContainerLogs = "/var/log/pods", "/var/log/containers"
 	h.cfg.Runtime.CNIBin, h.cfg.Runtime.CNIConf = []string{"/opt/cni/bin"}, filepath.Join(h.dir, "pods.conflist") // the built-in network needs no plugin
@@ -59,7 +63,7 @@ func TestRealDaemons(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.push("registry.k8s.io/networking/kindnet:v1.0.1", cniInstaller(t))
-	h.push("quay.io/prometheus/node-exporter:v1.9.1", nodeExporter(t, packages))
+	h.push("quay.io/prometheus/node-exporter:v1.9.1", exporter)
 	h.push("alpine:20240606", runtimetest.Image{})
 	h.push("fluent/fluentd-kubernetes-daemonset:v1-debian-syslog", logShipper(t, packages))
 	h.start()
@@ -183,14 +187,6 @@ func busyYAML(name, script string) string {
 	return fmt.Sprintf(`{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: %[1]s}, spec: {selector: {matchLabels: {app: %[1]s}},
   template: {metadata: {labels: {app: %[1]s}}, spec: {terminationGracePeriodSeconds: 0,
     containers: [{name: c, image: "busybox:1", command: [sh, -c, %[2]q]}]}}}}`, name, script)
-}
-
-func nodeExporter(t *testing.T, packages string) runtimetest.Image {
-	files, err := runtimetest.Programs(packages, "/usr/bin/prometheus-node-exporter")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return runtimetest.Image{Config: v1.Config{Entrypoint: []string{"/usr/bin/prometheus-node-exporter"}}, Base: files}
 }
 
 // exportsMetrics: the manifest of Prometheus' own Helm chart, unchanged. What is asked at the host's address is about the host, also a

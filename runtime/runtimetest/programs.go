@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
 // DebianDir returns the directory in which scripts/test-packages.sh unpacks Debian packages.
@@ -20,6 +22,20 @@ func DebianDir() (string, error) {
 		return "", fmt.Errorf("cannot find Debian packages (scripts/test-packages.sh fetches them): %w", err)
 	}
 	return dir, nil
+}
+
+// NodeExporterImage returns an image that runs Debian's node-exporter.
+func NodeExporterImage() (Image, error) {
+	const program = "/usr/bin/prometheus-node-exporter"
+	dir, err := DebianDir()
+	if err != nil {
+		return Image{}, err
+	}
+	files, err := Programs(dir, program)
+	if err != nil {
+		return Image{}, err
+	}
+	return Image{Config: v1.Config{Entrypoint: []string{program}}, Base: files}, nil
 }
 
 // library matches a path in ldd's output: "libc.so.6 => /lib/libc.so.6 (0x...)", or "/lib64/ld.so (0x...)".
