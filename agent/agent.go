@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -65,6 +66,7 @@ type Agent struct {
 	server            *api.Server
 	listeners         []net.Listener
 	metricsServer     *http.Server // metrics and health
+	metricsHandler    http.Handler // of metricsServer, without the authentication of metrics.webConfig
 	metricsListener   net.Listener
 	dashboardListener net.Listener // of the dashboard; nil if it is not served
 
@@ -143,6 +145,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	a.metricsServer = metrics.NewServer(metrics.Content{
 		Metrics: registry, Kubernetes: a.kubernetesMetrics(), Members: a.fleet.Members, Node: a.loop.NodeObject, Live: a.liveChecks(), Ready: a.readyChecks(),
 	}, a.log)
+	a.metricsHandler = a.metricsServer.Handler
 	return a, nil
 }
 
@@ -298,7 +301,22 @@ func (a *Agent) podEndpoint() *podapi.Endpoint {
 			return nil
 		})
 	}
-	return &podapi.Endpoint{Issuer: l.Defaults.Issuer, Redirect: a.redirect, Serve: a.server.ServePods, Report: report}
+	return &podapi.Endpoint{Issuer: l.Defaults.Issuer, Redirect: a.redirect, Kubelet: a.kubeletAPI(), Serve: a.server.ServePods, Report: report}
+}
+
+// kubeletAPI returns the server of the kubelet's read API.
+func (a *Agent) kubeletAPI() *podapi.Kubelet {
+	content := metrics.NewKubeletHandler(a.kubernetesMetrics(), a.cfg.DataDir, a.metricsHandler)
+	return &podapi.Kubelet{
+		Address: podapi.KubeletAddress, Installed: append(podapi.KubeletPrograms(), kubeletState),
+		Serve: func(ctx context.Context, l net.Listener, config *tls.Config) error {
+			return a.server.ServeKubelet(ctx, l, config, content)
+		},
+		Notify: func(reason, message string) {
+			a.log.Info(message)
+			a.loop.Events.Record(a.loop.Node.Reference(), corev1.EventTypeNormal, reason, message)
+		},
+	}
 }
 
 // Alive returns an error if the agent's loop is stuck.

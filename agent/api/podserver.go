@@ -29,6 +29,7 @@ const (
 // podServer serves one listener for pods.
 type podServer struct {
 	server  *Server
+	kubelet http.Handler // the content of the kubelet's port; nil on the API's port
 	limits  requestLimits
 	budgets podBudgets
 	// connections counts by pod. The listener also counts by address, but all pods on the host's network share one.
@@ -50,6 +51,10 @@ type podConnectionKey struct{}
 // ServePods serves this host's pods until ctx ends. l is a TCP listener, on which it speaks TLS with config. It accepts only tokens, no
 // certificates and no peers. It closes l.
 func (s *Server) ServePods(ctx context.Context, l net.Listener, config *tls.Config) error {
+	return s.servePods(ctx, l, config, nil)
+}
+
+func (s *Server) servePods(ctx context.Context, l net.Listener, config *tls.Config, kubelet http.Handler) error {
 	defer l.Close()
 	if config == nil {
 		return errors.New("cannot serve the API for pods: it needs a TLS configuration")
@@ -57,7 +62,7 @@ func (s *Server) ServePods(ctx context.Context, l net.Listener, config *tls.Conf
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p := &podServer{
-		server: s, budgets: podBudgets{log: s.log, audit: s.audit}, connections: limit.NewWithShare(maxPodsConnections, maxPodConnections),
+		server: s, kubelet: kubelet, budgets: podBudgets{log: s.log, audit: s.audit}, connections: limit.NewWithShare(maxPodsConnections, maxPodConnections),
 		limits: requestLimits{bodies: limit.NewBodies(), slots: requestSlots{
 			inFlight: limit.NewWithShare(maxPodsInFlight, maxPodInFlight), longRunning: limit.NewWithShare(maxPodsLongRunning, maxPodLongRunning),
 		}},
@@ -102,6 +107,9 @@ func (p *podServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (p *podServer) serve(w http.ResponseWriter, r *http.Request) error {
 	public, authorization := p.server.publicHandler(r.URL.Path), r.Header.Get("Authorization")
+	if p.kubelet != nil {
+		public = nil // other hosts reach this port
+	}
 	pod, err := p.authenticate(authorization)
 	if err != nil {
 		w.Header().Set("Connection", "close") // unauthenticated clients may not keep a connection
@@ -127,7 +135,9 @@ func (p *podServer) serve(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	c := &call{Request: r, user: podIdentity(pod)}
-	c.parsePath()
+	if p.kubelet == nil {
+		c.parsePath()
+	}
 	c.setVerb()
 	entry := &auditEntry{ResponseWriter: w, log: p.server.audit, call: c, budget: budget}
 	if c.isSecret() {
@@ -135,6 +145,8 @@ func (p *podServer) serve(w http.ResponseWriter, r *http.Request) error {
 	}
 	if isImpersonating(r.Header) || isForwarded(r.Header) {
 		err = c.errRefused(aboveCeiling + "a pod may not impersonate another user")
+	} else if p.kubelet != nil {
+		err = p.dispatchKubelet(w, c)
 	} else {
 		err = p.server.dispatchAccount(w, c, &p.limits, func() bool {
 			_, err := p.authenticate(authorization)

@@ -12,6 +12,7 @@ import (
 	"encoding/pem"
 	"math/big"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -90,12 +91,25 @@ func StartOn(t testing.TB, listener net.Listener, ca *Authority, cache *api.Cach
 // ServePods serves the API for pods on a loopback port until the test ends, and returns its URL.
 func (h *Host) ServePods(t testing.TB) string {
 	t.Helper()
+	return h.serveTokens(t, h.server.ServePods)
+}
+
+// ServeKubelet is like ServePods, for the kubelet's read API.
+func (h *Host) ServeKubelet(t testing.TB, content http.Handler) string {
+	t.Helper()
+	return h.serveTokens(t, func(ctx context.Context, l net.Listener, config *tls.Config) error {
+		return h.server.ServeKubelet(ctx, l, config, content)
+	})
+}
+
+func (h *Host) serveTokens(t testing.TB, serve func(context.Context, net.Listener, *tls.Config) error) string {
+	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	config, done := h.authority.ServerTLS(t), make(chan error, 1)
-	go func() { done <- h.server.ServePods(t.Context(), listener, config) }()
+	go func() { done <- serve(t.Context(), listener, config) }()
 	t.Cleanup(func() {
 		if err := <-done; err != nil {
 			t.Errorf("the API server for pods ended with %v", err)

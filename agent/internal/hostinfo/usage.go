@@ -92,3 +92,16 @@ func UsedByHost(proc string, now time.Time) (Used, error) {
 	busy := cpu.User + cpu.Nice + cpu.System + cpu.IRQ + cpu.SoftIRQ
 	return Used{At: now, CPU: time.Duration(busy * float64(time.Second)), Memory: uint64(max(memory.Total-memory.Free, 0))}, nil
 }
+
+// BootTime returns when the host booted; the zero time if that is not known.
+func BootTime() time.Time {
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return time.Time{}
+	}
+	stat, err := fs.Stat()
+	if err != nil {
+		return time.Time{}
+	}
+	return time.Unix(int64(stat.BootTime), 0)
+}

@@ -26,6 +26,7 @@ type Redirect interface {
 type Endpoint struct {
 	Issuer   *Issuer // nil: the API is off
 	Redirect Redirect
+	Kubelet  *Kubelet // nil: the kubelet API is not served
 	// Serve serves the pods until ctx is done.
 	Serve func(ctx context.Context, l net.Listener, config *tls.Config) error
 	// Report is called with the first result, and whenever the result changes. nil: the host is as configured.
@@ -56,6 +57,9 @@ func (e *Endpoint) Run(ctx context.Context) {
 	if e.served != nil {
 		<-e.served
 	}
+	if e.Kubelet != nil {
+		e.Kubelet.stop()
+	}
 }
 
 func (e *Endpoint) sync(ctx context.Context) error {
@@ -65,6 +69,14 @@ func (e *Endpoint) sync(ctx context.Context) error {
 	if err := e.Issuer.LoadKeys(); err != nil {
 		return err
 	}
+	err := e.ensureReachable(ctx)
+	if e.Kubelet != nil {
+		err = errors.Join(err, e.Kubelet.sync(ctx, e.Issuer))
+	}
+	return err
+}
+
+func (e *Endpoint) ensureReachable(ctx context.Context) error {
 	// Without its own listener, the redirect would send the pods to the program that has the port.
 	if err := e.ensureServing(ctx); err != nil {
 		return err

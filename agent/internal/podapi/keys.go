@@ -32,6 +32,8 @@ var (
 
 // keys are independent of the fleet's certificates, so that pods keep working when those are replaced.
 type keys struct {
+	ca      *x509.Certificate
+	caKey   *ecdsa.PrivateKey
 	caPEM   []byte
 	serving tls.Certificate // created at each start, because the address may have changed
 	token   []byte
@@ -98,21 +100,27 @@ func parseKeys(data []byte, address netip.Addr) (*keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	serving, err := servingCertificate(ca, caKey, address)
+	serving, err := servingCertificate(ca, caKey, pod.APINames(), address)
 	if err != nil {
 		return nil, err
 	}
-	return &keys{caPEM: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Raw}), serving: serving, token: stored.TokenKey}, nil
+	return &keys{
+		ca: ca, caKey: caKey, caPEM: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Raw}), serving: serving, token: stored.TokenKey,
+	}, nil
 }
 
-func servingCertificate(ca *x509.Certificate, caKey *ecdsa.PrivateKey, address netip.Addr) (tls.Certificate, error) {
+func servingCertificate(ca *x509.Certificate, caKey *ecdsa.PrivateKey, names []string, addresses ...netip.Addr) (tls.Certificate, error) {
+	var ips []net.IP
+	for _, address := range addresses {
+		ips = append(ips, address.AsSlice())
+	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		Subject: pkix.Name{CommonName: "picket pod API"}, NotBefore: notBefore, NotAfter: notAfter,
-		DNSNames: pod.APINames(), IPAddresses: []net.IP{address.AsSlice()},
+		DNSNames: names, IPAddresses: ips,
 		BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}, ca, key.Public(), caKey)
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, err

@@ -7,8 +7,8 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 )
 
-// ceiling lists all that a pod may ever do, except for the ConfigMaps and Secrets in Reach. It has only what a plain host can answer
-// without another host. A resource that is added to the API is refused until it is added here and in SECURITY.md.
+// ceiling lists all that a pod may ever do in the API, except for the ConfigMaps and Secrets in Reach. It has only what a plain host can
+// answer without another host. A resource that is added to the API is refused until it is added here and in SECURITY.md.
 var ceiling = append([]rbacv1.PolicyRule{
 	rule(read, "", "events namespaces nodes pods serviceaccounts services"),
 	rule("get", "", "namespaces/status nodes/status pods/log pods/status"),

@@ -1,0 +1,178 @@
+package metrics
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	stats "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+	"k8s.io/utils/ptr"
+
+	"github.com/picketd/picket/agent/internal/hostinfo"
+)
+
+// sampleInterval separates the two samples of a CPU rate, if there is no recent sample.
+const sampleInterval = 600 * time.Millisecond
+
+// NewKubeletHandler returns the content of the kubelet's read API. It passes the paths that it does not have to the metrics server's
+// handler, so the caller must restrict the paths. dataDir selects the node's file system.
+func NewKubeletHandler(k Kubernetes, dataDir string, metricsServer http.Handler) http.Handler {
+	s := &summarizer{Kubernetes: k, dataDir: dataDir}
+	s.meter = hostinfo.NewMeter(s.sample)
+	mux := http.NewServeMux()
+	mux.Handle("/", metricsServer)
+	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, _ *http.Request) {
+		list := corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}
+		for _, p := range k.Pods() {
+			list.Items = append(list.Items, *p)
+		}
+		writeJSON(w, &list)
+	})
+	mux.HandleFunc("GET /stats/summary", func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), measureTimeout)
+		defer cancel()
+		summary, err := s.summary(ctx)
+		if err != nil {
+			http.Error(w, "cannot measure the host and its pods: "+err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		writeJSON(w, summary)
+	})
+	return mux
+}
+
+func writeJSON(w http.ResponseWriter, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(v) // the client may be gone
+}
+
+// summarizer computes /stats/summary. It omits the values that picket does not measure.
+type summarizer struct {
+	Kubernetes
+	dataDir string
+	meter   *hostinfo.Meter // by container ID; "" is the host
+}
+
+func (s *summarizer) sample(ctx context.Context) (map[string]hostinfo.Used, error) {
+	host, err := s.Host()
+	if err != nil {
+		return nil, err
+	}
+	used := map[string]hostinfo.Used{"": host}
+	containers, err := s.Containers(ctx)
+	for _, c := range containers {
+		used[c.Status.ContainerID] = hostinfo.Used{At: c.At, CPU: c.CPUUsage}
+	}
+	return used, err
+}
+
+func (s *summarizer) rates(ctx context.Context) (map[string]corev1.ResourceList, error) {
+	for {
+		if rates, window, err := s.meter.Measure(ctx, time.Now()); err != nil || window > 0 {
+			return rates, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(sampleInterval):
+		}
+	}
+}
+
+func (s *summarizer) summary(ctx context.Context) (*stats.Summary, error) {
+	rates, err := s.rates(ctx)
+	if err != nil {
+		return nil, err
+	}
+	host, err := s.Host()
+	if err != nil {
+		return nil, err
+	}
+	containers, err := s.Containers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	summary, interfaces := &stats.Summary{Node: s.nodeStats(host, rates[""]), Pods: []stats.PodStats{}}, s.Interfaces()
+	for _, p := range s.Pods() {
+		own := slices.DeleteFunc(slices.Clone(containers), func(c Container) bool { return c.Pod.UID != p.UID })
+		if len(own) > 0 {
+			pod := podStats(p, own, rates)
+			pod.Network = networkStats(p, interfaces, pod.CPU.Time)
+			summary.Pods = append(summary.Pods, pod)
+		}
+	}
+	return summary, nil
+}
+
+func (s *summarizer) nodeStats(host hostinfo.Used, rate corev1.ResourceList) stats.NodeStats {
+	at, supplies := metav1.NewTime(host.At), hostinfo.Measure(s.dataDir, "")
+	node := stats.NodeStats{
+		NodeName: s.Node, StartTime: metav1.NewTime(hostinfo.BootTime()), CPU: cpuStats(at, host.CPU, rate),
+		Memory: &stats.MemoryStats{Time: at, WorkingSetBytes: &host.Memory, AvailableBytes: ptr.To(uint64(supplies.Memory.Free))},
+	}
+	if size, inodes := supplies.Nodefs, supplies.NodefsInodes; size.Total > 0 {
+		node.Fs = &stats.FsStats{
+			Time: at, CapacityBytes: ptr.To(uint64(size.Total)), AvailableBytes: ptr.To(uint64(size.Free)), UsedBytes: ptr.To(uint64(size.Total - size.Free)),
+			Inodes: ptr.To(uint64(inodes.Total)), InodesFree: ptr.To(uint64(inodes.Free)), InodesUsed: ptr.To(uint64(inodes.Total - inodes.Free)),
+		}
+	}
+	return node
+}
+
+// podStats sums the running containers of a pod. There must be at least one.
+func podStats(p *corev1.Pod, containers []Container, rates map[string]corev1.ResourceList) stats.PodStats {
+	pod := stats.PodStats{
+		PodRef: stats.PodReference{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID)}, StartTime: ptr.Deref(p.Status.StartTime, p.CreationTimestamp),
+	}
+	var sum Container
+	var cores resource.Quantity
+	for _, c := range containers {
+		at, rate := metav1.NewTime(c.At), rates[c.Status.ContainerID]
+		pod.Containers = append(pod.Containers, stats.ContainerStats{
+			Name: c.Status.Name, StartTime: metav1.Unix(int64(startOf(c.Status)), 0), CPU: cpuStats(at, c.CPUUsage, rate), Memory: memoryStats(at, c),
+		})
+		cores.Add(*rate.Cpu())
+		sum.CPUUsage += c.CPUUsage
+		sum.MemoryUsage += c.MemoryUsage
+		sum.MemoryWorking += c.MemoryWorking
+		sum.MemoryAnonymous += c.MemoryAnonymous
+	}
+	at := metav1.NewTime(containers[0].At)
+	pod.CPU, pod.Memory = cpuStats(at, sum.CPUUsage, corev1.ResourceList{corev1.ResourceCPU: cores}), memoryStats(at, sum)
+	return pod
+}
+
+// cpuStats omits the rate of a container that has started since the last sample.
+func cpuStats(at metav1.Time, total time.Duration, rate corev1.ResourceList) *stats.CPUStats {
+	cpu := &stats.CPUStats{Time: at, UsageCoreNanoSeconds: ptr.To(uint64(total))}
+	if cores, ok := rate[corev1.ResourceCPU]; ok {
+		cpu.UsageNanoCores = ptr.To(uint64(cores.ScaledValue(resource.Nano)))
+	}
+	return cpu
+}
+
+func memoryStats(at metav1.Time, c Container) *stats.MemoryStats {
+	return &stats.MemoryStats{Time: at, UsageBytes: &c.MemoryUsage, WorkingSetBytes: &c.MemoryWorking, RSSBytes: &c.MemoryAnonymous}
+}
+
+// networkStats returns nil for a pod without an interface of its own. The default interface is eth0, or else the first.
+func networkStats(p *corev1.Pod, interfaces []Interface, at metav1.Time) (network *stats.NetworkStats) {
+	for _, i := range interfaces {
+		if i.Pod.UID != p.UID {
+			continue
+		}
+		counters := stats.InterfaceStats{Name: i.Name, RxBytes: &i.ReceivedBytes, RxErrors: &i.ReceivedErrors, TxBytes: &i.SentBytes, TxErrors: &i.SentErrors}
+		if network == nil {
+			network = &stats.NetworkStats{Time: at, InterfaceStats: counters}
+		} else if i.Name == "eth0" {
+			network.InterfaceStats = counters
+		}
+		network.Interfaces = append(network.Interfaces, counters)
+	}
+	return network
+}
