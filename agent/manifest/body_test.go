@@ -10,6 +10,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -42,6 +43,8 @@ func objects() *rapid.Generator[Object] {
 			o.Data = rapid.MapOfN(word, text, 1, 4).Draw(t, "data")
 		case *corev1.Secret:
 			o.Data = rapid.MapOfN(word, rapid.SliceOf(rapid.Byte()), 1, 4).Draw(t, "data")
+		case *nodev1.RuntimeClass:
+			o.Handler = word.Draw(t, "handler")
 		case *corev1.Node:
 			o.Spec.Taints = []corev1.Taint{{Key: word.Draw(t, "key"), Effect: corev1.TaintEffectNoExecute}}
 		}
