@@ -55,7 +55,7 @@ func (e *Endpoint) Run(ctx context.Context) {
 		}
 	}
 	if e.served != nil {
-		_ = <-e.served // the agent is stopping, so nothing is retried
+		<-e.served //nolint:errcheck // the agent is stopping, so nothing is retried
 	}
 	if e.Kubelet != nil {
 		e.Kubelet.stop()

@@ -96,7 +96,7 @@ func (k *Kubelet) sync(ctx context.Context, issuer *Issuer) error {
 func (k *Kubelet) stop() {
 	if k.served != nil {
 		k.cancel()
-		<-k.served
+		<-k.served //nolint:errcheck // Serve was cancelled, so its error is no failure
 		k.served = nil
 	}
 }
