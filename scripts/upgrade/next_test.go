@@ -29,7 +29,7 @@ var nextChanges = []struct{ file, before, after string }{
 }
 
 func New(`},
-	{"agent/manifest/support.go", "t.honour(podPath, ", "t.honour(podPath, \"later\", "},
+	{"agent/manifest/support.go", "\tt.addServiceAccountRules()\n", "\tt.addServiceAccountRules()\n\tt.honour(podPath, \"later\")\n"},
 	{"agent/manifest/kinds.go", "var kinds = []kind{\n", "var kinds = []kind{\n\t{\"ResourceQuota\", corev1.SchemeGroupVersion, true, &corev1.ResourceQuota{}, true},\n"},
 	{
 		"agent/api/scheme.go", "scheme.AddKnownTypes(corev1.SchemeGroupVersion,\n",
