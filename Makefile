@@ -74,7 +74,7 @@ ansible-newest-test:
 # cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags, such as -run.
 race:
 	@scripts/install-deps.sh gcc=build-essential
-	CGO_ENABLED=1 go test -race -gcflags='crypto/internal/fips140/...=-race=false' -short -timeout 30m $(RACEFLAGS) ./...
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -gcflags='crypto/internal/fips140/...=-race=false' -short -timeout 30m $(RACEFLAGS) ./...
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, SBOMs, SHA256SUMS.
 ARCHS ?= amd64 arm64
