@@ -44,7 +44,7 @@ test: test-deps
 # tries containerd 2: a host that gets it, and where its errors and files differ from Debian's.
 FLEETS = ^TestReal
 fleet-test: test-deps
-	scripts/tool helm3 version && scripts/tool helm4 version # built here, where no test waits for it
+	scripts/tool helm3 version && scripts/tool helm4 version # installed here, where no test waits for it
 	go test -tags realhost -count 1 -timeout 35m -run '$(FLEETS)' ./...
 	containerd=$$(scripts/containerd) && \
 		PICKET_CONTAINERD=$$containerd go test -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./agent

@@ -10,7 +10,7 @@ import (
 
 // Build builds picketd, picket and picket-logger into a directory, from the module of the working directory.
 func Build(dir string) error {
-	cmd := exec.Command("go", "build", "-o", dir+string(os.PathSeparator), "github.com/picketd/picket/cmd/...")
+	cmd := exec.Command("go", "build", "-ldflags=-s -w", "-o", dir+string(os.PathSeparator), "github.com/picketd/picket/cmd/...")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("cannot build: %w: %s", err, bytes.TrimSpace(out))
