@@ -235,6 +235,8 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer a.cleanUps.run(a.log)
 	group, ctx := errgroup.WithContext(ctx)
 	directory := manifest.NewDirectory(manifest.DirectoryConfig{Path: a.cfg.Manifests, Recursive: a.cfg.ManifestsRecursive, Consumer: a.files, Logger: a.log})
+	endpoint := a.podEndpoint()
+	endpoint.Prepare(ctx)
 	group.Go(func() error { a.loop.run(ctx); return nil })
 	group.Go(func() error {
 		// A manifest file that is new on this host must not restore content that the fleet has replaced since.
@@ -264,7 +266,6 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	})
 	group.Go(func() error { return a.server.Serve(ctx, a.listeners...) })
 	group.Go(func() error { return a.serveMetrics(ctx) })
-	endpoint := a.podEndpoint()
 	group.Go(func() error { endpoint.Run(ctx); return nil })
 	if a.dashboardListener != nil {
 		d := dashboardServer{config: a.cfg.Dashboard, node: a.cfg.Node.Name, api: a.server, log: a.log}
@@ -287,12 +288,18 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 // podEndpoint returns the endpoint at which the pods of this host reach the API.
 func (a *Agent) podEndpoint() *podapi.Endpoint {
 	l, failed := a.loop, false
-	report := func(ctx context.Context, err error) {
+	report := func(ctx context.Context, s podapi.Status) {
+		err := s.Err
 		if err == nil && !failed {
 			return
 		}
 		if failed = err != nil; failed {
 			err = fmt.Errorf("podAPI.address: %w", err)
+		}
+		if s.Harmless {
+			a.notify("PodAPINotServed", err.Error())
+			err = nil
+		} else if failed {
 			l.Warn("PodAPIUnavailable", err)
 		}
 		_ = l.Do(ctx, func() error { // it fails only when the loop has ended
@@ -301,7 +308,7 @@ func (a *Agent) podEndpoint() *podapi.Endpoint {
 			return nil
 		})
 	}
-	return &podapi.Endpoint{Issuer: l.Defaults.Issuer, Redirect: a.redirect, Kubelet: a.kubeletAPI(), Serve: a.server.ServePods, Report: report}
+	return &podapi.Endpoint{Issuer: l.Defaults.Issuer, Redirect: a.redirect, Port: podapi.ListenPort, Kubelet: a.kubeletAPI(), Serve: a.server.ServePods, Report: report}
 }
 
 // kubeletAPI returns the server of the kubelet's read API.
@@ -312,11 +319,14 @@ func (a *Agent) kubeletAPI() *podapi.Kubelet {
 		Serve: func(ctx context.Context, l net.Listener, config *tls.Config) error {
 			return a.server.ServeKubelet(ctx, l, config, content)
 		},
-		Notify: func(reason, message string) {
-			a.log.Info(message)
-			a.loop.Events.Record(a.loop.Node.Reference(), corev1.EventTypeNormal, reason, message)
-		},
+		Notify: a.notify,
 	}
+}
+
+// notify logs a message, and records it as a Normal event of the Node.
+func (a *Agent) notify(reason, message string) {
+	a.log.Info(message)
+	a.loop.Events.Record(a.loop.Node.Reference(), corev1.EventTypeNormal, reason, message)
 }
 
 // Alive returns an error if the agent's loop is stuck.

@@ -94,6 +94,10 @@ type APIConfig struct {
 	PKI       string `yaml:"pki" help:"directory of this host's certificates"`
 }
 
+// DefaultPodAPIAddress is picketd's default for podAPI.address. DefaultConfig leaves the key empty, so that a program that embeds an agent
+// changes the host's routes and firewall for it, and takes port 10250, only on request.
+const DefaultPodAPIAddress = podapi.DefaultAddress
+
 // PodAPIConfig sets how the pods of this host reach its API.
 type PodAPIConfig struct {
 	Address string `yaml:"address" help:"unused IPv4 address at which this host serves its API to its pods; empty: pods get no token and no address"`

@@ -356,6 +356,9 @@ func (f *validator) checkPodAPI(c Config) {
 		f.add("podAPI.address", "%v", err)
 		return
 	}
+	if c.PodAPI.Address == DefaultPodAPIAddress {
+		return // a configuration that does not mention the API may use its port; the agent then does not offer the API
+	}
 	for _, a := range c.listenAddresses() {
 		if addressesOverlap(a.address, netip.AddrPortFrom(address, podapi.ListenPort).String()) {
 			f.add(a.key, "podAPI.address needs port %d: choose another port", podapi.ListenPort)

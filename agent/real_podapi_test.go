@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/runtime"
 )
 
 // apiClientDaemon has picket as its client. It takes a name, hostNetwork, the directory of picket, and a further volume and its mount.
@@ -77,7 +79,6 @@ func TestRealPodsReachTheAPI(t *testing.T) {
 	if got := defaults("default") + inPod("old", "env | grep KUBERNETES; grep kubernetes /etc/hosts; ls "+mounted); got != "" {
 		t.Errorf("the API is off, but there is %q", got)
 	}
-	before := h.pids()
 
 	// Another program has the listener's port at first. Port 443 stays in use, and the firewall drops what it does not know.
 	blocker, err := net.Listen("tcp4", ":9749")
@@ -94,6 +95,15 @@ func TestRealPodsReachTheAPI(t *testing.T) {
 	unavailable := func() bool {
 		return strings.Contains(fmt.Sprint(a.loop.NodeObject("host-01").Status.Conditions), string(nodes.ConditionPodAPI))
 	}
+	h.eventually("the event appears", func() bool { return strings.Contains(kubectl.Run("", "get", "events", "-A"), "PodAPINotServed") })
+	if unavailable() {
+		t.Error("the Node has the condition, although no pod needs a token")
+	}
+	deploy("early", true, projectedVolume, projectedMount)
+	if got := inPod("early", "env | grep KUBERNETES; ls /own"); got != "ca.crt\n" {
+		t.Errorf("the API is not served, but a container has %q", got)
+	}
+	before := h.pids()
 	h.eventually("the condition appears", unavailable)
 	blocker.Close()
 	h.eventually("the condition disappears", func() bool { return !unavailable() })
@@ -131,6 +141,31 @@ func TestRealPodsReachTheAPI(t *testing.T) {
 		t.Errorf("a deleted namespace has objects:\n%s", got)
 	}
 
+	second := h.cfg.runtimeConfig(nil)
+	second.Namespace = "second"
+	expectUnsuitable(t, second, "another picketd")
 	restart("")
-	h.eventually("the address and the rules are removed", func() bool { return !strings.Contains(run("iptables-save; ip address"), address) })
+	h.eventually("the address and the rules are removed", func() bool { return !strings.Contains(run("iptables-save; ip route show table local"), address) })
+
+	host := h.cfg.runtimeConfig(nil)
+	run("ip link add lan type bridge; ip link set lan up; ip route add 10.0.0.0/8 dev lan")
+	expectUnsuitable(t, host, "")
+	run("ip route add 10.87.0.0/16 dev lan")
+	expectUnsuitable(t, host, "a route to 10.87.0.0/16")
+	run("ip address add 10.87.0.5/24 dev lan")
+	expectUnsuitable(t, host, "interface lan has 10.87.0.5/24")
+	run("ip link delete lan")
+	for podCIDR, want := range map[string]string{"10.80.0.0/12": "is in runtime.podCIDR", "fd00:88::/64": "add an IPv4 subnet"} {
+		host.PodCIDR = podCIDR
+		expectUnsuitable(t, host, want)
+	}
+}
+
+// expectUnsuitable checks why a host cannot have the API at the default address. "" means that it can.
+func expectUnsuitable(t *testing.T, host runtime.Config, want string) {
+	t.Helper()
+	err := host.NewRedirect().Check(netip.MustParseAddr(DefaultPodAPIAddress))
+	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q", err, want)
+	}
 }

@@ -20,6 +20,8 @@ import (
 
 // API describes the Kubernetes API that the host serves to its pods. It is safe for concurrent use.
 type API interface {
+	// Serves reports whether the pod gets the address and the credentials. If not, its containers start without them.
+	Serves(pod *corev1.Pod) bool
 	// Address returns the API's IP address. Its port is APIPort.
 	Address() string
 	// CACertificate returns the authority of the API's certificate, in PEM form.
@@ -44,6 +46,15 @@ const (
 	// tokenVolume cannot be the name of one of the pod's own volumes, because it has a dot.
 	tokenVolume = "kube-api-access.picket"
 )
+
+// NeedsToken reports whether a pod's spec shows that it uses a token. Other pods get one too, but most of them never read it.
+func NeedsToken(pod *corev1.Pod, api API) bool {
+	projectsToken := func(v corev1.Volume) bool {
+		return v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, func(s corev1.VolumeProjection) bool { return s.ServiceAccountToken != nil })
+	}
+	asks := isTrue(pod.Spec.AutomountServiceAccountToken) || cmp.Or(pod.Spec.ServiceAccountName, "default") != "default"
+	return asks && resolver{pod: pod, api: api}.automountsToken() || slices.ContainsFunc(pod.Spec.Volumes, projectsToken)
+}
 
 // setAPIVariables sets the variables that a kubelet derives from the Service kubernetes.
 func (r resolver) setAPIVariables(env *environment) {
@@ -99,7 +110,7 @@ func (r resolver) automountsToken() bool {
 // addToken adds a projected token. As with the kubelet, it belongs to the pod's user, so that a mode such as 0400 works.
 func (r resolver) addToken(p payload, source *corev1.ServiceAccountTokenProjection, defaults fileDefaults) error {
 	if r.api == nil {
-		return nil // package manifest warns of it
+		return nil // the API is off, or the Node has the condition PodAPIUnavailable
 	}
 	token, err := r.api.Token(r.pod, source.Audience)
 	if err != nil {
@@ -131,7 +142,7 @@ func (x *executor) addTokenMount(v volumes, container string, mounts []runtime.M
 		return mounts, nil
 	}
 	if parent := innermostMount(mounts, tokenDir); parent.ReadOnly { // the runtime could not create the mount point
-		if x.cfg.OnEvent != nil {
+		if x.cfg.OnEvent != nil && NeedsToken(v.pod, v.api) {
 			x.cfg.OnEvent(v.pod, corev1.EventTypeWarning, "TokenNotMounted", fmt.Sprintf("Container %s gets no service account token, because %s is "+
 				"mounted read-only: mount the volume elsewhere, or set automountServiceAccountToken to false", container, parent.Destination))
 		}

@@ -12,6 +12,7 @@ import (
 // fakeAPI has one ServiceAccount, under every name.
 type fakeAPI struct{ automount *bool }
 
+func (fakeAPI) Serves(*corev1.Pod) bool        { return true }
 func (fakeAPI) Address() string                { return "10.87.0.1" }
 func (fakeAPI) CACertificate() ([]byte, error) { return []byte("authority"), nil }
 func (fakeAPI) Token(_ *corev1.Pod, audience string) (string, error) {
@@ -59,7 +60,7 @@ func TestOwnMountsReplaceTheToken(t *testing.T) {
 		tokenDir + "/": "", tokenDir + "/token": "", "/run/secrets/kubernetes.io/serviceaccount": "", "/var/run": "TokenNotMounted",
 	} {
 		r, event := testFacts(), ""
-		r.api, r.dir = fakeAPI{}, t.TempDir()
+		r.api, r.dir, r.pod.Spec.ServiceAccountName = fakeAPI{}, t.TempDir(), "shipper"
 		x := &executor{cfg: &Config{OnEvent: func(_ *corev1.Pod, _, reason, _ string) { event = reason }}}
 		mounts, err := x.addTokenMount(volumes{r}, "c", []runtime.Mount{{Destination: own, ReadOnly: true}})
 		if len(mounts) != 1 || err != nil || event != wantEvent {

@@ -19,7 +19,11 @@ type volumes struct{ resolver }
 func (x *executor) newVolumes(ips []string) volumes { return volumes{x.newResolver(ips)} }
 
 func (x *executor) newResolver(ips []string) resolver {
-	return resolver{pod: x.latest.Load(), dir: x.dir, host: x.cfg.Host(), ips: ips, objects: x.cfg.Objects, api: x.cfg.API, seccompDir: x.cfg.SeccompDir}
+	r := resolver{pod: x.latest.Load(), dir: x.dir, host: x.cfg.Host(), ips: ips, objects: x.cfg.Objects, seccompDir: x.cfg.SeccompDir}
+	if x.cfg.API != nil && x.cfg.API.Serves(r.pod) {
+		r.api = x.cfg.API
+	}
+	return r
 }
 
 // path returns a volume's path on the host.

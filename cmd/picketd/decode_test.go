@@ -21,7 +21,7 @@ const testLogger = "/bin/true"
 
 // wantDefaults is what comes out when nothing is set.
 func wantDefaults(file string) agent.Config {
-	c := agent.DefaultConfig()
+	c := defaultConfig()
 	c.FillIn("host-01", func(string) bool { return false })
 	c.File, c.Version, c.Runtime.LoggerPath = file, version, testLogger
 	return c

@@ -9,8 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
-
-	"github.com/picketd/picket/agent"
 )
 
 // newManCommand returns a hidden command for packages and installers.
@@ -51,7 +49,7 @@ section **api** is called **api.listen** here. **picketd check** says what is wr
 
 # KEYS
 `, defaultFile)
-	defaults, plain := agent.DefaultConfig(), strings.NewReplacer("*", `\*`, "_", `\_`)
+	defaults, plain := defaultConfig(), strings.NewReplacer("*", `\*`, "_", `\_`)
 	for _, k := range keys {
 		fmt.Fprintf(text, "**%s**\n: %s", k.name, plain.Replace(k.help))
 		if value := k.format(k.get(&defaults)); value != "" {

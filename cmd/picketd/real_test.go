@@ -48,7 +48,7 @@ runDir: DIR/run
 		}
 	}
 	configure("hdd")
-	args := []string{"--config", path, "--dataDir", filepath.Join(dir, "data")}
+	args := []string{"--config", path, "--dataDir", filepath.Join(dir, "data"), "--podAPI.address="} // it runs in this machine's network namespace
 	r := startProcess(t, "real", args...)
 	r.hear(t, "READY=1")
 	r.hear(t, "STATUS=0 DaemonSets")

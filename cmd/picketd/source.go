@@ -41,11 +41,18 @@ type configSource struct {
 	ignoredKeys []string
 }
 
+// defaultConfig returns picketd's static defaults.
+func defaultConfig() agent.Config {
+	c := agent.DefaultConfig()
+	c.PodAPI.Address = agent.DefaultPodAPIAddress
+	return c
+}
+
 // newSource adds a flag for every key.
 func newSource(flags *pflag.FlagSet) *configSource {
 	flags.SortFlags = false // in the order of the file
 	flags.String(configFlag, "", "configuration file (also "+configEnv+"; default "+defaultFile+", which may be missing)")
-	defaults := agent.DefaultConfig()
+	defaults := defaultConfig()
 	for _, k := range keys {
 		flags.Var(&flagValue{key: k, text: k.format(k.get(&defaults))}, k.name, k.help)
 		if k.kind.Kind() == reflect.Bool {
@@ -174,7 +181,7 @@ type loadedConfig struct {
 // resolve combines the file's content with the sources that override it, and checks the result.
 func (s *configSource) resolve(c fileContent) loadedConfig {
 	r := resolution{source: s, content: c, document: decode(c.data), bad: map[string]bool{}}
-	r.config = agent.DefaultConfig()
+	r.config = defaultConfig()
 	r.config.File, r.config.Version = c.path, version
 	for _, found := range r.document.problems {
 		p := problem{file: c.path, finding: found}
@@ -271,7 +278,7 @@ func (r *resolution) setHostDefaults() (warnings []string) {
 // newViper returns a viper that resolves every key: flag, environment, file, default, in this order.
 func (s *configSource) newViper(doc document) *viper.Viper {
 	v := viper.New()
-	defaults := agent.DefaultConfig()
+	defaults := defaultConfig()
 	file := map[string]any{}
 	for _, k := range keys {
 		v.SetDefault(k.name, k.get(&defaults))

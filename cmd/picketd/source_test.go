@@ -9,8 +9,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	"github.com/picketd/picket/agent"
 )
 
 // yamlOf writes one key of a file.
@@ -235,13 +233,13 @@ func TestExample(t *testing.T) {
 	}
 }
 
-// --help shows every key, with the default that it has in agent.DefaultConfig.
+// --help shows every key, with the default that it has in defaultConfig.
 func TestHelp(t *testing.T) {
 	var out strings.Builder
 	if code := run([]string{"--help"}, process{stdout: &out, stderr: &out}); code != 0 {
 		t.Fatalf("code %d: %s", code, out.String())
 	}
-	defaults := agent.DefaultConfig()
+	defaults := defaultConfig()
 	zero := func(text string) bool { return text == "" || text == "0" || text == "false" } // pflag leaves these defaults out
 	for line := range strings.Lines(out.String()) {
 		for _, k := range keys {

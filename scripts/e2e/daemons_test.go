@@ -103,7 +103,6 @@ func TestRealDaemonsDiscoverPods(t *testing.T) {
 	}
 	f := newRealFleet(t, 2, 0, lab.Options{
 		NoDoor: func(i int) bool { return i > 0 },
-		Config: func(_ int, config map[string]any) { config["podAPI.address"] = "10.87.0.1" },
 	})
 	door, plain := f.Hosts[0], f.Hosts[1]
 	exporter, err := runtimetest.NodeExporterImage()

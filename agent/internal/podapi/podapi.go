@@ -7,14 +7,21 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/pod"
 )
+
+// DefaultAddress is the address of the API unless another is configured.
+const DefaultAddress = "10.87.0.1"
 
 // ListenPort is the port behind pod.APIPort, which stays free for pods on the host's network.
 const ListenPort = 9749
@@ -26,6 +33,7 @@ type Issuer struct {
 	keyFile string
 	cache   *api.Cache
 	keys    atomic.Pointer[keys] // nil until LoadKeys has succeeded
+	offered atomic.Bool          // the host is suitable for the API; set by Endpoint
 }
 
 // NewIssuer returns the Issuer of a host. It issues nothing before LoadKeys has succeeded.
@@ -47,6 +55,20 @@ func (i *Issuer) LoadKeys() error {
 
 var errNoKeys = errors.New("the host has no keys for the pod API: see the Node's condition PodAPIUnavailable")
 
+// Serves reports whether the pod's containers get the API's address and a token. While the keys are missing, only pods that need a token
+// wait for them.
+func (i *Issuer) Serves(p *corev1.Pod) bool {
+	return i.offered.Load() && (i.keys.Load() != nil || pod.NeedsToken(p, i))
+}
+
+// isNeeded reports whether a pod of this host needs a token.
+func (i *Issuer) isNeeded() bool {
+	return slices.ContainsFunc(i.cache.List(pods.Resource, "", nil, fields.OneTermEqualSelector("spec.nodeName", i.node)), func(o api.Object) bool {
+		p := o.(*corev1.Pod)
+		return !pods.IsFinished(p) && pod.NeedsToken(p, i)
+	})
+}
+
 // Address returns the IP address at which pods reach the API.
 func (i *Issuer) Address() string { return i.address.String() }
 
@@ -66,7 +88,8 @@ func (i *Issuer) ServiceAccount(namespace, name string) (*corev1.ServiceAccount,
 	return account, ok
 }
 
-// ParseAddress parses the API's address. podCIDR has the subnets of the built-in pod network, separated by commas.
+// ParseAddress parses the API's address. podCIDR has the subnets of the built-in pod network, separated by commas. They may contain
+// DefaultAddress, because a configuration that does not mention the API must stay valid; Endpoint then does not offer the API.
 func ParseAddress(text, podCIDR string) (netip.Addr, error) {
 	address, err := netip.ParseAddr(text)
 	if err != nil || !address.Is4() {
@@ -76,7 +99,7 @@ func ParseAddress(text, podCIDR string) (netip.Addr, error) {
 		return netip.Addr{}, fmt.Errorf("%s is a loopback, link-local or other special address: choose an unused private address, such as 10.87.0.1", text)
 	}
 	for cidr := range strings.SplitSeq(podCIDR, ",") {
-		if subnet, err := netip.ParsePrefix(cidr); err == nil && subnet.Contains(address) {
+		if subnet, err := netip.ParsePrefix(cidr); err == nil && subnet.Contains(address) && text != DefaultAddress {
 			return netip.Addr{}, fmt.Errorf("%s is in runtime.podCIDR %s: choose an unused address outside it", text, cidr)
 		}
 	}

@@ -2,7 +2,10 @@ package podapi
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
+	"errors"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -114,12 +117,17 @@ func TestDamagedKeyFileIsReportedAndKept(t *testing.T) {
 		var reports []error
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		(&Endpoint{Issuer: i, Report: func(_ context.Context, err error) { reports = append(reports, err) }}).Run(ctx)
+		(&Endpoint{Issuer: i, Redirect: &fakeRedirect{}, Report: func(_ context.Context, s Status) { reports = append(reports, s.Err) }}).Run(ctx)
 		if len(reports) != 1 || !strings.Contains(reports[0].Error(), i.keyFile+" is damaged") {
 			t.Errorf("reports: %v", reports)
 		}
 		if _, err := i.Token(testPod(), ""); err == nil {
 			t.Error("a token was issued")
+		}
+		needy := testPod()
+		needy.Spec.ServiceAccountName = "shipper"
+		if i.Serves(testPod()) || !i.Serves(needy) {
+			t.Error("exactly the pods that need a token should wait for the keys")
 		}
 		if data, _ := os.ReadFile(i.keyFile); string(data) != "{" {
 			t.Error("the file was replaced")
@@ -127,12 +135,51 @@ func TestDamagedKeyFileIsReportedAndKept(t *testing.T) {
 	})
 }
 
+// fakeRedirect changes nothing on the host.
+type fakeRedirect struct {
+	unsuitable error
+	present    bool
+}
+
+func (r *fakeRedirect) Check(netip.Addr) error       { return r.unsuitable }
+func (r *fakeRedirect) Remove(context.Context) error { r.present = false; return nil }
+func (r *fakeRedirect) Ensure(context.Context, netip.AddrPort, uint16) error {
+	r.present = true
+	return nil
+}
+
+func TestUnsuitableHost(t *testing.T) {
+	for _, c := range []struct {
+		name, address, account string
+		harmless               bool
+	}{
+		{"no pod needs a token", DefaultAddress, "", true},
+		{"a pod needs a token", DefaultAddress, "shipper", false},
+		{"the address was chosen", "10.86.0.1", "", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			i, redirect, p := loadedIssuer(t, t.TempDir(), c.address), &fakeRedirect{}, testPod()
+			p.Spec.ServiceAccountName = c.account
+			i.cache.Set(pods.Resource, p)
+			e := &Endpoint{Issuer: i, Redirect: redirect, Serve: func(ctx context.Context, _ net.Listener, _ *tls.Config) error { <-ctx.Done(); return nil }}
+			defer e.stop()
+			for _, unsuitable := range []error{nil, errors.New("no iptables"), nil} {
+				redirect.unsuitable = unsuitable
+				status, serves := e.statusOf(e.sync(t.Context())), unsuitable == nil
+				if (status.Err == nil) != serves || status.Harmless != (c.harmless && !serves) || i.Serves(p) != serves || redirect.present != serves {
+					t.Errorf("with %v: status %+v, serves the pod: %t, redirect: %t", unsuitable, status, i.Serves(p), redirect.present)
+				}
+			}
+		})
+	}
+}
+
 func TestParseAddress(t *testing.T) {
 	for text, want := range map[string]string{
 		"10.87.0.1": "", "10.87.0.1:443": "not an IPv4 address", "fd00::1": "not an IPv4 address",
 		"127.0.0.1": "special address", "0.0.0.0": "special address", "10.88.3.4": "runtime.podCIDR",
 	} {
-		if _, err := ParseAddress(text, "fd00:88::/64,10.88.0.0/16"); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if _, err := ParseAddress(text, "fd00:88::/64,10.80.0.0/12"); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"net"
 	"net/netip"
@@ -54,7 +55,7 @@ type redirectRule struct {
 // NewRedirect returns the host's Redirect. It changes nothing.
 func NewRedirect(cfg Config) *Redirect { return &Redirect{cfg: cfg} }
 
-// Ensure sets up the redirect, or restores its missing parts. While nothing changes, it costs a few system calls.
+// Ensure sets up the redirect, or restores its missing parts. Call Check first. While nothing changes, it costs a few system calls.
 func (r *Redirect) Ensure(ctx context.Context, from netip.AddrPort, toPort uint16) error {
 	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
 	defer cancel()
@@ -62,8 +63,8 @@ func (r *Redirect) Ensure(ctx context.Context, from netip.AddrPort, toPort uint1
 	if err := r.replaceRecord(ctx, want); err != nil {
 		return err
 	}
-	if err := addLocalAddress(want.Address); err != nil {
-		return err
+	if err := netlink.RouteAdd(r.localRoute(want.Address)); err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("cannot add the local route to %s: %w", want.Address, err)
 	}
 	version := readRulesVersion() // read first, so that the next call detects a flush during this one
 	if want.equal(r.checked) && version == r.version && time.Since(r.lastCheck) < redirectCheckInterval {
@@ -104,9 +105,6 @@ func (r *Redirect) replaceRecord(ctx context.Context, want redirectRecord) error
 	if err := r.Remove(ctx); err != nil {
 		return err
 	}
-	if err := checkAddressUnused(want.Address); err != nil && !want.equal(r.checked) { // else only the record was deleted
-		return err
-	}
 	data, _ := json.Marshal(want) // strings only
 	if err = os.MkdirAll(r.cfg.Dir, 0o700); err == nil {
 		err = file.ReplaceState(r.recordPath(), data, true)
@@ -135,8 +133,8 @@ func (r *Redirect) Remove(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("cannot remove the rules for %s: %w", old.Address, err)
 	}
-	if err := netlink.AddrDel(loopback(), localAddress(old.Address)); err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
-		return fmt.Errorf("cannot remove %s from interface lo: %w", old.Address, err)
+	if err := netlink.RouteDel(r.localRoute(old.Address)); err != nil && !errors.Is(err, unix.ESRCH) {
+		return fmt.Errorf("cannot remove the local route to %s: %w", old.Address, err)
 	}
 	r.checked = redirectRecord{}
 	return os.Remove(r.recordPath())
@@ -162,46 +160,80 @@ func (r *Redirect) readRecord() (record redirectRecord, err error) {
 func (r redirectRule) run(ctx context.Context, command string) error {
 	args := append([]string{"--wait", "--table", r.Table, command}, strings.Fields(r.Rule)...)
 	output, err := exec.CommandContext(ctx, "iptables", args...).CombinedOutput()
-	if errors.Is(err, exec.ErrNotFound) {
-		return fmt.Errorf("%w: install iptables", err)
-	}
 	if err != nil {
 		return fmt.Errorf("iptables %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(output)))
 	}
 	return nil
 }
 
-// checkAddressUnused returns an error if the address belongs to one of the host's networks. A redirect would take over its traffic. The
-// address of an earlier redirect whose record is lost counts as unused.
-func checkAddressUnused(address netip.Addr) error {
+// Check returns an error if the host cannot have a redirect at the address, or if that would take the traffic of somebody else. It
+// changes nothing, and starts no program.
+func (r *Redirect) Check(address netip.Addr) error {
+	if os.Geteuid() != 0 {
+		return errors.New("picketd may not change the host's network: run it as root")
+	}
+	if _, err := exec.LookPath("iptables"); err != nil {
+		return errors.New("the host has no iptables: install it")
+	}
+	if err := r.checkPodNetwork(address); err != nil {
+		return err
+	}
 	present, err := netlink.AddrList(nil, netlink.FAMILY_V4)
-	if err != nil {
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return fmt.Errorf("cannot list the host's addresses: %w", err)
 	}
 	for _, a := range present {
-		if a.Contains(address.AsSlice()) && a.Label != redirectLabel {
-			return fmt.Errorf("interface %s has %s, which includes %s: choose an address that nobody uses", a.Label, a.IPNet, address)
+		if a.Contains(address.AsSlice()) {
+			return fmt.Errorf("interface %s has %s, which includes %s: choose an unused address", a.Label, a.IPNet, address)
+		}
+	}
+	return r.checkRoute(address)
+}
+
+func (r *Redirect) checkPodNetwork(address netip.Addr) error {
+	if r.cfg.CNIConf != "" {
+		return nil
+	}
+	hasIPv4 := false
+	for cidr := range strings.SplitSeq(r.cfg.PodCIDR, ",") {
+		subnet, _ := netip.ParsePrefix(cidr) // the zero value contains nothing
+		if subnet.Contains(address) {
+			return fmt.Errorf("%s is in runtime.podCIDR %s: choose an unused address outside it", address, cidr)
+		}
+		hasIPv4 = hasIPv4 || subnet.Addr().Is4()
+	}
+	if !hasIPv4 {
+		return fmt.Errorf("pods have no IPv4 address to reach %s from: add an IPv4 subnet to runtime.podCIDR", address)
+	}
+	return nil
+}
+
+// usedRouteBits is the prefix length from which a route shows that its addresses are in use. Shorter ones, such as 10.0.0.0/8, are
+// summaries.
+const usedRouteBits = 16
+
+func (r *Redirect) checkRoute(address netip.Addr) error {
+	routes, _ := netlink.RouteGetWithOptions(address.AsSlice(), &netlink.RouteGetOptions{FIBMatch: true}) // fails if there is no route
+	for _, route := range routes {
+		local := route.Type == unix.RTN_LOCAL
+		switch {
+		case route.Dst == nil || prefixOf(route.Dst).Bits() < usedRouteBits || local && route.Priority == r.localRoute(address).Priority:
+		case local:
+			return fmt.Errorf("another picketd or program on this host has %s: choose an unused address", address)
+		default:
+			return fmt.Errorf("the host has a route to %s, which includes %s: choose an unused address", route.Dst, address)
 		}
 	}
 	return nil
 }
 
-// redirectLabel marks the address of a redirect among those of interface lo.
-const redirectLabel = "lo:picket"
-
-// localAddress has the scope "host", so that the kernel never uses it as the source of connections to other hosts.
-func localAddress(address netip.Addr) *netlink.Addr {
-	return &netlink.Addr{IPNet: &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(32, 32)}, Scope: unix.RT_SCOPE_HOST, Label: redirectLabel}
-}
-
-// loopback returns interface lo, which has index 1 in every network namespace.
-func loopback() netlink.Link {
-	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1, Name: "lo"}}
-}
-
-func addLocalAddress(address netip.Addr) error {
-	if err := netlink.AddrAdd(loopback(), localAddress(address)); err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("cannot add %s to interface lo: %w", address, err)
+// localRoute returns the route that makes the address local. No interface has the address, because programs that look for the host's
+// own address, including earlier releases of picketd, would choose it. The metric distinguishes the agents of one machine.
+func (r *Redirect) localRoute(address netip.Addr) *netlink.Route {
+	const loopback = 1 // the index of interface lo in every network namespace
+	return &netlink.Route{
+		Table: unix.RT_TABLE_LOCAL, Type: unix.RTN_LOCAL, Scope: unix.RT_SCOPE_HOST, LinkIndex: loopback,
+		Dst:      &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(32, 32)},
+		Priority: int(crc32.ChecksumIEEE([]byte(r.cfg.Bridge))>>1 | 1),
 	}
-	return nil
 }
