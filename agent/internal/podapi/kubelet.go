@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -31,6 +32,9 @@ func KubeletPrograms() (paths []string) {
 	return paths
 }
 
+// restartGrace is how long the port stays free after another program has used it. That program may only be restarting.
+const restartGrace = 30 * time.Second
+
 // Kubelet serves the kubelet's read API while no other program needs its port. Endpoint runs it.
 type Kubelet struct {
 	Address string
@@ -44,6 +48,7 @@ type Kubelet struct {
 	certificate atomic.Pointer[tls.Certificate]
 	addresses   []netip.Addr // of certificate
 	yielded     string       // why the port is left to another program
+	lastBusy    time.Time    // when another program last had the port
 	cancel      context.CancelFunc
 	served      chan error // receives the result of Serve; nil while Serve does not run
 }
@@ -70,13 +75,21 @@ func (k *Kubelet) sync(ctx context.Context, issuer *Issuer) error {
 		return nil
 	}
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", k.Address)
-	if errors.Is(err, syscall.EADDRINUSE) {
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		k.lastBusy = time.Now()
 		k.setYielded("another program listens there")
-		return nil
-	}
-	if err != nil {
+	case err != nil:
 		return fmt.Errorf("cannot serve the kubelet API: %w", err)
+	case time.Since(k.lastBusy) < restartGrace:
+		l.Close()
+	default:
+		k.serve(ctx, l)
 	}
+	return nil
+}
+
+func (k *Kubelet) serve(ctx context.Context, l net.Listener) {
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS12, GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return k.certificate.Load(), nil },
 	}
@@ -89,7 +102,6 @@ func (k *Kubelet) sync(ctx context.Context, issuer *Issuer) error {
 		served <- err
 	}()
 	k.setYielded("")
-	return nil
 }
 
 // stop returns when the port is free.

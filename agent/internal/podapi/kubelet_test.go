@@ -42,6 +42,12 @@ func TestKubeletPortIsLeftToOthers(t *testing.T) {
 	sync("KubeletAPINotServed")
 	sync()
 	other.Close()
+	sync()
+	if other, err = net.Listen("tcp", k.Address); err != nil {
+		t.Fatalf("the other program cannot restart: %v", err)
+	}
+	other.Close()
+	k.lastBusy = k.lastBusy.Add(-restartGrace)
 	sync("KubeletAPIServed")
 
 	issuer.cache.Set(nodes.Resource, &corev1.Node{
