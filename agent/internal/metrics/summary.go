@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -56,6 +57,8 @@ type summarizer struct {
 	Kubernetes
 	dataDir string
 	meter   *hostinfo.Meter // by container ID; "" is the host
+	// containers is the meter's last sample. Reading it is most of the cost of a summary.
+	containers atomic.Pointer[[]Container]
 }
 
 func (s *summarizer) sample(ctx context.Context) (map[string]hostinfo.Used, error) {
@@ -65,10 +68,14 @@ func (s *summarizer) sample(ctx context.Context) (map[string]hostinfo.Used, erro
 	}
 	used := map[string]hostinfo.Used{"": host}
 	containers, err := s.Containers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.containers.Store(&containers)
 	for _, c := range containers {
 		used[c.Status.ContainerID] = hostinfo.Used{At: c.At, CPU: c.CPUUsage}
 	}
-	return used, err
+	return used, nil
 }
 
 func (s *summarizer) rates(ctx context.Context) (map[string]corev1.ResourceList, error) {
@@ -93,10 +100,7 @@ func (s *summarizer) summary(ctx context.Context) (*stats.Summary, error) {
 	if err != nil {
 		return nil, err
 	}
-	containers, err := s.Containers(ctx)
-	if err != nil {
-		return nil, err
-	}
+	containers := *s.containers.Load()
 	summary, interfaces := &stats.Summary{Node: s.nodeStats(host, rates[""]), Pods: []stats.PodStats{}}, s.Interfaces()
 	for _, p := range s.Pods() {
 		own := slices.DeleteFunc(slices.Clone(containers), func(c Container) bool { return c.Pod.UID != p.UID })
