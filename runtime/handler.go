@@ -34,6 +34,12 @@ func (b *specBuilder) reaperRuntime(ctx context.Context) (containers.RuntimeInfo
 	return info, asConfigError(err)
 }
 
+// CheckDefaultRuntime returns why new containers get runc in place of containerd's default runtime, and the fix; "" if they do not. Each
+// call checks again, and the result applies to the next containers. After an error the state is unknown.
+func (r *Runtime) CheckDefaultRuntime(ctx context.Context) (problem string, err error) {
+	return r.client.CheckDefaultHandler(ctx)
+}
+
 func asConfigError(err error) error {
 	if errors.Is(err, containerd.ErrHandler) {
 		return fmt.Errorf("%w: %w", ErrConfig, err)

@@ -381,6 +381,14 @@ func (f *Fake) NetworkRefused() string {
 	return f.refused
 }
 
+// CheckDefaultRuntime returns the failure that is set for "default runtime" as the problem.
+func (f *Fake) CheckDefaultRuntime(ctx context.Context) (problem string, err error) {
+	if err = f.injectFault(ctx, "default runtime"); err == nil || errors.Is(err, runtime.ErrUnavailable) || ctx.Err() != nil {
+		return "", err
+	}
+	return err.Error(), nil
+}
+
 // CollectImages returns the value set by SetCollection.
 func (f *Fake) CollectImages(ctx context.Context, pinned []string) (runtime.ImageCollection, error) {
 	if err := f.recordCall(ctx, "collect images but %s", strings.Join(pinned, " ")); err != nil {

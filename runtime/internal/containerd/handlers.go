@@ -56,10 +56,44 @@ func (c *Client) Handler(ctx context.Context, name string) (Handler, error) {
 	if known := c.handlers.Load(); known != nil && (known.unreadable == nil || name == "") {
 		return known.find(name)
 	}
+	h, err := c.loadHandlers(ctx)
+	if err != nil {
+		return Handler{}, err
+	}
+	return h.find(name)
+}
+
+// CheckDefaultHandler checks the default runtime again. It returns why containers get runc in its place, or "" if they do not.
+func (c *Client) CheckDefaultHandler(ctx context.Context) (problem string, err error) {
+	h := c.handlers.Load()
+	if h == nil || h.unreadable != nil {
+		if h, err = c.loadHandlers(ctx); err != nil {
+			return "", err
+		}
+	}
+	checked := *h
+	checked.noDefault = nil
+	checked.noDefault = checked.checkDefault() // its program may have been installed or removed
+	c.handlers.CompareAndSwap(h, &checked)
+	return checked.defaultProblem(), nil
+}
+
+func (h *handlers) defaultProblem() string {
+	switch {
+	case h.noDefault == nil:
+		return ""
+	case h.unreadable != nil:
+		return fmt.Sprintf("containers get runc, because containerd's configuration cannot be read: %v", h.unreadable)
+	}
+	return fmt.Sprintf("containers get runc, because containerd's default runtime %q cannot be used: %v; "+
+		"repair it, or change default_runtime_name in containerd's config.toml and restart containerd", cmp.Or(h.Default, builtInHandler), h.noDefault)
+}
+
+func (c *Client) loadHandlers(ctx context.Context) (*handlers, error) {
 	var section criSection
 	found, err := c.readCRIConfig(ctx, &section)
 	if err != nil {
-		return Handler{}, err
+		return nil, err
 	}
 	h := section.Containerd
 	if !found {
@@ -69,7 +103,7 @@ func (c *Client) Handler(ctx context.Context, name string) (Handler, error) {
 	if previous := c.handlers.Swap(&h); previous == nil && h.noDefault != nil {
 		c.Config.Log.Warn("cannot use containerd's default runtime; runc is used", "error", h.noDefault)
 	}
-	return h.find(name)
+	return &h, nil
 }
 
 // checkDefault returns an error if containers without a RuntimeClass cannot use the default runtime. Earlier releases always used runc, so

@@ -86,3 +86,23 @@ func TestUnusableDefaultHandler(t *testing.T) {
 		}
 	}
 }
+
+func TestDefaultHandlerIsCheckedAgain(t *testing.T) {
+	program := filepath.Join(t.TempDir(), "gpu")
+	var c Client
+	c.handlers.Store(&handlers{Default: "gpu", Runtimes: map[string]Handler{"gpu": {Options: map[string]any{"BinaryName": program}}}})
+	for _, installed := range []bool{false, true} {
+		if installed {
+			if err := os.WriteFile(program, nil, 0o700); err != nil {
+				t.Fatal(err)
+			}
+		}
+		problem, err := c.CheckDefaultHandler(t.Context())
+		if err != nil || strings.Contains(problem, program) == installed {
+			t.Errorf("installed: %t, problem: %q, %v", installed, problem, err)
+		}
+		if handler, err := c.Handler(t.Context(), ""); err != nil || (handler.Options != nil) != installed {
+			t.Errorf("installed: %t, the default is %v, %v", installed, handler, err)
+		}
+	}
+}
