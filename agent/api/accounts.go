@@ -158,6 +158,11 @@ func (a *accountAuthorizer) missingRule(u identity, r rbac.Request) string {
 	return strings.Join(append([]string{where + " grants it the rule " + r.Rule()}, problems...), "; ")
 }
 
+// grantsAny reports whether RBAC grants a service account one of the requests.
+func (a *accountAuthorizer) grantsAny(u identity, requests []rbac.Request) bool {
+	return slices.ContainsFunc(requests, func(r rbac.Request) bool { return a.missingRule(u, r) == "" })
+}
+
 // rbacRequest returns the attributes of a request. The name of a list or watch comes only from its selection, because its handler ignores
 // the name in the path.
 func (c *call) rbacRequest() rbac.Request {

@@ -3,10 +3,12 @@ package api
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/rbac"
 	"github.com/picketd/picket/agent/api/internal/response"
@@ -38,15 +40,15 @@ func (p *podServer) dispatchKubelet(w http.ResponseWriter, c *call) error {
 		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
 	}
 	accounts := &p.server.accounts
-	missingRule := func(resource string) string {
-		return accounts.missingRule(c.user, rbac.Request{Verb: verbGet, Resource: resource, Name: accounts.node})
+	for _, resource := range resources {
+		c.anyOf = append(c.anyOf, rbac.Request{Verb: verbGet, Resource: resource, Name: accounts.node})
 	}
-	if !slices.ContainsFunc(resources, func(resource string) bool { return missingRule(resource) == "" }) {
-		return c.errRefused(missingRule(resources[0]))
+	if !accounts.grantsAny(c.user, c.anyOf) {
+		return c.errRefused(accounts.missingRule(c.user, c.anyOf[0]))
 	}
-	release, err := p.limits.slots.acquire(w, c)
-	if err != nil {
-		return err
+	release, ok := p.kubeletSlots.Acquire(c.user.limitKey() + path)
+	if !ok {
+		return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may send %d requests at once to a path of the kubelet API", maxKubeletPathInFlight), 1)
 	}
 	defer release()
 	r := c.Clone(c.Context())

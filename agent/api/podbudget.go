@@ -39,11 +39,12 @@ type podBudgets struct {
 	byPod map[types.UID]*podBudget
 }
 
-// podBudget limits the rate of one pod's requests and audit lines.
+// podBudget limits the rate of one pod's requests, the work for them, and its audit lines.
 type podBudget struct {
 	log, audit *slog.Logger
 	lastUsed   time.Time // guarded by podBudgets.mu
 	requests   *rate.Limiter
+	work       *rate.Limiter // see pacedWriter
 	delayed    atomic.Int32
 	warning    rate.Sometimes
 	// Refusals have their own limit, so that a pod cannot hide the read of a Secret behind them.
@@ -75,6 +76,7 @@ func (b *podBudgets) of(pod *corev1.Pod) *podBudget {
 		budget = &podBudget{
 			log: b.log.With(caller...), audit: b.audit.With(caller...), requests: rate.NewLimiter(podRate, podBurst), warning: rate.Sometimes{Interval: time.Minute},
 			refusalLines: rate.NewLimiter(rate.Every(podAuditInterval), podAuditBurst), readLines: rate.NewLimiter(rate.Every(podAuditInterval), podAuditBurst),
+			work: newWorkLimiter(),
 		}
 		b.byPod[uid] = budget
 	}
@@ -91,6 +93,9 @@ func (b *podBudgets) flush() {
 	}
 }
 
+// isExhausted reports whether a request would have to wait.
+func (b *podBudget) isExhausted() bool { return b.requests.Tokens() < 1 || b.work.Tokens() < 0 }
+
 // admit waits for a request's turn, or refuses the request with 429.
 func (b *podBudget) admit(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), throttleDelay)
@@ -99,7 +104,7 @@ func (b *podBudget) admit(w http.ResponseWriter, r *http.Request) error {
 	switch {
 	case b.delayed.Add(1) > maxDelayed:
 		w.Header().Set("Connection", "close")
-	case b.requests.Wait(ctx) == nil:
+	case b.work.WaitN(ctx, 0) == nil && b.requests.Wait(ctx) == nil:
 		return nil
 	default:
 		<-ctx.Done()
@@ -107,7 +112,7 @@ func (b *podBudget) admit(w http.ResponseWriter, r *http.Request) error {
 	if r.Context().Err() == nil {
 		b.warning.Do(func() { b.log.Warn("throttled the API requests of a pod", "perSecond", podRate) })
 	}
-	return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may send %d requests per second", podRate), 1)
+	return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may send %d requests per second, which may take %s to serve", podRate, podWorkRate), 1)
 }
 
 // admitLine reports whether an audit line may be written, and shortens the values in attrs. It counts the lines that it refuses.

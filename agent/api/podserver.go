@@ -24,6 +24,8 @@ const (
 	maxPodsInFlight, maxPodInFlight       = 128, 8
 	maxPodsLongRunning, maxPodLongRunning = 1000, 64
 	maxPodsConnections, maxPodConnections = 2000, 80
+	// maxKubeletPathInFlight is a pod's share of one path of the kubelet API. A metrics path serves only four clients at once.
+	maxKubeletPathInFlight = 2
 )
 
 // podServer serves one listener for pods.
@@ -35,6 +37,8 @@ type podServer struct {
 	// connections counts by pod. The listener also counts by address, but all pods on the host's network share one.
 	connections *limit.Limiter
 	open        sync.Map // net.Conn to *podConnection
+	// kubeletSlots counts the requests for the kubelet API by pod and path.
+	kubeletSlots *limit.Limiter
 	// active is read-locked by every running request.
 	active sync.RWMutex
 }
@@ -54,6 +58,16 @@ func (s *Server) ServePods(ctx context.Context, l net.Listener, config *tls.Conf
 	return s.servePods(ctx, l, config, nil)
 }
 
+func (s *Server) newPodServer(kubelet http.Handler) *podServer {
+	return &podServer{
+		server: s, kubelet: kubelet, budgets: podBudgets{log: s.log, audit: s.audit}, connections: limit.NewWithShare(maxPodsConnections, maxPodConnections),
+		limits: requestLimits{bodies: limit.NewBodies(), slots: requestSlots{
+			inFlight: limit.NewWithShare(maxPodsInFlight, maxPodInFlight), longRunning: limit.NewWithShare(maxPodsLongRunning, maxPodLongRunning),
+		}},
+		kubeletSlots: limit.NewWithShare(maxPodsInFlight, maxKubeletPathInFlight),
+	}
+}
+
 func (s *Server) servePods(ctx context.Context, l net.Listener, config *tls.Config, kubelet http.Handler) error {
 	defer l.Close()
 	if config == nil {
@@ -61,14 +75,9 @@ func (s *Server) servePods(ctx context.Context, l net.Listener, config *tls.Conf
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	p := &podServer{
-		server: s, kubelet: kubelet, budgets: podBudgets{log: s.log, audit: s.audit}, connections: limit.NewWithShare(maxPodsConnections, maxPodConnections),
-		limits: requestLimits{bodies: limit.NewBodies(), slots: requestSlots{
-			inFlight: limit.NewWithShare(maxPodsInFlight, maxPodInFlight), longRunning: limit.NewWithShare(maxPodsLongRunning, maxPodLongRunning),
-		}},
-	}
+	p := s.newPodServer(kubelet)
 	config = config.Clone()
-	config.ClientAuth = tls.NoClientCert
+	config.ClientAuth, config.GetConfigForClient = tls.NoClientCert, new(limit.Handshakes).Wait
 	server := &http.Server{
 		Handler:           p,
 		TLSConfig:         config,
@@ -113,6 +122,7 @@ func (p *podServer) serve(w http.ResponseWriter, r *http.Request) error {
 	pod, err := p.authenticate(authorization)
 	if err != nil {
 		w.Header().Set("Connection", "close") // unauthenticated clients may not keep a connection
+		p.server.observePod(PodRequest{Kubelet: p.kubelet != nil, Result: PodUnauthenticated})
 		if err := p.budgets.of(nil).admit(w, r); err != nil {
 			return err
 		}
@@ -122,11 +132,26 @@ func (p *podServer) serve(w http.ResponseWriter, r *http.Request) error {
 		public(w, r)
 		return nil
 	}
-	budget := p.budgets.of(pod)
-	if err := budget.admit(w, r); err != nil {
-		return err
+	c := &call{Request: r, user: podIdentity(pod)}
+	if p.kubelet == nil {
+		c.parsePath()
 	}
-	if !p.countConnection(r, pod) {
+	c.setVerb()
+	budget := p.budgets.of(pod)
+	paced := &pacedWriter{ResponseWriter: w, ctx: r.Context(), work: budget.work, isStream: c.isLongRunning(), delayed: budget.isExhausted()}
+	if err = budget.admit(w, r); err == nil {
+		paced.since = time.Now()
+		err = p.serveAdmitted(paced, c, budget, public)
+		paced.charge(0)
+	}
+	p.server.observePod(p.describe(c, err, paced.delayed))
+	return err
+}
+
+// serveAdmitted serves the request of a pod that is within its budget. public is the handler of a path that needs no token, or nil.
+func (p *podServer) serveAdmitted(w http.ResponseWriter, c *call, budget *podBudget, public http.HandlerFunc) (err error) {
+	r, authorization := c.Request, c.Header.Get("Authorization")
+	if !p.countConnection(r, c.user.pod()) {
 		w.Header().Set("Connection", "close")
 		return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may have %d connections to the API", maxPodConnections), 1)
 	}
@@ -134,11 +159,6 @@ func (p *podServer) serve(w http.ResponseWriter, r *http.Request) error {
 		public(w, r)
 		return nil
 	}
-	c := &call{Request: r, user: podIdentity(pod)}
-	if p.kubelet == nil {
-		c.parsePath()
-	}
-	c.setVerb()
 	entry := &auditEntry{ResponseWriter: w, log: p.server.audit, call: c, budget: budget}
 	if c.isSecret() {
 		w = entry

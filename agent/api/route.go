@@ -12,6 +12,7 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api/internal/limit"
+	"github.com/picketd/picket/agent/api/internal/rbac"
 	"github.com/picketd/picket/agent/api/internal/response"
 )
 
@@ -25,6 +26,8 @@ type call struct {
 	namespace string
 	name      string
 	format    responseFormat
+	// anyOf is set for the kubelet API: RBAC must grant one of these requests.
+	anyOf []rbac.Request
 	// dryRun is set only by handlers that support dry runs, whatever the request asks for.
 	dryRun bool
 	// container and exitCode are set by local exec and attach handlers, for the audit log.

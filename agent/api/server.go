@@ -86,6 +86,8 @@ type Options struct {
 	// wanted: the API's own). It is called for every request of a pod, and every second for its watches, and must not block. If it is nil,
 	// no token is accepted.
 	PodToken func(token string, audiences []string) (pod *corev1.Pod, matched []string, err error)
+	// ObservePod is called after every request on a port for pods, and must not block. It may be nil.
+	ObservePod func(PodRequest)
 }
 
 // Server serves the API of one host. It authenticates and authorizes callers, enforces limits, and routes requests to its handlers.
@@ -103,6 +105,7 @@ type Server struct {
 	certificates certificateChecker
 	accounts     accountAuthorizer
 	podToken     func(token string, audiences []string) (*corev1.Pod, []string, error) // Options.PodToken
+	observePod   func(PodRequest)
 
 	log     *slog.Logger
 	audit   *slog.Logger
@@ -133,6 +136,9 @@ func New(o Options) (*Server, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	if o.ObservePod == nil {
+		o.ObservePod = func(PodRequest) {}
+	}
 	o.Cache.indexLocalPods(o.NodeName)
 	o.Audit = cmp.Or(o.Audit, o.Logger).With("node", o.NodeName)
 	o.Logger = o.Logger.With("node", o.NodeName)
@@ -145,7 +151,7 @@ func New(o Options) (*Server, error) {
 		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images, slots: slots},
 		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
-		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken,
+		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken, observePod: o.ObservePod,
 		slots: slots, bodies: limit.NewBodies(),
 	}
 	s.http = &http.Server{
