@@ -58,6 +58,7 @@ type Agent struct {
 	redirect *runtime.Redirect
 
 	failures   health.Failures
+	refusals   podapi.Refusals
 	configCopy health.Retry // saves the copy of the last valid configuration
 	audit      audit.Handler
 
@@ -202,7 +203,8 @@ func (a *Agent) joinFleet() (err error) {
 	}
 	a.server, err = api.New(api.Options{
 		Cache: a.loop.Cache, Backend: b, TLSConfig: a.trust.tlsConfig(), PodToken: podToken,
-		NodeName: a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
+		ObservePod: func(r api.PodRequest) { a.metrics.ObservePodRequest(r); a.refusals.Observe(r) },
+		NodeName:   a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
 		Fleet: fleetAPI{Connection: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.SelfIsDoor,
 		Healthz: combineChecks(a.liveChecks()), Readyz: combineChecks(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newerHosts, Partial: a.fleet.PartialWarning, Vouch: a.fleet.Vouch,
 		Revocations: b, Confirmations: fleet.Confirmations{Fleet: a.fleet}, Refuse: a.fleet.RefuseCaller, Keeper: a.loop.leases.Keeper.Host,

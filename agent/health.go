@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/health"
 	"github.com/picketd/picket/agent/internal/localpods"
 	"github.com/picketd/picket/agent/internal/nodes"
@@ -44,6 +45,7 @@ func (a *Agent) healthTask() periodicTask {
 			}
 		}
 		l := a.loop
+		refusals := a.refusals.Message(func() []*corev1.Pod { return core.OwnPods(l.Env) })
 		_ = l.Do(ctx, func() error { // fails only when the agent stops
 			unsaved = cmp.Or(unsaved, l.hosts.ReportErr)
 			// The Report, which has all conditions, reaches other hosts only after it was saved. The status does not need the disk.
@@ -62,6 +64,7 @@ func (a *Agent) healthTask() periodicTask {
 				}
 				l.hosts.SetProblem(r.condition, r.reason, message)
 			}
+			l.hosts.SetProblem(nodes.ConditionPodRequests, "RefusedRepeatedly", refusals)
 			return nil
 		})
 		return nil

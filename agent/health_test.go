@@ -182,6 +182,18 @@ func TestArchiveThatCannotBeImportedIsACondition(t *testing.T) {
 	})
 }
 
+func TestUnusableDefaultRuntimeIsACondition(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		h.fake.SetFail("default runtime", errors.New("its program is missing"))
+		go func() { _ = (&housekeeper{loop: h.loop, runtime: h.fake}).defaultRuntimeTask().repeat(ctx) }()
+		h.expectCondition(nodes.ConditionRuntime, "its program is missing")
+		h.fake.SetFail("default runtime", nil)
+		h.expectCondition(nodes.ConditionRuntime, "")
+	})
+}
+
 func mustSucceed(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

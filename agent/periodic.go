@@ -40,7 +40,7 @@ func (a *Agent) periodicTasks() []periodicTask {
 	k := &housekeeper{loop: a.loop, runtime: a.runtime, metrics: a.metrics, log: a.log, dataDir: a.cfg.DataDir}
 	return []periodicTask{
 		a.addressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.certs.certificateTask(), a.certs.renewalTask(), k.importTask(),
-		k.pressureTask(), k.imageGCTask(), k.storageTask(), k.logsTask(), k.expiryTask(), a.fleetNameTask(), a.healthTask(),
+		k.pressureTask(), k.defaultRuntimeTask(), k.imageGCTask(), k.storageTask(), k.logsTask(), k.expiryTask(), a.fleetNameTask(), a.healthTask(),
 	}
 }
 
@@ -297,6 +297,21 @@ func (k *housekeeper) imageStore(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, core.RuntimeTimeout)
 	defer cancel()
 	return k.runtime.ImageStore(ctx)
+}
+
+// defaultRuntimeTask reports that containers get runc in place of containerd's default runtime, and tries that runtime again.
+func (k *housekeeper) defaultRuntimeTask() periodicTask {
+	reported := ""
+	return periodicTask{interval: healthInterval, run: func(ctx context.Context) error {
+		check, cancel := context.WithTimeout(ctx, core.RuntimeTimeout)
+		defer cancel()
+		// While containerd does not answer, the host is not ready, and the last result stays.
+		if problem, err := k.runtime.CheckDefaultRuntime(check); err == nil && problem != reported {
+			reported = problem
+			k.loop.hosts.ReportProblem(ctx, nodes.ConditionRuntime, "RuncUsed", nodes.Shorten(problem))
+		}
+		return nil
+	}}
 }
 
 // importTask imports the archives in imagesDir whenever containerd connects, and checks regularly for new archives.

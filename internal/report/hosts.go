@@ -29,6 +29,8 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 				ready = c
 			case c.Status == corev1.ConditionTrue && c.Type == daemonset.NodePodsUnstable:
 				s.add(unstablePods(n.Name, c))
+			case c.Status == corev1.ConditionTrue && c.Type == conditionPodRequests:
+				s.addRefusedRequests(n.Name, c)
 			case c.Status == corev1.ConditionTrue:
 				pressure = pressure || strings.HasSuffix(string(c.Type), "Pressure")
 				for _, message := range conditionMessages(c) {
@@ -112,17 +114,18 @@ func unstablePods(host string, c corev1.NodeCondition) Problem {
 // conditionCommands has the next command for the Node conditions that have a better one than picket describe node. HOST stands for
 // the name of the host.
 var conditionCommands = map[corev1.NodeConditionType]string{
-	"DiskPressure":     "df -h; df -i  # on HOST",
-	"MemoryPressure":   "free -m; ps aux --sort=-rss | head  # on HOST",
-	"NotJoined":        "picketd check  # on HOST, after you have corrected the firewall or picketd.yaml",
-	"ObjectsOutdated":  "journalctl -u picketd -p warning  # on HOST",
-	"OperationFailing": "journalctl -u picketd -p warning  # on HOST",
-	"PIDPressure":      "ps -eo nlwp,cmd --sort=-nlwp | head  # on HOST",
-	"PeerCannotJoin":   "picket status  # on HOST",
-	"PeerUnreachable":  "nft list ruleset; ip link  # on HOST, then on the other host",
-	"RestartNeeded":    "systemctl restart picketd  # on HOST; its containers keep running",
-	"StorageFailed":    "df -h; df -i; dmesg | tail  # on HOST",
-	"WriteOverwritten": "picket get events -A --field-selector reason=Overwritten",
+	"DefaultRuntimeUnusable": "containerd config dump | grep -i runtime  # on HOST",
+	"DiskPressure":           "df -h; df -i  # on HOST",
+	"MemoryPressure":         "free -m; ps aux --sort=-rss | head  # on HOST",
+	"NotJoined":              "picketd check  # on HOST, after you have corrected the firewall or picketd.yaml",
+	"ObjectsOutdated":        "journalctl -u picketd -p warning  # on HOST",
+	"OperationFailing":       "journalctl -u picketd -p warning  # on HOST",
+	"PIDPressure":            "ps -eo nlwp,cmd --sort=-nlwp | head  # on HOST",
+	"PeerCannotJoin":         "picket status  # on HOST",
+	"PeerUnreachable":        "nft list ruleset; ip link  # on HOST, then on the other host",
+	"RestartNeeded":          "systemctl restart picketd  # on HOST; its containers keep running",
+	"StorageFailed":          "df -h; df -i; dmesg | tail  # on HOST",
+	"WriteOverwritten":       "picket get events -A --field-selector reason=Overwritten",
 }
 
 // conditionCommand returns the command that repairs a condition of a host, or shows its details.

@@ -5,6 +5,7 @@ package faults
 import (
 	"cmp"
 	"fmt"
+	"path/filepath"
 )
 
 // app is a DaemonSet that runs on the affected host alone. Its container sees the file that breakApp creates as /flags/broken.
@@ -18,6 +19,9 @@ type app struct {
 const (
 	idle        = "sleep 1d & wait"
 	untilBroken = "until [ -e /flags/broken ]; do sleep 1; done; "
+	// listPods needs installClient.
+	listPods = `cd /var/run/secrets/kubernetes.io/serviceaccount; while sleep 2; do /flags/picket get --raw /api/v1/pods ` +
+		`--server=https://kubernetes.default.svc --certificate-authority=ca.crt --token="$(cat token)" >/dev/null; done`
 )
 
 func (a app) apply(f *fleet) {
@@ -51,6 +55,13 @@ var (
 	// restartApp ends the back-off, which may be longer than the time that a recovery may take.
 	restartApp = picket("rollout", "restart", "ds/app")
 )
+
+// installClient gives the app the program /flags/picket.
+func installClient(f *fleet) {
+	dir, err := binaries()
+	f.must(err)
+	f.must(f.affected.Run("install", "-D", filepath.Join(dir, "picket"), f.path("flags/picket")))
+}
 
 // barePod creates the pod bare on the affected host, and waits until it is in a phase. container has fields in YAML's flow style.
 func barePod(container, phase string) step {

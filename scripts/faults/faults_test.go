@@ -123,6 +123,10 @@ var faults = []fault{
 		inject: func(f *fleet) { f.must(f.affected.HangContainerd(true)) }, repair: func(f *fleet) { f.must(f.affected.HangContainerd(false)) },
 		want: alarm{cause: `containerd|container runtime`, command: `^journalctl .*-u containerd`},
 	},
+	{
+		name: "default runtime missing", inject: missingDefaultRuntime, repair: installDefaultRuntime,
+		want: alarm{cause: `get runc.*"gpu".*/gpu-runtime: no such file`, command: `^containerd config dump`},
+	},
 
 	// Disks
 	{
@@ -298,6 +302,12 @@ var faults = []fault{
 		name:   "failing init container",
 		inject: app{pod: `initContainers: [{name: migrate, image: busybox, command: [sh, -c, "echo no schema; exit 4"]}]`}.apply, repair: app{}.apply,
 		want: alarm{cause: `migrate.*code 4.*no schema`, command: `^picket logs app-\w+ .*-c migrate`},
+	},
+	{
+		name:    "API requests refused",
+		prepare: steps(installClient, app{script: untilBroken + listPods}.run), inject: breakApp,
+		repair: picket("create", "clusterrolebinding", "app", "--clusterrole=view", "--serviceaccount=default:default"),
+		want:   alarm{cause: `list pods: grant the ServiceAccount default the rule`, command: `^picket logs ds/app`},
 	},
 }
 

@@ -105,6 +105,22 @@ func listen(port int) step {
 	}
 }
 
+// missingDefaultRuntime gives containerd a default runtime whose program does not exist.
+func missingDefaultRuntime(f *fleet) {
+	config, err := os.ReadFile(f.path("c/config.toml"))
+	f.must(err)
+	write("c/config.toml", string(config)+fmt.Sprintf(`
+[plugins."io.containerd.grpc.v1.cri".containerd]
+  default_runtime_name = "gpu"
+  runtimes.gpu = {runtime_type = "io.containerd.runc.v2", options = {BinaryName = %q}}
+`, f.path("gpu-runtime")))(f)
+	f.must(f.affected.RestartContainerd(f.t.Context()))
+}
+
+func installDefaultRuntime(f *fleet) {
+	f.must(os.WriteFile(f.path("gpu-runtime"), []byte("#!/bin/sh\nexec runc \"$@\"\n"), 0o700))
+}
+
 // Files
 
 // write creates or replaces a file.

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/runtime"
 )
@@ -41,6 +42,7 @@ type Metrics struct {
 	planDuration prometheus.Histogram
 	reloadErrors prometheus.Counter
 	lastReload   prometheus.Gauge
+	podRequests  *prometheus.CounterVec
 
 	ImagesRemoved, ImageBytesFreed prometheus.Counter
 	// AuditMissing counts lines of the audit log.
@@ -61,6 +63,7 @@ func New(reg prometheus.Registerer, version string, read func() Snapshot) *Metri
 		lastReload: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "picket_config_last_reload_successful", Help: "Whether the configuration that was last read is the one in use.",
 		}),
+		podRequests: newPodRequests(),
 		ImagesRemoved: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "picket_image_gc_removed_images_total", Help: "Image names removed because the disk was nearly full, or a pull needed the room.",
 		}),
@@ -77,9 +80,29 @@ func New(reg prometheus.Registerer, version string, read func() Snapshot) *Metri
 		ConstLabels: prometheus.Labels{"version": strings.ToValidUTF8(version, "?"), "goversion": goruntime.Version()},
 	})
 	buildInfo.Set(1)
-	reg.MustRegister(m.planDuration, m.reloadErrors, m.lastReload, m.ImagesRemoved, m.ImageBytesFreed, m.AuditMissing, buildInfo)
+	reg.MustRegister(m.planDuration, m.reloadErrors, m.lastReload, m.podRequests, m.ImagesRemoved, m.ImageBytesFreed, m.AuditMissing, buildInfo)
 	reg.MustRegister(newSnapshotCollector(read))
 	return m
+}
+
+func newPodRequests() *prometheus.CounterVec {
+	requests := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "picket_pod_requests_total", Help: "Requests to the API for pods and to the kubelet API.",
+	}, []string{"server", "result"})
+	for _, result := range []api.PodResult{api.PodServed, api.PodRefused, api.PodThrottled, api.PodUnauthenticated} {
+		requests.WithLabelValues("api", string(result))
+		requests.WithLabelValues("kubelet", string(result))
+	}
+	return requests
+}
+
+// ObservePodRequest counts a request of a pod.
+func (m *Metrics) ObservePodRequest(r api.PodRequest) {
+	server := "api"
+	if r.Kubelet {
+		server = "kubelet"
+	}
+	m.podRequests.WithLabelValues(server, string(r.Result)).Inc()
 }
 
 // ObservePlan records the duration of a plan.

@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/runtime"
 )
@@ -137,6 +138,7 @@ func TestMetricsOfTheAgent(t *testing.T) {
 	c, m := newTestHost().content()
 	m.ObservePlan(300 * time.Microsecond)
 	m.ObserveReload(errors.New("unknown key"))
+	m.ObservePodRequest(api.PodRequest{Kubelet: true, Result: api.PodRefused})
 	m.ObserveImageGC(runtime.ImageCollection{Freed: 4096, Removed: []string{"a:1", "b:1"}})
 	expectSeries(t, strings.ReplaceAll(pageOf(t, c), goruntime.Version(), "GO"), "picket_", `picket_audit_missing_lines_total 0
 picket_build_info{goversion="GO",version="v1.2.3"} 1
@@ -175,6 +177,14 @@ picket_plan_duration_seconds_bucket{le="1.6384"} 1
 picket_plan_duration_seconds_bucket{le="+Inf"} 1
 picket_plan_duration_seconds_sum 0.0003
 picket_plan_duration_seconds_count 1
+picket_pod_requests_total{result="refused",server="api"} 0
+picket_pod_requests_total{result="refused",server="kubelet"} 1
+picket_pod_requests_total{result="served",server="api"} 0
+picket_pod_requests_total{result="served",server="kubelet"} 0
+picket_pod_requests_total{result="throttled",server="api"} 0
+picket_pod_requests_total{result="throttled",server="kubelet"} 0
+picket_pod_requests_total{result="unauthenticated",server="api"} 0
+picket_pod_requests_total{result="unauthenticated",server="kubelet"} 0
 picket_pod_unstable{namespace="default",pod="web-abcde"} 0
 picket_pods{phase="Failed"} 0
 picket_pods{phase="Pending"} 0

@@ -100,6 +100,8 @@ const (
 	ConditionCertificate   corev1.NodeConditionType = "CertificateProblem"
 	ConditionNetwork       corev1.NodeConditionType = "PodNetworkRefused"
 	ConditionPodAPI        corev1.NodeConditionType = "PodAPIUnavailable"
+	ConditionPodRequests   corev1.NodeConditionType = "PodRequestsRefused"
+	ConditionRuntime       corev1.NodeConditionType = "DefaultRuntimeUnusable"
 	ConditionNameTwice     corev1.NodeConditionType = "NameTakenTwice"
 	ConditionListenAddress corev1.NodeConditionType = "ListenAddressMissing"
 	ConditionLabels        corev1.NodeConditionType = "LabelsIgnored"
