@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -310,14 +311,17 @@ func (a *Agent) podEndpoint() *podapi.Endpoint {
 			return nil
 		})
 	}
-	return &podapi.Endpoint{Issuer: l.Defaults.Issuer, Redirect: a.redirect, Port: podapi.ListenPort, Kubelet: a.kubeletAPI(), Serve: a.server.ServePods, Report: report}
+	kubelet := metrics.NewKubeletHandler(a.kubernetesMetrics(), a.cfg.DataDir, a.metricsHandler)
+	serve := func(ctx context.Context, l net.Listener, config *tls.Config) error {
+		return a.server.ServePods(ctx, l, config, kubelet)
+	}
+	return &podapi.Endpoint{Issuer: l.Defaults.Issuer, Redirect: a.redirect, Port: podapi.ListenPort, Kubelet: a.kubeletAPI(kubelet), Serve: serve, Report: report}
 }
 
 // kubeletAPI returns the server of the kubelet's read API.
-func (a *Agent) kubeletAPI() *podapi.Kubelet {
-	content := metrics.NewKubeletHandler(a.kubernetesMetrics(), a.cfg.DataDir, a.metricsHandler)
+func (a *Agent) kubeletAPI(content http.Handler) *podapi.Kubelet {
 	return &podapi.Kubelet{
-		Address: podapi.KubeletAddress, Installed: append(podapi.KubeletPrograms(), kubeletState),
+		Address: ":" + strconv.Itoa(api.KubeletPort), Installed: append(podapi.KubeletPrograms(), kubeletState),
 		Serve: func(ctx context.Context, l net.Listener, config *tls.Config) error {
 			return a.server.ServeKubelet(ctx, l, config, content)
 		},

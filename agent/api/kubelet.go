@@ -1,18 +1,26 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
+	"regexp"
+	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/rbac"
 	"github.com/picketd/picket/agent/api/internal/response"
 )
+
+// KubeletPort is where pods reach the kubelet's read API.
+const KubeletPort = 10250
 
 // kubeletPaths lists all that a pod may read on the kubelet's port. The verb get on one of a path's resources grants it.
 var kubeletPaths = map[string][]string{
@@ -26,19 +34,39 @@ var kubeletPaths = map[string][]string{
 
 // ServeKubelet is like ServePods, but serves the kubelet's read API. content gets the requests that RBAC grants.
 func (s *Server) ServeKubelet(ctx context.Context, l net.Listener, config *tls.Config, content http.Handler) error {
-	return s.servePods(ctx, l, config, content)
+	return s.newPodServer(content).run(ctx, l, config)
 }
 
-// dispatchKubelet authorizes a request on the kubelet's port, and passes it on.
+// dispatchKubelet serves a request on the kubelet's port.
 func (p *podServer) dispatchKubelet(w http.ResponseWriter, c *call) error {
 	path := strings.TrimSuffix(c.URL.Path, "/")
-	resources := kubeletPaths[path]
-	if resources == nil {
+	if kubeletPaths[path] == nil {
 		return response.ErrNoSuchPath()
 	}
 	if c.Method != http.MethodGet {
 		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
 	}
+	return p.readKubelet(w, c, path, kubeletPaths[path]...)
+}
+
+// nodeProxyPath matches the subresource proxy of a Node. Its groups are the Node, with an optional scheme and port, and the kubelet's path.
+var nodeProxyPath = regexp.MustCompile(`^/api/v1/nodes/([^/]+)/proxy(/.*)?$`)
+
+// dispatchNodeProxy serves the kubelet's read API as a subresource of this host's Node. It opens no connection, so it reaches no other port.
+func (p *podServer) dispatchNodeProxy(w http.ResponseWriter, c *call) error {
+	match, own := nodeProxyPath.FindStringSubmatch(c.URL.Path), p.server.node
+	withPort, path := fmt.Sprintf("%s:%d", own, KubeletPort), strings.TrimSuffix(match[2], "/")
+	if !slices.Contains([]string{own, withPort, "https:" + withPort}, match[1]) {
+		return c.errRefused(aboveCeiling + "a pod may reach only the kubelet API of its own Node, " + own)
+	}
+	if c.Method != http.MethodGet || kubeletPaths[path] == nil {
+		return c.errRefused(aboveCeiling + "a pod may only get these paths of a kubelet: " + strings.Join(slices.Sorted(maps.Keys(kubeletPaths)), ", "))
+	}
+	return p.readKubelet(w, c, path, "nodes/proxy")
+}
+
+// readKubelet serves a path of the kubelet's read API, if RBAC grants the verb get on one of the resources.
+func (p *podServer) readKubelet(w http.ResponseWriter, c *call, path string, resources ...string) error {
 	accounts := &p.server.accounts
 	for _, resource := range resources {
 		c.anyOf = append(c.anyOf, rbac.Request{Verb: verbGet, Resource: resource, Name: accounts.node})
@@ -53,6 +81,13 @@ func (p *podServer) dispatchKubelet(w http.ResponseWriter, c *call) error {
 	defer release()
 	r := c.Clone(c.Context())
 	r.URL.Path, r.URL.RawPath = path, ""
-	p.kubelet.ServeHTTP(w, r)
+	cmp.Or(p.kubelet, p.nodeProxy).ServeHTTP(w, r)
 	return nil
+}
+
+// withKubeletPort returns a Node as a pod sees it. Users see the port of metrics.listen instead, because they have no token for the kubelet's.
+func withKubeletPort(node *corev1.Node) *corev1.Node {
+	shown := *node
+	shown.Status.DaemonEndpoints.KubeletEndpoint.Port = KubeletPort
+	return &shown
 }

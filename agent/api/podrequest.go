@@ -94,7 +94,7 @@ func (p *podServer) actionOf(c *call) (action string, isUnknown bool) {
 		name += "/" + parts[2]
 	}
 	unknown.setVerb()
-	return fmt.Sprintf("%s %s (%s)", cmp.Or(action, unknown.verb), name, version), true
+	return fmt.Sprintf("%s %s (%s)", cmp.Or(action, unknown.verb), name, version), !nodeProxyPath.MatchString(c.URL.Path)
 }
 
 // fixOf explains a 403. Unlike the error, a missing rule's text is the same for all objects and hosts.

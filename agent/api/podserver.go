@@ -32,8 +32,10 @@ const (
 type podServer struct {
 	server  *Server
 	kubelet http.Handler // the content of the kubelet's port; nil on the API's port
-	limits  requestLimits
-	budgets podBudgets
+	// nodeProxy is the same content on the API's port.
+	nodeProxy http.Handler
+	limits    requestLimits
+	budgets   podBudgets
 	// connections counts by pod. The listener also counts by address, but all pods on the host's network share one.
 	connections *limit.Limiter
 	open        sync.Map // net.Conn to *podConnection
@@ -53,9 +55,11 @@ type podConnection struct {
 type podConnectionKey struct{}
 
 // ServePods serves this host's pods until ctx ends. l is a TCP listener, on which it speaks TLS with config. It accepts only tokens, no
-// certificates and no peers. It closes l.
-func (s *Server) ServePods(ctx context.Context, l net.Listener, config *tls.Config) error {
-	return s.servePods(ctx, l, config, nil)
+// certificates and no peers. It closes l. kubelet gets the requests for the proxy of this host's Node that RBAC grants.
+func (s *Server) ServePods(ctx context.Context, l net.Listener, config *tls.Config, kubelet http.Handler) error {
+	p := s.newPodServer(nil)
+	p.nodeProxy = kubelet
+	return p.run(ctx, l, config)
 }
 
 func (s *Server) newPodServer(kubelet http.Handler) *podServer {
@@ -68,14 +72,13 @@ func (s *Server) newPodServer(kubelet http.Handler) *podServer {
 	}
 }
 
-func (s *Server) servePods(ctx context.Context, l net.Listener, config *tls.Config, kubelet http.Handler) error {
+func (p *podServer) run(ctx context.Context, l net.Listener, config *tls.Config) error {
 	defer l.Close()
 	if config == nil {
 		return errors.New("cannot serve the API for pods: it needs a TLS configuration")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	p := s.newPodServer(kubelet)
 	config = config.Clone()
 	config.ClientAuth, config.GetConfigForClient = tls.NoClientCert, new(limit.Handshakes).Wait
 	server := &http.Server{
@@ -88,7 +91,7 @@ func (s *Server) servePods(ctx context.Context, l net.Listener, config *tls.Conf
 		BaseContext:       func(net.Listener) context.Context { return ctx },
 		ConnContext:       p.connectionOpened,
 		ConnState:         p.connectionChanged,
-		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+		ErrorLog:          slog.NewLogLogger(p.server.log.Handler(), slog.LevelDebug),
 	}
 	context.AfterFunc(ctx, func() { _ = server.Close() }) // pods only read, so no request needs time to finish
 	err := server.ServeTLS(limit.New(maxPodsConnections).Listen(l), "", "")
@@ -167,6 +170,8 @@ func (p *podServer) serveAdmitted(w http.ResponseWriter, c *call, budget *podBud
 		err = c.errRefused(aboveCeiling + "a pod may not impersonate another user")
 	} else if p.kubelet != nil {
 		err = p.dispatchKubelet(w, c)
+	} else if nodeProxyPath.MatchString(c.URL.Path) {
+		err = p.dispatchNodeProxy(w, c)
 	} else {
 		err = p.server.dispatchAccount(w, c, &p.limits, func() bool {
 			_, err := p.authenticate(authorization)

@@ -71,7 +71,7 @@ func (f responseFormat) apiVersion() string { return metav1.GroupName + "/" + f.
 
 // render returns one object in the requested representation.
 func (f responseFormat) render(c *call, obj Object, columns bool) runtime.Object {
-	obj = c.redact(obj)
+	obj = c.view(obj)
 	switch f.as {
 	case "Table":
 		t := &metav1.Table{
@@ -144,11 +144,11 @@ func (c *call) itemWriter(out *bufio.Writer) func(Object) error {
 		return func(obj Object) error { return encoder.Encode(c.format.render(c, obj, false)) }
 	case c.format.include == metav1.IncludeNone, c.format.include == metav1.IncludeObject:
 		return func(obj Object) error {
-			return encoder.Encode(c.resource.Table.Row(c.redact(obj), c.format.include, now))
+			return encoder.Encode(c.resource.Table.Row(c.view(obj), c.format.include, now))
 		}
 	}
 	return func(obj Object) error {
-		obj = c.redact(obj)
+		obj = c.view(obj)
 		row, err := rows.encode(c.resource.Table.Cells(obj, now), obj)
 		if err == nil {
 			_, err = out.Write(row)
@@ -180,6 +180,14 @@ func successStatus(code int32, message string, details *metav1.StatusDetails) me
 // service account, which is authorized for each Secret.
 func (c *call) revealsSecretData() bool {
 	return (c.user.role >= admin || c.user.account != nil) && (c.format.as == "" || c.format.as == "Table" && c.format.include == metav1.IncludeObject)
+}
+
+// view returns an object as the caller sees it.
+func (c *call) view(obj Object) Object {
+	if node, ok := obj.(*corev1.Node); ok && c.user.account != nil {
+		return withKubeletPort(node)
+	}
+	return c.redact(obj)
 }
 
 // redact removes the data of a Secret unless revealsSecretData. It also removes the last-applied annotation, which repeats the data.

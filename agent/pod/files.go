@@ -143,7 +143,7 @@ func (r resolver) hostsFile(from hostFiles) (string, error) {
 	for _, alias := range r.pod.Spec.HostAliases {
 		fmt.Fprintf(&out, "%s\t%s\n", alias.IP, strings.Join(alias.Hostnames, "\t"))
 	}
-	return out.String(), nil
+	return out.String() + r.nodeHostsEntry(out.String()), nil
 }
 
 // dns is the content of a resolv.conf.

@@ -95,6 +95,20 @@ func (r resolver) apiHostsEntry() string {
 	return fmt.Sprintf("\n# The API of this host.\n%s\t%s\n", r.api.Address(), strings.Join(names, "\t"))
 }
 
+// nodeHostsEntry returns the lines of /etc/hosts for the Node's name, which many charts use as the kubelet's address. It returns "" if the
+// other lines define the name.
+func (r resolver) nodeHostsEntry(others string) string {
+	if r.api == nil || len(r.host.IPs) == 0 {
+		return ""
+	}
+	for line := range strings.Lines(strings.ToLower(others)) {
+		if entry, _, _ := strings.Cut(line, "#"); slices.Contains(strings.Fields(entry), r.host.NodeName) {
+			return ""
+		}
+	}
+	return fmt.Sprintf("\n# The Node of this pod.\n%s\t%s\n", r.host.IPs[0], r.host.NodeName)
+}
+
 // automountsToken reports whether the pod's containers get credentials. The pod's setting overrides that of its ServiceAccount.
 func (r resolver) automountsToken() bool {
 	if r.api == nil {

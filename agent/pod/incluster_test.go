@@ -41,6 +41,18 @@ func TestOwnVariablesAndAliasesOverrideThoseOfTheAPI(t *testing.T) {
 		"# The API of this host. 10.87.0.1 kubernetes.default.svc.cluster.local kubernetes.default.svc kubernetes.default.svc.cluster.local.")
 }
 
+func TestNodeNameResolves(t *testing.T) {
+	r := testFacts()
+	r.api, r.host.NodeName, r.host.IPs = fakeAPI{}, "host", []string{"192.0.2.7"}
+	for alias, want := range map[string]bool{"other": true, "host": false} {
+		r.pod.Spec.HostAliases = []corev1.HostAlias{{IP: "192.0.2.1", Hostnames: []string{alias}}}
+		if hosts, err := r.hostsFile(hostFiles{}); err != nil || strings.Contains(hosts, "192.0.2.7\thost\n") != want {
+			t.Errorf("with the alias %s: %v\n%s", alias, err, hosts)
+		}
+	}
+	expect(t, "after a comment", r.nodeHostsEntry("127.0.0.1 localhost # this host\n"), "\n# The Node of this pod.\n192.0.2.7\thost\n")
+}
+
 func TestPodOverridesAutomountOfServiceAccount(t *testing.T) {
 	yes, no := new(true), new(false)
 	for i, c := range []struct {

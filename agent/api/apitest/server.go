@@ -10,10 +10,12 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"io"
 	"math/big"
 	"net"
 	"net/http"
 	"os"
+	"path"
 	"path/filepath"
 	"testing"
 	"time"
@@ -88,10 +90,14 @@ func StartOn(t testing.TB, listener net.Listener, ca *Authority, cache *api.Cach
 	return h
 }
 
-// ServePods serves the API for pods on a loopback port until the test ends, and returns its URL.
+// ServePods serves the API for pods on a loopback port until the test ends, and returns its URL. The proxy of the Node answers with the
+// last element of the path.
 func (h *Host) ServePods(t testing.TB) string {
 	t.Helper()
-	return h.serveTokens(t, h.server.ServePods)
+	kubelet := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, path.Base(r.URL.Path)) })
+	return h.serveTokens(t, func(ctx context.Context, l net.Listener, config *tls.Config) error {
+		return h.server.ServePods(ctx, l, config, kubelet)
+	})
 }
 
 // ServeKubelet is like ServePods, for the kubelet's read API.

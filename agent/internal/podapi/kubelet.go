@@ -19,9 +19,6 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 )
 
-// KubeletAddress is where clients expect a kubelet.
-const KubeletAddress = ":10250"
-
 // KubeletPrograms returns the usual paths of the kubelet, and of the programs that contain one.
 func KubeletPrograms() (paths []string) {
 	for _, dir := range []string{"/usr/bin", "/usr/local/bin", "/opt/bin", "/snap/bin"} {
