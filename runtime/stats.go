@@ -168,6 +168,7 @@ func statsOf(metrics any) (s Stats, err error) {
 		inactive = f.GetMemory().GetTotalInactiveFile()
 		s.Pids = f.GetPids().GetCurrent()
 		s.MemoryAnonymous, s.MemoryCache = f.GetMemory().GetTotalRSS(), f.GetMemory().GetTotalCache()
+		s.PageFaults, s.MajorPageFaults = f.GetMemory().GetTotalPgFault(), f.GetMemory().GetTotalPgMajFault()
 		withSwap := f.GetMemory().GetSwap().GetUsage() // 0 if the kernel does not count it
 		s.MemorySwap = max(withSwap, s.MemoryUsage) - s.MemoryUsage
 		throttling := f.GetCPU().GetThrottling()
@@ -178,6 +179,7 @@ func statsOf(metrics any) (s Stats, err error) {
 		inactive = f.GetMemory().GetInactiveFile()
 		s.Pids = f.GetPids().GetCurrent()
 		s.MemoryAnonymous, s.MemoryCache, s.MemorySwap = f.GetMemory().GetAnon(), f.GetMemory().GetFile(), f.GetMemory().GetSwapUsage()
+		s.PageFaults, s.MajorPageFaults = f.GetMemory().GetPgfault(), f.GetMemory().GetPgmajfault()
 		s.CPUPeriods, s.CPUThrottledPeriods = f.GetCPU().GetNrPeriods(), f.GetCPU().GetNrThrottled()
 		s.CPUThrottled = time.Duration(f.GetCPU().GetThrottledUsec()) * time.Microsecond
 	default:

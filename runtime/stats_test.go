@@ -22,7 +22,7 @@ import (
 func TestStatsOf(t *testing.T) {
 	want := Stats{
 		CPUUsage: 3 * time.Millisecond, MemoryUsage: 100, MemoryWorking: 60, Pids: 7, MemoryAnonymous: 30, MemoryCache: 50, MemorySwap: 20,
-		CPUPeriods: 9, CPUThrottledPeriods: 2, CPUThrottled: 4 * time.Millisecond,
+		CPUPeriods: 9, CPUThrottledPeriods: 2, CPUThrottled: 4 * time.Millisecond, PageFaults: 11, MajorPageFaults: 3,
 	}
 	for name, figures := range map[string]any{
 		"v1": &stats.Metrics{
@@ -30,12 +30,12 @@ func TestStatsOf(t *testing.T) {
 			Pids: &stats.PidsStat{Current: 7},
 			Memory: &stats.MemoryStat{
 				Usage: &stats.MemoryEntry{Usage: 100}, Swap: &stats.MemoryEntry{Usage: 120}, TotalInactiveFile: 40, InactiveFile: 1,
-				TotalRSS: 30, RSS: 1, TotalCache: 50, Cache: 1,
+				TotalRSS: 30, RSS: 1, TotalCache: 50, Cache: 1, TotalPgFault: 11, TotalPgMajFault: 3,
 			},
 		},
 		"v2": &stats2.Metrics{
 			CPU:  &stats2.CPUStat{UsageUsec: 3000, NrPeriods: 9, NrThrottled: 2, ThrottledUsec: 4000},
-			Pids: &stats2.PidsStat{Current: 7}, Memory: &stats2.MemoryStat{Usage: 100, InactiveFile: 40, Anon: 30, File: 50, SwapUsage: 20},
+			Pids: &stats2.PidsStat{Current: 7}, Memory: &stats2.MemoryStat{Usage: 100, InactiveFile: 40, Anon: 30, File: 50, SwapUsage: 20, Pgfault: 11, Pgmajfault: 3},
 		},
 	} {
 		if got, err := statsOf(figures); err != nil || got != want {

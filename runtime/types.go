@@ -215,6 +215,7 @@ type Stats struct {
 	Pids          uint64
 
 	MemoryAnonymous, MemoryCache, MemorySwap uint64 // bytes
+	PageFaults, MajorPageFaults              uint64 // totals since start
 	// CPUPeriods counts the CFS periods in which a container with a CPU limit was runnable. It was throttled in CPUThrottledPeriods of
 	// them, for a total of CPUThrottled.
 	CPUPeriods, CPUThrottledPeriods uint64

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -100,32 +101,31 @@ func (s *summarizer) summary(ctx context.Context) (*stats.Summary, error) {
 	if err != nil {
 		return nil, err
 	}
-	containers := *s.containers.Load()
-	summary, interfaces := &stats.Summary{Node: s.nodeStats(host, rates[""]), Pods: []stats.PodStats{}}, s.Interfaces()
-	for _, p := range s.Pods() {
+	containers, pods, interfaces := *s.containers.Load(), s.Pods(), s.Interfaces()
+	summary := &stats.Summary{Node: s.nodeStats(host, rates[""], pods), Pods: []stats.PodStats{}}
+	for _, p := range pods {
 		own := slices.DeleteFunc(slices.Clone(containers), func(c Container) bool { return c.Pod.UID != p.UID })
 		if len(own) > 0 {
 			pod := podStats(p, own, rates)
-			pod.Network = networkStats(p, interfaces, pod.CPU.Time)
+			if pod.Network = networkStats(p, interfaces, pod.CPU.Time); p.Spec.HostNetwork {
+				pod.Network = summary.Node.Network
+			}
 			summary.Pods = append(summary.Pods, pod)
 		}
 	}
 	return summary, nil
 }
 
-func (s *summarizer) nodeStats(host hostinfo.Used, rate corev1.ResourceList) stats.NodeStats {
-	at, supplies := metav1.NewTime(host.At), hostinfo.Measure(s.dataDir, "")
-	node := stats.NodeStats{
+// nodeStats takes the host's address from its pods. The caller is one of them.
+func (s *summarizer) nodeStats(host hostinfo.Used, rate corev1.ResourceList, pods []*corev1.Pod) stats.NodeStats {
+	at, address := metav1.NewTime(host.At), ""
+	for _, p := range pods {
+		address = cmp.Or(address, p.Status.HostIP)
+	}
+	return stats.NodeStats{
 		NodeName: s.Node, StartTime: metav1.NewTime(hostinfo.BootTime()), CPU: cpuStats(at, host.CPU, rate),
-		Memory: &stats.MemoryStats{Time: at, WorkingSetBytes: &host.Memory, AvailableBytes: ptr.To(uint64(supplies.Memory.Free))},
+		Memory: hostinfo.MemoryStats("/proc", at), Fs: hostinfo.FsStats(s.dataDir, at), Network: hostinfo.NetworkStats(address, at),
 	}
-	if size, inodes := supplies.Nodefs, supplies.NodefsInodes; size.Total > 0 {
-		node.Fs = &stats.FsStats{
-			Time: at, CapacityBytes: ptr.To(uint64(size.Total)), AvailableBytes: ptr.To(uint64(size.Free)), UsedBytes: ptr.To(uint64(size.Total - size.Free)),
-			Inodes: ptr.To(uint64(inodes.Total)), InodesFree: ptr.To(uint64(inodes.Free)), InodesUsed: ptr.To(uint64(inodes.Total - inodes.Free)),
-		}
-	}
-	return node
 }
 
 // podStats sums the running containers of a pod. There must be at least one.
@@ -135,19 +135,27 @@ func podStats(p *corev1.Pod, containers []Container, rates map[string]corev1.Res
 	}
 	var sum Container
 	var cores resource.Quantity
+	var podLimit int64
+	allLimited := true
 	for _, c := range containers {
-		at, rate := metav1.NewTime(c.At), rates[c.Status.ContainerID]
+		at, rate, limit := metav1.NewTime(c.At), rates[c.Status.ContainerID], memoryLimit(p, c.Status.Name)
+		podLimit, allLimited = podLimit+limit, allLimited && limit > 0
 		pod.Containers = append(pod.Containers, stats.ContainerStats{
-			Name: c.Status.Name, StartTime: metav1.Unix(int64(startOf(c.Status)), 0), CPU: cpuStats(at, c.CPUUsage, rate), Memory: memoryStats(at, c),
+			Name: c.Status.Name, StartTime: metav1.Unix(int64(startOf(c.Status)), 0), CPU: cpuStats(at, c.CPUUsage, rate), Memory: memoryStats(at, c, limit),
 		})
 		cores.Add(*rate.Cpu())
 		sum.CPUUsage += c.CPUUsage
 		sum.MemoryUsage += c.MemoryUsage
 		sum.MemoryWorking += c.MemoryWorking
 		sum.MemoryAnonymous += c.MemoryAnonymous
+		sum.PageFaults += c.PageFaults
+		sum.MajorPageFaults += c.MajorPageFaults
+	}
+	if !allLimited {
+		podLimit = 0
 	}
 	at := metav1.NewTime(containers[0].At)
-	pod.CPU, pod.Memory = cpuStats(at, sum.CPUUsage, corev1.ResourceList{corev1.ResourceCPU: cores}), memoryStats(at, sum)
+	pod.CPU, pod.Memory = cpuStats(at, sum.CPUUsage, corev1.ResourceList{corev1.ResourceCPU: cores}), memoryStats(at, sum, podLimit)
 	return pod
 }
 
@@ -160,8 +168,26 @@ func cpuStats(at metav1.Time, total time.Duration, rate corev1.ResourceList) *st
 	return cpu
 }
 
-func memoryStats(at metav1.Time, c Container) *stats.MemoryStats {
-	return &stats.MemoryStats{Time: at, UsageBytes: &c.MemoryUsage, WorkingSetBytes: &c.MemoryWorking, RSSBytes: &c.MemoryAnonymous}
+// memoryLimit returns a container's limit in bytes, or 0 if it has none.
+func memoryLimit(p *corev1.Pod, container string) int64 {
+	for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
+		if c.Name == container {
+			return c.Resources.Limits.Memory().Value()
+		}
+	}
+	return 0
+}
+
+// memoryStats omits the available memory if there is no limit, as the kubelet does.
+func memoryStats(at metav1.Time, c Container, limit int64) *stats.MemoryStats {
+	memory := &stats.MemoryStats{
+		Time: at, UsageBytes: &c.MemoryUsage, WorkingSetBytes: &c.MemoryWorking, RSSBytes: &c.MemoryAnonymous,
+		PageFaults: &c.PageFaults, MajorPageFaults: &c.MajorPageFaults,
+	}
+	if limit > 0 {
+		memory.AvailableBytes = new(uint64(max(limit-int64(c.MemoryWorking), 0)))
+	}
+	return memory
 }
 
 // networkStats returns nil for a pod without an interface of its own. The default interface is eth0, or else the first.
