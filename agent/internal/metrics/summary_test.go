@@ -72,6 +72,8 @@ func TestKubeletHandler(t *testing.T) {
 		}
 		get("/metrics/cadvisor", http.StatusFound, nil)
 		failure = errors.New("containerd is down")
+		get("/stats/summary", 200, nil) // the last sample is still new
+		time.Sleep(time.Second)
 		get("/stats/summary", 503, nil)
 	})
 }
