@@ -1,7 +1,10 @@
 package agent
 
 import (
+	"crypto/sha256"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -169,4 +172,28 @@ func TestInvalidManifestsAreToldBriefly(t *testing.T) {
 	if text := f.ErrorSummary(); text != ": 1; : 5; : 2; 2 more are in the events of the host" {
 		t.Error(text)
 	}
+}
+
+// Earlier releases applied a file without its ServiceAccounts and RBAC objects.
+func TestObjectsThatAnEarlierReleaseSkippedAreAdded(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		path := filepath.Join(h.dir, "web.yaml")
+		text := webOf("web:1", "") + "---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: web}}\n"
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		old := manifest.FileChange{Path: path, Hash: sha256.Sum256([]byte(text)), File: manifest.File{Objects: h.objects(text)[:1]}}
+		if err := filesync.NewConsumer(h.loop.fileSync).Apply(t.Context(), old); err != nil {
+			t.Fatal(err)
+		}
+		h.apply(webOf("web:2", ""))
+
+		filesync.NewConsumer(h.loop.fileSync).Keep([]string{path})
+		if _, exists := h.loop.Cache.Get(corev1.Resource("serviceaccounts"), "default", "web"); !exists {
+			t.Error("the ServiceAccount is missing")
+		}
+		if image := h.daemonSet("web").Spec.Template.Spec.Containers[0].Image; image != "web:2" {
+			t.Errorf("the DaemonSet was set back to %s", image)
+		}
+	})
 }

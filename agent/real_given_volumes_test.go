@@ -199,7 +199,7 @@ func (g *given) mounts() {
 		g.expect("/proc/sys is read-only", own("/proc/sys"), !g.privileged())
 	}
 	_, err := os.Stat(g.inside("/var/run/secrets/kubernetes.io/serviceaccount"))
-	g.must("there is a service account's token, of no API", err != nil)
+	g.must("there is a token, although the API for pods is off", err != nil)
 }
 
 // secretOfKernel is a file that no container but a privileged one may see, and that this kernel has.

@@ -359,10 +359,10 @@ func TestKubectlAppliesWhatIsServed(t *testing.T) {
 	h := apitest.Start(t)
 	populate(t, h)
 	k := h.Kubectl(t, "alice", apitest.Admins)
-	file := "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: web}\n---\napiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: web}\n" +
+	file := "apiVersion: v1\nkind: Service\nmetadata: {name: web}\n---\napiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: web}\n" +
 		"---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n---\n" + settings + "---\n" + web
 	r := k.Try(file, "apply", "-f", "-")
-	for _, want := range []string{"Warning: kind: a ServiceAccount does nothing here: pods have no Kubernetes API", "Warning: kind: a ClusterRole does nothing here", `no matches for kind "Deployment" in version "apps/v1"`} {
+	for _, want := range []string{"Warning: kind: a Service does nothing here", `no matches for kind "Deployment" in version "apps/v1"`} {
 		if !strings.Contains(r.Err, want) {
 			t.Errorf("%q is not in\n%s", want, r.Err)
 		}

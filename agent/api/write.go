@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/google/uuid"
@@ -89,7 +90,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, obj Object, 
 		response.Warn(w, warnings)
 		return err
 	}
-	warnings = append(warnings, o.emptyWaveWarnings(obj)...)
+	warnings = slices.Concat(warnings, o.emptyWaveWarnings(obj), missingAccountWarnings(o.cache, c, obj))
 	var written Object
 	if node := o.remoteHost(obj); node != "" {
 		written, err = o.createRemote(c, node, obj)
@@ -182,7 +183,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change fu
 				return c.errForbidden(refused)
 			}
 		}
-		warnings = append(warnings, o.emptyWaveWarnings(after)...)
+		warnings = slices.Concat(warnings, o.emptyWaveWarnings(after), missingAccountWarnings(o.cache, c, after))
 		if isNoOpUpdate(before, after) {
 			response.Warn(w, warnings)
 			return c.writeObject(w, http.StatusOK, before)
@@ -292,6 +293,19 @@ func (o *objectWriter) unprotectedSecretWarnings(c *call, obj Object) []string {
 		return []string{level.Unprotected()}
 	}
 	return nil
+}
+
+// missingAccountWarnings warns about a DaemonSet whose ServiceAccount does not exist. A dry run has not stored the objects before it.
+func missingAccountWarnings(cache *Cache, c *call, obj Object) []string {
+	ds, ok := obj.(*appsv1.DaemonSet)
+	if !ok || c.dryRun {
+		return nil
+	}
+	account, needed := manifest.NeededAccount(ds)
+	if _, exists := cache.Get(corev1.Resource("serviceaccounts"), account.Namespace, account.Name); exists || !needed {
+		return nil
+	}
+	return []string{"spec.template.spec.serviceAccountName: " + account.String() + " does not exist yet: apply it with its roles, or the pods may lack permissions"}
 }
 
 // emptyWaveWarnings returns warnings about waves of a DaemonSet's updates that no host belongs to.

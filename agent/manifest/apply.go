@@ -161,6 +161,8 @@ func setLastApplied(obj Object, raw []byte) error {
 	metadata := ensureMap(content, "metadata")
 	if namespace := obj.GetNamespace(); namespace != "" {
 		metadata["namespace"] = namespace
+	} else if written, _ := metadata["namespace"].(string); written != "" { // decodeTyped has dropped it
+		delete(metadata, "namespace")
 	}
 	replaceNullValues(content, reflect.TypeOf(obj).Elem())
 	delete(ensureMap(metadata, "annotations"), corev1.LastAppliedConfigAnnotation)

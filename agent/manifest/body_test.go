@@ -11,6 +11,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	nodev1 "k8s.io/api/node/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -45,6 +46,10 @@ func objects() *rapid.Generator[Object] {
 			o.Data = rapid.MapOfN(word, rapid.SliceOf(rapid.Byte()), 1, 4).Draw(t, "data")
 		case *nodev1.RuntimeClass:
 			o.Handler = word.Draw(t, "handler")
+		case *rbacv1.RoleBinding:
+			o.RoleRef = rbacv1.RoleRef{Kind: "Role", Name: word.Draw(t, "role")}
+		case *rbacv1.ClusterRoleBinding:
+			o.RoleRef = rbacv1.RoleRef{Kind: "ClusterRole", Name: word.Draw(t, "role")}
 		case *corev1.Node:
 			o.Spec.Taints = []corev1.Taint{{Key: word.Draw(t, "key"), Effect: corev1.TaintEffectNoExecute}}
 		}

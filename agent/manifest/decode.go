@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
@@ -194,7 +195,6 @@ func (p *parser) parseObject(at location, raw []byte, duplicates bool, defaultKi
 	} else if meant := suggestKind(h.APIVersion, h.Kind); meant != "" {
 		p.addError(at.doc, at.tree().fieldLine("kind"), ref, "kind", notServed(h.Kind, meant))
 	} else {
-		p.checkSkippedRole(at, raw, h.APIVersion, ref)
 		p.file.Skipped = append(p.file.Skipped, Skipped{
 			Document: at.doc.number, Line: at.doc.line, APIVersion: h.APIVersion, Kind: h.Kind, Name: h.Metadata.Name,
 		})
@@ -282,7 +282,7 @@ func (p *parser) decodeTyped(at location, raw []byte, k kind, ref Ref, duplicate
 	if len(p.errs) > before {
 		return
 	}
-	if k.namespaced {
+	if k.namespaced || k.gv.Group == rbacv1.GroupName { // many published ClusterRoles have a namespace, which kubectl drops
 		obj.SetNamespace(ref.Namespace)
 	}
 	if err := setLastApplied(obj, raw); err != nil {

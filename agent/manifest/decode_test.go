@@ -109,12 +109,12 @@ func TestDecodeOfNothing(t *testing.T) {
 }
 
 func TestDecodeSkipsForeignKinds(t *testing.T) {
-	file := mustDecode(t, "# rbac\napiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: fluentd}\nrules: []\n---\n"+webYAML+
+	file := mustDecode(t, "# rbac\napiVersion: rbac.authorization.k8s.io/v1beta1\nkind: ClusterRole\nmetadata: {name: fluentd}\nrules: []\n---\n"+webYAML+
 		"---\napiVersion: apps.kruise.io/v1alpha1\nkind: DaemonSet\nmetadata: {name: other}\nwhat: ever\n")
 	if len(file.Objects) != 1 || len(file.Skipped) != 2 {
 		t.Fatalf("got %+v", file)
 	}
-	if got, want := file.Skipped[0].String(), "document 1 (line 2): ClusterRole fluentd (rbac.authorization.k8s.io/v1)"; got != want {
+	if got, want := file.Skipped[0].String(), "document 1 (line 2): ClusterRole fluentd (rbac.authorization.k8s.io/v1beta1)"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	if s := file.Skipped[1]; s.Document != 3 || s.Line != 22 || s.APIVersion != "apps.kruise.io/v1alpha1" {
@@ -269,12 +269,12 @@ func TestMessagesCannotBeForged(t *testing.T) {
 }
 
 func TestWarningsHaveLines(t *testing.T) {
-	file := mustDecode(t, cmYAML("a")+"---\n"+webYAML+"        stdin: true\n      serviceAccount: robot\n")
+	file := mustDecode(t, cmYAML("a")+"---\n"+webYAML+"        stdin: true\n      priorityClassName: high\n")
 	var got []string
 	for _, w := range file.Warnings {
 		got = append(got, fmt.Sprintf("%d %s %s", w.Line, w.Ref, w.Field))
 	}
-	want := "[20 daemonset/default/web spec.template.spec.containers[0].stdin 21 daemonset/default/web spec.template.spec.serviceAccount]"
+	want := "[20 daemonset/default/web spec.template.spec.containers[0].stdin 21 daemonset/default/web spec.template.spec.priorityClassName]"
 	if fmt.Sprint(got) != want {
 		t.Errorf("got %v", got)
 	}

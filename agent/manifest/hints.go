@@ -8,7 +8,7 @@ var hints = buildHints()
 func buildHints() map[string]string {
 	byKind := map[string]string{}
 	for _, hint := range []struct{ kinds, text string }{
-		{"ServiceAccount Role RoleBinding ClusterRole ClusterRoleBinding", "pods have no Kubernetes API to log in to, unless their host has podAPI.address"},
+		{"Role RoleBinding ClusterRole ClusterRoleBinding", "only apiVersion rbac.authorization.k8s.io/v1 is served"},
 		{"Service Endpoints EndpointSlice Ingress IngressClass", "there is no service network: reach the pods at their hosts' addresses, with hostNetwork or hostPort"},
 		{"NetworkPolicy", "it is not enforced: use the hosts' firewall"},
 		{"Deployment StatefulSet ReplicaSet ReplicationController Pod", "only DaemonSets are run: make it one, with a nodeSelector for the hosts that are to run it"},

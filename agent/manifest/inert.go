@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// defaultInert sets the defaults of kinds that have no effect. Their status is fixed: it has what clients such as Helm wait for.
+// defaultInert sets the defaults of RBAC objects, and of kinds that have no effect. The status of those is fixed: it has what clients such as Helm wait for.
 func defaultInert(obj Object) {
 	switch o := obj.(type) {
 	case *corev1.Service:

@@ -138,3 +138,14 @@ func TestImmutableFieldsOfInertKinds(t *testing.T) {
 		}
 	}
 }
+
+func TestNamespaceOfAClusterRoleIsDropped(t *testing.T) {
+	role := mustDecode(t, "---\n{apiVersion: "+rbac+", kind: ClusterRole, metadata: {name: a, namespace: b}}").Objects[0]
+	created, _, err := Apply(nil, role)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if again, changed, err := Apply(created, role); changed || err != nil || again.GetNamespace() != "" {
+		t.Errorf("applied again: %v, changed: %t, error: %v", again, changed, err)
+	}
+}

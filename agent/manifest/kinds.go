@@ -39,11 +39,11 @@ var kinds = []kind{
 	{KindNode, corev1.SchemeGroupVersion, false, &corev1.Node{}, false},
 	{KindRuntimeClass, nodev1.SchemeGroupVersion, false, &nodev1.RuntimeClass{}, false},
 	{"Service", corev1.SchemeGroupVersion, true, &corev1.Service{}, true},
-	{"ServiceAccount", corev1.SchemeGroupVersion, true, &corev1.ServiceAccount{}, true},
-	{"Role", rbacv1.SchemeGroupVersion, true, &rbacv1.Role{}, true},
-	{"RoleBinding", rbacv1.SchemeGroupVersion, true, &rbacv1.RoleBinding{}, true},
-	{"ClusterRole", rbacv1.SchemeGroupVersion, false, &rbacv1.ClusterRole{}, true},
-	{"ClusterRoleBinding", rbacv1.SchemeGroupVersion, false, &rbacv1.ClusterRoleBinding{}, true},
+	{KindServiceAccount, corev1.SchemeGroupVersion, true, &corev1.ServiceAccount{}, false},
+	{"Role", rbacv1.SchemeGroupVersion, true, &rbacv1.Role{}, false},
+	{"RoleBinding", rbacv1.SchemeGroupVersion, true, &rbacv1.RoleBinding{}, false},
+	{"ClusterRole", rbacv1.SchemeGroupVersion, false, &rbacv1.ClusterRole{}, false},
+	{"ClusterRoleBinding", rbacv1.SchemeGroupVersion, false, &rbacv1.ClusterRoleBinding{}, false},
 	{"PodDisruptionBudget", policyv1.SchemeGroupVersion, true, &policyv1.PodDisruptionBudget{}, true},
 	{"NetworkPolicy", networkingv1.SchemeGroupVersion, true, &networkingv1.NetworkPolicy{}, true},
 	{"PriorityClass", schedulingv1.SchemeGroupVersion, false, &schedulingv1.PriorityClass{}, true},
@@ -112,7 +112,7 @@ func notServed(kind, meant string) string {
 }
 
 // isThirdPartyAPI reports whether an apiVersion belongs to another project's API, which may use any name for its kinds. The groups of such
-// APIs contain a dot; of the kinds that picket acts on, only the group of RuntimeClass does.
+// APIs contain a dot; of the kinds that picket acts on, only the groups of RuntimeClass and RBAC do.
 func isThirdPartyAPI(apiVersion string) bool {
 	group, _, found := strings.Cut(apiVersion, "/")
 	return found && strings.Contains(group, ".")

@@ -1,7 +1,6 @@
 package manifest
 
 import (
-	"encoding/json"
 	"path"
 	"regexp"
 	"slices"
@@ -91,20 +90,4 @@ func (d *linter) checkCustomResources(rules []rbacv1.PolicyRule) {
 // isCustomGroup reports whether an API group needs a CustomResourceDefinition. Manifests list OpenShift's groups only in case they run there.
 func isCustomGroup(group string) bool {
 	return strings.Contains(group, ".") && !strings.HasSuffix(group, ".k8s.io") && !strings.HasSuffix(group, ".openshift.io")
-}
-
-// checkSkippedRole adds the warnings about a role that Decode skips.
-func (p *parser) checkSkippedRole(at location, raw []byte, apiVersion string, ref Ref) {
-	var role struct {
-		Rules []rbacv1.PolicyRule `json:"rules"`
-	}
-	if apiVersion != rbacv1.SchemeGroupVersion.String() || json.Unmarshal(raw, &role) != nil {
-		return // skipped documents are not validated
-	}
-	d := linter{ref: ref}
-	d.checkCustomResources(role.Rules)
-	for _, w := range d.warnings {
-		w.Line = at.tree().fieldLine(w.Field)
-		p.file.Warnings = append(p.file.Warnings, w)
-	}
 }

@@ -6,6 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 )
 
 // ConfigRefs returns the ConfigMaps and Secrets that the containers and volumes of a DaemonSet's template refer to, sorted, each
@@ -17,6 +18,13 @@ func ConfigRefs(ds *appsv1.DaemonSet) []Ref {
 // NeededConfigs returns the ConfigMaps and Secrets without which a DaemonSet's pods do not start.
 func NeededConfigs(ds *appsv1.DaemonSet) []Ref {
 	return podRefs(ds.Namespace, &ds.Spec.Template.Spec, func(optional *bool) bool { return !isTrue(optional) })
+}
+
+// NeededAccount returns the ServiceAccount whose token a DaemonSet's pods get, unless it is the default one, which always exists.
+func NeededAccount(ds *appsv1.DaemonSet) (Ref, bool) {
+	spec := &ds.Spec.Template.Spec
+	name := cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount, "default")
+	return Ref{Kind: KindServiceAccount, Namespace: ds.Namespace, Name: name}, name != "default" && ptr.Deref(spec.AutomountServiceAccountToken, true)
 }
 
 // PodRefs returns the ConfigMaps and Secrets that a pod of a namespace refers to, those for pulling its images included.

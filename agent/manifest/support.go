@@ -6,7 +6,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
-	"k8s.io/utils/ptr"
 )
 
 // This file decides for every field of a DaemonSet whether picket honours it. TestEveryFieldHasAVerdict fails if a field is missing here.
@@ -182,26 +181,13 @@ func (t ruleTable) addSchedulingRules() {
 
 // addServiceAccountRules covers service accounts.
 func (t ruleTable) addServiceAccountRules() {
-	const token = "there is no Kubernetes API to log in to: no token is mounted at /var/run/secrets/kubernetes.io/serviceaccount, unless the host has podAPI.address"
-	t.add(podPath+".serviceAccountName", rule{
-		verdict: warned, text: token,
-		when: func(f fieldValue) bool { return f.value != "default" && mountsToken(f.pod) },
-	})
+	t.honour(podPath, "serviceAccountName", "automountServiceAccountToken")
 	t.add(podPath+".serviceAccount", rule{
 		verdict: warned, text: "this is the older name of serviceAccountName, which counts",
 		when: func(f fieldValue) bool { return f.pod.ServiceAccountName != "" && f.value != f.pod.ServiceAccountName },
 	})
-	t.add(podPath+".serviceAccount", rule{
-		verdict: warned, text: token,
-		when: func(f fieldValue) bool {
-			return f.pod.ServiceAccountName == "" && f.value != "default" && mountsToken(f.pod)
-		},
-	})
-	t.add(podPath+".automountServiceAccountToken", rule{verdict: warned, text: token, when: valueIs(true)})
 	t.add(podPath+".enableServiceLinks", rule{verdict: warned, when: valueIs(true), text: "there are no Services: no variables are set for them"})
 }
-
-func mountsToken(pod *corev1.PodSpec) bool { return ptr.Deref(pod.AutomountServiceAccountToken, true) }
 
 func valueIs(value any) func(fieldValue) bool {
 	return func(f fieldValue) bool { return f.value == value }
@@ -331,7 +317,8 @@ func (t ruleTable) addVolumeRules(path string) {
 	t.honour(source, "configMap.name", "configMap.optional", "secret.name", "secret.optional")
 	t.addKeyToPathRules(source+".configMap.items[]", source+".secret.items[]")
 	t.addDownwardAPIRules(source + ".downwardAPI.items[]")
-	t.warn(source+".serviceAccountToken", "there is no Kubernetes API to log in to: the token is left out of the volume, unless the host has podAPI.address")
+	t.honour(source, "serviceAccountToken.path", "serviceAccountToken.user", "serviceAccountToken.expirationSeconds") // a token is valid as long as its pod
+	t.warn(source+".serviceAccountToken.audience", "only a TokenReview on the pod's own host can verify the token: services elsewhere, such as a cloud provider, refuse it")
 	t.refuse(source+".clusterTrustBundle", "there are no ClusterTrustBundles: the file would be missing")
 	t.refuse(source+".podCertificate", "there are no pod certificates: the file would be missing")
 	for name, what := range unsupportedVolumes {

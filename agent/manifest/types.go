@@ -12,7 +12,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 )
 
-// The kinds that picket acts on. kinds.go also lists the kinds that it only stores.
+// The kinds that other packages refer to. kinds.go lists all kinds.
 const (
 	KindDaemonSet = "DaemonSet"
 	KindConfigMap = "ConfigMap"
@@ -20,7 +20,8 @@ const (
 	KindNamespace = "Namespace"
 	KindNode      = "Node"
 
-	KindRuntimeClass = "RuntimeClass"
+	KindRuntimeClass   = "RuntimeClass"
+	KindServiceAccount = "ServiceAccount"
 )
 
 // Ref identifies one object.
@@ -46,7 +47,7 @@ type File struct {
 	// Objects are as the user wrote them, with their namespace filled in. Apply merges them with the stored objects and sets the
 	// defaults. Each has its own text in the last-applied annotation, as kubectl apply would send it.
 	Objects []Object
-	// Skipped are documents of kinds that have no effect here (ServiceAccount, Deployment, ...).
+	// Skipped are documents of kinds that have no effect here (Service, Deployment, ...).
 	Skipped []Skipped
 	// Warnings are about fields that will not be honoured.
 	Warnings []Warning

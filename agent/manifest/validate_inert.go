@@ -18,8 +18,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// validateInert validates the kinds that have no effect, so that mistakes are reported as in Kubernetes. Earlier releases stored them
-// unvalidated, so an update that changes only metadata is always accepted.
+// validateInert validates RBAC objects and the kinds that have no effect, so that mistakes are reported as in Kubernetes. Earlier
+// releases stored them unvalidated, so an update that changes only metadata is always accepted.
 func validateInert(obj, old Object) field.ErrorList {
 	if old != nil && equalIgnoringMetadata(obj, old) {
 		return nil

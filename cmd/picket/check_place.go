@@ -70,6 +70,9 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 					r.addWaves(i, ds, t)
 				}
 				needed = append(needed, manifest.NeededConfigs(ds)...)
+				if account, ok := manifest.NeededAccount(ds); ok {
+					needed = append(needed, account)
+				}
 				if class := ds.Spec.Template.Spec.RuntimeClassName; class != nil {
 					needed = append(needed, manifest.Ref{Kind: manifest.KindRuntimeClass, Name: *class})
 				}
@@ -147,6 +150,8 @@ func (t *checkTarget) objectExists(ctx context.Context, ref manifest.Ref) (bool,
 		_, err = core.Namespaces().Get(ctx, ref.Name, metav1.GetOptions{})
 	case manifest.KindRuntimeClass:
 		_, err = t.client.NodeV1().RuntimeClasses().Get(ctx, ref.Name, metav1.GetOptions{})
+	case manifest.KindServiceAccount:
+		_, err = core.ServiceAccounts(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	case manifest.KindSecret:
 		_, err = core.Secrets(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	default:

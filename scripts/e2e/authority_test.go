@@ -25,6 +25,9 @@ func (f *realFleet) holds(h *lab.Host) string {
 	for _, item := range list.Items {
 		delete(item, "status")
 		metadata := item["metadata"].(map[string]any)
+		if metadata["name"] == "kube-root-ca.crt" { // each host has its own
+			clear(item)
+		}
 		delete(metadata, "resourceVersion")
 		if item["kind"] == "Namespace" {
 			delete(metadata, "creationTimestamp") // one that nobody wrote is as old as the host that answers

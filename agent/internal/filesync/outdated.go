@@ -29,6 +29,7 @@ const (
 type appliedFile struct {
 	hash     [sha256.Size]byte
 	objects  []manifest.Object
+	invalid  bool              // an earlier release applied it
 	compared []cluster.Version // of the objects at the last comparison
 	outdated string            // how the file's objects were changed since; "" if they are in effect
 }
@@ -46,9 +47,12 @@ func (f *Consumer) compareAll(paths []string) {
 			if file.Hash != applied.Hash {
 				continue // it is about to be applied
 			}
-			f.applied[path] = &appliedFile{hash: file.Hash, objects: file.File.Objects}
+			f.applied[path] = &appliedFile{hash: file.Hash, objects: file.File.Objects, invalid: len(file.Errors) > 0}
 		}
 		if cached := f.applied[path]; cached != nil {
+			if known && !cached.invalid {
+				f.addSkipped(path, applied, cached.objects)
+			}
 			f.compareFile(cached, OutdatedAfter)
 		}
 	}

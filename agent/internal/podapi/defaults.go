@@ -15,9 +15,8 @@ import (
 )
 
 const (
-	kindServiceAccount = "ServiceAccount"
-	defaultAccount     = "default"
-	rootCAConfigMap    = "kube-root-ca.crt"
+	defaultAccount  = "default"
+	rootCAConfigMap = "kube-root-ca.crt"
 )
 
 // Defaults publishes the ServiceAccount and the ConfigMap that every namespace has. They are in the cache only, and never stored. Its
@@ -33,7 +32,7 @@ func (d Defaults) Publish(namespace string) {
 	if d.Issuer == nil {
 		return
 	}
-	cache, accounts := d.Issuer.cache, objects.Resources[kindServiceAccount]
+	cache, accounts := d.Issuer.cache, objects.Resources[manifest.KindServiceAccount]
 	ns, exists := cache.Get(objects.Resources[manifest.KindNamespace], "", namespace)
 	if !exists {
 		cache.Delete(accounts, namespace, defaultAccount)
@@ -46,7 +45,7 @@ func (d Defaults) Publish(namespace string) {
 		return metav1.ObjectMeta{Namespace: namespace, Name: name, UID: uid, CreationTimestamp: ns.GetCreationTimestamp()}
 	}
 	if _, exists := cache.Get(accounts, namespace, defaultAccount); !exists {
-		cache.Set(accounts, &corev1.ServiceAccount{ObjectMeta: meta(kindServiceAccount, defaultAccount)})
+		cache.Set(accounts, &corev1.ServiceAccount{ObjectMeta: meta(manifest.KindServiceAccount, defaultAccount)})
 	}
 	if ca, err := d.Issuer.CACertificate(); err == nil { // else PublishAll follows when the keys are loaded
 		cache.Set(objects.ResourceConfigMaps, &corev1.ConfigMap{

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 )
 
@@ -83,7 +84,7 @@ func (i *Issuer) CACertificate() ([]byte, error) {
 
 // ServiceAccount returns a ServiceAccount. The caller must not change it.
 func (i *Issuer) ServiceAccount(namespace, name string) (*corev1.ServiceAccount, bool) {
-	o, _ := i.cache.Get(objects.Resources[kindServiceAccount], namespace, name)
+	o, _ := i.cache.Get(objects.Resources[manifest.KindServiceAccount], namespace, name)
 	account, ok := o.(*corev1.ServiceAccount)
 	return account, ok
 }
