@@ -113,6 +113,7 @@ func TestPackage(t *testing.T) {
 	same("a refused picketd uninstall")
 	traces := []string{
 		"pgrep -a 'picket|containerd-shim|httpd'", "ip -brief link | grep picket", "iptables-save | grep -i -e picket -e 10.88", "grep -e ' /run/picket' -e ' /var/lib/picket' /proc/mounts",
+		"ip route show table local | grep 10.87.0.1", "iptables-save | grep 10.87.0.1",
 		"find /etc/picket", "find /var/lib/picket", "find /run/picket", "find /var/log/pods", "find /var/log/containers", "systemctl list-unit-files | grep picket",
 	}
 	purge := func(command string, traces ...string) {

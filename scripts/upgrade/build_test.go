@@ -14,8 +14,9 @@ import (
 
 // build is a version of picket that hosts can run.
 type build struct {
-	name string
-	dir  string // of its programs
+	name     string
+	dir      string // of its programs
+	released bool   // listed in releases.txt
 }
 
 const root = "../.."
@@ -46,7 +47,7 @@ func release(t *testing.T, name string) build {
 		t.Fatalf("release %s is not in this clone (%v); get the whole history: git fetch --tags --unshallow", name, err)
 	}
 	commit := strings.TrimSpace(string(out))
-	b := build{name, scratch(t, commit)}
+	b := build{name: name, dir: scratch(t, commit), released: true}
 	if _, err := os.Stat(b.dir); err == nil {
 		return b
 	}
@@ -65,7 +66,7 @@ func release(t *testing.T, name string) build {
 // thisSource builds what is to be the next release.
 func thisSource(t *testing.T) build {
 	t.Helper()
-	b := build{"this source", scratch(t, "this")}
+	b := build{name: "this source", dir: scratch(t, "this")}
 	compile(t, root, b.dir, "./cmd/...")
 	return b
 }

@@ -31,6 +31,7 @@ type fleet struct {
 
 	web, config, file daemon // as they were applied last
 	count             int    // makes every change a new one
+	hasToken          bool   // the container of the DaemonSet client
 	later             *build // of the hosts that know what the next release adds; nil before there are any
 }
 

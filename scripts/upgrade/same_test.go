@@ -74,6 +74,9 @@ func objectsOf(ctx context.Context, h *lab.Host) (map[string]any, error) {
 			}
 			objects := map[string]any{}
 			for _, o := range list.Items {
+				if isHostsOwn(r.Kind, o.GetName()) {
+					continue
+				}
 				if r.Kind == "Namespace" { // those that every fleet has are as old as the host that shows them
 					o.SetCreationTimestamp(metav1.Time{})
 				}
@@ -83,6 +86,11 @@ func objectsOf(ctx context.Context, h *lab.Host) (map[string]any, error) {
 		}
 	}
 	return all, nil
+}
+
+// isHostsOwn reports whether each host publishes the object itself. No earlier release does.
+func isHostsOwn(kind, name string) bool {
+	return kind == "ServiceAccount" && name == "default" || kind == "ConfigMap" && name == "kube-root-ca.crt"
 }
 
 // own are the fields that hosts may show differently, wherever they are.

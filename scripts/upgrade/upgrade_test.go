@@ -29,6 +29,7 @@ func TestUpgrade(t *testing.T) {
 				f.eventually("the fleet cannot be raised", func() error { _, err := f.try(f.Hosts[0], "", "raise"); return err })
 			}
 			f.furnish()
+			f.deployClient(this)
 			f.upgrade(old, this)
 			f.raise(old, this)
 			if i == len(all)-1 {
@@ -56,11 +57,14 @@ func (f *fleet) upgrade(from, to build) {
 		{three, to, [2]*lab.Host{one, three}},
 	} {
 		f.logf("%s gets %s", step.host.Name, step.to.name)
-		before := f.processes()
+		before, revisions := f.processes(), f.revisions(step.host)
 		f.install(step.host, step.to)
 		f.apply(one, added) // which has the newer release from the first step on
 		f.sameEverywhere()
 		f.unchanged(before)
+		if now := f.revisions(step.host); now != revisions {
+			f.t.Fatalf("the revisions have changed:\n%s\nbefore:\n%s", now, revisions)
+		}
 		f.allIsWell()
 		f.changesInPlace(step.doors)
 		f.hostDown(step.doors)
@@ -70,7 +74,15 @@ func (f *fleet) upgrade(from, to build) {
 		}
 		f.updates(step.doors[i%2], step.doors[1-i%2]) // written through either build in turn
 		f.reachEachOther()
+		if step.host == two {
+			f.checkClient()
+		}
 	}
+}
+
+func (f *fleet) revisions(h *lab.Host) string {
+	f.t.Helper()
+	return f.picket(h, "get", "controllerrevisions", "-o", "name")
 }
 
 // allIsWell asks every host how the fleet is.
