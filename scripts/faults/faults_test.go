@@ -91,6 +91,10 @@ var faults = []fault{
 		name: "listen address missing", inject: steps(configure("metrics.listen", "192.0.2.7:9747"), restart), repair: steps(revert, restart),
 		want: alarm{cause: `192\.0\.2\.7`, command: describeNode},
 	},
+	{
+		name: "podAPI.address in use", inject: steps(usePodAPIAddress("10.86.0.1"), configure("podAPI.address", "10.86.0.1"), restart), repair: steps(revert, restart),
+		want: alarm{cause: `without a token.*10\.86\.0\.1: choose an unused address`, command: describeNode},
+	},
 
 	// picketd, containerd and the host
 	{

@@ -28,6 +28,7 @@ var setups = []setup{
 	}},
 	{name: "packet loss of 3 percent", arrange: func(f *fleet) { f.must(f.Drop(f.affected, 3)) }},
 	{name: "constant writes", sample: true, arrange: writeConstantly},
+	{name: "default podAPI.address in use, and no pod needs a token", arrange: usePodAPIAddress("10.87.0.1")},
 	{name: "cordoned host", arrange: picket("cordon", "host-03")},
 	{name: "host that left", arrange: func(f *fleet) {
 		f.picket(f.affected, "leave")

@@ -61,6 +61,11 @@ func signal(s syscall.Signal) step {
 
 // Network
 
+// usePodAPIAddress gives an interface of the affected host an address, so that the API for pods cannot have it.
+func usePodAPIAddress(address string) step {
+	return func(f *fleet) { f.must(f.affected.Run("ip", "address", "add", address+"/32", "dev", "eth0")) }
+}
+
 // firewall inserts iptables rules.
 func firewall(rules ...string) step {
 	return func(f *fleet) {
