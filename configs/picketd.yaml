@@ -55,7 +55,7 @@ metrics:
 
 # The API for the pods of this host: tokens, RBAC and the name kubernetes.default.svc (docs/pod-api.md).
 podAPI:
-  # An IPv4 address that nothing in your network uses. It may be the same on every host. "": pods get no token and no address.
+  # An IPv4 address that nothing in your network uses. It may be the same on every host. "" turns the API off: pods get no token.
   #address: 10.87.0.1
 
 # The fleet in a browser, for a team (docs/dashboard.md). picket dashboard needs no configuration.
