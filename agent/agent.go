@@ -321,7 +321,7 @@ func (a *Agent) podEndpoint() *podapi.Endpoint {
 // kubeletAPI returns the server of the kubelet's read API.
 func (a *Agent) kubeletAPI(content http.Handler) *podapi.Kubelet {
 	return &podapi.Kubelet{
-		Address: ":" + strconv.Itoa(api.KubeletPort), Installed: append(podapi.KubeletPrograms(), kubeletState),
+		Address: ":" + strconv.Itoa(api.KubeletPort), Installed: append(podapi.KubeletFiles(), kubeletState),
 		Serve: func(ctx context.Context, l net.Listener, config *tls.Config) error {
 			return a.server.ServeKubelet(ctx, l, config, content)
 		},

@@ -132,7 +132,7 @@ type RuntimeConfig struct {
 	LoggerPath    string   `yaml:"loggerPath" help:"picket-logger (default the one beside picketd, then the one in $PATH)"`
 
 	PodMTU            int  `yaml:"podMTU" help:"MTU of the pods on the built-in bridge; 0: the MTU of the host's uplink"`
-	SkipFirewallCheck bool `yaml:"skipFirewallCheck" help:"do not test with an injected packet whether the firewall forwards the pods' traffic"`
+	SkipFirewallCheck bool `yaml:"skipFirewallCheck" help:"do not test whether the firewall forwards the pods' traffic and lets them reach the API"`
 
 	ContainerLogMaxSize  string `yaml:"containerLogMaxSize" help:"size at which a container's log file is rotated"`
 	ContainerLogMaxFiles int    `yaml:"containerLogMaxFiles" help:"number of log files kept for a container, including the current one"`

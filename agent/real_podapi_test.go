@@ -7,7 +7,9 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -125,7 +127,7 @@ func TestRealPodsReachTheAPI(t *testing.T) {
 	before = h.pids()
 	restart(address)
 	bothReach()
-	run("iptables -t nat -F; iptables -D INPUT 1")
+	run("iptables -t nat -F; iptables -F INPUT; iptables -A INPUT -i lo -j ACCEPT")
 	bothReach()
 	if now := h.pids(); !maps.Equal(now, before) {
 		t.Errorf("containers were restarted: %v, before %v", now, before)
@@ -139,6 +141,18 @@ func TestRealPodsReachTheAPI(t *testing.T) {
 	kubectl.Run("", "delete", "namespace", "logs", "--timeout=20s")
 	if got := kubectl.Run("", "get", "sa,cm", "-A"); strings.Contains(got, "logs") {
 		t.Errorf("a deleted namespace has objects:\n%s", got)
+	}
+
+	// The keys are replaced as docs/pod-api.md describes. The new pods are on the network of a CNI configuration.
+	oldToken := inPod("bridge", "cat "+mounted+"/token")
+	run("rm " + h.cfg.DataDir + "/pod-api-keys.json")
+	h.cfg.Runtime.CNIConf = writeCNIConf(t)
+	restart(address)
+	kubectl.Run("", "delete", "pods", "--all", "--timeout=60s")
+	bothReach()
+	if got := inPod("bridge", "echo "+oldToken+" >/old; ip address; "+fmt.Sprintf(askAPI, "kubernetes", "/old", "/own/ca.crt")); !strings.Contains(got, "logged in") ||
+		!strings.Contains(got, "inet 10.92.0.") {
+		t.Errorf("want an address of the CNI configuration, and a refusal of the old token:\n%s", got)
 	}
 
 	second := h.cfg.runtimeConfig(nil)
@@ -168,4 +182,17 @@ func expectUnsuitable(t *testing.T, host runtime.Config, want string) {
 	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
+}
+
+// writeCNIConf returns the path of a CNI configuration with the bridge cni0 and the subnet 10.92.0.0/24.
+func writeCNIConf(t testing.TB) string {
+	t.Helper()
+	dir := t.TempDir()
+	path := filepath.Join(dir, "own.conflist")
+	conf := fmt.Sprintf(`{"cniVersion": "0.4.0", "name": "own", "plugins": [{"type": "bridge", "bridge": "cni0", "isDefaultGateway": true,
+  "ipam": {"type": "host-local", "subnet": "10.92.0.0/24", "dataDir": %q}}]}`, dir)
+	if err := os.WriteFile(path, []byte(conf), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }

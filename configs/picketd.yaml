@@ -92,7 +92,8 @@ runtime:
   #loggerPath: ""
   # The MTU of the pods on the built-in bridge. 0: the MTU of the host's uplink.
   #podMTU: 0
-  # picketd tests whether the firewall forwards the pods' traffic, with a packet that does not leave the host (docs/hosts.md). true turns that off.
+  # picketd tests whether the firewall forwards the pods' traffic, with a packet that does not leave the host (docs/hosts.md), and whether
+  # pods can connect to the API for pods. true turns both off.
   #skipFirewallCheck: false
   # A container's log is rotated at this size, and this many files are kept. A change applies to containers that start afterwards.
   #containerLogMaxSize: 10Mi

@@ -154,8 +154,13 @@ func (c Config) BridgeName() string {
 // Redirect gives the host an extra address at which all pods reach a local server. Uninstall removes it.
 type Redirect = network.Redirect
 
+// ErrPodsCannotConnect means that a Redirect is set up, but the connections of pods do not arrive.
+var ErrPodsCannotConnect = network.ErrPodsCannotConnect
+
 // NewRedirect returns the host's Redirect. It changes nothing.
-func (c Config) NewRedirect() *Redirect { return network.NewRedirect(c.networkConfig()) }
+func (c Config) NewRedirect() *Redirect {
+	return network.NewRedirect(c.networkConfig(), namespace.NewDir(c.RunDir))
+}
 
 // CheckCNIConf returns an error if CNIConf cannot be used.
 func (c Config) CheckCNIConf() error { return c.networkConfig().CheckCNIConf() }

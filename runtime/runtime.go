@@ -49,7 +49,8 @@ type Config struct {
 	CNIConf string // a CNI configuration file or a directory of them; "": the built-in bridge network on PodCIDR
 	PodCIDR string // one subnet, or two separated by a comma: then each pod gets an address from both
 	PodMTU  int    // of the built-in bridge network; 0: the MTU of the host's uplink
-	// SkipFirewallCheck limits CheckForwarding and NetworkRefused to sysctls: no test packet is injected.
+	// SkipFirewallCheck limits CheckForwarding and NetworkRefused to sysctls: no test packet is injected. A Redirect does not
+	// connect from pods.
 	SkipFirewallCheck bool
 
 	RunDir  string // for files that are not needed after a reboot: the pods' namespaces, the pipes of exec

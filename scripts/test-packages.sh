@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Fetches the Debian packages whose programs the tests run in containers (agent/real_daemons_test.go), in runc's place
-# (runtime/start_test.go), in networks of their own (runtime/network_firewalld_test.go), on the rules for Prometheus
+# (runtime/start_test.go), in networks of their own (runtime/network_firewalld_test.go, agent/real_firewalls_test.go), on the rules for Prometheus
 # (scripts/promtest) and in machines (scripts/ansible), and unpacks them into the user's cache. Nothing is installed: no machine gets
 # a syslog daemon, a firewall or sshd for a test. With everything there it does nothing.
 set -euo pipefail
 
-packages=(rsyslog libestr0 libfastjson4 prometheus-node-exporter dbus-daemon firewalld nftables crun libyajl2 prometheus openssh-server libwrap0)
+packages=(rsyslog libestr0 libfastjson4 prometheus-node-exporter dbus-daemon firewalld nftables crun libyajl2 prometheus openssh-server libwrap0 ufw)
 dir=${XDG_CACHE_HOME:-$HOME/.cache}/picket/debian
 [ "$(cat "$dir/.packages" 2>/dev/null)" != "${packages[*]}" ] || exit 0
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/freebind"
+	"github.com/picketd/picket/runtime"
 )
 
 // syncInterval is how often a failed step is retried, and flushed firewall rules are restored.
@@ -20,7 +21,7 @@ const syncInterval = 5 * time.Second
 // Redirect sends the connections to a local address to another port. See runtime.Redirect.
 type Redirect interface {
 	Check(address netip.Addr) error
-	Ensure(ctx context.Context, from netip.AddrPort, toPort uint16) error
+	Ensure(ctx context.Context, from netip.AddrPort, toPort uint16, openPorts ...uint16) error
 	Remove(ctx context.Context) error
 }
 
@@ -44,7 +45,8 @@ type Endpoint struct {
 type Status struct {
 	// Err is nil if the host is as configured.
 	Err error
-	// Harmless is true if Err only means that the host is unsuitable for the default address, and none of its pods needs a token.
+	// Harmless is true if Err only means that the host is unsuitable for the default address or its firewall refuses pods, and none of
+	// its pods needs a token.
 	Harmless bool
 }
 
@@ -85,7 +87,7 @@ func (e *Endpoint) Run(ctx context.Context) {
 }
 
 func (e *Endpoint) statusOf(err error) Status {
-	unsuitable := errors.As(err, new(unsuitableError))
+	unsuitable := errors.As(err, new(unsuitableError)) || errors.Is(err, runtime.ErrPodsCannotConnect)
 	return Status{Err: err, Harmless: unsuitable && e.Issuer.Address() == DefaultAddress && !e.Issuer.isNeeded()}
 }
 
@@ -116,11 +118,11 @@ func (e *Endpoint) sync(ctx context.Context) error {
 	if err := e.Issuer.LoadKeys(); err != nil {
 		return err
 	}
-	err := e.ensureReachable(ctx)
-	if e.Kubelet != nil {
-		err = errors.Join(err, e.Kubelet.sync(ctx, e.Issuer))
+	if e.Kubelet == nil {
+		return e.ensureReachable(ctx, nil)
 	}
-	return err
+	err := e.Kubelet.sync(ctx, e.Issuer)
+	return cmp.Or(err, e.ensureReachable(ctx, e.Kubelet.servedPorts()))
 }
 
 // claimAddress checks the host and opens the listener. Without its own listener, the redirect would send the pods to the program that has
@@ -139,11 +141,11 @@ func (e *Endpoint) claimAddress(ctx context.Context) error {
 	return nil
 }
 
-func (e *Endpoint) ensureReachable(ctx context.Context) error {
+func (e *Endpoint) ensureReachable(ctx context.Context, openPorts []uint16) error {
 	if err := e.ensureServing(ctx); err != nil {
 		return err
 	}
-	return e.Redirect.Ensure(ctx, netip.AddrPortFrom(e.Issuer.address, pod.APIPort), e.Port)
+	return e.Redirect.Ensure(ctx, netip.AddrPortFrom(e.Issuer.address, pod.APIPort), e.Port, openPorts...)
 }
 
 func (e *Endpoint) ensureServing(ctx context.Context) error {

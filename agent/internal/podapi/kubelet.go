@@ -19,8 +19,10 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 )
 
-// KubeletPrograms returns the usual paths of the kubelet, and of the programs that contain one.
-func KubeletPrograms() (paths []string) {
+// KubeletFiles returns the usual paths of the kubelet, of the programs that contain one, and of its keys. The keys reveal a kubelet at any
+// other path: it exits when its port is taken, before it writes most of its state.
+func KubeletFiles() []string {
+	paths := []string{"/var/lib/kubelet/pki/kubelet.key", "/var/lib/kubelet/pki/kubelet-client-current.pem"}
 	for _, dir := range []string{"/usr/bin", "/usr/local/bin", "/opt/bin", "/snap/bin"} {
 		for _, name := range []string{"kubelet", "k0s", "k3s", "microk8s", "rke2"} {
 			paths = append(paths, filepath.Join(dir, name))
@@ -46,6 +48,7 @@ type Kubelet struct {
 	addresses   []netip.Addr // of certificate
 	yielded     string       // why the port is left to another program
 	lastBusy    time.Time    // when another program last had the port
+	port        uint16       // of the last listener
 	cancel      context.CancelFunc
 	served      chan error // receives the result of Serve; nil while Serve does not run
 }
@@ -92,13 +95,21 @@ func (k *Kubelet) serve(ctx context.Context, l net.Listener) {
 	}
 	ctx, k.cancel = context.WithCancel(ctx)
 	served := make(chan error, 1)
-	k.served = served
+	k.served, k.port = served, l.Addr().(*net.TCPAddr).AddrPort().Port()
 	go func() {
 		err := k.Serve(ctx, l, config)
 		l.Close()
 		served <- err
 	}()
 	k.setYielded("")
+}
+
+// servedPorts returns the port while picketd serves it. The firewall must not open another program's port to pods.
+func (k *Kubelet) servedPorts() []uint16 {
+	if k.served == nil {
+		return nil
+	}
+	return []uint16{k.port}
 }
 
 // stop returns when the port is free.

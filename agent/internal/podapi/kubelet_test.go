@@ -49,6 +49,9 @@ func TestKubeletPortIsLeftToOthers(t *testing.T) {
 	other.Close()
 	k.lastBusy = k.lastBusy.Add(-restartGrace)
 	sync("KubeletAPIServed")
+	if ports := k.servedPorts(); !slices.Equal(ports, []uint16{other.Addr().(*net.TCPAddr).AddrPort().Port()}) {
+		t.Errorf("the firewall opens %v for %s", ports, k.Address)
+	}
 
 	issuer.cache.Set(nodes.Resource, &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: "host-01"}, Status: corev1.NodeStatus{Addresses: nodes.Addresses("192.0.2.7", "host-01")},
@@ -73,6 +76,9 @@ func TestKubeletPortIsLeftToOthers(t *testing.T) {
 	}
 	sync("KubeletAPINotServed")
 	sync()
+	if ports := k.servedPorts(); len(ports) != 0 {
+		t.Errorf("the firewall opens the kubelet's port %v", ports)
+	}
 	if other, err = net.Listen("tcp", k.Address); err != nil {
 		t.Fatalf("an installed kubelet cannot start: %v", err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/runtime"
 )
 
 func testPod() *corev1.Pod {
@@ -143,7 +144,7 @@ type fakeRedirect struct {
 
 func (r *fakeRedirect) Check(netip.Addr) error       { return r.unsuitable }
 func (r *fakeRedirect) Remove(context.Context) error { r.present = false; return nil }
-func (r *fakeRedirect) Ensure(context.Context, netip.AddrPort, uint16) error {
+func (r *fakeRedirect) Ensure(context.Context, netip.AddrPort, uint16, ...uint16) error {
 	r.present = true
 	return nil
 }
@@ -163,6 +164,9 @@ func TestUnsuitableHost(t *testing.T) {
 			i.cache.Set(pods.Resource, p)
 			e := &Endpoint{Issuer: i, Redirect: redirect, Serve: func(ctx context.Context, _ net.Listener, _ *tls.Config) error { <-ctx.Done(); return nil }}
 			defer e.stop()
+			if status := e.statusOf(runtime.ErrPodsCannotConnect); status.Harmless != c.harmless {
+				t.Errorf("with a firewall that refuses pods: status %+v", status)
+			}
 			for _, unsuitable := range []error{nil, errors.New("no iptables"), nil} {
 				redirect.unsuitable = unsuitable
 				status, serves := e.statusOf(e.sync(t.Context())), unsuitable == nil

@@ -142,7 +142,7 @@ func (f *firewall) trustBridge(ctx context.Context) {
 
 // Uninstall removes the copies of records, the built-in network's bridge, the rules that allowForwarding has added, and the Redirect.
 func (n *Network) Uninstall(ctx context.Context) error {
-	if err := NewRedirect(n.cfg).Remove(ctx); err != nil {
+	if err := NewRedirect(n.cfg, n.namespaces).Remove(ctx); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(string(n.backup.copies)); err != nil || n.cfg.CNIConf != "" {

@@ -46,7 +46,7 @@ type Config struct {
 	SyncInterval time.Duration // the interval at which the firewall rules are checked
 	Log          *slog.Logger
 
-	NoTestPackets bool // CheckForwarding reads sysctls only
+	NoTestPackets bool // CheckForwarding reads sysctls only, and a Redirect does not connect from pods
 }
 
 // Pod is a pod with a network of its own.

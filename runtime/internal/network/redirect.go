@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/runtime/internal/namespace"
 )
 
 // redirectCheckInterval is the interval of the checks for changes that rulesVersion does not detect.
@@ -28,7 +29,8 @@ const redirectCheckInterval = 5 * time.Minute
 // Redirect gives the host an extra IPv4 address, and sends the TCP connections to one of its ports to another port. A server behind it
 // leaves the first port free for pods on the host's network. It is not safe for concurrent use.
 type Redirect struct {
-	cfg Config
+	cfg   Config
+	reach reachCheck
 
 	// The last complete check of the rules.
 	checked   redirectRecord
@@ -50,22 +52,45 @@ func (r redirectRecord) equal(o redirectRecord) bool {
 type redirectRule struct {
 	Table string `json:"table"`
 	Rule  string `json:"rule"` // the chain, the matches and the target
+	IPv6  bool   `json:"ipv6,omitempty"`
 }
 
 // NewRedirect returns the host's Redirect. It changes nothing.
-func NewRedirect(cfg Config) *Redirect { return &Redirect{cfg: cfg} }
+func NewRedirect(cfg Config, namespaces *namespace.Dir) *Redirect {
+	return &Redirect{cfg: cfg, reach: reachCheck{pods: podLinks{namespaces}}}
+}
 
-// Ensure sets up the redirect, or restores its missing parts. Call Check first. While nothing changes, it costs a few system calls.
-func (r *Redirect) Ensure(ctx context.Context, from netip.AddrPort, toPort uint16) error {
+// Ensure sets up the redirect, or restores its missing parts, and checks that pods can connect to it. It also lets the pods of the built-in
+// network connect to openPorts of all the host's addresses. Call Check first. While nothing changes, it costs a few system calls.
+func (r *Redirect) Ensure(ctx context.Context, from netip.AddrPort, toPort uint16, openPorts ...uint16) error {
 	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
 	defer cancel()
-	want := redirectRecord{Address: from.Addr(), Rules: r.rules(from, toPort)}
+	want := redirectRecord{Address: from.Addr(), Rules: append(r.rules(from, toPort), r.openRules(openPorts)...)}
 	if err := r.replaceRecord(ctx, want); err != nil {
 		return err
 	}
 	if err := netlink.RouteAdd(r.localRoute(want.Address)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("cannot add the local route to %s: %w", want.Address, err)
 	}
+	if err := r.ensureRules(ctx, want); err != nil || r.cfg.NoTestPackets {
+		return err
+	}
+	if err := r.reach.run(ctx, from); err != nil {
+		return fmt.Errorf("%w: %w; %s", ErrPodsCannotConnect, err, r.advice(append([]uint16{toPort}, openPorts...)))
+	}
+	return nil
+}
+
+// advice returns the fix for a firewall in which the rules of iptables have no effect.
+func (r *Redirect) advice(ports []uint16) string {
+	list := strings.ReplaceAll(strings.Trim(fmt.Sprint(ports), "[]"), " ", ", ")
+	if r.cfg.CNIConf != "" {
+		return "runtime.cniConf must route the address to the host, and the host's firewall must accept TCP from pods to the ports " + list
+	}
+	return fmt.Sprintf("find the input chain that refuses them with nft list ruleset, and start it with the rule 'iifname %s tcp dport { %s } accept'", r.cfg.Bridge, list)
+}
+
+func (r *Redirect) ensureRules(ctx context.Context, want redirectRecord) error {
 	version := readRulesVersion() // read first, so that the next call detects a flush during this one
 	if want.equal(r.checked) && version == r.version && time.Since(r.lastCheck) < redirectCheckInterval {
 		return nil
@@ -80,6 +105,7 @@ func (r *Redirect) Ensure(ctx context.Context, from netip.AddrPort, toPort uint1
 		}
 	}
 	r.checked, r.version, r.lastCheck = want, version, time.Now()
+	r.reach.passed = false
 	return nil
 }
 
@@ -93,16 +119,39 @@ func (r *Redirect) rules(from netip.AddrPort, toPort uint16) []redirectRule {
 	if r.cfg.CNIConf == "" {
 		pods = " -i " + r.cfg.Bridge
 	}
-	return []redirectRule{{"filter", "INPUT" + pods + match(toPort) + " -j ACCEPT"}, {"nat", "PREROUTING" + pods + dnat}, {"nat", "OUTPUT" + dnat}}
+	return []redirectRule{
+		{Table: "filter", Rule: "INPUT" + pods + match(toPort) + " -j ACCEPT"},
+		{Table: "nat", Rule: "PREROUTING" + pods + dnat},
+		{Table: "nat", Rule: "OUTPUT" + dnat},
+	}
 }
 
-// replaceRecord removes a redirect that differs from want, and saves want.
+// openRules returns the rules that accept connections from the bridge to ports of the host. firewalld accepts them by the bridge's zone.
+func (r *Redirect) openRules(ports []uint16) (rules []redirectRule) {
+	if r.cfg.CNIConf != "" {
+		return nil // a rule without an interface would open the ports to other hosts
+	}
+	for _, port := range ports {
+		rule := fmt.Sprintf("INPUT -i %s -p tcp --dport %d -m comment --comment %[1]s -j ACCEPT", r.cfg.Bridge, port)
+		for _, command := range r.cfg.iptablesCommands() {
+			rules = append(rules, redirectRule{Table: "filter", Rule: rule, IPv6: command == "ip6tables"})
+		}
+	}
+	return rules
+}
+
+// replaceRecord removes the parts of an earlier redirect that want does not have, and saves want.
 func (r *Redirect) replaceRecord(ctx context.Context, want redirectRecord) error {
 	old, err := r.readRecord()
 	if err != nil || old.equal(want) {
 		return err
 	}
-	if err := r.Remove(ctx); err != nil {
+	if old.Address == want.Address {
+		err = deleteRules(ctx, slices.DeleteFunc(old.Rules, func(rule redirectRule) bool { return slices.Contains(want.Rules, rule) }))
+	} else {
+		err = r.Remove(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	data, _ := json.Marshal(want) // strings only
@@ -123,14 +172,7 @@ func (r *Redirect) Remove(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
 	defer cancel()
-	for _, rule := range old.Rules {
-		for rule.run(ctx, "--check") == nil {
-			if err := rule.run(ctx, "--delete"); err != nil {
-				return err
-			}
-		}
-	}
-	if err := ctx.Err(); err != nil {
+	if err := deleteRules(ctx, old.Rules); err != nil {
 		return fmt.Errorf("cannot remove the rules for %s: %w", old.Address, err)
 	}
 	if err := netlink.RouteDel(r.localRoute(old.Address)); err != nil && !errors.Is(err, unix.ESRCH) {
@@ -138,6 +180,17 @@ func (r *Redirect) Remove(ctx context.Context) error {
 	}
 	r.checked = redirectRecord{}
 	return os.Remove(r.recordPath())
+}
+
+func deleteRules(ctx context.Context, rules []redirectRule) error {
+	for _, rule := range rules {
+		for rule.run(ctx, "--check") == nil {
+			if err := rule.run(ctx, "--delete"); err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err() // a cancelled check looks like a missing rule
 }
 
 func (r *Redirect) recordPath() string { return filepath.Join(r.cfg.Dir, "redirect.json") }
@@ -159,9 +212,13 @@ func (r *Redirect) readRecord() (record redirectRecord, err error) {
 
 func (r redirectRule) run(ctx context.Context, command string) error {
 	args := append([]string{"--wait", "--table", r.Table, command}, strings.Fields(r.Rule)...)
-	output, err := exec.CommandContext(ctx, "iptables", args...).CombinedOutput()
+	program := "iptables"
+	if r.IPv6 {
+		program = "ip6tables"
+	}
+	output, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("iptables %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(output)))
+		return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, strings.TrimSpace(string(output)))
 	}
 	return nil
 }
