@@ -39,7 +39,7 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickethostnotready
 
       - alert: PicketHostCondition
-        expr: kube_node_status_condition{job=~"picket.*", condition!~"Ready|NameTakenTwice|PodsUnstable", status="true"} == 1
+        expr: kube_node_status_condition{job=~"picket.*", condition!~".*(Ready|Healthy|Available)|NameTakenTwice|PodsUnstable", status="true"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -21,12 +21,16 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 		if n.Spec.Unschedulable {
 			s.Hosts.Cordoned++
 		}
-		pressure := false
+		pressure, daemons := false, DaemonConditions(n)
 		ready := corev1.NodeCondition{Status: corev1.ConditionUnknown, Message: "it has not said yet how it stands"}
 		for _, c := range n.Status.Conditions {
-			switch {
+			switch d, fromDaemon := daemons[c.Type]; {
 			case c.Type == corev1.NodeReady:
 				ready = c
+			case fromDaemon:
+				if d.Bad {
+					s.add(daemonProblem(n.Name, d.Daemon, c))
+				}
 			case c.Status == corev1.ConditionTrue && c.Type == daemonset.NodePodsUnstable:
 				s.add(unstablePods(n.Name, c))
 			case c.Status == corev1.ConditionTrue && c.Type == conditionPodRequests:

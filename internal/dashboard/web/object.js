@@ -79,9 +79,10 @@ function table(title, rows, empty, columns, cell = (_, text) => text) {
 
 const events = (rows) => table("Events", rows && { ...rows, rows: [...rows.rows].reverse() }, "There are none of the last hour.", ["Last Seen", "Type", "Reason", "Message"], (column, text) => (column === "Type" && text !== "Normal" ? h("strong", { class: "bad" }, text) : text));
 
-function conditions(all, good) {
+/** @param {Record<string, {daemon: string}>} [daemons] the reporters of conditions, by type */
+function conditions(all, good, daemons) {
   return h("section", {}, h("h2", {}, "Conditions"), h("table", {}, h("tbody", {}, (all ?? []).map((c) => h("tr", {},
-    h("th", { scope: "row" }, c.type), h("td", { class: good(c) ? "" : "bad" }, c.status), h("td", {}, c.message || c.reason), h("td", { class: "quiet" }, c.lastTransitionTime && age(c.lastTransitionTime)))))));
+    h("th", { scope: "row" }, c.type), h("td", { class: good(c) ? "" : "bad" }, c.status), h("td", {}, c.message || c.reason, daemons?.[c.type] && ` (reported by ${daemons[c.type].daemon})`), h("td", { class: "quiet" }, c.lastTransitionTime && age(c.lastTransitionTime)))))));
 }
 
 // yaml is asked for when it is opened.
@@ -103,7 +104,7 @@ export function hostView(main, name) {
     const i = fleet.hosts?.indexOf(name) ?? -1;
     return i < 0 ? "" : fleet.nodes[i] + fleet.sets.map((s) => s.cells[i]).join("");
   };
-  return page(main, "host", { name }, ({ node, pods, events: happened }, usage) => {
+  return page(main, "host", { name }, ({ node, daemons, pods, events: happened }, usage) => {
     const ready = node.status.conditions?.find((c) => c.type === "Ready") ?? { status: "Unknown" };
     const state = hostStates[{ True: "r", False: "n" }[ready.status] ?? "s"];
     const info = node.status.nodeInfo ?? {};
@@ -117,7 +118,7 @@ export function hostView(main, name) {
       ]),
       table("Pods", pods, "None runs here.", ["Name", "Ready", "Status", "Restarts", "Age", "IP"], (column, text, row) => (column === "Name" ? h("a", { href: podLink(row.object.metadata.namespace, text) }, text) : text)),
       events(happened),
-      conditions(node.status.conditions, (c) => (c.type === "Ready") === (c.status === "True")),
+      conditions(node.status.conditions, (c) => (daemons?.[c.type] ? !daemons[c.type].bad : (c.type === "Ready") === (c.status === "True")), daemons),
       h("section", {}, h("h2", {}, "Labels"), labels(node.metadata.labels)),
       yaml("host", "", name),
     ];
