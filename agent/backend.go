@@ -45,7 +45,7 @@ type backend struct {
 
 // Write passes a write to the loop. If the client disconnects first, the loop may still finish the write, and the result is discarded.
 func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
-	if inStore := w.Resource != pods.Resource && w.Resource != events.Resource && w.Resource != leases.ResourceLeases; inStore {
+	if inStore := w.Resource != pods.Resource && w.Resource != events.Resource && w.Resource != leases.ResourceLeases; inStore && w.Pod == nil {
 		b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
 	}
 	if w.Resource == leases.ResourceLeases {

@@ -7,6 +7,7 @@
 //
 //	specs        one Entry for each DaemonSet
 //	hosts        members, Nodes, this host's status and conditions
+//	ownnode      conditions and annotations that pods write on this host's Node
 //	localpods    this host's pods and host ports
 //	progress     what other hosts report; the status of a DaemonSet
 //	secrets      which Secrets and ConfigMaps this host keeps

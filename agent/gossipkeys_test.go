@@ -50,7 +50,7 @@ func TestEveryNodeShowsItsGossipKeys(t *testing.T) {
 		err = h.do(func() error {
 			node := h.loop.Node.Current.DeepCopy()
 			node.Annotations["mine"] = "1"
-			section, err := h.loop.Node.UserSection(node)
+			section, err := h.loop.Node.UserSection(node, h.node())
 			if len(section.Annotations) != 1 {
 				t.Errorf("a user has written %v", section.Annotations)
 			}

@@ -26,6 +26,7 @@ import (
 	"github.com/picketd/picket/agent/internal/levels"
 	"github.com/picketd/picket/agent/internal/localpods"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/ownnode"
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/progress"
@@ -47,6 +48,7 @@ type loop struct {
 	*core.Env
 	specs       *specs.Manager
 	hosts       *hosts.Manager
+	ownNode     *ownnode.Manager
 	localPods   *localpods.Manager
 	progress    *progress.Manager
 	secrets     *secrets.Manager
@@ -125,6 +127,7 @@ func (l *loop) createManagers(cfg Config) error {
 	env, set := l.Env, pods.New(cfg.podConfig(l.Env), l.Cache)
 	l.specs = specs.New(env, func(ds *appsv1.DaemonSet, revision string) { l.tags.AddCondition(ds, revision) })
 	l.hosts = hosts.New(env, l.specs, l, set.ExtraPods, thresholds)
+	l.ownNode = ownnode.New(env, l.hosts)
 	l.localPods = localpods.New(env, l.specs, l.hosts, set)
 	l.progress = progress.New(env, l.specs, l.hosts, l.localPods)
 	l.secrets = secrets.New(env, l.specs, l.hosts, l.localPods)
@@ -231,7 +234,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	l.signer.WatchIdentity(now)
 	for _, t := range []core.Task{ // a task that another task schedules runs in the next round
 		l.hosts.ReportTask(), l.signer.ResignOwnTask(), l.signer.OrphansTask(), l.hosts.MembersTask(),
-		l.archive.ArchiveTask(), l.levels.LevelTask(), l.conflicts.PruneTask(), l.secrets.DropTask(),
+		l.archive.ArchiveTask(), l.levels.LevelTask(), l.conflicts.PruneTask(), l.secrets.DropTask(), l.ownNode.ExpiryTask(),
 	} {
 		if !t.Due.IsZero() && !now.Before(t.Due) {
 			t.Run()

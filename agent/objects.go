@@ -283,6 +283,8 @@ func (l *loop) tryWrite(w api.Write) (api.Object, error) {
 	}
 	var err error
 	switch {
+	case w.NodeChange != nil:
+		return l.ownNode.Write(w)
 	case w.Resource == pods.Resource:
 		return l.localPods.WritePod(w, current)
 	case w.Resource == events.Resource:

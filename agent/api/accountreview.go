@@ -110,7 +110,11 @@ func (a *accountAuthorizer) reviewRules(u identity, namespace string) authorizat
 		}
 		add(applying, r.Group, r.Name, r.Verbs)
 		for _, sub := range r.Subresources {
-			add(applying, r.Group, r.Name+"/"+sub.Name, sub.Verbs)
+			verbs := sub.Verbs
+			if r.Kind == "Node" { // only pods write its status
+				verbs = []string{verbGet, verbPatch, verbUpdate}
+			}
+			add(applying, r.Group, r.Name+"/"+sub.Name, verbs)
 		}
 	}
 	for _, rule := range clusterRules {

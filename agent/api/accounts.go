@@ -97,7 +97,7 @@ func isClosed(c <-chan struct{}) bool {
 
 // reach returns what the account's pods refer to. Image pull Secrets do not count, because containers never see them.
 func (a *accountAuthorizer) reach(account *serviceAccount) rbac.Reach {
-	reach := rbac.Reach{Namespace: account.namespace, IsRemote: func(namespace, name string) bool {
+	reach := rbac.Reach{Node: a.node, Namespace: account.namespace, IsRemote: func(namespace, name string) bool {
 		pod, ok := a.cache.Get(corev1.Resource("pods"), namespace, name)
 		return ok && a.remoteHost(pod) != ""
 	}}
@@ -205,7 +205,7 @@ func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *request
 		handler(w, c.Request)
 		return nil
 	}
-	if err := c.checkVerb(); err != nil {
+	if err := c.checkVerb(); err != nil && !c.isPodWrite() { // only pods write nodes/status
 		return err
 	}
 	if c.format, err = negotiateFormat(c.Header.Get("Accept"), c.URL.Query()); err != nil && !c.isStream() {
@@ -213,6 +213,9 @@ func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *request
 	}
 	c.memory = limits.bodies.For(user.limitKey())
 	defer c.memory.Release()
+	if c.isPodWrite() {
+		return podWriter{objects: &s.writer, accounts: &s.accounts}.serve(w, c)
+	}
 	if c.isLongRunning() {
 		defer limits.open.cancelWhen(c, func() bool { return expired() || s.accounts.missingRule(user, request) != "" })()
 	}

@@ -24,7 +24,7 @@ import (
 // Every request that may change something, downloads a backup or reveals Secret data logs one "audit" line with the caller, source address,
 // object and result. The audit wraps all handlers, so that none can omit it. Exec, attach and port-forward log one line at the start and
 // one at the end. Anonymous callers are not logged, but every refused impersonation is. The log never contains Secret data or command
-// arguments. For pods, every 403 is logged too, within a budget (podbudget.go).
+// arguments. For pods, every 403 is logged too, within a budget (podbudget.go), but not their permitted writes: most are heartbeats.
 
 // auditEntry collects the fields of one request's audit line. It wraps the ResponseWriter to capture the status code.
 type auditEntry struct {

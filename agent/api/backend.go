@@ -25,8 +25,12 @@ type Write struct {
 	Resource  schema.GroupResource // {"apps","daemonsets"}, {"","nodes"}, {"","pods"}, ...
 	Namespace string
 	Name      string
-	// Object is the new object; nil deletes.
+	// Object is the new object; nil deletes, unless NodeChange is set.
 	Object Object
+	// NodeChange replaces Object if Pod writes its Node. The Backend validates it.
+	NodeChange *NodeChange
+	// Pod is the pod whose token made the request; nil for users.
+	Pod *corev1.Pod
 	// Create fails with AlreadyExists when the object exists.
 	Create bool
 	// ResourceVersion and UID are preconditions: unless empty, they must match the cached object, or the write fails with Conflict.

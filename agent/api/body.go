@@ -22,7 +22,7 @@ import (
 // requests (limit.Bodies).
 
 const (
-	// maxViewerBody bounds the body of a caller who may not write. Such callers send only reviews.
+	// maxViewerBody bounds the body of viewers and pods. They send only reviews, Events and a pod's own Node.
 	maxViewerBody = 64 << 10
 	// decodeWait is how long a request waits until the bodies of earlier requests have been processed.
 	decodeWait = 20 * time.Second

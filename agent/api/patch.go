@@ -33,17 +33,20 @@ func init() {
 	jsonpatch.AccumulatedCopySizeLimit = int64(decodelimit.Object.Bytes) // each "copy" operation could otherwise double the object
 }
 
+// readPatch returns the type, the options and the body of a patch.
+func (c *call) readPatch(w http.ResponseWriter) (kind types.PatchType, opts writeOptions, body []byte, err error) {
+	kind = types.PatchType(mediaType(c.Header.Get("Content-Type")))
+	if _, known := patchers[kind]; !known {
+		return kind, opts, nil, response.ErrUnsupportedMediaType(strings.Join(acceptedPatches, ", "))
+	}
+	if opts, err = c.patchOptions(kind); err == nil {
+		body, err = c.readBody(w)
+	}
+	return kind, opts, body, err
+}
+
 func (o *objectWriter) patch(w http.ResponseWriter, c *call) error {
-	kind := types.PatchType(mediaType(c.Header.Get("Content-Type")))
-	apply, known := patchers[kind]
-	if !known {
-		return response.ErrUnsupportedMediaType(strings.Join(acceptedPatches, ", "))
-	}
-	opts, err := c.patchOptions(kind)
-	if err != nil {
-		return err
-	}
-	body, err := c.readBody(w)
+	kind, opts, body, err := c.readPatch(w)
 	if err != nil {
 		return err
 	}
@@ -55,7 +58,7 @@ func (o *objectWriter) patch(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	return o.updateWithRetry(w, c, func(current Object) (Object, []string, error) {
-		after, warnings, err := patchObject(c, opts, current, patchBody{body, slices.Clone(problems)}, apply)
+		after, warnings, err := patchObject(c, opts, current, patchBody{body, slices.Clone(problems)}, patchers[kind])
 		if err != nil {
 			return nil, nil, err
 		}

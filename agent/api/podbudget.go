@@ -19,6 +19,8 @@ import (
 const (
 	// podRate and podBurst bound the requests of one pod per second.
 	podRate, podBurst = 50, 200
+	// podWriteRate and podWriteBurst bound the writes among them, which run in the agent's loop.
+	podWriteRate, podWriteBurst = 5, 50
 	// throttleDelay is the longest that a request waits for its turn. A refusal is delayed as long, to slow down clients that retry at once.
 	throttleDelay = time.Second
 	// maxDelayed bounds the delayed requests of one pod. Further requests are refused at once, and lose their connection.
@@ -45,6 +47,7 @@ type podBudget struct {
 	lastUsed   time.Time // guarded by podBudgets.mu
 	requests   *rate.Limiter
 	work       *rate.Limiter // see pacedWriter
+	writes     *rate.Limiter
 	delayed    atomic.Int32
 	warning    rate.Sometimes
 	// Refusals have their own limit, so that a pod cannot hide the read of a Secret behind them.
@@ -75,6 +78,7 @@ func (b *podBudgets) of(pod *corev1.Pod) *podBudget {
 		}
 		budget = &podBudget{
 			log: b.log.With(caller...), audit: b.audit.With(caller...), requests: rate.NewLimiter(podRate, podBurst), warning: rate.Sometimes{Interval: time.Minute},
+			writes:       rate.NewLimiter(podWriteRate, podWriteBurst),
 			refusalLines: rate.NewLimiter(rate.Every(podAuditInterval), podAuditBurst), readLines: rate.NewLimiter(rate.Every(podAuditInterval), podAuditBurst),
 			work: newWorkLimiter(),
 		}

@@ -93,7 +93,7 @@ func (p *podServer) run(ctx context.Context, l net.Listener, config *tls.Config)
 		ConnState:         p.connectionChanged,
 		ErrorLog:          slog.NewLogLogger(p.server.log.Handler(), slog.LevelDebug),
 	}
-	context.AfterFunc(ctx, func() { _ = server.Close() }) // pods only read, so no request needs time to finish
+	context.AfterFunc(ctx, func() { _ = server.Close() }) // pods retry, so no request needs time to finish
 	err := server.ServeTLS(limit.New(maxPodsConnections).Listen(l), "", "")
 	cancel()
 	p.active.Lock()
@@ -162,6 +162,7 @@ func (p *podServer) serveAdmitted(w http.ResponseWriter, c *call, budget *podBud
 		public(w, r)
 		return nil
 	}
+	c.writes = budget.writes
 	entry := &auditEntry{ResponseWriter: w, log: p.server.audit, call: c, budget: budget}
 	if c.isSecret() {
 		w = entry

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -23,6 +25,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/podapi"
 )
 
 const (
@@ -104,9 +107,27 @@ func documentedCeiling(t *testing.T) func(verb, what string) bool {
 	}
 }
 
+// issueToken gives a host the agent's token issuer and a pod, and returns the pod's token.
+func issueToken(t *testing.T, o *api.Options) string {
+	issuer := podapi.NewIssuer(netip.MustParseAddr("10.87.0.1"), o.NodeName, filepath.Join(t.TempDir(), "keys.json"), o.Cache)
+	if err := issuer.LoadKeys(); err != nil {
+		t.Fatal(err)
+	}
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "pod-1", UID: "pod-1"}, Spec: shipperSpec()}
+	pod.Spec.NodeName, o.PodToken = o.NodeName, issuer.Verify
+	o.Cache.Set(apitest.Pods, pod)
+	token, err := issuer.Token(pod, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return token
+}
+
 // With cluster-admin, a token may do what SECURITY.md lists, and gets the same answers from a door and a plain host.
 func TestEveryRouteWithAToken(t *testing.T) {
-	f := apitest.StartFleet(t, threeHosts, new(podTokens).configure, func(o *api.Options) {
+	tokens := map[string]string{} // by host
+	f := apitest.StartFleet(t, threeHosts, func(o *api.Options) {
+		tokens[o.NodeName] = issueToken(t, o)
 		o.Fleet, o.Keeper = isolatedFleet{o.Fleet, t}, func() (string, error) { return "host-02", nil }
 		o.PeerHandler, o.Levels, o.Backups, o.Images = http.NotFoundHandler(), levels{}, apitest.Backups{}, &apitest.Images{}
 	})
@@ -141,17 +162,21 @@ func TestEveryRouteWithAToken(t *testing.T) {
 		path, method, _ := strings.Cut(row, " ")
 		all = append(all, route{path, strings.ToLower(method), method, path})
 	}
+	all = append(all, routesOf("api/v1", metav1.APIResource{Name: "nodes/status", Verbs: metav1.Verbs{"patch", "update"}})...)
 	all = append(all, route{"leases.coordination.k8s.io", "list", "GET", "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"})
 
-	allows, versions := documentedCeiling(t), regexp.MustCompile(`"resourceVersion":"\d+"`)
-	door, plain := podClient(t, hosts[0], urls[0], "pod-1"), podClient(t, hosts[1], urls[1], "pod-1")
+	allows, versions := documentedCeiling(t), regexp.MustCompile(`"resourceVersion":"\d+"|host-0[13]`)
+	door, plain := podClient(t, hosts[0], urls[0], tokens["host-01"]), podClient(t, hosts[1], urls[1], tokens["host-03"])
+	if a := podClient(t, hosts[0], urls[0], tokens["host-03"]).do("GET", "/api", "", ""); a.code != http.StatusUnauthorized {
+		t.Errorf("the token of another host got %d", a.code)
+	}
 	for _, r := range all {
 		a, b := door.do(r.method, r.path, "application/json", "{}"), plain.do(r.method, r.path, "application/json", "{}")
 		if a.code != b.code || versions.ReplaceAllString(a.body, "") != versions.ReplaceAllString(b.body, "") || !slices.Equal(a.header["Warning"], b.header["Warning"]) {
 			t.Errorf("%s %s: the door answers %d %.300s\nthe plain host %d %.300s", r.method, r.path, a.code, a.body, b.code, b.body)
 		}
 		refused := a.code == http.StatusForbidden && strings.Contains(a.status.Message, ceilingText)
-		if refused == allows(r.verb, r.what) || !refused && !slices.Contains([]int{200, 201, 404, 422}, a.code) {
+		if refused == allows(r.verb, r.what) || !refused && !slices.Contains([]int{200, 201, 400, 404, 415, 422}, a.code) {
 			t.Errorf("%s %s: SECURITY.md allows it: %v, the answer is %d %.300s", r.verb, r.what, allows(r.verb, r.what), a.code, a.body)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/time/rate"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
@@ -36,6 +37,8 @@ type call struct {
 	// memory accounts for the body. objectSize is the size of the object that the body changes.
 	memory     *limit.Body
 	objectSize int
+	// writes limits the rate of a pod's writes; nil for other callers.
+	writes *rate.Limiter
 }
 
 // parsePath parses an API path. c.resource stays nil unless the path refers to a served resource.

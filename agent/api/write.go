@@ -334,6 +334,7 @@ func errInvalid(c *call, name string, errs field.ErrorList) error {
 // write passes a change to the Backend.
 func (o *objectWriter) write(c *call, write Write) (Object, error) {
 	write.Resource, write.Namespace, write.Author = c.resource.storedAs().GroupResource(), c.namespace, c.user.realUser().name
+	write.Pod = c.user.pod()
 	if !write.DryRun { // any host may serve `kubectl diff`
 		if err := o.checkDoor(write.Resource, write.Name); err != nil {
 			return nil, err

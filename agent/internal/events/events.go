@@ -50,7 +50,8 @@ type eventSet map[string]storedEvent
 // storedEvent is an event with the time of its arrival, because the clocks of clients may differ.
 type storedEvent struct {
 	*corev1.Event
-	at time.Time
+	at     time.Time
+	daemon string // "" unless a pod wrote it
 }
 
 // NewRecorder returns a recorder for a host. now is the clock.
@@ -82,7 +83,7 @@ func (r *Recorder) Record(about corev1.ObjectReference, eventType, reason, messa
 	event.ReportingController, event.ReportingInstance = reporter, r.node
 	event.LastTimestamp = now
 	event.Count++
-	r.own[key] = storedEvent{event, now.Time}
+	r.own[key] = storedEvent{Event: event, at: now.Time}
 	r.cache.Set(Resource, event)
 	r.expireLocked(now.Time)
 }
@@ -91,6 +92,11 @@ func (r *Recorder) Record(about corev1.ObjectReference, eventType, reason, messa
 func (r *Recorder) RecordFromClient(event *corev1.Event) (api.Object, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	return r.storeLocked(event, "")
+}
+
+// storeLocked stores the event of a client. The caller holds r.mu.
+func (r *Recorder) storeLocked(event *corev1.Event, daemon string) (api.Object, error) {
 	now, key := r.Now(), event.Namespace+"/"+event.Name
 	if _, known := r.fromClients[key]; !known {
 		if _, own := r.cache.Get(Resource, event.Namespace, event.Name); own {
@@ -104,7 +110,7 @@ func (r *Recorder) RecordFromClient(event *corev1.Event) (api.Object, error) {
 	if event.UID == "" {
 		event.UID, event.CreationTimestamp = types.UID(uuid.NewString()), metav1.NewTime(now)
 	}
-	r.fromClients[key] = storedEvent{event, now}
+	r.fromClients[key] = storedEvent{Event: event, at: now, daemon: daemon}
 	r.expireLocked(now)
 	return r.cache.Set(Resource, event), nil
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -23,12 +24,19 @@ func (n *Node) ownAnnotations() map[string]string {
 		pki.AnnotationAuthorities: strings.Join(n.Report.Certificates.Authorities, ","),
 		pki.AnnotationCertifiedBy: n.Report.Certificates.By,
 		pki.AnnotationDoor:        strconv.FormatBool(n.Door),
+
+		daemonset.AnnotationConditionReporters: n.conditionReporters(),
 	}
 }
 
 func (n *Node) allAnnotations() map[string]string {
 	all := n.ownAnnotations()
 	maps.DeleteFunc(all, func(_, value string) bool { return value == "" })
+	for key, f := range n.Report.Daemons.Annotations {
+		if !IsReservedAnnotation(key) {
+			all[key] = f.Value
+		}
+	}
 	maps.Copy(all, n.userAnnotations(n.userFields().Annotations))
 	return all
 }

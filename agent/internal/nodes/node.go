@@ -85,6 +85,8 @@ type Report struct {
 	GossipKeys []string `json:"gossipKeys,omitempty"`
 	// Certificates is empty for hosts of earlier releases, and for hosts with self-generated certificates.
 	Certificates Certificates `json:"certificates,omitzero"`
+	// Daemons is written from fleet level 7 on.
+	Daemons DaemonFields `json:"daemons,omitzero"`
 }
 
 // Brief returns the fields that the loop needs from the Reports of other hosts.
@@ -232,6 +234,9 @@ func (n *Node) allConditions() (list []corev1.NodeCondition) {
 			RestrictedPrefix, n.Name, ignored)
 		list = append(list, ProblemCondition(ConditionLabels, "RestrictedLabel", message, n.Report.Created.Time))
 	}
+	for _, c := range n.daemonConditions() {
+		list = append(list, c.Value)
+	}
 	if n.Health != nil {
 		list = append(list, n.Health.Conditions()...)
 	}
@@ -281,10 +286,15 @@ func (n *Node) Compose() *corev1.Node {
 }
 
 // UserSection returns the part of a Node that clients may write. It refuses a Node with changes to what the host or its config file owns.
-func (n *Node) UserSection(written *corev1.Node) (corev1.Node, error) {
+// shown is the Node that the write is based on.
+func (n *Node) UserSection(written, shown *corev1.Node) (corev1.Node, error) {
+	annotations, err := n.withoutDaemonAnnotations(written.Annotations, shown.Annotations)
+	if err != nil {
+		return corev1.Node{}, err
+	}
 	out := corev1.Node{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Node"},
-		ObjectMeta: metav1.ObjectMeta{Name: n.Name, Annotations: n.userAnnotations(written.Annotations), ManagedFields: written.ManagedFields},
+		ObjectMeta: metav1.ObjectMeta{Name: n.Name, Annotations: annotations, ManagedFields: written.ManagedFields},
 		Spec:       corev1.NodeSpec{Unschedulable: written.Spec.Unschedulable},
 	}
 	owned := n.hostLabels()

@@ -26,7 +26,7 @@ func (m *Manager) WriteNode(w api.Write) error {
 	if !ok {
 		return apierrors.NewMethodNotSupported(nodes.Resource, "write")
 	}
-	section, err := m.hosts.FullNode(w.Name).UserSection(written)
+	section, err := m.hosts.FullNode(w.Name).UserSection(written, m.NodeObject(w.Name))
 	if err != nil || w.DryRun {
 		return err
 	}

@@ -29,6 +29,8 @@ func (m *Manager) WriteEvent(w api.Write) (api.Object, error) {
 	switch {
 	case !ok:
 		return nil, apierrors.NewMethodNotSupported(w.Resource, "delete")
+	case w.Pod != nil:
+		return m.Events.RecordFromPod(event, w.Pod, w.DryRun)
 	case w.DryRun:
 		return w.Object, nil
 	}

@@ -20,6 +20,9 @@ var ceiling = append([]rbacv1.PolicyRule{
 	rule(read, "policy", "poddisruptionbudgets"),
 	rule(read, "rbac.authorization.k8s.io", "clusterrolebindings clusterroles rolebindings roles"),
 	rule(read, "scheduling.k8s.io", "priorityclasses"),
+	rule("patch update", "", "nodes nodes/status"),
+	rule("create patch update", "", "events"),
+	rule("create patch update", "events.k8s.io", "events"),
 	rule("create", "authentication.k8s.io", "tokenreviews"),
 	rule("create", "authorization.k8s.io", "subjectaccessreviews"),
 }, everybody...)
@@ -29,7 +32,7 @@ const rootCA = "kube-root-ca.crt"
 
 // Reach holds the facts about the calling pod that the ceiling depends on.
 type Reach struct {
-	Namespace string
+	Node, Namespace string
 	// ConfigMaps and Secrets are the names that the pod's containers and volumes refer to.
 	ConfigMaps, Secrets []string
 	// IsRemote reports whether a pod runs on another host than the calling pod.
@@ -62,7 +65,9 @@ func Ceiling(r Request, p Reach) string {
 	case !Allows(ceiling, r) && reads:
 		return "a pod may not read this resource"
 	case !Allows(ceiling, r):
-		return "a pod may only read objects and create reviews"
+		return "a pod may write only events, reviews, and the conditions and annotations of its own Node"
+	case !reads && strings.HasPrefix(r.Resource, "nodes") && r.Name != "" && r.Name != p.Node: // only a review has no name
+		return "a pod may write only the Node of its own host"
 	case r.Resource == "pods/log" && p.IsRemote(r.Namespace, r.Name):
 		return "a pod may read only the logs of pods on its own host"
 	}
