@@ -311,7 +311,9 @@ func (a *Agent) podEndpoint() *podapi.Endpoint {
 			return nil
 		})
 	}
-	kubelet := metrics.NewKubeletHandler(a.kubernetesMetrics(), a.cfg.DataDir, a.metricsHandler)
+	sources := a.kubernetesMetrics()
+	sources.Containers = usage.NewMeter(a.loop.Env, a.runtime).BasicContainers // enough for /stats/summary
+	kubelet := metrics.NewKubeletHandler(sources, a.cfg.DataDir, a.metricsHandler)
 	serve := func(ctx context.Context, l net.Listener, config *tls.Config) error {
 		return a.server.ServePods(ctx, l, config, kubelet)
 	}

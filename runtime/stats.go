@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -144,6 +145,32 @@ func (r *Runtime) AllUsage(ctx context.Context, ids []string) (map[string]Usage,
 		})
 	}
 	return all, each.Wait()
+}
+
+// BasicUsage is like AllUsage, but may return only the processor time, the used, working and anonymous memory, and the page faults. It reads
+// the cgroups itself, which is much cheaper than a call to each shim. It asks containerd about the containers whose cgroup it cannot use.
+func (r *Runtime) BasicUsage(ctx context.Context, ids []string) (map[string]Usage, error) {
+	all := map[string]Usage{}
+	var others []string
+	for _, id := range ids {
+		key := containerKey(id)
+		cached := r.cache.get(key)
+		u, err := r.cgroups.Usage(cached.podUID, key)
+		if err != nil || cached.customRuntime { // the cgroup of a sandbox does not show its container
+			others = append(others, id)
+			continue
+		}
+		all[id] = Usage{Stats: Stats{
+			At: time.Now(), CPUUsage: u.CPU, MemoryUsage: u.Memory, MemoryWorking: u.Memory - min(u.InactiveFile, u.Memory), MemoryAnonymous: u.Anonymous,
+			PageFaults: u.PageFaults, MajorPageFaults: u.MajorPageFaults,
+		}}
+	}
+	if len(others) == 0 {
+		return all, nil
+	}
+	rest, err := r.AllUsage(ctx, others)
+	maps.Copy(all, rest)
+	return all, err
 }
 
 const statsInParallel = 16

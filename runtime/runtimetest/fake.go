@@ -381,6 +381,11 @@ func (f *Fake) NetworkRefused() string {
 	return f.refused
 }
 
+// BasicUsage is AllUsage.
+func (f *Fake) BasicUsage(ctx context.Context, ids []string) (map[string]runtime.Usage, error) {
+	return f.AllUsage(ctx, ids)
+}
+
 // CheckDefaultRuntime returns the failure that is set for "default runtime" as the problem.
 func (f *Fake) CheckDefaultRuntime(ctx context.Context) (problem string, err error) {
 	if err = f.injectFault(ctx, "default runtime"); err == nil || errors.Is(err, runtime.ErrUnavailable) || ctx.Err() != nil {

@@ -69,6 +69,7 @@ type ContainerRuntime interface {
 	pod.Runtime
 	Containers(ctx context.Context) ([]runtime.ContainerStatus, error)
 	AllUsage(ctx context.Context, ids []string) (map[string]runtime.Usage, error)
+	BasicUsage(ctx context.Context, ids []string) (map[string]runtime.Usage, error)
 	Traffic(podUIDs []string) map[string][]runtime.Interface
 	PodUIDs(ctx context.Context) ([]string, error)
 	Subscribe(ctx context.Context) <-chan runtime.Event

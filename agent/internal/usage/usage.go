@@ -101,7 +101,16 @@ func (u *Meter) readContainers(ctx context.Context) (map[string]hostinfo.Used, e
 }
 
 // Containers returns the running containers of this host's pods with their usage. With an error, it returns the containers measured so far.
-func (u *Meter) Containers(ctx context.Context) (list []metrics.Container, err error) {
+func (u *Meter) Containers(ctx context.Context) ([]metrics.Container, error) {
+	return u.measure(ctx, u.runtime.AllUsage)
+}
+
+// BasicContainers is like Containers, with the values of runtime.Runtime.BasicUsage.
+func (u *Meter) BasicContainers(ctx context.Context) ([]metrics.Container, error) {
+	return u.measure(ctx, u.runtime.BasicUsage)
+}
+
+func (u *Meter) measure(ctx context.Context, read func(context.Context, []string) (map[string]runtime.Usage, error)) (list []metrics.Container, err error) {
 	var ids []string
 	for _, p := range core.OwnPods(u.env) {
 		for _, c := range RunningContainers(p) {
@@ -109,7 +118,7 @@ func (u *Meter) Containers(ctx context.Context) (list []metrics.Container, err e
 			ids = append(ids, pod.ContainerID(c.ContainerID))
 		}
 	}
-	stats, err := u.runtime.AllUsage(ctx, ids)
+	stats, err := read(ctx, ids)
 	measured := list[:0]
 	for i, c := range list {
 		if s, ok := stats[ids[i]]; ok {
