@@ -250,7 +250,7 @@ func BenchmarkPodAPIFlood(b *testing.B) {
 				}
 			})
 		}
-		time.Sleep(3 * time.Second)
+		time.Sleep(4 * time.Second)
 		served.Store(0)
 		during := f.latencies(admin, quiet, 3*time.Second)
 		b.Logf("%-14s before: %s | during: %s, %d/s served", flood.name, before, during, served.Load()/3)

@@ -20,8 +20,7 @@ const (
 	idle        = "sleep 1d & wait"
 	untilBroken = "until [ -e /flags/broken ]; do sleep 1; done; "
 	// listPods needs installClient.
-	listPods = `cd /var/run/secrets/kubernetes.io/serviceaccount; while sleep 2; do /flags/picket get --raw /api/v1/pods ` +
-		`--server=https://kubernetes.default.svc --certificate-authority=ca.crt --token="$(cat token)" >/dev/null; done`
+	listPods = "while sleep 2; do PICKET_KUBECONFIG=/flags/kubeconfig /flags/picket get --raw /api/v1/pods >/dev/null; done"
 )
 
 func (a app) apply(f *fleet) {
@@ -56,11 +55,26 @@ var (
 	restartApp = picket("rollout", "restart", "ds/app")
 )
 
-// installClient gives the app the program /flags/picket.
+// installClient gives the app the program /flags/picket, and a kubeconfig with its token.
 func installClient(f *fleet) {
 	dir, err := binaries()
 	f.must(err)
 	f.must(f.affected.Run("install", "-D", filepath.Join(dir, "picket"), f.path("flags/picket")))
+	const mounted = "/var/run/secrets/kubernetes.io/serviceaccount"
+	write("flags/kubeconfig", `{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c, user: c}}],
+  clusters: [{name: c, cluster: {server: "https://kubernetes.default.svc", certificate-authority: `+mounted+`/ca.crt}}],
+  users: [{name: c, user: {tokenFile: `+mounted+`/token}}]}`)(f)
+}
+
+// grantView lets the app read pods.
+func grantView(f *fleet) {
+	f.apply(`
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: app}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view}
+subjects: [{kind: ServiceAccount, name: default, namespace: default}]
+`)
 }
 
 // barePod creates the pod bare on the affected host, and waits until it is in a phase. container has fields in YAML's flow style.

@@ -309,9 +309,8 @@ var faults = []fault{
 	},
 	{
 		name:    "API requests refused",
-		prepare: steps(installClient, app{script: untilBroken + listPods}.run), inject: breakApp,
-		repair: picket("create", "clusterrolebinding", "app", "--clusterrole=view", "--serviceaccount=default:default"),
-		want:   alarm{cause: `list pods: grant the ServiceAccount default the rule`, command: `^picket logs ds/app`},
+		prepare: steps(installClient, app{script: untilBroken + listPods}.run), inject: breakApp, repair: grantView,
+		want: alarm{cause: `list pods: grant the ServiceAccount default the rule`, command: `^picket logs ds/app`},
 	},
 }
 
