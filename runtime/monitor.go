@@ -198,6 +198,7 @@ func (m *monitor) syncContainers(ctx context.Context) (running map[string]int, e
 	if err != nil {
 		return nil, err
 	}
+	m.background.Go(func() { m.addKubeletLabels(ctx, records) })
 	running = map[string]int{}
 	for _, record := range records {
 		p := processes[record.ID]

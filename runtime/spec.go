@@ -345,6 +345,7 @@ func (b *specBuilder) containerRecord(ctx context.Context, key string, c Contain
 	labels := map[string]string{}
 	maps.Copy(labels, c.Labels)
 	labels[labelID], labels[labelPodUID], labels[labelName], labels[labelAttempt] = c.ID, c.Pod.UID, c.Name, strconv.Itoa(c.Attempt)
+	maps.Copy(labels, missingKubeletLabels(labels))
 	labels[image.ContentLabel] = img.Digest
 	if s := img.Config.StopSignal; s != "" {
 		labels[client.StopSignalLabel] = s

@@ -2,25 +2,9 @@ package pod
 
 import (
 	"testing"
-	"testing/synctest"
 
 	corev1 "k8s.io/api/core/v1"
 )
-
-func TestContainersHaveTheKubeletsLabels(t *testing.T) {
-	pod := testPod("web", "log")
-	inBubble(t, pod, func(b *bench) {
-		b.start(nil)
-		synctest.Wait()
-		got := b.fake.Config(id("log", 0)).Labels
-		for key, want := range map[string]string{
-			"io.kubernetes.pod.name": pod.Name, "io.kubernetes.pod.namespace": pod.Namespace, "io.kubernetes.pod.uid": string(pod.UID),
-			"io.kubernetes.container.name": "log",
-		} {
-			expect(t, key, got[key], want)
-		}
-	})
-}
 
 // A container that is adopted without a checkpoint has an imageID too.
 func TestImageIDOfAnAdoptedContainer(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Labels on every container, by which a restarted agent finds and adopts it.
+// Labels on every container, by which a restarted agent finds and adopts it. Package runtime derives the io.kubernetes labels from them.
 const (
 	LabelPodUID       = "picket.io/pod-uid"
 	LabelPodName      = "picket.io/pod-name"
@@ -27,15 +27,6 @@ const (
 	LabelAttempt      = "picket.io/attempt"
 	LabelDaemonSet    = "picket.io/daemonset"
 	LabelRevision     = "picket.io/revision"
-)
-
-// The kubelet's labels, by which security agents and monitors find the pod of a container. picket never reads them: containers of earlier
-// releases lack them.
-const (
-	kubeletLabelPodName      = "io.kubernetes.pod.name"
-	kubeletLabelPodNamespace = "io.kubernetes.pod.namespace"
-	kubeletLabelPodUID       = "io.kubernetes.pod.uid"
-	kubeletLabelContainer    = "io.kubernetes.container.name"
 )
 
 // createContainer creates the files and directories that a container needs on the host, then the container.
@@ -171,8 +162,6 @@ func (r resolver) containerLabels(a action) map[string]string {
 	l := map[string]string{
 		LabelPodUID: string(r.pod.UID), LabelPodName: r.pod.Name, LabelPodNamespace: r.pod.Namespace,
 		LabelContainer: a.name, LabelAttempt: strconv.Itoa(a.attempt),
-		kubeletLabelPodUID: string(r.pod.UID), kubeletLabelPodName: r.pod.Name, kubeletLabelPodNamespace: r.pod.Namespace,
-		kubeletLabelContainer: a.container.Name,
 	}
 	for _, owner := range r.pod.OwnerReferences {
 		if owner.Kind == "DaemonSet" {

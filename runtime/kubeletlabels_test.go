@@ -1,0 +1,51 @@
+//go:build realhost
+
+package runtime_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/containerd/containerd/v2/core/containers"
+
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/runtime"
+)
+
+// Falco's containerd engine takes k8s.pod.name, k8s.ns.name and k8s.pod.uid from these labels. A container of an earlier release gets them
+// without a restart.
+func TestKubeletLabels(t *testing.T) {
+	h := newHost(t)
+	c := h.shell(h.newPod(), "main", "sleep 1000")
+	c.Labels = map[string]string{pod.LabelPodName: "web-1", pod.LabelPodNamespace: "shop"}
+	want := map[string]string{
+		"io.kubernetes.pod.name": "web-1", "io.kubernetes.pod.namespace": "shop", "io.kubernetes.pod.uid": c.Pod.UID,
+		"io.kubernetes.container.name": "main",
+	}
+	hasLabels := func() error {
+		labels := h.status(c.ID).Labels
+		for key, value := range want {
+			if labels[key] != value {
+				return fmt.Errorf("want %s=%s in %v", key, value, labels)
+			}
+		}
+		return nil
+	}
+	h.start(c)
+	if err := hasLabels(); err != nil {
+		t.Fatal(err)
+	}
+
+	before := h.status(c.ID)
+	for key := range want {
+		delete(before.Labels, key)
+	}
+	if _, err := h.client().ContainerService().Update(t.Context(), containers.Container{ID: c.ID, Labels: before.Labels}, "labels"); err != nil {
+		t.Fatal(err)
+	}
+	h.reopen()
+	h.eventually("the labels are added", hasLabels)
+	if s := h.status(c.ID); s.State != runtime.ContainerRunning || s.Pid != before.Pid || len(s.Labels) != len(before.Labels)+len(want) {
+		t.Errorf("before: %+v\nafter: %+v", before, s)
+	}
+}
