@@ -26,6 +26,8 @@ func Doubts(obj Object) []Warning {
 	case *corev1.Pod:
 		d.checkAppArmor(o.Annotations, &o.Spec, field.NewPath("metadata", "annotations"))
 		d.checkPod(&o.Spec, field.NewPath("spec"))
+	case *corev1.ConfigMap:
+		d.checkFalco(o.Data)
 	case *rbacv1.Role:
 		d.checkCustomResources(o.Rules)
 	case *rbacv1.ClusterRole:
