@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -41,6 +42,9 @@ const (
 	maxActionLength, maxFixLength = 120, 300
 )
 
+// optionalKubeletPaths are missing from some kubelets too. The Datadog agent keeps asking for them, and works without them.
+var optionalKubeletPaths = []string{"/spec", "/metrics/probes", "/metrics/slis"}
+
 // describe classifies the result of an authenticated request.
 func (p *podServer) describe(c *call, err error, delayed bool) PodRequest {
 	r := PodRequest{Pod: c.user.pod(), Kubelet: p.kubelet != nil, Result: PodServed}
@@ -57,6 +61,8 @@ func (p *podServer) describe(c *call, err error, delayed bool) PodRequest {
 		r.Fix, r.Granted = p.fixOf(c, err)
 	case isMissingPath && !isUnknown && !r.Kubelet:
 		return r // discovery: clients ask for an API group to learn whether it exists
+	case isMissingPath && r.Kubelet && slices.Contains(optionalKubeletPaths, strings.TrimSuffix(c.URL.Path, "/")):
+		return r
 	default:
 		r.Fix = notServed
 	}

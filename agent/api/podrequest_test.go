@@ -78,6 +78,8 @@ func TestRefusedRequestsAreDescribed(t *testing.T) {
 		{"GET /version", false, ""},
 		{"GET /stats/summary", true, "get /stats/summary of the kubelet API: " + grant + `{apiGroups: [""], resources: ["nodes/stats"]`},
 		{"GET /containerLogs/x/y/z", true, "get /containerLogs/x of the kubelet API: " + notServed},
+		{"GET /spec/", true, ""},
+		{"GET /metrics/probes", true, ""},
 		{"POST /pods", true, "post /pods of the kubelet API: " + notServed},
 	} {
 		var kubelet http.Handler
