@@ -315,6 +315,7 @@ func (a *Agent) podEndpoint() *podapi.Endpoint {
 	sources.Containers = usage.NewMeter(a.loop.Env, a.runtime).BasicContainers // enough for /stats/summary
 	kubelet := metrics.NewKubeletHandler(sources, a.cfg.DataDir, a.metricsHandler)
 	serve := func(ctx context.Context, l net.Listener, config *tls.Config) error {
+		podapi.AwaitAdoption(ctx, a.loop.localPods.AdoptionDone)
 		return a.server.ServePods(ctx, l, config, kubelet)
 	}
 	return &podapi.Endpoint{Issuer: l.Defaults.Issuer, Redirect: a.redirect, Port: podapi.ListenPort, Kubelet: a.kubeletAPI(kubelet), Serve: serve, Report: report}
@@ -325,6 +326,7 @@ func (a *Agent) kubeletAPI(content http.Handler) *podapi.Kubelet {
 	return &podapi.Kubelet{
 		Address: ":" + strconv.Itoa(api.KubeletPort), Installed: append(podapi.KubeletFiles(), kubeletState),
 		Serve: func(ctx context.Context, l net.Listener, config *tls.Config) error {
+			podapi.AwaitAdoption(ctx, a.loop.localPods.AdoptionDone)
 			return a.server.ServeKubelet(ctx, l, config, content)
 		},
 		Notify: a.notify,

@@ -223,6 +223,8 @@ func (m *Manager) EnsureAdopted(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, core.RuntimeTimeout)
 	defer cancel()
-	m.Adopted = m.adoptContainers(ctx)
+	if m.Adopted = m.adoptContainers(ctx); m.Adopted {
+		close(m.AdoptionDone)
+	}
 	m.nextAdoption = m.Now().Add(core.Tick)
 }

@@ -23,11 +23,15 @@ type Manager struct {
 	// PodNumber returns a number that no other pod of this host has had.
 	PodNumber    func() uint64
 	Adopted      bool                                    // the containers that ran when the agent started have been adopted
+	AdoptionDone chan struct{}                           // closed when Adopted is set; for other goroutines
 	nextAdoption time.Time                               // when the next attempt to adopt them may begin
 	Strays       map[types.UID][]runtime.ContainerStatus // containers that ran then without a pod record, until their DaemonSet claims them
 }
 
 // New returns a Manager.
 func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, set *pods.Set) *Manager {
-	return &Manager{Env: env, specs: specs, hosts: hosts, Pods: set, PodNumber: env.State.Pods.Next, Strays: map[types.UID][]runtime.ContainerStatus{}}
+	return &Manager{
+		Env: env, specs: specs, hosts: hosts, Pods: set, PodNumber: env.State.Pods.Next,
+		AdoptionDone: make(chan struct{}), Strays: map[types.UID][]runtime.ContainerStatus{},
+	}
 }
