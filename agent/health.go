@@ -34,6 +34,7 @@ func (a *Agent) healthTask() periodicTask {
 		health.Directory{Key: "runDir", Path: a.cfg.RunDir},
 		health.Directory{Key: "runtime.podLogs", Path: a.cfg.Runtime.PodLogs},
 	)
+	checkKubelet := health.KubeletCheck(a.cfg.Runtime.PodLogs, kubeletState)
 	return periodicTask{interval: healthInterval, run: func(ctx context.Context) error {
 		unsaved := storage.Err()
 		var results []checkResult
@@ -44,7 +45,7 @@ func (a *Agent) healthTask() periodicTask {
 				{nodes.ConditionDashboard, "InvalidCertificate", a.cfg.Dashboard.certificateError()},
 			}
 		}
-		l := a.loop
+		l, failing := a.loop, errors.Join(a.failures.Err(), checkKubelet())
 		refusals := a.refusals.Message(func() []*corev1.Pod { return core.OwnPods(l.Env) })
 		_ = l.Do(ctx, func() error { // fails only when the agent stops
 			unsaved = cmp.Or(unsaved, l.hosts.ReportErr)
@@ -54,7 +55,7 @@ func (a *Agent) healthTask() periodicTask {
 			}
 			for _, r := range append(results,
 				checkResult{nodes.ConditionStorage, nodes.ReasonStorage, unsaved},
-				checkResult{nodes.ConditionOperation, "ErrorPersists", a.failures.Err()},
+				checkResult{nodes.ConditionOperation, "ErrorPersists", failing},
 				checkResult{nodes.ConditionDamaged, "UnreadableObject", unreadableObjects(l)},
 				checkResult{nodes.ConditionUnknownPods, "DaemonSetUnknown", localpods.UnknownPods(l.localPods)},
 			) {
