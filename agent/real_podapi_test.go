@@ -158,6 +158,7 @@ func TestRealPodsReachTheAPI(t *testing.T) {
 	second := h.cfg.runtimeConfig(nil)
 	second.Namespace = "second"
 	expectUnsuitable(t, second, "another picketd")
+	h.cfg.Runtime.CNIConf = ""
 	restart("")
 	h.eventually("the address and the rules are removed", func() bool { return !strings.Contains(run("iptables-save; ip route show table local"), address) })
 
