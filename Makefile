@@ -11,7 +11,7 @@ export CGO_ENABLED = 0
 # With the same flags everywhere, builds and tests share Go's cache.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
-.PHONY: test-deps build run fleet fleet-down stop test fleet-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate bench soak race clean deps packages package-test package-lint
+.PHONY: test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate bench soak race clean deps packages package-test package-lint
 
 # grpcnotrace leaves out gRPC's debugging pages, which nobody serves: 300 KB.
 build:
@@ -48,12 +48,20 @@ fleet-test: test-deps
 	go test -tags realhost -count 1 -timeout 35m -run '$(FLEETS)' ./...
 	containerd=$$(scripts/containerd) && \
 		PICKET_CONTAINERD=$$containerd go test -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./agent
-	@if command -v micromamba >/dev/null; then $(MAKE) daemons-test; else echo "Without micromamba, Prometheus' discovery of pods is not tested."; fi
+	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test; else echo "Without micromamba, Prometheus' discovery of pods is not tested."; fi
 
-# daemons-test runs node-exporter and Prometheus against the API for pods, on a door and a plain host. It needs micromamba.
-daemons-test: test-deps
+# node-exporter needs a root file system that propagates mounts. systemd makes it so, but a container may not.
+SHARED_ROOT = -exec 'unshare --mount --propagation shared'
+
+# prometheus-test runs node-exporter and Prometheus against the API for pods, on a door and a plain host. It needs micromamba.
+prometheus-test: test-deps
 	prometheus=$$(scripts/prometheus) && PICKET_PROMETHEUS=$$prometheus \
-		go test -tags realhost -count 1 -timeout 10m -v -run '^TestRealDaemons' ./scripts/e2e
+		go test -tags realhost -count 1 -timeout 10m -v $(SHARED_ROOT) -run '^TestRealDaemonsPrometheus' ./scripts/e2e
+
+# daemons-test also runs the OpenTelemetry collector, whose first build takes minutes.
+daemons-test: test-deps
+	prometheus=$$(scripts/prometheus) && collector=$$(scripts/collector/build) && PICKET_PROMETHEUS=$$prometheus PICKET_COLLECTOR=$$collector \
+		go test -tags realhost -count 1 -timeout 20m -v $(SHARED_ROOT) -run '^TestRealDaemons' ./scripts/e2e
 
 # upgrade-test runs every release beside this source (docs/upgrades.md). It needs the repository's whole history.
 upgrade-test: deps

@@ -1,0 +1,67 @@
+//go:build realhost
+
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/runtime/runtimetest"
+	"github.com/picketd/picket/scripts/lab"
+)
+
+// Prometheus discovers the example's node-exporter and the kubelet through the API of its own host: on a door, on a plain host, and there
+// also while the door is down.
+func TestRealDaemonsPrometheus(t *testing.T) {
+	prometheus := daemonImage(t, "prometheus", "PICKET_PROMETHEUS", "run make prometheus-test")
+	exporter, err := runtimetest.NodeExporterImage()
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, door, plain := newDaemonFleet(t)
+	f.pushImage("prometheus:1", prometheus)
+	f.run(door, f.example("node-exporter.yaml", exporter), "apply", "-f", "-")
+	f.run(door, "", "apply", "-f", "testdata/daemons/prometheus.yaml")
+	f.awaitScrapes(door)
+	f.awaitScrapes(plain)
+
+	f.must(door.Crash())
+	f.replacePods(plain, "prometheus", "node-exporter")
+	f.awaitScrapes(plain)
+}
+
+// awaitScrapes waits until the host's Prometheus has the series of that host's node-exporter and kubelet, and of no other host.
+func (f *realFleet) awaitScrapes(h *lab.Host) {
+	f.t.Helper()
+	prometheus, exporter := f.awaitRunningPod(h, "prometheus"), f.awaitRunningPod(h, "node-exporter")
+	target := fmt.Sprintf(`job="pods", instance="%s:9100", node=%q, namespace="kube-system", pod=%q, uid=%q, app="node-exporter"`,
+		h.Address, h.Name, exporter.Name, exporter.UID)
+	queries := []string{
+		`count(up) == 4`,
+		`node_memory_MemTotal_bytes{` + target + `} > 0`,
+		`sum(node_cpu_seconds_total{` + target + `}) > 0`,
+		`node_filesystem_size_bytes{mountpoint="/", ` + target + `} > 0`,
+	}
+	for _, way := range []string{"address", "name", "proxy"} {
+		queries = append(queries, fmt.Sprintf(`container_memory_working_set_bytes{job="kubelet-by-%s", instance=%q, pod=%q} > 0`, way, h.Name, prometheus.Name))
+	}
+	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: h.Dial}}
+	defer client.CloseIdleConnections()
+	api := "http://" + net.JoinHostPort(prometheus.Status.PodIP, "9090") + "/api/v1/"
+	for _, query := range queries {
+		f.awaitDaemon(h, prometheus, func() error {
+			var answer struct{ Data struct{ Result []any } }
+			text, err := fetch(client, api+"query?query="+url.QueryEscape(query))
+			if err != nil || json.Unmarshal(text, &answer) == nil && len(answer.Data.Result) == 1 {
+				return err
+			}
+			targets, _ := fetch(client, api+"targets?state=active")
+			return fmt.Errorf("want one result of %s, got %s\nthe targets: %s", query, text, targets)
+		})
+	}
+}

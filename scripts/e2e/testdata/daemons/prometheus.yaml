@@ -1,0 +1,76 @@
+# Prometheus on every host. It has no address of the API in its configuration, and scrapes only its own host. It does not expand variables
+# there, so sed fills in the host's name.
+{apiVersion: v1, kind: Namespace, metadata: {name: monitoring}}
+---
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: prometheus, namespace: monitoring}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: prometheus}
+rules: [{apiGroups: [""], resources: [pods, nodes, nodes/metrics, nodes/proxy], verbs: [get, list, watch]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: prometheus}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prometheus}
+subjects: [{kind: ServiceAccount, name: prometheus, namespace: monitoring}]
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: prometheus, namespace: monitoring}
+data:
+  prometheus.yml: |
+    global: {scrape_interval: 2s}
+    scrape_configs:
+    - job_name: pods
+      kubernetes_sd_configs:
+      - role: pod
+        selectors: [{role: pod, field: spec.nodeName=THIS_HOST}]
+      relabel_configs:
+      - {action: keep, source_labels: [__meta_kubernetes_pod_container_port_name], regex: metrics}
+      - {action: labelmap, regex: __meta_kubernetes_pod_label_(app)}
+      - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
+      - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
+      - {source_labels: [__meta_kubernetes_pod_uid], target_label: uid}
+      - {source_labels: [__meta_kubernetes_pod_node_name], target_label: node}
+    - job_name: kubelet-by-address
+      <<: &kubelet
+        scheme: https
+        metrics_path: /metrics/resource
+        tls_config: {ca_file: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt}
+        bearer_token_file: /var/run/secrets/kubernetes.io/serviceaccount/token
+        kubernetes_sd_configs:
+        - role: node
+          selectors: [{role: node, field: metadata.name=THIS_HOST}]
+    - job_name: kubelet-by-name
+      <<: *kubelet
+      relabel_configs:
+      - {source_labels: [__meta_kubernetes_node_name], target_label: __address__, replacement: "$1:10250"}
+    - job_name: kubelet-by-proxy
+      <<: *kubelet
+      relabel_configs:
+      - {target_label: __address__, replacement: "kubernetes.default.svc:443"}
+      - {source_labels: [__meta_kubernetes_node_name], target_label: __metrics_path__, replacement: /api/v1/nodes/$1/proxy/metrics/cadvisor}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: prometheus, namespace: monitoring}
+spec:
+  selector: {matchLabels: {app: prometheus}}
+  template:
+    metadata: {labels: {app: prometheus}}
+    spec:
+      serviceAccountName: prometheus
+      terminationGracePeriodSeconds: 1
+      securityContext: {runAsUser: 65534, runAsGroup: 65534}
+      volumes: [{name: config, configMap: {name: prometheus}}, {name: data, emptyDir: {}}]
+      containers:
+      - name: prometheus
+        image: prometheus:1
+        command: [sh, -ec]
+        args:
+        - |
+          sed "s/THIS_HOST/$NODE/" /config/prometheus.yml >/data/prometheus.yml
+          exec prometheus --config.file=/data/prometheus.yml --storage.tsdb.path=/data/tsdb
+        env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
+        volumeMounts: [{name: config, mountPath: /config}, {name: data, mountPath: /data}]
