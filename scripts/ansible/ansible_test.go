@@ -127,6 +127,8 @@ func newFleet(t *testing.T) *fleet {
 	}
 	key := filepath.Join(f.dir, "key")
 	must(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
+	examples := filepath.Join(source, "configs/examples") // its subdirectory needs public images
+	must(t, "install", "-D", "-t", filepath.Join(f.dir, "manifests"), examples+"/hello.yaml", examples+"/disk-report.yaml")
 	network(t)
 	inventory := fmt.Sprintf(`
 all:
@@ -137,7 +139,7 @@ picket:
   vars:
     picket_pki_dir: %[1]s/pki
     picket_programs: %[2]s
-    picket_manifests: %[2]s/configs/examples
+    picket_manifests: %[1]s/manifests
     picket_group_labels: {ssd: {disktype: ssd}}
     picket_config: {runtime: {imagesDir: /srv}}
   hosts:
