@@ -25,8 +25,8 @@ var removedCommands = map[string]string{
 // newCommand returns the whole command line. No connection or file is opened before a command needs it.
 func newCommand(streams genericiooptions.IOStreams, lookupEnv func(string) (string, bool)) *cobra.Command {
 	flags := genericclioptions.NewConfigFlags(true).WithDiscoveryBurst(300).WithDiscoveryQPS(50).WithWarningPrinter(streams)
-	// Callers are identified by their certificate or by the socket's mode. Impersonation (--as) is possible only with kubectl.
-	flags.BearerToken, flags.Impersonate, flags.ImpersonateUID, flags.ImpersonateGroup, flags.ImpersonateUserExtra = nil, nil, nil, nil, nil
+	// Callers are identified by their certificate or by the socket's mode. An impersonated user has only a name and groups.
+	flags.BearerToken, flags.ImpersonateUID, flags.ImpersonateUserExtra = nil, nil, nil
 	*flags.CacheDir = cacheDir()
 	conn := &connection{flags: flags, lookupEnv: lookupEnv, defaultCache: *flags.CacheDir}
 	flags.WithWrapConfigFn(func(c *rest.Config) *rest.Config {
