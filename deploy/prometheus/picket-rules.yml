@@ -39,12 +39,17 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickethostnotready
 
       - alert: PicketHostCondition
-        expr: kube_node_status_condition{job=~"picket.*", condition!~".*(Ready|Healthy|Available)|NameTakenTwice|PodsUnstable", status="true"} == 1
+        # A daemon's condition such as GPUHealthy is bad unless it is true. One such as UpdateAvailable is bad if it is true, as picketd's are.
+        expr: |
+          kube_node_status_condition{job=~"picket.*", condition!~".*(Ready|Healthy|Available)|NameTakenTwice|PodsUnstable", status="true"} == 1
+          or kube_node_status_condition{job=~"picket.*", condition=~".*(Not|Updates?|Upgrades?)(Ready|Healthy|Available)", status="true"} == 1
+          or kube_node_status_condition{job=~"picket.*", condition=~".+(Ready|Healthy|Available)",
+            condition!~".*(Not|Updates?|Upgrades?)(Ready|Healthy|Available)", status="true"} == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has the condition {{ $labels.condition }}"
-          description: The host runs short of something, or one of its files is not in force.
+          description: The host is low on a resource, one of its files is not applied, or a daemon reports a problem.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickethostcondition
 
       - alert: PicketCertificateExpires

@@ -51,6 +51,11 @@ tests:
       - {series: 'kube_node_status_condition{job="picket", instance="host-01", node="host-01", condition="NameTakenTwice", status="true"}', values: '1x40'}
       - {series: 'kube_node_status_condition{job="picket", instance="host-02", node="host-02", condition="DiskPressure", status="true"}', values: '0x9 1x30'}
       - {series: 'kube_node_status_condition{job="picket", instance="host-02", node="host-02", condition="ManifestsInvalid", status="true"}', values: '_x10 1x30'}
+      - {series: 'kube_node_status_condition{job="picket", instance="host-01", node="host-01", condition="GPUHealthy", status="true"}', values: '1x40'}
+      - {series: 'kube_node_status_condition{job="picket", instance="host-01", node="host-01", condition="UpdateAvailable", status="true"}', values: '0x40'}
+      - {series: 'kube_node_status_condition{job="picket", instance="host-02", node="host-02", condition="GPUHealthy", status="true"}', values: '1x9 0x30'}
+      - {series: 'kube_node_status_condition{job="picket", instance="host-02", node="host-02", condition="UpdateAvailable", status="true"}', values: '0x9 1x30'}
+      - {series: 'kube_node_status_condition{job="picket", instance="host-02", node="host-02", condition="Ready", status="true"}', values: '0x40'}
     promql_expr_test:
       - expr: count by (condition, instance) (ALERTS{alertname="PicketHostCondition", alertstate="firing"})
         eval_time: 24m
@@ -58,7 +63,9 @@ tests:
         eval_time: 25m
         exp_samples:
           - {labels: '{condition="DiskPressure", instance="host-02"}', value: 1}
+          - {labels: '{condition="GPUHealthy", instance="host-02"}', value: 1}
           - {labels: '{condition="ManifestsInvalid", instance="host-02"}', value: 1}
+          - {labels: '{condition="UpdateAvailable", instance="host-02"}', value: 1}
 
   - name: PicketCertificateExpires
     interval: 1m
