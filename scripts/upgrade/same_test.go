@@ -95,10 +95,10 @@ func isHostsOwn(kind, name string) bool {
 
 // own are the fields that hosts may show differently, wherever they are.
 var own = []string{
-	"resourceVersion",                                                // every host counts its own
-	"later",                                                          // the next release's field
-	"lastTransitionTime",                                             // when it heard of the change
-	"containerID", "imageID", "startTime", "startedAt", "finishedAt", // only its own host knows them of a pod
+	"resourceVersion",                                                             // every host counts its own
+	"later",                                                                       // the next release's field
+	"lastTransitionTime",                                                          // when it heard of the change
+	"containerID", "imageID", "startTime", "startedAt", "finishedAt", "lastState", // only its own host knows them of a pod
 	"clusterIP", "internalTrafficPolicy", "sessionAffinity", // the first release has no defaults for Services
 	// The first release does not show what another host reports of its keys and certificates.
 	pki.AnnotationGossipKeys, pki.AnnotationAuthorities, pki.AnnotationCertifiedBy, pki.AnnotationDoor,
