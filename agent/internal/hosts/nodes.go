@@ -80,8 +80,11 @@ func (m *Manager) healthOf(name string) nodes.Health {
 	return unknown
 }
 
-// UnreachableSince returns the message for an unreachable host.
+// UnreachableSince returns the message for an unreachable host. The time is unknown if this agent has never reached the host.
 func UnreachableSince(m Member) string {
+	if m.Since.IsZero() {
+		return "unreachable"
+	}
 	return "unreachable since " + m.Since.UTC().Format(time.RFC3339)
 }
 
