@@ -214,7 +214,10 @@ func TestWaysToWriteTheOwnNode(t *testing.T) {
 			}
 			r.wantEverywhere(step.want)
 		}
-		node := r.loop.NodeObject("host-02").DeepCopy()
+		var node corev1.Node
+		if err := json.Unmarshal([]byte(r.send("GET", reporterNode, "", "", 200, "")), &node); err != nil {
+			t.Fatal(err)
+		}
 		node.Annotations["e"] = "x"
 		node.Status.Conditions = append(node.Status.Conditions, corev1.NodeCondition{Type: "E", Status: "True", Message: strings.Repeat("x", 2000)})
 		body, _ := json.Marshal(node)

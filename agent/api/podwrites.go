@@ -88,6 +88,7 @@ func (p podWriter) writeNode(w http.ResponseWriter, c *call) error {
 		if err != nil {
 			return err
 		}
+		before = c.view(before) // an update sends back what the pod has read
 		after, warnings, err := edit.result(before)
 		if err != nil {
 			return err
