@@ -51,6 +51,9 @@ func (p *podServer) describe(c *call, err error, delayed bool) PodRequest {
 	if delayed || apierrors.IsTooManyRequests(err) {
 		r.Result = PodThrottled
 	}
+	if apierrors.IsTooManyRequests(err) && c.resource != nil && c.isWrite() {
+		r.Fix = printable(err.Error(), maxFixLength)
+	}
 	isMissingPath := apierrors.IsNotFound(err) && c.resource == nil
 	if !isMissingPath && !apierrors.IsForbidden(err) && !apierrors.IsMethodNotSupported(err) {
 		return r

@@ -36,6 +36,9 @@ type Endpoint struct {
 	// Report is called with the first status, and whenever the status changes.
 	Report func(ctx context.Context, s Status)
 
+	// redirected is true once the redirect has been set up. Until then, a failure means that the host cannot have one: redirectFails.
+	redirected, redirectFails bool
+
 	listener net.Listener // open, but not served yet
 	cancel   context.CancelFunc
 	served   chan error // receives the result of Serve; nil while Serve does not run
@@ -134,7 +137,7 @@ func (e *Endpoint) claimAddress(ctx context.Context) error {
 			err = fmt.Errorf("port %d is not free (%w): stop the program that listens there", e.Port, err)
 		}
 	}
-	e.Issuer.offered.Store(err == nil)
+	e.Issuer.offered.Store(err == nil && !e.redirectFails)
 	if err != nil {
 		return unsuitableError{err}
 	}
@@ -145,7 +148,14 @@ func (e *Endpoint) ensureReachable(ctx context.Context, openPorts []uint16) erro
 	if err := e.ensureServing(ctx); err != nil {
 		return err
 	}
-	return e.Redirect.Ensure(ctx, netip.AddrPortFrom(e.Issuer.address, pod.APIPort), e.Port, openPorts...)
+	err := e.Redirect.Ensure(ctx, netip.AddrPortFrom(e.Issuer.address, pod.APIPort), e.Port, openPorts...)
+	e.redirected = e.redirected || err == nil || errors.Is(err, runtime.ErrPodsCannotConnect)
+	e.redirectFails = !e.redirected
+	e.Issuer.offered.Store(e.redirected)
+	if e.redirectFails {
+		return unsuitableError{err}
+	}
+	return err
 }
 
 func (e *Endpoint) ensureServing(ctx context.Context) error {

@@ -139,14 +139,31 @@ func TestDamagedKeyFileIsReportedAndKept(t *testing.T) {
 // fakeRedirect changes nothing on the host.
 type fakeRedirect struct {
 	unsuitable error
+	failure    error // of Ensure
 	present    bool
 }
 
 func (r *fakeRedirect) Check(netip.Addr) error       { return r.unsuitable }
 func (r *fakeRedirect) Remove(context.Context) error { r.present = false; return nil }
 func (r *fakeRedirect) Ensure(context.Context, netip.AddrPort, uint16, ...uint16) error {
-	r.present = true
-	return nil
+	r.present = r.failure == nil
+	return r.failure
+}
+
+func TestHostWithoutNAT(t *testing.T) {
+	i, redirect, noNAT := loadedIssuer(t, t.TempDir(), DefaultAddress), &fakeRedirect{}, errors.New("no table nat")
+	e := &Endpoint{Issuer: i, Redirect: redirect, Serve: func(ctx context.Context, _ net.Listener, _ *tls.Config) error { <-ctx.Done(); return nil }}
+	defer e.stop()
+	for n, step := range []struct {
+		failure          error
+		harmless, serves bool
+	}{{noNAT, true, false}, {noNAT, true, false}, {nil, false, true}, {errors.New("lock timeout"), false, true}} {
+		redirect.failure = step.failure
+		status := e.statusOf(e.sync(t.Context()))
+		if (status.Err == nil) != (step.failure == nil) || status.Harmless != step.harmless || i.Serves(testPod()) != step.serves {
+			t.Errorf("step %d: status %+v, serves the pod: %t", n, status, i.Serves(testPod()))
+		}
+	}
 }
 
 func TestUnsuitableHost(t *testing.T) {

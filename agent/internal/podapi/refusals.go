@@ -1,6 +1,7 @@
 package podapi
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -59,7 +60,7 @@ func (r *refusal) persists(now time.Time) bool {
 func (s *Refusals) Observe(request api.PodRequest) {
 	retention := refusalRetention
 	if request.Result == api.PodThrottled {
-		request.Action, request.Fix, retention = throttledAction, throttledFix, throttlingRetention
+		request.Action, request.Fix, retention = throttledAction, cmp.Or(request.Fix, throttledFix), throttlingRetention
 	} else if request.Result != api.PodRefused {
 		return
 	}
