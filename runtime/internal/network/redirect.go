@@ -270,11 +270,19 @@ func (r *Redirect) checkPodNetwork(address netip.Addr) error {
 const usedRouteBits = 16
 
 func (r *Redirect) checkRoute(address netip.Addr) error {
-	routes, _ := netlink.RouteGetWithOptions(address.AsSlice(), &netlink.RouteGetOptions{FIBMatch: true}) // fails if there is no route
+	// Once the local route exists, it hides all others. The adjacent address finds them without a dump of the routing table.
+	adjacent := address.AsSlice()
+	adjacent[len(adjacent)-1] ^= 1
+	var routes []netlink.Route
+	for _, ip := range []net.IP{address.AsSlice(), adjacent} {
+		found, _ := netlink.RouteGetWithOptions(ip, &netlink.RouteGetOptions{FIBMatch: true}) // fails if there is no route
+		routes = append(routes, found...)
+	}
 	for _, route := range routes {
 		local := route.Type == unix.RTN_LOCAL
 		switch {
-		case route.Dst == nil || prefixOf(route.Dst).Bits() < usedRouteBits || local && route.Priority == r.localRoute(address).Priority:
+		case route.Dst == nil || prefixOf(route.Dst).Bits() < usedRouteBits || !route.Dst.Contains(address.AsSlice()):
+		case local && route.Priority == r.localRoute(address).Priority:
 		case local:
 			return fmt.Errorf("another picketd or program on this host has %s: choose an unused address", address)
 		default:
