@@ -188,7 +188,14 @@ func TestObjectsThatAnEarlierReleaseSkippedAreAdded(t *testing.T) {
 		}
 		h.apply(webOf("web:2", ""))
 
-		filesync.NewConsumer(h.loop.fileSync).Keep([]string{path})
+		consumer := filesync.NewConsumer(h.loop.fileSync)
+		consumer.SetErrors(path, manifest.Errors{{Source: path, Text: "another file defines it differently"}})
+		consumer.Keep([]string{path})
+		if _, exists := h.loop.Cache.Get(corev1.Resource("serviceaccounts"), "default", "web"); exists {
+			t.Error("the ServiceAccount of a file with a conflict was created")
+		}
+		consumer.SetErrors(path, nil)
+		consumer.Keep([]string{path})
 		if _, exists := h.loop.Cache.Get(corev1.Resource("serviceaccounts"), "default", "web"); !exists {
 			t.Error("the ServiceAccount is missing")
 		}

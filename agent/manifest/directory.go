@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -181,21 +182,23 @@ func (d *Directory) scan(ctx context.Context) (changing bool) {
 	case err != nil:
 		d.reportDirectory(Errors{{Source: d.Path, Text: withoutPath(err).Error()}})
 		return false // an unreadable directory is not an empty one
-	case !found.incomplete:
-		d.Consumer.Keep(found.files)
 	}
 	d.reportDirectory(found.ignored)
 	d.subdirectories = found.directories
 	d.definitions.update(found.files)
 	conflicts := d.definitions.findConflicts(found.files)
+	for _, path := range slices.Sorted(maps.Keys(conflicts)) { // before Keep, so that the consumer uses nothing of these files
+		d.markForRetry(path)
+		d.reportFile(path, conflicts[path])
+	}
+	if err == nil && !found.incomplete {
+		d.Consumer.Keep(found.files)
+	}
 	for _, path := range found.files {
 		if ctx.Err() != nil {
 			return false
 		}
-		if errs := conflicts[path]; errs != nil {
-			d.markForRetry(path)
-			d.reportFile(path, errs)
-		} else if d.syncFile(ctx, path) {
+		if conflicts[path] == nil && d.syncFile(ctx, path) {
 			changing = true
 		}
 	}

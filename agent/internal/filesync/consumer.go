@@ -121,6 +121,12 @@ func (f *Consumer) SetErrors(path string, errs manifest.Errors) {
 	f.errors[path] = errs
 }
 
+func (f *Consumer) hasErrors(path string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.errors[path]) > 0
+}
+
 const maxErrorsShown = 3 // of a host's manifests
 
 // ErrorSummary returns the message of the condition: the first error of each file, then the other errors; "" if there are none. It lists

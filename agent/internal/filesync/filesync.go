@@ -51,6 +51,9 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 	for _, object := range wanted {
 		ref := manifest.RefOf(object)
 		previous, exists := m.Store.Get(objects.Key(ref))
+		if !exists && m.doorsMaySkip(ref.Kind) {
+			continue
+		}
 		if previous.Withheld {
 			if m.CheckWritable(core.AnyKey) != nil {
 				continue // this host does not need it, and could not write it

@@ -50,7 +50,7 @@ func (f *Consumer) compareAll(paths []string) {
 			f.applied[path] = &appliedFile{hash: file.Hash, objects: file.File.Objects, invalid: len(file.Errors) > 0}
 		}
 		if cached := f.applied[path]; cached != nil {
-			if known && !cached.invalid {
+			if known && !cached.invalid && !f.hasErrors(path) {
 				f.addSkipped(path, applied, cached.objects)
 			}
 			f.compareFile(cached, OutdatedAfter)

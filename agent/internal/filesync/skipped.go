@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/state"
@@ -48,6 +49,11 @@ func (f *Consumer) addSkipped(path string, record state.AppliedFile, all []manif
 	if err != nil {
 		m.ReportFailure("InvalidManifest", fmt.Errorf("cannot create the objects of %s that an earlier release skipped: %w", path, err))
 	}
+}
+
+// doorsMaySkip reports whether this is a plain host whose doors may be of a release that skips a kind. It must not wait for such an object.
+func (m *Manager) doorsMaySkip(kind string) bool {
+	return slices.Contains(skippedKinds, kind) && !m.Fleet.SelfIsDoor() && !fleetlevel.Level7.EnabledAt(m.Fleet.Level())
 }
 
 // isStored reports whether the fleet has an object, or has deleted it.
