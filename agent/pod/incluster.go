@@ -96,9 +96,9 @@ func (r resolver) apiHostsEntry() string {
 }
 
 // nodeHostsEntry returns the lines of /etc/hosts for the Node's name, which many charts use as the kubelet's address. It returns "" if the
-// other lines define the name.
+// other lines define the name, or if it is the pod's hostname: the line would replace the full name that DNS has for the host.
 func (r resolver) nodeHostsEntry(others string) string {
-	if r.api == nil || len(r.host.IPs) == 0 {
+	if r.api == nil || len(r.host.IPs) == 0 || r.pod.Spec.HostNetwork && strings.EqualFold(r.host.Hostname, r.host.NodeName) {
 		return ""
 	}
 	for line := range strings.Lines(strings.ToLower(others)) {

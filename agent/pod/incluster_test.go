@@ -51,6 +51,8 @@ func TestNodeNameResolves(t *testing.T) {
 		}
 	}
 	expect(t, "after a comment", r.nodeHostsEntry("127.0.0.1 localhost # this host\n"), "\n# The Node of this pod.\n192.0.2.7\thost\n")
+	r.pod.Spec.HostNetwork, r.host.Hostname = true, "Host"
+	expect(t, "the pod's own hostname", r.nodeHostsEntry(""), "")
 }
 
 func TestPodOverridesAutomountOfServiceAccount(t *testing.T) {
