@@ -10,6 +10,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	nodev1 "k8s.io/api/node/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
@@ -23,6 +24,12 @@ func Warnings(obj Object) []Warning {
 		_, warnings = checkPodSupport(o)
 	case *nodev1.RuntimeClass:
 		warnings = runtimeClassWarnings(o)
+	case *corev1.ServiceAccount:
+		warnings = accountWarnings(o)
+	case *rbacv1.RoleBinding:
+		warnings = subjectWarnings(o, o.Subjects)
+	case *rbacv1.ClusterRoleBinding:
+		warnings = subjectWarnings(o, o.Subjects)
 	case *corev1.Event, *coordinationv1.Lease:
 	default:
 		if k := kindOf(obj); k.inert {

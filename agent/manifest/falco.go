@@ -35,7 +35,7 @@ func (p falcoPlugin) seesContainers() bool {
 // it mounts containerd's socket in either case, and Falco runs without an error.
 func (d *linter) checkFalco(data map[string]string) {
 	text, ok := data[falcoConfigKey]
-	if !ok {
+	if !ok || documentLimits.YAML([]byte(text)) != nil {
 		return
 	}
 	var config struct {

@@ -1,0 +1,28 @@
+package manifest
+
+import (
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+)
+
+func accountWarnings(account *corev1.ServiceAccount) []Warning {
+	d := linter{ref: RefOf(account)}
+	if len(account.ImagePullSecrets) > 0 {
+		d.warn(field.NewPath("imagePullSecrets"), "the pods do not get them: add them to the pod template")
+	}
+	return d.warnings
+}
+
+// subjectWarnings returns a warning for each subject of a binding that matches no service account.
+func subjectWarnings(binding Object, subjects []rbacv1.Subject) []Warning {
+	d := linter{ref: RefOf(binding)}
+	for i, s := range subjects {
+		if s.Kind != rbacv1.ServiceAccountKind && !strings.HasPrefix(s.Name, "system:serviceaccount") && s.Name != "system:authenticated" {
+			d.warn(field.NewPath("subjects").Index(i), "bindings apply only to service accounts: a user's certificate has the user's role")
+		}
+	}
+	return d.warnings
+}
