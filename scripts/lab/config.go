@@ -31,8 +31,10 @@ func (h *Host) endpoint(port uint16) string { return netip.AddrPortFrom(h.Addres
 
 // provision writes the host's certificates and configuration.
 func (h *Host) provision() error {
-	if err := h.Certify(nil); err != nil {
-		return err
+	if !h.isStandalone() {
+		if err := h.Certify(nil); err != nil {
+			return err
+		}
 	}
 	kubeconfig := pki.Kubeconfig("https://"+h.endpoint(portAPI), h.lab.Authority.TrustedPEM(), h.lab.admin, fleetName, "admin")
 	if err := pki.WriteSecret(h.Kubeconfig, kubeconfig, false); err != nil {
@@ -45,6 +47,13 @@ func (h *Host) provision() error {
 	}
 	return h.Configure(nil)
 }
+
+func (h *Host) isStandalone() bool {
+	return h.lab.options.Standalone != nil && h.lab.options.Standalone(h.index)
+}
+
+// JoinTokenFile returns the path of the file from which the agent reads a join token.
+func (h *Host) JoinTokenFile() string { return filepath.Join(h.Dir, "join-token") }
 
 // Certify gives the host a new certificate, and the fleet's ca.crt and gossip keys. change may edit the request; nil leaves it as it is.
 func (h *Host) Certify(change func(*pki.Host)) error {
@@ -78,6 +87,11 @@ func (h *Host) DataDir() string { return filepath.Join(h.Dir, "data") }
 // keys; nil restores the file that the host was created with.
 func (h *Host) Configure(change func(config map[string]any)) error {
 	config := h.defaultConfig()
+	if h.isStandalone() {
+		for _, key := range []string{"cluster.name", "cluster.join", "cluster.bind", "api.listen"} {
+			delete(config, key)
+		}
+	}
 	if h.lab.options.Config != nil {
 		h.lab.options.Config(h.index, config)
 	}

@@ -35,6 +35,9 @@ type Options struct {
 	Config func(i int, config map[string]any)
 	// NoDoor reports whether host i is a plain host. If nil, all hosts are doors.
 	NoDoor func(i int) bool
+	// Standalone reports whether host i starts as after the installation of the package: without certificates, cluster.name and
+	// cluster.join, and with the default addresses. It is for picket init and picket join. If nil, all hosts are in the lab's fleet.
+	Standalone func(i int) bool
 	// Unraised starts the fleet at level 0, like a fleet that was created with an earlier release.
 	Unraised bool
 	// Profile is cluster.profile; empty is lan.
