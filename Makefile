@@ -11,7 +11,7 @@ export CGO_ENABLED = 0
 # With the same flags everywhere, builds and tests share Go's cache.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
-.PHONY: test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate bench soak race clean deps packages package-test package-lint
+.PHONY: test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate bench soak race clean deps packages package-test package-lint cross
 
 # grpcnotrace leaves out gRPC's debugging pages, which nobody serves: 300 KB.
 build:
@@ -84,13 +84,15 @@ race:
 	@scripts/install-deps.sh gcc=build-essential
 	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -gcflags='crypto/internal/fips140/...=-race=false' -short -timeout 30m $(RACEFLAGS) ./...
 
-# packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, SBOMs, SHA256SUMS.
+# packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, SBOMs, SHA256SUMS.
 ARCHS ?= amd64 arm64
+LAPTOPS ?= darwin/amd64 darwin/arm64 windows/amd64
 packages:
-	@VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' packaging/build $(ARCHS)
+	@VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' LAPTOPS='$(LAPTOPS)' packaging/build $(ARCHS)
 
 # package-test installs, upgrades, removes and purges the package of this machine's architecture, in a container with systemd.
 package-test: ARCHS = $(shell go env GOARCH)
+package-test: LAPTOPS =
 package-test: deps packages
 	@command -v systemd-nspawn >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends systemd-container; }
 	go test -tags packages -count 1 -timeout 10m -v ./packaging
@@ -98,6 +100,12 @@ package-test: deps packages
 # package-lint checks the packages in dist as Debian and Fedora do.
 package-lint:
 	@packaging/lint
+
+# cross checks that picket compiles for macOS and Windows. It does not optimize, because the programs are thrown away.
+CROSSFLAGS ?= -gcflags=all='-N -l -dwarf=false'
+cross:
+	GOGC=400 GOOS=darwin GOARCH=arm64 go build -tags grpcnotrace $(CROSSFLAGS) -ldflags '-s -w' -o /dev/null ./cmd/picket
+	GOGC=400 GOOS=windows GOARCH=amd64 go build -tags grpcnotrace $(CROSSFLAGS) -ldflags '-s -w' -o /dev/null ./cmd/picket
 
 lint:
 	scripts/tool golangci-lint run ./...

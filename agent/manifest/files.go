@@ -10,26 +10,16 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // fileStamp changes whenever a file's content may have changed.
 type fileStamp struct {
 	device, inode uint64
 	size          int64
-	mtime, ctime  syscall.Timespec
+	mtime, ctime  int64 // in nanoseconds since 1970
 }
 
-func stampOf(info fs.FileInfo) fileStamp {
-	s, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return fileStamp{size: info.Size()}
-	}
-	return fileStamp{device: uint64(s.Dev), inode: s.Ino, size: s.Size, mtime: s.Mtim, ctime: s.Ctim}
-}
-
-func (s fileStamp) modTime() time.Time { return time.Unix(s.mtime.Unix()) }
+func (s fileStamp) modTime() time.Time { return time.Unix(0, s.mtime) }
 
 // statManifest follows links and accepts only regular files, because opening a FIFO or a device may block for ever.
 func statManifest(path string) (fileStamp, error) {
@@ -68,9 +58,7 @@ func isBeingWritten(f *os.File, s fileStamp) bool {
 	if age := time.Since(s.modTime()); age < 0 || age > maxWriterPause {
 		return false
 	}
-	// The kernel grants no read lease while there is a writer. A file system without leases returns another error.
-	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
-	return errors.Is(err, unix.EAGAIN) // a lease that was granted ends when the file is closed
+	return hasWriter(f)
 }
 
 // readManifest reads a file that statManifest has checked. O_NONBLOCK guards against a file that has since been replaced by a FIFO.

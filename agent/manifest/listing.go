@@ -27,7 +27,7 @@ type listing struct {
 	incomplete bool
 
 	recursive bool
-	visited   map[fileStamp]bool // so that links cannot form a cycle
+	visited   []fs.FileInfo // so that links cannot form a cycle
 }
 
 // listManifests lists *.yaml, *.yml and *.json of a directory and, if recursive, of its subdirectories. The error is about the directory
@@ -37,7 +37,7 @@ func listManifests(dir string, recursive bool) (*listing, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &listing{recursive: recursive, visited: map[fileStamp]bool{identityOf(info): true}}
+	l := &listing{recursive: recursive, visited: []fs.FileInfo{info}}
 	if err := l.addDirectory(dir, recursive); err != nil {
 		return nil, err
 	}
@@ -73,10 +73,10 @@ func (l *listing) addDirectory(dir string, descend bool) error {
 
 // addSubdirectory adds the manifests of a subdirectory or, unless descend is set, one error for all of them.
 func (l *listing) addSubdirectory(path string, info fs.FileInfo, descend bool) {
-	if l.visited[identityOf(info)] || len(l.directories) > maxDirectories {
+	if len(l.directories) > maxDirectories || slices.ContainsFunc(l.visited, func(v fs.FileInfo) bool { return os.SameFile(v, info) }) {
 		return
 	}
-	l.visited[identityOf(info)] = true
+	l.visited = append(l.visited, info)
 	l.directories = append(l.directories, path)
 	if len(l.directories) > maxDirectories {
 		l.ignore(path, fmt.Sprintf("is not searched for manifests, nor is any directory after it: there are more than %d subdirectories", maxDirectories))
@@ -110,12 +110,12 @@ func directoryInfo(path string, entry fs.DirEntry) fs.FileInfo {
 	return nil
 }
 
-// identityOf returns the part of a stamp that stays the same when a directory's content changes.
+func isManifestName(name string) bool {
+	return slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name))
+}
+
+// identityOf returns the part of a stamp that stays the same when a directory's content changes. Only Linux has one.
 func identityOf(info fs.FileInfo) fileStamp {
 	s := stampOf(info)
 	return fileStamp{device: s.device, inode: s.inode}
-}
-
-func isManifestName(name string) bool {
-	return slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name))
 }

@@ -4,7 +4,6 @@ import (
 	"regexp"
 	"strings"
 
-	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -65,13 +64,15 @@ func validateLifecycle(l *corev1.Lifecycle, path *field.Path) field.ErrorList {
 				handler{exec: hook.h.Exec, httpGet: hook.h.HTTPGet, tcpSocket: hook.h.TCPSocket, sleep: hook.h.Sleep}, path.Child(hook.name))...)
 		}
 	}
-	if s := l.StopSignal; s != nil && unix.SignalNum(string(*s)) == 0 && !realTimeSignal.MatchString(string(*s)) {
+	if s := l.StopSignal; s != nil && !linuxSignal.MatchString(string(*s)) {
 		errs = append(errs, field.Invalid(path.Child("stopSignal"), string(*s), "must be the name of a signal, such as SIGTERM or SIGRTMIN+1"))
 	}
 	return errs
 }
 
-var realTimeSignal = regexp.MustCompile(`^(SIGRTMIN(\+([1-9]|1[0-5]))?|SIGRTMAX(-([1-9]|1[0-4]))?)$`)
+// linuxSignal matches the signals of the hosts, which differ from those of a machine that checks manifests on macOS or Windows.
+var linuxSignal = regexp.MustCompile(`^SIG(HUP|INT|QUIT|ILL|TRAP|ABRT|BUS|FPE|KILL|USR1|SEGV|USR2|PIPE|ALRM|TERM|STKFLT|CHLD|CONT|STOP|TSTP|` +
+	`TTIN|TTOU|URG|XCPU|XFSZ|VTALRM|PROF|WINCH|IO|PWR|SYS|RTMIN(\+([1-9]|1[0-5]))?|RTMAX(-([1-9]|1[0-4]))?)$`)
 
 // handler is the action of a probe or a hook: exactly one of these.
 type handler struct {

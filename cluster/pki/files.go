@@ -102,7 +102,7 @@ func checkKeyFileMode(path string) error {
 	if err != nil {
 		return err
 	}
-	if mode := info.Mode().Perm(); mode&forbiddenMode != 0 {
+	if mode := info.Mode().Perm(); file.HasModes && mode&forbiddenMode != 0 {
 		return fmt.Errorf("%s has mode %04o: others can read or change the key; chmod 600 it, and make a new one if it was not meant to be read", path, mode)
 	}
 	return nil

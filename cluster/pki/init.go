@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/picketd/picket/internal/file"
@@ -103,17 +102,13 @@ func checkNotExist(path string) error {
 
 // withDirLock runs f with dir locked, or fails if it is locked already: two processes could each create an authority, or lose a key.
 func withDirLock(dir string, f func() error) error {
-	d, err := os.Open(dir)
-	if err != nil {
+	lock, err := file.TryLockDir(dir)
+	if errors.Is(err, file.ErrLocked) {
+		return fmt.Errorf("another process makes certificates in %s: wait for it to end", dir)
+	} else if err != nil {
 		return err
 	}
-	defer d.Close()
-	switch err := syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
-	case errors.Is(err, syscall.EWOULDBLOCK):
-		return fmt.Errorf("another process makes certificates in %s: wait for it to end", dir)
-	case err != nil:
-		return fmt.Errorf("cannot lock %s: %w", dir, err)
-	}
+	defer lock.Close()
 	return f()
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	goruntime "runtime"
 	"strings"
 
 	"filippo.io/age"
@@ -117,15 +118,21 @@ func (passphraseIdentity) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 
 // promptPassphrase reads a passphrase from the controlling terminal, which may differ from stdin. The answers to all prompts must match.
 func promptPassphrase(prompts ...string) (passphrase string, err error) {
-	terminal, err := os.OpenFile("/dev/tty", os.O_RDWR, 0)
-	if err != nil {
+	input, output := "/dev/tty", "/dev/tty"
+	if goruntime.GOOS == "windows" {
+		input, output = "CONIN$", "CONOUT$"
+	}
+	keyboard, inErr := os.OpenFile(input, os.O_RDWR, 0)
+	defer keyboard.Close() // does nothing for nil
+	screen, outErr := os.OpenFile(output, os.O_RDWR, 0)
+	defer screen.Close()
+	if inErr != nil || outErr != nil {
 		return "", errors.New("there is no terminal to ask for a passphrase")
 	}
-	defer terminal.Close()
 	for i, prompt := range prompts {
-		_, _ = fmt.Fprint(terminal, prompt)
-		answer, err := term.ReadPassword(int(terminal.Fd()))
-		_, _ = fmt.Fprintln(terminal)
+		_, _ = fmt.Fprint(screen, prompt)
+		answer, err := term.ReadPassword(int(keyboard.Fd()))
+		_, _ = fmt.Fprintln(screen)
 		switch {
 		case err != nil:
 			return "", fmt.Errorf("cannot read the passphrase: %w", err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"path"
 	"path/filepath"
 	"strings"
 	"time"
@@ -139,7 +140,7 @@ func (s gossipKeyStep) print(k *gossipKeys, out io.Writer) error {
 		}
 		text += fmt.Sprintf("  %s  %s\n", key, use)
 	}
-	text += fmt.Sprintf("Copy it to %s of every host, owner root, mode 0600. ", filepath.Join(hostPKI, pki.FileGossipKeys))
+	text += fmt.Sprintf("Copy it to %s of every host, owner root, mode 0600. ", path.Join(hostPKI, pki.FileGossipKeys))
 	if s.first {
 		text += "A host with it and one without cannot hear each other: copy it to all at once.\n"
 	} else {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -263,7 +264,7 @@ func (r rotation) print(c *authorityChange, out io.Writer) error {
 	case stepNone:
 		text = fmt.Sprintf("Authority %s is the only one. To replace it:\n  %s --begin\n", c.Authority, r.nextCommand())
 	case stepTrust:
-		text = fmt.Sprintf("%s has authority %s beside %s. Copy it to %s of %s.\n", ca, c.Authority, old, filepath.Join(hostPKI, pki.FileCA), r.formatHosts(c.Hosts))
+		text = fmt.Sprintf("%s has authority %s beside %s. Copy it to %s of %s.\n", ca, c.Authority, old, path.Join(hostPKI, pki.FileCA), r.formatHosts(c.Hosts))
 	case stepUsers:
 		text = fmt.Sprintf("Authority %s makes all certificates from now on. These users need new certificates before the hosts get theirs:\n%s", c.Authority, formatList(c.Users))
 		if c.UnknownUsers {
@@ -280,7 +281,7 @@ func (r rotation) print(c *authorityChange, out io.Writer) error {
 			text += fmt.Sprintf("  picket pki host NAME --address=ADDRESS --door=true|false --dir=%s --out=DIRECTORY --force\n", shellJoin([]string{r.dir}))
 		}
 	case stepDrop:
-		text = fmt.Sprintf("%s has authority %s, and no old one any more. Copy it to %s of %s.\n", ca, c.Authority, filepath.Join(hostPKI, pki.FileCA), r.formatHosts(c.Hosts))
+		text = fmt.Sprintf("%s has authority %s, and no old one any more. Copy it to %s of %s.\n", ca, c.Authority, path.Join(hostPKI, pki.FileCA), r.formatHosts(c.Hosts))
 	}
 	if len(c.Silent) > 0 {
 		text += fmt.Sprintf("An older picketd on %s does not tell which authorities it uses: upgrade it, or see --hosts-done.\n", r.formatHosts(c.Silent))

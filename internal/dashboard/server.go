@@ -10,7 +10,6 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"mime"
 	"net/http"
 	"net/url"
 	"path"
@@ -79,6 +78,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mux.ServeHTTP(w, r)
 }
 
+// contentTypes replaces package mime, whose types depend on the machine: on Windows any program can change them in the registry.
+var contentTypes = map[string]string{
+	".css": "text/css; charset=utf-8", ".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml",
+}
+
 func readFiles() map[string]staticFile {
 	files := map[string]staticFile{}
 	err := fs.WalkDir(web, "web", func(name string, entry fs.DirEntry, err error) error {
@@ -87,7 +91,7 @@ func readFiles() map[string]staticFile {
 		}
 		plain, err := web.ReadFile(name)
 		sum := sha256.Sum256(plain)
-		files[strings.TrimPrefix(name, "web")] = staticFile{plain: plain, zipped: gzipBytes(plain), contentType: mime.TypeByExtension(path.Ext(name)), etag: `"` + hex.EncodeToString(sum[:8]) + `"`}
+		files[strings.TrimPrefix(name, "web")] = staticFile{plain: plain, zipped: gzipBytes(plain), contentType: contentTypes[path.Ext(name)], etag: `"` + hex.EncodeToString(sum[:8]) + `"`}
 		return err
 	})
 	if err != nil {

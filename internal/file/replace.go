@@ -9,6 +9,9 @@ import (
 	"path/filepath"
 )
 
+// ErrLocked is the error of TryLockDir if another process holds the lock.
+var ErrLocked = errors.New("another process holds the lock")
+
 // Replace replaces a file in any directory, durably. The content is never readable with a wider mode than the given one.
 func Replace(path string, data []byte, mode os.FileMode) (err error) {
 	defer func() {
@@ -20,7 +23,7 @@ func Replace(path string, data []byte, mode os.FileMode) (err error) {
 	if err := os.Remove(hidden); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	f, err := os.OpenFile(hidden, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	f, err := create(hidden, mode)
 	if err != nil {
 		return err
 	}
@@ -55,10 +58,5 @@ func commit(temporary *os.File, path string, data []byte, durable bool) error {
 	if !durable {
 		return nil
 	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return dir.Sync() // the new name must survive too
+	return syncDir(filepath.Dir(path)) // the new name must survive too
 }
