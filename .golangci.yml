@@ -93,6 +93,7 @@ linters:
             - github.com/picketd/picket/internal/dashboard$
             - github.com/picketd/picket/internal/file$
             - github.com/picketd/picket/internal/freebind$
+            - github.com/picketd/picket/internal/join$
             - github.com/picketd/picket/runtime$
         below-the-loop: # they may be used from any goroutine, or by any manager
           list-mode: lax

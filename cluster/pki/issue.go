@@ -30,6 +30,8 @@ type Host struct {
 	// Door hosts may write objects and forward users' calls.
 	Door     bool
 	Validity time.Duration // 0: DefaultValidity
+	// Ephemeral plain hosts are forgotten when they are gone. Doors ignore it.
+	Ephemeral bool
 }
 
 // User describes the subject of a user's certificate.
@@ -102,6 +104,8 @@ func (a *Authority) hostCertificate(h Host, public crypto.PublicKey, now time.Ti
 	}
 	if h.Door {
 		template.Subject.Organization = append(template.Subject.Organization, GroupDoors)
+	} else if h.Ephemeral {
+		template.Subject.Organization = append(template.Subject.Organization, GroupEphemeral)
 	}
 	for _, address := range h.subjectAltNames() {
 		if ip, err := netip.ParseAddr(address); err == nil {

@@ -24,7 +24,8 @@ import (
 
 // A renewed certificate is a copy of the original, which the administrator issued, with another serial number, issuer and validity. Its
 // comment extension holds the original values and signature. A verifier restores them and checks that signature. So the key of a renewing
-// authority can extend a certificate, but cannot change its key, names or rights. It is never accepted for users.
+// authority can extend a certificate, but cannot change its key, names or rights. It is never accepted for users. The original of a host
+// that joined with a token is from the renewing authority itself (admit.go).
 //
 // Wherever the age of a certificate matters (the newest wins; a deletion refuses all that are not newer), a renewed certificate is as old
 // as its original. So a renewal cannot readmit a deleted host.
@@ -103,7 +104,7 @@ func restoreOriginal(cert *x509.Certificate, authorities []*x509.Certificate) (*
 		return nil, fmt.Errorf("the certificate of %q was signed by a renewing authority, and renews none of the administrator's", cert.Subject.CommonName)
 	}
 	for _, by := range authorities {
-		if isRenewer(by) {
+		if !mayIssue(by, cert) {
 			continue
 		}
 		restored, err := reissueCertificate(cert, by, o.serial, o.validity, nil, func([]byte) []byte { return o.signature })
@@ -204,13 +205,23 @@ func RenewalDue(cert *x509.Certificate) time.Time {
 	return cert.NotBefore.Add(life*2/3 + time.Duration(part*float64(life/6)))
 }
 
-// Vouches returns an error unless one of the administrator's authorities signed the certificate or its original: a renewing authority alone
-// is not enough. chains is the result of verifying the certificate with Authorities.
+// Vouches returns an error unless one of the administrator's authorities signed the certificate or its original. A renewing authority alone
+// is enough only for a plain host, and only if it admits hosts. chains is the result of verifying the certificate with Authorities.
 func (id *Identity) Vouches(cert *x509.Certificate, chains [][]*x509.Certificate) error {
+	admitted := false
 	for _, chain := range chains {
-		if !isRenewer(chain[len(chain)-1]) {
+		by := chain[len(chain)-1]
+		if !isRenewer(by) {
 			return nil
 		}
+		admitted = admitted || mayIssue(by, cert)
+	}
+	// The newest certificate of a name wins, so one from the future would outrank all that the administrator issues.
+	if admitted && Issued(cert).After(time.Now()) {
+		return fmt.Errorf("the certificate of %q is not valid before %s", cert.Subject.CommonName, formatDate(Issued(cert)))
+	}
+	if _, renewed := originOf(cert); admitted && !renewed {
+		return nil
 	}
 	_, err := restoreOriginal(cert, id.authorities)
 	return err

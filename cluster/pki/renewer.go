@@ -32,7 +32,8 @@ const (
 	AnnotationCertifiedBy = "picket.io/certified-by"
 )
 
-// Renewer is a renewing authority. It can only extend host certificates, so its key may be stored on hosts.
+// Renewer is a renewing authority. It can only extend host certificates and, if it Admits, issue those of plain hosts. So its key may be
+// stored on doors.
 //
 // It is a root in ca.crt, beside the issuing authority. As an intermediate it would be invalid: a fleet's authority has path length 0, and
 // OpenSSL verifies up to a self-signed certificate. X.509 name constraints would add nothing, because the administrator signed the names.
@@ -71,16 +72,24 @@ func ReadRenewer(dir string) (*Renewer, error) {
 
 // MakeRenewer creates a renewing authority in the directory of the fleet's authority: renew.key, and its certificate in ca.crt. It keeps an
 // existing key, and reissues the certificate if less than a third of its lifetime is left. With replace it creates a new key, and removes
-// the previous renewing authorities from ca.crt.
+// the previous renewing authorities from ca.crt. If a previous authority admits hosts, the new one does too.
 func MakeRenewer(dir string, validity time.Duration, replace bool, now time.Time) (r *Renewer, changed bool, err error) {
+	return makeRenewer(dir, validity, replace, false, now)
+}
+
+func makeRenewer(dir string, validity time.Duration, replace, admits bool, now time.Time) (r *Renewer, changed bool, err error) {
 	err = withDirLock(dir, func() error {
 		authority, err := ReadAuthority(dir)
 		if err != nil {
 			return err
 		}
-		r, err = ReadRenewer(dir)
-		if err == nil && !replace && !nearExpiry(r.cert, now) {
-			return nil
+		admits = admits || slices.ContainsFunc(authority.trusted, admitsHosts)
+		template := renewerTemplate(authority.Name(), validity, admits, now)
+		if r, err = ReadRenewer(dir); err == nil && !replace {
+			if r.Admits() == admits && !nearExpiry(r.cert, now) {
+				return nil
+			}
+			template.NotBefore = r.cert.NotBefore // hosts verify stored signatures as of the end of their certificates
 		}
 		path := filepath.Join(dir, FileRenewKey)
 		key, err := readKey(path)
@@ -93,7 +102,7 @@ func MakeRenewer(dir string, validity time.Duration, replace bool, now time.Time
 		if err != nil {
 			return err
 		}
-		cert, err := renewerCertificate(key, authority.Name(), validity, now)
+		cert, err := signCertificate(template, template, key.Public(), key)
 		if err != nil {
 			return err
 		}
@@ -106,13 +115,16 @@ func MakeRenewer(dir string, validity time.Duration, replace bool, now time.Time
 	return r, changed, err
 }
 
-func renewerCertificate(key ed25519.PrivateKey, fleet string, validity time.Duration, now time.Time) (*x509.Certificate, error) {
+func renewerTemplate(fleet string, validity time.Duration, admits bool, now time.Time) *x509.Certificate {
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: fleet, Organization: []string{GroupRenewers}},
 		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(validity),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}
-	return signCertificate(template, template, key.Public(), key)
+	if admits {
+		template.ExtraExtensions = []pkix.Extension{admitsExtension()}
+	}
+	return template
 }
 
 func writeAuthorities(dir string, certs []*x509.Certificate) error {

@@ -94,9 +94,15 @@ func (s *Serving) TLSConfig() *tls.Config {
 
 func (s *Serving) configOf(id *Identity) *tls.Config {
 	return &tls.Config{
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return id.servingCertificate(s.now()), nil },
-		ClientCAs:      id.Authorities,
-		ClientAuth:     tls.VerifyClientCertIfGiven,
+		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			cert := id.servingCertificate(s.now())
+			if hello != nil && hello.ServerName == JoinServerName {
+				cert = id.withAuthorities(cert)
+			}
+			return cert, nil
+		},
+		ClientCAs:  id.Authorities,
+		ClientAuth: tls.VerifyClientCertIfGiven,
 		VerifyConnection: func(state tls.ConnectionState) error {
 			if len(state.PeerCertificates) == 0 {
 				return nil
