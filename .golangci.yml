@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/daemonset/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{file,freebind,release,typo}/*.go", "!$test"]
+          files: ["**/agent/daemonset/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{file,fleetinfo,freebind,release,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         runtime: # it knows containerd, and nothing of Kubernetes objects or other hosts
           list-mode: lax
@@ -74,6 +74,7 @@ linters:
             - github.com/picketd/picket/agent/fleetlevel$
             - github.com/picketd/picket/agent/internal/decodelimit$
             - github.com/picketd/picket/agent/manifest$
+            - github.com/picketd/picket/internal/fleetinfo$
             - github.com/picketd/picket/internal/release$
         imageshare: # it moves blobs, and knows nothing of Kubernetes objects
           list-mode: lax
@@ -91,6 +92,7 @@ linters:
             - github.com/picketd/picket/cluster$
             - github.com/picketd/picket/cluster/pki$
             - github.com/picketd/picket/internal/dashboard$
+            - github.com/picketd/picket/internal/fleetinfo$
             - github.com/picketd/picket/internal/file$
             - github.com/picketd/picket/internal/freebind$
             - github.com/picketd/picket/internal/join$

@@ -106,6 +106,7 @@ tokenreviews             create                                          admin
 /picket.io/v1/images                                    POST             admin
 /picket.io/v1/images/pull                               POST             admin
 /picket.io/v1/images/ready                              GET              viewer
+/apis/picket.io/v1/fleet                                GET              viewer
 /apis/picket.io/v1/fleetlevel                           GET              viewer
 /picket.io/v1/admit/host-02                             POST             admin
 /picket/v1/push                                         GET POST         hosts

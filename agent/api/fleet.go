@@ -19,6 +19,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/fleetinfo"
 )
 
 // Fleet gives access to the other hosts.
@@ -236,6 +237,17 @@ func (s *Server) serveFleetLevel(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	response.JSON(w, http.StatusOK, status)
+	return nil
+}
+
+// describer is Options.Describe.
+type describer func() fleetinfo.Info
+
+func (describe describer) serve(w http.ResponseWriter, c *call) error {
+	if c.Method != http.MethodGet {
+		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
+	}
+	response.JSON(w, http.StatusOK, describe())
 	return nil
 }
 

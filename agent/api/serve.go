@@ -19,6 +19,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/internal/fleetinfo"
 )
 
 const (
@@ -125,6 +126,9 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 			return s.serveWhy(w, c, name)
 		case part == partPromote && s.promoter != nil:
 			return s.runAction(w, c, s.promoteAction(c, name))
+		}
+		if c.URL.Path == fleetinfo.Path && s.describe != nil {
+			return s.describe.serve(w, c)
 		}
 		if c.URL.Path == pathLevel && s.levels != nil {
 			return s.serveFleetLevel(w, c)

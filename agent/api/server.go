@@ -23,6 +23,7 @@ import (
 	"k8s.io/apimachinery/pkg/version"
 
 	"github.com/picketd/picket/agent/api/internal/limit"
+	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/release"
 )
 
@@ -58,6 +59,8 @@ type Options struct {
 	Audit *slog.Logger
 	// Levels gives access to the fleet level; nil disables its paths.
 	Levels Levels
+	// Describe returns the name and the doors of the fleet; nil disables its path.
+	Describe func() fleetinfo.Info
 	// Promoter advances rollouts that use waves; nil disables its path.
 	Promoter Promoter
 	// Backups exports and restores the stored objects; nil disables its path.
@@ -97,6 +100,7 @@ type Server struct {
 	fleet    Fleet // nil: no other hosts
 	peers    http.Handler
 	levels   Levels
+	describe describer
 	promoter Promoter
 	backups  Backups
 	node     string
@@ -145,7 +149,7 @@ func New(o Options) (*Server, error) {
 	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, vouch: o.Vouch, keeper: o.Keeper, confirmations: o.Confirmations, node: o.NodeName, log: o.Logger}
 	slots := requestSlots{inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning)}
 	s := &Server{
-		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, promoter: o.Promoter, backups: o.Backups, node: o.NodeName,
+		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, backups: o.Backups, node: o.NodeName,
 		log: o.Logger, audit: o.Audit, healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
 		hosts: h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},
 		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images, slots: slots},

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api/internal/table"
+	"github.com/picketd/picket/cluster/pki"
 )
 
 var noon = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
@@ -177,7 +178,11 @@ func TestNodeCells(t *testing.T) {
 	if row := table.Nodes.Cells(n, noon); row[1] != "NotReady,SchedulingDisabled" || row[2] != "edge,worker" {
 		t.Errorf("%v", row)
 	}
-	n.Status.Conditions = nil
+	n.Annotations = map[string]string{pki.AnnotationDoor: "true"}
+	if row := table.Nodes.Cells(n, noon); row[2] != "door,edge,worker" {
+		t.Errorf("%v", row)
+	}
+	n.Annotations, n.Status.Conditions = nil, nil
 	n.Status.NodeInfo = corev1.NodeSystemInfo{KernelVersion: "6.1.0-28", Architecture: "arm64"}
 	n.Spec.Unschedulable = false
 	if row := table.Nodes.Cells(n, noon); row[1] != "Unknown" || row[8] != "6.1.0-28 (arm64)" {

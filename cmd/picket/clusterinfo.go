@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -10,6 +12,8 @@ import (
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/internal/fleetinfo"
 )
 
 // newClusterInfoCommand replaces kubectl's command, whose text is about a control plane.
@@ -19,7 +23,7 @@ func newClusterInfoCommand(f cmdutil.Factory, conn *connection, streams generici
 		DisableFlagsInUseLine: true,
 		Short:                 "Display which agent the commands talk to",
 		Long: templates.LongDesc(`
-			Display which agent the commands talk to, and of how many hosts its fleet is. Every host answers for all.`),
+			Display which agent the commands talk to, and the name, size and doors of its fleet. Every host answers for all.`),
 		Example: templates.Examples(`
 			# Where do my commands go?
 			picket cluster-info`),
@@ -53,9 +57,28 @@ func printClusterInfo(cmd *cobra.Command, f cmdutil.Factory, conn *connection, o
 	if conn.tunnel != nil {
 		at = "unix://" + conn.tunnel.socket
 	}
-	_, err = fmt.Fprintf(out, "picketd %s is running at %s\nIt answers for a fleet of %s; whether all is well is in 'picket status'.\n",
-		picketVersion(agent.GitVersion), at, pluralize(int(hosts), "host"))
+	_, err = fmt.Fprintf(out, "picketd %s is running at %s\nIt answers for a fleet of %s; whether all is well is in 'picket status'.\n%s",
+		picketVersion(agent.GitVersion), at, pluralize(int(hosts), "host"), formatFleetInfo(fetchFleetInfo(cmd.Context(), f)))
 	return err
+}
+
+// fetchFleetInfo returns an empty result after an error: earlier releases lack the path, and the caller's other requests report the rest.
+func fetchFleetInfo(ctx context.Context, f cmdutil.Factory) (info fleetinfo.Info) {
+	client, err := f.RESTClient()
+	if err != nil || decodeResponse(client.Get().AbsPath(fleetinfo.Path).Do(ctx), &info) != nil {
+		return fleetinfo.Info{}
+	}
+	return info
+}
+
+func formatFleetInfo(info fleetinfo.Info) (text string) {
+	if info.Name != "" {
+		text = "Fleet: " + info.Name + "\n"
+	}
+	for _, door := range info.Doors {
+		text += fmt.Sprintf("Door:  %s at %s\n", door.Name, cmp.Or(door.Address, "an unknown address"))
+	}
+	return text
 }
 
 // explainVersion changes the help of kubectl's version command, so that it explains the versions of this command and the agent.

@@ -30,6 +30,7 @@ import (
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/fleetinfo"
 )
 
 func TestMain(m *testing.M) {
@@ -47,6 +48,7 @@ func startHost(t testing.TB) *apitest.Host {
 	fleet := apitest.StartFleet(t, []pki.Host{{Node: "host-01", Door: true}, {Node: "host-02", Door: true}, {Node: "host-03", Door: true}},
 		func(o *api.Options) {
 			o.Backups, o.Revocations, o.Promoter = apitest.Backups{File: saved}, new(apitest.Revocations), apitest.Promoter(promoted)
+			o.Describe = func() fleetinfo.Info { return fleetinfo.Info{Name: "prod", Doors: []fleetinfo.Door{{Name: "host-02"}}} }
 			o.Confirmations = apitest.Confirmations{
 				"cut":    {{Type: pki.CauseNotConfirmed, Field: "host-02", Message: "door host-02 has not confirmed"}},
 				"full":   {{Type: pki.CauseNotSaved, Message: "not saved on host-02"}},
@@ -171,6 +173,7 @@ func TestScripts(t *testing.T) {
 			env.Setenv("ADMIN", host.Kubeconfig(env.T().(testing.TB), "alice", apitest.Admins))
 			env.Setenv("OPERATOR", host.Kubeconfig(env.T().(testing.TB), "olga", apitest.Operators))
 			env.Setenv("VIEWER", host.Kubeconfig(env.T().(testing.TB), "vera", apitest.Viewers))
+			env.Setenv("API", strings.TrimPrefix(host.URL, "https://"))
 			env.Setenv("HOME", filepath.Join(env.WorkDir, "home"))
 			// A trap: whoever reads it talks to nobody.
 			env.Setenv("KUBECONFIG", filepath.Join(env.WorkDir, "home", ".kube", "config"))

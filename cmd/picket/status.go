@@ -82,7 +82,7 @@ func fetchImagesAtRisk(ctx context.Context, f cmdutil.Factory, sets []appsv1.Dae
 	return list
 }
 
-// fetchStatus makes three requests if there are no problems, and a few more for each daemon set that has one.
+// fetchStatus makes four requests if there are no problems, and a few more for each daemon set that has one.
 func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error) {
 	namespace, given, err := f.ToRawKubeConfigLoader().Namespace()
 	if err != nil {
@@ -108,7 +108,7 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error)
 			return nil, err
 		}
 	}
-	in := report.Input{Nodes: nodes}
+	in := report.Input{Fleet: fetchFleetInfo(ctx, f).Name, Nodes: nodes}
 	if in.Level, err = fetchLevel(ctx, f); err != nil {
 		return nil, err
 	}

@@ -20,6 +20,9 @@ const maxProblems = 15
 
 // printStatus prints the status as text. It is as short for a fleet of 5,000 hosts as for one of three.
 func printStatus(s *report.Status, out io.Writer) error {
+	if s.Fleet != "" {
+		fmt.Fprintf(out, "Fleet: %s\n\n", s.Fleet)
+	}
 	h := s.Hosts
 	err := printTable(out, "HOSTS\tREADY\tNOT READY\tNOT HEARD\tPRESSURE\tCORDONED",
 		fmt.Sprintf("%d\t%d\t%d\t%d\t%d\t%d", h.Total, h.Ready, h.NotReady, h.NotHeard, h.Pressure, h.Cordoned), "")

@@ -17,6 +17,7 @@ const (
 
 // summary is the health report in the form that browsers show.
 type summary struct {
+	Fleet    string             `json:"fleet,omitempty"` // its name
 	OK       bool               `json:"ok"`
 	Hosts    report.HostCounts  `json:"hosts"`
 	Doors    *report.DoorStatus `json:"doors,omitempty"`
@@ -70,7 +71,7 @@ func (w *watcher) summarize(ctx context.Context, status *report.Status) *summary
 		key := line.Namespace + "/" + line.Name
 		problems = w.appendProblems(ctx, problems, byDaemonSet[key], &w.sets[key].details)
 	}
-	return &summary{OK: len(problems) == 0, Hosts: status.Hosts, Doors: status.Doors, Warning: w.warning, Problems: problems}
+	return &summary{Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Doors: status.Doors, Warning: w.warning, Problems: problems}
 }
 
 // appendProblems appends problems with their cached diagnoses. If the cache is stale, it starts to refresh it.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/report"
 )
 
@@ -45,6 +46,7 @@ type watcher struct {
 	nodes    map[string]corev1.Node
 	hosts    *hostIndex // nil after the Nodes have changed
 	sets     map[string]*watchedSet
+	fleet    string // its name
 	apiError string
 	warning  string // set if Secrets are unprotected
 	inFlight int
@@ -98,6 +100,7 @@ func (w *watcher) run(ctx context.Context) {
 	go listAndWatch(ctx, w, pathNodes, w.replaceNodes, w.nodeChanged)
 	go listAndWatch(ctx, w, pathDaemonSets, w.replaceSets, w.setChanged)
 	go w.pollSecretProtection(ctx)
+	go w.fetchFleetName(ctx)
 	publishTimer, resync := time.NewTimer(time.Hour), time.NewTicker(resyncInterval)
 	defer publishTimer.Stop()
 	defer resync.Stop()
@@ -349,6 +352,19 @@ func (w *watcher) buildSnapshot(ctx context.Context) *snapshot {
 	}
 	p.Sum = w.summarize(ctx, report.Build(in))
 	return p
+}
+
+// fetchFleetName retries until the API responds. Agents of earlier releases do not report the name.
+func (w *watcher) fetchFleetName(ctx context.Context) {
+	for ; ctx.Err() == nil; sleep(ctx, resyncInterval) {
+		var info fleetinfo.Info
+		if err := w.api.get(ctx, fleetinfo.Path, nil, &info); err == nil {
+			w.do(ctx, func() { w.fleet = info.Name })
+			return
+		} else if hasCode(err, http.StatusNotFound) {
+			return
+		}
+	}
 }
 
 // pollSecretProtection updates the warning that Secrets are unprotected. It returns once they are protected, because the level never falls.

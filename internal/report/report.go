@@ -15,6 +15,7 @@ import (
 
 // Input is the state of a fleet, as the API reports it. Callers may omit the parts that they do not show.
 type Input struct {
+	Fleet        string // its name
 	Nodes        []corev1.Node
 	DaemonSets   []DaemonSet
 	Level        *fleetlevel.Status
@@ -33,7 +34,7 @@ type DaemonSet struct {
 func Build(in Input) *Status {
 	s := &Status{
 		TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "FleetStatus"},
-		OK:       true, DaemonSets: []DaemonSetLine{}, Problems: []Problem{}, Formats: in.Level,
+		OK:       true, DaemonSets: []DaemonSetLine{}, Problems: []Problem{}, Formats: in.Level, Fleet: in.Fleet,
 	}
 	s.addHosts(in.Nodes)
 	s.addKeys(in.Nodes)
@@ -48,7 +49,8 @@ func Build(in Input) *Status {
 // Status is the health report, and the schema of `picket status -o json` and yaml.
 type Status struct {
 	metav1.TypeMeta `json:",inline"`
-	OK              bool            `json:"ok"` // there are no problems
+	Fleet           string          `json:"fleet,omitempty"` // its name; agents of earlier releases do not report it
+	OK              bool            `json:"ok"`              // there are no problems
 	Hosts           HostCounts      `json:"hosts"`
 	DaemonSets      []DaemonSetLine `json:"daemonSets"`
 	Problems        []Problem       `json:"problems"`

@@ -57,7 +57,10 @@ function arrive(moved) {
 
 function draw() {
   if (!document.hidden) view.draw();
-  document.title = `${view.title()} · picket`;
+  const name = fleet.sum?.fleet ?? "";
+  document.title = [view.title(), name, "picket"].filter(Boolean).join(" · ");
+  const heading = document.getElementById("fleet-name");
+  if (heading.textContent !== name) heading.textContent = name;
   const state = document.getElementById("state");
   const text = !fleet.connected ? `Not connected${fleet.trouble && `: ${fleet.trouble}`}` : fleet.trouble ? `This may be old: ${fleet.trouble}` : "Live";
   if (state.textContent !== text) state.textContent = text;

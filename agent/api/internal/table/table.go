@@ -133,7 +133,7 @@ var Nodes = Printer{
 	Columns: []metav1.TableColumnDefinition{
 		nameColumn,
 		stringColumn("Status", "Whether the host runs pods."),
-		stringColumn("Roles", "Roles, from labels."),
+		stringColumn("Roles", "Roles, from labels, and door if the host can write for the fleet."),
 		ageColumn,
 		stringColumn("Version", "Version of the agent."),
 		wide(stringColumn("Internal-IP", "Address within the fleet.")),
@@ -179,6 +179,9 @@ func nodeStatus(n *corev1.Node) string {
 
 func nodeRoles(n *corev1.Node) string {
 	var roles []string
+	if n.Annotations["picket.io/door"] == "true" { // not a label, so that a new certificate moves no pods
+		roles = append(roles, "door")
+	}
 	for key, value := range n.Labels {
 		if role, ok := strings.CutPrefix(key, "node-role.kubernetes.io/"); ok && role != "" {
 			roles = append(roles, role)

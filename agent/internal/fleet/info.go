@@ -1,0 +1,45 @@
+package fleet
+
+import (
+	"sync"
+
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/fleetinfo"
+)
+
+// Describer reports the fleet's name and doors to clients. It is safe for concurrent use after Join.
+type Describer struct {
+	Fleet *Connection
+
+	// Clients ask with every command, and finding the doors reads the certificates of all hosts. So the names are cached.
+	mu      sync.Mutex
+	version uint64 // of the roster
+	doors   []string
+}
+
+// Describe returns the current description.
+func (d *Describer) Describe() fleetinfo.Info {
+	info := fleetinfo.Info{Name: d.Fleet.Settings.Name, Doors: []fleetinfo.Door{}}
+	if d.Fleet.Membership == nil {
+		return info
+	}
+	for _, name := range d.doorNames() {
+		address, _ := d.Fleet.Membership.API(name)
+		info.Doors = append(info.Doors, fleetinfo.Door{Name: name, Address: address})
+	}
+	return info
+}
+
+func (d *Describer) doorNames() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if version := d.Fleet.Roster.Version(); version != d.version || d.doors == nil {
+		d.version, d.doors = version, []string{}
+		for _, s := range d.Fleet.Roster.All() {
+			if len(d.doors) < fleetinfo.MaxDoors && s.State < cluster.RosterLeft && d.Fleet.IsDoor(s.Node) {
+				d.doors = append(d.doors, s.Node)
+			}
+		}
+	}
+	return d.doors
+}

@@ -1,0 +1,22 @@
+// Package fleetinfo defines the API response that tells clients the name of a fleet and the addresses of its doors.
+package fleetinfo
+
+// Path is the API path of Info. Earlier releases respond with 404.
+const Path = "/apis/picket.io/v1/fleet"
+
+// MaxDoors limits Info.Doors, because every host of a large fleet may be a door.
+const MaxDoors = 16
+
+// Info describes a fleet as one of its hosts knows it.
+type Info struct {
+	Name string `json:"name"`
+	// Doors is sorted by name. It includes doors that are down, but none that left or were deleted.
+	Doors []Door `json:"doors"`
+}
+
+// Door is a host that can write for the fleet.
+type Door struct {
+	Name string `json:"name"`
+	// Address is the HOST:PORT at which other hosts reach its API; "" if the door has been down since the responding agent started.
+	Address string `json:"address,omitempty"`
+}
