@@ -35,6 +35,9 @@ const agentTimeout = 5 * time.Second
 func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) {
 	if c.nodeLabels != nil {
 		labels := map[string]string{corev1.LabelOSStable: "linux", corev1.LabelArchStable: goruntime.GOARCH}
+		if goruntime.GOOS != "linux" { // this machine cannot be a host, so its processor says nothing about hosts
+			labels[corev1.LabelArchStable] = "amd64"
+		}
 		maps.Copy(labels, c.nodeLabels)
 		return &checkTarget{nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "such a host", Labels: labels}}}, existing: map[manifest.Ref]bool{}}, nil
 	}

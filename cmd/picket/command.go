@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
-	"k8s.io/client-go/rest"
 	kubectl "k8s.io/kubectl/pkg/cmd"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
@@ -28,13 +27,8 @@ func newCommand(streams genericiooptions.IOStreams, lookupEnv func(string) (stri
 	// Callers are identified by their certificate or by the socket's mode. An impersonated user has only a name and groups.
 	flags.BearerToken, flags.ImpersonateUID, flags.ImpersonateUserExtra = nil, nil, nil
 	*flags.CacheDir = cacheDir()
-	conn := &connection{flags: flags, lookupEnv: lookupEnv, defaultCache: *flags.CacheDir}
-	flags.WithWrapConfigFn(func(c *rest.Config) *rest.Config {
-		if conn.tunnel != nil {
-			c.Dial, c.Proxy = conn.tunnel.dialContext, conn.tunnel.proxyURL
-		}
-		return c
-	})
+	conn := &connection{flags: flags, lookupEnv: lookupEnv, machine: thisMachine(), warnings: streams.ErrOut, defaultCache: *flags.CacheDir}
+	flags.WithWrapConfigFn(conn.configure)
 
 	// Without arguments and a plugin handler, kubectl reads no preferences and runs no plugins.
 	root := withoutPlugins(func() *cobra.Command {
@@ -45,8 +39,8 @@ func newCommand(streams genericiooptions.IOStreams, lookupEnv func(string) (stri
 	root.Short = "picket runs DaemonSets on every host of a fleet"
 	root.Long = `picket runs DaemonSets on every host of a fleet, without Kubernetes.
 
-The commands are kubectl's. They talk to the agent of this host, picketd, through its unix socket, or to any host of the fleet with
---kubeconfig. Any host answers for the whole fleet.`
+The commands are kubectl's. They talk to the agent of this host, picketd, through its unix socket, or to the doors of a fleet with
+--kubeconfig or a context of 'picket config'. Any host answers for the whole fleet.`
 	for parent, names := range removedCommands {
 		removeSubcommands(mustFind(root, strings.Fields(parent)...), strings.Fields(names))
 	}
@@ -68,6 +62,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 		newClusterInfoCommand(f, conn, streams), newAdmitCommand(f, streams), newLeaveCommand(f, conn, streams), newRaiseCommand(f, streams),
 		newImageCommand(f, streams), newBackupCommand(f, streams), newRestoreCommand(f, streams), newPKICommand(f, streams), newManCommand(root),
 	)
+	root.AddCommand(newConfigCommand(conn, streams))
 	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
 	pauseDaemonSets(root, f)
 	addFastList(root, f, streams.Out)
@@ -126,14 +121,11 @@ func prepareConnection(root *cobra.Command, conn *connection) {
 			_ = root.PersistentFlags().Parse(args)
 			root.PersistentFlags().ParseErrorsAllowlist = unknown
 			conn.selectEndpoint()
+			_ = conn.enableFailover() // completions show no errors
 			return nil
 		}
-		conn.selectEndpoint()
-		if conn.tunnel != nil && needsAgent(cmd) {
-			// Report one clear error now, instead of one for every request of the command.
-			if err := conn.tunnel.ping(cmd.Context()); err != nil {
-				return err
-			}
+		if err := conn.prepare(cmd); err != nil {
+			return err
 		}
 		return next(cmd, args)
 	}
@@ -144,7 +136,7 @@ func isCompletionRequest(cmd *cobra.Command) bool {
 }
 
 // offlineCommands are the commands that need no agent, or are useful without one.
-var offlineCommands = []string{"check", "completion", "help", "kustomize", "man", "options", "pki", "version"}
+var offlineCommands = []string{"check", "completion", "config", "help", "kustomize", "man", "options", "pki", "version"}
 
 // needsAgent reports whether the command certainly needs the agent. If that is uncertain it returns false, and the command's own request
 // fails.

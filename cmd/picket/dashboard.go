@@ -8,12 +8,15 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"os/exec"
+	goruntime "runtime"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/cli-runtime/pkg/printers"
 	"k8s.io/client-go/rest"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
@@ -25,9 +28,9 @@ import (
 const dashboardPort = 9748
 
 func newDashboardCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
-	port := 0
+	port, open := 0, false
 	cmd := &cobra.Command{
-		Use:                   "dashboard [--port=PORT]",
+		Use:                   "dashboard [--port=PORT] [--open]",
 		DisableFlagsInUseLine: true,
 		Short:                 "Show the fleet live in a browser",
 		Long: templates.LongDesc(`
@@ -51,10 +54,14 @@ func newDashboardCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) 
 			if err != nil {
 				return err
 			}
-			return serveDashboard(cmd.Context(), config, listener, streams.Out)
+			if !cmd.Flags().Changed("open") {
+				open = goruntime.GOOS != "linux" && printers.IsTerminal(streams.Out)
+			}
+			return serveDashboard(cmd.Context(), config, listener, open, streams)
 		},
 	}
 	cmd.Flags().IntVar(&port, "port", port, fmt.Sprintf("Port on 127.0.0.1 (default %d, or any other if that is taken)", dashboardPort))
+	cmd.Flags().BoolVar(&open, "open", false, "If true, open the link in the default browser. This is the default in a terminal on macOS and Windows.")
 	return cmd
 }
 
@@ -76,7 +83,7 @@ func listenLocally(port int) (net.Listener, error) {
 	return listen(0)
 }
 
-func serveDashboard(ctx context.Context, config *rest.Config, listener net.Listener, out io.Writer) error {
+func serveDashboard(ctx context.Context, config *rest.Config, listener net.Listener, open bool, streams genericiooptions.IOStreams) error {
 	defer listener.Close()
 	config.DisableCompression = config.Dial != nil // the socket is on this machine
 	transport, err := rest.TransportFor(config)
@@ -94,11 +101,29 @@ func serveDashboard(ctx context.Context, config *rest.Config, listener net.Liste
 		ErrorLog: log.New(io.Discard, "", 0), // the only client is the user's browser
 	}
 	defer func() { _ = server.Close() }() // the command ends
-	if _, err := fmt.Fprintf(out, "The fleet is at http://%s%s\nCtrl-C ends the dashboard.\n", listener.Addr(), session.Path()); err != nil {
+	link := fmt.Sprintf("http://%s%s", listener.Addr(), session.Path())
+	if _, err := fmt.Fprintf(streams.Out, "The fleet is at %s\nCtrl-C ends the dashboard.\n", link); err != nil {
 		return err
+	}
+	if open {
+		go openBrowser(link, streams.ErrOut)
 	}
 	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil
+}
+
+// openBrowser may block until the browser exits.
+func openBrowser(link string, warnings io.Writer) {
+	cmd := exec.Command("xdg-open", link)
+	switch goruntime.GOOS {
+	case "darwin":
+		cmd = exec.Command("open", link)
+	case "windows":
+		cmd = exec.Command("rundll32", "url.dll,FileProtocolHandler", link)
+	}
+	if err := cmd.Run(); err != nil {
+		fmt.Fprintf(warnings, "Warning: cannot open a browser: %v: open the link yourself\n", err)
+	}
 }

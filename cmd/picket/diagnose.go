@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	goruntime "runtime"
 	"strings"
 	"syscall"
 )
@@ -21,12 +22,13 @@ type socketDiagnoser struct {
 func (d socketDiagnoser) explainError(socket string, err error) error {
 	pid := d.findAgentPID()
 	switch {
+	case goruntime.GOOS != "linux": // the socket is forwarded from a host, so the hints about this machine do not apply
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("cannot talk to picketd: %s may not open %s: %s", currentUser(), socket, socketAccessHint())
 	case errors.Is(err, fs.ErrNotExist) && pid != "":
 		return fmt.Errorf("cannot talk to picketd: there is no socket %s, but picketd runs (process %s): its api.socket may name another one; give that one with --socket or PICKET_SOCKET", socket, pid)
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("cannot talk to picketd: there is no socket %s and picketd does not run on this host: start it (systemctl start picketd), or reach another host with --kubeconfig", socket)
+		return fmt.Errorf("cannot talk to picketd: there is no socket %s and picketd does not run on this host: start it (systemctl start picketd), or reach another host with --kubeconfig or picket config add FILE", socket)
 	case errors.Is(err, syscall.ECONNREFUSED) && pid != "":
 		return fmt.Errorf("cannot talk to picketd: nobody answers on %s, though picketd runs (process %s): it may be starting, or its api.socket may name another one (--socket, PICKET_SOCKET)", socket, pid)
 	case errors.Is(err, syscall.ECONNREFUSED):

@@ -50,7 +50,7 @@ func newImageImport(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 			The archives are those of docker save, or OCI layouts in a tar file; they may be compressed with gzip or zstd. Pods that wait for one
 			of the images start. A daemon set that runs an image of the same name already goes on with that one until it is restarted.
 
-			The host is the one that the command talks to: this one, or with --kubeconfig the one that the kubeconfig names.`),
+			The host is the one that the command talks to: this one, or with a kubeconfig the first door that answers. --server selects another.`),
 		Example: templates.Examples(`
 			# Bring two images that were saved elsewhere
 			picket image import app.tar proxy.tar.gz

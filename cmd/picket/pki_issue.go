@@ -81,10 +81,11 @@ func explainExists(err error) error {
 
 func newPKIUser(streams genericiooptions.IOStreams) *cobra.Command {
 	out, to := streams.Out, destination{warnings: streams.ErrOut}
-	var role, server string
+	var role string
+	var servers []string
 	var browser bool
 	cmd := &cobra.Command{
-		Use:                   "user NAME --role=viewer|operator|admin --server=HOST:PORT --dir=DIRECTORY --out=FILE [--browser]",
+		Use:                   "user NAME --role=viewer|operator|admin [--server=HOST:PORT]... --dir=DIRECTORY --out=FILE [--browser]",
 		DisableFlagsInUseLine: true,
 		Short:                 "Make a kubeconfig for a user",
 		Long: templates.LongDesc(`
@@ -96,12 +97,14 @@ func newPKIUser(streams genericiooptions.IOStreams) *cobra.Command {
 			 *  operator: also restart, undo and pause rollouts, label and cordon hosts, delete pods
 			 *  admin: also everything else: apply, exec, Secrets, delete hosts
 
-			Any host that is a door answers for the whole fleet: --server names one. It must be among the addresses in that host's certificate.
+			Any host that is a door answers for the whole fleet. Each --server names one, by an address in that host's certificate. The default is
+			the doors whose certificates were made in --dir, with port 9746. kubectl uses the first. picket fails over to the others, and to doors
+			that are added later.
 
 			With --browser it makes a certificate that browsers import, for the dashboard that a host serves. --server is then the address of that.`),
 		Example: templates.Examples(`
 			# A kubeconfig for ana, who may do everything, and how she uses it
-			picket pki user ana --role=admin --server=10.0.0.1:9746 --dir=fleet --out=ana.kubeconfig
+			picket pki user ana --role=admin --dir=fleet --out=ana.kubeconfig
 			kubectl --kubeconfig=ana.kubeconfig get pods -o wide
 
 			# One for a dashboard, for 30 days
@@ -119,27 +122,33 @@ func newPKIUser(streams genericiooptions.IOStreams) *cobra.Command {
 			if user.Role, err = pki.ParseRole(role); err != nil {
 				return fmt.Errorf("--role: %w", err)
 			}
-			if err := errors.Join(checkUser(user.Name), checkServer(server)); err != nil {
+			if err := errors.Join(checkUser(user.Name), checkServers(servers, browser)); err != nil {
 				return err
 			}
-			return pkiUser(out, to, user, role, server, time.Now())
+			return pkiUser(out, to, user, role, servers, time.Now())
 		},
 	}
 	to.addFlags(cmd)
 	cmd.Flags().StringVar(&to.out, "out", "", "File for the kubeconfig, or - for stdout; with --browser the file to import.")
 	cmd.Flags().StringVar(&role, "role", "", "What the user may do: viewer, operator or admin.")
-	cmd.Flags().StringVar(&server, "server", "", "Address and port of the API of a host; with --browser of its dashboard.")
+	cmd.Flags().StringSliceVar(&servers, "server", nil, "Address and port of the API of a door; may be repeated. With --browser, of its dashboard.")
 	cmd.Flags().BoolVar(&browser, "browser", false, "If true, make a certificate that browsers import.")
-	requireFlags(cmd, "out", "role", "server")
+	requireFlags(cmd, "out", "role")
 	// Fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"viewer", "operator", "admin"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
-func pkiUser(out io.Writer, to destination, user pki.User, role, server string, now time.Time) error {
+func pkiUser(out io.Writer, to destination, user pki.User, role string, servers []string, now time.Time) error {
 	a, err := to.readAuthority()
 	if err != nil {
 		return err
+	}
+	command := userCommand(user, role, servers)
+	if len(servers) == 0 {
+		if servers, err = recordedDoors(to.dir, now); err != nil {
+			return err
+		}
 	}
 	pair, err := a.IssueUser(user, now)
 	if err != nil {
@@ -149,17 +158,13 @@ func pkiUser(out io.Writer, to destination, user pki.User, role, server string, 
 	if err != nil {
 		return err
 	}
-	command := []string{"user", user.Name, "--role=" + role, "--server=" + server}
-	if user.Browser {
-		command = append(command, "--browser")
-	}
 	if err := to.recordCertificate(a, leaf, command...); err != nil {
 		return fmt.Errorf("cannot make the certificate of %s: %w", user.Name, err)
 	}
 	if user.Browser {
-		return writeForBrowser(out, to, pair, leaf, fmt.Sprintf("%s of fleet %q, for https://%s/, expires on %s", role, a.Name(), server, formatExpiry(leaf, a)))
+		return writeForBrowser(out, to, pair, leaf, fmt.Sprintf("%s of fleet %q, for https://%s/, expires on %s", role, a.Name(), servers[0], formatExpiry(leaf, a)))
 	}
-	text := pki.Kubeconfig("https://"+server, a.TrustedPEM(), pair, a.Name(), user.Name)
+	text := pki.FleetKubeconfig(serverURLs(servers), a.TrustedPEM(), pair, a.Name(), user.Name)
 	if to.out == "-" { // the next command of a pipe must get the kubeconfig only
 		_, err := out.Write(text)
 		return err
@@ -168,9 +173,21 @@ func pkiUser(out io.Writer, to destination, user pki.User, role, server string, 
 		return explainExists(fmt.Errorf("cannot make the kubeconfig of %s: %w", user.Name, err))
 	}
 	_, err = fmt.Fprintf(out, `The kubeconfig of %s, %s of fleet %q, is %s. It talks to %s and expires on %s.
-SECRET: it holds a key, and who has it is %s. Use it with picket --kubeconfig=FILE or kubectl --kubeconfig=FILE.
-`, user.Name, role, a.Name(), to.out, server, formatExpiry(leaf, a), user.Name)
+SECRET: it holds a key, and who has it is %s. Use it with picket config add FILE, picket --kubeconfig=FILE or kubectl --kubeconfig=FILE.
+`, user.Name, role, a.Name(), to.out, strings.Join(servers, ", "), formatExpiry(leaf, a), user.Name)
 	return err
+}
+
+// userCommand returns the arguments of picket pki that reissue a user's certificate.
+func userCommand(user pki.User, role string, servers []string) []string {
+	command := []string{"user", user.Name, "--role=" + role}
+	for _, server := range servers {
+		command = append(command, "--server="+server)
+	}
+	if user.Browser {
+		command = append(command, "--browser")
+	}
+	return command
 }
 
 // writeForBrowser writes a certificate and its key in the form that browsers import.

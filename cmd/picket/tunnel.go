@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/subtle"
 	"encoding/base64"
+	"errors"
 	"io"
 	"log"
 	"net"
@@ -22,7 +23,7 @@ const socketHost = "localhost"
 // proxy on the loopback interface that connects only to that socket. The proxy requires a random password: the socket's mode limits which
 // users may connect, but every user of this host can reach the proxy's port.
 type tunnel struct {
-	socket string
+	socket string // "" if nothing is selected on a system without a default socket
 
 	start    sync.Once
 	url      *url.URL
@@ -32,6 +33,9 @@ type tunnel struct {
 
 // dialContext implements rest.Config's Dial: it connects to the socket, whatever the address.
 func (t *tunnel) dialContext(ctx context.Context, _, _ string) (net.Conn, error) {
+	if t.socket == "" {
+		return nil, errors.New("no fleet is configured: add one with picket config add FILE, or give its kubeconfig with --kubeconfig")
+	}
 	conn, err := t.dial(ctx)
 	if err != nil {
 		return nil, socketDiagnoser{proc: "/proc"}.explainError(t.socket, err)
