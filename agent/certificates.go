@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/admission"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/state"
@@ -127,6 +128,7 @@ func (a *Agent) peerHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(cluster.PeerPath, a.fleet.Replication)
 	mux.HandleFunc("POST "+cluster.PathRenew, a.certs.serveRenewal)
+	mux.HandleFunc("POST "+admission.PathClaim, a.loop.admission.ServeClaim)
 	a.images.Handle(mux)
 	return mux
 }

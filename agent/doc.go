@@ -21,6 +21,7 @@
 //	archive      state files of other fleets
 //	filesync     the manifests directory
 //	revocations  revoked certificates of users
+//	admission    hosts that join with a token; it enters the loop only to read
 //
 // Package fleet connects the host to the others. Of the remaining packages below internal/, only usage depends on the loop.
 // Work that may block runs outside the loop, as a periodicTask of Agent, housekeeper or certManager.

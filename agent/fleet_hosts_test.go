@@ -28,7 +28,8 @@ type testFleet struct {
 	net       *clustertest.Network
 	authority *pki.Authority
 	hosts     []*fleetHost
-	withAPI   bool // hosts that start from now on serve the whole API to their users
+	audit     *slog.Logger // of hosts with the API; nil discards it
+	withAPI   bool         // hosts that start from now on serve the whole API to their users
 }
 
 // fleetHost is one of them.

@@ -15,6 +15,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/admission"
 	"github.com/picketd/picket/agent/internal/archive"
 	"github.com/picketd/picket/agent/internal/conflicts"
 	"github.com/picketd/picket/agent/internal/core"
@@ -62,6 +63,7 @@ type loop struct {
 	archive     *archive.Manager
 	fileSync    *filesync.Manager
 	revocations *revocations.Manager
+	admission   *admission.Manager
 
 	imports    chan struct{}    // signals that containerd has connected, so that imagesDir is imported again
 	lastRound  atomic.Int64     // nanoseconds from StartedAt to the last round: clock jumps must not make the loop look stuck
@@ -143,6 +145,7 @@ func (l *loop) createManagers(cfg Config) error {
 	}
 	l.fileSync = filesync.New(env, l.hosts, l.secrets, l.registry, l.conflicts, l.tags, l.levels)
 	l.revocations = revocations.New(env, l.levels)
+	l.admission = admission.New(env, l.hosts, l.levels)
 	set.Config.Tags = l.tags.Digests
 	set.Config.ExpiringLogs = pod.OpenExpiringLogs(set.Config, cfg.data().expiringLogsFile(), l.Now())
 	return nil

@@ -32,7 +32,7 @@ func (h *fleetHost) serveAPI(listener net.Listener) (end func() error) {
 	b := &backend{loop: h.loop, Meter: usage.NewMeter(h.loop.Env, h.fake), runtime: h.fake}
 	server, err := api.New(api.Options{
 		Cache: h.loop.Cache, Backend: b, TLSConfig: h.trust.tlsConfig(), NodeName: h.cfg.Node.Name, Fleet: fleetAPI{Connection: f}, PeerHandler: h.agent().peerHandler(),
-		Door: f.SelfIsDoor, Levels: b, Backups: b, Revocations: b, Confirmations: fleet.Confirmations{Fleet: f}, Refuse: f.RefuseCaller, Keeper: h.loop.leases.Keeper.Host,
+		Door: f.SelfIsDoor, Levels: b, Backups: b, Joins: h.loop.admission, Audit: h.f.audit, Revocations: b, Confirmations: fleet.Confirmations{Fleet: f}, Refuse: f.RefuseCaller, Keeper: h.loop.leases.Keeper.Host,
 	})
 	if err != nil {
 		h.t.Fatal(err)

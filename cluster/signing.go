@@ -174,6 +174,13 @@ func (r *Roster) credentialOf(node string) ([]byte, bool) {
 	return nil, false
 }
 
+// Certificate returns the newest certificate with which a host has signed a notice, even if it is no longer trusted; nil if there is none.
+func (r *Roster) Certificate(node string) *x509.Certificate {
+	credential, _ := r.credentialOf(node)
+	cert, _ := x509.ParseCertificate(credential)
+	return cert
+}
+
 // signerFor returns a host's identity from the certificate that signed its own notice. An unknown host is not a door.
 func (r *Roster) signerFor(node string) Signer {
 	if credential, ok := r.credentialOf(node); ok {

@@ -99,6 +99,8 @@ tokenreviews             create                                          admin
 /apis/picket.io/v1/namespaces/none/daemonsets/x/why     GET              viewer
 /apis/picket.io/v1/namespaces/none/daemonsets/x/promote POST             operator
 /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/x GET    viewer
+/picket.io/v1/join                                      POST             anybody
+/picket.io/v1/join-info                                 GET              viewer
 /picket.io/v1/leave                                     POST             admin
 /picket.io/v1/raise                                     POST             admin
 /picket.io/v1/backup                                    GET POST         admin
@@ -233,6 +235,7 @@ func TestEveryRouteWithEveryRole(t *testing.T) {
 	f := startFleet(t, func(o *api.Options) {
 		o.PeerHandler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "asked") })
 		o.Levels, o.Backups, o.Images = levels{}, apitest.Backups{}, &apitest.Images{}
+		o.Joins = apitest.Joins{}
 		o.Promoter = apitest.Promoter(func(name types.NamespacedName, _ api.Promotion) (string, error) {
 			return "", apierrors.NewNotFound(apitest.DaemonSets, name.Name)
 		})

@@ -129,6 +129,7 @@ func TestEveryRouteWithAToken(t *testing.T) {
 	f := apitest.StartFleet(t, threeHosts, func(o *api.Options) {
 		tokens[o.NodeName] = issueToken(t, o)
 		o.Fleet, o.Keeper = isolatedFleet{o.Fleet, t}, func() (string, error) { return "host-02", nil }
+		o.Joins = apitest.Joins{}
 		o.PeerHandler, o.Levels, o.Backups, o.Images = http.NotFoundHandler(), levels{}, apitest.Backups{}, &apitest.Images{}
 	})
 	hosts := []*apitest.Host{f.Host("host-01"), f.Host("host-03")}

@@ -49,6 +49,10 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		handler(w, r)
 		return
 	}
+	if r.URL.Path == pathJoin && s.joins != nil { // not a publicHandler, because pods get those too
+		s.joins.ServeJoin(w, r, s.audit)
+		return
+	}
 	if err := s.serveAuthenticated(w, r); err != nil {
 		if apierrors.IsUnauthorized(err) {
 			w.Header().Set("Connection", "close") // unauthenticated clients may not keep a connection
@@ -135,6 +139,9 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 		}
 		if s.revocations != nil && isRevocationPath(c.URL.Path) {
 			return s.serveRevocations(w, c)
+		}
+		if c.URL.Path == pathJoinInfo && s.joins != nil {
+			return serveJoinInfo(w, c, s.joins)
 		}
 		if c.URL.Path == pathBackup && s.backups != nil {
 			return s.serveBackup(w, c)

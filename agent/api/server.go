@@ -67,6 +67,8 @@ type Options struct {
 	Backups Backups
 	// Images gives access to the images of the fleet; nil disables its paths.
 	Images Images
+	// Joins admits hosts that have a token; nil disables its paths.
+	Joins Joins
 	// Revocations revokes user certificates; nil disables its paths.
 	Revocations Revocations
 	// Confirmations checks that a revocation or the deletion of a host is in effect on other hosts; nil skips the check.
@@ -103,6 +105,7 @@ type Server struct {
 	describe describer
 	promoter Promoter
 	backups  Backups
+	joins    Joins
 	node     string
 
 	revocations  Revocations
@@ -154,7 +157,7 @@ func New(o Options) (*Server, error) {
 		hosts: h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},
 		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images, slots: slots},
 		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
-		revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
+		joins: o.Joins, revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
 		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken, observePod: o.ObservePod,
 		slots: slots, bodies: limit.NewBodies(),
 	}

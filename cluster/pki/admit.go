@@ -111,6 +111,14 @@ func TokenOf(cert *x509.Certificate) string {
 	return ""
 }
 
+// IssuedAt returns when a host's certificate, or its original, was signed. That is an hour after Issued.
+func IssuedAt(cert *x509.Certificate) time.Time { return Issued(cert).Add(clockSkew) }
+
+// Admitters returns the fingerprints of the authorities in ca.crt that admit hosts.
+func (id *Identity) Admitters() []string {
+	return authorityFingerprints(slices.DeleteFunc(slices.Clone(id.authorities), func(c *x509.Certificate) bool { return !admitsHosts(c) }))
+}
+
 // Pin is the SHA-256 of an authority's public key. Unlike AuthorityFingerprint, it is long enough to be trusted.
 type Pin [sha256.Size]byte
 

@@ -24,8 +24,9 @@ type Info struct {
 	Doors       []string  `json:"doors"`
 	Authorities []pki.Pin `json:"authorities"`
 	Time        time.Time `json:"time"`
-	// Problem is why plain hosts cannot join now; "" if they can.
-	Problem string `json:"problem,omitempty"`
+	// Problem is why no host can join now, and PlainProblem why no plain host can.
+	Problem      string `json:"problem,omitempty"`
+	PlainProblem string `json:"plainProblem,omitempty"`
 }
 
 // Request asks a door for a certificate.

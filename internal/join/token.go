@@ -67,6 +67,11 @@ func NewToken(info Info, host string, expires time.Time) (Token, error) {
 // ID identifies the token in lists and logs. It is not secret.
 func (t Token) ID() string { return hex.EncodeToString(t.id[:]) }
 
+// IsID reports whether a text has the form of a token's ID.
+func IsID(text string) bool {
+	return len(text) == hex.EncodedLen(idSize) && strings.Trim(text, "0123456789abcdef") == ""
+}
+
 // IsOf reports whether the token is for the fleet of a host.
 func (t Token) IsOf(id *pki.Identity) bool {
 	return slices.ContainsFunc(id.Pins(), func(pin pki.Pin) bool { return slices.Contains(t.Authorities, pin) })
@@ -220,8 +225,8 @@ func checkAddress(address string) error {
 
 // CheckName returns an error if a host cannot join under this name. An IP address is refused, because the certificate would be valid for it.
 func CheckName(name string) error {
-	if len(validation.IsDNS1123Subdomain(name)) > 0 || net.ParseIP(name) != nil || name == "localhost" {
-		return fmt.Errorf("%.80q cannot be the name of a host: use a DNS name in lower case other than localhost, such as host-07", name)
+	if len(validation.IsDNS1123Subdomain(name)) > 0 || len(name) > validation.LabelValueMaxLength || net.ParseIP(name) != nil || name == "localhost" {
+		return fmt.Errorf("%.80q cannot be the name of a host: use a DNS name of at most 63 characters in lower case, other than localhost, such as host-07", name)
 	}
 	return nil
 }

@@ -1,0 +1,33 @@
+package api
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+
+	"github.com/picketd/picket/agent/api/internal/response"
+)
+
+// Joins lets hosts join the fleet with a token.
+type Joins interface {
+	// ServeJoin serves a host that has no certificate. It authenticates the host, limits the rate and writes the audit log by itself.
+	ServeJoin(w http.ResponseWriter, r *http.Request, audit *slog.Logger)
+	// JoinInfo returns what a new token must contain, for encoding as JSON. None of it is secret.
+	JoinInfo(ctx context.Context) (any, error)
+}
+
+const (
+	pathJoin     = "/picket.io/v1/join"
+	pathJoinInfo = "/picket.io/v1/join-info"
+)
+
+func serveJoinInfo(w http.ResponseWriter, c *call, joins Joins) error {
+	if c.Method != http.MethodGet {
+		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
+	}
+	info, err := joins.JoinInfo(c.Context())
+	if err == nil {
+		response.JSON(w, http.StatusOK, info)
+	}
+	return err
+}
