@@ -60,7 +60,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 	root.AddCommand(
 		newStatusCommand(f, streams), newWhyCommand(f, streams), newDashboardCommand(f, streams), newCheckCommand(f, streams),
 		newClusterInfoCommand(f, conn, streams), newAdmitCommand(f, streams), newLeaveCommand(f, conn, streams), newRaiseCommand(f, streams),
-		newImageCommand(f, streams), newBackupCommand(f, streams), newRestoreCommand(f, streams), newPKICommand(f, streams), newManCommand(root),
+		newImageCommand(f, streams), newBackupCommand(f, streams), newRestoreCommand(f, streams), newPKICommand(f, streams), newTokenCommand(f, streams), newManCommand(root),
 	)
 	root.AddCommand(newConfigCommand(conn, streams))
 	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
@@ -93,7 +93,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Run and change DaemonSets:", "check apply create diff edit replace patch set delete rollout label annotate"},
 	{"See what runs:", "status dashboard get why describe events logs top wait explain cluster-info"},
 	{"Inside containers:", "exec cp attach port-forward debug"},
-	{"Hosts:", "cordon uncordon drain taint image admit leave raise pki backup restore"},
+	{"Hosts:", "cordon uncordon drain taint image token admit leave raise pki backup restore"},
 }
 
 // setHelpGroups replaces kubectl's sections, because one of them would list kubectl's plugins.
