@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/daemonset/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{file,fleetinfo,freebind,release,typo}/*.go", "!$test"]
+          files: ["**/agent/daemonset/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{file,fleetinfo,freebind,prune,release,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         runtime: # it knows containerd, and nothing of Kubernetes objects or other hosts
           list-mode: lax
@@ -75,6 +75,7 @@ linters:
             - github.com/picketd/picket/agent/internal/decodelimit$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/fleetinfo$
+            - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/internal/release$
         imageshare: # it moves blobs, and knows nothing of Kubernetes objects
           list-mode: lax
@@ -96,6 +97,7 @@ linters:
             - github.com/picketd/picket/internal/file$
             - github.com/picketd/picket/internal/freebind$
             - github.com/picketd/picket/internal/join$
+            - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/runtime$
         below-the-loop: # they may be used from any goroutine, or by any manager
           list-mode: lax
