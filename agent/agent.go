@@ -32,6 +32,7 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/pruner"
 	"github.com/picketd/picket/agent/internal/usage"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -57,6 +58,9 @@ type Agent struct {
 	files    *filesync.Consumer
 	metrics  *metrics.Metrics
 	redirect *runtime.Redirect
+
+	directory *manifest.Directory
+	pruner    *pruner.Pruner
 
 	failures   health.Failures
 	refusals   podapi.Refusals
@@ -130,7 +134,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	a.trust.reportTo(a.loop.Warn)
 	a.reportIgnoredKeys()
 	a.reportFleetKept()
-	a.files = filesync.NewConsumer(a.loop.fileSync)
+	a.prepareManifests(slog.New(&a.audit)) // beginAudit fills in the handler
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	a.metrics = metrics.New(registry, cfg.Version, a.snapshot)
@@ -149,6 +153,13 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	}, a.log)
 	a.metricsHandler = a.metricsServer.Handler
 	return a, nil
+}
+
+// prepareManifests creates the reader of the manifests directory, and the pruner of its objects.
+func (a *Agent) prepareManifests(audit *slog.Logger) {
+	a.files = filesync.NewConsumer(a.loop.fileSync)
+	a.directory = manifest.NewDirectory(manifest.DirectoryConfig{Path: a.cfg.Manifests, Recursive: a.cfg.ManifestsRecursive, Consumer: a.files, Logger: a.log})
+	a.pruner = &pruner.Pruner{Env: a.loop.Env, Hosts: a.loop.hosts, Progress: a.loop.progress, Files: a.files, Directory: a.directory, Audit: audit}
 }
 
 // makeDirectories creates the agent's directories. The data directory is private because it holds Secrets.
@@ -203,7 +214,8 @@ func (a *Agent) joinFleet() (err error) {
 		podToken = issuer.Verify
 	}
 	a.server, err = api.New(api.Options{
-		Cache: a.loop.Cache, Backend: b, TLSConfig: a.trust.tlsConfig(), PodToken: podToken,
+		Pruner: a.pruner,
+		Cache:  a.loop.Cache, Backend: b, TLSConfig: a.trust.tlsConfig(), PodToken: podToken,
 		ObservePod: func(r api.PodRequest) { a.metrics.ObservePodRequest(r); a.refusals.Observe(r) },
 		NodeName:   a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
 		Fleet: fleetAPI{Connection: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.SelfIsDoor,
@@ -238,7 +250,6 @@ func closeListener(l net.Listener) error {
 func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer a.cleanUps.run(a.log)
 	group, ctx := errgroup.WithContext(ctx)
-	directory := manifest.NewDirectory(manifest.DirectoryConfig{Path: a.cfg.Manifests, Recursive: a.cfg.ManifestsRecursive, Consumer: a.files, Logger: a.log})
 	endpoint := a.podEndpoint()
 	endpoint.Prepare(ctx)
 	group.Go(func() error { a.loop.run(ctx); return nil })
@@ -254,7 +265,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 			a.loop.archive.RecoverArchived()
 			return nil
 		})
-		directory.Run(ctx)
+		a.directory.Run(ctx)
 		return nil
 	})
 	for _, j := range a.periodicTasks() {

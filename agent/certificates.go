@@ -130,6 +130,7 @@ func (a *Agent) peerHandler() http.Handler {
 	mux.HandleFunc("POST "+cluster.PathRenew, a.certs.serveRenewal)
 	mux.HandleFunc("POST "+admission.PathClaim, a.loop.admission.ServeClaim)
 	a.images.Handle(mux)
+	a.pruner.Handle(mux)
 	return mux
 }
 

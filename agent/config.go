@@ -45,6 +45,7 @@ type Config struct {
 	Audit     AuditConfig     `yaml:"audit"`
 
 	ManifestsRecursive bool `yaml:"manifestsRecursive" help:"also apply the manifests in subdirectories of manifests"`
+	ManifestsPrune     bool `yaml:"manifestsPrune" help:"on a door: delete the objects that are in no manifest file any more, as picket prune does"`
 
 	// File is the path of the file that this configuration comes from, for messages; "" if there is none.
 	File string `yaml:"-"`

@@ -23,7 +23,7 @@
 //	revocations  revoked certificates of users
 //	admission    hosts that join with a token; it enters the loop only to read
 //
-// Package fleet connects the host to the others. Of the remaining packages below internal/, only usage depends on the loop.
+// Package fleet connects the host to the others. Of the remaining packages below internal/, only usage and pruner depend on the loop.
 // Work that may block runs outside the loop, as a periodicTask of Agent, housekeeper or certManager.
 //
 // docs/design/glossary.md explains the terms that are picket's own; CONTRIBUTING.md says where to change what. Three paths lead through

@@ -38,6 +38,8 @@ type fleetHost struct {
 	f       *testFleet
 	machine *clustertest.Host
 	end     func() // nil when it is down
+
+	peerHandler func(*Agent) http.Handler // called at every start; nil is Agent.peerHandler
 }
 
 func withFleet(t *testing.T, n int, f func(t *testing.T, f *testFleet)) {
@@ -124,7 +126,11 @@ func (h *fleetHost) boot() {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	server := &http.Server{Handler: h.agent().peerHandler(), TLSConfig: h.trust.tlsConfig(), ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)}
+	peerHandler := h.peerHandler
+	if peerHandler == nil {
+		peerHandler = (*Agent).peerHandler
+	}
+	server := &http.Server{Handler: peerHandler(h.agent()), TLSConfig: h.trust.tlsConfig(), ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)}
 	endServer := func() error {
 		_ = server.Close()
 		return listener.Close() // the server does not know it before it serves

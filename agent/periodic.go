@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/pruner"
 	"github.com/picketd/picket/agent/internal/tags"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime"
@@ -39,9 +40,21 @@ type periodicTask struct {
 func (a *Agent) periodicTasks() []periodicTask {
 	k := &housekeeper{loop: a.loop, runtime: a.runtime, metrics: a.metrics, log: a.log, dataDir: a.cfg.DataDir}
 	return []periodicTask{
+		a.pruneTask(),
 		a.addressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.certs.certificateTask(), a.certs.renewalTask(), k.importTask(),
 		k.pressureTask(), k.defaultRuntimeTask(), k.imageGCTask(), k.storageTask(), k.logsTask(), k.expiryTask(), a.fleetNameTask(), a.healthTask(),
 	}
+}
+
+// pruneTask deletes the objects that are in no manifest file any more, if manifestsPrune is set.
+func (a *Agent) pruneTask() periodicTask {
+	enabled := a.cfg.ManifestsPrune
+	return periodicTask{interval: pruner.Interval, run: func(ctx context.Context) error {
+		if enabled {
+			a.pruner.PruneAutomatically(ctx)
+		}
+		return nil
+	}}
 }
 
 func (j periodicTask) repeat(ctx context.Context) error {

@@ -112,10 +112,12 @@ runtime:
   #imageCredentialProviderConfig: ""
   #imageCredentialProviderBinDir: ""
 
-# Manifests in this directory (*.yaml, *.yml, *.json) are applied whenever they change. Removing a file deletes nothing.
+# Manifests in this directory (*.yaml, *.yml, *.json) are applied whenever they change. Removing a file deletes nothing until picket prune.
 #manifests: /etc/picket/manifests.d
 # Whether manifests in its subdirectories are applied too, such as the output of helm template --output-dir. If not, they are reported.
 #manifestsRecursive: false
+# Whether this door runs picket prune by itself, once the files on all doors have been unchanged for five minutes. Plain hosts ignore it.
+#manifestsPrune: false
 
 # The agent's state, for root alone: it holds Secrets and keys. seccompProfile.localhostProfile names a file below its
 # directory seccomp or, if there is none, below /var/lib/kubelet/seccomp.

@@ -103,6 +103,8 @@ tokenreviews             create                                          admin
 /picket.io/v1/join-info                                 GET              viewer
 /picket.io/v1/leave                                     POST             admin
 /picket.io/v1/raise                                     POST             admin
+/picket.io/v1/prune                                     GET              viewer
+/picket.io/v1/prune                                     POST             admin
 /picket.io/v1/backup                                    GET POST         admin
 /picket.io/v1/images                                    GET              viewer
 /picket.io/v1/images                                    POST             admin
@@ -236,6 +238,7 @@ func TestEveryRouteWithEveryRole(t *testing.T) {
 		o.PeerHandler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "asked") })
 		o.Levels, o.Backups, o.Images = levels{}, apitest.Backups{}, &apitest.Images{}
 		o.Joins = apitest.Joins{}
+		o.Pruner = &apitest.Pruner{}
 		o.Promoter = apitest.Promoter(func(name types.NamespacedName, _ api.Promotion) (string, error) {
 			return "", apierrors.NewNotFound(apitest.DaemonSets, name.Name)
 		})

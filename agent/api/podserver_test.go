@@ -131,6 +131,7 @@ func TestEveryRouteWithAToken(t *testing.T) {
 		o.Fleet, o.Keeper = isolatedFleet{o.Fleet, t}, func() (string, error) { return "host-02", nil }
 		o.Joins = apitest.Joins{}
 		o.PeerHandler, o.Levels, o.Backups, o.Images = http.NotFoundHandler(), levels{}, apitest.Backups{}, &apitest.Images{}
+		o.Pruner = &apitest.Pruner{}
 	})
 	hosts := []*apitest.Host{f.Host("host-01"), f.Host("host-03")}
 	var urls []string

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/internal/prune"
 )
 
 // serveReview serves the self-subject reviews of `kubectl auth whoami` and `kubectl auth can-i`, and the reviews of other callers that
@@ -135,7 +136,7 @@ func (u identity) reviewRules() authorizationv1.SubjectRulesReviewStatus {
 	}
 	if u.role >= viewer {
 		status.NonResourceRules = append(status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbGet}, NonResourceURLs: []string{
-			"/api", "/api/*", "/apis", "/apis/*", "/apis/" + whyVersion + "/*", "/openapi/*", "/healthz", "/livez", "/readyz", "/version", pathRevocations, pathImages, pathReady,
+			"/api", "/api/*", "/apis", "/apis/*", "/apis/" + whyVersion + "/*", "/openapi/*", "/healthz", "/livez", "/readyz", "/version", pathRevocations, pathImages, pathReady, prune.Path,
 		}})
 	}
 	if u.role >= operator {
@@ -145,7 +146,7 @@ func (u identity) reviewRules() authorizationv1.SubjectRulesReviewStatus {
 		status.NonResourceRules = append(
 			status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathLeave, pathAdmit + "*", pathRaise}},
 			authorizationv1.NonResourceRule{Verbs: []string{verbGet, verbPost}, NonResourceURLs: []string{pathBackup}},
-			authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathRevocations + "/*", pathImages, pathPull}},
+			authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathRevocations + "/*", pathImages, pathPull, prune.Path}},
 		)
 	}
 	return status

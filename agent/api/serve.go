@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/prune"
 )
 
 const (
@@ -142,6 +143,9 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 		}
 		if c.URL.Path == pathJoinInfo && s.joins != nil {
 			return serveJoinInfo(w, c, s.joins)
+		}
+		if c.URL.Path == prune.Path && s.prune.pruner != nil {
+			return s.prune.serve(w, c)
 		}
 		if c.URL.Path == pathBackup && s.backups != nil {
 			return s.serveBackup(w, c)

@@ -71,6 +71,8 @@ type Options struct {
 	Joins Joins
 	// Revocations revokes user certificates; nil disables its paths.
 	Revocations Revocations
+	// Pruner deletes the objects that are in no manifest file any more; nil disables its path.
+	Pruner Pruner
 	// Confirmations checks that a revocation or the deletion of a host is in effect on other hosts; nil skips the check.
 	Confirmations Confirmations
 	// Refuse returns an error if a caller's verified certificate is not accepted now. It is called for every request, and may then block
@@ -128,6 +130,7 @@ type Server struct {
 	usage      fleetUsage
 	writer     objectWriter
 	containers containerHandler
+	prune      pruneHandler
 
 	slots  requestSlots
 	bodies *limit.Bodies
@@ -159,6 +162,7 @@ func New(o Options) (*Server, error) {
 		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		joins: o.Joins, revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
 		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken, observePod: o.ObservePod,
+		prune: pruneHandler{pruner: o.Pruner, slots: slots},
 		slots: slots, bodies: limit.NewBodies(),
 	}
 	s.http = &http.Server{

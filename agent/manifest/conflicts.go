@@ -19,11 +19,12 @@ type definition struct {
 // definitionIndex has the definitions of a directory's files, by path.
 type definitionIndex map[string]definitions
 
-// update rereads changed files and drops the files that are not in paths, which must be sorted.
-func (index definitionIndex) update(paths []string) {
+// update rereads changed files and drops the files that are not in paths, which must be sorted. It reports whether anything changed.
+func (index definitionIndex) update(paths []string) (changed bool) {
 	for path := range index {
 		if _, present := slices.BinarySearch(paths, path); !present {
 			delete(index, path)
+			changed = true
 		}
 	}
 	for _, path := range paths {
@@ -41,8 +42,9 @@ func (index definitionIndex) update(paths []string) {
 				found.objects = append(found.objects, definition{RefOf(object), AppliedHash(object)})
 			}
 		}
-		index[path] = found
+		index[path], changed = found, true
 	}
+	return changed
 }
 
 // findConflicts returns, by path, errors for files that define an object differently from another file. Neither file may be applied,

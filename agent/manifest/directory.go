@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/fsnotify/fsnotify"
@@ -71,6 +72,9 @@ type Directory struct {
 	// dirErrs is the last report about the directory itself. dir identifies the directory that is being watched.
 	dirErrs string
 	dir     fileStamp
+
+	busy chan struct{} // holds a value during a scan
+	last atomic.Pointer[Scan]
 }
 
 // fileState is the state of a file when it was last read.
@@ -88,7 +92,7 @@ func NewDirectory(cfg DirectoryConfig) *Directory {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Directory{DirectoryConfig: cfg, files: map[string]fileState{}, definitions: definitionIndex{}}
+	return &Directory{DirectoryConfig: cfg, files: map[string]fileState{}, definitions: definitionIndex{}, busy: make(chan struct{}, 1)}
 }
 
 // Run reads the directory, then again after every change in it, until ctx ends. It continues if the directory does not exist (yet) or
@@ -106,12 +110,14 @@ func (d *Directory) Run(ctx context.Context) {
 			d.watch(watcher)
 		}
 		settle := d.Rescan
-		if changing := d.scan(ctx); changing {
-			settle = d.Settle
-		}
-		if err == nil && d.watchSubdirectories(watcher) {
-			settle = d.Settle // a file may have appeared between the scan and the watch
-		}
+		_ = d.exclusively(ctx, func() { // it fails only when ctx is done
+			if changing := d.scan(ctx); changing {
+				settle = d.Settle
+			}
+			if err == nil && d.watchSubdirectories(watcher) {
+				settle = d.Settle // a file may have appeared between the scan and the watch
+			}
+		})
 		d.waitForChange(ctx, watcher, settle)
 	}
 }
@@ -176,16 +182,18 @@ func (d *Directory) waitForChange(ctx context.Context, watcher *fsnotify.Watcher
 // scan applies the changed files. It reports whether any file was being written.
 func (d *Directory) scan(ctx context.Context) (changing bool) {
 	found, err := listManifests(d.Path, d.Recursive)
+	missing := errors.Is(err, fs.ErrNotExist)
 	switch {
-	case errors.Is(err, fs.ErrNotExist): // perhaps not mounted yet: keep the hashes of its files
+	case missing: // perhaps not mounted yet: keep the hashes of its files
 		found = &listing{}
 	case err != nil:
 		d.reportDirectory(Errors{{Source: d.Path, Text: withoutPath(err).Error()}})
+		d.publishScan(Scan{}, true)
 		return false // an unreadable directory is not an empty one
 	}
 	d.reportDirectory(found.ignored)
 	d.subdirectories = found.directories
-	d.definitions.update(found.files)
+	changed := d.definitions.update(found.files)
 	conflicts := d.definitions.findConflicts(found.files)
 	for _, path := range slices.Sorted(maps.Keys(conflicts)) { // before Keep, so that the consumer uses nothing of these files
 		d.markForRetry(path)
@@ -208,6 +216,7 @@ func (d *Directory) scan(ctx context.Context) (changing bool) {
 			delete(d.files, path)
 		}
 	}
+	d.publishScan(Scan{Missing: missing, Changing: changing}, changed)
 	return changing
 }
 

@@ -27,9 +27,10 @@ type Consumer struct {
 	errors map[string]manifest.Errors // by path; empty for a file without errors
 
 	// applied are the applied files, by path. lastMessage is the last published message about outdated files. Only calls from
-	// manifest.Directory use these two fields.
+	// manifest.Directory use these fields.
 	applied     map[string]*appliedFile
 	lastMessage string
+	announced   bool // see announceDropped
 }
 
 // NewConsumer returns a Consumer that has not seen a file yet.
@@ -47,7 +48,7 @@ func (f *Consumer) Applied(path string) (hash [sha256.Size]byte, known bool) {
 // compares the other files with the objects in effect.
 func (f *Consumer) Keep(paths []string) {
 	defer f.compareAll(paths)
-	gone, err := f.manager.State.PruneApplied(paths)
+	gone, err := f.forgetFiles(paths)
 	if err != nil {
 		f.manager.Log.Error("manifest files that are gone cannot be forgotten yet", "error", err)
 		return
@@ -62,7 +63,7 @@ func (f *Consumer) Keep(paths []string) {
 		}
 		if len(left) > 0 {
 			f.manager.Events.Record(f.manager.Node.Reference(), corev1.EventTypeNormal, "ManifestRemoved",
-				fmt.Sprintf("%s is gone, which deletes nothing: until kubectl delete there is still %s", path, strings.Join(left, ", ")))
+				fmt.Sprintf("%s is gone; picket prune deletes the objects that are in no other file: there is still %s", path, strings.Join(left, ", ")))
 		}
 	}
 }
@@ -98,6 +99,9 @@ func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
 	f.applied[c.Path] = &appliedFile{hash: c.Hash, objects: c.File.Objects}
 	f.compareFile(f.applied[c.Path], 0)
 	f.reportOutdated()
+	if err := f.dropRemoved(c.Path, before.Older, older); err != nil {
+		return err
+	}
 	return f.manager.State.SetApplied(c.Path, state.AppliedFile{Format: state.AppliedFormat, Hash: c.Hash, Older: older})
 }
 

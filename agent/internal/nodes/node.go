@@ -87,12 +87,14 @@ type Report struct {
 	Certificates Certificates `json:"certificates,omitzero"`
 	// Daemons is written from fleet level 7 on.
 	Daemons DaemonFields `json:"daemons,omitzero"`
+	// HasDropped means that the manifest files of this door have stopped defining an existing object. It is written from fleet level 7 on.
+	HasDropped bool `json:"hasDropped,omitempty"`
 }
 
 // Brief returns the fields that the loop needs from the Reports of other hosts.
 func (s Report) Brief() Report {
 	info := corev1.NodeSystemInfo{KubeletVersion: s.Info.KubeletVersion, Architecture: s.Info.Architecture}
-	return Report{Addresses: s.Addresses, Info: info, Pods: s.Pods, Level: s.Level, Certificates: s.Certificates}
+	return Report{Addresses: s.Addresses, Info: info, Pods: s.Pods, Level: s.Level, Certificates: s.Certificates, HasDropped: s.HasDropped}
 }
 
 // Conditions that a kubelet does not have. Like manifest.ConditionInvalid, they exist only while they are true.

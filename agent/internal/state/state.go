@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/internal/prune"
 )
 
 // State is the agent's own durable state, in the same bbolt file as the replicated store. It holds monotonic sequences, records of the
@@ -197,8 +198,8 @@ func (s *State) SetApplied(path string, file AppliedFile) error {
 	return s.putJSON(bucketApplied, path, file)
 }
 
-// PruneApplied deletes and returns the records of all paths that are not in paths, which must be sorted. It writes only if there are any.
-func (s *State) PruneApplied(paths []string) (gone map[string]AppliedFile, err error) {
+// AppliedExcept returns the records of all paths that are not in paths, which must be sorted.
+func (s *State) AppliedExcept(paths []string) (gone map[string]AppliedFile, err error) {
 	gone = map[string]AppliedFile{}
 	err = s.DB.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucketApplied).ForEach(func(path, v []byte) error {
@@ -210,10 +211,15 @@ func (s *State) PruneApplied(paths []string) (gone map[string]AppliedFile, err e
 			return nil
 		})
 	})
-	if err != nil || len(gone) == 0 {
-		return nil, err
+	return gone, err
+}
+
+// ForgetApplied deletes records. It writes only if there are any.
+func (s *State) ForgetApplied(gone map[string]AppliedFile) error {
+	if len(gone) == 0 {
+		return nil
 	}
-	return gone, s.DB.Update(func(tx *bbolt.Tx) error {
+	return s.DB.Update(func(tx *bbolt.Tx) error {
 		for path := range gone {
 			if err := tx.Bucket(bucketApplied).Delete([]byte(path)); err != nil {
 				return err
@@ -221,6 +227,21 @@ func (s *State) PruneApplied(paths []string) (gone map[string]AppliedFile, err e
 		}
 		return nil
 	})
+}
+
+const keyDropped = "dropped"
+
+// Dropped returns the value of SetDropped. An unreadable record counts as none, so its objects are not pruned.
+func (s *State) Dropped() (list []prune.Dropped) {
+	if _, err := s.getJSON(bucketSequences, keyDropped, &list); err != nil {
+		return nil
+	}
+	return list
+}
+
+// SetDropped saves the objects that this host's manifest files have stopped defining.
+func (s *State) SetDropped(list []prune.Dropped) error {
+	return s.putJSON(bucketSequences, keyDropped, list)
 }
 
 const keyReached = "levelReached"

@@ -1,0 +1,117 @@
+package filesync
+
+import (
+	"context"
+	"encoding/hex"
+	"maps"
+	"slices"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/prune"
+)
+
+// A door remembers the objects that its files have stopped defining, for package pruner. It forgets an object when a file defines it
+// again or when it is deleted, so the list is never longer than the store.
+
+// ContentID returns the value of prune.Dropped.Content for a stored object.
+func ContentID(o cluster.Object) string { return hex.EncodeToString(o.Content[:16]) }
+
+// Dropped returns the existing objects that the files of this host have stopped defining. It is safe for concurrent use.
+func (f *Consumer) Dropped() []prune.Dropped {
+	return slices.DeleteFunc(f.manager.State.Dropped(), f.isDeleted)
+}
+
+func (f *Consumer) isDeleted(d prune.Dropped) bool {
+	o, ok := f.manager.Store.Get(objects.Key(manifest.Ref(d.Ref)))
+	return !ok || o.Deleted || o.Birth != d.Birth
+}
+
+// forgetFiles deletes and returns the records of the files that are not in paths, and drops their objects.
+func (f *Consumer) forgetFiles(paths []string) (map[string]state.AppliedFile, error) {
+	gone, err := f.manager.State.AppliedExcept(paths)
+	if err != nil {
+		return nil, err
+	}
+	files := map[string]string{}
+	for _, path := range slices.Sorted(maps.Keys(gone)) {
+		delete(f.applied, path)
+		for key := range gone[path].Older {
+			files[key] = path
+		}
+	}
+	if err := f.updateDropped(files); err != nil {
+		return nil, err
+	}
+	return gone, f.manager.State.ForgetApplied(gone)
+}
+
+// dropRemoved drops the objects that were removed from a file.
+func (f *Consumer) dropRemoved(path string, before, after state.Contents) error {
+	files := map[string]string{}
+	for key := range before {
+		if _, stays := after[key]; !stays {
+			files[key] = path
+		}
+	}
+	if len(files) == 0 {
+		return nil
+	}
+	return f.updateDropped(files)
+}
+
+// updateDropped adds the objects in files, which maps store keys to paths, and forgets those that are deleted or that an applied file
+// defines. Callers run it before they replace the records of the files, so that a crash loses no object.
+func (f *Consumer) updateDropped(files map[string]string) error {
+	m := f.manager
+	if !m.Fleet.SelfIsDoor() {
+		return nil
+	}
+	saved := m.State.Dropped()
+	list := slices.DeleteFunc(slices.Clone(saved), func(d prune.Dropped) bool { return files[objects.Key(manifest.Ref(d.Ref))] != "" })
+	for _, key := range slices.Sorted(maps.Keys(files)) {
+		if ref, err := objects.RefOf(key); err == nil {
+			o, _ := m.Store.Get(key)
+			list = append(list, prune.Dropped{Ref: prune.Ref(ref), File: files[key], Birth: o.Birth, Content: ContentID(o)})
+		}
+	}
+	if len(list) > 0 {
+		defined := f.appliedObjects()
+		list = slices.DeleteFunc(list, func(d prune.Dropped) bool { return defined[manifest.Ref(d.Ref)] || f.isDeleted(d) })
+	}
+	if !slices.Equal(list, saved) {
+		if err := m.State.SetDropped(list); err != nil {
+			return err
+		}
+	}
+	f.announceDropped(len(list) > 0 && fleetlevel.Level7.EnabledAt(m.Fleet.Level()))
+	return nil
+}
+
+func (f *Consumer) appliedObjects() map[manifest.Ref]bool {
+	defined := map[manifest.Ref]bool{}
+	for _, file := range f.applied {
+		for _, object := range file.objects {
+			defined[manifest.RefOf(object)] = true
+		}
+	}
+	return defined
+}
+
+// announceDropped publishes whether this door has dropped objects. While no door has any, `picket status` and automatic pruning send no
+// requests to other doors.
+func (f *Consumer) announceDropped(has bool) {
+	if has == f.announced {
+		return
+	}
+	f.announced = has
+	m := f.manager
+	_ = m.Do(context.Background(), func() error { // it fails only when the agent stops
+		m.Node.Report.HasDropped = has
+		m.hosts.SaveReport()
+		return nil
+	})
+}
