@@ -62,7 +62,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 		newClusterInfoCommand(f, conn, streams), newAdmitCommand(f, streams), newLeaveCommand(f, conn, streams), newRaiseCommand(f, streams),
 		newImageCommand(f, streams), newBackupCommand(f, streams), newRestoreCommand(f, streams), newPKICommand(f, streams), newTokenCommand(f, streams), newManCommand(root),
 	)
-	root.AddCommand(newConfigCommand(conn, streams))
+	root.AddCommand(newConfigCommand(conn, streams), newPruneCommand(f, streams))
 	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
 	pauseDaemonSets(root, f)
 	addFastList(root, f, streams.Out)
@@ -90,7 +90,7 @@ func removeSubcommands(parent *cobra.Command, names []string) {
 
 // helpGroups are the sections of `picket help`. All other commands come last, under "Other Commands".
 var helpGroups = []struct{ title, commands string }{
-	{"Run and change DaemonSets:", "check apply create diff edit replace patch set delete rollout label annotate"},
+	{"Run and change DaemonSets:", "check apply create diff edit replace patch set delete prune rollout label annotate"},
 	{"See what runs:", "status dashboard get why describe events logs top wait explain cluster-info"},
 	{"Inside containers:", "exec cp attach port-forward debug"},
 	{"Hosts:", "cordon uncordon drain taint image token admit leave raise pki backup restore"},

@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 
 // startHost serves an agent's API with one node and one running pod, whose shell knows a few commands. It is the first of a fleet,
 // of which host-02 runs a pod too, and host-03 was deleted.
-func startHost(t testing.TB) *apitest.Host {
+func startHost(t testing.TB, options ...func(*api.Options)) *apitest.Host {
 	t.Helper()
 	saved := backup.File{Format: backup.Format, Fleet: "prod", Host: "host-01", Picketd: "v0.1.0-test", Objects: []backup.Object{
 		{Key: "DaemonSet/default/web", Body: json.RawMessage(`{"object":{"metadata":{"name":"web"}}}`)},
@@ -53,6 +53,9 @@ func startHost(t testing.TB) *apitest.Host {
 				"cut":    {{Type: pki.CauseNotConfirmed, Field: "host-02", Message: "door host-02 has not confirmed"}},
 				"full":   {{Type: pki.CauseNotSaved, Message: "not saved on host-02"}},
 				"memory": {{Type: pki.CauseNotDurable, Message: "saved nowhere"}},
+			}
+			for _, option := range options {
+				option(o)
 			}
 		})
 	fleet.Delete("host-03")
@@ -167,7 +170,11 @@ func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata",
 		Setup: func(env *testscript.Env) error {
-			host := startHost(env.T().(testing.TB))
+			var options []func(*api.Options)
+			if strings.HasSuffix(env.WorkDir, "-prune") {
+				options = append(options, withEmptiedDirectory)
+			}
+			host := startHost(env.T().(testing.TB), options...)
 			env.Setenv("SOCKET", host.Socket)
 			env.Setenv("PICKET_SOCKET", host.Socket)
 			env.Setenv("ADMIN", host.Kubeconfig(env.T().(testing.TB), "alice", apitest.Admins))

@@ -35,7 +35,8 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 
 			The exit code is 0 when every host is ready and can read its manifests, and every daemon set is available on all its hosts and up
 			to date, and no pod fails repeatedly, and 1 when not, or when the agent does not answer. What somebody has decided is no trouble: a paused rollout, one that waits for pods to be
-			deleted (OnDelete), a cordoned host, a daemon set that matches no host. An image that only one host has while no registry delivers it is named, and is no trouble yet.`),
+			deleted (OnDelete), a cordoned host, a daemon set that matches no host. An image that only one host has while no registry delivers it is named, and is no trouble yet.
+			A door also lists the objects that are in no manifest file any more (see picket prune); they do not affect the exit code.`),
 		Example: templates.Examples(`
 			# Is all well?
 			picket status
@@ -111,6 +112,9 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error)
 	in := report.Input{Fleet: fetchFleetInfo(ctx, f).Name, Nodes: nodes}
 	if in.Level, err = fetchLevel(ctx, f); err != nil {
 		return nil, err
+	}
+	if !given {
+		in.Prune = fetchPrunable(ctx, f)
 	}
 	in.ImagesAtRisk = fetchImagesAtRisk(ctx, f, sets.Items)
 	if in.DaemonSets, err = examineDaemonSets(ctx, f, sets.Items); err != nil {

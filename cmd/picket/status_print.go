@@ -44,6 +44,7 @@ func printStatus(s *report.Status, out io.Writer) error {
 	printFormats(s.Formats, out)
 	printDoors(s.Doors, out)
 	printImages(s.Images, out)
+	printPrunable(s.Prune, out)
 	return printProblems(s, out)
 }
 

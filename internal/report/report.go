@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/prune"
 )
 
 // Input is the state of a fleet, as the API reports it. Callers may omit the parts that they do not show.
@@ -20,6 +21,7 @@ type Input struct {
 	DaemonSets   []DaemonSet
 	Level        *fleetlevel.Status
 	ImagesAtRisk []daemonset.FleetImage
+	Prune        *prune.Result // of a dry run
 }
 
 // DaemonSet is a daemon set with the state of its hosts.
@@ -39,6 +41,7 @@ func Build(in Input) *Status {
 	s.addHosts(in.Nodes)
 	s.addKeys(in.Nodes)
 	s.addDoors(in.Nodes)
+	s.addPrunable(in.Prune)
 	s.addImages(in.ImagesAtRisk, in.DaemonSets, in.Nodes)
 	for _, ds := range in.DaemonSets {
 		s.addDaemonSet(ds.DaemonSet, ds.Why)
@@ -60,6 +63,8 @@ type Status struct {
 	Doors *DoorStatus `json:"doors,omitempty"`
 	// Images lists the images that the fleet would lose with a single host.
 	Images []ImageAtRisk `json:"imagesAtRisk,omitempty"`
+	// Prune lists the objects that are in no manifest file any more; nil if there are none. It does not affect OK.
+	Prune *prune.Result `json:"prune,omitempty"`
 }
 
 // HostCounts counts hosts. Each host is ready, not ready or unreachable (NotHeard); it may also be cordoned or under pressure.

@@ -1,0 +1,168 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"path"
+	"strconv"
+
+	"github.com/spf13/cobra"
+	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/internal/prune"
+)
+
+func newPruneCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
+	output, request := genericclioptions.NewPrintFlags(""), prune.Request{Rescan: true}
+	cmd := &cobra.Command{
+		Use:                   "prune [--dry-run] [--allow-empty]",
+		DisableFlagsInUseLine: true,
+		Short:                 "Delete the objects that are in no manifest file any more",
+		Long: templates.LongDesc(`
+			Delete the objects that are in no manifest file any more, in all namespaces.
+
+			An object is deleted if it was in the manifests directory of a door, and no door has it in a file now. It is kept if another
+			manifest was applied to it by hand, if a remaining daemon set or pod uses it, or if it is a namespace. Putting the file back
+			restores the object.
+
+			Nothing is deleted while a door is down or runs an older release, or while its directory is missing, emptied, or has an invalid
+			file. The command then prints the cause and the fix, and its exit code is 1, also with --dry-run.`),
+		Example: templates.Examples(`
+			# Show what would be deleted
+			picket prune --dry-run
+
+			# Delete it
+			picket prune
+
+			# The last file was removed on purpose
+			picket prune --allow-empty`),
+		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("namespace") {
+				return cmdutil.UsageErrorf(cmd, "--namespace is not supported: picket prune covers all namespaces")
+			}
+			if output.OutputFlagSpecified() {
+				if _, err := output.ToPrinter(); err != nil { // before anything is deleted
+					return err
+				}
+			}
+			result, err := requestPrune(cmd.Context(), f, request)
+			if err != nil {
+				return explainNotFound(err)
+			}
+			err = printResult(output, result, streams.Out, func(out io.Writer) error { printPruneResult(result, out); return nil })
+			if err == nil && len(result.Blockers) > 0 {
+				err = cmdutil.ErrExit
+			}
+			return err
+		},
+	}
+	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "If true, only show what would be deleted.")
+	cmd.Flags().BoolVar(&request.AllowEmpty, "allow-empty", false, "If true, also prune when no manifest is left on a door.")
+	addOutput(cmd, output)
+	return cmd
+}
+
+func requestPrune(ctx context.Context, f cmdutil.Factory, r prune.Request) (*prune.Result, error) {
+	client, err := f.RESTClient()
+	if err != nil {
+		return nil, err
+	}
+	request := client.Post()
+	if r.DryRun {
+		request = client.Get()
+	}
+	response := request.AbsPath(prune.Path).
+		Param(prune.ParamAllowEmpty, strconv.FormatBool(r.AllowEmpty)).Param(prune.ParamRescan, strconv.FormatBool(r.Rescan)).Do(ctx)
+	if err := response.Error(); err != nil {
+		return nil, err
+	}
+	result := &prune.Result{}
+	return result, decodeResponse(response, result)
+}
+
+// fetchPrunable returns what `picket prune` would do. It returns nil after an error, as from a plain host or an earlier release, because
+// a note must not fail `picket status`.
+func fetchPrunable(ctx context.Context, f cmdutil.Factory) *prune.Result {
+	result, err := requestPrune(ctx, f, prune.Request{DryRun: true})
+	if err != nil {
+		return nil
+	}
+	return result
+}
+
+func printPruneResult(r *prune.Result, out io.Writer) {
+	verb := "pruned"
+	switch {
+	case len(r.Blockers) > 0:
+		verb = "not pruned"
+	case r.DryRun:
+		verb = "pruned (dry run)"
+	}
+	for _, o := range r.Objects {
+		fmt.Fprintf(out, "%s %s: it was in %s\n", o.Ref, verb, o.File)
+	}
+	for _, k := range r.Kept {
+		printWithCommand(out, fmt.Sprintf("%s kept: %s", k.Ref, k.Message), k.Command)
+	}
+	switch {
+	case len(r.Blockers) > 0:
+		fmt.Fprintln(out, "Pruning is blocked, and nothing was deleted.")
+		printBlockers(r.Blockers, out)
+	case len(r.Objects) == 0:
+		fmt.Fprintln(out, "Nothing to prune.")
+	}
+}
+
+func printBlockers(blockers []prune.Blocker, out io.Writer) {
+	for _, b := range blockers {
+		if b.Host != "" {
+			b.Message = b.Host + ": " + b.Message
+		}
+		printWithCommand(out, b.Message, b.Command)
+	}
+}
+
+func printWithCommand(out io.Writer, message, command string) {
+	fmt.Fprintln(out, message)
+	if command != "" {
+		fmt.Fprintf(out, "    %s\n", command)
+	}
+}
+
+// maxPrunable is how many objects and blockers the note of `picket status` lists.
+const maxPrunable = 5
+
+// printPrunable prints the note of `picket status`.
+func printPrunable(r *prune.Result, out io.Writer) {
+	if r == nil {
+		return
+	}
+	var lines []string
+	for _, o := range r.Objects {
+		lines = append(lines, fmt.Sprintf("%s (was in %s)", o.Ref, path.Base(o.File)))
+	}
+	for _, k := range r.Kept {
+		lines = append(lines, fmt.Sprintf("%s (was in %s; kept: %s)", k.Ref, path.Base(k.File), k.Message))
+	}
+	fmt.Fprintln(out, "In no manifest file any more:")
+	for _, line := range lines[:min(len(lines), maxPrunable)] {
+		fmt.Fprintf(out, "    %s\n", line)
+	}
+	if more := len(lines) - maxPrunable; more > 0 {
+		fmt.Fprintf(out, "    %d more are in picket prune --dry-run\n", more)
+	}
+	switch {
+	case len(r.Objects) == 0:
+	case len(r.Blockers) == 0:
+		printWithCommand(out, "To delete "+pluralize(len(r.Objects), "object")+":", "picket prune")
+	default:
+		fmt.Fprintln(out, "Pruning is blocked.")
+		printBlockers(r.Blockers[:min(len(r.Blockers), maxPrunable)], out)
+	}
+	fmt.Fprintln(out)
+}
