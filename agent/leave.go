@@ -135,7 +135,7 @@ const (
 )
 
 // ShutDown stops the pods because the host shuts down. It returns when they have exited or their time is over. Afterwards the agent starts
-// no pods, and the caller must stop it.
+// no pods, and the caller must stop it. An ephemeral host also leaves the fleet, until it starts again.
 func (a *Agent) ShutDown(ctx context.Context) {
 	if a.loop.Do(ctx, func() error { a.loop.hosts.BeginShutdown(); return nil }) != nil {
 		return
@@ -146,6 +146,11 @@ func (a *Agent) ShutDown(ctx context.Context) {
 	}{{false, shutdownGrace}, {true, shutdownGraceCritical}} {
 		if err := a.stopPods(ctx, wave.critical, wave.grace); err != nil {
 			a.log.Warn("some pods were still running when the host went down", "error", err)
+		}
+	}
+	if f := a.loop.Fleet; f.Membership != nil && f.Roster.IsEphemeral(f.Settings.Node) {
+		if err := f.AnnounceLeave(ctx); err != nil {
+			a.log.Warn("other hosts may show this ephemeral host as unreachable until a door removes it", "error", err)
 		}
 	}
 }

@@ -32,6 +32,9 @@ func (a *Agent) snapshot() metrics.Snapshot {
 	}
 	host, authority := a.fleet.Identity().Expiry()
 	s.Certificates = map[string]time.Time{"host": host, "authority": authority}
+	if a.fleet.Roster.IsEphemeral(a.cfg.Node.Name) { // its certificate always expires within days
+		s.Certificates = map[string]time.Time{"ephemeral": host, "authority": authority}
+	}
 	s.Pods = core.OwnPods(l.Env) // every host is scraped, so each reports only its own pods and Node
 	for kind, resource := range objects.Resources {
 		s.Objects[kind] = l.Cache.Len(resource)

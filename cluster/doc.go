@@ -11,6 +11,7 @@
 //     fleet has 100,000, which sets their form in memory (status_memory.go) and how they are checked after a start (status_joint.go).
 //   - Roster (roster.go) holds the state of every host that ever was in the fleet. Hosts sign Notices (notice.go); the roster keeps the
 //     highest one of each source: the host itself, and doors. An outdated certificate cannot change a notice signed with a newer one.
+//     Only ephemeral hosts are forgotten, when their certificates have expired (ephemeral.go).
 //     All code that serves or calls other hosts checks their certificates with Roster.Refused.
 //   - Membership (member.go) finds the other hosts (join.go, and join_fast.go after the start) and detects failed ones, with memberlist, and
 //     replicates the roster. Replication (replication.go) replicates objects and statuses over Peers, which are mutual TLS connections bound

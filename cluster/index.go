@@ -45,6 +45,9 @@ func (x *objectIndex) removeFromOrigin(o Object) {
 	if at := slices.Index(keys, o.Key); at >= 0 {
 		x.byOrigin[o.Origin] = slices.Delete(keys, at, at+1)
 	}
+	if len(x.byOrigin[o.Origin]) == 0 {
+		delete(x.byOrigin, o.Origin)
+	}
 }
 
 // Get returns an object, or a tombstone (Deleted). It returns false for an object whose record is damaged.

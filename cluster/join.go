@@ -53,6 +53,7 @@ type rejoiner struct {
 	addresses    *addressBook                 // used by the loop only
 	lastTried    map[netip.AddrPort]time.Time // when missing hosts were last dialed; used by the loop only
 	savedChanges uint64                       // the change count at the last saveAddresses; used by the loop only
+	inMinorityAt time.Time                    // see checkMinority; used by the loop only
 	hostFailed   chan struct{}                // signals that a host has just failed
 	failures     streak.Table                 // of joins and lookups while this host is alone, by address or seed
 	unaware      atomic.Pointer[string]       // a live host that has reported that it does not know this host as alive
@@ -116,6 +117,7 @@ func (j *rejoiner) sleepJittered(d time.Duration) bool {
 
 // rejoinRound runs every few seconds, so it avoids listing all hosts unless something has changed.
 func (j *rejoiner) rejoinRound() {
+	j.forgetExpired()
 	j.saveAddresses()
 	absent := j.m.members.findHosts(func(p *member) bool { return !p.alive || p.checkingDeath })
 	j.reapFailed(absent)
@@ -241,21 +243,23 @@ func (j *rejoiner) saveAddresses() {
 	}
 	now := j.m.members.peerAddresses(func(p *member) bool { return p.addr.IsValid() })
 	maps.DeleteFunc(now, func(node string, _ netip.AddrPort) bool { return j.m.roster.hostByName(node) == nil })
-	if err := j.addresses.save(now); err != nil {
+	if err := errors.Join(j.addresses.save(now), j.addresses.removeUnlisted(j.m.roster)); err != nil {
 		j.m.log.Error("cannot save the addresses of other hosts", "error", err)
 		return
 	}
 	j.savedChanges = changes
 }
 
-// reapFailed marks members as reaped that have been failed for ReapAfter. A reaped host rejoins by itself.
+// reapFailed marks members as reaped that have been failed for reapAfter. A reaped host rejoins by itself.
 func (j *rejoiner) reapFailed(absent []hostState) {
 	if j.m.config.ReapAfter <= 0 {
 		return
 	}
+	j.checkMinority(absent)
 	for _, f := range absent {
 		s, listed := j.m.roster.Standing(f.node)
-		if !listed || s.State != RosterMember || s.Node == j.m.config.Node || !j.m.members.hasBeenFailedFor(s.Node, j.m.config.ReapAfter) {
+		after := j.reapAfter(f.node)
+		if !listed || s.State != RosterMember || s.Node == j.m.config.Node || !j.m.members.hasBeenFailedFor(s.Node, after) {
 			continue
 		}
 		switch err := j.m.publishState(s.Node, RosterReaped); {
@@ -264,7 +268,7 @@ func (j *rejoiner) reapFailed(absent []hostState) {
 		case err != nil:
 			j.m.log.Error("cannot reap a host", "node", s.Node, "error", err)
 		default:
-			j.m.log.Warn("a host has been unreachable for long: it is no member until it returns", "node", s.Node, "after", j.m.config.ReapAfter)
+			j.m.log.Warn("a host has been unreachable for long: it is no member until it returns", "node", s.Node, "after", after)
 		}
 	}
 }
@@ -316,5 +320,31 @@ func (b *addressBook) save(now map[string]netip.AddrPort) error {
 		return fmt.Errorf("cannot write the addresses of hosts to %s: %w", b.db.Path(), err)
 	}
 	maps.Copy(b.known, changed)
+	return nil
+}
+
+// removeUnlisted deletes the addresses of hosts that are not in the roster.
+func (b *addressBook) removeUnlisted(roster *Roster) error {
+	var gone []string
+	for node := range b.known {
+		if roster.hostByName(node) == nil {
+			gone = append(gone, node)
+		}
+	}
+	if len(gone) == 0 {
+		return nil
+	}
+	err := b.db.Update(func(tx *bbolt.Tx) (err error) {
+		for _, node := range gone {
+			err = errors.Join(err, tx.Bucket(bucketAddresses).Delete([]byte(node)))
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("cannot delete the addresses of hosts from %s: %w", b.db.Path(), err)
+	}
+	for _, node := range gone {
+		delete(b.known, node)
+	}
 	return nil
 }

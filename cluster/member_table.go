@@ -148,6 +148,18 @@ func (t *memberTable) addUnseenMembers(roster []Standing) {
 	}
 }
 
+// removeFailed removes the records of hosts, unless they are alive. updateMember removes the others when they fail.
+func (t *memberTable) removeFailed(nodes []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, node := range nodes {
+		if p := t.hosts[node]; p != nil && !p.alive {
+			delete(t.hosts, node)
+			delete(t.unlisted, node)
+		}
+	}
+}
+
 func (t *memberTable) isCheckingDeath(d deadReport) bool {
 	p, _ := t.get(d.node)
 	return p.checkingDeath && p.addr == d.addr

@@ -71,10 +71,16 @@ func (s *Store) shouldReplace(o, current Object, exists bool) (bool, error) {
 		return false, fmt.Errorf("generation %d is more than 2^32 above the known one, %d", o.Version.Generation, known.Generation)
 	}
 	if exists {
-		return winsOver(o, current) || addsContentTo(o, current), nil
+		return winsOver(o, current) || addsContentTo(o, current) || s.succeedsObsolete(o, current), nil
 	}
 	d, ok := s.damaged[o.Key]
 	return !ok || d.head == nil || o.Version.Compare(d.head.version) >= 0, nil
+}
+
+// succeedsObsolete reports whether o takes the place of a higher version that Forget has not deleted yet. A new host with the name of an
+// ephemeral host starts again at generation 1.
+func (s *Store) succeedsObsolete(o, current Object) bool {
+	return o.Origin == current.Origin && !bytes.Equal(o.Credential, current.Credential) && s.isObsolete(current) && !s.isObsolete(o)
 }
 
 // winsOver is a total order of the versions of one object. Two hosts that write the same content at once make the same Version, but

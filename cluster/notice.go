@@ -54,7 +54,7 @@ type Notice struct {
 	Credential []byte // the signer's certificate, to verify the signature with
 	Signature  []byte
 
-	extension []byte // fields of a later release, signed too; nil when there are none
+	extension []byte // a deadline (ephemeral.go) and fields of a later release, signed too; nil when there are none
 }
 
 // The roster keeps the highest notice of each source, so that no source can revoke what only another one may. The host's own
@@ -132,7 +132,13 @@ func (w hostNotices) mergeSelf(n Notice) (hostNotices, bool) {
 	return w, true
 }
 
-func (n Notice) standing() Standing { return Standing{Entry: n.Entry, State: n.State} }
+// standing returns the state that a notice assigns. A reaped ephemeral host counts as having left.
+func (n Notice) standing() Standing {
+	if n.State == RosterReaped && n.deadline() != 0 {
+		return Standing{Entry: n.Entry, State: RosterLeft}
+	}
+	return Standing{Entry: n.Entry, State: n.State}
+}
 
 // higherThanFormer orders notices with former certificates: by entry and state, then by certificate.
 func (n Notice) higherThanFormer(o Notice) bool {
@@ -177,7 +183,7 @@ func (w hostNotices) standing(node string) Standing {
 			continue
 		}
 		if n.Entry > 0 && n.State != RosterDeleted && s.Compare(n.standing()) < 0 {
-			s.Entry, s.State = n.Entry, n.State
+			s.Entry, s.State = n.Entry, n.standing().State
 		}
 	}
 	if d := w[sourceDoors]; d.State == RosterDeleted && w.isDeletionInEffect() {

@@ -203,7 +203,7 @@ func (s *Store) isRelevant(o Object) bool {
 		return false
 	}
 	current, ok := s.Get(o.Key)
-	return !ok || winsOver(o, current) || addsContentTo(o, current) || isConcurrent(current, o)
+	return !ok || winsOver(o, current) || addsContentTo(o, current) || isConcurrent(current, o) || s.succeedsObsolete(o, current)
 }
 
 type statusReplica struct{ statuses *Statuses }

@@ -21,22 +21,24 @@ var bucketRoster = []byte("roster") // source 1, node -> notice, checksum 4
 var errOlderCertificate = errors.New("this host's certificate is older than one that the fleet knows of it: " +
 	"put the newer one in place, or make a new one with picket pki host")
 
-// Roster holds the state of every host that ever was in the fleet: the highest notices about it. It is in memory and in a bbolt
-// file; everything it returns has been saved, except for notices that refuse certificates while the file cannot be written (unsaved.go).
-// Any goroutine may call its methods.
+// Roster holds the highest notices about every host that ever was in the fleet, except expired ephemeral hosts. It is in memory
+// and in a bbolt file; everything it returns has been saved, except for notices that refuse certificates while the file cannot be written
+// (unsaved.go). Any goroutine may call its methods.
 type Roster struct {
 	db    *bbolt.DB
 	path  string // of db, whose Path method races with Close
 	fleet string
 	auth  Authenticator
 	// checkDoor returns an error if a door's notices must be refused; see RefuseSigners.
-	checkDoor func(Signer) error
+	checkDoor        func(Signer) error
+	ephemeralEnabled func() bool // see EnableEphemeral
 
 	writing    sync.Mutex // held during a whole change; taken before mu
 	gossipAddr netip.AddrPort
 	api        string // gossipAddr and api are this host's addresses; guarded by writing
 	// onDisk holds the saved notices of the hosts whose current notices are only in memory; guarded by writing.
-	onDisk map[string]hostNotices
+	onDisk          map[string]hostNotices
+	lastExpiryCheck expiryCheck // guarded by writing
 
 	mu      sync.RWMutex
 	hosts   map[string]*rosterHost
@@ -147,7 +149,7 @@ func (r *Roster) mergeVerified(w hostNotices, n Notice, refused *Refusals) (host
 	if !added {
 		merged, added = r.mergeResigned(w, n)
 	}
-	if !added || r.isSignerRefused(n) {
+	if !added || r.isSignerRefused(n) || r.supportsEphemeral() && w.isExpired(n, time.Now()) {
 		refused.Stale++
 		return w, false
 	}
@@ -223,6 +225,11 @@ func (r *Roster) Say(node string, state RosterState) (Notice, error) {
 	defer r.writing.Unlock()
 	w := r.noticesOf(node)
 	n := Notice{Node: node, State: state, Entry: w.highestEntry()}
+	if self, err := r.auth.Self(); err == nil && self.Node != node && r.supportsEphemeral() {
+		if n.extension, err = w.deadlineExtension(state, time.Now()); err != nil {
+			return Notice{}, fmt.Errorf("cannot mark %s as %s: %w", node, state, err)
+		}
+	}
 	var self Signer
 	signature, err := r.auth.Sign(func(s Signer, credential []byte) []byte {
 		self, n.By, n.Credential = s, s.Node, credential

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"iter"
 	"slices"
@@ -10,8 +11,10 @@ import (
 
 // rosterHost is the roster's record of one host. It is immutable: a change replaces the record.
 type rosterHost struct {
-	standing Standing
-	notices  []storedNotice // by source
+	standing      Standing
+	notices       []storedNotice // by source
+	ephemeral     bool           // by its newest certificate
+	firstDeadline deadline       // of its notices
 }
 
 type storedNotice struct {
@@ -25,6 +28,9 @@ func (r *Roster) newHost(node string, w hostNotices) *rosterHost {
 	for source, n := range w {
 		if n.Entry == 0 {
 			continue
+		}
+		if d := n.deadline(); d != 0 {
+			h.ephemeral, h.firstDeadline = h.ephemeral || source == sourceSelf, min(cmp.Or(h.firstDeadline, d), d)
 		}
 		id := n.id()
 		if n.Node = node; n.By == node {
@@ -49,7 +55,7 @@ func (h *rosterHost) noticeFrom(source int) *Notice {
 	return nil
 }
 
-// applyChanges makes changed hosts visible to readers.
+// applyChanges makes changed hosts visible to readers. It removes hosts without notices.
 func (r *Roster) applyChanges(changes map[string]hostNotices) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -62,7 +68,10 @@ func (r *Roster) applyChanges(changes map[string]hostNotices) {
 		} else {
 			r.sorted = slices.Insert(r.sorted, at, h)
 		}
-		r.hosts[node] = h
+		if r.hosts[node] = h; len(h.notices) == 0 {
+			r.sorted = slices.Delete(r.sorted, at, at+1)
+			delete(r.hosts, node)
+		}
 		delete(r.byDoors, node)
 		for _, n := range h.notices {
 			if n.Notice.source() != sourceSelf {
@@ -95,7 +104,7 @@ func (r *Roster) noticesOf(node string) (w hostNotices) {
 	return w
 }
 
-// Standing returns a host's state, or false if it was never in the fleet.
+// Standing returns a host's state, or false if it was never in the fleet or is forgotten.
 func (r *Roster) Standing(node string) (Standing, bool) {
 	if h := r.hostByName(node); h != nil {
 		return h.standing, true

@@ -61,11 +61,15 @@ func (s *scheduler) neighbours() []string {
 }
 
 // resetFailures resets the backoff of hosts with a new roster entry, and of all hosts if this host has a new entry: the host may have been
-// admitted, or have a new certificate. The caller holds mu.
+// admitted, or have a new certificate. It drops the state of forgotten hosts. The caller holds mu.
 func (s *scheduler) resetFailures() {
 	own, _ := s.roster.Standing(s.config.Node)
 	for node, d := range s.peerStates {
-		is, _ := s.roster.Standing(node)
+		is, listed := s.roster.Standing(node)
+		if !listed && !d.comparing {
+			delete(s.peerStates, node)
+			continue
+		}
 		if d.failures > 0 && (is.Entry != d.entry || own.Entry != s.ownEntry) {
 			d.reset(time.Now())
 		}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -47,12 +48,14 @@ type certificates struct {
 	verifiedWith *pki.Identity // the authorities that verified the trusted certificates
 	trusted      map[[sha256.Size]byte]trustedCertificate
 	shared       map[[sha256.Size]byte][]byte
+	droppedOn    time.Time // see dropExpired
 }
 
 // trustedCertificate is a verified certificate. Verifying it is half the cost of checking a signature, so the result is kept.
 type trustedCertificate struct {
-	signer Signer
-	key    ed25519.PublicKey
+	signer   Signer
+	key      ed25519.PublicKey
+	deadline deadline
 }
 
 // maxTrusted bounds the cache; a fleet of 5,000 hosts fits.
@@ -98,6 +101,7 @@ func (c *certificates) verifyCertificate(credential []byte) (trustedCertificate,
 		c.verifiedWith = id
 		clear(c.trusted)
 	}
+	c.dropExpired(time.Now())
 	known, ok := c.trusted[sum]
 	c.mu.Unlock()
 	if ok {
@@ -124,10 +128,10 @@ func (c *certificates) verifyCertificate(credential []byte) (trustedCertificate,
 	if err != nil {
 		return trustedCertificate{}, err
 	}
-	t := trustedCertificate{signer: signer, key: key}
+	t := trustedCertificate{signer: signer, key: key, deadline: certificateDeadline(credential)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.verifiedWith == id {
+	if c.verifiedWith == id && !t.deadline.hasPassed(time.Now()) {
 		c.trusted[sum] = t
 	}
 	return t, nil

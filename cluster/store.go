@@ -242,7 +242,7 @@ func (s *Store) saveObjects(objects []Object, overwrites []Overwrite) error {
 // the store. Call ForgetWhen before the first merge.
 func (s *Store) ForgetWhen(void func(Object) bool) { s.obsolete = void }
 
-// Forget deletes the obsolete objects.
+// Forget deletes the obsolete objects, and their replaced versions.
 func (s *Store) Forget() error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -255,6 +255,11 @@ func (s *Store) Forget() error {
 	})
 	if len(keys) == 0 {
 		return nil
+	}
+	if traced := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !s.isTraced(key) }); len(traced) > 0 {
+		if err := s.deleteReplaced(func(key string, _ []byte) bool { return slices.Contains(traced, key) }); err != nil {
+			return err
+		}
 	}
 	err := s.updateRecords(func(tx *bbolt.Tx, counted *censusTree) (*censusTree, error) {
 		bucket := tx.Bucket(bucketObjects)
@@ -276,6 +281,8 @@ func (s *Store) Forget() error {
 		delete(s.objects, key)
 		s.tree.Remove(key)
 		delete(s.notReplicated, key)
+		delete(s.lost, key)
+		delete(s.chains, key)
 	}
 	return nil
 }

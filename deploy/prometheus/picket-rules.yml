@@ -53,7 +53,7 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickethostcondition
 
       - alert: PicketCertificateExpires
-        expr: picket_certificate_expiry_timestamp_seconds - time() < 3 * 86400
+        expr: picket_certificate_expiry_timestamp_seconds{certificate!="ephemeral"} - time() < 3 * 86400
         for: 1h
         labels: {severity: critical}
         annotations:

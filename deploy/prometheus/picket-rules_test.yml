@@ -71,6 +71,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'picket_certificate_expiry_timestamp_seconds{job="picket", instance="host-01", certificate="host"}', values: '262800x200'}
+      - {series: 'picket_certificate_expiry_timestamp_seconds{job="picket", instance="host-02", certificate="ephemeral"}', values: '172800x200'}
       - {series: 'picket_certificate_expiry_timestamp_seconds{job="picket", instance="host-01", certificate="authority"}', values: '2592000x200'}
     promql_expr_test:
       - expr: count by (certificate, instance) (ALERTS{alertname="PicketCertificateExpires", alertstate="firing"})

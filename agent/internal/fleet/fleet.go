@@ -90,6 +90,9 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	if o, ok := f.Store.Get(objects.LevelKey); ok {
 		f.RaiseLevel(objects.LevelOf(o))
 	}
+	if err := f.Roster.EnableEphemeral(func() bool { return fleetlevel.Level7.EnabledAt(f.Level()) }); err != nil {
+		log.Error("cannot forget expired ephemeral hosts", "error", err) // the membership tries again
+	}
 	f.Store.SealWith(&cluster.Seal{Fleet: s.Name, Auth: f.auth, Permit: CheckPermitted, Revoked: func(node string, issued int64) bool {
 		return f.Roster.Refused(node, time.Unix(issued, 0))
 	}, Refuse: f.RefuseSigner})
@@ -320,8 +323,12 @@ func (f *Connection) MetricsSnapshot() *metrics.Fleet {
 
 // IsObsolete reports whether an object is an exclusion, a stage or an image record that no longer has an effect. An exclusion is obsolete
 // if its DaemonSet has a later version, or its host has a higher entry or is not a member. Stages and image records are obsolete if their
-// DaemonSet was deleted. These conditions are permanent. Safe for concurrent use.
+// DaemonSet was deleted. The objects of forgotten hosts are obsolete too. These conditions are permanent.
+// Safe for concurrent use.
 func (f *Connection) IsObsolete(o cluster.Object) bool {
+	if isOfForgottenHost(f, o) {
+		return true
+	}
 	if name, ok := objects.ParseImagesKey(o.Key); ok {
 		ds, known := f.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
 		return known && ds.Deleted && objects.ImagesAreOlder(o.Version, ds.Version.Generation)

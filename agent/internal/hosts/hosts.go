@@ -18,10 +18,12 @@ type Manager struct {
 	specs *specs.Manager
 
 	listener Listener
+	// OnForget is called when a host is removed from Nodes.
+	OnForget func(name string)
 	// extraPods returns the pods that this host publishes in its Report.
 	extraPods         func() []*corev1.Pod
 	DiskPressureBegan chan struct{}          // signals that unused images should be removed
-	Nodes             map[string]*nodes.Node // all hosts ever known here
+	Nodes             map[string]*nodes.Node // all known hosts, see ForgetObsolete
 	Status            nodes.Status           // the status that this host reports about itself
 	shortages         nodes.Shortages        // when memory, disk and PIDs were last low
 	Members           map[string]Member
@@ -41,7 +43,7 @@ type Manager struct {
 // New returns a Manager.
 func New(env *core.Env, specs *specs.Manager, listener Listener, extraPods func() []*corev1.Pod, thresholds nodes.Thresholds) *Manager {
 	return &Manager{
-		Env: env, specs: specs, listener: listener, extraPods: extraPods, shortages: nodes.Shortages{Thresholds: thresholds},
+		Env: env, specs: specs, listener: listener, OnForget: func(string) {}, extraPods: extraPods, shortages: nodes.Shortages{Thresholds: thresholds},
 		Nodes: map[string]*nodes.Node{env.Node.Name: env.Node}, Members: map[string]Member{}, PendingChanges: map[string]*pendingChange{},
 		EverAlive: map[string]bool{}, Status: nodes.NewStatus(env.Now()), DiskPressureBegan: make(chan struct{}, 1),
 	}

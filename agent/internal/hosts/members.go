@@ -26,7 +26,7 @@ func (m *Manager) InFleet(name string) bool {
 	return name == m.Node.Name || ok && member.Listed && member.State <= cluster.RosterReaped
 }
 
-// HasLeft reports whether a host has run picket leave. Such a host is not shown, and rejoins when it is started.
+// HasLeft reports whether a host has run picket leave, or is ephemeral and gone. Such a host is not shown, and rejoins when it is started.
 func (m *Manager) HasLeft(name string) bool {
 	s, ok := m.Fleet.Roster.Standing(name)
 	return ok && s.State == cluster.RosterLeft

@@ -27,7 +27,7 @@ func (m *Manager) PublishNode(n *nodes.Node) {
 		m.Cache.Delete(nodes.Resource, "", n.Name)
 		return
 	}
-	n.Health, n.Conflict = m.healthOf(n.Name), nil
+	n.Health, n.Conflict, n.Ephemeral = m.healthOf(n.Name), nil, m.Fleet.Roster.IsEphemeral(n.Name)
 	if door := m.Fleet.IsDoor(n.Name); door != n.Door {
 		n.Door, n.DoorSince = door, m.Now()
 	}

@@ -43,6 +43,8 @@ type Node struct {
 	Door bool
 	// DoorSince is when this agent last saw Door change.
 	DoorSince time.Time
+	// Ephemeral means that the host leaves the fleet when it shuts down or vanishes, and is forgotten later.
+	Ephemeral bool
 }
 
 // Health is a host's Status, or Unknown. Equal values give equal conditions.
@@ -50,6 +52,9 @@ type Health interface {
 	Conditions() []corev1.NodeCondition
 	Ready() corev1.NodeCondition
 }
+
+// LabelEphemeral is "true" on the Node of an ephemeral host. It comes from the host's certificate.
+const LabelEphemeral = "picket.io/ephemeral"
 
 // RestrictedPrefix is the prefix of the labels that Kubernetes does not let a kubelet set on its own Node.
 const RestrictedPrefix = corev1.LabelNamespaceNodeRestriction + "/"
@@ -187,6 +192,9 @@ func (n *Node) standardLabels() map[string]string {
 		labels[corev1.LabelOSStable], labels[corev1.LabelArchStable] = n.Report.Info.OperatingSystem, n.Report.Info.Architecture
 		labels[labelOldOS], labels[labelOldArch] = n.Report.Info.OperatingSystem, n.Report.Info.Architecture
 	}
+	if n.Ephemeral {
+		labels[LabelEphemeral] = "true"
+	}
 	return labels
 }
 
@@ -258,6 +266,7 @@ func (n *Node) Compose() *corev1.Node {
 	conditions, written := n.allConditions(), n.userFields()
 	labels := map[string]string{}
 	maps.Copy(labels, written.Labels)
+	delete(labels, LabelEphemeral) // it may be stored for an earlier host of this name
 	maps.Copy(labels, n.hostLabels())
 	taints := slices.Clone(n.Report.Taints)
 	for _, t := range slices.Concat(pressureTaints(conditions), written.Spec.Taints, n.unreachableTaints()) {
@@ -310,6 +319,9 @@ func (n *Node) UserSection(written, shown *corev1.Node) (corev1.Node, error) {
 			metav1.SetMetaDataLabel(&out.ObjectMeta, k, v)
 		}
 	}
+	if err := n.markEphemeral(&out); err != nil {
+		return out, err
+	}
 	for _, t := range n.Report.Taints {
 		if !slices.ContainsFunc(written.Spec.Taints, func(o corev1.Taint) bool { return o.MatchTaint(&t) && o.Value == t.Value }) {
 			return out, n.ownedFieldError("taint", t.ToString())
@@ -323,6 +335,17 @@ func (n *Node) UserSection(written, shown *corev1.Node) (corev1.Node, error) {
 		}
 	}
 	return out, nil
+}
+
+// markEphemeral adds LabelEphemeral to the stored Node of an ephemeral host, so that the Node is forgotten with the host.
+func (n *Node) markEphemeral(section *corev1.Node) error {
+	if _, set := section.Labels[LabelEphemeral]; set {
+		return apierrors.NewForbidden(Resource, n.Name, fmt.Errorf("label %s comes from the host's certificate: join the host with a token from picket token create --ephemeral", LabelEphemeral))
+	}
+	if n.Ephemeral {
+		metav1.SetMetaDataLabel(&section.ObjectMeta, LabelEphemeral, "true")
+	}
+	return nil
 }
 
 func (n *Node) ownedFieldError(what, key string) error {

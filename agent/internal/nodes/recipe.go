@@ -14,23 +14,24 @@ import (
 
 // Recipe builds the Node of another host on demand, from its stored Report and the state that this host has observed. It is immutable.
 type Recipe struct {
-	name     string
-	report   []byte
-	written  *corev1.Node
-	health   Health
-	conflict *corev1.NodeCondition
-	guarded  bool
-	door     bool
+	name      string
+	report    []byte
+	written   *corev1.Node
+	health    Health
+	conflict  *corev1.NodeCondition
+	guarded   bool
+	door      bool
+	ephemeral bool
 }
 
 // Recipe returns the recipe for the present Node. report is the host's encoded Report; nil if it has sent none.
 func (n *Node) Recipe(report []byte) *Recipe {
-	return &Recipe{name: n.Name, report: report, written: n.Written, health: n.Health, conflict: n.Conflict, guarded: n.Guarded, door: n.Door}
+	return &Recipe{name: n.Name, report: report, written: n.Written, health: n.Health, conflict: n.Conflict, guarded: n.Guarded, door: n.Door, ephemeral: n.Ephemeral}
 }
 
 // Node returns the host's Node with its whole Report.
 func (r *Recipe) Node() *Node {
-	n := &Node{Name: r.name, Written: r.written, Health: r.health, Conflict: r.conflict, Guarded: r.guarded, Door: r.door}
+	n := &Node{Name: r.name, Written: r.written, Health: r.health, Conflict: r.conflict, Guarded: r.guarded, Door: r.door, Ephemeral: r.ephemeral}
 	if len(r.report) > 0 {
 		_ = decodelimit.Collection.Unmarshal(r.report, &n.Report) // the loop has reported the error
 	}
@@ -52,7 +53,7 @@ func (r *Recipe) Make() api.Object { return r.Node().Compose() }
 // Same implements api.Recipe. A Report has fields that its Node does not show, so different Reports may give the same Node.
 func (r *Recipe) Same(other api.Recipe) bool {
 	o, ok := other.(*Recipe)
-	if !ok || r.guarded != o.guarded || r.door != o.door || r.health != o.health ||
+	if !ok || r.guarded != o.guarded || r.door != o.door || r.ephemeral != o.ephemeral || r.health != o.health ||
 		!equality.Semantic.DeepEqual(r.conflict, o.conflict) || !equality.Semantic.DeepEqual(r.written, o.written) {
 		return false
 	}

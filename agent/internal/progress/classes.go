@@ -5,18 +5,44 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/cluster"
 )
 
-// numberOf returns a host's number, which it keeps while the agent runs.
+// numberOf returns a host's number, which it keeps until it is forgotten.
 func (m *Manager) numberOf(node string) int {
 	n, ok := m.hostNumbers[node]
-	if !ok {
-		n = len(m.hostNames)
-		m.hostNumbers[node], m.hostNames = n, append(m.hostNames, node)
+	if ok {
+		return n
 	}
+	if last := len(m.freeNumbers) - 1; last >= 0 {
+		n, m.freeNumbers = m.freeNumbers[last], m.freeNumbers[:last]
+	} else {
+		n, m.hostNames = len(m.hostNames), append(m.hostNames, "")
+	}
+	m.hostNumbers[node], m.hostNames[n] = n, node
 	return n
+}
+
+// forgetHost drops the exclusions of a host that is not in the roster, and frees its number.
+func (m *Manager) forgetHost(node string) {
+	for name, excluded := range m.Excluded {
+		if _, stored := m.Store.Get(objects.ExclusionKey(name, node)); !stored {
+			delete(excluded, node)
+		}
+	}
+	n, ok := m.hostNumbers[node]
+	if !ok {
+		return
+	}
+	for _, d := range m.specs.Entries {
+		if d.Classes.Set(n, daemonset.ClassNone, time.Time{}) != daemonset.ClassNone {
+			d.StatusStale = true
+		}
+	}
+	delete(m.hostNumbers, node)
+	m.hostNames[n], m.freeNumbers = "", append(m.freeNumbers, n)
 }
 
 // ReportedStatus returns the last status of another host for a DaemonSet, or false if there is no readable status.

@@ -27,6 +27,7 @@ type Manager struct {
 	WavePositions   wavePositions                            // for metrics
 	hostNumbers     map[string]int                           // of the hosts, see numberOf
 	hostNames       []string                                 // of the hosts, by number
+	freeNumbers     []int                                    // of forgotten hosts
 	aggregatePace   core.Pace                                // limits how often a DaemonSet's status is computed
 	aggregateBuffer []daemonset.Status                       // reused for that while an update is pending
 	Excluded        map[types.NamespacedName]map[string]bool // hosts with an exclusion, in effect or not, by DaemonSet
@@ -37,6 +38,7 @@ func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, localPods *l
 	m := &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods}
 	m.OtherPods = others.New(m.Cache, m.Fleet.Statuses, m.Log)
 	m.hostNumbers, m.Excluded = map[string]int{}, map[types.NamespacedName]map[string]bool{}
+	hosts.OnForget = m.forgetHost
 	return m
 }
 

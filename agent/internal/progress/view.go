@@ -61,11 +61,19 @@ func (m *Manager) CommonOf(name types.NamespacedName, d *specs.Entry) (c daemons
 		c.Configs, c.Changes = versions, changes
 	}
 	for node := range m.Excluded[name] {
+		if _, listed := c.Roster[node]; !listed && m.isObsolete(objects.ExclusionKey(name, node)) {
+			continue // the host is forgotten, and the store will delete its exclusion soon
+		}
 		if e, ok := m.ExclusionOf(name, node, c); ok && m.Store.Believed(objects.ExclusionKey(name, node)) {
 			c.Exclusions[node] = daemonset.Exclusion{Entry: e.Entry(), Lifted: e.Lifted()}
 		}
 	}
 	return c, config
+}
+
+func (m *Manager) isObsolete(key string) bool {
+	o, ok := m.Store.Get(key)
+	return ok && m.Fleet.IsObsolete(o)
 }
 
 // configsOf returns the versions of the ConfigMaps and Secrets that a template refers to, how often they were written, and a short hash of

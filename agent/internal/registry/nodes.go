@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/core"
@@ -49,10 +50,21 @@ func (m *Manager) deleteNode(w api.Write) error {
 	}
 	key := objects.Key(manifest.Ref{Kind: manifest.KindNode, Name: w.Name})
 	if o, ok := m.Store.Get(key); ok && !o.Deleted {
-		if err := m.Commit([]cluster.Write{{Key: key, Deleted: true, Author: w.Author}}); err != nil {
+		if err := m.clearNode(key, w); err != nil {
 			return err
 		}
 	}
 	m.hosts.RefreshMembers()
 	return nil
+}
+
+// clearNode deletes a stored Node. For an ephemeral host it stores an empty Node instead, because a tombstone is never forgotten.
+func (m *Manager) clearNode(key string, w api.Write) error {
+	if !m.Fleet.Roster.IsEphemeral(w.Name) {
+		return m.Commit([]cluster.Write{{Key: key, Deleted: true, Author: w.Author}})
+	}
+	return m.PutObjects(w.Author, &corev1.Node{
+		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: manifest.KindNode},
+		ObjectMeta: metav1.ObjectMeta{Name: w.Name, Labels: map[string]string{nodes.LabelEphemeral: "true"}},
+	})
 }

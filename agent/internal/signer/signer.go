@@ -138,9 +138,7 @@ func (m *Manager) OrphansTask() core.Task {
 // replaced, has expired or belongs to an authority that the fleet no longer trusts. Only the host itself signs its Report.
 func (m *Manager) resignOrphans() {
 	m.nextOrphanCheck = m.Now().Add(ResignEvery + m.resignDelay())
-	if err := m.Store.Forget(); err != nil {
-		m.ReportFailure("NotForgotten", fmt.Errorf("exclusions of updates that are over stay on the disk: %w", err))
-	}
+	m.hosts.ForgetObsolete()
 	if !m.secrets.EnsureHashKey() || !m.resignObjects(m.keysToResign()) {
 		m.nextOrphanCheck = m.Now().Add(core.Tick)
 	}

@@ -1,0 +1,39 @@
+package fleet
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+// noticeDelay is how much later than an object about a host the host's notice may arrive.
+const noticeDelay = time.Hour
+
+// isOfForgottenHost reports whether an object is the Report, the Node or an exclusion of an ephemeral host that the roster has forgotten.
+// Doors store the Node of an ephemeral host with nodes.LabelEphemeral: any other Node may be meant for a host that has not joined yet.
+func isOfForgottenHost(f *Connection, o cluster.Object) bool {
+	if !fleetlevel.Level7.EnabledAt(f.Level()) {
+		return false
+	}
+	if name, ok := nodes.OfKey(o.Key); ok {
+		return name != f.Settings.Node && f.Roster.IsRetired(name, o.Credential)
+	}
+	isGone := func(name string) bool {
+		_, listed := f.Roster.Standing(name)
+		return !listed && time.Since(o.Time) > noticeDelay
+	}
+	if _, name, ok := objects.ParseExclusionKey(o.Key); ok {
+		return isGone(name)
+	}
+	ref, err := objects.RefOf(o.Key)
+	if err != nil || ref.Kind != manifest.KindNode || !isGone(ref.Name) || !bytes.Contains(o.Body, []byte(nodes.LabelEphemeral)) {
+		return false
+	}
+	node, _, err := objects.Read(o)
+	return err == nil && node.GetLabels()[nodes.LabelEphemeral] == "true"
+}

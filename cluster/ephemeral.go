@@ -1,0 +1,240 @@
+package cluster
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// A plain host is ephemeral if its certificate has pki.GroupEphemeral. Doors reap such a host after minutes, and it then counts as having
+// left. When its certificate has expired, every host deletes its notices and refuses them from other hosts. That needs no tombstone, because
+// each notice contains its deadline: the host's own notice in its certificate, a door's notice in its extension.
+
+const (
+	// EphemeralReapAfter is how long an ephemeral host must be failed before it is reaped.
+	EphemeralReapAfter = 3 * time.Minute
+	// forgetGrace is how long a host is kept at least after its certificate has expired: clocks differ.
+	forgetGrace = time.Hour
+	// forgetEvery aligns all deadlines. Updates wait while rosters differ, so a clock that is off delays them only once in this time.
+	forgetEvery = 24 * time.Hour
+	// keepDeletion is how long a deletion outlasts the certificates that it refuses. A door that is partitioned from the deleting door
+	// can renew them until it receives the deletion.
+	keepDeletion = 30 * 24 * time.Hour
+	// extensionDeadline starts the extension of a door's notice about an ephemeral host. The deadline follows, as a varint.
+	extensionDeadline = 1
+)
+
+// deadline is when a notice is forgotten, in Unix seconds; 0 means never.
+type deadline int64
+
+func deadlineAfter(t time.Time) deadline {
+	return deadline(t.Add(forgetGrace).Truncate(forgetEvery).Add(forgetEvery).Unix())
+}
+
+func (d deadline) hasPassed(now time.Time) bool { return d != 0 && now.Unix() >= int64(d) }
+
+// ephemeralCertificate parses the certificate of an ephemeral host, and returns nil for any other. It does not verify the certificate, so
+// that hosts of a removed authority are forgotten too.
+func ephemeralCertificate(credential []byte) *x509.Certificate {
+	if !bytes.Contains(credential, []byte(pki.GroupEphemeral)) { // much faster than parsing
+		return nil
+	}
+	cert, err := x509.ParseCertificate(credential)
+	if err != nil || !slices.Contains(cert.Subject.Organization, pki.GroupEphemeral) || slices.Contains(cert.Subject.Organization, pki.GroupDoors) {
+		return nil
+	}
+	return cert
+}
+
+func certificateDeadline(credential []byte) deadline {
+	if cert := ephemeralCertificate(credential); cert != nil {
+		return deadlineAfter(cert.NotAfter)
+	}
+	return 0
+}
+
+func (n Notice) deadline() deadline {
+	if n.source() == sourceSelf {
+		return certificateDeadline(n.Credential)
+	}
+	if len(n.extension) == 0 || n.extension[0] != extensionDeadline {
+		return 0
+	}
+	seconds, _ := binary.Varint(n.extension[1:])
+	return deadline(seconds)
+}
+
+// isExpired reports whether a notice is forgotten. The notices of doors stay as long as the host's own notice: its certificate may have
+// been renewed.
+func (w hostNotices) isExpired(n Notice, now time.Time) bool {
+	return (n.source() == sourceSelf || w[sourceSelf].Entry == 0) && n.deadline().hasPassed(now)
+}
+
+// withoutExpired returns the notices that are not forgotten. With keepOwn, it keeps the host's own notice in any case.
+func (w hostNotices) withoutExpired(now time.Time, keepOwn bool) (kept hostNotices) {
+	for _, source := range []int{sourceSelf, sourceFormer, sourceReaper, sourceDoors} {
+		if n := w[source]; keepOwn && source == sourceSelf || !kept.isExpired(n, now) {
+			kept, _ = kept.merge(n)
+		}
+	}
+	return kept
+}
+
+var errExpiredHost = errors.New("it was ephemeral, and its certificate has expired: run picket join on it")
+
+// deadlineExtension returns the extension for a door's notice about a host; nil unless the host is ephemeral.
+func (w hostNotices) deadlineExtension(state RosterState, now time.Time) ([]byte, error) {
+	cert := ephemeralCertificate(w[sourceSelf].Credential)
+	switch {
+	case w[sourceSelf].Entry == 0 && w[sourceDoors].deadline() != 0:
+		return nil, errExpiredHost
+	case cert == nil:
+		return nil, nil
+	case state == RosterDeleted && w[sourceDoors].Entry > 0 && w[sourceDoors].deadline() == 0:
+		return nil, nil // it also refuses the certificate of an earlier, permanent host of this name
+	}
+	end := cert.NotAfter
+	if state == RosterDeleted { // the host may have a renewed certificate that it has not used yet
+		end = maxTime(end, now.Add(cert.NotAfter.Sub(cert.NotBefore))).Add(keepDeletion)
+	}
+	return binary.AppendVarint([]byte{extensionDeadline}, int64(deadlineAfter(end))), nil
+}
+
+// EnableEphemeral sets the function that reports whether all hosts support ephemeral hosts. While it returns false, they are treated like
+// permanent hosts. Call EnableEphemeral before the first merge. It deletes the notices that have expired while this host was down.
+func (r *Roster) EnableEphemeral(enabled func() bool) error {
+	r.ephemeralEnabled = enabled
+	_, err := r.forgetExpired(time.Now())
+	return err
+}
+
+func (r *Roster) supportsEphemeral() bool { return r.ephemeralEnabled != nil && r.ephemeralEnabled() }
+
+// IsEphemeral reports whether a host is ephemeral, by its newest certificate. It returns false for an unknown host.
+func (r *Roster) IsEphemeral(node string) bool {
+	h := r.hostByName(node)
+	return h != nil && h.ephemeral && r.supportsEphemeral()
+}
+
+// IsRetired reports whether an ephemeral host's certificate is forgotten or replaced, so that the objects that it signed are obsolete.
+func (r *Roster) IsRetired(node string, credential []byte) bool {
+	if own, _ := r.credentialOf(node); !r.supportsEphemeral() || bytes.Equal(own, credential) {
+		return false
+	}
+	cert := ephemeralCertificate(credential)
+	return cert != nil && (deadlineAfter(cert.NotAfter).hasPassed(time.Now()) || r.Replaced(node, pki.Issued(cert)))
+}
+
+// expiryCheck is the input of a call of forgetExpired. Its result changes only with the roster and with the day.
+type expiryCheck struct {
+	version uint64
+	day     int64
+}
+
+// forgetExpired deletes the expired notices, and returns the hosts that are no longer in the roster.
+func (r *Roster) forgetExpired(now time.Time) (forgotten []string, err error) {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	check := expiryCheck{r.Version(), now.Truncate(forgetEvery).Unix()}
+	if check == r.lastExpiryCheck || !r.supportsEphemeral() {
+		return nil, nil
+	}
+	self, err := r.auth.Self()
+	if err != nil {
+		return nil, err
+	}
+	changes := map[string]hostNotices{}
+	for node, h := range r.hosts { // applyChanges modifies it only with writing held
+		if !h.firstDeadline.hasPassed(now) {
+			continue
+		}
+		w := r.noticesOf(node)
+		if kept := w.withoutExpired(now, node == self.Node); kept.count() < w.count() {
+			if changes[node] = kept; kept.count() == 0 {
+				forgotten = append(forgotten, node)
+			}
+		}
+	}
+	if err := r.commit(changes); err != nil {
+		return nil, err
+	}
+	r.lastExpiryCheck = check
+	return forgotten, nil
+}
+
+func (w hostNotices) count() (count int) {
+	for _, n := range w {
+		count += boolToInt(n.Entry > 0)
+	}
+	return count
+}
+
+// forgetExpired removes expired ephemeral hosts from the roster and from the member table.
+func (j *rejoiner) forgetExpired() {
+	m := j.m
+	version := m.roster.Version()
+	forgotten, err := m.roster.forgetExpired(time.Now())
+	if err != nil {
+		m.log.Error("cannot forget expired ephemeral hosts", "error", err)
+	}
+	if len(forgotten) > 0 {
+		m.members.removeFailed(forgotten)
+		m.log.Info("forgot ephemeral hosts whose certificates have expired", "hosts", len(forgotten))
+	}
+	if m.roster.Version() != version {
+		m.notifyChanged()
+	}
+}
+
+// reapAfter returns how long a failed member must be failed before this host reaps it.
+func (j *rejoiner) reapAfter(node string) time.Duration {
+	if j.m.roster.IsEphemeral(node) && time.Since(j.inMinorityAt) >= EphemeralReapAfter {
+		return min(j.m.config.ReapAfter, EphemeralReapAfter)
+	}
+	return j.m.config.ReapAfter
+}
+
+// checkMinority records whether this host reaches fewer than half of the permanent members. Then it is probably partitioned, and must not
+// remove ephemeral hosts that the rest of the fleet still counts.
+func (j *rejoiner) checkMinority(absent []hostState) {
+	r := j.m.roster
+	isPermanent := func(node string) bool {
+		s, listed := r.Standing(node)
+		return listed && s.State == RosterMember && !r.IsEphemeral(node)
+	}
+	failed, ephemeralFailed := 0, false
+	for _, f := range absent {
+		failed += boolToInt(isPermanent(f.node))
+		ephemeralFailed = ephemeralFailed || r.IsEphemeral(f.node) && r.inFleet(f.node)
+	}
+	if failed == 0 || !ephemeralFailed {
+		return
+	}
+	permanent := 0
+	for _, s := range r.All() {
+		permanent += boolToInt(isPermanent(s.Node))
+	}
+	if 2*failed > permanent {
+		j.inMinorityAt = time.Now()
+	}
+}
+
+// dropExpired removes the certificates of forgotten hosts from the caches, once a day. The caller holds mu.
+func (c *certificates) dropExpired(now time.Time) {
+	day := now.Truncate(forgetEvery)
+	if day.Equal(c.droppedOn) {
+		return
+	}
+	c.droppedOn = day
+	maps.DeleteFunc(c.trusted, func(_ [sha256.Size]byte, t trustedCertificate) bool { return t.deadline.hasPassed(now) })
+	maps.DeleteFunc(c.shared, func(_ [sha256.Size]byte, credential []byte) bool {
+		return certificateDeadline(credential).hasPassed(now)
+	})
+}
