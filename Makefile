@@ -67,9 +67,11 @@ daemons-test: test-deps
 upgrade-test: deps
 	go test -tags upgrade -count 1 -timeout 20m -v ./scripts/upgrade
 
-# ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys.
+# ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys,
+# and firewalls and tokens. It installs the package in dist, which it builds unless it is of this commit.
 ansible-test: build test-deps
 	@scripts/install-deps.sh ansible-playbook=ansible-core ansible-lint=ansible-lint systemd-nspawn=systemd-container
+	@[[ $(VERSION) != *dirty && -e dist/picket_$(VERSION:v%=%)_linux_$$(go env GOARCH).tar.gz ]] || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
 	go test -tags ansible -count 1 -timeout 20m -v ./scripts/ansible
 	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
 
@@ -95,6 +97,7 @@ package-test: ARCHS = $(shell go env GOARCH)
 package-test: LAPTOPS =
 package-test: deps packages
 	@command -v systemd-nspawn >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends systemd-container; }
+	@scripts/install-deps.sh gpg=gpg gpg-agent=gpg-agent $(if $(PICKET_SOAK),dnf=dnf)
 	go test -tags packages -count 1 -timeout 10m -v ./packaging
 
 # package-lint checks the packages in dist as Debian and Fedora do.

@@ -21,6 +21,8 @@ contents:
   - {src: "${STAGE}/bin/picket-logger", dst: /usr/bin/picket-logger, expand: true}
   - {src: "${STAGE}/lib/systemd/system", dst: /usr/lib/systemd/system, type: tree, expand: true}
   - {src: "${STAGE}/share/man", dst: /usr/share/man, type: tree, expand: true}
+  - {src: "${STAGE}/share/doc/picket", dst: /usr/share/doc/picket, type: tree, expand: true}
+  - {src: "${STAGE}/share/picket", dst: /usr/share/picket, type: tree, expand: true}
   - {src: "${STAGE}/share/bash-completion/completions/picket", dst: /usr/share/bash-completion/completions/picket, expand: true}
   - {src: "${STAGE}/share/fish/vendor_completions.d/picket.fish", dst: /usr/share/fish/vendor_completions.d/picket.fish, expand: true}
   - {src: "${STAGE}/share/zsh/site-functions/_picket", dst: /usr/share/zsh/vendor-completions/_picket, expand: true, packager: deb}
