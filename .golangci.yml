@@ -76,6 +76,7 @@ linters:
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/fleetinfo$
             - github.com/picketd/picket/internal/prune$
+            - github.com/picketd/picket/internal/join$
             - github.com/picketd/picket/internal/release$
         imageshare: # it moves blobs, and knows nothing of Kubernetes objects
           list-mode: lax

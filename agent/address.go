@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/join"
 )
 
 // address is the IP at which other hosts reach this host, according to the kernel's routing table.
@@ -132,6 +133,43 @@ func advertisedAPI(cfg Config, listener net.Addr) string {
 		host = cfg.address.ip
 	}
 	return net.JoinHostPort(host, fmt.Sprint(at.Port()))
+}
+
+// joinNetwork returns how other hosts will reach this host in a fleet.
+func (c Config) joinNetwork() join.Network {
+	gossipHost, gossipPort, _ := net.SplitHostPort(c.Cluster.Bind)
+	apiHost, apiPort, _ := net.SplitHostPort(cmp.Or(c.API.Advertise, c.API.Listen))
+	n := join.Network{Address: apiHost, APIPort: apiPort, GossipPort: gossipPort}
+	if !isWildcardHost(apiHost) {
+		return n
+	}
+	n.Address = c.address.ip
+	if isWildcardHost(gossipHost) && c.Cluster.Advertise == "" {
+		for _, ip := range localIPs() {
+			if !ip.IsLinkLocalUnicast() {
+				n.Choices = append(n.Choices, ip.String())
+			}
+		}
+	}
+	return n
+}
+
+// probeConfig returns the gossip addresses for pings while the agent still listens on inUse. It prefers the gossip port, because a
+// firewall may allow no other.
+func (c Config) probeConfig(inUse string) cluster.GossipConfig {
+	host, port, _ := net.SplitHostPort(c.Cluster.Bind)
+	if isWildcardHost(host) {
+		host = c.address.ip
+	}
+	probe := cluster.GossipConfig{Bind: net.JoinHostPort(host, port), Advertise: c.Cluster.Advertise, Profile: c.Cluster.Profile}
+	switch {
+	case !addressesOverlap(probe.Bind, inUse):
+	case probe.Advertise == "":
+		probe.Bind = net.JoinHostPort(host, "0")
+	default: // answers would go to the advertised port
+		probe.Bind = ""
+	}
+	return probe
 }
 
 const addressCheckInterval = 10 * time.Second

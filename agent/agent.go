@@ -27,6 +27,7 @@ import (
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/health"
 	"github.com/picketd/picket/agent/internal/imageshare"
+	"github.com/picketd/picket/agent/internal/joining"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
@@ -69,6 +70,7 @@ type Agent struct {
 
 	trust             *trust
 	certs             *certManager
+	joining           *joining.Host
 	server            *api.Server
 	listeners         []net.Listener
 	metricsServer     *http.Server // metrics and health
@@ -131,6 +133,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	}
 	a.loop.levels.Founding.Single = a.trust.own != "" && time.Since(a.loop.State.Created).Abs() < freshStateAge
 	a.certs = &certManager{cfg: cfg, log: a.log, loop: a.loop, fleet: a.fleet, trust: a.trust}
+	a.joining = newJoining(a)
 	a.trust.reportTo(a.loop.Warn)
 	a.reportIgnoredKeys()
 	a.reportFleetKept()
@@ -222,6 +225,7 @@ func (a *Agent) joinFleet() (err error) {
 		Describe: (&fleet.Describer{Fleet: a.fleet}).Describe,
 		Healthz:  combineChecks(a.liveChecks()), Readyz: combineChecks(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newerHosts, Partial: a.fleet.PartialWarning, Vouch: a.fleet.Vouch,
 		Joins: a.loop.admission, Revocations: b, Confirmations: fleet.Confirmations{Fleet: a.fleet}, Refuse: a.fleet.RefuseCaller, Keeper: a.loop.leases.Keeper.Host,
+		Joiner: a.joining,
 	})
 	return err
 }
@@ -246,7 +250,7 @@ func closeListener(l net.Listener) error {
 }
 
 // Run runs the agent until ctx is done; containers keep running. It calls ready once the API is served. It returns ErrLeft if Leave has
-// removed the host from the fleet.
+// removed the host from the fleet, and ErrRestart if the host has entered a fleet.
 func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer a.cleanUps.run(a.log)
 	group, ctx := errgroup.WithContext(ctx)
@@ -280,6 +284,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 		}
 	})
 	group.Go(func() error { return a.server.Serve(ctx, a.listeners...) })
+	group.Go(func() error { return a.joining.Run(ctx) })
 	group.Go(func() error { return a.serveMetrics(ctx) })
 	group.Go(func() error { endpoint.Run(ctx); return nil })
 	if a.dashboardListener != nil {
@@ -292,6 +297,8 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	switch {
 	case errors.Is(err, ErrLeft):
 		a.log.Info("picketd ends: this host has left the fleet")
+	case errors.Is(err, ErrRestart):
+		a.log.Info("picketd restarts with the fleet's certificates; its containers keep running")
 	case a.loop.hosts.Status.GoingDown:
 		a.log.Info("picketd ends: the host is shutting down")
 	default:

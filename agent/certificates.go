@@ -129,6 +129,7 @@ func (a *Agent) peerHandler() http.Handler {
 	mux.Handle(cluster.PeerPath, a.fleet.Replication)
 	mux.HandleFunc("POST "+cluster.PathRenew, a.certs.serveRenewal)
 	mux.HandleFunc("POST "+admission.PathClaim, a.loop.admission.ServeClaim)
+	mux.HandleFunc("POST "+cluster.PathCheckCaller, a.joining.ServeCheck)
 	a.images.Handle(mux)
 	a.pruner.Handle(mux)
 	return mux

@@ -57,6 +57,9 @@ type Config struct {
 	Version string `yaml:"-"`
 	// Logger receives the agent's log; never nil.
 	Logger *slog.Logger `yaml:"-"`
+	// Reread returns the configuration that a restart would load if the files for which assumed is true existed. The agent checks it
+	// before the host enters a fleet. If it is nil, the present configuration is checked.
+	Reread func(assumed func(path string) bool) (Config, error) `yaml:"-"`
 
 	address address `yaml:"-"` // at which other hosts reach this host; set by newAgent
 	// otherRelease makes the agent behave like a release that supports another fleet level; nil except in tests.
@@ -81,7 +84,7 @@ type ClusterConfig struct {
 	Name       string        `yaml:"name" help:"name of the fleet; the state in dataDir belongs to it (default the name in the certificates; a host that is in a fleet keeps its name)"`
 	Bind       string        `yaml:"bind" help:"IP:port for gossip, tcp and udp (default 0.0.0.0:9745, or 127.0.0.1:9745 with neither cluster.join nor a host.crt)"`
 	Advertise  string        `yaml:"advertise" help:"IP:port under which other hosts reach this one's gossip (default the source address towards the first of cluster.join)"`
-	Join       []string      `yaml:"join" help:"hosts to join, as host:port, dns+name:port or file:/path of a list"`
+	Join       []string      `yaml:"join" help:"hosts to join, as host:port, dns+name:port or file:/path of a list (default the file seeds in api.pki, which picket join writes)"`
 	Profile    string        `yaml:"profile" help:"network between the hosts: lan, wan, or local when all are one machine"`
 	GossipKeys string        `yaml:"gossipKeys" help:"file with the keys that encrypt gossip; empty: gossip is not encrypted"`
 	ReapAfter  time.Duration `yaml:"reapAfter" help:"how long a host is out of reach before it counts as no member, until it returns"`
@@ -189,6 +192,9 @@ func (c *Config) FillIn(hostname string, exists func(path string) bool) (warning
 	c.Node.Name = cmp.Or(c.Node.Name, c.defaultNodeName(strings.ToLower(hostname), exists))
 	c.API.Socket = cmp.Or(c.API.Socket, filepath.Join(c.RunDir, "picket.sock"))
 	c.Runtime.ImagesDir = cmp.Or(c.Runtime.ImagesDir, filepath.Join(c.DataDir, "images"))
+	if seeds := filepath.Join(c.API.PKI, pki.FileSeeds); len(c.Cluster.Join) == 0 && exists(c.hostCert()) && exists(seeds) {
+		c.Cluster.Join = []string{"file:" + seeds}
+	}
 	// A standalone host listens on loopback only. (CheckFiles refuses cluster.join without a certificate.)
 	gossip, api := "127.0.0.1:9745", "127.0.0.1:9746"
 	if c.inFleet(exists) {
@@ -213,7 +219,7 @@ func (c *Config) defaultNodeName(hostname string, exists func(path string) bool)
 	case !exists(c.hostCert()) || certified == hostname:
 	case last != "":
 		return last
-	case certified != "" && (short == "" || short == "localhost"):
+	case certified != "" && (short == "" || short == "localhost" || pki.IsManaged(c.API.PKI)):
 		return certified
 	}
 	return hostname

@@ -11,7 +11,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/picketd/picket/agent/internal/joining"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/file"
 )
 
@@ -48,6 +50,46 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 		a.loop.hosts.SetProblem(nodes.ConditionRestart, "ConfigurationChanged", pending)
 		return nil
 	})
+}
+
+// ErrRestart is returned by Run when the host has entered a fleet. The caller must load the configuration again and start a new agent.
+var ErrRestart = joining.ErrRestart
+
+func newJoining(a *Agent) *joining.Host {
+	return joining.New(joining.Config{
+		Paths: a.cfg.joinPaths(), Log: a.log, Fleet: a.fleet, Standalone: a.trust.own != "", Target: a.cfg.joinTarget, Node: a.loop.NodeObject,
+		Report: func(ctx context.Context, message string) {
+			a.loop.hosts.ReportProblem(ctx, nodes.ConditionJoinToken, "NotJoinedYet", nodes.Shorten(message))
+		},
+	})
+}
+
+func (c Config) joinPaths() joining.Paths {
+	return joining.Paths{
+		PKI: c.API.PKI, GossipKeys: c.Cluster.GossipKeys,
+		TokenFile: filepath.Join(filepath.Dir(c.API.PKI), "join-token"), Scratch: filepath.Join(c.RunDir, "join"),
+	}
+}
+
+// joinTarget returns the configuration that this standalone host will have in a fleet, or why picketd could not restart with it.
+func (c Config) joinTarget(seeds []string) (t joining.Target, err error) {
+	next := c
+	next.Cluster.Name = c.configuredFleet
+	if c.Reread != nil {
+		written := []string{c.hostCert(), c.Cluster.GossipKeys, filepath.Join(c.API.PKI, pki.FileSeeds)}
+		if next, err = c.Reread(func(path string) bool { return slices.Contains(written, path) }); err != nil {
+			return t, fmt.Errorf("picketd could not start in a fleet with its configuration: %w", err)
+		}
+	}
+	switch {
+	case next.joinPaths() != c.joinPaths() || next.DataDir != c.DataDir:
+		return t, fmt.Errorf("directories have changed in %s: run systemctl restart picketd first", next.File)
+	case next.Cluster.GossipKeys == "":
+		return t, fmt.Errorf("cluster.gossipKeys is empty, but the fleet encrypts gossip: remove that key from %s and restart picketd", next.File)
+	}
+	next.address = findAddress(ClusterConfig{Join: seeds, Profile: next.Cluster.Profile})
+	t = joining.Target{Node: next.Node.Name, Fleet: next.Cluster.Name, Network: next.joinNetwork(), Probe: next.probeConfig(c.Cluster.Bind)}
+	return t, checkWritableDir(c.DataDir) // the fleet's state is a new file
 }
 
 // LastConfig returns the last content of a configuration file that the agent accepted. ok is false if dataDir has no copy.

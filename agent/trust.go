@@ -55,6 +55,9 @@ type warning struct {
 func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 	t := &trust{cfg: cfg, now: time.Now, reloaded: make(chan struct{}, 1), host: pki.Host{Node: cfg.Node.Name, Door: true, Addresses: []string{cfg.apiAddress()}}}
 	dir := cfg.API.PKI
+	if err := cfg.joinPaths().Recover(); err != nil {
+		t.warn("JoinNotUndone", err)
+	}
 	switch _, err := os.Stat(cfg.hostCert()); {
 	case errors.Is(err, fs.ErrNotExist):
 		t.own = filepath.Join(cfg.DataDir, "pki")

@@ -27,7 +27,7 @@ cluster:
   # IP:port under which the others reach this host. Default: the source address towards the first host of join.
   #advertise: ""
   # Some hosts of the fleet, as host:port, dns+name:port for every address of a name, or file:/path of a list of them. This host
-  # may be among them: every host can have the same list.
+  # may be among them: every host can have the same list. Default: the file seeds in api.pki, which picket join writes.
   #join: []            # such as ["10.0.0.1:9745", "dns+picket.lan:9745"]
   # The network between the hosts: lan, wan, or local when all agents are on one machine.
   #profile: lan
@@ -44,7 +44,7 @@ api:
   #advertise: ""
   # Whoever may open this socket is admin, which is as good as root. Default: picket.sock in runDir.
   #socket: /run/picket/picket.sock
-  # This host's certificates, made with picket pki. Without them the agent makes a CA of its own in dataDir/pki.
+  # This host's certificates, from picket init, picket join or picket pki. Without them the agent makes a CA of its own in dataDir/pki.
   #pki: /etc/picket/pki
 
 # /metrics, /sd, /healthz, /readyz.

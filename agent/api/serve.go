@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/join"
 	"github.com/picketd/picket/internal/prune"
 )
 
@@ -152,6 +153,9 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 		}
 		if (isImagesPath(c.URL.Path) || c.URL.Path == pathReady) && s.images.local != nil {
 			return s.images.serve(w, c)
+		}
+		if c.URL.Path == join.PathMembership && s.joiner != nil {
+			return serveMembership(w, c, s.joiner)
 		}
 		if c.isProfileRequest() {
 			profiles.ServeHTTP(w, c.Request)

@@ -61,6 +61,8 @@ type Options struct {
 	Levels Levels
 	// Describe returns the name and the doors of the fleet; nil disables its path.
 	Describe func() fleetinfo.Info
+	// Joiner takes this host into a fleet; nil disables its path.
+	Joiner Joiner
 	// Promoter advances rollouts that use waves; nil disables its path.
 	Promoter Promoter
 	// Backups exports and restores the stored objects; nil disables its path.
@@ -106,6 +108,7 @@ type Server struct {
 	levels   Levels
 	describe describer
 	promoter Promoter
+	joiner   Joiner
 	backups  Backups
 	joins    Joins
 	node     string
@@ -163,7 +166,7 @@ func New(o Options) (*Server, error) {
 		joins: o.Joins, revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
 		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken, observePod: o.ObservePod,
 		prune: pruneHandler{pruner: o.Pruner, slots: slots},
-		slots: slots, bodies: limit.NewBodies(),
+		slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner,
 	}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.serveHTTP),

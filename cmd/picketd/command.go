@@ -19,6 +19,8 @@ type process struct {
 	// signals: SIGTERM and SIGINT stop the agent, a second signal immediately; SIGHUP reloads the configuration.
 	signals <-chan os.Signal
 	start   func(agent.Config) (service, error)
+	// restart replaces the process by a new picketd. It returns nil if the process was told to stop.
+	restart func() error
 	// uninstall is agent.Uninstall.
 	uninstall func(context.Context, agent.Config) error
 }

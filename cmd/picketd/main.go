@@ -3,6 +3,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
@@ -19,7 +20,25 @@ func init() { version = release.Version(version) }
 func main() {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
-	os.Exit(run(os.Args[1:], process{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, start: startAgent, uninstall: agent.Uninstall}))
+	os.Exit(run(os.Args[1:], process{
+		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, start: startAgent, uninstall: agent.Uninstall,
+		restart: func() error { return reexecute(signals) },
+	}))
+}
+
+// reexecute restarts picketd with the same process ID, so that the unit stays active and no service manager is needed.
+func reexecute(signals chan os.Signal) error {
+	signal.Reset(syscall.SIGTERM, syscall.SIGINT) // from now on they end the process
+	for len(signals) > 0 {
+		if <-signals != syscall.SIGHUP {
+			return nil
+		}
+	}
+	program, err := os.Executable()
+	if err == nil {
+		err = syscall.Exec(program, os.Args, os.Environ())
+	}
+	return fmt.Errorf("cannot restart with the fleet's certificates: %w", err)
 }
 
 // startAgent starts the agent. Its error case keeps a nil *Agent from becoming a non-nil service.

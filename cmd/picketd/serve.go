@@ -33,8 +33,11 @@ func serve(s *configSource, p process) error {
 	}
 	limitProcessors()
 	tuneGC()
-	l.config.Logger, l.config.Text = logs.Logger, first.data
+	l.config.Logger, l.config.Text, l.config.Reread = logs.Logger, first.data, s.reread
 	err = newSupervisor(s, p, logs, notify, first).run(l.config)
+	if errors.Is(err, agent.ErrRestart) {
+		err = p.restart()
+	}
 	if err != nil && !errors.Is(err, agent.ErrLeft) {
 		logs.Error("picketd failed", "error", err)
 		notify.send(daemon.SdNotifyStopping + "\nSTATUS=" + oneLine(err.Error()))

@@ -232,6 +232,21 @@ func (s *configSource) loadInitial() (fileContent, loadedConfig, error) {
 	return now, l, err
 }
 
+// reread is agent.Config.Reread.
+func (s *configSource) reread(assumed func(path string) bool) (agent.Config, error) {
+	content, err := s.read()
+	if err != nil {
+		return agent.Config{}, err
+	}
+	next := *s
+	next.exists = func(path string) bool { return assumed(path) || s.exists(path) }
+	l := next.resolve(content)
+	if len(l.problems) > 0 {
+		err = errors.New(strings.Join(problemStrings(l.problems), "; "))
+	}
+	return l.config, err
+}
+
 // resolution is a configuration while it is being resolved.
 type resolution struct {
 	loadedConfig

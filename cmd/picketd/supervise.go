@@ -107,7 +107,7 @@ func (d *supervisor) runAgent(ctx context.Context, cfg agent.Config) error {
 	switch {
 	case err == nil && ctx.Err() == nil:
 		return errors.New("the agent ended by itself")
-	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
+	case (errors.Is(err, context.Canceled) || errors.Is(err, agent.ErrRestart)) && ctx.Err() != nil:
 		return nil
 	}
 	return err

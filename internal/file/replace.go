@@ -19,7 +19,7 @@ func Replace(path string, data []byte, mode os.FileMode) (err error) {
 			err = fmt.Errorf("cannot write %s: %w", path, err)
 		}
 	}()
-	hidden := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".new")
+	hidden := Temporary(path)
 	if err := os.Remove(hidden); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -31,6 +31,11 @@ func Replace(path string, data []byte, mode os.FileMode) (err error) {
 		return errors.Join(err, f.Close(), os.Remove(hidden))
 	}
 	return commit(f, path, data, true)
+}
+
+// Temporary returns the file that an interrupted Replace leaves.
+func Temporary(path string) string {
+	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".new")
 }
 
 // ReplaceState replaces a file of mode 0600 in a directory to which only the agent writes. Only with durable does the new content survive a

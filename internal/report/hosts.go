@@ -120,6 +120,7 @@ func unstablePods(host string, c corev1.NodeCondition) Problem {
 var conditionCommands = map[corev1.NodeConditionType]string{
 	"DefaultRuntimeUnusable": "containerd config dump | grep -i runtime  # on HOST",
 	"DiskPressure":           "df -h; df -i  # on HOST",
+	"JoinTokenPending":       "journalctl -u picketd -p warning  # on HOST; picketd retries until you correct the cause, or replace or remove the file",
 	"MemoryPressure":         "free -m; ps aux --sort=-rss | head  # on HOST",
 	"NotJoined":              "picketd check  # on HOST, after you have corrected the firewall or picketd.yaml",
 	"ObjectsOutdated":        "journalctl -u picketd -p warning  # on HOST",

@@ -196,6 +196,10 @@ var faults = []fault{
 
 	// Certificates and keys
 	{
+		name: "invalid join token", inject: write("join-token", "half a file"), repair: revert,
+		want: alarm{cause: `join-token.*not a join token`, command: journal},
+	},
+	{
 		name: "invalid certificate file", inject: write("pki/host.crt", "half a file"), repair: revert,
 		want: alarm{cause: `host\.crt`, command: describeNode},
 	},

@@ -113,6 +113,7 @@ const (
 	ConditionRuntime       corev1.NodeConditionType = "DefaultRuntimeUnusable"
 	ConditionNameTwice     corev1.NodeConditionType = "NameTakenTwice"
 	ConditionListenAddress corev1.NodeConditionType = "ListenAddressMissing"
+	ConditionJoinToken     corev1.NodeConditionType = "JoinTokenPending"
 	ConditionLabels        corev1.NodeConditionType = "LabelsIgnored"
 )
 

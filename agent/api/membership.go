@@ -1,0 +1,58 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/internal/join"
+)
+
+// Joiner takes this host into a fleet. Its errors are messages for the user.
+type Joiner interface {
+	Membership(ctx context.Context) (join.Membership, error)
+	// Enter leaves the host unchanged if it returns an error.
+	Enter(ctx context.Context, r join.MembershipRequest) (join.Membership, error)
+}
+
+// serveMembership serves picket init and picket join. They replace the authority that a caller's certificate depends on, so only the unix
+// socket serves them.
+func serveMembership(w http.ResponseWriter, c *call, joiner Joiner) error {
+	if !c.user.socket {
+		return c.errRefused("picket init and picket join run on the host itself, through its unix socket")
+	}
+	var m join.Membership
+	var err error
+	switch c.Method {
+	case http.MethodGet:
+		m, err = joiner.Membership(c.Context())
+	case http.MethodPost:
+		var request join.MembershipRequest
+		if request, err = c.membershipRequest(w); err != nil {
+			return err
+		}
+		m, err = joiner.Enter(c.Context(), request)
+	default:
+		return response.ErrMethodNotAllowed(w, c.Request, "GET, POST")
+	}
+	if err != nil {
+		return response.Errorf(http.StatusConflict, metav1.StatusReasonConflict, "%v", err)
+	}
+	response.JSON(w, http.StatusOK, m)
+	return nil
+}
+
+func (c *call) membershipRequest(w http.ResponseWriter) (request join.MembershipRequest, err error) {
+	if c.URL.Query().Has("dryRun") {
+		return request, apierrors.NewBadRequest("dryRun is not served here")
+	}
+	body, err := c.readBody(w)
+	if err == nil && json.Unmarshal(body, &request) != nil { // the error might quote a secret
+		err = apierrors.NewBadRequest("the body is not a request to join a fleet")
+	}
+	return request, err
+}

@@ -1,0 +1,50 @@
+package join
+
+// PathMembership is the route of picket init and picket join. An agent serves it on its unix socket only. GET returns a Membership; POST
+// takes a MembershipRequest, and returns a Membership too.
+const PathMembership = "/picket.io/v1/membership"
+
+// MembershipRequest asks an agent to enter a fleet. Exactly one field is set.
+type MembershipRequest struct {
+	Token   string   `json:"token,omitempty"`
+	Founder *Founder `json:"founder,omitempty"`
+}
+
+// Founder has the files of the first host of a fleet.
+type Founder struct {
+	CA         []byte `json:"ca"`
+	Cert       []byte `json:"cert"`
+	Key        []byte `json:"key"`
+	GossipKeys []byte `json:"gossipKeys"`
+	RenewKey   []byte `json:"renewKey"`
+	// Seeds has the host's own gossip address, so that it keeps using that address. It is empty if the configuration sets the address.
+	Seeds []string `json:"seeds,omitempty"`
+}
+
+// Membership describes a host and its fleet.
+type Membership struct {
+	Host string `json:"host"`
+	// Fleet is empty if the host has no certificates of a fleet.
+	Fleet string `json:"fleet,omitempty"`
+	Door  bool   `json:"door,omitempty"`
+
+	// NotReady is why a member is not Ready in its fleet; "" if it is. Only GET sets it.
+	NotReady string `json:"notReady,omitempty"`
+	// Network is set by GET for a host without a fleet.
+	Network Network `json:"network,omitzero"`
+
+	// Changed reports whether a POST has written files. picketd then restarts.
+	Changed bool `json:"changed,omitempty"`
+	// LocalObjects is the number of objects that were applied to the host before a POST took it into its first fleet.
+	LocalObjects int `json:"localObjects,omitempty"`
+}
+
+// Network describes how other hosts will reach a host once it is in a fleet.
+type Network struct {
+	// Address is the IP or name of the API.
+	Address    string `json:"address"`
+	APIPort    string `json:"apiPort"`
+	GossipPort string `json:"gossipPort"`
+	// Choices lists the IPs that may replace Address. It is empty if the configuration sets an address.
+	Choices []string `json:"choices,omitempty"`
+}
