@@ -41,8 +41,6 @@ func checkHost(h pki.Host) error {
 		return fmt.Errorf("%s cannot be the name of a host: %s", quoteTruncated(h.Node), strings.Join(errs, "; "))
 	case len(h.Node) > validation.LabelValueMaxLength:
 		return fmt.Errorf("%s cannot be the name of a host: it has more than %d characters", quoteTruncated(h.Node), validation.LabelValueMaxLength)
-	case len(h.Addresses) == 0:
-		return fmt.Errorf("--address: give one address at least under which others reach host %s", h.Node)
 	}
 	for _, address := range h.Addresses {
 		if err := checkAddress(address); err != nil {

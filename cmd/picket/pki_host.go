@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/cluster/pki"
@@ -51,14 +52,15 @@ type hostFiles struct {
 func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
 	c := &pkiHostCommand{destination: destination{warnings: streams.ErrOut}, output: genericclioptions.NewPrintFlags("")}
 	cmd := &cobra.Command{
-		Use:                   "host NAME --address=ADDRESS[,ADDRESS] --dir=DIRECTORY --out=DIRECTORY [--door=true] [--renew-before=TIME]",
+		Use:                   "host NAME [--address=ADDRESS[,ADDRESS]] --dir=DIRECTORY --out=DIRECTORY [--door=true] [--renew-before=TIME]",
 		DisableFlagsInUseLine: true,
 		Short:                 "Make the certificate of a host",
 		Long: templates.LongDesc(`
 			Make the certificate of a host, and put all that the host needs into a directory: ca.crt, host.crt, host.key and gossip.keys.
 			They belong into /etc/picket/pki on that host and nowhere else. A host takes up new ones without a restart.
 
-			NAME is the host's node.name, by default its hostname in lower case. The addresses are those that its API is reached under.
+			NAME is the host's node.name, by default its hostname in lower case. A door needs the addresses at which users reach its API; a plain
+			host needs none.
 
 			Every host may speak for itself. A door may also change objects for the whole fleet, and pass on to other hosts what its users
 			ask for, and it has all Secrets. Three or five doors are enough: give --door=false to all other hosts. One of those that is stolen
@@ -71,7 +73,7 @@ func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
 			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01
 
 			# A host that may change nothing elsewhere, for 30 days
-			picket pki host kiosk-07 --address=10.0.7.7 --door=false --validity=720h --dir=fleet --out=hosts/kiosk-07
+			picket pki host kiosk-07 --door=false --validity=720h --dir=fleet --out=hosts/kiosk-07
 
 			# Renew a certificate
 			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01 --force
@@ -94,7 +96,6 @@ func (c *pkiHostCommand) addFlags(cmd *cobra.Command) {
 	// Not StringSliceVar, which reads CSV and drops everything after a line break.
 	cmd.Flags().StringArrayVar(&c.addresses, "address", nil, "IP addresses and DNS names under which the host is reached, beside its name.")
 	cmd.Flags().BoolVar(&c.door, "door", true, "If true, the host may change objects for the fleet and pass on the calls of users. Without this flag, a host that has had a certificate keeps its role.")
-	requireFlags(cmd, "address")
 }
 
 func (c *pkiHostCommand) run(cmd *cobra.Command, name string, out io.Writer) (err error) {
@@ -110,6 +111,9 @@ func (c *pkiHostCommand) run(cmd *cobra.Command, name string, out io.Writer) (er
 		if host.Door, err = c.isDoor(name); err != nil {
 			return err
 		}
+	}
+	if host.Door && len(host.Addresses) == 0 {
+		return cmdutil.UsageErrorf(cmd, "--address is needed for a door: give the address at which users reach %s, or --door=false for a plain host", name)
 	}
 	files, err := c.issue(host, time.Now())
 	if err != nil {
@@ -182,7 +186,7 @@ func (c *pkiHostCommand) issue(host pki.Host, now time.Time) (*hostFiles, error)
 	files.Changed = len(files.Files) > 0
 	if files.Changed && !c.dryRun {
 		if fresh {
-			if err := c.recordCertificate(a, leaf, "host", host.Node, "--address="+strings.Join(host.Addresses, ","), fmt.Sprintf("--door=%v", host.Door)); err != nil {
+			if err := c.recordCertificate(a, leaf, hostArguments(host)...); err != nil {
 				return nil, fmt.Errorf("cannot make the files of host %s: %w", host.Node, err)
 			}
 		}
@@ -191,6 +195,15 @@ func (c *pkiHostCommand) issue(host pki.Host, now time.Time) (*hostFiles, error)
 		}
 	}
 	return files, nil
+}
+
+// hostArguments returns the arguments of picket pki that issue a host's certificate again.
+func hostArguments(host pki.Host) []string {
+	args := []string{"host", host.Node}
+	if len(host.Addresses) > 0 {
+		args = append(args, "--address="+strings.Join(host.Addresses, ","))
+	}
+	return append(args, fmt.Sprintf("--door=%v", host.Door))
 }
 
 func (m *hostFiles) print(out io.Writer) error {
