@@ -63,6 +63,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 		newImageCommand(f, streams), newBackupCommand(f, streams), newRestoreCommand(f, streams), newPKICommand(f, streams), newTokenCommand(f, streams), newManCommand(root),
 	)
 	root.AddCommand(newConfigCommand(conn, streams), newPruneCommand(f, streams))
+	root.AddCommand(newInitCommand(f, streams), newJoinCommand(f, streams))
 	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
 	pauseDaemonSets(root, f)
 	addFastList(root, f, streams.Out)
@@ -93,7 +94,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Run and change DaemonSets:", "check apply create diff edit replace patch set delete prune rollout label annotate"},
 	{"See what runs:", "status dashboard get why describe events logs top wait explain cluster-info"},
 	{"Inside containers:", "exec cp attach port-forward debug"},
-	{"Hosts:", "cordon uncordon drain taint image token admit leave raise pki backup restore"},
+	{"Hosts:", "init join token cordon uncordon drain taint image admit leave raise pki backup restore"},
 }
 
 // setHelpGroups replaces kubectl's sections, because one of them would list kubectl's plugins.

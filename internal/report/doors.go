@@ -44,7 +44,7 @@ func adviseDoors(doors []string, hosts int) string {
 			"picket pki host NAME --door=false makes the certificate of a plain host", len(doors), hosts)
 	case len(doors) == 1 && hosts > 1:
 		return fmt.Sprintf("only %s can write for the fleet, and nobody can while it is down: "+
-			"picket pki host NAME --door=true makes the certificate of a second door", doors[0])
+			"picket token create --door=NAME --address=ADDRESS --dir=DIRECTORY, with the fleet's ca.key, prints the token for a second door", doors[0])
 	case len(doors) == 0:
 		return "no host can write for the fleet: picket pki host NAME --door=true makes the certificate of one that can"
 	}

@@ -1,0 +1,233 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/join"
+)
+
+const (
+	// defaultFleetDir is in the user's home directory.
+	defaultFleetDir     = "picket-fleet"
+	fileAdminKubeconfig = "admin.kubeconfig"
+)
+
+// initCommand is `picket init` with its flags.
+type initCommand struct {
+	agent                 localAgent
+	cluster, dir, address string
+}
+
+// initResult is the result of `picket init`, and the schema of its -o json and yaml.
+type initResult struct {
+	metav1.TypeMeta `json:",inline"`
+	Host            string      `json:"host"`
+	Fleet           string      `json:"fleet"`
+	Directory       string      `json:"directory"`
+	Kubeconfig      string      `json:"kubeconfig"`
+	Token           string      `json:"token"`
+	Expires         metav1.Time `json:"expires"` // of the token
+
+	network join.Network
+}
+
+func newInitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
+	c, output := initCommand{agent: localAgent{progress: streams.ErrOut}}, genericclioptions.NewPrintFlags("")
+	cmd := &cobra.Command{
+		Use:                   "init [--cluster=NAME] [--dir=DIRECTORY] [--address=IP]",
+		DisableFlagsInUseLine: true,
+		Short:                 "Create a fleet with this host as its first door",
+		Long: templates.LongDesc(`
+			Create a fleet with this host as its first door, and print the command with which other hosts join it.
+
+			The fleet's authority and an admin's kubeconfig are written to --dir. No host needs that directory: move it to your own machine.
+			The fleet renews the certificates of its hosts. What was applied to this host becomes the fleet's. picketd restarts itself, which
+			stops no container.
+
+			On a host that is in a fleet the command fails and changes nothing.`),
+		Example: templates.Examples(`
+			# Create a fleet called prod
+			picket init --cluster=prod
+
+			# On a host with several networks, choose the address at which other hosts reach it
+			picket init --cluster=prod --address=10.0.0.1`),
+		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := cmp.Or(c.checkFlags(), c.agent.connect(f, output)); err != nil {
+				return err
+			}
+			result, err := c.run(cmd.Context())
+			if err != nil {
+				return err
+			}
+			return printResult(output, result, streams.Out, result.print)
+		},
+	}
+	cmd.Flags().StringVar(&c.cluster, "cluster", "picket", "Name of the fleet.")
+	cmd.Flags().StringVar(&c.dir, "dir", "", "New or empty directory for the fleet's authority (default ~/"+defaultFleetDir+").")
+	cmd.Flags().StringVar(&c.address, "address", "", "IP at which other hosts reach this host (default the source address of its default route).")
+	_ = cmd.MarkFlagDirname("dir") // fails only for an unknown flag
+	c.agent.addFlags(cmd)
+	addOutput(cmd, output)
+	return cmd
+}
+
+func (c *initCommand) checkFlags() (err error) {
+	if errs := validation.IsDNS1123Label(c.cluster); len(errs) > 0 {
+		return fmt.Errorf("--cluster: %q cannot be the name of a fleet: %s", c.cluster, strings.Join(errs, "; "))
+	}
+	if c.dir == "" {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return fmt.Errorf("--dir is needed: %w", err)
+		}
+		c.dir = filepath.Join(home, defaultFleetDir)
+	}
+	c.dir, err = filepath.Abs(c.dir)
+	return err
+}
+
+func (c *initCommand) run(ctx context.Context) (*initResult, error) {
+	m, err := c.agent.membership(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if m.Fleet != "" {
+		return nil, fmt.Errorf("%s is in the fleet %s already, and nothing was changed: to add hosts, run picket token create on a door", m.Host, m.Fleet)
+	}
+	if m.Network.Address, err = c.chooseAddress(m.Network); err != nil {
+		return nil, err
+	}
+	if err := c.createFleet(ctx, m); err != nil {
+		return nil, err
+	}
+	var token join.Token
+	if err = c.agent.awaitReady(ctx); err == nil {
+		token, err = createToken(ctx, c.agent.client, tokenOptions{ttl: defaultTokenTTL}, c.agent.progress)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the fleet was created, with its authority in %s, but has no token yet: %w\nCheck picket status, then run picket token create", c.dir, err)
+	}
+	return &initResult{
+		TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "InitResult"},
+		Host:     m.Host, Fleet: c.cluster, Directory: c.dir, Kubeconfig: filepath.Join(c.dir, fileAdminKubeconfig),
+		Token: token.String(), Expires: metav1.NewTime(token.Expires), network: m.Network,
+	}, nil
+}
+
+func (c *initCommand) chooseAddress(n join.Network) (string, error) {
+	switch {
+	case c.address == "" && len(n.Choices) > 0 && net.ParseIP(n.Address).IsLoopback():
+		return "", errors.New("this host has no network address at which other hosts could reach it: bring its network up")
+	case c.address == "" || c.address == n.Address:
+		return n.Address, nil
+	case len(n.Choices) == 0:
+		return "", fmt.Errorf("--address: picketd.yaml sets this host's address (%s): change it there, or omit the flag", n.Address)
+	case !slices.Contains(n.Choices, c.address):
+		return "", fmt.Errorf("--address: this host has %s, but not %s; behind NAT, set api.advertise and cluster.advertise in picketd.yaml instead",
+			strings.Join(n.Choices, ", "), quoteTruncated(c.address))
+	}
+	return c.address, nil
+}
+
+// createFleet writes the authority and gives picketd its files. It removes the authority only if picketd has certainly not used it.
+func (c *initCommand) createFleet(ctx context.Context, m join.Membership) error {
+	entries, err := os.ReadDir(c.dir)
+	created := errors.Is(err, fs.ErrNotExist)
+	switch {
+	case len(entries) > 0:
+		return fmt.Errorf("--dir: %s is not empty, and nothing was changed: give another directory, or remove it if no fleet uses its %s", c.dir, pki.FileCAKey)
+	case err != nil && !created:
+		return fmt.Errorf("--dir: %w", err)
+	}
+	if _, _, err = initAuthority(c.dir, c.cluster, false, time.Now()); err != nil { // the directory may belong to a concurrent command
+		return fmt.Errorf("cannot create the authority in %s: %w", c.dir, err)
+	}
+	founder, err := c.issueFiles(m, time.Now())
+	if err == nil {
+		if _, err = c.agent.enter(ctx, join.MembershipRequest{Founder: founder}); err == nil {
+			return nil
+		}
+		if !isRefusal(err) {
+			return fmt.Errorf("%w\nKeep %s, and run the command again to see whether the fleet was created", err, c.dir)
+		}
+	}
+	for _, name := range []string{pki.FileCA, pki.FileCAKey, pki.FileGossipKeys, pki.FileRenewKey, pki.FileIssued, fileAdminKubeconfig} {
+		_ = os.Remove(filepath.Join(c.dir, name)) // the next run reports what is left
+	}
+	if created {
+		_ = os.Remove(c.dir)
+	}
+	return fmt.Errorf("%w\nThis host is unchanged", err)
+}
+
+// issueFiles adds a renewing authority and the admin's kubeconfig to the authority's directory, and returns the files of the first host.
+func (c *initCommand) issueFiles(m join.Membership, now time.Time) (*join.Founder, error) {
+	renewer, _, err := pki.MakeAdmittingRenewer(c.dir, pki.RenewerValidity, false, now)
+	if err != nil {
+		return nil, err
+	}
+	to := destination{dir: c.dir, out: filepath.Join(c.dir, fileAdminKubeconfig), validity: pki.DefaultValidity, warnings: c.agent.progress}
+	a, err := to.readAuthority()
+	if err != nil {
+		return nil, err
+	}
+	n := m.Network
+	door := pki.Host{Node: m.Host, Addresses: []string{n.Address}, Door: true}
+	pair, err := a.IssueHost(door, now)
+	if err != nil {
+		return nil, err
+	}
+	leaf, leafErr := pair.Leaf()
+	keys, keysErr := pki.ReadGossipKeys(filepath.Join(c.dir, pki.FileGossipKeys))
+	renewKey, renewErr := renewer.KeyPEM()
+	if err := errors.Join(leafErr, keysErr, renewErr); err != nil {
+		return nil, err
+	}
+	host := to
+	host.out = filepath.Join("hosts", m.Host)
+	if err := host.recordCertificate(a, leaf, hostArguments(door)...); err != nil {
+		return nil, err
+	}
+	founder := &join.Founder{CA: a.TrustedPEM(), Cert: pair.Cert, Key: pair.Key, GossipKeys: keys.Text(), RenewKey: renewKey}
+	if len(n.Choices) > 0 {
+		founder.Seeds = []string{net.JoinHostPort(n.Address, n.GossipPort)}
+	}
+	admin := pki.User{Name: pki.AdminName, Role: pki.Admin}
+	return founder, pkiUser(io.Discard, to, admin, "admin", []string{net.JoinHostPort(n.Address, n.APIPort)}, now)
+}
+
+func (r *initResult) print(out io.Writer) error {
+	_, err := fmt.Fprintf(out, `Created the fleet %s. %s (%s) is its first door, and renews the certificates of its hosts.
+
+To add a host, run this on it before %s. Ports %s (TCP and UDP) and %s (TCP) must be open between the hosts.
+
+    picket join %s
+
+Move %s to your own machine, and keep a copy in a safe place. No host needs it.
+  %-16s SECRET: whoever has it can be any host and any user. You need it to add doors and users
+  %-16s SECRET: an admin's access to the fleet; use it with picket config add FILE, or with kubectl
+`, r.Fleet, r.Host, r.network.Address, r.Expires.UTC().Format("2006-01-02 15:04 MST"), r.network.GossipPort, r.network.APIPort, r.Token,
+		r.Directory, pki.FileCAKey, fileAdminKubeconfig)
+	return err
+}
