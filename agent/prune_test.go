@@ -12,6 +12,7 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
@@ -307,15 +308,21 @@ func TestPruneKeepsWhatIsUsedOrTakenOver(t *testing.T) {
 		h.must(h.delete(objects.ResourceDaemonSets, "default", "web"))
 		h.expect(prune.Request{}, "settings")
 
-		f.put("web.yaml", "---\n"+webWith("third")+configMapOf("third")+configMapOf("edited")+"---\n{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n")
+		f.put("web.yaml", "---\n"+webWith("third")+configMapOf("third")+configMapOf("edited")+configMapOf("managed")+
+			"---\n{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n")
 		f.awaitWeb(true)
 		restarted := h.daemonSet("web").DeepCopy()
 		restarted.Spec.Template.Annotations = map[string]string{"kubectl.kubernetes.io/restartedAt": "now"}
 		_, err := h.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: restarted})
 		h.must(err)
 		h.apply(strings.Replace(configMapOf("edited"), "a: b", "a: c", 1))
+		cached, _ := h.loop.Cache.Get(objects.ResourceConfigMaps, "default", "managed")
+		managed := cached.DeepCopyObject().(api.Object) // as after a server-side apply
+		managed.SetManagedFields([]metav1.ManagedFieldsEntry{{Manager: "helm", Operation: metav1.ManagedFieldsOperationApply}})
+		_, err = h.write(api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "managed", Object: managed})
+		h.must(err)
 		f.put("web.yaml", "")
-		h.expect(prune.Request{}, "next third web shop:Namespace edited:ChangedByHand")
+		h.expect(prune.Request{}, "next third web shop:Namespace edited:ChangedByHand managed:ChangedByHand")
 	})
 }
 
