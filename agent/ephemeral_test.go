@@ -255,3 +255,28 @@ func TestDeletedEphemeralHostStaysDeleted(t *testing.T) {
 		}
 	})
 }
+
+func TestRenewedEphemeralHostIsNotForgotten(t *testing.T) {
+	withEphemeralFleet(t, 1, func(t *testing.T, f *testFleet) {
+		door := f.hosts[0]
+		f.renewing()
+		door.certify(true)
+		f.skipTime(time.Minute)
+		spot := f.addEphemeral("spot-1", pki.EphemeralValidity)
+		if warning := spot.trust.expiryWarning(); warning != "" {
+			t.Errorf("a new host warns: %s", warning)
+		}
+		f.skipTime(6 * oneDay)
+		first := spot.leaf()
+		stopDoor, stopSpot := door.renews(), spot.renews()
+		time.Sleep(renewalInterval + time.Minute)
+		stopDoor()
+		stopSpot()
+		f.skipTime(time.Until(first.NotAfter.Add(2 * oneDay)))
+		time.Sleep(2 * time.Minute)
+		f.expectFleetOf(2, time.Minute)
+		if labels := door.loop.NodeObject("spot-1").Labels; labels[nodes.LabelEphemeral] != "true" || labels["disktype"] != "ssd" {
+			t.Errorf("its labels are %v", labels)
+		}
+	})
+}

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -268,7 +269,7 @@ func (t *trust) hostExpires() error {
 	renewal := t.renewal
 	t.mu.Unlock()
 	leaf, soon, why := t.identity().Certificate.Leaf, warnBefore, ""
-	if renewal.active {
+	if renewal.active || slices.Contains(leaf.Subject.Organization, pki.GroupEphemeral) { // also before a renewing host is known
 		soon = min(soon, leaf.NotAfter.Sub(leaf.NotBefore)/8)
 	}
 	switch {
