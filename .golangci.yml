@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/daemonset/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{file,fleetinfo,freebind,prune,release,typo}/*.go", "!$test"]
+          files: ["**/agent/daemonset/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,prune,release,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         runtime: # it knows containerd, and nothing of Kubernetes objects or other hosts
           list-mode: lax
@@ -123,6 +123,7 @@ linters:
           allow:
             - github.com/picketd/picket/agent$
             - github.com/picketd/picket/agent/manifest$
+            - github.com/picketd/picket/internal/agentlog$
             - github.com/picketd/picket/internal/release$
             - github.com/picketd/picket/internal/typo$
         pure: # the planner reads no file, clock or random number; forbidigo refuses time.Now

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -67,6 +68,7 @@ type Agent struct {
 	refusals   podapi.Refusals
 	configCopy health.Retry // saves the copy of the last valid configuration
 	audit      audit.Handler
+	accepted   atomic.Pointer[Config] // the last valid configuration, including keys that await a restart
 
 	trust             *trust
 	certs             *certManager
@@ -115,6 +117,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 		return nil, err
 	}
 	a.cfg = cfg
+	a.accepted.Store(&cfg)
 	a.cleanUps.add("state file", db.Close)
 	if a.fleet, err = openFleet(cfg, a.log, db, a.trust.identity, time.Now); err != nil {
 		return nil, err
@@ -219,8 +222,9 @@ func (a *Agent) joinFleet() (err error) {
 	a.server, err = api.New(api.Options{
 		Pruner: a.pruner,
 		Cache:  a.loop.Cache, Backend: b, TLSConfig: a.trust.tlsConfig(), PodToken: podToken,
-		ObservePod: func(r api.PodRequest) { a.metrics.ObservePodRequest(r); a.refusals.Observe(r) },
-		NodeName:   a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
+		Diagnostics: &api.Diagnostics{Log: a.cfg.StoredLog, Config: func() any { return a.accepted.Load() }},
+		ObservePod:  func(r api.PodRequest) { a.metrics.ObservePodRequest(r); a.refusals.Observe(r) },
+		NodeName:    a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
 		Fleet: fleetAPI{Connection: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.SelfIsDoor,
 		Describe: (&fleet.Describer{Fleet: a.fleet}).Describe,
 		Healthz:  combineChecks(a.liveChecks()), Readyz: combineChecks(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newerHosts, Partial: a.fleet.PartialWarning, Vouch: a.fleet.Vouch,

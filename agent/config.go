@@ -60,6 +60,8 @@ type Config struct {
 	// Reread returns the configuration that a restart would load if the files for which assumed is true existed. The agent checks it
 	// before the host enters a fleet. If it is nil, the present configuration is checked.
 	Reread func(assumed func(path string) bool) (Config, error) `yaml:"-"`
+	// StoredLog has the lines that Logger has written, for picket logs node/NAME. It may be nil.
+	StoredLog api.AgentLog `yaml:"-"`
 
 	address address `yaml:"-"` // at which other hosts reach this host; set by newAgent
 	// otherRelease makes the agent behave like a release that supports another fleet level; nil except in tests.
@@ -229,6 +231,9 @@ func (c *Config) defaultNodeName(hostname string, exists func(path string) bool)
 func (c *Config) inFleet(exists func(path string) bool) bool {
 	return len(c.Cluster.Join) > 0 || exists(c.hostCert())
 }
+
+// LogDir returns the directory in which picketd stores its own log.
+func (c Config) LogDir() string { return c.data().join("log") }
 
 func (c *Config) hostCert() string { return filepath.Join(c.API.PKI, "host.crt") }
 

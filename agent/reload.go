@@ -32,6 +32,7 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	if cfg.Cluster.Name != a.cfg.Cluster.Name {
 		cfg.Cluster.Join = a.cfg.Cluster.Join // the new entries are hosts of another fleet
 	}
+	a.accepted.Store(&cfg)
 	a.fleet.Membership.SetJoin(cfg.Cluster.Join)
 	ctx, cancel := context.WithTimeout(context.Background(), stuckAfter)
 	defer cancel()

@@ -106,6 +106,12 @@ tokenreviews             create                                          admin
 /picket.io/v1/prune                                     GET              viewer
 /picket.io/v1/prune                                     POST             admin
 /picket.io/v1/backup                                    GET POST         admin
+/picket.io/v1/nodes/x/log                               GET              admin
+/picket.io/v1/nodes/x/config                            GET              admin
+/picket.io/v1/nodes/x/events                            GET              admin
+/picket.io/v1/nodes/x/cpu                               GET              admin
+/picket.io/v1/nodes/x/heap                              GET              admin
+/picket.io/v1/nodes/x/goroutines                        GET              admin
 /picket.io/v1/images                                    GET              viewer
 /picket.io/v1/images                                    POST             admin
 /picket.io/v1/images/pull                               POST             admin
@@ -239,6 +245,7 @@ func TestEveryRouteWithEveryRole(t *testing.T) {
 		o.Levels, o.Backups, o.Images = levels{}, apitest.Backups{}, &apitest.Images{}
 		o.Joins = apitest.Joins{}
 		o.Pruner = &apitest.Pruner{}
+		o.Diagnostics = &api.Diagnostics{}
 		o.Promoter = apitest.Promoter(func(name types.NamespacedName, _ api.Promotion) (string, error) {
 			return "", apierrors.NewNotFound(apitest.DaemonSets, name.Name)
 		})
@@ -293,7 +300,12 @@ func TestAccessReviewOfPaths(t *testing.T) {
 	for _, user := range []struct{ name, group string }{{"viewer", apitest.Viewers}, {"operator", apitest.Operators}, {"admin", apitest.Admins}} {
 		c := newClient(t, f.Host("host-01"), user.name, user.group)
 		for _, tt := range []struct{ method, path string }{
-			{"GET", "/apis"}, {"POST", "/apis"}, {"POST", "/picket.io/v1/leave"}, {"POST", "/picket.io/v1/admit/host-02"}, {"DELETE", "/picket.io/v1/leave"},
+			{"GET", "/apis"},
+			{"POST", "/apis"},
+			{"POST", "/picket.io/v1/leave"},
+			{"POST", "/picket.io/v1/admit/host-02"},
+			{"DELETE", "/picket.io/v1/leave"},
+			{"GET", "/picket.io/v1/nodes/host-01/log"},
 		} {
 			a := c.do(tt.method, tt.path+"?dryRun=All", "", "")
 			allowed := a.code != http.StatusForbidden && a.code != http.StatusMethodNotAllowed

@@ -82,7 +82,7 @@ func (h *hostClient) writeEmptyLeaseList(w http.ResponseWriter, c *call, why err
 // isNonKeeperResponse reports whether a status code shows that the target host is not the keeper, or runs an earlier release that has no
 // Leases and does not accept Events.
 func (c *call) isNonKeeperResponse(code int) bool {
-	if !c.isForKeeper() {
+	if c.resource == nil || !c.isForKeeper() {
 		return false
 	}
 	if c.resource.Kind == "Event" {

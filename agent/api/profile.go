@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// pathProfiles serves pprof. Profiles expose the agent's memory and cost CPU time, so only the unix socket serves them.
+// pathProfiles serves pprof. It exposes the agent's memory and costs CPU time, so only the unix socket serves it. Admins get three profiles
+// below pathNodes.
 const pathProfiles = "/debug/pprof/"
 
 var profiles = func() *http.ServeMux {

@@ -74,12 +74,12 @@ func (u identity) reviewAccess(spec authorizationv1.SelfSubjectAccessReviewSpec)
 	return true, ""
 }
 
-// reviewPathAccess evaluates a non-resource path. Every role may read, and operators may promote. Backups and other writes need an admin.
+// reviewPathAccess evaluates a non-resource path. Every role may read, and operators may promote. Backups, diagnostics and other writes need an admin.
 func (u identity) reviewPathAccess(path, verb string) (bool, string) {
 	need := viewer
 	if _, part := parseRolloutPath(path); part == partPromote && verb == verbPost {
 		need = operator
-	} else if verb != verbGet || path == pathBackup {
+	} else if verb != verbGet || path == pathBackup || strings.HasPrefix(path, pathNodes) {
 		if need = admin; verb != verbGet && (verb != verbPost || !isAction(path) && path != pathBackup && !isImagesPath(path) && !strings.HasPrefix(path, pathRevocations+"/")) {
 			return false, fmt.Sprintf("%s is not supported on %s", verb, path)
 		}
@@ -146,6 +146,7 @@ func (u identity) reviewRules() authorizationv1.SubjectRulesReviewStatus {
 		status.NonResourceRules = append(
 			status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathLeave, pathAdmit + "*", pathRaise}},
 			authorizationv1.NonResourceRule{Verbs: []string{verbGet, verbPost}, NonResourceURLs: []string{pathBackup}},
+			authorizationv1.NonResourceRule{Verbs: []string{verbGet}, NonResourceURLs: []string{pathNodes + "*"}},
 			authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathRevocations + "/*", pathImages, pathPull, prune.Path}},
 		)
 	}

@@ -157,6 +157,9 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 		if c.URL.Path == join.PathMembership && s.joiner != nil {
 			return serveMembership(w, c, s.joiner)
 		}
+		if strings.HasPrefix(c.URL.Path, pathNodes) {
+			return s.nodes.serve(w, c)
+		}
 		if c.isProfileRequest() {
 			profiles.ServeHTTP(w, c.Request)
 			return nil

@@ -71,6 +71,8 @@ type Options struct {
 	Images Images
 	// Joins admits hosts that have a token; nil disables its paths.
 	Joins Joins
+	// Diagnostics gives access to the log and configuration of the agent; nil disables their paths, and those of profiles.
+	Diagnostics *Diagnostics
 	// Revocations revokes user certificates; nil disables its paths.
 	Revocations Revocations
 	// Pruner deletes the objects that are in no manifest file any more; nil disables its path.
@@ -134,6 +136,7 @@ type Server struct {
 	writer     objectWriter
 	containers containerHandler
 	prune      pruneHandler
+	nodes      nodeDiagnostics
 
 	slots  requestSlots
 	bodies *limit.Bodies
@@ -168,6 +171,7 @@ func New(o Options) (*Server, error) {
 		prune: pruneHandler{pruner: o.Pruner, slots: slots},
 		slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner,
 	}
+	s.nodes = nodeDiagnostics{hostClient: h, local: o.Diagnostics, slots: slots, certificates: &s.certificates}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.serveHTTP),
 		ReadHeaderTimeout: 10 * time.Second,

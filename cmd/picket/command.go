@@ -66,6 +66,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 	root.AddCommand(newInitCommand(f, streams), newJoinCommand(f, streams))
 	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
 	pauseDaemonSets(root, f)
+	addNodeLogs(root, f, streams.Out)
 	addFastList(root, f, streams.Out)
 	addRolloutProgress(root, f, streams.ErrOut)
 	addApplyWait(root, f, streams, addManifestCheck(root, streams))

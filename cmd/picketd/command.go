@@ -21,6 +21,8 @@ type process struct {
 	start   func(agent.Config) (service, error)
 	// restart replaces the process by a new picketd. It returns nil if the process was told to stop.
 	restart func() error
+	// storesLog keeps a copy of the log in dataDir.
+	storesLog bool
 	// uninstall is agent.Uninstall.
 	uninstall func(context.Context, agent.Config) error
 }

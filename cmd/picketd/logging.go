@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"log/slog"
@@ -8,12 +9,14 @@ import (
 	"sync/atomic"
 
 	"github.com/picketd/picket/agent"
+	"github.com/picketd/picket/internal/agentlog"
 )
 
 // logging is the agent's log. Its level and format can change while it runs.
 type logging struct {
 	level  slog.LevelVar
 	asJSON atomic.Bool
+	stored atomic.Pointer[agentlog.Log] // receives a copy of each line; nil before store
 	*slog.Logger
 }
 
@@ -21,15 +24,36 @@ type logging struct {
 // time of their own.
 func newLogging(w io.Writer, journal bool) *logging {
 	l := &logging{}
-	text := &slog.HandlerOptions{Level: &l.level}
 	if journal {
-		text.ReplaceAttr = withoutTime
 		w = journalWriter{w}
 	}
-	l.Logger = slog.New(&switchingHandler{
-		asJSON: &l.asJSON, text: slog.NewTextHandler(w, text), json: slog.NewJSONHandler(w, &slog.HandlerOptions{Level: &l.level}),
-	})
+	w = storingWriter{w, &l.stored}
+	options := &slog.HandlerOptions{Level: &l.level}
+	l.Logger = slog.New(&switchingHandler{asJSON: &l.asJSON, text: slog.NewTextHandler(w, options), json: slog.NewJSONHandler(w, options)})
 	return l
+}
+
+// store also writes all further lines, and the output of a crash, to a directory. The caller closes the result.
+func (l *logging) store(dir string) *agentlog.Log {
+	stored := agentlog.Open(dir)
+	l.stored.Store(stored)
+	if err := stored.CaptureCrash(); err != nil {
+		l.Warn("picket logs will not show a crash of this run", "error", err)
+	}
+	return stored
+}
+
+// storingWriter copies each line to the stored log, if there is one.
+type storingWriter struct {
+	io.Writer
+	stored *atomic.Pointer[agentlog.Log]
+}
+
+func (s storingWriter) Write(line []byte) (int, error) {
+	if stored := s.stored.Load(); stored != nil {
+		_, _ = stored.Write(line) // it never fails
+	}
+	return s.Writer.Write(line)
 }
 
 // configure applies a configuration that has been checked.
@@ -50,11 +74,14 @@ var (
 	auditLine   = regexp.MustCompile(`^(?:level=INFO msg=(?:audit|portforward) |{"time":"[^"]*","level":"INFO","msg":"(?:audit|portforward)",)`)
 )
 
-// journalWriter writes the priority before each line. slog writes one line at a time.
+// journalWriter writes the priority before each line, and removes the time from text lines. slog writes one line at a time.
 type journalWriter struct{ io.Writer }
 
 func (j journalWriter) Write(line []byte) (int, error) {
-	priority := ""
+	length, priority := len(line), ""
+	if bytes.HasPrefix(line, []byte(slog.TimeKey+"=")) {
+		_, line, _ = bytes.Cut(line, []byte(" "))
+	}
 	if m := levelOfLine.FindSubmatch(line); m != nil {
 		priority = priorities[string(m[1])]
 	}
@@ -64,14 +91,7 @@ func (j journalWriter) Write(line []byte) (int, error) {
 	if _, err := j.Writer.Write(append([]byte(priority), line...)); err != nil {
 		return 0, err
 	}
-	return len(line), nil
-}
-
-func withoutTime(groups []string, a slog.Attr) slog.Attr {
-	if len(groups) == 0 && a.Key == slog.TimeKey {
-		return slog.Attr{}
-	}
-	return a
+	return length, nil
 }
 
 // switchingHandler has a handler for each format, so that loggers that were created before a change of the format follow it too.

@@ -21,7 +21,7 @@ func main() {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	os.Exit(run(os.Args[1:], process{
-		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, start: startAgent, uninstall: agent.Uninstall,
+		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, start: startAgent, storesLog: true, uninstall: agent.Uninstall,
 		restart: func() error { return reexecute(signals) },
 	}))
 }

@@ -28,6 +28,11 @@ func serve(s *configSource, p process) error {
 		return fmt.Errorf("cannot start: %s in the configuration", pluralize(len(l.problems), "problem"))
 	}
 	logs.configure(l.config.Log)
+	if p.storesLog {
+		stored := logs.store(l.config.LogDir())
+		defer stored.Close()
+		l.config.StoredLog = stored
+	}
 	for _, text := range l.warnings {
 		logs.Warn(text)
 	}

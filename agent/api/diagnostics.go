@@ -1,0 +1,167 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"runtime/pprof"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+
+	"github.com/picketd/picket/agent/api/internal/response"
+)
+
+// Diagnostics gives access to the agent's own log and configuration.
+type Diagnostics struct {
+	// Log is nil if the agent keeps no log.
+	Log AgentLog
+	// Config returns the configuration, as a value with yaml tags.
+	Config func() any
+}
+
+// AgentLog is the stored log of an agent.
+type AgentLog interface {
+	// Copy writes the selected lines to w. With Follow it continues until ctx ends.
+	Copy(ctx context.Context, opts *corev1.PodLogOptions, w io.Writer) error
+	// Err returns why the newest lines are not saved, or nil.
+	Err() error
+}
+
+const (
+	// pathNodes is followed by NAME/PART, where PART is a key of diagnosticParts. These paths need an admin: the log includes the audit log.
+	pathNodes = "/picket.io/v1/nodes/"
+	// maxCPUProfile bounds a CPU profile, in seconds.
+	maxCPUProfile = 60
+)
+
+var diagnosticParts = map[string]func(nodeDiagnostics, http.ResponseWriter, *call) error{
+	"log":        nodeDiagnostics.serveLog,
+	"config":     nodeDiagnostics.serveConfig,
+	"events":     nodeDiagnostics.serveEvents,
+	"cpu":        nodeDiagnostics.serveCPUProfile,
+	"heap":       serveProfile("heap", 0),
+	"goroutines": serveProfile("goroutine", 1), // 2 would print the arguments of functions
+}
+
+// nodeDiagnostics serves the paths below pathNodes, for this host or by forwarding.
+type nodeDiagnostics struct {
+	*hostClient
+	local        *Diagnostics // nil disables the paths
+	slots        requestSlots
+	certificates *certificateChecker
+}
+
+func (d nodeDiagnostics) serve(w http.ResponseWriter, c *call) error {
+	if c.user.role < admin {
+		return c.errForbiddenPath(admin)
+	}
+	node, part, _ := strings.Cut(strings.TrimPrefix(c.URL.Path, pathNodes), "/")
+	answer := diagnosticParts[part]
+	if answer == nil || d.local == nil {
+		return response.ErrNoSuchPath()
+	}
+	if c.Method != http.MethodGet {
+		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
+	}
+	release, err := acquireSlot(d.slots.longRunning, c)
+	if err != nil {
+		return err
+	}
+	defer release()
+	setDeadlines(w, time.Time{}, time.Time{})
+	defer d.certificates.cancelOnRevocation(c)()
+	if node == d.node {
+		return answer(d, w, c)
+	}
+	return d.forwardToNode(w, c, node)
+}
+
+func (d nodeDiagnostics) forwardToNode(w http.ResponseWriter, c *call, node string) error {
+	if _, known := d.cache.Get(corev1.Resource("nodes"), "", node); !known || d.fleet == nil {
+		return apierrors.NewNotFound(corev1.Resource("nodes"), node)
+	}
+	err := d.forward(w, c, node)
+	u, ok := errors.AsType[*unreachableError](err)
+	switch {
+	case !ok:
+		return err
+	case u.code == http.StatusForbidden:
+		return response.Errorf(u.code, metav1.StatusReasonForbidden, "%v; run the command on a door, or on %s", u, node)
+	}
+	return response.Errorf(u.code, metav1.StatusReasonServiceUnavailable,
+		"%v; try again when it is Ready, or log in to %s and run journalctl -u picketd (without systemd, read log/picketd.log in dataDir)", u, node)
+}
+
+func (d nodeDiagnostics) serveLog(w http.ResponseWriter, c *call) error {
+	log := d.local.Log
+	if log == nil {
+		return response.Errorf(http.StatusNotImplemented, "NotImplemented", "the agent of %s keeps no log", d.node)
+	}
+	opts, err := logOptions(c.URL.Query(), d.node)
+	if err != nil {
+		return err
+	}
+	if err := log.Err(); err != nil {
+		response.Warn(w, []string{fmt.Sprintf("%s keeps the newest lines of its log only in memory: %v", d.node, err)})
+	}
+	out := &logWriter{w: w}
+	err = log.Copy(c.Context(), opts, out)
+	if err != nil && out.started {
+		panic(http.ErrAbortHandler) // aborts the connection: a partial log must not look complete
+	}
+	return err
+}
+
+func (d nodeDiagnostics) serveConfig(w http.ResponseWriter, _ *call) error {
+	text, err := yaml.Marshal(d.local.Config())
+	if err != nil {
+		return err
+	}
+	response.Start(w, http.StatusOK, "application/yaml")
+	_, _ = flushingWriter{w}.Write(text) // the client may be gone
+	return nil
+}
+
+// serveEvents lists the events that this host stores. An ordinary list of events asks every host of the fleet.
+func (d nodeDiagnostics) serveEvents(w http.ResponseWriter, _ *call) error {
+	response.JSON(flushingWriter{w}, http.StatusOK, map[string]any{
+		"apiVersion": "v1", "kind": "EventList", "items": d.cache.List(corev1.Resource("events"), "", nil, nil),
+	})
+	return nil
+}
+
+func serveProfile(name string, debug int) func(nodeDiagnostics, http.ResponseWriter, *call) error {
+	return func(_ nodeDiagnostics, w http.ResponseWriter, _ *call) error {
+		response.Start(w, http.StatusOK, "application/octet-stream")
+		_ = pprof.Lookup(name).WriteTo(flushingWriter{w}, debug) // the client may be gone
+		return nil
+	}
+}
+
+func (d nodeDiagnostics) serveCPUProfile(w http.ResponseWriter, c *call) error {
+	query := queryParser{values: c.URL.Query()}
+	seconds := ptr.Deref(query.parseInt("seconds", 1), 1)
+	if len(query.errs) > 0 || seconds > maxCPUProfile {
+		return apierrors.NewBadRequest(fmt.Sprintf("seconds must be a number from 1 to %d", maxCPUProfile))
+	}
+	var profile strings.Builder
+	if err := pprof.StartCPUProfile(&profile); err != nil {
+		return response.Errorf(http.StatusConflict, metav1.StatusReasonConflict, "%s is already recording a CPU profile: try again later", d.node)
+	}
+	select {
+	case <-time.After(time.Duration(seconds) * time.Second):
+	case <-c.Context().Done():
+	}
+	pprof.StopCPUProfile()
+	response.Start(w, http.StatusOK, "application/octet-stream")
+	_, _ = io.WriteString(flushingWriter{w}, profile.String()) // the client may be gone
+	return nil
+}

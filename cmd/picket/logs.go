@@ -1,0 +1,142 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/client-go/rest"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/util/completion"
+	"k8s.io/kubectl/pkg/util/templates"
+)
+
+// pathNodes is followed by a host's name and what is requested of its agent, such as "log".
+const pathNodes = "/picket.io/v1/nodes"
+
+// addNodeLogs makes logs show an agent's log for the argument node/NAME.
+func addNodeLogs(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
+	cmd := mustFind(root, "logs")
+	cmd.Short = "Print the log of a container, or of a host's agent"
+	cmd.Long += "\n\n" + templates.LongDesc(`
+		With node/NAME, print the log of picketd on that host, including the lines from before its last restart. This needs the role admin.`)
+	cmd.Example += "\n\n" + templates.Examples(`
+		# Follow the log of picketd on host-07
+		picket logs -f --tail=20 node/host-07
+
+		# Show how its previous run ended, with the stack trace of a crash
+		picket logs --previous node/host-07`)
+	kubectlRun, kubectlComplete := cmd.Run, cmd.ValidArgsFunction
+	cmd.Run = func(cmd *cobra.Command, args []string) {
+		if node, ok := nodeArgument(args); ok {
+			cmdutil.CheckErr(printNodeLog(cmd, f, node, args[1:], out))
+			return
+		}
+		kubectlRun(cmd, args)
+	}
+	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, toComplete string) ([]string, cobra.ShellCompDirective) {
+		if _, ok := nodeArgument(args); ok {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		names, directive := kubectlComplete(cmd, args, toComplete) // it completes the name after any type
+		if len(args) == 0 && strings.HasPrefix("node", toComplete) {
+			names = append(names, "node/")
+		}
+		return names, directive
+	}
+}
+
+// nodeArgument returns NAME if the first argument is node/NAME, in any of kubectl's spellings.
+func nodeArgument(args []string) (name string, ok bool) {
+	if len(args) == 0 {
+		return "", false
+	}
+	kind, name, found := strings.Cut(args[0], "/")
+	return name, found && slices.Contains([]string{"no", "node", "nodes"}, strings.ToLower(kind))
+}
+
+// nodeLogParameters maps the flags of logs that apply to a node to their query parameters.
+var nodeLogParameters = map[string]string{
+	"follow": "follow", "previous": "previous", "timestamps": "timestamps", "tail": "tailLines", "since": "sinceSeconds", "since-time": "sinceTime",
+	"limit-bytes": "limitBytes",
+}
+
+func printNodeLog(cmd *cobra.Command, f cmdutil.Factory, node string, more []string, out io.Writer) error {
+	if node == "" || len(more) > 0 {
+		return cmdutil.UsageErrorf(cmd, "expected one argument, node/NAME")
+	}
+	client, err := f.RESTClient()
+	if err != nil {
+		return err
+	}
+	request := client.Get()
+	if err := setNodeLogParameters(cmd, request); err != nil {
+		return err
+	}
+	log, err := openNodePart(cmd.Context(), request, node, "log")
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	_, err = io.Copy(out, log)
+	endless := cmdutil.GetFlagBool(cmd, "follow") && !cmdutil.GetFlagBool(cmd, "previous") && cmdutil.GetFlagInt64(cmd, "limit-bytes") == 0
+	if err == nil && endless {
+		err = errors.New("picketd has stopped, or has closed the connection")
+	}
+	if err != nil {
+		return fmt.Errorf("the log of %s was interrupted: %w; run the command again when the host is Ready", node, err)
+	}
+	return nil
+}
+
+func setNodeLogParameters(cmd *cobra.Command, request *rest.Request) (err error) {
+	cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
+		parameter, value := nodeLogParameters[flag.Name], flag.Value.String()
+		switch {
+		case value == flag.DefValue || cmd.InheritedFlags().Lookup(flag.Name) != nil:
+		case parameter == "":
+			err = cmdutil.UsageErrorf(cmd, "--%s applies only to the logs of containers", flag.Name)
+		case flag.Name == "since":
+			request.Param(parameter, wholeSeconds(cmdutil.GetFlagDuration(cmd, flag.Name)))
+		default:
+			request.Param(parameter, value)
+		}
+	})
+	return err
+}
+
+// wholeSeconds formats a duration as seconds, rounded up.
+func wholeSeconds(d time.Duration) string {
+	return strconv.FormatInt(int64((d+time.Second-1)/time.Second), 10)
+}
+
+// errOlderAgent is returned if an agent does not serve pathNodes.
+var errOlderAgent = errors.New("picketd is of an older release")
+
+// openNodePart requests a part of pathNodes from a host's agent.
+func openNodePart(ctx context.Context, request *rest.Request, node, part string) (io.ReadCloser, error) {
+	if problems := rest.IsValidPathSegmentName(node); len(problems) > 0 {
+		return nil, fmt.Errorf("%q is not the name of a host: it %s", node, problems[0])
+	}
+	body, err := request.AbsPath(pathNodes, node, part).Stream(ctx)
+	if status, ok := errors.AsType[*apierrors.StatusError](err); ok && apierrors.IsNotFound(err) {
+		if details := status.ErrStatus.Details; details == nil || details.Kind != "nodes" {
+			return nil, fmt.Errorf("%w on %s or on the door in between (see picket get nodes): upgrade it, or run journalctl -u picketd on %[2]s", errOlderAgent, node)
+		}
+	}
+	return body, err
+}
+
+func completeNodeNames(f cmdutil.Factory) cobra.CompletionFunc {
+	return func(_ *cobra.Command, _ []string, toComplete string) ([]string, cobra.ShellCompDirective) {
+		return completion.CompGetResource(f, "node", toComplete), cobra.ShellCompDirectiveNoFileComp
+	}
+}
