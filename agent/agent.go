@@ -156,6 +156,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	}
 	a.metricsServer = metrics.NewServer(metrics.Content{
 		Metrics: registry, Kubernetes: a.kubernetesMetrics(), Members: a.fleet.Members, Node: a.loop.NodeObject, Live: a.liveChecks(), Ready: a.readyChecks(),
+		Pods: annotatedPods(a.loop),
 	}, a.log)
 	a.metricsHandler = a.metricsServer.Handler
 	return a, nil

@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"encoding/json"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -64,6 +66,50 @@ func TestPrometheusFindsEveryHost(t *testing.T) {
 		f.hosts[0].after(time.Minute)
 		if got, want := f.hosts[0].targets(), "["+first+","+second+","+fifth+"]\n"; got != want {
 			t.Errorf("got\n%swant\n%s", got, want)
+		}
+	})
+}
+
+func TestPrometheusFindsDaemons(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		const manifest = `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: %s, annotations: {prometheus.io/scrape: "true"}},
+  spec: {selector: {matchLabels: {app: %[1]s}}, template: {metadata: {labels: {app: %[1]s}, annotations: {%s}},
+  spec: {containers: [{name: main, image: busybox, ports: [{containerPort: 80, hostPort: %d}]}]}}}}`
+		h := f.hosts[0]
+		h.apply(fmt.Sprintf(manifest, "open", `prometheus.io/scrape: "true"`, 8080))
+		h.apply(fmt.Sprintf(manifest, "closed", `prometheus.io/scrape: "true"`, 0))
+		h.apply(fmt.Sprintf(manifest, "disabled", `prometheus.io/scrape: "false"`, 8081))
+		h.apply(fmt.Sprintf(manifest, "misplaced", "", 8082))
+		h.after(time.Minute)
+		list := h.get("/sd/daemons")
+		for want, n := range map[string]int{
+			`"targets"`: 2, `:8080"]`: 2, `"daemonset":"open"`: 2, `"namespace":"default"`: 2, `"pod":"open-`: 2, `"instance":"host-02"`: 1,
+			`"__meta_kubernetes_node_label_kubernetes_io_hostname":"host-02"`: 1,
+		} {
+			if strings.Count(list, want) != n || !json.Valid([]byte(list)) {
+				t.Errorf("want %d times %s in %s", n, want, list)
+			}
+		}
+		if other, none := f.hosts[1].get("/sd/daemons?daemonset=open"), h.get("/sd/daemons?namespace=other"); other != list || none != "[]\n" {
+			t.Errorf("the other host lists %s, and another namespace has %s", other, none)
+		}
+		skipped := strings.Join(strings.Fields(h.get("/sd/daemons/skipped")), " ")
+		if strings.Count(skipped, "reason") != 2 || !strings.Contains(skipped, `"closed", "pods": 2, "reason": "port 80 is reachable only`) ||
+			!strings.Contains(skipped, `"misplaced", "pods": 2, "reason": "prometheus.io/scrape is on the DaemonSet`) {
+			t.Errorf("skipped are %s", skipped)
+		}
+
+		f.hosts[1].kill()
+		h.after(time.Minute)
+		if got := h.get("/sd/daemons"); got != list {
+			t.Errorf("while a host is down: %s", got)
+		}
+		if err := h.delete(nodes.Resource, "", "host-02"); err != nil {
+			t.Fatal(err)
+		}
+		h.after(time.Minute)
+		if got := h.get("/sd/daemons"); strings.Contains(got, "host-02") || !strings.Contains(got, "host-01") {
+			t.Errorf("after a host was deleted: %s", got)
 		}
 	})
 }

@@ -28,7 +28,7 @@ func (h *fleetHost) get(path string) string {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	metrics.New(registry, "", a.snapshot)
-	content := metrics.Content{Metrics: registry, Kubernetes: a.kubernetesMetrics(), Members: h.loop.Fleet.Members, Node: h.loop.NodeObject}
+	content := metrics.Content{Metrics: registry, Kubernetes: a.kubernetesMetrics(), Members: h.loop.Fleet.Members, Node: h.loop.NodeObject, Pods: annotatedPods(h.loop)}
 	answer := httptest.NewRecorder()
 	metrics.NewServer(content, slog.New(slog.DiscardHandler)).Handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil))
 	if answer.Code != http.StatusOK {

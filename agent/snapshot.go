@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/others"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/usage"
 	"github.com/picketd/picket/cluster"
@@ -73,6 +74,16 @@ func (a *Agent) kubernetesMetrics() metrics.Kubernetes {
 		Namespaces: func() []*corev1.Namespace {
 			return core.ListCached[*corev1.Namespace](l.Env, corev1.Resource("namespaces"))
 		},
+	}
+}
+
+// annotatedPods returns the source of the daemons' scrape targets.
+func annotatedPods(l *loop) metrics.AnnotatedPods {
+	return func(ctx context.Context, annotation string) ([]others.Summary, error) {
+		if !l.Fleet.CatchUp.Wait(ctx, cluster.UpToDate) {
+			return nil, errors.New("this agent has not received the pods of the other hosts yet")
+		}
+		return l.progress.OtherPods.Annotated(annotation, core.OwnPods(l.Env)), nil
 	}
 }
 

@@ -48,6 +48,12 @@ func (b *Blueprint) Equal(other *Blueprint) bool {
 // Labels returns the labels of the pods. They must not be changed.
 func (b *Blueprint) Labels() map[string]string { return b.pod.Labels }
 
+// Annotations returns the annotations of the pods. They must not be changed.
+func (b *Blueprint) Annotations() map[string]string { return b.pod.Annotations }
+
+// Spec returns the spec of the pods, which is not bound to a host. It must not be changed.
+func (b *Blueprint) Spec() *corev1.PodSpec { return &b.pod.Spec }
+
 // OfPod returns the status reduced to the fields that Blueprint.Pod reads. The result is unchanged by acknowledgements and wait reasons.
 func (s Status) OfPod() Status {
 	s.View, s.Tag, s.Generation = Digest{}, [4]byte{}, 0

@@ -35,14 +35,17 @@ func TestRealDaemonsPrometheus(t *testing.T) {
 	f.awaitScrapes(plain)
 }
 
-// awaitScrapes waits until the host's Prometheus has the series of that host's node-exporter and kubelet, and of no other host.
+// awaitScrapes waits until the host's Prometheus has the series of that host's node-exporter and kubelet, and of no other host except
+// through /sd/daemons.
 func (f *realFleet) awaitScrapes(h *lab.Host) {
 	f.t.Helper()
 	prometheus, exporter := f.awaitRunningPod(h, "prometheus"), f.awaitRunningPod(h, "node-exporter")
 	target := fmt.Sprintf(`job="pods", instance="%s:9100", node=%q, namespace="kube-system", pod=%q, uid=%q, app="node-exporter"`,
 		h.Address, h.Name, exporter.Name, exporter.UID)
 	queries := []string{
-		`count(up) == 4`,
+		`count(up{job!="daemons"}) == 4`,
+		`count(up{job="daemons"}) == 2`, // also of a host that is down
+		fmt.Sprintf(`node_memory_MemTotal_bytes{job="daemons", instance=%q, os="linux", namespace="kube-system", daemonset="node-exporter", pod=%q} > 0`, h.Name, exporter.Name),
 		`node_memory_MemTotal_bytes{` + target + `} > 0`,
 		`sum(node_cpu_seconds_total{` + target + `}) > 0`,
 		`node_filesystem_size_bytes{mountpoint="/", ` + target + `} > 0`,

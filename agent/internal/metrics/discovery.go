@@ -37,9 +37,8 @@ func newDiscoveryHandler(members func() cluster.Snapshot, node nodeByName, targe
 	})
 }
 
-// scrapeTargets returns the metrics endpoint of every host that exposes one, including hosts that are down.
-func scrapeTargets(members []cluster.Member, node nodeByName) ([]targetGroup, error) {
-	list := []targetGroup{}
+// memberNodes returns the Nodes of the fleet's hosts, including hosts that are down.
+func memberNodes(members []cluster.Member, node nodeByName) (list []*corev1.Node, err error) {
 	for _, m := range members {
 		switch memberState(m) {
 		case "alive", "failed", "reaped":
@@ -50,16 +49,34 @@ func scrapeTargets(members []cluster.Member, node nodeByName) ([]targetGroup, er
 		if n == nil {
 			return nil, fmt.Errorf("this agent has just started and has not read yet what it knows of %s", m.Node)
 		}
+		list = append(list, n)
+	}
+	return list, nil
+}
+
+// scrapeTargets returns the metrics endpoint of every host that exposes one, including hosts that are down.
+func scrapeTargets(members []cluster.Member, node nodeByName) ([]targetGroup, error) {
+	hosts, err := memberNodes(members, node)
+	if err != nil {
+		return nil, err
+	}
+	list := []targetGroup{}
+	for _, n := range hosts {
 		port := n.Status.DaemonEndpoints.KubeletEndpoint.Port
 		if address := nodes.InternalIP(n.Status.Addresses); address != "" && port != 0 {
-			labels := map[string]string{"instance": n.Name} // as with Prometheus' own discovery of Kubernetes' nodes
-			if zone := n.Labels[corev1.LabelTopologyZone]; zone != "" {
-				labels["zone"] = zone
-			}
-			list = append(list, targetGroup{[]string{net.JoinHostPort(address, strconv.Itoa(int(port)))}, labels})
+			list = append(list, targetGroup{[]string{net.JoinHostPort(address, strconv.Itoa(int(port)))}, hostLabels(n)})
 		}
 	}
 	return list, nil
+}
+
+// hostLabels returns the labels of every target on a host.
+func hostLabels(n *corev1.Node) map[string]string {
+	labels := map[string]string{"instance": n.Name} // as with Prometheus' own discovery of Kubernetes' nodes
+	if zone := n.Labels[corev1.LabelTopologyZone]; zone != "" {
+		labels["zone"] = zone
+	}
+	return labels
 }
 
 // kubernetesTargets returns each host as the exporters of a Kubernetes cluster, with the job names that Kubernetes alerts and dashboards

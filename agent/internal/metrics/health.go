@@ -38,6 +38,7 @@ type Content struct {
 	Kubernetes Kubernetes                     // /metrics/...
 	Members    func() cluster.Snapshot        // /sd: the fleet
 	Node       func(name string) *corev1.Node // /sd: a host's Node; nil while this agent has none
+	Pods       AnnotatedPods                  // /sd/daemons
 	Live       []Check                        // /healthz: restart the agent when one fails
 	Ready      []Check                        // /readyz: the host is not ready while one fails
 
@@ -76,6 +77,9 @@ func newHealthMux(h Content) *http.ServeMux {
 	mux.Handle("GET /sd/kubernetes", newDiscoveryHandler(h.Members, h.Node, func(members []cluster.Member, node nodeByName) ([]targetGroup, error) {
 		return kubernetesTargets(members, node, h.Kubernetes.Node)
 	}))
+	daemons := daemonDiscovery{h, make(chan struct{}, scrapesInFlight)}
+	mux.Handle("GET /sd/daemons", daemons.handler(writeTargets))
+	mux.Handle("GET /sd/daemons/skipped", daemons.handler(daemons.writeSkipped))
 	mux.Handle("GET /healthz", newHealthHandler("healthz", h.Live))
 	mux.Handle("GET /readyz", newHealthHandler("readyz", h.Ready))
 	return mux

@@ -12,6 +12,8 @@ spec:
     metadata:
       labels:
         app: node-exporter
+      annotations:
+        prometheus.io/scrape: "true"
     spec:
       automountServiceAccountToken: false
       hostNetwork: true

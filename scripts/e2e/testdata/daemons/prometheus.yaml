@@ -1,5 +1,5 @@
-# Prometheus on every host. It has no address of the API in its configuration, and scrapes only its own host. It does not expand variables
-# there, so sed fills in the host's name.
+# Prometheus on every host. It has no address of the API in its configuration, and scrapes only its own host, except in the job daemons.
+# It does not expand variables there, so sed fills in the host's name and address.
 {apiVersion: v1, kind: Namespace, metadata: {name: monitoring}}
 ---
 {apiVersion: v1, kind: ServiceAccount, metadata: {name: prometheus, namespace: monitoring}}
@@ -33,6 +33,11 @@ data:
       - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
       - {source_labels: [__meta_kubernetes_pod_uid], target_label: uid}
       - {source_labels: [__meta_kubernetes_pod_node_name], target_label: node}
+    - job_name: daemons
+      http_sd_configs:
+      - {url: "http://THIS_ADDRESS:9747/sd/daemons", refresh_interval: 1s}
+      relabel_configs:
+      - {source_labels: [__meta_kubernetes_node_label_kubernetes_io_os], target_label: os}
     - job_name: kubelet-by-address
       <<: &kubelet
         scheme: https
@@ -70,7 +75,7 @@ spec:
         command: [sh, -ec]
         args:
         - |
-          sed "s/THIS_HOST/$NODE/" /config/prometheus.yml >/data/prometheus.yml
+          sed "s/THIS_HOST/$NODE/; s/THIS_ADDRESS/$ADDRESS/" /config/prometheus.yml >/data/prometheus.yml
           exec prometheus --config.file=/data/prometheus.yml --storage.tsdb.path=/data/tsdb
-        env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
+        env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}, {name: ADDRESS, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}]
         volumeMounts: [{name: config, mountPath: /config}, {name: data, mountPath: /data}]
