@@ -67,6 +67,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
 	pauseDaemonSets(root, f)
 	addNodeLogs(root, f, streams.Out)
+	root.AddCommand(newSupportBundleCommand(f, streams))
 	addFastList(root, f, streams.Out)
 	addRolloutProgress(root, f, streams.ErrOut)
 	addApplyWait(root, f, streams, addManifestCheck(root, streams))
@@ -93,7 +94,7 @@ func removeSubcommands(parent *cobra.Command, names []string) {
 // helpGroups are the sections of `picket help`. All other commands come last, under "Other Commands".
 var helpGroups = []struct{ title, commands string }{
 	{"Run and change DaemonSets:", "check apply create diff edit replace patch set delete prune rollout label annotate"},
-	{"See what runs:", "status dashboard get why describe events logs top wait explain cluster-info"},
+	{"See what runs:", "status dashboard get why describe events logs top wait explain cluster-info support-bundle"},
 	{"Inside containers:", "exec cp attach port-forward debug"},
 	{"Hosts:", "init join token cordon uncordon drain taint image admit leave raise pki backup restore"},
 }
