@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -30,6 +31,19 @@ type container struct {
 // boot starts a container that ends with the test. files are at /files there.
 func boot(t *testing.T, files string) container {
 	t.Helper()
+	return bootWith(t, files, disk{})
+}
+
+// disk describes how a container differs from this machine.
+type disk struct {
+	prepare string   // a shell script that runs in the container's root directory before the boot
+	wants   []string // units that start at the boot
+}
+
+var booted atomic.Int32
+
+func bootWith(t *testing.T, files string, d disk) container {
+	t.Helper()
 	if _, err := exec.LookPath("systemd-nspawn"); err != nil {
 		t.Fatal("systemd-nspawn is missing: apt-get install systemd-container")
 	}
@@ -39,9 +53,13 @@ func boot(t *testing.T, files string) container {
 	}
 	t.Cleanup(func() { _ = notified.Close() })
 	var console bytes.Buffer
-	name := fmt.Sprintf("picket-package-%d", os.Getpid())
+	name := fmt.Sprintf("picket-package-%d-%d", os.Getpid(), booted.Add(1))
 	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "container.sh", name, files)
-	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+notified.LocalAddr().String())
+	wants := ""
+	for _, unit := range d.wants {
+		wants += " systemd.wants=" + unit
+	}
+	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+notified.LocalAddr().String(), "PREPARE="+d.prepare, "WANTS="+wants)
 	cmd.Stdout, cmd.Stderr = &console, &console
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {

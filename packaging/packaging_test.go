@@ -52,11 +52,7 @@ const byHand = `
 // TestPackage goes through the life of the Debian package on a host with systemd, where a pod runs.
 func TestPackage(t *testing.T) {
 	files := t.TempDir()
-	found, _ := filepath.Glob("../dist/*_" + command(t, "dpkg", "--print-architecture") + ".deb")
-	if len(found) != 1 {
-		t.Fatalf("dist has %d packages for this machine, want one: make packages", len(found))
-	}
-	command(t, "cp", found[0], filepath.Join(files, "picket.deb"))
+	copyPackage(t, files)
 	releaseBefore(t, filepath.Join(files, "before"))
 	image, err := runtimetest.Image{}.Build()
 	if err != nil {
@@ -132,6 +128,16 @@ func TestPackage(t *testing.T) {
 	checkNewHost(t, host, host.run(t, install))
 	host.run(t, apply)
 	purge("apt-get purge --yes picket containerd", traces...)
+}
+
+// copyPackage copies this machine's package to picket.deb in a directory.
+func copyPackage(t *testing.T, dir string) {
+	t.Helper()
+	found, _ := filepath.Glob("../dist/*_" + command(t, "dpkg", "--print-architecture") + ".deb")
+	if len(found) != 1 {
+		t.Fatalf("dist has %d packages for this machine, want one: make packages", len(found))
+	}
+	command(t, "cp", found[0], filepath.Join(dir, "picket.deb"))
 }
 
 // checkNewHost checks that a new installation encrypts its first Secret, revokes a certificate, and does not mention levels. output is that of apt.
