@@ -52,7 +52,7 @@ func newJoinCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 			container. The command waits until the host is Ready, or reports which address and port does not answer.
 
 			If the fleet refuses the host or cannot be reached, the host stays unchanged. On a member of the token's fleet the command changes
-			nothing, unless the token makes this host a door, or the host's certificate has expired.
+			nothing, unless the token makes this host a door, or the host was deleted or its certificate has expired.
 
 			Other users of the host can see a command's arguments: use - or --token-file to hide the token. For a join without a command, write the
 			token to /etc/picket/join-token.`),

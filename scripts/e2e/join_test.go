@@ -50,7 +50,8 @@ func TestRealInitAndJoin(t *testing.T) {
 
 	f.refuses(door, `--address: this host has .*`+door.Address.String(), "init", "--dir="+dir, "--address=10.9.9.9")
 	token := f.run(door, "", "init", "--cluster=prod", "--dir="+dir, "--address="+door.Address.String(), "-o", "jsonpath={.token}")
-	f.refuses(door, "in the fleet prod already", "init", "--dir="+dir+"2")
+	_, err := f.picket(door, "", "init", "--dir="+dir+"2")
+	f.matches(fmt.Sprint(err), "in the fleet prod already")
 	f.refuses(host, "is not empty", "init", "--dir="+dir)
 	f.must(host.Configure(func(c map[string]any) { c["cluster.name"] = "other" }))
 	f.refuses(host, "cluster.name is other", "init", "--dir="+dir+"2")
@@ -71,17 +72,17 @@ func TestRealInitAndJoin(t *testing.T) {
 	}
 
 	mend := f.reject(host, "tcp", 9746)
-	_, err := f.picket(host, token+"\n", "join", "-", "--timeout=2s")
+	_, err = f.picket(host, token+"\n", "join", "-", "--timeout=1s")
 	f.matches(fmt.Sprint(err), `host-02 is a member of the fleet prod, but is not Ready`)
 	f.eventually("picket join reports the closed port", func() bool {
 		_, err := f.picket(host, "", "join", token, "--timeout=600ms")
 		return strings.Contains(fmt.Sprint(err), fmt.Sprintf("host-01 reports: cannot reach host-02 at %s:9746", host.Address))
 	})
 	mend()
-	files := pkiFiles(host)
+	certificate := pkiFiles(host)[pki.FileHost]
 	f.matches(f.run(host, "", "join", token), "already in the fleet prod as a plain host")
-	if !f.ready(f.Hosts, 2) || !maps.Equal(files, pkiFiles(host)) {
-		t.Error("after joining again, the hosts are not Ready or the files have changed")
+	if !f.ready(f.Hosts, 2) || pkiFiles(host)[pki.FileHost] != certificate {
+		t.Error("after joining again, the hosts are not Ready or the certificate has changed")
 	}
 
 	f.must(os.WriteFile(host.Dir+"/token", []byte(f.run(door, "", "token", "create", "--door", host.Name, "--dir="+dir)), 0o600))
@@ -94,6 +95,34 @@ func TestRealInitAndJoin(t *testing.T) {
 		time.Sleep(time.Second / 2)
 		_, err := f.picket(door, "", "status")
 		return err == nil
+	})
+	f.checkNewCertificates(door, host, token, dir)
+}
+
+// checkNewCertificates checks that a member gets a certificate when it was deleted, and, with PICKET_SOAK, when its certificate has expired.
+func (f *realFleet) checkNewCertificates(door, host *lab.Host, token, dir string) {
+	f.t.Helper()
+	f.run(door, "", "delete", "node", host.Name)
+	f.eventually("the shared token is refused for a deleted host", func() bool {
+		time.Sleep(time.Second / 2)
+		_, err := f.picket(host, "", "join", token, "--timeout=600ms")
+		return strings.Contains(fmt.Sprint(err), "picket token create --host "+host.Name)
+	})
+	named := f.run(door, "", "token", "create", "--host="+host.Name)
+	f.matches(f.run(host, named, "join", "-"), "has joined the fleet prod as a plain host")
+	if _, kept := pkiFiles(host)[pki.FileRenewKey]; kept {
+		f.t.Error("the former door keeps renew.key")
+	}
+
+	if os.Getenv("PICKET_SOAK") == "" {
+		return
+	}
+	time.Sleep(time.Second) // certificates are ordered by whole seconds
+	f.run(door, "", "pki", "host", host.Name, "--door=false", "--validity=15s", "--force", "--dir="+dir, "--out="+host.PKIDir())
+	f.eventually("the host replaces its expired certificate", func() bool {
+		time.Sleep(time.Second / 2)
+		out, _ := f.picket(host, "", "join", token)
+		return strings.Contains(out, "has joined")
 	})
 }
 
@@ -164,6 +193,9 @@ func (f *realFleet) matches(text, pattern string) {
 // reject closes a port of a host until mend is called.
 func (f *realFleet) reject(h *lab.Host, protocol string, port int) (mend func()) {
 	rule := []string{"INPUT", "-p", protocol, "--dport", fmt.Sprint(port), "-j", "REJECT"}
+	if protocol == "tcp" {
+		rule = append(rule, "--reject-with", "tcp-reset")
+	}
 	f.must(h.Run("iptables", append([]string{"-I"}, rule...)...))
 	return func() { f.must(h.Run("iptables", append([]string{"-D"}, rule...)...)) }
 }

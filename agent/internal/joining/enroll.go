@@ -48,7 +48,7 @@ func (h *Host) join(ctx context.Context, token join.Token) (m join.Membership, e
 	return h.commit(k, id, token.Fleet)
 }
 
-// rejoin handles a token on a member. It changes nothing, unless the certificate has expired or the token makes a plain host a door.
+// rejoin handles a token on a member. It changes nothing, unless the fleet refuses the host's certificate or the token makes it a door.
 func (h *Host) rejoin(ctx context.Context, token join.Token) (join.Membership, error) {
 	id, name, err := h.identity()
 	if err != nil {
@@ -60,25 +60,42 @@ func (h *Host) rejoin(ctx context.Context, token join.Token) (join.Membership, e
 	}
 	m := join.Membership{Host: id.Node(), Fleet: name, Door: id.Door()}
 	end, _ := id.Expiry()
-	expired := time.Now().After(end)
+	refused := time.Now().After(end) || h.Fleet.IsDeleted()
 	used := token.Host == m.Host && (m.Door || pki.TokenOf(id.Given()) == token.ID())
-	if !expired && (token.Host == "" || used) {
+	if !refused && (token.Host == "" || used) {
 		return m, nil
 	}
-	key, _ := id.Certificate.PrivateKey.(ed25519.PrivateKey) // package pki reads no other keys
-	k, next, err := h.enroll(ctx, token, m.Host, key)
-	if err != nil || !expired && !next.Door() {
+	key, err := h.memberKey(id)
+	if err != nil {
 		return m, err
 	}
-	if err := next.Supersedes(id, h.PKI); err != nil {
+	k, next, err := h.enroll(ctx, token, m.Host, key)
+	if err != nil || !refused && !next.Door() {
+		return m, err
+	}
+	if next.Supersedes(id, h.PKI) != nil {
 		return m, fmt.Errorf("the certificate of token %s is older than this host's: create another token", token.ID())
 	}
 	if err := h.replace(k); err != nil {
 		return m, err
 	}
+	if m.Door && !next.Door() {
+		if err := remove(h.inPKI(pki.FileRenewKey)); err != nil {
+			h.Log.Warn("a plain host must not have this key: remove it", "error", err)
+		}
+	}
+	_ = os.RemoveAll(h.Scratch) // a reboot removes it too
 	m.Door, m.Changed = next.Door(), true
 	h.Log.Info("this host has a new certificate", "token", token.ID(), "door", m.Door)
 	return m, nil
+}
+
+// memberKey returns the key with which a member enrolls. Its own key proves that the name is its own, unless it was deleted with that key.
+func (h *Host) memberKey(id *pki.Identity) (ed25519.PrivateKey, error) {
+	if key, ok := id.Certificate.PrivateKey.(ed25519.PrivateKey); ok && !h.Fleet.IsDeleted() {
+		return key, nil
+	}
+	return h.pendingKey()
 }
 
 // identity returns the identity of a member, and the name of its fleet.

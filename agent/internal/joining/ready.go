@@ -45,7 +45,7 @@ func (h *Host) checkReady(ctx context.Context) error {
 		return errors.New("picketd does not use the fleet's certificates yet: run systemctl restart picketd")
 	}
 	if end, _ := f.Identity().Expiry(); time.Now().After(end) {
-		return fmt.Errorf("its certificate expired at %s: check the clock, or join with a token for this host", end.UTC().Format(time.RFC3339))
+		return fmt.Errorf("its certificate expired at %s: check the clock, then run picket join with a valid token", end.UTC().Format(time.RFC3339))
 	}
 	if err := h.checkNode(f.Settings.Node); err != nil || f.IsAlone() {
 		return err
