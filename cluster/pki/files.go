@@ -81,6 +81,10 @@ func readKey(path string) (ed25519.PrivateKey, error) {
 	if err := checkKeyFileMode(path); err != nil {
 		return nil, err
 	}
+	return parseKey(data, path)
+}
+
+func parseKey(data []byte, path string) (ed25519.PrivateKey, error) {
 	block, _ := pem.Decode(data)
 	if block == nil || block.Type != blockKey {
 		return nil, fmt.Errorf("%s holds no unencrypted PKCS #8 key in PEM form (-----BEGIN %s-----)", path, blockKey)

@@ -34,6 +34,8 @@ type IssuedRecord struct {
 	Authority string    `json:"authority"` // the fingerprint of the issuing authority
 	// Command issues the same certificate again.
 	Command string `json:"command,omitempty"`
+	// Certificate (PEM) is recorded for hosts, so that the next authority can certify the same key.
+	Certificate string `json:"certificate,omitempty"`
 }
 
 // Record adds a certificate of this authority to the record in dir. Call it before the certificate is handed out: a rotation of the
@@ -47,7 +49,7 @@ func (a *Authority) Record(dir string, cert *x509.Certificate, command string) e
 	case cert.IsCA:
 		line.Kind = IssuedAuthority
 	case slices.Contains(cert.Subject.Organization, GroupHosts):
-		line.Kind = IssuedHost
+		line.Kind, line.Certificate = IssuedHost, string(certificatePEM(cert.Raw))
 	}
 	text, err := json.Marshal(line)
 	if err != nil {

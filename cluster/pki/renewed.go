@@ -183,15 +183,21 @@ func (r *Renewer) Renew(cert *x509.Certificate, now time.Time) (*x509.Certificat
 	case !v.NotAfter.After(cert.NotAfter):
 		return nil, fmt.Errorf("an authority in %s ends on %s: renewing would not make the certificate of %q valid for longer", FileCA, formatDate(v.NotAfter), cert.Subject.CommonName)
 	}
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
-	if err != nil {
-		return nil, err
-	}
+	return signRenewal(given, r.cert, r.key, v)
+}
+
+// signRenewal returns the renewed form of an original certificate.
+func signRenewal(given, by *x509.Certificate, key ed25519.PrivateKey, v validity) (*x509.Certificate, error) {
 	comment, err := asn1.MarshalWithParams(origin{given.SerialNumber, validity{given.NotBefore, given.NotAfter}, given.Signature}.String(), "ia5")
 	if err != nil {
 		return nil, err
 	}
-	return reissueCertificate(given, r.cert, serial, v, []pkix.Extension{{Id: oidComment, Value: comment}}, func(signed []byte) []byte { return ed25519.Sign(r.key, signed) })
+	return reissueCertificate(given, by, newSerial(), v, []pkix.Extension{{Id: oidComment, Value: comment}}, func(signed []byte) []byte { return ed25519.Sign(key, signed) })
+}
+
+func newSerial() *big.Int {
+	serial, _ := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)) // the reader never fails
+	return serial
 }
 
 func lifetimeOf(cert *x509.Certificate) time.Duration { return cert.NotAfter.Sub(cert.NotBefore) }

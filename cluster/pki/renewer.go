@@ -13,8 +13,6 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
-
-	"github.com/picketd/picket/internal/file"
 )
 
 // FileRenewKey is the key of a renewing authority, in the directory of the fleet's authority and on the hosts that renew certificates.
@@ -57,17 +55,22 @@ func ReadRenewer(dir string) (*Renewer, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Renewer{key: key, trusted: trusted}
-	for _, cert := range trusted {
-		if isRenewer(cert) && isKeyOf(cert, key) && (r.cert == nil || cert.NotAfter.After(r.cert.NotAfter)) {
-			r.cert = cert
-		}
-	}
-	if r.cert == nil {
+	r := findRenewer(key, trusted)
+	if r == nil {
 		return nil, fmt.Errorf("%s is not the key of a renewing authority in %s: copy the fleet's present %s there",
 			filepath.Join(dir, FileRenewKey), filepath.Join(dir, FileCA), FileCA)
 	}
 	return r, nil
+}
+
+// findRenewer returns the renewing authority of a key, or nil.
+func findRenewer(key ed25519.PrivateKey, trusted []*x509.Certificate) (r *Renewer) {
+	for _, cert := range trusted {
+		if isRenewer(cert) && isKeyOf(cert, key) && (r == nil || cert.NotAfter.After(r.cert.NotAfter)) {
+			r = &Renewer{cert: cert, key: key, trusted: trusted}
+		}
+	}
+	return r
 }
 
 // MakeRenewer creates a renewing authority in the directory of the fleet's authority: renew.key, and its certificate in ca.crt. It keeps an
@@ -110,7 +113,7 @@ func makeRenewer(dir string, validity time.Duration, replace, admits bool, now t
 			return isRenewer(c) && (replace || isKeyOf(c, key) || now.After(c.NotAfter))
 		})
 		r, changed = &Renewer{cert: cert, key: key, trusted: append(others, cert)}, true
-		return writeAuthorities(dir, r.trusted)
+		return authority.replaceTrusted(dir, r.trusted, now)
 	})
 	return r, changed, err
 }
@@ -125,10 +128,6 @@ func renewerTemplate(fleet string, validity time.Duration, admits bool, now time
 		template.ExtraExtensions = []pkix.Extension{admitsExtension()}
 	}
 	return template
-}
-
-func writeAuthorities(dir string, certs []*x509.Certificate) error {
-	return file.Replace(filepath.Join(dir, FileCA), certificatePEM(rawCertificates(certs)...), 0o644)
 }
 
 // Expiry returns when the renewing authority, and with it every certificate that it has signed, expires.

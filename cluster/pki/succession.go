@@ -1,6 +1,8 @@
 package pki
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
@@ -122,7 +124,41 @@ func ensureNextAuthority(dir string, now time.Time) error {
 	if err != nil || slices.ContainsFunc(a.trusted, next.cert.Equal) {
 		return err
 	}
-	return writeAuthorities(dir, append(slices.Clone(a.trusted), next.cert))
+	trusted := append(slices.Clone(a.trusted), next.cert)
+	if slices.ContainsFunc(a.trusted, admitsHosts) {
+		renewer, err := newNextRenewer(dir, a.Name(), now)
+		if err != nil {
+			return err
+		}
+		trusted = append(trusted, renewer)
+	}
+	return a.replaceTrusted(dir, trusted, now)
+}
+
+// newNextRenewer creates the successor of a renewing authority that admits hosts. It is replaced together with the administrator's
+// authority, because it certifies hosts on its own and its key is kept beside ca.key.
+func newNextRenewer(dir, fleet string, now time.Time) (*x509.Certificate, error) {
+	_, key, err := ed25519.GenerateKey(rand.Reader)
+	if err == nil {
+		err = writeKey(filepath.Join(dir, dirNext, FileRenewKey), key)
+	}
+	if err != nil {
+		return nil, err
+	}
+	template := renewerTemplate(fleet, RenewerValidity, true, now)
+	return signCertificate(template, template, key.Public(), key)
+}
+
+// nextRenewer returns the renewing authority that was created with the next authority, or nil.
+func (s Succession) nextRenewer() (*Renewer, error) {
+	key, err := readKey(filepath.Join(s.dir, dirNext, FileRenewKey))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	trusted, err := readCertificates(filepath.Join(s.dir, FileCA))
+	return findRenewer(key, trusted), err
 }
 
 // removeNextDir removes dirNext atomically: a partly removed directory would look like the start of another rotation.
@@ -144,11 +180,18 @@ func (s Succession) Sign() (Succession, error) {
 		if err != nil {
 			return err
 		}
+		r, err := s.nextRenewer()
+		if r != nil {
+			err = writeKey(filepath.Join(s.dir, FileRenewKey), r.key)
+		}
+		if err != nil {
+			return err
+		}
 		return writeKey(filepath.Join(s.dir, FileCAKey), key)
 	})
 }
 
-// Drop removes the old authorities from ca.crt, and keeps renewing authorities. No host or user may still depend on the old ones.
+// Drop removes the old authorities from ca.crt, and the renewing authorities that Begin has replaced. No host or user may still depend on the old ones.
 func (s Succession) Drop() (Succession, error) {
 	return s.runStep(func() error {
 		a, err := ReadAuthority(s.dir)
@@ -158,8 +201,14 @@ func (s Succession) Drop() (Succession, error) {
 		if a.Fingerprint() != s.New {
 			return fmt.Errorf("%s is not the key of the next authority", filepath.Join(s.dir, FileCAKey))
 		}
-		left := slices.DeleteFunc(slices.Clone(a.trusted), func(c *x509.Certificate) bool { return slices.Contains(s.Old, AuthorityFingerprint(c)) })
-		if err := writeAuthorities(s.dir, left); err != nil {
+		r, err := s.nextRenewer()
+		if err != nil {
+			return err
+		}
+		left := slices.DeleteFunc(slices.Clone(a.trusted), func(c *x509.Certificate) bool {
+			return slices.Contains(s.Old, AuthorityFingerprint(c)) || r != nil && isRenewer(c) && !isKeyOf(c, r.key)
+		})
+		if err := a.replaceTrusted(s.dir, left, time.Now()); err != nil {
 			return err
 		}
 		return removeNextDir(s.dir)
@@ -170,6 +219,15 @@ func (s Succession) Drop() (Succession, error) {
 func (s Succession) Trusted() ([]string, error) {
 	certs, err := readCertificates(filepath.Join(s.dir, FileCA))
 	return authorityFingerprints(certs), err
+}
+
+// Admitting returns the fingerprints of the renewing authorities that admit hosts, and of the one among them that has renew.key.
+func (s Succession) Admitting() (all []string, present string, err error) {
+	certs, err := readCertificates(filepath.Join(s.dir, FileCA))
+	if r, err := ReadRenewer(s.dir); err == nil && r.Admits() {
+		present = r.Fingerprint()
+	}
+	return authorityFingerprints(slices.DeleteFunc(certs, func(c *x509.Certificate) bool { return !admitsHosts(c) })), present, err
 }
 
 // Behind is a host or user that has only certificates of an old authority.

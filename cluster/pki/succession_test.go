@@ -79,7 +79,7 @@ func TestSuccessionGoesOn(t *testing.T) {
 		{"the old one is gone", func(dir string) error {
 			a, err := ReadAuthority(dir)
 			if err == nil {
-				err = writeAuthorities(dir, slices.DeleteFunc(a.trusted, func(c *x509.Certificate) bool { return AuthorityFingerprint(c) == first.New }))
+				err = a.replaceTrusted(dir, slices.DeleteFunc(a.trusted, func(c *x509.Certificate) bool { return AuthorityFingerprint(c) == first.New }), time.Now())
 			}
 			return err
 		}},
