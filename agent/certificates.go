@@ -12,8 +12,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/admission"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/follow"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/cluster"
@@ -53,7 +56,11 @@ func (c Config) certificateReport(id *pki.Identity) nodes.Certificates {
 }
 
 func (m *certManager) reportCertificates(ctx context.Context) {
-	now := m.cfg.certificateReport(m.trust.identity())
+	id := m.trust.identity()
+	now := m.cfg.certificateReport(id)
+	if m.trust.managed && fleetlevel.Level7.EnabledAt(m.fleet.Level()) {
+		now.ManagedKey = pki.KeySum(id.Certificate.Leaf)
+	}
 	_ = m.loop.Do(ctx, func() error { // fails only when the agent stops
 		if report := &m.loop.Node.Report; !reflect.DeepEqual(report.Certificates, now) {
 			report.Certificates = now
@@ -130,6 +137,7 @@ func (a *Agent) peerHandler() http.Handler {
 	mux.HandleFunc("POST "+cluster.PathRenew, a.certs.serveRenewal)
 	mux.HandleFunc("POST "+admission.PathClaim, a.loop.admission.ServeClaim)
 	mux.HandleFunc("POST "+cluster.PathCheckCaller, a.joining.ServeCheck)
+	mux.HandleFunc("POST "+follow.PathKeys, a.followDoor().ServeKeys)
 	a.images.Handle(mux)
 	a.pruner.Handle(mux)
 	return mux
@@ -210,6 +218,35 @@ func (m *certManager) certificateTask() periodicTask {
 		m.reportCertificates(ctx)
 		reason, message := m.trust.checkCertificates()
 		m.loop.hosts.ReportProblem(ctx, nodes.ConditionCertificate, reason, nodes.Shorten(message))
+		return nil
+	}}
+}
+
+func (a *Agent) followDoor() *follow.Door { return follow.NewDoor(a.fleet, slog.New(a.audit)) }
+
+// followTask lets a managed host follow rotations of the authority and of the gossip keys.
+func (a *Agent) followTask() periodicTask {
+	h := &follow.Host{
+		Fleet: a.fleet, Log: a.log,
+		ExpectAuthorities: func(ctx context.Context, authorities [][]byte) error {
+			return a.loop.Do(ctx, func() error { return a.loop.archive.ExpectAuthorities(authorities) })
+		},
+		Installed: func(ctx context.Context) {
+			a.reportGossipKeys(ctx, a.fleet.Membership.ReloadKeys())
+			core.Signal(a.trust.reloaded)
+		},
+		Report: func(ctx context.Context, err error) {
+			a.loop.hosts.ReportProblem(ctx, nodes.ConditionKeysOutdated, "CannotFollow", nodes.MessageOf(err))
+		},
+	}
+	var level uint
+	return periodicTask{interval: follow.Interval, atStart: true, run: func(ctx context.Context) error {
+		a.trust.identity() // reloads the files that the last step has installed
+		if now := a.fleet.Level(); now != level {
+			level = now
+			a.certs.reportCertificates(ctx)
+		}
+		h.Step(ctx)
 		return nil
 	}}
 }

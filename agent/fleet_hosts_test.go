@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/audit"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
@@ -157,6 +158,7 @@ func (h *fleetHost) boot() {
 func (h *fleetHost) agent() *Agent {
 	a := &Agent{cfg: h.cfg, log: slog.New(slog.NewTextHandler(h.t.Output(), nil)), loop: h.loop, fleet: h.loop.Fleet, trust: h.trust, runtime: h.fake}
 	a.certs = &certManager{cfg: a.cfg, log: a.log, loop: a.loop, fleet: a.fleet, trust: a.trust}
+	a.audit = audit.NewLogger(slog.New(slog.NewTextHandler(&h.log, nil)), "", "", nil, nil).Handler().(audit.Handler)
 	a.images = a.newImageShare()
 	return a
 }

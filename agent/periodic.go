@@ -39,11 +39,15 @@ type periodicTask struct {
 // periodicTasks lists all tasks. An error from a task stops the agent.
 func (a *Agent) periodicTasks() []periodicTask {
 	k := &housekeeper{loop: a.loop, runtime: a.runtime, metrics: a.metrics, log: a.log, dataDir: a.cfg.DataDir}
-	return []periodicTask{
+	tasks := []periodicTask{
 		a.pruneTask(),
 		a.addressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.certs.certificateTask(), a.certs.renewalTask(), k.importTask(),
 		k.pressureTask(), k.defaultRuntimeTask(), k.imageGCTask(), k.storageTask(), k.logsTask(), k.expiryTask(), a.fleetNameTask(), a.healthTask(),
 	}
+	if a.trust.managed {
+		tasks = append(tasks, a.followTask())
+	}
+	return tasks
 }
 
 // pruneTask deletes the objects that are in no manifest file any more, if manifestsPrune is set.

@@ -30,6 +30,7 @@ type trust struct {
 	cfg     Config
 	host    pki.Host
 	own     string // directory of the host's own authority; "" when the administrator's certificates are used
+	managed bool   // picketd maintains the files in api.pki; see package follow
 	serving *pki.Serving
 	now     func() time.Time
 
@@ -70,6 +71,7 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 	case err != nil:
 		return nil, fmt.Errorf("api.pki: cannot look for this host's certificate: %w", err)
 	default:
+		t.managed = pki.IsManaged(dir)
 		_ = os.Remove(cfg.data().ownKubeconfig()) // it belongs to the host's own authority, which users of a fleet do not need
 	}
 	if err := t.loadCertificates(dir, func(err error) {

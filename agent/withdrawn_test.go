@@ -33,6 +33,7 @@ func (h *fleetHost) serveAPI(listener net.Listener) (end func() error) {
 	server, err := api.New(api.Options{
 		Cache: h.loop.Cache, Backend: b, TLSConfig: h.trust.tlsConfig(), NodeName: h.cfg.Node.Name, Fleet: fleetAPI{Connection: f}, PeerHandler: h.agent().peerHandler(),
 		Door: f.SelfIsDoor, Levels: b, Backups: b, Joins: h.loop.admission, Audit: h.f.audit, Revocations: b, Confirmations: fleet.Confirmations{Fleet: f}, Refuse: f.RefuseCaller, Keeper: h.loop.leases.Keeper.Host,
+		Return: h.agent().followDoor().ServeReturn,
 	})
 	if err != nil {
 		h.t.Fatal(err)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -35,6 +36,28 @@ func (r *Roster) HostOf(serial string) string {
 		}
 	}
 	return ""
+}
+
+// CertificateOf returns the newest certificate that a host has used, or nil. Its authority may no longer be trusted.
+func (r *Roster) CertificateOf(node string) *x509.Certificate {
+	credential, _ := r.credentialOf(node)
+	cert, _ := x509.ParseCertificate(credential) // nil for an unknown host
+	return cert
+}
+
+// DoorAddresses returns the API addresses of the doors in the fleet, by name. Unlike IsDoor, it includes doors whose notices are signed
+// under an authority that is no longer trusted.
+func (r *Roster) DoorAddresses() map[string]string {
+	addresses := map[string]string{}
+	for n := range r.allNotices() {
+		if n.source != sourceSelf || !bytes.Contains(n.Credential, []byte(pki.GroupDoors)) || !r.inFleet(n.Node) { // avoids parsing most certificates
+			continue
+		}
+		if cert := r.CertificateOf(n.Node); cert != nil && n.API != "" && slices.Contains(cert.Subject.Organization, pki.GroupDoors) {
+			addresses[n.Node] = n.API
+		}
+	}
+	return addresses
 }
 
 // checkCertificate returns an error if a host's certificate is refused: it has expired or was replaced, or the host was deleted.

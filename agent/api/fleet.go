@@ -52,6 +52,9 @@ const (
 	pathAdmit = "/picket.io/v1/admit/" // followed by the name of a node
 )
 
+// PathReturn is served by Options.Return.
+const PathReturn = "/picket.io/v1/return"
+
 // isForwarded reports whether a request has the headers of a forwarded user.
 func isForwarded(h http.Header) bool {
 	return len(h[headerUser]) > 0 || len(h[headerGroup]) > 0

@@ -87,6 +87,8 @@ func (s *Server) publicHandler(path string) http.HandlerFunc {
 	switch path {
 	case "/healthz", "/livez":
 		return checkHandler(s.healthz)
+	case PathReturn:
+		return s.returns
 	case "/readyz":
 		return checkHandler(s.readyz)
 	case "/version", "/version/": // clients generated from Kubernetes' OpenAPI use the latter

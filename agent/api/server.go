@@ -49,6 +49,9 @@ type Options struct {
 	// PeerHandler serves the requests of other hosts' agents, below /picket/v1/. It is called only for hosts that Fleet.Peer
 	// accepts.
 	PeerHandler http.Handler
+	// Return serves the hosts that have missed a rotation of the authority, and so have no valid certificate. It authenticates them
+	// itself. It may be nil.
+	Return http.HandlerFunc
 	// Door reports whether this host is a door: whether it may write for the fleet and forward its users' requests. nil means yes.
 	Door func() bool
 	// Healthz and Readyz return an error if the check fails; nil functions report success.
@@ -115,6 +118,7 @@ type Server struct {
 	joins    Joins
 	node     string
 
+	returns      http.HandlerFunc // Options.Return
 	revocations  Revocations
 	certificates certificateChecker
 	accounts     accountAuthorizer
@@ -169,7 +173,7 @@ func New(o Options) (*Server, error) {
 		joins: o.Joins, revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
 		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken, observePod: o.ObservePod,
 		prune: pruneHandler{pruner: o.Pruner, slots: slots},
-		slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner,
+		slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner, returns: o.Return,
 	}
 	s.nodes = nodeDiagnostics{hostClient: h, local: o.Diagnostics, slots: slots, certificates: &s.certificates}
 	s.http = &http.Server{

@@ -212,6 +212,12 @@ var faults = []fault{
 		want: alarm{cause: `gossip\.keys`, command: describeNode + `|` + journal},
 	},
 	{
+		name: "delivered keys are damaged", prepare: steps(write("pki/managed", ""), restart),
+		inject: picket("create", "secret", "generic", "picket-keys", "-n", "kube-system", "--from-literal=keys.json=half"),
+		repair: picket("delete", "secret", "picket-keys", "-n", "kube-system"),
+		want:   alarm{cause: `picket-keys.*picket pki deliver`, command: describeNode},
+	},
+	{
 		name: "gossip keys of another fleet", inject: steps(foreignGossipKeys, restart), repair: revert,
 		want: unreachable, local: &alarm{cause: `gossip.key`, command: checkJoin + `|` + describeNode},
 	},

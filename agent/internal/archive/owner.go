@@ -45,8 +45,10 @@ type Owner struct {
 }
 
 // AuthoritySums returns the concatenated SHA-256 sums of the authorities that a host trusts.
-func AuthoritySums(id *pki.Identity) (sums []byte) {
-	for _, ca := range id.AuthorityCertificates() {
+func AuthoritySums(id *pki.Identity) []byte { return sumsOf(id.AuthorityCertificates()) }
+
+func sumsOf(authorities [][]byte) (sums []byte) {
+	for _, ca := range authorities {
 		sum := sha256.Sum256(ca)
 		sums = append(sums, sum[:]...)
 	}
@@ -150,6 +152,21 @@ func FollowedAuthority(db *bbolt.DB, self string, of Owner, identity func() *pki
 	}
 	roster, err := cluster.OpenRoster(db, of.Fleet, cluster.Certificates(identity))
 	return err == nil && roster.Followed(self)
+}
+
+// ExpectAuthorities records that the state also belongs to the proven successors (DER) of the present authorities. A host that has missed
+// a rotation replaces all its authorities at once.
+func (m *Manager) ExpectAuthorities(authorities [][]byte) error {
+	next := Owner{m.Owner.Fleet, sumsOf(authorities)}
+	if len(m.Owner.Authorities) == 0 || m.savedOwner.Shares(next) {
+		return nil
+	}
+	next.Authorities = slices.Concat(m.Owner.Authorities, next.Authorities)
+	if err := SaveBinding(m.Fleet.DB, m.savedOwner, next); err != nil {
+		return err
+	}
+	m.Owner, m.savedOwner = next, next
+	return nil
 }
 
 // SaveOwner saves the trusted authorities when they change. Otherwise the next start would attribute the state to another fleet. If saving

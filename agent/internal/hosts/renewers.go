@@ -33,13 +33,15 @@ func (m *Manager) FindRenewers() (doors []string, err error) {
 }
 
 // TrustedByAll returns an error while any host, even an unreachable host, does not trust an authority and would refuse its certificates.
+// An unreachable managed host does not count: it fetches ca.crt when it returns.
 func (m *Manager) TrustedByAll(authority string) error {
 	if !m.Fleet.IsProtected() {
 		return fmt.Errorf("certificates are renewed when the fleet is at level %d of formats, see picket status", fleetlevel.Guarded)
 	}
 	var missing []string
 	for name, n := range m.Nodes {
-		if m.InFleet(name) && !slices.Contains(n.Report.Certificates.Authorities, authority) {
+		follows := n.Report.Certificates.ManagedKey != "" && n != m.Node && !m.Members[name].Alive
+		if m.InFleet(name) && !follows && !slices.Contains(n.Report.Certificates.Authorities, authority) {
 			missing = append(missing, name)
 		}
 	}

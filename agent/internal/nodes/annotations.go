@@ -14,6 +14,8 @@ type Certificates struct {
 	Authorities []string `json:"authorities"`      // in its ca.crt
 	By          string   `json:"by,omitempty"`     // the issuer of its certificate
 	Renews      string   `json:"renews,omitempty"` // the renewing authority whose key the host has
+	// ManagedKey is the value of pki.AnnotationManagedKey. It is written from fleet level 7 on.
+	ManagedKey string `json:"managedKey,omitempty"`
 }
 
 // ownAnnotations returns the annotations that users cannot write. The role of a door is not a label, so that a new certificate moves no
@@ -23,6 +25,7 @@ func (n *Node) ownAnnotations() map[string]string {
 		pki.AnnotationGossipKeys:  strings.Join(n.Report.GossipKeys, ","),
 		pki.AnnotationAuthorities: strings.Join(n.Report.Certificates.Authorities, ","),
 		pki.AnnotationCertifiedBy: n.Report.Certificates.By,
+		pki.AnnotationManagedKey:  n.Report.Certificates.ManagedKey,
 		pki.AnnotationDoor:        strconv.FormatBool(n.Door),
 
 		daemonset.AnnotationConditionReporters: n.conditionReporters(),

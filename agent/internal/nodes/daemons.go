@@ -39,7 +39,7 @@ type Owner struct {
 // reservedConditions are all types that picketd reports.
 var reservedConditions = strings.Fields(`Ready MemoryPressure DiskPressure PIDPressure
 	AuditLogFailed AuthorityReplaced CertificateProblem ConfigurationInvalid DashboardCertificateInvalid DefaultRuntimeUnusable
-	FleetNameChanged FleetNameMismatch GossipKeysInvalid ImageGCFailed ImageImportFailed JoinTokenPending LabelsIgnored ListenAddressMissing
+	FleetNameChanged FleetNameMismatch GossipKeysInvalid ImageGCFailed ImageImportFailed JoinTokenPending KeysOutdated LabelsIgnored ListenAddressMissing
 	ManifestsInvalid ManifestsOutdated NameTakenTwice NotJoined ObjectsOutdated OperationFailing PeerCannotJoin PeerUnreachable
 	PodAPIUnavailable PodNetworkRefused PodRequestsRefused PodsUnstable RestartNeeded SecretsLocked StateDamaged StateKeyInvalid
 	StateSetAside StorageFailed UnmanagedContainers WriteOverwritten`)

@@ -107,6 +107,7 @@ const (
 	ConditionConfiguration corev1.NodeConditionType = "ConfigurationInvalid"
 	ConditionRestart       corev1.NodeConditionType = "RestartNeeded"
 	ConditionCertificate   corev1.NodeConditionType = "CertificateProblem"
+	ConditionKeysOutdated  corev1.NodeConditionType = "KeysOutdated"
 	ConditionNetwork       corev1.NodeConditionType = "PodNetworkRefused"
 	ConditionPodAPI        corev1.NodeConditionType = "PodAPIUnavailable"
 	ConditionPodRequests   corev1.NodeConditionType = "PodRequestsRefused"

@@ -1,0 +1,115 @@
+package follow
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/file"
+)
+
+// fileFollowed, in api.pki, has the time of the last delivery that this host has applied.
+const fileFollowed = "followed"
+
+// maxAhead bounds how far that time may be ahead of this host's clock. Otherwise a stolen door could block all later deliveries.
+const maxAhead = time.Hour
+
+func readFollowed(dir string) time.Time {
+	text, _ := os.ReadFile(filepath.Join(dir, fileFollowed))
+	last, _ := time.Parse(time.RFC3339Nano, strings.TrimSpace(string(text))) // zero before the first delivery
+	return last
+}
+
+func checkNotOlder(dir string, delivered time.Time) error {
+	if last := readFollowed(dir); delivered.Before(last) {
+		return fmt.Errorf("its keys are from %s, and this host has newer ones", delivered.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
+func saveFollowed(dir string, delivered time.Time) error {
+	if limit := time.Now().Add(maxAhead); delivered.After(limit) {
+		delivered = limit
+	}
+	if !delivered.After(readFollowed(dir)) {
+		return nil
+	}
+	return file.Replace(filepath.Join(dir, fileFollowed), []byte(delivered.UTC().Format(time.RFC3339Nano)+"\n"), 0o644)
+}
+
+// apply installs an update from a verified door. The gossip keys are installed even if the certificates cannot be.
+func (h *Host) apply(ctx context.Context, u update) error {
+	if u.Time.IsZero() {
+		return nil
+	}
+	dir := h.Fleet.Settings.PKIDir
+	if err := checkNotOlder(dir, u.Time); err != nil {
+		return err
+	}
+	if err := saveFollowed(dir, u.Time); err != nil {
+		return err
+	}
+	id := h.Fleet.Identity()
+	next, err := id.Successor(u.Changes, u.Certificate, false, time.Now())
+	switch {
+	case err != nil:
+	case next.Authorities == nil && !id.TrustsOnly(u.Authorities):
+		err = fmt.Errorf("no authority that this host trusts has signed the fleet's %s: copy it to %s, or run picket pki deliver if this host's is newer",
+			pki.FileCA, filepath.Join(dir, pki.FileCA))
+	default:
+		err = h.installCertificates(ctx, next)
+	}
+	return errors.Join(err, h.installGossipKeys(u.GossipKeys))
+}
+
+func (h *Host) installCertificates(ctx context.Context, next pki.Successor) error {
+	if next.Authorities == nil && next.Certificate == nil {
+		return nil
+	}
+	if next.Authorities != nil {
+		if err := h.ExpectAuthorities(ctx, next.Authorities); err != nil {
+			return err
+		}
+	}
+	if err := next.Write(h.Fleet.Settings.PKIDir); err != nil {
+		return err
+	}
+	h.Log.Info("installed the fleet's new certificates", "authorities", next.Authorities != nil, "certificate", next.Certificate != nil)
+	h.installed = true
+	return nil
+}
+
+func (h *Host) installGossipKeys(text []byte) error {
+	path := h.Fleet.Settings.Gossip.KeyFile
+	if old, _ := os.ReadFile(path); path == "" || bytes.Equal(old, text) {
+		return nil
+	}
+	if _, err := pki.ParseGossipKeys(text); err != nil {
+		return fmt.Errorf("cannot use the delivered gossip keys: %w", err)
+	}
+	if err := file.Replace(path, text, 0o600); err != nil {
+		return err
+	}
+	h.installed = true
+	return nil
+}
+
+// applyOwn installs the delivery in this door's own store.
+func (h *Host) applyOwn(ctx context.Context) error {
+	u, d, err := updateFor(h.Fleet, h.Fleet.Identity().Certificate.Leaf)
+	if err != nil || d == nil {
+		return err
+	}
+	if err := h.apply(ctx, u); err != nil {
+		return err
+	}
+	changed, err := d.InstallRenewKey(h.Fleet.Settings.PKIDir)
+	h.installed = h.installed || changed
+	return err
+}
