@@ -46,7 +46,7 @@ func newPKICommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 			picket pki user ana --role=admin --server=10.0.0.1:9746 --dir=fleet --out=ana.kubeconfig`),
 		Run: cmdutil.DefaultSubCommandRun(streams.ErrOut),
 	}
-	cmd.AddCommand(newPKIInit(streams.Out), newPKIHost(streams), newPKIUser(streams), newPKIGossipKey(streams.Out),
+	cmd.AddCommand(newPKIInit(streams.Out), newPKIHost(streams), newPKIUser(streams), newPKIGossipKey(f, streams.Out), newPKIDeliver(f, streams.Out),
 		newPKIRenewer(streams.Out), newPKIRotateCA(f, streams.Out), newPKIRevoke(f, streams))
 	return cmd
 }

@@ -1,16 +1,17 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"path"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
@@ -24,6 +25,7 @@ type gossipKeyStep struct {
 	dir         string
 	first, drop bool
 	switchTo    string
+	connection  []string // the flags that select the agent
 }
 
 // gossipKeys is the result of `picket pki gossip-key`, and the schema of its -o json and yaml.
@@ -32,9 +34,12 @@ type gossipKeys struct {
 	File            string   `json:"file"`
 	Changed         bool     `json:"changed"`
 	Keys            []string `json:"keys"` // fingerprints; the first key encrypts
+	// Joined is set if a part of the fleet follows by itself. Hosts then lists those whose file must be copied.
+	Joined *joinedProgress `json:"joined,omitempty"`
+	Hosts  []string        `json:"hosts,omitempty"`
 }
 
-func newPKIGossipKey(out io.Writer) *cobra.Command {
+func newPKIGossipKey(f cmdutil.Factory, out io.Writer) *cobra.Command {
 	var step gossipKeyStep
 	output := genericclioptions.NewPrintFlags("")
 	cmd := &cobra.Command{
@@ -54,7 +59,10 @@ func newPKIGossipKey(out io.Writer) *cobra.Command {
 
 			After each step the command prints another one, which waits until all hosts have the file. It needs an agent.
 
-			Give a host that slept through a step the present file before it is started: it is heard until its key is dropped, but hears
+			Hosts that joined with a token need no file: the command delivers the keys to the doors (--kubeconfig), and waits for these hosts. If
+			such a host is down, it gets the keys when it returns.
+
+			Give any other host that slept through a step the present file before it is started: it is heard until its key is dropped, but hears
 			the others only with the key they encrypt with. When a key may have leaked, do all three as soon as you can: until the last,
 			who has it is heard.`),
 		Example: templates.Examples(`
@@ -74,7 +82,11 @@ func newPKIGossipKey(out io.Writer) *cobra.Command {
 			if cmd.Flags().Changed("switch") && step.switchTo == "" {
 				return cmdutil.UsageErrorf(cmd, "--switch: name the key, as this command has printed it when the key was added")
 			}
-			keys, err := step.apply(time.Now())
+			var managed *managedHosts
+			if !step.first && pki.HasManagedHosts(step.dir) {
+				managed, step.connection = newManagedHosts(f, step.dir), connectionFlags(cmd)
+			}
+			keys, err := step.run(cmd.Context(), managed)
 			if err != nil {
 				return err
 			}
@@ -88,6 +100,35 @@ func newPKIGossipKey(out io.Writer) *cobra.Command {
 	cmd.Flags().BoolVar(&step.drop, "drop", false, "If true, remove all keys but the one that encrypts.")
 	cmd.MarkFlagsMutuallyExclusive("first", "switch", "drop")
 	return cmd
+}
+
+// run performs the step, and delivers the keys unless managed is nil.
+func (s gossipKeyStep) run(ctx context.Context, managed *managedHosts) (*gossipKeys, error) {
+	if managed == nil {
+		return s.apply(time.Now())
+	}
+	nodes, err := managed.listNodes(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("cannot reach the fleet, whose hosts get their keys from the doors: %w: name a door with --kubeconfig; nothing was changed", err)
+	}
+	k, err := s.apply(time.Now())
+	if err == nil {
+		err = managed.deliver(ctx, nodes, deliveryOptions{})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return k, managed.await(ctx, func(nodes []corev1.Node) (bool, error) {
+		k.Joined, k.Hosts = newJoinedProgress(), nil
+		for _, n := range nodes {
+			if done := n.Annotations[pki.AnnotationGossipKeys] == strings.Join(k.Keys, ","); isManaged(n) {
+				k.Joined.add(n, done)
+			} else if !done {
+				k.Hosts = append(k.Hosts, n.Name)
+			}
+		}
+		return len(k.Joined.Pending) == 0, nil
+	})
 }
 
 func (s gossipKeyStep) apply(now time.Time) (*gossipKeys, error) {
@@ -140,20 +181,30 @@ func (s gossipKeyStep) print(k *gossipKeys, out io.Writer) error {
 		}
 		text += fmt.Sprintf("  %s  %s\n", key, use)
 	}
-	text += fmt.Sprintf("Copy it to %s of every host, owner root, mode 0600. ", path.Join(hostPKI, pki.FileGossipKeys))
-	if s.first {
-		text += "A host with it and one without cannot hear each other: copy it to all at once.\n"
-	} else {
-		text += fmt.Sprintf("This waits until all hosts have it:\n  picket wait node --all --for=jsonpath='{.metadata.annotations.%s}'=%s\n",
-			strings.ReplaceAll(pki.AnnotationGossipKeys, ".", `\.`), strings.Join(k.Keys, ","))
-	}
-	switch {
+	text += s.describeCopying(k)
+	switch command := strings.TrimSpace("picket pki gossip-key --dir=" + s.dir + " " + shellJoin(s.connection)); {
 	case s.first || len(k.Keys) == 1:
 	case s.switchTo == "":
-		text += fmt.Sprintf("Then switch to the new key:\n  picket pki gossip-key --dir=%s --switch=%s\n", s.dir, last)
+		text += fmt.Sprintf("Then switch to the new key:\n  %s --switch=%s\n", command, last)
 	default:
-		text += fmt.Sprintf("Then remove the others:\n  picket pki gossip-key --dir=%s --drop\n", s.dir)
+		text += fmt.Sprintf("Then remove the others:\n  %s --drop\n", command)
 	}
 	_, err := io.WriteString(out, text)
 	return err
+}
+
+// describeCopying returns how the file gets to the hosts.
+func (s gossipKeyStep) describeCopying(k *gossipKeys) string {
+	text, nodes := "", "--all"
+	if k.Joined != nil {
+		if text, nodes = k.Joined.String(), strings.Join(k.Hosts, " "); len(k.Hosts) == 0 {
+			return text
+		}
+	}
+	text += fmt.Sprintf("Copy it to %s of %s, owner root, mode 0600. ", filepath.Join(hostPKI, pki.FileGossipKeys), formatPending(k.Hosts))
+	if s.first {
+		return text + "A host with it and one without cannot hear each other: copy it to all at once.\n"
+	}
+	return text + fmt.Sprintf("This waits until all hosts have it:\n  picket wait node %s --for=jsonpath='{.metadata.annotations.%s}'=%s\n",
+		nodes, strings.ReplaceAll(pki.AnnotationGossipKeys, ".", `\.`), strings.Join(k.Keys, ","))
 }

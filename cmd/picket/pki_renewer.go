@@ -83,5 +83,8 @@ func printRenewer(out io.Writer, dir string, r *pki.Renewer, changed bool) error
   %-12s copy it to %s of every host
   %-12s SECRET: copy it there too, on %s, owner root, mode 0600
 `, r.Fingerprint(), does, formatDate(r.Expiry()), done, filepath.Join(dir, pki.FileCA), pki.FileCA, hostPKI, pki.FileRenewKey, holders)
+	if err == nil && pki.HasManagedHosts(dir) {
+		_, err = fmt.Fprintf(out, "Hosts that joined with a token need no copies:\n  %s\n", deliverCommand(dir))
+	}
 	return err
 }

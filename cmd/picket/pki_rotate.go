@@ -30,6 +30,7 @@ type rotation struct {
 	forgetUnknown bool
 	connection    []string // the flags that select the agent
 	listNodes     func(context.Context) ([]corev1.Node, error)
+	managed       *managedHosts // nil if all hosts have offline certificates
 }
 
 // The steps of a CA rotation. A step is complete when no host or user is pending.
@@ -40,6 +41,8 @@ const (
 	stepDrop  = "drop"  // every host trusts only the new authority
 	stepNone  = "none"
 )
+
+var rotationSteps = []string{stepTrust, stepUsers, stepHosts, stepDrop, stepNone}
 
 // authorityChange is the result of `picket pki rotate-ca`, and the schema of its -o json and yaml.
 type authorityChange struct {
@@ -56,6 +59,8 @@ type authorityChange struct {
 	Silent []string `json:"silent"`
 	// Commands issue the missing certificates.
 	Commands []string `json:"commands"`
+	// Joined is set if a part of the fleet follows by itself. Hosts then lists only those whose files must be copied.
+	Joined *joinedProgress `json:"joined,omitempty"`
 }
 
 func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
@@ -78,7 +83,10 @@ func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
 
 			The command asks a host of the fleet (--kubeconfig) which authorities all hosts trust, and which one made their certificates. A host that is
 			down counts until picket delete node takes it out. Users are known by issued.jsonl in the directory, which records certificates since
-			picket has this command.`),
+			picket has this command.
+
+			Hosts that joined with a token need no files: the command delivers what they need to the doors, and waits for them. If such a host is
+			down, it follows when it returns within 30 days.`),
 		Example: templates.Examples(`
 			# Begin, and go on after each step
 			picket pki rotate-ca --dir=fleet --begin --kubeconfig=ana.kubeconfig
@@ -91,10 +99,13 @@ func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
 			picket pki rotate-ca --dir=fleet --hosts-done=trust`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if steps := []string{"", stepTrust, stepUsers, stepHosts, stepDrop, stepNone}; !slices.Contains(steps, r.hostsDone) {
-				return cmdutil.UsageErrorf(cmd, "--hosts-done: no step %q: %s", r.hostsDone, strings.Join(steps[1:], ", "))
+			if r.hostsDone != "" && !slices.Contains(rotationSteps, r.hostsDone) {
+				return cmdutil.UsageErrorf(cmd, "--hosts-done: no step %q: %s", r.hostsDone, strings.Join(rotationSteps, ", "))
 			}
 			r.connection = connectionFlags(cmd)
+			if pki.HasManagedHosts(r.dir) && r.hostsDone == "" {
+				r.managed = newManagedHosts(f, r.dir)
+			}
 			change, err := r.advance(cmd.Context(), time.Now())
 			if err != nil {
 				return err
@@ -127,21 +138,21 @@ func (r rotation) advance(ctx context.Context, now time.Time) (*authorityChange,
 	if err != nil {
 		return nil, authorityError("replace the authority", err)
 	}
-	if r.begin && len(s.Old) == 0 {
-		if s, err = s.Begin(now); err != nil {
-			return nil, fmt.Errorf("cannot replace the authority: %w", err)
-		}
-		return r.currentStep(s, nil, true, now)
-	}
+	begins := r.begin && len(s.Old) == 0
 	var nodes []corev1.Node
-	if r.hostsDone == "" {
+	if r.hostsDone == "" && (!begins || r.managed != nil) {
 		if nodes, err = r.listNodes(ctx); err != nil {
 			return nil, fmt.Errorf("cannot ask the fleet which authorities its hosts use: %w: name a host with --kubeconfig, or see --hosts-done", err)
 		}
 	}
-	change, err := r.currentStep(s, nodes, false, now)
-	waits := len(change.Hosts)+len(change.Users) > 0 || change.UnknownUsers || r.hostsDone != "" && r.hostsDone != change.Step
-	if err != nil || waits {
+	if begins {
+		if s, err = s.Begin(now); err != nil {
+			return nil, fmt.Errorf("cannot replace the authority: %w", err)
+		}
+		return r.deliverStep(ctx, s, &nodes, true, now)
+	}
+	change, err := r.deliverStep(ctx, s, &nodes, false, now)
+	if err != nil || change.isPending() || r.hostsDone != "" && r.hostsDone != change.Step {
 		return change, err
 	}
 	switch change.Step {
@@ -155,7 +166,38 @@ func (r rotation) advance(ctx context.Context, now time.Time) (*authorityChange,
 	if err != nil {
 		return nil, fmt.Errorf("cannot replace the authority: %w", err)
 	}
-	return r.currentStep(s, nodes, true, now)
+	return r.deliverStep(ctx, s, &nodes, true, now)
+}
+
+func (c *authorityChange) isPending() bool {
+	return len(c.Hosts)+len(c.Users) > 0 || c.UnknownUsers || c.Joined != nil && len(c.Joined.Pending) > 0
+}
+
+// deliverStep is currentStep, after the managed hosts have had time to follow it. It updates nodes.
+func (r rotation) deliverStep(ctx context.Context, s pki.Succession, nodes *[]corev1.Node, changed bool, now time.Time) (*authorityChange, error) {
+	c, err := r.currentStep(s, *nodes, changed, now)
+	if err != nil || r.managed == nil {
+		return c, err
+	}
+	for delivered := ""; delivered != c.Step; { // the step may change when the hosts have followed
+		delivered = c.Step
+		// Hosts get new certificates only when the users' kubeconfigs accept them.
+		if err := r.managed.deliver(ctx, *nodes, deliveryOptions{certify: c.Step != stepTrust && c.Step != stepUsers}); err != nil {
+			return nil, err
+		}
+		err = r.managed.await(ctx, func(list []corev1.Node) (done bool, err error) {
+			*nodes = list
+			c, err = r.currentStep(s, list, changed, now)
+			return err == nil && (c.Step != delivered || len(c.Joined.Pending) == 0), err
+		})
+		if err != nil {
+			return nil, err
+		}
+		if slices.Index(rotationSteps, c.Step) < slices.Index(rotationSteps, delivered) { // a host has returned; the next call continues
+			break
+		}
+	}
+	return c, nil
 }
 
 // currentStep returns the current step and its pending hosts and users. nodes is nil if no agent was contacted; then no host is listed.
@@ -168,33 +210,62 @@ func (r rotation) currentStep(s pki.Succession, nodes []corev1.Node, changed boo
 	if err != nil {
 		return nil, err
 	}
-	waits := func(done func(trusts []string, by string) bool) {
-		for _, n := range nodes {
-			if !done(strings.Split(n.Annotations[pki.AnnotationAuthorities], ","), n.Annotations[pki.AnnotationCertifiedBy]) {
-				c.Hosts = append(c.Hosts, n.Name)
-				if n.Annotations[pki.AnnotationAuthorities] == "" {
-					c.Silent = append(c.Silent, n.Name)
-				}
-			}
-		}
+	if r.managed != nil {
+		c.Joined = newJoinedProgress()
 	}
 	if len(s.Old) == 0 {
 		c.Step = stepNone
-		waits(func(trusts []string, _ string) bool { return slices.Equal(trusts, trusted) })
-		if changed || len(c.Hosts) > 0 {
+		c.addPending(nodes, isManaged, func(n corev1.Node) bool { return slices.Equal(authoritiesOf(n), trusted) })
+		if changed && c.Joined == nil || c.isPending() {
 			c.Step = stepDrop
 		}
 		return c, nil
 	}
-	waits(func(trusts []string, _ string) bool { return slices.Contains(trusts, s.New) })
-	if !s.Signs || len(c.Hosts) > 0 { // the new authority signs already if it replaces a lost key
+	c.addPending(nodes, isManaged, func(n corev1.Node) bool { return slices.Contains(authoritiesOf(n), s.New) })
+	if !s.Signs || c.isPending() { // the new authority signs already if it replaces a lost key
 		c.Step = stepTrust
 		return c, nil
 	}
-	users, unknown, err := s.Behind(pki.IssuedUser, now)
-	if err != nil {
-		return nil, err
+	if err := r.addUsers(c, s, now); err != nil || c.isPending() {
+		c.Step = stepUsers
+		return c, err
 	}
+	c.Step = stepHosts
+	if nodes != nil {
+		return c, r.addHosts(c, s, nodes)
+	}
+	hosts, _, err := s.Behind(pki.IssuedHost, now)
+	for _, h := range hosts {
+		c.Commands = append(c.Commands, h.Command+" --force")
+	}
+	return c, err
+}
+
+func authoritiesOf(n corev1.Node) []string {
+	return strings.Split(n.Annotations[pki.AnnotationAuthorities], ",")
+}
+
+// addPending lists the hosts that have not completed a step. follows reports whether a host completes it by itself.
+func (c *authorityChange) addPending(nodes []corev1.Node, follows, done func(corev1.Node) bool) {
+	if c.Joined != nil {
+		c.Joined = newJoinedProgress()
+	}
+	for _, n := range nodes {
+		switch {
+		case c.Joined != nil && follows(n):
+			c.Joined.add(n, done(n))
+		case !done(n):
+			c.Hosts = append(c.Hosts, n.Name)
+			if n.Annotations[pki.AnnotationAuthorities] == "" {
+				c.Silent = append(c.Silent, n.Name)
+			}
+		}
+	}
+}
+
+// addUsers lists the users who have no certificate of the new authority.
+func (r rotation) addUsers(c *authorityChange, s pki.Succession, now time.Time) error {
+	users, unknown, err := s.Behind(pki.IssuedUser, now)
 	for _, u := range users {
 		if slices.Contains(r.forget, u.Name) {
 			continue
@@ -204,29 +275,30 @@ func (r rotation) currentStep(s pki.Succession, nodes []corev1.Node, changed boo
 			c.Users = append(c.Users, u.Name)
 		}
 	}
-	if c.UnknownUsers = unknown && !r.forgetUnknown; len(c.Users) > 0 || c.UnknownUsers {
-		c.Step = stepUsers
-		return c, nil
-	}
-	c.Step = stepHosts
-	waits(func(_ []string, by string) bool { return by == s.New })
-	if nodes != nil {
-		return c, r.addHostCommands(c, nodes)
-	}
-	hosts, _, err := s.Behind(pki.IssuedHost, now)
-	for _, h := range hosts {
-		c.Commands = append(c.Commands, h.Command+" --force")
-	}
-	return c, err
+	c.UnknownUsers = unknown && !r.forgetUnknown
+	return err
 }
 
-// addHostCommands adds a command for each pending host whose new certificate has not been issued yet. An unrecorded host keeps its current
-// address and role.
-func (r rotation) addHostCommands(c *authorityChange, nodes []corev1.Node) error {
+// addHosts lists the hosts that have no certificate of the new authority, with a command for each whose certificate must be copied and has
+// not been issued yet. An unrecorded host keeps its current address and role.
+func (r rotation) addHosts(c *authorityChange, s pki.Succession, nodes []corev1.Node) error {
 	records, err := pki.ReadIssued(r.dir)
 	if err != nil {
 		return err
 	}
+	admitting, present, err := s.Admitting()
+	if err != nil {
+		return err
+	}
+	c.addPending(nodes, func(n corev1.Node) bool {
+		_, recorded := pki.FindIssued(records, n.Name, n.Annotations[pki.AnnotationManagedKey])
+		admitted := slices.Contains(admitting, n.Annotations[pki.AnnotationCertifiedBy]) ||
+			isDown(n) && n.Annotations[pki.AnnotationDoor] != "true" // its authority may have been dropped in an earlier rotation
+		return isManaged(n) && (recorded != nil || admitted)
+	}, func(n corev1.Node) bool {
+		by := n.Annotations[pki.AnnotationCertifiedBy]
+		return by == s.New || by != "" && by == present
+	})
 	newest := map[string]pki.IssuedRecord{}
 	for _, record := range records {
 		if record.Kind == pki.IssuedHost {
@@ -236,7 +308,7 @@ func (r rotation) addHostCommands(c *authorityChange, nodes []corev1.Node) error
 	for _, n := range nodes {
 		switch record := newest[n.Name]; {
 		case !slices.Contains(c.Hosts, n.Name) || record.Authority == c.Authority:
-		case record.Command != "":
+		case strings.HasPrefix(record.Command, "picket pki host"):
 			c.Commands = append(c.Commands, record.Command+" --force")
 		default:
 			c.Commands = append(c.Commands, r.hostCommand(n))
@@ -264,7 +336,7 @@ func (r rotation) print(c *authorityChange, out io.Writer) error {
 	case stepNone:
 		text = fmt.Sprintf("Authority %s is the only one. To replace it:\n  %s --begin\n", c.Authority, r.nextCommand())
 	case stepTrust:
-		text = fmt.Sprintf("%s has authority %s beside %s. Copy it to %s of %s.\n", ca, c.Authority, old, path.Join(hostPKI, pki.FileCA), r.formatHosts(c.Hosts))
+		text = fmt.Sprintf("%s has authority %s beside %s. Copy it to %s of %s.\n", ca, c.Authority, old, path.Join(hostPKI, pki.FileCA), formatPending(c.Hosts))
 	case stepUsers:
 		text = fmt.Sprintf("Authority %s makes all certificates from now on. These users need new certificates before the hosts get theirs:\n%s", c.Authority, formatList(c.Users))
 		if c.UnknownUsers {
@@ -272,19 +344,24 @@ func (r rotation) print(c *authorityChange, out io.Writer) error {
 		}
 		text += "Make and hand out new ones, or name with --forget who shall be locked out:\n" + formatList(c.Commands)
 	case stepHosts:
-		text = fmt.Sprintf("Make new certificates and copy them to %s of %s:\n%s", hostPKI, r.formatHosts(c.Hosts), formatList(c.Commands))
+		text = fmt.Sprintf("Make new certificates and copy them to %s of %s:\n%s", hostPKI, formatPending(c.Hosts), formatList(c.Commands))
 		switch {
 		case len(c.Commands) > 0:
 		case len(c.Hosts) > 0:
-			text = fmt.Sprintf("The new certificates are made. Copy them to %s of %s.\n", hostPKI, r.formatHosts(c.Hosts))
+			text = fmt.Sprintf("The new certificates are made. Copy them to %s of %s.\n", hostPKI, formatPending(c.Hosts))
 		default:
 			text += fmt.Sprintf("  picket pki host NAME --address=ADDRESS --door=true|false --dir=%s --out=DIRECTORY --force\n", shellJoin([]string{r.dir}))
 		}
 	case stepDrop:
-		text = fmt.Sprintf("%s has authority %s, and no old one any more. Copy it to %s of %s.\n", ca, c.Authority, path.Join(hostPKI, pki.FileCA), r.formatHosts(c.Hosts))
+		text = fmt.Sprintf("%s has authority %s, and no old one any more. Copy it to %s of %s.\n", ca, c.Authority, path.Join(hostPKI, pki.FileCA), formatPending(c.Hosts))
+	}
+	if c.Joined != nil {
+		text = r.describeJoined(c, text)
+	} else if pki.HasManagedHosts(r.dir) {
+		text += "With --hosts-done nothing is delivered to the hosts that joined with a token: run this step without it, too.\n"
 	}
 	if len(c.Silent) > 0 {
-		text += fmt.Sprintf("An older picketd on %s does not tell which authorities it uses: upgrade it, or see --hosts-done.\n", r.formatHosts(c.Silent))
+		text += fmt.Sprintf("An older picketd on %s does not tell which authorities it uses: upgrade it, or see --hosts-done.\n", formatPending(c.Silent))
 	}
 	if c.Step != stepNone {
 		if r.hostsDone != "" {
@@ -294,6 +371,27 @@ func (r rotation) print(c *authorityChange, out io.Writer) error {
 	}
 	_, err := io.WriteString(out, text)
 	return err
+}
+
+// describeJoined returns the text of a step for a fleet with managed hosts. offline is the text for the other hosts.
+func (r rotation) describeJoined(c *authorityChange, offline string) string {
+	text := offline
+	switch {
+	case c.Step == stepUsers:
+		return offline
+	case c.Step == stepNone && c.Changed:
+		text = fmt.Sprintf("Authority %s is the only one now. Tokens from before the rotation no longer work.\n", c.Authority)
+	case c.Step == stepNone:
+	case len(c.Hosts) == 0:
+		text = map[string]string{
+			stepTrust: fmt.Sprintf("The fleet gets authority %s beside %s.\n", c.Authority, strings.Join(c.Old, ", ")),
+			stepHosts: fmt.Sprintf("The hosts get certificates of authority %s.\n", c.Authority),
+			stepDrop:  fmt.Sprintf("The fleet drops all authorities but %s.\n", c.Authority),
+		}[c.Step]
+	case c.Step == stepHosts:
+		text += fmt.Sprintf("If one of them has %s, replace it with %s.\n", pki.FileRenewKey, filepath.Join(r.dir, pki.FileRenewKey))
+	}
+	return text + c.Joined.String()
 }
 
 // nextCommand returns the command line that continues the rotation.
@@ -312,7 +410,7 @@ func (r rotation) nextCommand() string {
 	return shellJoin(words)
 }
 
-func (r rotation) formatHosts(hosts []string) string {
+func formatPending(hosts []string) string {
 	if len(hosts) == 0 {
 		return "every host"
 	}

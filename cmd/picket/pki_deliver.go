@@ -1,0 +1,231 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/util/retry"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/cluster/pki"
+)
+
+const (
+	// followTimeout is how long a command waits for managed hosts.
+	followTimeout = time.Minute
+	// followPoll is the pause between two lists of the nodes.
+	followPoll = time.Second
+)
+
+// managedHosts delivers an administrator's directory to the hosts whose files picketd maintains (pki.IsManaged).
+type managedHosts struct {
+	dir    string
+	client func() (kubernetes.Interface, error)
+}
+
+func newManagedHosts(f cmdutil.Factory, dir string) *managedHosts {
+	return &managedHosts{dir: dir, client: func() (kubernetes.Interface, error) { return f.KubernetesClientSet() }}
+}
+
+func isManaged(n corev1.Node) bool { return n.Annotations[pki.AnnotationManagedKey] != "" }
+
+func isDown(n corev1.Node) bool {
+	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && (c.Status == corev1.ConditionUnknown || c.Reason == "NodeShutdown")
+	})
+}
+
+func deliverCommand(dir string) string {
+	return shellJoin([]string{"picket", "pki", "deliver", "--dir=" + dir})
+}
+
+func (m *managedHosts) listNodes(ctx context.Context) ([]corev1.Node, error) {
+	client, err := m.client()
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, err
+	}
+	return nodes.Items, nil
+}
+
+type deliveryOptions struct {
+	certify bool // also deliver renew.key and new certificates; this needs ca.key
+	force   bool // deliver even if the doors have the same already
+}
+
+// deliver stores the directory's files in the Secret from which the doors serve the managed hosts.
+func (m *managedHosts) deliver(ctx context.Context, nodes []corev1.Node, o deliveryOptions) error {
+	client, err := m.client()
+	if err != nil {
+		return err
+	}
+	secrets := client.CoreV1().Secrets(pki.DeliveryNamespace)
+	err = retry.RetryOnConflict(retry.DefaultRetry, func() error {
+		secret, err := secrets.Get(ctx, pki.DeliveryName, metav1.GetOptions{})
+		missing := apierrors.IsNotFound(err)
+		if missing {
+			secret = &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: pki.DeliveryNamespace, Name: pki.DeliveryName}}
+		} else if err != nil {
+			return err
+		}
+		text, err := m.nextDelivery(secret.Data[pki.DeliveryKey], nodes, o)
+		if err != nil || text == nil {
+			return err
+		}
+		if secret.Data = map[string][]byte{pki.DeliveryKey: text}; missing {
+			_, err = secrets.Create(ctx, secret, metav1.CreateOptions{})
+		} else {
+			_, err = secrets.Update(ctx, secret, metav1.UpdateOptions{})
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("cannot deliver the files in %s to the doors: %w\nThen run this as an admin, through a door:\n  %s", m.dir, err, deliverCommand(m.dir))
+	}
+	return nil
+}
+
+// nextDelivery returns the delivery that follows before, or nil if nothing has changed.
+func (m *managedHosts) nextDelivery(before []byte, nodes []corev1.Node, o deliveryOptions) ([]byte, error) {
+	var d pki.Delivery
+	if json.Unmarshal(before, &d) != nil { // missing or damaged; the directory has everything
+		d = pki.Delivery{}
+	}
+	if err := d.ReadFiles(m.dir); err != nil {
+		return nil, err
+	}
+	if err := m.checkDoors(&d, nodes); err != nil {
+		return nil, err
+	}
+	if o.certify {
+		keys := map[string]string{}
+		for _, n := range nodes {
+			if isManaged(n) {
+				keys[n.Name] = n.Annotations[pki.AnnotationManagedKey]
+			}
+		}
+		if err := d.Certify(m.dir, keys, time.Now()); err != nil {
+			return nil, err
+		}
+	}
+	if text, err := json.Marshal(d); err != nil || !o.force && bytes.Equal(text, before) {
+		return nil, err
+	}
+	d.Time = slices.MaxFunc([]time.Time{time.Now(), d.Time.Add(time.Millisecond)}, time.Time.Compare).UTC()
+	return json.Marshal(d)
+}
+
+// checkDoors refuses the directory of another fleet, and an outdated copy.
+func (m *managedHosts) checkDoors(d *pki.Delivery, nodes []corev1.Node) error {
+	var strangers []string
+	for _, n := range nodes {
+		if n.Annotations[pki.AnnotationDoor] != "true" || isDown(n) {
+			continue
+		}
+		if d.Reaches(authoritiesOf(n)) {
+			return nil
+		}
+		strangers = append(strangers, n.Name)
+	}
+	return fmt.Errorf("no signed change leads from the %s of any door (%s) to %s: use the fleet's present directory; or, if ca.key was lost, copy that file to every host",
+		pki.FileCA, strings.Join(strangers, ", "), filepath.Join(m.dir, pki.FileCA))
+}
+
+// await calls done with the nodes until it returns true, or for followTimeout.
+func (m *managedHosts) await(ctx context.Context, done func([]corev1.Node) (bool, error)) error {
+	end := time.Now().Add(followTimeout)
+	return wait.PollUntilContextCancel(ctx, followPoll, true, func(ctx context.Context) (bool, error) {
+		nodes, err := m.listNodes(ctx)
+		if err != nil {
+			return false, fmt.Errorf("the doors have the files, but the hosts cannot be listed: %w", err)
+		}
+		ok, err := done(nodes)
+		return ok || time.Now().After(end), err
+	})
+}
+
+// joinedProgress shows how far the managed hosts have followed a step.
+type joinedProgress struct {
+	Followed int      `json:"followed"`
+	Pending  []string `json:"pending"` // reachable, and not done
+	Down     []string `json:"down"`    // they follow when they return
+}
+
+func newJoinedProgress() *joinedProgress {
+	return &joinedProgress{Pending: []string{}, Down: []string{}}
+}
+
+func (p *joinedProgress) add(n corev1.Node, done bool) {
+	switch {
+	case done:
+		p.Followed++
+	case isDown(n):
+		p.Down = append(p.Down, n.Name)
+	default:
+		p.Pending = append(p.Pending, n.Name)
+	}
+}
+
+func (p *joinedProgress) String() string {
+	text := fmt.Sprintf("Joined hosts that have followed: %d of %d.\n", p.Followed, p.Followed+len(p.Pending)+len(p.Down))
+	if len(p.Down) > 0 {
+		text += fmt.Sprintf("Down, and will follow when back: %s.\n", formatPending(p.Down))
+	}
+	if len(p.Pending) > 0 {
+		text += fmt.Sprintf("Wait for %s: picket status shows why they have not followed yet.\n", formatPending(p.Pending))
+	}
+	return text
+}
+
+func newPKIDeliver(f cmdutil.Factory, out io.Writer) *cobra.Command {
+	var dir string
+	cmd := &cobra.Command{
+		Use:                   "deliver --dir=DIRECTORY",
+		DisableFlagsInUseLine: true,
+		Short:                 "Send the present certificates and keys to the hosts that joined with a token",
+		Long: templates.LongDesc(`
+			Send the present ca.crt, gossip.keys and renew.key to the hosts that joined with a token, and to the host of picket init.
+
+			rotate-ca and gossip-key do this by themselves. Run it after picket pki renewer, after a delivery has failed, and after a backup
+			from before a rotation was restored. It needs an admin's access to a door. Files of hosts with offline certificates do not change.`),
+		Example: templates.Examples(`
+			# Extend the renewing authority
+			picket pki renewer --dir=fleet
+			picket pki deliver --dir=fleet --kubeconfig=ana.kubeconfig`),
+		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			s, err := pki.ReadSuccession(dir, time.Now())
+			if err != nil {
+				return authorityError("deliver the keys", err)
+			}
+			m := newManagedHosts(f, dir)
+			nodes, err := m.listNodes(cmd.Context())
+			if err == nil {
+				err = m.deliver(cmd.Context(), nodes, deliveryOptions{certify: len(s.Old) == 0, force: true})
+			}
+			if err == nil {
+				_, err = fmt.Fprintln(out, "The doors have the files. picket status shows the hosts that do not follow.")
+			}
+			return err
+		},
+	}
+	requireDirectory(cmd, &dir, "dir", "Directory of the fleet's authority.")
+	return cmd
+}
