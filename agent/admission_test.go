@@ -63,7 +63,7 @@ func withTokenFleet(t *testing.T, doors int, test func(t *testing.T, f *tokenFle
 		f.withAPI, f.audit = true, slog.New(slog.NewTextHandler(&f.auditLog, nil))
 		_, gossip, err := pki.InitFleet(f.dir, "picket", fleetlevel.Known, time.Now())
 		f.must(err)
-		_, _, err = pki.MakeAdmittingRenewer(f.dir, pki.RenewerValidity, false, time.Now())
+		_, _, err = pki.MakeAdmittingRenewer(f.dir, pki.RenewerValidity, false, time.Now().Add(-pki.DefaultValidity))
 		f.must(err)
 		f.authority, err = pki.ReadAuthority(f.dir)
 		f.must(err)
@@ -323,12 +323,18 @@ func TestADoorJoinsWithAToken(t *testing.T) {
 		// Without the first host, it admits hosts, and renews their certificates.
 		f.hosts[0].kill()
 		time.Sleep(time.Minute)
-		plain := f.join(f.token(""), "plain")
-		renewer, err := pki.ReadRenewer(f.hosts[1].cfg.API.PKI)
+		key := newHostKey()
+		r, err := f.enroll(f.token(""), "plain", key)
 		f.must(err)
-		renewed, err := renewer.Renew(plain.leaf(), pki.RenewalDue(plain.leaf()))
+		renewer, err := pki.ReadRenewer(f.dir)
 		f.must(err)
-		f.must(plain.trust.identity().CanRenew(renewed, renewed.NotAfter))
+		r.Kit.Pair.Cert, err = renewer.Admit(pki.Admission{Node: "plain", Key: key.Public().(ed25519.PublicKey)}, time.Now().Add(time.Hour-pki.DefaultValidity)) // a year later
+		f.must(err)
+		plain := f.install("plain", r)
+		f.within(15*time.Minute, "its certificate is renewed", func() bool { return time.Until(plain.leaf().NotAfter) > 24*time.Hour })
+		f.within(time.Minute, "all are ready", f.allReady)
+		_, err = f.hosts[1].loop.Fleet.Peers.Caller(plain.leaf())
+		f.must(err)
 	})
 }
 
