@@ -276,6 +276,33 @@ func TestATokenGivesNoTakenName(t *testing.T) {
 	})
 }
 
+// A host cannot outlast its deletion with certificates that it has fetched in advance.
+func TestDeletingAJoinedHostEndsItsSpareCertificates(t *testing.T) {
+	withTokenFleet(t, 1, func(t *testing.T, f *tokenFleet) {
+		token, key := f.token(""), newHostKey()
+		fetch := func() *join.Result {
+			time.Sleep(time.Minute)
+			r, err := f.enroll(token, "plain", key)
+			f.must(err)
+			return r
+		}
+		first, early := fetch(), fetch()
+		f.install("plain", first)
+		late := fetch()
+		f.must(f.hosts[0].delete(nodes.Resource, "", "plain"))
+		for name, spare := range map[string]*join.Result{"before": early, "after": late} {
+			cert, err := spare.Kit.Pair.Leaf()
+			f.must(err)
+			if _, err := f.hosts[0].loop.Fleet.Peers.Caller(cert); err == nil {
+				t.Errorf("a certificate from %s the host's start is accepted", name)
+			}
+		}
+		if _, err := f.enroll(token, "plain", key); join.ReasonOf(err) != join.ReasonNameTaken {
+			t.Errorf("the deleted host asks again: %v", err)
+		}
+	})
+}
+
 func TestEphemeralHostsReuseNames(t *testing.T) {
 	withTokenFleet(t, 1, func(t *testing.T, f *tokenFleet) {
 		token := f.token("", ephemeralGrant)

@@ -4,13 +4,16 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/sha256"
+	"crypto/x509"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/picketd/picket/cluster/internal/wire"
+	"github.com/picketd/picket/cluster/pki"
 )
 
 // RosterState is the state of a host in the fleet. Of two notices with the same entry the one with the higher state wins.
@@ -190,6 +193,16 @@ func (w hostNotices) standing(node string) Standing {
 		s.Entry, s.State, s.Fingerprint = max(s.Entry, d.Entry), RosterDeleted, d.Fingerprint
 	}
 	return s
+}
+
+// deletedUpTo returns Issued for a new deletion. A host that joined with a token may have fetched newer certificates than the one it uses,
+// so its deletion refuses all that were signed before now.
+func (w hostNotices) deletedUpTo(now time.Time) int64 {
+	issued := max(w[sourceSelf].Issued, w[sourceDoors].Issued)
+	if cert, err := x509.ParseCertificate(w[sourceSelf].Credential); err == nil && pki.TokenOf(cert) != "" {
+		return max(issued, pki.ValidFrom(now).Unix()-1)
+	}
+	return issued
 }
 
 func (w hostNotices) isDeletionInEffect() bool {

@@ -240,7 +240,7 @@ func (r *Roster) Say(node string, state RosterState) (Notice, error) {
 		case state == RosterMember:
 			n.Entry++
 		case state == RosterDeleted:
-			n.Fingerprint, n.Issued = w[sourceSelf].Fingerprint, max(w[sourceSelf].Issued, w[sourceDoors].Issued)
+			n.Fingerprint, n.Issued = w[sourceSelf].Fingerprint, w.deletedUpTo(time.Now())
 		}
 		return n.signedMessage(r.fleet)
 	})

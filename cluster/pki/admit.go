@@ -114,6 +114,9 @@ func TokenOf(cert *x509.Certificate) string {
 // IssuedAt returns when a host's certificate, or its original, was signed. That is an hour after Issued.
 func IssuedAt(cert *x509.Certificate) time.Time { return Issued(cert).Add(clockSkew) }
 
+// ValidFrom returns the start of the validity of a certificate that is signed at a time.
+func ValidFrom(signed time.Time) time.Time { return signed.Add(-clockSkew) }
+
 // Admitters returns the fingerprints of the authorities in ca.crt that admit hosts.
 func (id *Identity) Admitters() []string {
 	return authorityFingerprints(slices.DeleteFunc(slices.Clone(id.authorities), func(c *x509.Certificate) bool { return !admitsHosts(c) }))

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"time"
 
@@ -120,23 +119,31 @@ func (m *Manager) admit(ctx context.Context, a applicant) (*join.Response, error
 	if err := m.reserve(ctx, claim{Name: a.name, Key: a.key, Replaces: name.issued()}, doors); err != nil {
 		return nil, err
 	}
-	r := &join.Response{CA: m.env.Fleet.Identity().AuthoritiesPEM(), GossipKeys: keys.Text(), Seeds: seedsOf(doors, a.name)}
-	if a.grant.IsDoor() {
-		r.Certificate, r.Sealed = a.grant.DoorCertificate, a.grant.Sealed
-		return r, m.checkDoorCertificate(a.grant)
-	}
-	r.Certificate, err = renewer.Admit(pki.Admission{Node: a.name, Key: a.key, Token: a.grant.ID, Ephemeral: a.grant.Ephemeral, Replaces: name.issued()}, time.Now())
-	return r, err
+	cert, err := m.certify(a, name, renewer)
+	return &join.Response{CA: m.env.Fleet.Identity().AuthoritiesPEM(), Certificate: cert, Sealed: a.grant.Sealed, GossipKeys: keys.Text(), Seeds: seedsOf(doors, a.name)}, err
 }
 
-// checkDoorCertificate returns an error if the fleet would refuse the certificate in a door's token.
-func (m *Manager) checkDoorCertificate(g join.Grant) error {
-	cert, err := pki.Pair{Cert: g.DoorCertificate}.Leaf()
+// certify returns the applicant's certificate (PEM): the one in a door's token, or a new one.
+func (m *Manager) certify(a applicant, name nameState, renewer *pki.Renewer) (text []byte, err error) {
+	text = a.grant.DoorCertificate
+	if !a.grant.IsDoor() {
+		admission, at := pki.Admission{Node: a.name, Key: a.key, Token: a.grant.ID, Ephemeral: a.grant.Ephemeral, Replaces: name.issued()}, time.Now()
+		if name.isRetry(a) { // a newer certificate could undo a deletion
+			admission.Replaces, at = time.Time{}, pki.IssuedAt(name.cert)
+		}
+		if text, err = renewer.Admit(admission, at); err != nil {
+			return nil, err
+		}
+	}
+	cert, err := pki.Pair{Cert: text}.Leaf()
 	if err == nil {
 		_, err = cert.Verify(x509.VerifyOptions{Roots: m.env.Fleet.Identity().Authorities})
 	}
-	if err != nil {
-		return errors.New("the certificate in the token is not valid, or its authority was replaced: create another token with picket token create --door " + g.Host)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("the fleet would refuse the host's certificate (%w): check the door's clock; for a door, create another token", err)
+	case m.env.Fleet.Roster.Refused(a.name, pki.Issued(cert)):
+		return nil, fmt.Errorf("%s was deleted after its certificate was signed: try again; for a door, create another token", a.name)
 	}
-	return nil
+	return text, nil
 }

@@ -73,6 +73,11 @@ func (s nameState) isIn(group string) bool {
 	return s.cert != nil && slices.Contains(s.cert.Subject.Organization, group)
 }
 
+// isRetry reports whether the applicant is the host that has the name.
+func (s nameState) isRetry(a applicant) bool {
+	return s.cert != nil && s.state != cluster.RosterDeleted && a.key.Equal(s.cert.PublicKey)
+}
+
 // hasUsed reports whether a token for this name is spent: a host has joined with it, or has got another certificate since.
 func (s nameState) hasUsed(g join.Grant) bool {
 	switch {
@@ -116,7 +121,7 @@ func (s nameState) refusal(a applicant) string {
 		return fmt.Sprintf("it is an address of the door %s: %s", s.addressOf, fixRename)
 	case g.Ephemeral && s.known && !s.isIn(pki.GroupEphemeral): // forgetting the ephemeral host would make the old certificate valid again
 		return "a permanent host has or had it: " + fixRename + ", or use a token without --ephemeral"
-	case s.cert != nil && !deleted && a.key.Equal(s.cert.PublicKey): // a retry
+	case s.isRetry(a):
 		return ""
 	case g.Host != "":
 		return s.refusalOfNamed(g)
