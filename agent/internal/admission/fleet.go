@@ -139,8 +139,7 @@ func (m *Manager) checkTrust(authority string) error {
 		if len(trusted) == 0 || slices.Contains(trusted, authority) { // a host that has just joined has not reported them yet
 			return false
 		}
-		cert := m.env.Fleet.Roster.Certificate(n.Name)
-		return m.hosts.Members[n.Name].Alive || cert == nil || pki.TokenOf(cert) == "" // a joined host fetches ca.crt when it returns
+		return m.hosts.Members[n.Name].Alive || n.Report.Certificates.ManagedKey == "" // a joined host fetches ca.crt when it returns
 	})
 	if len(missing) == 0 {
 		return nil
