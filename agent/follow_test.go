@@ -268,6 +268,8 @@ func TestFailuresToFollowAreReported(t *testing.T) {
 		}
 		f.deliver(false)
 		f.settle("a new delivery repairs it")
+		f.store(pki.Delivery{Time: time.Now(), GossipKeys: old.GossipKeys})
+		f.within(time.Minute, "the delivery of another fleet is reported", shown("not for the authorities of door-1"))
 
 		obstacle := plain.pkiFile(".gossip.keys.new")
 		f.must(os.MkdirAll(filepath.Join(obstacle, "x"), 0o700))
@@ -278,7 +280,7 @@ func TestFailuresToFollowAreReported(t *testing.T) {
 		f.must(os.RemoveAll(obstacle))
 		f.settle("the host retries")
 
-		// Without a restart or a change in gossip, the plain host notices only that its calls fail.
+		// The plain host misses the delivery, and its certificate is refused. Gossip still works, and it does not restart.
 		_, _, err = pki.MakeRenewer(f.dir, pki.RenewerValidity, true, time.Now())
 		f.must(err)
 		f.net.Partition([]string{"door-1"}, []string{"plain"})

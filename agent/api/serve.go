@@ -51,6 +51,10 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		handler(w, r)
 		return
 	}
+	if r.URL.Path == PathReturn && s.returns != nil {
+		s.returns(w, r)
+		return
+	}
 	if r.URL.Path == pathJoin && s.joins != nil { // not a publicHandler, because pods get those too
 		s.joins.ServeJoin(w, r, s.audit)
 		return
@@ -87,8 +91,6 @@ func (s *Server) publicHandler(path string) http.HandlerFunc {
 	switch path {
 	case "/healthz", "/livez":
 		return checkHandler(s.healthz)
-	case PathReturn:
-		return s.returns
 	case "/readyz":
 		return checkHandler(s.readyz)
 	case "/version", "/version/": // clients generated from Kubernetes' OpenAPI use the latter

@@ -21,8 +21,8 @@ import (
 // hostPKI is the default of api.pki, the directory of a host's certificates and keys.
 const hostPKI = "/etc/picket/pki"
 
-// newPKICommand returns the commands that manage the certificates and keys of a fleet. They work on files; only rotate-ca and revoke also
-// contact an agent.
+// newPKICommand returns the commands that manage the certificates and keys of a fleet. They work on files; rotate-ca, revoke and
+// deliver also contact an agent, and so does gossip-key if hosts have joined with a token.
 func newPKICommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pki",
@@ -30,7 +30,8 @@ func newPKICommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 		Long: templates.LongDesc(`
 			Make the certificates and keys of a fleet.
 
-			All but revoke happens in files, on the machine of whoever keeps the fleet's authority. No host needs to run, and only rotate-ca asks one.
+			All but revoke and deliver happens in files, on the machine of whoever keeps the fleet's authority. Of the others only rotate-ca asks a host, and
+			gossip-key if hosts have joined with a token.
 			One directory, --dir, holds the authority; what hosts and users get goes elsewhere and is copied to them, by Ansible or by hand.
 
 			A host that has no certificate, and joins no others, needs none of this: it makes an authority of its own.`),

@@ -16,7 +16,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
-	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/util/retry"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
@@ -33,12 +32,8 @@ const (
 
 // managedHosts delivers an administrator's directory to the hosts whose files picketd maintains (pki.IsManaged).
 type managedHosts struct {
-	dir    string
-	client func() (kubernetes.Interface, error)
-}
-
-func newManagedHosts(f cmdutil.Factory, dir string) *managedHosts {
-	return &managedHosts{dir: dir, client: func() (kubernetes.Interface, error) { return f.KubernetesClientSet() }}
+	dir     string
+	factory cmdutil.Factory
 }
 
 func isManaged(n corev1.Node) bool { return n.Annotations[pki.AnnotationManagedKey] != "" }
@@ -53,18 +48,6 @@ func deliverCommand(dir string) string {
 	return shellJoin([]string{"picket", "pki", "deliver", "--dir=" + dir})
 }
 
-func (m *managedHosts) listNodes(ctx context.Context) ([]corev1.Node, error) {
-	client, err := m.client()
-	if err != nil {
-		return nil, err
-	}
-	nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return nil, err
-	}
-	return nodes.Items, nil
-}
-
 type deliveryOptions struct {
 	certify bool // also deliver renew.key and new certificates; this needs ca.key
 	force   bool // deliver even if the doors have the same already
@@ -72,7 +55,7 @@ type deliveryOptions struct {
 
 // deliver stores the directory's files in the Secret from which the doors serve the managed hosts.
 func (m *managedHosts) deliver(ctx context.Context, nodes []corev1.Node, o deliveryOptions) error {
-	client, err := m.client()
+	client, err := m.factory.KubernetesClientSet()
 	if err != nil {
 		return err
 	}
@@ -152,7 +135,7 @@ func (m *managedHosts) checkDoors(d *pki.Delivery, nodes []corev1.Node) error {
 func (m *managedHosts) await(ctx context.Context, done func([]corev1.Node) (bool, error)) error {
 	end := time.Now().Add(followTimeout)
 	return wait.PollUntilContextCancel(ctx, followPoll, true, func(ctx context.Context) (bool, error) {
-		nodes, err := m.listNodes(ctx)
+		nodes, err := listNodes(ctx, m.factory)
 		if err != nil {
 			return false, fmt.Errorf("the doors have the files, but the hosts cannot be listed: %w", err)
 		}
@@ -215,8 +198,8 @@ func newPKIDeliver(f cmdutil.Factory, out io.Writer) *cobra.Command {
 			if err != nil {
 				return authorityError("deliver the keys", err)
 			}
-			m := newManagedHosts(f, dir)
-			nodes, err := m.listNodes(cmd.Context())
+			m := &managedHosts{dir: dir, factory: f}
+			nodes, err := listNodes(cmd.Context(), f)
 			if err == nil {
 				err = m.deliver(cmd.Context(), nodes, deliveryOptions{certify: len(s.Old) == 0, force: true})
 			}

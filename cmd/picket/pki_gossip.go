@@ -84,7 +84,7 @@ func newPKIGossipKey(f cmdutil.Factory, out io.Writer) *cobra.Command {
 			}
 			var managed *managedHosts
 			if !step.first && pki.HasManagedHosts(step.dir) {
-				managed, step.connection = newManagedHosts(f, step.dir), connectionFlags(cmd)
+				managed, step.connection = &managedHosts{dir: step.dir, factory: f}, connectionFlags(cmd)
 			}
 			keys, err := step.run(cmd.Context(), managed)
 			if err != nil {
@@ -107,7 +107,7 @@ func (s gossipKeyStep) run(ctx context.Context, managed *managedHosts) (*gossipK
 	if managed == nil {
 		return s.apply(time.Now())
 	}
-	nodes, err := managed.listNodes(ctx)
+	nodes, err := listNodes(ctx, managed.factory)
 	if err != nil {
 		return nil, fmt.Errorf("cannot reach the fleet, whose hosts get their keys from the doors: %w: name a door with --kubeconfig; nothing was changed", err)
 	}

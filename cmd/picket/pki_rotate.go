@@ -104,7 +104,7 @@ func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
 			}
 			r.connection = connectionFlags(cmd)
 			if pki.HasManagedHosts(r.dir) && r.hostsDone == "" {
-				r.managed = newManagedHosts(f, r.dir)
+				r.managed = &managedHosts{dir: r.dir, factory: f}
 			}
 			change, err := r.advance(cmd.Context(), time.Now())
 			if err != nil {

@@ -92,7 +92,10 @@ func readDelivery(f *fleet.Connection) (*pki.Delivery, cluster.Version, error) {
 		err = json.Unmarshal(secret.Data[pki.DeliveryKey], &d)
 	}
 	if err == nil {
-		err = checkNotOlder(f.Settings.PKIDir, d.Time)
+		err = checkNotOlder(f, d.Time)
+	}
+	if err == nil && !d.Reaches(f.Identity().Trusted()) { // such as one from the backup of another fleet
+		err = fmt.Errorf("it is not for the authorities of %s", f.Settings.Node)
 	}
 	if err != nil {
 		return nil, o.Version, fmt.Errorf("cannot use the Secret %s/%s: %w: run picket pki deliver", pki.DeliveryNamespace, pki.DeliveryName, err)

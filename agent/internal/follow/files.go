@@ -10,37 +10,43 @@ import (
 	"strings"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/file"
 )
 
-// fileFollowed, in api.pki, has the time of the last delivery that this host has applied.
+// fileFollowed, in api.pki, has the time of the last delivery that this host has applied, and the sum of its key.
 const fileFollowed = "followed"
 
 // maxAhead bounds how far that time may be ahead of this host's clock. Otherwise a stolen door could block all later deliveries.
 const maxAhead = time.Hour
 
-func readFollowed(dir string) time.Time {
-	text, _ := os.ReadFile(filepath.Join(dir, fileFollowed))
-	last, _ := time.Parse(time.RFC3339Nano, strings.TrimSpace(string(text))) // zero before the first delivery
+// readFollowed returns zero before the first delivery, and after the host has joined again with another key.
+func readFollowed(f *fleet.Connection) time.Time {
+	text, _ := os.ReadFile(filepath.Join(f.Settings.PKIDir, fileFollowed))
+	last, _ := time.Parse(time.RFC3339Nano, strings.TrimSuffix(string(text), followedSuffix(f)))
 	return last
 }
 
-func checkNotOlder(dir string, delivered time.Time) error {
-	if last := readFollowed(dir); delivered.Before(last) {
-		return fmt.Errorf("its keys are from %s, and this host has newer ones", delivered.UTC().Format(time.RFC3339))
+func followedSuffix(f *fleet.Connection) string {
+	return " " + pki.KeySum(f.Identity().Certificate.Leaf) + "\n"
+}
+
+func checkNotOlder(f *fleet.Connection, delivered time.Time) error {
+	if delivered.Before(readFollowed(f)) {
+		return fmt.Errorf("its keys are from %s, and %s has newer ones", delivered.UTC().Format(time.RFC3339), f.Settings.Node)
 	}
 	return nil
 }
 
-func saveFollowed(dir string, delivered time.Time) error {
+func saveFollowed(f *fleet.Connection, delivered time.Time) error {
 	if limit := time.Now().Add(maxAhead); delivered.After(limit) {
 		delivered = limit
 	}
-	if !delivered.After(readFollowed(dir)) {
+	if !delivered.After(readFollowed(f)) {
 		return nil
 	}
-	return file.Replace(filepath.Join(dir, fileFollowed), []byte(delivered.UTC().Format(time.RFC3339Nano)+"\n"), 0o644)
+	return file.Replace(filepath.Join(f.Settings.PKIDir, fileFollowed), []byte(delivered.UTC().Format(time.RFC3339Nano)+followedSuffix(f)), 0o644)
 }
 
 // apply installs an update from a verified door. The gossip keys are installed even if the certificates cannot be.
@@ -48,11 +54,10 @@ func (h *Host) apply(ctx context.Context, u update) error {
 	if u.Time.IsZero() {
 		return nil
 	}
-	dir := h.Fleet.Settings.PKIDir
-	if err := checkNotOlder(dir, u.Time); err != nil {
+	if err := checkNotOlder(h.Fleet, u.Time); err != nil {
 		return err
 	}
-	if err := saveFollowed(dir, u.Time); err != nil {
+	if err := saveFollowed(h.Fleet, u.Time); err != nil {
 		return err
 	}
 	id := h.Fleet.Identity()
@@ -61,7 +66,7 @@ func (h *Host) apply(ctx context.Context, u update) error {
 	case err != nil:
 	case next.Authorities == nil && !id.TrustsOnly(u.Authorities):
 		err = fmt.Errorf("no authority that this host trusts has signed the fleet's %s: copy it to %s, or run picket pki deliver if this host's is newer",
-			pki.FileCA, filepath.Join(dir, pki.FileCA))
+			pki.FileCA, filepath.Join(h.Fleet.Settings.PKIDir, pki.FileCA))
 	default:
 		err = h.installCertificates(ctx, next)
 	}
