@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	goruntime "runtime"
 	"strings"
 	"testing"
 	"time"
@@ -19,10 +20,17 @@ import (
 	"github.com/picketd/picket/scripts/recipes"
 )
 
+const (
+	twoDoors   = "--extra-vars=picket_doors=host-01,host-02"
+	prune      = "--extra-vars=picket_prune=true"
+	noSettling = "--extra-vars=picket_settle_seconds=0"
+	impatient  = "--extra-vars=picket_patience=1"
+)
+
 // fleet is three machines, and a controller that reaches them with ssh.
 type fleet struct {
 	t        *testing.T
-	dir      string // the controller's
+	dir      string // the controller's home directory
 	machines []*machine
 }
 
@@ -36,17 +44,16 @@ func TestPlaybooks(t *testing.T) {
 	f := newFleet(t)
 	f.lint()
 
-	out := f.play("site", "--check", "--diff")
-	if left := f.machines[0].run("ls -d /etc/picket /usr/local/bin/picket* /etc/systemd/system/picket* 2>/dev/null || true"); left != "" {
+	out := f.shell(printed(t, "ansible-playbook -i inventory.yml picketd.picket.site --check")[0])
+	if left := f.machines[0].run("ls -d /etc/picket /usr/bin/picket* /var/cache/picket* 2>/dev/null || true"); left != "" {
 		t.Errorf("check mode has made %s", left)
 	}
 	if _, err := os.Stat(f.pki()); err == nil {
 		t.Error("check mode has made keys")
 	}
-	const twoDoors = "--extra-vars=picket_doors=host-01,host-02"
 	out += f.play("site", "--diff", twoDoors, "--extra-vars", "picket_certificate_days=90 picket_renew_days=10")
-	f.healthy()
-	f.checkNewFleet(out)
+	f.picket("status")                                     // site has waited for it
+	f.checkNewFleet(removedLine.ReplaceAllString(out, "")) // the package's picketd.yaml explains log.level
 	id, err := pki.ReadIdentity(filepath.Join(f.pki(), "hosts/host-01"), time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +61,7 @@ func TestPlaybooks(t *testing.T) {
 	if days := time.Until(id.Certificate.Leaf.NotAfter).Hours() / 24; days < 89 || days > 91 {
 		t.Errorf("a certificate for 90 days is valid for %.0f", days)
 	}
-	if out := f.play("site", "--diff", twoDoors); f.changed(out) {
+	if out := f.play("site", "--diff", twoDoors, noSettling, prune); f.changed(out) {
 		t.Errorf("a second run changes something:\n%s", out)
 	}
 	if got, want := f.picket("get", "nodes", "-l", "disktype=ssd", "-o", "jsonpath={.items[*].metadata.name}"), "host-01 host-02"; got != want {
@@ -81,22 +88,25 @@ func TestPlaybooks(t *testing.T) {
 		}
 	}
 	f.next()
-	f.play("upgrade", "--extra-vars", "picket_serial=1 picket_patience=60 picket_programs="+filepath.Join(f.dir, "next"))
+	f.play("upgrade", "--extra-vars", "picket_serial=1 picket_patience=60 picket_programs=~/next")
 	unchanged("the upgrade")
 	for _, m := range f.machines {
 		if got, want := m.run("sha256sum </proc/$(pidof picketd)/exe"), must(t, "sh", "-c", "sha256sum <"+f.dir+"/next/bin/picketd"); got != want {
 			t.Errorf("%s runs another picketd", m.name)
 		}
+		m.run("rm /usr/bin/picket*") // from here on, the programs are outside of sudo's secure_path
 	}
 
-	if os.Getenv("PICKET_SOAK") == "" {
-		t.Log("keys are rotated with PICKET_SOAK=1 only: it takes minutes")
+	soak := os.Getenv("PICKET_SOAK") != ""
+	if !soak {
+		t.Log("rotations, firewalls, the repository and tokens are tested with PICKET_SOAK=1 only: it takes minutes")
 	} else {
 		f.rotate()
 		unchanged("the rotations")
 		f.healthy()
 	}
 	f.checkRoles()
+	f.checkPruning()
 
 	f.play("remove_host", "--extra-vars", "picket_remove=host-03")
 	if got, want := f.picket("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"), "host-01 host-02"; got != want {
@@ -105,8 +115,14 @@ func TestPlaybooks(t *testing.T) {
 	if left := f.machines[2].run("ctr --namespace picket tasks list --quiet; find /var/lib/picket /etc/picket -type f 2>/dev/null || true"); left != "" {
 		t.Errorf("on the host that was removed are still %s", left)
 	}
+	if soak {
+		f.checkFirewalld()
+		f.checkJoin()
+		f.checkUnrecordedFiles()
+	}
 }
 
+// newFleet starts the machines, and sets up the controller as docs/ansible.md prints it.
 func newFleet(t *testing.T) *fleet {
 	t.Helper()
 	source, err := filepath.Abs("../..")
@@ -128,37 +144,43 @@ func newFleet(t *testing.T) *fleet {
 	key := filepath.Join(f.dir, "key")
 	must(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
 	examples := filepath.Join(source, "configs/examples") // its subdirectory needs public images
-	must(t, "install", "-D", "-t", filepath.Join(f.dir, "manifests"), examples+"/hello.yaml", examples+"/disk-report.yaml")
+	must(t, "install", "-D", "-t", f.manifests(), examples+"/hello.yaml", examples+"/disk-report.yaml")
 	network(t)
-	inventory := fmt.Sprintf(`
-all:
-  vars:
-    ansible_user: root
-    ansible_ssh_private_key_file: %[1]s/key
-picket:
-  vars:
-    picket_pki_dir: %[1]s/pki
-    picket_programs: %[2]s
-    picket_manifests: %[1]s/manifests
-    picket_group_labels: {ssd: {disktype: ssd}}
-    picket_config: {runtime: {imagesDir: /srv}}
-  hosts:
-`, f.dir, source)
 	for i := range 3 {
-		m := boot(t, fmt.Sprintf("host-%02d", i+1), fmt.Sprintf("10.77.0.%d", 11+i), f.dir, key)
-		f.machines = append(f.machines, m)
-		inventory += fmt.Sprintf("    %s: {ansible_host: %s}\n", m.name, m.address)
+		f.machines = append(f.machines, boot(t, fmt.Sprintf("host-%02d", i+1), fmt.Sprintf("10.0.0.%d", i+1), f.dir, key))
 	}
-	inventory += "ssd:\n  hosts: {host-01: , host-02: }\n"
-	if err := os.WriteFile(filepath.Join(f.dir, "inventory.yml"), []byte(inventory), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	must(t, "ansible-galaxy", "collection", "install", filepath.Join(source, "deploy/ansible"), "-p", f.dir)
+	must(t, "ln", "-s", source, filepath.Join(f.dir, "picket")) // in place of git clone; make ansible-test has built it
+	f.write("inventory.yml", strings.ReplaceAll(strings.Join(printed(t, "picket:"), "\n"), "amd64", goruntime.GOARCH))
+	f.shell(printed(t, "ansible-galaxy")[0])
 	for _, m := range f.machines {
 		m.eventually("systemctl is-active containerd")
-		must(t, "install", "-D", "-t", filepath.Join(m.dir, "root/srv"), filepath.Join(f.dir, "busybox.tar"))
+		f.giveImage(m)
 	}
 	return f
+}
+
+// printed returns the lines of a block of docs/ansible.md, from the one that begins with first.
+func printed(t *testing.T, first string) []string {
+	t.Helper()
+	_, after, ok := strings.Cut(must(t, "cat", "../../docs/ansible.md"), "\n    "+first)
+	if !ok {
+		t.Fatalf("docs/ansible.md has no line that begins with %s", first)
+	}
+	block, _, _ := strings.Cut(first+after, "\n\n")
+	return strings.Split(block, "\n    ")
+}
+
+func (f *fleet) giveImage(m *machine) {
+	f.t.Helper()
+	must(f.t, "install", "-D", "-t", filepath.Join(m.dir, "root/var/lib/picket/images"), filepath.Join(f.dir, "busybox.tar"))
+}
+
+// write creates a file of the controller.
+func (f *fleet) write(name, text string) {
+	f.t.Helper()
+	if err := os.WriteFile(filepath.Join(f.dir, name), []byte(text), 0o600); err != nil {
+		f.t.Fatal(err)
+	}
 }
 
 // checkRoles checks that host-03 is the only plain host.
@@ -233,36 +255,76 @@ func (f *fleet) rotate() {
 	}
 }
 
-func (f *fleet) pki() string { return filepath.Join(f.dir, "pki") }
+func (f *fleet) pki() string { return filepath.Join(f.dir, "prod/pki") }
+
+func (f *fleet) manifests() string { return filepath.Join(f.dir, "prod/manifests") }
 
 // ansiblePlaybook returns the program under test: that of PICKET_ANSIBLE, or the one in $PATH.
 func ansiblePlaybook() string { return cmp.Or(os.Getenv("PICKET_ANSIBLE"), "ansible-playbook") }
 
-// play runs a playbook of the collection.
+// command returns a command of the controller. Ansible uses sudo although it logs in as root.
+func (f *fleet) command(name string, args ...string) *exec.Cmd {
+	cmd := exec.Command(name, args...)
+	cmd.Dir = f.dir
+	cmd.Env = append(os.Environ(), "HOME="+f.dir, "ANSIBLE_REMOTE_USER=root", "ANSIBLE_PRIVATE_KEY_FILE="+filepath.Join(f.dir, "key"),
+		"ANSIBLE_BECOME_ALLOW_SAME_USER=true", "ANSIBLE_HOST_KEY_CHECKING=false", "ANSIBLE_PIPELINING=true", "ANSIBLE_NOCOLOR=true")
+	return cmd
+}
+
+// shell runs a command line on the controller.
+func (f *fleet) shell(line string) string {
+	f.t.Helper()
+	out, err := f.command("sh", "-ec", strings.Replace(line, "ansible-playbook", ansiblePlaybook(), 1)).CombinedOutput()
+	if err != nil {
+		f.t.Fatalf("%s: %v\n%s", line, err, out)
+	}
+	return string(out)
+}
+
+// try runs a playbook of the collection.
+func (f *fleet) try(name string, args ...string) (string, error) {
+	f.t.Helper()
+	began := time.Now()
+	out, err := f.command(ansiblePlaybook(), append([]string{"-i", "inventory.yml", "picketd.picket." + name}, args...)...).CombinedOutput()
+	_, recap, _ := strings.Cut(string(out), "PLAY RECAP")
+	f.t.Logf("%s %s took %s: %s", name, args, time.Since(began).Round(time.Second), recap)
+	return string(out), err
+}
+
+// play runs a playbook that must succeed.
 func (f *fleet) play(name string, args ...string) string {
 	f.t.Helper()
-	cmd := exec.Command(ansiblePlaybook(), append([]string{"-i", filepath.Join(f.dir, "inventory.yml"), "picketd.picket." + name}, args...)...)
-	cmd.Env = append(os.Environ(), "ANSIBLE_COLLECTIONS_PATH="+f.dir, "ANSIBLE_HOST_KEY_CHECKING=false", "ANSIBLE_PIPELINING=true", "ANSIBLE_NOCOLOR=true")
-	began := time.Now()
-	out, err := cmd.CombinedOutput()
+	out, err := f.try(name, args...)
 	if err != nil {
 		f.t.Fatalf("%s: %v\n%s", name, err, out)
 	}
-	f.t.Logf("%s took %s: %s", name, time.Since(began).Round(time.Second), out[strings.LastIndex(string(out), "PLAY RECAP"):])
-	return string(out)
+	return out
+}
+
+// failSite runs site, which must fail with a message that matches a regular expression.
+func (f *fleet) failSite(message string, args ...string) string {
+	f.t.Helper()
+	out, err := f.try("site", args...)
+	if err == nil || !regexp.MustCompile(`(?s)(fatal:|ERROR).*(`+message+`)`).MatchString(out) {
+		f.t.Errorf("want a failure with %q: %v\n%s", message, err, out)
+	}
+	return out
 }
 
 // lint checks the collection as it is installed.
 func (f *fleet) lint() {
 	f.t.Helper()
-	cmd := exec.Command("ansible-lint", "--offline", "--nocolor", "--profile", "production")
-	cmd.Dir, cmd.Env = filepath.Join(f.dir, "ansible_collections/picketd/picket"), append(os.Environ(), "ANSIBLE_COLLECTIONS_PATH="+f.dir)
+	cmd := f.command("ansible-lint", "--offline", "--nocolor", "--profile", "production")
+	cmd.Dir = filepath.Join(f.dir, ".ansible/collections/ansible_collections/picketd/picket")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		f.t.Errorf("ansible-lint: %v\n%s", err, out)
 	}
 }
 
-var changedHost = regexp.MustCompile(`(?m)^host-\d+ .* changed=[1-9]`)
+var (
+	changedHost = regexp.MustCompile(`(?m)^host-\d+ .* changed=[1-9]`)
+	removedLine = regexp.MustCompile(`(?m)^-.*`) // of --diff
+)
 
 func (f *fleet) changed(out string) bool { return changedHost.MatchString(out) }
 

@@ -37,6 +37,7 @@ func TestAFleetKeepsItsDoors(t *testing.T) {
 		"a group names them":      {doors: []string{"a", "b", "c"}, more: "picket_doors: {hosts: {f: }}", want: "f"},
 		"a variable names them":   {doors: []string{"a", "b", "c"}, more: "all: {vars: {picket_doors: [e, f]}}", want: "e,f"},
 		"a string names them":     {doors: []string{"a", "b", "c"}, more: `all: {vars: {picket_doors: "e, f"}}`, want: "e,f"},
+		"a token makes no door":   {more: "joined: {hosts: {a: , c: }, vars: {picket_join_token: x}}", want: "b,d,e"},
 		"a host has another name": {doors: []string{"node-f"}, want: "f,a,b"},
 	} {
 		t.Run(name, func(t *testing.T) {

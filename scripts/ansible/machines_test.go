@@ -23,7 +23,10 @@ import (
 // one that runtimetest.Machine makes.
 const cgroupsOf = "picket-ansible-test"
 
-// machine is a system with systemd, containerd and sshd of its own, whose /usr is this one's.
+// controllerAddress is on the network of the example in docs/ansible.md.
+const controllerAddress = "10.0.0.254"
+
+// machine is a system with systemd, containerd and sshd of its own. Its /usr is this one's, with the packages of scripts/test-packages.sh.
 type machine struct {
 	t             *testing.T
 	name, address string
@@ -33,7 +36,7 @@ type machine struct {
 // network makes the bridge that the machines are on, and this side of it.
 func network(t *testing.T) {
 	must(t, "ip", "link", "add", "machines", "type", "bridge")
-	must(t, "ip", "address", "add", "10.77.0.1/24", "dev", "machines")
+	must(t, "ip", "address", "add", controllerAddress+"/24", "dev", "machines")
 	must(t, "ip", "link", "set", "machines", "up")
 }
 
@@ -42,9 +45,13 @@ func boot(t *testing.T, name, address, dir, key string) *machine {
 	t.Helper()
 	m := &machine{t: t, name: name, address: address, dir: filepath.Join(dir, name), key: key}
 	root := filepath.Join(m.dir, "root")
+	debian, err := runtimetest.DebianDir()
+	m.check(err)
 	m.furnish(root)
+	m.configurePackages(root, debian)
 	at := func(name string) string { return filepath.Join(m.dir, name) }
-	if err := unix.Mount("overlay", filepath.Join(root, "usr"), "overlay", 0, fmt.Sprintf("lowerdir=/usr,upperdir=%s,workdir=%s", at("usr"), at("work"))); err != nil {
+	layers := fmt.Sprintf("lowerdir=/usr:%s/usr,upperdir=%s,workdir=%s", debian, at("usr"), at("work"))
+	if err := unix.Mount("overlay", filepath.Join(root, "usr"), "overlay", 0, layers); err != nil {
 		t.Fatalf("cannot make /usr of %s: %v", name, err)
 	}
 	log, err := os.Create(at("console"))
@@ -79,11 +86,8 @@ func (m *machine) furnish(root string) {
 	must(m.t, "cp", "-a", "/var/lib/dpkg", filepath.Join(root, "var/lib"))
 	m.check(os.RemoveAll(filepath.Join(root, units)))
 	m.check(os.MkdirAll(filepath.Join(root, units, "multi-user.target.wants"), 0o755))
-	m.check(errors.Join(os.MkdirAll(filepath.Join(m.dir, "work"), 0o755), os.MkdirAll(filepath.Join(m.dir, "usr/local/sbin"), 0o755)))
+	m.check(errors.Join(os.MkdirAll(filepath.Join(m.dir, "work"), 0o755), os.MkdirAll(filepath.Join(m.dir, "usr"), 0o755)))
 
-	debian, err := runtimetest.DebianDir()
-	m.check(err)
-	must(m.t, "sh", "-c", `cp "$0"/usr/sbin/sshd "$0"/usr/lib/*/libwrap.so.0 "$1"`, debian, filepath.Join(m.dir, "usr/local/sbin"))
 	passwd, err := os.ReadFile("/etc/passwd")
 	m.check(err)
 	public, err := os.ReadFile(m.key + ".pub")
@@ -98,9 +102,9 @@ func (m *machine) furnish(root string) {
 		"etc/passwd":                           string(passwd) + "sshd:x:65533:65534::/run/sshd:/usr/sbin/nologin\n",
 		"etc/systemd/network/10-host0.network": "[Match]\nName=host0\n[Network]\nAddress=" + m.address + "/24\n",
 		"root/.ssh/authorized_keys":            string(public),
-		units + "/sshd.service": "[Service]\nRuntimeDirectory=sshd\nEnvironment=LD_LIBRARY_PATH=/usr/local/sbin\n" +
+		units + "/sshd.service": "[Service]\nRuntimeDirectory=sshd\n" +
 			"ExecStartPre=/usr/bin/ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/picket\n" +
-			"ExecStart=/usr/local/sbin/sshd -D -e -f /dev/null -h /etc/ssh/picket -o 'Subsystem=sftp internal-sftp'\n",
+			"ExecStart=/usr/sbin/sshd -D -e -f /dev/null -h /etc/ssh/picket -o 'Subsystem=sftp internal-sftp'\n",
 	} {
 		m.check(os.WriteFile(filepath.Join(root, name), []byte(text), 0o600))
 	}
@@ -110,6 +114,19 @@ func (m *machine) furnish(root string) {
 	for unit, from := range map[string]string{"containerd": "/lib/systemd/system", "systemd-networkd": "/lib/systemd/system", "sshd": "/" + units} {
 		m.check(os.Symlink(filepath.Join(from, unit+".service"), filepath.Join(root, units, "multi-user.target.wants", unit+".service")))
 	}
+}
+
+// configurePackages does what the installation of sudo, ufw and firewalld would do. sudo has the secure_path of RHEL, and apt has no sources.
+func (m *machine) configurePackages(root, debian string) {
+	m.t.Helper()
+	must(m.t, "sh", "-ec", `cd "$0"
+		rm -rf etc/apt etc/sudoers etc/sudoers.d
+		mkdir -p etc/apt/apt.conf.d etc/apt/preferences.d etc/apt/sources.list.d var/cache/apt/archives/partial var/lib/apt/lists/partial ../usr/lib
+		cp -r "$1"/etc/firewalld "$1"/etc/ufw "$1"/etc/default "$1"/etc/pam.d etc
+		cp -r "$1"/lib/ufw ../usr/lib
+		cp "$1"/usr/share/ufw/iptables/*.rules "$1"/usr/share/ufw/ufw.conf etc/ufw
+		printf 'Defaults !fqdn, !pam_session, secure_path=/sbin:/bin:/usr/sbin:/usr/bin\nroot ALL=(ALL) ALL\n' >etc/sudoers
+		chmod 440 etc/sudoers`, root, debian)
 }
 
 func (m *machine) check(err error) {

@@ -29,7 +29,7 @@ const showVariables = `
         dest: "{{ playbook_dir }}/result.json"
         content: >-
           {{ {'config': lookup('template', 'ansible_collections/picketd/picket/roles/picket/templates/picketd.yaml.j2') | from_yaml,
-              'doors': picket_door_list, 'from': picket_from} | to_json }}
+              'doors': picket_door_list, 'from': picket_from, 'ports': picket_port_list} | to_json }}
       delegate_to: localhost
       tags: show
 `
@@ -68,6 +68,9 @@ func TestVariablesAsStrings(t *testing.T) {
 		"picket_package": "picket.deb", "picket_package_state": "latest", "picket_programs": "", "picket_command": "picket", "picket_manifests": "manifests",
 		"picket_fleet": "37", "picket_node": "42", "picket_address": "fd00::1", "picket_doors": `["b", "c"]`,
 		"picket_certificate_days": "90", "picket_renew_days": "10",
+		"picket_repository": "https://localhost/picket", "picket_repository_key": "picket.asc", "picket_join_token": "",
+		"picket_firewall_ports": "9745/udp,9747/tcp", "picket_firewall_zone": "internal",
+		"picket_manifests_exclusive": "true", "picket_prune": "true", "picket_allow_empty": "false", "picket_wait": "false", "picket_settle_seconds": "1",
 		"picket_labels": `{"rack": "7"}`, "picket_group_labels": `{"ssd": {"disktype": "ssd"}}`, "picket_config": `{"manifestsRecursive": true, "cluster": {"profile": "wan"}}`,
 	}
 	const want = `
@@ -76,7 +79,8 @@ config:
   cluster: {name: "37", join: ["[fd00::1]:9745", "[fd00::1]:9745"], profile: wan}
   manifestsRecursive: true
 doors: [b, c]
-from: file`
+from: file
+ports: [9745/udp, 9747/tcp]`
 	defaults := readYAML(t, must(t, "cat", "../../deploy/ansible/roles/picket/defaults/main.yml"))
 	if got, all := slices.Sorted(maps.Keys(variables)), slices.Sorted(maps.Keys(defaults)); !slices.Equal(got, all) {
 		t.Errorf("the test sets %s, and the role has %s", got, all)
@@ -102,6 +106,8 @@ func TestVariablesWithBadValues(t *testing.T) {
 		{"show.yml", "picket_config={log:{level:debug}}", "'picket_config'"},
 		{"show.yml", `picket_group_labels='{"ssd": "disktype"}'`, "picket_group_labels must have a mapping for each group"},
 		{"show.yml", "picket_doors=a,typo", "picket_doors must list hosts of the group picket"},
+		{"show.yml", "picket_firewall_ports=9745", "picket_firewall_ports must list ports such as 9745/tcp"},
+		{"show.yml", "picket_repository=http://localhost/picket", "picket_repository needs https, or picket_repository_key"},
 		{"picketd.picket.rotate_certificates", "picket_renew_days=month", "picket_renew_days must be a number"},
 		{"picketd.picket.rotate_certificates", "picket_renew_days=10", "No door is known"},
 		{"picketd.picket.remove_host", "picket_remove=a,b", "picket_remove must be the name of one host"},

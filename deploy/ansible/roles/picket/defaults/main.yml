@@ -1,5 +1,7 @@
 picket_package: picket
 picket_package_state: present
+picket_repository: ""
+picket_repository_key: ""
 picket_programs: ""
 picket_command: "{{ picket_release_dir ~ '/bin/picket' if picket_programs else 'picket' }}"
 
@@ -9,8 +11,18 @@ picket_address: "{{ ansible_host | default(inventory_hostname) }}"
 picket_doors: "{{ groups['picket_doors'] | default(picket_present_doors | default(groups['picket'][:3])) }}"
 picket_certificate_days: 365
 picket_renew_days: 30
+picket_join_token: ""
+
+picket_firewall_ports: [9745/tcp, 9745/udp, 9746/tcp]
+picket_firewall_zone: ""
 
 picket_labels: {}
 picket_group_labels: {}
 picket_config: {}
 picket_manifests: ""
+picket_manifests_exclusive: false
+picket_prune: false
+picket_allow_empty: false
+
+picket_wait: true
+picket_settle_seconds: 5

@@ -14,6 +14,7 @@
 - name: List the hosts of the fleet
   ansible.builtin.command:
     argv: [picket, get, nodes, "--output=jsonpath={.items[*].metadata.name}"]
+  environment: "{{ picket_environment }}"
   register: picket_nodes
   run_once: true
   changed_when: false
@@ -21,12 +22,13 @@
 - name: Stop if one of them is not in this play, and would be cut off
   ansible.builtin.assert:
     that: picket_others | length == 0
-    fail_msg: "Not in this play: {{ picket_others | join(', ') }}"
+    fail_msg: "Not in this play, or joined by a token: {{ picket_others | join(', ') }}"
     quiet: true
   vars:
     picket_others: >-
       {{ picket_nodes.stdout | split
-      | difference(ansible_play_hosts | map('extract', hostvars, ['picket_files', 'stdout']) | map('from_json') | map(attribute='host')) }}
+      | difference(ansible_play_hosts | select('in', picket_issued_hosts)
+      | map('extract', hostvars, ['picket_files', 'stdout']) | map('from_json') | map(attribute='host')) }}
   run_once: true
 
 - name: Sign with the next authority

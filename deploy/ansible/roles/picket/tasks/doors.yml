@@ -2,16 +2,19 @@
 - name: Find the doors by the certificates that were made
   ansible.builtin.set_fact:
     picket_present_doors: >-
-      {{ picket_certified_doors + (groups['picket'] | reject('in', picket_certified_doors) | list)[: picket_missing_doors | int] }}
+      {{ picket_certified_doors + (picket_issued_hosts | reject('in', picket_certified_doors) | list)[: picket_missing_doors | int] }}
   vars:
     picket_missing_doors: "{{ [3 - picket_certified_doors | length, 0] | max if picket_add_doors | default(false) else 0 }}"
   run_once: true
 
 - name: Check that the fleet has doors
   ansible.builtin.assert:
-    that: picket_door_list | length > 0 and picket_door_list | reject('in', groups['picket']) | list | length == 0
+    that:
+      - picket_door_list | length > 0 or not (picket_issued_hosts or picket_manifests or picket_remove is defined)
+      - picket_door_list | reject('in', groups['picket']) | list | length == 0
     fail_msg: >-
       {{ 'picket_doors must list hosts of the group picket, not ' ~ picket_door_list | to_json if picket_door_list | length > 0 else
+      'No door is known: set picket_doors' if not picket_issued_hosts else
       'No door is known: set picket_doors, or copy the files of each host to ' ~ picket_authority_dir ~ '/hosts/NAME' }}
     quiet: true
   run_once: true

@@ -6,6 +6,7 @@
 - name: Delete the host from the fleet
   ansible.builtin.command:
     argv: [picket, delete, node, "{{ picket_removed_node }}", --ignore-not-found]
+  environment: "{{ picket_environment }}"
   when: inventory_hostname == picket_door_list | reject('eq', picket_remove) | first
   changed_when: true
 
@@ -16,3 +17,4 @@
   delegate_to: localhost
   become: false
   run_once: true
+  when: picket_pki_dir is defined

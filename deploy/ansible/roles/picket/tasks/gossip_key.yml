@@ -23,5 +23,6 @@
       - --all
       - --for=jsonpath={.metadata.annotations.picket\.io/gossip-keys}={{ (picket_keys.stdout | from_json)['keys'] | join(',') }}
       - --timeout=2m
+  environment: "{{ picket_environment }}"
   run_once: true
   changed_when: false

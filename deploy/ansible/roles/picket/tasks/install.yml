@@ -16,10 +16,17 @@
   when: picket_from == 'programs'
   notify: Restart picketd
 
+- name: Check that the pattern matches one package
+  ansible.builtin.assert:
+    that: picket_package_matches | length == 1
+    fail_msg: picket_package ({{ picket_package }}) must match one file, but matches {{ picket_package_matches | to_json }}
+    quiet: true
+  when: picket_from == 'file' and '*' in picket_package
+
 - name: Copy the package
   ansible.builtin.copy:
-    src: "{{ picket_package | expanduser | realpath }}"
-    dest: /var/cache/{{ picket_package | basename }}
+    src: "{{ picket_package_file | expanduser | realpath }}"
+    dest: /var/cache/{{ picket_package_file | basename }}
     mode: "0644"
   when: picket_from == 'file'
   register: picket_copied
@@ -30,7 +37,7 @@
   block:
     - name: Install it
       ansible.builtin.apt: &deb
-        deb: /var/cache/{{ picket_package | basename }}
+        deb: /var/cache/{{ picket_package_file | basename }}
         allow_downgrade: true
         policy_rc_d: 101
       notify: Restart picketd
@@ -43,24 +50,29 @@
 
 - name: Install the rpm file
   ansible.builtin.dnf:
-    name: /var/cache/{{ picket_package | basename }}
+    name: /var/cache/{{ picket_package_file | basename }}
     allow_downgrade: true
     disable_gpg_check: true
   when: picket_from == 'file' and picket_package is search('rpm$') and not (ansible_check_mode and picket_copied is changed)
   notify: Restart picketd
 
+- name: Add picket_repository
+  ansible.builtin.import_tasks: repository.yml
+  when: picket_from == 'repository' and picket_repository | length > 0
+
 - name: Install the package of a repository with apt
   ansible.builtin.apt:
     name: "{{ picket_package }}"
     state: "{{ picket_package_state }}"
-    cache_valid_time: 3600
+    update_cache: true
+    cache_valid_time: "{{ 0 if picket_repository else 3600 }}"
     policy_rc_d: 101
-  when: picket_from == 'repository' and ansible_facts.pkg_mgr == 'apt'
+  when: picket_from == 'repository' and ansible_facts.pkg_mgr == 'apt' and not (ansible_check_mode and picket_apt_source is changed)
   notify: Restart picketd
 
 - name: Install the package of a repository
   ansible.builtin.package:
     name: "{{ picket_package }}"
     state: "{{ picket_package_state }}"
-  when: picket_from == 'repository' and ansible_facts.pkg_mgr != 'apt'
+  when: picket_from == 'repository' and ansible_facts.pkg_mgr != 'apt' and not (ansible_check_mode and picket_dnf_source is changed)
   notify: Restart picketd

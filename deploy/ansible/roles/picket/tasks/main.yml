@@ -1,6 +1,17 @@
 - name: Check the variables
   ansible.builtin.import_tasks: variables.yml
 
+- name: Find the doors
+  ansible.builtin.import_tasks: doors.yml
+  vars:
+    picket_add_doors: true
+  tags: [picket_manifests]
+
+- name: Check the manifests before any host is changed
+  ansible.builtin.import_tasks: check_manifests.yml
+  when: picket_manifests | length > 0 and inventory_hostname in picket_door_list
+  tags: [picket_manifests]
+
 - name: Install picket
   ansible.builtin.import_tasks: install.yml
 
@@ -9,14 +20,21 @@
   vars:
     picket_add_doors: true
 
-- name: Copy the manifests to the doors
-  ansible.builtin.copy:
-    src: "{{ picket_manifests | expanduser | realpath }}/"
-    dest: /etc/picket/manifests.d/
-    mode: "0600"
-    directory_mode: "0755"
-  diff: false # Secrets
-  when: picket_manifests | length > 0 and inventory_hostname in picket_door_list
+- name: Open the ports in firewalld or ufw
+  ansible.builtin.command:
+    argv: "{{ ['sh', '-s', ansible_check_mode | ternary('check', 'open'), picket_firewall_zone, picket_address] + picket_port_list }}"
+    stdin: "{{ lookup('ansible.builtin.file', 'open-ports.sh') }}"
+  environment: "{{ picket_environment }}"
+  when: picket_port_list | length > 0
+  register: picket_opened
+  check_mode: false
+  changed_when: picket_opened.stdout | length > 0
+  tags: [picket_firewall]
+
+- name: Update the manifests of the doors
+  ansible.builtin.import_tasks: manifests.yml
+  when: picket_manifests | length > 0
+  tags: [picket_manifests]
 
 - name: Configure picketd
   ansible.builtin.template:
@@ -24,6 +42,7 @@
     dest: /etc/picket/picketd.yaml
     mode: "0600"
     validate: picketd check %s
+  environment: "{{ picket_environment }}"
   notify: Restart picketd
 
 - name: Restart picketd if something has changed
@@ -37,3 +56,19 @@
     daemon_reload: true
   register: picket_service
   failed_when: picket_service is failed and not ansible_check_mode
+
+- name: Join the fleet
+  ansible.builtin.import_tasks: join.yml
+  when: picket_by_token | bool and not picket_has_joined | bool
+
+- name: Publish the host's name to the other hosts of this run
+  ansible.builtin.set_fact:
+    picket_resolved_node: "{{ (picket_config_map.node | default({})).name | default(picket_node) }}"
+  tags: [picket_manifests]
+
+- name: Prune, and verify the fleet
+  ansible.builtin.import_tasks: verify.yml
+  when: not ansible_check_mode
+  run_once: true
+  delegate_to: "{{ picket_asked_host }}"
+  tags: [picket_manifests]

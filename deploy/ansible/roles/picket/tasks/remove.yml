@@ -2,6 +2,7 @@
   ansible.builtin.command:
     argv: [picket, leave]
     removes: /run/picket/picket.sock
+  environment: "{{ picket_environment }}"
 
 - name: Stop picketd for good
   ansible.builtin.systemd:
@@ -12,6 +13,7 @@
 - name: Remove what picket has made on the host, with all Secrets
   ansible.builtin.command:
     argv: [picketd, uninstall, --yes]
+  environment: "{{ picket_environment }}"
   changed_when: true
 
 - name: Remove the configuration and keys

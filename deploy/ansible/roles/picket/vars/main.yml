@@ -1,7 +1,16 @@
 # Paths on the controller. Relative ones begin where ansible-playbook was called.
 picket_authority_dir: "{{ picket_pki_dir | expanduser | realpath }}"
 picket_release_dir: "{{ picket_programs | expanduser | realpath }}"
+picket_manifests_dir: "{{ picket_manifests | expanduser | realpath }}"
+picket_package_matches: "{{ query('ansible.builtin.fileglob', picket_package | expanduser | realpath) }}"
+picket_package_file: "{{ picket_package_matches | first | default('') if '*' in picket_package else picket_package }}"
 
+# The directories in which systemd finds picketd. sudo's secure_path lacks /usr/local/bin on RHEL.
+picket_environment:
+  PATH: /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+
+picket_repository_url: "{{ picket_repository | regex_replace('/+$', '') }}"
+picket_key_path: "{{ '/usr/share/keyrings' if ansible_facts.pkg_mgr == 'apt' else '/etc/pki/rpm-gpg' }}/picket.asc"
 picket_from: "{{ 'programs' if picket_programs else 'file' if picket_package is search('[.](deb|rpm)$') else 'repository' }}"
 
 # With --extra-vars name=value a mapping or a list arrives as a string of JSON.
@@ -22,6 +31,18 @@ picket_problems: >-
         if value | string is not match('[0-9]+$') -%}
   {%-   set _ = problems.append(name ~ ' must be a number of days, not ' ~ value) -%}
   {%- endfor -%}
+  {%- if picket_settle_seconds | string is not match('[0-9]+$') -%}
+  {%-   set _ = problems.append('picket_settle_seconds must be a number of seconds, not ' ~ picket_settle_seconds) -%}
+  {%- endif -%}
+  {%- for port in picket_port_list if port is not match('[0-9]+(-[0-9]+)?/(tcp|udp)$') -%}
+  {%-   set _ = problems.append('picket_firewall_ports must list ports such as 9745/tcp, not ' ~ port) -%}
+  {%- endfor -%}
+  {%- if picket_pki_dir is not defined and not picket_by_token | bool -%}
+  {%-   set _ = problems.append('set picket_pki_dir, or picket_join_token') -%}
+  {%- endif -%}
+  {%- if picket_repository and not picket_repository_key and picket_repository is not match('(https|file):') -%}
+  {%-   set _ = problems.append('picket_repository needs https, or picket_repository_key: nothing else would authenticate the packages') -%}
+  {%- endif -%}
   {{ problems }}
 
 # The labels of the host's groups, in the order of the groups' names; the host's own come last.
@@ -32,7 +53,7 @@ picket_all_labels: >-
 # The hosts with a door's certificate on the controller: it has the organization picket:doors, in clear text.
 picket_certified_doors: >-
   {%- set doors = [] -%}
-  {%- for host in groups['picket'] -%}
+  {%- for host in groups['picket'] if picket_pki_dir is defined -%}
   {%-   set path = picket_authority_dir ~ '/hosts/' ~ hostvars[host].picket_node | default(host | lower) ~ '/host.crt' -%}
   {%-   if path is file and 'picket:doors' in lookup('ansible.builtin.file', path).split('-----')[2] | b64decode(encoding='latin-1') -%}
   {%-     set _ = doors.append(host) -%}
@@ -44,6 +65,21 @@ picket_certified_doors: >-
 picket_door_list: >-
   {{ picket_doors if picket_doors is not string else picket_doors | regex_findall('[^][,"\s]+') }}
 
+picket_port_list: >-
+  {{ picket_firewall_ports | map('string') | list if picket_firewall_ports is not string else picket_firewall_ports | regex_findall('[^][,"\s]+') }}
+
+picket_by_token: "{{ picket_join_token | length > 0 }}"
+picket_has_joined: "{{ 'managed' in picket_pki_files.stdout_lines }}"
+
+# The hosts that get their certificates from the controller. A token that is not in hostvars is set by the play, for all hosts.
+picket_issued_hosts: >-
+  {%- set hosts = [] -%}
+  {%- set of_play = '' if hostvars[inventory_hostname].picket_join_token is defined else picket_join_token -%}
+  {%- for host in groups['picket'] if not hostvars[host].picket_join_token | default(of_play) -%}
+  {%-   set _ = hosts.append(host) -%}
+  {%- endfor -%}
+  {{ hosts }}
+
 picket_removed_node: "{{ (hostvars[picket_remove] | default({})).picket_node | default(picket_remove | lower) }}"
 
 # The doors are those that all hosts join.
@@ -54,3 +90,34 @@ picket_join: >-
   {%-   set _ = places.append(('[' ~ address ~ ']' if ':' in address else address) ~ ':9745') -%}
   {%- endfor -%}
   {{ places }}
+
+# Files, relative to the manifests directory. picket_wanted_manifests are those that picketd reads.
+picket_record_path: /etc/picket/manifests.ansible
+picket_recorded_files: "{{ picket_record.stdout_lines | select | list }}"
+picket_present_files: "{{ picket_present.stdout_lines | map('regex_replace', '^[.]/', '') | sort }}"
+picket_wanted_files: "{{ picket_listing.stdout_lines | default([]) | map('regex_replace', '^[.]/', '') | sort }}"
+picket_wanted_manifests: "{{ picket_wanted_files | reject('search', '(^|/)[.#]') | select('search', '[.](yaml|yml|json)$') | list }}"
+picket_new_files: "{{ picket_wanted_files | reject('in', picket_recorded_files) | list }}"
+picket_extra_files: "{{ picket_present_files | reject('in', picket_wanted_files) | list }}"
+picket_stale_files: "{{ picket_extra_files if picket_manifests_exclusive | bool else picket_extra_files | select('in', picket_recorded_files) | list }}"
+picket_unmanaged_files: "{{ picket_extra_files | reject('in', picket_stale_files) | list }}"
+
+picket_prunes: "{{ picket_prune | bool and picket_asked_host in picket_door_list }}"
+picket_prune_result: "{{ picket_pruned.stdout | from_json }}"
+
+# The host that reports on the fleet after a run: a door, if the run has one.
+picket_asked_host: "{{ (ansible_play_batch | select('in', picket_door_list) | list + ansible_play_batch) | first }}"
+picket_batch_nodes: "{{ ansible_play_batch | map('extract', hostvars, 'picket_resolved_node') | list }}"
+
+# Whether picket_status has no problem that counts. By default a file that is no longer in effect does not count: it harms no pod and no
+# upgrade. If picket_judged_nodes is not empty, the problems of other hosts do not count either; those of DaemonSets always do.
+picket_is_healthy: >-
+  {%- set counted = [] -%}
+  {%- set judged = picket_judged_nodes | default([]) -%}
+  {%- for problem in picket_status.stdout_lines | default([]) | map('from_json')
+        if problem.reason not in picket_tolerated_reasons | default(['ManifestsOutdated']) -%}
+  {%-   if not judged or 'daemonSet' in problem or 'hosts' not in problem or problem.hosts | select('in', judged) | list -%}
+  {%-     set _ = counted.append(problem) -%}
+  {%-   endif -%}
+  {%- endfor -%}
+  {{ picket_status.rc | default(1) == 0 or (picket_status.stdout | default('') | length > 0 and counted | length == 0) }}

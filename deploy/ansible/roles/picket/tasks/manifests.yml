@@ -1,0 +1,62 @@
+# A record on the host lists the files that the role has copied, so that it removes no others. A file is in the record before it is copied
+# and until it is removed: an interrupted run loses no entry. A host that is no longer a door loses all recorded files.
+- name: Read the record of copied files
+  ansible.builtin.command:
+    argv: [sh, -c, 'test ! -e "$0" || cat "$0"', "{{ picket_record_path }}"]
+  register: picket_record
+  check_mode: false
+  changed_when: false
+
+- name: Synchronize the manifests directory
+  when: inventory_hostname in picket_door_list or picket_recorded_files | length > 0
+  block:
+    - name: List the files on the host
+      ansible.builtin.command:
+        argv: [sh, -c, "test ! -d /etc/picket/manifests.d || { cd /etc/picket/manifests.d && find . ! -type d; }"]
+      register: picket_present
+      check_mode: false
+      changed_when: false
+
+    - name: Refuse to remove the last manifests
+      ansible.builtin.assert:
+        that: picket_wanted_manifests | length > 0 or picket_stale_files | length == 0 or picket_allow_empty | bool
+        fail_msg: >-
+          {{ picket_manifests_dir }} has no manifests, so nothing was removed. If that is intended, set picket_allow_empty=true
+        quiet: true
+      when: inventory_hostname in picket_door_list
+
+    - name: Add the new files to the record
+      ansible.builtin.copy:
+        content: "{{ (picket_recorded_files + picket_new_files) | sort | join('\n') }}\n"
+        dest: "{{ picket_record_path }}"
+        mode: "0600"
+      when: picket_new_files | length > 0
+
+    - name: Copy the manifests to the doors
+      ansible.builtin.copy:
+        src: "{{ picket_manifests_dir }}/"
+        dest: /etc/picket/manifests.d/
+        mode: "0600"
+        directory_mode: "0755"
+      diff: false # Secrets
+      when: inventory_hostname in picket_door_list
+
+    - name: Remove the files that are gone from picket_manifests
+      ansible.builtin.file:
+        path: /etc/picket/manifests.d/{{ item }}
+        state: absent
+      loop: "{{ picket_stale_files if picket_present.stdout is defined else [] }}"
+
+    - name: Remove them from the record
+      ansible.builtin.copy:
+        content: "{{ picket_wanted_files | join('\n') }}\n"
+        dest: "{{ picket_record_path }}"
+        mode: "0600"
+      when: picket_recorded_files | reject('in', picket_wanted_files) | list | length > 0
+
+    - name: Report the files that the role does not manage
+      ansible.builtin.debug:
+        msg: >-
+          Kept in /etc/picket/manifests.d, because the role has no record of copying them: {{ picket_unmanaged_files | join(', ') }}.
+          To remove them, set picket_manifests_exclusive=true
+      when: picket_unmanaged_files | length > 0
