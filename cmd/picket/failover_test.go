@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"io"
 	"net"
@@ -8,10 +9,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/picketd/picket/agent"
+	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/cluster/pki"
 )
 
 // TestFailoverToADoorThatWasAddedLater runs two agents. The kubeconfig knows only the first, and the certificate of the second has no
@@ -58,6 +62,26 @@ func TestFailoverToADoorThatWasAddedLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	await(`using 127.0.0.2:\d+ \(host-02\) instead\n(?s:.*)Fleet: prod\n`, "status")
+}
+
+func TestPortForwardFailsOver(t *testing.T) {
+	host, path := startHost(t), filepath.Join(t.TempDir(), "kubeconfig")
+	user := host.Config(t, "ana", apitest.Admins)
+	text := pki.FleetKubeconfig([]string{"https://127.0.0.1:1", host.URL}, user.CAData, pki.Pair{Cert: user.CertData, Key: user.KeyData}, "prod", "ana")
+	if err := os.WriteFile(path, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cmd := process(t, host, "port-forward", "--kubeconfig", path, "web-x2z4k", ":80")
+	cmd.Stderr = t.Output()
+	out, err := cmd.StdoutPipe()
+	if err != nil || cmd.Start() != nil {
+		t.Fatal("cannot start picket", err)
+	}
+	defer cmd.Wait()
+	defer cmd.Process.Kill()
+	if line, _ := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(line, "Forwarding from") { // printed after the upgrade
+		t.Errorf("port-forward prints %q", line)
+	}
 }
 
 // startRelay forwards connections to an address until it is closed.

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/fleetinfo"
 )
 
 // markup would change the page if it were taken for more than text.
@@ -27,6 +28,7 @@ const markup = `<img src=x onerror="document.title='broken'"><b>bold</b>`
 // simulateShop serves three hosts in two zones, with the daemon sets web, which crashes on one host, and logs.
 func simulateShop(t testing.TB) *simulated {
 	s := simulate(t, 3, 2, []string{"logs", "web"}, func(o *api.Options) {
+		o.Describe = func() fleetinfo.Info { return fleetinfo.Info{Name: "prod"} }
 		o.NodeName, o.Fleet = "host-0002", alone{}
 		o.Promoter = apitest.Promoter(func(types.NamespacedName, api.Promotion) (string, error) { return "wave 1 of 2 is over", nil })
 	})
@@ -81,6 +83,7 @@ func TestViews(t *testing.T) {
 
 	b.reads("1 problem", "CrashLoopBackOff", "picket logs "+crashing+" --previous", "back-off of <img", "zone a", "ann viewer")
 	b.until(`document.querySelector('[aria-label="default/web on host-0002: failing"]').textContent === "✕"`)
+	b.until(`document.querySelector(".home").textContent.includes("prod") && document.title.endsWith("· prod · picket")`)
 
 	// The filter is part of the address.
 	b.script(`const i = document.getElementById("search"); i.value = "zone=b"; i.dispatchEvent(new Event("input"))`)

@@ -20,7 +20,7 @@ import (
 
 const (
 	// headStart is how long the first door may take to answer before the second is tried too. Further doors follow at intervals of stagger.
-	headStart = time.Second
+	headStart = 2 * time.Second
 	stagger   = 250 * time.Millisecond
 	// raceTimeout is how long each door may take while no other has answered.
 	raceTimeout = 10 * time.Second
