@@ -41,9 +41,9 @@ func recordedDoors(dir string, now time.Time) (servers []string, err error) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(newest)) {
 		r := newest[name]
-		_, addresses, _ := strings.Cut(r.Command, "--address=")
+		_, addresses, _ := strings.Cut(r.Command+" ", "--address=") // of pki host, or of token create --door=NAME
 		address := addresses[:max(strings.IndexAny(addresses, ", '"), 0)]
-		if address != "" && slices.Contains(strings.Fields(r.Command), "--door=true") && now.Before(r.NotAfter) && len(servers) < fleetinfo.MaxDoors {
+		if address != "" && !slices.Contains(strings.Fields(r.Command), "--door=false") && now.Before(r.NotAfter) && len(servers) < fleetinfo.MaxDoors {
 			servers = append(servers, net.JoinHostPort(address, "9746"))
 		}
 	}
