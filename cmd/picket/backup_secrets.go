@@ -122,13 +122,17 @@ func promptPassphrase(prompts ...string) (passphrase string, err error) {
 	if goruntime.GOOS == "windows" {
 		input, output = "CONIN$", "CONOUT$"
 	}
-	keyboard, inErr := os.OpenFile(input, os.O_RDWR, 0)
-	defer keyboard.Close() // does nothing for nil
-	screen, outErr := os.OpenFile(output, os.O_RDWR, 0)
-	defer screen.Close()
-	if inErr != nil || outErr != nil {
-		return "", errors.New("there is no terminal to ask for a passphrase")
+	errNoTerminal := errors.New("there is no terminal to ask for a passphrase")
+	keyboard, err := os.OpenFile(input, os.O_RDWR, 0)
+	if err != nil {
+		return "", errNoTerminal
 	}
+	defer keyboard.Close()
+	screen, err := os.OpenFile(output, os.O_RDWR, 0)
+	if err != nil {
+		return "", errNoTerminal
+	}
+	defer screen.Close()
 	for i, prompt := range prompts {
 		_, _ = fmt.Fprint(screen, prompt)
 		answer, err := term.ReadPassword(int(keyboard.Fd()))
