@@ -50,10 +50,11 @@ func (a *Agent) periodicTasks() []periodicTask {
 	return tasks
 }
 
-// pruneTask deletes the objects that are in no manifest file any more, if manifestsPrune is set.
+// pruneTask forgets the objects whose files have moved to another door. If manifestsPrune is set, it deletes those that are in no file.
 func (a *Agent) pruneTask() periodicTask {
 	enabled := a.cfg.ManifestsPrune
 	return periodicTask{interval: pruner.Interval, run: func(ctx context.Context) error {
+		a.pruner.ForgetMoved(ctx)
 		if enabled {
 			a.pruner.PruneAutomatically(ctx)
 		}

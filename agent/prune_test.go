@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/filesync"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pruner"
 	"github.com/picketd/picket/agent/manifest"
@@ -340,5 +341,28 @@ func TestRemovingALeftoverFileEndsItsCondition(t *testing.T) {
 		if c := conditionOf(h.node(), manifest.ConditionOutdated); c.Type != "" {
 			t.Errorf("the condition remains: %+v", c)
 		}
+	})
+}
+
+func TestLosingTheDoorOfAMovedFilePrunesNothing(t *testing.T) {
+	withGitFleet(t, 2, func(t *testing.T, f *gitFleet) {
+		a, b := f.doors[0], f.doors[1]
+		for _, h := range f.doors {
+			go func() { _ = h.a.pruneTask().repeat(t.Context()) }()
+		}
+		f.put("old.yaml", configMapOf("old"))
+		for _, h := range f.doors { // one door after the other
+			h.set("old.yaml", "")
+			h.scan()
+			h.after(3 * pruner.Interval)
+		}
+		a.expect(prune.Request{}, "old")
+
+		a.set("web.yaml", "")
+		a.scan()
+		a.after(3 * pruner.Interval)
+		b.kill()
+		a.must(a.delete(nodes.Resource, "", "host-02"))
+		a.expect(prune.Request{}, "")
 	})
 }

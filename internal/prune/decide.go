@@ -13,7 +13,7 @@ import (
 type Input struct {
 	// Enabled reports whether the fleet level allows pruning.
 	Enabled bool
-	// Doors are all doors of the fleet, reachable or not.
+	// Doors are all doors of the fleet, reachable or not. The first is the door that decides.
 	Doors []Door
 	// Stored has the existing objects among those that the doors have dropped.
 	Stored map[Ref]Stored
@@ -156,6 +156,36 @@ func findBlocker(in Input, door Door, deletes bool) Blocker {
 		return blocker(DirectoryEmpty, "no manifest is left in "+inv.Directory, "picket prune --allow-empty  # only if you removed them on purpose")
 	case inv.Changing || deletes && inv.Quiet < in.Quiet:
 		return blocker(DirectoryChanging, "the files in "+inv.Directory+" are still changing", "picket prune  # when they are complete")
+	case deletes && differs(in.Doors[0].Inventory, inv):
+		return blocker(DoorsDiffer, "its objects differ from those on "+in.Doors[0].Name+": a change has not been replicated yet", "picket status")
 	}
 	return Blocker{}
+}
+
+func differs(own, other *Inventory) bool {
+	return own != nil && own.Objects != "" && own.Objects != other.Objects
+}
+
+// FindMoved returns the dropped objects that a file on another door defines.
+func FindMoved(dropped []Dropped, others []Door) map[Dropped]bool {
+	moved := map[Dropped]bool{}
+	for _, door := range others {
+		inv := door.Inventory
+		if inv == nil || inv.Missing || inv.Changing {
+			continue
+		}
+		defined := map[Ref]bool{}
+		for _, ref := range inv.Defined {
+			defined[ref] = true
+		}
+		for _, d := range inv.Dropped { // a scan that is in progress has dropped it
+			delete(defined, d.Ref)
+		}
+		for _, d := range dropped {
+			if defined[d.Ref] {
+				moved[d] = true
+			}
+		}
+	}
+	return moved
 }

@@ -72,6 +72,7 @@ func TestDecide(t *testing.T) {
 		{"emptied", func(_ *Input, b *Inventory) { b.Defined = nil }, "config web b!DirectoryEmpty"},
 		{"emptied on purpose", func(in *Input, b *Inventory) { b.Defined, in.AllowEmpty = nil, true }, "config web"},
 		{"a file is being written", func(in *Input, b *Inventory) { b.Changing, in.Stored = true, nil }, "b!DirectoryChanging"},
+		{"a change is not replicated", func(in *Input, b *Inventory) { in.Doors[0].Inventory.Objects, b.Objects = "1", "2" }, "config web b!DoorsDiffer"},
 		{"changed recently", func(_ *Input, b *Inventory) { b.Quiet = time.Second }, "config web b!DirectoryChanging"},
 		{"changed recently, with nothing to delete", func(in *Input, b *Inventory) { b.Quiet, in.Stored = time.Second, nil }, ""},
 	} {

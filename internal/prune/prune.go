@@ -72,6 +72,8 @@ type Inventory struct {
 	Truncated bool      `json:"truncated,omitempty"`
 	Defined   []Ref     `json:"defined"`
 	Dropped   []Dropped `json:"dropped"`
+	// Objects is a hash of the versions of the door's stored objects.
+	Objects string `json:"objects"`
 }
 
 // Result is the schema of `picket prune -o json`.
@@ -127,6 +129,7 @@ const (
 	FleetLevel        = "FleetLevel"
 	DoorUnreachable   = "DoorUnreachable"
 	DoorOutdated      = "DoorOutdated"
+	DoorsDiffer       = "DoorsDiffer"
 	DirectoryMissing  = "DirectoryMissing"
 	DirectoryEmpty    = "DirectoryEmpty"
 	DirectoryChanging = "DirectoryChanging"

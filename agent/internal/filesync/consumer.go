@@ -30,7 +30,9 @@ type Consumer struct {
 	// manifest.Directory use these fields.
 	applied     map[string]*appliedFile
 	lastMessage string
-	announced   bool // see announceDropped
+
+	dropping  sync.Mutex // guards announced and the changes of State.Dropped
+	announced bool       // see announceDropped
 }
 
 // NewConsumer returns a Consumer that has not seen a file yet.

@@ -15,7 +15,7 @@ import (
 )
 
 // A door remembers the objects that its files have stopped defining, for package pruner. It forgets an object when a file defines it
-// again or when it is deleted, so the list is never longer than the store.
+// again, also on another door, or when it is deleted, so the list is never longer than the store.
 
 // ContentID returns the value of prune.Dropped.Content for a stored object.
 func ContentID(o cluster.Object) string { return hex.EncodeToString(o.Content[:16]) }
@@ -70,6 +70,8 @@ func (f *Consumer) updateDropped(files map[string]string) error {
 	if !m.Fleet.SelfIsDoor() {
 		return nil
 	}
+	f.dropping.Lock()
+	defer f.dropping.Unlock()
 	saved := m.State.Dropped()
 	list := slices.DeleteFunc(slices.Clone(saved), func(d prune.Dropped) bool { return files[objects.Key(manifest.Ref(d.Ref))] != "" })
 	for _, key := range slices.Sorted(maps.Keys(files)) {
@@ -82,6 +84,20 @@ func (f *Consumer) updateDropped(files map[string]string) error {
 		defined := f.appliedObjects()
 		list = slices.DeleteFunc(list, func(d prune.Dropped) bool { return defined[manifest.Ref(d.Ref)] || f.isDeleted(d) })
 	}
+	return f.saveDropped(saved, list)
+}
+
+// ForgetDropped removes entries that Dropped has returned. It is safe for concurrent use, but must not run in the loop.
+func (f *Consumer) ForgetDropped(forget map[prune.Dropped]bool) error {
+	f.dropping.Lock()
+	defer f.dropping.Unlock()
+	saved := f.manager.State.Dropped()
+	return f.saveDropped(saved, slices.DeleteFunc(slices.Clone(saved), func(d prune.Dropped) bool { return forget[d] }))
+}
+
+// saveDropped replaces the saved list. The caller holds dropping.
+func (f *Consumer) saveDropped(saved, list []prune.Dropped) error {
+	m := f.manager
 	if !slices.Equal(list, saved) {
 		if err := m.State.SetDropped(list); err != nil {
 			return err

@@ -129,6 +129,7 @@ func (p *Pruner) takeInventory(ctx context.Context, rescan bool) *prune.Inventor
 		return inventory
 	}
 	scan, _ := p.Directory.LastScan()
+	inventory.Objects = p.hashObjects()
 	inventory.Missing, inventory.Changing, inventory.Quiet = scan.Missing, scan.Changing, time.Since(scan.ChangedAt)
 	inventory.Error = nodes.Shorten(scan.Error)
 	defined := map[manifest.Ref]bool{}

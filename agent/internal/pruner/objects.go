@@ -2,6 +2,7 @@ package pruner
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
@@ -114,4 +115,16 @@ func usedByPod(namespace string, spec *corev1.PodSpec) (refs []prune.Ref) {
 		refs = append(refs, prune.Ref{Kind: manifest.KindRuntimeClass, Name: *spec.RuntimeClassName})
 	}
 	return refs
+}
+
+// hashObjects returns the value of prune.Inventory.Objects. Nodes do not affect pruning, and hosts forget them at different times.
+func (p *Pruner) hashObjects() string {
+	var lines []string
+	for _, o := range p.Store.All() {
+		if ref, err := objects.RefOf(o.Key); err == nil && !o.Deleted && ref.Kind != manifest.KindNode {
+			lines = append(lines, fmt.Sprintf("%s %d %x\n", o.Key, o.Version.Generation, o.Version.Hash))
+		}
+	}
+	slices.Sort(lines)
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(lines, ""))))
 }

@@ -31,7 +31,7 @@ const (
 	AutomaticQuiet = 5 * time.Minute
 	// manualQuiet is the same for `picket prune`. It covers an editor that replaces a file.
 	manualQuiet = 2 * time.Second
-	// manualAttempts is how often `picket prune` asks while the files are changing, with a pause of manualQuiet.
+	// manualAttempts is how often `picket prune` asks while the files or objects are changing, with a pause of manualQuiet.
 	manualAttempts = 8
 )
 
@@ -52,7 +52,9 @@ func (p *Pruner) Prune(ctx context.Context, r prune.Request) (prune.Result, erro
 	}
 	r.Rescan = true
 	p.WaitAfterStart(ctx, cluster.ContentsPresent)
-	changing := func(b prune.Blocker) bool { return b.Reason == prune.DirectoryChanging }
+	changing := func(b prune.Blocker) bool {
+		return b.Reason == prune.DirectoryChanging || b.Reason == prune.DoorsDiffer
+	}
 	for n := 1; ; n++ {
 		result, err := p.attempt(ctx, r, manualQuiet)
 		if err != nil || n == manualAttempts || !slices.ContainsFunc(result.Blockers, changing) {
@@ -80,6 +82,31 @@ func (p *Pruner) PruneAutomatically(ctx context.Context) {
 	}
 }
 
+// ForgetMoved forgets this door's dropped objects that a file on another door defines. That door drops them when its file is removed.
+// Otherwise they would be pruned as soon as that door is reinstalled or deleted. It reports its own errors.
+func (p *Pruner) ForgetMoved(ctx context.Context) {
+	if len(p.Files.Dropped()) == 0 || !p.Fleet.SelfIsDoor() {
+		return
+	}
+	// The own inventory comes first, so that two doors never both forget an object, each because of the other's file.
+	own := p.takeInventory(ctx, false)
+	if len(own.Defined) == 0 || own.Quiet < Interval { // the dropped objects of an empty directory cause prune.DirectoryEmpty
+		return
+	}
+	var doors []prune.Door
+	err := p.Do(ctx, func() error {
+		doors, _ = p.listDoors(fleetlevel.Level7.EnabledAt(p.Fleet.Level()))
+		return nil
+	})
+	if err != nil {
+		return // the agent is stopping
+	}
+	p.askDoors(ctx, doors[1:], false)
+	if err := p.Files.ForgetDropped(prune.FindMoved(own.Dropped, doors[1:])); err != nil {
+		p.ReportFailure("PruneFailed", fmt.Errorf("cannot record that manifests have moved to another door: %w", err))
+	}
+}
+
 // attempt asks the doors once, decides, and deletes the objects unless it is a dry run or is blocked.
 func (p *Pruner) attempt(ctx context.Context, r prune.Request, quiet time.Duration) (prune.Result, error) {
 	in := prune.Input{Enabled: fleetlevel.Level7.EnabledAt(p.Fleet.Level()), AllowEmpty: r.AllowEmpty, Quiet: quiet}
@@ -94,6 +121,9 @@ func (p *Pruner) attempt(ctx context.Context, r prune.Request, quiet time.Durati
 	}
 	if !r.Rescan && !announced && len(p.Files.Dropped()) == 0 {
 		return result, nil
+	}
+	if r.Rescan {
+		p.Fleet.CatchUp.Wait(ctx, cluster.UpToDate) // for the revisions that hosts run; prune.DoorsDiffer covers the objects
 	}
 	p.askDoors(ctx, in.Doors, r.Rescan)
 	err = p.Do(context.WithoutCancel(ctx), func() error { // a deletion must reach the audit log, even if the client is gone
