@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -164,6 +166,22 @@ func TestPartitionedEphemeralHostReturns(t *testing.T) {
 	})
 }
 
+func TestIsolatedDoorWaitsForItsPool(t *testing.T) {
+	withEphemeralFleet(t, 1, func(t *testing.T, f *testFleet) {
+		pool := []*fleetHost{f.addEphemeral("spot-1", oneDay), f.addEphemeral("spot-2", oneDay)}
+		f.expectFleetOf(3, time.Minute)
+		for _, h := range pool {
+			h.powerCut()
+		}
+		time.Sleep(3 * cluster.EphemeralReapAfter)
+		if s, _ := f.hosts[0].loop.Fleet.Roster.Standing("spot-1"); s.State != cluster.RosterMember {
+			t.Errorf("an isolated door marked the host as %s", s.State)
+		}
+		time.Sleep(20 * time.Minute)
+		f.expectFleetOf(1, 10*time.Minute)
+	})
+}
+
 func TestEphemeralHostIsPermanentBelowLevel7(t *testing.T) {
 	withFleet(t, 1, func(t *testing.T, f *testFleet) {
 		f.addEphemeral("spot-1", time.Hour).powerOff()
@@ -186,6 +204,15 @@ func TestNameOfEphemeralHostIsReused(t *testing.T) {
 				return f.everywhere(func(h *fleetHost) bool {
 					return h.loop.NodeObject("spot-1").CreationTimestamp.Unix() == spot.loop.NodeObject("spot-1").CreationTimestamp.Unix()
 				})
+			})
+			for _, h := range f.up() {
+				if labels := h.loop.NodeObject("spot-1").Labels; labels["zone"] != "" {
+					t.Errorf("on %s the new host inherits %v", h.cfg.Node.Name, labels)
+				}
+			}
+			f.hosts[0].label("spot-1", "zone", "a")
+			f.within(3*time.Minute, "the new host has its own label", func() bool {
+				return f.everywhere(func(h *fleetHost) bool { return h.loop.NodeObject("spot-1").Labels["zone"] == "a" })
 			})
 			spot.loop.hosts.ReportProblem(t.Context(), nodes.ConditionAudit, "Test", "raises the generation of its Report")
 			time.Sleep(time.Second)
@@ -252,6 +279,23 @@ func TestDeletedEphemeralHostStaysDeleted(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		if found := door.tracesOf("spot-"); len(found) > 0 {
 			t.Errorf("the door keeps %v", found)
+		}
+	})
+}
+
+func TestEphemeralHostIsDeletedOnAFullDisk(t *testing.T) {
+	withEphemeralFleet(t, 1, func(t *testing.T, f *testFleet) {
+		door := f.hosts[0]
+		f.addEphemeral("spot-1", oneDay)
+		door.label("spot-1", "zone", "a")
+		if err := door.loop.Fleet.DB.Close(); err != nil { // all writes fail
+			t.Fatal(err)
+		}
+		if err := door.delete(nodes.Resource, "", "spot-1"); err != nil {
+			t.Fatal(err)
+		}
+		if o, ok := door.loop.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindNode, Name: "spot-1"})); !ok || strings.Contains(string(o.Body), "zone") {
+			t.Errorf("the stored Node is %s", o.Body)
 		}
 	})
 }

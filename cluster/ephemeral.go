@@ -20,6 +20,8 @@ import (
 const (
 	// EphemeralReapAfter is how long an ephemeral host must be failed before it is reaped.
 	EphemeralReapAfter = 3 * time.Minute
+	// isolatedReapAfter replaces it on a door that has lost all other members, which may be a partition or the end of a pool.
+	isolatedReapAfter = 30 * time.Minute
 	// forgetGrace is how long a host is kept at least after its certificate has expired: clocks differ.
 	forgetGrace = time.Hour
 	// forgetEvery aligns all deadlines. Updates wait while rosters differ, so a clock that is off delays them only once in this time.
@@ -195,34 +197,47 @@ func (j *rejoiner) forgetExpired() {
 
 // reapAfter returns how long a failed member must be failed before this host reaps it.
 func (j *rejoiner) reapAfter(node string) time.Duration {
-	if j.m.roster.IsEphemeral(node) && time.Since(j.inMinorityAt) >= EphemeralReapAfter {
-		return min(j.m.config.ReapAfter, EphemeralReapAfter)
+	switch {
+	case !j.m.roster.IsEphemeral(node) || time.Since(j.inMinorityAt) < EphemeralReapAfter:
+		return j.m.config.ReapAfter
+	case time.Since(j.isolatedAt) < EphemeralReapAfter:
+		return min(j.m.config.ReapAfter, isolatedReapAfter)
 	}
-	return j.m.config.ReapAfter
+	return min(j.m.config.ReapAfter, EphemeralReapAfter)
 }
 
-// checkMinority records whether this host reaches fewer than half of the permanent members. Then it is probably partitioned, and must not
-// remove ephemeral hosts that the rest of the fleet still counts.
+// checkMinority records whether this host reaches fewer than half of the permanent members, and whether it has lost several ephemeral
+// members and reaches no other. Then it is probably partitioned, and must not remove ephemeral hosts that the rest of the fleet still counts.
 func (j *rejoiner) checkMinority(absent []hostState) {
 	r := j.m.roster
-	isPermanent := func(node string) bool {
-		s, listed := r.Standing(node)
-		return listed && s.State == RosterMember && !r.IsEphemeral(node)
-	}
-	failed, ephemeralFailed := 0, false
+	var failed, all memberCount
 	for _, f := range absent {
-		failed += boolToInt(isPermanent(f.node))
-		ephemeralFailed = ephemeralFailed || r.IsEphemeral(f.node) && r.inFleet(f.node)
+		failed.add(r, f.node)
 	}
-	if failed == 0 || !ephemeralFailed {
+	if failed.ephemeral == 0 {
 		return
 	}
-	permanent := 0
 	for _, s := range r.All() {
-		permanent += boolToInt(isPermanent(s.Node))
+		all.add(r, s.Node)
 	}
-	if 2*failed > permanent {
+	if 2*failed.permanent > all.permanent {
 		j.inMinorityAt = time.Now()
+	}
+	if failed.ephemeral > 1 && failed.ephemeral == all.ephemeral && failed.permanent >= all.permanent-1 {
+		j.isolatedAt = time.Now()
+	}
+}
+
+type memberCount struct{ permanent, ephemeral int }
+
+// add counts a host if it is a member.
+func (c *memberCount) add(r *Roster, node string) {
+	switch s, listed := r.Standing(node); {
+	case !listed || s.State != RosterMember:
+	case r.IsEphemeral(node):
+		c.ephemeral++
+	default:
+		c.permanent++
 	}
 }
 

@@ -54,6 +54,7 @@ type rejoiner struct {
 	lastTried    map[netip.AddrPort]time.Time // when missing hosts were last dialed; used by the loop only
 	savedChanges uint64                       // the change count at the last saveAddresses; used by the loop only
 	inMinorityAt time.Time                    // see checkMinority; used by the loop only
+	isolatedAt   time.Time                    // likewise
 	hostFailed   chan struct{}                // signals that a host has just failed
 	failures     streak.Table                 // of joins and lookups while this host is alone, by address or seed
 	unaware      atomic.Pointer[string]       // a live host that has reported that it does not know this host as alive

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -40,7 +41,8 @@ func (f *Connection) CallerOf(r *http.Request) (string, error) {
 // labels, which decide about its Secrets.
 func withdrawsAccess(o cluster.Object) bool {
 	if !o.Deleted {
-		return objects.IsRevocation(o.Key)
+		node := readEphemeralNode(o)
+		return objects.IsRevocation(o.Key) || node != nil && nodes.IsCleared(node)
 	}
 	ref, err := objects.RefOf(o.Key)
 	return err == nil && ref.Kind == manifest.KindNode

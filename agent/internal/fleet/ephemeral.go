@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
@@ -14,7 +16,8 @@ import (
 // noticeDelay is how much later than an object about a host the host's notice may arrive.
 const noticeDelay = time.Hour
 
-// isOfForgottenHost reports whether an object is the Report, the Node or an exclusion of an ephemeral host that the roster has forgotten.
+// isOfForgottenHost reports whether an object is the Report, the Node or an exclusion of an ephemeral host that the roster has forgotten,
+// or whose name another host has taken.
 // Doors store the Node of an ephemeral host with nodes.LabelEphemeral: any other Node may be meant for a host that has not joined yet.
 func isOfForgottenHost(f *Connection, o cluster.Object) bool {
 	if !fleetlevel.Level7.EnabledAt(f.Level()) {
@@ -30,10 +33,18 @@ func isOfForgottenHost(f *Connection, o cluster.Object) bool {
 	if _, name, ok := objects.ParseExclusionKey(o.Key); ok {
 		return isGone(name)
 	}
-	ref, err := objects.RefOf(o.Key)
-	if err != nil || ref.Kind != manifest.KindNode || !isGone(ref.Name) || !bytes.Contains(o.Body, []byte(nodes.LabelEphemeral)) {
-		return false
+	node := readEphemeralNode(o)
+	return node != nil && (isGone(node.Name) || nodes.IsOfEarlierHost(node, f.Roster.Certificate))
+}
+
+// readEphemeralNode returns the stored Node of an ephemeral host, and nil for any other object.
+func readEphemeralNode(o cluster.Object) *corev1.Node {
+	if ref, err := objects.RefOf(o.Key); err != nil || ref.Kind != manifest.KindNode || !bytes.Contains(o.Body, []byte(nodes.LabelEphemeral)) {
+		return nil
 	}
-	node, _, err := objects.Read(o)
-	return err == nil && node.GetLabels()[nodes.LabelEphemeral] == "true"
+	object, _, err := objects.Read(o)
+	if node, ok := object.(*corev1.Node); err == nil && ok && node.Labels[nodes.LabelEphemeral] == "true" {
+		return node
+	}
+	return nil
 }

@@ -23,6 +23,9 @@ func (m *Manager) PublishNode(n *nodes.Node) {
 	for _, d := range m.specs.Entries {
 		d.Peers.Invalidate(n.Name)
 	}
+	if n.Written != nil && nodes.IsOfEarlierHost(n.Written, m.Fleet.Roster.Certificate) {
+		n.Written = nil // the store forgets it later
+	}
 	if !m.InFleet(n.Name) {
 		m.Cache.Delete(nodes.Resource, "", n.Name)
 		return

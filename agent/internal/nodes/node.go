@@ -269,6 +269,7 @@ func (n *Node) Compose() *corev1.Node {
 	labels := map[string]string{}
 	maps.Copy(labels, written.Labels)
 	delete(labels, LabelEphemeral) // it may be stored for an earlier host of this name
+	delete(labels, labelIdentity)
 	maps.Copy(labels, n.hostLabels())
 	taints := slices.Clone(n.Report.Taints)
 	for _, t := range slices.Concat(pressureTaints(conditions), written.Spec.Taints, n.unreachableTaints()) {

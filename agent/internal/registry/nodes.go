@@ -31,6 +31,7 @@ func (m *Manager) WriteNode(w api.Write) error {
 	if err != nil || w.DryRun {
 		return err
 	}
+	nodes.TieToHost(&section, m.Fleet.Roster.Certificate(w.Name))
 	return m.PutObjects(w.Author, &section)
 }
 
@@ -59,12 +60,19 @@ func (m *Manager) deleteNode(w api.Write) error {
 }
 
 // clearNode deletes a stored Node. For an ephemeral host it stores an empty Node instead, because a tombstone is never forgotten.
+// Either takes effect on a full disk too.
 func (m *Manager) clearNode(key string, w api.Write) error {
 	if !m.Fleet.Roster.IsEphemeral(w.Name) {
 		return m.Commit([]cluster.Write{{Key: key, Deleted: true, Author: w.Author}})
 	}
-	return m.PutObjects(w.Author, &corev1.Node{
+	empty := &corev1.Node{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: manifest.KindNode},
 		ObjectMeta: metav1.ObjectMeta{Name: w.Name, Labels: map[string]string{nodes.LabelEphemeral: "true"}},
-	})
+	}
+	nodes.TieToHost(empty, m.Fleet.Roster.Certificate(w.Name))
+	write, err := m.PrepareWrite(w.Author, empty)
+	if err != nil {
+		return err
+	}
+	return m.Commit([]cluster.Write{write})
 }
