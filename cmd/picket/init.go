@@ -168,7 +168,7 @@ func (c *initCommand) createFleet(ctx context.Context, m join.Membership) error 
 		if _, err = c.agent.enter(ctx, join.MembershipRequest{Founder: founder}); err == nil {
 			return nil
 		}
-		if !isRefusal(err) {
+		if !isRefusal(err) || !c.isStandalone(ctx) {
 			return fmt.Errorf("%w\nKeep %s, and run the command again to see whether the fleet was created", err, c.dir)
 		}
 	}
@@ -179,6 +179,12 @@ func (c *initCommand) createFleet(ctx context.Context, m join.Membership) error 
 		_ = os.Remove(c.dir)
 	}
 	return fmt.Errorf("%w\nThis host is unchanged", err)
+}
+
+// isStandalone reports whether picketd confirms that it is in no fleet. An error in its answer to another request does not prove that.
+func (c *initCommand) isStandalone(ctx context.Context) bool {
+	m, err := c.agent.membership(ctx)
+	return err == nil && m.Fleet == ""
 }
 
 // issueFiles adds a renewing authority and the admin's kubeconfig to the authority's directory, and returns the files of the first host.

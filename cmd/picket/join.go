@@ -167,7 +167,7 @@ type refusal struct{ error }
 func isRefusal(err error) bool { return errors.As(err, new(refusal)) }
 
 func decodeMembership(r rest.Result) (m join.Membership, err error) {
-	if status := apierrors.APIStatus(nil); errors.As(r.Error(), &status) {
+	if status := apierrors.APIStatus(nil); errors.As(r.Error(), &status) && !apierrors.IsTimeout(r.Error()) {
 		return m, refusal{explainNotFound(r.Error())}
 	}
 	err = decodeResponse(r, &m)
