@@ -166,6 +166,8 @@ type Standing struct {
 	State RosterState
 	// Fingerprint identifies the host's certificate, or the refused one of a deleted host.
 	Fingerprint [32]byte
+	// Temporary reports whether the host is deleted, and the deletion will be forgotten because the host was ephemeral.
+	Temporary bool
 }
 
 // Compare orders the standings of one host. A merge never lowers a standing, with two exceptions:
@@ -191,15 +193,18 @@ func (w hostNotices) standing(node string) Standing {
 	}
 	if d := w[sourceDoors]; d.State == RosterDeleted && w.isDeletionInEffect() {
 		s.Entry, s.State, s.Fingerprint = max(s.Entry, d.Entry), RosterDeleted, d.Fingerprint
+		s.Temporary = d.deadline() != 0
 	}
 	return s
 }
 
-// deletedUpTo returns Issued for a new deletion. A host that joined with a token may have fetched newer certificates than the one it uses,
-// so its deletion refuses all that were signed before now.
-func (w hostNotices) deletedUpTo(now time.Time) int64 {
+// deletedUpTo returns Issued for a new deletion. In a fleet that admits hosts, the holder of a token may have fetched a newer certificate
+// for the name of any plain host, so its deletion refuses all that were signed before now.
+func (w hostNotices) deletedUpTo(now time.Time, fleetAdmits bool) int64 {
 	issued := max(w[sourceSelf].Issued, w[sourceDoors].Issued)
-	if cert, err := x509.ParseCertificate(w[sourceSelf].Credential); err == nil && pki.TokenOf(cert) != "" {
+	cert, err := x509.ParseCertificate(w[sourceSelf].Credential)
+	isDoor := err == nil && slices.Contains(cert.Subject.Organization, pki.GroupDoors)
+	if fleetAdmits && !isDoor || pki.TokenOf(cert) != "" {
 		return max(issued, pki.ValidFrom(now).Unix()-1)
 	}
 	return issued

@@ -155,7 +155,7 @@ func (r *Roster) mergeVerified(w hostNotices, n Notice, refused *Refusals) (host
 	}
 	signer, err := r.auth.Verify(n.Credential, n.signedMessage(r.fleet), n.Signature)
 	if err == nil {
-		err = n.checkSigner(signer)
+		err = cmp.Or(n.checkSigner(signer), checkIssued(r.auth, n.Credential, time.Now()))
 	}
 	if err != nil {
 		refused.Unsigned++
@@ -240,7 +240,7 @@ func (r *Roster) Say(node string, state RosterState) (Notice, error) {
 		case state == RosterMember:
 			n.Entry++
 		case state == RosterDeleted:
-			n.Fingerprint, n.Issued = w[sourceSelf].Fingerprint, w.deletedUpTo(time.Now())
+			n.Fingerprint, n.Issued = w[sourceSelf].Fingerprint, w.deletedUpTo(time.Now(), admitsHosts(r.auth))
 		}
 		return n.signedMessage(r.fleet)
 	})

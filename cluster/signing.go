@@ -56,6 +56,7 @@ type trustedCertificate struct {
 	signer   Signer
 	key      ed25519.PublicKey
 	deadline deadline
+	admitted bool // see pki.Identity.VerifyIssuer
 }
 
 // maxTrusted bounds the cache; a fleet of 5,000 hosts fits.
@@ -114,8 +115,9 @@ func (c *certificates) verifyCertificate(credential []byte) (trustedCertificate,
 	chains, err := cert.Verify(x509.VerifyOptions{
 		Roots: id.Authorities, CurrentTime: cert.NotAfter, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	})
+	var admitted bool
 	if err == nil {
-		err = id.Vouches(cert, chains)
+		admitted, err = id.VerifyIssuer(cert, chains)
 	}
 	if err != nil {
 		return trustedCertificate{}, fmt.Errorf("no authority of this fleet signed the signer's certificate: %w", err)
@@ -128,13 +130,30 @@ func (c *certificates) verifyCertificate(credential []byte) (trustedCertificate,
 	if err != nil {
 		return trustedCertificate{}, err
 	}
-	t := trustedCertificate{signer: signer, key: key, deadline: certificateDeadline(credential)}
+	t := trustedCertificate{signer: signer, key: key, deadline: certificateDeadline(credential), admitted: admitted}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.verifiedWith == id && !t.deadline.hasPassed(time.Now()) {
 		c.trusted[sum] = t
 	}
 	return t, nil
+}
+
+// checkIssued returns an error for a certificate from the future that a door may have issued; see pki.Identity.Vouches. It depends on the
+// clock, so it is only for new notices, which other hosts offer again.
+func checkIssued(auth Authenticator, credential []byte, now time.Time) error {
+	if c, ok := auth.(*certificates); ok {
+		if t, err := c.verifyCertificate(credential); err == nil && t.admitted && t.signer.Issued > now.Unix() {
+			return errors.New("the signer's certificate is not valid yet")
+		}
+	}
+	return nil
+}
+
+// admitsHosts reports whether the fleet has an authority that issues certificates for tokens.
+func admitsHosts(auth Authenticator) bool {
+	c, ok := auth.(*certificates)
+	return ok && len(c.identity().Admitters()) > 0
 }
 
 func signerOf(cert *x509.Certificate) (Signer, error) {

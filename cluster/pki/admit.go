@@ -74,6 +74,14 @@ type Admission struct {
 	Replaces time.Time
 }
 
+// Validity returns the lifetime of the host's certificate.
+func (a Admission) Validity() time.Duration {
+	if a.Ephemeral {
+		return EphemeralValidity
+	}
+	return DefaultValidity
+}
+
 // Admit issues the certificate (PEM) of a plain host. It is valid for the host's name only, so that the host cannot pose as another to users.
 func (r *Renewer) Admit(a Admission, now time.Time) ([]byte, error) {
 	if !r.Admits() {
@@ -84,9 +92,7 @@ func (r *Renewer) Admit(a Admission, now time.Time) ([]byte, error) {
 		DNSNames:    []string{a.Node},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
-	validity := DefaultValidity
 	if a.Ephemeral {
-		validity = EphemeralValidity
 		template.Subject.Organization = append(template.Subject.Organization, GroupEphemeral)
 	}
 	for _, earliest := range []time.Time{a.Replaces.Add(time.Second), r.cert.NotBefore} {
@@ -94,15 +100,18 @@ func (r *Renewer) Admit(a Admission, now time.Time) ([]byte, error) {
 			now = earliest.Add(clockSkew)
 		}
 	}
-	cert, err := (&Authority{cert: r.cert, key: r.key}).signLeaf(template, a.Key, validity, now)
+	cert, err := (&Authority{cert: r.cert, key: r.key}).signLeaf(template, a.Key, a.Validity(), now)
 	if err != nil {
 		return nil, err
 	}
 	return certificatePEM(cert.Raw), nil
 }
 
-// TokenOf returns the ID of the token with which a plain host has joined, or "" if the administrator issued its certificate.
+// TokenOf returns the ID of the token with which a plain host has joined, or "" if the administrator issued its certificate or cert is nil.
 func TokenOf(cert *x509.Certificate) string {
+	if cert == nil {
+		return ""
+	}
 	for _, unit := range cert.Subject.OrganizationalUnit {
 		if id, ok := strings.CutPrefix(unit, tokenMark); ok {
 			return id

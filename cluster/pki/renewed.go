@@ -214,23 +214,29 @@ func RenewalDue(cert *x509.Certificate) time.Time {
 // Vouches returns an error unless one of the administrator's authorities signed the certificate or its original. A renewing authority alone
 // is enough only for a plain host, and only if it admits hosts. chains is the result of verifying the certificate with Authorities.
 func (id *Identity) Vouches(cert *x509.Certificate, chains [][]*x509.Certificate) error {
-	admitted := false
+	admitted, err := id.VerifyIssuer(cert, chains)
+	// The newest certificate of a name wins, so one from the future would outrank all that the administrator issues.
+	if err == nil && admitted && Issued(cert).After(time.Now()) {
+		return fmt.Errorf("the certificate of %q is not valid before %s", cert.Subject.CommonName, formatDate(Issued(cert)))
+	}
+	return err
+}
+
+// VerifyIssuer is the part of Vouches that does not depend on the clock. admitted reports whether a renewing authority could have issued
+// the certificate alone, and so have chosen its age.
+func (id *Identity) VerifyIssuer(cert *x509.Certificate, chains [][]*x509.Certificate) (admitted bool, err error) {
 	for _, chain := range chains {
 		by := chain[len(chain)-1]
 		if !isRenewer(by) {
-			return nil
+			return false, nil
 		}
 		admitted = admitted || mayIssue(by, cert)
 	}
-	// The newest certificate of a name wins, so one from the future would outrank all that the administrator issues.
-	if admitted && Issued(cert).After(time.Now()) {
-		return fmt.Errorf("the certificate of %q is not valid before %s", cert.Subject.CommonName, formatDate(Issued(cert)))
-	}
 	if _, renewed := originOf(cert); admitted && !renewed {
-		return nil
+		return true, nil
 	}
-	_, err := restoreOriginal(cert, id.authorities)
-	return err
+	_, err = restoreOriginal(cert, id.authorities)
+	return admitted, err
 }
 
 // Given returns the certificate that the administrator issued for this host. The current certificate may be a renewal of it.
