@@ -128,7 +128,8 @@ func (m *Manager) certify(a applicant, name nameState, renewer *pki.Renewer) (te
 	text = a.grant.DoorCertificate
 	if !a.grant.IsDoor() {
 		admission, at := pki.Admission{Node: a.name, Key: a.key, Token: a.grant.ID, Ephemeral: a.grant.Ephemeral, Replaces: name.issued()}, time.Now()
-		if name.isRetry(a) { // a newer certificate could undo a deletion
+		// A retry gets no newer certificate, which could undo a deletion that this door has missed, unless the host needs one.
+		if name.isRetry(a) && at.Before(name.cert.NotAfter) && at.Sub(name.issued()) < admission.Validity()/2 {
 			admission.Replaces, at = time.Time{}, pki.IssuedAt(name.cert)
 		}
 		if text, err = renewer.Admit(admission, at); err != nil {

@@ -148,9 +148,11 @@ func (m *Manager) checkTrust(authority string) error {
 		authority, pki.FileCA, daemonset.Named(missing))
 }
 
-// hostsWith returns the sorted names of the other hosts in the fleet that match.
+// hostsWith returns the sorted names of the other hosts in the fleet that match. It omits the plain hosts that joined with a token: they
+// support tokens and fetch ca.crt themselves, and their reports must not stop other joins.
 func (m *Manager) hostsWith(match func(*nodes.Node) bool) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(m.hosts.Members)), func(name string) bool {
-		return name == m.env.Node.Name || !m.hosts.InFleet(name) || !match(m.hosts.LatestEntry(name))
+		return name == m.env.Node.Name || !m.hosts.InFleet(name) || !match(m.hosts.LatestEntry(name)) ||
+			pki.TokenOf(m.env.Fleet.Roster.Certificate(name)) != ""
 	})
 }

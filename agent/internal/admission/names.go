@@ -32,6 +32,7 @@ type nameState struct {
 	alive bool
 	lost  bool
 
+	ephemeral  bool   // its last host is or was ephemeral
 	restricted bool   // its Node has restricted labels
 	addressOf  string // the door whose certificate is valid for this name
 	reservedBy string // the ID of a valid token for this name
@@ -42,6 +43,7 @@ func (m *Manager) readName(name string, doors []door) nameState {
 	roster, member := m.env.Fleet.Roster, m.hosts.Members[name]
 	standing, known := roster.Standing(name)
 	s := nameState{known: known, state: standing.State, cert: roster.Certificate(name), alive: member.Alive || name == m.env.Node.Name}
+	s.ephemeral = s.isIn(pki.GroupEphemeral) || s.cert == nil && standing.Temporary
 	s.lost = member.Listed && !s.alive && min(time.Since(member.Since), time.Since(m.env.StartedAt)) >= lostAfter
 	if n := m.hosts.Nodes[name]; n != nil && n.Written != nil {
 		for label := range n.Written.Labels {
@@ -119,7 +121,7 @@ func (s nameState) refusal(a applicant) string {
 		return "it is a door's: " + fixRename + ", or replace the door with a token from picket token create --door NAME"
 	case s.addressOf != "":
 		return fmt.Sprintf("it is an address of the door %s: %s", s.addressOf, fixRename)
-	case g.Ephemeral && s.known && !s.isIn(pki.GroupEphemeral): // forgetting the ephemeral host would make the old certificate valid again
+	case g.Ephemeral && s.known && !s.ephemeral: // forgetting the ephemeral host would make the old certificate valid again
 		return "a permanent host has or had it: " + fixRename + ", or use a token without --ephemeral"
 	case s.isRetry(a):
 		return ""

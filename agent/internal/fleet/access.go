@@ -37,6 +37,16 @@ func (f *Connection) CallerOf(r *http.Request) (string, error) {
 	return by.Node, err
 }
 
+// CheckAnnounced returns an error unless the roster has a certificate, or one that differs only by a renewal or a reissue. Any other must
+// not be extended or get keys: its holder has no Node that an administrator could see and delete.
+func CheckAnnounced(roster *cluster.Roster, cert *x509.Certificate) error {
+	node := cert.Subject.CommonName
+	if known := roster.Certificate(node); known == nil || pki.KeySum(known) != pki.KeySum(cert) || !pki.Issued(known).Equal(pki.Issued(cert)) {
+		return fmt.Errorf("%s has not joined the fleet with this certificate yet: check that its gossip reaches a door", node)
+	}
+	return nil
+}
+
 // withdrawsAccess reports whether an object takes effect even if it cannot be saved: a revocation, and the removal of a deleted host's
 // labels, which decide about its Secrets.
 func withdrawsAccess(o cluster.Object) bool {

@@ -114,10 +114,13 @@ func updateFor(f *fleet.Connection, cert *x509.Certificate) (update, *pki.Delive
 	return u, d, err
 }
 
-// ServeKeys answers a host that has authenticated with its certificate.
+// ServeKeys answers a host that has authenticated with the certificate that the roster has.
 func (d *Door) ServeKeys(w http.ResponseWriter, r *http.Request) {
 	d.fleet.CatchUp.Wait(r.Context(), cluster.UpToDate) // the host may have been deleted
 	node, err := d.fleet.CallerOf(r)
+	if err == nil {
+		err = fleet.CheckAnnounced(d.fleet.Roster, r.TLS.VerifiedChains[0][0])
+	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return

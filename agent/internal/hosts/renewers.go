@@ -33,7 +33,8 @@ func (m *Manager) FindRenewers() (doors []string, err error) {
 }
 
 // TrustedByAll returns an error while any host, even an unreachable host, does not trust an authority and would refuse its certificates.
-// An unreachable managed host does not count: it fetches ca.crt when it returns.
+// An unreachable managed host does not count: it fetches ca.crt when it returns. Nor does a plain host that joined with a token, whatever it
+// reports: it fetches ca.crt too, and the holder of a token must not be able to stop renewals.
 func (m *Manager) TrustedByAll(authority string) error {
 	if !m.Fleet.IsProtected() {
 		return fmt.Errorf("certificates are renewed when the fleet is at level %d of formats, see picket status", fleetlevel.Guarded)
@@ -41,7 +42,10 @@ func (m *Manager) TrustedByAll(authority string) error {
 	var missing []string
 	for name, n := range m.Nodes {
 		follows := n.Report.Certificates.ManagedKey != "" && n != m.Node && !m.Members[name].Alive
-		if m.InFleet(name) && !follows && !slices.Contains(n.Report.Certificates.Authorities, authority) {
+		if !m.InFleet(name) || follows || slices.Contains(n.Report.Certificates.Authorities, authority) {
+			continue
+		}
+		if n == m.Node || pki.TokenOf(m.Fleet.Roster.Certificate(name)) == "" {
 			missing = append(missing, name)
 		}
 	}
