@@ -57,7 +57,9 @@ func TestOptions(t *testing.T) {
 	})
 }
 
-func TestSizeIsBounded(t *testing.T) {
+func TestSizeIsBounded(t *testing.T) { synctest.Test(t, testSizeIsBounded) } // in virtual time, the disk is never slow
+
+func testSizeIsBounded(t *testing.T) {
 	dir := t.TempDir()
 	l := Open(dir)
 	defer l.Close()
