@@ -1,5 +1,6 @@
 # shellcheck shell=sh
-# Opens ports in firewalld and ufw, if they are active, and prints a line for each change. It does not reload the firewall.
+# Opens ports in firewalld and ufw, if they are active, and prints a line for each change. It does not reload the firewall. It leaves a port alone
+# if a rule mentions it, because that rule may restrict the port on purpose.
 #
 #   open-ports.sh open|check ZONE ADDRESS PORT/PROTOCOL...
 #
@@ -30,7 +31,9 @@ if command -v firewall-cmd >/dev/null && firewall-cmd --state >/dev/null 2>&1; t
 	[ -n "$zone" ] || zone=$(zone_of_address)
 	for permanent in "" --permanent; do
 		open=$(firewall-cmd ${permanent:+"$permanent"} --zone="$zone" --list-ports)
+		rich=$(firewall-cmd ${permanent:+"$permanent"} --zone="$zone" --list-rich-rules)
 		for port; do
+			case $rich in *"port=\"${port%/*}\" protocol=\"${port#*/}\""*) continue ;; esac
 			case " $open " in
 			*" $port "*) ;;
 			*) change firewall-cmd ${permanent:+"$permanent"} --zone="$zone" --add-port="$port" ;;
@@ -43,6 +46,8 @@ if command -v ufw >/dev/null && ufw status | grep -qx 'Status: active'; then
 	rules=$(ufw show added)
 	for port; do
 		rule=$(echo "$port" | tr - :) # of a range
-		echo "$rules" | grep -qE "^ufw allow $rule( |\$)" || change ufw allow "$rule" comment picket
+		other=udp
+		[ "${port#*/}" = tcp ] || other=tcp
+		echo "$rules" | grep -wF "${rule%/*}" | grep -qvwE "$other|out|route" || change ufw allow "$rule" comment picket
 	done
 fi

@@ -10,6 +10,25 @@
 - name: Synchronize the manifests directory
   when: inventory_hostname in picket_door_list or picket_recorded_files | length > 0
   block:
+    - name: Read whether the host's certificate is that of a door
+      ansible.builtin.command:
+        argv:
+          - sh
+          - -c
+          - test ! -e "$0" || if sed '/END/q' "$0" | grep -v -e ----- | base64 -di | grep -q picket:doors; then echo door; else echo plain host; fi
+          - /etc/picket/pki/host.crt
+      register: picket_certified_as
+      changed_when: false
+
+    - name: Refuse to give manifests to a plain host, or to take them from a door
+      ansible.builtin.assert:
+        that: (picket_certified_as.stdout == 'door') == (inventory_hostname in picket_door_list)
+        fail_msg: >-
+          {{ inventory_hostname }} is a {{ picket_certified_as.stdout }}, but the doors of this run are {{ picket_door_list | join(', ') }}.
+          Set picket_doors to the fleet's doors
+        quiet: true
+      when: not ansible_check_mode and picket_certified_as.stdout | length > 0
+
     - name: List the files on the host
       ansible.builtin.command:
         argv: [sh, -c, "test ! -d /etc/picket/manifests.d || { cd /etc/picket/manifests.d && find . ! -type d; }"]
