@@ -38,13 +38,6 @@ func (r *Roster) HostOf(serial string) string {
 	return ""
 }
 
-// CertificateOf returns the newest certificate that a host has used, or nil. Its authority may no longer be trusted.
-func (r *Roster) CertificateOf(node string) *x509.Certificate {
-	credential, _ := r.credentialOf(node)
-	cert, _ := x509.ParseCertificate(credential) // nil for an unknown host
-	return cert
-}
-
 // DoorAddresses returns the API addresses of the doors in the fleet, by name. Unlike IsDoor, it includes doors whose notices are signed
 // under an authority that is no longer trusted.
 func (r *Roster) DoorAddresses() map[string]string {
@@ -53,7 +46,7 @@ func (r *Roster) DoorAddresses() map[string]string {
 		if n.source != sourceSelf || !bytes.Contains(n.Credential, []byte(pki.GroupDoors)) || !r.inFleet(n.Node) { // avoids parsing most certificates
 			continue
 		}
-		if cert := r.CertificateOf(n.Node); cert != nil && n.API != "" && slices.Contains(cert.Subject.Organization, pki.GroupDoors) {
+		if cert := r.Certificate(n.Node); cert != nil && n.API != "" && slices.Contains(cert.Subject.Organization, pki.GroupDoors) {
 			addresses[n.Node] = n.API
 		}
 	}
