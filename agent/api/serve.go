@@ -125,54 +125,7 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 	c.memory, c.objectSize = s.bodies.For(c.user.realUser().name), c.targetObjectSize(s.cache)
 	defer c.memory.Release()
 	if c.resource == nil {
-		if err := c.authorize(); err != nil {
-			return err
-		}
-		if a := s.actionForPath(c.URL.Path); a != nil {
-			return s.runAction(w, c, a)
-		}
-		switch name, part := parseRolloutPath(c.URL.Path); {
-		case part == partWhy:
-			return s.serveWhy(w, c, name)
-		case part == partPromote && s.promoter != nil:
-			return s.runAction(w, c, s.promoteAction(c, name))
-		}
-		if c.URL.Path == fleetinfo.Path && s.describe != nil {
-			return s.describe.serve(w, c)
-		}
-		if c.URL.Path == pathLevel && s.levels != nil {
-			return s.serveFleetLevel(w, c)
-		}
-		if s.revocations != nil && isRevocationPath(c.URL.Path) {
-			return s.serveRevocations(w, c)
-		}
-		if c.URL.Path == pathJoinInfo && s.joins != nil {
-			return serveJoinInfo(w, c, s.joins)
-		}
-		if c.URL.Path == prune.Path && s.prune.pruner != nil {
-			return s.prune.serve(w, c)
-		}
-		if c.URL.Path == pathBackup && s.backups != nil {
-			return s.serveBackup(w, c)
-		}
-		if (isImagesPath(c.URL.Path) || c.URL.Path == pathReady) && s.images.local != nil {
-			return s.images.serve(w, c)
-		}
-		if c.URL.Path == join.PathMembership && s.joiner != nil {
-			return serveMembership(w, c, s.joiner)
-		}
-		if strings.HasPrefix(c.URL.Path, pathNodes) {
-			return s.nodes.serve(w, c)
-		}
-		if c.isProfileRequest() {
-			profiles.ServeHTTP(w, c.Request)
-			return nil
-		}
-		if handler := discoveryHandler(c.URL.Path); handler != nil {
-			handler(w, c.Request)
-			return nil
-		}
-		return response.ErrNoSuchPath()
+		return s.dispatchPath(w, c)
 	}
 	if c.user.anonymous {
 		return c.authorize()
@@ -199,6 +152,49 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 		defer s.certificates.cancelOnRevocation(c)()
 	}
 	return s.serveResource(w, c)
+}
+
+// dispatchPath authorizes and routes a request that is not for a resource.
+func (s *Server) dispatchPath(w http.ResponseWriter, c *call) error {
+	if err := c.authorize(); err != nil {
+		return err
+	}
+	path := c.URL.Path
+	if a := s.actionForPath(path); a != nil {
+		return s.runAction(w, c, a)
+	}
+	switch name, part := parseRolloutPath(path); {
+	case part == partWhy:
+		return s.serveWhy(w, c, name)
+	case part == partPromote && s.promoter != nil:
+		return s.runAction(w, c, s.promoteAction(c, name))
+	case path == fleetinfo.Path && s.describe != nil:
+		return s.describe.serve(w, c)
+	case path == pathLevel && s.levels != nil:
+		return s.serveFleetLevel(w, c)
+	case isRevocationPath(path) && s.revocations != nil:
+		return s.serveRevocations(w, c)
+	case path == pathJoinInfo && s.joins != nil:
+		return serveJoinInfo(w, c, s.joins)
+	case path == prune.Path && s.prune.pruner != nil:
+		return s.prune.serve(w, c)
+	case path == pathBackup && s.backups != nil:
+		return s.serveBackup(w, c)
+	case (isImagesPath(path) || path == pathReady) && s.images.local != nil:
+		return s.images.serve(w, c)
+	case path == join.PathMembership && s.joiner != nil:
+		return serveMembership(w, c, s.joiner)
+	case strings.HasPrefix(path, pathNodes):
+		return s.nodes.serve(w, c)
+	case c.isProfileRequest():
+		profiles.ServeHTTP(w, c.Request)
+		return nil
+	}
+	if handler := discoveryHandler(path); handler != nil {
+		handler(w, c.Request)
+		return nil
+	}
+	return response.ErrNoSuchPath()
 }
 
 // checkNodeExists returns AlreadyExists if the request creates an existing Node. Nodes cannot be created, but some clients try to create an
