@@ -143,7 +143,7 @@ func (a *Agent) peerHandler() http.Handler {
 	return mux
 }
 
-// serveRenewal renews the certificate of the connection, if the roster has it.
+// serveRenewal renews the certificate of the connection. One that was issued for a join token must be in the roster.
 func (m *certManager) serveRenewal(w http.ResponseWriter, r *http.Request) {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
 		http.Error(w, "this is for other hosts' agents", http.StatusForbidden)
@@ -151,7 +151,7 @@ func (m *certManager) serveRenewal(w http.ResponseWriter, r *http.Request) {
 	}
 	cert := r.TLS.VerifiedChains[0][0]
 	by, err := m.fleet.Peers.Caller(cert) // refuses deleted hosts
-	if err == nil {
+	if err == nil && pki.TokenOf(cert) != "" {
 		err = fleet.CheckAnnounced(m.fleet.Roster, cert)
 	}
 	if err == nil {
