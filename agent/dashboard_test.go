@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/scripts/promtest"
 )
 
@@ -80,12 +81,14 @@ func labelsOf(series string) map[string]bool {
 	return found
 }
 
-// scrapedFleet returns what Prometheus has of a fleet with a container that fails and a host that has just gone down.
+// scrapedFleet returns what Prometheus has of a fleet with an ephemeral host, a container that fails, and hosts that have just gone down.
 func scrapedFleet(t *testing.T) (list []promtest.InputSeries) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		first := f.hosts[0]
+		f.raiseToLevel7()
+		f.addEphemeral("spot-1", pki.EphemeralValidity)
 		first.apply(webUpdating("busybox", "1", waved)) // with all reasons for which an update may wait
-		f.within(time.Minute, "web runs", func() bool { return first.webReady(2, 2) })
+		f.within(time.Minute, "web runs", func() bool { return first.webReady(3, 3) })
 		f.within(time.Minute, "its container waits", func() bool {
 			for _, c := range first.fake.List() {
 				first.fake.Exit(c.ID, 1)
