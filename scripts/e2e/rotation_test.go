@@ -46,6 +46,10 @@ func TestRealJoinedHostsFollowRotations(t *testing.T) {
 		return ids
 	}
 	before, oldCA := containers(), readFile(t, filepath.Join(dir, pki.FileCA))
+	f.eventually("the door knows that the last host follows rotations", func() bool {
+		time.Sleep(time.Second / 2)
+		return strings.Contains(f.run(door, "", "get", "node", down.Name, "-o", "json"), pki.AnnotationManagedKey)
+	})
 	f.must(down.Kill())
 	f.run(door, "", "wait", "node", down.Name, "--for=condition=Ready=Unknown", "--timeout=50s")
 
