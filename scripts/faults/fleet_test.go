@@ -70,6 +70,8 @@ func newFleet(t *testing.T, l layout) *fleet {
 		Config: func(i int, config map[string]any) {
 			seeds := config["cluster.join"].([]string)
 			config["cluster.join"] = seeds[:min(2, len(seeds))]
+			// The hosts share the machine's disk, of which less than the default 15 % may be free.
+			config["node.pressureThresholds"] = map[string]string{"nodefs.available": "2%", "imagefs.available": "2%"}
 			if l.config != nil && f.Lab != nil {
 				l.config(f.Hosts[i], config)
 			}
