@@ -82,9 +82,11 @@ ansible-newest-test:
 
 # race runs the tests of `go test ./...` with the race detector, which needs a C compiler. Random campaigns get fewer seeds, and Go's
 # cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags, such as -run.
+# -cpu 1 avoids a crash of the detector: in Go 1.26 the timers of a synctest bubble share one race context, which two threads corrupt
+# when they fire timers at once. The detector compares the order of accesses, so it also finds races on one processor.
 race:
 	@scripts/install-deps.sh gcc=build-essential
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -gcflags='crypto/internal/fips140/...=-race=false' -short -timeout 30m $(RACEFLAGS) ./...
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -gcflags='crypto/internal/fips140/...=-race=false' -short -cpu 1 -timeout 40m $(RACEFLAGS) ./...
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, SBOMs, SHA256SUMS.
 ARCHS ?= amd64 arm64
