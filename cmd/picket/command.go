@@ -59,7 +59,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 	f := cmdutil.NewFactory(conn.flags)
 	root.AddCommand(
 		newStatusCommand(f, streams), newWhyCommand(f, streams), newDashboardCommand(f, streams), newCheckCommand(f, streams),
-		newClusterInfoCommand(f, conn, streams), newAdmitCommand(f, streams), newLeaveCommand(f, conn, streams), newRaiseCommand(f, streams),
+		newClusterInfoCommand(f, conn, streams), newAdmitCommand(f, streams), newLeaveCommand(f, conn, streams), newFinishUpgradeCommand(f, streams),
 		newImageCommand(f, streams), newBackupCommand(f, streams), newRestoreCommand(f, streams), newPKICommand(f, streams), newTokenCommand(f, streams), newManCommand(root),
 	)
 	root.AddCommand(newConfigCommand(conn, streams), newPruneCommand(f, streams))
@@ -96,7 +96,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Run and change DaemonSets:", "check apply create diff edit replace patch set delete prune rollout label annotate"},
 	{"See what runs:", "status dashboard get why describe events logs top wait explain cluster-info support-bundle"},
 	{"Inside containers:", "exec cp attach port-forward debug"},
-	{"Hosts:", "init join token cordon uncordon drain taint image admit leave raise pki backup restore"},
+	{"Hosts:", "init join token cordon uncordon drain taint image admit leave finish-upgrade pki backup restore"},
 }
 
 // setHelpGroups replaces kubectl's sections, because one of them would list kubectl's plugins.

@@ -89,22 +89,24 @@ func newAdmitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 	}
 }
 
-func newRaiseCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
+func newFinishUpgradeCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	return &cobra.Command{
-		Use:                   "raise",
+		Use:                   "finish-upgrade",
+		Aliases:               []string{"raise"}, // the name in earlier releases
 		DisableFlagsInUseLine: true,
-		Short:                 "Let the fleet use the formats of its new release now",
+		Short:                 "Finish an upgrade now (you cannot downgrade afterwards)",
 		Long: templates.LongDesc(`
-			Let the fleet use the formats of its new release now.
+			Finish an upgrade now, and turn on the features of the new release.
 
-			Hosts with different releases of picketd write what all of them can read. A day after the last host was upgraded the fleet is
-			raised by itself to what its hosts know, and uses what the new release added. This command does so at once.
+			After you upgrade picketd, the fleet stays compatible with the previous release, so that you can still downgrade. The fleet
+			finishes the upgrade automatically one day after the last host was upgraded. This command skips that wait. All hosts must run
+			the new release; picket status lists the hosts that do not.
 
-			It cannot be taken back: a host that gets an older release again then decides nothing, and leaves its containers alone, until
-			a newer one is installed. picket status shows which hosts hold the fleet back.`),
+			You cannot undo this command. If you install an older release afterwards, picketd on that host leaves its containers as they
+			are and applies no changes until you upgrade it again.`),
 		Example: templates.Examples(`
-			# All hosts are upgraded, and none will go back
-			picket raise`),
+			# Finish the upgrade after all hosts run the new release
+			picket finish-upgrade`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: withRESTClient(f, func(ctx context.Context, client *rest.RESTClient, _ []string) error {
 			return printStatusMessage(client.Post().AbsPath(pathRaise).Do(ctx), streams.Out)

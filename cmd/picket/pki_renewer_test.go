@@ -71,7 +71,7 @@ func TestPKIRenewer(t *testing.T) {
 	if code, body := ask(id.Certificate); code != http.StatusForbidden || !strings.Contains(string(body), "level 2") {
 		t.Errorf("before the fleet is raised: %d %s", code, body)
 	}
-	mustPicket(t, "--kubeconfig="+at("ana"), "raise")
+	mustPicket(t, "--kubeconfig="+at("ana"), "finish-upgrade")
 	code, body := ask(id.Certificate)
 	if code != http.StatusOK {
 		t.Fatalf("%d %s", code, body)

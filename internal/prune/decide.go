@@ -61,7 +61,7 @@ func Decide(in Input) Result {
 	}
 	if !in.Enabled {
 		result.Blockers = append(result.Blockers, Blocker{
-			Reason: FleetLevel, Message: "pruning needs fleet level 7", Command: "picket raise  # when all hosts run this release; they cannot be downgraded afterwards",
+			Reason: FleetLevel, Message: "pruning needs fleet level 7", Command: "picket finish-upgrade  # when all hosts run this release; they cannot be downgraded afterwards",
 		})
 	}
 	for _, door := range in.Doors {
