@@ -78,7 +78,7 @@ func TestFleetWithObjectsKeepsItsDayToDowngrade(t *testing.T) {
 		door.apply(loginOf)
 		door.becomes(fleetlevel.Known)
 		door.apply(otherLogin)
-		if s := door.levels(); s.Level != 0 || !strings.Contains(s.Unprotected(), "picket raise") {
+		if s := door.levels(); s.Level != 0 || !strings.Contains(s.Unprotected(), "picket finish-upgrade") {
 			t.Errorf("the fleet is at level %d, with the warning %q", s.Level, s.Unprotected())
 		}
 	})

@@ -30,7 +30,7 @@ func TestWhyExplainsADaemonSetWithoutHosts(t *testing.T) {
 			}
 		}
 		one.apply(webOf("busybox", "nodeSelector: {gpu: a}"))
-		expect("it matches no host: node selector gpu=a does not match (host-01, host-02)", "picket get nodes --show-labels")
+		expect("this DaemonSet matches no host: node selector gpu=a does not match (host-01, host-02)", "picket get nodes --show-labels")
 		if s := one.podReport(); !s.OK || s.DaemonSets[0].Rollout != daemonset.RolloutNoHosts || s.DaemonSets[0].Command == "" {
 			t.Errorf("the status is %+v", s)
 		}
@@ -38,7 +38,7 @@ func TestWhyExplainsADaemonSetWithoutHosts(t *testing.T) {
 		change(func(n *corev1.Node) {
 			n.Labels["gpu"], n.Spec.Taints = "a", []corev1.Taint{{Key: "busy", Effect: corev1.TaintEffectNoSchedule}}
 		})
-		expect("it matches no host: node selector gpu=a does not match (host-01); taint busy:NoSchedule is not tolerated (host-02)", "picket describe node host-02")
+		expect("this DaemonSet matches no host: node selector gpu=a does not match (host-01); taint busy:NoSchedule is not tolerated (host-02)", "picket describe node host-02")
 
 		f.hosts[1].powerCut()
 		change(func(n *corev1.Node) { n.Spec.Taints = nil })

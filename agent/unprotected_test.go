@@ -21,7 +21,7 @@ func TestUnprotectedSecretFromAFile(t *testing.T) {
 		h.file("/m/again.yaml", loginOf) // writes nothing
 		f.raise()
 		h.file("/m/other.yaml", otherLogin)
-		if got := h.eventsOf("SecretUnprotected"); len(got) != 1 || !strings.Contains(got[0], "/m/login.yaml: wrote secret/default/login") || !strings.Contains(got[0], "picket raise") {
+		if got := h.eventsOf("SecretUnprotected"); len(got) != 1 || !strings.Contains(got[0], "/m/login.yaml: wrote secret/default/login") || !strings.Contains(got[0], "picket finish-upgrade") {
 			t.Errorf("the warnings are %q", got)
 		}
 	})
@@ -58,7 +58,7 @@ func TestUnprotectedSecretFromABackup(t *testing.T) {
 				t.Fatalf("%v, %v", res, err)
 			}
 			defer res.Body.Close()
-			return strings.Contains(res.Header.Get("Warning"), "picket raise")
+			return strings.Contains(res.Header.Get("Warning"), "picket finish-upgrade")
 		}
 		if restoreWarns() {
 			t.Error("a restore that writes nothing warns")

@@ -151,6 +151,9 @@ func ExplainPod(p *corev1.Pod) string {
 	return shortenText(messageArgs{cause: notReadyCause(reason), status: s, pod: p.Name}.formatMessage(), maxExplained)
 }
 
+// BackOffPrefix begins the kubelet's message for a container in CrashLoopBackOff. The delay follows.
+const BackOffPrefix = "back-off "
+
 // notReadyCause parses a pod's own reason, such as "CrashLoopBackOff: back-off 10s ...". The message becomes the detail only if it
 // names a missing object: other messages are useless when cut to 24 bytes.
 func notReadyCause(reason string) cause {
@@ -163,6 +166,8 @@ func notReadyCause(reason string) cause {
 		return cause{code: CodeProbe, localDetail: message}
 	case !ok:
 		return cause{code: CodeOther, detail: reason}
+	case code == CodeCrashLoopBackOff && strings.HasPrefix(message, BackOffPrefix): // it adds only the delay and the pod's uid
+		return cause{code: code}
 	case code == CodeCreateContainerConfigError:
 		return cause{code: code, detail: message}
 	}

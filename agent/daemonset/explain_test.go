@@ -123,7 +123,7 @@ func TestReasons(t *testing.T) {
 		},
 		{
 			code: CodeCrashLoopBackOff, ds: makeDS(), pods: []Pod{pod(revB, restarted, because("CrashLoopBackOff: back-off 5m0s restarting failed container=c"))},
-			here: "pod NAME is not ready: CrashLoopBackOff, 7 restarts: back-off 5m0s restarting failed container=c", remote: "pod NAME is not ready: CrashLoopBackOff, 7 restarts",
+			here: "pod NAME is not ready: CrashLoopBackOff, 7 restarts", remote: "pod NAME is not ready: CrashLoopBackOff, 7 restarts",
 		},
 		{
 			code: CodeCreateContainerConfigError, ds: makeDS(), pods: []Pod{pod(revB, pending, because(`CreateContainerConfigError: configmap "settings" not found`))},
@@ -220,7 +220,7 @@ func TestExplainPod(t *testing.T) {
 		want    string
 	}{
 		{"a missing object", corev1.PodPending, waits("CreateContainerConfigError", `configmap "settings-of-web" not found`), "", `pod web is pending: CreateContainerConfigError, 2 restarts: configmap "settings-of-web" not found`},
-		{"a crash", corev1.PodRunning, waits("CrashLoopBackOff", "back-off 10s"), "", "pod web is not ready: CrashLoopBackOff, 2 restarts: back-off 10s"},
+		{"a crash", corev1.PodRunning, waits("CrashLoopBackOff", "back-off 10s"), "", "pod web is not ready: CrashLoopBackOff, 2 restarts"},
 		{"a volume", corev1.PodPending, waits("ContainerCreating", ""), "cannot mount volumes: /data is no directory", "pod web is pending: cannot mount volumes: /data is no directory, 2 restarts"},
 		{"a probe that prints lines", corev1.PodRunning, runs, "readiness probe failed: a\nb\x1b", "pod web is not ready: its readiness probe fails, 2 restarts: a?b?"},
 		{"it only starts", corev1.PodPending, waits("ContainerCreating", ""), "", ""},

@@ -54,7 +54,7 @@ func TestStatus(t *testing.T) {
 		{"restarted", nil, makeDS(), []Pod{makePod(1, revB, func(p *Pod) {
 			p.Reason, p.Restarts = "CrashLoopBackOff: back-off 5m0s restarting failed container=c", 7
 		})}, with(func(s *Status) {
-			s.Since, s.Reason = created(1), "pod web-1 is not ready: CrashLoopBackOff, 7 restarts: back-off 5m0s restarting failed container=c"
+			s.Since, s.Reason = created(1), "pod web-1 is not ready: CrashLoopBackOff, 7 restarts"
 		})},
 		{"surge: the old one speaks", nil, makeDS(surging), []Pod{makePod(1, revA, ready), makePod(2, revB)}, with(func(s *Status) {
 			s.Revision, s.Updated, s.Updating, s.Ready, s.Available, s.Since = revA, false, true, true, true, readyAt

@@ -37,5 +37,5 @@ func noHosts(hosts []WhyHost) (message, command string) {
 	if len(reasons) > maxExclusions {
 		parts = append(parts, "other hosts have other reasons")
 	}
-	return "it matches no host" + withPrefix(": ", strings.Join(parts, "; ")), command
+	return "this DaemonSet matches no host" + withPrefix(": ", strings.Join(parts, "; ")), command
 }

@@ -72,14 +72,14 @@ type Status struct {
 
 // Unprotected returns a warning if the fleet's Secrets are not protected yet, and "" otherwise.
 func (s Status) Unprotected() string {
-	const risk = "every host has every Secret, unencrypted on its disk, and certificates cannot be revoked"
+	const risk = "every host stores all Secrets unencrypted on its disk, and certificates cannot be revoked"
 	switch {
 	case Level6.EnabledAt(s.Level):
 		return ""
 	case Level6.EnabledAt(s.Next):
-		return risk + ": run picket raise to end this now; hosts cannot be downgraded afterwards"
+		return risk + ". To fix this now (you cannot downgrade afterwards), run: picket finish-upgrade"
 	}
-	return risk + ": upgrade picketd on all hosts, then run picket raise"
+	return risk + ". To fix this, upgrade picketd on all hosts, then run: picket finish-upgrade"
 }
 
 // Release is one release of picketd, with the hosts that run it.

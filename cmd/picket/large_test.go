@@ -39,16 +39,16 @@ func TestWhyOfALargeFleet(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = `daemonset.apps/web: 2500 of 4800 pods are updated
-To go on: picket go on
+To continue, run: picket go on
 
-HOSTS   PLACED   REVISION   STATE       SINCE    NAMES                                           WHY
-300     yes      2          NotReady    <none>   host-0000, host-0001, host-0002 and 297 more    pod web-0000 crashes
-2200    yes      2          Available   <none>   host-0600, host-0601, host-0602 and 2197 more   <none>
-2000    yes      1 (old)    Available   <none>   host-2800, host-2801, host-2802 and 1997 more   waiting for host-2799
-300     yes      2          Silent      <none>   host-0300, host-0301, host-0302 and 297 more    no word from it since noon
-200     no       <none>     NotPlaced   <none>   host-4800, host-4801, host-4802 and 197 more    taint dedicated=gpu:NoSchedule is not tolerated
+HOSTS   PLACED   REVISION   STATE         SINCE    NAMES                                           WHY
+300     yes      2          NotReady      <none>   host-0000, host-0001, host-0002 and 297 more    pod web-0000 crashes
+2200    yes      2          Available     <none>   host-0600, host-0601, host-0602 and 2197 more   <none>
+2000    yes      1 (old)    Available     <none>   host-2800, host-2801, host-2802 and 1997 more   waiting for host-2799
+300     yes      2          Unreachable   <none>   host-0300, host-0301, host-0302 and 297 more    no word from it since noon
+200     no       <none>     NotPlaced     <none>   host-4800, host-4801, host-4802 and 197 more    taint dedicated=gpu:NoSchedule is not tolerated
 
-Each host: picket why ds/web -n shop -o wide
+To list every host, run: picket why ds/web -n shop -o wide
 `
 	if out.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
@@ -97,7 +97,7 @@ func TestStatusOfManyDaemonSets(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(out.String(), "\n")
-	if len(lines) > 30 || !strings.HasPrefix(lines[4], "shop ") || !strings.Contains(out.String(), "\n81 more are in picket get ds -A\n") {
+	if len(lines) > 30 || !strings.HasPrefix(lines[4], "shop ") || !strings.Contains(out.String(), "\n81 more DaemonSets are not shown. To list all, run: picket get ds -A\n") {
 		t.Errorf("it says\n%s", out.String())
 	}
 }

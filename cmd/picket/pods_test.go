@@ -48,7 +48,7 @@ func TestCommandsShowWhyAPodCrashes(t *testing.T) {
 	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
 		return whyOf(web, daemonset.RolloutBlocked, "", daemonset.WhyHost{Host: "host-01", Placed: true, Pod: pod.Name, State: daemonset.HostFailed, Reason: "CrashLoopBackOff"}), nil
 	}
-	const want = `container web exited with code 3, last log line: "no database\x1b[2J, previous=true"`
+	const want = `container web exited with code 3. Last log line: "no database\x1b[2J, previous=true"`
 	if out, code := applyAndWait(t, host, web.Status); code != 1 || !strings.Contains(out, want) {
 		t.Errorf("apply --wait: exit code %d\n%s", code, out)
 	}
@@ -65,7 +65,7 @@ func TestCommandsShowWhyAPodCrashes(t *testing.T) {
 func TestCommandsNoteADaemonSetWithoutHosts(t *testing.T) {
 	host := startHost(t)
 	web := setOf("default", "web", 0, 0, 0, "RolloutComplete")
-	const note = "it matches no host: node selector gpu=a does not match (host-01)"
+	const note = "this DaemonSet matches no host: node selector gpu=a does not match (host-01)"
 	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) { return whyOf(web, "NoHosts", note), nil }
 	check := func(out string, code int) {
 		t.Helper()

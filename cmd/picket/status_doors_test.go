@@ -18,13 +18,13 @@ func TestStatusOfDoors(t *testing.T) {
 		want         string // the beginning of the line
 	}{
 		{1, 0, ""},
-		{1, 1, "Doors: only host-0 can write for the fleet"},
-		{0, 3, "Doors: no host can write for the fleet"},
+		{1, 1, "Doors: host-0 is the only door"},
+		{0, 3, "Doors: the fleet has no door"},
 		{3, 0, ""},
 		{7, 0, ""},
 		{5, 500, ""},
 		{6, 1, ""},
-		{6, 2, "Doors: 6 of 8 hosts can write for the fleet and read all Secrets"},
+		{6, 2, "Doors: 6 of 8 hosts are doors, which accept writes and hold all Secrets"},
 	} {
 		var nodes []corev1.Node
 		for i := range tt.doors + tt.plain {

@@ -24,7 +24,7 @@ func printStatus(s *report.Status, out io.Writer) error {
 		fmt.Fprintf(out, "Fleet: %s\n\n", s.Fleet)
 	}
 	h := s.Hosts
-	err := printTable(out, "HOSTS\tREADY\tNOT READY\tNOT HEARD\tPRESSURE\tCORDONED",
+	err := printTable(out, "HOSTS\tREADY\tNOT READY\tUNREACHABLE\tPRESSURE\tCORDONED",
 		fmt.Sprintf("%d\t%d\t%d\t%d\t%d\t%d", h.Total, h.Ready, h.NotReady, h.NotHeard, h.Pressure, h.Cordoned), "")
 	if err == nil && len(s.DaemonSets) > 0 {
 		rows := []string{"NAMESPACE\tDAEMONSET\tDESIRED\tUP-TO-DATE\tAVAILABLE\tROLLOUT"}
@@ -33,7 +33,7 @@ func printStatus(s *report.Status, out io.Writer) error {
 			rows = append(rows, fmt.Sprintf("%s\t%s\t%d\t%d\t%d\t%s", d.Namespace, d.Name, d.Desired, d.Updated, d.Available, d.Rollout))
 		}
 		if more := len(s.DaemonSets) - len(shown); more > 0 {
-			rows = append(rows, fmt.Sprintf("%d more are in picket get ds -A", more))
+			rows = append(rows, fmt.Sprintf("%d more DaemonSets are not shown. To list all, run: picket get ds -A", more))
 		}
 		err = printTable(out, append(rows, "")...)
 	}
@@ -78,40 +78,46 @@ func printFormats(f *fleetlevel.Status, out io.Writer) {
 		return
 	}
 	if len(f.Releases) > 1 {
-		fmt.Fprintln(out, "Releases of picketd:")
+		fmt.Fprintln(out, "The hosts run different releases of picketd:")
 		for _, r := range f.Releases {
-			fmt.Fprintf(out, "    %s on %s\n", cmp.Or(r.Version, "one that was never heard,"), daemonset.Named(r.Hosts))
+			fmt.Fprintf(out, "    %s on %s\n", cmp.Or(r.Version, "unknown (never reachable)"), daemonset.Named(r.Hosts))
 		}
 	}
 	switch {
 	case f.Next > f.Level && f.RaisedAt != nil:
-		fmt.Fprintf(out, "Formats: level %d, and level %d from %s on. Until then every host can go back to the release before.\n", f.Level, f.Next, f.RaisedAt.UTC().Format(time.RFC3339))
+		fmt.Fprintf(out, "Upgrade pending: new features turn on at %s. Until then you can still downgrade. To finish now, run: picket finish-upgrade\n",
+			f.RaisedAt.UTC().Format(time.RFC3339))
+	case f.Level < f.Newest && len(f.HeldBackBy) == 0:
+		fmt.Fprintln(out, "Upgrade pending: new features are off, and you can still downgrade. To turn them on, run: picket finish-upgrade")
 	case f.Level < f.Newest:
-		fmt.Fprintf(out, "Formats: level %d, and not %d, until a newer picketd runs on %s.\n", f.Level, f.Newest, daemonset.Named(f.HeldBackBy))
+		fmt.Fprintf(out, "Upgrade pending: new features stay off until you upgrade picketd on %s.\n", daemonset.Named(f.HeldBackBy))
 	}
 	if warning := f.Unprotected(); warning != "" {
-		fmt.Fprintf(out, "Warning: %s.\n", warning)
+		fmt.Fprintf(out, "Warning: %s\n", warning)
 	}
 	fmt.Fprintln(out)
 }
 
 func printDoors(d *report.DoorStatus, out io.Writer) {
 	if d != nil && d.Advice != "" {
-		fmt.Fprintf(out, "Doors: %s.\n\n", d.Advice)
+		fmt.Fprintf(out, "Doors: %s\n\n", d.Advice)
 	}
 }
 
 func printImages(list []report.ImageAtRisk, out io.Writer) {
 	for _, i := range list {
-		fmt.Fprintf(out, "%s needs %s on more hosts: %s\n    %s\n\n", i.DaemonSet, i.Image, i.Message, i.Command)
+		fmt.Fprintf(out, "%s needs the image %s on more hosts: %s\n    %s\n\n", i.DaemonSet, i.Image, i.Message, i.Command)
 	}
 }
+
+const troubleshootingURL = "https://github.com/picketd/picket/blob/main/docs/troubleshooting/README.md"
 
 func printProblems(s *report.Status, out io.Writer) error {
 	if s.OK {
 		_, err := fmt.Fprintln(out, "Nothing is wrong.")
 		return err
 	}
+	fmt.Fprintln(out, "Problems and suggested commands:")
 	for _, p := range s.Problems[:min(len(s.Problems), maxProblems)] {
 		fmt.Fprintf(out, "%s%s: %s\n", formatLocation(p), formatAge(p, time.Now()), p.Message)
 		if p.Command != "" {
@@ -120,11 +126,12 @@ func printProblems(s *report.Status, out io.Writer) error {
 	}
 	abbreviated := func(p report.Problem) bool { return strings.HasSuffix(daemonset.Named(p.Hosts), " more") }
 	if more := len(s.Problems) - maxProblems; more > 0 {
-		fmt.Fprintf(out, "%d more are in picket status -o yaml\n", more)
+		fmt.Fprintf(out, "%d more problems are not shown. To list all, run: picket status -o yaml\n", more)
 	} else if slices.ContainsFunc(s.Problems, abbreviated) {
-		fmt.Fprintln(out, "All hosts are named in picket status -o yaml")
+		fmt.Fprintln(out, "To list all affected hosts, run: picket status -o yaml")
 	}
-	return nil
+	_, err := fmt.Fprintf(out, "\nTroubleshooting guide: %s\n", troubleshootingURL)
+	return err
 }
 
 // settleTime is how long most transient problems last, such as a starting pod or a restarting agent.
@@ -141,11 +148,11 @@ func formatAge(p report.Problem, now time.Time) string {
 	return ", for " + duration.HumanDuration(now.Sub(p.Since.Time))
 }
 
-// formatLocation returns "host-03", "default/web on host-03" or "default/web on host-03, host-04 and 7 more; on host-03".
+// formatLocation returns "host-03", "default/web on host-03" or "default/web on host-03, host-04 and 7 more (details for host-03)".
 func formatLocation(p report.Problem) string {
 	hosts := daemonset.Named(p.Hosts)
 	if len(p.Hosts) > 1 {
-		hosts += "; " + p.Hosts[0]
+		hosts += " (details for " + p.Hosts[0] + ")"
 	}
 	switch {
 	case p.DaemonSet == "":

@@ -113,21 +113,23 @@ func TestStatusOfAFleetInTrouble(t *testing.T) {
 	if err := printStatus(s, &out); err != nil {
 		t.Fatal(err)
 	}
-	const want = `HOSTS   READY   NOT READY   NOT HEARD   PRESSURE   CORDONED
-6       2       2           2           1          1
+	const want = `HOSTS   READY   NOT READY   UNREACHABLE   PRESSURE   CORDONED
+6       2       2           2             1          1
 
 NAMESPACE   DAEMONSET   DESIRED   UP-TO-DATE   AVAILABLE   ROLLOUT
 default     hello       5         5            5           Complete
 
+Problems and suggested commands:
 host-02: it runs short
     df -h; df -i  # on host-02
 host-03: containerd does not answer
     journalctl -u picketd -u containerd  # on host-03
-host-04, host-05; host-04: no word from it since noon
-    picket delete node host-04  # only when it is gone for good
+host-04, host-05 (details for host-04): no word from it since noon
+    picket delete node host-04  # only if the host is permanently gone
 host-06: this host was deleted
-    picket admit host-06  # on another host
-`
+    picket admit host-06  # on a door, to let the host rejoin
+
+Troubleshooting guide: ` + troubleshootingURL + "\n"
 	if out.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
 	}
@@ -146,14 +148,16 @@ func TestStatusOfInvalidManifests(t *testing.T) {
 	if err := printStatus(s, &out); err != nil {
 		t.Fatal(err)
 	}
-	const want = `HOSTS   READY   NOT READY   NOT HEARD   PRESSURE   CORDONED
-3       3       0           0           0          0
+	const want = `HOSTS   READY   NOT READY   UNREACHABLE   PRESSURE   CORDONED
+3       3       0           0             0          0
 
-host-01, host-03; host-01: a.yaml:3: no
+Problems and suggested commands:
+host-01, host-03 (details for host-01): a.yaml:3: no
     picket describe node host-01
 host-02: b.yaml:7: no
     picket describe node host-02
-`
+
+Troubleshooting guide: ` + troubleshootingURL + "\n"
 	if out.String() != want || s.OK {
 		t.Errorf("ok is %v\n%s\nwant\n%s", s.OK, out.String(), want)
 	}
@@ -192,19 +196,22 @@ func TestStatusTellsHowLong(t *testing.T) {
 func TestStatusOfSeveralReleases(t *testing.T) {
 	at := metav1.NewTime(time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC))
 	old, newer := fleetlevel.Host{Name: "host-01", Release: "v0.1.0"}, fleetlevel.Host{Name: "host-02", Release: "v0.2.0", Level: 1}
-	const warning = "Warning: every host has every Secret, unencrypted on its disk, and certificates cannot be revoked: " +
-		"upgrade picketd on all hosts, then run picket raise.\n"
+	const warning = "Warning: every host stores all Secrets unencrypted on its disk, and certificates cannot be revoked. " +
+		"To fix this, upgrade picketd on all hosts, then run: picket finish-upgrade\n"
 	for _, c := range []struct {
 		hosts    []fleetlevel.Host
 		raisedAt *metav1.Time
 		want     string
 	}{
 		{[]fleetlevel.Host{old}, nil, ""},
-		{[]fleetlevel.Host{newer}, &at, "Formats: level 0, and level 1 from 2027-01-02T03:04:05Z on. Until then every host can go back to the release before.\n" + warning + "\n"},
+		{[]fleetlevel.Host{newer}, &at, "Upgrade pending: new features turn on at 2027-01-02T03:04:05Z. Until then you can still downgrade. " +
+			"To finish now, run: picket finish-upgrade\n" + warning + "\n"},
+		{[]fleetlevel.Host{newer}, nil, "Upgrade pending: new features are off, and you can still downgrade. To turn them on, run: picket finish-upgrade\n" + warning + "\n"},
 		{
 			[]fleetlevel.Host{old, newer},
 			nil,
-			"Releases of picketd:\n    v0.1.0 on host-01\n    v0.2.0 on host-02\nFormats: level 0, and not 1, until a newer picketd runs on host-01.\n" + warning + "\n",
+			"The hosts run different releases of picketd:\n    v0.1.0 on host-01\n    v0.2.0 on host-02\n" +
+				"Upgrade pending: new features stay off until you upgrade picketd on host-01.\n" + warning + "\n",
 		},
 	} {
 		formats := fleetlevel.Sum(0, c.hosts)
@@ -235,8 +242,8 @@ func TestStatusIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-	if len(lines) > 40 || lines[len(lines)-1] != "26 more are in picket status -o yaml" {
-		t.Errorf("%d lines, the last is %q", len(lines), lines[len(lines)-1])
+	if len(lines) > 40 || lines[len(lines)-3] != "26 more problems are not shown. To list all, run: picket status -o yaml" {
+		t.Errorf("%d lines, the last are %q", len(lines), lines[len(lines)-3:])
 	}
 	if long := slices.MaxFunc(lines, func(a, b string) int { return len(a) - len(b) }); len(long) > 200 {
 		t.Errorf("a line has %d characters: %s", len(long), long)
@@ -289,7 +296,7 @@ func TestStatusOfAnImageAtRisk(t *testing.T) {
 	s := report.Build(in)
 	var out strings.Builder
 	printImages(s.Images, &out)
-	const want = "default/web needs app:2@sha256:2 on more hosts: only host-01 has it, and no registry delivers it: connection refused\n" +
+	const want = "default/web needs the image app:2@sha256:2 on more hosts: only host-01 has this image, and it cannot be pulled from a registry: connection refused\n" +
 		"    picket image pull app:2@sha256:2 --hosts=disktype=ssd\n\n"
 	if out.String() != want || !s.OK {
 		t.Errorf("ok is %v\n%s\nwant\n%s", s.OK, out.String(), want)

@@ -21,12 +21,12 @@ func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error
 	text := "daemonset.apps/" + why.Name + ": " + why.Rollout.Message + "\n"
 	switch {
 	case why.Rollout.State == daemonset.RolloutNoHosts:
-		text += "To check the hosts: " + why.Rollout.Command + "\n"
+		text += "To check the hosts, run: " + why.Rollout.Command + "\n"
 	case why.Rollout.Command != "":
-		text += "To go on: " + why.Rollout.Command + "\n"
+		text += "To continue, run: " + why.Rollout.Command + "\n"
 	}
 	for _, i := range why.Images {
-		text += "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "each host does as its pull policy says") + "\n"
+		text += "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "not pinned to a digest, so each host follows the container's imagePullPolicy") + "\n"
 	}
 	if _, err := fmt.Fprint(out, text, "\n"); err != nil {
 		return err
@@ -40,10 +40,29 @@ func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error
 	rows := []string{"HOST\tPLACED\tBY\tPOD\tREVISION\tSTATE\tSINCE\tWHY"}
 	for _, h := range why.Hosts {
 		rows = append(rows, strings.Join([]string{
-			h.Host, placedCell(h), orNone(h.By), orNone(h.Pod), revisionCell(h), h.State, sinceCell(h.Since, now), orNone(h.Message),
+			h.Host, placedCell(h), orNone(h.By), orNone(h.Pod), revisionCell(h), stateCell(h), sinceCell(h.Since, now), orNone(h.Message),
 		}, "\t"))
 	}
-	return printTable(out, rows...)
+	if err := printTable(out, rows...); err != nil {
+		return err
+	}
+	printGuessNote(why, out)
+	return nil
+}
+
+// printGuessNote explains the question mark of placedCell, if the table has one.
+func printGuessNote(why *daemonset.Why, out io.Writer) {
+	if slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool { return h.Guess }) {
+		fmt.Fprintln(out, "\n? marks an expected value: the host has not reported on the latest version of this DaemonSet yet.")
+	}
+}
+
+// stateCell returns the state of a host in the words of picket status. JSON keeps the released value.
+func stateCell(h daemonset.WhyHost) string {
+	if h.State == daemonset.HostSilent {
+		return "Unreachable"
+	}
+	return h.State
 }
 
 func placedCell(h daemonset.WhyHost) string {
@@ -89,16 +108,17 @@ func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
 			because = h.By
 		}
 		rows = append(rows, strings.Join([]string{
-			strconv.Itoa(len(g.Names)), placedCell(h), revisionCell(h), h.State, sinceCell(h.Since, now), daemonset.Named(g.Names), orNone(because),
+			strconv.Itoa(len(g.Names)), placedCell(h), revisionCell(h), stateCell(h), sinceCell(h.Since, now), daemonset.Named(g.Names), orNone(because),
 		}, "\t"))
 	}
 	if err := printTable(out, rows...); err != nil {
 		return err
 	}
 	if more := len(groups) - maxProblems; more > 0 {
-		fmt.Fprintf(out, "%d more groups are left out.\n", more)
+		fmt.Fprintf(out, "%d more groups are not shown.\n", more)
 	}
-	_, err := fmt.Fprintf(out, "\nEach host: picket why ds/%s%s -o wide\n", why.Name, report.NamespaceFlag(why.Namespace))
+	printGuessNote(why, out)
+	_, err := fmt.Fprintf(out, "\nTo list every host, run: picket why ds/%s%s -o wide\n", why.Name, report.NamespaceFlag(why.Namespace))
 	return err
 }
 
@@ -118,7 +138,7 @@ func printWaves(why *daemonset.Why, out io.Writer) error {
 		rows = append(rows, fmt.Sprintf("%d\t%s\t%d\t%d\t%d\t%s\t%s", first+i+1, cmp.Or(w.Selector, "<all others>"), w.Hosts, w.Updated, w.Available, w.State, untilCell(w)))
 	}
 	if more := len(waves) - maxProblems; more > 0 {
-		rows = append(rows, fmt.Sprintf("%d more are in picket why ds/%s%s -o yaml", more, why.Name, report.NamespaceFlag(why.Namespace)))
+		rows = append(rows, fmt.Sprintf("%d more waves are not shown. To list all, run: picket why ds/%s%s -o yaml", more, why.Name, report.NamespaceFlag(why.Namespace)))
 	}
 	return printTable(out, append(rows, "")...)
 }

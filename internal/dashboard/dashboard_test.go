@@ -99,7 +99,7 @@ func TestViews(t *testing.T) {
 	// A cell of the field leads to its pod.
 	b.look("#/daemonset/default/web/on/host-0002")
 	b.until("location.hash === " + quote("#/pod/default/"+crashing))
-	b.reads("pod "+crashing+" is not ready: CrashLoopBackOff", "the first line <img", "Containers")
+	b.reads("pod "+crashing+" is in CrashLoopBackOff", "the first line <img", "Containers")
 	b.script(`document.querySelector("summary").click()`)
 	b.reads("kind: Pod", "nodeName: host-0002")
 	b.look("#/pod/default/nobody")

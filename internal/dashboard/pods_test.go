@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 )
 
-const lastLine = `exited with code 3, last log line: "the first line <img`
+const lastLine = `exited with code 3. Last log line: "the first line <img`
 
 func TestPagesShowWhyAPodCrashes(t *testing.T) {
 	s := simulateShop(t)
@@ -70,7 +70,7 @@ func TestNotesAreShownAndAreNoProblems(t *testing.T) {
 	s.sets["web"].object.Spec.Template.Spec.NodeSelector = map[string]string{"gpu": "a"}
 	s.change("web", func(told *daemonset.Status) { *told = daemonset.Status{Node: told.Node, Generation: 1} }, 0, 1, 2)
 	b := open(t, s.Config(t, "ann", "picket:viewers"))
-	b.reads("Nothing is wrong", "Warning: every host has every Secret", "picket raise", "it matches no host: node selector gpu=a", "picket get nodes --show-labels")
+	b.reads("Nothing is wrong", "Warning: every host stores all Secrets", "picket finish-upgrade", "this DaemonSet matches no host: node selector gpu=a", "picket get nodes --show-labels")
 	_, _ = levels.RaiseFleetLevel(t.Context(), "")
-	b.until(`!document.body.innerText.includes("every host has every Secret")`)
+	b.until(`!document.body.innerText.includes("every host stores all Secrets")`)
 }

@@ -95,5 +95,5 @@ func TestRealDashboard(t *testing.T) {
 	}
 	shows("1", "not heard")
 	t.Logf("a lost host was shown after %v", time.Since(began).Round(10*time.Millisecond))
-	b.reads("picket delete node host-04  # only when it is gone for good")
+	b.reads("picket delete node host-04  # only if the host is permanently gone")
 }

@@ -49,7 +49,7 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 		}
 		s.addWhy(why)
 	case HasNoHosts(ds):
-		line.Rollout, line.Message, line.Command = daemonset.RolloutNoHosts, "it matches no host", whyCommand(ds)
+		line.Rollout, line.Message, line.Command = daemonset.RolloutNoHosts, "this DaemonSet matches no host", whyCommand(ds)
 	case !IsSettled(ds):
 		line.Rollout = s.addUnexamined(ds)
 	}

@@ -40,13 +40,13 @@ func (s *Status) addDoors(nodes []corev1.Node) {
 func adviseDoors(doors []string, hosts int) string {
 	switch {
 	case len(doors) > MaxDoors && hosts > smallFleet:
-		return fmt.Sprintf("%d of %d hosts can write for the fleet and read all Secrets, and three to five are enough: "+
-			"picket pki host NAME --door=false makes the certificate of a plain host", len(doors), hosts)
+		return fmt.Sprintf("%d of %d hosts are doors, which accept writes and hold all Secrets. Three to five doors are enough. "+
+			"To create a certificate that makes a door a plain host, run: picket pki host NAME --door=false", len(doors), hosts)
 	case len(doors) == 1 && hosts > 1:
-		return fmt.Sprintf("only %s can write for the fleet, and nobody can while it is down: "+
-			"picket token create --door=NAME --address=ADDRESS --dir=DIRECTORY, with the fleet's ca.key, prints the token for a second door", doors[0])
+		return fmt.Sprintf("%s is the only door (a host that accepts writes), so you cannot change anything while it is down. "+
+			"To create a join token for a second door, run this where the fleet's ca.key is: picket token create --door=NAME --address=ADDRESS --dir=DIRECTORY", doors[0])
 	case len(doors) == 0:
-		return "no host can write for the fleet: picket pki host NAME --door=true makes the certificate of one that can"
+		return "the fleet has no door, so no host accepts writes. To create a certificate for a door, run: picket pki host NAME --door=true"
 	}
 	return ""
 }

@@ -22,7 +22,7 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 			s.Hosts.Cordoned++
 		}
 		pressure, daemons := false, DaemonConditions(n)
-		ready := corev1.NodeCondition{Status: corev1.ConditionUnknown, Message: "it has not said yet how it stands"}
+		ready := corev1.NodeCondition{Status: corev1.ConditionUnknown, Message: "no status reported yet"}
 		for _, c := range n.Status.Conditions {
 			switch d, fromDaemon := daemons[c.Type]; {
 			case c.Type == corev1.NodeReady:
@@ -68,13 +68,13 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 		p.Command = "journalctl -u picketd -u containerd  # on " + host
 		switch ready.Reason {
 		case "NodeDeleted":
-			p.Command = "picket admit " + host + "  # on another host"
+			p.Command = "picket admit " + host + "  # on a door, to let the host rejoin"
 		case "PicketdOutdated":
-			p.Command = "picketd --version  # on " + host + ", and install there what the others run"
+			p.Command = "picketd --version  # on " + host + "; then install the release that the other hosts run"
 		}
 	default:
 		s.Hosts.NotHeard++
-		p.Command = "picket delete node " + host + "  # only when it is gone for good"
+		p.Command = "picket delete node " + host + "  # only if the host is permanently gone"
 		if ready.Reason == "NodeDown" {
 			p.Command += "; otherwise start the host"
 		}
@@ -120,9 +120,9 @@ func unstablePods(host string, c corev1.NodeCondition) Problem {
 var conditionCommands = map[corev1.NodeConditionType]string{
 	"DefaultRuntimeUnusable": "containerd config dump | grep -i runtime  # on HOST",
 	"DiskPressure":           "df -h; df -i  # on HOST",
-	"JoinTokenPending":       "journalctl -u picketd -p warning  # on HOST; picketd retries until you correct the cause, or replace or remove the file",
+	"JoinTokenPending":       "journalctl -u picketd -p warning  # on HOST; picketd retries until you fix the cause, or replace or remove the token file",
 	"MemoryPressure":         "free -m; ps aux --sort=-rss | head  # on HOST",
-	"NotJoined":              "picketd check  # on HOST, after you have corrected the firewall or picketd.yaml",
+	"NotJoined":              "picketd check  # on HOST, after you fix the firewall or picketd.yaml",
 	"ObjectsOutdated":        "journalctl -u picketd -p warning  # on HOST",
 	"OperationFailing":       "journalctl -u picketd -p warning  # on HOST",
 	"PIDPressure":            "ps -eo nlwp,cmd --sort=-nlwp | head  # on HOST",
@@ -143,7 +143,7 @@ func conditionCommand(kind corev1.NodeConditionType, host string) string {
 
 // plainMessages replaces the kubelet's messages, which Nodes keep for tools that expect them.
 var plainMessages = map[string]string{
-	"kubelet has disk pressure":                 "the disk of dataDir or of containerd is low on space or inodes (DiskPressure)",
+	"kubelet has disk pressure":                 "the disk that holds dataDir or containerd's data is low on space or inodes (DiskPressure)",
 	"kubelet has insufficient memory available": "the host is low on memory (MemoryPressure)",
 	"kubelet has insufficient PID available":    "the host is low on process IDs (PIDPressure)",
 }
@@ -151,8 +151,8 @@ var plainMessages = map[string]string{
 // addKeys reports the hosts whose gossip keys or authorities differ from the majority: their files are outdated, or a rotation is in
 // progress.
 func (s *Status) addKeys(nodes []corev1.Node) {
-	s.addOutliers(nodes, pki.AnnotationGossipKeys, "OtherGossipKeys", "it has the gossip keys %s, and most hosts have %s")
-	s.addOutliers(nodes, pki.AnnotationAuthorities, "OtherAuthorities", "it has the authorities %s in ca.crt, and most hosts have %s")
+	s.addOutliers(nodes, pki.AnnotationGossipKeys, "OtherGossipKeys", "the gossip keys differ: this host has %s, but most hosts have %s")
+	s.addOutliers(nodes, pki.AnnotationAuthorities, "OtherAuthorities", "the CA bundle (ca.crt) differs: this host has %s, but most hosts have %s")
 }
 
 // addOutliers reports the hosts whose annotation differs from the most common value. Hosts without the annotation are ignored.

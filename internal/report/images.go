@@ -33,7 +33,7 @@ func (s *Status) addImages(list []daemonset.FleetImage, sets []DaemonSet, nodes 
 		}
 		risk := ImageAtRisk{
 			Image: i.Pinned(), Host: i.Running[0], DaemonSet: sets[of].Namespace + "/" + sets[of].Name,
-			Message: fmt.Sprintf("only %s has it, and no registry delivers it: %s", i.Running[0], i.Registry),
+			Message: fmt.Sprintf("only %s has this image, and it cannot be pulled from a registry: %s", i.Running[0], i.Registry),
 			Command: "picket image pull " + i.Pinned() + hostsFlag(sets[of].DaemonSet, nodes),
 		}
 		s.Images = append(s.Images, risk)

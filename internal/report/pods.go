@@ -9,6 +9,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/picketd/picket/agent/daemonset"
 )
@@ -59,7 +60,7 @@ func DiagnosePod(pods Pods, pod *corev1.Pod) Diagnosis {
 		d.Command += " -c " + c.Name
 	}
 	if exit := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated); exit != nil && exit.Reason != "StartError" { // Message has that error
-		d.Message = cmp.Or(d.Message, "pod "+pod.Name+" is not ready") + "; " + exitText(c.Name, exit) + lastOutput(pods, pod, log, exit)
+		d.Message = crashText(pod, c, exit, time.Now()) + lastOutput(pods, pod, log, exit)
 	}
 	return d
 }
@@ -77,12 +78,49 @@ func isCrashing(pod *corev1.Pod, c corev1.ContainerStatus) bool {
 	return unstable != nil && last != nil && strings.HasPrefix(unstable.Message, "container "+c.Name+" ") && !last.FinishedAt.Before(&unstable.LastTransitionTime)
 }
 
-func exitText(container string, exit *corev1.ContainerStateTerminated) string {
-	text := fmt.Sprintf("container %s exited with code %d", container, exit.ExitCode)
+// crashText returns the state of a pod and the exit of its container c: "pod p is in CrashLoopBackOff: container c exited with code 1
+// (7 restarts, next in 26s)".
+func crashText(pod *corev1.Pod, c corev1.ContainerStatus, exit *corev1.ContainerStateTerminated, now time.Time) string {
+	var details []string
 	if reason := exit.Reason; reason != "" && reason != "Error" && reason != "Completed" {
-		text += " (" + strings.Trim(quoteOutput(reason), `"`) + ")"
+		details = append(details, strings.Trim(quoteOutput(reason), `"`))
+	}
+	state := daemonset.ExplainPod(pod)
+	switch {
+	case strings.HasPrefix(daemonset.WaitingReason(pod), daemonset.CodeCrashLoopBackOff.String()):
+		state, details = "pod "+pod.Name+" is in CrashLoopBackOff: ", append(details, restartDetails(c, exit, now)...)
+	case state == "":
+		state, details = "pod "+pod.Name+" is not ready: ", append(details, restartDetails(c, exit, now)...)
+	default: // it has the number of restarts
+		state += "; "
+	}
+	text := fmt.Sprintf("%scontainer %s exited with code %d", state, c.Name, exit.ExitCode)
+	if len(details) > 0 {
+		text += " (" + strings.Join(details, ", ") + ")"
 	}
 	return text
+}
+
+// restartDetails returns how often a container has restarted, and when it restarts next.
+func restartDetails(c corev1.ContainerStatus, exit *corev1.ContainerStateTerminated, now time.Time) (details []string) {
+	next := "next in "
+	switch c.RestartCount {
+	case 0:
+		next = "first restart in "
+	case 1:
+		details = append(details, "1 restart")
+	default:
+		details = append(details, fmt.Sprintf("%d restarts", c.RestartCount))
+	}
+	if c.State.Waiting == nil {
+		return details
+	}
+	text, _, _ := strings.Cut(strings.TrimPrefix(c.State.Waiting.Message, daemonset.BackOffPrefix), " ")
+	if delay, err := time.ParseDuration(text); err == nil {
+		left := max(time.Second, min(delay, exit.FinishedAt.Add(delay).Sub(now))) // the clock of the pod's host may differ
+		details = append(details, next+duration.HumanDuration(left))
+	}
+	return details
 }
 
 // maxLogBytes limits how much of a log is requested.
@@ -91,7 +129,7 @@ const maxLogBytes = 16 << 10
 // lastOutput returns a text with the last line of the termination message or, if there is none, of the log.
 func lastOutput(pods Pods, pod *corev1.Pod, log corev1.PodLogOptions, exit *corev1.ContainerStateTerminated) string {
 	if line := lastLine(exit.Message); line != "" {
-		return ", termination message: " + quoteOutput(line)
+		return ". Termination message: " + quoteOutput(line)
 	}
 	for _, lines := range []int64{1, 10} { // one line first, because the limit cuts off the end; more if that line is empty
 		log.TailLines, log.LimitBytes = &lines, new(int64(maxLogBytes))
@@ -99,10 +137,10 @@ func lastOutput(pods Pods, pod *corev1.Pod, log corev1.PodLogOptions, exit *core
 		text, err := pods.Log(ctx, pod, log)
 		cancel()
 		if err != nil {
-			return ", cannot read its log: " + quoteOutput(err.Error())
+			return ". Cannot read its log: " + quoteOutput(err.Error())
 		}
 		if line := lastLine(string(text)); line != "" && (lines == 1 || len(text) < maxLogBytes) {
-			return ", last log line: " + quoteOutput(line)
+			return ". Last log line: " + quoteOutput(line)
 		}
 	}
 	return ""

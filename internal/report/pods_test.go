@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -32,6 +33,28 @@ func (l logs) Log(_ context.Context, _ *corev1.Pod, o corev1.PodLogOptions) ([]b
 	return []byte(text[:min(len(text), int(*o.LimitBytes))]), nil
 }
 
+func TestCrashTextHasRestartsAndDelay(t *testing.T) {
+	exit := &corev1.ContainerStateTerminated{ExitCode: 1, Reason: "Error", FinishedAt: metav1.Unix(100, 0)}
+	for _, tt := range []struct {
+		restarts int32
+		now      int64
+		want     string
+	}{
+		{7, 114, "(7 restarts, next in 26s)"},
+		{1, 100, "(1 restart, next in 40s)"},
+		{0, 130, "(first restart in 10s)"},
+		{7, 0, "(7 restarts, next in 40s)"}, // the host's clock is ahead
+		{7, 900, "(7 restarts, next in 1s)"},
+	} {
+		c := corev1.ContainerStatus{Name: "c", RestartCount: tt.restarts}
+		c.State.Waiting = &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: "back-off 40s restarting failed container=c pod=p_shop(1)"}
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{c}}}
+		if got, want := crashText(pod, c, exit, time.Unix(tt.now, 0)), "pod p is in CrashLoopBackOff: container c exited with code 1 "+tt.want; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestDiagnosePod(t *testing.T) {
 	exit := func(code int32, reason, message string) corev1.ContainerState {
 		return corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: code, Reason: reason, Message: message, FinishedAt: metav1.Unix(100, 0)}}
@@ -50,37 +73,37 @@ func TestDiagnosePod(t *testing.T) {
 		return s
 	}
 	crash := web(waiting("CrashLoopBackOff"), exit(3, "Error", ""))
-	const crashed, previous = "pod p is not ready: CrashLoopBackOff; container web exited with code ", "picket logs p -n shop --previous"
+	const crashed, previous = "pod p is in CrashLoopBackOff: container web exited with code ", "picket logs p -n shop --previous"
 	for _, c := range []struct {
 		name   string
 		status corev1.PodStatus
 		logs   logs
 		want   Diagnosis
 	}{
-		{"log", crash, logs{"web previous": "first\nno database\n"}, Diagnosis{crashed + `3, last log line: "no database"`, previous}},
-		{"blank lines", crash, logs{"web previous": "no database\r\n\n \n"}, Diagnosis{crashed + `3, last log line: "no database"`, previous}},
+		{"log", crash, logs{"web previous": "first\nno database\n"}, Diagnosis{crashed + `3. Last log line: "no database"`, previous}},
+		{"blank lines", crash, logs{"web previous": "no database\r\n\n \n"}, Diagnosis{crashed + `3. Last log line: "no database"`, previous}},
 		{"empty log", crash, logs{"web previous": ""}, Diagnosis{crashed + "3", previous}},
-		{"forbidden", crash, nil, Diagnosis{crashed + `3, cannot read its log: "forbidden"`, previous}},
-		{"control characters", crash, logs{"web previous": "\x1b[2Ja\tb\rc\u009b\u202e\xff"}, Diagnosis{crashed + `3, last log line: "\x1b[2Ja\tb\rc\u009b\u202e\xff"`, previous}},
-		{"long line", crash, logs{"web previous": strings.Repeat("é", 1<<20)}, Diagnosis{crashed + `3, last log line: "` + strings.Repeat("é", 200) + `"...`, previous}},
+		{"forbidden", crash, nil, Diagnosis{crashed + `3. Cannot read its log: "forbidden"`, previous}},
+		{"control characters", crash, logs{"web previous": "\x1b[2Ja\tb\rc\u009b\u202e\xff"}, Diagnosis{crashed + `3. Last log line: "\x1b[2Ja\tb\rc\u009b\u202e\xff"`, previous}},
+		{"long line", crash, logs{"web previous": strings.Repeat("é", 1<<20)}, Diagnosis{crashed + `3. Last log line: "` + strings.Repeat("é", 200) + `"...`, previous}},
 		{
 			"termination message", web(waiting("CrashLoopBackOff"), exit(137, "OOMKilled", "a\nb\x07\n")), nil,
-			Diagnosis{crashed + `137 (OOMKilled), termination message: "b\a"`, previous},
+			Diagnosis{crashed + `137 (OOMKilled). Termination message: "b\a"`, previous},
 		},
 		{
 			"just exited", web(exit(4, "Error", ""), exit(3, "Error", "")),
 			logs{"web": "now"},
-			Diagnosis{`pod p is not ready; container web exited with code 4, last log line: "now"`, "picket logs p -n shop"},
+			Diagnosis{`pod p is not ready: container web exited with code 4. Last log line: "now"`, "picket logs p -n shop"},
 		},
 		{
 			"unstable", unstable("container web repeatedly exits", 100),
 			logs{"web previous": "bye"},
-			Diagnosis{`pod p is unstable: container web repeatedly exits; container web exited with code 1, last log line: "bye"`, previous + " -c web"},
+			Diagnosis{`pod p is unstable: container web repeatedly exits; container web exited with code 1. Last log line: "bye"`, previous + " -c web"},
 		},
 		{
 			"unstable sidecar", unstable("container side repeatedly exits", 100),
 			logs{"side previous": "bye"},
-			Diagnosis{`pod p is unstable: container side repeatedly exits; container side exited with code 2, last log line: "bye"`, previous + " -c side"},
+			Diagnosis{`pod p is unstable: container side repeatedly exits; container side exited with code 2. Last log line: "bye"`, previous + " -c side"},
 		},
 		{"an exit before the problem", unstable("container web flaps", 200), nil, Diagnosis{Message: "pod p is unstable: container web flaps"}},
 		{"one restart", web(running, exit(3, "Error", "")), nil, Diagnosis{}},

@@ -40,9 +40,9 @@ func TestRealImageAtRisk(t *testing.T) {
 	}
 	f.must(f.Registry.Refuse())
 	out := status()
-	_, risk, _ := strings.Cut(out, "default/web needs "+next)
+	_, risk, _ := strings.Cut(out, "default/web needs the image "+next)
 	why, command, _ := strings.Cut(risk, "\n    picket ")
-	if !strings.Contains(why, "only host-02 has it, and no registry delivers it: ") || !strings.Contains(why, "connection refused") || strings.Contains(out, "single:1") {
+	if !strings.Contains(why, "only host-02 has this image, and it cannot be pulled from a registry: ") || !strings.Contains(why, "connection refused") || strings.Contains(out, "single:1") {
 		t.Fatalf("without the registry:\n%s", out)
 	}
 	command, _, _ = strings.Cut(command, "\n")

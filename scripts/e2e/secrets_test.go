@@ -79,7 +79,7 @@ func TestRealSecretsAreWhereTheyAreNeeded(t *testing.T) {
 		out, err := f.picket(other, "", "get", "secret", "login", "-o", "name")
 		return err == nil && out != ""
 	})
-	const warning = "every host has every Secret"
+	const warning = "every host stores all Secrets"
 	if out, _ := f.picket(door, "", "status"); !strings.Contains(out, warning) {
 		t.Errorf("picket status does not warn:\n%s", out)
 	}
@@ -137,7 +137,8 @@ func TestRealNewFleetIsProtected(t *testing.T) {
 			t.Errorf("%s has the Secret readable on its disk", h.Name)
 		}
 		status, _ := f.picket(h, "", "status")
-		if text := strings.ToLower(status + f.run(h, "", "get", "events", "-A")); strings.Contains(text, "level") || strings.Contains(text, "raise") {
+		if text := strings.ToLower(status + f.run(h, "", "get", "events", "-A")); strings.Contains(text, "level") || strings.Contains(text, "raise") ||
+			strings.Contains(text, "upgrade") {
 			t.Errorf("%s shows:\n%s", h.Name, text)
 		}
 	}

@@ -29,10 +29,10 @@ const (
 
 var (
 	// unreachable is the alarm about a host that does not answer at all.
-	unreachable = alarm{cause: `unreachable since`, command: `^picket delete node host-0\d +# only when it is gone`}
+	unreachable = alarm{cause: `unreachable since`, command: `^picket delete node host-0\d +# only if the host is permanently gone`}
 	// doorsUnreachable is the same alarm on that host.
 	doorsUnreachable = &alarm{host: `host-0\d`, cause: unreachable.cause, command: unreachable.command}
-	notJoined        = alarm{cause: `cannot reach 10\.[\d.]+:9745: .*time.*open .*9745.* and .*9746`, command: checkJoin, untrue: `level|raise|no host can write`}
+	notJoined        = alarm{cause: `cannot reach 10\.[\d.]+:9745: .*time.*open .*9745.* and .*9746`, command: checkJoin, untrue: `Upgrade pending|finish-upgrade|has no door`}
 	notRunning       = &alarm{unanswered: true, cause: `picketd does not run`, command: `systemctl start picketd`}
 )
 

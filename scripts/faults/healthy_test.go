@@ -17,7 +17,7 @@ func TestRealHealthy(t *testing.T) { runTable(t, setups) }
 
 var setups = []setup{
 	{name: "single host", layout: layout{hosts: 1, config: func(_ *lab.Host, config map[string]any) { delete(config, "cluster.join") }}},
-	{name: "one door", layout: layout{doors: 1}, note: `only host-01 can write`},
+	{name: "one door", layout: layout{doors: 1}, note: `host-01 is the only door`},
 	{name: "other ports", layout: layout{config: otherPorts}},
 	{name: "dead entry in cluster.join", layout: layout{config: deadSeed}},
 	{name: "no manifests directory", layout: layout{affected: 2, beforeStart: func(f *fleet) { f.must(os.Remove(f.affected.ManifestsDir())) }}},
