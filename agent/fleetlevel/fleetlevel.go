@@ -3,7 +3,7 @@
 // during which hosts can still be downgraded, or immediately by an admin.
 //
 // There is one rule for a new feature or format: it belongs to the Features of the next release, and is used only if Features.EnabledAt
-// is true for the fleet level. It never depends on the level of a single host. It also gets a row in docs/upgrades.md.
+// is true for the fleet level. It never depends on the level of a single host. It also gets a row in docs/design/formats.md.
 package fleetlevel
 
 import (
