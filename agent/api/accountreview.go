@@ -16,7 +16,7 @@ import (
 // reviewToken evaluates a TokenReview. Only the tokens of this host's pods are valid here.
 func (s *Server) reviewToken(spec authenticationv1.TokenReviewSpec) authenticationv1.TokenReviewStatus {
 	if s.podToken == nil {
-		return authenticationv1.TokenReviewStatus{Error: s.node + " issues no tokens: podAPI.address is not set"}
+		return authenticationv1.TokenReviewStatus{Error: s.node + " does not issue tokens, because podAPI.address is not set"}
 	}
 	pod, audiences, err := s.podToken(spec.Token, spec.Audiences)
 	switch {

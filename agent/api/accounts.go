@@ -128,7 +128,7 @@ func (a *accountAuthorizer) podSpecs(account *serviceAccount) (specs []corev1.Po
 }
 
 // aboveCeiling starts the reason of every refusal that no binding can lift.
-const aboveCeiling = "picket's ceiling for pods forbids this, whatever RBAC grants: "
+const aboveCeiling = "picket does not allow pods to do this, regardless of RBAC: "
 
 // refusal returns why a service account may not make a request, or "" if it may.
 func (a *accountAuthorizer) refusal(u identity, r rbac.Request) string {
@@ -153,9 +153,9 @@ func (a *accountAuthorizer) missingRule(u identity, r rbac.Request) string {
 	}
 	where := "no ClusterRoleBinding"
 	if r.Namespace != "" {
-		where = fmt.Sprintf("no ClusterRoleBinding and no RoleBinding in %q", r.Namespace)
+		where = fmt.Sprintf("no ClusterRoleBinding and no RoleBinding in namespace %q", r.Namespace)
 	}
-	return strings.Join(append([]string{where + " grants it the rule " + r.Rule()}, problems...), "; ")
+	return strings.Join(append([]string{where + " grants the rule " + r.Rule()}, problems...), "; ")
 }
 
 // grantsAny reports whether RBAC grants a service account one of the requests.
@@ -220,7 +220,7 @@ func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *request
 		defer limits.open.cancelWhen(c, func() bool { return expired() || s.accounts.missingRule(user, request) != "" })()
 	}
 	if c.resource.Kind == "Event" {
-		response.Warn(w, []string{"a pod gets only the events that its own host has"})
+		response.Warn(w, []string{"a pod can read only the events that are stored on its own host"})
 	}
 	return s.serveResource(w, c)
 }

@@ -170,7 +170,7 @@ func requiredRole(verb string, r *resource, sub *subresource) role {
 	}
 }
 
-var errNoCertificate = errors.New("a client certificate of this fleet is needed")
+var errNoCertificate = errors.New("a client certificate of this fleet is required")
 
 // authorize refuses callers whose role is too low, with the error text of Kubernetes RBAC.
 func (c *call) authorize() error {
@@ -197,11 +197,11 @@ func (c *call) errForbiddenPath(need role) error {
 
 // missingRole explains that the caller's role is too low and where that role comes from.
 func (u identity) missingRole(need role) string {
-	giver := "the certificate gives"
+	giver := "the certificate grants"
 	if u.impersonator != nil {
-		giver = "the groups it is called with (--as-group) give"
+		giver = "the impersonated groups (--as-group) grant"
 	}
-	return fmt.Sprintf("it needs the role %s, %s %s", need, giver, u.role)
+	return fmt.Sprintf("the role %s is required, but %s %s", need, giver, u.role)
 }
 
 // errForbidden returns the 403 for a resource request, with the given reason.
@@ -226,7 +226,7 @@ func impersonate(h http.Header, caller identity) (identity, error) {
 		return caller, apierrors.NewForbidden(corev1.Resource("users"), name,
 			fmt.Errorf("User %q cannot impersonate resource \"users\" in API group \"\" at the cluster scope: %s", caller.name, caller.missingRole(admin)))
 	case name == "":
-		return caller, apierrors.NewBadRequest("a group or uid is named to impersonate, and no user")
+		return caller, apierrors.NewBadRequest("cannot impersonate a group or uid without a user: add --as")
 	}
 	id := namedIdentity(name, h.Values(authenticationv1.ImpersonateGroupHeader))
 	id.impersonator, id.forwardedBy = &caller, caller.forwardedBy

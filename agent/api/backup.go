@@ -87,7 +87,7 @@ func (s *Server) restoreBackup(w http.ResponseWriter, c *call) error {
 	}
 	var objects []backup.Object
 	if err := json.Unmarshal(body, &objects); err != nil {
-		return apierrors.NewBadRequest("the body is no list of a backup's objects: " + err.Error())
+		return apierrors.NewBadRequest("the request body is not a list of backup objects: " + err.Error())
 	}
 	results, err := s.backups.Restore(c.Context(), objects, backup.Options{
 		Replace: c.URL.Query().Get("replace") == "true", IgnoreQuota: c.URL.Query().Get("ignoreQuota") == "true",

@@ -46,7 +46,7 @@ func (c *call) readBodyWithLimits(w http.ResponseWriter, limits decodelimit.Limi
 	case errors.Is(err, limit.ErrBusy):
 		return nil, apierrors.NewTooManyRequests(err.Error(), 1)
 	case err != nil:
-		return nil, apierrors.NewBadRequest("cannot read the body: " + err.Error())
+		return nil, apierrors.NewBadRequest("cannot read the request body: " + err.Error())
 	case len(body) == 0:
 		return body, nil
 	}
@@ -68,7 +68,7 @@ func (c *call) readBodyWithLimits(w http.ResponseWriter, limits decodelimit.Limi
 		err = limits.JSON(body)
 	}
 	if err != nil {
-		return nil, apierrors.NewBadRequest("cannot decode the body: " + err.Error())
+		return nil, apierrors.NewBadRequest("cannot decode the request body: " + err.Error())
 	}
 	return body, nil
 }

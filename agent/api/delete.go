@@ -31,7 +31,8 @@ func (o *objectWriter) delete(w http.ResponseWriter, c *call) error {
 	}
 	response.Warn(w, manifestFileWarnings(last))
 	if left {
-		response.Warn(w, []string{fmt.Sprintf("%s had already left the fleet; its certificate is refused from now on, until picket admit %[1]s", c.name)})
+		response.Warn(w, []string{fmt.Sprintf("%s had already left the fleet, and its certificate is now rejected. To let it join again, run: picket "+
+			"admit %[1]s", c.name)})
 	}
 	if o.confirmations != nil && len(opts.DryRun) == 0 && c.resource.GroupResource() == corev1.Resource("nodes") {
 		addCauseWarnings(w, o.confirmations.ConfirmDeletion(c.Context(), c.name))
@@ -56,7 +57,8 @@ func (o *objectWriter) isUncachedNode(c *call) bool {
 func manifestFileWarnings(obj Object) (warnings []string) {
 	for _, m := range obj.GetManagedFields() {
 		if path, ok := strings.CutPrefix(m.Manager, "file:"); ok {
-			warnings = append(warnings, fmt.Sprintf("%s was applied from %s: while that file has it, it comes back when the file changes it", obj.GetName(), path))
+			warnings = append(warnings, fmt.Sprintf("%s was applied from %s and will be recreated when its definition in that file changes: remove it "+
+				"from the file too", obj.GetName(), path))
 		}
 	}
 	return warnings
@@ -99,7 +101,8 @@ func refuseOrphan(c *call, opts metav1.DeleteOptions) error {
 		return nil
 	}
 	return errInvalid(c, c.name, field.ErrorList{field.Invalid(field.NewPath("propagationPolicy"), string(metav1.DeletePropagationOrphan),
-		"its pods cannot outlive it, for nothing would look after them: delete it with them, or keep it and set spec.updateStrategy.type to OnDelete if they are to stay as they are")})
+		"the pods of a DaemonSet cannot be orphaned: delete the DaemonSet with its pods, or keep it and set spec.updateStrategy.type to OnDelete to "+
+			"leave the pods unchanged")})
 }
 
 func (o *objectWriter) deleteCollection(w http.ResponseWriter, c *call) error {

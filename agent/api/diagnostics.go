@@ -106,14 +106,14 @@ func (d nodeDiagnostics) forwardToNode(w http.ResponseWriter, c *call, node stri
 func (d nodeDiagnostics) serveLog(w http.ResponseWriter, c *call) error {
 	log := d.local.Log
 	if log == nil {
-		return response.Errorf(http.StatusNotImplemented, "NotImplemented", "the agent of %s keeps no log", d.node)
+		return response.Errorf(http.StatusNotImplemented, "NotImplemented", "picketd on %s does not keep a log", d.node)
 	}
 	opts, err := logOptions(c.URL.Query(), d.node)
 	if err != nil {
 		return err
 	}
 	if err := log.Err(); err != nil {
-		response.Warn(w, []string{fmt.Sprintf("%s keeps the newest lines of its log only in memory: %v", d.node, err)})
+		response.Warn(w, []string{fmt.Sprintf("%s keeps its most recent log lines in memory only: %v", d.node, err)})
 	}
 	out := &logWriter{w: w}
 	err = log.Copy(c.Context(), opts, out)

@@ -98,7 +98,7 @@ func (e *fleetEvents) collectFromHosts(w http.ResponseWriter, c *call, nodes []s
 			mu.Unlock()
 			var events []Object
 			var at string
-			problem := fmt.Sprintf("there are more than %d: ask for fewer, with -n, --for or --field-selector", maxEvents)
+			problem := fmt.Sprintf("there are more than %d events: narrow the request with -n, --for or --field-selector", maxEvents)
 			if !full {
 				events, at, problem = e.fetchFromHost(c, node, version)
 			}
@@ -117,7 +117,7 @@ func (e *fleetEvents) collectFromHosts(w http.ResponseWriter, c *call, nodes []s
 	var warnings []string
 	for problem, of := range problems {
 		slices.Sort(of)
-		warnings = append(warnings, fmt.Sprintf("events of %s are not shown: %s", hostNames(of), problem))
+		warnings = append(warnings, fmt.Sprintf("events from %s are not shown: %s", hostNames(of), problem))
 	}
 	slices.Sort(warnings)
 	response.Warn(w, warnings)
@@ -137,7 +137,7 @@ func hostNames(hosts []string) string {
 // fetchFromHost returns the selected events of another host and the resourceVersion of its list, or an error message.
 func (e *fleetEvents) fetchFromHost(c *call, node string, version uint64) (events []Object, at, problem string) {
 	if e.isUnreachable(node) {
-		return nil, "", "no word comes from there"
+		return nil, "", "host is unreachable"
 	}
 	query := url.Values{}
 	c.copySelectors(query)

@@ -68,7 +68,7 @@ func (e *fleetEvents) watch(ctx context.Context, w http.ResponseWriter, c *call,
 		return nil, nil
 	}
 	if len(nodes) > maxWatchedHosts {
-		response.Warn(w, []string{"events of other hosts are not followed: there are too many; ask for those of one pod or node"})
+		response.Warn(w, []string{"events from other hosts are not watched, because there are too many hosts: select the events of one pod or node"})
 		return nil, nil
 	}
 	from, err := parseVersion(opts.ResourceVersion)

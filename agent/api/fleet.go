@@ -63,24 +63,24 @@ func isForwarded(h http.Header) bool {
 // forwardedUser returns the user on whose behalf a door forwards a request. It refuses callers that are not doors.
 func (h *hostClient) forwardedUser(r *http.Request, caller identity) (identity, error) {
 	refuse := func(because string) (identity, error) {
-		return caller, response.Errorf(http.StatusForbidden, metav1.StatusReasonForbidden, "forbidden: %q may not call in the name of another user: %s", caller.name, because)
+		return caller, response.Errorf(http.StatusForbidden, metav1.StatusReasonForbidden, "forbidden: %q may not send requests on behalf of another user: %s", caller.name, because)
 	}
 	cert := clientCertificate(r)
 	if cert == nil || h.fleet == nil || !caller.host {
-		return refuse("only doors of the fleet may do that")
+		return refuse("only doors of this fleet may forward requests")
 	}
 	node, door, err := h.fleet.Peer(cert)
 	switch {
 	case err != nil:
 		return refuse(err.Error())
 	case !door:
-		return refuse(node + " is no door: its certificate was made with --door=false")
+		return refuse(node + " is not a door (its certificate was issued with --door=false)")
 	case len(r.Header[headerUser]) != 1:
-		return refuse("a call is one user's")
+		return refuse("the request must specify exactly one user")
 	}
 	name, err := url.PathUnescape(r.Header.Get(headerUser))
 	if err != nil || name == "" {
-		return refuse("the user's name cannot be read")
+		return refuse("the user name is invalid")
 	}
 	id := identityOf(name, roleGroups(r.Header[headerGroup]))
 	id.forwardedBy = node
@@ -121,7 +121,8 @@ func (h *hostClient) checkDoor(gr schema.GroupResource, name string) error {
 	if gr == corev1.Resource("pods") || gr == corev1.Resource("events") || h.isDoor() {
 		return nil
 	}
-	return apierrors.NewForbidden(gr, name, fmt.Errorf("%s is no door: its certificate was made with --door=false; apply through another host", h.node))
+	return apierrors.NewForbidden(gr, name, fmt.Errorf("%s is not a door and does not accept writes (its certificate was issued with --door=false): "+
+		"run the command on a door", h.node))
 }
 
 // servePeer serves the requests of other hosts' agents and refuses all other callers.
@@ -131,7 +132,7 @@ func (s *Server) servePeer(w http.ResponseWriter, r *http.Request) error {
 		return apierrors.NewUnauthorized("Unauthorized: " + errNoCertificate.Error())
 	}
 	if s.fleet == nil || s.peers == nil || !slices.Contains(cert.Subject.Organization, groupHosts) {
-		return response.Errorf(http.StatusForbidden, metav1.StatusReasonForbidden, "forbidden: %s is for other hosts' agents", r.URL.Path)
+		return response.Errorf(http.StatusForbidden, metav1.StatusReasonForbidden, "forbidden: %s is only for the agents of other hosts", r.URL.Path)
 	}
 	if _, _, err := s.fleet.Peer(cert); err != nil {
 		return response.Errorf(http.StatusForbidden, metav1.StatusReasonForbidden, "forbidden: %v", err)
@@ -170,7 +171,7 @@ func (s *Server) actionForPath(path string) *action {
 			run: func(ctx context.Context, _ string) (string, error) {
 				return s.node + " has left the fleet", s.fleet.Leave(ctx)
 			},
-			dryRunMessage: s.node + " leaves: its pods stop, then picketd ends; start picketd to bring it back",
+			dryRunMessage: s.node + " would leave the fleet: its pods would stop and picketd would exit. To rejoin afterward, start picketd",
 		}
 	case path == pathRaise && s.levels == nil:
 		return nil
@@ -201,7 +202,7 @@ func (s *Server) runAction(w http.ResponseWriter, c *call, a *action) error {
 	done := a.dryRunMessage
 	switch {
 	case c.dryRun && done == "":
-		return apierrors.NewBadRequest("dryRun is not served here")
+		return apierrors.NewBadRequest("dryRun is not supported for this request")
 	case !c.dryRun:
 		setDeadlines(w, time.Time{}, time.Time{})
 		done, err = a.run(c.Context(), c.user.realUser().name)

@@ -88,17 +88,17 @@ func (s *Server) serveOrForward(w http.ResponseWriter, c *call, answer func(http
 // of service accounts, which must not gain a door's authority.
 func (h *hostClient) transportTo(c *call, node string) (http.RoundTripper, error) {
 	if c.user.account != nil {
-		return nil, c.errRefused(aboveCeiling + "the requests of a pod are not sent to other hosts")
+		return nil, c.errRefused(aboveCeiling + "requests from pods are not forwarded to other hosts")
 	}
 	if c.user.forwardedBy != "" {
 		return nil, response.Errorf(http.StatusServiceUnavailable, metav1.StatusReasonServiceUnavailable,
-			"%s forwarded this to %s, which leaves it to %s and does not forward it again: one of them has not heard the news yet; try again", c.user.forwardedBy, h.node, node)
+			"%s forwarded this request to %s, but that host expects %s to handle it; one of these hosts has outdated information, so try again", c.user.forwardedBy, h.node, node)
 	}
 	if !h.isDoor() {
-		return nil, &unreachableError{node, fmt.Sprintf("cannot be reached through %s, which is no door: its certificate was made with --door=false", h.node), http.StatusForbidden}
+		return nil, &unreachableError{node, fmt.Sprintf("cannot be reached through %s, because only doors forward requests and %[1]s is not a door", h.node), http.StatusForbidden}
 	}
 	if h.isUnreachable(node) {
-		return nil, &unreachableError{node, "cannot be reached: no word comes from there", http.StatusServiceUnavailable}
+		return nil, &unreachableError{node, "is unreachable", http.StatusServiceUnavailable}
 	}
 	transport, err := h.fleet.Transport(node)
 	if err != nil {
@@ -136,7 +136,7 @@ func (h *hostClient) proxy(w http.ResponseWriter, c *call, node string, transpor
 		},
 		ModifyResponse: func(res *http.Response) error {
 			if c.isNonKeeperResponse(res.StatusCode) {
-				return &unreachableError{node, "answers " + res.Status, http.StatusServiceUnavailable}
+				return &unreachableError{node, "responded with " + res.Status, http.StatusServiceUnavailable}
 			}
 			for name := range w.Header() {
 				res.Header.Del(name) // already set by this host
@@ -203,21 +203,21 @@ func (h *hostClient) do(c *call, node string, q hostRequest) ([]byte, error) {
 	code, answer, err := roundTrip(transport, r)
 	switch {
 	case ctx.Err() != nil:
-		return nil, &unreachableError{node, fmt.Sprintf("cannot be reached: it did not answer within %s", q.timeout), http.StatusServiceUnavailable}
+		return nil, &unreachableError{node, fmt.Sprintf("cannot be reached: no response within %s", q.timeout), http.StatusServiceUnavailable}
 	case err != nil:
 		return nil, &unreachableError{node, "cannot be reached: " + err.Error(), http.StatusServiceUnavailable}
 	case len(answer) > maxRemoteResponse:
-		return nil, fmt.Errorf("%s answers more than %d bytes", node, maxRemoteResponse)
+		return nil, fmt.Errorf("the response from %s is larger than %d bytes", node, maxRemoteResponse)
 	}
 	if err := decodelimit.Collection.JSON(answer); err != nil {
-		return nil, fmt.Errorf("cannot decode the response of %s: %w", node, err)
+		return nil, fmt.Errorf("cannot decode the response from %s: %w", node, err)
 	}
 	if code/100 == 2 {
 		return answer, nil
 	}
 	var status metav1.Status
 	if json.Unmarshal(answer, &status) != nil || status.Kind != "Status" || status.Status != metav1.StatusFailure {
-		return nil, fmt.Errorf("%s answers %d: %.200s", node, code, answer)
+		return nil, fmt.Errorf("%s responded with status %d: %.200s", node, code, answer)
 	}
 	return nil, &apierrors.StatusError{ErrStatus: status}
 }

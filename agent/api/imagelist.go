@@ -55,7 +55,7 @@ func (f *fleetImages) listAllImages(w http.ResponseWriter, c *call) ([]daemonset
 	}
 	ready, failed := f.collectReadyImages(c, hosts)
 	if len(failed) > 0 {
-		response.Warn(w, []string{"which images are prepared there is not known: " + failedHostsText(failed)})
+		response.Warn(w, []string{"cannot list the prepared images of " + failedHostsText(failed)})
 	}
 	images = daemonset.AddPrepared(images, ready)
 	daemonset.AddReceived(images, ready)

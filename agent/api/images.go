@@ -82,7 +82,7 @@ func (f *fleetImages) serve(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	if c.dryRun {
-		return apierrors.NewBadRequest("dryRun is not served here")
+		return apierrors.NewBadRequest("dryRun is not supported for this request")
 	}
 	release, err := acquireSlot(f.slots.longRunning, c)
 	if err != nil {
@@ -97,7 +97,7 @@ func (f *fleetImages) serve(w http.ResponseWriter, c *call) error {
 	if text := c.URL.Query().Get("size"); text != "" { // client-go sends a file without its length
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || n < 0 || n > maxArchiveBytes {
-			return apierrors.NewBadRequest(fmt.Sprintf("the query parameter size is no number of bytes up to %d: %q", int64(maxArchiveBytes), text))
+			return apierrors.NewBadRequest(fmt.Sprintf("the query parameter size must be a number of bytes from 0 to %d, not %q", int64(maxArchiveBytes), text))
 		}
 		size = n
 	}
@@ -136,7 +136,7 @@ func (f *fleetImages) servePull(w http.ResponseWriter, c *call) error {
 	query := c.URL.Query()
 	ref, digest := query.Get("image"), query.Get("digest")
 	if ref == "" {
-		return apierrors.NewBadRequest("the query parameter image is needed")
+		return apierrors.NewBadRequest("the query parameter image is required")
 	}
 	if c.user.forwardedBy != "" {
 		pulled, err := f.local.PullImage(c.Context(), ref, digest)
@@ -147,18 +147,18 @@ func (f *fleetImages) servePull(w http.ResponseWriter, c *call) error {
 		return nil
 	}
 	if err := decodelimit.Selector(query.Get("hosts")); err != nil {
-		return apierrors.NewBadRequest("the query parameter hosts: " + err.Error())
+		return apierrors.NewBadRequest("invalid query parameter hosts: " + err.Error())
 	}
 	selector, err := labels.Parse(query.Get("hosts"))
 	if err != nil {
-		return apierrors.NewBadRequest("the query parameter hosts is no label selector: " + err.Error())
+		return apierrors.NewBadRequest("the query parameter hosts is not a valid label selector: " + err.Error())
 	}
 	nodes := f.cache.List(corev1.Resource("nodes"), "", selector, nil)
 	if len(nodes) == 0 {
-		return apierrors.NewBadRequest(fmt.Sprintf("no host has the labels %s", selector))
+		return apierrors.NewBadRequest(fmt.Sprintf("no host matches the selector %s", selector))
 	}
 	if digest, err = f.local.ResolveImage(c.Context(), ref); err != nil {
-		return apierrors.NewBadRequest(fmt.Sprintf("%s cannot find out what %s means: %v", f.node, ref, err))
+		return apierrors.NewBadRequest(fmt.Sprintf("%s cannot resolve the image %s to a digest: %v", f.node, ref, err))
 	}
 	lines := make(chan PulledImage)
 	go func() {

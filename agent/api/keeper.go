@@ -45,12 +45,12 @@ func (h *hostClient) forwardToKeeper(w http.ResponseWriter, c *call) (done bool,
 		return h.forwardEvent(w, c, keeper)
 	}
 	if err != nil {
-		err = response.Errorf(http.StatusServiceUnavailable, metav1.StatusReasonServiceUnavailable, "no host keeps the fleet's Leases now: %v", err)
+		err = response.Errorf(http.StatusServiceUnavailable, metav1.StatusReasonServiceUnavailable, "no host is available to store the fleet's Leases: %v", err)
 	} else {
 		err = h.forward(w, c, keeper)
 	}
 	if u, ok := errors.AsType[*unreachableError](err); ok {
-		err = response.Errorf(u.code, metav1.StatusReasonServiceUnavailable, "the fleet's Leases are kept by %s, which %s", u.node, u.reason)
+		err = response.Errorf(u.code, metav1.StatusReasonServiceUnavailable, "the fleet's Leases are stored on %s, which %s", u.node, u.reason)
 	}
 	if err != nil && c.verb == verbList {
 		return true, h.writeEmptyLeaseList(w, c, err)
@@ -75,7 +75,7 @@ func (h *hostClient) forwardEvent(w http.ResponseWriter, c *call, keeper string)
 
 // writeEmptyLeaseList serves a list while the keeper is unavailable. Some clients list all kinds, and give up if one fails.
 func (h *hostClient) writeEmptyLeaseList(w http.ResponseWriter, c *call, why error) error {
-	response.Warn(w, []string{"no Leases are shown: " + why.Error()})
+	response.Warn(w, []string{"Leases are not shown: " + why.Error()})
 	return c.writeList(w, listMeta(h.cache.currentVersion()), slices.Values([]Object(nil)))
 }
 

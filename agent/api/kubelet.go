@@ -60,7 +60,7 @@ func (p *podServer) dispatchNodeProxy(w http.ResponseWriter, c *call) error {
 		return c.errRefused(aboveCeiling + "a pod may reach only the kubelet API of its own Node, " + own)
 	}
 	if c.Method != http.MethodGet || kubeletPaths[path] == nil {
-		return c.errRefused(aboveCeiling + "a pod may only get these paths of a kubelet: " + strings.Join(slices.Sorted(maps.Keys(kubeletPaths)), ", "))
+		return c.errRefused(aboveCeiling + "a pod may only get these paths of the kubelet API: " + strings.Join(slices.Sorted(maps.Keys(kubeletPaths)), ", "))
 	}
 	return p.readKubelet(w, c, path, "nodes/proxy")
 }
@@ -76,7 +76,7 @@ func (p *podServer) readKubelet(w http.ResponseWriter, c *call, path string, res
 	}
 	release, ok := p.kubeletSlots.Acquire(c.user.limitKey() + path)
 	if !ok {
-		return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may send %d requests at once to a path of the kubelet API", maxKubeletPathInFlight), 1)
+		return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may send at most %d concurrent requests to each path of the kubelet API", maxKubeletPathInFlight), 1)
 	}
 	defer release()
 	r := c.Clone(c.Context())

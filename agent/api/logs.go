@@ -35,7 +35,7 @@ func (cs *containerHandler) logs(w http.ResponseWriter, c *call, pod *corev1.Pod
 		return err
 	}
 	endedEarly := func(err error) {
-		cs.log.Debug("log ended early", "pod", c.name, "container", opts.Container, "error", err)
+		cs.log.Debug("log stream ended early", "pod", c.name, "container", opts.Container, "error", err)
 	}
 	if stream.IsWebSocket(c.Request) {
 		stream.ServeOutput(c.Context(), w, c.Request, func(ctx context.Context, out io.Writer) {
@@ -149,7 +149,7 @@ func (p *queryParser) parseTime(name string) *metav1.Time {
 	}
 	t, err := time.Parse(time.RFC3339Nano, v)
 	if err != nil {
-		p.errs = append(p.errs, field.Invalid(field.NewPath(name), v, "must be a time as in RFC 3339, like 2026-01-02T15:04:05Z"))
+		p.errs = append(p.errs, field.Invalid(field.NewPath(name), v, "must be an RFC 3339 time, such as 2026-01-02T15:04:05Z"))
 	}
 	return &metav1.Time{Time: t}
 }

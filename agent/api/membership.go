@@ -23,7 +23,7 @@ type Joiner interface {
 // socket serves them.
 func serveMembership(w http.ResponseWriter, c *call, joiner Joiner) error {
 	if !c.user.socket {
-		return c.errRefused("picket init and picket join run on the host itself, through its unix socket")
+		return c.errRefused("picket init and picket join must run on the host itself and use its unix socket")
 	}
 	var m join.Membership
 	var err error
@@ -48,11 +48,11 @@ func serveMembership(w http.ResponseWriter, c *call, joiner Joiner) error {
 
 func (c *call) membershipRequest(w http.ResponseWriter) (request join.MembershipRequest, err error) {
 	if c.URL.Query().Has("dryRun") {
-		return request, apierrors.NewBadRequest("dryRun is not served here")
+		return request, apierrors.NewBadRequest("dryRun is not supported for this request")
 	}
 	body, err := c.readBody(w)
 	if err == nil && json.Unmarshal(body, &request) != nil { // the error might quote a secret
-		err = apierrors.NewBadRequest("the body is not a request to join a fleet")
+		err = apierrors.NewBadRequest("the request body is not a valid request to join a fleet")
 	}
 	return request, err
 }

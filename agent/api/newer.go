@@ -61,7 +61,8 @@ func (o *objectWriter) updateOnNewerHost(w http.ResponseWriter, c *call, newer *
 				return err
 			}
 		}
-		o.log.With(c.user.logAttrs()...).Info("another host has written an object with fields that this one does not know", "host", node, "resource", c.resource.Name, "namespace", c.namespace, "name", c.name)
+		o.log.With(c.user.logAttrs()...).Info("forwarded a write to a host with a newer release, because the object has fields that this release does "+
+			"not support", "host", node, "resource", c.resource.Name, "namespace", c.namespace, "name", c.name)
 		return c.writeObject(w, http.StatusOK, written)
 	}
 	return newer.Refusal

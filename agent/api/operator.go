@@ -20,7 +20,7 @@ const annotationRestartedAt = "kubectl.kubernetes.io/restartedAt"
 // cordon a node, restart a DaemonSet, and roll its template back to one of its revisions.
 func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 	if before.GetAnnotations()[corev1.LastAppliedConfigAnnotation] != after.GetAnnotations()[corev1.LastAppliedConfigAnnotation] {
-		return "operators may not change the manifest that the next apply compares with (" + corev1.LastAppliedConfigAnnotation + ")"
+		return "operators may not change the last applied configuration (" + corev1.LastAppliedConfigAnnotation + ")"
 	}
 	switch before.(type) {
 	case *corev1.Event, *coordinationv1.Lease:
@@ -32,22 +32,22 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 	rest.SetManagedFields(before.GetManagedFields())
 	rest.SetGeneration(before.GetGeneration())
 	rest.SetResourceVersion(before.GetResourceVersion())
-	allowed := "labels and annotations"
+	allowed := "change labels and annotations"
 	switch was := before.(type) {
 	case *corev1.Pod:
 		return "" // manifest.Validate restricts pod updates for all roles
 	case *corev1.Node:
 		rest.(*corev1.Node).Spec.Unschedulable = was.Spec.Unschedulable
-		allowed += ", and cordon"
+		allowed += ", and cordon or uncordon the node"
 	case *appsv1.DaemonSet:
 		now := rest.(*appsv1.DaemonSet)
 		if isRestartOnly(was, now) || o.isRevision(was, now) {
 			now.Spec.Template = was.Spec.Template
 		}
-		allowed += ", restart and undo"
+		allowed += ", and restart or undo a rollout"
 	}
 	if !apiequality.Semantic.DeepEqual(before, rest) {
-		return "operators may change " + allowed + " only"
+		return "operators may only " + allowed
 	}
 	return ""
 }

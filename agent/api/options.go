@@ -119,7 +119,7 @@ func (c *codec) decodeOptions(body []byte, contentType string, o *metav1.DeleteO
 	out, _, err := decoder.Decode(body, &defaults, o)
 	problems, err := splitStrict(err)
 	if err == nil && out != runtime.Object(o) {
-		err = fmt.Errorf("a DeleteOptions is expected, not a %T", out)
+		err = fmt.Errorf("expected DeleteOptions, got %T", out)
 	}
 	if err != nil {
 		return nil, apierrors.NewBadRequest("cannot read the DeleteOptions: " + err.Error())

@@ -208,7 +208,7 @@ func applyStrategicPatch(doc, body []byte, like Object) ([]byte, error) {
 func recoverPatch(apply func() ([]byte, error)) (out []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("the patch does not fit the object: %v", p)
+			err = fmt.Errorf("the patch cannot be applied to the object: %v", p)
 		}
 	}()
 	return apply()

@@ -116,7 +116,7 @@ func (b *podBudget) admit(w http.ResponseWriter, r *http.Request) error {
 	if r.Context().Err() == nil {
 		b.warning.Do(func() { b.log.Warn("throttled the API requests of a pod", "perSecond", podRate) })
 	}
-	return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may send %d requests per second, which may take %s to serve", podRate, podWorkRate), 1)
+	return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may send at most %d requests per second, and use at most %s of processing time per second", podRate, podWorkRate), 1)
 }
 
 // admitLine reports whether an audit line may be written, and shortens the values in attrs. It counts the lines that it refuses.

@@ -36,8 +36,8 @@ type PodRequest struct {
 }
 
 const (
-	disableFeature = "turn off the feature that needs it"
-	notServed      = "picket does not serve this to pods, so " + disableFeature
+	disableFeature = "disable the feature that sends this request"
+	notServed      = "the pod API does not support this request; " + disableFeature
 	// maxActionLength and maxFixLength bound the texts of a PodRequest, in bytes.
 	maxActionLength, maxFixLength = 120, 300
 )
@@ -109,7 +109,7 @@ func (p *podServer) actionOf(c *call) (action string, isUnknown bool) {
 // fixOf explains a 403. Unlike the error, a missing rule's text is the same for all objects and hosts.
 func (p *podServer) fixOf(c *call, err error) (fix string, granted func() bool) {
 	if _, why, found := strings.Cut(err.Error(), aboveCeiling); found {
-		return aboveCeiling + why + ", so " + disableFeature, nil
+		return aboveCeiling + why + "; " + disableFeature, nil
 	}
 	accounts, user, anyOf := &p.server.accounts, c.user, c.anyOf
 	if anyOf == nil {

@@ -75,7 +75,7 @@ func (s *Server) newPodServer(kubelet http.Handler) *podServer {
 func (p *podServer) run(ctx context.Context, l net.Listener, config *tls.Config) error {
 	defer l.Close()
 	if config == nil {
-		return errors.New("cannot serve the API for pods: it needs a TLS configuration")
+		return errors.New("cannot serve the pod API: a TLS configuration is required")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -102,7 +102,7 @@ func (p *podServer) run(ctx context.Context, l net.Listener, config *tls.Config)
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
-	return fmt.Errorf("cannot serve the API for pods on %s: %w", l.Addr(), err)
+	return fmt.Errorf("cannot serve the pod API on %s: %w", l.Addr(), err)
 }
 
 func (p *podServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -156,7 +156,7 @@ func (p *podServer) serveAdmitted(w http.ResponseWriter, c *call, budget *podBud
 	r, authorization := c.Request, c.Header.Get("Authorization")
 	if !p.countConnection(r, c.user.pod()) {
 		w.Header().Set("Connection", "close")
-		return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may have %d connections to the API", maxPodConnections), 1)
+		return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may have at most %d connections to the pod API", maxPodConnections), 1)
 	}
 	if public != nil {
 		public(w, r)
@@ -189,7 +189,7 @@ func (p *podServer) serveAdmitted(w http.ResponseWriter, c *call, budget *podBud
 func (p *podServer) authenticate(authorization string) (*corev1.Pod, error) {
 	scheme, token, _ := strings.Cut(authorization, " ")
 	if !strings.EqualFold(scheme, "Bearer") || p.server.podToken == nil {
-		return nil, errors.New("the token of a pod on this host is needed")
+		return nil, errors.New("the token of a pod on this host is required")
 	}
 	pod, _, err := p.server.podToken(strings.TrimSpace(token), nil)
 	return pod, err

@@ -44,10 +44,10 @@ func (c *call) isApply() bool {
 
 func (p podWriter) serve(w http.ResponseWriter, c *call) error {
 	if c.user.pod() == nil {
-		return c.errForbidden("a service account writes only with the token of a pod, not by impersonation")
+		return c.errForbidden("writing as a service account requires the token of a pod; impersonation is not supported")
 	}
 	if !c.writes.Allow() {
-		return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may send %d writes per second", podWriteRate), 1)
+		return apierrors.NewTooManyRequests(fmt.Sprintf("a pod may send at most %d writes per second", podWriteRate), 1)
 	}
 	c.objectSize = c.targetObjectSize(p.objects.cache)
 	if c.resource.Kind == "Node" {
@@ -178,7 +178,7 @@ func fixedNodeField(before, after *corev1.Node) string {
 	case !maps.Equal(before.Labels, after.Labels):
 		return "metadata.labels, which decide where pods run and which hosts get Secrets"
 	case !equalJSON(before.Spec, after.Spec):
-		return "spec: taints and cordons decide where pods run"
+		return "spec, whose taints and cordon decide where pods run"
 	case !equalJSON(before.ObjectMeta, meta):
 		return "other fields of metadata"
 	case !equalJSON(before.Status, status):
@@ -238,7 +238,7 @@ func findCondition(node *corev1.Node, kind corev1.NodeConditionType) *corev1.Nod
 func (n *NodeChange) warnings(result *corev1.Node) (list []string) {
 	for _, key := range slices.Sorted(maps.Keys(n.Annotations)) {
 		if result.Annotations[key] != n.Annotations[key] {
-			list = append(list, fmt.Sprintf("annotation %s keeps the value that a user wrote", key))
+			list = append(list, fmt.Sprintf("annotation %s was not changed, because a user has set it", key))
 		}
 	}
 	for _, c := range n.Conditions {
@@ -251,7 +251,7 @@ func (n *NodeChange) warnings(result *corev1.Node) (list []string) {
 		slices.DeleteFunc(slices.Clone(n.RemovedConditions), func(kind string) bool { return findCondition(result, corev1.NodeConditionType(kind)) == nil }),
 	)
 	if len(kept) > 0 {
-		list = append(list, fmt.Sprintf("a daemon can remove only what it wrote, so the Node keeps %v", kept))
+		list = append(list, fmt.Sprintf("a daemon can remove only what it has written itself, so the Node keeps %v", kept))
 	}
 	return list
 }

@@ -26,7 +26,7 @@ type Promotion struct {
 
 // NewOtherGeneration returns the error for a failed Promotion.Generation precondition. Its cause distinguishes it from other conflicts.
 func NewOtherGeneration(resource schema.GroupResource, name string, is, wanted int64) error {
-	err := apierrors.NewConflict(resource, name, fmt.Errorf("it has generation %d now, not %d: it was changed since", is, wanted))
+	err := apierrors.NewConflict(resource, name, fmt.Errorf("the DaemonSet has changed: its generation is now %d, not %d", is, wanted))
 	err.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: metav1.CauseTypeFieldValueInvalid, Field: "metadata.generation", Message: strconv.FormatInt(is, 10)}}
 	return err
 }
@@ -42,7 +42,7 @@ func (s *Server) promoteAction(c *call, name types.NamespacedName) *action {
 		if generation := query.Get("generation"); generation != "" {
 			var err error
 			if p.Generation, err = strconv.ParseInt(generation, 10, 64); err != nil || p.Generation < 1 {
-				return "", apierrors.NewBadRequest(fmt.Sprintf("generation=%s: it has to be a metadata.generation, from 1", generation))
+				return "", apierrors.NewBadRequest(fmt.Sprintf("invalid generation=%s: must be a metadata.generation (1 or greater)", generation))
 			}
 		}
 		return s.promoter.Promote(ctx, name, p, author)

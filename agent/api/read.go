@@ -54,7 +54,7 @@ func parseVersion(s string) (uint64, error) {
 	}
 	v, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
-		return 0, invalidOptions("ListOptions", field.ErrorList{field.Invalid(field.NewPath("resourceVersion"), s, "must be a number as this API gave it out")})
+		return 0, invalidOptions("ListOptions", field.ErrorList{field.Invalid(field.NewPath("resourceVersion"), s, "must be a number that this API returned")})
 	}
 	return v, nil
 }
@@ -166,9 +166,9 @@ func (o *objectReader) resumeList(gr schema.GroupResource, token string) (state 
 
 // errTooOldToContinue refuses a page whose snapshot has expired. As in Kubernetes, the error has a token to continue inconsistently.
 func errTooOldToContinue(p continueToken) error {
-	err := apierrors.NewResourceExpired("The provided continue parameter is too old to display a consistent list result. " +
-		"You can start a new list without the continue parameter, or go on with the continue token of this answer: " +
-		"the rest of the list then shows what has changed since its first page.")
+	err := apierrors.NewResourceExpired("The provided continue parameter is too old to display a consistent list result. You can start a new list " +
+		"without the continue parameter, or use the continue token in this response to retrieve the rest of the list, which then includes " +
+		"changes made since the first page.")
 	p.Version, p.Remaining = 0, 0
 	err.ErrStatus.Continue = p.encode()
 	return err

@@ -24,7 +24,7 @@ import (
 func (h *hostClient) getRemote(w http.ResponseWriter, c *call, known Object, node string) (Object, error) {
 	answer, err := h.do(c, node, hostRequest{method: http.MethodGet, path: podPath(c), timeout: remoteReadTimeout})
 	if u, ok := errors.AsType[*unreachableError](err); ok {
-		response.Warn(w, []string{fmt.Sprintf("%v; it is shown as %s last heard of it", u.forPod(c.name), h.node)})
+		response.Warn(w, []string{fmt.Sprintf("%v; showing the last status that %s received", u.forPod(c.name), h.node)})
 		return known, nil
 	}
 	if err != nil {
@@ -41,7 +41,7 @@ func podPath(c *call) string {
 func decodePod(answer []byte, known Object, node string) (Object, error) {
 	pod, err := decodePodOrStatus(answer, known, node)
 	if err == nil && pod == nil {
-		err = fmt.Errorf("%s answers without the pod", node)
+		err = fmt.Errorf("the response from %s does not contain the pod", node)
 	}
 	return pod, err
 }
@@ -50,18 +50,18 @@ func decodePod(answer []byte, known Object, node string) (Object, error) {
 func decodePodOrStatus(answer []byte, known Object, node string) (Object, error) {
 	var of metav1.TypeMeta
 	if err := json.Unmarshal(answer, &of); err != nil {
-		return nil, fmt.Errorf("cannot read what %s answers: %w", node, err)
+		return nil, fmt.Errorf("cannot decode the response from %s: %w", node, err)
 	}
 	switch of.Kind {
 	case "Status":
 		return nil, nil
 	case "Pod":
 	default:
-		return nil, fmt.Errorf("%s answers with a %q instead of a pod", node, of.Kind)
+		return nil, fmt.Errorf("%s returned a %q instead of a pod", node, of.Kind)
 	}
 	var pod corev1.Pod
 	if err := json.Unmarshal(answer, &pod); err != nil {
-		return nil, fmt.Errorf("cannot read what %s answers: %w", node, err)
+		return nil, fmt.Errorf("cannot decode the response from %s: %w", node, err)
 	}
 	pod.ResourceVersion = known.GetResourceVersion()
 	return &pod, nil

@@ -56,7 +56,7 @@ func (u identity) reviewAccess(spec authorizationv1.SelfSubjectAccessReviewSpec)
 	}
 	a := spec.ResourceAttributes
 	if a == nil {
-		return false, "the review names neither a resource nor a path"
+		return false, "the review specifies neither a resource nor a path"
 	}
 	need := admin // for wildcards
 	if a.Resource != "*" && a.Verb != "*" {
@@ -69,7 +69,7 @@ func (u identity) reviewAccess(spec authorizationv1.SelfSubjectAccessReviewSpec)
 		return false, u.missingRole(need)
 	}
 	if u.role == operator && need == operator && (a.Verb == verbPatch || a.Verb == verbUpdate) {
-		return true, "as far as operators may change it: labels, annotations, cordon, restart, undo"
+		return true, "limited to what operators may do: change labels and annotations, cordon, restart and undo"
 	}
 	return true, ""
 }
@@ -108,7 +108,7 @@ func requiredRoleFor(a *authorizationv1.ResourceAttributes) (role, string) {
 		}
 		return requiredRole(a.Verb, r, sub), ""
 	}
-	return noRole, "the resource is not served here"
+	return noRole, "picket does not serve this resource"
 }
 
 // reviewRules lists everything that the caller may do.

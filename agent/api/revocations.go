@@ -95,13 +95,13 @@ func parseRevocation(c *call) (r Revocation, err error) {
 	case "serial":
 		r.User, r.Serial = c.URL.Query().Get("user"), value
 		if !serialNumber.MatchString(value) {
-			return r, apierrors.NewBadRequest("serial: a serial number has 1 to 40 hexadecimal digits in lower case, without zeros before them")
+			return r, apierrors.NewBadRequest("serial: must be 1 to 40 lowercase hexadecimal digits without leading zeros")
 		}
 	default:
 		return r, response.ErrNoSuchPath()
 	}
 	if len(r.User) > maxUserName || r.Serial == "" && r.User == "" || strings.ContainsFunc(r.User, func(c rune) bool { return c < ' ' || c == 0x7f }) {
-		return r, apierrors.NewBadRequest("user: the name in a certificate has 1 to 64 characters, without control characters")
+		return r, apierrors.NewBadRequest("user: must be 1 to 64 characters without control characters")
 	}
 	return r, nil
 }

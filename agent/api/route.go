@@ -173,7 +173,7 @@ func (c *call) checkVerb() error {
 	}
 	err := apierrors.NewMethodNotSupported(schema.GroupResource{Group: c.resource.Group, Resource: c.resourceName()}, c.verb)
 	if c.sub != nil && c.sub.Name == "status" {
-		err.ErrStatus.Message += ": a status is what the hosts report"
+		err.ErrStatus.Message += ": the status is read-only, because the hosts report it"
 	}
 	return err
 }

@@ -151,7 +151,7 @@ type Server struct {
 // New creates a server. The first server of a process also receives the klog output of libraries, as debug messages.
 func New(o Options) (*Server, error) {
 	if o.Cache == nil || o.Backend == nil {
-		return nil, errors.New("cannot make the API server: it needs a Cache and a Backend")
+		return nil, errors.New("cannot create the API server: a Cache and a Backend are required")
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -186,7 +186,7 @@ func New(o Options) (*Server, error) {
 	}
 	if o.TLSConfig != nil {
 		if o.TLSConfig.ClientCAs == nil || o.TLSConfig.ClientAuth < tls.VerifyClientCertIfGiven {
-			return nil, errors.New("cannot make the API server: its TLS configuration must verify client certificates")
+			return nil, errors.New("cannot create the API server: its TLS configuration must verify client certificates")
 		}
 		s.http.TLSConfig = o.TLSConfig.Clone()
 		s.http.TLSConfig.MinVersion = max(tls.VersionTLS13, o.TLSConfig.MinVersion)
@@ -251,10 +251,10 @@ func (s *Server) serveListener(l net.Listener) error {
 func ListenSocket(path string) (net.Listener, error) {
 	if conn, err := net.Dial("unix", path); err == nil {
 		_ = conn.Close()
-		return nil, fmt.Errorf("cannot listen on %s: another agent answers there", path)
+		return nil, fmt.Errorf("cannot listen on %s: another agent is already listening on this socket", path)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return nil, fmt.Errorf("cannot make the directory of the socket: %w", err)
+		return nil, fmt.Errorf("cannot create the socket directory: %w", err)
 	}
 	if info, err := os.Lstat(path); err == nil && info.Mode()&os.ModeSocket != 0 {
 		if err := os.Remove(path); err != nil {

@@ -63,13 +63,13 @@ func (u *fleetUsage) serve(w http.ResponseWriter, c *call) error {
 	case c.verb == verbGet && len(found) == 1:
 		return c.writeObject(w, http.StatusOK, found[0])
 	case c.verb == verbGet && len(failed) > 0:
-		return apierrors.NewServiceUnavailable("no figures of " + failedHostsText(failed))
+		return apierrors.NewServiceUnavailable("cannot get metrics from " + failedHostsText(failed))
 	case c.verb == verbGet && len(hosts) == 0:
 		return apierrors.NewNotFound(corev1.Resource(c.resource.Name), c.name)
 	case c.verb == verbGet: // the pod is not running
 		return apierrors.NewNotFound(c.resource.GroupResource(), c.name)
 	case len(failed) > 0:
-		response.Warn(w, []string{"no figures of " + failedHostsText(failed)})
+		response.Warn(w, []string{"cannot get metrics from " + failedHostsText(failed)})
 	}
 	return c.writeList(w, metav1.ListMeta{}, slices.Values(found))
 }

@@ -70,7 +70,7 @@ func (o *objectReader) rolloutWarnings(sel selection) []string {
 	for _, c := range obj.(*appsv1.DaemonSet).Status.Conditions {
 		switch {
 		case c.Type == daemonset.ConditionProgressing && c.Reason == "RolloutPaused":
-			return []string{fmt.Sprintf("the rollout of daemon set %q is paused, %s: picket rollout resume ds/%s lets it go on", sel.name, c.Message, sel.name)}
+			return []string{fmt.Sprintf("the rollout of daemon set %q is paused, %s. To continue, run: picket rollout resume ds/%s", sel.name, c.Message, sel.name)}
 		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue && c.Reason == daemonset.BlockedByWave:
 			return []string{fmt.Sprintf("the rollout of daemon set %q is held: %s", sel.name, c.Message)}
 		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue:

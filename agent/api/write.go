@@ -266,7 +266,7 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 	if pod, ok := obj.(*corev1.Pod); ok && before != nil && c.sub == nil {
 		// Ephemeral containers may be added only through the subresource, which needs a higher role.
 		if specUnchanged = apiequality.Semantic.DeepEqual(pod.Spec.EphemeralContainers, before.(*corev1.Pod).Spec.EphemeralContainers); !specUnchanged {
-			return warnings, errInvalid(c, pod.Name, field.ErrorList{field.Forbidden(field.NewPath("spec", "ephemeralContainers"), "pod updates may not change it: kubectl debug does")})
+			return warnings, errInvalid(c, pod.Name, field.ErrorList{field.Forbidden(field.NewPath("spec", "ephemeralContainers"), "cannot be changed by a pod update: use kubectl debug")})
 		}
 	}
 	errs := manifest.Validate(obj, before)

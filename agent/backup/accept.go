@@ -20,10 +20,10 @@ import (
 func (o Object) asNewVersion() (Object, error) {
 	object, b, err := o.decodeBody()
 	if err != nil {
-		return o, fmt.Errorf("it is damaged: %w; restore it from another copy, or repair the file", err)
+		return o, fmt.Errorf("the object is damaged: %w; restore it from another copy of the backup, or repair the file", err)
 	}
 	if unknown := manifest.UnknownFields(b.Object); len(unknown) > 0 {
-		return o, fmt.Errorf("it was changed, and this picket does not know its fields %s: repair the file, or use a newer release", strings.Join(unknown, ", "))
+		return o, fmt.Errorf("the object was changed and has fields that this release does not support (%s): repair the file, or use a newer release", strings.Join(unknown, ", "))
 	}
 	manifest.Default(object)
 	all, err := decodeTree(o.Body)

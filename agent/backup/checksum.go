@@ -70,7 +70,8 @@ func (o Object) Verify() error {
 }
 
 func errChanged(how error) error {
-	return fmt.Errorf("it was changed or damaged after the backup: %w; restore it from another copy, or check it and use --accept-changed", how)
+	return fmt.Errorf("the object was changed or damaged after the backup: %w; restore it from another copy of the backup, or review it and use "+
+		"--accept-changed", how)
 }
 
 // Verify checks the file's objects and its decrypted Secrets. It returns the objects to restore, and a refusal for each object that was
@@ -95,10 +96,10 @@ func (f File) Verify(secrets []Object, withSecrets, acceptChanged bool) (restore
 	if f.Index == nil || acceptChanged {
 		return restore, refused
 	}
-	const fix = "; use another copy, or --accept-changed if that is intended"
+	const fix = "; use another copy of the backup, or use --accept-changed if this is intended"
 	for _, key := range f.Index.Objects {
 		if !present[key] {
-			refused = append(refused, Result{Object: nameOf(key), Outcome: Refused, Message: "it was removed from the file after the backup" + fix})
+			refused = append(refused, Result{Object: nameOf(key), Outcome: Refused, Message: "the object was removed from the file after the backup" + fix})
 		}
 	}
 	if missing := f.Index.Secrets - len(secrets); withSecrets && missing > 0 {

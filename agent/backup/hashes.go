@@ -163,7 +163,7 @@ func verifyRevisions(ds *appsv1.DaemonSet, revisions []*appsv1.ControllerRevisio
 		found = found || apiequality.Semantic.DeepEqual(template, wanted)
 	}
 	if !found {
-		return errors.New("its pod template is in none of its revisions")
+		return errors.New("its pod template does not match any of its revisions")
 	}
 	return nil
 }

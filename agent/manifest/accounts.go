@@ -11,7 +11,7 @@ import (
 func accountWarnings(account *corev1.ServiceAccount) []Warning {
 	d := linter{ref: RefOf(account)}
 	if len(account.ImagePullSecrets) > 0 {
-		d.warn(field.NewPath("imagePullSecrets"), "the pods do not get them: add them to the pod template")
+		d.warn(field.NewPath("imagePullSecrets"), "these Secrets are not added to pods: add them to the pod template")
 	}
 	return d.warnings
 }
@@ -21,7 +21,7 @@ func subjectWarnings(binding Object, subjects []rbacv1.Subject) []Warning {
 	d := linter{ref: RefOf(binding)}
 	for i, s := range subjects {
 		if s.Kind != rbacv1.ServiceAccountKind && !strings.HasPrefix(s.Name, "system:serviceaccount") && s.Name != "system:authenticated" {
-			d.warn(field.NewPath("subjects").Index(i), "bindings apply only to service accounts: a user's certificate has the user's role")
+			d.warn(field.NewPath("subjects").Index(i), "bindings apply only to service accounts: the role of a user is set in the user's certificate")
 		}
 	}
 	return d.warnings

@@ -121,15 +121,16 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 		known := isRolloutAnnotation(key)
 		switch {
 		case key == AnnotationBackOff:
-			d.warn(path.Key(key), "is read from the template's annotations, not from the DaemonSet's own")
+			d.warn(path.Key(key), "has no effect on the DaemonSet itself: move it to spec.template.metadata.annotations")
 		case key == AnnotationImageSource:
 		case !known && strings.HasPrefix(key, annotationPrefix) && key != daemonset.AnnotationRolledBack:
-			d.warn(path.Key(key), "picket knows no such annotation")
+			d.warn(path.Key(key), "is not a known picket annotation")
 		}
 	}
 	for _, key := range sortedKeys(ds.Spec.Template.Annotations) {
 		if isRolloutAnnotation(key) {
-			d.warn(field.NewPath("spec", "template", "metadata", "annotations").Key(key), "is read from the DaemonSet's own annotations, not from its template's")
+			d.warn(field.NewPath("spec", "template", "metadata", "annotations").Key(key), "has no effect on the pod template: move it to the "+
+				"DaemonSet's metadata.annotations")
 		}
 	}
 }

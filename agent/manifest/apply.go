@@ -145,7 +145,7 @@ func lastAppliedWithItself(obj Object) ([]byte, error) {
 	}
 	metadata, _ := content["metadata"].(map[string]any)
 	if metadata == nil {
-		return nil, fmt.Errorf("annotation %s holds no object", corev1.LastAppliedConfigAnnotation)
+		return nil, fmt.Errorf("annotation %s does not contain an object", corev1.LastAppliedConfigAnnotation)
 	}
 	ensureMap(metadata, "annotations")[corev1.LastAppliedConfigAnnotation] = text
 	return json.Marshal(content)

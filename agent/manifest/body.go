@@ -29,7 +29,7 @@ func DecodeBody(body []byte) (Object, error) {
 	}
 	k, ok := kindNamed(h.Kind)
 	if !ok || h.APIVersion != k.gv.String() {
-		return nil, fmt.Errorf("cannot read stored object: kind %q of %q is not known", h.Kind, h.APIVersion)
+		return nil, fmt.Errorf("cannot read stored object: unknown kind %q in %q", h.Kind, h.APIVersion)
 	}
 	obj := k.new()
 	if err := kjson.UnmarshalCaseSensitivePreserveInts(body, obj); err != nil {

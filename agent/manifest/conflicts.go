@@ -66,7 +66,8 @@ func (index definitionIndex) findConflicts(paths []string) map[string]Errors {
 	for _, path := range paths {
 		for _, d := range index[path].objects {
 			if i := slices.IndexFunc(versions[d.ref], func(v version) bool { return v.content != d.content }); i >= 0 {
-				text := "is defined differently in " + relativeTo(path, versions[d.ref][i].path) + "; neither file is applied until you remove one of the two"
+				text := "is defined differently in " + relativeTo(path, versions[d.ref][i].path) + "; neither file is applied until you remove one of the " +
+					"two definitions"
 				found[path] = append(found[path], Error{Source: path, Ref: d.ref, Text: text})
 			}
 		}

@@ -86,7 +86,7 @@ func (p *parser) addError(d *document, line int, ref Ref, field, text string) {
 	case p.hasReachedLimit():
 		return
 	case len(p.errs) == maxErrors:
-		d, line, ref, field, text = &document{}, 0, Ref{}, "", fmt.Sprintf("there is more; the first %d errors are shown", maxErrors)
+		d, line, ref, field, text = &document{}, 0, Ref{}, "", fmt.Sprintf("too many errors; only the first %d are shown", maxErrors)
 	}
 	p.errs = append(p.errs, Error{Source: p.source, Document: d.number, Line: line, Ref: ref, Field: field, Text: text})
 }
@@ -144,7 +144,8 @@ var documentLimits = decodelimit.Limits{Bytes: maxDocument, Values: decodelimit.
 func (p *parser) chargeLimits(d *document, bytes, values int) bool {
 	p.bytes, p.values = p.bytes+bytes, p.values+values
 	if !p.tooLarge && (p.bytes > maxExpanded || p.values > decodelimit.Collection.Values) {
-		p.addError(d, d.line, Ref{}, "", fmt.Sprintf("the file has more than %d values, or more than %d MiB with its aliases written out: split it into several files",
+		p.addError(d, d.line, Ref{}, "", fmt.Sprintf("the file has more than %d values, or is larger than %d MiB with its aliases expanded: split it "+
+			"into several files",
 			decodelimit.Collection.Values, maxExpanded>>20))
 		p.tooLarge = true
 	}
@@ -268,7 +269,7 @@ func (p *parser) decodeTyped(at location, raw []byte, k kind, ref Ref, duplicate
 	before := len(p.errs)
 	if duplicates {
 		for _, dup := range at.tree().findDuplicateKeys() {
-			p.addDuplicateError(at.doc, dup.line, ref, dup.path, fmt.Sprintf("duplicate field, first given in line %d", dup.first))
+			p.addDuplicateError(at.doc, dup.line, ref, dup.path, fmt.Sprintf("duplicate field, first defined in line %d", dup.first))
 		}
 	}
 	obj := k.new()
@@ -326,7 +327,7 @@ func (p *parser) validate() {
 	for i, obj := range p.file.Objects {
 		at, ref := p.locations[i], RefOf(obj)
 		if first, ok := seen[ref]; ok {
-			p.addDuplicateError(at.doc, at.tree().startLine(), ref, "", fmt.Sprintf("is also in document %d of this file; keep one", first))
+			p.addDuplicateError(at.doc, at.tree().startLine(), ref, "", fmt.Sprintf("is also defined in document %d of this file; remove one of the definitions", first))
 			continue
 		}
 		seen[ref] = at.doc.number

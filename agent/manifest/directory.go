@@ -100,7 +100,7 @@ func NewDirectory(cfg DirectoryConfig) *Directory {
 func (d *Directory) Run(ctx context.Context) {
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
-		d.Logger.Warn("manifests directory is only read from time to time: it cannot be watched", "path", d.Path, "every", d.Rescan, "error", err)
+		d.Logger.Warn("cannot watch the manifests directory; polling it instead", "path", d.Path, "every", d.Rescan, "error", err)
 		watcher = &fsnotify.Watcher{} // nil channels: no event ever
 	} else {
 		defer func() { _ = watcher.Close() }()
@@ -137,7 +137,7 @@ func (d *Directory) watch(watcher *fsnotify.Watcher) {
 		_ = watcher.Remove(d.Path) // it fails if the old directory is gone
 	}
 	if err := watcher.Add(d.Path); err != nil {
-		d.Logger.Error("cannot watch manifests directory; it is read from time to time", "path", d.Path, "every", d.Rescan, "error", err)
+		d.Logger.Error("cannot watch the manifests directory; polling it instead", "path", d.Path, "every", d.Rescan, "error", err)
 		return
 	}
 	d.dir = now
@@ -168,7 +168,7 @@ func (d *Directory) waitForChange(ctx context.Context, watcher *fsnotify.Watcher
 		case <-enough:
 			return
 		case err := <-watcher.Errors:
-			d.Logger.Warn("watching the manifests directory failed; it is read again", "path", d.Path, "error", err)
+			d.Logger.Warn("error while watching the manifests directory; reading it again", "path", d.Path, "error", err)
 			return
 		case <-watcher.Events:
 			quiet = time.After(d.Settle)

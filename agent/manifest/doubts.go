@@ -126,7 +126,7 @@ func (d *linter) checkImage(name string, at *field.Path) {
 		return
 	}
 	if _, err := reference.ParseDockerRef(name); err != nil {
-		d.warn(at, "no image can be called %q, and the pod will not start: %v", name, err)
+		d.warn(at, "%q is not a valid image name, so the pod will not start: %v", name, err)
 	}
 }
 
@@ -142,7 +142,8 @@ func (d *linter) checkFractionalBytes(list corev1.ResourceList, path *field.Path
 // checkMemoryUnit warns about "memory: 512", which is half a kilobyte.
 func (d *linter) checkMemoryUnit(limits corev1.ResourceList, path *field.Path) {
 	if value := limits.Memory(); value.Value() > 0 && value.Value() < 1<<20 && value.MilliValue()%1000 == 0 {
-		d.warn(path.Key(string(corev1.ResourceMemory)), "%q is %d bytes, with which no process starts; mebibytes are written as in 64Mi", value.String(), value.Value())
+		d.warn(path.Key(string(corev1.ResourceMemory)), "%q means %d bytes, which is too little to start a process; for mebibytes, use the suffix Mi, "+
+			"as in 64Mi", value.String(), value.Value())
 	}
 }
 

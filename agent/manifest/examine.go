@@ -33,7 +33,7 @@ func Warnings(obj Object) []Warning {
 	case *corev1.Event, *coordinationv1.Lease:
 	default:
 		if k := kindOf(obj); k.inert {
-			warnings = []Warning{{Ref: RefOf(obj), Field: "kind", Text: "a " + k.name + " does nothing here: " + hints[k.name]}}
+			warnings = []Warning{{Ref: RefOf(obj), Field: "kind", Text: "a " + k.name + " has no effect in picket: " + hints[k.name]}}
 		}
 	}
 	return warnings
@@ -123,7 +123,7 @@ func isLeaf(t reflect.Type) bool { return reflect.PointerTo(t).Implements(unmars
 
 func (e *supportChecker) report(r rule, path *field.Path) {
 	if r.verdict == refused {
-		e.refused = append(e.refused, field.Forbidden(path, fmt.Sprintf("picket cannot do this: %s", r.text)))
+		e.refused = append(e.refused, field.Forbidden(path, fmt.Sprintf("not supported: %s", r.text)))
 		return
 	}
 	e.warnings = append(e.warnings, Warning{Ref: e.ref, Field: path.String(), Text: r.text})

@@ -43,7 +43,8 @@ func (d *linter) checkFalco(data map[string]string) {
 	}
 	_ = yaml.Unmarshal([]byte(text), &config) // the init_config of another plugin may be a string; decoding continues after it
 	if slices.ContainsFunc(config.Plugins, func(p falcoPlugin) bool { return p.Name == "container" && !p.seesContainers() }) {
-		d.warn(field.NewPath("data").Key(falcoConfigKey), "picket does not run its containers through the CRI, so Falco's alerts will lack pod and image: "+
-			"enable the containerd engine with containerd's socket, in the chart with collectors.containerEngine.engines.containerd.sockets={/run/containerd/containerd.sock}")
+		d.warn(field.NewPath("data").Key(falcoConfigKey), "picket does not run containers through the CRI, so Falco's alerts will not show the pod "+
+			"and image: enable Falco's containerd engine with containerd's socket (in the Helm chart, set "+
+			"collectors.containerEngine.engines.containerd.sockets={/run/containerd/containerd.sock})")
 	}
 }

@@ -40,7 +40,7 @@ func checkRegularFile(info fs.FileInfo) error {
 	case info.IsDir():
 		return errors.New("is a directory, not a manifest")
 	case !info.Mode().IsRegular():
-		return fmt.Errorf("is not a regular file but %s", info.Mode().Type())
+		return fmt.Errorf("is not a regular file (type %s)", info.Mode().Type())
 	case info.Size() > maxSource:
 		return tooLarge("the file", int(info.Size()), maxSource)
 	}
@@ -48,7 +48,7 @@ func checkRegularFile(info fs.FileInfo) error {
 }
 
 // errChanging means that the file is being written at this moment.
-var errChanging = errors.New("was changed while it was read")
+var errChanging = errors.New("changed while it was being read")
 
 // maxWriterPause is the longest pause between writes for which an open file still counts as being written.
 const maxWriterPause = 10 * time.Second
@@ -129,7 +129,7 @@ func Duplicates(files []CheckedFile) []Errors {
 		for _, obj := range f.File.Objects {
 			ref := RefOf(obj)
 			if first, ok := owner[ref]; ok && first != f.Path {
-				found[i] = append(found[i], Error{Source: f.Path, Ref: ref, Text: "is also in " + relativeTo(f.Path, first) + "; keep one"})
+				found[i] = append(found[i], Error{Source: f.Path, Ref: ref, Text: "is also defined in " + relativeTo(f.Path, first) + "; remove one of the definitions"})
 			} else {
 				owner[ref] = f.Path
 			}

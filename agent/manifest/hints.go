@@ -9,19 +9,23 @@ func buildHints() map[string]string {
 	byKind := map[string]string{}
 	for _, hint := range []struct{ kinds, text string }{
 		{"Role RoleBinding ClusterRole ClusterRoleBinding", "only apiVersion rbac.authorization.k8s.io/v1 is served"},
-		{"Service Endpoints EndpointSlice Ingress IngressClass", "there is no service network: reach the pods at their hosts' addresses, with hostNetwork or hostPort"},
-		{"NetworkPolicy", "it is not enforced: use the hosts' firewall"},
-		{"Deployment StatefulSet ReplicaSet ReplicationController Pod", "only DaemonSets are run: make it one, with a nodeSelector for the hosts that are to run it"},
-		{"Job CronJob", "nothing is run once: use an init container of a DaemonSet, or a systemd timer"},
+		{"Service Endpoints EndpointSlice Ingress IngressClass", "there is no service network: use hostNetwork or hostPort, and connect to the pods " +
+			"at their hosts' addresses"},
+		{"NetworkPolicy", "network policies are not enforced: use the hosts' firewall"},
+		{"Deployment StatefulSet ReplicaSet ReplicationController Pod", "picket runs only DaemonSets: convert it to a DaemonSet, and select its hosts " +
+			"with a nodeSelector"},
+		{"Job CronJob", "picket does not run jobs: use an init container of a DaemonSet, or a systemd timer"},
 		{"PersistentVolume PersistentVolumeClaim StorageClass CSIDriver CSINode VolumeSnapshotClass", "volumes are not provisioned: mount a directory of the host with hostPath"},
-		{"CustomResourceDefinition APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", "there is no API server to extend: a program that needs this does not work here"},
-		{"PriorityClass", "nothing is preempted: the pods run without it"},
+		{"CustomResourceDefinition APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", "picket's API cannot be extended: a program that " +
+			"depends on this object will not work"},
+		{"PriorityClass", "there is no preemption: the pods run without this class"},
 		{"RuntimeClass", "only apiVersion node.k8s.io/v1 is served"},
 		{"DeviceClass ResourceClaim ResourceClaimTemplate", "there is no dynamic resource allocation: mount the device with hostPath"},
-		{"PodDisruptionBudget", "what an update may take down is updateStrategy.rollingUpdate.maxUnavailable of the DaemonSet"},
-		{"HorizontalPodAutoscaler VerticalPodAutoscaler", "there is one pod on every host that fits, whatever the load"},
-		{"LimitRange ResourceQuota", "namespaces have no limits: write them into the pods"},
-		{"Kustomization", "it is for kustomize: picket apply -k takes the directory, and picket kustomize DIR | picket check - looks at it"},
+		{"PodDisruptionBudget", "to limit disruption during an update, set updateStrategy.rollingUpdate.maxUnavailable in the DaemonSet"},
+		{"HorizontalPodAutoscaler VerticalPodAutoscaler", "there is no autoscaling: a DaemonSet runs one pod on each matching host, regardless of load"},
+		{"LimitRange ResourceQuota", "namespace limits are not enforced: set resource limits in the pod template"},
+		{"Kustomization", "this file is input for kustomize: apply its directory with picket apply -k DIR, or check it with picket kustomize DIR | " +
+			"picket check -"},
 	} {
 		for kind := range strings.FieldsSeq(hint.kinds) {
 			byKind[kind] = hint.text
@@ -35,5 +39,5 @@ func (s Skipped) Hint() string {
 	if hint, ok := hints[s.Kind]; ok {
 		return hint
 	}
-	return "picket does not serve this kind"
+	return "picket does not support this kind"
 }

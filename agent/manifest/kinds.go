@@ -90,9 +90,9 @@ func lookupKind(apiVersion, name string) (k kind, known bool, err error) {
 	}
 	hint := ""
 	if name == KindDaemonSet {
-		hint = " (there spec.selector is required)"
+		hint = " (which requires spec.selector)"
 	}
-	return kind{}, false, fmt.Errorf("%q is not served: write apiVersion: %s for a %s%s", apiVersion, k.gv, name, hint)
+	return kind{}, false, fmt.Errorf("%q is not served: use apiVersion: %s for a %s%s", apiVersion, k.gv, name, hint)
 }
 
 // NotServed returns what to write instead of a kind that is not served in an apiVersion, if that is a typing error or an old version.

@@ -42,7 +42,7 @@ func listManifests(dir string, recursive bool) (*listing, error) {
 		return nil, err
 	}
 	if len(l.files) > maxFiles {
-		return nil, fmt.Errorf("has %d manifests; at most %d are read", len(l.files), maxFiles)
+		return nil, fmt.Errorf("has %d manifests, but the limit is %d", len(l.files), maxFiles)
 	}
 	slices.Sort(l.files)
 	return l, nil
@@ -65,7 +65,7 @@ func (l *listing) addDirectory(dir string, descend bool) error {
 		case isManifestName(name):
 			l.files = append(l.files, path)
 		case isManifestName(strings.TrimSuffix(strings.ToLower(name), ".txt")):
-			l.ignore(path, "is not applied: the name of a manifest must end in .yaml, .yml or .json, in lower case")
+			l.ignore(path, "is not applied: the file name of a manifest must end in .yaml, .yml or .json (lowercase)")
 		}
 	}
 	return nil
@@ -79,7 +79,7 @@ func (l *listing) addSubdirectory(path string, info fs.FileInfo, descend bool) {
 	l.visited = append(l.visited, info)
 	l.directories = append(l.directories, path)
 	if len(l.directories) > maxDirectories {
-		l.ignore(path, fmt.Sprintf("is not searched for manifests, nor is any directory after it: there are more than %d subdirectories", maxDirectories))
+		l.ignore(path, fmt.Sprintf("is not searched for manifests, and neither are the remaining directories: there are more than %d subdirectories", maxDirectories))
 		l.incomplete = l.recursive
 		return
 	}
@@ -89,8 +89,8 @@ func (l *listing) addSubdirectory(path string, info fs.FileInfo, descend bool) {
 		l.ignore(path, withoutPath(err).Error())
 		l.incomplete = l.recursive
 	case !descend && len(l.files) > files:
-		l.ignore(path, fmt.Sprintf("has manifests that are not applied, such as %s: set manifestsRecursive: true in picketd.yaml, "+
-			"or move the directory away", relativeTo(path, l.files[files])))
+		l.ignore(path, fmt.Sprintf("has manifests that are not applied, such as %s: set manifestsRecursive: true in picketd.yaml, or move the "+
+			"directory elsewhere", relativeTo(path, l.files[files])))
 		l.files = l.files[:files]
 	}
 }

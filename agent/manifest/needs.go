@@ -17,11 +17,11 @@ import (
 var kubeletDirs = map[string]string{
 	"device-plugins":   "picket has no device plugin API: the plugin cannot register, and no pod gets its devices; mount the devices with hostPath",
 	"plugins_registry": "picket has no CSI or other kubelet plugins: the driver cannot register, and no pod gets its volumes or devices; use hostPath",
-	"pod-resources":    "picket has no PodResources API: the program cannot find out which pod uses a device",
+	"pod-resources":    "picket has no PodResources API: the program cannot determine which pod uses a device",
 }
 
-const noCRI = "picket does not run its containers through the CRI: a CRI client sees neither them nor their images; " +
-	"use containerd's own API, with the namespace of runtime.namespace"
+const noCRI = "picket does not run containers through the CRI, so a CRI client cannot see the containers or their images: use containerd's own " +
+	"API with the namespace that is set in runtime.namespace"
 
 var (
 	// criOnlySockets belong to runtimes that have no API but the CRI.
@@ -83,7 +83,7 @@ func (d *linter) checkCustomResources(rules []rbacv1.PolicyRule) {
 		}
 	}
 	if first != nil {
-		d.warn(first, "picket has no CustomResourceDefinitions: whatever the program does with the resources of %s will not work", strings.Join(groups, ", "))
+		d.warn(first, "picket does not support CustomResourceDefinitions: features of the program that use resources of %s will not work", strings.Join(groups, ", "))
 	}
 }
 

@@ -31,14 +31,16 @@ func validatePod(pod, old *corev1.Pod) field.ErrorList {
 	errs = append(errs, validatePodSpec(spec, path)...)
 	errs = append(errs, oneOf(spec.RestartPolicy, path.Child("restartPolicy"), corev1.RestartPolicyAlways, corev1.RestartPolicyOnFailure, corev1.RestartPolicyNever)...)
 	if metav1.GetControllerOf(pod) != nil {
-		errs = append(errs, field.Forbidden(metadata.Child("ownerReferences"), "a DaemonSet makes its pods itself"))
+		errs = append(errs, field.Forbidden(metadata.Child("ownerReferences"), "a pod with a controller cannot be created directly: a DaemonSet "+
+			"creates its own pods"))
 	}
 	if spec.NodeName == "" {
 		errs = append(errs, field.Required(path.Child("nodeName"),
-			"there is no scheduler: name the host that is to run the pod (kubectl debug --copy-to does with --same-node), or make a DaemonSet"))
+			"picket has no scheduler: specify the host for the pod (with kubectl debug --copy-to, add --same-node), or create a DaemonSet"))
 	}
 	if spec.ActiveDeadlineSeconds != nil {
-		errs = append(errs, field.Forbidden(path.Child("activeDeadlineSeconds"), "picket cannot do this: no pod is ended by the clock; run the command under timeout"))
+		errs = append(errs, field.Forbidden(path.Child("activeDeadlineSeconds"), "not supported: picket does not stop pods after a deadline; wrap the "+
+			"command in timeout(1) instead"))
 	}
 	if len(spec.EphemeralContainers) > 0 {
 		errs = append(errs, field.Forbidden(path.Child("ephemeralContainers"), "cannot be set on create"))
@@ -54,8 +56,8 @@ func validatePodUpdate(pod, old *corev1.Pod, path *field.Path) field.ErrorList {
 	now.Spec.EphemeralContainers, now.ManagedFields = was.Spec.EphemeralContainers, was.ManagedFields
 	now.Labels, now.Annotations = was.Labels, was.Annotations
 	if !apiequality.Semantic.DeepEqual(was, now) {
-		return field.ErrorList{field.Forbidden(path, "pod updates may not change fields other than `metadata.labels`, `metadata.annotations` and, through their subresource, "+
-			"`spec.ephemeralContainers`: change its DaemonSet, or delete the pod and make it anew")}
+		return field.ErrorList{field.Forbidden(path, "pod updates may not change fields other than `metadata.labels`, `metadata.annotations` and, "+
+			"through their subresource, `spec.ephemeralContainers`: change the pod's DaemonSet, or delete and recreate the pod")}
 	}
 	if profiles := appArmorAnnotations(old); !maps.Equal(profiles, appArmorAnnotations(pod)) {
 		return field.ErrorList{field.Forbidden(field.NewPath("metadata", "annotations"), "may not add, remove or update AppArmor annotations")}
@@ -64,7 +66,8 @@ func validatePodUpdate(pod, old *corev1.Pod, path *field.Path) field.ErrorList {
 	for _, c := range was.Spec.EphemeralContainers {
 		same := func(o corev1.EphemeralContainer) bool { return apiequality.Semantic.DeepEqual(o, c) }
 		if !slices.ContainsFunc(pod.Spec.EphemeralContainers, same) {
-			return field.ErrorList{field.Forbidden(path, fmt.Sprintf("existing ephemeral container %q may be neither changed nor removed: it ends with its pod", c.Name))}
+			return field.ErrorList{field.Forbidden(path, fmt.Sprintf("existing ephemeral container %q may not be changed or removed: it is removed "+
+				"together with its pod", c.Name))}
 		}
 	}
 	errs := append(validateEphemeral(&pod.Spec, path), validatePodAnnotations(pod.Annotations, field.NewPath("metadata", "annotations"))...)

@@ -6,13 +6,13 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-const noOverhead = "it is reserved nowhere: add it to the containers' resources"
+const noOverhead = "pod overhead is not reserved: add it to the containers' resources"
 
 // validateRuntimeClass validates the handler. old is nil on create.
 func validateRuntimeClass(class, old *nodev1.RuntimeClass) (errs field.ErrorList) {
 	path := field.NewPath("handler")
 	if class.Handler == "" {
-		return field.ErrorList{field.Required(path, "the name of a runtime in containerd's configuration")}
+		return field.ErrorList{field.Required(path, "must be the name of a runtime in containerd's configuration")}
 	}
 	for _, text := range apivalidation.NameIsDNSLabel(class.Handler, false) {
 		errs = append(errs, field.Invalid(path, class.Handler, text))
@@ -30,10 +30,10 @@ func runtimeClassWarnings(class *nodev1.RuntimeClass) []Warning {
 		d.warn(field.NewPath("overhead"), noOverhead)
 	}
 	if s := class.Scheduling; s != nil && len(s.NodeSelector) > 0 {
-		d.warn(field.NewPath("scheduling", "nodeSelector"), "it does not restrict the hosts of the pods: add it to the pod template")
+		d.warn(field.NewPath("scheduling", "nodeSelector"), "this selector is not applied to pods: add it to the pod template")
 	}
 	if s := class.Scheduling; s != nil && len(s.Tolerations) > 0 {
-		d.warn(field.NewPath("scheduling", "tolerations"), "the pods do not get them: add them to the pod template")
+		d.warn(field.NewPath("scheduling", "tolerations"), "these tolerations are not added to pods: add them to the pod template")
 	}
 	return d.warnings
 }

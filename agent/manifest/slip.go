@@ -25,11 +25,11 @@ func Slip(text []byte, line int) (at int, what string) {
 		indentation := content[:len(content)-len(strings.TrimLeft(content, " \t"))]
 		switch {
 		case strings.HasPrefix(content, "```"):
-			return at, "is no YAML, but marks it in a text: remove the lines that begin with ```"
+			return at, "is a Markdown code fence, not YAML: remove the lines that begin with ```"
 		case strings.Contains(indentation, "\t"):
-			return at, "is indented with a tab: YAML wants spaces"
+			return at, "is indented with a tab: YAML requires spaces"
 		case strings.Contains(content, ":\u00a0"), strings.HasPrefix(strings.TrimLeft(content, " "), "\u00a0"):
-			return at, "has a no-break space, as web pages do: write a plain one"
+			return at, "has a non-breaking space, probably copied from a web page: replace it with a normal space"
 		}
 	}
 	return 0, ""

@@ -47,9 +47,9 @@ func (d *document) droppedContentError() string {
 		return ""
 	}
 	if otherLineEnds.Match(bytes.ReplaceAll(d.text, []byte("\r\n"), nil)) {
-		return "has lines that end with CR or a Unicode separator alone, so not all of its documents are read: save the file with LF or CRLF line ends"
+		return "has lines that end with only CR or a Unicode separator, so some of its documents cannot be read: save the file with LF or CRLF line endings"
 	}
-	return "has text after the end of the document, which is not read: check the indentation, or begin the next document with a line ---"
+	return "has text after the end of the document, which would be ignored: check the indentation, or start the next document with a --- line"
 }
 
 // continuesAfterDocument reports whether anything but comments and empty documents follows the first YAML document of text.
@@ -107,7 +107,7 @@ func splitDocuments(source string, data []byte) ([]*document, error) {
 }
 
 func tooLarge(what string, size, limit int) error {
-	return fmt.Errorf("%s has %.1f MiB; at most %d MiB are read", what, float64(size)/(1<<20), limit>>20)
+	return fmt.Errorf("%s is %.1f MiB, but the limit is %d MiB", what, float64(size)/(1<<20), limit>>20)
 }
 
 // splitJSON reads a stream of JSON values.

@@ -119,14 +119,14 @@ func (t ruleTable) addMetadataRules() {
 	t.honour("metadata", "name", "generateName", "namespace", "labels", "annotations",
 		"uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds")
 	t.honourSubtrees("metadata.managedFields")
-	t.warn("metadata.finalizers", "there is no controller that would remove them: deletion does not wait for finalizers")
+	t.warn("metadata.finalizers", "finalizers are ignored: no controller would remove them, so deletion does not wait for them")
 	t.warn("metadata.ownerReferences", "there is no garbage collector: deleting the owner does not delete this object")
 	// A template's other metadata is ignored by Kubernetes as well.
 	m := templatePath + ".metadata"
 	t.honour(m, "labels", "annotations", "name", "generateName", "namespace",
 		"uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds")
 	t.honourSubtrees(m+".managedFields", m+".ownerReferences")
-	t.warn(m+".finalizers", "there is no controller that would remove them: a pod's deletion does not wait for finalizers")
+	t.warn(m+".finalizers", "finalizers are ignored: no controller would remove them, so pod deletion does not wait for them")
 }
 
 func (t ruleTable) addPodRules() {
@@ -143,50 +143,51 @@ func (t ruleTable) addPodRules() {
 	t.add(podPath+".activeDeadlineSeconds", rule{verdict: forbidden})
 	t.add(podPath+".hostUsers", rule{
 		verdict: refused, when: valueIs(false),
-		text: "user namespaces are not supported: root in the container would be root on the host",
+		text: "picket does not use user namespaces, so root in the container would be root on the host",
 	})
 	t.add(podPath+".os.name", rule{
-		verdict: warned, text: "all hosts run Linux: the pod is placed nowhere",
+		verdict: warned, text: "all hosts run Linux, so the pod will not run on any host",
 		when: func(f fieldValue) bool { return f.value != corev1.Linux },
 	})
 	t.honour(podPath, "runtimeClassName")
 	t.warn(podPath+".overhead", noOverhead)
 	t.addResourceRules(podPath + ".resources")
-	t.warn(podPath+".readinessGates", "nothing sets these conditions: the pod is ready when its containers are")
+	t.warn(podPath+".readinessGates", "readiness gates are ignored: the pod is ready when its containers are ready")
 	t.warn(podPath+".evictionResponders", "pods are not evicted through the eviction API")
-	t.refuse(podPath+".resourceClaims", "there is no dynamic resource allocation: the containers would lack their devices")
-	t.refuse(podPath+".schedulingGates", "there is no scheduler and nobody to lift the gate: the pod would start at once")
+	t.refuse(podPath+".resourceClaims", "there is no dynamic resource allocation, so the containers would not get their devices")
+	t.refuse(podPath+".schedulingGates", "there is no scheduler to enforce the gate, so the pod would start immediately")
 }
 
 // addSchedulingRules covers the fields for the scheduler, which picket does not have.
 func (t ruleTable) addSchedulingRules() {
 	t.warn(podPath+".affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution",
-		"a preference changes nothing: the pod runs on every host that is required")
-	const others = "it does not depend on other pods where this one runs"
+		"preferred node affinity is ignored: the pod runs on every host that meets the required terms")
+	const others = "has no effect: other pods do not influence where this pod runs"
 	t.warn(podPath+".affinity.podAffinity", others)
 	t.warn(podPath+".affinity.podAntiAffinity", others)
 	t.warn(podPath+".topologySpreadConstraints", others)
 	t.warn(podPath+".schedulingGroup", others)
 	t.add(podPath+".schedulerName", rule{
-		verdict: warned, text: "there is no scheduler: every host decides for itself",
+		verdict: warned, text: "there is no scheduler: each host decides which pods it runs",
 		when: func(f fieldValue) bool { return f.value != corev1.DefaultSchedulerName },
 	})
 	t.add(podPath+".priorityClassName", rule{
-		verdict: warned, text: "nothing is preempted; only system-node-critical has an effect, on the order of out-of-memory kills",
+		verdict: warned, text: "there is no preemption: only system-node-critical has an effect, and it changes the order of out-of-memory kills",
 		when: func(f fieldValue) bool { return f.value != "system-node-critical" },
 	})
-	t.warn(podPath+".priority", "nothing is preempted: a priority has no effect")
-	t.warn(podPath+".preemptionPolicy", "nothing is preempted")
+	t.warn(podPath+".priority", "there is no preemption, so the priority has no effect")
+	t.warn(podPath+".preemptionPolicy", "there is no preemption, so the policy has no effect")
 }
 
 // addServiceAccountRules covers service accounts.
 func (t ruleTable) addServiceAccountRules() {
 	t.honour(podPath, "serviceAccountName", "automountServiceAccountToken")
 	t.add(podPath+".serviceAccount", rule{
-		verdict: warned, text: "this is the older name of serviceAccountName, which counts",
+		verdict: warned, text: "this deprecated field is ignored, because serviceAccountName is set",
 		when: func(f fieldValue) bool { return f.pod.ServiceAccountName != "" && f.value != f.pod.ServiceAccountName },
 	})
-	t.add(podPath+".enableServiceLinks", rule{verdict: warned, when: valueIs(true), text: "there are no Services: no variables are set for them"})
+	t.add(podPath+".enableServiceLinks", rule{verdict: warned, when: valueIs(true), text: "there is no service network, so no environment variables " +
+		"are set for Services"})
 }
 
 func valueIs(value any) func(fieldValue) bool {
@@ -208,7 +209,7 @@ func (t ruleTable) addContainerSecurityRules(path string) {
 func (t ruleTable) addCommonSecurityRules(path string) {
 	t.honour(path, "seLinuxOptions.user", "seLinuxOptions.role", "seLinuxOptions.type", "seLinuxOptions.level")
 	t.honour(path, "seccompProfile.type", "seccompProfile.localhostProfile", "appArmorProfile.type", "appArmorProfile.localhostProfile")
-	t.warn(path+".windowsOptions", "all hosts run Linux: options for Windows have no effect")
+	t.warn(path+".windowsOptions", "all hosts run Linux, so Windows options have no effect")
 }
 
 func (t ruleTable) addContainerRules(path string) {
@@ -226,17 +227,17 @@ func (t ruleTable) addContainerRules(path string) {
 	t.honour(path+".env[].valueFrom.resourceFieldRef", "containerName", "resource", "divisor")
 	t.addResourceRules(path + ".resources")
 	t.honour(path+".env[].valueFrom.fileKeyRef", "volumeName", "path", "key", "optional")
-	t.refuse(path+".volumeDevices", "there are no persistent volumes: the container would lack this device; mount it with hostPath")
+	t.refuse(path+".volumeDevices", "there are no persistent volumes, so the container would not get this device; mount it with hostPath")
 	t.add(path+".stdin", rule{
-		verdict: warned, text: "only a terminal can be typed to: without tty the container reads the end of its input",
+		verdict: warned, text: "stdin works only with tty: true; without a terminal, the container reads end-of-file",
 		when: func(f fieldValue) bool { return f.value == true && !f.parent.(corev1.Container).TTY },
 	})
-	t.warn(path+".resizePolicy", "containers are not resized in place: a change of resources is an update")
+	t.warn(path+".resizePolicy", "containers are not resized in place: changing resources replaces the pod")
 	t.honour(path, "lifecycle.stopSignal")
 	for _, hook := range []string{".lifecycle.postStart", ".lifecycle.preStop"} {
 		t.addHandlerRules(path + hook)
 		t.honour(path+hook, "sleep.seconds")
-		t.warn(path+hook+".tcpSocket", "Kubernetes does not support it either: the hook fails, and after a failed postStart the container is ended")
+		t.warn(path+hook+".tcpSocket", "tcpSocket hooks always fail, as in Kubernetes, and a failed postStart hook stops the container")
 	}
 	for _, name := range []string{".livenessProbe", ".readinessProbe", ".startupProbe"} {
 		probe := path + name
@@ -244,7 +245,7 @@ func (t ruleTable) addContainerRules(path string) {
 		t.honour(probe, "tcpSocket.port", "tcpSocket.host")
 		for _, port := range []string{".tcpSocket.port", ".httpGet.port"} {
 			t.add(probe+port, rule{
-				verdict: warned, when: isUnknownPortName, text: "no container of the pod has a port of this name: the probe cannot be made, and the container is never found well",
+				verdict: warned, when: isUnknownPortName, text: "no container in the pod has a port with this name, so the probe can never succeed",
 			})
 		}
 		t.honour(probe, "grpc.port", "grpc.service", "grpc.mode", "initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold",
@@ -267,11 +268,11 @@ func isUnknownPortName(f fieldValue) bool {
 
 // addRestartPolicyRules covers the containers' restartPolicy. Always makes an init container a sidecar.
 func (t ruleTable) addRestartPolicyRules() {
-	const pods = "the pod's restartPolicy counts for all of its containers"
+	const pods = "the pod's restartPolicy applies to all of its containers"
 	others := func(f fieldValue) bool { return f.value != corev1.ContainerRestartPolicyAlways }
 	t.add(containerPath+".restartPolicy", rule{verdict: refused, text: pods, when: others})
 	t.add(initPath+".restartPolicy", rule{
-		verdict: refused, text: "only Always is supported, which makes it a sidecar; without a restartPolicy it is started again until it succeeds",
+		verdict: refused, text: "an init container may only set Always, which makes it a sidecar; without a restartPolicy, it is restarted until it succeeds",
 		when: others,
 	})
 	for _, path := range []string{containerPath, initPath} {
@@ -280,10 +281,10 @@ func (t ruleTable) addRestartPolicyRules() {
 }
 
 func (t ruleTable) addResourceRules(path string) {
-	t.refuse(path+".claims", "there is no dynamic resource allocation: the container would lack its device")
+	t.refuse(path+".claims", "there is no dynamic resource allocation, so the container would not get its device")
 	for _, list := range []string{".limits", ".requests"} {
 		t.add(path+list, rule{
-			verdict: refused, text: "there are no device plugins, so no host has any of it; mount the device with hostPath",
+			verdict: refused, text: "there are no device plugins, so no host provides this resource; mount the device with hostPath",
 			key: func(key string) bool { return !isNative(corev1.ResourceName(key)) },
 		})
 	}
@@ -298,7 +299,7 @@ func (t ruleTable) addVolumeRules(path string) {
 	t.addKeyToPathRules(path+".configMap.items[]", path+".secret.items[]")
 	t.addDownwardAPIRules(path + ".downwardAPI.items[]")
 	t.add(path+".emptyDir.medium", rule{
-		verdict: refused, text: "only the disk, Memory and HugePages are supported",
+		verdict: refused, text: "the medium must be the default (disk), Memory or HugePages",
 		when: func(f fieldValue) bool {
 			medium := f.value.(corev1.StorageMedium)
 			return medium != corev1.StorageMediumMemory && medium != corev1.StorageMediumHugePages &&
@@ -306,7 +307,7 @@ func (t ruleTable) addVolumeRules(path string) {
 		},
 	})
 	t.add(path+".emptyDir.sizeLimit", rule{
-		verdict: warned, text: "the huge pages of a volume are limited by the containers' own limits alone",
+		verdict: warned, text: "sizeLimit is ignored for huge pages: only the containers' own limits apply",
 		when: func(f fieldValue) bool {
 			medium := f.parent.(corev1.EmptyDirVolumeSource).Medium
 			return medium != corev1.StorageMediumDefault && medium != corev1.StorageMediumMemory
@@ -318,11 +319,12 @@ func (t ruleTable) addVolumeRules(path string) {
 	t.addKeyToPathRules(source+".configMap.items[]", source+".secret.items[]")
 	t.addDownwardAPIRules(source + ".downwardAPI.items[]")
 	t.honour(source, "serviceAccountToken.path", "serviceAccountToken.user", "serviceAccountToken.expirationSeconds") // a token is valid as long as its pod
-	t.warn(source+".serviceAccountToken.audience", "only a TokenReview on the pod's own host can verify the token: services elsewhere, such as a cloud provider, refuse it")
-	t.refuse(source+".clusterTrustBundle", "there are no ClusterTrustBundles: the file would be missing")
-	t.refuse(source+".podCertificate", "there are no pod certificates: the file would be missing")
+	t.warn(source+".serviceAccountToken.audience", "only a TokenReview on the pod's own host can verify the token: external services, such as a "+
+		"cloud provider, reject it")
+	t.refuse(source+".clusterTrustBundle", "there are no ClusterTrustBundles, so the file would be missing")
+	t.refuse(source+".podCertificate", "there are no pod certificates, so the file would be missing")
 	for name, what := range unsupportedVolumes {
-		t.refuse(path+"."+name, what+": the volume would be missing; mount it on the host and use hostPath")
+		t.refuse(path+"."+name, what+", so the volume would be missing; mount it on the host and use hostPath")
 	}
 }
 
@@ -343,11 +345,11 @@ func volumeTexts() map[string]string {
 	texts := map[string]string{
 		"persistentVolumeClaim": "there are no persistent volumes", "ephemeral": "there are no persistent volumes",
 		"csi": "there are no CSI drivers", "flexVolume": "there are no FlexVolume drivers",
-		"gitRepo": "git repositories are not cloned",
+		"gitRepo": "picket does not clone git repositories",
 	}
 	for name := range strings.FieldsSeq(`nfs iscsi glusterfs rbd cinder cephfs flocker fc azureFile azureDisk vsphereVolume quobyte
 		photonPersistentDisk portworxVolume scaleIO storageos gcePersistentDisk awsElasticBlockStore`) {
-		texts[name] = name + " volumes are not mounted"
+		texts[name] = name + " volumes cannot be mounted"
 	}
 	return texts
 }

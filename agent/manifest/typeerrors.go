@@ -112,9 +112,9 @@ func tryValue(raw []byte, t reflect.Type, path *field.Path, found *[]typeError) 
 
 func quotingHint(raw []byte) string {
 	if raw[0] == 't' || raw[0] == 'f' {
-		return "; write it in quotes (in YAML also y, yes, on, n, no and off are booleans)"
+		return "; put the value in quotes (YAML also treats y, yes, on, n, no and off as booleans)"
 	}
-	return "; write it in quotes"
+	return "; put the value in quotes"
 }
 
 func describeType(t reflect.Type) string {
@@ -124,7 +124,7 @@ func describeType(t reflect.Type) string {
 	case reflect.String:
 		return "a string"
 	case reflect.Int32, reflect.Int64, reflect.Int:
-		return "a whole number"
+		return "an integer"
 	case reflect.Slice:
 		return "base64 text"
 	}

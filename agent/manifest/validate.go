@@ -188,7 +188,7 @@ func validateSurgePorts(spec *appsv1.DaemonSetSpec, pod *field.Path) field.Error
 			}
 			if number != 0 {
 				errs = append(errs, field.Forbidden(path.Child("ports").Index(i).Child(name), fmt.Sprintf(
-					"the host's port %d cannot be bound twice, so maxSurge would never finish: use maxUnavailable, or no host port", number)))
+					"host port %d cannot be bound twice, so an update with maxSurge would never finish: use maxUnavailable, or remove the host port", number)))
 			}
 		}
 	}

@@ -27,7 +27,7 @@ func validateInert(obj, old Object) field.ErrorList {
 	spec := field.NewPath("spec")
 	switch o := obj.(type) {
 	case *batchv1.Job:
-		return field.ErrorList{field.Forbidden(field.NewPath("kind"), hints["Job"]+" (helm --no-hooks installs a chart without its Jobs that are hooks)")}
+		return field.ErrorList{field.Forbidden(field.NewPath("kind"), hints["Job"]+" (to install a chart without its hook Jobs, use helm --no-hooks)")}
 	case *corev1.Service:
 		return validateService(&o.Spec, spec)
 	case *policyv1.PodDisruptionBudget:
@@ -177,7 +177,8 @@ func validateRules(rules []rbacv1.PolicyRule, namespaced bool) field.ErrorList {
 		}
 		if len(rule.NonResourceURLs) > 0 {
 			if namespaced || len(rule.APIGroups)+len(rule.Resources)+len(rule.ResourceNames) > 0 {
-				errs = append(errs, field.Invalid(at.Child("nonResourceURLs"), rule.NonResourceURLs, "only rules of ClusterRoles have URLs, and such a rule has no resources"))
+				errs = append(errs, field.Invalid(at.Child("nonResourceURLs"), rule.NonResourceURLs, "nonResourceURLs are allowed only in a ClusterRole, "+
+					"and only in a rule without resources"))
 			}
 			continue
 		}

@@ -23,7 +23,7 @@ func validateEvent(e *corev1.Event) field.ErrorList {
 	case e.Namespace:
 	case "":
 		if e.Namespace != metav1.NamespaceDefault && e.Namespace != metav1.NamespaceSystem {
-			errs = append(errs, field.Invalid(about, "", "events about objects without a namespace belong into the namespace default"))
+			errs = append(errs, field.Invalid(about, "", "events about cluster-scoped objects must be in the default namespace"))
 		}
 	default:
 		errs = append(errs, field.Invalid(about, e.InvolvedObject.Namespace, "does not match event.namespace"))
@@ -45,7 +45,7 @@ func validateLease(l *coordinationv1.Lease) field.ErrorList {
 func validateInMemory(obj metav1.Object, size, limit int) field.ErrorList {
 	errs := apivalidation.ValidateObjectMetaAccessor(obj, true, apivalidation.NameIsDNSSubdomain, field.NewPath("metadata"))
 	if size > limit {
-		errs = append(errs, field.Forbidden(nil, fmt.Sprintf("it has %d bytes, may not be more than %d bytes", size, limit)))
+		errs = append(errs, field.Forbidden(nil, fmt.Sprintf("may not be more than %d bytes (got %d)", limit, size)))
 	}
 	return errs
 }

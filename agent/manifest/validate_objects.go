@@ -139,6 +139,6 @@ var taintEffects = []corev1.TaintEffect{corev1.TaintEffectNoSchedule, corev1.Tai
 // errTooLarge returns Kubernetes' error for an object that is too large, with its size.
 func errTooLarge(path *field.Path, size int) *field.Error {
 	err := field.TooLong(path, "", corev1.MaxSecretSize)
-	err.Detail = fmt.Sprintf("it has %d bytes, may not be more than %d bytes", size, corev1.MaxSecretSize)
+	err.Detail = fmt.Sprintf("may not be more than %d bytes (got %d)", corev1.MaxSecretSize, size)
 	return err
 }

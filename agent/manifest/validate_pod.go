@@ -71,7 +71,7 @@ func validateAppArmor(annotations map[string]string, spec *corev1.PodSpec, path 
 			errs = append(errs, field.Invalid(path.Key(key), container, "container not found"))
 		}
 		if AppArmorProfile(annotations, container) == nil {
-			errs = append(errs, field.Invalid(path.Key(key), annotations[key], "must be runtime/default, unconfined or localhost/ and the name of a profile"))
+			errs = append(errs, field.Invalid(path.Key(key), annotations[key], "must be runtime/default, unconfined, or localhost/ followed by a profile name"))
 		}
 	}
 	return errs
@@ -335,7 +335,7 @@ func validateSysctls(spec *corev1.PodSpec, path *field.Path) field.ErrorList {
 		case names.Has(s.Name):
 			errs = append(errs, field.Duplicate(at, s.Name))
 		case namespace == sysctl.UnknownNamespace:
-			errs = append(errs, field.Forbidden(at, "is not namespaced: it would change the whole host"))
+			errs = append(errs, field.Forbidden(at, "is not namespaced, so it would affect the whole host"))
 		case namespace == sysctl.NetNamespace && spec.HostNetwork:
 			errs = append(errs, field.Invalid(at, s.Name, "may not be specified when 'hostNetwork' is true"))
 		case namespace == sysctl.IPCNamespace && spec.HostIPC:

@@ -44,7 +44,7 @@ func writePayload(dir string, want payload, own func(dir string) error) (changed
 	}
 	fresh, err := os.MkdirTemp(dir, time.Now().UTC().Format(stampLayout))
 	if err != nil {
-		return false, fmt.Errorf("cannot make the volume's new content: %w", err)
+		return false, fmt.Errorf("cannot create the volume's new content: %w", err)
 	}
 	err = writeFiles(fresh, want)
 	if err == nil {
@@ -86,7 +86,7 @@ var errDiffers = errors.New("content differs")
 
 func writeFiles(dir string, want payload) error {
 	if err := os.Chmod(dir, 0o755); err != nil {
-		return fmt.Errorf("cannot open the volume's content to readers: %w", err)
+		return fmt.Errorf("cannot set the permissions of the volume's content: %w", err)
 	}
 	for name, file := range want {
 		if !filepath.IsLocal(name) {
@@ -94,7 +94,7 @@ func writeFiles(dir string, want payload) error {
 		}
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return fmt.Errorf("cannot make directory for %q: %w", name, err)
+			return fmt.Errorf("cannot create the directory for %q: %w", name, err)
 		}
 		if err := os.WriteFile(path, file.data, file.mode); err != nil {
 			return fmt.Errorf("cannot write %q: %w", name, err)

@@ -30,21 +30,21 @@ func readCheckpoint(dir, uid string) (*checkpoint, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot read what is known of the pod: %w", err)
+		return nil, fmt.Errorf("cannot read the pod's saved state: %w", err)
 	}
 	s := &checkpoint{}
 	err = json.Unmarshal(data, s)
 	if err != nil && s.Format > checkpointFormat {
-		return nil, fmt.Errorf("cannot use %s, which a newer picketd has written: %w", path, err)
+		return nil, fmt.Errorf("cannot use %s, because a newer picketd wrote it: %w", path, err)
 	}
 	if err == nil && s.UID != uid {
-		err = fmt.Errorf("it speaks of pod %q", s.UID)
+		err = fmt.Errorf("the file belongs to pod %q", s.UID)
 	}
 	if err != nil {
 		if aside := os.Rename(path, path+".corrupt"); aside != nil {
 			err = errors.Join(err, aside)
 		}
-		return nil, fmt.Errorf("cannot use %s, set aside: %w", path, err)
+		return nil, fmt.Errorf("cannot use %s (archived with the suffix .corrupt): %w", path, err)
 	}
 	return s, nil
 }
@@ -56,7 +56,7 @@ func writeCheckpoint(dir string, s checkpoint) error {
 		return fmt.Errorf("cannot encode %s: %w", statusFile, err)
 	}
 	if err := os.MkdirAll(dir, 0o750); err != nil {
-		return fmt.Errorf("cannot make the pod's directory: %w", err)
+		return fmt.Errorf("cannot create the pod's directory: %w", err)
 	}
 	path := filepath.Join(dir, statusFile)
 	if err := file.ReplaceState(path, data, false); err != nil {

@@ -70,7 +70,7 @@ func (x *executor) removeContainer(ctx context.Context, a action) error {
 		return err
 	}
 	if err := os.Remove(x.messagePath(a.name, a.attempt)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		x.log.Warn("termination message stays behind", "error", err)
+		x.log.Warn("cannot remove the termination message file", "error", err)
 	}
 	return RemoveTree(x.newVolumes(nil).subPaths(a.name, a.attempt))
 }
@@ -214,7 +214,7 @@ func (v volumes) volumeMount(a action, index int, env []string) (runtime.Mount, 
 	vm := a.container.VolumeMounts[index]
 	volume := v.byName(vm.Name)
 	if volume == nil {
-		return runtime.Mount{}, configError("volume %q is not in the pod", vm.Name)
+		return runtime.Mount{}, configError("volume %q is not defined in the pod", vm.Name)
 	}
 	m := runtime.Mount{
 		Source: v.path(volume), Destination: vm.MountPath, ReadOnly: vm.ReadOnly,

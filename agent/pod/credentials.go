@@ -73,13 +73,13 @@ func parseCredentials(secret *corev1.Secret) ([]runtime.Credential, error) {
 		return nil, fmt.Errorf("it has no key %s", key)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("its key %s is not a docker config in JSON", key)
+		return nil, fmt.Errorf("its key %s is not a Docker configuration in JSON format", key)
 	}
 	var all []runtime.Credential
 	for i, registry := range slices.Sorted(maps.Keys(logins)) {
 		c, err := logins[registry].toCredential(registry)
 		if err != nil {
-			return nil, fmt.Errorf("in its key %s, login %d by the registries' names: %w", key, i+1, err)
+			return nil, fmt.Errorf("key %s, login %d (sorted by registry name): %w", key, i+1, err)
 		}
 		all = append(all, c)
 	}
@@ -97,12 +97,12 @@ func (l dockerLogin) toCredential(registry string) (runtime.Credential, error) {
 	plain, err := base64.StdEncoding.DecodeString(l.Auth)
 	if err != nil {
 		if plain, err = base64.RawStdEncoding.DecodeString(l.Auth); err != nil {
-			return c, errors.New("auth is not base64")
+			return c, errors.New("auth is not valid base64")
 		}
 	}
 	user, password, ok := strings.Cut(string(plain), ":")
 	if !ok {
-		return c, errors.New("auth is not user:password")
+		return c, errors.New("auth does not have the form user:password")
 	}
 	c.Username, c.Password = user, password
 	return c, nil

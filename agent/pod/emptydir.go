@@ -73,13 +73,13 @@ func (v volumes) makeEmptyDir(dir string, mode uint32) error {
 	}
 	unfinished := dir + ".new" // no volume has a name with a dot
 	if err := os.MkdirAll(unfinished, 0o755); err != nil {
-		return fmt.Errorf("cannot make emptyDir: %w", err)
+		return fmt.Errorf("cannot create emptyDir: %w", err)
 	}
 	if err := v.setEmptyDirAccess(unfinished, mode); err != nil {
 		return err
 	}
 	if err := os.Rename(unfinished, dir); err != nil {
-		return fmt.Errorf("cannot make emptyDir: %w", err)
+		return fmt.Errorf("cannot create emptyDir: %w", err)
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (v volumes) mountEmpty(dir, kind string, magic int64, options string, mode 
 	}
 	info, err := os.Stat(dir)
 	if err != nil {
-		return fmt.Errorf("cannot look at emptyDir: %w", err)
+		return fmt.Errorf("cannot stat emptyDir: %w", err)
 	}
 	if info.Mode()&(fs.ModePerm|fs.ModeSticky|fs.ModeSetgid) != 0 {
 		return nil
@@ -103,11 +103,11 @@ func (v volumes) mountEmpty(dir, kind string, magic int64, options string, mode 
 func (v volumes) setEmptyDirAccess(dir string, mode uint32) error {
 	if group := v.fsGroup(); group != nil {
 		if err := os.Chown(dir, -1, int(*group)); err != nil {
-			return fmt.Errorf("cannot give emptyDir to fsGroup %d: %w", *group, err)
+			return fmt.Errorf("cannot change the group of emptyDir to fsGroup %d: %w", *group, err)
 		}
 	}
 	if err := unix.Chmod(dir, mode); err != nil { // MkdirAll's mode was narrowed by the umask
-		return fmt.Errorf("cannot open emptyDir to its containers: %w", err)
+		return fmt.Errorf("cannot set the permissions of emptyDir: %w", err)
 	}
 	return nil
 }
@@ -134,10 +134,10 @@ func (v volumes) hugePageSize(medium corev1.StorageMedium) (int64, error) {
 		}
 	}
 	if found == 0 {
-		return 0, fmt.Errorf("emptyDir medium %s: no container requests such huge pages", medium)
+		return 0, fmt.Errorf("emptyDir medium %s: no container requests matching huge pages", medium)
 	}
 	if pages := fmt.Sprintf("/sys/kernel/mm/hugepages/hugepages-%dkB", found>>10); !isDirectory(pages) {
-		return 0, fmt.Errorf("emptyDir medium %s: the kernel of this host has no huge pages of %s", medium, resource.NewQuantity(found, resource.BinarySI))
+		return 0, fmt.Errorf("emptyDir medium %s: this host's kernel does not support huge pages of size %s", medium, resource.NewQuantity(found, resource.BinarySI))
 	}
 	return found, nil
 }

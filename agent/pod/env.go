@@ -140,7 +140,7 @@ func (r resolver) envValue(env *environment, c *corev1.Container, v *corev1.EnvV
 	case from.FileKeyRef != nil:
 		return r.fileKey(from.FileKeyRef)
 	}
-	return "", false, configError("env %s: its valueFrom is not supported", v.Name)
+	return "", false, configError("env %s: unsupported valueFrom source", v.Name)
 }
 
 func (r resolver) configMapKey(ref *corev1.ConfigMapKeySelector) (string, bool, error) {

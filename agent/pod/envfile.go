@@ -21,7 +21,7 @@ const maxEnvFile = 1 << 20
 func (r resolver) fileKey(ref *corev1.FileKeySelector) (string, bool, error) {
 	volume := volumes{r}.byName(ref.VolumeName)
 	if volume == nil {
-		return "", false, configError("volume %q is not in the pod", ref.VolumeName)
+		return "", false, configError("volume %q is not defined in the pod", ref.VolumeName)
 	}
 	text, err := readFileIn(volumes{r}.path(volume), ref.Path)
 	if errors.Is(err, fs.ErrNotExist) && isTrue(ref.Optional) {
@@ -53,7 +53,7 @@ func readFileIn(dir, name string) (string, error) {
 	}
 	defer func() { _ = file.Close() }()
 	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() > maxEnvFile {
-		return "", errors.Join(errors.New("it is no regular file of at most 1 MiB"), err)
+		return "", errors.Join(errors.New("must be a regular file of at most 1 MiB"), err)
 	}
 	text, err := io.ReadAll(io.LimitReader(file, maxEnvFile))
 	return string(text), err
@@ -82,7 +82,7 @@ func envFileValue(text, key string) (value string, found bool, err error) {
 			}
 			line, text, _ = strings.Cut(text, "\n")
 			if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-				return "", false, fmt.Errorf("there is more after the value that begins in line %d", at)
+				return "", false, fmt.Errorf("unexpected text after the value that begins in line %d", at)
 			}
 		case rest != "" && !strings.ContainsAny(rest[:1], " \t\r#"):
 			return "", false, fmt.Errorf("the value in line %d must be in single quotes", at)

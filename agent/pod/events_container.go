@@ -56,7 +56,7 @@ func (c *container) explainStartError(err error) error {
 	if limit.IsZero() || limit.Value() > tooLittleMemory || !errors.Is(err, runtime.ErrStart) || !strings.Contains(err.Error(), "memory") {
 		return err
 	}
-	return fmt.Errorf("resources.limits.memory is %s, which is %d B, and no container starts with so little (write Mi for mebibytes): %w", limit, limit.Value(), err)
+	return fmt.Errorf("resources.limits.memory is %s (%d bytes), which is too little to start a container (use Mi for mebibytes): %w", limit, limit.Value(), err)
 }
 
 func (m *machine) createFailed(c *container, err error, now time.Time) {
@@ -191,7 +191,7 @@ func (m *machine) containerExited(id string, e exit) {
 }
 
 // errLost means that a task exited after it was created and before it was started.
-var errLost = errors.New("its process ended before it was started")
+var errLost = errors.New("the container's process exited before it was started")
 
 func (e exit) terminatedReason() string {
 	switch {
@@ -243,7 +243,7 @@ func (m *machine) logWriterLost(id string, now time.Time) {
 		return
 	}
 	m.killContainer(c, "LogWriterLost", stoppingMessage(c), now.Add(gracePeriod(m.pod)))
-	m.report(corev1.EventTypeWarning, "LogWriterLost", "The log writer of container %s died, the container will be restarted", c.spec.Name)
+	m.report(corev1.EventTypeWarning, "LogWriterLost", "The log writer of container %s exited unexpectedly; the container will be restarted", c.spec.Name)
 }
 
 // containerSignalled handles the result of actionSignal.

@@ -50,7 +50,7 @@ func OpenExpiringLogs(cfg *Config, file string, now time.Time) *ExpiringLogs {
 		err = json.Unmarshal(data, &sets)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		e.log.Warn("cannot read the list of expiring logs; logs of removed pods may stay behind", "file", file, "error", err)
+		e.log.Warn("cannot read the list of expiring logs; logs of removed pods may remain on disk", "file", file, "error", err)
 		return e
 	}
 	for _, s := range sets {
@@ -78,7 +78,7 @@ func (e *ExpiringLogs) add(s logSet, now time.Time) bool {
 	}
 	e.list = append(e.list, expiringLog{s, bytes, now.Add(LogRetention)})
 	if err := e.save(); err != nil {
-		e.log.Warn("an old log is removed early, because the list of expiring logs cannot be saved", "log", s, "error", err)
+		e.log.Warn("removing an old log early, because the list of expiring logs cannot be saved", "log", s, "error", err)
 		e.list = e.list[:len(e.list)-1]
 		return false
 	}
@@ -103,7 +103,7 @@ func (e *ExpiringLogs) enforceLimits() {
 		default:
 			return
 		}
-		e.log.Warn("an old log is removed early, because too much is kept for log shippers", "log", victim, "logs", len(e.list), "bytes", total)
+		e.log.Warn("removing an old log early, because the logs that are kept for log shippers exceed the limit", "log", victim, "logs", len(e.list), "bytes", total)
 		e.remove(func(l expiringLog) bool { return l.logSet == victim })
 	}
 }

@@ -59,7 +59,7 @@ func (r resolver) writeFiles(dir string, from hostFiles) error {
 			return fmt.Errorf("cannot write the pod's %s: %w", name, err)
 		}
 		if err := os.Chmod(path, 0o644); err != nil {
-			return fmt.Errorf("cannot open the pod's %s to readers: %w", name, err)
+			return fmt.Errorf("cannot set the permissions of the pod's %s: %w", name, err)
 		}
 	}
 	return nil

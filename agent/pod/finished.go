@@ -58,6 +58,6 @@ func (n *stepper) syncFinished() {
 	}
 	n.syncContainers()
 	if hasHostPorts(n.pod) && n.sandbox.state != stepRunning && n.ports.state != stepRunning && n.tryBegin(&n.unpublish) {
-		n.addAction(action{kind: actionUnpublishPorts, reason: "the pod has come to its end"})
+		n.addAction(action{kind: actionUnpublishPorts, reason: "the pod has finished"})
 	}
 }

@@ -32,7 +32,7 @@ func (x *executor) runHook(ctx context.Context, handler corev1.LifecycleHandler,
 			err = errors.New("container terminated before sleep hook finished")
 		}
 	default:
-		what, err = "Lifecycle hook", errors.New("invalid handler: there is only exec, httpGet and sleep") // tcpSocket never worked
+		what, err = "Lifecycle hook", errors.New("invalid handler: only exec, httpGet and sleep are supported") // tcpSocket never worked
 	}
 	if err != nil {
 		return fmt.Errorf("%s for container %q failed: %w", what, container.Name, err)

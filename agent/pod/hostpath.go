@@ -29,7 +29,7 @@ func prepareHostPath(s *corev1.HostPathVolumeSource) error {
 // without a type is not checked: an init container may create it, or else the runtime does when a container mounts it.
 func checkHostPath(s *corev1.HostPathVolumeSource) (missing bool, err error) {
 	if !filepath.IsAbs(s.Path) {
-		return false, fmt.Errorf("hostPath %s is no path of Linux: the nodeSelector kubernetes.io/os: windows keeps the pod from this host", s.Path)
+		return false, fmt.Errorf("hostPath %s is not an absolute Linux path; if the pod is meant for Windows, add the nodeSelector kubernetes.io/os: windows", s.Path)
 	}
 	kind := hostPathType(s)
 	if kind == corev1.HostPathUnset {

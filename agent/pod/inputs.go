@@ -20,7 +20,7 @@ import (
 // A container that is created ahead of its start keeps the inputs that it was created with. It is started only if they are unchanged.
 
 // errOutdated means that a container was not started, because its inputs have changed since it was created.
-var errOutdated = errors.New("its inputs have changed since it was created")
+var errOutdated = errors.New("the container's configuration has changed since it was created")
 
 // verifyInputs updates the pod's /etc files for a container that was created ahead. It returns errOutdated if the container must be
 // recreated.

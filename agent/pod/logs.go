@@ -53,7 +53,7 @@ func (x *executor) logLink(container string, attempt int) string {
 func (x *executor) makeLogDir(a action) error {
 	x.cfg.ExpiringLogs.reclaimPath(logSet{filepath.Base(x.podLogDir()), a.name, a.attempt})
 	if err := os.MkdirAll(filepath.Join(x.podLogDir(), a.name), 0o755); err != nil {
-		return fmt.Errorf("cannot make the container's log directory: %w", err)
+		return fmt.Errorf("cannot create the container's log directory: %w", err)
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func (x *executor) linkLog(a action) {
 		err = os.Symlink(x.logPath(a.name, a.attempt), link)
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
-		x.log.Warn("container's log is not linked", "container", a.name, "error", err)
+		x.log.Warn("cannot create the symlink to the container's log", "container", a.name, "error", err)
 	}
 }
 
@@ -86,7 +86,7 @@ func (x *executor) expireOldLogs(a action) {
 			break
 		}
 		if err := x.cfg.expireLogs(logSet{pod, a.name, attempt}); err != nil {
-			x.log.Warn("old log stays behind", "container", a.name, "error", err)
+			x.log.Warn("cannot remove an old log", "container", a.name, "error", err)
 		}
 	}
 }
@@ -135,13 +135,13 @@ func (x *executor) makeMessageFile(a action) (string, error) {
 	}
 	path := x.messagePath(a.name, a.attempt)
 	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
-		return "", fmt.Errorf("cannot make the termination message's directory: %w", err)
+		return "", fmt.Errorf("cannot create the directory for the termination message: %w", err)
 	}
 	if err := os.WriteFile(path, nil, 0o666); err != nil {
-		return "", fmt.Errorf("cannot make the termination message's file: %w", err)
+		return "", fmt.Errorf("cannot create the termination message file: %w", err)
 	}
 	if err := os.Chmod(path, 0o666); err != nil { // WriteFile obeys the umask
-		return "", fmt.Errorf("cannot open the termination message's file: %w", err)
+		return "", fmt.Errorf("cannot set the permissions of the termination message file: %w", err)
 	}
 	return path, nil
 }
@@ -156,7 +156,7 @@ func (x *executor) terminationMessage(ctx context.Context, a action) string {
 	}
 	if x.cfg.FlushLog != nil {
 		if err := x.cfg.FlushLog(ctx, a.id); err != nil && ctx.Err() == nil {
-			x.log.Warn("termination message may lack the last line of the log", "container", a.name, "error", err)
+			x.log.Warn("cannot flush the log; the termination message may be missing its last line", "container", a.name, "error", err)
 		}
 	}
 	return x.logTail(a)

@@ -30,7 +30,7 @@ func mountAt(dir, kind string, magic int64, options string) error {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("cannot make mount point: %w", err)
+		return fmt.Errorf("cannot create mount point: %w", err)
 	}
 	if kind == "tmpfs" && noswap() {
 		options += ",noswap"
@@ -56,7 +56,7 @@ func isMounted(dir string, magic int64) (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("cannot look at the file system of %s: %w", dir, err)
+		return false, fmt.Errorf("cannot stat the file system of %s: %w", dir, err)
 	}
 	return fs.Type == magic && here.Dev != above.Dev, nil
 }
@@ -72,7 +72,7 @@ func bindMount(fd int, target string, shared bool) error {
 		return nil
 	}
 	if err := unix.Mount("", target, "", unix.MS_SLAVE, ""); err != nil {
-		return errors.Join(fmt.Errorf("cannot part %s from the host's mounts: %w", target, err), unmount(target))
+		return errors.Join(fmt.Errorf("cannot disable mount propagation from %s to the host: %w", target, err), unmount(target))
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func RemoveTree(dir string) error {
 	// Unmounting a shared mount would propagate to the host's own mounts below it. Make the mounts private first, parents first.
 	for _, point := range slices.Backward(mounts) {
 		if err := unix.Mount("", point, "", unix.MS_PRIVATE|unix.MS_REC, ""); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
-			return fmt.Errorf("cannot part %s from the host's mounts: %w", point, err)
+			return fmt.Errorf("cannot disable mount propagation from %s to the host: %w", point, err)
 		}
 	}
 	for _, point := range mounts {

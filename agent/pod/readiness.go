@@ -64,7 +64,7 @@ func (m *machine) probeReported(p probeReport, now time.Time) {
 		}
 		c.passing, c.readinessFailure = p.passing, ""
 		if p.failed || p.errored {
-			c.readinessFailure = cmp.Or(strings.TrimSpace(p.output), "it says nothing")
+			c.readinessFailure = cmp.Or(strings.TrimSpace(p.output), "no output")
 		}
 	}
 }

@@ -72,7 +72,7 @@ func missingLimitEvents(pod *corev1.Pod, missing []string) (list []kubeEvent) {
 			for name := range limitsOf(pod, &c) {
 				if strings.HasPrefix(string(name), limitedBy[controller]) {
 					list = append(list, kubeEvent{corev1.EventTypeWarning, "LimitLeftOut", fmt.Sprintf(
-						"Container %s runs without its limit of %s: this host's cgroups have no controller %s", c.Name, name, controller)})
+						"Container %s runs without its %s limit, because the %s cgroup controller is not available on this host", c.Name, name, controller)})
 				}
 			}
 		}

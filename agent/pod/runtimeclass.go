@@ -45,7 +45,7 @@ func (r resolver) runtimeHandler() (string, error) {
 // warnOfMissingClass reports a container that has got the default runtime although its pod has a class.
 func (x *executor) warnOfMissingClass(pod *corev1.Pod, handler string) {
 	if class := ptr.Deref(pod.Spec.RuntimeClassName, ""); class != "" && handler == "" && x.cfg.OnEvent != nil {
-		x.cfg.OnEvent(pod, corev1.EventTypeWarning, "RuntimeClassNotFound", fmt.Sprintf("RuntimeClass %q not found: this pod of an earlier "+
-			"release uses the default runtime, but a new pod will not start; create the class, or remove runtimeClassName", class))
+		x.cfg.OnEvent(pod, corev1.EventTypeWarning, "RuntimeClassNotFound", fmt.Sprintf("RuntimeClass %q not found: this pod was created by an "+
+			"earlier release and uses the default runtime, but a new pod will not start; create the class, or remove runtimeClassName", class))
 	}
 }

@@ -48,7 +48,7 @@ func seccompProfile(p *corev1.SeccompProfile, s runtime.Security, dir string) (*
 // except for the conditions includes, excludes and archMap. These are ignored.
 func localSeccomp(name, dir, otherwise string) (*specs.LinuxSeccomp, error) {
 	if !filepath.IsLocal(name) {
-		return nil, configError("seccomp profile %q: it must be below %s", name, dir)
+		return nil, configError("seccomp profile %q must be inside %s", name, dir)
 	}
 	path := filepath.Join(dir, name)
 	data, err := os.ReadFile(path)
@@ -81,7 +81,7 @@ var seccompOperators = []specs.LinuxSeccompOperator{
 // checkSeccomp returns an error for a profile that runc would reject. SCMP_ACT_NOTIFY is rejected because there is no listener.
 func checkSeccomp(p *specs.LinuxSeccomp) error {
 	if p.DefaultAction == "" {
-		return errors.New("it has no defaultAction")
+		return errors.New("defaultAction is missing")
 	}
 	if !slices.Contains(seccompActions, p.DefaultAction) {
 		return fmt.Errorf("defaultAction %s is not supported", p.DefaultAction)

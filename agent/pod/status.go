@@ -170,7 +170,7 @@ func (b statusBuilder) waitingState(c *container) *corev1.ContainerStateWaiting 
 	case missing != nil && missing.reason != "":
 		return missing.waitingState(b.now)
 	case c.state == waiting && !hasTarget:
-		return &corev1.ContainerStateWaiting{Reason: "TargetNotRunning", Message: "it is to see the processes of container " + c.target + ", which does not run"}
+		return &corev1.ContainerStateWaiting{Reason: "TargetNotRunning", Message: "waiting for target container " + c.target + ", which is not running"}
 	case c.crashLoop:
 		message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s", c.restartDelay(), c.spec.Name, formatPod(b.pod))
 		return &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: message}
@@ -258,7 +258,7 @@ func (b statusBuilder) setCondition(kind corev1.PodConditionType, c corev1.PodCo
 func (b statusBuilder) unreadyMessage() string {
 	for _, c := range b.containers {
 		if t := c.terminated; c.state == exited && c.crashLoop && t != nil && b.stop == nil {
-			return fmt.Sprintf("container %s ended after %s (%s, exit code %d): the next attempt begins at %s", c.spec.Name,
+			return fmt.Sprintf("container %s exited after %s (%s, exit code %d); next restart at %s", c.spec.Name,
 				t.FinishedAt.Sub(t.StartedAt.Time).Round(time.Second), t.Reason, t.ExitCode, c.notBefore.UTC().Format(time.RFC3339))
 		}
 		if c.state == running && c.started && c.spec.ReadinessProbe != nil && !c.passing && c.readinessFailure != "" {

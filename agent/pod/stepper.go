@@ -194,7 +194,7 @@ func (n *stepper) readMessages() {
 		m.state = stepRunning
 		n.addAction(action{
 			kind: actionReadMessage, container: m.container, name: m.container.Name, attempt: m.attempt, id: id, code: m.code,
-			reason: "container ended",
+			reason: "container exited",
 		})
 	}
 }
@@ -229,7 +229,7 @@ func (n *stepper) syncContainer(c *container) {
 	}
 	if c.needsInspect && !c.inspecting && n.isDue(c.inspectRetry.at) {
 		c.needsInspect, c.inspecting = false, true
-		n.addAction(action{kind: actionInspect, name: c.spec.Name, id: c.id, reason: "containerd may have missed its exit"})
+		n.addAction(action{kind: actionInspect, name: c.spec.Name, id: c.id, reason: "containerd may have missed the container's exit"})
 	}
 	if c.kill != nil {
 		n.advanceKill(c)
@@ -237,7 +237,7 @@ func (n *stepper) syncContainer(c *container) {
 	}
 	if c.state == running && c.postStart == stepPending && !c.needsInspect && !c.inspecting { // it is known to run
 		c.postStart = stepRunning
-		n.addAction(n.actionOn(actionPostStart, c, "container runs"))
+		n.addAction(n.actionOn(actionPostStart, c, "container is running"))
 	}
 }
 
@@ -320,9 +320,9 @@ func (n *stepper) beginCreate(c *container) bool {
 
 func createReason(c *container) string {
 	if c.terminated == nil {
-		return "container is not there"
+		return "container does not exist"
 	}
-	return "the previous attempt ended: " + c.terminated.Reason
+	return "the previous attempt exited: " + c.terminated.Reason
 }
 
 // removeOldAttempts removes the containers of old attempts; all of them if the pod is stopping. Otherwise it removes those that are
@@ -343,6 +343,6 @@ func (n *stepper) removeOldAttempts(all bool) {
 			continue
 		}
 		r.removing = true
-		n.addAction(action{kind: actionRemove, name: r.container, attempt: r.attempt, id: r.id, reason: "attempt is over"})
+		n.addAction(action{kind: actionRemove, name: r.container, attempt: r.attempt, id: r.id, reason: "attempt has finished"})
 	}
 }

@@ -17,7 +17,7 @@ import (
 // mounted, not a path that may have changed since. shared is for mountPropagation Bidirectional.
 func (v volumes) mountSubPath(volume, sub, container string, attempt, index int, shared bool) (string, error) {
 	if !filepath.IsLocal(sub) {
-		return "", fmt.Errorf("subPath %q leads out of the volume", sub)
+		return "", fmt.Errorf("subPath %q points outside the volume", sub)
 	}
 	root, err := os.OpenFile(volume, unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {
@@ -74,10 +74,10 @@ func makeInVolume(volume, sub string) error {
 	defer func() { _ = root.Close() }()
 	info, err := root.Stat(".")
 	if err != nil {
-		return fmt.Errorf("cannot look at volume for subPath: %w", err)
+		return fmt.Errorf("cannot stat volume for subPath: %w", err)
 	}
 	if err := root.MkdirAll(sub, info.Mode().Perm()); err != nil {
-		return fmt.Errorf("cannot make subPath %q: %w", sub, err)
+		return fmt.Errorf("cannot create subPath %q: %w", sub, err)
 	}
 	if err := root.Chmod(sub, info.Mode()&(os.ModePerm|os.ModeSetgid)); err != nil {
 		return fmt.Errorf("cannot set the mode of subPath %q: %w", sub, err)
@@ -94,7 +94,7 @@ func makeInVolume(volume, sub string) error {
 func makeMountPoint(fd int, target string) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
-		return fmt.Errorf("cannot look at subPath: %w", err)
+		return fmt.Errorf("cannot stat subPath: %w", err)
 	}
 	if err := RemoveTree(target); err != nil { // left by a failed attempt
 		return err
@@ -106,7 +106,7 @@ func makeMountPoint(fd int, target string) error {
 		err = os.WriteFile(target, nil, 0o640)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot make mount point for subPath: %w", err)
+		return fmt.Errorf("cannot create mount point for subPath: %w", err)
 	}
 	return nil
 }

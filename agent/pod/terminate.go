@@ -51,19 +51,19 @@ func (n *stepper) advanceKill(c *container) {
 	switch {
 	case k.killSent: // a process in a system call may not exit at once; inspect it and repeat
 		c.needsInspect = true
-		n.sendSIGKILL(c, "it does not end")
+		n.sendSIGKILL(c, "container has not exited after SIGKILL")
 	case k.termSent:
 		if n.isDue(maxTime(k.deadline, k.earliestKill)) {
-			n.sendSIGKILL(c, "its time to stop is over")
+			n.sendSIGKILL(c, "grace period has expired")
 		}
 	case k.retry.failures > 0 && n.isDue(k.deadline):
-		n.sendSIGKILL(c, "it could not be told to stop")
+		n.sendSIGKILL(c, "the stop signal could not be sent")
 	case n.delaysStopSignal(c):
 	default:
 		k.termSent = true
 		k.earliestKill = n.now.Add(minimumGrace)
 		n.isDue(maxTime(k.deadline, k.earliestKill))
-		n.sendSignal(c, stopSignal(c.spec), "pod or container is told to stop")
+		n.sendSignal(c, stopSignal(c.spec), "pod or container is stopping")
 	}
 }
 
@@ -82,7 +82,7 @@ func (n *stepper) delaysStopSignal(c *container) bool {
 	over := n.isDue(k.deadline)
 	if k.hook == stepPending && !over {
 		k.hook = stepRunning
-		a := n.actionOn(actionPreStop, c, "container is told to stop")
+		a := n.actionOn(actionPreStop, c, "container is stopping")
 		a.deadline = k.deadline
 		n.addAction(a)
 	}

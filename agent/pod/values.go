@@ -40,7 +40,7 @@ func (e *environment) checkValues(c *corev1.Container) error {
 func whyInvalid(s string) string {
 	switch {
 	case strings.Contains(s, "\x00"):
-		return "contains a zero byte"
+		return "contains a NUL byte"
 	case !utf8.ValidString(s):
 		return "is not UTF-8 text"
 	case len(s) >= maxArgument:

@@ -54,7 +54,7 @@ func needsRemount(pod *corev1.Pod) bool {
 
 func (v volumes) mountEach(ctx context.Context, mount func(*corev1.Volume) error) error {
 	if err := os.MkdirAll(filepath.Join(v.dir, "volumes"), 0o750); err != nil {
-		return fmt.Errorf("cannot make the pod's directory: %w", err)
+		return fmt.Errorf("cannot create the pod's directory: %w", err)
 	}
 	for i := range v.pod.Spec.Volumes {
 		if err := ctx.Err(); err != nil {
@@ -80,7 +80,7 @@ func (v volumes) refreshAll(ctx context.Context) error {
 			continue
 		}
 		if err := v.mountOne(volume); err != nil {
-			failed = errors.Join(failed, fmt.Errorf("volume %q keeps its old content: %w", volume.Name, err))
+			failed = errors.Join(failed, fmt.Errorf("cannot update volume %q, so it keeps its old content: %w", volume.Name, err))
 		}
 	}
 	return failed
@@ -113,7 +113,7 @@ func (v volumes) mountPayload(volume *corev1.Volume, content payload) error {
 			return err
 		}
 	} else if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("cannot make the volume's directory: %w", err)
+		return fmt.Errorf("cannot create the volume's directory: %w", err)
 	}
 	if err := v.applyFSGroupToFile(dir, 0o440); err != nil {
 		return err
@@ -161,7 +161,7 @@ func (v volumes) applyFSGroupToFile(path string, add fs.FileMode) error {
 		err = os.Chmod(path, mode)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot give %s to fsGroup %d: %w", path, *group, err)
+		return fmt.Errorf("cannot change the group of %s to fsGroup %d: %w", path, *group, err)
 	}
 	return nil
 }

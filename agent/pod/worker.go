@@ -58,7 +58,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 	m.stage = begin.Stage
 	known, err := readCheckpoint(w.exec.dir, string(pod.UID))
 	if err != nil {
-		w.log.Warn("pod's state is rebuilt from its containers", "error", err)
+		w.log.Warn("rebuilding the pod's state from its containers", "error", err)
 		m.report(corev1.EventTypeWarning, "StateRebuilt", "%v", err)
 	}
 	if known != nil || len(begin.Adopted) > 0 {
@@ -233,7 +233,7 @@ func (p *publisher) publish(m *machine, now time.Time) {
 	p.save(m, w.Status())
 	if m.gone && !p.gone {
 		p.gone = true
-		w.log.Info("pod is gone")
+		w.log.Info("pod removed")
 		if w.cfg.OnGone != nil {
 			w.cfg.OnGone(string(w.pod.UID))
 		}

@@ -51,7 +51,7 @@ func (m *Manager) authenticate(r join.Request) (join.Grant, error) {
 			return g, nil
 		}
 	}
-	return join.Grant{}, join.Errorf(join.ReasonUnknown, "the token was deleted or is unknown: create another one with picket token create on a door")
+	return join.Grant{}, join.Errorf(join.ReasonUnknown, "the join token is unknown or was deleted: create a new token with picket token create on a door")
 }
 
 func grantIn(s *corev1.Secret) (join.Grant, bool) {
@@ -86,7 +86,8 @@ func checkClock(theirs time.Time) error {
 	if now.Sub(theirs).Abs() <= join.MaxClockSkew {
 		return nil
 	}
-	return join.Errorf(join.ReasonClock, "the joining host's clock shows %s and the door's %s: set the clock that is wrong (timedatectl set-ntp true)",
+	return join.Errorf(join.ReasonClock, "the joining host's clock shows %s, but the door's clock shows %s: correct the clock that is wrong "+
+		"(timedatectl set-ntp true)",
 		theirs.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 }
 
@@ -94,7 +95,7 @@ func checkClock(theirs time.Time) error {
 func (m *Manager) admit(ctx context.Context, a applicant) (*join.Response, error) {
 	keys, err := pki.ReadGossipKeys(m.env.Fleet.Settings.Gossip.KeyFile)
 	if err != nil {
-		return nil, fmt.Errorf("it cannot hand out its gossip keys (cluster.gossipKeys): %w", err)
+		return nil, fmt.Errorf("cannot read the door's gossip keys (cluster.gossipKeys): %w", err)
 	}
 	renewer, noRenewer := m.readRenewer()
 	var doors []door
@@ -142,9 +143,9 @@ func (m *Manager) certify(a applicant, name nameState, renewer *pki.Renewer) (te
 	}
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("the fleet would refuse the host's certificate (%w): check the door's clock; for a door, create another token", err)
+		return nil, fmt.Errorf("the fleet would reject the host's certificate (%w): check the door's clock; if the joining host is a door, create a new token", err)
 	case m.env.Fleet.Roster.Refused(a.name, pki.Issued(cert)):
-		return nil, fmt.Errorf("%s was deleted after its certificate was signed: try again; for a door, create another token", a.name)
+		return nil, fmt.Errorf("%s was deleted after its certificate was signed: try again; if the joining host is a door, create a new token", a.name)
 	}
 	return text, nil
 }

@@ -95,7 +95,7 @@ func (m *Manager) reserve(ctx context.Context, c claim, doors []door) error {
 			}
 		}
 		if errors.Is(err, errClaimed) {
-			return join.Errorf(join.ReasonNameTaken, "the name %s is taken: another host has just asked for it: %s, or try again in %.0f minutes", c.Name, fixRename, claimLifetime.Minutes())
+			return join.Errorf(join.ReasonNameTaken, "the name %s is taken: another host has just requested it; %s, or try again in %.0f minutes", c.Name, fixRename, claimLifetime.Minutes())
 		} else if err != nil {
 			return err
 		}
@@ -129,18 +129,18 @@ func (m *Manager) claimOn(ctx context.Context, door string, c claim) error {
 	case http.StatusConflict:
 		return errClaimed
 	}
-	return fmt.Errorf("it answers %s", res.Status)
+	return fmt.Errorf("the door responded with %s", res.Status)
 }
 
 // ServeClaim serves PathClaim to other doors.
 func (m *Manager) ServeClaim(w http.ResponseWriter, r *http.Request) {
 	if caller, err := m.env.Fleet.CallerOf(r); err != nil || !m.env.Fleet.IsDoor(caller) {
-		http.Error(w, "this is for doors", http.StatusForbidden)
+		http.Error(w, "only doors may send this request", http.StatusForbidden)
 		return
 	}
 	var c claim
 	if json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestSize)).Decode(&c) != nil || join.CheckName(c.Name) != nil {
-		http.Error(w, "the claim cannot be read", http.StatusBadRequest)
+		http.Error(w, "cannot decode the claim", http.StatusBadRequest)
 		return
 	}
 	switch err := m.claimHere(c); {

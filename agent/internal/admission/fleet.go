@@ -100,7 +100,8 @@ func (m *Manager) readRenewer() (*pki.Renewer, error) {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	case err != nil || !r.Admits():
-		return nil, fmt.Errorf("%s has no %s that may admit hosts: run picket pki renewer --admit where %s is, then copy %s to every host and %[2]s to %[5]s on the doors",
+		return nil, fmt.Errorf("%s has no %s that can admit hosts: run picket pki renewer --admit on the machine that has %s, then copy %s to every "+
+			"host and %[2]s to %[5]s on the doors",
 			s.Node, pki.FileRenewKey, pki.FileCAKey, pki.FileCA, s.PKIDir)
 	}
 	return r, nil
@@ -124,10 +125,12 @@ func (m *Manager) checkFleet() error {
 	})
 	switch level := m.env.Fleet.Level(); {
 	case len(older) > 0:
-		return fmt.Errorf("the picketd on %s is too old to accept hosts that join with a token: upgrade it and run picket raise, or remove hosts that are gone with picket delete node",
+		return fmt.Errorf("picketd on %s is too old to accept hosts that join with a token: upgrade it and run picket finish-upgrade, or remove hosts "+
+			"that no longer exist with picket delete node",
 			daemonset.Named(older))
 	case !fleetlevel.Level7.EnabledAt(level):
-		return fmt.Errorf("tokens need fleet level %d, and the fleet is at level %d: run picket raise", fleetlevel.Level7, level)
+		return fmt.Errorf("join tokens are not available until the upgrade is finished (level %d is required, the fleet is at level %d). Run: picket "+
+			"finish-upgrade", fleetlevel.Level7, level)
 	}
 	return nil
 }
@@ -144,7 +147,8 @@ func (m *Manager) checkTrust(authority string) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return fmt.Errorf("authority %s, which admits hosts, is not in %s of %s: copy the fleet's %[2]s there, or remove hosts that are gone with picket delete node",
+	return fmt.Errorf("CA %s, which admits hosts, is missing from %s on %s: copy the fleet's %[2]s there, or remove hosts that no longer exist with "+
+		"picket delete node",
 		authority, pki.FileCA, daemonset.Named(missing))
 }
 

@@ -104,9 +104,9 @@ func (s nameState) check(a applicant) error {
 }
 
 const (
-	fixRename = "give this host another hostname or node.name"
-	fixNamed  = fixRename + ", or let it take the name with a token from picket token create --host NAME"
-	fixSpent  = "the token was for one use, and NAME has got a certificate since: create another token"
+	fixRename = "change this host's hostname or node.name"
+	fixNamed  = fixRename + ", or reuse the name with a token from picket token create --host NAME"
+	fixSpent  = "the token is single-use, and NAME has already received a certificate; create a new token"
 )
 
 // refusal returns why the applicant may not have the name, with the fix; "" if it may.
@@ -118,11 +118,11 @@ func (s nameState) refusal(a applicant) string {
 	case g.IsDoor(): // the holder of ca.key has decided
 		return ""
 	case s.isIn(pki.GroupDoors) && !deleted:
-		return "it is a door's: " + fixRename + ", or replace the door with a token from picket token create --door NAME"
+		return "it belongs to a door; " + fixRename + ", or replace the door with a token from picket token create --door NAME"
 	case s.addressOf != "":
-		return fmt.Sprintf("it is an address of the door %s: %s", s.addressOf, fixRename)
+		return fmt.Sprintf("it is an address of the door %s; %s", s.addressOf, fixRename)
 	case g.Ephemeral && s.known && !s.ephemeral: // forgetting the ephemeral host would make the old certificate valid again
-		return "a permanent host has or had it: " + fixRename + ", or use a token without --ephemeral"
+		return "it belongs or belonged to a permanent host; " + fixRename + ", or use a token without --ephemeral"
 	case s.isRetry(a):
 		return ""
 	case g.Host != "":
@@ -136,7 +136,7 @@ func (s nameState) refusalOfNamed(g join.Grant) string {
 	case s.hasUsed(g):
 		return fixSpent
 	case s.alive && s.state < cluster.RosterLeft:
-		return "a host of that name is running: shut it down, or remove it with picket delete node NAME"
+		return "a host with that name is running; shut it down, or remove it with picket delete node NAME"
 	}
 	return ""
 }
@@ -145,15 +145,15 @@ func (s nameState) refusalOfShared(g join.Grant) string {
 	left := s.state == cluster.RosterLeft
 	switch {
 	case s.reservedBy != "":
-		return fmt.Sprintf("token %s is for that host: use that token, or %s", s.reservedBy, fixRename)
+		return fmt.Sprintf("it is reserved for token %s; use that token, or %s", s.reservedBy, fixRename)
 	case s.known && s.state == cluster.RosterDeleted:
-		return "a host of that name was deleted: " + fixNamed
+		return "a host with that name was deleted; " + fixNamed
 	case s.restricted:
-		return "its Node has labels below " + nodes.RestrictedPrefix + ": " + fixNamed
+		return "its Node has labels with the prefix " + nodes.RestrictedPrefix + "; " + fixNamed
 	case !s.known, s.cert != nil && (g.Ephemeral && left || g.Reinstall && (left || s.lost)):
 		return ""
 	case g.Reinstall:
-		return "a host of that name was reachable within the last minute: try again later, or " + fixRename
+		return "a host with that name was reachable within the last minute; try again later, or " + fixRename
 	}
-	return "the fleet has a host of that name: " + fixNamed
+	return "the fleet already has a host with that name; " + fixNamed
 }

@@ -65,11 +65,11 @@ func (m *Manager) handle(ctx context.Context, a *attempt, r join.Request, wellFo
 	}
 	switch _, err := m.authenticate(r); {
 	case err != nil && !m.limits.allowInvalid(a.remote):
-		return nil, join.Errorf(join.ReasonRateLimited, "too many requests have no valid token: %v", err)
+		return nil, join.Errorf(join.ReasonRateLimited, "too many requests without a valid token: %v", err)
 	case err == nil && !m.limits.valid.Allow():
 		return nil, join.Errorf(join.ReasonRateLimited, "too many hosts are joining: try again")
 	case !wellFormed:
-		return nil, join.Errorf(join.ReasonInvalid, "this path is for picket join")
+		return nil, join.Errorf(join.ReasonInvalid, "this path accepts only requests from picket join")
 	}
 	host, invalid := readApplicant(r)
 	a.name = host.name

@@ -53,13 +53,13 @@ const (
 var (
 	errDepth      = fmt.Errorf("lists and maps are nested more than %d levels deep", MaxDepth)
 	errKey        = fmt.Errorf("a key is longer than %d KiB", maxKey>>10)
-	errRepetition = errors.New("long names have too many values below them, or long values are nested too deeply: shorten the names")
+	errRepetition = errors.New("the object has too many values under long keys, or long values that are nested too deeply: shorten the keys")
 )
 
 // Selector checks a label or field selector.
 func Selector(text string) error {
 	if strings.Count(text, ",") >= maxTerms {
-		return fmt.Errorf("a selector may have at most %d requirements and values: give the objects a common label, and select that", maxTerms)
+		return fmt.Errorf("a selector may have at most %d requirements and values: give the objects a common label, and select by that label", maxTerms)
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (m *meter) countRepetition(size, times int) {
 
 func (m *meter) countValue() {
 	if m.values++; m.values > m.Values {
-		m.fail(fmt.Errorf("it has more than %d values: split it into several objects", m.Values))
+		m.fail(fmt.Errorf("the object has more than %d values: split it into several objects", m.Values))
 	}
 	if len(m.open) < 2 {
 		return

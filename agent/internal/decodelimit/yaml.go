@@ -12,7 +12,8 @@ import (
 )
 
 // ErrBinary reports a !!binary value that is not text. The conversion to JSON would replace its bytes with U+FFFD.
-var ErrBinary = errors.New("a !!binary value is not UTF-8 text and would be altered: put its base64 text, without the tag, into data of a Secret or binaryData of a ConfigMap")
+var ErrBinary = errors.New("a !!binary value is not UTF-8 text and would be corrupted: put the base64 text, without the tag, into the data of a " +
+	"Secret or the binaryData of a ConfigMap")
 
 // separatorsPerValue allows for separators inside strings. A ConfigMap with a JSON file has many.
 const separatorsPerValue = 2
@@ -21,7 +22,7 @@ const separatorsPerValue = 2
 func (l Limits) YAML(text []byte) error {
 	// The parser cannot be interrupted, and needs 200 bytes for a node. A separator adds at most a key and a value.
 	if limit := separatorsPerValue * l.Values; countSeparators(text) > limit {
-		return fmt.Errorf("it has more than %d commas, colons, brackets and list items, which is too many for YAML: use JSON", limit)
+		return fmt.Errorf("the document has more than %d commas, colons, brackets and list items, which exceeds the limit for YAML: use JSON", limit)
 	}
 	var root yaml.Node
 	if err := yaml.Unmarshal(text, &root); err != nil && bytes.ContainsRune(text, '*') { // the decoder's parser might accept it, and expand aliases
@@ -95,7 +96,7 @@ func (e *expansion) addNode(node *yaml.Node, depth int) error {
 
 func (e *expansion) limitError(limit string) error {
 	if e.aliased {
-		return errors.New("with its aliases written out the document " + limit)
+		return errors.New("with its aliases expanded, the document " + limit)
 	}
 	return errors.New("the document " + limit)
 }

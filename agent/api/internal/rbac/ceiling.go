@@ -56,7 +56,7 @@ func Ceiling(r Request, p Reach) string {
 	switch {
 	case r.Path != "":
 		if !Allows(ceiling, r) || strings.HasPrefix(r.Path, "/apis/picket.io/") {
-			return "besides resources, a pod may only read discovery, OpenAPI, version and health"
+			return "the only non-resource paths that a pod may read are discovery, OpenAPI, version and health"
 		}
 	case reads && r.Group == "" && (r.Resource == "configmaps" || r.Resource == "secrets"):
 		if r.Namespace != p.Namespace || !slices.Contains(p.Names(r.Resource), r.Name) {

@@ -53,12 +53,12 @@ func ErrTooOld(version, floor uint64) error {
 
 // ErrForeignVersion refuses a resourceVersion from another agent, or from before the store was replaced; clients list again.
 func ErrForeignVersion(version uint64) error {
-	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d was not given out by this host", version))
+	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d was not issued by this host", version))
 }
 
 // ErrUnknownEventList refuses a watch of events that does not start at a recorded list; clients list again.
 func ErrUnknownEventList(version uint64) error {
-	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d belongs to no recent list of events", version))
+	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d does not belong to a recent list of events", version))
 }
 
 // ErrTooNew refuses a list at a version that does not exist yet; clients retry.

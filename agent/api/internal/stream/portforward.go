@@ -88,7 +88,7 @@ func (f *portForwarder) serveChannels(upgrade *Hijacker, r *http.Request) error 
 	kubelet.URL.RawQuery = url.Values{portforward.PortHeader: r.URL.Query()["ports"]}.Encode()
 	options, err := portforward.NewV4Options(kubelet)
 	if err == nil && len(options.Ports) > maxChannelPorts {
-		err = fmt.Errorf("a WebSocket carries at most %d ports", maxChannelPorts)
+		err = fmt.Errorf("a WebSocket connection can forward at most %d ports", maxChannelPorts)
 	}
 	if err != nil {
 		return apierrors.NewBadRequest(err.Error())
@@ -140,7 +140,7 @@ func (f *portForwarder) serve(conn *spdyConn) {
 func (f *portForwarder) serveConnection(data, errs httpstream.Stream) {
 	port, err := strconv.ParseUint(data.Headers().Get(portforward.PortHeader), 10, 16)
 	if err != nil || port == 0 {
-		err = fmt.Errorf("%q is no port", data.Headers().Get(portforward.PortHeader))
+		err = fmt.Errorf("%q is not a valid port", data.Headers().Get(portforward.PortHeader))
 	} else {
 		err = f.connectPort(uint16(port), data, openStreamWriter{data})
 	}

@@ -20,7 +20,7 @@ import (
 // streamSetupTimeout bounds how long a client may take to open all its streams.
 const streamSetupTimeout = 30 * time.Second
 
-var errClientGone = errors.New("the client has hung up")
+var errClientGone = errors.New("the client closed the connection")
 
 // spdyConn is a SPDY connection with the streams that its client opens. It replaces the servers of k8s.io/cri-streaming, which leak
 // goroutines if a client disconnects while opening streams.
@@ -61,7 +61,7 @@ func (c *spdyConn) accept(timeout <-chan time.Time) (httpstream.Stream, error) {
 	case <-c.CloseChan():
 	case <-c.ctx.Done():
 	case <-timeout:
-		return nil, errors.New("the client has not opened its streams in time")
+		return nil, errors.New("timed out waiting for the client to open its streams")
 	}
 	return nil, errClientGone
 }
@@ -138,7 +138,7 @@ func (c *spdyConn) acceptAll(kinds []string) (map[string]httpstream.Stream, erro
 		}
 		kind := stream.Headers().Get(remotecommand.StreamType)
 		if !slices.Contains(kinds, kind) || streams[kind] != nil {
-			return nil, fmt.Errorf("the client opens a stream %q that it did not ask for", kind)
+			return nil, fmt.Errorf("the client opened an unexpected stream of type %q", kind)
 		}
 		streams[kind] = stream
 	}

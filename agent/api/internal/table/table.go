@@ -94,7 +94,7 @@ var RuntimeClasses = Printer{
 
 // Leases prints Leases.
 var Leases = Printer{
-	Columns: []metav1.TableColumnDefinition{nameColumn, stringColumn("Holder", "Who holds the lease."), ageColumn},
+	Columns: []metav1.TableColumnDefinition{nameColumn, stringColumn("Holder", "Current holder of the lease."), ageColumn},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		l := obj.(*coordinationv1.Lease)
 		return []any{l.Name, ptr.Deref(l.Spec.HolderIdentity, ""), age(l.CreationTimestamp, now)}
@@ -112,7 +112,7 @@ var ConfigMaps = Printer{
 
 // Secrets prints Secrets.
 var Secrets = Printer{
-	Columns: []metav1.TableColumnDefinition{nameColumn, stringColumn("Type", "What the secret is for."), integerColumn("Data", "Number of keys."), ageColumn},
+	Columns: []metav1.TableColumnDefinition{nameColumn, stringColumn("Type", "Type of the secret."), integerColumn("Data", "Number of keys."), ageColumn},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		s := obj.(*corev1.Secret)
 		return []any{s.Name, string(s.Type), int64(len(s.Data)), age(s.CreationTimestamp, now)}
@@ -132,12 +132,12 @@ var Namespaces = Printer{
 var Nodes = Printer{
 	Columns: []metav1.TableColumnDefinition{
 		nameColumn,
-		stringColumn("Status", "Whether the host runs pods."),
-		stringColumn("Roles", "Roles, from labels, and door if the host can write for the fleet."),
+		stringColumn("Status", "Whether the host is ready to run pods."),
+		stringColumn("Roles", "Roles from the node's labels, and door if the host accepts writes."),
 		ageColumn,
 		stringColumn("Version", "Version of the agent."),
 		wide(stringColumn("Internal-IP", "Address within the fleet.")),
-		wide(stringColumn("External-IP", "Address from outside.")),
+		wide(stringColumn("External-IP", "External address of the host.")),
 		wide(stringColumn("OS-Image", "Operating system.")),
 		wide(stringColumn("Kernel-Version", "Kernel.")),
 		wide(stringColumn("Container-Runtime", "Runtime and its version.")),
@@ -205,15 +205,15 @@ func nodeAddress(n *corev1.Node, kind corev1.NodeAddressType) string {
 // Events prints events.
 var Events = Printer{
 	Columns: []metav1.TableColumnDefinition{
-		stringColumn("Last Seen", "Time since it last happened."),
+		stringColumn("Last Seen", "Time since the event last occurred."),
 		stringColumn("Type", "Normal or Warning."),
 		stringColumn("Reason", "A short, machine understandable reason."),
-		stringColumn("Object", "What it happened to."),
-		wide(stringColumn("Subobject", "The field or container it happened to.")),
-		wide(stringColumn("Source", "Who reported it.")),
-		stringColumn("Message", "What happened."),
-		wide(stringColumn("First Seen", "Time since it first happened.")),
-		wide(integerColumn("Count", "How often it happened.")),
+		stringColumn("Object", "Object that the event is about."),
+		wide(stringColumn("Subobject", "Field or container that the event is about.")),
+		wide(stringColumn("Source", "Component that reported the event.")),
+		stringColumn("Message", "Description of the event."),
+		wide(stringColumn("First Seen", "Time since the event first occurred.")),
+		wide(integerColumn("Count", "Number of times that the event occurred.")),
 		wide(nameColumn),
 	},
 	Cells: func(obj manifest.Object, now time.Time) []any {

@@ -16,10 +16,10 @@ var DaemonSets = Printer{
 	Columns: []metav1.TableColumnDefinition{
 		nameColumn,
 		integerColumn("Desired", "Hosts that should run the pod."),
-		integerColumn("Current", "Of those, hosts that have a pod."),
-		integerColumn("Ready", "Of those, hosts whose pod is ready."),
-		integerColumn("Up-to-date", "Of those, hosts whose pod is of the current revision."),
-		integerColumn("Available", "Of those, hosts whose pod has been ready for minReadySeconds."),
+		integerColumn("Current", "Hosts that should run the pod and have one."),
+		integerColumn("Ready", "Hosts whose pod is ready."),
+		integerColumn("Up-to-date", "Hosts whose pod has the current revision."),
+		integerColumn("Available", "Hosts whose pod has been ready for minReadySeconds."),
 		stringColumn("Node Selector", "Labels a host must have."),
 		ageColumn,
 		wide(stringColumn("Containers", "Names of the containers.")),
@@ -41,7 +41,7 @@ var DaemonSets = Printer{
 
 // ControllerRevisions prints ControllerRevisions.
 var ControllerRevisions = Printer{
-	Columns: []metav1.TableColumnDefinition{nameColumn, stringColumn("Controller", "What it is a revision of."), integerColumn("Revision", "Its number."), ageColumn},
+	Columns: []metav1.TableColumnDefinition{nameColumn, stringColumn("Controller", "Object that the revision belongs to."), integerColumn("Revision", "Revision number."), ageColumn},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		rev := obj.(*appsv1.ControllerRevision)
 		controller := "<none>"

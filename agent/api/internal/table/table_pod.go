@@ -16,14 +16,14 @@ import (
 var Pods = Printer{
 	Columns: []metav1.TableColumnDefinition{
 		nameColumn,
-		stringColumn("Ready", "Ready containers of all containers."),
-		stringColumn("Status", "What the pod is doing, or why it is not."),
-		stringColumn("Restarts", "Restarts of the containers, and when the last one was."),
+		stringColumn("Ready", "Number of ready containers, and total number of containers."),
+		stringColumn("Status", "Status of the pod, or the reason why it is not running."),
+		stringColumn("Restarts", "Number of container restarts, and time since the last restart."),
 		ageColumn,
 		wide(stringColumn("IP", "Address of the pod.")),
-		wide(stringColumn("Node", "Host it runs on.")),
+		wide(stringColumn("Node", "Host that runs the pod.")),
 		wide(stringColumn("Nominated Node", "Not used: pods of DaemonSets are bound to their host.")),
-		wide(stringColumn("Readiness Gates", "Conditions beyond the containers' readiness.")),
+		wide(stringColumn("Readiness Gates", "Additional conditions for the readiness of the pod.")),
 	},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		pod := obj.(*corev1.Pod)

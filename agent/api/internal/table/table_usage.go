@@ -14,9 +14,9 @@ import (
 var Usage = Printer{
 	Columns: []metav1.TableColumnDefinition{
 		nameColumn,
-		stringColumn("CPU", "Cores used, on average over the window."),
+		stringColumn("CPU", "Average number of cores used during the window."),
 		stringColumn("Memory", "Working set."),
-		stringColumn("Window", "How long was measured."),
+		stringColumn("Window", "Duration of the measurement."),
 	},
 	Cells: func(obj manifest.Object, _ time.Time) []any {
 		used, window := corev1.ResourceList{}, metav1.Duration{}
