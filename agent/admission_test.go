@@ -231,23 +231,23 @@ func TestATokenGivesNoTakenName(t *testing.T) {
 		token, reinstall, key := f.token(""), f.token("", reinstallGrant), newHostKey()
 		r, err := f.enroll(token, "plain", key)
 		f.must(err)
-		f.refuses(token, "plain", join.ReasonNameTaken, "has just asked for it")
+		f.refuses(token, "plain", join.ReasonNameTaken, "has just requested it")
 		plain := f.install("plain", r)
 		_, err = f.enroll(token, "plain", key) // a retry
 		f.must(err)
 		time.Sleep(6 * time.Minute) // the claim ends
 		f.refuses(token, "plain", join.ReasonNameTaken, "picket token create --host plain")
 		f.refuses(reinstall, "plain", join.ReasonNameTaken, "was reachable")
-		f.refuses(token, "host-01", join.ReasonNameTaken, "it is a door's")
+		f.refuses(token, "host-01", join.ReasonNameTaken, "it belongs to a door")
 		f.refuses(token, "doors.lan", join.ReasonNameTaken, "an address of the door")
 		f.refuses(token, "10.0.0.1", join.ReasonInvalid, "cannot be the name")
 
 		plain.kill()
 		f.hosts[1].kill()
 		time.Sleep(2 * time.Minute)
-		f.refuses(token, "plain", join.ReasonNameTaken, "the fleet has a host of that name")
-		f.refuses(reinstall, "host-02", join.ReasonNameTaken, "it is a door's")
-		f.refuses(f.token("host-02"), "host-02", join.ReasonNameTaken, "it is a door's")
+		f.refuses(token, "plain", join.ReasonNameTaken, "the fleet already has a host with that name")
+		f.refuses(reinstall, "host-02", join.ReasonNameTaken, "it belongs to a door")
+		f.refuses(f.token("host-02"), "host-02", join.ReasonNameTaken, "it belongs to a door")
 		f.refuses(f.token("", ephemeralGrant, reinstallGrant), "plain", join.ReasonNameTaken, "a permanent host")
 		old := plain.leaf()
 		plain = f.join(reinstall, "plain")
@@ -264,7 +264,7 @@ func TestATokenGivesNoTakenName(t *testing.T) {
 
 		// A token for the name takes it back, once.
 		named := f.token("plain")
-		f.refuses(token, "plain", join.ReasonNameTaken, "token "+named.ID()+" is for that host")
+		f.refuses(token, "plain", join.ReasonNameTaken, "is reserved for token "+named.ID())
 		altered := named
 		altered.Host = ""
 		f.refuses(altered, "other", join.ReasonInvalid, "is for host plain")
@@ -272,7 +272,7 @@ func TestATokenGivesNoTakenName(t *testing.T) {
 		f.refuses(f.token("plain"), "plain", join.ReasonNameTaken, "is running")
 		plain.kill()
 		time.Sleep(time.Minute)
-		f.refuses(named, "plain", join.ReasonNameTaken, "for one use")
+		f.refuses(named, "plain", join.ReasonNameTaken, "is single-use")
 	})
 }
 
@@ -310,7 +310,7 @@ func TestEphemeralHostsReuseNames(t *testing.T) {
 		if cert := h.leaf(); !slices.Contains(cert.Subject.Organization, pki.GroupEphemeral) || time.Until(cert.NotAfter) > pki.EphemeralValidity {
 			t.Errorf("its certificate is for %s until %s", cert.Subject, cert.NotAfter)
 		}
-		f.refuses(token, "pool-1", join.ReasonNameTaken, "the fleet has a host of that name")
+		f.refuses(token, "pool-1", join.ReasonNameTaken, "the fleet already has a host with that name")
 		h.leave()
 		time.Sleep(5 * time.Second)
 		f.join(token, "pool-1")
@@ -341,11 +341,11 @@ func TestADoorJoinsWithAToken(t *testing.T) {
 		f.refuses(revoked, "host-02", join.ReasonUnknown, "was deleted")
 
 		token := f.token("host-02", f.doorGrant)
-		f.refuses(f.token(""), "host-02", join.ReasonNameTaken, "is for that host")
+		f.refuses(f.token(""), "host-02", join.ReasonNameTaken, "is reserved for token")
 		if door := f.join(token, "host-02"); !door.loop.Fleet.SelfIsDoor() {
 			t.Fatal("it is not a door")
 		}
-		f.refuses(token, "host-02", join.ReasonNameTaken, "for one use")
+		f.refuses(token, "host-02", join.ReasonNameTaken, "is single-use")
 
 		// Without the first host, it admits hosts, and renews their certificates.
 		f.hosts[0].kill()
@@ -374,12 +374,12 @@ func TestJoinsWaitUntilAllHostsWouldAcceptThem(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 		report(func(r *nodes.Report) { r.Level = 6 })
-		f.refuses(token, "plain", join.ReasonUnavailable, "the picketd on host-02 is too old")
+		f.refuses(token, "plain", join.ReasonUnavailable, "picketd on host-02 is too old")
 		report(func(r *nodes.Report) { r.Level = fleetlevel.Known })
 
 		f.must(os.WriteFile(filepath.Join(two.cfg.API.PKI, pki.FileCA), f.authority.CertificatePEM(), 0o600))
 		time.Sleep(time.Minute)
-		f.refuses(token, "plain", join.ReasonUnavailable, "is not in ca.crt of host-02")
+		f.refuses(token, "plain", join.ReasonUnavailable, "is missing from ca.crt on host-02")
 		f.must(os.Remove(filepath.Join(one.cfg.API.PKI, pki.FileRenewKey)))
 		f.refuses(token, "plain", join.ReasonUnavailable, "picket pki renewer --admit")
 	})
@@ -388,7 +388,7 @@ func TestJoinsWaitUntilAllHostsWouldAcceptThem(t *testing.T) {
 func TestAnExistingFleetNeedsLevel7ForTokens(t *testing.T) {
 	withFleet(t, 2, func(t *testing.T, fleet *testFleet) {
 		f := &tokenFleet{testFleet: fleet}
-		if info := f.info(); !strings.Contains(info.Problem, "run picket raise") || !strings.Contains(info.PlainProblem, "picket pki renewer --admit") {
+		if info := f.info(); !strings.Contains(info.Problem, "Run: picket finish-upgrade") || !strings.Contains(info.PlainProblem, "picket pki renewer --admit") {
 			t.Errorf("%+v", info)
 		}
 		f.guard()

@@ -48,7 +48,7 @@ func TestRestoreRefusesChangesInAStoredBackup(t *testing.T) {
 			{"ConfigMap/default/disk-report", `"30"`, `"31"`, "does not match its hash"},
 			{"ConfigMap/default/disk-report", `\"30\"`, `\"31\"`, "last applied manifest"},
 			{"Node//host-03", `true`, `false`, "does not match its hash"},
-			{"DaemonSet/default/hello", `"memory":"32Mi"`, `"memory":"33Mi"`, "in none of its revisions"},
+			{"DaemonSet/default/hello", `"memory":"32Mi"`, `"memory":"33Mi"`, "does not match any of its revisions"},
 			{"DaemonSet/default/hello", `"$patch":"replace"`, `"$patch":"replace","a":1`, "its revision 1"},
 			{"DaemonSet/default/hello", `"revisionHistoryLimit":10`, `"revisionHistoryLimit":11`, "spec.revisionHistoryLimit"},
 		} {

@@ -155,7 +155,7 @@ func TestNodeProblemDetectorRequests(t *testing.T) {
 		encoded, _ := k8sruntime.Encode(protobuf.NewSerializer(nil, nil), &event)
 		r.send("POST", reporterEvents, k8sruntime.ContentTypeProtobuf, string(encoded), 201, `"uid":"host-02"`)
 		r.send("PATCH", reporterEvents+"/host-02.1", strategicPatch, `{"count":2,"lastTimestamp":"2000-01-01T00:10:00Z","message":"task docker:7 blocked"}`, 200, `"count":2`)
-		r.send("PATCH", reporterNode, mergePatch, `{"metadata":{"annotations":{"a":"b"}}}`, 403, "grants it the rule")
+		r.send("PATCH", reporterNode, mergePatch, `{"metadata":{"annotations":{"a":"b"}}}`, 403, "grants the rule")
 		const raised = "KernelDeadlock=True ReadonlyFilesystem=False"
 		r.door.boot()
 		r.f.within(time.Minute, "all are ready", r.f.allReady)
@@ -230,7 +230,7 @@ func TestWaysToWriteTheOwnNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.after(10 * time.Second)
-		r.send("PATCH", reporterNode, mergePatch, `{"metadata":{"annotations":{"d":"y","e":"y"}}}`, 200, "d keeps the value that a user wrote")
+		r.send("PATCH", reporterNode, mergePatch, `{"metadata":{"annotations":{"d":"y","e":"y"}}}`, 200, "d was not changed, because a user has set it")
 		r.wantEverywhere("B=False D=False E=True d=user e=y")
 		if err := r.door.changeNodeOf("host-02", func(n *corev1.Node) { delete(n.Annotations, "e") }); !apierrors.IsForbidden(err) {
 			t.Errorf("a user removed a daemon's annotation: %v", err)
@@ -251,8 +251,8 @@ func TestRefusedWritesOfPods(t *testing.T) {
 		}{
 			{`{"metadata":{"labels":{"a":"b"}}}`, 403, "metadata.labels"},
 			{`{"metadata":{"finalizers":["a"]}}`, 403, "other fields of metadata"},
-			{`{"spec":{"unschedulable":true}}`, 403, "taints and cordons"},
-			{`{"spec":{"taints":[{"key":"a","effect":"NoExecute"}]}}`, 403, "taints and cordons"},
+			{`{"spec":{"unschedulable":true}}`, 403, "taints and cordon"},
+			{`{"spec":{"taints":[{"key":"a","effect":"NoExecute"}]}}`, 403, "taints and cordon"},
 			{`{"status":{"capacity":{"cpu":"999"}}}`, 403, "other fields of status"},
 			{condition("Ready", "False"), 403, "picketd reports"},
 			{condition("DiskPressure", "True"), 403, "picketd reports"},

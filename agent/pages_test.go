@@ -93,7 +93,7 @@ func TestPages(t *testing.T) {
 		says       string
 	}{
 		{"a viewer", "ann", pki.Viewer, nil, 200, `"username":"ann","groups":["picket:viewers"`},
-		{"nobody", "", "", nil, 401, "a client certificate of this fleet is needed"},
+		{"nobody", "", "", nil, 401, "a client certificate of this fleet is required"},
 		{"through the proxy", "sso", pki.Admin, []string{"X-Remote-User", "bob", "X-Remote-Group", "staff, picket:operators"}, 200, `"username":"bob","groups":["picket:operators"`},
 		{"the proxy names nobody", "sso", pki.Admin, nil, 401, "the reverse proxy names no user in X-Remote-User"},
 		{"a proxy that may not", "sso", pki.Viewer, []string{"X-Remote-User", "bob"}, 403, `cannot impersonate`},

@@ -65,7 +65,7 @@ func TestWavesSoakAndHold(t *testing.T) {
 			}
 		}
 		shown := f.hosts[0].daemonSet("web").Generation
-		if _, err := f.hosts[0].promoteIf(api.Promotion{Generation: shown - 1}); err == nil || !strings.Contains(err.Error(), "it was changed since") {
+		if _, err := f.hosts[0].promoteIf(api.Promotion{Generation: shown - 1}); err == nil || !strings.Contains(err.Error(), "the DaemonSet has changed") {
 			t.Error(err)
 		}
 		if !updated(1)() {

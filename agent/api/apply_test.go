@@ -161,7 +161,7 @@ func TestApplyAnswers(t *testing.T) {
 		{admin, inDefault + "/pods/new/ephemeralcontainers?fieldManager=a", `{"apiVersion":"v1","kind":"Pod","metadata":{"name":"new"},"spec":{"nodeName":"host-01","containers":[{"name":"a","image":"b"}]}}`, 404, `pods \"new\" not found`},
 		{admin, "/api/v1/nodes/new?fieldManager=a", `{"apiVersion":"v1","kind":"Node","metadata":{"name":"new"}}`, 404, `nodes \"new\" not found`},
 		{olga, other, complete, 403, `User \"olga\" cannot create resource \"daemonsets\"`},
-		{olga, one, applied(`{"minReadySeconds":3}`), 403, "operators may change labels and annotations, restart and undo only"},
+		{olga, one, applied(`{"minReadySeconds":3}`), 403, "operators may only change labels and annotations, and restart or undo a rollout"},
 		{olga, one, `{"apiVersion":"apps/v1","kind":"DaemonSet","metadata":{"name":"web","labels":{"a":"b"}}}`, 200, `"a":"b"`},
 		{admin, other + "&dryRun=All", complete, 201, `"manager":"a","operation":"Apply"`},
 		{admin, other, complete, 201, `"manager":"a","operation":"Apply"`},

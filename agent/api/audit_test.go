@@ -167,7 +167,7 @@ func TestAuditOfClaims(t *testing.T) {
 	if a := newClient(t, h, "mallory", apitest.Viewers).forwarded("GET", "/api/v1/nodes", []string{"root"}, []string{apitest.Admins}); a.code != http.StatusForbidden {
 		t.Fatalf("%d %s", a.code, a.body)
 	}
-	if lines := log.take(t, 1); len(lines) != 1 || lines[0].User != "mallory" || lines[0].Code != 403 || !strings.Contains(lines[0].Error, "may not call in the name of another user") {
+	if lines := log.take(t, 1); len(lines) != 1 || lines[0].User != "mallory" || lines[0].Code != 403 || !strings.Contains(lines[0].Error, "may not send requests on behalf of another user") {
 		t.Errorf("%+v", lines)
 	}
 }

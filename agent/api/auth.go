@@ -201,7 +201,11 @@ func (u identity) missingRole(need role) string {
 	if u.impersonator != nil {
 		giver = "the impersonated groups (--as-group) grant"
 	}
-	return fmt.Sprintf("the role %s is required, but %s %s", need, giver, u.role)
+	granted := u.role.String()
+	if u.role == noRole {
+		granted = "no role"
+	}
+	return fmt.Sprintf("the role %s is required, but %s %s", need, giver, granted)
 }
 
 // errForbidden returns the 403 for a resource request, with the given reason.

@@ -59,7 +59,7 @@ func TestDebugOnAnotherHost(t *testing.T) {
 		if code := k.Stream(strings.NewReader("ls"), &out, &errOut, strings.Split(args, " ")...); code != 0 || !strings.Contains(out.String(), want) {
 			t.Errorf("kubectl %s: exit %d, %q\n%s", args, code, out.String(), errOut.String())
 		}
-		if !strings.Contains(errOut.String(), "Warning: spec.") || !strings.Contains(errOut.String(), "only a terminal can be typed to") {
+		if !strings.Contains(errOut.String(), "Warning: spec.") || !strings.Contains(errOut.String(), "stdin works only with tty") {
 			t.Errorf("kubectl %s: no word of what is not honoured: %s", args, errOut.String())
 		}
 	}
@@ -75,9 +75,9 @@ func TestDebugRefused(t *testing.T) {
 	added := func(container string) string { return `{"spec":{"ephemeralContainers":[` + container + `]}}` }
 	join := "/api/v1/namespaces/default/pods/web-1/ephemeralcontainers"
 	for _, tt := range []struct{ method, path, body, want string }{
-		{"POST", inDefault + "/pods", pod(``), "spec.nodeName: Required value: there is no scheduler"},
+		{"POST", inDefault + "/pods", pod(``), "spec.nodeName: Required value: picket has no scheduler"},
 		{"POST", inDefault + "/pods", pod(`,"nodeName":"host-99"`), `spec.nodeName: Not found: \"host-99\"`},
-		{"POST", inDefault + "/pods", pod(`,"nodeName":"host-01","activeDeadlineSeconds":5`), "no pod is ended by the clock"},
+		{"POST", inDefault + "/pods", pod(`,"nodeName":"host-01","activeDeadlineSeconds":5`), "does not stop pods after a deadline"},
 		{"POST", inDefault + "/pods", pod(`,"nodeName":"host-01","restartPolicy":"Sometimes"`), "spec.restartPolicy: Unsupported value"},
 		{"PATCH", join, added(`{"name":"look"}`), "spec.ephemeralContainers[0].image: Required value"},
 		{"PATCH", join, added(`{"name":"main","image":"busybox"}`), "spec.ephemeralContainers[0].name: Duplicate value"},
@@ -97,7 +97,7 @@ func TestDebugRefused(t *testing.T) {
 	if a := c.do("PATCH", join, strategic, added(`{"name":"look","image":"busybox"}`)); a.code != 200 {
 		t.Fatalf("%d %s", a.code, a.body)
 	}
-	if a := c.do("PATCH", join, strategic, added(`{"name":"look","image":"another"}`)); a.code != 422 || !strings.Contains(a.body, "may be neither changed nor removed") {
+	if a := c.do("PATCH", join, strategic, added(`{"name":"look","image":"another"}`)); a.code != 422 || !strings.Contains(a.body, "may not be changed or removed") {
 		t.Errorf("a second image: %d %s", a.code, a.body)
 	}
 }

@@ -123,7 +123,7 @@ func TestEventsOfTheFleet(t *testing.T) {
 	wantAll(t, fieldsOf(k.Try("", "describe", "node", "host-02").Out), "HolderIdentity: host-02", "RenewTime: Thu, 31 Dec 2026")
 	f.Cut("host-03")
 	r := k.Try("", "get", "events", "--field-selector", "reason=Started")
-	wantAll(t, r.Err, "Warning: events of host-02 are not shown: no word comes from there", "Warning: events of host-03 are not shown: host-03 cannot be reached")
+	wantAll(t, r.Err, "Warning: events from host-02 are not shown: host is unreachable", "Warning: events from host-03 are not shown: host-03 cannot be reached")
 	if r.Code != 0 || !strings.Contains(r.Out, "web-1 as host-01 saw it") || strings.Contains(r.Out, "web-2") {
 		t.Errorf("exit %d\n%s", r.Code, r.Out)
 	}
@@ -132,7 +132,7 @@ func TestEventsOfTheFleet(t *testing.T) {
 		h.Cache.Set(apitest.Events, event)
 	}
 	h.Cache.Set(apitest.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "host-02"}})
-	wantAll(t, k.Try("", "get", "events", "-o", "name").Err, "Warning: events of host-02, host-03 are not shown: there are more than 5000")
+	wantAll(t, k.Try("", "get", "events", "-o", "name").Err, "Warning: events from host-02, host-03 are not shown: there are more than 5000")
 }
 
 // Who follows events follows those of all hosts, whichever is asked, and misses none since the list; of a pod, those of its host.
@@ -360,13 +360,13 @@ func TestOwnerOutOfReach(t *testing.T) {
 		t.Errorf("get: %s", r.Err)
 	}
 	wantAll(t, r.Out, "image: busybox:heard")
-	wantAll(t, r.Err, "Warning: "+why+"the link is cut; it is shown as host-01 last heard of it")
+	wantAll(t, r.Err, "Warning: "+why+"the link is cut; showing the last status that host-01 received")
 	r = k.Try("", "describe", "pod", "web-2")
 	if r.Code != 0 {
 		t.Errorf("describe: %s", r.Err)
 	}
 	wantAll(t, r.Out, "Status: ", "Running")
-	wantAll(t, r.Err, "Warning: events of host-02 are not shown: host-02 cannot be reached")
+	wantAll(t, r.Err, "Warning: events from host-02 are not shown: host-02 cannot be reached")
 	for args, before := range map[string]string{
 		"logs web-2":       "Error from server (ServiceUnavailable): ",
 		"delete pod web-2": "Error from server (ServiceUnavailable): ",
@@ -383,11 +383,11 @@ func TestAPlainHostsUsers(t *testing.T) {
 	f := startFleet(t)
 	h := f.Host("host-03")
 	k := h.Kubectl(t, "alice", apitest.Admins)
-	const noDoor = "host-03 is no door: its certificate was made with --door=false; apply through another host"
+	const noDoor = "host-03 is not a door and does not accept writes (its certificate was issued with --door=false): run the command on a door"
 	for args, refusal := range map[string]string{
 		"get pods": "", "get pod web-3": "", "get pod web-1": "", "logs web-3": "", "describe node host-01": "", "diff -f -": "",
-		"logs web-1":                 "is no door",
-		"delete pod web-1":           "is no door",
+		"logs web-1":                 "is not a door",
+		"delete pod web-1":           "is not a door",
 		"apply -f -":                 noDoor,
 		"label node host-03 a=b":     noDoor,
 		"delete node host-01":        noDoor,
@@ -420,7 +420,7 @@ func TestAPlainHostsUsers(t *testing.T) {
 func TestDeleteNode(t *testing.T) {
 	f := startFleet(t)
 	h := f.Host("host-01")
-	if r := h.Kubectl(t, "olga", apitest.Operators).Try("", "delete", "node", "host-02"); r.Code == 0 || !strings.Contains(r.Err, "it needs the role admin") {
+	if r := h.Kubectl(t, "olga", apitest.Operators).Try("", "delete", "node", "host-02"); r.Code == 0 || !strings.Contains(r.Err, "the role admin is required") {
 		t.Errorf("an operator deletes a node: exit %d %s", r.Code, r.Err)
 	}
 	c := newClient(t, h, "alice", apitest.Admins)
@@ -447,7 +447,7 @@ func TestDeleteNode(t *testing.T) {
 	}
 	h.Backend.Gone = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "host-02"}}
 	r := h.Kubectl(t, "alice", apitest.Admins).Try("", "delete", "node", "host-02", "--timeout=20s")
-	if r.Code != 0 || !strings.Contains(r.Out, `node "host-02" deleted`) || !strings.Contains(r.Err, "until picket admit host-02") {
+	if r.Code != 0 || !strings.Contains(r.Out, `node "host-02" deleted`) || !strings.Contains(r.Err, "run: picket admit host-02") {
 		t.Errorf("a host that left: exit %d %s%s", r.Code, r.Out, r.Err)
 	}
 }

@@ -47,15 +47,15 @@ func TestForwardedRoles(t *testing.T) {
 	}{
 		{[]string{apitest.Viewers}, "GET", pod + "/log", 200, "hello on host-02", ""},
 		{[]string{apitest.Viewers}, "POST", pod + "/exec?command=id&stdout=true", 403, `User \"victor@example\" cannot create resource \"pods/exec\"`, ""},
-		{[]string{apitest.Viewers}, "GET", pod + "/exec?command=id&stdout=true", 403, "it needs the role admin", ""},
-		{[]string{apitest.Viewers}, "DELETE", pod, 403, "it needs the role operator", ""},
+		{[]string{apitest.Viewers}, "GET", pod + "/exec?command=id&stdout=true", 403, "the role admin is required", ""},
+		{[]string{apitest.Viewers}, "DELETE", pod, 403, "the role operator is required", ""},
 		{[]string{apitest.Viewers}, "GET", "/api/v1/namespaces/default/secrets/password", 200, `"p":""`, "aHVudGVyMg"},
-		{[]string{apitest.Viewers}, "POST", "/picket.io/v1/leave", 403, "it needs the role admin", ""},
-		{[]string{apitest.Operators}, "GET", pod + "/exec?command=id&stdout=true", 403, "it needs the role admin", ""},
+		{[]string{apitest.Viewers}, "POST", "/picket.io/v1/leave", 403, "the role admin is required", ""},
+		{[]string{apitest.Operators}, "GET", pod + "/exec?command=id&stdout=true", 403, "the role admin is required", ""},
 		{[]string{apitest.Operators}, "GET", "/api/v1/namespaces/default/secrets/password", 200, `"p":""`, "aHVudGVyMg"},
-		{[]string{apitest.Operators, "picket:gods"}, "POST", "/api/v1/namespaces/default/configmaps", 403, "the certificate gives operator", ""},
-		{[]string{"picket:gods", "system:masters", apitest.Hosts, apitest.Doors}, "GET", pod, 403, "the certificate gives nobody", ""},
-		{nil, "GET", pod, 403, "the certificate gives nobody", ""},
+		{[]string{apitest.Operators, "picket:gods"}, "POST", "/api/v1/namespaces/default/configmaps", 403, "the certificate grants operator", ""},
+		{[]string{"picket:gods", "system:masters", apitest.Hosts, apitest.Doors}, "GET", pod, 403, "the certificate grants no role", ""},
+		{nil, "GET", pod, 403, "the certificate grants no role", ""},
 		{[]string{apitest.Admins}, "GET", "/api/v1/namespaces/default/secrets/password", 200, "aHVudGVyMg", ""},
 		{[]string{apitest.Admins}, "GET", pod + "/exec?command=id&stdout=true", 400, "Upgrade request required", ""},
 		{[]string{apitest.Operators}, "DELETE", pod, 200, "Success", ""},
@@ -109,18 +109,18 @@ func TestForgedUsers(t *testing.T) {
 		code   int
 		want   string
 	}{
-		{"a viewer", users, one, []string{apitest.Admins}, 403, "may not call in the name of another user: only doors"},
-		{"a viewer without a user", users, nil, []string{apitest.Admins}, 403, "may not call in the name"},
-		{"a viewer without a group", users, one, nil, 403, "may not call in the name"},
-		{"an admin", admins, one, []string{apitest.Viewers}, 403, "may not call in the name"},
-		{"the socket", socket, one, []string{apitest.Admins}, 403, "may not call in the name"},
-		{"a plain host", plain, one, []string{apitest.Admins}, 403, "host-03 is no door"},
+		{"a viewer", users, one, []string{apitest.Admins}, 403, "may not send requests on behalf of another user: only doors"},
+		{"a viewer without a user", users, nil, []string{apitest.Admins}, 403, "may not send requests on behalf"},
+		{"a viewer without a group", users, one, nil, 403, "may not send requests on behalf"},
+		{"an admin", admins, one, []string{apitest.Viewers}, 403, "may not send requests on behalf"},
+		{"the socket", socket, one, []string{apitest.Admins}, 403, "may not send requests on behalf"},
+		{"a plain host", plain, one, []string{apitest.Admins}, 403, "host-03 is not a door"},
 		{"no host", forger, one, []string{apitest.Admins}, 403, "only doors"},
-		{"nobody", nobody, one, []string{apitest.Admins}, 401, "a client certificate of this fleet is needed"},
-		{"a door for two users", as(t, f, "host-01", "host-02"), []string{"a", "b"}, []string{apitest.Admins}, 403, "a call is one user's"},
-		{"a door for no user", as(t, f, "host-01", "host-02"), nil, []string{apitest.Admins}, 403, "a call is one user's"},
-		{"a door for a nameless user", as(t, f, "host-01", "host-02"), []string{""}, []string{apitest.Admins}, 403, "cannot be read"},
-		{"a door for a garbled user", as(t, f, "host-01", "host-02"), []string{"%zz"}, []string{apitest.Admins}, 403, "cannot be read"},
+		{"nobody", nobody, one, []string{apitest.Admins}, 401, "a client certificate of this fleet is required"},
+		{"a door for two users", as(t, f, "host-01", "host-02"), []string{"a", "b"}, []string{apitest.Admins}, 403, "must specify exactly one user"},
+		{"a door for no user", as(t, f, "host-01", "host-02"), nil, []string{apitest.Admins}, 403, "must specify exactly one user"},
+		{"a door for a nameless user", as(t, f, "host-01", "host-02"), []string{""}, []string{apitest.Admins}, 403, "the user name is invalid"},
+		{"a door for a garbled user", as(t, f, "host-01", "host-02"), []string{"%zz"}, []string{apitest.Admins}, 403, "the user name is invalid"},
 	} {
 		for _, path := range []string{"/api/v1/namespaces/default/secrets/password", "/api", "/picket.io/v1/leave"} {
 			a := tt.c.forwarded("GET", path, tt.users, tt.groups)
@@ -148,7 +148,7 @@ func TestImpersonation(t *testing.T) {
 		asked, carried string
 	}{
 		{"delete ds web --as=olga --as-group=picket:operators", 1, `User "olga" cannot delete resource "daemonsets"`, "alice olga delete daemonsets default web 403", ""},
-		{"delete ds web --as=olga", 1, "it needs the role admin, the groups it is called with (--as-group) give nobody", "alice olga delete daemonsets default web 403", ""},
+		{"delete ds web --as=olga", 1, "the role admin is required, but the impersonated groups (--as-group) grant no role", "alice olga delete daemonsets default web 403", ""},
 		{"auth whoami --as=olga --as-group=picket:operators", 0, "olga", "", ""},
 		{"auth whoami --as=olga", 0, "olga", "", ""},
 		{"get nodes --as=olga --as-group=picket:viewers", 0, "host-02", "", ""},
@@ -219,7 +219,7 @@ func TestForwardedOnce(t *testing.T) {
 	f := startFleet(t)
 	f.Host("host-01").Cache.Set(apitest.Pods, podOn("host-02", "lost"))
 	f.Host("host-02").Cache.Set(apitest.Pods, podOn("host-01", "lost"))
-	const want = "host-01 forwarded this to host-02, which leaves it to host-01 and does not forward it again"
+	const want = "host-01 forwarded this request to host-02, but that host expects host-01 to handle it"
 	c := newClient(t, f.Host("host-01"), "alice", apitest.Admins)
 	const pod = "/api/v1/namespaces/default/pods/lost"
 	for _, r := range []struct{ method, path string }{
@@ -284,8 +284,8 @@ func TestLeaveAndAdmit(t *testing.T) {
 		code         int
 		want         string
 	}{
-		{olga, "POST", leave, 403, `User \"olga\" cannot post path \"/picket.io/v1/leave\": it needs the role admin`},
-		{olga, "POST", admit, 403, "it needs the role admin"},
+		{olga, "POST", leave, 403, `User \"olga\" cannot post path \"/picket.io/v1/leave\": the role admin is required`},
+		{olga, "POST", admit, 403, "the role admin is required"},
 		{as(t, f, "host-02", "host-01"), "POST", leave, 403, "cannot post path"},
 		{newClient(t, h, ""), "POST", leave, 401, "certificate"},
 		{alice, "GET", leave, 405, "not supported"},
@@ -295,8 +295,8 @@ func TestLeaveAndAdmit(t *testing.T) {
 		{alice, "POST", "/picket.io/v1/admit/", 404, ""},
 		{alice, "POST", "/picket.io/v1/admit/a/b", 404, ""},
 		{alice, "POST", "/picket.io/v1/elsewhere", 404, ""},
-		{plain, "POST", admit, 403, "host-03 is no door"},
-		{alice, "POST", leave + "?dryRun=All", 200, "host-01 leaves: its pods stop, then picketd ends; start picketd to bring it back"},
+		{plain, "POST", admit, 403, "host-03 is not a door"},
+		{alice, "POST", leave + "?dryRun=All", 200, "host-01 would leave the fleet: its pods would stop and picketd would exit. To rejoin afterward, start picketd"},
 	} {
 		if a := tt.c.do(tt.method, tt.path, "", ""); a.code != tt.code || !strings.Contains(a.body, tt.want) {
 			t.Errorf("%s %s: %d %s", tt.method, tt.path, a.code, a.body)

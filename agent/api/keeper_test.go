@@ -62,7 +62,7 @@ func TestKeeperOfAnEarlierRelease(t *testing.T) {
 	h, _ := startBesideOlder(t, true)
 	c := newClient(t, h, "controller", apitest.Operators)
 	const leases = "/apis/coordination.k8s.io/v1/leases"
-	if a := c.do("GET", leases, "", ""); a.code != http.StatusOK || !strings.Contains(a.body, `"items":[]`) || !strings.Contains(a.header.Get("Warning"), "no Leases are shown") {
+	if a := c.do("GET", leases, "", ""); a.code != http.StatusOK || !strings.Contains(a.body, `"items":[]`) || !strings.Contains(a.header.Get("Warning"), "Leases are not shown") {
 		t.Errorf("a list of Leases: %d %v %s", a.code, a.header, a.body)
 	}
 	if a := c.do("GET", "/apis/coordination.k8s.io/v1/namespaces/default/leases/l", "", ""); a.code != http.StatusNotFound {

@@ -285,10 +285,10 @@ func TestKubectlErrors(t *testing.T) {
 		{"", "scale ds web --replicas=2", "the server could not find the requested resource"},
 		{"", "rollout pause ds/web", "pausing is not supported"},
 		{"", "get po --field-selector spec.colour=red", "field label not supported: spec.colour"},
-		{"", "run box --image=busybox", "spec.nodeName: Required value: there is no scheduler"},
-		{"", "delete ds web --cascade=orphan", `The DaemonSet "web" is invalid: propagationPolicy: Invalid value: "Orphan": its pods cannot outlive it`},
+		{"", "run box --image=busybox", "spec.nodeName: Required value: picket has no scheduler"},
+		{"", "delete ds web --cascade=orphan", `The DaemonSet "web" is invalid: propagationPolicy: Invalid value: "Orphan": the pods of a DaemonSet cannot be orphaned`},
 		{"", "delete ds --all --cascade=orphan", `The DaemonSet "web" is invalid`},
-		{"", `patch ds web --subresource=status --type=merge -p {}`, `patch is not supported on resources of kind "daemonsets/status.apps": a status is what the hosts report`},
+		{"", `patch ds web --subresource=status --type=merge -p {}`, `patch is not supported on resources of kind "daemonsets/status.apps": the status is read-only, because the hosts report it`},
 		{"", "explain ds --output=plaintext-openapiv2", `couldn't find resource for "apps/v1, Kind=DaemonSet"`},
 		{"", "top node", "metrics not available yet"},
 	}
@@ -362,7 +362,7 @@ func TestKubectlAppliesWhatIsServed(t *testing.T) {
 	file := "apiVersion: v1\nkind: Service\nmetadata: {name: web}\n---\napiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: web}\n" +
 		"---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n---\n" + settings + "---\n" + web
 	r := k.Try(file, "apply", "-f", "-")
-	for _, want := range []string{"Warning: kind: a Service does nothing here", `no matches for kind "Deployment" in version "apps/v1"`} {
+	for _, want := range []string{"Warning: kind: a Service has no effect in picket", `no matches for kind "Deployment" in version "apps/v1"`} {
 		if !strings.Contains(r.Err, want) {
 			t.Errorf("%q is not in\n%s", want, r.Err)
 		}

@@ -71,5 +71,5 @@ func TestDeletedButInAFile(t *testing.T) {
 	api.Manage(nil, settings, "file:/etc/picket/manifests.d/web.yaml")
 	h.Cache.Set(apitest.ConfigMaps, settings)
 	r := h.Kubectl(t, "alice", apitest.Admins).Try("", "delete", "cm", "settings")
-	wantAll(t, r.Err, "Warning: settings was applied from /etc/picket/manifests.d/web.yaml: while that file has it, it comes back when the file changes it")
+	wantAll(t, r.Err, "Warning: settings was applied from /etc/picket/manifests.d/web.yaml and will be recreated when its definition in that file changes")
 }

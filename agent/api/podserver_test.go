@@ -30,7 +30,7 @@ import (
 
 const (
 	shipperUser = "system:serviceaccount:default:shipper"
-	ceilingText = "ceiling for pods forbids this"
+	ceilingText = "does not allow pods to do this"
 )
 
 // podTokens accepts every token that starts with "pod-", as that of a pod with this name, unless it is stored in gone.

@@ -122,7 +122,7 @@ func TestPortForwardToNothing(t *testing.T) {
 		return nil, errors.New("nothing listens there")
 	}
 	overBoth(t, func(t *testing.T, webSocket bool) {
-		for port, want := range map[string]string{"80": "nothing listens there", "0": `"0" is no port`, "http": `"http" is no port`, "65536": `"65536" is no port`} {
+		for port, want := range map[string]string{"80": "nothing listens there", "0": `"0" is not a valid port`, "http": `"http" is not a valid port`, "65536": `"65536" is not a valid port`} {
 			conn, _, err := portDialer(t, f, webSocket).Dial(portforward.PortForwardProtocolV1Name)
 			if err != nil {
 				t.Fatal(err)

@@ -119,7 +119,7 @@ func TestKubectlRolloutStatusTellsWhatHoldsIt(t *testing.T) {
 		{appsv1.DaemonSetCondition{Type: "Progressing", Status: "True", Reason: "RolloutInProgress"}, ""},
 		{
 			appsv1.DaemonSetCondition{Type: "Progressing", Status: "Unknown", Reason: "RolloutPaused", Message: "1 of 3 pods are updated"},
-			"Warning: the rollout of daemon set \"web\" is paused, 1 of 3 pods are updated: picket rollout resume ds/web lets it go on\n",
+			"Warning: the rollout of daemon set \"web\" is paused, 1 of 3 pods are updated. To continue, run: picket rollout resume ds/web\n",
 		},
 		{appsv1.DaemonSetCondition{Type: "RolloutBlocked", Status: "False", Message: "nothing"}, ""},
 		{

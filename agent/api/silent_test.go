@@ -46,8 +46,8 @@ func TestAHostThatDoesNotAnswer(t *testing.T) {
 			code         int
 			warning      string
 		}{
-			{"GET", "/api/v1/namespaces/default/pods/web", 200, "it did not answer within 3s; it is shown as host-01 last heard of it"},
-			{"GET", "/api/v1/namespaces/default/events?fieldSelector=involvedObject.name%3Dweb", 200, "events of host-02 are not shown"},
+			{"GET", "/api/v1/namespaces/default/pods/web", 200, "no response within 3s; showing the last status that host-01 received"},
+			{"GET", "/api/v1/namespaces/default/events?fieldSelector=involvedObject.name%3Dweb", 200, "events from host-02 are not shown"},
 			{"DELETE", "/api/v1/namespaces/default/pods/web", 503, ""},
 		} {
 			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), socketPeerKey{}, socketPeer{}), tt.method, tt.path, nil)
@@ -56,7 +56,7 @@ func TestAHostThatDoesNotAnswer(t *testing.T) {
 			if w.Code != tt.code || !strings.Contains(w.Header().Get("Warning"), tt.warning) {
 				t.Errorf("%s %s: %d %s %v", tt.method, tt.path, w.Code, w.Body, w.Header())
 			}
-			if tt.code == 503 && !strings.Contains(w.Body.String(), "pod web is on host-02, which cannot be reached: it did not answer within 10s") {
+			if tt.code == 503 && !strings.Contains(w.Body.String(), "pod web is on host-02, which cannot be reached: no response within 10s") {
 				t.Errorf("%s", w.Body)
 			}
 		}
@@ -139,7 +139,7 @@ func TestAHostThatIsLost(t *testing.T) {
 			method, path, _ := strings.Cut(request, " ")
 			began, w := time.Now(), httptest.NewRecorder()
 			s.serveHTTP(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), socketPeerKey{}, socketPeer{}), method, path, nil))
-			if w.Code != 503 || !strings.Contains(w.Body.String(), "pod web is on host-02, which cannot be reached: no word comes from there") || time.Since(began) > 0 {
+			if w.Code != 503 || !strings.Contains(w.Body.String(), "pod web is on host-02, which is unreachable") || time.Since(began) > 0 {
 				t.Errorf("%s: %d %s after %s", request, w.Code, w.Body, time.Since(began))
 			}
 		}
@@ -154,12 +154,12 @@ func TestAnswersThatAreNone(t *testing.T) {
 		code       int
 		body, want string
 	}{
-		{200, "<html>", "cannot read what host-02 answers"},
-		{200, `{"kind":"Secret"}`, `host-02 answers with a "Secret" instead of a pod`},
-		{200, `{"kind":"Status","status":"Success"}`, "host-02 answers without the pod"},
-		{200, `{"kind":"Pod","spec":7}`, "cannot read what host-02 answers"},
+		{200, "<html>", "cannot decode the response from host-02"},
+		{200, `{"kind":"Secret"}`, `host-02 returned a "Secret" instead of a pod`},
+		{200, `{"kind":"Status","status":"Success"}`, "the response from host-02 does not contain the pod"},
+		{200, `{"kind":"Pod","spec":7}`, "cannot decode the response from host-02"},
 		{502, "<html>", "host-02 answers 502: <html>"},
-		{200, `{"kind":"Pod"}` + strings.Repeat(" ", maxRemoteResponse), "host-02 answers more than"},
+		{200, `{"kind":"Pod"}` + strings.Repeat(" ", maxRemoteResponse), "the response from host-02 is larger than"},
 	} {
 		other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(tt.code)

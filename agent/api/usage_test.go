@@ -98,7 +98,7 @@ func TestTopWithoutSomeHosts(t *testing.T) {
 	if err := json.Unmarshal([]byte(a.body), &nodes); err != nil || len(nodes.Items) != 2 || nodes.Kind != "NodeMetricsList" || nodes.Items[0].Kind != "NodeMetrics" {
 		t.Errorf("%d %s", a.code, a.body)
 	}
-	if got, want := a.header.Get("Warning"), `no figures of host-02: host-02 cannot be reached: the link is cut`; !strings.Contains(got, want) {
+	if got, want := a.header.Get("Warning"), `cannot get metrics from host-02: host-02 cannot be reached: the link is cut`; !strings.Contains(got, want) {
 		t.Errorf("the warning is %q", got)
 	}
 	if a := c.do("GET", pathMetrics+"/namespaces/default/pods/web-2", "", ""); a.code != 503 || !strings.Contains(a.status.Message, "the link is cut") {
@@ -108,7 +108,7 @@ func TestTopWithoutSomeHosts(t *testing.T) {
 		{Type: corev1.NodeReady, Status: corev1.ConditionUnknown, Message: "host-03: no word from it since noon"},
 	}}})
 	a = c.do("GET", pathMetrics+"/pods", "", "")
-	if got, want := a.header.Get("Warning"), `no figures of host-02, host-03: `; !strings.Contains(got, want) || !strings.Contains(a.body, `"web-1"`) {
+	if got, want := a.header.Get("Warning"), `cannot get metrics from host-02, host-03: `; !strings.Contains(got, want) || !strings.Contains(a.body, `"web-1"`) {
 		t.Errorf("the warning is %q\n%s", got, a.body)
 	}
 	a = c.do("GET", pathMetrics+"/nodes/host-03", "", "")
@@ -148,7 +148,7 @@ func TestTopOfABrokenHost(t *testing.T) {
 	f, _ := measuringFleet(t)
 	f.Host("host-01").Backend.OnUsage = func(string) ([]api.Object, error) { return nil, errors.New("containerd cannot be reached") }
 	a := newClient(t, f.Host("host-01"), "victor", apitest.Viewers).do("GET", pathMetrics+"/nodes", "", "")
-	if got := a.header.Get("Warning"); a.code != 200 || !strings.Contains(got, "no figures of host-01: containerd cannot be reached") {
+	if got := a.header.Get("Warning"); a.code != 200 || !strings.Contains(got, "cannot get metrics from host-01: containerd cannot be reached") {
 		t.Errorf("%d %q %s", a.code, got, a.body)
 	}
 }

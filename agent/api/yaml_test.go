@@ -53,7 +53,7 @@ func TestYAMLAliasesAreBounded(t *testing.T) {
 		"apply":  admin.do("PATCH", inDefault+"/configmaps/aliased?fieldManager=test", "application/apply-patch+yaml", large),
 		"delete": admin.do("DELETE", inDefault+"/configmaps/aliased", "application/yaml", large),
 	} {
-		if a.code != http.StatusBadRequest || !strings.Contains(a.body, "with its aliases written out") {
+		if a.code != http.StatusBadRequest || !strings.Contains(a.body, "with its aliases expanded") {
 			t.Errorf("%s: %d %.300s", name, a.code, a.body)
 		}
 	}

@@ -26,8 +26,8 @@ func TestAnnotationsOfUpdates(t *testing.T) {
 		{
 			own: `picket.io/onfailure: Rollback`, template: `picket.io/paused: "true"`,
 			warnings: []string{
-				`metadata.annotations[picket.io/onfailure]: picket knows no such annotation`,
-				`spec.template.metadata.annotations[picket.io/paused]: is read from the DaemonSet's own annotations, not from its template's`,
+				`metadata.annotations[picket.io/onfailure]: is not a known picket annotation`,
+				`spec.template.metadata.annotations[picket.io/paused]: has no effect on the pod template: move it to the DaemonSet's metadata.annotations`,
 			},
 		},
 		{template: `picket.io/back-off: kubernetes`},
@@ -42,7 +42,7 @@ func TestAnnotationsOfUpdates(t *testing.T) {
 		{
 			own: `picket.io/back-off: Kubernetes`, template: `picket.io/back-off: 10s`,
 			errors:   []string{`spec.template.metadata.annotations[picket.io/back-off]: Unsupported value: "10s": supported values: "Kubernetes"`},
-			warnings: []string{`metadata.annotations[picket.io/back-off]: is read from the template's annotations, not from the DaemonSet's own`},
+			warnings: []string{`metadata.annotations[picket.io/back-off]: has no effect on the DaemonSet itself: move it to spec.template.metadata.annotations`},
 		},
 	} {
 		ds := defaulted(decodeDaemonSet(t, webYAML))

@@ -106,7 +106,7 @@ func paths(t *testing.T, err error) (found []string, failed bool) {
 
 func wantDuplicate(t *testing.T, errs Errors) {
 	if len(errs) != 1 || errs[0].Field != "spec.template.spec.hostNetwork" || errs[0].Line != 46 ||
-		errs[0].Text != "duplicate field, first given in line 39" {
+		errs[0].Text != "duplicate field, first defined in line 39" {
 		t.Errorf("got %v", errs)
 	}
 }

@@ -175,31 +175,31 @@ func TestDecodeErrors(t *testing.T) {
 		}},
 		{"wrong case", broken("metadata:\n  name", "Metadata:\n  name"), []string{`web.yaml:3: daemonset/default/: Metadata: unknown field`}},
 		{"duplicate field", broken("      labels: {app: web}", "      labels: {app: web}\n      labels: {app: x}"), []string{
-			`web.yaml:11: daemonset/default/web: spec.template.metadata.labels: duplicate field, first given in line 10`,
+			`web.yaml:11: daemonset/default/web: spec.template.metadata.labels: duplicate field, first defined in line 10`,
 		}},
 		{"duplicate label", broken("{app: web}\n  template", "{app: web, app: web}\n  template"), []string{
-			`web.yaml:7: daemonset/default/web: spec.selector.matchLabels.app: duplicate field, first given in line 7`,
+			`web.yaml:7: daemonset/default/web: spec.selector.matchLabels.app: duplicate field, first defined in line 7`,
 		}},
 		{"duplicate in the second document", cmYAML("a") + "---\n" + broken("  name: web", "  name: web\n  name: web"), []string{
-			`web.yaml:10: daemonset/default/web: metadata.name: duplicate field, first given in line 9`,
+			`web.yaml:10: daemonset/default/web: metadata.name: duplicate field, first defined in line 9`,
 		}},
 		{"duplicate in JSON", `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a"},` + "\n" + `"data":{"x":"1","x":"2"}}`, []string{
 			`web.yaml:2: configmap/default/a: data.x: duplicate field`,
 		}},
 		{"wrong types, all of them", broken("        image: busybox", "        image: 5\n        env: {a: b}\n        resources: {limits: {memory: 300Mx}}\n      hostNetwork: \"yes\""), []string{
 			`web.yaml:15: daemonset/default/web: spec.template.spec.containers[0].env: must be a list, not an object`,
-			`web.yaml:14: daemonset/default/web: spec.template.spec.containers[0].image: must be a string, not a number; write it in quotes`,
+			`web.yaml:14: daemonset/default/web: spec.template.spec.containers[0].image: must be a string, not a number; put the value in quotes`,
 			`web.yaml:16: daemonset/default/web: spec.template.spec.containers[0].resources.limits[memory]: Invalid value: "300Mx": ` +
 				`quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'`,
 			`web.yaml:17: daemonset/default/web: spec.template.spec.hostNetwork: must be true or false, not a string`,
 		}},
 		{"an unquoted yes is a boolean", broken("        image: busybox", "        image: busybox\n        env: [{name: A, value: yes}]"), []string{
-			`web.yaml:15: daemonset/default/web: spec.template.spec.containers[0].env[0].value: must be a string, not a boolean; write it in quotes ` +
-				`(in YAML also y, yes, on, n, no and off are booleans)`,
+			`web.yaml:15: daemonset/default/web: spec.template.spec.containers[0].env[0].value: must be a string, not a boolean; put the value in quotes ` +
+				`(YAML also treats y, yes, on, n, no and off as booleans)`,
 		}},
 		{"secrets are not shown", "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\ndata: {a: hunter2!}\nstringData: {b: 12345}", []string{
 			`web.yaml:4: secret/default/s: data[a]: illegal base64 data at input byte 7`,
-			`web.yaml:5: secret/default/s: stringData[b]: must be a string, not a number; write it in quotes`,
+			`web.yaml:5: secret/default/s: stringData[b]: must be a string, not a number; put the value in quotes`,
 		}},
 		{"validation", broken("  selector:\n    matchLabels: {app: web}\n", ""), []string{
 			`web.yaml:5: daemonset/default/web: spec.selector: Required value`,
@@ -210,29 +210,29 @@ func TestDecodeErrors(t *testing.T) {
 		{"no kind", "apiVersion: v1\nmetadata: {name: x}\n", []string{`web.yaml:1: kind: Required value`}},
 		{"no apiVersion", "\n---\n\nkind: ConfigMap\nmetadata: {name: x}\n", []string{`web.yaml:4: configmap/x: apiVersion: Required value`}},
 		{"no object", "a string\n", []string{`web.yaml:1: the document is not an object with apiVersion and kind: must be an object, not a string`}},
-		{"kind is a list", "apiVersion: v1\nkind: [ConfigMap]\n", []string{`web.yaml:1: kind: must be a string, not a list; write it in quotes`}},
+		{"kind is a list", "apiVersion: v1\nkind: [ConfigMap]\n", []string{`web.yaml:1: kind: must be a string, not a list; put the value in quotes`}},
 		{"old DaemonSet", broken("apps/v1", "extensions/v1beta1"), []string{
-			`web.yaml:1: daemonset/web: apiVersion: "extensions/v1beta1" is not served: write apiVersion: apps/v1 for a DaemonSet (there spec.selector is required)`,
+			`web.yaml:1: daemonset/web: apiVersion: "extensions/v1beta1" is not served: use apiVersion: apps/v1 for a DaemonSet (which requires spec.selector)`,
 		}},
 		{"ConfigMap of another version", "apiVersion: v2\nkind: ConfigMap\nmetadata: {name: x}\n", []string{
-			`web.yaml:1: configmap/x: apiVersion: "v2" is not served: write apiVersion: v1 for a ConfigMap`,
+			`web.yaml:1: configmap/x: apiVersion: "v2" is not served: use apiVersion: v1 for a ConfigMap`,
 		}},
 		{"DaemonSet in another of Kubernetes' groups", broken("apps/v1", "v1"), []string{
-			`web.yaml:1: daemonset/web: apiVersion: "v1" is not served: write apiVersion: apps/v1 for a DaemonSet (there spec.selector is required)`,
+			`web.yaml:1: daemonset/web: apiVersion: "v1" is not served: use apiVersion: apps/v1 for a DaemonSet (which requires spec.selector)`,
 		}},
 		{"mistyped kind", broken("DaemonSet", "Daemonset"), []string{`web.yaml:2: daemonset/web: kind: "Daemonset" is not served: did you mean DaemonSet?`}},
 		{"mistyped list", "apiVersion: v1\nkind: list\nitems: []\n", []string{`web.yaml:2: list/: kind: "list" is not served: did you mean List?`}},
 		{"malformed YAML", cmYAML("a") + "---\n" + broken("  selector:", " selector:\n   -"), []string{`web.yaml:13: yaml: did not find expected key`}},
 		{"unclosed", "{apiVersion: v1", []string{`web.yaml:1: yaml: did not find expected ',' or '}'`}},
-		{"tabs", cmYAML("a") + "---\napiVersion: v1\n\tkind: ConfigMap\n", []string{"web.yaml:7: is indented with a tab: YAML wants spaces"}},
-		{"code in a text", "```yaml\n" + cmYAML("a") + "```\n", []string{"web.yaml:1: is no YAML, but marks it in a text: remove the lines that begin with ```"}},
-		{"a no-break space", "apiVersion: v1\nkind:\u00a0ConfigMap\nmetadata: {name: a}\n", []string{"web.yaml:2: has a no-break space, as web pages do: write a plain one"}},
-		{"same object twice", cmYAML("a") + "---\n" + cmYAML("a"), []string{`web.yaml:6: configmap/default/a: is also in document 1 of this file; keep one`}},
-		{"alias bomb", bomb, []string{"web.yaml:1: with its aliases written out the document is larger than 3 MiB"}},
+		{"tabs", cmYAML("a") + "---\napiVersion: v1\n\tkind: ConfigMap\n", []string{"web.yaml:7: is indented with a tab: YAML requires spaces"}},
+		{"code in a text", "```yaml\n" + cmYAML("a") + "```\n", []string{"web.yaml:1: is a Markdown code fence, not YAML: remove the lines that begin with ```"}},
+		{"a no-break space", "apiVersion: v1\nkind:\u00a0ConfigMap\nmetadata: {name: a}\n", []string{"web.yaml:2: has a non-breaking space, probably copied from a web page: replace it with a normal space"}},
+		{"same object twice", cmYAML("a") + "---\n" + cmYAML("a"), []string{`web.yaml:6: configmap/default/a: is also defined in document 1 of this file; remove one of the definitions`}},
+		{"alias bomb", bomb, []string{"web.yaml:1: with its aliases expanded, the document is larger than 3 MiB"}},
 		{"deep nesting", strings.Repeat("[", 100000), []string{"web.yaml:1: yaml: exceeded max depth of 10000"}},
 		{"not text", "apiVersion: \xff", []string{"web.yaml: is not UTF-8 text: save the file as UTF-8"}},
-		{"large document", cmYAML("a") + "data:\n  x: " + strings.Repeat("x", 4<<20), []string{"web.yaml:1: the document has 4.0 MiB; at most 3 MiB are read"}},
-		{"large file", strings.Repeat(cmYAML("a")+"---\n", 200_000), []string{"web.yaml: the file has 10.5 MiB; at most 8 MiB are read"}},
+		{"large document", cmYAML("a") + "data:\n  x: " + strings.Repeat("x", 4<<20), []string{"web.yaml:1: the document is 4.0 MiB, but the limit is 3 MiB"}},
+		{"large file", strings.Repeat(cmYAML("a")+"---\n", 200_000), []string{"web.yaml: the file is 10.5 MiB, but the limit is 8 MiB"}},
 		{"error in a list", "apiVersion: v1\nkind: List\nitems:\n- apiVersion: v1\n  kind: ConfigMap\n  metadata: {name: a}\n  dada: {}\nsurplus: 1\n", []string{
 			"web.yaml:8: list/: surplus: unknown field", "web.yaml:7: configmap/default/a: dada: unknown field",
 		}},
@@ -249,7 +249,7 @@ func TestDecodeErrors(t *testing.T) {
 func TestErrorsAreBounded(t *testing.T) {
 	_, err := Decode("web.yaml", []byte(strings.Repeat("---\nkind: x\n", 100_000)))
 	errs := err.(Errors)
-	if len(errs) != maxErrors+1 || errs[maxErrors].Error() != "web.yaml: there is more; the first 100 errors are shown" {
+	if len(errs) != maxErrors+1 || errs[maxErrors].Error() != "web.yaml: too many errors; only the first 100 are shown" {
 		t.Errorf("%d errors, last %v", len(errs), errs[len(errs)-1])
 	}
 }

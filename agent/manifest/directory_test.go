@@ -129,7 +129,7 @@ func TestDirectoryAppliesWhatChanges(t *testing.T) {
 	}
 	write(t, dir, "sub/d.yaml", cmYAML("d"))
 	expect(t, d, c, "apply a.yaml [a]", "apply b.yml [b b2]", "apply c.json [c]",
-		"report . [has manifests that are not applied, such as sub/d.yaml: set manifestsRecursive: true in picketd.yaml, or move the directory away]")
+		"report . [has manifests that are not applied, such as sub/d.yaml: set manifestsRecursive: true in picketd.yaml, or move the directory elsewhere]")
 	expect(t, d, c)
 	write(t, dir, "a.yaml", cmYAML("a")+"data: {x: \"1\"}\n")
 	expect(t, d, c, "apply a.yaml [a]")
@@ -201,11 +201,11 @@ func TestDirectoryOfHostileFiles(t *testing.T) {
 	expect(t, d, c,
 		"apply good.yaml [good]",
 		"report broken.yaml [is a link to gone, which does not exist]",
-		"report fifo.yaml [is not a regular file but p---------]",
-		"report large.yaml [the file has 10.0 MiB; at most 8 MiB are read]",
+		"report fifo.yaml [is not a regular file (type p---------)]",
+		"report large.yaml [the file is 10.0 MiB, but the limit is 8 MiB]",
 		"report loop.yaml [cannot be read: too many levels of symbolic links]",
 		"report new\nline\x1b\xff.yaml [yaml: did not find expected node content]",
-		"report zero.yaml [is not a regular file but Dc---------]",
+		"report zero.yaml [is not a regular file (type Dc---------)]",
 	)
 	expect(t, d, c)
 	write(t, dir, "gone", cmYAML("found"))
@@ -410,7 +410,7 @@ func TestCheckDirectory(t *testing.T) {
 	if b := checked[1]; b.Errors.Error() != filepath.Join(dir, "b.yaml")+":5: configmap/default/b: dada: unknown field" {
 		t.Errorf("got %v", b.Errors)
 	}
-	if c := checked[2]; c.Errors.Error() != filepath.Join(dir, "c.yaml")+": daemonset/default/web: is also in a.yaml; keep one" {
+	if c := checked[2]; c.Errors.Error() != filepath.Join(dir, "c.yaml")+": daemonset/default/web: is also defined in a.yaml; remove one of the definitions" {
 		t.Errorf("got %v", c.Errors)
 	}
 	if _, err := CheckDirectory(filepath.Join(dir, "gone")); !errors.Is(err, os.ErrNotExist) {

@@ -45,7 +45,7 @@ func TestDoubts(t *testing.T) {
 		`containers[0].resources.requests[ephemeral-storage]: fractional byte value "1500m" is invalid, must be an integer`,
 		`containers[0].env[3]: hides previous definition of "B", which may be dropped when using apply`,
 		`containers[0].env[4]: hides previous definition of "A", which may be dropped when using apply`,
-		`containers[1].resources.limits[memory]: "512" is 512 bytes, with which no process starts; mebibytes are written as in 64Mi`,
+		`containers[1].resources.limits[memory]: "512" means 512 bytes, which is too little to start a process; for mebibytes, use the suffix Mi, as in 64Mi`,
 		`containers[1].ports[0]: duplicate port name "web" with spec.template.spec.containers[0].ports[0]`,
 		`containers[1].ports[0]: overlapping port definition with spec.template.spec.containers[0].ports[0]`,
 		`containers[1].ports[1]: dangerously ambiguous port definition with spec.template.spec.containers[0].ports[2]`,
@@ -81,7 +81,7 @@ func TestDoubtsOfImageNames(t *testing.T) {
 			got = append(got, w.String())
 		}
 		if reason != "" {
-			text := fmt.Sprintf("no image can be called %q, and the pod will not start: %s", image, reason)
+			text := fmt.Sprintf("%q is not a valid image name, so the pod will not start: %s", image, reason)
 			want = []string{"spec.template.spec.volumes[0].image.reference: " + text, "spec.template.spec.containers[0].image: " + text}
 		}
 		if !slices.Equal(got, want) {

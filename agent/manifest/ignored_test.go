@@ -32,7 +32,7 @@ func TestSubdirectoriesAreReportedAndNotApplied(t *testing.T) {
 	d, c, dir := newDirectory(t)
 	chartOutput(t, dir)
 	expect(t, d, c, "apply top.yaml [top]",
-		"report . [has manifests that are not applied, such as chart/templates/a.yaml: set manifestsRecursive: true in picketd.yaml, or move the directory away]")
+		"report . [has manifests that are not applied, such as chart/templates/a.yaml: set manifestsRecursive: true in picketd.yaml, or move the directory elsewhere]")
 	if _, ignored, err := CheckTree(dir, false); err != nil || len(ignored) != 1 || ignored[0].Source != filepath.Join(dir, "chart") {
 		t.Errorf("the check finds %v, %v", ignored, err)
 	}
@@ -80,13 +80,13 @@ func TestMisnamedManifestsAreReported(t *testing.T) {
 	for _, name := range []string{"a.YAML", "b.yaml.txt", "c.yaml.bak", "d.yaml~", "README.md", "notes.txt"} {
 		write(t, dir, name, cmYAML("a"))
 	}
-	const text = "is not applied: the name of a manifest must end in .yaml, .yml or .json, in lower case"
+	const text = "is not applied: the file name of a manifest must end in .yaml, .yml or .json (lowercase)"
 	expect(t, d, c, "report . ["+text+" "+text+"]")
 }
 
 func TestConflictingFilesAreNotApplied(t *testing.T) {
 	d, c, dir := newDirectory(t)
-	const fix = "; neither file is applied until you remove one of the two]"
+	const fix = "; neither file is applied until you remove one of the two definitions]"
 	write(t, dir, "web.yaml", cmYAML("web")+"data: {version: new}\n")
 	write(t, dir, "web_old.yaml", cmYAML("web")+"data: {version: old}\n")
 	write(t, dir, "other.yaml", cmYAML("other"))
@@ -112,7 +112,7 @@ func TestNoDocumentIsDroppedInSilence(t *testing.T) {
 		"one CR":                   {strings.Replace(two, "\n---", "\r---", 1), "LF or CRLF"},
 		"NEL":                      {strings.ReplaceAll(two, "\n", "\u0085"), "LF or CRLF"},
 		"an indented first object": {"  apiVersion: v1\n  kind: ConfigMap\n  metadata: {name: a}\ndata: {a: b}\n", "indentation"},
-		"no separator":             {flow + flow, "a line ---"},
+		"no separator":             {flow + flow, "a --- line"},
 		"CRLF":                     {strings.ReplaceAll(two+"---\n# the end\n", "\n", "\r\n"), ""},
 		"one document with CR":     {withCR(cmYAML("a") + "---\n# the end\n"), ""},
 	} {
@@ -133,7 +133,7 @@ func TestFileThatAnEarlierReleaseAppliedInPartIsReported(t *testing.T) {
 	write(t, dir, "a.yaml", text)
 	c.applied[filepath.Join(dir, "a.yaml")] = sha256.Sum256([]byte(text))
 	d.scan(t.Context())
-	if got := c.drain(); len(got) != 1 || !strings.HasPrefix(got[0], "report a.yaml [has lines that end with CR") {
+	if got := c.drain(); len(got) != 1 || !strings.HasPrefix(got[0], "report a.yaml [has lines that end with only CR") {
 		t.Errorf("got %q, want a report and nothing applied", got)
 	}
 }

@@ -96,7 +96,7 @@ var invalidInert = []struct {
 		"spec.ports[1].name: Required value", "spec.ports[1]: Duplicate value", "spec.ports[1].targetPort: Invalid value",
 		"spec.ports[2].name: Duplicate value", "spec.ports[2].port: Invalid value", "spec.ports[2].protocol: Unsupported value", "spec.ports[2].targetPort: Invalid value",
 	}},
-	{"batch/v1", "Job", "spec: {template: {}}", []string{"kind: Forbidden: nothing is run once"}},
+	{"batch/v1", "Job", "spec: {template: {}}", []string{"kind: Forbidden: picket does not run jobs"}},
 	{"v1", "Service", "spec: {type: ExternalName}", []string{"spec.externalName: Invalid value"}},
 	{"policy/v1", "PodDisruptionBudget", "spec: {minAvailable: 1, maxUnavailable: x}", []string{"spec: Invalid value", "spec.maxUnavailable: Invalid value"}},
 	{networking, "NetworkPolicy", "spec: {podSelector: {}, policyTypes: [X], ingress: [{from: [{}, {ipBlock: {cidr: x}}, {ipBlock: {cidr: x}, podSelector: {}}]}]}", []string{

@@ -24,7 +24,7 @@ var invalidDaemonSets = []struct {
 	{"annotations for AppArmor", strings.Replace(webYAML, "labels: {app: web}\n    spec", "labels: {app: web}\n      annotations: {"+
 		"container.apparmor.security.beta.kubernetes.io/web: localhost/, container.apparmor.security.beta.kubernetes.io/other: unconfined}\n    spec", 1), []string{
 		`spec.template.metadata.annotations[container.apparmor.security.beta.kubernetes.io/other]: Invalid value: "other": container not found`,
-		`spec.template.metadata.annotations[container.apparmor.security.beta.kubernetes.io/web]: Invalid value: "localhost/": must be runtime/default, unconfined or`,
+		`spec.template.metadata.annotations[container.apparmor.security.beta.kubernetes.io/web]: Invalid value: "localhost/": must be runtime/default, unconfined, or`,
 	}},
 	{"empty selector", strings.Replace(webYAML, "    matchLabels: {app: web}\n", "    matchLabels: {}\n", 1), []string{"spec.selector: Invalid value: {}: empty selector is invalid for daemonset"}},
 	{"selector does not match", strings.Replace(webYAML, "labels: {app: web}", "labels: {app: x}", 1), []string{"spec.template.metadata.labels: Invalid value: {\"app\":\"x\"}: `selector` does not match template `labels`"}},
@@ -46,15 +46,15 @@ var invalidDaemonSets = []struct {
 	}},
 	{"budget negative", with("  updateStrategy: {rollingUpdate: {maxUnavailable: -1}}\n"), []string{"spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: -1: must be greater than or equal to 0"}},
 	{"Ours: surge with a host port", with("        ports: [{containerPort: 80, hostPort: 80}]\n  updateStrategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}\n"), []string{
-		"spec.template.spec.containers[0].ports[0].hostPort: Forbidden: the host's port 80 cannot be bound twice",
+		"spec.template.spec.containers[0].ports[0].hostPort: Forbidden: host port 80 cannot be bound twice",
 	}},
 	{"Ours: surge with a host port of a sidecar", with("      initContainers:\n      - {name: side, image: x, restartPolicy: Always, ports: [{containerPort: 80, hostPort: 80}]}\n      - {name: first, image: x, ports: [{containerPort: 81, hostPort: 81}]}\n" +
 		"  updateStrategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}\n"), []string{
-		"spec.template.spec.initContainers[0].ports[0].hostPort: Forbidden: the host's port 80 cannot be bound twice",
+		"spec.template.spec.initContainers[0].ports[0].hostPort: Forbidden: host port 80 cannot be bound twice",
 	}},
 	{"no surge with OnDelete", with("        ports: [{containerPort: 80, hostPort: 80}]\n  updateStrategy: {type: OnDelete, rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}\n"), nil},
 	{"Ours: surge on the host's network", with("        ports: [{containerPort: 80}]\n      hostNetwork: true\n  updateStrategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}\n"), []string{
-		"spec.template.spec.containers[0].ports[0].containerPort: Forbidden: the host's port 80 cannot be bound twice",
+		"spec.template.spec.containers[0].ports[0].containerPort: Forbidden: host port 80 cannot be bound twice",
 	}},
 	{"no containers", strings.Replace(webYAML, "      containers:\n      - name: web\n        image: busybox\n", "      hostNetwork: true\n", 1), []string{"spec.template.spec.containers: Required value"}},
 	{"no image", strings.Replace(webYAML, "        image: busybox\n", "", 1), []string{"spec.template.spec.containers[0].image: Required value"}},
@@ -151,7 +151,7 @@ var invalidDaemonSets = []struct {
 		`spec.template.spec.containers[0].resources.limits[memory]: Invalid value: "-1": must be greater than or equal to 0`,
 		`spec.template.spec.containers[0].resources.requests[hugepages-2Mi]: Required value: Limit must be set for non overcommitable resources`,
 		`spec.template.spec.containers[0].resources.requests: Invalid value: "2": must be less than or equal to cpu limit of 1`,
-		`spec.template.spec.containers[0].resources.limits[example.com/x]: Forbidden: picket cannot do this: there are no device plugins`,
+		`spec.template.spec.containers[0].resources.limits[example.com/x]: Forbidden: not supported: there are no device plugins`,
 	}},
 	{"probes", with("        livenessProbe: {exec: {command: [x]}, successThreshold: 2, timeoutSeconds: -1, terminationGracePeriodSeconds: 0}\n        readinessProbe: {terminationGracePeriodSeconds: 5, tcpSocket: {port: 0}}\n" +
 		"        startupProbe: {exec: {}, httpGet: {port: 1}}\n        lifecycle: {preStop: {httpGet: {port: a_b, scheme: FTP}}, postStart: {}, stopSignal: SIGFOO}\n"), []string{
@@ -167,7 +167,7 @@ var invalidDaemonSets = []struct {
 		"spec.template.spec.initContainers[0].lifecycle: Forbidden: may not be set for init containers without restartPolicy=Always",
 	}},
 	{"init containers that are no sidecars", with("      initContainers: [{name: i, image: x, restartPolicy: OnFailure}]\n"), []string{
-		"spec.template.spec.initContainers[0].restartPolicy: Forbidden: picket cannot do this",
+		"spec.template.spec.initContainers[0].restartPolicy: Forbidden: not supported",
 	}},
 	{"security", with("        securityContext: {privileged: true, allowPrivilegeEscalation: false, runAsUser: -1, procMount: Half, seccompProfile: {type: Localhost}, appArmorProfile: {type: Unconfined, localhostProfile: x}}\n"), []string{
 		"spec.template.spec.containers[0].securityContext.runAsUser: Invalid value: -1", `spec.template.spec.containers[0].securityContext.procMount: Unsupported value: "Half"`,
@@ -203,12 +203,12 @@ var invalidDaemonSets = []struct {
 	}},
 	{"DNS without servers", with("      dnsPolicy: None\n"), []string{"spec.template.spec.dnsConfig.nameservers: Required value"}},
 	{"Ours: devices without a plugin", with("        resources: {limits: {nvidia.com/gpu: 1}}\n"), []string{
-		"spec.template.spec.containers[0].resources.limits[nvidia.com/gpu]: Forbidden: picket cannot do this: there are no device plugins, so no host has any of it",
+		"spec.template.spec.containers[0].resources.limits[nvidia.com/gpu]: Forbidden: not supported: there are no device plugins, so no host provides this resource",
 	}},
 	{"Ours: volumes without a driver", with("      volumes: [{name: a, nfs: {server: x, path: /}}, {name: b, persistentVolumeClaim: {claimName: x}}, {name: c, emptyDir: {medium: Paper}}, {name: d, emptyDir: {medium: HugePages-1Gi}}]\n"), []string{
-		"spec.template.spec.volumes[0].nfs: Forbidden: picket cannot do this: nfs volumes are not mounted: the volume would be missing",
-		"spec.template.spec.volumes[1].persistentVolumeClaim: Forbidden: picket cannot do this: there are no persistent volumes",
-		"spec.template.spec.volumes[2].emptyDir.medium: Forbidden: picket cannot do this: only the disk, Memory and HugePages are supported",
+		"spec.template.spec.volumes[0].nfs: Forbidden: not supported: nfs volumes cannot be mounted, so the volume would be missing",
+		"spec.template.spec.volumes[1].persistentVolumeClaim: Forbidden: not supported: there are no persistent volumes",
+		"spec.template.spec.volumes[2].emptyDir.medium: Forbidden: not supported: the medium must be the default (disk), Memory or HugePages",
 	}},
 }
 
@@ -244,8 +244,8 @@ var invalidObjects = map[string]string{
 	"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {a/b: x}":                                                                    `data[a/b]: Invalid value: "a/b": a valid config key`,
 	"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {..: x}":                                                                     `data[..]: Invalid value: "..": must not be '..'`,
 	"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {a: x}\nbinaryData: {a: eA==}":                                               `data[a]: Invalid value: "a": duplicate of key present in binaryData`,
-	"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {a: " + strings.Repeat("x", 1<<20+1) + "}":                                   `data: Too long: it has 1048577 bytes, may not be more than 1048576 bytes`,
-	"apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData: {a: " + strings.Repeat("x", 1<<20+1) + "}":                                `data: Too long: it has 1048577 bytes, may not be more than 1048576 bytes`,
+	"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {a: " + strings.Repeat("x", 1<<20+1) + "}":                                   `data: Too long: may not be more than 1048576 bytes (got 1048577)`,
+	"apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData: {a: " + strings.Repeat("x", 1<<20+1) + "}":                                `data: Too long: may not be more than 1048576 bytes (got 1048577)`,
 	"apiVersion: v1\nkind: Secret\nmetadata: {name: a}\ntype: kubernetes.io/dockerconfigjson":                                                 `data[.dockerconfigjson]: Required value`,
 	"apiVersion: v1\nkind: Secret\nmetadata: {name: a}\ntype: kubernetes.io/dockerconfigjson\ndata: {.dockerconfigjson: eA==}":                `data[.dockerconfigjson]: Invalid value: "<secret contents redacted>": must be JSON`,
 	"apiVersion: v1\nkind: Secret\nmetadata: {name: a}\ntype: kubernetes.io/tls\ndata: {tls.crt: eA==}":                                       `data[tls.key]: Required value`,

@@ -97,7 +97,7 @@ func TestBackOffSurvivesTheAgent(t *testing.T) {
 		b.after(11 * time.Second)
 		expect(t, "state after 16 s", b.state("web"), "Running")
 		next := b.fake.When(t, "start web-7")
-		expect(t, "message", message, "container web ended after 0s (Error, exit code 1): the next attempt begins at "+next.UTC().Format(time.RFC3339))
+		expect(t, "message", message, "container web exited after 0s (Error, exit code 1); next restart at "+next.UTC().Format(time.RFC3339))
 		if waited := next.Sub(exited); waited < 12*time.Second {
 			t.Errorf("the next attempt began after %s", waited)
 		}

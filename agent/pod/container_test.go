@@ -80,7 +80,7 @@ func TestMissingControllers(t *testing.T) {
 		synctest.Wait()
 		expect(t, "events", b.reported("LimitLeftOut"), 2)
 		expect(t, "told", strings.Contains(b.eventLog(),
-			"LimitLeftOut: Container web runs without its limit of cpu: this host's cgroups have no controller cpu"), true)
+			"LimitLeftOut: Container web runs without its cpu limit, because the cpu cgroup controller is not available on this host"), true)
 		expect(t, "state", b.state("web"), "Running")
 	})
 }

@@ -98,7 +98,7 @@ func TestHugePages(t *testing.T) {
 		{"HugePages", list("hugepages-2Mi", "4Mi", "hugepages-1Gi", "1Gi"), "several sizes"},
 		{"HugePages-1Gi", list("hugepages-2Mi", "4Mi"), "no container requests"},
 		{"HugePages", list("memory", "4Mi"), "no container requests"},
-		{"HugePages-3Mi", list("hugepages-3Mi", "3Mi"), "the kernel of this host has no huge pages of 3Mi"},
+		{"HugePages-3Mi", list("hugepages-3Mi", "3Mi"), "this host's kernel does not support huge pages of size 3Mi"},
 		{"HugePages-x", nil, "HugePages-x"},
 	} {
 		v := testVolumes(t, emptyDir(test.medium, nil))

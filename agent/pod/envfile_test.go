@@ -31,7 +31,7 @@ LAST='z'`
 		t.Errorf("THREE: %v, %v", found, err)
 	}
 	for text, want := range map[string]string{
-		"A =  'x'": "NAME='value'", "A": "NAME='value'", "A=x": "single quotes", "A='x": "no closing quote", "A='x'y": "more after the value",
+		"A =  'x'": "NAME='value'", "A": "NAME='value'", "A=x": "single quotes", "A='x": "no closing quote", "A='x'y": "unexpected text after the value",
 	} {
 		if _, _, err := envFileValue(text, "A"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", text, err)
@@ -87,7 +87,7 @@ func TestEnvFileOfAContainer(t *testing.T) {
 			t.Errorf("%s: %q, %v", path, got, err)
 		}
 	}
-	for path, want := range map[string]string{"env": "couldn't find key B", "none": "no such file", "link": "escapes", "fifo": "no regular file"} {
+	for path, want := range map[string]string{"env": "couldn't find key B", "none": "no such file", "link": "escapes", "fifo": "must be a regular file"} {
 		if _, err := ask(path, "B", false); !errors.Is(err, runtime.ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", path, err)
 		}

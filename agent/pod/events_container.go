@@ -56,7 +56,7 @@ func (c *container) explainStartError(err error) error {
 	if limit.IsZero() || limit.Value() > tooLittleMemory || !errors.Is(err, runtime.ErrStart) || !strings.Contains(err.Error(), "memory") {
 		return err
 	}
-	return fmt.Errorf("resources.limits.memory is %s (%d bytes), which is too little to start a container (use Mi for mebibytes): %w", limit, limit.Value(), err)
+	return fmt.Errorf("resources.limits.memory is %s (%d B), which is too little to start a container (use Mi for mebibytes): %w", limit, limit.Value(), err)
 }
 
 func (m *machine) createFailed(c *container, err error, now time.Time) {

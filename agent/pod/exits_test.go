@@ -127,8 +127,8 @@ func TestMemoryLimitTooLowToStart(t *testing.T) {
 		{unlimited, fmt.Errorf("%w: %s", runtime.ErrStart, kernel), "process could not be started: " + kernel},
 		{enough, fmt.Errorf("%w: %s", runtime.ErrStart, kernel), "process could not be started: " + kernel},
 		{tiny, fmt.Errorf("%w: no such command", runtime.ErrStart), "process could not be started: no such command"},
-		{tiny, fmt.Errorf("%w: %s", runtime.ErrStart, kernel), "resources.limits.memory is 512m, which is 1 B, and no container starts with so little " +
-			"(write Mi for mebibytes): process could not be started: " + kernel},
+		{tiny, fmt.Errorf("%w: %s", runtime.ErrStart, kernel), "resources.limits.memory is 512m (1 B), which is too little to start a container " +
+			"(use Mi for mebibytes): process could not be started: " + kernel},
 	} {
 		m := newMachine(c.pod, false, time.Unix(0, 0))
 		m.containers[0].state = creating

@@ -49,9 +49,9 @@ func TestLocalhostSeccomp(t *testing.T) {
 		t.Errorf("docker: %+v, %v", got.Seccomp, err)
 	}
 	for name, says := range map[string]string{
-		"none.json": "no such file", "text.json": "invalid character", "empty.json": "no defaultAction", "action.json": "ALLOW is not supported",
+		"none.json": "no such file", "text.json": "invalid character", "empty.json": "defaultAction is missing", "action.json": "ALLOW is not supported",
 		"notify.json": "NOTIFY is not supported", "call.json": `"no" of [read]`, "arch.json": "amd64", "op.json": `"==" of [read]`,
-		"../" + filepath.Base(dir) + "/audit.json": "must be below", "profiles": "is a directory",
+		"../" + filepath.Base(dir) + "/audit.json": "must be inside", "profiles": "is a directory",
 	} {
 		_, err := read(name)
 		if !errors.Is(err, runtime.ErrConfig) || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), name) {

@@ -27,7 +27,7 @@ func TestValuesThatNoProcessCanReceiveAreRefused(t *testing.T) {
 	key := secretEnv("A", "login", "KEY", false)
 	overridden := corev1.EnvVar{Name: "P_KEY", Value: "harmless"}
 	for fault, value := range map[string]string{
-		"zero byte": "hunter2\x00hunter2", "not UTF-8": "hunter2\xff", "longer than": strings.Repeat("hunter2", maxArgument/7+1),
+		"NUL byte": "hunter2\x00hunter2", "not UTF-8": "hunter2\xff", "longer than": strings.Repeat("hunter2", maxArgument/7+1),
 	} {
 		for place, c := range map[string]corev1.Container{
 			"variable A":     {Env: []corev1.EnvVar{key}},

@@ -5,8 +5,8 @@ import "testing"
 // What apply leaves out is explained as check does it.
 func TestWhyApplyLeavesObjectsOut(t *testing.T) {
 	const others = "Objects of kinds that need Kubernetes are left out, the others are applied. "
-	const old = `apiVersion: "extensions/v1beta1" is not served: write apiVersion: apps/v1 for a DaemonSet (there spec.selector is required)` + "\n"
-	const gadget, job = "Gadget: picket does not serve this kind", "CronJob: nothing is run once: use an init container of a DaemonSet, or a systemd timer"
+	const old = `apiVersion: "extensions/v1beta1" is not served: use apiVersion: apps/v1 for a DaemonSet (which requires spec.selector)` + "\n"
+	const gadget, job = "Gadget: picket does not support this kind", "CronJob: picket does not run jobs: use an init container of a DaemonSet, or a systemd timer"
 	for err, want := range map[string]string{
 		"connection refused": "",
 		`no matches for kind "DaemonSet" in version "extensions/v1beta1"`:                                                           old,

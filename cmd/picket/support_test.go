@@ -88,7 +88,7 @@ func TestNodeLogs(t *testing.T) {
 		{"logs node/host-04", "log in to host-04 and run journalctl", 1},
 		{"logs node/host-05", `nodes "host-05" not found`, 1},
 		{"logs node/host-01 --socket=" + f.Host("host-02").Socket, "run the command on a door, or on host-01", 1},
-		{"logs node/host-02 --kubeconfig=" + operator, "it needs the role admin", 1},
+		{"logs node/host-02 --kubeconfig=" + operator, "the role admin is required", 1},
 		{"__complete logs no", "node/\n", 0},
 		{"__complete logs node/host-0", "node/host-02\n", 0},
 	} {
@@ -193,7 +193,7 @@ func TestSupportBundle(t *testing.T) {
 			t.Errorf("%s lacks %q: %.2000q", name, want, files[name])
 		}
 	}
-	for _, want := range []string{"hosts/host-03/: picketd is of an older release", "hosts/host-04/: host-04 cannot be reached", "host-09: the fleet has no such host", "events of host-04"} {
+	for _, want := range []string{"hosts/host-03/: picketd is of an older release", "hosts/host-04/: host-04 cannot be reached", "host-09: the fleet has no such host", "events from host-04"} {
 		if !strings.Contains(files["README.txt"], want) || !strings.Contains(output, want) || code != exitIncomplete {
 			t.Errorf("%q is not reported; exit code %d, %s", want, code, output)
 		}
@@ -210,7 +210,7 @@ func TestSupportBundle(t *testing.T) {
 		t.Errorf("an existing file: exit code %d, %s", code, out)
 	}
 	_, output, _ = f.bundle("--kubeconfig=" + f.door.Kubeconfig(t, "vera", apitest.Viewers))
-	if !strings.Contains(output, "it needs the role admin") || !strings.Contains(output, "only an admin can read Secrets") {
+	if !strings.Contains(output, "the role admin is required") || !strings.Contains(output, "only an admin can read Secrets") {
 		t.Errorf("a viewer reads: %s", output)
 	}
 }

@@ -81,9 +81,9 @@ func TestTokenCreateListDelete(t *testing.T) {
 		t.Errorf("the list is %+v: %v", list, err)
 	}
 	operator := "--kubeconfig=" + c.host.Kubeconfig(t, "olga", apitest.Operators)
-	c.run("needs the role admin", operator, "token", "create")
+	c.run("the role admin is required", operator, "token", "create")
 	c.run("only admins", operator, "token", "list")
-	c.run("needs the role admin", operator, "token", "delete", token.ID())
+	c.run("the role admin is required", operator, "token", "delete", token.ID())
 	c.run("there is no token 12345678", "token", "delete", "12345678", token.String())
 	if out := c.run("", "token", "list"); !strings.Contains(out, "There is no token") {
 		t.Errorf("the list is\n%s", out)

@@ -91,7 +91,7 @@ func TestCheck(t *testing.T) {
 			manifests: map[string]string{"a.yaml": goodManifest + "      priorityClassName: high\n---\napiVersion: v1\nkind: Service\nmetadata: {name: s}\n"},
 			stdout:    "ok: DIR/picketd.yaml, node host-01; 1 manifest with 1 object in DIR/manifests.d; 2 warnings\n",
 			stderr: "DIR/manifests.d/a.yaml:11: daemonset/default/hello: spec.template.spec.priorityClassName: warning: TEXT\n" +
-				"DIR/manifests.d/a.yaml:13: warning: Service s is left out: there is no service network: reach the pods at their hosts' addresses, with hostNetwork or hostPort\n",
+				"DIR/manifests.d/a.yaml:13: warning: Service s is left out: there is no service network: use hostNetwork or hostPort, and connect to the pods at their hosts' addresses\n",
 		},
 		{
 			name: "addresses that the host has", config: "manifests: DIR/none\n", args: []string{"--runtime.podCIDR", "127.0.0.0/8"},
@@ -108,7 +108,7 @@ func TestCheck(t *testing.T) {
 			stderr: `DIR/picketd.yaml:2: log.level: "loud" is not one of debug, info, warn, error
 DIR/manifests.d/a.yaml:10: daemonset/default/hello: spec.template.spec.containers[0].imagee: unknown field
 DIR/manifests.d/b.yaml: node/host-01: a Node is configured in its own picketd.yaml, or with picket label and picket taint, not by a manifest
-DIR/manifests.d/d.yaml: daemonset/default/hello: is also in c.yaml; keep one
+DIR/manifests.d/d.yaml: daemonset/default/hello: is also defined in c.yaml; remove one of the definitions
 `,
 		},
 		{

@@ -94,9 +94,9 @@ var badFiles = []struct {
 	name, text string
 	want       []string
 }{
-	{"tabs", "node:\n\tname: a\n", []string{"FILE:2: is indented with a tab: YAML wants spaces"}},
-	{"code in a text", "```\nnode: {name: a}\n```\n", []string{"FILE:1: is no YAML, but marks it in a text: remove the lines that begin with ```"}},
-	{"a no-break space", "node:\n  name:\u00a0a\n  labels: {}\n", []string{"FILE:2: has a no-break space, as web pages do: write a plain one"}},
+	{"tabs", "node:\n\tname: a\n", []string{"FILE:2: is indented with a tab: YAML requires spaces"}},
+	{"code in a text", "```\nnode: {name: a}\n```\n", []string{"FILE:1: is a Markdown code fence, not YAML: remove the lines that begin with ```"}},
+	{"a no-break space", "node:\n  name:\u00a0a\n  labels: {}\n", []string{"FILE:2: has a non-breaking space, probably copied from a web page: replace it with a normal space"}},
 	{"no YAML", "node: {name: a\n", []string{"FILE:1: is not YAML: did not find expected ',' or '}'"}},
 	{"text", "hello\n", []string{`FILE:1: is "hello", not keys with values`}},
 	{"a list", "- node\n", []string{"FILE:1: is a list, not keys with values"}},

@@ -117,7 +117,7 @@ func TestActions(t *testing.T) {
 	viewer := open(t, s.Config(t, "ann", "picket:viewers"))
 	viewer.look("#/daemonset/default/web")
 	viewer.press("Pause")
-	viewer.until(fmt.Sprintf(answer, quote("You may not do this: it needs the role operator, the certificate gives viewer.")))
+	viewer.until(fmt.Sprintf(answer, quote("You may not do this: the role operator is required, but the certificate grants viewer.")))
 	viewer.until(`!document.querySelector("#question .go")`)
 	if len(s.Backend.Writes()) > 0 {
 		t.Errorf("a viewer has written %+v", s.Backend.Writes())

@@ -68,7 +68,7 @@ func TestWithoutRole(t *testing.T) {
 	_, link := serveAs(t, s.Config(t, "eve", "visitors"))
 	b := start(t)
 	b.do(chromedp.Navigate(link))
-	b.reads("it needs the role viewer")
+	b.reads("the role viewer is required")
 }
 
 // Browsers have six connections to a server. More tabs than that show the fleet.

@@ -187,7 +187,7 @@ func TestRealFleetAnyDoor(t *testing.T) {
 		})
 	})
 	f.must(os.WriteFile(large, bytes.Repeat([]byte("x"), 1<<20+1), 0o600))
-	if _, err := f.picket(one, "", "create", "configmap", "larger", "--from-file", large); err == nil || !strings.Contains(err.Error(), "it has 1048577 bytes, may not be more than 1048576 bytes") {
+	if _, err := f.picket(one, "", "create", "configmap", "larger", "--from-file", large); err == nil || !strings.Contains(err.Error(), "may not be more than 1048576 bytes (got 1048577)") {
 		t.Errorf("a ConfigMap that is too large: %v", err)
 	}
 

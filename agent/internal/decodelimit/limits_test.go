@@ -40,7 +40,7 @@ func TestJSON(t *testing.T) {
 		`{"medium":"HugePages-1e999"}`:            "quantity",
 		`{"labels":{"commit":"12e3456"}}`:         "",
 		`{"` + strings.Repeat("k", 9000) + `":1}`: "key is longer",
-		`[{"name":"` + strings.Repeat("n", 1<<20) + `","a":` + list(99) + `}]`: "long names",
+		`[{"name":"` + strings.Repeat("n", 1<<20) + `","a":` + list(99) + `}]`: "long keys",
 		`{"data":{"a":"` + strings.Repeat("v", 3<<20) + `"}}`:                  "",
 	} {
 		expect(t, text, Object.JSON([]byte(text)), want)
