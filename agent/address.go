@@ -189,7 +189,7 @@ func (a *Agent) addressTask() periodicTask {
 		}
 		now := findAddress(c)
 		if was.replacedBy(now, gone) {
-			return fmt.Errorf("this host's address has changed from %s to %s: picketd must restart, which stops no container", was.ip, now.ip)
+			return fmt.Errorf("this host's address changed from %s to %s, so picketd must restart; containers keep running", was.ip, now.ip)
 		}
 		if now.ip == was.ip {
 			was.from = max(was.from, now.from)

@@ -123,7 +123,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 		return nil, err
 	}
 	a.images = a.newImageShare()
-	a.cleanUps.add("exchange of images", a.images.Close)
+	a.cleanUps.add("image sharing", a.images.Close)
 	runtimeConfig := cfg.runtimeConfig(a.log)
 	runtimeConfig.Peers = a.images
 	a.redirect = runtimeConfig.NewRedirect()
@@ -176,14 +176,14 @@ func (a *Agent) makeDirectories() error {
 		mode      os.FileMode
 	}{{"dataDir", a.cfg.DataDir, 0o700}, {"dataDir", a.cfg.data().podsDir(), 0o700}, {"runDir", a.cfg.RunDir, 0o755}} {
 		if err := os.MkdirAll(dir.path, dir.mode); err != nil {
-			return fmt.Errorf("cannot make %s: %w", dir.key, err)
+			return fmt.Errorf("cannot create %s: %w", dir.key, err)
 		}
 	}
 	if err := os.MkdirAll(a.cfg.Manifests, 0o755); err != nil {
-		a.log.Warn("there is no manifests directory, and it cannot be made", "error", err)
+		a.log.Warn("cannot create the missing manifests directory", "error", err)
 	}
 	if err := os.Chmod(a.cfg.DataDir, 0o700); err != nil {
-		return fmt.Errorf("cannot make dataDir private: %w", err)
+		return fmt.Errorf("cannot restrict the permissions of dataDir: %w", err)
 	}
 	return nil
 }
@@ -265,7 +265,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	group.Go(func() error {
 		// A manifest file that is new on this host must not restore content that the fleet has replaced since.
 		if !a.fleet.CatchUp.Wait(ctx, cluster.ContentsPresent) {
-			a.log.Warn("no other host has answered yet; this one goes on with what it knows")
+			a.log.Warn("no other host has responded yet; continuing with the local state")
 		}
 		_ = a.loop.Do(ctx, func() error { // before the files, which are merged into the existing objects
 			if err := a.loop.levels.Founding.Ensure(); err != nil {
@@ -296,18 +296,18 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 		d := dashboardServer{config: a.cfg.Dashboard, node: a.cfg.Node.Name, api: a.server, log: a.log}
 		group.Go(func() error { return d.serve(ctx, a.dashboardListener, a.trust.tlsConfig()) })
 	}
-	a.log.Info("picketd runs", "version", a.cfg.Version, "api", a.cfg.API.Listen, "socket", a.cfg.API.Socket, "metrics", a.cfg.Metrics.Listen, "manifests", a.cfg.Manifests)
+	a.log.Info("picketd started", "version", a.cfg.Version, "api", a.cfg.API.Listen, "socket", a.cfg.API.Socket, "metrics", a.cfg.Metrics.Listen, "manifests", a.cfg.Manifests)
 	ready()
 	err := group.Wait()
 	switch {
 	case errors.Is(err, ErrLeft):
-		a.log.Info("picketd ends: this host has left the fleet")
+		a.log.Info("picketd is stopping: this host has left the fleet")
 	case errors.Is(err, ErrRestart):
-		a.log.Info("picketd restarts with the fleet's certificates; its containers keep running")
+		a.log.Info("picketd is restarting with the fleet's certificates; containers keep running")
 	case a.loop.hosts.Status.GoingDown:
-		a.log.Info("picketd ends: the host is shutting down")
+		a.log.Info("picketd is stopping: the host is shutting down")
 	default:
-		a.log.Info("picketd ends; its containers run on")
+		a.log.Info("picketd is stopping; containers keep running")
 	}
 	return err
 }
@@ -388,7 +388,7 @@ func (a *Agent) Summary() string {
 	}
 	text := fmt.Sprintf("%d DaemonSets, %d of %d pods ready", a.loop.Cache.Len(objects.ResourceDaemonSets), ready, all)
 	if missing := a.fleet.Membership.Stats().Missing; missing > 0 {
-		text += fmt.Sprintf("; %d hosts of the fleet are not heard", missing)
+		text += fmt.Sprintf("; %d hosts are unreachable", missing)
 	}
 	if !s.ContainerdUp {
 		text += "; containerd does not answer"
@@ -422,7 +422,7 @@ func (c *cleanUps) add(name string, run func() error) { *c = append(*c, cleanUp{
 func (c *cleanUps) run(log *slog.Logger) {
 	for _, last := range slices.Backward(*c) {
 		if err := last.run(); err != nil {
-			log.Warn("cannot close", "what", last.name, "error", err)
+			log.Warn("cleanup failed", "what", last.name, "error", err)
 		}
 	}
 	*c = nil

@@ -50,7 +50,7 @@ func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 	}
 	if w.Resource == leases.ResourceLeases {
 		if err := b.loop.leases.Keeper.Confirm(b.loop.Node.Name, b.loop.Fleet.Ping); err != nil {
-			return nil, apierrors.NewServiceUnavailable("no Lease can be written now: " + err.Error())
+			return nil, apierrors.NewServiceUnavailable("cannot write Leases at the moment: " + err.Error())
 		}
 	}
 	if ds, ok := w.Object.(*appsv1.DaemonSet); ok && !w.DryRun {
@@ -95,7 +95,7 @@ func (b *backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 	}
 	flush := sync.OnceFunc(func() {
 		if err := b.runtime.FlushLog(ctx, pod.ContainerID(id)); err != nil && ctx.Err() == nil {
-			b.loop.Log.Warn("the log of an exited container may lack its last line", "pod", p.Namespace+"/"+p.Name, "container", opts.Container, "error", err)
+			b.loop.Log.Warn("cannot flush the log of an exited container; its last line may be missing", "pod", p.Namespace+"/"+p.Name, "container", opts.Container, "error", err)
 		}
 	})
 	o.Running = func() bool {
@@ -108,7 +108,7 @@ func (b *backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 	o.Running() // also without Follow, the log of an exited container is read only when it is complete
 	err := runtime.ReadLog(ctx, pod.LogPath(b.podLogs, p, opts.Container, attempt), o, w)
 	if errors.Is(err, runtime.ErrNotFound) {
-		return apierrors.NewBadRequest(fmt.Sprintf("the log of container %q in pod %q is no longer there", opts.Container, p.Name))
+		return apierrors.NewBadRequest(fmt.Sprintf("the log of container %q in pod %q no longer exists", opts.Container, p.Name))
 	}
 	return err
 }

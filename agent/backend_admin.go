@@ -58,13 +58,13 @@ func (b *backend) RaiseFleetLevel(ctx context.Context, author string) (done stri
 		case err != nil:
 			return apierrors.NewForbidden(nodes.Resource, "", err)
 		case s.Next > s.Level:
-			done = fmt.Sprintf("the fleet is at level %d", s.Next)
+			done = fmt.Sprintf("the upgrade is finished (level %d)", s.Next)
 			return b.loop.levels.UpgradeFormatLevel(s.Next, author)
 		case len(s.HeldBackBy) > 0:
 			return apierrors.NewConflict(nodes.Resource, s.HeldBackBy[0], fmt.Errorf(
-				"%s: the fleet stays at level %d until a newer picketd has started there, or picket delete node takes the host out", revocations.DescribeHeldBack(s), s.Level))
+				"cannot finish the upgrade: %s, so the fleet stays at level %d. Upgrade picketd there, or remove the host with picket delete node", revocations.DescribeHeldBack(s), s.Level))
 		}
-		done = fmt.Sprintf("the fleet is at level %d already, the newest that its hosts know", s.Level)
+		done = fmt.Sprintf("no upgrade is pending: the fleet already uses all features that its hosts support (level %d)", s.Level)
 		return nil
 	})
 	return done, err
@@ -91,7 +91,8 @@ func (b *backend) Revoke(ctx context.Context, asked api.Revocation) (done string
 		case <-ctx.Done():
 		}
 	}
-	return fmt.Sprintf("all certificates that %s has had so far are revoked; a new one is accepted if the clock of the machine that makes it is past %s",
+	return fmt.Sprintf("all certificates issued to %s so far are revoked. A new certificate is accepted if it is issued after %s, by the clock of "+
+		"the issuing machine",
 		r.User, r.Time.Format(time.RFC3339)), nil
 }
 

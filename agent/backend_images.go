@@ -82,7 +82,7 @@ func (b *backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage
 			i := &list[n]
 			found, err := b.runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: i.Pinned(), Digest: i.Digest, Credentials: logins})
 			if i.Registry = found.Warning; errors.Is(err, context.DeadlineExceeded) {
-				i.Registry = fmt.Sprint("no answer within ", atRiskTimeout)
+				i.Registry = fmt.Sprint("no response within ", atRiskTimeout)
 			} else if err != nil {
 				i.Registry = err.Error()
 			}

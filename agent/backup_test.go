@@ -350,12 +350,12 @@ func TestRestoreOfWhatIsNotKnown(t *testing.T) {
 
 		good := file.Objects[0]
 		for want, change := range map[string]func(*backup.Object){
-			"does not know this kind":  func(o *backup.Object) { o.Key = "Mesh/default/x" },
-			"the body is that of":      func(o *backup.Object) { o.Key = "ConfigMap/default/other" },
-			"cannot read":              func(o *backup.Object) { o.Body = json.RawMessage(`[]`) },
-			"is not as picket backup":  func(o *backup.Object) { o.Hash = nil },
-			"is not as picket backup ": func(o *backup.Object) { o.Generation = 1 << 63 },
-			"Invalid value":            func(o *backup.Object) { o.Body = bytes.Replace(o.Body, []byte(`"a": "1"`), []byte(`"/": "1"`), 1) },
+			"does not support this kind":  func(o *backup.Object) { o.Key = "Mesh/default/x" },
+			"contains a different object": func(o *backup.Object) { o.Key = "ConfigMap/default/other" },
+			"cannot read":                 func(o *backup.Object) { o.Body = json.RawMessage(`[]`) },
+			"content field is invalid":    func(o *backup.Object) { o.Hash = nil },
+			"content field is invalid ":   func(o *backup.Object) { o.Generation = 1 << 63 },
+			"Invalid value":               func(o *backup.Object) { o.Body = bytes.Replace(o.Body, []byte(`"a": "1"`), []byte(`"/": "1"`), 1) },
 		} {
 			bad := good
 			change(&bad)

@@ -130,7 +130,7 @@ func TestBarePodOfAHostThatLeaves(t *testing.T) {
 		if h.after(time.Second); len(h.pods()) != 0 || len(h.running()) != 0 {
 			t.Errorf("left: %s", names(h.pods()))
 		}
-		if err := h.debugNode("look", corev1.RestartPolicyNever); err == nil || !strings.Contains(err.Error(), "leaves") {
+		if err := h.debugNode("look", corev1.RestartPolicyNever); err == nil || !strings.Contains(err.Error(), "is leaving the fleet") {
 			t.Errorf("another: %v", err)
 		}
 	})
@@ -230,7 +230,7 @@ func TestLabelledPod(t *testing.T) {
 			t.Fatal(err)
 		}
 		for key, want := range map[string]string{
-			"app": "DaemonSet web selects its pods by app=web", appsv1.ControllerRevisionHashLabelKey: "which revision the pod is of",
+			"app": "DaemonSet web selects its pods by app=web", appsv1.ControllerRevisionHashLabelKey: "identifies the pod's revision",
 		} {
 			if err := label(key, "other"); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v", key, err)

@@ -111,8 +111,8 @@ func (m *certManager) requestRenewal(ctx context.Context, id *pki.Identity, door
 		err = pki.KeepRenewed(m.cfg.data().renewedCert(), cert)
 	}
 	if err != nil {
-		m.log.Warn("this host's certificate is not renewed yet", "by", door, "error", err)
-		return fmt.Errorf("%s does not renew it: %w", door, err)
+		m.log.Warn("cannot renew this host's certificate", "by", door, "error", err)
+		return fmt.Errorf("renewal by %s failed: %w", door, err)
 	}
 	m.log.Info("this host's certificate was renewed", "by", door, "until", cert.NotAfter)
 	return nil
@@ -146,7 +146,7 @@ func (a *Agent) peerHandler() http.Handler {
 // serveRenewal renews the certificate of the connection. One that was issued for a join token must be in the roster.
 func (m *certManager) serveRenewal(w http.ResponseWriter, r *http.Request) {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
-		http.Error(w, "this is for other hosts' agents", http.StatusForbidden)
+		http.Error(w, "only the agents of other hosts may use this endpoint", http.StatusForbidden)
 		return
 	}
 	cert := r.TLS.VerifiedChains[0][0]
@@ -158,7 +158,7 @@ func (m *certManager) serveRenewal(w http.ResponseWriter, r *http.Request) {
 		cert, err = m.renewCertificate(r.Context(), cert)
 	}
 	if err != nil {
-		m.log.Info("a certificate is not renewed", "host", by.Node, "error", err)
+		m.log.Info("cannot renew the certificate of a host", "host", by.Node, "error", err)
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}

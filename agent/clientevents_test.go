@@ -123,7 +123,7 @@ func TestManyEventsOfClients(t *testing.T) {
 		}
 		for _, event := range []*corev1.Event{{Source: corev1.EventSource{Component: "picketd"}}, {ReportingController: "picketd"}} {
 			event.Name, event.InvolvedObject.Namespace = "forged", "default"
-			if _, err := client.Create(t.Context(), event, metav1.CreateOptions{}); err == nil || !strings.Contains(err.Error(), "only picketd reports as picketd") {
+			if _, err := client.Create(t.Context(), event, metav1.CreateOptions{}); err == nil || !strings.Contains(err.Error(), "only picketd may report events as picketd") {
 				t.Errorf("an event in picketd's name: %v", err)
 			}
 		}

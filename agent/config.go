@@ -206,7 +206,8 @@ func (c *Config) FillIn(hostname string, exists func(path string) bool) (warning
 	c.API.Listen = cmp.Or(c.API.Listen, api)
 	if c.Runtime.PodLogs == "" && exists(kubeletState) {
 		c.Runtime.PodLogs = "/var/log/picket/pods"
-		warnings = append(warnings, fmt.Sprintf("a kubelet runs on this host and deletes what it does not know in /var/log/pods: runtime.podLogs is %s", c.Runtime.PodLogs))
+		warnings = append(warnings, fmt.Sprintf("a kubelet runs on this host and would delete picket's logs in /var/log/pods, so runtime.podLogs "+
+			"defaults to %s", c.Runtime.PodLogs))
 	}
 	c.Runtime.PodLogs = cmp.Or(c.Runtime.PodLogs, "/var/log/pods")
 	return warnings

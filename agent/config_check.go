@@ -62,21 +62,22 @@ func (c Config) Check() []Problem {
 func (c Config) CheckFiles(exists func(path string) bool) []Problem {
 	var f validator
 	if len(c.Cluster.Join) > 0 && !exists(c.hostCert()) {
-		f.add("api.pki", "cluster.join is set, but this host has no certificate %s: make one with picket pki and copy it there, or remove cluster.join", c.hostCert())
+		f.add("api.pki", "cluster.join is set, but this host has no certificate %s: create the certificate with picket pki and copy it there, or "+
+			"remove cluster.join", c.hostCert())
 	}
 	if keys := c.Cluster.GossipKeys; c.inFleet(exists) && keys != "" && !exists(keys) {
 		why := "cluster.join is set"
 		if len(c.Cluster.Join) == 0 {
-			why = "this host has a certificate of a fleet in api.pki"
+			why = "this host has a fleet certificate in api.pki"
 		}
-		f.add("cluster.gossipKeys", why+`, but there is no %s: copy the fleet's gossip keys there, or set cluster.gossipKeys to "" to leave gossip unencrypted`, keys)
+		f.add("cluster.gossipKeys", why+`, but %s does not exist: copy the fleet's gossip keys there, or set cluster.gossipKeys to "" to leave gossip unencrypted`, keys)
 	}
 	if file := c.Audit.File; file != "" && exists(file+"/.") {
-		f.add("audit.file", "%s is a directory: name a file in it, such as %s", file, filepath.Join(file, "picket-audit.log"))
+		f.add("audit.file", "%s is a directory: specify a file, such as %s", file, filepath.Join(file, "picket-audit.log"))
 	}
 	for key, path := range map[string]string{"runtime.loggerPath": c.Runtime.LoggerPath, "runtime.cniConf": c.Runtime.CNIConf} {
 		if path != "" && !exists(path) {
-			f.add(key, "there is no %s", path)
+			f.add(key, "%s does not exist", path)
 		}
 	}
 	slices.SortStableFunc(f, func(a, b Problem) int { return strings.Compare(a.Key, b.Key) })
@@ -139,11 +140,11 @@ func (f *validator) checkOneOf(key, value string, allowed ...string) {
 
 func (f *validator) checkNode(n NodeConfig) {
 	if n.Name == "" {
-		f.add("node.name", "this host has no hostname: give it a name here")
+		f.add("node.name", "this host has no hostname: set this key")
 	} else {
 		f.addAll("node.name", n.Name, validation.IsDNS1123Subdomain(n.Name))
 		if len(n.Name) > validation.LabelValueMaxLength {
-			f.add("node.name", "%q: must be no more than %d characters, since it is the value of label %s too", n.Name, validation.LabelValueMaxLength, corev1.LabelHostname)
+			f.add("node.name", "%q: must be no more than %d characters, because it is also the value of the label %s", n.Name, validation.LabelValueMaxLength, corev1.LabelHostname)
 		}
 	}
 	for _, k := range slices.Sorted(maps.Keys(n.Labels)) {
@@ -151,7 +152,7 @@ func (f *validator) checkNode(n NodeConfig) {
 		f.addAll(key, k, validation.IsQualifiedName(k))
 		f.addAll(key, n.Labels[k], validation.IsValidLabelValue(n.Labels[k]))
 		if slices.Contains(nodes.StandardKeys, k) {
-			f.add(key, "is set by the host itself: remove it")
+			f.add(key, "picketd sets this label itself: remove it")
 		}
 	}
 	f.checkTaints(n.Taints)
@@ -174,10 +175,10 @@ func (f *validator) checkTaints(list []string) {
 		f.addAll(key, t.Key, validation.IsQualifiedName(t.Key))
 		f.addAll(key, t.Value, validation.IsValidLabelValue(t.Value))
 		if t.Key == corev1.TaintNodeUnschedulable {
-			f.add(key, "%s is what picket cordon sets: use that", t.Key)
+			f.add(key, "%s is reserved: run picket cordon instead", t.Key)
 		}
 		if j := slices.IndexFunc(seen, func(o corev1.Taint) bool { return o.MatchTaint(&t) }); j >= 0 {
-			f.add(key, "key and effect are those of node.taints[%d]: keep one", j)
+			f.add(key, "has the same key and effect as node.taints[%d]: remove one of the two taints", j)
 		}
 		seen = append(seen, t)
 	}
@@ -203,19 +204,20 @@ func (f *validator) checkCluster(c ClusterConfig) {
 	}
 	f.checkOneOf("cluster.profile", c.Profile, "lan", "wan", "local")
 	if c.ReapAfter <= 0 {
-		f.add("cluster.reapAfter", "%s is not a time to wait: write one such as 72h", c.ReapAfter)
+		f.add("cluster.reapAfter", "%s is not a positive duration: use a value such as 72h", c.ReapAfter)
 	}
 }
 
 func (f *validator) checkRuntime(r RuntimeConfig) {
 	if err := identifiers.Validate(r.Namespace); err != nil {
-		f.add("runtime.namespace", "%q is no name of a containerd namespace: %d letters and digits at most, with single . _ - between them", r.Namespace, 76)
+		f.add("runtime.namespace", "%q is not a valid containerd namespace: use at most %d letters and digits, optionally separated by single . _ or "+
+			"- characters", r.Namespace, 76)
 	}
 	if owner := map[string]string{"k8s.io": "Kubernetes", "moby": "Docker"}[r.Namespace]; owner != "" {
-		f.add("runtime.namespace", "%s belongs to %s, which would take picket's containers for its own: use picket", r.Namespace, owner)
+		f.add("runtime.namespace", "%s belongs to %s, which would treat picket's containers as its own: use picket", r.Namespace, owner)
 	}
 	if len(r.CNIBin) == 0 {
-		f.add("runtime.cniBin", "is empty: name the directories of the CNI plugins, such as /opt/cni/bin")
+		f.add("runtime.cniBin", "is empty: list the directories of the CNI plugins, such as /opt/cni/bin")
 	}
 	for i, dir := range r.CNIBin {
 		f.checkPath(fmt.Sprintf("runtime.cniBin[%d]", i), dir, "/opt/cni/bin")
@@ -226,7 +228,8 @@ func (f *validator) checkRuntime(r RuntimeConfig) {
 	f.checkOptionalPath("runtime.imageCredentialProviderConfig", r.ImageCredentialProviderConfig)
 	f.checkOptionalPath("runtime.imageCredentialProviderBinDir", r.ImageCredentialProviderBinDir)
 	if r.ImageCredentialProviderConfig != "" && r.ImageCredentialProviderBinDir == "" {
-		f.add("runtime.imageCredentialProviderBinDir", "runtime.imageCredentialProviderConfig is set: name the directory of its programs")
+		f.add("runtime.imageCredentialProviderBinDir", "is required with runtime.imageCredentialProviderConfig: set it to the directory of the "+
+			"provider plugins")
 	}
 }
 
@@ -239,11 +242,11 @@ func (f *validator) checkPodCIDR(value string) {
 		case err != nil:
 			f.add("runtime.podCIDR", "%q is not a network such as 10.88.0.0/16", part)
 		case families[cidr.Addr().Is4()]:
-			f.add("runtime.podCIDR", "%s is the second network of its kind: there may be one of IPv4 and one of IPv6", cidr)
+			f.add("runtime.podCIDR", "%s is a second network of the same IP family: specify at most one IPv4 and one IPv6 network", cidr)
 		case cidr != cidr.Masked():
-			f.add("runtime.podCIDR", "%s has bits set behind its prefix: write %s", cidr, cidr.Masked())
+			f.add("runtime.podCIDR", "%s has host bits set: use %s", cidr, cidr.Masked())
 		case cidr.Addr().BitLen()-cidr.Bits() < 3:
-			f.add("runtime.podCIDR", "%s is too small: besides the pods' addresses it holds the network's, the bridge's and the broadcast address", cidr)
+			f.add("runtime.podCIDR", "%s is too small: it must hold the network, bridge and broadcast addresses in addition to the pod addresses", cidr)
 		}
 		families[cidr.Addr().Is4()] = true
 	}
@@ -253,11 +256,11 @@ func (f *validator) checkPodCIDR(value string) {
 func (f *validator) checkPaths(c Config) {
 	f.checkPath("api.socket", c.API.Socket, "/run/picket/picket.sock")
 	if len(c.API.Socket) > maxSocketPath {
-		f.add("api.socket", "%q is %d bytes long; the kernel takes no more than %d", c.API.Socket, len(c.API.Socket), maxSocketPath)
+		f.add("api.socket", "%q is %d bytes long, but a socket path is limited to %d bytes", c.API.Socket, len(c.API.Socket), maxSocketPath)
 	}
 	f.checkPath("api.pki", c.API.PKI, "/etc/picket/pki")
 	if path, ok := strings.CutPrefix(c.Runtime.Address, "unix://"); ok {
-		f.add("runtime.address", "is a path: write %s", path)
+		f.add("runtime.address", "must be a path, not a URL: use %s", path)
 	} else {
 		f.checkPath("runtime.address", c.Runtime.Address, "/run/containerd/containerd.sock")
 	}
@@ -275,7 +278,7 @@ func (f *validator) checkPaths(c Config) {
 	f.checkOwnDirectory("dataDir", c.DataDir, "/var/lib/picket")
 	f.checkOwnDirectory("runDir", c.RunDir, "/run/picket")
 	if filepath.Clean(c.DataDir) == filepath.Clean(c.RunDir) {
-		f.add("runDir", "is dataDir too; what is in the one ends with a reboot, what is in the other must not")
+		f.add("runDir", "must differ from dataDir: runDir is cleared at a reboot, and dataDir must persist")
 	}
 }
 
@@ -287,13 +290,13 @@ func (f *validator) checkPath(key, value, example string) {
 	case !filepath.IsAbs(value):
 		f.add(key, "%q is not an absolute path, such as %s", value, example)
 	case strings.ContainsFunc(value, unicode.IsControl):
-		f.add(key, "%q has control characters in it", value)
+		f.add(key, "%q contains control characters", value)
 	}
 }
 
 func (f *validator) checkOptionalPath(key, value string) {
 	if value != "" {
-		f.checkPath(key, value, "/etc/picket/...; leave it empty for none")
+		f.checkPath(key, value, "/etc/picket/..., or leave it empty")
 	}
 }
 
@@ -306,7 +309,7 @@ var systemDirectories = []string{
 func (f *validator) checkOwnDirectory(key, value, example string) {
 	f.checkPath(key, value, example)
 	if slices.Contains(systemDirectories, filepath.Clean(value)) {
-		f.add(key, "%s is a directory of the system: give picket one of its own, such as %s", value, example)
+		f.add(key, "%s is a system directory: use a dedicated directory, such as %s", value, example)
 	}
 }
 
@@ -333,15 +336,16 @@ func (f *validator) checkDashboard(c DashboardConfig) {
 	case c.Listen != "":
 		f.checkListen("dashboard.listen", c.Listen, "0.0.0.0:9748")
 		if c.Proxy == "" && c.Certificate == "" {
-			f.add("dashboard.proxy", "dashboard.listen is for a reverse proxy: write the name in its certificate; or write dashboard.certificate for browsers")
+			f.add("dashboard.proxy", "dashboard.listen needs either dashboard.proxy (the name in the reverse proxy's certificate) or "+
+				"dashboard.certificate (for direct access by browsers)")
 		}
 	case c.Proxy != "":
-		f.add("dashboard.listen", "dashboard.proxy is set: write where it reaches the dashboard, such as 127.0.0.1:9748")
+		f.add("dashboard.listen", "is required with dashboard.proxy: set it to the address that the proxy connects to, such as 127.0.0.1:9748")
 	case c.Certificate != "":
-		f.add("dashboard.listen", "dashboard.certificate is set: write where browsers reach the dashboard, such as 0.0.0.0:9748")
+		f.add("dashboard.listen", "is required with dashboard.certificate: set it to the address that browsers connect to, such as 0.0.0.0:9748")
 	}
 	if (c.Certificate == "") != (c.Key == "") {
-		f.add("dashboard.key", "dashboard.certificate and dashboard.key go together: write both, or none")
+		f.add("dashboard.key", "set both dashboard.certificate and dashboard.key, or neither")
 	}
 	f.checkOptionalPath("dashboard.certificate", c.Certificate)
 	f.checkOptionalPath("dashboard.key", c.Key)
@@ -378,7 +382,7 @@ func (f *validator) checkPeer(key, value string, name func(host string) bool, fo
 	case !ok || port == 0 || err != nil && !name(host):
 		f.add(key, "%q is not %s", value, form)
 	case ip.IsUnspecified():
-		f.add(key, "%q is every address of a host, not one that others can reach: write %s", value, form)
+		f.add(key, "%q is a wildcard address, which other hosts cannot connect to: use %s", value, form)
 	}
 }
 
@@ -387,7 +391,7 @@ func (f *validator) checkPortConflicts(c Config) {
 	for i, a := range keys {
 		for _, b := range keys[:i] {
 			if addressesOverlap(a.address, b.address) {
-				f.add(a.key, "%s cannot be listened on beside %s %s: give one of them another port", a.address, b.key, b.address)
+				f.add(a.key, "%s conflicts with %s %s: change one of the two ports", a.address, b.key, b.address)
 			}
 		}
 	}
@@ -417,7 +421,7 @@ func (f *validator) checkReachable(c Config) {
 		{"api.advertise", c.API.Advertise},
 	} {
 		if isLoopback(a.address) {
-			f.add(a.key, "cluster.join is set, but other hosts cannot reach %s: remove %s or give an address of the network, or remove cluster.join", a.address, a.key)
+			f.add(a.key, "cluster.join is set, but other hosts cannot reach %s: remove %s, set it to an address that they can reach, or remove cluster.join", a.address, a.key)
 		}
 	}
 }
@@ -456,11 +460,11 @@ func (f *validator) checkLimits(r RuntimeConfig) {
 	switch {
 	case r.PodMTU == 0:
 	case r.CNIConf != "":
-		f.add("runtime.podMTU", "it applies only to the built-in bridge: remove it, and set mtu in the file of runtime.cniConf")
+		f.add("runtime.podMTU", "applies only to the built-in bridge: remove it, and set mtu in the runtime.cniConf file")
 	case r.PodMTU < minMTU || r.PodMTU > maxMTU:
-		f.add("runtime.podMTU", "%d is not an MTU: write a number from %d to %d, or 0 for the MTU of the uplink", r.PodMTU, minMTU, maxMTU)
+		f.add("runtime.podMTU", "%d is not a valid MTU: use a number from %d to %d, or 0 for the MTU of the uplink", r.PodMTU, minMTU, maxMTU)
 	case r.PodMTU < minIPv6MTU && strings.Contains(r.PodCIDR, ":"):
-		f.add("runtime.podMTU", "%d is too small for the IPv6 network in runtime.podCIDR: write at least %d", r.PodMTU, minIPv6MTU)
+		f.add("runtime.podMTU", "%d is too small for the IPv6 network in runtime.podCIDR: use at least %d", r.PodMTU, minIPv6MTU)
 	}
 	f.checkByteSize("runtime.containerLogMaxSize", r.ContainerLogMaxSize, minLogSize)
 	f.checkByteSize("runtime.imageUploadRate", r.ImageUploadRate, minUploadRate)
@@ -472,19 +476,19 @@ func (f *validator) checkLimits(r RuntimeConfig) {
 	low := cmp.Or(r.ImageGCLowThresholdPercent, defaults.ImageGCLowThresholdPercent)
 	switch {
 	case high < 0 || high > 100:
-		f.add("runtime.imageGCHighThresholdPercent", "%d is not a percentage: write a number from 1 to 100", high)
+		f.add("runtime.imageGCHighThresholdPercent", "%d is not a percentage: use a number from 1 to 100", high)
 	case low < 0 || low >= high:
 		f.add("runtime.imageGCLowThresholdPercent", "%d must be positive and below runtime.imageGCHighThresholdPercent, which is %d", low, high)
 	}
 	if r.ImageMinimumGCAge < 0 {
-		f.add("runtime.imageMinimumGCAge", "%s is negative: write a duration such as 2m", r.ImageMinimumGCAge)
+		f.add("runtime.imageMinimumGCAge", "%s is negative: use a duration such as 2m", r.ImageMinimumGCAge)
 	}
 }
 
 // checkByteSize checks a quantity of bytes, which may be empty.
 func (f *validator) checkByteSize(key, value string, least int64) {
 	if value != "" && bytesOf(value) < least {
-		f.add(key, "%q is not a number of bytes of at least %s: write a quantity such as 50Mi", value, resource.NewQuantity(least, resource.BinarySI))
+		f.add(key, "%q is not a size of at least %s: use a quantity such as 50Mi", value, resource.NewQuantity(least, resource.BinarySI))
 	}
 }
 

@@ -95,16 +95,16 @@ func TestCheck(t *testing.T) {
 		set  func(*Config)
 		want []string // key, and a part of the text
 	}{
-		{"no name", func(c *Config) { c.Node.Name = "" }, []string{"node.name: give it a name"}},
+		{"no name", func(c *Config) { c.Node.Name = "" }, []string{"node.name: has no hostname"}},
 		{"a name with an underscore", func(c *Config) { c.Node.Name = "host_1" }, []string{"node.name: RFC 1123"}},
 		{"a long name", func(c *Config) { c.Node.Name = strings.Repeat("a", 64) }, []string{"node.name: no more than 63"}},
 		{"labels", func(c *Config) {
 			c.Node.Labels = map[string]string{"ok": "1.10", "example.com/Case": "x", "b c": "", "a": "no blanks", "kubernetes.io/os": "linux"}
-		}, []string{"node.labels[a]: no blanks", "node.labels[b c]: alphanumeric", "node.labels[kubernetes.io/os]: by the host itself"}},
+		}, []string{"node.labels[a]: no blanks", "node.labels[b c]: alphanumeric", "node.labels[kubernetes.io/os]: picketd sets this label"}},
 		{"taints", func(c *Config) {
 			c.Node.Taints = []string{"a=b:NoSchedule", "nonsense", "a:Nothing", "a=c:NoSchedule", "x y:NoExecute", "node.kubernetes.io/unschedulable:NoSchedule", "a:NoExecute"}
 		}, []string{
-			"node.taints[1]: key=value:Effect", "node.taints[2]: effect must be", "node.taints[3]: node.taints[0]: keep one",
+			"node.taints[1]: key=value:Effect", "node.taints[2]: effect must be", "node.taints[3]: node.taints[0]: remove one",
 			"node.taints[4]: alphanumeric", "node.taints[5]: picket cordon",
 		}},
 		{"pressure thresholds", func(c *Config) {
@@ -129,11 +129,11 @@ func TestCheck(t *testing.T) {
 		{"an MTU too small for IPv6", func(c *Config) { c.Runtime.PodMTU, c.Runtime.PodCIDR = 1200, "fd00:88::/64" }, []string{"runtime.podMTU: at least 1280"}},
 		{"credential providers without programs", func(c *Config) {
 			c.Runtime.ImageCredentialProviderConfig = "/etc/providers.yaml"
-		}, []string{"runtime.imageCredentialProviderBinDir: name the directory"}},
+		}, []string{"runtime.imageCredentialProviderBinDir: directory of the provider plugins"}},
 		{"a fleet's name", func(c *Config) { c.Cluster.Name = "Prod" }, []string{"cluster.name: lower case"}},
 		{"gossip without a port", func(c *Config) { c.Cluster.Bind = "0.0.0.0" }, []string{"cluster.bind: such as 0.0.0.0:9745"}},
 		{"gossip advertised by name", func(c *Config) { c.Cluster.Advertise = "host-01:9745" }, []string{"cluster.advertise: IP:port"}},
-		{"advertised everywhere", func(c *Config) { c.API.Advertise = "[::]:9746" }, []string{"api.advertise: every address"}},
+		{"advertised everywhere", func(c *Config) { c.API.Advertise = "[::]:9746" }, []string{"api.advertise: wildcard address"}},
 		{"advertised by name", func(c *Config) { c.API.Advertise = "Host-01.lan:9746" }, nil},
 		{"advertised nowhere", func(c *Config) { c.API.Advertise = "host:0" }, []string{"api.advertise: host:port"}},
 		{"seeds", joined(func(c *Config) {
@@ -146,30 +146,30 @@ func TestCheck(t *testing.T) {
 		{"no time", func(c *Config) { c.Cluster.ReapAfter = 0 }, []string{"cluster.reapAfter: 72h"}},
 		{"listening on a name", func(c *Config) { c.API.Listen = "host-01:9746" }, []string{"api.listen: IP:port"}},
 		{"listening on any address", func(c *Config) { c.API.Listen, c.Metrics.Listen = ":9746", "localhost:0" }, nil},
-		{"a dashboard for nobody", func(c *Config) { c.Dashboard.Listen = "0.0.0.0:9748" }, []string{"dashboard.proxy: the name in its certificate"}},
+		{"a dashboard for nobody", func(c *Config) { c.Dashboard.Listen = "0.0.0.0:9748" }, []string{"dashboard.proxy: the name in the reverse proxy's certificate"}},
 		{"browsers without a dashboard", func(c *Config) { c.Dashboard.Certificate, c.Dashboard.Key = "/a.crt", "/a.key" }, []string{"dashboard.listen: 0.0.0.0:9748"}},
 		{"half a certificate for browsers", func(c *Config) { c.Dashboard.Listen, c.Dashboard.Certificate = "0.0.0.0:9748", "a.crt" }, []string{
-			"dashboard.key: write both", "dashboard.certificate: absolute path",
+			"dashboard.key: set both", "dashboard.certificate: absolute path",
 		}},
 		{"a proxy without a dashboard", func(c *Config) { c.Dashboard.Proxy = "sso" }, []string{"dashboard.listen: 127.0.0.1:9748"}},
 		{"one port for two", func(c *Config) { c.Metrics.Listen = "0.0.0.0:9746" }, []string{"metrics.listen: beside api.listen"}},
 		{"one port on two addresses", func(c *Config) { c.Metrics.Listen, c.API.Listen = "127.0.0.2:9746", "127.0.0.1:9746" }, nil},
 		{"any port for both", func(c *Config) { c.Metrics.Listen, c.API.Listen = "127.0.0.1:0", "127.0.0.1:0" }, nil},
-		{"a containerd URL", func(c *Config) { c.Runtime.Address = "unix:///run/c.sock" }, []string{"runtime.address: write /run/c.sock"}},
+		{"a containerd URL", func(c *Config) { c.Runtime.Address = "unix:///run/c.sock" }, []string{"runtime.address: use /run/c.sock"}},
 		{"a namespace", func(c *Config) { c.Runtime.Namespace = "a b" }, []string{"runtime.namespace: letters and digits"}},
 		{"Kubernetes' namespace", func(c *Config) { c.Runtime.Namespace = "k8s.io" }, []string{"runtime.namespace: Kubernetes"}},
 		{"CNI", func(c *Config) { c.Runtime.CNIBin = nil }, []string{"runtime.cniBin: /opt/cni/bin"}},
 		{"CNI, relative", func(c *Config) { c.Runtime.CNIBin = []string{"/a", "b"} }, []string{"runtime.cniBin[1]: absolute"}},
 		{"no network", func(c *Config) { c.Runtime.PodCIDR = "10.88.0.0" }, []string{"runtime.podCIDR: 10.88.0.0/16"}},
-		{"an address for a network", func(c *Config) { c.Runtime.PodCIDR = "10.88.0.1/16" }, []string{"runtime.podCIDR: write 10.88.0.0/16"}},
-		{"two networks of a kind", func(c *Config) { c.Runtime.PodCIDR = "10.88.0.0/16,10.89.0.0/16" }, []string{"runtime.podCIDR: second network of its kind"}},
+		{"an address for a network", func(c *Config) { c.Runtime.PodCIDR = "10.88.0.1/16" }, []string{"runtime.podCIDR: use 10.88.0.0/16"}},
+		{"two networks of a kind", func(c *Config) { c.Runtime.PodCIDR = "10.88.0.0/16,10.89.0.0/16" }, []string{"runtime.podCIDR: second network of the same IP family"}},
 		{"networks of both kinds", func(c *Config) { c.Runtime.PodCIDR = "10.88.0.0/16,fd00:88::/64" }, nil},
 		{"a small network", func(c *Config) { c.Runtime.PodCIDR = "10.88.0.0/30" }, []string{"runtime.podCIDR: too small"}},
 		{"relative paths", func(c *Config) { c.Manifests, c.API.PKI, c.Cluster.GossipKeys = "m", "./pki", "~/k" }, []string{"api.pki: absolute", "manifests: absolute", "cluster.gossipKeys: absolute"}},
 		{"unprintable", func(c *Config) { c.Manifests = "/a\nb" }, []string{"manifests: control characters"}},
-		{"a long socket", func(c *Config) { c.API.Socket = "/" + strings.Repeat("a", 107) }, []string{"api.socket: no more than 107"}},
-		{"the system's directories", func(c *Config) { c.DataDir, c.RunDir = "/var/lib/", "/" }, []string{"dataDir: of the system", "runDir: of the system"}},
-		{"one directory for two", func(c *Config) { c.DataDir = "/run/picket/" }, []string{"runDir: dataDir too"}},
+		{"a long socket", func(c *Config) { c.API.Socket = "/" + strings.Repeat("a", 107) }, []string{"api.socket: limited to 107"}},
+		{"the system's directories", func(c *Config) { c.DataDir, c.RunDir = "/var/lib/", "/" }, []string{"dataDir: system directory", "runDir: system directory"}},
+		{"one directory for two", func(c *Config) { c.DataDir = "/run/picket/" }, []string{"runDir: must differ from dataDir"}},
 		{"log", func(c *Config) { c.Log = LogConfig{Level: "INFO", Format: "logfmt"} }, []string{"log.level: debug, info", "log.format: text, json"}},
 		{"joining from loopback", joined(func(c *Config) { c.API.Listen, c.Cluster.Advertise = "localhost:9746", "127.0.0.1:9745" }), []string{
 			"cluster.advertise: cannot reach", "api.listen: cannot reach",

@@ -114,7 +114,7 @@ func TestFileThatIsPutBack(t *testing.T) {
 		h.file("/m/a.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n")
 		h.file("/m/web.yaml", webOf("busybox:1", ""))
 		files.Keep([]string{"/m/a.yaml"})
-		if events := h.eventsOf("ManifestRemoved"); len(events) != 1 || !strings.HasSuffix(events[0], "there is still daemonset/default/web") {
+		if events := h.eventsOf("ManifestRemoved"); len(events) != 1 || !strings.HasSuffix(events[0], "its objects still exist: daemonset/default/web") {
 			t.Errorf("events: %v", events)
 		}
 		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
@@ -163,13 +163,13 @@ func TestInvalidManifestsAreToldBriefly(t *testing.T) {
 	for i := range 200 {
 		f.SetErrors(fmt.Sprintf("%03d.yaml", i), manifest.Errors{{Source: fmt.Sprintf("%03d.yaml", i), Text: strings.Repeat("ü", 5000)}})
 	}
-	if text := f.ErrorSummary(); len(text) > 5000 || !strings.Contains(text, "…; 197 more are in the events of the host, also of 003.yaml, 004.yaml, ") {
+	if text := f.ErrorSummary(); len(text) > 5000 || !strings.Contains(text, "…; 197 more errors are in the host's events, including errors in 003.yaml, 004.yaml, ") {
 		t.Errorf("%d bytes: %s", len(text), text)
 	}
 	f = filesync.NewConsumer(nil)
 	f.SetErrors("/m/a.yaml", manifest.Errors{{Text: "1"}, {Text: "2"}, {Text: "3"}, {Text: "4"}})
 	f.SetErrors("/m/b.yaml", manifest.Errors{{Text: "5"}})
-	if text := f.ErrorSummary(); text != ": 1; : 5; : 2; 2 more are in the events of the host" {
+	if text := f.ErrorSummary(); text != ": 1; : 5; : 2; 2 more errors are in the host's events" {
 		t.Error(text)
 	}
 }

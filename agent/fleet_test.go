@@ -243,7 +243,7 @@ func TestAPlainHostIsNoDoor(t *testing.T) {
 		f.hosts[0].apply(webOf("busybox", ""))
 		f.within(10*time.Second, "web runs", func() bool { return f.everywhere(func(h *fleetHost) bool { return h.webReady(3, 3) }) })
 		err := plain.delete(objects.ResourceDaemonSets, "default", "web")
-		if err == nil || !strings.Contains(err.Error(), "plain is no door") {
+		if err == nil || !strings.Contains(err.Error(), "plain is a plain host") {
 			t.Errorf("a plain host deletes: %v", err)
 		}
 		if err := plain.delete(nodes.Resource, "", "host-01"); err == nil {

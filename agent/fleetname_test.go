@@ -162,7 +162,7 @@ func TestClusterNameThatContradictsTheCertificates(t *testing.T) {
 
 		h.restartNamed("prd")
 		_ = h.do(func() error { h.agent().reportFleetKept(); return nil })
-		if got := h.nameCondition(conditionFleetKept); !strings.Contains(got, "set cluster.name to prod") {
+		if got := h.nameCondition(conditionFleetKept); !strings.Contains(got, "Set cluster.name to prod") {
 			t.Errorf("the condition is %q", got)
 		}
 		running, corrected := h.agent(), h.cfg

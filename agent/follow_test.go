@@ -269,7 +269,7 @@ func TestFailuresToFollowAreReported(t *testing.T) {
 		f.deliver(false)
 		f.settle("a new delivery repairs it")
 		f.store(pki.Delivery{Time: time.Now(), GossipKeys: old.GossipKeys})
-		f.within(time.Minute, "the delivery of another fleet is reported", shown("not for the authorities of door-1"))
+		f.within(time.Minute, "the delivery of another fleet is reported", shown("does not match the CA bundle of door-1"))
 
 		obstacle := plain.pkiFile(".gossip.keys.new")
 		f.must(os.MkdirAll(filepath.Join(obstacle, "x"), 0o700))

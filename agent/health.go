@@ -61,7 +61,7 @@ func (a *Agent) healthTask() periodicTask {
 			) {
 				message := nodes.MessageOf(r.err)
 				if message != "" && message != l.Node.Report.Problems[r.condition].Message {
-					l.Log.Warn("a health check fails", "condition", r.condition, "error", r.err)
+					l.Log.Warn("health check failed", "condition", r.condition, "error", r.err)
 				}
 				l.hosts.SetProblem(r.condition, r.reason, message)
 			}

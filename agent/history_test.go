@@ -458,7 +458,7 @@ func (s *story) takenBack(e edit) bool {
 // reported says whether an event names the field and who wrote it, or wrote the last version that had its value.
 func (s *story) reported(e edit) bool {
 	return slices.ContainsFunc(s.told, func(text string) bool {
-		if !strings.Contains(text, e.field+" ") && !strings.Contains(text, "the first is lost") {
+		if !strings.Contains(text, e.field+" ") && !strings.Contains(text, "the first version is lost") {
 			return false
 		}
 		for _, o := range s.seen {
@@ -487,7 +487,7 @@ func TestHistories(t *testing.T) {
 		s.judge()
 		edits, told = edits+len(s.edits), told+len(s.told)
 		for _, text := range s.told {
-			if strings.Contains(text, "the first is lost") {
+			if strings.Contains(text, "the first version is lost") {
 				whole++
 			}
 		}

@@ -30,7 +30,7 @@ func TestImportForTheFleet(t *testing.T) {
 		time.Sleep(3 * time.Minute) // all have tried several times
 		first := runtimetest.Digest("busybox:1", "a")
 		said := f.hosts[2].imports("busybox:1", "a")
-		if !strings.HasSuffix(said, "; it is for default/web") {
+		if !strings.HasSuffix(said, "; it is used by default/web") {
 			t.Error(said)
 		}
 		tags.SetAway(false) // stands for the other hosts, which have it by its digest
@@ -38,7 +38,7 @@ func TestImportForTheFleet(t *testing.T) {
 			t.Errorf("they wait %s", took)
 		}
 		said = f.hosts[1].imports("busybox:1", "b")
-		if !strings.HasSuffix(said, "; to run it: picket rollout restart -n default ds/web") {
+		if !strings.HasSuffix(said, "; to roll it out, run: picket rollout restart -n default ds/web") {
 			t.Error(said)
 		}
 		time.Sleep(time.Second) // somebody reads that

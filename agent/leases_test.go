@@ -228,14 +228,14 @@ func TestLeases(t *testing.T) {
 		time.Sleep(leases.QuorumTTL) // too short to notice it
 		one := f.client(f.hosts[0], pki.Operator).CoordinationV1().Leases("default")
 		_, err = one.Create(ctx, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "l"}}, metav1.CreateOptions{})
-		if !apierrors.IsServiceUnavailable(err) || !strings.Contains(err.Error(), "1 of 3 doors answer host-01") {
+		if !apierrors.IsServiceUnavailable(err) || !strings.Contains(err.Error(), "1 of 3 doors respond to host-01") {
 			t.Errorf("through a keeper that was just cut off: %v", err)
 		}
 		f.net.Heal()
 		time.Sleep(time.Minute)
 		f.net.Partition([]string{"host-02"}, []string{"host-01", "host-03"})
 		time.Sleep(time.Minute)
-		if _, err := two.Get(ctx, "l", metav1.GetOptions{}); !apierrors.IsServiceUnavailable(err) || !strings.Contains(err.Error(), "hears 1 of the fleet's 3 doors") {
+		if _, err := two.Get(ctx, "l", metav1.GetOptions{}); !apierrors.IsServiceUnavailable(err) || !strings.Contains(err.Error(), "can reach only 1 of the fleet's 3 doors") {
 			t.Errorf("cut off: %v", err)
 		}
 		f.net.Heal() // so that connections end

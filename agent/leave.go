@@ -70,13 +70,13 @@ func (a *Agent) leave() {
 		return // the agent is stopping anyway
 	}
 	if len(problems) > 0 {
-		problems = append(problems, "To remove the pods, correct the cause, start picketd and run picket leave again, or purge picket.")
+		problems = append(problems, "To remove the pods, fix the cause, start picketd and run picket leave again, or purge the picket package.")
 	}
 	if err := a.fleet.AnnounceLeave(ctx); err != nil {
 		problems = append(problems, fmt.Sprintf("The other hosts were not notified, and will show this host as unreachable: %v", err))
 	}
 	if len(problems) > 0 {
-		a.log.Error("this host leaves the fleet with problems", "problems", problems)
+		a.log.Error("this host is leaving the fleet with problems", "problems", problems)
 		a.leaveErr = &apierrors.StatusError{ErrStatus: metav1.Status{
 			Code: http.StatusInternalServerError, Message: a.cfg.Node.Name + " has left the fleet, with problems:\n" + strings.Join(problems, "\n"),
 		}}
@@ -99,9 +99,9 @@ func remainingPods(l *loop) (list []string) {
 	recorded := core.ListCached[*corev1.Event](l.Env, events.Resource)
 	slices.SortStableFunc(recorded, func(a, b *corev1.Event) int { return b.LastTimestamp.Compare(a.LastTimestamp.Time) })
 	for uid, h := range l.localPods.Pods.ByUID {
-		state := "its containers have stopped, but its clean-up has not finished"
+		state := "its containers have stopped, but cleanup has not finished"
 		if slices.ContainsFunc(pods.ContainerStatuses(h.Pod), func(s corev1.ContainerStatus) bool { return s.State.Running != nil }) {
-			state = "its containers may still run"
+			state = "its containers may still be running"
 		}
 		if !l.ContainerdUp.Load() {
 			state += ": containerd does not answer"
@@ -110,11 +110,11 @@ func remainingPods(l *loop) (list []string) {
 		}); i >= 0 {
 			state += "; its last warning: " + nodes.Shorten(recorded[i].Message)
 		}
-		list = append(list, fmt.Sprintf("Pod %s/%s is left: %s.", h.Pod.Namespace, h.Pod.Name, state))
+		list = append(list, fmt.Sprintf("Pod %s/%s was not removed: %s.", h.Pod.Namespace, h.Pod.Name, state))
 	}
 	for _, containers := range l.localPods.Strays {
 		owner, name := localpods.StrayIdentity(containers)
-		list = append(list, fmt.Sprintf("Pod %s/%s is left running: its record is lost, and its DaemonSet %s is unknown until it is applied again.", owner.Namespace, name, owner))
+		list = append(list, fmt.Sprintf("Pod %s/%s is still running: its record is lost, and its DaemonSet %s is unknown until you apply it again.", owner.Namespace, name, owner))
 	}
 	slices.Sort(list)
 	return list
@@ -145,7 +145,7 @@ func (a *Agent) ShutDown(ctx context.Context) {
 		grace    time.Duration
 	}{{false, shutdownGrace}, {true, shutdownGraceCritical}} {
 		if err := a.stopPods(ctx, wave.critical, wave.grace); err != nil {
-			a.log.Warn("some pods were still running when the host went down", "error", err)
+			a.log.Warn("some pods were still running when the host shut down", "error", err)
 		}
 	}
 	if f := a.loop.Fleet; f.Membership != nil && f.Roster.IsEphemeral(f.Settings.Node) {

@@ -115,7 +115,7 @@ func TestRaiseTheFleetAtOnce(t *testing.T) {
 		}
 		three.becomes(fleetlevel.Known)
 		f.within(time.Minute, "it is back", f.allReady)
-		if done, err := one.raiseLevel(); err != nil || done != fmt.Sprintf("the fleet is at level %d", fleetlevel.Known) {
+		if done, err := one.raiseLevel(); err != nil || done != fmt.Sprintf("the upgrade is finished (level %d)", fleetlevel.Known) {
 			t.Errorf("%q, %v", done, err)
 		}
 		f.within(time.Minute, "all know it", func() bool {

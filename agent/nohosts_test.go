@@ -43,6 +43,6 @@ func TestWhyExplainsADaemonSetWithoutHosts(t *testing.T) {
 		f.hosts[1].powerCut()
 		change(func(n *corev1.Node) { n.Spec.Taints = nil })
 		one.apply(webOf("busybox:2", "nodeSelector: {gpu: a}"))
-		expect("it matches only hosts that have not reported on it: host-02", "picket describe node host-02")
+		expect("this DaemonSet matches only hosts that have not reported on it yet: host-02", "picket describe node host-02")
 	})
 }

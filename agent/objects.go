@@ -239,8 +239,8 @@ func (l *loop) applyLevel(o cluster.Object) {
 		l.specs.InvalidateViews(true)
 		return
 	}
-	l.OutdatedReason = fmt.Sprintf("this is picketd %s, which knows formats up to level %d, and the fleet is at level %d", l.Node.Report.Info.KubeletVersion, l.KnownLevel, level)
-	l.Warn("PicketdOutdated", fmt.Errorf("%s: install picketd %s or later; until then nothing is decided here, and the containers run on", l.OutdatedReason, objects.RaisedBy(o)))
+	l.OutdatedReason = fmt.Sprintf("picketd %s on this host is too old for the fleet (it supports level %d, and the fleet is at level %d)", l.Node.Report.Info.KubeletVersion, l.KnownLevel, level)
+	l.Warn("PicketdOutdated", fmt.Errorf("%s: install picketd %s or later. Until then this host applies no changes, and its containers keep running", l.OutdatedReason, objects.RaisedBy(o)))
 	l.hosts.ChangeStatus(func(w *nodes.Status) { w.Outdated = true })
 }
 
@@ -307,7 +307,7 @@ func (l *loop) tryWrite(w api.Write) (api.Object, error) {
 	}
 	now, ok := l.Cache.Get(w.Resource, w.Namespace, w.Name)
 	if !ok {
-		return nil, apierrors.NewInternalError(fmt.Errorf("%s %s was written but is not shown", w.Resource, w.Name))
+		return nil, apierrors.NewInternalError(fmt.Errorf("%s %s was written but cannot be read back", w.Resource, w.Name))
 	}
 	return now, nil
 }

@@ -224,7 +224,7 @@ func TestAHostWithoutItsCertificates(t *testing.T) {
 				h.apply(webOf("busybox", ""))
 			}
 			h.after(time.Minute)
-			if told := h.complaintOf(archive.ConditionArchived); strings.Contains(told, "returns with that cluster.name and its certificates") == certified || len(h.running()) != 1 {
+			if told := h.complaintOf(archive.ConditionArchived); strings.Contains(told, "restore its cluster.name and its certificates") == certified || len(h.running()) != 1 {
 				t.Errorf("certified %t: %d containers run, told is %q", certified, len(h.running()), told)
 			}
 		}

@@ -262,7 +262,7 @@ func TestRefusedWritesOfPods(t *testing.T) {
 			{annotation("picket.io/door", "true"), 403, "reserved"},
 			{annotation(corev1.LastAppliedConfigAnnotation, "{}"), 403, "reserved"},
 			{annotation("a b", ""), 422, "metadata.annotations"},
-			{annotation("a", strings.Repeat("x", 17<<10)), 403, "may have 16384 bytes"},
+			{annotation("a", strings.Repeat("x", 17<<10)), 403, "are limited to 16384 bytes"},
 		} {
 			r.send("PATCH", reporterStatus, strategicPatch, tt.body, tt.code, tt.want)
 		}
@@ -272,7 +272,7 @@ func TestRefusedWritesOfPods(t *testing.T) {
 		for i := range 10 {
 			r.send("PATCH", reporterNode, mergePatch, annotation("a", fmt.Sprint(i)), 200, "")
 		}
-		r.send("PATCH", reporterNode, mergePatch, annotation("a", "late"), 429, "once in 30s")
+		r.send("PATCH", reporterNode, mergePatch, annotation("a", "late"), 429, "once every 30s")
 		r.after(30 * time.Second)
 		r.send("PATCH", reporterNode, mergePatch, annotation("a", "late"), 200, "")
 

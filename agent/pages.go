@@ -69,9 +69,9 @@ func (c Config) CheckDashboard() error {
 func (c DashboardConfig) loadCertificate() (tls.Certificate, error) {
 	certificate, err := tls.LoadX509KeyPair(c.Certificate, c.Key)
 	if err != nil {
-		err = fmt.Errorf("%w: put a certificate and the key that belongs to it there, as PEM", err)
+		err = fmt.Errorf("%w: the files must contain a certificate and its private key in PEM format", err)
 	} else if certificate.Leaf.PublicKeyAlgorithm == x509.Ed25519 {
-		err = errors.New("browsers take no Ed25519 key: use one with ECDSA or RSA")
+		err = errors.New("browsers do not accept Ed25519 keys: use an ECDSA or RSA key")
 	}
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("dashboard.certificate: cannot use %s with dashboard.key %s: %w", c.Certificate, c.Key, err)
@@ -83,7 +83,7 @@ func (c DashboardConfig) loadCertificate() (tls.Certificate, error) {
 func (c DashboardConfig) checkCertificate() error {
 	certificate, err := c.loadCertificate()
 	if err == nil && time.Now().After(certificate.Leaf.NotAfter) {
-		return fmt.Errorf("dashboard.certificate: %s has expired on %s: renew it", c.Certificate, certificate.Leaf.NotAfter.Format(time.DateOnly))
+		return fmt.Errorf("dashboard.certificate: %s expired on %s: renew it", c.Certificate, certificate.Leaf.NotAfter.Format(time.DateOnly))
 	}
 	return err
 }
@@ -130,7 +130,7 @@ func (d dashboardServer) apiForUser(r *http.Request) (pages.API, error) {
 	}
 	user := r.Header.Get(headerRemoteUser)
 	if user == "" {
-		return pages.API{}, &pages.Refusal{Code: http.StatusUnauthorized, Message: "the reverse proxy names no user in " + headerRemoteUser}
+		return pages.API{}, &pages.Refusal{Code: http.StatusUnauthorized, Message: "the reverse proxy sent no user name in the header " + headerRemoteUser}
 	}
 	return d.localAPI(impersonator{own, user, r.Header.Values(headerRemoteGroup)}), nil
 }

@@ -95,7 +95,7 @@ func TestPages(t *testing.T) {
 		{"a viewer", "ann", pki.Viewer, nil, 200, `"username":"ann","groups":["picket:viewers"`},
 		{"nobody", "", "", nil, 401, "a client certificate of this fleet is required"},
 		{"through the proxy", "sso", pki.Admin, []string{"X-Remote-User", "bob", "X-Remote-Group", "staff, picket:operators"}, 200, `"username":"bob","groups":["picket:operators"`},
-		{"the proxy names nobody", "sso", pki.Admin, nil, 401, "the reverse proxy names no user in X-Remote-User"},
+		{"the proxy names nobody", "sso", pki.Admin, nil, 401, "the reverse proxy sent no user name in the header X-Remote-User"},
 		{"a proxy that may not", "sso", pki.Viewer, []string{"X-Remote-User", "bob"}, 403, `cannot impersonate`},
 		{"a user who says to be another one", "ann", pki.Viewer, []string{"X-Remote-User", "bob", "Impersonate-User", "bob"}, 200, `"username":"ann"`},
 	} {
@@ -149,9 +149,9 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	refuses("put a certificate and the key that belongs to it there")
+	refuses("must contain a certificate and its private key")
 	write(false, time.Now())
-	refuses("browsers take no Ed25519 key: use one with ECDSA or RSA")
+	refuses("browsers do not accept Ed25519 keys: use an ECDSA or RSA key")
 	serves := func(valid bool) {
 		t.Helper()
 		for range 3 {
@@ -170,7 +170,7 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 	}
 	write(true, time.Now().AddDate(-20, 0, 0))
 	serves(false)
-	if err := cfg.CheckDashboard(); err == nil || !strings.Contains(err.Error(), cfg.Dashboard.Certificate+" has expired on ") {
+	if err := cfg.CheckDashboard(); err == nil || !strings.Contains(err.Error(), cfg.Dashboard.Certificate+" expired on ") {
 		t.Error(err)
 	}
 }

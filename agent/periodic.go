@@ -139,7 +139,7 @@ func (k *housekeeper) storageTask() periodicTask {
 func (k *housekeeper) measureStorage(ctx context.Context, p *corev1.Pod) {
 	used, err := k.loop.localPods.Pods.Config.Storage(ctx, p, k.runtime.LayerUsage)
 	if err != nil {
-		k.log.Debug("cannot measure what a pod takes of the disk", "pod", p.Namespace+"/"+p.Name, "error", err)
+		k.log.Debug("cannot measure the disk usage of a pod", "pod", p.Namespace+"/"+p.Name, "error", err)
 	}
 	if message := used.Exceeds(p); message != "" {
 		_ = k.loop.Do(ctx, func() error { return k.loop.localPods.EvictPod(p.UID, message, false) }) // EvictPod reports its errors
@@ -185,7 +185,7 @@ func isGCPostponed(err error) bool {
 func (k *housekeeper) recordCollection(c runtime.ImageCollection, err error, failedBefore bool) {
 	l := k.loop
 	if len(c.Removed) > 0 {
-		l.Log.Info("images that nothing uses were removed", "images", c.Removed, "freed", c.Freed, "wanted", c.Wanted)
+		l.Log.Info("removed unused images", "images", c.Removed, "freed", c.Freed, "wanted", c.Wanted)
 	}
 	switch {
 	case isGCPostponed(err):

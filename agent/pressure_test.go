@@ -49,7 +49,7 @@ func TestNodePressure(t *testing.T) {
 		const free = "MemoryPressure False KubeletHasSufficientMemory kubelet has sufficient memory available\n" +
 			"DiskPressure False KubeletHasNoDiskPressure kubelet has no disk pressure\n" +
 			"PIDPressure False KubeletHasSufficientPID kubelet has sufficient PID available\n" +
-			"Ready True PicketReady picketd runs and containerd answers"
+			"Ready True PicketReady picketd and containerd are running"
 		if got := conditionsText(h.node()); got != free {
 			t.Errorf("%s", got)
 		}
@@ -60,7 +60,7 @@ func TestNodePressure(t *testing.T) {
 		const short = "MemoryPressure True KubeletHasInsufficientMemory kubelet has insufficient memory available\n" +
 			"DiskPressure True KubeletHasDiskPressure kubelet has disk pressure\n" +
 			"PIDPressure True KubeletHasInsufficientPID kubelet has insufficient PID available\n" +
-			"Ready True PicketReady picketd runs and containerd answers"
+			"Ready True PicketReady picketd and containerd are running"
 		n := h.node()
 		if got := conditionsText(n); got != short {
 			t.Errorf("%s", got)

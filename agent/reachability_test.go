@@ -287,7 +287,7 @@ func TestWritesOnAnIsolatedDoorGetAWarning(t *testing.T) {
 					if res.StatusCode != http.StatusOK {
 						t.Fatalf("%s: %s", method, res.Status)
 					}
-					return strings.Contains(res.Header.Get("Warning"), "reaches no other host")
+					return strings.Contains(res.Header.Get("Warning"), "cannot reach any other host")
 				}
 				one, two := f.hosts[0], f.hosts[1]
 				f.net.Drop(func(p clustertest.Traffic) bool {

@@ -27,7 +27,7 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	cfg.Cluster.Name = cmp.Or(cfg.Cluster.Name, a.cfg.Cluster.Name)
 	pending := ""
 	if restart = a.cfg.keysNeedingRestart(cfg); len(restart) > 0 {
-		pending = fmt.Sprintf("systemctl restart picketd takes up what has changed in %s: %s", cfg.File, strings.Join(restart, ", "))
+		pending = fmt.Sprintf("restart needed: %s changed in %s. Run: systemctl restart picketd", strings.Join(restart, ", "), cfg.File)
 	}
 	if cfg.Cluster.Name != a.cfg.Cluster.Name {
 		cfg.Cluster.Join = a.cfg.Cluster.Join // the new entries are hosts of another fleet
@@ -79,14 +79,14 @@ func (c Config) joinTarget(seeds []string) (t joining.Target, err error) {
 	if c.Reread != nil {
 		written := []string{c.hostCert(), c.Cluster.GossipKeys, filepath.Join(c.API.PKI, pki.FileSeeds)}
 		if next, err = c.Reread(func(path string) bool { return slices.Contains(written, path) }); err != nil {
-			return t, fmt.Errorf("picketd could not start in a fleet with its configuration: %w", err)
+			return t, fmt.Errorf("picketd would not start in a fleet with its current configuration: %w", err)
 		}
 	}
 	switch {
 	case next.joinPaths() != c.joinPaths() || next.DataDir != c.DataDir:
 		return t, fmt.Errorf("directories have changed in %s: run systemctl restart picketd first", next.File)
 	case next.Cluster.GossipKeys == "":
-		return t, fmt.Errorf("cluster.gossipKeys is empty, but the fleet encrypts gossip: remove that key from %s and restart picketd", next.File)
+		return t, fmt.Errorf("cluster.gossipKeys is empty, but the fleet encrypts gossip: remove cluster.gossipKeys from %s and restart picketd", next.File)
 	}
 	next.address = findAddress(ClusterConfig{Join: seeds, Profile: next.Cluster.Profile})
 	t = joining.Target{Node: next.Node.Name, Fleet: next.Cluster.Name, Network: next.joinNetwork(), Probe: next.probeConfig(c.Cluster.Bind)}
@@ -110,7 +110,7 @@ func (c Config) saveCopy() error {
 		return nil
 	}
 	if err := file.ReplaceState(configCopyPath(c.DataDir), slices.Concat(c.Text, copyTrailer(c.File)), true); err != nil {
-		return fmt.Errorf("a start without %s would have the configuration of before: %w", c.File, err)
+		return fmt.Errorf("cannot save a copy of %s, so picketd would use an outdated configuration if it had to start without that file: %w", c.File, err)
 	}
 	return nil
 }
@@ -132,7 +132,7 @@ func (a *Agent) Reloaded(err error) {
 func (a *Agent) reportIgnoredKeys() {
 	ignored := ""
 	if a.cfg.Ignored != "" {
-		ignored = nodes.Shorten("picketd runs without keys that this release does not know: " + a.cfg.Ignored)
+		ignored = nodes.Shorten("picketd ignores configuration keys that this release does not support: " + a.cfg.Ignored)
 	}
 	a.loop.hosts.SetProblem(nodes.ConditionConfiguration, "UnknownKeys", ignored)
 }

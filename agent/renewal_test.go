@@ -172,7 +172,7 @@ func TestRenewalWaitsForTrust(t *testing.T) {
 			if !h.leaf().Equal(h.trust.identity().Given()) {
 				t.Errorf("the certificate of %s was renewed", h.cfg.Node.Name)
 			}
-			if text := h.certificateProblem(); !strings.Contains(text, "is not in ca.crt of host-02") {
+			if text := h.certificateProblem(); !strings.Contains(text, "is missing from ca.crt on host-02") {
 				t.Errorf("%s says %q", h.cfg.Node.Name, text)
 			}
 		}

@@ -134,7 +134,7 @@ func TestAHostThatDiesInItsTurnHoldsTheUpdate(t *testing.T) {
 		if f.hosts[1].runs("busybox:2") || f.hosts[2].runs("busybox:2") {
 			t.Fatal("the update went on")
 		}
-		if why := f.hosts[1].own().Reason; !strings.Contains(why, "host-01") || !strings.Contains(why, "kubectl delete node") {
+		if why := f.hosts[1].own().Reason; !strings.Contains(why, "host-01") || !strings.Contains(why, "picket delete node") {
 			t.Errorf("it says %q", why)
 		}
 		f.hosts[0].boot()
@@ -192,7 +192,7 @@ func TestAPowerCutInAnUpdate(t *testing.T) {
 			h.boot()
 		}
 		time.Sleep(time.Minute)
-		if why := f.hosts[1].own().Reason; !strings.Contains(why, "kubectl delete node") {
+		if why := f.hosts[1].own().Reason; !strings.Contains(why, "picket delete node") {
 			t.Errorf("it says %q", why)
 		}
 		why, err := (&backend{loop: f.hosts[1].loop}).Why(t.Context(), web)
@@ -293,7 +293,7 @@ func TestAHostThatReturnsAndCannotSaySo(t *testing.T) {
 				_ = last.do(func() error { c.hold(last); return nil })
 				named, most := false, 0
 				f.within(2*time.Minute, "the others run it", func() bool {
-					named = named || strings.Contains(f.hosts[3].own().Reason, "waiting for host-05, which the update was to go on without")
+					named = named || strings.Contains(f.hosts[3].own().Reason, "waiting for host-05, which can no longer be skipped")
 					most = max(most, len(f.updating()))
 					return !slices.ContainsFunc(f.hosts[:4], func(h *fleetHost) bool { return !h.runs("busybox:2") || !h.own().Available })
 				})

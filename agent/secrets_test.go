@@ -270,7 +270,7 @@ func TestTheLastDoorKeepsSecrets(t *testing.T) {
 		if one.loop.Fleet.SelfIsDoor() || two.loop.Fleet.SelfIsDoor() || !one.hasSecret("login") && !two.hasSecret("login") {
 			t.Fatal("the Secret is lost, or a host is still a door")
 		}
-		if told := append(one.eventsOf("NotForgotten"), two.eventsOf("NotForgotten")...); len(told) == 0 || !strings.Contains(told[0], "no other door is alive") {
+		if told := append(one.eventsOf("NotForgotten"), two.eventsOf("NotForgotten")...); len(told) == 0 || !strings.Contains(told[0], "no other door is reachable") {
 			t.Errorf("%q", told)
 		}
 		next.certify(true)

@@ -97,7 +97,7 @@ func (a *Agent) liveChecks() []metrics.Check {
 func (a *Agent) readyChecks() []metrics.Check {
 	containerd := metrics.Check{Name: "containerd", Check: func(context.Context) error {
 		if !a.loop.ContainerdUp.Load() {
-			return fmt.Errorf("containerd does not answer at %s; what runs goes on running", a.cfg.Runtime.Address)
+			return fmt.Errorf("containerd does not answer at %s; running containers are not affected", a.cfg.Runtime.Address)
 		}
 		return nil
 	}}
@@ -112,13 +112,13 @@ const minFree = 1 << 20
 func checkWritableDir(dir string) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
-		return fmt.Errorf("cannot look at dataDir %s: %w", dir, err)
+		return fmt.Errorf("cannot check dataDir %s: %w", dir, err)
 	}
 	switch {
 	case fs.Flags&unix.ST_RDONLY != 0:
-		return fmt.Errorf("the file system of dataDir %s is read-only: nothing new can be applied", dir)
+		return fmt.Errorf("the file system of dataDir %s is read-only, so this host cannot apply changes", dir)
 	case fs.Bavail*uint64(fs.Bsize) < minFree:
-		return fmt.Errorf("the file system of dataDir %s is full: nothing new can be applied", dir)
+		return fmt.Errorf("the file system of dataDir %s is full, so this host cannot apply changes", dir)
 	}
 	return nil
 }

@@ -98,8 +98,8 @@ func (c Config) ignoredNameError() error {
 	if c.configuredFleet == "" || c.configuredFleet == c.Cluster.Name {
 		return nil
 	}
-	return fmt.Errorf("cluster.name is %s, but this host runs pods of the fleet %s, and stays in it: set cluster.name to %[2]s in %s; "+
-		"or, to move the host, run picket leave, which stops its pods, and start picketd again", c.configuredFleet, c.Cluster.Name, c.File)
+	return fmt.Errorf("cluster.name is %s, but this host runs pods of the fleet %s and stays in that fleet. Set cluster.name to %[2]s in %s. To "+
+		"move the host instead, run picket leave, which stops its pods, and start picketd again", c.configuredFleet, c.Cluster.Name, c.File)
 }
 
 func openFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.Identity, now func() time.Time) (*fleet.Connection, error) {
@@ -135,7 +135,8 @@ func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
 		}
 		keys, err := pki.ReadStateKeys(path)
 		if err != nil {
-			found.Problems = append(found.Problems, fmt.Errorf("a key for the Secrets in dataDir cannot be used until it is right and picketd is restarted: %w", err))
+			found.Problems = append(found.Problems, fmt.Errorf("cannot use a state key, which encrypts the Secrets in dataDir; fix the key file and "+
+				"restart picketd: %w", err))
 		}
 		for _, key := range keys {
 			found.Keys, found.Files = append(found.Keys, key), append(found.Files, path)
@@ -151,7 +152,8 @@ func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
 	if found.Made = err == nil; found.Made {
 		found.Files = []string{own}
 	} else if !errors.Is(err, fs.ErrExist) { // an existing but unusable key was reported above
-		found.Problems = append(found.Problems, fmt.Errorf("no key can be made, so Secrets in dataDir are not encrypted. Make one in another directory, and name it in stateKey: %w", err))
+		found.Problems = append(found.Problems, fmt.Errorf("cannot create a state key, so Secrets in dataDir are not encrypted. Create a key in "+
+			"another directory and set stateKey to its path: %w", err))
 	}
 	return found
 }
@@ -181,7 +183,8 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 		return nil, err
 	}
 	if damaged != "" {
-		t.warn("StateSetAside", fmt.Errorf("the state file was damaged; it is kept as %s. What runs goes on; DaemonSets that are missing now come back from other hosts, from the manifests directory or by kubectl apply", damaged))
+		t.warn("StateSetAside", fmt.Errorf("the state file was damaged and is archived as %s. Running pods are not affected. Missing DaemonSets are "+
+			"restored from other hosts or the manifests directory; otherwise apply them again", damaged))
 	}
 	was, err := archive.ReadOwner(db)
 	if err != nil {
@@ -221,10 +224,11 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 		if len(was.Authorities) == 0 {
 			break // see archive.Manager.RecoverArchived
 		}
-		t.warn("StateSetAside", fmt.Errorf("this host has another cluster.name than %s, or certificates of another authority: the state of that fleet is kept as %s until it returns. All pods run on; picket delete pod ends those that are not wanted", was.Fleet, to))
+		t.warn("StateSetAside", fmt.Errorf("this host no longer belongs to the fleet %s: its cluster.name or its CA has changed. The state of that "+
+			"fleet is archived as %s until the host rejoins it. All pods keep running; stop unwanted pods with picket delete pod", was.Fleet, to))
 	}
 	if err := errors.Join(db.Close(), os.Rename(from, to)); err != nil {
-		return nil, fmt.Errorf("cannot change the state of one fleet for that of another: %w", err)
+		return nil, fmt.Errorf("cannot switch to the state file of another fleet: %w", err)
 	}
 	return openState(cfg, t) // now there is no state, or this fleet's
 }

@@ -69,14 +69,14 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 			return nil, err
 		}
 	case err != nil:
-		return nil, fmt.Errorf("api.pki: cannot look for this host's certificate: %w", err)
+		return nil, fmt.Errorf("api.pki: cannot access this host's certificate: %w", err)
 	default:
 		t.managed = pki.IsManaged(dir)
 		_ = os.Remove(cfg.data().ownKubeconfig()) // it belongs to the host's own authority, which users of a fleet do not need
 	}
 	if err := t.loadCertificates(dir, func(err error) {
 		if t.setRefused(err); err == nil {
-			log.Info("new certificates are in use", "directory", dir)
+			log.Info("loaded new certificates", "directory", dir)
 		}
 	}); err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (t *trust) loadCertificates(dir string, report func(error)) error {
 	}
 	t.serving = last
 	last.Watch(dir)
-	t.setRefused(fmt.Errorf("those of before are used: %w", err))
+	t.setRefused(fmt.Errorf("still using the previous certificates: %w", err))
 	return nil
 }
 
@@ -125,7 +125,8 @@ func (t *trust) saveCopy() {
 	}
 	err := t.identityCopy.Do(func() error {
 		if err := t.identity().Write(t.cfg.data().lastPKI()); err != nil {
-			return fmt.Errorf("a start after half a renewal, or under another hostname, would fail: %w", err)
+			return fmt.Errorf("cannot save a copy of the certificates, so picketd would fail to start during an incomplete renewal or after a hostname "+
+				"change: %w", err)
 		}
 		return nil
 	})
@@ -139,7 +140,8 @@ func (c Config) checkIdentity(id *pki.Identity) error {
 		last, _ := pki.ReadIdentity(c.data().lastPKI(), time.Now())
 		return id.Supersedes(last, c.API.PKI)
 	}
-	return fmt.Errorf("api.pki: %s is the certificate of %s, but node.name is %s: copy this host's own certificate there, or make one with picket pki host %[3]s",
+	return fmt.Errorf("api.pki: %s is the certificate of %s, but node.name is %s: copy this host's own certificate there, or create it with picket "+
+		"pki host %[3]s",
 		c.hostCert(), id.Node(), c.Node.Name)
 }
 
@@ -276,9 +278,9 @@ func (t *trust) hostExpires() error {
 	}
 	switch {
 	case t.now().After(leaf.NotAfter):
-		why = " (the fleet renews none that has expired)"
+		why = " (expired certificates are not renewed automatically)"
 	case renewal.failed != "":
-		why = fmt.Sprintf(" (the fleet has not renewed it: %s)", renewal.failed)
+		why = fmt.Sprintf(" (automatic renewal failed: %s)", renewal.failed)
 	}
 	if err := t.endsWithin(soon, pki.FileHost, leaf.NotAfter); err != nil {
 		return fmt.Errorf("%w%s", err, why)
@@ -290,7 +292,8 @@ func (t *trust) endsWithin(soon time.Duration, file string, end time.Time) error
 	if end.Sub(t.now()) >= soon {
 		return nil
 	}
-	return fmt.Errorf("%s expires at %s, and other hosts and users refuse this host from then on: make a new one with picket pki and copy it there; no restart is needed",
+	return fmt.Errorf("%s expires at %s, and other hosts and users reject this host after that time. Create a new certificate with picket pki and "+
+		"copy it there; no restart is needed",
 		filepath.Join(t.cfg.API.PKI, file), end.UTC().Format(time.RFC3339))
 }
 
@@ -300,9 +303,9 @@ func (t *trust) renewerExpires() error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return fmt.Errorf("this host cannot renew the certificates of others: %w", err)
+		return fmt.Errorf("this host cannot renew the certificates of other hosts: %w", err)
 	case r.Expiry().Sub(t.now()) < warnRenewerBefore:
-		return fmt.Errorf("the authority that renews the fleet's certificates expires at %s: run picket pki renewer again, and copy the new %s to every host",
+		return fmt.Errorf("the CA certificate of the renewal key expires at %s: run picket pki renewer again, and copy the new %s to every host",
 			r.Expiry().UTC().Format(time.RFC3339), pki.FileCA)
 	}
 	return nil

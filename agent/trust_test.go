@@ -91,7 +91,7 @@ func TestACertificateThatRunsOut(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for days, want := range map[int]string{300: "", 352: "other hosts and users refuse this host from then on", 400: "make a new one"} {
+		for days, want := range map[int]string{300: "", 352: "other hosts and users reject this host after that time", 400: "Create a new certificate"} {
 			tr.now = func() time.Time { return time.Now().AddDate(0, 0, days) }
 			said := ""
 			_, said = tr.checkCertificates()

@@ -52,7 +52,7 @@ func Uninstall(ctx context.Context, cfg Config) error {
 	case missing != nil: // containerd was removed first: apt purges several packages in this order
 		err = rt.UninstallOrphans(ctx)
 	default:
-		return fmt.Errorf("%w on %s: start it first, it has the pods' containers", err, cfg.Runtime.Address)
+		return fmt.Errorf("%w on %s: start containerd first, so that the containers can be removed", err, cfg.Runtime.Address)
 	}
 	if err != nil {
 		return err

@@ -84,7 +84,7 @@ func TestWavesSoakAndHold(t *testing.T) {
 			t.Errorf("%q, %v", done, err)
 		}
 		f.rollsOut(time.Minute, "busybox:2", 2)
-		if _, err := f.hosts[4].promote(false); err == nil || !strings.Contains(err.Error(), "all hosts have the current revision") {
+		if _, err := f.hosts[4].promote(false); err == nil || !strings.Contains(err.Error(), "all hosts already run the current revision") {
 			t.Error(err)
 		}
 		if waves := f.hosts[4].loop.progress.WavePositions.List(); len(waves) > 0 {
@@ -248,7 +248,7 @@ func TestTheDoorThatBeganAWaveIsDeleted(t *testing.T) {
 			t.Error("the second wave has another revision")
 		}
 		done, err := f.hosts[1].promote(false)
-		if err != nil || !strings.Contains(done, "last one") {
+		if err != nil || !strings.Contains(done, "the last wave is next") {
 			t.Errorf("%q, %v", done, err)
 		}
 		f.within(time.Minute, "the last wave has it", func() bool { return f.hosts[1].runs("busybox:2") })

@@ -242,7 +242,7 @@ func TestRevokedByAClockThatIsAhead(t *testing.T) {
 			t.Errorf("after %s: %q, %v", time.Since(began), done, err)
 		}
 		early := f.caller(pki.User{Name: "ana", Role: pki.Viewer})
-		if code, text := early.asks(one, http.MethodGet, pathNodes); code != http.StatusUnauthorized || !strings.Contains(text, "made after "+ahead.Format(time.RFC3339)) {
+		if code, text := early.asks(one, http.MethodGet, pathNodes); code != http.StatusUnauthorized || !strings.Contains(text, "issued after "+ahead.Format(time.RFC3339)) {
 			t.Errorf("%d %s", code, text)
 		}
 		time.Sleep(time.Until(ahead.Add(time.Second)))
@@ -259,12 +259,12 @@ func TestRevokeBeforeAllHostsKnowIt(t *testing.T) {
 			_, err := (&backend{loop: f.hosts[0].loop}).Revoke(t.Context(), api.Revocation{User: "ana"})
 			return err
 		}
-		if err := revoke(); err == nil || !strings.Contains(err.Error(), "use picket raise first") {
+		if err := revoke(); err == nil || !strings.Contains(err.Error(), "first run: picket finish-upgrade") {
 			t.Errorf("%v", err)
 		}
 		f.hosts[1].becomes(0)
 		f.within(time.Minute, "it is back", f.allReady)
-		if err := revoke(); err == nil || !strings.Contains(err.Error(), "host-02") || !strings.Contains(err.Error(), "picket raise") {
+		if err := revoke(); err == nil || !strings.Contains(err.Error(), "host-02") || !strings.Contains(err.Error(), "picket finish-upgrade") {
 			t.Errorf("%v", err)
 		}
 	})

@@ -76,7 +76,7 @@ func TestFieldsOfANewerRelease(t *testing.T) {
 		o, _ := h.loop.Store.Get(webKey)
 		refused := func(err error) {
 			t.Helper()
-			if err == nil || !strings.Contains(err.Error(), "spec.template.spec.future") || !strings.Contains(err.Error(), "install ") {
+			if err == nil || !strings.Contains(err.Error(), "spec.template.spec.future") || !strings.Contains(err.Error(), "Install ") {
 				t.Errorf("the error is %v", err)
 			}
 			if now, _ := h.loop.Store.Get(webKey); now.Version != o.Version {

@@ -162,7 +162,7 @@ func TestKubectlWarnsOfWavesWithoutHosts(t *testing.T) {
 	const field = "Warning: metadata.annotations[picket.io/waves]: "
 	for _, step := range []struct{ waves, want string }{
 		{"disktype=ssd", ""},
-		{"disktype=sdd", field + "wave 1 of 2 (disktype=sdd) has no hosts: no host matches; a new revision waits there for picket rollout promote\n"},
+		{"disktype=sdd", field + "wave 1 of 2 (disktype=sdd) has no hosts: no host matches; a new revision waits in this wave until you run picket rollout promote\n"},
 		{"disktype; disctype=ssd", field + "wave 2 of 3 (disctype=ssd) has no hosts: no host has the label disctype\n"},
 	} {
 		manifest := strings.Replace(web, "labels: {app: web}\nspec:", "annotations: {picket.io/waves: \""+step.waves+"\"}\n  labels: {app: web}\nspec:", 1)

@@ -18,7 +18,7 @@ func TestDaemonKillFailedPods(t *testing.T) {
 	h.expect(0, []Pod{makePod(1, revB, failed, terminating)}, 0)
 	h.expect(0, nil, 0, "create bbbb SuccessfulCreate")
 	d = h.expect(500*time.Millisecond, broken, time.Second)
-	if want := "pod web-1 is Failed, the next attempt (1 so far) is at 2026-03-01T12:00:01Z"; d.Status.Reason != want {
+	if want := "pod web-1 is Failed; the next attempt (1 so far) is at 2026-03-01T12:00:01Z"; d.Status.Reason != want {
 		t.Errorf("status says %q, want %q", d.Status.Reason, want)
 	}
 	h.expect(time.Second, broken, 0, kill)

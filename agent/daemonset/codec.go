@@ -137,7 +137,7 @@ func DecodeStatus(b []byte) (Status, error) {
 	case len(b) == 0 || len(b) > maxReceivedStatus:
 		return Status{}, fmt.Errorf("cannot read a status of %d bytes", len(b))
 	case b[0] != statusFormat:
-		return Status{}, fmt.Errorf("cannot read a status of format %d: this version of picketd knows format %d", b[0], statusFormat)
+		return Status{}, fmt.Errorf("cannot read a status of format %d: this release of picketd supports format %d", b[0], statusFormat)
 	}
 	r := reader{b[1:]}
 	s := r.readStatus()

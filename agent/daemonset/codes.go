@@ -93,9 +93,9 @@ type codeInfo struct {
 
 var codeInfos = [...]codeInfo{
 	CodeDeleted:  {"Deleted", fixedText("the DaemonSet was deleted")},
-	CodeNodeName: {"NodeName", detailText("spec.nodeName asks for ", "")},
+	CodeNodeName: {"NodeName", detailText("spec.nodeName selects ", "")},
 	CodeOS: {"OS", func(w messageArgs) string {
-		return "spec.os.name asks for " + w.detail + withPrefix(", the host runs ", w.localDetail)
+		return "spec.os.name requires " + w.detail + withPrefix(", but the host runs ", w.localDetail)
 	}},
 	CodeNodeSelector:       {"NodeSelector", detailText("node selector ", " does not match")},
 	CodeAffinity:           {"NodeAffinity", detailText("required node affinity does not match: ", "")},
@@ -106,13 +106,13 @@ var codeInfos = [...]codeInfo{
 		if limit == "" {
 			limit = "a limited time"
 		}
-		return "taint " + w.detail + " is tolerated for " + limit + " only; the pod stays away until the taint is removed"
+		return "taint " + w.detail + " is tolerated for " + limit + " only; no pod runs on this host until the taint is removed"
 	}},
 
-	CodeNoPod:       {"NoPod", fixedText("no pod runs yet")},
+	CodeNoPod:       {"NoPod", fixedText("no pod is running yet")},
 	CodeTerminating: {"Terminating", func(w messageArgs) string { return "pod " + w.pod + " is terminating" }},
 	CodeFinished: {"Finished", func(w messageArgs) string {
-		return "pod " + w.pod + " is " + string(w.status.Phase) + ", the next attempt" + w.parenthesize("", " so far") + " is at " + w.detail
+		return "pod " + w.pod + " is " + string(w.status.Phase) + "; the next attempt" + w.parenthesize("", " so far") + " is at " + w.detail
 	}},
 	CodeNotReady: {"NotReady", func(w messageArgs) string { return w.notReadyMessage("", "") }},
 	CodeOther:    {"Other", func(w messageArgs) string { return w.notReadyMessage(w.detail, "") }},
@@ -134,35 +134,35 @@ var codeInfos = [...]codeInfo{
 		return w.delayedMessage("waiting for pod" + withPrefix(" ", w.localDetail) + " of revision " + w.detail + " to become available")
 	}},
 	CodeSurgeFails: {"SurgePodFails", func(w messageArgs) string {
-		return w.delayedMessage("the new pod beside it does not become ready: " + w.detail + w.parenthesize("pod ", ""))
+		return w.delayedMessage("the new pod that runs next to it (maxSurge) is not becoming ready: " + w.detail + w.parenthesize("pod ", ""))
 	}},
-	CodeOthersHere: {"OthersHere", delayedText("waiting for the other pods of this host to be gone")},
+	CodeOthersHere: {"OthersHere", delayedText("waiting for the DaemonSet's other pods on this host to terminate")},
 	CodeNoRevision: {"NoRevision", delayedText("the DaemonSet has no revision history")},
 
-	CodeUnheard:        waitCode("Unheard", "which has not said anything of the DaemonSet"),
-	CodeFailed:         waitCode("Failed", "which is not heard any more; if it does not come back: kubectl delete node"),
-	CodeQuiet:          waitCode("Quiet", "which has not been heard for a moment"),
-	CodeUnacknowledged: waitCode("Unacknowledged", "which has not told what this host knows"),
+	CodeUnheard:        waitCode("Unheard", "which has not reported on this DaemonSet yet"),
+	CodeFailed:         waitCode("Failed", "which is unreachable; if it is permanently gone, remove it with picket delete node"),
+	CodeQuiet:          waitCode("Quiet", "which is temporarily unreachable"),
+	CodeUnacknowledged: waitCode("Unacknowledged", "which has not acknowledged this update yet"),
 	CodeUpdating:       waitCode("Updating", "which is being updated"),
 	CodeUnavailable:    waitCode("Unavailable", "which has no available pod"),
-	CodeBefore:         waitCode("Before", "whose turn is before"),
-	CodeReturned:       waitCode("Returned", "which the update was to go on without: it is heard again, or had taken up the new version"),
-	CodeStranger:       waitCode("Stranger", "which does not know this host yet"),
-	CodeHalted:         waitCode("Halted", "which is stuck in its turn: the update is halted"),
+	CodeBefore:         waitCode("Before", "which is earlier in the update order"),
+	CodeReturned:       waitCode("Returned", "which can no longer be skipped: it is reachable again, or it had already received the new version"),
+	CodeStranger:       waitCode("Stranger", "which does not have this host in its member list yet"),
+	CodeHalted:         waitCode("Halted", "whose update is stuck, so the rollout is halted"),
 
-	CodeRaising:   {"Raising", delayedText("all hosts agree about this one anew first")},
-	CodePreparing: {"Preparing", delayedText("the next pod is being prepared")},
+	CodeRaising:   {"Raising", delayedText("waiting for all hosts to acknowledge this host again")},
+	CodePreparing: {"Preparing", delayedText("the new pod is being prepared")},
 	CodeAside: {"Aside", func(w messageArgs) string {
-		return w.delayedMessage("the next pod cannot be made" + withPrefix(": ", w.detail) + withPrefix(": ", w.localDetail))
+		return w.delayedMessage("the new pod cannot be created" + withPrefix(": ", w.detail) + withPrefix(": ", w.localDetail))
 	}},
 
 	CodeWave: {"Wave", func(w messageArgs) string {
-		return w.delayedMessage("its wave is " + strings.Replace(w.detail, "/", " of ", 1) + w.parenthesize("", ""))
+		return w.delayedMessage("this host is in wave " + strings.Replace(w.detail, "/", " of ", 1) + w.parenthesize("", ""))
 	}},
 	CodeNoWaves: {"NoWaves", func(w messageArgs) string {
-		return w.delayedMessage("the picketd of " + w.detail + " " + wavesUnsupported)
+		return w.delayedMessage("picketd on " + w.detail + " " + wavesUnsupported)
 	}},
-	CodeSoaking: {"Soaking", detailText("its wave goes on until ", " at least")},
+	CodeSoaking: {"Soaking", detailText("this host's wave lasts at least until ", "")},
 
 	CodeContainerCreating:          containerCode("ContainerCreating"),
 	CodePodInitializing:            containerCode("PodInitializing"),

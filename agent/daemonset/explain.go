@@ -32,7 +32,7 @@ func (w messageArgs) formatMessage() string {
 	case w.code.isKnown():
 		return codeInfos[w.code].text(w)
 	}
-	return "for a reason this version of picketd does not know (" + w.code.String() + withPrefix(": ", w.detail) + ")"
+	return "unknown reason, reported by a newer picketd (" + w.code.String() + withPrefix(": ", w.detail) + ")"
 }
 
 // Explain returns, as text for users, why the host is not available or not up to date; "" if it is both. For another host the text
@@ -64,7 +64,7 @@ func waitCode(name, which string) codeInfo {
 // delayedMessage explains why the pod stays at an older revision, or why there is no pod.
 func (w messageArgs) delayedMessage(why string) string {
 	if !w.status.HasPod {
-		return "no pod runs yet: " + why
+		return "no pod is running yet: " + why
 	}
 	if w.status.OnlyConfig {
 		return "pod " + w.pod + " runs with older ConfigMaps or Secrets: " + why

@@ -48,10 +48,10 @@ func TestReasons(t *testing.T) {
 		{code: CodeNone, ds: makeDS(), pods: []Pod{pod(revB, ready)}},
 		{code: CodeDeleted, here: "the DaemonSet was deleted"},
 		{
-			code: CodeNodeName, ds: makeDS(elsewhere), here: "spec.nodeName asks for a-host-with-a-rather-long-name.example.com",
-			remote: "spec.nodeName asks for a-host-with-a-rather-…",
+			code: CodeNodeName, ds: makeDS(elsewhere), here: "spec.nodeName selects a-host-with-a-rather-long-name.example.com",
+			remote: "spec.nodeName selects a-host-with-a-rather-…",
 		},
-		{code: CodeOS, ds: makeDS(windows), here: "spec.os.name asks for windows, the host runs linux", remote: "spec.os.name asks for windows"},
+		{code: CodeOS, ds: makeDS(windows), here: "spec.os.name requires windows, but the host runs linux", remote: "spec.os.name requires windows"},
 		{code: CodeNodeSelector, ds: makeDS(selecting("disktype", "hdd")), here: "node selector disktype=hdd does not match"},
 		{
 			code: CodeNodeSelector, ds: makeDS(selecting("storage.example.com/disktype", "hdd")),
@@ -70,15 +70,15 @@ func TestReasons(t *testing.T) {
 		},
 		{
 			code: CodeEvicted, node: makeNode(nil, noExecute), ds: makeDS(tolerating(toleration("", 0))), pods: []Pod{pod(revB)},
-			here:   "taint dedicated=gpu:NoExecute is tolerated for 0s only; the pod stays away until the taint is removed",
-			remote: "taint dedicated=gpu:NoExecute is tolerated for a limited time only; the pod stays away until the taint is removed",
+			here:   "taint dedicated=gpu:NoExecute is tolerated for 0s only; no pod runs on this host until the taint is removed",
+			remote: "taint dedicated=gpu:NoExecute is tolerated for a limited time only; no pod runs on this host until the taint is removed",
 		},
-		{code: CodeNoPod, ds: makeDS(), here: "no pod runs yet"},
+		{code: CodeNoPod, ds: makeDS(), here: "no pod is running yet"},
 		{code: CodeTerminating, ds: makeDS(), pods: []Pod{pod(revA, terminating)}, here: "pod NAME is terminating"},
 		{
 			code: CodeFinished, ds: makeDS(), pods: []Pod{pod(revB, failed)}, failures: 3,
-			here:   "pod NAME is Failed, the next attempt (3 so far) is at 2026-03-01T12:00:04Z",
-			remote: "pod NAME is Failed, the next attempt is at 2026-03-01T12:00:04Z",
+			here:   "pod NAME is Failed; the next attempt (3 so far) is at 2026-03-01T12:00:04Z",
+			remote: "pod NAME is Failed; the next attempt is at 2026-03-01T12:00:04Z",
 		},
 		{code: CodeNotReady, ds: makeDS(), pods: []Pod{pod(revB, restarted)}, here: "pod NAME is not ready, 7 restarts"},
 		{code: CodeNotReady, ds: makeDS(), pods: []Pod{pod(revB, func(p *Pod) { p.Restarts = 1 })}, here: "pod NAME is not ready, 1 restart"},
@@ -114,12 +114,12 @@ func TestReasons(t *testing.T) {
 		},
 		{
 			code: CodeSurgeFails, ds: makeDS(surging), pods: []Pod{pod(revA, ready), makePod(2, revB, pending, because("ErrImagePull: not found"))},
-			here:   "pod NAME runs the older revision aaaa: the new pod beside it does not become ready: ErrImagePull (pod web-2: not found)",
-			remote: "pod NAME runs the older revision aaaa: the new pod beside it does not become ready: ErrImagePull",
+			here:   "pod NAME runs the older revision aaaa: the new pod that runs next to it (maxSurge) is not becoming ready: ErrImagePull (pod web-2: not found)",
+			remote: "pod NAME runs the older revision aaaa: the new pod that runs next to it (maxSurge) is not becoming ready: ErrImagePull",
 		},
 		{
 			code: CodeOthersHere, ds: makeDS(surging), pods: []Pod{pod(revA, ready), makePod(0, revA, terminating)},
-			here: "pod NAME runs the older revision aaaa: waiting for the other pods of this host to be gone",
+			here: "pod NAME runs the older revision aaaa: waiting for the DaemonSet's other pods on this host to terminate",
 		},
 		{
 			code: CodeCrashLoopBackOff, ds: makeDS(), pods: []Pod{pod(revB, restarted, because("CrashLoopBackOff: back-off 5m0s restarting failed container=c"))},
@@ -183,7 +183,7 @@ func TestCodesAreForEver(t *testing.T) {
 			t.Errorf("%d is %v, want %s", number, number, name)
 		}
 	}
-	if got := (Status{Code: 200, Detail: "and more"}).Explain("web"); got != "for a reason this version of picketd does not know (Code200: and more)" {
+	if got := (Status{Code: 200, Detail: "and more"}).Explain("web"); got != "unknown reason, reported by a newer picketd (Code200: and more)" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -115,7 +115,7 @@ func (p *planner) managePods() {
 	switch {
 	case len(live) == 0:
 		if surging && !backingOff && p.canSurge() {
-			p.createPod("only a terminating pod is left here")
+			p.createPod("the only other pod on this host is terminating")
 		}
 	case len(live) == 1 && !p.isCurrent(live[0]):
 		p.replacePod(live[0], surging)
@@ -146,7 +146,7 @@ func (p *planner) deleteFinished() (backingOff bool) {
 // pruneTo deletes all pods but the n oldest.
 func (p *planner) pruneTo(live []Pod, n int) {
 	for _, pod := range live[min(n, len(live)):] {
-		p.deletePod(pod, ReasonDelete, fmt.Sprintf("pod %s is one too many on this host", pod.Name))
+		p.deletePod(pod, ReasonDelete, fmt.Sprintf("pod %s is a duplicate on this host", pod.Name))
 	}
 }
 
@@ -163,7 +163,7 @@ func (p *planner) prunePair(live []Pod) {
 	}
 	switch newPod, oldPod := newPods[0], oldPods[0]; {
 	case !oldPod.Ready:
-		p.deletePod(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is not ready and pod %s of revision %s takes its place",
+		p.deletePod(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is not ready, so pod %s of revision %s replaces it",
 			oldPod.Name, oldPod.Revision, newPod.Name, newPod.Revision))
 	case !p.isAvailable(newPod):
 		p.blocked = surgeCause(newPod)
@@ -199,9 +199,9 @@ func (p *planner) replacePod(old Pod, surging bool) {
 	if onlyConfig {
 		next += " with its new ConfigMaps and Secrets"
 	}
-	why := fmt.Sprintf("pod %s of revision %s is not available and is replaced by %s at once", old.Name, old.Revision, next)
+	why := fmt.Sprintf("pod %s of revision %s is not available, so %s replaces it immediately", old.Name, old.Revision, next)
 	if back := p.revisionToCreate(); back != p.view.Revision {
-		why = fmt.Sprintf("pod %s of revision %s is not available and is replaced by revision %s until the host's wave", old.Name, old.Revision, back)
+		why = fmt.Sprintf("pod %s of revision %s is not available, so revision %s replaces it until this host's wave begins", old.Name, old.Revision, back)
 	}
 	available := p.isAvailable(old)
 	if available {
@@ -235,12 +235,12 @@ func (p *planner) canSurge() bool {
 func (p *planner) createMessage(ended []Pod) string {
 	if len(ended) > 0 {
 		last := slices.MaxFunc(ended, byAge)
-		return fmt.Sprintf("it takes the place of pod %s of revision %s, which has ended", last.Name, last.Revision)
+		return fmt.Sprintf("replaces pod %s of revision %s, which has exited", last.Name, last.Revision)
 	}
 	if p.Memory.Updating {
-		return "it takes the place of the one that the update stopped"
+		return "replaces the pod that the update stopped"
 	}
-	return "no pod runs here"
+	return "this host had no pod"
 }
 
 func (p *planner) createPod(message string) {
@@ -251,7 +251,7 @@ func (p *planner) createPod(message string) {
 		p.Memory.Since, p.Memory.For, p.Memory.Broken = p.now, p.view.Common.Version(), true
 	}
 	if p.isGated() && p.ruling.Pending && p.view.Config != "" {
-		message += "; it gets the current ConfigMaps and Secrets before its wave, because earlier contents are not kept"
+		message += "; the pod gets the current ConfigMaps and Secrets before its wave begins, because earlier contents are not stored"
 	}
 	p.Actions = append(p.Actions, Action{Kind: Create, Revision: revision, Reason: ReasonCreate, Message: message})
 }

@@ -52,7 +52,7 @@ func runPlans(t *testing.T, cases []planCase) {
 func TestPlanCreateAndDelete(t *testing.T) {
 	noSchedule, noExecute := taint(corev1.TaintEffectNoSchedule), taint(corev1.TaintEffectNoExecute)
 	runPlans(t, []planCase{
-		{name: "no pod yet [TestOneNodeDaemonLaunchesPod]", ds: makeDS(), want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod runs yet"},
+		{name: "no pod yet [TestOneNodeDaemonLaunchesPod]", ds: makeDS(), want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod is running yet"},
 		{name: "all is well [TestDealsWithExistingPods]", ds: makeDS(), pods: []Pod{makePod(1, revB, ready)}, want: []string{}},
 		{
 			name: "a terminating pod counts [TestDaemonSetRespectsTermination]", ds: makeDS(),
@@ -90,7 +90,7 @@ func TestPlanCreateAndDelete(t *testing.T) {
 		},
 		{
 			name: "[TestTaintedNodeDaemonLaunchesToleratePod]", node: makeNode(nil, noSchedule), ds: makeDS(tolerating(toleration(""))),
-			want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod runs yet",
+			want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod is running yet",
 		},
 		{
 			name: "a pod that only continues to run takes no turn in an update", node: makeNode(nil, noSchedule), ds: makeDS(),
@@ -136,7 +136,7 @@ func TestPlanRollingUpdate(t *testing.T) {
 			want: []string{"delete uid-1 RollingUpdate"}, reason: "pod web-1 is terminating",
 		},
 		{
-			name: "paused: a missing pod is made", ds: makeDS(pausing), want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod runs yet",
+			name: "paused: a missing pod is made", ds: makeDS(pausing), want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod is running yet",
 		},
 		{
 			name: "old and ready, but not for the minReadySeconds of the new revision: only with leave", ds: makeDS(minReady(10), pausing),
@@ -154,7 +154,7 @@ func TestPlanRollingUpdate(t *testing.T) {
 			reason: "pod web-1 runs the older revision aaaa: the update strategy is OnDelete",
 		},
 		{name: "OnDelete, not even one that is not ready", ds: makeDS(deleting), pods: []Pod{makePod(1, revA)}, want: []string{}, reason: "pod web-1 is not ready"},
-		{name: "OnDelete, deleted: the new revision", ds: makeDS(deleting), want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod runs yet"},
+		{name: "OnDelete, deleted: the new revision", ds: makeDS(deleting), want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod is running yet"},
 		{
 			name: "one too many goes before the update begins", ds: makeDS(), pods: []Pod{makePod(1, revA, ready), makePod(2, revB)},
 			want: []string{"delete uid-2 SuccessfulDelete"}, reason: "pod web-1 of the older revision aaaa is being replaced",
@@ -174,7 +174,7 @@ func TestPlanRollingUpdate(t *testing.T) {
 func TestPlanSurge(t *testing.T) {
 	justReady := readySince(t0.Add(-4 * time.Second))
 	runPlans(t, []planCase{
-		{name: "no pod", ds: makeDS(surging), want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod runs yet"},
+		{name: "no pod", ds: makeDS(surging), want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod is running yet"},
 		{
 			name: "old and available: new beside it [TestDaemonSetUpdatesPodsWithMaxSurge]", ds: makeDS(surging), pods: []Pod{makePod(1, revA, ready)},
 			want: []string{"create bbbb SuccessfulCreate"}, reason: "pod web-1 of the older revision aaaa is being replaced",
@@ -213,7 +213,7 @@ func TestPlanSurge(t *testing.T) {
 		},
 		{
 			name: "never a third pod", ds: makeDS(surging), pods: []Pod{makePod(1, revA, terminating), makePod(2, revA, ready)}, want: []string{},
-			reason: "pod web-2 runs the older revision aaaa: waiting for the other pods of this host to be gone",
+			reason: "pod web-2 runs the older revision aaaa: waiting for the DaemonSet's other pods on this host to terminate",
 		},
 		{
 			name: "more than a pair: the oldest of each [TestSurgeDealsWithExistingPods]", ds: makeDS(surging),
@@ -295,7 +295,7 @@ func TestWithoutHistoryNothingIsReplaced(t *testing.T) {
 		want   []string
 		reason string
 	}{
-		"none runs":    {makeDS(), nil, []string{}, "no pod runs yet: the DaemonSet has no revision history"},
+		"none runs":    {makeDS(), nil, []string{}, "no pod is running yet: the DaemonSet has no revision history"},
 		"one runs":     {makeDS(), []Pod{makePod(1, revA)}, []string{}, "pod web-1 is not ready"},
 		"a pair runs":  {makeDS(surging), []Pod{makePod(1, revA, ready), makePod(2, revB, ready)}, []string{}, "pod web-1 runs the older revision aaaa: the DaemonSet has no revision history"},
 		"none may run": {makeDS(selecting("disktype", "hdd")), []Pod{makePod(1, revA)}, []string{"delete uid-1 SuccessfulDelete"}, "node selector disktype=hdd does not match"},

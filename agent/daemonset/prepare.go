@@ -16,7 +16,7 @@ func (p *planner) prepareNextPod() {
 	p.discardWarm(next || ends || p.Memory.Updating)
 	ahead := ends || next && !p.Memory.Updating && !Paused(ds)
 	if kind := p.missingPreparation(); ahead && kind != "" {
-		p.Actions = append(p.Actions, Action{Kind: kind, Revision: p.view.Revision, Reason: ReasonPrepare, Message: fmt.Sprintf("revision %s is made ready ahead of its turn", p.view.Revision)})
+		p.Actions = append(p.Actions, Action{Kind: kind, Revision: p.view.Revision, Reason: ReasonPrepare, Message: fmt.Sprintf("preparing revision %s before this host is updated", p.view.Revision)})
 	}
 	p.discardImages(ahead) // last, so that a pull of an image that both need continues
 }
@@ -39,7 +39,7 @@ func (p *planner) missingPreparation() ActionKind {
 func (p *planner) discardWarm(needed bool) {
 	for _, w := range p.warm {
 		if !w.ImagesOnly && (!needed || !p.isCurrentWarm(w)) {
-			p.addDiscard(w, fmt.Sprintf("the pod that was prepared of revision %s is not needed", w.Revision))
+			p.addDiscard(w, fmt.Sprintf("the prepared pod of revision %s is no longer needed", w.Revision))
 		}
 	}
 }
@@ -49,7 +49,7 @@ func (p *planner) discardImages(ahead bool) {
 	whole := slices.ContainsFunc(p.warm, func(w Warm) bool { return !w.ImagesOnly && p.isCurrentWarm(w) })
 	for _, w := range p.warm {
 		if w.ImagesOnly && (!ahead || whole || !p.isCurrentWarm(w)) {
-			p.addDiscard(w, fmt.Sprintf("the images of revision %s are not what comes next", w.Revision))
+			p.addDiscard(w, fmt.Sprintf("prefetching the images of revision %s is no longer needed", w.Revision))
 		}
 	}
 }
@@ -82,7 +82,7 @@ func (p *planner) prepareFailure() cause {
 			name, message, _ := strings.Cut(w.Trouble, ": ")
 			return cause{code: CodeAside, detail: name, localDetail: message}
 		default:
-			return cause{code: CodeAside, detail: "DeadlineExceeded", localDetail: "it is being made since " + formatTime(w.Since)}
+			return cause{code: CodeAside, detail: "DeadlineExceeded", localDetail: "still being prepared since " + formatTime(w.Since)}
 		}
 	}
 	return cause{}

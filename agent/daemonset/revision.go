@@ -115,11 +115,11 @@ func historyLimit(ds *appsv1.DaemonSet) int {
 func revisionData(template *corev1.PodTemplateSpec) ([]byte, error) {
 	typed, err := json.Marshal(template)
 	if err != nil {
-		return nil, fmt.Errorf("cannot write the pod template as JSON: %w", err)
+		return nil, fmt.Errorf("cannot encode the pod template as JSON: %w", err)
 	}
 	fields := map[string]any{}
 	if err := json.Unmarshal(typed, &fields); err != nil {
-		return nil, fmt.Errorf("cannot read the pod template's JSON back: %w", err)
+		return nil, fmt.Errorf("cannot decode the pod template's JSON: %w", err)
 	}
 	fields["$patch"] = "replace"
 	return json.Marshal(map[string]any{"spec": map[string]any{"template": fields}})
@@ -192,13 +192,13 @@ func RevisionHash(rev *appsv1.ControllerRevision) string {
 func WithTemplate(daemonSet []byte, rev *appsv1.ControllerRevision) ([]byte, error) {
 	var object, patch map[string]any
 	if err := cmp.Or(json.Unmarshal(daemonSet, &object), json.Unmarshal(rev.Data.Raw, &patch)); err != nil {
-		return nil, fmt.Errorf("cannot take over the pod template of revision %s: %w", rev.Name, err)
+		return nil, fmt.Errorf("cannot restore the pod template of revision %s: %w", rev.Name, err)
 	}
 	spec, isSpec := object["spec"].(map[string]any)
 	data, _ := patch["spec"].(map[string]any)
 	template, isTemplate := data["template"].(map[string]any)
 	if !isSpec || !isTemplate {
-		return nil, fmt.Errorf("cannot take over the pod template of revision %s: there is none", rev.Name)
+		return nil, fmt.Errorf("cannot restore the pod template of revision %s: the revision has no template", rev.Name)
 	}
 	delete(template, "$patch")
 	spec["template"] = template

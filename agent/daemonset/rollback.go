@@ -115,9 +115,9 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	from = RevisionHash(current)
 	switch {
 	case outcomeOf(current) == outcomeAvailable, revisionOutcome(ds, statuses, Stage{}) == outcomeAvailable:
-		return nil, from, fmt.Sprintf("revision %d was available on all hosts before, what is wrong is not its template", current.Revision)
+		return nil, from, fmt.Sprintf("revision %d was available on all hosts before, so its pod template is not the cause", current.Revision)
 	case len(earlier) == 0:
-		return nil, from, "every earlier revision has failed, too"
+		return nil, from, "all earlier revisions have also failed"
 	}
 	to := earlier[len(earlier)-1]
 	for _, r := range earlier {

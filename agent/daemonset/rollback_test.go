@@ -39,9 +39,9 @@ func TestRollback(t *testing.T) {
 		"it worked, and failed later":               {[]string{"a " + well, "b " + well, "a " + badly, "c"}, "b"},
 		"after a rollback to one that is not known": {[]string{"a " + well, "b " + midway, "c " + badly, "b"}, "a"},
 		"there is none":                             {[]string{"a"}, "there is no earlier revision"},
-		"all have failed":                           {[]string{"a " + badly, "b " + badly, "c"}, "every earlier revision has failed, too"},
-		"the current one was available before":      {[]string{"a " + well, "b " + well, "c " + badly, "b"}, "revision 4 was available on all hosts before, what is wrong is not its template"},
-		"another write that leaves the template":    {[]string{"a " + well, "b " + well, "b"}, "revision 2 was available on all hosts before, what is wrong is not its template"},
+		"all have failed":                           {[]string{"a " + badly, "b " + badly, "c"}, "all earlier revisions have also failed"},
+		"the current one was available before":      {[]string{"a " + well, "b " + well, "c " + badly, "b"}, "revision 4 was available on all hosts before, so its pod template is not the cause"},
+		"another write that leaves the template":    {[]string{"a " + well, "b " + well, "b"}, "revision 2 was available on all hosts before, so its pod template is not the cause"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var history []*appsv1.ControllerRevision
@@ -86,7 +86,7 @@ func TestOutcome(t *testing.T) {
 		"it was lost":                         {func(s *Status) { s.Silent, s.Unheard, s.Generation = "no word", true, 0 }, outcomeAvailable},
 		"it was lost in its turn":             {func(s *Status) { s.Silent, s.Updating = "no word", true }, ""},
 		"it failed":                           {func(s *Status) { s.Available, s.Stuck = false, true }, outcomeFailed},
-		"it cannot make its pod":              {func(s *Status) { s.Updated, s.Revision, s.Aside = false, revA, true }, ""},
+		"it cannot create its pod":            {func(s *Status) { s.Updated, s.Revision, s.Aside = false, revA, true }, ""},
 		"it failed with a new ConfigMap":      {func(s *Status) { s.Available, s.Stuck, s.OnlyConfig = false, true, true }, outcomeAvailable},
 		"it has not taken up a new ConfigMap": {func(s *Status) { s.Updated, s.OnlyConfig = false, true }, outcomeAvailable},
 	} {

@@ -87,18 +87,18 @@ func TestAHostUpdatesUntilANewPodIsAvailable(t *testing.T) {
 	u.o.Pods[0].Terminating = true
 	u.expect("terminating")
 	u.o.Pods[0].Ended = true
-	if d := u.expect("", "create bbbb SuccessfulCreate"); d.Actions[0].Message != "it takes the place of pod web-1 of revision aaaa, which has ended" {
+	if d := u.expect("", "create bbbb SuccessfulCreate"); d.Actions[0].Message != "replaces pod web-1 of revision aaaa, which has exited" {
 		t.Errorf("it says %q", d.Actions[0].Message)
 	}
 	before, after := u.o.Pods[0], u.o.Pods[0]
 	before.Name, before.Created = "web-0", before.Created.Add(-time.Second)
 	after.Name, after.Created = "web-2", after.Created.Add(time.Second)
 	u.o.Pods = []Pod{before, after, u.o.Pods[0]}
-	if d := u.expect("", "create bbbb SuccessfulCreate"); d.Actions[0].Message != "it takes the place of pod web-2 of revision aaaa, which has ended" {
+	if d := u.expect("", "create bbbb SuccessfulCreate"); d.Actions[0].Message != "replaces pod web-2 of revision aaaa, which has exited" {
 		t.Errorf("of several that have ended it says %q", d.Actions[0].Message)
 	}
 	u.o.Pods = nil
-	if d := u.expect("", "create bbbb SuccessfulCreate"); d.Actions[0].Message != "it takes the place of the one that the update stopped" {
+	if d := u.expect("", "create bbbb SuccessfulCreate"); d.Actions[0].Message != "replaces the pod that the update stopped" {
 		t.Errorf("it says %q", d.Actions[0].Message)
 	}
 	u.o.Pods = []Pod{makePod(2, revB)}
@@ -138,18 +138,18 @@ func TestWhyNot(t *testing.T) {
 		change func(u *updater)
 		here   string
 	}{
-		{CodeUnheard, nil, func(u *updater) { u.view.Others["host-00"] = PeerStatus{} }, "waiting for host-00, which has not said anything of the DaemonSet"},
-		{CodeFailed, nil, func(u *updater) { u.hear("host-00", lost) }, "waiting for host-00, which is not heard any more; if it does not come back: kubectl delete node"},
-		{CodeQuiet, nil, func(u *updater) { u.hear("host-00", func(w *PeerStatus) { w.Quiet = true }) }, "waiting for host-00, which has not been heard for a moment"},
+		{CodeUnheard, nil, func(u *updater) { u.view.Others["host-00"] = PeerStatus{} }, "waiting for host-00, which has not reported on this DaemonSet yet"},
+		{CodeFailed, nil, func(u *updater) { u.hear("host-00", lost) }, "waiting for host-00, which is unreachable; if it is permanently gone, remove it with picket delete node"},
+		{CodeQuiet, nil, func(u *updater) { u.hear("host-00", func(w *PeerStatus) { w.Quiet = true }) }, "waiting for host-00, which is temporarily unreachable"},
 		{CodeUnacknowledged, nil, func(u *updater) {
 			u.plan()
 			u.view.Common.Configs = []byte("new")
 			u.view.Digest = u.view.Common.Digest()
-		}, "waiting for host-00 +1, which has not told what this host knows"},
+		}, "waiting for host-00 +1, which has not acknowledged this update yet"},
 		{CodeUpdating, nil, func(u *updater) { u.hear("host-00", tells(func(s *Status) { s.Updating = true })) }, "waiting for host-00, which is being updated"},
 		{CodeUnavailable, nil, func(u *updater) { u.hear("host-00", unavailable) }, "waiting for host-00, which has no available pod (pod  is not ready: CrashLoopBackOff)"},
-		{CodeBefore, nil, func(*updater) {}, "waiting for host-00, whose turn is before"},
-		{CodeReturned, nil, func(u *updater) { u.view.Common.Exclusions = map[string]Exclusion{"host-00": {Entry: 1}} }, "waiting for host-00, which the update was to go on without: it is heard again, or had taken up the new version"},
+		{CodeBefore, nil, func(*updater) {}, "waiting for host-00, which is earlier in the update order"},
+		{CodeReturned, nil, func(u *updater) { u.view.Common.Exclusions = map[string]Exclusion{"host-00": {Entry: 1}} }, "waiting for host-00, which can no longer be skipped: it is reachable again, or it had already received the new version"},
 		{CodeStranger, makeDS(func(ds *appsv1.DaemonSet) { ds.Spec.UpdateStrategy = rolling(intstr.FromInt32(2), intstr.FromInt32(0)) }), func(u *updater) {
 			u.hear("host-02", tells(func(s *Status) { s.View, s.Placed = Digest{9}, false }))
 			u.hear("host-00", done)
@@ -158,12 +158,12 @@ func TestWhyNot(t *testing.T) {
 		{CodeHalted, makeDS(func(ds *appsv1.DaemonSet) { ds.Spec.UpdateStrategy = rolling(intstr.FromInt32(3), intstr.FromInt32(0)) }), func(u *updater) {
 			u.hear("host-02", unavailable)
 			u.hear("host-02", tells(func(s *Status) { s.Stuck, s.Updating = true, true }))
-		}, "waiting for host-02, which is stuck in its turn: the update is halted (pod  is not ready: CrashLoopBackOff)"},
-		{CodeRaising, nil, func(u *updater) { u.view.Common.Exclusions = map[string]Exclusion{"host-01": {Entry: 1}} }, "all hosts agree about this one anew first"},
-		{CodePreparing, nil, func(u *updater) { u.o.Warm = []Warm{{UID: "warm", Since: t0, Revision: revB}} }, "the next pod is being prepared"},
+		}, "waiting for host-02, whose update is stuck, so the rollout is halted (pod  is not ready: CrashLoopBackOff)"},
+		{CodeRaising, nil, func(u *updater) { u.view.Common.Exclusions = map[string]Exclusion{"host-01": {Entry: 1}} }, "waiting for all hosts to acknowledge this host again"},
+		{CodePreparing, nil, func(u *updater) { u.o.Warm = []Warm{{UID: "warm", Since: t0, Revision: revB}} }, "the new pod is being prepared"},
 		{CodeAside, nil, func(u *updater) {
 			u.o.Warm = []Warm{{UID: "warm", Since: t0, Revision: revB, Trouble: "ErrImagePull: not found"}}
-		}, "the next pod cannot be made: ErrImagePull: not found"},
+		}, "the new pod cannot be created: ErrImagePull: not found"},
 	} {
 		t.Run(c.code.String(), func(t *testing.T) {
 			if c.ds == nil {
@@ -259,11 +259,11 @@ func TestAPodThatIsNeverPrepared(t *testing.T) {
 		t.Errorf("it looks again at %v", d.WakeUp)
 	}
 	u.now = t0.Add(20 * time.Second)
-	if d := u.expect("the next pod cannot be made: DeadlineExceeded: it is being made since " + formatTime(t0)); !d.Status.Aside {
+	if d := u.expect("the new pod cannot be created: DeadlineExceeded: still being prepared since " + formatTime(t0)); !d.Status.Aside {
 		t.Error("it does not stand aside")
 	}
 	u.o.Warm[0].Prepared = true
-	if d := u.expect("agree about this one anew"); d.Status.Aside || !d.Raise {
+	if d := u.expect("to acknowledge this host again"); d.Status.Aside || !d.Raise {
 		t.Error("it stays aside")
 	}
 }
@@ -311,11 +311,11 @@ func TestAHostThatStandsAside(t *testing.T) {
 		t.Errorf("it stands aside at once: %+v", d.Status)
 	}
 	u.now = t0.Add(abstainAfter)
-	if d := u.expect("cannot be made: DiskFull: 3 MB left"); !d.Status.Aside || d.Status.View != u.view.Digest || d.Memory.Away != u.view.Digest {
+	if d := u.expect("cannot be created: DiskFull: 3 MB left"); !d.Status.Aside || d.Status.View != u.view.Digest || d.Memory.Away != u.view.Digest {
 		t.Errorf("it does not stand aside: %+v", d.Status)
 	}
 	u.o.Warm = []Warm{{UID: "warm", Since: t0, Revision: revB, Prepared: true}}
-	if d := u.expect("agree about this one anew"); !d.Raise {
+	if d := u.expect("to acknowledge this host again"); !d.Raise {
 		t.Error("its entry is not raised")
 	}
 	u.view.Common.Roster["host-01"] = Entry{Number: 2}
@@ -393,30 +393,30 @@ func TestBlocked(t *testing.T) {
 		words []Status
 		want  string
 	}{
-		"done":      {makeDS(), []Status{good}, "NotBlocked: nothing is in the way"},
-		"under way": {makeDS(), []Status{old, with("b", func(s *Status) { s.Updating, s.Available = true, false })}, "NotBlocked: nothing is in the way"},
-		"stuck":     {makeDS(), []Status{old, with("b", func(s *Status) { s.Stuck, s.Updating, s.Available, s.Reason = true, true, false, "it crashes" })}, "HostStuck: halted: not available within the progress deadline; apply a version that works, or kubectl rollout undo (b: it crashes)"},
+		"done":      {makeDS(), []Status{good}, "NotBlocked: the rollout is not blocked"},
+		"under way": {makeDS(), []Status{old, with("b", func(s *Status) { s.Updating, s.Available = true, false })}, "NotBlocked: the rollout is not blocked"},
+		"stuck":     {makeDS(), []Status{old, with("b", func(s *Status) { s.Stuck, s.Updating, s.Available, s.Reason = true, true, false, "it crashes" })}, "HostStuck: halted: a new pod did not become available within the progress deadline. Apply a working version, or run kubectl rollout undo (b: it crashes)"},
 		"stuck with a ConfigMap": {
 			makeDS(),
 			[]Status{old, with("b", func(s *Status) { s.Stuck, s.OnlyConfig, s.Available, s.Reason = true, true, false, "it crashes" })},
-			"HostStuck: halted: not available within the progress deadline since ConfigMaps or Secrets have changed; apply some that work (b: it crashes)",
+			"HostStuck: halted: a new pod did not become available within the progress deadline after ConfigMaps or Secrets changed. Fix them and apply them again (b: it crashes)",
 		},
-		"lost in turn": {makeDS(), []Status{old, with("b", func(s *Status) { s.Updating, s.Available, s.Silent = true, false, "no word of it" })}, "HostLost: waiting for hosts that are lost; kubectl delete node gives one up (b: no word of it)"},
-		"lost before":  {makeDS(), []Status{old, with("b", func(s *Status) { s.Generation, s.Silent = 0, "no word of it" })}, "NotBlocked: nothing is in the way"},
+		"lost in turn": {makeDS(), []Status{old, with("b", func(s *Status) { s.Updating, s.Available, s.Silent = true, false, "no word of it" })}, "HostLost: waiting for unreachable hosts; remove a host that is permanently gone with kubectl delete node (b: no word of it)"},
+		"lost before":  {makeDS(), []Status{old, with("b", func(s *Status) { s.Generation, s.Silent = 0, "no word of it" })}, "NotBlocked: the rollout is not blocked"},
 		"lost before, and waited for": {
 			makeDS(),
 			[]Status{waits(CodeFailed, "host-with-a-long-name-1"), with("host-with-a-long-name-1", unheardOf), with("c", unheardOf)},
-			"HostLost: waiting for hosts that are lost; kubectl delete node gives one up (host-with-a-long-name-1: no word of it)",
+			"HostLost: waiting for unreachable hosts; remove a host that is permanently gone with kubectl delete node (host-with-a-long-name-1: no word of it)",
 		},
 		"one of several": {
 			makeDS(),
 			[]Status{waits(CodeFailed, "host-with-a-lon… +1"), with("host-with-a-long-name-1", unheardOf)},
-			"HostLost: waiting for hosts that are lost; kubectl delete node gives one up (host-with-a-long-name-1: no word of it)",
+			"HostLost: waiting for unreachable hosts; remove a host that is permanently gone with kubectl delete node (host-with-a-long-name-1: no word of it)",
 		},
 		"heard, and behind": {
 			makeDS(),
 			[]Status{old, with("b", func(s *Status) { s.Generation, s.Unheard, s.Late = 0, true, true })},
-			"HostBehind: waiting for hosts that are heard and have not taken up the change; their logs say why (b: it has not told of the latest change yet)",
+			"HostBehind: waiting for hosts that are reachable but have not applied the change; check their picketd logs (b: the host has not acknowledged the latest change yet)",
 		},
 		"a pod fails by itself": {
 			makeDS(),
@@ -426,11 +426,11 @@ func TestBlocked(t *testing.T) {
 		"a pod begins": {
 			makeDS(),
 			[]Status{waits(CodeUnavailable, "b"), with("b", func(s *Status) { s.Available, s.Reason = false, "it is pending" })},
-			"NotBlocked: nothing is in the way",
+			"NotBlocked: the rollout is not blocked",
 		},
-		"lost when done": {makeDS(), []Status{good, with("b", func(s *Status) { s.Silent = "no word of it" })}, "NotBlocked: nothing is in the way"},
-		"aside":          {makeDS(), []Status{with("b", func(s *Status) { s.Aside, s.Updated, s.Reason = true, false, "no image" })}, "CannotMakePod: hosts cannot make the next pod and keep the one they have (b: no image)"},
-		"paused":         {makeDS(pausing), []Status{old}, "Paused: the update is paused; picket rollout resume goes on (a: pod  runs the older revision aaaa: the update is paused"},
+		"lost when done": {makeDS(), []Status{good, with("b", func(s *Status) { s.Silent = "no word of it" })}, "NotBlocked: the rollout is not blocked"},
+		"aside":          {makeDS(), []Status{with("b", func(s *Status) { s.Aside, s.Updated, s.Reason = true, false, "no image" })}, "CannotMakePod: some hosts cannot create the new pod and keep their current pod (b: no image)"},
+		"paused":         {makeDS(pausing), []Status{old}, "Paused: the update is paused; to continue, run picket rollout resume (a: pod  runs the older revision aaaa: the update is paused"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "paused" {

@@ -27,7 +27,7 @@ func TestStatus(t *testing.T) {
 		pods []Pod
 		want Status
 	}{
-		{"no pod", nil, makeDS(), nil, Status{Node: "host-01", Generation: 1, Placed: true, Reason: "no pod runs yet"}},
+		{"no pod", nil, makeDS(), nil, Status{Node: "host-01", Generation: 1, Placed: true, Reason: "no pod is running yet"}},
 		{"available", nil, makeDS(), []Pod{makePod(1, revB, ready)}, with(func(s *Status) { s.Ready, s.Available, s.Since = true, true, readyAt })},
 		{"available since minReadySeconds later", nil, makeDS(minReady(60)), []Pod{makePod(1, revB, ready)}, with(func(s *Status) {
 			s.Ready, s.Available, s.Since = true, true, readyAt.Add(time.Minute)
@@ -163,9 +163,9 @@ func TestSum(t *testing.T) {
 		},
 		{
 			"a missing pod is unavailable", makeDS(generation3),
-			[]Status{{Node: "a", Generation: 3, Placed: true, Reason: "no pod runs yet"}, on("b", nil)},
+			[]Status{{Node: "a", Generation: 3, Placed: true, Reason: "no pod is running yet"}, on("b", nil)},
 			"desired 2 current 1 ready 1 updated 1 available 1 unavailable 1 misscheduled 0 observed 3",
-			"Available=False PodsUnavailable: 1 of 2 pods are available (a: no pod runs yet)\nProgressing=True RolloutInProgress: 1 of 2 pods are updated (a: no pod runs yet)",
+			"Available=False PodsUnavailable: 1 of 2 pods are available (a: no pod is running yet)\nProgressing=True RolloutInProgress: 1 of 2 pods are updated (a: no pod is running yet)",
 		},
 		{
 			"ready is not yet available", makeDS(generation3),
@@ -184,21 +184,21 @@ func TestSum(t *testing.T) {
 			[]Status{on("a", nil), on("b", func(s *Status) { s.Generation, s.Revision = 2, revA })},
 			"desired 2 current 2 ready 2 updated 1 available 2 unavailable 0 misscheduled 0 observed 2",
 			"Available=True AllPodsAvailable: 2 of 2 pods are available\n" +
-				"Progressing=True RolloutInProgress: 1 of 2 pods are updated (b: it has not told of the latest change yet)",
+				"Progressing=True RolloutInProgress: 1 of 2 pods are updated (b: the host has not acknowledged the latest change yet)",
 		},
 		{
 			"one host has not heard of a change that makes no revision", makeDS(generation3),
 			[]Status{on("b", func(s *Status) { s.Generation = 2 }), on("a", nil)},
 			"desired 2 current 2 ready 2 updated 2 available 2 unavailable 0 misscheduled 0 observed 2",
 			"Available=True AllPodsAvailable: 2 of 2 pods are available\n" +
-				"Progressing=True RolloutInProgress: 2 of 2 pods are updated (b: it has not told of the latest change yet)",
+				"Progressing=True RolloutInProgress: 2 of 2 pods are updated (b: the host has not acknowledged the latest change yet)",
 		},
 		{
 			"a host that never spoke counts nowhere and is waited for", makeDS(generation3),
 			[]Status{on("a", nil), {Node: "b", Unheard: true}},
 			"desired 1 current 1 ready 1 updated 1 available 1 unavailable 0 misscheduled 0 observed 2",
 			"Available=True AllPodsAvailable: 1 of 1 pods are available\n" +
-				"Progressing=True RolloutInProgress: 1 of 1 pods are updated (b: it has not told of the latest change yet)",
+				"Progressing=True RolloutInProgress: 1 of 1 pods are updated (b: the host has not acknowledged the latest change yet)",
 		},
 		{
 			"a host that never spoke and is silent is not waited for", makeDS(generation3),

@@ -245,7 +245,7 @@ func awaitedHosts(ds *appsv1.DaemonSet, statuses []Status, code Code) func(*Stat
 
 // blockedCondition returns ConditionBlocked with the hosts that need attention. state and wave are the current wave's state and text.
 func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, state, wave string) appsv1.DaemonSetCondition {
-	c := appsv1.DaemonSetCondition{Type: ConditionBlocked, Status: corev1.ConditionFalse, Reason: "NotBlocked", Message: "nothing is in the way"}
+	c := appsv1.DaemonSetCondition{Type: ConditionBlocked, Status: corev1.ConditionFalse, Reason: "NotBlocked", Message: "the rollout is not blocked"}
 	explain := func(s *Status) string {
 		if isLate(s) {
 			return behindMessage
@@ -256,22 +256,22 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		return func(*Status) bool { return state == is && !Paused(ds) }
 	}
 	stuck := func(s *Status) bool { return isStuck(ds, s) }
-	halted := "halted: not available within the progress deadline; apply a version that works, or kubectl rollout undo"
+	halted := "halted: a new pod did not become available within the progress deadline. Apply a working version, or run kubectl rollout undo"
 	if onlyConfig(statuses, stuck) {
-		halted = "halted: not available within the progress deadline since ConfigMaps or Secrets have changed; apply some that work"
+		halted = "halted: a new pod did not become available within the progress deadline after ConfigMaps or Secrets changed. Fix them and apply them again"
 	}
 	for _, blocker := range []struct {
 		reason, message string
 		match           func(*Status) bool
 	}{
 		{BlockedByStuckHost, halted, stuck},
-		{BlockedByLostHost, "waiting for hosts that are lost; kubectl delete node gives one up", lostHosts(ds, statuses)},
+		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with kubectl delete node", lostHosts(ds, statuses)},
 		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses)},
-		{BlockedByLateHost, "waiting for hosts that are heard and have not taken up the change; their logs say why", isLate},
-		{BlockedByWave, wave + "; " + promoteCommand(ds) + " lets the update go on", isWave(WaveHeld)},
-		{BlockedByAsideHosts, "hosts cannot make the next pod and keep the one they have", (*Status).cannotUpdate},
+		{BlockedByLateHost, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate},
+		{BlockedByWave, wave + "; to continue, run: " + promoteCommand(ds), isWave(WaveHeld)},
+		{BlockedByAsideHosts, "some hosts cannot create the new pod and keep their current pod", (*Status).cannotUpdate},
 		{BlockedByStuckWave, wave, isWave(WaveStuck)},
-		{BlockedByPause, "the update is paused; picket rollout resume goes on", func(s *Status) bool { return Paused(ds) && s.Placed && !s.Updated }},
+		{BlockedByPause, "the update is paused; to continue, run picket rollout resume", func(s *Status) bool { return Paused(ds) && s.Placed && !s.Updated }},
 	} {
 		if anyStatus(statuses, blocker.match) && (!isComplete(ds, sum) || blocker.reason == BlockedByStuckHost) {
 			c.Status, c.Reason, c.Message = corev1.ConditionTrue, blocker.reason, blocker.message
@@ -285,7 +285,7 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 }
 
 // behindMessage is the text for a host that is behind. It has no generation, because a change outside the spec has none that users know.
-const behindMessage = "it has not told of the latest change yet"
+const behindMessage = "the host has not acknowledged the latest change yet"
 
 // isBehind reports whether the host, as far as is known, has not acted on the present generation.
 func isBehind(ds *appsv1.DaemonSet, s *Status) bool { return s.Unheard || s.Generation < ds.Generation }

@@ -205,7 +205,7 @@ func (p *planner) waveReason() cause {
 	}
 	why := cause{code: CodeWave, detail: fmt.Sprintf("%d/%d", wave, s.Waves), localDetail: p.view.Waves[wave-1].Selector}
 	if now, open := s.currentWave(); open {
-		why.localDetail += fmt.Sprintf(", wave %d is open", now)
+		why.localDetail += fmt.Sprintf("; wave %d is in progress", now)
 	}
 	why.localDetail = strings.TrimPrefix(why.localDetail, ", ")
 	return why

@@ -38,7 +38,7 @@ func HostsByWave(ds *appsv1.DaemonSet, nodes []*corev1.Node) []WaveHosts {
 		if w := &all[i]; placed && len(w.Hosts) == 0 {
 			w.Doubt = WaveProgress{Waves: waves}.waveTitle(uint(i+1)) + " has no hosts: " + whyEmpty(ds, w.selects, nodes)
 			if i == 0 {
-				w.Doubt += "; a new revision waits there for picket rollout promote"
+				w.Doubt += "; a new revision waits in this wave until you run picket rollout promote"
 			}
 		}
 	}
@@ -52,12 +52,12 @@ func whyEmpty(ds *appsv1.DaemonSet, selector labels.Selector, nodes []*corev1.No
 		if selector.Matches(labels.Set(node.Labels)) {
 			matching++
 			if Place(ds, node).ShouldRun {
-				return "those that match are of earlier waves"
+				return "all matching hosts belong to earlier waves"
 			}
 		}
 	}
 	if matching > 0 {
-		return "the DaemonSet runs on none of those that match"
+		return "the DaemonSet does not run on any matching host"
 	}
 	requirements, _ := selector.Requirements()
 	for _, r := range requirements {

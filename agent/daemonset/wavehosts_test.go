@@ -16,13 +16,13 @@ func TestHostsByWave(t *testing.T) {
 		return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"zone": zone, "disk": disk}}}
 	}
 	nodes := []*corev1.Node{node("a", "1", "ssd"), node("b", "2", "ssd"), node("c", "3", "hdd")}
-	const waits = "; a new revision waits there for picket rollout promote"
+	const waits = "; a new revision waits in this wave until you run picket rollout promote"
 	for _, tt := range []struct{ waves, hosts, doubts string }{
 		{"zone=2; zone", "b|a|", ""},
 		{"canry=true; zone=1", "|a|b", "wave 1 of 3 (canry=true) has no hosts: no host has the label canry" + waits},
 		{"zone=1; zone=7", "a||b", "wave 2 of 3 (zone=7) has no hosts: no host matches"},
-		{"zone in (1, 2); zone=2", "a b||", "wave 2 of 3 (zone=2) has no hosts: those that match are of earlier waves"},
-		{"disk=hdd", "|a b", "wave 1 of 2 (disk=hdd) has no hosts: the DaemonSet runs on none of those that match" + waits},
+		{"zone in (1, 2); zone=2", "a b||", "wave 2 of 3 (zone=2) has no hosts: all matching hosts belong to earlier waves"},
+		{"disk=hdd", "|a b", "wave 1 of 2 (disk=hdd) has no hosts: the DaemonSet does not run on any matching host" + waits},
 		{"!zone", "|a b", "wave 1 of 2 (!zone) has no hosts: no host matches" + waits},
 	} {
 		ds := makeDS(func(ds *appsv1.DaemonSet) {

@@ -15,7 +15,7 @@ type WaveProgress struct {
 	Untried bool   // see Decision
 }
 
-const wavesUnsupported = "knows no waves: upgrade it, or remove the annotation " + AnnotationWaves
+const wavesUnsupported = "does not support waves: upgrade it, or remove the annotation " + AnnotationWaves
 
 // waveTitle returns a text such as "wave 1 of 4 (canary=true)".
 func (c WaveProgress) waveTitle(wave uint) string {
@@ -30,17 +30,17 @@ func (c WaveProgress) waveTitle(wave uint) string {
 func (c WaveProgress) Entered(stage uint) string {
 	switch {
 	case stage == 2*c.Stage.Waves-1 && c.Stage.Number%2 == 1:
-		return "all waves are over"
+		return "all waves are finished"
 	case stage == 2*c.Stage.Waves-2 && stage > c.Stage.Number+1:
 		return "the last wave is next"
 	case stage == 2*c.Stage.Waves-2:
-		return c.waveTitle(stage/2) + " is over, the last one is next"
+		return c.waveTitle(stage/2) + " is finished; the last wave is next"
 	case stage%2 == 0:
-		return c.waveTitle(stage/2) + " is over"
+		return c.waveTitle(stage/2) + " is finished"
 	}
 	switch w := c.Waves[stage/2]; {
 	case w.Hold:
-		return c.waveTitle(stage/2+1) + " begins (it lasts until picket rollout promote)"
+		return c.waveTitle(stage/2+1) + " begins (it lasts until you run picket rollout promote)"
 	case w.Soak > 0:
 		return c.waveTitle(stage/2+1) + " begins (it lasts until its pods have been available for " + w.Soak.String() + ")"
 	}
@@ -52,16 +52,16 @@ func (c WaveProgress) Refusal(all, pending bool) string {
 	_, ok := c.Stage.Promoted(all)
 	switch {
 	case len(c.Waves) == 0:
-		return "it has no waves: see the annotation " + AnnotationWaves
+		return "the DaemonSet has no waves; define them with the annotation " + AnnotationWaves
 	case c.TooOld != "":
-		return "the picketd of " + c.TooOld + " " + wavesUnsupported
+		return "picketd on " + c.TooOld + " " + wavesUnsupported
 	case !pending:
-		return "all hosts have the current revision"
+		return "all hosts already run the current revision"
 	case c.Stage.isLast() || c.Stage.Number == 2*c.Stage.Waves-2:
-		return "the last wave has begun, or is about to"
+		return "the last wave has begun or is about to begin"
 	case !ok:
 		wave, _ := c.Stage.currentWave()
-		return c.waveTitle(wave) + " has not begun yet: it does as soon as no host is updating"
+		return c.waveTitle(wave) + " has not begun yet; it begins as soon as no host is updating"
 	}
 	return ""
 }
@@ -162,7 +162,7 @@ func (c WaveProgress) describePosition(p Position) string {
 	title := c.waveTitle(p.Wave)
 	switch {
 	case c.TooOld != "":
-		return "the picketd of " + c.TooOld + " " + wavesUnsupported
+		return "picketd on " + c.TooOld + " " + wavesUnsupported
 	case p.State == WaveWaiting && len(p.WaitsFor) > 0:
 		return title + " begins after " + Named(p.WaitsFor)
 	case p.State == WaveWaiting:
@@ -170,11 +170,11 @@ func (c WaveProgress) describePosition(p Position) string {
 	case p.State == WaveSoaking:
 		return title + " ends at " + formatTime(p.Until) + " if its pods stay available"
 	case p.State == WaveHeld:
-		return title + " is through"
+		return title + " is updated and awaits promotion"
 	case p.State == WaveStuck:
-		return "no host of " + title + " has run the new revision"
+		return "no host in " + title + " has run the new revision"
 	case len(p.WaitsFor) > 0:
-		return title + " is open and waits for " + Named(p.WaitsFor)
+		return title + " is in progress, waiting for " + Named(p.WaitsFor)
 	}
 	return title + " is about to end"
 }

@@ -29,12 +29,12 @@ func TestWhyInWaves(t *testing.T) {
 		{
 			"the canary's turn", "", "", 1,
 			[]Status{whyWord("a", old, false, updating), later("b", 2), later("c", 3)},
-			RolloutProgressing, "0 of 3 pods are updated; wave 1 of 3 (host=a) is open and waits for a", "", "Open 0/1, Waiting 0/1, Waiting 0/1",
+			RolloutProgressing, "0 of 3 pods are updated; wave 1 of 3 (host=a) is in progress, waiting for a", "", "Open 0/1, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"the canary has not heard that its wave is open", "Hold", "", 1,
 			[]Status{later("a", 1), later("b", 2), later("c", 3)},
-			RolloutProgressing, "0 of 3 pods are updated; wave 1 of 3 (host=a) is open and waits for a", "", "Open 0/1, Waiting 0/1, Waiting 0/1",
+			RolloutProgressing, "0 of 3 pods are updated; wave 1 of 3 (host=a) is in progress, waiting for a", "", "Open 0/1, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"one has not heard of the change", "Hold", "", 0,
@@ -50,34 +50,34 @@ func TestWhyInWaves(t *testing.T) {
 		{
 			"a user decides", "Hold", "", 1,
 			[]Status{done("a"), later("b", 2), later("c", 3)},
-			RolloutHeld, "held: 1 of 3 pods are updated; wave 1 of 3 (host=a) is through", "picket rollout promote ds/web", "Held 1/1, Waiting 0/1, Waiting 0/1",
+			RolloutHeld, "held: 1 of 3 pods are updated; wave 1 of 3 (host=a) is updated and awaits promotion", "picket rollout promote ds/web", "Held 1/1, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"a user decides, and a host was lost before its wave", "Hold", "", 1,
 			[]Status{done("a"), later("b", 2), whyWord("c", old, false, says(CodeWave, "3/3"), gone)},
-			RolloutHeld, "held: 1 of 3 pods are updated; wave 1 of 3 (host=a) is through", "picket rollout promote ds/web", "Held 1/1, Waiting 0/1, Waiting 0/1",
+			RolloutHeld, "held: 1 of 3 pods are updated; wave 1 of 3 (host=a) is updated and awaits promotion", "picket rollout promote ds/web", "Held 1/1, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"the canary is lost in its turn", "Hold", "", 1,
 			[]Status{whyWord("a", old, false, updating, gone), later("b", 2), later("c", 3)},
-			RolloutBlocked, "blocked: 0 of 3 pods are updated; waiting for lost hosts that may come back: a", "picket delete node a  # only when it is gone for good",
+			RolloutBlocked, "blocked: 0 of 3 pods are updated; waiting for unreachable hosts that may come back: a", "picket delete node a  # only if the host is permanently gone",
 			"Open 0/1, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"the selector of the first wave is misspelt", "Hold", "", 1,
 			[]Status{later("b", 2), later("c", 3)},
-			RolloutBlocked, "blocked: 0 of 2 pods are updated; no host of wave 1 of 3 (host=a) has run the new revision",
-			"picket rollout promote ds/web  # the other hosts then get it untried", "Stuck 0/0, Waiting 0/1, Waiting 0/1",
+			RolloutBlocked, "blocked: 0 of 2 pods are updated; no host in wave 1 of 3 (host=a) has run the new revision",
+			"picket rollout promote ds/web  # the other hosts then get the revision untested", "Stuck 0/0, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"the canary cannot make the pod", "Hold", "", 1,
 			[]Status{whyWord("a", old, false, func(w *Status) { w.Aside = true }, says(CodeAside, "")), later("b", 2), later("c", 3)},
-			RolloutBlocked, "blocked: 0 of 3 pods are updated; a cannot make the next pod", "picket rollout undo ds/web", "Stuck 0/1, Waiting 0/1, Waiting 0/1",
+			RolloutBlocked, "blocked: 0 of 3 pods are updated; a cannot create the new pod", "picket rollout undo ds/web", "Stuck 0/1, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"an old picketd", "", "c", 0,
 			[]Status{whyWord("a", old, false), whyWord("b", old, false), whyWord("c", old, false)},
-			RolloutBlocked, "blocked: 0 of 3 pods are updated; the picketd of c " + wavesUnsupported, "", "Stuck 0/1, Waiting 0/1, Waiting 0/1",
+			RolloutBlocked, "blocked: 0 of 3 pods are updated; picketd on c " + wavesUnsupported, "", "Stuck 0/1, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"between two waves", "Hold", "", 2,
@@ -145,8 +145,8 @@ func TestSumOfAHeldWave(t *testing.T) {
 	waits := Status{Node: "b", Generation: ds.Generation, Placed: true, HasPod: true, Ready: true, Available: true, Aside: true, Revision: revA, Code: CodeWave, Detail: "2/2"}
 	rest := Rest{Revision: revB, Course: WaveProgress{Waves: WavesOf(ds), Stage: Stage{Waves: 2, Number: 1}}}
 	for done, want := range map[int32]string{
-		0: "RolloutBlocked=True WaveStuck: no host of wave 1 of 2 (canary) has run the new revision",
-		1: "RolloutBlocked=True WaveHeld: wave 1 of 2 (canary) is through; picket rollout promote ds/web -n shop lets the update go on",
+		0: "RolloutBlocked=True WaveStuck: no host in wave 1 of 2 (canary) has run the new revision",
+		1: "RolloutBlocked=True WaveHeld: wave 1 of 2 (canary) is updated and awaits promotion; to continue, run: picket rollout promote ds/web -n shop",
 	} {
 		rest.Done = done
 		sum, at := SumWith(ds, []Status{waits}, rest)

@@ -64,12 +64,12 @@ func ParseWaves(text string) ([]Wave, error) {
 		case part == "":
 			return nil, errors.New(`must be label selectors, separated by ";", such as "canary=true; topology.kubernetes.io/zone=a"`)
 		case err != nil:
-			return nil, fmt.Errorf("%q is no label selector: %w", part, err)
+			return nil, fmt.Errorf("%q is not a valid label selector: %w", part, err)
 		}
 		waves = append(waves, Wave{Selector: part, selects: selects})
 	}
 	if len(waves) > maxWaves {
-		return nil, fmt.Errorf("has %d selectors; %d are possible", len(waves), maxWaves)
+		return nil, fmt.Errorf("has %d selectors, but the limit is %d", len(waves), maxWaves)
 	}
 	return waves, nil
 }
@@ -88,7 +88,7 @@ func ParseWaveSoak(text string) ([]Wave, error) {
 		}
 		soak, err := time.ParseDuration(part)
 		if err != nil || soak < 0 {
-			return nil, fmt.Errorf(`%q is no time: must be one for each wave, separated by ",", such as "10m" or "Hold, 1h"`, part)
+			return nil, fmt.Errorf(`%q is not a duration: specify a duration or Hold for each wave, separated by ",", such as "10m" or "Hold, 1h"`, part)
 		}
 		waves = append(waves, Wave{Soak: soak})
 	}

@@ -42,13 +42,13 @@ func TestWavesOf(t *testing.T) {
 			t.Errorf("%+v", waves)
 		}
 	}
-	for text, want := range map[string]string{"": "must be label selectors", "a=b;;c": "must be label selectors", "a=b; c=d=e": `"c=d=e" is no label selector`} {
+	for text, want := range map[string]string{"": "must be label selectors", "a=b;;c": "must be label selectors", "a=b; c=d=e": `"c=d=e" is not a valid label selector`} {
 		if _, err := ParseWaves(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
 	for _, text := range []string{"10", "-1m", "Hold,", "soon"} {
-		if _, err := ParseWaveSoak(text); err == nil || !strings.Contains(err.Error(), "is no time") {
+		if _, err := ParseWaveSoak(text); err == nil || !strings.Contains(err.Error(), "is not a duration") {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

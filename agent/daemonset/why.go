@@ -259,7 +259,7 @@ func (b whyBuilder) hostReason(w Status) (reason, message string) {
 	case !w.Placed && !w.HasPod:
 		return "", "" // By has the reason
 	case !w.Placed && !w.Terminating:
-		return "", "a pod that runs already may stay"
+		return "", "the existing pod keeps running, but no new pod would be created on this host"
 	case w.Code != CodeNone:
 		reason = w.Code.String()
 	}

@@ -66,26 +66,26 @@ func TestWhyInOneSentence(t *testing.T) {
 		{"done", nil, []Status{whyWord("a", current, true), whyWord("b", current, true)}, RolloutComplete, "complete: 2 of 2 pods are updated to revision 2 and available", ""},
 		{"a turn", nil, []Status{whyWord("a", current, true), whyWord("b", old, false, updating), whyWord("c", old, false)}, RolloutProgressing, "1 of 3 pods are updated; b is updating", ""},
 		{"two turns", nil, []Status{whyWord("a", old, false, updating), whyWord("b", old, false, updating)}, RolloutProgressing, "0 of 2 pods are updated; a, b are updating", ""},
-		{"just written", nil, []Status{whyWord("a", old, false), whyWord("b", old, false, unheard)}, RolloutProgressing, "0 of 2 pods are updated; b has not told of the latest change yet", ""},
+		{"just written", nil, []Status{whyWord("a", old, false), whyWord("b", old, false, unheard)}, RolloutProgressing, "0 of 2 pods are updated; b has not acknowledged the latest change yet", ""},
 		{"not ready yet", nil, []Status{whyWord("a", current, true), whyWord("b", current, true, func(w *Status) { w.Available = false })}, RolloutProgressing, "2 of 2 pods are updated, 1 available; not available: b", ""},
 		{"paused", annotated, []Status{whyWord("a", current, true), whyWord("b", old, false)}, RolloutPaused, "paused: 1 of 2 pods are updated", "picket rollout resume ds/web"},
-		{"on delete", onDelete, []Status{whyWord("a", current, true), whyWord("b", old, false)}, RolloutOnDelete, "1 of 2 pods are updated; the others are replaced when they are deleted (OnDelete)", "picket delete pod " + PodName("web", whyUID)},
+		{"on delete", onDelete, []Status{whyWord("a", current, true), whyWord("b", old, false)}, RolloutOnDelete, "1 of 2 pods are updated; the other pods are replaced when you delete them (OnDelete)", "picket delete pod " + PodName("web", whyUID)},
 		{
 			"lost in its turn", nil,
 			[]Status{whyWord("a", current, true), whyWord("b", old, false, updating, gone), whyWord("c", old, false, says(CodeFailed, "b"))},
-			RolloutBlocked, "blocked: 1 of 3 pods are updated; waiting for lost hosts that may come back: b", "picket delete node b  # only when it is gone for good",
+			RolloutBlocked, "blocked: 1 of 3 pods are updated; waiting for unreachable hosts that may come back: b", "picket delete node b  # only if the host is permanently gone",
 		},
 		{"lost before the update", nil, []Status{whyWord("a", old, false, updating), whyWord("b", old, false, unheard, gone)}, RolloutProgressing, "0 of 2 pods are updated; a is updating", ""},
 		{"stuck", elsewhere, []Status{whyWord("a", current, true, stuck), whyWord("b", old, false, says(CodeHalted, "a"))}, RolloutBlocked, "blocked: 1 of 2 pods are updated; a did not become available in time", "picket rollout undo ds/web -n shop"},
 		{
 			"stuck with a ConfigMap", nil,
 			[]Status{whyWord("a", current, true, stuck, onlyConfig), whyWord("b", current, false, onlyConfig, says(CodeHalted, "a"))},
-			RolloutBlocked, "blocked: 1 of 2 pods are updated; a did not become available in time; what has changed are ConfigMaps or Secrets: apply some that work", "",
+			RolloutBlocked, "blocked: 1 of 2 pods are updated; a did not become available in time; only ConfigMaps or Secrets changed, so fix them and apply them again", "",
 		},
 		{
 			"no host can with a ConfigMap", nil,
 			[]Status{whyWord("a", current, false, aside, onlyConfig)},
-			RolloutBlocked, "blocked: 0 of 1 pods are updated; a cannot make the next pod; what has changed are ConfigMaps or Secrets: apply some that work", "",
+			RolloutBlocked, "blocked: 0 of 1 pods are updated; a cannot create the new pod; only ConfigMaps or Secrets changed, so fix them and apply them again", "",
 		},
 		{
 			"stuck, and nothing to go back to", func(ds *appsv1.DaemonSet) {
@@ -93,7 +93,7 @@ func TestWhyInOneSentence(t *testing.T) {
 			},
 			[]Status{whyWord("a", current, true, stuck), whyWord("b", old, false, says(CodeHalted, "a"))},
 			RolloutBlocked,
-			"blocked: 1 of 2 pods are updated; a did not become available in time, and it is not rolled back: revision 2 was available on all hosts before, what is wrong is not its template",
+			"blocked: 1 of 2 pods are updated; a did not become available in time, and automatic rollback is not possible: revision 2 was available on all hosts before, so its pod template is not the cause",
 			"picket rollout undo ds/web",
 		},
 		{
@@ -102,10 +102,10 @@ func TestWhyInOneSentence(t *testing.T) {
 			},
 			[]Status{whyWord("a", current, true), whyWord("b", current, true)},
 			RolloutComplete,
-			"complete: 2 of 2 pods are updated to revision 2 and available; it was rolled back from revision 1, which was not available in time", "",
+			"complete: 2 of 2 pods are updated to revision 2 and available; rolled back from revision 1, which did not become available in time", "",
 		},
-		{"no host can", nil, []Status{whyWord("a", old, false, aside), whyWord("b", old, false, aside)}, RolloutBlocked, "blocked: 0 of 2 pods are updated; a, b cannot make the next pod", "picket rollout undo ds/web"},
-		{"only one host cannot", nil, []Status{whyWord("a", old, false, aside), whyWord("b", current, true)}, RolloutBlocked, "blocked: 1 of 2 pods are updated; a cannot make the next pod", ""},
+		{"no host can", nil, []Status{whyWord("a", old, false, aside), whyWord("b", old, false, aside)}, RolloutBlocked, "blocked: 0 of 2 pods are updated; a, b cannot create the new pod", "picket rollout undo ds/web"},
+		{"only one host cannot", nil, []Status{whyWord("a", old, false, aside), whyWord("b", current, true)}, RolloutBlocked, "blocked: 1 of 2 pods are updated; a cannot create the new pod", ""},
 		{"one host cannot, the others go on", nil, []Status{whyWord("a", old, false, aside), whyWord("b", old, false, updating)}, RolloutProgressing, "0 of 2 pods are updated; b is updating", ""},
 	} {
 		var changes []func(*appsv1.DaemonSet)
@@ -167,12 +167,12 @@ func TestWhyOfAHost(t *testing.T) {
 		},
 		{"stuck", whyWord("a", current, true, updating, func(w *Status) { w.Stuck = true }), WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Failed"}},
 		{"stops", whyWord("a", current, true, no(func(w *Status) { w.Terminating = true })), WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Terminating"}},
-		{"no pod", Status{Node: "a", Generation: 2, Placed: true, Code: CodeNoPod}, WhyHost{Placed: true, State: "NoPod", Reason: "NoPod", Message: "no pod runs yet"}},
+		{"no pod", Status{Node: "a", Generation: 2, Placed: true, Code: CodeNoPod}, WhyHost{Placed: true, State: "NoPod", Reason: "NoPod", Message: "no pod is running yet"}},
 		{
 			"lost", whyWord("a", old, false, gone, since, func(w *Status) { w.SilentSince = noon.Add(time.Hour) }),
 			WhyHost{Placed: true, Pod: pod, Revision: 1, RevisionHash: old, State: "Silent", Since: &metav1.Time{Time: noon.Add(time.Hour)}, Message: "no word from it since noon"},
 		},
-		{"never spoke", Status{Node: "a", Unheard: true}, WhyHost{Placed: true, Guess: true, State: "NoPod", Message: "it has not told of the latest change yet"}},
+		{"never spoke", Status{Node: "a", Unheard: true}, WhyHost{Placed: true, Guess: true, State: "NoPod", Message: "the host has not acknowledged the latest change yet"}},
 		{
 			"config changed under the same template", whyWord("a", current, false, says(CodeBefore, "b")),
 			WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, State: "Available", Reason: "Before", Message: "waiting for b"},
@@ -220,7 +220,7 @@ func TestWhyAHostIsChosen(t *testing.T) {
 		{"by both, and a toleration", func(ds *appsv1.DaemonSet) { ssd(ds); zone(ds); anywhere(ds) }, labels, []corev1.Taint{gpu}, nil, true, false, "disktype=ssd, zone=a, tolerates example.com/dedicated-to-the-gpu=gpu:NoSchedule"},
 		{"without the label", ssd, nil, nil, unplaced, false, false, "node selector disktype=ssd does not match"},
 		{"a taint, in full", nil, labels, []corev1.Taint{gpu}, func(w *Status) { unplaced(w); away(w) }, false, false, "taint example.com/dedicated-to-the-gpu=gpu:NoSchedule is not tolerated"},
-		{"a reason that its Node does not show", nil, labels, nil, func(w *Status) { unplaced(w); says(CodeEvicted, "broken:NoExecute")(w) }, false, false, "taint broken:NoExecute is tolerated for a limited time only; the pod stays away until the taint is removed"},
+		{"a reason that its Node does not show", nil, labels, nil, func(w *Status) { unplaced(w); says(CodeEvicted, "broken:NoExecute")(w) }, false, false, "taint broken:NoExecute is tolerated for a limited time only; no pod runs on this host until the taint is removed"},
 		{"a guess: yes", ssd, labels, nil, func(w *Status) { unplaced(w); unheard(w) }, true, true, "disktype=ssd"},
 		{"a guess: no", ssd, nil, nil, unheard, false, true, "node selector disktype=ssd does not match"},
 	} {

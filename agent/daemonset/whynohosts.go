@@ -24,7 +24,7 @@ func noHosts(hosts []WhyHost) (message, command string) {
 		names[h.By] = append(names[h.By], h.Host)
 	}
 	if len(unreported) > 0 {
-		return "it matches only hosts that have not reported on it: " + Named(unreported), "picket describe node " + unreported[0]
+		return "this DaemonSet matches only hosts that have not reported on it yet: " + Named(unreported), "picket describe node " + unreported[0]
 	}
 	// A taint is checked last: these hosts match otherwise, so they are the ones that the user meant.
 	if i := slices.IndexFunc(reasons, func(reason string) bool { return strings.HasPrefix(reason, "taint ") }); i >= 0 {
@@ -35,7 +35,7 @@ func noHosts(hosts []WhyHost) (message, command string) {
 		parts = append(parts, reason+" ("+Named(names[reason])+")")
 	}
 	if len(reasons) > maxExclusions {
-		parts = append(parts, "other hosts have other reasons")
+		parts = append(parts, "other hosts are excluded for other reasons")
 	}
 	return "this DaemonSet matches no host" + withPrefix(": ", strings.Join(parts, "; ")), command
 }

@@ -31,7 +31,7 @@ func (b whyBuilder) describeRollout() WhyRollout {
 	case why != "":
 		r.State, r.Message, r.Command = RolloutBlocked, "blocked: "+counted+"; "+why, command
 	case reason == "WaitingForDelete":
-		r.State, r.Message, r.Command = RolloutOnDelete, counted+"; the others are replaced when they are deleted (OnDelete)", b.deleteOldPod()
+		r.State, r.Message, r.Command = RolloutOnDelete, counted+"; the other pods are replaced when you delete them (OnDelete)", b.deleteOldPod()
 	default:
 		r.State, r.Message = RolloutProgressing, counted+withPrefix("; ", wave)
 		if wave == "" {
@@ -51,7 +51,7 @@ func (b whyBuilder) rolledBack() string {
 	if current, _ := b.currentRevision(); to == "" || to != current {
 		return ""
 	}
-	return fmt.Sprintf("; it was rolled back from revision %d, which was not available in time", b.revisionNumber(from))
+	return fmt.Sprintf("; rolled back from revision %d, which did not become available in time", b.revisionNumber(from))
 }
 
 // notRolledBack returns why an automatic rollback does not happen although the DaemonSet asks for it.
@@ -60,7 +60,7 @@ func (b whyBuilder) notRolledBack() string {
 		return ""
 	}
 	if _, _, whyNot := Rollback(b.ds, b.history, b.statuses); whyNot != "" {
-		return ", and it is not rolled back: " + whyNot
+		return ", and automatic rollback is not possible: " + whyNot
 	}
 	return ""
 }
@@ -85,22 +85,22 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	case len(b.updatingHosts()) > 0:
 	case reason == BlockedByLostHost:
 		if lost := b.matchingHosts(lostHosts(b.ds, b.statuses)); len(lost) > 0 { // otherwise the hosts' statuses are newer than the DaemonSet's
-			return "waiting for lost hosts that may come back: " + Named(lost), "picket delete node " + lost[0] + "  # only when it is gone for good"
+			return "waiting for unreachable hosts that may come back: " + Named(lost), "picket delete node " + lost[0] + "  # only if the host is permanently gone"
 		}
 	case reason == BlockedByFailingHost:
 		return "waiting for hosts whose pod is not available: " + Named(b.matchingHosts(failingHosts(b.ds, b.statuses))), ""
 	case reason == BlockedByLateHost:
-		return "waiting for hosts that are heard and have not taken up the change: " + Named(b.matchingHosts(isLate)) + "; their logs say why", ""
+		return "waiting for hosts that are reachable but have not applied the change: " + Named(b.matchingHosts(isLate)) + "; check their picketd logs", ""
 	case reason == BlockedByAsideHosts:
 		isAside, hint := (*Status).cannotUpdate, ""
 		if b.ds.Status.UpdatedNumberScheduled == 0 { // otherwise the cause is the host, not the revision
 			hint, command = b.undoAdvice(isAside)
 		}
-		return Named(b.matchingHosts(isAside)) + " cannot make the next pod" + hint, command
+		return Named(b.matchingHosts(isAside)) + " cannot create the new pod" + hint, command
 	case reason == BlockedByWave:
 		return wave, promoteCommand(b.ds)
 	case reason == BlockedByStuckWave && b.course.TooOld == "" && wave != "":
-		return wave, promoteCommand(b.ds) + "  # the other hosts then get it untried"
+		return wave, promoteCommand(b.ds) + "  # the other hosts then get the revision untested"
 	case reason == BlockedByStuckWave:
 		return wave, ""
 	}
@@ -110,7 +110,7 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 // undoAdvice returns the command that restores the previous revision, or a hint if that would not help.
 func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string) {
 	if onlyConfig(b.statuses, cannot) {
-		return "; what has changed are ConfigMaps or Secrets: apply some that work", ""
+		return "; only ConfigMaps or Secrets changed, so fix them and apply them again", ""
 	}
 	return "", rolloutCommand(b.ds, "undo")
 }
@@ -130,7 +130,7 @@ func (b whyBuilder) describeProgress() string {
 	case len(updating) > 1:
 		return "; " + Named(updating) + " are updating"
 	case len(unheard) > 0:
-		return "; " + hostsHave(unheard) + " not told of the latest change yet"
+		return "; " + hostsHave(unheard) + " not acknowledged the latest change yet"
 	case len(missing) > 0:
 		return fmt.Sprintf(", %d available; not available: %s", b.ds.Status.NumberAvailable, Named(missing))
 	}

@@ -114,7 +114,7 @@ func (w *Why) PromotionWarning() string {
 	add("the new pod cannot be created on ", unable)
 	add("picket cannot reach ", unreachable)
 	if len(problems) == 0 && state != WaveWaiting && w.Waves[wave-1].Available == 0 {
-		problems = append(problems, fmt.Sprintf("no host of wave %d runs it", wave))
+		problems = append(problems, fmt.Sprintf("no host in wave %d runs it", wave))
 	}
 	if len(problems) == 0 {
 		return ""

@@ -18,7 +18,7 @@ func TestPromotionWarning(t *testing.T) {
 		"a canary is unreachable":         {[]WhyWave{held, waiting}, host(1, HostSilent, ""), "picket cannot reach b"},
 		"a canary cannot pull the image":  {[]WhyWave{held, waiting}, host(1, HostAvailable, "Aside"), "the new pod cannot be created on b"},
 		"a canary crashes in wave 2":      {[]WhyWave{done, held, waiting}, host(1, HostNotReady, ""), "no pod is available on b"},
-		"there is no canary":              {[]WhyWave{{State: WaveStuck}, waiting}, host(2, HostAvailable, "Wave"), "no host of wave 1 runs it"},
+		"there is no canary":              {[]WhyWave{{State: WaveStuck}, waiting}, host(2, HostAvailable, "Wave"), "no host in wave 1 runs it"},
 		"an old pod of a later wave dies": {[]WhyWave{held, waiting}, host(2, HostNotReady, ""), ""},
 		"the last wave is open":           {[]WhyWave{done, {State: WaveOpen}}, host(1, HostNotReady, ""), ""},
 		"there are no waves":              {nil, host(0, HostNotReady, ""), ""},

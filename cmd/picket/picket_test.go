@@ -116,7 +116,7 @@ func why(name types.NamespacedName) (*daemonset.Why, error) {
 	case "default/waves":
 		end := metav1.NewTime(time.Date(2026, 12, 21, 12, 13, 5, 0, time.UTC))
 		answer.Rollout = daemonset.WhyRollout{
-			State: daemonset.RolloutHeld, Message: "held: 2 of 9 pods are updated; wave 2 of 3 (zone=a) is through", Command: "picket rollout promote ds/waves",
+			State: daemonset.RolloutHeld, Message: "held: 2 of 9 pods are updated; wave 2 of 3 (zone=a) is updated and awaits promotion", Command: "picket rollout promote ds/waves",
 		}
 		answer.Waves = []daemonset.WhyWave{
 			{Selector: "canary=true", State: daemonset.WaveSoaking, SoakSeconds: 600, Hosts: 1, Updated: 1, Available: 1, Until: &end},
@@ -156,9 +156,9 @@ func promoted(name types.NamespacedName, p api.Promotion) (string, error) {
 		}
 		return "wave 1 of 2 (canary=true) is over", nil
 	case "shop/done":
-		why = "all hosts have the current revision"
+		why = "all hosts already run the current revision"
 	case "default/web":
-		why = "it has no waves: see the annotation picket.io/waves"
+		why = "the DaemonSet has no waves; define them with the annotation picket.io/waves"
 	default:
 		return "", apierrors.NewNotFound(apitest.DaemonSets, name.Name)
 	}

@@ -156,9 +156,9 @@ func TestTrust(t *testing.T) {
 	s := testSource(t)
 	l := s.resolve(fileContent{path: "/f", data: []byte("api: {listen: \"127.0.0.1:9746\"}\ncluster:\n  join: [\"10.0.0.1:9745\"]\n")})
 	want := []string{
-		"/f: api.pki: cluster.join is set, but this host has no certificate /etc/picket/pki/host.crt: make one with picket pki and copy it there, or remove cluster.join",
-		`/f: cluster.gossipKeys: cluster.join is set, but there is no /etc/picket/pki/gossip.keys: copy the fleet's gossip keys there, or set cluster.gossipKeys to "" to leave gossip unencrypted`,
-		"/f:1: api.listen: cluster.join is set, but other hosts cannot reach 127.0.0.1:9746: remove api.listen or give an address of the network, or remove cluster.join",
+		"/f: api.pki: cluster.join is set, but this host has no certificate /etc/picket/pki/host.crt: create the certificate with picket pki and copy it there, or remove cluster.join",
+		`/f: cluster.gossipKeys: cluster.join is set, but /etc/picket/pki/gossip.keys does not exist: copy the fleet's gossip keys there, or set cluster.gossipKeys to "" to leave gossip unencrypted`,
+		"/f:1: api.listen: cluster.join is set, but other hosts cannot reach 127.0.0.1:9746: remove api.listen, set it to an address that they can reach, or remove cluster.join",
 	}
 	if got := problemStrings(l.problems); !reflect.DeepEqual(got, want) {
 		t.Errorf("problems are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))

@@ -92,7 +92,7 @@ func TestViews(t *testing.T) {
 	b.until(`document.querySelectorAll(".matrix thead a").length === 1 && document.querySelector("th.group").textContent.startsWith("rack")`)
 
 	b.look("#/host/host-0002")
-	b.reads("picketd runs and containerd answers", crashing, "topology.kubernetes.io/zone=")
+	b.reads("picketd and containerd are running", crashing, "topology.kubernetes.io/zone=")
 	b.look("#/daemonset/default/web")
 	b.reads("Hosts, in the order of their turns", "web:1", "3 of 3 pods are updated, 2 available")
 

@@ -49,7 +49,7 @@ func simulate(t testing.TB, hosts, zones int, sets []string, configure ...func(*
 		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{
 			corev1.LabelHostname: name, corev1.LabelTopologyZone: string(rune('a' + i*zones/hosts)), "rack": fmt.Sprintf("r%02d", i*zones*10/hosts+1), "kubernetes.io/os": "linux",
 		}}}
-		n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue, Reason: "PicketReady", Message: "picketd runs and containerd answers"}}
+		n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue, Reason: "PicketReady", Message: "picketd and containerd are running"}}
 		s.names, s.nodes[name] = append(s.names, name), n
 		s.Cache.Set(apitest.Nodes, n.DeepCopy())
 	}

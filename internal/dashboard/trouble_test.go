@@ -170,7 +170,7 @@ func TestLinkFromElsewhere(t *testing.T) {
 	b.reads("CrashLoopBackOff")
 	b.do(chromedp.Navigate("data:text/html,<a href='" + base + "/%23/host/host-0002'>mail</a>"))
 	b.script(`document.querySelector("a").click()`)
-	b.reads("picketd runs and containerd answers")
+	b.reads("picketd and containerd are running")
 }
 
 // Hosts are found by every label, also by one that makes no groups. A label that no host has is told.

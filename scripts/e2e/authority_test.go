@@ -80,7 +80,7 @@ func TestRealFleetGetsAnotherAuthority(t *testing.T) {
 			f.must(pki.HostKit{CA: step.ca, Pair: pair, Gossip: gossip}.Write(dir, true))
 		}
 		f.eventually("all have taken it up", func() bool {
-			return !slices.ContainsFunc(f.Hosts, func(h *lab.Host) bool { return strings.Count(h.Log(), "new certificates are in use") <= i })
+			return !slices.ContainsFunc(f.Hosts, func(h *lab.Host) bool { return strings.Count(h.Log(), "loaded new certificates") <= i })
 		})
 	}
 	for _, restart := range []struct {

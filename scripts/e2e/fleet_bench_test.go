@@ -247,7 +247,7 @@ func TestRealNoFalseAlarm(t *testing.T) {
 	time.Sleep(time.Hour)
 	alarms := 0
 	for _, h := range f.Hosts {
-		alarms += strings.Count(h.Log(), "is not heard any more")
+		alarms += strings.Count(h.Log(), "host is unreachable")
 	}
 	t.Logf("%d alarms in an hour", alarms)
 	if alarms > 0 {

@@ -132,7 +132,7 @@ func (f *realFleet) checkRefusedTokens(door, host *lab.Host, token string) {
 	f.must(host.Configure(func(c map[string]any) { c["node.name"] = door.Name }))
 	f.refuses(host, "refuses: .*host-01", "join", token)
 	f.must(host.Configure(func(c map[string]any) { c["cluster.bind"] = "127.0.0.1:9745" }))
-	f.refuses(host, "could not start in a fleet.*cluster.bind", "join", token)
+	f.refuses(host, "would not start in a fleet.*cluster.bind", "join", token)
 	f.must(host.Configure(nil))
 	f.refuses(host, "truncated", "join", token[:80])
 	f.refuses(host, "mistyped", "join", token[:80]+"1"+token[81:])

@@ -59,7 +59,7 @@ func TestRealLookupsFail(t *testing.T) {
 	third, before := f.pushVersion("moving:latest", "3"), f.pods(one)
 	f.Registry.Fail(http.StatusTooManyRequests)
 	f.run(one, "", "set", "env", "ds/web", "STEP=limited")
-	reports("the registry refused the lookup of moving:latest", "429 Too Many Requests", "blocked: 0 of 2 pods")
+	reports("the registry rejected the lookup of moving:latest", "429 Too Many Requests", "blocked: 0 of 2 pods")
 	if now := f.pods(one); !slices.Equal(now, before) {
 		t.Errorf("%v run, want the old pods %v", now, before)
 	}

@@ -121,7 +121,7 @@ func TestRealImageCommands(t *testing.T) {
 	f.run(one, `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: web}, spec: {selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}},
   spec: {nodeSelector: {kubernetes.io/hostname: `+two.Name+`}, terminationGracePeriodSeconds: 0, containers: [{name: c, image: "sent:1", command: [sleep, "1000000"]}]}}}}`, "apply", "-f", "-")
 	f.eventually("it is lacking", func() bool { return strings.Contains(f.run(three, "", "image", "list"), "1 ("+two.Name+")") })
-	if out := f.run(two, "", "image", "import", archive); !strings.Contains(out, "docker.io/library/sent:1 is on "+two.Name+" as sha256:") || !strings.HasSuffix(out, "; it is for default/web\n") {
+	if out := f.run(two, "", "image", "import", archive); !strings.Contains(out, "docker.io/library/sent:1 is on "+two.Name+" as sha256:") || !strings.HasSuffix(out, "; it is used by default/web\n") {
 		t.Error(out)
 	}
 	f.run(three, "", "rollout", "status", "ds/web", "--timeout=30s")

@@ -111,11 +111,11 @@ var faults = []fault{
 	},
 	{
 		name: "host crash", inject: crash, repair: start,
-		want: alarm{cause: unreachable.cause, command: unreachable.command, untrue: `goes on running`}, hostIsOff: true,
+		want: alarm{cause: unreachable.cause, command: unreachable.command, untrue: `are not affected`}, hostIsOff: true,
 	},
 	{
 		name: "clean shutdown", sample: true, inject: powerOff, repair: start,
-		want: alarm{cause: `shut(ting)? down`, command: `^picket delete node host-03|` + describeNode, untrue: `goes on running|keep running|continue to run|Blocked`}, hostIsOff: true,
+		want: alarm{cause: `shut(ting)? down`, command: `^picket delete node host-03|` + describeNode, untrue: `are not affected|keep running|continue to run|Blocked`}, hostIsOff: true,
 	},
 	{
 		name:   "containerd stopped",
@@ -236,7 +236,7 @@ var faults = []fault{
 	// Membership and writes
 	{
 		name: "duplicate host name", layout: layout{hosts: 4, off: 1, affected: 3}, inject: takeName, repair: revert,
-		want: alarm{cause: `two hosts are called host-03`, command: describeNode},
+		want: alarm{cause: `two hosts are named host-03`, command: describeNode},
 	},
 	{
 		name: "deleted host", inject: picket("delete", "node", "host-03"), repair: picket("admit", "host-03"),

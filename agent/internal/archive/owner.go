@@ -139,7 +139,7 @@ func SaveBinding(db *bbolt.DB, was, is Owner) error {
 		return errors.Join(err, b.Put(keyCluster, []byte(is.Fleet)), b.Put(keyAuthority, is.Authorities))
 	})
 	if err != nil {
-		return fmt.Errorf("cannot note in %s which fleet it belongs to: %w", db.Path(), err)
+		return fmt.Errorf("cannot save the fleet's identity in %s: %w", db.Path(), err)
 	}
 	return nil
 }
@@ -186,8 +186,8 @@ func (m *Manager) SaveOwner() {
 		}
 		m.savedOwner = is
 	} else {
-		lost = fmt.Sprintf("ca.crt in %s has none of the authorities any more that this host's state was written under: picketd will set the state aside at its next start. "+
-			"If the fleet got another authority, put the certificate of the old one beside it until all hosts have new certificates", m.Fleet.Settings.PKIDir)
+		lost = fmt.Sprintf("ca.crt in %s no longer contains any CA that this host's state belongs to, so picketd will archive the state at its next "+
+			"start. If you replaced the fleet's CA, keep the old CA certificate in ca.crt until all hosts have new certificates", m.Fleet.Settings.PKIDir)
 	}
 	m.ownerIdentity = id
 	if m.oldStatesOf != id {

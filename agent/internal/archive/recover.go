@@ -58,21 +58,21 @@ func (m *Manager) RecoverArchived() {
 	for _, a := range m.OldStates {
 		missing := slices.DeleteFunc(slices.Clone(a.keys), func(key string) bool { _, known := m.Store.Get(key); return known })
 		if len(missing) > 0 {
-			lost = append(lost, fmt.Sprintf("%s, only in %s: %s", objects.ListKeys(missing), a.path, m.recoveryHint(a)))
+			lost = append(lost, fmt.Sprintf("%s: found only in the archived state %s: %s", objects.ListKeys(missing), a.path, m.recoveryHint(a)))
 		}
 	}
 	m.hosts.SetProblem(ConditionArchived, "StateSetAside", nodes.Shorten(strings.Join(lost, "; ")))
 }
 
 func (m *Manager) recoveryHint(a *archivedState) string {
-	const moved = "; if this host was moved, delete the file"
+	const moved = ". If you moved this host on purpose, delete the archived file"
 	switch {
 	case a.err != nil:
 		return a.err.Error()
 	case a.owner.Fleet != m.Fleet.Settings.Name, len(m.Owner.Authorities) == 0:
-		return fmt.Sprintf("they are of the fleet %s, to which this host returns with that cluster.name and its certificates%s", a.owner.Fleet, moved)
+		return fmt.Sprintf("these objects belong to the fleet %s. To rejoin that fleet, restore its cluster.name and its certificates%s", a.owner.Fleet, moved)
 	}
-	return fmt.Sprintf("to have them back, put the authority that the fleet had then into %s, beside the present one%s", filepath.Join(m.Fleet.Settings.PKIDir, pki.FileCA), moved)
+	return fmt.Sprintf("to restore these objects, add the fleet's previous CA certificate to %s%s", filepath.Join(m.Fleet.Settings.PKIDir, pki.FileCA), moved)
 }
 
 // readOldStates reads the archived states. An unreadable state is reported once and skipped.
@@ -138,7 +138,7 @@ func withState(path string, f func(*bbolt.DB) error) error {
 		return err
 	}
 	if of, err := ReadOwner(db); damaged != "" && of.Fleet == "" { // OpenDB has created a new file
-		return errors.Join(fmt.Errorf("a state that was set aside is damaged, and kept as %s", damaged), err, db.Close(), os.Remove(path))
+		return errors.Join(fmt.Errorf("an archived state file is damaged and was renamed to %s", damaged), err, db.Close(), os.Remove(path))
 	}
 	return errors.Join(f(db), db.Close())
 }
@@ -182,25 +182,25 @@ func (m *Manager) importState(a *archivedState) (taken bool) {
 	if err == nil && len(locked) > 0 {
 		err = m.secrets.MissingKeyError(locked, with, a.path)
 	}
-	to, what := a.path, "were applied to this host by itself"
+	to, what := a.path, "were applied while this host was standalone"
 	if len(a.owner.Authorities) > 0 {
 		to = m.Fleet.DB.Path() + ".taken"
 	}
 	if !byItself {
-		what = "had been set aside with " + a.path
+		what = "were archived in " + a.path
 	}
 	if err == nil {
 		err = os.Rename(a.path, to+m.Now().UTC().Format(".20060102T150405.000"))
 	}
 	if err != nil {
 		if a.err == nil {
-			m.Warn("NotTakenAlong", fmt.Errorf("objects that %s are not the fleet's yet; their pods run on: %w", what, err))
+			m.Warn("NotTakenAlong", fmt.Errorf("cannot yet import the objects that %s into the fleet; their pods keep running: %w", what, err))
 		}
 		a.err = err
 		return false
 	}
 	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, "TakenAlong",
-		fmt.Sprintf("%d objects that %s are the fleet's now, but for those that it has by the same name", len(writes), what))
+		fmt.Sprintf("imported %d objects that %s into the fleet; where the fleet has an object of the same name, the fleet's object is kept", len(writes), what))
 	return true
 }
 

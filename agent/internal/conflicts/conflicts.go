@@ -111,7 +111,7 @@ func (m *Manager) MergeDue(now time.Time) time.Duration {
 		if lost := m.lost[key]; !now.Before(lost.due) {
 			lost.due = now.Add(core.Tick)
 			if err := m.mergeLost(key, lost, now); err != nil && !errors.Is(err, cluster.ErrUnseen) { // the loop is about to read another host's change
-				m.ReportFailure("NotPlaced", fmt.Errorf("a lost write of %s is not placed: %w", key, err))
+				m.ReportFailure("NotPlaced", fmt.Errorf("cannot merge a conflicting write of %s: %w", key, err))
 			}
 		}
 		if lost, still := m.lost[key]; still {
@@ -193,7 +193,7 @@ func (m *Manager) writeMerged(winner, loser cluster.Object, merged manifest.Obje
 	if err := m.Commit([]cluster.Write{w}); err != nil {
 		return err
 	}
-	m.Log.Info("a write that was lost to another one is placed", "object", loser.Key, "author", loser.Author, "origin", loser.Origin)
+	m.Log.Info("merged a conflicting write", "object", loser.Key, "author", loser.Author, "origin", loser.Origin)
 	return nil
 }
 
@@ -224,7 +224,7 @@ func (m *Manager) reportOverwritten(key, text string) {
 	if current, ok := m.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name); ok {
 		about.UID, about.APIVersion = current.GetUID(), current.GetObjectKind().GroupVersionKind().GroupVersion().String()
 	}
-	m.Log.Warn("a write was lost to another one", "object", ref.String(), "report", text)
+	m.Log.Warn("a write was overwritten by a concurrent write", "object", ref.String(), "report", text)
 	m.Events.Record(about, corev1.EventTypeWarning, "Overwritten", text)
 }
 

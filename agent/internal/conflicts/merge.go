@@ -12,7 +12,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-var errNoCommonBase = errors.New("the versions have no fields in common to tell apart")
+var errNoCommonBase = errors.New("the versions have no common base to merge from")
 
 // mergeVersions returns the winner with the changes of the loser. After an error, elsewhere reports that another host may be able to merge.
 func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult, elsewhere bool, err error) {

@@ -129,7 +129,7 @@ func (e *Env) Do(ctx context.Context, f func() error) error {
 			if r := recover(); r != nil {
 				stack := make([]byte, 8<<10)
 				e.Log.Error("panic", "panic", r, "stack", string(stack[:goruntime.Stack(stack, false)]))
-				done <- fmt.Errorf("picketd has a bug: %v", r)
+				done <- fmt.Errorf("internal error in picketd (this is a bug): %v", r)
 			}
 		}()
 		done <- f()

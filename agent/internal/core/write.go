@@ -23,7 +23,7 @@ const AnyKey = ""
 func (e *Env) CheckWritable(key string) error {
 	why := cmp.Or(e.RemovedReason, e.OutdatedReason)
 	if _, own := nodes.OfKey(key); !own && why != "" {
-		return &cluster.NotPermittedError{Reason: "nothing can be written here: " + why}
+		return &cluster.NotPermittedError{Reason: "this host does not accept writes: " + why}
 	}
 	return fleet.CheckPermitted(cluster.Signer{Node: e.Node.Name, Door: e.Fleet.SelfIsDoor()}, key)
 }
@@ -36,7 +36,7 @@ func (e *Env) RetryOnConflict(write func() error) error {
 		}
 		e.Objects.Refresh()
 	}
-	return apierrors.NewServiceUnavailable("other hosts change the object all the time; try again")
+	return apierrors.NewServiceUnavailable("other hosts keep changing the object; try again")
 }
 
 // CheckPreconditions returns an API error if a write does not match the current object.
@@ -49,7 +49,7 @@ func CheckPreconditions(w api.Write, current api.Object, exists bool) error {
 	case !exists:
 		return nil
 	case w.Object != nil && w.Resource != pods.Resource && current.GetDeletionTimestamp() != nil:
-		return apierrors.NewConflict(w.Resource, w.Name, errors.New("it was deleted and ends with its last pod; try again when it is gone"))
+		return apierrors.NewConflict(w.Resource, w.Name, errors.New("the object is being deleted; try again after its last pod has stopped"))
 	case w.UID != "" && w.UID != current.GetUID():
 		return apierrors.NewConflict(w.Resource, w.Name, fmt.Errorf("precondition failed: UID in precondition: %s, UID in object meta: %s", w.UID, current.GetUID()))
 	case w.ResourceVersion != "" && w.ResourceVersion != current.GetResourceVersion():

@@ -100,12 +100,12 @@ func (r *Recorder) storeLocked(event *corev1.Event, daemon string) (api.Object, 
 	now, key := r.Now(), event.Namespace+"/"+event.Name
 	if _, known := r.fromClients[key]; !known {
 		if _, own := r.cache.Get(Resource, event.Namespace, event.Name); own {
-			return nil, apierrors.NewForbidden(Resource, event.Name, errors.New("picketd reported it, and nobody else changes it"))
+			return nil, apierrors.NewForbidden(Resource, event.Name, errors.New("this event was reported by picketd and cannot be changed"))
 		}
 	}
 	if event.Source.Component == reporter || event.ReportingController == reporter {
 		return nil, apierrors.NewForbidden(Resource, event.Name,
-			fmt.Errorf("only picketd reports as %s: write your program's name into source.component and reportingComponent", reporter))
+			fmt.Errorf("only picketd may report events as %s: set source.component and reportingComponent to your program's name", reporter))
 	}
 	if event.UID == "" {
 		event.UID, event.CreationTimestamp = types.UID(uuid.NewString()), metav1.NewTime(now)

@@ -52,7 +52,7 @@ func (f *Consumer) Keep(paths []string) {
 	defer f.compareAll(paths)
 	gone, err := f.forgetFiles(paths)
 	if err != nil {
-		f.manager.Log.Error("manifest files that are gone cannot be forgotten yet", "error", err)
+		f.manager.Log.Error("cannot record that manifest files were removed", "error", err)
 		return
 	}
 	for path, file := range gone {
@@ -65,7 +65,7 @@ func (f *Consumer) Keep(paths []string) {
 		}
 		if len(left) > 0 {
 			f.manager.Events.Record(f.manager.Node.Reference(), corev1.EventTypeNormal, "ManifestRemoved",
-				fmt.Sprintf("%s is gone; picket prune deletes the objects that are in no other file: there is still %s", path, strings.Join(left, ", ")))
+				fmt.Sprintf("%s was removed, but its objects still exist: %s. To delete the objects that no other file defines, run: picket prune", path, strings.Join(left, ", ")))
 		}
 	}
 }
@@ -90,12 +90,12 @@ func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
 		return err
 	}
 	for _, s := range c.File.Skipped {
-		f.manager.Log.Info("manifest has an object that does nothing here; it is left out", "file", c.Path, "object", s.String())
+		f.manager.Log.Info("skipping a manifest object that has no effect in picket", "file", c.Path, "object", s.String())
 		f.manager.Events.Record(f.manager.Node.Reference(), corev1.EventTypeNormal, "ManifestSkipped",
-			fmt.Sprintf("%s: %s does nothing here and is left out", filepath.Base(c.Path), s))
+			fmt.Sprintf("%s: skipped %s, which has no effect in picket", filepath.Base(c.Path), s))
 	}
 	for _, w := range c.File.Warnings {
-		f.manager.Log.Warn("manifest asks for something that is not honoured", "file", c.Path, "object", w.Ref.String(), "field", w.Field, "what", w.Text)
+		f.manager.Log.Warn("manifest sets a field that picket ignores", "file", c.Path, "object", w.Ref.String(), "field", w.Field, "what", w.Text)
 	}
 	f.SetErrors(c.Path, nil)
 	f.applied[c.Path] = &appliedFile{hash: c.Hash, objects: c.File.Objects}
@@ -112,7 +112,7 @@ func (f *Consumer) Report(path string, errs manifest.Errors) {
 	f.SetErrors(path, errs)
 	f.manager.hosts.ReportProblem(context.Background(), manifest.ConditionInvalid, "InvalidManifest", f.ErrorSummary())
 	if len(errs) == 0 {
-		f.manager.Log.Info("manifest is fine again", "file", path)
+		f.manager.Log.Info("manifest is valid again", "file", path)
 		return
 	}
 	for _, e := range errs {
@@ -152,9 +152,9 @@ func (f *Consumer) ErrorSummary() string {
 		messages = append(messages, nodes.Shorten(e.Error()))
 	}
 	if more := len(all) - maxErrorsShown; more > 0 {
-		text := fmt.Sprintf("%d more are in the events of the host", more)
+		text := fmt.Sprintf("%d more errors are in the host's events", more)
 		if len(paths) > maxErrorsShown {
-			text += ", also of " + nodes.Shorten(strings.Join(paths[maxErrorsShown:], ", "))
+			text += ", including errors in " + nodes.Shorten(strings.Join(paths[maxErrorsShown:], ", "))
 		}
 		messages = append(messages, text)
 	}

@@ -59,7 +59,7 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 				continue // this host does not need it, and could not write it
 			}
 			if !m.secrets.IsContentLost(previous.Key) {
-				return nil, fmt.Errorf("%s: what is in force has not come from the other hosts yet", ref)
+				return nil, fmt.Errorf("%s: this host has not received the current content from the other hosts yet", ref)
 			}
 			previous, exists = cluster.Object{}, false
 		}
@@ -70,7 +70,8 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 			changed = append(changed, current) // marks the content as that of a file
 		case merged == nil && err == nil: // nothing would change
 		case past.Since(last.Older[objects.Key(ref)], last.Format > 0).Has(object) && !past.ByHand(object):
-			m.Warn("ManifestOutdated", fmt.Errorf("%s: %s was not applied: this content of it was %s; to bring it back use kubectl apply, or change it in the file",
+			m.Warn("ManifestOutdated", fmt.Errorf("%s: %s was not applied, because this version of it was already %s. To restore it, use kubectl apply, "+
+				"or change the object in the file",
 				path, ref, describeChange(previous, object)))
 		case err != nil:
 			return nil, err
@@ -119,7 +120,7 @@ func (m *Manager) mergeFile(author string, object manifest.Object, previous clus
 		return nil, nil, fmt.Errorf("%s: %w", manifest.RefOf(object), errs.ToAggregate())
 	}
 	if n, ok := merged.(*corev1.Node); ok {
-		return nil, nil, fmt.Errorf("node %s: a Node is configured in its own picketd.yaml or with kubectl label and taint, not by a manifest file", n.Name)
+		return nil, nil, fmt.Errorf("node %s: a manifest file cannot configure a Node; use the host's picketd.yaml, kubectl label or kubectl taint", n.Name)
 	}
 	api.Manage(current, merged, author)
 	return current, merged, nil

@@ -74,7 +74,7 @@ func (f *Consumer) reportOutdated() {
 	}
 	message := strings.Join(entries, "; ")
 	if message != "" {
-		message += "; to restore what a file says, run picket apply -f with it; to keep the change, remove or update the file on every host that has it"
+		message += ". To restore the content of a file, run picket apply -f FILE. To keep the change, remove or update the file on every host that has it"
 	}
 	if message != f.lastMessage {
 		f.manager.hosts.ReportProblem(context.Background(), manifest.ConditionOutdated, "ManifestOutdated", message)

@@ -31,7 +31,7 @@ const (
 // CallerOf returns the host that sent a request.
 func (f *Connection) CallerOf(r *http.Request) (string, error) {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
-		return "", errors.New("this is for other hosts' agents")
+		return "", errors.New("only the agents of other hosts may use this endpoint")
 	}
 	by, err := f.Peers.Caller(r.TLS.VerifiedChains[0][0])
 	return by.Node, err
@@ -74,9 +74,9 @@ func (f *Connection) RefuseSigner(by cluster.Signer) error {
 	case !f.IsProtected():
 		return nil
 	case f.Roster.Replaced(by.Node, time.Unix(by.Issued, 0)):
-		return fmt.Errorf("%s, which signed it, has a newer certificate since", by.Node)
+		return fmt.Errorf("it was signed by %s with a certificate that has since been replaced", by.Node)
 	case time.Since(time.Unix(by.Expires, 0)) > ExpiredFor:
-		return fmt.Errorf("the certificate of %s, which signed it, has expired", by.Node)
+		return fmt.Errorf("it was signed by %s with a certificate that has expired", by.Node)
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (f *Connection) refuseUser(cert, authority *x509.Certificate) error {
 	}
 	if id := f.Identity(); !slices.ContainsFunc(id.AuthorityCertificates(), func(ca []byte) bool { return bytes.Equal(ca, authority.Raw) }) {
 		if _, err := cert.Verify(x509.VerifyOptions{Roots: id.Authorities, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}); err != nil {
-			return fmt.Errorf("the certificate of %s is of an authority that this host no longer trusts: %s", name, helps)
+			return fmt.Errorf("the certificate of %s was issued by a CA that this host no longer trusts: %s", name, helps)
 		}
 	}
 	for _, key := range []string{objects.RevocationOfUser(name), objects.RevocationOfSerial(pki.Serial(cert))} {
@@ -134,6 +134,7 @@ func clockSkewHint(r pki.Revocation, cert *x509.Certificate) string {
 	if r.Serial != "" || r.Time.Sub(made) > maxClockSkew {
 		return ""
 	}
-	return fmt.Sprintf("; if this is the new one, the clock of the machine that made it is behind: it was made at %s, and only those made after %s are accepted",
+	return fmt.Sprintf(". If this is the new certificate, the clock of the issuing machine is behind: the certificate was issued at %s, and only "+
+		"certificates issued after %s are accepted",
 		made.UTC().Format(time.RFC3339), r.Time.UTC().Format(time.RFC3339))
 }

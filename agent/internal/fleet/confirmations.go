@@ -95,16 +95,18 @@ func (c Confirmations) statusCauses(change string, answers []cluster.Confirmatio
 	}
 	if len(unlisted) > 0 {
 		causes = append(causes, metav1.StatusCause{Type: pki.CauseNotConfirmed, Message: fmt.Sprintf(
-			"further hosts have not confirmed %s: %s; picket status lists the hosts that have problems", change, objects.ListKeys(unlisted))})
+			"more hosts have not confirmed %s: %s; picket status lists the hosts that have problems", change, objects.ListKeys(unlisted))})
 	}
 	switch names := nodes.Shorten(strings.Join(unsaved, ", ")); {
 	case len(unsaved) == 0:
 	case saved:
 		causes = append(causes, metav1.StatusCause{Type: pki.CauseNotSaved, Message: fmt.Sprintf(
-			"%s is in effect on %s, but could not be saved there: free disk space in dataDir; until then, a restart of picketd there needs another host to get it back", change, names)})
+			"%s is in effect on %s, but could not be saved there: free disk space in dataDir. If picketd restarts there before that, it must fetch the "+
+				"change from another host", change, names)})
 	default:
 		causes = append(causes, metav1.StatusCause{Type: pki.CauseNotDurable, Message: fmt.Sprintf(
-			"%s is in effect on %s, but no host could save it, and it is lost if picketd restarts there: free disk space in dataDir first; it is then saved automatically", change, names)})
+			"%s is in effect on %s, but no host could save it, so it is lost if picketd restarts there. Free disk space in dataDir first; the change is "+
+				"then saved automatically", change, names)})
 	}
 	return causes
 }
@@ -115,7 +117,8 @@ func (c Confirmations) unconfirmedMessage(change string, a cluster.Confirmation)
 	if c.Fleet.IsDoor(a.Node) {
 		role = "door"
 	}
-	next := "if it is down, it gets the change before it answers again; if it runs, restore its network or stop picketd there; if it is gone for good, run picket delete node " + a.Node
+	next := "if the host is down, it receives the change before it serves requests again. If it is running, restore its network or stop picketd " +
+		"there. If it is permanently gone, run picket delete node " + a.Node
 	switch {
 	case errors.Is(a.Err, errCannotConfirm):
 		next = "check with picket get nodes on " + a.Node

@@ -91,7 +91,7 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 		f.RaiseLevel(objects.LevelOf(o))
 	}
 	if err := f.Roster.EnableEphemeral(func() bool { return fleetlevel.Level7.EnabledAt(f.Level()) }); err != nil {
-		log.Error("cannot forget expired ephemeral hosts", "error", err) // the membership tries again
+		log.Error("cannot remove expired ephemeral hosts", "error", err) // the membership tries again
 	}
 	f.Store.SealWith(&cluster.Seal{Fleet: s.Name, Auth: f.auth, Permit: CheckPermitted, Revoked: func(node string, issued int64) bool {
 		return f.Roster.Refused(node, time.Unix(issued, 0))
@@ -118,9 +118,10 @@ func CheckPermitted(by cluster.Signer, key string) error {
 	owner, own := nodes.OfKey(key)
 	switch {
 	case own && owner != by.Node:
-		return &cluster.NotPermittedError{Reason: fmt.Sprintf("what %s says of itself is not for %s to write", owner, by.Node)}
+		return &cluster.NotPermittedError{Reason: fmt.Sprintf("the host report of %s cannot be written by %s", owner, by.Node)}
 	case !own && !by.Door:
-		return &cluster.NotPermittedError{Reason: by.Node + " is no door: its certificate was made with --door=false; apply through another host"}
+		return &cluster.NotPermittedError{Reason: by.Node + " is a plain host (its certificate was created with --door=false) and does not accept " +
+			"writes; run the command on a door"}
 	}
 	return nil
 }
@@ -243,7 +244,7 @@ func (f *Connection) SetStatus(unit string, body []byte, waiting ...string) erro
 	said, changed, err := f.Statuses.Say(unit, body)
 	switch {
 	case err != nil:
-		f.log.Error("other hosts do not hear how this one stands", "unit", unit, "error", err)
+		f.log.Error("cannot publish this host's status to the other hosts", "unit", unit, "error", err)
 	case changed && f.Replication != nil:
 		f.Replication.TellStatus(said, waiting...)
 	}

@@ -27,5 +27,6 @@ func (f *Connection) WriteWarning() string {
 	if f.Replication == nil || !f.Replication.Isolated() {
 		return ""
 	}
-	return f.Settings.Node + " reaches no other host: changes stay on this host until it does, and may then lose against changes made elsewhere; see picket status"
+	return f.Settings.Node + " cannot reach any other host. Changes stay on this host until it reconnects, and changes made elsewhere may then " +
+		"overwrite them; see picket status"
 }

@@ -39,5 +39,5 @@ func (f *Connection) PartialWarning(resource schema.GroupResource) string {
 	if f.SelfIsDoor() || !f.IsProtected() || resource != objects.ResourceConfigMaps && resource != objects.ResourceSecrets {
 		return ""
 	}
-	return fmt.Sprintf("%s is no door and has only the %s that its pods name; ask a door for all", f.Settings.Node, resource.Resource)
+	return fmt.Sprintf("%s is a plain host and has only the %s that its pods use; to list all, run the command on a door", f.Settings.Node, resource.Resource)
 }

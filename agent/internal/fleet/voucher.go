@@ -29,7 +29,7 @@ func (f *Connection) Vouch(node string, p *corev1.Pod) error {
 		return f.voucherMessage(node, p)
 	})
 	if err != nil {
-		return fmt.Errorf("cannot vouch for the pod: %w", err)
+		return fmt.Errorf("cannot sign the pod's access to its ConfigMaps and Secrets: %w", err)
 	}
 	metav1.SetMetaDataAnnotation(&p.ObjectMeta, annotationVoucher, base64.StdEncoding.EncodeToString(certificate)+"."+base64.StdEncoding.EncodeToString(signature))
 	return nil

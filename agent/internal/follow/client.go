@@ -24,7 +24,7 @@ const (
 )
 
 // errNoAnswer reports that no TCP connection could be opened.
-var errNoAnswer = errors.New("it does not answer")
+var errNoAnswer = errors.New("no response")
 
 // refusal is a response other than 200.
 type refusal struct {
@@ -32,7 +32,9 @@ type refusal struct {
 	text string
 }
 
-func (r *refusal) Error() string { return fmt.Sprintf("it answers %d: %.300q", r.code, r.text) }
+func (r *refusal) Error() string {
+	return fmt.Sprintf("the door responded with status %d: %.300q", r.code, r.text)
+}
 
 // askKeys asks the door at an address over mutual TLS.
 func askKeys(ctx context.Context, f *fleet.Connection, address string) (update, error) {

@@ -95,7 +95,7 @@ func readDelivery(f *fleet.Connection) (*pki.Delivery, cluster.Version, error) {
 		err = checkNotOlder(f, d.Time)
 	}
 	if err == nil && !d.Reaches(f.Identity().Trusted()) { // such as one from the backup of another fleet
-		err = fmt.Errorf("it is not for the authorities of %s", f.Settings.Node)
+		err = fmt.Errorf("it does not match the CA bundle of %s", f.Settings.Node)
 	}
 	if err != nil {
 		return nil, o.Version, fmt.Errorf("cannot use the Secret %s/%s: %w: run picket pki deliver", pki.DeliveryNamespace, pki.DeliveryName, err)
@@ -148,7 +148,7 @@ func (d *Door) ServeReturn(w http.ResponseWriter, r *http.Request) {
 		d.audit.Info("audit", "verb", "post", "path", api.PathReturn, "host", fmt.Sprintf("%.64s", node), "from", r.RemoteAddr, "code", http.StatusForbidden, "error", err.Error())
 		http.Error(w, err.Error(), http.StatusForbidden)
 	default:
-		http.Error(w, "too many refused requests; try again later", http.StatusTooManyRequests)
+		http.Error(w, "too many rejected requests; try again later", http.StatusTooManyRequests)
 	}
 }
 
@@ -158,7 +158,7 @@ var errUnknownHost = errors.New("the fleet has no host with this name and key: j
 func (d *Door) authenticate(w http.ResponseWriter, r *http.Request) (node string, cert *x509.Certificate, err error) {
 	var req returnRequest
 	if r.Method != http.MethodPost || r.TLS == nil || json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest)).Decode(&req) != nil {
-		return "", nil, errors.New("this is for other hosts' agents")
+		return "", nil, errors.New("only the agents of other hosts may use this endpoint")
 	}
 	challenge, err := returnChallenge(r.TLS, req.Node)
 	if cert = d.fleet.Roster.Certificate(req.Node); err != nil || cert == nil {
@@ -169,7 +169,7 @@ func (d *Door) authenticate(w http.ResponseWriter, r *http.Request) (node string
 	}
 	d.fleet.CatchUp.Wait(r.Context(), cluster.UpToDate)
 	if d.fleet.Roster.Refused(req.Node, pki.Issued(cert)) {
-		return req.Node, nil, fmt.Errorf("%s was deleted from the fleet: picket admit %[1]s takes it back", req.Node)
+		return req.Node, nil, fmt.Errorf("%s was deleted from the fleet; to let it rejoin, run: picket admit %[1]s", req.Node)
 	}
 	return req.Node, cert, nil
 }

@@ -34,7 +34,7 @@ func followedSuffix(f *fleet.Connection) string {
 
 func checkNotOlder(f *fleet.Connection, delivered time.Time) error {
 	if delivered.Before(readFollowed(f)) {
-		return fmt.Errorf("its keys are from %s, and %s has newer ones", delivered.UTC().Format(time.RFC3339), f.Settings.Node)
+		return fmt.Errorf("its keys are from %s, and %s has newer keys", delivered.UTC().Format(time.RFC3339), f.Settings.Node)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (h *Host) apply(ctx context.Context, u update) error {
 	switch {
 	case err != nil:
 	case next.Authorities == nil && !id.TrustsOnly(u.Authorities):
-		err = fmt.Errorf("no authority that this host trusts has signed the fleet's %s: copy it to %s, or run picket pki deliver if this host's is newer",
+		err = fmt.Errorf("the fleet's %s is not signed by a CA that this host trusts: copy it to %s, or run picket pki deliver if this host's file is newer",
 			pki.FileCA, filepath.Join(h.Fleet.Settings.PKIDir, pki.FileCA))
 	default:
 		err = h.installCertificates(ctx, next)

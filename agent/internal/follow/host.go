@@ -138,7 +138,7 @@ func (h *Host) askOthers(ctx context.Context) (failure error) {
 		if err == nil {
 			continue
 		}
-		h.Log.Debug("a door has no keys for this host", "door", d.address, "error", err)
+		h.Log.Debug("cannot fetch keys from a door", "door", d.address, "error", err)
 		var refused *refusal
 		if h.version.Compare(h.followed) > 0 || errors.As(err, &refused) && refused.code == http.StatusForbidden {
 			if failure == nil || errors.Is(failure, errNoAnswer) {
@@ -165,7 +165,7 @@ func (h *Host) askDoor(ctx context.Context, address string) error {
 	case err != nil:
 		return h.askToReturn(ctx, address, err)
 	case u.Version.Compare(h.version) < 0:
-		return errors.New("it has not received the latest keys yet")
+		return errors.New("the door has not received the latest keys yet")
 	}
 	if err := h.apply(ctx, u); err != nil {
 		return err

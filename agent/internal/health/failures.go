@@ -88,7 +88,7 @@ func (s *Failures) Err() error {
 	for i, f := range persistent {
 		texts[i] = f.text
 	}
-	return fmt.Errorf("picketd retries without success: %s", strings.Join(texts, "; "))
+	return fmt.Errorf("an operation keeps failing, and picketd is retrying it: %s", strings.Join(texts, "; "))
 }
 
 // Watch returns a logger that writes to log. Its errors count as failed attempts if they have the attribute "error", at any log level.

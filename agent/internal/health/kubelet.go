@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 )
 
-var errKubeletArrived = errors.New("a kubelet was started after picketd, and deletes the containers' logs in /var/log/pods: restart picketd, " +
-	"which moves the default of runtime.podLogs, and then delete this host's pods")
+var errKubeletArrived = errors.New("a kubelet was started after picketd and deletes picket's container logs in /var/log/pods. Restart picketd, " +
+	"which then uses another default for runtime.podLogs, and then delete this host's pods")
 
 // KubeletCheck returns a check that fails once a kubelet has written its file stateFile, if podLogs is the kubelet's log directory. If the
 // file exists already, the user has chosen that directory in spite of it, and the check always passes.

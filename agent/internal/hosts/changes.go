@@ -63,7 +63,7 @@ func (m *Manager) readReport(n *nodes.Node) {
 	var report nodes.Report
 	if o, ok := m.Store.Get(nodes.Key(n.Name)); ok && !o.Deleted {
 		if err := decodelimit.Collection.Unmarshal(o.Body, &report); err != nil {
-			m.Warn("UnreadableObject", fmt.Errorf("cannot read what %s says of itself: %w", n.Name, err))
+			m.Warn("UnreadableObject", fmt.Errorf("cannot read the host report of %s: %w", n.Name, err))
 			return
 		}
 	}

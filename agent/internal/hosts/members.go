@@ -85,7 +85,7 @@ func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 			continue
 		}
 		m.refreshMembersBy(m.Now().Add(core.Tick))
-		err := fmt.Errorf("two hosts are called %s, at %s and %s: give one of them another node.name; both go on running", c.Node, c.Addresses[0], c.Addresses[1])
+		err := fmt.Errorf("two hosts are named %s, at %s and %s, and both keep running: change node.name on one of them", c.Node, c.Addresses[0], c.Addresses[1])
 		m.nameConflicts[c.Node] = nodes.ProblemCondition(nodes.ConditionNameTwice, "NodeNameTakenTwice", err.Error(), c.Since)
 		if _, reported := before[c.Node]; !reported {
 			m.Warn("NodeNameTakenTwice", err)
@@ -103,11 +103,11 @@ func (m *Manager) memberChanged(n *nodes.Node, was, is Member) {
 	if n != m.Node && m.InFleet(n.Name) {
 		switch {
 		case was.Alive && !is.Alive:
-			m.Log.Warn("a host is not heard any more", "host", n.Name)
+			m.Log.Warn("host is unreachable", "host", n.Name)
 			_, why := whyUnreachable(m.Fleet.Statuses, n.Name, is)
 			m.Events.Record(n.Reference(), corev1.EventTypeWarning, "NodeNotReady", fmt.Sprintf("%s cannot reach %s: %s", m.Node.Name, n.Name, why))
 		case !was.Alive && is.Alive && was.Listed:
-			m.Log.Info("a host is heard again", "host", n.Name)
+			m.Log.Info("host is reachable again", "host", n.Name)
 			m.Events.Record(n.Reference(), corev1.EventTypeNormal, "NodeReady", fmt.Sprintf("%s can reach %s again", m.Node.Name, n.Name))
 		}
 	}

@@ -79,7 +79,7 @@ func (m *Manager) healthOf(name string) nodes.Health {
 			return w
 		}
 	}
-	unknown.Reason, unknown.Message = "NodeStatusNeverUpdated", "the host is heard, but has not said yet how it stands"
+	unknown.Reason, unknown.Message = "NodeStatusNeverUpdated", "the host is reachable, but has not reported its status yet"
 	return unknown
 }
 

@@ -37,7 +37,7 @@ func (m *Manager) FindRenewers() (doors []string, err error) {
 // reports: it fetches ca.crt too, and the holder of a token must not be able to stop renewals.
 func (m *Manager) TrustedByAll(authority string) error {
 	if !m.Fleet.IsProtected() {
-		return fmt.Errorf("certificates are renewed when the fleet is at level %d of formats, see picket status", fleetlevel.Guarded)
+		return fmt.Errorf("certificates are not renewed until the upgrade is finished (level %d); see picket status", fleetlevel.Guarded)
 	}
 	var missing []string
 	for name, n := range m.Nodes {
@@ -53,6 +53,7 @@ func (m *Manager) TrustedByAll(authority string) error {
 		return nil
 	}
 	slices.Sort(missing)
-	return fmt.Errorf("authority %s, which renews certificates, is not in %s of %s: copy the fleet's %[2]s there, or take out hosts that are gone with picket delete node",
+	return fmt.Errorf("the CA %s, which renews certificates, is missing from %s on %s: copy the fleet's %[2]s there, or remove hosts that are "+
+		"permanently gone with picket delete node",
 		authority, pki.FileCA, daemonset.Named(missing))
 }

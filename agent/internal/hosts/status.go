@@ -64,7 +64,7 @@ func (m *Manager) recordPressure(p nodes.Pressure, on bool, why string) {
 	if on {
 		event, because = names.ShortEvent, " ("+why+")"
 	}
-	m.Log.Warn("a condition of this host has changed", "condition", names.Condition, "status", on, "why", why)
+	m.Log.Warn("host condition changed", "condition", names.Condition, "status", on, "why", why)
 	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, event, fmt.Sprintf("Node %s status is now: %s%s", m.Node.Name, event, because))
 }
 
@@ -119,7 +119,7 @@ func (m *Manager) UpdateRemoved() {
 	why := ""
 	switch {
 	case m.Leaving:
-		why = "the host leaves the fleet"
+		why = "the host is leaving the fleet"
 	case m.Fleet.IsDeleted():
 		why = "the host was deleted from the fleet"
 	}
@@ -130,11 +130,11 @@ func (m *Manager) UpdateRemoved() {
 	m.ChangeStatus(func(w *nodes.Status) { w.Deleted = why != "" && !m.Leaving })
 	switch {
 	case why == "":
-		m.Log.Info("this host is in the fleet again")
+		m.Log.Info("this host has rejoined the fleet")
 	case m.Leaving:
-		m.Warn("OutOfFleet", fmt.Errorf("%s: its pods stop, then picketd ends; it comes back when picketd is started", why))
+		m.Warn("OutOfFleet", fmt.Errorf("%s: its pods stop, and then picketd exits. The host rejoins when you start picketd again", why))
 	default:
-		m.Warn("OutOfFleet", fmt.Errorf("%s: its pods stop. picket admit %s, on another host, or a new certificate takes it back", why, m.Node.Name))
+		m.Warn("OutOfFleet", fmt.Errorf("%s, so its pods stop. To let it rejoin, run picket admit %s on a door, or give it a new certificate", why, m.Node.Name))
 	}
 	m.specs.PlanAll()
 }
@@ -144,7 +144,7 @@ func (m *Manager) ReportTask() core.Task { return core.Task{Due: m.nextReport, R
 
 // BeginShutdown records that the host is shutting down, and reports it to the other hosts.
 func (m *Manager) BeginShutdown() {
-	m.Log.Warn("the host is shutting down: its pods stop")
+	m.Log.Warn("the host is shutting down; stopping its pods")
 	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, "Shutdown", "Shutdown manager detected shutdown event")
 	m.ChangeStatus(func(w *nodes.Status) { w.GoingDown = true })
 }

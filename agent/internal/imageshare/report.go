@@ -76,13 +76,13 @@ const (
 
 func (r *report) validate() error {
 	if r.Image == "" {
-		return errors.New("the report names no image")
+		return errors.New("the report has no image")
 	}
 	if n := max(len(r.Have), len(r.Want), len(r.Failed), len(r.Busy), len(r.Known), len(r.Near), len(r.Limits)); n > maxEntries {
 		return fmt.Errorf("the report has %d entries, more than %d", n, maxEntries)
 	}
 	if i := slices.IndexFunc(r.Want, func(b blob) bool { return b.Size < 0 || b.Size > maxSize }); i >= 0 {
-		return fmt.Errorf("the report says that %s has %d bytes", r.Want[i].Digest, r.Want[i].Size)
+		return fmt.Errorf("the report has an invalid size for %s: %d bytes", r.Want[i].Digest, r.Want[i].Size)
 	}
 	if len(r.Why) > maxReasonBytes {
 		return fmt.Errorf("the report's reason has %d bytes, more than %d", len(r.Why), maxReasonBytes)

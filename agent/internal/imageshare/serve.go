@@ -67,14 +67,14 @@ func (x *Exchange) serveBlob(w http.ResponseWriter, r *http.Request) {
 	}
 	defer x.uploads.Add(-1)
 	if x.uploads.Add(1) > maxUploads {
-		http.Error(w, "too many hosts fetch images here", http.StatusTooManyRequests)
+		http.Error(w, "too many hosts are downloading images from this host", http.StatusTooManyRequests)
 		return
 	}
 	digest := r.PathValue("digest")
 	b, err := x.config.Blob(r.Context(), digest)
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):
-		http.Error(w, "there is no "+digest+" here", http.StatusNotFound)
+		http.Error(w, "blob "+digest+" not found on this host", http.StatusNotFound)
 		return
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -82,7 +82,7 @@ func (x *Exchange) serveBlob(w http.ResponseWriter, r *http.Request) {
 	}
 	defer b.Close()
 	if !x.config.May(from, b.Repositories) {
-		x.config.Log.Info("refused a part of an image that no pod of the host may use", "host", from, "digest", digest, "repositories", strings.Join(b.Repositories, " "))
+		x.config.Log.Info("rejected a request for an image blob that no pod on the requesting host may use", "host", from, "digest", digest, "repositories", strings.Join(b.Repositories, " "))
 		http.Error(w, fmt.Sprintf("no pod on %s uses an image with %s", from, digest), http.StatusForbidden)
 		return
 	}

@@ -87,7 +87,7 @@ func (t *transfer) awaitSource(ctx context.Context, digest string, size int64) (
 		return s.Host, nil
 	case <-t.noTracker:
 	case <-timeout.C:
-		t.x.config.Log.Warn("other hosts do not bring a part of an image; the registry is asked", "digest", digest)
+		t.x.config.Log.Warn("timed out waiting for an image blob from other hosts; falling back to the registry", "digest", digest)
 	case <-ctx.Done():
 		return "", ctx.Err()
 	case <-t.ctx.Done():
@@ -97,7 +97,7 @@ func (t *transfer) awaitSource(ctx context.Context, digest string, size int64) (
 	defer t.mu.Unlock()
 	t.removeWanted(digest)
 	if slices.Contains(t.report.Failed, failure{Blob: digest}) {
-		return "", fmt.Errorf("no other host brings %s: %w", digest, runtime.ErrNotFound)
+		return "", fmt.Errorf("no other host provides %s: %w", digest, runtime.ErrNotFound)
 	}
 	return "", nil
 }
@@ -172,7 +172,7 @@ func (t *transfer) run() {
 		if t.ctx.Err() != nil {
 			return
 		}
-		t.x.config.Log.Debug("a host does not tell where to get an image", "host", tracker, "error", err)
+		t.x.config.Log.Debug("cannot get image sources from a host", "host", tracker, "error", err)
 	}
 	close(t.noTracker)
 }
@@ -264,7 +264,7 @@ func (x *Exchange) sendReport(ctx context.Context, host string, r *report) (a tr
 		err = json.Unmarshal(text, &a)
 	}
 	if err != nil {
-		return a, fmt.Errorf("cannot read what %s answers: %w", host, err)
+		return a, fmt.Errorf("cannot read the response of %s: %w", host, err)
 	}
 	return a, nil
 }
@@ -293,7 +293,7 @@ func (x *Exchange) callPeer(ctx context.Context, host, method, path string, body
 	}
 	if err != nil {
 		cancel()
-		return nil, fmt.Errorf("cannot call %s: %w", host, err)
+		return nil, fmt.Errorf("cannot connect to %s: %w", host, err)
 	}
 	response.Body = &cancelOnClose{response.Body, cancel}
 	if response.StatusCode/100 != 2 {
@@ -302,7 +302,7 @@ func (x *Exchange) callPeer(ctx context.Context, host, method, path string, body
 		if response.StatusCode == http.StatusTooManyRequests {
 			return nil, fmt.Errorf("%s: %w", host, errBusy)
 		}
-		return nil, fmt.Errorf("%s answers %s: %s", host, response.Status, bytes.TrimSpace(text))
+		return nil, fmt.Errorf("%s responded with %s: %s", host, response.Status, bytes.TrimSpace(text))
 	}
 	return response, nil
 }
@@ -337,7 +337,7 @@ func (t *transfer) Open(ctx context.Context, host, digest string, offset int64) 
 	}
 	if offset > 0 != (response.StatusCode == http.StatusPartialContent) || response.ContentLength < 0 {
 		response.Body.Close()
-		return nil, 0, fmt.Errorf("%s answers %s, not a blob from byte %d on", host, response.Status, offset)
+		return nil, 0, fmt.Errorf("%s responded with %s instead of a blob starting at byte %d", host, response.Status, offset)
 	}
 	return response.Body, offset + response.ContentLength, nil
 }

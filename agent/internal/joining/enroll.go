@@ -55,8 +55,8 @@ func (h *Host) rejoin(ctx context.Context, token join.Token) (join.Membership, e
 		return join.Membership{}, err
 	}
 	if !token.IsOf(id) {
-		return join.Membership{}, fmt.Errorf("this host is in the fleet %s, and the token is for a fleet %s with another authority: "+
-			"to move the host, run picket leave, remove the files in %s, start picketd, and join again", name, token.Fleet, h.PKI)
+		return join.Membership{}, fmt.Errorf("this host is in the fleet %s, but the token is for a fleet %s with a different CA. To move the host, "+
+			"run picket leave, remove the files in %s, start picketd, and join again", name, token.Fleet, h.PKI)
 	}
 	m := join.Membership{Host: id.Node(), Fleet: name, Door: id.Door()}
 	end, _ := id.Expiry()
@@ -81,7 +81,7 @@ func (h *Host) rejoin(ctx context.Context, token join.Token) (join.Membership, e
 	}
 	if m.Door && !next.Door() {
 		if err := remove(h.inPKI(pki.FileRenewKey)); err != nil {
-			h.Log.Warn("a plain host must not have this key: remove it", "error", err)
+			h.Log.Warn("cannot remove the renewal key, which a plain host must not have; remove it manually", "error", err)
 		}
 	}
 	_ = os.RemoveAll(h.Scratch) // a reboot removes it too
@@ -105,7 +105,7 @@ func (h *Host) identity() (*pki.Identity, string, error) {
 	}
 	id, err := pki.ReadIdentity(h.PKI, time.Now())
 	if err != nil {
-		return nil, "", fmt.Errorf("this host has a certificate of a fleet, but cannot use it: %w", err)
+		return nil, "", fmt.Errorf("this host has a fleet certificate, but cannot use it: %w", err)
 	}
 	return id, fleet.CertifiedFleet(id), nil
 }

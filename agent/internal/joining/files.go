@@ -99,7 +99,7 @@ func (h *Host) commit(k kit, id *pki.Identity, fleet string) (join.Membership, e
 		return join.Membership{}, err
 	}
 	_ = os.RemoveAll(h.Scratch) // a reboot removes it too
-	h.Log.Info("this host has entered a fleet", "fleet", fleet, "door", id.Door())
+	h.Log.Info("this host has joined a fleet", "fleet", fleet, "door", id.Door())
 	local := slices.DeleteFunc(h.Fleet.Store.All(), func(o cluster.Object) bool { return !objects.IsUserObject(o) })
 	return join.Membership{Host: id.Node(), Fleet: fleet, Door: id.Door(), Changed: true, LocalObjects: len(local)}, nil
 }
@@ -116,7 +116,7 @@ func (p Paths) checkUnused() error {
 		}
 	}
 	if len(found) > 0 {
-		return fmt.Errorf("this host has files of a fleet, but no %s: remove %s", pki.FileHost, strings.Join(found, " "))
+		return fmt.Errorf("this host has some files from a fleet, but no %s: remove %s", pki.FileHost, strings.Join(found, " "))
 	}
 	return nil
 }

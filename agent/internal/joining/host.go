@@ -21,7 +21,7 @@ import (
 )
 
 // ErrRestart is returned by Host.Run when the host has new certificates.
-var ErrRestart = errors.New("this host has new certificates: picketd must restart, which stops no container")
+var ErrRestart = errors.New("this host has new certificates, so picketd must restart; containers keep running")
 
 // Paths are the files and directories of the host.
 type Paths struct {
@@ -105,7 +105,7 @@ func (h *Host) isMember() bool { return !h.Standalone || state.FileExists(h.inPK
 // found makes this host the first host of a fleet.
 func (h *Host) found(f join.Founder) (join.Membership, error) {
 	if h.isMember() {
-		return join.Membership{}, fmt.Errorf("this host is in a fleet already: it has %s", h.inPKI(pki.FileHost))
+		return join.Membership{}, fmt.Errorf("this host is already in a fleet: %s exists", h.inPKI(pki.FileHost))
 	}
 	target, err := h.Target(f.Seeds)
 	if err != nil {

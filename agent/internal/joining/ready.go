@@ -45,14 +45,14 @@ func (h *Host) checkReady(ctx context.Context) error {
 		return errors.New("picketd does not use the fleet's certificates yet: run systemctl restart picketd")
 	}
 	if end, _ := f.Identity().Expiry(); time.Now().After(end) {
-		return fmt.Errorf("its certificate expired at %s: check the clock, then run picket join with a valid token", end.UTC().Format(time.RFC3339))
+		return fmt.Errorf("the host's certificate expired at %s: check the clock, then run picket join with a valid token", end.UTC().Format(time.RFC3339))
 	}
 	if err := h.checkNode(f.Settings.Node); err != nil || f.IsAlone() {
 		return err
 	}
 	peer := h.choosePeer()
 	if peer == "" {
-		return errors.New(strings.Join(append([]string{"no other host has answered"}, f.Replication.JoinFailures()...), "; "))
+		return errors.New(strings.Join(append([]string{"no other host has responded"}, f.Replication.JoinFailures()...), "; "))
 	}
 	if err := f.Replication.CheckLinks(ctx, peer); err != nil {
 		return err
@@ -61,7 +61,7 @@ func (h *Host) checkReady(ctx context.Context) error {
 		return err
 	}
 	if !f.CatchUp.Has(cluster.InitialSync) {
-		return errors.New("it has not received the fleet's objects yet")
+		return errors.New("the host has not synced with its peers yet")
 	}
 	return nil
 }
@@ -97,7 +97,7 @@ func (h *Host) checkNode(name string) error {
 // ServeCheck serves cluster.PathCheckCaller.
 func (h *Host) ServeCheck(w http.ResponseWriter, r *http.Request) {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
-		http.Error(w, "this is for other hosts' agents", http.StatusForbidden)
+		http.Error(w, "only the agents of other hosts may use this endpoint", http.StatusForbidden)
 		return
 	}
 	node, _, err := h.Fleet.Peer(r.TLS.VerifiedChains[0][0])
@@ -109,7 +109,7 @@ func (h *Host) ServeCheck(w http.ResponseWriter, r *http.Request) {
 	case h.checks <- struct{}{}:
 		defer func() { <-h.checks }()
 	default:
-		http.Error(w, "too many hosts join at once", http.StatusTooManyRequests)
+		http.Error(w, "too many hosts are joining at the same time", http.StatusTooManyRequests)
 		return
 	}
 	if err = h.Fleet.Replication.CheckLinks(r.Context(), node); err == nil {

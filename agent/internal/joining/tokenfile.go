@@ -73,7 +73,7 @@ func (w *tokenWatch) check(ctx context.Context) {
 		return
 	}
 	if w.host.Standalone && w.reported == "" { // picket status must not call the host all right during the first attempt
-		w.report(ctx, "this host is joining the fleet of "+w.path)
+		w.report(ctx, "this host is joining a fleet with the token in "+w.path)
 	}
 	if _, err = w.host.Enter(ctx, join.MembershipRequest{Token: token}); err == nil {
 		w.discard()
@@ -88,7 +88,7 @@ func (w *tokenWatch) check(ctx context.Context) {
 // discard removes or empties the file. A file that stays does no harm to this host: joining again changes nothing.
 func (w *tokenWatch) discard() {
 	if err := os.Remove(w.path); err != nil && !errors.Is(err, fs.ErrNotExist) && os.Truncate(w.path, 0) != nil && w.pause == 0 {
-		w.host.Log.Warn("cannot remove the join token, which is no longer needed: remove it, or delete the token", "error", err)
+		w.host.Log.Warn("cannot remove the join token file, which is no longer needed; remove the file, or delete the token", "error", err)
 	}
 }
 
@@ -98,7 +98,7 @@ func (w *tokenWatch) reportError(ctx context.Context, err error) {
 		message = fmt.Sprintf("cannot join with %s: %v", w.path, err)
 	}
 	if err != nil && message != w.reported {
-		w.host.Log.Warn("cannot join with the token file; picketd retries", "file", w.path, "error", err)
+		w.host.Log.Warn("cannot join with the token file; retrying", "file", w.path, "error", err)
 	}
 	w.report(ctx, message)
 }
@@ -119,7 +119,7 @@ func readTokenFile(path string) (string, error) {
 	case err != nil:
 		return "", err
 	case !info.Mode().IsRegular() || info.Size() > maxTokenFile:
-		return "", errors.New("it is not a file with one token")
+		return "", errors.New("expected a regular file that contains one join token")
 	}
 	text, err := os.ReadFile(path)
 	return strings.TrimSpace(string(text)), err

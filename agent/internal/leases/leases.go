@@ -97,7 +97,7 @@ func (k *Keeper) pingDoors(self string, ping func(node string) bool) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%d of %d doors answer %s, and more than half are needed", len(reachable), len(asked), self)
+	return fmt.Errorf("only %d of %d doors respond to %s, and more than half are needed", len(reachable), len(asked), self)
 }
 
 // Confirm calls Keeper.Confirm, if there has been an election.
@@ -115,7 +115,7 @@ func (v *keeperView) Host() (string, error) {
 	case k == nil:
 		return "", errors.New("picketd has just started")
 	case v.isStalled():
-		return "", errors.New("picketd stood still and has to find out what has changed")
+		return "", errors.New("picketd was stalled and must sync with its peers first")
 	}
 	return k.host, k.err
 }
@@ -154,7 +154,7 @@ func (m *Manager) ElectKeeper() {
 	if isMajority(reachable, all) {
 		k.host = reachable[0]
 	} else {
-		k.err = fmt.Errorf("%s hears %d of the fleet's %d doors, and more than half are needed", m.Node.Name, len(reachable), len(all))
+		k.err = fmt.Errorf("%s can reach only %d of the fleet's %d doors, and more than half are needed", m.Node.Name, len(reachable), len(all))
 	}
 	if last := m.Keeper.current.Swap(k); last == nil || last.host != k.host {
 		m.doors.since = m.Now()
@@ -166,7 +166,7 @@ func (m *Manager) ElectKeeper() {
 func (m *Manager) WriteLease(w api.Write) (api.Object, error) {
 	m.BeginRound()
 	if host, _ := m.Keeper.Host(); host != m.Node.Name {
-		return nil, apierrors.NewServiceUnavailable(m.Node.Name + " does not keep the fleet's Leases any more: try again")
+		return nil, apierrors.NewServiceUnavailable(m.Node.Name + " no longer manages the fleet's Leases: try again")
 	}
 	current, exists := m.Cache.Get(ResourceLeases, w.Namespace, w.Name)
 	lease, _ := w.Object.(*coordinationv1.Lease)
@@ -178,7 +178,7 @@ func (m *Manager) WriteLease(w api.Write) (api.Object, error) {
 	}
 	if wait := m.mayBeHeld(lease); w.Create && wait > 0 {
 		return nil, apierrors.NewServiceUnavailable(fmt.Sprintf(
-			"%s has begun to keep the fleet's Leases and does not know yet who holds this one: try again in %s", m.Node.Name, wait.Round(time.Second)))
+			"%s has just started to manage the fleet's Leases and does not know the holder of this Lease yet: try again in %s", m.Node.Name, wait.Round(time.Second)))
 	}
 	switch {
 	case w.DryRun:
@@ -186,7 +186,7 @@ func (m *Manager) WriteLease(w api.Write) (api.Object, error) {
 	case lease == nil:
 		return m.Cache.Delete(ResourceLeases, w.Namespace, w.Name), nil
 	case !exists && m.Cache.Len(ResourceLeases) >= maxLeases:
-		return nil, apierrors.NewForbidden(ResourceLeases, w.Name, fmt.Errorf("there are %d already: delete those that nobody needs", maxLeases))
+		return nil, apierrors.NewForbidden(ResourceLeases, w.Name, fmt.Errorf("the limit of %d Leases is reached: delete unused Leases", maxLeases))
 	}
 	if lease.UID == "" {
 		lease.UID, lease.CreationTimestamp = types.UID(uuid.NewString()), metav1.NewTime(m.Now())

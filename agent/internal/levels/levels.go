@@ -91,7 +91,7 @@ func (m *Manager) saveLevelReached(r state.LevelReached) {
 	}
 	m.levelReached = r
 	if err := m.State.SetLevelReached(r); err != nil {
-		m.Log.Warn("since when the fleet can be raised is not kept", "error", err)
+		m.Log.Warn("cannot save the time at which all hosts were upgraded", "error", err)
 	}
 }
 
@@ -111,12 +111,12 @@ func (m *Manager) UpgradeFormatLevel(level uint, author string) error {
 		err = m.Commit(writes)
 	}
 	if err != nil {
-		return fmt.Errorf("the fleet is not raised to level %d: %w", level, err)
+		return fmt.Errorf("cannot finish the upgrade (level %d): %w", level, err)
 	}
 	m.signer.ResignAfter(0)
-	m.Log.Info("the fleet is raised", "level", level, "by", author)
+	m.Log.Info("upgrade finished", "level", level, "by", author)
 	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, "FleetLevelRaised",
-		fmt.Sprintf("the fleet is at level %d of formats and features, by %s: releases of picketd that do not know it can no longer take part", level, author))
+		fmt.Sprintf("the upgrade (level %d) was finished by %s: new features are on, and hosts can no longer be downgraded to an earlier release", level, author))
 	return nil
 }
 

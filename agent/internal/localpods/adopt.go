@@ -54,7 +54,7 @@ func (m *Manager) adoptContainers(ctx context.Context) bool {
 		name := pods.Owner(h.Pod)
 		if d := m.specs.EntryOf(name); !d.Known && !pods.IsBare(h.Pod) {
 			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, "UnknownDaemonSet",
-				fmt.Sprintf("nothing is known of DaemonSet %s; the pod runs on until it is applied again, or picket delete pod ends it", name))
+				fmt.Sprintf("DaemonSet %s is unknown on this host. The pod keeps running until you apply the DaemonSet again or run picket delete pod", name))
 		}
 	}
 	m.removeOrphanedNetworks(ctx, byPod)
@@ -70,7 +70,8 @@ func (m *Manager) stopIfRenamed(h *pods.Pod) {
 	if was == m.Node.Name || h.Stop != nil {
 		return
 	}
-	m.Warn("NodeRenamed", fmt.Errorf("this host was %s and is %s: pod %s is replaced; labels and taints that were given to node %s with kubectl are not those of node %s",
+	m.Warn("NodeRenamed", fmt.Errorf("this host was renamed from %s to %s, so pod %s is replaced. Labels and taints that were set on node %s with "+
+		"kubectl do not carry over to node %s",
 		was, m.Node.Name, h.Pod.Name, was, m.Node.Name))
 	if err := m.Pods.Stop(h.Pod.UID, nil, "the host was renamed", m.Now()); err != nil {
 		m.Warn("FailedDelete", err)
@@ -84,15 +85,15 @@ func (m *Manager) adoptUnrecorded(ctx context.Context, uid types.UID, containers
 	if name, podName := StrayIdentity(containers); running && name.Name != "" {
 		m.Strays[uid] = containers
 		if d, ok := m.specs.Entries[name]; !ok || d.Object == nil {
-			m.Log.Warn("containers run that belong to nothing known; left alone", "pod", podName, "daemonset", name)
+			m.Log.Warn("found running containers of an unknown DaemonSet; leaving them running", "pod", podName, "daemonset", name)
 			m.Events.Record(m.Node.Reference(), corev1.EventTypeWarning, "UnknownPod",
-				fmt.Sprintf("pod %s of DaemonSet %s runs here, but nothing else is known of it; it is left alone until that is applied again", podName, name))
+				fmt.Sprintf("pod %s is running, but its DaemonSet %s is unknown on this host. The pod is not managed until you apply the DaemonSet again", podName, name))
 		}
 		return true
 	}
 	for _, c := range containers {
 		if err := m.Runtime.RemoveContainer(ctx, c.ID); err != nil {
-			m.Log.Warn("cannot remove a container that belongs to nothing", "container", c.ID, "error", err)
+			m.Log.Warn("cannot remove an orphaned container", "container", c.ID, "error", err)
 			left = true
 		}
 	}
@@ -180,7 +181,7 @@ func (m *Manager) removeOrphanedNetworks(ctx context.Context, byPod map[types.UI
 			continue
 		}
 		if err := m.Runtime.TearDownPod(ctx, runtime.PodConfig{UID: uid}); err != nil {
-			m.Log.Warn("cannot remove what is left of a pod", "pod", uid, "error", err)
+			m.Log.Warn("cannot clean up an orphaned pod", "pod", uid, "error", err)
 		}
 	}
 }
@@ -188,9 +189,9 @@ func (m *Manager) removeOrphanedNetworks(ctx context.Context, byPod map[types.UI
 // removeLeftovers removes the directories and logs of pods that have neither a record nor containers.
 func removeLeftovers(c *pod.Config, uids []string) {
 	for _, uid := range uids {
-		c.Log.Warn("a pod's files are left, but nothing is known of it and none of its containers is there; removed", "pod", uid)
+		c.Log.Warn("removing the files of an orphaned pod that has no containers", "pod", uid)
 		if err := c.RemoveLeftovers(uid); err != nil {
-			c.Log.Warn("cannot remove what is left of a pod", "pod", uid, "error", err)
+			c.Log.Warn("cannot clean up an orphaned pod", "pod", uid, "error", err)
 		}
 	}
 }
@@ -208,7 +209,8 @@ func UnknownPods(m *Manager) error {
 		return nil
 	}
 	slices.Sort(names)
-	return fmt.Errorf("containers run unmanaged, because their DaemonSets are unknown: %s; apply these again (and delete them to stop the containers)",
+	return fmt.Errorf("containers are running unmanaged, because their DaemonSets are unknown: %s. Apply these DaemonSets again; to stop the "+
+		"containers, delete the DaemonSets afterwards",
 		strings.Join(slices.Compact(names), ", "))
 }
 

@@ -41,7 +41,7 @@ func (m *Manager) WritePod(w api.Write, current api.Object) (api.Object, error) 
 	}
 	now, ok := m.Cache.Get(pods.Resource, w.Namespace, w.Name)
 	if !ok {
-		return nil, apierrors.NewInternalError(fmt.Errorf("pod %s was made but is not shown", w.Name))
+		return nil, apierrors.NewInternalError(fmt.Errorf("pod %s was created but cannot be read back", w.Name))
 	}
 	return now, nil
 }
@@ -49,7 +49,7 @@ func (m *Manager) WritePod(w api.Write, current api.Object) (api.Object, error) 
 func (m *Manager) createBare(w api.Write) error {
 	p := w.Object.DeepCopyObject().(*corev1.Pod)
 	if m.RemovedReason != "" || m.hosts.Status.GoingDown {
-		return apierrors.NewServiceUnavailable(m.Node.Name + " starts no pods: it leaves the fleet or shuts down")
+		return apierrors.NewServiceUnavailable(m.Node.Name + " does not start pods: it is leaving the fleet or shutting down")
 	}
 	of := &appsv1.DaemonSet{Spec: appsv1.DaemonSetSpec{Template: corev1.PodTemplateSpec{Spec: p.Spec}}}
 	if place := daemonset.Place(of, m.Node.Current); !place.ShouldContinue { // a pod with a nodeName runs even on a cordoned host
@@ -77,7 +77,8 @@ func (m *Manager) checkReportSize(pods []*corev1.Pod) error {
 	host := m.Node.Report
 	host.Pods = pods
 	if reported, err := host.Write(m.Node.Name); err != nil || len(reported.Body) > cluster.MaxBody/2 { // leaves room for their status
-		return apierrors.NewRequestEntityTooLargeError("the pods on this host that belong to no DaemonSet, and what was added to others, are too large to tell other hosts of")
+		return apierrors.NewRequestEntityTooLargeError("the standalone pods on this host and the changes to its DaemonSet pods are too large to " +
+			"publish to other hosts")
 	}
 	return nil
 }

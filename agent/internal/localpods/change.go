@@ -28,7 +28,7 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 	wanted := w.Object.DeepCopyObject().(*corev1.Pod)
 	joins := len(wanted.Spec.EphemeralContainers) > len(h.Pod.Spec.EphemeralContainers)
 	if joins && (h.Worker == nil || h.StopRequest() != nil || pods.IsFinished(h.Pod)) {
-		return apierrors.NewBadRequest(fmt.Sprintf("pod %s does not run: nothing can join it", w.Name))
+		return apierrors.NewBadRequest(fmt.Sprintf("cannot add an ephemeral container: pod %s is not running", w.Name))
 	}
 	if err := m.checkOwnerLabels(h.Pod, wanted); err != nil {
 		return err
@@ -79,11 +79,11 @@ func (m *Manager) checkOwnerLabels(p, wanted *corev1.Pod) error {
 	}
 	const revision = appsv1.ControllerRevisionHashLabelKey
 	if wanted.Labels[revision] != p.Labels[revision] {
-		return refuse(revision + " says which revision the pod is of")
+		return refuse(revision + " identifies the pod's revision and cannot be changed")
 	}
 	selector, err := metav1.LabelSelectorAsSelector(d.Object.Spec.Selector)
 	if err == nil && !selector.Matches(labels.Set(wanted.Labels)) {
-		return refuse(fmt.Sprintf("DaemonSet %s selects its pods by %s, and nothing would look after this one: to have another one made, delete it", d.Object.Name, selector))
+		return refuse(fmt.Sprintf("DaemonSet %s selects its pods by %s, so this change would leave the pod unmanaged. To replace the pod, delete it", d.Object.Name, selector))
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (m *Manager) checkOwnerLabels(p, wanted *corev1.Pod) error {
 // deletePod serves `kubectl delete pod`: it stops the pod. A DaemonSet then replaces it.
 func (m *Manager) deletePod(w api.Write, current api.Object) (api.Object, error) {
 	if on := current.(*corev1.Pod).Spec.NodeName; on != m.Node.Name {
-		return nil, apierrors.NewServiceUnavailable(fmt.Sprintf("pod %s is on %s: only that host can end it", w.Name, on))
+		return nil, apierrors.NewServiceUnavailable(fmt.Sprintf("pod %s is on %s: only that host can delete it", w.Name, on))
 	}
 	if !w.DryRun {
 		if err := m.Pods.Stop(current.GetUID(), w.GracePeriodSeconds, "deleted by "+w.Author, m.Now()); err != nil {
@@ -120,7 +120,7 @@ func (m *Manager) EvictPod(uid types.UID, message string, critical bool) error {
 		m.ReportFailure("EvictionFailed", fmt.Errorf("cannot evict pod %s: %w", h.Pod.Name, err))
 		return err
 	}
-	m.Log.Warn("pod is evicted", "pod", h.Pod.Namespace+"/"+h.Pod.Name, "reason", message)
+	m.Log.Warn("evicting pod", "pod", h.Pod.Namespace+"/"+h.Pod.Name, "reason", message)
 	m.Events.Record(about, corev1.EventTypeWarning, pods.ReasonEvicted, message)
 	m.specs.EntryOf(pods.Owner(h.Pod)).MarkDirty()
 	return nil

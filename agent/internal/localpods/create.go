@@ -22,7 +22,7 @@ func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Ti
 	if h := m.Pods.ByUID.WarmOf(of, action.Revision, d.RestartConfig()); h != nil {
 		unusable := m.takenPort(h.Pod)
 		if unusable == "" && !h.ImagesOnly && h.Network != "" && h.Network != m.networkInputs(h.Pod) {
-			unusable = "the host's network settings have changed since its network was created"
+			unusable = "the host's network settings changed after the pod's network was created"
 		}
 		if unusable == "" {
 			m.Pods.Release(h, now)

@@ -47,7 +47,7 @@ func (m *Manager) takenPort(p *corev1.Pod) string {
 			continue
 		}
 		if port := pods.CommonPort(wanted, d.Memory.Ports); port != "" {
-			taken = append(taken, port+" is kept for the next pod of DaemonSet "+name.String())
+			taken = append(taken, port+" is reserved for the next pod of DaemonSet "+name.String())
 		}
 	}
 	if len(taken) == 0 {
@@ -151,7 +151,7 @@ func (m *Manager) assignPortsAtStart(byPod map[types.UID][]runtime.ContainerStat
 		case rank(h) > 0:
 			m.markUnschedulable(h, taken)
 		default: // an older release let both run
-			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasonPortConflict, taken+" too; both run on until one of them is replaced")
+			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasonPortConflict, taken+" too; both pods keep running until one of them is replaced")
 		}
 	}
 }

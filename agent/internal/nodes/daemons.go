@@ -93,7 +93,7 @@ func (n *Node) withoutDaemonAnnotations(written, shown map[string]string) (map[s
 		got, kept := users[key]
 		if by := n.Report.Daemons.Annotations[key].Daemon; !kept && by != "" {
 			return nil, apierrors.NewForbidden(Resource, n.Name,
-				fmt.Errorf("annotation %s belongs to the daemon %s, and is removed with it: you can only overwrite it", key, by))
+				fmt.Errorf("annotation %s belongs to the daemon %s and is removed with that daemon; you can overwrite the annotation, but not remove it", key, by))
 		}
 		if got == value {
 			delete(users, key)

@@ -168,7 +168,7 @@ func OfKey(key string) (name string, ok bool) { return strings.CutPrefix(key, ki
 func (s Report) Write(name string) (cluster.Write, error) {
 	body, err := json.Marshal(s)
 	if err != nil {
-		return cluster.Write{}, fmt.Errorf("cannot store what this host says of itself: %w", err)
+		return cluster.Write{}, fmt.Errorf("cannot store this host's report: %w", err)
 	}
 	return cluster.Write{Key: Key(name), Body: body, Hash: sha256.Sum256(body), Author: "picketd"}, nil
 }
@@ -242,7 +242,8 @@ func (n *Node) allConditions() (list []corev1.NodeCondition) {
 		list = append(list, ProblemCondition(ConditionStorage, ReasonStorage, s.StorageError, s.StorageSince))
 	}
 	if ignored := n.ignoredLabels(); ignored != "" {
-		message := fmt.Sprintf("a host cannot give itself labels below %s: run picket label node %s %s, or remove them from its picketd.yaml",
+		message := fmt.Sprintf("a host cannot set labels with the prefix %s on itself: run picket label node %s %s, or remove the labels from the "+
+			"host's picketd.yaml",
 			RestrictedPrefix, n.Name, ignored)
 		list = append(list, ProblemCondition(ConditionLabels, "RestrictedLabel", message, n.Report.Created.Time))
 	}
@@ -356,7 +357,7 @@ func (n *Node) ownedFieldError(what, key string) error {
 		return apierrors.NewForbidden(Resource, n.Name, fmt.Errorf("label %s is set by the host itself and cannot be changed", key))
 	}
 	file := cmp.Or(n.Report.ConfigFile, "the agent's configuration")
-	return apierrors.NewForbidden(Resource, n.Name, fmt.Errorf("%s %s belongs to %s on %s: change it there (node.%ss)", what, key, file, n.Name, what))
+	return apierrors.NewForbidden(Resource, n.Name, fmt.Errorf("%s %s is set in %s on %s: change it there (node.%ss)", what, key, file, n.Name, what))
 }
 
 // SameForPlacement reports whether two versions of a Node have the same labels and taints, so that the same pods run there.

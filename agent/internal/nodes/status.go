@@ -101,7 +101,7 @@ func (w Status) Encode() []byte {
 // DecodeStatus reads what Encode has written, here or in another release.
 func DecodeStatus(b []byte) (Status, error) {
 	if len(b) < 2 || b[0] != statusFormat {
-		return Status{}, errors.New("it is of another version of picketd")
+		return Status{}, errors.New("the status is from an incompatible release of picketd")
 	}
 	flags, rest := b[1], b[2:]
 	w := Status{ContainerdUp: flags&flagContainerd != 0, GoingDown: flags&flagGoingDown != 0, Outdated: flags&flagOutdated != 0}
@@ -116,13 +116,13 @@ func DecodeStatus(b []byte) (Status, error) {
 	for _, at := range times {
 		seconds, n := binary.Varint(rest)
 		if n <= 0 {
-			return Status{}, errors.New("its times cannot be read")
+			return Status{}, errors.New("the status has invalid timestamps")
 		}
 		*at, rest = time.Unix(seconds, 0), rest[n:]
 	}
 	if flags&flagStorage != 0 {
 		if len(rest) == 0 || len(rest) <= int(rest[0]) {
-			return Status{}, errors.New("its storage error is truncated")
+			return Status{}, errors.New("the storage error in the status is truncated")
 		}
 		w.StorageError = strings.ToValidUTF8(string(rest[1:1+int(rest[0])]), "")
 	}
@@ -147,17 +147,18 @@ func (w Status) Ready() corev1.NodeCondition {
 	switch {
 	case w.Deleted:
 		return newCondition(corev1.NodeReady, corev1.ConditionFalse,
-			reasonText{"NodeDeleted", "this host was deleted from the fleet: it runs no pods"}, w.Since)
+			reasonText{"NodeDeleted", "this host was deleted from the fleet and runs no pods"}, w.Since)
 	case w.GoingDown:
 		return newCondition(corev1.NodeReady, corev1.ConditionFalse, reasonText{"NodeShutdown", "node is shutting down"}, w.Since)
 	case w.Outdated:
 		return newCondition(corev1.NodeReady, corev1.ConditionFalse,
-			reasonText{"PicketdOutdated", "its picketd is older than the fleet and decides nothing until a newer one is installed; what runs goes on running"}, w.Since)
+			reasonText{"PicketdOutdated", "picketd is too old for the fleet, so this host applies no changes until you upgrade it; running containers " +
+				"are not affected"}, w.Since)
 	case !w.ContainerdUp:
 		return newCondition(corev1.NodeReady, corev1.ConditionFalse,
-			reasonText{"ContainerdUnreachable", "containerd does not answer; what runs goes on running"}, w.Since)
+			reasonText{"ContainerdUnreachable", "containerd does not answer; running containers are not affected"}, w.Since)
 	}
-	return newCondition(corev1.NodeReady, corev1.ConditionTrue, reasonText{"PicketReady", "picketd runs and containerd answers"}, w.Since)
+	return newCondition(corev1.NodeReady, corev1.ConditionTrue, reasonText{"PicketReady", "picketd and containerd are running"}, w.Since)
 }
 
 // Unknown is the Health of a host whose status is not known: all conditions are Unknown, for the same reason.

@@ -56,7 +56,7 @@ func ParseThresholds(configured map[string]string) (Thresholds, error) {
 		}
 		t, ok := parseThreshold(value)
 		if !ok {
-			return nil, fmt.Errorf("%q is not a threshold: write a quantity such as 500Mi, a percentage such as 10%%, or 0 to disable the signal", value)
+			return nil, fmt.Errorf("%q is not a threshold: use a quantity such as 500Mi, a percentage such as 10%%, or 0 to disable the signal", value)
 		}
 		parsed[name] = t
 	}

@@ -200,7 +200,7 @@ func (p *Pods) blueprintFor(d *daemonSet, revision string) *daemonset.Blueprint 
 	}
 	b, err := daemonset.NewBlueprint(d.object, d.revisions[i], manifest.DefaultPod, func(p *corev1.Pod) { p.Status.QOSClass = qos.ComputePodQOS(p) })
 	if err != nil {
-		p.log.Warn("pods of other hosts cannot be shown", "daemonset", d.unit, "error", err)
+		p.log.Warn("cannot list the pods of other hosts", "daemonset", d.unit, "error", err)
 	}
 	if before := d.former[revision]; before != nil && before.Equal(b) {
 		b = before // the pods are the same

@@ -22,19 +22,19 @@ func FieldLoss(winner, lost, writer cluster.Object, clash api.Clash) Loss {
 		back = fmt.Sprintf("%s -p '%s'", picketCommand("patch", ref), patch)
 	}
 	return Loss{Lost: lost, Winner: winner, Field: clash.Field, Text: fmt.Sprintf(
-		"%s: %s was %s; the version %s without knowledge of that has another value, which stays; to bring the first one back: %s",
+		"%s: %s was %s, but the concurrent version %s has a different value, which was kept. To restore the lost value: %s",
 		ref, clash.Field, writtenBy(writer), writtenBy(winner), back)}
 }
 
 // WholeVersion is the loss of a version that cannot be merged. writer is that version, or an ancestor that the winner does not know either.
 func WholeVersion(winner, lost, writer cluster.Object) Loss {
 	ref, _ := objects.RefOf(lost.Key)
-	fix := "apply it again if it is to stay"
+	fix := "To restore it, apply it again"
 	if lost.Deleted {
-		fix = "to delete it again: " + picketCommand("delete", ref)
+		fix = "To delete the object again: " + picketCommand("delete", ref)
 	}
 	return Loss{Lost: lost, Winner: winner, Text: fmt.Sprintf(
-		"%s was %s and, without knowledge of that, %s: the second stays, the first is lost with the changes that led to it; %s",
+		"%s was %s and concurrently %s. The second version was kept; the first version is lost, with the changes that led to it. %s",
 		ref, writtenBy(writer), writtenBy(winner), fix)}
 }
 
@@ -42,7 +42,8 @@ func WholeVersion(winner, lost, writer cluster.Object) Loss {
 func PossibleLoss(winner, lost cluster.Object) Loss {
 	ref, _ := objects.RefOf(lost.Key)
 	return Loss{Lost: lost, Winner: winner, Text: fmt.Sprintf(
-		"%s was %s, and the version %s stays: there were too many changes in between to tell whether the first is lost; apply it again if it is missing",
+		"%s was %s, but the version %s was kept. There were too many changes in between to determine whether the first version is lost. If its "+
+			"changes are missing, apply it again",
 		ref, writtenBy(lost), writtenBy(winner))}
 }
 
@@ -54,7 +55,7 @@ func LossToFile(winner, lost cluster.Object) Loss {
 		fix = "run: " + picketCommand("delete", ref)
 	}
 	return Loss{Lost: lost, Winner: winner, Text: fmt.Sprintf(
-		"%s was %s and then %s: the object has had too many contents to tell whether that file is outdated; if it is, remove the file and %s",
+		"%s was %s and then %s. The object has changed too often to determine whether that file is outdated. If it is, remove the file and %s",
 		ref, writtenBy(lost), writtenBy(winner), fix)}
 }
 
@@ -70,7 +71,7 @@ func writtenBy(o cluster.Object) string {
 	what := "written"
 	switch {
 	case o.Origin == "":
-		return fmt.Sprintf("written in generation %d, which this host cannot read any more,", o.Version.Generation)
+		return fmt.Sprintf("written in generation %d (no longer readable on this host)", o.Version.Generation)
 	case o.Deleted:
 		what = "deleted"
 	}

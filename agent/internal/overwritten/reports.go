@@ -209,9 +209,9 @@ func (r *Reports) buildMessage() string {
 		}
 	}
 	if all := len(r.Reports) + r.Omitted; len(lines) < all {
-		more := fmt.Sprintf("%d more of %d lost writes are listed by: picket get events -A --field-selector reason=Overwritten", all-len(lines), all)
+		more := fmt.Sprintf("%d more of %d lost writes are not shown. To list them, run: picket get events -A --field-selector reason=Overwritten", all-len(lines), all)
 		if r.Omitted > 0 {
-			more += fmt.Sprintf("; %d of them may be only in the log of this host", r.Omitted)
+			more += fmt.Sprintf(" (%d of them may be only in the log of this host)", r.Omitted)
 		}
 		lines = append(lines, more)
 	}

@@ -130,7 +130,7 @@ func (e edit) checkSize(all nodes.DaemonFields) error {
 		}
 		if len(text) > limit.bytes {
 			return apierrors.NewForbidden(nodes.Resource, e.node, fmt.Errorf(
-				"the conditions and annotations of %s may have %d bytes, and would have %d: write fewer or shorter ones", limit.of, limit.bytes, len(text)))
+				"the conditions and annotations of %s are limited to %d bytes, but would have %d bytes: write fewer or shorter values", limit.of, limit.bytes, len(text)))
 		}
 	}
 	return nil

@@ -55,7 +55,8 @@ func New(env *core.Env, hosts *hosts.Manager) *Manager {
 func (m *Manager) Write(w api.Write) (api.Object, error) {
 	if level := m.Fleet.Level(); !fleetlevel.Level7.EnabledAt(level) {
 		return nil, apierrors.NewForbidden(nodes.Resource, w.Name, fmt.Errorf(
-			"pods can write their Node from fleet level %d on, and the fleet is at level %d: upgrade all hosts, then see picket status", fleetlevel.Level7, level))
+			"pods cannot write their Node until the upgrade is finished (this needs level %d, and the fleet is at level %d): upgrade all hosts, then "+
+				"run picket finish-upgrade", fleetlevel.Level7, level))
 	}
 	writer := nodes.Owner{Daemon: events.DaemonOf(w.Pod), Pod: w.Pod.UID}
 	before := m.Node.Report.Daemons
@@ -88,7 +89,7 @@ func (m *Manager) spendBudget(daemon string) error {
 		return nil
 	}
 	wait := math.Ceil((1 - budget.TokensAt(now)) * changeInterval.Seconds())
-	return apierrors.NewTooManyRequests(fmt.Sprintf("a daemon may change its Node once in %s, because every change is sent to all hosts", changeInterval), int(wait))
+	return apierrors.NewTooManyRequests(fmt.Sprintf("a daemon may change its Node only once every %s, because every change is sent to all hosts", changeInterval), int(wait))
 }
 
 // publish shows the fields here even if they cannot be saved, because daemons also report failed disks. SaveReport reports that and retries.

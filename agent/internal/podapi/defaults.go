@@ -69,5 +69,5 @@ func (d Defaults) CheckWrite(w api.Write) error {
 	if d.Issuer == nil || w.Resource != objects.ResourceConfigMaps || w.Name != rootCAConfigMap {
 		return nil
 	}
-	return apierrors.NewForbidden(w.Resource, w.Name, errors.New("each host serves its own authority under this name: use another name"))
+	return apierrors.NewForbidden(w.Resource, w.Name, errors.New("this name is reserved for the CA bundle of each host's pod API: use another name"))
 }

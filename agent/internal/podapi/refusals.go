@@ -98,7 +98,7 @@ func (s *Refusals) Message(ownPods func() []*corev1.Pod) string {
 	}
 	slices.Sort(lines)
 	if lines = slices.Compact(lines); len(lines) > maxLines {
-		lines = append(lines[:maxLines], "the API requests of further pods keep failing too")
+		lines = append(lines[:maxLines], "the API requests of more pods also keep failing")
 	}
 	if message := strings.Join(lines, "\n"); message != s.message && (message == "" || now.Sub(s.changed) >= messageInterval) {
 		s.message, s.changed = message, now

@@ -241,7 +241,7 @@ func (s *Set) Abandon() {
 		select {
 		case <-h.Worker.Done():
 		case <-late:
-			s.log.Warn("some pods' workers did not end in time")
+			s.log.Warn("timed out waiting for pod workers to stop")
 			return
 		}
 	}
@@ -259,7 +259,7 @@ func (s *Set) UpdateOwner(ds *appsv1.DaemonSet) {
 			h.Pod.OwnerReferences[i].UID = ds.UID
 		}
 		if err := s.Records.Save(h.Record, false); err != nil {
-			s.log.Warn("pod's record does not name its present owner", "pod", h.Pod.Name, "error", err)
+			s.log.Warn("cannot save the new owner in the pod's record", "pod", h.Pod.Name, "error", err)
 		}
 		s.Publish(h)
 	}
@@ -284,7 +284,7 @@ func (s *Set) BackfillConfig(name types.NamespacedName, config string) {
 		h.Pod = h.Pod.DeepCopy()
 		metav1.SetMetaDataAnnotation(&h.Pod.ObjectMeta, daemonset.AnnotationConfig, config)
 		if err := s.Records.Save(h.Record, false); err != nil {
-			s.log.Warn("a restarted agent will not know of which config this pod is", "pod", h.Pod.Name, "error", err)
+			s.log.Warn("cannot save the version of the pod's ConfigMaps and Secrets in its record", "pod", h.Pod.Name, "error", err)
 		}
 	}
 }

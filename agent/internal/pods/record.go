@@ -66,7 +66,7 @@ func readRecord(path, uid string) (r Record, err error) {
 		}
 		return r, &state.NewerError{What: "the pod record " + path}
 	case err == nil && !known:
-		err = errors.New("it is not the record of this pod")
+		err = errors.New("the record belongs to a different pod")
 	}
 	return r, err
 }
@@ -90,7 +90,7 @@ func (s RecordStore) readAll(now time.Time) (records []Record, errs []error) {
 				continue
 			}
 		} else if err != nil {
-			errs = append(errs, fmt.Errorf("cannot read the pod record %s, set aside: %w", path, err))
+			errs = append(errs, fmt.Errorf("cannot read the pod record %s, which is archived with the suffix .corrupt: %w", path, err))
 			_ = os.Rename(path, path+".corrupt")
 			continue
 		}
@@ -153,7 +153,7 @@ const saveRetryInterval = 5 * time.Second
 func (s *Set) saveStopping(h *Pod, r Record, now time.Time) error {
 	err := s.Records.Save(r, true)
 	if h.unsaved = mayStopUnsaved(err, IsBare(h.Pod)); h.unsaved {
-		s.log.Warn("a pod ends before that is on disk", "pod", h.Pod.Name, "error", err)
+		s.log.Warn("stopping a pod although its record cannot be saved", "pod", h.Pod.Name, "error", err)
 		s.saveAt = now.Add(saveRetryInterval)
 		return nil
 	}

@@ -19,7 +19,7 @@ func (s *Set) StopForShutdown(isCritical bool, grace time.Duration, now time.Tim
 		seconds := int64(grace / time.Second)
 		seconds = min(seconds, ptr.Deref(h.Pod.Spec.TerminationGracePeriodSeconds, seconds))
 		if err := s.stopWithHost(h, seconds, now); err != nil {
-			s.log.Error("cannot end a pod before the host goes down", "pod", h.Pod.Name, "error", err)
+			s.log.Error("cannot stop a pod before the host shuts down", "pod", h.Pod.Name, "error", err)
 			continue
 		}
 		ending = append(ending, uid)

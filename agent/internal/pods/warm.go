@@ -82,7 +82,7 @@ func (s *Set) activateWarm(h *Pod, now time.Time) {
 // removes them, or claims them if they run.
 func (s *Set) saveWarm(h *Pod) {
 	if err := s.Records.Save(h.Record, false); err != nil {
-		s.log.Warn("a restarted agent will not know this pod", "pod", h.Pod.Name, "error", err)
+		s.log.Warn("cannot save the record of a prepared pod", "pod", h.Pod.Name, "error", err)
 	}
 }
 
@@ -93,7 +93,7 @@ func (s *Set) Discard(uid types.UID, reason string) {
 		return
 	}
 	h.Dropped = true
-	s.log.Info("warm pod is dropped", "pod", h.Pod.Name, "revision", revisionOf(h.Pod), "reason", reason)
+	s.log.Info("discarding a prepared pod", "pod", h.Pod.Name, "revision", revisionOf(h.Pod), "reason", reason)
 	if h.Worker != nil {
 		h.Worker.Stop(pod.Stop{Reason: reason})
 	}

@@ -26,7 +26,7 @@ func (m *Manager) StatusesChanged() {
 			continue
 		}
 		if err := m.applyStatus(st); err != nil {
-			m.Log.Warn("what another host says is not understood", "host", st.Node, "daemonset", st.Unit, "error", err)
+			m.Log.Warn("cannot read a status from another host", "host", st.Node, "daemonset", st.Unit, "error", err)
 		}
 	}
 }
@@ -48,7 +48,7 @@ func (m *Manager) applyHostStatus(n *nodes.Node) {
 func (m *Manager) applyStatus(st cluster.Status) error {
 	namespace, name, ok := strings.Cut(st.Unit, "/")
 	if !ok {
-		return fmt.Errorf("%q is no DaemonSet", st.Unit)
+		return fmt.Errorf("%q is not a DaemonSet name", st.Unit)
 	}
 	unit := types.NamespacedName{Namespace: namespace, Name: name}
 	d, known := m.specs.Entries[unit]
@@ -140,7 +140,7 @@ func (m *Manager) StatusesOf(d *specs.Entry) []daemonset.Status {
 func (m *Manager) statusOf(d *specs.Entry, name string) daemonset.Status {
 	if name == m.Node.Name {
 		if !m.localPods.Adopted {
-			return daemonset.Status{Node: name, Unheard: true, Silent: "containerd does not answer here", SilentSince: m.hosts.Status.Since}
+			return daemonset.Status{Node: name, Unheard: true, Silent: "containerd does not answer on this host", SilentSince: m.hosts.Status.Since}
 		}
 		own := d.OwnStatus
 		own.Node, own.Late = name, m.isLate(d, own) // Node is empty until this host has planned

@@ -100,7 +100,7 @@ func (p *Pruner) fetchInventory(ctx context.Context, door string, rescan bool) (
 	case response.StatusCode == http.StatusBadRequest: // how earlier releases refuse an unknown route
 		return nil, errOutdated
 	case response.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("it responds with %s: %.200s", response.Status, body)
+		return nil, fmt.Errorf("it responded with %s: %.200s", response.Status, body)
 	}
 	inventory := &prune.Inventory{}
 	if err := decodelimit.Collection.Unmarshal(body, inventory); err != nil {

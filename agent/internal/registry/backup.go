@@ -31,10 +31,10 @@ const maxGeneration = 1 << 32
 func (m *Manager) CreateBackup() backup.File {
 	file := backup.File{Format: backup.Format, Fleet: m.Fleet.Settings.Name, Host: m.Node.Name, Picketd: m.Fleet.Settings.Version, Time: m.Now().UTC()}
 	if why := cmp.Or(m.RemovedReason, m.OutdatedReason); why != "" {
-		file.Problems = append(file.Problems, why+": take the backup through another host")
+		file.Problems = append(file.Problems, why+": take the backup on another host")
 	}
 	for _, err := range m.Store.Damaged() {
-		file.Problems = append(file.Problems, err.Error()+": take the backup through another host")
+		file.Problems = append(file.Problems, err.Error()+": take the backup on another host")
 	}
 	withheld := 0
 	for _, o := range m.Store.All() {
@@ -60,7 +60,7 @@ func (m *Manager) CreateBackup() backup.File {
 	case withheld > 0 && m.secrets.LockedMessage != "":
 		file.Problems = append(file.Problems, m.secrets.LockedMessage)
 	case withheld > 0:
-		file.Problems = append(file.Problems, fmt.Sprintf("%d ConfigMaps and Secrets are not on this host, which is no door: take the backup through a door", withheld))
+		file.Problems = append(file.Problems, fmt.Sprintf("%d ConfigMaps and Secrets are missing, because this is a plain host: take the backup on a door", withheld))
 	}
 	return file
 }
@@ -108,17 +108,17 @@ func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options) (
 func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster.Write, _ backup.Outcome, err error) {
 	ref, _ := objects.RefOf(o.Key)
 	if _, kept := objects.Resources[ref.Kind]; !kept {
-		return w, "", fmt.Errorf("picketd %s does not know this kind: restore it through a newer release", m.Fleet.Settings.Version)
+		return w, "", fmt.Errorf("picketd %s does not support this kind: restore it on a host with a newer release", m.Fleet.Settings.Version)
 	}
 	if o.Birth == 0 || o.Birth > o.Generation || o.Generation > maxGeneration || len(o.Hash) != sha256.Size || len(o.Content) != sha256.Size {
-		return w, "", errors.New("generation, birth, hash or content is not as picket backup writes it")
+		return w, "", errors.New("the generation, birth, hash or content field is invalid: the backup was modified or is damaged")
 	}
 	object, b, err := objects.Read(cluster.Object{Key: o.Key, Body: o.Body})
 	if err != nil {
 		return w, "", err
 	}
 	if is := manifest.RefOf(object); is != ref {
-		return w, "", fmt.Errorf("the body is that of %s", is)
+		return w, "", fmt.Errorf("the entry contains a different object, %s", is)
 	}
 	if errs := manifest.Validate(object, object); len(errs) > 0 { // the rules for new objects may have become stricter since
 		return w, "", decodelimit.Errors(errs).ToAggregate()
@@ -192,7 +192,7 @@ func (m *Manager) restoreOver(previous cluster.Object, o backup.Object, object m
 	case equal && len(unknown) > 0:
 		return w, backup.Unchanged, nil
 	case len(unknown) > 0:
-		return w, "", fmt.Errorf("picketd %s does not know its fields %s: restore it through a newer release", m.Fleet.Settings.Version, strings.Join(unknown, ", "))
+		return w, "", fmt.Errorf("picketd %s does not support its fields %s: restore it on a host with a newer release", m.Fleet.Settings.Version, strings.Join(unknown, ", "))
 	}
 	outcome, author := backup.Replaced, options.Author
 	if equal {

@@ -34,11 +34,12 @@ func (m *Manager) NewerHosts(o cluster.Object, fields []string) *api.Newer {
 		hosts[0], hosts[i] = hosts[i], hosts[0]
 	}
 	if origin, ok := m.hosts.Nodes[o.Origin]; ok && origin.Report.Info.KubeletVersion != own {
-		install = fmt.Sprintf("%s, which %s has", origin.Report.Info.KubeletVersion, o.Origin)
+		install = fmt.Sprintf("%s (the release on %s)", origin.Report.Info.KubeletVersion, o.Origin)
 	}
 	return &api.Newer{Hosts: hosts[:min(len(hosts), maxNewerHosts)], Refusal: &apierrors.StatusError{ErrStatus: metav1.Status{
 		Status: metav1.StatusFailure, Code: http.StatusServiceUnavailable, Reason: metav1.StatusReasonServiceUnavailable,
-		Message: fmt.Sprintf("%s was not changed: picketd %s on %s does not know its fields %s and would delete them; install %s, or write through a host that has it",
+		Message: fmt.Sprintf("%s was not changed: picketd %s on %s does not support its fields %s and would delete them. Install %s, or run the "+
+			"command on a host that has that release",
 			ref, own, m.Node.Name, strings.Join(fields, ", "), install),
 	}}}
 }

@@ -38,7 +38,8 @@ func (m *Manager) WriteNode(w api.Write) error {
 // deleteNode deletes another host from the fleet, even if it is down or has left. It also deletes what users have set on its Node.
 func (m *Manager) deleteNode(w api.Write) error {
 	if w.Name == m.Node.Name {
-		return apierrors.NewForbidden(nodes.Resource, w.Name, fmt.Errorf("a host does not delete itself: ask another host, or use picket leave on %s", w.Name))
+		return apierrors.NewForbidden(nodes.Resource, w.Name, fmt.Errorf("a host cannot delete itself: run the command on another door, or run picket "+
+			"leave on %s", w.Name))
 	}
 	if err := m.CheckWritable(core.AnyKey); err != nil {
 		return apierrors.NewForbidden(nodes.Resource, w.Name, err)

@@ -58,7 +58,7 @@ func (m *Manager) checkRevocable(r pki.Revocation) error {
 		host = r.User != ""
 	}
 	if host {
-		return apierrors.NewBadRequest(fmt.Sprintf("%s is a host: picket delete node %[1]s withdraws its certificate", r.User))
+		return apierrors.NewBadRequest(fmt.Sprintf("%s is a host, not a user. To revoke its certificate, run: picket delete node %[1]s", r.User))
 	}
 	s := m.levels.LevelStatus()
 	switch {
@@ -66,13 +66,15 @@ func (m *Manager) checkRevocable(r pki.Revocation) error {
 		return nil
 	case fleetlevel.Level6.EnabledAt(s.Next):
 		return apierrors.NewConflict(nodes.Resource, m.Node.Name, fmt.Errorf(
-			"nothing is revoked: the fleet is at level %d of formats, and revocations need level %d, which all hosts know: use picket raise first", s.Level, fleetlevel.Guarded))
+			"cannot revoke certificates while the upgrade is pending (the fleet is at level %d, and revocation needs level %d). All hosts are upgraded, "+
+				"so first run: picket finish-upgrade", s.Level, fleetlevel.Guarded))
 	}
 	return apierrors.NewConflict(nodes.Resource, m.Node.Name, fmt.Errorf(
-		"nothing is revoked: hosts with an earlier picketd would accept the certificate, and %s: install a newer picketd there, or take the hosts out with picket delete node; then use picket raise", DescribeHeldBack(s)))
+		"cannot revoke certificates, because hosts with an earlier release would still accept them: %s. Upgrade picketd there, or remove those hosts "+
+			"with picket delete node. Then run: picket finish-upgrade", DescribeHeldBack(s)))
 }
 
 // DescribeHeldBack lists the hosts that do not support the newest level.
 func DescribeHeldBack(s fleetlevel.Status) string {
-	return fmt.Sprintf("level %d is not known on %s", s.Newest, daemonset.Named(s.HeldBackBy))
+	return fmt.Sprintf("picketd is too old on %s (level %d is needed)", daemonset.Named(s.HeldBackBy), s.Newest)
 }

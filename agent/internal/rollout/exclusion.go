@@ -36,10 +36,10 @@ func (m *Manager) excludeHosts(name types.NamespacedName, d *specs.Entry, hosts 
 			attempt = (e.Attempt() | 1) + 1 // the host that wrote it was deleted
 		}
 		writes = append(writes, objects.NewExclusion(d.Common, entry, attempt).Write(name, node))
-		m.Warn("Excluded", fmt.Errorf("%s is lost: the update of DaemonSet %s goes on without it; it updates itself when it returns", node, name))
+		m.Warn("Excluded", fmt.Errorf("%s is unreachable, so the update of DaemonSet %s continues without it; the host is updated when it returns", node, name))
 	}
 	if err := m.Commit(writes); err != nil {
-		m.ReportFailure("NotExcluded", fmt.Errorf("the update of DaemonSet %s waits for hosts that are lost: %w", name, err))
+		m.ReportFailure("NotExcluded", fmt.Errorf("the update of DaemonSet %s is waiting, because unreachable hosts cannot be skipped: %w", name, err))
 		d.WakeUpBy(m.Now().Add(core.Tick))
 	}
 }
@@ -70,10 +70,10 @@ func (m *Manager) liftExclusions(name types.NamespacedName, d *specs.Entry, host
 	for _, node := range hosts {
 		if e, ok := m.progress.ExclusionOf(name, node, d.Common); ok && !e.Lifted() {
 			writes = append(writes, objects.NewExclusion(d.Common, e.Entry(), e.Attempt()+1).Write(name, node))
-			m.Warn("NotExcluded", fmt.Errorf("%s is heard again, or had taken up the new version: the update of DaemonSet %s does not go on without it", node, name))
+			m.Warn("NotExcluded", fmt.Errorf("%s is reachable again or had already received the new version, so the update of DaemonSet %s no longer skips it", node, name))
 		}
 	}
 	if err := m.Commit(writes); err != nil {
-		m.ReportFailure("NotExcluded", fmt.Errorf("the update of DaemonSet %s waits for hosts that have returned: %w", name, err))
+		m.ReportFailure("NotExcluded", fmt.Errorf("the update of DaemonSet %s is waiting, because hosts that have returned cannot be included again: %w", name, err))
 	}
 }

@@ -73,7 +73,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 	}
 	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, m.progress.DecisiveStatuses(d))
 	if back == nil {
-		if text := fmt.Sprintf("revision %s was not available within its progress deadline, and it is not rolled back: %s", from, whyNot); d.NoRollback != text {
+		if text := fmt.Sprintf("revision %s did not become available within its progress deadline, and automatic rollback is not possible: %s", from, whyNot); d.NoRollback != text {
 			d.NoRollback = text
 			m.Log.Warn(text, "daemonset", name)
 			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RollbackFailed", text)
@@ -86,11 +86,11 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		d.MarkDirty() // the loop is about to read another host's change of it
 		return
 	} else if err != nil {
-		m.ReportFailure("RollbackFailed", fmt.Errorf("DaemonSet %s cannot be rolled back: %w", name, err))
+		m.ReportFailure("RollbackFailed", fmt.Errorf("cannot roll back DaemonSet %s: %w", name, err))
 		d.WakeUpBy(m.Now().Add(core.Tick))
 		return
 	}
-	text := fmt.Sprintf("revision %s was not available within its progress deadline and was rolled back to %s", from, specs.CurrentRevision(d.Revisions))
+	text := fmt.Sprintf("revision %s did not become available within its progress deadline and was rolled back to %s", from, specs.CurrentRevision(d.Revisions))
 	m.Log.Warn(text, "daemonset", name)
 	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RolledBack", text)
 }

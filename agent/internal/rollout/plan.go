@@ -41,7 +41,7 @@ func (m *Manager) PlanDue(ctx context.Context, now time.Time) (sleep time.Durati
 func (m *Manager) planSafely(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
 	defer func() {
 		if r := recover(); r != nil {
-			m.ReportFailure("Panic", fmt.Errorf("picketd has a bug; nothing is decided for DaemonSet %s: %v", name, r))
+			m.ReportFailure("Panic", fmt.Errorf("cannot reconcile DaemonSet %s because of an internal error in picketd (this is a bug): %v", name, r))
 			m.Log.Error("panic", "stack", string(debug.Stack()))
 			d.WakeUpBy(now.Add(time.Minute))
 		}
@@ -73,7 +73,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	}
 	if d.Object != nil {
 		if err := m.localPods.ClaimStrays(name, d, now); err != nil {
-			m.Log.Error("nothing is decided", "daemonset", name, "error", err)
+			m.Log.Error("cannot reconcile a DaemonSet", "daemonset", name, "error", err)
 			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "FailedCreate", err.Error())
 			d.WakeUpBy(now.Add(core.Tick))
 			return
@@ -111,7 +111,7 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	if err := m.saveMemory(name, d, memory); err != nil {
 		d.WakeUpBy(now.Add(core.Tick))
 		if begins {
-			m.ReportFailure("NotRemembered", fmt.Errorf("nothing is done for DaemonSet %s: %w", name, err))
+			m.ReportFailure("NotRemembered", fmt.Errorf("cannot start the update of DaemonSet %s on this host: %w", name, err))
 			d.StartFailed(err, now)
 			return
 		}
@@ -180,7 +180,7 @@ func (m *Manager) forgetWhenGone(name types.NamespacedName, d *specs.Entry) {
 		delete(m.progress.Excluded, name)
 		m.progress.OtherPods.Forget(name)
 		if err := m.saveMemory(name, d, state.Memory{}); err != nil {
-			m.Log.Warn("a deleted DaemonSet is not forgotten", "daemonset", name, "error", err)
+			m.Log.Warn("cannot remove the rollout state of a deleted DaemonSet", "daemonset", name, "error", err)
 		}
 	}
 }
@@ -190,7 +190,7 @@ func (m *Manager) stopAll(name types.NamespacedName, d *specs.Entry, now time.Ti
 	m.localPods.Pods.DiscardAll(name, m.RemovedReason)
 	for _, h := range m.localPods.Pods.ByUID.Of(name) {
 		if err := m.localPods.Pods.Stop(h.Pod.UID, nil, m.RemovedReason, now); err != nil {
-			m.Log.Error("cannot carry out", "daemonset", name, "reason", daemonset.ReasonDelete, "error", err)
+			m.Log.Error("cannot delete a pod", "daemonset", name, "reason", daemonset.ReasonDelete, "error", err)
 			d.WakeUpBy(now.Add(core.Tick))
 		}
 	}
@@ -208,7 +208,7 @@ func (m *Manager) saveMemory(name types.NamespacedName, d *specs.Entry, memory s
 		kept = nil
 	}
 	if err := m.State.SaveMemory(name.String(), kept); err != nil {
-		return fmt.Errorf("cannot keep the planner's memory: %w", err)
+		return fmt.Errorf("cannot save the rollout state: %w", err)
 	}
 	d.Memory, d.MemoryUnsaved = memory, false
 	return nil
@@ -252,7 +252,7 @@ func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, 
 		}
 	}
 	if err != nil {
-		m.Log.Error("cannot carry out", "daemonset", name, "reason", action.Reason, "error", err)
+		m.Log.Error("cannot execute a pod action", "daemonset", name, "reason", action.Reason, "error", err)
 		m.Events.Record(about, corev1.EventTypeWarning, failed, err.Error())
 		d.WakeUpBy(now.Add(core.Tick))
 		return err

@@ -48,7 +48,7 @@ func (m *Manager) advanceStage(name types.NamespacedName, d *specs.Entry, stage 
 		return
 	}
 	if err := m.WriteStage(name, d, stage, "picketd"); err != nil {
-		m.ReportFailure("WaveNotBegun", fmt.Errorf("the update of DaemonSet %s stays in its wave: %w", name, err))
+		m.ReportFailure("WaveNotBegun", fmt.Errorf("cannot advance the update of DaemonSet %s to the next wave: %w", name, err))
 		d.WakeUpBy(now.Add(core.Tick))
 	}
 }
@@ -62,7 +62,7 @@ func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number u
 	}
 	stage, ok := objects.NewStage(d.Common, plan, number, stored)
 	if !ok {
-		return errors.New("it has a later version that is not known here yet")
+		return errors.New("this host has not received the latest version of the DaemonSet yet")
 	}
 	w := stage.Write(name)
 	w.Author = author
@@ -142,8 +142,8 @@ func (m *Manager) restoreStage(name types.NamespacedName, d *specs.Entry, stored
 	if !ok {
 		return // the stage belongs to a later version of the DaemonSet, which is about to arrive
 	}
-	text := fmt.Sprintf("the picketd of %s is an older release, and has ended all waves while other hosts were unreachable; "+
-		"the update continues at wave %d: upgrade that host", stored.Origin, c.Before/2+1)
+	text := fmt.Sprintf("%s runs an older release of picketd and ended all waves while other hosts were unreachable. The update continues at wave "+
+		"%d. Upgrade picketd on that host", stored.Origin, c.Before/2+1)
 	if err := m.Commit([]cluster.Write{stage.Write(name)}); err != nil {
 		m.ReportFailure("WaveNotRestored", fmt.Errorf("the update of DaemonSet %s is stalled: cannot restore its wave: %w", name, err))
 		return

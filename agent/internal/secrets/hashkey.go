@@ -25,7 +25,8 @@ func (m *Manager) EnsureHashKey() bool {
 		return false
 	}
 	if err := m.Commit([]cluster.Write{objects.NewHashKey(LevelAuthor)}); err != nil {
-		m.ReportFailure("HashKeyNotMade", fmt.Errorf("hosts can check guesses of Secrets that they do not have: %w", err))
+		m.ReportFailure("HashKeyNotMade", fmt.Errorf("cannot create the key for content hashes, so a host could test guesses of Secrets that it does "+
+			"not hold: %w", err))
 	}
 	return true
 }

@@ -26,7 +26,8 @@ func (m *Manager) ReportStateKeys() {
 		m.Warn("SecretsLocked", errors.New(m.LockedMessage))
 	}
 	if m.Fleet.Settings.StateKeys.Made {
-		m.Inform("StateKeyMade", fmt.Sprintf("the key in %s encrypts the Secrets in %s: keep a copy of it away from this host, because a copy of the state cannot be read without it",
+		m.Inform("StateKeyMade", fmt.Sprintf("created the state key %s, which encrypts the Secrets in %s. Keep a copy of the key outside this host: a "+
+			"backup of that directory cannot be read without it",
 			m.Fleet.Settings.StateKeys.Files[0], m.Fleet.Settings.DataDir))
 	}
 }
@@ -44,7 +45,7 @@ func (m *Manager) checkLocked() {
 
 // MissingKeyError returns which objects in a state file cannot be decrypted, and what a user can do.
 func (m *Manager) MissingKeyError(keys, fingerprints []string, in string) error {
-	return fmt.Errorf("%s: encrypted in %s with the key %s, which is not here. Add that key to %s and restart picketd, or apply them again",
+	return fmt.Errorf("cannot decrypt %s in %s: the state key %s is missing. Add that key to %s and restart picketd, or apply the objects again",
 		objects.ListKeys(keys), in, strings.Join(fingerprints, ", "), m.Fleet.Settings.StateKeyFile)
 }
 
@@ -66,7 +67,8 @@ func (m *Manager) encryptContents() {
 		}
 	}
 	if len(former) > 0 {
-		m.Inform("StateKeyReplaced", fmt.Sprintf("the key %s in %s encrypts the Secrets in %s. Not needed any more, except for older copies of the state: %s",
+		m.Inform("StateKeyReplaced", fmt.Sprintf("the key %s in %s now encrypts the Secrets in %s. These keys are no longer needed, except for older "+
+			"copies of the state: %s",
 			pki.Fingerprint(m.Fleet.Settings.StateKeys.Keys[0]), m.Fleet.Settings.StateKeys.Files[0], m.Fleet.Settings.DataDir, strings.Join(former, ", ")))
 	}
 }

@@ -67,7 +67,7 @@ func (m *Manager) dropUnneeded() {
 	default:
 		shed, err := m.Store.Shed()
 		if err != nil {
-			m.ReportFailure("NotForgotten", fmt.Errorf("ConfigMaps and Secrets that no pod needs here stay on the disk: %w", err))
+			m.ReportFailure("NotForgotten", fmt.Errorf("cannot remove unused ConfigMaps and Secrets from this host's disk: %w", err))
 		}
 		m.Objects.ApplyAll(shed)
 	}
@@ -80,7 +80,7 @@ func (m *Manager) dropUnneeded() {
 		m.nextDrop = now.Add(scrubPause)
 	} else if spare := m.Store.Spare(); since.IsZero() && len(spare) > 0 {
 		m.Warn("NotForgotten", fmt.Errorf(
-			"%d ConfigMaps and Secrets that no pod needs here stay on the disk: no other door is alive, and this host may be the last that has them", len(spare)))
+			"keeping %d unused ConfigMaps and Secrets on this host's disk: no other door is reachable, and this host may have the last copy", len(spare)))
 	}
 }
 
@@ -102,7 +102,7 @@ func (m *Manager) AwaitContents(d *specs.Entry, now time.Time) (until time.Time)
 	case !now.Before(d.ContentsMissingSince.Add(contentsTimeout)) && !d.ContentsMissingReported && m.LockedMessage == "":
 		d.ContentsMissingReported = true
 		m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "ContentNotReceived", fmt.Sprintf(
-			"%s has not received %s: no door can be reached, or the doors do not place this DaemonSet there", m.Node.Name, missing[0]))
+			"%s has not received %s: no door is reachable, or according to the doors this DaemonSet does not run on that host", m.Node.Name, missing[0]))
 	}
 	return d.ContentsMissingSince.Add(contentsTimeout)
 }

@@ -81,14 +81,14 @@ func (m *Manager) resignObjects(keys []string) bool {
 		return false
 	}
 	if err := m.Commit(stages); err != nil {
-		m.ReportFailure("NotAdopted", fmt.Errorf("the stages of updates in waves cannot be signed anew: %w", err))
+		m.ReportFailure("NotAdopted", fmt.Errorf("cannot re-sign the progress of updates in waves: %w", err))
 	}
 	if len(keys) == 0 {
 		return true
 	}
 	stored, err := m.Store.ResignAll(keys, objects.SameGeneration)
 	if err != nil {
-		m.ReportFailure("NotAdopted", fmt.Errorf("objects whose signatures are refused, such as %s, cannot be signed anew: %w", keys[0], err))
+		m.ReportFailure("NotAdopted", fmt.Errorf("cannot re-sign objects whose signatures are rejected, such as %s: %w", keys[0], err))
 	}
 	m.Objects.ApplyAll(stored)
 	m.Fleet.Send(stored)

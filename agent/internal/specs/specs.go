@@ -42,7 +42,7 @@ func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
 	if !ok {
 		memory, err := m.State.LoadMemory(name.String())
 		if err != nil {
-			m.Log.Warn("the memory of past failures and of the rollout is damaged; what is missing begins anew", "daemonset", name, "error", err)
+			m.Log.Warn("the saved rollout state and failure history are damaged; resetting the unreadable parts", "daemonset", name, "error", err)
 		}
 		d = &Entry{StatusUnit: name.String(), Memory: memory, ClassesStale: true}
 		ref := manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}

@@ -310,7 +310,7 @@ type Contents map[string][]objects.Content
 type NewerError struct{ What string }
 
 func (e *NewerError) Error() string {
-	return e.What + " was written by a newer picketd: this one goes by what it understands of it, and stops nothing"
+	return e.What + " was written by a newer picketd; this release uses the parts that it supports and stops no pods"
 }
 
 // FileExists reports whether a path can be accessed.

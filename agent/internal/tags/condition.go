@@ -56,7 +56,7 @@ func (s revisionImages) describeTag(ref string) (reason, message string) {
 	case f.Unreachable:
 		return daemonset.ImagesUnreachable, "the registry of " + ref + " is unreachable" + cause
 	}
-	return daemonset.ImagesRefused, "the registry refused the lookup of " + ref + cause
+	return daemonset.ImagesRefused, "the registry rejected the lookup of " + ref + cause
 }
 
 // Condition returns ConditionImages without its time. Its reason is "" if the revision has no tags, or if no lookup has ended.
@@ -94,7 +94,7 @@ func (s revisionImages) addTo(status *appsv1.DaemonSetStatus, changed time.Time)
 	status.Conditions = append(status.Conditions, c)
 }
 
-const waitsForRegistry = "the pods run a fallback image, and count as updated when the registry has confirmed it"
+const waitsForRegistry = "the pods run a fallback image; they count as updated when the registry confirms that image"
 
 // Explain adds the images to the result of `picket why`.
 func (s revisionImages) Explain(why *daemonset.Why) {

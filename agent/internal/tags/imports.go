@@ -19,9 +19,9 @@ func (m *Manager) RecordImports(list []runtime.ImportedImage, author string) (do
 		text := fmt.Sprintf("%s is on %s as %s", image.Name, m.Node.Name, image.Digest)
 		switch why := m.CheckWritable(core.AnyKey); {
 		case why != nil:
-			text += "; the other hosts do not hear of it: " + why.Error()
+			text += "; the import is not announced to the other hosts: " + why.Error()
 		case !m.Digests.IsEnabled():
-			text += "; the other hosts do not hear of it before all run a release that knows this (picket status)"
+			text += "; the import is not announced to the other hosts while an upgrade is pending (see picket status)"
 		default:
 			text += m.publishImport(image, author)
 		}
@@ -63,10 +63,10 @@ func (m *Manager) publishImport(image runtime.ImportedImage, author string) (tex
 	slices.Sort(taken)
 	slices.Sort(later)
 	if len(taken) > 0 {
-		text += "; it is for " + strings.Join(taken, ", ")
+		text += "; it is used by " + strings.Join(taken, ", ")
 	}
 	if len(later) > 0 {
-		text += "; to run it: " + strings.Join(later, ", ")
+		text += "; to roll it out, run: " + strings.Join(later, ", ")
 	}
 	return text
 }

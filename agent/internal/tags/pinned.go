@@ -11,7 +11,7 @@ import (
 )
 
 // ErrNotAdopted prevents a collection before the agent knows which containers run.
-var ErrNotAdopted = errors.New("what runs here is not known yet")
+var ErrNotAdopted = errors.New("picketd has not listed the running containers yet")
 
 // PinnedImages returns the images that must stay even if no container uses them now: the images of all local pods, and of the current and
 // the previous revision of every DaemonSet that is scheduled here. Otherwise an update or a rollback would depend on a registry because the

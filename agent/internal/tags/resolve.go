@@ -322,7 +322,7 @@ func (r tagResolver) restartRollout(moved map[string]string, at time.Time) {
 		r.manager.ReportFailure("ImagesNotResolved", fmt.Errorf("cannot update DaemonSet %s to the registry's images: %w", r.name, err))
 		return
 	}
-	text := "restarted, because the registry now answers that " + revisionImages{digests: moved}.Condition().Message
+	text := "restarted, because the registry now reports that " + revisionImages{digests: moved}.Condition().Message
 	r.manager.Log.Info(text, "daemonset", r.name)
 	r.manager.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", r.d.Object), corev1.EventTypeNormal, "ImagesChanged", text)
 }

@@ -137,6 +137,6 @@ func (m *Manager) WriteImages(name types.NamespacedName, generation uint64, imag
 		err = m.Commit([]cluster.Write{w})
 	}
 	if err != nil {
-		m.ReportFailure("ImagesNotResolved", fmt.Errorf("the hosts may run different images of DaemonSet %s: %w", name, err))
+		m.ReportFailure("ImagesNotResolved", fmt.Errorf("cannot save the image digests of DaemonSet %s, so hosts may run different images: %w", name, err))
 	}
 }
