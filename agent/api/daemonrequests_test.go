@@ -39,8 +39,8 @@ const (
 func inItems(fields string) string { return "{range .items[*]}" + fields + "{end}" }
 func inEvent(fields string) string { return "{.type} " + strings.ReplaceAll(fields, "{.", "{.object.") }
 
-// daemonRequests has the requests of the daemons in docs/daemons.md that no test runs. Those of Fluent Bit and Fluentd were recorded; the
-// others follow from the programs' source. Falco and Logstash send none.
+// daemonRequests has the requests of the daemons in docs/reference/daemons.md that no test runs. Those of Fluent Bit and Fluentd were
+// recorded; the others follow from the programs' source. Falco and Logstash send none.
 var daemonRequests = []struct {
 	name         string
 	resources    string // that the daemon's published role may read, as far as the requests need them

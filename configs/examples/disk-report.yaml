@@ -1,4 +1,4 @@
-# Only on hosts with the label disktype=ssd, and also on those that are kept for storage by a taint:
+# Runs only on hosts with the label disktype=ssd, and tolerates the taint that reserves a host for storage. To try both:
 #   picket label node HOST disktype=ssd
 #   picket taint node HOST dedicated=storage:NoExecute
 apiVersion: v1

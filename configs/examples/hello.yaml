@@ -1,4 +1,4 @@
-# One copy of this pod on every host. Nothing here is picket's own: kubectl would take the file as it is.
+# Runs one pod on every host. This is an ordinary Kubernetes manifest, without picket-specific settings.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:

@@ -17,7 +17,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// The limits of a fleet. docs/kubectl.md lists the resulting memory usage.
+// The limits of a fleet. docs/reference/limits.md lists the resulting memory usage.
 const (
 	MaxObjects = 5000
 	MaxBytes   = 64 << 20 // as stored: with the last applied manifest, managed fields and revisions

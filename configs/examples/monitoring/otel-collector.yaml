@@ -1,5 +1,5 @@
-# Collects the logs of each host's pods with their metadata, and the usage of the host and its pods. It prints both to its own log until you
-# replace the exporter debug. See docs/logs-and-metrics.md.
+# Collects pod logs with their metadata, and the resource usage of each host and its pods. The collector prints the records to its own log
+# until you replace the debug exporter. See docs/logs-and-metrics.md.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -44,7 +44,7 @@ data:
     receivers:
       filelog:
         include: [/var/log/pods/*/*/*.log]
-        exclude: [/var/log/pods/kube-system_otel-collector-*/*/*.log] # or it would ship its own output forever
+        exclude: [/var/log/pods/kube-system_otel-collector-*/*/*.log] # prevents a loop with the collector's own output
         start_at: end
         include_file_path: true
         include_file_name: false
