@@ -163,16 +163,11 @@ func checkNewHost(t *testing.T, host container, output string) {
 // documented returns the commands of docs/install.md from the line that begins with first.
 func documented(t *testing.T, first string) string {
 	t.Helper()
-	text, err := os.ReadFile("../docs/install.md")
+	block, err := recipes.Block("../docs/install.md", first)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, after, ok := strings.Cut(string(text), "\n    "+first)
-	if !ok {
-		t.Fatalf("docs/install.md does not say %s", first)
-	}
-	block, _, _ := strings.Cut(after, "\n\n")
-	return first + block
+	return block
 }
 
 // releaseBefore puts that release's programs, configuration and units into a directory. `make upgrade-test` may have built the programs.

@@ -61,7 +61,7 @@ func (r repositories) fail(script, message string) {
 // configure writes the block of docs/install.md that begins with first to a file.
 func (r repositories) configure(file, first string) {
 	r.t.Helper()
-	text := strings.NewReplacer("URL", r.url, "/etc/picket.asc", r.dir+"/www/picket.asc", "\n    ", "\n").Replace(documented(r.t, first))
+	text := strings.NewReplacer("URL", r.url, "/etc/picket.asc", r.dir+"/www/picket.asc").Replace(documented(r.t, first))
 	if err := os.WriteFile(filepath.Join(r.dir, file), []byte(text+"\n"), 0o644); err != nil {
 		r.t.Fatal(err)
 	}

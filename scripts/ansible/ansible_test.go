@@ -162,12 +162,11 @@ func newFleet(t *testing.T) *fleet {
 // printed returns the lines of a block of docs/ansible.md, from the one that begins with first.
 func printed(t *testing.T, first string) []string {
 	t.Helper()
-	_, after, ok := strings.Cut(must(t, "cat", "../../docs/ansible.md"), "\n    "+first)
-	if !ok {
-		t.Fatalf("docs/ansible.md has no line that begins with %s", first)
+	block, err := recipes.Block("../../docs/ansible.md", first)
+	if err != nil {
+		t.Fatal(err)
 	}
-	block, _, _ := strings.Cut(first+after, "\n\n")
-	return strings.Split(block, "\n    ")
+	return strings.Split(block, "\n")
 }
 
 func (f *fleet) giveImage(m *machine) {

@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	security = "../../SECURITY.md"
-	recovery = "../../docs/recovery.md"
-	hostsDoc = "../../docs/hosts.md"
+	security        = "../../SECURITY.md"
+	recovery        = "../../docs/recovery.md"
+	hostsDoc        = "../../docs/hosts.md"
+	certificatesDoc = "../../docs/certificates.md"
 )
 
 // recipe is the test of some sections of a page. It has to run every command that they have.
@@ -33,7 +34,7 @@ var recipes = []recipe{
 	{security, []string{"3. A kubeconfig", "Security", "Report a fault", "Who is trusted with what"}, stolenKubeconfig},
 	{recovery, []string{"Take a backup", "Restore", "The file"}, backUpAndRestore},
 	{recovery, []string{"A disk is dead", "A host is lost for good"}, lostHost},
-	{recovery, []string{"Take a host out"}, takeHostOut},
+	{hostsDoc, []string{"Remove a host"}, removeHost},
 }
 
 // A page cannot gain a section with commands that no test runs. TestRealRecipes fails for a new command in a known section.

@@ -116,7 +116,7 @@ func lostAuthority(r *reader) {
 	r.webRuns()
 }
 
-func takeHostOut(r *reader) {
+func removeHost(r *reader) {
 	r.on(r.plain).run(r.printed("picket leave"))
 	r.eventually("picketd ends", func() (string, bool) { return "it runs", r.plain.PID() == 0 })
 	if files := r.run(Search(r.password, r.plain.Dir, r.plain.Dir+"/run/pods")); files != "" {

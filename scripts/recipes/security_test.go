@@ -107,12 +107,12 @@ func stolenAdmin(r *reader) {
 }
 
 func stolenAuthority(r *reader) {
-	const heading = "Another authority"
+	const heading = "Replace the CA"
 	r.run("cp ana.kubeconfig old.kubeconfig")
 	old := r.identity(r.plain)
-	r.run(r.printedIn(hostsDoc, heading, "--begin"))
+	r.run(r.printedIn(certificatesDoc, heading, "--begin"))
 	r.copy("fleet/ca.crt", r.hosts...)
-	followRotation(r, "fleet", r.printedIn(hostsDoc, heading, "# again"), "is the only one")
+	followRotation(r, "fleet", r.printedIn(certificatesDoc, heading, "# again"), "is the only one")
 	r.waitUntilDoors(false, old)
 	r.isRefused("old.kubeconfig")
 	r.webRuns()
@@ -161,7 +161,7 @@ func stolenRenewalKey(r *reader) {
 		r.must(err)
 		return renewer
 	}
-	r.run(r.printedIn(hostsDoc, "Renewal of certificates", "pki renewer"))
+	r.run(r.printedIn(certificatesDoc, "Automatic renewal", "pki renewer"))
 	stolen := distribute()
 	reissue(r, r.hosts...)
 	r.run(r.addressed("picket pki host host-07 --address=10.0.0.7 --validity=30m --dir=fleet --out=expiring"))
