@@ -8,11 +8,12 @@ maintainer: The picket authors <picketd@users.noreply.github.com>
 homepage: https://github.com/picketd/picket
 license: Apache-2.0
 description: |
-  DaemonSets on bare-metal hosts, without Kubernetes
-  picket runs one copy of a pod on every host that fits. picketd, the agent of
-  each host, reads Kubernetes' own DaemonSet manifests and runs their containers
-  through containerd. There is no control plane: the hosts find each other by
-  gossip, and picket, which is kubectl, manages them through any host.
+  Kubernetes DaemonSets on plain Linux servers, without Kubernetes
+  picket keeps a daemon, such as a log shipper or an exporter, running on every
+  server. You write ordinary DaemonSet manifests and apply them with kubectl,
+  Helm or the picket command. One agent per server, picketd, runs the containers
+  with containerd. There is no control plane to operate: the agents replicate
+  the configuration among themselves.
 umask: 0o022
 
 contents:

@@ -3,7 +3,7 @@ name: picket
 version: 1.0.0
 readme: README.md
 authors: [The picket authors]
-description: DaemonSets on bare-metal hosts, without Kubernetes
+description: Install and upgrade picket, which runs Kubernetes DaemonSets on plain Linux servers
 license: [Apache-2.0]
 tags: [infrastructure, linux, containers]
 repository: https://github.com/picketd/picket

@@ -1,20 +1,20 @@
-- name: Take a host out of service
+- name: Remove a host
   hosts: "{{ picket_remove | default('none') }}"
   become: true
   gather_facts: false
   tasks:
-    - name: Check that one host is named
+    - name: Check that picket_remove is one host
       ansible.builtin.assert:
         that: inventory_hostname == picket_remove
         fail_msg: picket_remove must be the name of one host, not {{ picket_remove }}
         quiet: true
 
-    - name: See whether the host answers
+    - name: Check whether the host is reachable
       ansible.builtin.ping:
       ignore_unreachable: true
       register: picket_answer
 
-    - name: Go on without it
+    - name: Skip the cleanup of an unreachable host
       ansible.builtin.meta: end_host
       when: picket_answer.unreachable | default(false)
 
@@ -28,7 +28,7 @@
   become: true
   gather_facts: false
   tasks:
-    - name: Tell one of the doors
+    - name: Delete the Node through a door
       ansible.builtin.include_role:
         name: picketd.picket.picket
         tasks_from: forget

@@ -3,14 +3,14 @@
   become: true
   gather_facts: false
   tasks:
-    - name: Make and copy them
+    - name: Issue and copy the certificates
       ansible.builtin.include_role:
         name: picketd.picket.picket
         tasks_from: certificates
       vars:
         picket_new_certificate: true
 
-    - name: Look at the fleet
+    - name: Check the fleet's health
       ansible.builtin.include_role:
         name: picketd.picket.picket
         tasks_from: healthy

@@ -1,14 +1,14 @@
-- name: Replace the key that encrypts gossip
+- name: Replace the gossip key
   hosts: picket
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Add a key, encrypt with it, drop the old one
+    - name: Add a new key, switch to it, and remove the old key
       ansible.builtin.include_role:
         name: picketd.picket.picket
         tasks_from: gossip_key
       loop: ["", --switch, --drop]
       loop_control:
         loop_var: picket_step
-      when: not ansible_check_mode # each step needs the one before
+      when: not ansible_check_mode # each step depends on the previous step

@@ -1,11 +1,11 @@
-- name: Upgrade picket, one host after the other
+- name: Upgrade picket, one host at a time
   hosts: picket
   become: true
   gather_subset: ["!all", pkg_mgr]
   serial: "{{ picket_serial | default(1) }}"
   max_fail_percentage: 0
   tasks:
-    - name: Look at the fleet
+    - name: Check the fleet's health
       ansible.builtin.include_role:
         name: picketd.picket.picket
         tasks_from: healthy
@@ -20,7 +20,7 @@
     - name: Restart picketd
       ansible.builtin.meta: flush_handlers
 
-    - name: Look at the fleet again
+    - name: Check the fleet's health again
       ansible.builtin.include_role:
         name: picketd.picket.picket
         tasks_from: healthy

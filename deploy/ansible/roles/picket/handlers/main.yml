@@ -1,4 +1,4 @@
-# A restart stops no container, so no key of the configuration needs another treatment.
+# A restart stops no container, so it is safe after any change of the configuration.
 - name: Restart picketd
   ansible.builtin.systemd:
     name: picketd

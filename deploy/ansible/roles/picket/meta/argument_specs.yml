@@ -1,13 +1,13 @@
 argument_specs:
   main:
-    short_description: Install picket, and make the host a member of the fleet
+    short_description: Install picket and add the host to the fleet
     description:
-      - All hosts of the fleet are in the inventory's group C(picket).
+      - All hosts of the fleet must be in the inventory group C(picket).
     options:
       picket_pki_dir:
         type: path
         description:
-          - Directory on the controller for the fleet's authority and keys. It is made on the first run. Keep a copy in a safe place.
+          - Directory on the controller for the fleet's CA and keys. The first run creates it. Keep a copy in a safe place.
           - Required unless C(picket_join_token) is set.
       picket_package:
         type: str
@@ -15,7 +15,7 @@ argument_specs:
         description: Name of the package in a repository of the host, or path of a deb or rpm file on the controller. The file's name may contain C(*).
       picket_repository:
         type: str
-        description: URL at which the directory C(dist) of C(make packages) is served. The role adds its apt or dnf repository to the host.
+        description: URL of the C(dist) directory that C(make packages) writes. The role adds it to the host as an apt or dnf repository.
       picket_repository_key:
         type: path
         description: File on the controller with the public key of C(picket_repository), in ASCII armor. Required unless the URL is https or file.
@@ -23,14 +23,14 @@ argument_specs:
         type: str
         choices: [present, latest]
         default: present
-        description: Whether a newer package of the repository is installed.
+        description: With C(latest), the role upgrades the package if the repository has a newer version.
       picket_programs:
         type: path
         description:
           - Directory on the controller with an unpacked release, or a checkout after C(make build). If it is set, no package is installed.
       picket_command:
         type: str
-        description: The program C(picket) on the controller. The default is that of C(picket_programs), or the one in C($PATH).
+        description: Path of the C(picket) command on the controller. By default, the role looks in C(picket_programs) if that is set, or else in C($PATH).
       picket_fleet:
         type: str
         default: picket
@@ -40,26 +40,26 @@ argument_specs:
         description: Name of the host in the fleet. The default is its name in the inventory.
       picket_address:
         type: str
-        description: Address or DNS name under which the other hosts reach this one. The default is C(ansible_host).
+        description: Address or DNS name at which the other hosts reach this host. The default is C(ansible_host).
       picket_doors:
         type: list
         elements: str
         description:
-          - The hosts through which users change the fleet, by their names in the inventory. They have all Secrets. All hosts join them.
-          - The default is the group C(picket_doors), or else the hosts that are doors already. If these are fewer than three, the playbook C(site)
+          - Inventory names of the doors, the hosts that accept writes and hold all Secrets. All hosts join the fleet through them.
+          - The default is the group C(picket_doors), or else the current doors. If there are fewer than three doors, the playbook C(site)
             makes the next hosts of the group C(picket) doors.
       picket_certificate_days:
         type: int
         default: 365
-        description: How long a new certificate is valid.
+        description: Number of days for which a new certificate is valid.
       picket_renew_days:
         type: int
         default: 30
-        description: A certificate that is valid for less is renewed.
+        description: The role renews a certificate that expires within this number of days.
       picket_join_token:
         type: str
         no_log: true
-        description: Token with which the host joins a running fleet, in place of a certificate from C(picket_pki_dir). It is used only once.
+        description: Join token for a running fleet, instead of a certificate from C(picket_pki_dir). Each host uses it only once.
       picket_firewall_ports:
         type: list
         elements: str
@@ -67,33 +67,33 @@ argument_specs:
         description: Ports to open if firewalld or ufw is active. With an empty list, the role does not change the firewall.
       picket_firewall_zone:
         type: str
-        description: Zone of firewalld for these ports. The default is that of the interface with C(picket_address), or else the default zone.
+        description: The firewalld zone in which to open the ports. The default is the zone of the interface with C(picket_address), or else the default zone.
       picket_labels:
         type: dict
         description: Labels of the host, for the nodeSelector of DaemonSets.
       picket_group_labels:
         type: dict
-        description: Labels of the hosts in a group, by the group's name.
+        description: Mapping from the name of an inventory group to the labels of the hosts in that group.
       picket_config:
         type: dict
-        description: Keys of C(picketd.yaml), as in the file. They win over what the role sets.
+        description: Settings for C(picketd.yaml), in the structure of that file. They override the settings of the role.
       picket_manifests:
         type: path
         description:
-          - Directory on the controller with manifests. They are checked, copied to the doors, and reach all hosts.
-          - A file that the role has copied is removed from the doors when it is gone from this directory.
+          - Directory on the controller with manifests. The role checks them and copies them to the doors, which apply them to the fleet.
+          - When you remove a file from this directory, the role removes its copy from the doors.
       picket_manifests_exclusive:
         type: bool
         default: false
-        description: Whether to remove all files of the doors that are not in C(picket_manifests), also those that the role has no record of.
+        description: Whether to remove all manifest files on the doors that are not in C(picket_manifests), including files that the role has no record of.
       picket_prune:
         type: bool
         default: false
-        description: Whether to delete the objects that are in no file any more, with C(picket prune).
+        description: Whether to delete the objects that are no longer in any manifest file, with C(picket prune).
       picket_allow_empty:
         type: bool
         default: false
-        description: Whether to remove files and prune although C(picket_manifests) has no manifests.
+        description: Whether to remove files and prune even if C(picket_manifests) has no manifests.
       picket_wait:
         type: bool
         default: true
@@ -101,4 +101,4 @@ argument_specs:
       picket_settle_seconds:
         type: int
         default: 5
-        description: Time after which a healthy fleet is checked a second time, to find pods that crash soon after their start.
+        description: Seconds to wait before a second health check, which detects pods that crash soon after they start.

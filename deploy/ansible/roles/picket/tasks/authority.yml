@@ -1,5 +1,5 @@
-# Every step has reached all hosts before the next one begins. What was interrupted goes on where it was.
-- name: Make the next authority, and trust both
+# Each step reaches all hosts before the next step begins. An interrupted run continues where it stopped.
+- name: Create the new CA and add it to the CA bundle
   ansible.builtin.command:
     argv: ["{{ picket_command }}", pki, rotate-ca, "--dir={{ picket_authority_dir }}", --begin, --hosts-done=none, --output=json]
   delegate_to: localhost
@@ -8,7 +8,7 @@
   register: picket_change
   changed_when: (picket_change.stdout | from_json).changed
 
-- name: Tell the hosts
+- name: Copy the CA bundle with both CAs to the hosts
   ansible.builtin.include_tasks: certificates.yml
 
 - name: List the hosts of the fleet
@@ -19,10 +19,12 @@
   run_once: true
   changed_when: false
 
-- name: Stop if one of them is not in this play, and would be cut off
+- name: Check that this play covers every host of the fleet
   ansible.builtin.assert:
     that: picket_others | length == 0
-    fail_msg: "Not in this play, or joined by a token: {{ picket_others | join(', ') }}"
+    fail_msg: >-
+      Cannot replace the CA, because these hosts would lose access to the fleet: {{ picket_others | join(', ') }}.
+      Add them to this play. If they joined with a token, use picket pki rotate-ca instead
     quiet: true
   vars:
     picket_others: >-
@@ -31,7 +33,7 @@
       | map('extract', hostvars, ['picket_files', 'stdout']) | map('from_json') | map(attribute='host')) }}
   run_once: true
 
-- name: Sign with the next authority
+- name: Start signing with the new CA
   ansible.builtin.command:
     argv: ["{{ picket_command }}", pki, rotate-ca, "--dir={{ picket_authority_dir }}", --hosts-done=trust, --output=json]
   delegate_to: localhost
@@ -43,13 +45,13 @@
 - name: Give the hosts new certificates
   ansible.builtin.include_tasks: certificates.yml
 
-- name: Look at the fleet
+- name: Check the fleet's health
   ansible.builtin.include_tasks: healthy.yml
 
-- name: Trust the next authority alone
+- name: Trust only the new CA
   when: picket_finish | default(false) | bool
   block:
-    - name: Forget the old authority, and users who have certificates of no other
+    - name: Remove the old CA, even if users still depend on it
       ansible.builtin.command:
         argv:
           - "{{ picket_command }}"
@@ -66,8 +68,8 @@
       register: picket_change
       changed_when: (picket_change.stdout | from_json).changed
 
-    - name: Tell the hosts that it is gone
+    - name: Copy the CA bundle without the old CA to the hosts
       ansible.builtin.include_tasks: certificates.yml
 
-    - name: Look at the fleet again
+    - name: Check the fleet's health again
       ansible.builtin.include_tasks: healthy.yml

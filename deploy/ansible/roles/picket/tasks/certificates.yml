@@ -12,12 +12,12 @@
   changed_when: false
   failed_when: false # a new host has no such directory
 
-- name: Check that picketd and the role do not both maintain them
+- name: Check that picketd and the role do not both maintain the certificates
   ansible.builtin.assert:
     that: "'host.crt' not in picket_pki_files.stdout_lines or picket_has_joined | bool == picket_by_token | bool"
     fail_msg: >-
-      {{ 'This host has certificates that were not issued for a token: unset picket_join_token for it' if picket_by_token | bool else
-      'picketd maintains the certificates of this host, which ran picket init or picket join: set picket_join_token for it' }}
+      {{ 'This host has offline certificates and did not join with a token: unset picket_join_token for this host' if picket_by_token | bool else
+      'This host ran picket init or picket join, so picketd maintains its certificates: set picket_join_token for this host' }}
     quiet: true
 
 - name: Issue and copy the certificates

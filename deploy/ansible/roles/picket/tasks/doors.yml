@@ -1,5 +1,5 @@
-# A door stays one wherever it is in the inventory. A plain host becomes a door only with picket_add_doors, while there are fewer than three.
-- name: Find the doors by the certificates that were made
+# A door remains a door wherever it is in the inventory. A plain host becomes a door only with picket_add_doors, while there are fewer than three.
+- name: Identify the doors by their issued certificates
   ansible.builtin.set_fact:
     picket_present_doors: >-
       {{ picket_certified_doors + (picket_issued_hosts | reject('in', picket_certified_doors) | list)[: picket_missing_doors | int] }}

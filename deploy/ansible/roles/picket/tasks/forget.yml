@@ -1,7 +1,7 @@
 - name: Find the doors
   ansible.builtin.include_tasks: doors.yml
   vars:
-    picket_add_doors: true # no certificate is made: it only chooses whom to ask
+    picket_add_doors: true # issues no certificate; only selects the door that deletes the Node
 
 - name: Delete the host from the fleet
   ansible.builtin.command:
@@ -10,7 +10,7 @@
   when: inventory_hostname == picket_door_list | reject('eq', picket_remove) | first
   changed_when: true
 
-- name: Remove the copy of its keys
+- name: Remove the host's keys from the controller
   ansible.builtin.file:
     path: "{{ picket_authority_dir }}/hosts/{{ picket_removed_node }}"
     state: absent

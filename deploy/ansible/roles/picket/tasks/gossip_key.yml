@@ -11,10 +11,10 @@
   changed_when: true
   register: picket_keys
 
-- name: Copy them
+- name: Copy the gossip keys to the hosts
   ansible.builtin.include_tasks: certificates.yml
 
-- name: Wait until every host of the fleet uses them
+- name: Wait until every host of the fleet uses the gossip keys
   ansible.builtin.command:
     argv:
       - picket

@@ -7,7 +7,7 @@
   when: picket_from == 'programs'
   notify: Restart picketd
 
-- name: Copy the units
+- name: Copy the systemd units
   ansible.builtin.copy:
     src: "{{ lookup('ansible.builtin.first_found', [picket_release_dir ~ '/lib/systemd/system', picket_release_dir ~ '/systemd']) }}/"
     dest: /etc/systemd/system/
@@ -35,14 +35,14 @@
 - name: Install the deb file
   when: picket_from == 'file' and picket_package is search('deb$') and not (ansible_check_mode and picket_copied is changed)
   block:
-    - name: Install it
+    - name: Install the package with the cached package lists
       ansible.builtin.apt: &deb
         deb: /var/cache/{{ picket_package_file | basename }}
         allow_downgrade: true
         policy_rc_d: 101
       notify: Restart picketd
   rescue: # a new host has no lists of packages, or old ones; a host without a repository needs none
-    - name: Install it with new lists of packages
+    - name: Update the package lists and install the package
       ansible.builtin.apt:
         <<: *deb
         update_cache: true
@@ -60,7 +60,7 @@
   ansible.builtin.import_tasks: repository.yml
   when: picket_from == 'repository' and picket_repository | length > 0
 
-- name: Install the package of a repository with apt
+- name: Install the package from a repository with apt
   ansible.builtin.apt:
     name: "{{ picket_package }}"
     state: "{{ picket_package_state }}"
@@ -70,7 +70,7 @@
   when: picket_from == 'repository' and ansible_facts.pkg_mgr == 'apt' and not (ansible_check_mode and picket_apt_source is changed)
   notify: Restart picketd
 
-- name: Install the package of a repository
+- name: Install the package from a repository
   ansible.builtin.package:
     name: "{{ picket_package }}"
     state: "{{ picket_package_state }}"

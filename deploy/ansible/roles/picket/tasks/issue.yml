@@ -1,5 +1,5 @@
-# The authority's key never leaves the controller. picketd reloads new files without a restart.
-- name: Make the fleet's authority
+# The CA's key never leaves the controller. picketd reloads new files without a restart.
+- name: Create the fleet's CA
   ansible.builtin.command:
     argv: ["{{ picket_command }}", pki, init, "--dir={{ picket_authority_dir }}", "--cluster={{ picket_fleet }}"]
     creates: "{{ picket_authority_dir }}/ca.crt"
@@ -8,7 +8,7 @@
   run_once: true
   register: picket_authority
 
-- name: Make the host's certificate, or renew it
+- name: Issue or renew the host's certificate
   ansible.builtin.command:
     argv:
       - "{{ picket_command }}"
@@ -31,7 +31,7 @@
   register: picket_files
   changed_when: (picket_files.stdout | from_json).changed
 
-- name: Make the directory for certificates
+- name: Create the certificate directory
   ansible.builtin.file:
     path: /etc/picket/pki
     state: directory
@@ -46,7 +46,7 @@
   diff: false
   when: not (ansible_check_mode and (picket_authority is changed or picket_files is changed))
 
-- name: Let the doors renew the certificates of all hosts
+- name: Copy the renewal key to the doors
   ansible.builtin.copy:
     src: "{{ picket_authority_dir }}/renew.key"
     dest: /etc/picket/pki/renew.key

@@ -31,7 +31,7 @@
   changed_when: picket_opened.stdout | length > 0
   tags: [picket_firewall]
 
-- name: Update the manifests of the doors
+- name: Update the manifests on the doors
   ansible.builtin.import_tasks: manifests.yml
   when: picket_manifests | length > 0
   tags: [picket_manifests]
@@ -48,7 +48,7 @@
 - name: Restart picketd if something has changed
   ansible.builtin.meta: flush_handlers
 
-- name: Start picketd, now and at every boot
+- name: Start and enable picketd
   ansible.builtin.systemd:
     name: picketd
     state: started

@@ -10,7 +10,7 @@
 - name: Synchronize the manifests directory
   when: inventory_hostname in picket_door_list or picket_recorded_files | length > 0
   block:
-    - name: Read whether the host's certificate is that of a door
+    - name: Read the host's role from its certificate
       ansible.builtin.command:
         argv:
           - sh
@@ -20,7 +20,7 @@
       register: picket_certified_as
       changed_when: false
 
-    - name: Refuse to give manifests to a plain host, or to take them from a door
+    - name: Check that the host's role matches picket_doors
       ansible.builtin.assert:
         that: (picket_certified_as.stdout == 'door') == (inventory_hostname in picket_door_list)
         fail_msg: >-
@@ -36,7 +36,7 @@
       check_mode: false
       changed_when: false
 
-    - name: Refuse to remove the last manifests
+    - name: Check that picket_manifests is not empty
       ansible.builtin.assert:
         that: picket_wanted_manifests | length > 0 or picket_stale_files | length == 0 or picket_allow_empty | bool
         fail_msg: >-
@@ -60,13 +60,13 @@
       diff: false # Secrets
       when: inventory_hostname in picket_door_list
 
-    - name: Remove the files that are gone from picket_manifests
+    - name: Remove the files that are no longer in picket_manifests
       ansible.builtin.file:
         path: /etc/picket/manifests.d/{{ item }}
         state: absent
       loop: "{{ picket_stale_files if picket_present.stdout is defined else [] }}"
 
-    - name: Remove them from the record
+    - name: Remove the deleted files from the record
       ansible.builtin.copy:
         content: "{{ picket_wanted_files | join('\n') }}\n"
         dest: "{{ picket_record_path }}"

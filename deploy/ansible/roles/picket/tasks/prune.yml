@@ -1,5 +1,5 @@
 # picket deletes nothing unless all doors agree. One that has just restarted may need a moment.
-- name: Delete the objects that are in no file any more
+- name: Delete the objects that are no longer in any manifest file
   ansible.builtin.command:
     argv: [picket, prune, "--allow-empty={{ picket_allow_empty | bool }}", --output=json]
   environment: "{{ picket_environment }}"

@@ -1,16 +1,16 @@
-- name: End the host's pods and leave the fleet
+- name: Stop the host's pods and leave the fleet
   ansible.builtin.command:
     argv: [picket, leave]
     removes: /run/picket/picket.sock
   environment: "{{ picket_environment }}"
 
-- name: Stop picketd for good
+- name: Stop and disable picketd
   ansible.builtin.systemd:
     name: picketd
     state: stopped
     enabled: false
 
-- name: Remove what picket has made on the host, with all Secrets
+- name: Remove picket's containers, network and data, including Secrets
   ansible.builtin.command:
     argv: [picketd, uninstall, --yes]
   environment: "{{ picket_environment }}"

@@ -10,7 +10,7 @@
   delay: 2
   changed_when: false
 
-- name: Prune first, because the removed daemon may be the unhealthy one
+- name: Prune before the health check, because a removed DaemonSet may be unhealthy
   ansible.builtin.import_tasks: prune.yml
   when: picket_prunes | bool
 
@@ -25,20 +25,20 @@
     - name: Wait until the fleet is healthy
       ansible.builtin.import_tasks: healthy.yml
 
-    - name: Give new pods time to crash
+    - name: Wait to detect pods that crash soon after they start
       ansible.builtin.wait_for:
         timeout: "{{ picket_settle_seconds }}"
       when: picket_settle_seconds | int > 0
 
-    - name: Check that it has stayed healthy
+    - name: Check that the fleet is still healthy
       ansible.builtin.import_tasks: healthy.yml
       when: picket_settle_seconds | int > 0
 
-- name: Find out whether objects were kept because pods used them
+- name: Check whether objects were kept because pods used them
   ansible.builtin.set_fact:
     picket_kept_in_use: "{{ 'InUse' in picket_prune_result.kept | map(attribute='reason') }}"
   when: picket_prunes | bool
 
-- name: Prune what only the replaced pods used
+- name: Prune the objects that only the replaced pods used
   ansible.builtin.import_tasks: prune.yml
   when: picket_prunes | bool and picket_kept_in_use | bool

@@ -1,4 +1,4 @@
-# Paths on the controller. Relative ones begin where ansible-playbook was called.
+# Paths on the controller. Relative paths start at the working directory of ansible-playbook.
 picket_authority_dir: "{{ picket_pki_dir | expanduser | realpath }}"
 picket_release_dir: "{{ picket_programs | expanduser | realpath }}"
 picket_manifests_dir: "{{ picket_manifests | expanduser | realpath }}"
@@ -41,7 +41,7 @@ picket_problems: >-
   {%-   set _ = problems.append('set picket_pki_dir, or picket_join_token') -%}
   {%- endif -%}
   {%- if picket_repository and not picket_repository_key and picket_repository is not match('(https|file):') -%}
-  {%-   set _ = problems.append('picket_repository needs https, or picket_repository_key: nothing else would authenticate the packages') -%}
+  {%-   set _ = problems.append('picket_repository needs https, or picket_repository_key: otherwise the packages cannot be authenticated') -%}
   {%- endif -%}
   {{ problems }}
 
