@@ -14,7 +14,7 @@ node:
   #labels: {}          # such as {disktype: ssd, topology.kubernetes.io/zone: a}
   #taints: []          # such as ["dedicated=gpu:NoSchedule"]
   # When the host reports MemoryPressure, DiskPressure and PIDPressure, in the form of a kubelet's evictionHard. A signal that is not listed
-  # keeps its default (docs/hosts.md); 0 disables it. No pod is evicted.
+  # keeps its default (docs/resource-pressure.md); 0 disables it. No pod is evicted.
   #pressureThresholds: {}   # such as {nodefs.available: 5%, imagefs.available: 20Gi}
 
 # Gossip with the other hosts. Without join, and without a certificate in api.pki, this host is a fleet of one.
@@ -92,7 +92,7 @@ runtime:
   #loggerPath: ""
   # The MTU of the pods on the built-in bridge. 0: the MTU of the host's uplink.
   #podMTU: 0
-  # picketd tests whether the firewall forwards the pods' traffic, with a packet that does not leave the host (docs/hosts.md), and whether
+  # picketd tests whether the firewall forwards the pods' traffic, with a packet that does not leave the host (docs/network.md), and whether
   # pods can connect to the API for pods. true turns both off.
   #skipFirewallCheck: false
   # A container's log is rotated at this size, and this many files are kept. A change applies to containers that start afterwards.
@@ -124,7 +124,7 @@ runtime:
 #dataDir: /var/lib/picket
 
 # The key that encrypts Secrets in dataDir. Default: systemd's credential state.key, else /etc/picket/state.key, which picketd makes at its
-# first start. Keep a copy away from the host (docs/hosts.md, "Secrets on the disk").
+# first start. Keep a copy away from the host (docs/secrets.md).
 #stateKey: ""
 
 # What ends with a reboot: the socket, the pods' namespaces.

@@ -67,7 +67,7 @@ func TestFleet(t *testing.T) {
 
 func inReadme(t *testing.T, text string) string {
 	t.Helper()
-	command, err := recipes.Command("../README.md", "Many hosts", text)
+	command, err := recipes.Command("../README.md", "Install", text)
 	if err != nil {
 		t.Fatal(err)
 	}
