@@ -50,7 +50,7 @@ func addApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptio
 			if text == "" && !o.ServerSideApply { // with server-side apply an object may have only some of its fields
 				text = g.explainError(err.Error())
 			}
-			fmt.Fprint(streams.ErrOut, text)
+			fmt.Fprint(streams.ErrOut, escapeControls(text))
 		}
 		cmdutil.CheckErr(err)
 		if !cmdutil.GetFlagBool(cmd, "wait") || o.DryRunStrategy != cmdutil.DryRunNone {
@@ -99,7 +99,7 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	if viewer == nil {
 		return err
 	}
-	fmt.Fprint(streams.ErrOut, viewer.heldMessage)
+	fmt.Fprint(streams.ErrOut, escapeControls(viewer.heldMessage))
 	if err == nil && !report.HasNoHosts(&viewer.lastObserved) && report.ConditionOf(&viewer.lastObserved, daemonset.ConditionUnstable).Type == "" {
 		return nil
 	}
@@ -109,7 +109,7 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	}
 	switch {
 	case err == nil:
-		fmt.Fprintf(streams.ErrOut, "Warning: daemon set %q: %s%s\n", why.Name, why.Rollout.Message, rolloutDetails(why))
+		fmt.Fprintf(escapingWriter{streams.ErrOut}, "Warning: daemon set %q: %s%s\n", why.Name, why.Rollout.Message, rolloutDetails(why))
 		return nil
 	case wait.Interrupted(err): // kubectl gives no reason
 		err = fmt.Errorf("%w; picket why ds/%s%s: %s", err, why.Name, report.NamespaceFlag(why.Namespace), why.Rollout.Message)

@@ -28,7 +28,9 @@ func newClusterInfoCommand(f cmdutil.Factory, conn *connection, streams generici
 			# Where do my commands go?
 			picket cluster-info`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error { return printClusterInfo(cmd, f, conn, streams.Out) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return printClusterInfo(cmd, f, conn, escapingWriter{streams.Out})
+		},
 	}
 }
 

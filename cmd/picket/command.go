@@ -30,6 +30,7 @@ func newCommand(streams genericiooptions.IOStreams, lookupEnv func(string) (stri
 	conn := &connection{flags: flags, lookupEnv: lookupEnv, machine: thisMachine(), warnings: streams.ErrOut, defaultCache: *flags.CacheDir}
 	flags.WithWrapConfigFn(conn.configure)
 
+	escapeRolloutHistory()
 	// Without arguments and a plugin handler, kubectl reads no preferences and runs no plugins.
 	root := withoutPlugins(func() *cobra.Command {
 		return kubectl.NewKubectlCommand(kubectl.KubectlOptions{ConfigFlags: flags, IOStreams: streams})

@@ -207,7 +207,7 @@ func newImagePull(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 			if err != nil {
 				return err
 			}
-			return pullImage(cmd.Context(), client, args[0], hosts, streams.Out)
+			return pullImage(cmd.Context(), client, args[0], hosts, escapingWriter{streams.Out})
 		},
 	}
 	cmd.Flags().StringVar(&hosts, "hosts", "", "Label selector of the hosts, as in picket get nodes -l; all hosts if it is empty.")

@@ -207,7 +207,7 @@ func (a *localAgent) awaitReady(ctx context.Context) error {
 		}
 		if time.Since(began) >= quietWait && err.Error() != printed {
 			printed = err.Error()
-			fmt.Fprintln(a.progress, "Waiting:", printed)
+			fmt.Fprintln(a.progress, "Waiting:", escapeControls(printed))
 		}
 		select {
 		case <-ctx.Done():

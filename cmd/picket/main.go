@@ -14,6 +14,7 @@ import (
 func main() {
 	streams := genericiooptions.IOStreams{In: os.Stdin, Out: os.Stdout, ErrOut: os.Stderr}
 	command := newCommand(streams, os.LookupEnv)
+	cmdutil.BehaviorOnFatal(exitWithMessage)
 	// CheckErr exits with the right code: the command's for exec, 1 for a difference in diff.
 	cmdutil.CheckErr(execute(command))
 }

@@ -48,7 +48,7 @@ func printAs(flags *genericclioptions.PrintFlags, answer any, out io.Writer) err
 // printTable prints rows with aligned cells. Tabs separate the cells.
 func printTable(out io.Writer, rows ...string) error {
 	table := printers.GetNewTabWriter(out)
-	if _, err := io.WriteString(table, strings.Join(rows, "\n")+"\n"); err != nil {
+	if _, err := io.WriteString(table, escapeControls(strings.Join(rows, "\n"))+"\n"); err != nil {
 		return err
 	}
 	return table.Flush()
@@ -62,7 +62,7 @@ func printStatusMessage(r rest.Result, out io.Writer) error {
 	if err := r.Into(&status); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(out, status.Message)
+	_, err := fmt.Fprintln(out, escapeControls(status.Message))
 	return err
 }
 
@@ -78,5 +78,5 @@ func printResult(flags *genericclioptions.PrintFlags, result any, out io.Writer,
 	if flags.OutputFlagSpecified() {
 		return printAs(flags, result, out)
 	}
-	return printText(out)
+	return printText(escapingWriter{out})
 }

@@ -96,7 +96,7 @@ func exactlyOneName(cmd *cobra.Command, args []string) error {
 
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return cmdutil.UsageErrorf(cmd, "unexpected arguments: %q", args)
+		return cmdutil.UsageErrorf(cmd, "unexpected arguments: %s", shellJoin(args))
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func addRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer
 			v.fetchWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
 				return fetchDiagnosedWhy(context.Background(), f, name)
 			}
-			v.out = errOut
+			v.out = escapingWriter{errOut}
 		}
 		return v, nil
 	}
@@ -71,7 +71,7 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	if v.fetchWhy != nil {
 		v.triggerRefresh(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}, done || err != nil)
 	}
-	return text, done, err
+	return escapeControls(text), done, err
 }
 
 // heldMessage returns a message if the rollout waits for a promotion, and "" otherwise. A wave that runs a fallback image is not done.

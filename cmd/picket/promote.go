@@ -57,7 +57,7 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 				return err
 			}
 			if warning, checked := promotionWarning(cmd.Context(), f, name); warning != "" {
-				fmt.Fprintln(streams.ErrOut, "Warning: "+warning)
+				fmt.Fprintln(streams.ErrOut, "Warning: "+escapeControls(warning))
 				if !yes && isInteractive(streams) {
 					if !confirmPromotion(streams) {
 						return fmt.Errorf("daemonsets.apps %q is not promoted: it was not confirmed", name.Name)

@@ -85,9 +85,9 @@ func (c *restoreCommand) run(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.streams.ErrOut, "The backup is of the fleet %s, from %s on %s.\n", file.Fleet, file.Time.Format(time.RFC3339), file.Host)
+	fmt.Fprintf(escapingWriter{c.streams.ErrOut}, "The backup is of the fleet %s, from %s on %s.\n", file.Fleet, file.Time.Format(time.RFC3339), file.Host)
 	for _, problem := range file.Problems {
-		fmt.Fprintf(c.streams.ErrOut, "Warning: objects may be missing in the backup: %s\n", problem)
+		fmt.Fprintf(escapingWriter{c.streams.ErrOut}, "Warning: objects may be missing in the backup: %s\n", problem)
 	}
 	var secrets []backup.Object
 	if file.Secrets != "" && !c.withoutSecrets {
@@ -146,7 +146,7 @@ func (c *restoreCommand) readBackup(path string) (file backup.File, err error) {
 		return file, fmt.Errorf("%s is no backup of picket, or not a whole one: %w; use another copy, or --accept-changed to restore the %d objects up to %s",
 			path, err, len(file.Objects), file.Objects[len(file.Objects)-1].Key)
 	case err != nil:
-		fmt.Fprintf(c.streams.ErrOut, "Warning: %s is damaged, and objects may be missing: %v\n", path, err)
+		fmt.Fprintf(escapingWriter{c.streams.ErrOut}, "Warning: %s is damaged, and objects may be missing: %v\n", path, err)
 	case file.Format == 0:
 		return file, fmt.Errorf("%s is no backup of picket: it has no format", path)
 	}
@@ -203,7 +203,7 @@ func (c *restoreCommand) printResults(results []backup.Result) {
 		case backup.Refused:
 			text += ": " + r.Message
 		}
-		fmt.Fprintf(c.streams.Out, "%s %s%s\n", r.Object, text, suffix)
+		fmt.Fprintf(escapingWriter{c.streams.Out}, "%s %s%s\n", r.Object, text, suffix)
 	}
 }
 

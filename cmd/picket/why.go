@@ -62,7 +62,7 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 			if err != nil {
 				return err
 			}
-			return printWhy(why, wide, time.Now(), streams.Out)
+			return printWhy(why, wide, time.Now(), escapingWriter{streams.Out})
 		},
 	}
 	addWideOutput(cmd, output)

@@ -25,6 +25,7 @@ func runCheck(s *configSource, asJSON bool, stdout, stderr io.Writer) error {
 	if asJSON {
 		print := json.NewEncoder(stdout)
 		print.SetIndent("", "    ")
+		print.SetEscapeHTML(false)
 		if err := print.Encode(c); err != nil {
 			return err
 		}

@@ -1,0 +1,68 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"unicode"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/kubectl/pkg/polymorphichelpers"
+)
+
+// escapeControls makes text from objects and hosts safe to print: whoever wrote it must not control the reader's terminal. ASCII control
+// characters become visible in caret notation (^[ for ESC, as in kubectl's tables). Line feeds and tabs remain.
+func escapeControls(text string) string {
+	var safe strings.Builder
+	for _, r := range text { // invalid UTF-8 becomes the replacement character
+		switch {
+		case r == '\n' || r == '\t' || !unicode.IsControl(r) && !unicode.Is(unicode.Bidi_Control, r):
+			safe.WriteRune(r)
+		case r <= unicode.MaxASCII:
+			safe.WriteString("^" + string(r^0x40))
+		default:
+			safe.WriteRune(unicode.ReplacementChar)
+		}
+	}
+	return safe.String()
+}
+
+// escapingWriter applies escapeControls. A write must not end within a character.
+type escapingWriter struct{ out io.Writer }
+
+func (w escapingWriter) Write(text []byte) (int, error) {
+	if _, err := io.WriteString(w.out, escapeControls(string(text))); err != nil {
+		return 0, err
+	}
+	return len(text), nil
+}
+
+// exitWithMessage replaces kubectl's handler of fatal errors, whose messages may quote objects.
+func exitWithMessage(message string, code int) {
+	if message != "" {
+		fmt.Fprintln(os.Stderr, escapeControls(strings.TrimSuffix(message, "\n")))
+	}
+	os.Exit(code)
+}
+
+// kubectlHistoryViewer is kubectl's original HistoryViewerFn.
+var kubectlHistoryViewer = polymorphichelpers.HistoryViewerFn
+
+// escapeRolloutHistory makes rollout history escape change causes, which kubectl prints unchanged.
+func escapeRolloutHistory() {
+	polymorphichelpers.HistoryViewerFn = func(getter genericclioptions.RESTClientGetter, mapping *meta.RESTMapping) (polymorphichelpers.HistoryViewer, error) {
+		viewer, err := kubectlHistoryViewer(getter, mapping)
+		return escapingHistoryViewer{viewer}, err
+	}
+}
+
+type escapingHistoryViewer struct {
+	polymorphichelpers.HistoryViewer
+}
+
+func (v escapingHistoryViewer) ViewHistory(namespace, name string, revision int64) (string, error) {
+	text, err := v.HistoryViewer.ViewHistory(namespace, name, revision)
+	return escapeControls(text), err
+}
