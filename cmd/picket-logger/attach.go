@@ -45,7 +45,7 @@ func newAttachServer(path string, timeout time.Duration) *attachServer {
 	}
 	fd, err := listen(path)
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "picket-logger: nobody can attach:", err)
+		fmt.Fprintln(os.Stderr, "picket-logger: attach is not available:", err)
 		return a
 	}
 	a.socket, a.fd = os.NewFile(uintptr(fd), path), fd
@@ -60,7 +60,7 @@ func listen(path string) (fd int, err error) {
 	}
 	_ = os.Remove(path) // left by an earlier logger
 	if fd, err = syscall.Socket(syscall.AF_UNIX, syscall.SOCK_SEQPACKET|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0); err != nil {
-		return 0, fmt.Errorf("cannot make a socket: %w", err)
+		return 0, fmt.Errorf("cannot create a socket: %w", err)
 	}
 	err = syscall.Bind(fd, &syscall.SockaddrUnix{Name: path})
 	if err == nil {
@@ -172,7 +172,7 @@ func (a *attachServer) broadcast(s stream, text []byte) {
 // is dropped and counted.
 func (l *attachClient) deliver(message []byte, timeout time.Duration) bool {
 	if l.dropped > 0 {
-		notice := fmt.Sprintf("%cpicket-logger: %d bytes were left out: they came faster than they were taken\n", streamStderr, l.dropped)
+		notice := fmt.Sprintf("%cpicket-logger: %d bytes were dropped: the client reads too slowly\n", streamStderr, l.dropped)
 		if l.send([]byte(notice), 0) == nil {
 			l.dropped = 0
 		}

@@ -183,7 +183,7 @@ func TestSlowListener(t *testing.T) {
 	}
 	feed(t, p.stdout, []byte("next"), 1)
 	notice := hear(t, conn)
-	if _, err := fmt.Sscanf(notice, "1picket-logger: %d bytes were left out", &left); err != nil {
+	if _, err := fmt.Sscanf(notice, "1picket-logger: %d bytes were dropped", &left); err != nil {
 		t.Errorf("%q: %v", notice, err)
 	}
 	if got := hear(t, conn); got != "0next" {

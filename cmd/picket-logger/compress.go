@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-var errStopped = errors.New("the container has ended")
+var errStopped = errors.New("the container has exited")
 
 // compressor compresses rotated files in the background, except the newest, which readers probably still read. A separate process
 // compresses each file, because the compressor's megabyte of memory would otherwise stay in every logger that has ever rotated.

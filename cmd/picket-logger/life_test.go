@@ -116,7 +116,7 @@ func TestNoDescriptors(t *testing.T) {
 	}
 	cmd := exec.Command(bin, "path", filepath.Join(t.TempDir(), "0.log"))
 	out, _ := cmd.CombinedOutput()
-	if cmd.ProcessState.ExitCode() != 1 || !strings.Contains(string(out), "descriptor 3 is no pipe") {
+	if cmd.ProcessState.ExitCode() != 1 || !strings.Contains(string(out), "descriptor 3 is not a pipe") {
 		t.Errorf("exit code %d: %s", cmd.ProcessState.ExitCode(), out)
 	}
 }

@@ -74,7 +74,7 @@ func fail(code int, err error) int {
 	return code
 }
 
-var errUnknown = errors.New("no such option")
+var errUnknown = errors.New("unknown option")
 
 // parseArgs parses keys and values. The shim takes them from a URI's query, in any order. A newer agent may pass options that this logger
 // does not know: they are ignored, so that the container can run.
@@ -86,7 +86,7 @@ func parseArgs(args []string) (options, error) {
 	for i := 0; i < len(args); i += 2 {
 		err := o.set(args[i], args[i+1])
 		if errors.Is(err, errUnknown) {
-			fmt.Fprintf(os.Stderr, "picket-logger: %s %q is passed over: %v\n", args[i], args[i+1], err)
+			fmt.Fprintf(os.Stderr, "picket-logger: ignoring %s %q: %v\n", args[i], args[i+1], err)
 			continue
 		}
 		if err != nil {
@@ -127,7 +127,7 @@ func (o *options) set(key, value string) (err error) {
 func serve(o options, terminated <-chan os.Signal) error {
 	for fd := fdStdout; fd <= fdReady; fd++ {
 		if !isPipe(fd) {
-			return fmt.Errorf("descriptor %d is no pipe: picket-logger is started by a containerd shim", fd)
+			return fmt.Errorf("descriptor %d is not a pipe: picket-logger must be started by a containerd shim", fd)
 		}
 	}
 	stdout, stderr := inheritPipe(fdStdout, "stdout"), inheritPipe(fdStderr, "stderr")

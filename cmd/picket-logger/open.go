@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-var errNotRegular = errors.New("what is at the log's place is no file")
+var errNotRegular = errors.New("the log path is not a regular file")
 
 // openRegular opens a log's file. Containers that ship logs may be able to write to its directory. So it follows no link below the
 // pods' logs: otherwise a container's output could be written, as root, into any file of the host. And it opens only regular files,

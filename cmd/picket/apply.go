@@ -33,10 +33,10 @@ func addApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptio
 	cmd.ResetFlags() // kubectl's own flags are bound to options that this package cannot read
 	flags := apply.NewApplyFlags(streams)
 	flags.AddFlags(cmd)
-	cmd.Flags().Lookup("wait").Usage = "If true, wait until the daemon sets run in their new version on all their hosts, and until what is deleted is gone."
-	cmd.Flags().Lookup("timeout").Usage = "The length of time to wait for each before giving up; zero means no limit for a rollout, and for a deletion one that fits the object."
+	cmd.Flags().Lookup("wait").Usage = "If true, wait until the DaemonSets are rolled out on all their hosts, and until deleted objects are gone."
+	cmd.Flags().Lookup("timeout").Usage = "How long to wait for each object. Zero means no limit for a rollout, and a default limit for a deletion."
 	cmd.Example += "\n\n" + templates.Examples(`
-		# Apply the configuration in web.yaml, and return when its daemon set runs everywhere
+		# Apply the configuration in web.yaml, and wait until its DaemonSet is rolled out
 		kubectl apply -f web.yaml --wait`)
 	cmd.Run = func(cmd *cobra.Command, args []string) {
 		o, err := flags.ToOptions(f, cmd, "kubectl", args)
@@ -81,7 +81,7 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 		return nil
 	}
 	if hasOnDeleteStrategy(applied) {
-		fmt.Fprintf(streams.ErrOut, "Warning: daemon set %q is not waited for: its pods are replaced when they are deleted (OnDelete)\n", applied.Name)
+		fmt.Fprintf(streams.ErrOut, "Warning: not waiting for daemon set %q: its update strategy is OnDelete, so its pods are replaced only when you delete them\n", applied.Name)
 		return nil
 	}
 	o := rollout.NewRolloutStatusOptions(genericiooptions.IOStreams{In: streams.In, Out: io.Discard, ErrOut: streams.ErrOut})

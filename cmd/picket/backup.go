@@ -38,20 +38,21 @@ func newBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 	cmd := &cobra.Command{
 		Use:                   "backup (FILE | -)",
 		DisableFlagsInUseLine: true,
-		Short:                 "Save everything that users have stored in the fleet",
+		Short:                 "Back up the fleet's objects to a file",
 		Long: templates.LongDesc(`
-			Save everything that users have stored in the fleet: all objects, the history of daemon sets, and the labels, annotations, taints
-			and cordons of nodes. Any door has all of it, also while others are down.
+			Back up all objects that users have stored in the fleet, the revision history of DaemonSets, and the labels, annotations,
+			taints and cordons of hosts. You can use any door, even while other hosts are down.
 
-			The file is JSON. Secrets are encrypted in it: with the public keys that are given, or else with a passphrase, which is asked for.
-			The keys are those of the program age.
+			The backup is a JSON file. Secrets in it are encrypted in the format of the age tool, with the public keys from --recipient.
+			Without --recipient, the command prompts for a passphrase.
 
-			An existing file is replaced when the new backup is complete. The exit code is 2 when the host could not read all of its objects.`),
+			An existing file is replaced only after the new backup is complete. The exit code is 2 if the host could not read all of its
+			objects.`),
 		Example: templates.Examples(`
-			# Save everything, and ask for a passphrase
+			# Back up the fleet, and prompt for a passphrase
 			picket backup fleet.backup
 
-			# Make a key once, and keep it where it is safe; then save everything without a question, for example every night
+			# Create a key once and keep it in a safe place; then back up without a prompt, for example every night
 			age-keygen -o backup.key
 			picket backup fleet.backup --recipient=age1...`),
 		Args: exactlyOneFile,
@@ -84,17 +85,17 @@ func newBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 			}
 			how := "encrypted"
 			if withoutSecrets {
-				how = "left out"
+				how = "omitted"
 			}
-			fmt.Fprintf(streams.ErrOut, "Saved are %d objects. Secrets: %d, %s.\n", len(file.Objects), len(secrets), how)
+			fmt.Fprintf(streams.ErrOut, "Saved %d objects. Secrets: %d, %s.\n", len(file.Objects), len(secrets), how)
 			if len(file.Problems) > 0 {
-				return incompleteError("objects may be missing in the backup:\n%s", strings.Join(file.Problems, "\n"))
+				return incompleteError("objects may be missing from the backup:\n%s", strings.Join(file.Problems, "\n"))
 			}
 			return nil
 		},
 	}
-	cmd.Flags().StringSliceVarP(&recipients, "recipient", "r", nil, "Public key of age (age1...) to encrypt the Secrets for, or a file of them. May be repeated.")
-	cmd.Flags().BoolVar(&withoutSecrets, "without-secrets", false, "Leave the Secrets out.")
+	cmd.Flags().StringSliceVarP(&recipients, "recipient", "r", nil, "The age public key (age1...) to encrypt Secrets with, or a file of such keys. Can be repeated.")
+	cmd.Flags().BoolVar(&withoutSecrets, "without-secrets", false, "If true, do not back up Secrets.")
 	return cmd
 }
 
@@ -117,7 +118,7 @@ func decodeResponse(r rest.Result, into any) error {
 		err = json.Unmarshal(answer, into)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot read the host's answer: %w", err)
+		return fmt.Errorf("cannot read the response of the host: %w", err)
 	}
 	return nil
 }
@@ -125,7 +126,7 @@ func decodeResponse(r rest.Result, into any) error {
 // explainNotFound explains the 404 of an agent that is too old to serve the request.
 func explainNotFound(err error) error {
 	if apierrors.IsNotFound(err) {
-		return errors.New("this host's picketd does not know this command: ask a host with a newer one")
+		return errors.New("picketd on this host is too old for this command: upgrade it, or connect to a host with a newer release")
 	}
 	return err
 }
@@ -142,14 +143,14 @@ func saveBackup(path string, b backup.File, out io.Writer) error {
 		return err
 	}
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return fmt.Errorf("%s is no file: - writes to stdout", path)
+		return fmt.Errorf("%s is not a regular file: use - to write to stdout", path)
 	}
 	return file.Replace(path, text, 0o600)
 }
 
 func exactlyOneFile(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return cmdutil.UsageErrorf(cmd, "one file is needed, not %d", len(args))
+		return cmdutil.UsageErrorf(cmd, "exactly one FILE is required, got %d", len(args))
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func readRecipients(list []string) ([]age.Recipient, error) {
 		if !strings.HasPrefix(text, "age1") {
 			f, err := os.Open(text)
 			if err != nil {
-				return nil, fmt.Errorf("--recipient is neither a public key (age1...) nor a file of them: %w", err)
+				return nil, fmt.Errorf("--recipient is neither a public key (age1...) nor a file of public keys: %w", err)
 			}
 			defer f.Close()
 			from = f
@@ -41,9 +41,9 @@ func readRecipients(list []string) ([]age.Recipient, error) {
 // encryptSecrets encrypts Secrets for public keys, or else with a passphrase from the terminal.
 func encryptSecrets(secrets []backup.Object, recipients []age.Recipient) (string, error) {
 	if len(recipients) == 0 {
-		passphrase, err := promptPassphrase("Passphrase for the Secrets: ", "The same again: ")
+		passphrase, err := promptPassphrase("Passphrase for the Secrets: ", "Repeat the passphrase: ")
 		if err != nil {
-			return "", fmt.Errorf("the fleet has Secrets: give --recipient to encrypt them for a key, or --without-secrets: %w", err)
+			return "", fmt.Errorf("cannot encrypt the fleet's Secrets: %w; pass a public key with --recipient, or use --without-secrets", err)
 		}
 		recipient, err := age.NewScryptRecipient(passphrase)
 		if err != nil {
@@ -86,14 +86,14 @@ func decryptSecrets(text string, files []string) (secrets []backup.Object, err e
 	}
 	r, err := age.Decrypt(armor.NewReader(strings.NewReader(text)), identities...)
 	if err != nil {
-		return nil, fmt.Errorf("cannot decrypt the Secrets; --without-secrets restores the rest: %w", err)
+		return nil, fmt.Errorf("cannot decrypt the Secrets: %w; to restore only the other objects, use --without-secrets", err)
 	}
 	plain, err := io.ReadAll(r) // age verifies the text as it is read
 	if err == nil {
 		err = json.Unmarshal(plain, &secrets)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the Secrets were changed or damaged after the backup; use another copy, or --without-secrets to restore the rest: %w", err)
+		return nil, fmt.Errorf("the Secrets were modified or damaged after the backup: %w; use another copy, or --without-secrets to restore only the other objects", err)
 	}
 	return secrets, nil
 }
@@ -103,9 +103,9 @@ type passphraseIdentity struct{}
 
 func (passphraseIdentity) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	if len(stanzas) != 1 || stanzas[0].Type != "scrypt" {
-		return nil, errors.New("they are encrypted for a key that is not given: --identity names its file")
+		return nil, errors.New("they are encrypted with a public key: pass the file with the matching private key with --identity")
 	}
-	passphrase, err := promptPassphrase("Passphrase of the Secrets: ")
+	passphrase, err := promptPassphrase("Passphrase for the Secrets: ")
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +122,7 @@ func promptPassphrase(prompts ...string) (passphrase string, err error) {
 	if goruntime.GOOS == "windows" {
 		input, output = "CONIN$", "CONOUT$"
 	}
-	errNoTerminal := errors.New("there is no terminal to ask for a passphrase")
+	errNoTerminal := errors.New("there is no terminal to prompt for a passphrase")
 	keyboard, err := os.OpenFile(input, os.O_RDWR, 0)
 	if err != nil {
 		return "", errNoTerminal
@@ -143,7 +143,7 @@ func promptPassphrase(prompts ...string) (passphrase string, err error) {
 		case len(answer) == 0:
 			return "", errors.New("the passphrase is empty")
 		case i > 0 && string(answer) != passphrase:
-			return "", errors.New("the passphrases differ")
+			return "", errors.New("the passphrases do not match")
 		}
 		passphrase = string(answer)
 	}

@@ -33,28 +33,29 @@ func newCheckCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 	cmd := &cobra.Command{
 		Use:                   "check (FILE | DIRECTORY | -)...",
 		DisableFlagsInUseLine: true,
-		Short:                 "Check manifests, and show where they would run",
+		Short:                 "Check manifests and show where they would run",
 		Long: templates.LongDesc(`
-			Check manifests, and show where they would run. Nothing is changed.
+			Check manifests and show on which hosts they would run. The command changes nothing.
 
-			Every error is told, by line and field, and every field that picket does not honour. Objects that need Kubernetes do nothing here:
-			what they are for, and what does their work instead, is said once for all of a sort.
+			The output lists every error with its line and field, and every field that picket ignores. Objects that require Kubernetes
+			have no effect in picket; the output lists them with the alternative to use.
 
-			Of each daemon set the hosts are named that would run it, and why the others would not. For that an agent is asked, and so it is
-			whether the fleet has the config maps and secrets that no file brings. Without an agent the rest is checked all the same.
+			For each DaemonSet, the output shows the hosts that would run it and why the other hosts would not. It also warns about
+			ConfigMaps and Secrets that are neither in the files nor in the fleet. These two checks need a connection to an agent. All
+			other checks also work offline.
 
-			The exit code is 1 when there is an error. Warnings are none.`),
+			The exit code is 1 if there is an error. Warnings do not affect the exit code.`),
 		Example: templates.Examples(`
-			# Would this work, and where?
+			# Check a manifest and show where it would run
 			picket check web.yaml
 
-			# All manifests in a directory and below
+			# Check all manifests in a directory and its subdirectories
 			picket check -R manifests/
 
-			# What kustomize or helm makes
+			# Check the output of kustomize or Helm
 			picket kustomize overlays/prod | picket check -
 
-			# Would a host with these labels run it?
+			# Check whether a host with these labels would run the DaemonSet
 			picket check web.yaml --node-labels=disktype=ssd,zone=a`),
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			return []cobra.Completion{"yaml", "yml", "json"}, cobra.ShellCompDirectiveFilterFileExt
@@ -62,14 +63,14 @@ func newCheckCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.files = append(args, c.files...)
 			if len(c.files) == 0 {
-				return cmdutil.UsageErrorf(cmd, "a file, a directory or - for stdin is needed")
+				return cmdutil.UsageErrorf(cmd, "a file, a directory or - for stdin is required")
 			}
 			return c.run(cmd)
 		},
 	}
-	cmdutil.AddJsonFilenameFlag(cmd.Flags(), &c.files, "Manifest, or directory of manifests, to check.")
-	cmd.Flags().BoolVarP(&c.recursive, "recursive", "R", false, "Look into the directories below, too.")
-	cmd.Flags().StringToStringVar(&c.nodeLabels, "node-labels", nil, "Ask about a host with these labels and no taints, in place of the fleet's.")
+	cmdutil.AddJsonFilenameFlag(cmd.Flags(), &c.files, "The manifest file or directory to check.")
+	cmd.Flags().BoolVarP(&c.recursive, "recursive", "R", false, "If true, also check the files in subdirectories.")
+	cmd.Flags().StringToStringVar(&c.nodeLabels, "node-labels", nil, "Check against a single host with these labels and no taints, instead of the hosts of the fleet.")
 	addOutput(cmd, c.output)
 	return cmd
 }
@@ -81,7 +82,7 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 	}
 	report := newCheckReport(files)
 	if target, targetErr := c.resolveTarget(cmd.Context()); targetErr != nil {
-		fmt.Fprintf(c.streams.ErrOut, "Warning: where it would run is not known: %v\n", targetErr)
+		fmt.Fprintf(c.streams.ErrOut, "Warning: cannot check on which hosts the DaemonSets would run: %v\n", targetErr)
 	} else if err := report.checkAgainst(cmd.Context(), files, target); err != nil {
 		return err
 	}
@@ -112,7 +113,7 @@ func (c *checkCommand) readFiles() ([]manifest.CheckedFile, error) {
 			files = append(files, manifest.Check(path, data))
 			continue
 		case strings.HasPrefix(path, "http://"), strings.HasPrefix(path, "https://"):
-			return nil, fmt.Errorf("%s is not fetched: curl -L %s | picket check -", path, path)
+			return nil, fmt.Errorf("cannot check the URL %s directly. Run: curl -L %s | picket check -", path, path)
 		}
 		found, err := resource.ExpandPathsToFileVisitors(nil, path, c.recursive, resource.FileExtensions, nil)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -128,7 +129,7 @@ func (c *checkCommand) readFiles() ([]manifest.CheckedFile, error) {
 		}
 	}
 	if len(files) == 0 {
-		return nil, errors.New("there are no manifests: files named *.yaml, *.yml and *.json are read")
+		return nil, errors.New("no manifests found: only files named *.yaml, *.yml and *.json are read")
 	}
 	return files, nil
 }

@@ -39,7 +39,7 @@ func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) 
 			labels[corev1.LabelArchStable] = "amd64"
 		}
 		maps.Copy(labels, c.nodeLabels)
-		return &checkTarget{nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "such a host", Labels: labels}}}, existing: map[manifest.Ref]bool{}}, nil
+		return &checkTarget{nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "a host with these labels", Labels: labels}}}, existing: map[manifest.Ref]bool{}}, nil
 	}
 	client, err := c.factory.KubernetesClientSet()
 	if err != nil {
@@ -87,7 +87,7 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 				}
 				if !exists {
 					r.addFinding(i, finding{
-						Severity: severityWarning, Object: manifest.RefOf(obj).String(), Message: fmt.Sprintf("%s is needed, and neither in these files nor in the fleet", ref),
+						Severity: severityWarning, Object: manifest.RefOf(obj).String(), Message: fmt.Sprintf("%s is required, but is not in these files or in the fleet", ref),
 					})
 				}
 			}

@@ -84,7 +84,7 @@ func (p placement) String() string {
 		text += "    not on " + daemonset.Named(o.Hosts) + ": " + o.Reason + "\n"
 	}
 	if len(p.Waves) > 0 && len(p.Hosts) > 0 {
-		text += "    updates go in " + pluralize(len(p.Waves), "wave") + "\n"
+		text += "    rolls out in " + pluralize(len(p.Waves), "wave") + "\n"
 		for i, w := range p.Waves {
 			text += fmt.Sprintf("      %d. %s\n", i+1, w)
 		}
@@ -94,7 +94,7 @@ func (p placement) String() string {
 
 // String returns "canary=true: 3 hosts (host-01, host-02, host-03), until picket rollout promote".
 func (w checkedWave) String() string {
-	text := cmp.Or(w.Selector, "all others") + ": "
+	text := cmp.Or(w.Selector, "all other hosts") + ": "
 	if len(w.Hosts) == 0 {
 		return text + "NO HOSTS"
 	}
@@ -122,7 +122,7 @@ func (f checkedFile) formatSkipped() (text string) {
 		objects[found.Message] = append(objects[found.Message], found.Object)
 	}
 	for _, hint := range hints {
-		text += "  does nothing here: " + daemonset.Named(objects[hint]) + "\n    " + hint + "\n"
+		text += "  ignored (requires Kubernetes): " + daemonset.Named(objects[hint]) + "\n    " + hint + "\n"
 	}
 	return text
 }

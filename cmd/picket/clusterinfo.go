@@ -21,11 +21,11 @@ func newClusterInfoCommand(f cmdutil.Factory, conn *connection, streams generici
 	return &cobra.Command{
 		Use:                   "cluster-info",
 		DisableFlagsInUseLine: true,
-		Short:                 "Display which agent the commands talk to",
+		Short:                 "Show which agent and fleet picket is connected to",
 		Long: templates.LongDesc(`
-			Display which agent the commands talk to, and the name, size and doors of its fleet. Every host answers for all.`),
+			Show the address and version of the agent that picket is connected to, and the name, size and doors of its fleet.`),
 		Example: templates.Examples(`
-			# Where do my commands go?
+			# Check which fleet your commands go to
 			picket cluster-info`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -59,7 +59,7 @@ func printClusterInfo(cmd *cobra.Command, f cmdutil.Factory, conn *connection, o
 	if conn.tunnel != nil {
 		at = "unix://" + conn.tunnel.socket
 	}
-	_, err = fmt.Fprintf(out, "picketd %s is running at %s\nIt answers for a fleet of %s; whether all is well is in 'picket status'.\n%s",
+	_, err = fmt.Fprintf(out, "picketd %s is running at %s\nThe fleet has %s. To check its health, run 'picket status'.\n%s",
 		picketVersion(agent.GitVersion), at, pluralize(int(hosts), "host"), formatFleetInfo(fetchFleetInfo(cmd.Context(), f)))
 	return err
 }
@@ -86,8 +86,8 @@ func formatFleetInfo(info fleetinfo.Info) (text string) {
 // explainVersion changes the help of kubectl's version command, so that it explains the versions of this command and the agent.
 func explainVersion(root *cobra.Command) {
 	c := mustFind(root, "version")
-	c.Short = "Print the versions of this command and of the agent"
-	c.Long = "Print the versions of this command and of the agent. Each is that of the Kubernetes whose API is spoken; the version of picket itself is behind \"+picket.\"."
+	c.Short = "Print the versions of picket and of the agent"
+	c.Long = "Print the versions of picket and of the agent. Each version starts with the supported Kubernetes API version. The picket release follows \"+picket.\"."
 }
 
 // picketVersion returns the version of picket from the API's version: "0.3.0" from "v1.37.2+picket.0.3.0".

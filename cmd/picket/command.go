@@ -37,18 +37,22 @@ func newCommand(streams genericiooptions.IOStreams, lookupEnv func(string) (stri
 	})
 	root.Use = "picket"
 	root.Version = version
-	root.Short = "picket runs DaemonSets on every host of a fleet"
-	root.Long = `picket runs DaemonSets on every host of a fleet, without Kubernetes.
+	root.Short = "Run Kubernetes DaemonSets on plain Linux servers"
+	root.Long = `picket runs Kubernetes DaemonSets on plain Linux servers, without Kubernetes.
 
-The commands are kubectl's. They talk to the agent of this host, picketd, through its unix socket, or to the doors of a fleet with
---kubeconfig or a context of 'picket config'. Any host answers for the whole fleet.`
+Each server (a host) runs the agent picketd, and the hosts together form a fleet. Most commands work as in kubectl.
+
+On a host, picket connects to the local agent. From another machine, use --kubeconfig or 'picket config add'. Every host can show
+the state of the fleet. To make changes, connect to a door: a host that accepts writes and holds all Secrets.
+
+To get started, run 'picket apply -f FILE' and then 'picket status'.`
 	for parent, names := range removedCommands {
 		removeSubcommands(mustFind(root, strings.Fields(parent)...), strings.Fields(names))
 	}
 	addPicketCommands(root, conn, streams)
 	setHelpGroups(root)
-	root.PersistentFlags().StringVar(&conn.socket, "socket", "", "Unix socket of the agent to talk to (also PICKET_SOCKET; default "+defaultSocket+")")
-	root.PersistentFlags().Lookup("kubeconfig").Usage = "Kubeconfig to reach a host through the network, in place of the socket (also PICKET_KUBECONFIG)"
+	root.PersistentFlags().StringVar(&conn.socket, "socket", "", "Path to the Unix socket of the agent (also PICKET_SOCKET; default "+defaultSocket+")")
+	root.PersistentFlags().Lookup("kubeconfig").Usage = "Path to a kubeconfig file, to connect to a door over the network instead of the local socket (also PICKET_KUBECONFIG)"
 	_ = root.PersistentFlags().MarkHidden("kuberc") // fails only for an unknown flag
 	renameInHelp(root)
 	prepareConnection(root, conn)
@@ -94,10 +98,12 @@ func removeSubcommands(parent *cobra.Command, names []string) {
 
 // helpGroups are the sections of `picket help`. All other commands come last, under "Other Commands".
 var helpGroups = []struct{ title, commands string }{
-	{"Run and change DaemonSets:", "check apply create diff edit replace patch set delete prune rollout label annotate"},
-	{"See what runs:", "status dashboard get why describe events logs top wait explain cluster-info support-bundle"},
-	{"Inside containers:", "exec cp attach port-forward debug"},
-	{"Hosts:", "init join token cordon uncordon drain taint image admit leave finish-upgrade pki backup restore"},
+	{"Set up a fleet:", "init join token config"},
+	{"Deploy DaemonSets:", "check apply create diff edit replace patch set delete prune rollout label annotate image"},
+	{"Inspect and troubleshoot:", "status why dashboard get describe events logs top wait explain cluster-info support-bundle"},
+	{"Access containers:", "exec cp attach port-forward debug"},
+	{"Manage hosts:", "cordon uncordon drain taint leave admit"},
+	{"Maintain the fleet:", "pki backup restore finish-upgrade"},
 }
 
 // setHelpGroups replaces kubectl's sections, because one of them would list kubectl's plugins.

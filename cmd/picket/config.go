@@ -28,19 +28,21 @@ func newConfigCommand(conn *connection, streams genericiooptions.IOStreams) *cob
 	cmd := &cobra.Command{
 		Use:                   "config COMMAND",
 		DisableFlagsInUseLine: true,
-		Short:                 "Manage the fleets that this machine knows",
+		Short:                 "Manage connections to fleets",
 		Long: templates.LongDesc(`
-			Manage the fleets that this machine knows.
+			Manage the connections from this machine to one or more fleets.
 
-			Each fleet is a context in the file picket/config of your configuration directory. Commands use the current context, or the one of
-			--context. On a host they use its agent unless --context is given. KUBECONFIG and ~/.kube/config are never used.`),
+			Each fleet is a context in the file picket/config in your configuration directory (~/.config on Linux). Commands use the
+			current context, or the context that --context selects. On a host, commands use the local agent unless you pass --context.
+
+			picket never reads KUBECONFIG or ~/.kube/config, so a picket command cannot reach a Kubernetes cluster by accident.`),
 		Example: templates.Examples(`
-			# Add two fleets, and switch to the second
+			# Add two fleets, and switch to the second fleet
 			picket config add prod.kubeconfig
 			picket config add staging.kubeconfig
 			picket config use-context staging
 
-			# Use the first for one command
+			# Run one command against the first fleet
 			picket --context=prod status`),
 		Run: cmdutil.DefaultSubCommandRun(streams.ErrOut),
 	}
@@ -63,21 +65,22 @@ func (c configCommands) newAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                   "add (FILE | -) [--name=NAME] [--force]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Add the fleet of a kubeconfig as a context",
+		Short:                 "Add a fleet from a kubeconfig file",
 		Long: templates.LongDesc(`
-			Add the fleet of a kubeconfig as a context.
+			Add a fleet from a kubeconfig file as a new context.
 
-			The key is copied, so FILE can be deleted afterwards. The first context becomes the current one. A context fails over to the other
-			doors of its fleet, also if FILE lists only one.`),
+			The command copies the certificate and key, so you can delete FILE afterwards. The first context that you add becomes the
+			current context. If a door is unreachable, picket fails over to the other doors of the fleet, even if FILE lists only one
+			door.`),
 		Example: templates.Examples(`
-			# Add a fleet under its own name
+			# Add a fleet; the context gets the name of the fleet
 			picket config add ana.kubeconfig
 
-			# Replace it after the certificate was renewed
+			# Replace the context after the certificate was renewed
 			picket config add ana.kubeconfig --force`),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return cmdutil.UsageErrorf(cmd, "one FILE is needed, %d were given", len(args))
+				return cmdutil.UsageErrorf(cmd, "exactly one FILE is required, got %d", len(args))
 			}
 			entry, err := readFleetEntry(args[0], c.streams.In, *c.conn.flags.Context)
 			if err != nil {
@@ -94,37 +97,38 @@ func (c configCommands) newAdd() *cobra.Command {
 func (c configCommands) add(entry *fleetEntry, name string, force bool) error {
 	return c.update(func(config *clientcmdapi.Config) (string, error) {
 		if config.Contexts[name] != nil && !force {
-			return "", fmt.Errorf("%s already has a context %q: give another --name, or --force to replace it", c.conn.configFile, name)
+			return "", fmt.Errorf("%s already has a context %q: choose another --name, or use --force to replace it", c.conn.configFile, name)
 		}
 		if len(config.Contexts) == 0 {
 			config.CurrentContext = name
 		}
 		removeContext(config, name)
 		if config.Clusters[name] != nil || config.AuthInfos[name] != nil {
-			return "", fmt.Errorf("%s already has a cluster or user %q: give another --name", c.conn.configFile, name)
+			return "", fmt.Errorf("%s already has a cluster or user %q: choose another --name", c.conn.configFile, name)
 		}
 		failover.Enable(entry.cluster)
 		entry.context.Cluster, entry.context.AuthInfo = name, name
 		config.Contexts[name], config.Clusters[name], config.AuthInfos[name] = entry.context, entry.cluster, entry.user
 		next := "It is the current context."
 		if config.CurrentContext != name {
-			next = "To switch to it: " + shellJoin([]string{"picket", "config", "use-context", name})
+			next = "To switch to it, run: " + shellJoin([]string{"picket", "config", "use-context", name})
 		}
 		return fmt.Sprintf("Added context %q to %s. %s", name, c.conn.configFile, next), nil
 	})
 }
 
 func (c configCommands) newUseContext() *cobra.Command {
-	cmd := c.newContextCommand("use-context", "Select the fleet that commands talk to", func(config *clientcmdapi.Config, name string) string {
+	cmd := c.newContextCommand("use-context", "Switch to another fleet", func(config *clientcmdapi.Config, name string) string {
 		config.CurrentContext = name
 		return fmt.Sprintf("Switched to context %q.", name)
 	})
 	cmd.Aliases = []string{"use"}
+	cmd.Long = "Set the current context, which selects the fleet that picket connects to. picket config get-contexts lists the contexts."
 	return cmd
 }
 
 func (c configCommands) newDeleteContext() *cobra.Command {
-	return c.newContextCommand("delete-context", "Delete a context and its key", func(config *clientcmdapi.Config, name string) string {
+	return c.newContextCommand("delete-context", "Delete a context with its certificate and key", func(config *clientcmdapi.Config, name string) string {
 		removeContext(config, name)
 		if config.CurrentContext == name {
 			config.CurrentContext = "" // never switch to another fleet unasked
@@ -137,7 +141,8 @@ func (c configCommands) newDeleteContext() *cobra.Command {
 func (c configCommands) newContextCommand(use, short string, change func(config *clientcmdapi.Config, name string) string) *cobra.Command {
 	return &cobra.Command{
 		Use: use + " NAME", DisableFlagsInUseLine: true, Short: short, Long: short + ".",
-		Args: exactlyOneName, ValidArgsFunction: c.completeContexts,
+		Example: templates.Examples("# " + short + "\npicket config " + use + " staging"),
+		Args:    exactlyOneName, ValidArgsFunction: c.completeContexts,
 		RunE: func(_ *cobra.Command, args []string) error {
 			return c.update(func(config *clientcmdapi.Config) (string, error) {
 				if config.Contexts[args[0]] == nil {
@@ -181,7 +186,7 @@ func (c configCommands) warnIfOverridden() {
 	case c.conn.getenv("PICKET_SOCKET") != "":
 		warning = "PICKET_SOCKET is set, so other commands use a context only with --context"
 	case c.conn.machine.isHost():
-		warning = "this machine is a host, so other commands use its agent unless --context is given"
+		warning = "this machine is a host, so other commands use its agent unless you pass --context"
 	case c.conn.getenv("KUBECONFIG") != "":
 		warning = "picket ignores KUBECONFIG and uses " + c.conn.configFile
 	}

@@ -41,12 +41,12 @@ func readFleetEntry(path string, stdin io.Reader, context string) (*fleetEntry, 
 		err = clientcmdapi.FlattenConfig(config)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w: give a kubeconfig from picket pki user, and select one of several contexts with --context", path, err)
+		return nil, fmt.Errorf("%s: %w; use a kubeconfig from picket pki user, and if it has several contexts, select one with --context", path, err)
 	}
 	e := &fleetEntry{context: config.Contexts[config.CurrentContext]}
 	e.cluster, e.user = config.Clusters[e.context.Cluster], config.AuthInfos[e.context.AuthInfo]
 	if e.cluster == nil || e.user == nil || !hasFleetRole(e.user.ClientCertificateData) {
-		return nil, fmt.Errorf("%s: context %q has no certificate of a picket user, and may belong to a Kubernetes cluster: give a kubeconfig from picket pki user",
+		return nil, fmt.Errorf("%s: context %q has no certificate of a picket user, and may belong to a Kubernetes cluster: use a kubeconfig from picket pki user",
 			path, config.CurrentContext)
 	}
 	return e, nil
@@ -72,7 +72,7 @@ func hasFleetRole(certificate []byte) bool {
 // file may have the only copies of keys.
 func updateConfigFile(path string, change func(*clientcmdapi.Config) error) error {
 	if path == "" {
-		return errors.New("there is no home directory for the configuration file: give a file with --kubeconfig")
+		return errors.New("cannot locate the configuration file without a home directory: pass a file with --kubeconfig")
 	}
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target // keep the link
@@ -82,14 +82,14 @@ func updateConfigFile(path string, change func(*clientcmdapi.Config) error) erro
 	}
 	lock, err := file.TryLockDir(filepath.Dir(path))
 	if err != nil {
-		return fmt.Errorf("cannot change %s now: %w", path, err)
+		return fmt.Errorf("cannot lock %s: %w", path, err)
 	}
 	defer lock.Close()
 	config, err := clientcmd.LoadFromFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		config = clientcmdapi.NewConfig()
 	} else if err != nil {
-		return fmt.Errorf("cannot read %s: %w: correct the file, or move it away", path, err)
+		return fmt.Errorf("cannot read %s: %w; fix or remove the file", path, err)
 	}
 	if err := change(config); err != nil {
 		return err
@@ -126,5 +126,5 @@ func noContextError(path string, config *clientcmdapi.Config, name string) error
 	case name == "":
 		return fmt.Errorf("%s has no current context: select one of %s with picket config use-context NAME", path, known)
 	}
-	return fmt.Errorf("%s has no context %q: it has %s", path, name, known)
+	return fmt.Errorf("%s has no context %q; its contexts are: %s", path, name, known)
 }

@@ -114,7 +114,7 @@ func (c *connection) connect(ctx context.Context) error {
 	}
 	err := c.doors.Connect(ctx)
 	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("no door has answered within --request-timeout=%s", *c.flags.Timeout)
+		return fmt.Errorf("no door responded within --request-timeout=%s", *c.flags.Timeout)
 	}
 	return err
 }

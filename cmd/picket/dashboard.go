@@ -32,17 +32,17 @@ func newDashboardCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) 
 	cmd := &cobra.Command{
 		Use:                   "dashboard [--port=PORT] [--open]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Show the fleet live in a browser",
+		Short:                 "Open a live view of the fleet in a browser",
 		Long: templates.LongDesc(`
-			Show the fleet live in a browser.
+			Serve a web dashboard with a live view of the fleet.
 
-			The command prints a link and serves the pages until it is interrupted. Only a browser on this machine reaches them, and only with
-			the link. They show and do what you may, as the other commands do.`),
+			The command prints a link and serves the dashboard until you press Ctrl-C. The dashboard is reachable only from this
+			machine, and only with that link. It has the same permissions as your other picket commands.`),
 		Example: templates.Examples(`
-			# Show the fleet
+			# Start the dashboard
 			picket dashboard
 
-			# Show the fleet of a server in the browser of your own machine
+			# Start the dashboard on a host, and view it in the browser of your own machine
 			ssh -t -L 9748:localhost:9748 root@host-01 picket dashboard --port=9748`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -60,7 +60,7 @@ func newDashboardCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) 
 			return serveDashboard(cmd.Context(), config, listener, open, streams)
 		},
 	}
-	cmd.Flags().IntVar(&port, "port", port, fmt.Sprintf("Port on 127.0.0.1 (default %d, or any other if that is taken)", dashboardPort))
+	cmd.Flags().IntVar(&port, "port", port, fmt.Sprintf("The port to listen on at 127.0.0.1 (default %d, or a free port if that port is in use).", dashboardPort))
 	cmd.Flags().BoolVar(&open, "open", false, "If true, open the link in the default browser. This is the default in a terminal on macOS and Windows.")
 	return cmd
 }
@@ -73,7 +73,7 @@ func listenLocally(port int) (net.Listener, error) {
 	if port != 0 {
 		listener, err := listen(port)
 		if err != nil {
-			err = fmt.Errorf("cannot serve the dashboard there, choose another --port: %w", err)
+			err = fmt.Errorf("cannot serve the dashboard: %w; choose another --port", err)
 		}
 		return listener, err
 	}
@@ -102,7 +102,7 @@ func serveDashboard(ctx context.Context, config *rest.Config, listener net.Liste
 	}
 	defer func() { _ = server.Close() }() // the command ends
 	link := fmt.Sprintf("http://%s%s", listener.Addr(), session.Path())
-	if _, err := fmt.Fprintf(streams.Out, "The fleet is at %s\nCtrl-C ends the dashboard.\n", link); err != nil {
+	if _, err := fmt.Fprintf(streams.Out, "The dashboard is at %s\nPress Ctrl-C to stop it.\n", link); err != nil {
 		return err
 	}
 	if open {
@@ -124,6 +124,6 @@ func openBrowser(link string, warnings io.Writer) {
 		cmd = exec.Command("rundll32", "url.dll,FileProtocolHandler", link)
 	}
 	if err := cmd.Run(); err != nil {
-		fmt.Fprintf(warnings, "Warning: cannot open a browser: %v: open the link yourself\n", err)
+		fmt.Fprintf(warnings, "Warning: cannot open a browser: %v; open the link manually\n", err)
 	}
 }

@@ -24,19 +24,19 @@ func (d socketDiagnoser) explainError(socket string, err error) error {
 	switch {
 	case goruntime.GOOS != "linux": // the socket is forwarded from a host, so the hints about this machine do not apply
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("cannot talk to picketd: %s may not open %s: %s", currentUser(), socket, socketAccessHint())
+		return fmt.Errorf("cannot connect to picketd: %s has no permission to open %s: %s", currentUser(), socket, socketAccessHint())
 	case errors.Is(err, fs.ErrNotExist) && pid != "":
-		return fmt.Errorf("cannot talk to picketd: there is no socket %s, but picketd runs (process %s): its api.socket may name another one; give that one with --socket or PICKET_SOCKET", socket, pid)
+		return fmt.Errorf("cannot connect to picketd: the socket %s does not exist, but picketd is running (process %s). If api.socket sets another path, pass that path with --socket or PICKET_SOCKET", socket, pid)
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("cannot talk to picketd: there is no socket %s and picketd does not run on this host: start it (systemctl start picketd), or reach another host with --kubeconfig or picket config add FILE", socket)
+		return fmt.Errorf("cannot connect to picketd: the socket %s does not exist, and picketd is not running on this host. Start it (systemctl start picketd), or connect to another host with --kubeconfig or picket config add FILE", socket)
 	case errors.Is(err, syscall.ECONNREFUSED) && pid != "":
-		return fmt.Errorf("cannot talk to picketd: nobody answers on %s, though picketd runs (process %s): it may be starting, or its api.socket may name another one (--socket, PICKET_SOCKET)", socket, pid)
+		return fmt.Errorf("cannot connect to picketd: nothing listens on %s, but picketd is running (process %s). It may still be starting. If api.socket sets another path, pass that path with --socket or PICKET_SOCKET", socket, pid)
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Errorf("cannot talk to picketd: nobody answers on %s and picketd does not run: start it (systemctl start picketd); why it ended is in journalctl -u picketd", socket)
+		return fmt.Errorf("cannot connect to picketd: nothing listens on %s, and picketd is not running. Start it (systemctl start picketd); journalctl -u picketd shows why it stopped", socket)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, syscall.EAGAIN): // EAGAIN: too many connections wait to be accepted
-		return fmt.Errorf("cannot talk to picketd: it has opened %s, but does not answer: it is frozen, overloaded or still starting; see journalctl -u picketd, and restart it (systemctl restart picketd), which stops no container", socket)
+		return fmt.Errorf("cannot connect to picketd: it listens on %s but does not respond, so it is frozen, overloaded or still starting. Check journalctl -u picketd, and restart it (systemctl restart picketd); containers keep running", socket)
 	}
-	return fmt.Errorf("cannot talk to picketd: %w", err)
+	return fmt.Errorf("cannot connect to picketd: %w", err)
 }
 
 // findAgentPID returns the process id of a picketd on this host; "" if there is none.
@@ -60,7 +60,7 @@ func currentUser() string {
 // socketAccessHint returns how a user gets access to the socket. Members of the group picket have the same power as root.
 func socketAccessHint() string {
 	if _, err := user.LookupGroup("picket"); err != nil {
-		return "only root may, as this host has no group picket: use sudo, or add the group (groupadd picket), join it and restart picketd"
+		return "only root has access, because this host has no group picket. Use sudo, or create the group (groupadd picket), add your user to it and restart picketd"
 	}
-	return "only root and members of the group picket may: use sudo, or join it (usermod -aG picket USER) and log in again"
+	return "only root and members of the group picket have access. Use sudo, or add your user to the group (usermod -aG picket USER) and log in again"
 }

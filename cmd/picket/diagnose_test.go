@@ -25,12 +25,12 @@ func TestDiagnosis(t *testing.T) {
 		err        error
 		want       []string
 	}{
-		{"nothing there", t.TempDir(), fs.ErrNotExist, []string{"no socket /s", "does not run", "systemctl start picketd"}},
-		{"another socket", running, fs.ErrNotExist, []string{"no socket /s", "process 77", "--socket"}},
-		{"dead", t.TempDir(), syscall.ECONNREFUSED, []string{"nobody answers on /s", "does not run", "journalctl -u picketd"}},
-		{"starting", running, syscall.ECONNREFUSED, []string{"nobody answers on /s", "process 77"}},
-		{"frozen for long", running, syscall.EAGAIN, []string{"does not answer", "systemctl restart picketd"}},
-		{"not allowed", running, fs.ErrPermission, []string{"may not open /s", "group picket", "sudo"}},
+		{"nothing there", t.TempDir(), fs.ErrNotExist, []string{"socket /s does not exist", "is not running", "systemctl start picketd"}},
+		{"another socket", running, fs.ErrNotExist, []string{"socket /s does not exist", "process 77", "--socket"}},
+		{"dead", t.TempDir(), syscall.ECONNREFUSED, []string{"nothing listens on /s", "is not running", "journalctl -u picketd"}},
+		{"starting", running, syscall.ECONNREFUSED, []string{"nothing listens on /s", "process 77"}},
+		{"frozen for long", running, syscall.EAGAIN, []string{"does not respond", "systemctl restart picketd"}},
+		{"not allowed", running, fs.ErrPermission, []string{"has no permission to open /s", "group picket", "sudo"}},
 	} {
 		message := socketDiagnoser{proc: c.proc}.explainError("/s", &net.OpError{Op: "dial", Err: c.err}).Error()
 		for _, want := range c.want {

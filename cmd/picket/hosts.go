@@ -26,24 +26,24 @@ func newLeaveCommand(f cmdutil.Factory, conn *connection, streams genericiooptio
 	return &cobra.Command{
 		Use:                   "leave",
 		DisableFlagsInUseLine: true,
-		Short:                 "Take this host out of the fleet",
+		Short:                 "Remove this host from the fleet",
 		Long: templates.LongDesc(`
-			Take this host out of the fleet.
+			Remove this host from the fleet.
 
-			Its pods stop, each with its grace period, the other hosts hear that it left, and picketd ends. From then on the host counts for
-			no DaemonSet. Start picketd to bring it back.
+			The host stops its pods, each with its grace period, and notifies the other hosts. Then picketd exits, and DaemonSets no
+			longer count the host. To rejoin the fleet, start picketd again.
 
-			The host is the one that the command talks to: this one, or with --kubeconfig the one that the kubeconfig names. The command
-			returns when picketd has ended; when it is interrupted, the host leaves all the same. To take out a host that is lost, use picket delete
-			node on another one.
+			The command removes the host that it is connected to: the local host, or with --kubeconfig the server in that file. It
+			returns when picketd has exited. If you interrupt the command, the host still leaves. To remove a host that is unreachable,
+			run picket delete node on a door.
 
-			If a pod is not removed within a minute after the longest grace period, the host leaves without it. The command then fails,
-			and lists each pod that is left with the cause.`),
+			If a pod is not removed within one minute after the longest grace period, the host leaves anyway. The command then fails and
+			lists each remaining pod with the cause.`),
 		Example: templates.Examples(`
-			# Take this host out of the fleet
+			# Remove this host from the fleet
 			picket leave
 
-			# Take it out for good: let no certificate of it back in
+			# Remove this host, host-02, permanently, so that the fleet also rejects its certificate
 			picket leave
 			picket --kubeconfig=other-host.kubeconfig delete node host-02`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
@@ -72,15 +72,14 @@ func newAdmitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 	return &cobra.Command{
 		Use:                   "admit NAME",
 		DisableFlagsInUseLine: true,
-		Short:                 "Take a deleted host back into the fleet",
+		Short:                 "Allow a deleted host to rejoin the fleet",
 		Long: templates.LongDesc(`
-			Take a deleted host back into the fleet.
+			Allow a deleted host to rejoin the fleet with its existing certificate.
 
-			After picket delete node no host talks to that one any more: its certificate is refused everywhere. This command lifts that,
-			for the certificate that the host has. It needs no new one, and none needs this command: a host whose certificate was made
-			after its deletion is let in as it is.`),
+			After picket delete node, all hosts reject the certificate of the deleted host. This command makes them accept that
+			certificate again. You do not need it if the host has a certificate that was issued after the deletion.`),
 		Example: templates.Examples(`
-			# Take host-02 back
+			# Allow host-02 to rejoin
 			picket admit host-02`),
 		Args: exactlyOneNode, ValidArgsFunction: cobra.NoFileCompletions, // deleted hosts are in no list
 		RunE: withRESTClient(f, func(ctx context.Context, client *rest.RESTClient, args []string) error {
@@ -116,10 +115,10 @@ func newFinishUpgradeCommand(f cmdutil.Factory, streams genericiooptions.IOStrea
 
 func exactlyOneNode(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return cmdutil.UsageErrorf(cmd, "one name of a node is needed, not %d", len(args))
+		return cmdutil.UsageErrorf(cmd, "exactly one NAME is required, got %d", len(args))
 	}
 	if errs := validation.NameIsDNSSubdomain(args[0], false); len(errs) > 0 {
-		return cmdutil.UsageErrorf(cmd, "%q cannot be the name of a node: %s", args[0], errs[0])
+		return cmdutil.UsageErrorf(cmd, "%q is not a valid host name: %s", args[0], errs[0])
 	}
 	return nil
 }

@@ -31,9 +31,16 @@ func newImageCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 	cmd := &cobra.Command{
 		Use:                   "image COMMAND",
 		DisableFlagsInUseLine: true,
-		Short:                 "Bring images to hosts, and see which host has which",
-		Long:                  "Bring images to hosts, and see which host has which.",
-		Run:                   cmdutil.DefaultSubCommandRun(streams.ErrOut),
+		Short:                 "Import, pull and list container images",
+		Long: templates.LongDesc(`
+			Import container images from archives, pull images before a rollout needs them, and list which hosts have which images.`),
+		Example: templates.Examples(`
+			# List the images of all DaemonSets
+			picket image list
+
+			# Import an image without a registry
+			picket image import app.tar`),
+		Run: cmdutil.DefaultSubCommandRun(streams.ErrOut),
 	}
 	cmd.AddCommand(newImageImport(f, streams), newImageList(f, streams), newImagePull(f, streams))
 	return cmd
@@ -43,23 +50,25 @@ func newImageImport(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 	return &cobra.Command{
 		Use:                   "import (FILE... | -)",
 		DisableFlagsInUseLine: true,
-		Short:                 "Bring the images of an archive to this host",
+		Short:                 "Import images from an archive",
 		Long: templates.LongDesc(`
-			Bring the images of an archive to this host, where no registry can be reached.
+			Import container images from an archive into one host, for example when no registry is reachable.
 
-			The archives are those of docker save, or OCI layouts in a tar file; they may be compressed with gzip or zstd. Pods that wait for one
-			of the images start. A daemon set that runs an image of the same name already goes on with that one until it is restarted.
+			An archive is the output of docker save, or an OCI layout in a tar file. It may be compressed with gzip or zstd. Pods that
+			are waiting for one of the images then start. A DaemonSet that already runs an image of the same name keeps the old image
+			until you restart the DaemonSet.
 
-			The host is the one that the command talks to: this one, or with a kubeconfig the first door that answers. --server selects another.`),
+			The images go to the host that picket is connected to: the local host, or with a kubeconfig the first door that responds.
+			Use --server to select another host.`),
 		Example: templates.Examples(`
-			# Bring two images that were saved elsewhere
+			# Import two archives
 			picket image import app.tar proxy.tar.gz
 
-			# Bring one from a machine with docker
+			# Import an image from Docker
 			docker save app:1.4 | picket image import -`),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return cmdutil.UsageErrorf(cmd, "at least one file is needed")
+				return cmdutil.UsageErrorf(cmd, "at least one FILE is required")
 			}
 			client, err := f.RESTClient()
 			if err != nil {
@@ -88,7 +97,7 @@ func importImages(ctx context.Context, client *rest.RESTClient, path string, str
 		case err != nil:
 			return err
 		case info.IsDir():
-			return errors.New("it is a directory: name the archives in it")
+			return errors.New("is a directory: pass the archive files instead")
 		case info.Mode().IsRegular():
 			request.Param("size", strconv.FormatInt(info.Size(), 10))
 		}
@@ -103,20 +112,20 @@ func newImageList(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 		Use:                   "list",
 		Aliases:               []string{"ls"},
 		DisableFlagsInUseLine: true,
-		Short:                 "Show the images of all daemon sets, and which hosts run them",
+		Short:                 "List the images of all DaemonSets and the hosts that have them",
 		Long: templates.LongDesc(`
-			Show the images of all daemon sets, and which hosts run them.
+			List the images of all DaemonSets and the hosts that have them.
 
-			PREPARED are the hosts that have an image and run no container with it, such as one that was pulled ahead or imported. LACKING are
-			the hosts whose pod cannot get its images. With -o json all hosts are named.
+			RUNNING shows the hosts that run the image. PREPARED shows the hosts that have the image but do not run it, for example
+			after picket image pull or picket image import. LACKING shows the hosts whose pod cannot get its images.
 
-			With -o wide FROM HOSTS says how much of an image hosts got from each other, and FROM REGISTRIES how much from registries. Pulls by
-			earlier releases are not in it. With -o json each host has its own figures.`),
+			With -o wide, FROM HOSTS shows how much of an image was downloaded from other hosts, and FROM REGISTRIES how much from
+			registries. Pulls by earlier releases are not counted. With -o json, the output lists all hosts, each with its own figures.`),
 		Example: templates.Examples(`
-			# Which host runs which image?
+			# List the images
 			picket image list
 
-			# How much of app has each host got from where?
+			# Show how many bytes of app:1.5 each host downloaded from other hosts and from registries
 			picket image list -o jsonpath='{range .items[?(@.reference=="app:1.5")].received[*]}{.host} {.fromHosts} {.fromRegistries}{"\n"}{end}'`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: withRESTClient(f, func(ctx context.Context, client *rest.RESTClient, _ []string) error {
@@ -133,7 +142,7 @@ func newImageList(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 			}
 			var list []daemonset.FleetImage
 			if err := json.Unmarshal(answer, &list); err != nil {
-				return fmt.Errorf("cannot read the host's answer: %w", err)
+				return fmt.Errorf("cannot read the response of the host: %w", err)
 			}
 			return printImageList(list, wide, streams.Out)
 		}),
@@ -183,25 +192,27 @@ func newImagePull(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 	cmd := &cobra.Command{
 		Use:                   "pull IMAGE [--hosts=SELECTOR]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Have hosts pull an image before a change needs it",
+		Short:                 "Pull an image on hosts before a rollout needs it",
 		Long: templates.LongDesc(`
-			Have hosts pull an image before a change needs it.
+			Pull an image on all hosts, or on selected hosts, before a rollout needs it.
 
-			All hosts pull what the name means now. A line for each host says how that went; the exit code is 1 if one of them has failed. For a
-			private registry, the imagePullSecrets of daemon sets are used that are on the host.`),
+			The hosts pull the image that the tag points to now. For a private registry, each host uses the imagePullSecrets of the
+			DaemonSets that run on it.
+
+			The command prints the result for each host. The exit code is 1 if the pull failed on any host.`),
 		Example: templates.Examples(`
-			# Prepare all hosts for the next version
+			# Pull the next version on all hosts
 			picket image pull registry.example.com/app:1.5
 
-			# Prepare the hosts with SSDs
+			# Pull it only on the hosts with the label disktype=ssd
 			picket image pull registry.example.com/app:1.5 --hosts=disktype=ssd`),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return cmdutil.UsageErrorf(cmd, "one image is needed, not %d", len(args))
+				return cmdutil.UsageErrorf(cmd, "exactly one IMAGE is required, got %d", len(args))
 			}
 			if _, err := labels.Parse(hosts); err != nil {
-				return cmdutil.UsageErrorf(cmd, "--hosts is no label selector: %v", err)
+				return cmdutil.UsageErrorf(cmd, "--hosts is not a valid label selector: %v", err)
 			}
 			client, err := f.RESTClient()
 			if err != nil {
@@ -210,7 +221,7 @@ func newImagePull(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 			return pullImage(cmd.Context(), client, args[0], hosts, escapingWriter{streams.Out})
 		},
 	}
-	cmd.Flags().StringVar(&hosts, "hosts", "", "Label selector of the hosts, as in picket get nodes -l; all hosts if it is empty.")
+	cmd.Flags().StringVar(&hosts, "hosts", "", "Pull only on the hosts that match this label selector, as in picket get nodes -l. The default is all hosts.")
 	return cmd
 }
 
@@ -229,9 +240,9 @@ func pullImage(ctx context.Context, client *rest.RESTClient, image, hosts string
 		if err := lines.Decode(&on); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
-			return fmt.Errorf("the host's answer is cut off: %w", err)
+			return fmt.Errorf("the response of the host was interrupted: %w", err)
 		}
-		how := "has it already"
+		how := "already has the image"
 		switch {
 		case on.Error != "":
 			how = "failed: " + on.Error
@@ -244,7 +255,7 @@ func pullImage(ctx context.Context, client *rest.RESTClient, image, hosts string
 		}
 	}
 	if failed > 0 {
-		return fmt.Errorf("%d of %d hosts did not pull %s", failed, all, image)
+		return fmt.Errorf("%d of %d hosts failed to pull %s", failed, all, image)
 	}
 	return nil
 }

@@ -58,13 +58,14 @@ func newInitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 		DisableFlagsInUseLine: true,
 		Short:                 "Create a fleet with this host as its first door",
 		Long: templates.LongDesc(`
-			Create a fleet with this host as its first door, and print the command with which other hosts join it.
+			Create a fleet with this host as its first door, and print the command that other hosts run to join. A door is a host that
+			accepts writes and holds all Secrets.
 
-			The fleet's authority and an admin's kubeconfig are written to --dir. No host needs that directory: move it to your own machine.
-			The fleet renews the certificates of its hosts. What was applied to this host becomes the fleet's. picketd restarts itself, which
-			stops no container.
+			The command writes the fleet's certificate authority (CA) and an admin kubeconfig to --dir. No host needs that directory, so
+			move it to your own machine. The fleet renews the certificates of its hosts automatically.
 
-			On a host that is in a fleet the command fails and changes nothing.`),
+			Objects that you have already applied to this host become part of the fleet. picketd restarts itself; containers keep
+			running. If the host is already in a fleet, the command fails and changes nothing.`),
 		Example: templates.Examples(`
 			# Create a fleet called prod
 			picket init --cluster=prod
@@ -84,8 +85,8 @@ func newInitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 		},
 	}
 	cmd.Flags().StringVar(&c.cluster, "cluster", "picket", "Name of the fleet.")
-	cmd.Flags().StringVar(&c.dir, "dir", "", "New or empty directory for the fleet's authority (default ~/"+defaultFleetDir+").")
-	cmd.Flags().StringVar(&c.address, "address", "", "IP at which other hosts reach this host (default the source address of its default route).")
+	cmd.Flags().StringVar(&c.dir, "dir", "", "New or empty directory for the fleet's CA and the admin kubeconfig (default ~/"+defaultFleetDir+").")
+	cmd.Flags().StringVar(&c.address, "address", "", "IP address at which other hosts reach this host (default: the source address of its default route).")
 	_ = cmd.MarkFlagDirname("dir") // fails only for an unknown flag
 	c.agent.addFlags(cmd)
 	addOutput(cmd, output)
@@ -94,12 +95,12 @@ func newInitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 
 func (c *initCommand) checkFlags() (err error) {
 	if errs := validation.IsDNS1123Label(c.cluster); len(errs) > 0 {
-		return fmt.Errorf("--cluster: %q cannot be the name of a fleet: %s", c.cluster, strings.Join(errs, "; "))
+		return fmt.Errorf("--cluster: %q is not a valid fleet name: %s", c.cluster, strings.Join(errs, "; "))
 	}
 	if c.dir == "" {
 		home, err := os.UserHomeDir()
 		if err != nil {
-			return fmt.Errorf("--dir is needed: %w", err)
+			return fmt.Errorf("--dir is required: %w", err)
 		}
 		c.dir = filepath.Join(home, defaultFleetDir)
 	}
@@ -113,7 +114,7 @@ func (c *initCommand) run(ctx context.Context) (*initResult, error) {
 		return nil, err
 	}
 	if m.Fleet != "" {
-		return nil, fmt.Errorf("%s is in the fleet %s already, and nothing was changed: to add hosts, run picket token create on a door", m.Host, m.Fleet)
+		return nil, fmt.Errorf("%s is already in the fleet %s; nothing was changed. To add hosts, run picket token create on a door", m.Host, m.Fleet)
 	}
 	if m.Network.Address, err = c.chooseAddress(m.Network); err != nil {
 		return nil, err
@@ -126,7 +127,7 @@ func (c *initCommand) run(ctx context.Context) (*initResult, error) {
 		token, err = createToken(ctx, c.agent.client, tokenOptions{ttl: defaultTokenTTL}, c.agent.progress)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the fleet was created, with its authority in %s, but has no token yet: %w\nCheck picket status, then run picket token create", c.dir, err)
+		return nil, fmt.Errorf("created the fleet and its CA in %s, but cannot create a join token: %w\nCheck picket status, then run picket token create", c.dir, err)
 	}
 	return &initResult{
 		TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "InitResult"},
@@ -138,13 +139,13 @@ func (c *initCommand) run(ctx context.Context) (*initResult, error) {
 func (c *initCommand) chooseAddress(n join.Network) (string, error) {
 	switch {
 	case c.address == "" && len(n.Choices) > 0 && net.ParseIP(n.Address).IsLoopback():
-		return "", errors.New("this host has no network address at which other hosts could reach it: bring its network up")
+		return "", errors.New("this host has no network address at which other hosts could reach it: configure its network first")
 	case c.address == "" || c.address == n.Address:
 		return n.Address, nil
 	case len(n.Choices) == 0:
 		return "", fmt.Errorf("--address: picketd.yaml sets this host's address (%s): change it there, or omit the flag", n.Address)
 	case !slices.Contains(n.Choices, c.address):
-		return "", fmt.Errorf("--address: this host has %s, but not %s; behind NAT, set api.advertise and cluster.advertise in picketd.yaml instead",
+		return "", fmt.Errorf("--address: this host has the addresses %s, but not %s. Behind NAT, set api.advertise and cluster.advertise in picketd.yaml instead",
 			strings.Join(n.Choices, ", "), quoteTruncated(c.address))
 	}
 	return c.address, nil
@@ -156,12 +157,12 @@ func (c *initCommand) createFleet(ctx context.Context, m join.Membership) error 
 	created := errors.Is(err, fs.ErrNotExist)
 	switch {
 	case len(entries) > 0:
-		return fmt.Errorf("--dir: %s is not empty, and nothing was changed: give another directory, or remove it if no fleet uses its %s", c.dir, pki.FileCAKey)
+		return fmt.Errorf("--dir: %s is not empty; nothing was changed. Choose another directory, or remove it if no fleet uses its %s", c.dir, pki.FileCAKey)
 	case err != nil && !created:
 		return fmt.Errorf("--dir: %w", err)
 	}
 	if _, _, err = initAuthority(c.dir, c.cluster, false, time.Now()); err != nil { // the directory may belong to a concurrent command
-		return fmt.Errorf("cannot create the authority in %s: %w", c.dir, err)
+		return fmt.Errorf("cannot create the CA in %s: %w", c.dir, err)
 	}
 	founder, err := c.issueFiles(m, time.Now())
 	if err == nil {
@@ -224,16 +225,17 @@ func (c *initCommand) issueFiles(m join.Membership, now time.Time) (*join.Founde
 }
 
 func (r *initResult) print(out io.Writer) error {
-	_, err := fmt.Fprintf(out, `Created the fleet %s. %s (%s) is its first door, and renews the certificates of its hosts.
+	_, err := fmt.Fprintf(out, `Created the fleet %s. Its first door is %s (%s), which renews the certificates of all hosts.
 
-To add a host, run this on it before %s. Ports %s (TCP and UDP) and %s (TCP) must be open between the hosts.
+To add a host, open ports %s (TCP and UDP) and %s (TCP) between the hosts, and run this command on the new host
+before %s:
 
-    picket join %s
+  picket join %s
 
-Move %s to your own machine, and keep a copy in a safe place. No host needs it.
-  %-16s SECRET: whoever has it can be any host and any user. You need it to add doors and users
-  %-16s SECRET: an admin's access to the fleet; use it with picket config add FILE, or with kubectl
-`, r.Fleet, r.Host, r.network.Address, r.Expires.UTC().Format("2006-01-02 15:04 MST"), r.network.GossipPort, r.network.APIPort, r.Token,
+Move %s to your own machine, and keep a backup in a safe place. No host needs this directory.
+  %-16s SECRET: the CA key. You need it to add doors and users; anyone who has it controls the fleet
+  %-16s SECRET: admin access to the fleet. Use it with picket config add FILE, or with kubectl
+`, r.Fleet, r.Host, r.network.Address, r.network.GossipPort, r.network.APIPort, r.Expires.UTC().Format("2006-01-02 15:04 MST"), r.Token,
 		r.Directory, pki.FileCAKey, fileAdminKubeconfig)
 	return err
 }

@@ -46,16 +46,16 @@ func newJoinCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 		DisableFlagsInUseLine: true,
 		Short:                 "Add this host to a fleet",
 		Long: templates.LongDesc(`
-			Add this host to a fleet.
+			Add this host to a fleet with a join token from picket init or picket token create.
 
-			The token comes from picket init or picket token create. picketd gets its certificates from the fleet and restarts itself, which stops no
-			container. The command waits until the host is Ready, or reports which address and port does not answer.
+			picketd gets its certificates from the fleet and restarts itself; containers keep running. The command waits until the host
+			is Ready, or reports which address and port is unreachable.
 
-			If the fleet refuses the host or cannot be reached, the host stays unchanged. On a member of the token's fleet the command changes
-			nothing, unless the token makes this host a door, or the host was deleted or its certificate has expired.
+			If the fleet rejects the host or is unreachable, the host stays unchanged. If the host is already in that fleet, the command
+			changes nothing, unless the token makes the host a door, the host was deleted, or its certificate has expired.
 
-			Other users of the host can see a command's arguments: use - or --token-file to hide the token. For a join without a command, write the
-			token to /etc/picket/join-token.`),
+			Other users of the host can see command-line arguments. To hide the token, pass it on standard input (-) or with
+			--token-file. To join without running a command, write the token to /etc/picket/join-token.`),
 		Example: templates.Examples(`
 			# Join a fleet
 			picket join TOKEN
@@ -65,7 +65,7 @@ func newJoinCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 		Args: cobra.ArbitraryArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (file == "") == (len(args) == 0) {
-				return cmdutil.UsageErrorf(cmd, "give either a TOKEN or --token-file; picket token create on a door prints a token")
+				return cmdutil.UsageErrorf(cmd, "pass either TOKEN or --token-file; to get a token, run picket token create on a door")
 			}
 			token, err := readJoinToken(args, file, streams.In)
 			if err != nil {
@@ -111,11 +111,11 @@ func joinFleet(ctx context.Context, agent localAgent, token string, output *gene
 	if isRefusal(err) {
 		return fmt.Errorf("%w\nThis host is unchanged", err)
 	} else if err != nil {
-		return fmt.Errorf("%w\nRun the command again when picketd answers", err)
+		return fmt.Errorf("%w\nRun the command again when picketd responds", err)
 	}
 	if m.LocalObjects > 0 && !m.Door {
 		fmt.Fprintf(agent.progress, "Warning: a plain host cannot add objects to the fleet, and this host had %s. Their pods keep running; "+
-			"picket status lists those that are still to be applied on a door.\n", pluralize(m.LocalObjects, "object"))
+			"picket status lists the objects that you must apply again on a door.\n", pluralize(m.LocalObjects, "object"))
 	}
 	if err := agent.awaitReady(ctx); err != nil {
 		return fmt.Errorf("%s is a member of the fleet %s, but is not Ready: %w\npicketd keeps trying; run the command again to wait for it", m.Host, m.Fleet, err)
@@ -150,7 +150,7 @@ func (a *localAgent) addFlags(cmd *cobra.Command) {
 // connect also checks the flags that are needed only after the host has changed.
 func (a *localAgent) connect(f cmdutil.Factory, output *genericclioptions.PrintFlags) (err error) {
 	if a.timeout <= 0 {
-		return fmt.Errorf("--timeout: %s is not positive: give a time such as 2m", a.timeout)
+		return fmt.Errorf("--timeout: %s is not positive: use a duration such as 2m", a.timeout)
 	}
 	if output.OutputFlagSpecified() {
 		if _, err := output.ToPrinter(); err != nil {

@@ -33,7 +33,7 @@ func awaitExit(ctx context.Context, client *rest.RESTClient, pid int) error {
 		return isGone(pid) || !exited.IsZero() && time.Since(exited) > reapTimeout, nil
 	})
 	if err != nil {
-		return fmt.Errorf("the host has left the fleet, but picketd has not ended (%w): see systemctl status picketd on the host", err)
+		return fmt.Errorf("the host has left the fleet, but picketd has not exited (%w): run systemctl status picketd on the host", err)
 	}
 	return nil
 }

@@ -27,12 +27,12 @@ func addNodeLogs(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
 	cmd := mustFind(root, "logs")
 	cmd.Short = "Print the log of a container, or of a host's agent"
 	cmd.Long += "\n\n" + templates.LongDesc(`
-		With node/NAME, print the log of picketd on that host, including the lines from before its last restart. This needs the role admin.`)
+		With node/NAME, print the log of picketd on that host, including the lines from before its last restart. This requires the admin role.`)
 	cmd.Example += "\n\n" + templates.Examples(`
 		# Follow the log of picketd on host-07
 		picket logs -f --tail=20 node/host-07
 
-		# Show how its previous run ended, with the stack trace of a crash
+		# Show the log of the previous run of picketd, including the stack trace of a crash
 		picket logs --previous node/host-07`)
 	kubectlRun, kubectlComplete := cmd.Run, cmd.ValidArgsFunction
 	cmd.Run = func(cmd *cobra.Command, args []string) {
@@ -119,17 +119,17 @@ func wholeSeconds(d time.Duration) string {
 }
 
 // errOlderAgent is returned if an agent does not serve pathNodes.
-var errOlderAgent = errors.New("picketd is of an older release")
+var errOlderAgent = errors.New("picketd is too old")
 
 // openNodePart requests a part of pathNodes from a host's agent.
 func openNodePart(ctx context.Context, request *rest.Request, node, part string) (io.ReadCloser, error) {
 	if problems := rest.IsValidPathSegmentName(node); len(problems) > 0 {
-		return nil, fmt.Errorf("%q is not the name of a host: it %s", node, problems[0])
+		return nil, fmt.Errorf("%q is not a valid host name: it %s", node, problems[0])
 	}
 	body, err := request.AbsPath(pathNodes, node, part).Stream(ctx)
 	if status, ok := errors.AsType[*apierrors.StatusError](err); ok && apierrors.IsNotFound(err) {
 		if details := status.ErrStatus.Details; details == nil || details.Kind != "nodes" {
-			return nil, fmt.Errorf("%w on %s or on the door in between (see picket get nodes): upgrade it, or run journalctl -u picketd on %[2]s", errOlderAgent, node)
+			return nil, fmt.Errorf("%w on %s or on the door that forwards the request (see picket get nodes): upgrade it, or run journalctl -u picketd on %[2]s", errOlderAgent, node)
 		}
 	}
 	return body, err

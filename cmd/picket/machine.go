@@ -60,12 +60,12 @@ func (c *connection) checkMachine(cmd *cobra.Command) error {
 	usesContext := *c.flags.KubeConfig == c.machine.configFile && *c.flags.APIServer == ""
 	switch {
 	case name == "leave" && usesContext:
-		return errors.New("picket leave takes out the host that it talks to, and a context names a whole fleet: " +
+		return errors.New("picket leave removes the host that it connects to, but a context refers to a whole fleet: " +
 			"run it on that host without --context, or use picket delete node NAME")
 	case (name == "init" || name == "join") && c.machine.socket == "":
-		return fmt.Errorf("picket %s sets up the machine that it runs on, and picketd runs only on Linux: run it on the host, for example with ssh", name)
+		return fmt.Errorf("picket %s sets up the machine that it runs on, but picketd runs only on Linux: run it on the host, for example with ssh", name)
 	case (name == "init" || name == "join") && c.implicit && c.tunnel == nil:
-		return fmt.Errorf("picket %s sets up the machine that it runs on, and picketd has never run here: install and start it, or run the command on the host", name)
+		return fmt.Errorf("picket %s sets up the machine that it runs on, but picketd has never run here: install and start it, or run the command on the host", name)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/util/templates"
 )
 
 // newManCommand returns a hidden command for packages and installers.
@@ -14,11 +15,15 @@ func newManCommand(root *cobra.Command) *cobra.Command {
 		Use:                   "man DIRECTORY",
 		DisableFlagsInUseLine: true,
 		Hidden:                true,
-		Short:                 "Write the manual pages into a directory",
-		Long:                  "Write the manual pages of all commands into a directory, such as /usr/local/share/man/man1.",
+		Short:                 "Write the manual pages to a directory",
+		Long: templates.LongDesc(`
+			Write the manual pages of all commands to a directory.`),
+		Example: templates.Examples(`
+			# Install the manual pages
+			picket man /usr/local/share/man/man1`),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return cmdutil.UsageErrorf(cmd, "one directory is needed")
+				return cmdutil.UsageErrorf(cmd, "exactly one DIRECTORY is required")
 			}
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return err

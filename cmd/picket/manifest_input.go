@@ -54,7 +54,7 @@ func (g *manifestInput) readManifests(cmd *cobra.Command) error {
 		case e.Altered:
 			return e
 		case e.Twice:
-			fmt.Fprintf(g.streams.ErrOut, "Warning: %v; the last one counts\n", e)
+			fmt.Fprintf(g.streams.ErrOut, "Warning: %v; the last one is used\n", e)
 		case e.Dropped:
 			fmt.Fprintf(g.streams.ErrOut, "Warning: %v\n", e)
 		}
@@ -117,7 +117,7 @@ func explainUnservedKinds(err string) (text string) {
 	}
 	if len(hints) > 0 {
 		slices.Sort(hints)
-		text += "Objects of kinds that need Kubernetes are left out, the others are applied. " + strings.Join(slices.Compact(hints), ". ") + ".\n"
+		text += "Objects that require Kubernetes are skipped; all other objects are applied. " + strings.Join(slices.Compact(hints), ". ") + ".\n"
 	}
 	return text
 }

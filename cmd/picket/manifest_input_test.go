@@ -4,7 +4,7 @@ import "testing"
 
 // What apply leaves out is explained as check does it.
 func TestWhyApplyLeavesObjectsOut(t *testing.T) {
-	const others = "Objects of kinds that need Kubernetes are left out, the others are applied. "
+	const others = "Objects that require Kubernetes are skipped; all other objects are applied. "
 	const old = `apiVersion: "extensions/v1beta1" is not served: use apiVersion: apps/v1 for a DaemonSet (which requires spec.selector)` + "\n"
 	const gadget, job = "Gadget: picket does not support this kind", "CronJob: picket does not run jobs: use an init container of a DaemonSet, or a systemd timer"
 	for err, want := range map[string]string{

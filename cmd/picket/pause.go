@@ -21,16 +21,16 @@ import (
 func pauseDaemonSets(root *cobra.Command, f cmdutil.Factory) {
 	polymorphichelpers.ObjectPauserFn, polymorphichelpers.ObjectResumerFn = pauseObject, resumeObject
 	texts := map[string]struct{ short, long, example string }{
-		"pause": {"Mark a daemon set's rollout as paused", `
-			Mark the rollout of a daemon set as paused.
+		"pause": {"Pause the rollout of a DaemonSet", `
+			Pause the rollout of a DaemonSet.
 
-			While it is paused no host takes a healthy pod down for an update: one that has begun finishes. A pod that is not available
-			is replaced all the same. The mark is the annotation ` + daemonset.AnnotationPaused + `="true".`, `
-			# Stop the rollout of the daemon set web where it is
+			While the rollout is paused, no host stops a healthy pod to update it. Hosts that have already started the update finish it,
+			and pods that are not available are still replaced. The command sets the annotation ` + daemonset.AnnotationPaused + `="true".`, `
+			# Pause the rollout of the DaemonSet web
 			picket rollout pause daemonset/web`},
 		"resume": {"Resume a paused rollout", `
-			Resume the paused rollout of a daemon set.`, `
-			# Let the rollout of the daemon set web go on
+			Resume the paused rollout of a DaemonSet.`, `
+			# Resume the rollout of the DaemonSet web
 			picket rollout resume daemonset/web`},
 	}
 	for name, text := range texts {

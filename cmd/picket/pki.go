@@ -26,24 +26,27 @@ const hostPKI = "/etc/picket/pki"
 func newPKICommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pki",
-		Short: "Make the certificates and keys of a fleet",
+		Short: "Manage the certificates and keys of a fleet",
 		Long: templates.LongDesc(`
-			Make the certificates and keys of a fleet.
+			Manage the certificates and keys of a fleet.
 
-			All but revoke and deliver happens in files, on the machine of whoever keeps the fleet's authority. Of the others only rotate-ca asks a host, and
-			gossip-key if hosts have joined with a token.
-			One directory, --dir, holds the authority; what hosts and users get goes elsewhere and is copied to them, by Ansible or by hand.
+			Run these commands on the machine that stores the fleet's certificate authority (CA). --dir is the CA directory. The
+			commands write the files for hosts and users to --out, and you copy them from there, by hand or with Ansible.
 
-			A host that has no certificate, and joins no others, needs none of this: it makes an authority of its own.`),
+			Most commands work offline. revoke, deliver and rotate-ca connect to the fleet, and so does gossip-key if hosts have joined
+			with a token.
+
+			A single host needs none of these commands: without a certificate, it creates its own CA. To create a fleet without copying
+			files, use picket init and picket join.`),
 		Example: templates.Examples(`
-			# Make the authority of a fleet called prod
+			# Create the CA of a fleet called prod
 			picket pki init --dir=fleet --cluster=prod
 
-			# Make what host-01 needs, and copy it there
+			# Issue the certificate of host-01, and copy its files to the host
 			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01
 			scp hosts/host-01/* root@10.0.0.1:/etc/picket/pki/
 
-			# Make a kubeconfig for ana, who may do everything
+			# Create an admin kubeconfig for the user ana
 			picket pki user ana --role=admin --server=10.0.0.1:9746 --dir=fleet --out=ana.kubeconfig`),
 		Run: cmdutil.DefaultSubCommandRun(streams.ErrOut),
 	}
@@ -58,27 +61,28 @@ func newPKIInit(out io.Writer) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                   "init --dir=DIRECTORY [--cluster=NAME] [--existing-fleet]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Make the authority of a fleet",
+		Short:                 "Create the certificate authority (CA) of a fleet",
 		Long: templates.LongDesc(`
-			Make the authority of a fleet, and the first key for its gossip.
+			Create the certificate authority (CA) of a fleet and its first gossip key.
 
-			The directory then holds ca.crt, ca.key and gossip.keys. Whoever has ca.key can be any host and any user: keep it on one machine
-			that is no host, and keep a copy of the directory in a safe place. Without ca.key no host and no user can be added.
-			An authority that is there is never replaced.`),
+			The command writes ca.crt, ca.key and gossip.keys to --dir. It never replaces an existing CA.
+
+			Anyone who has ca.key can impersonate any host or user. Keep the directory on one machine that is not a host, and keep a
+			backup in a safe place. Without ca.key, you cannot issue certificates for new hosts and users.`),
 		Example: templates.Examples(`
-			# Make the authority of a fleet called prod
+			# Create the CA of a fleet called prod
 			picket pki init --dir=fleet --cluster=prod`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(*cobra.Command, []string) error {
 			if errs := validation.IsDNS1123Label(cluster); len(errs) > 0 {
-				return fmt.Errorf("--cluster: %q cannot be the name of a fleet: %s", cluster, strings.Join(errs, "; "))
+				return fmt.Errorf("--cluster: %q is not a valid fleet name: %s", cluster, strings.Join(errs, "; "))
 			}
 			return pkiInit(out, dir, cluster, existing, time.Now())
 		},
 	}
-	requireDirectory(cmd, &dir, "dir", "Directory to make the authority in. It is made when it is not there.")
+	requireDirectory(cmd, &dir, "dir", "Directory to create the CA in. It is created if it does not exist.")
 	cmd.Flags().StringVar(&cluster, "cluster", "picket", "Name of the fleet. Its hosts read it from their certificates.")
-	cmd.Flags().BoolVar(&existing, "existing-fleet", false, "If true, the authority is for a fleet that already runs, or that is to have hosts of older releases.")
+	cmd.Flags().BoolVar(&existing, "existing-fleet", false, "If true, create the CA for a fleet that is already running, or that will include hosts with older releases.")
 	return cmd
 }
 
@@ -94,15 +98,16 @@ func pkiInit(out io.Writer, dir, cluster string, existing bool, now time.Time) e
 	a, keys, err := initAuthority(dir, cluster, existing, now)
 	switch {
 	case errors.Is(err, fs.ErrExist):
-		return fmt.Errorf("cannot make an authority: %w, and nothing is replaced: give a --dir where there is none", err)
+		return fmt.Errorf("cannot create the CA: %w; an existing CA is never replaced, so choose another --dir", err)
 	case err != nil:
-		return fmt.Errorf("cannot make an authority: %w", err)
+		return fmt.Errorf("cannot create the CA: %w", err)
 	}
-	_, err = fmt.Fprintf(out, `The authority of fleet %q is in %s:
-  %-12s for every host and user; expires on %s
-  %-12s SECRET: who has it can be any host and any user. It never goes to a host; keep a copy in a safe place
+	_, err = fmt.Fprintf(out, `Created the CA of fleet %q in %s:
+  %-12s the CA bundle, for every host and user; expires on %s
+  %-12s SECRET: anyone who has it can impersonate any host or user. Never copy it to a host; keep a backup in a safe place
   %-12s SECRET, for every host: encrypts gossip (key %s)
-Its hosts get cluster.name: %s from their certificates. Next, for every one of them: picket pki host NAME --address=ADDRESS --dir=%s --out=DIRECTORY
+Hosts read cluster.name: %s from their certificates. Next, run this command for each host:
+  picket pki host NAME --address=ADDRESS --dir=%s --out=DIRECTORY
 `, a.Name(), dir, pki.FileCA, formatDate(a.Expiry()), pki.FileCAKey, pki.FileGossipKeys, pki.Fingerprint(keys.Keys[0]), a.Name(), dir)
 	return err
 }
@@ -110,7 +115,7 @@ Its hosts get cluster.name: %s from their certificates. Next, for every one of t
 // authorityError wraps the error of an action on the authority's directory, with a hint if files are missing.
 func authorityError(action string, err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("cannot %s: %w: --dir is the directory with %s and %s that picket pki init has made", action, err, pki.FileCA, pki.FileCAKey)
+		return fmt.Errorf("cannot %s: %w; --dir must be the CA directory from picket pki init, which contains %s and %s", action, err, pki.FileCA, pki.FileCAKey)
 	}
 	return fmt.Errorf("cannot %s: %w", action, err)
 }

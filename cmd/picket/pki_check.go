@@ -27,9 +27,9 @@ var numericName = regexp.MustCompile(`(^|\.)[0-9]+$`)
 func checkUser(name string) error {
 	switch {
 	case name == socketUser:
-		return fmt.Errorf("%q is the author of what comes through a host's unix socket: give the user another name", name)
+		return fmt.Errorf("the user name %q is reserved for requests through a host's Unix socket: choose another name", name)
 	case !userName.MatchString(name):
-		return fmt.Errorf("%s cannot be the name of a user: at most 64 lower case letters, digits and . _ @ + -, with a letter or digit at both ends", quoteTruncated(name))
+		return fmt.Errorf("%s is not a valid user name: use at most 64 lowercase letters, digits and . _ @ + -, and start and end with a letter or digit", quoteTruncated(name))
 	}
 	return nil
 }
@@ -38,9 +38,9 @@ func checkUser(name string) error {
 func checkHost(h pki.Host) error {
 	switch errs := validation.IsDNS1123Subdomain(h.Node); {
 	case len(errs) > 0:
-		return fmt.Errorf("%s cannot be the name of a host: %s", quoteTruncated(h.Node), strings.Join(errs, "; "))
+		return fmt.Errorf("%s is not a valid host name: %s", quoteTruncated(h.Node), strings.Join(errs, "; "))
 	case len(h.Node) > validation.LabelValueMaxLength:
-		return fmt.Errorf("%s cannot be the name of a host: it has more than %d characters", quoteTruncated(h.Node), validation.LabelValueMaxLength)
+		return fmt.Errorf("%s is not a valid host name: it has more than %d characters", quoteTruncated(h.Node), validation.LabelValueMaxLength)
 	}
 	for _, address := range h.Addresses {
 		if err := checkAddress(address); err != nil {
@@ -55,15 +55,15 @@ func checkAddress(address string) error {
 	ip, err := netip.ParseAddr(address)
 	switch {
 	case err == nil && (ip.IsUnspecified() || ip.IsMulticast()):
-		return fmt.Errorf("is not the address of one host: give one that others can reach, such as 10.0.0.1")
+		return fmt.Errorf("is not the address of a single host: use an address that other hosts can reach, such as 10.0.0.1")
 	case err == nil:
 		return nil
 	}
 	if _, _, err := net.SplitHostPort(address); err == nil {
-		return fmt.Errorf("has a port: a certificate is for addresses, leave the port away")
+		return fmt.Errorf("has a port: certificates contain only addresses, so omit the port")
 	}
 	if numericName.MatchString(address) || len(validation.IsDNS1123Subdomain(address)) > 0 {
-		return fmt.Errorf("is neither an IP address nor a DNS name in lower case, such as 10.0.0.1 or host-01.lan")
+		return fmt.Errorf("is neither an IP address nor a lowercase DNS name, such as 10.0.0.1 or host-01.lan")
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func checkServer(server string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("--server: %s is not the HOST:PORT of an API, such as 10.0.0.1:9746", quoteTruncated(server))
+	return fmt.Errorf("--server: %s is not of the form HOST:PORT, such as 10.0.0.1:9746", quoteTruncated(server))
 }
 
 // quoteTruncated quotes a user's input for an error and cuts it if it is long.
@@ -89,7 +89,7 @@ func quoteTruncated(s string) string {
 
 func exactlyOneName(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return cmdutil.UsageErrorf(cmd, "one NAME is needed, %d were given", len(args))
+		return cmdutil.UsageErrorf(cmd, "exactly one NAME is required, got %d", len(args))
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func requireFlags(cmd *cobra.Command, names ...string) {
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range names {
 			if f := cmd.Flags().Lookup(name); f.Value.String() == "" || f.Value.String() == "[]" {
-				return cmdutil.UsageErrorf(cmd, "--%s is needed: %s", name, f.Usage)
+				return cmdutil.UsageErrorf(cmd, "--%s is required: %s", name, f.Usage)
 			}
 		}
 		if next != nil {

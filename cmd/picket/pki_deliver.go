@@ -80,7 +80,7 @@ func (m *managedHosts) deliver(ctx context.Context, nodes []corev1.Node, o deliv
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("cannot deliver the files in %s to the doors: %w\nThen run this as an admin, through a door:\n  %s", m.dir, err, deliverCommand(m.dir))
+		return fmt.Errorf("cannot deliver the files in %s to the doors: %w\nAfter you fix this, run as an admin, connected to a door:\n  %s", m.dir, err, deliverCommand(m.dir))
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (m *managedHosts) checkDoors(d *pki.Delivery, nodes []corev1.Node) error {
 		}
 		strangers = append(strangers, n.Name)
 	}
-	return fmt.Errorf("no signed change leads from the %s of any door (%s) to %s: use the fleet's present directory; or, if ca.key was lost, copy that file to every host",
+	return fmt.Errorf("the %s of the doors (%s) is not linked to %s by a signed CA rotation: use the fleet's current CA directory, or, if ca.key was lost, copy that file to every host",
 		pki.FileCA, strings.Join(strangers, ", "), filepath.Join(m.dir, pki.FileCA))
 }
 
@@ -167,12 +167,12 @@ func (p *joinedProgress) add(n corev1.Node, done bool) {
 }
 
 func (p *joinedProgress) String() string {
-	text := fmt.Sprintf("Joined hosts that have followed: %d of %d.\n", p.Followed, p.Followed+len(p.Pending)+len(p.Down))
+	text := fmt.Sprintf("Hosts that joined with a token: %d of %d updated.\n", p.Followed, p.Followed+len(p.Pending)+len(p.Down))
 	if len(p.Down) > 0 {
-		text += fmt.Sprintf("Down, and will follow when back: %s.\n", formatPending(p.Down))
+		text += fmt.Sprintf("These hosts are down and will be updated when they return: %s.\n", formatPending(p.Down))
 	}
 	if len(p.Pending) > 0 {
-		text += fmt.Sprintf("Wait for %s: picket status shows why they have not followed yet.\n", formatPending(p.Pending))
+		text += fmt.Sprintf("Wait for %s to be updated. picket status shows the cause of the delay.\n", formatPending(p.Pending))
 	}
 	return text
 }
@@ -182,14 +182,18 @@ func newPKIDeliver(f cmdutil.Factory, out io.Writer) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                   "deliver --dir=DIRECTORY",
 		DisableFlagsInUseLine: true,
-		Short:                 "Send the present certificates and keys to the hosts that joined with a token",
+		Short:                 "Send the current certificates and keys to hosts that joined with a token",
 		Long: templates.LongDesc(`
-			Send the present ca.crt, gossip.keys and renew.key to the hosts that joined with a token, and to the host of picket init.
+			Send the current ca.crt, gossip.keys and renew.key to the hosts that joined with a token, and to the host that ran picket
+			init.
 
-			rotate-ca and gossip-key do this by themselves. Run it after picket pki renewer, after a delivery has failed, and after a backup
-			from before a rotation was restored. It needs an admin's access to a door. Files of hosts with offline certificates do not change.`),
+			rotate-ca and gossip-key do this automatically. Run this command after picket pki renewer, after a failed delivery, and
+			after you restore a backup that is older than the last rotation.
+
+			The command requires the admin role and a connection to a door. It does not change hosts whose certificates you copied
+			yourself.`),
 		Example: templates.Examples(`
-			# Extend the renewing authority
+			# Extend the renewal CA, and send it to the hosts
 			picket pki renewer --dir=fleet
 			picket pki deliver --dir=fleet --kubeconfig=ana.kubeconfig`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
@@ -204,11 +208,11 @@ func newPKIDeliver(f cmdutil.Factory, out io.Writer) *cobra.Command {
 				err = m.deliver(cmd.Context(), nodes, deliveryOptions{certify: len(s.Old) == 0, force: true})
 			}
 			if err == nil {
-				_, err = fmt.Fprintln(out, "The doors have the files. picket status shows the hosts that do not follow.")
+				_, err = fmt.Fprintln(out, "Delivered the files to the doors. picket status lists the hosts that have not applied them.")
 			}
 			return err
 		},
 	}
-	requireDirectory(cmd, &dir, "dir", "Directory of the fleet's authority.")
+	requireDirectory(cmd, &dir, "dir", "Directory of the fleet's CA.")
 	return cmd
 }

@@ -57,7 +57,7 @@ func TestRotationOfAMixedFleet(t *testing.T) {
 	must(err)
 	var out strings.Builder
 	must(r.print(c, &out))
-	for _, want := range []string{"/etc/picket/pki of unrecorded, offline:", "Wait for door, joined:", "will follow when back: down."} {
+	for _, want := range []string{"/etc/picket/pki on unrecorded, offline:", "Wait for door, joined to be updated", "will be updated when they return: down."} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in:\n%s", want, &out)
 		}

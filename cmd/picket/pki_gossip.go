@@ -45,42 +45,42 @@ func newPKIGossipKey(f cmdutil.Factory, out io.Writer) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                   "gossip-key --dir=DIRECTORY [--switch=KEY|--drop|--first]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Replace the key that encrypts gossip, step by step",
+		Short:                 "Rotate the key that encrypts gossip between hosts",
 		Long: templates.LongDesc(`
-			Replace the key that encrypts gossip, step by step.
+			Rotate the gossip key, which encrypts the gossip traffic between hosts.
 
-			gossip.keys holds one key a line: 32 bytes in base64. The first encrypts, all of them decrypt. Lines that begin with # are
-			comments. Hosts take up a new file without a restart. A rotation takes three steps, and each must have reached every host, also those that are
-			switched off now, before the next begins: a host that does not know the key the others encrypt with cannot hear them.
+			gossip.keys contains one key per line (32 bytes in base64); lines that start with # are comments. Hosts encrypt with the
+			first key and decrypt with any key. They reload the file without a restart. A rotation has three steps:
 
-			 *  Add: without other flags, a new key is put behind the others. Copy gossip.keys to every host.
-			 *  Switch: --switch moves the new key to the top. Copy gossip.keys to every host.
-			 *  Drop: --drop removes the others. Copy gossip.keys to every host.
+			1. Add: run the command with only --dir. It appends a new key.
+			2. Switch: run it with --switch. It moves the new key to the top.
+			3. Drop: run it with --drop. It removes the old keys.
 
-			After each step the command prints another one, which waits until all hosts have the file. It needs an agent.
+			After each step, copy gossip.keys to every host, including hosts that are switched off, before you start the next step. A
+			host cannot decrypt messages without the key that its peers encrypt with. Each step prints a command that waits until all
+			hosts have the file; that command needs a connection to an agent.
 
-			Hosts that joined with a token need no file: the command delivers the keys to the doors (--kubeconfig), and waits for these hosts. If
-			such a host is down, it gets the keys when it returns.
+			Hosts that joined with a token need no copies. The command sends the keys to the doors (see --kubeconfig) and waits for
+			these hosts. If such a host is down, it receives the keys when it returns.
 
-			Give any other host that slept through a step the present file before it is started: it is heard until its key is dropped, but hears
-			the others only with the key they encrypt with. When a key may have leaked, do all three as soon as you can: until the last,
-			who has it is heard.`),
+			If any other host was down during a step, copy the current file to it before you start it. If a key may be compromised,
+			complete all three steps as soon as you can: hosts accept the old key until you drop it.`),
 		Example: templates.Examples(`
-			# Begin a rotation
+			# Start a rotation: add a new key
 			picket pki gossip-key --dir=fleet
 
-			# When all hosts have the new key: encrypt with it
+			# After all hosts have the new key, encrypt with it
 			picket pki gossip-key --dir=fleet --switch=1c5a7e90
 
-			# When all hosts do: remove the others
+			# After all hosts encrypt with the new key, remove the old keys
 			picket pki gossip-key --dir=fleet --drop
 
-			# Make the first key of a fleet that did not encrypt its gossip
+			# Create the first key for a fleet that does not encrypt its gossip yet
 			picket pki gossip-key --dir=fleet --first`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("switch") && step.switchTo == "" {
-				return cmdutil.UsageErrorf(cmd, "--switch: name the key, as this command has printed it when the key was added")
+				return cmdutil.UsageErrorf(cmd, "--switch requires the key ID that this command printed when it added the key")
 			}
 			var managed *managedHosts
 			if !step.first && pki.HasManagedHosts(step.dir) {
@@ -94,10 +94,10 @@ func newPKIGossipKey(f cmdutil.Factory, out io.Writer) *cobra.Command {
 		},
 	}
 	addOutput(cmd, output)
-	requireDirectory(cmd, &step.dir, "dir", "Directory of the fleet's authority.")
-	cmd.Flags().BoolVar(&step.first, "first", false, "If true, make gossip.keys for a fleet whose hosts have none.")
-	cmd.Flags().StringVar(&step.switchTo, "switch", "", "Encrypt with this key from now on.")
-	cmd.Flags().BoolVar(&step.drop, "drop", false, "If true, remove all keys but the one that encrypts.")
+	requireDirectory(cmd, &step.dir, "dir", "Directory of the fleet's CA.")
+	cmd.Flags().BoolVar(&step.first, "first", false, "If true, create gossip.keys for a fleet that has no gossip key yet.")
+	cmd.Flags().StringVar(&step.switchTo, "switch", "", "The ID of the key to encrypt with from now on.")
+	cmd.Flags().BoolVar(&step.drop, "drop", false, "If true, remove all keys except the key that encrypts.")
 	cmd.MarkFlagsMutuallyExclusive("first", "switch", "drop")
 	return cmd
 }
@@ -109,7 +109,7 @@ func (s gossipKeyStep) run(ctx context.Context, managed *managedHosts) (*gossipK
 	}
 	nodes, err := listNodes(ctx, managed.factory)
 	if err != nil {
-		return nil, fmt.Errorf("cannot reach the fleet, whose hosts get their keys from the doors: %w: name a door with --kubeconfig; nothing was changed", err)
+		return nil, fmt.Errorf("cannot connect to the fleet to deliver the keys: %w; nothing was changed. Select a door with --kubeconfig", err)
 	}
 	k, err := s.apply(time.Now())
 	if err == nil {
@@ -138,7 +138,7 @@ func (s gossipKeyStep) apply(now time.Time) (*gossipKeys, error) {
 	switch {
 	case s.first:
 		g, err = pki.FirstGossipKey(s.dir, now)
-		what = "make a first gossip key"
+		what = "create the first gossip key"
 	case s.switchTo != "":
 		g, changed, err = pki.SwitchGossipKey(s.dir, s.switchTo)
 		what = "switch to another gossip key"
@@ -150,9 +150,9 @@ func (s gossipKeyStep) apply(now time.Time) (*gossipKeys, error) {
 	}
 	switch {
 	case errors.Is(err, fs.ErrExist):
-		return nil, fmt.Errorf("cannot %s: %w: leave --first away to add one to it", what, err)
+		return nil, fmt.Errorf("cannot %s: %w; omit --first to add a key to the existing file", what, err)
 	case errors.Is(err, fs.ErrNotExist) && !s.first:
-		return nil, fmt.Errorf("cannot %s: %w: copy it back from %s of any host, or, when no host has one, give --first", what, err, hostPKI)
+		return nil, fmt.Errorf("cannot %s: %w; copy the file back from %s on any host, or use --first if no host has it", what, err, hostPKI)
 	case err != nil:
 		return nil, fmt.Errorf("cannot %s: %w", what, err)
 	}
@@ -164,16 +164,16 @@ func (s gossipKeyStep) apply(now time.Time) (*gossipKeys, error) {
 
 func (s gossipKeyStep) print(k *gossipKeys, out io.Writer) error {
 	last := k.Keys[len(k.Keys)-1]
-	done := fmt.Sprintf("Key %s was added to %s, which is SECRET.", last, k.File)
+	done := fmt.Sprintf("Added key %s to %s (SECRET).", last, k.File)
 	switch {
 	case !k.Changed:
-		done = k.File + " is as it should be already."
+		done = k.File + " is already up to date."
 	case s.switchTo != "":
-		done = fmt.Sprintf("Key %s encrypts from now on.", k.Keys[0])
+		done = fmt.Sprintf("Switched to key %s.", k.Keys[0])
 	case s.drop:
-		done = fmt.Sprintf("Key %s is the only one left.", k.Keys[0])
+		done = fmt.Sprintf("Removed all keys except %s.", k.Keys[0])
 	}
-	text := done + " Its keys now:\n"
+	text := done + " The file contains these keys:\n"
 	for i, key := range k.Keys {
 		use := "decrypts"
 		if i == 0 {
@@ -187,7 +187,7 @@ func (s gossipKeyStep) print(k *gossipKeys, out io.Writer) error {
 	case s.switchTo == "":
 		text += fmt.Sprintf("Then switch to the new key:\n  %s --switch=%s\n", command, last)
 	default:
-		text += fmt.Sprintf("Then remove the others:\n  %s --drop\n", command)
+		text += fmt.Sprintf("Then remove the old keys:\n  %s --drop\n", command)
 	}
 	_, err := io.WriteString(out, text)
 	return err
@@ -201,10 +201,10 @@ func (s gossipKeyStep) describeCopying(k *gossipKeys) string {
 			return text
 		}
 	}
-	text += fmt.Sprintf("Copy it to %s of %s, owner root, mode 0600. ", filepath.Join(hostPKI, pki.FileGossipKeys), formatPending(k.Hosts))
+	text += fmt.Sprintf("Copy the file to %s on %s (owner root, mode 0600). ", filepath.Join(hostPKI, pki.FileGossipKeys), formatPending(k.Hosts))
 	if s.first {
-		return text + "A host with it and one without cannot hear each other: copy it to all at once.\n"
+		return text + "Hosts with the file cannot communicate with hosts without it, so copy it to all hosts at the same time.\n"
 	}
-	return text + fmt.Sprintf("This waits until all hosts have it:\n  picket wait node %s --for=jsonpath='{.metadata.annotations.%s}'=%s\n",
+	return text + fmt.Sprintf("To wait until all hosts have the file, run:\n  picket wait node %s --for=jsonpath='{.metadata.annotations.%s}'=%s\n",
 		nodes, strings.ReplaceAll(pki.AnnotationGossipKeys, ".", `\.`), strings.Join(k.Keys, ","))
 }

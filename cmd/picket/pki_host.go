@@ -54,31 +54,33 @@ func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                   "host NAME [--address=ADDRESS[,ADDRESS]] --dir=DIRECTORY --out=DIRECTORY [--door=true] [--renew-before=TIME]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Make the certificate of a host",
+		Short:                 "Issue the certificate of a host",
 		Long: templates.LongDesc(`
-			Make the certificate of a host, and put all that the host needs into a directory: ca.crt, host.crt, host.key and gossip.keys.
-			They belong into /etc/picket/pki on that host and nowhere else. A host takes up new ones without a restart.
+			Issue the certificate of a host, and write all files that the host needs to --out: ca.crt, host.crt, host.key and
+			gossip.keys. Copy them to /etc/picket/pki on that host only. picketd reloads new files without a restart.
 
-			NAME is the host's node.name, by default its hostname in lower case. A door needs the addresses at which users reach its API; a plain
-			host needs none.
+			NAME is the host's node.name, by default its hostname in lower case. A door needs --address, the addresses at which users
+			reach its API. A plain host needs no address.
 
-			Every host may speak for itself. A door may also change objects for the whole fleet, and pass on to other hosts what its users
-			ask for, and it has all Secrets. Three or five doors are enough: give --door=false to all other hosts. One of those that is stolen
-			has only the Secrets that its pods use, and can change nothing on other hosts.
+			A door accepts writes for the whole fleet, forwards users' requests to other hosts, and holds all Secrets. A plain host
+			reports only its own state and receives only the Secrets that its pods use, so a compromised plain host cannot change other
+			hosts. This command makes a new host a door by default. Three or five doors are enough: pass --door=false for all other
+			hosts.
 
-			For scripts there is --renew-before. It makes files only where there are none, or where they are not what is asked for: the
-			certificate expires too soon, has other addresses, or is of another authority. -o json has "changed", and the files that changed.`),
+			In scripts, use --renew-before. The command then writes only files that are missing or outdated. A certificate is outdated
+			if it expires too soon, has different addresses, or was issued by another CA. With -o json, the output has the field
+			"changed" and lists the changed files.`),
 		Example: templates.Examples(`
-			# Make what host-01 needs
+			# Issue the certificate of the door host-01
 			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01
 
-			# A host that may change nothing elsewhere, for 30 days
+			# Issue a certificate for a plain host, valid for 30 days
 			picket pki host kiosk-07 --door=false --validity=720h --dir=fleet --out=hosts/kiosk-07
 
 			# Renew a certificate
 			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01 --force
 
-			# Renew it only if it has less than 30 days left
+			# Renew a certificate only if it expires within 30 days
 			picket pki host host-01 --address=10.0.0.1,host-01.lan --renew-before=720h --dir=fleet --out=hosts/host-01 -o json`),
 		Args: exactlyOneName, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd, args[0], streams.Out) },
@@ -90,12 +92,12 @@ func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
 func (c *pkiHostCommand) addFlags(cmd *cobra.Command) {
 	addOutput(cmd, c.output)
 	c.destination.addFlags(cmd)
-	cmd.Flags().DurationVar(&c.renewBefore, "renew-before", 0, "Replace what is there only if it has changed, or if the certificate has less time left than this, such as 720h.")
-	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "If true, change no file and only say what would change.")
-	requireDirectory(cmd, &c.out, "out", "Directory for the host's files. It is made when it is not there.")
+	cmd.Flags().DurationVar(&c.renewBefore, "renew-before", 0, "Replace existing files only if they are outdated or the certificate expires within this time, such as 720h.")
+	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "If true, only show which files would change.")
+	requireDirectory(cmd, &c.out, "out", "Directory for the host's files. It is created if it does not exist.")
 	// Not StringSliceVar, which reads CSV and drops everything after a line break.
-	cmd.Flags().StringArrayVar(&c.addresses, "address", nil, "IP addresses and DNS names under which the host is reached, beside its name.")
-	cmd.Flags().BoolVar(&c.door, "door", true, "If true, the host may change objects for the fleet and pass on the calls of users. Without this flag, a host that has had a certificate keeps its role.")
+	cmd.Flags().StringArrayVar(&c.addresses, "address", nil, "IP addresses and DNS names at which the host is reachable, in addition to its name.")
+	cmd.Flags().BoolVar(&c.door, "door", true, "If true, the host is a door, which accepts writes and holds all Secrets. If false, it is a plain host. If omitted, a host that already has a certificate keeps its role.")
 }
 
 func (c *pkiHostCommand) run(cmd *cobra.Command, name string, out io.Writer) (err error) {
@@ -113,7 +115,7 @@ func (c *pkiHostCommand) run(cmd *cobra.Command, name string, out io.Writer) (er
 		}
 	}
 	if host.Door && len(host.Addresses) == 0 {
-		return cmdutil.UsageErrorf(cmd, "--address is needed for a door: give the address at which users reach %s, or --door=false for a plain host", name)
+		return cmdutil.UsageErrorf(cmd, "--address is required for a door: pass the address at which users reach %s, or --door=false for a plain host", name)
 	}
 	files, err := c.issue(host, time.Now())
 	if err != nil {
@@ -129,7 +131,7 @@ func (c *pkiHostCommand) isDoor(node string) (bool, error) {
 		return false, err
 	}
 	undecided := func(cause error) error {
-		return fmt.Errorf("cannot determine whether host %s is a door: %w: give --door=true or --door=false", node, cause)
+		return fmt.Errorf("cannot determine whether host %s is a door: %w; pass --door=true or --door=false", node, cause)
 	}
 	door, known, err := pki.WasDoor(c.dir, c.out, node)
 	if err != nil {
@@ -142,7 +144,7 @@ func (c *pkiHostCommand) isDoor(node string) (bool, error) {
 	case err != nil:
 		return false, undecided(err)
 	case others:
-		return false, undecided(fmt.Errorf("%s does not list the certificates of the previous authority", record))
+		return false, undecided(fmt.Errorf("%s does not list the certificates of the previous CA", record))
 	case own:
 		fmt.Fprintf(c.warnings, "Warning: host %s becomes a door. %s does not list all earlier certificates: if it was a plain host, add --door=false.\n", node, record)
 	}
@@ -156,13 +158,13 @@ func (c *pkiHostCommand) issue(host pki.Host, now time.Time) (*hostFiles, error)
 		return nil, err
 	}
 	if c.renew && c.renewBefore >= c.validity {
-		return nil, fmt.Errorf("--renew-before: a certificate that is valid for %s would be renewed every time: give less than that", c.validity)
+		return nil, fmt.Errorf("--renew-before: a certificate that is valid for %s would be renewed every time: use a shorter duration", c.validity)
 	}
 	keys, err := pki.ReadGossipKeys(filepath.Join(c.dir, pki.FileGossipKeys))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("cannot give host %s the gossip keys: %w: copy it back from %s of any host, or, when no host has one, make it with picket pki gossip-key --first --dir=%s", host.Node, err, hostPKI, c.dir)
+		return nil, fmt.Errorf("cannot read the gossip keys for host %s: %w; copy the file back from %s on any host. If no host has it, run: picket pki gossip-key --first --dir=%s", host.Node, err, hostPKI, c.dir)
 	} else if err != nil {
-		return nil, fmt.Errorf("cannot give host %s the gossip keys: %w", host.Node, err)
+		return nil, fmt.Errorf("cannot read the gossip keys for host %s: %w", host.Node, err)
 	}
 	kit, why, fresh := pki.HostKit{CA: a.TrustedPEM(), Gossip: keys}, "", true
 	if c.renew && !c.force {
@@ -187,11 +189,11 @@ func (c *pkiHostCommand) issue(host pki.Host, now time.Time) (*hostFiles, error)
 	if files.Changed && !c.dryRun {
 		if fresh {
 			if err := c.recordCertificate(a, leaf, hostArguments(host)...); err != nil {
-				return nil, fmt.Errorf("cannot make the files of host %s: %w", host.Node, err)
+				return nil, fmt.Errorf("cannot write the files of host %s: %w", host.Node, err)
 			}
 		}
 		if err := kit.Write(c.out, c.force || c.renew); err != nil {
-			return nil, explainExists(fmt.Errorf("cannot make the files of host %s: %w", host.Node, err))
+			return nil, explainExists(fmt.Errorf("cannot write the files of host %s: %w", host.Node, err))
 		}
 	}
 	return files, nil
@@ -209,25 +211,26 @@ func hostArguments(host pki.Host) []string {
 func (m *hostFiles) print(out io.Writer) error {
 	switch {
 	case !m.Changed:
-		_, err := fmt.Fprintf(out, "The files of host %q in %s are as they should be. The certificate expires on %s.\n", m.Host, m.Directory, m.expiry)
+		_, err := fmt.Fprintf(out, "The files of host %q in %s are up to date. The certificate expires on %s.\n", m.Host, m.Directory, m.expiry)
 		return err
 	case m.dryRun:
 		_, err := fmt.Fprintf(out, "These files of host %q in %s would change: %s\n", m.Host, m.Directory, strings.Join(m.Files, ", "))
 		return err
 	}
-	kind := "a door: it may change objects for the fleet"
+	kind := "certificate of a door, which accepts writes and holds all Secrets"
 	if !m.Door {
-		kind = "no door: it speaks for itself only"
+		kind = "certificate of a plain host"
 	}
 	_, err := fmt.Fprintf(out, `The files of host %q of fleet %q are in %s:
-  %-12s the fleet's authorities
-  %-12s %s; reached as %s; expires on %s
-  %-12s SECRET: who has it is this host
+  %-12s the fleet's CA bundle
+  %-12s %s; valid for %s; expires on %s
+  %-12s SECRET: anyone who has it can impersonate this host
   %-12s SECRET: encrypts gossip, the same on every host
-Copy all four to %s on %s and nowhere else: owner root, the secret ones with mode 0600. Make new ones with --force before they expire.
+Copy all four files to %s on %s only (owner root; mode 0600 for the secret files).
+Renew the certificate with --force before it expires.
 `, m.Host, m.Fleet, m.Directory, pki.FileCA, pki.FileHost, kind, strings.Join(m.Addresses, ", "), m.expiry, pki.FileHostKey, pki.FileGossipKeys, hostPKI, m.Host)
 	if err == nil && m.Door && hasManyDoors(filepath.Dir(m.Directory)) {
-		_, err = fmt.Fprintf(out, "%s has the files of more than %d doors. Each can write for the fleet and read all Secrets: --door=false makes a host that cannot.\n", filepath.Dir(m.Directory), report.MaxDoors)
+		_, err = fmt.Fprintf(out, "%s has the files of more than %d doors. Every door can change the fleet and read all Secrets. Use --door=false for hosts that do not need this.\n", filepath.Dir(m.Directory), report.MaxDoors)
 	}
 	return err
 }

@@ -29,19 +29,19 @@ type destination struct {
 }
 
 func (d *destination) addFlags(cmd *cobra.Command) {
-	requireDirectory(cmd, &d.dir, "dir", "Directory of the fleet's authority, made by picket pki init.")
-	cmd.Flags().DurationVar(&d.validity, "validity", pki.DefaultValidity, "How long the certificate is valid, such as 720h. It ends with the authority at the latest.")
-	cmd.Flags().BoolVar(&d.force, "force", false, "If true, replace what is there.")
+	requireDirectory(cmd, &d.dir, "dir", "Directory of the fleet's CA, created by picket pki init.")
+	cmd.Flags().DurationVar(&d.validity, "validity", pki.DefaultValidity, "How long the certificate is valid, such as 720h. It never outlives the CA.")
+	cmd.Flags().BoolVar(&d.force, "force", false, "If true, overwrite existing files.")
 }
 
 // readAuthority reads the authority that signs.
 func (d *destination) readAuthority() (*pki.Authority, error) {
 	if d.validity <= 0 {
-		return nil, fmt.Errorf("--validity: %s is over before it begins: give a time such as 8760h", d.validity)
+		return nil, fmt.Errorf("--validity: %s is not positive: use a duration such as 8760h", d.validity)
 	}
 	a, err := pki.ReadAuthority(d.dir)
 	if err != nil {
-		return nil, authorityError("make a certificate", err)
+		return nil, authorityError("issue a certificate", err)
 	}
 	return a, nil
 }
@@ -52,7 +52,7 @@ func (d *destination) recordCertificate(a *pki.Authority, leaf *x509.Certificate
 	command = append(command, "--validity="+d.validity.String(), "--dir="+d.dir, "--out="+d.out)
 	err := a.Record(d.dir, leaf, shellJoin(append([]string{"picket", "pki"}, command...)))
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
-		fmt.Fprintf(d.warnings, "Warning: picket pki rotate-ca will not know of this certificate: %v\n", err)
+		fmt.Fprintf(d.warnings, "Warning: cannot record this certificate, so picket pki rotate-ca will not list it: %v\n", err)
 		return nil
 	}
 	return err
@@ -74,7 +74,7 @@ func shellJoin(words []string) string {
 // explainExists adds the fix to an error about existing files.
 func explainExists(err error) error {
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%w, and is not replaced: give another --out, or --force to put a new key and certificate in its place", err)
+		return fmt.Errorf("%w; choose another --out, or use --force to replace it with a new key and certificate", err)
 	}
 	return err
 }
@@ -87,36 +87,37 @@ func newPKIUser(streams genericiooptions.IOStreams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                   "user NAME --role=viewer|operator|admin [--server=HOST:PORT]... --dir=DIRECTORY --out=FILE [--browser]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Make a kubeconfig for a user",
+		Short:                 "Create a kubeconfig for a user",
 		Long: templates.LongDesc(`
-			Make a kubeconfig with a certificate for a user. picket --kubeconfig and stock kubectl --kubeconfig take it.
+			Create a kubeconfig with a client certificate for a user. It works with picket and with standard kubectl.
 
-			NAME is kept as the author of what the user changes. The roles, each of which may do what those before it may:
+			NAME is recorded as the author of the user's changes. Each role includes the permissions of the roles before it:
 
-			 *  viewer: read everything but the data of Secrets, follow logs
-			 *  operator: also restart, undo and pause rollouts, label and cordon hosts, delete pods
-			 *  admin: also everything else: apply, exec, Secrets, delete hosts
+			* viewer: read everything except the data of Secrets, and follow logs
+			* operator: also restart, undo and pause rollouts, label and cordon hosts, and delete pods
+			* admin: everything, including apply, exec, reading Secrets and deleting hosts
 
-			Any host that is a door answers for the whole fleet. Each --server names one, by an address in that host's certificate. The default is
-			the doors whose certificates were made in --dir, with port 9746. kubectl uses the first. picket fails over to the others, and to doors
-			that are added later.
+			Each --server is the address of a door, and must be listed in that door's certificate. The default is the doors whose
+			certificates were issued from --dir, with port 9746. kubectl uses only the first server. picket fails over to the other
+			servers, and to doors that you add later.
 
-			With --browser it makes a certificate that browsers import, for the dashboard that a host serves. --server is then the address of that.`),
+			With --browser, the command creates a certificate that you import into a browser to use the dashboard that a host serves.
+			--server is then the address of that dashboard.`),
 		Example: templates.Examples(`
-			# A kubeconfig for ana, who may do everything, and how she uses it
+			# Create an admin kubeconfig for the user ana, and use it
 			picket pki user ana --role=admin --dir=fleet --out=ana.kubeconfig
 			kubectl --kubeconfig=ana.kubeconfig get pods -o wide
 
-			# One for a dashboard, for 30 days
+			# Create a read-only kubeconfig that is valid for 30 days
 			picket pki user dashboard --role=viewer --server=host-01.lan:9746 --validity=720h --dir=fleet --out=dashboard.kubeconfig
 
-			# A certificate for the browser of ana
+			# Create a certificate for a browser
 			picket pki user ana --role=viewer --browser --server=host-01.example.com:9748 --dir=fleet --out=ana.p12`),
 		Args: exactlyOneName, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(_ *cobra.Command, args []string) error {
 			user := pki.User{Name: args[0], Validity: to.validity, Browser: browser}
 			if browser && to.out == "-" {
-				return errors.New("--out: browsers import a file: give it a name, such as " + user.Name + ".p12")
+				return errors.New("--out must be a file name with --browser, such as " + user.Name + ".p12")
 			}
 			var err error
 			if user.Role, err = pki.ParseRole(role); err != nil {
@@ -129,10 +130,10 @@ func newPKIUser(streams genericiooptions.IOStreams) *cobra.Command {
 		},
 	}
 	to.addFlags(cmd)
-	cmd.Flags().StringVar(&to.out, "out", "", "File for the kubeconfig, or - for stdout; with --browser the file to import.")
-	cmd.Flags().StringVar(&role, "role", "", "What the user may do: viewer, operator or admin.")
-	cmd.Flags().StringSliceVar(&servers, "server", nil, "Address and port of the API of a door; may be repeated. With --browser, of its dashboard.")
-	cmd.Flags().BoolVar(&browser, "browser", false, "If true, make a certificate that browsers import.")
+	cmd.Flags().StringVar(&to.out, "out", "", "File to write the kubeconfig to, or - for stdout. With --browser, the certificate file.")
+	cmd.Flags().StringVar(&role, "role", "", "The user's role: viewer, operator or admin.")
+	cmd.Flags().StringSliceVar(&servers, "server", nil, "HOST:PORT of a door's API. Can be repeated. With --browser, HOST:PORT of the dashboard.")
+	cmd.Flags().BoolVar(&browser, "browser", false, "If true, create a certificate for a browser instead of a kubeconfig.")
 	requireFlags(cmd, "out", "role")
 	// Fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"viewer", "operator", "admin"}, cobra.ShellCompDirectiveNoFileComp))
@@ -159,7 +160,7 @@ func pkiUser(out io.Writer, to destination, user pki.User, role string, servers 
 		return err
 	}
 	if err := to.recordCertificate(a, leaf, command...); err != nil {
-		return fmt.Errorf("cannot make the certificate of %s: %w", user.Name, err)
+		return fmt.Errorf("cannot issue the certificate of %s: %w", user.Name, err)
 	}
 	if user.Browser {
 		return writeForBrowser(out, to, pair, leaf, fmt.Sprintf("%s of fleet %q, for https://%s/, expires on %s", role, a.Name(), servers[0], formatExpiry(leaf, a)))
@@ -170,10 +171,10 @@ func pkiUser(out io.Writer, to destination, user pki.User, role string, servers 
 		return err
 	}
 	if err := pki.WriteSecret(to.out, text, to.force); err != nil {
-		return explainExists(fmt.Errorf("cannot make the kubeconfig of %s: %w", user.Name, err))
+		return explainExists(fmt.Errorf("cannot write the kubeconfig of %s: %w", user.Name, err))
 	}
-	_, err = fmt.Fprintf(out, `The kubeconfig of %s, %s of fleet %q, is %s. It talks to %s and expires on %s.
-SECRET: it holds a key, and who has it is %s. Use it with picket config add FILE, picket --kubeconfig=FILE or kubectl --kubeconfig=FILE.
+	_, err = fmt.Fprintf(out, `Wrote the kubeconfig of %s (%s of fleet %q) to %s. It connects to %s and expires on %s.
+SECRET: anyone who has this file can act as %s. Use it with picket config add FILE, picket --kubeconfig=FILE or kubectl --kubeconfig=FILE.
 `, user.Name, role, a.Name(), to.out, strings.Join(servers, ", "), formatExpiry(leaf, a), user.Name)
 	return err
 }
@@ -198,11 +199,11 @@ func writeForBrowser(out io.Writer, to destination, pair pki.Pair, leaf *x509.Ce
 		err = pki.WriteSecret(to.out, file, to.force)
 	}
 	if err != nil {
-		return explainExists(fmt.Errorf("cannot make the certificate of %s: %w", user, err))
+		return explainExists(fmt.Errorf("cannot issue the certificate of %s: %w", user, err))
 	}
-	_, err = fmt.Fprintf(out, `The certificate of %s, %s, is %s.
+	_, err = fmt.Fprintf(out, `Wrote the certificate of %s (%s) to %s.
 Import it into the browser of %[1]s with this password: %[4]s
-SECRET: who has both is %[1]s. To withdraw it: picket pki revoke --serial=%[5]s
+SECRET: anyone who has the file and the password can act as %[1]s. To revoke the certificate, run: picket pki revoke --serial=%[5]s
 `, user, about, to.out, password, pki.Serial(leaf))
 	return err
 }
@@ -210,7 +211,7 @@ SECRET: who has both is %[1]s. To withdraw it: picket pki revoke --serial=%[5]s
 // formatExpiry returns the expiry date of a certificate, with a note if the authority expires at the same time.
 func formatExpiry(leaf *x509.Certificate, a *pki.Authority) string {
 	if leaf.NotAfter.Equal(a.Expiry()) {
-		return formatDate(leaf.NotAfter) + ", with the authority"
+		return formatDate(leaf.NotAfter) + ", together with the CA"
 	}
 	return formatDate(leaf.NotAfter)
 }

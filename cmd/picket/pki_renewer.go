@@ -19,38 +19,42 @@ func newPKIRenewer(out io.Writer) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                   "renewer --dir=DIRECTORY [--admit] [--validity=TIME] [--replace]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Let hosts renew the certificates of the fleet",
+		Short:                 "Enable automatic renewal of host certificates",
 		Long: templates.LongDesc(`
-			Let hosts renew the certificates of the fleet.
+			Enable automatic renewal of host certificates.
 
-			This makes a key, renew.key, and adds its certificate to ca.crt. Copy ca.crt to every host, and renew.key to a few of them, best to
-			two or three doors. When all hosts have the new ca.crt, these renew the certificates of all others: each when two thirds of its time are
-			over, for as long as it was made. The files in /etc/picket/pki stay as they are, and a certificate that you copy there wins.
+			The command creates a renewal key (renew.key) and adds its certificate, the renewal CA, to ca.crt. Copy ca.crt to every
+			host, and renew.key to two or three hosts, preferably doors. After all hosts have the new ca.crt, the hosts with renew.key
+			renew each host certificate when two thirds of its lifetime have passed, for the same lifetime. Renewal does not change the
+			files in /etc/picket/pki, and a certificate that you copy there takes precedence.
 
-			Whoever has renew.key can make the certificate of a host valid for longer if he has that host's key too, and can pose as a host to
-			a user whose connections go through him. He can be no user, and no other host to a host. Without ca.key nobody can add a door or a user.
+			An attacker who has renew.key can extend the certificate of a host whose key they also have, and can impersonate a host to
+			users whose connections they intercept. They cannot impersonate a user, or impersonate a host to other hosts. Adding a door
+			or a user always requires ca.key.
 
-			With --admit the doors that have renew.key also issue the certificates of plain hosts that join with a token (picket token create).
-			Whoever has the key can then add plain hosts, under any name. An existing key is kept, and so is this permission in later runs.
+			With --admit, doors that have renew.key also issue certificates to plain hosts that join with a token (see picket token
+			create). Anyone who has the key can then add plain hosts under any name. Later runs keep the existing key and this
+			permission.
 
-			A certificate that has ended is not renewed: make another one for a host that was away for so long. Certificates of users are never
-			renewed. Their kubeconfigs hold a copy of ca.crt: one that was made before this works with a host until the certificate that you made
-			for that host ends, and is to be made again by then.
+			Expired certificates are not renewed: issue a new certificate for a host that was down for that long. User certificates are
+			never renewed. A kubeconfig contains a copy of ca.crt, so a kubeconfig from before this command works with a host only until
+			the certificate that you issued for that host expires. Recreate such kubeconfigs before then.
 
-			Run it again when picket status says that the renewing authority expires. All hosts have to run a picketd that knows this command.`),
+			Run the command again when picket status reports that the renewal CA expires soon. All hosts must run a release that
+			supports renewal.`),
 		Example: templates.Examples(`
-			# Let hosts renew the certificates of the fleet
+			# Enable automatic renewal
 			picket pki renewer --dir=fleet
 
-			# Also let hosts join with a token
+			# Also allow hosts to join with a token
 			picket pki renewer --dir=fleet --admit
 
-			# A host that had renew.key was stolen: replace it, after picket pki host has made new certificates for all hosts
+			# Replace a stolen renew.key, after you have issued new certificates for all hosts with picket pki host
 			picket pki renewer --dir=fleet --replace`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(*cobra.Command, []string) error {
 			if validity <= 0 {
-				return fmt.Errorf("--validity: %s is over before it begins: give a time such as 43800h", validity)
+				return fmt.Errorf("--validity: %s is not positive: use a duration such as 43800h", validity)
 			}
 			create := pki.MakeRenewer
 			if admit {
@@ -58,20 +62,20 @@ func newPKIRenewer(out io.Writer) *cobra.Command {
 			}
 			r, changed, err := create(dir, validity, replace, time.Now())
 			if err != nil {
-				return authorityError("make a renewing authority", err)
+				return authorityError("create the renewal CA", err)
 			}
 			return printRenewer(out, dir, r, changed)
 		},
 	}
-	requireDirectory(cmd, &dir, "dir", "Directory of the fleet's authority.")
-	cmd.Flags().DurationVar(&validity, "validity", pki.RenewerValidity, "How long it may renew certificates. None is valid for longer.")
-	cmd.Flags().BoolVar(&admit, "admit", false, "If true, the key may also issue the certificates of plain hosts that join with a token.")
-	cmd.Flags().BoolVar(&replace, "replace", false, "If true, make a new key, and remove the renewing authorities of before from ca.crt: what they have renewed or admitted is refused.")
+	requireDirectory(cmd, &dir, "dir", "Directory of the fleet's CA.")
+	cmd.Flags().DurationVar(&validity, "validity", pki.RenewerValidity, "How long the renewal CA is valid. Renewed certificates never outlive it.")
+	cmd.Flags().BoolVar(&admit, "admit", false, "If true, the renewal key can also issue certificates to plain hosts that join with a token.")
+	cmd.Flags().BoolVar(&replace, "replace", false, "If true, create a new key and remove the previous renewal CAs from ca.crt. Hosts then reject all certificates that those CAs issued.")
 	return cmd
 }
 
 func printRenewer(out io.Writer, dir string, r *pki.Renewer, changed bool) error {
-	does, holders := "renews the certificates of hosts", "two or three hosts that shall renew the others' certificates"
+	does, holders := "renews the certificates of hosts", "the two or three hosts that should renew certificates"
 	if r.Admits() {
 		does, holders = "admits plain hosts and "+does, "the doors"
 	}
@@ -79,12 +83,12 @@ func printRenewer(out io.Writer, dir string, r *pki.Renewer, changed bool) error
 	if !changed {
 		done = "was already in"
 	}
-	_, err := fmt.Fprintf(out, `Authority %s, which %s until %s, %s %s.
-  %-12s copy it to %s of every host
-  %-12s SECRET: copy it there too, on %s, owner root, mode 0600
+	_, err := fmt.Fprintf(out, `Renewal CA %s, which %s until %s, %s %s.
+  %-12s copy it to %s on every host
+  %-12s SECRET: copy it to the same directory on %s (owner root, mode 0600)
 `, r.Fingerprint(), does, formatDate(r.Expiry()), done, filepath.Join(dir, pki.FileCA), pki.FileCA, hostPKI, pki.FileRenewKey, holders)
 	if err == nil && pki.HasManagedHosts(dir) {
-		_, err = fmt.Fprintf(out, "Hosts that joined with a token need no copies:\n  %s\n", deliverCommand(dir))
+		_, err = fmt.Fprintf(out, "Hosts that joined with a token need no copies. To update them, run:\n  %s\n", deliverCommand(dir))
 	}
 	return err
 }

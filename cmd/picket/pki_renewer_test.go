@@ -72,6 +72,7 @@ func TestPKIRenewer(t *testing.T) {
 		t.Errorf("before the fleet is raised: %d %s", code, body)
 	}
 	mustPicket(t, "--kubeconfig="+at("ana"), "finish-upgrade")
+	mustPicket(t, "--kubeconfig="+at("ana"), "raise") // its name in earlier releases
 	code, body := ask(id.Certificate)
 	if code != http.StatusOK {
 		t.Fatalf("%d %s", code, body)

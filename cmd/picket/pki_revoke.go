@@ -31,32 +31,32 @@ func newPKIRevoke(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 	cmd := &cobra.Command{
 		Use:                   "revoke [NAME | --serial=HEX | --file=FILE]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Withdraw the certificates of a user",
+		Short:                 "Revoke the certificates of a user",
 		Long: templates.LongDesc(`
-			Withdraw the certificates of a user.
+			Revoke the certificates of a user, or list the revoked certificates.
 
-			With a NAME, all certificates that this user has had so far are refused from now on. One that is made afterwards works at once,
-			if the clock of the machine that makes it is past the time that the command prints.
-			With --serial or --file it is one certificate: the one with this serial number, or the one in a kubeconfig or certificate file.
+			With NAME, the command revokes all certificates that were issued to that user so far. A certificate that you issue
+			afterwards works immediately, provided that the clock of the issuing machine is past the time that the command prints. With
+			--serial or --file, the command revokes a single certificate. Without arguments, it lists the revocations.
 
-			All hosts that can be reached know it within two seconds, and end what the user has open there, such as logs and commands. A host
-			that is down or cut off asks the others when it is back, before it answers. There is no way to take a revocation back: make a new
-			certificate with picket pki user.
+			All reachable hosts apply a revocation within two seconds and close the user's open sessions, such as logs and exec. A host
+			that is down or unreachable syncs with its peers when it returns, before it serves requests. A host whose disk is full also
+			rejects the certificates. You cannot undo a revocation: issue a new certificate with picket pki user instead.
 
-			The command waits some seconds for every host to confirm, and lists the hosts that have not. A host whose disk is full refuses the
-			certificates too. The exit code is 0 when every host has confirmed, 2 when the revocation is in effect but some hosts have not
-			confirmed it or none could save it, and 1 when nothing was revoked.
+			The command waits a few seconds for all hosts to confirm, and lists the hosts that did not. The exit code is 0 if all hosts
+			confirmed, 2 if the revocation is in effect but some hosts did not confirm it or no host could save it, and 1 if nothing was
+			revoked.
 
-			Without arguments, the command lists what is revoked. The certificate of a host is withdrawn with picket delete node.`),
+			To revoke the certificate of a host, use picket delete node.`),
 		Example: templates.Examples(`
-			# Ana's laptop was stolen: refuse all her certificates, and make a new one
+			# Revoke all certificates of the user ana, and issue a new certificate
 			picket pki revoke ana
 			picket pki user ana --role=admin --server=10.0.0.1:9746 --dir=fleet --out=ana.kubeconfig
 
-			# Refuse one kubeconfig only
+			# Revoke only the certificate in one kubeconfig
 			picket pki revoke --file=old.kubeconfig
 
-			# List what is revoked
+			# List the revocations
 			picket pki revoke`),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -82,8 +82,8 @@ func newPKIRevoke(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 			return printRevoked(status, streams)
 		},
 	}
-	cmd.Flags().StringVar(&serial, "serial", "", "Serial number of the certificate to revoke, in hexadecimal digits, as openssl x509 -serial prints it.")
-	cmd.Flags().StringVarP(&file, "file", "f", "", "Kubeconfig or certificate to revoke.")
+	cmd.Flags().StringVar(&serial, "serial", "", "The serial number of the certificate to revoke, in hexadecimal, as openssl x509 -serial prints it.")
+	cmd.Flags().StringVarP(&file, "file", "f", "", "A kubeconfig or certificate file with the certificate to revoke.")
 	addOutput(cmd, output)
 	return cmd
 }
@@ -123,7 +123,7 @@ func parseRevocation(args []string, serial, file string) (path []string, user st
 	case given == 0:
 		return nil, "", nil
 	case given > 1:
-		return nil, "", errors.New("give one NAME, or --serial, or --file")
+		return nil, "", errors.New("pass only one of NAME, --serial and --file")
 	case len(args) == 1:
 		return []string{"user", args[0]}, "", checkUser(args[0])
 	case file != "":
@@ -132,13 +132,13 @@ func parseRevocation(args []string, serial, file string) (path []string, user st
 			return nil, "", fmt.Errorf("--file: %w", err)
 		}
 		if user = cert.Subject.CommonName; slices.Contains(cert.Subject.Organization, pki.GroupHosts) {
-			return nil, "", fmt.Errorf("--file: %s has the certificate of a host: picket delete node %s withdraws it", file, user)
+			return nil, "", fmt.Errorf("--file: %s contains the certificate of a host. To revoke it, run: picket delete node %s", file, user)
 		}
 		return []string{"serial", pki.Serial(cert)}, user, nil
 	}
 	number := strings.TrimLeft(strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(serial, "serial="), ":", "")), "0")
 	if number == "" || strings.Trim(number, "0123456789abcdef") != "" {
-		return nil, "", fmt.Errorf("--serial: %s is no number in hexadecimal digits", quoteTruncated(serial))
+		return nil, "", fmt.Errorf("--serial: %s is not a hexadecimal number", quoteTruncated(serial))
 	}
 	return []string{"serial", number}, "", nil
 }
@@ -152,14 +152,14 @@ func readCertificate(file string) (*x509.Certificate, error) {
 	if block, _ := pem.Decode(text); block == nil {
 		config, err := clientcmd.Load(text)
 		if err != nil {
-			return nil, fmt.Errorf("%s is neither a certificate nor a kubeconfig: %w: for a browser's file, give the --serial that picket pki user printed and %s has", file, err, pki.FileIssued)
+			return nil, fmt.Errorf("%s is neither a certificate nor a kubeconfig: %w; for a browser certificate, pass --serial with the serial number that picket pki user printed (also listed in %s)", file, err, pki.FileIssued)
 		}
 		user := config.AuthInfos[""]
 		if c := config.Contexts[config.CurrentContext]; c != nil {
 			user = config.AuthInfos[c.AuthInfo]
 		}
 		if user == nil || len(user.ClientCertificateData) == 0 {
-			return nil, fmt.Errorf("%s: the user of the current context has no client-certificate-data: give the file with the certificate", file)
+			return nil, fmt.Errorf("%s: the user of the current context has no client-certificate-data: pass the certificate file instead", file)
 		}
 		text = user.ClientCertificateData
 	}
@@ -183,7 +183,7 @@ func (r revocations) print(out io.Writer) error {
 	}
 	rows := []string{"USER\tCERTIFICATE\tREVOKED\tBY"}
 	for _, i := range r.Items {
-		rows = append(rows, strings.Join([]string{orNone(i.User), cmp.Or(i.Serial, "all until then"), i.Time.UTC().Format(time.RFC3339), i.Author}, "\t"))
+		rows = append(rows, strings.Join([]string{orNone(i.User), cmp.Or(i.Serial, "all issued before"), i.Time.UTC().Format(time.RFC3339), i.Author}, "\t"))
 	}
 	return printTable(out, rows...)
 }

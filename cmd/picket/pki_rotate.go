@@ -69,38 +69,39 @@ func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                   "rotate-ca --dir=DIRECTORY [--begin] [--hosts-done=STEP] [--forget=USER] [--forget-unknown]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Replace the fleet's authority, step by step",
+		Short:                 "Rotate the certificate authority (CA) of a running fleet",
 		Long: templates.LongDesc(`
-			Replace the fleet's authority, step by step, while the fleet runs.
+			Rotate the certificate authority (CA) of a fleet without downtime.
 
-			--begin makes the next authority. From then on every call looks how far the change is, does the next step if nothing is in its way, and
-			says what is to be done before the call after it. It can be repeated, and interrupted, at any time.
+			Start with --begin, which creates the new CA. Then run the command repeatedly. Each run checks the progress, performs the
+			next step if the previous step is complete, and prints what you must do next. You can interrupt or repeat the command at any
+			time. The steps are:
 
-			 1. ca.crt has both authorities. Copy it to every host.
-			 2. Certificates are made by the new one. Make new kubeconfigs for the users,
-			 3. and then new certificates for the hosts, which only these kubeconfigs accept.
-			 4. ca.crt has the new authority alone. Copy it to every host.
+			1. trust: ca.crt contains both CAs. Copy it to every host.
+			2. users: the new CA issues all certificates. Create new kubeconfigs for the users.
+			3. hosts: issue new certificates for the hosts. Only the new kubeconfigs accept them.
+			4. drop: ca.crt contains only the new CA. Copy it to every host.
 
-			The command asks a host of the fleet (--kubeconfig) which authorities all hosts trust, and which one made their certificates. A host that is
-			down counts until picket delete node takes it out. Users are known by issued.jsonl in the directory, which records certificates since
-			picket has this command.
+			The command asks a host (see --kubeconfig) which CAs each host trusts and which CA issued its certificate. A host that is
+			down counts until you remove it with picket delete node. The list of users comes from issued.jsonl in --dir, which lacks the
+			certificates that earlier releases issued.
 
-			Hosts that joined with a token need no files: the command delivers what they need to the doors, and waits for them. If such a host is
-			down, it follows when it returns within 30 days.`),
+			Hosts that joined with a token need no copies. The command sends their files to the doors and waits for these hosts. If such
+			a host is down, it is updated when it returns, provided that it returns within 30 days.`),
 		Example: templates.Examples(`
-			# Begin, and go on after each step
+			# Start a rotation, and run the command again after each step
 			picket pki rotate-ca --dir=fleet --begin --kubeconfig=ana.kubeconfig
 			picket pki rotate-ca --dir=fleet --kubeconfig=ana.kubeconfig
 
-			# Lock out ben, who gets no new kubeconfig
+			# Continue without a new kubeconfig for the user ben, who loses access
 			picket pki rotate-ca --dir=fleet --kubeconfig=ana.kubeconfig --forget=ben
 
-			# On a machine that reaches no host: every host has the ca.crt with both authorities
+			# Without a connection to the fleet, confirm that every host has the ca.crt with both CAs
 			picket pki rotate-ca --dir=fleet --hosts-done=trust`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if r.hostsDone != "" && !slices.Contains(rotationSteps, r.hostsDone) {
-				return cmdutil.UsageErrorf(cmd, "--hosts-done: no step %q: %s", r.hostsDone, strings.Join(rotationSteps, ", "))
+				return cmdutil.UsageErrorf(cmd, "--hosts-done: unknown step %q: use one of %s", r.hostsDone, strings.Join(rotationSteps, ", "))
 			}
 			r.connection = connectionFlags(cmd)
 			if pki.HasManagedHosts(r.dir) && r.hostsDone == "" {
@@ -114,11 +115,11 @@ func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
 		},
 	}
 	addOutput(cmd, output)
-	requireDirectory(cmd, &r.dir, "dir", "Directory of the fleet's authority.")
-	cmd.Flags().BoolVar(&r.begin, "begin", false, "If true, make the next authority, unless a change is under way.")
-	cmd.Flags().StringVar(&r.hostsDone, "hosts-done", "", "Ask no host: all of them have what this step asked for (trust, users, hosts or drop; none only looks). The command prints the one to give.")
-	cmd.Flags().StringSliceVar(&r.forget, "forget", nil, "Users who get no new certificate. They are locked out at the end.")
-	cmd.Flags().BoolVar(&r.forgetUnknown, "forget-unknown", false, "If true, go on though users may have certificates that issued.jsonl does not have. They are locked out at the end.")
+	requireDirectory(cmd, &r.dir, "dir", "Directory of the fleet's CA.")
+	cmd.Flags().BoolVar(&r.begin, "begin", false, "If true, start a rotation by creating the new CA, unless a rotation is in progress.")
+	cmd.Flags().StringVar(&r.hostsDone, "hosts-done", "", "Do not connect to the fleet, and assume that all hosts have completed this step: trust, users, hosts or drop (none only shows the state). The command prints the value to pass next.")
+	cmd.Flags().StringSliceVar(&r.forget, "forget", nil, "Users who get no new certificate. They lose access at the end of the rotation.")
+	cmd.Flags().BoolVar(&r.forgetUnknown, "forget-unknown", false, "If true, continue although users may have certificates that issued.jsonl does not list. These users lose access at the end of the rotation.")
 	return cmd
 }
 
@@ -136,18 +137,18 @@ func connectionFlags(cmd *cobra.Command) (words []string) {
 func (r rotation) advance(ctx context.Context, now time.Time) (*authorityChange, error) {
 	s, err := pki.ReadSuccession(r.dir, now)
 	if err != nil {
-		return nil, authorityError("replace the authority", err)
+		return nil, authorityError("rotate the CA", err)
 	}
 	begins := r.begin && len(s.Old) == 0
 	var nodes []corev1.Node
 	if r.hostsDone == "" && (!begins || r.managed != nil) {
 		if nodes, err = r.listNodes(ctx); err != nil {
-			return nil, fmt.Errorf("cannot ask the fleet which authorities its hosts use: %w: name a host with --kubeconfig, or see --hosts-done", err)
+			return nil, fmt.Errorf("cannot ask the fleet which CAs its hosts use: %w; select a host with --kubeconfig, or use --hosts-done", err)
 		}
 	}
 	if begins {
 		if s, err = s.Begin(now); err != nil {
-			return nil, fmt.Errorf("cannot replace the authority: %w", err)
+			return nil, fmt.Errorf("cannot rotate the CA: %w", err)
 		}
 		return r.deliverStep(ctx, s, &nodes, true, now)
 	}
@@ -164,7 +165,7 @@ func (r rotation) advance(ctx context.Context, now time.Time) (*authorityChange,
 		return change, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot replace the authority: %w", err)
+		return nil, fmt.Errorf("cannot rotate the CA: %w", err)
 	}
 	return r.deliverStep(ctx, s, &nodes, true, now)
 }
@@ -334,40 +335,40 @@ func (r rotation) print(c *authorityChange, out io.Writer) error {
 	text := ""
 	switch c.Step {
 	case stepNone:
-		text = fmt.Sprintf("Authority %s is the only one. To replace it:\n  %s --begin\n", c.Authority, r.nextCommand())
+		text = fmt.Sprintf("CA %s is the only CA of the fleet. To rotate it, run:\n  %s --begin\n", c.Authority, r.nextCommand())
 	case stepTrust:
-		text = fmt.Sprintf("%s has authority %s beside %s. Copy it to %s of %s.\n", ca, c.Authority, old, path.Join(hostPKI, pki.FileCA), formatPending(c.Hosts))
+		text = fmt.Sprintf("%s contains the new CA %s in addition to %s. Copy it to %s on %s.\n", ca, c.Authority, old, path.Join(hostPKI, pki.FileCA), formatPending(c.Hosts))
 	case stepUsers:
-		text = fmt.Sprintf("Authority %s makes all certificates from now on. These users need new certificates before the hosts get theirs:\n%s", c.Authority, formatList(c.Users))
+		text = fmt.Sprintf("CA %s now issues all certificates. These users need new certificates before the hosts do:\n%s", c.Authority, formatList(c.Users))
 		if c.UnknownUsers {
-			text += fmt.Sprintf("  and users whose kubeconfigs were made before %s: when all of them have new ones, add --forget-unknown\n", filepath.Join(r.dir, pki.FileIssued))
+			text += fmt.Sprintf("  and any users that %s does not list: when they all have new kubeconfigs, add --forget-unknown\n", filepath.Join(r.dir, pki.FileIssued))
 		}
-		text += "Make and hand out new ones, or name with --forget who shall be locked out:\n" + formatList(c.Commands)
+		text += "Issue and distribute their certificates, or use --forget for users who should lose access:\n" + formatList(c.Commands)
 	case stepHosts:
-		text = fmt.Sprintf("Make new certificates and copy them to %s of %s:\n%s", hostPKI, formatPending(c.Hosts), formatList(c.Commands))
+		text = fmt.Sprintf("Issue new certificates and copy them to %s on %s:\n%s", hostPKI, formatPending(c.Hosts), formatList(c.Commands))
 		switch {
 		case len(c.Commands) > 0:
 		case len(c.Hosts) > 0:
-			text = fmt.Sprintf("The new certificates are made. Copy them to %s of %s.\n", hostPKI, formatPending(c.Hosts))
+			text = fmt.Sprintf("The new certificates are issued. Copy them to %s on %s.\n", hostPKI, formatPending(c.Hosts))
 		default:
 			text += fmt.Sprintf("  picket pki host NAME --address=ADDRESS --door=true|false --dir=%s --out=DIRECTORY --force\n", shellJoin([]string{r.dir}))
 		}
 	case stepDrop:
-		text = fmt.Sprintf("%s has authority %s, and no old one any more. Copy it to %s of %s.\n", ca, c.Authority, path.Join(hostPKI, pki.FileCA), formatPending(c.Hosts))
+		text = fmt.Sprintf("%s now contains only the new CA %s. Copy it to %s on %s.\n", ca, c.Authority, path.Join(hostPKI, pki.FileCA), formatPending(c.Hosts))
 	}
 	if c.Joined != nil {
 		text = r.describeJoined(c, text)
 	} else if pki.HasManagedHosts(r.dir) {
-		text += "With --hosts-done nothing is delivered to the hosts that joined with a token: run this step without it, too.\n"
+		text += "With --hosts-done, nothing is delivered to the hosts that joined with a token. Also run this step without that flag.\n"
 	}
 	if len(c.Silent) > 0 {
-		text += fmt.Sprintf("An older picketd on %s does not tell which authorities it uses: upgrade it, or see --hosts-done.\n", formatPending(c.Silent))
+		text += fmt.Sprintf("picketd on %s is too old to report which CAs it uses: upgrade it, or use --hosts-done.\n", formatPending(c.Silent))
 	}
 	if c.Step != stepNone {
 		if r.hostsDone != "" {
 			r.hostsDone = c.Step
 		}
-		text += fmt.Sprintf("Then go on with:\n  %s\n", r.nextCommand())
+		text += fmt.Sprintf("Then continue with:\n  %s\n", r.nextCommand())
 	}
 	_, err := io.WriteString(out, text)
 	return err
@@ -380,16 +381,16 @@ func (r rotation) describeJoined(c *authorityChange, offline string) string {
 	case c.Step == stepUsers:
 		return offline
 	case c.Step == stepNone && c.Changed:
-		text = fmt.Sprintf("Authority %s is the only one now. Tokens from before the rotation no longer work.\n", c.Authority)
+		text = fmt.Sprintf("The rotation is complete: CA %s is the only CA of the fleet. Tokens from before the rotation no longer work.\n", c.Authority)
 	case c.Step == stepNone:
 	case len(c.Hosts) == 0:
 		text = map[string]string{
-			stepTrust: fmt.Sprintf("The fleet gets authority %s beside %s.\n", c.Authority, strings.Join(c.Old, ", ")),
-			stepHosts: fmt.Sprintf("The hosts get certificates of authority %s.\n", c.Authority),
-			stepDrop:  fmt.Sprintf("The fleet drops all authorities but %s.\n", c.Authority),
+			stepTrust: fmt.Sprintf("The hosts receive the new CA %s in addition to %s.\n", c.Authority, strings.Join(c.Old, ", ")),
+			stepHosts: fmt.Sprintf("The hosts receive certificates from CA %s.\n", c.Authority),
+			stepDrop:  fmt.Sprintf("The hosts remove all CAs except %s.\n", c.Authority),
 		}[c.Step]
 	case c.Step == stepHosts:
-		text += fmt.Sprintf("If one of them has %s, replace it with %s.\n", pki.FileRenewKey, filepath.Join(r.dir, pki.FileRenewKey))
+		text += fmt.Sprintf("If one of these hosts has %s, replace it with %s.\n", pki.FileRenewKey, filepath.Join(r.dir, pki.FileRenewKey))
 	}
 	return text + c.Joined.String()
 }

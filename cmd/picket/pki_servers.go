@@ -17,7 +17,7 @@ import (
 // checkServers checks the values of --server.
 func checkServers(servers []string, browser bool) error {
 	if browser && len(servers) != 1 {
-		return errors.New("--server is needed once with --browser: give the HOST:PORT of the dashboard")
+		return errors.New("--browser requires exactly one --server: pass the HOST:PORT of the dashboard")
 	}
 	for _, server := range servers {
 		if err := checkServer(server); err != nil {
@@ -31,7 +31,7 @@ func checkServers(servers []string, browser bool) error {
 func recordedDoors(dir string, now time.Time) (servers []string, err error) {
 	records, err := pki.ReadIssued(dir)
 	if err != nil {
-		return nil, fmt.Errorf("--server is needed, because the list of doors cannot be read: %w", err)
+		return nil, fmt.Errorf("--server is required, because the list of doors cannot be read: %w", err)
 	}
 	newest := map[string]pki.IssuedRecord{}
 	for _, r := range records {
@@ -48,7 +48,7 @@ func recordedDoors(dir string, now time.Time) (servers []string, err error) {
 		}
 	}
 	if len(servers) == 0 {
-		return nil, fmt.Errorf("--server is needed, because %s lists no door with an address: give one, such as 10.0.0.1:9746", filepath.Join(dir, pki.FileIssued))
+		return nil, fmt.Errorf("--server is required, because %s lists no door with an address: pass the address of a door, such as 10.0.0.1:9746", filepath.Join(dir, pki.FileIssued))
 	}
 	return servers, nil
 }

@@ -81,7 +81,7 @@ func heldMessage(ds *appsv1.DaemonSet) string {
 		return ""
 	}
 	s := ds.Status
-	return fmt.Sprintf("daemon set %q is held, %d of %d pods are updated: %s\n", ds.Name, s.UpdatedNumberScheduled, s.DesiredNumberScheduled, message)
+	return fmt.Sprintf("daemon set %q is waiting for promotion, %d of %d pods are updated: %s\n", ds.Name, s.UpdatedNumberScheduled, s.DesiredNumberScheduled, message)
 }
 
 func haltedError(ds *appsv1.DaemonSet) error {
@@ -89,7 +89,7 @@ func haltedError(ds *appsv1.DaemonSet) error {
 	case daemonset.BlockedByStuckHost:
 		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
 	case daemonset.BlockedByStuckWave:
-		return fmt.Errorf("the rollout of daemon set %q does not go on: %s", ds.Name, message)
+		return fmt.Errorf("the rollout of daemon set %q is stalled: %s", ds.Name, message)
 	}
 	return nil
 }
@@ -214,7 +214,7 @@ func (p *progressPrinter) printRolloutState(r daemonset.WhyRollout, waves []daem
 	if stopped != "" && stopped != p.blocked {
 		fmt.Fprintln(p.out, stopped)
 		if r.Command != "" {
-			fmt.Fprintln(p.out, "To go on: "+r.Command)
+			fmt.Fprintln(p.out, "To continue, run: "+r.Command)
 		}
 	}
 	p.blocked = stopped

@@ -39,7 +39,7 @@ func TestProgress(t *testing.T) {
 		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), old("b"), old("c"), elsewhere}, ""},
 		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), old("c"), elsewhere}, "b: pod web-b is available, 2 of 3\n"},
 		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), crashing, elsewhere}, "c: it crashes\n"},
-		{halted, []daemonset.WhyHost{current("a"), current("b"), crashing, elsewhere}, "blocked\nTo go on: picket rollout undo ds/web\n"},
+		{halted, []daemonset.WhyHost{current("a"), current("b"), crashing, elsewhere}, "blocked\nTo continue, run: picket rollout undo ds/web\n"},
 		{halted, []daemonset.WhyHost{current("a"), current("b"), crashing, elsewhere}, ""},
 		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), current("c"), elsewhere}, "c: pod web-c is available, 3 of 3\n"},
 	} {
@@ -127,10 +127,10 @@ func TestApplyWaits(t *testing.T) {
 			s.UpdatedNumberScheduled = 0
 			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByStuckHost, Message: "halted"}}
 		}},
-		{"3", "daemonset.apps/web configured\n", `daemon set "web" is held, 0 of 1 pods are updated: wave 1 is through` + "\n", 0, func(s *appsv1.DaemonSetStatus) {
+		{"3", "daemonset.apps/web configured\n", `daemon set "web" is waiting for promotion, 0 of 1 pods are updated: wave 1 is through` + "\n", 0, func(s *appsv1.DaemonSetStatus) {
 			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByWave, Message: "wave 1 is through"}}
 		}},
-		{"4", "daemonset.apps/web configured\n", `error: the rollout of daemon set "web" does not go on: nobody tried it` + "\n", 1, func(s *appsv1.DaemonSetStatus) {
+		{"4", "daemonset.apps/web configured\n", `error: the rollout of daemon set "web" is stalled: nobody tried it` + "\n", 1, func(s *appsv1.DaemonSetStatus) {
 			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByStuckWave, Message: "nobody tried it"}}
 		}},
 	} {

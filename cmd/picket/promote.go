@@ -28,27 +28,27 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 	cmd := &cobra.Command{
 		Use:                   "promote (NAME | daemonset/NAME) [--all] [--generation=N] [--yes]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Let a daemon set's rollout go on with its next wave",
+		Short:                 "Continue a DaemonSet's rollout with the next wave",
 		Long: templates.LongDesc(`
-			Let a daemon set's rollout go on with its next wave.
+			Continue the rollout of a DaemonSet with its next wave.
 
-			The annotation ` + daemonset.AnnotationWaves + ` divides the hosts into waves. This command ends the one that is open, whatever
-			` + daemonset.AnnotationWaveSoak + ` says: the next one begins as soon as no host is updating. Hosts of the open wave that were not
-			updated yet have their turn in the last one.
+			The annotation ` + daemonset.AnnotationWaves + ` divides the hosts into waves: groups that are updated one after another.
+			This command ends the current wave, regardless of ` + daemonset.AnnotationWaveSoak + `. The next wave starts as soon as no
+			host is updating. Hosts of the current wave that were not updated yet move to the last wave.
 
-			If a host of the open wave or of an earlier one is failing or unreachable, the command prints a warning. In a terminal it then
-			asks for confirmation.
+			If a host of the current wave or of an earlier wave is failing or unreachable, the command prints a warning. In a terminal,
+			it then asks for confirmation.
 
-			When the last wave has begun there is nothing to promote, and the exit code is 0 all the same.`),
+			If the last wave has already started, the command does nothing and exits with code 0.`),
 		Example: templates.Examples(`
-			# The canaries are well: go on
+			# Continue after you have checked the canaries
 			picket rollout promote daemonset/web
 
-			# The same in a script, unless somebody has changed the daemon set since it was applied
+			# In a script, continue only if nobody has changed the DaemonSet since you applied it
 			generation=$(picket apply -f web.yaml -o jsonpath='{.metadata.generation}')
 			picket rollout promote daemonset/web --generation=$generation
 
-			# Update all other hosts without any more waves
+			# Skip the remaining waves and update all other hosts
 			picket rollout promote daemonset/web --all`),
 		ValidArgsFunction: completeDaemonSet(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -60,7 +60,7 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 				fmt.Fprintln(streams.ErrOut, "Warning: "+escapeControls(warning))
 				if !yes && isInteractive(streams) {
 					if !confirmPromotion(streams) {
-						return fmt.Errorf("daemonsets.apps %q is not promoted: it was not confirmed", name.Name)
+						return fmt.Errorf("daemonsets.apps %q is not promoted: the promotion was not confirmed", name.Name)
 					}
 					generation = cmp.Or(generation, checked) // the answer does not cover a change that was made meanwhile
 				}
@@ -73,8 +73,8 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "If true, end all waves of this revision but the last.")
-	cmd.Flags().Int64Var(&generation, "generation", 0, "The metadata.generation that the daemon set must have; 0 accepts any.")
+	cmd.Flags().BoolVar(&all, "all", false, "If true, skip to the last wave of this revision.")
+	cmd.Flags().Int64Var(&generation, "generation", 0, "Promote only if the DaemonSet has this metadata.generation. 0 accepts any generation.")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "If true, do not ask for confirmation after a warning.")
 	return cmd
 }
@@ -86,7 +86,7 @@ func promotionWarning(ctx context.Context, f cmdutil.Factory, name types.Namespa
 	case apierrors.IsNotFound(err):
 		return "", 0 // the promotion reports that
 	case err != nil:
-		return "cannot check the state of the open wave: " + err.Error(), 0
+		return "cannot check the state of the current wave: " + err.Error(), 0
 	}
 	if warning = why.PromotionWarning(); warning == "" {
 		return "", 0
@@ -136,7 +136,7 @@ func promoteWave(ctx context.Context, f cmdutil.Factory, name types.NamespacedNa
 	answer, _ := result.Raw() // its error was checked above
 	var status metav1.Status
 	if err := json.Unmarshal(answer, &status); err != nil {
-		return "", fmt.Errorf("cannot read the answer: %w", err)
+		return "", fmt.Errorf("cannot read the response of the host: %w", err)
 	}
 	return "promoted: " + status.Message, nil
 }

@@ -21,24 +21,24 @@ func newPruneCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 	cmd := &cobra.Command{
 		Use:                   "prune [--dry-run] [--allow-empty]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Delete the objects that are in no manifest file any more",
+		Short:                 "Delete objects that were removed from the manifests directory",
 		Long: templates.LongDesc(`
-			Delete the objects that are in no manifest file any more, in all namespaces.
+			Delete the objects that were removed from the manifests directory, in all namespaces.
 
-			An object is deleted if it was in the manifests directory of a door, and no door has it in a file now. It is kept if another
-			manifest was applied to it by hand, if a remaining daemon set or pod uses it, or if it is a namespace. Putting the file back
-			restores the object.
+			An object is deleted if it came from the manifests directory of a door and no door has it in a file now. An object is kept
+			if a different manifest was applied to it manually, if a remaining DaemonSet or pod uses it, or if it is a namespace. To
+			restore an object, put its file back.
 
-			Nothing is deleted while a door is down or runs an older release, or while its directory is missing, emptied, or has an invalid
-			file. The command then prints the cause and the fix, and its exit code is 1, also with --dry-run.`),
+			Nothing is deleted while a door is down or runs an older release, or while its manifests directory is missing, was emptied,
+			or contains an invalid file. The command then prints the cause and the fix, and exits with code 1, also with --dry-run.`),
 		Example: templates.Examples(`
 			# Show what would be deleted
 			picket prune --dry-run
 
-			# Delete it
+			# Delete the objects
 			picket prune
 
-			# The last file was removed on purpose
+			# Prune after you have removed the last manifest on purpose
 			picket prune --allow-empty`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -62,7 +62,7 @@ func newPruneCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 		},
 	}
 	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "If true, only show what would be deleted.")
-	cmd.Flags().BoolVar(&request.AllowEmpty, "allow-empty", false, "If true, also prune when no manifest is left on a door.")
+	cmd.Flags().BoolVar(&request.AllowEmpty, "allow-empty", false, "If true, prune even if the manifests directory of a door is empty.")
 	addOutput(cmd, output)
 	return cmd
 }
@@ -149,12 +149,12 @@ func printPrunable(r *prune.Result, out io.Writer) {
 	for _, k := range r.Kept {
 		lines = append(lines, fmt.Sprintf("%s (was in %s; kept: %s)", k.Ref, path.Base(k.File), k.Message))
 	}
-	fmt.Fprintln(out, "In no manifest file any more:")
+	fmt.Fprintln(out, "Removed from the manifests directory, but still in the fleet:")
 	for _, line := range lines[:min(len(lines), maxPrunable)] {
 		fmt.Fprintf(out, "    %s\n", line)
 	}
 	if more := len(lines) - maxPrunable; more > 0 {
-		fmt.Fprintf(out, "    %d more are in picket prune --dry-run\n", more)
+		fmt.Fprintf(out, "    and %d more (picket prune --dry-run lists all)\n", more)
 	}
 	switch {
 	case len(r.Objects) == 0:

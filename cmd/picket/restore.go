@@ -47,35 +47,34 @@ func newRestoreCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 	cmd := &cobra.Command{
 		Use:                   "restore (FILE | -)",
 		DisableFlagsInUseLine: true,
-		Short:                 "Bring back what picket backup has saved",
+		Short:                 "Restore objects from a backup",
 		Long: templates.LongDesc(`
-			Bring back what picket backup has saved, into an empty fleet or beside what is there.
+			Restore the objects from a file that picket backup wrote, into an empty fleet or next to existing objects.
 
-			Objects that are missing come back with their history. Objects that differ from the backup are listed and stay as they are, unless
-			--replace is given. Nothing is deleted. Pods of a daemon set that comes back as it was run on.
+			Missing objects are restored with their history. Objects that differ from the backup are listed and left unchanged, unless
+			you pass --replace. Nothing is deleted. If a DaemonSet is restored unchanged, its pods keep running. Objects that were
+			modified or damaged in the file are rejected, and the other objects are restored.
 
-			Objects that were changed or damaged in the file are refused, and the others are restored.
-
-			The exit code is 0 when the fleet has everything that is in the backup, 2 when objects that differ were kept, and 1 when objects
-			were refused or nothing could be done. The command can be repeated.`),
+			The exit code is 0 if the fleet has everything in the backup, 2 if objects that differ were kept, and 1 if objects were
+			rejected or the restore failed. It is safe to run the command again.`),
 		Example: templates.Examples(`
-			# See what would happen
+			# Show what would be restored
 			picket restore fleet.backup --dry-run
 
-			# Bring back what is missing
+			# Restore the missing objects
 			picket restore fleet.backup
 
-			# Bring back everything as it was, and decrypt the Secrets with a key
+			# Also replace the objects that differ, and decrypt the Secrets with a key
 			picket restore fleet.backup --replace --identity=backup.key`),
 		Args: exactlyOneFile,
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0]) },
 	}
-	cmd.Flags().StringSliceVarP(&c.identities, "identity", "i", nil, "File with the key of age that decrypts the Secrets. May be repeated.")
-	cmd.Flags().BoolVar(&c.withoutSecrets, "without-secrets", false, "Leave the Secrets out.")
-	cmd.Flags().BoolVar(&c.replace, "replace", false, "Replace objects that differ from the backup.")
-	cmd.Flags().BoolVar(&c.acceptChanged, "accept-changed", false, "Restore what the file has now, although it was changed or damaged after the backup.")
-	cmd.Flags().BoolVar(&c.ignoreQuota, "ignore-quota", false, "Restore all objects, although they exceed the limits of a fleet.")
-	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "Only print what would be done.")
+	cmd.Flags().StringSliceVarP(&c.identities, "identity", "i", nil, "File with the age private key that decrypts the Secrets. Can be repeated.")
+	cmd.Flags().BoolVar(&c.withoutSecrets, "without-secrets", false, "If true, do not restore Secrets.")
+	cmd.Flags().BoolVar(&c.replace, "replace", false, "If true, replace objects that differ from the backup.")
+	cmd.Flags().BoolVar(&c.acceptChanged, "accept-changed", false, "If true, restore the file even if it was modified or damaged after the backup.")
+	cmd.Flags().BoolVar(&c.ignoreQuota, "ignore-quota", false, "If true, restore all objects even if they exceed the limits of a fleet.")
+	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "If true, only show what would be restored.")
 	addOutput(cmd, c.output)
 	return cmd
 }
@@ -85,9 +84,9 @@ func (c *restoreCommand) run(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(escapingWriter{c.streams.ErrOut}, "The backup is of the fleet %s, from %s on %s.\n", file.Fleet, file.Time.Format(time.RFC3339), file.Host)
+	fmt.Fprintf(escapingWriter{c.streams.ErrOut}, "Backup of the fleet %s, taken at %s on %s.\n", file.Fleet, file.Time.Format(time.RFC3339), file.Host)
 	for _, problem := range file.Problems {
-		fmt.Fprintf(escapingWriter{c.streams.ErrOut}, "Warning: objects may be missing in the backup: %s\n", problem)
+		fmt.Fprintf(escapingWriter{c.streams.ErrOut}, "Warning: objects may be missing from the backup: %s\n", problem)
 	}
 	var secrets []backup.Object
 	if file.Secrets != "" && !c.withoutSecrets {
@@ -139,16 +138,16 @@ func (c *restoreCommand) readBackup(path string) (file backup.File, err error) {
 	file, err = backup.Parse(text)
 	switch {
 	case file.Format > backup.Format: // later formats also have these two fields
-		return file, fmt.Errorf("%s has format %d, and this picket reads up to %d: use picket %s or later", path, file.Format, backup.Format, file.Picketd)
+		return file, fmt.Errorf("%s has backup format %d, but this picket supports formats up to %d: use picket %s or later", path, file.Format, backup.Format, file.Picketd)
 	case err != nil && (file.Format == 0 || len(file.Objects) == 0):
-		return file, fmt.Errorf("%s is no backup of picket, or not a whole one: %w; use another copy", path, err)
+		return file, fmt.Errorf("%s is not a picket backup, or is incomplete: %w; use another copy", path, err)
 	case err != nil && !c.acceptChanged:
-		return file, fmt.Errorf("%s is no backup of picket, or not a whole one: %w; use another copy, or --accept-changed to restore the %d objects up to %s",
+		return file, fmt.Errorf("%s is not a picket backup, or is incomplete: %w; use another copy, or --accept-changed to restore the %d objects up to %s",
 			path, err, len(file.Objects), file.Objects[len(file.Objects)-1].Key)
 	case err != nil:
 		fmt.Fprintf(escapingWriter{c.streams.ErrOut}, "Warning: %s is damaged, and objects may be missing: %v\n", path, err)
 	case file.Format == 0:
-		return file, fmt.Errorf("%s is no backup of picket: it has no format", path)
+		return file, fmt.Errorf("%s is not a picket backup: it has no format field", path)
 	}
 	return file, nil
 }
@@ -201,7 +200,7 @@ func (c *restoreCommand) printResults(results []backup.Result) {
 		case backup.Kept:
 			text = "differs, kept"
 		case backup.Refused:
-			text += ": " + r.Message
+			text = "rejected: " + r.Message
 		}
 		fmt.Fprintf(escapingWriter{c.streams.Out}, "%s %s%s\n", r.Object, text, suffix)
 	}
@@ -215,9 +214,9 @@ func (r restoreReport) exitError() error {
 	}
 	switch {
 	case count[backup.Refused] > 0:
-		return fmt.Errorf("objects were refused (%d)", count[backup.Refused])
+		return fmt.Errorf("objects were rejected (%d)", count[backup.Refused])
 	case count[backup.Kept] > 0:
-		return incompleteError("objects that differ from the backup were kept (%d): --replace changes them to what the backup has", count[backup.Kept])
+		return incompleteError("objects that differ from the backup were kept (%d): use --replace to overwrite them", count[backup.Kept])
 	}
 	return nil
 }

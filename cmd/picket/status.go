@@ -26,28 +26,35 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 	cmd := &cobra.Command{
 		Use:                   "status",
 		DisableFlagsInUseLine: true,
-		Short:                 "Show whether the fleet is all right, and what is wrong where",
+		Short:                 "Show the health of the fleet and list its problems",
 		Long: templates.LongDesc(`
-			Show whether the fleet is all right, and what is wrong where.
+			Show the health of the fleet and list its problems.
 
-			First the hosts are counted, then comes every daemon set, of all namespaces unless one is given. What is wrong follows, each with
-			the hosts, the reason, and a command that helps or tells more. All of it is as the host knows it that the command talks to.
+			The output counts the hosts, and lists the DaemonSets of all namespaces unless you pass --namespace. Then it lists each
+			problem with the affected hosts, the cause, and a command that fixes the problem or shows details. The information comes
+			from the host that picket is connected to.
 
-			The exit code is 0 when every host is ready and can read its manifests, and every daemon set is available on all its hosts and up
-			to date, and no pod fails repeatedly, and 1 when not, or when the agent does not answer. What somebody has decided is no trouble: a paused rollout, one that waits for pods to be
-			deleted (OnDelete), a cordoned host, a daemon set that matches no host. An image that only one host has while no registry delivers it is named, and is no trouble yet.
-			A door also lists the objects that are in no manifest file any more (see picket prune); they do not affect the exit code.`),
+			The exit code is 0 if every host is ready and can read its manifests, every DaemonSet is available and up to date on all its
+			hosts, and no pod fails repeatedly. Otherwise, or if the agent does not respond, the exit code is 1.
+
+			The following do not affect the exit code:
+
+			* a rollout that is paused, or waits for you to delete pods (OnDelete)
+			* a cordoned host
+			* a DaemonSet that matches no host
+			* an image that only one host has and no registry provides
+			* objects that were removed from the manifests directory (a door lists them; see picket prune)`),
 		Example: templates.Examples(`
-			# Is all well?
+			# Check the fleet
 			picket status
 
-			# Wait until it is
+			# Wait until the fleet is healthy
 			until picket status >/dev/null; do sleep 1; done
 
-			# Keep an eye on it
+			# Refresh the status every two seconds
 			watch picket status
 
-			# The hosts of everything that is wrong
+			# List the reason and the hosts of each problem
 			picket status -o jsonpath='{range .problems[*]}{.reason}{"\t"}{.hosts}{"\n"}{end}'`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {

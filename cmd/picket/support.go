@@ -30,15 +30,16 @@ func newSupportBundleCommand(f cmdutil.Factory, streams genericiooptions.IOStrea
 	var o supportOptions
 	cmd := &cobra.Command{
 		Use:   "support-bundle [FILE | -]",
-		Short: "Write an archive for troubleshooting, without Secrets or keys",
+		Short: "Collect an archive for troubleshooting, without Secrets or keys",
 		Long: templates.LongDesc(`
-			Write a tar.gz archive with the fleet's status, versions, nodes, daemon sets, pods and events. For the doors and the hosts with
-			problems it also has picketd's configuration, log and profiles, which need the role admin.
+			Write a tar.gz archive with the fleet's status, versions, Nodes, DaemonSets, pods and events. For doors and for hosts with
+			problems, the archive also contains picketd's configuration, log and profiles; collecting these requires the admin role.
 
-			The archive has no Secrets, ConfigMaps or keys, and no values of environment variables. The command reads Secrets only to remove
-			their values from everything else. Names, addresses, commands and the audit log remain: review the archive before you share it.
+			The archive contains no Secrets, ConfigMaps, keys, or values of environment variables. The command reads Secrets only to
+			redact their values in the other files. Names, addresses, commands and the audit log remain, so review the archive before
+			you share it.
 
-			The exit code is 2 if the archive was written and something could not be collected. Its README.txt lists what is missing.`),
+			The exit code is 2 if the archive was written but is incomplete. README.txt in the archive lists what is missing.`),
 		Example: templates.Examples(`
 			# Write picket-support-DATE-TIME.tar.gz
 			picket support-bundle
@@ -56,8 +57,8 @@ func newSupportBundleCommand(f cmdutil.Factory, streams genericiooptions.IOStrea
 	}
 	flags := cmd.Flags()
 	flags.StringSliceVar(&o.hosts, "hosts", nil, "Also collect from these hosts.")
-	flags.StringVarP(&o.selector, "selector", "l", "", "Also collect from the hosts with these labels.")
-	flags.BoolVar(&o.allHosts, "all-hosts", false, "Collect from all hosts.")
+	flags.StringVarP(&o.selector, "selector", "l", "", "Also collect from the hosts that match this label selector.")
+	flags.BoolVar(&o.allHosts, "all-hosts", false, "If true, collect from all hosts.")
 	flags.IntVar(&o.maxHosts, "max-hosts", 20, "Maximum number of doors and hosts with problems to collect from.")
 	flags.DurationVar(&o.since, "since", 0, "Keep only log lines that are newer than this, such as 2h. Defaults to all lines.")
 	flags.DurationVar(&o.cpuProfile, "cpu-profile", 2*time.Second, "Duration of each host's CPU profile, at most 1m; 0 records none.")
@@ -100,7 +101,7 @@ func writeSupportBundle(ctx context.Context, f cmdutil.Factory, o supportOptions
 	for _, note := range b.notes {
 		fmt.Fprintln(streams.ErrOut, note)
 	}
-	fmt.Fprintf(streams.ErrOut, "Wrote %s. Review it before you share it: its README.txt says what it contains.\n", path)
+	fmt.Fprintf(streams.ErrOut, "Wrote %s. Review it before you share it: README.txt in the archive describes its contents.\n", path)
 	const maxShown = 20
 	missing := b.missing
 	if more := len(missing) - maxShown; more > 0 {

@@ -19,11 +19,12 @@ import (
 
 const bundleReadme = `This is a support bundle of a picket fleet.
 
-It has no Secrets, ConfigMaps or key files. ` + redact.Mark + ` replaces the values of environment variables, HTTP headers and most annotations,
-every value of a Secret with at least 6 characters, and text that looks like a password, token or key.
+It contains no Secrets, ConfigMaps or key files. ` + redact.Mark + ` replaces the values of environment variables, HTTP headers and most
+annotations, every Secret value of at least 6 characters, and text that looks like a password, token or key.
 
-It still has the names, labels and addresses of hosts; the names of objects, images and users; the commands and arguments of containers;
-audit lines; and messages that quote the output of containers. A password that is in no Secret and does not look like one can remain there.
+It still contains the names, labels and addresses of hosts; the names of objects, images and users; the commands and arguments of
+containers; audit records; and messages that quote the output of containers. These can contain a password that is not stored in a Secret
+and does not look like a password.
 `
 
 // bundle writes a support bundle. It redacts all files but binary profiles, which have only function names and counts. It is safe for

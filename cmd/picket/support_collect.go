@@ -69,7 +69,7 @@ func (c *collector) collect(ctx context.Context) error {
 		c.addList(ctx, "pods.json", "/api/v1/pods", nil)
 		c.addList(ctx, "events.json", "/api/v1/events", nil)
 	} else {
-		c.bundle.note("The fleet has more than %d hosts, so pods and events are only those of the hosts in hosts/.", smallFleet)
+		c.bundle.note("The fleet has more than %d hosts, so the archive contains pods and events only for the hosts in hosts/.", smallFleet)
 	}
 	c.forEachHost(hosts, func(host string) { c.addHost(ctx, host, !isSmall) })
 	c.bundle.addJSON("nodes.json", map[string]any{"apiVersion": "v1", "kind": "NodeList", "items": nodes})

@@ -43,7 +43,7 @@ func (c *collector) chooseHosts(nodes []corev1.Node, status *report.Status) []st
 	notable := notableHosts(status)
 	chosen = chosen.Insert(notable[:min(len(notable), c.maxHosts)]...).Intersection(all)
 	if omitted := sets.New(notable...).Intersection(all).Difference(chosen).Len(); omitted > 0 {
-		c.bundle.note("%d more doors or hosts with problems are left out: raise --max-hosts, or name them with --hosts.", omitted)
+		c.bundle.note("%d more doors or hosts with problems were omitted: increase --max-hosts, or select them with --hosts.", omitted)
 	}
 	if chosen.Len() < all.Len() {
 		c.bundle.note("hosts/ covers %d of %d hosts: add others with --hosts, --selector or --all-hosts.", chosen.Len(), all.Len())

@@ -84,7 +84,7 @@ func TestNodeLogs(t *testing.T) {
 		{"logs no/host-02 --tail=1 --timestamps", "Z second\n", 0},
 		{"logs node/host-02 -p", "no lines of a previous run", 1},
 		{"logs node/host-02 -c web", "--container applies only to the logs of containers", 1},
-		{"logs node/host-03", "older release on host-03", 1},
+		{"logs node/host-03", "picketd is too old on host-03", 1},
 		{"logs node/host-04", "log in to host-04 and run journalctl", 1},
 		{"logs node/host-05", `nodes "host-05" not found`, 1},
 		{"logs node/host-01 --socket=" + f.Host("host-02").Socket, "run the command on a door, or on host-01", 1},
@@ -193,7 +193,7 @@ func TestSupportBundle(t *testing.T) {
 			t.Errorf("%s lacks %q: %.2000q", name, want, files[name])
 		}
 	}
-	for _, want := range []string{"hosts/host-03/: picketd is of an older release", "hosts/host-04/: host-04 cannot be reached", "host-09: the fleet has no such host", "events from host-04"} {
+	for _, want := range []string{"hosts/host-03/: picketd is too old", "hosts/host-04/: host-04 is unreachable", "host-09: the fleet has no such host", "events from host-04"} {
 		if !strings.Contains(files["README.txt"], want) || !strings.Contains(output, want) || code != exitIncomplete {
 			t.Errorf("%q is not reported; exit code %d, %s", want, code, output)
 		}
@@ -226,7 +226,7 @@ func TestSupportBundleOfALargeFleet(t *testing.T) {
 	pressed.Status.Conditions = append(pressed.Status.Conditions, corev1.NodeCondition{Type: corev1.NodeDiskPressure, Status: corev1.ConditionTrue})
 	f.door.Cache.Set(apitest.Nodes, pressed)
 	files, output, _ := f.bundle("--cpu-profile=0")
-	if !strings.Contains(output, "Collecting from 20 of 1204 hosts") || !strings.Contains(output, "1183 more doors or hosts with problems are left out") {
+	if !strings.Contains(output, "Collecting from 20 of 1204 hosts") || !strings.Contains(output, "1183 more doors or hosts with problems were omitted") {
 		t.Errorf("the output is %s", output)
 	}
 	if files["hosts/host-01/picketd.log"] == "" || !strings.Contains(files["hosts/host-02/pods.json"], "web-x2z4k") ||

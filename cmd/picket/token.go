@@ -27,11 +27,11 @@ const pathTokenSecrets = "/api/v1/namespaces/" + join.SecretNamespace + "/secret
 func newTokenCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token",
-		Short: "Create, list and delete the tokens with which hosts join",
+		Short: "Create, list and delete join tokens",
 		Long: templates.LongDesc(`
-			Create, list and delete the tokens with which hosts join the fleet.
+			Create, list and delete join tokens. A host uses a join token to join the fleet with picket join.
 
-			These commands need the role admin, and a door.`),
+			These commands require the admin role and a connection to a door.`),
 		Example: templates.Examples(`
 			# Create a token for any number of plain hosts, and list all tokens
 			picket token create
@@ -147,7 +147,7 @@ func listTokens(ctx context.Context, client *rest.RESTClient, now time.Time) (it
 
 func (l tokenList) print(out io.Writer) error {
 	if len(l.Items) == 0 {
-		_, err := fmt.Fprintln(out, "There is no token. Create one with picket token create.")
+		_, err := fmt.Fprintln(out, "No join tokens found. Create a token with picket token create.")
 		return err
 	}
 	rows := []string{"ID\tADMITS\tEXPIRES\tDESCRIPTION"}
@@ -167,9 +167,9 @@ func newTokenDelete(f cmdutil.Factory, out io.Writer) *cobra.Command {
 		DisableFlagsInUseLine: true,
 		Short:                 "Revoke join tokens",
 		Long: templates.LongDesc(`
-			Revoke join tokens.
+			Revoke join tokens, so that no more hosts can join with them.
 
-			Hosts that have joined with a token stay in the fleet: picket delete node removes them.`),
+			Hosts that have already joined stay in the fleet. To remove them, use picket delete node.`),
 		Example: templates.Examples(`
 			# Revoke a token by the ID that picket token list shows
 			picket token delete 9f3a61c2`),
@@ -198,7 +198,7 @@ func tokenID(arg string) (string, error) {
 	}
 	t, err := join.Parse(arg)
 	if err != nil {
-		return "", fmt.Errorf("give an ID from picket token list, or a whole token: %w", err)
+		return "", fmt.Errorf("pass an ID from picket token list, or a whole token: %w", err)
 	}
 	return t.ID(), nil
 }
@@ -206,7 +206,7 @@ func tokenID(arg string) (string, error) {
 func deleteToken(ctx context.Context, client *rest.RESTClient, id string) error {
 	err := client.Delete().AbsPath(pathTokenSecrets, join.SecretName(id)).Do(ctx).Error()
 	if apierrors.IsNotFound(err) {
-		return fmt.Errorf("there is no token %s: picket token list shows the tokens", id)
+		return fmt.Errorf("token %s not found: run picket token list to see the IDs", id)
 	}
 	return err
 }

@@ -44,26 +44,27 @@ func newTokenCreate(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 	cmd := &cobra.Command{
 		Use:                   "create [--ttl=TIME] [--ephemeral] [--reinstall | --host=NAME | --door=NAME --dir=DIRECTORY]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Create a token with which hosts join",
+		Short:                 "Create a join token",
 		Long: templates.LongDesc(`
-			Create a token with which hosts join the fleet, and print it. It cannot be shown again.
+			Create a token that hosts use to join the fleet, and print it. The token cannot be shown again.
 
-			By default any number of plain hosts can join with it, under names that the fleet does not know. Whoever has it can run such a
-			host, and so gets the gossip keys and the Secrets of the DaemonSets that run there: keep it secret.
+			By default, any number of plain hosts can join with the token, under names that are not in use. Keep the token secret:
+			anyone who has it can add a host, and that host receives the gossip keys and the Secrets of the DaemonSets that run on it.
 
-			A token for one host (--host or --door) works once, also for the name of a host that is down or was deleted. A door needs
-			ca.key, and also gets the renew.key of that directory, with which it admits hosts and renews certificates.`),
+			A token for a single host (--host or --door) works once, and also accepts the name of a host that is down or was deleted. A
+			token for a door requires ca.key in --dir. The new door also receives renew.key from that directory, so that it can admit
+			hosts and renew certificates.`),
 		Example: templates.Examples(`
-			# A token for any number of plain hosts, for a day
+			# Create a token for any number of plain hosts, valid for one day
 			picket token create
 
-			# For autoscaled hosts, for 90 days
+			# Create a token for autoscaled hosts, valid for 90 days
 			picket token create --ephemeral --ttl=2160h --description="pool a"
 
-			# For a host that was reinstalled
+			# Create a token for a host that was reinstalled
 			picket token create --host=host-07
 
-			# For a door that users reach as 10.0.0.2
+			# Create a token for a door that users reach at 10.0.0.2
 			picket token create --door=host-02 --address=10.0.0.2 --dir=fleet`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: withRESTClient(f, func(ctx context.Context, client *rest.RESTClient, _ []string) error {
@@ -83,31 +84,31 @@ func newTokenCreate(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 
 func (o *tokenOptions) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.DurationVar(&o.ttl, "ttl", defaultTokenTTL, "How long hosts can join with the token, such as 720h. Hosts that have joined stay.")
-	flags.StringVar(&o.host, "host", "", "Name of the only plain host that may join.")
-	flags.StringVar(&o.door, "door", "", "Name of the only host that may join, as a door. It needs --dir.")
-	flags.StringVar(&o.dir, "dir", "", "With --door: directory of the fleet's authority, with ca.key.")
-	flags.StringSliceVar(&o.addresses, "address", nil, "With --door: IP addresses and DNS names under which users reach the new door, beside its name.")
-	flags.StringSliceVar(&o.via, "via", nil, "Addresses (HOST:PORT) under which joining hosts reach the doors, such as a DNS name or a load balancer. The default is the doors' own addresses.")
-	flags.BoolVar(&o.ephemeral, "ephemeral", false, "If true, the hosts leave the fleet when they shut down, and are forgotten.")
-	flags.BoolVar(&o.reinstall, "reinstall", false, "If true, a host may take the name of a plain host that has left, or has been unreachable for a minute.")
-	flags.StringVar(&o.description, "description", "", "Text that picket token list shows.")
+	flags.DurationVar(&o.ttl, "ttl", defaultTokenTTL, "How long hosts can join with the token, such as 720h. Hosts that have joined stay in the fleet after it expires.")
+	flags.StringVar(&o.host, "host", "", "Allow only the host with this name to join, as a plain host.")
+	flags.StringVar(&o.door, "door", "", "Allow only the host with this name to join, as a door. Requires --dir.")
+	flags.StringVar(&o.dir, "dir", "", "With --door: the directory of the fleet's CA, which contains ca.key.")
+	flags.StringSliceVar(&o.addresses, "address", nil, "With --door: IP addresses and DNS names at which users reach the new door, in addition to its name.")
+	flags.StringSliceVar(&o.via, "via", nil, "Addresses (HOST:PORT) at which joining hosts reach the doors, such as a DNS name or a load balancer. The default is the doors' own addresses.")
+	flags.BoolVar(&o.ephemeral, "ephemeral", false, "If true, hosts that join with the token are removed from the fleet when they shut down.")
+	flags.BoolVar(&o.reinstall, "reinstall", false, "If true, a host can reuse the name of a plain host that has left, or has been unreachable for a minute.")
+	flags.StringVar(&o.description, "description", "", "A description for picket token list to show.")
 }
 
 func (o tokenOptions) validate() error {
 	switch {
 	case o.ttl < time.Second:
-		return fmt.Errorf("--ttl: every token expires, and %s is too short: give a time such as 24h or 8760h", o.ttl)
+		return fmt.Errorf("--ttl: %s is too short, and every token must expire: use a duration such as 24h or 8760h", o.ttl)
 	case o.door != "" && (o.host != "" || o.ephemeral):
 		return errors.New("--door cannot be combined with --host or --ephemeral, which are for plain hosts")
 	case o.reinstall && o.door+o.host != "":
-		return errors.New("--reinstall is for a token without --host and --door: these allow reinstalling anyway")
+		return errors.New("--reinstall cannot be combined with --host or --door, which already allow reinstalling")
 	case o.door != "" && o.dir == "":
-		return fmt.Errorf("--door needs --dir, the directory with the fleet's %s", pki.FileCAKey)
+		return fmt.Errorf("--door requires --dir, the directory with the fleet's %s", pki.FileCAKey)
 	case o.door == "" && (o.dir != "" || len(o.addresses) > 0):
 		return errors.New("--dir and --address are only for --door; --via sets the addresses of the existing doors")
 	case len(o.description) > maxTokenDescription || strings.ContainsFunc(o.description, unicode.IsControl):
-		return fmt.Errorf("--description: give one line of at most %d bytes", maxTokenDescription)
+		return fmt.Errorf("--description must be one line of at most %d bytes", maxTokenDescription)
 	case o.door != "":
 		return cmp.Or(join.CheckName(o.door), checkHost(pki.Host{Node: o.door, Addresses: append([]string{o.door}, o.addresses...)}))
 	case o.host != "":
@@ -136,7 +137,7 @@ func createToken(ctx context.Context, client *rest.RESTClient, o tokenOptions, w
 	}
 	t, err := join.NewToken(info, cmp.Or(o.host, o.door), info.Time.Add(o.ttl))
 	if err != nil {
-		return join.Token{}, fmt.Errorf("cannot create a token: %w: give the addresses of the doors with --via", err)
+		return join.Token{}, fmt.Errorf("cannot create a token: %w; pass the addresses of the doors with --via", err)
 	}
 	g := join.NewGrant(t, info.Time)
 	g.Ephemeral, g.Reinstall, g.Description = o.ephemeral, o.reinstall, o.description
@@ -184,7 +185,7 @@ func (o tokenOptions) certifyDoor(t join.Token, g *join.Grant, warnings io.Write
 		return authorityError("create a door's token", err)
 	}
 	if !slices.Contains(t.Authorities, a.Pin()) {
-		return fmt.Errorf("--dir: fleet %q does not trust the authority in %s (fleet %q): give the directory of this fleet", t.Fleet, o.dir, a.Name())
+		return fmt.Errorf("--dir: fleet %q does not trust the CA in %s (fleet %q): pass the CA directory of this fleet", t.Fleet, o.dir, a.Name())
 	}
 	renewKey, err := readRenewKey(o.dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -206,7 +207,7 @@ func (o tokenOptions) certifyDoor(t join.Token, g *join.Grant, warnings io.Write
 		command = append(command, "--address="+strings.Join(o.addresses, ","))
 	}
 	if err := a.Record(o.dir, leaf, shellJoin(command)); err != nil {
-		fmt.Fprintf(warnings, "Warning: picket pki rotate-ca will not know of this certificate: %v\n", err)
+		fmt.Fprintf(warnings, "Warning: cannot record this certificate, so picket pki rotate-ca will not list it: %v\n", err)
 	}
 	g.SealDoor(t, pair, renewKey)
 	return nil

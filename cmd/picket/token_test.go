@@ -84,8 +84,8 @@ func TestTokenCreateListDelete(t *testing.T) {
 	c.run("the role admin is required", operator, "token", "create")
 	c.run("only admins", operator, "token", "list")
 	c.run("the role admin is required", operator, "token", "delete", token.ID())
-	c.run("there is no token 12345678", "token", "delete", "12345678", token.String())
-	if out := c.run("", "token", "list"); !strings.Contains(out, "There is no token") {
+	c.run("token 12345678 not found", "token", "delete", "12345678", token.String())
+	if out := c.run("", "token", "list"); !strings.Contains(out, "No join tokens found") {
 		t.Errorf("the list is\n%s", out)
 	}
 }
@@ -93,7 +93,7 @@ func TestTokenCreateListDelete(t *testing.T) {
 func TestTokenForADoor(t *testing.T) {
 	c := newTokenCLI(t, "there is no renew.key")
 	c.run("there is no renew.key", "token", "create")
-	c.run("does not trust the authority", "token", "create", "--door=host-02", "--dir="+newTokenCLI(t, "").dir)
+	c.run("does not trust the CA", "token", "create", "--door=host-02", "--dir="+newTokenCLI(t, "").dir)
 	if out := c.run("", "pki", "renewer", "--admit", "--dir="+c.dir); !strings.Contains(out, "admits plain hosts") {
 		t.Errorf("it prints %s", out)
 	}
@@ -109,14 +109,14 @@ func TestTokenForADoor(t *testing.T) {
 
 func TestTokenFlagsAreChecked(t *testing.T) {
 	for want, o := range map[string]tokenOptions{
-		"every token expires": {},
-		"needs --dir":         {ttl: time.Hour, door: "a"},
-		"cannot be combined":  {ttl: time.Hour, door: "a", dir: "d", ephemeral: true},
-		"--reinstall":         {ttl: time.Hour, host: "a", reinstall: true},
-		"only for --door":     {ttl: time.Hour, addresses: []string{"10.0.0.1"}},
-		"cannot be the name":  {ttl: time.Hour, host: "Host_1"},
-		"--address":           {ttl: time.Hour, door: "a", dir: "d", addresses: []string{"a b"}},
-		"one line":            {ttl: time.Hour, description: "a\nb"},
+		"every token must expire": {},
+		"requires --dir":          {ttl: time.Hour, door: "a"},
+		"cannot be combined":      {ttl: time.Hour, door: "a", dir: "d", ephemeral: true},
+		"--reinstall":             {ttl: time.Hour, host: "a", reinstall: true},
+		"only for --door":         {ttl: time.Hour, addresses: []string{"10.0.0.1"}},
+		"not a valid host name":   {ttl: time.Hour, host: "Host_1"},
+		"--address":               {ttl: time.Hour, door: "a", dir: "d", addresses: []string{"a b"}},
+		"one line":                {ttl: time.Hour, description: "a\nb"},
 	} {
 		if err := o.validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: got %v, want %q", o, err, want)

@@ -34,7 +34,7 @@ type tunnel struct {
 // dialContext implements rest.Config's Dial: it connects to the socket, whatever the address.
 func (t *tunnel) dialContext(ctx context.Context, _, _ string) (net.Conn, error) {
 	if t.socket == "" {
-		return nil, errors.New("no fleet is configured: add one with picket config add FILE, or give its kubeconfig with --kubeconfig")
+		return nil, errors.New("no fleet is configured: add one with picket config add FILE, or pass its kubeconfig with --kubeconfig")
 	}
 	conn, err := t.dial(ctx)
 	if err != nil {

@@ -28,21 +28,23 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 	cmd := &cobra.Command{
 		Use:                   "why (NAME | daemonset/NAME)",
 		DisableFlagsInUseLine: true,
-		Short:                 "Show what each host does about a daemon set, and why",
+		Short:                 "Explain the state of a DaemonSet on each host",
 		Long: templates.LongDesc(`
-			Show what each host does about a daemon set, and why.
+			Explain the state of a DaemonSet on each host.
 
-			The first line says how far its rollout has come, the second which command would move on one that does not move. Then comes
-			every host of the fleet, in the order of their turns: whether the daemon set is placed on it and by which label or taint, its
-			pod and the pod's revision, how the pod is, and whom it waits for. A question mark is a guess: that host has not told yet. All
-			of it is as the host knows it that the command talks to.
+			The first line shows the progress of the rollout. If the rollout is stalled or waiting, the next line shows the command that
+			continues it.
 
-			In a fleet of more than 40 hosts those that do the same are counted, and the first few named. With -o wide each has its line.`),
+			The table lists the hosts in update order. For each host it shows whether the DaemonSet should run there and which label or
+			taint decides that, the pod with its revision and state, and what the host is waiting for. A question mark means that the
+			host has not reported yet, so the value is an estimate. The information comes from the host that picket is connected to.
+
+			In a fleet of more than 40 hosts, hosts in the same state are grouped in one line. Use -o wide to list each host.`),
 		Example: templates.Examples(`
-			# Why is the rollout of web where it is?
+			# Explain the rollout of the DaemonSet web
 			picket why ds/web
 
-			# The hosts that are not up to date
+			# List the hosts that are not up to date
 			picket why web -o jsonpath='{range .hosts[?(@.current==false)]}{.host}{"\n"}{end}'`),
 		ValidArgsFunction: completeDaemonSet(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -81,9 +83,9 @@ func parseDaemonSetName(f cmdutil.Factory, cmd *cobra.Command, args []string) (n
 	switch {
 	case len(parts) == 1 && parts[0] != "" && !slices.Contains(daemonSetAliases, parts[0]):
 	case len(parts) != 2 || parts[1] == "" || strings.Contains(parts[1], "/"):
-		return name, cmdutil.UsageErrorf(cmd, "the name of one daemon set is needed")
+		return name, cmdutil.UsageErrorf(cmd, "the name of exactly one DaemonSet is required")
 	case !slices.Contains(daemonSetAliases, parts[0]):
-		return name, cmdutil.UsageErrorf(cmd, "only daemon sets are rolled out, there is no %s of %q", cmd.Name(), parts[0])
+		return name, cmdutil.UsageErrorf(cmd, "%s supports only DaemonSets, not %q", cmd.Name(), parts[0])
 	}
 	name.Name = parts[len(parts)-1]
 	name.Namespace, _, err = f.ToRawKubeConfigLoader().Namespace()
@@ -143,7 +145,7 @@ func fetchWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName)
 	}
 	var why daemonset.Why
 	if err := json.Unmarshal(answer, &why); err != nil {
-		return nil, fmt.Errorf("cannot read the answer: %w", err)
+		return nil, fmt.Errorf("cannot read the response of the host: %w", err)
 	}
 	return &why, nil
 }

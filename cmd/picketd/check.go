@@ -84,7 +84,7 @@ func (c *checkResult) checkConfig(s *configSource) {
 		}
 	}
 	if file.path != "" && len(bytes.TrimSpace(file.data)) == 0 {
-		c.addWarning("warning: " + file.path + " is empty: an agent that runs goes on with what the file held before, until picketd is started anew or told to reload")
+		c.addWarning("warning: " + file.path + " is empty: a running picketd keeps its previous configuration until you restart or reload it")
 	}
 	for _, text := range l.config.MissingAddresses() {
 		c.addWarning("warning: " + text)
@@ -125,7 +125,7 @@ func (c *checkResult) checkContainerd(config agent.Config) {
 	if err != nil {
 		c.addError(err.Error())
 	} else if snapshotter != "" {
-		c.addSummary("containerd's snapshotter %s", snapshotter)
+		c.addSummary("containerd snapshotter %s", snapshotter)
 	}
 }
 
@@ -157,13 +157,13 @@ func (c *checkResult) checkManifest(f manifest.CheckedFile) {
 	}
 	for _, object := range f.File.Objects {
 		if ref := manifest.RefOf(object); ref.Kind == manifest.KindNode {
-			c.addError(manifest.Error{Source: f.Path, Ref: ref, Text: "a Node is configured in its own picketd.yaml, or with picket label and picket taint, not by a manifest"}.Error())
+			c.addError(manifest.Error{Source: f.Path, Ref: ref, Text: "a manifest cannot define a Node: use picketd.yaml on that host, or picket label and picket taint"}.Error())
 		}
 	}
 	for _, w := range f.File.Warnings {
 		c.addWarning(manifest.Error{Source: f.Path, Line: w.Line, Ref: w.Ref, Field: w.Field, Text: "warning: " + w.Text}.Error())
 	}
 	for _, s := range f.File.Skipped {
-		c.addWarning(manifest.Error{Source: f.Path, Line: s.Line, Text: fmt.Sprintf("warning: %s %s is left out: %s", s.Kind, s.Name, s.Hint())}.Error())
+		c.addWarning(manifest.Error{Source: f.Path, Line: s.Line, Text: fmt.Sprintf("warning: %s %s is ignored: %s", s.Kind, s.Name, s.Hint())}.Error())
 	}
 }

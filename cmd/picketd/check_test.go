@@ -56,7 +56,7 @@ func TestCheckAsJSON(t *testing.T) {
 	if result.OK || len(result.Errors) != 1 || !strings.HasPrefix(result.Errors[0], "DIR/picketd.yaml:2: log.level: ") || len(result.Warnings) != 0 || len(result.Summary) == 0 {
 		t.Errorf("%+v", result)
 	}
-	if code, _, stderr := checked(t, "", nil, "-o", "yaml"); code != 1 || stderr != "picketd: -o yaml: there is only json\n" {
+	if code, _, stderr := checked(t, "", nil, "-o", "yaml"); code != 1 || stderr != "picketd: -o yaml: the only supported output format is json\n" {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 }
@@ -91,7 +91,7 @@ func TestCheck(t *testing.T) {
 			manifests: map[string]string{"a.yaml": goodManifest + "      priorityClassName: high\n---\napiVersion: v1\nkind: Service\nmetadata: {name: s}\n"},
 			stdout:    "ok: DIR/picketd.yaml, node host-01; 1 manifest with 1 object in DIR/manifests.d; 2 warnings\n",
 			stderr: "DIR/manifests.d/a.yaml:11: daemonset/default/hello: spec.template.spec.priorityClassName: warning: TEXT\n" +
-				"DIR/manifests.d/a.yaml:13: warning: Service s is left out: there is no service network: use hostNetwork or hostPort, and connect to the pods at their hosts' addresses\n",
+				"DIR/manifests.d/a.yaml:13: warning: Service s is ignored: there is no service network: use hostNetwork or hostPort, and connect to the pods at their hosts' addresses\n",
 		},
 		{
 			name: "addresses that the host has", config: "manifests: DIR/none\n", args: []string{"--runtime.podCIDR", "127.0.0.0/8"},
@@ -107,7 +107,7 @@ func TestCheck(t *testing.T) {
 			},
 			stderr: `DIR/picketd.yaml:2: log.level: "loud" is not one of debug, info, warn, error
 DIR/manifests.d/a.yaml:10: daemonset/default/hello: spec.template.spec.containers[0].imagee: unknown field
-DIR/manifests.d/b.yaml: node/host-01: a Node is configured in its own picketd.yaml, or with picket label and picket taint, not by a manifest
+DIR/manifests.d/b.yaml: node/host-01: a manifest cannot define a Node: use picketd.yaml on that host, or picket label and picket taint
 DIR/manifests.d/d.yaml: daemonset/default/hello: is also defined in c.yaml; remove one of the definitions
 `,
 		},

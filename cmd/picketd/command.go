@@ -52,12 +52,18 @@ func run(args []string, p process) int {
 func newCommand(p process) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "picketd",
-		Short: "picketd runs this host's share of a fleet's DaemonSets",
-		Long: `picketd runs this host's share of a fleet's DaemonSets, through containerd.
+		Short: "Run the picket agent on this host",
+		Long: `picketd is the picket agent. It runs on every host of a fleet, replicates the fleet's objects, and runs the pods of the
+DaemonSets on this host with containerd. It usually runs as a systemd service.
 
-Every key of the configuration file is a flag and an environment variable too: api.listen is --api.listen and PICKET_API_LISTEN.
-A flag counts more than the environment, that more than the file, and the file more than the default. Lists are separated by
-commas. The file is read again on SIGHUP and whenever it changes.`,
+You can set every key of the configuration file with a flag or an environment variable too: api.listen is --api.listen and
+PICKET_API_LISTEN. Flags override environment variables, and environment variables override the file. Separate list items with
+commas. picketd reloads the file when it changes, and on SIGHUP.`,
+		Example: `  # Start the agent as a service
+  systemctl enable --now picketd
+
+  # Run the agent in the foreground, with debug logging
+  picketd --log.level=debug`,
 		Version: version, Args: cobra.NoArgs, SilenceUsage: true, SilenceErrors: true,
 	}
 	root.CompletionOptions.HiddenDefaultCmd = true
@@ -71,12 +77,16 @@ commas. The file is read again on SIGHUP and whenever it changes.`,
 	output := ""
 	checkCommand := &cobra.Command{
 		Use:   "check [FILE]",
-		Short: "Check the configuration and the manifests directory, and do nothing else",
-		Long: `Check the configuration and the manifests directory as the agent would read them, and do nothing else. FILE is a configuration
-file, as with --config.
+		Short: "Check the configuration and the manifests directory",
+		Long: `Check the configuration and the manifests directory without starting the agent. FILE is a configuration file, as with --config.
 
-Every error is a line, file:line: key: what is wrong. The exit code is 0 when there is none, else 1. Warnings are about fields of
-manifests that picket does not honour. With -o json all of it is one JSON object.`,
+Each error is printed on one line, as "file:line: key: message". The exit code is 1 if there is an error, and 0 otherwise. Warnings,
+for example about manifest fields that picket ignores, do not affect the exit code. With -o json, the result is one JSON object.`,
+		Example: `  # Check the configuration of this host
+  picketd check
+
+  # Check a new file before you install it
+  picketd check picketd.yaml.new`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			for _, path := range args {
@@ -85,12 +95,12 @@ manifests that picket does not honour. With -o json all of it is one JSON object
 				}
 			}
 			if output != "" && output != "json" {
-				return fmt.Errorf("-o %s: there is only json", output)
+				return fmt.Errorf("-o %s: the only supported output format is json", output)
 			}
 			return runCheck(source, output == "json", p.stdout, p.stderr)
 		},
 	}
-	checkCommand.Flags().StringVarP(&output, "output", "o", "", "json, for scripts")
+	checkCommand.Flags().StringVarP(&output, "output", "o", "", "output format: json")
 	root.AddCommand(checkCommand, newReloadCommand(), newUninstallCommand(source, p), newManCommand(root))
 	return root
 }

@@ -45,7 +45,7 @@ func decode(data []byte) document {
 	}
 	switch err := decoder.Decode(&more); {
 	case err == nil:
-		d.addError(more.Line, "", "a second document begins here; a configuration is one")
+		d.addError(more.Line, "", "a second YAML document starts here; the configuration must be a single document")
 	case !errors.Is(err, io.EOF):
 		d.problems = append(d.problems, syntaxError(data, err))
 		return d
@@ -58,7 +58,7 @@ var yamlError = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
 
 // syntaxError returns where the file is not valid YAML.
 func syntaxError(data []byte, err error) finding {
-	f := finding{text: "is not YAML: " + yamlError.ReplaceAllString(err.Error(), "")}
+	f := finding{text: "is not valid YAML: " + yamlError.ReplaceAllString(err.Error(), "")}
 	if m := yamlError.FindStringSubmatch(err.Error()); m != nil {
 		f.line, _ = strconv.Atoi(m[1])
 	}
@@ -76,7 +76,7 @@ func (d *document) addError(line int, key, format string, args ...any) {
 	case len(d.problems) > maxProblems:
 		return
 	case len(d.problems) == maxProblems:
-		line, key, format, args = 0, "", "there is more; the first %d problems are shown", []any{maxProblems}
+		line, key, format, args = 0, "", "too many problems; only the first %d are shown", []any{maxProblems}
 	}
 	d.problems = append(d.problems, finding{line: line, key: key, text: fmt.Sprintf(format, args...)})
 }
@@ -90,7 +90,7 @@ func (d *document) addUnknownKey(line int, key, hint string) {
 // decodeSection decodes a mapping whose keys are the fields of t.
 func (d *document) decodeSection(n *yaml.Node, t reflect.Type, prefix string) {
 	in := func(name string) string { return prefix + name }
-	entries, ok := d.decodeMapping(n, strings.TrimSuffix(prefix, "."), "keys with values", in)
+	entries, ok := d.decodeMapping(n, strings.TrimSuffix(prefix, "."), "a mapping", in)
 	if !ok {
 		return
 	}
@@ -136,11 +136,11 @@ func (d *document) decodeMapping(n *yaml.Node, name, want string, in func(name s
 		e := entry{name: k.Value, line: n.Content[i].Line, value: n.Content[i+1]}
 		switch line, again := first[e.name]; {
 		case k.Kind != yaml.ScalarNode:
-			d.addError(e.line, name, "has %s for a key", describeNode(k))
+			d.addError(e.line, name, "has %s as a key", describeNode(k))
 		case again && resolveAlias(e.value).Kind == yaml.MappingNode:
-			d.addError(e.line, in(e.name), "was given in line %d already: keep one, and move the keys of the other into it", line)
+			d.addError(e.line, in(e.name), "is already set in line %d: merge the two sections", line)
 		case again:
-			d.addError(e.line, in(e.name), "was given in line %d already: keep one", line)
+			d.addError(e.line, in(e.name), "is already set in line %d: remove one of the two", line)
 		default:
 			first[e.name] = e.line
 			entries = append(entries, e)
@@ -159,7 +159,7 @@ func (d *document) decodeValue(n *yaml.Node, kind reflect.Type, name string) any
 	case kind.Kind() == reflect.Map:
 		return d.decodePairs(n, name)
 	}
-	want := "one value"
+	want := "a single value"
 	if kind == reflect.TypeFor[time.Duration]() {
 		want = "a duration such as 72h"
 	}
@@ -199,7 +199,7 @@ func (d *document) decodeList(n *yaml.Node, name string) any {
 		d.lines[at] = item.Line
 		if item = resolveAlias(item); isNull(item) {
 			d.addError(item.Line, at, "is empty")
-		} else if text, ok := d.decodeScalar(item, at, "one value"); ok {
+		} else if text, ok := d.decodeScalar(item, at, "a single value"); ok {
 			values = append(values, text)
 		}
 	}
@@ -208,7 +208,7 @@ func (d *document) decodeList(n *yaml.Node, name string) any {
 
 func (d *document) decodePairs(n *yaml.Node, name string) any {
 	in := func(label string) string { return fmt.Sprintf("%s[%s]", name, label) }
-	entries, ok := d.decodeMapping(n, name, "keys with values, such as {disktype: ssd}", in)
+	entries, ok := d.decodeMapping(n, name, "a mapping such as {disktype: ssd}", in)
 	if !ok {
 		return nil
 	}
@@ -218,7 +218,7 @@ func (d *document) decodePairs(n *yaml.Node, name string) any {
 		d.lines[at] = e.line
 		text, value := "", resolveAlias(e.value)
 		if !isNull(value) {
-			if text, ok = d.decodeScalar(value, at, "one value"); !ok {
+			if text, ok = d.decodeScalar(value, at, "a single value"); !ok {
 				continue
 			}
 		}
@@ -244,7 +244,7 @@ func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag(
 func describeNode(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
-		return "keys with values"
+		return "a mapping"
 	case yaml.SequenceNode:
 		return "a list"
 	}

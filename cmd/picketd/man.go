@@ -16,8 +16,8 @@ func newManCommand(root *cobra.Command) *cobra.Command {
 	return &cobra.Command{
 		Use:    "man DIRECTORY",
 		Hidden: true,
-		Short:  "Write the manual pages below a directory",
-		Long:   "Write picketd(8) and picketd.yaml(5) into man8 and man5 of a directory, such as /usr/local/share/man.",
+		Short:  "Write the manual pages to a directory",
+		Long:   "Write picketd(8) and picketd.yaml(5) to the subdirectories man8 and man5 of a directory, such as /usr/local/share/man.",
 		Args:   cobra.ExactArgs(1),
 		RunE:   func(_ *cobra.Command, args []string) error { return writeManual(root, args[0]) },
 	}
@@ -44,8 +44,8 @@ func writeManual(root *cobra.Command, dir string) error {
 // configurationPage documents every key with its help tag. It returns a command, because cobra generates pages only from commands.
 func configurationPage() *cobra.Command {
 	text := &strings.Builder{}
-	fmt.Fprintf(text, `picketd reads its configuration from %s, a file in YAML. Without it, all keys have their defaults. The key **listen** in the
-section **api** is called **api.listen** here. **picketd check** says what is wrong with a file.
+	fmt.Fprintf(text, `picketd reads its configuration from the YAML file %s. If the file does not exist, all keys have their default values. This
+page writes the key **listen** in the section **api** as **api.listen**. Run **picketd check** to validate the file.
 
 # KEYS
 `, defaultFile)

@@ -94,7 +94,7 @@ func TestProcess(t *testing.T) {
 	}
 	replace("log: {level: loud}\nnode: {name: host-01}\n")
 	r.hear(t, "RELOADING=1\nMONOTONIC_USEC=")
-	r.hear(t, "STATUS=fine; the new configuration is refused: "+path+":1: log.level")
+	r.hear(t, "STATUS=fine; rejected the new configuration: "+path+":1: log.level")
 	r.hear(t, "READY=1")
 	replace("log: {level: debug}\nnode: {name: host-01}\n")
 	r.hear(t, "RELOADING=1")

@@ -78,7 +78,7 @@ runDir: DIR/run
 		}
 		r := startProcess(t, "real", args...)
 		r.hear(t, "READY=1")
-		for !strings.Contains(r.receive(), "the new configuration is refused: "+path) {
+		for !strings.Contains(r.receive(), "rejected the new configuration: "+path) {
 		}
 		if got := nodeLabel(t, filepath.Join(dir, "run/picket.sock"), "disktype"); got != "ssd" {
 			t.Errorf("%s: the host's label is %q", c.told, got)

@@ -97,9 +97,9 @@ func (r *reloader) reload(ctx context.Context, requested bool) error {
 func (r *reloader) checkNotLost(now fileContent, requested bool) error {
 	switch {
 	case now.path == "" && r.last.path != "":
-		return errors.New(r.last.path + ": is gone")
+		return errors.New(r.last.path + ": no longer exists")
 	case !requested && len(bytes.TrimSpace(now.data)) == 0 && len(bytes.TrimSpace(r.last.data)) > 0:
-		return errors.New(now.path + ": is empty; a reload by hand (SIGHUP) takes it nevertheless")
+		return errors.New(now.path + ": is empty; to apply the empty file anyway, run systemctl reload picketd or send SIGHUP")
 	}
 	return nil
 }
@@ -131,10 +131,10 @@ func (r *reloader) applyConfig(l loadedConfig) error {
 	r.logs.Info("configuration reloaded", "file", l.config.File)
 	note := ""
 	for _, key := range restart {
-		r.logs.Warn("a changed key needs a restart", "key", key)
+		r.logs.Warn("restart picketd to apply a changed key", "key", key)
 	}
 	if len(restart) > 0 {
-		note = "needs a restart for " + strings.Join(restart, ", ")
+		note = "restart needed to apply " + strings.Join(restart, ", ")
 	}
 	r.status.setNote(note)
 	return nil
@@ -143,11 +143,11 @@ func (r *reloader) applyConfig(l loadedConfig) error {
 // rejectConfig keeps the old configuration. It reports the problems in the log, to the agent and to systemd, and returns them.
 func (r *reloader) rejectConfig(problems []string) error {
 	for _, text := range problems {
-		r.logs.Error("the new configuration is refused; the old one stays", "error", oneLine(text))
+		r.logs.Error("rejected the new configuration; keeping the previous configuration", "error", oneLine(text))
 	}
 	err := errors.New(strings.Join(problems, "\n"))
 	r.agent.Reloaded(err)
-	r.status.setNote("the new configuration is refused: " + problems[0])
+	r.status.setNote("rejected the new configuration: " + problems[0])
 	return err
 }
 

@@ -31,14 +31,16 @@ func reloadSocket(pid int) *net.UnixAddr {
 func newReloadCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "reload PID",
-		Short: "Have a running picketd read its configuration again",
-		Long: `Have a running picketd read its configuration again, as systemctl reload picketd does. If picketd refuses the new configuration,
-it goes on with the old one, and this command prints the errors and fails.`,
+		Short: "Reload the configuration of a running picketd",
+		Long: `Reload the configuration of the picketd process with this process ID. systemctl reload picketd runs this command. If picketd
+rejects the new configuration, it keeps the previous configuration, and this command prints the errors and fails.`,
+		Example: `  # Reload the configuration without systemd
+  picketd reload "$(pidof picketd)"`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			pid, err := strconv.Atoi(args[0])
 			if err != nil || pid <= 0 {
-				return fmt.Errorf("%q is no process id: say systemctl reload picketd", args[0])
+				return fmt.Errorf("%q is not a process ID. Run: systemctl reload picketd", args[0])
 			}
 			return requestReload(pid)
 		},
@@ -52,16 +54,16 @@ func requestReload(pid int) error {
 		return signalReload(pid)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot reach picketd: %w", err)
+		return fmt.Errorf("cannot connect to picketd: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
 	_ = conn.SetDeadline(time.Now().Add(reloadTimeout)) // cannot fail on an open connection
 	answer, err := io.ReadAll(conn)
 	switch {
 	case err != nil:
-		return fmt.Errorf("picketd does not answer: %w", err)
+		return fmt.Errorf("picketd does not respond: %w", err)
 	case len(answer) > 0:
-		return fmt.Errorf("the new configuration is refused; the old one stays: %s", answer)
+		return fmt.Errorf("rejected the new configuration; keeping the previous configuration: %s", answer)
 	}
 	return nil
 }
@@ -71,7 +73,7 @@ func requestReload(pid int) error {
 func signalReload(pid int) error {
 	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 	if err != nil || strings.TrimSpace(string(name)) != "picketd" {
-		return fmt.Errorf("process %d is no picketd: say systemctl reload picketd", pid)
+		return fmt.Errorf("process %d is not picketd. Run: systemctl reload picketd", pid)
 	}
 	return syscall.Kill(pid, syscall.SIGHUP)
 }
@@ -80,7 +82,7 @@ func signalReload(pid int) error {
 func serveReloads(ctx context.Context, requests chan<- reloadRequest, log *slog.Logger) {
 	listener, err := net.ListenUnix("unix", reloadSocket(os.Getpid()))
 	if err != nil {
-		log.Warn("systemctl reload will not tell whether a configuration is refused", "error", err)
+		log.Warn("cannot open the reload socket; systemctl reload will not report configuration errors", "error", err)
 		return
 	}
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()

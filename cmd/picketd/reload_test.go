@@ -103,7 +103,7 @@ func TestReloadRefused(t *testing.T) {
 		}
 		messages := r.systemd.take()
 		last := messages[len(messages)-1]
-		if !strings.HasPrefix(messages[0], "RELOADING=1\nMONOTONIC_USEC=") || last != "READY=1" || !slices.Contains(messages, "STATUS=fine; the new configuration is refused: "+path+`:1: log.level: "loud" is not one of debug, info, warn, error`) {
+		if !strings.HasPrefix(messages[0], "RELOADING=1\nMONOTONIC_USEC=") || last != "READY=1" || !slices.Contains(messages, "STATUS=fine; rejected the new configuration: "+path+`:1: log.level: "loud" is not one of debug, info, warn, error`) {
 			t.Errorf("systemd was told %q", messages)
 		}
 		r.changed <- struct{}{}
@@ -180,12 +180,12 @@ func TestReloadRestart(t *testing.T) {
 		r := runReload(t, path)
 		r.agent.set(func(f *fakeAgent) { f.restart = []string{"api.listen", "dataDir"} })
 		r.change("log: {level: warn}\ndataDir: /x")
-		for _, want := range []string{`msg="a changed key needs a restart" key=api.listen`, `msg="a changed key needs a restart" key=dataDir`} {
+		for _, want := range []string{`msg="restart picketd to apply a changed key" key=api.listen`, `msg="restart picketd to apply a changed key" key=dataDir`} {
 			if !strings.Contains(r.log.String(), want) {
 				t.Errorf("the log does not say %q:\n%s", want, r.log.String())
 			}
 		}
-		if messages := r.systemd.take(); !slices.Contains(messages, "STATUS=fine; needs a restart for api.listen, dataDir") {
+		if messages := r.systemd.take(); !slices.Contains(messages, "STATUS=fine; restart needed to apply api.listen, dataDir") {
 			t.Errorf("systemd was told %q", messages)
 		}
 		r.agent.set(func(f *fakeAgent) { f.reloadErr = errors.New("the loop does not answer") })

@@ -94,7 +94,7 @@ func findLogger() string {
 // setFile sets the configuration file, as --config does. It returns an error if --config is already set.
 func (s *configSource) setFile(path string) error {
 	if f := s.flags.Lookup(configFlag); f.Changed {
-		return fmt.Errorf("two configuration files are named, %s and %s: which one is meant?", f.Value, path)
+		return fmt.Errorf("two configuration files are specified, %s and %s: specify only one", f.Value, path)
 	}
 	return s.flags.Set(configFlag, path)
 }
@@ -109,7 +109,7 @@ func (s *configSource) filePath() (path string, named bool, err error) {
 		path, named = f.Value.String(), true
 	}
 	if path, err = filepath.Abs(path); err != nil {
-		err = fmt.Errorf("cannot tell where the configuration file is: %w", err)
+		err = fmt.Errorf("cannot determine the path of the configuration file: %w", err)
 	}
 	return path, named, err
 }
@@ -157,7 +157,7 @@ func readFile(path string) ([]byte, error) {
 	case err != nil:
 		return nil, fileError(path, err)
 	case len(data) > maxFile:
-		return nil, fmt.Errorf("%s: is larger than %d MiB, which no configuration is", path, maxFile>>20)
+		return nil, fmt.Errorf("%s: is larger than %d MiB, the limit for a configuration file", path, maxFile>>20)
 	}
 	return data, nil
 }
@@ -285,7 +285,7 @@ func (r *resolution) setHostDefaults() (warnings []string) {
 		r.config.Runtime.LoggerPath = r.source.findLogger()
 	}
 	if r.config.Runtime.LoggerPath == "" {
-		r.addProblem("runtime.loggerPath", "picket-logger is neither beside picketd nor in $PATH: install it, or name it here")
+		r.addProblem("runtime.loggerPath", "picket-logger was not found in the directory of picketd or in $PATH: install it, or set this key to its path")
 	}
 	return warnings
 }
@@ -391,9 +391,9 @@ func unknownEnvironment(environ []string) (warnings []string) {
 		}
 		inSection := slices.ContainsFunc(sections, func(s string) bool { return strings.HasPrefix(name, s) })
 		if near, ok := typo.Nearest(name, known, maxTypos); ok {
-			warnings = append(warnings, fmt.Sprintf("environment variable %s is no key of the configuration: did you mean %s?", name, near))
+			warnings = append(warnings, fmt.Sprintf("environment variable %s does not match a configuration key: did you mean %s?", name, near))
 		} else if inSection {
-			warnings = append(warnings, fmt.Sprintf("environment variable %s is no key of the configuration", name))
+			warnings = append(warnings, fmt.Sprintf("environment variable %s does not match a configuration key", name))
 		}
 	}
 	return warnings

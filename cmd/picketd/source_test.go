@@ -95,7 +95,7 @@ func TestEmptyIsNotUnset(t *testing.T) {
 func TestNoLogger(t *testing.T) {
 	s := testSource(t)
 	s.findLogger = func() string { return "" }
-	want := []string{"/f: runtime.loggerPath: picket-logger is neither beside picketd nor in $PATH: install it, or name it here"}
+	want := []string{"/f: runtime.loggerPath: picket-logger was not found in the directory of picketd or in $PATH: install it, or set this key to its path"}
 	if got := problemStrings(s.resolve(fileContent{path: "/f"}).problems); !slices.Equal(got, want) {
 		t.Errorf("problems are %q", got)
 	}
@@ -144,8 +144,8 @@ func TestWhere(t *testing.T) {
 		t.Errorf("problems are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	warnings := []string{
-		"environment variable PICKET_API_LISEN is no key of the configuration: did you mean PICKET_API_LISTEN?",
-		"environment variable PICKET_NODE_COLOUR is no key of the configuration",
+		"environment variable PICKET_API_LISEN does not match a configuration key: did you mean PICKET_API_LISTEN?",
+		"environment variable PICKET_NODE_COLOUR does not match a configuration key",
 	}
 	if got := slices.Sorted(slices.Values(l.warnings)); !slices.Equal(got, warnings) {
 		t.Errorf("warnings are %q", got)
@@ -176,7 +176,7 @@ func TestRead(t *testing.T) {
 		{"a directory", dir, "is a directory, not a configuration file"},
 		{"a FIFO nobody writes to", fifo, "is not a regular file"},
 		{"a device", "/dev/zero", "is not a regular file"},
-		{"huge", write(t, strings.Repeat("# 0123456789\n", maxFile/10)), "is larger than 1 MiB, which no configuration is"},
+		{"huge", write(t, strings.Repeat("# 0123456789\n", maxFile/10)), "is larger than 1 MiB, the limit for a configuration file"},
 		{"below a file", filepath.Join(write(t, ""), "x"), "cannot be read: not a directory"},
 	} {
 		_, err := testSource(t, "--config", c.path).read()
@@ -284,7 +284,7 @@ func TestFirstConfiguration(t *testing.T) {
 		ignored          string // in Config.Ignored and the warnings
 		problems         int
 	}{
-		{name: "a newer release's", file: "log: {level: warn, colour: red}\nmesh:\n  a: {b: c}\n", level: "warn", ignored: "FILE:1: log.colour: unknown key; the keys here are level, format; FILE:2: mesh: unknown key"},
+		{name: "a newer release's", file: "log: {level: warn, colour: red}\nmesh:\n  a: {b: c}\n", level: "warn", ignored: "FILE:1: log.colour: unknown key; valid keys here are level, format; FILE:2: mesh: unknown key"},
 		{name: "the same as it was taken last", file: "log: {level: warn}\nmesh: {}\n", last: "log: {level: debug}\nmesh: {}\n", level: "warn", ignored: "FILE:2: mesh: unknown key"},
 		{name: "a slip", file: "log: {level: warn}\nnode: {lables: {a: b}}\n", last: "log: {level: debug}\nnode: {labels: {a: b}}\n", level: "debug"},
 		{name: "a wrong value too", file: "log: {level: loud, colour: red}\n", level: "loud", problems: 2},

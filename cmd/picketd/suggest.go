@@ -30,5 +30,5 @@ func suggestKey(word string, section reflect.Type, prefix string) string {
 	if len(elsewhere) > 0 {
 		return ": did you mean " + strings.Join(elsewhere, " or ") + "?"
 	}
-	return "; the keys here are " + strings.Join(here, ", ")
+	return "; valid keys here are " + strings.Join(here, ", ")
 }

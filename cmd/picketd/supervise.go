@@ -43,7 +43,7 @@ type supervisor struct {
 func newSupervisor(s *configSource, p process, logs *logging, notify notifier, first fileContent) *supervisor {
 	watchdog, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		logs.Warn("systemd's watchdog is not fed", "error", err)
+		logs.Warn("cannot read the systemd watchdog settings; sending no keep-alive notifications", "error", err)
 	}
 	return &supervisor{
 		process: p, source: s, logs: logs, notify: notify, initial: first,
@@ -52,7 +52,7 @@ func newSupervisor(s *configSource, p process, logs *logging, notify notifier, f
 }
 
 // errSecondSignal is returned after a second signal: the process exits without waiting for anything.
-var errSecondSignal = errors.New("stopped by a second signal before everything was closed")
+var errSecondSignal = errors.New("stopped by a second signal before the shutdown was complete")
 
 // run starts the agent, and handles signals until the agent stops.
 func (d *supervisor) run(cfg agent.Config) error {
@@ -106,7 +106,7 @@ func (d *supervisor) runAgent(ctx context.Context, cfg agent.Config) error {
 	err = a.Run(d.agentContext(ctx, life, a), func() { d.onReady(ctx, life, a) })
 	switch {
 	case err == nil && ctx.Err() == nil:
-		return errors.New("the agent ended by itself")
+		return errors.New("the agent stopped unexpectedly")
 	case (errors.Is(err, context.Canceled) || errors.Is(err, agent.ErrRestart)) && ctx.Err() != nil:
 		return nil
 	}

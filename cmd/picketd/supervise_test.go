@@ -242,7 +242,7 @@ func TestUsage(t *testing.T) {
 		{[]string{"--api.lisen=x"}, 1, "picketd: unknown flag: --api.lisen\n"},
 		{[]string{"check", "/nonexistent/f"}, 1, "/nonexistent/f: cannot be read: no such file or directory\n"},
 		{[]string{"check", bad}, 1, bad + ":1: log.level: \"loud\" is not one of debug, info, warn, error\n"},
-		{[]string{"check", "a", "--config", "b"}, 1, "picketd: two configuration files are named, b and a: which one is meant?\n"},
+		{[]string{"check", "a", "--config", "b"}, 1, "picketd: two configuration files are specified, b and a: specify only one\n"},
 		{[]string{"--config", "/nonexistent/f"}, 1, "picketd: /nonexistent/f: cannot be read: no such file or directory\n"},
 		{[]string{"--log.LEVEL=x", "--log.format=y", "--node.name=n"}, 1, "flag --log.level: log.level: \"x\" is not one of debug, info, warn, error\n" +
 			"flag --log.format: log.format: \"y\" is not one of text, json\npicketd: cannot start: 2 problems in the configuration\n"},

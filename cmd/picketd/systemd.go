@@ -32,7 +32,7 @@ func newNotifier(log *slog.Logger) notifier {
 	var once sync.Once
 	return func(state string) {
 		if _, err := daemon.SdNotify(false, state); err != nil {
-			once.Do(func() { log.Warn("cannot tell systemd how things are", "error", err) })
+			once.Do(func() { log.Warn("cannot send a status notification to systemd", "error", err) })
 		}
 	}
 }
@@ -66,7 +66,7 @@ func feedWatchdog(ctx context.Context, interval time.Duration, alive func() erro
 	defer ticker.Stop()
 	for {
 		if err := alive(); err != nil {
-			log.Error("not alive: systemd is not told otherwise and will restart the agent", "error", err)
+			log.Error("liveness check failed; the systemd watchdog will restart the agent unless it recovers", "error", err)
 		} else {
 			notify.send(daemon.SdNotifyWatchdog)
 		}

@@ -18,15 +18,19 @@ func newUninstallCommand(s *configSource, p process) *cobra.Command {
 	yes := false
 	c := &cobra.Command{
 		Use:   "uninstall",
-		Short: "End all pods of this host and remove everything that picket has made on it",
-		Long: `End all pods of this host and remove everything that picket has made on it: images, bridge, firewall rules, logs, runDir, and
-dataDir with its Secrets and their key. The configuration says where these are. The programs, the configuration, certificates and manifests stay.
+		Short: "Stop all pods and remove picket's data from this host",
+		Long: `Stop all pods on this host and remove everything that picket has created on it: images, the bridge, firewall rules, logs, runDir,
+and dataDir with its Secrets and their key. The command reads these locations from the configuration. It does not remove the programs,
+the configuration, certificates or manifests.
 
-Stop picketd first: systemctl disable --now picketd. To run the pods' preStop hooks, and to take this host out of its fleet, say
-picket leave before that.`,
+Stop picketd first. To run the pods' preStop hooks and remove this host from its fleet, run picket leave before that.`,
+		Example: `  # Leave the fleet, stop the agent, and remove all data
+  picket leave
+  systemctl disable --now picketd
+  picketd uninstall`,
 		Args: cobra.NoArgs,
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		signal.Reset(syscall.SIGINT, syscall.SIGTERM) // only an agent handles them
 		s.findLogger = func() string { return "/" }   // picket-logger may be gone already, and nothing is started
@@ -38,22 +42,22 @@ picket leave before that.`,
 			for _, text := range problemStrings(l.problems) {
 				fmt.Fprintln(p.stderr, text)
 			}
-			return errors.New("cannot uninstall: the configuration says what to remove, and it has errors")
+			return errors.New("cannot uninstall: the configuration determines what to remove; fix the errors above first")
 		}
 		config := l.config
-		fmt.Fprintf(p.stdout, "This ends all pods of %s and removes their images, network and logs, %s, and %s with all Secrets.\n", config.Node.Name, config.RunDir, config.DataDir)
+		fmt.Fprintf(p.stdout, "This stops all pods on %s and removes their images, network and logs, %s, and %s with all Secrets.\n", config.Node.Name, config.RunDir, config.DataDir)
 		if !yes && !confirmUninstall(c, p) {
-			return errors.New("nothing is removed: answer yes, or add --yes")
+			return errors.New("nothing was removed: answer yes, or add --yes")
 		}
 		config.Logger = slog.New(slog.NewTextHandler(p.stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		if err := p.uninstall(c.Context(), config); errors.Is(err, agent.ErrInUse) {
 			return errors.New("picketd is running, and would start the pods again. Stop it first: systemctl disable --now picketd")
 		} else if err != nil {
-			return fmt.Errorf("not everything is removed; the same command goes on: %w", err)
+			return fmt.Errorf("the uninstall is incomplete: %w; run the command again to continue", err)
 		}
 		fmt.Fprintln(p.stdout, "Removed.")
 		if len(config.Cluster.Join) > 0 {
-			fmt.Fprintf(p.stdout, "If this host has not left its fleet, say on another host: picket delete node %s\n", config.Node.Name)
+			fmt.Fprintf(p.stdout, "If this host has not left its fleet, run this on a door: picket delete node %s\n", config.Node.Name)
 		}
 		return nil
 	}
@@ -62,7 +66,7 @@ picket leave before that.`,
 
 // confirmUninstall asks the user.
 func confirmUninstall(c *cobra.Command, p process) bool {
-	fmt.Fprint(p.stdout, "Go on? [yes/no] ")
+	fmt.Fprint(p.stdout, "Continue? [yes/no] ")
 	answer, _ := bufio.NewReader(c.InOrStdin()).ReadString('\n') // "" without a terminal
 	return strings.EqualFold(strings.TrimSpace(answer), "yes")
 }

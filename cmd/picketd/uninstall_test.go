@@ -20,12 +20,12 @@ func TestUninstall(t *testing.T) {
 		code    int
 		says    string
 	}{
-		{name: "no answer", config: good, code: 1, says: "nothing is removed: answer yes, or add --yes"},
-		{name: "another answer", config: good, stdin: "no\n", code: 1, says: "nothing is removed"},
+		{name: "no answer", config: good, code: 1, says: "nothing was removed: answer yes, or add --yes"},
+		{name: "another answer", config: good, stdin: "no\n", code: 1, says: "nothing was removed"},
 		{name: "the answer", config: good, stdin: "yes\n", removes: true, says: "picket delete node host-01"},
 		{name: "not asked", config: good, args: []string{"--yes"}, removes: true, says: "/data/picket with all Secrets"},
 		{name: "picketd runs", config: good, args: []string{"--yes"}, fails: agent.ErrInUse, removes: true, code: 1, says: "systemctl disable --now picketd"},
-		{name: "half of it", config: good, args: []string{"--yes"}, fails: errors.New("containerd does not answer"), removes: true, code: 1, says: "the same command goes on: containerd does not answer"},
+		{name: "half of it", config: good, args: []string{"--yes"}, fails: errors.New("containerd does not answer"), removes: true, code: 1, says: "containerd does not answer; run the command again to continue"},
 		{name: "where is it?", config: "dataDir: data\n", args: []string{"--yes"}, code: 1, says: "dataDir: "},
 	} {
 		t.Run(c.name, func(t *testing.T) {

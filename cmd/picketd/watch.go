@@ -20,7 +20,7 @@ func watchFile(ctx context.Context, path string, log *slog.Logger) <-chan struct
 	changed := make(chan struct{}, 1)
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
-		log.Warn("cannot watch the configuration file; it is looked at from time to time", "file", path, "every", pollInterval, "error", err)
+		log.Warn("cannot watch the configuration file; polling it instead", "file", path, "every", pollInterval, "error", err)
 		watcher = &fsnotify.Watcher{} // nil channels: no event ever
 	}
 	go func() {
@@ -43,7 +43,7 @@ func watchFile(ctx context.Context, path string, log *slog.Logger) <-chan struct
 			case <-ticker.C:
 			case <-watcher.Events:
 			case lost := <-watcher.Errors: // the kernel dropped events: read the file
-				log.Debug("changes near the configuration file were missed", "error", lost)
+				log.Debug("missed change notifications for the directory of the configuration file", "error", lost)
 			}
 		}
 	}()

@@ -64,7 +64,7 @@ func TestRealDashboard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := visit(t, strings.TrimSpace(strings.TrimPrefix(line, "The fleet is at ")))
+	b := visit(t, strings.TrimSpace(strings.TrimPrefix(line, "The dashboard is at ")))
 
 	apply("1")
 	cells := `document.querySelectorAll('.matrix [aria-label^="default/web on"][aria-label$=": %"]').length`

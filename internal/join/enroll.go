@@ -113,14 +113,14 @@ func (e enrollment) ask(ctx context.Context, door string) (*Result, *Error) {
 		return nil, refusal
 	} else if err != nil {
 		host, port, _ := net.SplitHostPort(door)
-		return nil, Errorf(ReasonUnreachable, "no door answers at %s (%v): check that picketd runs on %s and that TCP port %s is open", door, err, host, port)
+		return nil, Errorf(ReasonUnreachable, "cannot reach a door at %s (%v): check that picketd runs on %s and that TCP port %s is open", door, err, host, port)
 	}
 	if code != http.StatusOK {
 		return nil, e.readRefusal(door, code, body)
 	}
 	result, err := e.readResponse(body)
 	if err != nil {
-		return nil, Errorf(ReasonUnavailable, "cannot use the answer of the door at %s: %v: check picket status there", door, err)
+		return nil, Errorf(ReasonUnavailable, "cannot use the response of the door at %s: %v: check picket status there", door, err)
 	}
 	return result, nil
 }
@@ -188,11 +188,11 @@ func (e enrollment) readRefusal(door string, code int, body []byte) *Error {
 	refusal := new(Error)
 	switch err := json.Unmarshal(body, refusal); {
 	case err != nil || refusal.Time.IsZero():
-		return Errorf(ReasonUnavailable, "the door at %s answers with HTTP status %d: check picket status there", door, code)
+		return Errorf(ReasonUnavailable, "the door at %s responded with HTTP status %d: check picket status there", door, code)
 	case (refusal.Reason == ReasonUnknown || refusal.Reason == ReasonRateLimited) && refusal.Time.After(e.token.Expires):
 		return Expired(e.token.ID(), e.token.Expires) // expired tokens are removed
 	}
-	refusal.Message = fmt.Sprintf("the door at %s refuses: %s", door, refusal.Message)
+	refusal.Message = fmt.Sprintf("the door at %s rejected the request: %s", door, refusal.Message)
 	return refusal
 }
 

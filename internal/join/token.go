@@ -117,7 +117,7 @@ func (t Token) String() string {
 // never contain the text.
 func Parse(text string) (Token, error) {
 	if len(text) > MaxLength {
-		return Token{}, fmt.Errorf("this is not a join token: it has %d bytes; use the word that picket token create prints", len(text))
+		return Token{}, fmt.Errorf("this is not a join token: it has %d bytes; use the token that picket token create prints", len(text))
 	}
 	text = strings.ToLower(strings.Map(func(r rune) rune {
 		if unicode.IsSpace(r) || r == '\\' || r == '\ufeff' {
@@ -130,7 +130,7 @@ func Parse(text string) (Token, error) {
 	case text == "":
 		return Token{}, errors.New("the join token is empty: create one with picket token create on a door")
 	case !ok:
-		return Token{}, fmt.Errorf("this is not a join token: it must begin with %s; copy the whole word that picket token create prints", prefix)
+		return Token{}, fmt.Errorf("this is not a join token: it must begin with %s; copy the whole token that picket token create prints", prefix)
 	}
 	data, err := decode(body)
 	if err != nil {
@@ -199,9 +199,9 @@ func (t Token) validate() error {
 	case t.Fleet == "" || len(t.Fleet) > 255:
 		return errors.New("the fleet's name must have 1 to 255 characters")
 	case len(t.Doors) == 0 || len(t.Doors) > MaxDoors:
-		return fmt.Errorf("a token needs 1 to %d addresses of doors", MaxDoors)
+		return fmt.Errorf("a token needs 1 to %d door addresses", MaxDoors)
 	case len(t.Authorities) == 0 || len(t.Authorities) > 8:
-		return errors.New("a token needs 1 to 8 authorities")
+		return errors.New("a token needs 1 to 8 CAs")
 	}
 	for _, door := range t.Doors {
 		if err := checkAddress(door); err != nil {
@@ -226,7 +226,7 @@ func checkAddress(address string) error {
 // CheckName returns an error if a host cannot join under this name. An IP address is refused, because the certificate would be valid for it.
 func CheckName(name string) error {
 	if len(validation.IsDNS1123Subdomain(name)) > 0 || len(name) > validation.LabelValueMaxLength || net.ParseIP(name) != nil || name == "localhost" {
-		return fmt.Errorf("%.80q cannot be the name of a host: use a DNS name of at most 63 characters in lower case, other than localhost, such as host-07", name)
+		return fmt.Errorf("%.80q is not a valid host name: use a lowercase DNS name of at most 63 characters, other than localhost, such as host-07", name)
 	}
 	return nil
 }

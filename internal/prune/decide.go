@@ -61,7 +61,7 @@ func Decide(in Input) Result {
 	}
 	if !in.Enabled {
 		result.Blockers = append(result.Blockers, Blocker{
-			Reason: FleetLevel, Message: "pruning needs fleet level 7", Command: "picket finish-upgrade  # when all hosts run this release; they cannot be downgraded afterwards",
+			Reason: FleetLevel, Message: "pruning is not available until the upgrade is finished (fleet level 7)", Command: "picket finish-upgrade  # when all hosts run this release; they cannot be downgraded afterwards",
 		})
 	}
 	for _, door := range in.Doors {
@@ -103,7 +103,7 @@ func findCandidates(in Input) map[Ref]Kept {
 		case now.Unreadable:
 			c.Reason, c.Message, c.Command = Unreadable, "this door cannot read it", "picket status"
 		case now.ByHand || !unchanged[ref]:
-			c.Reason, c.Message, c.Command = ChangedByHand, "another manifest was applied to it, not from a file", deleteCommand(ref)
+			c.Reason, c.Message, c.Command = ChangedByHand, "a different manifest was applied to it manually", deleteCommand(ref)
 		case ref.Kind == "Namespace":
 			c.Reason, c.Message, c.Command = Namespace, "namespaces are never pruned", deleteCommand(ref)+"  # also deletes everything in it"
 		}
@@ -144,8 +144,8 @@ func findBlocker(in Input, door Door, deletes bool) Blocker {
 	case door.Outdated:
 		return blocker(DoorOutdated, "its picketd is too old to list its files", "picketd --version  # on "+door.Name+", and upgrade it")
 	case inv == nil:
-		return blocker(DoorUnreachable, "the door cannot be asked for its files: "+door.Error,
-			"picket delete node "+door.Name+"  # only when it is gone for good; otherwise start it")
+		return blocker(DoorUnreachable, "cannot get the list of files from this door: "+door.Error,
+			"picket delete node "+door.Name+"  # only if the host is permanently gone; otherwise start it")
 	case inv.Missing:
 		return blocker(DirectoryMissing, inv.Directory+" does not exist", "ls -ld "+inv.Directory+"  # on "+door.Name+", and mount or restore it")
 	case inv.Error != "":

@@ -48,10 +48,10 @@ func TestRealInitAndJoin(t *testing.T) {
 	}
 	before := containers()
 
-	f.refuses(door, `--address: this host has .*`+door.Address.String(), "init", "--dir="+dir, "--address=10.9.9.9")
+	f.refuses(door, `--address: this host has the addresses .*`+door.Address.String(), "init", "--dir="+dir, "--address=10.9.9.9")
 	token := f.run(door, "", "init", "--cluster=prod", "--dir="+dir, "--address="+door.Address.String(), "-o", "jsonpath={.token}")
 	_, err := f.picket(door, "", "init", "--dir="+dir+"2")
-	f.matches(fmt.Sprint(err), "in the fleet prod already")
+	f.matches(fmt.Sprint(err), "already in the fleet prod; nothing was changed")
 	f.refuses(host, "is not empty", "init", "--dir="+dir)
 	f.must(host.Configure(func(c map[string]any) { c["cluster.name"] = "other" }))
 	f.refuses(host, "cluster.name is other", "init", "--dir="+dir+"2")
@@ -130,7 +130,7 @@ func (f *realFleet) checkRefusedTokens(door, host *lab.Host, token string) {
 	f.t.Helper()
 	f.refuses(host, "cluster.name is other, but the fleet is called prod", "join", token)
 	f.must(host.Configure(func(c map[string]any) { c["node.name"] = door.Name }))
-	f.refuses(host, "refuses: .*host-01", "join", token)
+	f.refuses(host, "rejected the request: .*host-01", "join", token)
 	f.must(host.Configure(func(c map[string]any) { c["cluster.bind"] = "127.0.0.1:9745" }))
 	f.refuses(host, "would not start in a fleet.*cluster.bind", "join", token)
 	f.must(host.Configure(nil))

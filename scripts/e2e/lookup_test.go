@@ -51,7 +51,7 @@ func TestRealLookupsFail(t *testing.T) {
 	f.Registry.Heal()
 	completes(second)
 	f.Registry.Delay(2500 * time.Millisecond)
-	if out := f.run(one, "", "image", "pull", "moving:latest"); strings.Count(out, "has it already") != 2 {
+	if out := f.run(one, "", "image", "pull", "moving:latest"); strings.Count(out, "already has the image") != 2 {
 		t.Errorf("image pull from a slow registry: %s", out)
 	}
 	f.Registry.Heal()

@@ -105,7 +105,7 @@ func (f *realFleet) followInstructions(door, down *lab.Host, first []string) {
 			}
 		}
 	}
-	if !strings.Contains(out, "will follow when back: "+down.Name) {
+	if !strings.Contains(out, "will be updated when they return: "+down.Name) {
 		f.t.Errorf("%s is not listed as down", down.Name)
 	}
 }

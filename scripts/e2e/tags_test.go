@@ -107,7 +107,7 @@ func TestRealImageCommands(t *testing.T) {
 	if out := f.run(one, "", "image", "pull", "tool:1", "--hosts=kubernetes.io/hostname!="+two.Name); strings.Count(out, " pulled "+digest+"\n") != 2 || strings.Contains(out, two.Name) {
 		t.Error(out)
 	}
-	if out := f.run(three, "", "image", "pull", "tool:1"); strings.Count(out, " has it already\n") != 2 || !strings.Contains(out, two.Name+" pulled "+digest) {
+	if out := f.run(three, "", "image", "pull", "tool:1"); strings.Count(out, " already has the image\n") != 2 || !strings.Contains(out, two.Name+" pulled "+digest) {
 		t.Error(out)
 	}
 	if out, err := f.picket(one, "", "image", "pull", "absent:1"); err == nil || !strings.Contains(err.Error(), "absent:1") {

@@ -33,7 +33,7 @@ var (
 	// doorsUnreachable is the same alarm on that host.
 	doorsUnreachable = &alarm{host: `host-0\d`, cause: unreachable.cause, command: unreachable.command}
 	notJoined        = alarm{cause: `cannot reach 10\.[\d.]+:9745: .*time.*open .*9745.* and .*9746`, command: checkJoin, untrue: `Upgrade pending|finish-upgrade|has no door`}
-	notRunning       = &alarm{unanswered: true, cause: `picketd does not run`, command: `systemctl start picketd`}
+	notRunning       = &alarm{unanswered: true, cause: `picketd is not running`, command: `systemctl start picketd`}
 )
 
 var faults = []fault{
@@ -107,7 +107,7 @@ var faults = []fault{
 	},
 	{
 		name: "picketd frozen", sample: true, inject: signal(syscall.SIGSTOP), repair: signal(syscall.SIGCONT),
-		want: unreachable, local: &alarm{unanswered: true, cause: `picketd.*does not answer`, command: `systemctl restart picketd`},
+		want: unreachable, local: &alarm{unanswered: true, cause: `picketd.*does not respond`, command: `systemctl restart picketd`},
 	},
 	{
 		name: "host crash", inject: crash, repair: start,

@@ -53,7 +53,7 @@ func signal(s syscall.Signal) step {
 	return func(f *fleet) {
 		pid := f.affected.PID()
 		if pid == 0 {
-			f.t.Fatal("picketd does not run")
+			f.t.Fatal("picketd is not running")
 		}
 		f.must(syscall.Kill(pid, s))
 	}

@@ -110,7 +110,7 @@ func lostAuthority(r *reader) {
 
 	// The new directory does not guess a role.
 	r.contains(r.exits(1, r.addressed("picket pki host host-07 --address=10.0.0.7 --dir=next --out=hosts/host-07")), "--door=false")
-	followRotation(r, "next", r.printed("--forget-unknown"), "is the only one")
+	followRotation(r, "next", r.printed("--forget-unknown"), "is the only CA")
 	r.waitUntilDoors(false, old)
 	r.isRefused("admin.kubeconfig")
 	r.webRuns()

@@ -27,7 +27,7 @@ func inBase64(value string) (forms []string) {
 
 var (
 	logLevel   = regexp.MustCompile(`\blevel=[A-Z]+\b`)
-	levelWords = regexp.MustCompile(`(?im)^.*(level|raise).*$`)
+	levelWords = regexp.MustCompile(`(?im)^.*(level|raise|finish-upgrade|upgrade pending).*$`)
 )
 
 // LevelMentions returns the lines of a text that mention fleet levels, which the user of a new fleet need not know.

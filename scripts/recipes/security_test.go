@@ -112,7 +112,7 @@ func stolenAuthority(r *reader) {
 	old := r.identity(r.plain)
 	r.run(r.printedIn(certificatesDoc, heading, "--begin"))
 	r.copy("fleet/ca.crt", r.hosts...)
-	followRotation(r, "fleet", r.printedIn(certificatesDoc, heading, "# again"), "is the only one")
+	followRotation(r, "fleet", r.printedIn(certificatesDoc, heading, "# again"), "is the only CA")
 	r.waitUntilDoors(false, old)
 	r.isRefused("old.kubeconfig")
 	r.webRuns()

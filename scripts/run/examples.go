@@ -17,7 +17,7 @@ func showExamples(ctx context.Context, p workspace) error {
 		return err
 	}
 	one, other := l.Hosts[0], l.Hosts[min(1, len(l.Hosts)-1)]
-	fmt.Println("The hosts have no way out of this machine: busybox is built from its static busybox and served beside them as docker.io's.")
+	fmt.Println("The hosts have no internet access. The busybox image is built from this machine's static busybox and served by a local registry.")
 	fmt.Println()
 	if err := runSteps(ctx, one, [][]string{
 		{"apply", "-f", filepath.Join("configs", "examples")},
@@ -76,7 +76,7 @@ func podOn(ctx context.Context, asked, h *lab.Host) (string, error) {
 // printNextSteps suggests commands to the user. pod is a hello pod, or "".
 func (p workspace) printNextSteps(l *lab.Lab, pod string) {
 	one, last := l.Hosts[0], l.Hosts[len(l.Hosts)-1]
-	fmt.Printf("Go on (the commands are kubectl's, and any host answers for all):\n  export PICKET_SOCKET=%s PATH=%s:$PATH\n", one.Socket, p.binDir())
+	fmt.Printf("Try these commands next (most work as in kubectl):\n  export PICKET_SOCKET=%s PATH=%s:$PATH\n", one.Socket, p.binDir())
 	if pod == "" {
 		fmt.Println("  picket apply -f configs/examples && picket get nodes,daemonsets,pods -o wide")
 	} else {
@@ -85,16 +85,16 @@ func (p workspace) printNextSteps(l *lab.Lab, pod string) {
   picket exec -it %[1]s -- sh
   picket set image daemonset/hello hello=busybox:latest && picket rollout status daemonset/hello
   picket label node %[3]s disktype=ssd && picket get pods -o wide    # disk-report starts there
-  picket taint node %[2]s dedicated=storage:NoExecute && picket get pods -o wide    # hello goes there, disk-report tolerates it
+  picket taint node %[2]s dedicated=storage:NoExecute && picket get pods -o wide    # hello is evicted there; disk-report tolerates the taint
 `, pod, last.Name, l.Hosts[1%len(l.Hosts)].Name)
 	}
 	fmt.Printf(`kubectl works too: kubectl --kubeconfig %[1]s get pods -o wide
-Make trouble, and look at it with picket get nodes and get pods:
-  go run ./scripts/run kill %[2]s      # its agent
-  go run ./scripts/run crash %[2]s     # its power; boot %[2]s gives it back
-  go run ./scripts/run cut %[2]s       # its cable; heal ends that
+Simulate a failure, and watch the result with picket status:
+  go run ./scripts/run kill %[2]s      # kill the agent
+  go run ./scripts/run crash %[2]s     # cut the power; "boot %[2]s" starts the host again
+  go run ./scripts/run cut %[2]s       # disconnect the network; "heal" reconnects it
   nsenter --net=%[3]s ip addr
-All of a host is in its directory, such as %[4]s: picketd.log, picketd.yaml, images (for archives of images), manifests.d.
-Stop: make fleet-down
+Each host has a directory, such as %[4]s, with picketd.log, picketd.yaml, images (for image archives) and manifests.d.
+To stop the fleet, run: make fleet-down
 `, one.Kubeconfig, last.Name, last.Namespace, last.Dir)
 }

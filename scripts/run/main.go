@@ -32,7 +32,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if err := runCommand(ctx, os.Args[1:]); err != nil {
-		fmt.Fprintln(os.Stderr, "cannot do that:", err)
+		fmt.Fprintln(os.Stderr, "error:", err)
 		os.Exit(1)
 	}
 }
@@ -43,7 +43,7 @@ func runCommand(ctx context.Context, args []string) error {
 		return err
 	}
 	if os.Geteuid() != 0 {
-		return errors.New("containers need root: run as root")
+		return errors.New("running containers requires root: run this command as root")
 	}
 	p := workspace{root: root, dir: filepath.Join(root, ".scratch", "fleet")}
 	verb, object := "", ""
@@ -72,13 +72,13 @@ func runCommand(ctx context.Context, args []string) error {
 	case "kill", "crash", "boot":
 		return p.sendHostAction(ctx, verb, object)
 	}
-	return fmt.Errorf("%q is none of fleet, fleet-down, cut, heal, kill, crash and boot", strings.Join(args, " "))
+	return fmt.Errorf("unknown command %q: use fleet, fleet-down, cut, heal, kill, crash or boot", strings.Join(args, " "))
 }
 
 // runDemo is `make run`.
 func runDemo(ctx context.Context, p workspace) error {
 	if pid, runs := lab.Owner(p.dir); runs {
-		fmt.Printf("The fleet of an earlier `make run` or `make fleet` is still there (pid %d); this shows it again.\n\n", pid)
+		fmt.Printf("The fleet of an earlier `make run` or `make fleet` is still running (pid %d); reusing it.\n\n", pid)
 	} else if err := p.startSupervisor(ctx, defaultHosts); err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func runDemo(ctx context.Context, p workspace) error {
 // startFleet is `make fleet`.
 func startFleet(ctx context.Context, p workspace, n int) error {
 	if pid, runs := lab.Owner(p.dir); runs {
-		return fmt.Errorf("a fleet runs (pid %d): make fleet-down first", pid)
+		return fmt.Errorf("a fleet is already running (pid %d): run make fleet-down first", pid)
 	}
 	if err := p.startSupervisor(ctx, n); err != nil {
 		return err

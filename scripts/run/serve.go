@@ -47,7 +47,7 @@ func serve(ctx context.Context, p workspace, n int) (err error) {
 		wg.Go(func() { k.run(ctx) })
 	}
 	mux.HandleFunc("POST /", func(w http.ResponseWriter, r *http.Request) {
-		http.Error(w, fmt.Sprintf("there is no host for %s: %s to %s", r.URL.Path, l.Hosts[0].Name, l.Hosts[n-1].Name), http.StatusNotFound)
+		http.Error(w, fmt.Sprintf("unknown host in %s: the hosts are %s to %s", r.URL.Path, l.Hosts[0].Name, l.Hosts[n-1].Name), http.StatusNotFound)
 	})
 	go func() { _ = server.Serve(listener) }() // ends with Close
 	wg.Wait()
@@ -76,9 +76,9 @@ func (k *hostSupervisor) run(ctx context.Context) {
 		case <-ended:
 			ended = nil
 			if code := k.host.ExitCode(); code == exitLeft {
-				log.Printf("%s: picketd has left", k.host.Name)
+				log.Printf("%s: the host has left the fleet", k.host.Name)
 			} else {
-				log.Printf("%s: picketd ended with %d; it is started again", k.host.Name, code)
+				log.Printf("%s: picketd exited with code %d; restarting it", k.host.Name, code)
 				again = time.After(restartAfter)
 			}
 		case <-again:
@@ -105,7 +105,7 @@ func (k *hostSupervisor) handleAction(ctx context.Context, o hostAction, ended <
 		o.done <- k.host.Start(ctx)
 		ended = k.host.Ended()
 	default:
-		o.done <- fmt.Errorf("%q is none of kill, crash and boot", o.verb)
+		o.done <- fmt.Errorf("unknown command %q: use kill, crash or boot", o.verb)
 	}
 	return ended, again
 }
@@ -123,8 +123,8 @@ func (k *hostSupervisor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	messages := map[string]string{
-		"kill":  "The agent of %s is killed; its containers run on, and it is back in a few seconds.\n",
-		"crash": "%s has no power until: go run ./scripts/run boot %[1]s\n",
+		"kill":  "Killed the agent of %s. Its containers keep running, and the agent restarts in a few seconds.\n",
+		"crash": "%s is powered off. To start it, run: go run ./scripts/run boot %[1]s\n",
 		"boot":  "%s is ready.\n",
 	}
 	_, _ = fmt.Fprintf(w, messages[r.PathValue("verb")], k.host.Name) // the client may be gone

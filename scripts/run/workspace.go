@@ -53,7 +53,7 @@ func (p workspace) startSupervisor(ctx context.Context, n int) error {
 	for {
 		select {
 		case err := <-ended:
-			return fmt.Errorf("the fleet ended: %w; its last words (all are in %s):\n%s", err, p.logFile(), p.logTail())
+			return fmt.Errorf("the fleet exited: %w; the last lines of its log (%s):\n%s", err, p.logFile(), p.logTail())
 		case <-ctx.Done():
 			_ = cmd.Process.Signal(syscall.SIGTERM)
 			return errors.Join(ctx.Err(), <-ended)
@@ -80,12 +80,12 @@ func stopFleet(ctx context.Context, p workspace) error {
 	pid, runs := lab.Owner(p.dir)
 	_, err := os.Stat(p.dir)
 	if !runs && errors.Is(err, os.ErrNotExist) {
-		fmt.Println("Nothing runs.")
+		fmt.Println("No fleet is running.")
 		return nil
 	}
 	if runs {
 		if err := syscall.Kill(pid, syscall.SIGTERM); err != nil && !errors.Is(err, syscall.ESRCH) {
-			return fmt.Errorf("cannot end the fleet: %w", err)
+			return fmt.Errorf("cannot stop the fleet: %w", err)
 		}
 	}
 	for ; runs; _, runs = lab.Owner(p.dir) {
@@ -96,12 +96,12 @@ func stopFleet(ctx context.Context, p workspace) error {
 		}
 	}
 	if err := lab.Clean(p.dir); err != nil {
-		return fmt.Errorf("the fleet has ended, but not all of it is gone: %w", err)
+		return fmt.Errorf("the fleet has stopped, but the cleanup is incomplete: %w", err)
 	}
 	if err := os.Remove(p.logFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	fmt.Println("The fleet and everything that ran on it are gone.")
+	fmt.Println("Stopped the fleet and removed its containers and files.")
 	return nil
 }
 
@@ -109,7 +109,7 @@ func stopFleet(ctx context.Context, p workspace) error {
 func (p workspace) sendHostAction(ctx context.Context, verb, host string) error {
 	body, err := p.request(ctx, http.MethodPost, "/"+verb+"/"+host)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
-		return errors.New("no fleet runs: make fleet")
+		return errors.New("no fleet is running: run make fleet")
 	}
 	fmt.Print(body)
 	return err

@@ -163,7 +163,7 @@ func TestSilentDoor(t *testing.T) {
 		if took := time.Since(began); took != headStart {
 			t.Errorf("the failover took %s", took)
 		}
-		f.expectWarnings("Warning: cannot use door a:1: no answer in time; using b:1 instead\n")
+		f.expectWarnings("Warning: cannot use door a:1: no response in time; using b:1 instead\n")
 	})
 }
 
@@ -176,7 +176,7 @@ func TestReportedDoorsAreRemembered(t *testing.T) {
 		f.expect(f.command(), http.MethodGet, "c+body")
 		f.c.refusing.Store(true)
 		f.expect(f.command(), http.MethodGet,
-			"\n  a:1: the connection was refused\n  b:1: no answer in time\n  c:1 (localhost): the connection was refused")
+			"\n  a:1: the connection was refused\n  b:1: no response in time\n  c:1 (localhost): the connection was refused")
 	})
 }
 
@@ -226,6 +226,6 @@ func TestWatchEndsOnlyIfAnotherDoorAnswers(t *testing.T) {
 			t.Errorf("the watch ended with %v", err)
 		}
 		f.expect(client, http.MethodGet, "b+body")
-		f.expectWarnings("Warning: cannot use door a:1: no answer in time; using b:1 instead\n")
+		f.expectWarnings("Warning: cannot use door a:1: no response in time; using b:1 instead\n")
 	})
 }

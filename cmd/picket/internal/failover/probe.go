@@ -27,7 +27,7 @@ const (
 	maxResponse = 1 << 16
 )
 
-var errSilent = errors.New("no answer in time")
+var errSilent = errors.New("no response in time")
 
 // link has connections to a door that no other link shares.
 type link struct {

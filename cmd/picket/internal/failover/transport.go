@@ -77,7 +77,7 @@ func rewind(r *http.Request) (body io.ReadCloser, ok bool) {
 	return body, err == nil
 }
 
-var errReplaced = errors.New("the door stopped answering")
+var errReplaced = errors.New("the door stopped responding")
 
 // send sends a request to the session's door, and aborts it when the session ends. If connected is false, nothing was sent.
 func (s *session) send(r *http.Request, body io.ReadCloser) (response *http.Response, connected bool, err error) {
