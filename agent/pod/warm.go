@@ -117,7 +117,7 @@ func (m *machine) warmProgress() (prepared bool, trouble string) {
 // formatTrouble returns "reason: err", or a fixed text if containerd is unavailable.
 func formatTrouble(reason string, err error) string {
 	if errors.Is(err, runtime.ErrUnavailable) {
-		return "ContainerdUnavailable: containerd is not responding"
+		return "ContainerdUnavailable: containerd does not answer"
 	}
 	return reason + ": " + err.Error()
 }

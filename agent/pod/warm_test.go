@@ -226,8 +226,8 @@ func TestTroubleOfAWarmPod(t *testing.T) {
 		{"setup", "FailedCreatePodSandBox: no address is free", errors.New("no address is free")},
 		{"create web", "CreateContainerError: snapshot", errors.New("snapshot")},
 		{"create web", "RunContainerError: " + fmt.Errorf("exec: %w", runtime.ErrStart).Error(), fmt.Errorf("exec: %w", runtime.ErrStart)},
-		{"create web", "ContainerdUnavailable: containerd is not responding", runtime.ErrUnavailable},
-		{"image busybox", "ContainerdUnavailable: containerd is not responding", runtime.ErrUnavailable},
+		{"create web", "ContainerdUnavailable: containerd does not answer", runtime.ErrUnavailable},
+		{"image busybox", "ContainerdUnavailable: containerd does not answer", runtime.ErrUnavailable},
 	} {
 		t.Run(test.call+" "+test.trouble, func(t *testing.T) {
 			warmly(t, testPod("web", "log"), StagePrepared, func(b *bench) {
@@ -275,7 +275,7 @@ func TestPreparedPodLosesWhatWasMade(t *testing.T) {
 			b.told()
 			b.fake.SetDown(true)
 			synctest.Wait()
-			b.expectTold("ContainerdUnavailable: containerd is not responding")
+			b.expectTold("ContainerdUnavailable: containerd does not answer")
 			b.fake.QuietExit(id("web", 0), 137)
 			b.fake.SetDown(false)
 			synctest.Wait()
