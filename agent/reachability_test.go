@@ -76,13 +76,13 @@ func TestBlockedPathsAreReported(t *testing.T) {
 	}{
 		"9746 in":        {func(p traffic) bool { return p.Port == 9746 && p.Server == bad }, "cannot reach host-04 at 10.0.0.4:9746: timeout; open TCP port 9746"},
 		"9746 in, new":   {func(p traffic) bool { return p.Port == 9746 && p.Server == bad && p.Opening }, "open TCP port 9746"},
-		"9746 out":       {func(p traffic) bool { return p.Port == 9746 && involved(p) && p.Server != bad }, "open TCP port 9746 (other hosts fail too)"},
+		"9746 out":       {func(p traffic) bool { return p.Port == 9746 && involved(p) && p.Server != bad }, "open TCP port 9746 (checks of other hosts also fail)"},
 		"9746 both":      {func(p traffic) bool { return p.Port == 9746 && involved(p) }, "open TCP port 9746"},
 		"UDP in":         {func(p traffic) bool { return !p.Stream && p.To == bad }, "open UDP port 9745"},
 		"UDP out":        {func(p traffic) bool { return !p.Stream && p.From == bad }, "open UDP port 9745"},
 		"TCP 9745 in":    {func(p traffic) bool { return p.Stream && p.Port == 9745 && p.Server == bad }, "host-04 at 10.0.0.4:9745 over TCP: timeout; open TCP port 9745"},
 		"TCP 9745 both":  {func(p traffic) bool { return p.Stream && p.Port == 9745 && involved(p) }, "open TCP port 9745"},
-		"9745 both":      {func(p traffic) bool { return p.Port == 9745 && involved(p) }, "9745: timeout; open 9745 and 9746"},
+		"9745 both":      {func(p traffic) bool { return p.Port == 9745 && involved(p) }, "9745: timeout; open ports 9745 and 9746"},
 		"large, in":      {func(p traffic) bool { return p.Size > 1400 && p.To == bad }, "check the MTU"},
 		"large, out":     {func(p traffic) bool { return p.Size > 1400 && p.From == bad }, "check the MTU"},
 		"large, in, out": {func(p traffic) bool { return p.Size > 1400 && involved(p) }, "check the MTU"},
@@ -118,7 +118,7 @@ func TestAHostThatNeverJoinedIsReported(t *testing.T) {
 			func(h *fleetHost) {
 				h.f.net.Drop(func(p clustertest.Traffic) bool { return p.Port == 9745 && (p.From == "new" || p.To == "new") })
 			},
-			"new NotJoined: cannot reach 10.0.0.1:9745: timeout; open 9745 and 9746", "new PeerCannotJoin: reported by host-01: new cannot join the fleet: cannot reach 10.0.0.1:9745",
+			"new NotJoined: cannot reach 10.0.0.1:9745: timeout; open ports 9745 and 9746", "new PeerCannotJoin: reported by host-01: new cannot join the fleet: cannot reach 10.0.0.1:9745",
 		},
 		"wrong address": {func(h *fleetHost) { h.cfg.Cluster.Join = []string{"10.0.0.99:9745"} }, "cannot reach 10.0.0.99:9745: timeout", ""},
 		"wrong port": {
@@ -129,13 +129,13 @@ func TestAHostThatNeverJoinedIsReported(t *testing.T) {
 			func(h *fleetHost) { h.cfg.Cluster.Join = []string{"file:" + filepath.Join(h.dir, "seeds")} },
 			"no such file or directory; correct cluster.join", "",
 		},
-		"wrong gossip key": {func(h *fleetHost) { h.writeGossipKey("Q") }, "10.0.0.1:9745 has another gossip key", "has another gossip key"},
+		"wrong gossip key": {func(h *fleetHost) { h.writeGossipKey("Q") }, "10.0.0.1:9745 uses a different gossip key", "uses a different gossip key"},
 		"other authority": {
 			func(h *fleetHost) { h.certifyElsewhere() },
-			"its certificate is not accepted", "new PeerCannotJoin: reported by host-01: the host at 10.0.0.3:9745 gossips, but its certificate is not accepted",
+			"its certificate is rejected", "new PeerCannotJoin: reported by host-01: the host at 10.0.0.3:9745 sends gossip, but its certificate is rejected",
 		},
 		"other fleet name": {func(h *fleetHost) { h.cfg.Cluster.Name = "other" }, `not a gossip port of the fleet "other"; check cluster.name`, "new cannot join the fleet"},
-		"stranger":         {func(h *fleetHost) { h.certifyElsewhere(); h.writeGossipKey("Q") }, "has another gossip key", ""},
+		"stranger":         {func(h *fleetHost) { h.certifyElsewhere(); h.writeGossipKey("Q") }, "uses a different gossip key", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, 0, func(t *testing.T, f *testFleet) {

@@ -212,7 +212,7 @@ func (c *CatchUp) syncWithAny() bool {
 			if err == nil {
 				return true
 			}
-			c.log.Debug("cannot catch up with another host", "error", err)
+			c.log.Debug("cannot sync with a peer", "error", err)
 		case <-c.ctx.Done():
 			return false
 		}

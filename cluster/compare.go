@@ -12,10 +12,10 @@ import (
 	"github.com/picketd/picket/cluster/internal/wire"
 )
 
-var errElementsMissing = errors.New("it does not send the elements that it was asked for")
+var errElementsMissing = errors.New("the peer did not send the requested elements")
 
 // errUnexpectedResponse reports an answer that does not fit the request.
-var errUnexpectedResponse = errors.New("its answer does not fit the request")
+var errUnexpectedResponse = errors.New("the peer's response does not match the request")
 
 // compareWith finds the differences between this host's sets and another's, and sends and fetches what is missing. Equal parts cost
 // only their digests. differed reports that a set differed, gained the number of elements received.
@@ -92,7 +92,7 @@ func (r *Replication) compareSet(ctx context.Context, node string, set int, thei
 func (sets *replicas) answerBuckets(body []byte) ([]byte, error) {
 	set, rest, err := splitSet(body)
 	if err == nil && (len(rest) > merkle.GroupCount || slices.ContainsFunc(rest, func(group byte) bool { return group >= merkle.GroupCount })) {
-		err = errors.New("it requests unknown groups")
+		err = errors.New("the request contains unknown groups")
 	}
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (sets *replicas) answerBuckets(body []byte) ([]byte, error) {
 
 func splitSet(body []byte) (set int, rest []byte, err error) {
 	if len(body) < 1 || int(body[0]) >= setCount {
-		return 0, nil, errors.New("it requests an unknown set")
+		return 0, nil, errors.New("the request contains an unknown set")
 	}
 	return int(body[0]), body[1:], nil
 }
@@ -224,7 +224,7 @@ func (r *Replication) requestItems(ctx context.Context, node string, set int, bu
 	}
 	all = answer[0] == 1
 	if !all && len(theirs) < wire.MaxElements && len(answer) < maxPush/3 { // the sender counts its bytes differently, so a full page may be somewhat smaller
-		return nil, false, errors.New("its pages are too small")
+		return nil, false, errors.New("the peer's pages are too small")
 	}
 	return theirs, all, nil
 }
@@ -238,13 +238,13 @@ func (sets *replicas) answerItems(body []byte) ([]byte, error) {
 	f := &wire.Reader{Rest: rest}
 	after := f.Bytes()
 	if f.Failed || len(after) > wire.MaxKey || len(f.Rest)%2 != 0 || len(f.Rest) > 2*merkle.BucketCount {
-		return nil, errors.New("it requests unknown buckets")
+		return nil, errors.New("the request contains unknown buckets")
 	}
 	var buckets []uint16
 	for rest := f.Rest; len(rest) > 0; rest = rest[2:] {
 		bucket := binary.BigEndian.Uint16(rest)
 		if bucket >= merkle.BucketCount || len(buckets) > 0 && bucket <= buckets[len(buckets)-1] {
-			return nil, errors.New("its buckets are not sorted")
+			return nil, errors.New("the requested buckets are not sorted")
 		}
 		buckets = append(buckets, bucket)
 	}
@@ -297,7 +297,7 @@ const (
 	maxUselessElements = 1024
 )
 
-var errUseless = errors.New("everything it sends is invalid")
+var errUseless = errors.New("all elements that the peer sent are invalid")
 
 // fetchElements requests elements until all have arrived, as many at a time as fit into a response. gained is the number of new elements.
 func (r *Replication) fetchElements(ctx context.Context, node string, set int, keys []string) (gained int, err error) {
@@ -312,7 +312,7 @@ func (r *Replication) fetchElements(ctx context.Context, node string, set int, k
 		}
 		// The first record of this answer did not fit into the previous one.
 		if size+len(answer) <= maxPush {
-			return gained, errors.New("it sends the listed elements in too small parts, or not at all")
+			return gained, errors.New("the peer sent the listed elements in batches that are too small, or did not send them")
 		}
 		size = len(answer)
 		n, err := r.mergeFetched(node, set, answer, wanted, many)
@@ -382,7 +382,7 @@ func (r *Replication) compareOnce(node string) {
 		r.catchUp.markSynced()
 	case r.ctx.Err() == nil:
 		r.stats.failedCalls.Add(1)
-		r.log.Debug("cannot compare with another host", "node", node, "error", err)
+		r.log.Debug("cannot compare state with a peer", "node", node, "error", err)
 	}
 	r.scheduler.wake()
 }

@@ -38,7 +38,7 @@ const (
 )
 
 // ErrNotInEffect means that a host answers, but has not applied a change.
-var ErrNotInEffect = errors.New("it answers, but has not applied the change")
+var ErrNotInEffect = errors.New("the host is reachable, but has not applied the change")
 
 // Confirmer is a host that is asked to confirm a change. It may be this host.
 type Confirmer struct {
@@ -185,7 +185,7 @@ func (r *Replication) answerConfirm(from string, body []byte) ([]byte, error) {
 		}
 		return []byte{r.roster.confirmationOf(n)}, err
 	}
-	return nil, errors.New("it asks to confirm an unknown kind of change")
+	return nil, errors.New("cannot confirm an unknown kind of change")
 }
 
 func decodeOneObject(b []byte) (wire.Record, Object, error) {

@@ -110,11 +110,11 @@ func (t *conflictTracker) recordAndLog(c conflict) bool {
 	args := []any{"node", known.Node, "at", known.Addresses[0], "and", known.Addresses[1], "since", known.Since}
 	switch {
 	case !known.Lasts():
-		t.log.Warn("a host uses two addresses: it has moved, or two hosts have the same name", args...)
+		t.log.Warn("a host name is in use at two addresses: the host has moved, or two hosts have the same name", args...)
 	case known.Node == t.node:
-		t.log.Error("another host has this host's name: give one of them another node.name", args...)
+		t.log.Error("another host has the same name as this host: change node.name on one of them", args...)
 	default:
-		t.log.Error("two hosts have one name: give one of them another node.name", args...)
+		t.log.Error("two hosts have the same name: change node.name on one of them", args...)
 	}
 	return true
 }
@@ -127,7 +127,7 @@ func (t *conflictTracker) reportConflict(c conflict, send func(memberlist.Addres
 	b := append([]byte{kindConflict}, encodeConflict(c)...)
 	for _, a := range c.addresses {
 		if err := send(memberlist.Address{Addr: a.String(), Name: c.node}, b); err != nil {
-			t.log.Debug("cannot tell a host that its name is used twice", "node", c.node, "error", err)
+			t.log.Debug("cannot notify a host of a name conflict", "node", c.node, "error", err)
 		}
 	}
 }
@@ -160,7 +160,7 @@ func decodeConflict(b []byte) (conflict, error) {
 		errs = errors.Join(errs, err)
 	}
 	if errs != nil || r.Failed || len(b) > gossip.PacketSize {
-		return conflict{}, errors.New("cannot read the conflict")
+		return conflict{}, errors.New("cannot decode the name conflict message")
 	}
 	return c, nil
 }

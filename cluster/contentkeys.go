@@ -173,7 +173,7 @@ func (keys contentKeys) encryptContent(o Object) []byte {
 type lockedError struct{ fingerprint string }
 
 func (e *lockedError) Error() string {
-	return "its content is encrypted with the key " + e.fingerprint + ", which is not here"
+	return "its content is encrypted with key " + e.fingerprint + ", which this host does not have"
 }
 
 // decryptContent sets the content of an object from the end of its record. After a lockedError the object is withheld.

@@ -108,7 +108,7 @@ func TestMissingAndOldRecordsAreNoticed(t *testing.T) {
 			if err := change(s, stored[0]); err != nil {
 				t.Fatal(err)
 			}
-			if damaged := openStore(t, s.db).Damaged(); len(damaged) != 1 || !strings.Contains(damaged[0].Error(), "missing or old") {
+			if damaged := openStore(t, s.db).Damaged(); len(damaged) != 1 || !strings.Contains(damaged[0].Error(), "missing or outdated") {
 				t.Errorf("the store finds %v", damaged)
 			}
 			if err := s.db.Close(); err != nil {

@@ -34,7 +34,7 @@ const (
 var (
 	crc64Table = crc64.MakeTable(crc64.ECMA)
 
-	errMissing = errors.New("objects are missing or old")
+	errMissing = errors.New("objects are missing or outdated")
 )
 
 // census counts records in key order.
@@ -105,7 +105,7 @@ func (c *census) encode() []byte {
 
 func decodeCensus(b []byte) (*census, error) {
 	if len(b) != censusLength+sumLength || b[0] != censusFormat || wire.Sum(string(keyCensus), b[:censusLength]) != binary.BigEndian.Uint32(b[censusLength:]) {
-		return nil, errors.New("the census of the objects is damaged, so missing objects go unnoticed")
+		return nil, errors.New("the stored object count is damaged, so missing objects cannot be detected")
 	}
 	return &census{count: binary.BigEndian.Uint64(b[1:]), sum: binary.BigEndian.Uint64(b[9:]), highest: binary.BigEndian.Uint64(b[17:])}, nil
 }
@@ -116,17 +116,17 @@ func (c *census) checkAgainst(kept []byte) error {
 		if c.count == 0 {
 			return nil
 		}
-		return fmt.Errorf("%w: found %d, but no census of them", errMissing, c.count)
+		return fmt.Errorf("%w: found %d objects, but the stored object count is missing", errMissing, c.count)
 	}
 	want, err := decodeCensus(kept)
 	if err != nil {
 		return err
 	}
 	if c.count != want.count {
-		return fmt.Errorf("%w: %d are there, %d were stored", errMissing, c.count, want.count)
+		return fmt.Errorf("%w: found %d, expected %d", errMissing, c.count, want.count)
 	}
 	if c.unreadable == 0 && c.sum != want.sum {
-		return fmt.Errorf("%w: their versions differ from the stored ones", errMissing)
+		return fmt.Errorf("%w: their versions do not match the stored checksum", errMissing)
 	}
 	return nil
 }

@@ -89,7 +89,7 @@ func (w hostNotices) withoutExpired(now time.Time, keepOwn bool) (kept hostNotic
 	return kept
 }
 
-var errExpiredHost = errors.New("it was ephemeral, and its certificate has expired: run picket join on it")
+var errExpiredHost = errors.New("the host was ephemeral, and its certificate has expired: run picket join on that host")
 
 // deadlineExtension returns the extension for a door's notice about a host; nil unless the host is ephemeral.
 func (w hostNotices) deadlineExtension(state RosterState, now time.Time) ([]byte, error) {
@@ -184,11 +184,11 @@ func (j *rejoiner) forgetExpired() {
 	version := m.roster.Version()
 	forgotten, err := m.roster.forgetExpired(time.Now())
 	if err != nil {
-		m.log.Error("cannot forget expired ephemeral hosts", "error", err)
+		m.log.Error("cannot remove expired ephemeral hosts from the member list", "error", err)
 	}
 	if len(forgotten) > 0 {
 		m.members.removeFailed(forgotten)
-		m.log.Info("forgot ephemeral hosts whose certificates have expired", "hosts", len(forgotten))
+		m.log.Info("removed ephemeral hosts with expired certificates from the member list", "hosts", len(forgotten))
 	}
 	if m.roster.Version() != version {
 		m.notifyChanged()

@@ -33,7 +33,7 @@ func FleetAnswers(config MembershipConfig) (bool, error) {
 	seeds := SeedAddresses(resolving, config.Gossip.Join)
 	list, err := m.newPingOnlyList()
 	if err != nil {
-		return false, fmt.Errorf("cannot ask the hosts of cluster.join for the name of their fleet: %w", err)
+		return false, fmt.Errorf("cannot query the hosts in cluster.join for their fleet name: %w", err)
 	}
 	var answered atomic.Bool
 	var pings sync.WaitGroup

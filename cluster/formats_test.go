@@ -144,7 +144,7 @@ func TestLaterFieldsTravel(t *testing.T) {
 	if changed, refused := take(last, kept); changed != 1 || refused != 0 || !bytes.Equal(encode(kept), encode(o)) {
 		t.Errorf("relayed: changed %d, refused %d, %x", changed, refused, encode(kept))
 	}
-	if _, err := last.PutAll([]Write{content("web", "2")}); err == nil || !strings.Contains(err.Error(), "newer picketd") {
+	if _, err := last.PutAll([]Write{content("web", "2")}); err == nil || !strings.Contains(err.Error(), "newer release of picketd") {
 		t.Errorf("a write that loses what was added: %v", err)
 	}
 	forged := kept

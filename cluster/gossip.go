@@ -103,11 +103,11 @@ func (m *Membership) handleMessage(b []byte) {
 	case kindSummary:
 		err = m.answerSummary(b[1:])
 	default:
-		err = fmt.Errorf("unknown kind %d", b[0])
+		err = fmt.Errorf("unknown message type %d", b[0])
 	}
 	if err != nil {
 		m.stats.malformed.Add(1)
-		m.log.Debug("cannot use a message from another host", "error", err)
+		m.log.Debug("cannot process a gossip message from another host", "error", err)
 	}
 }
 
@@ -121,7 +121,7 @@ func (m *Membership) handleEvent(event any) {
 		m.deaths.running.Go(func() { m.deaths.confirmDeath(e) })
 	case otherIncarnation:
 		if err := m.supersedeIncarnation(e); err != nil {
-			m.log.Error("cannot raise this host's incarnation", "error", err)
+			m.log.Error("cannot increase this host's incarnation number", "error", err)
 		}
 	}
 }
@@ -139,7 +139,7 @@ func (m *Membership) mergeNotices(b []byte) error {
 	changed, refused, err := m.roster.Merge(notices)
 	m.stats.addRefusals(refused)
 	if err != nil {
-		m.log.Error("cannot save changes of the roster", "error", err) // the notices in changed are in effect nevertheless
+		m.log.Error("cannot save changes to the member list", "error", err) // the notices in changed are in effect nevertheless
 	}
 	for _, n := range changed {
 		if n.source() == sourceSelf {
@@ -155,7 +155,7 @@ func (m *Membership) mergeNotices(b []byte) error {
 		}
 	}
 	if err := m.announcer.updateOwnNotice(); err != nil {
-		m.log.Error("cannot update this host's roster entry", "error", err)
+		m.log.Error("cannot update this host's entry in the member list", "error", err)
 	}
 	m.notifyChanged()
 	return nil
@@ -165,7 +165,7 @@ func (m *Membership) mergeNotices(b []byte) error {
 func (m *Membership) gossipNotice(n Notice) {
 	name := fmt.Sprintf("%d/%d/%s", n.source(), n.Issued, n.Node) // notices with an older certificate do not replace newer ones
 	if err := m.queues.Add(&m.queues.Roster, name, kindNotices, encodeNotice(n)); err != nil {
-		m.log.Warn("cannot gossip a roster notice; push/pulls will spread it", "node", n.Node, "error", err)
+		m.log.Warn("cannot gossip a member list update; it will spread with the periodic state exchange", "node", n.Node, "error", err)
 	}
 }
 
@@ -199,7 +199,7 @@ func encodeLocalState(h localState) []byte {
 
 func decodeLocalState(b []byte) (localState, error) {
 	if len(b) == 0 || len(b) > maxLocalState || b[0] != localStateFormat {
-		return localState{}, errors.New("the push/pull has an unknown format")
+		return localState{}, errors.New("the push/pull message has an unknown format")
 	}
 	r := &wire.Reader{Rest: b[1:]}
 	h := localState{node: string(r.Bytes())}
@@ -213,7 +213,7 @@ func decodeLocalState(b []byte) (localState, error) {
 	long := slices.ContainsFunc(h.keys, func(key string) bool { return len(key) > maxFingerprint })
 	var err error
 	if h.addr, err = netip.ParseAddrPort(addr); err != nil || r.Failed || n > gossip.MaxKeys || long || h.node == "" || len(h.node) > maxNameLength {
-		return localState{}, errors.New("cannot read the push/pull")
+		return localState{}, errors.New("cannot decode the push/pull message")
 	}
 	return h, nil
 }
@@ -251,7 +251,7 @@ func (m *Membership) compareKeys(h localState) {
 	}
 	m.members.mu.Unlock()
 	if !known && !slices.Equal(mine, h.keys) {
-		m.log.Warn("another host has other gossip keys: a change is under way, or one of the files is outdated", "node", h.node, "its", h.keys, "mine", mine)
+		m.log.Warn("another host has different gossip keys: a key rotation is in progress, or one of the key files is outdated", "node", h.node, "its", h.keys, "mine", mine)
 	}
 }
 
@@ -264,7 +264,7 @@ func decodeSummary(b []byte) (node string, addr netip.AddrPort, ids map[noticeID
 	r := &wire.Reader{Rest: b}
 	node = string(r.Bytes())
 	if addr, err = netip.ParseAddrPort(string(r.Bytes())); err != nil || r.Failed || len(node) > maxNameLength {
-		return "", addr, nil, errors.New("cannot read the summary")
+		return "", addr, nil, errors.New("cannot decode the member list summary")
 	}
 	ids, err = decodeNoticeIDs(r.Rest)
 	return node, addr, ids, err
@@ -295,7 +295,7 @@ func (m *Membership) sendAsync(node string, addr netip.AddrPort, message []byte)
 	started := m.calls.TryGo(func() error {
 		if err := m.list.SendReliable(memberlistNode(node, addr), message); err != nil && m.ctx.Err() == nil {
 			m.stats.failedCalls.Add(1)
-			m.log.Debug("cannot send a message", "node", node, "error", err)
+			m.log.Debug("cannot send a gossip message", "node", node, "error", err)
 		}
 		return nil
 	})

@@ -91,7 +91,7 @@ func (c *joinChecker) notifyPeers(ctx context.Context, failures []streak.Streak)
 			calls.Go(func() {
 				api := c.apiAt(addr)
 				if err := c.r.config.Peers.postToAddress(ctx, api, pathJoinFailure, []byte(s.Cause)); err != nil {
-					c.r.log.Debug("cannot report to another host that this one cannot join", "address", api, "error", err)
+					c.r.log.Debug("cannot report this host's join failure to another host", "address", api, "error", err)
 					return
 				}
 				answered.Store(true)
@@ -133,8 +133,8 @@ func (c *joinChecker) reviewOthers() (message string, open bool) {
 	}
 	for _, f := range unlisted {
 		if _, listed := m.roster.Standing(f.node); !listed && time.Since(f.since) >= unlistedGracePeriod {
-			return fmt.Sprintf("%s: the host at %s gossips, but its certificate is not accepted; "+
-				"give both hosts certificates of the same authority (picket pki host), and check their clocks", sanitizeLine(f.node), f.addr), true
+			return fmt.Sprintf("%s: the host at %s sends gossip, but its certificate is rejected; issue the certificates of both hosts from the same CA "+
+				"(picket pki host), and check their clocks", sanitizeLine(f.node), f.addr), true
 		}
 	}
 	return "", len(notified)+len(unlisted) > 0
@@ -162,7 +162,7 @@ func (j *rejoiner) recordLookup(seed string, found int, err error) {
 		j.failures.End(key)
 		return
 	}
-	j.failures.Fail(key, fmt.Sprintf("cannot resolve %s: %s; correct cluster.join or the name server", seed, causeOf(err)), time.Now())
+	j.failures.Fail(key, fmt.Sprintf("cannot resolve %s: %s; check cluster.join and DNS", seed, causeOf(err)), time.Now())
 	wake(j.m.reviewHealth)
 }
 
@@ -204,13 +204,13 @@ func (j *rejoiner) explainJoinFailure(addr netip.AddrPort, err error) string {
 	}
 	switch {
 	case !failedAfterConnect(err) && cause == causeRefused:
-		return fmt.Sprintf("cannot reach %s: %s; start picketd there, correct cluster.join, or open %d and %s", addr, cause, addr.Port(), portOf(j.m.config.API))
+		return fmt.Sprintf("cannot reach %s: %s; start picketd on that host, correct cluster.join, or open ports %d and %s", addr, cause, addr.Port(), portOf(j.m.config.API))
 	case !failedAfterConnect(err):
-		return fmt.Sprintf("cannot reach %s: %s; open %d and %s", addr, cause, addr.Port(), portOf(j.m.config.API))
+		return fmt.Sprintf("cannot reach %s: %s; open ports %d and %s", addr, cause, addr.Port(), portOf(j.m.config.API))
 	case cause == causeTimeout:
 		return fmt.Sprintf("%s accepts connections, but does not answer; check the port in cluster.join, and the MTU", addr)
 	case strings.Contains(strings.ToLower(text), "crypt"):
-		return fmt.Sprintf("%s has another gossip key; copy the fleet's key to the file that cluster.gossipKeys names", addr)
+		return fmt.Sprintf("%s uses a different gossip key; copy the fleet's key to the file that is set in cluster.gossipKeys", addr)
 	}
-	return fmt.Sprintf("%s closes the connection: it is not a gossip port of the fleet %q; check cluster.name and cluster.join", addr, j.m.config.Fleet)
+	return fmt.Sprintf("%s closed the connection: it is not a gossip port of the fleet %q; check cluster.name and cluster.join", addr, j.m.config.Fleet)
 }

@@ -220,7 +220,7 @@ func (c *linkChecker) describeFailures() string {
 		}
 		suspect, text := streaks[0].Key, c.explainFailure(link, streaks[0])
 		if c.passed[link] == 0 && len(c.failures[link].All()) > 1 {
-			suspect, text = c.r.config.Node, text+" (other hosts fail too)"
+			suspect, text = c.r.config.Node, text+" (checks of other hosts also fail)"
 		}
 		if len(parts) == 0 {
 			text = suspect + ": " + text
@@ -244,7 +244,7 @@ func (c *linkChecker) explainFailure(link int, s streak.Streak) string {
 	case s.Cause == causeTimeout:
 		return fmt.Sprintf("%s at %s accepts connections, but requests time out: large packets are lost, or a host is overloaded; check the MTU", s.Key, api)
 	}
-	return fmt.Sprintf("cannot call %s at %s: %s; check the certificates and clocks of both hosts", s.Key, api, s.Cause)
+	return fmt.Sprintf("requests to %s at %s fail: %s; check the certificates and clocks of both hosts", s.Key, api, s.Cause)
 }
 
 func portOf(address string) string {

@@ -86,7 +86,8 @@ func (x *objectIndex) checkNotNewerFormat(key string) error {
 	if newer := (*newerError)(nil); x.objects[key].extension == nil && !errors.As(x.damaged[key].err, &newer) {
 		return nil
 	}
-	return &NotPermittedError{Reason: key + " was written by a newer picketd, and this one would lose a part of it: write it through a host that runs the newer one"}
+	return &NotPermittedError{Reason: key + " was written by a newer release of picketd, and this release would drop part of it: write it through a " +
+		"door that runs the newer release"}
 }
 
 // listSignatures returns the signatures of the objects of some origins, or of all objects if origins is nil.

@@ -78,7 +78,7 @@ func (j *rejoiner) resolveSeeds() []netip.AddrPort {
 		found, err := seeds.Resolve(ctx, j.m.config.Gossip.Resolver, seed)
 		if err != nil {
 			j.m.stats.failedLookups.Add(1)
-			j.m.log.Debug("cannot resolve a line of cluster.join", "place", seed, "error", err)
+			j.m.log.Debug("cannot resolve an entry of cluster.join", "place", seed, "error", err)
 		}
 		j.recordLookup(seed, len(found), err)
 		all = append(all, found...)
@@ -124,7 +124,7 @@ func (j *rejoiner) rejoinRound() {
 	j.reapFailed(absent)
 	j.resignNotices()
 	if err := j.m.announcer.updateOwnNotice(); err != nil {
-		j.m.log.Error("cannot update this host's roster entry", "error", err)
+		j.m.log.Error("cannot update this host's entry in the member list", "error", err)
 	}
 	missing := j.missingAddresses(absent)
 	j.pruneFailures(missing)
@@ -267,9 +267,9 @@ func (j *rejoiner) reapFailed(absent []hostState) {
 		case errors.Is(err, errNotDoor):
 			return // only doors may do this
 		case err != nil:
-			j.m.log.Error("cannot reap a host", "node", s.Node, "error", err)
+			j.m.log.Error("cannot remove an unreachable host from the member list", "node", s.Node, "error", err)
 		default:
-			j.m.log.Warn("a host has been unreachable for long: it is no member until it returns", "node", s.Node, "after", after)
+			j.m.log.Warn("removed a host that has been unreachable for a long time; it becomes a member again when it returns", "node", s.Node, "after", after)
 		}
 	}
 }

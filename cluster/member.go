@@ -119,7 +119,7 @@ func StartMembership(config MembershipConfig) (_ *Membership, err error) {
 		if err != nil {
 			m.stop()
 			m.meter.close()
-			err = fmt.Errorf("cannot take part in the cluster: %w", err)
+			err = fmt.Errorf("cannot start gossip: %w", err)
 		}
 	}()
 	if err := m.loadState(); err != nil {
@@ -139,10 +139,10 @@ func StartMembership(config MembershipConfig) (_ *Membership, err error) {
 func (m *Membership) loadState() (err error) {
 	c := m.config
 	if c.Node == "" || len(c.Node) > maxNameLength {
-		return fmt.Errorf("%q is not a valid node name: it needs 1 to 253 bytes", c.Node)
+		return fmt.Errorf("%q is not a valid node name: it must be 1 to 253 bytes long", c.Node)
 	}
 	if c.Fleet == "" || len(c.Fleet) > maxFleetName {
-		return fmt.Errorf("%q is not a valid cluster name: it needs 1 to %d bytes", c.Fleet, maxFleetName)
+		return fmt.Errorf("%q is not a valid cluster name: it must be 1 to %d bytes long", c.Fleet, maxFleetName)
 	}
 	if m.profile, err = profileOf(c.Gossip.Profile); err != nil {
 		return err
@@ -182,7 +182,7 @@ func (m *Membership) publishSelf() error {
 	}
 	err := m.announcer.updateOwnNotice()
 	if errors.Is(err, errOlderCertificate) {
-		m.log.Error("cannot update this host's roster entry", "error", err)
+		m.log.Error("cannot update this host's entry in the member list", "error", err)
 		return nil
 	}
 	return err
@@ -277,7 +277,7 @@ func (m *Membership) Heard(node string, at time.Time) {
 func (m *Membership) Ping(node string) (time.Duration, error) {
 	p, known := m.members.get(node)
 	if !known {
-		return 0, fmt.Errorf("cannot ping %s: its address is not known", node)
+		return 0, fmt.Errorf("cannot ping %s: its address is unknown", node)
 	}
 	rtt, err := m.list.Ping(node, net.UDPAddrFromAddrPort(p.addr))
 	if err != nil {
@@ -306,9 +306,9 @@ func (m *Membership) ReloadKeys() error {
 	}
 	if err != nil {
 		m.stats.keyErrors.Add(1)
-		return fmt.Errorf("cannot use the new gossip keys; the old ones stay in use: %w", err)
+		return fmt.Errorf("cannot use the new gossip keys, so the old keys remain in use: %w", err)
 	}
-	m.log.Info("gossip keys read", "keys", file.Fingerprints())
+	m.log.Info("reloaded the gossip keys", "keys", file.Fingerprints())
 	return nil
 }
 
@@ -318,7 +318,7 @@ func (m *Membership) Leave(ctx context.Context) error {
 	m.announcer.leaving.Store(true)
 	n, err := m.roster.Say(m.config.Node, RosterLeft)
 	if err != nil {
-		return fmt.Errorf("cannot leave the cluster: %w", err)
+		return fmt.Errorf("cannot leave the fleet: %w", err)
 	}
 	m.sendToSomePeers(ctx, n)
 	wait := m.profile.leaveTimeout
@@ -326,7 +326,7 @@ func (m *Membership) Leave(ctx context.Context) error {
 		wait = min(wait, time.Until(deadline))
 	}
 	if err := m.list.Leave(max(wait, time.Millisecond)); err != nil {
-		return fmt.Errorf("cannot leave the cluster: %w", err)
+		return fmt.Errorf("cannot leave the fleet: %w", err)
 	}
 	return nil
 }

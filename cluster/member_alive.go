@@ -48,7 +48,7 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	return err
 }
 
-var errTooManyUnlisted = errors.New("too many hosts gossip that are not in the roster")
+var errTooManyUnlisted = errors.New("too many hosts that are not in the member list are sending gossip")
 
 // checkNode rejects alive messages that no picket agent would send.
 func checkNode(n *memberlist.Node) (meta, error) {
@@ -57,14 +57,14 @@ func checkNode(n *memberlist.Node) (meta, error) {
 	case err != nil:
 		return meta{}, err
 	case len(n.Meta) > memberlist.MetaMaxSize || len(n.Name) > maxNameLength:
-		return meta{}, errors.New("its name or metadata is too long")
+		return meta{}, errors.New("the host's name or metadata is too long")
 	case info.node != n.Name:
-		return meta{}, fmt.Errorf("its metadata has another name, %q", info.node)
+		return meta{}, fmt.Errorf("the host's metadata has a different name, %q", info.node)
 	case !addrPort(n.Addr, n.Port).IsValid():
-		return meta{}, errors.New("its address is invalid")
+		return meta{}, errors.New("the host's address is invalid")
 	case !hasSameProtocol(n):
 		// One host with another version would break push/pull for all hosts that know it.
-		return meta{}, errors.New("it uses another version of memberlist's protocol")
+		return meta{}, errors.New("the host uses a different version of the memberlist protocol")
 	}
 	return info, nil
 }
@@ -74,7 +74,7 @@ func hasSameProtocol(n *memberlist.Node) bool {
 	return n.PMin <= protocol && n.PCur == protocol && n.PMax >= protocol && n.DMin <= delegateProtocol && n.DCur == delegateProtocol
 }
 
-var errUnverified = errors.New("the host of this name has not signed this address")
+var errUnverified = errors.New("the address is not signed by the host with this name")
 
 // checkAlive refuses an alive message of another host if the host was deleted, still answers at another address, or has not signed
 // the claim. It also refuses unlisted hosts beyond maxUnlisted. A host that is alive may repeat its claim.
@@ -82,7 +82,7 @@ func (d delegate) checkAlive(node string, c claim) error {
 	m := d.m
 	s, listed := m.roster.Standing(node)
 	if listed && s.State == RosterDeleted {
-		return errors.New("it was deleted")
+		return errors.New("the host was deleted")
 	}
 	verified := m.roster.isClaimSigned(node, c)
 	m.members.mu.Lock()
@@ -91,7 +91,7 @@ func (d delegate) checkAlive(node string, c claim) error {
 	switch {
 	case p != nil && p.checkingDeath && p.addr != c.addr:
 		trySend(m.events, any(conflict{node: node, addresses: [2]netip.AddrPort{p.addr, c.addr}}), &m.stats.dropped)
-		return errors.New("it answers at another address")
+		return errors.New("the host responds at a different address")
 	case !listed:
 		return m.members.admitUnlisted(node, time.Now())
 	case verified, p != nil && p.alive && p.verified && p.addr == c.addr:
@@ -159,7 +159,7 @@ func (m *Membership) recheckClaim(node string) {
 	m.members.mu.Unlock()
 	if stolen {
 		m.stats.refusedAlive.Add(1)
-		m.log.Warn("another machine used this host's name", "node", node)
+		m.log.Warn("another machine used the name of an existing host", "node", node)
 	}
 	if retry {
 		m.joins.pushPull(addr)
@@ -240,7 +240,7 @@ func encodeMeta(m meta) ([]byte, error) {
 	b = wire.AppendBytes(b, m.node)
 	b = wire.AppendBytes(b, m.api)
 	if len(b)+binary.MaxVarintLen64 > memberlist.MetaMaxSize { // leave room for a higher incarnation
-		return nil, fmt.Errorf("the names of the node and its API have %d bytes; the maximum is %d", len(m.node)+len(m.api), memberlist.MetaMaxSize-2*binary.MaxVarintLen64)
+		return nil, fmt.Errorf("the node name and the API address are %d bytes long in total; the maximum is %d", len(m.node)+len(m.api), memberlist.MetaMaxSize-2*binary.MaxVarintLen64)
 	}
 	return b, nil
 }
@@ -253,7 +253,7 @@ func decodeMeta(b []byte) (meta, error) {
 	r := &wire.Reader{Rest: b[1:]}
 	m := meta{incarnation: r.Uvarint(), node: string(r.Bytes()), api: string(r.Bytes())}
 	if r.Failed {
-		return meta{}, errors.New("the host's metadata is cut off")
+		return meta{}, errors.New("the host's metadata is truncated")
 	}
 	return m, nil
 }

@@ -86,7 +86,7 @@ func (d *deathChecker) refuteDeath(dead deadReport, answers int) {
 	case 1:
 		d.m.stats.falseDeaths.Add(1)
 	case 2:
-		d.m.log.Warn("memberlist considers a host dead that answers: its link is bad, or somebody sends false messages", "node", dead.node, "at", dead.addr)
+		d.m.log.Warn("gossip reports a host as dead, but the host responds: its network link is unreliable, or the reports are forged", "node", dead.node, "at", dead.addr)
 	}
 	// Repeat the push/pull: it may be lost, or another dead message may arrive.
 	if answers%probesPerPushPull == 2 && dialQuota(1, d.m.members.aliveCount()) > 0 {

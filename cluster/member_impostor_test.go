@@ -38,7 +38,7 @@ func TestAnImpostorOfAHostThatIsThere(t *testing.T) {
 				t.Fatalf("it is believed to be at %s", at)
 			}
 		})
-		if failed > 0 || !victim.log.has("ERROR", "another host has this host's name") || told == 0 {
+		if failed > 0 || !victim.log.has("ERROR", "another host has the same name as this host") || told == 0 {
 			t.Errorf("failed for %v; told in %d moments", failed, told)
 		}
 		impostor.stop()

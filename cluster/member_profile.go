@@ -99,7 +99,7 @@ func setAdvertiseAddr(c *memberlist.Config, config GossipConfig, bind netip.Addr
 	}
 	host = cmp.Or(host, bind.Addr().String())
 	if addr, err := netip.ParseAddr(host); err != nil || addr.IsUnspecified() {
-		return fmt.Errorf("cluster.bind is %s: set cluster.advertise to the address at which other hosts reach this one", config.Bind)
+		return fmt.Errorf("cluster.bind is %s: set cluster.advertise to the address at which other hosts can reach this host", config.Bind)
 	}
 	c.AdvertiseAddr, c.AdvertisePort = host, int(port)
 	return nil

@@ -115,7 +115,7 @@ func (m *Membership) Delete(node string) error { return m.publishState(node, Ros
 // Admit returns a deleted host to the fleet with its current certificate. This host must be a door.
 func (m *Membership) Admit(node string) error {
 	if node == m.config.Node {
-		return errors.New("cannot admit this host: run it on another door")
+		return errors.New("a host cannot admit itself: run the command on another door")
 	}
 	return m.publishState(node, RosterMember)
 }
@@ -214,9 +214,9 @@ func (m *Membership) supersedeIncarnation(o otherIncarnation) error {
 	}
 	if o.incarnation > current && o.incarnation-current > maxJump {
 		m.stats.refusedAlive.Add(1)
-		return errors.New("the incarnation that others report is too high")
+		return errors.New("the incarnation number that other hosts report is too high")
 	}
-	m.log.Warn("other hosts remember a different incarnation of this one: its state was lost or is an old copy", "incarnation", o.incarnation)
+	m.log.Warn("other hosts have a different incarnation number for this host: its state was lost or restored from an old copy", "incarnation", o.incarnation)
 	if err := i.advanceAbove(o.incarnation); err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func (m *Membership) supersedeIncarnation(o otherIncarnation) error {
 	}
 	m.calls.TryGo(func() error {
 		if err := m.list.UpdateNode(m.profile.leaveTimeout); err != nil && m.ctx.Err() == nil {
-			m.log.Warn("cannot gossip this host's new incarnation yet", "error", err)
+			m.log.Warn("cannot gossip this host's new incarnation number yet", "error", err)
 		}
 		return nil
 	})

@@ -89,7 +89,7 @@ func TestTrap2AHostReturnsWithAnotherAddress(t *testing.T) {
 			t.Errorf("incarnation %d after %d", after, before)
 		}
 		for _, h := range hosts {
-			if h.log.has("ERROR", "one name") || h.log.has("ERROR", "this host's name") {
+			if h.log.has("ERROR", "the same name") {
 				t.Errorf("%s calls a host that moved a twin", h.name)
 			}
 		}
@@ -107,7 +107,7 @@ func TestTrap2TwinsBothSaySoAndNeitherDies(t *testing.T) {
 		twin.start(hosts[0])
 		time.Sleep(time.Minute)
 		for _, h := range []*testHost{first, twin} {
-			if !h.log.has("ERROR", "another host has this host's name", first.address()) {
+			if !h.log.has("ERROR", "another host has the same name as this host", first.address()) {
 				t.Errorf("the one at %s does not say it", h.address())
 			}
 			if c := h.m.Snapshot().Conflicts; len(c) != 1 || c[0].Node != first.name {
@@ -116,7 +116,7 @@ func TestTrap2TwinsBothSaySoAndNeitherDies(t *testing.T) {
 		}
 		// The twins are told by whoever sees them; another host says it once it has heard of both for a while.
 		t.Log("said by another host after", time.Minute+f.within(3*time.Minute, "another host says it", func() bool {
-			return hosts[0].log.has("ERROR", "two hosts have one name") || hosts[1].log.has("ERROR", "two hosts have one name")
+			return hosts[0].log.has("ERROR", "two hosts have the same name") || hosts[1].log.has("ERROR", "two hosts have the same name")
 		}))
 		if !hosts[0].sees(first) || !hosts[0].sees(hosts[1]) {
 			t.Error("the first of the name should stay a member")
@@ -214,7 +214,7 @@ func TestTrap4KeysRotateWithAHostOffline(t *testing.T) {
 			m := online[0].member(offline.name)
 			return len(m.Keys) == 2 && m.Keys[0] != online[0].m.Stats().KeyFingerprints[0]
 		})
-		if !online[0].log.has("WARN", "other gossip keys", offline.name) {
+		if !online[0].log.has("WARN", "different gossip keys", offline.name) {
 			t.Error("a stale order of keys is not said")
 		}
 		rotate(2)

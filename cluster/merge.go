@@ -68,7 +68,7 @@ func (s *Store) shouldReplace(o, current Object, exists bool) (bool, error) {
 	}
 	known := s.highestVersion(o.Key).Version
 	if ahead := o.Version.Generation - known.Generation; o.Version.Generation > known.Generation && ahead > maxJump {
-		return false, fmt.Errorf("generation %d is more than 2^32 above the known one, %d", o.Version.Generation, known.Generation)
+		return false, fmt.Errorf("generation %d is more than 2^32 above the known generation %d", o.Version.Generation, known.Generation)
 	}
 	if exists {
 		return winsOver(o, current) || addsContentTo(o, current) || s.succeedsObsolete(o, current), nil
@@ -101,17 +101,17 @@ func addsContentTo(o, current Object) bool {
 func checkMerged(o Object) error {
 	switch {
 	case o.Key == "":
-		return errors.New("it has no key")
+		return errors.New("the object has no key")
 	case o.Version.Generation == 0:
-		return errors.New("it has generation 0")
+		return errors.New("the object has generation 0")
 	case o.Birth > o.Version.Generation, o.Birth == 0 && !o.Deleted:
-		return fmt.Errorf("its birth %d does not fit generation %d", o.Birth, o.Version.Generation)
+		return fmt.Errorf("the object's first generation %d is inconsistent with its generation %d", o.Birth, o.Version.Generation)
 	case o.Deleted && (len(o.Body) > 0 || o.Version.Hash != [32]byte{} || o.Content != [32]byte{}):
-		return errors.New("it is deleted but has content")
+		return errors.New("the object is deleted but has content")
 	case len(o.Body) > MaxBody:
 		return &TooLargeError{Key: o.Key, Size: len(o.Body)}
 	case len(o.Past) > maxPast:
-		return fmt.Errorf("it has %d past entries; the maximum is %d", len(o.Past), maxPast)
+		return fmt.Errorf("the object has %d history entries; the maximum is %d", len(o.Past), maxPast)
 	}
 	return nil
 }

@@ -233,30 +233,30 @@ const (
 func (n Notice) validate(known uint64) error {
 	switch {
 	case n.Node == "" || len(n.Node) > maxNameLength || n.By == "" || len(n.By) > maxNameLength:
-		return errors.New("it has no name, or one that is too long")
+		return errors.New("the host name is missing or too long")
 	case len(n.API) > maxAPILength:
-		return errors.New("the address of its API is too long")
+		return errors.New("the API address is too long")
 	case n.State > RosterDeleted:
-		return fmt.Errorf("it has %s", n.State)
+		return fmt.Errorf("unknown %s", n.State)
 	case n.Entry == 0:
-		return errors.New("it has entry 0")
+		return errors.New("the entry number is 0")
 	case n.Entry > known && n.Entry-known > maxJump:
-		return fmt.Errorf("entry %d is more than 2^32 above the known one, %d", n.Entry, known)
+		return fmt.Errorf("entry %d is more than 2^32 above the known entry %d", n.Entry, known)
 	case n.State == RosterLeft && n.By != n.Node:
 		return fmt.Errorf("%s may not announce that %s has left", n.By, n.Node)
 	}
 	return nil
 }
 
-var errNotDoor = errors.New("it is not a door")
+var errNotDoor = errors.New("the signer is not a door")
 
 // checkSigner returns an error if the signer is not authorized to sign this notice.
 func (n Notice) checkSigner(s Signer) error {
 	switch {
 	case s.Node != n.By:
-		return fmt.Errorf("it is signed by %s, not by %s", s.Node, n.By)
+		return fmt.Errorf("the update is signed by %s, not by %s", s.Node, n.By)
 	case n.source() == sourceSelf && (s.Fingerprint != n.Fingerprint || s.Issued != n.Issued):
-		return errors.New("it names another certificate than the one that signed it")
+		return errors.New("the update refers to a different certificate than the one that signed it")
 	case n.source() != sourceSelf && !s.Door:
 		return fmt.Errorf("%s may not mark %s as %s: %w", n.By, n.Node, n.State, errNotDoor)
 	}
@@ -323,25 +323,25 @@ func appendNotice(b []byte, n Notice) []byte {
 func readNotice(r *wire.Reader) (Notice, error) {
 	format := r.Take(1)
 	if r.Failed {
-		return Notice{}, errors.New("the notice is cut off")
+		return Notice{}, errors.New("the member list update is truncated")
 	}
 	if format[0] == noticeFormat {
 		return readNoticeFields(r, false)
 	}
-	unread := fmt.Errorf("the notice has format %d", format[0])
+	unread := fmt.Errorf("the member list update has unknown format %d", format[0])
 	if format[0] < noticeFormat {
 		return Notice{}, unread
 	}
 	framed := &wire.Reader{Rest: r.Bytes()}
 	switch {
 	case r.Failed:
-		return Notice{}, errors.New("the notice is cut off")
+		return Notice{}, errors.New("the member list update is truncated")
 	case format[0] > noticeFormatExtended:
 		return Notice{}, &newerError{what: unread.Error()}
 	}
 	n, err := readNoticeFields(framed, true)
 	if err == nil && len(framed.Rest) > 0 {
-		err = errors.New("the notice has the wrong length")
+		err = errors.New("the member list update has the wrong length")
 	}
 	return n, err
 }
@@ -349,7 +349,7 @@ func readNotice(r *wire.Reader) (Notice, error) {
 func readNoticeFields(r *wire.Reader, extended bool) (Notice, error) {
 	state := r.Take(1)
 	if r.Failed {
-		return Notice{}, errors.New("the notice is cut off")
+		return Notice{}, errors.New("the member list update is truncated")
 	}
 	n := Notice{State: RosterState(state[0]), Entry: r.Uvarint(), Node: string(r.Bytes()), By: string(r.Bytes())}
 	copy(n.Fingerprint[:], r.Take(uint64(len(n.Fingerprint))))
@@ -362,7 +362,7 @@ func readNoticeFields(r *wire.Reader, extended bool) (Notice, error) {
 	n.Credential = bytes.Clone(r.Bytes())
 	n.Signature = bytes.Clone(r.Bytes())
 	if r.Failed || unread != nil || len(n.Credential) > maxCredentialLength || len(n.Signature) > maxSignatureLength {
-		return Notice{}, errors.New("a field of the notice is too long or cut off")
+		return Notice{}, errors.New("a field of the member list update is too long or truncated")
 	}
 	return n, nil
 }
@@ -394,7 +394,7 @@ func (n Notice) id() noticeID {
 
 func decodeNoticeIDs(b []byte) (map[noticeID]bool, error) {
 	if len(b)%len(noticeID{}) != 0 {
-		return nil, errors.New("the summary of a roster is cut off")
+		return nil, errors.New("the member list summary is truncated")
 	}
 	ids := map[noticeID]bool{}
 	for ; len(b) > 0; b = b[len(noticeID{}):] {

@@ -64,7 +64,7 @@ func (r *Roster) resignNotices(isElected func() bool) ([]Notice, error) {
 			return n.signedMessage(r.fleet)
 		})
 		if err != nil {
-			return nil, fmt.Errorf("cannot say again that %s is %s: %w", n.Node, n.State, err)
+			return nil, fmt.Errorf("cannot re-sign the update that marks %s as %s: %w", n.Node, n.State, err)
 		}
 		w, changed := changes[n.Node]
 		if !changed {
@@ -90,7 +90,7 @@ func (j *rejoiner) resignNotices() {
 		return rand.N(doors) == 0
 	})
 	if err != nil {
-		m.log.Error("cannot sign the notices of other doors anew", "error", err)
+		m.log.Error("cannot re-sign the member list updates of other doors", "error", err)
 		return
 	}
 	for _, n := range resigned {

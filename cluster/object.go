@@ -69,7 +69,7 @@ type TooLargeError struct {
 }
 
 func (e *TooLargeError) Error() string {
-	return fmt.Sprintf("%s has %d bytes with its history; the limit is %d", e.Key, e.Size, MaxBody)
+	return fmt.Sprintf("%s is %d bytes including its history; the limit is %d", e.Key, e.Size, MaxBody)
 }
 
 // An object is stored and sent as a record. Checksums bind it to its key:
@@ -174,10 +174,10 @@ func (o *Object) readContent(r *wire.Reader) {
 // decodeHead reads the head, which is the same in every format.
 func decodeHead(key string, b []byte) (recordHead, error) {
 	if len(b) < headLength+sumLength {
-		return recordHead{}, fmt.Errorf("the record of %d bytes is too short", len(b))
+		return recordHead{}, fmt.Errorf("the record is too short (%d bytes)", len(b))
 	}
 	if wire.Sum(key, b[:headLength]) != binary.BigEndian.Uint32(b[headLength:]) {
-		return recordHead{}, errors.New("the checksum of the record's head is wrong")
+		return recordHead{}, errors.New("the checksum of the record's header is wrong")
 	}
 	h := recordHead{deleted: b[1]&flagDeleted != 0, birth: binary.BigEndian.Uint64(b[10:])}
 	h.version.Generation = binary.BigEndian.Uint64(b[2:])

@@ -107,7 +107,7 @@ func (p *Peers) Transport(node string) (http.RoundTripper, error) {
 		return nil, fmt.Errorf("%s was deleted from the fleet", node)
 	}
 	if _, ok := p.config.Address(node); !ok {
-		return nil, fmt.Errorf("the address of %s is unknown: no gossip from it since this agent started", node)
+		return nil, fmt.Errorf("the address of %s is unknown: no gossip has been received from it since picketd started", node)
 	}
 	return peerTransport{peers: p, node: node}, nil
 }
@@ -160,7 +160,7 @@ func (p *Peers) dialTLS(ctx context.Context, network, hostPort string) (net.Conn
 	}
 	address, ok := p.config.Address(node)
 	if !ok {
-		return nil, fmt.Errorf("the address of %s is not known", node)
+		return nil, fmt.Errorf("the address of %s is unknown", node)
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerDialTimeout)
 	defer cancel()
@@ -246,17 +246,17 @@ func (p *Peers) doRequest(ctx context.Context, node string, req peerRequest) ([]
 	r.Header["User-Agent"] = nil // saves bytes
 	res, err := t.RoundTrip(r)
 	if err != nil {
-		return nil, nil, fmt.Errorf("cannot call %s: %w", node, err)
+		return nil, nil, fmt.Errorf("request to %s failed: %w", node, err)
 	}
 	defer res.Body.Close()
 	answer, err := io.ReadAll(io.LimitReader(res.Body, req.limit+1))
 	switch {
 	case err != nil:
-		return nil, nil, fmt.Errorf("cannot read what %s answers: %w", node, err)
+		return nil, nil, fmt.Errorf("cannot read the response from %s: %w", node, err)
 	case res.StatusCode/100 != 2:
-		return nil, nil, &refusedError{fmt.Sprintf("%s answers %s: %.200s", node, res.Status, answer), res.StatusCode}
+		return nil, nil, &refusedError{fmt.Sprintf("%s responded with %s: %.200s", node, res.Status, answer), res.StatusCode}
 	case int64(len(answer)) > req.limit:
-		return nil, nil, fmt.Errorf("%s answers more than %d bytes", node, req.limit)
+		return nil, nil, fmt.Errorf("the response from %s is larger than %d bytes", node, req.limit)
 	}
 	return answer, res.Header, nil
 }

@@ -145,10 +145,10 @@ func (o *Object) setContent(b []byte) error {
 	copy(o.salt[:], r.Take(saltLength))
 	if o.readContent(&r); r.Failed || len(r.Rest) > 0 || o.computeCommitment() != o.commitment {
 		*o = o.withoutContent()
-		return errors.New("the record's content is not the one that was signed")
+		return errors.New("the record's content does not match the signed content")
 	}
 	return nil
 }
 
 // errNotPrivate reports an object from a host that does not know yet that the object is private.
-var errNotPrivate = errors.New("its content is not kept from hosts that do not need it")
+var errNotPrivate = errors.New("the object's content is not restricted to the hosts that need it")

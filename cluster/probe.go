@@ -27,7 +27,7 @@ const probeRounds = 4
 func ProbeSeeds(ctx context.Context, config MembershipConfig) error {
 	seeds := SeedAddresses(ctx, config.Gossip.Join)
 	if len(seeds) == 0 {
-		return fmt.Errorf("cannot resolve the gossip addresses %q: check the name server", config.Gossip.Join)
+		return fmt.Errorf("cannot resolve the gossip addresses %q: check DNS", config.Gossip.Join)
 	}
 	seeds = seeds[:min(len(seeds), maxPingedSeeds)]
 	errs := make([]error, len(seeds))
@@ -65,7 +65,7 @@ func probeStream(ctx context.Context, seed netip.AddrPort, fleet string) error {
 // CheckLinks checks all paths to another host once. The error lists address, port and fix of each path that fails.
 func (r *Replication) CheckLinks(ctx context.Context, node string) error {
 	if !r.isLive(node) {
-		return fmt.Errorf("no gossip from %s has arrived", node)
+		return fmt.Errorf("no gossip has been received from %s", node)
 	}
 	ctx, cancel := context.WithTimeout(ctx, linkCheckTimeout)
 	defer cancel()

@@ -118,7 +118,7 @@ func (p *pusher) drainOutbox(node string, o *outbox) {
 		clear(o.pending)
 		p.mu.Unlock()
 		if err := p.pushBatch(node, batch); err != nil && p.ctx.Err() == nil {
-			p.scheduler.recordFailedCall(node, "cannot push to a neighbour", err)
+			p.scheduler.recordFailedCall(node, "cannot push changes to a peer", err)
 		}
 		if pause := p.scheduler.batchDelay(); pause >= time.Millisecond { // not worth it in a small fleet
 			sleep(p.ctx, pause)
@@ -204,7 +204,7 @@ func (r *Replication) receivePush(from string, body []byte) ([]byte, error) {
 	f := &wire.Reader{Rest: body}
 	encoded := f.Bytes()
 	if f.Failed {
-		return nil, errors.New("the records are cut off")
+		return nil, errors.New("the records are truncated")
 	}
 	records, err := wire.DecodeRecords(encoded, setCount)
 	if err != nil {

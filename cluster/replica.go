@@ -82,9 +82,9 @@ const (
 func checkName(name string) error {
 	switch {
 	case len(name) > wire.MaxKey:
-		return fmt.Errorf("its name has %d bytes; the maximum is %d", len(name), wire.MaxKey)
+		return fmt.Errorf("the name is %d bytes long; the maximum is %d", len(name), wire.MaxKey)
 	case !utf8.ValidString(name), strings.ContainsFunc(name, unicode.IsControl):
-		return errors.New("its name has control characters or is not UTF-8")
+		return errors.New("the name has control characters or is not UTF-8")
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func (o objectReplica) mergeOne(object Object, objects *[]Object, m *mergeResult
 		m.lacking = append(m.lacking, object)
 	}
 	if waits {
-		m.addNotStored(o.store.versionKey(object.Key), "no host sends its content; check that a door is reachable and has it")
+		m.addNotStored(o.store.versionKey(object.Key), "no host has sent its content; check that a door is reachable and has the object")
 	} else {
 		*objects = append(*objects, object)
 	}
@@ -195,7 +195,7 @@ func (x *objectIndex) completesStored(o Object) bool {
 	return ok && addsContentTo(o, current) && bytes.Equal(encode(o.withoutContent()), encode(current))
 }
 
-var errTooManyForged = errors.New("not checked, after too many wrong signatures")
+var errTooManyForged = errors.New("not verified, because the sender sent too many invalid signatures")
 
 // isRelevant reports whether a received object would change something: it wins, adds a content, or is a lost write.
 func (s *Store) isRelevant(o Object) bool {
@@ -223,7 +223,7 @@ func (s statusReplica) merge(from string, records []wire.Record, allowed int) (m
 	for _, r := range records {
 		st, err := decodeStatus(r.Data)
 		if err == nil && st.id().key() != r.Key {
-			err = errors.New("it has another key")
+			err = errors.New("the status does not match the key of its record")
 		}
 		if err != nil {
 			m.addRefusal(fmt.Errorf("a status from %s: %w", from, err))

@@ -168,7 +168,7 @@ func (r *Replication) renewStatuses() {
 	}
 	together, signed, err := r.config.Statuses.SignDue(time.Now())
 	if err != nil {
-		r.log.Error("cannot sign this host's statuses together", "error", err)
+		r.log.Error("cannot sign this host's statuses as a batch", "error", err)
 	}
 	if signed {
 		renewed = append(renewed, together)

@@ -18,8 +18,8 @@ import (
 var bucketRoster = []byte("roster") // source 1, node -> notice, checksum 4
 
 // errOlderCertificate reports that an older certificate has replaced a newer one.
-var errOlderCertificate = errors.New("this host's certificate is older than one that the fleet knows of it: " +
-	"put the newer one in place, or make a new one with picket pki host")
+var errOlderCertificate = errors.New("this host's certificate is older than the certificate that the fleet has for this host: install the newer " +
+	"certificate, or issue a new one with picket pki host")
 
 // Roster holds the highest notices about every host that ever was in the fleet, except expired ephemeral hosts. It is in memory
 // and in a bbolt file; everything it returns has been saved, except for notices that refuse certificates while the file cannot be written
@@ -69,7 +69,7 @@ func OpenRoster(db *bbolt.DB, fleet string, auth Authenticator) (*Roster, error)
 		return bucket.ForEach(func(k, v []byte) error {
 			n, err := decodeStored(k, v)
 			if err != nil {
-				r.damaged = append(r.damaged, fmt.Errorf("the roster's record %q: %w", k, err))
+				r.damaged = append(r.damaged, fmt.Errorf("member list record %q: %w", k, err))
 				return nil
 			}
 			hosts[n.Node], _ = hosts[n.Node].merge(n)
@@ -77,7 +77,7 @@ func OpenRoster(db *bbolt.DB, fleet string, auth Authenticator) (*Roster, error)
 		})
 	})
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the roster in %s: %w", db.Path(), err)
+		return nil, fmt.Errorf("cannot read the member list in %s: %w", db.Path(), err)
 	}
 	r.applyChanges(hosts)
 	return r, nil
@@ -93,12 +93,12 @@ func encodeStored(key []byte, n Notice) []byte {
 func decodeStored(key, b []byte) (Notice, error) {
 	end := len(b) - sumLength
 	if end < 0 || wire.Sum(string(key), b[:end]) != binary.BigEndian.Uint32(b[end:]) {
-		return Notice{}, errors.New("its checksum is wrong")
+		return Notice{}, errors.New("the checksum is wrong")
 	}
 	r := &wire.Reader{Rest: b[:end]}
 	n, err := readNotice(r)
 	if err == nil && len(r.Rest) > 0 {
-		err = errors.New("there is data after the notice")
+		err = errors.New("unexpected data at the end of the record")
 	}
 	return n, err
 }
@@ -193,7 +193,7 @@ func (r *Roster) save(changes map[string]hostNotices) error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("cannot write the roster to %s: %w", r.path, err)
+		return fmt.Errorf("cannot write the member list to %s: %w", r.path, err)
 	}
 	clear(r.onDisk)
 	return nil

@@ -243,7 +243,7 @@ func (s *scheduler) logRefused(from string, m mergeResult) {
 		d.lastWarning, level = now, slog.LevelWarn
 	}
 	s.mu.Unlock()
-	s.log.Log(s.ctx, level, "another host sends invalid elements", "node", from, "elements", m.refused, "error", m.reasons)
+	s.log.Log(s.ctx, level, "rejected invalid data from another host", "node", from, "elements", m.refused, "error", m.reasons)
 }
 
 // spendForgeries records wrong signatures from a host and returns how many more this host will check.

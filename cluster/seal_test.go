@@ -44,7 +44,7 @@ func TestEnvelopes(t *testing.T) {
 		}
 	}
 	var forbidden *NotPermittedError
-	if _, err := there.PutAll([]Write{content("web", "2")}); !errors.As(err, &forbidden) || !strings.Contains(err.Error(), "host-02 is no door") {
+	if _, err := there.PutAll([]Write{content("web", "2")}); !errors.As(err, &forbidden) || !strings.Contains(err.Error(), "host-02 is not a door") {
 		t.Errorf("a plain host's write: %v", err)
 	}
 	// A plain host that writes all the same.

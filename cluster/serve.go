@@ -62,7 +62,7 @@ func (r *Replication) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	answer, err := r.readRequest(w, req, from)
 	if err != nil {
 		r.stats.rejected.Add(1)
-		r.log.Debug("refused a request of another host", "node", from.Node, "path", req.URL.Path, "error", err)
+		r.log.Debug("rejected a request from another host", "node", from.Node, "path", req.URL.Path, "error", err)
 		writeError(w, err, http.StatusBadRequest)
 		return
 	}
@@ -101,7 +101,7 @@ func writeResponse(w http.ResponseWriter, answer []byte) {
 
 func (r *Replication) authenticateCaller(req *http.Request) (Signer, error) {
 	if req.TLS == nil || len(req.TLS.VerifiedChains) == 0 || req.Method != http.MethodPost {
-		return Signer{}, fmt.Errorf("%s is for other hosts' agents", req.URL.Path)
+		return Signer{}, fmt.Errorf("%s is only for the agents of other hosts", req.URL.Path)
 	}
 	return r.config.Peers.Caller(req.TLS.VerifiedChains[0][0])
 }

@@ -84,7 +84,7 @@ func (c *certificates) Verify(credential, message, signature []byte) (Signer, er
 		return Signer{}, err
 	}
 	if !ed25519.Verify(t.key, message, signature) {
-		return Signer{}, errors.New("the signature is wrong")
+		return Signer{}, errors.New("the signature is invalid")
 	}
 	return t.signer, nil
 }
@@ -120,7 +120,7 @@ func (c *certificates) verifyCertificate(credential []byte) (trustedCertificate,
 		admitted, err = id.VerifyIssuer(cert, chains)
 	}
 	if err != nil {
-		return trustedCertificate{}, fmt.Errorf("no authority of this fleet signed the signer's certificate: %w", err)
+		return trustedCertificate{}, fmt.Errorf("the signer's certificate was not issued by a CA of this fleet: %w", err)
 	}
 	key, ok := cert.PublicKey.(ed25519.PublicKey)
 	if !ok {
@@ -159,7 +159,7 @@ func admitsHosts(auth Authenticator) bool {
 func signerOf(cert *x509.Certificate) (Signer, error) {
 	subject := cert.Subject
 	if subject.CommonName == "" || !slices.Contains(subject.Organization, pki.GroupHosts) {
-		return Signer{}, fmt.Errorf("%q is not a host's certificate", subject)
+		return Signer{}, fmt.Errorf("%q is not a host certificate", subject)
 	}
 	return Signer{
 		Node: subject.CommonName, Door: slices.Contains(subject.Organization, pki.GroupDoors),
@@ -244,7 +244,7 @@ type Seal struct {
 func (s *Seal) checkSigner(by Signer) error {
 	switch {
 	case s.Revoked != nil && s.Revoked(by.Node, by.Issued):
-		return fmt.Errorf("%s, which signed it, was deleted", by.Node)
+		return fmt.Errorf("the signer %s was deleted from the fleet", by.Node)
 	case s.Refuse != nil:
 		return s.Refuse(by)
 	}
@@ -278,7 +278,7 @@ func (s *Store) Resign(key string) ([]Object, error) {
 func (s *Store) ResignWith(key string, body func(Object) []byte) ([]Object, error) {
 	o, ok := s.Get(key)
 	if !ok || o.Withheld {
-		return nil, fmt.Errorf("cannot sign object %q: it or its content is not here", key)
+		return nil, fmt.Errorf("cannot sign object %q: this host does not have the object or its content", key)
 	}
 	return s.PutAll([]Write{{Key: key, Body: body(o), Hash: o.Version.Hash, Content: o.Content, Deleted: o.Deleted, Author: o.Author}})
 }
@@ -348,7 +348,7 @@ func (s *Seal) checkPermitted(by Signer, key string) error {
 		return s.Permit(by, key)
 	}
 	if !by.Door {
-		return &NotPermittedError{Reason: fmt.Sprintf("%s is no door and may not write %s", by.Node, key)}
+		return &NotPermittedError{Reason: fmt.Sprintf("%s is not a door and may not write %s", by.Node, key)}
 	}
 	return nil
 }
@@ -378,7 +378,7 @@ func (s *Seal) verifyObject(o Object) error {
 	case err != nil:
 		return err
 	case by.Node != o.Origin:
-		return fmt.Errorf("it is signed by %s, not by its origin %s", by.Node, o.Origin)
+		return fmt.Errorf("the object is signed by %s, not by its origin %s", by.Node, o.Origin)
 	}
 	if err := s.checkSigner(by); err != nil {
 		return err

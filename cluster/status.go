@@ -73,17 +73,17 @@ func decodeStatus(b []byte) (Status, error) {
 func (s Status) validate() error {
 	switch {
 	case s.Node == "" || len(s.Node) > maxNameLength:
-		return errors.New("it has no node, or a name that is too long")
+		return errors.New("the node name is missing or too long")
 	case checkName(s.Node) != nil, checkName(s.Unit) != nil:
-		return errors.New("its names have control characters or are not UTF-8")
+		return errors.New("a name has control characters or is not UTF-8")
 	case s.Sequence > maxSequence:
-		return fmt.Errorf("its sequence is %d", s.Sequence)
+		return fmt.Errorf("sequence number %d is too high", s.Sequence)
 	case len(s.Unit) > maxUnit:
-		return fmt.Errorf("its unit has %d bytes; the maximum is %d", len(s.Unit), maxUnit)
+		return fmt.Errorf("the unit name is %d bytes long; the maximum is %d", len(s.Unit), maxUnit)
 	case len(s.Body)+len(s.extension) > maxReceivedStatus:
-		return fmt.Errorf("it has %d bytes; the maximum is %d", len(s.Body)+len(s.extension), maxReceivedStatus)
+		return fmt.Errorf("the status is %d bytes; the maximum is %d", len(s.Body)+len(s.extension), maxReceivedStatus)
 	case len(s.Signature) > maxSignatureLength:
-		return errors.New("its signature is too long")
+		return errors.New("the signature is too long")
 	}
 	return nil
 }

@@ -106,7 +106,7 @@ func (s *Statuses) signNext(signed Status, floor uint64) (Status, error) {
 	signed.Node = s.node
 	err := signed.validate()
 	if len(signed.Body) > MaxStatus {
-		err = fmt.Errorf("it has %d bytes; the maximum is %d", len(signed.Body), MaxStatus)
+		err = fmt.Errorf("the status is %d bytes; the maximum is %d", len(signed.Body), MaxStatus)
 	}
 	if err == nil {
 		signed.Sequence, err = s.sequence.NextAbove(floor)

@@ -58,7 +58,8 @@ func (p *Peers) checkCertificate(cert *x509.Certificate, node string) error {
 	if err := p.checkOpen(cert, node); err != nil || !p.config.Roster.Replaced(node, pki.Issued(cert)) {
 		return err
 	}
-	return fmt.Errorf("%s has a newer certificate than this one, which is refused: use the newer one, or make another with picket pki host %s", node, node)
+	return fmt.Errorf("this certificate is rejected, because %s has a newer certificate: use the newer certificate, or issue a new one with picket "+
+		"pki host %s", node, node)
 }
 
 // checkOpen is checkCertificate for connections that are in use: they survive a renewal.
@@ -67,7 +68,7 @@ func (p *Peers) checkOpen(cert *x509.Certificate, node string) error {
 	case time.Now().After(cert.NotAfter):
 		return fmt.Errorf("the certificate of %s expired on %s", node, cert.NotAfter.UTC().Format(time.DateOnly))
 	case p.config.Roster.Refused(node, pki.Issued(cert)):
-		return fmt.Errorf("%s was deleted from the fleet: picket admit %s, or a new certificate, takes it back", node, node)
+		return fmt.Errorf("%s was deleted from the fleet: to add it again, run picket admit %s, or issue a new certificate for it", node, node)
 	}
 	return nil
 }
@@ -83,7 +84,7 @@ func (p *Peers) CheckOpen(cert *x509.Certificate) error {
 	}
 	newest, _ := p.config.Roster.credentialOf(t.signer.Node)
 	if by, err := p.trust.Whose(newest); err != nil || !by.Door {
-		return fmt.Errorf("%s is no door any more: its newest certificate was made with --door=false", t.signer.Node)
+		return fmt.Errorf("%s is no longer a door: its newest certificate was issued with --door=false", t.signer.Node)
 	}
 	return nil
 }

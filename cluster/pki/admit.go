@@ -85,7 +85,7 @@ func (a Admission) Validity() time.Duration {
 // Admit issues the certificate (PEM) of a plain host. It is valid for the host's name only, so that the host cannot pose as another to users.
 func (r *Renewer) Admit(a Admission, now time.Time) ([]byte, error) {
 	if !r.Admits() {
-		return nil, fmt.Errorf("authority %s may only renew certificates", r.Fingerprint())
+		return nil, fmt.Errorf("CA %s may only renew certificates", r.Fingerprint())
 	}
 	template := &x509.Certificate{
 		Subject:     pkix.Name{CommonName: a.Node, Organization: []string{GroupHosts}, OrganizationalUnit: []string{tokenMark + a.Token}},
@@ -142,7 +142,7 @@ func (p Pin) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, p[:]),
 // UnmarshalText reads the result of MarshalText.
 func (p *Pin) UnmarshalText(text []byte) error {
 	if len(text) != hex.EncodedLen(len(p)) {
-		return fmt.Errorf("a pin has %d hexadecimal digits", hex.EncodedLen(len(p)))
+		return fmt.Errorf("a CA pin must have %d hexadecimal digits", hex.EncodedLen(len(p)))
 	}
 	_, err := hex.Decode(p[:], text)
 	return err
@@ -183,11 +183,11 @@ func VerifyDoor(chain []*x509.Certificate, pins []Pin) error {
 	}
 	switch groups := cert.Subject.Organization; {
 	case !slices.Contains(groups, GroupHosts) || len(chain) == 1:
-		return fmt.Errorf("the server %.80q is not picketd, or an older release", cert.Subject.CommonName)
+		return fmt.Errorf("the server %.80q is not picketd, or runs an older release", cert.Subject.CommonName)
 	case len(pinned) > 0 && !slices.Contains(groups, GroupDoors):
-		return fmt.Errorf("%.80q is a plain host", cert.Subject.CommonName)
+		return fmt.Errorf("%.80q is a plain host, not a door", cert.Subject.CommonName)
 	case !signed:
-		return fmt.Errorf("host %.80q belongs to another fleet, %.80q, or the fleet's authority was replaced", cert.Subject.CommonName, cert.Issuer.CommonName)
+		return fmt.Errorf("host %.80q belongs to another fleet (%.80q), or the fleet's CA was replaced", cert.Subject.CommonName, cert.Issuer.CommonName)
 	}
 	return nil
 }

@@ -39,14 +39,14 @@ func NewAuthority(cluster string, now time.Time) (*Authority, error) {
 func generateAuthority(subject pkix.Name, now time.Time) (*Authority, error) {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("cannot make the authority's key: %w", err)
+		return nil, fmt.Errorf("cannot create the CA key: %w", err)
 	}
 	return authorityOf(key, subject, now)
 }
 
 func authorityOf(key ed25519.PrivateKey, subject pkix.Name, now time.Time) (*Authority, error) {
 	if subject.CommonName == "" {
-		return nil, errors.New("cannot make an authority for a fleet without a name")
+		return nil, errors.New("cannot create a CA without a fleet name")
 	}
 	template := &x509.Certificate{
 		Subject:   subject,
@@ -56,7 +56,7 @@ func authorityOf(key ed25519.PrivateKey, subject pkix.Name, now time.Time) (*Aut
 	}
 	cert, err := signCertificate(template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("cannot make the authority's certificate: %w", err)
+		return nil, fmt.Errorf("cannot create the CA certificate: %w", err)
 	}
 	return &Authority{cert: cert, key: key, trusted: []*x509.Certificate{cert}}, nil
 }
@@ -76,7 +76,7 @@ func ReadAuthority(dir string) (*Authority, error) {
 			return &Authority{cert: cert, key: key, trusted: certs}, nil
 		}
 	}
-	return nil, fmt.Errorf("%s is not the key of an authority in %s: put back the two files that were made together", filepath.Join(dir, FileCAKey), filepath.Join(dir, FileCA))
+	return nil, fmt.Errorf("%s is not the key of any CA in %s: restore the matching key and certificate", filepath.Join(dir, FileCAKey), filepath.Join(dir, FileCA))
 }
 
 // Write writes ca.key and then ca.crt, so that an interrupted Write can be completed and leaves nothing trusted.

@@ -54,7 +54,7 @@ func identityWith(authorities [][]byte) (*Identity, error) {
 	for _, der := range authorities {
 		cert, err := x509.ParseCertificate(der)
 		if err != nil {
-			return nil, fmt.Errorf("cannot read an authority: %w", err)
+			return nil, fmt.Errorf("cannot read a CA certificate: %w", err)
 		}
 		id.authorities = append(id.authorities, cert)
 		id.Authorities.AddCert(cert)
@@ -70,7 +70,7 @@ func (id *Identity) afterChanges(changes []AuthorityChange) (next *Identity, err
 			continue
 		}
 		if !slices.ContainsFunc(next.authorities, c.isSignedBy) {
-			return nil, fmt.Errorf("a change of %s is not signed by an authority that this host trusts", FileCA)
+			return nil, fmt.Errorf("a change to %s is not signed by a CA that this host trusts", FileCA)
 		}
 		if next, err = identityWith(c.To); err != nil {
 			return nil, err
@@ -91,7 +91,7 @@ func readChanges(dir string, authorities [][]byte) ([]AuthorityChange, error) {
 		err = json.Unmarshal(text, &all)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot read %s: %w: restore it, or remove it if all hosts have the present %s", path, err, FileCA)
+		return nil, fmt.Errorf("cannot read %s: %w; restore the file, or remove it if all hosts have the current %s", path, err, FileCA)
 	}
 	for _, c := range slices.Backward(all) {
 		if sameAuthorities(c.To, authorities) && len(chain) < maxChanges {

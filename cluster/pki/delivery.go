@@ -72,7 +72,7 @@ func (d *Delivery) ReadFiles(dir string) error {
 	}
 	present := keys.Fingerprints()
 	if i := slices.IndexFunc(present, func(key string) bool { return slices.Contains(d.Retired, key) }); i >= 0 {
-		return fmt.Errorf("%s has key %s, which the fleet has dropped: use the present directory, or copy %s from a door into it", path, present[i], FileGossipKeys)
+		return fmt.Errorf("%s contains key %s, which the fleet has retired: use the current CA directory, or copy %s from a door into this directory", path, present[i], FileGossipKeys)
 	}
 	before, _ := ParseGossipKeys(d.GossipKeys) // empty in the first delivery
 	retired := slices.Concat(d.Retired, slices.DeleteFunc(before.Fingerprints(), func(key string) bool { return slices.Contains(present, key) }))

@@ -59,5 +59,5 @@ func ParseRole(s string) (Role, error) {
 	case "admin":
 		return Admin, nil
 	}
-	return "", fmt.Errorf("no role %q: viewer, operator or admin", s)
+	return "", fmt.Errorf("unknown role %q: use viewer, operator or admin", s)
 }

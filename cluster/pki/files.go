@@ -58,16 +58,16 @@ func readCertificates(path string) ([]*x509.Certificate, error) {
 	var certs []*x509.Certificate
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != blockCertificate {
-			return nil, fmt.Errorf("%s holds a %s where only certificates belong", path, block.Type)
+			return nil, fmt.Errorf("%s contains a %s, but must contain only certificates", path, block.Type)
 		}
 		cert, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("%s holds a certificate that cannot be read: %w", path, err)
+			return nil, fmt.Errorf("%s contains an invalid certificate: %w", path, err)
 		}
 		certs = append(certs, cert)
 	}
 	if len(certs) == 0 {
-		return nil, fmt.Errorf("%s holds no certificate in PEM form (-----BEGIN %s-----)", path, blockCertificate)
+		return nil, fmt.Errorf("%s contains no certificate in PEM format (-----BEGIN %s-----)", path, blockCertificate)
 	}
 	return certs, nil
 }
@@ -87,15 +87,15 @@ func readKey(path string) (ed25519.PrivateKey, error) {
 func parseKey(data []byte, path string) (ed25519.PrivateKey, error) {
 	block, _ := pem.Decode(data)
 	if block == nil || block.Type != blockKey {
-		return nil, fmt.Errorf("%s holds no unencrypted PKCS #8 key in PEM form (-----BEGIN %s-----)", path, blockKey)
+		return nil, fmt.Errorf("%s contains no unencrypted PKCS #8 key in PEM format (-----BEGIN %s-----)", path, blockKey)
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("%s holds a key that cannot be read: %w", path, err)
+		return nil, fmt.Errorf("%s contains an invalid key: %w", path, err)
 	}
 	key, ok := parsed.(ed25519.PrivateKey)
 	if !ok {
-		return nil, fmt.Errorf("%s holds a %T; only ed25519 keys are used here", path, parsed)
+		return nil, fmt.Errorf("%s contains a %T; only ed25519 keys are supported", path, parsed)
 	}
 	return key, nil
 }
@@ -107,7 +107,8 @@ func checkKeyFileMode(path string) error {
 		return err
 	}
 	if mode := info.Mode().Perm(); file.HasModes && mode&forbiddenMode != 0 {
-		return fmt.Errorf("%s has mode %04o: others can read or change the key; chmod 600 it, and make a new one if it was not meant to be read", path, mode)
+		return fmt.Errorf("%s has mode %04o, so other users can read or change the key: run chmod 600 on the file, and replace the key if it may have "+
+			"been exposed", path, mode)
 	}
 	return nil
 }
@@ -123,9 +124,9 @@ func readFile(path string) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case !info.Mode().IsRegular():
-		return nil, fmt.Errorf("%s is not a file", path)
+		return nil, fmt.Errorf("%s is not a regular file", path)
 	case info.Size() > maxFileSize:
-		return nil, fmt.Errorf("%s has %d bytes: that is no certificate or key", path, info.Size())
+		return nil, fmt.Errorf("%s is too large for a certificate or key (%d bytes)", path, info.Size())
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -34,7 +34,7 @@ type Start struct {
 func FirstStart(dir, cluster string, host Host, now time.Time) (Start, error) {
 	var s Start
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return s, fmt.Errorf("cannot make the directory of certificates: %w", err)
+		return s, fmt.Errorf("cannot create the certificate directory: %w", err)
 	}
 	authority, err := loadOrCreateAuthority(dir, pkix.Name{CommonName: cluster}, now, &s)
 	switch {
@@ -82,7 +82,7 @@ func loadOrCreateAuthority(dir string, subject pkix.Name, now time.Time, s *Star
 		if found, err := pathExists(filepath.Join(dir, FileHost)); err != nil {
 			return nil, err
 		} else if found {
-			return nil, fmt.Errorf("%s is there, %s is not: put the fleet's %s beside it, or remove it", filepath.Join(dir, FileHost), FileCA, FileCA)
+			return nil, fmt.Errorf("%s exists, but %s is missing: copy the fleet's %s to the same directory, or remove the host certificate", filepath.Join(dir, FileHost), FileCA, FileCA)
 		}
 		if authority, err = generateAuthority(subject, now); err != nil {
 			return nil, err
@@ -165,10 +165,10 @@ func renewalReason(cert *x509.Certificate, pool *x509.CertPool, host Host, now t
 		return FileHost + " " + err.Error()
 	}
 	if cert.Subject.CommonName != host.Node {
-		return fmt.Sprintf("%s is for node %q, this is %q", FileHost, cert.Subject.CommonName, host.Node)
+		return fmt.Sprintf("%s is for node %q, but this node is %q", FileHost, cert.Subject.CommonName, host.Node)
 	}
 	if missing := host.missing(cert); len(missing) > 0 {
-		return fmt.Sprintf("%s does not name %s", FileHost, strings.Join(missing, ", "))
+		return fmt.Sprintf("%s is not valid for %s", FileHost, strings.Join(missing, ", "))
 	}
 	if nearExpiry(cert, now) {
 		return fmt.Sprintf("%s expires on %s", FileHost, formatDate(cert.NotAfter))

@@ -101,7 +101,7 @@ func (d *Delivery) recentIssuerOf(cert *x509.Certificate, now time.Time) (*x509.
 			}
 		}
 	}
-	return nil, fmt.Errorf("the authority that certified %s has not been in use for %d days", cert.Subject.CommonName, ReturnWindow/(24*time.Hour))
+	return nil, fmt.Errorf("the CA that issued the certificate of %s has not been in use for %d days", cert.Subject.CommonName, ReturnWindow/(24*time.Hour))
 }
 
 // renewer returns the renewing authority of RenewKey, or nil if it is not among the authorities.
@@ -153,7 +153,8 @@ func (id *Identity) Successor(changes []AuthorityChange, certificate []byte, onl
 	})
 	if certificate == nil || valid && onlyIfNeeded {
 		if s.Authorities != nil && !valid {
-			return Successor{}, fmt.Errorf("the fleet's %s would refuse this host's certificate, and the door has no other: join again with a new token", FileCA)
+			return Successor{}, fmt.Errorf("this host's certificate is not valid under the fleet's new %s, and the door has no replacement: join again "+
+				"with a new token", FileCA)
 		}
 		return s, nil
 	}
@@ -162,7 +163,7 @@ func (id *Identity) Successor(changes []AuthorityChange, certificate []byte, onl
 	}
 	leaf := id.Certificate.Leaf
 	if err == nil && (KeySum(s.Certificate) != KeySum(leaf) || !slices.Equal(s.Certificate.RawSubject, leaf.RawSubject)) {
-		err = errors.New("it is for another host")
+		err = errors.New("it was issued for another host")
 	}
 	if err != nil {
 		return Successor{}, fmt.Errorf("cannot use the new certificate: %w", err)

@@ -46,19 +46,19 @@ func ParseGossipKeys(text []byte) (GossipKeys, error) {
 		key, err := base64.StdEncoding.Strict().DecodeString(line)
 		switch {
 		case err != nil:
-			return GossipKeys{}, fmt.Errorf("line %d is not base64: a key has 44 characters, the last of them =", number)
+			return GossipKeys{}, fmt.Errorf("line %d is not base64: a key has 44 characters and ends with =", number)
 		case len(key) != gossipKeySize:
-			return GossipKeys{}, fmt.Errorf("line %d holds a key of %d bytes: only keys of %d bytes are used here", number, len(key), gossipKeySize)
+			return GossipKeys{}, fmt.Errorf("line %d contains a key of %d bytes, but keys must have %d bytes", number, len(key), gossipKeySize)
 		case lines[string(key)] > 0:
-			return GossipKeys{}, fmt.Errorf("line %d holds the key of line %d again: remove one of the two", number, lines[string(key)])
+			return GossipKeys{}, fmt.Errorf("line %d repeats the key in line %d: remove one of the two lines", number, lines[string(key)])
 		case len(g.Keys) == maxGossipKeys:
-			return GossipKeys{}, fmt.Errorf("line %d holds one key more than the %d that may be in use at once: remove those that no host has as its first any more", number, maxGossipKeys)
+			return GossipKeys{}, fmt.Errorf("line %d exceeds the limit of %d keys: remove the keys that no host uses as its first key", number, maxGossipKeys)
 		}
 		lines[string(key)] = number
 		g.Keys = append(g.Keys, key)
 	}
 	if len(g.Keys) == 0 {
-		return GossipKeys{}, errors.New("there is no key in it: one line for each, 32 bytes in base64")
+		return GossipKeys{}, errors.New("no key found: the file must have one key per line, 32 bytes in base64")
 	}
 	return g, nil
 }
@@ -134,7 +134,7 @@ func AddGossipKey(dir string, now time.Time) (g GossipKeys, err error) {
 			return err
 		}
 		if len(g.Keys) == maxGossipKeys {
-			return fmt.Errorf("%s holds %d keys, as many as may be in use at once: remove those that no host has as its first any more", path, maxGossipKeys)
+			return fmt.Errorf("%s already has the maximum of %d keys: remove the keys that no host uses as its first key", path, maxGossipKeys)
 		}
 		if g, err = g.withNewKey(now); err != nil {
 			return err

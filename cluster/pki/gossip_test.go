@@ -44,10 +44,10 @@ func TestBadGossipKeysAreRefusedWithTheirLine(t *testing.T) {
 		"cut off":        {encoded(1)[:43], "line 1 is not base64"},
 		"URL alphabet":   {strings.ReplaceAll(encoded(0xff), "/", "_"), "line 1 is not base64"},
 		"stray bits":     {encoded(1)[:42] + "F=", "line 1 is not base64"},
-		"AES-128":        {"#\n" + base64.StdEncoding.EncodeToString(make([]byte, 16)), "line 2 holds a key of 16 bytes"},
-		"too long":       {base64.StdEncoding.EncodeToString(make([]byte, 33)), "line 1 holds a key of 33 bytes"},
-		"twice":          {encoded(1) + "\n" + encoded(2) + "\n\n" + encoded(1), "line 4 holds the key of line 1 again"},
-		"too many":       {many, "line 9 holds one key more than the 8"},
+		"AES-128":        {"#\n" + base64.StdEncoding.EncodeToString(make([]byte, 16)), "line 2 contains a key of 16 bytes"},
+		"too long":       {base64.StdEncoding.EncodeToString(make([]byte, 33)), "line 1 contains a key of 33 bytes"},
+		"twice":          {encoded(1) + "\n" + encoded(2) + "\n\n" + encoded(1), "line 4 repeats the key in line 1"},
+		"too many":       {many, "line 9 exceeds the limit of 8 keys"},
 		"binary":         {"\x00\xff\xfe\n", "line 1 is not base64"},
 	} {
 		g, err := ParseGossipKeys([]byte(c.text))

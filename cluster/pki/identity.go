@@ -79,7 +79,7 @@ func (id *Identity) Supersedes(before *Identity, dir string) error {
 	if !bytes.Equal(now.AuthorityKeyId, old.AuthorityKeyId) || !now.NotBefore.Before(old.NotBefore) {
 		return nil
 	}
-	return fmt.Errorf("%s is older than the certificate that was in use, and the fleet would not believe this host with it: put back the newer one, or make another",
+	return fmt.Errorf("%s is older than the certificate that was in use, so the fleet would reject it: restore the newer certificate, or issue a new one",
 		filepath.Join(dir, FileHost))
 }
 
@@ -119,7 +119,7 @@ func readAuthorities(dir string) ([]*x509.Certificate, *x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	for _, cert := range certs {
 		if !cert.IsCA {
-			return nil, nil, fmt.Errorf("%s holds the certificate of %q, which is no authority: it must hold the fleet's authorities only", path, cert.Subject.CommonName)
+			return nil, nil, fmt.Errorf("%s contains the certificate of %q, which is not a CA: the file must contain only the fleet's CA certificates", path, cert.Subject.CommonName)
 		}
 		pool.AddCert(cert)
 	}
@@ -137,7 +137,7 @@ func readPair(certPath, keyPath string) (tls.Certificate, error) {
 		return tls.Certificate{}, err
 	}
 	if !isKeyOf(certs[0], key) {
-		return tls.Certificate{}, fmt.Errorf("%s is not the key of %s: put back the two files that were made together", keyPath, certPath)
+		return tls.Certificate{}, fmt.Errorf("%s is not the key of %s: restore the matching key and certificate", keyPath, certPath)
 	}
 	return tls.Certificate{Certificate: rawCertificates(certs), PrivateKey: key, Leaf: certs[0]}, nil
 }
@@ -146,7 +146,7 @@ func (id *Identity) validate(dir string, now time.Time) error {
 	path := filepath.Join(dir, FileHost)
 	leaf := id.Certificate.Leaf
 	if !slices.Contains(leaf.Subject.Organization, GroupHosts) || leaf.Subject.CommonName == "" {
-		return fmt.Errorf("%s is no host's certificate: its subject %q lacks O=%s or a name", path, leaf.Subject, GroupHosts)
+		return fmt.Errorf("%s is not a host certificate: its subject %q must have O=%s and a common name", path, leaf.Subject, GroupHosts)
 	}
 	if err := verifyCertificate(leaf, id.Authorities, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth); err != nil {
 		return fmt.Errorf("%s %w", path, err)
@@ -168,18 +168,18 @@ func verifyCertificate(cert *x509.Certificate, pool *x509.CertPool, now time.Tim
 		var invalid x509.CertificateInvalidError
 		switch {
 		case errors.As(err, &unknown):
-			return fmt.Errorf("was signed by %q, which is not an authority in %s beside it: it belongs to another fleet, or %s is an old one", cert.Issuer.CommonName, FileCA, FileCA)
+			return fmt.Errorf("was signed by %q, which is not a CA in the %s next to it: the certificate belongs to another fleet, or %s is outdated", cert.Issuer.CommonName, FileCA, FileCA)
 		case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-			return validityError(fmt.Sprintf("was signed by %q, whose own certificate in %s is not valid on %s: set this host's clock, or make a new authority", cert.Issuer.CommonName, FileCA, formatDate(now)))
+			return validityError(fmt.Sprintf("was signed by %q, whose own certificate in %s is not valid on %s: correct this host's clock, or create a new CA", cert.Issuer.CommonName, FileCA, formatDate(now)))
 		case err != nil:
-			return fmt.Errorf("is not good for this: %w", err)
+			return fmt.Errorf("cannot be verified: %w", err)
 		}
 	}
 	switch {
 	case within.Before(now):
-		return validityError(fmt.Sprintf("expired on %s (it is %s now): make a new one with the fleet's ca.key", formatDate(cert.NotAfter), formatDate(now)))
+		return validityError(fmt.Sprintf("expired on %s (today is %s): issue a new certificate with the fleet's ca.key", formatDate(cert.NotAfter), formatDate(now)))
 	case within.After(now):
-		return validityError(fmt.Sprintf("is not valid before %s (it is %s now): set this host's clock", cert.NotBefore.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339)))
+		return validityError(fmt.Sprintf("is not valid before %s (the time is now %s): correct this host's clock", cert.NotBefore.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339)))
 	}
 	return nil
 }

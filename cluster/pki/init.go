@@ -24,7 +24,7 @@ func Init(dir, cluster string, now time.Time) (a *Authority, g GossipKeys, err e
 // initDirectory is Init for an authority with organizational units.
 func initDirectory(dir, cluster string, units []string, now time.Time) (a *Authority, g GossipKeys, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, g, fmt.Errorf("cannot make the directory of the authority: %w", err)
+		return nil, g, fmt.Errorf("cannot create the CA directory: %w", err)
 	}
 	err = withDirLock(dir, func() error {
 		for _, name := range []string{FileCA, FileHost} {
@@ -59,12 +59,12 @@ type HostKit struct {
 // returns fs.ErrExist if one of them exists. It refuses a directory with ca.key, which would be copied to the host with the rest.
 func (k HostKit) Write(dir string, replace bool) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("cannot make the directory of the host's certificate: %w", err)
+		return fmt.Errorf("cannot create the directory for the host's certificate: %w", err)
 	}
 	if found, err := pathExists(filepath.Join(dir, FileCAKey)); err != nil {
 		return err
 	} else if found {
-		return fmt.Errorf("%s holds %s, which must not get to a host: a host's files go into another directory", dir, FileCAKey)
+		return fmt.Errorf("%s contains %s, which must not be copied to a host: write the host's files to another directory", dir, FileCAKey)
 	}
 	for _, name := range []string{FileCA, FileGossipKeys, FileHostKey, FileHost} {
 		if err := checkNotExist(filepath.Join(dir, name)); err != nil && !(replace && errors.Is(err, fs.ErrExist)) {
@@ -86,7 +86,7 @@ func WriteSecret(path string, data []byte, replace bool) error {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return fmt.Errorf("cannot make the directory of %s: %w", path, err)
+		return fmt.Errorf("cannot create the directory of %s: %w", path, err)
 	}
 	return file.Replace(path, data, 0o600)
 }
@@ -104,7 +104,7 @@ func checkNotExist(path string) error {
 func withDirLock(dir string, f func() error) error {
 	lock, err := file.TryLockDir(dir)
 	if errors.Is(err, file.ErrLocked) {
-		return fmt.Errorf("another process makes certificates in %s: wait for it to end", dir)
+		return fmt.Errorf("another process is creating certificates in %s: wait for it to finish", dir)
 	} else if err != nil {
 		return err
 	}

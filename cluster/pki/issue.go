@@ -52,7 +52,7 @@ type Pair struct {
 func (p Pair) Leaf() (*x509.Certificate, error) {
 	block, _ := pem.Decode(p.Cert)
 	if block == nil || block.Type != blockCertificate {
-		return nil, errors.New("there is no certificate")
+		return nil, errors.New("no certificate found")
 	}
 	return x509.ParseCertificate(block.Bytes)
 }
@@ -79,7 +79,7 @@ func (a *Authority) IssueUser(u User, now time.Time) (Pair, error) {
 func issuePair(browser bool, certificate func(crypto.PublicKey) (*x509.Certificate, error)) (Pair, error) {
 	key, err := newKey(browser)
 	if err != nil {
-		return Pair{}, fmt.Errorf("cannot make a key: %w", err)
+		return Pair{}, fmt.Errorf("cannot create a key: %w", err)
 	}
 	cert, err := certificate(key.Public())
 	if err != nil {
@@ -119,7 +119,7 @@ func (a *Authority) hostCertificate(h Host, public crypto.PublicKey, now time.Ti
 
 func (a *Authority) userCertificate(u User, public crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
 	if !slices.Contains([]Role{Viewer, Operator, Admin}, u.Role) {
-		return nil, fmt.Errorf("cannot make a certificate for user %q: no role %q", u.Name, u.Role)
+		return nil, fmt.Errorf("cannot create a certificate for user %q: unknown role %q", u.Name, u.Role)
 	}
 	return a.signLeaf(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: u.Name, Organization: []string{string(u.Role)}},
@@ -131,10 +131,10 @@ func (a *Authority) userCertificate(u User, public crypto.PublicKey, now time.Ti
 func (a *Authority) signLeaf(template *x509.Certificate, public crypto.PublicKey, validity time.Duration, now time.Time) (*x509.Certificate, error) {
 	name := template.Subject.CommonName
 	if name == "" {
-		return nil, errors.New("cannot make a certificate without a name")
+		return nil, errors.New("cannot create a certificate without a name")
 	}
 	if now.After(a.cert.NotAfter) {
-		return nil, fmt.Errorf("cannot make a certificate for %s: the authority expired on %s", name, formatDate(a.cert.NotAfter))
+		return nil, fmt.Errorf("cannot create a certificate for %s: the CA expired on %s", name, formatDate(a.cert.NotAfter))
 	}
 	if validity <= 0 {
 		validity = DefaultValidity
@@ -147,7 +147,7 @@ func (a *Authority) signLeaf(template *x509.Certificate, public crypto.PublicKey
 	template.BasicConstraintsValid = true
 	cert, err := signCertificate(template, a.cert, public, a.key)
 	if err != nil {
-		return nil, fmt.Errorf("cannot make a certificate for %s: %w", name, err)
+		return nil, fmt.Errorf("cannot create a certificate for %s: %w", name, err)
 	}
 	return cert, nil
 }

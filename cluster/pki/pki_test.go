@@ -114,7 +114,7 @@ func TestIssueRefuses(t *testing.T) {
 	_, noFleet := NewAuthority("", epoch)
 	_, expired := a.IssueUser(User{Name: "ana", Role: Admin}, epoch.Add(2*authorityValidity))
 	for name, err := range map[string]error{"no node": noNode, "a name no certificate takes": badName, "no user": noUser, "no role": noRole, "a host's role": hostRole, "no fleet": noFleet, "an expired authority": expired} {
-		if err == nil || !strings.HasPrefix(err.Error(), "cannot make") {
+		if err == nil || !strings.HasPrefix(err.Error(), "cannot create") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -195,24 +195,24 @@ func TestIdentityErrors(t *testing.T) {
 	}{
 		"no ca.crt":            {spoil: func(dir string) error { return os.Remove(filepath.Join(dir, FileCA)) }, file: FileCA, words: "no such file"},
 		"no host.key":          {spoil: func(dir string) error { return os.Remove(filepath.Join(dir, FileHostKey)) }, file: FileHostKey, words: "no such file"},
-		"empty certificate":    {spoil: write(FileHost, nil, 0o644), file: FileHost, words: "no certificate in PEM form"},
-		"damaged certificate":  {spoil: write(FileHost, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("x")}), 0o644), file: FileHost, words: "cannot be read"},
-		"key as certificate":   {spoil: write(FileHost, good.Key, 0o644), file: FileHost, words: "holds a PRIVATE KEY"},
+		"empty certificate":    {spoil: write(FileHost, nil, 0o644), file: FileHost, words: "no certificate in PEM format"},
+		"damaged certificate":  {spoil: write(FileHost, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("x")}), 0o644), file: FileHost, words: "invalid certificate"},
+		"key as certificate":   {spoil: write(FileHost, good.Key, 0o644), file: FileHost, words: "must contain only certificates"},
 		"certificate as key":   {spoil: write(FileHostKey, good.Cert, 0o600), file: FileHostKey, words: "no unencrypted PKCS #8 key"},
-		"damaged key":          {spoil: write(FileHostKey, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte("x")}), 0o600), file: FileHostKey, words: "cannot be read"},
+		"damaged key":          {spoil: write(FileHostKey, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte("x")}), 0o600), file: FileHostKey, words: "invalid key"},
 		"another kind of key":  {spoil: write(FileHostKey, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: ecDER}), 0o600), file: FileHostKey, words: "ed25519"},
 		"another key":          {spoil: write(FileHostKey, issueHost(t, a, host, epoch).Key, 0o600), file: FileHostKey, words: "not the key of"},
 		"readable key":         {spoil: write(FileHostKey, good.Key, 0o644), file: FileHostKey, words: "chmod 600"},
 		"another fleet":        {spoil: write(FileCA, other.CertificatePEM(), 0o644), file: FileHost, words: "another fleet"},
-		"a host as authority":  {spoil: write(FileCA, good.Cert, 0o644), file: FileCA, words: "no authority"},
+		"a host as authority":  {spoil: write(FileCA, good.Cert, 0o644), file: FileCA, words: "not a CA"},
 		"expired":              {now: epoch.Add(DefaultValidity + time.Second), file: FileHost, words: "expired on 2027-01-02"},
 		"not yet valid":        {now: epoch.Add(-2 * time.Hour), file: FileHost, words: "clock"},
-		"a user's certificate": {spoil: func(dir string) error { return writeUserAsHost(t, dir, a) }, file: FileHost, words: "no host's certificate"},
+		"a user's certificate": {spoil: func(dir string) error { return writeUserAsHost(t, dir, a) }, file: FileHost, words: "not a host certificate"},
 		"a directory": {spoil: func(dir string) error {
 			_ = os.Remove(filepath.Join(dir, FileCA))
 			return os.Mkdir(filepath.Join(dir, FileCA), 0o755)
-		}, file: FileCA, words: "is not a file"},
-		"something much larger": {spoil: write(FileCA, make([]byte, maxFileSize+1), 0o644), file: FileCA, words: "no certificate"},
+		}, file: FileCA, words: "is not a regular file"},
+		"something much larger": {spoil: write(FileCA, make([]byte, maxFileSize+1), 0o644), file: FileCA, words: "too large for a certificate"},
 	} {
 		dir := t.TempDir()
 		writeHost(t, dir, a, good)
@@ -252,7 +252,7 @@ func TestExpiredAuthority(t *testing.T) {
 	}
 	writeHost(t, dir, a, p)
 	id, err := ReadIdentity(dir, a.cert.NotAfter.Add(time.Hour))
-	if id == nil || !errors.Is(err, ErrNotNow) || !strings.Contains(err.Error(), `"prod"`) || !strings.Contains(err.Error(), "new authority") {
+	if id == nil || !errors.Is(err, ErrNotNow) || !strings.Contains(err.Error(), `"prod"`) || !strings.Contains(err.Error(), "new CA") {
 		t.Errorf("%v", err)
 	}
 }
@@ -447,7 +447,7 @@ func TestFirstStartNeverMixes(t *testing.T) {
 			t.Errorf("mix %06b: %v", from, err)
 		} else if err == nil {
 			checkStart(t, dir, s, host, epoch)
-		} else if !strings.Contains(err.Error(), FileCAKey) || !strings.Contains(err.Error(), "put back") {
+		} else if !strings.Contains(err.Error(), FileCAKey) || !strings.Contains(err.Error(), "restore the matching key") {
 			t.Errorf("mix %06b: %v", from, err)
 		}
 	}

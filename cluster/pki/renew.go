@@ -31,7 +31,7 @@ func (a *Authority) RenewHost(dir string, h Host, before time.Duration, now time
 func (a *Authority) replacementReason(dir string, h Host, before time.Duration, now time.Time) string {
 	pair, err := readPair(filepath.Join(dir, FileHost), filepath.Join(dir, FileHostKey))
 	if errors.Is(err, fs.ErrNotExist) {
-		return "there is none yet"
+		return "no certificate exists yet"
 	} else if err != nil {
 		return err.Error()
 	}

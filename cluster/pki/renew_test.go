@@ -14,7 +14,7 @@ func TestRenewHostOnlyWhenNeeded(t *testing.T) {
 	authority := newAuthority(t)
 	dir := t.TempDir()
 	pair, why, err := authority.RenewHost(dir, host, month, epoch)
-	if err != nil || why != "there is none yet" {
+	if err != nil || why != "no certificate exists yet" {
 		t.Fatalf("%q: %v", why, err)
 	}
 	kit := HostKit{CA: authority.TrustedPEM(), Pair: pair}
@@ -43,7 +43,7 @@ func TestRenewHostOnlyWhenNeeded(t *testing.T) {
 		{"one address less", authority, with(func(h *Host) { h.Addresses = []string{"10.0.0.5"} }), epoch, "host.crt is for "},
 		{"no door any more", authority, with(func(h *Host) { h.Door = false }), epoch, "--door=true"},
 		{"another name", authority, with(func(h *Host) { h.Node = "host-02" }), epoch, `is for host "host-01"`},
-		{"another authority", other, host, epoch, "not an authority"},
+		{"another authority", other, host, epoch, "not a CA"},
 		{"soon over", authority, host, epoch.Add(DefaultValidity - month + time.Minute), "expires on 2027-01-02"},
 		{"over", authority, host, epoch.Add(DefaultValidity + time.Hour), "expired on"},
 	} {

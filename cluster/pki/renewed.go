@@ -101,7 +101,7 @@ func Issued(cert *x509.Certificate) time.Time {
 func restoreOriginal(cert *x509.Certificate, authorities []*x509.Certificate) (*x509.Certificate, error) {
 	o, ok := originOf(cert)
 	if !ok {
-		return nil, fmt.Errorf("the certificate of %q was signed by a renewing authority, and renews none of the administrator's", cert.Subject.CommonName)
+		return nil, fmt.Errorf("the certificate of %q was signed with a renewal key, but is not the renewal of a certificate that an administrator issued", cert.Subject.CommonName)
 	}
 	for _, by := range authorities {
 		if !mayIssue(by, cert) {
@@ -113,13 +113,13 @@ func restoreOriginal(cert *x509.Certificate, authorities []*x509.Certificate) (*
 		}
 		switch {
 		case !slices.Contains(restored.Subject.Organization, GroupHosts):
-			return nil, fmt.Errorf("the certificate of %q is renewed, and no host's", cert.Subject.CommonName)
+			return nil, fmt.Errorf("the renewed certificate of %q is not a host certificate", cert.Subject.CommonName)
 		case cert.NotAfter.After(by.NotAfter):
-			return nil, fmt.Errorf("the certificate of %q is renewed for longer than its authority is valid", cert.Subject.CommonName)
+			return nil, fmt.Errorf("the renewed certificate of %q expires later than its CA", cert.Subject.CommonName)
 		}
 		return restored, nil
 	}
-	return nil, fmt.Errorf("the certificate of %q is renewed, and the one that the administrator made is of no authority in %s", cert.Subject.CommonName, FileCA)
+	return nil, fmt.Errorf("the certificate of %q is a renewal, but the original was not issued by a CA in %s", cert.Subject.CommonName, FileCA)
 }
 
 // reissueCertificate returns a copy of a certificate with another serial number, issuer, validity and comment.
@@ -167,7 +167,7 @@ func (r *Renewer) Renew(cert *x509.Certificate, now time.Time) (*x509.Certificat
 		}
 	}
 	if !slices.Contains(given.Subject.Organization, GroupHosts) {
-		return nil, fmt.Errorf("%q is no host: only certificates of hosts are renewed", given.Subject.CommonName)
+		return nil, fmt.Errorf("%q is not a host: only host certificates can be renewed", given.Subject.CommonName)
 	}
 	v := validity{now.Add(-clockSkew), now.Add(lifetimeOf(given) - clockSkew)}
 	for _, by := range r.trusted {
@@ -177,11 +177,11 @@ func (r *Renewer) Renew(cert *x509.Certificate, now time.Time) (*x509.Certificat
 	}
 	switch {
 	case now.After(cert.NotAfter):
-		return nil, fmt.Errorf("the certificate of %q expired on %s: it can only be replaced, by one that is made with %s", cert.Subject.CommonName, formatDate(cert.NotAfter), FileCAKey)
+		return nil, fmt.Errorf("the certificate of %q expired on %s and cannot be renewed: issue a new certificate with %s", cert.Subject.CommonName, formatDate(cert.NotAfter), FileCAKey)
 	case now.Before(cert.NotBefore.Add(lifetimeOf(cert) / 2)):
 		return nil, fmt.Errorf("the certificate of %q is too new to be renewed: it is valid until %s", cert.Subject.CommonName, formatDate(cert.NotAfter))
 	case !v.NotAfter.After(cert.NotAfter):
-		return nil, fmt.Errorf("an authority in %s ends on %s: renewing would not make the certificate of %q valid for longer", FileCA, formatDate(v.NotAfter), cert.Subject.CommonName)
+		return nil, fmt.Errorf("a CA in %s expires on %s, so a renewal would not extend the certificate of %q", FileCA, formatDate(v.NotAfter), cert.Subject.CommonName)
 	}
 	return signRenewal(given, r.cert, r.key, v)
 }
@@ -280,9 +280,9 @@ func (id *Identity) CanRenew(renewed *x509.Certificate, now time.Time) error {
 	case err != nil:
 		return err
 	case !given.Equal(id.Given()):
-		return fmt.Errorf("it does not renew %s, which was made on %s", FileHost, formatDate(id.Given().NotBefore))
+		return fmt.Errorf("it is not a renewal of %s, which was issued on %s", FileHost, formatDate(id.Given().NotBefore))
 	case !renewed.NotAfter.After(id.Certificate.Leaf.NotAfter):
-		return fmt.Errorf("it expires on %s, no later than the present one", formatDate(renewed.NotAfter))
+		return fmt.Errorf("it expires on %s, no later than the current certificate", formatDate(renewed.NotAfter))
 	}
 	return verifyCertificate(renewed, id.Authorities, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
 }

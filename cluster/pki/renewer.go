@@ -57,7 +57,7 @@ func ReadRenewer(dir string) (*Renewer, error) {
 	}
 	r := findRenewer(key, trusted)
 	if r == nil {
-		return nil, fmt.Errorf("%s is not the key of a renewing authority in %s: copy the fleet's present %s there",
+		return nil, fmt.Errorf("%s is not the renewal key of any CA in %s: copy the fleet's current %s there",
 			filepath.Join(dir, FileRenewKey), filepath.Join(dir, FileCA), FileCA)
 	}
 	return r, nil

@@ -18,7 +18,7 @@ func SwitchGossipKey(dir, fingerprint string) (g GossipKeys, changed bool, err e
 	return changeGossipKeys(dir, func(g GossipKeys, lines [][]byte) ([][]byte, error) {
 		i := slices.IndexFunc(g.Keys, func(key []byte) bool { return Fingerprint(key) == fingerprint })
 		if i < 0 {
-			return nil, fmt.Errorf("there is no key %q: its keys are %v", fingerprint, g.Fingerprints())
+			return nil, fmt.Errorf("key %q not found: the file has the keys %v", fingerprint, g.Fingerprints())
 		}
 		if i == 0 {
 			return lines, nil

@@ -49,7 +49,7 @@ func NewRenewedServing(dir, renewed string, now func() time.Time, report func(er
 	switch {
 	case errors.Is(err, ErrNotNow):
 		s.invalidTime = true
-		s.report(fmt.Errorf("clients will refuse this host: %w", err))
+		s.report(fmt.Errorf("clients will reject this host's certificate: %w", err))
 	case err != nil:
 		return nil, fmt.Errorf("cannot use the certificates of this host: %w", err)
 	}
@@ -142,13 +142,13 @@ func (s *Serving) reloadIfChanged() (changed bool, err error) {
 		return false, nil
 	}
 	if err == nil && id.Node() != s.id.Node() {
-		err = fmt.Errorf("%s is the certificate of %s, and this host is %s: copy this host's own files there", filepath.Join(s.dir, FileHost), id.Node(), s.id.Node())
+		err = fmt.Errorf("%s is the certificate of %s, but this host is %s: replace it with this host's own certificate and key", filepath.Join(s.dir, FileHost), id.Node(), s.id.Node())
 	}
 	if err == nil {
 		err = id.Supersedes(s.id, s.dir)
 	}
 	if err != nil {
-		return true, fmt.Errorf("new certificates are not used: %w", err)
+		return true, fmt.Errorf("cannot use the new certificates: %w", err)
 	}
 	s.id, s.config = id, s.configOf(id)
 	return true, nil

@@ -69,7 +69,8 @@ func readSuccession(dir string) (Succession, error) {
 		case by == s.New || isRenewer(cert):
 			continue
 		case s.Signs && cert.NotBefore.After(a.cert.NotBefore):
-			return s, fmt.Errorf("%s trusts authority %s, which was made after the one that %s belongs to: put its %[3]s and its certificate into %[4]s to go on with it, or remove it from %[1]s",
+			return s, fmt.Errorf("%s includes CA %s, which is newer than the CA of %s: to continue with the newer CA, put its %[3]s and its certificate "+
+				"into %[4]s; otherwise remove it from %[1]s",
 				filepath.Join(dir, FileCA), by, FileCAKey, filepath.Join(dir, dirNext))
 		}
 		s.Old = append(s.Old, by)
@@ -81,7 +82,7 @@ func readSuccession(dir string) (Succession, error) {
 func (s Succession) Begin(now time.Time) (Succession, error) {
 	return s.runStep(func() error {
 		if len(s.Old) > 0 {
-			return errors.New("another change of the authority is under way")
+			return errors.New("another CA rotation is in progress")
 		}
 		if err := os.MkdirAll(filepath.Join(s.dir, dirNext), 0o700); err != nil {
 			return err
@@ -112,7 +113,7 @@ func ensureNextAuthority(dir string, now time.Time) error {
 	case err != nil:
 		return err
 	case next == nil:
-		return fmt.Errorf("%s has no %s: put back the key that was made with %s, or remove the directory if no host trusts that authority",
+		return fmt.Errorf("%s has no %s: restore the key that matches its %s, or remove the directory if no host trusts that CA",
 			filepath.Join(dir, dirNext), FileCAKey, FileCA)
 	case next.cert.Equal(a.cert):
 		return nil
@@ -199,7 +200,7 @@ func (s Succession) Drop() (Succession, error) {
 			return err
 		}
 		if a.Fingerprint() != s.New {
-			return fmt.Errorf("%s is not the key of the next authority", filepath.Join(s.dir, FileCAKey))
+			return fmt.Errorf("%s is not the key of the new CA", filepath.Join(s.dir, FileCAKey))
 		}
 		r, err := s.nextRenewer()
 		if err != nil {

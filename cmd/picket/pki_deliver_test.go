@@ -81,7 +81,7 @@ func TestRotationOfAMixedFleet(t *testing.T) {
 	second, err := r.managed.nextDelivery(first, nodes, deliveryOptions{})
 	must(err)
 	must(os.WriteFile(path, old, 0o600))
-	if _, err := r.managed.nextDelivery(second, nodes, deliveryOptions{}); err == nil || !strings.Contains(err.Error(), "which the fleet has dropped") {
+	if _, err := r.managed.nextDelivery(second, nodes, deliveryOptions{}); err == nil || !strings.Contains(err.Error(), "which the fleet has retired") {
 		t.Errorf("an old gossip key is delivered: %v", err)
 	}
 	stranger := slices.Clone(nodes[:1])

@@ -88,10 +88,10 @@ func openLocked(path string) (*os.File, error) {
 		}
 		_ = f.Close()
 		if !errors.Is(err, syscall.EWOULDBLOCK) && !errors.Is(err, errMoved) {
-			return nil, fmt.Errorf("cannot lock it: %w", err)
+			return nil, fmt.Errorf("cannot lock the file: %w", err)
 		}
 		if time.Now().After(deadline) {
-			return nil, errors.New("it is locked: another picketd is using it")
+			return nil, errors.New("the file is locked: another picketd is using it")
 		}
 		time.Sleep(lockInterval)
 	}
@@ -146,7 +146,7 @@ func archiveName(path string) string {
 func moveToArchive(path string) (string, error) {
 	name := archiveName(path)
 	if err := os.Rename(path, name); err != nil {
-		return "", fmt.Errorf("it is damaged and cannot be set aside: %w", err)
+		return "", fmt.Errorf("the file is damaged and cannot be archived: %w", err)
 	}
 	return name, syncDir(filepath.Dir(path))
 }
@@ -155,14 +155,14 @@ func copyToArchive(path string, f *os.File) (name string, err error) {
 	name = archiveName(path)
 	to, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return "", fmt.Errorf("it is damaged and cannot be copied: %w", err)
+		return "", fmt.Errorf("the file is damaged and cannot be copied: %w", err)
 	}
 	info, err := f.Stat()
 	if err == nil {
 		_, err = io.Copy(to, io.NewSectionReader(f, 0, info.Size()))
 	}
 	if err = errors.Join(err, to.Sync(), to.Close()); err != nil {
-		return "", errors.Join(fmt.Errorf("it is damaged and cannot be copied: %w", err), os.Remove(name))
+		return "", errors.Join(fmt.Errorf("the file is damaged and cannot be copied: %w", err), os.Remove(name))
 	}
 	return name, syncDir(filepath.Dir(path))
 }

@@ -137,7 +137,7 @@ func (w *pageWalk) walkPage(id uint64, keys keyRange, bucket []byte, depth int) 
 	case PageBranch:
 		err = w.walkBranch(b, keys, bucket, depth)
 	default:
-		err = corruptionError("its type is %#x", flags)
+		err = corruptionError("unexpected page type %#x", flags)
 	}
 	if err != nil {
 		return fmt.Errorf("page %d: %w", id, err)
@@ -188,7 +188,7 @@ func (w *pageWalk) readAt(id, n uint64) ([]byte, error) {
 
 func readError(id uint64, err error) error {
 	if errors.Is(err, io.EOF) {
-		return corruptionError("page %d is behind the end of the file", id)
+		return corruptionError("page %d is beyond the end of the file", id)
 	}
 	return err
 }
@@ -235,7 +235,7 @@ func (w *pageWalk) walkBranch(b []byte, keys keyRange, bucket []byte, depth int)
 		return nil
 	})
 	if err == nil && len(children) == 0 {
-		return corruptionError("it has no children")
+		return corruptionError("the branch page has no children")
 	}
 	for i, c := range children {
 		if err != nil {
@@ -260,7 +260,7 @@ func forEachElement(b []byte, keys keyRange, each func(header, key, value []byte
 		return corruptionError("%d elements do not fit", count)
 	}
 	if count == 0 && len(b) >= PageHeader+ElementHeader && !bytes.Equal(b[PageHeader:PageHeader+ElementHeader], make([]byte, ElementHeader)) {
-		return corruptionError("it has elements but its count is 0")
+		return corruptionError("the page has elements, but its count is 0")
 	}
 	previous := keys.from
 	for i := range count {

@@ -32,7 +32,7 @@ const (
 	emptyEncrypted = 1 + 12 + 16
 )
 
-var errRefusedStream = errors.New("refused: no host of the fleet sends this")
+var errRefusedStream = errors.New("rejected: not a valid gossip message of this fleet")
 
 // decryptMessage decrypts a message, or returns false if no key fits.
 func decryptMessage(keys [][]byte, sealed, authenticated []byte) ([]byte, bool) {

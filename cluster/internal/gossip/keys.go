@@ -72,7 +72,7 @@ func (k *Keyring) Replace(keys [][]byte) error {
 			continue
 		}
 		if err := k.Ring.RemoveKey(key); err != nil {
-			return fmt.Errorf("cannot drop a gossip key: %w", err)
+			return fmt.Errorf("cannot remove a gossip key: %w", err)
 		}
 	}
 	return nil

@@ -28,7 +28,7 @@ func MaxBroadcast(label string) int {
 const maxQueued = 4096
 
 // ErrTooLarge reports a broadcast that does not fit into a packet. memberlist would keep it for ever without sending it.
-var ErrTooLarge = errors.New("it does not fit into one packet")
+var ErrTooLarge = errors.New("the message does not fit into one packet")
 
 // Queues holds the messages that wait for room in memberlist's packets. Roster messages have priority over user messages.
 type Queues struct {
@@ -53,7 +53,7 @@ func NewQueues(limit, retransmitMult int, nodes func() int) *Queues {
 func (q *Queues) Add(queue *memberlist.TransmitLimitedQueue, name string, kind byte, payload []byte) error {
 	if len(payload) > q.Limit {
 		q.Refused.Add(1)
-		return fmt.Errorf("cannot broadcast %q, %d bytes of at most %d: %w", name, len(payload), q.Limit, ErrTooLarge)
+		return fmt.Errorf("cannot broadcast %q (%d bytes, limit %d): %w", name, len(payload), q.Limit, ErrTooLarge)
 	}
 	queue.QueueBroadcast(broadcast{name: name, message: append([]byte{kind}, payload...)})
 	if over := queue.NumQueued() - maxQueued; over > 0 {

@@ -263,7 +263,7 @@ func DecodeItems(b []byte) ([]Item, error) {
 		copy(i.Digest[:], r.Take(uint64(len(i.Digest))))
 		switch {
 		case r.Failed || len(key) == 0 || len(key) > wire.MaxKey:
-			return nil, errors.New("the list of items is cut off")
+			return nil, errors.New("the list of items is truncated")
 		case len(list) == wire.MaxElements:
 			return nil, wire.ErrTooMany
 		}

@@ -109,7 +109,7 @@ func splitSeed(seed string) (host string, port uint16, err error) {
 	}
 	n, err := strconv.ParseUint(digits, 10, 16)
 	if err != nil || n == 0 {
-		return "", 0, fmt.Errorf("%q has no port", seed)
+		return "", 0, fmt.Errorf("%q has no valid port", seed)
 	}
 	return host, uint16(n), nil
 }

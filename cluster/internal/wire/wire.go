@@ -16,7 +16,7 @@ const (
 )
 
 // ErrTooMany reports a message with more than MaxElements elements.
-var ErrTooMany = fmt.Errorf("it has more than %d elements", MaxElements)
+var ErrTooMany = fmt.Errorf("the message has more than %d elements", MaxElements)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -101,7 +101,7 @@ func DecodeRecords(b []byte, sets int) ([]Record, error) {
 		key, data := r.Bytes(), r.Bytes()
 		switch {
 		case r.Failed || len(key) > MaxKey:
-			return nil, errors.New("the records are cut off")
+			return nil, errors.New("the records are truncated")
 		case count == MaxElements:
 			return nil, ErrTooMany
 		case int(set[0]) < sets:
@@ -126,7 +126,7 @@ func DecodeKeys(b []byte) ([]string, error) {
 		key := r.Bytes()
 		switch {
 		case r.Failed || len(key) > MaxKey:
-			return nil, errors.New("the keys are cut off")
+			return nil, errors.New("the keys are truncated")
 		case len(keys) == MaxElements:
 			return nil, ErrTooMany
 		}
